@@ -81,7 +81,7 @@ func (f *replicaFetcher) followDurable(r *Replica, epoch kafka.LeaderEpoch) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.replicas[r.fetchKey()] == r {
+	if starting := r.tierStart.Load(); f.replicas[r.fetchKey()] == r && (starting == nil || *starting != epoch) {
 		f.core.Follow(r.fetchKey(), epoch, r.fetchState())
 	}
 }

@@ -122,18 +122,28 @@ func (r *Replica) WakeReaders() {
 // startFromTier stops fetching a partition whose next records the leader has offloaded, until the Tier has moved the
 // end of the local log past them.
 func (f *replicaFetcher) startFromTier(r *Replica, requested fetcher.Partition) {
+	epoch := &requested.LeaderEpoch
 	f.mu.Lock()
+	r.tierStart.Store(epoch)
 	f.core.Suspend(requested)
 	f.mu.Unlock()
-	f.manager.tier.StartFollower(r, f.leader, requested.LeaderEpoch, func() {
-		if _, epoch, _ := r.Leadership(); epoch == requested.LeaderEpoch {
-			f.mu.Lock()
-			f.urgent = true // Do not wait for the end of the current long poll.
-			f.mu.Unlock()
-			f.followDurable(r, epoch)
-			f.fetch()
-		}
+	f.manager.tier.StartFollower(r, f.leader, *epoch, func() {
+		r.tierStart.CompareAndSwap(epoch, nil)
+		r.resumeFetching(*epoch)
 	})
+}
+
+// resumeFetching lets the replica fetch again, unless the given leader epoch has ended.
+func (r *Replica) resumeFetching(epoch kafka.LeaderEpoch) {
+	r.manager.applyMu.Lock()
+	defer r.manager.applyMu.Unlock()
+	if _, current, _ := r.Leadership(); current == epoch && r.fetcher != nil {
+		r.fetcher.mu.Lock()
+		r.fetcher.urgent = true // Do not wait for the end of the current long poll.
+		r.fetcher.mu.Unlock()
+		r.fetcher.followDurable(r, epoch)
+		r.fetcher.fetch()
+	}
 }
 
 // ChangeLog calls change with the replica's log, which does not move to another log directory during the call.
