@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,32 @@ func TestClientsWorkWhileTheStoreHangs(t *testing.T) {
 			}
 			c.inject(rng, fault{"kill", weakens, (*injection).kill}, c.leader(keptTopic, 0), time.Second)
 			c.awaitRecovery()
+		})
+	})
+}
+
+// TestFollowerStartsFromTheTierOnlyOnce changes the ISR while a follower waits for the store. If that made the follower
+// fetch and start again, the first start would later remove the records that it has fetched since.
+func TestFollowerStartsFromTheTierOnlyOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := startCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond, tier: eagerTier})
+		c.runUnderLoad(sim.NewRNG(0), []workload{keptRecords}, func() {
+			time.Sleep(10 * time.Second)
+			replicas := c.image().Partition(kafka.TopicPartition{Topic: keptTopic}).Replicas
+			victim, other := c.machines[replicas[1]-1], c.machines[replicas[2]-1]
+			var blocked atomic.Bool
+			c.bucket.add(storeFault{only: victim, hook: func(_ context.Context, _ *machine, op memstore.Op, at memstore.Phase) {
+				if at == memstore.After && strings.Contains(op.Key, "/0/") && strings.HasSuffix(op.Key, ".indexes") &&
+					!blocked.Swap(true) {
+					other.kill()
+					other.release()
+					time.Sleep(8 * time.Second)
+				}
+			}})
+			victim.kill()
+			victim.insertDisk()
+			victim.release()
+			time.Sleep(20 * time.Second)
 		})
 	})
 }
