@@ -26,8 +26,8 @@ type Replica struct {
 	eligible func(kafka.NodeID, kafka.BrokerEpoch) bool
 	// fetcher replicates the partition from its leader, or is nil. It is guarded by Manager.applyMu.
 	fetcher *replicaFetcher
-	// tierStart is the leader epoch in which Tier.StartFollower is replacing the log, or nil. The replica must not fetch
-	// in that epoch meanwhile, or it would lose records that it has reported to the leader.
+	// tierStart is the leader epoch in which Tier.StartFollower is replacing the log, or nil. The replica must not
+	// fetch in that epoch meanwhile, or it would lose records that it has reported to the leader.
 	tierStart atomic.Pointer[kafka.LeaderEpoch]
 	// lag is the number of offsets by which the log is behind the leader's high watermark.
 	lag atomic.Int64

@@ -33,6 +33,8 @@ func nodesArgs(faults string) []string {
 	return []string{"./nodes", "-seeds=0:60", "-faults=" + faults}
 }
 
+func storeArgs(faults string) []string { return append(nodesArgs(faults), "-store") }
+
 func groupsArgs(kind string) []string {
 	return []string{"../group/" + kind, "-run=KeepsInvariantsUnderRandomFaults", "-seeds=500"}
 }
@@ -188,6 +190,47 @@ var bugs = []bug{
 		wrong:      "f.state = sharestate.Archived",
 		simulation: nodesArgs("kill,restart storm"),
 		violation:  "share group has lost",
+	},
+	{
+		name:  "offload a segment before its upload is committed",
+		file:  "tiering/plan.go",
+		right: "// Do not roll while uploads are behind,",
+		wrong: `for _, unfinished := range s.view.Unfinished { uploaded = max(uploaded, unfinished.End) }
+			//`,
+		simulation: storeArgs("slow store"),
+		violation:  "offloaded records are lost",
+	},
+	{
+		name:       "remove tombstones from disk before the tier is compacted",
+		file:       "tiering/partition.go",
+		right:      "LimitCompaction(s.tierEnd(), s.view.CleanedEnd)",
+		wrong:      "LimitCompaction(s.tierEnd(), s.tierEnd())",
+		simulation: storeArgs("slow store,store errors"),
+		violation:  "latest value",
+	},
+	{
+		name:       "start a follower without the producer snapshot",
+		file:       "tiering/restart.go",
+		right:      "o.Producers, err = f.producersAt(ctx, remotemeta.NewView(segments, o.Epochs), last, o.End)",
+		wrong:      "o.Producers = producerstate.New(f.replica.TopicPartition(), nil).Snapshot()",
+		simulation: storeArgs("new disk"),
+		violation:  "knows the producers|aborted read",
+	},
+	{
+		name:       "fetch while a follower starts from the tier",
+		file:       "replica/tier.go",
+		right:      "r.tierStart.Store(epoch)",
+		wrong:      "",
+		simulation: storeArgs("pause,slow store"),
+		violation:  `offset \d+ follows|` + lost,
+	},
+	{
+		name:       "omit aborted transactions from remote reads",
+		file:       "tiering/remoteread/read.go",
+		right:      "q.WithAborted && ch.transactional",
+		wrong:      "false",
+		simulation: storeArgs("slow store"),
+		violation:  "aborted read|zombie",
 	},
 	{
 		name:       "assign an active task that another member still runs",

@@ -103,7 +103,8 @@ func (b *bucket) faultsOf(m *machine) []*storeFault {
 		func(f *storeFault) bool { return f.only != nil && f.only != m })
 }
 
-// storeClient returns the client through which a process reaches the store. It stops working when the process is killed.
+// storeClient returns the client through which a process reaches the store. It stops working when the process is
+// killed.
 func (m *machine) storeClient(p *process) *memstore.Store {
 	b := m.cluster.bucket
 	client := b.NewClient()
@@ -131,7 +132,11 @@ func (m *machine) storeClient(p *process) *memstore.Store {
 		}
 		return worst
 	}
-	client.SetFaults(memstore.Faults{Latency: 5 * time.Millisecond, ListDelay: m.cluster.tier.listDelay, Inject: inject})
+	client.SetFaults(memstore.Faults{
+		Latency:   5 * time.Millisecond,
+		ListDelay: m.cluster.tier.listDelay,
+		Inject:    inject,
+	})
 	return client
 }
 
@@ -150,7 +155,7 @@ func storeFaults(l layout) []fault {
 	}
 }
 
-// sharedRNG returns a function that gives each caller its own generator, and that is safe for concurrent use.
+// sharedRNG returns a function that creates a new generator in each call. It is safe for concurrent use.
 func (s *injection) sharedRNG() func() sim.RNG {
 	var seed atomic.Uint64
 	seed.Store(s.Uint64())

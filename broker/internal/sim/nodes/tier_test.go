@@ -53,14 +53,18 @@ func TestFollowerStartsFromTheTierOnlyOnce(t *testing.T) {
 			replicas := c.image().Partition(kafka.TopicPartition{Topic: keptTopic}).Replicas
 			victim, other := c.machines[replicas[1]-1], c.machines[replicas[2]-1]
 			var blocked atomic.Bool
-			c.bucket.add(storeFault{only: victim, hook: func(_ context.Context, _ *machine, op memstore.Op, at memstore.Phase) {
-				if at == memstore.After && strings.Contains(op.Key, "/0/") && strings.HasSuffix(op.Key, ".indexes") &&
-					!blocked.Swap(true) {
-					other.kill()
-					other.release()
-					time.Sleep(8 * time.Second)
-				}
-			}})
+			c.bucket.add(storeFault{
+				only: victim,
+				hook: func(_ context.Context, _ *machine, op memstore.Op, at memstore.Phase) {
+					if at == memstore.After && strings.Contains(op.Key, "/0/") &&
+						strings.HasSuffix(op.Key, ".indexes") &&
+						!blocked.Swap(true) {
+						other.kill()
+						other.release()
+						time.Sleep(8 * time.Second)
+					}
+				},
+			})
 			victim.kill()
 			victim.insertDisk()
 			victim.release()

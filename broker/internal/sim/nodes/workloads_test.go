@@ -186,6 +186,12 @@ func keptRecords(l *load) func() error {
 	l.createTopic(keptTopic, 3, nil)
 	l.produce(0, keptTopic)
 	l.produce(1, keptTopic)
+	if l.tier.enabled {
+		// This producer writes only once, so a replica that starts from the tier finds it only in a producer snapshot.
+		a := l.ledger.Attempt("dormant", history.Partition{Topic: keptTopic}, 100)
+		l.must(l.client(0).ProduceSync(l.ctx, a.Record).FirstErr())
+		l.must(l.ledger.Acked(a, a.Record.Offset))
+	}
 	l.reread(keptTopic, func() func(*kgo.Record) error { return l.ledger.Reader().Read })
 	var seen [partitions][]*kgo.Record
 	reader, rack := l.ledger.Reader(), sim.Pick(l.RNG, "", l.brokers[0].String())
