@@ -216,6 +216,9 @@ func (r *Replica) tieredOffset(query int64) OffsetResult {
 }
 
 // findRemoteTimestamp searches the whole log for a timestamp or for MaxTimestamp.
+//
+// Differs from Kafka: ListOffsets with MAX_TIMESTAMP also considers the records that exist only in the object store.
+// Kafka searches only the local segments, so its result changes when a segment leaves the disk.
 func (r *Replica) findRemoteTimestamp(ctx context.Context, timestamp int64) (storage.Found, error) {
 	local, err := r.findLocalTimestamp(timestamp)
 	if !errors.Is(err, ErrRemotePending) {

@@ -22,64 +22,100 @@ const tieredTopic = "tiered"
 
 // These are the special timestamps of a ListOffsets request.
 const (
-	latest int64 = -1 - iota
-	earliest
-	maxTimestamp
-	earliestLocal
-	latestTiered
-	earliestPendingUpload
+	latest                = -1
+	earliest              = -2
+	earliestLocal         = -4
+	latestTiered          = -5
+	earliestPendingUpload = -6
 )
 
 // TestTierSurvivesBrokerSwitch passes a log directory and its tier from Apache Kafka to Moldau, and back. Each broker
 // uploads segments and deletes them locally, so that the next one can serve those records only from the tier.
 func TestTierSurvivesBrokerSwitch(t *testing.T) {
+	ch := newTierChain(t, apachekafka.TierProperties(t.TempDir(), 1))
+	check(t, ch.node.Format(t.Context(), mkafka.NewUUID().String(), ""), "format")
+	ch.runBroker("kafka", func(ctx context.Context, w *writer) {
+		w.createTopic(ctx, tieredTopic, 1, smallSegments)
+		w.alterTopic(ctx, tieredTopic, "remote.storage.enable", "true")
+		ch.fillTier(ctx, w)
+	})
+	ch.runBroker("moldau", ch.fillTier)
+	ch.runBroker("kafka", ch.emptyTier)
+}
+
+// TestKafkaTakesOverTierOfStoreURL hands a tier that Moldau has begun to Apache Kafka, as docs/operations/migrate.md
+// describes. The topic is tiered only because of moldau.store.url, which Apache Kafka ignores.
+func TestKafkaTakesOverTierOfStoreURL(t *testing.T) {
+	properties := apachekafka.TierProperties(t.TempDir(), 1)
+	properties["moldau.store.url"] = properties["rsm.config.dir"]
+	ch := newTierChain(t, properties)
+	ch.runBroker("moldau", func(ctx context.Context, w *writer) {
+		w.createTopic(ctx, tieredTopic, 1, smallSegments)
+		ch.fillTier(ctx, w)
+		w.alterTopic(ctx, tieredTopic, "remote.storage.enable", "true")
+	})
+	for name, topic := range ch.last.Topics {
+		if name != tieredTopic {
+			// Moldau describes this override for the topics that it never tiers, but does not store it.
+			delete(topic.Configs, "remote.storage.enable")
+		}
+	}
+	ch.runBroker("kafka", func(ctx context.Context, w *writer) {
+		ch.fillTier(ctx, w)
+		ch.emptyTier(ctx, w)
+	})
+}
+
+// tierChain is a chain whose brokers also share a tier.
+type tierChain struct {
+	*chain
+	// responses maps timestamps to the ListOffsets responses of the previous broker.
+	responses map[int64]listedOffset
+}
+
+func newTierChain(t *testing.T, properties map[string]string) tierChain {
 	if kafkaError != nil {
 		t.Skip(kafkaError)
 	}
-	// responses maps timestamps to the ListOffsets responses of the previous broker.
 	responses := map[int64]listedOffset{}
-	ch := newChain(t, scenario{
-		properties: apachekafka.TierProperties(t.TempDir(), 1),
+	return tierChain{responses: responses, chain: newChain(t, scenario{
+		properties: properties,
 		afterStart: func(ctx context.Context, w *writer) { w.awaitResponses(ctx, responses) },
+	})}
+}
+
+// fillTier writes transactions, waits until they exist only in the tier, and records the ListOffsets responses.
+func (ch tierChain) fillTier(ctx context.Context, w *writer) {
+	w.alterTopic(ctx, tieredTopic, "local.retention.bytes", "1")
+	written := w.writeLongTransactions(ctx)
+	w.produce(ctx, tieredTopic, 1, multiSegmentBytes)
+	w.poll(ctx, "the local deletion of all closed segments", func() bool {
+		return countFiles(ch.t, ch.dirs[0], tieredTopic+"-0", "*.log") == 1
 	})
-	check(t, ch.node.Format(t.Context(), mkafka.NewUUID().String(), ""), "format")
-	fillTier := func(ctx context.Context, w *writer) {
-		if ch.round == 1 {
-			configs := map[string]*string{"remote.storage.enable": new("true"), "local.retention.bytes": new("1")}
-			maps.Copy(configs, smallSegments)
-			w.createTopic(ctx, tieredTopic, 1, configs)
-		}
-		written := w.writeLongTransactions(ctx)
-		w.produce(ctx, tieredTopic, 1, multiSegmentBytes)
-		w.poll(ctx, "the local deletion of all closed segments", func() bool {
-			return countFiles(t, ch.dirs[0], tieredTopic+"-0", "*.log") == 1
-		})
-		w.consume(ctx, classicGroup, tieredTopic)
-		state := w.readPartition(ctx, tieredTopic)
-		if local := w.listOffset(ctx, earliestLocal).Offset; state.Start != 0 || local <= written {
-			t.Fatalf("the log starts at %d and its local part at %d, want 0 and more than %d",
-				state.Start, local, written)
-		}
-		if len(state.Committed) >= len(state.Records) {
-			t.Error("read_committed did not filter out the aborted records")
-		}
-		timestamps := []int64{0, latest, earliest, maxTimestamp, earliestLocal, latestTiered, earliestPendingUpload}
-		for i := 0; i < len(state.Records); i += len(state.Records) / 40 {
-			timestamps = append(timestamps, state.Records[i].Timestamp)
-		}
-		clear(responses)
-		for _, timestamp := range timestamps {
-			responses[timestamp] = w.listOffset(ctx, timestamp)
-		}
+	w.consume(ctx, classicGroup, tieredTopic)
+	state := w.readPartition(ctx, tieredTopic)
+	if local := w.listOffset(ctx, earliestLocal).Offset; state.Start != 0 || local <= written {
+		ch.t.Fatalf("the log starts at %d and its local part at %d, want 0 and over %d", state.Start, local, written)
 	}
-	ch.runBroker("kafka", fillTier)
-	ch.runBroker("moldau", fillTier)
-	ch.runBroker("kafka", func(ctx context.Context, w *writer) {
-		// Apache Kafka must also be able to delete the segments that Moldau uploaded.
-		w.alterTopic(ctx, tieredTopic, "retention.bytes", "1")
-		w.poll(ctx, "an empty tier", func() bool {
-			return countFiles(t, ch.properties["rsm.config.dir"], "kafka-tiered-storage", "*", "*") == 0
-		})
+	if len(state.Committed) >= len(state.Records) {
+		ch.t.Error("read_committed did not filter out the aborted records")
+	}
+	// MAX_TIMESTAMP is left out, because Apache Kafka ignores the tier for it.
+	timestamps := []int64{0, latest, earliest, earliestLocal, latestTiered, earliestPendingUpload}
+	for i := 0; i < len(state.Records); i += len(state.Records) / 40 {
+		timestamps = append(timestamps, state.Records[i].Timestamp)
+	}
+	clear(ch.responses)
+	for _, timestamp := range timestamps {
+		ch.responses[timestamp] = w.listOffset(ctx, timestamp)
+	}
+}
+
+// emptyTier checks that retention deletes all remote segments, whichever broker has uploaded them.
+func (ch tierChain) emptyTier(ctx context.Context, w *writer) {
+	w.alterTopic(ctx, tieredTopic, "retention.bytes", "1")
+	w.poll(ctx, "an empty tier", func() bool {
+		return countFiles(ch.t, ch.properties["rsm.config.dir"], "kafka-tiered-storage", tieredTopic+"-*", "*") == 0
 	})
 }
 

@@ -48,7 +48,8 @@ func damaged(key, format string, args ...any) error {
 // source reads the batches of a segment for an upload, and reports when they have ended.
 type source struct {
 	r io.Reader
-	// ended is closed when r has returned all batches without an error.
+	// ended is closed when r has returned all batches without an error. r returns io.EOF together with the last bytes,
+	// so the caller need not read beyond them.
 	ended chan struct{}
 	once  sync.Once
 }
