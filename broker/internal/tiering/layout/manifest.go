@@ -110,7 +110,7 @@ func parseManifest(data []byte, size int32) (m manifest, chunks chunkMap, err er
 	return m, chunks, err
 }
 
-// chunkIndex gives the stored sizes of the chunks of a segment. They vary only if the segment is compressed.
+// chunkIndex holds the stored sizes of the chunks of a segment. They vary only if the segment is compressed.
 type chunkIndex struct {
 	Type      string `json:"type"`
 	ChunkSize int32  `json:"originalChunkSize"`
