@@ -100,6 +100,7 @@ nav:
           - operations/replace-disk.md
           - operations/failover.md
           - operations/backup.md
+          - operations/offline-backup.md
           - operations/scrubbing.md
       - Secure:
           - operations/security.md
@@ -150,6 +151,7 @@ nav:
           - internals/adr/0013-frozen-brokers.md
           - internals/adr/0014-repair-by-replacing-segments.md
           - internals/adr/0015-tiered-storage.md
+          - internals/adr/0016-restore-points.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

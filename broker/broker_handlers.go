@@ -33,7 +33,7 @@ func (b *brokerServer) serve(context.Context) error {
 	handlers.Cluster.Logs = b.logs
 	handlers.Cluster.Cleaner = b.cleaner.Load()
 	handlers.Cluster.Scrubber = b.scrubber.Load()
-	handlers.Cluster.StoreCalls = b.storeCalls()
+	handlers.Cluster.StoreCalls = append(b.storeCalls(), b.backupCalls()...)
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
 	handlers.Cluster.HandleRelayed = s.gateway.HandleRelayed
 	if s.cfg.hooks.Services.Has(service.Console) {
@@ -60,6 +60,9 @@ func (b *brokerServer) serve(context.Context) error {
 
 	s.startServer(api.Broker, handlers, b.meta.quotas, func(next network.Handler) network.Handler {
 		next = staleMetadataGate{isStale: b.lifecycle.HasStaleMetadata, next: next}
+		if b.restoring.Load() {
+			next = restoreGate{restoring: &b.restoring, next: next}
+		}
 		if s.cfg.Intercept != nil {
 			next = &interceptor{intercept: s.cfg.Intercept, next: next}
 		}

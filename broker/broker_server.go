@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/topics"
+	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/httpgateway"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
@@ -35,6 +36,7 @@ import (
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/restorepoint"
 )
 
 // controlledShutdownTimeout limits how long a stopping broker waits for the controller to move its leaders.
@@ -50,16 +52,20 @@ type brokerServer struct {
 	lifecycle *lifecycle.Lifecycle
 	logs      *storage.Manager
 	replicas  *replica.Manager
-	// tier is nil without an object store.
-	tier   *tiering.Manager
-	shares *share.Service
-	groups *group.Service
+	// restoring is true while the broker waits for the end of the cluster's restore.
+	restoring atomic.Bool
+	// restorePoints and tier are nil without an object store.
+	restorePoints *restorepoint.Catalog
+	tier          *tiering.Manager
+	shares        *share.Service
+	groups        *group.Service
 	// producerIDs allocates producer IDs for idempotent producers and for the transaction coordinator.
 	producerIDs  *records.ProducerIDs
 	transactions *txn.Service
-	// cleaner and scrubber are atomic because the metadata publisher can read them while the startup sets them.
+	// cleaner, scrubber and backups are atomic because the metadata publisher reads them during the startup.
 	cleaner    atomic.Pointer[cleaner.Cleaner]
 	scrubber   atomic.Pointer[scrub.Scrubber]
+	backups    atomic.Pointer[backup.Service] // It holds nil without an object store.
 	auditTopic audit.Topic
 
 	// producerConfig holds the dynamic settings for producer state that all logs share.
@@ -82,6 +88,7 @@ func startBrokerServer(ctx context.Context, s *sharedServer, m *metadataLayer) (
 		// Load the ACLs after the broker has registered. Before that, a combined broker and controller may not have
 		// caught up with the committed metadata, and could enforce outdated ACLs.
 		{recovering, m.loadACLs},
+		{recovering, b.checkRestore},
 		{recovering, b.openLogs},
 		{recovering, b.startReplicas},
 		{recovering, b.startTiering},
@@ -90,10 +97,12 @@ func startBrokerServer(ctx context.Context, s *sharedServer, m *metadataLayer) (
 		{loading, b.startScrubber},
 		{"waiting for the active controller to unfence this broker", b.unfence},
 		{"checking the owner of the object store", b.checkStoreOwner},
+		{accepting, b.startBackups},
 		{accepting, b.openAuditTopic},
 		{accepting, b.serve},
 		{accepting, b.checkAdvertisedListeners},
 		{accepting, b.enableControlledShutdown},
+		{accepting, b.awaitRestore},
 		{accepting, b.startAuditTopic},
 		{accepting, b.startHTTPServices},
 	})

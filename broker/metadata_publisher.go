@@ -84,6 +84,9 @@ func (f *metadataPublisher) applyLocked(
 		if s := b.scrubber.Load(); s != nil {
 			s.Reconfigure()
 		}
+		if s := b.backups.Load(); s != nil {
+			s.Reconfigure()
+		}
 	} else if len(changedTopics) > 0 {
 		b.replicas.UpdateConfigs(changedTopics, current.Topic)
 	}

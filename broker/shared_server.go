@@ -32,6 +32,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/objstore"
+	"moldau.dev/moldau/internal/restorepoint"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -67,6 +68,8 @@ type sharedServer struct {
 	pollers    *network.Pollers
 	listeners  listeners.Set
 
+	// restored describes the restore that the startup has completed, if any.
+	restored *restorepoint.Report
 	// stopGate is nil until the startup is complete.
 	stopGate *restart.Gate
 
@@ -275,6 +278,7 @@ func (s *sharedServer) probe() nodehooks.Probe {
 	return nodehooks.Probe{
 		Config:     s.static.Broker,
 		Listeners:  advertised,
+		Restored:   s.restored,
 		ServiceURL: s.gateway.ServiceURL,
 		AuthorizationDenials: func() int64 {
 			_, _, denied := s.authorizer.Stats()

@@ -10,12 +10,15 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/tiering/layout"
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/restorepoint"
 )
 
 // openStore checks the settings of the object store, without contacting it.
@@ -44,6 +47,7 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 		_, failed := b.failedDirs.Load(id)
 		return !failed
 	})
+	b.restorePoints = restorepoint.NewCatalog(s.store)
 	b.tier, err = tiering.New(tiering.Options{
 		NodeID:    s.nodeID(),
 		ClusterID: s.dirs.ClusterID,
@@ -61,7 +65,14 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 			return b.awaitMetadata(ctx)
 		},
 		AwaitMetadata: b.awaitMetadata,
-		Logger:        s.logger,
+		Kept: func(ctx context.Context) (func(remotemeta.Partition, *remotemeta.Segment) bool, error) {
+			return backup.Kept(ctx, b.restorePoints), nil
+		},
+		Referenced: func(ctx context.Context, each func(remotemeta.Partition, *remotemeta.Segment)) error {
+			return backup.Referenced(ctx, b.restorePoints, each)
+		},
+		Restoring: b.restoring.Load,
+		Logger:    s.logger,
 	})
 	if err == nil {
 		s.tasks.Go("tiered storage", b.tier.Run)

@@ -168,7 +168,8 @@ The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 }
 
 func addAllCommands(root *cobra.Command, env *cmdline.Env) {
-	addToGroup(root, groupNode, newStart(env), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
+	addToGroup(root, groupNode,
+		newStart(env), newRestore(env), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	addServices(root, env)
 	addToGroup(root, groupData, records.New(env)...)
 	addToGroup(root, groupCluster, withExtraSubcommands(env, admin.New(env))...)

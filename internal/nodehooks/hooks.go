@@ -4,6 +4,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/objstore"
+	"moldau.dev/moldau/internal/restorepoint"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -30,6 +31,8 @@ type Probe struct {
 	Config *config.Broker
 	// Listeners are the advertised listeners, with the ports that are in use, as a client on this machine sees them.
 	Listeners []config.Listener
+	// Restored describes the restore that this start of the node has completed. It is nil after any other start.
+	Restored *restorepoint.Report
 	// ServiceURL returns the URL of a service's own port, or "" if the service has none.
 	ServiceURL func(service.Name) string
 	// AuthorizationDenials returns the number of operations that the authorizer has denied.

@@ -274,7 +274,9 @@ func (c *Catalog) Delete(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	others := slices.DeleteFunc(listed[id], func(name string) bool { return name == manifestName || name == markerName })
+	others := slices.DeleteFunc(listed[id], func(name string) bool {
+		return name == manifestName || name == markerName
+	})
 	for _, name := range slices.Concat([]string{manifestName}, others, []string{markerName}) {
 		if err := c.store.Delete(ctx, keyOf(id, name)); err != nil {
 			return fmt.Errorf("delete the restore point %s: %w", id, err)

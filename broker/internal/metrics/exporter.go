@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/clientmetrics"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
@@ -77,6 +78,7 @@ type Sources struct {
 	Logs      *storage.Manager
 	Cleaner   *cleaner.Cleaner
 	Scrubber  *scrub.Scrubber
+	Backups   *backup.Service
 	Replicas  *replica.Manager
 	Groups    *group.Service
 	// Brokers queries partition leaders to compute consumer lag. It must be set if Groups is set.
@@ -200,6 +202,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Scrubber != nil {
 		writeScrub(e, s.Scrubber.Stats())
+	}
+	if s.Backups != nil {
+		writeBackups(e, s.Backups.Stats())
 	}
 	if s.Replicas != nil {
 		omitted["topics"] = writeTopics(e, s.Replicas, x.options.Limits.Topics)

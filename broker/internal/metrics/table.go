@@ -136,6 +136,11 @@ const (
 	scrubDamagedSegments
 	scrubDamagedOffsets
 
+	backupNewest
+	backupInterval
+	backupUncoveredTopics
+	backupFailures
+
 	totalShareFetchRequests
 	failedShareFetchRequests
 	totalShareAcknowledgementRequests
@@ -616,6 +621,18 @@ var metrics = [numMetrics]metric{
 		gauge,
 		"Number of offsets in a damaged range, which the label offsets names. At most 100 ranges are listed.",
 	},
+
+	backupNewest: {
+		"moldau_backup_newest_timestamp_seconds", nil, gauge,
+		"Unix time of the newest restore point in the store, or 0 if the broker knows none.",
+	},
+	backupInterval: {
+		"moldau_backup_interval_seconds", nil, gauge, "Time between automatic restore points, or 0 if they are off.",
+	},
+	backupUncoveredTopics: {
+		"moldau_backup_uncovered_topics", nil, gauge, "Topics whose records are not in the newest restore point.",
+	},
+	backupFailures: {"moldau_backup_failures_total", nil, counter, "Backups that this broker has led and that failed."},
 
 	totalShareFetchRequests: topicMeter("TotalShareFetchRequests", "Partitions in share fetch responses."),
 	failedShareFetchRequests: topicMeter("FailedShareFetchRequests",

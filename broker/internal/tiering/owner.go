@@ -76,9 +76,10 @@ func (m *Manager) CheckOwner(ctx context.Context) error {
 	return nil
 }
 
-// confirmOwner reads the owner objects, claims a store that has none, and then returns the result of CheckWritable.
+// confirmOwner reads the owner objects, claims a store that has none, and then returns the result of CheckWritable. A
+// restore claims no such store, because its URL must be wrong.
 func (m *Manager) confirmOwner(ctx context.Context) error {
-	return m.updateOwner(ctx, func(o *ownership) bool { return o.generation == 0 })
+	return m.updateOwner(ctx, func(o *ownership) bool { return o.generation == 0 && !m.isRestoring() })
 }
 
 // TakeOver makes this cluster the owner of the store, unless it is read-only. The former owner stops writing within

@@ -55,6 +55,8 @@ func (cl *Client) CreateBackup(ctx context.Context) (point storetag.RestorePoint
 			return status.Points[i], nil
 		case failure != nil && failure.ID == id:
 			return point, fmt.Errorf("the backup has failed: %s", failure.Error)
+		case status.StoreError != "":
+			return point, fmt.Errorf("the result of the backup %s is unknown: %s", id, status.StoreError)
 		default:
 			return point, withHint(fmt.Errorf("broker %d no longer knows the backup %s", broker, id),
 				"the broker may have restarted; create another backup")

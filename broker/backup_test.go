@@ -1,0 +1,656 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/backup"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/nodehooks"
+	"moldau.dev/moldau/internal/objstore/memstore"
+)
+
+// These settings restore the newest point without waiting for the heartbeat of the old cluster.
+var (
+	restoreSettings = []string{"moldau.restore.point=latest", "moldau.restore.force=true"}
+	drillSettings   = []string{"moldau.restore.point=latest", "moldau.store.read.only=true"}
+)
+
+// backupSettings spread the coordinators over the brokers.
+var backupSettings = slices.Concat(tierSettings, []string{
+	"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "group.initial.rebalance.delay.ms=0",
+})
+
+func checkErr(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// newBackupNode configures a single node with empty disks and a store, but does not start it.
+func newBackupNode(t *testing.T, store *memstore.Store, overrides ...string) *testNode {
+	ports := reservePorts(t, 2)
+	return &testNode{t: t, cfg: Config{
+		Logger: testLogger(t), Listen: testport.Listen,
+		Internal: nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()},
+		Overrides: slices.Concat([]string{
+			"listeners=PLAINTEXT://" + ports[0] + ",CONTROLLER://" + ports[1], "moldau.http.listener=",
+			"controller.quorum.bootstrap.servers=" + ports[1], "log.dirs=/data",
+		}, backupSettings, overrides),
+	}}
+}
+
+func startBackupNode(t *testing.T, store *memstore.Store, overrides ...string) *testNode {
+	t.Helper()
+	n := newBackupNode(t, store, overrides...)
+	n.start()
+	return n
+}
+
+// startBackupCluster starts three nodes with empty disks, a store and a new cluster ID. The third node takes each step
+// of a backup late, so that transactions have time to commit between the cuts of the brokers.
+func startBackupCluster(t *testing.T, store *memstore.Store, overrides ...string) *testCluster {
+	t.Helper()
+	c := newTestCluster(t, 3, staticVoters, slices.Concat(backupSettings, overrides)...)
+	id := kafka.NewUUID().String()
+	for i := range c.configs {
+		c.configs[i].Environ = []string{"CLUSTER_ID=" + id}
+		c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()}
+	}
+	c.configs[2].Intercept = func(ctx context.Context, r *ClientRequest) Interception {
+		if strings.HasSuffix(r.ClientID, "-backup") {
+			_ = pause.For(ctx, 20*time.Millisecond)
+		}
+		return Interception{}
+	}
+	c.start(0, 1, 2)
+	return c
+}
+
+func createBackup(t *testing.T, client *kgo.Client) storetag.RestorePoint {
+	t.Helper()
+	point, err := admin.New(client, admin.Options{}).CreateBackup(t.Context())
+	checkErr(t, err)
+	return point
+}
+
+func backupStatus(t *testing.T, client *kgo.Client) storetag.BackupStatus {
+	t.Helper()
+	status, err := admin.New(client, admin.Options{}).BackupStatus(t.Context())
+	checkErr(t, err)
+	return status
+}
+
+// readCommitted returns the committed records of a topic. It writes a record to each partition to find the end, which
+// also shows that the partition accepts writes and has no open transaction.
+func readCommitted(t *testing.T, newClient func(...kgo.Opt) *kgo.Client, topic string) (records []*kgo.Record) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	client := newClient(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchMaxWait(100*time.Millisecond))
+	defer client.Close()
+	topics, err := kadm.NewClient(client).ListTopics(ctx, topic)
+	checkErr(t, errors.Join(err, topics.Error()))
+	open, end := len(topics[topic].Partitions), kafka.NewUUID().String()
+	for p := range int32(open) {
+		last := &kgo.Record{Topic: topic, Partition: p, Key: []byte(end), Value: []byte(end)}
+		checkErr(t, client.ProduceSync(ctx, last).FirstErr())
+	}
+	for open > 0 {
+		fetches := client.PollFetches(ctx)
+		checkErr(t, fetches.Err())
+		for _, r := range fetches.Records() {
+			if string(r.Key) == end {
+				open--
+			} else {
+				records = append(records, r)
+			}
+		}
+	}
+	return records
+}
+
+func committedOffset(t *testing.T, client *kgo.Client, group, topic string) (offset int64, ok bool) {
+	t.Helper()
+	offsets, err := kadm.NewClient(client).FetchOffsets(t.Context(), group)
+	if !errors.Is(err, kerr.GroupIDNotFound) {
+		checkErr(t, err)
+	}
+	o, ok := offsets.Lookup(topic, 0)
+	return o.At, ok
+}
+
+func commitOffset(t *testing.T, client *kgo.Client, group, topic string, offset int64) {
+	t.Helper()
+	var offsets kadm.Offsets
+	offsets.AddOffset(topic, 0, offset, -1)
+	checkErr(t, kadm.NewClient(client).CommitAllOffsets(t.Context(), group, offsets))
+}
+
+// copyWithTransactions copies each record of the topic in-NAME to all three partitions of the topics a and b, in one
+// transaction with its offset. It produces the input itself, and counts the commits until ctx ends.
+func copyWithTransactions(ctx context.Context, c *testCluster, name string, commits *atomic.Int64) error {
+	session, err := kgo.NewGroupTransactSession(append(clientOptions(c.addresses...),
+		kgo.TransactionalID(name), kgo.ConsumerGroup(name), kgo.ConsumeTopics("in-"+name),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchMaxWait(100*time.Millisecond))...)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+	input := c.client()
+	for ctx.Err() == nil {
+		err := input.ProduceSync(ctx, &kgo.Record{Topic: "in-" + name}).FirstErr()
+		fetches := session.PollFetches(ctx)
+		if err = errors.Join(err, fetches.Err(), session.Begin()); err == nil {
+			var copies []*kgo.Record
+			for _, r := range fetches.Records() {
+				for i := range int32(6) {
+					copies = append(copies, &kgo.Record{
+						Topic: string('a' + i%2), Partition: i / 2, Key: []byte(name), Value: fmt.Append(nil, r.Offset),
+					})
+				}
+			}
+			err = session.ProduceSync(ctx, copies...).FirstErr()
+		}
+		if err == nil {
+			_, err = session.End(ctx, kgo.TryCommit)
+		}
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+		commits.Add(1)
+	}
+	return nil
+}
+
+// checkCopies fails the test unless exactly the input records below each group's offset have all their six copies.
+func checkCopies(t *testing.T, newClient func(...kgo.Opt) *kgo.Client, workers []string) {
+	t.Helper()
+	copies := map[string]map[int]int{}
+	for _, name := range workers {
+		copies[name] = map[int]int{}
+	}
+	for _, r := range slices.Concat(readCommitted(t, newClient, "a"), readCommitted(t, newClient, "b")) {
+		offset, _ := strconv.Atoi(string(r.Value))
+		copies[string(r.Key)][offset]++
+	}
+	for _, name := range workers {
+		committed, _ := committedOffset(t, newClient(), name, "in-"+name)
+		want := map[int]int{}
+		for offset := range int(committed) {
+			want[offset] = 6
+		}
+		if !maps.Equal(copies[name], want) || committed == 0 {
+			t.Errorf("%s has the offset %d, but the numbers of copies are %v", name, committed, copies[name])
+		}
+		if n := len(readCommitted(t, newClient, "in-"+name)); n < int(committed) {
+			t.Errorf("%s has the offset %d, but its input has %d records", name, committed, n)
+		}
+	}
+}
+
+// Backups run during transactions across several topics and brokers. The cluster then loses all disks, and each point
+// is restored: the newest on three nodes, and the others on one.
+func TestRestorePointsHaveNoPartialTransactions(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	old := startBackupCluster(t, store, "min.insync.replicas=2")
+	client, workers := old.client(), []string{"x", "y", "z"}
+	old.createTopic(client, "a", 3, nil)
+	old.createTopic(client, "b", 3, nil)
+	ctx, stop := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	commits := make([]atomic.Int64, len(workers))
+	for i, name := range workers {
+		old.createTopic(client, "in-"+name, 1, nil)
+		running.Go(func() {
+			if err := copyWithTransactions(ctx, old, name, &commits[i]); err != nil {
+				t.Errorf("a backup has disturbed %s: %v", name, err)
+			}
+		})
+	}
+	var points []storetag.RestorePoint
+	for range 4 {
+		for i := range commits {
+			before := commits[i].Load()
+			eventually(t, "more transactions commit", func() bool { return commits[i].Load() > before })
+		}
+		points = append(points, createBackup(t, client))
+	}
+	stop()
+	running.Wait()
+	for i, n := range old.nodes {
+		old.nodes[i] = nil
+		n.stopAbruptly()
+	}
+	checkCopies(t, startBackupCluster(t, store, restoreSettings...).client, workers)
+	for _, p := range points[:len(points)-1] {
+		n := startBackupNode(t, store, "moldau.restore.point="+p.ID, "moldau.store.read.only=true")
+		checkCopies(t, n.client, workers)
+		if got, want := n.shared.restored.FewerReplicas, p.Covered; !slices.Equal(got, want) {
+			t.Errorf("the report names %v as topics with fewer replicas, want %v", got, want)
+		}
+		n.stop()
+	}
+}
+
+// The broker that leads a backup may die while the others hold their commits.
+func TestHoldOfCommitsExpires(t *testing.T) {
+	t.Parallel()
+	n := startBackupNode(t, memstore.New())
+	n.createTopic("orders", 1, nil)
+	producer := n.client(kgo.TransactionalID("shop"))
+	transact(t, producer, "orders", "tea", 1)
+	hold, err := n.broker.transactions.HoldCommits(t.Context(), 200*time.Millisecond)
+	checkErr(t, err)
+	endTransaction(t, producer, kgo.TryCommit)
+	if hold.Release() {
+		t.Error("the transaction has committed during the hold")
+	}
+}
+
+// A broker stops just before it writes its part. The next attempt finds its partitions on the other brokers.
+func TestBackupSurvivesTheLossOfABroker(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	c := startBackupCluster(t, store)
+	client := c.nodes[0].client()
+	c.createTopic(client, "orders", 3, nil)
+	c.nodes[0].produce("orders", 0, 30, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	var lose sync.Once
+	var stopping sync.WaitGroup
+	lost := c.nodes[1]
+	c.nodes[1] = nil
+	store.SetHook(func(ctx context.Context, op memstore.Op, _ memstore.Phase) {
+		if strings.HasSuffix(op.Key, "/broker-2.0") {
+			lose.Do(func() { stopping.Go(lost.stopAbruptly) })
+			<-ctx.Done()
+		}
+	})
+	createBackup(t, client)
+	stopping.Wait()
+	if records := readCommitted(t, startBackupNode(t, store, drillSettings...).client, "orders"); len(records) != 30 {
+		t.Errorf("got %d records, want 30", len(records))
+	}
+}
+
+func TestRestoreBringsBackMetadataSchemasAndOffsets(t *testing.T) {
+	t.Parallel()
+	ctx, store := t.Context(), memstore.New()
+	secured := []string{withAuthorizer, "super.users=User:ANONYMOUS"}
+	old := startBackupNode(t, store, secured...)
+	old.createTopic("orders", 1, map[string]*string{
+		"retention.ms": new("-1"), "leader.replication.throttled.replicas": new("*"),
+	})
+	old.createTopic("empty", 2, nil)
+	old.createTopic("local", 1, map[string]*string{"remote.storage.enable": new("false")})
+	old.createTopic(kafka.SchemasTopic, 1, map[string]*string{"cleanup.policy": new("compact")})
+	for _, topic := range []string{"orders", "local", kafka.SchemasTopic} {
+		old.produce(topic, 0, 10)
+	}
+	client := old.client()
+	commitOffset(t, client, "billing", "orders", 7)
+	commitOffset(t, client, "billing", "local", 7)
+	commitOffset(t, client, "ahead", "orders", 1000)
+	share := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "queue", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+		Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 4}},
+	}}}
+	binding := acl.Binding{
+		Pattern:   acl.Pattern{Type: kmsg.ACLResourceTypeTopic, Name: "orders", PatternType: acl.Literal},
+		Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Permission: kmsg.ACLPermissionTypeAllow,
+	}
+	_, shareErr := share.RequestWith(ctx, client)
+	_, aclErr := client.Request(ctx, &kmsg.CreateACLsRequest{
+		Creations: []kmsg.CreateACLsRequestCreation{binding.ToCreation()},
+	})
+	_, userErr := old.admin().AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{
+		{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "hush"},
+	})
+	_, quotaErr := old.admin().AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{
+		Entity: kadm.ClientQuotaEntity{{Type: "user", Name: new("alice")}},
+		Ops:    []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1e6}},
+	}})
+	_, configErr := old.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{
+		{Name: "log.cleaner.threads", Value: new("2")},
+	})
+	checkErr(t, errors.Join(shareErr, aclErr, userErr, quotaErr, configErr))
+	point := createBackup(t, client)
+	if want := []string{kafka.SchemasTopic, "empty", "orders"}; !slices.Equal(point.Covered, want) ||
+		len(point.Uncovered) != 1 || point.Uncovered[0].Topic != "local" || point.Groups != 3 {
+		t.Errorf("got the point %+v, want it to cover %v and three groups", point, want)
+	}
+	before := old.meta.metadata.Image()
+	old.produce("orders", 10, 5)
+	old.stop()
+
+	_, err := Start(ctx, newBackupNode(t, store, restoreSettings...).cfg)
+	if err == nil || !strings.Contains(err.Error(), "has ACLs") {
+		t.Errorf("restore without an authorizer: got %v", err)
+	}
+	n := startBackupNode(t, store, append(slices.Concat(restoreSettings, secured), "moldau.store.all.topics=false")...)
+	n.restart() // The same settings restart the restored node.
+	checkContiguous(t, "orders", n.consume("orders", 10), 10)
+	checkContiguous(t, kafka.SchemasTopic, n.consume(kafka.SchemasTopic, 10), 10)
+	if records := readCommitted(t, n.client, "local"); len(records) != 0 {
+		t.Errorf("the topic that is not covered has %d records", len(records))
+	}
+	client = n.client()
+	for _, test := range []struct {
+		group, topic string
+		want         int64
+	}{{"billing", "orders", 7}, {"ahead", "orders", 10}, {"billing", "local", 0}} {
+		if got, ok := committedOffset(t, client, test.group, test.topic); got != test.want || ok != (got > 0) {
+			t.Errorf("%+v: got the offset %d", test, got)
+		}
+	}
+	shares, err := n.broker.groups.SaveShareOffsets(ctx)
+	if err != nil || len(shares) != 1 || len(shares[0].Offsets) != 1 || shares[0].Offsets[0].Offset != 4 {
+		t.Errorf("got the share groups %+v, %v", shares, err)
+	}
+	after := n.meta.metadata.Image()
+	wantConfig := map[string]string{"retention.ms": "-1", "remote.storage.enable": "true"}
+	for description, ok := range map[string]bool{
+		"topic ID":       after.Topic("orders").ID == before.Topic("orders").ID,
+		"topic configs":  maps.Equal(after.TopicConfig("orders"), wantConfig),
+		"cluster config": n.shared.settings.Broker().LogCleanerThreads == 2,
+		"user":           after.ScramCredential(1, "alice") != nil,
+		"quota":          len(slices.Collect(after.ClientQuotas())) == 1,
+		"ACL":            len(slices.Collect(after.ACLs())) == 1,
+		"producer IDs":   after.NextProducerID() > before.NextProducerID()+1_000_000,
+	} {
+		if !ok {
+			t.Errorf("the restore has lost the %s", description)
+		}
+	}
+	if next := createBackup(t, client); !slices.Contains(next.Covered, "orders") {
+		t.Errorf("the next backup covers only %v", next.Covered)
+	}
+}
+
+// The records of a point outlive the deletion of their topic, DeleteRecords and compaction.
+func TestRestorePointKeepsDeletedRecords(t *testing.T) {
+	t.Parallel()
+	ctx, store := t.Context(), memstore.New()
+	old := startBackupNode(t, store)
+	old.createTopic("deleted", 1, nil)
+	old.createTopic("truncated", 1, nil)
+	old.createTopic("compacted", 1, offloadedTopic("cleanup.policy", "compact", "min.cleanable.dirty.ratio", "0.01",
+		"segment.ms", "1"))
+	topics := []string{"deleted", "truncated", "compacted"}
+	for _, topic := range topics {
+		old.produce(topic, 0, 10)
+	}
+	first := createBackup(t, old.client())
+	var all kadm.Offsets
+	all.AddOffset("truncated", 0, 10, -1)
+	_, truncateErr := old.admin().DeleteRecords(ctx, all)
+	_, deleteErr := old.admin().DeleteTopic(ctx, "deleted")
+	checkErr(t, errors.Join(truncateErr, deleteErr))
+	eventually(t, "the tier has dropped the first version of all records", func() bool {
+		old.produce("compacted", 0, 10)
+		consumer := old.client(kgo.ConsumeTopics("compacted"))
+		defer consumer.Close()
+		oldest := consumer.PollRecords(ctx, 1).Records()[0].Offset
+		return oldest >= 10 && old.firstLog("compacted").LocalLogStartOffset() >= 10
+	})
+	eventually(t, "no deletion is pending", func() bool {
+		return !slices.ContainsFunc(old.storeStatus().Partitions, func(p storetag.PartitionStatus) bool {
+			return p.DeleteLagSegments > 0
+		})
+	})
+	createBackup(t, old.client())
+
+	n := startBackupNode(t, store, "moldau.restore.point="+first.ID, "moldau.store.read.only=true")
+	for _, topic := range topics {
+		checkContiguous(t, topic, n.consume(topic, 10), 10)
+	}
+	n = startBackupNode(t, store, drillSettings...)
+	if records := readCommitted(t, n.client, "truncated"); len(records) != 0 {
+		t.Errorf("%d deleted records are back", len(records))
+	}
+	if ends, err := n.admin().ListEndOffsets(ctx, "truncated"); err != nil || ends["truncated"][0].Offset != 11 {
+		t.Errorf("got the end offsets %+v, %v; want the new record at offset 10", ends, err)
+	}
+}
+
+func TestPeriodicBackupsReplaceExpiredOnes(t *testing.T) {
+	t.Parallel()
+	n := startBackupNode(t, memstore.New(), "moldau.backup.interval.ms=0", "moldau.backup.retention.ms=0")
+	client := n.client()
+	first := createBackup(t, client)
+	_, err := n.admin().AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{
+		{Name: "moldau.backup.interval.ms", Value: new("50")},
+	})
+	checkErr(t, err)
+	eventually(t, "a periodic backup has replaced the first one", func() bool {
+		points := backupStatus(t, client).Points
+		if len(points) == 0 {
+			t.Fatal("the newest point was deleted")
+		}
+		return points[len(points)-1].ID != first.ID
+	})
+	recorder := httptest.NewRecorder()
+	n.Handler().ServeHTTP(recorder, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	if text := recorder.Body.String(); !strings.Contains(text, "\nmoldau_backup_interval_seconds 0.05\n") ||
+		strings.Contains(text, "\nmoldau_backup_newest_timestamp_seconds 0\n") {
+		t.Error("the metrics do not show the backups")
+	}
+}
+
+func TestFailedBackupIsReportedAndRemoved(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	n := startBackupNode(t, store)
+	store.SetFaults(memstore.Faults{Inject: func(op memstore.Op) memstore.Fault {
+		if op.Kind == memstore.Create && strings.HasSuffix(op.Key, "manifest.json") {
+			return memstore.FailAfter
+		}
+		return memstore.None
+	}})
+	_, err := admin.New(n.client(), admin.Options{}).CreateBackup(t.Context())
+	status := backupStatus(t, n.client())
+	if err == nil || !strings.Contains(err.Error(), memstore.ErrInjected.Error()) || status.LastFailure == nil {
+		t.Errorf("got the error %v and the status %+v", err, status)
+	}
+	if keys := store.Keys(); slices.ContainsFunc(keys, func(k string) bool { return strings.Contains(k, "restore-") }) {
+		t.Errorf("the point is left: %v", keys)
+	}
+}
+
+// The node stops at each of its requests to the store in turn, until a start completes the restore.
+func TestInterruptedRestoreIsResumed(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	old := startBackupNode(t, store)
+	old.createTopic("orders", 1, nil)
+	old.createTopic(kafka.SchemasTopic, 1, nil)
+	old.produce("orders", 0, 10)
+	old.produce(kafka.SchemasTopic, 0, 10)
+	commitOffset(t, old.client(), "billing", "orders", 7)
+	createBackup(t, old.client())
+	old.stop()
+
+	n := newBackupNode(t, store, restoreSettings...)
+	for limit := int64(1); n.Node == nil; limit++ {
+		ctx, interrupt := context.WithCancel(t.Context())
+		var requests atomic.Int64
+		store.SetHook(func(opCtx context.Context, _ memstore.Op, phase memstore.Phase) {
+			if phase == memstore.After && requests.Add(1) == limit {
+				interrupt()
+			}
+		})
+		var err error
+		if n.Node, err = Start(ctx, n.cfg); err != nil && !errors.Is(err, context.Canceled) {
+			t.Fatalf("interrupted at request %d: %v", limit, err)
+		}
+		interrupt()
+	}
+	t.Cleanup(n.stop)
+	checkContiguous(t, "orders", n.consume("orders", 10), 10)
+	if records := readCommitted(t, n.client, kafka.SchemasTopic); len(records) != 10 {
+		t.Errorf("got %d schemas, want 10", len(records))
+	}
+	if got, _ := committedOffset(t, n.client(), "billing", "orders"); got != 7 {
+		t.Errorf("got the offset %d, want 7", got)
+	}
+}
+
+func TestClientsAreKeptOutDuringARestore(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	createBackup(t, startBackupNode(t, store).client())
+	n := newBackupNode(t, store, append([]string{"moldau.restore.brokers=2"}, drillSettings...)...)
+	resolved, err := n.cfg.resolve()
+	checkErr(t, err)
+	node := &Node{shared: newSharedServer(resolved)}
+	ctx, stop := context.WithCancel(t.Context())
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	defer stop()
+	starting.Go(func() {
+		if err := node.start(ctx); !errors.Is(err, context.Canceled) {
+			t.Errorf("the start has ended with %v", err)
+		}
+		_ = node.Shutdown(ctx)
+	})
+	eventually(t, "/readyz explains the wait", func() bool {
+		return strings.Contains(fmt.Sprint(node.shared.health.Readiness()), "only 1 of 2 brokers")
+	})
+	address := resolved.static.Broker.Listeners[0].Address()
+	for clientID, admitted := range map[string]bool{"billing": false, "broker-2-fetcher-0": true} {
+		_, err := peer.DoOnce(ctx, peer.Options{ClientID: clientID}, address, kmsg.NewPtrMetadataRequest())
+		if (err == nil) != admitted {
+			t.Errorf("request of %s: got the error %v", clientID, err)
+		}
+	}
+}
+
+func TestRestoreIsRefused(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	old := startBackupNode(t, store)
+	old.createTopic("orders", 1, nil)
+	refused := func(cfg Config, want string) {
+		t.Helper()
+		node, err := Start(t.Context(), cfg)
+		if err == nil {
+			_ = node.Shutdown(t.Context())
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+	empty := memstore.New()
+	refused(newBackupNode(t, empty, restoreSettings...).cfg, "has no restore point")
+	if keys := empty.Keys(); len(keys) > 0 {
+		t.Errorf("a restore from a wrong URL has written %v", keys)
+	}
+	point := createBackup(t, old.client())
+	refused(newBackupNode(t, store, "moldau.restore.point=yesterday").cfg, `no restore point "yesterday"`)
+	// Renew the heartbeat before each read, because the old cluster does so only every few seconds.
+	view := store.NewClient()
+	view.SetHook(func(context.Context, memstore.Op, memstore.Phase) {
+		store.Put("_moldau/heartbeat", time.Now().AppendFormat(nil, time.RFC3339Nano))
+	})
+	refused(newBackupNode(t, view, "moldau.restore.point=latest").cfg, "still running")
+	sameID := newBackupNode(t, store, restoreSettings...).cfg
+	sameID.Environ = []string{"CLUSTER_ID=" + old.ClusterID()}
+	refused(sameID, "another cluster ID")
+	store.Damage("_moldau/restore-points/"+point.ID+"/metadata.0", 3)
+	refused(newBackupNode(t, store, restoreSettings...).cfg, "wrong checksum")
+	createBackup(t, old.client()) // The old cluster still owns the store.
+	old.stop()
+	old.cfg.Overrides = append(old.cfg.Overrides, restoreSettings...)
+	refused(old.cfg, "empty log directories")
+}
+
+func TestDrillDoesNotWriteToTheStore(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	old := startBackupNode(t, store)
+	old.createTopic("orders", 1, nil)
+	old.produce("orders", 0, 10)
+	createBackup(t, old.client())
+	view := store.NewClient()
+	view.SetHook(func(_ context.Context, op memstore.Op, _ memstore.Phase) {
+		if op.Kind != memstore.Open && op.Kind != memstore.List {
+			t.Errorf("the drill has sent the request %+v", op)
+		}
+	})
+	n := startBackupNode(t, view, drillSettings...)
+	if records := readCommitted(t, n.client, "orders"); len(records) != 10 {
+		t.Errorf("got %d records, want 10", len(records))
+	}
+	if _, err := admin.New(n.client(), admin.Options{}).CreateBackup(t.Context()); err == nil {
+		t.Error("the drill has created a backup")
+	}
+}
+
+func TestBackupCallsNeedPermissions(t *testing.T) {
+	t.Parallel()
+	n := startBackupNode(t, memstore.New(), securedSettings()...)
+	root, alice := n.client(loginAs("root")), n.client(loginAs("alice"))
+	_, err := kadm.NewClient(root).CreateTopic(t.Context(), 1, 1, nil, "secret")
+	checkErr(t, err)
+	createBackup(t, root)
+	requests := map[string]*kmsg.DescribeClusterRequest{
+		"describe": storetag.DescribeBackups.NewRequest(struct{}{}),
+		"start":    storetag.StartBackup.NewRequest(struct{}{}),
+		"step":     backup.Step.NewRequest(backup.StepArgs{}),
+		"load":     backup.Load.NewRequest(backup.LoadArgs{}),
+	}
+	allowed := func() (names []string) {
+		for name, req := range requests {
+			resp, err := req.RequestWith(t.Context(), alice)
+			checkErr(t, err)
+			if resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code {
+				names = append(names, name)
+			}
+		}
+		return slices.Sorted(slices.Values(names))
+	}
+	if got := allowed(); len(got) > 0 {
+		t.Errorf("a user without permissions may call %v", got)
+	}
+	for _, test := range []struct {
+		operation kmsg.ACLOperation
+		want      []string
+	}{{kmsg.ACLOperationDescribe, []string{"describe"}}, {kmsg.ACLOperationAlter, []string{"describe", "start"}}} {
+		_, err := kadm.NewClient(root).CreateACLs(t.Context(),
+			kadm.NewACLs().Allow("User:alice").Clusters().Operations(test.operation))
+		checkErr(t, err)
+		if got := allowed(); !slices.Equal(got, test.want) {
+			t.Errorf("a user with %v may call %v, want %v", test.operation, got, test.want)
+		}
+	}
+	if got := backupStatus(t, alice).Points[0].Covered; len(got) > 0 {
+		t.Errorf("the status reveals the topics %v", got)
+	}
+}

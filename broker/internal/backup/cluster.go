@@ -1,0 +1,99 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+)
+
+// unfencedBrokers returns the sorted IDs of the brokers that can lead partitions.
+func unfencedBrokers(image *metadata.Image) (ids []kafka.NodeID) {
+	for b := range image.Brokers() {
+		if !b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// isResponsible reports whether this broker runs the periodic backups and the restore. Two brokers can briefly believe
+// so at the same time, which is safe.
+func (s *Service) isResponsible(image *metadata.Image) bool {
+	ids := unfencedBrokers(image)
+	return len(ids) > 0 && ids[0] == s.opts.NodeID
+}
+
+// callAll runs a method on the brokers concurrently, and returns their results in the same order. On this broker, it
+// calls local instead of using the network.
+func callAll[Args, Result any](
+	ctx context.Context, s *Service, brokers []kafka.NodeID, method storetag.Method[Args, Result], args Args,
+	local func(context.Context, Args) (Result, error),
+) ([]Result, error) {
+	call := func(id kafka.NodeID) (result Result, _ error) {
+		if id == s.opts.NodeID {
+			return local(ctx, args)
+		}
+		resp, err := s.brokers.Do(ctx, id, method.NewRequest(args))
+		if err != nil {
+			// Close the connection, or later calls would wait behind a request that may never get a response.
+			s.brokers.Disconnect(func(node kafka.NodeID) bool { return node == id })
+			return result, err
+		}
+		return method.ResultOf(resp)
+	}
+	results := make([]Result, len(brokers))
+	var calls errgroup.Group
+	for i, id := range brokers {
+		calls.Go(func() (err error) {
+			if results[i], err = call(id); err != nil {
+				return fmt.Errorf("broker %d: %w", id, err)
+			}
+			return nil
+		})
+	}
+	return results, calls.Wait()
+}
+
+// await returns the first metadata image that satisfies a condition, once this broker has applied it.
+func (s *Service) await(ctx context.Context, condition func(*metadata.Image) bool) (*metadata.Image, error) {
+	for {
+		image := s.opts.Metadata.Image()
+		if condition(image) {
+			return image, s.opts.Metadata.WaitOffset(ctx, image.Offset())
+		}
+		if err := s.opts.Metadata.WaitOffset(ctx, image.Offset()+1); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// currentImage returns an image with all metadata that was committed before the call.
+//
+// A read would not suffice, because a former active controller may respond to it. So currentImage writes: it allocates
+// a block of producer IDs, which every broker may do, and waits for that record. There are enough IDs to waste some.
+func (s *Service) currentImage(ctx context.Context) (*metadata.Image, error) {
+	resp, err := s.allocateProducerIDs(ctx, kmsg.Tags{})
+	if err != nil {
+		return nil, fmt.Errorf("reach the active controller: %w", err)
+	}
+	return s.await(ctx, func(image *metadata.Image) bool {
+		return image.NextProducerID() > kafka.ProducerID(resp.ProducerIDStart)
+	})
+}
+
+func (s *Service) allocateProducerIDs(ctx context.Context, tags kmsg.Tags) (*kmsg.AllocateProducerIDsResponse, error) {
+	resp, err := s.opts.Controller.AllocateProducerIDs(ctx, &kmsg.AllocateProducerIDsRequest{
+		BrokerID: int32(s.opts.NodeID), BrokerEpoch: int64(s.opts.BrokerEpoch()), UnknownTags: tags,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return resp, kerr.ErrorForCode(resp.ErrorCode)
+}

@@ -1,0 +1,215 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/restorepoint"
+)
+
+// The old cluster may have run long after the restore point, and its clients may reach the new one. A restore leaves
+// these gaps, so that the IDs and epochs that those clients know are not used again.
+const (
+	producerIDGap  = 1 << 32
+	leaderEpochGap = 10_000
+)
+
+// content is the decoded content of a restore point. Its part is the union of the brokers' parts.
+type content struct {
+	*restorepoint.Manifest
+	part
+	// image is the metadata of the old cluster.
+	image *metadata.Image
+}
+
+// readContent downloads and verifies all objects of a point.
+func readContent(ctx context.Context, catalog *restorepoint.Catalog, m *restorepoint.Manifest) (*content, error) {
+	c := &content{Manifest: m}
+	data, err := catalog.Read(ctx, m.ID, m.Metadata)
+	if err != nil {
+		return nil, err
+	}
+	if c.image, err = decodeMetadata(data); err != nil {
+		return nil, undecodable(m.Metadata, err)
+	}
+	for _, object := range m.Parts {
+		p, err := readPart(ctx, catalog, m.ID, object)
+		if err != nil {
+			return nil, err
+		}
+		c.partitions = append(c.partitions, p.partitions...)
+		c.groups = append(c.groups, p.groups...)
+		c.schemas = append(c.schemas, p.schemas...)
+	}
+	return c, nil
+}
+
+func readPart(ctx context.Context, catalog *restorepoint.Catalog, id string, o restorepoint.Object) (part, error) {
+	data, err := catalog.Read(ctx, id, o)
+	if err != nil {
+		return part{}, err
+	}
+	p, err := decodePart(data)
+	if err != nil {
+		return part{}, undecodable(o, err)
+	}
+	return p, nil
+}
+
+func undecodable(o restorepoint.Object, cause error) error {
+	return fmt.Errorf("%w: the object %s cannot be decoded: %w", restorepoint.ErrDamaged, o.Name, cause)
+}
+
+func decodeMetadata(data []byte) (*metadata.Image, error) {
+	records, err := metadata.DecodeAll(data)
+	if err != nil {
+		return nil, err
+	}
+	delta := metadata.NewDelta(metadata.EmptyImage())
+	for _, r := range records {
+		if err := delta.Replay(r); err != nil {
+			return nil, err
+		}
+	}
+	return delta.Apply(0, 0), nil
+}
+
+// topicRecords returns the records that import the topics, the configs and the producer IDs into a cluster with the
+// given settings. The controller replaces the replicas.
+func (c *content) topicRecords(settings *config.Broker) []metadata.Record {
+	records := []metadata.Record{&metadata.ProducerIDsRecord{
+		BrokerID: kafka.NoNode, BrokerEpoch: -1, NextProducerID: c.image.NextProducerID() + producerIDGap,
+	}}
+	cuts := indexPartitions(c.partitions)
+	var stayTiered []metadata.Record
+	for t := range c.image.Topics() {
+		if isRebuilt(t.Name) {
+			continue
+		}
+		records = append(records, &metadata.TopicRecord{Name: t.Name, TopicID: t.ID})
+		for index, p := range t.Partitions() {
+			r := &metadata.PartitionRecord{
+				TopicID: t.ID, PartitionID: index, LeaderEpoch: p.LeaderEpoch + leaderEpochGap,
+				Replicas: p.Replicas[:max(p.ReplicationFactor(), 0)],
+			}
+			if cuts[partitionID{t.ID, index}].End > 0 {
+				r.LeaderRecoveryState = metadata.LeaderRecovering // The leader then starts its log from the store.
+			}
+			records = append(records, r)
+		}
+		_, isTiered := cuts[partitionID{t.ID, 0}]
+		if isTiered && !settings.ResolveTopic(c.image.TopicConfig(t.Name)).Tier.Enabled {
+			stayTiered = append(stayTiered, &metadata.ConfigRecord{
+				ResourceType: metadata.ResourceTopic, ResourceName: t.Name, Name: "remote.storage.enable",
+				Value: new("true"),
+			})
+		}
+	}
+	for record := range c.image.Records() {
+		if r, ok := record.(*metadata.ConfigRecord); ok && isImported(r) {
+			records = append(records, r)
+		}
+	}
+	return append(records, stayTiered...)
+}
+
+// isImported reports whether a config applies to the new cluster. Throttles belong to reassignments of the old one.
+func isImported(r *metadata.ConfigRecord) bool {
+	isThrottle := strings.Contains(r.Name, ".replication.throttled.")
+	return !isThrottle && (r.ResourceType != metadata.ResourceTopic || !isRebuilt(r.ResourceName))
+}
+
+// accessRecords returns the records of the users, ACLs and quotas.
+func (c *content) accessRecords() (records []metadata.Record) {
+	for r := range c.image.Records() {
+		switch r.(type) {
+		case *metadata.UserScramCredentialRecord, *metadata.AccessControlEntryRecord, *metadata.ClientQuotaRecord:
+			records = append(records, r)
+		}
+	}
+	return records
+}
+
+func (c *content) hasACLs() bool {
+	for range c.image.ACLs() {
+		return true
+	}
+	return false
+}
+
+// replicationFactor returns the replication factor of a topic's first partition, or 0 if there is no such topic.
+func replicationFactor(image *metadata.Image, topic string) int {
+	if p := image.Partition(kafka.TopicPartition{Topic: topic}); p != nil {
+		return p.ReplicationFactor()
+	}
+	return 0
+}
+
+// report describes the restore of the point into a cluster with the given metadata.
+func (c *content) report(restored *metadata.Image) *restorepoint.Report {
+	r := &restorepoint.Report{Point: c.RestorePoint}
+	for t := range c.image.Topics() {
+		if !isRebuilt(t.Name) && replicationFactor(restored, t.Name) < replicationFactor(c.image, t.Name) {
+			r.FewerReplicas = append(r.FewerReplicas, t.Name)
+		}
+	}
+	return r
+}
+
+// Kept returns the predicate of tiering.Options.Kept. The predicate keeps all segments if the store cannot be listed.
+//
+// An outdated catalog is good enough to keep a segment, but a deletion needs a listing that began after the segment
+// entered the state DeleteStarted. A point that the store lists late was announced to this broker before any cut.
+func Kept(ctx context.Context, catalog *restorepoint.Catalog) func(remotemeta.Partition, *remotemeta.Segment) bool {
+	refresh := sync.OnceValue(func() error { return catalog.Refresh(ctx) })
+	return func(_ remotemeta.Partition, s *remotemeta.Segment) bool {
+		created, deleted := time.UnixMilli(s.CreatedMs), time.UnixMilli(s.UpdatedMs)
+		return catalog.Needs(created, deleted) || refresh() != nil || catalog.Needs(created, deleted)
+	}
+}
+
+// Referenced implements tiering.Options.Referenced. It fails if a point is damaged, because the segments of that point
+// would otherwise count as orphans.
+func Referenced(
+	ctx context.Context, catalog *restorepoint.Catalog, each func(remotemeta.Partition, *remotemeta.Segment),
+) error {
+	if err := catalog.Refresh(ctx); err != nil {
+		return err
+	}
+	for _, point := range catalog.Points() {
+		if point.Damage != nil {
+			return point.Damage
+		}
+		if point.Manifest == nil {
+			continue
+		}
+		c, err := readContent(ctx, catalog, point.Manifest)
+		if errors.Is(err, restorepoint.ErrDamaged) && wasDeleted(ctx, catalog, point.ID) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		for _, p := range c.partitions {
+			for _, segment := range p.Segments {
+				each(p.Partition, segment)
+			}
+		}
+	}
+	return nil
+}
+
+// wasDeleted reports whether the manifest of a point is known to be gone.
+func wasDeleted(ctx context.Context, catalog *restorepoint.Catalog, id string) bool {
+	return catalog.Refresh(ctx) == nil && !slices.ContainsFunc(catalog.Points(), func(p restorepoint.Point) bool {
+		return p.ID == id && p.Manifest != nil
+	})
+}

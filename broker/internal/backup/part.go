@@ -1,0 +1,114 @@
+package backup
+
+import (
+	"fmt"
+
+	"moldau.dev/moldau/broker/internal/base/flex"
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/tiering"
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// part is what one broker contributes to a restore point. It has the encoding of Kafka's flexible messages.
+type part struct {
+	partitions []tiering.CutPartition
+	groups     []group.Saved
+	// schemas holds the partitions of _schemas, which is not tiered.
+	schemas []copiedPartition
+}
+
+// copiedPartition holds all records of a partition, without their offsets.
+type copiedPartition struct {
+	partition int32
+	records   []copiedRecord
+}
+
+type copiedRecord struct {
+	timestampMs int64
+	key, value  []byte
+	headers     []record.Header
+}
+
+func (p *part) encode() []byte {
+	c := flex.Encoder(nil)
+	p.code(&c)
+	return c.Buffer()
+}
+
+func decodePart(data []byte) (p part, _ error) {
+	c := flex.Decoder(data)
+	p.code(&c)
+	if c.Err() == nil && len(c.Buffer()) > 0 {
+		return p, fmt.Errorf("%d bytes follow the end", len(c.Buffer()))
+	}
+	return p, c.Err()
+}
+
+// code encodes or decodes the part. The numbers are the smallest sizes of the array elements.
+func (p *part) code(c *flex.Codec) {
+	flex.Array(c, &p.partitions, 43, func(cut *tiering.CutPartition) { codePartition(c, cut) })
+	flex.Array(c, &p.groups, 4, func(g *group.Saved) { codeGroup(c, g) })
+	flex.Array(c, &p.schemas, 6, func(copied *copiedPartition) {
+		c.Int32(&copied.partition)
+		flex.Array(c, &copied.records, 11, func(r *copiedRecord) { r.code(c) })
+		c.Tags()
+	})
+	c.Tags()
+}
+
+func codePartition(c *flex.Codec, p *tiering.CutPartition) {
+	c.String(&p.Topic)
+	c.UUID(&p.TopicID)
+	c.Int32(&p.Partition.Partition)
+	c.Int32((*int32)(&p.LeaderEpoch))
+	c.Int64((*int64)(&p.LogStart))
+	c.Int64((*int64)(&p.End))
+	flex.Array(c, &p.Segments, 60, func(segment **remotemeta.Segment) {
+		if !c.Decoding() {
+			c.Bytes(new(remotemeta.Record{Partition: p.Partition, Segment: **segment}.AppendTo(nil)))
+			return
+		}
+		var value []byte
+		c.Bytes(&value)
+		r, _, err := remotemeta.Decode(value)
+		if err == nil && (r.Update || r.Partition != p.Partition) {
+			err = fmt.Errorf("a record of %v does not describe one of its segments", p.Partition)
+		}
+		if err != nil {
+			c.Fail(err)
+		}
+		*segment = new(r.Segment)
+	})
+	c.Tags()
+}
+
+func codeGroup(c *flex.Codec, g *group.Saved) {
+	c.String(&g.Group)
+	c.Bool(&g.IsShare)
+	flex.Array(c, &g.Offsets, 33, func(o *group.SavedOffset) {
+		c.UUID(&o.TopicID)
+		c.Int32(&o.Partition)
+		c.Int64((*int64)(&o.Offset))
+		c.Int32((*int32)(&o.LeaderEpoch))
+		c.String(&o.Metadata)
+	})
+	c.Tags()
+}
+
+func (r *copiedRecord) code(c *flex.Codec) {
+	c.Int64(&r.timestampMs)
+	codeNullableBytes(c, &r.key)
+	codeNullableBytes(c, &r.value)
+	flex.Array(c, &r.headers, 2, func(h *record.Header) {
+		c.String(&h.Key)
+		codeNullableBytes(c, &h.Value)
+	})
+}
+
+func codeNullableBytes(c *flex.Codec, b *[]byte) {
+	present := *b != nil
+	if c.Bool(&present); present {
+		c.Bytes(b)
+	}
+}

@@ -1,0 +1,369 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/tiering"
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/restorepoint"
+)
+
+// waitTimeout is the time after which a restore logs what it is waiting for.
+const waitTimeout = 15 * time.Second
+
+// IsRestoring reports whether a restore is in progress, or the settings ask for one that has not begun.
+func IsRestoring(image *metadata.Image, settings *config.Broker) bool {
+	stage := image.Restore().Stage
+	return stage != metadata.RestoreComplete && (stage != 0 || settings.Backup.RestorePoint != "")
+}
+
+// CheckRestore returns an error if a broker's settings for a restore do not fit the state of its cluster.
+func CheckRestore(image *metadata.Image, settings *config.Broker) error {
+	const hint = "start all nodes with empty log directories"
+	state, wanted := image.Restore(), settings.Backup.RestorePoint
+	if state.Stage != 0 && wanted != "" && wanted != config.LatestRestorePoint && wanted != state.Point {
+		return fmt.Errorf("cannot restore the point %s, because this cluster was created from the point %s: %s",
+			wanted, state.Point, hint)
+	}
+	switch topic := image.TopicThatPreventsRestore(settings.AuditTopic); {
+	case !IsRestoring(image, settings):
+	case !settings.Store.Enabled:
+		return errors.New("a restore needs the store that has the restore points: set moldau.store.url")
+	case state.Stage == 0 && topic != nil:
+		return fmt.Errorf("a restore creates a new cluster, but this one has topics, such as %s: %s; "+
+			"to run the existing cluster, use 'moldau start' without moldau.restore.point", topic.Name, hint)
+	case state.Stage != 0 && state.ReadOnly != settings.Store.ReadOnly:
+		return fmt.Errorf("the restore began with moldau.store.read.only=%t: set that value again, or %s",
+			state.ReadOnly, hint)
+	}
+	return nil
+}
+
+// permanentError is a failure of a restore that a retry cannot fix.
+type permanentError struct{ error }
+
+func (e permanentError) Unwrap() error { return e.error }
+
+// restoreState is a broker's memory during a restore.
+type restoreState struct {
+	// loading is held during Load.
+	loading sync.Mutex
+
+	mu sync.Mutex // mu guards content.
+	// content caches the point that is being restored.
+	content *content
+}
+
+// restorer runs a restore on one broker.
+type restorer struct {
+	*Service
+	// setPhase shows what the restore is doing.
+	setPhase func(string)
+}
+
+// Restore returns when the cluster's restore is complete. While this broker is responsible, it takes the steps itself.
+// It calls setPhase with a description of the current step. It retries all errors that may be transient.
+func (s *Service) Restore(ctx context.Context, setPhase func(string)) (*restorepoint.Report, error) {
+	r := restorer{s, func(phase string) { setPhase("restoring the cluster from a backup: " + phase) }}
+	for retry := 0; ; {
+		r.setPhase("waiting for the broker with the lowest ID, which leads the restore")
+		image, err := s.await(ctx, func(image *metadata.Image) bool {
+			return s.isResponsible(image) || image.Restore().Stage == metadata.RestoreComplete
+		})
+		if err != nil {
+			return nil, err
+		}
+		if image.Restore().Stage == metadata.RestoreComplete {
+			return r.finish(ctx, image), nil
+		}
+		err = r.whileResponsible(ctx, func(ctx context.Context) error { return r.advance(ctx, image.Restore()) })
+		switch _, isPermanent := errors.AsType[permanentError](err); {
+		case err == nil:
+			retry = 0
+			continue
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case isPermanent, errors.Is(err, restorepoint.ErrDamaged):
+			return nil, fmt.Errorf("cannot restore from %v: %w", s.opts.Tier.Store(), err)
+		}
+		s.opts.Logger.Warn("The restore is not complete yet; it continues", "reason", err)
+		r.setPhase(err.Error())
+		if err := pause.For(ctx, min(retryBackoff.Delay(retry), time.Second)); err != nil {
+			return nil, err
+		}
+		retry++
+	}
+}
+
+// whileResponsible runs f. If another broker becomes responsible, it cancels f and returns nil.
+func (r restorer) whileResponsible(ctx context.Context, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	replaced := make(chan bool)
+	go func() {
+		_, err := r.await(ctx, func(image *metadata.Image) bool { return !r.isResponsible(image) })
+		cancel()
+		replaced <- err == nil
+	}()
+	err := f(ctx)
+	cancel()
+	if <-replaced {
+		return nil
+	}
+	return err
+}
+
+// advance takes the restore to its next stage.
+func (r restorer) advance(ctx context.Context, state metadata.Restore) error {
+	if state.Stage == 0 {
+		return r.begin(ctx)
+	}
+	c, err := r.read(ctx, state.Point)
+	if err != nil {
+		return err
+	}
+	state.Stage++
+	if state.Stage == metadata.RestoreHasTopics {
+		if err := r.importSegments(ctx, c); err != nil {
+			return err
+		}
+		return r.commit(ctx, state, c.topicRecords(r.opts.Config()))
+	}
+	if err := r.loadEverywhere(ctx, c); err != nil {
+		return err
+	}
+	// The ACLs come last, so that they cannot deny a step of the restore.
+	return r.commit(ctx, state, c.accessRecords())
+}
+
+// begin chooses the point and makes sure that the old cluster has stopped. It changes nothing before it has succeeded.
+func (r restorer) begin(ctx context.Context) error {
+	settings := r.opts.Config()
+	c, err := r.choose(ctx)
+	if err != nil {
+		return permanentError{err}
+	}
+	if err := r.awaitBrokers(ctx, c); err != nil {
+		return err
+	}
+	if !settings.Backup.RestoreForce && !settings.Store.ReadOnly {
+		r.setPhase("checking that the old cluster has stopped")
+		if err := tiering.AwaitAbandoned(ctx, r.opts.Tier.Store(), r.opts.Logger); err != nil {
+			return permanentError{err}
+		}
+		// The old cluster may have completed another point before it stopped.
+		if c, err = r.choose(ctx); err != nil {
+			return permanentError{err}
+		}
+	}
+	r.opts.Logger.Info("Restoring the cluster", "store", r.opts.Tier.Store().String(), "point", c.ID,
+		"topics", len(c.Covered), "partitions", c.Partitions)
+	return r.commit(ctx,
+		metadata.Restore{Point: c.ID, Stage: metadata.RestoreStarted, ReadOnly: settings.Store.ReadOnly}, nil)
+}
+
+// choose returns the point that moldau.restore.point selects, if this cluster can restore it.
+func (r restorer) choose(ctx context.Context) (*content, error) {
+	r.setPhase("reading the restore point")
+	settings := r.opts.Config()
+	id := settings.Backup.RestorePoint
+	if id == config.LatestRestorePoint {
+		if err := r.opts.Catalog.Refresh(ctx); err != nil {
+			return nil, err
+		}
+		points := r.opts.Catalog.Describe()
+		if len(points) == 0 {
+			return nil, errors.New("the store has no restore point: check the URL, including its prefix")
+		}
+		id = points[0].ID
+	}
+	c, err := r.read(ctx, id)
+	switch {
+	case errors.Is(err, restorepoint.ErrDamaged):
+		return nil, fmt.Errorf("%w; list the others with 'moldau backup list URL', and choose one with --point", err)
+	case err != nil:
+		return nil, err
+	case c.ClusterID == r.opts.ClusterID:
+		return nil, fmt.Errorf("the new cluster has the ID %s of the old one, so the store could not tell them apart: "+
+			"start with empty log directories and another cluster ID", c.ClusterID)
+	case c.hasACLs() && !settings.HasAuthorizer && !r.opts.IgnoresACLs:
+		return nil, errors.New("the restore point has ACLs, but this broker has no authorizer: " +
+			"set authorizer.class.name=" + config.StandardAuthorizer + " and super.users; or, only if every client " +
+			"that reaches the listeners may do everything, set authorizer.class.name= without a value")
+	}
+	return c, nil
+}
+
+// read returns the content of a complete point.
+func (s *Service) read(ctx context.Context, id string) (*content, error) {
+	s.restoring.mu.Lock()
+	defer s.restoring.mu.Unlock()
+	if c := s.restoring.content; c != nil && c.ID == id {
+		return c, nil
+	}
+	s.opts.Catalog.Announce(id)
+	if err := s.opts.Catalog.Refresh(ctx); err != nil {
+		return nil, err
+	}
+	points := s.opts.Catalog.Points()
+	i := slices.IndexFunc(points, func(p restorepoint.Point) bool { return p.ID == id })
+	switch {
+	case i >= 0 && points[i].Damage != nil:
+		return nil, points[i].Damage
+	case i < 0 || points[i].Manifest == nil:
+		return nil, permanentError{
+			fmt.Errorf("the store has no restore point %q: 'moldau backup list URL' shows the existing ones", id),
+		}
+	}
+	c, err := readContent(ctx, s.opts.Catalog, points[i].Manifest)
+	s.restoring.content = c
+	return c, err
+}
+
+// awaitBrokers waits for the brokers on which the partitions are to be placed.
+func (r restorer) awaitBrokers(ctx context.Context, c *content) error {
+	settings := r.opts.Config()
+	wanted := settings.Backup.RestoreBrokers
+	if wanted == 0 && settings.IsController {
+		wanted = max(len(settings.Voters), len(settings.BootstrapServers))
+	} else if wanted == 0 {
+		for t := range c.image.Topics() {
+			wanted = max(wanted, replicationFactor(c.image, t.Name))
+		}
+	}
+	_, err := r.awaitCluster(ctx, func(image *metadata.Image) error {
+		if n := len(unfencedBrokers(image)); n < wanted {
+			return fmt.Errorf("only %d of %d brokers are running: start the others, or set --broker-count "+
+				"(moldau.restore.brokers)", n, wanted)
+		}
+		return nil
+	})
+	return err
+}
+
+// awaitCluster returns the first image for which obstacle returns nil. After waitTimeout, it returns the obstacle.
+func (r restorer) awaitCluster(ctx context.Context, obstacle func(*metadata.Image) error) (*metadata.Image, error) {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	var last error
+	image, err := r.await(ctx, func(image *metadata.Image) bool {
+		if last = obstacle(image); last != nil {
+			r.setPhase(last.Error())
+		}
+		return last == nil
+	})
+	if last != nil {
+		return nil, last
+	}
+	return image, err
+}
+
+// importSegments takes over the store, and makes the segments of the point known to the cluster.
+func (r restorer) importSegments(ctx context.Context, c *content) error {
+	if err := r.awaitBrokers(ctx, c); err != nil {
+		return err
+	}
+	r.setPhase("importing the segments and topics")
+	if err := r.opts.Tier.TakeOver(ctx); err != nil {
+		return err
+	}
+	if err := r.opts.Tier.Import(ctx, c.partitions); err != nil {
+		return err
+	}
+	return r.flush(ctx)
+}
+
+// loadEverywhere waits until the leaders serve the restored records, and then makes all brokers run Load.
+func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
+	if len(c.groups) > 0 {
+		if err := r.opts.CreateTopic(ctx, kafka.ConsumerOffsetsTopic); err != nil {
+			return err
+		}
+	}
+	if _, err := r.currentImage(ctx); err != nil {
+		return err
+	}
+	before, err := r.awaitCluster(ctx, checkRecovered)
+	if err != nil {
+		return err
+	}
+	r.setPhase("importing the schemas and group offsets")
+	args := LoadArgs{MetadataOffset: before.Offset()}
+	if _, err := callAll(ctx, r.Service, unfencedBrokers(before), Load, args, r.Load); err != nil {
+		return err
+	}
+	after, err := r.currentImage(ctx)
+	if err != nil {
+		return err
+	}
+	return leadersOf(before, nil).checkUnchanged(leadersOf(after, nil))
+}
+
+// checkRecovered returns an error unless all partitions have a leader that has started its log.
+func checkRecovered(image *metadata.Image) error {
+	var waiting []kafka.TopicPartition
+	for t := range image.Topics() {
+		for index, p := range t.Partitions() {
+			if p.Leader == kafka.NoNode || p.LeaderRecoveryState == metadata.LeaderRecovering {
+				waiting = append(waiting, kafka.TopicPartition{Topic: t.Name, Partition: index})
+			}
+		}
+	}
+	return partitionsError("the leaders of these partitions have not loaded them from the store", waiting)
+}
+
+// commit makes the controller enter the next stage and import the records, and waits until this broker has seen that.
+func (r restorer) commit(ctx context.Context, next metadata.Restore, records []metadata.Record) error {
+	var tags kmsg.Tags
+	tags.Set(extension.RestoreTag, metadata.EncodeAll(slices.Insert(records, 0, metadata.Record(next.Record()))))
+	resp, err := r.allocateProducerIDs(ctx, tags)
+	switch {
+	case errors.Is(err, kerr.InvalidRequest):
+		return permanentError{fmt.Errorf("the active controller has rejected the restore; see its log: %w", err)}
+	case err != nil:
+		return err
+	case resp.UnknownTags.Len() == 0:
+		return permanentError{errors.New("the active controller does not support restores: run the same version of " +
+			"Moldau on all nodes")}
+	}
+	_, err = r.await(ctx, func(image *metadata.Image) bool { return image.Restore().Stage >= next.Stage })
+	return err
+}
+
+// finish logs and returns the report of a complete restore. It returns nil if the point cannot be read.
+func (r restorer) finish(ctx context.Context, image *metadata.Image) *restorepoint.Report {
+	id, log := image.Restore().Point, r.opts.Logger
+	c, err := r.read(ctx, id)
+	if err != nil {
+		log.Warn("The restore is complete, but its restore point cannot be described", "point", id, "error", err)
+		return nil
+	}
+	r.restoring.mu.Lock()
+	r.restoring.content = nil
+	r.restoring.mu.Unlock()
+	report := c.report(image)
+	log.Info("The restore is complete", "point", id, "time", human.Time(c.Time),
+		"age", human.Duration(time.Since(c.Time)), "topics", abbreviate(c.Covered), "groups", c.Groups)
+	if len(c.Uncovered) > 0 {
+		log.Warn("The restore point does not cover some topics, so they are empty",
+			"topics", abbreviate(uncoveredNames(&c.RestorePoint)))
+	}
+	if len(report.FewerReplicas) > 0 {
+		log.Warn("Some topics have fewer replicas than before, because the cluster has too few brokers",
+			"topics", abbreviate(report.FewerReplicas),
+			"hint", "after adding brokers, raise the replication factor with 'moldau partitions move'")
+	}
+	return report
+}

@@ -1,0 +1,268 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/kraft/loader"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/tiering"
+	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/restorepoint"
+)
+
+const (
+	// maintenanceInterval is the longest time between two listings of the restore points.
+	maintenanceInterval = time.Minute
+	// settleTime is the delay of a periodic backup after the start of the broker and after a failed backup, unless
+	// moldau.backup.interval.ms is shorter.
+	settleTime = 5 * time.Minute
+	// statusTimeout limits how long Status waits for the store.
+	statusTimeout = 5 * time.Second
+)
+
+// Options configures a Service. All fields are required.
+type Options struct {
+	NodeID       kafka.NodeID
+	ClusterID    string
+	Tier         *tiering.Manager
+	Catalog      *restorepoint.Catalog
+	Replicas     *replica.Manager
+	Groups       *group.Service
+	Transactions *txn.Service
+	Metadata     *loader.Loader
+	Controller   channel.Controller
+	BrokerEpoch  func() kafka.BrokerEpoch
+	// Brokers configures the connections to other brokers.
+	Brokers peer.Options
+	// CreateTopic creates an internal topic unless it exists.
+	CreateTopic func(ctx context.Context, name string) error
+	// Config returns the current configuration, parts of which are dynamic.
+	Config func() *config.Broker
+	// IgnoresACLs is true if authorizer.class.name is explicitly empty.
+	IgnoresACLs bool
+	Logger      *slog.Logger
+}
+
+// Service runs the backups and the restore on one broker. It is safe for concurrent use, and Run must be running.
+type Service struct {
+	opts    Options
+	brokers *peer.Client
+	// wake tells Run that a backup was requested or that the settings have changed. It has capacity 1.
+	wake chan struct{}
+
+	participant participant
+	restoring   restoreState
+
+	mu sync.Mutex // mu guards the fields below.
+	// running is the backup that this broker leads or is about to lead, or nil.
+	running     *storetag.BackupProgress
+	lastFailure *storetag.BackupFailure
+	failures    int64
+}
+
+// New returns a Service that does nothing until Run is called.
+func New(opts Options) *Service {
+	opts.Brokers.ClientID = fmt.Sprintf("broker-%d-backup", opts.NodeID)
+	opts.Brokers.RequestTimeout = loadTimeout // The contexts of the other calls end earlier.
+	return &Service{opts: opts, brokers: peer.New(opts.Brokers), wake: make(chan struct{}, 1)}
+}
+
+// Run creates the requested and the periodic restore points, and deletes the expired ones, until ctx is done.
+func (s *Service) Run(ctx context.Context) error {
+	defer s.brokers.Close()
+	defer s.participant.end()
+	quietSince := time.Now()
+	for ctx.Err() == nil {
+		if id, ok := s.pending(); ok {
+			if !s.runBackup(ctx, id) {
+				quietSince = time.Now()
+			}
+		}
+		select {
+		case <-time.After(s.maintain(ctx, quietSince)):
+		case <-s.wake:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// Reconfigure applies a change of the dynamic settings. It does not block.
+func (s *Service) Reconfigure() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// maintain lists the restore points. If this broker is responsible, it also deletes the expired ones and starts a
+// periodic backup that is due. It returns the time until the next call.
+//
+// The schedule depends only on the newest point in the store, so it survives restarts and changes of the broker.
+func (s *Service) maintain(ctx context.Context, quietSince time.Time) (wait time.Duration) {
+	settings := s.opts.Config()
+	interval := settings.Backup.Interval
+	wait = maintenanceInterval
+	if interval > 0 {
+		wait = min(wait, interval)
+	}
+	listErr := s.opts.Catalog.Refresh(ctx)
+	image := s.opts.Metadata.Image()
+	if !s.isResponsible(image) || settings.Store.ReadOnly || IsRestoring(image, settings) {
+		return wait
+	}
+	if listErr == nil && s.opts.Tier.CheckWritable() == nil {
+		s.deleteExpired(ctx, settings.Backup.Retention)
+	}
+	if interval == 0 {
+		return wait
+	}
+	// A store that cannot be listed does not delay the backup, whose failure is then reported.
+	untilDue := min(interval, settleTime) - time.Since(quietSince)
+	if newest := s.opts.Catalog.Newest(); newest != nil {
+		untilDue = max(untilDue, interval-max(time.Since(newest.Time), 0))
+	}
+	if untilDue > 0 {
+		return min(wait, untilDue)
+	}
+	_, _ = s.request() // If a client has just requested a backup, that one suffices.
+	return wait
+}
+
+func (s *Service) deleteExpired(ctx context.Context, retention time.Duration) {
+	expired := s.opts.Catalog.Expired(time.Now(), retention)
+	for _, id := range expired {
+		if err := s.opts.Catalog.Delete(ctx, id); err != nil {
+			if ctx.Err() == nil {
+				s.opts.Logger.Warn("Cannot delete an expired restore point; the broker will retry", "error", err)
+			}
+			return
+		}
+		s.opts.Logger.Info("Deleted an expired restore point", "point", id)
+	}
+	if len(expired) > 0 {
+		_ = s.opts.Catalog.Refresh(ctx) // After a failure, the segments of these points are kept a minute longer.
+	}
+}
+
+// Start implements storetag.StartBackup.
+func (s *Service) Start() (id string, _ error) {
+	if IsRestoring(s.opts.Metadata.Image(), s.opts.Config()) {
+		return "", errors.New("the cluster is being restored: create a backup when the restore is complete")
+	}
+	if err := s.opts.Tier.CheckWritable(); err != nil {
+		return "", fmt.Errorf("cannot create a backup: %w", err)
+	}
+	return s.request()
+}
+
+// request makes Run begin a backup.
+func (s *Service) request() (id string, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running != nil {
+		return "", kafka.Errorf(kerr.OperationNotAttempted, "The backup %s is running.", s.running.ID)
+	}
+	s.running = &storetag.BackupProgress{ID: restorepoint.NewID(time.Now())}
+	s.Reconfigure()
+	return s.running.ID, nil
+}
+
+// pending returns the ID of the requested backup, if there is one.
+func (s *Service) pending() (id string, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running == nil {
+		return "", false
+	}
+	return s.running.ID, true
+}
+
+// runBackup creates a restore point, records the outcome, and reports whether it has succeeded.
+func (s *Service) runBackup(ctx context.Context, id string) bool {
+	began := time.Now()
+	point, err := s.create(ctx, id)
+	switch {
+	case err == nil:
+		s.opts.Logger.Info("Created a restore point", "point", id, "topics", len(point.Covered),
+			"uncovered", abbreviate(uncoveredNames(point)), "took", time.Since(began).Round(time.Millisecond).String())
+	case ctx.Err() == nil:
+		s.opts.Logger.Error("Cannot create a restore point", "point", id, "error", err,
+			"hint", "'moldau cluster health' and 'moldau store status' show most causes; "+
+				"'moldau backup create' tries again")
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running, s.lastFailure = nil, nil
+	if err != nil {
+		s.lastFailure = &storetag.BackupFailure{ID: id, Time: time.Now(), Error: err.Error()}
+		s.failures++
+	}
+	return err == nil
+}
+
+func (s *Service) setProgress(uploaded, partitions int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running = &storetag.BackupProgress{ID: s.running.ID, Uploaded: uploaded, Partitions: partitions}
+}
+
+// Status implements storetag.DescribeBackups. The caller must not modify the lists of topics.
+func (s *Service) Status(ctx context.Context) storetag.BackupStatus {
+	settings := s.opts.Config()
+	status := storetag.BackupStatus{URL: s.opts.Tier.Store().String()}
+	if !settings.Store.ReadOnly {
+		status.IntervalMs = settings.Backup.Interval.Milliseconds()
+	}
+	status.RetentionMs = settings.Backup.Retention.Milliseconds()
+	// Read the state before the store, so that a backup that is no longer running is in the listing.
+	s.mu.Lock()
+	status.Running, status.LastFailure = s.running, s.lastFailure
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	if err := s.opts.Catalog.Refresh(ctx); err != nil {
+		status.StoreError = err.Error()
+	}
+	status.Points = s.opts.Catalog.Describe()
+	return status
+}
+
+// Stats holds the metrics of a Service.
+type Stats struct {
+	// Newest is the time of the newest restore point, or zero if none is known.
+	Newest time.Time
+	// UncoveredTopics is the number of topics whose records are not in that point.
+	UncoveredTopics int
+	// Interval is the time between periodic backups, or 0 if there are none.
+	Interval time.Duration
+	// Failures counts the failed backups that this broker has led.
+	Failures int64
+}
+
+// Stats returns the metrics without accessing the store.
+func (s *Service) Stats() (stats Stats) {
+	if m := s.opts.Catalog.Newest(); m != nil {
+		stats.Newest, stats.UncoveredTopics = m.Time, len(m.Uncovered)
+	}
+	if settings := s.opts.Config(); !settings.Store.ReadOnly {
+		stats.Interval = settings.Backup.Interval
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	stats.Failures = s.failures
+	return stats
+}

@@ -1,0 +1,89 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/cli/admin"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/nodehooks"
+	"moldau.dev/moldau/internal/restorepoint"
+)
+
+func newRestore(env *cmdline.Env) *cobra.Command {
+	var node nodeFlags
+	var point string
+	var readOnly, force bool
+	var brokers uint16
+	cmd := &cobra.Command{
+		Use:   "restore URL [server.properties]",
+		Short: "Run a node of a new cluster that is restored from a backup",
+		Long: `Run a node like 'moldau start --store URL', and first restore the cluster from the
+newest restore point in the store. The new cluster gets the topics, records, settings,
+users, ACLs, quotas, schemas and group offsets. The records stay in the store, so the
+restore takes seconds. Clients are kept out until it is complete.
+
+The log directories must be empty. Run the same command on every node of the new
+cluster, which may have any number of brokers. The command also resumes an
+interrupted restore, and simply starts the node after a complete one.
+
+The new cluster takes over the store. The restore therefore first checks for up to 12
+seconds that the old cluster has stopped. To test a backup while the old cluster is
+running, use --read-only.`,
+		Example: `  moldau restore s3://acme-kafka/prod server.properties
+  moldau restore s3://acme-kafka/prod --point 20260314T091500.000Z
+  moldau restore s3://acme-kafka/prod --read-only --port 9192   # a drill`,
+		Args: cmdline.Args(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == "" {
+				return cmdline.Usagef("the URL of the store is empty")
+			}
+			settings := []string{"moldau.store.url=" + args[0], "moldau.restore.point=" + point}
+			for _, flag := range []struct {
+				name, key string
+				value     any
+			}{
+				{"read-only", "moldau.store.read.only", readOnly},
+				{"force", "moldau.restore.force", force},
+				{"broker-count", "moldau.restore.brokers", brokers},
+			} {
+				if cmd.Flags().Changed(flag.name) {
+					settings = append(settings, fmt.Sprint(flag.key, "=", flag.value))
+				}
+			}
+			return node.run(env, cmd, args[1:], settings, func(node nodehooks.Probe) {
+				if node.Restored != nil {
+					_ = printRestored(env, node.Restored) // The node also logs the report.
+				} else if node.Config.IsBroker {
+					env.Notef("Nothing was restored, because this cluster has completed its restore earlier.")
+				}
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&point, "point", config.LatestRestorePoint, "`ID` of the restore point, from 'moldau backup list'")
+	flags.BoolVar(&readOnly, "read-only", false, "never write to the store, and leave it to the old cluster")
+	flags.BoolVar(&force, "force", false, "take over the store even if the old cluster is running")
+	flags.Uint16Var(&brokers, "broker-count", 0,
+		"wait for this `number` of brokers before placing the partitions (default: one per configured controller)")
+	cmd.MarkFlagsMutuallyExclusive("read-only", "force")
+	node.addFlags(cmd)
+	return cmd
+}
+
+func printRestored(env *cmdline.Env, r *restorepoint.Report) error {
+	if err := env.Printf("The restore is %s.\n", env.Good("complete")); err != nil {
+		return err
+	}
+	facts := admin.RestorePointFacts(env, &r.Point)
+	if len(r.FewerReplicas) > 0 {
+		facts.Add("Fewer replicas", env.Warn(strings.Join(r.FewerReplicas, ", ")))
+	}
+	if err := facts.Write(); err != nil {
+		return err
+	}
+	return env.Printf("")
+}
