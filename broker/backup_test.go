@@ -484,7 +484,7 @@ func TestFailedBackupIsReportedAndRemoved(t *testing.T) {
 	}
 }
 
-// The node stops at each of its requests to the store in turn, until a start completes the restore.
+// For each request that a restore sends to the store, a new node stops at that request and then starts again.
 func TestInterruptedRestoreIsResumed(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()
@@ -497,28 +497,38 @@ func TestInterruptedRestoreIsResumed(t *testing.T) {
 	createBackup(t, old.client())
 	old.stop()
 
-	n := newBackupNode(t, store, restoreSettings...)
-	for limit := int64(1); n.Node == nil; limit++ {
+	for limit, wasInterrupted := int64(1), true; wasInterrupted; limit++ {
+		// Each takeover adds an object that later restores read, so every round needs its own copy of the store.
+		clone := memstore.New()
+		for _, key := range store.Keys() {
+			data, _ := store.Get(key)
+			clone.Put(key, data)
+		}
 		ctx, interrupt := context.WithCancel(t.Context())
 		var requests atomic.Int64
-		store.SetHook(func(opCtx context.Context, _ memstore.Op, phase memstore.Phase) {
+		clone.SetHook(func(_ context.Context, _ memstore.Op, phase memstore.Phase) {
 			if phase == memstore.After && requests.Add(1) == limit {
 				interrupt()
 			}
 		})
+		n := newBackupNode(t, clone, restoreSettings...)
 		var err error
-		if n.Node, err = Start(ctx, n.cfg); err != nil && !errors.Is(err, context.Canceled) {
+		n.Node, err = Start(ctx, n.cfg)
+		wasInterrupted = ctx.Err() != nil
+		interrupt()
+		if errors.Is(err, context.Canceled) {
+			n.start()
+		} else if err != nil {
 			t.Fatalf("interrupted at request %d: %v", limit, err)
 		}
-		interrupt()
-	}
-	t.Cleanup(n.stop)
-	checkContiguous(t, "orders", n.consume("orders", 10), 10)
-	if records := readCommitted(t, n.client, kafka.SchemasTopic); len(records) != 10 {
-		t.Errorf("got %d schemas, want 10", len(records))
-	}
-	if got, _ := committedOffset(t, n.client(), "billing", "orders"); got != 7 {
-		t.Errorf("got the offset %d, want 7", got)
+		checkContiguous(t, "orders", n.consume("orders", 10), 10)
+		if got := n.firstLog(kafka.SchemasTopic).LogEndOffset(); got != 10 {
+			t.Errorf("interrupted at request %d: got %d schemas, want 10", limit, got)
+		}
+		if got, _ := committedOffset(t, n.client(), "billing", "orders"); got != 7 {
+			t.Errorf("interrupted at request %d: got the offset %d, want 7", limit, got)
+		}
+		n.stop()
 	}
 }
 
