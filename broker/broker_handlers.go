@@ -34,6 +34,9 @@ func (b *brokerServer) serve(context.Context) error {
 	handlers.Cluster.Cleaner = b.cleaner.Load()
 	handlers.Cluster.Scrubber = b.scrubber.Load()
 	handlers.Cluster.StoreCalls = append(b.storeCalls(), b.backupCalls()...)
+	if b.tier != nil {
+		handlers.Cluster.TierStatus = b.tier.PartitionStatus
+	}
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
 	handlers.Cluster.HandleRelayed = s.gateway.HandleRelayed
 	if s.cfg.hooks.Services.Has(service.Console) {

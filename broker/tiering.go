@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/tiering/layout"
@@ -76,6 +77,7 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 	})
 	if err == nil {
 		s.tasks.Go("tiered storage", b.tier.Run)
+		s.metrics.Attach(func(m *metrics.Sources) { m.Tier = b.tier })
 	}
 	return err
 }
@@ -133,13 +135,17 @@ func (b *brokerServer) storeCalls() []cluster.StoreCall {
 			return storetag.BrokerStatus{}, nil
 		}
 		visible := map[string]bool{}
-		return b.tier.Status(func(topic string) bool {
+		result := b.tier.Status(func(topic string) bool {
 			if _, known := visible[topic]; !known {
 				visible[topic] = (len(args.Topics) == 0 || slices.Contains(args.Topics, topic)) &&
 					rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic))
 			}
 			return visible[topic]
-		}), nil
+		})
+		if args.Summarize {
+			result.Topics, result.Partitions = storetag.Summarize(result.Partitions), nil
+		}
+		return result, nil
 	}
 	check := func(_ context.Context, _ *request.Context, args storetag.CheckArgs) (storetag.CheckStatus, error) {
 		if b.tier == nil {

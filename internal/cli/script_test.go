@@ -51,6 +51,18 @@ func TestClusterScripts(t *testing.T) {
 		}})
 }
 
+// TestStoreScripts runs each script in testdata/store against a new node with an object store.
+func TestStoreScripts(t *testing.T) {
+	t.Parallel()
+	clitest.Run(t,
+		clitest.Params{Dir: "testdata/store", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
+			return clitest.Cluster{Address: moldautest.Start(t, moldautest.WithConfig(
+				"moldau.store.url=/store", "remote.log.manager.task.interval.ms=20",
+				"rlmm.config.remote.log.metadata.topic.num.partitions=1",
+			)).Addr()}
+		}})
+}
+
 func startNode(t *testing.T) clitest.Cluster {
 	node, err := broker.Start(t.Context(),
 		broker.Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{

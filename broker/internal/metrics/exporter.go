@@ -32,6 +32,7 @@ import (
 	"moldau.dev/moldau/broker/internal/share"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
+	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/version"
@@ -80,7 +81,9 @@ type Sources struct {
 	Scrubber  *scrub.Scrubber
 	Backups   *backup.Service
 	Replicas  *replica.Manager
-	Groups    *group.Service
+	// Tier is nil without an object store. If it is set, Replicas may still be nil.
+	Tier   *tiering.Manager
+	Groups *group.Service
 	// Brokers queries partition leaders to compute consumer lag. It must be set if Groups is set.
 	Brokers   *peer.Client
 	Sessions  *fetchsession.Cache
@@ -209,6 +212,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	if s.Replicas != nil {
 		omitted["topics"] = writeTopics(e, s.Replicas, x.options.Limits.Topics)
 		omitted["partitions"] = x.writeReplicas(e, s.Replicas, s.Logs)
+	}
+	if s.Tier != nil && s.Replicas != nil {
+		writeTier(e, s.Tier, s.Replicas, x.options.Limits)
 	}
 	if s.Shares != nil {
 		writeShares(e, s.Shares, x.options.Limits.Partitions)

@@ -12,8 +12,8 @@ import (
 // readList reads a list of MBean or request names from testdata. The names come from the JMX interface of a running
 // Apache Kafka 4.4.0. A "*" replaces variable key values, and an attribute name follows a "#". Names that this Kafka
 // node did not expose were taken from Kafka's source code. They cover partitions, fetchers, throttles, transactions,
-// share groups, client telemetry, log recovery, the log cleaner, the authorizer, request handlers, and quorum averages
-// and rates.
+// share groups, client telemetry, log recovery, the log cleaner, the authorizer, request handlers, tiered storage,
+// and quorum averages and rates.
 func readList(t *testing.T, name string) []string {
 	t.Helper()
 	text, err := os.ReadFile("testdata/" + name)

@@ -76,6 +76,7 @@ var sections = map[id]string{
 	logSize:                 "Partitions",
 	logFlush:                "Disks",
 	cleanerMaxDirty:         "Log compaction",
+	remoteCopyBytes:         "Tiered storage",
 	totalShareFetchRequests: "Share groups",
 	transactionLoadTimeMax:  "Transactions",
 	numGroups:               "Groups and consumer lag",

@@ -136,6 +136,35 @@ const (
 	scrubDamagedSegments
 	scrubDamagedOffsets
 
+	remoteCopyBytes
+	remoteCopyRequests
+	remoteCopyErrors
+	remoteFetchBytes
+	remoteFetchRequests
+	remoteFetchErrors
+	remoteDeleteRequests
+	remoteDeleteErrors
+	buildRemoteLogAuxStateRequests
+	buildRemoteLogAuxStateErrors
+	remoteCopyLagBytes
+	remoteCopyLagSegments
+	remoteDeleteLagBytes
+	remoteDeleteLagSegments
+	remoteLogMetadataCount
+	remoteLogSizeBytes
+	remoteLogSizeComputationTime
+	retentionSizePercent
+	localRetentionSizePercent
+	remoteUploadersIdle
+	remoteReadersIdle
+	remoteReadQueue
+	storeHealthy
+	storeFailingPartitions
+	storeCacheBytes
+	storeCacheLimitBytes
+	storeDamagedSegments
+	storeOrphans
+
 	backupNewest
 	backupInterval
 	backupUncoveredTopics
@@ -622,6 +651,71 @@ var metrics = [numMetrics]metric{
 		"Number of offsets in a damaged range, which the label offsets names. At most 100 ranges are listed.",
 	},
 
+	remoteCopyBytes:      topicMeter("RemoteCopyBytes", "Bytes uploaded to the object store."),
+	remoteCopyRequests:   topicMeter("RemoteCopyRequests", "Uploads of segments."),
+	remoteCopyErrors:     topicMeter("RemoteCopyErrors", "Uploads of segments that failed."),
+	remoteFetchBytes:     topicMeter("RemoteFetchBytes", "Bytes downloaded from the object store."),
+	remoteFetchRequests:  topicMeter("RemoteFetchRequests", "Downloads from the object store."),
+	remoteFetchErrors:    topicMeter("RemoteFetchErrors", "Downloads that failed."),
+	remoteDeleteRequests: topicMeter("RemoteDeleteRequests", "Deletions of remote segments."),
+	remoteDeleteErrors:   topicMeter("RemoteDeleteErrors", "Deletions of remote segments that failed."),
+	buildRemoteLogAuxStateRequests: topicMeter("BuildRemoteLogAuxStateRequests",
+		"Attempts to start a follower from the tier."),
+	buildRemoteLogAuxStateErrors: topicMeter("BuildRemoteLogAuxStateErrors",
+		"Failed attempts to start a follower from the tier."),
+	remoteCopyLagBytes:      tierGauge("RemoteCopyLagBytes", "Bytes in closed segments that are not uploaded yet."),
+	remoteCopyLagSegments:   tierGauge("RemoteCopyLagSegments", "Closed segments that are not uploaded yet."),
+	remoteDeleteLagBytes:    tierGauge("RemoteDeleteLagBytes", "Bytes in remote segments that await deletion."),
+	remoteDeleteLagSegments: tierGauge("RemoteDeleteLagSegments", "Remote segments that await deletion."),
+	remoteLogMetadataCount:  tierGauge("RemoteLogMetadataCount", "Remote segments."),
+	remoteLogSizeBytes:      tierGauge("RemoteLogSizeBytes", "Bytes in remote segments."),
+	remoteLogSizeComputationTime: tierGauge("RemoteLogSizeComputationTime",
+		"Milliseconds that this scrape needed to compute the sizes."),
+	retentionSizePercent: {
+		"kafka.log.remote:type=RemoteLogManager,name=RetentionSizeInPercent,topic=*,partition=*", nil, gauge,
+		"Size of a tiered partition as a percentage of retention.bytes, or 0 without that limit.",
+	},
+	localRetentionSizePercent: {
+		"kafka.log.remote:type=RemoteLogManager,name=LocalRetentionSizeInPercent,topic=*,partition=*", nil, gauge,
+		"Size of a tiered partition on disk as a percentage of local.retention.bytes, or 0 without that limit.",
+	},
+	remoteUploadersIdle: {
+		"kafka.log.remote:type=RemoteLogManager,name=RemoteLogManagerTasksAvgIdlePercent", nil, gauge,
+		"Fraction of the upload slots that are free, from 0 to 1.",
+	},
+	remoteReadersIdle: {
+		"kafka.log.remote:type=RemoteStorageThreadPool,name=RemoteLogReaderAvgIdlePercent", nil, gauge,
+		"Fraction of the download slots that are free, from 0 to 1.",
+	},
+	remoteReadQueue: {
+		"kafka.log.remote:type=RemoteStorageThreadPool,name=RemoteLogReaderTaskQueueSize", nil, gauge,
+		"Downloads that wait for a slot.",
+	},
+	storeHealthy: {
+		"moldau_store_healthy", nil, gauge,
+		"1 if the broker can use the object store, and 0 otherwise.",
+	},
+	storeFailingPartitions: {
+		"moldau_store_failing_partitions", nil, gauge,
+		"Partitions whose last upload, deletion or compaction in the object store has failed.",
+	},
+	storeCacheBytes: {
+		"moldau_store_cache_bytes", nil, gauge,
+		"Size of the disk cache for remote records.",
+	},
+	storeCacheLimitBytes: {
+		"moldau_store_cache_limit_bytes", nil, gauge,
+		"The value of moldau.store.cache.bytes.",
+	},
+	storeDamagedSegments: {
+		"moldau_store_damaged_segments", nil, gauge,
+		"Remote segments that this broker has found missing or corrupt.",
+	},
+	storeOrphans: {
+		"moldau_store_orphan_objects", nil, gauge,
+		"Objects without a segment that this broker's last check has found and not deleted.",
+	},
+
 	backupNewest: {
 		"moldau_backup_newest_timestamp_seconds", nil, gauge,
 		"Unix time of the newest restore point in the store, or 0 if the broker knows none.",
@@ -893,6 +987,13 @@ func topicMeter(name, help string) metric {
 	return metric{
 		"kafka.server:type=BrokerTopicMetrics,name=" + name + "PerSec,topic=*", nil, counter,
 		help + " The series without a topic label is the total, including deleted topics.",
+	}
+}
+
+func tierGauge(name, help string) metric {
+	return metric{
+		"kafka.server:type=BrokerTopicMetrics,name=" + name + ",topic=*", nil, gauge,
+		help + " It covers the partitions that the broker leads. The series without a topic label is the total.",
 	}
 }
 

@@ -7,11 +7,13 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 )
 
-// topicMetrics lists the per-topic metrics, each with a function that reads its counter.
-var topicMetrics = []struct {
+// topicCounter is a per-topic metric with a function that reads its counter.
+type topicCounter struct {
 	id id
 	of func(s *replica.TopicStats) int64
-}{
+}
+
+var topicMetrics = []topicCounter{
 	{messagesIn, func(s *replica.TopicStats) int64 { return s.MessagesIn.Load() }},
 	{bytesIn, func(s *replica.TopicStats) int64 { return s.BytesIn.Load() }},
 	{bytesRejected, func(s *replica.TopicStats) int64 { return s.BytesRejected.Load() }},
@@ -34,19 +36,22 @@ var topicMetrics = []struct {
 // writeTopics writes the traffic metrics of each topic and their totals, and returns the number of omitted topics.
 func writeTopics(e *exposition, replicas *replica.Manager, limit int) (omitted int) {
 	byName, total := replicas.TopicStats()
-	names := slices.Sorted(maps.Keys(byName))
-	if len(names) > limit {
-		omitted = len(names) - limit
-		names = names[:limit]
-	}
-	for _, m := range topicMetrics {
+	writeTopicCounters(e, topicMetrics, byName, total, limit)
+	e.writeSingle(replicationBytesOut, float64(total.ReplicationBytesOut.Load()))
+	e.writeSingle(replicationBytesIn, float64(total.ReplicationBytesIn.Load()))
+	return max(len(byName)-limit, 0)
+}
+
+// writeTopicCounters writes the total of each counter, and its values for the first limit topics.
+func writeTopicCounters(
+	e *exposition, counters []topicCounter, byName map[string]*replica.TopicStats, total *replica.TopicStats, limit int,
+) {
+	names := slices.Sorted(maps.Keys(byName))[:min(len(byName), limit)]
+	for _, m := range counters {
 		e.begin(m.id)
 		e.sample(float64(m.of(total)))
 		for _, name := range names {
 			e.sample(float64(m.of(byName[name])), name)
 		}
 	}
-	e.writeSingle(replicationBytesOut, float64(total.ReplicationBytesOut.Load()))
-	e.writeSingle(replicationBytesIn, float64(total.ReplicationBytesIn.Load()))
-	return omitted
 }

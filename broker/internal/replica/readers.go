@@ -44,7 +44,7 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 		if offset >= end {
 			return 0
 		}
-		ms, err := log.TimestampAt(offset)
+		ms, err := r.timestampAt(offset)
 		if err != nil || ms < 0 {
 			return 0
 		}
@@ -57,7 +57,7 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 	}
 	if c := log.Config(); c.Cleanup.Delete {
 		retention := time.Duration(min(c.RetentionMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
-		p.Retention = observed.Retention{Time: retention, Bytes: c.RetentionBytes, SizeBytes: log.Size()}
+		p.Retention = observed.Retention{Time: retention, Bytes: c.RetentionBytes, SizeBytes: r.totalSize()}
 	}
 	r.readers.Describe(now, &p)
 	return p

@@ -28,6 +28,11 @@ type Tier interface {
 	FindLargest(ctx context.Context, r *Replica, atLeast int64) (storage.Found, bool, error)
 	// End returns the offset that follows the uploaded records. It returns false if there are none.
 	End(r *Replica) (kafka.Offset, bool)
+	// OffloadedBytes returns the size of the records below the local log start offset.
+	OffloadedBytes(r *Replica) int64
+	// SegmentTimestamp returns the largest timestamp of the remote segment that contains an offset. It returns false if
+	// there is no such segment.
+	SegmentTimestamp(r *Replica, offset kafka.Offset) (int64, bool)
 	// StartFollower makes the log continue at an offset that the leader has on disk, and then calls done. After a
 	// failure it also calls done, and the next fetch shows that the follower must try again.
 	StartFollower(r *Replica, leader kafka.NodeID, epoch kafka.LeaderEpoch, done func())
@@ -57,6 +62,27 @@ type RemoteRecords struct {
 
 // SetTier enables tiered storage. It must be called before the first call of Apply.
 func (m *Manager) SetTier(t Tier) { m.tier = t }
+
+// totalSize returns the size of the log in bytes, including its offloaded records.
+func (r *Replica) totalSize() int64 {
+	size := r.Log().Size()
+	if tier := r.manager.tier; tier != nil && r.Log().HasOffloaded() {
+		size += tier.OffloadedBytes(r)
+	}
+	return size
+}
+
+// timestampAt is like storage.Log.TimestampAt. For an offloaded record it returns the largest timestamp of the record's
+// segment, which needs no request to the object store and is the time from which retention counts.
+func (r *Replica) timestampAt(offset kafka.Offset) (int64, error) {
+	timestamp, err := r.Log().TimestampAt(offset)
+	if tier := r.manager.tier; tier != nil && errors.Is(err, storage.ErrOffloaded) {
+		if largest, ok := tier.SegmentTimestamp(r, offset); ok {
+			return largest, nil
+		}
+	}
+	return timestamp, err
+}
 
 // readOffloaded fills in the records of a consumer's fetch that starts below the local log start offset.
 func (r *Replica) readOffloaded(f *FetchResult, q RemoteRead) (err error) {

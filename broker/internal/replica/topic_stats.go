@@ -31,7 +31,6 @@ type TopicStats struct {
 	replicas int // replicas counts the local replicas of this topic. It is guarded by Manager.mu.
 }
 
-// add adds the counters of other to s.
 // TransferStats counts the operations of one kind on an object store.
 type TransferStats struct{ Requests, Errors, Bytes atomic.Int64 }
 
@@ -45,6 +44,7 @@ func (s *TransferStats) Record(size int64, err error) {
 	}
 }
 
+// add adds the counters of other to s.
 func (s *TopicStats) add(other *TopicStats) {
 	from, to := other.counters(), s.counters()
 	for i := range to {

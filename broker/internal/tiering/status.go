@@ -2,7 +2,9 @@ package tiering
 
 import (
 	"slices"
+	"time"
 
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -30,6 +32,33 @@ func (m *Manager) Status(visible func(topic string) bool) storetag.BrokerStatus 
 	return status
 }
 
+// PartitionStatus describes a partition. It returns false unless the partition is tiered and this broker leads it.
+func (m *Manager) PartitionStatus(tp kafka.TopicPartition) (storetag.PartitionStatus, bool) {
+	if r, err := m.opts.Replicas.Replica(tp); err == nil && r.Log().IsTiered() {
+		if t := m.partitionOf(r).currentTerm(); t.isLeader {
+			return t.status(), true
+		}
+	}
+	return storetag.PartitionStatus{}, false
+}
+
+// OffloadedBytes implements replica.Tier.
+func (m *Manager) OffloadedBytes(r *replica.Replica) (size int64) {
+	log := m.partitionOf(r).remoteLog()
+	for _, p := range log.View.Between(log.Start, log.End) {
+		size += p.Bytes()
+	}
+	return size
+}
+
+// SegmentTimestamp implements replica.Tier.
+func (m *Manager) SegmentTimestamp(r *replica.Replica, offset kafka.Offset) (int64, bool) {
+	if p, ok := m.partitionOf(r).view().At(offset); ok {
+		return p.MaxTimestampMs, true
+	}
+	return 0, false
+}
+
 func (t *term) status() storetag.PartitionStatus {
 	status := storetag.PartitionStatus{Topic: t.id.Topic, Partition: t.id.Partition}
 	t.mu.Lock()
@@ -39,6 +68,7 @@ func (t *term) status() storetag.PartitionStatus {
 		}
 	}
 	t.mu.Unlock()
+	began := time.Now()
 	s, err := t.state()
 	if err != nil {
 		status.Error = err.Error()
@@ -52,6 +82,7 @@ func (t *term) status() storetag.PartitionStatus {
 		status.RemoteBytes += p.Bytes()
 		status.RemoteSegments++
 	}
+	status.SizeBytes, status.ComputationTime = totalSize(s.whole()), time.Since(began)
 	for _, e := range s.localFrom(end) {
 		if e.end <= s.active().start && !status.CopyDisabled {
 			status.CopyLagBytes += e.size
@@ -68,7 +99,7 @@ func (t *term) status() storetag.PartitionStatus {
 			status.DeleteLagSegments++
 		}
 	}
-	status.RetentionPercent = percent(totalSize(s.whole()), s.config.RetentionBytes)
+	status.RetentionPercent = percent(status.SizeBytes, s.config.RetentionBytes)
 	status.LocalRetentionPercent = percent(status.LocalBytes, tier.LocalRetentionBytes)
 	return status
 }

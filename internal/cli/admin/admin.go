@@ -15,7 +15,7 @@ func New(env *cmdline.Env) []*cobra.Command {
 	return []*cobra.Command{
 		newTopics(env), newGroups(env), newShare(env), newTransactions(env), newConfigs(env),
 		newUsers(env), newTokens(env), newACLs(env), newQuotas(env),
-		newCluster(env), newPartitions(env), newQuorum(env), newBackup(env),
+		newCluster(env), newPartitions(env), newQuorum(env), newStore(env), newBackup(env),
 		newApply(env), newExport(env), newDoctor(env),
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 func (t *commandGroup) newTopicsDescribe() *cobra.Command {
@@ -24,7 +25,8 @@ configurations that differ from Kafka's defaults, with where they are set.
 
 For a compacted topic it shows the state of each leader's log cleaner. CLEAN is already
 compacted. DIRTY is compacted when RATIO exceeds min.cleanable.dirty.ratio. WAITING
-cannot be compacted yet. Brokers of Apache Kafka do not report this.`,
+cannot be compacted yet. For a topic with tiered storage it shows where the records
+are, like 'moldau store status'. Brokers of Apache Kafka report neither.`,
 		Example: `  moldau topics describe orders
   moldau topics describe -r 'orders-.*'
   moldau topics describe orders -o json | jq '.[].partitions[].leader'`,
@@ -74,6 +76,10 @@ func (s *session) writeTopic(t admin.TopicDescription) error {
 	facts.Add("Replicas", t.Replicas)
 	facts.Add("Records", formatKnown(orUnknown(t.Records)))
 	facts.Add("Size", formatKnownSize(orUnknown(t.SizeBytes)))
+	if t.Tier != nil {
+		facts.Add("Tiered", fmt.Sprintf("%s local, %s remote",
+			formatKnownSize(t.Tier.LocalBytes), formatKnownSize(t.Tier.RemoteBytes)))
+	}
 	facts.Add("Health", paintTopicHealth(s.env, t.Health))
 	if err := facts.Write(); err != nil {
 		return err
@@ -93,10 +99,27 @@ func (s *session) writeTopic(t admin.TopicDescription) error {
 	if err := s.writeSection(table); err != nil {
 		return err
 	}
+	if err := s.writeTier(t.Partitions); err != nil {
+		return err
+	}
 	if err := s.writeCleaner(t.Partitions); err != nil || len(t.Configs) == 0 {
 		return err
 	}
 	return s.writeSection(s.configTable(t.Configs))
+}
+
+// writeTier prints the state of tiered storage for the partitions that report it.
+func (s *session) writeTier(partitions []admin.PartitionDescription) error {
+	var tiered []storetag.PartitionStatus
+	for _, p := range partitions {
+		if p.Tier != nil {
+			tiered = append(tiered, *p.Tier)
+		}
+	}
+	if len(tiered) == 0 {
+		return nil
+	}
+	return s.writeSection(s.tieredPartitionsTable(tiered))
 }
 
 // writeCleaner prints the log cleaner's state for the partitions that report it.

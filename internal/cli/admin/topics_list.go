@@ -19,7 +19,8 @@ func (t *commandGroup) newTopicsList() *cobra.Command {
 of the regular expressions.
 
 RECORDS counts offsets, so a compacted topic holds fewer records. SIZE is the size
-of one replica. HEALTH reports offline and under-replicated partitions.`,
+of one replica, including the records that are only in tiered storage. HEALTH reports
+offline and under-replicated partitions.`,
 		Example: `  moldau topics list
   moldau topics list 'orders-.*' -o json
   moldau topics list --unhealthy

@@ -15,7 +15,8 @@ func newList(env *cmdline.Env) *cobra.Command {
 		Long: `List the partitions in a stopped node's log directories, with their state, size,
 segments and offsets. The state is ok, deleted (removed at the next startup), stray
 (not in the cluster metadata), or future (being moved to this log directory). An end
-offset of -1 means that the end of the log is corrupt.
+offset of -1 means that the end of the log is corrupt. The sizes and offsets leave out
+the records that are only in tiered storage.
 
 Damage at the end of a log is reported on standard error, with the same severity as
 in 'moldau log verify', which checks the entire log. The exit code is 1 if there is

@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 // selectTopics returns the names of the selected topics, the failures of the selection, and the metadata of all topics.
@@ -58,6 +59,8 @@ type leaderLog struct {
 	// cleaner is the compaction status of the log. It is nil unless the topic is compacted and the leader is a Moldau
 	// broker.
 	cleaner *cleanertag.Status
+	// tier is nil unless the topic uses tiered storage and the leader is a Moldau broker.
+	tier *storetag.PartitionStatus
 }
 
 // readLogs reads the offsets and sizes of the topics' partitions.
@@ -90,8 +93,8 @@ func (cl *Client) readOffsets(ctx context.Context, names []string) (*partitionLo
 	return &partitionLogs{starts: starts, ends: ends}, ignorePartial(err)
 }
 
-// readLeaders requests the size and compaction status of each partition from its leader with DescribeLogDirs. It skips
-// leaders that are down, deny the request or do not support it.
+// readLeaders requests the size, compaction status and tier of each partition from its leader with DescribeLogDirs. It
+// skips leaders that are down, deny the request or do not support it.
 func (cl *Client) readLeaders(ctx context.Context, details kadm.TopicDetails) map[kafka.TopicPartition]leaderLog {
 	if !cl.mayDescribeCluster(ctx) {
 		return nil
@@ -109,6 +112,7 @@ func (cl *Client) readLeaders(ctx context.Context, details kadm.TopicDetails) ma
 	for leader, set := range byLeader {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		cleanertag.RequestStatus(req)
+		storetag.RequestPartitionStatus(req)
 		for _, t := range set.Sorted() {
 			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: t.Topic, Partitions: t.Partitions})
 		}
@@ -126,7 +130,7 @@ func (cl *Client) readLeaders(ctx context.Context, details kadm.TopicDetails) ma
 							leaders[kafka.TopicPartition{
 								Topic:     t.Topic,
 								Partition: p.Partition,
-							}] = leaderLog{p.Size, cleanertag.StatusOf(&p)}
+							}] = leaderLog{p.Size, cleanertag.StatusOf(&p), storetag.PartitionStatusOf(&p)}
 						}
 					}
 				}
@@ -146,12 +150,16 @@ func listedOffset(listed kadm.ListedOffsets, topic string, partition int32) int6
 	return l.Offset
 }
 
-// size returns the size of a partition in bytes, or -1 if it is unknown.
+// size returns the size of a partition in bytes, including its offloaded records, or -1 if it is unknown.
 func (l *partitionLogs) size(topic string, partition int32) int64 {
-	if leader, ok := l.leaders[kafka.TopicPartition{Topic: topic, Partition: partition}]; ok {
+	switch leader, ok := l.leaders[kafka.TopicPartition{Topic: topic, Partition: partition}]; {
+	case !ok:
+		return -1
+	case leader.tier != nil:
+		return max(leader.size, leader.tier.SizeBytes)
+	default:
 		return leader.size
 	}
-	return -1
 }
 
 // records estimates the number of records in a partition as its end offset minus its start offset, or returns -1 if

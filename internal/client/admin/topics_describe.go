@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 // TopicDescription describes a topic with its partitions. Configs holds only the entries that override Kafka's
@@ -23,6 +25,8 @@ type TopicDescription struct {
 	Health     TopicHealth            `json:"health"`
 	Partitions []PartitionDescription `json:"partitions"`
 	Configs    []ConfigEntry          `json:"configs"`
+	// Tier sums up the partitions that have a Tier. It is nil if there are none.
+	Tier *storetag.Usage `json:"tier,omitempty"`
 }
 
 // PartitionDescription describes a partition. Leader is -1 if there is no leader. The offsets and the size are nil if
@@ -39,6 +43,8 @@ type PartitionDescription struct {
 	SizeBytes       *int64  `json:"sizeBytes"`
 	// Cleaner is the log compaction status. It is set only for compacted topics on Moldau brokers.
 	Cleaner *cleanertag.Status `json:"cleaner,omitempty"`
+	// Tier is set only for topics with tiered storage on Moldau brokers. SizeBytes then includes the offloaded records.
+	Tier *storetag.PartitionStatus `json:"tier,omitempty"`
 }
 
 // DescribeTopics describes the selected topics. Unknown names and unreadable configurations are partial failures.
@@ -98,6 +104,11 @@ func describeTopic(d kadm.TopicDetail, logs *partitionLogs, configs []ConfigEntr
 		Configs:   []ConfigEntry{},
 	}
 	for _, p := range d.Partitions.Sorted() {
+		leader := logs.leaders[kafka.TopicPartition{Topic: d.Topic, Partition: p.Partition}]
+		if leader.tier != nil {
+			topic.Tier = cmp.Or(topic.Tier, new(storetag.Usage))
+			topic.Tier.Add(leader.tier.Usage)
+		}
 		topic.Partitions = append(topic.Partitions, PartitionDescription{
 			Partition:       p.Partition,
 			Leader:          p.Leader,
@@ -108,7 +119,8 @@ func describeTopic(d kadm.TopicDetail, logs *partitionLogs, configs []ConfigEntr
 			StartOffset:     knownOrNil(listedOffset(logs.starts, d.Topic, p.Partition)),
 			EndOffset:       knownOrNil(listedOffset(logs.ends, d.Topic, p.Partition)),
 			SizeBytes:       knownOrNil(logs.size(d.Topic, p.Partition)),
-			Cleaner:         logs.leaders[kafka.TopicPartition{Topic: d.Topic, Partition: p.Partition}].cleaner,
+			Cleaner:         leader.cleaner,
+			Tier:            leader.tier,
 		})
 	}
 	for _, e := range configs {

@@ -20,7 +20,8 @@ type ListTopicsRequest struct {
 }
 
 // TopicSummary is one entry in a list of topics. Records is the sum over all partitions of the end offset minus the
-// start offset. SizeBytes is the topic's size without replication. Both are nil if unknown.
+// start offset. SizeBytes is the topic's size without replication, including the records in tiered storage.
+// Both are nil if unknown.
 type TopicSummary struct {
 	Topic      string      `json:"topic"`
 	TopicID    string      `json:"topicId"`

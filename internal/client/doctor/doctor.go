@@ -129,6 +129,8 @@ func allChecks() []check {
 		{"racks", "Replicas and voters are spread over the racks", checkRacks},
 		{"temporary-data", "The data directories are on durable storage", checkTemporaryData},
 		{"disk-space", "No disk is nearly full or about to fill", checkDiskSpace},
+		{"store", "The object store, if there is one, works and is intact", checkStore},
+		{"backups", "Periodic backups, if they are enabled, are up to date", checkBackups},
 		{"certificates", "No certificate is about to expire", checkCertificates},
 		{"open-listeners", "Remote clients are authenticated and authorized", checkListeners},
 		{"skew", "The brokers have similar numbers of replicas, leaders and bytes", checkSkew},

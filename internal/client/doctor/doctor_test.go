@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 const gib = 1 << 30
@@ -105,7 +106,7 @@ type scenario struct {
 
 func scenarios() []scenario {
 	return slices.Concat(durabilityScenarios(), diskScenarios(), securityScenarios(), operationScenarios(),
-		missingFactScenarios())
+		storeScenarios(), missingFactScenarios())
 }
 
 func durabilityScenarios() []scenario {
@@ -286,6 +287,48 @@ func operationScenarios() []scenario {
 				{NodeID: 3, Stalls: []operations.DecommissionStall{{Reason: "too few brokers", Hint: "add one"}}},
 			}
 		}, "decommissions warning", "Too few brokers."},
+	}
+}
+
+// withStore gives the cluster a healthy store and hourly backups, and then applies change.
+func withStore(change func(*admin.StoreStatus)) func(*Facts) {
+	return func(f *Facts) {
+		f.Store.Value = admin.StoreStatus{
+			URL:     "s3://acme/prod",
+			Brokers: []admin.BrokerStore{{Broker: 1, URL: "s3://acme/prod"}, {Broker: 2, URL: "s3://acme/prod"}},
+			Topics:  []storetag.TopicStatus{{Topic: "orders"}},
+			Backups: admin.StoreBackups{
+				IntervalMs: time.Hour.Milliseconds(),
+				Newest:     &storetag.RestorePoint{Time: f.Now.Add(-70 * time.Minute)},
+			},
+		}
+		change(&f.Store.Value)
+	}
+}
+
+func storeScenarios() []scenario {
+	return []scenario{
+		{"a healthy store", withStore(func(*admin.StoreStatus) {}), "", ""},
+		{"a failing store", withStore(func(s *admin.StoreStatus) {
+			s.Brokers[1].Error, s.Topics[0].Error = "access denied", "access denied"
+		}), "store critical", "broker 2: access denied"},
+		{"a failing upload", withStore(func(s *admin.StoreStatus) { s.Topics[0].Error = "too large" }),
+			"store warning", "orders: too large"},
+		{"a damaged object", withStore(func(s *admin.StoreStatus) {
+			s.Damaged = []storetag.Damage{{Topic: "orders", StartOffset: 10, EndOffset: 20}}
+		}), "store critical", "orders-0, offsets 10-19"},
+		{"no restore point", withStore(func(s *admin.StoreStatus) { s.Backups.Newest = nil }), "backups warning", ""},
+		{"no periodic backups", withStore(func(s *admin.StoreStatus) { s.Backups = admin.StoreBackups{} }), "", ""},
+		{"a stale restore point", withStore(func(s *admin.StoreStatus) {
+			s.Backups.Newest.Time = s.Backups.Newest.Time.Add(-2 * time.Hour)
+			s.Backups.LastFailure = &storetag.BackupFailure{Error: "no leader"}
+		}), "backups warning", "no leader"},
+		{"unknown restore points", withStore(func(s *admin.StoreStatus) { s.Backups.Error = "timeout" }),
+			"backups?", "timeout"},
+		{"Apache Kafka without a tier", func(f *Facts) { f.Store.Err = storetag.ErrUnsupported }, "", ""},
+		{"Apache Kafka with a tier", func(f *Facts) {
+			f.Store.Err, f.Topics[0].Settings.Tiered = storetag.ErrUnsupported, true
+		}, "store?, backups?", ""},
 	}
 }
 

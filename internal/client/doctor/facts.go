@@ -24,6 +24,7 @@ type Facts struct {
 	Moves         Result[[]admin.Reassignment]
 	Balancer      Result[*operations.BalancerStatus]
 	Decommissions Result[[]operations.Decommission]
+	Store         Result[admin.StoreStatus]
 }
 
 // Result is the outcome of one request. After a partial failure it has both a value and an error.
@@ -44,6 +45,11 @@ func Gather(ctx context.Context, cl *admin.Client, now time.Time) (*Facts, error
 	wg.Go(func() { facts.Moves = read(requests, denied, cl.ListMoves) })
 	wg.Go(func() { facts.Balancer = read(requests, denied, cl.BalancerStatus) })
 	wg.Go(func() { facts.Decommissions = read(requests, denied, cl.Decommissions) })
+	wg.Go(func() {
+		facts.Store = read(requests, denied, func(ctx context.Context) (admin.StoreStatus, error) {
+			return cl.StoreStatus(ctx, nil)
+		})
+	})
 	inventory, err := cl.Inventory(ctx)
 	if err != nil {
 		cancel()

@@ -32,7 +32,7 @@ func (p *parser) topic(e entry) Topic {
 		}
 	case err != nil:
 		p.add(e.at, plainMessage(err))
-	case kafka.IsInternalTopic(t.Name) || t.Name == kafka.SchemasTopic:
+	case kafka.IsInternalTopic(t.Name) || t.Name == kafka.SchemasTopic || t.Name == kafka.RemoteLogMetadataTopic:
 		p.addf(e.at, "%s is an internal topic, which the cluster creates itself", t.Name)
 	default:
 		p.declare("topic "+t.Name, e.at)

@@ -33,8 +33,8 @@ const (
 	// NodeReportTag carries the facts about a node that 'moldau doctor' checks in DescribeCluster. Package nodetag
 	// defines the payloads.
 	NodeReportTag = 20_050
-	// StoreTag carries a call about tiered storage or backups, and its result, in DescribeCluster. Package storetag
-	// defines the calls.
+	// StoreTag carries a call about tiered storage or backups, and its result, in DescribeCluster, and the
+	// status of tiered partitions in DescribeLogDirs. Package storetag defines the payloads.
 	StoreTag = 20_080
 )
 

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 // listResult converts the results of an admin.Client method that returns a list to the results of a handler. If the
@@ -44,6 +45,22 @@ func listLogDirs(ctx context.Context, c *call) (any, error) {
 		return nil, c.err
 	}
 	return listResult(c.admin.ListLogDirs(ctx, brokers))
+}
+
+func storeStatus(ctx context.Context, c *call) (any, error) {
+	status, err := c.admin.StoreStatus(ctx, nil)
+	switch {
+	case errors.Is(err, admin.ErrPartial):
+		return status, err
+	case err != nil && !errors.Is(err, storetag.ErrUnsupported):
+		return nil, err
+	}
+	return status, nil // For Apache Kafka, the page says that no store is known.
+}
+
+func listRestorePoints(ctx context.Context, c *call) (any, error) {
+	status, err := c.admin.BackupStatus(ctx)
+	return listResult(status.Points, err)
 }
 
 func describeTopics(ctx context.Context, c *call) (any, error) {

@@ -65,6 +65,8 @@ func operations() map[string]operation {
 			handle: listLogDirs, params: []string{"broker"},
 			requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
 		},
+		"store status": {handle: storeStatus, requiredACL: permission{kmsg.ACLOperationDescribe, cluster}},
+		"backup list":  {handle: listRestorePoints, requiredACL: permission{kmsg.ACLOperationDescribe, cluster}},
 		"topics describe": {
 			handle: describeTopics, minArgs: 1, maxArgs: maxArgs,
 			requiredACL: permission{kmsg.ACLOperationDescribe, topic},

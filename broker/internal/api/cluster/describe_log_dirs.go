@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 // DescribeLogDirs returns the log directories of this node, their disk usage, and the size of each replica in them
@@ -57,9 +58,24 @@ func (h *Handlers) DescribeLogDirs(
 		if cleanertag.IsRequested(req) {
 			h.addCleanerStatus(d.Topics, current)
 		}
+		if h.TierStatus != nil && storetag.WantsPartitionStatus(req) {
+			h.addTierStatus(d.Topics)
+		}
 		resp.Dirs = append(resp.Dirs, d)
 	}
 	return resp, nil
+}
+
+// addTierStatus adds the status of the tier to each partition in the response that has one.
+func (h *Handlers) addTierStatus(topics []kmsg.DescribeLogDirsResponseDirTopic) {
+	for _, t := range topics {
+		for i, p := range t.Partitions {
+			status, ok := h.TierStatus(kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition})
+			if ok && !p.IsFuture {
+				storetag.SetPartitionStatus(&t.Partitions[i], status)
+			}
+		}
+	}
 }
 
 // addCleanerStatus adds the log cleaner's status to each partition in the response.

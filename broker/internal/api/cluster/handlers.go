@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 // Logs provides the log directories and partition logs of this node.
@@ -33,6 +34,8 @@ type Handlers struct {
 	Scrubber *scrub.Scrubber
 	// StoreCalls holds the calls about tiered storage and backups that this node serves.
 	StoreCalls []StoreCall
+	// TierStatus returns the status of a tiered partition that this broker leads. It is nil without a store.
+	TierStatus func(kafka.TopicPartition) (storetag.PartitionStatus, bool)
 	// AlterLogDir starts moving a replica of this broker to the log directory with the path dir.
 	AlterLogDir func(tp kafka.TopicPartition, dir string) error
 	// EnforcedACLImage returns the metadata image whose ACLs are currently enforced. It is nil on a node without an

@@ -13,6 +13,8 @@ var Status = Method[StatusArgs, BrokerStatus]{Name: "status", Permission: kmsg.A
 type StatusArgs struct {
 	// Topics restricts the result to these topics, unless it is empty.
 	Topics []string `json:"topics,omitempty"`
+	// Summarize requests BrokerStatus.Topics instead of BrokerStatus.Partitions, which keeps the result small.
+	Summarize bool `json:"summarize,omitempty"`
 }
 
 // BrokerStatus is the result of Status.
@@ -26,8 +28,9 @@ type BrokerStatus struct {
 	// CacheBytes and CacheLimitBytes are the current and the maximum size of the disk cache.
 	CacheBytes      int64 `json:"cacheBytes"`
 	CacheLimitBytes int64 `json:"cacheLimitBytes"`
-	// Partitions lists only the topics that the caller may describe.
+	// Partitions and Topics list only the topics that the caller may describe.
 	Partitions []PartitionStatus `json:"partitions"`
+	Topics     []TopicStatus     `json:"topics,omitempty"`
 	// Damaged lists the remote segments that reads or checks on this broker have found damaged.
 	Damaged []Damage `json:"damaged"`
 	// Check describes the running or the last check on this broker. It is nil if there has been none since the start.
@@ -44,16 +47,7 @@ type PartitionStatus struct {
 	LocalStartOffset int64 `json:"localStartOffset"`
 	RemoteEndOffset  int64 `json:"remoteEndOffset"`
 	HighWatermark    int64 `json:"highWatermark"`
-	LocalBytes       int64 `json:"localBytes"`
-	RemoteBytes      int64 `json:"remoteBytes"`
-	RemoteSegments   int   `json:"remoteSegments"`
-	// CopyLagBytes and CopyLagSegments count the closed segments that have not been uploaded.
-	CopyLagBytes    int64 `json:"copyLagBytes"`
-	CopyLagSegments int   `json:"copyLagSegments"`
-	// DeleteLagBytes and DeleteLagSegments count the remote segments that await deletion. They exclude the segments
-	// that a restore point keeps.
-	DeleteLagBytes    int64 `json:"deleteLagBytes"`
-	DeleteLagSegments int   `json:"deleteLagSegments"`
+	Usage
 	// RetentionPercent and LocalRetentionPercent are the total and the local size as a percentage of retention.bytes
 	// and local.retention.bytes. They are 0 if there is no such limit.
 	RetentionPercent      int `json:"retentionPercent"`
