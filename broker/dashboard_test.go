@@ -20,7 +20,8 @@ import (
 // the Grafana dashboard and the alert rules use.
 func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, newTestCA(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL")...)
+	n := startNode(t, newTestCA(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
+		"moldau.store.url="+t.TempDir(), "rlmm.config.remote.log.metadata.topic.num.partitions=1")...)
 	n.createTopic("events", 1, nil)
 	n.produce("events", 0, 10)
 	n.consume("events", 10)
@@ -29,6 +30,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	}
 	c := n.rawWithTopicNames()
 	sendRequest[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0))
+	eventually(t, "the tier knows the topic", func() bool { return len(n.storeStatus().Partitions) > 0 })
 	known := seriesOf(n.scrape())
 	for what, exprs := range map[string][]string{
 		"deploy/grafana/moldau.json":   dashboardQueries(t),

@@ -262,6 +262,58 @@ groups:
           description: >-
             Its logs were recovered. A power failure can lose unsynced records of partitions with a single replica.
             TimeoutStopSec in systemd and terminationGracePeriodSeconds in Kubernetes are often too short.
+  - name: moldau-store
+    rules:
+      - alert: MoldauStoreFailing
+        expr: moldau_store_healthy == 0 or moldau_store_failing_partitions > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaustorefailing
+          summary: >-
+            Requests of {{ $labels.instance }} to the object store fail: run 'moldau store status' to see the error and
+            a hint
+          description: >-
+            Segments stay on disk until it is full, backups fail, and consumers may be unable to read old records.
+      - alert: MoldauStoreCopyLagGrows
+        expr: >-
+          min_over_time(kafka_server_brokertopicmetrics_remotecopylagbytes{topic=""}[30m]) > 0 and
+          delta(kafka_server_brokertopicmetrics_remotecopylagbytes{topic=""}[30m]) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaustorecopylaggrows
+          summary: >-
+            {{ $labels.instance }} uploads segments more slowly than it closes them: run 'moldau store status' to find
+            the topics
+          description: >-
+            The segments stay on disk meanwhile. Raise remote.log.manager.copy.max.bytes.per.second or
+            remote.log.manager.copier.thread.pool.size if the store is healthy.
+      - alert: MoldauStoreDamaged
+        expr: moldau_store_damaged_segments > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaustoredamaged
+          summary: >-
+            {{ $labels.instance }} has found {{ $value }} missing or corrupt remote segments: run 'moldau store status'
+            to see their offsets
+          description: >-
+            Consumers cannot read the damaged records, and a restore cannot bring them back.
+      - alert: MoldauBackupStale
+        expr: >-
+          time() - max by (cluster) (moldau_backup_newest_timestamp_seconds * on (instance) group_left (cluster)
+          moldau_node_info) > 900 + 2 * max by (cluster) ((moldau_backup_interval_seconds > 0) * on (instance)
+          group_left (cluster) moldau_node_info)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaubackupstale
+          summary: >-
+            The cluster {{ $labels.cluster }} has no recent restore point: run 'moldau backup list' to see why the
+            backups fail
+          description: >-
+            A restore would lose all changes since the newest restore point.
   - name: moldau-clients
     rules:
       - alert: MoldauGroupLagGrows

@@ -21,6 +21,28 @@ storage:
   # The default is the cluster's default storage class.
   className: ""
 
+# The object store for tiered storage and backups.
+store:
+  # s3://BUCKET/PREFIX or azure://ACCOUNT/CONTAINER/PREFIX. An empty value turns the store off.
+  url: ""
+  # A Secret whose keys become environment variables of the brokers, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  # or AZURE_STORAGE_KEY. It is not needed with a workload identity: see serviceAccount.
+  secretName: ""
+  # The space on each broker's volume for records that were read from the store.
+  cacheMiB: 1024
+  # The time between automatic restore points. 0 turns them off.
+  backupIntervalMinutes: 60
+  # Restores a new cluster from the store: "latest", or the ID of a restore point. Remove it after the restore.
+  restorePoint: ""
+
+# A ServiceAccount for the brokers, through which a cloud can grant access to the store. It has the name of the brokers'
+# StatefulSet. To use an existing one, set serviceAccountName instead.
+serviceAccount:
+  create: false
+  # For example eks.amazonaws.com/role-arn or azure.workload.identity/client-id.
+  annotations: {}
+  labels: {}
+
 # The page cache counts towards the memory limit, so a higher limit serves more reads from memory.
 resources:
   requests:

@@ -80,6 +80,7 @@ func at(value any, path string) string {
 
 const (
 	secured   = "-f examples/kubernetes/values.yaml --set-file apply.file=examples/kubernetes/cluster.yaml"
+	withStore = " --set store.url=s3://acme/prod,store.secretName=s3,store.cacheMiB=20480,store.restorePoint=latest"
 	pod       = "StatefulSet/moldau spec template "
 	container = pod + "spec containers 0 "
 )
@@ -131,6 +132,19 @@ func TestRenderedObjects(t *testing.T) {
 			{"ConfigMap/moldau-dashboard data moldau.json", `"panels"`},
 			{"PrometheusRule/moldau spec groups 0 rules 0 labels", "critical"},
 		},
+		secured + withStore: {
+			{"ConfigMap/moldau data server.properties", "\nmoldau.store.cache.bytes=21474836480\n"},
+			{"ConfigMap/moldau data server.properties", "\nmoldau.backup.interval.ms=3600000\n"},
+			{"ConfigMap/moldau data server.properties", "\nmoldau.restore.point=latest\n"},
+			{"ConfigMap/moldau-controller data server.properties", "\nmoldau.store.url=s3://acme/prod\n"},
+			{container + "envFrom 0 secretRef name", "s3"},
+			{"StatefulSet/moldau-controller spec template spec containers 0 envFrom", "<nil>"},
+		},
+		"--set serviceAccount.create=true,serviceAccount.annotations.role=kafka,serviceAccount.labels.team=data": {
+			{"ServiceAccount/moldau metadata annotations role", "kafka"},
+			{"ServiceAccount/moldau metadata labels team", "data"},
+			{pod + "spec serviceAccountName", "moldau"},
+		},
 		// A Job that remains after a timeout must not start a canceled decommission again.
 		"--is-upgrade": {
 			{"Job/moldau-decommission spec backoffLimit", "0"},
@@ -175,7 +189,9 @@ func TestOnlySettingsChangeThePodTemplate(t *testing.T) {
 }
 
 func TestNodesAcceptTheirSettings(t *testing.T) {
-	for _, args := range []string{"", "--set replicaCount=1", secured, secured + " --set external.type=NodePort"} {
+	for _, args := range []string{
+		"", "--set replicaCount=1", secured, secured + " --set external.type=NodePort", withStore, secured + withStore,
+	} {
 		all := render(t, args)
 		for _, name := range []string{"ConfigMap/moldau", "ConfigMap/moldau-controller"} {
 			if all[name] == nil {
@@ -206,6 +222,8 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 		"storage.size=20":            "size",
 		"external.type=Ingress":      "external",
 		"external.type=LoadBalancer": "set external.host",
+		"store.restorePoint=latest":  "need store.url",
+		"serviceAccount.labels.a=b":  "need serviceAccount.create",
 		"sasl.enabled=true":          "needs tls.enabled",
 		`settings.node\.id=1`:        "the chart manages it",
 

@@ -56,6 +56,19 @@ moldau.rest.listener: {{ $v.restProxy.enabled | ternary ":8082" "" | quote }}
 moldau.http.allowed.hosts: {{ join "," . | quote }}
 {{- end }}
 {{- end }}
+{{- if $v.store.url }}
+moldau.store.url: {{ quote $v.store.url }}
+rlmm.config.remote.log.metadata.topic.replication.factor: {{ $replicas }}
+rlmm.config.remote.log.metadata.topic.min.isr: {{ $minISR }}
+{{- if $pool.isBroker }}
+moldau.store.cache.bytes: {{ mul $v.store.cacheMiB 1048576 | quote }}
+moldau.backup.interval.ms: {{ mul $v.store.backupIntervalMinutes 60000 | quote }}
+{{- with $v.store.restorePoint }}
+moldau.restore.point: {{ quote . }}
+moldau.restore.brokers: {{ $v.replicaCount }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- if $v.tls.enabled }}
 moldau.ssl.key.file: /etc/kafka/secrets/tls.key
 moldau.ssl.certificate.file: /etc/kafka/secrets/tls.crt

@@ -30,6 +30,18 @@
 {{- fail "remove external.sourceRanges: Kubernetes restricts the clients' addresses only for a LoadBalancer" }}
 {{- end }}
 
+{{- if and (or $v.store.secretName $v.store.restorePoint) (not $v.store.url) }}
+{{- fail "store.secretName and store.restorePoint need store.url" }}
+{{- end }}
+
+{{- if and $v.serviceAccount.create $v.serviceAccountName }}
+{{- fail "set either serviceAccount.create or serviceAccountName" }}
+{{- end }}
+
+{{- if and (or $v.serviceAccount.annotations $v.serviceAccount.labels) (not $v.serviceAccount.create) }}
+{{- fail "serviceAccount.annotations and serviceAccount.labels need serviceAccount.create" }}
+{{- end }}
+
 {{- range list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "log.dirs" "log.dir"
   "controller.quorum.voters" "controller.quorum.bootstrap.servers" "moldau.http.listener" "moldau.shutdown.wait.ms" }}
 {{- if hasKey $settings . }}

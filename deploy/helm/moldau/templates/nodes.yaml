@@ -69,6 +69,9 @@ spec:
       annotations: {{ merge $checksum ($v.podAnnotations | default dict) | toJson }}
     spec:
       {{- include "moldau.podSpec" $ | nindent 6 }}
+      {{- if and $pool.isBroker $v.serviceAccount.create }}
+      serviceAccountName: {{ include "moldau.name" $ }}
+      {{- end }}
       # A node first waits until it is safe to stop. It then needs time to hand over its partitions and sync its logs.
       terminationGracePeriodSeconds: {{ add $v.restart.maxWaitSeconds 120 }}
       nodeSelector: {{ toJson $pool.values.nodeSelector }}
@@ -115,6 +118,11 @@ spec:
             - name: MOLDAU_CONFIG
               value: /mnt/shared/config/client.properties
             {{- with $v.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- if and $pool.isBroker $v.store.secretName }}
+          envFrom:
+            - secretRef:
+                name: {{ quote $v.store.secretName }}
+          {{- end }}
           ports:
             - {name: http, containerPort: 9080}
             {{- if $pool.isBroker }}

@@ -13,6 +13,7 @@ import { Overview } from "./pages/overview";
 import { RecordPage } from "./pages/record";
 import { Reset } from "./pages/reset";
 import { Subject, Subjects } from "./pages/schemas";
+import { Store } from "./pages/store";
 import { Topic, Topics } from "./pages/topics";
 import { Transaction, Transactions } from "./pages/transactions";
 import { href, route } from "./route";
@@ -40,6 +41,8 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
       return name ? <Subject name={name} /> : <Subjects />;
     case "brokers":
       return name ? <Broker id={name} /> : <Brokers />;
+    case "store":
+      return <Store />;
     case "moves":
       return <Moves />;
     case "doctor":

@@ -9,6 +9,7 @@ export const sections = {
   g: "Groups",
   s: "Schemas",
   b: "Brokers",
+  r: "Store",
   m: "Moves",
   d: "Doctor",
   a: "Access",

@@ -314,6 +314,12 @@ const steps = {
     await checkPage("broker");
   },
 
+  async store() {
+    await open("Store");
+    await expectText("no object store", "moldau store status");
+    await checkPage("store");
+  },
+
   async moves() {
     await open("Moves");
     await expectText("Balancer", "No partitions are moving");

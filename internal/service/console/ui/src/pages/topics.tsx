@@ -10,6 +10,7 @@ import { GroupList } from "./groups";
 import { Records } from "./records";
 import { Send } from "./send";
 import { Settings } from "./settings";
+import { type TieredPartition, TieredPartitions, type Usage } from "./store";
 
 interface Summary {
   topic: string;
@@ -35,9 +36,10 @@ export interface Partition {
   startOffset: Long | null;
   endOffset: Long | null;
   sizeBytes: Long | null;
+  tier?: TieredPartition;
 }
 
-type TopicDescription = Summary & { partitions: Partition[] };
+type TopicDescription = Summary & { partitions: Partition[]; tier?: Usage };
 
 function health({ health: h }: Summary) {
   if (h.offline) return <Badge tone="bad">{h.offline} offline</Badge>;
@@ -125,6 +127,7 @@ export function Topic({ name, part = "records" }: { name: string; part?: string 
               of={{
                 Records: number(t.records),
                 Size: bytes(t.sizeBytes),
+                ...(t.tier && { Local: bytes(t.tier.localBytes), Remote: bytes(t.tier.remoteBytes) }),
                 Partitions: number(t.partitions.length),
                 Replicas: (
                   <>
@@ -215,6 +218,7 @@ function Partitions({ of: t }: { of: TopicDescription }) {
           ],
         ]}
       />
+      {t.tier && <TieredPartitions rows={t.partitions.flatMap((p) => p.tier ?? [])} />}
       <ShellCommand of={command("topics describe", [t.topic])} />
     </>
   );

@@ -1,0 +1,198 @@
+import type { Long } from "../api";
+import { command, useCommand } from "../command";
+import { bytes, count, duration, none, number, time } from "../format";
+import { Badge, type Column, Facts, Link, Page, Problem, ShellCommand, Show, Table } from "../ui";
+
+export interface Usage {
+  localBytes: Long;
+  remoteBytes: Long;
+  copyLagBytes: Long;
+  deleteLagBytes: Long;
+}
+
+interface Tiered extends Usage {
+  topic: string;
+  copyDisabled?: boolean;
+  error?: string;
+}
+
+export interface TieredPartition extends Tiered {
+  partition: number;
+  localStartOffset: Long;
+  remoteEndOffset: Long;
+}
+
+interface BrokerStore {
+  broker: number;
+  url: string;
+  error?: string;
+  readOnly: boolean;
+  cacheBytes: Long;
+  cacheLimitBytes: Long;
+}
+
+interface RestorePoint {
+  id: string;
+  time: string;
+  covered: string[] | null;
+  uncovered: { topic: string; reason: string }[] | null;
+  bytes: Long;
+  damage?: string;
+}
+
+interface Status {
+  url: string;
+  brokers: BrokerStore[];
+  topics: Tiered[];
+  damaged: { topic: string; partition: number; startOffset: Long; endOffset: Long; reason: string }[];
+  backups: { intervalMs: number; newest: RestorePoint | null; lastFailure?: { error: string }; error?: string };
+}
+
+/** Each request lists the restore points in the store, so the page is refreshed less often than the others. */
+const refreshMs = 30_000;
+
+/** The number of uncovered topics that are named for a restore point. */
+const maxNamed = 5;
+
+const failure = (text: string) => (
+  <>
+    <Badge tone="bad">failing</Badge> {text}
+  </>
+);
+
+function state(t: Tiered) {
+  if (t.error) return failure(t.error);
+  return t.copyDisabled ? <Badge tone="warn">uploads disabled</Badge> : <Badge tone="good">ok</Badge>;
+}
+
+function brokerState(b: BrokerStore) {
+  if (!b.url) return <Badge tone="bad">has no store</Badge>;
+  if (b.error) return failure(b.error);
+  return b.readOnly ? <Badge tone="warn">read-only</Badge> : <Badge tone="good">ok</Badge>;
+}
+
+const usageColumns: Column<Tiered>[] = [
+  [">Local", (t) => bytes(t.localBytes)],
+  [">Remote", (t) => bytes(t.remoteBytes)],
+  [">Copy lag", (t) => bytes(t.copyLagBytes)],
+  [">Delete lag", (t) => bytes(t.deleteLagBytes)],
+  ["State", state],
+];
+
+export function Store() {
+  const status = command("store status");
+  return (
+    <Page title="Store">
+      <Show of={useCommand<Status>(status, refreshMs)}>
+        {(s) =>
+          s.url ? (
+            <StoreDetails of={s} />
+          ) : (
+            <p class="note plain">
+              The brokers report no object store. Start Moldau with <code>--store URL</code> to enable tiered storage and
+              backups.
+            </p>
+          )
+        }
+      </Show>
+      <ShellCommand of={status} />
+    </Page>
+  );
+}
+
+function StoreDetails({ of: s }: { of: Status }) {
+  const { intervalMs, newest, lastFailure } = s.backups;
+  return (
+    <>
+      <Facts
+        of={{
+          Location: s.url,
+          Remote: bytes(s.topics.reduce((sum, t) => sum + Number(t.remoteBytes), 0)),
+          "Newest restore point": newest ? time(newest.time) : none,
+          "Backup interval": intervalMs ? duration(intervalMs) : "off",
+        }}
+      />
+      {s.damaged.length > 0 && (
+        <>
+          <Problem text={`The store has ${count(s.damaged.length, "damaged segment")}.`} />
+          <Table
+            label="Damaged segments"
+            rows={s.damaged}
+            columns={[
+              ["Topic", (d) => <Link to="topics" name={d.topic} />],
+              [">Partition", (d) => d.partition],
+              [">Start offset", (d) => number(d.startOffset)],
+              [">End offset", (d) => number(d.endOffset)],
+              ["Damage", (d) => d.reason],
+            ]}
+          />
+        </>
+      )}
+      <h2>Brokers</h2>
+      <Table
+        label="Brokers"
+        rows={s.brokers}
+        columns={[
+          ["Broker", (b) => <Link to="brokers" name={b.broker} />],
+          [">Cache", (b) => `${bytes(b.cacheBytes)} of ${bytes(b.cacheLimitBytes)}`],
+          ["State", brokerState],
+        ]}
+      />
+      <h2>Topics</h2>
+      <Table<Tiered>
+        label="Tiered topics"
+        rows={s.topics}
+        id={(t) => t.topic}
+        empty="No topic uses tiered storage, or you do not have permission to describe the topics."
+        columns={[["Topic", (t) => <Link to="topics" name={t.topic} />], ...usageColumns]}
+      />
+      <h2>Restore points</h2>
+      <Problem text={s.backups.error ?? (lastFailure && `The last backup has failed: ${lastFailure.error}`)} />
+      <RestorePoints />
+    </>
+  );
+}
+
+function uncovered(p: RestorePoint) {
+  const names = (p.uncovered ?? []).map((t) => t.topic);
+  const more = names.length > maxNamed ? ` and ${number(names.length - maxNamed)} more` : "";
+  return names.slice(0, maxNamed).join(", ") + more || none;
+}
+
+function RestorePoints() {
+  return (
+    <Show of={useCommand<RestorePoint[]>(command("backup list"), refreshMs)}>
+      {(points) => (
+        <Table
+          label="Restore points"
+          rows={points ?? []}
+          id={(p) => p.id}
+          empty="There is no restore point yet."
+          columns={[
+            ["Restore point", (p) => p.id],
+            ["Time", (p) => time(p.time)],
+            [">Topics", (p) => number(p.covered?.length)],
+            [">Size", (p) => bytes(p.bytes)],
+            ["Not covered", (p) => (p.damage ? <Badge tone="bad">{p.damage}</Badge> : uncovered(p))],
+          ]}
+        />
+      )}
+    </Show>
+  );
+}
+
+export const TieredPartitions = ({ rows }: { rows: TieredPartition[] }) => (
+  <>
+    <h2>Tiered storage</h2>
+    <Table<TieredPartition>
+      label="Tiered storage"
+      rows={rows}
+      columns={[
+        ["Partition", (p) => p.partition],
+        [">Local start offset", (p) => number(p.localStartOffset)],
+        [">Remote end offset", (p) => number(p.remoteEndOffset)],
+        ...usageColumns,
+      ]}
+    />
+  </>
+);
