@@ -99,6 +99,7 @@ nav:
           - operations/upgrade.md
           - operations/replace-disk.md
           - operations/failover.md
+          - operations/tiered-storage.md
           - operations/backup.md
           - operations/offline-backup.md
           - operations/scrubbing.md
