@@ -21,16 +21,17 @@ import (
 func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, newTestCA(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
-		"moldau.store.url="+t.TempDir(), "rlmm.config.remote.log.metadata.topic.num.partitions=1")...)
-	n.createTopic("events", 1, nil)
-	n.produce("events", 0, 10)
+		"moldau.store.url="+t.TempDir(), "remote.log.manager.task.interval.ms=20",
+		"rlmm.config.remote.log.metadata.topic.num.partitions=1")...)
+	n.createTopic("events", 1, offloadedTopic())
+	n.produce("events", 0, 10_000, smallBatches...)
+	n.awaitOffloaded("events")
 	n.consume("events", 10)
 	if err := commitOnceLoaded(t.Context(), n.admin(), offsetsOf("events", 5)); err != nil {
 		t.Fatal(err)
 	}
 	c := n.rawWithTopicNames()
 	sendRequest[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0))
-	eventually(t, "the tier knows the topic", func() bool { return len(n.storeStatus().Partitions) > 0 })
 	known := seriesOf(n.scrape())
 	for what, exprs := range map[string][]string{
 		"deploy/grafana/moldau.json":   dashboardQueries(t),

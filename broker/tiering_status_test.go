@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -73,7 +75,7 @@ func TestStoreStatusIsPartialWithBrokerThatIsDown(t *testing.T) {
 	}
 	c.start(0, 1, 2)
 	c.createTopic(c.client(), "events", 6, nil)
-	client := admin.New(c.nodes[0].client(), admin.Options{})
+	client := admin.New(c.nodes[0].client(kgo.RequestRetries(0)), admin.Options{})
 	eventually(t, "the partitions of all brokers are summed up", func() bool {
 		status, err := client.StoreStatus(t.Context(), nil)
 		return err == nil && len(status.Brokers) == 3 && len(status.Topics) == 1 && status.Topics[0].Partitions == 6
