@@ -77,6 +77,7 @@ var sections = map[id]string{
 	logFlush:                "Disks",
 	cleanerMaxDirty:         "Log compaction",
 	remoteCopyBytes:         "Tiered storage",
+	backupNewest:            "Backups",
 	totalShareFetchRequests: "Share groups",
 	transactionLoadTimeMax:  "Transactions",
 	numGroups:               "Groups and consumer lag",

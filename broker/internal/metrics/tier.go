@@ -18,7 +18,10 @@ var tierCounters = []topicCounter{
 	{remoteFetchErrors, func(s *replica.TopicStats) int64 { return s.RemoteFetch.Errors.Load() }},
 	{remoteDeleteRequests, func(s *replica.TopicStats) int64 { return s.RemoteDelete.Requests.Load() }},
 	{remoteDeleteErrors, func(s *replica.TopicStats) int64 { return s.RemoteDelete.Errors.Load() }},
-	{buildRemoteLogAuxStateRequests, func(s *replica.TopicStats) int64 { return s.RemoteFollowerStart.Requests.Load() }},
+	{
+		buildRemoteLogAuxStateRequests,
+		func(s *replica.TopicStats) int64 { return s.RemoteFollowerStart.Requests.Load() },
+	},
 	{buildRemoteLogAuxStateErrors, func(s *replica.TopicStats) int64 { return s.RemoteFollowerStart.Errors.Load() }},
 }
 

@@ -290,7 +290,7 @@ func operationScenarios() []scenario {
 	}
 }
 
-// withStore gives the cluster a healthy store and hourly backups, and then applies change.
+// withStore returns a change that adds a healthy store with hourly backups, and then applies change to it.
 func withStore(change func(*admin.StoreStatus)) func(*Facts) {
 	return func(f *Facts) {
 		f.Store.Value = admin.StoreStatus{

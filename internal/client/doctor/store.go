@@ -43,7 +43,8 @@ func checkStore(e *examination) {
 		}
 	}
 	for _, d := range store.Damaged {
-		damaged = append(damaged, fmt.Sprintf("%s-%d, offsets %d-%d", d.Topic, d.Partition, d.StartOffset, d.EndOffset-1))
+		damaged = append(damaged,
+			fmt.Sprintf("%s-%d, offsets %d-%d", d.Topic, d.Partition, d.StartOffset, d.EndOffset-1))
 	}
 	if len(brokers) > 0 {
 		e.report(Finding{

@@ -89,8 +89,8 @@ export function Store() {
             <StoreDetails of={s} />
           ) : (
             <p class="note plain">
-              The brokers report no object store. Start Moldau with <code>--store URL</code> to enable tiered storage and
-              backups.
+              The brokers report no object store. Start Moldau with <code>--store URL</code> to enable tiered storage
+              and backups.
             </p>
           )
         }
