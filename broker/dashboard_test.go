@@ -26,7 +26,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	n.createTopic("events", 1, offloadedTopic())
 	n.produce("events", 0, 10_000, smallBatches...)
 	n.awaitOffloaded("events")
-	n.consume("events", 10)
+	n.consume("events", 10_000)
 	if err := commitOnceLoaded(t.Context(), n.admin(), offsetsOf("events", 5)); err != nil {
 		t.Fatal(err)
 	}
