@@ -33,6 +33,22 @@ func TestVerifyAcceptsCleanLogDir(t *testing.T) {
 	}
 }
 
+func TestVerifyAcceptsOffloadedLog(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t)
+	for _, suffix := range []string{".index", ".timeindex", ".txnindex", ".log"} {
+		w.must(w.fs.Remove(w.file(0, suffix)))
+	}
+	w.write(testDir+"/remote-log-metadata.snapshot", []byte("snapshot"))
+	for _, dir := range []string{"/.remote-cache", "/remote-log-index-cache"} {
+		w.must(w.fs.MkdirAll(testDir+dir, 0o755))
+		w.write(testDir+dir+"/00000000000000000000.log", []byte("partial"))
+	}
+	if findings, _ := w.verify(); len(findings) > 0 {
+		t.Errorf("got the findings %v", findings)
+	}
+}
+
 // nthBatch returns the position of the n-th batch in a .log file.
 func nthBatch(b []byte, n int) int {
 	position := 0
