@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -146,6 +147,24 @@ func (l *Ledger) Snapshot() *Ledger {
 		}
 	}
 	return s
+}
+
+// Prefix returns a new Ledger with the acknowledged records below the given end offsets. Use it to continue with a
+// cluster that was restored from a backup. The topics must not be expiring.
+func (l *Ledger) Prefix(ends map[Partition]int64) *Ledger {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	prefix := NewLedger()
+	maps.Copy(prefix.next, l.next)
+	for p, end := range ends {
+		c := prefix.state(p)
+		for offset, i := range l.state(p).acked {
+			if offset < end {
+				c.acked[offset], c.offsets[i], c.ackedEnd = i, offset, max(c.ackedEnd, offset+1)
+			}
+		}
+	}
+	return prefix
 }
 
 // checkNoneAcked returns an error if an acknowledged record has an offset in [from, to). The caller must hold the

@@ -83,6 +83,34 @@ func (t *Table) Acked(r *kgo.Record) error {
 	return nil
 }
 
+// AckedEndOffsets is like Ledger.AckedEndOffsets.
+func (t *Table) AckedEndOffsets() map[Partition]int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	ends := map[Partition]int64{}
+	for partition, acked := range t.acked {
+		for offset := range acked {
+			p := Partition{t.topic, partition}
+			ends[p] = max(ends[p], offset+1)
+		}
+	}
+	return ends
+}
+
+// Prefix is like Ledger.Prefix. The new Table has no reads.
+func (t *Table) Prefix(ends map[Partition]int64) *Table {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	prefix := NewTable(t.topic, t.minLag)
+	prefix.made = t.made
+	for partition, acked := range t.acked {
+		end := ends[Partition{t.topic, partition}]
+		prefix.acked[partition] = maps.Clone(acked)
+		maps.DeleteFunc(prefix.acked[partition], func(offset int64, _ *kgo.Record) bool { return offset >= end })
+	}
+	return prefix
+}
+
 // Read adds r to the history of records that the topic's only consumer has received.
 func (t *Table) Read(r *kgo.Record) {
 	t.mu.Lock()

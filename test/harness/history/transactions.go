@@ -287,3 +287,36 @@ func (h *Transactions) Check(o Outcome) error {
 	}
 	return nil
 }
+
+// Committed is the set of transactions that were known to be committed at one time.
+type Committed struct{ set map[*transaction]bool }
+
+// Committed returns the transactions that are known to be committed.
+func (h *Transactions) Committed() Committed {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := Committed{map[*transaction]bool{}}
+	for _, t := range h.all {
+		c.set[t] = t.state == committed
+	}
+	return c
+}
+
+// RollBack is like Check for a cluster that was restored from a backup. That cluster may lack whole transactions,
+// except for those that were committed before the backup. From now on, the missing transactions count as aborted.
+func (h *Transactions) RollBack(o Outcome, before Committed) error {
+	h.mu.Lock()
+	visible := map[*transaction]bool{}
+	for _, r := range o.records {
+		if w := h.writes[string(r.Value)]; w != nil {
+			visible[w.txn] = true
+		}
+	}
+	for _, t := range h.all {
+		if !visible[t] && !o.offsets[t.name] && !before.set[t] {
+			t.state = uncommitted
+		}
+	}
+	h.mu.Unlock()
+	return h.Check(o)
+}

@@ -40,6 +40,11 @@ type cluster struct {
 	operator    *kgo.Client
 	admin       *kadm.Client
 	ledger      *history.Ledger
+	// table and transactions are the histories of their workloads. A restored cluster inherits them, like the ledger.
+	table        *history.Table
+	transactions *history.Transactions
+	// points maps the ID of each requested restore point to a value of type acknowledged.
+	points sync.Map
 	// bucket and catalog stay empty unless the layout has a tier.
 	bucket  *bucket
 	catalog *catalog
@@ -57,13 +62,15 @@ func newCluster(t *testing.T, l layout) *cluster {
 	t.Helper()
 	var log bytes.Buffer
 	c := &cluster{
-		layout:  l,
-		t:       t,
-		logger:  slog.New(slog.NewTextHandler(&log, nil)),
-		network: newNetwork(l.latency),
-		ledger:  history.NewLedger(),
-		bucket:  &bucket{Store: memstore.New(), faults: map[*storeFault]bool{}},
-		catalog: newCatalog(),
+		layout:       l,
+		t:            t,
+		logger:       slog.New(slog.NewTextHandler(&log, nil)),
+		network:      newNetwork(l.latency),
+		ledger:       history.NewLedger(),
+		table:        history.NewTable(compactedTopic, time.Second),
+		transactions: history.NewTransactions(paymentsTopic, balancesTopic),
+		bucket:       &bucket{Store: memstore.New(), faults: map[*storeFault]bool{}},
+		catalog:      newCatalog(),
 	}
 	c.ctx, c.cancel = context.WithCancel(t.Context())
 	time.AfterFunc(15*time.Minute, func() { c.check(errors.New("no progress: the simulation run does not finish")) })

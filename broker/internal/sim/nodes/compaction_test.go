@@ -21,7 +21,7 @@ const compactedTopic = "compacted"
 // longer than the tombstone retention.
 func compactedRecords(l *load) func() error {
 	const producer, consumer = "producer-" + compactedTopic, "consumer-" + compactedTopic
-	table := history.NewTable(compactedTopic, time.Second)
+	table := l.table
 	l.createTopic(compactedTopic, 3, table.Configs())
 	cl := l.client(0, kgo.ProducerBatchCompression(sim.Pick(l.RNG, kgo.NoCompression(), kgo.SnappyCompression())))
 	// Request the producer ID before any fault is injected. franz-go holds a mutex during that request, and

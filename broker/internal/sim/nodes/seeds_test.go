@@ -23,16 +23,17 @@ var (
 	only  = flag.String("faults", "",
 		"comma-separated names of the faults to inject; seeds whose layout supports none of them are skipped")
 	// totals accumulates statistics over all simulation runs.
-	totals struct{ seeds, faults, flippedBits, records, transactions, objects, time atomic.Int64 }
+	totals struct{ seeds, faults, flippedBits, records, transactions, objects, restorePoints, restores, time atomic.Int64 }
 )
 
 func TestMain(m *testing.M) {
 	flag.Var(&seeds, "seeds", "a single seed, or a range as first:end")
 	m.Run()
 	fmt.Printf("nodes: %d seeds passed: %d faults, %d flipped bits, %d acknowledged records, "+
-		"%d committed transactions, %d uploaded objects, %v of simulated time\n",
+		"%d committed transactions, %d uploaded objects, %d restore points, %d restores, %v of simulated time\n",
 		totals.seeds.Load(), totals.faults.Load(), totals.flippedBits.Load(), totals.records.Load(),
-		totals.transactions.Load(), totals.objects.Load(), time.Duration(totals.time.Load()).Round(time.Second))
+		totals.transactions.Load(), totals.objects.Load(), totals.restorePoints.Load(), totals.restores.Load(),
+		time.Duration(totals.time.Load()).Round(time.Second))
 }
 
 func TestSeeds(t *testing.T) {
@@ -66,16 +67,7 @@ func runSeed(t *testing.T, seed uint64, only string, tier tierLayout) {
 		rng, began := sim.NewRNG(seed), time.Now()
 		l := randomLayout(rng)
 		l.balancing, l.tier = seed%4 == 2, tier
-		choices := faults(l)
-		if only == "" {
-			// Enable only a few kinds of faults per run. This makes it much more likely that those particular kinds
-			// overlap in time.
-			choices = sim.Sample(rng, 3+rng.IntN(10), choices)
-		} else {
-			choices = slices.DeleteFunc(choices, func(f fault) bool {
-				return !slices.Contains(strings.Split(only, ","), f.name)
-			})
-		}
+		choices := selectFaults(rng, l, only)
 		if len(choices) == 0 {
 			return
 		}
@@ -88,6 +80,16 @@ func runSeed(t *testing.T, seed uint64, only string, tier tierLayout) {
 		totals.seeds.Add(1)
 		totals.time.Add(int64(time.Since(began)))
 	})
+}
+
+// selectFaults returns the faults with the given comma-separated names, or random ones if names is empty.
+func selectFaults(rng sim.RNG, l layout, names string) []fault {
+	if names == "" {
+		// Enable only a few kinds of faults per run. This makes it much more likely that those particular kinds overlap
+		// in time.
+		return sim.Sample(rng, 3+rng.IntN(10), faults(l))
+	}
+	return slices.DeleteFunc(faults(l), func(f fault) bool { return !slices.Contains(strings.Split(names, ","), f.name) })
 }
 
 // TestClusterRecoversFromEachFault injects each kind of fault into the active controller, which is also a broker. Each

@@ -30,6 +30,10 @@ type tierLayout struct {
 	// startAtTierEnd is follower.fetch.last.tiered.offset.enable.
 	startAtTierEnd bool
 	listDelay      time.Duration
+	// backups enables the workload backups. The restore points then keep the objects of all deleted segments.
+	backups bool
+	// restorePoint is the ID of the point from which the cluster is restored, or "".
+	restorePoint string
 }
 
 // eagerTier removes each segment from disk as soon as it has been uploaded.
@@ -45,6 +49,7 @@ func randomTier(seed uint64) tierLayout {
 		l.localRetention = "log.local.retention.ms"
 	}
 	l.late, l.startAtTierEnd, l.listDelay = rng.OneIn(3), rng.OneIn(3), sim.Pick(rng, 0, 2*time.Second)
+	l.backups = rng.OneIn(3)
 	return l
 }
 
@@ -58,6 +63,8 @@ func (l tierLayout) properties() map[string]string {
 		"moldau.store.cache.bytes":                             "1048576",
 		"moldau.store.timeout.ms":                              "10000",
 		"moldau.backup.interval.ms":                            "0",
+		"moldau.restore.point":                                 l.restorePoint,
+		"moldau.restore.force":                                 "true",
 		"remote.log.manager.task.interval.ms":                  "2000",
 		"remote.log.manager.task.retry.backoff.max.ms":         "3000",
 		"rlmm.config.remote.log.metadata.topic.num.partitions": "2",

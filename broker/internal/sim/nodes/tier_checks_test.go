@@ -6,11 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
@@ -19,6 +21,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/restorepoint"
 )
 
 // objectLayout names the objects of a segment. The first one holds the batches unchanged.
@@ -191,9 +194,14 @@ const tierSettleBound = time.Minute + recoveryBound
 // verifyTier checks the store of an idle cluster.
 func (c *cluster) verifyTier() {
 	var orphans []string
+	var referenced map[kafka.UUID]bool
 	c.awaitWithin(tierSettleBound, (*cluster).allServing, func(*cluster) error {
+		referenced = map[kafka.UUID]bool{}
+		return backup.Referenced(c.ctx, restorepoint.NewCatalog(c.bucket.Store),
+			func(_ remotemeta.Partition, s *remotemeta.Segment) { referenced[s.ID] = true })
+	}, func(*cluster) error {
 		_, err := c.readCatalog(func(x *catalog) error {
-			orphans = c.orphans(x)
+			orphans = c.orphans(x, referenced)
 			return errors.Join(c.checkUploaded(x), c.checkPurged(x), c.checkOrphans(orphans))
 		})
 		return err
@@ -220,9 +228,13 @@ func (c *cluster) checkUploaded(x *catalog) error {
 	})
 }
 
-// checkPurged checks that the metadata has only segments that a partition needs.
+// checkPurged checks that the metadata has only segments that a partition needs, or that a restore point may keep.
 func (c *cluster) checkPurged(x *catalog) error {
+	isLive := func(s *remotemeta.Segment) bool { return s.State != remotemeta.DeleteStarted }
 	for id, segments := range x.index.All() {
+		if c.tier.backups && !slices.ContainsFunc(segments, isLive) {
+			continue
+		}
 		t, leader := c.image().Topic(id.Topic), c.leader(id.Topic, id.Partition)
 		if t == nil || t.ID != id.TopicID || leader == nil {
 			return fmt.Errorf("%v is deleted or has no leader, and has %d segments", id, len(segments))
@@ -232,7 +244,10 @@ func (c *cluster) checkPurged(x *catalog) error {
 			return err
 		}
 		view := x.view(r)
-		unneeded := slices.Concat(view.Unfinished, view.Deleting, view.Superseded)
+		unneeded := slices.Concat(view.Unfinished, view.Superseded)
+		if !c.tier.backups {
+			unneeded = append(unneeded, view.Deleting...)
+		}
 		for _, piece := range view.Pieces {
 			if piece.End <= r.Log().LogStartOffset() {
 				unneeded = append(unneeded, piece.Segment)
@@ -245,9 +260,9 @@ func (c *cluster) checkPurged(x *catalog) error {
 	return nil
 }
 
-// orphans returns the keys of the segment objects that the metadata does not know.
-func (c *cluster) orphans(x *catalog) []string {
-	known := map[kafka.UUID]bool{}
+// orphans returns the keys of the segment objects that neither the metadata nor a restore point refers to.
+func (c *cluster) orphans(x *catalog, referenced map[kafka.UUID]bool) []string {
+	known := maps.Clone(referenced)
 	for _, segments := range x.index.All() {
 		for _, s := range segments {
 			known[s.ID] = true

@@ -27,7 +27,7 @@ func transactions(l *load) func() error {
 		"cleanup.policy":            new("compact"),
 		"min.cleanable.dirty.ratio": new("0.01"),
 	})
-	h := history.NewTransactions(paymentsTopic, balancesTopic)
+	h := l.transactions
 	timeout := sim.Pick(l.RNG, time.Second, sessionTimeout, 3*sessionTimeout)
 	from := func(host int) func(...kgo.Opt) *kgo.Client {
 		return func(opts ...kgo.Opt) *kgo.Client { return l.client(host, opts...) }

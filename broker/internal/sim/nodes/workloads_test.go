@@ -35,7 +35,7 @@ type workload func(*load) (verify func() error)
 // workloads lists the client workloads in the order in which they start. Each may use the topics of earlier ones.
 var workloads = []workload{
 	keptRecords, trimmedRecords, compactedRecords, uncleanRecords, transientTopics, committedOffsets, groupMembers,
-	transactions, consumerGroupMembers, sharedRecords, lateTiering,
+	transactions, consumerGroupMembers, sharedRecords, lateTiering, backups,
 }
 
 // load holds the producers, consumers and admin clients that generate load on a simulated cluster.
@@ -87,6 +87,9 @@ func (l *load) repeat(client string, maxInterval time.Duration, step func(ctx co
 }
 
 func (c *cluster) createTopic(topic string, replicas int16, configs map[string]*string) {
+	if c.tier.restorePoint != "" {
+		return // The restore must have created the topic.
+	}
 	_, err := c.admin.CreateTopic(c.ctx, partitions, replicas, configs, topic)
 	c.must(err)
 	c.await(recovered...)
@@ -222,6 +225,11 @@ func trimmedRecords(l *load) func() error {
 	l.createTopic(trimmedTopic, 3, nil)
 	l.produce(0, trimmedTopic)
 	var deleteBefore [partitions]int64
+	for p, end := range l.ledger.AckedEndOffsets() {
+		if p.Topic == trimmedTopic && l.tier.restorePoint != "" {
+			deleteBefore[p.Partition] = end // The old cluster may have deleted all restored records.
+		}
+	}
 	admin := kadm.NewClient(l.client(1))
 	l.repeat("DeleteRecords", 2*time.Second, func(ctx context.Context, rng sim.RNG) {
 		p := rng.Int32N(partitions)
