@@ -48,8 +48,10 @@ func (s *Service) Load(ctx context.Context, args LoadArgs) (struct{}, error) {
 	if err := s.opts.Metadata.WaitOffset(ctx, args.MetadataOffset); err != nil {
 		return struct{}{}, err
 	}
-	s.restoring.loading.Lock()
-	defer s.restoring.loading.Unlock()
+	if err := s.restoring.loading.Acquire(ctx, 1); err != nil {
+		return struct{}{}, err
+	}
+	defer s.restoring.loading.Release(1)
 	return struct{}{}, s.load(ctx, s.opts.Replicas.Image())
 }
 

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/tiering"
@@ -59,12 +60,10 @@ func (e permanentError) Unwrap() error { return e.error }
 
 // restoreState is a broker's memory during a restore.
 type restoreState struct {
-	// loading is held during Load.
-	loading sync.Mutex
-
-	mu sync.Mutex // mu guards content.
+	// loading is held during Load, and reading while a point is read from the store.
+	loading, reading *semaphore.Weighted
 	// content caches the point that is being restored.
-	content *content
+	content atomic.Pointer[content]
 }
 
 // restorer runs a restore on one broker.
@@ -208,9 +207,11 @@ func (r restorer) choose(ctx context.Context) (*content, error) {
 
 // read returns the content of a complete point.
 func (s *Service) read(ctx context.Context, id string) (*content, error) {
-	s.restoring.mu.Lock()
-	defer s.restoring.mu.Unlock()
-	if c := s.restoring.content; c != nil && c.ID == id {
+	if err := s.restoring.reading.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer s.restoring.reading.Release(1)
+	if c := s.restoring.content.Load(); c != nil && c.ID == id {
 		return c, nil
 	}
 	s.opts.Catalog.Announce(id)
@@ -228,7 +229,7 @@ func (s *Service) read(ctx context.Context, id string) (*content, error) {
 		}
 	}
 	c, err := readContent(ctx, s.opts.Catalog, points[i].Manifest)
-	s.restoring.content = c
+	s.restoring.content.Store(c)
 	return c, err
 }
 
@@ -350,9 +351,7 @@ func (r restorer) finish(ctx context.Context, image *metadata.Image) *restorepoi
 		log.Warn("The restore is complete, but its restore point cannot be described", "point", id, "error", err)
 		return nil
 	}
-	r.restoring.mu.Lock()
-	r.restoring.content = nil
-	r.restoring.mu.Unlock()
+	r.restoring.content.Store(nil)
 	report := c.report(image)
 	log.Info("The restore is complete", "point", id, "time", human.Time(c.Time),
 		"age", human.Duration(time.Since(c.Time)), "topics", abbreviate(c.Covered), "groups", c.Groups)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
@@ -77,13 +78,17 @@ type Service struct {
 func New(opts Options) *Service {
 	opts.Brokers.ClientID = fmt.Sprintf("broker-%d-backup", opts.NodeID)
 	opts.Brokers.RequestTimeout = loadTimeout // The contexts of the other calls end earlier.
-	return &Service{opts: opts, brokers: peer.New(opts.Brokers), wake: make(chan struct{}, 1)}
+	return &Service{
+		opts: opts, brokers: peer.New(opts.Brokers), wake: make(chan struct{}, 1),
+		participant: participant{turn: semaphore.NewWeighted(1)},
+		restoring:   restoreState{loading: semaphore.NewWeighted(1), reading: semaphore.NewWeighted(1)},
+	}
 }
 
 // Run creates the requested and the periodic restore points, and deletes the expired ones, until ctx is done.
 func (s *Service) Run(ctx context.Context) error {
 	defer s.brokers.Close()
-	defer s.participant.end()
+	defer s.participant.end(nil)
 	quietSince := time.Now()
 	for ctx.Err() == nil {
 		if id, ok := s.pending(); ok {

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -74,7 +74,8 @@ type StepResult struct {
 
 // participant holds a broker's session. A broker takes part in one backup at a time.
 type participant struct {
-	mu      sync.Mutex // mu guards session, and is held during a step.
+	// turn guards session, and is held during a step. It is not a mutex, because a step waits for other brokers.
+	turn    *semaphore.Weighted
 	session *session
 }
 
@@ -109,8 +110,10 @@ type upload struct {
 // TakeStep implements Step. A failed step ends the broker's session.
 func (s *Service) TakeStep(ctx context.Context, args StepArgs) (StepResult, error) {
 	p := &s.participant
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	if err := p.turn.Acquire(ctx, 1); err != nil {
+		return StepResult{}, err
+	}
+	defer p.turn.Release(1)
 	if args.Step == stepBegin {
 		if err := p.beginLocked(s, args); err != nil {
 			return StepResult{}, err
@@ -147,21 +150,18 @@ func (p *participant) beginLocked(s *Service, args StepArgs) error {
 	}
 	p.endLocked()
 	started := &session{Service: s, point: args.Point, attempt: args.Attempt}
-	started.idle = time.AfterFunc(sessionTimeout, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.session == started {
-			p.endLocked()
-		}
-	})
+	started.idle = time.AfterFunc(sessionTimeout, func() { p.end(started) })
 	p.session = started
 	return nil
 }
 
-func (p *participant) end() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.endLocked()
+// end ends the current session if it is the given one, or if only is nil.
+func (p *participant) end(only *session) {
+	_ = p.turn.Acquire(context.Background(), 1) // It fails only if the context ends.
+	defer p.turn.Release(1)
+	if only == nil || p.session == only {
+		p.endLocked()
+	}
 }
 
 // endLocked releases everything that the session holds, if there is one.
