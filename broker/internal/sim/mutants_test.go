@@ -233,6 +233,14 @@ var bugs = []bug{
 		violation:  "aborted read|zombie",
 	},
 	{
+		name:       "commit transactions while a backup cuts the partitions",
+		file:       "txn/hold.go",
+		right:      "if err := s.awaitCommits(ctx); err != nil {",
+		wrong:      "s.hold.Store(nil); if err := ctx.Err(); err != nil {",
+		simulation: append(storeArgs("delay and reorder"), "-run=TestRestoreSeeds"),
+		violation:  "torn transaction",
+	},
+	{
 		name:       "assign an active task that another member still runs",
 		file:       "group/streams/reconcile.go",
 		right:      ", will == active && taken(claim{task: t, running: true})",

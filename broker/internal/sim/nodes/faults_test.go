@@ -410,6 +410,9 @@ func (s *injection) logDirMove() {
 		dir := sim.Pick(s.RNG, s.dirs()...)
 		topic := sim.Pick(s.RNG, keptTopic, trimmedTopic, uncleanTopic, recreatedTopic, balancesTopic,
 			kafka.ConsumerOffsetsTopic)
+		if s.tier.enabled && s.OneIn(2) {
+			topic = sim.Pick(s.RNG, compactedTopic, paymentsTopic, expiringTopic)
+		}
 		_, err := s.admin.AlterAllReplicaLogDirs(s.active, kadm.AlterReplicaLogDirsReq{dir: {topic: {0: {}}}})
 		s.logEvent("move %s-0 to %s: %v", topic, dir, err)
 	}

@@ -13,12 +13,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-const (
-	clusterID = "MoldauSimulation00001A"
-	// sessionTimeout is broker.session.timeout.ms. Like most durations in this simulation, it is a third of Kafka's
-	// default, because simulating less time takes less CPU time.
-	sessionTimeout = 3 * time.Second
-)
+// sessionTimeout is broker.session.timeout.ms. Like most durations in this simulation, it is a third of Kafka's
+// default, because simulating less time takes less CPU time.
+const sessionTimeout = 3 * time.Second
 
 // layout describes the topology and configuration of a cluster.
 type layout struct {
@@ -52,6 +49,14 @@ func randomLayout(rng sim.RNG) layout {
 		dynamicQuorum: rng.OneIn(2), durable: rng.OneIn(2), logDirs: sim.Pick(rng, 1, 1, 2),
 		latency: sim.Pick(rng, 0, 200*time.Microsecond, 3*time.Millisecond, 15*time.Millisecond),
 	}
+}
+
+// id returns the cluster ID of a static quorum. A restored cluster needs a new one.
+func (l layout) id() string {
+	if l.tier.restorePoint != "" {
+		return "MoldauSimulation00002A"
+	}
+	return "MoldauSimulation00001A"
 }
 
 func (l layout) dirs() []string { return []string{"/a", "/b"}[:l.logDirs] }

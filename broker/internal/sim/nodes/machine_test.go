@@ -81,7 +81,7 @@ func (m *machine) insertDisk() {
 	if !m.cluster.dynamicQuorum {
 		cfg := m.config()
 		cfg.Internal = nodehooks.Hooks{FS: disk}
-		_, err := broker.Format(m.cluster.ctx, cfg, broker.FormatOptions{ClusterID: clusterID})
+		_, err := broker.Format(m.cluster.ctx, cfg, broker.FormatOptions{ClusterID: m.cluster.id()})
 		m.cluster.check(err)
 	}
 	m.mu.Lock()

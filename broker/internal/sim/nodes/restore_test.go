@@ -172,7 +172,8 @@ func (c *cluster) verifyRestored(old *cluster) {
 	c.await(func(*cluster) (err error) {
 		ctx, cancel := context.WithTimeout(c.ctx, 3*sessionTimeout)
 		defer cancel()
-		outcome, err = c.transactions.ReadOutcome(ctx, func(opts ...kgo.Opt) *kgo.Client { return c.client(0, opts...) })
+		outcome, err = c.transactions.ReadOutcome(ctx,
+			func(opts ...kgo.Opt) *kgo.Client { return c.client(0, opts...) })
 		return err
 	})
 	c.must(c.transactions.RollBack(outcome, before.transactions))

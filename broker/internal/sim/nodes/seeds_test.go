@@ -23,7 +23,9 @@ var (
 	only  = flag.String("faults", "",
 		"comma-separated names of the faults to inject; seeds whose layout supports none of them are skipped")
 	// totals accumulates statistics over all simulation runs.
-	totals struct{ seeds, faults, flippedBits, records, transactions, objects, restorePoints, restores, time atomic.Int64 }
+	totals struct {
+		seeds, faults, flippedBits, records, transactions, objects, restorePoints, restores, time atomic.Int64
+	}
 )
 
 func TestMain(m *testing.M) {
@@ -89,7 +91,9 @@ func selectFaults(rng sim.RNG, l layout, names string) []fault {
 		// in time.
 		return sim.Sample(rng, 3+rng.IntN(10), faults(l))
 	}
-	return slices.DeleteFunc(faults(l), func(f fault) bool { return !slices.Contains(strings.Split(names, ","), f.name) })
+	return slices.DeleteFunc(faults(l), func(f fault) bool {
+		return !slices.Contains(strings.Split(names, ","), f.name)
+	})
 }
 
 // TestClusterRecoversFromEachFault injects each kind of fault into the active controller, which is also a broker. Each

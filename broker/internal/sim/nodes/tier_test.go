@@ -4,6 +4,7 @@ package nodes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -75,7 +76,9 @@ func TestFollowerStartsFromTheTierOnlyOnce(t *testing.T) {
 
 // lateTiering enables tiered storage for one existing topic after another, if they were created without it.
 func lateTiering(l *load) func() error {
-	topics := []string{keptTopic, trimmedTopic, compactedTopic, uncleanTopic, paymentsTopic, balancesTopic}
+	topics := []string{
+		keptTopic, trimmedTopic, compactedTopic, uncleanTopic, paymentsTopic, balancesTopic, expiringTopic,
+	}
 	enable := func(topic string) error {
 		ctx, cancel := context.WithTimeout(l.ctx, 2*sessionTimeout)
 		defer cancel()
@@ -97,6 +100,56 @@ func lateTiering(l *load) func() error {
 		}
 	}
 	return func() error { return nil }
+}
+
+const expiringTopic = "expiring"
+
+// expiringRecords checks that retention.bytes applies to the tier and the disk together, if the cluster has a store.
+func expiringRecords(l *load) func() error {
+	const retentionBytes = 30_000
+	if !l.tier.enabled {
+		return func() error { return nil }
+	}
+	l.createTopic(expiringTopic, 3, map[string]*string{"retention.bytes": new(fmt.Sprint(retentionBytes))})
+	l.produce(1, expiringTopic)
+	return func() error {
+		for p := range int32(partitions) {
+			tp := kafka.TopicPartition{Topic: expiringTopic, Partition: p}
+			log, err := l.brokerWith(tp.Topic, p).log(tp)
+			if err != nil {
+				return err
+			}
+			start := log.LogStartOffset()
+			batches, err := l.brokerWith(tp.Topic, p).readBatches(tp, start)
+			// The size of a segment that is partly in the tier is estimated, so allow for a small error.
+			if err == nil && start > 0 && len(batches) < retentionBytes*9/10 {
+				err = fmt.Errorf("records are lost: retention has left %d bytes of %v", len(batches), tp)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// checkTimestampLookups compares ListOffsets with a search through all records of a partition.
+func (l *load) checkTimestampLookups(records []*kgo.Record) {
+	for i := 0; i < 3 && len(records) > 0; i++ {
+		wanted := sim.Pick(l.RNG, records...)
+		first := records[slices.IndexFunc(records, func(r *kgo.Record) bool {
+			return !r.Timestamp.Before(wanted.Timestamp)
+		})]
+		var found kadm.ListedOffsets
+		l.await(func(*cluster) (err error) {
+			found, err = l.admin.ListOffsetsAfterMilli(l.ctx, wanted.Timestamp.UnixMilli(), first.Topic)
+			return errors.Join(err, found.Error())
+		})
+		if got := found[first.Topic][first.Partition].Offset; got != first.Offset {
+			l.must(fmt.Errorf("ListOffsets finds offset %d of %s-%d for %v, want %d",
+				got, first.Topic, first.Partition, wanted.Timestamp, first.Offset))
+		}
+	}
 }
 
 // rereader is the prefix of the names of the clients that reread starts.

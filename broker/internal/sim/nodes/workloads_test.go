@@ -35,7 +35,7 @@ type workload func(*load) (verify func() error)
 // workloads lists the client workloads in the order in which they start. Each may use the topics of earlier ones.
 var workloads = []workload{
 	keptRecords, trimmedRecords, compactedRecords, uncleanRecords, transientTopics, committedOffsets, groupMembers,
-	transactions, consumerGroupMembers, sharedRecords, lateTiering, backups,
+	transactions, consumerGroupMembers, sharedRecords, expiringRecords, lateTiering, backups,
 }
 
 // load holds the producers, consumers and admin clients that generate load on a simulated cluster.
@@ -208,6 +208,7 @@ func keptRecords(l *load) func() error {
 			if err != nil {
 				return err
 			}
+			l.checkTimestampLookups(records)
 			for i, r := range seen[p] {
 				if i >= len(records) || !bytes.Equal(r.Value, records[i].Value) {
 					return fmt.Errorf("records are lost that the consumer has read: offset %d of %s-%d",
