@@ -51,7 +51,9 @@ const (
 )
 
 // New returns a partition that has no metadata yet. self is the ID of this node.
-func New(self kafka.NodeID) *Partition { return &Partition{self: self} }
+func New(self kafka.NodeID) *Partition {
+	return &Partition{self: self, registration: Registration{Leader: kafka.NoNode, LeaderEpoch: kafka.NoLeaderEpoch}}
+}
 
 // BeginsEpoch reports whether Update(r) would start a new leader epoch on this node. The caller must then notify the
 // log first, so that the log records the epoch's start offset and rejects appends from older epochs.
