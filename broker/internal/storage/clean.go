@@ -169,13 +169,15 @@ func (c *cleaning) beginPass() error {
 	if err != nil || backlog.DirtyBytes == 0 {
 		return err
 	}
+	tierCleanedEnd := c.tierLimit(c.deletesLimit.Load())
 	o := compaction.Options{
 		FirstDirtyOffset:       backlog.FirstDirtyOffset,
 		FirstUncleanableOffset: backlog.FirstUncleanableOffset,
 		Producers:              c.producers.LastRecords(c.HighWatermark()),
 		NowMs:                  c.dir.env.nowMs(),
 		DeleteRetentionMs:      c.Config().DeleteRetentionMs,
-		DeletesEnd:             c.tierLimit(c.deletesLimit.Load()),
+		DeletesEnd:             tierCleanedEnd,
+		IsInTier:               func(t AbortedTxn) bool { return t.LastOffset >= tierCleanedEnd },
 		Memory:                 c.options.Memory,
 		LoadFactor:             c.options.LoadFactor,
 	}

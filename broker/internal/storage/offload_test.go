@@ -177,3 +177,31 @@ func TestMoveKeepsTheStateOfOffloadedRecords(t *testing.T) {
 		t.Errorf("the moved log is %v: %v", moved, err)
 	}
 }
+
+// A follower that copies the log must learn where an aborted transaction began, because the tier still has its records.
+func TestCompactionKeepsTheStartOfAnAbortedTransactionThatTheTierHas(t *testing.T) {
+	t.Parallel()
+	fx := newCompactionFixture(t)
+	defer fx.close()
+	c := *fx.l.Config()
+	c.Tier.Enabled = true
+	fx.l.UpdateConfig(&c)
+	fx.put(0, "a")
+	fx.put(2, "b")
+	fx.put(2, "c")
+	fx.endTxn(2, false)
+	for _, step := range []struct {
+		tierCleanedEnd kafka.Offset
+		wantStart      bool
+	}{{3, true}, {4, false}} {
+		fx.put(0, "d")
+		fx.roll()
+		commitAll(fx.l)
+		fx.l.LimitCompaction(fx.l.LogEndOffset(), step.tierCleanedEnd)
+		fx.must(fx.clean(1000, nil))
+		hasStart := slices.ContainsFunc(fx.read(), func(b record.Batch) bool { return b.BaseOffset() == 1 })
+		if hasStart != step.wantStart {
+			t.Errorf("the tier is compacted up to %d, and the first batch is kept: %t", step.tierCleanedEnd, hasStart)
+		}
+	}
+}

@@ -25,6 +25,9 @@ type Options struct {
 	// DeletesEnd is the offset from which tombstones and transaction markers are retained even after their delete
 	// horizon.
 	DeletesEnd kafka.Offset
+	// IsInTier, if not nil, reports whether an object store may still have records of an aborted transaction. The header
+	// of its first batch is then retained, so that a replica that copies the log can hide those records.
+	IsInTier func(producerstate.AbortedTxn) bool
 
 	// Memory backs the offset map. It must be zeroed and have at least MinMemory bytes. The Pass takes ownership of it.
 	Memory []byte
@@ -197,13 +200,15 @@ func (p *Pass) filterMarker(b record.Batch) (record.Batch, error) {
 }
 
 func (p *Pass) filterData(b record.Batch) (kept record.Batch, err error) {
-	if _, aborted := p.AbortedTxn(b); !aborted {
+	txn, aborted := p.AbortedTxn(b)
+	if !aborted {
 		if kept, err = p.filterRecords(b); err != nil {
 			return nil, err
 		}
 	}
 	producer, active := p.o.Producers[b.ProducerID()]
-	if kept == nil && active && producer.LastDataOffset == b.LastOffset() {
+	beginsTieredTxn := aborted && b.BaseOffset() <= txn.FirstOffset && p.o.IsInTier != nil && p.o.IsInTier(txn)
+	if kept == nil && (active && producer.LastDataOffset == b.LastOffset() || beginsTieredTxn) {
 		kept = p.emptyBatch(b, optionsOf(b))
 	}
 	if kept != nil && b.IsTransactional() {

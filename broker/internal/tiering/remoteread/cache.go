@@ -217,6 +217,18 @@ func (c *Cache) lookupLocked(k key) *entry {
 	return nil
 }
 
+// expireDamaged evicts a chunk that ends with damage and is older than damageTTL. It reports whether it did.
+func (c *Cache) expireDamaged(at position) bool {
+	var evicted []*chunk
+	c.mu.Lock()
+	if e := c.entries[at.key()]; e != nil && e.waiters == nil && time.Since(e.loadedAt) >= damageTTL {
+		evicted = c.removeLocked(e)
+	}
+	c.mu.Unlock()
+	discard(evicted)
+	return len(evicted) > 0
+}
+
 // loader downloads the value of an entry, and returns it with its size in bytes.
 type loader func(ctx context.Context) (value any, size int64, err error)
 

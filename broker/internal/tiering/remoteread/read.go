@@ -132,6 +132,8 @@ func (c *Cache) eachChunk(
 			at.n-- // The chunk has just been evicted, so look it up again.
 		case err != nil || !more:
 			return err
+		case ch.damage != nil && c.expireDamaged(at):
+			at.n-- // The object may have been repaired, so download the chunk again.
 		case ch.damage != nil:
 			return ch.damage
 		}
@@ -313,13 +315,11 @@ func txnsSize(all []segment.AbortedTxn) int64 { return int64(len(all)) * int64(u
 // upTo must not exceed the last stable offset. Aborted blocks.
 //
 // A transaction is listed in the segment that has its marker. The search therefore continues through later segments,
-// until an entry shows that all transactions below upTo had ended.
+// until an entry shows that all transactions below upTo had ended. It prefers the tier to the disk, because a replica
+// that has copied a compacted log may not know the transactions that began in offloaded records.
 func (c *Cache) Aborted(ctx context.Context, l *Log, from, upTo kafka.Offset) (all []segment.AbortedTxn, _ error) {
 	next := from
 	for _, piece := range l.View.Between(from, l.View.End(from)) {
-		if next >= l.End && next >= upTo {
-			break
-		}
 		txns, err := c.txnIndex(ctx, l.Partition, piece.Segment)
 		if err != nil {
 			return nil, err

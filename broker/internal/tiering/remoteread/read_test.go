@@ -2,6 +2,8 @@ package remoteread
 
 import (
 	"bytes"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -31,7 +33,7 @@ type fixture struct {
 	size  int64
 }
 
-func newFixture(t *testing.T, segments, perSegment kafka.Offset) *fixture {
+func newFixture(t *testing.T, segments, perSegment kafka.Offset, aborted ...segment.AbortedTxn) *fixture {
 	f := &fixture{t: t, store: memstore.New(), log: &Log{End: segments * perSegment}}
 	f.log.Partition = remotemeta.Partition{Topic: "events", TopicID: kafka.NewUUID()}
 	settings := &config.StoreSettings{
@@ -57,6 +59,11 @@ func newFixture(t *testing.T, segments, perSegment kafka.Offset) *fixture {
 		err := objects.Write(t.Context(), f.log.Partition, s, bytes.NewReader(data), func() (indexes layout.Indexes) {
 			index := segment.IndexBuilder{Base: start}
 			index.Add(data)
+			for _, txn := range aborted {
+				if s.Start <= txn.LastOffset && txn.LastOffset < s.End {
+					indexes[layout.TxnIndex] = txn.AppendTo(indexes[layout.TxnIndex])
+				}
+			}
 			indexes[layout.OffsetIndex], indexes[layout.TimeIndex] = index.Finish()
 			return indexes
 		})
@@ -131,5 +138,45 @@ func TestMoreConsumersThanChunksAllMakeProgress(t *testing.T) {
 			consumers.Go(func() { f.consume(40*i, 40*i+40) })
 		}
 		consumers.Wait()
+	})
+}
+
+// A replica that has copied a compacted log may not know a transaction whose marker it has on disk.
+func TestAbortedTransactionsAreTakenFromTheTierWhereItOverlapsTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		txn := segment.AbortedTxn{ProducerID: 7, FirstOffset: 5, LastOffset: 15, LastStableOffset: 16}
+		f := newFixture(t, 2, 10, txn)
+		f.log.End = 10
+		f.log.LocalAborted = func(_, _ kafka.Offset) ([]segment.AbortedTxn, error) { return nil, nil }
+		if got, err := f.Aborted(t.Context(), f.log, 0, 10); err != nil || !slices.Contains(got, txn) {
+			t.Errorf("got %v and the error %v", got, err)
+		}
+	})
+}
+
+func TestRepairedObjectIsDownloadedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 1, 10)
+		f.opts.OnDamage = func(remotemeta.Partition, *remotemeta.Segment, error) {}
+		keys := f.store.Keys()
+		key := keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".log") })]
+		intact, _ := f.store.Get(key)
+		intact = slices.Clone(intact)
+		f.store.Damage(key, 95_000)
+		read := func() error {
+			got, err := await(t.Context(), func() (Result, error) {
+				return f.Read(f.log, Query{From: 9, UpTo: 10, MinOne: true})
+			})
+			got.Records.Release()
+			return err
+		}
+		if err := read(); !IsDamage(err) {
+			t.Fatalf("a read of the damaged batch returns %v", err)
+		}
+		f.store.Put(key, intact)
+		time.Sleep(damageTTL)
+		if err := read(); err != nil {
+			t.Error(err)
+		}
 	})
 }
