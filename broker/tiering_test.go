@@ -98,6 +98,22 @@ func (n *testNode) alterTopic(topic string, pairs ...string) error {
 	return responses[0].Err
 }
 
+func (n *testNode) alterGroup(group string, pairs ...string) {
+	n.t.Helper()
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: group,
+	}}
+	for pair := range slices.Chunk(pairs, 2) {
+		req.Resources[0].Configs = append(req.Resources[0].Configs,
+			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: pair[0], Value: &pair[1]})
+	}
+	if _, err := req.RequestWith(n.t.Context(), n.client()); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
 func (n *testNode) offsetAt(topic string, timestamp int64) int64 {
 	n.t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
@@ -223,22 +239,7 @@ func TestAbortedRecordsInTheTierAreHidden(t *testing.T) {
 		check(r)
 	}
 
-	configs := []kadm.AlterConfig{
-		{Name: "share.auto.offset.reset", Value: new("earliest")},
-		{Name: "share.isolation.level", Value: new("read_committed")},
-	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
-		ResourceName: "workers",
-	}}
-	for _, c := range configs {
-		req.Resources[0].Configs = append(req.Resources[0].Configs,
-			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.Name, Value: c.Value})
-	}
-	if _, err := req.RequestWith(t.Context(), n.client()); err != nil {
-		t.Fatal(err)
-	}
+	n.alterGroup("workers", "share.auto.offset.reset", "earliest", "share.isolation.level", "read_committed")
 	n.restart() // Empty the cache.
 	worker := n.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("payments"))
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -252,6 +253,24 @@ func TestAbortedRecordsInTheTierAreHidden(t *testing.T) {
 			check(r)
 			seen[r.Offset] = true
 		})
+	}
+}
+
+func TestShareGroupStartsAtATimestampInTheTier(t *testing.T) {
+	t.Parallel()
+	n := startTieredNode(t, memstore.New())
+	n.createTopic("events", 1, offloadedTopic())
+	n.produce("events", 0, 20_000, smallBatches...)
+	n.awaitOffloaded("events")
+	n.alterGroup("workers", "share.auto.offset.reset", "by_duration:PT1H")
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+	defer cancel()
+	fetches := n.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("events")).PollFetches(ctx)
+	if err := fetches.Err(); err != nil {
+		t.Fatal(err)
+	}
+	if first := fetches.Records()[0].Offset; first != 0 {
+		t.Errorf("the share group starts at offset %d", first)
 	}
 }
 
@@ -526,4 +545,40 @@ func TestTieredTopicIsCompacted(t *testing.T) {
 	eventually(t, "the replaced objects are deleted", func() bool {
 		return len(objectsOf(store, "profiles", ".log")) == n.storeStatus().Partitions[0].RemoteSegments
 	})
+}
+
+func TestCompactedSegmentIsReadableAfterItsFirstEpochWasDeleted(t *testing.T) {
+	t.Parallel()
+	n := startTieredNode(t, memstore.New())
+	n.createTopic("profiles", 1, offloadedTopic("internal.segment.bytes", "20000"))
+	next := 0
+	write := func(count int) {
+		records := make([]*kgo.Record, count)
+		for i := range records {
+			records[i] = &kgo.Record{Topic: "profiles", Key: fmt.Append(nil, next), Value: make([]byte, 100)}
+			if next++; next == 500 {
+				records[i].Key = []byte("0") // Compaction must rewrite the first segment.
+			}
+		}
+		if err := n.client(smallBatches...).ProduceSync(t.Context(), records...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(10)
+	n.restart() // The first segment continues in another leader epoch.
+	write(1000)
+	n.awaitOffloaded("profiles")
+	_, err := n.admin().DeleteRecords(t.Context(), kadm.Offsets{"profiles": {0: {Topic: "profiles", At: 20}}})
+	if err := errors.Join(err, n.alterTopic("profiles", "cleanup.policy", "compact")); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the tier is compacted", func() bool {
+		return n.broker.replicas.StatsFor("profiles").RemoteDelete.Requests.Load() > 0
+	})
+	if damaged := n.checkStore(storetag.CheckArgs{Verify: true}).Damaged; len(damaged) > 0 {
+		t.Fatal(damaged)
+	}
+	if first := n.consume("profiles", 990)[0][0].Offset; first != 20 {
+		t.Errorf("the first offset is %d", first)
+	}
 }

@@ -139,7 +139,7 @@ func (p *partition) chooseStartOffset() (start kafka.Offset, err error) {
 	for _, timestamp := range timestamps {
 		var found replica.OffsetResult
 		retry(p.ctx, func() bool {
-			found, err = p.opts.Replicas.ListOffset(p.replica.TopicPartition(),
+			found, err = p.opts.Replicas.ListRemoteOffset(p.ctx, p.replica.TopicPartition(),
 				replica.OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: p.leaderEpoch, Replica: kafka.NoNode})
 			return !errors.Is(err, kerr.OffsetNotAvailable)
 		})

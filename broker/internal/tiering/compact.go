@@ -11,11 +11,13 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/broker/internal/storage/compaction"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -166,10 +168,13 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 	s.SetExtras(remotemeta.Extra{CleanedEnd: min(s.End, c.pass.End()), SeedEnd: c.state.view.SeedEnd})
 	w := bufio.NewWriterSize(io.NewOffsetWriter(c.file, 0), 1<<20)
 	var aborted []storage.AbortedTxn
+	var epochs []leaderepoch.Entry
 	var size int64
 	changed := len(old) > 1 || isLast
 	for _, piece := range old {
-		err := c.eachBatch(ctx, piece, piece.From, func(b record.Batch) (bool, error) {
+		epochs = append(epochs, leaderepoch.Between(piece.Epochs(), piece.From, piece.To)...)
+		// Drop the batches below the log start offset, because the pass does not know which of them are aborted.
+		err := c.eachBatch(ctx, piece, max(piece.From, c.state.start), func(b record.Batch) (bool, error) {
 			kept, err := c.pass.Filter(b)
 			if err != nil {
 				return false, err
@@ -204,8 +209,9 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 	if err != nil {
 		return err
 	}
+	epochs = slices.CompactFunc(epochs, func(a, b leaderepoch.Entry) bool { return a.Epoch == b.Epoch })
 	return c.write(ctx, s, &c.failedRewrite,
-		content{name: c.file.Name(), batches: c.file, aborted: aborted, producers: producers})
+		content{name: c.file.Name(), batches: c.file, epochs: epochs, aborted: aborted, producers: producers})
 }
 
 // checkSettings returns errSuperseded if the topic's configuration no longer allows the pass.

@@ -74,6 +74,8 @@ func (t *term) uploadNext(ctx context.Context, cut *Cut) (done *logState, err er
 // uploadRange uploads the first part of a range, up to the end of a local segment.
 func (t *term) uploadRange(ctx context.Context, plan uploadPlan) error {
 	log := t.replica.Log()
+	// Read the epochs before the records, because a higher log start offset removes the first epochs.
+	history := log.Epochs()
 	records, err := log.Read(plan.from, math.MaxInt32, plan.to, true)
 	if errors.Is(err, kerr.OffsetOutOfRange) || err == nil && records.Size == 0 {
 		return errSuperseded
@@ -106,7 +108,7 @@ func (t *term) uploadRange(ctx context.Context, plan uploadPlan) error {
 	}
 	err = t.write(ctx, s, &t.failed, content{
 		name: segment.FileName(records.SegmentBase, segment.LogSuffix), position: records.Position,
-		batches: &records, aborted: aborted, producers: producers.Data,
+		batches: &records, epochs: history, aborted: aborted, producers: producers.Data,
 	})
 	if err == nil {
 		t.producers = producers
@@ -117,9 +119,11 @@ func (t *term) uploadRange(ctx context.Context, plan uploadPlan) error {
 // content holds the data of a new remote segment.
 type content struct {
 	// name and position locate the batches on disk, for errors.
-	name      string
-	position  int64
-	batches   io.ReaderAt
+	name     string
+	position int64
+	batches  io.ReaderAt
+	// epochs is a leader epoch history that covers the batches, including those below the log start offset.
+	epochs    []leaderepoch.Entry
 	aborted   []storage.AbortedTxn
 	producers []byte
 }
@@ -142,13 +146,10 @@ func (t *term) write(ctx context.Context, s *remotemeta.Segment, failed **remote
 	if err := t.m.meta.Append(ctx, remotemeta.Record{Partition: t.id, Segment: *s}); err != nil {
 		return err
 	}
-	history := t.replica.Log().Epochs()
 	source := &verifyingReader{ctx: ctx, m: t.m, stream: segment.Stream{
 		Reader: io.NewSectionReader(c.batches, 0, int64(s.Size)), Name: c.name, Position: c.position,
 		Size: int64(s.Size), Start: s.Start, End: s.End, Dense: s.Dense,
-		EpochAt: func(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
-			return s.EpochAt(offset), len(history) > 0 && offset >= history[0].StartOffset
-		},
+		EpochAt: func(offset kafka.Offset) (kafka.LeaderEpoch, bool) { return s.EpochAt(offset), true },
 	}}
 	source.index = segment.IndexBuilder{Base: s.Start, Interval: t.replica.Log().Config().IndexIntervalBytes}
 	err = t.m.opts.Layout.Write(ctx, t.id, s, source, func() layout.Indexes {
@@ -178,13 +179,9 @@ func (t *term) write(ctx context.Context, s *remotemeta.Segment, failed **remote
 
 // describe completes the metadata of a new segment, and returns the indexes that do not depend on its batches.
 func (t *term) describe(s *remotemeta.Segment, c content) (indexes layout.Indexes, err error) {
-	history := slices.DeleteFunc(t.replica.Log().Epochs(),
-		func(e leaderepoch.Entry) bool { return e.StartOffset >= s.End })
+	history := historyBelow(t.replica.Log().Epochs(), s)
 	if err := errors.Join(t.checkLeader(), t.m.CheckWritable()); err != nil {
 		return indexes, err
-	}
-	if len(history) == 0 {
-		history = []leaderepoch.Entry{{Epoch: 0, StartOffset: s.Start}} // Messages before Kafka 0.11 have no epochs.
 	}
 	for _, txn := range c.aborted {
 		indexes[layout.TxnIndex] = txn.AppendTo(indexes[layout.TxnIndex])
@@ -193,7 +190,7 @@ func (t *term) describe(s *remotemeta.Segment, c content) (indexes layout.Indexe
 	s.TxnIndexCRC, s.NoTxnIndex = remoteread.Checksum(indexes[layout.TxnIndex]), len(c.aborted) == 0
 	s.EpochsCRC = remoteread.Checksum(indexes[layout.LeaderEpochs])
 
-	epochs, extra := leaderepoch.Between(history, s.Start, s.End), s.Extras()
+	epochs, extra := leaderepoch.Between(historyBelow(c.epochs, s), s.Start, s.End), s.Extras()
 	s.FirstEpoch, extra.LaterEpochs = epochs[0].Epoch, epochs[1:]
 	s.SetExtras(extra)
 	s.ID, s.Broker, s.UploaderEpoch, s.CreatedMs = kafka.NewUUID(), t.m.opts.NodeID, t.epoch, time.Now().UnixMilli()
@@ -207,6 +204,15 @@ func (t *term) describe(s *remotemeta.Segment, c content) (indexes layout.Indexe
 	}
 	s.UpdatedMs = s.CreatedMs
 	return indexes, nil
+}
+
+// historyBelow removes the epochs that begin after a segment from a history. The result is never empty.
+func historyBelow(history []leaderepoch.Entry, s *remotemeta.Segment) []leaderepoch.Entry {
+	history = slices.DeleteFunc(history, func(e leaderepoch.Entry) bool { return e.StartOffset >= s.End })
+	if len(history) == 0 {
+		return []leaderepoch.Entry{{Epoch: 0, StartOffset: s.Start}} // Messages before Kafka 0.11 have no epochs.
+	}
+	return history
 }
 
 func (t *term) setUploading(id kafka.UUID, uploading bool) {
