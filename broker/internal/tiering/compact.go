@@ -53,6 +53,34 @@ func (t *term) compactionBacklog(s *logState) compaction.Backlog {
 	return compaction.ComputeBacklog(segments, max(s.view.CleanedEnd, s.start), s.stable, s.config, s.nowMs)
 }
 
+// cleanedEnds returns the offsets up to which the tier and the disk have been compacted for at least
+// delete.retention.ms. Each of them may remove tombstones only below the offset of the other. A consumer that has read
+// a deleted value from one then has delete.retention.ms to reach the tombstone in the other.
+func (p *partition) cleanedEnds(s *logState) (tier, disk kafka.Offset) {
+	firstDirty, delayMs := p.replica.Log().FirstDirtyOffset(), s.config.DeleteRetentionMs
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.tierCleaned.follow(s.view.CleanedEnd, s.nowMs, delayMs), p.diskCleaned.follow(firstDirty, s.nowMs, delayMs)
+}
+
+// delayedOffset follows an offset with a delay. The zero value is at offset 0.
+type delayedOffset struct {
+	// value becomes next when the delay has passed since sinceMs.
+	value, next kafka.Offset
+	sinceMs     int64
+}
+
+// follow records the current offset, and returns an offset that it has not been below for at least delayMs.
+func (d *delayedOffset) follow(current kafka.Offset, nowMs, delayMs int64) kafka.Offset {
+	if d.value, d.next = min(d.value, current), min(d.next, current); d.value == d.next {
+		d.next, d.sinceMs = current, nowMs
+	}
+	if nowMs-d.sinceMs >= delayMs {
+		d.value = d.next
+	}
+	return d.value
+}
+
 // tierCleaning is one compaction pass over the tier of a partition. It is the counterpart of storage.Log.Clean.
 type tierCleaning struct {
 	*term
@@ -96,16 +124,16 @@ func (t *term) compact(ctx context.Context) error {
 // beginPass creates c.pass, and adds the keys of the dirty pieces to its offset map.
 func (c *tierCleaning) beginPass(ctx context.Context, backlog compaction.Backlog, memory []byte) (err error) {
 	log, s := c.replica.Log(), c.state
+	_, diskCleanedEnd := c.cleanedEnds(s)
 	o := compaction.Options{
 		FirstDirtyOffset:       backlog.FirstDirtyOffset,
 		FirstUncleanableOffset: backlog.FirstUncleanableOffset,
 		Producers:              log.LastRecords(),
 		NowMs:                  s.nowMs,
 		DeleteRetentionMs:      s.config.DeleteRetentionMs,
-		// A consumer may have read a deleted value from this disk, and may continue in the tier.
-		DeletesEnd: log.FirstDirtyOffset(),
-		Memory:     memory,
-		LoadFactor: c.m.opts.Config().LogCleanerIOBufferLoadFactor,
+		DeletesEnd:             diskCleanedEnd,
+		Memory:                 memory,
+		LoadFactor:             c.m.opts.Config().LogCleanerIOBufferLoadFactor,
 	}
 	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
 	remote := c.remoteLog()

@@ -32,6 +32,8 @@ type partition struct {
 	term *term
 	// closed is true if the Manager has dropped the partition.
 	closed bool
+	// tierCleaned and diskCleaned are the state of cleanedEnds.
+	tierCleaned, diskCleaned delayedOffset
 }
 
 type cachedView struct {
@@ -254,7 +256,8 @@ func (t *term) maintain(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		t.replica.Log().LimitCompaction(s.tierEnd(), s.view.CleanedEnd)
+		tierCleanedEnd, _ := t.cleanedEnds(s)
+		t.replica.Log().LimitCompaction(s.tierEnd(), tierCleanedEnd)
 		if t.isLeader {
 			writable := t.m.CheckWritable() == nil
 			plan := s.planUpload(noCut)

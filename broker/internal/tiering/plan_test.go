@@ -137,3 +137,15 @@ func TestFormerLeaderDeletesNothingOfItsSuccessor(t *testing.T) {
 		t.Errorf("the current leader deletes %v", got)
 	}
 }
+
+func TestCleanedEndIsDelayedByTheRetentionOfTombstones(t *testing.T) {
+	var d delayedOffset
+	for _, step := range []struct {
+		nowMs         int64
+		current, want kafka.Offset
+	}{{1000, 10, 0}, {1099, 20, 0}, {1100, 30, 10}, {1101, 30, 10}, {1201, 40, 30}, {1202, 5, 5}} {
+		if got := d.follow(step.current, step.nowMs, 100); got != step.want {
+			t.Errorf("at %d ms: got %d, want %d", step.nowMs, got, step.want)
+		}
+	}
+}

@@ -312,7 +312,8 @@ func TestFollowerJoinsISRUnderContinuousAppends(t *testing.T) {
 	}
 }
 
-// Tiered storage determines the role of a replica once per leader epoch, and can see the replica before its first Update.
+// Tiered storage determines the role of a replica once per leader epoch, and can see the replica before its first
+// Update.
 func TestNewPartitionIsInNoLeaderEpoch(t *testing.T) {
 	if r := New(0).Registration(); r.LeaderEpoch != kafka.NoLeaderEpoch || r.Leader != kafka.NoNode {
 		t.Errorf("a partition without metadata has leader %d in epoch %d", r.Leader, r.LeaderEpoch)

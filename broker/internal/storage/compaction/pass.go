@@ -25,8 +25,8 @@ type Options struct {
 	// DeletesEnd is the offset from which tombstones and transaction markers are retained even after their delete
 	// horizon.
 	DeletesEnd kafka.Offset
-	// IsInTier, if not nil, reports whether an object store may still have records of an aborted transaction. The header
-	// of its first batch is then retained, so that a replica that copies the log can hide those records.
+	// IsInTier, if not nil, reports whether an object store may still have records of an aborted transaction. The
+	// header of its first batch is then retained, so that a replica that copies the log can hide those records.
 	IsInTier func(producerstate.AbortedTxn) bool
 
 	// Memory backs the offset map. It must be zeroed and have at least MinMemory bytes. The Pass takes ownership of it.
