@@ -557,7 +557,7 @@ func TestCompactedSegmentIsReadableAfterItsFirstEpochWasDeleted(t *testing.T) {
 		for i := range records {
 			records[i] = &kgo.Record{Topic: "profiles", Key: fmt.Append(nil, next), Value: make([]byte, 100)}
 			if next++; next == 500 {
-				records[i].Key = []byte("0") // Compaction must rewrite the first segment.
+				records[i].Key = []byte("25") // Compaction must rewrite the first segment.
 			}
 		}
 		if err := n.client(smallBatches...).ProduceSync(t.Context(), records...).FirstErr(); err != nil {
@@ -578,7 +578,7 @@ func TestCompactedSegmentIsReadableAfterItsFirstEpochWasDeleted(t *testing.T) {
 	if damaged := n.checkStore(storetag.CheckArgs{Verify: true}).Damaged; len(damaged) > 0 {
 		t.Fatal(damaged)
 	}
-	if first := n.consume("profiles", 990)[0][0].Offset; first != 20 {
+	if first := n.consume("profiles", 989)[0][0].Offset; first != 20 {
 		t.Errorf("the first offset is %d", first)
 	}
 }
