@@ -203,8 +203,8 @@ var bugs = []bug{
 	{
 		name:       "remove tombstones from disk before the tier is compacted",
 		file:       "tiering/partition.go",
-		right:      "LimitCompaction(s.tierEnd(), s.view.CleanedEnd)",
-		wrong:      "LimitCompaction(s.tierEnd(), s.tierEnd())",
+		right:      "LimitCompaction(s.tierEnd(), tierCleanedEnd)",
+		wrong:      "LimitCompaction(s.tierEnd(), max(tierCleanedEnd, s.tierEnd()))",
 		simulation: storeArgs("slow store,store errors"),
 		violation:  "latest value",
 	},
