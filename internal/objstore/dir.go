@@ -36,6 +36,8 @@ const (
 	maxAbandoned = 128
 	// maxPublishAttempts limits the retries after a concurrent Delete has removed the parent directory.
 	maxPublishAttempts = 100
+	// filePerm and dirPerm keep other users out, because a restore point contains password hashes.
+	filePerm, dirPerm fs.FileMode = 0o640, 0o750
 )
 
 // dirStore keeps each object in a file. All file system calls run in a separate goroutine, because a call to an
@@ -171,7 +173,7 @@ func (d *dirStore) writeTemp(name string, r io.Reader, size int64) (err error) {
 			return err
 		}
 	}
-	f, err := d.fsys.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := d.fsys.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, filePerm)
 	if errors.Is(err, fs.ErrNotExist) {
 		d.prepared.Store(nil) // The directory was removed, so the next attempt must create it.
 	}
@@ -194,7 +196,7 @@ func (d *dirStore) writeTemp(name string, r io.Reader, size int64) (err error) {
 // prepare durably creates the root and the directory for uploads, and removes the uploads that crashes have left.
 func (d *dirStore) prepare() error {
 	uploads := filepath.Join(d.root, uploadsDir)
-	if err := d.fsys.MkdirAll(uploads, 0o755); errors.Is(err, fs.ErrExist) {
+	if err := d.fsys.MkdirAll(uploads, dirPerm); errors.Is(err, fs.ErrExist) {
 		// Do not wrap the error, because the caller would conclude that the object exists.
 		return fmt.Errorf("%s is below a file or a dangling symbolic link; check that it is mounted", uploads)
 	} else if err != nil {
@@ -227,7 +229,7 @@ func (d *dirStore) prepare() error {
 // existed, and does so even if name existed, because the writer that created them may not have synced them yet.
 func (d *dirStore) publish(temp, name string, rename renameFunc) error {
 	for range maxPublishAttempts {
-		err := d.fsys.MkdirAll(filepath.Dir(name), 0o755)
+		err := d.fsys.MkdirAll(filepath.Dir(name), dirPerm)
 		if errors.Is(err, fs.ErrExist) {
 			continue // Another writer has created a directory, and a Delete has removed it again.
 		}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -154,5 +155,18 @@ func TestDirDoesNotMistakeDanglingLinkForObject(t *testing.T) {
 	err := objstore.NewDir(vfs.Default, link).Create(t.Context(), "key", strings.NewReader(""), 0)
 	if err == nil || errors.Is(err, fs.ErrExist) {
 		t.Errorf("Create = %v", err)
+	}
+}
+
+func TestDirKeepsOtherUsersOut(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no permission bits")
+	}
+	dir := filepath.Join(t.TempDir(), "store")
+	objstoretest.Create(t, objstore.NewDir(vfs.Default, dir), "a/b", []byte("hash"))
+	for _, name := range []string{".", "a", "a/b"} {
+		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode().Perm()&0o007 != 0 {
+			t.Errorf("%s: got %v, %v", name, info, err)
+		}
 	}
 }
