@@ -56,9 +56,11 @@ type Cache struct {
 	dir       *segment.Dir
 	throttle  throttle.Throttle
 	downloads slots.Pool
-	ctx       context.Context
-	cancel    context.CancelFunc
-	loaders   sync.WaitGroup
+	// indexDownloads is a separate pool, because the download of a chunk waits for an index.
+	indexDownloads slots.Pool
+	ctx            context.Context
+	cancel         context.CancelFunc
+	loaders        sync.WaitGroup
 
 	mu      sync.Mutex // mu guards the fields below, and the entries. It is never held during I/O.
 	entries map[key]*entry
@@ -82,6 +84,7 @@ type key struct {
 const (
 	tablePart = -1
 	txnsPart  = -2
+	timesPart = -3
 )
 
 // entry is the result of a download. value and err are valid when done is closed.
@@ -137,6 +140,7 @@ func New(o Options) (*Cache, error) {
 		downloads: slots.New(func() int { return o.Config().Readers }),
 		entries:   map[key]*entry{},
 	}
+	c.indexDownloads = slots.New(func() int { return o.Config().Readers })
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c, nil
 }

@@ -374,14 +374,17 @@ func (c *Cache) FindTimestamp(
 		if err != nil {
 			return match, false, err
 		}
-		err = c.downloads.Do(ctx, func() error {
+		load := func(ctx context.Context) ([]byte, int64, error) {
 			index, err := table.segment.index(ctx, layout.TimeIndex, nil)
-			from = max(from, segment.OffsetBeforeTimestamp(index, piece.Start, piece.End, timestamp))
-			return err
+			return index, int64(len(index)), err
+		}
+		index, err := await(ctx, func() ([]byte, error) {
+			return cached(c, key{segment: piece.ID, part: timesPart}, nil, load)
 		})
 		if err != nil {
 			return match, false, err
 		}
+		from = max(from, segment.OffsetBeforeTimestamp(index, piece.Start, piece.End, timestamp))
 	}
 	found, err = await(ctx, func() (found bool, _ error) {
 		err := c.eachChunk(l, piece, from, func(_ position, ch *chunk) (more bool, err error) {

@@ -57,7 +57,11 @@ func (s *Segment) report(err error) error {
 
 // index downloads an index. It verifies the checksum, if there is one, and calls parse, if that is not nil.
 func (s *Segment) index(ctx context.Context, kind layout.Index, parse func([]byte) error) ([]byte, error) {
-	data, err := s.reader.Index(ctx, kind)
+	var data []byte
+	err := s.cache.indexDownloads.Do(ctx, func() (err error) {
+		data, err = s.reader.Index(ctx, kind)
+		return err
+	})
 	if err != nil {
 		return nil, s.report(err)
 	}
