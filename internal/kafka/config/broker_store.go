@@ -169,14 +169,20 @@ func topicTier(v values, cleanup Cleanup) TopicTier {
 }
 
 // OverridesOf returns the overrides that apply to a topic, given those in the metadata. It disables tiered storage for
-// the topics that the cluster needs in order to work, because they must be readable while the store is unavailable.
+// the topics that the cluster needs in order to work, because they must be readable while the store is unavailable. It
+// also makes __remote_log_metadata keep all its records, even if a client has created or changed that topic.
 func (b *Broker) OverridesOf(topic string, own map[string]string) map[string]string {
 	needed := kafka.IsInternalTopic(topic) || topic == kafka.RemoteLogMetadataTopic || topic == kafka.SchemasTopic
-	if !needed || !b.Store.Enabled || !b.ResolveTopic(own).Tier.Enabled {
+	if !needed || !b.Store.Enabled {
 		return own
 	}
 	overrides := map[string]string{}
 	maps.Copy(overrides, own)
-	overrides["remote.storage.enable"] = "false"
+	if b.ResolveTopic(own).Tier.Enabled {
+		overrides["remote.storage.enable"] = "false"
+	}
+	if topic == kafka.RemoteLogMetadataTopic {
+		overrides["cleanup.policy"], overrides["retention.ms"], overrides["retention.bytes"] = "delete", "-1", "-1"
+	}
 	return overrides
 }

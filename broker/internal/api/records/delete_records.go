@@ -21,6 +21,7 @@ func (h *Handlers) DeleteRecords(
 	var deletions []replica.Deletion
 	for _, t := range req.Topics {
 		authErr := rc.Authorize(kmsg.ACLOperationDelete, request.Topic(t.Topic))
+		isInternal := kafka.IsInternalTopic(t.Topic) || t.Topic == kafka.RemoteLogMetadataTopic
 		for _, p := range t.Partitions {
 			d := replica.Deletion{
 				TopicPartition: kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition},
@@ -28,7 +29,7 @@ func (h *Handlers) DeleteRecords(
 				LowWatermark:   kafka.UnknownOffset,
 				Err:            authErr,
 			}
-			if authErr == nil && kafka.IsInternalTopic(t.Topic) && h.image().Partition(d.TopicPartition) != nil {
+			if authErr == nil && isInternal && h.image().Partition(d.TopicPartition) != nil {
 				d.Err = kafka.Errorf(kerr.InvalidTopicException, "Cannot delete records of internal topic %s", t.Topic)
 			}
 			deletions = append(deletions, d)

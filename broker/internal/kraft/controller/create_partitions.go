@@ -56,6 +56,9 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 	have := topic.NumPartitions()
 	additional := int(t.Count) - have
 	switch {
+	case t.Topic == kafka.RemoteLogMetadataTopic && c.options.Config.Broker.Store.Enabled:
+		return nil, kafka.Errorf(kerr.PolicyViolation, "The topic lists the segments in the object store. "+
+			"It cannot get more partitions, because the brokers would read its records in the wrong order.")
 	case additional == 0:
 		return nil, kafka.Errorf(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case additional < 0:

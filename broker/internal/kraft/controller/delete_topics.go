@@ -45,7 +45,8 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 		if topic != nil && err == nil && topic.Name == kafka.RemoteLogMetadataTopic &&
 			c.options.Config.Broker.Store.Enabled {
 			// Differs from Kafka: __remote_log_metadata cannot be deleted while tiered storage is enabled, because all
-			// remote records would become unreadable.
+			// remote records would become unreadable. It also cannot get more partitions, keeps its records regardless
+			// of its configs and of DeleteRecords, and accepts writes only with the permission ClusterAction.
 			err = kafka.Errorf(kerr.PolicyViolation,
 				"The topic lists the segments in the object store, so it cannot be deleted while the cluster has "+
 					"a store.")
