@@ -121,15 +121,18 @@ func hideTopics(rc *request.Context, points []storetag.RestorePoint) {
 var brokerClientID = regexp.MustCompile(`^(broker-\d+-|Persister-client-\d+$)`)
 
 // restoreGate closes client connections until the restore is complete. A consumer that came earlier would find no
-// committed offsets and reset its position. The gate protects clients from mistakes, and is not an authorization.
+// committed offsets and reset its position. A client can choose its ID, and the ACLs are imported last, so the gate
+// admits brokers only on their own listener.
 type restoreGate struct {
-	restoring *atomic.Bool
-	next      network.Handler
+	restoring           *atomic.Bool
+	interBrokerListener string
+	next                network.Handler
 }
 
 // Handle implements network.Handler.
 func (g restoreGate) Handle(ctx context.Context, r *network.Request) {
-	if g.restoring.Load() && !brokerClientID.MatchString(r.Header.ClientID) {
+	if g.restoring.Load() &&
+		(r.Conn.Listener != g.interBrokerListener || !brokerClientID.MatchString(r.Header.ClientID)) {
 		r.Drop()
 		r.RespondNothing()
 		return

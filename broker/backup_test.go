@@ -31,6 +31,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/objstore/memstore"
+	"moldau.dev/moldau/internal/restorepoint"
 )
 
 // These settings restore the newest point without waiting for the heartbeat of the old cluster.
@@ -536,7 +537,12 @@ func TestClientsAreKeptOutDuringARestore(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()
 	createBackup(t, startBackupNode(t, store).client())
-	n := newBackupNode(t, store, append([]string{"moldau.restore.brokers=2"}, drillSettings...)...)
+	ports := reservePorts(t, 3)
+	n := newBackupNode(t, store, append([]string{
+		"moldau.restore.brokers=2", "controller.quorum.bootstrap.servers=" + ports[1],
+		"listeners=PLAINTEXT://" + ports[0] + ",CONTROLLER://" + ports[1] + ",PUBLIC://" + ports[2],
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,PUBLIC:PLAINTEXT",
+	}, drillSettings...)...)
 	resolved, err := n.cfg.resolve()
 	checkErr(t, err)
 	node := &Node{shared: newSharedServer(resolved)}
@@ -553,11 +559,13 @@ func TestClientsAreKeptOutDuringARestore(t *testing.T) {
 	eventually(t, "/readyz explains the wait", func() bool {
 		return strings.Contains(fmt.Sprint(node.shared.health.Readiness()), "only 1 of 2 brokers")
 	})
-	address := resolved.static.Broker.Listeners[0].Address()
-	for clientID, admitted := range map[string]bool{"billing": false, "broker-2-fetcher-0": true} {
-		_, err := peer.DoOnce(ctx, peer.Options{ClientID: clientID}, address, kmsg.NewPtrMetadataRequest())
-		if (err == nil) != admitted {
-			t.Errorf("request of %s: got the error %v", clientID, err)
+	for _, test := range []struct {
+		clientID, address string
+		admitted          bool
+	}{{"billing", ports[0], false}, {"broker-2-fetcher-0", ports[0], true}, {"broker-2-fetcher-0", ports[2], false}} {
+		_, err := peer.DoOnce(ctx, peer.Options{ClientID: test.clientID}, test.address, kmsg.NewPtrMetadataRequest())
+		if (err == nil) != test.admitted {
+			t.Errorf("%+v: got the error %v", test, err)
 		}
 	}
 }
@@ -662,5 +670,103 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 	}
 	if got := backupStatus(t, alice).Points[0].Covered; len(got) > 0 {
 		t.Errorf("the status reveals the topics %v", got)
+	}
+}
+
+// The configuration files of the old cluster are not in the point, and the default retention is seven days.
+func TestRestoreKeepsTheRetentionOfTheOldBrokers(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	old := startBackupNode(t, store, "log.retention.hours=-1", "log.retention.bytes=1000000000",
+		"log.cleanup.policy=compact")
+	createBackup(t, old.client())
+	got := startBackupNode(t, store, drillSettings...).shared.settings.Broker().TopicDefaults
+	if got.RetentionMs != -1 || got.RetentionBytes != -1 || got.Cleanup.Delete || !got.Cleanup.Compact {
+		t.Errorf("got the retention %d ms and %d bytes, and %+v", got.RetentionMs, got.RetentionBytes, got.Cleanup)
+	}
+}
+
+// After a long outage, all points are older than their retention.
+func TestRestoreDoesNotExpireTheOtherPoints(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	old := startBackupNode(t, store)
+	createBackup(t, old.client())
+	old.stop()
+	catalog := restorepoint.NewCatalog(store)
+	aged := &restorepoint.Manifest{}
+	aged.ID = restorepoint.NewID(time.Now().Add(-72 * time.Hour))
+	checkErr(t, catalog.Complete(t.Context(), aged))
+
+	client := startBackupNode(t, store, restoreSettings...).client()
+	createBackup(t, client)
+	createBackup(t, client) // Expired points are deleted between two backups.
+	if points := backupStatus(t, client).Points; points[len(points)-1].ID != aged.ID {
+		t.Errorf("the point %s was deleted", aged.ID)
+	}
+}
+
+func TestBrokerThatIsNotReadOnlyLeavesADrill(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	createBackup(t, startBackupNode(t, store).client())
+	c := newTestCluster(t, 3, staticVoters, slices.Concat(backupSettings, drillSettings)...)
+	c.configs[2].Overrides = append(slices.Clone(c.configs[2].Overrides), "moldau.store.read.only=false")
+	id := kafka.NewUUID().String()
+	ctx, stop := context.WithCancel(t.Context())
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	defer stop()
+	result := make(chan error, 1)
+	for i, cfg := range c.configs {
+		cfg.Environ = []string{"CLUSTER_ID=" + id}
+		cfg.Internal = nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()}
+		starting.Go(func() {
+			node, err := Start(ctx, cfg)
+			if i == 2 {
+				result <- err
+			}
+			if err == nil {
+				<-ctx.Done()
+				_ = node.Shutdown(ctx)
+			}
+		})
+	}
+	if err := <-result; err == nil || !strings.Contains(err.Error(), "moldau.store.read.only=true") {
+		t.Errorf("the start has ended with %v", err)
+	}
+	if slices.Contains(store.Keys(), "_moldau/owners/2") {
+		t.Error("the drill has taken over the store")
+	}
+}
+
+// A user with all permissions on all topics must not be able to destroy the tier and the restore points.
+func TestClientsCannotChangeTheRemoteLogMetadata(t *testing.T) {
+	t.Parallel()
+	const topic = kafka.RemoteLogMetadataTopic
+	ctx, n := t.Context(), startBackupNode(t, memstore.New(), securedSettings()...)
+	_, err := kadm.NewClient(n.client(loginAs("root"))).CreateACLs(ctx,
+		kadm.NewACLs().Allow("User:alice").Topics("*").Operations(kmsg.ACLOperationAll))
+	checkErr(t, err)
+	client := n.client(loginAs("alice"), kgo.DisableIdempotentWrite())
+	alice := kadm.NewClient(client)
+	err = client.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr()
+	if !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		t.Errorf("Produce: %v", err)
+	}
+	var all kadm.Offsets
+	all.AddOffset(topic, 0, -1, -1)
+	deleted, err := alice.DeleteRecords(ctx, all)
+	if err = errors.Join(err, deleted.Error()); !errors.Is(err, kerr.InvalidTopicException) {
+		t.Errorf("DeleteRecords: %v", err)
+	}
+	added, err := alice.UpdatePartitions(ctx, 100, topic)
+	if err = errors.Join(err, added.Error()); !errors.Is(err, kerr.PolicyViolation) {
+		t.Errorf("CreatePartitions: %v", err)
+	}
+	_, err = alice.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("1")}}, topic)
+	checkErr(t, err)
+	if got := n.shared.settings.Topic(topic).RetentionMs; got != -1 {
+		t.Errorf("got retention.ms=%d", got)
 	}
 }

@@ -31,6 +31,15 @@ type Manifest struct {
 	storetag.RestorePoint
 	Metadata Object   `json:"metadata"`
 	Parts    []Object `json:"parts"`
+	// Retention is recorded because it may come from the configuration files, which are not in the point.
+	Retention *Retention `json:"retention,omitempty"`
+}
+
+// Retention holds the brokers' defaults for retention.ms, retention.bytes and cleanup.policy.
+type Retention struct {
+	Ms     int64  `json:"ms"`
+	Bytes  int64  `json:"bytes"`
+	Policy string `json:"policy"`
 }
 
 // Object refers to an object of a restore point.

@@ -60,6 +60,9 @@ func (s *Service) load(ctx context.Context, image *metadata.Image) error {
 	if state.Stage != metadata.RestoreHasTopics {
 		return errNotRestoring
 	}
+	if err := s.checkAgreement(image); err != nil {
+		return err
+	}
 	c, err := s.read(ctx, state.Point)
 	if err != nil {
 		return err

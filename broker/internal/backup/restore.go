@@ -80,8 +80,12 @@ func (s *Service) Restore(ctx context.Context, setPhase func(string)) (*restorep
 	for retry := 0; ; {
 		r.setPhase("waiting for the broker with the lowest ID, which leads the restore")
 		image, err := s.await(ctx, func(image *metadata.Image) bool {
-			return s.isResponsible(image) || image.Restore().Stage == metadata.RestoreComplete
+			return s.isResponsible(image) || image.Restore().Stage == metadata.RestoreComplete ||
+				s.checkAgreement(image) != nil
 		})
+		if err == nil {
+			err = s.checkAgreement(image)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -105,6 +109,15 @@ func (s *Service) Restore(ctx context.Context, setPhase func(string)) (*restorep
 		}
 		retry++
 	}
+}
+
+// checkAgreement returns an error if a broker with other settings has begun the restore since this one started. This
+// broker could otherwise take over the store during a drill, while the original cluster is running.
+func (s *Service) checkAgreement(image *metadata.Image) error {
+	if image.Restore().Stage == 0 {
+		return nil
+	}
+	return CheckRestore(image, s.opts.Config())
 }
 
 // whileResponsible runs f. If another broker becomes responsible, it cancels f and returns nil.
@@ -169,8 +182,12 @@ func (r restorer) begin(ctx context.Context) error {
 	}
 	r.opts.Logger.Info("Restoring the cluster", "store", r.opts.Tier.Store().String(), "point", c.ID,
 		"topics", len(c.Covered), "partitions", c.Partitions)
-	return r.commit(ctx,
-		metadata.Restore{Point: c.ID, Stage: metadata.RestoreStarted, ReadOnly: settings.Store.ReadOnly}, nil)
+	return r.commit(ctx, metadata.Restore{
+		Point:     c.ID,
+		Stage:     metadata.RestoreStarted,
+		ReadOnly:  settings.Store.ReadOnly,
+		StartedMs: time.Now().UnixMilli(),
+	}, nil)
 }
 
 // choose returns the point that moldau.restore.point selects, if this cluster can restore it.

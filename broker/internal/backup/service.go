@@ -116,7 +116,8 @@ func (s *Service) Reconfigure() {
 // maintain lists the restore points. If this broker is responsible, it also deletes the expired ones and starts a
 // periodic backup that is due. It returns the time until the next call.
 //
-// The schedule depends only on the newest point in the store, so it survives restarts and changes of the broker.
+// The schedule depends only on the newest point in the store, so it survives restarts and changes of the broker. A
+// point of the cluster from which this one was restored does not count.
 func (s *Service) maintain(ctx context.Context, quietSince time.Time) (wait time.Duration) {
 	settings := s.opts.Config()
 	interval := settings.Backup.Interval
@@ -129,7 +130,9 @@ func (s *Service) maintain(ctx context.Context, quietSince time.Time) (wait time
 	if !s.isResponsible(image) || settings.Store.ReadOnly || IsRestoring(image, settings) {
 		return wait
 	}
-	if listErr == nil && s.opts.Tier.CheckWritable() == nil {
+	// The old cluster's points get a full retention period after a restore, which may have used the wrong one.
+	isRecent := time.Since(time.UnixMilli(image.Restore().StartedMs)) < settings.Backup.Retention
+	if listErr == nil && !isRecent && s.opts.Tier.CheckWritable() == nil {
 		s.deleteExpired(ctx, settings.Backup.Retention)
 	}
 	if interval == 0 {
@@ -137,7 +140,7 @@ func (s *Service) maintain(ctx context.Context, quietSince time.Time) (wait time
 	}
 	// A store that cannot be listed does not delay the backup, whose failure is then reported.
 	untilDue := min(interval, settleTime) - time.Since(quietSince)
-	if newest := s.opts.Catalog.Newest(); newest != nil {
+	if newest := s.opts.Catalog.Newest(); newest != nil && newest.ClusterID == s.opts.ClusterID {
 		untilDue = max(untilDue, interval-max(time.Since(newest.Time), 0))
 	}
 	if untilDue > 0 {

@@ -22,6 +22,8 @@ type Restore struct {
 	Stage RestoreStage `json:"stage"`
 	// ReadOnly is true if the restore began with moldau.store.read.only.
 	ReadOnly bool `json:"readOnly,omitempty"`
+	// StartedMs is the time at which the restore began, in Unix milliseconds.
+	StartedMs int64 `json:"startedMs,omitempty"`
 }
 
 // Record returns the metadata record that stores the state.
