@@ -93,36 +93,53 @@ func awaitOffloaded(ctx context.Context, b *broker, topic string, local int64) e
 	}
 }
 
-// startOnDirectory starts Moldau with a tier in Aiven's layout in the directory that it returns.
-func (s *suite) startOnDirectory(ctx context.Context) (b *broker, dir string, err error) {
-	if dir, err = os.MkdirTemp(s.installation.dir, "bucket-"); err != nil {
-		return nil, "", err
-	}
-	b, err = s.installation.newBrokerWith(ctx, moldau, map[string]string{
+// aivenNode is a Moldau node whose tier has Aiven's layout, which is the same in a directory and in a bucket.
+type aivenNode struct {
+	*broker
+	// objects is the directory of the tier. backend holds the settings for the store, which apply from the next start.
+	objects string
+	backend []string
+}
+
+// startOnDirectory starts a node with its tier in a directory. The caller must remove the node unless it is nil.
+func startOnDirectory(ctx context.Context, i *installation) (*aivenNode, error) {
+	b, err := i.newBrokerWith(ctx, moldau, map[string]string{
 		"remote.log.storage.system.enable":      "true",
 		"remote.log.storage.manager.class.name": "io.aiven.kafka.tieredstorage.RemoteStorageManager",
-		"rsm.config.storage.backend.class":      "io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage",
-		"rsm.config.storage.root":               dir,
 		"remote.log.manager.task.interval.ms":   "1000",
 	})
-	if err == nil {
-		err = b.start(anyCPU)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = b.awaitReady(ctx)
+	n := &aivenNode{broker: b, objects: filepath.Join(b.dir, "objects")}
+	n.backend = []string{
+		"rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage",
+		"rsm.config.storage.root=" + n.objects,
 	}
-	return b, dir, err
+	command := b.command
+	b.command = func() *exec.Cmd {
+		cmd := command()
+		for _, setting := range n.backend {
+			cmd.Args = append(cmd.Args, "-o", setting)
+		}
+		return cmd
+	}
+	if err := b.start(anyCPU); err != nil {
+		return n, err
+	}
+	return n, b.awaitReady(ctx)
 }
 
 // measureColdTier measures one consumer that reads a partition from a slow S3 server, and its effect on producers.
 func (s *suite) measureColdTier(ctx context.Context) (err error) {
-	b, dir, err := s.startOnDirectory(ctx)
-	if b != nil {
-		defer func() { err = errors.Join(err, b.remove(), os.RemoveAll(dir)) }()
+	n, err := startOnDirectory(ctx, s.installation)
+	if n != nil {
+		defer func() { err = errors.Join(err, n.remove()) }()
 	}
 	if err != nil {
 		return err
 	}
+	b := n.broker
 	fill := []string{"produce", "-t", "cold", "--keep", "-p", "1", "--bytes", "3GB", "--warmup", "0s",
 		"--config", "segment.bytes=268435456"}
 	if _, err := s.loadOn(ctx, []*broker{b}, anyCPU, "fill", -1, append(fill, offloadedConfigs...)...); err != nil {
@@ -135,22 +152,15 @@ func (s *suite) measureColdTier(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	server := &http.Server{Handler: slowBucket(dir), ReadHeaderTimeout: time.Minute}
+	server := &http.Server{Handler: slowBucket(n.objects), ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }() // It ends with Close.
 	defer server.Close()
-	onDirectory := b.command
-	b.command = func() *exec.Cmd {
-		cmd := onDirectory()
-		cmd.Env = append(os.Environ(), "AWS_ACCESS_KEY_ID=bench", "AWS_SECRET_ACCESS_KEY=bench")
-		for _, setting := range []string{
-			"rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.s3.S3Storage",
-			"rsm.config.storage.s3.bucket.name=bucket", "rsm.config.storage.s3.region=us-east-1",
-			"rsm.config.storage.s3.endpoint.url=http://" + listener.Addr().String(),
-			"rsm.config.storage.s3.path.style.access.enabled=true", "moldau.store.read.only=true",
-		} {
-			cmd.Args = append(cmd.Args, "-o", setting)
-		}
-		return cmd
+	n.backend = []string{
+		"rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.s3.S3Storage",
+		"rsm.config.storage.s3.bucket.name=bucket", "rsm.config.storage.s3.region=us-east-1",
+		"rsm.config.storage.s3.endpoint.url=http://" + listener.Addr().String(),
+		"rsm.config.storage.s3.path.style.access.enabled=true", "moldau.store.read.only=true",
+		"rsm.config.storage.aws.access.key.id=bench", "rsm.config.storage.aws.secret.access.key=bench",
 	}
 	for round := range s.options.rounds {
 		if err := s.readCold(ctx, b, round); err != nil {
@@ -251,13 +261,20 @@ func (w *pacedWriter) ReadFrom(r io.Reader) (sent int64, err error) {
 // with that of a broker that has one remote segment in each.
 func (s *suite) measureTierRestart(ctx context.Context) (err error) {
 	const partitions, segments = 100, 1000
-	b, dir, err := s.startOnDirectory(ctx)
-	if b != nil {
-		defer func() { err = errors.Join(err, b.remove(), os.RemoveAll(dir)) }()
+	// Keep the files in memory, because creating the segments on a disk would take a million syncs.
+	inMemory := *s.installation
+	if inMemory.dir, err = os.MkdirTemp("/dev/shm", "moldau-bench-"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(inMemory.dir)) }()
+	n, err := startOnDirectory(ctx, &inMemory)
+	if n != nil {
+		defer func() { err = errors.Join(err, n.remove()) }()
 	}
 	if err != nil {
 		return err
 	}
+	b := n.broker
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(pollInterval),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
