@@ -40,6 +40,7 @@ func (b *brokerServer) startBackups(context.Context) error {
 		Groups:       b.groups,
 		Transactions: b.transactions,
 		Metadata:     b.meta.metadata,
+		CurrentImage: b.currentImage,
 		Controller:   b.meta.controller,
 		BrokerEpoch:  b.lifecycle.BrokerEpoch,
 		Brokers:      b.brokerPeers(),

@@ -177,7 +177,7 @@ func (b *brokerServer) openLogs(ctx context.Context) (err error) {
 		HighWatermarkInterval:  c.ReplicaHighWatermarkCheckpointInterval,
 		ProducerExpiryInterval: c.ProducerIDExpirationCheckInterval,
 		Producers:              &b.producerConfig,
-		HasTier:                b.hasTier(),
+		HasTier:                hasTier(b.meta.metadata.Image()),
 		MaxOpenFiles:           s.fileLimit.Logs(),
 		OnDirFailure:           b.onDirFailure,
 	})

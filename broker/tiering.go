@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/tiering"
@@ -33,9 +34,7 @@ func (s *sharedServer) openStore(context.Context) (err error) {
 }
 
 // hasTier reports whether the cluster has ever used tiered storage.
-func (b *brokerServer) hasTier() bool {
-	return b.meta.metadata.Image().Topic(kafka.RemoteLogMetadataTopic) != nil
-}
+func hasTier(image *metadata.Image) bool { return image.Topic(kafka.RemoteLogMetadataTopic) != nil }
 
 // startTiering starts tiered storage. It runs before the replicas get their first metadata.
 func (b *brokerServer) startTiering(context.Context) (err error) {
@@ -63,9 +62,10 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 			if err := b.creator.Create(ctx, channel.Caller{}, kafka.RemoteLogMetadataTopic); err != nil {
 				return err
 			}
-			return b.awaitMetadata(ctx)
+			_, err := b.meta.metadata.Await(ctx, hasTier)
+			return err
 		},
-		AwaitMetadata: b.awaitMetadata,
+		CurrentImage: b.currentImage,
 		Kept: func(ctx context.Context) (func(remotemeta.Partition, *remotemeta.Segment) bool, error) {
 			return backup.Kept(ctx, b.restorePoints), nil
 		},
@@ -107,25 +107,16 @@ func (b *brokerServer) checkStoreOwner(ctx context.Context) error {
 	return nil
 }
 
-// awaitMetadata returns when this broker has applied all cluster metadata that was committed before the call.
-func (b *brokerServer) awaitMetadata(ctx context.Context) error {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Version = req.MaxVersion()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
-		Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
-	}}
-	resp, err := b.meta.controller.Forward(ctx, channel.Caller{}, req)
+// currentImage returns an image with all metadata that was committed before the call, once this broker has applied it.
+//
+// A read would not suffice, because a former active controller may respond to it. So currentImage writes: it allocates
+// a block of producer IDs, which every broker may do, and waits for that record. There are enough IDs to waste some.
+func (b *brokerServer) currentImage(ctx context.Context) (*metadata.Image, error) {
+	block, err := b.allocateProducerIDs(ctx)
 	if err != nil {
-		return fmt.Errorf("ask the active controller for the end of the metadata log: %w", err)
+		return nil, fmt.Errorf("reach the active controller: %w", err)
 	}
-	for _, t := range resp.(*kmsg.DescribeQuorumResponse).Topics {
-		for _, p := range t.Partitions {
-			if p.ErrorCode == 0 && p.HighWatermark > 0 {
-				return b.meta.metadata.WaitOffset(ctx, kafka.Offset(p.HighWatermark-1))
-			}
-		}
-	}
-	return fmt.Errorf("ask the active controller for the end of the metadata log: %w", kerr.NotController)
+	return b.meta.metadata.Await(ctx, func(image *metadata.Image) bool { return image.NextProducerID() > block.First })
 }
 
 // storeCalls returns the handlers of the calls about tiered storage.

@@ -76,7 +76,9 @@ func (l Location) String() string {
 	root := l.Bucket
 	switch l.Scheme {
 	case File:
-		root = filepath.ToSlash(l.Dir)
+		if root = filepath.ToSlash(l.Dir); !filepath.IsAbs(l.Dir) {
+			return strings.TrimSuffix(root+"/"+l.Prefix, "/") // A file URL cannot be relative.
+		}
 	case Azure:
 		root = l.Account + "/" + l.Bucket
 	case S3:

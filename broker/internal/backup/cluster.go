@@ -61,33 +61,6 @@ func callAll[Args, Result any](
 	return results, calls.Wait()
 }
 
-// await returns the first metadata image that satisfies a condition, once this broker has applied it.
-func (s *Service) await(ctx context.Context, condition func(*metadata.Image) bool) (*metadata.Image, error) {
-	for {
-		image := s.opts.Metadata.Image()
-		if condition(image) {
-			return image, s.opts.Metadata.WaitOffset(ctx, image.Offset())
-		}
-		if err := s.opts.Metadata.WaitOffset(ctx, image.Offset()+1); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// currentImage returns an image with all metadata that was committed before the call.
-//
-// A read would not suffice, because a former active controller may respond to it. So currentImage writes: it allocates
-// a block of producer IDs, which every broker may do, and waits for that record. There are enough IDs to waste some.
-func (s *Service) currentImage(ctx context.Context) (*metadata.Image, error) {
-	resp, err := s.allocateProducerIDs(ctx, kmsg.Tags{})
-	if err != nil {
-		return nil, fmt.Errorf("reach the active controller: %w", err)
-	}
-	return s.await(ctx, func(image *metadata.Image) bool {
-		return image.NextProducerID() > kafka.ProducerID(resp.ProducerIDStart)
-	})
-}
-
 func (s *Service) allocateProducerIDs(ctx context.Context, tags kmsg.Tags) (*kmsg.AllocateProducerIDsResponse, error) {
 	resp, err := s.opts.Controller.AllocateProducerIDs(ctx, &kmsg.AllocateProducerIDsRequest{
 		BrokerID: int32(s.opts.NodeID), BrokerEpoch: int64(s.opts.BrokerEpoch()), UnknownTags: tags,

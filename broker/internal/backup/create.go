@@ -127,7 +127,7 @@ func (a *attempt) run(ctx context.Context) (*restorepoint.Manifest, error) {
 func (a *attempt) observe(ctx context.Context) (*metadata.Image, coverage, leaders, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	image, err := a.currentImage(ctx)
+	image, err := a.opts.CurrentImage(ctx)
 	if err != nil {
 		return nil, coverage{}, nil, err
 	}

@@ -79,7 +79,7 @@ func (s *Service) Restore(ctx context.Context, setPhase func(string)) (*restorep
 	r := restorer{s, func(phase string) { setPhase("restoring the cluster from a backup: " + phase) }}
 	for retry := 0; ; {
 		r.setPhase("waiting for the broker with the lowest ID, which leads the restore")
-		image, err := s.await(ctx, func(image *metadata.Image) bool {
+		image, err := s.opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
 			return s.isResponsible(image) || image.Restore().Stage == metadata.RestoreComplete ||
 				s.checkAgreement(image) != nil
 		})
@@ -125,7 +125,7 @@ func (r restorer) whileResponsible(ctx context.Context, f func(context.Context) 
 	ctx, cancel := context.WithCancel(ctx)
 	replaced := make(chan bool)
 	go func() {
-		_, err := r.await(ctx, func(image *metadata.Image) bool { return !r.isResponsible(image) })
+		_, err := r.opts.Metadata.Await(ctx, func(image *metadata.Image) bool { return !r.isResponsible(image) })
 		cancel()
 		replaced <- err == nil
 	}()
@@ -276,7 +276,7 @@ func (r restorer) awaitCluster(ctx context.Context, obstacle func(*metadata.Imag
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	var last error
-	image, err := r.await(ctx, func(image *metadata.Image) bool {
+	image, err := r.opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
 		if last = obstacle(image); last != nil {
 			r.setPhase(last.Error())
 		}
@@ -310,7 +310,7 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 			return err
 		}
 	}
-	if _, err := r.currentImage(ctx); err != nil {
+	if _, err := r.opts.CurrentImage(ctx); err != nil {
 		return err
 	}
 	before, err := r.awaitCluster(ctx, checkRecovered)
@@ -322,7 +322,7 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 	if _, err := callAll(ctx, r.Service, unfencedBrokers(before), Load, args, r.Load); err != nil {
 		return err
 	}
-	after, err := r.currentImage(ctx)
+	after, err := r.opts.CurrentImage(ctx)
 	if err != nil {
 		return err
 	}
@@ -356,7 +356,7 @@ func (r restorer) commit(ctx context.Context, next metadata.Restore, records []m
 		return permanentError{errors.New("the active controller does not support restores: run the same version of " +
 			"Moldau on all nodes")}
 	}
-	_, err = r.await(ctx, func(image *metadata.Image) bool { return image.Restore().Stage >= next.Stage })
+	_, err = r.opts.Metadata.Await(ctx, func(image *metadata.Image) bool { return image.Restore().Stage >= next.Stage })
 	return err
 }
 

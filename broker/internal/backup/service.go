@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/tiering"
@@ -46,6 +47,8 @@ type Options struct {
 	Metadata     *loader.Loader
 	Controller   channel.Controller
 	BrokerEpoch  func() kafka.BrokerEpoch
+	// CurrentImage returns an image with all metadata that was committed before the call.
+	CurrentImage func(context.Context) (*metadata.Image, error)
 	// Brokers configures the connections to other brokers.
 	Brokers peer.Options
 	// CreateTopic creates an internal topic unless it exists.

@@ -50,8 +50,8 @@ type Options struct {
 	Config func() *config.Broker
 	// CreateTopic creates __remote_log_metadata unless it exists, and returns when this node's metadata has it.
 	CreateTopic func(context.Context) error
-	// AwaitMetadata returns when this node has applied all cluster metadata that was committed before the call.
-	AwaitMetadata func(context.Context) error
+	// CurrentImage returns an image with all metadata that was committed before the call.
+	CurrentImage func(context.Context) (*metadata.Image, error)
 	// Kept, if not nil, returns a function that reports whether a restore point needs a segment in the state
 	// DeleteStarted. The objects of such a segment are not deleted yet.
 	Kept func(context.Context) (func(remotemeta.Partition, *remotemeta.Segment) bool, error)

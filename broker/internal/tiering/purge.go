@@ -111,25 +111,27 @@ func (m *Manager) runDeletedTopics() {
 
 func (m *Manager) purgeDeletedTopics(ctx context.Context) error {
 	var unknown []remotemeta.Partition
+	isLive := func(s *remotemeta.Segment) bool { return s.State != remotemeta.DeleteStarted }
+	hasLive := false
 	m.meta.Read(func(x *remotemeta.Index) {
-		for id := range x.All() {
+		for id, segments := range x.All() {
 			if m.isDeleted(id) {
-				unknown = append(unknown, id)
+				unknown, hasLive = append(unknown, id), hasLive || slices.ContainsFunc(segments, isLive)
 			}
 		}
 	})
 	if len(unknown) == 0 || m.CheckWritable() != nil {
 		return nil
 	}
-	// A topic may also be unknown because it is newer than this broker's cluster metadata.
-	if err := m.opts.AwaitMetadata(ctx); err != nil {
-		return err
+	if hasLive {
+		// A topic may also be unknown because it is newer than this broker's cluster metadata.
+		if _, err := m.opts.CurrentImage(ctx); err != nil {
+			return err
+		}
 	}
 	var all error
 	for _, id := range slices.DeleteFunc(unknown, func(id remotemeta.Partition) bool { return !m.isDeleted(id) }) {
-		live := slices.DeleteFunc(m.segments(id), func(s *remotemeta.Segment) bool {
-			return s.State == remotemeta.DeleteStarted
-		})
+		live := slices.DeleteFunc(m.segments(id), func(s *remotemeta.Segment) bool { return !hasLive || !isLive(s) })
 		err := m.transition(ctx, id, remotemeta.DeleteStarted, live...)
 		if err == nil {
 			_, err = m.finishDeletions(ctx, id, m.segments(id), m.opts.Config().TopicDefaults.FileDeleteDelayMs)

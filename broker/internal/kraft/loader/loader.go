@@ -161,3 +161,16 @@ func (l *Loader) WaitOffset(ctx context.Context, offset kafka.Offset) error {
 func (l *Loader) WaitPublished(ctx context.Context) error {
 	return l.WaitOffset(ctx, l.Image().Offset())
 }
+
+// Await returns the first image that satisfies a condition, once the subscribers have seen it.
+func (l *Loader) Await(ctx context.Context, condition func(*metadata.Image) bool) (*metadata.Image, error) {
+	for {
+		image := l.Image()
+		if condition(image) {
+			return image, l.WaitOffset(ctx, image.Offset())
+		}
+		if err := l.WaitOffset(ctx, image.Offset()+1); err != nil {
+			return nil, err
+		}
+	}
+}
