@@ -582,3 +582,34 @@ func TestCompactedSegmentIsReadableAfterItsFirstEpochWasDeleted(t *testing.T) {
 		t.Errorf("the first offset is %d", first)
 	}
 }
+
+// An unmounted directory and a mistyped prefix both look like an empty store.
+func TestEmptiedStoreReceivesNoOnlyCopy(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	n := startTieredNode(t, store)
+	n.createTopic("events", 1, offloadedTopic())
+	n.produce("events", 0, 20_000, smallBatches...)
+	n.awaitOffloaded("events")
+	local, objects := n.firstLog("events").LocalLogStartOffset(), map[string][]byte{}
+	for _, key := range store.Keys() {
+		objects[key], _ = store.Get(key)
+		store.Remove(key)
+	}
+	n.produce("events", 20_000, 20_000, smallBatches...)
+	eventually(t, "the upload fails", func() bool {
+		return strings.Contains(n.storeStatus().Partitions[0].Error, "is not the store")
+	})
+	n.restart()
+	eventually(t, "the store is not claimed", func() bool {
+		return strings.Contains(n.storeStatus().Error, "is not the store")
+	})
+	if now := n.firstLog("events").LocalLogStartOffset(); now != local {
+		t.Errorf("the local log start offset has moved from %d to %d", local, now)
+	}
+	for key, data := range objects {
+		store.Put(key, data)
+	}
+	n.awaitOffloaded("events")
+	checkContiguous(t, "events", n.consume("events", 40_000), 40_000)
+}

@@ -42,10 +42,10 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 		}
 		other := loadWith(t, map[string]string{k.Name: otherValue(t, k)}).Broker
 		fields := changed(plain.Broker, other)
-		if k.Name == "remote.log.storage.system.enable" { // It has no effect together with moldau.store.url.
-			off := map[string]string{"moldau.store.url": ""}
-			fields = changed(loadWith(t, off).Broker,
-				loadWith(t, map[string]string{"moldau.store.url": "", k.Name: "true"}).Broker)
+		if k.Name == "moldau.store.all.topics" { // It has an effect only together with moldau.store.url.
+			both := map[string]string{"moldau.store.url": "/store", k.Name: "false"}
+			fields = changed(loadWith(t, map[string]string{"moldau.store.url": "/store"}).Broker,
+				loadWith(t, both).Broker)
 		}
 		for _, own := range []map[string]string{nil, least, most} {
 			maps.Copy(fields, changed(plain.Broker.ResolveGroup(own), other.ResolveGroup(own)))
@@ -80,8 +80,7 @@ func loadWith(t *testing.T, more map[string]string) *config.Static {
 		"controller.quorum.bootstrap.servers": "localhost:9093",
 		"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9094,CONTROLLER:/" +
 			"/localhost:9093",
-		"moldau.store.url": "/store",
-		"rsm.config.dir":   "/store",
+		"rsm.config.dir": "/store",
 		"rlmm.config.remote.log.metadata.topic.min.isr": "1",
 		"log.dir":                        "/d",
 		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT",

@@ -172,6 +172,9 @@ func (c *check) finish(err error) {
 // run reads the metadata both before and after the listing. A segment must have its objects if it was finished before,
 // and an object is an orphan only if neither version has its segment.
 func (c *check) run(ctx context.Context) error {
+	if err := c.confirmOwner(ctx); err != nil && c.owner.Load().failure != nil {
+		return err // All segments would seem to be missing from the wrong store.
+	}
 	c.known, c.listed = map[kafka.UUID]bool{}, map[uint64]bool{}
 	segments, err := c.readMetadata(ctx)
 	if err != nil {

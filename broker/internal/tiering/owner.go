@@ -2,14 +2,17 @@ package tiering
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/objstore"
@@ -70,7 +73,11 @@ func (m *Manager) CheckWritable() error {
 func (m *Manager) CheckOwner(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startupCheckTimeout)
 	defer cancel()
-	if err := m.confirmOwner(ctx); errors.Is(err, ErrForeignStore) && !m.isRestoring() {
+	// Only a cluster without remote metadata claims the store now, because the metadata cannot be read before the
+	// start.
+	isNew := m.opts.Replicas.Image().Topic(kafka.RemoteLogMetadataTopic) == nil && !m.isRestoring()
+	err := m.updateOwner(ctx, func(o *ownership) (bool, error) { return o.generation == 0 && isNew, nil })
+	if errors.Is(err, ErrForeignStore) && !m.isRestoring() {
 		return err
 	}
 	return nil
@@ -79,20 +86,58 @@ func (m *Manager) CheckOwner(ctx context.Context) error {
 // confirmOwner reads the owner objects, claims a store that has none, and then returns the result of CheckWritable. A
 // restore claims no such store, because its URL must be wrong.
 func (m *Manager) confirmOwner(ctx context.Context) error {
-	return m.updateOwner(ctx, func(o *ownership) bool { return o.generation == 0 && !m.isRestoring() })
+	return m.updateOwner(ctx, func(o *ownership) (bool, error) {
+		if o.generation > 0 || m.isRestoring() {
+			return false, nil
+		}
+		if err := m.meta.SyncAll(ctx); err != nil {
+			return false, err
+		}
+		var err error
+		m.meta.Read(func(x *remotemeta.Index) {
+			for _, segments := range x.All() {
+				if slices.ContainsFunc(segments, (*remotemeta.Segment).ByMoldau) {
+					err = m.wrongStoreError(1)
+				}
+			}
+		})
+		return err == nil, err
+	})
+}
+
+func (m *Manager) wrongStoreError(generation int) error {
+	return fmt.Errorf("%v is not the store that this cluster has used, because the object %s is missing: check the "+
+		"URL, and that a directory is mounted", m.opts.Store, ownerKey(generation))
+}
+
+// checkSameStore returns an error if the last known owner object is gone. The mount point of a directory store then
+// looks like an empty store, and must not receive the only copy of any records.
+func (m *Manager) checkSameStore(ctx context.Context) error {
+	generation := m.owner.Load().generation
+	if generation == 0 {
+		return nil
+	}
+	_, err := objstore.ReadAll(ctx, m.opts.Store, ownerKey(generation), maxMarkerSize)
+	if errors.Is(err, fs.ErrNotExist) {
+		return m.wrongStoreError(generation)
+	}
+	return err
 }
 
 // TakeOver makes this cluster the owner of the store, unless it is read-only. The former owner stops writing within
 // seconds. TakeOver also creates __remote_log_metadata, and can be repeated.
 func (m *Manager) TakeOver(ctx context.Context) error {
-	err := m.updateOwner(ctx, func(o *ownership) bool { return !o.wasOwner })
+	err := m.updateOwner(ctx, func(o *ownership) (bool, error) { return !o.wasOwner, nil })
 	if errors.Is(err, errReadOnly) {
 		return nil
 	}
 	return err
 }
 
-func (m *Manager) updateOwner(ctx context.Context, shouldClaim func(*ownership) bool) error {
+// claimRule reports whether this cluster must add itself as the owner after the last one in o.
+type claimRule func(o *ownership) (bool, error)
+
+func (m *Manager) updateOwner(ctx context.Context, shouldClaim claimRule) error {
 	before := m.owner.Load()
 	o := *before
 	o.failure = m.readOwners(ctx, &o, shouldClaim)
@@ -106,7 +151,7 @@ func (m *Manager) updateOwner(ctx context.Context, shouldClaim func(*ownership) 
 }
 
 // readOwners brings o up to date. It adds this cluster as the next owner if shouldClaim returns true.
-func (m *Manager) readOwners(ctx context.Context, o *ownership, shouldClaim func(*ownership) bool) error {
+func (m *Manager) readOwners(ctx context.Context, o *ownership, shouldClaim claimRule) error {
 	store := m.opts.Store
 	if m.opts.Replicas.Image().Topic(kafka.RemoteLogMetadataTopic) == nil {
 		if err := m.opts.CreateTopic(ctx); err != nil {
@@ -122,8 +167,8 @@ func (m *Manager) readOwners(ctx context.Context, o *ownership, shouldClaim func
 		key := ownerKey(o.generation + 1)
 		data, err := objstore.ReadAll(ctx, store, key, maxMarkerSize)
 		if errors.Is(err, fs.ErrNotExist) {
-			if !shouldClaim(o) {
-				return nil
+			if claim, err := shouldClaim(o); !claim {
+				return cmp.Or(err, m.checkSameStore(ctx))
 			}
 			data, _ = json.Marshal(self) // It cannot fail for a struct of strings.
 			if err = store.Create(ctx, key, bytes.NewReader(data), int64(len(data))); errors.Is(err, fs.ErrExist) {

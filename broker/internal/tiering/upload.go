@@ -160,6 +160,9 @@ func (t *term) write(ctx context.Context, s *remotemeta.Segment, failed **remote
 		indexes[layout.OffsetIndex], indexes[layout.TimeIndex] = source.index.Finish()
 		return indexes
 	})
+	if err == nil {
+		err = t.m.checkSameStore(ctx)
+	}
 	if err != nil {
 		return err
 	}
