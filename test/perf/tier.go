@@ -288,7 +288,13 @@ func (s *suite) measureTierRestart(ctx context.Context) (err error) {
 		return err
 	}
 	extend := func(count int) error {
-		for range count {
+		for i := range count {
+			// Let the uploads catch up, so that the partitions do not have hundreds of segments on disk.
+			if i%50 == 49 {
+				if err := awaitOffloaded(ctx, b, "many", 50); err != nil {
+					return err
+				}
+			}
 			var records []*kgo.Record
 			for p := range int32(partitions) {
 				records = append(records, &kgo.Record{Topic: "many", Partition: p, Value: make([]byte, 600)})

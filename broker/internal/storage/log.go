@@ -184,6 +184,9 @@ func (l *Log) activeSegment() *segment.Segment {
 	return list[len(list)-1]
 }
 
+// ActiveBaseOffset returns the base offset of the active segment.
+func (l *Log) ActiveBaseOffset() kafka.Offset { return l.activeSegment().BaseOffset() }
+
 // Size returns the total size of the segments in bytes, excluding indexes.
 func (l *Log) Size() int64 {
 	var n int64
@@ -202,12 +205,8 @@ type SegmentInfo struct {
 }
 
 // Segments describes the log's segments in offset order.
-func (l *Log) Segments() []SegmentInfo { return segmentInfos(l.segmentList()) }
-
-// ActiveBaseOffset returns the base offset of the active segment.
-func (l *Log) ActiveBaseOffset() kafka.Offset { return l.activeSegment().BaseOffset() }
-
-func segmentInfos(list []*segment.Segment) []SegmentInfo {
+func (l *Log) Segments() []SegmentInfo {
+	list := l.segmentList()
 	infos := make([]SegmentInfo, len(list))
 	for i, s := range list {
 		infos[i] = SegmentInfo{BaseOffset: s.BaseOffset(), NextOffset: s.NextOffset(), Size: s.Size(), Path: s.Path()}

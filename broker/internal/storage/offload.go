@@ -57,19 +57,23 @@ func (l *Log) tierLimit(limit int64) kafka.Offset {
 	return kafka.Offset(limit)
 }
 
-// RetentionTimestamps returns the result of Segments, and the timestamp by which each segment expires in Unix
-// milliseconds.
-func (l *Log) RetentionTimestamps() (segments []SegmentInfo, timestamps []int64, err error) {
+// EachSegment calls visit for the segments in offset order, with their offset range, their size in bytes, and the time
+// by which they expire in Unix milliseconds.
+func (l *Log) EachSegment(visit func(start, end kafka.Offset, size, timestampMs int64)) (err error) {
 	list := l.segmentList()
-	timestamps = make([]int64, len(list))
 	for i, s := range list {
+		end, timestampMs := s.NextOffset(), int64(0)
+		if i+1 < len(list) {
+			end = list[i+1].BaseOffset()
+		}
 		if s.Size() > 0 {
-			if timestamps[i], err = retentionTimestamp(s); err != nil {
-				return nil, nil, err // The log has probably changed, so the error says nothing about the disk.
+			if timestampMs, err = retentionTimestamp(s); err != nil {
+				return err // The log has probably changed, so the error says nothing about the disk.
 			}
 		}
+		visit(s.BaseOffset(), end, s.Size(), timestampMs)
 	}
-	return segmentInfos(list), timestamps, nil
+	return nil
 }
 
 // Offload removes the closed segments below end from disk, without changing the log start offset. The caller must know

@@ -61,18 +61,14 @@ func (p *partition) state() (*logState, error) {
 		config: log.Config(), view: p.view(), self: p.m.opts.NodeID, nowMs: time.Now().UnixMilli(),
 		start: log.LogStartOffset(), stable: log.LastStableOffset(), highWatermark: log.HighWatermark(),
 	}
-	segments, timestamps, err := log.RetentionTimestamps()
+	s.local = make([]extent, 0, log.NumSegments())
+	err := log.EachSegment(func(start, end kafka.Offset, size, timestampMs int64) {
+		s.local = append(s.local, extent{start, end, size, timestampMs})
+	})
 	if err != nil {
 		return nil, err
 	}
-	s.localStart = max(s.start, segments[0].BaseOffset)
-	for i, info := range segments {
-		e := extent{start: info.BaseOffset, end: info.NextOffset, size: info.Size, timestampMs: timestamps[i]}
-		if i+1 < len(segments) {
-			e.end = segments[i+1].BaseOffset
-		}
-		s.local = append(s.local, e)
-	}
+	s.localStart = max(s.start, s.local[0].start)
 	return s, nil
 }
 
