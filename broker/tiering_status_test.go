@@ -82,8 +82,9 @@ func TestStoreStatusIsPartialWithBrokerThatIsDown(t *testing.T) {
 	})
 	c.nodes[2].stop()
 	// The result is complete if the metadata no longer lists the broker.
-	status, err := client.StoreStatus(t.Context(), nil)
-	if err != nil && !errors.Is(err, admin.ErrPartial) || len(status.Brokers) != 2 {
-		t.Errorf("the status is %+v and %v", status, err)
-	}
+	// The client does not retry, so a call fails if it asks the stopped broker for the metadata.
+	eventually(t, "the status has the other two brokers", func() bool {
+		status, err := client.StoreStatus(t.Context(), nil)
+		return (err == nil || errors.Is(err, admin.ErrPartial)) && len(status.Brokers) == 2
+	})
 }
