@@ -169,7 +169,8 @@ var targetRows = []row{
 		target{atMost: 1.3},
 	},
 	{
-		groupTierRestart, "tier-restart", "100,000 remote segments, files in memory: restart, until all partitions serve remote records",
+		groupTierRestart, "tier-restart",
+		"100,000 remote segments, files in memory: restart, until all partitions serve remote records",
 		"s",
 		target{atMost: 1},
 	},

@@ -16,7 +16,7 @@ import (
 // ErrRemotePending indicates that an operation must wait for the object store.
 var ErrRemotePending = errors.New("the records are being read from the object store")
 
-// Tier gives replicas access to their records in an object store. Package tiering implements it. Only FindTimestamp and
+// Tier lets replicas reach their records in an object store. Package tiering implements it. Only FindTimestamp and
 // FindLargest block.
 type Tier interface {
 	// Read is like storage.Log.Read for an offset below the local log start offset. If the records are not cached, it

@@ -148,7 +148,7 @@ func TestTruncationKeepsTheStateOfOffloadedRecords(t *testing.T) {
 	for _, step := range []struct{ offset, wantEnd kafka.Offset }{{start, start}, {start - 1, 0}} {
 		if err := errors.Join(l.TruncateTo(step.offset),
 			checkHistory(l)); err != nil || l.LogEndOffset() != step.wantEnd {
-			t.Errorf("truncation to %d gives %v: %v", step.offset, l, err)
+			t.Errorf("truncation to %d results in %v: %v", step.offset, l, err)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func (f follower) start(ctx context.Context) error {
 	// The leader may have compacted its disk up to the end of the tier, and removed markers that the producer state at
 	// an earlier offset still expects.
 	query := replica.EarliestLocalTimestamp
-	if f.m.settings().StartAtTierEnd || f.replica.Log().Config().Cleanup.Compact {
+	if f.m.settings().StartAtTierEnd || f.replica.Log().Config().Cleanup.Compact || f.view().CleanedEnd > 0 {
 		query = replica.EarliestPendingUpload
 	}
 	target, epoch, err := f.listOffset(ctx, query)
