@@ -236,8 +236,8 @@ kubernetes: bin/kubernetes/complete ## operate the Helm chart on a real Kubernet
 helm-test: ## lint the Helm chart, and check what it renders (needs helm)
 	$(E2E) -count 1 ./test/e2e/helm
 
-store-test: ## test the clients for S3 and Azure Blob Storage against real servers (needs minio and azurite-blob)
-	$(E2E) -count 1 ./test/e2e/stores
+store-test: build ## test tiered storage and backups against S3 and Azure servers (needs minio and azurite-blob)
+	$(E2E) ./test/e2e/stores $(BINARY)
 
 sasl: build $(NEEDJARS) ## test every SASL mechanism with real clients (needs Java, Python and Kerberos; see CONTRIBUTING.md)
 	test/interop/clients/run install python

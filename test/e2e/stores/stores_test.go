@@ -131,6 +131,7 @@ func testServer(t *testing.T, server *storeserver.Server) {
 		}
 	})
 	t.Run("ParallelReadsKeepTheirConnections", func(t *testing.T) { testParallelReads(t, server) })
+	t.Run("OffloadBackupAndRestore", func(t *testing.T) { testRestore(t, server) })
 }
 
 func testParallelReads(t *testing.T, server *storeserver.Server) {
