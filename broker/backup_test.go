@@ -25,6 +25,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
@@ -485,6 +486,17 @@ func TestFailedBackupIsReportedAndRemoved(t *testing.T) {
 	}
 }
 
+func TestBackupStatusExplainsAHangingStore(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	n := startBackupNode(t, store, "moldau.store.timeout.ms=30000")
+	store.SetFaults(memstore.Faults{Inject: memstore.Always(memstore.Hang)})
+	if got := backupStatus(t, n.client()).StoreError; !strings.Contains(got, "check the store") {
+		t.Errorf("got the error %q, want one with a hint", got)
+	}
+	store.SetFaults(memstore.Faults{})
+}
+
 // For each request that a restore sends to the store, a new node stops at that request and then starts again.
 func TestInterruptedRestoreIsResumed(t *testing.T) {
 	t.Parallel()
@@ -628,6 +640,8 @@ func TestDrillDoesNotWriteToTheStore(t *testing.T) {
 	}
 	if _, err := admin.New(n.client(), admin.Options{}).CreateBackup(t.Context()); err == nil {
 		t.Error("the drill has created a backup")
+	} else if hint, ok := client.Hint(err); ok {
+		t.Errorf("the error %q has the unrelated hint %q", err, hint)
 	}
 }
 

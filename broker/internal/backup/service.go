@@ -245,7 +245,10 @@ func (s *Service) Status(ctx context.Context) storetag.BackupStatus {
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	if err := s.opts.Catalog.Refresh(ctx); err != nil {
+	if err := s.opts.Catalog.Refresh(ctx); errors.Is(err, context.DeadlineExceeded) {
+		status.StoreError = fmt.Sprintf("%s has not responded for %v; check the store and the network to it",
+			status.URL, statusTimeout)
+	} else if err != nil {
 		status.StoreError = err.Error()
 	}
 	status.Points = s.opts.Catalog.Describe()

@@ -250,15 +250,18 @@ func explainFetch(topic string, partition int32, err error) error {
 	}
 	const repair = "run 'moldau partitions scrub' to repair it from another replica. If there is none, stop the " +
 		"broker and run 'moldau log repair'"
+	// A Fetch response has only the error code, which is the same for local and remote records.
+	const tiered = "if the topic uses tiered storage, run 'moldau store status' first"
 	known := (*kerr.Error)(nil)
 	switch {
 	case errors.Is(err, kerr.KafkaStorageError):
-		text := "the partition is offline: its disk has failed, or its log is damaged"
+		text := "the broker cannot read the records: its disk or its object store has failed, or the log is damaged"
 		return cmdline.WithHint(fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, text)),
-			"check the broker's /readyz and its log for the cause. If the log is damaged, %s", repair)
+			"%s. Otherwise check the broker's /readyz and its log. If the log is damaged, %s", tiered, repair)
 	case errors.Is(err, kerr.CorruptMessage):
-		return cmdline.WithHint(fmt.Errorf("consume %s: %w",
-			where, cmdline.KafkaError(err, "the records are damaged on the broker's disk")), repair)
+		text := "the records are damaged on the broker's disk or in its object store"
+		return cmdline.WithHint(fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, text)),
+			"%s. If the damage is on the disk, %s", tiered, repair)
 	case !errors.As(err, &known):
 		// An error without a Kafka error code means that the client could not parse the records.
 		return cmdline.WithHint(fmt.Errorf("consume %s: the records are damaged: %w", where, err), repair)

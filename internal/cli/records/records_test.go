@@ -406,7 +406,8 @@ func TestReaderRetriesTransientErrors(t *testing.T) {
 			time.Sleep(retryBackoff)
 		}
 		got := c.err.String()
-		if strings.Count(got, "consume t-0: the partition is offline") != 1 ||
+		if strings.Count(got, "consume t-0: the broker cannot read the records") != 1 ||
+			!strings.Contains(got, "moldau store status") ||
 			!strings.Contains(got, "; trying again\n") || !strings.Contains(got, "moldau log repair") {
 			t.Errorf("standard error has %q", got)
 		}
@@ -418,6 +419,8 @@ func TestReaderRetriesTransientErrors(t *testing.T) {
 		offline[0].Topics[0].Partitions[0].Err = kerr.CorruptMessage
 		if err := r.fatalError(offline); !errors.Is(err, kerr.CorruptMessage) {
 			t.Errorf("got %v, want CORRUPT_MESSAGE to be fatal", err)
+		} else if !strings.Contains(err.Error(), "object store") {
+			t.Errorf("%q blames only the disk", err)
 		}
 	})
 }

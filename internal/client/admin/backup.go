@@ -102,6 +102,10 @@ func callBroker[Args, Result any](
 	}
 	result, err = method.ResultOf(resp)
 	if rejection, ok := errors.AsType[*kafka.Error](err); ok {
+		if errors.Is(rejection.Code, kerr.KafkaStorageError) {
+			// The message is about the object store, so the usual hint about the broker's disk would mislead.
+			return result, errors.New(rejection.Message)
+		}
 		return result, client.ExplainError(rejection.Code, rejection.Message)
 	}
 	if errors.Is(err, storetag.ErrUnsupported) {

@@ -61,7 +61,7 @@ func TestConsumeErrorSuggestsLogRepair(t *testing.T) {
 	n.Kill() // Kill the node, so that its next start runs log recovery and finds the corrupt batch.
 	n = start(t, dir)
 	out, code = runCommand(t, n, consume...)
-	if code != 1 || !strings.Contains(out, "consume events-0: the partition is offline") ||
+	if code != 1 || !strings.Contains(out, "consume events-0: the broker cannot read the records") ||
 		!strings.Contains(out, "moldau log repair") {
 		t.Errorf("consume an offline partition: exit code %d: %s", code, out)
 	}
