@@ -203,8 +203,10 @@ func (c *content) report(restored *metadata.Image) *restorepoint.Report {
 
 // Kept returns the predicate of tiering.Options.Kept. The predicate keeps all segments if the store cannot be listed.
 //
-// An outdated catalog is good enough to keep a segment, but a deletion needs a listing that began after the segment
-// entered the state DeleteStarted. A point that the store lists late was announced to this broker before any cut.
+// If the cached list of restore points needs a segment, the predicate keeps it without accessing the store. Before it
+// allows a deletion, it lists the points again, because that listing must begin after the segment entered the state
+// DeleteStarted. The listing may lack a new point, but the catalog still knows that point: a backup announces its point
+// to all brokers before it chooses any offsets.
 func Kept(ctx context.Context, catalog *restorepoint.Catalog) func(remotemeta.Partition, *remotemeta.Segment) bool {
 	refresh := sync.OnceValue(func() error { return catalog.Refresh(ctx) })
 	return func(_ remotemeta.Partition, s *remotemeta.Segment) bool {

@@ -60,7 +60,7 @@ func (e permanentError) Unwrap() error { return e.error }
 
 // restoreState is a broker's memory during a restore.
 type restoreState struct {
-	// loading is held during Load, and reading while a point is read from the store.
+	// loading allows one call of Load at a time. reading allows one download of a restore point at a time.
 	loading, reading *semaphore.Weighted
 	// content caches the point that is being restored.
 	content atomic.Pointer[content]

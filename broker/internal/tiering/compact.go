@@ -242,7 +242,7 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 		content{name: c.file.Name(), batches: c.file, epochs: epochs, aborted: aborted, producers: producers})
 }
 
-// checkSettings returns errSuperseded if the topic's configuration no longer allows the pass.
+// checkSettings returns errSuperseded if the topic's configuration no longer allows this compaction.
 func (c *tierCleaning) checkSettings() error {
 	now := c.replica.Log().Config()
 	if !now.Tier.Enabled || !now.Cleanup.Compact || now.MinCompactionLagMs > c.state.config.MinCompactionLagMs {

@@ -15,8 +15,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Cut is this broker's part of a restore point. It fixes one offset in each tiered partition that the broker leads.
-// The tier of such a partition does not grow past that offset until Upload has listed its segments.
+// Cut holds the end offset that a restore point has in each tiered partition that this broker leads. No record at or
+// after that offset is uploaded until Upload has returned the partition's segments, so they end exactly there.
 type Cut struct {
 	m *Manager
 	// ends holds the offsets of the partitions that have not been uploaded yet. It is guarded by Manager.mu.

@@ -22,7 +22,7 @@ import (
 
 // uploader is the state that extends the tier of a partition.
 type uploader struct {
-	// turn holds a value while a goroutine uses the fields below and chooses or writes the next segment.
+	// turn is a mutex whose wait can be canceled. It guards the fields below, and allows one upload at a time.
 	turn chan struct{}
 	// producers is the producer state at the end of the last upload.
 	producers storage.ProducerSnapshot
