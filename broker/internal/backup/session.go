@@ -29,7 +29,9 @@ const (
 	// drainTimeout limits the wait for the commits that are in flight when the hold begins.
 	drainTimeout = holdLease / 2
 	// sessionTimeout is the time without a step after which a broker assumes that the leading broker has died.
-	sessionTimeout = 3 * stepTimeout
+	// Until then the session blocks other backups, and the uploads beyond its cut. A live leader pauses for at most
+	// holdLease plus stepTimeout.
+	sessionTimeout = stepTimeout * 3 / 2
 	// uploadPollTime is how long stepUpload waits before it reports the progress of an unfinished upload.
 	uploadPollTime = 500 * time.Millisecond
 )
