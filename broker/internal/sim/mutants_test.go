@@ -237,7 +237,7 @@ var bugs = []bug{
 		file:       "txn/hold.go",
 		right:      "if err := s.awaitCommits(ctx); err != nil {",
 		wrong:      "s.hold.Store(nil); if err := ctx.Err(); err != nil {",
-		simulation: append(storeArgs("delay and reorder"), "-run=TestRestoreSeeds"),
+		simulation: append(storeArgs("preferred election"), "-run=TestRestoreSeeds"),
 		violation:  "torn transaction",
 	},
 	{

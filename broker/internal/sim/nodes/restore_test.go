@@ -34,10 +34,17 @@ func backups(l *load) func() error {
 	if !l.tier.backups {
 		return func() error { return nil }
 	}
+	retrying := false
 	l.repeat("backups", 4*time.Second, func(_ context.Context, rng sim.RNG) {
 		before := acknowledged{l.ledger.AckedEndOffsets(), l.transactions.Committed()}
 		maps.Copy(before.ends, l.table.AckedEndOffsets())
 		m := sim.Pick(rng, l.brokers...)
+		// Make one broker take each step late, so that transactions can commit between the cuts of the brokers. Do not
+		// delay a retry, because a slow backup often fails when a topic is created or deleted meanwhile.
+		if late := sim.Pick(rng, l.brokers...); late != m && !retrying {
+			defer l.network.delay(rng.UpTo(250*time.Millisecond), link{m.host, late.host})()
+		}
+		retrying = true
 		id, err := callBroker(l.cluster, m, storetag.StartBackup, struct{}{})
 		if err != nil {
 			return
@@ -50,6 +57,7 @@ func backups(l *load) func() error {
 			}
 			if status.Running == nil {
 				if slices.ContainsFunc(status.Points, func(p storetag.RestorePoint) bool { return p.ID == id }) {
+					retrying = false
 					totals.restorePoints.Add(1)
 					l.recordSuccess("backups")
 				}
@@ -88,7 +96,7 @@ func loseAndRestore(t *testing.T, rng sim.RNG, tier tierLayout) {
 	var survivor *memstore.Store
 	old.runUnderLoad(rng, append(slices.Clone(restoredWorkloads), groupMembers, transientTopics), func() {
 		old.injectRound(rng, choices)
-		copied := make(chan *memstore.Store)
+		copied := make(chan *memstore.Store, 1)
 		time.AfterFunc(rng.UpTo(4*sessionTimeout), func() { copied <- old.bucket.copy() })
 		old.injectRound(rng, choices)
 		survivor = <-copied
