@@ -221,7 +221,7 @@ var bugs = []bug{
 		file:       "replica/tier.go",
 		right:      "r.tierStart.Store(epoch)",
 		wrong:      "",
-		simulation: storeArgs("pause,slow store"),
+		simulation: []string{"./nodes", "-run=TestFollowerStartsFromTheTierOnlyOnce"},
 		violation:  `offset \d+ follows|` + lost,
 	},
 	{

@@ -15,7 +15,7 @@ import (
 // and expects a simulation to report an invariant violation. It uses go test -overlay, so the source files are not
 // modified.
 func TestSimulationsDetectInjectedBugs(t *testing.T) {
-	caught := regexp.MustCompile(`--- FAIL: Test\w+/(\d+).*\n.*violation: (.*)`)
+	caught := regexp.MustCompile(`--- FAIL: (Test\w+(?:/\d+)?) .*\n.*violation: (.*)`)
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			// Pass -v=false in case GOFLAGS sets -v. The regular expression above does not match verbose test output.
@@ -28,7 +28,7 @@ func TestSimulationsDetectInjectedBugs(t *testing.T) {
 			if found == nil || !regexp.MustCompile(b.violation).Match(found[2]) {
 				t.Fatalf("the first violation does not match %q:\n%.1500s", b.violation, out)
 			}
-			t.Logf("%s, seed %s: %.200s", b.simulation[0], found[1], found[2])
+			t.Logf("%s, %s: %.200s", b.simulation[0], found[1], found[2])
 		})
 	}
 }

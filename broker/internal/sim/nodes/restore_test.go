@@ -169,11 +169,8 @@ func (c *cluster) verifyRestored(old *cluster) {
 	for p := range int32(partitions) {
 		_, err := c.readBack(history.Partition{Topic: keptTopic, Partition: p}, 0)
 		c.must(err)
-		batches, err := c.brokerWith(compactedTopic, p).readBatches(
-			kafka.TopicPartition{Topic: compactedTopic, Partition: p}, 0)
-		if err == nil {
-			_, err = c.table.CheckReplica(p, batches)
-		}
+		_, batches := c.readWholeLog(kafka.TopicPartition{Topic: compactedTopic, Partition: p})
+		_, err = c.table.CheckReplica(p, batches)
 		c.must(err)
 	}
 	var outcome history.Outcome
@@ -191,6 +188,21 @@ func (c *cluster) verifyRestored(old *cluster) {
 // brokerWith returns a broker that has a replica of a partition.
 func (c *cluster) brokerWith(topic string, partition int32) *machine {
 	return c.machines[c.image().Partition(kafka.TopicPartition{Topic: topic, Partition: partition}).Replicas[0]-1]
+}
+
+// readWholeLog returns the log start offset and the batches of one replica. It retries, because a preferred leader
+// election can make the metadata of the tier unavailable even in an idle cluster.
+func (c *cluster) readWholeLog(tp kafka.TopicPartition) (start kafka.Offset, batches []byte) {
+	c.await(func(*cluster) error {
+		m := c.brokerWith(tp.Topic, tp.Partition)
+		log, err := m.log(tp)
+		if err == nil {
+			start = log.LogStartOffset()
+			batches, err = m.readBatches(tp, start)
+		}
+		return err
+	})
+	return start, batches
 }
 
 func (c *cluster) endOffsets(topics ...string) map[history.Partition]int64 {

@@ -115,18 +115,9 @@ func expiringRecords(l *load) func() error {
 	return func() error {
 		for p := range int32(partitions) {
 			tp := kafka.TopicPartition{Topic: expiringTopic, Partition: p}
-			log, err := l.brokerWith(tp.Topic, p).log(tp)
-			if err != nil {
-				return err
-			}
-			start := log.LogStartOffset()
-			batches, err := l.brokerWith(tp.Topic, p).readBatches(tp, start)
 			// The size of a segment that is partly in the tier is estimated, so allow for a small error.
-			if err == nil && start > 0 && len(batches) < retentionBytes*9/10 {
-				err = fmt.Errorf("records are lost: retention has left %d bytes of %v", len(batches), tp)
-			}
-			if err != nil {
-				return err
+			if start, batches := l.readWholeLog(tp); start > 0 && len(batches) < retentionBytes*9/10 {
+				return fmt.Errorf("records are lost: retention has left %d bytes of %v", len(batches), tp)
 			}
 		}
 		return nil
