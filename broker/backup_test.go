@@ -486,6 +486,16 @@ func TestFailedBackupIsReportedAndRemoved(t *testing.T) {
 	}
 }
 
+func TestBackupNamesTheErrorOfAStoreThatHasNeverWorked(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	store.SetFaults(memstore.Faults{Inject: memstore.Always(memstore.FailBefore)})
+	_, err := admin.New(startBackupNode(t, store).client(), admin.Options{}).CreateBackup(t.Context())
+	if err == nil || !strings.Contains(err.Error(), memstore.ErrInjected.Error()) {
+		t.Errorf("got %v, want the error of the store", err)
+	}
+}
+
 func TestBackupStatusExplainsAHangingStore(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()

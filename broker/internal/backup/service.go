@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -175,7 +176,8 @@ func (s *Service) Start() (id string, _ error) {
 		return "", errors.New("the cluster is being restored: create a backup when the restore is complete")
 	}
 	if err := s.opts.Tier.CheckWritable(); err != nil {
-		return "", fmt.Errorf("cannot create a backup: %w", err)
+		// If the store has never worked, err says only that its owner is unknown, and Health says why.
+		return "", fmt.Errorf("cannot create a backup: %w", cmp.Or(s.opts.Tier.Health(), err))
 	}
 	return s.request()
 }
