@@ -93,7 +93,8 @@ func (b *brokerServer) backupCalls() []cluster.StoreCall {
 	if backups == nil {
 		return calls
 	}
-	return append(calls, blockingCall(backup.Step, backups.TakeStep), blockingCall(backup.Load, backups.Load))
+	return append(calls, blockingCall(backup.Step, backups.TakeStep),
+		blockingCall(backup.FindShort, backups.FindShort), blockingCall(backup.Load, backups.Load))
 }
 
 // blockingCall returns the StoreCall for a function that blocks and does not depend on the caller.

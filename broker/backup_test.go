@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/backup"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
@@ -442,6 +443,97 @@ func TestRestorePointKeepsDeletedRecords(t *testing.T) {
 	}
 }
 
+// In every attempt of a backup, one topic is created during the cut, and one is deleted during the upload.
+func TestBackupSucceedsWhileTopicsComeAndGo(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	c := newTestCluster(t, 3, staticVoters, backupSettings...)
+	var admins atomic.Pointer[kadm.Client]
+	var created atomic.Int64
+	for i := range c.configs {
+		c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()}
+	}
+	// The third node never leads the backup, so it gets a request for each step.
+	c.configs[2].Intercept = func(ctx context.Context, r *ClientRequest) Interception {
+		if strings.HasSuffix(r.ClientID, "-backup") && created.Add(1)%6 == 1 {
+			_, _ = admins.Load().CreateTopic(ctx, 1, 1, nil, fmt.Sprint("new-", created.Load()))
+		}
+		return Interception{}
+	}
+	c.start(0, 1, 2)
+	client := c.client()
+	admins.Store(kadm.NewClient(client))
+	for _, topic := range []string{"deleted", "orders"} {
+		c.createTopic(client, topic, 1, nil)
+		checkErr(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr())
+		commitOffset(t, client, "readers-of-"+topic, topic, 1)
+	}
+	store.SetHook(func(ctx context.Context, op memstore.Op, phase memstore.Phase) {
+		if op.Kind == memstore.Create && phase == memstore.Before && strings.Contains(op.Key, "deleted-") {
+			_, _ = admins.Load().DeleteTopic(ctx, "deleted")
+			for i := range c.nodes {
+				_, _ = c.nodes[i].meta.metadata.Await(ctx, func(image *metadata.Image) bool {
+					return image.Topic("deleted") == nil
+				})
+			}
+		}
+	})
+	point := createBackup(t, client)
+	want := []storetag.UncoveredTopic{
+		{Topic: "new-1", Reason: "added during the backup"}, {Topic: "deleted", Reason: "deleted during the backup"},
+	}
+	if !slices.Equal(point.Covered, []string{"orders"}) || !slices.Equal(point.Uncovered, want) ||
+		point.Partitions != 1 || point.Groups != 1 {
+		t.Errorf("got the point %+v", point)
+	}
+	if records := readCommitted(t, startBackupNode(t, store, drillSettings...).client, "orders"); len(records) != 1 {
+		t.Errorf("got %d records, want 1", len(records))
+	}
+}
+
+func TestRestoreSkipsALostSegmentOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	old := startBackupNode(t, store)
+	old.createTopic("orders", 1, nil)
+	old.produce("orders", 0, 10)
+	createBackup(t, old.client())
+	intact := store.Keys()
+	old.produce("orders", 10, 10)
+	commitOffset(t, old.client(), "billing", "orders", 15)
+	createBackup(t, old.client())
+	old.stop()
+	for _, key := range store.Keys() {
+		if strings.Contains(key, "orders-") && !slices.Contains(intact, key) {
+			store.Remove(key)
+		}
+	}
+
+	// Without the setting, the restore tries again instead of going on.
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	var reads atomic.Int64
+	store.SetHook(func(_ context.Context, op memstore.Op, phase memstore.Phase) {
+		if phase == memstore.After && strings.Contains(op.Key, "orders-") && reads.Add(1) == 3 {
+			interrupt()
+		}
+	})
+	n := newBackupNode(t, store, restoreSettings...)
+	if _, err := Start(ctx, n.cfg); !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v, want a restore that waits", err)
+	}
+
+	n.cfg.Overrides = append(n.cfg.Overrides, "moldau.restore.skip.damaged=true")
+	n.start()
+	if got, _ := committedOffset(t, n.client(), "billing", "orders"); got != 10 {
+		t.Errorf("got the offset %d, want 10", got)
+	}
+	n.produce("orders", 10, 15)
+	checkContiguous(t, "orders", n.consume("orders", 25), 25)
+	createBackup(t, n.client())
+	checkContiguous(t, "orders", startBackupNode(t, store, drillSettings...).consume("orders", 25), 25)
+}
+
 func TestPeriodicBackupsReplaceExpiredOnes(t *testing.T) {
 	t.Parallel()
 	n := startBackupNode(t, memstore.New(), "moldau.backup.interval.ms=0", "moldau.backup.retention.ms=0")
@@ -667,6 +759,7 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 		"start":    storetag.StartBackup.NewRequest(struct{}{}),
 		"step":     backup.Step.NewRequest(backup.StepArgs{}),
 		"load":     backup.Load.NewRequest(backup.LoadArgs{}),
+		"short":    backup.FindShort.NewRequest(backup.LoadArgs{}),
 	}
 	allowed := func() (names []string) {
 		for name, req := range requests {

@@ -16,7 +16,7 @@ import (
 func newRestore(env *cmdline.Env) *cobra.Command {
 	var node nodeFlags
 	var point string
-	var readOnly, force bool
+	var readOnly, force, skipDamaged bool
 	var brokers uint16
 	cmd := &cobra.Command{
 		Use:   "restore URL [server.properties]",
@@ -48,6 +48,7 @@ running, use --read-only.`,
 			}{
 				{"read-only", "moldau.store.read.only", readOnly},
 				{"force", "moldau.restore.force", force},
+				{"skip-damaged", "moldau.restore.skip.damaged", skipDamaged},
 				{"broker-count", "moldau.restore.brokers", brokers},
 			} {
 				if cmd.Flags().Changed(flag.name) {
@@ -67,6 +68,8 @@ running, use --read-only.`,
 	flags.StringVar(&point, "point", config.LatestRestorePoint, "`ID` of the restore point, from 'moldau backup list'")
 	flags.BoolVar(&readOnly, "read-only", false, "never write to the store, and leave it to the old cluster")
 	flags.BoolVar(&force, "force", false, "take over the store even if the old cluster is running")
+	flags.BoolVar(&skipDamaged, "skip-damaged", false,
+		"drop the last segments of a partition if they are missing or damaged in the store")
 	flags.Uint16Var(&brokers, "broker-count", 0,
 		"wait for this `number` of brokers before placing the partitions (default: one per configured controller)")
 	cmd.MarkFlagsMutuallyExclusive("read-only", "force")

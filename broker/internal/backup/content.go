@@ -9,7 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -50,7 +52,48 @@ func readContent(ctx context.Context, catalog *restorepoint.Catalog, m *restorep
 		c.groups = append(c.groups, p.groups...)
 		c.schemas = append(c.schemas, p.schemas...)
 	}
+	c.dropUncovered()
 	return c, nil
+}
+
+// dropUncovered removes the partitions and the offsets of the topics that the point does not cover. The parts can have
+// them, because the brokers write their parts before the coverage is final.
+func (c *content) dropUncovered() {
+	covered := map[kafka.UUID]bool{}
+	for _, name := range c.Covered {
+		if t := c.image.Topic(name); t != nil && name != kafka.SchemasTopic {
+			covered[t.ID] = true
+		}
+	}
+	c.partitions = slices.DeleteFunc(c.partitions, func(cut tiering.CutPartition) bool {
+		p := c.image.Partition(kafka.TopicPartition{Topic: cut.Topic, Partition: cut.Partition.Partition})
+		return !covered[cut.TopicID] || p == nil || p.LeaderEpoch != cut.LeaderEpoch
+	})
+	for i, g := range c.groups {
+		c.groups[i].Offsets = slices.DeleteFunc(g.Offsets, func(o group.SavedOffset) bool { return !covered[o.TopicID] })
+	}
+	c.groups = slices.DeleteFunc(c.groups, func(g group.Saved) bool { return len(g.Offsets) == 0 })
+}
+
+// missingPartitions returns the partitions of the topics that the point does not have.
+func (c *content) missingPartitions(topics []*metadata.Topic) (missing []kafka.TopicPartition) {
+	cuts := indexPartitions(c.partitions)
+	for _, t := range topics {
+		for index := range t.Partitions() {
+			if _, ok := cuts[partitionID{t.ID, index}]; !ok {
+				missing = append(missing, kafka.TopicPartition{Topic: t.Name, Partition: index})
+			}
+		}
+	}
+	return missing
+}
+
+func indexPartitions(partitions []tiering.CutPartition) map[partitionID]tiering.CutPartition {
+	byID := make(map[partitionID]tiering.CutPartition, len(partitions))
+	for _, p := range partitions {
+		byID[partitionID{p.TopicID, p.Partition.Partition}] = p
+	}
+	return byID
 }
 
 func readPart(ctx context.Context, catalog *restorepoint.Catalog, id string, o restorepoint.Object) (part, error) {

@@ -19,19 +19,20 @@ func isRebuilt(topic string) bool {
 
 // coverage says which topics a restore point of one metadata image has.
 type coverage struct {
-	// tiered lists the topics whose records are in the store. The point also covers _schemas.
-	tiered    []*metadata.Topic
-	covered   []string
+	// tiered lists the topics whose records are in the store.
+	tiered []*metadata.Topic
+	// names lists the topics of tiered, and _schemas.
+	names     []string
 	uncovered []storetag.UncoveredTopic
 }
 
 func coverageOf(image *metadata.Image, settings *config.Broker) coverage {
-	c := coverage{covered: []string{}, uncovered: []storetag.UncoveredTopic{}}
+	c := coverage{names: []string{}, uncovered: []storetag.UncoveredTopic{}}
 	for t := range image.Topics() {
 		switch tier := settings.ResolveTopic(image.TopicConfig(t.Name)).Tier; {
 		case isRebuilt(t.Name):
 		case t.Name == kafka.SchemasTopic:
-			c.covered = append(c.covered, t.Name)
+			c.names = append(c.names, t.Name)
 		case !tier.Enabled:
 			c.uncovered = append(c.uncovered, storetag.UncoveredTopic{
 				Topic: t.Name, Reason: "remote.storage.enable=false",
@@ -41,10 +42,31 @@ func coverageOf(image *metadata.Image, settings *config.Broker) coverage {
 				Topic: t.Name, Reason: "remote.log.copy.disable=true",
 			})
 		default:
-			c.tiered, c.covered = append(c.tiered, t), append(c.covered, t.Name)
+			c.tiered, c.names = append(c.tiered, t), append(c.names, t.Name)
 		}
 	}
 	return c
+}
+
+// exclude marks the tiered topics that match as not covered.
+func (c *coverage) exclude(reason string, matches func(*metadata.Topic) bool) {
+	c.tiered = slices.DeleteFunc(c.tiered, func(t *metadata.Topic) bool {
+		if !matches(t) {
+			return false
+		}
+		c.names = slices.DeleteFunc(c.names, func(name string) bool { return name == t.Name })
+		c.uncovered = append(c.uncovered, storetag.UncoveredTopic{Topic: t.Name, Reason: reason})
+		return true
+	})
+}
+
+// keepOnlyTopicsOf excludes the tiered topics that were not tiered at the start of the backup.
+func (c *coverage) keepOnlyTopicsOf(start coverage) {
+	existed := map[kafka.UUID]bool{}
+	for _, t := range start.tiered {
+		existed[t.ID] = true
+	}
+	c.exclude("added during the backup", func(t *metadata.Topic) bool { return !existed[t.ID] })
 }
 
 // leadership identifies one term of the leader of a partition.
@@ -59,14 +81,16 @@ type leaders map[kafka.TopicPartition]leadership
 
 // leadersOf returns the leadership of the given topics, and of the topics with offsets, transactions and schemas.
 func leadersOf(image *metadata.Image, topics []*metadata.Topic) leaders {
-	topics = slices.Clone(topics)
-	for _, name := range []string{kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, kafka.SchemasTopic} {
-		if t := image.Topic(name); t != nil {
-			topics = append(topics, t)
-		}
+	names := []string{kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, kafka.SchemasTopic}
+	for _, t := range topics {
+		names = append(names, t.Name)
 	}
 	all := leaders{}
-	for _, t := range topics {
+	for _, name := range names {
+		t := image.Topic(name)
+		if t == nil {
+			continue
+		}
 		for index, p := range t.Partitions() {
 			all[kafka.TopicPartition{Topic: t.Name, Partition: index}] = leadership{t.ID, p.Leader, p.LeaderEpoch}
 		}

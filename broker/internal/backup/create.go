@@ -85,11 +85,12 @@ type attempt struct {
 func (a *attempt) run(ctx context.Context) (*restorepoint.Manifest, error) {
 	m := &restorepoint.Manifest{RestorePoint: storetag.RestorePoint{ID: a.point, ClusterID: a.opts.ClusterID}}
 	m.Retention = new(retentionOf(a.opts.Config()))
-	image, _, led, err := a.observe(ctx)
+	image, err := a.currentImage(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := led.checkAvailable(); err != nil {
+	earlier := coverageOf(image, a.opts.Config())
+	if err := leadersOf(image, earlier.tiered).checkAvailable(); err != nil {
 		return nil, err
 	}
 	a.before = image
@@ -106,33 +107,30 @@ func (a *attempt) run(ctx context.Context) (*restorepoint.Manifest, error) {
 			return nil, err
 		}
 	}
+	if image, err = a.currentImage(ctx); err != nil {
+		return nil, err
+	}
+	covered := coverageOf(image, a.opts.Config())
+	covered.keepOnlyTopicsOf(earlier)
 	// Each broker has acted on metadata between the two images. If both have the same leaders, then no former leader
 	// has taken part, and no partition or coordinator has escaped the steps by moving.
-	image, coverage, ledAfter, err := a.observe(ctx)
-	if err != nil {
+	if err := leadersOf(a.before, covered.tiered).checkUnchanged(leadersOf(image, covered.tiered)); err != nil {
 		return nil, err
 	}
-	if err := led.checkUnchanged(ledAfter); err != nil {
-		return nil, err
-	}
-	m.Covered, m.Uncovered = coverage.covered, coverage.uncovered
-	if err := a.upload(ctx, coverage, m); err != nil {
+	if m.Parts, err = a.upload(ctx, covered); err != nil {
 		return nil, err
 	}
 	m.Metadata, err = a.opts.Catalog.Write(ctx, a.point, fmt.Sprint("metadata.", a.number), encodeMetadata(image))
-	return m, err
+	if err != nil {
+		return nil, err
+	}
+	return m, a.verify(ctx, covered, m)
 }
 
-// observe returns the current metadata, the topics that a point covers, and the leaders on which a point depends.
-func (a *attempt) observe(ctx context.Context) (*metadata.Image, coverage, leaders, error) {
+func (a *attempt) currentImage(ctx context.Context) (*metadata.Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	image, err := a.opts.CurrentImage(ctx)
-	if err != nil {
-		return nil, coverage{}, nil, err
-	}
-	c := coverageOf(image, a.opts.Config())
-	return image, c, leadersOf(image, c.tiered), nil
+	return a.opts.CurrentImage(ctx)
 }
 
 // step makes all brokers take a step.
@@ -147,35 +145,59 @@ func (a *attempt) step(ctx context.Context, step step) ([]StepResult, error) {
 	return callAll(ctx, a.Service, unfencedBrokers(a.before), Step, args, a.TakeStep)
 }
 
-// upload waits until all brokers have written their parts, and adds these to the manifest.
-func (a *attempt) upload(ctx context.Context, c coverage, m *restorepoint.Manifest) error {
+// upload waits until all brokers have written their parts, and returns these.
+func (a *attempt) upload(ctx context.Context, covered coverage) (parts []restorepoint.Object, _ error) {
 	wanted := 0
-	for _, t := range c.tiered {
+	for _, t := range covered.tiered {
 		wanted += t.NumPartitions()
 	}
-	var results []StepResult
-	for results == nil || slices.ContainsFunc(results, func(r StepResult) bool { return r.Part == nil }) {
-		var err error
-		if results, err = a.step(ctx, stepUpload); err != nil {
-			return err
+	for {
+		results, err := a.step(ctx, stepUpload)
+		if err != nil {
+			return nil, err
 		}
 		uploaded := 0
+		parts = parts[:0]
 		for _, r := range results {
-			uploaded += r.Uploaded
+			if uploaded += r.Uploaded; r.Part != nil {
+				parts = append(parts, *r.Part)
+			}
 		}
 		a.setProgress(min(uploaded, wanted), wanted)
+		if len(parts) == len(results) {
+			return parts, nil
+		}
 	}
-	for _, r := range results {
-		m.Parts = append(m.Parts, *r.Part)
-		m.Partitions += r.Partitions
-		m.Bytes += r.Bytes
-		m.Groups += r.Groups
+}
+
+// verify reads the objects of a point as a restore does, and completes its manifest. It fails if a covered partition is
+// missing, unless its topic was deleted during the upload.
+func (a *attempt) verify(ctx context.Context, covered coverage, m *restorepoint.Manifest) error {
+	m.Covered = covered.names
+	c, err := readContent(ctx, a.opts.Catalog, m)
+	if err != nil {
+		return err
 	}
-	if m.Partitions != wanted {
-		return fmt.Errorf("the brokers have uploaded %d partitions instead of %d: "+
-			"make sure that all of them have the same settings for tiered storage", m.Partitions, wanted)
+	if missing := c.missingPartitions(covered.tiered); len(missing) > 0 {
+		image, err := a.currentImage(ctx)
+		if err != nil {
+			return err
+		}
+		covered.exclude("deleted during the backup", func(t *metadata.Topic) bool {
+			return image.TopicByID(t.ID) == nil &&
+				slices.ContainsFunc(missing, func(tp kafka.TopicPartition) bool { return tp.Topic == t.Name })
+		})
 	}
-	return nil
+	m.Covered, m.Uncovered = covered.names, covered.uncovered
+	c.dropUncovered()
+	m.Partitions, m.Groups = len(c.partitions), len(c.groups)
+	for _, p := range c.partitions {
+		for _, segment := range p.Segments {
+			m.Bytes += int64(segment.Size)
+		}
+	}
+	return partitionsError("these partitions were not uploaded, because their logs are offline or the brokers have "+
+		"different settings for tiered storage", c.missingPartitions(covered.tiered))
 }
 
 // encodeMetadata returns the records of an image that do not belong to a node. It also omits the delegation tokens,

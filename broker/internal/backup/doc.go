@@ -11,6 +11,8 @@
 //  5. Release the hold. The leading broker then checks that no partition has changed its leader since step 1.
 //  6. Upload the records below the cut, and write the broker's part of the point (part.go).
 //
+// The leading broker then reads all parts back, checks that they are complete, and writes the manifest.
+//
 // A restore advances through the stages of metadata.Restore (restore.go). Each stage is idempotent and ends with one
 // atomic change of the metadata, so any broker can resume after a crash. In the last stage, each broker loads the
 // offsets and schemas of the partitions that it leads (load.go).

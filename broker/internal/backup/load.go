@@ -13,7 +13,6 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -29,41 +28,90 @@ const (
 	concurrentGroups = 64
 )
 
-// Load makes a broker import the schemas and the group offsets of the partitions that it leads. It is idempotent, and
-// is accepted only in the last stage of a restore.
-var Load = storetag.Method[LoadArgs, struct{}]{Name: "restore-load", Permission: kmsg.ACLOperationClusterAction}
+// These methods are idempotent, and are accepted only in the last stage of a restore.
+var (
+	// FindShort returns the partitions that a broker leads and that lack records of the point.
+	FindShort = storetag.Method[LoadArgs, []ShortPartition]{
+		Name: "restore-find-short", Permission: kmsg.ACLOperationClusterAction,
+	}
+	// Load makes a broker import the schemas and the group offsets of the partitions that it leads.
+	Load = storetag.Method[LoadArgs, struct{}]{Name: "restore-load", Permission: kmsg.ACLOperationClusterAction}
+)
 
-// LoadArgs are the arguments of Load.
+// LoadArgs are the arguments of FindShort and Load.
 type LoadArgs struct {
 	// MetadataOffset is the offset up to which the broker must have applied the metadata.
 	MetadataOffset kafka.Offset `json:"metadataOffset"`
+	// Short holds the results of FindShort from all brokers. Only Load uses it.
+	Short []ShortPartition `json:"short,omitempty"`
+}
+
+// ShortPartition is a restored partition whose log ends before the offset in the restore point.
+type ShortPartition struct {
+	kafka.TopicPartition
+	End kafka.Offset `json:"end"`
 }
 
 var errNotRestoring = kafka.Errorf(kerr.InvalidRequest, "The cluster is not importing offsets and schemas.")
+
+// prepareLoad returns the metadata and the point for FindShort and Load.
+func (s *Service) prepareLoad(ctx context.Context, args LoadArgs) (*metadata.Image, *content, error) {
+	if err := s.opts.Metadata.WaitOffset(ctx, args.MetadataOffset); err != nil {
+		return nil, nil, err
+	}
+	image := s.opts.Replicas.Image()
+	if image.Restore().Stage != metadata.RestoreHasTopics {
+		return nil, nil, errNotRestoring
+	}
+	if err := s.checkAgreement(image); err != nil {
+		return nil, nil, err
+	}
+	c, err := s.read(ctx, image.Restore().Point)
+	return image, c, err
+}
+
+func (s *Service) leads(image *metadata.Image, tp kafka.TopicPartition) bool {
+	p := image.Partition(tp)
+	return p != nil && p.Leader == s.opts.NodeID
+}
+
+// FindShort implements the method FindShort.
+func (s *Service) FindShort(ctx context.Context, args LoadArgs) (short []ShortPartition, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	defer cancel()
+	image, c, err := s.prepareLoad(ctx, args)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range c.partitions {
+		tp := kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition.Partition}
+		if !s.leads(image, tp) {
+			continue
+		}
+		r, err := s.opts.Replicas.Replica(tp)
+		if err != nil {
+			return nil, fmt.Errorf("partition %v: %w", tp, err)
+		}
+		if end := r.Log().LogEndOffset(); end < p.End {
+			short = append(short, ShortPartition{tp, end})
+		}
+	}
+	return short, nil
+}
 
 // Load implements the method Load.
 func (s *Service) Load(ctx context.Context, args LoadArgs) (struct{}, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	if err := s.opts.Metadata.WaitOffset(ctx, args.MetadataOffset); err != nil {
-		return struct{}{}, err
-	}
 	if err := s.restoring.loading.Acquire(ctx, 1); err != nil {
 		return struct{}{}, err
 	}
 	defer s.restoring.loading.Release(1)
-	return struct{}{}, s.load(ctx, s.opts.Replicas.Image())
+	return struct{}{}, s.load(ctx, args)
 }
 
-func (s *Service) load(ctx context.Context, image *metadata.Image) error {
-	state := image.Restore()
-	if state.Stage != metadata.RestoreHasTopics {
-		return errNotRestoring
-	}
-	if err := s.checkAgreement(image); err != nil {
-		return err
-	}
-	c, err := s.read(ctx, state.Point)
+func (s *Service) load(ctx context.Context, args LoadArgs) error {
+	image, c, err := s.prepareLoad(ctx, args)
 	if err != nil {
 		return err
 	}
@@ -71,26 +119,19 @@ func (s *Service) load(ctx context.Context, image *metadata.Image) error {
 	if err := s.opts.Tier.TakeOver(ctx); err != nil {
 		return err
 	}
-	leads := func(tp kafka.TopicPartition) bool {
-		p := image.Partition(tp)
-		return p != nil && p.Leader == s.opts.NodeID
-	}
-	if err := s.checkLogEnds(c.partitions, leads); err != nil {
-		return err
-	}
 	for _, copied := range c.schemas {
-		if tp := (kafka.TopicPartition{Topic: kafka.SchemasTopic, Partition: copied.partition}); leads(tp) {
+		if tp := (kafka.TopicPartition{Topic: kafka.SchemasTopic, Partition: copied.partition}); s.leads(image, tp) {
 			if err := s.loadRecords(ctx, tp, image.Partition(tp).LeaderEpoch, copied.records); err != nil {
 				return fmt.Errorf("import %v: %w", tp, err)
 			}
 		}
 	}
-	cuts := indexPartitions(c.partitions)
+	ends := c.logEnds(args.Short)
 	loads, loadCtx := errgroup.WithContext(ctx)
 	loads.SetLimit(concurrentGroups)
 	for _, g := range c.groups {
-		if leads(s.opts.Groups.PartitionOf(g.Group)) {
-			loads.Go(func() error { return s.loadGroup(loadCtx, clampOffsets(g, cuts)) })
+		if s.leads(image, s.opts.Groups.PartitionOf(g.Group)) {
+			loads.Go(func() error { return s.loadGroup(loadCtx, clampOffsets(g, ends)) })
 		}
 	}
 	if err := loads.Wait(); err != nil {
@@ -99,17 +140,18 @@ func (s *Service) load(ctx context.Context, image *metadata.Image) error {
 	return s.flush(ctx)
 }
 
-// checkLogEnds returns an error if a partition that this broker leads lacks records of the point.
-func (s *Service) checkLogEnds(partitions []tiering.CutPartition, leads func(kafka.TopicPartition) bool) error {
-	var short []kafka.TopicPartition
-	for _, p := range partitions {
-		if tp := (kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition.Partition}); leads(tp) {
-			if r, err := s.opts.Replicas.Replica(tp); err != nil || r.Log().LogEndOffset() < p.End {
-				short = append(short, tp)
-			}
+// logEnds returns the offset at which the restored records of each partition end.
+func (c *content) logEnds(short []ShortPartition) map[partitionID]kafka.Offset {
+	ends := make(map[partitionID]kafka.Offset, len(c.partitions))
+	for _, p := range c.partitions {
+		ends[partitionID{p.TopicID, p.Partition.Partition}] = p.End
+	}
+	for _, p := range short {
+		if t := c.image.Topic(p.Topic); t != nil {
+			ends[partitionID{t.ID, p.Partition}] = p.End
 		}
 	}
-	return partitionsError("these partitions do not have all records of the restore point", short)
+	return ends
 }
 
 // loadRecords appends the records that a partition lacks, and waits until they are committed. Nothing else writes to
@@ -139,12 +181,12 @@ func (s *Service) loadRecords(
 
 // clampOffsets returns the offsets of a group with none beyond the restored records. A client can commit any offset, so
 // such offsets occur although they were saved before the cut.
-func clampOffsets(g group.Saved, cuts map[partitionID]tiering.CutPartition) group.Saved {
+func clampOffsets(g group.Saved, ends map[partitionID]kafka.Offset) group.Saved {
 	clamped := group.Saved{Group: g.Group, IsShare: g.IsShare}
 	for _, o := range g.Offsets {
-		cut, isCovered := cuts[partitionID{o.TopicID, o.Partition}]
-		if o.Offset > cut.End {
-			o.Offset, o.LeaderEpoch = cut.End, kafka.NoLeaderEpoch
+		end, isCovered := ends[partitionID{o.TopicID, o.Partition}]
+		if o.Offset > end {
+			o.Offset, o.LeaderEpoch = end, kafka.NoLeaderEpoch
 		}
 		if isCovered {
 			clamped.Offsets = append(clamped.Offsets, o)

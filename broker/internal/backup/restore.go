@@ -319,6 +319,9 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 	}
 	r.setPhase("importing the schemas and group offsets")
 	args := LoadArgs{MetadataOffset: before.Offset()}
+	if args.Short, err = r.findShort(ctx, unfencedBrokers(before), args); err != nil {
+		return err
+	}
 	if _, err := callAll(ctx, r.Service, unfencedBrokers(before), Load, args, r.Load); err != nil {
 		return err
 	}
@@ -327,6 +330,25 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 		return err
 	}
 	return leadersOf(before, nil).checkUnchanged(leadersOf(after, nil))
+}
+
+// findShort returns the partitions that lack records of the point, or an error if the settings do not allow any.
+func (r restorer) findShort(ctx context.Context, brokers []kafka.NodeID, args LoadArgs) ([]ShortPartition, error) {
+	results, err := callAll(ctx, r.Service, brokers, FindShort, args, r.FindShort)
+	if err != nil {
+		return nil, err
+	}
+	short := slices.Concat(results...)
+	var names []kafka.TopicPartition
+	for _, p := range short {
+		names = append(names, p.TopicPartition)
+	}
+	err = partitionsError("these partitions do not have all records of the restore point", names)
+	if err != nil && r.opts.Config().Backup.SkipDamaged {
+		r.opts.Logger.Warn("The restore has skipped damaged segments", "result", err)
+		return short, nil
+	}
+	return nil, err
 }
 
 // checkRecovered returns an error unless all partitions have a leader that has started its log.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -67,11 +66,8 @@ type StepArgs struct {
 type StepResult struct {
 	// Uploaded is the number of partitions that are completely in the store.
 	Uploaded int `json:"uploaded,omitempty"`
-	// Part is set when the upload has finished. The fields below it measure its content.
-	Part       *restorepoint.Object `json:"part,omitempty"`
-	Partitions int                  `json:"partitions,omitempty"`
-	Bytes      int64                `json:"bytes,omitempty"`
-	Groups     int                  `json:"groups,omitempty"`
+	// Part is set when the upload has finished.
+	Part *restorepoint.Object `json:"part,omitempty"`
 }
 
 // participant holds a broker's session. A broker takes part in one backup at a time.
@@ -238,76 +234,18 @@ func (s *session) pollUpload(ctx context.Context) (StepResult, error) {
 
 // writePart uploads the records below the cut, and then this broker's part of the point.
 func (s *session) writePart(ctx context.Context, progress func(done, total int)) (result StepResult, err error) {
-	var p part
+	p := part{groups: s.groups}
 	if p.schemas, err = s.copySchemas(ctx); err != nil {
 		return result, err
 	}
-	uploaded, err := s.cut.Upload(ctx, progress)
-	if err != nil {
+	if p.partitions, err = s.cut.Upload(ctx, progress); err != nil {
 		return result, err
 	}
-	tiered := coverageOf(s.image, s.opts.Config()).tiered
-	if p.partitions, err = s.selectLed(tiered, uploaded); err != nil {
-		return result, err
-	}
-	p.groups = onlyOffsetsOf(tiered, s.groups)
 	object, err := s.opts.Catalog.Write(ctx, s.point, fmt.Sprintf("broker-%d.%d", s.opts.NodeID, s.attempt), p.encode())
 	if err != nil {
 		return result, err
 	}
-	result = StepResult{
-		Part:       &object,
-		Uploaded:   len(p.partitions),
-		Partitions: len(p.partitions),
-		Groups:     len(p.groups),
-	}
-	for _, partition := range p.partitions {
-		for _, segment := range partition.Segments {
-			result.Bytes += int64(segment.Size)
-		}
-	}
-	return result, nil
-}
-
-// selectLed returns the uploaded partitions that this broker led at the cut. It fails if one of them is missing, for
-// example because its log is offline.
-func (s *session) selectLed(
-	topics []*metadata.Topic, uploaded []tiering.CutPartition,
-) (led []tiering.CutPartition, _ error) {
-	byID := indexPartitions(uploaded)
-	var missing []kafka.TopicPartition
-	for _, t := range topics {
-		for index, p := range t.Partitions() {
-			switch cut, ok := byID[partitionID{t.ID, index}]; {
-			case p.Leader != s.opts.NodeID:
-			case ok && cut.LeaderEpoch == p.LeaderEpoch:
-				led = append(led, cut)
-			default:
-				missing = append(missing, kafka.TopicPartition{Topic: t.Name, Partition: index})
-			}
-		}
-	}
-	return led, partitionsError("these partitions were not uploaded", missing)
-}
-
-func indexPartitions(partitions []tiering.CutPartition) map[partitionID]tiering.CutPartition {
-	byID := make(map[partitionID]tiering.CutPartition, len(partitions))
-	for _, p := range partitions {
-		byID[partitionID{p.TopicID, p.Partition.Partition}] = p
-	}
-	return byID
-}
-
-// onlyOffsetsOf removes the offsets of all other topics from groups, and then the groups without offsets.
-func onlyOffsetsOf(topics []*metadata.Topic, groups []group.Saved) []group.Saved {
-	wanted := map[kafka.UUID]bool{}
-	for _, t := range topics {
-		wanted[t.ID] = true
-	}
-	for i, g := range groups {
-		groups[i].Offsets = slices.DeleteFunc(g.Offsets, func(o group.SavedOffset) bool { return !wanted[o.TopicID] })
-	}
-	return slices.DeleteFunc(groups, func(g group.Saved) bool { return len(g.Offsets) == 0 })
+	return StepResult{Part: &object, Uploaded: len(p.partitions)}, nil
 }
 
 // copySchemas reads the partitions of _schemas that this broker led at the cut. It reads up to the log end, because the

@@ -51,14 +51,22 @@ func (m *Manager) BeginCut() (*Cut, error) {
 	}
 	c := &Cut{m: m, ends: make(map[*term]kafka.Offset, len(terms))}
 	for _, t := range terms {
-		end, err := t.replica.CommittedEnd(t.epoch)
-		if err != nil {
-			return nil, fmt.Errorf("partition %v: %w", t.id, err)
+		if end, err := t.replica.CommittedEnd(t.epoch); err == nil {
+			c.ends[t] = end
+		} else if err := c.failure(t, err); err != nil {
+			return nil, err
 		}
-		c.ends[t] = end
 	}
 	m.cut = c
 	return c, nil
+}
+
+// failure adds the partition to an error. It returns nil if the topic has been deleted, which must not fail a backup.
+func (c *Cut) failure(t *term, err error) error {
+	if c.m.opts.Replicas.Image().TopicByID(t.id.TopicID) == nil {
+		return nil
+	}
+	return fmt.Errorf("partition %v: %w", t.id, err)
 }
 
 // cutOf returns the offset at which a backup has cut the partition, or noCut.
@@ -84,7 +92,7 @@ func (c *Cut) Close() {
 }
 
 // Upload extends the tier of each partition exactly to its cut, and returns the segments. It calls progress after each
-// partition, from one goroutine at a time. It fails if the leader of a partition changes.
+// partition, from one goroutine at a time. It fails if the leader of a partition changes, and omits deleted topics.
 func (c *Cut) Upload(ctx context.Context, progress func(done, total int)) (all []CutPartition, _ error) {
 	c.m.mu.Lock()
 	ends := maps.Clone(c.ends)
@@ -96,7 +104,7 @@ func (c *Cut) Upload(ctx context.Context, progress func(done, total int)) (all [
 		group.Go(func() error {
 			p, err := c.upload(ctx, t, end)
 			if err != nil {
-				return fmt.Errorf("partition %v: %w", t.id, err)
+				return c.failure(t, err)
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -206,34 +206,12 @@ func (f follower) epochEnd(ctx context.Context, epoch kafka.LeaderEpoch) (kafka.
 // Differs from Kafka: after all replicas of a tiered partition were lost, the log continues at the end of the tier.
 // Kafka starts again at offset 0, and deletes the remote segments.
 func (t *term) recoverLeader(ctx context.Context) error {
-	var last *remotemeta.Segment
-	var o storage.Offloaded
-	segments := t.m.segments(t.id)
-	for _, s := range segments {
-		o.Start = max(o.Start, s.Extras().LogStart)
-		if s.State == remotemeta.CopyFinished && (last == nil ||
-			cmp.Or(cmp.Compare(s.EpochAt(s.End-1), last.EpochAt(last.End-1)), cmp.Compare(s.End, last.End)) > 0) {
-			last = s
-		}
-	}
-	if o.End = o.Start; last != nil && last.End > o.Start && last.End > t.replica.Log().LogEndOffset() {
-		err := t.m.followerStarts.Do(ctx, func() (err error) {
-			if o.Epochs, err = t.historyOf(ctx, last); err == nil {
-				o.Producers, err = t.producersAt(ctx, nil, last, last.End)
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		// The next step of the maintenance raises the log start offset to the first segment.
-		o.End, o.Start = last.End, max(o.Start, t.replica.Log().LogStartOffset())
-		if len(o.Epochs) > 0 {
-			o.Start = max(o.Start, o.Epochs[0].StartOffset)
-		}
+	o, err := t.offloadedRecords(ctx)
+	if err != nil {
+		return err
 	}
 	var epochStart kafka.Offset
-	err := t.replica.ChangeLog(func(l *storage.Log) (err error) {
+	err = t.replica.ChangeLog(func(l *storage.Log) (err error) {
 		if l.Size() == 0 && o.End > l.LogEndOffset() {
 			t.m.opts.Logger.Info("Continuing an empty log after its records in the object store",
 				"partition", t.id.String(), "logStartOffset", int64(o.Start), "offset", int64(o.End))
@@ -250,6 +228,50 @@ func (t *term) recoverLeader(ctx context.Context) error {
 		t.replica.EndRecovery(t.epoch, epochStart)
 	}
 	return err
+}
+
+// offloadedRecords describes the records in the tier after which a leader without records continues.
+func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ error) {
+	segments := slices.Clone(t.m.segments(t.id))
+	for _, s := range segments {
+		o.Start = max(o.Start, s.Extras().LogStart)
+	}
+	o.End = o.Start
+	segments = slices.DeleteFunc(segments, func(s *remotemeta.Segment) bool {
+		return s.State != remotemeta.CopyFinished
+	})
+	slices.SortStableFunc(segments, func(a, b *remotemeta.Segment) int { // The newest comes first.
+		return cmp.Or(cmp.Compare(b.EpochAt(b.End-1), a.EpochAt(a.End-1)), cmp.Compare(b.End, a.End))
+	})
+	log := t.replica.Log()
+	for _, last := range segments {
+		if last.End <= max(o.Start, log.LogEndOffset()) {
+			break
+		}
+		err := t.m.followerStarts.Do(ctx, func() (err error) {
+			if o.Epochs, err = t.historyOf(ctx, last); err == nil {
+				o.Producers, err = t.producersAt(ctx, nil, last, last.End)
+			}
+			return err
+		})
+		switch {
+		case err == nil:
+			// The next step of the maintenance raises the log start offset to the first segment.
+			o.End, o.Start = last.End, max(o.Start, log.LogStartOffset())
+			if len(o.Epochs) > 0 {
+				o.Start = max(o.Start, o.Epochs[0].StartOffset)
+			}
+			return o, nil
+		case !remoteread.IsDamage(err):
+			return o, err
+		case !t.m.opts.Config().Backup.SkipDamaged:
+			return o, fmt.Errorf("%w; repair the object, or give up its records with 'moldau restore --skip-damaged' "+
+				"(moldau.restore.skip.damaged=true)", err)
+		}
+		t.m.opts.Logger.Warn("Dropping the last segment of a partition, because it is missing or damaged",
+			"partition", t.id.String(), "startOffset", int64(last.Start), "endOffset", int64(last.End), "error", err)
+	}
+	return storage.Offloaded{Start: o.Start, End: o.Start}, nil
 }
 
 // abortOpenTransactions durably aborts the transactions that are open at the end of the tier. Their coordinators will

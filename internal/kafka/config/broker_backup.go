@@ -51,6 +51,12 @@ var backupKeys = []Key{
 		Name: "moldau.restore.force", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
 		Doc: "Whether a restore takes over the store without checking that the old cluster has stopped.",
 	},
+	{
+		Name: "moldau.restore.skip.damaged", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
+		Doc: "Whether a restore drops the last segments of a partition if their objects are missing or damaged. " +
+			"Otherwise, the restore waits until the objects have been repaired. " +
+			"The setting also applies to a partition that continues from the store after it has lost all replicas.",
+	},
 }
 
 // BackupSettings holds the settings of backups and of a restore.
@@ -62,6 +68,7 @@ type BackupSettings struct {
 	RestorePoint   string // moldau.restore.point
 	RestoreBrokers int    // moldau.restore.brokers
 	RestoreForce   bool   // moldau.restore.force
+	SkipDamaged    bool   // moldau.restore.skip.damaged
 }
 
 func backupSettings(v values, raw map[string]string) BackupSettings {
@@ -70,6 +77,7 @@ func backupSettings(v values, raw map[string]string) BackupSettings {
 		RestorePoint:   strings.TrimSpace(v.text("moldau.restore.point")),
 		RestoreBrokers: v.int("moldau.restore.brokers"),
 		RestoreForce:   v.bool("moldau.restore.force"),
+		SkipDamaged:    v.bool("moldau.restore.skip.damaged"),
 	}
 	// A tier that is configured as in Apache Kafka may be shared with it, so it gets restore points only on request.
 	if _, explicit := raw["moldau.backup.interval.ms"]; explicit || v.text("moldau.store.url") != "" {

@@ -66,7 +66,7 @@ type RestorePoint struct {
 // UncoveredTopic is a topic whose records are not in a restore point.
 type UncoveredTopic struct {
 	Topic string `json:"topic"`
-	// Reason is the setting that keeps the records out of the store, such as "remote.storage.enable=false".
+	// Reason is a setting or an event, such as "remote.storage.enable=false" or "deleted during the backup".
 	Reason string `json:"reason"`
 }
 
