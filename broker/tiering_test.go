@@ -433,6 +433,9 @@ func TestDamagedObjectsAreReportedAndNotServed(t *testing.T) {
 	orphan := logs[0][:strings.LastIndexByte(logs[0], '/')] + "/00000000000000000000-" + kafka.NewUUID().String() +
 		".log"
 	store.Put(orphan, []byte("orphan"))
+	// The key prefix of another cluster is that of this one, followed by "2".
+	store.Put("2_moldau/owners/1", []byte("{}"))
+	store.Put("2"+orphan, []byte("not an orphan"))
 
 	consumer, next := n.client(kgo.ConsumeTopics("events")), int64(0)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

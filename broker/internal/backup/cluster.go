@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -46,7 +47,11 @@ func callAll[Args, Result any](
 			s.brokers.Disconnect(func(node kafka.NodeID) bool { return node == id })
 			return result, err
 		}
-		return method.ResultOf(resp)
+		result, err = method.ResultOf(resp)
+		if failure, ok := errors.AsType[*kafka.Error](err); ok && errors.Is(err, kerr.KafkaStorageError) {
+			err = errors.New(failure.Message) // The code stands for any failure here, and would suggest a broken disk.
+		}
+		return result, err
 	}
 	results := make([]Result, len(brokers))
 	var calls errgroup.Group

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -182,6 +183,8 @@ func (c *check) run(ctx context.Context) error {
 	}
 	c.update(func(s *storetag.CheckStatus) { s.Segments = len(segments) })
 	var unknown []objstore.Object
+	// neighbors holds the rest of each other cluster's key prefix, if that prefix begins with this cluster's.
+	var neighbors []string
 	for object, err := range c.opts.Store.List(ctx, "") {
 		if err != nil {
 			return err
@@ -190,7 +193,12 @@ func (c *check) run(ctx context.Context) error {
 		c.listed[xxh3.HashString(object.Key)] = true
 		if id, ok := c.opts.Layout.SegmentID(object.Key); ok && !c.known[id] {
 			unknown = append(unknown, object)
+		} else if prefix, ok := strings.CutSuffix(object.Key, ownerKey(1)); ok && prefix != "" {
+			neighbors = append(neighbors, prefix)
 		}
+	}
+	for _, prefix := range neighbors {
+		unknown = slices.DeleteFunc(unknown, func(o objstore.Object) bool { return strings.HasPrefix(o.Key, prefix) })
 	}
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelChecks)

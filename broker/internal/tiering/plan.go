@@ -1,6 +1,9 @@
 package tiering
 
 import (
+	"iter"
+	"slices"
+
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -89,7 +92,7 @@ func (s *logState) planUpload(cut kafka.Offset) uploadPlan {
 
 // dueForUpload returns the end of the last closed segment that may be uploaded (KIP-1241).
 func (s *logState) dueForUpload() (end kafka.Offset) {
-	tier, newer := s.config.Tier, totalSize(s.local)
+	tier, newer := s.config.Tier, totalSize(slices.Values(s.local))
 	for _, e := range s.local[:len(s.local)-1] {
 		newer -= e.size
 		age := s.nowMs - e.timestampMs
@@ -102,8 +105,8 @@ func (s *logState) dueForUpload() (end kafka.Offset) {
 	return end
 }
 
-func totalSize(extents []extent) (size int64) {
-	for _, e := range extents {
+func totalSize(extents iter.Seq[extent]) (size int64) {
+	for e := range extents {
 		size += e.size
 	}
 	return size
@@ -111,9 +114,9 @@ func totalSize(extents []extent) (size int64) {
 
 // expiredEnd returns the end of the leading extents that exceed a time or size limit, or 0 if there are none. It stops
 // at the offset limit. A negative time or size means no limit.
-func expiredEnd(extents []extent, maxAgeMs, maxBytes, nowMs int64, limit kafka.Offset) (end kafka.Offset) {
+func expiredEnd(extents iter.Seq[extent], maxAgeMs, maxBytes, nowMs int64, limit kafka.Offset) (end kafka.Offset) {
 	remaining := totalSize(extents)
-	for _, e := range extents {
+	for e := range extents {
 		remaining -= e.size
 		tooOld := maxAgeMs >= 0 && e.timestampMs < nowMs-maxAgeMs
 		if e.end > limit || e.start == e.end || !tooOld && (maxBytes < 0 || remaining < maxBytes) {
@@ -125,16 +128,20 @@ func expiredEnd(extents []extent, maxAgeMs, maxBytes, nowMs int64, limit kafka.O
 }
 
 // whole returns the extents of the whole log. Records that are both in the tier and on disk count once.
-func (s *logState) whole() (all []extent) {
-	end := s.tierEnd()
-	for _, p := range s.view.Between(s.start, end) {
-		e := extent{start: p.From, end: p.To, size: p.Bytes(), timestampMs: p.MaxTimestampMs}
-		if e.timestampMs < 0 {
-			e.timestampMs = p.CreatedMs
+func (s *logState) whole() iter.Seq[extent] {
+	return func(yield func(extent) bool) {
+		end := s.tierEnd()
+		for _, p := range s.view.Between(s.start, end) {
+			e := extent{start: p.From, end: p.To, size: p.Bytes(), timestampMs: p.MaxTimestampMs}
+			if e.timestampMs < 0 {
+				e.timestampMs = p.CreatedMs
+			}
+			if !yield(e) {
+				return
+			}
 		}
-		all = append(all, e)
+		slices.Values(s.localFrom(end))(yield)
 	}
-	return append(all, s.localFrom(end)...)
 }
 
 // localFrom returns the local segments that have records at or after offset. The size of the first is estimated.
@@ -181,7 +188,7 @@ func (s *logState) planOffload(urgent kafka.Offset) (end kafka.Offset, roll bool
 	if !tier.Enabled || tier.CopyDisabled {
 		return 0, false
 	}
-	due := expiredEnd(s.local, tier.LocalRetentionMs, tier.LocalRetentionBytes, s.nowMs, s.stable)
+	due := expiredEnd(slices.Values(s.local), tier.LocalRetentionMs, tier.LocalRetentionBytes, s.nowMs, s.stable)
 	uploaded, active := min(s.tierEnd(), s.stable), s.active()
 	// Do not roll while uploads are behind, because that would only create small segments.
 	roll = active.size > 0 && due == active.end && uploaded >= active.start
