@@ -24,9 +24,9 @@ func TestOpen(t *testing.T) {
 		{"/tier", "", "", "layout.files in file:///tier"},
 		{"", filesClass, "dir=/tier delete.enable=true", "layout.files in file:///tier"},
 		{"/tier", filesClass, "dir=/tier/", "layout.files in file:///tier"},
-		{"s3://b/p", "", "", "layout.aiven in file://s3:/b/p"},
-		{"s3://b/p", aivenClass, inBucket, "layout.aiven in file://s3:/b/p"},
-		{"", aivenClass, inBucket + "key.prefix=p/", "layout.aiven in file://s3:/b/p"},
+		{"s3://b/p", "", "", "layout.aiven in s3:/b/p"},
+		{"s3://b/p", aivenClass, inBucket, "layout.aiven in s3:/b/p"},
+		{"", aivenClass, inBucket + "key.prefix=p/", "layout.aiven in s3:/b/p"},
 		{"", aivenClass, inDirectory, "layout.aiven in file:///tier"},
 		{"/tier", aivenClass, inDirectory, "layout.aiven in file:///tier"},
 
