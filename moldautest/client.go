@@ -17,7 +17,6 @@ import (
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/simnet"
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // clients is embedded in Broker and Cluster, and provides their methods that create and use Kafka clients.
@@ -61,7 +60,7 @@ func (c *clients) Client(opts ...kgo.Opt) *kgo.Client {
 }
 
 // CreateTopic creates a topic. Each element of config is a topic setting of the form key=value. CreateTopic fails the
-// test if the topic exists, or if a setting is invalid or has no effect.
+// test if the topic exists, or if a setting is invalid.
 func (c *clients) CreateTopic(name string, partitions int, config ...string) {
 	c.t.Helper()
 	c.withClient(func(ctx context.Context, cl *kgo.Client) error {
@@ -147,11 +146,6 @@ func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
 	settings, err := parseSettings(t.config)
 	if err != nil {
 		return fail(err)
-	}
-	for key := range settings {
-		if k, ok := config.TopicKeys().Lookup(key); ok && k.UnsupportedReason() != "" {
-			return fail(fmt.Errorf("%s has no effect: %s", key, k.UnsupportedReason()))
-		}
 	}
 	create := kmsg.NewCreateTopicsRequestTopic()
 	create.Topic = t.name

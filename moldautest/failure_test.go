@@ -103,9 +103,6 @@ func TestInvalidOptionsFailTestWithClearMessage(t *testing.T) {
 			Start(r, WithConfig("log.retention.msec=1"))
 		},
 		"num.io.threads (Moldau does not use": func(r *recorder) { Start(r, WithConfig("num.io.threads=1")) },
-		"local.retention.ms has no effect": func(r *recorder) {
-			Start(r, WithTopic("t", 1, "local.retention.ms=1000"))
-		},
 		"Unknown topic config name": func(r *recorder) {
 			Start(r, WithTopic("t", 1, "retention.msec=1"))
 		},

@@ -280,7 +280,8 @@ func (r restorer) awaitCluster(ctx context.Context, obstacle func(*metadata.Imag
 		if last = obstacle(image); last != nil {
 			r.setPhase(last.Error())
 		}
-		return last == nil
+		// The image that ends the wait may also make another broker responsible, whose settings must then apply.
+		return last == nil && r.isResponsible(image)
 	})
 	if last != nil {
 		return nil, last
