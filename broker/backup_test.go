@@ -461,6 +461,9 @@ func TestBackupSucceedsWhileTopicsComeAndGo(t *testing.T) {
 		return Interception{}
 	}
 	c.start(0, 1, 2)
+	for _, n := range c.nodes {
+		eventually(t, "the broker may write to the store", func() bool { return n.broker.tier.CheckWritable() == nil })
+	}
 	client := c.client()
 	admins.Store(kadm.NewClient(client))
 	for _, topic := range []string{"deleted", "orders"} {
