@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// UnknownSize, as the size argument of Store.Create, accepts a reader of any length up to MaxUnknownSize.
+// UnknownSize is the size that makes Store.Create accept a reader of any length up to MaxUnknownSize.
 const UnknownSize = -1
 
 // MaxUnknownSize is the number of bytes that every store accepts with UnknownSize.

@@ -161,7 +161,8 @@ var targetRows = []row{
 	{
 		groupTierCold, "tier-cold",
 		"One consumer of one partition on S3 (50 ms latency, 50 MB/s per connection): throughput",
-		"MB/s", target{atLeast: 200},
+		"MB/s",
+		target{atLeast: 200},
 	},
 	{
 		groupTierCold, "tier-cold-p99", "One consumer on S3: produce p99 relative to that without the consumer",

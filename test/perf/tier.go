@@ -140,8 +140,10 @@ func (s *suite) measureColdTier(ctx context.Context) (err error) {
 		return err
 	}
 	b := n.broker
-	fill := []string{"produce", "-t", "cold", "--keep", "-p", "1", "--bytes", "3GB", "--warmup", "0s",
-		"--config", "segment.bytes=268435456"}
+	fill := []string{
+		"produce", "-t", "cold", "--keep", "-p", "1", "--bytes", "3GB", "--warmup", "0s",
+		"--config", "segment.bytes=268435456",
+	}
 	if _, err := s.loadOn(ctx, []*broker{b}, anyCPU, "fill", -1, append(fill, offloadedConfigs...)...); err != nil {
 		return err
 	}
@@ -154,7 +156,7 @@ func (s *suite) measureColdTier(ctx context.Context) (err error) {
 	}
 	server := &http.Server{Handler: slowBucket(n.objects), ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }() // It ends with Close.
-	defer server.Close()
+	defer func() { err = errors.Join(err, server.Close()) }()
 	n.backend = []string{
 		"rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.s3.S3Storage",
 		"rsm.config.storage.s3.bucket.name=bucket", "rsm.config.storage.s3.region=us-east-1",

@@ -69,8 +69,9 @@ func (c *content) dropUncovered() {
 		p := c.image.Partition(kafka.TopicPartition{Topic: cut.Topic, Partition: cut.Partition.Partition})
 		return !covered[cut.TopicID] || p == nil || p.LeaderEpoch != cut.LeaderEpoch
 	})
+	isUncovered := func(o group.SavedOffset) bool { return !covered[o.TopicID] }
 	for i, g := range c.groups {
-		c.groups[i].Offsets = slices.DeleteFunc(g.Offsets, func(o group.SavedOffset) bool { return !covered[o.TopicID] })
+		c.groups[i].Offsets = slices.DeleteFunc(g.Offsets, isUncovered)
 	}
 	c.groups = slices.DeleteFunc(c.groups, func(g group.Saved) bool { return len(g.Offsets) == 0 })
 }

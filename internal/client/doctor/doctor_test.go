@@ -312,8 +312,10 @@ func storeScenarios() []scenario {
 		{"a failing store", withStore(func(s *admin.StoreStatus) {
 			s.Brokers[1].Error, s.Topics[0].Error = "access denied", "access denied"
 		}), "store critical", "broker 2: access denied"},
-		{"a failing upload", withStore(func(s *admin.StoreStatus) { s.Topics[0].Error = "too large" }),
-			"store warning", "orders: too large"},
+		{
+			"a failing upload", withStore(func(s *admin.StoreStatus) { s.Topics[0].Error = "too large" }),
+			"store warning", "orders: too large",
+		},
 		{"a damaged object", withStore(func(s *admin.StoreStatus) {
 			s.Damaged = []storetag.Damage{{Topic: "orders", StartOffset: 10, EndOffset: 20}}
 		}), "store critical", "orders-0, offsets 10-19"},
@@ -323,8 +325,10 @@ func storeScenarios() []scenario {
 			s.Backups.Newest.Time = s.Backups.Newest.Time.Add(-2 * time.Hour)
 			s.Backups.LastFailure = &storetag.BackupFailure{Error: "no leader"}
 		}), "backups warning", "no leader"},
-		{"unknown restore points", withStore(func(s *admin.StoreStatus) { s.Backups.Error = "timeout" }),
-			"backups?", "timeout"},
+		{
+			"unknown restore points", withStore(func(s *admin.StoreStatus) { s.Backups.Error = "timeout" }),
+			"backups?", "timeout",
+		},
 		{"Apache Kafka without a tier", func(f *Facts) { f.Store.Err = storetag.ErrUnsupported }, "", ""},
 		{"Apache Kafka with a tier", func(f *Facts) {
 			f.Store.Err, f.Topics[0].Settings.Tiered = storetag.ErrUnsupported, true

@@ -82,7 +82,7 @@ func fill(buffer []byte, r io.Reader) (data []byte, ended bool, err error) {
 		more, err = r.Read(buffer[n:])
 		n += more
 	}
-	if err == io.EOF { //nolint:errorlint // An error that only wraps io.EOF is a failure.
+	if err == io.EOF { // An error that only wraps io.EOF is a failure.
 		return buffer[:n], true, nil
 	}
 	return buffer[:n], false, err

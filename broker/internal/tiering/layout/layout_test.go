@@ -12,13 +12,13 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -255,7 +255,7 @@ func TestManifestIsWrittenLast(t *testing.T) {
 
 func TestUploadsOverlap(t *testing.T) {
 	for name, roundTrips := range map[string]time.Duration{"files": 1, "plain": 2} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			store, began := memstore.New(), time.Now()
 			store.SetHook(func(_ context.Context, _ memstore.Op, phase memstore.Phase) {
 				if phase == memstore.After {

@@ -60,7 +60,7 @@ func newSource(r io.Reader, size int32) *source {
 
 func (s *source) Read(p []byte) (int, error) {
 	n, err := s.r.Read(p)
-	if err == io.EOF { //nolint:errorlint // An error that only wraps io.EOF is a failure.
+	if err == io.EOF { // An error that only wraps io.EOF is a failure.
 		s.once.Do(func() { close(s.ended) })
 	}
 	return n, err
@@ -134,7 +134,7 @@ func (r *rangeReader) Read(p []byte) (int, error) {
 	switch {
 	case err == nil || r.position == r.end:
 		return n, nil
-	case err == io.EOF: //nolint:errorlint // An error that only wraps io.EOF is a broken connection.
+	case err == io.EOF: // An error that only wraps io.EOF is a broken connection.
 		return n, r.explainEarlyEnd()
 	default:
 		return n, fmt.Errorf("read %s at byte %d: %w", r.key, r.position, err)
@@ -148,7 +148,7 @@ func (r *rangeReader) explainEarlyEnd() error {
 		return err
 	}
 	defer probe.Close()
-	if _, err := io.ReadFull(probe, make([]byte, 1)); err == io.EOF { //nolint:errorlint // See Read.
+	if _, err := io.ReadFull(probe, make([]byte, 1)); err == io.EOF {
 		return damaged(r.key, "it has at most %d bytes, but should have at least %d", r.position, r.end)
 	}
 	return fmt.Errorf("read %s at byte %d: the response ended before the object did", r.key, r.position)

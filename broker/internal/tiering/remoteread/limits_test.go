@@ -3,15 +3,15 @@ package remoteread
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
 func TestRepeatedTimestampLookupDownloadsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFixture(t, 1, 50)
 		lookUp := func() int {
 			if _, found, err := f.FindTimestamp(t.Context(), f.log, f.log.View.Pieces[0], 1, 0); err != nil || !found {
@@ -26,7 +26,7 @@ func TestRepeatedTimestampLookupDownloadsNothing(t *testing.T) {
 }
 
 func TestIndexDownloadsAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const segments, perSegment = 50, 20
 		f := newFixture(t, segments, perSegment)
 		began := time.Now()
