@@ -419,6 +419,19 @@ func TestFailedUploadsLeaveNothingBehind(t *testing.T) {
 	}
 }
 
+func TestOrphansAreNotDeletedBelowAnAmbiguousPrefix(t *testing.T) {
+	t.Parallel()
+	n := startTieredNode(t, memstore.New(), "moldau.store.url=",
+		"remote.log.storage.system.enable=true",
+		"remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager",
+		"rsm.config.storage.backend.class=S3Storage", "rsm.config.storage.s3.bucket.name=b", "rsm.config.key.prefix=a")
+	n.broker.tier.StartCheck(storetag.CheckArgs{DeleteOrphans: true})
+	eventually(t, "the check is finished", func() bool { return !n.storeStatus().Check.Finished.IsZero() })
+	if got := n.storeStatus().Check.Error; !strings.Contains(got, "slash") {
+		t.Errorf("the check has ended with %q", got)
+	}
+}
+
 func TestDamagedObjectsAreReportedAndNotServed(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()

@@ -49,7 +49,8 @@ func callAll[Args, Result any](
 		}
 		result, err = method.ResultOf(resp)
 		if failure, ok := errors.AsType[*kafka.Error](err); ok && errors.Is(err, kerr.KafkaStorageError) {
-			err = errors.New(failure.Message) // The code stands for any failure here, and would suggest a broken disk.
+			// These calls return KAFKA_STORAGE_ERROR for any failure, which would suggest a broken disk.
+			err = errors.New(failure.Message)
 		}
 		return result, err
 	}

@@ -171,25 +171,19 @@ func (a *attempt) upload(ctx context.Context, covered coverage) (parts []restore
 }
 
 // verify reads the objects of a point as a restore does, and completes its manifest. It fails if a covered partition is
-// missing, unless its topic was deleted during the upload.
+// missing.
 func (a *attempt) verify(ctx context.Context, covered coverage, m *restorepoint.Manifest) error {
-	m.Covered = covered.names
+	image, err := a.currentImage(ctx)
+	if err != nil {
+		return err
+	}
+	// The segments of a deleted topic may have been removed before its leaders listed them.
+	covered.exclude("deleted during the backup", func(t *metadata.Topic) bool { return image.TopicByID(t.ID) == nil })
+	m.Covered, m.Uncovered = covered.names, covered.uncovered
 	c, err := readContent(ctx, a.opts.Catalog, m)
 	if err != nil {
 		return err
 	}
-	if missing := c.missingPartitions(covered.tiered); len(missing) > 0 {
-		image, err := a.currentImage(ctx)
-		if err != nil {
-			return err
-		}
-		covered.exclude("deleted during the backup", func(t *metadata.Topic) bool {
-			return image.TopicByID(t.ID) == nil &&
-				slices.ContainsFunc(missing, func(tp kafka.TopicPartition) bool { return tp.Topic == t.Name })
-		})
-	}
-	m.Covered, m.Uncovered = covered.names, covered.uncovered
-	c.dropUncovered()
 	m.Partitions, m.Groups = len(c.partitions), len(c.groups)
 	for _, p := range c.partitions {
 		for _, segment := range p.Segments {

@@ -19,7 +19,8 @@
 //
 // Invariants:
 //
-//   - A point has either all commit markers of a transaction, including its offsets, or none.
+//   - A point has either all commit markers of a transaction, including its offsets, or none. Only
+//     moldau.restore.skip.damaged can break this in a restored cluster.
 //   - No saved offset is beyond the cut, because the offsets are saved before it.
 //   - Every schema that a record of the point uses is in the point, because the schemas are read after the cut.
 //   - No segment is deleted while a point refers to it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -92,7 +94,12 @@ func (s *Service) FindShort(ctx context.Context, args LoadArgs) (short []ShortPa
 		if err != nil {
 			return nil, fmt.Errorf("partition %v: %w", tp, err)
 		}
-		if end := r.Log().LogEndOffset(); end < p.End {
+		// The restored records end where the first new leader epoch begins. Abort markers may follow them.
+		end, epochs := r.Log().LogEndOffset(), r.Log().Epochs()
+		if i := slices.IndexFunc(epochs, func(e leaderepoch.Entry) bool { return e.Epoch > p.LeaderEpoch }); i >= 0 {
+			end = epochs[i].StartOffset
+		}
+		if end < p.End {
 			short = append(short, ShortPartition{tp, end})
 		}
 	}

@@ -280,7 +280,7 @@ func (r restorer) awaitCluster(ctx context.Context, obstacle func(*metadata.Imag
 		if last = obstacle(image); last != nil {
 			r.setPhase(last.Error())
 		}
-		// The image that ends the wait may also make another broker responsible, whose settings must then apply.
+		// The last broker to join may have the lowest ID. That broker must then take the next step, not this one.
 		return last == nil && r.isResponsible(image)
 	})
 	if last != nil {
@@ -320,7 +320,7 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 	}
 	r.setPhase("importing the schemas and group offsets")
 	args := LoadArgs{MetadataOffset: before.Offset()}
-	if args.Short, err = r.findShort(ctx, unfencedBrokers(before), args); err != nil {
+	if args.Short, err = r.findShort(ctx, before, args); err != nil {
 		return err
 	}
 	if _, err := callAll(ctx, r.Service, unfencedBrokers(before), Load, args, r.Load); err != nil {
@@ -333,10 +333,20 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 	return leadersOf(before, nil).checkUnchanged(leadersOf(after, nil))
 }
 
-// findShort returns the partitions that lack records of the point, or an error if the settings do not allow any.
-func (r restorer) findShort(ctx context.Context, brokers []kafka.NodeID, args LoadArgs) ([]ShortPartition, error) {
-	results, err := callAll(ctx, r.Service, brokers, FindShort, args, r.FindShort)
+// findShort returns the partitions that lack records of the point. Without moldau.restore.skip.damaged, it returns an
+// error if there are any.
+func (r restorer) findShort(ctx context.Context, before *metadata.Image, args LoadArgs) ([]ShortPartition, error) {
+	results, err := callAll(ctx, r.Service, unfencedBrokers(before), FindShort, args, r.FindShort)
 	if err != nil {
+		return nil, err
+	}
+	after, err := r.opts.CurrentImage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// If a partition has changed its leader meanwhile, neither broker may have looked at it.
+	topics := slices.Collect(before.Topics())
+	if err := leadersOf(before, topics).checkUnchanged(leadersOf(after, topics)); err != nil {
 		return nil, err
 	}
 	short := slices.Concat(results...)

@@ -176,6 +176,11 @@ func (c *check) run(ctx context.Context) error {
 	if err := c.confirmOwner(ctx); err != nil && c.owner.Load().failure != nil {
 		return err // All segments would seem to be missing from the wrong store.
 	}
+	prefix := c.settings().ManagerConfig["key.prefix"]
+	if c.status.DeleteOrphans && prefix != "" && !strings.HasSuffix(prefix, "/") {
+		return fmt.Errorf("cannot delete orphans, because the key prefix %q does not end with a slash, so the objects "+
+			"of another cluster may match it: list the orphans without --delete-orphans, and review them", prefix)
+	}
 	c.known, c.listed = map[kafka.UUID]bool{}, map[uint64]bool{}
 	segments, err := c.readMetadata(ctx)
 	if err != nil {
@@ -183,7 +188,7 @@ func (c *check) run(ctx context.Context) error {
 	}
 	c.update(func(s *storetag.CheckStatus) { s.Segments = len(segments) })
 	var unknown []objstore.Object
-	// neighbors holds the rest of each other cluster's key prefix, if that prefix begins with this cluster's.
+	// neighbors holds what the key prefixes of other clusters add to this one, such as "2" for "kafka2" and "kafka".
 	var neighbors []string
 	for object, err := range c.opts.Store.List(ctx, "") {
 		if err != nil {
@@ -193,12 +198,12 @@ func (c *check) run(ctx context.Context) error {
 		c.listed[xxh3.HashString(object.Key)] = true
 		if id, ok := c.opts.Layout.SegmentID(object.Key); ok && !c.known[id] {
 			unknown = append(unknown, object)
-		} else if prefix, ok := strings.CutSuffix(object.Key, ownerKey(1)); ok && prefix != "" {
-			neighbors = append(neighbors, prefix)
+		} else if added, ok := strings.CutSuffix(object.Key, ownerKey(1)); ok && added != "" {
+			neighbors = append(neighbors, added)
 		}
 	}
-	for _, prefix := range neighbors {
-		unknown = slices.DeleteFunc(unknown, func(o objstore.Object) bool { return strings.HasPrefix(o.Key, prefix) })
+	for _, added := range neighbors {
+		unknown = slices.DeleteFunc(unknown, func(o objstore.Object) bool { return strings.HasPrefix(o.Key, added) })
 	}
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelChecks)

@@ -61,7 +61,7 @@ func (m *Manager) BeginCut() (*Cut, error) {
 	return c, nil
 }
 
-// failure adds the partition to an error. It returns nil if the topic has been deleted, which must not fail a backup.
+// failure returns err with the partition's name, or nil if the topic was deleted. A deletion must not fail a backup.
 func (c *Cut) failure(t *term, err error) error {
 	if c.m.opts.Replicas.Image().TopicByID(t.id.TopicID) == nil {
 		return nil

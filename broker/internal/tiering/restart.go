@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
@@ -230,7 +232,8 @@ func (t *term) recoverLeader(ctx context.Context) error {
 	return err
 }
 
-// offloadedRecords describes the records in the tier after which a leader without records continues.
+// offloadedRecords describes the records that the tier has, so that an empty log can continue after them. During a
+// restore with moldau.restore.skip.damaged, it leaves out the last segments if their indexes are missing or damaged.
 func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ error) {
 	segments := slices.Clone(t.m.segments(t.id))
 	for _, s := range segments {
@@ -243,8 +246,11 @@ func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ err
 	slices.SortStableFunc(segments, func(a, b *remotemeta.Segment) int { // The newest comes first.
 		return cmp.Or(cmp.Compare(b.EpochAt(b.End-1), a.EpochAt(a.End-1)), cmp.Compare(b.End, a.End))
 	})
-	log := t.replica.Log()
+	log, limit := t.replica.Log(), kafka.Offset(math.MaxInt64)
 	for _, last := range segments {
+		if last.End > limit {
+			continue // It may end with records that an unclean election has removed.
+		}
 		if last.End <= max(o.Start, log.LogEndOffset()) {
 			break
 		}
@@ -262,12 +268,16 @@ func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ err
 				o.Start = max(o.Start, o.Epochs[0].StartOffset)
 			}
 			return o, nil
-		case !remoteread.IsDamage(err):
+		case !remoteread.IsDamage(err) || t.m.opts.Replicas.Image().Restore().Stage != metadata.RestoreHasTopics:
 			return o, err
 		case !t.m.opts.Config().Backup.SkipDamaged:
 			return o, fmt.Errorf("%w; repair the object, or give up its records with 'moldau restore --skip-damaged' "+
 				"(moldau.restore.skip.damaged=true)", err)
 		}
+		if err := t.m.checkSameStore(ctx); err != nil {
+			return o, err
+		}
+		limit = last.Start
 		t.m.opts.Logger.Warn("Dropping the last segment of a partition, because it is missing or damaged",
 			"partition", t.id.String(), "startOffset", int64(last.Start), "endOffset", int64(last.End), "error", err)
 	}

@@ -53,8 +53,8 @@ var backupKeys = []Key{
 	},
 	{
 		Name: "moldau.restore.skip.damaged", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
-		Doc: "Whether a restore drops the last segments of a partition if their objects are missing or damaged. " +
-			"Otherwise it waits for their repair. This also applies to a partition that has lost all replicas.",
+		Doc: "Whether a restore drops the last segments of a partition if their indexes are missing or damaged. " +
+			"Otherwise, the restore waits until the objects have been repaired.",
 	},
 }
 

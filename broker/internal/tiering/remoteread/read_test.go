@@ -6,12 +6,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/broker/internal/tiering/layout"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -103,7 +103,7 @@ func (f *fixture) consume(from, to kafka.Offset) {
 
 func TestReadAheadCrossesSegments(t *testing.T) {
 	for name, perSegment := range map[string]kafka.Offset{"large segments": 200, "small segments": 10} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			f := newFixture(t, 1000/perSegment, perSegment)
 			began := time.Now()
 			f.consume(0, 1000)
@@ -117,7 +117,7 @@ func TestReadAheadCrossesSegments(t *testing.T) {
 }
 
 func TestConsumersShareDownloads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFixture(t, 2, 50)
 		var consumers sync.WaitGroup
 		for range 20 {
@@ -131,7 +131,7 @@ func TestConsumersShareDownloads(t *testing.T) {
 }
 
 func TestMoreConsumersThanChunksAllMakeProgress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFixture(t, 40, 40)
 		var consumers sync.WaitGroup
 		for i := range kafka.Offset(40) {
@@ -143,7 +143,7 @@ func TestMoreConsumersThanChunksAllMakeProgress(t *testing.T) {
 
 // A replica that has copied a compacted log may not know a transaction whose marker it has on disk.
 func TestAbortedTransactionsAreTakenFromTheTierWhereItOverlapsTheDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		txn := segment.AbortedTxn{ProducerID: 7, FirstOffset: 5, LastOffset: 15, LastStableOffset: 16}
 		f := newFixture(t, 2, 10, txn)
 		f.log.End = 10
@@ -155,7 +155,7 @@ func TestAbortedTransactionsAreTakenFromTheTierWhereItOverlapsTheDisk(t *testing
 }
 
 func TestRepairedObjectIsDownloadedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFixture(t, 1, 10)
 		f.opts.OnDamage = func(remotemeta.Partition, *remotemeta.Segment, error) {}
 		keys := f.store.Keys()
