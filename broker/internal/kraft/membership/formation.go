@@ -3,6 +3,7 @@ package membership
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -127,9 +128,15 @@ func (f *Formation) Run(ctx context.Context) (outcome Outcome, err error) {
 	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		return f.Serve(ctx, func(apiVersions network.Handler) network.Handler {
+		err := f.Serve(ctx, func(apiVersions network.Handler) network.Handler {
 			return candidateHandler{formation: f, apiVersions: apiVersions}
 		})
+		if errors.Is(err, context.Canceled) {
+			// The outcome can be known before the listener is open. The other goroutine reports a cancellation by the
+			// caller.
+			return nil
+		}
+		return err
 	})
 	g.Go(func() (err error) {
 		if len(f.Static.Broker.Voters) > 0 {

@@ -1,8 +1,13 @@
 package membership
 
 import (
+	"context"
+	"errors"
+	"log/slog"
+	"syscall"
 	"testing"
 
+	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -27,5 +32,40 @@ func TestDevelopmentNodesDoNotWaitForAnExistingCluster(t *testing.T) {
 		if !KnowsOnlyItself(static.Broker) || NeedsFormation(static) {
 			t.Errorf("%s: the node does not found a cluster at once", name)
 		}
+	}
+}
+
+// runFormation runs the formation of a static quorum with one voter. open stands for opening the controller listener.
+func runFormation(t *testing.T, open func(context.Context) error) error {
+	t.Helper()
+	static, _, err := config.Load(config.Sources{
+		Overrides: []string{"node.id=1", "controller.quorum.voters=1@localhost:9093"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := Formation{
+		Static: static,
+		Serve:  func(ctx context.Context, _ func(network.Handler) network.Handler) error { return open(ctx) },
+		Logger: slog.New(slog.DiscardHandler),
+	}
+	_, err = f.Run(t.Context())
+	return err
+}
+
+func TestFormationMayFinishBeforeTheListenerIsOpen(t *testing.T) {
+	err := runFormation(t, func(ctx context.Context) error {
+		<-ctx.Done()
+		return ctx.Err()
+	})
+	if err != nil {
+		t.Errorf("Run returned %v, want no error", err)
+	}
+}
+
+func TestFormationFailsIfTheListenerCannotBeOpened(t *testing.T) {
+	err := runFormation(t, func(context.Context) error { return syscall.EADDRINUSE })
+	if !errors.Is(err, syscall.EADDRINUSE) {
+		t.Errorf("Run returned %v, want %v", err, syscall.EADDRINUSE)
 	}
 }
