@@ -71,6 +71,7 @@ var update = flag.Bool("update", false, "update the expected output in the scrip
 //     group.
 //   - exits CODE COMMAND... runs a command and checks its exit code.
 //   - capture NAME PATTERN sets a variable to the first group of the pattern's match in the last standard output.
+//   - port NAME sets a variable to a value for 'moldau cluster local --port' that no other script uses.
 //   - crash NODE terminates a node of a multi-node cluster as kill -9 does.
 //   - start NODE restarts that node.
 //   - await PATTERN COMMAND... repeats a command for up to two minutes until its standard output matches. It ignores
@@ -119,6 +120,7 @@ func Run(t *testing.T, p Params) {
 			"await":   await,
 			"exits":   exits,
 			"capture": capture,
+			"port":    port,
 			"begin":   begin,
 			"hang":    hang,
 			"stream":  stream,
