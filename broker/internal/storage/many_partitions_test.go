@@ -2,6 +2,7 @@ package storage
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
@@ -56,7 +57,13 @@ func TestSyncCountDoesNotGrowWithPartitionCount(t *testing.T) {
 				}
 			})
 			clock.t = clock.t.Add(2 * time.Second)
-			syncs("flush.ms", m.dirs[0].flushDueLogs)
+			syncs("flush.ms", func() {
+				// Keep the worker busy with one log while the others are queued. Otherwise it could start to sync the
+				// whole disk too early, and would sync the last few dozen logs one by one.
+				logs[0].requestBackgroundSync(logs[0].LogEndOffset())
+				synctest.Wait()
+				m.dirs[0].flushDueLogs()
+			})
 			syncs("checkpoints", m.checkpointRecoveryPoints)
 			for _, l := range logs {
 				if l.RecoveryPoint() != l.LogEndOffset() {
