@@ -46,6 +46,11 @@ func testPage(t *testing.T, name string) {
 	check(t, err)
 	if os.Getenv(sandboxVariable) == "" {
 		t.Parallel()
+		if p.checkout {
+			// The sandbox has no network. A module that imports Moldau needs the go.mod files of all indirect
+			// dependencies, which a build of Moldau itself does not download.
+			command(t, "go", "mod", "graph")
+		}
 		runInSandbox(t)
 		return
 	}
