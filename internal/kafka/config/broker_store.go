@@ -178,11 +178,16 @@ func (b *Broker) OverridesOf(topic string, own map[string]string) map[string]str
 	}
 	overrides := map[string]string{}
 	maps.Copy(overrides, own)
-	if b.ResolveTopic(own).Tier.Enabled {
+	resolved := b.ResolveTopic(own)
+	if resolved.Tier.Enabled {
 		overrides["remote.storage.enable"] = "false"
 	}
 	if topic == kafka.RemoteLogMetadataTopic {
-		overrides["cleanup.policy"], overrides["retention.ms"], overrides["retention.bytes"] = "delete", "-1", "-1"
+		overrides["cleanup.policy"], overrides["retention.ms"] = "delete", "-1"
+		// Kafka creates the topic without this override, so clients see it only if it has an effect.
+		if resolved.RetentionBytes != -1 {
+			overrides["retention.bytes"] = "-1"
+		}
 	}
 	return overrides
 }

@@ -114,9 +114,10 @@ func (e Entry) withSource() Entry {
 	return e
 }
 
-// DescribeTopic lists the configuration of a topic with the given overrides.
-func DescribeTopic(static *Static, dynDefault, dynBroker, topic map[string]string) []Entry {
+// DescribeTopic lists the configuration of the named topic, given its overrides in the metadata.
+func DescribeTopic(static *Static, name string, dynDefault, dynBroker, topic map[string]string) []Entry {
 	d := newDescriber(static, dynDefault, dynBroker)
+	topic = d.broker.OverridesOf(name, topic)
 	v := topicValues(d.broker.values, topic)
 	out := make([]Entry, 0, len(topicDef.keys))
 	for i := range topicDef.keys {

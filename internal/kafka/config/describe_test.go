@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // The golden file holds DescribeConfigs responses recorded from an Apache Kafka 4.4.0 broker that was started with
@@ -57,16 +59,16 @@ func TestDescribeConfigsMatchesKafka(t *testing.T) {
 	}
 	got := map[string][]Entry{
 		"static broker":       DescribeBroker(static, elr, nil),
-		"static plain":        DescribeTopic(static, elr, nil, nil),
-		"static custom":       DescribeTopic(static, elr, nil, custom),
+		"static plain":        DescribeTopic(static, "t", elr, nil, nil),
+		"static custom":       DescribeTopic(static, "t", elr, nil, custom),
 		"static group":        DescribeGroup(static, elr, nil, group),
 		"static groupPlain":   DescribeGroup(static, elr, nil, nil),
 		"static metrics":      DescribeClientMetrics(metrics),
 		"static metricsPlain": DescribeClientMetrics(nil),
 		"static default":      DescribeBrokerDefaults(static, elr),
 		"dynamic broker":      DescribeBroker(static, dynDefault, dynBroker),
-		"dynamic plain":       DescribeTopic(static, dynDefault, dynBroker, nil),
-		"dynamic custom":      DescribeTopic(static, dynDefault, dynBroker, custom),
+		"dynamic plain":       DescribeTopic(static, "t", dynDefault, dynBroker, nil),
+		"dynamic custom":      DescribeTopic(static, "t", dynDefault, dynBroker, custom),
 		"dynamic group":       DescribeGroup(static, dynDefault, dynBroker, group),
 		"dynamic default":     DescribeBrokerDefaults(static, dynDefault),
 	}
@@ -139,4 +141,26 @@ func render(entries []Entry) []string {
 		}
 	}
 	return lines
+}
+
+func TestRemoteLogMetadataTopicKeepsAllRecords(t *testing.T) {
+	static, _, err := Load(Sources{Overrides: []string{"moldau.store.url=/store"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	limit := func(key string) map[string]string { return map[string]string{key: "1000"} }
+	for name, test := range map[string]struct {
+		dynDefault, own map[string]string
+		overridden      bool
+	}{
+		"no limit":             {},
+		"limit on the topic":   {own: limit("retention.bytes"), overridden: true},
+		"limit on the cluster": {dynDefault: limit("log.retention.bytes"), overridden: true},
+	} {
+		entries := DescribeTopic(static, kafka.RemoteLogMetadataTopic, test.dynDefault, nil, test.own)
+		e := entries[slices.IndexFunc(entries, func(e Entry) bool { return e.Name == "retention.bytes" })]
+		if *e.Value != "-1" || (e.Source == sourceTopic) != test.overridden {
+			t.Errorf("%s: retention.bytes is %s, from %v", name, *e.Value, e.Source)
+		}
+	}
 }

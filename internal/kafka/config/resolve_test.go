@@ -170,6 +170,6 @@ func TestResolveBrokerToleratesArbitraryValues(t *testing.T) {
 			t.Errorf("%+v", b)
 		}
 		DescribeBroker(s, dynDefault, dynBroker)
-		DescribeTopic(s, dynDefault, dynBroker, dynDefault)
+		DescribeTopic(s, "t", dynDefault, dynBroker, dynDefault)
 	})
 }

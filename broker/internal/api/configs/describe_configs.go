@@ -165,7 +165,7 @@ func (h *Handlers) describe(image *metadata.Image, resource metadata.ConfigResou
 	own := image.Config(resource)
 	switch {
 	case resource.Type == metadata.ResourceTopic:
-		return config.DescribeTopic(h.Config, cluster, node, h.Config.Broker.OverridesOf(resource.Name, own))
+		return config.DescribeTopic(h.Config, resource.Name, cluster, node, own)
 	case resource.Type == metadata.ResourceBroker && resource.Name == "":
 		return config.DescribeBrokerDefaults(h.Config, cluster)
 	case resource.Type == metadata.ResourceBroker:

@@ -109,7 +109,7 @@ func (c *Core) createTopic(
 	resp.TopicID = id
 	resp.NumPartitions = int32(len(assignments))
 	resp.ReplicationFactor = int16(len(assignments[0].replicas))
-	resp.Configs = c.effectiveTopicConfigs(configs)
+	resp.Configs = c.effectiveTopicConfigs(t.Topic, configs)
 	return records, nil
 }
 
@@ -334,14 +334,14 @@ func (c *Core) checkAssignment(replicas []kafka.NodeID, replicationFactor int, e
 
 // effectiveTopicConfigs returns all configs, including defaults, of a topic that is created with the given config
 // records.
-func (c *Core) effectiveTopicConfigs(records []metadata.Record) []kmsg.CreateTopicsResponseTopicConfig {
+func (c *Core) effectiveTopicConfigs(name string, records []metadata.Record) []kmsg.CreateTopicsResponseTopicConfig {
 	explicit := map[string]string{}
 	for _, record := range records {
 		if r, ok := record.(*metadata.ConfigRecord); ok {
 			explicit[r.Name] = *r.Value
 		}
 	}
-	entries := config.DescribeTopic(c.options.Config, c.image.Config(clusterResource),
+	entries := config.DescribeTopic(c.options.Config, name, c.image.Config(clusterResource),
 		c.image.Config(brokerResource(c.options.NodeID)), explicit)
 	slices.SortFunc(entries, func(a, b config.Entry) int { return cmp.Compare(a.Name, b.Name) })
 	described := make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(entries))
