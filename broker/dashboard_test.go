@@ -24,7 +24,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 		"moldau.store.url="+t.TempDir(), "remote.log.manager.task.interval.ms=20",
 		"rlmm.config.remote.log.metadata.topic.num.partitions=1")...)
 	n.createTopic("events", 1, offloadedTopic())
-	n.produce("events", 0, 10_000, smallBatches...)
+	n.produce("events", 0, 10_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	n.consume("events", 10_000)
 	if err := commitOnceLoaded(t.Context(), n.admin(), offsetsOf("events", 5)); err != nil {

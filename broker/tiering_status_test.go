@@ -22,7 +22,7 @@ func TestStatusAndMetricsDescribeTheTier(t *testing.T) {
 	n := startTieredNode(t, store, "moldau.http.listener=localhost:0", "moldau.metrics.max.topics=1")
 	for _, topic := range []string{"events", "omitted"} {
 		n.createTopic(topic, 1, offloadedTopic())
-		n.produce(topic, 0, count, smallBatches...)
+		n.produce(topic, 0, count, smallBatches()...)
 		n.awaitOffloaded(topic)
 	}
 	n.consume("events", count)

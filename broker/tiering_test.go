@@ -61,8 +61,11 @@ func offloadedTopic(pairs ...string) map[string]*string {
 	return configs
 }
 
-// smallBatches makes a producer write many batches per segment.
-var smallBatches = []kgo.Opt{kgo.ProducerBatchMaxBytes(4000), kgo.ProducerBatchCompression(kgo.NoCompression())}
+// smallBatches returns options that make a producer write many batches per segment. Parallel tests cannot share them,
+// because franz-go writes to the list of codecs.
+func smallBatches() []kgo.Opt {
+	return []kgo.Opt{kgo.ProducerBatchMaxBytes(4000), kgo.ProducerBatchCompression(kgo.NoCompression())}
+}
 
 func (n *testNode) firstLog(topic string) *storage.Log {
 	n.t.Helper()
@@ -142,7 +145,7 @@ func TestOffloadedRecordsAreServedAfterRestart(t *testing.T) {
 	store := memstore.New()
 	n := startTieredNode(t, store)
 	n.createTopic("events", 1, offloadedTopic())
-	n.produce("events", 0, count, smallBatches...)
+	n.produce("events", 0, count, smallBatches()...)
 	n.awaitOffloaded("events")
 	local := int64(n.firstLog("events").LocalLogStartOffset())
 	for range 2 {
@@ -178,7 +181,7 @@ func TestTimestampsAreFoundInTheTier(t *testing.T) {
 		}
 	}
 	records[3333].Timestamp = base.Add(time.Minute)
-	if err := n.client(smallBatches...).ProduceSync(t.Context(), records...).FirstErr(); err != nil {
+	if err := n.client(smallBatches()...).ProduceSync(t.Context(), records...).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	n.awaitOffloaded("events")
@@ -216,8 +219,8 @@ func TestAbortedRecordsInTheTierAreHidden(t *testing.T) {
 	t.Parallel()
 	n := startTieredNode(t, memstore.New())
 	n.createTopic("payments", 1, offloadedTopic())
-	long := n.client(append(smallBatches, kgo.TransactionalID("long"))...)
-	short := n.client(append(smallBatches, kgo.TransactionalID("short"))...)
+	long := n.client(append(smallBatches(), kgo.TransactionalID("long"))...)
+	short := n.client(append(smallBatches(), kgo.TransactionalID("short"))...)
 	transact(t, long, "payments", "aborted", 100) // Its marker stays on disk.
 	for range 4 {
 		transact(t, short, "payments", "aborted", 1000)
@@ -260,7 +263,7 @@ func TestShareGroupStartsAtATimestampInTheTier(t *testing.T) {
 	t.Parallel()
 	n := startTieredNode(t, memstore.New())
 	n.createTopic("events", 1, offloadedTopic())
-	n.produce("events", 0, 20_000, smallBatches...)
+	n.produce("events", 0, 20_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	n.alterGroup("workers", "share.auto.offset.reset", "by_duration:PT1H")
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -299,7 +302,7 @@ func TestNewFollowerStartsFromTheTierAndTakesOver(t *testing.T) {
 	idle := c.client(kgo.TransactionalID("idle"))
 	transact(t, idle, "events", "aborted", 1)
 	endTransaction(t, idle, kgo.TryAbort)
-	c.nodes[0].produce("events", 0, count, smallBatches...)
+	c.nodes[0].produce("events", 0, count, smallBatches()...)
 	c.nodes[0].awaitOffloaded("events")
 	before := c.nodes[0].firstLog("events").ActiveProducers()
 	move(2)
@@ -341,7 +344,7 @@ func TestRemoteSegmentsAreDeleted(t *testing.T) {
 		},
 	} {
 		n.createTopic(topic, 1, offloadedTopic())
-		n.produce(topic, 0, 20_000, smallBatches...)
+		n.produce(topic, 0, 20_000, smallBatches()...)
 		n.awaitOffloaded(topic)
 		log := n.firstLog(topic)
 		if err := remove(topic); err != nil {
@@ -361,12 +364,12 @@ func TestHangingStoreDelaysOnlyRemoteReads(t *testing.T) {
 	store := memstore.New()
 	n := startTieredNode(t, store, "moldau.store.timeout.ms=200")
 	n.createTopic("events", 1, offloadedTopic())
-	n.produce("events", 0, 20_000, smallBatches...)
+	n.produce("events", 0, 20_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	store.SetFaults(memstore.Faults{Inject: memstore.Always(memstore.Hang)})
 	n.restart()
 	local := n.firstLog("events").LocalLogStartOffset()
-	n.produce("events", 20_000, 20_000, smallBatches...)
+	n.produce("events", 20_000, 20_000, smallBatches()...)
 	n.consume("events", 40_000-int(local), kgo.ConsumeResetOffset(kgo.NewOffset().At(int64(local))))
 	eventually(t, "the status shows the outage", func() bool {
 		status := n.storeStatus()
@@ -410,7 +413,7 @@ func TestFailedUploadsLeaveNothingBehind(t *testing.T) {
 		return <-failures
 	}})
 	n.createTopic("events", 1, offloadedTopic())
-	n.produce("events", 0, 20_000, smallBatches...)
+	n.produce("events", 0, 20_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	status := n.checkStore(storetag.CheckArgs{Verify: true})
 	segments, objects := status.Partitions[0].RemoteSegments, objectsOf(store, "events", "")
@@ -437,7 +440,7 @@ func TestDamagedObjectsAreReportedAndNotServed(t *testing.T) {
 	store := memstore.New()
 	n := startTieredNode(t, store)
 	n.createTopic("events", 1, offloadedTopic())
-	n.produce("events", 0, 40_000, smallBatches...)
+	n.produce("events", 0, 40_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	logs := objectsOf(store, "events", ".log")
 	store.Damage(logs[0], 100_000)
@@ -497,7 +500,7 @@ func TestBrokerWithOffloadedRecordsNeedsItsStore(t *testing.T) {
 	t.Parallel()
 	n := startTieredNode(t, memstore.New())
 	n.createTopic("events", 1, offloadedTopic())
-	n.produce("events", 0, 20_000, smallBatches...)
+	n.produce("events", 0, 20_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	if _, err := n.admin().DeleteTopic(t.Context(),
 		kafka.RemoteLogMetadataTopic); !errors.Is(err, kerr.PolicyViolation) {
@@ -519,7 +522,7 @@ func TestTieredTopicIsCompacted(t *testing.T) {
 	n := startTieredNode(t, store)
 	n.createTopic("profiles", 1, offloadedTopic("cleanup.policy", "compact", "delete.retention.ms", "0",
 		"min.cleanable.dirty.ratio", "0.01", "internal.segment.bytes", "20000"))
-	producer, want := n.client(smallBatches...), map[string]string{}
+	producer, want := n.client(smallBatches()...), map[string]string{}
 	write := func(round, from, to int, isDelete bool) {
 		var records []*kgo.Record
 		for i := from; i < to; i++ {
@@ -576,7 +579,7 @@ func TestCompactedSegmentIsReadableAfterItsFirstEpochWasDeleted(t *testing.T) {
 				records[i].Key = []byte("25") // Compaction must rewrite the first segment.
 			}
 		}
-		if err := n.client(smallBatches...).ProduceSync(t.Context(), records...).FirstErr(); err != nil {
+		if err := n.client(smallBatches()...).ProduceSync(t.Context(), records...).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -605,14 +608,14 @@ func TestEmptiedStoreReceivesNoOnlyCopy(t *testing.T) {
 	store := memstore.New()
 	n := startTieredNode(t, store)
 	n.createTopic("events", 1, offloadedTopic())
-	n.produce("events", 0, 20_000, smallBatches...)
+	n.produce("events", 0, 20_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	local, objects := n.firstLog("events").LocalLogStartOffset(), map[string][]byte{}
 	for _, key := range store.Keys() {
 		objects[key], _ = store.Get(key)
 		store.Remove(key)
 	}
-	n.produce("events", 20_000, 20_000, smallBatches...)
+	n.produce("events", 20_000, 20_000, smallBatches()...)
 	eventually(t, "the upload fails", func() bool {
 		return strings.Contains(n.storeStatus().Partitions[0].Error, "is not the store")
 	})
