@@ -19,7 +19,8 @@ type placer struct {
 	racks    []*rack
 	total    int
 	unfenced int
-	// round counts the partitions that have been placed since the order of the brokers was last shuffled.
+	// round counts the partitions that have been placed. It must never repeat, because a brokerRing uses it to
+	// recognize a new partition. A ring that saw the same round twice would appear exhausted and be skipped.
 	round int
 	// offset is the index in racks of the rack that gets the first replica of the next partition.
 	offset int
@@ -143,11 +144,10 @@ func (p *placer) place(partitions, replicationFactor int) ([][]kafka.NodeID, err
 // placeOne places one partition. The replication factor must not exceed the number of brokers, and at least one broker
 // must be unfenced.
 func (p *placer) placeOne(replicationFactor int) []kafka.NodeID {
-	if p.round == p.unfenced && p.unfenced > 1 {
+	if p.round > 0 && p.round%p.unfenced == 0 && p.unfenced > 1 {
 		// Every unfenced broker has been chosen as a partition leader once. Shuffle the brokers, so that the next
 		// partitions do not get the same replica assignments.
 		p.shuffle()
-		p.round = 0
 	}
 	if p.offset == len(p.racks) {
 		p.offset = 0
