@@ -3,7 +3,6 @@ package membership
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -59,14 +58,14 @@ type Formation struct {
 	// Peers configures connections to controllers.
 	Peers peer.Options
 	// Serve accepts connections on the controller listener until ctx is done, and then closes the listener. wrap is a
-	// middleware. Serve must call it with a handler that serves ApiVersions, and pass all requests to the returned
-	// handler.
+	// middleware. Serve must call it once, after the listener is open, with a handler that serves ApiVersions. It must
+	// pass all requests to the returned handler.
 	Serve  func(ctx context.Context, wrap func(network.Handler) network.Handler) error
 	Logger *slog.Logger
 
-	began    time.Time
-	contacts contacts
-	waiting  atomic.Pointer[waitReason]
+	listeningSince time.Time
+	contacts       contacts
+	waiting        atomic.Pointer[waitReason]
 }
 
 // Outcome tells a controller how to create its metadata log. The zero value creates a cluster of this controller alone,
@@ -122,23 +121,25 @@ func listeningTime(static *config.Static) time.Duration {
 // Run waits without a time limit until the controller can join or create a cluster. It writes nothing to disk. It
 // returns an error if ctx ends, or if the node's settings or directories contradict the cluster that it has found.
 func (f *Formation) Run(ctx context.Context) (outcome Outcome, err error) {
-	f.began = time.Now()
 	f.Logger.Info("This controller has no metadata log, and looks for an existing cluster")
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
+	listening := make(chan struct{})
 	g.Go(func() error {
-		err := f.Serve(ctx, func(apiVersions network.Handler) network.Handler {
+		return f.Serve(ctx, func(apiVersions network.Handler) network.Handler {
+			f.listeningSince = time.Now()
+			close(listening)
 			return candidateHandler{formation: f, apiVersions: apiVersions}
 		})
-		if errors.Is(err, context.Canceled) {
-			// The outcome can be known before the listener is open. The other goroutine reports a cancellation by the
-			// caller.
-			return nil
-		}
-		return err
 	})
 	g.Go(func() (err error) {
+		// The nodes of an existing cluster cannot connect before the listener is open, so silence proves nothing yet.
+		select {
+		case <-listening:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 		if len(f.Static.Broker.Voters) > 0 {
 			err = f.awaitSilence(ctx)
 		} else {
@@ -252,7 +253,7 @@ func (f *Formation) state(now time.Time) probe.State {
 }
 
 func (f *Formation) hasListened(now time.Time) bool {
-	return now.Sub(f.began) >= listeningTime(f.Static)
+	return now.Sub(f.listeningSince) >= listeningTime(f.Static)
 }
 
 func lostMetadataError(c contact) error {

@@ -6,8 +6,11 @@ import (
 	"log/slog"
 	"syscall"
 	"testing"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -35,36 +38,52 @@ func TestDevelopmentNodesDoNotWaitForAnExistingCluster(t *testing.T) {
 	}
 }
 
-// runFormation runs the formation of a static quorum with one voter. open stands for opening the controller listener.
-func runFormation(t *testing.T, open func(context.Context) error) error {
+// runFormation runs the formation of a static quorum with one voter on host. open stands for opening the controller
+// listener.
+func runFormation(t *testing.T, host string, open func(context.Context) error) error {
 	t.Helper()
 	static, _, err := config.Load(config.Sources{
-		Overrides: []string{"node.id=1", "controller.quorum.voters=1@localhost:9093"},
+		Overrides: []string{"node.id=1", "controller.quorum.voters=1@" + host + ":9093"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := Formation{
 		Static: static,
-		Serve:  func(ctx context.Context, _ func(network.Handler) network.Handler) error { return open(ctx) },
+		Serve: func(ctx context.Context, wrap func(network.Handler) network.Handler) error {
+			if err := open(ctx); err != nil {
+				return err
+			}
+			wrap(nil)
+			<-ctx.Done()
+			return nil
+		},
 		Logger: slog.New(slog.DiscardHandler),
 	}
 	_, err = f.Run(t.Context())
 	return err
 }
 
-func TestFormationMayFinishBeforeTheListenerIsOpen(t *testing.T) {
-	err := runFormation(t, func(ctx context.Context) error {
-		<-ctx.Done()
-		return ctx.Err()
-	})
-	if err != nil {
-		t.Errorf("Run returned %v, want no error", err)
+// The listener opens late if the lookup of its host name is slow. Until then, no node of an existing cluster can make
+// itself known.
+func TestListeningTimeStartsWhenTheListenerIsOpen(t *testing.T) {
+	const lookupTime = 5 * time.Second
+	for host, want := range map[string]time.Duration{
+		"localhost":         lookupTime,
+		"kafka.example.com": lookupTime + reconnectTime,
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			start := time.Now()
+			err := runFormation(t, host, func(ctx context.Context) error { return pause.For(ctx, lookupTime) })
+			if got := time.Since(start); err != nil || got != want {
+				t.Errorf("on %s, Run returned %v after %v, want no error after %v", host, err, got, want)
+			}
+		})
 	}
 }
 
 func TestFormationFailsIfTheListenerCannotBeOpened(t *testing.T) {
-	err := runFormation(t, func(context.Context) error { return syscall.EADDRINUSE })
+	err := runFormation(t, "localhost", func(context.Context) error { return syscall.EADDRINUSE })
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		t.Errorf("Run returned %v, want %v", err, syscall.EADDRINUSE)
 	}
