@@ -35,6 +35,7 @@ func (cl *Client) awaitTopics(
 	for {
 		details, err := cl.kadm.ListTopicsWithInternal(ctx, topics...)
 		if err == nil && done(details) {
+			cl.awaitLaggingBrokers(ctx)
 			return nil
 		}
 		if errors.As(err, new(*kadm.AuthError)) { // The user may change the topics but not describe them.
@@ -101,7 +102,7 @@ func awaitAllBrokers[T any](
 	wg.Wait()
 }
 
-// metadataLagTimeout limits how long AwaitMetadata waits for a broker that lags or does not respond.
+// metadataLagTimeout limits how long an operation waits for a broker that lags or does not respond.
 const metadataLagTimeout = 3 * time.Second
 
 // AwaitMetadata waits for up to three seconds until the brokers have applied all committed metadata changes. Callers
@@ -114,10 +115,33 @@ func (cl *Client) AwaitMetadata(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	// A broker reports the offset of its last applied metadata record as the epoch of its features.
-	awaitAllBrokers(ctx, cl, ReadAPIVersions, func(resp *kmsg.ApiVersionsResponse) bool {
-		return resp.FinalizedFeaturesEpoch >= q.HighWatermark-1
+	awaitAllBrokers(ctx, cl, readMetadataOffset, func(offset int64) bool { return offset >= q.HighWatermark-1 })
+}
+
+// awaitLaggingBrokers waits for up to three seconds until all brokers have applied the metadata changes that any one of
+// them has applied. Unlike AwaitMetadata, it needs no permission.
+func (cl *Client) awaitLaggingBrokers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, metadataLagTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var newest int64
+	awaitAllBrokers(ctx, cl, readMetadataOffset, func(offset int64) bool {
+		mu.Lock()
+		defer mu.Unlock()
+		newest = max(newest, offset)
+		return true
 	})
+	awaitAllBrokers(ctx, cl, readMetadataOffset, func(offset int64) bool { return offset >= newest })
+}
+
+// readMetadataOffset returns the offset of the last metadata record that a broker has applied. The broker reports it as
+// the epoch of its features.
+func readMetadataOffset(ctx context.Context, broker kmsg.Requestor) (int64, error) {
+	resp, err := ReadAPIVersions(ctx, broker)
+	if err != nil {
+		return 0, err
+	}
+	return resp.FinalizedFeaturesEpoch, nil
 }
 
 // retryCoordinator repeats f while it fails because the coordinator is not ready. That happens when the first group

@@ -250,6 +250,27 @@ func TestOperationsBypassTheMetadataCache(t *testing.T) {
 	}
 }
 
+// A broker lags only for a moment, so the test creates many topics.
+func TestAllBrokersKnowACreatedTopic(t *testing.T) {
+	t.Parallel()
+	cluster := moldautest.StartCluster(t, 3)
+	cl := New(cluster.Client(), Options{})
+	for i := range 30 {
+		topic := fmt.Sprint("t", i)
+		_, err := cl.CreateTopics(t.Context(), newTopics(topic))
+		mustSucceed(t, err)
+		req := kmsg.NewPtrMetadataRequest()
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+		for _, broker := range cluster.Brokers() {
+			resp, err := req.RequestWith(t.Context(), cl.kgo.Broker(broker.ID()))
+			mustSucceed(t, err)
+			if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
+				t.Fatalf("broker %d does not know topic %s: %v", broker.ID(), topic, err)
+			}
+		}
+	}
+}
+
 func TestWaitingOperationReportsProgress(t *testing.T) {
 	t.Parallel()
 	var statuses []string

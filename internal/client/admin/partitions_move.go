@@ -101,7 +101,7 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 	for at, err := range errs {
 		failed.add(err, "elect the leader of %s-%d", at.topic, at.partition)
 	}
-	// Otherwise the next command could plan a move from the old replicas.
+	// Wait until all brokers know the new replicas. Otherwise the next command could plan a move from the old ones.
 	cl.AwaitMetadata(ctx)
 	return failed, err
 }
