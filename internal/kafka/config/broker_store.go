@@ -184,7 +184,8 @@ func (b *Broker) OverridesOf(topic string, own map[string]string) map[string]str
 	}
 	if topic == kafka.RemoteLogMetadataTopic {
 		overrides["cleanup.policy"], overrides["retention.ms"] = "delete", "-1"
-		// Kafka creates the topic without this override, so clients see it only if it has an effect.
+		// Kafka does not set retention.bytes on this topic. To match Kafka, add the override only if a size limit would
+		// otherwise apply.
 		if resolved.RetentionBytes != -1 {
 			overrides["retention.bytes"] = "-1"
 		}

@@ -19,8 +19,8 @@ type placer struct {
 	racks    []*rack
 	total    int
 	unfenced int
-	// round counts the partitions that have been placed. It must never repeat, because a brokerRing uses it to
-	// recognize a new partition. A ring that saw the same round twice would appear exhausted and be skipped.
+	// round counts the partitions that have been placed. It is never reset, because a brokerRing restarts only if
+	// the round differs from the one in which the ring was last used.
 	round int
 	// offset is the index in racks of the rack that gets the first replica of the next partition.
 	offset int

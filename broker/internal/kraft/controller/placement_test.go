@@ -10,7 +10,7 @@ import (
 )
 
 // The number of partitions is a multiple of the number of brokers, and spans several shuffles.
-func TestPlacementGivesEveryBrokerAnEqualShare(t *testing.T) {
+func TestPlacementIsEvenAcrossBrokers(t *testing.T) {
 	const leadersPerBroker = 4
 	for _, racks := range []string{"- - -", "- - - - -", "a b", "a b c", "a b c d", "a b c d e"} {
 		image := newModel(t, racks).core.Image()
