@@ -19,8 +19,8 @@ type placer struct {
 	racks    []*rack
 	total    int
 	unfenced int
-	// round counts the partitions that have been placed. It is never reset, because a brokerRing restarts only if
-	// the round differs from the one in which the ring was last used.
+	// round counts the partitions that have been placed. It must never repeat a value. A brokerRing that sees the
+	// same round again assumes that the partition is the same, and skips the brokers that it has already returned.
 	round int
 	// offset is the index in racks of the rack that gets the first replica of the next partition.
 	offset int

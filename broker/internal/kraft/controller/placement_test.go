@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The number of partitions is a multiple of the number of brokers, and spans several shuffles.
+// The number of partitions is a multiple of the number of brokers, and is large enough to cause several shuffles.
 func TestPlacementIsEvenAcrossBrokers(t *testing.T) {
 	const leadersPerBroker = 4
 	for _, racks := range []string{"- - -", "- - - - -", "a b", "a b c", "a b c d", "a b c d e"} {

@@ -134,7 +134,7 @@ func (f *Formation) Run(ctx context.Context) (outcome Outcome, err error) {
 		})
 	})
 	g.Go(func() (err error) {
-		// The nodes of an existing cluster cannot connect before the listener is open, so silence proves nothing yet.
+		// The listening time starts when the listener is open. Before that, no node of an existing cluster can connect.
 		select {
 		case <-listening:
 		case <-ctx.Done():

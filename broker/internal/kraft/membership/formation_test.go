@@ -64,8 +64,8 @@ func runFormation(t *testing.T, host string, open func(context.Context) error) e
 	return err
 }
 
-// The listener opens late if the lookup of its host name is slow. Until then, no node of an existing cluster can make
-// itself known.
+// The listener opens late if the lookup of its host name is slow. Until then, no node of an existing cluster can
+// connect.
 func TestListeningTimeStartsWhenTheListenerIsOpen(t *testing.T) {
 	const lookupTime = 5 * time.Second
 	for host, want := range map[string]time.Duration{
