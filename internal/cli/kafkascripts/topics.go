@@ -234,7 +234,6 @@ func createTopic(ctx context.Context, in *invocation) error {
 	}
 	results, err := c.admin.CreateTopics(ctx, req)
 	if err == nil && results[0].Status == admin.StatusCreated {
-		c.awaitMetadata(ctx)
 		in.printf("Created topic %s.\n", name)
 	}
 	return err

@@ -107,31 +107,50 @@ const metadataLagTimeout = 3 * time.Second
 
 // AwaitMetadata waits for up to three seconds until the brokers have applied all committed metadata changes. Callers
 // that send their own requests use it to make a change visible to the next command. It does not wait if the user may
-// not describe the quorum.
+// not describe the quorum, or if an earlier wait of this Client has timed out.
 func (cl *Client) AwaitMetadata(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, metadataLagTimeout)
-	defer cancel()
-	q, err := cl.requestQuorum(ctx)
-	if err != nil {
-		return
-	}
-	awaitAllBrokers(ctx, cl, readMetadataOffset, func(offset int64) bool { return offset >= q.HighWatermark-1 })
+	cl.awaitMetadataOffset(ctx, func(ctx context.Context) int64 {
+		q, err := cl.requestQuorum(ctx)
+		if err != nil {
+			return noMetadataOffset
+		}
+		return q.HighWatermark - 1
+	})
 }
 
-// awaitLaggingBrokers waits for up to three seconds until all brokers have applied the metadata changes that any one of
-// them has applied. Unlike AwaitMetadata, it needs no permission.
+// awaitLaggingBrokers reads the metadata offset of every broker, and then waits until all have reached the highest one.
+// It has the same time limit as AwaitMetadata, but needs no permission.
 func (cl *Client) awaitLaggingBrokers(ctx context.Context) {
+	cl.awaitMetadataOffset(ctx, func(ctx context.Context) int64 {
+		var mu sync.Mutex
+		highest := noMetadataOffset
+		awaitAllBrokers(ctx, cl, readMetadataOffset, func(offset int64) bool {
+			mu.Lock()
+			defer mu.Unlock()
+			highest = max(highest, offset)
+			return true
+		})
+		return highest
+	})
+}
+
+// noMetadataOffset stands for an unknown metadata offset. Brokers without KRaft report it.
+const noMetadataOffset int64 = -1
+
+// awaitMetadataOffset waits until all brokers have applied the metadata up to the offset that target returns. After one
+// timeout, the Client no longer waits, so that a slow broker delays a series of operations only once.
+func (cl *Client) awaitMetadataOffset(ctx context.Context, target func(context.Context) int64) {
+	if cl.metadataWaitTimedOut.Load() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, metadataLagTimeout)
 	defer cancel()
-	var mu sync.Mutex
-	var newest int64
-	awaitAllBrokers(ctx, cl, readMetadataOffset, func(offset int64) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		newest = max(newest, offset)
-		return true
-	})
-	awaitAllBrokers(ctx, cl, readMetadataOffset, func(offset int64) bool { return offset >= newest })
+	if want := target(ctx); want > noMetadataOffset {
+		awaitAllBrokers(ctx, cl, readMetadataOffset, func(offset int64) bool { return offset >= want })
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		cl.metadataWaitTimedOut.Store(true)
+	}
 }
 
 // readMetadataOffset returns the offset of the last metadata record that a broker has applied. The broker reports it as

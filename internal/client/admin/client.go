@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -46,6 +47,8 @@ type Client struct {
 	kgo  *kgo.Client
 	kadm uncachedClient
 	opts Options
+
+	metadataWaitTimedOut atomic.Bool // See awaitMetadataOffset.
 }
 
 // New returns a Client that sends its requests through kafkaClient, and therefore acts as that client's user. The

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/moldautest"
@@ -269,6 +270,24 @@ func TestAllBrokersKnowACreatedTopic(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestSlowBrokerDelaysASeriesOfOperationsOnce(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		broker, cl := start(t, moldautest.WithVirtualNetwork())
+		// Delay the requests for the metadata offset, but not those that franz-go sends on a new connection.
+		slow := broker.Inject(moldautest.Fault{Delay: 2 * metadataLagTimeout, Match: func(req kmsg.Request) bool {
+			return req.(*kmsg.ApiVersionsRequest).ClientSoftwareName == "moldau"
+		}}, "ApiVersions")
+		for _, topic := range []string{"a", "b", "c"} {
+			_, err := cl.CreateTopics(t.Context(), newTopics(topic))
+			mustSucceed(t, err)
+		}
+		if got := slow.Hits(); got != 1 {
+			t.Errorf("the client asked the slow broker %d times, want once", got)
+		}
+	})
 }
 
 func TestWaitingOperationReportsProgress(t *testing.T) {

@@ -27,6 +27,17 @@ func (u uncachedClient) Metadata(ctx context.Context, topics ...string) (kadm.Me
 	for _, topic := range topics {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
 	}
+	return u.requestMetadata(ctx, &req)
+}
+
+// ListBrokers returns the brokers, sorted by ID. Unlike kadm's method, it does not request the metadata of all topics.
+func (u uncachedClient) ListBrokers(ctx context.Context) (kadm.BrokerDetails, error) {
+	// A nil list would request all topics.
+	m, err := u.requestMetadata(ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
+	return m.Brokers, err
+}
+
+func (u uncachedClient) requestMetadata(ctx context.Context, req *kmsg.MetadataRequest) (kadm.Metadata, error) {
 	resp, err := req.RequestWith(ctx, u.cluster)
 	if err != nil {
 		return kadm.Metadata{}, err
