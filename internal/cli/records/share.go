@@ -118,7 +118,8 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 	quiet := &idleTracker{last: time.Now()}
 	var ackErr atomic.Pointer[error]
 	// The broker increments the delivery count of every record that the client acquires. So disable prefetching, and
-	// acquire no more records than the user requested with -n.
+	// acquire no more records than the user requested with -n. franz-go may still start one more fetch while a poll is
+	// returning. Close releases those records.
 	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(),
 		kgo.ShareMaxRecords(int32(min(cmp.Or(c.number, shareMaxRecords), shareMaxRecords))),
 		kgo.FetchMaxWait(shareMaxWait), kgo.WithHooks(quiet),
