@@ -57,8 +57,15 @@ func TestNextRequestWaitsWhileClientDoesNotReadResponse(t *testing.T) {
 			}
 			other.expect(id, "other")
 		}
-		if n := runtime.NumGoroutine() - begin; n > clients/2 && w.pollers != nil {
-			t.Errorf("%d goroutines for %d clients that do not read", n, clients)
+		// A goroutine that has handed off the epoll loop exits only after it has finished its write.
+		for deadline := time.Now().Add(10 * time.Second); w.pollers != nil; runtime.Gosched() {
+			n := runtime.NumGoroutine() - begin
+			if n <= clients/2 {
+				break
+			}
+			if time.Now().After(deadline) {
+				t.Fatalf("%d goroutines for %d clients that do not read", n, clients)
+			}
 		}
 		var reading sync.WaitGroup
 		for _, c := range slow {

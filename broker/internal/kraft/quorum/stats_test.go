@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
@@ -26,6 +27,7 @@ func TestStatsMatchRoleOfEachNode(t *testing.T) {
 		time.Sleep(time.Minute)
 		votes := 0
 		for _, v := range simVoters() {
+			synctest.Wait() // A periodic commit may be due at this very instant.
 			q := n.node(v.ID)
 			s := q.Stats()
 			if s.Vote == leader.o.NodeID {
