@@ -26,6 +26,13 @@ var permissions = map[httpstore.Operation]string{
 // any response with the status 404, such as that of a proxy, but leaves XMLName empty then.
 func isMissingKey(r minio.ErrorResponse) bool { return r.Code == "NoSuchKey" && r.XMLName.Local != "" }
 
+// mayBeTransientDenial reports whether a denied write may succeed if it is repeated. MinIO sometimes denies a permitted
+// write while other objects with the same prefix are being deleted.
+func mayBeTransientDenial(err error) bool {
+	r := minio.ToErrorResponse(err)
+	return r.Code == "AccessDenied" && r.Server == "MinIO"
+}
+
 func (s *service) Explain(operation httpstore.Operation, err error) *httpstore.Error {
 	r, ok := errors.AsType[minio.ErrorResponse](err)
 	if !ok {

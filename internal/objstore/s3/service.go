@@ -8,12 +8,17 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/objstore/httpstore"
 )
+
+// deniedWriteDelay is the delay before a write is repeated after a denial that may be transient.
+const deniedWriteDelay = 20 * time.Millisecond
 
 // service implements httpstore.Service. Each method calls keys.ensure before it uses the client.
 type service struct {
@@ -69,8 +74,16 @@ func (s *service) Put(ctx context.Context, name string, body httpstore.Body, ove
 		options.StorageClass = s.storageClass
 		options.SetMatchETagExcept("*")
 	}
-	_, err := s.client.PutObject(ctx, s.bucket, name, body, body.Size(), checksum(body), "", options)
-	return err
+	for attempt := 1; ; attempt++ {
+		content := io.NewSectionReader(body, 0, body.Size())
+		_, err := s.client.PutObject(ctx, s.bucket, name, content, body.Size(), checksum(body), "", options)
+		if attempt == httpstore.MaxAttempts || !mayBeTransientDenial(err) {
+			return err
+		}
+		if err := pause.For(ctx, deniedWriteDelay); err != nil {
+			return err
+		}
+	}
 }
 
 func (s *service) Begin(ctx context.Context, name string, parts int) (httpstore.Upload, error) {
