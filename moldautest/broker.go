@@ -145,7 +145,7 @@ func (b *Broker) Restart() {
 // down.
 func (b *Broker) Kill() {
 	b.t.Helper()
-	b.crash(b.disk.detach)
+	b.crash(false)
 }
 
 // PowerFailure terminates the broker and discards all data that was not synced to disk. By default, Kafka rarely syncs
@@ -158,15 +158,22 @@ func (b *Broker) PowerFailure() {
 	if b.disk.mem == nil {
 		b.t.Fatal("moldautest: PowerFailure needs the data in memory; remove WithTempDir")
 	}
-	b.crash(b.disk.losePower)
+	b.crash(true)
 }
 
-// crash simulates a crash. It resets the broker's connections and calls cutDisk to block its disk access, so that the
-// shutdown that follows cannot respond to clients or write files.
-func (b *Broker) crash(cutDisk func()) {
+// crash simulates a crash. It cuts the broker off from its disk and from the network, so that the shutdown that follows
+// cannot respond to clients or write files. If losePower is set, it also discards the data that was not synced.
+//
+// File operations block while the connections are being reset, and fail afterwards. The broker can therefore neither
+// store its reaction to a lost connection nor report a disk error to a client.
+func (b *Broker) crash(losePower bool) {
 	b.stopWith(func(node *broker.Node, tracker *connTracker) {
+		releaseDisk := b.disk.detach()
 		tracker.resetAll()
-		cutDisk()
+		if losePower {
+			b.disk.dropUnsynced()
+		}
+		releaseDisk()
 		ctx, cancel := context.WithCancel(context.WithoutCancel(b.t.Context()))
 		cancel()
 		// Ignore the shutdown error, which is expected because the simulated crash has cut off the disk.

@@ -46,16 +46,20 @@ func (d *disk) fileSystem() vfs.FS {
 	return d.faulty
 }
 
-// detach makes all file operations fail until the broker is restarted. The data on the disk is kept.
-func (d *disk) detach() {
+// detach makes all file operations fail until the broker is restarted. The data on the disk is kept. The operations
+// block, and return their errors only after the caller has called release.
+func (d *disk) detach() (release func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	released := make(chan struct{})
+	// Set the hook before the fault, so that no operation fails without blocking first.
+	d.faulty.SetHook(func(faultfs.Op) { <-released })
 	d.faulty.Inject(faultfs.Fault{Err: errKilled})
+	return func() { close(released) }
 }
 
-// losePower detaches the disk and discards all data that was not synced.
-func (d *disk) losePower() {
-	d.detach()
+// dropUnsynced discards all data that was not synced. The disk must be detached.
+func (d *disk) dropUnsynced() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mem = d.mem.CrashClone(memfs.CrashOptions{})

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -233,4 +235,39 @@ func TestWantRecordsReportsOpenTransaction(t *testing.T) {
 			t.Errorf("unexpected failure message %q", r.failure())
 		}
 	})
+}
+
+// notifyingConn is a connection that calls onClose when it is closed.
+type notifyingConn struct {
+	net.Conn
+	onClose func()
+}
+
+func (c *notifyingConn) Close() error {
+	c.onClose()
+	return nil
+}
+
+// A broker that could still write would store its reaction to the lost connections, such as released record locks. A
+// broker that saw disk errors first would send them to its remaining clients.
+func TestCrashCutsOffDiskAndNetworkAtOnce(t *testing.T) {
+	for name, crash := range map[string]func(*Broker){"kill": (*Broker).Kill, "power": (*Broker).PowerFailure} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				b := Start(t, WithVirtualNetwork())
+				fsys, result := b.disk.fileSystem(), make(chan error, 1)
+				b.tracker.track(&notifyingConn{onClose: func() {
+					go func() { result <- fsys.MkdirAll("/after-the-crash", 0o755) }()
+					synctest.Wait()
+					if len(result) > 0 {
+						t.Error("a file operation returned while connections were being reset")
+					}
+				}})
+				crash(b)
+				if err := <-result; !errors.Is(err, errKilled) {
+					t.Errorf("the file operation returned %v, want %v", err, errKilled)
+				}
+			})
+		})
+	}
 }
