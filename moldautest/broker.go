@@ -164,8 +164,9 @@ func (b *Broker) PowerFailure() {
 // crash simulates a crash. It cuts the broker off from its disk and from the network, so that the shutdown that follows
 // cannot respond to clients or write files. If losePower is set, it also discards the data that was not synced.
 //
-// File operations block while the connections are being reset, and fail afterwards. The broker can therefore neither
-// store its reaction to a lost connection nor report a disk error to a client.
+// New file operations block while the connections are being reset, and fail afterwards. The broker therefore cannot
+// write state changes that a disconnect causes, such as released record locks. It also cannot send a disk error to a
+// client.
 func (b *Broker) crash(losePower bool) {
 	b.stopWith(func(node *broker.Node, tracker *connTracker) {
 		releaseDisk := b.disk.detach()

@@ -46,8 +46,8 @@ func (d *disk) fileSystem() vfs.FS {
 	return d.faulty
 }
 
-// detach makes all file operations fail until the broker is restarted. The data on the disk is kept. The operations
-// block, and return their errors only after the caller has called release.
+// detach blocks new file operations until the caller calls release. After that, they fail until the broker is
+// restarted. An operation that started before detach returned may still succeed. The data on the disk is kept.
 func (d *disk) detach() (release func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -248,13 +248,13 @@ func (c *notifyingConn) Close() error {
 	return nil
 }
 
-// A broker that could still write would store its reaction to the lost connections, such as released record locks. A
-// broker that saw disk errors first would send them to its remaining clients.
+// File operations must block while the connections are being reset, and fail afterwards. See Broker.crash.
 func TestCrashCutsOffDiskAndNetworkAtOnce(t *testing.T) {
 	for name, crash := range map[string]func(*Broker){"kill": (*Broker).Kill, "power": (*Broker).PowerFailure} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				b := Start(t, WithVirtualNetwork())
+				synctest.Wait() // A busy broker could wait for a mutex during the crash, which would block Wait below.
 				fsys, result := b.disk.fileSystem(), make(chan error, 1)
 				b.tracker.track(&notifyingConn{onClose: func() {
 					go func() { result <- fsys.MkdirAll("/after-the-crash", 0o755) }()
