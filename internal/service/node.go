@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/lake/source"
 )
 
 // Node holds the functions that a broker offers to the services inside it, beyond the Kafka protocol.
@@ -28,6 +29,8 @@ type Node struct {
 	// Relay passes a message to Host.HandleRelayed on another broker, and returns the response. It uses the
 	// inter-broker listener, so it needs no HTTP port and is as secure as other requests between brokers.
 	Relay func(ctx context.Context, to int32, message []byte) ([]byte, error)
+	// Tables gives access to the topics that have Iceberg tables. It is nil if the broker has no object store.
+	Tables source.Broker
 }
 
 // Action is an operation that a user wants to perform on a resource.

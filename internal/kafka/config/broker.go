@@ -66,8 +66,9 @@ type Broker struct {
 	LogSettings
 	CleanerSettings
 	ScrubSettings
-	Store  StoreSettings
-	Backup BackupSettings
+	Store   StoreSettings
+	Backup  BackupSettings
+	Iceberg IcebergSettings
 	GroupCoordinatorSettings
 	ShareSettings
 	TransactionSettings
@@ -141,6 +142,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		ScrubSettings:            scrubSettings(v),
 		Store:                    storeSettings(v, raw),
 		Backup:                   backupSettings(v, raw),
+		Iceberg:                  icebergSettings(v),
 		GroupCoordinatorSettings: groupCoordinatorSettings(v),
 		ShareSettings:            shareSettings(v),
 		TransactionSettings:      transactionSettings(v),

@@ -111,10 +111,10 @@ var (
 		sslKeys, saslKeys, oauthKeys, tokenKeys, remoteKeys,
 	).markUnsupported(func(l *unsupportedFeature) []string { return l.broker })
 	moldauDef = newDef(moldauKeys, restartKeys, balancerKeys, scrubKeys, objectStoreKeys, sslFileKeys,
-		backupKeys, httpKeys, auditKeys)
+		backupKeys, icebergKeys, httpKeys, auditKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
 	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
-	topicDef         = newDef(topicKeys, schemaKeys)
+	topicDef         = newDef(topicKeys, schemaKeys, icebergTopicKeys)
 	groupDef         = newDef(groupKeys).markUnsupported(func(l *unsupportedFeature) []string { return l.group })
 	clientMetricsDef = newDef(clientMetricsKeys)
 )

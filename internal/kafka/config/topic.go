@@ -52,6 +52,7 @@ type Topic struct {
 
 	Schemas SchemaValidation
 	Tier    TopicTier
+	Table   TopicTable
 }
 
 // Cleanup is a topic's cleanup policy. If neither field is set, records are retained forever.
@@ -165,6 +166,7 @@ func newTopic(v values) *Topic {
 		FollowerThrottledReplicas:   parseThrottledReplicas(v.list("follower.replication.throttled.replicas")),
 	}
 	t.Tier = topicTier(v, t.Cleanup)
+	t.Table = topicTable(v)
 	if v.text("message.timestamp.type") == LogAppendTime.String() {
 		t.TimestampType = LogAppendTime
 	}
