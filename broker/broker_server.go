@@ -32,6 +32,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/tables"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
@@ -57,6 +58,7 @@ type brokerServer struct {
 	// restorePoints and tier are nil without an object store.
 	restorePoints *restorepoint.Catalog
 	tier          *tiering.Manager
+	tables        *tables.Manager
 	shares        *share.Service
 	groups        *group.Service
 	// producerIDs allocates producer IDs for idempotent producers and for the transaction coordinator.
@@ -92,6 +94,7 @@ func startBrokerServer(ctx context.Context, s *sharedServer, m *metadataLayer) (
 		{recovering, b.openLogs},
 		{recovering, b.startReplicas},
 		{recovering, b.startTiering},
+		{recovering, b.startTables},
 		{loading, b.startCoordinators},
 		{loading, b.startCleaner},
 		{loading, b.startScrubber},
@@ -463,5 +466,6 @@ func (b *brokerServer) startHTTPServices(context.Context) error {
 		Logins:     s.logins,
 		Authorizer: s.authorizer,
 		Dial:       s.cfg.Dial,
+		Tables:     b.tableSource(),
 	})
 }

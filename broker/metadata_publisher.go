@@ -93,6 +93,7 @@ func (f *metadataPublisher) applyLocked(
 	if b.tier != nil {
 		b.tier.Follow(delta)
 	}
+	b.tables.Follow(delta, image)
 	b.shares.Follow(delta, image)
 	b.groups.Follow(delta, image)
 	b.transactions.Follow(delta, image)

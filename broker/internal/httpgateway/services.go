@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/security/certs"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/schema/validation"
 	"moldau.dev/moldau/internal/security/scram"
 	"moldau.dev/moldau/internal/service"
@@ -36,6 +37,8 @@ type Backend struct {
 	Authorizer *authorizer.Authorizer
 	// Dial opens connections to brokers. If it is nil, TCP is used.
 	Dial certs.Dial
+	// Tables is nil if the broker has no object store.
+	Tables source.Broker
 }
 
 // StartServices makes the HTTP services available. Some services are initialized lazily on their first request, and the
@@ -65,6 +68,7 @@ func (g *Gateway) StartServices(backend Backend) error {
 			Brokers:   backend.unfencedBrokers,
 			Authorize: backend.authorize,
 			Relay:     g.relay.send,
+			Tables:    backend.Tables,
 		},
 	})
 	g.host.Store(host)

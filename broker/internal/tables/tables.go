@@ -1,0 +1,183 @@
+// Package tables is the broker's side of Iceberg tables.
+//
+// It tells the table writer, which is in internal/lake, which topics have a table and which of their partitions this
+// broker leads. The writer reports its progress in return. Apache Kafka has no counterpart.
+package tables
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/lake/source"
+	"moldau.dev/moldau/internal/objstore"
+)
+
+// Options configures a Manager.
+type Options struct {
+	NodeID   kafka.NodeID
+	Replicas *replica.Manager
+	// Store and CheckWritable are nil if the broker has no object store. The Manager must then not be given to a writer.
+	Store         objstore.Store
+	CheckWritable func() error
+	Config        func() *config.Broker
+	TopicConfig   func(topic string) *config.Topic
+}
+
+// Manager tracks the topics that have a table. It implements source.Broker, and is safe for concurrent use.
+type Manager struct {
+	opts Options
+
+	mu     sync.Mutex // mu guards the fields below. It is never held during I/O.
+	tables map[string]*table
+	// names maps the ID of each topic in tables to its name.
+	names map[kafka.UUID]string
+	// changed is closed and replaced when a topic is added to tables or removed from it.
+	changed chan struct{}
+}
+
+// table is the state of a topic that has iceberg.enable=true.
+type table struct {
+	topicID kafka.UUID
+	config  config.TopicTable
+	// progress is nil until the writer has published it.
+	progress *source.Progress
+}
+
+// New returns a Manager that knows no topics yet.
+func New(o Options) *Manager {
+	return &Manager{
+		opts: o, tables: map[string]*table{}, names: map[kafka.UUID]string{}, changed: make(chan struct{}),
+	}
+}
+
+// Follow must be called with every change of the cluster metadata, after the settings and the replicas have applied it.
+// Its cost depends on the size of the change, and not on the number of topics.
+func (m *Manager) Follow(delta *metadata.Delta, image *metadata.Image) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	changed := false
+	for _, resource := range delta.Configs() {
+		if resource.Type == metadata.ResourceTopic {
+			changed = m.updateLocked(resource.Name, image) || changed
+		}
+	}
+	if len(m.tables) > 0 {
+		// A topic that is deleted and created again within one delta may have an unchanged configuration.
+		for _, change := range delta.Topics() {
+			if change.New == nil {
+				changed = m.updateLocked(change.Old.Name, image) || changed
+			}
+		}
+	}
+	if changed {
+		close(m.changed)
+		m.changed = make(chan struct{})
+	}
+}
+
+// updateLocked brings the state of a topic up to date, and reports whether it has added or removed a table.
+func (m *Manager) updateLocked(name string, image *metadata.Image) bool {
+	var settings config.TopicTable
+	topic, old := image.Topic(name), m.tables[name]
+	// The key has no default on the broker, so the configuration of most topics does not have to be resolved.
+	if topic != nil && image.TopicConfig(name)["iceberg.enable"] != "" {
+		settings = m.opts.TopicConfig(name).Table
+	}
+	if old != nil && settings.Enabled && old.topicID == topic.ID {
+		old.config = settings
+		return false
+	}
+	if old != nil {
+		delete(m.tables, name)
+		delete(m.names, old.topicID)
+	}
+	if settings.Enabled {
+		m.tables[name], m.names[topic.ID] = &table{topicID: topic.ID, config: settings}, name
+	}
+	return old != nil || settings.Enabled
+}
+
+// Store implements source.Broker.
+func (m *Manager) Store() objstore.Store { return m.opts.Store }
+
+// CheckWritable implements source.Broker.
+func (m *Manager) CheckWritable() error { return m.opts.CheckWritable() }
+
+// Settings implements source.Broker.
+func (m *Manager) Settings() config.IcebergSettings { return m.opts.Config().Iceberg }
+
+// Topics implements source.Broker.
+func (m *Manager) Topics() (names []string, changed <-chan struct{}) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Sorted(maps.Keys(m.tables)), m.changed
+}
+
+// lookUp returns a copy of the state of a table, and the metadata of its topic. The metadata is nil if there is no such
+// table.
+func (m *Manager) lookUp(name string) (table, *metadata.Topic) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if t := m.tables[name]; t != nil {
+		return *t, m.opts.Replicas.Image().TopicByID(t.topicID)
+	}
+	return table{}, nil
+}
+
+// Topic implements source.Broker.
+func (m *Manager) Topic(name string) (source.Topic, bool) {
+	t, topic := m.lookUp(name)
+	if topic == nil {
+		return source.Topic{}, false
+	}
+	result := source.Topic{Name: name, ID: topic.ID, Config: t.config}
+	for index, p := range topic.Partitions() {
+		if !p.HasReplica(m.opts.NodeID) {
+			continue
+		}
+		result.HasReplica = true
+		if led, ok := leadership(m.replica(topic, index)); ok {
+			result.Led = append(result.Led, led)
+		}
+	}
+	return result, true
+}
+
+// replica returns this broker's replica of a partition, or nil if it has none or the replica is offline.
+func (m *Manager) replica(topic *metadata.Topic, index int32) *replica.Replica {
+	r, err := m.opts.Replicas.Replica(kafka.TopicPartition{Topic: topic.Name, Partition: index})
+	if err != nil || r.TopicID() != topic.ID {
+		return nil
+	}
+	return r
+}
+
+// leadership describes a replica, which may be nil. It returns false unless the replica is a leader that serves reads.
+func leadership(r *replica.Replica) (source.Partition, bool) {
+	if r == nil {
+		return source.Partition{}, false
+	}
+	_, epoch, isLeader := r.Leadership()
+	if !isLeader || r.AwaitsRecovery() {
+		return source.Partition{}, false
+	}
+	log := r.Log()
+	return source.Partition{
+		Index: log.TopicPartition().Partition, LeaderEpoch: epoch,
+		Start: log.LogStartOffset(), Stable: log.LastStableOffset(),
+	}, true
+}
+
+// Publish implements source.Broker.
+func (m *Manager) Publish(topicID kafka.UUID, p source.Progress) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if name, ok := m.names[topicID]; ok {
+		m.tables[name].progress = &p
+	}
+}
