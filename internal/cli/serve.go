@@ -20,18 +20,25 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/console"
+	"moldau.dev/moldau/internal/service/iceberg"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/rest"
 )
 
-// services returns the HTTP services of the binary. A node hosts all of them, and each has a command that runs it
-// outside a node. To add a service, add its definition here, after the services that it calls.
+// services returns the HTTP services of the binary. A node hosts all of them. To add a service, add its definition
+// here, after the services that it calls.
 func services() service.Services {
 	return service.Services{
 		registry.Definition(),
 		rest.Definition(),
+		iceberg.Definition(),
 		console.Definition(),
 	}
+}
+
+// standaloneServices returns the services that have a command to run them outside a node.
+func standaloneServices() service.Services {
+	return slices.DeleteFunc(services(), func(d service.Definition) bool { return d.NeedsNode })
 }
 
 // standaloneService runs an HTTP service outside a node.
@@ -48,7 +55,7 @@ const maxStandaloneConnections = 2048
 
 func addServices(root *cobra.Command, env *cmdline.Env) {
 	addToGroup(root, groupData, schemas.New(env))
-	for _, d := range services() {
+	for _, d := range standaloneServices() {
 		addToGroup(root, groupNode, newService(env, d))
 	}
 }
@@ -103,7 +110,7 @@ func checkServiceOverrides(overrides []string) error {
 		"moldau.http.", "ssl.", "moldau.ssl.", "listener.name.http.", "config.providers",
 		"sasl.oauthbearer.sub.claim.name",
 	}
-	for _, d := range services() {
+	for _, d := range standaloneServices() {
 		if d.Name != service.Console {
 			// Reject moldau.console.* settings here, because moldau.console.enable has no effect when the service runs
 			// outside a node.
@@ -144,7 +151,7 @@ func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error 
 		return cmdline.WithHint(err, "choose another address with --listen")
 	}
 	name, _, _ := config.ParseHostPort(s.listen)
-	hosted := services()
+	hosted := standaloneServices()
 	for i := range hosted {
 		// Only the HTTP service that the user asked for may start immediately. The services that it depends on start on
 		// their first request.

@@ -48,6 +48,8 @@ type Definition struct {
 	Open func(*Host) (Handler, error)
 	// Eager makes Host.Start open the service without waiting for a request. A failure is logged and retried.
 	Eager bool
+	// NeedsNode is true if the service works only inside a broker, so that it has no command of its own.
+	NeedsNode bool
 	// Relayable allows other brokers to relay requests to the service. Set it only if the service keeps state that
 	// exists on a single node. See Host.Forward.
 	Relayable bool

@@ -46,6 +46,8 @@ type Identity struct {
 	options     []kgo.Opt
 	ctx         context.Context
 	end         context.CancelFunc
+	// mayRead, if not nil, allows READ on topics in addition to the ACLs. Only Host.RegistryForTable sets it.
+	mayRead func(topic string) bool
 
 	// mechanism is the SASL mechanism that the login succeeded with.
 	mechanism string
@@ -186,6 +188,10 @@ func (id *Identity) SuggestCommand(command string) string {
 func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
 	if a.Kind == kmsg.ACLResourceTypeCluster {
 		a.Name = ClusterName
+	}
+	if id.mayRead != nil && a.Kind == kmsg.ACLResourceTypeTopic && a.Operation == kmsg.ACLOperationRead &&
+		id.mayRead(a.Name) {
+		return true, nil
 	}
 	if node := id.host.Node; node != nil {
 		a.Principal, a.Addr = id.Principal, id.Addr

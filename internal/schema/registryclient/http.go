@@ -15,6 +15,9 @@ import (
 // DefaultMaxResponseSize is the default of HTTP.MaxResponseSize in bytes. It is enough for any single schema.
 const DefaultMaxResponseSize = 16 << 20
 
+// ErrOtherTopic indicates that a Transport is restricted to the schemas of one topic, and was asked for another schema.
+var ErrOtherTopic = errors.New("the schema belongs to another topic")
+
 // ErrInvalidURL indicates that HTTP.URL cannot be parsed. It does not quote the URL, which may contain a password.
 var ErrInvalidURL = errors.New("the address of the registry is not a valid URL")
 

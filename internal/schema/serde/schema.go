@@ -137,6 +137,17 @@ func (s *Schema) Type() Type {
 // Name returns the record name that the subject name strategies use.
 func (s *Schema) Name() string { return s.source.Name() }
 
+// Parsed returns the schema in the form that package row converts.
+func (s *Schema) Parsed() *schema.Schema { return s.source }
+
+// ToJSON converts the bytes after the schema ID of a key or value to a JSON document.
+func (s *Schema) ToJSON(payload []byte) ([]byte, error) {
+	if len(payload) > maxDecoded {
+		return nil, fmt.Errorf("cannot decode more than %d MiB", maxDecoded>>20)
+	}
+	return s.decode(payload, false)
+}
+
 // Encode converts a JSON document to a key or value that begins with the schema ID. For Protobuf it uses the first
 // message of the schema. A value of an Avro union must name its branch only if it matches several branches.
 func (s *Schema) Encode(id int32, document []byte) ([]byte, error) {

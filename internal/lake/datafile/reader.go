@@ -1,0 +1,224 @@
+package datafile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
+
+	"moldau.dev/moldau/internal/lake/table"
+	"moldau.dev/moldau/internal/objstore"
+)
+
+const (
+	// tailSize is the number of bytes at the end of a file that Open reads. A small file needs no further request.
+	tailSize = 512 << 10
+	// copyRows is the number of rows that CopyTo holds at once.
+	copyRows = 64
+)
+
+// Reader reads a file that a Writer has written.
+type Reader struct {
+	url    string
+	window *window
+	file   *parquet.File
+}
+
+// Open reads the footer of a file. All later requests of the Reader also use ctx.
+func Open(ctx context.Context, dir table.Directory, f *table.File) (*Reader, error) {
+	key, err := dir.Key(f.URL)
+	if err != nil {
+		return nil, err
+	}
+	r := &Reader{url: f.URL, window: &window{ctx: ctx, store: dir.Store, key: key}}
+	if err = r.window.load(max(f.Size-tailSize, 0), f.Size); err == nil {
+		r.file, err = parquet.OpenFile(r.window, f.Size,
+			parquet.SkipMagicBytes(true), parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
+	}
+	if err == nil && r.file.NumRows() != f.Rows {
+		err = fmt.Errorf("it has %d rows instead of %d", r.file.NumRows(), f.Rows)
+	}
+	return r, r.describe(err)
+}
+
+func (r *Reader) describe(err error) error {
+	if err != nil {
+		return fmt.Errorf("read %s: %w", r.url, err)
+	}
+	return nil
+}
+
+// loadChunks reads consecutive column chunks with one request.
+func (r *Reader) loadChunks(chunks []format.ColumnChunk) error {
+	start := func(c *format.ColumnMetaData) int64 {
+		if c.DictionaryPageOffset > 0 {
+			return c.DictionaryPageOffset
+		}
+		return c.DataPageOffset
+	}
+	first, last := &chunks[0].MetaData, &chunks[len(chunks)-1].MetaData
+	return r.describe(r.window.load(start(first), start(last)+last.TotalCompressedSize))
+}
+
+// leafOf returns the position among the leaves of a top-level column.
+func (r *Reader) leafOf(name string) (int, error) {
+	leaf, ok := r.file.Schema().Lookup(name)
+	if !ok {
+		return 0, r.describe(fmt.Errorf("it has no column %s", name))
+	}
+	return leaf.ColumnIndex, nil
+}
+
+// VisitKeys calls visit with each value of a top-level binary column that is not null, until visit returns false. It
+// reads no other column. The value is valid only during the call.
+func (r *Reader) VisitKeys(column string, visit func(key []byte) bool) error {
+	leaf, err := r.leafOf(column)
+	if err != nil {
+		return err
+	}
+	for i, group := range r.file.RowGroups() {
+		if err := r.loadChunks(r.file.Metadata().RowGroups[i].Columns[leaf : leaf+1]); err != nil {
+			return err
+		}
+		if stopped, err := visitChunk(group.ColumnChunks()[leaf], visit); stopped || err != nil {
+			return r.describe(err)
+		}
+	}
+	return nil
+}
+
+func visitChunk(chunk parquet.ColumnChunk, visit func([]byte) bool) (stopped bool, _ error) {
+	reader := parquet.NewColumnChunkValueReader(chunk)
+	defer reader.Close()
+	values, total := make([]parquet.Value, 256), int64(0)
+	for {
+		n, err := reader.ReadValues(values)
+		total += int64(n)
+		for _, v := range values[:n] {
+			if !v.IsNull() && !visit(v.ByteArray()) {
+				return true, nil
+			}
+		}
+		if err != nil {
+			return false, checkEnd(err, total, chunk.NumValues())
+		}
+	}
+}
+
+// checkEnd returns nil if err is the regular end after the expected number of rows.
+func checkEnd(err error, read, expected int64) error {
+	if !errors.Is(err, io.EOF) {
+		return err
+	}
+	if read != expected {
+		return fmt.Errorf("a row group ends after %d of %d rows", read, expected)
+	}
+	return nil
+}
+
+// Filter selects the rows whose value in a top-level binary column is null or passes Keep.
+type Filter struct {
+	Column string
+	Keep   func(key []byte) bool
+}
+
+// CopyTo writes the rows to w, which must have the layout of the file. filter may be nil. CopyTo calls pace after every
+// few rows, and stops if that fails.
+func (r *Reader) CopyTo(w *Writer, filter *Filter, pace func() error) error {
+	if !slices.EqualFunc(r.file.Schema().Columns(), w.target.Layout.parquet.Columns(), slices.Equal) {
+		return r.describe(errors.New("its columns differ from those of its schema"))
+	}
+	keep := func(parquet.Row) bool { return true }
+	if filter != nil {
+		leaf, err := r.leafOf(filter.Column)
+		if err != nil {
+			return err
+		}
+		keep = func(row parquet.Row) bool {
+			key := row[slices.IndexFunc(row, func(v parquet.Value) bool { return v.Column() == leaf })]
+			return key.IsNull() || filter.Keep(key.ByteArray())
+		}
+	}
+	for i, group := range r.file.RowGroups() {
+		if err := r.loadChunks(r.file.Metadata().RowGroups[i].Columns); err != nil {
+			return err
+		}
+		if err := r.copyGroup(group, w, keep, pace); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Reader) copyGroup(group parquet.RowGroup, w *Writer, keep func(parquet.Row) bool, pace func() error) error {
+	reader := group.Rows()
+	defer reader.Close()
+	rows, kept, total := make([]parquet.Row, copyRows), make([]parquet.Row, 0, copyRows), int64(0)
+	write := func(file *parquet.GenericWriter[any]) error {
+		_, err := file.WriteRows(kept)
+		return err
+	}
+	for {
+		n, readErr := reader.ReadRows(rows)
+		total, kept = total+int64(n), kept[:0]
+		for _, row := range rows[:n] {
+			if keep(row) {
+				kept = append(kept, row)
+			}
+		}
+		if len(kept) > 0 {
+			if err := w.write(write); err != nil {
+				return err
+			}
+		}
+		if readErr != nil {
+			return r.describe(checkEnd(readErr, total, group.NumRows()))
+		}
+		if err := pace(); err != nil {
+			return err
+		}
+	}
+}
+
+// window is an io.ReaderAt for an object. It keeps one range in memory, so that many small reads need one request.
+type window struct {
+	ctx   context.Context //nolint:containedctx // io.ReaderAt has no context.
+	store objstore.Store
+	key   string
+
+	start int64
+	data  []byte
+}
+
+// load makes the window include the range [start, end).
+func (w *window) load(start, end int64) error {
+	if start >= w.start && end <= w.start+int64(len(w.data)) {
+		return nil
+	}
+	if start < 0 || end < start || end-start > objstore.MaxUnknownSize {
+		return errors.New("its footer is damaged")
+	}
+	body, err := w.store.Open(w.ctx, w.key, start, end-start)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	w.start, w.data = start, slices.Grow(w.data[:0], int(end-start))[:end-start]
+	if _, err = io.ReadFull(body, w.data); err != nil {
+		w.data = w.data[:0]
+		//nolint:errorlint // A caller must not mistake a truncated object for the regular end of its rows.
+		return fmt.Errorf("bytes %d to %d: %v", start, end, err)
+	}
+	return nil
+}
+
+func (w *window) ReadAt(p []byte, position int64) (int, error) {
+	if err := w.load(position, position+int64(len(p))); err != nil {
+		return 0, err
+	}
+	return copy(p, w.data[position-w.start:]), nil
+}

@@ -1,0 +1,247 @@
+package datafile
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+
+	"github.com/apache/iceberg-go"
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
+
+	"moldau.dev/moldau/internal/base/version"
+	"moldau.dev/moldau/internal/lake/table"
+	"moldau.dev/moldau/internal/objstore"
+)
+
+const (
+	// TargetSize is the size in bytes at which a Writer begins the next file.
+	TargetSize = 128 << 20
+	// rowGroupSize is the size in bytes of a row group, which is in memory while it is written or copied.
+	rowGroupSize = 16 << 20
+	// pageMemory is the memory in bytes for the unfinished pages of all columns of one file.
+	pageMemory = 2 << 20
+	// smallUpload is the size in bytes up to which a file is uploaded only when it is complete.
+	smallUpload = 1 << 20
+	// maxStatisticsID is the highest field ID for which manifests have statistics. It keeps them small for wide tables.
+	maxStatisticsID = 100
+	// maxBoundSize is the length in bytes of the longest string that manifests have as a lower or upper bound.
+	maxBoundSize = 40
+)
+
+// Target describes the files that a Writer creates.
+type Target struct {
+	Dir    table.Directory
+	Draft  *table.Draft
+	Layout *Layout
+	Spec   *iceberg.PartitionSpec
+	// Partition maps the IDs of the spec's fields to their values.
+	Partition map[int]any
+	// EqualityField is the ID of the key column for equality delete files, and 0 for data files.
+	EqualityField int
+}
+
+// Writer writes the rows of one table partition to as many files as they need. It must be ended with Close or Abort.
+type Writer struct {
+	ctx    context.Context //nolint:containedctx // An upload continues between the calls.
+	target Target
+	files  []iceberg.DataFile
+
+	// file and upload are nil between two files.
+	file   *parquet.GenericWriter[any]
+	upload *upload
+	url    string
+	// flushed is the size of the file's complete row groups in bytes.
+	flushed int64
+}
+
+// NewWriter returns a writer whose uploads use ctx. It creates no file unless it receives a row.
+func NewWriter(ctx context.Context, target Target) *Writer { return &Writer{ctx: ctx, target: target} }
+
+// write calls add with the current file, and then ends the row group or the file if it is large enough.
+func (w *Writer) write(add func(*parquet.GenericWriter[any]) error) error {
+	if w.file == nil {
+		if err := w.beginFile(); err != nil {
+			return err
+		}
+	}
+	if err := add(w.file); err != nil {
+		return err
+	}
+	switch size := w.file.Size(); {
+	case size >= TargetSize:
+		return w.endFile()
+	case size-w.flushed >= rowGroupSize:
+		err := w.file.Flush()
+		w.flushed = w.file.Size()
+		return err
+	}
+	return nil
+}
+
+func (w *Writer) beginFile() error {
+	layout := w.target.Layout
+	w.url = w.target.Draft.NewFile(layout.SchemaID())
+	key, err := w.target.Dir.Key(w.url)
+	if err != nil {
+		return err
+	}
+	pageSize := min(max(pageMemory/len(layout.leaves), 2<<10), 128<<10)
+	options := []parquet.WriterOption{
+		layout.parquet, parquet.Compression(&parquet.Snappy), parquet.DataPageVersion(1),
+		parquet.DataPageStatistics(false), parquet.PageBufferSize(pageSize),
+		parquet.DictionaryMaxBytes(int64(pageSize)), parquet.CreatedBy("moldau", version.Number, "lake"),
+	}
+	for _, c := range layout.leaves {
+		if c.Type == iceberg.PrimitiveTypes.Binary { // The bounds are not truncated, and would rarely help a query.
+			options = append(options, parquet.SkipPageBounds(c.path...))
+		}
+	}
+	w.upload = &upload{ctx: w.ctx, store: w.target.Dir.Store, key: key}
+	w.file, w.flushed = parquet.NewGenericWriter[any](w.upload, options...), 0
+	return nil
+}
+
+func (w *Writer) endFile() error {
+	err := w.upload.finish(w.file.Close())
+	file, size := w.file, w.upload.size
+	w.file, w.upload = nil, nil
+	if err != nil {
+		return err
+	}
+	footer := file.File().Metadata()
+	content := iceberg.EntryContentData
+	if w.target.EqualityField != 0 {
+		content = iceberg.EntryContentEqDeletes
+	}
+	builder, err := iceberg.NewDataFileBuilder(*w.target.Spec, content, w.url, iceberg.ParquetFile, w.target.Partition,
+		nil, nil, footer.NumRows, size)
+	if err != nil {
+		return err
+	}
+	if w.target.EqualityField != 0 {
+		builder.EqualityFieldIDs([]int{w.target.EqualityField})
+	}
+	w.target.Layout.addStatistics(builder, footer.RowGroups)
+	w.files = append(w.files, builder.Build())
+	return nil
+}
+
+// Close completes the last file, and returns all files. They are durable.
+func (w *Writer) Close() ([]iceberg.DataFile, error) {
+	if w.file != nil {
+		if err := w.endFile(); err != nil {
+			return nil, err
+		}
+	}
+	return w.files, nil
+}
+
+// Abort discards the unfinished file. It does nothing after Close.
+func (w *Writer) Abort() {
+	if w.file != nil {
+		_ = w.upload.finish(errors.New("the file was abandoned")) // The result is that same error.
+		w.file, w.upload = nil, nil
+	}
+}
+
+// addStatistics copies the counts and bounds of a file's columns to its manifest entry, so that queries can skip it.
+func (l *Layout) addStatistics(builder *iceberg.DataFileBuilder, groups []format.RowGroup) {
+	values, nulls, lower, upper := map[int]int64{}, map[int]int64{}, map[int][]byte{}, map[int][]byte{}
+	for i, c := range l.leaves {
+		if c.repetition > 0 || c.ID > maxStatisticsID {
+			continue
+		}
+		for _, g := range groups {
+			values[c.ID] += g.Columns[i].MetaData.NumValues
+			nulls[c.ID] += g.Columns[i].MetaData.Statistics.NullCount
+		}
+		if least, greatest, ok := bounds(c, groups); ok {
+			lower[c.ID], upper[c.ID] = least, greatest
+		}
+	}
+	builder.ValueCounts(values).NullValueCounts(nulls).LowerBoundValues(lower).UpperBoundValues(upper)
+}
+
+// bounds returns the least and the greatest value of a leaf. It returns false for types that Parquet and Iceberg
+// serialize or order differently.
+func bounds(c *column, groups []format.RowGroup) (least, greatest []byte, ok bool) {
+	var physical parquet.Type
+	switch c.Type.(type) {
+	case iceberg.Int32Type, iceberg.DateType:
+		physical = parquet.Int32Type
+	case iceberg.Int64Type, iceberg.TimeType, iceberg.TimestampType, iceberg.TimestampTzType:
+		physical = parquet.Int64Type
+	case iceberg.StringType:
+		physical = parquet.ByteArrayType
+	default:
+		return nil, nil, false
+	}
+	less := func(a, b []byte) bool {
+		return physical.Compare(physical.Kind().Value(a), physical.Kind().Value(b)) < 0
+	}
+	for _, g := range groups {
+		chunk := &g.Columns[c.first].MetaData
+		s := &chunk.Statistics
+		switch {
+		case s.NullCount == chunk.NumValues:
+			continue
+		case len(s.MinValue) == 0 || len(s.MaxValue) == 0: // An empty string cannot be told from a missing bound.
+			return nil, nil, false
+		}
+		if least == nil || less(s.MinValue, least) {
+			least = s.MinValue
+		}
+		if greatest == nil || less(greatest, s.MaxValue) {
+			greatest = s.MaxValue
+		}
+	}
+	return bytes.Clone(least), bytes.Clone(greatest), least != nil && max(len(least), len(greatest)) <= maxBoundSize
+}
+
+// upload is an io.Writer that creates an object. It streams a large object. It keeps a small one until the end, because
+// the store needs a large buffer for an object of unknown size.
+type upload struct {
+	ctx   context.Context //nolint:containedctx // io.Writer has no context.
+	store objstore.Store
+	key   string
+	size  int64
+
+	buffer []byte
+	// pipe and result are nil until the object is known to be large.
+	pipe   *io.PipeWriter
+	result chan error
+}
+
+func (u *upload) Write(p []byte) (int, error) {
+	u.size += int64(len(p))
+	if u.size <= smallUpload {
+		u.buffer = append(u.buffer, p...)
+		return len(p), nil
+	}
+	if u.pipe == nil {
+		var rest *io.PipeReader
+		rest, u.pipe = io.Pipe()
+		u.result = make(chan error, 1)
+		go func() {
+			err := u.store.Create(u.ctx, u.key, io.MultiReader(bytes.NewReader(u.buffer), rest), objstore.UnknownSize)
+			rest.CloseWithError(err)
+			u.result <- err
+		}()
+	}
+	return u.pipe.Write(p)
+}
+
+// finish makes the object visible if failure is nil, and discards it otherwise.
+func (u *upload) finish(failure error) error {
+	if u.pipe != nil {
+		u.pipe.CloseWithError(failure)
+		if err := <-u.result; failure == nil {
+			return err
+		}
+	} else if failure == nil {
+		return u.store.Create(u.ctx, u.key, bytes.NewReader(u.buffer), u.size)
+	}
+	return failure
+}

@@ -1,0 +1,243 @@
+package lake
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/lake/columns"
+	"moldau.dev/moldau/internal/lake/source"
+	"moldau.dev/moldau/internal/lake/table"
+)
+
+const (
+	// maxRoundTime limits how long a table with a backlog keeps its worker before other tables get their turn.
+	maxRoundTime = 15 * time.Second
+	// maxRoundFiles limits the files of one commit. Only a partition spec with very many values reaches it.
+	maxRoundFiles = 500
+	// modeProperty is the table property that holds the value of iceberg.mode with which the table was created.
+	modeProperty = "moldau.mode"
+)
+
+// ingest is one round of copying records to the table. A broker that leads no partition only loads the table, because
+// its replicas need the offsets for retention.
+func (t *task) ingest(ctx context.Context) (more bool, err error) {
+	var w *worker
+	select {
+	case w = <-t.workers:
+		defer func() { t.workers <- w }()
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
+	began := time.Now()
+	topic, ok := t.topic()
+	if !ok || !topic.HasReplica {
+		return false, nil
+	}
+	m := t.budget.newMeter()
+	defer func() {
+		used := m.close(ctx)
+		t.count(func(c *source.Counters) { c.CPUTime += used })
+	}()
+	current, err := t.open(ctx, topic)
+	if err == nil && len(topic.Led) > 0 {
+		more, err = newRound(t, topic, current, w, m).run(ctx)
+	}
+	if errors.Is(err, errOvertaken) {
+		return true, nil
+	}
+	if err == nil && !more {
+		t.mu.Lock()
+		t.completeAt = began
+		t.mu.Unlock()
+	}
+	return more || err != nil, err
+}
+
+// open loads the table, and creates it if this broker has something to write. The result is nil if there is no table.
+func (t *task) open(ctx context.Context, topic source.Topic) (*table.Table, error) {
+	current, err := t.load(ctx)
+	if len(topic.Led) == 0 {
+		if errors.Is(err, table.ErrNotFound) {
+			err = nil
+		}
+		return current, err
+	}
+	if err := t.Broker.CheckWritable(); err != nil {
+		return nil, fmt.Errorf("cannot write to the store: %w", err)
+	}
+	mode := string(topic.Config.Mode)
+	if errors.Is(err, table.ErrNotFound) {
+		builtin, _ := columns.Evolve(nil, 0, builtinFields(topic.Config.Mode)) // These few columns cannot be too many.
+		err = t.Catalog.Create(ctx, t.dir, iceberg.NewSchema(0, builtin.Columns...), map[string]string{modeProperty: mode})
+		if err == nil {
+			t.logger.Info("Created an Iceberg table", "location", t.dir.URL)
+		} else if !errors.Is(err, table.ErrConflict) {
+			return nil, fmt.Errorf("create the table: %w", err)
+		}
+		current, err = t.load(ctx)
+	}
+	if err == nil && current.Properties[modeProperty] != mode {
+		err = fmt.Errorf("iceberg.mode is %s, but the table was created with %q: set iceberg.enable=false, then "+
+			"restore the mode or delete the table at %s, and enable it again", mode, current.Properties[modeProperty],
+			t.dir.URL)
+	}
+	return current, err
+}
+
+// errOvertaken indicates that another broker has committed the records of a round. It is normal after a leader change.
+var errOvertaken = errors.New("another broker has committed the same records")
+
+// round copies a bounded number of records to the table, in one commit.
+type round struct {
+	*task
+	topic   source.Topic
+	worker  *worker
+	meter   *meter
+	cursors []*cursor
+	rows    *rowWriter
+	upserts upserts
+	// deadline is the time after which the round begins no further fetch.
+	deadline       time.Time
+	records, bytes int64
+	// partitionErr is the first error that has stopped a single partition.
+	partitionErr error
+}
+
+func newRound(t *task, topic source.Topic, current *table.Table, w *worker, m *meter) *round {
+	r := &round{
+		task: t, topic: topic, worker: w, meter: m,
+		deadline: time.Now().Add(min(topic.Config.CommitInterval, maxRoundTime)),
+		rows: &rowWriter{
+			task: t, settings: topic.Config, draft: current.NewDraft(), table: current,
+			decoder: newDecoder(topic.Name, topic.Config, t.Registry(topic.Name), &t.schemas),
+		},
+	}
+	for _, p := range topic.Led {
+		r.cursors = append(r.cursors, newCursor(p, current.Checkpoint))
+	}
+	// A full round may not reach all partitions, so each round begins with another one.
+	first := rand.N(len(r.cursors)) //nolint:gosec // The choice is not a secret.
+	r.cursors = slices.Concat(r.cursors[first:], r.cursors[:first])
+	return r
+}
+
+// run performs the round, and reports whether it has left stable records behind.
+func (r *round) run(ctx context.Context) (more bool, err error) {
+	defer r.rows.abort()
+	if more, err = r.read(ctx); err != nil {
+		return false, err
+	}
+	moved := slices.DeleteFunc(r.cursors, func(c *cursor) bool { return !c.hasMoved })
+	if len(moved) == 0 {
+		return more, r.partitionErr
+	}
+	if err = r.upserts.writeTo(ctx, r.rows, r.meter); err == nil {
+		err = r.rows.flush()
+	}
+	if err == nil {
+		err = r.rows.draft.Append(ctx, r.rows.table, r.rows.files)
+	}
+	if err != nil {
+		return false, fmt.Errorf("write files: %w", err)
+	}
+	err = r.commit(ctx, r.rows.draft, r.topic.Config.SnapshotRetention,
+		func(c *table.Checkpoint) error { return r.advance(c, moved) })
+	if err != nil {
+		return false, err
+	}
+	r.countCommitted(moved)
+	return more, r.partitionErr
+}
+
+// read fetches from the partitions in turn, until all are done or the round is full.
+func (r *round) read(ctx context.Context) (more bool, _ error) {
+	accept := func(in *input) error { return r.accept(ctx, in) }
+	queue := slices.DeleteFunc(slices.Clone(r.cursors), func(c *cursor) bool { return c.isDone })
+	for isFirst := true; len(queue) > 0; isFirst = false {
+		if !isFirst && time.Now().After(r.deadline) {
+			return true, nil
+		}
+		if r.worker.client == nil {
+			client, err := r.NewClient()
+			if err != nil {
+				return false, err
+			}
+			r.worker.client = client
+		}
+		c := queue[0]
+		queue = queue[1:]
+		result, err := c.fetch(ctx, r.worker.client.SeedBrokers()[0], r.topic, r.logger)
+		if err != nil {
+			r.partitionErr = cmp.Or(r.partitionErr, fmt.Errorf("read partition %d: %w", c.Index, err))
+			continue
+		}
+		err = c.consume(result, accept)
+		switch _, isDamaged := errors.AsType[*damageError](err); {
+		case isDamaged:
+			r.partitionErr = cmp.Or(r.partitionErr, err)
+		case errors.Is(err, errFull):
+			return true, nil
+		case err != nil:
+			return false, err
+		case !c.isDone:
+			queue = append(queue, c)
+		}
+	}
+	return false, nil
+}
+
+func (r *round) accept(ctx context.Context, in *input) error {
+	if r.upserts.size >= maxUpsertSize || r.rows.fileCount() >= maxRoundFiles {
+		return errFull
+	}
+	if r.topic.Config.Mode != config.TableAppend {
+		r.upserts.add(in)
+	} else if err := r.rows.write(ctx, in); err != nil {
+		return err
+	}
+	r.records++
+	r.bytes += int64(len(in.Key) + len(in.Value))
+	return r.meter.pace(ctx)
+}
+
+// advance adds the round to a checkpoint. It fails unless the round has begun exactly where the checkpoint ends.
+func (r *round) advance(checkpoint *table.Checkpoint, moved []*cursor) error {
+	for _, c := range moved {
+		if checkpoint.Offsets[c.Index] != c.from {
+			return errOvertaken
+		}
+		checkpoint.Offsets[c.Index], checkpoint.LeaderEpochs[c.Index] = c.next, c.epoch
+		if c.epoch == kafka.NoLeaderEpoch {
+			delete(checkpoint.LeaderEpochs, c.Index)
+		}
+		checkpoint.SkippedOffsets += c.skipped
+	}
+	checkpoint.ErrorRows += r.rows.errorRows
+	checkpoint.LastError = cmp.Or(r.rows.lastError, checkpoint.LastError)
+	return nil
+}
+
+func (r *round) countCommitted(moved []*cursor) {
+	var missing int64
+	for _, c := range moved {
+		missing += c.missing
+	}
+	if missing > 0 {
+		r.logger.Warn("Records were deleted before they reached the Iceberg table", "offsets", missing)
+	}
+	r.count(func(c *source.Counters) {
+		c.Records += r.records
+		c.Bytes += r.bytes
+		c.ErrorRows += r.rows.errorRows
+		c.MissingOffsets += missing
+	})
+}

@@ -1,0 +1,270 @@
+package lake
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/zeebo/xxh3"
+
+	"moldau.dev/moldau/internal/lake/datafile"
+	"moldau.dev/moldau/internal/lake/source"
+	"moldau.dev/moldau/internal/lake/table"
+)
+
+// maxSmallManifests is the number of small manifests at which they are merged even if no data file is.
+const maxSmallManifests = 16
+
+var errForeignFiles = errors.New("another program has deleted rows or rewritten files, so merging could bring " +
+	"deleted rows back: let that program compact the table")
+
+// maintainer holds what a task remembers between two rounds of maintenance. It only serves to skip useless work.
+type maintainer struct {
+	*task
+	// settledAt is the sequence number of an idle table that needed no merge.
+	settledAt int64
+	// sweptAt and sweptFence are the time and the table's fence when unused files were last removed.
+	sweptAt    time.Time
+	sweptFence int64
+}
+
+// maintain is one round of maintenance. Only the leader of the first partition does it, so that brokers rarely merge
+// the same files. If they do, one of the commits fails.
+func (m *maintainer) maintain(ctx context.Context) (more bool, _ error) {
+	if err := m.maintenance.Acquire(ctx, 1); err != nil {
+		return false, err
+	}
+	defer m.maintenance.Release(1)
+	topic, ok := m.topic()
+	if !ok || len(topic.Led) == 0 || topic.Led[0].Index != 0 || m.table.Load() == nil || m.Broker.CheckWritable() != nil {
+		return false, nil //nolint:nilerr // The ingestion reports a store that is not writable.
+	}
+	meter := m.budget.newMeter()
+	defer func() {
+		used := meter.close(ctx)
+		m.count(func(c *source.Counters) { c.CPUTime += used })
+	}()
+	retention := topic.Config.SnapshotRetention
+	more, err := m.mergeFiles(ctx, meter, retention)
+	return more, errors.Join(err, m.removeUnused(ctx, retention))
+}
+
+// mergeFiles first folds deletes into the data files, and then merges small files and manifests.
+func (m *maintainer) mergeFiles(ctx context.Context, meter *meter, retention time.Duration) (more bool, _ error) {
+	current, err := m.load(ctx)
+	if err != nil || current.LastSequenceNumber == m.settledAt {
+		return false, err
+	}
+	isIdle := time.Since(time.UnixMilli(current.LastUpdatedMs)) >= retention
+	for _, step := range []func(*merge) error{func(g *merge) error { return g.fold(isIdle) }, (*merge).pack} {
+		g := &merge{ctx: ctx, meter: meter, limits: m.limits, table: m.table.Load()}
+		if g.table == nil {
+			return false, nil
+		}
+		if g.inventory, err = g.table.Inventory(ctx); err != nil {
+			return false, err
+		}
+		g.draft = g.table.NewDraft()
+		refusal := step(g)
+		if refusal != nil && !errors.Is(refusal, errForeignFiles) {
+			return false, fmt.Errorf("merge files: %w", refusal)
+		}
+		if len(g.removed) > 0 || g.inventory.SmallManifests > maxSmallManifests {
+			if err = g.draft.Replace(ctx, g.inventory, g.removed, g.added, g.sequence); err == nil {
+				err = m.commit(ctx, g.draft, retention, keepCheckpoint)
+			}
+			if err != nil {
+				return false, fmt.Errorf("merge files: %w", err)
+			}
+			m.count(func(c *source.Counters) { c.MergedFiles += int64(len(g.removed)) })
+		}
+		if more = more || g.more; refusal != nil {
+			return false, refusal
+		}
+	}
+	if isIdle {
+		m.settledAt = current.LastSequenceNumber
+	}
+	return more, nil
+}
+
+func keepCheckpoint(*table.Checkpoint) error { return nil }
+
+// removeUnused deletes the files of expired snapshots and of failed commits.
+func (m *maintainer) removeUnused(ctx context.Context, retention time.Duration) error {
+	current := m.table.Load()
+	if current != nil && current.NeedsExpiry(retention) { // Every commit expires snapshots, so the table is idle.
+		if err := m.commit(ctx, current.NewDraft(), retention, keepCheckpoint); err != nil {
+			return fmt.Errorf("expire snapshots: %w", err)
+		}
+		current = m.table.Load()
+	}
+	// Finding unused files takes a request for each snapshot and manifest, so it is done rarely.
+	if current == nil || current.Fence() == m.sweptFence || time.Since(m.sweptAt) < retention/2 {
+		return nil
+	}
+	removed, err := current.RemoveUnused(ctx, retention)
+	m.count(func(c *source.Counters) { c.RemovedFiles += removed })
+	if err != nil {
+		return fmt.Errorf("remove unused files: %w", err)
+	}
+	m.sweptAt, m.sweptFence = time.Now(), current.Fence()
+	return nil
+}
+
+// merge replaces some files of a table by others that give the same rows.
+type merge struct {
+	ctx       context.Context //nolint:containedctx // A merge lives only during one call.
+	meter     *meter
+	limits    limits
+	table     *table.Table
+	inventory *table.Inventory
+	draft     *table.Draft
+
+	removed []*table.File
+	added   []iceberg.DataFile
+	// sequence is the data sequence number of the added files.
+	sequence int64
+	// more is true if the merge has left work for the next one.
+	more bool
+}
+
+// pack merges small data files.
+func (g *merge) pack() error {
+	files, more := g.limits.planPacking(g.inventory.Files)
+	if len(files) == 0 {
+		return nil
+	}
+	if g.inventory.HasForeignDeletes {
+		return errForeignFiles
+	}
+	g.sequence, g.more = slices.MaxFunc(files, bySequence).Sequence, more
+	return g.rewrite(files, func(*table.File) *datafile.Filter { return nil })
+}
+
+// deletedKeys maps the hash of a key to the highest sequence number at which it was deleted.
+type deletedKeys map[xxh3.Uint128]int64
+
+// applyTo returns the filter that drops the rows or deletes of a file that a later delete has replaced.
+func (d deletedKeys) applyTo(f *table.File) *datafile.Filter {
+	return &datafile.Filter{Column: keyColumn, Keep: func(key []byte) bool { return d[xxh3.Hash128(key)] <= f.Sequence }}
+}
+
+// fold applies equality deletes to the data files, as foldPlan describes.
+func (g *merge) fold(isIdle bool) error {
+	plan := g.limits.planFolding(g.inventory.Files, isIdle)
+	if len(plan.deletes) == 0 {
+		return nil
+	}
+	if g.inventory.HasForeignFiles {
+		return errForeignFiles
+	}
+	g.sequence = plan.sequence
+	deleted := deletedKeys{}
+	for _, f := range plan.deletes { // They are in the order of their sequence numbers.
+		err := g.visitKeys(f, func(key []byte) bool {
+			deleted[xxh3.Hash128(key)] = f.Sequence
+			return true
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if !plan.isMajor {
+		target, err := deleteTarget(g.table, g.draft)
+		if err == nil {
+			err = g.copyFiles(target, plan.deletes, deleted.applyTo)
+		}
+		if err != nil {
+			return err
+		}
+		return g.rewrite(plan.data, deleted.applyTo)
+	}
+	affected, isComplete, err := g.findAffected(plan.data, deleted)
+	if err == nil {
+		err = g.rewrite(affected, deleted.applyTo)
+	}
+	if err != nil {
+		return err
+	}
+	// If files remain, the deletes must stay. They no longer apply to the new files, so the next merge continues.
+	if g.more = !isComplete || plan.isFull; isComplete {
+		g.removed = append(g.removed, plan.deletes...)
+	}
+	return nil
+}
+
+// findAffected returns the files that have a deleted row, up to the size of one merge. It reports whether that is all.
+func (g *merge) findAffected(files []*table.File, deleted deletedKeys) (affected []*table.File, isComplete bool, _ error) {
+	var size int64
+	for _, f := range files {
+		if size >= g.limits.mergeSize {
+			return affected, false, nil
+		}
+		keep, isIntact := deleted.applyTo(f).Keep, true
+		err := g.visitKeys(f, func(key []byte) bool {
+			isIntact = keep(key)
+			return isIntact
+		})
+		if err != nil {
+			return nil, false, err
+		}
+		if !isIntact {
+			affected, size = append(affected, f), size+f.Size
+		}
+	}
+	return affected, true, nil
+}
+
+// visitKeys calls visit with the keys of a file, until it returns false.
+func (g *merge) visitKeys(f *table.File, visit func(key []byte) bool) error {
+	reader, err := datafile.Open(g.ctx, g.table.Dir, f)
+	if err == nil {
+		err = reader.VisitKeys(keyColumn, func(key []byte) bool { return visit(key) && g.pace() == nil })
+	}
+	return errors.Join(err, g.ctx.Err())
+}
+
+func (g *merge) pace() error { return g.meter.pace(g.ctx) }
+
+// rewrite replaces data files by as few as their schemas and partitions allow.
+func (g *merge) rewrite(files []*table.File, filter func(*table.File) *datafile.Filter) error {
+	for _, group := range byLayout(files) {
+		first := group[0]
+		schema, spec := g.table.SchemaByID(first.SchemaID), g.table.SpecByID(first.SpecID)
+		if schema == nil || spec == nil {
+			return fmt.Errorf("another program has removed the schema or the partition spec of %s", first.URL)
+		}
+		layout, err := datafile.NewLayout(schema)
+		if err != nil {
+			return err
+		}
+		slices.SortStableFunc(group, bySequence) // This keeps the rows roughly in the order of their offsets.
+		target := datafile.Target{Dir: g.table.Dir, Draft: g.draft, Layout: layout, Spec: spec, Partition: first.Partition}
+		if err := g.copyFiles(target, group, filter); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyFiles replaces files by new ones for target, with the rows that pass the filter of their file.
+func (g *merge) copyFiles(target datafile.Target, files []*table.File, filter func(*table.File) *datafile.Filter) error {
+	writer := datafile.NewWriter(g.ctx, target)
+	defer writer.Abort()
+	for _, f := range files {
+		reader, err := datafile.Open(g.ctx, g.table.Dir, f)
+		if err == nil {
+			err = reader.CopyTo(writer, filter(f), g.pace)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	written, err := writer.Close()
+	g.removed, g.added = append(g.removed, files...), append(g.added, written...)
+	return err
+}

@@ -1,0 +1,114 @@
+package table
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"strconv"
+
+	"github.com/apache/iceberg-go"
+
+	"moldau.dev/moldau/internal/objstore"
+)
+
+// StoreCatalog is the built-in catalog. It has no state outside the object store.
+//
+// Version N of a table is the file metadata/vN.metadata.json, and the highest version is the current one. A commit
+// creates the next file with a conditional request, so only one of several writers succeeds. Iceberg's HadoopCatalog
+// has the same layout.
+//
+// Old versions are deleted, so a writer that was paused for a long time can create one of them again. Nobody reads that
+// file, because a higher version exists. This is why the caller of Commit must load the table to see the result.
+type StoreCatalog struct{}
+
+// versionHint holds the current version for readers that open a table by its directory. It may be out of date.
+const versionHint = "metadata/version-hint.text"
+
+var versionName = regexp.MustCompile(`/metadata/v(\d+)\.metadata\.json$`)
+
+func nameOfVersion(version int64) string { return fmt.Sprintf("metadata/v%d.metadata.json", version) }
+
+// versionOf returns the version of a metadata file with the given key or URL, or 0 for any other file.
+func versionOf(file string) int64 {
+	if m := versionName.FindStringSubmatch(file); m != nil {
+		return parseCount(m[1])
+	}
+	return 0
+}
+
+// Load implements Catalog.
+func (StoreCatalog) Load(ctx context.Context, dir Directory, known *Table) (*Table, error) {
+	var listed objstore.Object
+	var version int64
+	for object, err := range dir.Store.List(ctx, dir.prefix+"metadata/v") {
+		if err != nil {
+			return nil, err
+		}
+		if v := versionOf(object.Key); v > version {
+			listed, version = object, v
+		}
+	}
+	// A listing may lack the newest objects, so also look for the versions that follow.
+	var data []byte
+	for {
+		next, err := dir.read(ctx, dir.URL+"/"+nameOfVersion(version+1))
+		if errors.Is(err, fs.ErrNotExist) {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		data, version, listed = next, version+1, objstore.Object{}
+	}
+	location := dir.URL + "/" + nameOfVersion(version)
+	switch {
+	case version == 0:
+		return nil, ErrNotFound
+	case data != nil:
+	case known != nil && known.file.Key == listed.Key && known.file.Modified.Equal(listed.Modified):
+		return known, nil
+	default:
+		var err error
+		if data, err = dir.read(ctx, location); err != nil {
+			return nil, err
+		}
+	}
+	var m Metadata
+	if err := json.Unmarshal(data, &m); err != nil {
+		return nil, fmt.Errorf("the metadata file %s is damaged: %w", location, err)
+	}
+	t, err := newTable(dir, location, m)
+	if err == nil {
+		t.file = listed
+	}
+	return t, err
+}
+
+// Create implements Catalog.
+func (StoreCatalog) Create(
+	ctx context.Context, dir Directory, schema *iceberg.Schema, properties map[string]string,
+) error {
+	return writeVersion(ctx, dir, 1, newMetadata(dir.URL, schema, properties))
+}
+
+// Commit implements Catalog.
+func (StoreCatalog) Commit(ctx context.Context, base *Table, change Change) error {
+	return writeVersion(ctx, base.Dir, versionOf(base.MetadataLocation)+1, base.apply(change))
+}
+
+func writeVersion(ctx context.Context, dir Directory, version int64, m Metadata) error {
+	data, err := json.Marshal(m)
+	if err == nil {
+		err = dir.write(ctx, nameOfVersion(version), data)
+	}
+	if errors.Is(err, fs.ErrExist) {
+		return ErrConflict
+	}
+	if err == nil {
+		// The commit does not depend on the hint, and the next commit writes it again.
+		_ = dir.Store.Replace(ctx, dir.prefix+versionHint, strconv.AppendInt(nil, version, 10))
+	}
+	return err
+}

@@ -1,0 +1,134 @@
+package table
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/apache/iceberg-go"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/objstore"
+)
+
+var (
+	// ErrNotFound indicates that a catalog has no table for a topic.
+	ErrNotFound = errors.New("the table does not exist")
+	// ErrConflict indicates that the table has changed since it was loaded. The caller may load it and try again.
+	ErrConflict = errors.New("another writer has changed the table")
+	// ErrObsolete indicates that a Draft can never be committed. The caller must do its work again.
+	ErrObsolete = errors.New("the new files no longer fit the table")
+)
+
+// Catalog knows the current metadata of each table. Its methods are safe for concurrent use. A change may have taken
+// effect although its method has failed, even with ErrConflict.
+type Catalog interface {
+	// Load returns the current version of a table, or ErrNotFound. known is nil or an earlier result for the same
+	// directory. Load may return it if the table has not changed.
+	Load(ctx context.Context, dir Directory, known *Table) (*Table, error)
+	// Create creates an unpartitioned table, or returns ErrConflict if it exists. The catalog may change field IDs.
+	Create(ctx context.Context, dir Directory, schema *iceberg.Schema, properties map[string]string) error
+	// Commit applies a change that was derived from base, or returns ErrConflict. The result nil does not prove that
+	// the change is part of the table, so the caller must load the table and check.
+	Commit(ctx context.Context, base *Table, change Change) error
+}
+
+// Table is one version of a table. It must not be modified.
+type Table struct {
+	Metadata
+	Dir Directory
+	// MetadataLocation is the URL of the metadata file.
+	MetadataLocation string
+	Checkpoint       Checkpoint
+
+	// file is the metadata file as the store has listed it. Only StoreCatalog sets it.
+	file objstore.Object
+}
+
+func newTable(dir Directory, metadataLocation string, m Metadata) (t *Table, err error) {
+	t = &Table{Metadata: m, Dir: dir, MetadataLocation: metadataLocation}
+	if err = m.check(); err == nil {
+		t.Checkpoint, err = m.readCheckpoint()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot use the table at %s: %w", metadataLocation, err)
+	}
+	if strings.TrimSuffix(m.Location, "/") != dir.URL {
+		return nil, fmt.Errorf("the table is at %s, but the table of this topic must be at %s: if it belongs to an "+
+			"earlier topic or to another cluster, rename or drop it in the catalog; if the store has moved, restore "+
+			"its old URL", m.Location, dir.URL)
+	}
+	return t, nil
+}
+
+// Directory is the part of the object store that holds the files of one topic's table.
+type Directory struct {
+	Store objstore.Store
+	Topic string
+	// URL is the location of the table as query engines address it, without a trailing slash.
+	URL string
+	// prefix is the beginning of each key. It ends in a slash.
+	prefix string
+}
+
+// DirectoryOf returns the directory iceberg/TOPIC/ID. A topic that is created again therefore gets a new table, and its
+// readers cannot see the records of the old topic.
+func DirectoryOf(store objstore.Store, topic string, id kafka.UUID) Directory {
+	path := "iceberg/" + topic + "/" + id.String()
+	return Directory{Store: store, Topic: topic, URL: engineURL(store.String()) + "/" + path, prefix: path + "/"}
+}
+
+// engineURL converts the URL of a store to the form that query engines understand.
+func engineURL(store string) string {
+	if rest, ok := strings.CutPrefix(store, string(objstore.Azure)+"://"); ok {
+		account, rest, _ := strings.Cut(rest, "/")
+		container, prefix, _ := strings.Cut(rest, "/")
+		u := url.URL{Scheme: "abfss", User: url.User(container), Host: account + ".dfs.core.windows.net"}
+		return strings.TrimSuffix(u.String()+"/"+prefix, "/")
+	}
+	if !strings.Contains(store, "://") {
+		if abs, err := filepath.Abs(store); err == nil {
+			return "file://" + filepath.ToSlash(abs)
+		}
+	}
+	return store
+}
+
+// Key returns the key in the store of a file with the given URL. It fails if the file is outside the directory.
+func (d Directory) Key(fileURL string) (string, error) {
+	name, ok := strings.CutPrefix(fileURL, d.URL+"/")
+	if !ok {
+		return "", fmt.Errorf("the table refers to %s, which is outside its location %s", fileURL, d.URL)
+	}
+	return d.prefix + name, objstore.CheckKey(d.prefix + name)
+}
+
+func (d Directory) read(ctx context.Context, fileURL string) ([]byte, error) {
+	key, err := d.Key(fileURL)
+	if err != nil {
+		return nil, err
+	}
+	return objstore.ReadAll(ctx, d.Store, key, maxMetadataSize)
+}
+
+func (d Directory) write(ctx context.Context, name string, data []byte) error {
+	return d.Store.Create(ctx, d.prefix+name, bytes.NewReader(data), int64(len(data)))
+}
+
+// ownName matches the names that a Draft gives to its files. The first group is the base. The second is the schema ID
+// of a Parquet file, and is empty for a manifest or a manifest list.
+var ownName = regexp.MustCompile(`^(?:data|metadata)/(\d+)-(?:schema(\d+)|manifest|list)-[A-Z2-7]{26}\.\w+$`)
+
+// parseName returns what the URL of a file says about it. It returns false if another program has written the file.
+func (d Directory) parseName(fileURL string) (base int64, schemaID int, isOwn bool) {
+	m := ownName.FindStringSubmatch(strings.TrimPrefix(fileURL, d.URL+"/"))
+	if m == nil {
+		return 0, 0, false
+	}
+	return parseCount(m[1]), int(parseCount(m[2])), true
+}
