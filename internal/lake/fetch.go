@@ -184,6 +184,6 @@ type damageError struct {
 }
 
 func (e *damageError) Error() string {
-	return fmt.Sprintf("partition %d is damaged at offset %d: 'moldau scrub start' repairs it from another replica",
+	return fmt.Sprintf("partition %d is damaged at offset %d: 'moldau partitions scrub' can repair it",
 		e.partition, e.offset)
 }
