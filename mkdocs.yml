@@ -153,6 +153,7 @@ nav:
           - internals/adr/0014-repair-by-replacing-segments.md
           - internals/adr/0015-tiered-storage.md
           - internals/adr/0016-restore-points.md
+          - internals/adr/0017-iceberg-tables.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -109,7 +109,7 @@ func (d *decoder) formatOf(ctx context.Context, in *input) (_ *format, payload [
 	}
 	framed := in.Value
 	for _, h := range slices.Backward(in.Headers) { // The last header takes precedence, as in Confluent's clients.
-		if string(h.Key) == schema.ValueIDHeader && h.Value != nil {
+		if h.Key == schema.ValueIDHeader && h.Value != nil {
 			framed = slices.Concat(h.Value, in.Value)
 			break
 		}

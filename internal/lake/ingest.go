@@ -166,16 +166,15 @@ func (r *round) read(ctx context.Context) (more bool, _ error) {
 		if !isFirst && time.Now().After(r.deadline) {
 			return true, nil
 		}
-		if r.worker.client == nil {
-			client, err := r.NewClient()
-			if err != nil {
+		if r.worker.broker == nil {
+			var err error
+			if r.worker.broker, r.worker.close, err = r.Connect(); err != nil {
 				return false, err
 			}
-			r.worker.client = client
 		}
 		c := queue[0]
 		queue = queue[1:]
-		result, err := c.fetch(ctx, r.worker.client.SeedBrokers()[0], r.topic, r.logger)
+		result, err := c.fetch(ctx, r.worker.broker, r.topic, r.logger)
 		if err != nil {
 			r.partitionErr = cmp.Or(r.partitionErr, fmt.Errorf("read partition %d: %w", c.Index, err))
 			continue

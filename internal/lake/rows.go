@@ -139,7 +139,7 @@ func (w *rowWriter) encode(ctx context.Context, f *format, in *input, values []a
 	}
 	var headers []any
 	for _, h := range in.Headers {
-		headers = append(headers, []any{strings.ToValidUTF8(string(h.Key), "\uFFFD"), cloneValue(h.Value)})
+		headers = append(headers, []any{strings.ToValidUTF8(h.Key, "\uFFFD"), cloneValue(h.Value)})
 	}
 	key := cloneValue(in.Key)
 	w.kafka = append(w.kafka[:0], in.partition, int64(in.offset), timestamp, key, headers, errorValue, raw)

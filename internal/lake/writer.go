@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"sync"
 
-	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/internal/kafka"
@@ -24,8 +24,8 @@ const minWorkers = 4
 type Options struct {
 	Broker  source.Broker
 	Catalog table.Catalog
-	// NewClient returns a client that may read all topics, and whose only seed is this broker.
-	NewClient func() (*kgo.Client, error)
+	// Connect returns a connection to this broker that may read all topics, and a function that closes it.
+	Connect func() (kmsg.Requestor, func(), error)
 	// Registry returns the schema registry as the table of a topic may see it.
 	Registry func(topic string) registryclient.Transport
 	Logger   *slog.Logger
@@ -45,7 +45,9 @@ type Writer struct {
 
 // worker is the right to convert records. It has its own connection, so that a slow read delays no other table.
 type worker struct {
-	client *kgo.Client // client is nil until the first fetch.
+	// broker and close are nil until the first fetch.
+	broker kmsg.Requestor
+	close  func()
 }
 
 // NewWriter returns a Writer that does nothing until Run is called.
@@ -91,8 +93,8 @@ func (w *Writer) Run(ctx context.Context) {
 	}
 	running.Wait()
 	for range cap(w.workers) {
-		if idle := <-w.workers; idle.client != nil {
-			idle.client.Close()
+		if idle := <-w.workers; idle.close != nil {
+			idle.close()
 		}
 	}
 }

@@ -79,6 +79,7 @@ func TestPackagesHaveNoForbiddenImports(t *testing.T) {
 // Programs that embed a broker compile everything that it imports, directly or not.
 func TestEmbeddedBrokerLinksNoCloudSDK(t *testing.T) {
 	sdks := []string{"github.com/minio", "github.com/Azure", "github.com/AzureAD", "github.com/aws", "cloud.google.com"}
+	sdks = append(sdks, "github.com/apache", "github.com/parquet-go")
 	packages, seen := readPackages(t), map[string]bool{}
 	var visit func(path []string)
 	visit = func(path []string) {

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/lake"
 	"moldau.dev/moldau/internal/lake/table"
@@ -42,11 +43,20 @@ func open(host *service.Host) (service.Handler, error) {
 			}
 			lake.NewWriter(lake.Options{
 				Broker: broker, Catalog: catalog, Registry: host.RegistryForTable, Logger: host.Logger,
-				NewClient: func() (*kgo.Client, error) { return host.NewClient(kgo.ClientID("moldau-iceberg")) },
+				Connect: func() (kmsg.Requestor, func(), error) { return connect(host) },
 			}).Run(host.Context())
 		})
 	}
 	return h, nil
+}
+
+// connect returns a client for the host's own broker, which is the only seed of its clients.
+func connect(host *service.Host) (kmsg.Requestor, func(), error) {
+	client, err := host.NewClient(kgo.ClientID("moldau-iceberg"))
+	if err != nil {
+		return nil, nil, err
+	}
+	return client.SeedBrokers()[0], client.Close, nil
 }
 
 // Close waits for the writer, which stops with the host's context.

@@ -1,0 +1,103 @@
+package columns
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/apache/iceberg-go"
+
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/schema/row"
+)
+
+func of(kind row.Kind) *row.Type { return &row.Type{Kind: kind} }
+
+func decimal(precision, scale int) *row.Type {
+	return &row.Type{Kind: row.Decimal, Precision: precision, Scale: scale}
+}
+
+func listOf(element *row.Type) *row.Type { return &row.Type{Kind: row.List, Elem: element} }
+
+// structOf takes pairs of a name and a type.
+func structOf(pairs ...any) *row.Type {
+	t := of(row.Struct)
+	for i := 0; i < len(pairs); i += 2 {
+		t.Fields = append(t.Fields, row.Field{Name: pairs[i].(string), Type: pairs[i+1].(*row.Type)})
+	}
+	return t
+}
+
+// evolve applies the types in order. It also checks that the result needs no further change for any of them.
+func evolve(t *testing.T, types ...*row.Type) *iceberg.Schema {
+	t.Helper()
+	schema := iceberg.NewSchema(0)
+	for round := range 2 {
+		for _, typ := range types {
+			e, err := Evolve(schema.Fields(), schema.HighestFieldID(), typ.Fields)
+			if err != nil || round == 1 && len(e.Changes) > 0 {
+				t.Fatalf("%v: got the error %v and the changes %q", typ, err, e.Changes)
+			}
+			schema = iceberg.NewSchema(0, e.Columns...)
+		}
+	}
+	return schema
+}
+
+func TestEvolve(t *testing.T) {
+	number, text := of(row.Int32), of(row.String)
+	for want, types := range map[string][]*row.Type{
+		"a: long, b: string":              {structOf("a", number), structOf("b", text), structOf("a", of(row.Int64))},
+		"a: double":                       {structOf("a", of(row.Float64)), structOf("a", of(row.Float32))},
+		"a: int, A_v2: int":               {structOf("a", number, "A", number)},
+		"a_b_v2: int, a_b: int":           {structOf("a.b", number, "a_b", number)},
+		"a: string, b: string":            {structOf("a", structOf(), "b", decimal(39, 0))},
+		"a: int, a_v3: string, a_v2: int": {structOf("a", number), structOf("a", text, "a_v2", number)},
+		"a: decimal(20, 2), a_v2: decimal(9, 3)": {
+			structOf("a", decimal(9, 2)), structOf("a", decimal(20, 2)), structOf("a", decimal(9, 3)),
+		},
+		"a: list<struct<x: int, y: string>>, a_v2: list<int>": {
+			structOf("a", listOf(structOf("x", number))), structOf("a", listOf(structOf("y", text))),
+			structOf("a", listOf(number)),
+		},
+	} {
+		if got := TypeName(new(evolve(t, types...).AsStruct())); got != "struct<"+want+">" {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestColumnsAreLimited(t *testing.T) {
+	wide := func(prefix string) (fields []row.Field) {
+		for i := range MaxColumns * 2 / 3 {
+			fields = append(fields, row.Field{Name: fmt.Sprint(prefix, i), Type: of(row.Int32)})
+		}
+		return fields
+	}
+	first, _ := Evolve(nil, 0, wide("a"))
+	if _, err := Evolve(first.Columns, len(first.Columns), wide("b")); !errors.Is(err, ErrTooManyColumns) {
+		t.Errorf("got %v, want ErrTooManyColumns", err)
+	}
+}
+
+func TestResolveSpec(t *testing.T) {
+	schema := evolve(t, structOf("s", structOf("at", of(row.TimestampTZ)), "1st", of(row.String), "f", of(row.Float64)))
+	specs, lastID := []iceberg.PartitionSpec{iceberg.NewPartitionSpecID(0)}, iceberg.PartitionDataIDStart-1
+	day, bucket := config.PartitionField{Column: "s.at", Transform: "day"}, config.PartitionField{Column: "1ST", Transform: "bucket[4]"}
+	for _, c := range []struct {
+		fields []config.PartitionField
+		want   string
+	}{
+		{[]config.PartitionField{day}, "spec 1 up to 1000: day(s.at), 0 warnings"},
+		{[]config.PartitionField{bucket, day}, "spec 2 up to 1001: bucket(4, 1st), day(s.at), 0 warnings"},
+		{[]config.PartitionField{day, {Column: "x", Transform: "identity"}}, "spec 1 up to 1001: day(s.at), 1 warnings"},
+		{[]config.PartitionField{{Column: "f", Transform: "identity"}}, "spec 0 up to 1001: none, 1 warnings"},
+	} {
+		spec, warnings := ResolveSpec(c.fields, schema, specs, lastID)
+		specs, lastID = append(specs, spec), max(lastID, spec.LastAssignedFieldID())
+		got := fmt.Sprintf("spec %d up to %d: %s, %d warnings", spec.ID(), lastID, DescribeSpec(&spec, schema), len(warnings))
+		if got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}

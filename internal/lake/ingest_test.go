@@ -1,0 +1,199 @@
+package lake
+
+import (
+	"errors"
+	"maps"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/schema"
+)
+
+// expectRows compares the table's rows in the order of their offsets. It ignores the columns of kafka that the wanted
+// row does not name, except for kafka.error, which must contain the wanted text.
+func (f *fixture) expectRows(want ...testRow) {
+	f.t.Helper()
+	got := f.rows(f.load())
+	slices.SortFunc(got, func(a, b testRow) int {
+		return strings.Compare(a["kafka.offset"]+a[valueColumn], b["kafka.offset"]+b[valueColumn])
+	})
+	for i, r := range got[:min(len(got), len(want))] {
+		if text := want[i]["kafka.error"]; text != "" && strings.Contains(r["kafka.error"], text) {
+			r["kafka.error"] = text
+		}
+		maps.DeleteFunc(r, func(path, _ string) bool {
+			return want[i][path] == "" && (path == keyColumn || strings.HasPrefix(path, "kafka.") && path != "kafka.error")
+		})
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		f.t.Errorf("rows (-want +got):\n%s", diff)
+	}
+}
+
+func framed(id int32, payload string) string { return string(schema.AppendID(nil, id)) + payload }
+
+func avroRecord(fields string) string {
+	return `{"type":"record","name":"R","fields":[` + fields + `]}`
+}
+
+func TestTopicWithoutSchemaGetsValueColumns(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.produceValues(`{"a":1}`, "\xff", framed(9, "x"))
+	f.produce(0, plain, record.Record{Key: []byte("k"), Headers: []record.Header{{Key: "h\xff", Value: []byte("v")}}})
+	f.mustIngest()
+	f.expectRows(testRow{"value": `{"a":1}`}, testRow{"value_bytes": "\xff"}, testRow{"value_bytes": framed(9, "x")},
+		testRow{"kafka.key": "k", "kafka.headers.list.element.key": "h\uFFFD", "kafka.headers.list.element.value": "v"})
+}
+
+func TestColumnsFollowSchemas(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.register(1, "AVRO", avroRecord(`{"name":"id","type":"int"},{"name":"kafka","type":"string"}`))
+	f.register(2, "AVRO", avroRecord(`{"name":"id","type":"string"}`))
+	f.register(3, "PROTOBUF", `syntax="proto3"; message A { A next = 1; } message B { int64 id = 1; }`)
+	f.register(4, "JSON", `{"type":"object","properties":{"tags":{"type":"array","items":{"type":"string"}}}}`)
+	f.produceValues(framed(1, "\x02\x02x"), framed(2, "\x02y"), framed(3, "\x02\x02\x08\x07"), framed(3, "\x00\x0a\x00"),
+		`{"tags":["a","b"]}`)
+	f.produce(0, plain, record.Record{
+		Value: []byte("\x02z"), Headers: []record.Header{{Key: schema.ValueIDHeader, Value: []byte(framed(2, ""))}},
+	})
+	f.mustIngest()
+	f.expectRows(testRow{"id": "1", "kafka_v2": "x"}, testRow{"id_v2": "y"}, testRow{"id": "7"},
+		testRow{"value": `{"next":{}}`}, testRow{"tags.list.element": "a,b"}, testRow{"id_v2": "z"})
+}
+
+func TestUndecodableRecordsBecomeRowsWithErrors(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.register(1, "AVRO", avroRecord(`{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}}`))
+	tooLate := framed(1, "\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01")
+	f.produceValues(framed(1, ""), framed(9, "x"), "text", tooLate, framed(1, "\x02"))
+	f.mustIngest()
+	f.expectRows(
+		testRow{"kafka.error": "at", "kafka.raw_value": framed(1, "")},
+		testRow{"kafka.error": "ID 9", "kafka.raw_value": framed(9, "x")},
+		testRow{"kafka.error": "no schema ID", "kafka.raw_value": "text"},
+		testRow{"kafka.error": "292,000 years", "kafka.raw_value": tooLate},
+		testRow{"at": "1000"})
+	if got := f.progress.Table; got.ErrorRows != 4 || !strings.HasPrefix(got.LastRowError, "partition 0, offset 3") {
+		t.Errorf("got %d rows with errors, the last with %q", got.ErrorRows, got.LastRowError)
+	}
+}
+
+func TestUnavailableRegistryDelaysRows(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.register(1, "AVRO", `"string"`)
+	f.produceValues(framed(1, "\x02x"))
+	for _, f.registryErr = range []error{errors.New("refused"), &httperror.Error{Code: 404}, &httperror.Error{Code: 40301}} {
+		if err := f.ingest(); err == nil || f.progress.Offsets[0] != 0 {
+			t.Errorf("after %#v: got the error %v and the offsets %v", f.registryErr, err, f.progress.Offsets)
+		}
+	}
+	f.registryErr = nil
+	f.mustIngest()
+	f.expectRows(testRow{"value": "x"})
+}
+
+func TestDebeziumEventsAreAppliedByKey(t *testing.T) {
+	f := newFixture(t, config.TableDebezium, 1)
+	send := func(key, value string) { f.produce(0, plain, record.Record{Key: []byte(key), Value: []byte(value)}) }
+	send("a", `{"op":"c","after":{"n":1}}`)
+	send("b", `{"schema":{},"payload":{"op":"r","after":{"n":2}}}`)
+	send("c", `{"n":3}`)
+	f.produceValues(`{"op":"t"}`)
+	f.mustIngest()
+	f.register(1, "AVRO", avroRecord(`{"name":"after","type":["null",{"type":"record","name":"V","fields":[`+
+		`{"name":"n","type":"int"}]}]},{"name":"op","type":"string"}`))
+	send("a", framed(1, "\x00\x02d"))
+	send("d", framed(1, "\x02\x08\x02u"))
+	f.mustIngest()
+	f.expectRows(testRow{"value": `{"n":2}`}, testRow{"kafka.error": "not a Debezium"}, testRow{"kafka.error": "no key"},
+		testRow{"n": "4"})
+}
+
+func TestModeOfTableCannotChange(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.mustIngest()
+	f.settings.Mode = config.TableUpsert
+	if err := f.ingest(); err == nil || !strings.Contains(err.Error(), "iceberg.mode") {
+		t.Errorf("got %v, want an error about iceberg.mode", err)
+	}
+}
+
+func TestTableContinuesWhereTruncatedLogDiverges(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.produceValues("a", "lost")
+	f.mustIngest()
+	f.logs[0].batches, f.logs[0].end, f.leaderEpoch = f.logs[0].batches[:1], 1, 1
+	f.produceValues("new", "newer")
+	f.mustIngest()
+	f.expectRows(testRow{"value": "a"}, testRow{"value": "lost"}, testRow{"value": "new"}, testRow{"value": "newer"})
+}
+
+func TestReplacedLeaderDoesNotRewindTable(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.produceValues("a")
+	stale := f.logs[0]
+	f.leaderEpoch = 1
+	f.produceValues("b")
+	f.mustIngest()
+	f.logs[0], f.leaderEpoch = stale, 0
+	f.mustIngest()
+	if got := f.load().Checkpoint.Offsets[0]; got != 2 {
+		t.Errorf("got offset %d, want 2", got)
+	}
+}
+
+func TestDeletedRecordsAreCounted(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.produceValues("a")
+	f.mustIngest()
+	f.produceValues("b", "c", "d")
+	f.logs[0].start = 3
+	f.mustIngest()
+	f.expectRows(testRow{"value": "a"}, testRow{"value": "d"})
+	if got := f.progress.Counters.MissingOffsets; got != 2 {
+		t.Errorf("got %d missing offsets, want 2", got)
+	}
+}
+
+func TestDamagedBatchStopsOnlyItsPartition(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 2)
+	f.produceValues("damaged")
+	f.produce(1, plain, record.Record{Value: []byte("intact")})
+	f.logs[0].batches[0][record.HeaderSize+7]++
+	if err := f.ingest(); err == nil || !strings.Contains(err.Error(), "partition 0 is damaged") {
+		t.Errorf("got %v, want an error about partition 0", err)
+	}
+	f.expectRows(testRow{"value": "intact"})
+}
+
+func TestRoundMayEndInsideBatch(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.settings.PartitionBy = []config.PartitionField{{Column: "kafka.offset", Transform: "identity"}}
+	f.produce(0, committed, make([]record.Record, maxRoundFiles+5)...)
+	f.mustIngest()
+	if current := f.load(); len(f.rows(current)) != maxRoundFiles+5 || len(current.Snapshots) != 2 {
+		t.Errorf("got %d rows in %d snapshots", len(f.rows(current)), len(current.Snapshots))
+	}
+}
+
+func TestBudgetLimitsShareOfCPUs(t *testing.T) {
+	b := budget{percent: func() int { return 1 }}
+	start := time.Now()
+	now := start
+	for range 1000 {
+		now = now.Add(slice)
+		now = now.Add(max(b.charge(now, slice), 0))
+	}
+	want := max(100*time.Second/time.Duration(runtime.GOMAXPROCS(0)), time.Second)
+	if got := now.Sub(start); (got - want).Abs() > 2*maxCredit {
+		t.Errorf("one second of work took %v, want %v", got, want)
+	}
+}
