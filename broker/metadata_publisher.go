@@ -52,6 +52,12 @@ func (f *metadataPublisher) attach(b *brokerServer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	b.replicas.RemoveStrays(f.latest, f.removedReplicas)
+	// A topic's configuration may have changed since its logs were opened, because their recovery can take minutes.
+	for _, log := range b.logs.Logs() {
+		if c := f.shared.settings.Topic(log.TopicPartition().Topic); c != log.Config() && log.Offline() == nil {
+			log.UpdateConfig(c)
+		}
+	}
 	f.broker = b
 	f.removedReplicas = nil
 	f.applyLocked(metadata.Diff(metadata.EmptyImage(), f.latest), f.latest, nil, false)

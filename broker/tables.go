@@ -5,6 +5,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/tables"
 	"moldau.dev/moldau/internal/lake/source"
+	"moldau.dev/moldau/internal/service"
 )
 
 // startTables starts to track the topics that have Iceberg tables. It runs before the broker gets its first metadata.
@@ -15,6 +16,8 @@ func (b *brokerServer) startTables(context.Context) error {
 		Replicas:    b.replicas,
 		Config:      s.settings.Broker,
 		TopicConfig: s.settings.Topic,
+		HasWriter:   s.cfg.hooks.Services.Has(service.Iceberg),
+		Logger:      s.logger,
 	}
 	if b.tier != nil {
 		o.Store, o.CheckWritable = s.store, b.tier.CheckWritable

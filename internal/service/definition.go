@@ -24,6 +24,8 @@ const (
 	REST Name = "rest"
 	// Console is the web console. Its port is the main port, which also serves /session and the other services.
 	Console Name = "console"
+	// Iceberg writes the tables of topics, and serves their REST catalog.
+	Iceberg Name = "iceberg"
 )
 
 // Handler serves the HTTP requests of an open service. Close is called once, after the last request has returned.

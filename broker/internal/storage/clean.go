@@ -51,10 +51,16 @@ func (l *Log) backlogLocked() (compaction.Backlog, error) {
 	if err != nil {
 		return compaction.Backlog{}, l.readError(err)
 	}
-	stable, uploaded := l.LastStableOffset(), l.tierLimit(l.cleanLimit.Load())
-	backlog := compaction.ComputeBacklog(segments, firstDirty, min(stable, uploaded), c, l.dir.env.nowMs())
-	if backlog.Obstacle == compaction.Unstable && uploaded < stable {
-		backlog.Obstacle = compaction.NotUploaded
+	limit, obstacle := l.LastStableOffset(), compaction.Unstable
+	if uploaded := l.tierLimit(l.cleanLimit.Load()); uploaded < limit {
+		limit, obstacle = uploaded, compaction.NotUploaded
+	}
+	if inTable := l.TableLimit(); inTable < limit {
+		limit, obstacle = inTable, compaction.NotInTable
+	}
+	backlog := compaction.ComputeBacklog(segments, firstDirty, limit, c, l.dir.env.nowMs())
+	if backlog.Obstacle == compaction.Unstable {
+		backlog.Obstacle = obstacle
 	}
 	return backlog, nil
 }
@@ -206,7 +212,7 @@ func (c *cleaning) checkAborted(segments ...*segment.Segment) error {
 	}
 	config, list := c.Config(), c.segmentList()
 	if c.closed.Load() || c.deleted.Load() || c.truncations.Load() != c.startTruncations || !config.Cleanup.Compact ||
-		config.MinCompactionLagMs > c.minLagMs || c.AwaitsRepair() ||
+		config.MinCompactionLagMs > c.minLagMs || c.AwaitsRepair() || c.pass != nil && c.pass.End() > c.TableLimit() ||
 		len(segments) > 0 && list[floorSegmentIndex(list, segments[0].BaseOffset())] != segments[0] {
 		return ErrCleaningAborted
 	}

@@ -44,6 +44,8 @@ type Log struct {
 
 	// cleanLimit and deletesLimit are the arguments of LimitCompaction.
 	cleanLimit, deletesLimit atomic.Int64
+	// tableEnd and retentionTarget are the arguments of SetTableEnd and SetRetentionTarget.
+	tableEnd, retentionTarget atomic.Int64
 	// segments is the list of segments in offset order. It is never empty and is updated by copy-on-write.
 	segments atomic.Pointer[[]*segment.Segment]
 	// truncations is incremented at the start and at the end of each truncation. It is odd while a truncation is
@@ -142,6 +144,10 @@ func (l *Log) Config() *config.Topic { return l.settings.Load().config }
 // that are already stored.
 func (l *Log) UpdateConfig(c *config.Topic) {
 	s := l.dir.env.settingsFor(c)
+	if current := l.settings.Load(); current != nil && current.config.Table.Enabled != c.Table.Enabled {
+		l.tableEnd.Store(0)
+		l.retentionTarget.Store(0)
+	}
 	old := l.settings.Swap(s)
 	if old == nil || old.hasFlushInterval() != s.hasFlushInterval() {
 		switch {
@@ -160,7 +166,7 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 		l.syncIfDue()
 		was := old.config
 		if was.RetentionMs != c.RetentionMs || was.RetentionBytes != c.RetentionBytes || was.Cleanup != c.Cleanup ||
-			was.Tier.Enabled != c.Tier.Enabled {
+			was.Tier.Enabled != c.Tier.Enabled || was.Table.Enabled != c.Table.Enabled {
 			l.requestRetention()
 		}
 	}

@@ -24,8 +24,8 @@ import (
 
 // DeleteOldSegments applies retention and returns the number of deleted segments. It deletes the segments below the log
 // start offset and, with cleanup.policy=delete, those that exceed retention.bytes or retention.ms. Only committed
-// records are deleted. The log start offset advances to the first retained record. The files are removed after
-// file.delete.delay.ms.
+// records below TableLimit are deleted. The log start offset advances to the first retained record. The files are
+// removed after file.delete.delay.ms.
 func (l *Log) DeleteOldSegments(now time.Time) (int, error) {
 	if _, err := l.rollExpired(now); err != nil {
 		return 0, err
@@ -135,8 +135,20 @@ func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 
 // expiredLocked returns the leading segments that retention may delete.
 func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
-	list, c := l.segmentList(), l.settings.Load().config
-	start, high := l.LogStartOffset(), l.HighWatermark()
+	high := l.HighWatermark()
+	old, err := l.expiredBelowLocked(high, nowMs)
+	if !l.IsTiered() {
+		l.SetRetentionTarget(old.start)
+	}
+	if limit := l.TableLimit(); limit < old.start {
+		return l.expiredBelowLocked(limit, nowMs)
+	}
+	return old, err
+}
+
+// expiredBelowLocked returns the leading segments that have expired and have no records at or above limit.
+func (l *Log) expiredBelowLocked(limit kafka.Offset, nowMs int64) (expiredSegments, error) {
+	list, c, start := l.segmentList(), l.settings.Load().config, l.LogStartOffset()
 	excess, deletes := int64(-1), c.Cleanup.Delete && !l.future.Load() && !l.IsTiered()
 	if deletes && c.RetentionBytes >= 0 {
 		excess = l.Size() - c.RetentionBytes
@@ -148,7 +160,7 @@ func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
 			end = list[i+1].BaseOffset()
 		}
 		last := i+1 == len(list)
-		if end > high || last && s.Size() == 0 {
+		if end > limit || last && s.Size() == 0 {
 			break
 		}
 		excess -= s.Size()

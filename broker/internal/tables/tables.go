@@ -1,10 +1,14 @@
 // Package tables is the broker's side of Iceberg tables.
 //
 // It tells the table writer, which is in internal/lake, which topics have a table and which of their partitions this
-// broker leads. The writer reports its progress in return. Apache Kafka has no counterpart.
+// broker leads. The writer reports its progress in return. The package passes that progress to the logs, which keep
+// their records until these are in the table. Apache Kafka has no counterpart.
 package tables
 
 import (
+	"errors"
+	"iter"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -21,16 +25,21 @@ import (
 type Options struct {
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager
-	// Store and CheckWritable are nil if the broker has no object store. The Manager must then not be given to a writer.
+	// Store and CheckWritable are nil if the broker has no object store. No writer may use the Manager then.
 	Store         objstore.Store
 	CheckWritable func() error
 	Config        func() *config.Broker
 	TopicConfig   func(topic string) *config.Topic
+	// HasWriter is true if the program includes the table writer.
+	HasWriter bool
+	Logger    *slog.Logger
 }
 
 // Manager tracks the topics that have a table. It implements source.Broker, and is safe for concurrent use.
 type Manager struct {
 	opts Options
+	// warning logs that the broker has no writer.
+	warning sync.Once
 
 	mu     sync.Mutex // mu guards the fields below. It is never held during I/O.
 	tables map[string]*table
@@ -98,8 +107,26 @@ func (m *Manager) updateLocked(name string, image *metadata.Image) bool {
 	}
 	if settings.Enabled {
 		m.tables[name], m.names[topic.ID] = &table{topicID: topic.ID, config: settings}, name
+		if err := m.checkWriter(); err != nil {
+			m.warning.Do(func() {
+				m.opts.Logger.Warn("A topic has iceberg.enable=true, but this broker cannot write tables, so "+
+					"retention and compaction keep all of the topic's records", "topic", name, "error", err,
+					"hint", "run the broker with 'moldau start --store URL', or set iceberg.enable=false")
+			})
+		}
 	}
 	return old != nil || settings.Enabled
+}
+
+// checkWriter returns an error if no writer can run on this broker.
+func (m *Manager) checkWriter() error {
+	switch {
+	case m.opts.Store == nil:
+		return errors.New("the broker has no object store")
+	case !m.opts.HasWriter:
+		return errors.New("the broker is embedded in a program that does not include the table writer")
+	}
+	return nil
 }
 
 // Store implements source.Broker.
@@ -136,32 +163,31 @@ func (m *Manager) Topic(name string) (source.Topic, bool) {
 		return source.Topic{}, false
 	}
 	result := source.Topic{Name: name, ID: topic.ID, Config: t.config}
-	for index, p := range topic.Partitions() {
-		if !p.HasReplica(m.opts.NodeID) {
-			continue
-		}
-		result.HasReplica = true
-		if led, ok := leadership(m.replica(topic, index)); ok {
+	for _, p := range topic.Partitions() {
+		result.HasReplica = result.HasReplica || p.HasReplica(m.opts.NodeID)
+	}
+	for _, r := range m.replicas(topic) {
+		if led, ok := leadership(r); ok {
 			result.Led = append(result.Led, led)
 		}
 	}
 	return result, true
 }
 
-// replica returns this broker's replica of a partition, or nil if it has none or the replica is offline.
-func (m *Manager) replica(topic *metadata.Topic, index int32) *replica.Replica {
-	r, err := m.opts.Replicas.Replica(kafka.TopicPartition{Topic: topic.Name, Partition: index})
-	if err != nil || r.TopicID() != topic.ID {
-		return nil
+// replicas yields this broker's online replicas of a topic, in the order of their partitions.
+func (m *Manager) replicas(topic *metadata.Topic) iter.Seq2[int32, *replica.Replica] {
+	return func(yield func(int32, *replica.Replica) bool) {
+		for index := range topic.Partitions() {
+			r, err := m.opts.Replicas.Replica(kafka.TopicPartition{Topic: topic.Name, Partition: index})
+			if err == nil && r.TopicID() == topic.ID && !yield(index, r) {
+				return
+			}
+		}
 	}
-	return r
 }
 
-// leadership describes a replica, which may be nil. It returns false unless the replica is a leader that serves reads.
+// leadership describes a replica. It returns false unless the replica is a leader that serves reads.
 func leadership(r *replica.Replica) (source.Partition, bool) {
-	if r == nil {
-		return source.Partition{}, false
-	}
 	_, epoch, isLeader := r.Leadership()
 	if !isLeader || r.AwaitsRecovery() {
 		return source.Partition{}, false
@@ -177,7 +203,12 @@ func leadership(r *replica.Replica) (source.Partition, bool) {
 func (m *Manager) Publish(topicID kafka.UUID, p source.Progress) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if name, ok := m.names[topicID]; ok {
-		m.tables[name].progress = &p
+	t, topic := m.tables[m.names[topicID]], m.opts.Replicas.Image().TopicByID(topicID)
+	if t == nil || topic == nil {
+		return
+	}
+	t.progress = &p
+	for index, r := range m.replicas(topic) {
+		r.Log().SetTableEnd(p.Offsets[index])
 	}
 }

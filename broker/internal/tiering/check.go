@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/objstore"
 )
 
@@ -193,6 +194,9 @@ func (c *check) run(ctx context.Context) error {
 	for object, err := range c.opts.Store.List(ctx, "") {
 		if err != nil {
 			return err
+		}
+		if strings.HasPrefix(object.Key, source.KeyPrefix) {
+			continue // The table writer removes its own unused files.
 		}
 		c.update(func(s *storetag.CheckStatus) { s.Objects++ })
 		c.listed[xxh3.HashString(object.Key)] = true

@@ -50,7 +50,8 @@ func (t *term) compactionBacklog(s *logState) compaction.Backlog {
 	}
 	// The last element stands for the active segment, which ComputeBacklog skips.
 	segments := append(describePieces(s.cleanable()), compaction.Segment{})
-	return compaction.ComputeBacklog(segments, max(s.view.CleanedEnd, s.start), s.stable, s.config, s.nowMs)
+	firstDirty := max(s.view.CleanedEnd, s.start)
+	return compaction.ComputeBacklog(segments, firstDirty, min(s.stable, s.tableLimit), s.config, s.nowMs)
 }
 
 // cleanedEnds returns the offsets up to which the tier and the disk have been compacted for at least
@@ -245,7 +246,8 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 // checkSettings returns errSuperseded if the topic's configuration no longer allows this compaction.
 func (c *tierCleaning) checkSettings() error {
 	now := c.replica.Log().Config()
-	if !now.Tier.Enabled || !now.Cleanup.Compact || now.MinCompactionLagMs > c.state.config.MinCompactionLagMs {
+	if !now.Tier.Enabled || !now.Cleanup.Compact || now.MinCompactionLagMs > c.state.config.MinCompactionLagMs ||
+		c.pass.End() > c.replica.Log().TableLimit() {
 		return errSuperseded
 	}
 	return nil

@@ -126,7 +126,7 @@ func New(o Options) (*Manager, error) {
 
 func (m *Manager) settings() *config.StoreSettings { return &m.opts.Config().Store }
 
-// Store returns the object store. Keys below "_moldau/" do not belong to segments.
+// Store returns the object store. Keys below "_moldau/" and "iceberg/" do not belong to segments.
 func (m *Manager) Store() objstore.Store { return m.opts.Store }
 
 // Follow must be called with every change of the cluster metadata, after the replicas have applied it.

@@ -60,6 +60,7 @@ func (p *partition) state() (*logState, error) {
 	s := &logState{
 		config: log.Config(), view: p.view(), self: p.m.opts.NodeID, nowMs: time.Now().UnixMilli(),
 		start: log.LogStartOffset(), stable: log.LastStableOffset(), highWatermark: log.HighWatermark(),
+		tableLimit: log.TableLimit(),
 	}
 	s.local = make([]extent, 0, log.NumSegments())
 	err := log.EachSegment(func(start, end kafka.Offset, size, timestampMs int64) {
@@ -270,6 +271,9 @@ func (t *term) applyRetention() (*logState, error) {
 	s, err := t.state()
 	if err != nil || !t.replica.Log().IsTiered() {
 		return s, err
+	}
+	if s.config.Table.Enabled {
+		t.replica.Log().SetRetentionTarget(s.retentionEnd(s.highWatermark))
 	}
 	switch start := s.planLogStart(); {
 	case start <= s.start:

@@ -25,6 +25,8 @@ type logState struct {
 	nowMs  int64
 	// start is the log start offset, localStart the local one, and stable the last stable offset.
 	start, localStart, stable, highWatermark kafka.Offset
+	// tableLimit is the value of storage.Log.TableLimit.
+	tableLimit kafka.Offset
 	// local holds the segments on disk. The last one is the active segment.
 	local []extent
 }
@@ -168,14 +170,19 @@ func (s *logState) firstAvailable() kafka.Offset {
 
 // planLogStart returns the log start offset that the leader must set.
 func (s *logState) planLogStart() kafka.Offset {
-	c, start := s.config, s.firstAvailable()
 	if s.deletesTier() {
 		return s.localStart
 	}
-	if c.Cleanup.Delete {
-		start = max(start, expiredEnd(s.whole(), c.RetentionMs, c.RetentionBytes, s.nowMs, s.highWatermark))
+	return max(s.firstAvailable(), s.retentionEnd(min(s.highWatermark, s.tableLimit)))
+}
+
+// retentionEnd returns the end of the records below limit that exceed retention.ms or retention.bytes, or 0 if there
+// are none.
+func (s *logState) retentionEnd(limit kafka.Offset) kafka.Offset {
+	if !s.config.Cleanup.Delete {
+		return 0
 	}
-	return start
+	return expiredEnd(s.whole(), s.config.RetentionMs, s.config.RetentionBytes, s.nowMs, limit)
 }
 
 // deletesTier reports whether the topic has left tiered storage, and its remote segments must be deleted.

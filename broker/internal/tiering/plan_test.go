@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"math"
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
@@ -29,7 +30,7 @@ func stateOf(localStart kafka.Offset, change func(*config.Topic), segments ...*r
 	}
 	s := &logState{
 		config: c, view: remotemeta.NewView(segments, nil), self: 1, nowMs: 1000,
-		localStart: localStart, stable: 400, highWatermark: 400,
+		localStart: localStart, stable: 400, highWatermark: 400, tableLimit: math.MaxInt64,
 	}
 	for start := localStart; start < 400; start += 100 {
 		s.local = append(s.local, extent{start: start, end: start + 100, size: 100, timestampMs: int64(start + 100)})
@@ -78,6 +79,8 @@ func TestPlanUpload(t *testing.T) {
 
 func TestPlanLogStart(t *testing.T) {
 	tier := []*remotemeta.Segment{remote(0, 50, 1, 0), remote(50, 250, 1, 0)}
+	held := stateOf(100, func(c *config.Topic) { c.RetentionMs = 650 }, tier...)
+	held.tableLimit = 249
 	for name, c := range map[string]struct {
 		state *logState
 		want  kafka.Offset
@@ -87,6 +90,7 @@ func TestPlanLogStart(t *testing.T) {
 		"records in both places":     {stateOf(100, func(c *config.Topic) { c.RetentionBytes = 351 }, tier...), 0},
 		"retention.bytes":            {stateOf(100, func(c *config.Topic) { c.RetentionBytes = 350 }, tier...), 50},
 		"records that await upload":  {stateOf(100, func(c *config.Topic) { c.RetentionMs = 650 }, tier...), 300},
+		"records that await a table": {held, 50},
 		"deleted by a former leader": {stateOf(100, nil, tier[1]), 50},
 		"the tier is disabled": {
 			stateOf(100, func(c *config.Topic) { c.Tier = config.TopicTier{DeleteOnDisable: true} }, tier...), 100,

@@ -172,8 +172,7 @@ func topicTier(v values, cleanup Cleanup) TopicTier {
 // the topics that the cluster needs in order to work, because they must be readable while the store is unavailable. It
 // also makes __remote_log_metadata keep all its records, even if a client has created or changed that topic.
 func (b *Broker) OverridesOf(topic string, own map[string]string) map[string]string {
-	needed := kafka.IsInternalTopic(topic) || topic == kafka.RemoteLogMetadataTopic || topic == kafka.SchemasTopic
-	if !needed || !b.Store.Enabled {
+	if !isSystemTopic(topic) || !b.Store.Enabled {
 		return own
 	}
 	overrides := map[string]string{}
@@ -191,4 +190,9 @@ func (b *Broker) OverridesOf(topic string, own map[string]string) map[string]str
 		}
 	}
 	return overrides
+}
+
+// isSystemTopic reports whether a topic holds state of the cluster itself.
+func isSystemTopic(topic string) bool {
+	return kafka.IsInternalTopic(topic) || topic == kafka.RemoteLogMetadataTopic || topic == kafka.SchemasTopic
 }

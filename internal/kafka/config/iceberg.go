@@ -19,9 +19,8 @@ var icebergTopicKeys = []Key{
 	{
 		Name: "iceberg.mode", Type: String, Default: string(TableAppend), Importance: Medium, MoldauOnly: true,
 		Validator: oneOf{string(TableAppend), string(TableUpsert), string(TableDebezium)},
-		Doc: "How records become rows. With append, each record adds a row. With upsert, a record replaces the row " +
-			"that has its key, and a tombstone deletes that row. With debezium, the values are change events, which " +
-			"are applied by key. The mode cannot change after the table has been created.",
+		Doc: "How records become rows: append adds a row for each record, upsert replaces or deletes the row with " +
+			"the record's key, and debezium applies change events by key. The mode of a table cannot change.",
 	},
 	{
 		Name: "iceberg.partition.by", Type: String, Default: "auto", Importance: Medium, MoldauOnly: true,
@@ -161,6 +160,29 @@ func topicTable(v values) TopicTable {
 	return t
 }
 
+// checkTable checks the constraints on a topic with iceberg.enable=true. v holds all values of the topic, and existing
+// its former overrides.
+func checkTable(broker, v values, existing map[string]string) error {
+	if !broker.hasStore() {
+		return messageError("iceberg.enable=true needs an object store for the table, but the cluster has none. " +
+			"Start all nodes with --store URL, or set moldau.store.url. The URL can be a directory.")
+	}
+	was := topicValues(broker, existing)
+	if mode := was.text("iceberg.mode"); was.bool("iceberg.enable") && mode != v.text("iceberg.mode") {
+		return messageError("iceberg.mode cannot change, because the topic has a table in the mode %s. "+
+			"To use another mode, create a new topic.", mode)
+	}
+	return nil
+}
+
+// ValidateTableTopic returns INVALID_CONFIG if the overrides enable a table for a topic that cannot have one.
+func (b *Broker) ValidateTableTopic(name string, overrides map[string]string) error {
+	if isSystemTopic(name) && b.ResolveTopic(overrides).Table.Enabled {
+		return invalidConfig(messageError("%s cannot have iceberg.enable=true, because it is an internal topic.", name))
+	}
+	return nil
+}
+
 // PartitionField is one element of iceberg.partition.by.
 type PartitionField struct {
 	// Column is the name of the source column. The names of nested fields are separated by dots.
@@ -191,7 +213,7 @@ func parsePartitioning(text string) (fields []PartitionField, _ error) {
 		text = text[len(m[0]):]
 		name, width := strings.ToLower(m[1]), m[2]
 		field := PartitionField{Column: m[3] + m[4], Transform: strings.TrimSuffix(name, "s")}
-		kind := PartitionField{Column: field.Column, Transform: name}
+		kind := field
 		switch field.Transform {
 		case "year", "month", "day", "hour":
 			kind.Transform = "time" // Iceberg allows only one of these for a column.

@@ -71,6 +71,11 @@ func validateTopic(broker values, existing, topic map[string]string) error {
 		return kafka.Errorf(kerr.InvalidConfig,
 			"conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)", lowest, highest)
 	}
+	if v.bool("iceberg.enable") {
+		if err := checkTable(broker, v, existing); err != nil {
+			return invalidConfig(err)
+		}
+	}
 	if v.bool("remote.storage.enable") {
 		return invalidConfig(checkTiered(broker, v, topic))
 	}

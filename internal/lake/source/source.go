@@ -13,6 +13,10 @@ import (
 	"moldau.dev/moldau/internal/objstore"
 )
 
+// KeyPrefix begins the keys of all tables in the object store. No key of a segment begins with it, because a topic's
+// name is followed by a hyphen there.
+const KeyPrefix = "iceberg/"
+
 // Broker is a broker that has an object store. Its methods are safe for concurrent use, and none of them blocks.
 type Broker interface {
 	// Store returns the cluster's object store.

@@ -167,6 +167,9 @@ func (c *Core) validateConfigs(resource metadata.ConfigResource, existing, next 
 		if existing == nil && c.image.Topic(resource.Name) != nil {
 			existing = map[string]string{}
 		}
+		if err := c.options.Config.Broker.ValidateTableTopic(resource.Name, next); err != nil {
+			return err
+		}
 		return c.options.Config.Broker.ValidateTopic(existing, next)
 	case metadata.ResourceBroker:
 		return checkBrokerName(resource.Name)

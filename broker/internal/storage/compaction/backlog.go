@@ -46,6 +46,7 @@ const (
 	ActiveSegment Obstacle = "the active segment to roll"
 	Unstable      Obstacle = "the last stable offset"
 	NotUploaded   Obstacle = "the upload to the object store"
+	NotInTable    Obstacle = "the Iceberg table"
 	TooYoung      Obstacle = "min.compaction.lag.ms"
 )
 
