@@ -27,7 +27,8 @@ func BenchmarkIngestAvro(b *testing.B) {
 			value := []byte(framed(1, ""))
 			for field := range 5 {
 				text := fmt.Sprint("some text with number ", rand.N(10<<(5*field)))
-				value = append(binary.AppendVarint(binary.AppendVarint(value, rand.Int64N(1<<30)), int64(len(text))), text...)
+				value = binary.AppendVarint(value, rand.Int64N(1<<30))
+				value = append(binary.AppendVarint(value, int64(len(text))), text...)
 			}
 			batch[i].Value, size = value, size+int64(len(value))
 		}

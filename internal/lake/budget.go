@@ -65,6 +65,9 @@ func (m *meter) pace(ctx context.Context) error {
 	return m.pay(ctx)
 }
 
+// pacer returns pace as a callback for work that notices the end of ctx by itself.
+func (m *meter) pacer(ctx context.Context) func() { return func() { _ = m.pace(ctx) } }
+
 func (m *meter) pay(ctx context.Context) error {
 	cpu := threadCPUTime()
 	if delay := m.budget.charge(time.Now(), cpu-m.paid); delay > 0 {

@@ -81,7 +81,12 @@ type lookupResult struct {
 	problem error
 }
 
-func newDecoder(topic string, settings config.TopicTable, registry registryclient.Transport, cache *serde.Cache) *decoder {
+func newDecoder(
+	topic string,
+	settings config.TopicTable,
+	registry registryclient.Transport,
+	cache *serde.Cache,
+) *decoder {
 	d := &decoder{
 		settings: settings, subject: topic + "-value", registry: registry, cache: cache,
 		byPrefix: map[string]*format{}, byID: map[schema.ID]lookupResult{},
@@ -193,8 +198,8 @@ func (d *decoder) lookUpSubject(ctx context.Context) error {
 	return nil
 }
 
-// lookUp calls find. It tells a definite response of the registry, which is in the result, from a failure that may pass.
-// A row is never corrected, so every failure that is not known to be definite counts as one that may pass.
+// lookUp calls find. A definite response of the registry, such as "not found", is in the result. Any other failure is
+// returned as an error, so that the round is retried. A row with an error would stay in the table forever.
 func (d *decoder) lookUp(
 	ctx context.Context, find func(*serde.Schemas) (*serde.Schema, error),
 ) (result lookupResult, unavailable error) {
@@ -310,7 +315,10 @@ func checkOperation(op string, hasAfter bool) error {
 func eventFormat(codec rowCodec) *format {
 	envelope := codec.Type().Fields
 	op := slices.IndexFunc(envelope, func(f row.Field) bool { return f.Name == "op" })
-	after := slices.IndexFunc(envelope, func(f row.Field) bool { return f.Name == "after" && f.Type.Kind == row.Struct })
+	after := slices.IndexFunc(
+		envelope,
+		func(f row.Field) bool { return f.Name == "after" && f.Type.Kind == row.Struct },
+	)
 	if op < 0 || after < 0 {
 		return failingFormat(errNoEvent)
 	}

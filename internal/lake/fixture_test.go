@@ -111,8 +111,13 @@ func (f *fixture) Request(_ context.Context, req kmsg.Request) (kmsg.Response, e
 		result.RecordBatches = slices.Concat(rest[:min(len(rest), 3)]...)
 		for _, a := range l.aborted {
 			if a.marker >= from {
-				result.AbortedTransactions = append(result.AbortedTransactions,
-					kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: producerID, FirstOffset: int64(a.first)})
+				result.AbortedTransactions = append(
+					result.AbortedTransactions,
+					kmsg.FetchResponseTopicPartitionAbortedTransaction{
+						ProducerID:  producerID,
+						FirstOffset: int64(a.first),
+					},
+				)
 			}
 		}
 	}
@@ -165,7 +170,10 @@ func (f *fixture) produce(partition int, how outcome, records ...record.Record) 
 	}
 	batches := []record.Batch{builder.Build()}
 	if how != plain {
-		batches = append(batches, record.NewEndTxnBatch(record.EndTxnMarker{Commit: how == committed}, 0, producerID, 0))
+		batches = append(
+			batches,
+			record.NewEndTxnBatch(record.EndTxnMarker{Commit: how == committed}, 0, producerID, 0),
+		)
 	}
 	for _, b := range batches {
 		b.SetBaseOffset(l.end)
@@ -221,7 +229,7 @@ type testRow map[string]string
 
 // rows reads a table as a query engine would, and applies the equality deletes.
 func (f *fixture) rows(t *table.Table) (rows []testRow) {
-	files := must(t.Inventory(f.t.Context())).Files
+	files := must(t.Inventory(f.t.Context(), func() {})).Files
 	deletedAt := map[string]int64{}
 	for _, file := range files {
 		for _, r := range f.readFile(t, file) {

@@ -77,7 +77,8 @@ func (t *task) open(ctx context.Context, topic source.Topic) (*table.Table, erro
 	mode := string(topic.Config.Mode)
 	if errors.Is(err, table.ErrNotFound) {
 		builtin, _ := columns.Evolve(nil, 0, builtinFields(topic.Config.Mode)) // These few columns cannot be too many.
-		err = t.Catalog.Create(ctx, t.dir, iceberg.NewSchema(0, builtin.Columns...), map[string]string{modeProperty: mode})
+		schema := iceberg.NewSchema(0, builtin.Columns...)
+		err = t.Catalog.Create(ctx, t.dir, schema, map[string]string{modeProperty: mode})
 		if err == nil {
 			t.logger.Info("Created an Iceberg table", "location", t.dir.URL)
 		} else if !errors.Is(err, table.ErrConflict) {

@@ -30,7 +30,8 @@ func (f *fixture) expectRows(want ...testRow) {
 			r["kafka.error"] = text
 		}
 		maps.DeleteFunc(r, func(path, _ string) bool {
-			return want[i][path] == "" && (path == keyColumn || strings.HasPrefix(path, "kafka.") && path != "kafka.error")
+			return want[i][path] == "" &&
+				(path == keyColumn || strings.HasPrefix(path, "kafka.") && path != "kafka.error")
 		})
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -59,8 +60,13 @@ func TestColumnsFollowSchemas(t *testing.T) {
 	f.register(2, "AVRO", avroRecord(`{"name":"id","type":"string"}`))
 	f.register(3, "PROTOBUF", `syntax="proto3"; message A { A next = 1; } message B { int64 id = 1; }`)
 	f.register(4, "JSON", `{"type":"object","properties":{"tags":{"type":"array","items":{"type":"string"}}}}`)
-	f.produceValues(framed(1, "\x02\x02x"), framed(2, "\x02y"), framed(3, "\x02\x02\x08\x07"), framed(3, "\x00\x0a\x00"),
-		`{"tags":["a","b"]}`)
+	f.produceValues(
+		framed(1, "\x02\x02x"),
+		framed(2, "\x02y"),
+		framed(3, "\x02\x02\x08\x07"),
+		framed(3, "\x00\x0a\x00"),
+		`{"tags":["a","b"]}`,
+	)
 	f.produce(0, plain, record.Record{
 		Value: []byte("\x02z"), Headers: []record.Header{{Key: schema.ValueIDHeader, Value: []byte(framed(2, ""))}},
 	})
@@ -90,7 +96,8 @@ func TestUnavailableRegistryDelaysRows(t *testing.T) {
 	f := newFixture(t, config.TableAppend, 1)
 	f.register(1, "AVRO", `"string"`)
 	f.produceValues(framed(1, "\x02x"))
-	for _, f.registryErr = range []error{errors.New("refused"), &httperror.Error{Code: 404}, &httperror.Error{Code: 40301}} {
+	failures := []error{errors.New("refused"), &httperror.Error{Code: 404}, &httperror.Error{Code: 40301}}
+	for _, f.registryErr = range failures {
 		if err := f.ingest(); err == nil || f.progress.Offsets[0] != 0 {
 			t.Errorf("after %#v: got the error %v and the offsets %v", f.registryErr, err, f.progress.Offsets)
 		}
@@ -113,8 +120,12 @@ func TestDebeziumEventsAreAppliedByKey(t *testing.T) {
 	send("a", framed(1, "\x00\x02d"))
 	send("d", framed(1, "\x02\x08\x02u"))
 	f.mustIngest()
-	f.expectRows(testRow{"value": `{"n":2}`}, testRow{"kafka.error": "not a Debezium"}, testRow{"kafka.error": "no key"},
-		testRow{"n": "4"})
+	f.expectRows(
+		testRow{"value": `{"n":2}`},
+		testRow{"kafka.error": "not a Debezium"},
+		testRow{"kafka.error": "no key"},
+		testRow{"n": "4"},
+	)
 }
 
 func TestModeOfTableCannotChange(t *testing.T) {

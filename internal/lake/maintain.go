@@ -39,7 +39,8 @@ func (m *maintainer) maintain(ctx context.Context) (more bool, _ error) {
 	}
 	defer m.maintenance.Release(1)
 	topic, ok := m.topic()
-	if !ok || len(topic.Led) == 0 || topic.Led[0].Index != 0 || m.table.Load() == nil || m.Broker.CheckWritable() != nil {
+	leadsFirst := ok && len(topic.Led) > 0 && topic.Led[0].Index == 0
+	if !leadsFirst || m.table.Load() == nil || m.Broker.CheckWritable() != nil {
 		return false, nil //nolint:nilerr // The ingestion reports a store that is not writable.
 	}
 	meter := m.budget.newMeter()
@@ -49,7 +50,7 @@ func (m *maintainer) maintain(ctx context.Context) (more bool, _ error) {
 	}()
 	retention := topic.Config.SnapshotRetention
 	more, err := m.mergeFiles(ctx, meter, retention)
-	return more, errors.Join(err, m.removeUnused(ctx, retention))
+	return more, errors.Join(err, m.removeUnused(ctx, meter, retention))
 }
 
 // mergeFiles first folds deletes into the data files, and then merges small files and manifests.
@@ -64,7 +65,7 @@ func (m *maintainer) mergeFiles(ctx context.Context, meter *meter, retention tim
 		if g.table == nil {
 			return false, nil
 		}
-		if g.inventory, err = g.table.Inventory(ctx); err != nil {
+		if g.inventory, err = g.table.Inventory(ctx, meter.pacer(ctx)); err != nil {
 			return false, err
 		}
 		g.draft = g.table.NewDraft()
@@ -94,7 +95,7 @@ func (m *maintainer) mergeFiles(ctx context.Context, meter *meter, retention tim
 func keepCheckpoint(*table.Checkpoint) error { return nil }
 
 // removeUnused deletes the files of expired snapshots and of failed commits.
-func (m *maintainer) removeUnused(ctx context.Context, retention time.Duration) error {
+func (m *maintainer) removeUnused(ctx context.Context, meter *meter, retention time.Duration) error {
 	current := m.table.Load()
 	if current != nil && current.NeedsExpiry(retention) { // Every commit expires snapshots, so the table is idle.
 		if err := m.commit(ctx, current.NewDraft(), retention, keepCheckpoint); err != nil {
@@ -106,7 +107,7 @@ func (m *maintainer) removeUnused(ctx context.Context, retention time.Duration) 
 	if current == nil || current.Fence() == m.sweptFence || time.Since(m.sweptAt) < retention/2 {
 		return nil
 	}
-	removed, err := current.RemoveUnused(ctx, retention)
+	removed, err := current.RemoveUnused(ctx, retention, meter.pacer(ctx))
 	m.count(func(c *source.Counters) { c.RemovedFiles += removed })
 	if err != nil {
 		return fmt.Errorf("remove unused files: %w", err)
@@ -150,7 +151,8 @@ type deletedKeys map[xxh3.Uint128]int64
 
 // applyTo returns the filter that drops the rows or deletes of a file that a later delete has replaced.
 func (d deletedKeys) applyTo(f *table.File) *datafile.Filter {
-	return &datafile.Filter{Column: keyColumn, Keep: func(key []byte) bool { return d[xxh3.Hash128(key)] <= f.Sequence }}
+	keep := func(key []byte) bool { return d[xxh3.Hash128(key)] <= f.Sequence }
+	return &datafile.Filter{Column: keyColumn, Keep: keep}
 }
 
 // fold applies equality deletes to the data files, as foldPlan describes.
@@ -198,7 +200,10 @@ func (g *merge) fold(isIdle bool) error {
 }
 
 // findAffected returns the files that have a deleted row, up to the size of one merge. It reports whether that is all.
-func (g *merge) findAffected(files []*table.File, deleted deletedKeys) (affected []*table.File, isComplete bool, _ error) {
+func (g *merge) findAffected(
+	files []*table.File,
+	deleted deletedKeys,
+) (affected []*table.File, isComplete bool, _ error) {
 	var size int64
 	for _, f := range files {
 		if size >= g.limits.mergeSize {
@@ -243,7 +248,13 @@ func (g *merge) rewrite(files []*table.File, filter func(*table.File) *datafile.
 			return err
 		}
 		slices.SortStableFunc(group, bySequence) // This keeps the rows roughly in the order of their offsets.
-		target := datafile.Target{Dir: g.table.Dir, Draft: g.draft, Layout: layout, Spec: spec, Partition: first.Partition}
+		target := datafile.Target{
+			Dir:       g.table.Dir,
+			Draft:     g.draft,
+			Layout:    layout,
+			Spec:      spec,
+			Partition: first.Partition,
+		}
 		if err := g.copyFiles(target, group, filter); err != nil {
 			return err
 		}
@@ -252,7 +263,11 @@ func (g *merge) rewrite(files []*table.File, filter func(*table.File) *datafile.
 }
 
 // copyFiles replaces files by new ones for target, with the rows that pass the filter of their file.
-func (g *merge) copyFiles(target datafile.Target, files []*table.File, filter func(*table.File) *datafile.Filter) error {
+func (g *merge) copyFiles(
+	target datafile.Target,
+	files []*table.File,
+	filter func(*table.File) *datafile.Filter,
+) error {
 	writer := datafile.NewWriter(g.ctx, target)
 	defer writer.Abort()
 	for _, f := range files {

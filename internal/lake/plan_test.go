@@ -51,7 +51,8 @@ func TestFoldingRewritesLargeTableOnlyWhenWorthwhile(t *testing.T) {
 				&table.File{Size: 5, Sequence: sequence}, &table.File{IsDelete: true, Rows: c.keys, Sequence: sequence})
 		}
 		plan := testLimits.planFolding(files, c.isIdle)
-		if plan.isMajor != c.isMajor || len(plan.deletes) != c.deletes || slices.Contains(plan.data, files[0]) != c.isMajor {
+		if plan.isMajor != c.isMajor || len(plan.deletes) != c.deletes ||
+			slices.Contains(plan.data, files[0]) != c.isMajor {
 			t.Errorf("%s: got %+v", name, plan)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -106,7 +107,8 @@ func (s *simulation) run() {
 
 func (s *simulation) injectFaults() {
 	s.store.SetFaults(memstore.Faults{Inject: func(memstore.Op) memstore.Fault {
-		if faults, i := []memstore.Fault{memstore.FailBefore, memstore.FailAfter, memstore.BreakRead}, s.intN(300); i < 3 {
+		faults := []memstore.Fault{memstore.FailBefore, memstore.FailAfter, memstore.BreakRead}
+		if i := s.intN(300); i < len(faults) {
 			return faults[i]
 		}
 		return memstore.None
@@ -116,7 +118,9 @@ func (s *simulation) injectFaults() {
 func (s *simulation) produceRandomly(step int) {
 	if step%40 == 20 { // Change the partition spec.
 		s.mu.Lock()
-		s.settings.PartitionBy = []config.PartitionField{{Column: "value", Transform: fmt.Sprintf("bucket[%d]", step/40+1)}}
+		s.settings.PartitionBy = []config.PartitionField{
+			{Column: "value", Transform: fmt.Sprintf("bucket[%d]", step/40+1)},
+		}
 		s.mu.Unlock()
 	}
 	partition, how := s.intN(len(s.logs)), outcome(s.intN(3))
@@ -147,7 +151,16 @@ func (s *simulation) check(current *table.Table) {
 			continue
 		}
 		records++
-		identity, text := fmt.Sprint(p.partition, "@", p.offset), fmt.Sprintf("%d@%d=%s", p.partition, p.offset, p.value)
+		identity, text := fmt.Sprint(
+			p.partition,
+			"@",
+			p.offset,
+		), fmt.Sprintf(
+			"%d@%d=%s",
+			p.partition,
+			p.offset,
+			p.value,
+		)
 		if s.settings.Mode == config.TableUpsert {
 			identity = string(p.key)
 		}
@@ -184,7 +197,7 @@ func (s *simulation) checkSettled() {
 			stored++
 		}
 	}
-	for _, f := range must(current.Inventory(s.t.Context())).Files {
+	for _, f := range must(current.Inventory(s.t.Context(), func() {})).Files {
 		size += f.Size
 	}
 	snapshot := current.Current()
@@ -194,5 +207,33 @@ func (s *simulation) checkSettled() {
 		snapshot.Count(table.TotalSize) != size {
 		s.t.Errorf("got %d snapshots, %d Parquet files in the store, %d live bytes and the summary %v",
 			len(current.Snapshots), stored, size, snapshot.Summary)
+	}
+}
+
+// TestFoldingKeepsRows checks the table after each merge of a large table with few updates. That leads to minor folds,
+// and to major folds that need several merges.
+func TestFoldingKeepsRows(t *testing.T) {
+	s := &simulation{fixture: newFixture(t, config.TableUpsert, 2), random: rand.New(rand.NewPCG(1, 0))}
+	s.settings.PartitionBy = []config.PartitionField{{Column: "kafka.key", Transform: "bucket[3]"}}
+	s.settings.SnapshotRetention = time.Hour
+	for key := range 200 {
+		r := record.Record{Key: fmt.Append(nil, 0, "/", key)}
+		for range 100 {
+			r.Value = fmt.Append(r.Value, s.intN(math.MaxInt))
+		}
+		s.history = append(s.history, produced{0, s.produce(0, plain, r), r.Key, r.Value})
+	}
+	s.mustIngest()
+	topic, _ := s.Topic("t")
+	m := &maintainer{task: s.newWriter().newTask(topic)}
+	m.limits = limits{smallSize: 1000, mergeSize: 100_000, mergeFiles: 20, keys: 60}
+	must(m.load(t.Context()))
+	for step := range 14 {
+		s.produceRandomly(step)
+		s.mustIngest()
+		for more := true; more; {
+			more = must(m.maintain(t.Context()))
+			s.check(s.load())
+		}
 	}
 }

@@ -1,7 +1,7 @@
 // Package columns derives the columns and the partition spec of an Iceberg table from row types and topic settings.
 //
-// A table outlives the schemas of its records, so its columns are the union of all of them. Evolve adds the columns that
-// a type needs, and Match finds them again. Neither removes or renames a column. All functions are pure.
+// A table outlives the schemas of its records, so its columns are the union of all of them. Evolve adds the columns
+// that a type needs, and Match finds them again. Neither removes or renames a column. All functions are pure.
 //
 // The types correspond as follows. Every column is optional, except for the keys of maps.
 //
@@ -194,7 +194,11 @@ func (e *Evolution) newID() int {
 }
 
 // evolveStruct evolves the fields of a struct. prefix is the path of the struct with a trailing dot.
-func (e *Evolution) evolveStruct(prefix string, columns []iceberg.NestedField, fields []row.Field) []iceberg.NestedField {
+func (e *Evolution) evolveStruct(
+	prefix string,
+	columns []iceberg.NestedField,
+	fields []row.Field,
+) []iceberg.NestedField {
 	result := slices.Clone(columns)
 	for i, name := range Match(columns, fields) {
 		f := fields[i]

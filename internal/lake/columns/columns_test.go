@@ -83,7 +83,13 @@ func TestColumnsAreLimited(t *testing.T) {
 func TestResolveSpec(t *testing.T) {
 	schema := evolve(t, structOf("s", structOf("at", of(row.TimestampTZ)), "1st", of(row.String), "f", of(row.Float64)))
 	specs, lastID := []iceberg.PartitionSpec{iceberg.NewPartitionSpecID(0)}, iceberg.PartitionDataIDStart-1
-	day, bucket := config.PartitionField{Column: "s.at", Transform: "day"}, config.PartitionField{Column: "1ST", Transform: "bucket[4]"}
+	day, bucket := config.PartitionField{
+		Column:    "s.at",
+		Transform: "day",
+	}, config.PartitionField{
+		Column:    "1ST",
+		Transform: "bucket[4]",
+	}
 	for _, c := range []struct {
 		fields []config.PartitionField
 		want   string
@@ -95,7 +101,13 @@ func TestResolveSpec(t *testing.T) {
 	} {
 		spec, warnings := ResolveSpec(c.fields, schema, specs, lastID)
 		specs, lastID = append(specs, spec), max(lastID, spec.LastAssignedFieldID())
-		got := fmt.Sprintf("spec %d up to %d: %s, %d warnings", spec.ID(), lastID, DescribeSpec(&spec, schema), len(warnings))
+		got := fmt.Sprintf(
+			"spec %d up to %d: %s, %d warnings",
+			spec.ID(),
+			lastID,
+			DescribeSpec(&spec, schema),
+			len(warnings),
+		)
 		if got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}

@@ -47,7 +47,12 @@ func ResolveSpec(
 		if i < 0 {
 			lastFieldID++
 			i, known = len(known), append(known, iceberg.PartitionField{
-				SourceIDs: []int{column.ID}, FieldID: lastFieldID, Name: fieldName(w, lastFieldID), Transform: transform,
+				SourceIDs: []int{
+					column.ID,
+				},
+				FieldID:   lastFieldID,
+				Name:      fieldName(w, lastFieldID),
+				Transform: transform,
 			})
 		}
 		fields = append(fields, known[i])

@@ -78,8 +78,15 @@ func TestCopyOfSeveralRowGroupsHasRightBounds(t *testing.T) {
 	keep := func(key []byte) bool { return binary.BigEndian.Uint64(key) >= 10 }
 	must(0, reader.CopyTo(writer, &Filter{Column: "key", Keep: keep}, func() error { return nil }))
 	f := must(writer.Close())[0]
-	lower, upper := binary.LittleEndian.Uint64(f.LowerBoundValues()[1]), binary.LittleEndian.Uint64(f.UpperBoundValues()[1])
-	if groups := len(open(t, target, f).file.RowGroups()); groups != 2 || f.Count() != 5990 || lower != 10 || upper != 5999 {
+	lower, upper := binary.LittleEndian.Uint64(
+		f.LowerBoundValues()[1],
+	), binary.LittleEndian.Uint64(
+		f.UpperBoundValues()[1],
+	)
+	if groups := len(
+		open(t, target, f).file.RowGroups(),
+	); groups != 2 || f.Count() != 5990 || lower != 10 ||
+		upper != 5999 {
 		t.Errorf("got %d rows from %d to %d in %d row groups", f.Count(), lower, upper, groups)
 	}
 }

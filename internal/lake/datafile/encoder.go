@@ -213,7 +213,7 @@ func newConverter(column iceberg.Type, source *row.Type) converter {
 func convert(value any) (parquet.Value, error) {
 	switch v := value.(type) {
 	case string:
-		// Nobody modifies the bytes of a parquet.Value, so they need no copy.
+		// The Parquet writer does not modify the bytes of a value, so they need no copy.
 		return parquet.ByteArrayValue(unsafe.Slice(unsafe.StringData(v), len(v))), nil
 	case []byte:
 		return parquet.ByteArrayValue(v), nil

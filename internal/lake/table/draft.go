@@ -149,7 +149,8 @@ func (d *Draft) Change(ctx context.Context, t *Table, checkpoint Checkpoint, ret
 		s.ParentID, parentID = parent.ID, &parent.ID
 	}
 	var list bytes.Buffer
-	if err := iceberg.WriteManifestList(formatVersion, &list, s.ID, parentID, &s.SequenceNumber, 0, manifests); err != nil {
+	err = iceberg.WriteManifestList(formatVersion, &list, s.ID, parentID, &s.SequenceNumber, 0, manifests)
+	if err != nil {
 		return Change{}, err
 	}
 	if s.ManifestList, err = d.writeAvro(ctx, "list", list.Bytes()); err != nil {

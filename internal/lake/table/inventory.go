@@ -38,8 +38,8 @@ type File struct {
 	manifest string
 }
 
-// Inventory reads the manifests of the current snapshot.
-func (t *Table) Inventory(ctx context.Context) (*Inventory, error) {
+// Inventory reads the manifests of the current snapshot. It calls pace after each of them.
+func (t *Table) Inventory(ctx context.Context, pace func()) (*Inventory, error) {
 	manifests, err := t.Dir.readManifestList(ctx, t.Current())
 	if err != nil {
 		return nil, err
@@ -59,6 +59,7 @@ func (t *Table) Inventory(ctx context.Context) (*Inventory, error) {
 		if err != nil {
 			return nil, err
 		}
+		pace()
 		for _, e := range entries {
 			f := e.DataFile()
 			_, schemaID, _ := t.Dir.parseName(f.FilePath())
@@ -77,9 +78,9 @@ const keptVersions = 10
 
 // RemoveUnused deletes the files that neither t nor any later version can refer to, and returns their number. It also
 // deletes the built-in catalog's metadata files that are older than retention. It never deletes files of other
-// programs. t does not have to be the current version.
-func (t *Table) RemoveUnused(ctx context.Context, retention time.Duration) (removed int64, _ error) {
-	used, err := t.usedFiles(ctx)
+// programs. t does not have to be the current version. It calls pace after reading each manifest or manifest list.
+func (t *Table) RemoveUnused(ctx context.Context, retention time.Duration, pace func()) (removed int64, _ error) {
+	used, err := t.usedFiles(ctx, pace)
 	if err != nil {
 		return 0, err
 	}
@@ -110,7 +111,7 @@ func (t *Table) RemoveUnused(ctx context.Context, retention time.Duration) (remo
 func fileName(url string) string { return url[strings.LastIndexByte(url, '/')+1:] }
 
 // usedFiles returns the names of the files that the snapshots of t refer to.
-func (t *Table) usedFiles(ctx context.Context) (map[string]bool, error) {
+func (t *Table) usedFiles(ctx context.Context, pace func()) (map[string]bool, error) {
 	used := map[string]bool{}
 	for _, s := range t.Snapshots {
 		used[fileName(s.ManifestList)] = true
@@ -118,6 +119,7 @@ func (t *Table) usedFiles(ctx context.Context) (map[string]bool, error) {
 		if err != nil {
 			return nil, err
 		}
+		pace()
 		for _, m := range manifests {
 			if used[fileName(m.FilePath())] {
 				continue
@@ -127,6 +129,7 @@ func (t *Table) usedFiles(ctx context.Context) (map[string]bool, error) {
 			if err != nil {
 				return nil, err
 			}
+			pace()
 			for _, e := range entries {
 				used[fileName(e.DataFile().FilePath())] = true
 			}

@@ -20,8 +20,8 @@ import (
 // creates the next file with a conditional request, so only one of several writers succeeds. Iceberg's HadoopCatalog
 // has the same layout.
 //
-// Old versions are deleted, so a writer that was paused for a long time can create one of them again. Nobody reads that
-// file, because a higher version exists. This is why the caller of Commit must load the table to see the result.
+// Old versions are deleted, so a writer that was paused for a long time can create one of them again. Readers ignore
+// that file, because a higher version exists. This is why the caller of Commit must load the table to see the result.
 type StoreCatalog struct{}
 
 // versionHint holds the current version for readers that open a table by its directory. It may be out of date.

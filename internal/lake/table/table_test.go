@@ -48,7 +48,9 @@ func (f *fixture) draft() (*Draft, string) {
 	d := t.NewDraft()
 	url := d.NewFile(0)
 	f.store.Put(must(f.dir.Key(url)), nil)
-	file := must(iceberg.NewDataFileBuilder(*t.Spec(), iceberg.EntryContentData, url, iceberg.ParquetFile, nil, nil, nil, 1, 1))
+	file := must(
+		iceberg.NewDataFileBuilder(*t.Spec(), iceberg.EntryContentData, url, iceberg.ParquetFile, nil, nil, nil, 1, 1),
+	)
 	must(0, d.Append(f.t.Context(), t, []iceberg.DataFile{file.Build()}))
 	return d, must(f.dir.Key(url))
 }
@@ -79,12 +81,12 @@ func TestUncommittedFileIsRemovedOnlyWhenItCannotBeCommitted(t *testing.T) {
 		foreign := f.dir.prefix + "data/00000-0-other.parquet"
 		f.store.Put(foreign, nil)
 		f.append(1)
-		must(f.load().RemoveUnused(f.t.Context(), retention))
+		must(f.load().RemoveUnused(f.t.Context(), retention, func() {}))
 		if _, exists := f.store.Get(key); !exists {
 			t.Error("a file was removed although it could still be committed")
 		}
 		f.append(1)
-		must(f.load().RemoveUnused(f.t.Context(), retention))
+		must(f.load().RemoveUnused(f.t.Context(), retention, func() {}))
 		if _, exists := f.store.Get(key); exists {
 			t.Error("the orphan was not removed")
 		}
@@ -107,7 +109,7 @@ func TestCommitOfDeletedVersionHasNoEffect(t *testing.T) {
 			t.Errorf("got %v, want ErrConflict", err)
 		}
 		f.append(keptVersions + 1)
-		must(f.load().RemoveUnused(f.t.Context(), retention))
+		must(f.load().RemoveUnused(f.t.Context(), retention, func() {}))
 		must(0, StoreCatalog{}.Commit(f.t.Context(), old, change))
 		if current := f.load(); d.IsIn(current) || current.LastSequenceNumber != keptVersions+2 {
 			t.Errorf("got the table at %s", current.MetadataLocation)
@@ -129,7 +131,7 @@ func TestFilesCannotBeReplacedTwice(t *testing.T) {
 	withTable(t, func(f *fixture) {
 		f.append(2)
 		current := f.load()
-		inventory := must(current.Inventory(f.t.Context()))
+		inventory := must(current.Inventory(f.t.Context(), func() {}))
 		for _, want := range []error{nil, ErrObsolete} {
 			d := current.NewDraft()
 			must(0, d.Replace(f.t.Context(), inventory, inventory.Files[:1], nil, 1))
@@ -172,8 +174,18 @@ func TestTableAtOtherLocationIsRejected(t *testing.T) {
 }
 
 func TestEngineURL(t *testing.T) {
-	got := []string{engineURL("s3://b/p"), engineURL("azure://a/c/p/q"), engineURL("azure://a/c"), engineURL("file:///d")}
-	want := []string{"s3://b/p", "abfss://c@a.dfs.core.windows.net/p/q", "abfss://c@a.dfs.core.windows.net", "file:///d"}
+	got := []string{
+		engineURL("s3://b/p"),
+		engineURL("azure://a/c/p/q"),
+		engineURL("azure://a/c"),
+		engineURL("file:///d"),
+	}
+	want := []string{
+		"s3://b/p",
+		"abfss://c@a.dfs.core.windows.net/p/q",
+		"abfss://c@a.dfs.core.windows.net",
+		"file:///d",
+	}
 	if !slices.Equal(got, want) || !strings.HasPrefix(engineURL("./d"), "file:///") {
 		t.Errorf("got %q and %q, want %q and an absolute URL", got, engineURL("./d"), want)
 	}
