@@ -58,6 +58,11 @@ type Definition struct {
 	// IsStream, if not nil, reports whether the body of a request is unbounded. The host does not buffer such a body,
 	// and the service must read it through Host.NewBody.
 	IsStream func(*http.Request) bool
+	// TokenPath, if not empty, is the path at which the host issues OAuth tokens that are valid only for this service.
+	TokenPath string
+	// ErrorBody, if not nil, converts an error to the JSON body that the service's clients expect. WriteError uses it,
+	// also for the errors of the host.
+	ErrorBody func(*Error) any
 }
 
 // Services lists the services of a process. They are closed in reverse order, so a service must come after the

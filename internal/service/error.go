@@ -96,11 +96,21 @@ func kafkaCode(e *kerr.Error) int {
 // WriteError writes err as the response. If the host has stopped the request, it writes the reason for that instead.
 func WriteError(w http.ResponseWriter, err error) {
 	if resp, ok := w.(*response); ok {
-		err = Cause(resp.ctx, err)
+		writeError(w, Cause(resp.ctx, err), resp.errorBody)
+		return
 	}
+	writeError(w, err, nil)
+}
+
+// writeError writes err in the format that toBody returns, or in Confluent's format if toBody is nil.
+func writeError(w http.ResponseWriter, err error, toBody func(*Error) any) {
 	e := AsError(err)
 	if e.Status() == http.StatusTooManyRequests || e.Status() == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}
-	WriteJSON(w, e.Status(), e)
+	var body any = e
+	if toBody != nil {
+		body = toBody(e)
+	}
+	WriteJSON(w, e.Status(), body)
 }

@@ -239,16 +239,23 @@ func (h *Host) Serve(service Name, w http.ResponseWriter, r *http.Request) {
 		http.StripPrefix(inner.Path, serveInner).ServeHTTP(w, r)
 		return
 	}
+	var errorBody func(*Error) any
+	if s := h.find(service); s != nil {
+		errorBody = s.ErrorBody
+	}
 	if err := h.enter(); err != nil {
 		w.Header().Set("Connection", "close")
-		WriteError(w, err)
+		writeError(w, err, errorBody)
 		return
 	}
 	defer h.serving.RUnlock()
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	defer context.AfterFunc(h.ctx, func() { cancel(nil) })()
-	resp := &response{ResponseWriter: w, ctx: ctx, timeout: time.AfterFunc(Timeout, func() { cancel(errTimeout) })}
+	resp := &response{
+		ResponseWriter: w, ctx: ctx, errorBody: errorBody,
+		timeout: time.AfterFunc(Timeout, func() { cancel(errTimeout) }),
+	}
 	defer resp.timeout.Stop()
 	resp.bodyUnread.Store(r.ContentLength != 0)
 	defer afterFuncSync(ctx, resp.interrupt)()
@@ -302,14 +309,16 @@ func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.
 		}
 	}
 	isSession := service == Console && strings.HasPrefix(r.URL.Path+"/", "/session/")
+	s := h.find(service)
+	isToken := s != nil && s.TokenPath != "" && r.Method == http.MethodPost && r.URL.Path == s.TokenPath
 	var id *Identity
-	if !isSession {
+	if !isSession && !isToken {
 		var err error
-		id, err = h.identify(r)
+		id, err = h.identify(service, r)
 		switch {
 		case err == nil:
 			defer id.Release()
-			defer h.bindToLogin(id, w, r, func() { cancel(nil) })()
+			defer h.bindToLogin(service, id, w, r, func() { cancel(nil) })()
 			r = r.WithContext(fair.NewContext(r.Context(), id.FairClient(cancel)))
 		case service != Console || r.Method != http.MethodGet || AsError(err).Status() != http.StatusUnauthorized:
 			return err
@@ -318,7 +327,7 @@ func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.
 	if id == nil {
 		r.Body = http.MaxBytesReader(w.ResponseWriter, r.Body, maxLoginBody)
 	}
-	if s := h.find(service); s == nil || s.IsStream == nil || !s.IsStream(r) {
+	if s == nil || s.IsStream == nil || !s.IsStream(r) {
 		release, err := h.bufferBody(r)
 		if err != nil {
 			return err
@@ -332,8 +341,11 @@ func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.
 	}
 	defer slot.Release()
 	defer pinConn(r.Context())()
-	if isSession {
+	switch {
+	case isSession:
 		return h.serveSession(w, r)
+	case isToken:
+		return h.serveToken(service, w, r)
 	}
 	return h.dispatch(service, id, w, r)
 }

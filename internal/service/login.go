@@ -83,28 +83,27 @@ func headerCredentials(r *http.Request) (c credentials, found bool) {
 }
 
 // identify authenticates a request and returns its identity. The caller must release the identity.
-func (h *Host) identify(r *http.Request) (*Identity, error) {
+func (h *Host) identify(service Name, r *http.Request) (*Identity, error) {
 	var c credentials
 	if len(h.cluster.Mechanisms) > 0 {
-		var found bool
-		c, found = headerCredentials(r)
-		if !found {
-			return h.identifySession(r)
+		if s, needed := h.sessions.of(service, r); needed {
+			return h.identifySession(s, r)
 		}
+		c, _ = headerCredentials(r)
 	}
 	return h.identities.get(r.Context(), c, remoteAddr(r))
 }
 
-// identifySession is like identify for a request with a session cookie. It ends the session if the cluster rejects its
-// credentials.
-func (h *Host) identifySession(r *http.Request) (*Identity, error) {
-	c, found := h.sessions.credentials(r)
+// identifySession is like identify for a request of the session s, which may be nil. It ends the session if the cluster
+// rejects its credentials.
+func (h *Host) identifySession(s *session, r *http.Request) (*Identity, error) {
+	c, found := s.credentials()
 	if !found {
 		return nil, ErrLogin
 	}
 	id, err := h.identities.get(r.Context(), c, remoteAddr(r))
 	if err != nil && AsError(err).Status() == http.StatusUnauthorized {
-		h.sessions.end(r)
+		h.sessions.end(s)
 	}
 	return id, err
 }

@@ -27,7 +27,9 @@ type response struct {
 	timeout *time.Timer
 	// bodyUnread is true while the handler may still read the body from the connection.
 	bodyUnread atomic.Bool
-	// id is nil before the login, and session is nil unless a session cookie authenticated the request.
+	// errorBody is the service's Definition.ErrorBody.
+	errorBody func(*Error) any
+	// id is nil before the login, and session is nil unless a session's cookie or token authenticated the request.
 	id      *Identity
 	session *session
 	// replaced is true if WriteHeader has sent an error in place of the handler's response. The body that the handler
@@ -66,7 +68,7 @@ func (w *response) WriteHeader(status int) {
 		w.replaced = true
 		w.Header().Del("Content-Length")
 		w.Header().Del("Retry-After")
-		WriteError(w.ResponseWriter, err)
+		writeError(w.ResponseWriter, err, w.errorBody)
 		return
 	}
 	w.ResponseWriter.WriteHeader(status)

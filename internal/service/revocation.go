@@ -78,12 +78,12 @@ func (id *Identity) invalidReason() error {
 
 // bindToLogin arranges for cancel to be called when the user's identity or console session ends, for example at logout.
 // Calling unbind undoes this.
-func (h *Host) bindToLogin(id *Identity, w *response, r *http.Request, cancel func()) (unbind func()) {
+func (h *Host) bindToLogin(service Name, id *Identity, w *response, r *http.Request, cancel func()) (unbind func()) {
 	w.id = id
 	stopIdentity := context.AfterFunc(id.ctx, cancel)
 	stopSession := func() bool { return false }
-	if _, inHeader := headerCredentials(r); !inHeader && len(h.cluster.Mechanisms) > 0 {
-		w.session = h.sessions.find(r)
+	if s, needed := h.sessions.of(service, r); needed && len(h.cluster.Mechanisms) > 0 {
+		w.session = s
 		if w.session != nil {
 			stopSession = context.AfterFunc(w.session.ctx, cancel)
 		} else {

@@ -17,21 +17,34 @@ import (
 
 const (
 	sessionLifetime = 12 * time.Hour
-	// These constants limit the number of console sessions. At either limit, the oldest session ends. The limit per
-	// user keeps one user from ending the sessions of all others.
+	// These constants limit the number of sessions. At either limit, the oldest session ends. The limit per user keeps
+	// one user from ending the sessions of all others. It counts the cookies and each service's tokens separately.
 	maxSessions, maxSessionsPerUser = 10_000, 32
 )
 
-// sessions holds the browser logins of this process. A session cookie is only a random key and contains no credentials.
+// sessions holds the browser logins of this process, and the tokens that it has issued (token.go). A cookie or a token
+// is only a random secret and contains no credentials.
 type sessions struct {
 	mu       sync.Mutex // mu guards the fields below.
 	all      []*session // all lists the sessions from oldest to newest.
-	byCookie map[[sha256.Size]byte]*session
+	byKey    map[sessionKey]*session
 	provider *oauth2.Endpoint
 }
 
+// sessionKey identifies a session. A token is not found as a cookie, nor as the token of another service.
+type sessionKey struct {
+	service Name
+	hash    [sha256.Size]byte
+}
+
+func keyOf(service Name, secret string) sessionKey {
+	return sessionKey{service, sha256.Sum256([]byte(secret))}
+}
+
 type session struct {
-	cookie    [sha256.Size]byte
+	key sessionKey
+	// service is the only service that accepts the session's token. It is empty for a session with a cookie.
+	service   Name
 	principal string
 	// ctx ends at logout or after sessionLifetime.
 	ctx      context.Context
@@ -64,59 +77,79 @@ func dropCookie(w http.ResponseWriter, r *http.Request, purpose string) {
 	http.SetCookie(w, cookie)
 }
 
+// begin starts a console session, and sets its cookie.
 func (s *sessions) begin(w http.ResponseWriter, r *http.Request, fresh *session) {
-	cookie := newCookie(r, "session", rand.Text())
-	http.SetCookie(w, cookie)
-	fresh.cookie = sha256.Sum256([]byte(cookie.Value))
+	http.SetCookie(w, newCookie(r, "session", s.add(fresh)))
+}
+
+// add starts a session, and returns its secret.
+func (s *sessions) add(fresh *session) (secret string) {
+	secret = rand.Text()
+	fresh.key = keyOf(fresh.service, secret)
 	fresh.ctx, fresh.end = context.WithTimeout(context.Background(), sessionLifetime)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own := slices.DeleteFunc(slices.Clone(s.all), func(o *session) bool { return o.principal != fresh.principal })
+	own := slices.DeleteFunc(slices.Clone(s.all), func(o *session) bool {
+		return o.principal != fresh.principal || o.service != fresh.service
+	})
 	if len(own) >= maxSessionsPerUser {
 		s.endLocked(own[0])
 	}
 	for len(s.all) >= maxSessions || len(s.all) > 0 && s.all[0].ctx.Err() != nil {
 		s.endLocked(s.all[0])
 	}
-	if s.byCookie == nil {
-		s.byCookie = map[[sha256.Size]byte]*session{}
+	if s.byKey == nil {
+		s.byKey = map[sessionKey]*session{}
 	}
-	s.all, s.byCookie[fresh.cookie] = append(s.all, fresh), fresh
+	s.all, s.byKey[fresh.key] = append(s.all, fresh), fresh
+	return secret
 }
 
-func (s *sessions) find(r *http.Request) *session {
+// find returns the session that has a secret, or nil. service is empty for the secret of a cookie.
+func (s *sessions) find(service Name, secret string) *session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.byCookie[sha256.Sum256([]byte(cookieValue(r, "session")))]
+	return s.byKey[keyOf(service, secret)]
 }
 
-// credentials returns the credentials of a request's session. It may wait for the OpenID provider to refresh a token.
-func (s *sessions) credentials(r *http.Request) (credentials, bool) {
-	found := s.find(r)
-	if found == nil || found.ctx.Err() != nil {
+// of returns the session of a request to a service, or nil. needed is false if the Authorization header has credentials
+// for the cluster, so that the request needs no session.
+func (s *sessions) of(service Name, r *http.Request) (found *session, needed bool) {
+	c, inHeader := headerCredentials(r)
+	if !inHeader {
+		return s.find("", cookieValue(r, "session")), true
+	}
+	found = s.find(service, c.token)
+	return found, found != nil
+}
+
+// credentials reports false if s is nil or has ended. It may wait for the OpenID provider to refresh a token.
+func (s *session) credentials() (credentials, bool) {
+	if s == nil || s.ctx.Err() != nil {
 		return credentials{}, false
 	}
-	if found.tokens == nil {
-		return found.password, true
+	if s.tokens == nil {
+		return s.password, true
 	}
-	token, err := found.tokens.Token()
+	token, err := s.tokens.Token()
 	if err != nil {
 		return credentials{}, false
 	}
 	return credentials{token: token.AccessToken}, true
 }
 
-func (s *sessions) end(r *http.Request) {
-	if found := s.find(r); found != nil {
+// end ends a session, which may be nil.
+func (s *sessions) end(old *session) {
+	if old != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.endLocked(found)
+		s.endLocked(old)
 	}
 }
 
 func (s *sessions) endLocked(old *session) {
 	old.end()
-	delete(s.byCookie, old.cookie)
+	delete(s.byKey, old.key)
 	s.all = slices.DeleteFunc(s.all, func(o *session) bool { return o == old })
 }
 
@@ -148,7 +181,7 @@ func (h *Host) serveSession(w http.ResponseWriter, r *http.Request) error {
 	var err error
 	switch route, methods := r.Method+" "+r.URL.Path, h.Session(nil); {
 	case route == "GET /session":
-		if id, err = h.identify(r); err != nil && AsError(err).Status() != http.StatusUnauthorized {
+		if id, err = h.identify(Console, r); err != nil && AsError(err).Status() != http.StatusUnauthorized {
 			return err
 		}
 	case route == "POST /session" && methods.Password:
@@ -162,7 +195,7 @@ func (h *Host) serveSession(w http.ResponseWriter, r *http.Request) error {
 		}
 		h.sessions.begin(w, r, &session{principal: id.Principal, password: c})
 	case route == "DELETE /session":
-		h.sessions.end(r)
+		h.sessions.end(h.sessions.find("", cookieValue(r, "session")))
 		dropCookie(w, r, "session")
 	case route == "GET /session/oidc" && methods.OIDC:
 		return h.serveOIDC(w, r)

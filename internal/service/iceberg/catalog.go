@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -144,10 +145,24 @@ func (e *notFoundError) Error() string { return e.message }
 
 // writeError writes an error in the format of the REST API.
 func writeError(w http.ResponseWriter, err error) {
-	e := service.AsError(err)
-	status, kind, message := e.Status(), "RESTException", e.Message
 	if missing, ok := errors.AsType[*notFoundError](err); ok {
-		status, kind, message = http.StatusNotFound, missing.kind, missing.message
+		service.WriteJSON(w, http.StatusNotFound, errorObject(http.StatusNotFound, missing.kind, missing.message))
+		return
 	}
-	service.WriteJSON(w, status, object{"error": object{"code": status, "type": kind, "message": message}})
+	service.WriteError(w, err)
+}
+
+// errorBody implements service.Definition.ErrorBody. The kinds are the names of the exceptions of Iceberg's Java client.
+func errorBody(e *service.Error) any {
+	kind := map[int]string{
+		http.StatusBadRequest:         "BadRequestException",
+		http.StatusUnauthorized:       "NotAuthorizedException",
+		http.StatusForbidden:          "ForbiddenException",
+		http.StatusServiceUnavailable: "ServiceUnavailableException",
+	}[e.Status()]
+	return errorObject(e.Status(), cmp.Or(kind, "RESTException"), e.Message)
+}
+
+func errorObject(status int, kind, message string) object {
+	return object{"error": object{"code": status, "type": kind, "message": message}}
 }

@@ -22,6 +22,7 @@ import (
 func Definition() service.Definition {
 	return service.Definition{
 		Name: "iceberg", Title: "Iceberg catalog", Path: "/iceberg", Open: open, Eager: true, NeedsNode: true,
+		TokenPath: "/v1/oauth/tokens", ErrorBody: errorBody,
 	}
 }
 
