@@ -78,6 +78,7 @@ nav:
       - guides/transactions.md
       - guides/compaction.md
       - guides/schemas.md
+      - guides/tables.md
       - guides/rest.md
       - guides/containers.md
       - guides/testing.md

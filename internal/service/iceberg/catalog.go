@@ -152,7 +152,7 @@ func writeError(w http.ResponseWriter, err error) {
 	service.WriteError(w, err)
 }
 
-// errorBody implements service.Definition.ErrorBody. The kinds are the names of the exceptions of Iceberg's Java client.
+// errorBody implements service.Definition.ErrorBody. The kinds are the exceptions of Iceberg's Java client.
 func errorBody(e *service.Error) any {
 	kind := map[int]string{
 		http.StatusBadRequest:         "BadRequestException",

@@ -363,11 +363,12 @@ func TestClusterWithoutLoginAcceptsAnyCredentials(t *testing.T) {
 	c.check(c.send("GET "+tablesPath, bearer(c.token(bearer(token), exchangeForm(token))), ""), 200, "identifiers")
 }
 
-func TestSchemaOfAnotherTopicGivesErrorRow(t *testing.T) {
+func TestSchemaOfAnotherTopicLeadsToErrorRow(t *testing.T) {
 	t.Parallel()
 	c := startSecured(t)
 	root := basic("root", "secret")
-	const schema = `{"schema":"{\"type\":\"record\",\"name\":\"R\",\"fields\":[{\"name\":\"salary\",\"type\":\"int\"}]}"}`
+	const schema = `{"schema":"{\"type\":\"record\",\"name\":\"R\",` +
+		`\"fields\":[{\"name\":\"salary\",\"type\":\"int\"}]}"}`
 	c.check(c.send("POST /registry/subjects/payroll-value/versions", root, schema), 200, `"id":1`)
 	c.allowRead("Table:allowed", "payroll")
 	for topic, isDecoded := range map[string]bool{"payroll": true, "allowed": true, "other": false} {
