@@ -28,6 +28,7 @@ type options struct {
 	brokerCore, loadCore       int
 	all, onlyPages, writePages bool
 	skipKafka                  bool
+	tables                     tableOptions
 }
 
 func main() {
@@ -105,6 +106,7 @@ func parse(args []string) (options, error) {
 	flags.BoolVar(&o.writePages, "write", false, "regenerate the pages even if only some groups ran")
 	flags.BoolVar(&o.all, "all", false, "also run the groups that appear only in the table of targets")
 	flags.BoolVar(&o.skipKafka, "skip-kafka", false, "measure only Moldau")
+	o.tables.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -124,6 +126,9 @@ func parse(args []string) (options, error) {
 	}
 	if o.rounds < 1 || o.kafkaSlowRounds < 0 {
 		return o, errors.New("-rounds must be at least 1, and -kafka-slow-rounds must not be negative")
+	}
+	if o.tables.count < 1 || o.tables.active <= 0 || o.tables.baseline <= 0 || o.tables.window <= 0 {
+		return o, errors.New("-tables-count, -tables-duration, -tables-baseline and -tables-window must be positive")
 	}
 	var err error
 	o.moldau, err = filepath.Abs(o.moldau)

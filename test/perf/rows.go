@@ -29,6 +29,7 @@ const (
 	groupTier         = "tier"
 	groupTierCold     = "tier-cold"
 	groupTierRestart  = "tier-restart"
+	groupTables       = "tables"
 	groupPerfTest     = "perf-test"
 )
 
@@ -178,6 +179,24 @@ var targetRows = []row{
 	{
 		groupTierRestart, "tier-restart-rss", "100,000 remote segments: additional resident memory", "MiB",
 		target{atMost: 20},
+	},
+	{
+		groupTables, "tables-convert",
+		"Iceberg tables: Avro records (10 fields, 175 B) converted to Parquet, per CPU-second of the broker", "MB/s",
+		target{atLeast: 40},
+	},
+	{
+		groupTables, "tables-visible-max", "100 active Iceberg tables: longest time from acknowledged to visible", "s",
+		target{atMost: 60},
+	},
+	{
+		groupTables, "tables-backlog-p99",
+		"Iceberg tables: produce p99 in the first 60 s of converting a 10 GB backlog, relative to before", "times",
+		target{atMost: 1.5},
+	},
+	{
+		groupTables, "tables-rss-peak", "100 active Iceberg tables: additional peak resident memory", "MiB",
+		target{atMost: 256},
 	},
 	{
 		groupMembers, "groups-restart",

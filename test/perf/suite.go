@@ -87,6 +87,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupTier, s.measureTier},
 		{groupTierCold, s.measureColdTier},
 		{groupTierRestart, s.measureTierRestart},
+		{groupTables, s.measureTables},
 		{groupMembers, s.measureGroupRestart},
 		{groupConsuming, s.measureGroups},
 		{groupRegistry, s.measureRegistry},

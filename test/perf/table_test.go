@@ -100,7 +100,7 @@ func TestParseAcceptsOnlyKnownBenchmarkGroupsAndFlags(t *testing.T) {
 	if o, err := parse([]string{"-all"}); err != nil || !slices.Contains(o.groups, groupCompaction) {
 		t.Errorf("-all: %+v, %v", o, err)
 	}
-	for _, args := range [][]string{{"nothing"}, {"-rounds", "0"}, {"-unknown"}} {
+	for _, args := range [][]string{{"nothing"}, {"-rounds", "0"}, {"-unknown"}, {"-tables", "nothing"}} {
 		if _, err := parse(args); err == nil {
 			t.Errorf("the invalid arguments %v were accepted", args)
 		}

@@ -1,0 +1,354 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/client/loadgen"
+)
+
+// These constants name the benchmarks of the group "tables", which the flag -tables selects.
+const (
+	tablesConvert = "convert"
+	tablesBacklog = "backlog"
+	tablesLatency = "latency"
+	tablesMemory  = "memory"
+)
+
+const (
+	backlogTopic      = "orders"
+	backlogPartitions = 8
+	// conversionTimeout limits the wait until a table has all records of its topic.
+	conversionTimeout = 15 * time.Minute
+	activePartitions  = 3
+	// activeRecords is the number of records that each active topic receives per activeInterval.
+	activeRecords  = 10
+	activeInterval = 100 * time.Millisecond
+)
+
+// tableOptions holds the flags of the group "tables".
+type tableOptions struct {
+	selected                 []string
+	convertSize, backlogSize human.Size
+	baseline, window, active time.Duration
+	count                    int
+}
+
+func (o *tableOptions) addFlags(flags *flag.FlagSet) {
+	const labels = "; the table's labels assume the default"
+	all := []string{tablesConvert, tablesBacklog, tablesLatency, tablesMemory}
+	o.selected, o.convertSize, o.backlogSize = all, 1e9, 10e9
+	flags.Func("tables", "comma-separated `benchmarks` of the group tables (default "+strings.Join(all, ",")+")",
+		func(text string) error {
+			o.selected = strings.Split(text, ",")
+			for _, name := range o.selected {
+				if !slices.Contains(all, name) {
+					return fmt.Errorf("unknown benchmark %q: use one of %s", name, strings.Join(all, ", "))
+				}
+			}
+			return nil
+		})
+	flags.Var(&o.convertSize, "tables-convert-size", "`size` of the keys and values whose conversion rate is measured")
+	flags.Var(&o.backlogSize, "tables-backlog-size",
+		"`size` of the keys and values that are converted while the produce latency is measured"+labels)
+	flags.DurationVar(&o.baseline, "tables-baseline", 30*time.Second,
+		"how long to measure the produce latency before the backlog is converted")
+	flags.DurationVar(&o.window, "tables-window", time.Minute,
+		"how long to measure the produce latency during the conversion, unless the conversion ends earlier"+labels)
+	flags.IntVar(&o.count, "tables-count", 100, "number of active tables"+labels)
+	flags.DurationVar(&o.active, "tables-duration", 70*time.Second, "how long to produce to the active tables")
+}
+
+func (o *tableOptions) isSelected(name string) bool { return slices.Contains(o.selected, name) }
+
+// measureTables measures the writer of Iceberg tables, which Apache Kafka does not have. Every measurement uses a new,
+// unpinned node, whose data is deleted afterwards.
+func (s *suite) measureTables(ctx context.Context) error {
+	o := &s.options.tables
+	for round := range s.options.rounds {
+		record := func(metric string, value float64) {
+			s.record(measurement{Metric: "tables-" + metric, Broker: moldau, Round: round, Value: value})
+		}
+		var err error
+		if o.isSelected(tablesConvert) {
+			err = s.measureConversion(ctx, record)
+		}
+		if o.isSelected(tablesBacklog) {
+			err = errors.Join(err, s.measureBacklog(ctx, record))
+		}
+		if o.isSelected(tablesLatency) || o.isSelected(tablesMemory) {
+			err = errors.Join(err, s.measureActiveTables(ctx, record))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// measureConversion measures how many megabytes of keys and values the node converts per second of CPU time. It counts
+// the CPU time of the whole process, including fetching, garbage collection and commits.
+func (s *suite) measureConversion(ctx context.Context, record func(string, float64)) error {
+	return s.withTableNode(ctx, map[string]string{"moldau.iceberg.cpu.percent": "100"}, func(n *tableNode) error {
+		records, size, err := n.fillBacklog(ctx, int64(s.options.tables.convertSize))
+		if err != nil {
+			return err
+		}
+		before, err := loadgen.ReadProcess(n.pid())
+		if err != nil {
+			return err
+		}
+		began := time.Now()
+		if err := n.enableTable(ctx, backlogTopic); err != nil {
+			return err
+		}
+		if err := n.awaitRecords(ctx, backlogTopic, records); err != nil {
+			return err
+		}
+		after, err := loadgen.ReadProcess(n.pid())
+		if err != nil {
+			return err
+		}
+		record("convert", float64(size)/1e6/(after.CPUSeconds-before.CPUSeconds))
+		record("convert-rate", float64(size)/1e6/time.Since(began).Seconds())
+		record("convert-record-size", float64(size)/float64(records))
+		return nil
+	})
+}
+
+// measureBacklog measures the p99 latency of a producer before and while the backlog of another topic is converted. The
+// second measurement ends with the conversion or with the window, whichever comes first.
+func (s *suite) measureBacklog(ctx context.Context, record func(string, float64)) error {
+	o := &s.options.tables
+	return s.withTableNode(ctx, nil, func(n *tableNode) error {
+		records, _, err := n.fillBacklog(ctx, int64(o.backlogSize))
+		if err != nil {
+			return err
+		}
+		cluster, err := n.openCluster(ctx)
+		if err != nil {
+			return err
+		}
+		defer cluster.Close()
+		before, err := produceSteadily(ctx, cluster, loadgen.Window{Warmup: 2 * time.Second, Duration: o.baseline})
+		if err != nil {
+			return err
+		}
+		if err := n.enableTable(ctx, backlogTopic); err != nil {
+			return err
+		}
+		converting, stop := context.WithCancel(ctx)
+		var watcher errgroup.Group
+		watcher.Go(func() error {
+			defer stop()
+			if err := n.awaitRecords(converting, backlogTopic, records); converting.Err() == nil {
+				return err
+			}
+			return nil
+		})
+		during, err := produceSteadily(converting, cluster, loadgen.Window{Duration: o.window})
+		stop()
+		if err := errors.Join(err, watcher.Wait(), ctx.Err()); err != nil {
+			return err
+		}
+		offsets, err := n.tableOffsets(ctx, backlogTopic)
+		if err != nil {
+			return err
+		}
+		if offsets.total() == 0 {
+			return fmt.Errorf("no record reached the table within %v: raise -tables-window\n%s", o.window, n.logTail())
+		}
+		record("backlog-p99", during.Latency.P99/before.Latency.P99)
+		record("backlog-p99-before", before.Latency.P99)
+		record("backlog-p99-during", during.Latency.P99)
+		record("backlog-seconds", during.Seconds)
+		record("backlog-converted-percent", 100*float64(offsets.total())/float64(records))
+		return nil
+	})
+}
+
+// produceSteadily sends 1,000 requests per second, each with one record of 1 KiB. If ctx ends early, it returns the
+// result so far.
+func produceSteadily(ctx context.Context, cluster *loadgen.Cluster, window loadgen.Window) (*loadgen.Result, error) {
+	r, err := cluster.Produce(ctx, "produce", loadgen.ProduceOptions{
+		Topic: loadgen.Topic{Name: "steady", Partitions: 1, Keep: true}, Window: window,
+		Connections: 1, InFlight: 5, RecordSize: 1024, BatchesPerRequest: 1, Acks: -1, Rate: 1000,
+	})
+	if err == nil && (r.Latency == nil || r.Latency.Count == 0) {
+		err = errors.New("the measurement ended before the first record was acknowledged: raise -tables-backlog-size")
+	}
+	return r, err
+}
+
+// measureActiveTables measures the time until records are visible in many tables. It also compares the memory of that
+// node with the memory of a node whose topics receive the same load, but have no tables.
+func (s *suite) measureActiveTables(ctx context.Context, record func(string, float64)) error {
+	o := &s.options.tables
+	with, err := s.runActiveTopics(ctx, true)
+	if err != nil {
+		return err
+	}
+	if o.isSelected(tablesLatency) {
+		record("visible-max", slices.Max(with.delays))
+		record("visible-median", median(with.delays))
+	}
+	if !o.isSelected(tablesMemory) {
+		return nil
+	}
+	without, err := s.runActiveTopics(ctx, false)
+	if err != nil {
+		return err
+	}
+	record("rss-peak", with.peakMiB-without.peakMiB)
+	record("rss-typical", with.typicalMiB-without.typicalMiB)
+	record("rss-peak-without", without.peakMiB)
+	record("rss-typical-without", without.typicalMiB)
+	return nil
+}
+
+// activeResult is the result of producing to many topics.
+type activeResult struct {
+	// delays holds, for each batch, the seconds from its acknowledgment until it was seen in the table.
+	delays []float64
+	// peakMiB is the highest resident memory of the process. typicalMiB is the median during the second half of the
+	// load, because the first commit interval has almost nothing to convert.
+	peakMiB, typicalMiB float64
+}
+
+// progress records that all offsets of a partition below end were acknowledged, or visible, at some time.
+type progress struct {
+	end int64
+	at  time.Time
+}
+
+// timelines holds the progress of each partition of a topic, in ascending order.
+type timelines [activePartitions][]progress
+
+// runActiveTopics produces to many topics of a new node. If they have tables, it waits until these have all records.
+func (s *suite) runActiveTopics(ctx context.Context, hasTables bool) (result activeResult, err error) {
+	o := &s.options.tables
+	ctx, cancel := context.WithTimeout(ctx, o.active+conversionTimeout)
+	defer cancel()
+	err = s.withTableNode(ctx, nil, func(n *tableNode) error {
+		topics := make([]string, o.count)
+		for i := range topics {
+			topics[i] = fmt.Sprint("orders-", i)
+		}
+		if err := n.createTopics(ctx, activePartitions, hasTables, topics...); err != nil {
+			return err
+		}
+		ticks := int(o.active/activeInterval) + 1
+		acked, visible := make([]timelines, len(topics)), make([]timelines, len(topics))
+		group, ctx := errgroup.WithContext(ctx)
+		group.Go(func() (err error) {
+			result.typicalMiB, err = n.produceToAll(ctx, topics, ticks, acked)
+			return err
+		})
+		for i := 0; hasTables && i < len(topics); i++ {
+			group.Go(func() error {
+				// Spread the requests to the catalog over the polling interval.
+				if err := wait(ctx, time.Second*time.Duration(i)/time.Duration(len(topics))); err != nil {
+					return err
+				}
+				return n.watchTable(ctx, topics[i], int64(ticks*activeRecords), &visible[i])
+			})
+		}
+		if err := group.Wait(); err != nil {
+			return fmt.Errorf("%w\n%s", err, n.logTail())
+		}
+		for i := 0; hasTables && i < len(topics); i++ {
+			for p := range activePartitions {
+				result.delays = append(result.delays, visibilityDelays(acked[i][p], visible[i][p])...)
+			}
+		}
+		var err error
+		result.peakMiB, err = peakResidentMiB(n.pid())
+		return err
+	})
+	return result, err
+}
+
+// produceToAll sends one batch to each topic at each tick, and stores the acknowledgments in acked. It returns the
+// median resident memory in MiB during the second half of the ticks.
+func (n *tableNode) produceToAll(ctx context.Context, topics []string, ticks int, acked []timelines) (float64, error) {
+	var resident []float64
+	began := time.Now()
+	for tick := range ticks {
+		if err := wait(ctx, time.Until(began.Add(time.Duration(tick)*activeInterval))); err != nil {
+			return 0, err
+		}
+		p := tick % activePartitions
+		if _, err := n.produce(topics, int32(p), activeRecords); err != nil {
+			return 0, err
+		}
+		now := progress{end: int64((tick/activePartitions + 1) * activeRecords), at: time.Now()}
+		for i := range acked {
+			acked[i][p] = append(acked[i][p], now)
+		}
+		process, err := loadgen.ReadProcess(n.pid())
+		if err != nil {
+			return 0, err
+		}
+		resident = append(resident, float64(process.RSS)/(1<<20))
+	}
+	return median(resident[ticks/2:]), nil
+}
+
+// watchTable stores the offsets of a table in visible once per second, until the table has the given number of records.
+func (n *tableNode) watchTable(ctx context.Context, topic string, records int64, visible *timelines) error {
+	for {
+		offsets, err := n.tableOffsets(ctx, topic)
+		if err != nil {
+			return err
+		}
+		for p, end := range offsets {
+			visible[p] = append(visible[p], progress{end: end, at: time.Now()})
+		}
+		if offsets.total() >= records {
+			return nil
+		}
+		if err := wait(ctx, time.Second); err != nil {
+			return fmt.Errorf("wait for the table of %s: %w", topic, err)
+		}
+	}
+}
+
+// visibilityDelays returns, for each acknowledged batch, the seconds until the table first had all its records. The
+// last element of visible must include all batches.
+func visibilityDelays(acked, visible []progress) []float64 {
+	delays := make([]float64, 0, len(acked))
+	for _, batch := range acked {
+		for visible[0].end < batch.end {
+			visible = visible[1:]
+		}
+		delays = append(delays, max(visible[0].at.Sub(batch.at).Seconds(), 0))
+	}
+	return delays
+}
+
+var highWaterMark = regexp.MustCompile(`VmHWM:\s*(\d+) kB`)
+
+// peakResidentMiB returns the highest resident memory that a process has had, including peaks between two samples.
+func peakResidentMiB(pid int) (float64, error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0, err
+	}
+	match := highWaterMark.FindSubmatch(status)
+	if match == nil {
+		return 0, fmt.Errorf("the status of process %d has no VmHWM", pid)
+	}
+	kib, err := strconv.ParseFloat(string(match[1]), 64)
+	return kib / 1024, err
+}
