@@ -23,7 +23,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	n := startNode(t, newTestCA(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
 		"moldau.store.url="+t.TempDir(), "remote.log.manager.task.interval.ms=20",
 		"rlmm.config.remote.log.metadata.topic.num.partitions=1")...)
-	n.createTopic("events", 1, offloadedTopic())
+	n.createTopic("events", 1, offloadedTopic("iceberg.enable", "true"))
 	n.produce("events", 0, 10_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	n.consume("events", 10_000)

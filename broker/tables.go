@@ -3,7 +3,12 @@ package broker
 import (
 	"context"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/tables"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/service"
 )
@@ -23,6 +28,7 @@ func (b *brokerServer) startTables(context.Context) error {
 		o.Store, o.CheckWritable = s.store, b.tier.CheckWritable
 	}
 	b.tables = tables.New(o)
+	s.metrics.Attach(func(m *metrics.Sources) { m.Tables = b.tables })
 	return nil
 }
 
@@ -32,4 +38,33 @@ func (b *brokerServer) tableSource() source.Broker {
 		return nil
 	}
 	return b.tables
+}
+
+// describeTables implements storetag.Tables.
+func (b *brokerServer) describeTables(
+	_ context.Context, rc *request.Context, args storetag.TablesArgs,
+) (result storetag.BrokerTables, _ error) {
+	names, isList := []string{args.Topic}, args.Topic == ""
+	if isList {
+		names, _ = b.tables.Topics()
+	}
+	for _, name := range names {
+		if !rc.Allows(kmsg.ACLOperationDescribe, request.Topic(name)) {
+			continue
+		}
+		status, ok := b.tables.Status(name)
+		if !ok {
+			continue
+		}
+		if isList || !rc.Allows(kmsg.ACLOperationRead, request.Topic(name)) {
+			status.Columns, status.LastRowError = nil, ""
+		}
+		if isList {
+			status.Partitions = nil
+		} else {
+			result.Catalog = b.shared.gateway.DescribeCatalog(b.shared.listeners)
+		}
+		result.Tables = append(result.Tables, status.TableStatus)
+	}
+	return result, nil
 }

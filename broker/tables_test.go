@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -23,7 +24,7 @@ type idleService struct{ http.Handler }
 
 func (idleService) Close() {}
 
-// startTableNode starts a node with a store, and returns the interface that the node gives to a table writer.
+// startTableNode starts a node with a store, and returns a table writer's interface to that node.
 func startTableNode(t *testing.T, store *memstore.Store, overrides ...string) (*testNode, source.Broker) {
 	t.Helper()
 	opened := make(chan source.Broker, 1)
@@ -85,7 +86,8 @@ func TestTableWriterSeesTopicsComeAndGo(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if err := n.alterTopic(kafka.RemoteLogMetadataTopic, "iceberg.enable", "true"); !errors.Is(err, kerr.InvalidConfig) {
+	err := n.alterTopic(kafka.RemoteLogMetadataTopic, "iceberg.enable", "true")
+	if !errors.Is(err, kerr.InvalidConfig) {
 		t.Errorf("enabling a table for an internal topic: %v", err)
 	}
 }
@@ -108,7 +110,9 @@ func TestTableHoldsBackRetentionButNotOffloading(t *testing.T) {
 		t.Fatalf("the log starts at %d, and held is %t", start, log.IsRetentionHeld())
 	}
 	b.Publish(id, tableUpTo(count))
-	eventually(t, "retention catches up", func() bool { return log.LogStartOffset() > count/2 && !log.IsRetentionHeld() })
+	eventually(t, "retention catches up", func() bool {
+		return log.LogStartOffset() > count/2 && !log.IsRetentionHeld()
+	})
 }
 
 func TestTableHoldsBackCompactionOfTheTier(t *testing.T) {
@@ -141,7 +145,7 @@ func TestStoreCheckSkipsTables(t *testing.T) {
 	n.produce("iceberg", 0, 10_000, smallBatches()...)
 	n.awaitOffloaded("iceberg")
 	segment := objectsOf(store, "iceberg", ".log")[0]
-	orphan := segment[:strings.LastIndexByte(segment, '/')] + "/00000000000000000000-" + kafka.NewUUID().String() + ".log"
+	orphan := path.Dir(segment) + "/00000000000000000000-" + kafka.NewUUID().String() + ".log"
 	store.Put(orphan, []byte("orphan"))
 	store.Put(source.KeyPrefix+orphan, []byte("part of a table"))
 	n.broker.tier.StartCheck(storetag.CheckArgs{})

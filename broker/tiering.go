@@ -119,7 +119,7 @@ func (b *brokerServer) currentImage(ctx context.Context) (*metadata.Image, error
 	return b.meta.metadata.Await(ctx, func(image *metadata.Image) bool { return image.NextProducerID() > block.First })
 }
 
-// storeCalls returns the handlers of the calls about tiered storage.
+// storeCalls returns the handlers of the calls about tiered storage and Iceberg tables.
 func (b *brokerServer) storeCalls() []cluster.StoreCall {
 	status := func(_ context.Context, rc *request.Context, args storetag.StatusArgs) (storetag.BrokerStatus, error) {
 		if b.tier == nil {
@@ -148,5 +148,6 @@ func (b *brokerServer) storeCalls() []cluster.StoreCall {
 	return []cluster.StoreCall{
 		cluster.HandleStoreCall(storetag.Status, status),
 		cluster.HandleStoreCall(storetag.StartCheck, check),
+		cluster.HandleStoreCall(storetag.Tables, b.describeTables),
 	}
 }

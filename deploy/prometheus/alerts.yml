@@ -314,6 +314,30 @@ groups:
             backups fail
           description: >-
             A restore would lose all changes since the newest restore point.
+  - name: moldau-iceberg
+    rules:
+      - alert: MoldauTableBehind
+        expr: moldau_iceberg_failing{topic=""} > 0 or moldau_iceberg_lag_seconds{topic=""} > 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldautablebehind
+          summary: >-
+            An Iceberg table on {{ $labels.instance }} is failing or far behind: run 'moldau tables list' to find the
+            table and its error
+          description: >-
+            Queries miss recent records. The topic keeps these records until they are in the table.
+      - alert: MoldauTableHoldsRetention
+        expr: moldau_iceberg_retention_held{topic=""} > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldautableholdsretention
+          summary: >-
+            {{ $labels.instance }} keeps expired records because they are not yet in an Iceberg table: run
+            'moldau tables list' to find the table
+          description: >-
+            The topic grows beyond its retention limits, and can fill the disks.
   - name: moldau-clients
     rules:
       - alert: MoldauGroupLagGrows

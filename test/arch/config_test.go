@@ -95,10 +95,14 @@ func loadWith(t *testing.T, more map[string]string) *config.Static {
 
 // otherValues holds a valid non-default value for each configuration key whose value has a special syntax.
 var otherValues = map[string]string{
-	"replica.selector.class": config.RackAwareReplicaSelector,
-	"moldau.audit.events":    "login",
-	"moldau.balancer.mode":   "off",
-	"moldau.audit.max.bytes": "100000000",
+	"replica.selector.class":            config.RackAwareReplicaSelector,
+	"moldau.audit.events":               "login",
+	"moldau.balancer.mode":              "off",
+	"moldau.audit.max.bytes":            "100000000",
+	"moldau.iceberg.catalog.url":        "http://a",
+	"moldau.iceberg.catalog.oauth2.url": "http://a",
+	"iceberg.mode":                      "upsert",
+	"iceberg.partition.by":              "none",
 	"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9095,CONTROLLER:/" +
 		"/localhost:9093",
 	"advertised.listeners":                "PLAINTEXT://a:1,OTHER://a:2",

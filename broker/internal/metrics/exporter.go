@@ -32,6 +32,7 @@ import (
 	"moldau.dev/moldau/broker/internal/share"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
+	"moldau.dev/moldau/broker/internal/tables"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/base/fair"
@@ -80,6 +81,7 @@ type Sources struct {
 	Cleaner   *cleaner.Cleaner
 	Scrubber  *scrub.Scrubber
 	Backups   *backup.Service
+	Tables    *tables.Manager
 	Replicas  *replica.Manager
 	// Tier is nil without an object store. If it is set, Replicas may still be nil.
 	Tier   *tiering.Manager
@@ -215,6 +217,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Tier != nil && s.Replicas != nil {
 		writeTier(e, s.Tier, s.Replicas, x.options.Limits)
+	}
+	if s.Tables != nil {
+		writeIceberg(e, s.Tables, x.options.Limits.Topics)
 	}
 	if s.Shares != nil {
 		writeShares(e, s.Shares, x.options.Limits.Partitions)

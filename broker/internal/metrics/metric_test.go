@@ -78,6 +78,7 @@ var sections = map[id]string{
 	cleanerMaxDirty:         "Log compaction",
 	remoteCopyBytes:         "Tiered storage",
 	backupNewest:            "Backups",
+	icebergLagRecords:       "Iceberg tables",
 	totalShareFetchRequests: "Share groups",
 	transactionLoadTimeMax:  "Transactions",
 	numGroups:               "Groups and consumer lag",

@@ -170,6 +170,24 @@ const (
 	backupUncoveredTopics
 	backupFailures
 
+	icebergLagRecords
+	icebergLagSeconds
+	icebergFailing
+	icebergRetentionHeld
+	icebergSize
+	icebergRows
+	icebergFiles
+	icebergRecords
+	icebergBytes
+	icebergErrorRows
+	icebergMissingOffsets
+	icebergCommits
+	icebergConflicts
+	icebergFailures
+	icebergMergedFiles
+	icebergRemovedFiles
+	icebergCPU
+
 	totalShareFetchRequests
 	failedShareFetchRequests
 	totalShareAcknowledgementRequests
@@ -728,6 +746,46 @@ var metrics = [numMetrics]metric{
 	},
 	backupFailures: {"moldau_backup_failures_total", nil, counter, "Backups that this broker has led and that failed."},
 
+	icebergLagRecords: icebergGauge("lag_records",
+		"Stable offsets that are not yet in the table, in the partitions that the broker leads."),
+	icebergLagSeconds: {
+		"moldau_iceberg_lag_seconds",
+		[]string{"topic"},
+		gauge,
+		"Time since the table last had all stable records of the partitions that the broker leads. " +
+			"The series without a topic label is the maximum.",
+	},
+	icebergFailing: icebergGauge("failing",
+		"1 if the broker cannot write to the table, and 0 otherwise."),
+	icebergRetentionHeld: icebergGauge("retention_held",
+		"1 if the broker keeps expired records because the table lacks them, and 0 otherwise."),
+	icebergSize: icebergGauge("size_bytes",
+		"Size of the whole table's current snapshot, or 0 on a broker without a replica."),
+	icebergRows: icebergGauge("rows",
+		"Rows in the whole table, or 0 on a broker without a replica."),
+	icebergFiles: icebergGauge("files",
+		"Data and delete files of the whole table, or 0 on a broker without a replica."),
+	icebergRecords: icebergCounter("records_total",
+		"Records that the broker has committed to the table."),
+	icebergBytes: icebergCounter("bytes_total",
+		"Size of the keys and values that the broker has committed to the table."),
+	icebergErrorRows: icebergCounter("error_rows_total",
+		"Records that the broker could not decode, and has stored as raw bytes."),
+	icebergMissingOffsets: icebergCounter("missing_offsets_total",
+		"Offsets that were deleted from the log before they reached the table."),
+	icebergCommits: icebergCounter("commits_total",
+		"Snapshots that the broker has added to the table."),
+	icebergConflicts: icebergCounter("conflicts_total",
+		"Commits that have lost against another broker's commit."),
+	icebergFailures: icebergCounter("failures_total",
+		"Failed attempts to write or to maintain the table."),
+	icebergMergedFiles: icebergCounter("merged_files_total",
+		"Files that merges on the broker have replaced."),
+	icebergRemovedFiles: icebergCounter("removed_files_total",
+		"Unused files that the broker has deleted."),
+	icebergCPU: icebergCounter("cpu_seconds_total",
+		"Time that was charged to moldau.iceberg.cpu.percent."),
+
 	totalShareFetchRequests: topicMeter("TotalShareFetchRequests", "Partitions in share fetch responses."),
 	failedShareFetchRequests: topicMeter("FailedShareFetchRequests",
 		"Partitions in share fetch requests that failed."),
@@ -995,6 +1053,16 @@ func tierGauge(name, help string) metric {
 		"kafka.server:type=BrokerTopicMetrics,name=" + name + ",topic=*", nil, gauge,
 		help + " It covers the partitions that the broker leads. The series without a topic label is the total.",
 	}
+}
+
+func icebergGauge(name, help string) metric {
+	return metric{
+		"moldau_iceberg_" + name, []string{"topic"}, gauge, help + " The series without a topic label is the sum.",
+	}
+}
+
+func icebergCounter(name, help string) metric {
+	return metric{"moldau_iceberg_" + name, []string{"topic"}, counter, help}
 }
 
 func requestTime(name, help string) metric {

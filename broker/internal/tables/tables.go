@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -53,8 +54,8 @@ type Manager struct {
 type table struct {
 	topicID kafka.UUID
 	config  config.TopicTable
-	// progress is nil until the writer has published it.
-	progress *source.Progress
+	// progress is the writer's last report. Before the first one, it has only CompleteAt.
+	progress source.Progress
 }
 
 // New returns a Manager that knows no topics yet.
@@ -106,7 +107,8 @@ func (m *Manager) updateLocked(name string, image *metadata.Image) bool {
 		delete(m.names, old.topicID)
 	}
 	if settings.Enabled {
-		m.tables[name], m.names[topic.ID] = &table{topicID: topic.ID, config: settings}, name
+		m.tables[name] = &table{topicID: topic.ID, config: settings, progress: source.Progress{CompleteAt: time.Now()}}
+		m.names[topic.ID] = name
 		if err := m.checkWriter(); err != nil {
 			m.warning.Do(func() {
 				m.opts.Logger.Warn("A topic has iceberg.enable=true, but this broker cannot write tables, so "+
@@ -162,10 +164,7 @@ func (m *Manager) Topic(name string) (source.Topic, bool) {
 	if topic == nil {
 		return source.Topic{}, false
 	}
-	result := source.Topic{Name: name, ID: topic.ID, Config: t.config}
-	for _, p := range topic.Partitions() {
-		result.HasReplica = result.HasReplica || p.HasReplica(m.opts.NodeID)
-	}
+	result := source.Topic{Name: name, ID: topic.ID, Config: t.config, HasReplica: m.hasReplica(topic)}
 	for _, r := range m.replicas(topic) {
 		if led, ok := leadership(r); ok {
 			result.Led = append(result.Led, led)
@@ -207,7 +206,7 @@ func (m *Manager) Publish(topicID kafka.UUID, p source.Progress) {
 	if t == nil || topic == nil {
 		return
 	}
-	t.progress = &p
+	t.progress = p
 	for index, r := range m.replicas(topic) {
 		r.Log().SetTableEnd(p.Offsets[index])
 	}

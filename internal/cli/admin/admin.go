@@ -16,7 +16,7 @@ func New(env *cmdline.Env) []*cobra.Command {
 		newTopics(env), newGroups(env), newShare(env), newTransactions(env), newConfigs(env),
 		newUsers(env), newTokens(env), newACLs(env), newQuotas(env),
 		newCluster(env), newPartitions(env), newQuorum(env), newStore(env), newBackup(env),
-		newApply(env), newExport(env), newDoctor(env),
+		newTables(env), newApply(env), newExport(env), newDoctor(env),
 	}
 }
 

@@ -306,6 +306,10 @@ func withStore(change func(*admin.StoreStatus)) func(*Facts) {
 	}
 }
 
+func withTable(lag storetag.TableLag, errs ...admin.TableError) func(*Facts) {
+	return func(f *Facts) { f.Tables.Value = []admin.Table{{Topic: "orders", TableLag: lag, Errors: errs}} }
+}
+
 func storeScenarios() []scenario {
 	return []scenario{
 		{"a healthy store", withStore(func(*admin.StoreStatus) {}), "", ""},
@@ -329,6 +333,14 @@ func storeScenarios() []scenario {
 			"unknown restore points", withStore(func(s *admin.StoreStatus) { s.Backups.Error = "timeout" }),
 			"backups?", "timeout",
 		},
+		{"a current table", withTable(storetag.TableLag{LagRecords: 9, LagMs: 30_000}), "", ""},
+		{"a lagging table", withTable(storetag.TableLag{LagMs: 3 * 3_600_000}), "tables warning", "lags by 3h"},
+		{"held retention", withTable(storetag.TableLag{RetentionHeld: true}), "tables warning", "holds back"},
+		{
+			"a failing table", withTable(storetag.TableLag{}, admin.TableError{Broker: 2, Error: "denied"}),
+			"tables warning", "orders on broker 2: denied",
+		},
+		{"Apache Kafka has no tables", func(f *Facts) { f.Tables.Err = storetag.ErrUnsupported }, "", ""},
 		{"Apache Kafka without a tier", func(f *Facts) { f.Store.Err = storetag.ErrUnsupported }, "", ""},
 		{"Apache Kafka with a tier", func(f *Facts) {
 			f.Store.Err, f.Topics[0].Settings.Tiered = storetag.ErrUnsupported, true

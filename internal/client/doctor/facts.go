@@ -25,6 +25,7 @@ type Facts struct {
 	Balancer      Result[*operations.BalancerStatus]
 	Decommissions Result[[]operations.Decommission]
 	Store         Result[admin.StoreStatus]
+	Tables        Result[[]admin.Table]
 }
 
 // Result is the outcome of one request. After a partial failure it has both a value and an error.
@@ -50,6 +51,7 @@ func Gather(ctx context.Context, cl *admin.Client, now time.Time) (*Facts, error
 			return cl.StoreStatus(ctx, nil)
 		})
 	})
+	wg.Go(func() { facts.Tables = read(requests, nil, cl.ListTables) })
 	inventory, err := cl.Inventory(ctx)
 	if err != nil {
 		cancel()

@@ -63,6 +63,25 @@ func listRestorePoints(ctx context.Context, c *call) (any, error) {
 	return listResult(status.Points, err)
 }
 
+func listTables(ctx context.Context, c *call) (any, error) {
+	tables, err := c.admin.ListTables(ctx)
+	if errors.Is(err, storetag.ErrUnsupported) && len(tables) == 0 {
+		return []admin.Table{}, nil
+	}
+	return listResult(tables, err)
+}
+
+func describeTable(ctx context.Context, c *call) (any, error) {
+	table, err := c.admin.DescribeTable(ctx, c.args[0])
+	switch {
+	case err == nil, errors.Is(err, admin.ErrPartial):
+		return table, err
+	case errors.Is(err, admin.ErrNoTable), errors.Is(err, storetag.ErrUnsupported):
+		return struct{}{}, nil // The page then explains how to enable a table.
+	}
+	return nil, err
+}
+
 func describeTopics(ctx context.Context, c *call) (any, error) {
 	return listResult(c.admin.DescribeTopics(ctx, c.selection()))
 }

@@ -67,6 +67,10 @@ func operations() map[string]operation {
 		},
 		"store status": {handle: storeStatus, requiredACL: permission{kmsg.ACLOperationDescribe, cluster}},
 		"backup list":  {handle: listRestorePoints, requiredACL: permission{kmsg.ACLOperationDescribe, cluster}},
+		"tables list":  {handle: listTables},
+		"tables describe": {
+			handle: describeTable, minArgs: 1, maxArgs: 1, requiredACL: permission{kmsg.ACLOperationDescribe, topic},
+		},
 		"topics describe": {
 			handle: describeTopics, minArgs: 1, maxArgs: maxArgs,
 			requiredACL: permission{kmsg.ACLOperationDescribe, topic},

@@ -11,3 +11,14 @@ func TestStorePageShowsTieredTopics(t *testing.T) {
 	want("GET store/status", 200, `"topic":"orders","partitions":1`, `"damaged":[]`)
 	want("GET backup/list", 200)
 }
+
+func TestTablePagesShowTables(t *testing.T) {
+	t.Parallel()
+	want := start(t, "moldau.store.url="+t.TempDir(), "rlmm.config.remote.log.metadata.topic.num.partitions=1")
+	want("POST topics/create?arg=plain", 200)
+	want("GET tables/list", 200, `"result":[]`)
+	want("GET tables/describe?arg=plain", 200, `"result":{}`)
+	want("POST topics/create?arg=orders&config=iceberg.enable%3Dtrue", 200)
+	want("GET tables/list", 200, `"topic":"orders","mode":"append"`)
+	want("GET tables/describe?arg=orders", 200, `"warnings":[]`, `"attach":{`)
+}

@@ -46,8 +46,10 @@ func (h *Handlers) callStore(
 		if c.name != call.Method {
 			continue
 		}
-		if err := rc.Authorize(c.permission, request.Cluster); err != nil {
-			return nil, err
+		if c.permission != kmsg.ACLOperationUnknown {
+			if err := rc.Authorize(c.permission, request.Cluster); err != nil {
+				return nil, err
+			}
 		}
 		result, err := c.run(ctx, rc, call.Args)
 		if _, hasCode := errors.AsType[*kerr.Error](err); err != nil && !hasCode {

@@ -1,4 +1,5 @@
-// Package storetag defines the calls with which clients and brokers ask one broker about tiered storage and backups.
+// Package storetag defines the calls with which clients and brokers ask one broker about tiered storage, backups and
+// Iceberg tables.
 //
 // A call travels as JSON in a tagged field of DescribeCluster. A broker that does not know the tag, such as Apache
 // Kafka, responds without it.
@@ -28,7 +29,8 @@ const maxCallSize = 64 << 10
 type Method[Args, Result any] struct {
 	// Name identifies the method on the wire and must never change.
 	Name string
-	// Permission is the operation on the cluster that the caller must be allowed.
+	// Permission is the operation on the cluster that the caller must be allowed. If it is zero, the method does its
+	// own authorization.
 	Permission kmsg.ACLOperation
 }
 

@@ -1,5 +1,72 @@
 package storetag
 
+// Tables asks a broker for its view of the Iceberg tables. The result has only the tables of topics that the caller may
+// describe. It needs no permission on the cluster.
+var Tables = Method[TablesArgs, BrokerTables]{Name: "tables"}
+
+// TablesArgs are the arguments of Tables.
+type TablesArgs struct {
+	// Topic selects one table. If it is empty, the result lists all tables, but without Columns, LastRowError,
+	// Partitions and Catalog.
+	Topic string `json:"topic,omitempty"`
+}
+
+// BrokerTables is the result of Tables.
+type BrokerTables struct {
+	Tables  []TableStatus `json:"tables"`
+	Catalog Catalog       `json:"catalog,omitzero"`
+}
+
+// Catalog describes the Iceberg REST catalog in which query engines find the tables.
+type Catalog struct {
+	// URL has no credentials. It is empty if the built-in catalog is used and the broker does not serve it.
+	URL       string `json:"url"`
+	Namespace string `json:"namespace"`
+	Warehouse string `json:"warehouse,omitempty"`
+	// External is true if moldau.iceberg.catalog.url is set.
+	External      bool `json:"external"`
+	RequiresLogin bool `json:"requiresLogin"`
+}
+
+// TableStatus is one broker's view of a table and of the partitions that it leads.
+type TableStatus struct {
+	Topic string `json:"topic"`
+	// Mode is the value of iceberg.mode.
+	Mode string `json:"mode"`
+	Table
+	TableLag
+	// NumPartitions counts all partitions of the topic, and LedPartitions those that the broker leads.
+	NumPartitions int              `json:"numPartitions"`
+	LedPartitions int              `json:"ledPartitions"`
+	Partitions    []TablePartition `json:"partitions,omitempty"`
+	// Error says why the broker cannot write to the table. Warnings describe problems that do not stop the table.
+	Error    string   `json:"error,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// TableLag shows how far a table is behind its topic.
+type TableLag struct {
+	// LagRecords is the sum of TablePartition.LagRecords.
+	LagRecords int64 `json:"lagRecords"`
+	// LagMs is the time in milliseconds since the table last had all stable records. It is 0 if LagRecords is 0.
+	LagMs int64 `json:"lagMs"`
+	// RetentionHeld is true if a leader or a follower keeps expired records because they are not yet in the table.
+	RetentionHeld bool `json:"retentionHeld"`
+}
+
+// TablePartition is the progress of a table in one partition, as the partition's leader sees it.
+type TablePartition struct {
+	Partition   int32 `json:"partition"`
+	Leader      int32 `json:"leader"`
+	LeaderEpoch int32 `json:"leaderEpoch"`
+	// TableOffset is the first offset that is not yet in the table. StableOffset is the last stable offset.
+	TableOffset  int64 `json:"tableOffset"`
+	StableOffset int64 `json:"stableOffset"`
+	// LagRecords counts the offsets in the log from TableOffset to StableOffset.
+	LagRecords    int64 `json:"lagRecords"`
+	RetentionHeld bool  `json:"retentionHeld"`
+}
+
 // Table describes the Iceberg table of a topic, as one broker has last seen it.
 type Table struct {
 	// Location is the URL of the table's directory in the store. MetadataLocation is the URL of its current metadata

@@ -14,6 +14,7 @@ import { RecordPage } from "./pages/record";
 import { Reset } from "./pages/reset";
 import { Subject, Subjects } from "./pages/schemas";
 import { Store } from "./pages/store";
+import { Tables } from "./pages/tables";
 import { Topic, Topics } from "./pages/topics";
 import { Transaction, Transactions } from "./pages/transactions";
 import { href, route } from "./route";
@@ -43,6 +44,8 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
       return name ? <Broker id={name} /> : <Brokers />;
     case "store":
       return <Store />;
+    case "tables":
+      return <Tables />;
     case "moves":
       return <Moves />;
     case "doctor":

@@ -10,6 +10,7 @@ export const sections = {
   s: "Schemas",
   b: "Brokers",
   r: "Store",
+  i: "Tables",
   m: "Moves",
   d: "Doctor",
   a: "Access",

@@ -87,8 +87,8 @@ export const Facts = ({ of }: { of: Record<string, Children> }) => (
   </dl>
 );
 
-/** Shows the equivalent moldau command, with a button that copies it. */
-export function ShellCommand({ of }: { of: Command | string }) {
+/** Shows the equivalent moldau command, with a button that copies it. A `snippet` has no shell prompt. */
+export function ShellCommand({ of, snippet }: { of: Command | string; snippet?: boolean }) {
   const code = useRef<HTMLElement>(null);
   const [copied, setCopied] = useState("");
   const text = commandLine(of);
@@ -98,7 +98,7 @@ export function ShellCommand({ of }: { of: Command | string }) {
     if (document.execCommand("copy")) setCopied(text);
   };
   return (
-    <div class="shell">
+    <div class={snippet ? "shell snippet" : "shell"}>
       <code ref={code}>{text}</code>
       <button type="button" class="quiet" onClick={copy}>
         {copied === text ? "Copied" : "Copy"}

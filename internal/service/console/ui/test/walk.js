@@ -320,6 +320,12 @@ const steps = {
     await checkPage("store");
   },
 
+  async tables() {
+    await open("Tables");
+    await expectText("iceberg.enable=true", "moldau tables list");
+    await checkPage("tables");
+  },
+
   async moves() {
     await open("Moves");
     await expectText("Balancer", "No partitions are moving");

@@ -11,6 +11,7 @@ import { Records } from "./records";
 import { Send } from "./send";
 import { Settings } from "./settings";
 import { type TieredPartition, TieredPartitions, type Usage } from "./store";
+import { TopicTable } from "./tables";
 
 interface Summary {
   topic: string;
@@ -136,12 +137,13 @@ export function Topic({ name, part = "records" }: { name: string; part?: string 
                 ),
               }}
             />
-            <Tabs base={["topics", name]} names={["Records", "Partitions", "Groups", "Settings", "Compare"]} />
+            <Tabs base={["topics", name]} names={["Records", "Partitions", "Groups", "Settings", "Compare", "Table"]} />
             {part === "records" && <Records topic={name} partitions={t.partitions.length} />}
             {part === "partitions" && <Partitions of={t} />}
             {part === "groups" && <GroupList topic={name} />}
             {part === "settings" && <Settings kind="topic" name={name} />}
             {part === "compare" && <Compare topic={name} />}
+            {part === "table" && <TopicTable topic={name} />}
           </>
         )}
       </Show>

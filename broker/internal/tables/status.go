@@ -1,0 +1,64 @@
+package tables
+
+import (
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/lake/source"
+)
+
+// Status is this broker's view of a table.
+type Status struct {
+	storetag.TableStatus
+	Counters source.Counters
+}
+
+// Status returns the state of a topic's table. It returns false unless the topic has iceberg.enable=true.
+func (m *Manager) Status(name string) (Status, bool) {
+	t, topic := m.lookUp(name)
+	if topic == nil {
+		return Status{}, false
+	}
+	var s Status
+	s.Topic, s.Mode, s.NumPartitions = name, string(t.config.Mode), topic.NumPartitions()
+	if !m.hasReplica(topic) {
+		return s, true // The writer on this broker does not follow the table, so its last report may be outdated.
+	}
+	p := t.progress
+	s.Table, s.Warnings, s.Counters = p.Table, p.Warnings, p.Counters
+	if err := m.checkWriter(); err != nil {
+		s.Error = err.Error()
+	} else if p.Err != nil {
+		s.Error = p.Err.Error()
+	}
+	for index, r := range m.replicas(topic) {
+		held := r.Log().IsRetentionHeld()
+		s.RetentionHeld = s.RetentionHeld || held
+		led, ok := leadership(r)
+		if !ok {
+			continue
+		}
+		end := p.Offsets[index]
+		lag := int64(max(led.Stable-max(end, led.Start), 0))
+		s.LedPartitions, s.LagRecords = s.LedPartitions+1, s.LagRecords+lag
+		s.Partitions = append(s.Partitions, storetag.TablePartition{
+			Partition: index, Leader: int32(m.opts.NodeID), LeaderEpoch: int32(led.LeaderEpoch),
+			TableOffset: int64(end), StableOffset: int64(led.Stable), LagRecords: lag, RetentionHeld: held,
+		})
+	}
+	if s.LagRecords > 0 && !p.CompleteAt.IsZero() {
+		s.LagMs = max(time.Since(p.CompleteAt).Milliseconds(), 0)
+	}
+	return s, true
+}
+
+// hasReplica reports whether the metadata assigns a replica of any partition of a topic to this broker.
+func (m *Manager) hasReplica(topic *metadata.Topic) bool {
+	for _, p := range topic.Partitions() {
+		if p.HasReplica(m.opts.NodeID) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,195 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
+)
+
+func newTables(env *cmdline.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "tables",
+		Short: "Inspect the Iceberg tables of topics",
+		Long: `The brokers copy the records of a topic with iceberg.enable=true to an Iceberg table in
+the cluster's object store, where engines such as DuckDB and Spark can query them.`,
+	}
+	t := newCommandGroup(env, cmd)
+	cmd.AddCommand(t.newTablesList(), t.newTablesDescribe())
+	return cmd
+}
+
+func (t *commandGroup) newTablesList() *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List the tables with their lag, size and state",
+		Long: `List the tables of the topics that you may describe.
+
+LAG counts the offsets that are not yet in the table, and LAG-TIME is the time since the
+table last had all records. ERROR-ROWS counts the records that could not be decoded, and
+were stored as raw bytes.
+
+STATE is ok, pending until the table is created, failing if a broker cannot write to the
+table, or 'holds retention' if expired records are kept because the table lacks them.`,
+		Example: `  moldau tables list
+  moldau tables list -o json | jq '.[] | select(.state != "ok")'`,
+		Args: cmdline.Args(0, 0),
+		RunE: t.run(func(ctx context.Context, s *session, _ []string) error {
+			tables, err := s.admin.ListTables(ctx)
+			if isFatal(err) {
+				return err
+			}
+			return cmp.Or(s.out.Write(tables, func() error { return s.writeTables(tables) }), err)
+		}),
+	}
+}
+
+func (s *session) writeTables(tables []admin.Table) error {
+	if len(tables) == 0 {
+		s.env.Notef("No topic has an Iceberg table. To enable one, start the nodes with --store URL and run " +
+			"'moldau topics alter TOPIC -c iceberg.enable=true'.")
+		return nil
+	}
+	list := cmdline.NewTable(s.env,
+		"~TOPIC", "MODE", ">ROWS", ">SIZE", ">FILES", ">ERROR-ROWS", ">LAG", ">LAG-TIME", "STATE")
+	var notes []string
+	for _, t := range tables {
+		list.Row(t.Topic, t.Mode, t.Rows, human.Bytes(t.SizeBytes), t.DataFiles+t.DeleteFiles, t.ErrorRows,
+			t.LagRecords, wholeSeconds(t.LagMs), s.tableState(t.State))
+		if len(notes) == maxStoreErrors {
+			continue
+		}
+		if len(t.Errors) > 0 {
+			first := t.Errors[0]
+			notes = append(notes, fmt.Sprintf("Table %s, broker %d: %s", t.Topic, first.Broker, first.Error))
+		} else if len(t.Warnings) > 0 {
+			notes = append(notes, fmt.Sprintf("Table %s: %s", t.Topic, t.Warnings[0]))
+		}
+	}
+	defer s.writeNotes(notes)
+	return list.Write()
+}
+
+// wholeSeconds formats a number of milliseconds as a duration without fractions of a second.
+func wholeSeconds(ms int64) string {
+	return human.Duration((time.Duration(max(ms, 0)) * time.Millisecond).Truncate(time.Second))
+}
+
+func (s *session) tableState(state admin.TableState) string {
+	switch state {
+	case admin.TableOK:
+		return s.env.Good(string(state))
+	case admin.TableFailing:
+		return s.env.Bad(string(state))
+	default:
+		return s.env.Warn(string(state))
+	}
+}
+
+func (t *commandGroup) newTablesDescribe() *cobra.Command {
+	return &cobra.Command{
+		Use:   "describe TOPIC",
+		Short: "Show a table's lag, columns and errors, and how to query it in DuckDB and Spark",
+		Long: `Show the state of a topic's table, its columns, the lag of each partition, and the
+commands that attach the table in DuckDB and Spark.
+
+TABLE-OFFSET is the first offset that is not yet in the table. The table takes records up
+to STABLE-OFFSET, which an open transaction holds back. RETENTION is 'held' if expired
+records are kept because the table lacks them.
+
+The columns and the last row error are shown only with the READ permission on the topic.`,
+		Example: `  moldau tables describe orders
+  moldau tables describe orders -o json | jq -r .attach.duckdb | duckdb`,
+		Args:              cmdline.Args(1, 1),
+		ValidArgsFunction: t.conn.CompleteTopics,
+		RunE: t.run(func(ctx context.Context, s *session, args []string) error {
+			d, err := s.admin.DescribeTable(ctx, args[0])
+			if isFatal(err) {
+				return err
+			}
+			return cmp.Or(s.out.Write(d, func() error { return s.writeTable(&d) }), err)
+		}),
+	}
+}
+
+func (s *session) writeTable(d *admin.TableDescription) error {
+	err := s.tableFacts(&d.Table).Write()
+	if len(d.Columns) > 0 {
+		columns := cmdline.NewTable(s.env, "COLUMN", "TYPE")
+		for _, c := range d.Columns {
+			columns.Row(printable(c.Name), printable(c.Type))
+		}
+		err = cmp.Or(err, s.writeSection(columns))
+	}
+	partitions := cmdline.NewTable(s.env,
+		">PARTITION", ">LEADER", ">TABLE-OFFSET", ">STABLE-OFFSET", ">LAG", "RETENTION")
+	for _, p := range d.Partitions {
+		partitions.Row(p.Partition, p.Leader, p.TableOffset, p.StableOffset, p.LagRecords, s.heldOrOK(p.RetentionHeld))
+	}
+	err = cmp.Or(err, s.writeSection(partitions))
+	for _, snippet := range [][2]string{{"DuckDB", d.Attach.DuckDB}, {"Spark", d.Attach.Spark}} {
+		if snippet[1] != "" {
+			err = cmp.Or(err, s.env.Printf("\nQuery it in %s:\n%s", snippet[0], snippet[1]))
+		}
+	}
+	if d.Attach.Note != "" {
+		err = cmp.Or(err, s.env.Printf("\n%s", d.Attach.Note))
+	}
+	return err
+}
+
+// printable quotes text that has control characters, so that a record or a schema cannot control the terminal.
+func printable(text string) string {
+	if strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+func (s *session) heldOrOK(held bool) string {
+	if held {
+		return s.env.Warn("held")
+	}
+	return "ok"
+}
+
+func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
+	facts := cmdline.NewFacts(s.env)
+	facts.Add("Topic", t.Topic)
+	facts.Add("State", s.tableState(t.State))
+	for _, e := range t.Errors {
+		facts.Add("Error", fmt.Sprintf("broker %d: %s", e.Broker, e.Error))
+	}
+	for _, warning := range t.Warnings {
+		facts.Add("Warning", warning)
+	}
+	facts.Add("Mode", t.Mode)
+	facts.Add("Lag", fmt.Sprintf("%s (%s)", human.Count(t.LagRecords, "record"), wholeSeconds(t.LagMs)))
+	facts.Add("Retention", s.heldOrOK(t.RetentionHeld))
+	if t.MetadataLocation == "" {
+		return facts
+	}
+	facts.Add("Rows", t.Rows)
+	facts.Add("Error rows", t.ErrorRows)
+	if t.LastRowError != "" {
+		facts.Add("Last row error", printable(t.LastRowError))
+	}
+	facts.Add("Size", human.Bytes(t.SizeBytes))
+	facts.Add("Files", fmt.Sprintf("%d data, %d delete", t.DataFiles, t.DeleteFiles))
+	facts.Add("Snapshots", t.Snapshots)
+	if t.CommittedMs > 0 {
+		facts.Add("Last commit", wholeSeconds(s.env.Now().UnixMilli()-t.CommittedMs)+" ago")
+	}
+	facts.Add("Partitioned by", cmp.Or(t.PartitionedBy, "none"))
+	facts.Add("Location", t.Location)
+	return facts
+}

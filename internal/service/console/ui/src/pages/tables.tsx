@@ -1,0 +1,115 @@
+import type { Long } from "../api";
+import { command, useCommand } from "../command";
+import { bytes, count, duration, none, number } from "../format";
+import { href } from "../route";
+import { Badge, Facts, Page, Problem, ShellCommand, Show, Table } from "../ui";
+
+interface Summary {
+  topic: string;
+  mode: string;
+  state: string;
+  rows: Long;
+  errorRows: Long;
+  sizeBytes: Long;
+  lagRecords: Long;
+  lagMs: Long;
+}
+
+interface Description extends Summary {
+  partitionedBy: string;
+  lastRowError?: string;
+  errors: { broker: number; error: string }[];
+  warnings: string[];
+  columns?: { name: string; type: string }[];
+  attach: { duckdb: string; spark: string; note?: string };
+}
+
+const howToEnable = (
+  <>
+    To write a topic to an Iceberg table, start Moldau with <code>--store URL</code> and set{" "}
+    <code>iceberg.enable=true</code> on the topic.
+  </>
+);
+
+const state = (t: Summary) => (
+  <Badge tone={t.state === "ok" ? "good" : t.state === "failing" ? "bad" : "warn"}>{t.state}</Badge>
+);
+
+const lag = (t: Summary) => (Number(t.lagRecords) ? `${count(t.lagRecords, "record")}, ${duration(t.lagMs)}` : 0);
+
+export function Tables() {
+  const list = command("tables list");
+  return (
+    <Page title="Tables">
+      <Show of={useCommand<Summary[]>(list)}>
+        {(rows) => (
+          <Table
+            label="Tables"
+            rows={rows}
+            id={(t) => t.topic}
+            empty={howToEnable}
+            columns={[
+              ["Topic", (t) => <a href={href(["topics", t.topic, "table"])}>{t.topic}</a>],
+              [">Rows", (t) => number(t.rows)],
+              [">Error rows", (t) => number(t.errorRows)],
+              [">Size", (t) => bytes(t.sizeBytes)],
+              [">Lag", lag],
+              ["State", state],
+            ]}
+          />
+        )}
+      </Show>
+      <ShellCommand of={list} />
+    </Page>
+  );
+}
+
+const note = (text?: string) => text && <p class="note plain">{text}</p>;
+
+export function TopicTable({ topic }: { topic: string }) {
+  const describe = command("tables describe", [topic]);
+  return (
+    <Show of={useCommand<Description>(describe)}>
+      {(t) =>
+        t.topic ? (
+          <>
+            <Problem text={t.errors.map((e) => `Broker ${e.broker}: ${e.error}`).join("\n")} />
+            {t.warnings.map(note)}
+            <Facts
+              of={{
+                State: state(t),
+                Lag: lag(t),
+                Rows: number(t.rows),
+                "Error rows": number(t.errorRows),
+                Size: bytes(t.sizeBytes),
+                Mode: t.mode,
+                "Partitioned by": t.partitionedBy || none,
+              }}
+            />
+            {note(t.lastRowError && `Last row error: ${t.lastRowError}`)}
+            <h2>Query it in DuckDB or Spark</h2>
+            {note(t.attach.note)}
+            {t.attach.duckdb && <ShellCommand of={t.attach.duckdb} snippet />}
+            {t.attach.spark && <ShellCommand of={t.attach.spark} snippet />}
+            {t.columns && (
+              <>
+                <h2>Columns</h2>
+                <Table
+                  label="Columns"
+                  rows={t.columns}
+                  columns={[
+                    ["Column", (c) => c.name],
+                    ["Type", (c) => c.type],
+                  ]}
+                />
+              </>
+            )}
+            <ShellCommand of={describe} />
+          </>
+        ) : (
+          <p class="card empty">{howToEnable}</p>
+        )
+      }
+    </Show>
+  );
+}
