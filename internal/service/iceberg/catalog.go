@@ -132,9 +132,9 @@ func (c *catalog) loadTable(r *http.Request) (any, error) {
 
 func unsupported(r *http.Request) (any, error) {
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
-		return nil, &notFoundError{"NotFoundException", "The catalog has no such resource. Its API begins at /v1/config"}
+		return nil, &notFoundError{"NotFoundException", "There is no such resource. The API begins at /v1/config"}
 	}
-	return nil, service.Errorf(http.StatusForbidden, "This catalog is read-only, because each table follows its topic. "+
+	return nil, service.Errorf(http.StatusForbidden, "This catalog is read-only, because tables follow their topics. "+
 		"To change tables with other engines, use an external catalog (moldau.iceberg.catalog.url)")
 }
 
