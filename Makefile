@@ -20,7 +20,7 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
-  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test
+  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -238,6 +238,22 @@ helm-test: ## lint the Helm chart, and check what it renders (needs helm)
 
 store-test: build ## test tiered storage and backups against S3 and Azure servers (needs minio and azurite-blob)
 	$(E2E) ./test/e2e/stores $(BINARY)
+
+LAKE := test/interop/lake
+
+bin/lake/venv/complete: $(LAKE)/requirements.txt
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/pip install -q --no-compile -r $<
+	@touch $@
+
+bin/lake/jars/complete: $(LAKE)/pom.xml $(wildcard $(LAKE)/testdata/*.java)
+	rm -rf $(@D)
+	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	javac -proc:none -cp '$(@D)/*' -d $(@D) $(filter %.java,$^)
+	@touch $@
+
+lake-test: build bin/lake/venv/complete bin/lake/jars/complete ## read Iceberg tables with three engines, also after KILLS kills (needs Java 17, Maven, Python 3 and minio)
+	$(E2E) -timeout 30m -v ./$(LAKE) $(BINARY) -tools $(CURDIR)/bin/lake $(if $(KILLS),-kills $(KILLS))
 
 sasl: build $(NEEDJARS) ## test every SASL mechanism with real clients (needs Java, Python and Kerberos; see CONTRIBUTING.md)
 	test/interop/clients/run install python
