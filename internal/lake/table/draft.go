@@ -148,6 +148,7 @@ func (d *Draft) Change(ctx context.Context, t *Table, checkpoint Checkpoint, ret
 	if parent := t.Current(); parent != nil {
 		s.ParentID, parentID = parent.ID, &parent.ID
 	}
+	keepEmptyBounds(manifests)
 	var list bytes.Buffer
 	err = iceberg.WriteManifestList(formatVersion, &list, s.ID, parentID, &s.SequenceNumber, 0, manifests)
 	if err != nil {

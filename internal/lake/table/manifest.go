@@ -41,6 +41,30 @@ func (d Directory) readManifest(ctx context.Context, m iceberg.ManifestFile) ([]
 	return entries, nil
 }
 
+// keepEmptyBounds makes sure that an empty string stays a bound of the manifests' partition values. iceberg-go holds it
+// as a nil slice, which would be written as null. Readers would then assume that all values are null, and would skip
+// the manifest.
+func keepEmptyBounds(manifests []iceberg.ManifestFile) {
+	for i, m := range manifests {
+		fields, isChanged := m.Partitions(), false // The fields are copies.
+		for _, field := range fields {
+			for _, bound := range []*[]byte{field.LowerBound, field.UpperBound} {
+				if bound != nil && *bound == nil {
+					*bound, isChanged = []byte{}, true
+				}
+			}
+		}
+		if isChanged {
+			manifests[i] = iceberg.NewManifestFile(m.Version(), m.FilePath(), m.Length(), m.PartitionSpecID(),
+				m.SnapshotID()).Content(m.ManifestContent()).SequenceNum(m.SequenceNum(), m.MinSequenceNum()).
+				AddedFiles(m.AddedDataFiles()).AddedRows(m.AddedRows()).
+				ExistingFiles(m.ExistingDataFiles()).ExistingRows(m.ExistingRows()).
+				DeletedFiles(m.DeletedDataFiles()).DeletedRows(m.DeletedRows()).
+				KeyMetadata(m.KeyMetadata()).Partitions(fields).Build()
+		}
+	}
+}
+
 func liveFiles(m iceberg.ManifestFile) int64 {
 	return int64(m.AddedDataFiles() + m.ExistingDataFiles())
 }
