@@ -18,11 +18,32 @@ import (
 // valueSize is the memory in bytes of a parquet.Value, without the bytes of a string.
 const valueSize = int(unsafe.Sizeof(parquet.Value{}))
 
-// Row is one row, split into the values of a Layout's leaves. The zero value is ready for Encoder.Encode.
+// bytesOf returns the bytes that v refers to, or nil if v is null or a number.
+func bytesOf(v parquet.Value) []byte {
+	if kind := v.Kind(); kind == parquet.ByteArray || kind == parquet.FixedLenByteArray {
+		return v.ByteArray()
+	}
+	return nil
+}
+
+// Row is one row, split into the values of a Layout's leaves. The zero value is ready for Encoder.Encode. Within this
+// package, a Row also holds a chunk of several rows.
 type Row struct {
 	columns [][]parquet.Value
 	// size is the memory of the values in bytes.
 	size int
+}
+
+// reset empties r, and releases the strings that it refers to. It also releases the memory that a large row has needed,
+// because the next large row may need it in other columns.
+func (r *Row) reset() {
+	for i, values := range r.columns {
+		clear(values)
+		if r.columns[i] = values[:0]; r.size > 2*chunkSize {
+			r.columns[i] = nil
+		}
+	}
+	r.size = 0
 }
 
 // Encoder converts rows with certain fields to a Layout. It is immutable.
@@ -78,10 +99,8 @@ func newEncoderNode(c *column, source *row.Type) encoderNode {
 // the strings and byte slices. Times are truncated to microseconds. Encode fails if a timestamp is out of range, or if
 // the row needs more than row.MaxValueSize.
 func (e *Encoder) Encode(r *Row, values []any) error {
-	r.columns, r.size = slices.Grow(r.columns[:0], e.leaves)[:e.leaves], 0
-	for i := range r.columns {
-		r.columns[i] = r.columns[i][:0]
-	}
+	r.reset()
+	r.columns = slices.Grow(r.columns[:0], e.leaves)[:e.leaves]
 	return r.addFields(&e.root, values, 0, 0)
 }
 
@@ -98,10 +117,7 @@ func (r *Row) add(n *encoderNode, value any, repetition, definition int) error {
 	if n.convert != nil {
 		v, err := n.convert(value)
 		r.columns[n.first] = append(r.columns[n.first], v.Level(repetition, definition, n.first))
-		r.size += valueSize
-		if kind := v.Kind(); kind == parquet.ByteArray || kind == parquet.FixedLenByteArray {
-			r.size += len(v.ByteArray())
-		}
+		r.size += valueSize + len(bytesOf(v))
 		return err
 	}
 	switch n.source.Kind {

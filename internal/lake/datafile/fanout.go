@@ -141,16 +141,7 @@ func (f *FanOut) drain(p *partition) error {
 		f.open++
 	}
 	f.pendingSize -= p.pending.size
-	p.pending.size = 0
-	return p.writer.write(func(file *parquet.GenericWriter[any]) error {
-		for i, column := range file.ColumnWriters() {
-			if _, err := column.WriteRowValues(p.pending.columns[i]); err != nil {
-				return err
-			}
-			p.pending.columns[i] = p.pending.columns[i][:0]
-		}
-		return nil
-	})
+	return p.writer.write(&p.pending)
 }
 
 func (f *FanOut) completeFiles() error {

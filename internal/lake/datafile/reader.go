@@ -14,12 +14,8 @@ import (
 	"moldau.dev/moldau/internal/objstore"
 )
 
-const (
-	// tailSize is the number of bytes at the end of a file that Open reads. A small file needs no further request.
-	tailSize = 512 << 10
-	// copyRows is the number of rows that CopyTo holds at once.
-	copyRows = 64
-)
+// tailSize is the number of bytes at the end of a file that Open reads. A small file needs no further request.
+const tailSize = 512 << 10
 
 // Reader reads a file that a Writer has written.
 type Reader struct {
@@ -143,43 +139,49 @@ func (r *Reader) CopyTo(w *Writer, filter *Filter, pace func() error) error {
 			return key.IsNull() || filter.Keep(key.ByteArray())
 		}
 	}
+	chunk := &Row{columns: make([][]parquet.Value, len(w.target.Layout.leaves))}
+	write := func() error {
+		if err := w.write(chunk); err != nil {
+			return err
+		}
+		return pace()
+	}
 	for i, group := range r.file.RowGroups() {
 		if err := r.loadChunks(r.file.Metadata().RowGroups[i].Columns); err != nil {
 			return err
 		}
-		if err := r.copyGroup(group, w, keep, pace); err != nil {
+		if err := r.copyGroup(group, keep, chunk, write); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (r *Reader) copyGroup(group parquet.RowGroup, w *Writer, keep func(parquet.Row) bool, pace func() error) error {
+// copyGroup adds the rows that pass keep to chunk, and calls write whenever that is full and at the end. It reads one
+// row at a time, because the compressed size says little about the memory of a row. A dropped row counts toward the
+// size of the chunk, because it shares its pages with the other rows.
+func (r *Reader) copyGroup(group parquet.RowGroup, keep func(parquet.Row) bool, chunk *Row, write func() error) error {
 	reader := group.Rows()
 	defer reader.Close()
-	rows, kept, total := make([]parquet.Row, copyRows), make([]parquet.Row, 0, copyRows), int64(0)
-	write := func(file *parquet.GenericWriter[any]) error {
-		_, err := file.WriteRows(kept)
-		return err
-	}
-	for {
+	rows := make([]parquet.Row, 1)
+	for total := int64(0); ; {
 		n, readErr := reader.ReadRows(rows)
-		total, kept = total+int64(n), kept[:0]
-		for _, row := range rows[:n] {
-			if keep(row) {
-				kept = append(kept, row)
+		if total += int64(n); n == 1 {
+			isKept := keep(rows[0])
+			for _, v := range rows[0] {
+				chunk.size += valueSize + len(bytesOf(v))
+				if isKept {
+					chunk.columns[v.Column()] = append(chunk.columns[v.Column()], v)
+				}
 			}
 		}
-		if len(kept) > 0 {
-			if err := w.write(write); err != nil {
+		if chunk.size >= chunkSize || readErr != nil && chunk.size > 0 {
+			if err := write(); err != nil {
 				return err
 			}
 		}
 		if readErr != nil {
 			return r.describe(checkEnd(readErr, total, group.NumRows()))
-		}
-		if err := pace(); err != nil {
-			return err
 		}
 	}
 }

@@ -30,6 +30,11 @@ const (
 	maxBoundSize = 40
 )
 
+// maxGroupData is the size in bytes of the strings and list elements at which a row group ends, however well they
+// compress. A reader holds a page and a dictionary of each column, so only the row group limits its memory. Tests lower
+// the value.
+var maxGroupData = 64 << 20
+
 // Target describes the files that a Writer creates.
 type Target struct {
 	Dir    table.Directory
@@ -52,32 +57,85 @@ type Writer struct {
 	file   *parquet.GenericWriter[any]
 	upload *upload
 	url    string
-	// flushed is the size of the file's complete row groups in bytes.
-	flushed int64
+	// ranges holds the range of each leaf in the file, if the leaf is a string that has statistics.
+	ranges []stringRange
+
+	// group is nil between two row groups. It is never reused, because each of its columns retains its largest buffers.
+	group *parquet.ConcurrentRowGroupWriter
+	// groupData is the size of group as maxGroupData counts it.
+	groupData int
+}
+
+// stringRange holds the least and the greatest of some strings, each cut off after maxBoundSize+1 bytes. Both are nil
+// if there was no string.
+type stringRange struct{ least, greatest []byte }
+
+func (r *stringRange) add(s []byte) {
+	s = s[:min(len(s), maxBoundSize+1)]
+	if r.least == nil || bytes.Compare(s, r.least) < 0 {
+		r.least = append([]byte{}, s...)
+	}
+	if bytes.Compare(s, r.greatest) > 0 {
+		r.greatest = append(r.greatest[:0], s...)
+	}
 }
 
 // NewWriter returns a writer whose uploads use ctx. It creates no file unless it receives a row.
 func NewWriter(ctx context.Context, target Target) *Writer { return &Writer{ctx: ctx, target: target} }
 
-// write calls add with the current file, and then ends the row group or the file if it is large enough.
-func (w *Writer) write(add func(*parquet.GenericWriter[any]) error) error {
+// write moves the rows of chunk to the current file, and then ends the row group or the file if it is large enough.
+func (w *Writer) write(chunk *Row) error {
+	defer chunk.reset()
+	if len(chunk.columns[0]) == 0 {
+		return nil
+	}
 	if w.file == nil {
 		if err := w.beginFile(); err != nil {
 			return err
 		}
 	}
-	if err := add(w.file); err != nil {
-		return err
+	if w.group == nil {
+		w.group, w.groupData = w.file.BeginRowGroup(), 0
 	}
-	switch size := w.file.Size(); {
-	case size >= TargetSize:
+	for i, column := range w.group.ColumnWriters() {
+		w.measure(w.target.Layout.leaves[i], chunk.columns[i])
+		if _, err := column.WriteRowValues(chunk.columns[i]); err != nil {
+			return err
+		}
+	}
+	switch size := w.group.Size(); {
+	case w.file.Size()+size >= TargetSize:
 		return w.endFile()
-	case size-w.flushed >= rowGroupSize:
-		err := w.file.Flush()
-		w.flushed = w.file.Size()
-		return err
+	case size >= rowGroupSize || w.groupData >= maxGroupData:
+		return w.endGroup()
 	}
 	return nil
+}
+
+// measure adds the values of a leaf to w.groupData and w.ranges.
+func (w *Writer) measure(c *column, values []parquet.Value) {
+	const elementSize = 8
+	if c.repetition > 0 {
+		w.groupData += elementSize * len(values)
+	}
+	if !c.hasBytes() {
+		return
+	}
+	hasRange := c.hasStatistics() && c.Type == iceberg.PrimitiveTypes.String
+	for _, v := range values {
+		w.groupData += len(bytesOf(v))
+		if hasRange && !v.IsNull() {
+			w.ranges[c.first].add(v.ByteArray())
+		}
+	}
+}
+
+func (w *Writer) endGroup() (err error) {
+	if w.group != nil {
+		_, err = w.group.Commit()
+		w.group = nil
+	}
+	return err
 }
 
 func (w *Writer) beginFile() error {
@@ -94,17 +152,23 @@ func (w *Writer) beginFile() error {
 		parquet.DictionaryMaxBytes(int64(pageSize)), parquet.CreatedBy("moldau", version.Number, "lake"),
 	}
 	for _, c := range layout.leaves {
-		if c.Type == iceberg.PrimitiveTypes.Binary { // The bounds are not truncated, and would rarely help a query.
+		// The library would keep the whole bounds of every page in memory until the file ends, and would not truncate
+		// those in the footer.
+		if c.hasBytes() {
 			options = append(options, parquet.SkipPageBounds(c.path...))
 		}
 	}
 	w.upload = &upload{ctx: w.ctx, store: w.target.Dir.Store, key: key}
-	w.file, w.flushed = parquet.NewGenericWriter[any](w.upload, options...), 0
+	w.file, w.ranges = parquet.NewGenericWriter[any](w.upload, options...), make([]stringRange, len(layout.leaves))
 	return nil
 }
 
 func (w *Writer) endFile() error {
-	err := w.upload.finish(w.file.Close())
+	err := w.endGroup()
+	if err == nil {
+		err = w.file.Close()
+	}
+	err = w.upload.finish(err)
 	file, size := w.file, w.upload.size
 	w.file, w.upload = nil, nil
 	if err != nil {
@@ -123,7 +187,7 @@ func (w *Writer) endFile() error {
 	if w.target.EqualityField != 0 {
 		builder.EqualityFieldIDs([]int{w.target.EqualityField})
 	}
-	w.target.Layout.addStatistics(builder, footer.RowGroups)
+	w.addStatistics(builder, footer.RowGroups)
 	w.files = append(w.files, builder.Build())
 	return nil
 }
@@ -142,22 +206,34 @@ func (w *Writer) Close() ([]iceberg.DataFile, error) {
 func (w *Writer) Abort() {
 	if w.file != nil {
 		_ = w.upload.finish(errors.New("the file was abandoned")) // The result is that same error.
-		w.file, w.upload = nil, nil
+		w.file, w.upload, w.group = nil, nil, nil
 	}
 }
 
+// hasBytes reports whether a leaf holds strings of characters or bytes.
+func (c *column) hasBytes() bool {
+	switch c.Type.(type) {
+	case iceberg.StringType, iceberg.BinaryType, iceberg.FixedType:
+		return true
+	}
+	return false
+}
+
+// hasStatistics reports whether manifests have statistics for a leaf.
+func (c *column) hasStatistics() bool { return c.repetition == 0 && c.ID <= maxStatisticsID }
+
 // addStatistics copies the counts and bounds of a file's columns to its manifest entry, so that queries can skip it.
-func (l *Layout) addStatistics(builder *iceberg.DataFileBuilder, groups []format.RowGroup) {
+func (w *Writer) addStatistics(builder *iceberg.DataFileBuilder, groups []format.RowGroup) {
 	values, nulls, lower, upper := map[int]int64{}, map[int]int64{}, map[int][]byte{}, map[int][]byte{}
-	for i, c := range l.leaves {
-		if c.repetition > 0 || c.ID > maxStatisticsID {
+	for i, c := range w.target.Layout.leaves {
+		if !c.hasStatistics() {
 			continue
 		}
 		for _, g := range groups {
 			values[c.ID] += g.Columns[i].MetaData.NumValues
 			nulls[c.ID] += g.Columns[i].MetaData.Statistics.NullCount
 		}
-		if least, greatest, ok := bounds(c, groups); ok {
+		if least, greatest, ok := w.bounds(c, groups); ok {
 			lower[c.ID], upper[c.ID] = least, greatest
 		}
 	}
@@ -166,7 +242,7 @@ func (l *Layout) addStatistics(builder *iceberg.DataFileBuilder, groups []format
 
 // bounds returns the least and the greatest value of a leaf. It returns false for types that Parquet and Iceberg
 // serialize or order differently.
-func bounds(c *column, groups []format.RowGroup) (least, greatest []byte, ok bool) {
+func (w *Writer) bounds(c *column, groups []format.RowGroup) (least, greatest []byte, ok bool) {
 	var physical parquet.Type
 	switch c.Type.(type) {
 	case iceberg.Int32Type, iceberg.DateType:
@@ -174,7 +250,8 @@ func bounds(c *column, groups []format.RowGroup) (least, greatest []byte, ok boo
 	case iceberg.Int64Type, iceberg.TimeType, iceberg.TimestampType, iceberg.TimestampTzType:
 		physical = parquet.Int64Type
 	case iceberg.StringType:
-		physical = parquet.ByteArrayType
+		r := w.ranges[c.first]
+		return r.least, r.greatest, len(r.least) > 0 && max(len(r.least), len(r.greatest)) <= maxBoundSize
 	default:
 		return nil, nil, false
 	}
@@ -187,7 +264,7 @@ func bounds(c *column, groups []format.RowGroup) (least, greatest []byte, ok boo
 		switch {
 		case s.NullCount == chunk.NumValues:
 			continue
-		case len(s.MinValue) == 0 || len(s.MaxValue) == 0: // An empty string cannot be told from a missing bound.
+		case len(s.MinValue) == 0 || len(s.MaxValue) == 0:
 			return nil, nil, false
 		}
 		if least == nil || less(s.MinValue, least) {
@@ -197,7 +274,7 @@ func bounds(c *column, groups []format.RowGroup) (least, greatest []byte, ok boo
 			greatest = s.MaxValue
 		}
 	}
-	return bytes.Clone(least), bytes.Clone(greatest), least != nil && max(len(least), len(greatest)) <= maxBoundSize
+	return bytes.Clone(least), bytes.Clone(greatest), least != nil
 }
 
 // upload is an io.Writer that creates an object. It streams a large object. It keeps a small one until the end, because
