@@ -91,7 +91,16 @@ func startBackupCluster(t *testing.T, store *memstore.Store, overrides ...string
 		return Interception{}
 	}
 	c.start(0, 1, 2)
+	awaitStoreOwnership(t, c)
 	return c
+}
+
+// awaitStoreOwnership waits until all brokers know that their cluster owns the store. A backup fails before that.
+func awaitStoreOwnership(t *testing.T, c *testCluster) {
+	t.Helper()
+	for _, n := range c.nodes {
+		eventually(t, "the broker may write to the store", func() bool { return n.broker.tier.CheckWritable() == nil })
+	}
 }
 
 func createBackup(t *testing.T, client *kgo.Client) storetag.RestorePoint {
@@ -461,9 +470,7 @@ func TestBackupSucceedsWhileTopicsComeAndGo(t *testing.T) {
 		return Interception{}
 	}
 	c.start(0, 1, 2)
-	for _, n := range c.nodes {
-		eventually(t, "the broker may write to the store", func() bool { return n.broker.tier.CheckWritable() == nil })
-	}
+	awaitStoreOwnership(t, c)
 	client := c.client()
 	admins.Store(kadm.NewClient(client))
 	for _, topic := range []string{"deleted", "orders"} {
@@ -794,6 +801,28 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 }
 
 // The configuration files of the old cluster are not in the point, and the default retention is seven days.
+// Clients and Iceberg tables may know the leader epochs of an earlier restore of the same point.
+func TestEachRestoreUsesNewLeaderEpochs(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	n := startBackupNode(t, store)
+	_, err := n.admin().CreateTopic(t.Context(), 1, 1, nil, "orders")
+	checkErr(t, err)
+	checkErr(t, n.client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	createBackup(t, n.client())
+	var previous kafka.LeaderEpoch
+	for range 2 {
+		n.stopAbruptly()
+		n = startBackupNode(t, store, restoreSettings...)
+		readCommitted(t, n.client, "orders")
+		epoch := n.meta.metadata.Image().Partition(kafka.TopicPartition{Topic: "orders"}).LeaderEpoch
+		if epoch < previous+1000 {
+			t.Errorf("got the leader epoch %d after %d, want a large gap", epoch, previous)
+		}
+		previous = epoch
+	}
+}
+
 func TestRestoreKeepsTheRetentionOfTheOldBrokers(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()

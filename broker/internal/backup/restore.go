@@ -151,7 +151,7 @@ func (r restorer) advance(ctx context.Context, state metadata.Restore) error {
 		if err := r.importSegments(ctx, c); err != nil {
 			return err
 		}
-		return r.commit(ctx, state, c.topicRecords(r.opts.Config()))
+		return r.commit(ctx, state, c.topicRecords(r.opts.Config(), r.opts.Tier.FormerOwners()))
 	}
 	if err := r.loadEverywhere(ctx, c); err != nil {
 		return err

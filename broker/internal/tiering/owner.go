@@ -134,6 +134,10 @@ func (m *Manager) TakeOver(ctx context.Context) error {
 	return err
 }
 
+// FormerOwners returns the number of clusters that have owned the store before its current owner, as far as this broker
+// knows. It is exact after TakeOver, unless the cluster is read-only.
+func (m *Manager) FormerOwners() int { return max(m.owner.Load().generation-1, 0) }
+
 // claimRule reports whether this cluster must add itself as the owner after the last one in o.
 type claimRule func(o *ownership) (bool, error)
 
