@@ -99,7 +99,7 @@ func (c *cursor) fetch(
 	case err == nil && result.DivergingEpoch.EndOffset >= 0:
 		if end := kafka.Offset(result.DivergingEpoch.EndOffset); end < c.next {
 			logger.Warn("A partition has lost records that are in its Iceberg table. Their rows stay, and their "+
-				"offsets will appear again with new records",
+				"offsets will appear again with new records.",
 				"partition", c.Index, "from", int64(end), "to", int64(c.next))
 			c.next, c.hasMoved = end, true
 		}

@@ -21,14 +21,15 @@ const (
 	zstdMaxBlock = 128 << 10
 )
 
-// zstdEncoders holds one pool for each of the zstd library's four speed levels.
+// zstdEncoders holds one pool for each of the zstd library's four fastest speed levels.
 var zstdEncoders [zstd.SpeedBestCompression + 1]sync.Pool
 
 func compressZstd(dst []byte, level int, src []byte) []byte {
 	if level == DefaultLevel {
 		level = ZstdDefaultLevel
 	}
-	speed := zstd.EncoderLevelFromZstd(min(max(level, ZstdMinLevel), ZstdMaxLevel))
+	// The library's slower levels need tens of MiB and up to 40 times the CPU, and a producer waits for the result.
+	speed := min(zstd.EncoderLevelFromZstd(level), zstd.SpeedBestCompression)
 	pool := &zstdEncoders[speed]
 	e, ok := pool.Get().(*zstd.Encoder)
 	if !ok {
