@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 
 	"moldau.dev/moldau/internal/schema/registryclient"
+	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
 // RegistryForTable returns the schema registry as the Iceberg table of a topic may see it. It works only in a broker.
@@ -16,11 +18,17 @@ import (
 // schemas that these refer to, and those that ACLs allow. A denial matches registryclient.ErrOtherTopic.
 func (h *Host) RegistryForTable(topic string) registryclient.Transport {
 	return func(ctx context.Context, method, target string, body []byte, out any) error {
-		isReference := strings.HasPrefix(target, "/subjects/") &&
-			!strings.HasPrefix(target, registryclient.SubjectPath(topic+"-value")+"/")
+		// A table requests another subject by name only to follow a reference. The registry authorizes the target of an
+		// alias, which the author of the reference may be unable to read, so only the named subject's topic is allowed.
+		referenced := topic
+		if rest, ok := strings.CutPrefix(target, "/subjects/"); ok {
+			escaped, _, _ := strings.Cut(rest, "/")
+			subject, _ := url.PathUnescape(escaped) // It comes from registryclient.SubjectPath.
+			referenced = catalog.Subject(subject).Topic()
+		}
 		id := &Identity{
 			Principal: "Table:" + topic, Forwarded: true, host: h, ctx: h.ctx,
-			mayRead: func(name string) bool { return name == topic || isReference },
+			mayRead: func(name string) bool { return name == topic || name == referenced },
 		}
 		resp, err := h.Call(ctx, id, LocalNode, Registry, method, target, body)
 		if err != nil {
