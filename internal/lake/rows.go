@@ -153,6 +153,9 @@ func (w *rowWriter) encode(ctx context.Context, f *format, in *input, values []a
 		w.kafka[4], w.kafka[5] = nil, "the headers exceed the size limit of 64 MiB and were left out"
 		problem = f.encoder.Encode(&w.encoded, w.values)
 	}
+	if problem == nil && cause == nil { // An error row has no long strings outside of lists.
+		problem = w.output.Check(&w.encoded)
+	}
 	return problem, nil
 }
 

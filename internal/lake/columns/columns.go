@@ -34,6 +34,9 @@ import (
 const (
 	// MaxColumns is the maximum number of columns in a table, including nested ones.
 	MaxColumns = 2000
+	// maxPathsSize is the maximum total length in bytes of the paths of all columns, such as "address.city". Each row
+	// group repeats them, and the name of a struct counts once for each column in it.
+	maxPathsSize = 512 << 10
 	// maxPrecision is the maximum number of digits of an Iceberg decimal.
 	maxPrecision = 38
 	// maxFixedSize is the size in bytes of the largest fixed type. A larger one becomes binary.
@@ -42,8 +45,9 @@ const (
 	maxDocSize = 500
 )
 
-// ErrTooManyColumns indicates that a table would exceed MaxColumns.
-var ErrTooManyColumns = errors.New("the table would have more than 2000 columns")
+// ErrTooManyColumns indicates that a table would exceed MaxColumns, or the limit for the length of their paths.
+var ErrTooManyColumns = errors.New("the table would have more than 2000 columns, " +
+	"or their full names would have more than 512 KiB in total")
 
 // primitiveOf returns the Iceberg type for t, or nil if that is a struct, a list or a map.
 func primitiveOf(t *row.Type) iceberg.Type {
@@ -126,7 +130,7 @@ func canHold(column iceberg.Type, t *row.Type) bool {
 // that Evolve would add. Earlier fields take precedence if several want the same name.
 //
 // A dot in a name becomes an underscore, because engines use dots for nesting. Two columns never differ only in case,
-// because most engines ignore it.
+// because most engines ignore it. No column has a name that a partition field could have.
 func Match(columns []iceberg.NestedField, fields []row.Field) []string {
 	existing := make(map[string]*iceberg.NestedField, len(columns))
 	for i := range columns {
@@ -146,7 +150,7 @@ func Match(columns []iceberg.NestedField, fields []row.Field) []string {
 			}
 			folded := strings.ToLower(name)
 			column := existing[folded]
-			isFree := !taken[folded] && (name == f.Name || !wanted[folded])
+			isFree := !taken[folded] && (name == f.Name || !wanted[folded]) && !partitionName.MatchString(name)
 			if isFree && (column == nil || column.Name == name && canHold(column.Type, f.Type)) {
 				names[i], taken[folded] = name, true
 			}
@@ -167,25 +171,41 @@ type Evolution struct {
 // Evolve returns the columns that a table needs in order to hold the fields as well. New columns follow the existing
 // ones and get the IDs above lastID. The error is ErrTooManyColumns.
 func Evolve(columns []iceberg.NestedField, lastID int, fields []row.Field) (Evolution, error) {
-	if countFields(fields) > MaxColumns { // This check bounds the work of Match.
+	if count, size := measureFields(fields, 0); count > MaxColumns || size > maxPathsSize { // This bounds the work.
 		return Evolution{}, ErrTooManyColumns
 	}
 	e := Evolution{lastID: lastID}
-	if e.Columns = e.evolveStruct("", columns, fields); e.lastID > max(lastID, MaxColumns) {
+	e.Columns = e.evolveStruct("", columns, fields)
+	if e.lastID > lastID && (e.lastID > MaxColumns || pathsSize(e.Columns, 0) > maxPathsSize) {
 		return Evolution{}, ErrTooManyColumns
 	}
 	return e, nil
 }
 
-func countFields(fields []row.Field) (n int) {
+// measureFields returns lower bounds for the number of columns that fields need, and for the total length of their
+// paths. prefix is the length of the parent's path.
+func measureFields(fields []row.Field, prefix int) (count, size int) {
 	for _, f := range fields {
 		t := f.Type
 		for t.Kind == row.List || t.Kind == row.Map {
 			t = t.Elem
 		}
-		n += 1 + countFields(t.Fields)
+		nestedCount, nestedSize := measureFields(t.Fields, prefix+len(f.Name))
+		count, size = count+1+nestedCount, size+prefix+len(f.Name)+nestedSize
 	}
-	return n
+	return count, size
+}
+
+// pathsSize returns the total length of the paths of columns and their nested columns. prefix is the length of the
+// parent's path with a trailing dot.
+func pathsSize(columns []iceberg.NestedField, prefix int) (size int) {
+	for _, c := range columns {
+		size += prefix + len(c.Name)
+		if nested, ok := c.Type.(iceberg.NestedType); ok {
+			size += pathsSize(nested.Fields(), prefix+len(c.Name)+1)
+		}
+	}
+	return size
 }
 
 func (e *Evolution) newID() int {

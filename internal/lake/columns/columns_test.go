@@ -3,6 +3,7 @@ package columns
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -111,5 +112,48 @@ func TestResolveSpec(t *testing.T) {
 		if got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
+	}
+}
+
+func TestLengthOfPathsIsLimited(t *testing.T) {
+	nested := func(letter string, depth int) []row.Field {
+		typ := of(row.Struct)
+		for i := range 100 {
+			typ.Fields = append(typ.Fields, row.Field{Name: fmt.Sprint("c", i), Type: of(row.Int32)})
+		}
+		for range depth {
+			typ = structOf(strings.Repeat(letter, 1000), listOf(typ))
+		}
+		return typ.Fields
+	}
+	if _, err := Evolve(nil, 0, nested("a", 6)); !errors.Is(err, ErrTooManyColumns) {
+		t.Errorf("one schema: got %v, want ErrTooManyColumns", err)
+	}
+	schema := evolve(t, &row.Type{Fields: nested("a", 3)})
+	if _, err := Evolve(schema.Fields(), schema.HighestFieldID(), nested("b", 3)); !errors.Is(err, ErrTooManyColumns) {
+		t.Errorf("two schemas: got %v, want ErrTooManyColumns", err)
+	}
+}
+
+func TestResolveSpecIgnoresRedundantFields(t *testing.T) {
+	schema := evolve(t, structOf("x", of(row.Int32), "t", of(row.TimestampTZ)))
+	var wanted []config.PartitionField
+	for field := range strings.FieldsSeq("identity:x identity:X bucket[4]:x bucket[8]:X day:t hour:T identity:t") {
+		transform, column, _ := strings.Cut(field, ":")
+		wanted = append(wanted, config.PartitionField{Column: column, Transform: transform})
+	}
+	spec, warnings := ResolveSpec(wanted, schema, nil, iceberg.PartitionDataIDStart-1)
+	if got := DescribeSpec(&spec, schema); got != "x, bucket(4, x), day(t), t" || len(warnings) != 3 {
+		t.Errorf("got %s with the warnings %q", got, warnings)
+	}
+}
+
+// Iceberg's Java library cannot load a table in which a partition field has the name of another column.
+func TestColumnNeverHasNameOfPartitionField(t *testing.T) {
+	wanted := []config.PartitionField{{Column: "x", Transform: "bucket[4]"}}
+	spec, _ := ResolveSpec(wanted, evolve(t, structOf("x", of(row.Int32))), nil, iceberg.PartitionDataIDStart-1)
+	name := spec.Field(0).Name
+	if got := evolve(t, structOf(name, of(row.Int32))).Field(0).Name; got != name+"_v2" {
+		t.Errorf("got the column %s for the field %s", got, name)
 	}
 }

@@ -15,8 +15,8 @@ import (
 // ResolveSpec returns the partition spec that iceberg.partition.by describes for a schema. The result is one of the
 // table's specs if it has an equal one. Otherwise it has a new ID, and its new fields have IDs above lastFieldID.
 //
-// A field is left out if its column does not exist or has an unsuitable type, and a warning then says why. A setting
-// must not stop a table, and a later schema may add the column.
+// A field is left out if its column does not exist, has an unsuitable type, or already has a transform of the same
+// kind. A warning then says why. A setting must not stop a table, and a later schema may add the column.
 func ResolveSpec(
 	wanted []config.PartitionField, schema *iceberg.Schema, specs []iceberg.PartitionSpec, lastFieldID int,
 ) (_ iceberg.PartitionSpec, warnings []string) {
@@ -40,6 +40,12 @@ func ResolveSpec(
 			warnings = append(warnings, fmt.Sprintf("iceberg.partition.by has %s, which does not work for a column of "+
 				"type %s. The field is ignored.", describeField(w.Column, w.Transform), TypeName(column.Type)))
 			continue
+		case slices.ContainsFunc(fields, func(f iceberg.PartitionField) bool {
+			return f.SourceID() == column.ID && kindOf(f.Transform) == kindOf(transform)
+		}):
+			warnings = append(warnings, fmt.Sprintf("iceberg.partition.by has %s, but an earlier field has the same "+
+				"column and kind of transform. The field is ignored.", describeField(w.Column, w.Transform)))
+			continue
 		}
 		i := slices.IndexFunc(known, func(f iceberg.PartitionField) bool {
 			return f.SourceID() == column.ID && f.Transform.Equals(transform)
@@ -62,6 +68,16 @@ func ResolveSpec(
 		return specs[i], warnings
 	}
 	return spec, warnings
+}
+
+// kindOf returns the name of a transform without its width. Year, month, day and hour are one kind, because Iceberg
+// allows only one of them for a column.
+func kindOf(transform iceberg.Transform) string {
+	if _, ok := transform.(iceberg.TimeTransform); ok {
+		return "time"
+	}
+	kind, _, _ := strings.Cut(transform.String(), "[")
+	return kind
 }
 
 // CanPartition reports whether Moldau can partition by a transform of a column.
@@ -92,12 +108,16 @@ func findColumn(columns []iceberg.NestedField, path []string) *iceberg.NestedFie
 	return nil
 }
 
-var notInAvroName = regexp.MustCompile(`^\d|\W+`)
+var (
+	notInAvroName = regexp.MustCompile(`^\d|\W+`)
+	// partitionName matches the results of fieldName. Match gives no column such a name.
+	partitionName = regexp.MustCompile(`_field\d{4,}$`)
+)
 
-// fieldName returns the name of a partition field, such as kafka_timestamp_day_1000. It must be valid in Avro, and must
-// differ from the names of all other partition fields and of all present and future columns.
+// fieldName returns the name of a partition field, such as kafka_timestamp_day_field1000. It must be valid in Avro, and
+// must differ from the names of all other partition fields and of all present and future columns.
 func fieldName(f config.PartitionField, id int) string {
-	return notInAvroName.ReplaceAllString(fmt.Sprint(f.Column, " ", f.Transform, " ", id), "_")
+	return notInAvroName.ReplaceAllString(fmt.Sprint(f.Column, " ", f.Transform, " field", id), "_")
 }
 
 // DescribeSpec returns a spec in the syntax of iceberg.partition.by.

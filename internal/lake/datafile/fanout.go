@@ -3,6 +3,7 @@ package datafile
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/apache/iceberg-go"
 	"github.com/parquet-go/parquet-go"
@@ -19,6 +20,8 @@ const (
 	maxPendingSize = 24 << 20
 	// maxPartitionFields is the maximum number of fields in a partition spec.
 	maxPartitionFields = 8
+	// maxPartitionValue is the maximum length in bytes of a partition value. Manifests repeat it for each file.
+	maxPartitionValue = 1024
 )
 
 // FanOut writes rows to the files of their table partitions, with bounded memory for any number of partitions.
@@ -67,8 +70,23 @@ func NewFanOut(ctx context.Context, target Target) (*FanOut, error) {
 	return f, nil
 }
 
-// Write adds a row from an Encoder of the target's layout. The caller may reuse r, but must not modify the byte slices
-// that were encoded.
+// Check returns an error if a partition value of the row is too long.
+func (f *FanOut) Check(r *Row) error {
+	for i := range f.fields {
+		field := &f.fields[i]
+		if len(bytesOf(r.columns[field.source.first][0])) <= maxPartitionValue {
+			continue
+		}
+		if value, _ := field.valueOf(r).(iceberg.StringLiteral); len(value) > maxPartitionValue {
+			return fmt.Errorf("the partition value has more than %d bytes: use truncate(100, %[2]s) or "+
+				"bucket(16, %[2]s) in iceberg.partition.by", maxPartitionValue, strings.Join(field.source.path, "."))
+		}
+	}
+	return nil
+}
+
+// Write adds a row from an Encoder of the target's layout. The row must have passed Check. The caller may reuse r, but
+// must not modify the byte slices that were encoded.
 func (f *FanOut) Write(r *Row) error {
 	var key partitionKey
 	for i := range f.fields {
