@@ -812,7 +812,7 @@ func TestEachRestoreUsesNewLeaderEpochs(t *testing.T) {
 	createBackup(t, n.client())
 	var previous kafka.LeaderEpoch
 	for range 2 {
-		n.stopAbruptly()
+		n.stop()
 		n = startBackupNode(t, store, restoreSettings...)
 		readCommitted(t, n.client, "orders")
 		epoch := n.meta.metadata.Image().Partition(kafka.TopicPartition{Topic: "orders"}).LeaderEpoch

@@ -34,6 +34,8 @@ import (
 type fixture struct {
 	t     testing.TB
 	store *memstore.Store
+	// registryDelay is the duration of each request to the registry.
+	registryDelay time.Duration
 
 	mu          sync.Mutex
 	settings    config.TopicTable
@@ -127,6 +129,7 @@ func (f *fixture) Request(_ context.Context, req kmsg.Request) (kmsg.Response, e
 }
 
 func (f *fixture) registry(_ context.Context, _, target string, _ []byte, out any) error {
+	time.Sleep(f.registryDelay)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	path, _, _ := strings.Cut(target, "?")
@@ -201,10 +204,24 @@ func (f *fixture) newWriter() *Writer {
 	})
 }
 
+func (f *fixture) newTask() *task {
+	topic, _ := f.Topic("t")
+	return f.newWriter().newTask(topic)
+}
+
+// keys returns the keys in the store that end with suffix.
+func (f *fixture) keys(suffix string) (keys []string) {
+	for object := range f.store.List(f.t.Context(), "") {
+		if strings.HasSuffix(object.Key, suffix) {
+			keys = append(keys, object.Key)
+		}
+	}
+	return keys
+}
+
 // ingest runs rounds of a new task until it has caught up or has failed.
 func (f *fixture) ingest() error {
-	topic, _ := f.Topic("t")
-	task := f.newWriter().newTask(topic)
+	task := f.newTask()
 	for {
 		if more, err := task.ingest(f.t.Context()); err != nil || !more {
 			task.report(activity{result: &task.ingestErr}, err)

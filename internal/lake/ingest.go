@@ -48,10 +48,16 @@ func (t *task) ingest(ctx context.Context) (more bool, err error) {
 		t.count(func(c *source.Counters) { c.CPUTime += used })
 	}()
 	current, err := t.open(ctx, topic)
+	if err == nil && len(topic.Led) > 0 && t.commitsFail {
+		// Try a commit without records first. Unused files can be removed only while commits succeed, so converting
+		// the same records again and again would fill the store.
+		err = t.commit(ctx, current.NewDraft(), topic.Config.SnapshotRetention, keepCheckpoint)
+		current, t.commitsFail = t.table.Load(), err != nil
+	}
 	if err == nil && len(topic.Led) > 0 {
 		more, err = newRound(t, topic, current, w, m).run(ctx)
 	}
-	if errors.Is(err, errOvertaken) {
+	if errors.Is(err, errOvertaken) || errors.Is(err, errTooManyUpserts) {
 		return true, nil
 	}
 	if err == nil && !more {
@@ -106,8 +112,7 @@ type round struct {
 	cursors []*cursor
 	rows    *rowWriter
 	upserts upserts
-	// deadline is the time after which the round begins no further fetch.
-	deadline       time.Time
+	began          time.Time
 	records, bytes int64
 	// partitionErr is the first error that has stopped a single partition.
 	partitionErr error
@@ -115,8 +120,7 @@ type round struct {
 
 func newRound(t *task, topic source.Topic, current *table.Table, w *worker, m *meter) *round {
 	r := &round{
-		task: t, topic: topic, worker: w, meter: m,
-		deadline: time.Now().Add(min(topic.Config.CommitInterval, maxRoundTime)),
+		task: t, topic: topic, worker: w, meter: m, began: time.Now(),
 		rows: &rowWriter{
 			task: t, settings: topic.Config, draft: current.NewDraft(), table: current,
 			decoder: newDecoder(topic.Name, topic.Config, t.Registry(topic.Name), &t.schemas),
@@ -141,7 +145,7 @@ func (r *round) run(ctx context.Context) (more bool, err error) {
 	if len(moved) == 0 {
 		return more, r.partitionErr
 	}
-	if err = r.upserts.writeTo(ctx, r.rows, r.meter); err == nil {
+	if err = r.writeUpserts(ctx); err == nil {
 		err = r.rows.flush()
 	}
 	if err == nil {
@@ -153,6 +157,7 @@ func (r *round) run(ctx context.Context) (more bool, err error) {
 	err = r.commit(ctx, r.rows.draft, r.topic.Config.SnapshotRetention,
 		func(c *table.Checkpoint) error { return r.advance(c, moved) })
 	if err != nil {
+		r.commitsFail = !errors.Is(err, errOvertaken)
 		return false, err
 	}
 	r.countCommitted(moved)
@@ -164,7 +169,7 @@ func (r *round) read(ctx context.Context) (more bool, _ error) {
 	accept := func(in *input) error { return r.accept(ctx, in) }
 	queue := slices.DeleteFunc(slices.Clone(r.cursors), func(c *cursor) bool { return c.isDone })
 	for isFirst := true; len(queue) > 0; isFirst = false {
-		if !isFirst && time.Now().After(r.deadline) {
+		if !isFirst && time.Since(r.began) > min(r.topic.Config.CommitInterval, maxRoundTime) {
 			return true, nil
 		}
 		if r.worker.broker == nil {
@@ -196,7 +201,9 @@ func (r *round) read(ctx context.Context) (more bool, _ error) {
 }
 
 func (r *round) accept(ctx context.Context, in *input) error {
-	if r.upserts.size >= maxUpsertSize || r.rows.fileCount() >= maxRoundFiles {
+	// The time matters here because a small compressed batch can hold minutes of work.
+	isLate := time.Since(r.began) > maxRoundTime
+	if r.records > 0 && (isLate || r.upserts.size >= r.upsertSize || r.rows.fileCount() >= maxRoundFiles) {
 		return errFull
 	}
 	if r.topic.Config.Mode != config.TableAppend {

@@ -2,6 +2,7 @@ package lake
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"runtime"
 	"slices"
@@ -11,9 +12,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/objstore/memstore"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -193,6 +196,76 @@ func TestRoundMayEndInsideBatch(t *testing.T) {
 	if current := f.load(); len(f.rows(current)) != maxRoundFiles+5 || len(current.Snapshots) != 2 {
 		t.Errorf("got %d rows in %d snapshots", len(f.rows(current)), len(current.Snapshots))
 	}
+}
+
+func TestUpsertsRespectLimitOfFiles(t *testing.T) {
+	f := newFixture(t, config.TableUpsert, 1)
+	f.settings.PartitionBy = []config.PartitionField{{Column: "kafka.offset", Transform: "identity"}}
+	records := make([]record.Record, 2*maxRoundFiles+5)
+	for i := range records {
+		records[i] = record.Record{Key: fmt.Append(nil, i), Value: []byte("v")}
+	}
+	f.produce(0, plain, records...)
+	f.mustIngest()
+	current := f.load()
+	for _, s := range current.Snapshots {
+		if added := s.Count("added-data-files"); added > maxRoundFiles+10 {
+			t.Errorf("a commit has added %d files", added)
+		}
+	}
+	if got := len(f.rows(current)); got != len(records) {
+		t.Errorf("got %d rows, want %d", got, len(records))
+	}
+}
+
+// Each record has another schema ID, and each request to the registry takes a second.
+func TestSlowBatchDoesNotHoldWorker(t *testing.T) {
+	for _, mode := range []config.TableMode{config.TableAppend, config.TableUpsert} {
+		bubble.Test(t, func(t *testing.T) {
+			f := newFixture(t, mode, 1)
+			f.registryDelay = time.Second
+			records := make([]record.Record, 100)
+			for i := range records {
+				records[i] = record.Record{Key: fmt.Append(nil, i), Value: []byte(framed(int32(i+1), ""))}
+			}
+			f.produce(0, plain, records...)
+			task := f.newTask()
+			for more := true; more; {
+				began := time.Now()
+				if more = must(task.ingest(t.Context())); time.Since(began) > 2*maxRoundTime+2*f.registryDelay {
+					t.Errorf("a round of the mode %s took %v", mode, time.Since(began))
+				}
+			}
+			if got := len(f.rows(f.load())); got != len(records) {
+				t.Errorf("got %d rows, want %d", got, len(records))
+			}
+		})
+	}
+}
+
+func TestRejectedCommitsDoNotFillStore(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.produceValues("a")
+	f.mustIngest()
+	f.produceValues("b")
+	f.store.SetFaults(memstore.Faults{Inject: func(op memstore.Op) memstore.Fault {
+		if op.Kind == memstore.Create && strings.HasSuffix(op.Key, ".metadata.json") {
+			return memstore.FailBefore
+		}
+		return memstore.None
+	}})
+	task := f.newTask()
+	for range 5 {
+		if _, err := task.ingest(t.Context()); err == nil {
+			t.Fatal("a round has succeeded without a commit")
+		}
+	}
+	if files := f.keys(".parquet"); len(files) != 2 {
+		t.Errorf("got the files %q, want one committed file and one orphan", files)
+	}
+	f.store.SetFaults(memstore.Faults{})
+	must(task.ingest(t.Context()))
+	f.expectRows(testRow{"value": "a"}, testRow{"value": "b"})
 }
 
 func TestBudgetLimitsShareOfCPUs(t *testing.T) {

@@ -1,9 +1,11 @@
 package lake
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -15,8 +17,12 @@ import (
 	"moldau.dev/moldau/internal/lake/table"
 )
 
-// maxSmallManifests is the number of small manifests at which they are merged even if no data file is.
-const maxSmallManifests = 16
+const (
+	// maxSmallManifests is the number of small manifests at which they are merged even if no data file is.
+	maxSmallManifests = 16
+	// maxSweepInterval is the longest time between two searches for unused files while snapshots expire.
+	maxSweepInterval = 6 * time.Hour
+)
 
 var errForeignFiles = errors.New("another program has deleted rows or rewritten files, so merging could bring " +
 	"deleted rows back: let that program compact the table")
@@ -29,6 +35,8 @@ type maintainer struct {
 	// sweptAt and sweptFence are the time and the table's fence when unused files were last removed.
 	sweptAt    time.Time
 	sweptFence int64
+	// lacksFiles is true if the store has lost data files of the table.
+	lacksFiles bool
 }
 
 // maintain is one round of maintenance. Only the leader of the first partition does it, so that brokers rarely merge
@@ -60,36 +68,50 @@ func (m *maintainer) mergeFiles(ctx context.Context, meter *meter, retention tim
 		return false, err
 	}
 	isIdle := time.Since(time.UnixMilli(current.LastUpdatedMs)) >= retention
-	for _, step := range []func(*merge) error{func(g *merge) error { return g.fold(isIdle) }, (*merge).pack} {
-		g := &merge{ctx: ctx, meter: meter, limits: m.limits, table: m.table.Load()}
-		if g.table == nil {
-			return false, nil
-		}
-		if g.inventory, err = g.table.Inventory(ctx, meter.pacer(ctx)); err != nil {
-			return false, err
-		}
-		g.draft = g.table.NewDraft()
-		refusal := step(g)
-		if refusal != nil && !errors.Is(refusal, errForeignFiles) {
-			return false, fmt.Errorf("merge files: %w", refusal)
-		}
-		if len(g.removed) > 0 || g.inventory.SmallManifests > maxSmallManifests {
-			if err = g.draft.Replace(ctx, g.inventory, g.removed, g.added, g.sequence); err == nil {
-				err = m.commit(ctx, g.draft, retention, keepCheckpoint)
-			}
-			if err != nil {
-				return false, fmt.Errorf("merge files: %w", err)
-			}
-			m.count(func(c *source.Counters) { c.MergedFiles += int64(len(g.removed)) })
-		}
-		if more = more || g.more; refusal != nil {
-			return false, refusal
-		}
+	moreFolding, foldErr := m.runMerge(ctx, meter, retention, func(g *merge) error { return g.fold(isIdle) })
+	morePacking, packErr := m.runMerge(ctx, meter, retention, (*merge).pack)
+	if err := cmp.Or(foldErr, packErr); err != nil {
+		return false, fmt.Errorf("merge files: %w", err)
 	}
-	if isIdle {
+	if more = moreFolding || morePacking; isIdle && !more {
 		m.settledAt = current.LastSequenceNumber
 	}
 	return more, nil
+}
+
+// runMerge commits the result of one kind of merge, and reports whether it has left work for the next one. It merges the
+// manifests even if step fails, because every commit and every query would otherwise become slower and slower.
+func (m *maintainer) runMerge(
+	ctx context.Context, meter *meter, retention time.Duration, step func(*merge) error,
+) (more bool, err error) {
+	g := &merge{ctx: ctx, meter: meter, limits: m.limits, table: m.table.Load()}
+	if g.table == nil {
+		return false, nil
+	}
+	g.draft = g.table.NewDraft()
+	if g.inventory, err = g.table.Inventory(ctx, meter.pacer(ctx)); err != nil {
+		return false, err
+	}
+	if m.lacksFiles {
+		if g.missing, err = g.inventory.OmitMissing(ctx); err != nil {
+			return false, err
+		}
+	}
+	stepErr := step(g)
+	m.lacksFiles = len(g.missing) > 0 || errors.Is(stepErr, fs.ErrNotExist)
+	if stepErr != nil {
+		g.removed, g.added = nil, nil
+	}
+	if len(g.removed) > 0 || g.inventory.SmallManifests > maxSmallManifests {
+		if err = g.draft.Replace(ctx, g.inventory, g.removed, g.added, g.sequence); err == nil {
+			err = m.commit(ctx, g.draft, retention, keepCheckpoint)
+		}
+		if err != nil {
+			return false, cmp.Or(stepErr, err)
+		}
+		m.count(func(c *source.Counters) { c.MergedFiles += int64(len(g.removed)) })
+	}
+	return g.more, cmp.Or(stepErr, g.checkMissing())
 }
 
 func keepCheckpoint(*table.Checkpoint) error { return nil }
@@ -103,20 +125,25 @@ func (m *maintainer) removeUnused(ctx context.Context, meter *meter, retention t
 		}
 		current = m.table.Load()
 	}
-	// Finding unused files takes a request for each snapshot and manifest, so it is done rarely.
-	if current == nil || current.Fence() == m.sweptFence || time.Since(m.sweptAt) < retention/2 {
+	if current == nil {
 		return nil
 	}
-	removed, err := current.RemoveUnused(ctx, retention, meter.pacer(ctx))
-	m.count(func(c *source.Counters) { c.RemovedFiles += removed })
+	versions, err := current.RemoveOldVersions(ctx)
+	var files int64
+	// Finding unused files takes a request for each snapshot and manifest, so it is done rarely.
+	if err == nil && current.Fence() != m.sweptFence && time.Since(m.sweptAt) >= min(retention/2, maxSweepInterval) {
+		if files, err = current.RemoveUnused(ctx, meter.pacer(ctx)); err == nil {
+			m.sweptAt, m.sweptFence = time.Now(), current.Fence()
+		}
+	}
+	m.count(func(c *source.Counters) { c.RemovedFiles += versions + files })
 	if err != nil {
 		return fmt.Errorf("remove unused files: %w", err)
 	}
-	m.sweptAt, m.sweptFence = time.Now(), current.Fence()
 	return nil
 }
 
-// merge replaces some files of a table by others that give the same rows.
+// merge replaces some files of a table by others with the same rows.
 type merge struct {
 	ctx       context.Context //nolint:containedctx // A merge lives only during one call.
 	meter     *meter
@@ -124,6 +151,8 @@ type merge struct {
 	table     *table.Table
 	inventory *table.Inventory
 	draft     *table.Draft
+	// missing holds the URLs of the data files that the store is known to have lost. They are not in the inventory.
+	missing []string
 
 	removed []*table.File
 	added   []iceberg.DataFile
@@ -131,6 +160,14 @@ type merge struct {
 	sequence int64
 	// more is true if the merge has left work for the next one.
 	more bool
+}
+
+func (g *merge) checkMissing() error {
+	if len(g.missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the store has lost %d of the table's data files, such as %s: restore them or rebuild the table",
+		len(g.missing), g.missing[0])
 }
 
 // pack merges small data files.
@@ -163,6 +200,9 @@ func (g *merge) fold(isIdle bool) error {
 	}
 	if g.inventory.HasForeignFiles {
 		return errForeignFiles
+	}
+	if err := g.checkMissing(); err != nil { // The deletes must still apply to these files when they are restored.
+		return err
 	}
 	g.sequence = plan.sequence
 	deleted := deletedKeys{}

@@ -7,7 +7,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -76,7 +75,7 @@ func (s *simulation) run() {
 	s.store.SetHook(func(ctx context.Context, _ memstore.Op, _ memstore.Phase) {
 		delay := time.Duration(s.intN(4)) * time.Millisecond
 		if s.intN(1500) == 0 {
-			delay = 4 * s.settings.SnapshotRetention
+			delay = 8 * s.settings.SnapshotRetention
 		}
 		if ctx.Value(isWriter{}) != nil {
 			_ = pause.For(ctx, delay)
@@ -97,7 +96,7 @@ func (s *simulation) run() {
 		}
 	}
 	s.store.SetHook(nil)
-	time.Sleep(10 * s.settings.SnapshotRetention)
+	time.Sleep(16 * s.settings.SnapshotRetention)
 	for _, kill := range kills {
 		kill()
 	}
@@ -151,16 +150,8 @@ func (s *simulation) check(current *table.Table) {
 			continue
 		}
 		records++
-		identity, text := fmt.Sprint(
-			p.partition,
-			"@",
-			p.offset,
-		), fmt.Sprintf(
-			"%d@%d=%s",
-			p.partition,
-			p.offset,
-			p.value,
-		)
+		identity := fmt.Sprintf("%d@%d", p.partition, p.offset)
+		text := identity + "=" + string(p.value)
 		if s.settings.Mode == config.TableUpsert {
 			identity = string(p.key)
 		}
@@ -191,12 +182,7 @@ func (s *simulation) checkSettled() {
 			s.t.Errorf("partition %d is at offset %d, want %d", i, got, l.end)
 		}
 	}
-	var stored, size int64
-	for object := range s.store.List(s.t.Context(), "") {
-		if strings.HasSuffix(object.Key, ".parquet") {
-			stored++
-		}
-	}
+	stored, size := int64(len(s.keys(".parquet"))), int64(0)
 	for _, f := range must(current.Inventory(s.t.Context(), func() {})).Files {
 		size += f.Size
 	}
@@ -224,8 +210,7 @@ func TestFoldingKeepsRows(t *testing.T) {
 		s.history = append(s.history, produced{0, s.produce(0, plain, r), r.Key, r.Value})
 	}
 	s.mustIngest()
-	topic, _ := s.Topic("t")
-	m := &maintainer{task: s.newWriter().newTask(topic)}
+	m := &maintainer{task: s.newTask()}
 	m.limits = limits{smallSize: 1000, mergeSize: 100_000, mergeFiles: 20, keys: 60}
 	must(m.load(t.Context()))
 	for step := range 14 {

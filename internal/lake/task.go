@@ -40,6 +40,13 @@ type task struct {
 	// table is the result of the latest load, or nil.
 	table atomic.Pointer[table.Table]
 
+	// Only the goroutine that ingests records uses these two fields.
+
+	// upsertSize is the memory in bytes for the records of the next round of upserts.
+	upsertSize int
+	// commitsFail is true if the latest attempt to commit records has failed.
+	commitsFail bool
+
 	mu         sync.Mutex // mu guards the fields below.
 	counters   source.Counters
 	completeAt time.Time
@@ -50,7 +57,7 @@ type task struct {
 func (w *Writer) newTask(topic source.Topic) *task {
 	return &task{
 		Writer: w, topicID: topic.ID, dir: table.DirectoryOf(w.Broker.Store(), topic.Name, topic.ID),
-		logger: w.Logger.With("topic", topic.Name), completeAt: time.Now(),
+		logger: w.Logger.With("topic", topic.Name), completeAt: time.Now(), upsertSize: maxUpsertSize,
 	}
 }
 
@@ -158,6 +165,9 @@ func (t *task) report(a activity, err error) {
 		progress.Table, progress.Offsets = describe(current), current.Checkpoint.Offsets
 		if topic, ok := t.topic(); ok && current.Current() != nil {
 			_, progress.Warnings = columns.ResolveSpec(topic.Config.PartitionBy, current.Schema(), nil, 0)
+			if warning := current.ExpiryWarning(topic.Config.SnapshotRetention); warning != "" {
+				progress.Warnings = append(progress.Warnings, warning)
+			}
 		}
 	}
 	if t.maintainErr != nil {

@@ -2,7 +2,9 @@ package lake
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/apache/iceberg-go"
 
@@ -12,7 +14,7 @@ import (
 )
 
 const (
-	// maxUpsertSize is the memory in bytes for the records of one round of upserts.
+	// maxUpsertSize is the maximum memory in bytes for the records of one round of upserts.
 	maxUpsertSize = 24 << 20
 	// upsertOverhead is the approximate memory in bytes of a buffered record or header, without its data.
 	upsertOverhead = 160
@@ -56,20 +58,40 @@ func (u *upserts) add(in *input) {
 	u.records = append(u.records, stored)
 }
 
-// writeTo writes the rows of the records that are not tombstones, and adds the delete files for all keys to rows.files.
-func (u *upserts) writeTo(ctx context.Context, rows *rowWriter, m *meter) error {
-	if len(u.records) == 0 {
-		return nil
-	}
-	for i := range u.records {
-		if in := &u.records[i]; in.Value != nil || in.Key == nil {
-			if err := rows.write(ctx, in); err != nil {
+// errTooManyUpserts indicates that a round was given up, because its upserts need too much time or too many files.
+var errTooManyUpserts = errors.New("the round has too many upserts")
+
+// writeUpserts writes the rows of the buffered records that are not tombstones, and the deletes of all their keys.
+//
+// It cannot stop early and keep its work, because it no longer has the records that later ones have replaced. Instead it
+// measures which share of a round's time and files the records need, and sets the buffer size of the next round from
+// that. It gives up if they need more than twice the limits.
+func (r *round) writeUpserts(ctx context.Context) error {
+	began, written := time.Now(), 0
+	for i := range r.upserts.records {
+		in := &r.upserts.records[i]
+		if in.Value != nil || in.Key == nil {
+			if err := r.rows.write(ctx, in); err != nil {
 				return err
 			}
 		}
-		if err := m.pace(ctx); err != nil {
+		if err := r.meter.pace(ctx); err != nil {
 			return err
 		}
+		written += memoryOf(in)
+		share := max(float64(r.rows.fileCount())/maxRoundFiles, float64(time.Since(began))/float64(maxRoundTime))
+		r.upsertSize = int(min(float64(written)/share, maxUpsertSize))
+		if share > 2 && i+1 < len(r.upserts.records) {
+			return errTooManyUpserts
+		}
+	}
+	return r.upserts.writeDeletes(ctx, r.rows)
+}
+
+// writeDeletes adds the delete files for all keys to rows.files.
+func (u *upserts) writeDeletes(ctx context.Context, rows *rowWriter) error {
+	if len(u.byKey) == 0 {
+		return nil
 	}
 	target, err := deleteTarget(rows.table, rows.draft)
 	if err != nil {

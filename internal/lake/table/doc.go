@@ -1,9 +1,9 @@
 // Package table reads and changes Iceberg tables of format version 2.
 //
 // A Catalog loads a Table, which is an immutable view of one version of the metadata. A Change leads to the next
-// version, and a catalog accepts it only if no other writer has changed what it depends on. StoreCatalog is the built-in
-// catalog, and RESTCatalog is a client for an external one. A Draft collects the files of a future snapshot. It can be
-// applied to a newer Table after a conflict, without writing its files again.
+// version, and a catalog accepts it only if no other writer has changed what it depends on. StoreCatalog is the
+// built-in catalog, and RESTCatalog is a client for an external one. A Draft collects the files of a future snapshot.
+// It can be applied to a newer Table after a conflict, without writing its files again.
 //
 // # Removing files safely
 //

@@ -55,12 +55,12 @@ func (t *Table) NewDraft() *Draft {
 
 // NewFile returns an unused URL for a Parquet file that has the schema with the given ID.
 func (d *Draft) NewFile(schemaID int) string {
-	return fmt.Sprintf("%s/data/%d-schema%d-%s.parquet", d.dir.URL, d.base, schemaID, rand.Text())
+	return fmt.Sprintf("%s/data/%s-%d-schema%d-%s.parquet", d.dir.URL, d.dir.tag, d.base, schemaID, rand.Text())
 }
 
 // writeAvro stores a manifest or a manifest list, and returns its URL.
 func (d *Draft) writeAvro(ctx context.Context, kind string, data []byte) (string, error) {
-	name := fmt.Sprintf("metadata/%d-%s-%s.avro", d.base, kind, rand.Text())
+	name := fmt.Sprintf("metadata/%s-%d-%s-%s.avro", d.dir.tag, d.base, kind, rand.Text())
 	return d.dir.URL + "/" + name, d.dir.write(ctx, name, data)
 }
 

@@ -2,8 +2,8 @@ package table
 
 import (
 	"context"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/apache/iceberg-go"
 )
@@ -73,30 +73,39 @@ func (t *Table) Inventory(ctx context.Context, pace func()) (*Inventory, error) 
 	return inventory, nil
 }
 
-// keptVersions is the number of metadata files of the built-in catalog that are kept regardless of their age.
-const keptVersions = 10
+// OmitMissing removes the data files that the store does not have from i.Files. It returns their URLs.
+func (i *Inventory) OmitMissing(ctx context.Context) (missing []string, _ error) {
+	stored := map[string]bool{}
+	for object, err := range i.table.Dir.Store.List(ctx, i.table.Dir.prefix+"data/") {
+		if err != nil {
+			return nil, err
+		}
+		stored[fileName(object.Key)] = true
+	}
+	i.Files = slices.DeleteFunc(i.Files, func(f *File) bool {
+		isMissing := !f.IsDelete && !stored[fileName(f.URL)]
+		if isMissing {
+			missing = append(missing, f.URL)
+		}
+		return isMissing
+	})
+	return missing, nil
+}
 
-// RemoveUnused deletes the files that neither t nor any later version can refer to, and returns their number. It also
-// deletes the built-in catalog's metadata files that are older than retention. It never deletes files of other
-// programs. t does not have to be the current version. It calls pace after reading each manifest or manifest list.
-func (t *Table) RemoveUnused(ctx context.Context, retention time.Duration, pace func()) (removed int64, _ error) {
+// RemoveUnused deletes the files that neither t nor any later version can refer to, and returns their number. It never
+// deletes files of other programs or of other tables. t does not have to be the current version. It calls pace after
+// reading each manifest or manifest list.
+func (t *Table) RemoveUnused(ctx context.Context, pace func()) (removed int64, _ error) {
 	used, err := t.usedFiles(ctx, pace)
 	if err != nil {
 		return 0, err
-	}
-	var current int64
-	if t.file.Key != "" {
-		current = versionOf(t.MetadataLocation)
 	}
 	for object, err := range t.Dir.Store.List(ctx, t.Dir.prefix) {
 		if err != nil {
 			return removed, err
 		}
 		url := t.Dir.URL + "/" + strings.TrimPrefix(object.Key, t.Dir.prefix)
-		base, _, isOwn := t.Dir.parseName(url)
-		version := versionOf(url)
-		isOldVersion := version > 0 && version <= current-keptVersions && time.Since(object.Modified) > retention
-		if isOwn && base < t.Fence() && !used[fileName(url)] || isOldVersion {
+		if base, _, isOwn := t.Dir.parseName(url); isOwn && base < t.Fence() && !used[fileName(url)] {
 			if err := t.Dir.Store.Delete(ctx, object.Key); err != nil {
 				return removed, err
 			}

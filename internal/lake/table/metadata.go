@@ -20,6 +20,11 @@ const (
 	UnpartitionedSpecID = 0
 	// maxMetadataSize is the maximum size in bytes of the table metadata, of a manifest and of a manifest list.
 	maxMetadataSize = 256 << 20
+	// maxHistorySize is about the number of bytes that the snapshots may have in the metadata, which every commit
+	// rewrites. Beyond that size, the oldest snapshots expire regardless of their age.
+	maxHistorySize = 8 << 20
+	// maxClockSkew is the time by which a table may be ahead of this broker's clock without a warning.
+	maxClockSkew = 10 * time.Minute
 )
 
 // Metadata is the content of a metadata file. It omits the fields that Moldau neither reads nor writes.
@@ -63,6 +68,12 @@ func (s *Snapshot) Count(key string) int64 {
 		return 0
 	}
 	return parseCount(s.Summary[key])
+}
+
+// size returns about the number of bytes that the snapshot adds to the metadata.
+func (s *Snapshot) size() int {
+	const otherFields = 550
+	return otherFields + len(s.ManifestList) + len(s.Summary[offsetsKey])
 }
 
 func parseCount(text string) int64 {
@@ -160,16 +171,17 @@ func (m *Metadata) history() (all []*Snapshot) {
 	return all
 }
 
-// expiry returns the snapshot that was current at cutoff, and the IDs of its ancestors that no branch or tag names.
-// The snapshot is nil if the table had none at that time.
+// expiry returns the oldest snapshot to keep, and the IDs of its ancestors that no branch or tag names. That snapshot is
+// the one that was current at cutoff, or a newer one that fills maxHistorySize. It is nil if there is neither.
 func (m *Metadata) expiry(cutoff time.Time) (oldestKept *Snapshot, expired []int64) {
 	named := map[int64]bool{}
 	for _, r := range m.Refs {
 		named[r.SnapshotID] = true
 	}
+	var size int
 	for _, s := range m.history() {
-		switch {
-		case oldestKept == nil && s.TimestampMs <= cutoff.UnixMilli():
+		switch size += s.size(); {
+		case oldestKept == nil && (s.TimestampMs <= cutoff.UnixMilli() || size >= maxHistorySize):
 			oldestKept = s
 		case oldestKept != nil && !named[s.ID]:
 			expired = append(expired, s.ID)
@@ -183,6 +195,20 @@ func (m *Metadata) NeedsExpiry(retention time.Duration) bool {
 	kept, expired := m.expiry(time.Now().Add(-retention))
 	// The last condition keeps an idle table from replacing one empty snapshot by another forever.
 	return len(expired) > 1 || len(expired) == 1 && kept.Count(addedSize)+kept.Count(removedSize) > 0
+}
+
+// ExpiryWarning explains why snapshots do not expire after retention. It returns "" if they do.
+func (m *Metadata) ExpiryWarning(retention time.Duration) string {
+	cutoff := time.Now().Add(-retention)
+	if updated := time.UnixMilli(m.LastUpdatedMs); time.Until(updated) > maxClockSkew {
+		return fmt.Sprintf("The time of the last commit, %s, is in the future, so snapshots expire late. Check the "+
+			"clocks of the brokers.", updated.UTC().Format(time.RFC3339))
+	}
+	if kept, _ := m.expiry(cutoff); kept != nil && kept.TimestampMs > cutoff.UnixMilli() {
+		return fmt.Sprintf("Snapshots expire early, because their metadata has reached %d MiB. Raise "+
+			"iceberg.commit.interval.ms, or lower iceberg.snapshot.retention.ms.", maxHistorySize>>20)
+	}
+	return ""
 }
 
 // Change describes the difference between two versions of the metadata. A field with its zero value changes nothing.

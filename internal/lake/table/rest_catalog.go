@@ -82,9 +82,17 @@ func (c *RESTCatalog) Load(ctx context.Context, dir Directory, _ *Table) (*Table
 func (c *RESTCatalog) Create(
 	ctx context.Context, dir Directory, schema *iceberg.Schema, properties map[string]string,
 ) error {
-	properties = maps.Clone(properties)
-	properties["format-version"] = strconv.Itoa(formatVersion)
-	request := object{"name": dir.Topic, "location": dir.URL, "schema": schema, "properties": properties}
+	// A new table would silently lack the rows whose records the topic no longer has.
+	if old, err := (StoreCatalog{}).Load(ctx, dir, nil); err == nil {
+		return fmt.Errorf("the topic already has a table in the built-in catalog: register the metadata file %s in "+
+			"the external catalog as %s.%s, or delete the table's files", old.MetadataLocation, c.settings.Namespace,
+			dir.Topic)
+	} else if !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	all := map[string]string{"format-version": strconv.Itoa(formatVersion)}
+	maps.Copy(all, properties)
+	request := object{"name": dir.Topic, "location": dir.URL, "schema": schema, "properties": all}
 	err := c.call(ctx, http.MethodPost, c.tablesPath(), request, nil)
 	if statusOf(err) == http.StatusNotFound {
 		err = c.call(ctx, http.MethodPost, "/namespaces", object{"namespace": []string{c.settings.Namespace}}, nil)

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"regexp"
 	"strconv"
+	"time"
 
 	"github.com/apache/iceberg-go"
 
@@ -95,6 +96,14 @@ func (StoreCatalog) Create(
 
 // Commit implements Catalog.
 func (StoreCatalog) Commit(ctx context.Context, base *Table, change Change) error {
+	// iceberg-go validates schemas and specs only when it parses them, and a table that cannot be loaded is lost.
+	data, err := json.Marshal(change)
+	if err == nil {
+		err = json.Unmarshal(data, new(Change))
+	}
+	if err != nil {
+		return fmt.Errorf("the new schema or partition spec is invalid: %w", err)
+	}
 	return writeVersion(ctx, base.Dir, versionOf(base.MetadataLocation)+1, base.apply(change))
 }
 
@@ -111,4 +120,32 @@ func writeVersion(ctx context.Context, dir Directory, version int64, m Metadata)
 		_ = dir.Store.Replace(ctx, dir.prefix+versionHint, strconv.AppendInt(nil, version, 10))
 	}
 	return err
+}
+
+// A metadata file is kept while it is among the newest keptVersions, or younger than keptVersionAge. The age protects
+// against a listing that is out of date: Load must be able to follow the versions from the listed one to the newest.
+const (
+	keptVersions   = 10
+	keptVersionAge = time.Minute
+)
+
+// RemoveOldVersions deletes the metadata files that the built-in catalog no longer needs, and returns their number. It
+// does nothing for a table in an external catalog.
+func (t *Table) RemoveOldVersions(ctx context.Context) (removed int64, _ error) {
+	if t.file.Key == "" {
+		return 0, nil
+	}
+	newestRemoved := versionOf(t.file.Key) - keptVersions
+	for object, err := range t.Dir.Store.List(ctx, t.Dir.prefix+"metadata/v") {
+		if err != nil {
+			return removed, err
+		}
+		if v := versionOf(object.Key); v > 0 && v <= newestRemoved && time.Since(object.Modified) > keptVersionAge {
+			if err := t.Dir.Store.Delete(ctx, object.Key); err != nil {
+				return removed, err
+			}
+			removed++
+		}
+	}
+	return removed, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"net/url"
 	"path/filepath"
 	"regexp"
@@ -13,6 +14,7 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/objstore"
 )
 
@@ -51,6 +53,7 @@ type Table struct {
 }
 
 func newTable(dir Directory, metadataLocation string, m Metadata) (t *Table, err error) {
+	dir.tag = fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(m.UUID)))
 	t = &Table{Metadata: m, Dir: dir, MetadataLocation: metadataLocation}
 	if err = m.check(); err == nil {
 		t.Checkpoint, err = m.readCheckpoint()
@@ -74,12 +77,15 @@ type Directory struct {
 	URL string
 	// prefix is the beginning of each key. It ends in a slash.
 	prefix string
+	// tag is a hash of the table's UUID, and is set only in the Directory of a Table. It is part of each file name,
+	// because the directory may also hold an earlier table, for example one that was renamed in an external catalog.
+	tag string
 }
 
 // DirectoryOf returns the directory iceberg/TOPIC/ID. A topic that is created again therefore gets a new table, and its
 // readers cannot see the records of the old topic.
 func DirectoryOf(store objstore.Store, topic string, id kafka.UUID) Directory {
-	path := "iceberg/" + topic + "/" + id.String()
+	path := source.KeyPrefix + topic + "/" + id.String()
 	return Directory{Store: store, Topic: topic, URL: engineURL(store.String()) + "/" + path, prefix: path + "/"}
 }
 
@@ -120,15 +126,16 @@ func (d Directory) write(ctx context.Context, name string, data []byte) error {
 	return d.Store.Create(ctx, d.prefix+name, bytes.NewReader(data), int64(len(data)))
 }
 
-// ownName matches the names that a Draft gives to its files. The first group is the base. The second is the schema ID
-// of a Parquet file, and is empty for a manifest or a manifest list.
-var ownName = regexp.MustCompile(`^(?:data|metadata)/(\d+)-(?:schema(\d+)|manifest|list)-[A-Z2-7]{26}\.\w+$`)
+// draftName matches the names of the files that a Draft writes. The groups are the table's tag, the base, and the schema
+// ID. Only a Parquet file has a schema ID.
+var draftName = regexp.MustCompile(`^(?:data|metadata)/(\w{8})-(\d+)-(?:schema(\d+)|manifest|list)-[A-Z2-7]{26}\.\w+$`)
 
-// parseName returns what the URL of a file says about it. It returns false if another program has written the file.
+// parseName returns the base and the schema ID from the URL of a file. It returns false unless Moldau has written the
+// file for this table.
 func (d Directory) parseName(fileURL string) (base int64, schemaID int, isOwn bool) {
-	m := ownName.FindStringSubmatch(strings.TrimPrefix(fileURL, d.URL+"/"))
-	if m == nil {
+	m := draftName.FindStringSubmatch(strings.TrimPrefix(fileURL, d.URL+"/"))
+	if m == nil || m[1] != d.tag {
 		return 0, 0, false
 	}
-	return parseCount(m[1]), int(parseCount(m[2])), true
+	return parseCount(m[2]), int(parseCount(m[3])), true
 }

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
@@ -81,12 +82,12 @@ func TestUncommittedFileIsRemovedOnlyWhenItCannotBeCommitted(t *testing.T) {
 		foreign := f.dir.prefix + "data/00000-0-other.parquet"
 		f.store.Put(foreign, nil)
 		f.append(1)
-		must(f.load().RemoveUnused(f.t.Context(), retention, func() {}))
+		must(f.load().RemoveUnused(f.t.Context(), func() {}))
 		if _, exists := f.store.Get(key); !exists {
 			t.Error("a file was removed although it could still be committed")
 		}
 		f.append(1)
-		must(f.load().RemoveUnused(f.t.Context(), retention, func() {}))
+		must(f.load().RemoveUnused(f.t.Context(), func() {}))
 		if _, exists := f.store.Get(key); exists {
 			t.Error("the orphan was not removed")
 		}
@@ -109,7 +110,7 @@ func TestCommitOfDeletedVersionHasNoEffect(t *testing.T) {
 			t.Errorf("got %v, want ErrConflict", err)
 		}
 		f.append(keptVersions + 1)
-		must(f.load().RemoveUnused(f.t.Context(), retention, func() {}))
+		must(f.load().RemoveOldVersions(f.t.Context()))
 		must(0, StoreCatalog{}.Commit(f.t.Context(), old, change))
 		if current := f.load(); d.IsIn(current) || current.LastSequenceNumber != keptVersions+2 {
 			t.Errorf("got the table at %s", current.MetadataLocation)
@@ -171,6 +172,64 @@ func TestTableAtOtherLocationIsRejected(t *testing.T) {
 			t.Errorf("got %v, want an error about an earlier topic", err)
 		}
 	})
+}
+
+func TestFilesOfEarlierTableInDirectoryAreKept(t *testing.T) {
+	withTable(t, func(f *fixture) {
+		d, key := f.draft()
+		must(0, f.commit(d))
+		schema := f.load().Schema()
+		for version := range int64(2) { // An external catalog forgets a table without deleting its files.
+			must(0, f.store.Delete(f.t.Context(), f.dir.prefix+nameOfVersion(version+1)))
+		}
+		must(0, StoreCatalog{}.Create(f.t.Context(), f.dir, schema, nil))
+		f.append(3)
+		must(f.load().RemoveUnused(f.t.Context(), func() {}))
+		if _, exists := f.store.Get(key); !exists {
+			t.Error("a file of the earlier table was removed")
+		}
+	})
+}
+
+func TestExternalCatalogDoesNotReplaceBuiltInTable(t *testing.T) {
+	withTable(t, func(f *fixture) {
+		current := f.load()
+		err := NewRESTCatalog(config.CatalogSettings{}).Create(f.t.Context(), f.dir, current.Schema(), nil)
+		if err == nil || !strings.Contains(err.Error(), current.MetadataLocation) {
+			t.Errorf("got %v, want an error that names the metadata file", err)
+		}
+	})
+}
+
+func TestInvalidSpecIsNotCommitted(t *testing.T) {
+	withTable(t, func(f *fixture) {
+		field := iceberg.PartitionField{SourceIDs: []int{1}, FieldID: 1000, Transform: iceberg.IdentityTransform{}}
+		spec := iceberg.NewPartitionSpecID(1, field, field)
+		if err := (StoreCatalog{}).Commit(f.t.Context(), f.load(), Change{Spec: &spec}); err == nil {
+			t.Error("the commit has succeeded")
+		}
+		f.load()
+	})
+}
+
+func TestHistoryIsBoundedEvenIfClockWasAhead(t *testing.T) {
+	m := newMetadata("", iceberg.NewSchema(0), nil)
+	summary := map[string]string{offsetsKey: strings.Repeat("1", maxHistorySize/10)}
+	for id := range int64(30) {
+		_, expired := m.expiry(time.Now().Add(-time.Hour))
+		s := &Snapshot{ID: id + 1, ParentID: id, TimestampMs: time.Now().UnixMilli(), Summary: summary}
+		m = m.apply(Change{snapshot: s, expired: expired})
+		if warning := m.ExpiryWarning(time.Hour); strings.Contains(warning, "expire early") != (id >= 9) {
+			t.Errorf("got the warning %q with %d snapshots", warning, len(m.Snapshots))
+		}
+	}
+	if len(m.Snapshots) != 11 {
+		t.Errorf("got %d snapshots, want 11", len(m.Snapshots))
+	}
+	m.LastUpdatedMs = time.Now().AddDate(1, 0, 0).UnixMilli()
+	if warning := m.ExpiryWarning(time.Hour); !strings.Contains(warning, "in the future") {
+		t.Errorf("got the warning %q, want one about the clock", warning)
+	}
 }
 
 func TestEngineURL(t *testing.T) {

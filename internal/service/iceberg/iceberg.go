@@ -21,7 +21,7 @@ import (
 // Definition describes the service to a node.
 func Definition() service.Definition {
 	return service.Definition{
-		Name: "iceberg", Title: "Iceberg catalog", Path: "/iceberg", Open: open, Eager: true, NeedsNode: true,
+		Name: service.Iceberg, Title: "Iceberg catalog", Path: "/iceberg", Open: open, Eager: true, NeedsNode: true,
 		TokenPath: "/v1/oauth/tokens", ErrorBody: errorBody,
 	}
 }

@@ -1,0 +1,57 @@
+package lake
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/lake/table"
+)
+
+// newMaintainer commits n rows one by one, and returns a maintainer for their table.
+func (f *fixture) newMaintainer(n int) *maintainer {
+	for range n {
+		f.produceValues("v")
+		f.mustIngest()
+	}
+	m := &maintainer{task: f.newTask()}
+	must(m.load(f.t.Context()))
+	return m
+}
+
+func TestLostFileDoesNotStopMerges(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	m := f.newMaintainer(5)
+	lost := f.keys(".parquet")[2]
+	data, _ := f.store.Get(lost)
+	must(0, f.store.Delete(t.Context(), lost))
+	for range 3 {
+		if _, err := m.maintain(t.Context()); err == nil || !strings.Contains(err.Error(), lost) {
+			t.Errorf("got %v, want an error about %s", err, lost)
+		}
+	}
+	if current := f.load(); current.Current().Count(table.TotalDataFiles) != 2 || len(current.Snapshots) != 6 {
+		t.Errorf("got %d snapshots and the summary %v, want one merge of the other files", len(current.Snapshots),
+			current.Current().Summary)
+	}
+	f.store.Put(lost, data)
+	must(m.maintain(t.Context()))
+	f.expectRows(slices.Repeat([]testRow{{"value": "v"}}, 5)...)
+}
+
+// Each metadata file lists all snapshots, so keeping these files as long as the snapshots would take quadratic space.
+func TestMetadataFilesAreRemovedBeforeSnapshotsExpire(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFixture(t, config.TableAppend, 1)
+		f.settings.SnapshotRetention = 24 * time.Hour
+		m := f.newMaintainer(15)
+		time.Sleep(2 * time.Minute)
+		must(m.maintain(t.Context()))
+		if files := f.keys(".metadata.json"); len(files) != 10 {
+			t.Errorf("got %d metadata files, want 10", len(files))
+		}
+	})
+}
