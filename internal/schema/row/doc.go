@@ -20,7 +20,7 @@
 //	Bytes            []byte
 //	Fixed            []byte         exactly Size bytes
 //	UUID             [16]byte
-//	Enum             string         one of Symbols
+//	Enum             string         one of Symbols, or a number if IsOpen is true
 //	Date             time.Time      midnight in UTC
 //	Time             time.Duration  the time since midnight, less than 24 hours, a multiple of Unit
 //	Timestamp        time.Time      a date and time without a time zone, stored as UTC, a multiple of Unit

@@ -85,6 +85,9 @@ type Type struct {
 	Unit time.Duration
 	// Symbols lists the values of an Enum.
 	Symbols []string
+	// IsOpen is true for an Enum that also has the 32-bit integers as values, in decimal form. They stand for symbols
+	// that a later version of the schema adds, as in Protobuf.
+	IsOpen bool
 	// Fields lists the fields of a Struct.
 	Fields []Field
 	// Key is the key type of a Map. It must be Boolean, Int32, Int64 or String, and must not be nullable.

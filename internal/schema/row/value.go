@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
+	"strconv"
 	"time"
 	"unicode/utf8"
 )
@@ -109,7 +110,9 @@ func (v *validator) validateString(t *Type, s string) error {
 	case t.Kind == JSON && !json.Valid([]byte(s)):
 		return errors.New("the value is not valid JSON")
 	case t.Kind == Enum && !v.hasSymbol(t, s):
-		return errors.New("the value is not a symbol of the enum")
+		if _, err := strconv.ParseInt(s, 10, 32); err != nil || !t.IsOpen {
+			return errors.New("the value is not a symbol of the enum")
+		}
 	}
 	return nil
 }

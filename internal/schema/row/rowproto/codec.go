@@ -12,12 +12,13 @@
 //	map with uint64 or fixed64 keys            list of structs with the fields key and value
 //	google.protobuf.Int32Value and so on       the nullable form of the wrapped type
 //	google.protobuf.Timestamp                  timestamptz(ns)
+//	google.protobuf.Struct, Value, ListValue   json
 //	google.type.Date, google.type.TimeOfDay    date, time(ns)
 //	confluent.type.Decimal                     decimal, by default decimal(38,9)
 //	oneof                                      see package row
 //
 // A field is nullable if it tracks presence and is not required. The row type has no defaults. Unknown fields and
-// extensions are skipped, but an unknown enum number is an error.
+// extensions are skipped, and an enum number without a symbol becomes its decimal form.
 //
 // The option confluent.field_meta supplies the documentation of a field, and its params refine the type of the field
 // or of its elements. Confluent defines the params "precision", "scale" and "connect.type". Schema also uses
@@ -27,7 +28,6 @@ package rowproto
 
 import (
 	"cmp"
-	"fmt"
 	"strconv"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -137,6 +137,9 @@ type builder struct {
 // messageValue returns the converter for a Protobuf message. params are the confluent.field_meta params of the field
 // whose type is this message.
 func (b *builder) messageValue(desc protoreflect.MessageDescriptor, params map[string]string) (*converter, error) {
+	if c := jsonMessage(desc.FullName()); c != nil {
+		return c, nil
+	}
 	if err := b.expansion.Enter(desc.FullName(), desc.Fields().Len()); err != nil {
 		return nil, err
 	}
@@ -201,7 +204,7 @@ func (b *builder) enumValue(desc protoreflect.EnumDescriptor) (*converter, error
 		return nil, err
 	}
 	defer b.expansion.Leave()
-	typ := &row.Type{Kind: row.Enum, Name: string(desc.FullName())}
+	typ := &row.Type{Kind: row.Enum, Name: string(desc.FullName()), IsOpen: true}
 	symbols := map[int32]any{}
 	numbers := map[string]int32{}
 	for i := range values.Len() {
@@ -217,9 +220,15 @@ func (b *builder) enumValue(desc protoreflect.EnumDescriptor) (*converter, error
 			if symbol, ok := symbols[int32(w.number)]; ok {
 				return symbol, nil
 			}
-			return nil, fmt.Errorf("the enum has no symbol with the number %d", int32(w.number))
+			return strconv.Itoa(int(int32(w.number))), nil
 		},
-		encode: func(v any) (wireValue, error) { return wireValue{number: uint64(numbers[v.(string)])}, nil },
+		encode: func(v any) (wireValue, error) {
+			if number, ok := numbers[v.(string)]; ok {
+				return wireValue{number: uint64(number)}, nil
+			}
+			number, err := strconv.Atoi(v.(string))
+			return wireValue{number: uint64(number)}, err
+		},
 	}, nil
 }
 

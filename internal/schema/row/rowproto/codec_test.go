@@ -21,7 +21,8 @@ import (
 )
 
 const header = `syntax = "proto3"; import "google/protobuf/wrappers.proto"; import "google/protobuf/timestamp.proto";
-	import "google/type/date.proto"; import "google/type/timeofday.proto"; import "confluent/type/decimal.proto";`
+	import "google/type/date.proto"; import "google/type/timeofday.proto"; import "confluent/type/decimal.proto";
+	import "google/protobuf/struct.proto";`
 
 func firstMessage(s *schema.Schema) protoreflect.MessageDescriptor {
 	return rowtest.Must(s.Message([]int{0}))
@@ -125,6 +126,20 @@ func TestEncodingMatchesProtobufLibrary(t *testing.T) {
 			[]any{time.Unix(-1, 5).UTC(), rowtest.Time("2024-02-29T00:00:00Z"), time.Hour + 2, big.NewInt(-1)},
 		},
 		{
+			header + "message M { enum E { Z = 0; A = 1; } repeated E a = 1; }",
+			"a: [A, 7, -1]",
+			"struct<a: list<enum(Z,A)>>",
+			[]any{[]any{"A", "7", "-1"}},
+		},
+		{
+			header + "message M { google.protobuf.Struct a = 1; repeated google.protobuf.Value b = 2;" +
+				"google.protobuf.ListValue c = 3; google.protobuf.Struct d = 4; }",
+			`a {fields {key: "x" value {string_value: "<"}} fields {key: "y" value {struct_value {}}}}
+				b {null_value: NULL_VALUE} b {number_value: 1.5} c {values {bool_value: true}}`,
+			"struct<a: json?, b: list<json>, c: json?, d: json?>",
+			[]any{`{"x":"<","y":{}}`, []any{"null", "1.5"}, "[true]", nil},
+		},
+		{
 			header + "message M { map<uint64, bool> a = 1; }",
 			"a {key: 0 value: true}",
 			"struct<a: list<struct<key: decimal(20,0), value: boolean>>>",
@@ -185,7 +200,11 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 	for _, test := range []struct{ fields, payload, want string }{
 		{"string a = 1;", "\x0a\xff\xff\xff\xff\x07", "not a valid Protobuf message"},
 		{"repeated string a = 1;", "\x0a\x00\x0a\x01\xff", "a[1]: the value is not valid UTF-8"},
-		{"enum E { Z = 0; } E a = 1;", "\x08\x07", "a: the enum has no symbol with the number 7"},
+		{"google.protobuf.Struct a = 1;", "\x0a\x01\xff", "a: the data is not a valid Protobuf message"},
+		{
+			"google.protobuf.ListValue a = 1;",
+			"\x0a\x80\x80\x80\x01" + strings.Repeat("\x0a\x00", 1<<20), row.ErrValueTooLarge.Error(),
+		},
 		{"google.type.Date a = 1;", "\x0a\x02\x08\x01", "a: the value is not a valid date"},
 		{
 			"confluent.type.Decimal a = 1;", "\x0a\x09\x0a\x01\x07\x18\xff\xff\xff\xff\x07",
@@ -207,6 +226,8 @@ func TestAppendRejectsValuesThatProtobufCannotRepresent(t *testing.T) {
 		value  []any
 		want   string
 	}{
+		{"google.protobuf.Struct a = 1;", []any{"[]"}, "a: the JSON document does not fit"},
+		{"enum E { Z = 0; } E a = 1;", []any{"Y"}, "a: the value is not a symbol"},
 		{"uint32 a = 1;", []any{int64(-1)}, "a: the number is out of range"},
 		{"uint64 a = 1;", []any{big.NewInt(-1)}, "a: the number is out of range"},
 		{"oneof o { bool a = 1; bool b = 2; }", []any{true, false}, "b: another field of the same oneof"},

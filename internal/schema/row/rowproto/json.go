@@ -1,0 +1,64 @@
+package rowproto
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/row/internal/codec"
+)
+
+// jsonExpansion is about the memory in bytes that the Protobuf library may allocate for each byte of a
+// google.protobuf.Struct.
+const jsonExpansion = 64
+
+// jsonMessage returns the converter for one of the recursive messages that stand for JSON, and nil for any other.
+func jsonMessage(name protoreflect.FullName) *converter {
+	switch name {
+	case "google.protobuf.Struct":
+		return jsonConverter((*structpb.Struct).AsMap)
+	case "google.protobuf.ListValue":
+		return jsonConverter((*structpb.ListValue).AsSlice)
+	case "google.protobuf.Value":
+		return jsonConverter((*structpb.Value).AsInterface)
+	}
+	return nil
+}
+
+// jsonConverter returns the converter between the message M and JSON text. toGo converts the message for package json,
+// which is needed because the output of protojson is not stable.
+func jsonConverter[M proto.Message, V any](toGo func(M) V) *converter {
+	var zero M
+	messageType := zero.ProtoReflect().Type()
+	return &converter{
+		typ: &row.Type{Kind: row.JSON},
+		decode: func(budget *codec.Budget, w wireValue) (any, error) {
+			if err := budget.Spend(jsonExpansion * len(w.bytes)); err != nil {
+				return nil, err
+			}
+			message := messageType.New().Interface().(M)
+			if proto.Unmarshal(w.bytes, message) != nil {
+				return nil, errMalformed
+			}
+			var text strings.Builder
+			encoder := json.NewEncoder(&text)
+			encoder.SetEscapeHTML(false)
+			err := encoder.Encode(toGo(message))
+			return strings.TrimSuffix(text.String(), "\n"), err
+		},
+		encode: func(value any) (w wireValue, err error) {
+			message := messageType.New().Interface()
+			if err := protojson.Unmarshal([]byte(value.(string)), message); err != nil {
+				return w, fmt.Errorf("the JSON document does not fit a %s: %w", proto.MessageName(message), err)
+			}
+			w.bytes, err = proto.MarshalOptions{Deterministic: true}.Marshal(message)
+			return w, err
+		},
+	}
+}
