@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/lake/datafile"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/registryclient"
@@ -59,9 +60,10 @@ func singleColumn(name string, t *row.Type, decode func([]byte) (any, error)) *f
 // decoder finds the format of each record in one round. It is not safe for concurrent use.
 type decoder struct {
 	settings config.TopicTable
-	subject  string
-	registry registryclient.Transport
-	cache    *serde.Cache
+	// subject and keySubject are the subjects of the topic's values and keys.
+	subject, keySubject string
+	registry            registryclient.Transport
+	cache               *serde.Cache
 
 	// null is for tombstones. text and binary are for values without a schema.
 	null, text, binary *format
@@ -73,6 +75,8 @@ type decoder struct {
 	// valid if knowsSubject is true.
 	unframed     *format
 	knowsSubject bool
+	// hasKeySubject says whether keySubject exists. It is nil until that is known.
+	hasKeySubject *bool
 }
 
 // lookupResult holds either a schema, or the reason why the records with its ID cannot be decoded.
@@ -88,7 +92,7 @@ func newDecoder(
 	cache *serde.Cache,
 ) *decoder {
 	d := &decoder{
-		settings: settings, subject: topic + "-value", registry: registry, cache: cache,
+		settings: settings, subject: topic + "-value", keySubject: topic + "-key", registry: registry, cache: cache,
 		byPrefix: map[string]*format{}, byID: map[schema.ID]lookupResult{},
 		null: &format{decode: func([]byte) ([]any, error) { return nil, nil }},
 		text: singleColumn(valueColumn, stringType, func(b []byte) (any, error) { return string(b), nil }),
@@ -142,6 +146,34 @@ func (d *decoder) formatOf(ctx context.Context, in *input) (_ *format, payload [
 	}
 	// The topic has no schema, so any bytes that look like an unknown schema ID are just data.
 	return d.schemaless(in.Value), in.Value, nil
+}
+
+// keyPrefix returns the length of the schema ID in the key of a Debezium event, or 0 if it has none. The ID changes
+// with the key's schema, although the key still belongs to the same row. It fails only if the registry is unavailable.
+//
+// A binary key, such as a big-endian number, can look like a schema ID, and cutting it would merge different rows. The
+// subject of the keys must therefore exist. The value cannot decide this, because a tombstone has none.
+func (d *decoder) keyPrefix(ctx context.Context, in *input) (int, error) {
+	_, rest, isFramed := schema.ReadID(in.Key)
+	isKeyID := func(h record.Header) bool { return h.Key == schema.KeyIDHeader && h.Value != nil }
+	if d.settings.Mode != config.TableDebezium || !d.settings.UsesSchemas || !isFramed ||
+		slices.ContainsFunc(in.Headers, isKeyID) {
+		return 0, nil
+	}
+	if d.hasKeySubject == nil {
+		latest, err := d.lookUp(ctx, func(s *serde.Schemas) (*serde.Schema, error) {
+			_, err := s.Version(d.keySubject, -1)
+			return nil, err
+		})
+		if err != nil {
+			return 0, err
+		}
+		d.hasKeySubject = new(latest.problem == nil)
+	}
+	if !*d.hasKeySubject {
+		return 0, nil
+	}
+	return len(in.Key) - len(rest), nil
 }
 
 func (d *decoder) schemaless(value []byte) *format {
@@ -311,18 +343,24 @@ func checkOperation(op string, hasAfter bool) error {
 	return fmt.Errorf("the change event has the operation %.10q, and cannot be applied to one row", op)
 }
 
-// eventFormat returns the format whose columns are the fields of the struct after in Debezium's envelope.
+// eventFormat returns the format whose columns are the fields of the struct after in Debezium's envelope. For
+// MongoDB, after is a string with the whole document, which goes to one column.
 func eventFormat(codec rowCodec) *format {
 	envelope := codec.Type().Fields
 	op := slices.IndexFunc(envelope, func(f row.Field) bool { return f.Name == "op" })
-	after := slices.IndexFunc(
-		envelope,
-		func(f row.Field) bool { return f.Name == "after" && f.Type.Kind == row.Struct },
-	)
+	after := slices.IndexFunc(envelope, func(f row.Field) bool { return f.Name == "after" })
 	if op < 0 || after < 0 {
 		return failingFormat(errNoEvent)
 	}
-	return &format{fields: envelope[after].Type.Fields, decode: func(payload []byte) ([]any, error) {
+	fields := envelope[after].Type.Fields
+	switch t := envelope[after].Type; t.Kind {
+	case row.Struct:
+	case row.String, row.JSON:
+		fields = []row.Field{{Name: valueColumn, Type: t}}
+	default:
+		return failingFormat(errNoEvent)
+	}
+	return &format{fields: fields, decode: func(payload []byte) ([]any, error) {
 		value, err := codec.Decode(payload)
 		if err != nil {
 			return nil, err
@@ -332,8 +370,11 @@ func eventFormat(codec rowCodec) *format {
 			return nil, errNoEvent
 		}
 		operation, _ := event[op].(string)
-		values, hasAfter := event[after].([]any)
-		return values, checkOperation(operation, hasAfter)
+		values, isStruct := event[after].([]any)
+		if !isStruct {
+			values = []any{event[after]}
+		}
+		return values, checkOperation(operation, event[after] != nil)
 	}}
 }
 
@@ -357,6 +398,10 @@ func unwrapJSONEvent(document []byte) (any, error) {
 	}
 	if err := checkOperation(event.Op, event.After != nil); err != nil {
 		return nil, err
+	}
+	var text string
+	if bytes.HasPrefix(*event.After, []byte(`"`)) && json.Unmarshal(*event.After, &text) == nil {
+		return text, nil // The event is from MongoDB.
 	}
 	return string(*event.After), nil
 }

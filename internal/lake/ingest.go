@@ -207,6 +207,10 @@ func (r *round) accept(ctx context.Context, in *input) error {
 		return errFull
 	}
 	if r.topic.Config.Mode != config.TableAppend {
+		var err error
+		if in.keyPrefix, err = r.rows.decoder.keyPrefix(ctx, in); err != nil {
+			return err
+		}
 		r.upserts.add(in)
 	} else if err := r.rows.write(ctx, in); err != nil {
 		return err

@@ -145,7 +145,7 @@ func (w *rowWriter) encode(ctx context.Context, f *format, in *input, values []a
 	w.kafka = append(w.kafka[:0], in.partition, int64(in.offset), timestamp, key, headers, errorValue, raw)
 	w.values = append(w.values[:0], w.kafka)
 	if w.settings.Mode != config.TableAppend {
-		w.values = append(w.values, key)
+		w.values = append(w.values, cloneValue(in.rowKey()))
 	}
 	w.values = append(w.values, values...)
 	problem = f.encoder.Encode(&w.encoded, w.values)

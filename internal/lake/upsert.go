@@ -44,7 +44,7 @@ func (u *upserts) add(in *input) {
 	stored := *in
 	stored.Record = in.Clone()
 	u.size += memoryOf(in)
-	if i, ok := u.byKey[string(in.Key)]; ok && in.Key != nil {
+	if i, ok := u.byKey[string(in.rowKey())]; ok && in.Key != nil {
 		u.size -= memoryOf(&u.records[i])
 		u.records[i] = stored
 		return
@@ -53,7 +53,7 @@ func (u *upserts) add(in *input) {
 		if u.byKey == nil {
 			u.byKey = map[string]int{}
 		}
-		u.byKey[string(in.Key)] = len(u.records)
+		u.byKey[string(in.rowKey())] = len(u.records)
 	}
 	u.records = append(u.records, stored)
 }
@@ -107,7 +107,7 @@ func (u *upserts) writeDeletes(ctx context.Context, rows *rowWriter) error {
 		if in.Key == nil {
 			continue
 		}
-		if err = encoder.Encode(&rows.encoded, []any{in.Key}); err == nil {
+		if err = encoder.Encode(&rows.encoded, []any{in.rowKey()}); err == nil {
 			err = output.Write(&rows.encoded)
 		}
 		if err != nil {

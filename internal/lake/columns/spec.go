@@ -110,7 +110,7 @@ func findColumn(columns []iceberg.NestedField, path []string) *iceberg.NestedFie
 
 var (
 	notInAvroName = regexp.MustCompile(`^\d|\W+`)
-	// partitionName matches the results of fieldName. Match gives no column such a name.
+	// partitionName matches the results of fieldName. Match never returns such a name.
 	partitionName = regexp.MustCompile(`_field\d{4,}$`)
 )
 

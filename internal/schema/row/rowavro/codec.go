@@ -11,6 +11,8 @@
 //	date, time-millis, time-micros             date, time
 //	timestamp-millis, -micros, -nanos          timestamptz
 //	local-timestamp-millis, -micros, -nanos    timestamp
+//	Debezium's Date                            date
+//	Debezium's Timestamp, Micro-, Nano-        timestamp
 //	record, array, map                         struct, list, map with string keys
 //	array with the logical type map            map (Iceberg's convention for other key types)
 //	time-nanos (long), json (string)           time, json (logical types that Avro does not define)
@@ -21,6 +23,7 @@
 package rowavro
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"strconv"
@@ -244,6 +247,15 @@ var logicalTypes = [...]logicalType{
 	{"local-timestamp-nanos", "long", row.Timestamp, time.Nanosecond},
 }
 
+// debeziumTypes maps values of the attribute connect.name to the equivalent logical types. It omits the times of day,
+// because Debezium also uses them for durations that are negative or longer than a day.
+var debeziumTypes = map[string]string{
+	"io.debezium.time.Date":           "date",
+	"io.debezium.time.Timestamp":      "local-timestamp-millis",
+	"io.debezium.time.MicroTimestamp": "local-timestamp-micros",
+	"io.debezium.time.NanoTimestamp":  "local-timestamp-nanos",
+}
+
 var primitiveTypes = [...]struct {
 	avroKind string
 	kind     row.Kind
@@ -259,7 +271,7 @@ var primitiveTypes = [...]struct {
 
 // scalarType returns the row type of a primitive or fixed Avro type.
 func (b *builder) scalarType(avro *schema.AvroType) *row.Type {
-	logical := avro.StringAttribute("logicalType")
+	logical := cmp.Or(avro.StringAttribute("logicalType"), debeziumTypes[avro.StringAttribute("connect.name")])
 	for _, l := range logicalTypes {
 		if l.name == logical && l.avroKind == avro.Kind {
 			return &row.Type{Kind: l.kind, Unit: l.unit}

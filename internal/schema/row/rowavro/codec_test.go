@@ -87,6 +87,11 @@ func TestEncodingMatchesAvroLibrary(t *testing.T) {
 		{`{"type":"long","logicalType":"timestamp-millis"}`, instant, instant},
 		{`{"type":"long","logicalType":"local-timestamp-nanos"}`, instant, instant},
 		{`{"type":"string","logicalType":"date"}`, "x", "x"},
+		{`{"type":"int","connect.name":"io.debezium.time.Date"}`, int32(1), rowtest.Time("1970-01-02T00:00:00Z")},
+		{`{"type":"long","connect.name":"io.debezium.time.Timestamp"}`, instant.UnixMilli(), instant},
+		{`{"type":"long","connect.name":"io.debezium.time.MicroTimestamp"}`, instant.UnixMicro(), instant},
+		{`{"type":"long","connect.name":"io.debezium.time.NanoTimestamp"}`, instant.UnixNano(), instant},
+		{`{"type":"string","connect.name":"io.debezium.time.Date"}`, "x", "x"},
 		{
 			`{"type":"map","values":["long","null"]}`,
 			map[string]any{"k": int64(1)},
