@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"testing"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -21,6 +22,23 @@ func TestReadableSuffixFormatsDurationsAndSizes(t *testing.T) {
 		if got := readableSuffix(test.key, test.value); got != test.want {
 			t.Errorf("%s=%s: got %q, want %q", test.key, test.value, got, test.want)
 		}
+	}
+}
+
+func TestTablesPrintNoControlCharacters(t *testing.T) {
+	const hostile = "\x1b]0;title\a"
+	var out bytes.Buffer
+	s := &session{commandGroup: &commandGroup{env: cmdline.NewEnv(nil, &out, &out)}}
+	var warned admin.TableDescription
+	warned.MetadataLocation, warned.PartitionedBy, warned.LastRowError = "m", hostile, hostile
+	warned.Warnings = []string{hostile}
+	failed := warned
+	failed.Errors = []admin.TableError{{Error: hostile}}
+	if err := cmp.Or(s.writeTables([]admin.Table{warned.Table, failed.Table}), s.writeTable(&failed)); err != nil {
+		t.Fatal(err)
+	}
+	if bytes.ContainsAny(out.Bytes(), "\x1b\a") {
+		t.Errorf("the output is %q", &out)
 	}
 }
 

@@ -70,9 +70,9 @@ func (s *session) writeTables(tables []admin.Table) error {
 		}
 		if len(t.Errors) > 0 {
 			first := t.Errors[0]
-			notes = append(notes, fmt.Sprintf("Table %s, broker %d: %s", t.Topic, first.Broker, first.Error))
+			notes = append(notes, fmt.Sprintf("Table %s, broker %d: %s", t.Topic, first.Broker, printable(first.Error)))
 		} else if len(t.Warnings) > 0 {
-			notes = append(notes, fmt.Sprintf("Table %s: %s", t.Topic, t.Warnings[0]))
+			notes = append(notes, fmt.Sprintf("Table %s: %s", t.Topic, printable(t.Warnings[0])))
 		}
 	}
 	defer s.writeNotes(notes)
@@ -147,7 +147,7 @@ func (s *session) writeTable(d *admin.TableDescription) error {
 	return err
 }
 
-// printable quotes text that has control characters, so that a record or a schema cannot control the terminal.
+// printable quotes text that has control characters, so that the users of a topic cannot control the terminal.
 func printable(text string) string {
 	if strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
 		return strconv.Quote(text)
@@ -167,10 +167,10 @@ func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
 	facts.Add("Topic", t.Topic)
 	facts.Add("State", s.tableState(t.State))
 	for _, e := range t.Errors {
-		facts.Add("Error", fmt.Sprintf("broker %d: %s", e.Broker, e.Error))
+		facts.Add("Error", fmt.Sprintf("broker %d: %s", e.Broker, printable(e.Error)))
 	}
 	for _, warning := range t.Warnings {
-		facts.Add("Warning", warning)
+		facts.Add("Warning", printable(warning))
 	}
 	facts.Add("Mode", t.Mode)
 	facts.Add("Lag", fmt.Sprintf("%s (%s)", human.Count(t.LagRecords, "record"), wholeSeconds(t.LagMs)))
@@ -189,7 +189,7 @@ func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
 	if t.CommittedMs > 0 {
 		facts.Add("Last commit", wholeSeconds(s.env.Now().UnixMilli()-t.CommittedMs)+" ago")
 	}
-	facts.Add("Partitioned by", cmp.Or(t.PartitionedBy, "none"))
+	facts.Add("Partitioned by", cmp.Or(printable(t.PartitionedBy), "none"))
 	facts.Add("Location", t.Location)
 	return facts
 }
