@@ -97,7 +97,10 @@ func TestResolveSpec(t *testing.T) {
 	}{
 		{[]config.PartitionField{day}, "spec 1 up to 1000: day(s.at), 0 warnings"},
 		{[]config.PartitionField{bucket, day}, "spec 2 up to 1001: bucket(4, 1st), day(s.at), 0 warnings"},
-		{[]config.PartitionField{day, {Column: "x", Transform: "identity"}}, "spec 1 up to 1001: day(s.at), 1 warnings"},
+		{
+			[]config.PartitionField{day, {Column: "x", Transform: "identity"}},
+			"spec 1 up to 1001: day(s.at), 1 warnings",
+		},
 		{[]config.PartitionField{{Column: "f", Transform: "identity"}}, "spec 0 up to 1001: none, 1 warnings"},
 	} {
 		spec, warnings := ResolveSpec(c.fields, schema, specs, lastID)
