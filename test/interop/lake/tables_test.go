@@ -5,9 +5,12 @@ package lake
 import (
 	"bufio"
 	"encoding/base64"
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -64,6 +67,39 @@ func TestExternalCatalog(t *testing.T) {
 	p.set("iceberg.snapshot.retention.ms", "1000")
 	p.awaitCleanup(maxEventFiles)
 	expect(t, allReaders, p.query(), want, describeEventRow)
+}
+
+func TestTableMovesToExternalCatalog(t *testing.T) {
+	t.Parallel()
+	url := startJavaCatalog(t)
+	c := startCluster(t, 1)
+	p := c.createTopic("events", eventPartitions, "iceberg.enable=true")
+	e := newEvents(p)
+	p.produce(e.next()...)
+	before := p.awaitRows()
+
+	c.nodes[0].Kill()
+	c.options[0].Overrides = append(c.options[0].Overrides, "moldau.iceberg.catalog.url="+url)
+	c.catalog = url
+	c.launch(0)
+	c.awaitReady(0)
+	var file string
+	c.eventually("the advice to register the table", func() error {
+		m := regexp.MustCompile(`register the metadata file (\S+)`).FindStringSubmatch(c.nodes[0].Output())
+		if m == nil {
+			return errors.New("it is not in the log")
+		}
+		file = m[1]
+		return nil
+	})
+	must(t, c.call(http.MethodPost, url+"/v1/namespaces", `{"namespace":["moldau"]}`, new(any)))
+	must(t, c.call(http.MethodPost, url+"/v1/namespaces/moldau/register",
+		toJSON(object{"name": p.name, "metadata-location": file}), new(any)))
+
+	p.produce(e.next()...)
+	p.awaitRows()
+	p.awaitSnapshot("a snapshot from the built-in catalog", func(s snapshot) bool { return s.ID == before.ID })
+	expect(t, allReaders, p.query(), consumeEvents(p), describeEventRow)
 }
 
 // The Java library is left out, because it would need the large SDK of AWS.
