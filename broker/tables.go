@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -25,7 +26,9 @@ func (b *brokerServer) startTables(context.Context) error {
 		Logger:      s.logger,
 	}
 	if b.tier != nil {
-		o.Store, o.CheckWritable = s.store, b.tier.CheckWritable
+		o.Store = s.store
+		// Health also detects a directory that is no longer mounted. A table must not be created in its place.
+		o.CheckWritable = func() error { return cmp.Or(b.tier.Health(), b.tier.CheckWritable()) }
 	}
 	b.tables = tables.New(o)
 	s.metrics.Attach(func(m *metrics.Sources) { m.Tables = b.tables })

@@ -115,6 +115,35 @@ func TestTableHoldsBackRetentionButNotOffloading(t *testing.T) {
 	})
 }
 
+// The table has 20 records of the first leader epoch, but the log has only 7 of them, as after an unclean election.
+func TestRecordsAtReusedOffsetsAreHeld(t *testing.T) {
+	t.Parallel()
+	n, b := startTableNode(t, memstore.New())
+	n.createTopic("events", 1, map[string]*string{"iceberg.enable": new("true")})
+	n.produce("events", 0, 7)
+	log := n.firstLog("events")
+	_, err := log.Lead(1)
+	checkErr(t, err)
+	progress := tableUpTo(20)
+	progress.LeaderEpochs = map[int32]kafka.LeaderEpoch{0: 0}
+	b.Publish(awaitTable(t, b, "events").ID, progress)
+	if got := log.TableLimit(); got != 7 {
+		t.Errorf("the records from offset %d on are held, want 7", got)
+	}
+}
+
+func TestTablesAreNotWrittenToAnUnmountedStore(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	n, b := startTableNode(t, store)
+	eventually(t, "the store is writable", func() bool { return b.CheckWritable() == nil })
+	checkErr(t, store.Delete(t.Context(), "_moldau/owners/1"))
+	_ = n.broker.tier.CheckOwner(t.Context()) // The broker repeats this check every few seconds.
+	if b.CheckWritable() == nil {
+		t.Error("the store is writable although its owner object is gone")
+	}
+}
+
 func TestTableHoldsBackCompactionOfTheTier(t *testing.T) {
 	t.Parallel()
 	const keys, count = 10_000, 50_000

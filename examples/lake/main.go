@@ -22,7 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const topic = "orders"
+const topic = "shop_orders"
 
 // orderSchema is the JSON Schema of an order. Each property becomes a column of the table.
 const orderSchema = `{

@@ -4,12 +4,12 @@ ATTACH '' AS lake (TYPE iceberg, ENDPOINT 'http://localhost:9080/iceberg', AUTHO
 
 -- The fields of the schema are columns.
 SELECT item, count(*) AS orders, sum(quantity) AS quantity
-FROM lake.moldau.orders
+FROM lake.moldau.shop_orders
 GROUP BY item
 ORDER BY item;
 
 -- The column kafka says which record a row comes from.
 SELECT id, item, placed_at, kafka.partition, kafka.offset
-FROM lake.moldau.orders
+FROM lake.moldau.shop_orders
 ORDER BY placed_at DESC, id DESC
 LIMIT 3;

@@ -58,9 +58,11 @@ func newCursor(p source.Partition, checkpoint table.Checkpoint) *cursor {
 	}
 	c.next = c.from
 	c.skipDeleted(p.Start)
+	// After a leader change, the log may have lost records and have grown to the same offset. Only a fetch shows that.
+	mayHaveDiverged := c.epoch != kafka.NoLeaderEpoch && c.epoch < p.LeaderEpoch
 	// If the table has records of a later leader, this broker has been replaced and does not know it yet. It must not
 	// conclude from its shorter log that records were lost.
-	c.isDone = c.next == p.Stable || c.epoch > p.LeaderEpoch
+	c.isDone = c.next == p.Stable && !mayHaveDiverged || c.epoch > p.LeaderEpoch
 	return c
 }
 
@@ -91,7 +93,10 @@ func (c *cursor) fetch(
 	req.Topics = []kmsg.FetchRequestTopic{{
 		Topic: topic.Name, TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{p},
 	}}
-	req.MinBytes, req.MaxWaitMillis, req.IsolationLevel, req.SessionEpoch = 1, fetchMaxWaitMs, readCommitted, -1
+	req.IsolationLevel, req.SessionEpoch = readCommitted, -1
+	if c.next < c.Stable {
+		req.MinBytes, req.MaxWaitMillis = 1, fetchMaxWaitMs
+	}
 	resp, err := req.RequestWith(ctx, broker)
 	if err != nil {
 		return nil, err

@@ -71,6 +71,7 @@ func (t *task) ingest(ctx context.Context) (more bool, err error) {
 // open loads the table, and creates it if this broker has something to write. The result is nil if there is no table.
 func (t *task) open(ctx context.Context, topic source.Topic) (*table.Table, error) {
 	current, err := t.load(ctx)
+	t.hasSeenTable = t.hasSeenTable || current != nil
 	if len(topic.Led) == 0 {
 		if errors.Is(err, table.ErrNotFound) {
 			err = nil
@@ -79,6 +80,10 @@ func (t *task) open(ctx context.Context, topic source.Topic) (*table.Table, erro
 	}
 	if err := t.Broker.CheckWritable(); err != nil {
 		return nil, fmt.Errorf("cannot write to the store: %w", err)
+	}
+	if errors.Is(err, table.ErrNotFound) && t.hasSeenTable {
+		return nil, fmt.Errorf("the table at %s has disappeared: bring it back, or set iceberg.enable to false and "+
+			"then to true to build a new one from the records that the topic still has", t.dir.URL)
 	}
 	mode := string(topic.Config.Mode)
 	if errors.Is(err, table.ErrNotFound) {
@@ -91,6 +96,7 @@ func (t *task) open(ctx context.Context, topic source.Topic) (*table.Table, erro
 			return nil, fmt.Errorf("create the table: %w", err)
 		}
 		current, err = t.load(ctx)
+		t.hasSeenTable = current != nil
 	}
 	if err == nil && current.Properties[modeProperty] != mode {
 		err = fmt.Errorf("iceberg.mode is %s, but the table was created with %q: set iceberg.enable=false, then "+
@@ -106,12 +112,12 @@ var errOvertaken = errors.New("another broker has committed the same records")
 // round copies a bounded number of records to the table, in one commit.
 type round struct {
 	*task
-	topic   source.Topic
-	worker  *worker
-	meter   *meter
-	cursors []*cursor
-	rows    *rowWriter
-	upserts upserts
+	topic          source.Topic
+	worker         *worker
+	meter          *meter
+	cursors        []*cursor
+	rows           *rowWriter
+	upserts        upserts
 	began          time.Time
 	records, bytes int64
 	// partitionErr is the first error that has stopped a single partition.

@@ -150,6 +150,36 @@ func TestTableContinuesWhereTruncatedLogDiverges(t *testing.T) {
 	f.expectRows(testRow{"value": "a"}, testRow{"value": "lost"}, testRow{"value": "new"}, testRow{"value": "newer"})
 }
 
+func TestDivergenceIsFoundAlthoughOffsetsAreEqual(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.produceValues("a", "lost")
+	f.mustIngest()
+	f.logs[0].batches, f.logs[0].end, f.leaderEpoch = f.logs[0].batches[:1], 1, 1
+	f.produceValues("new")
+	f.mustIngest()
+	f.expectRows(testRow{"value": "a"}, testRow{"value": "lost"}, testRow{"value": "new"})
+	if got := f.progress.LeaderEpochs[0]; got != 1 {
+		t.Errorf("the broker was told the leader epoch %d, want 1", got)
+	}
+}
+
+func TestVanishedTableIsNotReplaced(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	f.produceValues("a")
+	task := f.newTask()
+	must(task.ingest(t.Context()))
+	for _, key := range f.keys("") {
+		must(0, f.store.Delete(t.Context(), key))
+	}
+	_, err := task.ingest(t.Context())
+	task.report(activity{result: &task.ingestErr}, err)
+	if err == nil || !strings.Contains(err.Error(), "disappeared") || len(f.keys("")) > 0 || f.progress.Offsets[0] > 0 {
+		t.Errorf("got the error %v, the files %q and the offsets %v", err, f.keys(""), f.progress.Offsets)
+	}
+	f.mustIngest() // Enabling the table again starts a new task.
+	f.expectRows(testRow{"value": "a"})
+}
+
 func TestReplacedLeaderDoesNotRewindTable(t *testing.T) {
 	f := newFixture(t, config.TableAppend, 1)
 	f.produceValues("a")

@@ -51,7 +51,8 @@ var (
 	errNoKey           = errors.New("the record has no key, which iceberg.mode=upsert and debezium need")
 )
 
-// builtinFields returns the fields that every row begins with. They therefore take precedence over the value's fields.
+// builtinFields returns the fields that every row has. They come first, so a field of the value with the same name
+// gets a suffix.
 func builtinFields(mode config.TableMode) []row.Field {
 	fields := []row.Field{{Name: kafkaColumn, Type: kafkaType}}
 	if mode != config.TableAppend {

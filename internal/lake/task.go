@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,8 +21,12 @@ import (
 	"moldau.dev/moldau/internal/lake/table"
 )
 
-// maxCommitAttempts limits the attempts to commit one change while other brokers keep committing first.
-const maxCommitAttempts = 30
+const (
+	// maxCommitAttempts limits the attempts to commit one change while other brokers keep committing first.
+	maxCommitAttempts = 30
+	// failureLogInterval is the time between two log lines about a table that keeps failing.
+	failureLogInterval = time.Minute
+)
 
 var (
 	conflictDelay = backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}
@@ -40,8 +45,10 @@ type task struct {
 	// table is the result of the latest load, or nil.
 	table atomic.Pointer[table.Table]
 
-	// Only the goroutine that ingests records uses these two fields.
+	// Only the goroutine that ingests records uses these three fields.
 
+	// hasSeenTable is true if the table has existed since the task was started.
+	hasSeenTable bool
 	// upsertSize is the memory in bytes for the records of the next round of upserts.
 	upsertSize int
 	// commitsFail is true if the latest attempt to commit records has failed.
@@ -52,6 +59,9 @@ type task struct {
 	completeAt time.Time
 	// ingestErr and maintainErr are the results of the latest rounds.
 	ingestErr, maintainErr error
+	// failureLoggedAt and warnings prevent repeated log lines.
+	failureLoggedAt time.Time
+	warnings        []string
 }
 
 func (w *Writer) newTask(topic source.Topic) *task {
@@ -89,7 +99,7 @@ type activity struct {
 	// round does a bounded amount of work, and reports whether more is waiting.
 	round    func(context.Context) (more bool, err error)
 	interval func(source.Topic) time.Duration
-	// result is the field of the task that holds the error of the latest round.
+	// result points to the task's field for the latest error of this work.
 	result *error
 }
 
@@ -153,7 +163,8 @@ func (t *task) report(a activity, err error) {
 	switch previous := *a.result; {
 	case err != nil:
 		t.counters.Failures++
-		if previous == nil || previous.Error() != err.Error() {
+		if previous == nil || time.Since(t.failureLoggedAt) >= failureLogInterval {
+			t.failureLoggedAt = time.Now()
 			t.logger.Warn("The work on an Iceberg table has failed and will be retried", "work", a.name, "error", err)
 		}
 	case previous != nil:
@@ -162,18 +173,32 @@ func (t *task) report(a activity, err error) {
 	*a.result = err
 	progress := source.Progress{CompleteAt: t.completeAt, Err: t.ingestErr, Counters: t.counters}
 	if current := t.table.Load(); current != nil {
-		progress.Table, progress.Offsets = describe(current), current.Checkpoint.Offsets
-		if topic, ok := t.topic(); ok && current.Current() != nil {
-			_, progress.Warnings = columns.ResolveSpec(topic.Config.PartitionBy, current.Schema(), nil, 0)
-			if warning := current.ExpiryWarning(topic.Config.SnapshotRetention); warning != "" {
-				progress.Warnings = append(progress.Warnings, warning)
+		progress.Table, progress.Warnings = describe(current), t.warningsAbout(current)
+		progress.Offsets, progress.LeaderEpochs = current.Checkpoint.Offsets, current.Checkpoint.LeaderEpochs
+		for _, warning := range progress.Warnings {
+			if !slices.Contains(t.warnings, warning) {
+				t.logger.Warn("An Iceberg table does not follow its settings", "reason", warning)
 			}
 		}
+		t.warnings = slices.Clone(progress.Warnings)
 	}
 	if t.maintainErr != nil {
 		progress.Warnings = append(progress.Warnings, "Maintenance is incomplete: "+t.maintainErr.Error())
 	}
 	t.Broker.Publish(t.topicID, progress)
+}
+
+// warningsAbout describes the settings that have no effect on a table. A table without rows has no columns to check.
+func (t *task) warningsAbout(current *table.Table) []string {
+	topic, ok := t.topic()
+	if !ok || current.Current() == nil {
+		return nil
+	}
+	_, warnings := columns.ResolveSpec(topic.Config.PartitionBy, current.Schema(), nil, 0)
+	if warning := current.ExpiryWarning(topic.Config.SnapshotRetention); warning != "" {
+		warnings = append(warnings, warning)
+	}
+	return warnings
 }
 
 func describe(t *table.Table) storetag.Table {
@@ -207,8 +232,8 @@ func (t *task) load(ctx context.Context) (*table.Table, error) {
 	return current, nil
 }
 
-// update changes the table until it needs no further change, and returns that version. It calls propose with each
-// version that it loads. propose returns nil if that version is the desired one.
+// update loads the table and commits the change that propose returns, until propose returns nil. It returns the last
+// version that it has loaded.
 func (t *task) update(
 	ctx context.Context, propose func(*table.Table) (*table.Change, error),
 ) (*table.Table, error) {

@@ -39,7 +39,7 @@ func (m *Manager) Status(name string) (Status, bool) {
 		if !ok {
 			continue
 		}
-		end := p.Offsets[index]
+		end := tableEnd(&p, index, r)
 		lag := int64(max(led.Stable-max(end, led.Start), 0))
 		s.LedPartitions, s.LagRecords = s.LedPartitions+1, s.LagRecords+lag
 		s.Partitions = append(s.Partitions, storetag.TablePartition{

@@ -208,6 +208,17 @@ func (m *Manager) Publish(topicID kafka.UUID, p source.Progress) {
 	}
 	t.progress = p
 	for index, r := range m.replicas(topic) {
-		r.Log().SetTableEnd(p.Offsets[index])
+		r.Log().SetTableEnd(tableEnd(&p, index, r))
 	}
+}
+
+// tableEnd returns the first offset of a replica that is not in the table. After an unclean election or a restore, that
+// is below the table's own offset, because the replica has other records from the end of the table's leader epoch on.
+func tableEnd(p *source.Progress, index int32, r *replica.Replica) kafka.Offset {
+	if epoch, ok := p.LeaderEpochs[index]; ok {
+		if found, end := r.Log().EndOffsetForEpoch(epoch); found != kafka.NoLeaderEpoch {
+			return min(end, p.Offsets[index])
+		}
+	}
+	return p.Offsets[index]
 }

@@ -36,7 +36,8 @@ func (t *commandGroup) newTablesList() *cobra.Command {
 
 LAG counts the offsets that are not yet in the table, and LAG-TIME is the time since the
 table last had all records. ERROR-ROWS counts the records that could not be decoded, and
-were stored as raw bytes.
+were stored as raw bytes. In a table of upserts, ROWS includes replaced and deleted rows
+until maintenance removes them, and is marked with <= until then.
 
 STATE is ok, pending until the table is created, failing if a broker cannot write to the
 table, or 'holds retention' if expired records are kept because the table lacks them.`,
@@ -55,7 +56,7 @@ table, or 'holds retention' if expired records are kept because the table lacks 
 
 func (s *session) writeTables(tables []admin.Table) error {
 	if len(tables) == 0 {
-		s.env.Notef("No topic has an Iceberg table. To enable one, start the nodes with --store URL and run " +
+		s.env.Notef("No topic that you may describe has an Iceberg table. To enable one, run " +
 			"'moldau topics alter TOPIC -c iceberg.enable=true'.")
 		return nil
 	}
@@ -63,7 +64,7 @@ func (s *session) writeTables(tables []admin.Table) error {
 		"~TOPIC", "MODE", ">ROWS", ">SIZE", ">FILES", ">ERROR-ROWS", ">LAG", ">LAG-TIME", "STATE")
 	var notes []string
 	for _, t := range tables {
-		list.Row(t.Topic, t.Mode, t.Rows, human.Bytes(t.SizeBytes), t.DataFiles+t.DeleteFiles, t.ErrorRows,
+		list.Row(t.Topic, t.Mode, rowCount(&t), human.Bytes(t.SizeBytes), t.DataFiles+t.DeleteFiles, t.ErrorRows,
 			t.LagRecords, wholeSeconds(t.LagMs), s.tableState(t.State))
 		if len(notes) == maxStoreErrors {
 			continue
@@ -77,6 +78,14 @@ func (s *session) writeTables(tables []admin.Table) error {
 	}
 	defer s.writeNotes(notes)
 	return list.Write()
+}
+
+// rowCount formats the number of rows. It is only an upper bound while the table has delete files.
+func rowCount(t *admin.Table) string {
+	if t.DeleteFiles > 0 {
+		return fmt.Sprint("<=", t.Rows)
+	}
+	return fmt.Sprint(t.Rows)
 }
 
 // wholeSeconds formats a number of milliseconds as a duration without fractions of a second.
@@ -178,7 +187,7 @@ func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
 	if t.MetadataLocation == "" {
 		return facts
 	}
-	facts.Add("Rows", t.Rows)
+	facts.Add("Rows", rowCount(t))
 	facts.Add("Error rows", t.ErrorRows)
 	if t.LastRowError != "" {
 		facts.Add("Last row error", printable(t.LastRowError))

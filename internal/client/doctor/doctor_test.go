@@ -340,6 +340,9 @@ func storeScenarios() []scenario {
 			"a failing table", withTable(storetag.TableLag{}, admin.TableError{Broker: 2, Error: "denied"}),
 			"tables warning", "orders on broker 2: denied",
 		},
+		{"a table with a warning", func(f *Facts) {
+			f.Tables.Value = []admin.Table{{Topic: "orders", Warnings: []string{"no such column"}}}
+		}, "tables warning", "orders: no such column"},
 		{"Apache Kafka has no tables", func(f *Facts) { f.Tables.Err = storetag.ErrUnsupported }, "", ""},
 		{"Apache Kafka without a tier", func(f *Facts) { f.Store.Err = storetag.ErrUnsupported }, "", ""},
 		{"Apache Kafka with a tier", func(f *Facts) {

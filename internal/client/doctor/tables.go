@@ -17,8 +17,11 @@ func checkTables(e *examination) {
 	if err := e.Tables.Err; err != nil && !errors.Is(err, storetag.ErrUnsupported) {
 		e.omitAll(explain(err, "DESCRIBE permission on the topics"))
 	}
-	var failing, behind []string
+	var failing, behind, warnings []string
 	for _, t := range e.Tables.Value {
+		for _, warning := range t.Warnings {
+			warnings = append(warnings, t.Topic+": "+warning)
+		}
 		switch lag := time.Duration(t.LagMs) * time.Millisecond; {
 		case len(t.Errors) > 0:
 			first := t.Errors[0]
@@ -37,6 +40,16 @@ func checkTables(e *examination) {
 			Risk:     risk,
 			Affected: failing,
 			Hint:     "Remove the cause that the errors name. The brokers then catch up by themselves.",
+			Command:  "moldau tables list",
+		})
+	}
+	if len(warnings) > 0 {
+		e.report(Finding{
+			Severity: Warning,
+			Summary:  "Iceberg tables have " + human.Count(len(warnings), "warning"),
+			Risk:     "The tables get all records, but queries may become slow.",
+			Affected: warnings,
+			Hint:     "Remove the cause that each warning names.",
 			Command:  "moldau tables list",
 		})
 	}

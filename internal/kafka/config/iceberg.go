@@ -170,7 +170,7 @@ func checkTable(broker, v values, existing map[string]string) error {
 	was := topicValues(broker, existing)
 	if mode := was.text("iceberg.mode"); was.bool("iceberg.enable") && mode != v.text("iceberg.mode") {
 		return messageError("iceberg.mode cannot change, because the topic has a table in the mode %s. "+
-			"To use another mode, create a new topic.", mode)
+			"To rebuild the table, set iceberg.enable=false, delete the table, and enable it with the new mode.", mode)
 	}
 	return nil
 }

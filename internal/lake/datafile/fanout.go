@@ -26,8 +26,8 @@ const (
 
 // FanOut writes rows to the files of their table partitions, with bounded memory for any number of partitions.
 //
-// The first partitions that receive a chunk of rows each get an open file. The rows of all others wait in memory. When
-// these reach maxPendingSize, all files are completed, and the FanOut starts again. The caller must end it with
+// Only a limited number of partitions have an open file. The rows of the other partitions are buffered. When these
+// rows reach maxPendingSize, all files are completed, and the FanOut starts again. The caller must end it with
 // Flush or Abort.
 type FanOut struct {
 	ctx    context.Context //nolint:containedctx // Uploads continue between the calls.

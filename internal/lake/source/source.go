@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/objstore"
 )
 
-// KeyPrefix begins the keys of all tables in the object store. No key of a segment begins with it, because a topic's
-// name is followed by a hyphen there.
+// KeyPrefix begins the keys of all tables in the object store. The keys of segments cannot collide with it, because
+// they begin with TOPIC-PARTITION.
 const KeyPrefix = "iceberg/"
 
 // Broker is a broker that has an object store. Its methods are safe for concurrent use, and none of them blocks.
@@ -60,6 +60,8 @@ type Progress struct {
 	Table storetag.Table
 	// Offsets maps a partition to its first offset that is not yet in the table. A missing partition is at offset 0.
 	Offsets map[int32]kafka.Offset
+	// LeaderEpochs maps a partition to the leader epoch of its last record in the table, if that is known.
+	LeaderEpochs map[int32]kafka.LeaderEpoch
 	// CompleteAt is the last time at which the table is known to have had all stable records of the partitions that
 	// this broker leads. Until that happens, it is the time at which the writer began to work on the table.
 	CompleteAt time.Time

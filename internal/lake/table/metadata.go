@@ -202,7 +202,7 @@ func (m *Metadata) ExpiryWarning(retention time.Duration) string {
 	cutoff := time.Now().Add(-retention)
 	if updated := time.UnixMilli(m.LastUpdatedMs); time.Until(updated) > maxClockSkew {
 		return fmt.Sprintf("The time of the last commit, %s, is in the future, so snapshots expire late. Check the "+
-			"clocks of the brokers.", updated.UTC().Format(time.RFC3339))
+			"clocks of the brokers.", updated.UTC().Format(time.DateTime+" UTC"))
 	}
 	if kept, _ := m.expiry(cutoff); kept != nil && kept.TimestampMs > cutoff.UnixMilli() {
 		return fmt.Sprintf("Snapshots expire early, because their metadata has reached %d MiB. Raise "+

@@ -69,7 +69,12 @@ func (c *catalog) check(r *http.Request) error {
 		return service.Errorf(http.StatusBadRequest,
 			"This cluster uses an external catalog: 'moldau tables describe TOPIC' shows how to attach it")
 	case namespace != "" && namespace != config.TableNamespace:
-		return &notFoundError{"NoSuchNamespaceException", "The only namespace is " + config.TableNamespace}
+		kind := "NoSuchNamespaceException"
+		if r.PathValue("name") != "" {
+			// Java first looks for moldau.TOPIC.snapshots as a table. Only this error makes it try the metadata table.
+			kind = "NoSuchTableException"
+		}
+		return &notFoundError{kind, "The only namespace is " + config.TableNamespace}
 	}
 	return nil
 }

@@ -220,7 +220,7 @@ func TestRoutes(t *testing.T) {
 
 		{"GET /namespaces/other", 404, "NoSuchNamespaceException"},
 		{"GET /namespaces/other/tables", 404, "NoSuchNamespaceException"},
-		{"GET /namespaces/other/tables/orders", 404, "NoSuchNamespaceException"},
+		{"GET /namespaces/other/tables/orders", 404, "NoSuchTableException"},
 		{"GET /namespaces/moldau/tables/missing", 404, "NoSuchTableException"},
 		{"GET /namespaces/moldau/tables/plain", 404, "NoSuchTableException"},
 		{"HEAD /namespaces/moldau/tables/missing", 404, ""},

@@ -498,8 +498,14 @@ func TestPartitionPruningKeepsMatchingRows(t *testing.T) {
 	}
 	s.check(nil)
 	for _, f := range []filter{
-		{"id", "=", -11}, {"id", "=", math.MaxInt64}, {"id", "<=", -10}, {"name", "=", "水🌊水"}, {"name", "=", "a/b=c"},
-		{"country", "=", "cz"}, {"country", "=", ""}, {"due", "=", "1969-12-31"},
+		{"id", "=", -11},
+		{"id", "=", math.MaxInt64},
+		{"id", "<=", -10},
+		{"name", "=", "水🌊水"},
+		{"name", "=", "a/b=c"},
+		{"country", "=", "cz"},
+		{"country", "=", ""},
+		{"due", "=", "1969-12-31"},
 		{"created", ">=", "2024-02-29T12:59:59.999999+00:00"},
 		{"kafka.timestamp", ">=", "2023-11-14T23:59:59.999000+00:00"},
 	} {

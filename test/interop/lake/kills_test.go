@@ -190,8 +190,10 @@ func consumeEvents(p *topic) (facts []string) {
 func plantOrphan(p *topic) {
 	p.t.Helper()
 	p.awaitSnapshot("the first commit", func(snapshot) bool { return len(p.dataFiles()) > 0 })
-	name := "0-schema0-" + strings.Repeat("A", 26) + ".parquet"
-	must(p.t, os.WriteFile(filepath.Join(filepath.Dir(p.dataFiles()[0]), name), []byte("orphan"), 0o600))
+	dir, existing := filepath.Split(p.dataFiles()[0])
+	tag, _, _ := strings.Cut(existing, "-")
+	name := tag + "-0-schema0-" + strings.Repeat("A", 26) + ".parquet"
+	must(p.t, os.WriteFile(filepath.Join(dir, name), []byte("orphan"), 0o600))
 }
 
 // Every broker leads partitions and commits their rows, and one of them also maintains the table.

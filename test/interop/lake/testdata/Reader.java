@@ -51,7 +51,9 @@ public class Reader {
     try (var catalog = new RESTCatalog()) {
       catalog.setConf(new Configuration(false));
       catalog.initialize("lake", Map.of("uri", query.get("catalog").asText()));
-      var scan = IcebergGenerics.read(catalog.loadTable(TableIdentifier.of("moldau", query.get("table").asText())));
+      var name = query.get("table").asText();
+      catalog.loadTable(TableIdentifier.of("moldau", name, "snapshots")); // Spark finds metadata tables in this way.
+      var scan = IcebergGenerics.read(catalog.loadTable(TableIdentifier.of("moldau", name)));
       if (query.has("snapshot")) {
         scan = scan.useSnapshot(query.get("snapshot").asLong());
       }

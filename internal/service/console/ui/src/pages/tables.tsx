@@ -10,6 +10,7 @@ interface Summary {
   state: string;
   rows: Long;
   errorRows: Long;
+  deleteFiles: Long;
   sizeBytes: Long;
   lagRecords: Long;
   lagMs: Long;
@@ -35,6 +36,9 @@ const state = (t: Summary) => (
   <Badge tone={t.state === "ok" ? "good" : t.state === "failing" ? "bad" : "warn"}>{t.state}</Badge>
 );
 
+// The count includes replaced and deleted rows while the table has delete files.
+const rowCount = (t: Summary) => (Number(t.deleteFiles) ? "≤ " : "") + number(t.rows);
+
 const lag = (t: Summary) => (Number(t.lagRecords) ? `${count(t.lagRecords, "record")}, ${duration(t.lagMs)}` : 0);
 
 export function Tables() {
@@ -50,7 +54,7 @@ export function Tables() {
             empty={howToEnable}
             columns={[
               ["Topic", (t) => <a href={href(["topics", t.topic, "table"])}>{t.topic}</a>],
-              [">Rows", (t) => number(t.rows)],
+              [">Rows", (t) => rowCount(t)],
               [">Error rows", (t) => number(t.errorRows)],
               [">Size", (t) => bytes(t.sizeBytes)],
               [">Lag", lag],
@@ -79,7 +83,7 @@ export function TopicTable({ topic }: { topic: string }) {
               of={{
                 State: state(t),
                 Lag: lag(t),
-                Rows: number(t.rows),
+                Rows: rowCount(t),
                 "Error rows": number(t.errorRows),
                 Size: bytes(t.sizeBytes),
                 Mode: t.mode,
