@@ -79,8 +79,8 @@ func (m *maintainer) mergeFiles(ctx context.Context, meter *meter, retention tim
 	return more, nil
 }
 
-// runMerge commits the result of one kind of merge, and reports whether it has left work for the next one. It merges the
-// manifests even if step fails, because every commit and every query would otherwise become slower and slower.
+// runMerge commits the result of one kind of merge, and reports whether it has left work for the next one. It merges
+// the manifests even if step fails, because every commit and every query would otherwise become slower and slower.
 func (m *maintainer) runMerge(
 	ctx context.Context, meter *meter, retention time.Duration, step func(*merge) error,
 ) (more bool, err error) {

@@ -58,14 +58,14 @@ func (u *upserts) add(in *input) {
 	u.records = append(u.records, stored)
 }
 
-// errTooManyUpserts indicates that a round was given up, because its upserts need too much time or too many files.
+// errTooManyUpserts indicates that a round was abandoned, because its upserts need too much time or too many files.
 var errTooManyUpserts = errors.New("the round has too many upserts")
 
 // writeUpserts writes the rows of the buffered records that are not tombstones, and the deletes of all their keys.
 //
-// It cannot stop early and keep its work, because it no longer has the records that later ones have replaced. Instead it
-// measures which share of a round's time and files the records need, and sets the buffer size of the next round from
-// that. It gives up if they need more than twice the limits.
+// It cannot stop early and keep its work, because it no longer has the records that later ones have replaced. Instead
+// it measures which share of a round's time and files the records need, and sets the buffer size of the next round from
+// that. It fails if they need more than twice the limits.
 func (r *round) writeUpserts(ctx context.Context) error {
 	began, written := time.Now(), 0
 	for i := range r.upserts.records {

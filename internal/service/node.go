@@ -29,7 +29,7 @@ type Node struct {
 	// Relay passes a message to Host.HandleRelayed on another broker, and returns the response. It uses the
 	// inter-broker listener, so it needs no HTTP port and is as secure as other requests between brokers.
 	Relay func(ctx context.Context, to int32, message []byte) ([]byte, error)
-	// Tables gives access to the topics that have Iceberg tables. It is nil if the broker has no object store.
+	// Tables describes the topics that have Iceberg tables. It is nil if the broker has no object store.
 	Tables source.Broker
 }
 

@@ -171,8 +171,8 @@ func (m *Metadata) history() (all []*Snapshot) {
 	return all
 }
 
-// expiry returns the oldest snapshot to keep, and the IDs of its ancestors that no branch or tag names. That snapshot is
-// the one that was current at cutoff, or a newer one that fills maxHistorySize. It is nil if there is neither.
+// expiry returns the oldest snapshot to keep, and the IDs of its ancestors that no branch or tag names. That snapshot
+// is the one that was current at cutoff, or a newer one that fills maxHistorySize. It is nil if there is neither.
 func (m *Metadata) expiry(cutoff time.Time) (oldestKept *Snapshot, expired []int64) {
 	named := map[int64]bool{}
 	for _, r := range m.Refs {

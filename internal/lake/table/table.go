@@ -126,8 +126,8 @@ func (d Directory) write(ctx context.Context, name string, data []byte) error {
 	return d.Store.Create(ctx, d.prefix+name, bytes.NewReader(data), int64(len(data)))
 }
 
-// draftName matches the names of the files that a Draft writes. The groups are the table's tag, the base, and the schema
-// ID. Only a Parquet file has a schema ID.
+// draftName matches the names of the files that a Draft writes. The groups are the table's tag, the base, and the
+// schema ID. Only a Parquet file has a schema ID.
 var draftName = regexp.MustCompile(`^(?:data|metadata)/(\w{8})-(\d+)-(?:schema(\d+)|manifest|list)-[A-Z2-7]{26}\.\w+$`)
 
 // parseName returns the base and the schema ID from the URL of a file. It returns false unless Moldau has written the

@@ -24,8 +24,8 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// patience limits each wait for the cluster.
-const patience = 3 * time.Minute
+// waitTimeout limits each wait for the cluster.
+const waitTimeout = 3 * time.Minute
 
 // cluster consists of nodes that are brokers and controllers, and that share a store.
 type cluster struct {
@@ -67,7 +67,9 @@ func startClusterWith(t *testing.T, size int, environ []string, overrides ...str
 	}
 	for i := range size {
 		c.options = append(c.options, moldau.Options{
-			Binary: binary, Dir: t.TempDir(), Environ: append([]string{"CLUSTER_ID=MoldauTestCluster00001"}, environ...),
+			Binary:  binary,
+			Dir:     t.TempDir(),
+			Environ: append([]string{"CLUSTER_ID=MoldauTestCluster00001"}, environ...),
 			Overrides: append([]string{
 				fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + strings.Join(voters, ","),
 				"listeners=PLAINTEXT://" + brokers[i] + ",CONTROLLER://" + controllers[i],
@@ -98,7 +100,7 @@ func (c *cluster) launch(i int) {
 
 func (c *cluster) awaitReady(i int) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	must(c.t, c.nodes[i].Await(ctx))
 }
@@ -117,7 +119,7 @@ func (c *cluster) stop() {
 
 // newClient returns a client that leaves the choice of partitions to the caller. The caller must close it.
 func (c *cluster) newClient(options ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.brokers...), kgo.RetryTimeout(patience),
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.brokers...), kgo.RetryTimeout(waitTimeout),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
 		kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))...)
@@ -137,7 +139,7 @@ func (c *cluster) eventually(goal string, try func() error) {
 		if err == nil {
 			return
 		}
-		if time.Since(began) > patience {
+		if time.Since(began) > waitTimeout {
 			c.t.Fatalf("timed out waiting for %s: %v", goal, err)
 		}
 	}
@@ -145,7 +147,7 @@ func (c *cluster) eventually(goal string, try func() error) {
 
 // call sends an HTTP request, and decodes the JSON response into out.
 func (c *cluster) call(method, url, body string, out any) error {
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
@@ -215,7 +217,7 @@ func (p *topic) produce(records ...*kgo.Record) {
 	p.t.Helper()
 	client := p.newClient(kgo.ManualFlushing(), kgo.DefaultProduceTopic(p.name))
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(p.t.Context(), waitTimeout)
 	defer cancel()
 	promise := kgo.AbortingFirstErrPromise(client)
 	for _, r := range records {

@@ -99,7 +99,9 @@ func describeEvent(r *kgo.Record) string {
 
 func describeEventRow(row object) []string {
 	k, _ := row["kafka"].(object)
-	return []string{fmt.Sprintln(k["partition"], k["offset"], row["id"], row["note"], k["raw_value"], k["error"] != nil)}
+	return []string{
+		fmt.Sprintln(k["partition"], k["offset"], row["id"], row["note"], k["raw_value"], k["error"] != nil),
+	}
 }
 
 // transactor writes transactions. After an error it starts a new client, which ends any open transaction.
@@ -113,7 +115,7 @@ func (w *transactor) write(records []*kgo.Record, commit kgo.TransactionEndTry) 
 	if w.client == nil {
 		w.client = w.newClient(kgo.TransactionalID("events"))
 	}
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
 	defer cancel()
 	err := w.client.BeginTransaction()
 	if err == nil {
@@ -157,7 +159,7 @@ func startLoad(e *events, w *transactor) (stop func()) {
 	// Errors do not matter, because the consumer decides which records the table must have.
 	repeat(func(round int) { _ = w.write(slices.Concat(e.next(), e.next()), round%3 != 0) })
 	repeat(func(int) {
-		ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+		ctx, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
 		defer cancel()
 		w.cluster.client.ProduceSync(ctx, e.next()...)
 	})
@@ -172,7 +174,7 @@ func consumeEvents(p *topic) (facts []string) {
 	p.t.Helper()
 	client := p.newClient(kgo.ConsumeTopics(p.name), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(p.t.Context(), waitTimeout)
 	defer cancel()
 	for complete := 0; complete < len(p.ends); {
 		fetches := client.PollFetches(ctx)
