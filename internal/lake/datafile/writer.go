@@ -7,7 +7,9 @@ import (
 	"io"
 
 	"github.com/apache/iceberg-go"
+	"github.com/klauspost/compress/s2"
 	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/compress/snappy"
 	"github.com/parquet-go/parquet-go/format"
 
 	"moldau.dev/moldau/internal/base/version"
@@ -34,6 +36,11 @@ const (
 // compress. A reader holds a page and a dictionary of each column, so only the row group limits its memory. Tests lower
 // the value.
 var maxGroupData = 64 << 20
+
+// fastSnappy is Snappy with the usual effort. The library's encoder takes twice the time for slightly smaller pages.
+type fastSnappy struct{ snappy.Codec }
+
+func (*fastSnappy) Encode(dst, src []byte) ([]byte, error) { return s2.EncodeSnappy(dst, src), nil }
 
 // Target describes the files that a Writer creates.
 type Target struct {
@@ -147,7 +154,7 @@ func (w *Writer) beginFile() error {
 	}
 	pageSize := min(max(pageMemory/len(layout.leaves), 2<<10), 128<<10)
 	options := []parquet.WriterOption{
-		layout.parquet, parquet.Compression(&parquet.Snappy), parquet.DataPageVersion(1),
+		layout.parquet, parquet.Compression(new(fastSnappy)), parquet.DataPageVersion(1),
 		parquet.DataPageStatistics(false), parquet.PageBufferSize(pageSize),
 		parquet.DictionaryMaxBytes(int64(pageSize)), parquet.CreatedBy("moldau", version.Number, "lake"),
 	}
