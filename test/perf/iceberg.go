@@ -41,7 +41,7 @@ const (
 type tableOptions struct {
 	selected                 []string
 	convertSize, backlogSize human.Size
-	baseline, window, active time.Duration
+	baseline, active         time.Duration
 	count                    int
 }
 
@@ -62,10 +62,8 @@ func (o *tableOptions) addFlags(flags *flag.FlagSet) {
 	flags.Var(&o.convertSize, "tables-convert-size", "`size` of the keys and values whose conversion rate is measured")
 	flags.Var(&o.backlogSize, "tables-backlog-size",
 		"`size` of the keys and values that are converted while the produce latency is measured"+labels)
-	flags.DurationVar(&o.baseline, "tables-baseline", 30*time.Second,
-		"how long to measure the produce latency before the backlog is converted")
-	flags.DurationVar(&o.window, "tables-window", time.Minute,
-		"how long to measure the produce latency during the conversion, unless the conversion ends earlier"+labels)
+	flags.DurationVar(&o.baseline, "tables-baseline", time.Minute,
+		"how long to warm up, and then to measure the produce latency, before the backlog is converted")
 	flags.IntVar(&o.count, "tables-count", 100, "number of active tables"+labels)
 	flags.DurationVar(&o.active, "tables-duration", 70*time.Second, "how long to produce to the active tables")
 }
@@ -127,8 +125,7 @@ func (s *suite) measureConversion(ctx context.Context, record func(string, float
 	})
 }
 
-// measureBacklog measures the p99 latency of a producer before and while the backlog of another topic is converted. The
-// second measurement ends with the conversion or with the window, whichever comes first.
+// measureBacklog measures the p99 latency of a producer before and while the backlog of another topic is converted.
 func (s *suite) measureBacklog(ctx context.Context, record func(string, float64)) error {
 	o := &s.options.tables
 	return s.withTableNode(ctx, nil, func(n *tableNode) error {
@@ -141,7 +138,8 @@ func (s *suite) measureBacklog(ctx context.Context, record func(string, float64)
 			return err
 		}
 		defer cluster.Close()
-		before, err := produceSteadily(ctx, cluster, loadgen.Window{Warmup: 2 * time.Second, Duration: o.baseline})
+		// Writing the backlog raises the latency for a while, which would flatter the ratio.
+		before, err := produceSteadily(ctx, cluster, loadgen.Window{Warmup: o.baseline, Duration: o.baseline})
 		if err != nil {
 			return err
 		}
@@ -152,28 +150,16 @@ func (s *suite) measureBacklog(ctx context.Context, record func(string, float64)
 		var watcher errgroup.Group
 		watcher.Go(func() error {
 			defer stop()
-			if err := n.awaitRecords(converting, backlogTopic, records); converting.Err() == nil {
-				return err
-			}
-			return nil
+			return n.awaitRecords(ctx, backlogTopic, records)
 		})
-		during, err := produceSteadily(converting, cluster, loadgen.Window{Duration: o.window})
-		stop()
+		during, err := produceSteadily(converting, cluster, loadgen.Window{Duration: conversionTimeout})
 		if err := errors.Join(err, watcher.Wait(), ctx.Err()); err != nil {
 			return err
-		}
-		offsets, err := n.tableOffsets(ctx, backlogTopic)
-		if err != nil {
-			return err
-		}
-		if offsets.total() == 0 {
-			return fmt.Errorf("no record reached the table within %v: raise -tables-window\n%s", o.window, n.logTail())
 		}
 		record("backlog-p99", during.Latency.P99/before.Latency.P99)
 		record("backlog-p99-before", before.Latency.P99)
 		record("backlog-p99-during", during.Latency.P99)
 		record("backlog-seconds", during.Seconds)
-		record("backlog-converted-percent", 100*float64(offsets.total())/float64(records))
 		return nil
 	})
 }

@@ -127,8 +127,8 @@ func parse(args []string) (options, error) {
 	if o.rounds < 1 || o.kafkaSlowRounds < 0 {
 		return o, errors.New("-rounds must be at least 1, and -kafka-slow-rounds must not be negative")
 	}
-	if o.tables.count < 1 || o.tables.active <= 0 || o.tables.baseline <= 0 || o.tables.window <= 0 {
-		return o, errors.New("-tables-count, -tables-duration, -tables-baseline and -tables-window must be positive")
+	if o.tables.count < 1 || o.tables.active <= 0 || o.tables.baseline <= 0 {
+		return o, errors.New("-tables-count, -tables-duration and -tables-baseline must be positive")
 	}
 	var err error
 	o.moldau, err = filepath.Abs(o.moldau)

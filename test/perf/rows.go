@@ -191,7 +191,7 @@ var targetRows = []row{
 	},
 	{
 		groupTables, "tables-backlog-p99",
-		"Iceberg tables: produce p99 in the first 60 s of converting a 10 GB backlog, relative to before", "times",
+		"Iceberg tables: produce p99 while a 10 GB backlog is converted, relative to before", "times",
 		target{atMost: 1.5},
 	},
 	{
