@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/pause"
 )
 
@@ -31,7 +32,7 @@ type budget struct {
 
 // charge accounts for CPU time that was just used, and returns how long the caller must wait.
 func (b *budget) charge(now time.Time, used time.Duration) time.Duration {
-	cost := used * 100 / time.Duration(b.percent()*runtime.GOMAXPROCS(0))
+	cost := used * 100 / time.Duration(b.percent()*cpus.Available())
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if earliest := now.Add(-used - maxCredit); b.paidUntil.Before(earliest) {

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -299,6 +300,7 @@ func TestRejectedCommitsDoNotFillStore(t *testing.T) {
 }
 
 func TestBudgetLimitsShareOfCPUs(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cpus.Available() + 2)) // 'moldau start' does this too.
 	b := budget{percent: func() int { return 1 }}
 	start := time.Now()
 	now := start
@@ -306,7 +308,7 @@ func TestBudgetLimitsShareOfCPUs(t *testing.T) {
 		now = now.Add(slice)
 		now = now.Add(max(b.charge(now, slice), 0))
 	}
-	want := max(100*time.Second/time.Duration(runtime.GOMAXPROCS(0)), time.Second)
+	want := max(100*time.Second/time.Duration(cpus.Available()), time.Second)
 	if got := now.Sub(start); (got - want).Abs() > 2*maxCredit {
 		t.Errorf("one second of work took %v, want %v", got, want)
 	}

@@ -3,12 +3,12 @@ package lake
 import (
 	"context"
 	"log/slog"
-	"runtime"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/lake/table"
@@ -55,7 +55,7 @@ func NewWriter(o Options) *Writer {
 	w := &Writer{
 		Options:     o,
 		limits:      defaultLimits,
-		workers:     make(chan *worker, max(minWorkers, runtime.GOMAXPROCS(0)/2)),
+		workers:     make(chan *worker, max(minWorkers, cpus.Available()/2)),
 		maintenance: semaphore.NewWeighted(1),
 	}
 	w.budget.percent = func() int { return o.Broker.Settings().CPUPercent }

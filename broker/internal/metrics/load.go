@@ -3,11 +3,11 @@ package metrics
 import (
 	"bytes"
 	"os"
-	"runtime"
 	"strconv"
 	"syscall"
 	"time"
 
+	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
@@ -17,16 +17,12 @@ type cpuUsage struct {
 	used time.Duration
 }
 
-// availableCPUs is the number of CPUs that the process may use. Unlike runtime.NumCPU, it reflects the CPU quota of a
-// container. It is read before 'moldau start' raises GOMAXPROCS.
-var availableCPUs = min(runtime.NumCPU(), runtime.GOMAXPROCS(0))
-
 // idleFraction returns the fraction of the available CPU time that the process has not used since the previous call,
 // from 0 to 1.
 func (l *cpuUsage) idleFraction(now time.Time, used time.Duration) float64 {
 	share := 1.0
 	if span := now.Sub(l.at); !l.at.IsZero() && span > 0 {
-		share -= float64(used-l.used) / float64(span) / float64(availableCPUs)
+		share -= float64(used-l.used) / float64(span) / float64(cpus.Available())
 	}
 	l.at, l.used = now, used
 	return min(max(share, 0), 1)
