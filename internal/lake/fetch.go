@@ -39,8 +39,9 @@ func (in *input) rowKey() []byte { return in.Key[in.keyPrefix:] }
 // cursor is the position of one round in one partition.
 type cursor struct {
 	source.Partition
-	// from is the table's offset when the round began.
-	from kafka.Offset
+	// from and fromEpoch are the table's offset and leader epoch when the round began.
+	from      kafka.Offset
+	fromEpoch kafka.LeaderEpoch
 	// next is the first offset that has not been read, and epoch is the leader epoch of the batch before it.
 	next  kafka.Offset
 	epoch kafka.LeaderEpoch
@@ -52,11 +53,8 @@ type cursor struct {
 
 // newCursor returns the position at which a partition continues.
 func newCursor(p source.Partition, checkpoint table.Checkpoint) *cursor {
-	c := &cursor{Partition: p, from: checkpoint.Offsets[p.Index], epoch: kafka.NoLeaderEpoch}
-	if epoch, ok := checkpoint.LeaderEpochs[p.Index]; ok {
-		c.epoch = epoch
-	}
-	c.next = c.from
+	c := &cursor{Partition: p, from: checkpoint.Offsets[p.Index], fromEpoch: checkpoint.LeaderEpoch(p.Index)}
+	c.next, c.epoch = c.from, c.fromEpoch
 	c.skipDeleted(p.Start)
 	// After a leader change, the log may have lost records and have grown to the same offset. Only a fetch shows that.
 	mayHaveDiverged := c.epoch != kafka.NoLeaderEpoch && c.epoch < p.LeaderEpoch

@@ -48,14 +48,10 @@ func (t *task) ingest(ctx context.Context) (more bool, err error) {
 		t.count(func(c *source.Counters) { c.CPUTime += used })
 	}()
 	current, err := t.open(ctx, topic)
-	if err == nil && len(topic.Led) > 0 && t.commitsFail {
-		// Try a commit without records first. Unused files can be removed only while commits succeed, so converting
-		// the same records again and again would fill the store.
-		err = t.commit(ctx, current.NewDraft(), topic.Config.SnapshotRetention, keepCheckpoint)
-		current, t.commitsFail = t.table.Load(), err != nil
-	}
 	if err == nil && len(topic.Led) > 0 {
-		more, err = newRound(t, topic, current, w, m).run(ctx)
+		if err = t.rounds.probe(ctx, t, current, topic.Config.SnapshotRetention); err == nil {
+			more, err = newRound(t, topic, current, w, m).run(ctx)
+		}
 	}
 	if errors.Is(err, errOvertaken) || errors.Is(err, errTooManyUpserts) {
 		return true, nil
@@ -120,6 +116,9 @@ type round struct {
 	upserts        upserts
 	began          time.Time
 	records, bytes int64
+	// maxTime and maxFiles are the limits of this round.
+	maxTime  time.Duration
+	maxFiles int
 	// partitionErr is the first error that has stopped a single partition.
 	partitionErr error
 }
@@ -127,6 +126,7 @@ type round struct {
 func newRound(t *task, topic source.Topic, current *table.Table, w *worker, m *meter) *round {
 	r := &round{
 		task: t, topic: topic, worker: w, meter: m, began: time.Now(),
+		maxTime: scaled(&t.rounds, maxRoundTime), maxFiles: scaled(&t.rounds, maxRoundFiles),
 		rows: &rowWriter{
 			task: t, settings: topic.Config, draft: current.NewDraft(), table: current,
 			decoder: newDecoder(topic.Name, topic.Config, t.Registry(topic.Name), &t.schemas),
@@ -162,8 +162,7 @@ func (r *round) run(ctx context.Context) (more bool, err error) {
 	}
 	err = r.commit(ctx, r.rows.draft, r.topic.Config.SnapshotRetention,
 		func(c *table.Checkpoint) error { return r.advance(c, moved) })
-	if err != nil {
-		r.commitsFail = !errors.Is(err, errOvertaken)
+	if r.rounds.record(err); err != nil {
 		return false, err
 	}
 	r.countCommitted(moved)
@@ -175,7 +174,8 @@ func (r *round) read(ctx context.Context) (more bool, _ error) {
 	accept := func(in *input) error { return r.accept(ctx, in) }
 	queue := slices.DeleteFunc(slices.Clone(r.cursors), func(c *cursor) bool { return c.isDone })
 	for isFirst := true; len(queue) > 0; isFirst = false {
-		if !isFirst && time.Since(r.began) > min(r.topic.Config.CommitInterval, maxRoundTime) {
+		hasRecords := queue[0].next != queue[0].Stable
+		if !isFirst && hasRecords && time.Since(r.began) > min(r.topic.Config.CommitInterval, r.maxTime) {
 			return true, nil
 		}
 		if r.worker.broker == nil {
@@ -208,8 +208,8 @@ func (r *round) read(ctx context.Context) (more bool, _ error) {
 
 func (r *round) accept(ctx context.Context, in *input) error {
 	// The time matters here because a small compressed batch can hold minutes of work.
-	isLate := time.Since(r.began) > maxRoundTime
-	if r.records > 0 && (isLate || r.upserts.size >= r.upsertSize || r.rows.fileCount() >= maxRoundFiles) {
+	isLate := time.Since(r.began) > r.maxTime
+	if r.records > 0 && (isLate || r.upserts.size >= r.upsertSize || r.rows.fileCount() >= r.maxFiles) {
 		return errFull
 	}
 	if r.topic.Config.Mode != config.TableAppend {
@@ -229,7 +229,7 @@ func (r *round) accept(ctx context.Context, in *input) error {
 // advance adds the round to a checkpoint. It fails unless the round has begun exactly where the checkpoint ends.
 func (r *round) advance(checkpoint *table.Checkpoint, moved []*cursor) error {
 	for _, c := range moved {
-		if checkpoint.Offsets[c.Index] != c.from {
+		if checkpoint.Offsets[c.Index] != c.from || checkpoint.LeaderEpoch(c.Index) != c.fromEpoch {
 			return errOvertaken
 		}
 		checkpoint.Offsets[c.Index], checkpoint.LeaderEpochs[c.Index] = c.next, c.epoch

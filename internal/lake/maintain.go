@@ -37,6 +37,8 @@ type maintainer struct {
 	sweptFence int64
 	// lacksFiles is true if the store has lost data files of the table.
 	lacksFiles bool
+	// merges describes the latest commits of merged files.
+	merges commitHistory
 }
 
 // maintain is one round of maintenance. Only the leader of the first partition does it, so that brokers rarely merge
@@ -88,6 +90,11 @@ func (m *maintainer) runMerge(
 	if g.table == nil {
 		return false, nil
 	}
+	if err := m.merges.probe(ctx, m.task, g.table, retention); err != nil {
+		return false, err
+	}
+	g.limits.mergeSize = scaled(&m.merges, m.limits.mergeSize)
+	g.limits.mergeFiles = max(scaled(&m.merges, m.limits.mergeFiles), 2)
 	g.draft = g.table.NewDraft()
 	if g.inventory, err = g.table.Inventory(ctx, meter.pacer(ctx)); err != nil {
 		return false, err
@@ -105,6 +112,7 @@ func (m *maintainer) runMerge(
 	if len(g.removed) > 0 || g.inventory.SmallManifests > maxSmallManifests {
 		if err = g.draft.Replace(ctx, g.inventory, g.removed, g.added, g.sequence); err == nil {
 			err = m.commit(ctx, g.draft, retention, keepCheckpoint)
+			m.merges.record(err)
 		}
 		if err != nil {
 			return false, cmp.Or(stepErr, err)

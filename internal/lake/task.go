@@ -51,8 +51,8 @@ type task struct {
 	hasSeenTable bool
 	// upsertSize is the memory in bytes for the records of the next round of upserts.
 	upsertSize int
-	// commitsFail is true if the latest attempt to commit records has failed.
-	commitsFail bool
+	// rounds describes the latest commits of records.
+	rounds commitHistory
 
 	mu         sync.Mutex // mu guards the fields below.
 	counters   source.Counters

@@ -79,7 +79,7 @@ func (r *round) writeUpserts(ctx context.Context) error {
 			return err
 		}
 		written += memoryOf(in)
-		share := max(float64(r.rows.fileCount())/maxRoundFiles, float64(time.Since(began))/float64(maxRoundTime))
+		share := max(float64(r.rows.fileCount())/float64(r.maxFiles), float64(time.Since(began))/float64(r.maxTime))
 		r.upsertSize = int(min(float64(written)/share, maxUpsertSize))
 		if share > 2 && i+1 < len(r.upserts.records) {
 			return errTooManyUpserts
@@ -126,7 +126,7 @@ func deleteTarget(t *table.Table, draft *table.Draft) (datafile.Target, error) {
 	spec := t.SpecByID(table.UnpartitionedSpecID)
 	if !ok || spec == nil || spec.NumFields() > 0 {
 		return datafile.Target{}, fmt.Errorf("another program has removed the column %s or the partition spec %d: "+
-			"drop the table, so that it is created again", keyColumn, table.UnpartitionedSpecID)
+			"set iceberg.enable=false, drop the table, and enable it again", keyColumn, table.UnpartitionedSpecID)
 	}
 	layout, err := datafile.NewLayout(iceberg.NewSchema(t.CurrentSchemaID, key))
 	return datafile.Target{Dir: t.Dir, Draft: draft, Layout: layout, Spec: spec, EqualityField: key.ID}, err

@@ -37,6 +37,14 @@ type Checkpoint struct {
 	SkippedOffsets int64
 }
 
+// LeaderEpoch returns a partition's entry in LeaderEpochs, or kafka.NoLeaderEpoch.
+func (c Checkpoint) LeaderEpoch(partition int32) kafka.LeaderEpoch {
+	if epoch, ok := c.LeaderEpochs[partition]; ok {
+		return epoch
+	}
+	return kafka.NoLeaderEpoch
+}
+
 // Clone returns a copy whose maps may be modified.
 func (c Checkpoint) Clone() Checkpoint {
 	offsets, epochs := map[int32]kafka.Offset{}, map[int32]kafka.LeaderEpoch{}

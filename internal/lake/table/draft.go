@@ -135,8 +135,7 @@ func (d *Draft) Change(ctx context.Context, t *Table, checkpoint Checkpoint, ret
 		return Change{}, fmt.Errorf("%w, because the table was created again", ErrObsolete)
 	}
 	if d.base < t.Fence() {
-		return Change{}, fmt.Errorf("%w, because writing them took longer than iceberg.snapshot.retention.ms",
-			ErrObsolete)
+		return Change{}, ErrTooSlow
 	}
 	manifests, err := d.manifestsAfter(ctx, t)
 	if err != nil {

@@ -192,7 +192,11 @@ func (m *Metadata) expiry(cutoff time.Time) (oldestKept *Snapshot, expired []int
 
 // NeedsExpiry reports whether a commit without new files would be worthwhile, because it would expire snapshots.
 func (m *Metadata) NeedsExpiry(retention time.Duration) bool {
-	kept, expired := m.expiry(time.Now().Add(-retention))
+	cutoff := time.Now().Add(-retention)
+	kept, expired := m.expiry(cutoff)
+	if kept != nil && kept.TimestampMs > cutoff.UnixMilli() {
+		return false // The size limit has chosen kept, so each new snapshot would only push out another one.
+	}
 	// The last condition keeps an idle table from replacing one empty snapshot by another forever.
 	return len(expired) > 1 || len(expired) == 1 && kept.Count(addedSize)+kept.Count(removedSize) > 0
 }

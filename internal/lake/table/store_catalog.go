@@ -116,10 +116,14 @@ func writeVersion(ctx context.Context, dir Directory, version int64, m Metadata)
 		return ErrConflict
 	}
 	if err == nil {
-		// The commit does not depend on the hint, and the next commit writes it again.
-		_ = dir.Store.Replace(ctx, dir.prefix+versionHint, strconv.AppendInt(nil, version, 10))
+		writeHint(ctx, dir, version)
 	}
 	return err
+}
+
+func writeHint(ctx context.Context, dir Directory, version int64) {
+	// No commit depends on the hint, and the next commit writes it again.
+	_ = dir.Store.Replace(ctx, dir.prefix+versionHint, strconv.AppendInt(nil, version, 10))
 }
 
 // A metadata file is kept while it is among the newest keptVersions, or younger than keptVersionAge. The age protects
@@ -132,20 +136,30 @@ const (
 // RemoveOldVersions deletes the metadata files that the built-in catalog no longer needs, and returns their number. It
 // does nothing for a table in an external catalog.
 func (t *Table) RemoveOldVersions(ctx context.Context) (removed int64, _ error) {
-	if t.file.Key == "" {
+	if versionOf(t.MetadataLocation) == 0 {
 		return 0, nil
 	}
-	newestRemoved := versionOf(t.file.Key) - keptVersions
+	var listed []objstore.Object
+	var newest int64
 	for object, err := range t.Dir.Store.List(ctx, t.Dir.prefix+"metadata/v") {
 		if err != nil {
-			return removed, err
+			return 0, err
 		}
-		if v := versionOf(object.Key); v > 0 && v <= newestRemoved && time.Since(object.Modified) > keptVersionAge {
+		listed, newest = append(listed, object), max(newest, versionOf(object.Key))
+	}
+	for _, object := range listed {
+		v := versionOf(object.Key)
+		if v > 0 && v <= newest-keptVersions && time.Since(object.Modified) > keptVersionAge {
 			if err := t.Dir.Store.Delete(ctx, object.Key); err != nil {
 				return removed, err
 			}
 			removed++
 		}
+	}
+	// A writer that was paused may have set the hint to a deleted version.
+	hint, err := t.Dir.read(ctx, t.Dir.URL+"/"+versionHint)
+	if err == nil && parseCount(string(hint)) <= newest-keptVersions {
+		writeHint(ctx, t.Dir, newest)
 	}
 	return removed, nil
 }

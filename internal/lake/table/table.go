@@ -25,6 +25,9 @@ var (
 	ErrConflict = errors.New("another writer has changed the table")
 	// ErrObsolete indicates that a Draft can never be committed. The caller must do its work again.
 	ErrObsolete = errors.New("the new files no longer fit the table")
+	// ErrTooSlow is the ErrObsolete of a Draft whose base is below the fence. A smaller Draft may succeed.
+	ErrTooSlow = fmt.Errorf("%w, because writing them took longer than the table keeps snapshots: raise "+
+		"iceberg.snapshot.retention.ms", ErrObsolete)
 )
 
 // Catalog knows the current metadata of each table. Its methods are safe for concurrent use. A change may have taken
