@@ -64,12 +64,13 @@ func (s startSummary) print() error {
 		console = ""
 	}
 	add("Console", env.Key(console))
+	hasCatalog := s.node.Config.Store.URL != "" && s.node.Config.Iceberg.Catalog.URL == ""
 	for _, d := range services() {
 		address := withLocalhost(s.node.ServiceURL(d.Name))
 		if console != "" {
 			address = cmp.Or(address, console+d.Path)
 		}
-		if d.Name != service.Console {
+		if d.Name != service.Console && (d.Name != service.Iceberg || hasCatalog) {
 			add(strings.ToUpper(d.Title[:1])+d.Title[1:], env.Key(address))
 		}
 	}
