@@ -17,7 +17,7 @@ import (
 const licensesName = "THIRD-PARTY-LICENSES.txt"
 
 // legalFile matches the names of the files that must accompany a binary.
-var legalFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([-.][a-z0-9]+)?(\.md|\.txt)?$`)
+var legalFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([-._][a-z0-9]+)?(\.md|\.txt)?$`)
 
 // collectLicenses returns the licences of all third-party code in the binary: the Go runtime, the Go modules and the
 // libraries of the console.
