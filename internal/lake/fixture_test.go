@@ -209,6 +209,16 @@ func (f *fixture) newTask() *task {
 	return f.newWriter().newTask(topic)
 }
 
+// rejectCommits makes the store accept all files except for new versions of the metadata.
+func (f *fixture) rejectCommits() {
+	f.store.SetFaults(memstore.Faults{Inject: func(op memstore.Op) memstore.Fault {
+		if op.Kind == memstore.Create && strings.HasSuffix(op.Key, ".metadata.json") {
+			return memstore.FailBefore
+		}
+		return memstore.None
+	}})
+}
+
 // keys returns the keys in the store that end with suffix.
 func (f *fixture) keys(suffix string) (keys []string) {
 	for object := range f.store.List(f.t.Context(), "") {

@@ -279,12 +279,7 @@ func TestRejectedCommitsDoNotFillStore(t *testing.T) {
 	f.produceValues("a")
 	f.mustIngest()
 	f.produceValues("b")
-	f.store.SetFaults(memstore.Faults{Inject: func(op memstore.Op) memstore.Fault {
-		if op.Kind == memstore.Create && strings.HasSuffix(op.Key, ".metadata.json") {
-			return memstore.FailBefore
-		}
-		return memstore.None
-	}})
+	f.rejectCommits()
 	task := f.newTask()
 	for range 5 {
 		if _, err := task.ingest(t.Context()); err == nil {

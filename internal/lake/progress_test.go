@@ -20,12 +20,7 @@ import (
 func TestRejectedMergesDoNotFillStore(t *testing.T) {
 	f := newFixture(t, config.TableAppend, 1)
 	m := f.newMaintainer(5)
-	f.store.SetFaults(memstore.Faults{Inject: func(op memstore.Op) memstore.Fault {
-		if op.Kind == memstore.Create && strings.HasSuffix(op.Key, ".metadata.json") {
-			return memstore.FailBefore
-		}
-		return memstore.None
-	}})
+	f.rejectCommits()
 	for range 20 {
 		_, _ = m.maintain(t.Context())
 	}

@@ -70,6 +70,9 @@ func (s *Snapshot) Count(key string) int64 {
 	return parseCount(s.Summary[key])
 }
 
+// isAfter reports whether s is newer than t. It reports false if s is nil.
+func (s *Snapshot) isAfter(t time.Time) bool { return s != nil && s.TimestampMs > t.UnixMilli() }
+
 // size returns about the number of bytes that the snapshot adds to the metadata.
 func (s *Snapshot) size() int {
 	const otherFields = 550
@@ -181,7 +184,7 @@ func (m *Metadata) expiry(cutoff time.Time) (oldestKept *Snapshot, expired []int
 	var size int
 	for _, s := range m.history() {
 		switch size += s.size(); {
-		case oldestKept == nil && (s.TimestampMs <= cutoff.UnixMilli() || size >= maxHistorySize):
+		case oldestKept == nil && (!s.isAfter(cutoff) || size >= maxHistorySize):
 			oldestKept = s
 		case oldestKept != nil && !named[s.ID]:
 			expired = append(expired, s.ID)
@@ -194,7 +197,7 @@ func (m *Metadata) expiry(cutoff time.Time) (oldestKept *Snapshot, expired []int
 func (m *Metadata) NeedsExpiry(retention time.Duration) bool {
 	cutoff := time.Now().Add(-retention)
 	kept, expired := m.expiry(cutoff)
-	if kept != nil && kept.TimestampMs > cutoff.UnixMilli() {
+	if kept.isAfter(cutoff) {
 		return false // The size limit has chosen kept, so each new snapshot would only push out another one.
 	}
 	// The last condition keeps an idle table from replacing one empty snapshot by another forever.
@@ -208,7 +211,7 @@ func (m *Metadata) ExpiryWarning(retention time.Duration) string {
 		return fmt.Sprintf("The time of the last commit, %s, is in the future, so snapshots expire late. Check the "+
 			"clocks of the brokers.", updated.UTC().Format(time.DateTime+" UTC"))
 	}
-	if kept, _ := m.expiry(cutoff); kept != nil && kept.TimestampMs > cutoff.UnixMilli() {
+	if kept, _ := m.expiry(cutoff); kept.isAfter(cutoff) {
 		return fmt.Sprintf("Snapshots expire early, because their metadata has reached %d MiB. Raise "+
 			"iceberg.commit.interval.ms, or lower iceberg.snapshot.retention.ms.", maxHistorySize>>20)
 	}

@@ -40,18 +40,32 @@ func versionOf(file string) int64 {
 	return 0
 }
 
-// Load implements Catalog.
-func (StoreCatalog) Load(ctx context.Context, dir Directory, known *Table) (*Table, error) {
-	var listed objstore.Object
-	var version int64
+// listVersions returns the metadata files in a directory, and the one with the highest version. That one is the zero
+// value if there are none.
+func listVersions(ctx context.Context, dir Directory) (all []objstore.Object, newest objstore.Object, _ error) {
+	var highest int64
 	for object, err := range dir.Store.List(ctx, dir.prefix+"metadata/v") {
 		if err != nil {
-			return nil, err
+			return nil, newest, err
 		}
-		if v := versionOf(object.Key); v > version {
-			listed, version = object, v
+		v := versionOf(object.Key)
+		if v > 0 {
+			all = append(all, object)
+		}
+		if v > highest {
+			newest, highest = object, v
 		}
 	}
+	return all, newest, nil
+}
+
+// Load implements Catalog.
+func (StoreCatalog) Load(ctx context.Context, dir Directory, known *Table) (*Table, error) {
+	_, listed, err := listVersions(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	version := versionOf(listed.Key)
 	// A listing may lack the newest objects, so also look for the versions that follow.
 	var data []byte
 	for {
@@ -71,7 +85,6 @@ func (StoreCatalog) Load(ctx context.Context, dir Directory, known *Table) (*Tab
 	case known != nil && known.file.Key == listed.Key && known.file.Modified.Equal(listed.Modified):
 		return known, nil
 	default:
-		var err error
 		if data, err = dir.read(ctx, location); err != nil {
 			return nil, err
 		}
@@ -139,17 +152,13 @@ func (t *Table) RemoveOldVersions(ctx context.Context) (removed int64, _ error) 
 	if versionOf(t.MetadataLocation) == 0 {
 		return 0, nil
 	}
-	var listed []objstore.Object
-	var newest int64
-	for object, err := range t.Dir.Store.List(ctx, t.Dir.prefix+"metadata/v") {
-		if err != nil {
-			return 0, err
-		}
-		listed, newest = append(listed, object), max(newest, versionOf(object.Key))
+	listed, newestFile, err := listVersions(ctx, t.Dir)
+	if err != nil {
+		return 0, err
 	}
+	newest := versionOf(newestFile.Key)
 	for _, object := range listed {
-		v := versionOf(object.Key)
-		if v > 0 && v <= newest-keptVersions && time.Since(object.Modified) > keptVersionAge {
+		if versionOf(object.Key) <= newest-keptVersions && time.Since(object.Modified) > keptVersionAge {
 			if err := t.Dir.Store.Delete(ctx, object.Key); err != nil {
 				return removed, err
 			}
