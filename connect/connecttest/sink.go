@@ -1,0 +1,232 @@
+package connecttest
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/pause"
+)
+
+// SinkRun runs one task of a sink connector, and stands in for Kafka. The task owns every partition. The methods must be
+// called from the test's goroutine. Those without an error result fail the test if the connector fails or takes more
+// than a minute.
+type SinkRun struct {
+	Monitor
+	// IsTolerant corresponds to errors.tolerance=all.
+	IsTolerant bool
+	// Rejected lists the records that the sink has rejected while IsTolerant was set.
+	Rejected []connect.SinkRecord
+
+	t       testing.TB
+	newSink func() (connect.Sink, error)
+	task    connect.Task
+	sink    connect.Sink
+	ctx     context.Context
+	cancel  context.CancelFunc
+
+	log []connect.SinkRecord
+	// end, committed and next hold offsets for each partition: that of the next record to append, the one that survives
+	// a crash, and that of the next record to deliver. next has only the partitions that the task has been assigned.
+	end, committed, next map[connect.TopicPartition]int64
+}
+
+// NewSinkRun returns a run whose task has not been opened yet. The task is closed when the test ends.
+func NewSinkRun(t testing.TB, plugin connect.Plugin, config map[string]string, opts ...Option) *SinkRun {
+	t.Helper()
+	parsed := Config(t, plugin, config)
+	r := &SinkRun{
+		t: t, newSink: func() (connect.Sink, error) { return plugin.NewSink(parsed) },
+		end: map[connect.TopicPartition]int64{}, committed: map[connect.TopicPartition]int64{},
+	}
+	r.task = newTask(t, &r.Monitor, opts).Task
+	t.Cleanup(r.Crash)
+	return r
+}
+
+// StartSink is like NewSinkRun, but also opens the task.
+func StartSink(t testing.TB, plugin connect.Plugin, config map[string]string, opts ...Option) *SinkRun {
+	t.Helper()
+	r := NewSinkRun(t, plugin, config, opts...)
+	r.Restart()
+	return r
+}
+
+// Open crashes the task if it is running, and opens a new one from the committed offsets. It returns the connector's
+// error.
+func (r *SinkRun) Open() error {
+	r.Crash()
+	sink, err := r.newSink()
+	if err != nil {
+		return err
+	}
+	r.sink, r.next = sink, map[connect.TopicPartition]int64{}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	defer time.AfterFunc(timeout, r.cancel).Stop()
+	return sink.Open(r.ctx, &connect.SinkTask{Task: r.task, Reject: r.reject})
+}
+
+func (r *SinkRun) reject(record *connect.SinkRecord, reason error) error {
+	if !r.IsTolerant {
+		return fmt.Errorf("offset %d of %s: %w", record.Origin.Offset, record.Origin.TopicPartition, reason)
+	}
+	r.Rejected = append(r.Rejected, *record)
+	return nil
+}
+
+// Restart is like Open, but fails the test on an error.
+func (r *SinkRun) Restart() {
+	r.t.Helper()
+	if err := r.Open(); err != nil {
+		r.t.Fatalf("cannot open the sink: %v", err)
+	}
+}
+
+// Crash stops the task. The next task receives all records after the committed offsets again.
+func (r *SinkRun) Crash() {
+	if r.sink != nil {
+		r.cancel()
+		_ = r.sink.Close() // A crash has no result.
+		r.sink = nil
+	}
+}
+
+// Append adds records to the simulated topics without delivering them. A nil partition means partition 0.
+func (r *SinkRun) Append(records ...connect.Record) {
+	for _, record := range records {
+		if record.Partition == nil {
+			record.Partition = new(int32)
+		}
+		partition := connect.TopicPartition{Topic: record.Topic, Partition: *record.Partition}
+		origin := connect.Position{TopicPartition: partition, Offset: r.end[partition]}
+		r.log = append(r.log, connect.SinkRecord{Record: record, Origin: origin})
+		r.end[partition]++
+	}
+}
+
+// Deliver passes at most limit appended records to one call of Write, and returns how many it passed. It repeats the
+// call after a retriable error, and commits nothing.
+func (r *SinkRun) Deliver(limit int) (int, error) {
+	defer time.AfterFunc(timeout, r.cancel).Stop()
+	if err := r.assign(); err != nil {
+		return 0, err
+	}
+	var batch []connect.SinkRecord
+	for _, record := range r.log {
+		if len(batch) < limit && record.Origin.Offset >= r.next[record.Origin.TopicPartition] {
+			batch = append(batch, record)
+		}
+	}
+	if len(batch) == 0 {
+		return 0, nil
+	}
+	if err := retry(r.ctx, func() error { return r.sink.Write(r.ctx, slices.Clone(batch)) }); err != nil {
+		return 0, err
+	}
+	for _, record := range batch {
+		r.next[record.Origin.TopicPartition] = record.Origin.Offset + 1
+	}
+	return len(batch), nil
+}
+
+// assign gives the task the partitions that it does not have yet.
+func (r *SinkRun) assign() error {
+	var added []connect.TopicPartition
+	for partition := range r.end {
+		if _, ok := r.next[partition]; !ok {
+			added, r.next[partition] = append(added, partition), r.committed[partition]
+		}
+	}
+	sink, ok := r.sink.(connect.PartitionedSink)
+	if !ok || added == nil {
+		return nil
+	}
+	stored, err := sink.Assign(r.ctx, added)
+	for partition, offset := range stored {
+		r.next[partition] = max(r.next[partition], offset)
+	}
+	return err
+}
+
+// Commit flushes a BufferedSink once, and commits the offsets of the durable records. It reports whether all appended
+// records are now committed.
+func (r *SinkRun) Commit() bool {
+	r.t.Helper()
+	var pending map[connect.TopicPartition]int64
+	if sink, ok := r.sink.(connect.BufferedSink); ok {
+		defer time.AfterFunc(timeout, r.cancel).Stop()
+		if err := retry(r.ctx, func() (err error) { pending, err = sink.Flush(r.ctx); return err }); err != nil {
+			r.t.Fatalf("cannot flush the sink: %v", err)
+		}
+	}
+	maps.Copy(r.committed, r.next)
+	maps.Copy(r.committed, pending)
+	return maps.Equal(r.committed, r.end)
+}
+
+func (r *SinkRun) mustDeliver(limit int) int {
+	r.t.Helper()
+	count, err := r.Deliver(limit)
+	if err != nil {
+		r.t.Fatalf("the sink failed: %v", err)
+	}
+	return count
+}
+
+// Write appends records, delivers all undelivered ones, and waits until they are committed.
+func (r *SinkRun) Write(records ...connect.Record) {
+	r.t.Helper()
+	r.Append(records...)
+	r.mustDeliver(len(r.log))
+	ctx, cancel := context.WithTimeout(r.ctx, timeout)
+	defer cancel()
+	for !r.Commit() {
+		if pause.For(ctx, retryDelay) != nil {
+			r.t.Fatalf("the sink still buffers records after %v", timeout)
+		}
+	}
+}
+
+// WriteWithCrashes is like Write, but crashes and restarts the task repeatedly. Each crash comes after a write whose
+// offsets have not been committed. The batches differ in size, so the records come again with other boundaries.
+func (r *SinkRun) WriteWithCrashes(records ...connect.Record) {
+	r.t.Helper()
+	const crashes = 6
+	r.Append(records...)
+	for round := 1; round <= crashes; round++ {
+		size := max(1, round*len(records)/(crashes*crashes))
+		r.mustDeliver(size)
+		r.Commit()
+		r.mustDeliver(size + 1)
+		r.Restart()
+	}
+	r.Write()
+}
+
+// CheckSink writes records through crashes, as SinkRun.WriteWithCrashes does. It then calls read, which must return one
+// string for each record in the other system. The test fails unless these strings are the Text of the records' values,
+// in any order. If plugin.IsExactlyOnce is false, records may be repeated, so their values must be distinct.
+func CheckSink(
+	t testing.TB, plugin connect.Plugin, config map[string]string, records []connect.Record, read func() []string,
+) {
+	t.Helper()
+	StartSink(t, plugin, config).WriteWithCrashes(records...)
+	var want []string
+	for _, record := range records {
+		want = append(want, Text(record.Value.Value))
+	}
+	slices.Sort(want)
+	got := slices.Sorted(slices.Values(read()))
+	if !plugin.IsExactlyOnce {
+		got = slices.Compact(got)
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("the sink lost or repeated records (-want +got):\n%s", diff)
+	}
+}

@@ -1,0 +1,206 @@
+package connecttest
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"moldau.dev/moldau/connect"
+)
+
+// SourceRun runs one task of a source connector, and stands in for Kafka. Its methods must be called from the test's
+// goroutine. Those without an error result fail the test if the connector fails or takes more than a minute.
+type SourceRun struct {
+	Monitor
+	// Records lists the committed records.
+	Records []connect.Record
+	// Offsets lists the committed offsets. The next task starts from them.
+	Offsets []connect.Offset
+
+	t         testing.TB
+	newSource func() (connect.Source, error)
+	task      connect.SourceTask
+	source    connect.Source
+	ctx       context.Context
+	cancel    context.CancelFunc
+}
+
+// NewSourceRun returns a run whose task has not been opened yet. The task is closed when the test ends.
+func NewSourceRun(t testing.TB, plugin connect.Plugin, config map[string]string, opts ...Option) *SourceRun {
+	t.Helper()
+	parsed := Config(t, plugin, config)
+	r := &SourceRun{t: t, newSource: func() (connect.Source, error) { return plugin.NewSource(parsed) }}
+	r.task = newTask(t, &r.Monitor, opts)
+	r.Offsets = slices.Clone(r.task.Offsets)
+	t.Cleanup(r.Crash)
+	return r
+}
+
+// StartSource is like NewSourceRun, but also opens the task.
+func StartSource(t testing.TB, plugin connect.Plugin, config map[string]string, opts ...Option) *SourceRun {
+	t.Helper()
+	r := NewSourceRun(t, plugin, config, opts...)
+	r.Restart()
+	return r
+}
+
+// Open crashes the task if it is running, and opens a new one from the committed offsets. It returns the connector's
+// error.
+func (r *SourceRun) Open() error {
+	r.Crash()
+	source, err := r.newSource()
+	if err != nil {
+		return err
+	}
+	r.source = source
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	defer time.AfterFunc(timeout, r.cancel).Stop()
+	task := r.task
+	task.Offsets = r.throughJSON(r.Offsets)
+	return source.Open(r.ctx, &task)
+}
+
+// Restart is like Open, but fails the test on an error.
+func (r *SourceRun) Restart() {
+	r.t.Helper()
+	if err := r.Open(); err != nil {
+		r.t.Fatalf("cannot open the source: %v", err)
+	}
+}
+
+// Crash stops the task. Batches that have not been committed are lost.
+func (r *SourceRun) Crash() {
+	if r.source != nil {
+		r.cancel()
+		_ = r.source.Close() // A crash has no result.
+		r.source = nil
+	}
+}
+
+// Poll returns the task's next batch without committing it. It repeats the call after a retriable error.
+func (r *SourceRun) Poll() (batch connect.Batch, err error) {
+	defer time.AfterFunc(timeout, r.cancel).Stop()
+	err = retry(r.ctx, func() error {
+		batch, err = r.source.Poll(r.ctx)
+		return err
+	})
+	return batch, err
+}
+
+// Commit stores the records and the offsets of a batch, and calls its Committed function. It fails the test if a record
+// does not match its schema.
+func (r *SourceRun) Commit(batch connect.Batch) {
+	r.t.Helper()
+	positions := make([]connect.Position, len(batch.Records))
+	for i, record := range batch.Records {
+		if err := errors.Join(record.Key.Schema.Validate(record.Key.Value),
+			record.Value.Schema.Validate(record.Value.Value)); err != nil {
+			r.t.Fatalf("a record for the topic %s does not match its schema: %v", record.Topic, err)
+		}
+		positions[i].Topic, positions[i].Offset = record.Topic, int64(len(r.Records))
+		if record.Partition != nil {
+			positions[i].Partition = *record.Partition
+		}
+		r.Records = append(r.Records, record)
+	}
+	for _, offset := range r.throughJSON(batch.Offsets) {
+		r.Offsets = slices.DeleteFunc(r.Offsets, func(o connect.Offset) bool { return o.Key() == offset.Key() })
+		if offset.Offset != nil {
+			r.Offsets = append(r.Offsets, offset)
+		}
+	}
+	if batch.Committed != nil {
+		batch.Committed(positions)
+	}
+}
+
+// Next polls and commits batches until it has at least count new records, and returns all of these.
+func (r *SourceRun) Next(count int) []connect.Record {
+	r.t.Helper()
+	start := len(r.Records)
+	for deadline := time.Now().Add(timeout); len(r.Records) < start+count; {
+		r.Commit(r.mustPoll(deadline))
+	}
+	return r.Records[start:]
+}
+
+func (r *SourceRun) mustPoll(deadline time.Time) connect.Batch {
+	r.t.Helper()
+	batch, err := r.Poll()
+	if r.ctx.Err() != nil || time.Now().After(deadline) {
+		r.t.Fatalf("the source returned no more records within %v, after %d in total", timeout, len(r.Records))
+	}
+	if err != nil {
+		r.t.Fatalf("the source failed after %d records: %v", len(r.Records), err)
+	}
+	return batch
+}
+
+// throughJSON returns offsets as they come back from the offsets topic.
+func (r *SourceRun) throughJSON(offsets []connect.Offset) (stored []connect.Offset) {
+	text, err := json.Marshal(offsets)
+	if err == nil {
+		err = json.Unmarshal(text, &stored)
+	}
+	if err != nil {
+		r.t.Fatalf("cannot store the offsets: %v", err)
+	}
+	return stored
+}
+
+// NextWithCrashes is like Next, but crashes and restarts the task repeatedly. In turn, a crash loses a batch that Poll
+// has returned, comes between the commit of a batch and its Committed function, or comes after that function.
+func (r *SourceRun) NextWithCrashes(count int) []connect.Record {
+	r.t.Helper()
+	const loseBatch, loseAcknowledgement, loseNothing, kinds = 0, 1, 2, 3
+	start := len(r.Records)
+	for round := 0; len(r.Records) < start+count; round++ {
+		// Later rounds run for longer, so that a large input needs few restarts.
+		r.Next(min(round/kinds*round, start+count-len(r.Records)-1))
+		if len(r.Records) >= start+count {
+			break
+		}
+		deadline := time.Now().Add(timeout)
+		batch := r.mustPoll(deadline)
+		for ; len(batch.Records) == 0; batch = r.mustPoll(deadline) {
+			r.Commit(batch)
+		}
+		switch round % kinds {
+		case loseBatch:
+		case loseAcknowledgement:
+			batch.Committed = nil
+			r.Commit(batch)
+		case loseNothing:
+			r.Commit(batch)
+		}
+		r.Restart()
+	}
+	return r.Records[start:]
+}
+
+// CheckSource runs a source through crashes, as SourceRun.NextWithCrashes does. It fails the test unless the values of
+// the records are want, in this order. Values are compared as by Text. If plugin.IsExactlyOnce is false, records may be
+// repeated, so the elements of want must be distinct.
+//
+// Configure the source to return small batches, so that the crashes fall between its records.
+func CheckSource(t testing.TB, plugin connect.Plugin, config map[string]string, want ...string) {
+	t.Helper()
+	r := StartSource(t, plugin, config)
+	var got []string
+	seen := map[string]bool{}
+	for deadline := time.Now().Add(timeout); len(got) < len(want) && time.Now().Before(deadline); {
+		for _, record := range r.NextWithCrashes(len(want) - len(got)) {
+			if text := Text(record.Value.Value); plugin.IsExactlyOnce || !seen[text] {
+				got, seen[text] = append(got, text), true
+			}
+		}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("the source lost, repeated or reordered records (-want +got):\n%s", diff)
+	}
+}

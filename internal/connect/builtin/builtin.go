@@ -1,0 +1,16 @@
+// Package builtin lists the plug-ins of Moldau's Connect worker. Only the command line imports it, because it links all
+// database drivers.
+package builtin
+
+import (
+	"slices"
+
+	"moldau.dev/moldau/internal/connect/catalog"
+)
+
+// Catalog returns all built-in connectors, converters, transforms and predicates.
+func Catalog() catalog.Catalog {
+	return slices.Concat(
+		catalog.Catalog{},
+	)
+}

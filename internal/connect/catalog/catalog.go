@@ -1,0 +1,85 @@
+// Package catalog finds the plug-ins of a Connect worker by class name, and turns the configuration of a connector into
+// a Pipeline: the connector with its transforms and converters. It does no I/O.
+//
+// In Apache Kafka: Plugins and ConnectorConfig.
+package catalog
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// Kind is the type of a plug-in, spelled as in the REST API.
+type Kind string
+
+// These are the kinds of plug-ins. Every converter is also a header converter.
+const (
+	Source    Kind = "source"
+	Sink      Kind = "sink"
+	Converter Kind = "converter"
+	Transform Kind = "transformation"
+	Predicate Kind = "predicate"
+)
+
+// KindOf returns the kind of a plug-in, or "" if it has no constructor.
+func KindOf(p *connect.Plugin) Kind {
+	switch {
+	case p.NewSource != nil:
+		return Source
+	case p.NewSink != nil:
+		return Sink
+	case p.NewConverter != nil:
+		return Converter
+	case p.NewTransform != nil:
+		return Transform
+	case p.NewPredicate != nil:
+		return Predicate
+	}
+	return ""
+}
+
+// Catalog lists the plug-ins of a worker. If two have the same class name, the earlier one is used.
+type Catalog []connect.Plugin
+
+// Find returns the plug-in of one of the given kinds that class names. As in Kafka, class may also be the part after
+// the last dot, with or without a suffix such as Connector.
+//
+// Differs from Kafka: if several plug-ins have the same short name, the first one is used. Kafka rejects such a name.
+// Moldau has the connectors of several vendors, so short names that work on a Java worker would otherwise fail.
+func (c Catalog) Find(class string, kinds ...Kind) (*connect.Plugin, error) {
+	class = strings.TrimSpace(class)
+	var byShortName *connect.Plugin
+	var classes []string
+	for i := range c {
+		p := &c[i]
+		if !slices.Contains(kinds, KindOf(p)) {
+			continue
+		}
+		if p.Class == class {
+			return p, nil
+		}
+		if byShortName == nil && hasShortName(p, class) {
+			byShortName = p
+		}
+		classes = append(classes, p.Class)
+	}
+	if byShortName != nil {
+		return byShortName, nil
+	}
+	advice := "Run the connector on a Java worker, which can use the same Kafka cluster. " +
+		"'moldau connectors plugins' lists the classes of this worker"
+	if nearest, ok := config.Nearest(class, slices.Values(classes)); ok {
+		advice += ", of which the most similar is " + nearest
+	}
+	return nil, fmt.Errorf("this worker does not have the class %q. %s", class, advice)
+}
+
+func hasShortName(p *connect.Plugin, name string) bool {
+	short := p.Class[strings.LastIndex(p.Class, ".")+1:]
+	suffix, ok := strings.CutPrefix(short, name)
+	return ok && name != "" && slices.Contains([]string{"", "Connector", "Converter", "Transformation"}, suffix)
+}

@@ -1,0 +1,78 @@
+// Package inbox adapts a source connector that receives data, such as a server, to the Poll method of connect.Source.
+package inbox
+
+import (
+	"context"
+
+	"golang.org/x/sync/semaphore"
+
+	"moldau.dev/moldau/connect"
+)
+
+const (
+	// Capacity is the number of bytes of the messages that have been added but are not yet durable in Kafka.
+	Capacity = 16 << 20
+	// recordOverhead approximates the memory of a record beyond its contents.
+	recordOverhead = 512
+	// queueLength is the number of messages that can wait for Poll, and maxBatch the number of records after which Poll
+	// takes no further message.
+	queueLength, maxBatch = 4096, 2048
+)
+
+// Inbox is a bounded queue of messages. It is safe for concurrent use.
+type Inbox struct {
+	messages chan message
+	space    *semaphore.Weighted
+}
+
+type message struct {
+	records   []connect.Record
+	size      int64
+	committed func()
+}
+
+// New returns an empty inbox.
+func New() *Inbox {
+	return &Inbox{messages: make(chan message, queueLength), space: semaphore.NewWeighted(Capacity)}
+}
+
+// Add queues the records of one message, whose size in bytes is given. It waits while the inbox is full, and fails only
+// if ctx ends. committed, if not nil, is called when the records are durable in Kafka, in the order of the messages. It
+// must not block. It is never called if the task stops first.
+func (in *Inbox) Add(ctx context.Context, records []connect.Record, size int, committed func()) error {
+	m := message{records, min(int64(size+len(records)*recordOverhead), Capacity), committed}
+	if err := in.space.Acquire(ctx, m.size); err != nil {
+		return err
+	}
+	select {
+	case in.messages <- m:
+		return nil
+	case <-ctx.Done():
+		in.space.Release(m.size)
+		return ctx.Err()
+	}
+}
+
+// Poll implements the method of connect.Source.
+func (in *Inbox) Poll(ctx context.Context) (connect.Batch, error) {
+	var taken []message
+	var batch connect.Batch
+	for len(taken) == 0 || len(in.messages) > 0 && len(batch.Records) < maxBatch && len(taken) < maxBatch {
+		select {
+		case m := <-in.messages:
+			batch.Records = append(batch.Records, m.records...)
+			taken = append(taken, message{size: m.size, committed: m.committed})
+		case <-ctx.Done():
+			return connect.Batch{}, ctx.Err()
+		}
+	}
+	batch.Committed = func([]connect.Position) {
+		for _, m := range taken {
+			in.space.Release(m.size)
+			if m.committed != nil {
+				m.committed()
+			}
+		}
+	}
+	return batch, nil
+}
