@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -19,30 +20,53 @@ import (
 // CA bundle is about a twentieth of this size.
 const maxStoreBytes = 4 << 20
 
-// files maps the path of each store file that was read to its SHA-256 digest.
-type files map[string][sha256.Size]byte
+// FileSystem gives access to the files of key stores and trust stores. Its methods are like those of package os.
+type FileSystem interface {
+	Stat(path string) (fs.FileInfo, error)
+	OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error)
+}
+
+type osFileSystem struct{}
+
+func (osFileSystem) Stat(path string) (fs.FileInfo, error) { return os.Stat(path) }
+
+func (osFileSystem) OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
+	return os.OpenFile(path, flag, perm)
+}
+
+// files reads store files.
+type files struct {
+	fsys FileSystem
+	// digests maps the path of each file that was read to its SHA-256 digest.
+	digests map[string][sha256.Size]byte
+}
+
+func newFiles(fsys FileSystem) files { return files{fsys, map[string][sha256.Size]byte{}} }
 
 func (f files) read(path string) ([]byte, error) {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+	if info, err := f.fsys.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, errors.New("it is not a regular file")
 	}
-	file, err := os.Open(path)
+	file, err := f.fsys.OpenFile(path, os.O_RDONLY, 0)
+	if pathError, ok := errors.AsType[*fs.PathError](err); ok {
+		err = pathError.Err // Strip the path, which the caller adds to the error.
+	}
 	if err != nil {
-		return nil, errors.Unwrap(err) // Strip the path, which the caller adds to the error.
+		return nil, err
 	}
 	defer func() { _ = file.Close() }()
 	data, err := io.ReadAll(io.LimitReader(file, maxStoreBytes+1))
 	if len(data) > maxStoreBytes {
 		return nil, fmt.Errorf("it has more than %d bytes", maxStoreBytes)
 	}
-	f[path] = sha256.Sum256(data)
+	f.digests[path] = sha256.Sum256(data)
 	return data, err
 }
 
 func (f files) changed() bool {
-	now := files{}
-	for path, digest := range f {
-		if _, err := now.read(path); err != nil || now[path] != digest {
+	now := newFiles(f.fsys)
+	for path, digest := range f.digests {
+		if _, err := now.read(path); err != nil || now.digests[path] != digest {
 			return true
 		}
 	}
@@ -173,7 +197,7 @@ func (f files) trustStore(get func(string) string) ([]*x509.Certificate, error) 
 // ReadCertificates returns the certificates of a key store or trust store in any supported format. Only PKCS12 needs
 // the password.
 func ReadCertificates(path, password string) ([]*x509.Certificate, error) {
-	data, err := files{}.read(path)
+	data, err := newFiles(osFileSystem{}).read(path)
 	var s store
 	if err == nil {
 		s, err = decodeStore(data, passwords{store: password})
