@@ -43,6 +43,8 @@ type Record struct {
 	// Partition is the partition to write to. If it is nil, the hash of the serialized key chooses the partition. In a
 	// sink, it is the partition that the record came from.
 	Partition *int32
+	// Offset is the record's offset in Kafka, for the transforms of a sink. It is nil in a source.
+	Offset *int64
 	// Timestamp has a resolution of one millisecond. If it is zero, a source record gets the current time.
 	Timestamp  time.Time
 	Key, Value Data

@@ -105,6 +105,7 @@ func (r *SinkRun) Append(records ...connect.Record) {
 		}
 		partition := connect.TopicPartition{Topic: record.Topic, Partition: *record.Partition}
 		origin := connect.Position{TopicPartition: partition, Offset: r.end[partition]}
+		record.Offset = &origin.Offset
 		r.log = append(r.log, connect.SinkRecord{Record: record, Origin: origin})
 		r.end[partition]++
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -47,6 +49,17 @@ type Spec struct {
 	// stored.
 	Creator string
 	Worker  Settings
+}
+
+// Redact replaces the secrets in a text.
+func (s *Spec) Redact(text string) string {
+	// A secret may contain a shorter one.
+	for _, secret := range slices.SortedFunc(slices.Values(s.Secrets), func(a, b string) int { return len(b) - len(a) }) {
+		if secret != "" {
+			text = strings.ReplaceAll(text, secret, "[hidden]")
+		}
+	}
+	return text
 }
 
 // Settings holds the settings of a worker that its tasks need.
