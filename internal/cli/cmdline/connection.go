@@ -2,7 +2,6 @@ package cmdline
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -17,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/version"
-	"moldau.dev/moldau/internal/security/ssl"
+	"moldau.dev/moldau/internal/client/properties"
 )
 
 // BrokersVariable is the environment variable that lists the bootstrap servers if neither -b nor bootstrap.servers is
@@ -57,8 +56,7 @@ type settings struct {
 	requestTimeout time.Duration // requestTimeout limits one request and its response.
 	apiTimeout     time.Duration // apiTimeout limits an operation, including its retries.
 	dialTimeout    time.Duration
-	tls            func(host string) *tls.Config // tls is nil for plaintext connections.
-	security       security
+	security       *properties.Security
 	extraOptions   []kgo.Opt
 	values         map[string]string // values holds the unparsed properties.
 }
@@ -114,7 +112,7 @@ func newConnection(env *Env, extra []Property) *Connection {
 	// Build the list of properties on first use. Every command creates a Connection at startup, but only the command
 	// that runs needs the list.
 	return &Connection{env: env, properties: sync.OnceValue(func() []Property {
-		return slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), extra)
+		return slices.Concat(clientProperties(), securityProperties(), registryProperties(), extra)
 	})}
 }
 
@@ -166,7 +164,7 @@ func (c *Connection) Options() ([]kgo.Opt, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.Concat(c.transportOptions(s), s.security.options(), s.extraOptions), nil
+	return slices.Concat(c.transportOptions(s), s.security.LoginOptions(), s.extraOptions), nil
 }
 
 // AuthMethod is the method by which a client authenticates.
@@ -184,9 +182,9 @@ const (
 // after Options has succeeded.
 func (c *Connection) WithoutLogin() ([]kgo.Opt, AuthMethod) {
 	s, auth := c.resolved, AuthNone
-	if strings.HasPrefix(s.security.protocol, "SASL") {
+	if s.security.SASL != nil {
 		auth = AuthSASL
-	} else if s.tls != nil && len(s.tls("").Certificates) > 0 {
+	} else if s.security.HasCertificate() {
 		auth = AuthCertificate
 	}
 	return slices.Concat(c.transportOptions(s), s.extraOptions), auth
@@ -194,17 +192,7 @@ func (c *Connection) WithoutLogin() ([]kgo.Opt, AuthMethod) {
 
 // Principal returns the principal that the brokers most likely assign to this connection, or "" if it is unknown. The
 // result is wrong if the brokers map names with rules. Call it only after Options has succeeded.
-func (c *Connection) Principal() string {
-	switch _, auth := c.WithoutLogin(); {
-	case auth == AuthNone:
-		return "User:ANONYMOUS"
-	case auth == AuthCertificate:
-		return "User:" + ssl.Name(c.resolved.tls("").Certificates[0].Leaf.RawSubject)
-	case c.resolved.security.user != "":
-		return "User:" + c.resolved.security.user
-	}
-	return ""
-}
+func (c *Connection) Principal() string { return c.resolved.security.Principal() }
 
 func (c *Connection) transportOptions(s *settings) []kgo.Opt {
 	opts := []kgo.Opt{
@@ -281,7 +269,7 @@ func (c *Connection) ping(ctx context.Context, client *kgo.Client) error {
 	defer cancel(nil)
 	probe := time.AfterFunc(httpProbeDelay, func() {
 		for _, seed := range c.resolved.seeds {
-			if c.resolved.tls == nil && speaksHTTP(ctx, seed) {
+			if c.resolved.security.TLS == nil && speaksHTTP(ctx, seed) {
 				cancel(&httpError{seed})
 			}
 		}
@@ -417,18 +405,11 @@ func (c *Connection) settings() (*settings, error) {
 	if c.verbosity > 0 {
 		c.env.Notef("bootstrap servers: %s", list)
 	}
-	for seed := range strings.SplitSeq(list, ",") {
-		_, address, ok := strings.Cut(seed, "://")
-		if ok { // Accept a listener prefix such as PLAINTEXT://, as the Java clients do.
-			seed = strings.TrimSuffix(address, "/")
-		}
+	s.seeds = properties.Seeds(list)
+	for _, seed := range s.seeds {
 		c.checkSeed(seed)
-		s.seeds = append(s.seeds, seed)
 	}
-	if err := s.security.resolve(s); err != nil {
-		return nil, AsUsage(err)
-	}
-	if s.security.credentials, err = s.security.login(values, c.env); err != nil {
+	if s.security, err = parseSecurity(values, c.env); err != nil {
 		return nil, AsUsage(err)
 	}
 	c.resolved = s

@@ -332,7 +332,7 @@ func TestSecurityPropertiesAreValidated(t *testing.T) {
 	if _, err := c.Options(); err != nil {
 		t.Fatal(err)
 	}
-	if got := c.resolved.security.credentials.Name(); got != "SCRAM-SHA-512" {
+	if got := c.resolved.security.SASL.Name(); got != "SCRAM-SHA-512" {
 		t.Errorf("got mechanism %s, want SCRAM-SHA-512", got)
 	}
 }

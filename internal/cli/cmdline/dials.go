@@ -2,7 +2,6 @@ package cmdline
 
 import (
 	"context"
-	"crypto/tls"
 	"maps"
 	"net"
 	"sync"
@@ -16,15 +15,7 @@ type dialTracker struct {
 
 // dialer returns a dial function that applies the settings and records the result of each attempt.
 func (d *dialTracker) dialer(s *settings) dialContext {
-	plain := &net.Dialer{Timeout: s.dialTimeout}
-	dial := plain.DialContext
-	if s.tls != nil {
-		dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			// Ignore the error, because the dial itself reports an invalid address.
-			host, _, _ := net.SplitHostPort(address)
-			return (&tls.Dialer{NetDialer: plain, Config: s.tls(host)}).DialContext(ctx, network, address)
-		}
-	}
+	dial := s.security.Dialer(s.dialTimeout)
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
 		d.record(address, err)

@@ -1,7 +1,6 @@
 package cmdline
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -66,7 +66,7 @@ func clientProperties() []Property {
 			Name: "connections.max.idle.ms",
 			Doc:  "how long a connection may be idle before it is closed",
 			Options: func(value string) ([]kgo.Opt, error) {
-				d, err := parseMillis(value)
+				d, err := properties.ParseMillis(value)
 				return []kgo.Opt{kgo.ConnIdleTimeout(d)}, err
 			},
 		},
@@ -88,22 +88,13 @@ transaction.timeout.ms value.deserializer value.serializer`
 
 func millisSetter(field func(*settings) *time.Duration) func(*settings, string) error {
 	return func(s *settings, value string) error {
-		d, err := parseMillis(value)
+		d, err := properties.ParseMillis(value)
 		if err != nil {
 			return err
 		}
 		*field(s) = d
 		return nil
 	}
-}
-
-// parseMillis parses a property value in milliseconds.
-func parseMillis(value string) (time.Duration, error) {
-	ms, err := strconv.ParseInt(value, 10, 32)
-	if err != nil || ms < 1 {
-		return 0, fmt.Errorf("want milliseconds, from 1 to 2147483647")
-	}
-	return time.Duration(ms) * time.Millisecond, nil
 }
 
 // Nearest returns the candidate that is most similar to a misspelled name, and reports whether it is similar enough to

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"moldau.dev/moldau/internal/client/properties"
 
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
@@ -138,8 +139,8 @@ func (r *Registry) authenticate(s *settings, req *http.Request) error {
 		req.SetBasicAuth(user, password)
 	case token != "":
 		req.Header.Set("Authorization", "Bearer "+token)
-	case s.security.authorization != nil && (safe || s.values["basic.auth.credentials.source"] == "SASL_INHERIT"):
-		header, err := s.security.authorization(req.Context())
+	case s.security.SASL != nil && (safe || s.values["basic.auth.credentials.source"] == "SASL_INHERIT"):
+		header, err := s.security.Authorization(req.Context())
 		req.Header.Set("Authorization", header)
 		return err
 	}
@@ -147,12 +148,12 @@ func (r *Registry) authenticate(s *settings, req *http.Request) error {
 }
 
 func (s *settings) httpClient(host string) (_ *http.Client, err error) {
-	secure := s.tls
+	secure := s.security.TLS
 	if file := s.values[registryPrefix+"ssl.truststore.location"]; file != "" {
-		secure, err = sslKeys{
+		secure, err = properties.LoadTLS(map[string]string{
 			"ssl.truststore.location": file,
 			"ssl.truststore.password": s.values[registryPrefix+"ssl.truststore.password"],
-		}.load()
+		}, nil)
 	} else if !s.hasBrokerAt(host) {
 		secure = nil
 	}

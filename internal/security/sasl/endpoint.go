@@ -22,8 +22,9 @@ const (
 
 // endpoint is an HTTP or file URL that provides an identity provider's keys or tokens.
 type endpoint struct {
-	url    *url.URL
-	client *http.Client // client is nil for a file URL.
+	options *Options
+	url     *url.URL
+	client  *http.Client // client is nil for a file URL.
 }
 
 // openEndpoint returns the endpoint for a URL. It takes the TLS settings from the ssl.* options of the JAAS entry.
@@ -32,7 +33,7 @@ func openEndpoint(address string, o *Options, entry map[string]string) (*endpoin
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" && u.Scheme != "file" {
 		return nil, errors.New("want an https:, http: or file: URL")
 	}
-	e := &endpoint{url: u}
+	e := &endpoint{url: u, options: o}
 	if u.Scheme == "file" {
 		_, err := e.get()
 		return e, err
@@ -45,7 +46,7 @@ func openEndpoint(address string, o *Options, entry map[string]string) (*endpoin
 		DisableKeepAlives: true,
 	}
 	if len(optionsWithPrefix(entry, "ssl.")) > 0 {
-		stores, err := ssl.Load(func(key string) string { return entry[key] })
+		stores, err := ssl.LoadFrom(o.Files, func(key string) string { return entry[key] })
 		if err != nil {
 			return nil, err
 		}
@@ -70,7 +71,7 @@ func (e *endpoint) String() string { return e.url.Redacted() }
 
 func (e *endpoint) get() ([]byte, error) {
 	if e.client == nil {
-		return readFile(cmp.Or(e.url.Path, e.url.Opaque))
+		return e.options.readFile(cmp.Or(e.url.Path, e.url.Opaque))
 	}
 	return e.do(&http.Request{Method: http.MethodGet, URL: e.url, Header: http.Header{}})
 }

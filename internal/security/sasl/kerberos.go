@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/base/saferegexp"
 )
 
-func readKeytab(file string) (*keytab.Keytab, error) {
+func readKeytab(file string, readFile func(string) ([]byte, error)) (*keytab.Keytab, error) {
 	data, err := readFile(strings.TrimPrefix(file, "file:"))
 	if err != nil {
 		return nil, fmt.Errorf("keyTab: %w", err)
@@ -59,7 +59,7 @@ func readWithIncludes(file string, depth int) (string, error) {
 }
 
 func readSections(file string, depth int, sections map[string]string) error {
-	text, err := readFile(file)
+	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}

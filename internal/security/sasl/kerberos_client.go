@@ -56,8 +56,8 @@ func openKerberosClient(o *Options, entry map[string]string) (Client, error) {
 	case c.service == "":
 		return nil, errors.New(
 			"GSSAPI needs the service name of the nodes' principals: set sasl.kerberos.service.name, usually to kafka")
-	case c.keytab != "" && c.principal == "":
-		return nil, o.missingOptionsError("a principal", `useKeyTab=true keyTab="..." principal="NAME@REALM"`)
+	case c.keytab != "" && c.principal == "", c.keytab == "" && o.Files != nil:
+		return nil, o.missingOptionsError("a keytab and a principal", `useKeyTab=true keyTab="..." principal="NAME@REALM"`)
 	}
 	var err error
 	c.conf, err = readKrb5Conf(o.Kerberos.ConfFile)
@@ -150,7 +150,7 @@ func grantingService(realm string) types.PrincipalName {
 }
 
 func (c *kerberosClient) loginByKeytab() (*krbclient.Client, ticket, error) {
-	keys, err := readKeytab(c.keytab)
+	keys, err := readKeytab(c.keytab, c.options.readFile)
 	if err != nil {
 		return nil, ticket{}, err
 	}
@@ -168,7 +168,7 @@ func (c *kerberosClient) loginByKeytab() (*krbclient.Client, ticket, error) {
 
 func (c *kerberosClient) loginByCache() (*krbclient.Client, ticket, error) {
 	var cache credentials.CCache
-	data, err := readFile(strings.TrimPrefix(c.cache, "FILE:"))
+	data, err := c.options.readFile(strings.TrimPrefix(c.cache, "FILE:"))
 	if err == nil {
 		err = cache.Unmarshal(data)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -60,7 +61,7 @@ func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
 	if s.rules, err = parseNameRules(o.Kerberos.Rules); err != nil {
 		return nil, fmt.Errorf("sasl.kerberos.principal.to.local.rules: %w", err)
 	}
-	keys, err := readKeytab(s.keytab)
+	keys, err := readKeytab(s.keytab, os.ReadFile)
 	if err != nil || entry["principal"] == "*" {
 		return s, err
 	}
@@ -152,7 +153,7 @@ func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicke
 }
 
 func (s *kerberosServer) verify(req *messages.APReq, client netip.Addr) error {
-	keys, err := readKeytab(s.keytab)
+	keys, err := readKeytab(s.keytab, os.ReadFile)
 	if err != nil {
 		return err
 	}

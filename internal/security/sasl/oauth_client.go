@@ -99,7 +99,7 @@ func openRetriever(o *Options, entry map[string]string) (func() (string, error),
 	g.ClientSecret = cmp.Or(g.ClientSecret, entry["clientSecret"])
 	g.Scope = cmp.Or(g.Scope, entry["scope"])
 	if g.usesAssertion() {
-		_, err = assertion(g.Assertion)
+		_, err = o.assertion()
 	} else if g.ClientID == "" || g.ClientSecret == "" {
 		err = fmt.Errorf("OAUTHBEARER needs an account at the identity provider: set %s and .secret",
 			o.key("sasl.oauthbearer.client.credentials.client.id"))
@@ -126,7 +126,7 @@ func (g *grant) token() (string, error) {
 	}
 	set("scope", g.Scope)
 	if g.usesAssertion() {
-		signed, err := assertion(g.Assertion)
+		signed, err := g.from.options.assertion()
 		if err != nil {
 			return "", err
 		}
@@ -153,9 +153,10 @@ func (g *grant) token() (string, error) {
 
 // assertion reads a JWT assertion from a file or signs a new one. It reads the files on each call because they may be
 // rotated.
-func assertion(a config.Assertion) (string, error) {
+func (o *Options) assertion() (string, error) {
+	a := o.OAuth.Assertion
 	if a.File != "" {
-		text, err := readFile(a.File)
+		text, err := o.readFile(a.File)
 		return strings.TrimSpace(string(text)), err
 	}
 	var template struct {
@@ -163,12 +164,12 @@ func assertion(a config.Assertion) (string, error) {
 		Payload claims
 	}
 	if a.TemplateFile != "" {
-		text, err := readFile(a.TemplateFile)
+		text, err := o.readFile(a.TemplateFile)
 		if err = cmp.Or(err, json.Unmarshal(text, &template)); err != nil {
 			return "", fmt.Errorf("sasl.oauthbearer.assertion.template.file: %w", err)
 		}
 	}
-	text, readErr := readFile(a.KeyFile)
+	text, readErr := o.readFile(a.KeyFile)
 	key, err := ssl.ParsePrivateKey(text, a.Passphrase)
 	if err = cmp.Or(readErr, err); err != nil {
 		return "", fmt.Errorf("sasl.oauthbearer.assertion.private.key.file: %w", err)

@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/scram"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 // These are the names of the SASL mechanisms. Package scram defines the SCRAM mechanisms.
@@ -30,6 +31,15 @@ type Options struct {
 	// ReplayCache is shared by all servers of a node, so that a GSSAPI login captured at one listener cannot be
 	// replayed at another. If it is nil, the server uses a private cache.
 	ReplayCache *ReplayCache
+	// Files, if not nil, reads the key stores, keytabs and token files that the settings name. Set it if the settings
+	// come from a user who may not read every file. A client then does not use Kerberos ticket caches either.
+	Files Files
+}
+
+// Files gives access to some of the machine's files. connect.Files implements it.
+type Files interface {
+	ssl.FileSystem
+	ReadFile(path string) ([]byte, error)
 }
 
 // key returns the full name of a setting, including any listener prefix, for use in messages.
@@ -118,7 +128,7 @@ func (o *Options) entries() ([]jaasEntry, error) {
 	if o.JAASFile == "" {
 		return nil, nil
 	}
-	text, err := readFile(o.JAASFile)
+	text, err := o.readFile(o.JAASFile)
 	if err != nil {
 		return nil, fmt.Errorf("the JAAS file: %w", err)
 	}
@@ -148,4 +158,9 @@ func optionsWithPrefix(options map[string]string, prefix string) map[string]stri
 
 // readFile reads a file named in the configuration. Such files are outside the data directories, so the OS file system
 // is used directly.
-func readFile(name string) ([]byte, error) { return os.ReadFile(name) }
+func (o *Options) readFile(name string) ([]byte, error) {
+	if o.Files != nil {
+		return o.Files.ReadFile(name)
+	}
+	return os.ReadFile(name)
+}

@@ -197,10 +197,10 @@ func TestJAASSectionIsSelectedByListenerAndMechanism(t *testing.T) {
 		Client { org.apache.zookeeper.server.auth.DigestLoginModule required; };`))
 	settings := must(config.ClientSASL(nil, "-Xmx1g -Djava.security.auth.login.config="+file))
 	for want, o := range map[string]Options{
-		"scram":  {settings, "SCRAM-SHA-512", "L", nil},
-		"plain":  {settings, Plain, "L", nil},
-		"inner":  {settings, Plain, "INNER", nil},
-		"client": {settings, "SCRAM-SHA-256", "", nil},
+		"scram":  {settings, "SCRAM-SHA-512", "L", nil, nil},
+		"plain":  {settings, Plain, "L", nil, nil},
+		"inner":  {settings, Plain, "INNER", nil, nil},
+		"client": {settings, "SCRAM-SHA-256", "", nil, nil},
 	} {
 		if entry, err := o.entry(); err != nil || entry["username"] != want {
 			t.Errorf("got %v, %v; want username %s", entry, err, want)

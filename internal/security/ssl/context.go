@@ -31,10 +31,13 @@ type Context struct {
 //
 // Differs from Kafka: the format of a key store or trust store is detected from its content, regardless of
 // ssl.keystore.type and ssl.truststore.type. PEM keys may also be in PKCS#1 or SEC 1 format.
-func Load(get func(key string) string) (*Context, error) { return LoadFrom(osFileSystem{}, get) }
+func Load(get func(key string) string) (*Context, error) { return LoadFrom(nil, get) }
 
-// LoadFrom is like Load, but reads all files through fsys.
+// LoadFrom is like Load, but reads all files through fsys, unless that is nil.
 func LoadFrom(fsys FileSystem, get func(key string) string) (*Context, error) {
+	if fsys == nil {
+		fsys = osFileSystem{}
+	}
 	c := &Context{files: newFiles(fsys)}
 	var err error
 	if c.own, err = c.files.keyStore(get); err != nil {

@@ -1,18 +1,19 @@
-package cmdline
+package properties
 
 import (
-	"crypto/tls"
-	"errors"
 	"strings"
 
-	"moldau.dev/moldau/internal/security/ssl"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/sasl"
 )
 
-const identification = "ssl.endpoint.identification.algorithm"
+// Key describes a client property.
+type Key struct{ Name, Doc string }
 
-// sslProperties returns the TLS client properties.
-func sslProperties() (all []Property) {
-	for _, p := range [][2]string{
+// SecurityKeys returns the properties that ParseSecurity uses.
+func SecurityKeys() []Key {
+	return append([]Key{
+		{"security.protocol", "PLAINTEXT (default), SSL, SASL_PLAINTEXT or SASL_SSL"},
 		{"ssl.truststore.type", "PEM, PKCS12 or JKS (default: detected)"},
 		{"ssl.truststore.location", "file with the certificates to trust (default: the system's)"},
 		{"ssl.truststore.password", "the password of the trust store"},
@@ -33,37 +34,30 @@ func sslProperties() (all []Property) {
 		{"ssl.trustmanager.algorithm", "ignored (Java only)"},
 		{"ssl.secure.random.implementation", "ignored (Java only)"},
 		{identification, "https (default), or empty to disable host name verification"},
-	} {
-		all = append(all, Property{Name: p[0], Doc: p[1], set: func(s *settings, value string) error {
-			if p[0] == identification && value != "" && !strings.EqualFold(value, "https") {
-				return errors.New("want https or an empty value")
-			}
-			if s.security.ssl == nil {
-				s.security.ssl = sslKeys{}
-			}
-			s.security.ssl[p[0]] = value
-			return nil
-		}})
-	}
-	return all
+	}, saslKeys()...)
 }
 
-// sslKeys holds the ssl.* properties that are set.
-type sslKeys map[string]string
-
-func (k sslKeys) hasStores() bool {
-	return k["ssl.truststore.location"]+k["ssl.truststore.certificates"]+k["ssl.keystore.location"]+
-		k["ssl.keystore.key"]+k["moldau.ssl.key.file"] != ""
-}
-
-// load reads the key store and the trust store, and returns a function that returns the TLS configuration for a host.
-func (k sslKeys) load() (func(host string) *tls.Config, error) {
-	c, err := ssl.Load(func(key string) string { return k[key] })
-	if err != nil {
-		return nil, err
+// saslKeys returns the SASL client properties. Most of them are also broker configuration keys.
+func saslKeys() []Key {
+	keys := []Key{
+		{Name: "sasl.mechanism", Doc: sasl.Mechanisms},
+		{Name: "sasl.jaas.config", Doc: `... required username="..." password="...";`},
 	}
-	if algorithm, set := k[identification]; set && algorithm == "" {
-		return c.ClientWithoutHostCheck, nil
+	for _, k := range config.BrokerKeys().Keys() {
+		for _, prefix := range []string{
+			"login.", "client.", "kerberos.service.", "kerberos.ticket.", "kerberos.kinit.", "kerberos.min.",
+			"oauthbearer.token.", "oauthbearer.client.", "oauthbearer.scope", "oauthbearer.sub.",
+			"oauthbearer.assertion.", "oauthbearer.jwt.",
+		} {
+			if strings.HasPrefix(k.Name, "sasl."+prefix) {
+				doc := strings.NewReplacer("this node", "this client").
+					Replace(strings.ToLower(k.Doc[:1]) + strings.TrimSuffix(k.Doc[1:], "."))
+				if k.UnsupportedReason() != "" {
+					doc = "has no effect"
+				}
+				keys = append(keys, Key{Name: k.Name, Doc: doc})
+			}
+		}
 	}
-	return c.ClientForHost, nil
+	return keys
 }
