@@ -11,9 +11,10 @@ import (
 
 var snakeCase = regexp.MustCompile(`json:"[A-Za-z]*_`)
 
-// confluent matches the packages that implement Confluent's APIs, whose JSON uses snake case.
+// confluent matches the packages that implement Confluent's APIs or Kafka Connect, whose JSON uses snake case.
 var confluent = regexp.MustCompile(
-	`^internal/(base/httperror|schema/registryclient|service/registry|service/rest)/|^internal/service/[^/]*$`)
+	`^internal/(base/httperror|schema/registryclient|service/registry|service/rest)/|^internal/service/[^/]*$|` +
+		`^internal/connect/(api|worker)/`)
 
 // JSON field names follow Kafka's own schemas and tools: topicId, not topic_id.
 func TestJSONNamesAreInCamelCase(t *testing.T) {

@@ -1,0 +1,152 @@
+package worker
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// These are the classes of the config providers (KIP-297).
+const (
+	fileProvider      = "org.apache.kafka.common.config.provider.FileConfigProvider"
+	directoryProvider = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
+	envProvider       = "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
+)
+
+// reference matches ${provider:key} and ${provider:path:key}.
+var reference = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}`)
+})
+
+// providers holds the config providers of a worker by name.
+type providers map[string]provider
+
+// provider looks up the values to which configurations refer.
+//
+// Differs from Kafka: a provider without param.allowed.paths is limited to moldau.connect.allowed.paths, and one
+// without param.allowlist.pattern reads no environment variable. Kafka allows everything in both cases.
+type provider struct {
+	class        string
+	files        connect.Files
+	isAllowedEnv func(name string) bool
+}
+
+func parseProviders(c *connect.Config) (providers, error) {
+	all := providers{}
+	for _, name := range c.List("config.providers") {
+		prefix := "config.providers." + name + "."
+		values := c.WithPrefix(prefix)
+		p := provider{class: strings.TrimSpace(values["class"]), files: c.List("moldau.connect.allowed.paths")}
+		if !slices.Contains([]string{fileProvider, directoryProvider, envProvider}, p.class) {
+			return nil, connect.Invalidf(prefix+"class", "%q is not supported. Use %s, %s or %s",
+				p.class, fileProvider, directoryProvider, envProvider)
+		}
+		if paths := values["param.allowed.paths"]; paths != "" {
+			p.files = nil
+			for path := range strings.SplitSeq(paths, ",") {
+				if path = strings.TrimSpace(path); path != "" {
+					p.files = append(p.files, path)
+				}
+			}
+		}
+		pattern, err := saferegexp.CompileJavaFullMatch(values["param.allowlist.pattern"])
+		if err != nil {
+			return nil, connect.Invalidf(prefix+"param.allowlist.pattern", "%w", err)
+		}
+		p.isAllowedEnv = pattern.MatchString
+		all[name] = p
+	}
+	return all, nil
+}
+
+// unrestricted returns the providers without their limits, for the operator's own properties.
+func (ps providers) unrestricted() providers {
+	all := providers{}
+	for name, p := range ps {
+		all[name] = provider{p.class, connect.Files{"/"}, func(string) bool { return true }}
+	}
+	return all
+}
+
+// isReferencedBy reports whether a value refers to one of the providers.
+func (ps providers) isReferencedBy(value string) bool {
+	return slices.ContainsFunc(reference().FindAllStringSubmatch(value, -1), func(match []string) bool {
+		_, ok := ps[match[1]]
+		return ok
+	})
+}
+
+// maxProvidedBytes limits the sum of the values that providers insert into one configuration.
+const maxProvidedBytes = 4 << 20
+
+// resolve returns a copy of values in which the references are replaced, and the inserted strings. As in Kafka, a
+// reference to an unknown provider is ordinary text. The error joins one *connect.SettingError for each key with a
+// reference that cannot be resolved. The results are usable even then.
+func (ps providers) resolve(values map[string]string) (resolved map[string]string, provided []string, _ error) {
+	resolved = make(map[string]string, len(values))
+	var errs []error
+	size := 0
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		var err error
+		resolved[key] = reference().ReplaceAllStringFunc(values[key], func(text string) string {
+			match := reference().FindStringSubmatch(text)
+			p, ok := ps[match[1]]
+			if !ok || err != nil {
+				return text
+			}
+			var value string
+			if size <= maxProvidedBytes {
+				value, err = p.lookup(match[2], match[3])
+			}
+			if size += len(value); size > maxProvidedBytes {
+				err = errors.New("the provided values are larger than 4 MiB")
+			}
+			if err != nil {
+				errs = append(errs, connect.Invalidf(key, "cannot resolve %s: %w", text, err))
+				return text
+			}
+			provided = append(provided, value)
+			return value
+		})
+	}
+	return resolved, provided, errors.Join(errs...)
+}
+
+func (p provider) lookup(path, key string) (string, error) {
+	switch p.class {
+	case envProvider:
+		if !p.isAllowedEnv(key) {
+			return "", errors.New("the variable is not allowed. Add it to the provider's param.allowlist.pattern")
+		}
+		if value, ok := os.LookupEnv(key); ok {
+			return value, nil
+		}
+		return "", errors.New("the variable is not set on this worker")
+	case directoryProvider:
+		data, err := p.files.ReadFile(filepath.Join(path, key))
+		return string(data), err
+	}
+	data, err := p.files.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	properties, err := config.ReadProperties(data)
+	if err != nil {
+		// The parser's error could quote the file.
+		return "", fmt.Errorf("%s is not a valid properties file", path)
+	}
+	if value, ok := properties[key]; ok {
+		return value, nil
+	}
+	return "", fmt.Errorf("%s does not have the key %s", path, key)
+}
