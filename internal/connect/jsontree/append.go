@@ -1,0 +1,58 @@
+package jsontree
+
+import (
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// AppendString appends s as a JSON string, with the escape sequences that Jackson writes. Invalid UTF-8 becomes U+FFFD.
+func AppendString(dst []byte, s string) []byte {
+	dst = append(dst, '"')
+	copied := 0
+	for i := 0; i < len(s); {
+		if isPlain(s[i]) {
+			i++
+			continue
+		}
+		r, size := utf8.DecodeRuneInString(s[i:])
+		if size == 1 || size == 4 {
+			dst = appendSpecial(append(dst, s[copied:i]...), r)
+			copied = i + size
+		}
+		i += size
+	}
+	return append(append(dst, s[copied:]...), '"')
+}
+
+func appendSpecial(dst []byte, r rune) []byte {
+	if r == utf8.RuneError {
+		return utf8.AppendRune(dst, r)
+	}
+	if high, low := utf16.EncodeRune(r); high != utf8.RuneError {
+		return appendHex(appendHex(dst, high), low)
+	}
+	if i := strings.IndexRune(unescaped, r); i >= 0 {
+		return append(dst, '\\', escapeLetters[i])
+	}
+	return appendHex(dst, r)
+}
+
+func appendHex(dst []byte, r rune) []byte {
+	const digits = "0123456789ABCDEF"
+	return append(dst, '\\', 'u', digits[r>>12], digits[r>>8&15], digits[r>>4&15], digits[r&15])
+}
+
+// AppendName appends the name of a member and a colon to an unfinished object. It adds a comma unless the member is the
+// first one.
+func AppendName(dst []byte, name string) []byte {
+	return append(AppendString(AppendComma(dst), name), ':')
+}
+
+// AppendComma appends a comma to an unfinished array or object, unless that is still empty.
+func AppendComma(dst []byte) []byte {
+	if last := dst[len(dst)-1]; last == '[' || last == '{' {
+		return dst
+	}
+	return append(dst, ',')
+}
