@@ -6,11 +6,13 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/converters"
 )
 
 // Catalog returns all built-in connectors, converters, transforms and predicates.
 func Catalog() catalog.Catalog {
 	return slices.Concat(
 		catalog.Catalog{},
+		converters.Plugins(),
 	)
 }
