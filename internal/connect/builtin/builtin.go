@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/connectors/files"
 	"moldau.dev/moldau/internal/connect/converters"
 )
 
@@ -14,5 +15,6 @@ func Catalog() catalog.Catalog {
 	return slices.Concat(
 		catalog.Catalog{},
 		converters.Plugins(),
+		files.Plugins(),
 	)
 }

@@ -1,0 +1,64 @@
+package files
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"moldau.dev/moldau/connect"
+)
+
+func streamSinkPlugin() connect.Plugin {
+	return connect.Plugin{
+		Class:     "org.apache.kafka.connect.file.FileStreamSinkConnector",
+		TaskClass: "org.apache.kafka.connect.file.FileStreamSinkTask",
+		Doc:       "Appends the value of each record to a file, as one line.",
+		Settings: []connect.Setting{
+			{Name: "file", Doc: "The file to append to. It must be set, because a task has no standard output."},
+		},
+		NewSink: func(config *connect.Config) (connect.Sink, error) {
+			path, err := allowedFile(config)
+			return &streamSink{files: config.Files, path: path}, err
+		},
+	}
+}
+
+// streamSink appends lines to a file.
+//
+// In Apache Kafka: FileStreamSinkTask.
+type streamSink struct {
+	files connect.Files
+	path  string
+	file  *os.File
+}
+
+func (s *streamSink) Open(_ context.Context, task *connect.SinkTask) (err error) {
+	task.Monitor.SetActivity("Appending to " + s.path)
+	s.file, _, err = openRegular(s.files, s.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND)
+	return err
+}
+
+// Write uses one system call for all lines, so that tasks that share the file do not mix parts of their lines.
+func (s *streamSink) Write(_ context.Context, records []connect.SinkRecord) error {
+	var lines []byte
+	for i := range records {
+		lines = append(appendValue(lines, records[i].Value), '\n')
+	}
+	if _, err := s.file.Write(lines); err != nil {
+		return err
+	}
+	return s.file.Sync()
+}
+
+func appendValue(line []byte, data connect.Data) []byte {
+	switch value := data.Value.(type) {
+	case nil:
+		return append(line, "null"...)
+	case []byte:
+		return append(line, value...)
+	default:
+		return fmt.Append(line, value)
+	}
+}
+
+func (s *streamSink) Close() error { return closeIfOpen(s.file) }
