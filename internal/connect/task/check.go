@@ -1,0 +1,42 @@
+package task
+
+import (
+	"context"
+	"errors"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/catalog"
+)
+
+// Check implements Runner.
+func (l *Local) Check(ctx context.Context, spec Spec) (mistakes []Mistake, _ error) {
+	j, err := l.newJob(ctx, spec, true)
+	if err == nil {
+		err = j.checkWithoutConnector(ctx)
+	}
+	if checker, ok := j.Connector().(connect.Checker); ok && err == nil {
+		err = checker.Check(ctx)
+	}
+	for _, e := range catalog.SettingErrors(err) {
+		mistakes = append(mistakes, Mistake{Name: e.Name, Message: spec.Redact(e.Err.Error())})
+	}
+	return mistakes, nil
+}
+
+// checkWithoutConnector checks the settings of the Kafka clients, and the permissions of the connector's creator.
+func (j *job) checkWithoutConnector(ctx context.Context) error {
+	_, err := j.clientConfig("producer", producerSettings())
+	errs := []error{err}
+	if j.Kind == catalog.Sink {
+		_, err := j.clientConfig("consumer", consumerSettings())
+		errs = append(errs, err, j.authorizeSink(ctx))
+	}
+	for _, role := range []string{"producer", "consumer", "admin"} {
+		if cl, err := j.newClient(role); err != nil {
+			errs = append(errs, err)
+		} else {
+			cl.Close()
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,180 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/netip"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/connect/catalog"
+)
+
+const (
+	// drainTimeout is how long a stopping task may take to finish and commit its current records. It is shorter than
+	// the default of task.shutdown.graceful.timeout.ms, after which the worker kills the task.
+	drainTimeout = 3 * time.Second
+	// reportInterval is the time between two calls of Supervisor.Report.
+	reportInterval = time.Second
+)
+
+// job holds what all methods of Local need for one connector.
+type job struct {
+	*catalog.Pipeline
+	spec    Spec
+	host    Host
+	logger  *slog.Logger
+	monitor *monitor
+}
+
+// newJob builds the pipeline of a connector. Its converters work until ctx ends.
+func (l *Local) newJob(ctx context.Context, spec Spec, isDryRun bool) (*job, error) {
+	converters := connect.ConverterContext{Context: ctx, Registry: l.Host.Registry(spec.Creator), IsDryRun: isDryRun}
+	pipeline, err := l.Catalog.Build(spec.Config, spec.Worker.Environment, converters)
+	return &job{Pipeline: pipeline, spec: spec, host: l.Host, logger: l.Logger, monitor: new(monitor)}, err
+}
+
+// Run implements Runner.
+//
+// A task has two contexts. The end of ctx asks it to take no new records. Its own context, which the connector receives
+// in Open, ends when the task has committed the remaining records, or after drainTimeout.
+func (l *Local) Run(ctx context.Context, spec Spec, supervisor Supervisor) (err error) {
+	defer spec.redactError(&err)
+	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(drainTimeout, end) })()
+	j, err := l.newJob(life, spec, false)
+	if err != nil {
+		return fmt.Errorf("the configuration is invalid: %w", err)
+	}
+	opened, done := make(chan struct{}), make(chan error, 1)
+	run := lifecycle{job: j, stopping: ctx, end: end, supervisor: supervisor, opened: opened}
+	go func() {
+		if j.Kind == catalog.Source {
+			done <- runSource(life, run)
+		} else {
+			done <- runSink(life, run)
+		}
+	}()
+	ticker := time.NewTicker(reportInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case err := <-done:
+			supervisor.Report(j.monitor.snapshot(&spec))
+			if ctx.Err() == nil {
+				return err
+			} else if err != nil && !errors.Is(err, context.Canceled) {
+				l.Logger.Warn("Cannot commit the last records of a stopping task", "error", spec.Redact(err.Error()))
+			}
+			return nil
+		case <-opened:
+			opened = nil
+			j.monitor.update(func(r *Report) { r.IsOpen = true })
+		case <-ticker.C:
+			if err := j.monitor.checkDeadline(); err != nil {
+				return err
+			}
+		}
+		supervisor.Report(j.monitor.snapshot(&spec))
+	}
+}
+
+// lifecycle connects a running task to Local.Run.
+type lifecycle struct {
+	*job
+	supervisor Supervisor
+	// stopping ends when the task must take no new records.
+	stopping context.Context
+	// end ends the task's own context.
+	end func()
+	// opened must be closed when the connector's Open method has succeeded.
+	opened chan<- struct{}
+}
+
+// closeConnector ends the task's context, and then closes its connector.
+func (l *lifecycle) closeConnector(connector io.Closer) {
+	l.end()
+	if err := connector.Close(); err != nil {
+		l.logger.Warn("Cannot close the connector", "error", l.spec.Redact(err.Error()))
+	}
+}
+
+// redactError removes the secrets from the text of *err. The error still matches what it matched before.
+func (s *Spec) redactError(err *error) {
+	if *err != nil {
+		*err = redactedError{*err, s.Redact((*err).Error())}
+	}
+}
+
+type redactedError struct {
+	cause error
+	text  string
+}
+
+func (e redactedError) Error() string        { return e.text }
+func (e redactedError) Is(target error) bool { return errors.Is(e.cause, target) }
+
+// connectorTask returns the context that the connector receives in Open.
+func (j *job) connectorTask() connect.Task {
+	return connect.Task{
+		Connector: j.spec.Connector, Index: j.spec.Index, Count: max(j.spec.Count, 1),
+		Logger: j.logger, Monitor: j.monitor, Cluster: j,
+	}
+}
+
+// NewClient implements connect.Cluster.
+func (j *job) NewClient(opts ...kgo.Opt) (*kgo.Client, error) { return j.newClient("admin", opts...) }
+
+// Authorize implements connect.Cluster.
+func (j *job) Authorize(ctx context.Context, p connect.Permission) error {
+	return j.host.Authorize(ctx, j.spec.Creator, p)
+}
+
+// Login implements connect.Cluster.
+func (j *job) Login(ctx context.Context, user, password string, from netip.Addr) (connect.User, error) {
+	return j.host.Login(ctx, user, password, from)
+}
+
+func (j *job) authorizeTopic(ctx context.Context, operation kmsg.ACLOperation, topic string) error {
+	return j.Authorize(ctx, connect.Permission{Operation: operation, Resource: kmsg.ACLResourceTypeTopic, Name: topic})
+}
+
+// retryForever is the timeout of retry that never passes.
+const retryForever = -1
+
+// retry calls do until it returns an error that is not retriable, until timeout has passed, or until ctx ends. While it
+// retries, the task reports the error as its problem.
+func (j *job) retry(ctx context.Context, timeout time.Duration, do func() error) error {
+	err := do()
+	if !connect.IsRetriable(err) {
+		return err
+	}
+	defer j.monitor.setProblem(nil)
+	policy := backoff.Policy{Min: 100 * time.Millisecond, Max: min(j.Config.Millis("errors.retry.delay.max.ms"), maxDelay)}
+	policy.Max = max(policy.Max, time.Millisecond)
+	for start, attempt := time.Now(), 0; connect.IsRetriable(err); attempt++ {
+		if timeout >= 0 && time.Since(start) >= timeout {
+			break
+		}
+		j.monitor.setProblem(err)
+		j.logger.Warn("Retrying after a temporary error", "error", j.spec.Redact(err.Error()), "attempt", attempt+1)
+		if pause.For(ctx, policy.Delay(attempt)) != nil {
+			break
+		}
+		j.monitor.update(func(r *Report) { r.Retries++ })
+		err = do()
+	}
+	return err
+}
+
+// maxDelay limits the delay between retries, so that a task notices soon when the other system is back.
+const maxDelay = 10 * time.Second

@@ -1,0 +1,136 @@
+package task
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"moldau.dev/moldau/internal/base/human"
+)
+
+const (
+	// maxTextSize limits each text in a Report, in bytes.
+	maxTextSize = 2048
+	// maxNames limits the alerts of a task, and also its gauges.
+	maxNames = 64
+	// slowWait is the duration after which a wait is reported as a problem.
+	slowWait = 10 * time.Second
+)
+
+// monitor collects the Report of a task. It implements connect.Monitor, and is safe for concurrent use.
+type monitor struct {
+	mu     sync.Mutex
+	report Report
+	wait   wait
+}
+
+// wait is an operation that is in progress and should end soon. The zero value means that there is none.
+type wait struct {
+	// subject is what the task waits for, such as "Kafka to acknowledge records".
+	subject string
+	since   time.Time
+	// limit is the duration after which the task fails, or 0.
+	limit time.Duration
+}
+
+func (m *monitor) update(change func(*Report)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	change(&m.report)
+}
+
+// SetActivity implements connect.Monitor.
+func (m *monitor) SetActivity(text string) { m.update(func(r *Report) { r.Activity = text }) }
+
+// SetAlert implements connect.Monitor.
+func (m *monitor) SetAlert(name, message string) {
+	m.update(func(r *Report) {
+		if message == "" {
+			delete(r.Alerts, name)
+		} else {
+			setBounded(&r.Alerts, name, message)
+		}
+	})
+}
+
+// SetGauge implements connect.Monitor.
+func (m *monitor) SetGauge(name string, value float64) {
+	if !math.IsNaN(value) && !math.IsInf(value, 0) { // JSON has no such numbers.
+		m.update(func(r *Report) { setBounded(&r.Gauges, name, value) })
+	}
+}
+
+func setBounded[V any](m *map[string]V, name string, value V) {
+	if *m == nil {
+		*m = map[string]V{}
+	}
+	if _, exists := (*m)[name]; exists || len(*m) < maxNames {
+		(*m)[name] = value
+	}
+}
+
+// setProblem reports a temporary error. A nil error clears it.
+func (m *monitor) setProblem(err error) {
+	m.update(func(r *Report) {
+		if r.Problem = ""; err != nil {
+			r.Problem = err.Error()
+		}
+	})
+}
+
+func (m *monitor) addTopic(topic string) {
+	m.update(func(r *Report) {
+		if i, exists := slices.BinarySearch(r.Topics, topic); !exists {
+			r.Topics = slices.Insert(r.Topics, i, topic)
+		}
+	})
+}
+
+func (m *monitor) addWritten(count int) {
+	if count > 0 {
+		m.update(func(r *Report) { r.Written, r.LastWrite = r.Written+int64(count), time.Now() })
+	}
+}
+
+// await calls do. If that takes long, the task reports that it waits for the subject. If limit is not 0 and passes,
+// checkDeadline returns an error. Calls of await must not overlap.
+func (m *monitor) await(subject string, limit time.Duration, do func() error) error {
+	m.update(func(*Report) { m.wait = wait{subject, time.Now(), limit} })
+	defer m.update(func(*Report) { m.wait = wait{} })
+	return do()
+}
+
+// checkDeadline returns an error if the current wait has exceeded its limit.
+func (m *monitor) checkDeadline() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.wait.limit == 0 || time.Since(m.wait.since) < m.wait.limit {
+		return nil
+	}
+	return fmt.Errorf("the task has waited more than %s for %s. If the other system is just slow, raise "+
+		"consumer.override.max.poll.interval.ms", human.Duration(m.wait.limit), m.wait.subject)
+}
+
+// snapshot returns a copy of the report without the secrets of spec.
+func (m *monitor) snapshot(spec *Spec) Report {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.report
+	if waited := time.Since(m.wait.since); r.Problem == "" && m.wait.subject != "" && waited >= slowWait {
+		r.Problem = fmt.Sprintf("the task has waited %s for %s", human.Duration(waited.Round(time.Second)), m.wait.subject)
+	}
+	clean := func(text string) string {
+		text = spec.Redact(text)
+		return strings.ToValidUTF8(text[:min(len(text), maxTextSize)], "")
+	}
+	r.Activity, r.Problem, r.LastSkip = clean(r.Activity), clean(r.Problem), clean(r.LastSkip)
+	r.Alerts, r.Gauges, r.Topics = maps.Clone(r.Alerts), maps.Clone(r.Gauges), slices.Clone(r.Topics)
+	for name, message := range r.Alerts {
+		r.Alerts[name] = clean(message)
+	}
+	return r
+}

@@ -1,0 +1,325 @@
+package task
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/semaphore"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+const (
+	// queueBatches and queueBytes limit the serialized batches that wait for the next round.
+	queueBatches, queueBytes = 1024, 8 << 20
+	// recordOverhead approximates the memory of a kgo.Record without its contents.
+	recordOverhead = 200
+	// roundInterval is the shortest time between the starts of two rounds. It limits the rate of transactions and of
+	// offset records. maxRound is how long a round may continue because further batches are ready.
+	roundInterval, maxRound = 5 * time.Millisecond, 100 * time.Millisecond
+	// maxRoundRecords limits the records whose positions a round keeps in memory.
+	maxRoundRecords = 1 << 18
+)
+
+// source runs a source task with two goroutines.
+//
+// The first one polls the connector, applies the transforms and converters, and queues the batches. The second one
+// writes the batches in rounds. A round takes all batches that are ready, produces their records and their latest
+// offsets, and then calls their Committed functions. In an exactly-once task, a round is one transaction. Otherwise the
+// offsets are produced after the records have been acknowledged.
+//
+// The first error of a round ends the task, because the order of the records would otherwise be lost. The next task
+// continues from the stored offsets. If it is exactly-once, it first aborts the open transaction by fencing this task,
+// so the offsets that it reads are final (KIP-618).
+type source struct {
+	lifecycle
+	producer *producer
+	offsets  *offsetStore
+	queue    chan *sourceBatch
+	// space counts the bytes in queue.
+	space *semaphore.Weighted
+}
+
+// sourceBatch is a serialized connect.Batch.
+type sourceBatch struct {
+	// records has an element for each record of the connector. Its Topic is empty if the record has been dropped.
+	records   []kgo.Record
+	size      int64
+	offsets   []connect.Offset
+	committed func([]connect.Position)
+}
+
+func runSource(ctx context.Context, l lifecycle) (err error) {
+	s := &source{lifecycle: l, queue: make(chan *sourceBatch, queueBatches), space: semaphore.NewWeighted(queueBytes)}
+	var opts []kgo.Opt
+	if s.spec.Worker.IsExactlyOnce {
+		opts = append(opts, kgo.TransactionalID(TransactionalID(s.spec.Worker.GroupID, s.spec.Connector, s.spec.Index)))
+	}
+	if s.producer, err = s.newProducer(opts...); err != nil {
+		return err
+	}
+	defer s.producer.client.Close()
+	if s.offsets, err = s.newOffsetStore(s.producer); err != nil {
+		return err
+	}
+	defer s.offsets.close()
+	stored, err := s.takeOver(s.stopping)
+	if err != nil {
+		return err
+	}
+	defer s.closeConnector(s.Source)
+	if err := s.Source.Open(ctx, &connect.SourceTask{Task: s.connectorTask(), Offsets: stored}); err != nil {
+		return err
+	}
+	close(s.opened)
+
+	polling, stopPolling := context.WithCancel(s.stopping)
+	defer stopPolling()
+	var pollErr error
+	go func() {
+		defer close(s.queue)
+		pollErr = s.poll(ctx, polling)
+	}()
+	if err = s.write(ctx); err != nil {
+		stopPolling()
+		s.end()
+		for range s.queue { //nolint:revive // The connector must not be closed before Poll has returned.
+		}
+	}
+	return cmp.Or(err, pollErr)
+}
+
+// takeOver fences the previous instance of the task, and returns the connector's offsets.
+func (s *source) takeOver(ctx context.Context) (offsets []connect.Offset, err error) {
+	if err := s.offsets.prepare(ctx); err != nil {
+		return nil, err
+	}
+	err = s.monitor.await("Kafka to return the stored offsets", 0, func() error {
+		if s.spec.Worker.IsExactlyOnce {
+			if _, _, err := s.producer.client.ProducerID(ctx); err != nil {
+				return explainKafka(err, "cannot start the transactional producer")
+			}
+			if err := s.supervisor.Confirm(ctx); err != nil {
+				return err
+			}
+		}
+		offsets, err = s.offsets.load(ctx)
+		return err
+	})
+	return offsets, err
+}
+
+// poll fills the queue until the context polling ends or an error occurs.
+func (s *source) poll(ctx, polling context.Context) error {
+	for polling.Err() == nil {
+		var batch connect.Batch
+		err := s.retry(polling, retryForever, func() (err error) {
+			batch, err = s.Source.Poll(polling)
+			return err
+		})
+		if err != nil {
+			return cmp.Or(polling.Err(), err)
+		}
+		serialized, err := s.serialize(ctx, batch)
+		if err == nil {
+			err = s.space.Acquire(ctx, serialized.size)
+		}
+		if err != nil {
+			return err
+		}
+		s.queue <- serialized
+	}
+	return nil
+}
+
+func (s *source) serialize(ctx context.Context, batch connect.Batch) (*sourceBatch, error) {
+	s.monitor.update(func(r *Report) { r.Read += int64(len(batch.Records)) })
+	out := &sourceBatch{
+		records: make([]kgo.Record, len(batch.Records)), offsets: batch.Offsets, committed: batch.Committed,
+	}
+	prepared := map[string]bool{}
+	for i := range batch.Records {
+		r, serialized := &batch.Records[i], &out.records[i]
+		keep, failure := s.transform(ctx, r)
+		if keep && !prepared[r.Topic] {
+			if err := kafka.ValidateTopicName(r.Topic); err != nil {
+				keep, failure = false, &recordError{stage: stageProduce, err: err}
+			} else if err := s.producer.prepare(ctx, r.Topic, s.creationSpec); err != nil {
+				return nil, err
+			} else {
+				prepared[r.Topic] = true
+				s.monitor.addTopic(r.Topic)
+			}
+		}
+		if keep {
+			failure = s.encode(ctx, r, serialized)
+		}
+		if keep && failure == nil {
+			if err := s.producer.checkSize(serialized); err != nil {
+				failure = &recordError{stage: stageProduce, err: err}
+			}
+		}
+		if failure != nil {
+			*serialized = kgo.Record{}
+			contents := func() (string, string) { return string(asJSON(r.Key)), string(asJSON(r.Value)) }
+			if err := s.tolerate("a record for the topic "+r.Topic, failure, contents); err != nil {
+				return nil, err
+			}
+		}
+		out.size += int64(recordSize(serialized) + recordOverhead)
+	}
+	out.size = min(out.size, queueBytes)
+	return out, nil
+}
+
+// write runs rounds until the queue is closed and empty.
+func (s *source) write(ctx context.Context) error {
+	var start time.Time
+	for batch := range s.queue {
+		if err := pause.For(ctx, roundInterval-time.Since(start)); err != nil {
+			return err
+		}
+		start = time.Now()
+		r := round{source: s}
+		if err := r.run(ctx, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// round writes some batches and their offsets.
+type round struct {
+	*source
+	// records counts the records of the batches, and written those that were not dropped.
+	records, written int
+	latest           map[string]connect.Offset
+	callbacks        []func()
+	// failure is the first error of a record.
+	failure atomic.Pointer[error]
+}
+
+func (r *round) run(ctx context.Context, batch *sourceBatch) error {
+	producer, isTransaction := r.producer.client, r.spec.Worker.IsExactlyOnce
+	if isTransaction {
+		if err := producer.BeginTransaction(); err != nil {
+			return explainKafka(err, "cannot begin a transaction")
+		}
+	}
+	r.latest = map[string]connect.Offset{}
+	for start := time.Now(); batch != nil; batch = r.next(ctx, start) {
+		_ = r.monitor.await(waitForKafka, 0, func() error { r.produce(ctx, batch); return nil })
+	}
+	err := r.monitor.await(waitForKafka, 0, func() error {
+		if !isTransaction {
+			if err := r.flush(ctx); err != nil {
+				return err
+			}
+		}
+		return r.offsets.store(ctx, slices.Collect(maps.Values(r.latest)), func() error {
+			if err := r.flush(ctx); err != nil || !isTransaction {
+				return err
+			}
+			return explainKafka(producer.EndTransaction(ctx, kgo.TryCommit), "cannot commit a transaction")
+		})
+	})
+	if err != nil {
+		r.abort(ctx)
+		return err
+	}
+	r.monitor.addWritten(r.written)
+	for _, callback := range r.callbacks {
+		callback()
+	}
+	return nil
+}
+
+const waitForKafka = "Kafka to acknowledge records. Check the health of the cluster"
+
+// next returns the next batch of a round that began at start, or nil if the round must end.
+func (r *round) next(ctx context.Context, start time.Time) *sourceBatch {
+	if r.records >= maxRoundRecords || r.failure.Load() != nil {
+		return nil
+	}
+	if r.spec.Worker.IsExactlyOnce && r.Config.String("transaction.boundary") == "interval" {
+		interval := r.spec.Worker.OffsetFlushInterval
+		if r.Config.IsSet("transaction.boundary.interval.ms") {
+			interval = r.Config.Millis("transaction.boundary.interval.ms")
+		}
+		// Leave half of the transaction's timeout for committing it.
+		interval = min(interval, r.producer.client.OptValue(kgo.TransactionTimeout).(time.Duration)/2)
+		select {
+		case batch := <-r.queue:
+			return batch
+		case <-time.After(interval - time.Since(start)):
+		case <-ctx.Done():
+		}
+	} else if len(r.queue) > 0 && time.Since(start) < maxRound {
+		return <-r.queue
+	}
+	return nil
+}
+
+// produce hands the records of a batch to the Kafka client. It blocks while the client's buffer is full.
+func (r *round) produce(ctx context.Context, batch *sourceBatch) {
+	done := func(record *kgo.Record, err error) {
+		if err != nil {
+			r.failure.CompareAndSwap(nil, new(explainKafka(err, "cannot write to the topic %s", record.Topic)))
+		}
+		// Release the contents now. The round keeps the record only for its position.
+		record.Key, record.Value, record.Headers = nil, nil, nil
+	}
+	for i := range batch.records {
+		if record := &batch.records[i]; record.Topic != "" {
+			r.producer.client.Produce(ctx, record, done)
+			r.written++
+		}
+	}
+	r.space.Release(batch.size)
+	r.records += max(len(batch.records), 1)
+	for _, offset := range batch.offsets {
+		r.latest[offset.Key()] = offset
+	}
+	if batch.committed != nil {
+		r.callbacks = append(r.callbacks, func() { batch.committed(batch.positions()) })
+	}
+}
+
+func (b *sourceBatch) positions() []connect.Position {
+	positions := make([]connect.Position, len(b.records))
+	for i := range b.records {
+		if positions[i] = positionOf(&b.records[i]); b.records[i].Topic == "" {
+			positions[i].Offset = -1
+		}
+	}
+	return positions
+}
+
+// flush waits until all records of the round have been acknowledged.
+func (r *round) flush(ctx context.Context) error {
+	if err := r.producer.client.Flush(ctx); err != nil {
+		return err
+	}
+	if err := r.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// abort tries to end a failed transaction, so that consumers need not wait for the next task or for its timeout.
+func (r *round) abort(ctx context.Context) {
+	if r.spec.Worker.IsExactlyOnce {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		if r.producer.client.AbortBufferedRecords(ctx) == nil {
+			_ = r.producer.client.EndTransaction(ctx, kgo.TryAbort)
+		}
+	}
+}

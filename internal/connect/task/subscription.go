@@ -1,0 +1,197 @@
+package task
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/saferegexp"
+)
+
+const (
+	// discoveryInterval is how often a sink looks for new topics and partitions. While it has no topic, or lacks one
+	// that its configuration names, it looks every waitingInterval.
+	discoveryInterval, waitingInterval = 10 * time.Second, 500 * time.Millisecond
+	// fetchBytes limits one fetch of a sink, and concurrentFetches the fetches in flight or buffered.
+	fetchBytes, concurrentFetches = 8 << 20, 3
+)
+
+// group returns the consumer group of a sink.
+func (j *job) group() string {
+	return cmp.Or(j.Config.WithPrefix("consumer.override.")["group.id"], "connect-"+j.spec.Connector)
+}
+
+// authorizeGroup checks the permission for a sink's group. The default group needs none, because it belongs to the
+// connector.
+func (j *job) authorizeGroup(ctx context.Context) error {
+	if j.group() == "connect-"+j.spec.Connector {
+		return nil
+	}
+	return j.Authorize(ctx,
+		connect.Permission{Operation: kmsg.ACLOperationRead, Resource: kmsg.ACLResourceTypeGroup, Name: j.group()})
+}
+
+// authorizeSink checks the permissions that follow from a sink's configuration. It returns a *connect.SettingError for
+// each missing one.
+func (j *job) authorizeSink(ctx context.Context) error {
+	var errs []error
+	check := func(key string, err error) {
+		if err != nil {
+			errs = append(errs, &connect.SettingError{Name: key, Err: err})
+		}
+	}
+	for _, topic := range j.Config.List("topics") {
+		check("topics", j.authorizeTopic(ctx, kmsg.ACLOperationRead, topic))
+	}
+	if topic := j.Config.String(deadLetterKey); topic != "" {
+		check(deadLetterKey, j.authorizeTopic(ctx, kmsg.ACLOperationWrite, topic))
+	}
+	check("consumer.override.group.id", j.authorizeGroup(ctx))
+	return errors.Join(errs...)
+}
+
+// newConsumer returns a client with the consumer settings of a sink, which has no topics yet.
+func (j *job) newConsumer(opts ...kgo.Opt) (*kgo.Client, error) {
+	config, err := j.clientConfig("consumer", consumerSettings())
+	if err != nil {
+		return nil, err
+	}
+	reset := map[string]kgo.Offset{
+		"earliest": kgo.NewOffset().AtStart(), "latest": kgo.NewOffset().AtEnd(), "none": kgo.NewOffset().AtCommitted(),
+	}[config.String("auto.offset.reset")]
+	isolation := kgo.ReadCommitted()
+	if config.String("isolation.level") == "read_uncommitted" {
+		isolation = kgo.ReadUncommitted()
+	}
+	return j.newClient("consumer", append([]kgo.Opt{
+		kgo.ConsumeStartOffset(reset), kgo.ConsumeResetOffset(reset), kgo.FetchIsolationLevel(isolation),
+		kgo.Rack(config.String("client.rack")), kgo.MetadataMaxAge(discoveryInterval),
+		kgo.FetchMinBytes(int32(config.Int("fetch.min.bytes"))), kgo.FetchMaxWait(config.Millis("fetch.max.wait.ms")),
+		kgo.FetchMaxPartitionBytes(int32(min(config.Int("max.partition.fetch.bytes"), fetchBytes))),
+		kgo.FetchMaxBytes(fetchBytes), kgo.MaxConcurrentFetches(concurrentFetches),
+	}, opts...)...)
+}
+
+// findTopics returns the existing topics that a sink reads, and the named topics that do not exist. A pattern matches
+// only the topics that the connector's creator may read, as it would in a consumer with the creator's credentials.
+func (j *job) findTopics(ctx context.Context, cl *kgo.Client) (found kadm.TopicDetails, missing []string, err error) {
+	named := j.Config.List("topics")
+	metadata, err := kadm.NewClient(cl).Metadata(ctx, named...)
+	if err != nil {
+		return nil, nil, explainKafka(err, "cannot list the topics")
+	}
+	found = metadata.Topics
+	pattern, _ := saferegexp.CompileJavaFullMatch(j.Config.String("topics.regex")) // Catalog.Build has checked it.
+	for _, topic := range found.Sorted() {
+		switch {
+		case named == nil && (topic.IsInternal || !pattern.MatchString(topic.Topic)):
+			delete(found, topic.Topic)
+		case named == nil:
+			if err := j.authorizeTopic(ctx, kmsg.ACLOperationRead, topic.Topic); errors.Is(err, connect.ErrDenied) {
+				delete(found, topic.Topic)
+			} else if err != nil {
+				return nil, nil, connect.Retriable(err)
+			}
+		case errors.Is(topic.Err, kerr.UnknownTopicOrPartition):
+			delete(found, topic.Topic)
+			missing = append(missing, topic.Topic)
+		case topic.Err != nil:
+			return nil, nil, explainKafka(topic.Err, "cannot look up the topic %s", topic.Topic)
+		}
+	}
+	return found, missing, nil
+}
+
+// subscribe adds a sink's topics to a consumer as they appear. It returns when ctx ends, or with an error after which
+// the task must start again.
+func (j *job) subscribe(ctx context.Context, consumer *kgo.Client) error {
+	subscribed := map[string]kadm.TopicID{}
+	for wasWaiting := false; ; {
+		found, missing, err := j.findTopics(ctx, consumer)
+		if err != nil && !connect.IsRetriable(err) {
+			return err
+		}
+		for topic, id := range subscribed {
+			if current, ok := found[topic]; err == nil && (!ok || current.ID != id) {
+				return fmt.Errorf("the topic %s has been deleted, or the connector may no longer read it", topic)
+			}
+		}
+		var added []string
+		for topic, detail := range found {
+			if _, ok := subscribed[topic]; !ok {
+				added, subscribed[topic] = append(added, topic), detail.ID
+			}
+		}
+		consumer.AddConsumeTopics(added...)
+		var waiting string
+		switch {
+		case err != nil:
+			waiting = "Waiting for Kafka: " + err.Error()
+		case missing != nil:
+			waiting = "Waiting for topics that do not exist: " + strings.Join(missing, ", ")
+		case len(found) == 0:
+			waiting = "Waiting for a topic that matches topics.regex and that the connector's creator may read"
+		}
+		if waiting != "" || wasWaiting {
+			j.monitor.SetActivity(waiting)
+		}
+		interval := discoveryInterval
+		if wasWaiting = waiting != ""; wasWaiting {
+			interval = waitingInterval
+		}
+		if err := pause.For(ctx, interval); err != nil {
+			return err
+		}
+	}
+}
+
+// evictPredecessor removes the previous instance of the task from the group. After a crash, the group would otherwise
+// wait for its session to expire. A failure is harmless, because it only causes that delay.
+//
+// The eviction waits until this instance has joined. If the group became empty, the coordinator would delay the next
+// rebalance by group.initial.rebalance.delay.ms.
+func (s *sink) evictPredecessor(ctx context.Context, predecessors []string) {
+	ctx, cancel := context.WithTimeout(ctx, s.config.Millis("session.timeout.ms"))
+	defer cancel()
+	for len(predecessors) > 0 && pause.For(ctx, 50*time.Millisecond) == nil {
+		members := s.members(ctx, s.consumer, s.isOwnClient)
+		if slices.ContainsFunc(members, func(id string) bool { return !slices.Contains(predecessors, id) }) {
+			s.evict(ctx, s.consumer, predecessors)
+			return
+		}
+	}
+}
+
+func (s *sink) isOwnClient(clientID string) bool { return clientID == s.clientID("consumer") }
+
+// members returns the IDs of the members of a sink's group whose client IDs match.
+func (j *job) members(ctx context.Context, cl *kgo.Client, matches func(clientID string) bool) (ids []string) {
+	groups, _ := kadm.NewClient(cl).DescribeGroups(ctx, j.group())
+	for _, member := range groups[j.group()].Members {
+		if matches(member.ClientID) {
+			ids = append(ids, member.MemberID)
+		}
+	}
+	return ids
+}
+
+// evict removes members from a sink's group, if it can.
+func (j *job) evict(ctx context.Context, cl *kgo.Client, members []string) {
+	req := kmsg.NewPtrLeaveGroupRequest()
+	req.Group = j.group()
+	for _, id := range members {
+		req.Members = append(req.Members, kmsg.LeaveGroupRequestMember{MemberID: id, Reason: new("the task has ended")})
+	}
+	_, _ = req.RequestWith(ctx, cl)
+}
