@@ -148,16 +148,18 @@ func (j *job) authorizeTopic(ctx context.Context, operation kmsg.ACLOperation, t
 	return j.Authorize(ctx, connect.Permission{Operation: operation, Resource: kmsg.ACLResourceTypeTopic, Name: topic})
 }
 
-// retryForever is the timeout of retry that never passes.
-const retryForever = -1
-
-// retry calls do until it returns an error that is not retriable, until timeout has passed, or until ctx ends. While it
-// retries, the task reports the error as its problem.
-func (j *job) retry(ctx context.Context, timeout time.Duration, do func() error) error {
+// retry calls do until it returns an error that is not retriable, or until ctx ends. While it retries, the task reports
+// the error as its problem.
+func (j *job) retry(ctx context.Context, do func() error) error {
 	err := do()
-	if !connect.IsRetriable(err) {
-		return err
+	if connect.IsRetriable(err) {
+		return j.retryAfter(ctx, err, -1, do)
 	}
+	return err
+}
+
+// retryAfter is like retry after a first call that has returned err. It gives up after timeout, unless that is negative.
+func (j *job) retryAfter(ctx context.Context, err error, timeout time.Duration, do func() error) error {
 	defer j.monitor.setProblem(nil)
 	policy := backoff.Policy{Min: 100 * time.Millisecond, Max: min(j.Config.Millis("errors.retry.delay.max.ms"), maxDelay)}
 	policy.Max = max(policy.Max, time.Millisecond)

@@ -91,7 +91,7 @@ func (p *producer) prepare(ctx context.Context, topic string, spec func(topic st
 		return err
 	}
 	defer admin.Close()
-	if err := p.retry(ctx, retryForever, func() error { return p.ensure(ctx, admin, topic, spec) }); err != nil {
+	if err := p.retry(ctx, func() error { return p.ensure(ctx, admin, topic, spec) }); err != nil {
 		return err
 	}
 	p.limits.Store(topic, int32(min(max(maxMessageBytes(ctx, admin, topic), minBatchBytes), p.maxRequestSize)))

@@ -33,6 +33,8 @@ type sink struct {
 	// mu serializes the poll loop with the rebalance callbacks, and so all calls of the connector.
 	mu         sync.Mutex
 	partitions map[connect.TopicPartition]*sinkPartition
+	// failure is the error that ends the task.
+	failure error
 	// polled holds the originals of the records in the current call of Write.
 	polled []*kgo.Record
 
@@ -87,15 +89,11 @@ func runSink(ctx context.Context, l lifecycle) (err error) {
 	predecessors := s.members(polling, s.consumer, s.isOwnClient)
 	background.Go(func() { stopPolling(s.subscribe(polling, s.consumer)) })
 	background.Go(func() { s.evictPredecessor(polling, predecessors) })
-	err = s.consume(ctx, polling)
+	s.consume(ctx, polling)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// After an error the connector's state is unknown, so it is not asked which records are durable.
-	if _, isBuffered := s.Sink.(connect.BufferedSink); err == nil || !isBuffered {
-		err = cmp.Or(err, s.commit(ctx))
-	}
 	clear(s.partitions)
-	return cmp.Or(err, context.Cause(polling))
+	return cmp.Or(s.failure, context.Cause(polling))
 }
 
 // leave closes the consumer without waiting long for an unreachable coordinator.
@@ -153,9 +151,7 @@ func (s *sink) revoke(ctx context.Context, revoked map[string][]int32, mayCommit
 		return
 	}
 	if mayCommit {
-		if err := s.commit(ctx); err != nil {
-			s.logger.Warn("Cannot commit the offsets before a rebalance", "error", s.spec.Redact(err.Error()))
-		}
+		s.commit(ctx)
 	}
 	for _, p := range used {
 		delete(s.partitions, p)
@@ -165,36 +161,35 @@ func (s *sink) revoke(ctx context.Context, revoked map[string][]int32, mayCommit
 	}
 }
 
-// consume writes records until the context polling ends or an error occurs.
-func (s *sink) consume(ctx, polling context.Context) error {
+// consume writes records until the context polling ends or the task fails.
+func (s *sink) consume(ctx, polling context.Context) {
 	limit := s.config.Int("max.poll.records")
-	for polling.Err() == nil {
+	for isHealthy := true; isHealthy && polling.Err() == nil; {
 		interval, cancel := context.WithTimeout(polling, commitInterval)
-		for interval.Err() == nil {
-			if err := s.handle(ctx, s.consumer.PollRecords(interval, limit)); err != nil {
-				cancel()
-				return err
-			}
+		for isHealthy && interval.Err() == nil {
+			fetches := s.consumer.PollRecords(interval, limit)
+			isHealthy = s.locked(func() {
+				if s.failure == nil {
+					s.failure = s.handle(ctx, fetches)
+				}
+			})
 			s.consumer.AllowRebalance()
 		}
 		cancel()
-		s.mu.Lock()
-		err := s.commit(ctx)
-		if err != nil {
-			clear(s.partitions)
-		}
-		s.mu.Unlock()
-		if err != nil {
-			return err
-		}
+		isHealthy = s.locked(func() { s.commit(ctx) })
 	}
-	return nil
+}
+
+// locked calls do with mu held, and reports whether the task can continue.
+func (s *sink) locked(do func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	do()
+	return s.failure == nil
 }
 
 // handle writes the records of one poll.
 func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	if err := s.checkFetches(fetches); err != nil {
 		return err
 	}
@@ -208,7 +203,7 @@ func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
 		return err
 	}
 	if len(records) > 0 {
-		err := s.retry(s.stopping, retryForever, func() error {
+		err := s.retry(s.stopping, func() error {
 			return s.call("write records", func() error { return s.Sink.Write(ctx, records) })
 		})
 		if err != nil {
@@ -266,7 +261,7 @@ func (s *sink) admit(ctx context.Context, fetches kgo.Fetches) (err error) {
 		return err
 	}
 	var stored map[connect.TopicPartition]int64
-	err = s.retry(s.stopping, retryForever, func() error {
+	err = s.retry(s.stopping, func() error {
 		return s.call("take over partitions", func() (err error) { stored, err = sink.Assign(ctx, added); return err })
 	})
 	if err != nil {
@@ -355,15 +350,17 @@ func (s *sink) reject(ctx context.Context, r *connect.SinkRecord, reason error) 
 }
 
 // commit flushes the connector, and commits the offsets of the durable records. The caller must hold mu. A commit that
-// Kafka rejects is not an error, because the next one repeats it.
-func (s *sink) commit(ctx context.Context) error {
+// Kafka rejects does not fail the task, because the next one repeats it.
+func (s *sink) commit(ctx context.Context) {
 	var pending map[connect.TopicPartition]int64
 	if sink, ok := s.Sink.(connect.BufferedSink); ok {
-		err := s.retry(s.stopping, retryForever, func() error {
-			return s.call("flush records", func() (err error) { pending, err = sink.Flush(ctx); return err })
-		})
-		if err != nil {
-			return err
+		if s.failure == nil {
+			s.failure = s.retry(s.stopping, func() error {
+				return s.call("flush records", func() (err error) { pending, err = sink.Flush(ctx); return err })
+			})
+		}
+		if s.failure != nil {
+			return // It is unknown which records are durable.
 		}
 	}
 	offsets, lag := map[string]map[int32]kgo.EpochOffset{}, int64(0)
@@ -382,20 +379,19 @@ func (s *sink) commit(ctx context.Context) error {
 	}
 	s.monitor.update(func(r *Report) { r.Lag = lag })
 	if len(offsets) == 0 {
-		return nil
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	err := commitOffsets(ctx, s.consumer, offsets)
 	if errors.Is(err, kerr.RebalanceInProgress) {
-		return nil
+		return
 	}
 	if s.monitor.setProblem(explainKafka(err, "cannot commit the offsets of the group %s", s.group())); err == nil {
 		for partition, p := range s.partitions {
 			p.committed = max(p.committed, offsets[partition.Topic][partition.Partition].Offset)
 		}
 	}
-	return nil
 }
 
 // commitTimeout is the default of Kafka's offset.flush.timeout.ms.

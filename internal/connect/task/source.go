@@ -120,7 +120,7 @@ func (s *source) takeOver(ctx context.Context) (offsets []connect.Offset, err er
 func (s *source) poll(ctx, polling context.Context) error {
 	for polling.Err() == nil {
 		var batch connect.Batch
-		err := s.retry(polling, retryForever, func() (err error) {
+		err := s.retry(polling, func() (err error) {
 			batch, err = s.Source.Poll(polling)
 			return err
 		})

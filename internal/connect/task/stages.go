@@ -48,7 +48,7 @@ func (j *job) attempt(ctx context.Context, do func() error) error {
 	if err == nil || !connect.IsRetriable(err) {
 		return err
 	}
-	return j.retry(ctx, j.Config.Millis("errors.retry.timeout"), do)
+	return j.retryAfter(ctx, err, j.Config.Millis("errors.retry.timeout"), do)
 }
 
 // transform applies the transforms to a record, and reports whether they keep it.

@@ -1,0 +1,241 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/moldautest"
+)
+
+// channelSink sends the values of its records to a channel.
+type channelSink struct {
+	values chan string
+	task   *connect.SinkTask
+	// isRetried is true after the value "flaky" has failed once.
+	isRetried bool
+}
+
+func newChannelSink() *channelSink { return &channelSink{values: make(chan string, 1000)} }
+
+func (s *channelSink) Open(_ context.Context, task *connect.SinkTask) error {
+	s.task = task
+	return nil
+}
+
+func (s *channelSink) Write(ctx context.Context, records []connect.SinkRecord) error {
+	var accepted []string
+	for i, r := range records {
+		switch value := r.Value.Value.(string); {
+		case value == "reject":
+			if err := s.task.Reject(&records[i], errors.New("the row violates a constraint")); err != nil {
+				return err
+			}
+		case value == "flaky" && !s.isRetried:
+			s.isRetried = true
+			return connect.Retriable(errors.New("the connection was lost"))
+		case value == "hang":
+			<-ctx.Done()
+			return ctx.Err()
+		default:
+			accepted = append(accepted, value)
+		}
+	}
+	for _, value := range accepted {
+		s.values <- value
+	}
+	return nil
+}
+
+func (s *channelSink) Close() error { return nil }
+
+func (s *channelSink) want(t *testing.T, values ...string) {
+	t.Helper()
+	for _, want := range values {
+		if got := receive(t, s.values); got != want {
+			t.Fatalf("the sink has received %q, want %q", got, want)
+		}
+	}
+}
+
+// bufferedSink has stored the records before an offset, and keeps those from another offset on in a buffer.
+type bufferedSink struct {
+	*channelSink
+	stored, pending int64
+}
+
+var inputTopic = connect.TopicPartition{Topic: "in"}
+
+func (s bufferedSink) Assign(context.Context, []connect.TopicPartition) (map[connect.TopicPartition]int64, error) {
+	return map[connect.TopicPartition]int64{inputTopic: s.stored}, nil
+}
+
+func (s bufferedSink) Revoke([]connect.TopicPartition) {}
+
+func (s bufferedSink) Flush(context.Context) (map[connect.TopicPartition]int64, error) {
+	return map[connect.TopicPartition]int64{inputTopic: s.pending}, nil
+}
+
+func inputOffset(offset int64) connect.Offset {
+	return connect.Offset{Partition: sinkOffset("in", 0).Partition, Offset: map[string]any{"kafka_offset": offset}}
+}
+
+func TestSinkContinuesAtItsOffsets(t *testing.T) {
+	f := newFixture(t)
+	sink := newChannelSink()
+	task := f.start(sink, "topics", "in")
+	task.await(func(r Report) bool { return r.Activity == "Waiting for topics that do not exist: in" })
+	f.CreateTopic("in", 1)
+	f.Produce("in", "a", "drop", "flaky")
+	sink.want(t, "a", "flaky")
+	if r := task.stop(); r.Read != 3 || r.Written != 2 || r.Filtered != 1 || r.Retries != 1 {
+		t.Errorf("the report is %+v", r)
+	}
+	f.Produce("in", "b")
+	task = f.start(sink, "topics", "in")
+	sink.want(t, "b")
+	task.stop()
+
+	local, spec := f.prepare(sink, "topics", "in")
+	f.wantOffsets(local, spec, inputOffset(4))
+	if err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(2)}); err != nil {
+		t.Fatal(err)
+	}
+	f.wantOffsets(local, spec, inputOffset(2))
+	if err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(-1)}); !errors.Is(err, ErrInvalidOffsets) {
+		t.Errorf("a negative offset gives %v", err)
+	}
+	if err := local.EditOffsets(t.Context(), spec, nil); err != nil {
+		t.Fatal(err)
+	}
+	f.wantOffsets(local, spec)
+}
+
+func TestSinkWritesDeadLettersOnceWithHeaders(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.Produce("in", "a", "bad", "reject", "flaky")
+	sink := newChannelSink()
+	config := []string{
+		"topics", "in", "errors.deadletterqueue.topic.name", "dead", "errors.deadletterqueue.context.headers.enable", "true",
+	}
+	f.start(sink, config...).wantFailure("the record at offset 1 of in-0")
+	f.start(sink, append(config, "errors.tolerance", "all")...)
+	sink.want(t, "a", "flaky")
+	f.WantRecords("dead", "bad", "reject")
+	got := map[string]string{}
+	for _, h := range f.Records("dead", 2)[1].Headers {
+		got[strings.TrimPrefix(h.Key, "__connect.errors.")] = string(h.Value)
+	}
+	const exception, message = "org.apache.kafka.connect.errors.DataException", "the row violates a constraint"
+	want := map[string]string{
+		"topic": "in", "partition": "0", "offset": "2", "connector.name": "c", "task.id": "0", "stage": "TASK_PUT",
+		"class.name": "Test", "exception.class.name": exception, "exception.message": message,
+		"exception.stacktrace": exception + ": " + message,
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestSinkSkipsStoredRecordsAndCommitsNoBufferedOnes(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.Produce("in", "a", "b", "c", "d")
+	sink := bufferedSink{channelSink: newChannelSink(), stored: 1, pending: 3}
+	task := f.start(sink, "topics", "in")
+	sink.want(t, "b", "c", "d")
+	task.stop()
+	local, spec := f.prepare(sink, "topics", "in")
+	f.wantOffsets(local, spec, inputOffset(3))
+	sink.stored = 5
+	f.start(sink, "topics", "in").wantFailure("that partition ends at 4")
+}
+
+func TestSinkSkipsAbortedRecordsAndCommitsPastMarkers(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	producer := f.Client(kgo.TransactionalID("t"), kgo.DefaultProduceTopic("in"))
+	for _, value := range []string{"aborted", "committed"} {
+		err := errors.Join(producer.BeginTransaction(), producer.ProduceSync(t.Context(), kgo.StringRecord(value)).FirstErr(),
+			producer.EndTransaction(t.Context(), value == "committed"))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	sink := newChannelSink()
+	task := f.start(sink, "topics", "in")
+	sink.want(t, "committed")
+	task.stop()
+	local, spec := f.prepare(sink, "topics", "in")
+	f.wantOffsets(local, spec, inputOffset(4))
+}
+
+func TestSinkReadsOnlyWhatItsCreatorMayRead(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1), moldautest.WithTopic("insider", 1))
+	f.denied.Store(topicPermission(kmsg.ACLOperationRead, "insider"), true)
+	f.Produce("insider", "secret")
+	f.Produce("in", "a")
+	sink := newChannelSink()
+	local, spec := f.prepare(sink, "topics", "insider")
+	if mistakes, _ := local.Check(t.Context(), spec); len(mistakes) != 1 || mistakes[0].Name != "topics" {
+		t.Errorf("the mistakes are %v", mistakes)
+	}
+	if samples, err := local.Try(t.Context(), spec, 1, patience); !errors.Is(err, connect.ErrDenied) {
+		t.Errorf("the trial gives %v, %v", samples, err)
+	}
+	local, spec = f.prepare(sink, "topics.regex", "in.*")
+	if samples, err := local.Try(t.Context(), spec, 1, patience); err != nil || string(samples[0].Value) != `"a"` {
+		t.Errorf("the trial gives %v, %v", samples, err)
+	}
+	task := f.run(local, spec, nil)
+	sink.want(t, "a")
+	f.denied.Store(topicPermission(kmsg.ACLOperationRead, "in"), true)
+	f.Produce("in", "b")
+	task.wantFailure("")
+	if len(sink.values) > 0 {
+		t.Errorf("the sink has received %q", <-sink.values)
+	}
+}
+
+func TestSinkThatHangsFails(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.Produce("in", "hang")
+	f.start(newChannelSink(), "topics", "in", "consumer.override.max.poll.interval.ms", "1000").
+		wantFailure("for the connector to write records")
+}
+
+func TestSinkEvictsItsKilledPredecessor(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	// This member never sends a heartbeat, and its session lasts longer than the test.
+	join := kmsg.NewPtrJoinGroupRequest()
+	join.Group, join.ProtocolType = "connect-c", "consumer"
+	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 600_000, 600_000
+	join.Protocols = []kmsg.JoinGroupRequestProtocol{
+		{Name: "cooperative-sticky", Metadata: (&kmsg.ConsumerMemberMetadata{Topics: []string{"in"}}).AppendTo(nil)},
+	}
+	dead := f.Client(kgo.ClientID("connector-consumer-c-0"))
+	for range 2 {
+		resp, err := join.RequestWith(t.Context(), dead)
+		if err != nil {
+			t.Fatal(err)
+		}
+		join.MemberID = resp.MemberID
+	}
+	f.Produce("in", "a")
+	sink := newChannelSink()
+	f.start(sink, "topics", "in")
+	sink.want(t, "a")
+}
+
+func TestCheckRejectsClientSettingsThatChangeResults(t *testing.T) {
+	f := newFixture(t)
+	local, spec := f.prepare(newListSource(), "producer.override.partitioner.class", "com.example.Mine")
+	if mistakes, _ := local.Check(t.Context(), spec); len(mistakes) != 1 ||
+		mistakes[0].Name != "producer.override.partitioner.class" {
+		t.Errorf("the mistakes are %v", mistakes)
+	}
+}

@@ -1,0 +1,279 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/moldautest"
+)
+
+var inputPartition = map[string]any{"input": "list"}
+
+// listSource returns the values of a list, one in each batch. Its offset is the number of values returned.
+type listSource struct {
+	values    chan string
+	list      []string
+	next      int
+	opened    chan struct{}
+	committed chan connect.Position
+}
+
+// newListSource returns a source of the values in list that come after its offset, and then of those sent to values.
+func newListSource(list ...string) *listSource {
+	return &listSource{
+		values: make(chan string), list: list, opened: make(chan struct{}), committed: make(chan connect.Position, 1000),
+	}
+}
+
+func (s *listSource) Open(_ context.Context, task *connect.SourceTask) error {
+	next, _ := task.Offset(inputPartition)["next"].(int64)
+	s.next = int(next)
+	close(s.opened)
+	return nil
+}
+
+func (s *listSource) Poll(ctx context.Context) (connect.Batch, error) {
+	var value string
+	if s.next < len(s.list) {
+		value = s.list[s.next]
+	} else {
+		select {
+		case value = <-s.values:
+		case <-ctx.Done():
+			return connect.Batch{}, ctx.Err()
+		}
+	}
+	if value == "fail" {
+		return connect.Batch{}, errors.New("the password hunter2 is wrong")
+	}
+	s.next++
+	return connect.Batch{
+		Records:   []connect.Record{{Topic: "out", Value: connect.String(value)}},
+		Offsets:   []connect.Offset{{Partition: inputPartition, Offset: map[string]any{"next": s.next}}},
+		Committed: func(positions []connect.Position) { s.committed <- positions[0] },
+	}, nil
+}
+
+func (s *listSource) Close() error { return nil }
+
+func (f *fixture) wantOffsets(local *Local, spec Spec, want ...connect.Offset) {
+	f.t.Helper()
+	got, err := local.Offsets(f.t.Context(), spec)
+	if diff := cmp.Diff(append([]connect.Offset{}, want...), got); err != nil || diff != "" {
+		f.t.Fatalf("offsets: %v %s", err, diff)
+	}
+}
+
+func listOffset(next int64) connect.Offset {
+	return connect.Offset{Partition: inputPartition, Offset: map[string]any{"next": next}}
+}
+
+func TestSourceContinuesAtItsOffsets(t *testing.T) {
+	for _, isExactlyOnce := range []bool{false, true} {
+		t.Run(strconv.FormatBool(isExactlyOnce), func(t *testing.T) {
+			f := newFixture(t)
+			f.isExactlyOnce = isExactlyOnce
+			first := f.start(newListSource("a", "drop", "fail"))
+			first.wantFailure("the password [hidden] is wrong")
+			f.WantRecords("out", "a")
+			source := newListSource("a", "drop", "b", "drop")
+			second := f.start(source)
+			if b, dropped := receive(t, source.committed), receive(t, source.committed); b.Offset < 1 || dropped.Offset != -1 {
+				t.Errorf("the positions are %v and %v", b, dropped)
+			}
+			if r := second.stop(); r.Read != 2 || r.Written != 1 || r.Filtered != 1 || !cmp.Equal(r.Topics, []string{"out"}) {
+				t.Errorf("the report is %+v", r)
+			}
+			f.WantRecords("out", "a", "b")
+			records := f.Records("offsets", 2)
+			last := records[len(records)-1]
+			if got := string(last.Key) + string(last.Value); got != `["c",{"input":"list"}]{"next":4}` {
+				t.Errorf("the stored offset is %s", got)
+			}
+		})
+	}
+}
+
+func TestNewSourceTaskFencesItsPredecessor(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("out", 1))
+	f.isExactlyOnce = true
+	zombie := newListSource("a")
+	first := f.start(zombie)
+	receive(t, zombie.committed)
+	successor := newListSource("a", "b")
+	f.start(successor)
+	receive(t, successor.committed)
+	zombie.values <- "b"
+	first.wantFailure("")
+	successor.values <- "c"
+	f.WantRecords("out", "a", "b", "c")
+}
+
+func TestUnconfirmedSourceTaskDoesNotOpen(t *testing.T) {
+	f := newFixture(t)
+	f.isExactlyOnce = true
+	local, spec := f.prepare(newListSource("a"))
+	f.run(local, spec, errors.New("the task has moved")).wantFailure("the task has moved")
+}
+
+func TestFailedWriteStoresNoOffset(t *testing.T) {
+	for _, isExactlyOnce := range []bool{false, true} {
+		t.Run(strconv.FormatBool(isExactlyOnce), func(t *testing.T) {
+			f := newFixture(t, moldautest.WithTopic("out", 1, "cleanup.policy=compact")) // It rejects null keys.
+			f.isExactlyOnce = isExactlyOnce
+			source := newListSource("a")
+			f.start(source, "errors.tolerance", "all").wantFailure("cannot write to the topic out")
+			f.wantOffsets(f.prepare(source))
+			if len(source.committed) > 0 {
+				t.Error("the batch was acknowledged")
+			}
+		})
+	}
+}
+
+func TestOffsetsIgnoreOpenAndAbortedTransactions(t *testing.T) {
+	f := newFixture(t)
+	write := func(id string, next string, end ...kgo.TransactionEndTry) {
+		cl := f.Client(kgo.TransactionalID(id))
+		r := &kgo.Record{Topic: "offsets", Key: []byte(`["c",{"input":"list"}]`), Value: []byte(`{"next":` + next + `}`)}
+		if err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(t.Context(), r).FirstErr()); err != nil {
+			t.Fatal(err)
+		}
+		for _, commit := range end {
+			// Initializing the ID again waits until the markers are written.
+			err := cl.EndTransaction(t.Context(), commit)
+			if _, _, initErr := f.Client(kgo.TransactionalID(id)).ProducerID(t.Context()); errors.Join(err, initErr) != nil {
+				t.Fatal(err, initErr)
+			}
+		}
+	}
+	write("open", "1")
+	write("committed", "9007199254740993", kgo.TryCommit)
+	write("aborted", "3", kgo.TryAbort)
+	local, spec := f.prepare(newListSource())
+	f.wantOffsets(local, spec, listOffset(9007199254740993))
+	spec.Connector = "input"
+	f.wantOffsets(local, spec)
+}
+
+func TestEditedSourceOffsetKeepsTheStoredKey(t *testing.T) {
+	f := newFixture(t)
+	const key = `["c",{"z":1,"a":2}]`
+	r := &kgo.Record{Topic: "offsets", Key: []byte(key), Value: []byte(`{"n":1}`)}
+	if err := f.Client().ProduceSync(t.Context(), r).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	local, spec := f.prepare(newListSource())
+	edited := connect.Offset{Partition: map[string]any{"a": int64(2), "z": int64(1)}, Offset: map[string]any{"n": "x"}}
+	if err := local.EditOffsets(t.Context(), spec, []connect.Offset{edited}); err != nil {
+		t.Fatal(err)
+	}
+	f.wantOffsets(local, spec, edited)
+	if got := string(f.Records("offsets", 2)[1].Key); got != key {
+		t.Errorf("the key is %s", got)
+	}
+	nested := []connect.Offset{{Partition: inputPartition, Offset: map[string]any{"n": []any{}}}}
+	if err := local.EditOffsets(t.Context(), spec, nested); !errors.Is(err, ErrInvalidOffsets) {
+		t.Errorf("a nested offset gives %v", err)
+	}
+	if err := local.EditOffsets(t.Context(), spec, nil); err != nil {
+		t.Fatal(err)
+	}
+	f.wantOffsets(local, spec)
+}
+
+func TestOwnOffsetsTopicTakesOverFromTheWorkers(t *testing.T) {
+	f := newFixture(t)
+	f.isExactlyOnce = true
+	for _, run := range []struct {
+		topic string
+		list  []string
+	}{{"", []string{"a"}}, {"own", []string{"a", "b"}}, {"", []string{"a", "b", "c"}}} {
+		source := newListSource(run.list...)
+		task := f.start(source, "offsets.storage.topic", run.topic)
+		receive(t, source.committed)
+		task.stop()
+	}
+	f.WantRecords("out", "a", "b", "c")
+	f.WantRecords("own", `{"next":2}`)
+}
+
+func TestSourceSkipsOnlyPermanentErrors(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("out", 1, "max.message.bytes=1000"))
+	list := []string{"a", "bad", strings.Repeat("x", 1000), "b", "later", "c"}
+	f.start(newListSource(list...)).wantFailure("the transform judge failed: the value is bad. To skip")
+	task := f.start(newListSource(list...), "errors.tolerance", "all", "errors.retry.timeout", "50")
+	task.wantFailure("the registry is down")
+	task.await(func(r Report) bool {
+		return r.Skipped == 2 && r.Retries > 0 && strings.Contains(r.LastSkip, "max.message.bytes")
+	})
+	f.WantRecords("out", "a", "b")
+}
+
+func TestSourceCreatesTopicsByGroup(t *testing.T) {
+	f := newFixture(t, moldautest.WithConfig("auto.create.topics.enable=false"))
+	waiting := f.start(newListSource("a"))
+	waiting.await(func(r Report) bool { return strings.Contains(r.Problem, "the topic out does not exist") })
+	waiting.cancel()
+	source := newListSource("a")
+	f.start(source, "topic.creation.default.partitions", "3", "topic.creation.default.replication.factor", "1",
+		"topic.creation.groups", "g", "topic.creation.g.include", "x,o.t", "topic.creation.g.retention.ms", "12345678")
+	receive(t, source.committed)
+	admin := kadm.NewClient(f.Client())
+	topics, _ := admin.ListTopics(t.Context(), "out")
+	configs, _ := admin.DescribeTopicConfigs(t.Context(), "out")
+	var retention string
+	for _, c := range configs[0].Configs {
+		if c.Key == "retention.ms" {
+			retention = c.MaybeValue()
+		}
+	}
+	if len(topics["out"].Partitions) != 3 || retention != "12345678" {
+		t.Errorf("the topic has %d partitions and the retention %s", len(topics["out"].Partitions), retention)
+	}
+}
+
+func topicPermission(operation kmsg.ACLOperation, topic string) connect.Permission {
+	return connect.Permission{Operation: operation, Resource: kmsg.ACLResourceTypeTopic, Name: topic}
+}
+
+func TestSourceStopsWhenItsCreatorLosesThePermission(t *testing.T) {
+	f := newFixture(t)
+	source := newListSource("a")
+	task := f.start(source, "errors.tolerance", "all")
+	receive(t, source.committed)
+	f.denied.Store(topicPermission(kmsg.ACLOperationWrite, "out"), true)
+	source.values <- "b"
+	task.wantFailure("permission denied")
+	f.WantRecords("out", "a")
+}
+
+func TestTryShowsTransformedRecordsAndWritesNothing(t *testing.T) {
+	f := newFixture(t)
+	local, spec := f.prepare(newListSource("drop", "a", "bad", "b"))
+	samples, err := local.Try(t.Context(), spec, 2, patience)
+	want := []Sample{
+		{Topic: "out", Key: []byte("null"), Value: []byte(`"a"`)},
+		{Topic: "out", Key: []byte("null"), Value: []byte(`"bad"`), Error: "the transform judge failed: the value is bad"},
+	}
+	if diff := cmp.Diff(want, samples); err != nil || diff != "" {
+		t.Error(err, diff)
+	}
+	if topics, _ := kadm.NewClient(f.Client()).ListTopics(t.Context()); topics.Has("out") {
+		t.Error("the topic was created")
+	}
+	local, spec = f.prepare(newListSource())
+	if samples, err := local.Try(t.Context(), spec, 2, time.Millisecond); err != nil || len(samples) > 0 {
+		t.Errorf("an idle source gives %v, %v", samples, err)
+	}
+}
