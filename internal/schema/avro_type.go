@@ -74,6 +74,9 @@ func (t *AvroType) NumberAttribute(name string) (float64, bool) {
 	return value, err == nil
 }
 
+// AttributeJSON returns an attribute of the definition as JSON text, or "" if it is absent.
+func (t *AvroType) AttributeJSON(name string) string { return JSONNode{t.definition.get(name)}.JSON() }
+
 // Doc returns the documentation of the field, or "".
 func (f *AvroField) Doc() string { return f.definition.get("doc").string() }
 

@@ -2,7 +2,6 @@ package values
 
 import (
 	"math"
-	"slices"
 	"strings"
 	"time"
 
@@ -175,22 +174,12 @@ func (p *parser) entries(depth int) (connect.Data, bool) {
 	} else {
 		key, elem = nil, nil
 	}
-	data.Value = newMap(align(keys, key), align(items, elem))
+	entries, aligned := make([]connect.MapEntry, len(keys)), align(items, elem)
+	for i, key := range align(keys, key) {
+		entries[i] = connect.MapEntry{Key: key, Value: aligned[i]}
+	}
+	data.Value = NewMap(entries)
 	return data, ok
-}
-
-func newMap(keys, items []any) any {
-	byName, entries := map[string]any{}, make([]connect.MapEntry, len(keys))
-	for i, key := range keys {
-		if name, ok := key.(string); ok {
-			byName[name] = items[i]
-		}
-		entries[i] = connect.MapEntry{Key: key, Value: items[i]}
-	}
-	if slices.ContainsFunc(keys, func(key any) bool { return connect.TypeOf(key) != connect.TypeString }) {
-		return entries
-	}
-	return byName
 }
 
 // commonSchema returns the schema that can hold all items, or nil if there is none. The result is false if there is

@@ -213,3 +213,25 @@ func appendScalar(dst []byte, data connect.Data) []byte {
 	}
 	return fmt.Append(dst, data.Value)
 }
+
+// NewMap returns a value of TypeMap in the representation that connect.Type prescribes for entries without a schema.
+func NewMap(entries []connect.MapEntry) any {
+	byName := make(map[string]any, len(entries))
+	for _, entry := range entries {
+		name, ok := entry.Key.(string)
+		if !ok {
+			return entries
+		}
+		byName[name] = entry.Value
+	}
+	return byName
+}
+
+// SetParameter adds a parameter to a schema that is under construction, or replaces its value.
+func SetParameter(s *connect.Schema, name, value string) {
+	if i := slices.IndexFunc(s.Parameters, func(p connect.Parameter) bool { return p.Name == name }); i >= 0 {
+		s.Parameters[i].Value = value
+		return
+	}
+	s.Parameters = append(s.Parameters, connect.Parameter{Name: name, Value: value})
+}

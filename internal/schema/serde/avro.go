@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/avro"
 
 	"moldau.dev/moldau/internal/schema"
-	"moldau.dev/moldau/internal/schema/internal/avrowire"
+	"moldau.dev/moldau/internal/schema/avrowire"
 )
 
 // avroCodec converts between JSON and Avro's binary encoding.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"moldau.dev/moldau/internal/schema/internal/avrowire"
+	"moldau.dev/moldau/internal/schema/avrowire"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/schema"
-	"moldau.dev/moldau/internal/schema/internal/avrowire"
+	"moldau.dev/moldau/internal/schema/avrowire"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
 )

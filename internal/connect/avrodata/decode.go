@@ -1,0 +1,116 @@
+package avrodata
+
+import (
+	"strings"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/avrowire"
+	"moldau.dev/moldau/internal/schema/row"
+)
+
+// maxValues limits the values in one record. An empty Avro record takes no bytes, so the input's size is no limit.
+const maxValues = row.MaxValueSize / 32
+
+// Decode reads a value of the Avro type t. s must be the result of ConnectSchema for t. The value may refer to b. As
+// in Java, bytes after the value are ignored.
+func Decode(s *connect.Schema, t *schema.AvroType, b []byte) (value any, _ error) {
+	d := decoder{Reader: avrowire.NewReader(b)}
+	if s == nil {
+		value = d.anything(0)
+	} else {
+		value = d.value(s, t)
+	}
+	if d.Err() != nil {
+		return nil, d.Err()
+	}
+	return value, nil
+}
+
+type decoder struct {
+	avrowire.Reader
+	count int
+}
+
+func (d *decoder) spend() {
+	if d.count++; d.count > maxValues {
+		d.Fail(row.ErrValueTooLarge)
+	}
+}
+
+func (d *decoder) value(s *connect.Schema, t *schema.AvroType) any {
+	if d.spend(); d.Err() != nil {
+		return nil
+	}
+	switch {
+	case t.Kind == "union":
+		return d.union(s, t)
+	case t.Kind == "record":
+		record := &connect.Struct{Schema: s, Values: make([]any, len(t.Fields))}
+		for i, field := range t.Fields {
+			record.Values[i] = d.value(s.Fields[i].Schema, field.Type)
+		}
+		return record
+	case s.Type == connect.TypeMap:
+		return d.entries(s, t)
+	case t.Kind == "array":
+		elements := []any{}
+		d.Blocks(func() { elements = append(elements, d.value(s.Elem, t.Parts[0])) })
+		return elements
+	case t.Kind == "fixed":
+		return d.Fixed(int64(t.Size))
+	case t.Kind == "enum":
+		if i, ok := d.Index(len(t.Symbols)); ok {
+			return t.Symbols[i]
+		}
+		return nil
+	}
+	return d.primitive(s.Type)
+}
+
+func (d *decoder) union(s *connect.Schema, t *schema.AvroType) any {
+	i, ok := d.Index(len(t.Parts))
+	if !ok || t.Parts[i].Kind == "null" {
+		return nil
+	}
+	if onlyBranch(t) != nil {
+		return d.value(s, t.Parts[i])
+	}
+	field := i
+	if null := nullBranch(t); 0 <= null && null < i {
+		field--
+	}
+	d.count += len(s.Fields)
+	union := connect.NewStruct(s)
+	union.Values[field] = d.value(s.Fields[field].Schema, t.Parts[i])
+	return union
+}
+
+func (d *decoder) entries(s *connect.Schema, t *schema.AvroType) any {
+	key, elem := entryTypes(t)
+	entries := []connect.MapEntry{}
+	d.Blocks(func() {
+		entries = append(entries, connect.MapEntry{Key: d.value(s.Key, key), Value: d.value(s.Elem, elem)})
+	})
+	if hasStringKeys(s) {
+		return values.NewMap(entries)
+	}
+	return entries
+}
+
+func (d *decoder) primitive(t connect.Type) any {
+	switch t {
+	case connect.TypeBoolean:
+		return d.Boolean()
+	case connect.TypeFloat32:
+		return d.Float()
+	case connect.TypeFloat64:
+		return d.Double()
+	case connect.TypeString:
+		return strings.ToValidUTF8(string(d.Bytes()), "\uFFFD")
+	case connect.TypeBytes:
+		return d.Bytes()
+	}
+	return values.FromInt64(t, d.Long())
+}
