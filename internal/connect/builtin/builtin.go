@@ -7,6 +7,7 @@ import (
 
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/files"
+	"moldau.dev/moldau/internal/connect/connectors/jdbc"
 	"moldau.dev/moldau/internal/connect/converters"
 )
 
@@ -16,5 +17,6 @@ func Catalog() catalog.Catalog {
 		catalog.Catalog{},
 		converters.Plugins(),
 		files.Plugins(),
+		jdbc.Plugins(),
 	)
 }

@@ -1,0 +1,168 @@
+package jdbc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/connect"
+)
+
+// offsetTable makes a sink exactly-once. It has one row for each connector and Kafka partition, with the offset of the
+// next record to write.
+//
+// Each transaction of the sink first locks the rows of its partitions, and compares them with what the task knows:
+//   - If a stored offset is larger, the transaction leaves out the records before it. They were written by a COMMIT whose
+//     response was lost, or by another task. Two tasks that both believe that they own a partition therefore write each
+//     record once, and in order.
+//   - If it is smaller or missing, a user has reset the offsets or the database has lost transactions. The task fails
+//     with errFenced, because its records may no longer be the next ones.
+//
+// The key of a row includes the topic's ID. A topic that was created again, or a topic with the same name in another
+// cluster, therefore starts without an offset.
+type offsetTable struct {
+	*link
+	name      tableName
+	connector string
+}
+
+var errFenced = errors.New(
+	"the offset in the database has gone back, because the connector's offsets were changed or " +
+		"the database has lost transactions. The task must restart",
+)
+
+func lookUpTopicID(ctx context.Context, cluster connect.Cluster, topic string) (string, error) {
+	client, err := cluster.NewClient()
+	if err != nil {
+		return "", err
+	}
+	defer client.Close()
+	topics, err := kadm.NewClient(client).ListTopics(ctx, topic)
+	return topics[topic].ID.String(), cmp.Or(err, topics[topic].Err)
+}
+
+// definition returns the statement that creates the table.
+func (t *offsetTable) definition() string {
+	// MySQL's text types ignore case.
+	return fmt.Sprintf("CREATE TABLE %s (connector %[2]s NOT NULL, topic %[2]s NOT NULL, topic_id %[2]s NOT NULL, "+
+		"kafka_partition INT NOT NULL, next_offset BIGINT NOT NULL, "+
+		"PRIMARY KEY (connector, topic, topic_id, kafka_partition))",
+		t.name.sql(t.db), choose(t.db, "TEXT", "VARBINARY(512)"))
+}
+
+// sql returns a statement in which $table and the question marks are replaced.
+func (t *offsetTable) sql(template string) string {
+	parts := strings.Split(template, "?")
+	for i := range len(parts) - 1 {
+		parts[i] += t.db.placeholder(i + 1)
+	}
+	return strings.ReplaceAll(strings.Join(parts, ""), "$table", t.name.sql(t.db))
+}
+
+// prepare creates the table if it is missing, and checks that the user may use it.
+func (t *offsetTable) prepare(ctx context.Context) error {
+	if err := t.probe(ctx); err == nil || t.db.classify(err) == transient {
+		return err
+	}
+	createErr := t.exec(ctx, t.definition())
+	if err := t.probe(ctx); err != nil { // Another task may have created the table at the same time.
+		return fmt.Errorf("cannot create or use the table %s: %w", t.name, errors.Join(createErr, err))
+	}
+	return nil
+}
+
+func (t *offsetTable) probe(ctx context.Context) error {
+	if err := t.exec(ctx, t.sql("INSERT INTO $table SELECT * FROM $table WHERE 1 = 0")); err != nil {
+		return err
+	}
+	return t.exec(ctx, t.sql("UPDATE $table SET next_offset = 0 WHERE 1 = 0"))
+}
+
+const whereRow = " WHERE connector = ? AND topic = ? AND topic_id = ? AND kafka_partition = ?"
+
+func (t *offsetTable) key(tp connect.TopicPartition, topicID string) []any {
+	return []any{t.connector, tp.Topic, topicID, int64(tp.Partition)}
+}
+
+// register creates the row of a partition if it is missing, and returns its offset.
+func (t *offsetTable) register(ctx context.Context, tp connect.TopicPartition, topicID string) (int64, error) {
+	if err := t.open(ctx); err != nil {
+		return 0, err
+	}
+	insert := "INSERT INTO $table (connector, topic, topic_id, kafka_partition, next_offset) VALUES (?, ?, ?, ?, 0)" +
+		t.db.onConflict([]string{"connector", "topic", "topic_id", "kafka_partition"}, nil)
+	if err := t.exec(ctx, t.sql(insert), t.key(tp, topicID)...); err != nil {
+		return 0, fmt.Errorf("cannot add %s to the table %s: %w", tp, t.name, err)
+	}
+	return t.lock(ctx, tp, topicID)
+}
+
+// lock locks the row of a partition until the end of the transaction, and returns its offset.
+func (t *offsetTable) lock(ctx context.Context, tp connect.TopicPartition, topicID string) (int64, error) {
+	rows, err := t.queryAll(ctx, t.sql("SELECT next_offset FROM $table"+whereRow+" FOR UPDATE"), t.key(tp, topicID)...)
+	if err != nil {
+		return 0, fmt.Errorf("cannot read the offset of %s from the table %s: %w", tp, t.name, err)
+	}
+	if rows == nil {
+		return 0, fmt.Errorf("%s: %w", tp, errFenced)
+	}
+	return strconv.ParseInt(rows[0][0], 10, 64)
+}
+
+// advance moves the offsets forward to ends, as part of the open transaction. It sets the field written of these
+// partitions to the offset that was stored before.
+func (t *offsetTable) advance(
+	ctx context.Context, partitions map[connect.TopicPartition]*partition, ends map[connect.TopicPartition]int64,
+) error {
+	update := &statement{head: t.sql("UPDATE $table SET next_offset = ?" + whereRow)}
+	var updates []write
+	for tp, end := range ends {
+		p := partitions[tp]
+		stored, err := t.lock(ctx, tp, p.topicID)
+		if err != nil {
+			return err
+		}
+		if stored < p.written {
+			return fmt.Errorf("%s: %w", tp, errFenced)
+		}
+		p.written = stored
+		updates = append(
+			updates,
+			write{statement: update, args: append([]any{max(stored, end)}, t.key(tp, p.topicID)...)},
+		)
+	}
+	return t.apply(ctx, updates)
+}
+
+// forget deletes the rows of the given partitions. No partitions mean all rows of the connector, because that is how a
+// reset arrives if the consumer group has no offsets.
+func (t *offsetTable) forget(ctx context.Context, offsets []connect.Offset) error {
+	if err := t.open(ctx); err != nil {
+		return err
+	}
+	if err := t.probe(ctx); err != nil {
+		if t.db.classify(err) == transient {
+			return err
+		}
+		return nil // The tasks cannot have used the table either.
+	}
+	const deleteAll = "DELETE FROM $table WHERE connector = ?"
+	writes := []write{{statement: &statement{head: t.sql(deleteAll)}, args: []any{t.connector}}}
+	if len(offsets) > 0 {
+		writes = nil
+	}
+	deleteOne := &statement{head: t.sql(deleteAll + " AND topic = ? AND kafka_partition = ?")}
+	for _, o := range offsets {
+		args := []any{t.connector, o.Partition["kafka_topic"], o.Partition["kafka_partition"]}
+		writes = append(writes, write{statement: deleteOne, args: args})
+	}
+	if err := t.apply(ctx, writes); err != nil {
+		return fmt.Errorf("cannot delete the offsets in the table %s: %w", t.name, err)
+	}
+	return nil
+}

@@ -1,0 +1,264 @@
+package jdbc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"moldau.dev/moldau/connect"
+)
+
+// sink writes records to tables. It keeps the order of the records, also across tables, because of foreign keys.
+type sink struct {
+	link
+	*sinkConfig
+	task  *connect.SinkTask
+	plans map[planKey]*plan
+	// offsets is nil if delivery is at-least-once.
+	offsets *offsetTable
+	// partitions holds the assigned partitions.
+	partitions map[connect.TopicPartition]*partition
+	topicID    func(ctx context.Context, cluster connect.Cluster, topic string) (string, error)
+}
+
+// partition is the progress in a Kafka partition. Each offset is that of the next record.
+type partition struct {
+	topicID string
+	// accepted is where the last successful call of Write ended. written is where the last known transaction ended,
+	// which is further if Write has failed halfway, or if another task has written the same records.
+	accepted, written int64
+}
+
+// write is the effect of one record.
+type write struct {
+	record *connect.SinkRecord
+	// statement is nil if the record only advances the offset.
+	statement *statement
+	args      []any
+}
+
+// size estimates the bytes of the arguments.
+func (w write) size() (size int) {
+	for _, arg := range w.args {
+		switch arg := arg.(type) {
+		case string:
+			size += len(arg)
+		case []byte:
+			size += len(arg)
+		}
+	}
+	return size + 8*len(w.args)
+}
+
+// rejection is an error that is caused by a record, and not by the database's state.
+type rejection struct{ error }
+
+func rejectf(format string, args ...any) error { return rejection{fmt.Errorf(format, args...)} }
+
+func newSink(v vendor, config *connect.Config) (connect.Sink, error) {
+	db, dbErr := newDatabase(v, config)
+	c, err := newSinkConfig(v, config)
+	if err := errors.Join(dbErr, err); err != nil {
+		return nil, err
+	}
+	s := &sink{
+		link: link{db: db}, sinkConfig: c, topicID: lookUpTopicID,
+		plans: map[planKey]*plan{}, partitions: map[connect.TopicPartition]*partition{},
+	}
+	if c.offsetsTable != "" {
+		name, err := parseTableName(db, c.offsetsTable, c.keepsCase)
+		if err != nil {
+			return nil, &connect.SettingError{Name: offsetTableSetting, Err: err}
+		}
+		s.offsets = &offsetTable{link: &s.link, name: name}
+	}
+	return s, nil
+}
+
+// Open implements connect.Sink.
+func (s *sink) Open(ctx context.Context, task *connect.SinkTask) error {
+	s.task = task
+	if err := s.open(ctx); err != nil || s.offsets == nil {
+		return err
+	}
+	s.offsets.connector = task.Connector
+	err := s.offsets.prepare(ctx)
+	if err == nil || s.requiresOffsetsTable || s.db.classify(err) == transient {
+		return err
+	}
+	// A configuration from a Java worker must still run if its user may not create tables.
+	task.Monitor.SetAlert(
+		"at_least_once",
+		fmt.Sprintf("A crash can repeat records: %v. Create the table with %q, grant "+
+			"SELECT, INSERT, UPDATE and DELETE on it, and restart the connector. To accept repeated records, set %s to an "+
+			"empty value.", err, s.offsets.definition(), offsetTableSetting),
+	)
+	s.offsets = nil
+	return nil
+}
+
+// Assign implements connect.PartitionedSink.
+func (s *sink) Assign(
+	ctx context.Context, partitions []connect.TopicPartition,
+) (map[connect.TopicPartition]int64, error) {
+	stored, topicIDs := map[connect.TopicPartition]int64{}, map[string]string{}
+	for _, tp := range partitions {
+		p := &partition{}
+		s.partitions[tp] = p
+		if s.offsets == nil {
+			continue
+		}
+		var err error
+		if p.topicID = topicIDs[tp.Topic]; p.topicID == "" {
+			if p.topicID, err = s.topicID(ctx, s.task.Cluster, tp.Topic); err != nil {
+				return nil, fmt.Errorf("cannot look up the ID of the topic %s: %w", tp.Topic, err)
+			}
+			topicIDs[tp.Topic] = p.topicID
+		}
+		if p.written, err = s.offsets.register(ctx, tp, p.topicID); err != nil {
+			return nil, s.fail(err)
+		}
+		if p.accepted = p.written; p.written > 0 {
+			stored[tp] = p.written
+		}
+	}
+	return stored, nil
+}
+
+// Revoke implements connect.PartitionedSink.
+func (s *sink) Revoke(partitions []connect.TopicPartition) {
+	for _, tp := range partitions {
+		delete(s.partitions, tp)
+	}
+}
+
+// Write implements connect.Sink.
+func (s *sink) Write(ctx context.Context, records []connect.SinkRecord) error {
+	for i := range records {
+		if origin := records[i].Origin; origin.Offset < s.partitions[origin.TopicPartition].accepted {
+			return fmt.Errorf(
+				"%s went back to offset %d, so its topic was created again or has lost records. The task "+
+					"must restart to find out",
+				origin.TopicPartition,
+				origin.Offset,
+			)
+		}
+	}
+	s.task.Monitor.SetActivity("Waiting for the database to store records")
+	for batch := range slices.Chunk(records, s.batchSize) {
+		if err := s.writeBatch(ctx, batch); err != nil {
+			return err
+		}
+	}
+	for i := range records {
+		s.partitions[records[i].Origin.TopicPartition].accepted = records[i].Origin.Offset + 1
+	}
+	s.task.Monitor.SetActivity("Waiting for records")
+	return nil
+}
+
+func (s *sink) writeBatch(ctx context.Context, records []connect.SinkRecord) error {
+	writes := make([]write, 0, len(records))
+	for i := range records {
+		record := &records[i]
+		if record.Origin.Offset < s.partitions[record.Origin.TopicPartition].written {
+			continue
+		}
+		w, err := s.translate(ctx, record)
+		if _, ok := errors.AsType[rejection](err); ok {
+			// The earlier records are stored first, because Reject may fail the task.
+			if err := s.store(ctx, writes); err != nil {
+				return err
+			}
+			if err := s.reject(ctx, record, err); err != nil {
+				return err
+			}
+			writes = writes[:0]
+			continue
+		}
+		if err != nil {
+			return s.fail(err)
+		}
+		writes = append(writes, w)
+	}
+	return s.store(ctx, writes)
+}
+
+// store commits writes in one transaction. If the database rejects a row, store finds it by bisection. Unlike
+// savepoints, separate transactions also find the rows that violate a deferred constraint.
+func (s *sink) store(ctx context.Context, writes []write) error {
+	if len(writes) == 0 {
+		return nil
+	}
+	err := s.commit(ctx, writes)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, errFenced):
+		s.disconnect()
+		return err
+	case s.session == nil, s.db.classify(err) != badRow, len(writes) == 1 && writes[0].statement == nil:
+		return s.fail(fmt.Errorf("cannot write to the database: %w", err))
+	}
+	if s.exec(ctx, "ROLLBACK") != nil {
+		s.disconnect()
+	}
+	if len(writes) == 1 {
+		return s.reject(ctx, writes[0].record, fmt.Errorf("the database rejected the row: %w", err))
+	}
+	if err := s.store(ctx, writes[:len(writes)/2]); err != nil {
+		return err
+	}
+	return s.store(ctx, writes[len(writes)/2:])
+}
+
+// reject reports a record, and only then moves the offset past it. A crash in between repeats the report.
+func (s *sink) reject(ctx context.Context, record *connect.SinkRecord, reason error) error {
+	if err := s.task.Reject(record, reason); err != nil {
+		return err
+	}
+	return s.store(ctx, []write{{record: record}})
+}
+
+// commit runs one transaction. After an error, the caller must roll it back.
+func (s *sink) commit(ctx context.Context, writes []write) error {
+	ends := map[connect.TopicPartition]int64{}
+	for _, w := range writes {
+		ends[w.record.Origin.TopicPartition] = w.record.Origin.Offset + 1
+	}
+	if err := s.open(ctx); err != nil {
+		return err
+	}
+	if err := s.begin(ctx); err != nil {
+		return err
+	}
+	if s.offsets != nil {
+		if err := s.offsets.advance(ctx, s.partitions, ends); err != nil {
+			return err
+		}
+	}
+	missing := slices.DeleteFunc(slices.Clone(writes), func(w write) bool {
+		return w.statement == nil || w.record.Origin.Offset < s.partitions[w.record.Origin.TopicPartition].written
+	})
+	if err := s.apply(ctx, missing); err != nil {
+		return err
+	}
+	if err := s.exec(ctx, "COMMIT"); err != nil {
+		return err
+	}
+	for tp, end := range ends {
+		s.partitions[tp].written = max(s.partitions[tp].written, end)
+	}
+	return nil
+}
+
+// EditOffsets implements connect.OffsetEditor. It deletes the stored offsets, so that those of the consumer group apply.
+func (s *sink) EditOffsets(ctx context.Context, connector string, offsets []connect.Offset) error {
+	if s.offsets == nil {
+		return nil
+	}
+	defer s.disconnect()
+	s.offsets.connector = connector
+	return s.offsets.forget(ctx, offsets)
+}

@@ -1,0 +1,372 @@
+package jdbc
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"math/big"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/connect"
+)
+
+// columnType says how values of a schema are stored.
+type columnType struct {
+	// sqlType is the type of a new column.
+	sqlType string
+	// before and after surround the placeholder, for a cast or a function call.
+	before, after string
+	// convert turns a value that is not null into an argument of a session. It is nil if the value is one already.
+	convert func(value any) (any, error)
+}
+
+func (t columnType) expression(placeholder string) string { return t.before + placeholder + t.after }
+
+func (t columnType) argument(value any) (any, error) {
+	if value == nil || t.convert == nil {
+		return value, nil
+	}
+	return t.convert(value)
+}
+
+// converted returns a type whose values have the Go type T. A record can claim any logical type for any physical type,
+// so the Go type is checked.
+func converted[T any](sqlType string, convert func(T) (any, error)) columnType {
+	return columnType{sqlType: sqlType, convert: func(value any) (any, error) {
+		typed, ok := value.(T)
+		if !ok {
+			return nil, fmt.Errorf("the type %s does not match the name of the schema", connect.TypeOf(value))
+		}
+		return convert(typed)
+	}}
+}
+
+// formatted is like converted, for a conversion to text that cannot fail.
+func formatted[T any](sqlType string, format func(T) string) columnType {
+	return converted(sqlType, func(value T) (any, error) { return format(value), nil })
+}
+
+func integerType[T int8 | int16 | int32](sqlType string) columnType {
+	return converted(sqlType, func(value T) (any, error) { return int64(value), nil })
+}
+
+const (
+	dateLayout, timeLayout = time.DateOnly, "15:04:05.999999"
+	timestampLayout        = dateLayout + " " + timeLayout
+	secondsPerDay          = 24 * 60 * 60
+	// maxScale limits the digits that a record can request. It is the limit of PostgreSQL.
+	maxScale = 16383
+)
+
+// typeOf returns the type that the vendor's connector uses for a schema.
+func (s *sink) typeOf(schema *connect.Schema, isKey bool) (columnType, error) {
+	if s.vendor == debezium {
+		if t := s.debeziumType(schema); t.sqlType != "" {
+			return t, nil
+		}
+	}
+	switch schema.Name {
+	case connect.DecimalName:
+		return s.decimalType(schema), nil
+	case connect.DateName:
+		return s.dateType(), nil
+	case connect.TimeName:
+		return formatted(choose(s.db, "TIME", "TIME(3)"), func(millis int32) string {
+			return time.UnixMilli(int64(millis)).In(s.zone).Format(timeLayout + choose(s.db, "-07:00", ""))
+		}), nil
+	case connect.TimestampName:
+		return formatted(choose(s.db, "TIMESTAMP", "DATETIME(3)"), func(millis int64) string {
+			return formatInstant(s.db, time.UnixMilli(millis).In(s.zone))
+		}), nil
+	}
+	return s.physicalType(schema, isKey)
+}
+
+func (s *sink) physicalType(schema *connect.Schema, isKey bool) (columnType, error) {
+	switch schema.Type {
+	case connect.TypeInt8:
+		return integerType[int8](choose(s.db, "SMALLINT", "TINYINT")), nil
+	case connect.TypeInt16:
+		return integerType[int16]("SMALLINT"), nil
+	case connect.TypeInt32:
+		return integerType[int32]("INT"), nil
+	case connect.TypeInt64:
+		return columnType{sqlType: "BIGINT"}, nil
+	case connect.TypeFloat32:
+		return floatType[float32](s.db, choose(s.db, "REAL", "FLOAT")), nil
+	case connect.TypeFloat64:
+		return floatType[float64](s.db, "DOUBLE PRECISION"), nil
+	case connect.TypeBoolean:
+		return columnType{sqlType: choose(s.db, "BOOLEAN", "TINYINT")}, nil
+	case connect.TypeString:
+		// MySQL cannot use TEXT or BLOB in a primary key.
+		large := [...]string{confluent: "TEXT", aiven: "VARCHAR(256)", debezium: "LONGTEXT"}[s.vendor]
+		if isKey {
+			large = "VARCHAR(256)"
+		}
+		return columnType{sqlType: choose(s.db, "TEXT", large)}, nil
+	case connect.TypeBytes:
+		large := "VARBINARY(1024)"
+		if s.vendor == debezium && !isKey {
+			large = "LONGBLOB"
+		}
+		return columnType{sqlType: choose(s.db, "BYTEA", large)}, nil
+	case connect.TypeArray:
+		if choose(s.db, true, false) {
+			return s.arrayType(schema.Elem)
+		}
+	}
+	return columnType{}, fmt.Errorf("the database has no column type for a %s. Use a transform such as Flatten or "+
+		"ExtractNewRecordState, or leave the field out", schema.Type)
+}
+
+func floatType[T float32 | float64](db database, sqlType string) columnType {
+	hasSpecialValues := choose(db, true, false)
+	return converted(sqlType, func(value T) (any, error) {
+		if f := float64(value); !hasSpecialValues && (math.IsNaN(f) || math.IsInf(f, 0)) {
+			return nil, fmt.Errorf("MySQL cannot store %v", f)
+		}
+		// This is the shortest decimal form, so that a float32 gains no digits in a wider column.
+		return strconv.ParseFloat(fmt.Sprint(value), 64)
+	})
+}
+
+// formatInstant returns t for a column with or without a time zone. PostgreSQL ignores the offset in the latter case.
+func formatInstant(db database, t time.Time) string {
+	return formatTime(t, timestampLayout+choose(db, "-07:00:00", ""))
+}
+
+// formatTime is like t.Format, but writes the years before 1 as PostgreSQL does.
+func formatTime(t time.Time, layout string) string {
+	if t.Year() < 1 {
+		return fmt.Sprintf("%04d%s BC", 1-t.Year(), t.Format(strings.TrimPrefix(layout, "2006")))
+	}
+	return t.Format(layout)
+}
+
+func (s *sink) dateType() columnType {
+	return formatted("DATE", func(days int32) string {
+		return formatTime(time.Unix(int64(days)*secondsPerDay, 0).In(s.dateZone), dateLayout)
+	})
+}
+
+func (s *sink) decimalType(schema *connect.Schema) columnType {
+	scale := schema.Scale()
+	digits := min(max(scale, 0), 30) // This is the range of MySQL.
+	sqlType := choose(s.db, "DECIMAL", fmt.Sprintf("DECIMAL(65,%d)", digits))
+	precision, _ := strconv.Atoi(schema.Parameter("connect.decimal.precision"))
+	if s.vendor == debezium && scale == digits && precision > 0 && precision >= scale && precision <= 65 {
+		sqlType = fmt.Sprintf("DECIMAL(%d,%d)", precision, scale)
+	}
+	t := converted(sqlType, func(value []byte) (any, error) { return formatDecimal(value, scale) })
+	// Without the cast, MySQL would compare a key as a floating-point number.
+	t.before, t.after = "CAST(", choose(s.db, " AS DECIMAL)", fmt.Sprintf(" AS DECIMAL(65,%d))", digits))
+	return t
+}
+
+func formatDecimal(value []byte, scale int) (any, error) {
+	if scale < -maxScale || scale > maxScale {
+		return nil, fmt.Errorf("the scale %d is out of range", scale)
+	}
+	digits, isNegative := strings.CutPrefix(connect.UnscaledDecimal(value).String(), "-")
+	if scale <= 0 {
+		digits += strings.Repeat("0", -scale)
+	} else {
+		digits = strings.Repeat("0", max(0, scale+1-len(digits))) + digits
+		digits = digits[:len(digits)-scale] + "." + digits[len(digits)-scale:]
+	}
+	if isNegative {
+		return "-" + digits, nil
+	}
+	return digits, nil
+}
+
+// arrayType returns the type of a PostgreSQL array.
+func (s *sink) arrayType(elem *connect.Schema) (columnType, error) {
+	element, err := s.typeOf(elem, false)
+	return converted(element.sqlType+"[]", func(values []any) (any, error) {
+		texts := make([]string, len(values))
+		for i, value := range values {
+			arg, err := element.argument(value)
+			if err != nil {
+				return nil, err
+			}
+			if texts[i] = quoteElement(arg); elem.Type == connect.TypeArray && arg != nil {
+				texts[i] = arg.(string)
+			}
+		}
+		return "{" + strings.Join(texts, ",") + "}", nil
+	}), err
+}
+
+// quoteElement returns an argument as a part of a PostgreSQL array or hstore.
+func quoteElement(arg any) string {
+	if arg == nil {
+		return "NULL"
+	}
+	return `"` + strings.ReplaceAll(strings.ReplaceAll(string(postgresText(arg)), `\`, `\\`), `"`, `\"`) + `"`
+}
+
+// debeziumType returns the type for one of Debezium's logical types. Its sqlType is empty for other schemas.
+func (s *sink) debeziumType(schema *connect.Schema) columnType {
+	switch strings.TrimPrefix(schema.Name, "io.debezium.") {
+	case "time.Date":
+		return s.dateType()
+	case "time.Time", connect.TimeName:
+		return durationType[int32]("TIME(6)", time.Millisecond)
+	case "time.MicroTime":
+		return durationType[int64]("TIME(6)", time.Microsecond)
+	case "time.NanoTime":
+		return durationType[int64]("TIME(6)", time.Nanosecond)
+	case "time.Timestamp", connect.TimestampName:
+		return s.localTimestampType(time.UnixMilli)
+	case "time.MicroTimestamp":
+		return s.localTimestampType(time.UnixMicro)
+	case "time.NanoTimestamp":
+		return s.localTimestampType(func(nanos int64) time.Time { return time.Unix(0, nanos) })
+	case "time.ZonedTimestamp":
+		return s.zonedType(choose(s.db, "TIMESTAMPTZ", "DATETIME(6)"), time.RFC3339, timestampLayout)
+	case "time.ZonedTime":
+		return s.zonedType(choose(s.db, "TIMETZ", "TIME(6)"), "15:04:05Z07:00", timeLayout)
+	case "time.MicroDuration":
+		return choose(s.db, durationType[int64]("INTERVAL", time.Microsecond), columnType{})
+	case "time.Year":
+		return integerType[int32](choose(s.db, "INT", "YEAR"))
+	case "data.Json":
+		return columnType{sqlType: "JSON"}
+	case "data.Uuid":
+		return columnType{sqlType: choose(s.db, "UUID", "VARCHAR(36)")}
+	case "data.Xml":
+		return columnType{sqlType: choose(s.db, "XML", "")}
+	case "data.Ltree":
+		return columnType{sqlType: choose(s.db, "LTREE", "")}
+	case "data.Bits":
+		return s.bitsType(schema)
+	case "data.VariableScaleDecimal":
+		return converted(choose(s.db, "DECIMAL", "DOUBLE"), func(decimal *connect.Struct) (any, error) {
+			value, _ := decimal.Get("value").([]byte)
+			scale, _ := decimal.Get("scale").(int32)
+			return formatDecimal(value, int(scale))
+		})
+	case "data.geometry.Point":
+		return choose(s.db, formatted("POINT", func(point *connect.Struct) string {
+			return fmt.Sprintf("(%v,%v)", point.Get("x"), point.Get("y"))
+		}), converted("POINT", mySQLGeometry))
+	case "data.geometry.Geometry":
+		return choose(s.db, converted(s.db.quote(s.postgisSchema)+".geometry", postgisGeometry),
+			converted("GEOMETRY", mySQLGeometry))
+	case "data.geometry.Geography":
+		return choose(s.db, converted(s.db.quote(s.postgisSchema)+".geography", postgisGeometry),
+			converted("GEOMETRY", mySQLGeometry))
+	}
+	if schema.Type == connect.TypeMap {
+		return choose(s.db, formatted("HSTORE", func(m any) string {
+			return joinEach(connect.Entries(m), ",", func(e connect.MapEntry) string {
+				return quoteElement(e.Key) + "=>" + quoteElement(e.Value)
+			})
+		}), jsonType(schema))
+	}
+	if schema.Type == connect.TypeArray {
+		return choose(s.db, columnType{}, jsonType(schema))
+	}
+	return columnType{}
+}
+
+// jsonType stores an array or a map of simple values as JSON. Its sqlType is empty for other elements.
+func jsonType(schema *connect.Schema) columnType {
+	if schema.Elem.Type >= connect.TypeArray {
+		return columnType{}
+	}
+	return converted("JSON", func(value any) (any, error) {
+		text, err := json.Marshal(value)
+		return string(text), err
+	})
+}
+
+// durationType formats a count of units as hours, minutes and seconds. MySQL's times may be negative or exceed a day.
+func durationType[T int32 | int64](sqlType string, unit time.Duration) columnType {
+	return formatted(sqlType, func(count T) string {
+		perSecond, sign := int64(time.Second/unit), ""
+		seconds, fraction := int64(count)/perSecond, time.Duration(int64(count)%perSecond)*unit
+		if count < 0 {
+			sign, seconds, fraction = "-", -seconds, -fraction
+		}
+		return fmt.Sprintf(
+			"%s%02d:%02d:%02d.%06d",
+			sign,
+			seconds/3600,
+			seconds/60%60,
+			seconds%60,
+			fraction.Microseconds(),
+		)
+	})
+}
+
+// localTimestampType is for timestamps without a time zone, which Debezium counts as if they were in UTC.
+func (s *sink) localTimestampType(instant func(int64) time.Time) columnType {
+	// Debezium represents PostgreSQL's infinite timestamps by these numbers.
+	const infinity, negativeInfinity = 9223372036825200000, -9223372036832400000
+	return formatted(choose(s.db, "TIMESTAMP(6)", "DATETIME(6)"), func(count int64) string {
+		switch count {
+		case infinity:
+			return "infinity"
+		case negativeInfinity:
+			return "-infinity"
+		}
+		return formatTime(instant(count).UTC(), timestampLayout)
+	})
+}
+
+// zonedType is for ISO 8601 text with an offset, which PostgreSQL understands and MySQL does not.
+func (s *sink) zonedType(sqlType, from, to string) columnType {
+	return choose(s.db, columnType{sqlType: sqlType}, converted(sqlType, func(text string) (any, error) {
+		t, err := time.Parse(from, text)
+		if to == timeLayout {
+			t = t.AddDate(1970, 0, 0) // Time zones had other offsets in the year 0.
+		}
+		return t.In(s.zone).Format(to), err
+	}))
+}
+
+// bitsType is for a bit string in little-endian bytes.
+func (s *sink) bitsType(schema *connect.Schema) columnType {
+	const maxFixedLength = 1 << 16
+	length, _ := strconv.Atoi(schema.Parameter("length"))
+	sqlType := fmt.Sprintf("BIT(%d)", length)
+	if length < 1 || length > maxFixedLength {
+		sqlType, length = choose(s.db, "VARBIT", "LONGBLOB"), 0
+	}
+	return converted(sqlType, func(littleEndian []byte) (any, error) {
+		bigEndian := append([]byte{}, littleEndian...)
+		slices.Reverse(bigEndian)
+		return choose[any](s.db, fmt.Sprintf("%0*b", length, new(big.Int).SetBytes(bigEndian)), bigEndian), nil
+	})
+}
+
+func geometryParts(geometry *connect.Struct) (wkb []byte, srid int32, _ error) {
+	wkb, _ = geometry.Get("wkb").([]byte)
+	srid, _ = geometry.Get("srid").(int32)
+	if wkb == nil {
+		return nil, 0, errors.New("the geometry has no field wkb")
+	}
+	return wkb, srid, nil
+}
+
+// mySQLGeometry returns MySQL's internal format.
+func mySQLGeometry(geometry *connect.Struct) (any, error) {
+	wkb, srid, err := geometryParts(geometry)
+	return append(binary.LittleEndian.AppendUint32(nil, uint32(srid)), wkb...), err
+}
+
+func postgisGeometry(geometry *connect.Struct) (any, error) {
+	wkb, srid, err := geometryParts(geometry)
+	if srid == 0 {
+		return fmt.Sprintf("%X", wkb), err
+	}
+	return fmt.Sprintf("SRID=%d;%X", srid, wkb), err
+}
