@@ -16,6 +16,8 @@ type Config struct {
 	// Files is the part of the file system that the worker allows. A plug-in must use it for every path that comes from
 	// a setting.
 	Files Files
+	// Buckets lists the S3 buckets for which a plug-in may use the worker's own AWS credentials.
+	Buckets []string
 
 	original map[string]string
 	values   map[string]string
@@ -130,6 +132,18 @@ func (c *Config) WithPrefix(prefix string) map[string]string {
 		}
 	}
 	return values
+}
+
+// Raw returns the value of a key with its surrounding spaces, and whether the configuration contains the key. It is
+// meant for separators.
+func (c *Config) Raw(key string) (string, bool) {
+	value, ok := c.original[key]
+	return value, ok
+}
+
+// IsTolerant reports whether the configuration of a connector has errors.tolerance=all.
+func (c *Config) IsTolerant() bool {
+	return strings.EqualFold(strings.TrimSpace(c.original["errors.tolerance"]), "all")
 }
 
 // Unknown returns the sorted keys that match no setting.

@@ -47,6 +47,8 @@ type dirStore struct {
 	fsys   vfs.FS
 	root   string
 	prefix string // prefix is prepended to each key. It need not end in a slash.
+	// canOverwrite is Location.CanOverwrite.
+	canOverwrite bool
 
 	abandoned atomic.Int64
 	prepared  atomic.Pointer[time.Time] // prepared is the time of the last successful call of prepare.
@@ -123,7 +125,11 @@ func (d *dirStore) describe(operation, key string, err error) error {
 }
 
 func (d *dirStore) Create(ctx context.Context, key string, r io.Reader, size int64) error {
-	return d.describe("create", key, d.put(ctx, key, r, size, d.fsys.RenameNoReplace))
+	rename := d.fsys.RenameNoReplace
+	if d.canOverwrite {
+		rename = d.fsys.Rename
+	}
+	return d.describe("create", key, d.put(ctx, key, r, size, rename))
 }
 
 func (d *dirStore) Replace(ctx context.Context, key string, data []byte) error {

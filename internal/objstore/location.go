@@ -47,6 +47,8 @@ type Location struct {
 	Bucket string
 	// Prefix is prepended to each key. If it comes from a URL, it is empty or ends in a slash.
 	Prefix string
+	// CanOverwrite makes Store.Create replace an existing object atomically instead of failing. Azure ignores it.
+	CanOverwrite bool
 
 	// Endpoint is the HTTP or HTTPS URL of the service.
 	Endpoint string
@@ -61,6 +63,11 @@ type Location struct {
 	Region       string
 	PathStyle    *bool // PathStyle is nil if the client chooses.
 	StorageClass string
+	// ACL is the canned ACL of new objects, such as bucket-owner-full-control.
+	ACL string
+	// Encryption is the server-side encryption of new objects: AES256, aws:kms, or empty for the bucket's default.
+	// KMSKeyID selects the key for aws:kms.
+	Encryption, KMSKeyID string
 	// CredentialsFile names a properties file with keys in the format of Aiven's plug-in. It may change at any time.
 	CredentialsFile string
 	// CredentialSource, if not empty, is the only source that is tried.
@@ -93,7 +100,7 @@ type Opener func(Location) (Store, error)
 // nil. It does not access the store.
 func Open(l Location, fsys vfs.FS, cloud Opener) (Store, error) {
 	if l.Scheme == File {
-		return &dirStore{fsys: fsys, root: filepath.Clean(l.Dir), prefix: l.Prefix}, nil
+		return &dirStore{fsys: fsys, root: filepath.Clean(l.Dir), prefix: l.Prefix, canOverwrite: l.CanOverwrite}, nil
 	}
 	if cloud == nil {
 		return nil, fmt.Errorf("cannot open %v, because an embedded broker has no clients for cloud stores; "+

@@ -8,6 +8,7 @@ import (
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/files"
 	"moldau.dev/moldau/internal/connect/connectors/jdbc"
+	"moldau.dev/moldau/internal/connect/connectors/objectstore"
 	"moldau.dev/moldau/internal/connect/converters"
 )
 
@@ -17,6 +18,7 @@ func Catalog() catalog.Catalog {
 		catalog.Catalog{},
 		converters.Plugins(),
 		files.Plugins(),
+		objectstore.Plugins(),
 		jdbc.Plugins(),
 	)
 }

@@ -19,6 +19,8 @@ type Environment struct {
 	// start with these names.
 	Converters map[string]string
 	Files      connect.Files
+	// Buckets is the setting moldau.connect.allowed.buckets.
+	Buckets []string
 	// IsExactlyOnce corresponds to exactly.once.source.support=enabled.
 	IsExactlyOnce bool
 }
@@ -163,7 +165,7 @@ func (b *builder) configureFrom(
 		}
 	}
 	parsed, err := connect.NewConfig(settings, values)
-	parsed.Files = b.env.Files
+	parsed.Files, parsed.Buckets = b.env.Files, b.env.Buckets
 	b.report(prefix, "connector.class", err)
 	return parsed, err == nil
 }

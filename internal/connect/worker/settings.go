@@ -133,6 +133,10 @@ func connectorSettings() []connect.Setting {
 			Name: "moldau.connect.allowed.paths", Type: connect.SettingList,
 			Doc: "The directories that connectors and config providers may use.",
 		},
+		{
+			Name: "moldau.connect.allowed.buckets", Type: connect.SettingList,
+			Doc: "The S3 buckets for which connectors may use the worker's own AWS credentials.",
+		},
 		positive("moldau.connect.max.connectors", "1000", "The maximum number of connectors in the Connect cluster."),
 		positive("moldau.connect.max.tasks", "2000", "The maximum number of tasks in the Connect cluster."),
 		positive("moldau.connect.restart.backoff.ms", "1000", "The delay before the first restart of a failed task."),
@@ -216,6 +220,7 @@ func parseTaskSettings(c *connect.Config, properties map[string]string) task.Set
 		Environment: catalog.Environment{
 			Converters:    converters,
 			Files:         c.List("moldau.connect.allowed.paths"),
+			Buckets:       c.List("moldau.connect.allowed.buckets"),
 			IsExactlyOnce: c.String("exactly.once.source.support") == "enabled",
 		},
 		GroupID:             c.String("group.id"),

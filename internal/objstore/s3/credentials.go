@@ -123,7 +123,7 @@ func (k *keyring) load(ctx context.Context) (value credentials.Value, from strin
 		value = credentials.Value{
 			AccessKeyID: l.AccessKeyID, SecretAccessKey: l.SecretAccessKey, SessionToken: l.SessionToken,
 		}
-		return value, "rsm.config.storage.aws.* settings", nil
+		return value, "aws.* settings", nil
 	}
 	if l.CredentialsFile != "" {
 		value, err = readCredentialsFile(l.CredentialsFile)

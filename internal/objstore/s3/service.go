@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/objstore"
@@ -26,6 +27,9 @@ type service struct {
 	keys         *keyring
 	bucket       string
 	storageClass string
+	canOverwrite bool
+	// protection holds the ACL and the encryption of all new objects.
+	protection minio.PutObjectOptions
 }
 
 // Open returns the store at an S3 location. It does not use the network.
@@ -44,7 +48,12 @@ func Open(l objstore.Location) (objstore.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &service{keys: newKeyring(l, transport), bucket: l.Bucket, storageClass: l.StorageClass}
+	s := &service{
+		keys: newKeyring(l, transport), bucket: l.Bucket, storageClass: l.StorageClass, canOverwrite: l.CanOverwrite,
+	}
+	if s.protection, err = protection(l); err != nil {
+		return nil, err
+	}
 	options := &minio.Options{
 		Creds: s.keys.signing, Secure: endpoint.Scheme == "https", Transport: transport, Region: l.Region,
 		MaxRetries: httpstore.MaxAttempts,
@@ -61,6 +70,19 @@ func Open(l objstore.Location) (objstore.Store, error) {
 	return httpstore.New(l, s), nil
 }
 
+func protection(l objstore.Location) (options minio.PutObjectOptions, err error) {
+	if l.ACL != "" {
+		options.UserMetadata = map[string]string{"x-amz-acl": l.ACL}
+	}
+	switch l.Encryption {
+	case "AES256":
+		options.ServerSideEncryption = encrypt.NewSSE()
+	case "aws:kms":
+		options.ServerSideEncryption, err = encrypt.NewSSEKMS(l.KMSKeyID, nil)
+	}
+	return options, err
+}
+
 func checksum(body httpstore.Body) string { return base64.StdEncoding.EncodeToString(body.MD5) }
 
 func (s *service) Put(ctx context.Context, name string, body httpstore.Body, overwrite bool) error {
@@ -68,11 +90,14 @@ func (s *service) Put(ctx context.Context, name string, body httpstore.Body, ove
 		return err
 	}
 	// The signature covers the MD5 checksum, so a second hash of the content is not needed.
-	options := minio.PutObjectOptions{DisableContentSha256: true}
+	options := s.protection
+	options.DisableContentSha256 = true
 	if !overwrite {
 		// Objects that are replaced keep the default class, because the other classes charge for early deletion.
 		options.StorageClass = s.storageClass
-		options.SetMatchETagExcept("*")
+		if !s.canOverwrite {
+			options.SetMatchETagExcept("*")
+		}
 	}
 	for attempt := 1; ; attempt++ {
 		content := io.NewSectionReader(body, 0, body.Size())
@@ -90,7 +115,9 @@ func (s *service) Begin(ctx context.Context, name string, parts int) (httpstore.
 	if err := s.keys.ensure(ctx); err != nil {
 		return nil, err
 	}
-	id, err := s.client.NewMultipartUpload(ctx, s.bucket, name, minio.PutObjectOptions{StorageClass: s.storageClass})
+	options := s.protection
+	options.StorageClass = s.storageClass
+	id, err := s.client.NewMultipartUpload(ctx, s.bucket, name, options)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +145,9 @@ func (u *upload) Commit(ctx context.Context, parts int) error {
 		return err
 	}
 	var options minio.PutObjectOptions
-	options.SetMatchETagExcept("*")
+	if !u.canOverwrite {
+		options.SetMatchETagExcept("*")
+	}
 	_, err := u.client.CompleteMultipartUpload(ctx, u.bucket, u.name, u.id, u.parts[:parts], options)
 	return err
 }

@@ -1,0 +1,94 @@
+package objectstore
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/connect/avrodata"
+	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/objstore"
+)
+
+// orders returns rows with ten fields, which take about 150 bytes in Avro.
+func orders(count int) (rows []connect.Data) {
+	text, long := &connect.Schema{Type: connect.TypeString}, &connect.Schema{Type: connect.TypeInt64}
+	schema := &connect.Schema{Type: connect.TypeStruct, Name: "Order", Fields: []connect.Field{
+		{Name: "id", Schema: long}, {Name: "customer", Schema: long}, {Name: "session", Schema: text},
+		{Name: "item", Schema: text}, {Name: "country", Schema: text}, {Name: "url", Schema: text},
+		{Name: "note", Schema: text.AsOptional()}, {Name: "quantity", Schema: &connect.Schema{Type: connect.TypeInt32}},
+		{Name: "price", Schema: &connect.Schema{Type: connect.TypeFloat64}}, {Name: "at", Schema: connect.TimestampSchema()},
+	}}
+	random := rand.New(rand.NewPCG(1, 2))
+	for id := range int64(count) {
+		rows = append(rows, connect.Data{Schema: schema, Value: connect.NewStruct(schema, id, random.Int64N(1e6),
+			fmt.Sprintf("%016x%016x", random.Uint64(), random.Uint64()), fmt.Sprint("item-", random.IntN(1000)),
+			[]string{"CZ", "DE", "US"}[id%3], fmt.Sprint("https://shop.example.com/products/", random.IntN(1e5), "?ref=mail"),
+			"Leave the parcel at the door", random.Int32N(10), random.Float64()*100, 1767223800000+id)})
+	}
+	return rows
+}
+
+// discardingStore drops the content of new objects.
+type discardingStore struct{ objstore.Store }
+
+func (discardingStore) Create(_ context.Context, _ string, r io.Reader, _ int64) error {
+	_, err := io.Copy(io.Discard, r)
+	return err
+}
+
+// BenchmarkSink measures the way from serialized records to objects. The bytes are those of the records in Kafka. Run
+// it with -cpu 1 for the throughput of one core.
+func BenchmarkSink(b *testing.B) {
+	const recordsPerObject, recordsPerWrite = 100_000, 500
+	rows := orders(recordsPerObject)
+	var options avrodata.Options
+	avroSchema := must(options.Schema(rows[0].Schema))
+	encodeAvro, decoded := must(options.NewEncoder(rows[0].Schema, avroSchema)), must(options.ConnectSchema(avroSchema.AvroType()))
+	decodeAvro := func(_ string, value []byte) (connect.Data, error) {
+		row, err := avrodata.Decode(decoded, avroSchema.AvroType(), value)
+		return connect.Data{Schema: decoded, Value: row}, err
+	}
+	json := converters.NewJSON(converters.JSONFormat{}, false)
+	var asAvro, asJSON [][]byte
+	for _, row := range rows {
+		asAvro, asJSON = append(asAvro, must(encodeAvro(nil, row.Value))), append(asJSON, must(json.Encode("t", row)))
+	}
+	for _, test := range []struct {
+		name, class string
+		values      [][]byte
+		decode      func(string, []byte) (connect.Data, error)
+	}{
+		{"AvroToParquet", parquetClass, asAvro, decodeAvro},
+		{"AvroToAvro", avroClass, asAvro, decodeAvro},
+		{"JSONToJSON", jsonClass, asJSON, json.Decode},
+	} {
+		b.Run(test.name, func(b *testing.B) {
+			f := newFixture(b, confluent, map[string]string{"format.class": test.class, "flush.size": fmt.Sprint(recordsPerObject)})
+			s := must(f.plugin.NewSink(connecttest.Config(b, f.plugin, f.config))).(*sink)
+			s.task, s.bucket.store = &connect.SinkTask{Task: connect.Task{Monitor: new(connecttest.Monitor)}}, discardingStore{f.store}
+			next := connect.Position{TopicPartition: connect.TopicPartition{Topic: "t"}}
+			must(s.Assign(b.Context(), []connect.TopicPartition{next.TopicPartition}))
+			for b.Loop() {
+				size := 0
+				for batch := range slices.Chunk(test.values, recordsPerWrite) {
+					records := make([]connect.SinkRecord, len(batch))
+					for i, value := range batch {
+						records[i].Topic, records[i].Value, records[i].Origin = "t", must(test.decode("t", value)), next
+						next.Offset++
+						size += len(value)
+					}
+					if err := s.Write(b.Context(), records); err != nil {
+						b.Fatal(err)
+					}
+				}
+				b.SetBytes(int64(size))
+			}
+		})
+	}
+}
