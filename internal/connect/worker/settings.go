@@ -32,6 +32,7 @@ type Settings struct {
 	canCreateInternalTopics                             bool
 	sessionTimeout, heartbeatInterval, rebalanceTimeout time.Duration
 	tracksTopics, canResetTopics                        bool
+	fencesTasks                                         bool
 	maxConnectors, maxTasks                             int
 	restartBackoff                                      backoff.Policy
 	providers                                           providers
@@ -186,6 +187,7 @@ func ParseSettings(properties map[string]string) (*Settings, error) {
 		rebalanceTimeout:        c.Millis("rebalance.timeout.ms"),
 		tracksTopics:            c.Bool("topic.tracking.enable"),
 		canResetTopics:          c.Bool("topic.tracking.allow.reset"),
+		fencesTasks:             c.String("exactly.once.source.support") != "disabled",
 		maxConnectors:           c.Int("moldau.connect.max.connectors"),
 		maxTasks:                c.Int("moldau.connect.max.tasks"),
 		providers:               providers,

@@ -1,13 +1,32 @@
-// Package worker is a distributed Kafka Connect worker.
 package worker
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"golang.org/x/sync/semaphore"
+
+	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
+)
+
+const (
+	// startTimeout is how long a request waits for a worker that is starting.
+	startTimeout = 30 * time.Second
+	// refreshTimeout is how long a request that only reads waits for the latest records of a topic.
+	refreshTimeout = 2 * time.Second
+	// maxRunnerCalls limits the concurrent requests that use the runner, because each of them can be a process.
+	maxRunnerCalls = 8
 )
 
 // Options holds the parts of a worker.
@@ -17,7 +36,7 @@ type Options struct {
 	ID      string
 	Catalog catalog.Catalog
 	Runner  task.Runner
-	// Host provides the worker's own clients. The worker calls only NewClient.
+	// Host provides the worker's own clients. The worker calls only NewClient and Registry.
 	Host   task.Host
 	Logger *slog.Logger
 	// Level is the level of the logs of the worker and its tasks. If it is nil, the REST API cannot change the level.
@@ -28,25 +47,85 @@ type Options struct {
 }
 
 // Worker runs its share of the tasks of a Connect cluster. Workers communicate only through Kafka, so each of them
-// serves every request itself. Its methods are safe for concurrent use.
-type Worker struct{ opts Options }
+// serves every request itself. Its methods are safe for concurrent use. If a request is wrong, the error is an
+// *api.Error. The configurations in all results are masked.
+type Worker struct {
+	opts Options
+	// awake is closed when the dormancy ends.
+	awake    chan struct{}
+	wakeOnce sync.Once
+	// herder holds the state of the latest call of Run. Before the first call, it is empty.
+	herder      atomic.Pointer[herder]
+	clusterID   atomic.Pointer[string]
+	runnerCalls *semaphore.Weighted
+	// levelChanged is the time at which a request last set the log level, in milliseconds since the Unix epoch.
+	levelChanged atomic.Pointer[int64]
+}
 
 // New returns a worker that does nothing until Run is called.
-func New(opts Options) *Worker { return &Worker{opts: opts} }
+func New(opts Options) *Worker {
+	w := &Worker{opts: opts, awake: make(chan struct{}), runnerCalls: semaphore.NewWeighted(maxRunnerCalls)}
+	w.herder.Store(newHerder(w))
+	if !opts.IsDormant {
+		w.Wake()
+	}
+	return w
+}
 
 // Run takes part in the Connect cluster until ctx ends. It then stops the tasks, hands them over, and returns nil. It
 // waits for Kafka without a limit, and returns an error only if an operator must act, for example because Java workers
 // use the group. It can then be called again.
 func (w *Worker) Run(ctx context.Context) error {
-	<-ctx.Done()
-	return nil
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-w.awake:
+	}
+	if w.herder.Load().wasStarted.Swap(true) {
+		next := newHerder(w)
+		next.wasStarted.Store(true)
+		w.herder.Store(next)
+	}
+	return w.herder.Load().run(ctx)
 }
 
 // Wake ends the dormancy of the worker. Call it when the config topic exists. Further calls have no effect.
-func (w *Worker) Wake() {}
+func (w *Worker) Wake() { w.wakeOnce.Do(func() { close(w.awake) }) }
+
+// IsDormant reports whether the worker still waits for Wake or for its first connector.
+func (w *Worker) IsDormant() bool {
+	select {
+	case <-w.awake:
+		return false
+	default:
+		return true
+	}
+}
 
 // Health reports whether the worker is a member of its group. A dormant worker is healthy.
-func (w *Worker) Health() api.Health { return api.Health{Status: api.Healthy} }
+func (w *Worker) Health() api.Health {
+	if w.IsDormant() {
+		return healthy()
+	}
+	return w.herder.Load().health()
+}
+
+// ServerInfo returns the version of the worker and the ID of its Kafka cluster.
+func (w *Worker) ServerInfo(ctx context.Context) (api.ServerInfo, error) {
+	if w.clusterID.Load() == nil {
+		client, err := w.opts.Host.NewClient(nil)
+		if err != nil {
+			return api.ServerInfo{}, err
+		}
+		defer client.Close()
+		metadata, err := kadm.NewClient(client).BrokerMetadata(ctx)
+		if err != nil {
+			return api.ServerInfo{}, fmt.Errorf("cannot read the ID of the Kafka cluster: %w", err)
+		}
+		w.clusterID.Store(&metadata.Cluster)
+	}
+	return api.ServerInfo{Version: version.Number, Commit: version.Commit(), ClusterID: *w.clusterID.Load()}, nil
+}
 
 // LocalTask is a task that is assigned to this worker.
 type LocalTask struct {
@@ -56,4 +135,81 @@ type LocalTask struct {
 }
 
 // LocalTasks returns the tasks of this worker, sorted by connector and number. It does no I/O.
-func (w *Worker) LocalTasks() []LocalTask { return nil }
+func (w *Worker) LocalTasks() (tasks []LocalTask) {
+	h := w.herder.Load()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, id := range slices.SortedFunc(maps.Keys(h.tasks), compareIDs) {
+		if c := h.configs.connectors[id.Connector]; c != nil {
+			tasks = append(tasks, LocalTask{Connector: c.name, Kind: c.kind(), TaskDetail: h.taskDetail(c, id.Task)})
+		}
+	}
+	return tasks
+}
+
+// started returns the herder when it has joined its group. It wakes a dormant worker.
+func (w *Worker) started(ctx context.Context) (*herder, error) {
+	w.Wake()
+	h := w.herder.Load()
+	var isUsable bool
+	h.awaitFor(ctx, startTimeout, func() bool {
+		isUsable = h.hasStarted && h.stopReason == nil
+		return h.hasStarted || h.stopReason != nil
+	})
+	if !isUsable {
+		return nil, api.Errorf(http.StatusServiceUnavailable, "%s", h.health().Message)
+	}
+	return h, nil
+}
+
+// refreshed returns the herder for a request that reads. The herder has seen the changes of all earlier requests to any
+// worker, unless Kafka is unavailable. For a dormant worker, it has no connectors.
+func (w *Worker) refreshed(ctx context.Context) (*herder, error) {
+	if w.IsDormant() {
+		return newHerder(w), nil
+	}
+	h, err := w.started(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	_ = h.configLog.readToEnd(ctx) // Operators need the last known state most when Kafka is unavailable.
+	return h, nil
+}
+
+// change is like herder.change. It wakes a dormant worker only if there is something to write.
+func (w *Worker) change(ctx context.Context, decide decision) error {
+	if w.IsDormant() {
+		if records, err := decide(newConfigState(w.opts.Catalog)); err != nil || len(records) == 0 {
+			return err
+		}
+	}
+	h, err := w.started(ctx)
+	if err != nil {
+		return err
+	}
+	return h.change(ctx, decide)
+}
+
+// callRunner calls do when fewer than maxRunnerCalls other calls are in progress.
+func callRunner[T any](ctx context.Context, w *Worker, do func(task.Runner) (T, error)) (zero T, _ error) {
+	if err := w.runnerCalls.Acquire(ctx, 1); err != nil {
+		return zero, err
+	}
+	defer w.runnerCalls.Release(1)
+	return do(w.opts.Runner)
+}
+
+// newSpec resolves the references to config providers. The spec is usable even if there is an error.
+func (w *Worker) newSpec(config api.Config, creator string) (task.Spec, error) {
+	settings := w.opts.Settings
+	resolved, secrets, err := settings.providers.resolve(config)
+	for _, values := range []map[string]string{resolved, settings.Converters, settings.Clients} {
+		secrets = append(secrets, findSecrets(w.opts.Catalog, values)...)
+	}
+	return task.Spec{
+		Connector: config["name"], Count: 1, Config: resolved, Secrets: spellings(secrets), Creator: creator,
+		Worker: settings.Settings,
+	}, err
+}

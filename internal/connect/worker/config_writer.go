@@ -1,0 +1,135 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/connect/api"
+	"moldau.dev/moldau/internal/connect/catalog"
+)
+
+// decision returns the records to append to the config topic in a given state. It is called with the herder's mutex
+// held, and can be called several times.
+type decision func(*configState) ([]*kgo.Record, error)
+
+// change appends the records of a decision to the config topic, and returns when this worker has applied them. The
+// records are written atomically, and only if no worker has written since the state that the decision has seen.
+//
+// All workers use the same transactional ID, which is also that of a Java leader (KIP-618). A writer takes these steps:
+//
+//  1. It initializes its producer. This fences all earlier writers, and completes or aborts their transactions.
+//  2. It reads the topic to its end, and decides.
+//  3. It writes the records in a transaction. If another writer has taken step 1 in the meantime, Kafka rejects the
+//     transaction, and the writer starts again after a random delay.
+//
+// Differs from Kafka: there, only the leader writes, and the other workers forward requests to it over HTTP.
+func (h *herder) change(ctx context.Context, decide decision) error {
+	if err := h.writing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer h.writing.Release(1)
+	for conflicts := 0; ; conflicts++ {
+		// A request that is wrong or changes nothing does not need to disturb the other writers.
+		if records, err := h.decideAtEnd(ctx, decide); err != nil || len(records) == 0 {
+			return err
+		}
+		err := h.transact(ctx, decide)
+		if !isFencingError(err) {
+			return err
+		}
+		if pause.For(ctx, rand.N(retryDelay(conflicts+1))) != nil {
+			return fmt.Errorf("other workers keep writing to the config topic. Try again: %w", err)
+		}
+	}
+}
+
+func (h *herder) decideAtEnd(ctx context.Context, decide decision) (records []*kgo.Record, err error) {
+	if err = h.configLog.readToEnd(ctx); err == nil {
+		h.view(func() { records, err = decide(h.configs) })
+	}
+	return records, err
+}
+
+func (h *herder) transact(ctx context.Context, decide decision) error {
+	id := "connect-cluster-" + h.settings.GroupID
+	// A new client for each attempt cannot recover from being fenced without the knowledge of this function.
+	producer, err := h.worker.opts.Host.NewClient(nil, kgo.TransactionalID(id), kgo.TransactionTimeout(attemptTimeout),
+		kgo.DefaultProduceTopic(h.settings.ConfigTopic), kgo.ProducerLinger(0), kgo.MetadataMinAge(metadataMinAge))
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	if _, _, err = producer.ProducerID(ctx); err == nil {
+		err = producer.BeginTransaction()
+	}
+	if err != nil {
+		return fmt.Errorf("cannot begin a transaction on the config topic. The worker needs the permission Write "+
+			"on the transactional ID %s, and the brokers must be able to create __transaction_state: %w", id, err)
+	}
+	records, err := h.decideAtEnd(ctx, decide)
+	if err != nil || len(records) == 0 {
+		return err
+	}
+	if err = produce(ctx, producer, records); err == nil {
+		err = producer.EndTransaction(ctx, kgo.TryCommit)
+	}
+	if err != nil {
+		// The next writer or the timeout aborts the transaction.
+		return fmt.Errorf("cannot write to the topic %s: %w", h.settings.ConfigTopic, err)
+	}
+	return h.configLog.readPast(ctx, records)
+}
+
+// isFencingError reports whether another producer with the same transactional ID has made an operation fail.
+func isFencingError(err error) bool {
+	return slices.ContainsFunc([]error{
+		kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping, kerr.InvalidTxnState,
+		kerr.ConcurrentTransactions, kerr.TransactionAbortable,
+	}, func(target error) bool { return errors.Is(err, target) })
+}
+
+// taskRecords returns the records that commit the tasks that a connector should have, or nil if it has them.
+func (s *Settings) taskRecords(state *configState, c *connector) (records []*kgo.Record) {
+	if !c.needsNewTasks() {
+		return nil
+	}
+	count := c.wantedTasks()
+	value := encode(configValue{Properties: c.taskConfig()})
+	for index := range count {
+		key := taskPrefix + api.TaskID{Connector: c.name, Task: index}.String()
+		records = append(records, &kgo.Record{Key: []byte(key), Value: value})
+	}
+	records = append(records, newRecord(commitPrefix+c.name, commitValue{count}))
+	if s.fencesTasks && c.kind() == catalog.Source && state.zombies(c.name, count) == 0 {
+		records = append(records, newRecord(fencingPrefix+c.name, fencingValue{count}))
+	}
+	return records
+}
+
+// applyConfig applies a record of the config topic. As in Kafka, requests to restart or to change the log level count
+// only if they were written while this worker was running.
+func (h *herder) applyConfig(r *kgo.Record) error {
+	if name, ok := strings.CutPrefix(string(r.Key), restartPrefix); ok && h.hasStarted {
+		var request restartValue
+		if err := json.Unmarshal(r.Value, &request); err != nil {
+			return err
+		}
+		h.restartTasks(name, request)
+	} else if string(r.Key) == loggerPrefix+RootLogger && h.hasStarted {
+		var request loggerValue
+		if err := json.Unmarshal(r.Value, &request); err != nil {
+			return err
+		}
+		h.worker.applyLevel(request.Level)
+	}
+	return h.configs.apply(r)
+}

@@ -1,0 +1,38 @@
+package worker
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/connect/api"
+	"moldau.dev/moldau/internal/connect/task"
+)
+
+func TestDiagnoseSaysWhyNothingFlows(t *testing.T) {
+	now := time.Now()
+	for _, tc := range []struct {
+		kind      string
+		report    task.Report
+		isProblem bool
+		want      string
+	}{
+		{"source", task.Report{Activity: "Waiting for app.log"}, false, "since it started. Its activity is: Waiting"},
+		{"source", task.Report{Read: 3, Written: 3, LastWrite: now}, false, "is writing, and has written 3 records."},
+		{"source", task.Report{Read: 3, Written: 3, LastWrite: now.Add(-time.Hour)}, false, "has caught up"},
+		{"source", task.Report{Read: 3, Filtered: 3}, true, "the transforms have dropped all"},
+		{"source", task.Report{Problem: "connection refused"}, true, "keeps retrying after an error: connection refused."},
+		{"source", task.Report{Alerts: map[string]string{"slot": "Drop it."}}, true, "the alert slot: Drop it."},
+		{"sink", task.Report{}, true, "has no partitions"},
+		{"sink", task.Report{Partitions: 1, Read: 2, Lag: 5}, false, "has 7 records that it has not written"},
+		{"sink", task.Report{Partitions: 1, Read: 1, Skipped: 1, LastSkip: "not JSON"}, true, "skipped 1 record"},
+	} {
+		running := api.InstanceStatus{State: api.Running}
+		e := &api.Explanation{Name: "c", Type: tc.kind, Connector: running, Tasks: []api.TaskDetail{{
+			TaskStatus: api.TaskStatus{InstanceStatus: running}, Progress: api.Progress{Report: &tc.report},
+		}}}
+		if f := diagnose(e, now)[0]; f.IsProblem != tc.isProblem || !strings.Contains(f.Message, tc.want) {
+			t.Errorf("got %+v, want %q", f, tc.want)
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package worker
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/connect/api"
+)
+
+func TestChangingOneConnectorRestartsNoOtherTask(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b := c.start("a"), c.start("b")
+		a.put("steady", source("tasks.max=2"))
+		b.put("changing", source("tasks.max=4"))
+		a.awaitLoad(3)
+		b.put("changing", source("tasks.max=1", "port=1"))
+		a.awaitStates("changing", "RUNNING RUNNING")
+		must(t, a.Pause(t.Context(), "changing"))
+		b.awaitStates("changing", "PAUSED PAUSED")
+		if running := c.attempts("changing"); len(running) > 0 {
+			t.Errorf("%d paused tasks run", len(running))
+		}
+		must(t, a.Stop(t.Context(), "changing"))
+		b.awaitStates("changing", "STOPPED")
+		must(t, b.Resume(t.Context(), "changing"))
+		a.awaitStates("changing", "RUNNING RUNNING")
+		must(t, b.Delete(t.Context(), "changing"))
+		a.awaitLoad(1)
+		b.awaitLoad(1)
+		if starts := c.startsOf("steady"); starts != 2 {
+			t.Errorf("the two other tasks were started %d times", starts)
+		}
+	})
+}
+
+func TestNewWorkerTakesItsShareAndHandsItBackAtOnce(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("c", source("tasks.max=5"))
+		a.awaitLoad(5)
+		b := c.start("b")
+		b.awaitLoad(2)
+		a.awaitLoad(3)
+		must(t, b.stop())
+		if took := a.awaitLoad(5); took > 2*time.Second {
+			t.Errorf("the handover took %v", took)
+		}
+		if starts := c.startsOf("c"); starts != 5+2+2 {
+			t.Errorf("tasks were started %d times, but only two had to move", starts)
+		}
+	})
+}
+
+func TestTasksOfAnUnreachableWorkerMoveWithinTenSeconds(t *testing.T) {
+	for _, victim := range []string{"leader", "follower"} {
+		t.Run(victim, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				lost, survivor := c.start("a"), c.start("b")
+				if victim == "follower" {
+					lost, survivor = survivor, lost
+				}
+				survivor.put("c", source("tasks.max=4"))
+				lost.awaitLoad(2)
+				lost.setCut(true)
+				if took := survivor.awaitLoad(4); took > 8*time.Second {
+					t.Errorf("the failover took %v", took)
+				}
+				lost.awaitLoad(0)
+				if health := lost.Health(); health.Status != api.Unhealthy {
+					t.Errorf("the health without a group is %v", health)
+				}
+				lost.setCut(false)
+				lost.awaitLoad(2)
+				survivor.awaitStates("c", "RUNNING RUNNING RUNNING RUNNING RUNNING")
+			})
+		})
+	}
+}
+
+func TestTasksSurviveARestartOfTheBroker(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("c", source())
+		a.awaitLoad(1)
+		c.Kill()
+		a.awaitStates("c", "RUNNING RUNNING")
+		c.Start()
+		a.put("d", source())
+		a.awaitLoad(2)
+		if starts := c.startsOf("c"); starts != 1 {
+			t.Errorf("the task was started %d times", starts)
+		}
+	})
+}
+
+func TestGroupOfAnotherProtocolIsAnError(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.CreateTopic("t", 1)
+		c.Produce("t", "v")
+		c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t")).PollFetches(t.Context())
+		a := c.startDormant("a")
+		_, err := a.Put(t.Context(), "c", source(), alice)
+		wantError(t, err, http.StatusServiceUnavailable, "Java workers")
+		<-a.done
+		if err := a.stop(); err == nil || !strings.Contains(err.Error(), "stop all of them first") {
+			t.Errorf("Run returned %v", err)
+		}
+		if records := c.configRecords(); len(records) > 0 {
+			t.Errorf("the worker has written %q", records)
+		}
+	})
+}
+
+func TestUnsuitableConfigTopicIsAnError(t *testing.T) {
+	for want, create := range map[string]func(*cluster){
+		"must have one":   func(c *cluster) { c.CreateTopic("configs", 2, "cleanup.policy=compact") },
+		"would lose data": func(c *cluster) { c.CreateTopic("configs", 1) },
+	} {
+		t.Run(want, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				create(c)
+				a := c.startDormant("a")
+				a.Wake()
+				<-a.done
+				if err := a.stop(); err == nil || !strings.Contains(err.Error(), want) {
+					t.Errorf("Run returned %v", err)
+				}
+			})
+		})
+	}
+}

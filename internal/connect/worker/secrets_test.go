@@ -1,0 +1,50 @@
+package worker
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/internal/connect/api"
+)
+
+func TestMask(t *testing.T) {
+	for _, tc := range []struct{ setting, want string }{
+		{"pin=s3cret", "[hidden]"},
+		{"transforms.t.pin=s3cret", "[hidden]"},
+		{"database.password=s3cret", "[hidden]"},
+		{"aws.secret.access.key=s3cret", "[hidden]"},
+		{`consumer.override.sasl.jaas.config=Module required username="u" password="s3cret";`, "[hidden]"},
+		{"url=mongodb://u:s3cret@a:1,b:2/db", "mongodb://u:[hidden]@a:1,b:2/db"},
+		{"url=jdbc:postgresql://h:1/db?password=s3cret&ssl=true", "jdbc:postgresql://h:1/db?password=[hidden]&ssl=true"},
+		{"headers=Authorization: Bearer s3cret|Accept: */*", "Authorization: Bearer [hidden]|Accept: */*"},
+		{"pin=${env:A}s3cret", "[hidden]"},
+		{"pin=${file:/run/secrets:pin}", "${file:/run/secrets:pin}"},
+		{"url=db://u:${env:PIN}@h", "db://u:${env:PIN}@h"},
+		{"pin=", ""},
+		{"oauth2.token.url=https://h:1/token", "https://h:1/token"},
+		{"basic.auth.credentials.source=USER_INFO", "USER_INFO"},
+	} {
+		key, value, _ := strings.Cut(tc.setting, "=")
+		config := api.Config{key: value}
+		masked := mask(testCatalog(), config)
+		if masked[key] != tc.want {
+			t.Errorf("%s is shown as %q, want %q", tc.setting, masked[key], tc.want)
+		}
+		if restored := unmask(testCatalog(), masked, config); restored[key] != value {
+			t.Errorf("%s is restored as %q", tc.setting, restored[key])
+		}
+		secrets := findSecrets(testCatalog(), config)
+		if isFound := slices.Contains(secrets, "s3cret") || slices.Contains(secrets, value); value != "" &&
+			isFound != strings.Contains(value, "s3cret") {
+			t.Errorf("%s has the secrets %q", tc.setting, secrets)
+		}
+	}
+}
+
+func TestSpellingsIncludeEscapedForms(t *testing.T) {
+	got, want := spellings([]string{"a\"b\n", "p%40ss", "1"}), []string{`a"b`, "a%22b", `a\"b`, "p%2540ss", "p%40ss", "p@ss"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

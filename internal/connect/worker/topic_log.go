@@ -1,0 +1,232 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
+)
+
+// metadataMinAge lets a client find a new partition leader quickly. franz-go's default is 5 seconds.
+const metadataMinAge = 100 * time.Millisecond
+
+// topicLog applies the committed records of a compacted topic to the state of a herder.
+//
+// In Apache Kafka: KafkaBasedLog.
+type topicLog struct {
+	herder *herder
+	topic  string
+	client *kgo.Client
+	// stop ends the goroutine that reads, which then closes done.
+	stop context.CancelFunc
+	done chan struct{}
+	// next holds the offset after the last applied record of each partition. The herder's mutex guards it.
+	next map[int32]int64
+	// isClosed ends the waits of requests that outlive the worker. The herder's mutex guards it.
+	isClosed bool
+}
+
+// openLog creates the topic if necessary, and returns when it has applied all existing records. It calls apply with the
+// herder's mutex held.
+func (h *herder) openLog(ctx context.Context, t topicSettings, apply func(*kgo.Record) error) (*topicLog, error) {
+	partitions, err := h.prepareTopic(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	starts := map[int32]kgo.Offset{}
+	for partition := range int32(partitions) {
+		starts[partition] = kgo.NewOffset().AtStart()
+	}
+	consumer, err := h.worker.opts.Host.NewClient(nil,
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.name: starts}),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		// The last offset of a partition can be a transaction marker, which readToEnd must see.
+		kgo.KeepControlRecords(),
+		kgo.DefaultProduceTopic(t.name), kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(metadataMinAge))
+	if err != nil {
+		return nil, err
+	}
+	reading, stop := context.WithCancel(context.WithoutCancel(ctx))
+	l := &topicLog{
+		herder: h, topic: t.name, client: consumer, stop: stop, done: make(chan struct{}), next: map[int32]int64{},
+	}
+	go l.follow(reading, apply)
+	err = h.retry(ctx, "read its topics", func() error {
+		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		defer cancel()
+		return h.noteObstacle(l.readToEnd(ctx))
+	})
+	if err != nil {
+		l.close()
+		return nil, err
+	}
+	return l, nil
+}
+
+func (l *topicLog) close() {
+	l.stop()
+	<-l.done
+	l.client.Close()
+	l.herder.update(func() { l.isClosed = true })
+}
+
+func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
+	defer close(l.done)
+	logger := l.herder.logger
+	for failures := 0; ; {
+		fetches := l.client.PollFetches(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		l.herder.update(func() {
+			for r := range fetches.RecordsAll() {
+				l.next[r.Partition] = r.Offset + 1
+				if !r.Attrs.IsControl() && apply(r) != nil {
+					// The decoder's error could quote a secret.
+					logger.Warn("Skipped a malformed record", "topic", l.topic, "key", string(r.Key), "offset", r.Offset)
+				}
+			}
+		})
+		if err := fetches.Err(); err == nil {
+			failures = 0
+		} else {
+			logger.Warn("The Connect worker cannot read a topic, and tries again", "topic", l.topic, "error", err)
+			failures++
+			_ = pause.For(ctx, retryDelay(failures)) // The next poll notices the end of ctx.
+		}
+	}
+}
+
+// readToEnd returns when all records that were committed before the call have been applied.
+func (l *topicLog) readToEnd(ctx context.Context) error {
+	listed, err := kadm.NewClient(l.client).ListCommittedOffsets(ctx, l.topic)
+	if err == nil {
+		err = listed.Error()
+	}
+	if err != nil {
+		return fmt.Errorf("cannot find the end of the topic %s: %w", l.topic, err)
+	}
+	ends := map[int32]int64{}
+	listed.Each(func(o kadm.ListedOffset) { ends[o.Partition] = o.Offset })
+	return l.readTo(ctx, ends)
+}
+
+// readTo returns when the records before the given offsets have been applied.
+func (l *topicLog) readTo(ctx context.Context, ends map[int32]int64) error {
+	var isBehind bool
+	err := l.herder.await(ctx, func() bool {
+		isBehind = false
+		for partition, end := range ends {
+			isBehind = isBehind || l.next[partition] < end
+		}
+		return !isBehind || l.isClosed
+	})
+	if isBehind {
+		err = cmp.Or(err, kgo.ErrClientClosed)
+		return fmt.Errorf("cannot read the topic %s to its end: %w", l.topic, err)
+	}
+	return nil
+}
+
+// readPast returns when records that have been produced have also been applied.
+func (l *topicLog) readPast(ctx context.Context, records []*kgo.Record) error {
+	ends := map[int32]int64{}
+	for _, r := range records {
+		ends[r.Partition] = max(ends[r.Partition], r.Offset+1)
+	}
+	return l.readTo(ctx, ends)
+}
+
+// append writes records without a transaction, and returns when they have been applied.
+func (l *topicLog) append(ctx context.Context, records ...*kgo.Record) error {
+	if err := produce(ctx, l.client, records); err != nil {
+		return fmt.Errorf("cannot write to the topic %s: %w", l.topic, err)
+	}
+	return l.readPast(ctx, records)
+}
+
+// produce is like ProduceSync, but returns when ctx ends. An idempotent producer does not give up a record that it has
+// sent, so ProduceSync would wait for an unavailable broker.
+func produce(ctx context.Context, producer *kgo.Client, records []*kgo.Record) error {
+	result := make(chan error, 1)
+	go func() { result <- producer.ProduceSync(ctx, records...).FirstErr() }()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// prepareTopic creates an internal topic if it is missing, checks it, and returns its number of partitions.
+func (h *herder) prepareTopic(ctx context.Context, t topicSettings) (partitions int, err error) {
+	admin := kadm.NewClient(h.client)
+	err = h.retry(ctx, "prepare its topics", func() error {
+		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		defer cancel()
+		if partitions, err = h.ensureTopic(ctx, admin, t); err == nil {
+			err = checkCompaction(ctx, admin, t.name)
+		}
+		if err != nil {
+			err = fmt.Errorf("cannot use the topic %s: %w", t.name, err)
+		}
+		return h.noteObstacle(err)
+	})
+	if err == nil && t.name == h.settings.ConfigTopic && partitions != 1 {
+		err = fatalf("the config topic %s has %d partitions, but must have one. Choose another config.storage.topic",
+			t.name, partitions)
+	}
+	return partitions, err
+}
+
+func (h *herder) ensureTopic(ctx context.Context, admin *kadm.Client, t topicSettings) (partitions int, _ error) {
+	topics, err := admin.ListTopics(ctx, t.name)
+	if err == nil {
+		err = topics[t.name].Err
+	}
+	if errors.Is(err, kerr.UnknownTopicOrPartition) {
+		if !h.settings.canCreateInternalTopics {
+			return 0, fatalf("it does not exist. Create it, or set internal.topics.automatic.creation.enable to true")
+		}
+		var created kadm.CreateTopicResponse
+		if created, err = admin.CreateTopic(ctx, t.partitions, t.replicationFactor, t.configs, t.name); err == nil {
+			return int(created.NumPartitions), nil
+		}
+		err = client.ExplainError(err, created.ErrMessage)
+	}
+	for _, fatal := range []error{
+		kerr.TopicAuthorizationFailed, kerr.InvalidTopicException, kerr.InvalidConfig, kerr.InvalidPartitions,
+		kerr.PolicyViolation,
+	} {
+		if errors.Is(err, fatal) {
+			return 0, fatalError{err}
+		}
+	}
+	return len(topics[t.name].Partitions), err
+}
+
+// checkCompaction rejects a topic that would lose records because of their age. As in Kafka, it accepts a topic whose
+// settings the worker may not read.
+func checkCompaction(ctx context.Context, admin *kadm.Client, topic string) error {
+	resources, err := admin.DescribeTopicConfigs(ctx, topic)
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return nil
+	}
+	for _, resource := range resources {
+		for _, c := range resource.Configs {
+			if c.Key == "cleanup.policy" && c.MaybeValue() != "compact" {
+				return fatalf("its cleanup.policy is %s, so it would lose data. Set the policy to compact", c.MaybeValue())
+			}
+		}
+	}
+	return err
+}

@@ -1,0 +1,340 @@
+package worker
+
+import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/connect/api"
+	"moldau.dev/moldau/internal/connect/task"
+)
+
+const exactlyOnce = "exactly.once.source.support=enabled"
+
+func TestDormantWorkerConnectsOnlyForItsFirstConnector(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.startDormant("a")
+		if all, err := a.Connectors(t.Context(), Expansions{Explain: true}); err != nil || len(all) > 0 {
+			t.Errorf("Connectors() = %v, %v", all, err)
+		}
+		wantError(t, a.Delete(t.Context(), "c"), http.StatusNotFound, "Connector c not found")
+		_, err := a.Put(t.Context(), "c", source("url=unreachable"), alice)
+		wantError(t, err, http.StatusBadRequest, "1 error(s):\nurl: cannot connect")
+		if !a.IsDormant() || len(a.connections) > 0 {
+			t.Fatalf("the worker has opened %d connections", len(a.connections))
+		}
+		a.put("c", source())
+		a.awaitLoad(1)
+	})
+}
+
+func TestConfigTopicHasKafkasFormat(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("c", source())
+		a.put("c", source())
+		_, err := a.Restart(t.Context(), "c", true, true)
+		must(t, err)
+		must(t, a.Stop(t.Context(), "c"))
+		must(t, a.EditOffsets(t.Context(), "c", nil))
+		must(t, a.Delete(t.Context(), "c"))
+		want := []string{
+			`connector-c={"properties":{"connector.class":"test.Source","name":"c"},"moldau.creator":"User:alice"}`,
+			`task-c-0={"properties":{"connector.class":"test.Source","name":"c","task.class":"test.SourceTask"}}`,
+			`commit-c={"tasks":1}`,
+			`tasks-fencing-c={"task-count":1}`,
+			`restart-connector-c={"include-tasks":true,"only-failed":true}`,
+			`target-state-c={"state":"PAUSED","state.v2":"STOPPED"}`,
+			`commit-c={"tasks":0}`,
+			`tasks-fencing-c={"task-count":0}`,
+			`connector-c=`,
+			`target-state-c=`,
+		}
+		if got := c.configRecords(); !slices.Equal(got, want) {
+			t.Errorf("the records are:\n%s", strings.Join(got, "\n"))
+		}
+	}, exactlyOnce)
+}
+
+func TestConcurrentWritesOnSeveralWorkersAreSerialized(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		nodes := []*node{c.start("a"), c.start("b"), c.start("c")}
+		var created atomic.Int32
+		var requests sync.WaitGroup
+		for i := range 9 {
+			requests.Go(func() {
+				n := nodes[i%len(nodes)]
+				if _, err := n.Create(t.Context(), api.CreateRequest{Name: "c", Config: source()}, alice); err == nil {
+					created.Add(1)
+				} else {
+					wantError(t, err, http.StatusConflict, "already exists")
+				}
+				if _, err := n.Patch(t.Context(), "c", api.Patch{fmt.Sprint("label.", i): new("v")}, alice); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		requests.Wait()
+		info, err := nodes[0].Connector(t.Context(), "c")
+		must(t, err)
+		if created.Load() != 1 || len(info.Config) != 2+9 {
+			t.Errorf("%d requests have created the connector, and its configuration is %v", created.Load(), info.Config)
+		}
+	})
+}
+
+// The decision blocks the first worker between its read and its write, as a pause of its process would.
+func TestPausedWriterIsFenced(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b := c.start("a"), c.start("b")
+		h := a.herder.Load()
+		var calls int
+		must(t, a.change(t.Context(), func(s *configState) ([]*kgo.Record, error) {
+			if s.connectors["c"] != nil {
+				return nil, nil
+			}
+			if calls++; calls == 2 {
+				h.mu.Unlock()
+				b.put("c", source("port=2"))
+				h.mu.Lock()
+			}
+			return []*kgo.Record{newRecord("connector-c", configValue{Properties: source("port=1")})}, nil
+		}))
+		if info, err := a.Connector(t.Context(), "c"); err != nil || info.Config["port"] != "2" {
+			t.Errorf("Connector() = %v, %v", info, err)
+		}
+	})
+}
+
+func TestFailedTaskRestartsWithBackoff(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("c", source("fail=login with s3cret failed", "pin=s3cret"))
+		if status := a.awaitStates("c", "RUNNING FAILED"); status.Tasks[0].Trace != "login with [hidden] failed" {
+			t.Errorf("the trace is %q", status.Tasks[0].Trace)
+		}
+		took := c.eventually("the fifth attempt", func() bool { return c.startsOf("c") == 5 })
+		if want := (1 + 2 + 4 + 8) * time.Second; (took - want).Abs() > time.Second/2 {
+			t.Errorf("four restarts took %v, want %v", took, want)
+		}
+		e, err := a.Explain(t.Context(), "c")
+		must(t, err)
+		if f := e.Findings[0]; !strings.Contains(f.Message, "after 4 restarts") || !strings.Contains(f.Hint, "in 16") {
+			t.Errorf("the finding is %+v", f)
+		}
+		_, err = a.Restart(t.Context(), "c", true, true)
+		must(t, err)
+		if took := c.eventually("the restart", func() bool { return c.startsOf("c") == 6 }); took > time.Second/2 {
+			t.Errorf("the requested restart took %v", took)
+		}
+	})
+}
+
+func TestRequestsReachTasksOnOtherWorkers(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b := c.start("a"), c.start("b")
+		a.put("c", source("tasks.max=2"))
+		a.awaitStates("c", "RUNNING RUNNING RUNNING")
+		remote := b.LocalTasks()[0].ID
+		c.eventually("the task has written", func() bool { return b.LocalTasks()[0].Report.Written == 5 })
+		e, err := a.Explain(t.Context(), "c")
+		must(t, err)
+		if r := e.Tasks[remote].Report; r == nil || r.Written < 5 || e.Creator != alice || e.Findings[0].IsProblem {
+			t.Errorf("the explanation is %s", encode(e))
+		}
+
+		must(t, a.RestartTask(t.Context(), api.TaskID{Connector: "c", Task: remote}))
+		c.eventually("the task restarts", func() bool { return c.startsOf("c") == 3 })
+		must(t, a.SetLogLevel(t.Context(), "DEBUG", true))
+		c.eventually("the level changes", func() bool { return b.opts.Level.Level() == slog.LevelDebug })
+		b.awaitLoad(1)
+		a.awaitStates("c", "RUNNING RUNNING RUNNING")
+		if starts := c.startsOf("c"); starts != 3 {
+			t.Errorf("tasks were started %d times", starts)
+		}
+
+		b.setCut(true)
+		e, err = a.Explain(t.Context(), "c")
+		must(t, err)
+		if !strings.Contains(e.Findings[0].Message, "the worker b, which has not sent a report") {
+			t.Errorf("the explanation is %s", encode(e))
+		}
+	})
+}
+
+func TestSteadyClusterWritesNothing(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b := c.start("a"), c.start("b")
+		a.put("c", source("tasks.max=2"))
+		b.awaitLoad(1)
+		activity := func() string {
+			time.Sleep(20 * time.Second)
+			h := a.herder.Load()
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			return fmt.Sprint(h.configLog.next, h.statusLog.next, h.member.generation)
+		}
+		if before, after := activity(), activity(); before != after {
+			t.Errorf("the offsets and the generation have changed from %s to %s", before, after)
+		}
+	})
+}
+
+func TestActiveTopics(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		has := func(want ...string) bool {
+			topics, err := a.ActiveTopics(t.Context(), "c")
+			must(t, err)
+			return slices.Equal(topics, want)
+		}
+		a.put("c", source())
+		c.eventually("the topic is active", func() bool { return has("events") })
+		must(t, a.ResetActiveTopics(t.Context(), "c"))
+		c.eventually("the topic is active again", func() bool { return has("events") })
+		must(t, a.Delete(t.Context(), "c"))
+		if !has() {
+			t.Error("a deleted connector has active topics")
+		}
+	})
+}
+
+func TestOffsetsChangeOnlyAfterAllTasksHaveStopped(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b := c.start("a"), c.start("b")
+		a.put("c", source("tasks.max=2"))
+		a.awaitStates("c", "RUNNING RUNNING RUNNING")
+		wantError(t, b.EditOffsets(t.Context(), "c", nil), http.StatusBadRequest, "STOPPED state")
+		must(t, a.Stop(t.Context(), "c"))
+		must(t, b.EditOffsets(t.Context(), "c", nil))
+	})
+}
+
+func TestPreviousGenerationIsFencedBeforeTasksStart(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.CreateTopic("events", 1)
+		a := c.start("a")
+		a.put("c", source("tasks.max=2"))
+		a.awaitLoad(2)
+		old := c.attempts("c")[0]
+		zombie := c.Client(kgo.TransactionalID(task.TransactionalID("g", "c", 1)))
+		must(t, zombie.BeginTransaction())
+		must(t, zombie.ProduceSync(t.Context(), &kgo.Record{Topic: "events"}).FirstErr())
+
+		a.put("c", source("tasks.max=1"))
+		if err := old.Confirm(t.Context()); err == nil {
+			t.Error("a task of the previous generation was confirmed")
+		}
+		c.eventually("the new task starts", func() bool { return c.startsOf("c") == 3 })
+		if err := zombie.EndTransaction(t.Context(), kgo.TryCommit); !isFencingError(err) {
+			t.Errorf("the commit of the zombie returned %v", err)
+		}
+	}, exactlyOnce)
+}
+
+func TestTakeoverFromJavaWorkers(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.CreateTopic("configs", 1, "cleanup.policy=compact")
+		c.write("configs",
+			`session-key={"key":"AA==","algorithm":"HmacSHA256","creation-timestamp":1}`,
+			`connector-known={"properties":{"name":"known","connector.class":"test.Source","tasks.max":"2","url":null}}`,
+			`task-known-0={"properties":{"tables":"a,b"}}`,
+			`commit-known={"tasks":1}`,
+			`restart-connector-known={"include-tasks":true,"only-failed":false}`,
+			`connector-oracle={"properties":{"name":"oracle","connector.class":"x.Oracle"}}`,
+			`task-oracle-0={"properties":{"tables":"a"}}`,
+			`commit-oracle={"tasks":1}`,
+			`target-state-old={"state":"PAUSED"}`,
+			`connector-old={"properties":{"name":"old","connector.class":"test.Source"}}`,
+			`connector-wrong={"properties":{"name":"wrong","connector.class":"test.Source","port":"x"}}`,
+			`connector-malformed=[`)
+		before := len(c.configRecords())
+		a := c.start("a")
+		a.awaitStates("known", "RUNNING RUNNING RUNNING")
+		a.awaitStates("old", "PAUSED")
+		if s := a.awaitStates("wrong", "RUNNING FAILED"); !strings.Contains(s.Tasks[0].Trace, `port: "x" is not`) {
+			t.Errorf("the trace is %q", s.Tasks[0].Trace)
+		}
+		if s := a.awaitStates("oracle", "FAILED UNASSIGNED"); !strings.Contains(s.Connector.Trace, "Java worker") {
+			t.Errorf("the trace is %q", s.Connector.Trace)
+		}
+		for _, record := range c.configRecords()[before:] {
+			if strings.Contains(record, "oracle") || strings.HasPrefix(record, "connector-") {
+				t.Errorf("the worker has written %s", record)
+			}
+		}
+		if starts := c.startsOf("known"); starts != 2 {
+			t.Errorf("the tasks were started %d times", starts)
+		}
+	}, exactlyOnce)
+}
+
+func TestSecretsReachOnlyTheTask(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "secrets.properties")
+	must(t, os.WriteFile(file, []byte("user=provided-user\n"), 0o600))
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		provided := "${file:" + file + ":user}"
+		a.put("c", source("pin=first-secret", "url=db://u:second-secret@host", "label.user="+provided))
+		info, err := a.Connector(t.Context(), "c")
+		must(t, err)
+		info.Config["port"] = "1"
+		stored, err := a.Put(t.Context(), "c", info.Config, "User:bob")
+		must(t, err)
+		var spec task.Spec
+		c.eventually("the new configuration runs", func() bool {
+			for _, attempt := range c.attempts("c") {
+				spec = attempt.spec
+			}
+			return spec.Creator == "User:bob"
+		})
+		got := spec.Config["pin"] + " " + spec.Config["url"] + " " + spec.Config["label.user"]
+		if got != "first-secret db://u:second-secret@host provided-user" ||
+			spec.Redact(got) != "[hidden] db://u:[hidden]@host [hidden]" {
+			t.Errorf("the task has %q, and the secrets %q", got, spec.Secrets)
+		}
+
+		tasks, err := a.Tasks(t.Context(), "c")
+		must(t, err)
+		validation, _, err := a.Validate(t.Context(), "Source", pairs(info.Config, "port="+provided), alice)
+		must(t, err)
+		responses := string(encode([]any{stored, tasks, validation}))
+		if validation.ErrorCount != 1 || strings.Contains(responses, "-secret") || strings.Contains(responses, "provided-") {
+			t.Errorf("the responses are %s", responses)
+		}
+		_, err = a.Put(t.Context(), "c", source("url=db://u:[hidden]@other"), alice)
+		wantError(t, err, http.StatusBadRequest, "Send the secret itself")
+		_, err = a.Put(t.Context(), "c", source("transforms="+provided), alice)
+		wantError(t, err, http.StatusBadRequest, "cannot come from a config provider")
+	}, "config.providers=file", "config.providers.file.class="+fileProvider,
+		"moldau.connect.allowed.paths="+filepath.Dir(file))
+}
+
+func TestLimits(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		reject := func(name string, code int, text string, changes ...string) {
+			t.Helper()
+			_, err := a.Put(t.Context(), name, source(changes...), alice)
+			wantError(t, err, code, text)
+		}
+		a.put("c", source("tasks.max=2"))
+		reject("d", http.StatusBadRequest, "moldau.connect.max.tasks", "tasks.max=2")
+		a.put("d", source())
+		reject("e", http.StatusBadRequest, "moldau.connect.max.connectors")
+		reject("c", http.StatusRequestEntityTooLarge, "256 KiB", "url="+strings.Repeat("x", maxConfigBytes))
+		reject("c", http.StatusBadRequest, "16 MiB", "tasks.max=1000", "url="+strings.Repeat("x", 20<<10))
+		reject("a\nb", http.StatusBadRequest, "control characters")
+		reject("c", http.StatusBadRequest, "does not allow this override", "producer.override.acks=0")
+	}, "moldau.connect.max.connectors=2", "moldau.connect.max.tasks=3", overridePolicyKey+"=Principal")
+}
