@@ -28,6 +28,9 @@ type database interface {
 	// columnsQuery returns a query with one row for each column of a table: its name, whether it may be null, and whether
 	// the database increments it. True is 1.
 	columnsQuery(table tableName) (sql string, args []any)
+	// tablesQuery returns a query with one row for each table: its schema, its name and its type in JDBC. The arguments are
+	// patterns for LIKE, or empty.
+	tablesQuery(catalogPattern, schemaPattern string) (sql string, args []any)
 	// classify returns the kind of an error of a session.
 	classify(err error) errorKind
 }
@@ -37,6 +40,8 @@ type session interface {
 	exec(ctx context.Context, sql string, args ...any) error
 	// queryAll returns a small result as text, with "" for NULL.
 	queryAll(ctx context.Context, sql string, args ...any) ([][]string, error)
+	// stream starts a query of any size. The session is busy until the last row has been read, or until ctx ends.
+	stream(ctx context.Context, sql string) ([]resultColumn, rowReader, error)
 	// begin starts a transaction that the server aborts if the client is silent for maxIdleInTransaction.
 	begin(ctx context.Context) error
 	// apply executes writes in their order, with few round trips.
@@ -44,6 +49,10 @@ type session interface {
 	// close ends the session, which rolls back its transaction.
 	close()
 }
+
+// rowReader returns the next row as text, with nil for NULL. The row is valid until the next call. It is nil after the
+// last row, and after an error.
+type rowReader func() ([][]byte, error)
 
 const (
 	// maxIdleInTransaction limits how long a task that has been paused or cut off blocks its successor with its locks.
@@ -65,6 +74,11 @@ const (
 	// badRow errors are caused by the values of a row. An example is a violated constraint.
 	badRow
 )
+
+// dataError is a problem that the connector itself has found in a record, a row or a table. A retry cannot solve it.
+type dataError struct{ error }
+
+func dataErrorf(format string, args ...any) error { return dataError{fmt.Errorf(format, args...)} }
 
 // newDatabase returns the database of a connector's settings. It does not connect.
 func newDatabase(v vendor, config *connect.Config) (database, error) {
@@ -139,10 +153,10 @@ func (l *link) disconnect() {
 	}
 }
 
-// fail drops the session after an error of the database, and marks the error as retriable if it is transient.
+// fail drops the session after an error, and marks the error as retriable if it is transient.
 func (l *link) fail(err error) error {
 	l.disconnect()
-	if l.db.classify(err) == transient {
+	if _, ok := errors.AsType[dataError](err); !ok && l.db.classify(err) == transient {
 		return connect.Retriable(err)
 	}
 	return err

@@ -23,6 +23,8 @@ type mySQL struct {
 	sessionVariables string
 	// isZeroDateNull is true if the date 0000-00-00 is read as null instead of being an error.
 	isZeroDateNull bool
+	// seesOneDatabase is true if a source looks for tables only in the database of the URL.
+	seesOneDatabase bool
 }
 
 // harmlessMySQLParameters lists the parameters of the Java drivers that cannot change any result. The time zones are
@@ -31,7 +33,7 @@ const harmlessMySQLParameters = `autoReconnect autoReconnectForPools maxReconnec
 	rewriteBatchedStatements useBulkStmts cachePrepStmts prepStmtCacheSize prepStmtCacheSqlLimit useServerPrepStmts
 	useCursorFetch defaultFetchSize socketTimeout tcpKeepAlive tcpNoDelay useCompression useLocalSessionState
 	serverTimezone connectionTimeZone useLegacyDatetimeCode useJDBCCompliantTimezoneShift useTimezone allowMultiQueries
-	nullCatalogMeansCurrent nullDatabaseMeansCurrent nullNamePatternMatchesAll useInformationSchema useAffectedRows
+	tinyInt1isBit nullNamePatternMatchesAll useInformationSchema useAffectedRows
 	permitMysqlScheme trustCertificateKeyStoreType clientCertificateKeyStoreType trustStoreType keyStoreType`
 
 func newMySQL(u *jdbcURL, files connect.Files) (_ database, err error) {
@@ -50,11 +52,19 @@ func newMySQL(u *jdbcURL, files connect.Files) (_ database, err error) {
 	if config.TLS, err = mode.config(u.hosts[0].host, files, mySQLStores(u)); err != nil {
 		return nil, err
 	}
-	if err := config.Apply(mysql.TinyInt1IsBool(u.takeBool("tinyInt1isBit") != "false")); err != nil {
+	if err := config.Apply(mysql.TinyInt1IsBool(false)); err != nil {
 		return nil, err
 	}
 	zeroDate := u.take("zeroDateTimeBehavior", "EXCEPTION", "CONVERT_TO_NULL", "convertToNull")
-	db := &mySQL{config, u.take("sessionVariables"), zeroDate != "" && zeroDate != "EXCEPTION"}
+	db := &mySQL{
+		config:           config,
+		sessionVariables: u.take("sessionVariables"),
+		isZeroDateNull:   zeroDate != "" && zeroDate != "EXCEPTION",
+		seesOneDatabase: cmp.Or(
+			u.takeBool("nullDatabaseMeansCurrent"),
+			u.takeBool("nullCatalogMeansCurrent"),
+		) == "true",
+	}
 	u.take("characterEncoding", "UTF-8", "UTF8", "utf8mb4")
 	u.take("characterSetResults", "UTF-8", "UTF8", "utf8mb4")
 	u.take("allowPublicKeyRetrieval", "true")
@@ -141,10 +151,8 @@ func (*mySQL) literal(arg any) string {
 	case []byte:
 		return fmt.Sprintf("X'%x'", arg)
 	case string:
-		if strings.ContainsAny(arg, "\\'\x00") {
-			return fmt.Sprintf("_utf8mb4 X'%x'", arg) // The meaning of a backslash depends on sql_mode.
-		}
-		return "'" + arg + "'"
+		// This is safe in every sql_mode. A hexadecimal string is not: MariaDB parses a default again without escaping it.
+		return "'" + strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(arg) + "'"
 	default:
 		return fmt.Sprint(arg)
 	}
@@ -164,6 +172,13 @@ func (*mySQL) columnsQuery(table tableName) (string, []any) {
 	return `SELECT column_name, is_nullable = 'YES', extra LIKE '%auto_increment%' FROM information_schema.columns
 		WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ? ORDER BY ordinal_position`,
 		[]any{table.schema, table.name}
+}
+
+func (m *mySQL) tablesQuery(catalogPattern, _ string) (string, []any) {
+	return `SELECT table_schema, table_name, IF(table_type = 'VIEW', 'VIEW', 'TABLE') FROM information_schema.tables
+		WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') AND table_type <> 'SEQUENCE'
+			AND table_schema LIKE ? AND (table_schema = DATABASE() OR ?)`,
+		[]any{cmp.Or(catalogPattern, "%"), catalogPattern != "" || !m.seesOneDatabase}
 }
 
 // classify uses error numbers where the SQLSTATE is too general.
@@ -233,6 +248,55 @@ func (s *mySQLSession) query(ctx context.Context, query string, args ...any) (*m
 		r.targets = append(r.targets, &r.values[i])
 	}
 	return r, nil
+}
+
+func (s *mySQLSession) stream(ctx context.Context, sql string) ([]resultColumn, rowReader, error) {
+	rows, err := s.query(ctx, sql)
+	if err != nil {
+		return nil, nil, err
+	}
+	columns := make([]resultColumn, len(rows.types))
+	for i, t := range rows.types {
+		c := resultColumn{kind: mySQLKind(t.DatabaseTypeName()), isZeroDateNull: s.db.isZeroDateNull}
+		precision, scale, _ := t.DecimalSize()
+		c.name, c.precision, c.scale = t.Name(), int(precision), int(scale)
+		c.isNullable, _ = t.Nullable()
+		columns[i] = c
+	}
+	return columns, rows.next, nil
+}
+
+// mySQLKind returns the kind that corresponds to the JDBC type in MySQL's Java driver.
+func mySQLKind(name string) columnKind {
+	switch name {
+	case "BIT":
+		return kindBits
+	case "TINYINT":
+		return kindInt8
+	case "SMALLINT", "UNSIGNED TINYINT":
+		return kindInt16
+	case "INT", "MEDIUMINT", "UNSIGNED SMALLINT":
+		return kindInt32
+	case "BIGINT", "UNSIGNED BIGINT", "UNSIGNED INT", "UNSIGNED MEDIUMINT":
+		return kindInt64
+	case "FLOAT":
+		return kindFloat32
+	case "DOUBLE":
+		return kindFloat64
+	case "DECIMAL":
+		return kindDecimal
+	case "CHAR", "VARCHAR", "TINYTEXT", "TEXT", "MEDIUMTEXT", "LONGTEXT", "ENUM", "SET", "JSON":
+		return kindString
+	case "BINARY", "VARBINARY", "TINYBLOB", "BLOB", "MEDIUMBLOB", "LONGBLOB", "GEOMETRY", "VECTOR":
+		return kindBytes
+	case "DATE", "YEAR":
+		return kindDate
+	case "TIME":
+		return kindTime
+	case "DATETIME", "TIMESTAMP":
+		return kindTimestamp
+	}
+	return kindUnsupported
 }
 
 type mySQLRows struct {

@@ -51,7 +51,7 @@ func (s *sink) planFor(ctx context.Context, key planKey) (*plan, error) {
 	}
 	table, err := parseTableName(s.db, key.table, s.keepsCase)
 	if err != nil {
-		return nil, rejection{err}
+		return nil, dataError{err}
 	}
 	columns, err := s.columnsOf(key)
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *sink) columnsOf(key planKey) ([]column, error) {
 		}
 	}
 	if len(columns) == 0 || key.action == writeRow && s.insertMode == modeUpdate && len(columns) == keyCount {
-		return nil, rejectf("the record has no fields to write. Check the settings that list fields")
+		return nil, dataErrorf("the record has no fields to write. Check the settings that list fields")
 	}
 	if s.vendor != debezium && s.keyMode != keyKafka {
 		position := func(c column) uint { return uint(indexOf(fields, c.name)) } // Missing fields come last.
@@ -97,10 +97,10 @@ func (s *sink) columnsOf(key planKey) ([]column, error) {
 			c.name = cmp.Or(c.schema.Parameter("__debezium.source.column.name"), c.name)
 		}
 		if c.name = s.db.storedName(c.name, s.keepsCase); !isIdentifier(c.name) {
-			return nil, rejectf("%q is not a valid column name", c.name)
+			return nil, dataErrorf("%q is not a valid column name", c.name)
 		}
 		if c.columnType, err = s.typeOf(c.schema, c.isKey); err != nil {
-			return nil, rejectf("cannot write the field %s: %w", c.name, err)
+			return nil, dataErrorf("cannot write the field %s: %w", c.name, err)
 		}
 	}
 	return columns, nil
@@ -148,7 +148,9 @@ func (s *sink) keyColumns(schema *connect.Schema, candidates []column) (keys []c
 	case len(s.keyFields) == 1:
 		candidates = []column{{name: s.keyFields[0], schema: schema, value: key}}
 	default:
-		return nil, rejectf("the key is not a struct, so the settings must name exactly one field of the primary key")
+		return nil, dataErrorf(
+			"the key is not a struct, so the settings must name exactly one field of the primary key",
+		)
 	}
 	if s.keyFields == nil {
 		keys = slices.Clone(candidates)
@@ -156,12 +158,16 @@ func (s *sink) keyColumns(schema *connect.Schema, candidates []column) (keys []c
 	for _, name := range s.keyFields {
 		i := indexOf(candidates, name)
 		if i < 0 {
-			return nil, rejectf("the record has no field %s for the primary key, with the key mode %s", name, s.keyMode)
+			return nil, dataErrorf(
+				"the record has no field %s for the primary key, with the key mode %s",
+				name,
+				s.keyMode,
+			)
 		}
 		keys = append(keys, candidates[i])
 	}
 	if len(keys) == 0 {
-		return nil, rejectf("the record has no fields for the primary key")
+		return nil, dataErrorf("the record has no fields for the primary key")
 	}
 	for i := range keys {
 		keys[i].isKey = true
@@ -206,7 +212,7 @@ func (s *sink) prepareTable(ctx context.Context, table tableName, columns []colu
 		case err != nil || ddl == "":
 			return true, err
 		case ddl == previous && previousErr == nil:
-			return false, rejectf("the table %s lacks columns even after this statement: %s", table, ddl)
+			return false, dataErrorf("the table %s lacks columns even after this statement: %s", table, ddl)
 		case ddl == previous:
 			return false, fmt.Errorf("cannot run %s: %w", ddl, previousErr)
 		}
@@ -218,7 +224,7 @@ func (s *sink) prepareTable(ctx context.Context, table tableName, columns []colu
 // ddlFor returns the statement that makes a table fit the columns, or "" if it fits.
 func (s *sink) ddlFor(table tableName, columns []column, existing []tableColumn) (string, error) {
 	if existing == nil && !s.canCreate {
-		return "", rejectf("the table %s does not exist. Create it, or set %s", table, s.ddlSetting("auto.create"))
+		return "", dataErrorf("the table %s does not exist. Create it, or set %s", table, s.ddlSetting("auto.create"))
 	}
 	var definitions, keys []string
 	for i, c := range columns {
@@ -227,14 +233,14 @@ func (s *sink) ddlFor(table tableName, columns []column, existing []tableColumn)
 			columns[i].name = existing[found].name
 			continue
 		case existing != nil && !s.canAlter:
-			return "", rejectf(
+			return "", dataErrorf(
 				"the table %s has no column %s. Add it, or set %s",
 				table,
 				c.name,
 				s.ddlSetting("auto.evolve"),
 			)
 		case existing != nil && !c.schema.Optional && c.schema.Default == nil:
-			return "", rejectf(
+			return "", dataErrorf(
 				"cannot add the column %s to the table %s, because its field is not optional and has no "+
 					"default. Add the column yourself",
 				c.name,
@@ -245,7 +251,7 @@ func (s *sink) ddlFor(table tableName, columns []column, existing []tableColumn)
 		}
 		definition, err := s.definition(c)
 		if err != nil {
-			return "", rejectf("cannot convert the default of the field %s: %w", c.name, err)
+			return "", dataErrorf("cannot convert the default of the field %s: %w", c.name, err)
 		}
 		definitions = append(definitions, definition)
 	}

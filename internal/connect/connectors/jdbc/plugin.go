@@ -22,6 +22,8 @@ func Plugins() []connect.Plugin {
 		sinkPlugin(confluent, "io.confluent.connect.jdbc.", "sink.JdbcSinkTask", confluentSinkSettings()),
 		sinkPlugin(aiven, "io.aiven.connect.jdbc.", "sink.JdbcSinkTask", aivenSinkSettings()),
 		sinkPlugin(debezium, "io.debezium.connector.jdbc.", "JdbcSinkConnectorTask", debeziumSinkSettings()),
+		sourcePlugin(confluent, "io.confluent.connect.jdbc.", confluentSourceSettings()),
+		sourcePlugin(aiven, "io.aiven.connect.jdbc.", aivenSourceSettings()),
 	}
 }
 
@@ -33,6 +35,17 @@ func sinkPlugin(v vendor, javaPackage, task string, settings []connect.Setting) 
 		IsExactlyOnce: true,
 		Doc:           "Writes records to the tables of PostgreSQL, MySQL or MariaDB.",
 		NewSink:       func(config *connect.Config) (connect.Sink, error) { return newSink(v, config) },
+	}
+}
+
+func sourcePlugin(v vendor, javaPackage string, settings []connect.Setting) connect.Plugin {
+	return connect.Plugin{
+		Class:         javaPackage + "JdbcSourceConnector",
+		TaskClass:     javaPackage + "source.JdbcSourceTask",
+		Settings:      settings,
+		Doc:           "Reads the rows of tables or of a query from PostgreSQL, MySQL or MariaDB at intervals.",
+		IsExactlyOnce: true, // newSourceConfig rejects exactly.once.support=required in the modes that are not.
+		NewSource:     func(config *connect.Config) (connect.Source, error) { return newSource(v, config) },
 	}
 }
 

@@ -184,6 +184,14 @@ func (p *postgres) columnsQuery(table tableName) (string, []any) {
 		WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum`, []any{table.sql(p)}
 }
 
+func (*postgres) tablesQuery(_, schemaPattern string) (string, []any) {
+	return `SELECT nspname, relname, CASE relkind WHEN 'r' THEN 'TABLE' WHEN 'v' THEN 'VIEW'
+			WHEN 'm' THEN 'MATERIALIZED VIEW' WHEN 'p' THEN 'PARTITIONED TABLE' WHEN 'f' THEN 'FOREIGN TABLE' END
+		FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+		WHERE relkind IN ('r', 'v', 'm', 'p', 'f') AND nspname !~ '^(pg_|information_schema$)' AND nspname LIKE $1`,
+		[]any{cmp.Or(schemaPattern, "%")}
+}
+
 // classify follows appendix A of PostgreSQL's manual, which lists the error codes.
 func (*postgres) classify(err error) errorKind {
 	serverError, ok := errors.AsType[*pgconn.PgError](err)
@@ -241,6 +249,90 @@ func (s postgresSession) queryAll(ctx context.Context, sql string, args ...any) 
 	}
 	_, err := result.Close()
 	return rows, err
+}
+
+func (s postgresSession) stream(ctx context.Context, sql string) ([]resultColumn, rowReader, error) {
+	description, err := s.conn.Prepare(ctx, "", sql, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	columns, err := s.resultColumns(ctx, description.Fields)
+	if err != nil {
+		return nil, nil, err
+	}
+	result := s.conn.ExecParams(ctx, sql, nil, nil, nil, nil)
+	return columns, func() ([][]byte, error) {
+		if !result.NextRow() {
+			_, err := result.Close()
+			return nil, err
+		}
+		if !slices.Equal(result.FieldDescriptions(), description.Fields) {
+			return nil, errors.New("the columns changed at the start of the query")
+		}
+		return result.Values(), nil
+	}, nil
+}
+
+// resultColumns completes the description of a result from the catalog.
+func (s postgresSession) resultColumns(ctx context.Context, fields []pgconn.FieldDescription) ([]resultColumn, error) {
+	type field = pgconn.FieldDescription
+	array := func(number func(field) any) string {
+		return "{" + joinEach(fields, ",", func(f field) string { return fmt.Sprint(number(f)) }) + "}"
+	}
+	rows, err := s.queryAll(ctx, `SELECT CASE typtype WHEN 'e' THEN 'text' ELSE typname END, attnotnull
+		FROM unnest($1::oid[], $2::oid[], $3::int[]) WITH ORDINALITY AS f (type_id, table_id, number, place)
+			LEFT JOIN pg_type ON pg_type.oid = type_id LEFT JOIN pg_attribute ON attrelid = table_id AND attnum = number
+		ORDER BY place`, array(func(f field) any { return f.DataTypeOID }), array(func(f field) any { return f.TableOID }),
+		array(func(f field) any { return int16(f.TableAttributeNumber) }))
+	columns := make([]resultColumn, len(rows))
+	for i, row := range rows {
+		c := resultColumn{kind: postgresKind(row[0], fields[i].TypeModifier)}
+		c.name, c.isNullable = fields[i].Name, row[1] != "t"
+		// The modifier of a numeric holds the precision in 16 bits and the signed scale in 11 bits, plus 4.
+		if modifier := int(fields[i].TypeModifier) - 4; c.kind == kindNumeric && modifier >= 0 {
+			c.precision, c.scale = modifier>>16, (modifier&0x7ff^0x400)-0x400
+		}
+		columns[i] = c
+	}
+	return columns, err
+}
+
+// postgresKind returns the kind that corresponds to the JDBC type in PostgreSQL's Java driver.
+func postgresKind(name string, modifier int32) columnKind {
+	switch name {
+	case "bool":
+		return kindBoolean
+	case "bit":
+		if modifier <= 1 {
+			return kindBoolean
+		}
+		return kindBytes
+	case "int2":
+		return kindInt16
+	case "int4":
+		return kindInt32
+	case "int8", "oid":
+		return kindInt64
+	case "float4":
+		return kindFloat32
+	case "float8":
+		return kindFloat64
+	case "money":
+		return kindMoney
+	case "numeric":
+		return kindNumeric
+	case "text", "varchar", "bpchar", "char", "name", "xml", "json", "jsonb", "uuid":
+		return kindString
+	case "bytea":
+		return kindHexBytes
+	case "date":
+		return kindDate
+	case "time", "timetz":
+		return kindTime
+	case "timestamp", "timestamptz":
+		return kindTimestamp
+	}
+	return kindUnsupported
 }
 
 func textRow(values [][]byte) []string {

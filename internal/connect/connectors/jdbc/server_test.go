@@ -38,7 +38,7 @@ func TestMariaDB(t *testing.T) {
 }
 
 func runAll(t *testing.T, s *server) {
-	for _, tests := range []map[string]func(*fixture){sinkTests()} {
+	for _, tests := range []map[string]func(*fixture){sinkTests(), sourceTests()} {
 		for name, test := range tests {
 			t.Run(name, func(t *testing.T) { test(s.newFixture(t)) })
 		}

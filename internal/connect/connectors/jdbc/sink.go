@@ -51,11 +51,6 @@ func (w write) size() (size int) {
 	return size + 8*len(w.args)
 }
 
-// rejection is an error that is caused by a record, and not by the database's state.
-type rejection struct{ error }
-
-func rejectf(format string, args ...any) error { return rejection{fmt.Errorf(format, args...)} }
-
 func newSink(v vendor, config *connect.Config) (connect.Sink, error) {
 	db, dbErr := newDatabase(v, config)
 	c, err := newSinkConfig(v, config)
@@ -166,7 +161,7 @@ func (s *sink) writeBatch(ctx context.Context, records []connect.SinkRecord) err
 			continue
 		}
 		w, err := s.translate(ctx, record)
-		if _, ok := errors.AsType[rejection](err); ok {
+		if _, ok := errors.AsType[dataError](err); ok {
 			// The earlier records are stored first, because Reject may fail the task.
 			if err := s.store(ctx, writes); err != nil {
 				return err

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/connect"
 )
 
-const offsetTableSetting = "moldau.offsets.table"
+const offsetTableSetting, defaultOffsetTable = "moldau.offsets.table", "moldau_connect_offsets"
 
 // These are the values of insert.mode and of the key mode.
 const (
@@ -51,7 +51,7 @@ func sharedSinkSettings(v vendor, batchSize string, extraModes ...string) []conn
 			Doc: "The maximum number of records in a transaction.",
 		},
 		{
-			Name: offsetTableSetting, Default: "moldau_connect_offsets",
+			Name: offsetTableSetting, Default: defaultOffsetTable,
 			Doc: "The table that stores Kafka offsets, for exactly-once delivery. An empty value means at-least-once.",
 		},
 	}

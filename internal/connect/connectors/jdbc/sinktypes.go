@@ -59,6 +59,8 @@ const (
 	dateLayout, timeLayout = time.DateOnly, "15:04:05.999999"
 	timestampLayout        = dateLayout + " " + timeLayout
 	secondsPerDay          = 24 * 60 * 60
+	// These numbers stand for PostgreSQL's infinite timestamps, in its Java driver and in Debezium.
+	infinity, negativeInfinity = 9223372036825200000, -9223372036832400000
 	// maxScale limits the digits that a record can request. It is the limit of PostgreSQL.
 	maxScale = 16383
 )
@@ -309,8 +311,6 @@ func durationType[T int32 | int64](sqlType string, unit time.Duration) columnTyp
 
 // localTimestampType is for timestamps without a time zone, which Debezium counts as if they were in UTC.
 func (s *sink) localTimestampType(instant func(int64) time.Time) columnType {
-	// Debezium represents PostgreSQL's infinite timestamps by these numbers.
-	const infinity, negativeInfinity = 9223372036825200000, -9223372036832400000
 	return formatted(choose(s.db, "TIMESTAMP(6)", "DATETIME(6)"), func(count int64) string {
 		switch count {
 		case infinity:

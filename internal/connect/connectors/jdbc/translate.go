@@ -39,7 +39,9 @@ func (s *sink) translate(ctx context.Context, record *connect.SinkRecord) (write
 	}
 	if s.keyMode == keyRecordKey && c.action != truncateTable {
 		if record.Key.Value == nil || record.Key.Schema == nil {
-			return w, rejectf("the key mode record_key needs a key with a schema. Check the records and key.converter")
+			return w, dataErrorf(
+				"the key mode record_key needs a key with a schema. Check the records and key.converter",
+			)
 		}
 		key.key = record.Key.Schema
 	}
@@ -54,7 +56,7 @@ func (s *sink) translate(ctx context.Context, record *connect.SinkRecord) (write
 			value = column.schema.Default
 		}
 		if w.args[i], err = column.argument(value); err != nil {
-			return w, rejectf("cannot convert the field %s: %w", column.name, err)
+			return w, dataErrorf("cannot convert the field %s: %w", column.name, err)
 		}
 	}
 	return w, nil
@@ -67,16 +69,18 @@ func (s *sink) changeOf(value connect.Data) (change, error) {
 	case value.Value == nil && s.vendor == debezium:
 		return change{}, nil
 	case value.Value == nil:
-		return change{}, rejectf(
+		return change{}, dataErrorf(
 			"the record is a tombstone. Set delete.enabled=true, or drop tombstones with a transform",
 		)
 	case value.Schema == nil:
-		return change{}, rejectf("the value has no schema. Use a converter with schemas, such as AvroConverter, or " +
-			"JsonConverter with schemas.enable=true")
+		return change{}, dataErrorf(
+			"the value has no schema. Use a converter with schemas, such as AvroConverter, or " +
+				"JsonConverter with schemas.enable=true",
+		)
 	}
 	event, isStruct := value.Value.(*connect.Struct)
 	if !isStruct && (value.Schema.Type != connect.TypeString || s.stringColumn == "") {
-		return change{}, rejectf(
+		return change{}, dataErrorf(
 			"the value must be a struct, but has the type %s. Check value.converter",
 			value.Schema.Type,
 		)
@@ -86,7 +90,7 @@ func (s *sink) changeOf(value connect.Data) (change, error) {
 	case strings.Contains(name, "SchemaChangeValue"):
 		return change{}, nil
 	case strings.HasSuffix(name, "CloudEvents.Envelope"):
-		return change{}, rejectf("CloudEvents are not supported. Run this connector on a Java worker")
+		return change{}, dataErrorf("CloudEvents are not supported. Run this connector on a Java worker")
 	case strings.HasSuffix(name, ".Envelope"), name == "" && value.Schema.FieldIndex("op") >= 0:
 		return s.unwrap(event)
 	}
@@ -113,7 +117,7 @@ func (s *sink) unwrap(event *connect.Struct) (c change, _ error) {
 	}
 	row, ok := event.Get(image).(*connect.Struct)
 	if !ok {
-		return c, rejectf("the field %s of the change event is not a row", image)
+		return c, dataErrorf("the field %s of the change event is not a row", image)
 	}
 	c.row = connect.Data{Schema: row.Schema, Value: row}
 	return c, nil
@@ -125,20 +129,23 @@ func (s *sink) tableOf(topic string, c change) (string, error) {
 	table := s.tableFor(topic)
 	switch {
 	case table == "":
-		return "", rejectf("topics.to.tables.mapping has no table for the topic %s", topic)
+		return "", dataErrorf("topics.to.tables.mapping has no table for the topic %s", topic)
 	case s.vendor != debezium || !strings.Contains(table, variable):
 		return table, nil
 	case c.source == nil && c.action == deleteRow:
 		return "", nil // The delete event before this tombstone has removed the row.
 	case c.source == nil:
-		return "", rejectf("the name of the table uses ${source}, but the record is not a change event")
+		return "", dataErrorf("the name of the table uses ${source}, but the record is not a change event")
 	}
 	parts := strings.Split(table, variable)
 	for i := 1; i < len(parts); i++ {
 		field, rest, _ := strings.Cut(parts[i], "}")
 		value, ok := c.source.Get(field).(string)
 		if !ok {
-			return "", rejectf("the name of the table uses source.%s, but the change event has no such string", field)
+			return "", dataErrorf(
+				"the name of the table uses source.%s, but the change event has no such string",
+				field,
+			)
 		}
 		parts[i] = value + rest
 	}

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"time"
 
 	"moldau.dev/moldau/connect"
 )
@@ -143,4 +144,33 @@ func FuzzURL(f *testing.F) {
 	f.Add("jdbc:postgresql://a,[::1]:1/b?ssl&user=u&connectTimeout=1")
 	f.Add("jdbc:mysql://a/b?user=u&sslMode=REQUIRED")
 	f.Fuzz(func(_ *testing.T, url string) { _ = validate(Plugins()[confluent], settings{urlSetting: url}) })
+}
+
+func TestSourceSettings(t *testing.T) {
+	base, plugin := settings{urlSetting: "jdbc:mysql://db/shop?user=u", "mode": "bulk"}, Plugins()[3]
+	for want, values := range map[string]settings{
+		"":                        with(base, "table.include.list", "shop\\..*"),
+		"table.include.list":      with(base, "table.include.list", "("),
+		"not both":                with(base, "query", "SELECT 1", "table.whitelist", "a"),
+		"name of the topic":       with(base, "query", "SELECT 1"),
+		"timestamp.column.name":   with(base, "mode", "timestamp"),
+		"a crash can repeat rows": with(base, "exactly.once.support", "required"),
+	} {
+		wantError(t, validate(plugin, values), want)
+	}
+}
+
+func FuzzColumnText(f *testing.F) {
+	for _, text := range []string{"-1.50", "2024-01-01 10:00:00.5+05:30", "0044-03-15 BC", "24:00:00", `\x00`} {
+		f.Add(text, int8(1))
+	}
+	config := &sourceConfig{zone: time.UTC}
+	f.Fuzz(func(t *testing.T, text string, scale int8) {
+		for kind := kindBoolean; kind <= kindTimestamp; kind++ {
+			field := config.fieldReader(resultColumn{kind: kind, precision: 10, scale: int(scale)})
+			if value, err := field.parse(text); err == nil && field.schema.Validate(value) != nil {
+				t.Errorf("the kind %d has the value %v", kind, value)
+			}
+		}
+	})
 }
