@@ -35,16 +35,16 @@ func sanitizeTopic(name string) string {
 
 // SchemaName applies schema.name.adjustment.mode.
 func (c *Config) SchemaName(name string) string {
-	return adjustName(name, c.settings.String("schema.name.adjustment.mode"), true)
+	return AdjustName(name, c.settings.String("schema.name.adjustment.mode"), true)
 }
 
 func (c *Config) fieldName(name string) string {
-	return adjustName(name, c.settings.String("field.name.adjustment.mode"), false)
+	return AdjustName(name, c.settings.String("field.name.adjustment.mode"), false)
 }
 
-// adjustName replaces the characters that Avro does not allow. The mode avro_unicode also replaces underscores, because
+// AdjustName replaces the characters that Avro does not allow. The mode avro_unicode also replaces underscores, because
 // it uses them for escaping.
-func adjustName(name, mode string, allowDots bool) string {
+func AdjustName(name, mode string, allowDots bool) string {
 	if mode == "none" {
 		return name
 	}

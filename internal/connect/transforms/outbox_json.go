@@ -1,0 +1,129 @@
+package transforms
+
+import (
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/connect/jsontree"
+	"moldau.dev/moldau/internal/connect/memo"
+)
+
+// expander infers the schema of the JSON in an outbox table.
+type expander struct {
+	keepsNull, keepsEmptyArrays bool
+
+	parser jsontree.Parser
+	// isMixed is set if an array of the current payload has no common schema.
+	isMixed bool
+	// schemas gives equal schemas the same address. The keys are their JSON.
+	schemas memo.Cache[string, *connect.Schema]
+}
+
+// expand returns the value of a JSON object or array. name is the name of its schema. The result is false if the text
+// is anything else, or has an array without a common schema. Debezium then keeps the text too.
+func (e *expander) expand(name, text string) (connect.Data, bool) {
+	node, _, err := e.parser.Cut([]byte(text))
+	if err != nil || node.Kind() < jsontree.Array || text[0] != node.Source()[0] {
+		return connect.Data{}, false
+	}
+	e.isMixed = false
+	inferred := e.infer(name, node)
+	key, err := converters.JSONFormat{}.AppendSchema(nil, inferred)
+	if err != nil || inferred == nil || e.isMixed {
+		return connect.Data{}, false
+	}
+	schema, ok := e.schemas.Get(string(key))
+	if !ok {
+		schema = inferred
+		e.schemas.Put(string(key), schema, len(key))
+	}
+	value, err := converters.JSONFormat{}.Value(schema, node)
+	return connect.Data{Schema: schema, Value: value}, err == nil
+}
+
+// infer returns nil for a value that is left out.
+func (e *expander) infer(name string, node jsontree.Node) *connect.Schema {
+	s := &connect.Schema{Optional: true}
+	switch n, isInteger := node.Int(); {
+	case node.Kind() == jsontree.Object:
+		return e.inferStruct(name, node)
+	case node.Kind() == jsontree.Array:
+		return e.inferArray(name, node)
+	case node.Kind() == jsontree.String:
+		s.Type = connect.TypeString
+	case node.Kind() == jsontree.Boolean:
+		s.Type = connect.TypeBoolean
+	case isInteger && n == int64(int32(n)):
+		s.Type = connect.TypeInt32
+	case isInteger:
+		s.Type = connect.TypeInt64
+	case node.IsNumber():
+		s.Type = connect.TypeFloat64
+	case e.keepsNull:
+		s.Type = connect.TypeBytes
+	default:
+		return nil
+	}
+	return s
+}
+
+func (e *expander) inferStruct(name string, node jsontree.Node) *connect.Schema {
+	s := &connect.Schema{Type: connect.TypeStruct, Name: name, Optional: true}
+	for key, member := range node.Members() {
+		fieldName := string(key)
+		schema := e.infer(strings.TrimPrefix(name+"."+fieldName, "."), member)
+		if schema != nil && s.FieldIndex(fieldName) < 0 {
+			s.Fields = append(s.Fields, connect.Field{Name: fieldName, Schema: schema})
+		}
+	}
+	return s
+}
+
+func (e *expander) inferArray(name string, node jsontree.Node) *connect.Schema {
+	s := &connect.Schema{Type: connect.TypeArray, Optional: true}
+	if node.Len() == 0 {
+		if s.Elem = connect.String("").Schema; !e.keepsEmptyArrays {
+			return nil
+		}
+		return s
+	}
+	for element := range node.Elements() {
+		switch element.Kind() {
+		case jsontree.Null:
+		case jsontree.Object:
+			s.Elem = e.merge(s.Elem, e.infer(name, element))
+		default:
+			s.Elem = e.merge(s.Elem, e.infer("", element))
+		}
+	}
+	if s.Elem == nil && e.keepsNull {
+		s.Elem = connect.Bytes(nil).Schema
+	}
+	e.isMixed = e.isMixed || s.Elem == nil
+	return s
+}
+
+// merge returns a schema for the values of both a and b. Either may be nil, or have the type bytes that stands for null.
+func (e *expander) merge(a, b *connect.Schema) *connect.Schema {
+	switch {
+	case a == nil, b != nil && a.Type == connect.TypeBytes:
+		return b
+	case b == nil, b.Type == connect.TypeBytes, a.Equal(b):
+		return a
+	case a.Type != b.Type:
+		e.isMixed = true
+		return a
+	}
+	merged := *a
+	merged.Elem, merged.Fields = e.merge(a.Elem, b.Elem), slices.Clone(a.Fields)
+	for _, f := range b.Fields {
+		if i := merged.FieldIndex(f.Name); i >= 0 {
+			merged.Fields[i].Schema = e.merge(merged.Fields[i].Schema, f.Schema)
+		} else {
+			merged.Fields = append(merged.Fields, f)
+		}
+	}
+	return &merged
+}
