@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/jdbc"
 	"moldau.dev/moldau/internal/connect/connectors/objectstore"
 	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/connect/transforms"
 )
 
 // Catalog returns all built-in connectors, converters, transforms and predicates.
@@ -17,6 +18,7 @@ func Catalog() catalog.Catalog {
 	return slices.Concat(
 		catalog.Catalog{},
 		converters.Plugins(),
+		transforms.Plugins(),
 		files.Plugins(),
 		objectstore.Plugins(),
 		jdbc.Plugins(),
