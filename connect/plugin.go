@@ -22,6 +22,9 @@ type Plugin struct {
 	// IsExactlyOnce is true for a source that continues exactly after its offsets, and for a sink that does not repeat
 	// writes after a crash. A source must set it to accept exactly.once.support=required.
 	IsExactlyOnce bool
+	// DefaultConverter, if not empty, is the class of the key, value and header converters that a configuration does
+	// not name. It replaces the worker's defaults, for a connector whose data makes sense in only one format.
+	DefaultConverter string
 
 	NewSource    func(*Config) (Source, error)
 	NewSink      func(*Config) (Sink, error)

@@ -8,6 +8,7 @@ import (
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/files"
 	"moldau.dev/moldau/internal/connect/connectors/jdbc"
+	"moldau.dev/moldau/internal/connect/connectors/mirror"
 	"moldau.dev/moldau/internal/connect/connectors/objectstore"
 	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/connect/transforms"
@@ -18,6 +19,7 @@ func Catalog() catalog.Catalog {
 	return slices.Concat(
 		catalog.Catalog{},
 		converters.Plugins(),
+		mirror.Plugins(),
 		transforms.Plugins(),
 		files.Plugins(),
 		objectstore.Plugins(),

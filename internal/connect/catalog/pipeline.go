@@ -190,7 +190,9 @@ func (b *builder) find(values map[string]string, classKey, prefix string, kind K
 func (b *builder) converter(key string, context connect.ConverterContext) NamedConverter {
 	values := b.values
 	if b.Config.String(key) == "" {
-		values = b.env.Converters
+		if values = b.env.Converters; b.Plugin.DefaultConverter != "" {
+			values = map[string]string{key: b.Plugin.DefaultConverter}
+		}
 		for name, value := range b.Config.WithPrefix(key + ".") {
 			if name != "plugin.version" && value != values[key+"."+name] {
 				b.Warnings = append(b.Warnings,

@@ -1,0 +1,106 @@
+package connecttest_test
+
+import (
+	"context"
+	"strconv"
+	"testing"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
+)
+
+// verdict is a test that only notes its failure.
+type verdict struct {
+	testing.TB
+	hasFailed bool
+}
+
+func (v *verdict) Errorf(string, ...any) { v.hasFailed = true }
+
+// queue is a source whose server remembers the acknowledged position.
+type queue struct {
+	acknowledged *int
+	bug          string
+	next         int
+}
+
+func (q *queue) Open(_ context.Context, task *connect.SourceTask) error {
+	stored, _ := task.Offset(nil)["next"].(int64)
+	if q.next = max(int(stored), *q.acknowledged); q.bug == "ignores its offset" {
+		q.next = *q.acknowledged
+	}
+	return nil
+}
+
+func (q *queue) Poll(context.Context) (connect.Batch, error) {
+	q.next++
+	next := q.next
+	if q.bug == "acknowledges too early" {
+		*q.acknowledged = next
+	}
+	return connect.Batch{
+		Records:   []connect.Record{{Topic: "t", Value: connect.String(strconv.Itoa(next))}},
+		Offsets:   []connect.Offset{{Offset: map[string]any{"next": next}}},
+		Committed: func([]connect.Position) { *q.acknowledged = next },
+	}, nil
+}
+
+func (q *queue) Close() error { return nil }
+
+func TestCheckSourceFindsBugs(t *testing.T) {
+	for _, bug := range []string{"", "ignores its offset", "acknowledges too early"} {
+		acknowledged, v := 0, &verdict{TB: t}
+		plugin := connect.Plugin{IsExactlyOnce: true, NewSource: func(*connect.Config) (connect.Source, error) {
+			return &queue{acknowledged: &acknowledged, bug: bug}, nil
+		}}
+		connecttest.CheckSource(v, plugin, nil, "1", "2", "3")
+		if v.hasFailed != (bug != "") {
+			t.Errorf("for a source with the bug %q, the failure is %v", bug, v.hasFailed)
+		}
+	}
+}
+
+// table is a sink that stores the offset with its rows.
+type table struct {
+	rows   *[]string
+	bug    string
+	buffer []string
+}
+
+func (s *table) Open(context.Context, *connect.SinkTask) error { return nil }
+func (s *table) Revoke([]connect.TopicPartition)               {}
+func (s *table) Close() error                                  { return nil }
+
+func (s *table) Assign(_ context.Context, added []connect.TopicPartition) (map[connect.TopicPartition]int64, error) {
+	if s.bug == "ignores its offset" {
+		return nil, nil
+	}
+	return map[connect.TopicPartition]int64{added[0]: int64(len(*s.rows))}, nil
+}
+
+func (s *table) Write(_ context.Context, records []connect.SinkRecord) error {
+	for _, r := range records {
+		if s.buffer = append(s.buffer, r.Value.Value.(string)); s.bug != "buffers" || len(s.buffer) == 5 {
+			*s.rows, s.buffer = append(*s.rows, s.buffer...), nil
+		}
+	}
+	return nil
+}
+
+func TestCheckSinkFindsBugs(t *testing.T) {
+	var records []connect.Record
+	for i := range 20 {
+		records = append(records, connect.Record{Topic: "t", Value: connect.String(strconv.Itoa(i))})
+	}
+	for _, bug := range []string{"", "ignores its offset", "buffers"} {
+		var rows []string
+		v := &verdict{TB: t}
+		plugin := connect.Plugin{IsExactlyOnce: true, NewSink: func(*connect.Config) (connect.Sink, error) {
+			return &table{rows: &rows, bug: bug}, nil
+		}}
+		connecttest.CheckSink(v, plugin, nil, records, func() []string { return rows })
+		if v.hasFailed != (bug != "") {
+			t.Errorf("for a sink with the bug %q, the failure is %v", bug, v.hasFailed)
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package catalog
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/converters"
+)
+
+func testCatalog() Catalog {
+	return append(converters.Plugins(),
+		connect.Plugin{
+			Class: "com.example.TableSinkConnector", Settings: []connect.Setting{{Name: "table.name"}},
+			NewSink: func(*connect.Config) (connect.Sink, error) { return nil, nil },
+		},
+		connect.Plugin{
+			Class: "com.example.QueueSourceConnector", DefaultConverter: "ByteArray",
+			NewSource: func(*connect.Config) (connect.Source, error) { return nil, nil },
+		},
+		connect.Plugin{
+			Class: "com.example.Suffix", Settings: []connect.Setting{{Name: "text", Required: true}},
+			NewTransform: func(c *connect.Config) (connect.Transform, error) {
+				return func(r *connect.Record) (bool, error) { r.Topic += c.String("text"); return true, nil }, nil
+			},
+		},
+		connect.Plugin{Class: "com.example.IsShort", NewPredicate: func(*connect.Config) (connect.Predicate, error) {
+			return func(r *connect.Record) bool { return len(r.Topic) < 3 }, nil
+		}},
+	)
+}
+
+// build builds a configuration whose settings have the form key=value, and are separated by spaces.
+func build(settings string) (*Pipeline, error) {
+	values := map[string]string{"name": "c"}
+	for setting := range strings.FieldsSeq(settings) {
+		key, value, _ := strings.Cut(setting, "=")
+		values[key] = value
+	}
+	env := Environment{Converters: map[string]string{
+		"key.converter": "String", "value.converter": "Json", "header.converter": "SimpleHeader",
+		"value.converter.schemas.enable": "false",
+	}}
+	return testCatalog().Build(values, env, connect.ConverterContext{})
+}
+
+func TestMistakesNameTheirSettings(t *testing.T) {
+	const sink = "connector.class=TableSink topics=a "
+	for settings, want := range map[string]string{
+		sink:                                 "",
+		"connector.class=com.example.Oracle": "connector.class",
+		"connector.class=TableSink":          "topics topics.regex",
+		"connector.class=TableSink topics.regex=d.* errors.deadletterqueue.topic.name=dead": "errors.deadletterqueue.topic.name",
+		"connector.class=QueueSource exactly.once.support=required":                         "exactly.once.support",
+		"connector.class=QueueSource topic.creation.groups=g topic.creation.g.include=(":    "topic.creation.g.include",
+		"connector.class=QueueSource topic.creation.default.partitions=x":                   "topic.creation.default.partitions",
+
+		sink + "value.converter=Json value.converter.schemas.enable=x": "value.converter.schemas.enable",
+		sink + "key.converter=Suffix":                                  "key.converter",
+		sink + "transforms=t":                                          "transforms.t.type",
+		sink + "transforms=t transforms.t.type=Suffix":                 "transforms.t.text",
+		sink + "transforms=t transforms.t.type=Suffix transforms.t.text=x transforms.t.predicate=p": "transforms.t.predicate",
+	} {
+		_, err := build(settings)
+		var names []string
+		for _, e := range SettingErrors(err) {
+			names = append(names, e.Name)
+		}
+		if got := strings.Join(names, " "); got != want {
+			t.Errorf("%s: got %v, want errors for %q", settings, err, want)
+		}
+	}
+}
+
+func TestUnknownClassAdvisesJavaWorker(t *testing.T) {
+	if _, err := build("connector.class=com.example.Oracle"); !strings.Contains(err.Error(), "on a Java worker") {
+		t.Error(err)
+	}
+}
+
+func TestSettingsWithoutEffectCauseWarnings(t *testing.T) {
+	p, err := build("connector.class=TableSink topics=a tabel.name=x value.converter.schemas.enable=true")
+	want := []string{
+		"value.converter.schemas.enable has no effect, because the connector does not set value.converter",
+		"tabel.name is not a known setting, and has no effect. Did you mean table.name?",
+	}
+	if diff := cmp.Diff(want, p.Warnings); err != nil || diff != "" {
+		t.Error(err, diff)
+	}
+}
+
+func TestConnectorMayHaveItsOwnDefaultConverter(t *testing.T) {
+	p, err := build("connector.class=QueueSource key.converter=String")
+	if err != nil || !strings.HasSuffix(p.Value.Class, "ByteArrayConverter") ||
+		!strings.HasSuffix(p.Key.Class, "StringConverter") {
+		t.Error(err, p.Key.Class, p.Value.Class)
+	}
+}
+
+func TestPredicatesSelectTransforms(t *testing.T) {
+	p, err := build("connector.class=QueueSource predicates=p predicates.p.type=IsShort transforms=a,b " +
+		"transforms.a.type=Suffix transforms.a.text=1 transforms.a.predicate=p " +
+		"transforms.b.type=Suffix transforms.b.text=2 transforms.b.predicate=p transforms.b.negate=true")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for topic, want := range map[string]string{"a": "a1", "ab": "ab12", "abc": "abc2"} {
+		r := connect.Record{Topic: topic}
+		for _, step := range p.Steps {
+			step.Apply(&r)
+		}
+		if r.Topic != want {
+			t.Errorf("%s becomes %s", topic, r.Topic)
+		}
+	}
+}

@@ -1,0 +1,9 @@
+// Package mirror copies topics and the offsets of consumer groups from another Kafka cluster. It has the three
+// connectors of MirrorMaker 2 (KIP-382), with their settings, internal topics and offsets.
+//
+// MirrorSourceConnector copies the records, and creates the remote topics with their settings and ACLs. It also writes
+// offset syncs, which say at which offset of the target a record of the source was written. MirrorCheckpointConnector
+// uses these to translate the offsets of groups (KIP-545). MirrorHeartbeatConnector writes a record every second.
+//
+// A translated offset is never too high: a consumer that moves to the target may read records again, but misses none.
+package mirror

@@ -1,0 +1,323 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/connect/task"
+	"moldau.dev/moldau/internal/schema/registryclient"
+	"moldau.dev/moldau/moldautest"
+)
+
+// clusters is a source and a target. It is also the task.Host of a worker in the target.
+type clusters struct {
+	t              *testing.T
+	source, target *moldautest.Broker
+	// deniedTopic is a topic on which the creator of the connectors has no permission.
+	deniedTopic string
+}
+
+func startClusters(t *testing.T, opts ...moldautest.Option) *clusters {
+	t.Parallel()
+	target := moldautest.Start(t, append(opts, moldautest.WithTopic("offsets", 1))...)
+	return &clusters{t: t, source: moldautest.Start(t, opts...), target: target}
+}
+
+func (c *clusters) NewClient(_ map[string]string, opts ...kgo.Opt) (*kgo.Client, error) {
+	return connecttest.OpenCluster(c.target.Addrs()).NewClient(opts...)
+}
+
+func (c *clusters) Authorize(_ context.Context, _ string, p connect.Permission) error {
+	if c.deniedTopic != "" && (p.Name == c.deniedTopic || p.Name == "kafka-cluster") {
+		return connect.ErrDenied
+	}
+	return nil
+}
+
+func (c *clusters) Login(context.Context, string, string, netip.Addr) (connect.User, error) {
+	return nil, connect.ErrDenied
+}
+
+func (c *clusters) Registry(string) registryclient.Transport { return nil }
+
+// runningTask is a task that is restarted after each failure.
+type runningTask struct {
+	report atomic.Pointer[task.Report]
+	stop   func()
+}
+
+func (r *runningTask) Confirm(context.Context) error { return nil }
+func (r *runningTask) Report(report task.Report)     { r.report.Store(&report) }
+
+// run runs one of count tasks of a connector. settings have the form key=value.
+func (c *clusters) run(class string, index, count int, settings ...string) *runningTask {
+	config := map[string]string{
+		"name": class, "connector.class": class, "source.cluster.alias": "east",
+		"source.cluster.bootstrap.servers": c.source.Addr(), "refresh.topics.interval.seconds": "1",
+	}
+	for _, setting := range settings {
+		key, value, _ := strings.Cut(setting, "=")
+		config[key] = value
+	}
+	local := task.Local{
+		Catalog: append(Plugins(), converters.Plugins()...), Host: c, Logger: slog.New(slog.DiscardHandler),
+	}
+	spec := task.Spec{Connector: class, Index: index, Count: count, Config: config, Worker: task.Settings{
+		GroupID: "cluster", OffsetsTopic: "offsets", Environment: catalog.Environment{IsExactlyOnce: true},
+	}}
+	ctx, cancel := context.WithCancel(context.Background())
+	var done sync.WaitGroup
+	r := &runningTask{stop: func() { cancel(); done.Wait() }}
+	r.Report(task.Report{})
+	done.Go(func() {
+		for ctx.Err() == nil {
+			if err := local.Run(ctx, spec, r); err != nil {
+				c.t.Log(err)
+				pause.For(ctx, 100*time.Millisecond)
+			}
+		}
+	})
+	c.t.Cleanup(r.stop)
+	return r
+}
+
+// await waits until get returns want.
+func await[T comparable](t *testing.T, want T, get func() T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for got := get(); got != want; got = get() {
+		if pause.For(ctx, 20*time.Millisecond) != nil {
+			t.Fatalf("got %v, want %v", got, want)
+		}
+	}
+}
+
+func (c *clusters) produce(topic string, partition int32, from, to int) (values []string) {
+	var records []*kgo.Record
+	for i := from; i < to; i++ {
+		values = append(values, strconv.Itoa(i))
+		records = append(records, &kgo.Record{
+			Topic: topic, Partition: partition, Value: []byte(strconv.Itoa(i)), Timestamp: time.UnixMilli(recently + int64(i)),
+			Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{0xff}}},
+		})
+	}
+	producer := c.source.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err := producer.ProduceSync(c.t.Context(), records...).FirstErr(); err != nil {
+		c.t.Fatal(err)
+	}
+	return values
+}
+
+var recently = time.Now().Add(-time.Hour).UnixMilli()
+
+func (c *clusters) awaitTopic(topic string) {
+	await(c.t, true, func() bool {
+		topics, _ := kadm.NewClient(c.target.Client()).ListTopics(c.t.Context())
+		return topics.Has(topic)
+	})
+}
+
+func TestRecordsAreCopiedExactlyOnceThroughFaults(t *testing.T) {
+	c := startClusters(t)
+	c.source.CreateTopic("orders", 4)
+	var want []string
+	start := func() []*runningTask {
+		return []*runningTask{c.run("MirrorSource", 0, 2), c.run("MirrorSource", 1, 2)}
+	}
+	tasks := start()
+	c.awaitTopic("east.orders")
+	for round, fault := range []func(){
+		func() { c.source.Kill(); c.source.Start() },
+		func() { c.target.Kill(); c.target.Start() },
+		func() { c.target.Inject(moldautest.Fault{DropResponse: true, Times: 2}, "EndTxn", "Produce") },
+		func() { c.target.Inject(moldautest.Fault{Error: "INVALID_RECORD", Times: 1}, "Produce") },
+		func() { tasks[0].stop(); tasks[1].stop(); start() },
+		func() { kadm.NewClient(c.source.Client()).UpdatePartitions(t.Context(), 6, "orders") },
+	} {
+		want = append(want, c.produce("orders", int32(round%4), round*100, round*100+50)...)
+		fault()
+		want = append(want, c.produce("orders", int32(round), round*100+50, round*100+100)...)
+		if round == 3 {
+			kadm.NewClient(c.source.Client()).UpdatePartitions(t.Context(), 5, "orders")
+		}
+	}
+	describe := func(b *moldautest.Broker, topic string) (text string) {
+		for _, r := range b.Records(topic, 0) {
+			text += fmt.Sprintln(r.Partition, r.Key == nil, string(r.Value), r.Headers, r.Timestamp.UnixMilli())
+		}
+		return text
+	}
+	c.source.Records("orders", len(want))
+	await(t, describe(c.source, "orders"), func() string { return describe(c.target, "east.orders") })
+}
+
+func TestGroupContinuesInTheTarget(t *testing.T) {
+	c := startClusters(t)
+	c.source.CreateTopic("orders", 1)
+	c.produce("orders", 0, 0, 500)
+	source, target := kadm.NewClient(c.source.Client()), kadm.NewClient(c.target.Client())
+	var deleted kadm.Offsets
+	deleted.AddOffset("orders", 0, 130, -1)
+	if _, err := source.DeleteRecords(t.Context(), deleted); err != nil {
+		t.Fatal(err)
+	}
+	const identity = "replication.policy.class=" + identityPolicy
+	c.run("MirrorSource", 0, 1, identity)
+	c.awaitTopic("orders")
+	copies := c.target.Records("orders", 370)
+	c.run("MirrorCheckpoint", 0, 1, identity, "sync.group.offsets.enabled=true", "emit.checkpoints.interval.seconds=1",
+		"sync.group.offsets.interval.seconds=1")
+	// There are syncs for the records 130, 230, 330, 430 and 499.
+	for _, step := range []struct{ committed, want int64 }{{300, copies[101].Offset}, {500, copies[369].Offset + 1}} {
+		var offsets kadm.Offsets
+		offsets.AddOffset("orders", 0, step.committed, -1)
+		if err := source.CommitAllOffsets(t.Context(), "billing", offsets); err != nil {
+			t.Fatal(err)
+		}
+		await(t, step.want, func() int64 {
+			committed, _ := target.FetchOffsets(t.Context(), "billing")
+			return committed["orders"][0].At
+		})
+	}
+}
+
+func TestSettingsAndACLsAreCopied(t *testing.T) {
+	c := startClusters(t, moldautest.WithConfig(
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"))
+	c.source.CreateTopic("orders", 1, "retention.ms=86400001", "segment.ms=86400002", "min.insync.replicas=2")
+	source, target := kadm.NewClient(c.source.Client()), kadm.NewClient(c.target.Client())
+	acls := kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:app")
+	if _, err := source.CreateACLs(t.Context(), acls.Operations(kadm.OpAll, kadm.OpWrite)); err != nil {
+		t.Fatal(err)
+	}
+	c.run("MirrorSource", 0, 1, "sync.topic.configs.interval.seconds=1")
+	own := func() (text string) {
+		resources, _ := target.DescribeTopicConfigs(t.Context(), "east.orders")
+		var settings []string
+		for _, setting := range resources[0].Configs {
+			if setting.Source.String() == "DYNAMIC_TOPIC_CONFIG" {
+				settings = append(settings, setting.Key+"="+setting.MaybeValue())
+			}
+		}
+		slices.Sort(settings)
+		return strings.Join(settings, " ")
+	}
+	await(t, "retention.ms=86400001 segment.ms=86400002", own)
+	source.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{
+		{Op: kadm.DeleteConfig, Name: "segment.ms"}, {Name: "retention.ms", Value: new("86400003")},
+	}, "orders")
+	await(t, "retention.ms=86400003", own)
+	await(t, "east.orders User:app READ;", func() (text string) {
+		all := kadm.NewACLs().Topics().ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Operations(kadm.OpAny)
+		results, _ := target.DescribeACLs(t.Context(), all)
+		for _, acl := range results[0].Described {
+			text += fmt.Sprint(acl.Name, " ", acl.Principal, " ", acl.Operation, ";")
+		}
+		return text
+	})
+}
+
+func TestForbiddenTopicRaisesAnAlertAndOthersAreCopied(t *testing.T) {
+	c := startClusters(t)
+	c.deniedTopic = "east.audit"
+	for _, topic := range []string{"audit", "orders"} {
+		c.source.CreateTopic(topic, 1)
+		c.produce(topic, 0, 0, 1)
+	}
+	r := c.run("MirrorSource", 0, 1)
+	await(t, "cannot create the topic east.audit in the target cluster: permission denied",
+		func() string { return r.report.Load().Alerts["topics_not_mirrored"] })
+	c.awaitTopic("east.orders")
+	c.target.WantRecords("east.orders", "0")
+}
+
+func TestDeletedRecordsRaiseAnAlert(t *testing.T) {
+	c := startClusters(t)
+	c.source.CreateTopic("orders", 1)
+	c.produce("orders", 0, 0, 1)
+	first := c.run("MirrorSource", 0, 1)
+	c.awaitTopic("east.orders")
+	c.target.WantRecords("east.orders", "0")
+	first.stop()
+	c.produce("orders", 0, 1, 3)
+	var deleted kadm.Offsets
+	deleted.AddOffset("orders", 0, 2, -1)
+	kadm.NewClient(c.source.Client()).DeleteRecords(t.Context(), deleted)
+	second := c.run("MirrorSource", 0, 1)
+	await(t, true, func() bool { return second.report.Load().Alerts["records_missed"] != "" })
+	c.target.WantRecords("east.orders", "0", "2")
+}
+
+func TestHeartbeatHasTheFormatOfMirrorMaker(t *testing.T) {
+	c := startClusters(t)
+	c.run("MirrorHeartbeat", 0, 1)
+	c.awaitTopic("heartbeats")
+	if r := c.target.Records("heartbeats", 1)[0]; string(r.Key) != "\x00\x04east\x00\x06target" || len(r.Value) != 10 {
+		t.Errorf("the heartbeat is %q, %q", r.Key, r.Value)
+	}
+}
+
+func TestPolicyAvoidsCyclesAndInternalTopics(t *testing.T) {
+	p, err := newPolicy(connecttest.Config(t, Plugins()[0], map[string]string{
+		"source.cluster.bootstrap.servers": "localhost:1", "source.cluster.alias": "east", "target.cluster.alias": "west",
+		"topics": ".*orders, .*internal",
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for topic, want := range map[string]bool{
+		"orders": true, "north.orders": true, "west.orders": false, "north.west.orders": false, "east.orders": false,
+		"north.heartbeats": true, "west.heartbeats": false, "other": false, "north.checkpoints.internal": false,
+		"mm2-offset-syncs.north.internal": false,
+	} {
+		if got := p.copies(topic, true); got != want {
+			t.Errorf("copies(%s) = %v", topic, got)
+		}
+	}
+}
+
+// The model is a source and a target with random gaps, between which the mirror sometimes goes back.
+func TestTranslationNeverSkipsARecord(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	var h history
+	var copies []offsetSync
+	for next := (offsetSync{}); len(copies) < 5*maxHistory; {
+		copies, h = append(copies, next), h.add(next)
+		if next.upstream, next.downstream = next.upstream+1, next.downstream+1+random.Int64N(2); random.IntN(200) == 0 {
+			next.upstream = max(next.upstream-20, 0)
+		}
+	}
+	last := map[int64]int64{}
+	for _, c := range copies {
+		last[c.upstream] = c.downstream
+	}
+	end := copies[len(copies)-1].upstream
+	for upstream := range end {
+		got, ok := h.translate(upstream)
+		if !ok || got > last[upstream] || end-upstream < maxHistory/2 && got != last[upstream] {
+			t.Fatalf("the offset %d is translated to %d, %v, but its record is at %d", upstream, got, ok, last[upstream])
+		}
+	}
+	if len(h) > maxHistory {
+		t.Errorf("the history has %d syncs", len(h))
+	}
+}

@@ -1,0 +1,218 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/client"
+)
+
+// refreshTopics creates the missing remote topics and partitions, and starts to read the task's new partitions. A topic
+// that fails does not hold up the others. The result is the first such error.
+func (s *source) refreshTopics(ctx context.Context) (failure error) {
+	if len(s.assigned) == 0 {
+		s.task.Monitor.SetActivity("Listing the topics of the source cluster")
+	}
+	sources, err := s.from.admin.ListTopics(ctx)
+	if err != nil {
+		return s.from.failed(err, "list the topics")
+	}
+	targets, err := s.to.admin.ListTopics(ctx)
+	if err != nil {
+		return s.to.failed(err, "list the topics")
+	}
+	s.topics = nil
+	for _, topic := range sources.Sorted() {
+		if !s.copies(topic.Topic, s.config.Bool("heartbeats.replication.enabled")) {
+			continue
+		}
+		err := s.from.failed(topic.Err, "look up the topic %s", topic.Topic)
+		if err == nil && !s.task.IsDryRun {
+			err = s.ensureRemote(ctx, topic, len(targets[s.remote(topic.Topic)].Partitions))
+		}
+		if failure = cmp.Or(failure, err); err == nil {
+			s.topics = append(s.topics, topic.Topic)
+			s.assign(topic)
+		}
+	}
+	activity := "Copying " + human.Count(len(s.assigned), "partition")
+	if len(s.topics) == 0 && failure == nil {
+		activity = "No topic of the source cluster matches the setting topics"
+	}
+	s.task.Monitor.SetActivity(activity)
+	return failure
+}
+
+// ensureRemote gives the copy of a topic as many partitions as the topic has. Several tasks may do so at once.
+func (s *source) ensureRemote(ctx context.Context, topic kadm.TopicDetail, existing int) error {
+	remote, wanted := s.remote(topic.Topic), len(topic.Partitions)
+	if existing >= wanted {
+		return nil
+	}
+	if existing == 0 {
+		configs, err := s.sourceConfigs(ctx, topic.Topic)
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(configs, func(_ string, value *string) bool { return value == nil })
+		return s.to.createTopic(ctx, remote, wanted, "replication.factor", configs)
+	}
+	err := s.to.authorizeTopic(ctx, kmsg.ACLOperationAlter, remote)
+	if err == nil {
+		var results kadm.CreatePartitionsResponses
+		results, err = s.to.admin.UpdatePartitions(ctx, wanted, remote)
+		if result := results[remote]; !errors.Is(result.Err, kerr.InvalidPartitions) {
+			err = cmp.Or(err, client.ExplainError(result.Err, result.ErrMessage))
+		}
+	}
+	return s.to.failed(err, "add partitions to the topic %s", remote)
+}
+
+// assign adds the new partitions of a topic that this task owns to the consumer.
+func (s *source) assign(topic kadm.TopicDetail) {
+	added := map[int32]kgo.Offset{}
+	for number := range topic.Partitions {
+		partition := connect.TopicPartition{Topic: topic.Topic, Partition: number}
+		if s.assigned[partition] || !s.task.Owns(partition.String()) {
+			continue
+		}
+		s.assigned[partition], added[number] = true, kgo.NewOffset().AtStart()
+		if next, ok := s.stored[partition]; ok {
+			added[number] = kgo.NewOffset().At(next)
+		} else if s.consumerConfig.String("auto.offset.reset") == "latest" {
+			added[number] = kgo.NewOffset().AtEnd()
+		}
+	}
+	if len(added) > 0 {
+		s.consumer.AddConsumePartitions(map[string]map[int32]kgo.Offset{topic.Topic: added})
+	}
+}
+
+// sourceConfigs returns the settings that the copy of a topic must have. A nil value stands for the target's default.
+func (s *source) sourceConfigs(ctx context.Context, topic string) (map[string]*string, error) {
+	described, err := s.from.describeConfigs(ctx, topic)
+	configs := map[string]*string{}
+	for _, c := range described {
+		switch {
+		case c.Sensitive || c.Source == kmsg.ConfigSourceStaticBrokerConfig || s.isExcludedConfig(c.Key):
+		case c.Source == kmsg.ConfigSourceDefaultConfig && s.config.String("use.defaults.from") == "target":
+			configs[c.Key] = nil
+		default:
+			configs[c.Key] = c.Value
+		}
+	}
+	return configs, err
+}
+
+func (c *cluster) describeConfigs(ctx context.Context, topic string) ([]kadm.Config, error) {
+	resources, err := c.admin.DescribeTopicConfigs(ctx, topic)
+	resource, missing := resources.On(topic, nil)
+	return resource.Configs, c.failed(cmp.Or(err, missing, resource.Err), "read the settings of the topic %s", topic)
+}
+
+// syncConfigs copies the changed settings of the topics that this task owns.
+func (s *source) syncConfigs(ctx context.Context) (failure error) {
+	for _, topic := range s.topics {
+		if s.task.Owns(topic) {
+			failure = cmp.Or(failure, s.syncTopicConfigs(ctx, topic))
+		}
+	}
+	return failure
+}
+
+func (s *source) syncTopicConfigs(ctx context.Context, topic string) error {
+	remote := s.remote(topic)
+	wanted, err := s.sourceConfigs(ctx, topic)
+	if err != nil {
+		return err
+	}
+	current, err := s.to.describeConfigs(ctx, remote)
+	if errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return nil // The topic has just been created with these settings, and not every broker knows it yet.
+	} else if err != nil {
+		return err
+	}
+	var changes []kadm.AlterConfig
+	for _, c := range current {
+		switch value, isCopied := wanted[c.Key]; {
+		case value != nil && *value != c.MaybeValue():
+			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: c.Key, Value: value})
+		case value == nil && isCopied && c.Source == kmsg.ConfigSourceDynamicTopicConfig:
+			changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Key})
+		}
+	}
+	if changes == nil {
+		return nil
+	}
+	if err = s.to.authorizeTopic(ctx, kmsg.ACLOperationAlterConfigs, remote); err == nil {
+		var results kadm.AlterConfigsResponses
+		results, err = s.to.admin.AlterTopicConfigs(ctx, changes, remote)
+		for _, result := range results {
+			err = cmp.Or(err, client.ExplainError(result.Err, result.ErrMessage))
+		}
+	}
+	return s.to.failed(err, "change the settings of the topic %s", remote)
+}
+
+// syncACLs copies the ACLs that name one of the topics that this task owns. Only the mirror may write to a copy, so a
+// permission to write is left out, and a permission for all operations becomes one to read.
+func (s *source) syncACLs(ctx context.Context) error {
+	describe := kmsg.NewPtrDescribeACLsRequest()
+	describe.ResourceType, describe.ResourcePatternType = kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeLiteral
+	describe.Operation, describe.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	described, err := describe.RequestWith(ctx, s.from.client)
+	if err == nil {
+		err = kerr.ErrorForCode(described.ErrorCode)
+	}
+	if err != nil {
+		return s.from.failed(ignoreDisabledSecurity(err), "read the ACLs")
+	}
+	create := kmsg.NewPtrCreateACLsRequest()
+	for _, resource := range described.Resources {
+		if _, isCopied := slices.BinarySearch(s.topics, resource.ResourceName); !isCopied ||
+			!s.task.Owns(resource.ResourceName) {
+			continue
+		}
+		for _, acl := range resource.ACLs {
+			if acl.PermissionType == kmsg.ACLPermissionTypeAllow && acl.Operation == kmsg.ACLOperationWrite {
+				continue
+			}
+			if acl.PermissionType == kmsg.ACLPermissionTypeAllow && acl.Operation == kmsg.ACLOperationAll {
+				acl.Operation = kmsg.ACLOperationRead
+			}
+			create.Creations = append(create.Creations, kmsg.CreateACLsRequestCreation{
+				ResourceType: describe.ResourceType, ResourcePatternType: describe.ResourcePatternType,
+				ResourceName: s.remote(resource.ResourceName), Principal: acl.Principal, Host: acl.Host,
+				Operation: acl.Operation, PermissionType: acl.PermissionType,
+			})
+		}
+	}
+	if create.Creations == nil {
+		return nil
+	}
+	if err := s.to.authorizeCluster(ctx, kmsg.ACLOperationAlter); err != nil {
+		return s.to.failed(err, "create the ACLs")
+	}
+	created, err := create.RequestWith(ctx, s.to.client)
+	for i := 0; err == nil && i < len(created.Results); i++ {
+		err = kerr.ErrorForCode(created.Results[i].ErrorCode)
+	}
+	return s.to.failed(ignoreDisabledSecurity(err), "create the ACLs")
+}
+
+func ignoreDisabledSecurity(err error) error {
+	if errors.Is(err, kerr.SecurityDisabled) {
+		return nil
+	}
+	return err
+}
