@@ -9,6 +9,7 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/files"
 	"moldau.dev/moldau/internal/connect/connectors/jdbc"
 	"moldau.dev/moldau/internal/connect/connectors/mirror"
+	"moldau.dev/moldau/internal/connect/connectors/mongodb"
 	"moldau.dev/moldau/internal/connect/connectors/objectstore"
 	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/connect/transforms"
@@ -24,5 +25,6 @@ func Catalog() catalog.Catalog {
 		files.Plugins(),
 		objectstore.Plugins(),
 		jdbc.Plugins(),
+		mongodb.Plugins(),
 	)
 }

@@ -71,9 +71,18 @@ func startMySQL(t testing.TB, dir string, options []string, server func(...strin
 	t.Helper()
 	m := &MySQL{Addr: FreeAddress(t)}
 	host, port, _ := net.SplitHostPort(m.Addr)
-	options = slices.Insert(options, 1, "--bind-address="+host, "--port="+port, "--socket="+filepath.Join(dir, "socket"),
-		"--server-id=1", "--log-bin=binlog", "--binlog-format=ROW", "--default-time-zone=+00:00",
-		"--performance-schema=OFF")
+	options = slices.Insert(
+		options,
+		1,
+		"--bind-address="+host,
+		"--port="+port,
+		"--socket="+filepath.Join(dir, "socket"),
+		"--server-id=1",
+		"--log-bin=binlog",
+		"--binlog-format=ROW",
+		"--default-time-zone=+00:00",
+		"--performance-schema=OFF",
+	)
 	admin := m.open(t, "")
 	m.Process = Start(t, func() *exec.Cmd { return server(options...) }, admin.PingContext)
 	if _, err := admin.ExecContext(t.Context(), "CREATE DATABASE test"); err != nil {

@@ -1,0 +1,240 @@
+//go:build e2e
+
+package mongodb
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.mongodb.org/mongo-driver/v2/bson"
+	"go.mongodb.org/mongo-driver/v2/mongo"
+	"go.mongodb.org/mongo-driver/v2/mongo/options"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/test/harness/dataserver"
+)
+
+// fixture is an empty database behind a proxy. Its collection has the name c.
+type fixture struct {
+	*testing.T
+	server *dataserver.MongoDB
+	proxy  *dataserver.Proxy
+	db     *mongo.Database
+	c      *mongo.Collection
+}
+
+func TestWithServer(t *testing.T) {
+	server := dataserver.StartMongoDB(t)
+	for name, test := range map[string]func(*fixture){
+		"SourceSurvivesFailures": testSourceSurvivesFailures, "SourceCopies": testSourceCopies,
+		"SourceSurvivesDrop": testSourceSurvivesDrop, "SourceSendsHeartbeats": testSourceSendsHeartbeats,
+		"SourceWithLostHistory": testSourceWithLostHistory, "SourceWritesDeadLetters": testSourceWritesDeadLetters,
+		"SinkSurvivesFailures": testSinkSurvivesFailures, "SinkRejectsDocuments": testSinkRejectsDocuments,
+		"SinkAllowsNoOperators": testSinkAllowsNoOperators, "Replication": testReplication,
+	} {
+		t.Run(name, func(t *testing.T) {
+			db := server.Client.Database(name)
+			test(&fixture{t, server, dataserver.StartProxy(t, server.Addr), db, db.Collection("c")})
+		})
+	}
+}
+
+func (f *fixture) settings(pairs ...string) map[string]string {
+	uri := "mongodb://" + f.proxy.Addr + "/?directConnection=true"
+	return settings(append([]string{uriSetting, uri, "database", f.db.Name(), "collection", "c"}, pairs...)...)
+}
+
+// startSource starts a source of documents, and stores its first offset.
+func (f *fixture) startSource(pairs ...string) *connecttest.SourceRun {
+	run := connecttest.StartSource(f, sourcePlugin(), f.settings(append([]string{
+		"publish.full.document.only", "true", "publish.full.document.only.tombstone.on.delete", "true",
+		"poll.max.batch.size", "4", "poll.await.time.ms", "50",
+	}, pairs...)...))
+	batch, err := run.Poll()
+	f.must(nil, err)
+	run.Commit(batch)
+	return run
+}
+
+func (f *fixture) must(_ any, err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+// insert inserts the documents with the IDs from first to last, and returns their JSON.
+func (f *fixture) insert(first, last int) (texts []string) {
+	var documents []any
+	for id := first; id <= last; id++ {
+		documents, texts = append(documents, doc(idField, id)), append(texts, fmt.Sprintf(`{"_id": %d}`, id))
+	}
+	f.must(f.c.InsertMany(f.Context(), documents))
+	return texts
+}
+
+func (f *fixture) documents(collection string) (texts []string) {
+	cursor, err := f.db.Collection(collection).Find(f.Context(), bson.D{}, options.Find().SetSort(doc(idField, 1)))
+	for f.must(nil, err); cursor.Next(f.Context()); {
+		texts = append(texts, legacyJSON.text(documentValue(cursor.Current)))
+	}
+	return texts
+}
+
+func valuesOf(records []connect.Record) (texts []string) {
+	for _, r := range records {
+		texts = append(texts, connecttest.Text(r.Value.Value))
+	}
+	return texts
+}
+
+func testSourceSurvivesFailures(f *fixture) {
+	f.insert(0, 0)
+	run := f.startSource()
+	run.Crash()
+	want := f.insert(1, 40)
+	run.Restart()
+	run.NextWithCrashes(40)
+	for i, fault := range []func(){f.proxy.Cut, f.proxy.LoseNextResponse, f.server.Restart} {
+		want = append(want, f.insert(100*i+100, 100*i+109)...)
+		run.Next(1)
+		fault()
+		run.Next(len(want) - len(run.Records))
+	}
+	wantEqual(f.T, want, valuesOf(run.Records))
+}
+
+func testSourceCopies(f *fixture) {
+	existing := f.insert(1, 10)
+	f.must(f.db.Collection("skipped").InsertOne(f.Context(), bson.D{}))
+	run := f.startSource("startup.mode", "copy_existing", "collection", "", "copy.existing.namespace.regex", `\.c$`)
+	run.Next(1)
+	f.must(f.c.DeleteOne(f.Context(), doc(idField, 1)))
+	run.Restart()
+	run.Next(9)
+	run.Restart()
+	tombstone := run.Next(1)[0]
+	wantEqual(f.T, slices.Concat(existing[:4], existing[1:], []string{"null"}), valuesOf(run.Records))
+	wantEqual(f.T, []any{"SourceCopies.c", `{"_id": 1}`}, []any{tombstone.Topic, tombstone.Key.Value})
+}
+
+func testSourceSurvivesDrop(f *fixture) {
+	for _, pipeline := range []string{"[]", "[{$match: {operationType: 'insert'}}]"} {
+		run := f.startSource("publish.full.document.only.tombstone.on.delete", "false", "pipeline", pipeline)
+		want := f.insert(1, 1)
+		f.must(nil, f.c.Drop(f.Context()))
+		want = append(want, f.insert(2, 2)...)
+		wantEqual(f.T, want, valuesOf(run.Next(2)))
+		f.must(nil, f.c.Drop(f.Context()))
+	}
+}
+
+func testSourceSendsHeartbeats(f *fixture) {
+	run := f.startSource("heartbeat.interval.ms", "1")
+	first := run.Offsets[0].Offset[idField]
+	f.must(f.db.Collection("other").InsertOne(f.Context(), bson.D{}))
+	for run.Offsets[0].Offset[idField] == first {
+		run.Next(1)
+	}
+	last := run.Records[len(run.Records)-1]
+	wantEqual(f.T, "__mongodb_heartbeats", last.Topic)
+	wantEqual(f.T, map[string]any{idField: last.Key.Value, "HEARTBEAT": "true"}, run.Offsets[0].Offset)
+}
+
+// An event over 16 MiB stops a change stream for good, like a position that is no longer in the oplog.
+func testSourceWithLostHistory(f *fixture) {
+	pipeline := `[{$addFields: {copy: "$fullDocument"}}]`
+	strict := f.startSource("pipeline", pipeline)
+	tolerant := f.startSource("pipeline", pipeline, "mongo.errors.tolerance", "all", "heartbeat.interval.ms", "1")
+	f.must(f.c.InsertOne(f.Context(), doc("text", strings.Repeat("x", 9<<20))))
+	_, err := strict.Poll()
+	wantError(f.T, err, "reset its offsets")
+	for tolerant.Alert("changes_lost") == "" {
+		tolerant.Next(1)
+	}
+	for want := f.insert(1, 1); !slices.Equal(want, valuesOf(tolerant.Next(1))); {
+	}
+}
+
+func testSourceWritesDeadLetters(f *fixture) {
+	run := f.startSource("output.format.value", "schema", "mongo.errors.tolerance", "all",
+		"errors.deadletterqueue.topic.name", "dead",
+		"output.schema.value", `{"type": "record", "name": "a", "fields": [{"name": "_id", "type": "long"}]}`)
+	f.must(f.c.InsertMany(f.Context(), []any{doc(idField, "x"), doc(idField, 1)}))
+	wantEqual(f.T, []string{`{"_id": "x"}`, `{"_id":1}`}, valuesOf(run.Next(2)))
+	wantEqual(f.T, "dead", run.Records[0].Topic)
+}
+
+func recordsOf(texts ...string) (records []connect.Record) {
+	for _, text := range texts {
+		records = append(records, connect.Record{Topic: "t", Key: connect.String(text), Value: connect.String(text)})
+	}
+	return records
+}
+
+func testSinkSurvivesFailures(f *fixture) {
+	var want []string
+	for id := range 100 {
+		want = append(want, fmt.Sprintf(`{"_id": %d}`, id))
+	}
+	run := connecttest.StartSink(f, sinkPlugin(), f.settings("max.batch.size", "7"))
+	run.WriteWithCrashes(recordsOf(want[:60]...)...)
+	slow := func() { f.proxy.SetDelay(10 * time.Millisecond) }
+	for i, fault := range []func(){f.proxy.Cut, f.proxy.LoseNextResponse, f.server.Restart, slow} {
+		fault()
+		run.Write(recordsOf(want[60+10*i : 70+10*i]...)...)
+	}
+	wantEqual(f.T, want, f.documents("c"))
+}
+
+func testSinkRejectsDocuments(f *fixture) {
+	f.must(
+		nil,
+		f.db.CreateCollection(f.Context(), "c", options.CreateCollection().SetValidator(doc(idField, doc("$lt", 9)))),
+	)
+	run := connecttest.StartSink(f, sinkPlugin(), f.settings())
+	run.Append(
+		recordsOf(
+			`{_id: 1}`,
+			`{_id: 10}`,
+			`{_id: 2}`,
+			`text`,
+			`{$set: 1}`,
+			`{_id: [1]}`,
+			`{"\u0000": 1}`,
+			`{_id: 3}`,
+		)...)
+	_, err := run.Deliver(100)
+	wantError(f.T, err, "offset 1 of t-0")
+	run.IsTolerant = true
+	run.Write()
+	wantEqual(f.T, []string{`{"_id": 1}`, `{"_id": 2}`, `{"_id": 3}`}, f.documents("c"))
+	wantEqual(f.T, 5, len(run.Rejected))
+}
+
+func testSinkAllowsNoOperators(f *fixture) {
+	want := f.insert(1, 2)
+	run := connecttest.StartSink(f, sinkPlugin(), f.settings("delete.on.null.values", "true",
+		"document.id.strategy", javaPackage+"sink.processor.id.strategy.ProvidedInKeyStrategy"))
+	run.Write(connect.Record{Topic: "t", Key: connect.String(`{_id: {$ne: null}}`)},
+		connect.Record{Topic: "t", Key: connect.String(`{_id: 2}`)})
+	wantEqual(f.T, want[:1], f.documents("c"))
+}
+
+func testReplication(f *fixture) {
+	source := f.startSource("publish.full.document.only", "false")
+	f.insert(1, 3)
+	f.must(
+		f.c.ReplaceOne(f.Context(), doc(idField, 1), raw(f, `{a: NumberLong(1), b: ISODate("2020-01-01"), c: /x/i}`)),
+	)
+	f.must(f.c.UpdateByID(f.Context(), 1, raw(f, `{$set: {"d.e": 1.0}, $unset: {a: 1}}`)))
+	f.must(f.c.DeleteOne(f.Context(), doc(idField, 2)))
+	connecttest.StartSink(f, sinkPlugin(), f.settings("topic.override.Replication.c.collection", "copy",
+		"change.data.capture.handler", javaPackage+"sink.cdc.mongodb.ChangeStreamHandler")).
+		WriteWithCrashes(source.NextWithCrashes(6)...)
+	wantEqual(f.T, f.documents("c"), f.documents("copy"))
+}

@@ -1,0 +1,116 @@
+package mongodb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"go.mongodb.org/mongo-driver/v2/mongo"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/memo"
+)
+
+// sink writes records in their order, with one ordered bulk write for each run of records with the same collection.
+type sink struct {
+	*connection
+	task      *connect.SinkTask
+	writerFor func(topic string) (*topicWriter, error)
+	// isTolerant and isWorkerTolerant differ if mongo.errors.tolerance is set.
+	isTolerant, isWorkerTolerant bool
+}
+
+// bulk holds operations for one collection, and the record of each.
+type bulk struct {
+	target  namespace
+	models  []mongo.WriteModel
+	records []*connect.SinkRecord
+}
+
+func newSink(config *connect.Config) (connect.Sink, error) {
+	c, connectionErr := newConnection(config)
+	topics, err := newTopicConfigs(config)
+	if err := errors.Join(connectionErr, err); err != nil {
+		return nil, err
+	}
+	return &sink{
+		connection: c, writerFor: memo.Func(topics.writerFor), isTolerant: isTolerant(config),
+		isWorkerTolerant: strings.EqualFold(workerSetting(config, "errors.tolerance"), "all"),
+	}, nil
+}
+
+// Open implements connect.Sink.
+func (s *sink) Open(ctx context.Context, task *connect.SinkTask) error {
+	s.task = task
+	return s.open(ctx)
+}
+
+// Write implements connect.Sink.
+func (s *sink) Write(ctx context.Context, records []connect.SinkRecord) error {
+	s.task.Monitor.SetActivity("Waiting for MongoDB to store records")
+	var pending bulk
+	for i := range records {
+		record := &records[i]
+		w, err := s.writerFor(record.Topic)
+		if err != nil {
+			return err
+		}
+		target, model, invalid := w.translate(record)
+		if invalid != nil || target != pending.target || w.batchSize > 0 && len(pending.models) >= w.batchSize {
+			if err := s.send(ctx, pending); err != nil {
+				return err
+			}
+			pending = bulk{target: target}
+		}
+		if invalid != nil {
+			if err := s.reject(record, invalid); err != nil {
+				return err
+			}
+		} else if model != nil {
+			pending.models, pending.records = append(pending.models, model), append(pending.records, record)
+		}
+	}
+	if err := s.send(ctx, pending); err != nil {
+		return err
+	}
+	s.task.Monitor.SetActivity("Waiting for records")
+	return nil
+}
+
+// send runs a bulk write. The server stops at an operation that it rejects, so send continues after it.
+func (s *sink) send(ctx context.Context, b bulk) error {
+	const unauthorized = 13
+	for len(b.models) > 0 {
+		_, err := s.client.Database(b.target.database).Collection(b.target.collection).BulkWrite(ctx, b.models)
+		if err = markTransient(err); err == nil {
+			return nil
+		}
+		failure, ok := errors.AsType[mongo.BulkWriteException](err)
+		if !ok || connect.IsRetriable(err) || failure.WriteConcernError != nil || len(failure.WriteErrors) == 0 ||
+			hasCode(err, unauthorized) {
+			return fmt.Errorf("cannot write to %s: %w", b.target, err)
+		}
+		first := failure.WriteErrors[0]
+		if err := s.reject(
+			b.records[first.Index],
+			fmt.Errorf("MongoDB rejected the document: %s", first.Message),
+		); err != nil {
+			return err
+		}
+		b.models, b.records = b.models[first.Index+1:], b.records[first.Index+1:]
+	}
+	return nil
+}
+
+func (s *sink) reject(record *connect.SinkRecord, reason error) error {
+	partition, offset := record.Origin.TopicPartition.String(), record.Origin.Offset
+	switch {
+	case s.isTolerant == s.isWorkerTolerant:
+		return s.task.Reject(record, reason)
+	case s.isTolerant:
+		s.task.Logger.Warn("Skipping a record", "partition", partition, "offset", offset, "error", reason)
+		return nil
+	}
+	return fmt.Errorf("cannot write offset %d of %s, and mongo.errors.tolerance is none: %w", offset, partition, reason)
+}
