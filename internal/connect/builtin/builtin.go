@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/mirror"
 	"moldau.dev/moldau/internal/connect/connectors/mongodb"
 	"moldau.dev/moldau/internal/connect/connectors/objectstore"
+	"moldau.dev/moldau/internal/connect/connectors/postgres"
 	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/connect/transforms"
 )
@@ -26,5 +27,6 @@ func Catalog() catalog.Catalog {
 		objectstore.Plugins(),
 		jdbc.Plugins(),
 		mongodb.Plugins(),
+		postgres.Plugins(),
 	)
 }

@@ -109,6 +109,13 @@ func (e *Emitter) Take() []connect.Record {
 	return records
 }
 
+// Discard calls report, and drops the records that it adds. They still count as events of the open transaction.
+func (e *Emitter) Discard(report func()) {
+	kept := len(e.records)
+	report()
+	e.records = slices.Delete(e.records, kept, len(e.records))
+}
+
 // Add collects a record that is not a change of a table.
 func (e *Emitter) Add(record connect.Record) { e.records = append(e.records, record) }
 

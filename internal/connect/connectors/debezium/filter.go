@@ -91,3 +91,9 @@ func (f Filter) Selects(name string) (bool, error) {
 	excluded, err := f.exclude.matches(name)
 	return !excluded && err == nil, err
 }
+
+// NewPatternFilter returns a filter that selects the matches of one regular expression from a setting.
+func NewPatternFilter(setting, expression string) (Filter, error) {
+	include, err := compilePatterns(setting, []string{expression})
+	return Filter{include: include}, err
+}

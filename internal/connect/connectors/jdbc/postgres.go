@@ -35,6 +35,20 @@ const isolatedPostgresConfig = `host=localhost port=5432 user=none password=none
 	sslmode=disable sslrootcert='' sslcert='' sslkey='' sslcertmode=allow sslnegotiation=postgres require_auth=''
 	min_protocol_version=3.0 max_protocol_version=3.0`
 
+// PostgresConfig returns the connection that PostgreSQL's Java driver would make for a URL and properties.
+func PostgresConfig(url string, properties map[string]string, files connect.Files) (*pgconn.Config, error) {
+	u, err := parseURL(url)
+	if err != nil {
+		return nil, err
+	}
+	u.addProperties(properties)
+	db, err := newPostgres(u, files)
+	if err != nil {
+		return nil, err
+	}
+	return db.(*postgres).config, nil
+}
+
 func newPostgres(u *jdbcURL, files connect.Files) (database, error) {
 	target := map[string]string{
 		"": "any", "any": "any", "primary": "read-write", "master": "read-write", "secondary": "standby",

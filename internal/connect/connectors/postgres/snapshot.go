@@ -1,0 +1,316 @@
+package postgres
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/connectors/debezium"
+)
+
+// snapshot reads the existing rows in one transaction.
+type snapshot struct {
+	*source
+	// ctx is the context of the task. A query continues over many calls of poll.
+	ctx  context.Context //nolint:containedctx // See above.
+	conn *pgconn.PgConn
+	// at holds the start of the stream, and the transaction and the time of the snapshot.
+	at                           position
+	database, sequence, xid, lsn any
+
+	// tables ends with the last table that has rows. next is the index of the table that scan reads.
+	tables []tableInfo
+	next   int
+	scan   *tableScan
+}
+
+// openSnapshot starts a transaction. exported is the name of the server's snapshot to use, or "" for the present. If
+// reached is not nil, the snapshot continues there.
+func (s *source) openSnapshot(ctx context.Context, exported string, reached *progress) (*snapshot, error) {
+	s.task.Monitor.SetActivity("Starting the snapshot")
+	conn, err := s.db.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	sn := &snapshot{source: s, ctx: ctx, conn: conn, at: position{committed: s.start.committed, time: time.Now()}}
+	if err = sn.begin(exported); err == nil && reached != nil {
+		err = sn.resume(reached)
+	}
+	if err != nil {
+		sn.close()
+		return nil, fmt.Errorf("cannot start the snapshot: %w", err)
+	}
+	sn.database, sn.sequence, sn.lsn = s.db.config.Database, sequence(0, sn.at.committed), int64(sn.at.committed)
+	return sn, nil
+}
+
+func (sn *snapshot) begin(exported string) error {
+	statements := "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY"
+	if exported != "" {
+		statements += "; SET TRANSACTION SNAPSHOT " + quoteLiteral(exported)
+	}
+	if err := sn.conn.Exec(sn.ctx, statements).Close(); err != nil {
+		return err
+	}
+	own, err := queryRow[struct{ XID int64 }](sn.ctx, session{sn.conn},
+		`SELECT CASE WHEN NOT pg_is_in_recovery() THEN txid_current() END AS xid`)
+	if err != nil {
+		return err
+	}
+	sn.at.xid, sn.xid = own.XID, own.XID
+	_, captured, err := sn.listTables(sn.ctx, session{sn.conn})
+	if err != nil {
+		return err
+	}
+	if sn.tables, err = sn.snapshotOrder(captured); err != nil {
+		return err
+	}
+	if err := sn.lockTables(); err != nil {
+		return err
+	}
+	return sn.dropEmptyTail()
+}
+
+func (s *source) snapshotOrder(captured []tableInfo) ([]tableInfo, error) {
+	ids, byID := make([]debezium.TableID, len(captured)), map[debezium.TableID]tableInfo{}
+	for i, table := range captured {
+		ids[i], byID[table.TableID] = table.TableID, table
+	}
+	ids, err := s.config.SnapshotOrder(ids)
+	tables := make([]tableInfo, len(ids))
+	for i, id := range ids {
+		tables[i] = byID[id]
+	}
+	return tables, err
+}
+
+func (sn *snapshot) lockTables() error {
+	if len(sn.tables) == 0 || sn.settings.String("snapshot.locking.mode") != "shared" {
+		return nil
+	}
+	return sn.conn.Exec(sn.ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d; LOCK %s IN ACCESS SHARE MODE",
+		sn.settings.Int("snapshot.lock.timeout.ms"),
+		join(sn.tables, func(t tableInfo) string { return quoteTable(t.TableID) }))).Close()
+}
+
+// dropEmptyTail removes the empty tables at the end, so that the last row of the snapshot can be marked as such.
+func (sn *snapshot) dropEmptyTail() error {
+	for ; len(sn.tables) > 0; sn.tables = sn.tables[:len(sn.tables)-1] {
+		id := sn.tables[len(sn.tables)-1].TableID
+		from := quoteTable(id)
+		if override := sn.config.SnapshotQuery(id); override != "" {
+			from = "(" + override + "\n) override"
+		}
+		rows, err := query[struct{}](sn.ctx, session{sn.conn}, "SELECT FROM "+from+" LIMIT 1")
+		if len(rows) > 0 || err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resume skips what an earlier task has read.
+func (sn *snapshot) resume(reached *progress) (err error) {
+	i := slices.IndexFunc(sn.tables, func(t tableInfo) bool { return t.String() == reached.Table })
+	if i >= 0 {
+		if sn.scan, err = sn.newScan(i); err != nil {
+			return err
+		}
+	}
+	if i < 0 || sn.scan.plan != reached.Plan {
+		sn.task.Logger.Info("the interrupted snapshot starts over, because its offset does not match the tables")
+		sn.scan = nil
+		return nil
+	}
+	sn.next, sn.scan.after = i, reached.Key
+	if len(sn.scan.key) == 0 {
+		sn.task.Logger.Warn("the snapshot repeats a table that it cannot read in key order", "table", reached.Table)
+	}
+	return nil
+}
+
+func (sn *snapshot) isDone() bool { return sn.next == len(sn.tables) }
+
+func (sn *snapshot) close() { closeSession(sn.conn) }
+
+func (sn *snapshot) poll() (connect.Batch, error) {
+	for size := 0; !sn.isDone(); {
+		// A batch never ends with the last row of a table, because a table without a key would then be repeated.
+		if sn.isFull(size) && sn.scan != nil && sn.scan.count > 0 {
+			return sn.partialBatch(), nil
+		}
+		n, err := sn.step()
+		if err != nil {
+			return connect.Batch{}, fmt.Errorf("cannot read the table %s for the snapshot: %w", sn.tables[sn.next], err)
+		}
+		size += n
+	}
+	if sn.config.HeartbeatInterval > 0 && !sn.task.IsDryRun {
+		sn.emitter.Heartbeat()
+	}
+	return sn.batch(sn.at.encodeSnapshot(nil)), nil
+}
+
+func (sn *snapshot) partialBatch() connect.Batch {
+	scan, table := sn.scan, sn.tables[sn.next]
+	activity := fmt.Sprintf("Reading table %d of %d for the snapshot: %s, %d", sn.next+1, len(sn.tables), table, scan.count)
+	if table.Rows > 0 && scan.after == nil {
+		activity += fmt.Sprintf(" of about %.0f", table.Rows)
+	}
+	sn.task.Monitor.SetActivity(activity + " rows")
+	reached := &progress{Table: table.String(), Plan: scan.plan}
+	for _, i := range scan.key {
+		reached.Key = append(reached.Key, scan.current[i].text)
+	}
+	return sn.batch(sn.at.encodeSnapshot(reached))
+}
+
+// step emits the next row of the current table, and moves to the next table after the last row. It returns the size of
+// the row.
+func (sn *snapshot) step() (size int, err error) {
+	if sn.scan == nil {
+		if sn.scan, err = sn.newScan(sn.next); err != nil {
+			return 0, err
+		}
+	}
+	scan := sn.scan
+	if scan.reader == nil {
+		err = scan.start(sn.ctx, sn.conn)
+	}
+	if err == nil && scan.hasNext {
+		size, err = sn.emitRow(scan)
+	}
+	if err == nil && !scan.hasNext {
+		sn.next, sn.scan = sn.next+1, nil
+	}
+	return size, err
+}
+
+func (sn *snapshot) emitRow(scan *tableScan) (size int, err error) {
+	isFirst := scan.count == 0 && scan.after == nil
+	if err := scan.advance(); err != nil {
+		return 0, err
+	}
+	scan.count++
+	for i, field := range scan.current {
+		if scan.row[i], size = nil, size+len(field.text); field.kind != textField {
+			continue
+		}
+		if scan.row[i], err = scan.table.convert(sn.emitter, i, field.text); err != nil {
+			return size, sn.emitter.ProcessingFailed(err)
+		}
+	}
+	marker := debezium.SnapshotMarker(sn.next == 0, sn.next == len(sn.tables)-1, isFirst, !scan.hasNext)
+	sn.emitter.Read(scan.table.Table, scan.row, sn.emitter.Source(
+		debezium.Source{Time: sn.at.time, Snapshot: marker, Database: sn.database, Sequence: sn.sequence},
+		scan.table.namespace, scan.table.name, sn.xid, sn.lsn, nil, nil, nil))
+	return size, nil
+}
+
+// tableScan reads the rows of a table. It is one row ahead, in order to recognize the last one.
+type tableScan struct {
+	table *table
+	// override is the user's statement, or "".
+	override string
+	// key holds the positions of the columns by which the rows are sorted. If it is empty, the scan cannot continue
+	// after a crash. after holds their values in the last row that an earlier task has read, or is nil.
+	key   []int
+	after []string
+	plan  string
+
+	reader *pgconn.ResultReader
+	// columns holds the position in the table of each column of the result, or -1.
+	columns       []int
+	current, peek tuple
+	hasNext       bool
+	row           []any
+	count         int64
+}
+
+func (sn *snapshot) newScan(index int) (*tableScan, error) {
+	info := sn.tables[index]
+	sn.task.Monitor.SetActivity(fmt.Sprintf("Reading table %d of %d for the snapshot: %s", index+1, len(sn.tables), info))
+	columns, key, err := readColumns(sn.ctx, session{sn.conn}, info.OID)
+	if err != nil {
+		return nil, err
+	}
+	scan := &tableScan{
+		override: sn.config.SnapshotQuery(info.TableID), row: make([]any, len(columns)),
+		current: make(tuple, len(columns)), peek: make(tuple, len(columns)),
+	}
+	if scan.table, err = sn.newTable(sn.ctx, session{sn.conn}, info.TableID, columns, key); err != nil {
+		return nil, err
+	}
+	if !info.HasPrimaryKey || info.HasChildren || scan.override != "" {
+		key = nil
+	}
+	for _, name := range key {
+		scan.key = append(scan.key, scan.columnIndex(name))
+	}
+	hash := sha256.Sum256(fmt.Appendf(nil, "%s %q", join(sn.tables[:index+1], tableInfo.String), key))
+	scan.plan = fmt.Sprintf("%x", hash[:8])
+	return scan, nil
+}
+
+func (scan *tableScan) columnIndex(name string) int {
+	return slices.IndexFunc(scan.table.Columns, func(c debezium.Column) bool { return c.Name == name })
+}
+
+func (scan *tableScan) statement() string {
+	if scan.override != "" {
+		return scan.override
+	}
+	var selected []int
+	for i := range scan.table.Columns {
+		if scan.table.Uses(i) || slices.Contains(scan.key, i) {
+			selected = append(selected, i)
+		}
+	}
+	name := func(i int) string { return quote(scan.table.Columns[i].Name) }
+	sql := "SELECT " + join(selected, name) + " FROM " + quoteTable(scan.table.ID)
+	if scan.after != nil {
+		placeholders := make([]string, len(scan.after))
+		for i := range placeholders {
+			placeholders[i] = "$" + strconv.Itoa(i+1)
+		}
+		sql += " WHERE (" + join(scan.key, name) + ") > (" + strings.Join(placeholders, ", ") + ")"
+	}
+	if len(scan.key) > 0 {
+		sql += " ORDER BY " + join(scan.key, name)
+	}
+	return sql
+}
+
+func (scan *tableScan) start(ctx context.Context, conn *pgconn.PgConn) error {
+	scan.reader = conn.ExecParams(ctx, scan.statement(), parameters(scan.after), nil, nil, nil)
+	for _, field := range scan.reader.FieldDescriptions() {
+		scan.columns = append(scan.columns, scan.columnIndex(field.Name))
+	}
+	return scan.advance()
+}
+
+// advance makes the next row the current one, and reads the row after it.
+func (scan *tableScan) advance() error {
+	scan.current, scan.peek = scan.peek, scan.current
+	if scan.hasNext = scan.reader.NextRow(); !scan.hasNext {
+		_, err := scan.reader.Close()
+		return err
+	}
+	for i, value := range scan.reader.Values() {
+		switch column := scan.columns[i]; {
+		case column < 0:
+		case value == nil:
+			scan.peek[column] = field{kind: nullField}
+		default:
+			scan.peek[column] = field{textField, string(value)}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,143 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"moldau.dev/moldau/connect"
+)
+
+// maxLinger is how long records wait for the end of their transaction.
+const maxLinger = 100 * time.Millisecond
+
+// stream decides where batches end, and confirms them to the server.
+type stream struct {
+	*source
+	conn    *replicationConn
+	decoder *decoder
+	// peeked is a message that has been received, but belongs to the next batch.
+	peeked    walMessage
+	hasPeeked bool
+	// size is the size of the messages since the last batch.
+	size int
+	// stored is the position in the last batch.
+	stored position
+	// The next batch is due at lingerUntil if it has records, and otherwise at storeAt if the position has changed.
+	lingerUntil, storeAt, heartbeatAt time.Time
+	storeInterval                     time.Duration
+	confirms                          bool
+}
+
+func (s *source) openStream(ctx context.Context) (*stream, error) {
+	conn, err := s.startReplication(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.task.Monitor.SetActivity("Streaming changes from the replication slot " + s.slotName)
+	mode := s.settings.String("lsn.flush.mode")
+	return &stream{
+		source: s, conn: conn, decoder: newDecoder(s), heartbeatAt: time.Now().Add(s.config.HeartbeatInterval),
+		storeInterval: s.settings.Millis("status.update.interval.ms"),
+		storeAt:       time.Now().Add(s.settings.Millis("status.update.interval.ms")),
+		confirms:      mode != "manual" && (mode != "" || s.settings.Bool("flush.lsn.source")),
+	}, nil
+}
+
+// poll returns a batch as soon as a transaction has ended and no further message has arrived.
+//
+// In a transaction, it looks at the next message before it ends a batch, in order not to separate changes with the same
+// LSN. Debezium cannot always continue between these.
+func (st *stream) poll(ctx context.Context) (_ connect.Batch, err error) {
+	defer context.AfterFunc(ctx, st.conn.interrupt)()
+	d := st.decoder
+	for now := time.Now(); ; {
+		isSilent := false
+		if !st.hasPeeked {
+			if st.peeked, st.hasPeeked, err = st.conn.receive(ctx, st.timeout(now)); err != nil {
+				return connect.Batch{}, err
+			}
+			isSilent, now = !st.hasPeeked, time.Now()
+		}
+		endsLSN := !d.isInTransaction || st.hasPeeked && st.peeked.data != nil && st.peeked.lsn != d.position.lsn
+		if (endsLSN || isSilent) && !d.isRepeating() && st.isDue(ctx, now) {
+			return st.flush(now, endsLSN), nil
+		}
+		if isSilent {
+			continue
+		}
+		if st.emitter.Len() == 0 {
+			st.size, st.lingerUntil = 0, now.Add(maxLinger)
+		}
+		st.hasPeeked, st.size = false, st.size+len(st.peeked.data)
+		if err := d.apply(ctx, st.peeked); err != nil {
+			return connect.Batch{}, fmt.Errorf("cannot process the change at %s: %w", st.peeked.lsn, err)
+		}
+		if st.emitter.Len() > 0 && !d.isInTransaction && !st.conn.hasBuffered() {
+			return st.flush(now, true), nil
+		}
+	}
+}
+
+// timeout returns how long to wait for a message.
+func (st *stream) timeout(now time.Time) time.Duration {
+	switch {
+	case st.decoder.isInTransaction || st.emitter.Len() > 0:
+		return maxLinger
+	case st.config.HeartbeatInterval > 0:
+		return min(max(st.heartbeatAt.Sub(now), time.Millisecond), time.Second)
+	}
+	return time.Second
+}
+
+// isDue adds a heartbeat if it is time for one, and reports whether the batch should end.
+func (st *stream) isDue(ctx context.Context, now time.Time) bool {
+	if st.config.HeartbeatInterval > 0 && !now.Before(st.heartbeatAt) {
+		st.heartbeat(ctx)
+		return true
+	}
+	if st.emitter.Len() > 0 {
+		return st.isFull(st.size) || now.After(st.lingerUntil)
+	}
+	// Storing the position lets the slot advance while only other tables or databases change.
+	return now.After(st.storeAt) && st.decoder.position != st.stored
+}
+
+func (st *stream) heartbeat(ctx context.Context) {
+	if st.config.HeartbeatQuery != "" {
+		if err := st.db.exec(ctx, st.config.HeartbeatQuery); err != nil && ctx.Err() == nil {
+			st.task.Logger.Warn("heartbeat.action.query has failed", "error", err)
+		}
+	}
+	st.emitter.Heartbeat()
+	st.heartbeatAt = time.Now().Add(st.config.HeartbeatInterval)
+}
+
+func (st *stream) flush(now time.Time, endsLSN bool) connect.Batch {
+	p, oldest := st.decoder.position, st.decoder.takeOldestCommit()
+	offset := p.encode(endsLSN && st.decoder.resume == nil)
+	st.emitter.AddTransactionTo(offset)
+	st.stored, st.storeAt = p, now.Add(st.storeInterval)
+	batch := st.batch(offset)
+	batch.Committed = func([]connect.Position) {
+		if st.confirms {
+			st.conn.confirmed.Store(uint64(p.committed))
+		}
+		var lag time.Duration
+		if !oldest.IsZero() {
+			lag = max(time.Since(oldest), 0)
+		}
+		st.task.Monitor.SetGauge("source_lag_seconds", lag.Seconds())
+	}
+	return batch
+}
+
+// sequence returns the value of source.sequence, which orders all events. lastCommit is 0 if it is not known.
+func sequence(lastCommit, current lsn) string {
+	text := append(make([]byte, 0, 48), "[null"...)
+	if lastCommit != 0 {
+		text = append(strconv.AppendUint(append(text[:1], '"'), uint64(lastCommit), 10), '"')
+	}
+	return string(append(strconv.AppendUint(append(text, `,"`...), uint64(current), 10), `"]`...))
+}
