@@ -6,7 +6,9 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/connectors/elasticsearch"
 	"moldau.dev/moldau/internal/connect/connectors/files"
+	"moldau.dev/moldau/internal/connect/connectors/httpsink"
 	"moldau.dev/moldau/internal/connect/connectors/jdbc"
 	"moldau.dev/moldau/internal/connect/connectors/mirror"
 	"moldau.dev/moldau/internal/connect/connectors/mongodb"
@@ -25,6 +27,8 @@ func Catalog() catalog.Catalog {
 		transforms.Plugins(),
 		files.Plugins(),
 		objectstore.Plugins(),
+		elasticsearch.Plugins(),
+		httpsink.Plugins(),
 		jdbc.Plugins(),
 		mongodb.Plugins(),
 		postgres.Plugins(),

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strconv"
 	"strings"
 
 	"moldau.dev/moldau/internal/base/saferegexp"
@@ -60,30 +59,10 @@ func newRule(expression, replacement, letterCase string) (r rule, err error) {
 	if r.whole, err = regexp.Compile(`\A(?:` + expression + `)\z`); err != nil {
 		return r, err
 	}
-	r.template = template(replacement, r.pattern.NumSubexp())
+	r.template = saferegexp.ToTemplate(replacement, r.pattern.NumSubexp())
 	r.letterCase = letterCase
 	r.matchesEnd, err = regexp.MatchString(`\A.(?:`+expression+`)\z`, "x")
 	return r, err
-}
-
-// template converts a regexp replacement string from Java to Go syntax. In Java, a backslash escapes the next
-// character, and $ consumes the longest run of digits that is a valid group number. A $ without a valid group number is
-// kept as literal text.
-func template(replacement string, groups int) string {
-	return regexp.MustCompile(`\\.|\$\{\w+\}|\$\d*`).ReplaceAllStringFunc(replacement, func(s string) string {
-		switch {
-		case s[0] == '\\':
-			return strings.ReplaceAll(s[1:], "$", "$$")
-		case strings.HasPrefix(s, "${"):
-			return s
-		}
-		for end := len(s); end > 1; end-- {
-			if n, err := strconv.Atoi(s[1:end]); err == nil && n <= groups {
-				return "${" + strconv.Itoa(n) + "}" + s[end:]
-			}
-		}
-		return "$" + s
-	})
 }
 
 func (all rules) apply(name string) (string, error) {

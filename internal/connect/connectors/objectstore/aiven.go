@@ -17,7 +17,12 @@ import (
 func aivenSettings() []connect.Setting {
 	return slices.Concat([]connect.Setting{
 		{Name: "aws.s3.bucket.name", Aliases: []string{"aws_s3_bucket"}, Required: true, Doc: "The bucket."},
-		{Name: "aws.s3.region", Aliases: []string{"aws_s3_region"}, Default: "us-east-1", Doc: "The region of the bucket."},
+		{
+			Name:    "aws.s3.region",
+			Aliases: []string{"aws_s3_region"},
+			Default: "us-east-1",
+			Doc:     "The region of the bucket.",
+		},
 		{Name: "aws.s3.endpoint", Aliases: []string{"aws_s3_endpoint"}, Doc: endpointDoc},
 		{Name: "aws.credentials.provider", Values: defaultProviders(), Doc: providerDoc},
 		{
@@ -34,8 +39,14 @@ func aivenSettings() []connect.Setting {
 			Doc: "A template for the start of each key. It takes precedence over file.name.template.",
 		},
 		{
-			Name: "file.name.timestamp.source", Aliases: []string{"timestamp.source"}, Default: "wallclock",
-			Values: []string{"wallclock", "event"}, Doc: "Whether {{timestamp}} is the current time or that of the record.",
+			Name:    "file.name.timestamp.source",
+			Aliases: []string{"timestamp.source"},
+			Default: "wallclock",
+			Values: []string{
+				"wallclock",
+				"event",
+			},
+			Doc: "Whether {{timestamp}} is the current time or that of the record.",
 		},
 		{
 			Name: "file.name.timestamp.timezone", Aliases: []string{"timestamp.timezone"}, Default: "UTC",
@@ -64,8 +75,12 @@ func aivenFormatSettings() []connect.Setting {
 			Doc: "The format of the objects.",
 		},
 		{
-			Name: "format.output.fields", Aliases: []string{"output_fields"}, Type: connect.SettingList, Default: "value",
-			Values: []string{"key", "value", "offset", "timestamp", "headers"}, Doc: "The parts of a record to write.",
+			Name:    "format.output.fields",
+			Aliases: []string{"output_fields"},
+			Type:    connect.SettingList,
+			Default: "value",
+			Values:  []string{"key", "value", "offset", "timestamp", "headers"},
+			Doc:     "The parts of a record to write.",
 		},
 		{
 			Name: "format.output.fields.value.encoding", Default: "base64", Values: []string{"base64", "none"},
@@ -98,7 +113,10 @@ func newAiven(config *connect.Config) (connect.Sink, error) {
 	}
 	interval := config.Millis("offset.flush.interval.ms")
 	l.outputs, l.rotation = []output{out}, rotation{
-		groupRecords: config.Int("file.max.records"), deadline: func(now time.Time) time.Time { return now.Add(interval) },
+		groupRecords: config.Int(
+			"file.max.records",
+		),
+		deadline: func(now time.Time) time.Time { return now.Add(interval) },
 	}
 	return newSink(config, l, b), nil
 }

@@ -19,17 +19,35 @@ import (
 func orders(count int) (rows []connect.Data) {
 	text, long := &connect.Schema{Type: connect.TypeString}, &connect.Schema{Type: connect.TypeInt64}
 	schema := &connect.Schema{Type: connect.TypeStruct, Name: "Order", Fields: []connect.Field{
-		{Name: "id", Schema: long}, {Name: "customer", Schema: long}, {Name: "session", Schema: text},
-		{Name: "item", Schema: text}, {Name: "country", Schema: text}, {Name: "url", Schema: text},
-		{Name: "note", Schema: text.AsOptional()}, {Name: "quantity", Schema: &connect.Schema{Type: connect.TypeInt32}},
-		{Name: "price", Schema: &connect.Schema{Type: connect.TypeFloat64}}, {Name: "at", Schema: connect.TimestampSchema()},
+		{Name: "id", Schema: long},
+		{Name: "customer", Schema: long},
+		{Name: "session", Schema: text},
+		{Name: "item", Schema: text},
+		{Name: "country", Schema: text},
+		{Name: "url", Schema: text},
+		{Name: "note", Schema: text.AsOptional()},
+		{Name: "quantity", Schema: &connect.Schema{Type: connect.TypeInt32}},
+		{
+			Name:   "price",
+			Schema: &connect.Schema{Type: connect.TypeFloat64},
+		},
+		{Name: "at", Schema: connect.TimestampSchema()},
 	}}
 	random := rand.New(rand.NewPCG(1, 2))
 	for id := range int64(count) {
-		rows = append(rows, connect.Data{Schema: schema, Value: connect.NewStruct(schema, id, random.Int64N(1e6),
-			fmt.Sprintf("%016x%016x", random.Uint64(), random.Uint64()), fmt.Sprint("item-", random.IntN(1000)),
-			[]string{"CZ", "DE", "US"}[id%3], fmt.Sprint("https://shop.example.com/products/", random.IntN(1e5), "?ref=mail"),
-			"Leave the parcel at the door", random.Int32N(10), random.Float64()*100, 1767223800000+id)})
+		rows = append(rows, connect.Data{Schema: schema, Value: connect.NewStruct(
+			schema,
+			id,
+			random.Int64N(1e6),
+			fmt.Sprintf("%016x%016x", random.Uint64(), random.Uint64()),
+			fmt.Sprint("item-", random.IntN(1000)),
+			[]string{"CZ", "DE", "US"}[id%3],
+			fmt.Sprint("https://shop.example.com/products/", random.IntN(1e5), "?ref=mail"),
+			"Leave the parcel at the door",
+			random.Int32N(10),
+			random.Float64()*100,
+			1767223800000+id,
+		)})
 	}
 	return rows
 }
@@ -49,7 +67,11 @@ func BenchmarkSink(b *testing.B) {
 	rows := orders(recordsPerObject)
 	var options avrodata.Options
 	avroSchema := must(options.Schema(rows[0].Schema))
-	encodeAvro, decoded := must(options.NewEncoder(rows[0].Schema, avroSchema)), must(options.ConnectSchema(avroSchema.AvroType()))
+	encodeAvro, decoded := must(
+		options.NewEncoder(rows[0].Schema, avroSchema),
+	), must(
+		options.ConnectSchema(avroSchema.AvroType()),
+	)
 	decodeAvro := func(_ string, value []byte) (connect.Data, error) {
 		row, err := avrodata.Decode(decoded, avroSchema.AvroType(), value)
 		return connect.Data{Schema: decoded, Value: row}, err
@@ -69,9 +91,17 @@ func BenchmarkSink(b *testing.B) {
 		{"JSONToJSON", jsonClass, asJSON, json.Decode},
 	} {
 		b.Run(test.name, func(b *testing.B) {
-			f := newFixture(b, confluent, map[string]string{"format.class": test.class, "flush.size": fmt.Sprint(recordsPerObject)})
+			f := newFixture(
+				b,
+				confluent,
+				map[string]string{"format.class": test.class, "flush.size": fmt.Sprint(recordsPerObject)},
+			)
 			s := must(f.plugin.NewSink(connecttest.Config(b, f.plugin, f.config))).(*sink)
-			s.task, s.bucket.store = &connect.SinkTask{Task: connect.Task{Monitor: new(connecttest.Monitor)}}, discardingStore{f.store}
+			s.task, s.bucket.store = &connect.SinkTask{
+				Task: connect.Task{Monitor: new(connecttest.Monitor)},
+			}, discardingStore{
+				f.store,
+			}
 			next := connect.Position{TopicPartition: connect.TopicPartition{Topic: "t"}}
 			must(s.Assign(b.Context(), []connect.TopicPartition{next.TopicPartition}))
 			for b.Loop() {

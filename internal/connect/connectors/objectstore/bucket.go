@@ -41,7 +41,11 @@ func newBucket(config *connect.Config, l objstore.Location, nameSetting, urlSett
 	l.Scheme, l.Bucket = objstore.S3, config.String(nameSetting)
 	l.AccessKeyID, l.SecretAccessKey = config.String(accessKeySetting), config.String(secretKeySetting)
 	if objstore.CheckKey(l.Bucket) != nil || strings.ContainsAny(l.Bucket, "/:") {
-		return nil, connect.Invalidf(nameSetting, "%q is not the name of a bucket. Leave out s3:// and any path", l.Bucket)
+		return nil, connect.Invalidf(
+			nameSetting,
+			"%q is not the name of a bucket. Leave out s3:// and any path",
+			l.Bucket,
+		)
 	}
 	if err := setEndpoint(&l, config.String(urlSetting), config.Files); err != nil {
 		return nil, &connect.SettingError{Name: urlSetting, Err: err}

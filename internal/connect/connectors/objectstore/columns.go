@@ -205,7 +205,12 @@ func (e *rowEncoder) add(c *column, value any, repetition, parent byte) error {
 		e.addNulls(c, repetition, parent)
 		return nil
 	case connect.TypeOf(value) != c.schema.Type:
-		return fmt.Errorf("the field %q has a %s value, but its schema is %s", c.name, connect.TypeOf(value), c.schema.Type)
+		return fmt.Errorf(
+			"the field %q has a %s value, but its schema is %s",
+			c.name,
+			connect.TypeOf(value),
+			c.schema.Type,
+		)
 	}
 	switch v := value.(type) {
 	case *connect.Struct:
@@ -214,9 +219,15 @@ func (e *rowEncoder) add(c *column, value any, repetition, parent byte) error {
 		return e.addRepeated(c, len(v), repetition, func(i int) []any { return v[i : i+1] })
 	case map[string]any, []connect.MapEntry:
 		entries := connect.Entries(v)
-		return e.addRepeated(c, len(entries), repetition, func(i int) []any { return []any{entries[i].Key, entries[i].Value} })
+		return e.addRepeated(
+			c,
+			len(entries),
+			repetition,
+			func(i int) []any { return []any{entries[i].Key, entries[i].Value} },
+		)
 	case []byte:
-		if limit := c.decimalLimit; limit != nil && 8*len(v) > limit.BitLen() && connect.UnscaledDecimal(v).CmpAbs(limit) >= 0 {
+		if limit := c.decimalLimit; limit != nil && 8*len(v) > limit.BitLen() &&
+			connect.UnscaledDecimal(v).CmpAbs(limit) >= 0 {
 			return fmt.Errorf("the decimal in the field %q has more digits than its precision allows", c.name)
 		}
 	}

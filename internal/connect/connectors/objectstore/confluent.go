@@ -84,8 +84,18 @@ func confluentFormatSettings() []connect.Setting {
 	classes := []string{jsonClass, avroClass, parquetClass, bytesClass}
 	return []connect.Setting{
 		{Name: "format.class", Required: true, Values: classes, Doc: "The format of the objects with the values."},
-		{Name: "store.kafka.keys", Type: connect.SettingBool, Default: "false", Doc: "Write the keys to separate objects."},
-		{Name: "keys.format.class", Default: avroClass, Values: classes, Doc: "The format of the objects with the keys."},
+		{
+			Name:    "store.kafka.keys",
+			Type:    connect.SettingBool,
+			Default: "false",
+			Doc:     "Write the keys to separate objects.",
+		},
+		{
+			Name:    "keys.format.class",
+			Default: avroClass,
+			Values:  classes,
+			Doc:     "The format of the objects with the keys.",
+		},
 		{
 			Name: "store.kafka.headers", Type: connect.SettingBool, Default: "false",
 			Doc: "Write the headers to separate objects.",

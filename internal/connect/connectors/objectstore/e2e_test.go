@@ -42,7 +42,10 @@ func TestMinIO(t *testing.T) {
 
 	t.Run("crashes", func(t *testing.T) {
 		records := numbered(600, 4)
-		config := configure("crashes", map[string]string{"partitioner.class": fieldPartitioner, "partition.field.name": "g"})
+		config := configure(
+			"crashes",
+			map[string]string{"partitioner.class": fieldPartitioner, "partition.field.name": "g"},
+		)
 		connecttest.StartSink(t, plugin, config).WriteWithCrashes(records...)
 		checkEachOnce(t, objects(t, "crashes"), records)
 	})
@@ -79,7 +82,12 @@ func TestMinIO(t *testing.T) {
 			"topics.dir": "<nil>", "s3.bucket.name": "NoSuchBucket", secretKeySetting: "SignatureDoesNotMatch",
 		} {
 			config := connecttest.Config(t, plugin, configure("check", map[string]string{setting: "wrong"}))
-			if err := must(plugin.NewSink(config)).(connect.Checker).Check(t.Context()); !strings.Contains(fmt.Sprint(err), want) {
+			if err := must(plugin.NewSink(config)).(connect.Checker).Check(
+				t.Context(),
+			); !strings.Contains(
+				fmt.Sprint(err),
+				want,
+			) {
 				t.Errorf("with a wrong %s, the error is %v, want %s", setting, err, want)
 			}
 		}

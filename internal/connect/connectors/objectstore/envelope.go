@@ -93,7 +93,10 @@ func (e envelope) appendCSV(dst []byte, r *connect.SinkRecord) (_ []byte, err er
 
 func appendCSVHeaders(dst []byte, headers []connect.Header) (_ []byte, err error) {
 	for _, h := range headers {
-		if dst, err = appendBase64(append(base64.StdEncoding.AppendEncode(dst, []byte(h.Key)), ':'), h.Data); err != nil {
+		if dst, err = appendBase64(
+			append(base64.StdEncoding.AppendEncode(dst, []byte(h.Key)), ':'),
+			h.Data,
+		); err != nil {
 			return nil, err
 		}
 		dst = append(dst, ';')

@@ -158,7 +158,10 @@ func numbered(count, groups int) (records []connect.Record) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for n := range count {
 		value := map[string]any{"n": int64(n), "g": random.Int64N(int64(groups))}
-		records = append(records, connect.Record{Topic: "t", Partition: new(random.Int32N(3)), Value: connect.Data{Value: value}})
+		records = append(
+			records,
+			connect.Record{Topic: "t", Partition: new(random.Int32N(3)), Value: connect.Data{Value: value}},
+		)
 	}
 	return records
 }

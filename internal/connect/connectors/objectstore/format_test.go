@@ -32,7 +32,10 @@ func richRecords() []connect.Record {
 		{Name: "id", Schema: &connect.Schema{Type: connect.TypeInt8}},
 		{Name: "points", Schema: &connect.Schema{Type: connect.TypeArray, Elem: point}},
 		{Name: "tags", Schema: &connect.Schema{
-			Type: connect.TypeMap, Optional: true, Key: &connect.Schema{Type: connect.TypeString}, Elem: of(connect.TypeBoolean),
+			Type:     connect.TypeMap,
+			Optional: true,
+			Key:      &connect.Schema{Type: connect.TypeString},
+			Elem:     of(connect.TypeBoolean),
 		}},
 		{Name: "text", Schema: of(connect.TypeString)},
 		{Name: "raw", Schema: of(connect.TypeBytes)},
@@ -43,7 +46,11 @@ func richRecords() []connect.Record {
 		{Name: "clock", Schema: connect.TimeSchema().AsOptional()},
 		{Name: "at", Schema: connect.TimestampSchema().AsOptional()},
 	}}
-	points := []any{connect.NewStruct(point, int16(-2), []any{int64(3), nil}), nil, connect.NewStruct(point, nil, []any{})}
+	points := []any{
+		connect.NewStruct(point, int16(-2), []any{int64(3), nil}),
+		nil,
+		connect.NewStruct(point, nil, []any{}),
+	}
 	var records []connect.Record
 	for _, row := range []*connect.Struct{
 		connect.NewStruct(schema, int8(1), points, map[string]any{"a": true, "b": nil}, "žluť", []byte("raw"), float32(1.5),
@@ -101,9 +108,13 @@ func TestParquet(t *testing.T) {
 }
 
 func TestAivenEnvelopeInParquet(t *testing.T) {
-	records := []connect.Record{{
-		Topic: "t", Value: connect.String("a"), Headers: []connect.Header{{Key: "h", Data: connect.Data{Value: int8(1)}}},
-	}}
+	records := []connect.Record{
+		{
+			Topic:   "t",
+			Value:   connect.String("a"),
+			Headers: []connect.Header{{Key: "h", Data: connect.Data{Value: int8(1)}}},
+		},
+	}
 	settings := map[string]string{"format.output.type": "parquet", "format.output.fields": "key,value,offset,headers"}
 	_, content := onlyObject(t, aiven, settings, records)
 	type row struct {
@@ -123,7 +134,9 @@ func TestParquetRejectsUnsuitableData(t *testing.T) {
 	recursive.Fields = []connect.Field{{Name: "left", Schema: recursive}, {Name: "right", Schema: recursive}}
 	rich := richRecords()[0].Value.Schema
 	huge := richRecords()[0].Value
-	huge.Value.(*connect.Struct).Values[rich.FieldIndex("price")] = connect.DecimalBytes(new(big.Int).Lsh(big.NewInt(1), 127))
+	huge.Value.(*connect.Struct).Values[rich.FieldIndex("price")] = connect.DecimalBytes(
+		new(big.Int).Lsh(big.NewInt(1), 127),
+	)
 	for _, data := range []connect.Data{
 		huge,
 		connect.String("a"), {Value: map[string]any{}}, {Schema: recursive, Value: connect.NewStruct(recursive)},
@@ -137,7 +150,12 @@ func TestParquetRejectsUnsuitableData(t *testing.T) {
 
 func TestAvro(t *testing.T) {
 	for _, codec := range []string{"null", "deflate", "snappy", "zstandard"} {
-		_, content := onlyObject(t, confluent, map[string]string{"format.class": avroClass, "avro.codec": codec}, richRecords())
+		_, content := onlyObject(
+			t,
+			confluent,
+			map[string]string{"format.class": avroClass, "avro.codec": codec},
+			richRecords(),
+		)
 		reader := must(ocf.NewReader(bytes.NewReader(content)))
 		var first, second map[string]any
 		if err := errors.Join(reader.Decode(&first), reader.Decode(&second), reader.Close()); err != nil {

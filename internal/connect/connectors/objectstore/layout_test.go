@@ -15,7 +15,10 @@ func TestObjectNamesAndContents(t *testing.T) {
 			Headers: []connect.Header{{Key: "h", Data: connect.String("x")}},
 		}
 	}
-	texts := []connect.Record{full("k", connect.String("a"), 0), full("l", connect.String("b"), time.Hour+time.Millisecond)}
+	texts := []connect.Record{
+		full("k", connect.String("a"), 0),
+		full("l", connect.String("b"), time.Hour+time.Millisecond),
+	}
 	type table = map[string]string
 	for name, test := range map[string]struct {
 		vendor   int
@@ -110,7 +113,10 @@ func TestScheduleIsAlignedToMidnight(t *testing.T) {
 func TestSchemaCompatibility(t *testing.T) {
 	record := func(version int, fields []connect.Field, values ...any) connect.Record {
 		schema := &connect.Schema{Type: connect.TypeStruct, Version: version, Fields: fields}
-		return connect.Record{Topic: "t", Value: connect.Data{Schema: schema, Value: connect.NewStruct(schema, values...)}}
+		return connect.Record{
+			Topic: "t",
+			Value: connect.Data{Schema: schema, Value: connect.NewStruct(schema, values...)},
+		}
 	}
 	a := connect.Field{Name: "a", Schema: &connect.Schema{Type: connect.TypeInt32}}
 	b := connect.Field{Name: "b", Schema: &connect.Schema{Type: connect.TypeString, Default: "-"}}
@@ -125,7 +131,11 @@ func TestSchemaCompatibility(t *testing.T) {
 		"BACKWARD": {dir + "0.json": first, dir + "1.json": second + "{\"a\":2,\"b\":\"-\"}\n"},
 		"FORWARD":  {dir + "0.json": first + "{\"a\":1}\n" + third},
 	} {
-		f := newFixture(t, confluent, map[string]string{"schema.compatibility": mode, "rotate.schedule.interval.ms": "1"})
+		f := newFixture(
+			t,
+			confluent,
+			map[string]string{"schema.compatibility": mode, "rotate.schedule.interval.ms": "1"},
+		)
 		f.drain(f.start(), records...)
 		f.checkObjects(want)
 	}

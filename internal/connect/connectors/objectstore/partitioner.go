@@ -28,8 +28,16 @@ func partitionerSettings() []connect.Setting {
 	}
 	return []connect.Setting{
 		{
-			Name: "partitioner.class", Default: defaultPartitioner, Doc: "Chooses the directory of each record.",
-			Values: []string{defaultPartitioner, fieldPartitioner, timePartitioner, dailyPartitioner, hourlyPartitioner},
+			Name:    "partitioner.class",
+			Default: defaultPartitioner,
+			Doc:     "Chooses the directory of each record.",
+			Values: []string{
+				defaultPartitioner,
+				fieldPartitioner,
+				timePartitioner,
+				dailyPartitioner,
+				hourlyPartitioner,
+			},
 		},
 		{Name: "partition.field.name", Type: connect.SettingList, Doc: "The fields that FieldPartitioner uses."},
 		{
@@ -102,7 +110,12 @@ func byFields(fields []string, delimiter string) partitioner {
 	}}
 }
 
-func byTime(config *connect.Config, pattern string, period time.Duration, zone *time.Location) (p partitioner, _ error) {
+func byTime(
+	config *connect.Config,
+	pattern string,
+	period time.Duration,
+	zone *time.Location,
+) (p partitioner, _ error) {
 	layout, err := javatime.Compile(javatime.Joda, pattern)
 	switch {
 	case err != nil:

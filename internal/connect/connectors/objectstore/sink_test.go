@@ -165,7 +165,8 @@ func TestBuffersAreBounded(t *testing.T) {
 			run.Append(records...)
 			for must(run.Deliver(50)) > 0 {
 				const slack = 1 << 10
-				if u, l := f.sink.usage(), f.limits; u.memory > l.memory+slack || u.index > l.index+slack || u.disk > l.disk {
+				if u, l := f.sink.usage(), f.limits; u.memory > l.memory+slack || u.index > l.index+slack ||
+					u.disk > l.disk {
 					t.Fatalf("the sink uses %+v, but its limits are %+v", u, l)
 				}
 			}
@@ -185,8 +186,10 @@ func TestRecordsCannotChooseArbitraryKeys(t *testing.T) {
 	f := newFixture(t, confluent, byField())
 	run := f.start()
 	run.IsTolerant = true
-	f.drain(run, jsonRecords(`{"g":"/../../x"}`, `{"g":"/_moldau"}`, `{"g":"`+strings.Repeat("x", 300)+`"}`, `{}`, `null`,
-		`{"g":1.5}`, `{"g":null}`)...)
+	f.drain(
+		run,
+		jsonRecords(`{"g":"/../../x"}`, `{"g":"/_moldau"}`, `{"g":"`+strings.Repeat("x", 300)+`"}`, `{}`, `null`,
+			`{"g":1.5}`, `{"g":null}`)...)
 	f.checkObjects(map[string]string{"topics/t/g=null/t+0+0000000006.json": "{\"g\":null}\n"})
 	if len(run.Rejected) != 6 {
 		t.Errorf("%d records were rejected, want 6", len(run.Rejected))

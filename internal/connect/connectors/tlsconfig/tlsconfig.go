@@ -44,7 +44,10 @@ func settings(prefix string, extra connect.Setting) []connect.Setting {
 		{Name: "ssl.key.password", Type: secret, Doc: "The password of the private key, if it has its own."},
 		{Name: "ssl.keystore.key", Type: secret, Doc: "The private key as PEM text, instead of a key store file."},
 		{Name: "ssl.keystore.certificate.chain", Type: secret, Doc: "The certificates of that key as PEM text."},
-		{Name: trustStore, Doc: "A PEM, PKCS12 or JKS file with the trusted CAs. A client defaults to the system's CAs."},
+		{
+			Name: trustStore,
+			Doc:  "A PEM, PKCS12 or JKS file with the trusted CAs. A client defaults to the system's CAs.",
+		},
 		{Name: "ssl.truststore.password", Type: secret, Doc: "The password of the trust store."},
 		{Name: "ssl.truststore.certificates", Type: secret, Doc: "The trusted CAs as PEM text, instead of a file."},
 		{
@@ -71,15 +74,27 @@ func settings(prefix string, extra connect.Setting) []connect.Setting {
 // Client returns the configuration for connecting to a server. The caller must set ServerName, unless its dialer does
 // so, as net/http and tls.Dialer do. The error is a *connect.SettingError.
 func Client(config *connect.Config, prefix string) (*tls.Config, error) {
+	if config.String(prefix+hostCheck) == "" {
+		return ClientWithoutHostCheck(config, prefix)
+	}
 	loaded, err := load(config, prefix, ClientSettings(""))
 	if err != nil {
 		return nil, err
 	}
-	if config.String(prefix+hostCheck) == "" {
-		return loaded.ClientWithoutHostCheck(""), nil
-	}
 	return loaded.Client(), nil
 }
+
+// ClientWithoutHostCheck is like Client, but accepts any certificate from a trusted CA.
+func ClientWithoutHostCheck(config *connect.Config, prefix string) (*tls.Config, error) {
+	loaded, err := load(config, prefix, ClientSettings(""))
+	if err != nil {
+		return nil, err
+	}
+	return loaded.ClientWithoutHostCheck(""), nil
+}
+
+// TrustAll changes a result of Client so that it accepts any certificate.
+func TrustAll(config *tls.Config) { config.InsecureSkipVerify, config.VerifyConnection = true, nil }
 
 // HasKeyStore reports whether the settings name a private key.
 func HasKeyStore(config *connect.Config, prefix string) bool {
