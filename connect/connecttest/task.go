@@ -57,7 +57,7 @@ func newTask(t testing.TB, monitor *Monitor, opts []Option) connect.SourceTask {
 }
 
 // Config checks a configuration against the settings of a plug-in, and fails the test if it is invalid. Unlike a
-// worker, it also rejects unknown keys, except for name and topics.
+// worker, it also rejects unknown keys, except for name, topics and value.converter.
 func Config(t testing.TB, plugin connect.Plugin, values map[string]string) *connect.Config {
 	t.Helper()
 	config, err := connect.NewConfig(plugin.Settings, values)
@@ -65,7 +65,7 @@ func Config(t testing.TB, plugin connect.Plugin, values map[string]string) *conn
 		t.Fatalf("the configuration is invalid: %v", err)
 	}
 	for _, key := range config.Unknown() {
-		if key != "name" && key != "topics" {
+		if key != "name" && key != "topics" && key != "value.converter" {
 			t.Fatalf("%s has no setting %s", plugin.Class, key)
 		}
 	}

@@ -8,10 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	otlp "go.opentelemetry.io/proto/otlp/metrics/v1"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"moldau.dev/moldau/internal/base/protocount"
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
@@ -34,7 +33,7 @@ func decode(req *kmsg.PushTelemetryRequest, s *subscription, maxBytes int) (*otl
 	}
 	data := new(otlp.MetricsData)
 	if errors.Is(err, compress.ErrTooLarge) ||
-		countElements(plain, data.ProtoReflect().Descriptor(), maxDepth) > maxBytes/elementBytes {
+		protocount.Elements(plain, data.ProtoReflect().Descriptor(), maxDepth) > maxBytes/elementBytes {
 		return nil, fmt.Errorf(
 			"the metrics exceed %d bytes; subscribe to fewer metrics, or raise telemetry.max.bytes: %w",
 			maxBytes, kerr.TelemetryTooLarge)
@@ -57,24 +56,4 @@ func decode(req *kmsg.PushTelemetryRequest, s *subscription, maxBytes int) (*otl
 		return len(r.ScopeMetrics) == 0
 	})
 	return data, nil
-}
-
-// countElements returns the total number of list elements in an encoded message. It stops at the first malformed field.
-func countElements(encoded []byte, message protoreflect.MessageDescriptor, depth int) (n int) {
-	for message != nil && depth > 0 && len(encoded) > 0 {
-		number, kind, size := protowire.ConsumeField(encoded)
-		if size < 0 {
-			break
-		}
-		if field := message.Fields().ByNumber(number); field != nil && kind == protowire.BytesType {
-			_, _, tagSize := protowire.ConsumeTag(encoded)
-			inner, _ := protowire.ConsumeBytes(encoded[tagSize:])
-			n += countElements(inner, field.Message(), depth-1)
-			if field.IsList() {
-				n++
-			}
-		}
-		encoded = encoded[size:]
-	}
-	return n
 }

@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/mongodb"
 	"moldau.dev/moldau/internal/connect/connectors/objectstore"
 	"moldau.dev/moldau/internal/connect/connectors/postgres"
+	"moldau.dev/moldau/internal/connect/connectors/syslog"
 	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/connect/transforms"
 )
@@ -32,5 +33,6 @@ func Catalog() catalog.Catalog {
 		jdbc.Plugins(),
 		mongodb.Plugins(),
 		postgres.Plugins(),
+		syslog.Plugins(),
 	)
 }

@@ -53,18 +53,23 @@ func (in *Inbox) Add(ctx context.Context, records []connect.Record, size int, co
 	}
 }
 
-// Poll implements the method of connect.Source.
+// Poll implements the method of connect.Source. If it fails, it has taken no message. It must not be called
+// concurrently with itself.
 func (in *Inbox) Poll(ctx context.Context) (connect.Batch, error) {
 	var taken []message
 	var batch connect.Batch
-	for len(taken) == 0 || len(in.messages) > 0 && len(batch.Records) < maxBatch && len(taken) < maxBatch {
-		select {
-		case m := <-in.messages:
-			batch.Records = append(batch.Records, m.records...)
-			taken = append(taken, message{size: m.size, committed: m.committed})
-		case <-ctx.Done():
-			return connect.Batch{}, ctx.Err()
-		}
+	take := func(m message) {
+		batch.Records = append(batch.Records, m.records...)
+		taken = append(taken, message{size: m.size, committed: m.committed})
+	}
+	select {
+	case m := <-in.messages:
+		take(m)
+	case <-ctx.Done():
+		return connect.Batch{}, ctx.Err()
+	}
+	for len(in.messages) > 0 && len(batch.Records) < maxBatch && len(taken) < maxBatch {
+		take(<-in.messages)
 	}
 	batch.Committed = func([]connect.Position) {
 		for _, m := range taken {

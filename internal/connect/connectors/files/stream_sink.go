@@ -2,10 +2,10 @@ package files
 
 import (
 	"context"
-	"fmt"
 	"os"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/values"
 )
 
 func streamSinkPlugin() connect.Plugin {
@@ -51,14 +51,10 @@ func (s *streamSink) Write(_ context.Context, records []connect.SinkRecord) erro
 }
 
 func appendValue(line []byte, data connect.Data) []byte {
-	switch value := data.Value.(type) {
-	case nil:
-		return append(line, "null"...)
-	case []byte:
-		return append(line, value...)
-	default:
-		return fmt.Append(line, value)
+	if raw, ok := data.Value.([]byte); ok {
+		return append(line, raw...)
 	}
+	return append(line, values.ToString(data)...)
 }
 
 func (s *streamSink) Close() error { return closeIfOpen(s.file) }

@@ -97,6 +97,17 @@ func TestStreamSinkSurvivesCrashes(t *testing.T) {
 	})
 }
 
+func TestStreamSinkWritesJavasText(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "out")
+	schema := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: "id"}}}
+	connecttest.StartSink(t, streamSinkPlugin(), map[string]string{"file": path}).Write(
+		connect.Record{Value: connect.Data{Schema: schema, Value: connect.NewStruct(schema, int32(1))}},
+		connect.Record{}, connect.Record{Value: connect.Bytes([]byte("raw"))})
+	if got, _ := os.ReadFile(path); string(got) != "Struct{id=1}\nnull\nraw\n" {
+		t.Errorf("the file has %q", got)
+	}
+}
+
 func TestPathsMustBeAllowed(t *testing.T) {
 	for _, plugin := range Plugins() {
 		config, err := connect.NewConfig(plugin.Settings,

@@ -1,0 +1,171 @@
+package listener
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/pause"
+)
+
+const (
+	// LoginTimeout is the time that a client has for its TLS handshake and its login.
+	LoginTimeout = 10 * time.Second
+	// maxPending is the number of connections that may wait for their admission.
+	maxPending = 1024
+	// pendingWait is how long a new connection waits for room among those before it displaces one. The wait makes a
+	// burst of honest clients queue in the kernel, so that they do not displace each other.
+	pendingWait = 10 * time.Millisecond
+	// bufferBytes limits the total size of the messages that are being received and are larger than smallMessage.
+	bufferBytes, smallMessage = 32 << 20, 4 << 10
+	// bufferWait is how long a large message waits for memory.
+	bufferWait = 30 * time.Second
+)
+
+// acceptor is a listener that returns a *Conn.
+type acceptor struct {
+	net.Listener
+	ctx    context.Context
+	server *Server
+}
+
+func (a *acceptor) Accept() (net.Conn, error) {
+	for {
+		socket, err := a.Listener.Accept()
+		if err == nil {
+			a.server.task.Monitor.SetAlert("accept_failed", "")
+			return a.server.newConn(a.ctx, socket), nil
+		}
+		if a.ctx.Err() != nil {
+			return nil, err
+		}
+		a.server.task.Monitor.SetAlert("accept_failed",
+			fmt.Sprintf("Clients cannot connect: %v. Raise the worker's limit on open files.", err))
+		_ = pause.For(a.ctx, retryInterval) // If the context has ended, the next Accept fails.
+	}
+}
+
+// Conn is the connection of a client. It is pending until Admit has been called. A pending connection has a deadline of
+// LoginTimeout, and may be closed to make room for one from an address with fewer pending connections.
+type Conn struct {
+	net.Conn
+	// From is the address of the client.
+	From netip.Addr
+	// Context ends when the connection is closed.
+	Context context.Context
+
+	server *Server
+	// socket is the connection below TLS.
+	socket net.Conn
+	cancel context.CancelFunc
+
+	mu         sync.Mutex
+	pending    *fair.Lease
+	isAdmitted bool
+}
+
+func (s *Server) newConn(ctx context.Context, socket net.Conn) *Conn {
+	c := &Conn{Conn: socket, socket: socket, server: s, From: socket.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()}
+	c.Context, c.cancel = context.WithCancel(ctx)
+	if s.HasTLS() {
+		c.Conn = tls.Server(socket, s.tls)
+	}
+	var err error
+	if c.pending, err = c.acquire(s.pending, "", 1, pendingWait); err != nil {
+		c.pending = s.pending.Seize(c.client(""), 1)
+	}
+	_ = c.SetDeadline(time.Now().Add(LoginTimeout)) // SetDeadline fails only if the connection is closed.
+	context.AfterFunc(c.Context, c.Abort)
+	return c
+}
+
+func (c *Conn) client(principal string) fair.Client {
+	return fair.Client{Principal: principal, Addr: c.From, Revoke: func(error) { c.cancel() }}
+}
+
+func (c *Conn) acquire(pool *fair.Pool, principal string, units int, wait time.Duration) (*fair.Lease, error) {
+	ctx, cancel := context.WithTimeout(fair.NewContext(c.Context, c.client(principal)), wait)
+	defer cancel()
+	return pool.Acquire(ctx, int64(units))
+}
+
+// Handshake performs the TLS handshake, if there is one, and reports whether it has succeeded.
+func (c *Conn) Handshake() bool {
+	secure, ok := c.Conn.(*tls.Conn)
+	if !ok {
+		return true
+	}
+	err := secure.HandshakeContext(c.Context)
+	// A health check closes its connection without a handshake.
+	if err != nil && !errors.Is(err, io.EOF) && c.Context.Err() == nil {
+		c.server.Reject(c.From, fmt.Errorf("the TLS handshake failed: %w", err))
+	}
+	return err == nil
+}
+
+// Admit ends the pending state. It fails if the server has max.connections clients already. The caller must set new
+// deadlines. Admit does nothing for a connection that has been admitted.
+func (c *Conn) Admit() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.Context.Err(); err != nil || c.isAdmitted {
+		return err
+	}
+	if !c.server.count(+1) {
+		return fmt.Errorf("the task has %d clients already. Raise max.connections", c.server.maxConnections)
+	}
+	c.isAdmitted = true
+	c.pending.Release()
+	c.pending = nil
+	return nil
+}
+
+// count changes the number of admitted connections, unless the result would exceed the limit.
+func (s *Server) count(change int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.admitted+change > s.maxConnections {
+		return false
+	}
+	s.admitted += change
+	s.task.Monitor.SetGauge("connections", float64(s.admitted))
+	return true
+}
+
+// Reserve waits for the memory to receive a message of the given size. The caller must release the lease, which may be
+// nil. If other clients need the memory and this one holds it for long, its connection is closed.
+func (c *Conn) Reserve(principal string, size int) (*fair.Lease, error) {
+	if size <= smallMessage {
+		return nil, nil
+	}
+	return c.acquire(c.server.buffers, principal, size, bufferWait)
+}
+
+// CloseWrite tells the client that the server will send nothing more.
+func (c *Conn) CloseWrite() error { return c.Conn.(interface{ CloseWrite() error }).CloseWrite() }
+
+// Close calls Abort.
+func (c *Conn) Close() error {
+	c.Abort()
+	return nil
+}
+
+// Abort closes the connection. It does not block, because it sends no TLS alert. It may be called more than once.
+func (c *Conn) Abort() {
+	c.cancel()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pending.Release()
+	if c.isAdmitted {
+		c.isAdmitted = false
+		c.server.count(-1)
+	}
+	_ = c.socket.Close()
+}

@@ -1,0 +1,158 @@
+// Package listenertest helps to test the source connectors that are servers.
+package listenertest
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/security/ssl"
+)
+
+// Start runs a NonBlocking connector on a free port, and returns its address. Later settings take precedence.
+func Start(
+	t testing.TB, plugin connect.Plugin, cluster connect.Cluster, settings ...map[string]string,
+) (run *connecttest.SourceRun, address string) {
+	t.Helper()
+	config := map[string]string{"listen.port": "0"}
+	for _, more := range settings {
+		maps.Copy(config, more)
+	}
+	run = connecttest.StartSource(t, NonBlocking(plugin), config, connecttest.WithCluster(cluster))
+	return run, Address(run.Activity())
+}
+
+// NonBlocking returns a plug-in whose Poll method returns an empty batch if no message arrives at once.
+func NonBlocking(plugin connect.Plugin) connect.Plugin {
+	newSource := plugin.NewSource
+	plugin.NewSource = func(config *connect.Config) (connect.Source, error) {
+		source, err := newSource(config)
+		return nonBlocking{source}, err
+	}
+	return plugin
+}
+
+type nonBlocking struct{ connect.Source }
+
+func (s nonBlocking) Poll(ctx context.Context) (connect.Batch, error) {
+	short, cancel := context.WithTimeout(ctx, 5*time.Millisecond)
+	defer cancel()
+	batch, err := s.Source.Poll(short)
+	if errors.Is(err, context.DeadlineExceeded) && !connect.IsRetriable(err) {
+		err = nil
+	}
+	return batch, err
+}
+
+// CommitDuring calls do in a new goroutine, and commits the batches of a NonBlocking source until do has returned.
+func CommitDuring(t testing.TB, run *connecttest.SourceRun, do func()) {
+	t.Helper()
+	var isDone atomic.Bool
+	go func() {
+		defer isDone.Store(true)
+		do()
+	}()
+	Await(t, "the client", func() bool {
+		batch, err := run.Poll()
+		if err != nil {
+			t.Fatal(err)
+		}
+		run.Commit(batch)
+		return isDone.Load()
+	})
+}
+
+// Address returns the address in the activity of a task that listens on the loopback interface.
+func Address(activity string) string {
+	return regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(activity)
+}
+
+// Dial returns a connection whose operations fail after a minute. It is closed when the test ends.
+func Dial(t testing.TB, network, address string) net.Conn {
+	t.Helper()
+	conn, err := new(net.Dialer).DialContext(t.Context(), network, address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	_ = conn.SetDeadline(time.Now().Add(time.Minute)) // SetDeadline fails only if the connection is closed.
+	return conn
+}
+
+// Await fails the test unless the condition becomes true within a minute.
+func Await(t testing.TB, description string, condition func() bool) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for !condition() {
+		if pause.For(ctx, time.Millisecond) != nil {
+			t.Fatalf("timed out while waiting for %s", description)
+		}
+	}
+}
+
+// TLS returns the settings of a server with a new certificate, and the configuration of a client that trusts it. The
+// setting ssl.truststore.certificates holds the CA.
+func TLS(t testing.TB) (settings map[string]string, client *tls.Config) {
+	t.Helper()
+	ca, err := ssl.NewCA("test", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server, err := ca.Issue(ssl.Subject{Name: "server", Hosts: []string{"127.0.0.1"}}, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	client = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
+	client.RootCAs.AddCert(ca.Certificate)
+	return map[string]string{
+		"ssl.keystore.key": string(server.PEM()), "ssl.keystore.certificate.chain": string(server.CertificatePEM()),
+		"ssl.truststore.certificates": string(ca.CertificatePEM()),
+	}, client
+}
+
+// Password is the password of every user of a Cluster.
+const Password = "secret"
+
+// Cluster is a connect.Cluster that requires logins.
+type Cluster struct {
+	connecttest.OpenCluster
+	// Topics lists, for each user, the topics that the user may use.
+	Topics map[string][]string
+}
+
+// Login implements connect.Cluster.
+func (c Cluster) Login(_ context.Context, name, password string, _ netip.Addr) (connect.User, error) {
+	topics, ok := c.Topics[name]
+	if !ok || password != Password {
+		return nil, fmt.Errorf("%w: wrong user name or password", connect.ErrDenied)
+	}
+	return user{name, topics}, nil
+}
+
+type user struct {
+	name   string
+	topics []string
+}
+
+func (u user) Principal() string { return "User:" + u.name }
+
+func (u user) Authorize(_ context.Context, p connect.Permission) error {
+	if !slices.Contains(u.topics, p.Name) {
+		return fmt.Errorf("%w: %s may not use %s", connect.ErrDenied, u.name, p.Name)
+	}
+	return nil
+}

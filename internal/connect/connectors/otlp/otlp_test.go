@@ -1,0 +1,220 @@
+package otlp
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	logs "go.opentelemetry.io/proto/otlp/logs/v1"
+	trace "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/protobuf/proto"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/connect/connectors/listener/listenertest"
+)
+
+const (
+	traceID  = "5b8efff798038103d269b633813fc60c"
+	logsJSON = `{"resourceLogs":[{"resource":{"attributes":[{"key":"service.name","value":{"stringValue":"shop"}}]},
+		"scopeLogs":[{"scope":{"name":"cart"},"logRecords":[{"timeUnixNano":"1544712660300000001","severityNumber":10,
+		"traceId":"5B8EFFF798038103D269B633813FC60C","spanId":"eee19b7ec3c1b174","body":{"stringValue":"paid"},"new":1,
+		"attributes":[{"key":"n","value":{"intValue":"10"}},{"key":"nan","value":{"doubleValue":"NaN"}},
+		{"key":"a","value":{"arrayValue":{"values":[{"boolValue":true},{}]}}}]}]}]}]}`
+	structuredLog = `{"attributes":{"a":"[true,null]","n":"10","nan":"NaN"},"body":"paid","event_name":null,` +
+		`"resource":{"service.name":"shop"},"scope_attributes":{},"scope_name":"cart","scope_version":null,` +
+		`"severity_number":10,"severity_text":null,"span_id":"eee19b7ec3c1b174","time_unix_nano":1544712660300000001,` +
+		`"timestamp":1544712660300,"trace_id":"` + traceID + `"}`
+)
+
+type response struct {
+	status int
+	body   string
+}
+
+// post sends a request in the background. headers holds names and values in turn.
+func post(t *testing.T, client *http.Client, url, body string, headers ...string) <-chan response {
+	request, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
+	request.Header.Set("Content-Type", jsonType)
+	for i := 0; i < len(headers); i += 2 {
+		request.Header.Set(headers[i], headers[i+1])
+	}
+	result := make(chan response, 1)
+	go func() {
+		r, err := client.Do(request)
+		if err != nil {
+			result <- response{body: err.Error()}
+			return
+		}
+		defer r.Body.Close()
+		text, _ := io.ReadAll(r.Body)
+		result <- response{r.StatusCode, string(text)}
+	}()
+	return result
+}
+
+// complete commits batches until a request has its response.
+func complete(t *testing.T, run *connecttest.SourceRun, result <-chan response) (got response) {
+	t.Helper()
+	listenertest.CommitDuring(t, run, func() { got = <-result })
+	return got
+}
+
+func zipped(text string) string {
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	io.WriteString(w, text)
+	w.Close()
+	return b.String()
+}
+
+func TestLogsBecomeStructuredRecords(t *testing.T) {
+	secure, config := listenertest.TLS(t)
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: config}}
+	run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{}, secure,
+		map[string]string{"logs.topic": "logs"})
+	var data logs.LogsData
+	if err := (encoding{isJSON: true}).unmarshal([]byte(logsJSON), &data, 100); err != nil {
+		t.Fatal(err)
+	}
+	binary, _ := proto.Marshal(&data)
+	for _, request := range [][]string{
+		{"{}", logsJSON},
+		{"", zipped(string(binary)), "Content-Type", protoType, "Content-Encoding", "gzip"},
+	} {
+		result := post(t, client, "https://"+address+"/v1/logs", request[1], request[2:]...)
+		if diff := cmp.Diff(structuredLog, connecttest.Text(run.Next(1)[0].Value.Value)); diff != "" {
+			t.Error(diff)
+		}
+		if got := complete(t, run, result); got != (response{http.StatusOK, request[0]}) {
+			t.Errorf("got %v", got)
+		}
+	}
+}
+
+func TestNoSuccessWithoutCommit(t *testing.T) {
+	run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{}, map[string]string{"logs.topic": "l"})
+	result := post(t, new(http.Client), "http://"+address+"/v1/logs", logsJSON)
+	listenertest.Await(t, "the record", func() bool {
+		batch, _ := run.Poll()
+		return len(batch.Records) > 0
+	})
+	run.Crash()
+	if got := <-result; got.status == http.StatusOK {
+		t.Errorf("got %v for records that were lost", got)
+	}
+}
+
+func TestLargeLogRecordIsReportedAsRejected(t *testing.T) {
+	run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{},
+		map[string]string{"logs.topic": "logs", "max.record.bytes": "128"})
+	result := post(t, new(http.Client), "http://"+address+"/v1/logs", `{"resourceLogs":[{"scopeLogs":[{"logRecords":[`+
+		`{"body":{"stringValue":"`+strings.Repeat("x", 128)+`"}},{}]}]}]}`)
+	if got := complete(t, run, result); len(run.Records) != 1 || !strings.Contains(got.body, `"rejectedLogRecords":"1"`) {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestRawFormatsSplitLargeRequests(t *testing.T) {
+	var spans, want []string
+	for i := range 20 {
+		spans = append(spans, fmt.Sprintf(`{"traceId":"%s","name":"%d"}`, traceID, i))
+		want = append(want, fmt.Sprintf("url cart %s %d", traceID, i))
+	}
+	body := `{"resourceSpans":[{"schemaUrl":"url","scopeSpans":[{"scope":{"name":"cart"},"spans":[` +
+		strings.Join(spans, ",") + `]}]}]}`
+	for format, e := range map[string]encoding{"otlp_proto": {}, "otlp_json": {isJSON: true}} {
+		run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{}, map[string]string{
+			"traces.topic": "spans", "format": format, "max.record.bytes": "300", "value.converter": "ByteArrayConverter",
+		})
+		result := post(t, new(http.Client), "http://"+address+"/v1/traces", body)
+		var got []string
+		for len(got) < len(want) {
+			for _, record := range run.Next(1) {
+				var data trace.TracesData
+				value := record.Value.Value.([]byte)
+				if err := e.unmarshal(value, &data, 100); err != nil || len(value) > 300 ||
+					e.isJSON && !bytes.Contains(value, []byte(traceID)) {
+					t.Fatalf("%s: %q: %v", format, value, err)
+				}
+				resource := data.ResourceSpans[0]
+				for _, span := range resource.ScopeSpans[0].Spans {
+					got = append(got, strings.Join([]string{
+						resource.SchemaUrl, resource.ScopeSpans[0].Scope.Name, hex.EncodeToString(span.TraceId), span.Name,
+					}, " "))
+				}
+			}
+		}
+		if diff := cmp.Diff(want, got); diff != "" || complete(t, run, result).status != http.StatusOK {
+			t.Errorf("%s: %s", format, diff)
+		}
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	cluster := listenertest.Cluster{Topics: map[string][]string{"app": {"logs"}, "guest": nil}}
+	run, address := listenertest.Start(t, Plugins()[0], cluster,
+		map[string]string{"logs.topic": "logs", "max.request.bytes": "1024"})
+	app, client := "http://app:secret@"+address, new(http.Client)
+	// A login must not outlast its credentials on the same connection.
+	complete(t, run, post(t, client, app+"/v1/logs", logsJSON))
+	for _, test := range []struct {
+		status    int
+		url, body string
+		headers   []string
+	}{
+		{401, "http://" + address + "/v1/logs", logsJSON, nil},
+		{401, "http://app:wrong@" + address + "/v1/logs", logsJSON, nil},
+		{403, "http://guest:secret@" + address + "/v1/logs", logsJSON, nil},
+		{404, app + "/v1/metrics", "{}", nil},
+		{415, app + "/v1/logs", "{}", []string{"Content-Type", "text/plain"}},
+		{415, app + "/v1/logs", "{}", []string{"Content-Encoding", "br"}},
+		{400, app + "/v1/logs", "{", nil},
+		{400, app + "/v1/logs", strings.Replace(logsJSON, "eee1", "xyz1", 1), nil},
+		{413, app + "/v1/logs", zipped(strings.Repeat(" ", 1<<16)), []string{"Content-Encoding", "gzip"}},
+		{413, app + "/v1/logs", strings.Repeat("\x0a\x00", 100), []string{"Content-Type", protoType}},
+	} {
+		got := <-post(t, client, test.url, test.body, test.headers...)
+		if got.status != test.status || strings.Contains(got.body, "%!") {
+			t.Errorf("%s %v: got %v, want the status %d", test.url, test.headers, got, test.status)
+		}
+	}
+	if !strings.Contains(run.Activity(), "max.request.bytes") {
+		t.Errorf("the activity does not explain the latest rejection: %s", run.Activity())
+	}
+}
+
+func TestFormatMustFitTopicsAndConverter(t *testing.T) {
+	for _, values := range []map[string]string{
+		{}, {"metrics.topic": "m"}, {"logs.topic": "l", "format": "otlp_proto", "value.converter": "JsonConverter"},
+	} {
+		config, _ := connect.NewConfig(Plugins()[0].Settings, values)
+		if _, err := newSource(config); err == nil {
+			t.Errorf("%v was accepted", values)
+		}
+	}
+}
+
+func FuzzLogs(f *testing.F) {
+	f.Add([]byte(logsJSON), true)
+	f.Add([]byte("\x0a\x06\x12\x04\x12\x00\x12\x00"), false)
+	schema := logSchema()
+	f.Fuzz(func(t *testing.T, body []byte, isJSON bool) {
+		var data logs.LogsData
+		if (encoding{isJSON}).unmarshal(body, &data, 1000) != nil {
+			return
+		}
+		halve(data.ProtoReflect(), 0)
+		for record := range logRecords(&data, schema) {
+			if err := schema.Validate(record.Value.Value); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
