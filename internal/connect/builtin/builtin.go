@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/mirror"
 	"moldau.dev/moldau/internal/connect/connectors/mongodb"
 	"moldau.dev/moldau/internal/connect/connectors/objectstore"
+	"moldau.dev/moldau/internal/connect/connectors/otlp"
 	"moldau.dev/moldau/internal/connect/connectors/postgres"
 	"moldau.dev/moldau/internal/connect/connectors/syslog"
 	"moldau.dev/moldau/internal/connect/converters"
@@ -34,5 +35,6 @@ func Catalog() catalog.Catalog {
 		mongodb.Plugins(),
 		postgres.Plugins(),
 		syslog.Plugins(),
+		otlp.Plugins(),
 	)
 }
