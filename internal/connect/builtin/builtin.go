@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/jdbc"
 	"moldau.dev/moldau/internal/connect/connectors/mirror"
 	"moldau.dev/moldau/internal/connect/connectors/mongodb"
+	"moldau.dev/moldau/internal/connect/connectors/mqtt"
 	"moldau.dev/moldau/internal/connect/connectors/objectstore"
 	"moldau.dev/moldau/internal/connect/connectors/otlp"
 	"moldau.dev/moldau/internal/connect/connectors/postgres"
@@ -36,5 +37,6 @@ func Catalog() catalog.Catalog {
 		postgres.Plugins(),
 		syslog.Plugins(),
 		otlp.Plugins(),
+		mqtt.Plugins(),
 	)
 }
