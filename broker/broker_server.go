@@ -461,6 +461,7 @@ func (b *brokerServer) startHTTPServices(context.Context) error {
 		ClusterID:  s.dirs.ClusterID,
 		Config:     s.settings.Broker,
 		Image:      b.meta.metadata.Image,
+		Await:      b.meta.metadata.Await,
 		Listeners:  s.listeners,
 		Keyring:    s.keyring,
 		Logins:     s.logins,

@@ -19,6 +19,8 @@ import (
 	"moldau.dev/moldau/internal/cli/kafkascripts"
 	"moldau.dev/moldau/internal/cli/logfiles"
 	"moldau.dev/moldau/internal/cli/records"
+	"moldau.dev/moldau/internal/connect/builtin"
+	"moldau.dev/moldau/internal/connect/process"
 )
 
 // These are the IDs of the command groups in the help output.
@@ -39,8 +41,12 @@ func cancelSignals() []os.Signal {
 }
 
 // MainAs is like Main for a process that was started under the name program. If that is the name of one of Kafka's
-// scripts, such as /opt/kafka/bin/kafka-topics.sh, MainAs runs that script.
+// scripts, such as /opt/kafka/bin/kafka-topics.sh, MainAs runs that script. If a Connect worker has started the process,
+// MainAs runs its task.
 func MainAs(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	if process.IsChild() {
+		return process.Main(builtin.Catalog())
+	}
 	if kafkascripts.IsScript(program) {
 		args = append([]string{"scripts", "run", program}, args...)
 	}

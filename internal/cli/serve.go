@@ -17,8 +17,10 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/schemas"
+	"moldau.dev/moldau/internal/connect/builtin"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/connect"
 	"moldau.dev/moldau/internal/service/console"
 	"moldau.dev/moldau/internal/service/iceberg"
 	"moldau.dev/moldau/internal/service/registry"
@@ -32,6 +34,7 @@ func services() service.Services {
 		registry.Definition(),
 		rest.Definition(),
 		iceberg.Definition(),
+		connect.Definition(builtin.Catalog),
 		console.Definition(),
 	}
 }
@@ -55,6 +58,7 @@ const maxStandaloneConnections = 2048
 
 func addServices(root *cobra.Command, env *cmdline.Env) {
 	addToGroup(root, groupData, schemas.New(env))
+	addToGroup(root, groupNode, newConnect())
 	for _, d := range standaloneServices() {
 		addToGroup(root, groupNode, newService(env, d))
 	}

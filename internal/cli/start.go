@@ -43,6 +43,7 @@ first starts. It uses these defaults:
   Console, metrics and health  http://localhost:9080
   Schema registry              http://localhost:8081
   REST proxy                   http://localhost:8082
+  Connect API                  http://localhost:8083
   Data                         ./moldau-data
 
 With a file, the node reads Kafka's settings from it. KAFKA_* environment
@@ -197,10 +198,11 @@ func portOverrides(port uint16) []string {
 	return settings
 }
 
-// noServicePorts returns settings that disable the dedicated listeners of the schema registry and the REST proxy. This
-// avoids port conflicts with a node that uses the default ports. The services remain available under the paths
-// /registry/ and /rest/.
-func noServicePorts() []string { return []string{"moldau.registry.listener=", "moldau.rest.listener="} }
+// noServicePorts returns settings that disable the dedicated listeners of the HTTP services. This avoids port conflicts
+// with a node that uses the default ports. The services remain available under their paths, such as /registry/.
+func noServicePorts() []string {
+	return []string{"moldau.registry.listener=", "moldau.rest.listener=", "moldau.connect.listener="}
+}
 
 // runNode runs a node until ctx is canceled or the node fails.
 func runNode(ctx context.Context, cfg broker.Config) error {

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"io"
 	"net/http"
 	"slices"
 	"sync"
@@ -32,6 +33,12 @@ const (
 type Handler interface {
 	http.Handler
 	Close()
+}
+
+// MetricsWriter is implemented by a Handler that has its own metrics.
+type MetricsWriter interface {
+	// WriteMetrics writes in the Prometheus text format. It may be called during and after Close.
+	WriteMetrics(w io.Writer) error
 }
 
 // Definition describes an HTTP service to a Host, a node and the command line.

@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/netip"
@@ -165,6 +166,23 @@ func (h *Host) Close() {
 	}
 	h.identities.watchers.Wait()
 }
+
+// WriteMetrics writes the metrics of the open services that implement MetricsWriter.
+func (h *Host) WriteMetrics(w io.Writer) error {
+	for _, s := range h.services {
+		if handler := s.opened.Load(); handler != nil {
+			if m, ok := (*handler).(MetricsWriter); ok {
+				if err := m.WriteMetrics(w); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// Guard returns the host's protection against browsers, for handlers that need no login.
+func (h *Host) Guard() Guard { return h.guard }
 
 // Context returns a context that ends when the host closes.
 func (h *Host) Context() context.Context { return h.ctx }

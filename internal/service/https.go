@@ -22,7 +22,14 @@ func (s *Server) EnableTLS(b *config.Broker) error {
 	if !b.HTTP.SSLEnable {
 		return nil
 	}
-	keys := b.SSL.ForListener("HTTP", config.SASLSSL)
+	if err := s.UseKeyStore(b.SSL.ForListener("HTTP", config.SASLSSL)); err != nil {
+		return fmt.Errorf("moldau.http.ssl.enable: %w", err)
+	}
+	return nil
+}
+
+// UseKeyStore enables HTTPS with the given ssl.* settings. Call it before Serve.
+func (s *Server) UseKeyStore(keys map[string]string) error {
 	load := func() (*ssl.Context, error) {
 		c, err := ssl.Load(func(key string) string { return keys[key] })
 		if err == nil && len(c.KeyStoreCertificates()) == 0 {
@@ -32,7 +39,7 @@ func (s *Server) EnableTLS(b *config.Broker) error {
 	}
 	current, err := load()
 	if err != nil {
-		return fmt.Errorf("moldau.http.ssl.enable: %w", err)
+		return err
 	}
 	var mu sync.Mutex // mu guards current and lastCheck.
 	lastCheck := time.Now()

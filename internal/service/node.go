@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/connect/access"
 	"moldau.dev/moldau/internal/lake/source"
 )
 
@@ -31,6 +32,12 @@ type Node struct {
 	Relay func(ctx context.Context, to int32, message []byte) ([]byte, error)
 	// Tables describes the topics that have Iceberg tables. It is nil if the broker has no object store.
 	Tables source.Broker
+	// Clients returns the settings with which a child process connects like Host.NewClient. The caller owns the result.
+	Clients func() access.Clients
+	// AwaitTopic returns nil when a topic exists, or an error when ctx ends.
+	AwaitTopic func(ctx context.Context, name string) error
+	// IsLocalOnly is true if no other machine can reach a port of the node.
+	IsLocalOnly bool
 }
 
 // Action is an operation that a user wants to perform on a resource.

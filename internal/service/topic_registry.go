@@ -11,6 +11,18 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
+// RegistryFor returns the schema registry with the permissions of a principal. It works only in a broker.
+func (h *Host) RegistryFor(principal string) registryclient.Transport {
+	return func(ctx context.Context, method, target string, body []byte, out any) error {
+		id := &Identity{Principal: principal, Forwarded: true, host: h, ctx: h.ctx}
+		resp, err := h.Call(ctx, id, LocalNode, Registry, method, target, body)
+		if err != nil {
+			return err
+		}
+		return resp.Decode(out)
+	}
+}
+
 // RegistryForTable returns the schema registry as the Iceberg table of a topic may see it. It works only in a broker.
 //
 // The columns of a table reveal a schema to the readers of its topic, and a producer may put any schema ID into a

@@ -115,6 +115,7 @@ var otherValues = map[string]string{
 	"moldau.http.listener":                "localhost:1",
 	"process.roles":                       "controller",
 	"moldau.registry.listener":            "localhost:1",
+	"moldau.connect.listener":             "localhost:1",
 	"moldau.rest.listener":                "localhost:1",
 	"moldau.registry.url":                 "http://a",
 	"moldau.http.oidc.issuer":             "http://a",

@@ -219,11 +219,11 @@ func (g *Gateway) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	if compress {
 		// The error is ignored because the compression level is a valid constant.
 		compressed, _ := gzip.NewWriterLevel(&body, gzip.BestSpeed)
-		if err = g.options.Metrics.Write(ctx, compressed); err == nil {
+		if err = g.writeMetrics(ctx, compressed); err == nil {
 			err = compressed.Close()
 		}
 	} else {
-		err = g.options.Metrics.Write(ctx, &body)
+		err = g.writeMetrics(ctx, &body)
 	}
 	if err != nil {
 		service.WriteError(w, err)
@@ -234,4 +234,12 @@ func (g *Gateway) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
 	}
 	_, _ = body.WriteTo(w) // Ignore a write error, which only means that the client has disconnected.
+}
+
+func (g *Gateway) writeMetrics(ctx context.Context, w io.Writer) error {
+	err := g.options.Metrics.Write(ctx, w)
+	if host := g.host.Load(); err == nil && host != nil {
+		return host.WriteMetrics(w)
+	}
+	return err
 }

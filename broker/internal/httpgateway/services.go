@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -29,7 +28,9 @@ type Backend struct {
 	// Config returns the broker's current configuration, including the dynamic settings.
 	Config func() *config.Broker
 	// Image returns the current metadata.
-	Image     func() *metadata.Image
+	Image func() *metadata.Image
+	// Await returns the first metadata that satisfies a condition.
+	Await     func(context.Context, func(*metadata.Image) bool) (*metadata.Image, error)
 	Listeners listeners.Set
 	Keyring   *certs.Keyring
 	Logins    *authn.Logins
@@ -63,12 +64,15 @@ func (g *Gateway) StartServices(backend Backend) error {
 		// can still connect.
 		MaxRequests: g.options.MaxConnections * 3 / 4,
 		Node: &service.Node{
-			ID:        int32(g.config.NodeID),
-			ClusterID: backend.ClusterID,
-			Brokers:   backend.unfencedBrokers,
-			Authorize: backend.authorize,
-			Relay:     g.relay.send,
-			Tables:    backend.Tables,
+			ID:          int32(g.config.NodeID),
+			ClusterID:   backend.ClusterID,
+			Brokers:     backend.unfencedBrokers,
+			Authorize:   backend.authorize,
+			Relay:       g.relay.send,
+			Tables:      backend.Tables,
+			Clients:     backend.clientSettings,
+			AwaitTopic:  backend.awaitTopic,
+			IsLocalOnly: g.isLocalOnly(backend),
 		},
 	})
 	g.host.Store(host)
@@ -121,14 +125,11 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 	if err != nil {
 		return service.Cluster{}, err
 	}
-	interBroker := advertised[slices.IndexFunc(advertised, func(l config.Listener) bool {
-		return l.Name == b.InterBrokerListener
-	})]
 	// Ignore the error. The address stays zero if the listener has no IP address, as on an in-memory network.
 	bound, _ := netip.ParseAddrPort(backend.Listeners.Addr(users.Name).String())
 	cluster := service.Cluster{
 		Brokers:         users.Address(),
-		ServiceOpts:     backend.connectOptions(b, interBroker, backend.Keyring.Dialer),
+		ServiceOpts:     backend.connectOptions(b, interBrokerListener(b, advertised), backend.Keyring.Dialer),
 		PasswordVersion: backend.passwordVersion,
 		Admit:           func(from netip.Addr) error { return admit(backend.Config(), users, bound.Addr(), from) },
 		UserOpts: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {

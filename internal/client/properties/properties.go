@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -30,6 +31,8 @@ type Access struct {
 	Files sasl.Files
 	// Getenv, if not nil, provides $KAFKA_OPTS, $KRB5_CONFIG and $KRB5CCNAME, which Kafka's tools also use.
 	Getenv func(name string) string
+	// Redirects maps the advertised address of a broker to the address to dial instead.
+	Redirects map[string]string
 }
 
 // Options returns the options for the connection properties in values, and ignores all other properties. It reads the
@@ -83,8 +86,10 @@ type Security struct {
 	// TLS returns the TLS configuration for a host. It is nil if the protocol does not use TLS.
 	TLS func(host string) *tls.Config
 	// SASL is nil if the protocol does not use SASL.
-	SASL  sasl.Client
-	login sasl.Options
+	SASL sasl.Client
+
+	login     sasl.Options
+	redirects map[string]string
 }
 
 // ParseSecurity parses the properties that SecurityKeys lists. Like the Java clients, it ignores the TLS or SASL
@@ -95,7 +100,7 @@ func ParseSecurity(values map[string]string, access Access) (_ *Security, err er
 		return nil, fmt.Errorf("security.protocol=%s: want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
 			values["security.protocol"])
 	}
-	s := &Security{}
+	s := &Security{redirects: access.Redirects}
 	if strings.HasSuffix(protocol, "SSL") {
 		s.TLS, err = LoadTLS(values, access.Files)
 	}
@@ -108,20 +113,35 @@ func ParseSecurity(values map[string]string, access Access) (_ *Security, err er
 const identification = "ssl.endpoint.identification.algorithm"
 
 // LoadTLS reads the key store and the trust store that the ssl.* properties name, and returns a function that returns
-// the TLS configuration for a host. files is as in Access.
+// the TLS configuration for a host. That function reads the stores again if they have changed, so that a client
+// can outlive its certificate. files is as in Access.
 func LoadTLS(values map[string]string, files ssl.FileSystem) (func(host string) *tls.Config, error) {
 	algorithm, isSet := values[identification]
 	if algorithm != "" && !strings.EqualFold(algorithm, "https") {
 		return nil, fmt.Errorf("%s=%s: want https or an empty value", identification, algorithm)
 	}
-	c, err := ssl.LoadFrom(files, func(key string) string { return values[key] })
+	load := func() (*ssl.Context, error) {
+		return ssl.LoadFrom(files, func(key string) string { return values[key] })
+	}
+	current, err := load()
 	if err != nil {
 		return nil, err
 	}
-	if isSet && algorithm == "" {
-		return c.ClientWithoutHostCheck, nil
-	}
-	return c.ClientForHost, nil
+	var mu sync.Mutex // mu guards current.
+	return func(host string) *tls.Config {
+		mu.Lock()
+		defer mu.Unlock()
+		if current.IsStale() {
+			// Keep the previous stores after an error, because their renewal may be in progress.
+			if next, err := load(); err == nil {
+				current = next
+			}
+		}
+		if isSet && algorithm == "" {
+			return current.ClientWithoutHostCheck(host)
+		}
+		return current.ClientForHost(host)
+	}, nil
 }
 
 func (s *Security) openSASL(values map[string]string, access Access) error {
@@ -153,13 +173,14 @@ func (s *Security) openSASL(values map[string]string, access Access) error {
 // Dialer returns a function that opens a connection, with TLS if the protocol uses it.
 func (s *Security) Dialer(timeout time.Duration) func(ctx context.Context, network, address string) (net.Conn, error) {
 	plain := &net.Dialer{Timeout: timeout}
-	if s.TLS == nil {
-		return plain.DialContext
-	}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		target := cmp.Or(s.redirects[address], address)
+		if s.TLS == nil {
+			return plain.DialContext(ctx, network, target)
+		}
 		// Ignore the error, because the dial itself reports an invalid address.
 		host, _, _ := net.SplitHostPort(address)
-		return (&tls.Dialer{NetDialer: plain, Config: s.TLS(host)}).DialContext(ctx, network, address)
+		return (&tls.Dialer{NetDialer: plain, Config: s.TLS(host)}).DialContext(ctx, network, target)
 	}
 }
 

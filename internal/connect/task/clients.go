@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/connect/catalog"
 )
 
@@ -68,7 +70,12 @@ func (j *job) overrides(role string) map[string]string {
 			values[name] = value
 		}
 	}
-	maps.Copy(values, j.Config.WithPrefix(role+".override."))
+	own := j.Config.WithPrefix(role + ".override.")
+	if slices.ContainsFunc(slices.Collect(maps.Keys(own)), properties.IsConnectionKey) {
+		// The connector could otherwise send the worker's credentials to a server of its choice.
+		maps.DeleteFunc(values, func(key, _ string) bool { return properties.IsConnectionKey(key) })
+	}
+	maps.Copy(values, own)
 	return values
 }
 

@@ -147,7 +147,7 @@ var ErrInvalidOffsets = errors.New("cannot change the offsets")
 type Host interface {
 	// NewClient returns a client with the worker's credentials, which the caller must close. overrides holds settings
 	// of Kafka's Java clients. NewClient applies those for the connection, such as sasl.jaas.config, and ignores the
-	// others.
+	// others. If they are not the worker's own settings, the client gets none of the worker's credentials.
 	NewClient(overrides map[string]string, opts ...kgo.Opt) (*kgo.Client, error)
 	// Authorize returns an error that matches connect.ErrDenied and names the missing ACL, unless the principal has the
 	// permission. principal is a Spec.Creator. Results are cached for a few seconds.

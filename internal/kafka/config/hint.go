@@ -57,7 +57,7 @@ const zookeeperHint = "there is no ZooKeeper since Kafka 4.0: " +
 // pluginPrefixes are the key prefixes of plug-ins, config providers and listeners, under which unknown keys are
 // expected.
 var pluginPrefixes = []string{
-	"listener.name.", "config.providers.", "rsm.config.", "rlmm.config.", "ssl.", "sasl.",
+	"listener.name.", "config.providers.", "rsm.config.", "rlmm.config.", "ssl.", "sasl.", ConnectPrefix,
 }
 
 // pluginKeys are read by Kafka plug-ins and are not in the broker's key table.

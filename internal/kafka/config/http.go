@@ -32,10 +32,21 @@ var httpKeys = []Key{
 			"moldau.http.listener. If that listener is empty or uses port 0, the same applies to this one by default.",
 	},
 	{
+		Name:       "moldau.connect.listener",
+		Type:       String,
+		Default:    "localhost:8083",
+		Validator:  hostPortValidator{},
+		Importance: Medium,
+		MoldauOnly: true,
+		Doc: "The dedicated host:port of the Kafka Connect API, or empty for none. The API is also served under " +
+			"/connect/ on moldau.http.listener. " +
+			"If that listener is empty or uses port 0, the same applies to this one by default.",
+	},
+	{
 		Name: "moldau.console.enable", Type: Boolean, Default: true, Importance: Medium, MoldauOnly: true,
-		Doc: "Whether moldau.http.listener serves the console, /registry/ and /rest/ in addition to health checks " +
-			"and metrics. If not set, they are served only when the listener's host is localhost or a loopback " +
-			"address.",
+		Doc: "Whether moldau.http.listener serves the console, /registry/, /rest/ and /connect/ in addition to " +
+			"health checks and metrics. If not set, they are served only when the listener's host is localhost or a " +
+			"loopback address.",
 	},
 	{
 		Name: "moldau.registry.url", Type: String, Default: "", Validator: httpURL, Importance: Low, MoldauOnly: true,
@@ -163,6 +174,7 @@ type HTTP struct {
 	OIDCScopes                                 []string
 
 	ConsumerInstanceTimeout time.Duration
+	Connect                 Connect
 }
 
 // MaskedField identifies a record field whose content the HTTP services mask. It is one entry of the setting
@@ -185,6 +197,8 @@ func httpSettings(v values, raw map[string]string) HTTP {
 		case !set && key == "moldau.registry.listener" && v.text("moldau.registry.url") != "":
 			// Disable the built-in schema registry's listener, because the configured external registry may run on this
 			// machine and need the same port.
+			return ""
+		case !set && key == "moldau.connect.listener" && !v.bool("moldau.connect.enable"):
 			return ""
 		case !set && strings.HasSuffix(v.text("moldau.http.listener"), ":0"):
 			return "localhost:0"
@@ -212,6 +226,7 @@ func httpSettings(v values, raw map[string]string) HTTP {
 		OIDCClientSecret:        v.text("moldau.http.oidc.client.secret"),
 		OIDCScopes:              v.list("moldau.http.oidc.scopes"),
 		ConsumerInstanceTimeout: v.duration("moldau.rest.consumer.instance.timeout.ms", time.Millisecond),
+		Connect:                 connectSettings(v, raw),
 	}
 	for _, key := range httpKeys {
 		if _, isListener := key.Validator.(hostPortValidator); isListener {

@@ -194,7 +194,7 @@ func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment
 		replicationFactor = c.options.Config.Broker.DefaultReplicationFactor
 	}
 	if kafka.IsInternalTopic(t.Topic) || t.Topic == kafka.RemoteLogMetadataTopic ||
-		t.Topic == c.options.Config.Broker.AuditTopic {
+		t.Topic == c.options.Config.Broker.AuditTopic || c.options.Config.Broker.HTTP.Connect.Owns(t.Topic) {
 		replicationFactor = c.internalReplicationFactor(t.Topic, replicationFactor)
 	}
 	placed, err := newPlacer(c.options.Rand, c.image).place(partitions, replicationFactor)

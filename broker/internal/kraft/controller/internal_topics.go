@@ -21,6 +21,7 @@ func (c *Core) internalTopics() []internalTopic {
 	b := c.options.Config.Broker
 	transactionMinISR := new(strconv.Itoa(b.TransactionStateLogMinISR))
 	shareMinISR := new(strconv.Itoa(int(b.ShareCoordinatorStateTopicMinISR)))
+	connect := b.HTTP.Connect
 	return []internalTopic{
 		{kafka.ConsumerOffsetsTopic, int(b.OffsetsTopicReplicationFactor), nil},
 		{kafka.TransactionStateTopic, int(b.TransactionStateLogReplicationFactor), transactionMinISR},
@@ -28,6 +29,9 @@ func (c *Core) internalTopics() []internalTopic {
 		{kafka.SchemasTopic, int(b.OffsetsTopicReplicationFactor), nil},
 		{kafka.RemoteLogMetadataTopic, b.Store.MetadataReplicationFactor, new(strconv.Itoa(b.Store.MetadataMinISR))},
 		{b.AuditTopic, int(b.OffsetsTopicReplicationFactor), nil},
+		{connect.Topics["config"], connect.ReplicationFactor, nil},
+		{connect.Topics["offset"], connect.ReplicationFactor, nil},
+		{connect.Topics["status"], connect.ReplicationFactor, nil},
 	}
 }
 

@@ -1,0 +1,253 @@
+package process
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"os/signal"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"syscall"
+	"time"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/task"
+	"moldau.dev/moldau/internal/schema/registryclient"
+)
+
+const (
+	// childVariable is the environment variable that marks a child. Its value is the buildID of the parent.
+	childVariable = "MOLDAU_CONNECT_TASK"
+	// socketFD is the child's file descriptor of the socket.
+	socketFD = 3
+	// gcPercent is higher than Go's default, because most tasks have a small heap and allocate quickly.
+	gcPercent = 200
+	// heartbeatInterval is the maximum time between two heartbeats.
+	heartbeatInterval = time.Second
+)
+
+// IsChild reports whether a Runner has started this process. The program must then call Main before anything else.
+func IsChild() bool { return os.Getenv(childVariable) != "" }
+
+// Main does the job for which a Runner has started this process, and returns the exit code.
+func Main(plugins catalog.Catalog) int {
+	return serve(func(host task.Host, logger *slog.Logger) task.Runner {
+		return &task.Local{Catalog: plugins, Host: host, Logger: logger}
+	})
+}
+
+func serve(newRunner func(task.Host, *slog.Logger) task.Runner) int {
+	// A service manager may signal all processes of the worker. The parent then stops its tasks in order.
+	signal.Ignore(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	if os.Getenv(childVariable) != buildID() {
+		fmt.Fprintln(os.Stderr, fatalPrefix+"the executable has been replaced by another version. Restart the worker")
+		return 1
+	}
+	nameProcess()
+	c := &child{
+		channel: newChannel(inheritedSocket()),
+		reports: make(chan task.Report, 1),
+		slots:   make(chan struct{}, maxCalls),
+		pending: map[uint64]chan *reply{},
+	}
+	first, err := c.receive()
+	if err != nil || first.Job == nil {
+		fmt.Fprintf(os.Stderr, "%sonly a Connect worker may set $%s\n", fatalPrefix, childVariable)
+		return 1
+	}
+	c.job = first.Job
+	c.configureRuntime()
+	logger := newLogger(&c.level, c.job.Spec.Redact, func(e *logEntry) { c.notify(message{Log: e}) })
+	slog.SetDefault(logger)
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	go c.listen(stop)
+	finished := make(chan struct{})
+	var beating sync.WaitGroup
+	beating.Go(func() { c.sendHeartbeats(finished) })
+	host := &access.Host{Clients: func() access.Clients { return c.job.Clients }, Authority: c}
+	r := c.do(ctx, newRunner(host, logger))
+	close(finished)
+	beating.Wait()
+	if err := c.send(message{Result: r}); err != nil {
+		c.notify(message{Result: &result{Error: encodeError(fmt.Errorf("return the result: %w", err))}})
+	}
+	return 0
+}
+
+// child is the state of a child process. It implements task.Supervisor and access.Authority by calling the parent.
+type child struct {
+	*channel
+	job   *job
+	level slog.LevelVar
+	// reports holds the report that the next heartbeat carries.
+	reports chan task.Report
+	// slots has one element for each call to which the parent has not replied.
+	slots chan struct{}
+
+	mu      sync.Mutex // mu guards the fields below.
+	lastID  uint64
+	pending map[uint64]chan *reply
+}
+
+func (c *child) configureRuntime() {
+	c.level.Set(c.job.Level)
+	for name, value := range c.job.Environment {
+		_ = os.Setenv(name, value) // The parent has the same variable, so it is valid.
+	}
+	debug.SetGCPercent(gcPercent)
+	if c.job.MemoryBytes > 0 {
+		// Collect garbage early enough that only live data can reach the limit.
+		debug.SetMemoryLimit(c.job.MemoryBytes / 4 * 3)
+	}
+}
+
+func (c *child) do(ctx context.Context, runner task.Runner) *result {
+	var r result
+	var err error
+	switch j := c.job; j.Method {
+	case methodRun:
+		err = runner.Run(ctx, j.Spec, c)
+	case methodCheck:
+		r.Mistakes, err = runner.Check(ctx, j.Spec)
+	case methodTry:
+		r.Samples, err = runner.Try(ctx, j.Spec, j.Limit, j.Wait)
+	case methodOffsets:
+		r.Offsets, err = runner.Offsets(ctx, j.Spec)
+	case methodEditOffsets:
+		err = runner.EditOffsets(ctx, j.Spec, j.Offsets)
+	default:
+		err = fmt.Errorf("unknown method %q", j.Method)
+	}
+	r.Error = encodeError(err)
+	return &r
+}
+
+// listen handles the messages of the parent. It ends the process if the parent has died, because another worker may
+// soon run the same task.
+func (c *child) listen(stop func()) {
+	for {
+		switch m, err := c.receive(); {
+		case err != nil:
+			os.Exit(1)
+		case m.Stop:
+			stop()
+		case m.Level != nil:
+			c.level.Set(*m.Level)
+		case m.Reply != nil:
+			c.mu.Lock()
+			c.pending[m.Reply.ID] <- m.Reply // The channel has room for this one reply.
+			delete(c.pending, m.Reply.ID)
+			c.mu.Unlock()
+			<-c.slots
+		}
+	}
+}
+
+// notify sends a message that has no reply. If the parent is gone, listen handles that.
+func (c *child) notify(m message) { _ = c.send(m) }
+
+func (c *child) sendHeartbeats(finished <-chan struct{}) {
+	timer := time.NewTimer(0)
+	for isLast := false; !isLast || len(c.reports) > 0; timer.Reset(heartbeatInterval) {
+		var h heartbeat
+		select {
+		case report := <-c.reports:
+			h.Report = &report
+		case <-timer.C:
+		case <-finished:
+			isLast = true
+			continue
+		}
+		h.MemoryBytes = runtimeMemory()
+		if c.send(message{Heartbeat: &h}) != nil {
+			h.Report = nil // JSON cannot represent a gauge that is not a number.
+			c.notify(message{Heartbeat: &h})
+		}
+	}
+}
+
+func runtimeMemory() int64 {
+	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(samples)
+	return int64(samples[0].Value.Uint64() - samples[1].Value.Uint64())
+}
+
+// Report implements task.Supervisor. It replaces a report that has not been sent yet.
+func (c *child) Report(r task.Report) {
+	for {
+		select {
+		case c.reports <- r:
+			return
+		default:
+		}
+		select {
+		case <-c.reports:
+		default:
+		}
+	}
+}
+
+// Confirm implements task.Supervisor.
+func (c *child) Confirm(ctx context.Context) error {
+	_, err := c.call(ctx, call{Method: methodConfirm})
+	return err
+}
+
+// Authorize implements access.Authority.
+func (c *child) Authorize(ctx context.Context, s access.Subject, p connect.Permission) error {
+	_, err := c.call(ctx, call{Method: methodAuthorize, Subject: s, Permission: p})
+	return err
+}
+
+// Login implements access.Authority.
+func (c *child) Login(ctx context.Context, user, password string, from netip.Addr) (access.Subject, error) {
+	r, err := c.call(ctx, call{Method: methodLogin, User: []byte(user), Password: []byte(password), From: from})
+	return r.Subject, err
+}
+
+// Registry implements access.Authority. The parent always uses the permissions of the connector's creator.
+func (c *child) Registry(string) registryclient.Transport {
+	if !c.job.HasRegistry {
+		return nil
+	}
+	return func(ctx context.Context, method, target string, body []byte, out any) error {
+		r, err := c.call(ctx, call{Method: methodRegistry, HTTPMethod: method, Target: target, Body: body})
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(r.Body, out)
+	}
+}
+
+func (c *child) call(ctx context.Context, request call) (reply, error) {
+	select {
+	case c.slots <- struct{}{}:
+	case <-ctx.Done():
+		return reply{}, ctx.Err()
+	}
+	replies := make(chan *reply, 1)
+	c.mu.Lock()
+	c.lastID++
+	request.ID, c.pending[c.lastID] = c.lastID, replies
+	c.mu.Unlock()
+	if err := c.send(message{Call: &request}); err != nil {
+		c.mu.Lock()
+		delete(c.pending, request.ID)
+		c.mu.Unlock()
+		<-c.slots
+		return reply{}, fmt.Errorf("call the worker: %w", err)
+	}
+	select {
+	case r := <-replies:
+		return *r, r.Error.decode()
+	case <-ctx.Done():
+		return reply{}, ctx.Err()
+	}
+}

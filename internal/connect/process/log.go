@@ -1,0 +1,107 @@
+package process
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"golang.org/x/time/rate"
+)
+
+// These constants limit the log of one child.
+const (
+	logLinesPerSecond = 50
+	logBurst          = 500
+	maxLogTextBytes   = 8 << 10
+)
+
+// logEntry is a log record whose attributes have been formatted.
+type logEntry struct {
+	Level   slog.Level
+	Message string
+	Attrs   [][2]string
+}
+
+func (e *logEntry) writeTo(logger *slog.Logger) {
+	attrs := make([]slog.Attr, len(e.Attrs))
+	for i, a := range e.Attrs {
+		attrs[i] = slog.String(a[0], a[1])
+	}
+	logger.LogAttrs(context.Background(), e.Level, e.Message, attrs...) //nolint:sloglint // The child chose the message.
+}
+
+// logHandler is a slog.Handler that limits the rate and the size of records, and removes their secrets.
+type logHandler struct {
+	*logOutput
+	group string
+	attrs [][2]string
+}
+
+// logOutput is the state that a logHandler shares with the handlers that are derived from it.
+type logOutput struct {
+	level   slog.Leveler
+	redact  func(string) string
+	emit    func(*logEntry)
+	limiter *rate.Limiter
+	omitted atomic.Int64
+}
+
+func newLogger(level slog.Leveler, redact func(string) string, emit func(*logEntry)) *slog.Logger {
+	limiter := rate.NewLimiter(logLinesPerSecond, logBurst)
+	return slog.New(logHandler{logOutput: &logOutput{level: level, redact: redact, emit: emit, limiter: limiter}})
+}
+
+func (h logHandler) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= h.level.Level()
+}
+
+func (h logHandler) WithGroup(name string) slog.Handler {
+	h.group += name + "."
+	return h
+}
+
+func (h logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	h.attrs = slices.Clip(h.attrs)
+	for _, a := range attrs {
+		h.add(a)
+	}
+	return h
+}
+
+func (h logHandler) Handle(_ context.Context, r slog.Record) error {
+	if !h.limiter.Allow() {
+		h.omitted.Add(1)
+		return nil
+	}
+	h.attrs = slices.Clip(h.attrs)
+	r.Attrs(h.add)
+	if n := h.omitted.Swap(0); n > 0 {
+		h.add(slog.Int64("omitted.lines", n))
+	}
+	h.emit(&logEntry{Level: r.Level, Message: h.clean(r.Message), Attrs: h.attrs})
+	return nil
+}
+
+func (h *logHandler) add(a slog.Attr) bool {
+	h.attrs = append(h.attrs, [2]string{h.group + a.Key, h.clean(a.Value.Resolve().String())})
+	return true
+}
+
+// clean removes the secrets before it shortens a text, so that no part of a secret remains.
+func (o *logOutput) clean(text string) string {
+	if text = o.redact(text); len(text) > maxLogTextBytes {
+		return strings.ToValidUTF8(text[:maxLogTextBytes], "") + "..."
+	}
+	return text
+}
+
+// levelOf returns the lowest level that a logger writes.
+func levelOf(logger *slog.Logger) slog.Level {
+	level := slog.LevelDebug
+	for level <= slog.LevelError && !logger.Enabled(context.Background(), level) {
+		level++
+	}
+	return level
+}

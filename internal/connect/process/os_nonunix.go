@@ -1,0 +1,19 @@
+//go:build !unix
+
+package process
+
+import (
+	"errors"
+	"os"
+	"syscall"
+)
+
+func socketPair() (ours, theirs *os.File, _ error) { return nil, nil, errors.ErrUnsupported }
+
+func inheritedSocket() *os.File { return nil }
+
+func ownProcessGroup() *syscall.SysProcAttr { return nil }
+
+func killGroup(child *os.Process) { _ = child.Kill() }
+
+func deprioritize(int) {}

@@ -1,0 +1,229 @@
+//go:build unix
+
+package process
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/netip"
+	"os"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/connect/task"
+	"moldau.dev/moldau/internal/schema/registryclient"
+)
+
+const secret = "hunter2"
+
+func TestMain(m *testing.M) {
+	if IsChild() {
+		os.Exit(serve(func(host task.Host, logger *slog.Logger) task.Runner {
+			return &scripted{task.Local{Host: host, Logger: logger}}
+		}))
+	}
+	os.Exit(m.Run())
+}
+
+// scripted runs in the child. The name of the connector selects its behavior.
+type scripted struct{ task.Local }
+
+func (s *scripted) Run(ctx context.Context, spec task.Spec, supervisor task.Supervisor) error {
+	if spec.Connector != "hang" {
+		defer supervisor.Report(task.Report{Activity: "last"})
+	}
+	switch spec.Connector {
+	case "panic":
+		panic("the password is " + secret)
+	case "freeze":
+		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
+	case "kill":
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+	case "allocate":
+		defer runtime.KeepAlive(bytes.Repeat([]byte{1}, 96<<20))
+	case "hang":
+		supervisor.Report(task.Report{IsOpen: true})
+		select {}
+	case "signal":
+		_ = syscall.Kill(os.Getpid(), syscall.SIGINT)
+		_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
+		return supervisor.Confirm(ctx)
+	case "log":
+		fmt.Println("output", secret)
+		for range 10 * logBurst {
+			s.Logger.With("url", "db://"+secret).Info("Message", "error", errors.New(secret))
+		}
+		return fmt.Errorf("%s, %s%s", secret, os.Getenv("ALLOWED"), os.Getenv("HOME"))
+	}
+	supervisor.Report(task.Report{IsOpen: true})
+	<-ctx.Done()
+	return nil
+}
+
+func (s *scripted) Check(ctx context.Context, spec task.Spec) ([]task.Mistake, error) {
+	user, err := s.Host.Login(ctx, "device", "\xff", netip.IPv6Loopback())
+	if err != nil {
+		return nil, err
+	}
+	status := registryclient.StatusOf(s.Host.Registry(spec.Creator)(ctx, "GET", "/subjects", nil, nil))
+	return []task.Mistake{{Name: user.Principal(), Message: fmt.Sprint(status)}}, user.Authorize(ctx, connect.Permission{})
+}
+
+func (s *scripted) EditOffsets(_ context.Context, _ task.Spec, offsets []connect.Offset) error {
+	return fmt.Errorf("%w: %v %t", task.ErrInvalidOffsets, offsets, offsets == nil)
+}
+
+type denyingAuthority struct{}
+
+func (denyingAuthority) Authorize(context.Context, access.Subject, connect.Permission) error {
+	return connect.ErrDenied
+}
+
+func (denyingAuthority) Login(_ context.Context, user, password string, _ netip.Addr) (access.Subject, error) {
+	return access.Subject{Principal: fmt.Sprintf("%s:%x", user, password)}, nil
+}
+
+func (denyingAuthority) Registry(string) registryclient.Transport {
+	return func(context.Context, string, string, []byte, any) error { return &httperror.Error{Code: 40401} }
+}
+
+// recorder is a task.Supervisor that calls onOpen when the task has opened.
+type recorder struct {
+	onOpen func()
+	last   task.Report
+}
+
+func (*recorder) Confirm(context.Context) error { return nil }
+
+func (r *recorder) Report(report task.Report) {
+	if r.last = report; report.IsOpen && r.onOpen != nil {
+		r.onOpen()
+	}
+}
+
+func newTestRunner(change func(*Options)) *Runner {
+	opts := Options{
+		Clients: func() access.Clients { return access.Clients{} }, Authority: denyingAuthority{},
+		Logger: slog.New(slog.DiscardHandler), ShutdownTimeout: time.Minute, HeartbeatTimeout: time.Minute,
+	}
+	if change != nil {
+		change(&opts)
+	}
+	return NewRunner(opts)
+}
+
+func specOf(name string) task.Spec { return task.Spec{Connector: name, Secrets: []string{secret}} }
+
+func TestMisbehavingTaskEndsWithItsReason(t *testing.T) {
+	for _, test := range []struct {
+		connector, want string
+		change          func(*Options)
+	}{
+		{"panic", "crashed: panic: the password is [hidden]", nil},
+		{"kill", "ended unexpectedly (signal: killed)", nil},
+		{"freeze", "did not respond for 1s", func(o *Options) { o.HeartbeatTimeout = time.Second }},
+		{"hang", "task.shutdown.graceful.timeout.ms", func(o *Options) { o.ShutdownTimeout = time.Millisecond }},
+		{"allocate", "raise moldau.connect.task.memory.bytes", func(o *Options) { o.MemoryBytes = 64 << 20 }},
+		{"allocate", "raise moldau.connect.memory.bytes", func(o *Options) { o.TotalMemoryBytes = 64 << 20 }},
+	} {
+		t.Run(test.connector, func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			supervisor, runner := &recorder{}, newTestRunner(test.change)
+			if test.connector == "hang" {
+				supervisor.onOpen = cancel
+			}
+			err := runner.Run(ctx, specOf(test.connector), supervisor)
+			if err == nil || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("got %v, want %q", err, test.want)
+			}
+			if n := runner.memoryBytes.Load(); n != 0 {
+				t.Errorf("%d bytes still count toward the total", n)
+			}
+		})
+	}
+}
+
+func TestStoppedTaskDeliversItsLastReport(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	supervisor := &recorder{onOpen: cancel}
+	if err := newTestRunner(nil).Run(ctx, specOf("run"), supervisor); err != nil {
+		t.Fatal(err)
+	}
+	if r := supervisor.last; r.Activity != "last" || r.MemoryBytes == 0 {
+		t.Errorf("the last report is %+v", r)
+	}
+}
+
+func TestChildIgnoresSignals(t *testing.T) {
+	t.Parallel()
+	if err := newTestRunner(nil).Run(t.Context(), specOf("signal"), &recorder{}); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestChildExitsWhenTheSocketCloses(t *testing.T) {
+	t.Parallel()
+	p := &parent{job: &job{Method: methodRun, Spec: specOf("hang")}}
+	if err := p.start(); err != nil {
+		t.Fatal(err)
+	}
+	defer time.AfterFunc(time.Minute, func() { killGroup(p.cmd.Process) }).Stop()
+	p.notify(message{Job: p.job})
+	if _, err := p.channel.receive(); err != nil {
+		t.Fatal(err)
+	}
+	_ = p.channel.conn.Close()
+	output, _ := io.ReadAll(p.output)
+	if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != 1 {
+		t.Errorf("%v: %s", p.cmd.ProcessState, output)
+	}
+}
+
+func TestLogIsLimitedAndHasNoSecrets(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	runner := newTestRunner(func(o *Options) {
+		o.Logger, o.Environment = slog.New(slog.NewTextHandler(&log, nil)), map[string]string{"ALLOWED": "yes"}
+	})
+	if err := runner.Run(t.Context(), specOf("log"), &recorder{}); fmt.Sprint(err) != "[hidden], yes" {
+		t.Errorf("got the error %v", err)
+	}
+	text := log.String()
+	if n := strings.Count(text, "connector=log task=0 url=db://[hidden] error=[hidden]"); n < logBurst || n > 5*logBurst {
+		t.Errorf("the log has %d of the lines", n)
+	}
+	if strings.Contains(text, secret) || !strings.Contains(text, `line="output [hidden]"`) {
+		t.Errorf("the log has the secret, or lacks the output:\n%.500s", text)
+	}
+}
+
+func TestValuesAndErrorsCrossTheSocket(t *testing.T) {
+	t.Parallel()
+	runner := newTestRunner(nil)
+	mistakes, err := runner.Check(t.Context(), specOf("check"))
+	if !errors.Is(err, connect.ErrDenied) || fmt.Sprint(mistakes) != "[{device:ff 404}]" {
+		t.Errorf("Check returned %v and %v", mistakes, err)
+	}
+	for want, offsets := range map[string][]connect.Offset{
+		"[] true": nil, "[] false": {},
+		"[{map[] map[lsn:9007199254740993]}] false": {{Offset: map[string]any{"lsn": int64(1<<53 + 1)}}},
+	} {
+		err := runner.EditOffsets(t.Context(), specOf("edit"), offsets)
+		if !errors.Is(err, task.ErrInvalidOffsets) || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("EditOffsets returned %v, want %s", err, want)
+		}
+	}
+}
