@@ -32,8 +32,10 @@ const (
 type Access uint8
 
 const (
-	// Read allows the requests that only show connectors, their offsets and the plug-ins.
+	// Read allows the requests that only show the states of connectors, their offsets and the plug-ins.
 	Read Access = iota + 1
+	// ReadConfig allows the requests that show the configurations of connectors.
+	ReadConfig
 	// Write allows the requests that change something, or that run a connector with a configuration of the caller.
 	Write
 )

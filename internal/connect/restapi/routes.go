@@ -28,9 +28,9 @@ func (s *server) routes() map[string]map[string]endpoint {
 		"/health":     {"GET": {0, s.health, ok}},
 		"/connectors": {"GET": {Read, s.list, ok}, "POST": {Write, s.create, ok}},
 
-		connector: {"GET": {Read, show(w.Connector), ok}, "DELETE": {Write, act(w.Delete), noContent}},
+		connector: {"GET": {ReadConfig, show(w.Connector), ok}, "DELETE": {Write, act(w.Delete), noContent}},
 		connector + "/config": {
-			"GET": {Read, s.config, ok}, "PUT": {Write, s.put, ok}, "PATCH": {Write, s.patch, ok},
+			"GET": {ReadConfig, s.config, ok}, "PUT": {Write, s.put, ok}, "PATCH": {Write, s.patch, ok},
 		},
 		connector + "/offsets": {
 			"GET": {Read, s.offsets, ok}, "PATCH": {Write, s.alterOffsets, ok}, "DELETE": {Write, s.resetOffsets, ok},
@@ -41,7 +41,7 @@ func (s *server) routes() map[string]map[string]endpoint {
 		connector + "/resume":               {"PUT": {Write, act(w.Resume), accepted}},
 		connector + "/stop":                 {"PUT": {Write, act(w.Stop), noContent}},
 		connector + "/restart":              {"POST": {Write, s.restart, accepted}},
-		connector + "/tasks":                {"GET": {Read, show(w.Tasks), ok}},
+		connector + "/tasks":                {"GET": {ReadConfig, show(w.Tasks), ok}},
 		connector + "/tasks/{task}/status":  {"GET": {Read, s.taskStatus, ok}},
 		connector + "/tasks/{task}/restart": {"POST": {Write, s.restartTask, noContent}},
 		connector + "/topics":               {"GET": {Read, s.topics, ok}},

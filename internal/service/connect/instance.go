@@ -65,6 +65,8 @@ func (b blueprint) authorizeRequest(r *http.Request, needed restapi.Access) (str
 	switch needed {
 	case restapi.Read:
 		operation = kmsg.ACLOperationDescribe
+	case restapi.ReadConfig:
+		operation = kmsg.ACLOperationDescribeConfigs
 	case restapi.Write:
 		err = b.host.CheckWritable()
 	}
