@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/mirror"
 	"moldau.dev/moldau/internal/connect/connectors/mongodb"
 	"moldau.dev/moldau/internal/connect/connectors/mqtt"
+	"moldau.dev/moldau/internal/connect/connectors/mysql"
 	"moldau.dev/moldau/internal/connect/connectors/objectstore"
 	"moldau.dev/moldau/internal/connect/connectors/otlp"
 	"moldau.dev/moldau/internal/connect/connectors/postgres"
@@ -32,6 +33,7 @@ func Catalog() catalog.Catalog {
 		objectstore.Plugins(),
 		elasticsearch.Plugins(),
 		httpsink.Plugins(),
+		mysql.Plugins(),
 		jdbc.Plugins(),
 		mongodb.Plugins(),
 		postgres.Plugins(),

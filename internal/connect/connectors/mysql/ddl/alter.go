@@ -18,8 +18,8 @@ type alteration struct {
 	dropsKey   bool
 	primaryKey []string
 	uniqueKeys []uniqueKey
-	// isConverted is true if all columns get the table's new character set.
-	isConverted bool
+	// conversion holds the character set that all columns get, if there is one.
+	conversion options
 }
 
 // columnClause adds, replaces or renames a column.
@@ -132,8 +132,8 @@ func (p *parser) alterClause(a *alteration) {
 	case p.accept("ALTER"):
 		p.defaultClause(a)
 	case p.accept("CONVERT TO"):
-		a.isConverted = true
-		p.optionsUntil(&a.options, ",", "PARTITION")
+		a.conversion = options{}
+		p.optionsUntil(&a.conversion, ",", "PARTITION")
 	default: // Table options, and ALGORITHM, LOCK, FORCE and the like
 		p.optionsUntil(&a.options, ",", "PARTITION")
 	}
@@ -194,9 +194,15 @@ func (p *parser) defaultClause(a *alteration) {
 
 // apply returns the table that results from altering old.
 func (a *alteration) apply(old *Table, databaseCharset string) (*Table, error) {
-	t := &Table{Charset: cmp.Or(a.charset, old.Charset), Key: []string{}, Comment: cmp.Or(a.comment, old.Comment)}
-	if t.Charset == "default" || t.Charset == "" {
-		t.Charset = databaseCharset
+	resolve := func(charset string) string {
+		if charset == "default" {
+			return databaseCharset
+		}
+		return charset
+	}
+	t := &Table{
+		Charset: resolve(cmp.Or(a.charset, a.conversion.charset, old.Charset, "default")), Key: []string{},
+		Comment: cmp.Or(a.comment, old.Comment),
 	}
 	newNames := a.keepColumns(old, t)
 	for _, clause := range a.columns {
@@ -219,8 +225,8 @@ func (a *alteration) apply(old *Table, databaseCharset string) (*Table, error) {
 	}
 	for i := range t.Columns {
 		c := &t.Columns[i]
-		if c.hasCharset() && (c.Charset == "" || a.isConverted && c.Charset != "binary") {
-			c.Charset = t.Charset
+		if c.hasCharset() && c.Charset != "binary" {
+			c.Charset = cmp.Or(resolve(a.conversion.charset), c.Charset, t.Charset)
 		}
 		c.Position, c.HasDefault = i+1, c.IsOptional || c.Default != nil
 	}
@@ -261,6 +267,9 @@ func (c *columnClause) place(old, t *Table, newNames map[string]string) error {
 	case newNames[strings.ToLower(c.old)] != "":
 	case c.isConditional:
 		return nil
+	case !c.isRename && t.Index(c.Name) >= 0: // MariaDB can change a column that the same statement adds.
+		i := t.Index(c.Name)
+		t.Columns = append(slices.Delete(t.Columns, i, i+1), c.Column)
 	default:
 		return fmt.Errorf("the column %s does not exist", c.old)
 	}

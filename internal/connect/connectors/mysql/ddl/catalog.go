@@ -14,6 +14,8 @@ type Dialect struct {
 	FoldsNames bool
 	// ServerCharset is the default character set of new databases.
 	ServerCharset string
+	// KeepsComments is true if tables and columns get their comments.
+	KeepsComments bool
 }
 
 // Fold returns the spelling of a name that a Catalog uses.
@@ -54,7 +56,11 @@ const (
 	Altered   ChangeKind = "ALTER"
 	Dropped   ChangeKind = "DROP"
 	Truncated ChangeKind = "TRUNCATE"
-	// Other is a statement that changed no known table. Only the Database of its Name is set.
+	// RowsChanged is a statement such as INSERT, which a binlog contains only if binlog_format is not ROW.
+	RowsChanged ChangeKind = "ROWS"
+	// DatabaseChanged creates, alters, drops or selects the database in Name.Database.
+	DatabaseChanged ChangeKind = "DATABASE"
+	// Other is a statement that changed no known table.
 	Other ChangeKind = ""
 )
 
@@ -78,13 +84,14 @@ type Error struct {
 
 func (e *Error) Error() string { return "table " + e.Table.String() + ": " + e.Err.Error() }
 
-// Apply updates the catalog, and returns at least one change unless the statement is about a temporary table.
+// Apply updates the catalog, and returns the changes. There are none for the statements that Debezium does not report,
+// such as those about users, views and temporary tables.
 //
 // The error is an *Error. The catalog then no longer contains the table, because its definition is unknown. For the
 // same reason, renaming or copying an unknown table gives an unknown table.
 func (c *Catalog) Apply(sql string, session Session) ([]Change, error) {
 	p := c.newParser(sql, session)
-	if p.at("CREATE TEMPORARY", "CREATE OR REPLACE TEMPORARY", "DROP TEMPORARY") {
+	if ahead := *p; ahead.isUnreported() {
 		return nil, nil
 	}
 	changes := p.statement()
@@ -117,6 +124,17 @@ func (c *Catalog) set(name Name, t *Table) {
 	}
 }
 
+func (p *parser) isUnreported() bool {
+	if !p.accept("CREATE OR REPLACE", "CREATE", "ALTER", "DROP") {
+		return p.atEnd() || p.at("GRANT", "REVOKE", "SET PASSWORD", "ANALYZE", "OPTIMIZE", "REPAIR", "SAVEPOINT",
+			"ROLLBACK", "XA", "FLUSH PRIVILEGES", "FLUSH RELAY LOGS")
+	}
+	if p.at("ALGORITHM", "DEFINER", "SQL SECURITY") {
+		p.skipUntil("VIEW", "FUNCTION", "PROCEDURE", "TRIGGER", "EVENT")
+	}
+	return p.at("TEMPORARY", "USER", "ROLE", "VIEW", "FUNCTION", "PROCEDURE", "TRIGGER")
+}
+
 func (p *parser) statement() []Change {
 	switch isCreate := p.accept("CREATE OR REPLACE", "CREATE"); {
 	case isCreate && p.accept("TABLE"):
@@ -136,12 +154,18 @@ func (p *parser) statement() []Change {
 	case p.accept("TRUNCATE TABLE", "TRUNCATE"):
 		return []Change{{Kind: Truncated, Name: p.tableName(), SQL: p.text()}}
 	case p.accept("ALTER DATABASE", "ALTER SCHEMA"):
-		p.alterDatabase()
+		return p.alterDatabase()
+	case p.accept("USE"):
+		return p.databaseChanged(p.databaseName())
 	case p.accept("DROP DATABASE", "DROP SCHEMA"):
 		p.accept("IF EXISTS")
 		name := p.databaseName()
 		p.catalog.dropDatabase(name)
-		return []Change{{Name: Name{Database: name}, SQL: p.text()}}
+		return p.databaseChanged(name)
+	case p.accept("INSERT", "REPLACE", "UPDATE", "DELETE"):
+		for p.accept("LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "QUICK", "IGNORE", "INTO", "FROM") {
+		}
+		return []Change{{Kind: RowsChanged, Name: p.tableName()}}
 	}
 	return nil
 }
@@ -268,7 +292,9 @@ func (p *parser) dropTables() (changes []Change) {
 	return changes
 }
 
-func (p *parser) databaseName() string { return p.catalog.Fold(Name{Database: p.identifier()}).Database }
+func (p *parser) databaseName() string {
+	return p.catalog.Fold(Name{Database: p.identifier()}).Database
+}
 
 func (p *parser) createDatabase() []Change {
 	isConditional := p.accept("IF NOT EXISTS")
@@ -277,15 +303,20 @@ func (p *parser) createDatabase() []Change {
 		p.catalog.dropDatabase(name)
 		p.databaseOptions(name, p.catalog.ServerCharset)
 	}
-	return []Change{{Name: Name{Database: name}, SQL: p.text()}}
+	return p.databaseChanged(name)
 }
 
-func (p *parser) alterDatabase() {
+func (p *parser) databaseChanged(name string) []Change {
+	return []Change{{Kind: DatabaseChanged, Name: Name{Database: name}, SQL: p.text()}}
+}
+
+func (p *parser) alterDatabase() []Change {
 	name := p.catalog.Fold(Name{Database: p.Database}).Database
 	if !p.at("DEFAULT", "CHARACTER", "CHAR", "CHARSET", "COLLATE", "ENCRYPTION", "READ", "COMMENT") {
 		name = p.databaseName()
 	}
 	p.databaseOptions(name, p.catalog.charsetOf(name))
+	return p.databaseChanged(name)
 }
 
 func (p *parser) databaseOptions(name, defaultCharset string) {
@@ -296,7 +327,9 @@ func (p *parser) databaseOptions(name, defaultCharset string) {
 	p.catalog.charsets[name] = cmp.Or(o.charset, defaultCharset)
 }
 
-func (c *Catalog) charsetOf(database string) string { return cmp.Or(c.charsets[database], c.ServerCharset) }
+func (c *Catalog) charsetOf(database string) string {
+	return cmp.Or(c.charsets[database], c.ServerCharset)
+}
 
 func (c *Catalog) dropDatabase(name string) {
 	delete(c.charsets, name)

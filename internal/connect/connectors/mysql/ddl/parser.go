@@ -156,7 +156,9 @@ func (p *parser) option(o *options) bool {
 		o.charset = cmp.Or(o.charset, charsetOfCollation(p.identifier()))
 	case p.accept("COMMENT"):
 		p.accept("=")
-		o.comment = new(p.identifier())
+		if comment := p.identifier(); p.catalog.KeepsComments {
+			o.comment = &comment
+		}
 	default:
 		return false
 	}

@@ -1,0 +1,236 @@
+package mysql
+
+import (
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	protocol "github.com/go-mysql-org/go-mysql/mysql"
+
+	"moldau.dev/moldau/internal/connect/connectors/debezium"
+	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
+)
+
+// copier reads the rows of a snapshot in one transaction.
+type copier struct {
+	*session
+	definitions map[ddl.Name]*ddl.Table
+	tables      []ddl.Name
+	// first is the index of the table to start with. offset.SnapshotKey applies to it.
+	first     int
+	startedAt time.Time
+	// pending is the last row that was read. Its event says whether more rows follow, so it waits for the next one.
+	pending *copiedRow
+}
+
+type copiedRow struct {
+	table  *table
+	index  int // of the table in copier.tables
+	values []any
+	// key holds the values of the key columns as text. It is empty if the copy cannot continue after a key.
+	key     []string
+	size    int
+	isFirst bool
+}
+
+func (s *session) startCopy(catalog *ddl.Catalog) (*copier, error) {
+	var captured []debezium.TableID
+	for name := range catalog.Tables {
+		if isCaptured, err := s.captures(name); err != nil {
+			return nil, err
+		} else if isCaptured {
+			captured = append(captured, debezium.TableID{Namespace: name.Database, Name: name.Table})
+		}
+	}
+	ordered, err := s.SnapshotOrder(captured)
+	if err != nil {
+		return nil, err
+	}
+	c := &copier{session: s, definitions: catalog.Tables, startedAt: time.Now()}
+	for _, id := range ordered {
+		c.tables = append(c.tables, ddl.Name{Database: id.Namespace, Table: id.Name})
+	}
+	return c, s.db.exec("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ",
+		"START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+}
+
+// run copies the tables, and completes the snapshot.
+func (c *copier) run() error {
+	after := c.offset.SnapshotKey
+	for i := c.first; i < len(c.tables); i, after = i+1, "" {
+		if err := c.copyTable(i, after); err != nil {
+			return fmt.Errorf("cannot copy the table %s: %w", c.tables[i], err)
+		}
+	}
+	if err := c.db.exec("COMMIT"); err != nil {
+		return err
+	}
+	c.emitPending(true, true)
+	c.offset.Snapshot, c.offset.SnapshotTable, c.offset.SnapshotKey = nil, "", ""
+	return c.flush()
+}
+
+// copyTable reads the rows of a table. If after is not empty, it starts after the row with that key.
+func (c *copier) copyTable(index int, after string) error {
+	name := c.tables[index]
+	t, err := c.newTable(name, c.definitions[name])
+	if err != nil {
+		return err
+	}
+	statement, key := c.SnapshotQuery(t.ID), []int(nil)
+	if statement == "" {
+		key = t.resumableKey()
+		statement = t.selectStatement(key, after)
+	}
+	var positions []int // the position in the table of each column of the result, or -1
+	const progressInterval = 10_000
+	count := 0
+	c.showProgress(index, count)
+	return c.db.ExecuteSelectStreaming(statement, new(protocol.Result), func(fields []protocol.FieldValue) error {
+		row := &copiedRow{table: t, index: index, isFirst: count == 0 && after == ""}
+		if err := c.readRow(row, fields, positions, key); err != nil {
+			return err
+		}
+		if count++; count%progressInterval == 0 {
+			c.showProgress(index, count)
+		}
+		return c.add(row)
+	}, func(result *protocol.Result) error {
+		for _, field := range result.Fields {
+			positions = append(positions, t.definition.Index(string(field.Name)))
+		}
+		return nil
+	})
+}
+
+func (c *copier) showProgress(index, rows int) {
+	c.task.Monitor.SetActivity(fmt.Sprintf("Copying table %d of %d, %s: %d rows so far", index+1, len(c.tables),
+		c.tables[index], rows))
+}
+
+func (c *copier) readRow(row *copiedRow, fields []protocol.FieldValue, positions, key []int) (err error) {
+	t := row.table
+	row.values, row.key = make([]any, len(t.types)), make([]string, len(key))
+	for i, position := range positions {
+		if position < 0 || fields[i].Type == protocol.FieldValueTypeNull {
+			continue
+		}
+		value := text(&fields[i])
+		row.size += len(value)
+		if k := slices.Index(key, position); k >= 0 {
+			row.key[k] = value
+		}
+		if !t.isUsed[position] {
+			continue
+		}
+		if row.values[position], err = t.types[position].fromText(value); err != nil {
+			row.values[position] = nil
+			if err := c.emitter.ConversionFailed(t.Table, position, err); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// add emits the pending row, and replaces it by the next one.
+func (c *copier) add(next *copiedRow) error {
+	previous := c.pending
+	isSameTable := previous != nil && previous.index == next.index
+	c.emitPending(!isSameTable, false)
+	if c.pending = next; previous == nil || !c.isFull() {
+		return nil
+	}
+	c.offset.SnapshotTable, c.offset.SnapshotKey = tableID(c.tables[next.index]), ""
+	if isSameTable {
+		c.offset.SnapshotKey = encodeKey(previous.key)
+	}
+	return c.flush()
+}
+
+func (c *copier) emitPending(isLastRow, isLastTable bool) {
+	if row := c.pending; row != nil {
+		marker := debezium.SnapshotMarker(row.index == 0, isLastTable, row.isFirst, isLastRow)
+		c.emitter.Read(row.table.Table, row.values, c.snapshotSource(c.tables[row.index], c.startedAt, marker))
+		c.batchBytes += row.size
+	}
+}
+
+// resumableKey returns the positions of the key columns, or nil unless their text sorts as the columns do.
+func (t *table) resumableKey() (positions []int) {
+	for _, name := range t.definition.Key {
+		i := t.definition.Index(name)
+		if c := &t.definition.Columns[i]; c.IsOptional || keyLiteral(c, "0") == "" {
+			return nil
+		}
+		positions = append(positions, i)
+	}
+	return positions
+}
+
+// encodeKey returns the value of offset.SnapshotKey. Each part starts with x, so that an empty string has a key too.
+func encodeKey(values []string) (key string) {
+	for _, value := range values {
+		key += "x" + hex.EncodeToString([]byte(value))
+	}
+	return key
+}
+
+// keyLiteral returns the SQL literal for a value of a key column. It returns "" if there is none.
+func keyLiteral(c *ddl.Column, value string) string {
+	switch c.Kind() {
+	case ddl.Boolean, ddl.TinyInt, ddl.SmallInt, ddl.MediumInt, ddl.Int, ddl.BigInt, ddl.Decimal, ddl.Year:
+		if strings.Trim(strings.TrimPrefix(value, "-"), ".0123456789") == "" {
+			return value
+		}
+	case ddl.Char, ddl.Text, ddl.Date, ddl.Time, ddl.DateTime, ddl.Timestamp, ddl.UUID:
+		return fmt.Sprintf("_utf8mb4 X'%x'", value)
+	case ddl.Binary, ddl.Blob:
+		return fmt.Sprintf("X'%x'", value)
+	}
+	return ""
+}
+
+// selectStatement returns a query for the rows after an encoded key, in the order of the key.
+func (t *table) selectStatement(key []int, after string) string {
+	var columns, order []string
+	for i, c := range t.definition.Columns {
+		if t.isUsed[i] || slices.Contains(key, i) {
+			columns = append(columns, ddl.Quote(c.Name))
+		}
+	}
+	if len(columns) == 0 {
+		columns = []string{"1"}
+	}
+	statement := "SELECT " + strings.Join(columns, ", ") + " FROM " + t.name.Quoted()
+	if len(key) == 0 {
+		return statement
+	}
+	for _, i := range key {
+		order = append(order, ddl.Quote(t.definition.Columns[i].Name))
+	}
+	return statement + t.afterClause(key, after) + " ORDER BY " + strings.Join(order, ", ")
+}
+
+// afterClause returns a WHERE clause for the rows after an encoded key, or "" if that does not fit the columns. The
+// server would not use the index for a comparison of tuples, so the clause has one alternative for each column.
+func (t *table) afterClause(key []int, after string) string {
+	parts := strings.Split(after, "x")[1:]
+	if len(parts) != len(key) {
+		return ""
+	}
+	alternatives, equalities := make([]string, len(key)), ""
+	for i, position := range key {
+		c := &t.definition.Columns[position]
+		value, err := hex.DecodeString(parts[i])
+		literal := keyLiteral(c, string(value))
+		if err != nil || literal == "" {
+			return ""
+		}
+		alternatives[i] = equalities + ddl.Quote(c.Name) + " > " + literal
+		equalities += ddl.Quote(c.Name) + " = " + literal + " AND "
+	}
+	return " WHERE " + strings.Join(alternatives, " OR ")
+}

@@ -1,0 +1,233 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/connectors/debezium"
+	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
+)
+
+// source is the task of a connector.
+type source struct {
+	config  *config
+	ctx     context.Context
+	task    *connect.SourceTask
+	history historyStore
+	// offset is the offset of the last batch that Poll has returned. While a session runs, only the session uses it.
+	offset offset
+
+	batches chan connect.Batch
+	// result receives the error of the running session. It is nil if no session runs.
+	result  chan error
+	running sync.WaitGroup
+}
+
+// Open implements connect.Source.
+func (s *source) Open(ctx context.Context, task *connect.SourceTask) (err error) {
+	s.ctx, s.task, s.batches = ctx, task, make(chan connect.Batch)
+	if s.offset, err = parseOffset(task.Offset(s.config.Partition())); err != nil {
+		return err
+	}
+	if task.IsDryRun || s.config.snapshotMode == "always" && !s.offset.isInSnapshot() {
+		s.offset = offset{}
+	}
+	if s.history, err = openHistory(ctx, s.config.settings, task); err != nil {
+		return err
+	}
+	return s.startSession()
+}
+
+// Poll implements connect.Source.
+func (s *source) Poll(ctx context.Context) (batch connect.Batch, err error) {
+	if s.result == nil {
+		err = s.startSession()
+	}
+	if err == nil {
+		select {
+		case batch = <-s.batches:
+		case err = <-s.result:
+			s.result = nil
+		case <-ctx.Done():
+			return batch, ctx.Err()
+		}
+	}
+	if isTransient(err) {
+		s.task.Monitor.SetActivity("Connecting to " + s.config.address + " again")
+		err = connect.Retriable(err)
+	}
+	return batch, err
+}
+
+// Close implements connect.Source.
+func (s *source) Close() error {
+	s.running.Wait()
+	if s.history != nil {
+		s.history.close()
+	}
+	return nil
+}
+
+// session is one attempt to deliver the changes after an offset. It runs in its own goroutine.
+type session struct {
+	*config
+	ctx     context.Context
+	task    *connect.SourceTask
+	history historyStore
+	batches chan<- connect.Batch
+	db      *conn
+	server  server
+
+	emitter       *debezium.Emitter
+	changeSchemas changeSchemas
+	catalog       *ddl.Catalog
+	// offset is the position after the emitter's records, and delivered that after the last batch.
+	offset    offset
+	delivered *offset
+	// batchBytes estimates the size of the emitter's records.
+	batchBytes int
+}
+
+func (s *source) startSession() error {
+	ctx, cancel := context.WithCancel(s.ctx)
+	n := &session{
+		config: s.config, ctx: ctx, task: s.task, history: s.history, batches: s.batches,
+		emitter: s.config.NewEmitter(&s.task.Task), offset: s.offset, delivered: &s.offset,
+	}
+	n.changeSchemas = newChangeSchemas(s.config, n.emitter.SourceSchema)
+	if err := n.open(); err != nil {
+		cancel()
+		return err
+	}
+	result := make(chan error, 1)
+	s.result = result
+	s.running.Go(func() {
+		defer cancel()
+		result <- n.run()
+	})
+	return nil
+}
+
+func (s *session) open() (err error) {
+	if s.db, err = s.connect(s.ctx, 0); err != nil {
+		return err
+	}
+	if s.server, err = s.db.describeServer(); err != nil {
+		return err
+	}
+	s.catalog = s.newCatalog()
+	return s.server.check(s.config)
+}
+
+func (s *session) newCatalog() *ddl.Catalog {
+	return ddl.NewCatalog(ddl.Dialect{
+		IsMariaDB: s.server.isMariaDB(), FoldsNames: s.server["lower_case_table_names"] != "0",
+		ServerCharset: s.server["character_set_server"], KeepsComments: s.settings.Bool("include.schema.comments"),
+	})
+}
+
+// run returns only with an error.
+func (s *session) run() error {
+	if err := s.catchUp(); err != nil {
+		return err
+	}
+	if s.task.IsDryRun || s.snapshotMode == "initial_only" {
+		s.db.close()
+		s.task.Monitor.SetActivity("The snapshot is complete, and this mode reads no changes")
+		<-s.ctx.Done()
+		return s.ctx.Err()
+	}
+	err := s.stream()
+	if !errors.Is(err, errPositionLost) {
+		return err
+	}
+	if s.snapshotMode != "when_needed" {
+		return fmt.Errorf("%w. The changes since then are lost. To take a new snapshot, reset the offsets or set "+
+			"snapshot.mode=when_needed. To prevent this, raise binlog_expire_logs_seconds on the server", err)
+	}
+	*s.delivered = offset{}
+	return connect.Retriable(fmt.Errorf("%w. Taking a new snapshot", err))
+}
+
+// catchUp brings the catalog to the session's offset, and takes a snapshot if one is due.
+func (s *session) catchUp() (err error) {
+	isNew := s.offset.File == "" || s.offset.isInSnapshot() && s.offset.SnapshotTable == ""
+	switch {
+	case s.task.IsDryRun:
+		return s.preview()
+	case isNew && s.snapshotMode == "recovery":
+		return errors.New("snapshot.mode=recovery needs the offset of a complete snapshot. Use initial or no_data")
+	case isNew && s.snapshotMode == "never":
+		return s.startWithoutSnapshot()
+	case isNew:
+		return s.snapshot()
+	}
+	s.task.Monitor.SetActivity("Reading the schema history")
+	switch hasHistory, err := s.restoreCatalog(); {
+	case err != nil:
+		return err
+	case hasHistory && s.offset.isInSnapshot():
+		return s.resumeSnapshot()
+	case hasHistory, s.snapshotMode == "never":
+		return nil
+	case s.offset.isInSnapshot():
+		return s.snapshot()
+	case s.snapshotMode == "recovery":
+		return s.recoverHistory()
+	}
+	return fmt.Errorf("the schema history has nothing before the offset %s, so the columns of the tables are unknown. "+
+		"If no table has been altered since then, set snapshot.mode=recovery. Otherwise reset the offsets", s.offset)
+}
+
+func (s *session) startWithoutSnapshot() (err error) {
+	s.offset, err = s.db.startOfBinlog()
+	return err
+}
+
+// captures reports whether the changes of a table become events.
+func (s *session) captures(name ddl.Name) (bool, error) {
+	if name.Table == "" || isSystemDatabase(name.Database) {
+		return false, nil
+	}
+	return s.Captures(debezium.TableID{Namespace: name.Database, Name: name.Table})
+}
+
+func isSystemDatabase(name string) bool {
+	return slices.Contains([]string{"mysql", "sys", "performance_schema", "information_schema"}, strings.ToLower(name))
+}
+
+// maxBatchBytes is the size of the values at which a batch ends.
+const maxBatchBytes = 2 << 20
+
+// flushIfFull calls flush if the batch has reached a limit.
+func (s *session) flushIfFull() error {
+	if s.isFull() {
+		return s.flush()
+	}
+	return nil
+}
+
+func (s *session) isFull() bool {
+	return s.emitter.Len() >= s.MaxBatchSize || s.batchBytes >= maxBatchBytes
+}
+
+// flush hands the emitter's records and the offset to Poll.
+func (s *session) flush() error {
+	fields := s.offset.fields()
+	s.emitter.AddTransactionTo(fields)
+	batch := connect.Batch{
+		Records: s.emitter.Take(), Offsets: []connect.Offset{{Partition: s.Partition(), Offset: fields}},
+	}
+	select {
+	case s.batches <- batch:
+		*s.delivered, s.batchBytes = s.offset, 0
+		return nil
+	case <-s.ctx.Done():
+		return s.ctx.Err()
+	}
+}

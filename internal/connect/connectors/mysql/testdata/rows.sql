@@ -1,0 +1,27 @@
+SET sql_mode = '', time_zone = '+02:00', timestamp = 1700000000;
+INSERT INTO numbers VALUES
+  (NULL, -128, 0, -32768, 0, -8388608, 0, -2147483648, 0, -9223372036854775808, 0, 0, 0, -1.5, -12.25, -1e300,
+   -99999999.99, -0.000000000000000000000000000001, -5, 0, 0, 0, 0, 0),
+  (NULL, 127, 255, 32767, 65535, 8388607, 16777215, 2147483647, 4294967295, 9223372036854775807, 18446744073709551615,
+   42, 2, 0.25, 100.5, 0.1, 0.5, 12345678901234567890123456789012345.5, 1234567890, 1.5, 1, b'1010101', b'100000000011',
+   18446744073709551614);
+INSERT INTO numbers () VALUES ();
+INSERT INTO times VALUES
+  (NULL, 2155, '9999-12-31', '838:59:59', '12:00:00.12', '00:00:00.000001', '9999-12-31 23:59:59',
+   '2024-02-29 01:02:03.45', '1969-12-31 23:59:59.999999', '2038-01-19 03:14:07', '2024-06-01 12:00:00.1',
+   '2024-06-01 12:00:00', '2000-01-01', '2000-01-01', '2000-01-01'),
+  (NULL, 1901, '1000-01-01', '-838:59:59', '-00:00:00.5', '-01:02:03.000004', '1000-01-01 00:00:00',
+   '0069-01-01 00:00:00', '1582-10-20 00:00:00', '1970-01-01 02:00:01', NULL, NULL, '0099-01-01', '2000-00-10', 0),
+  (NULL, 2000, '0000-00-00', 0, 0, 0, '0000-00-00 00:00:00', '2020-01-00', 0, 0, 0, 0, 0, 0, 0);
+INSERT INTO texts VALUES
+  (NULL, 'ab ', 'wide', 'héllo 🌍 ', '', 'line\nbreak\0', 'long', 'café €', 'привет', '你好', 'こんにちは', 'a🌍', 'ü',
+   'it''s', 'x,z', X'0100', X'00ff00', X'', X'c328'),
+  (NULL, '', '', '', '', '', '', '', '', '', '', '', '', 'invalid', '', '', '', '', ''),
+  (NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'a,b', 'y', NULL, NULL, NULL, NULL);
+INSERT INTO shapes VALUES
+  (NULL, POINT(1.5, -2), ST_GeomFromText('LINESTRING(0 0, 1 1)'), ST_GeomFromText('POINT(1 2)', 3857),
+   ST_GeomFromText('GEOMETRYCOLLECTION(POINT(1 1))')),
+  (NULL, NULL, NULL, NULL, NULL);
+INSERT INTO presets () VALUES ();
+INSERT INTO presets (u, f, e, bits, one, y, t, ts) VALUES (NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+SET time_zone = DEFAULT, timestamp = DEFAULT;
