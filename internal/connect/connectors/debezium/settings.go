@@ -156,7 +156,7 @@ func eventSettings() []connect.Setting {
 		},
 		{
 			Name: "include.schema.comments", Type: connect.SettingBool, Default: "false",
-			Doc: "Copy the comments of columns to their schemas, if the database's log contains them.",
+			Doc: "Copy the comments of columns to their schemas. As in Debezium, it has no effect for PostgreSQL.",
 		},
 		{
 			Name: "max.batch.size", Type: connect.SettingInt, Default: "2048", Min: 1,

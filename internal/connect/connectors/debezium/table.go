@@ -85,7 +85,7 @@ func (e *Emitter) NewTable(id TableID, columns []Column, key []string) (*Table, 
 func withComments(columns []Column) []Column {
 	columns = slices.Clone(columns)
 	for i, column := range columns {
-		if column.Schema != nil {
+		if column.Schema != nil && column.Comment != "" {
 			schema := *column.Schema
 			schema.Doc, columns[i].Schema = column.Comment, &schema
 		}

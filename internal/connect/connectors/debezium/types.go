@@ -61,6 +61,9 @@ func (c *Config) Decimal(precision, scale int) (*connect.Schema, func(string) (a
 
 // Unscaled returns the value of Kafka Connect's Decimal for a number in text form. It drops the digits beyond scale.
 func Unscaled(text string, scale int) ([]byte, error) {
+	if text == "NaN" {
+		return nil, ErrNotDecimal // A negative scale would remove its letters.
+	}
 	whole, fraction, _ := strings.Cut(text, ".")
 	digits := whole + fraction
 	if excess := len(fraction) - scale; excess < 0 {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"time"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 )
 
@@ -68,12 +70,14 @@ type columnInfo struct {
 	Modifier int
 	NotNull  bool
 	// Default is an SQL expression, or "".
-	Default, Comment string
+	Default string
+	// isInSnapshot is true if the column describes the rows of a snapshot.
+	isInSnapshot bool
 }
 
 const columnsQuery = `
 SELECT a.attname AS name, a.atttypid::int8 AS type, a.atttypmod AS modifier, a.attnotnull OR t.typnotnull AS "notNull",
-	pg_get_expr(d.adbin, d.adrelid) AS default, col_description(a.attrelid, a.attnum) AS comment
+	pg_get_expr(d.adbin, d.adrelid) AS default
 FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
 	LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
 WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped
@@ -100,6 +104,22 @@ func readColumns(ctx context.Context, q querier, table uint32) (columns []column
 		key = append(key, column.Name)
 	}
 	return columns, key, err
+}
+
+// awaitVisible waits until the catalog shows the changes of a transaction. The server streams a transaction as soon as
+// its commit is in the WAL, which is shortly before other sessions see it. The wait is limited, because the commit may
+// in turn wait for a synchronous standby.
+func awaitVisible(ctx context.Context, q querier, xid int64) error {
+	for delay := time.Millisecond; delay < 5*time.Second; delay *= 2 {
+		running, err := query[struct{}](ctx, q, `SELECT FROM pg_stat_activity WHERE backend_xid = $1::xid`, xid)
+		if len(running) == 0 || err != nil {
+			return err
+		}
+		if err := pause.For(ctx, delay); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // typeInfo is a type in the server's catalog.

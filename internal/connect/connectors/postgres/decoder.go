@@ -175,6 +175,9 @@ func (d *decoder) describe(ctx context.Context, m *pglogrepl.RelationMessage) er
 	if isCaptured, err := d.captures(id); !isCaptured {
 		return err
 	}
+	if err := awaitVisible(ctx, d.db, d.position.xid); err != nil {
+		return err
+	}
 	present, key, err := readColumns(ctx, d.db, m.RelationID)
 	if err != nil {
 		return fmt.Errorf("cannot read the columns of %s: %w", id, err)
@@ -186,7 +189,6 @@ func (d *decoder) describe(ctx context.Context, m *pglogrepl.RelationMessage) er
 			columns[i] = present[j]
 		}
 		columns[i].Name, columns[i].Type, columns[i].Modifier = column.Name, column.DataType, int(column.TypeModifier)
-		columns[i].Comment = "" // Debezium has comments only in snapshots.
 		if column.Flags&1 != 0 {
 			identity = append(identity, column.Name)
 		}

@@ -51,8 +51,8 @@ func (p position) includes(other position) bool {
 		cmp.Or(cmp.Compare(other.lsn, p.lsn), cmp.Compare(other.changes, p.changes)) <= 0
 }
 
-// encode returns Debezium's offset. endsLSN is true if no further change has the same LSN.
-func (p position) encode(endsLSN bool) map[string]any {
+// encode returns Debezium's offset.
+func (p position) encode() map[string]any {
 	offset := map[string]any{
 		"lsn": int64(p.lsn), "lsn_proc": int64(p.lsn), "lsn_commit": int64(p.committed), "messageType": p.kind,
 		"ts_usec": p.time.UnixMicro(),
@@ -62,11 +62,6 @@ func (p position) encode(endsLSN bool) map[string]any {
 	}
 	if p.changes > 0 {
 		offset["lsn_events_processed"] = p.changes
-	}
-	if p.changes > 1 && endsLSN {
-		// With a count of 1, Debezium continues after all changes at the LSN. With the true count, it repeats the last
-		// change if the transaction starts at this LSN.
-		offset["lsn_events_processed"], offset["moldau_lsn_changes"] = int64(1), p.changes
 	}
 	return offset
 }
@@ -114,7 +109,6 @@ func decodeOffset(offset map[string]any) (*storedOffset, error) {
 		Processed    lsn    `json:"lsn_proc"`
 		Commit       lsn    `json:"lsn_commit"`
 		Changes      int64  `json:"lsn_events_processed"`
-		AllChanges   int64  `json:"moldau_lsn_changes"`
 		Kind         string `json:"messageType"`
 		XID          int64  `json:"txId"`
 		Micros       int64  `json:"ts_usec"`
@@ -140,11 +134,12 @@ func decodeOffset(offset map[string]any) (*storedOffset, error) {
 		committed: cmp.Or(o.Commit, o.Processed, o.LSN), kind: o.Kind, lsn: cmp.Or(o.LSN, o.Processed), xid: o.XID,
 		time: time.UnixMicro(o.Micros),
 	}}
-	if o.Kind == "" && o.Processed != 0 && o.Processed != o.Commit {
-		stored.kind = kindInsert // Old versions of Debezium store no kind. All kinds of changes have the same effect.
+	if o.Kind == "" && o.Processed != 0 {
+		// Old versions of Debezium store no kind. If the transaction is complete after all, the server does not send it.
+		stored.kind = kindInsert
 	}
 	if stored.kind != kindBegin && stored.kind != kindCommit && stored.kind != kindMessage && stored.kind != "" {
-		stored.changes = max(o.Changes, o.AllChanges, 1)
+		stored.changes = max(o.Changes, 1) // Without a count, repeating rows is better than losing them.
 	}
 	if (o.Snapshot == true || o.Snapshot == "INITIAL") && !o.IsComplete && !o.IsLastRecord {
 		stored.snapshot = &o.progress

@@ -18,9 +18,9 @@ import (
 // snapshot reads the existing rows in one transaction.
 type snapshot struct {
 	*source
-	// ctx is the context of the task. A query continues over many calls of poll.
-	ctx  context.Context //nolint:containedctx // See above.
-	conn *pgconn.PgConn
+	ctx    context.Context //nolint:containedctx // A query continues over many calls of poll.
+	cancel context.CancelFunc
+	conn   *pgconn.PgConn
 	// at holds the start of the stream, and the transaction and the time of the snapshot.
 	at                           position
 	database, sequence, xid, lsn any
@@ -39,7 +39,8 @@ func (s *source) openSnapshot(ctx context.Context, exported string, reached *pro
 	if err != nil {
 		return nil, err
 	}
-	sn := &snapshot{source: s, ctx: ctx, conn: conn, at: position{committed: s.start.committed, time: time.Now()}}
+	sn := &snapshot{source: s, conn: conn, at: position{committed: s.start.committed, time: time.Now()}}
+	sn.ctx, sn.cancel = context.WithCancel(ctx)
 	if err = sn.begin(exported); err == nil && reached != nil {
 		err = sn.resume(reached)
 	}
@@ -138,9 +139,13 @@ func (sn *snapshot) resume(reached *progress) (err error) {
 
 func (sn *snapshot) isDone() bool { return sn.next == len(sn.tables) }
 
-func (sn *snapshot) close() { closeSession(sn.conn) }
+func (sn *snapshot) close() {
+	closeSession(sn.conn)
+	sn.cancel()
+}
 
-func (sn *snapshot) poll() (connect.Batch, error) {
+func (sn *snapshot) poll(ctx context.Context) (connect.Batch, error) {
+	defer context.AfterFunc(ctx, sn.cancel)()
 	for size := 0; !sn.isDone(); {
 		// A batch never ends with the last row of a table, because a table without a key would then be repeated.
 		if sn.isFull(size) && sn.scan != nil && sn.scan.count > 0 {
@@ -240,6 +245,9 @@ func (sn *snapshot) newScan(index int) (*tableScan, error) {
 	columns, key, err := readColumns(sn.ctx, session{sn.conn}, info.OID)
 	if err != nil {
 		return nil, err
+	}
+	for i := range columns {
+		columns[i].isInSnapshot = true
 	}
 	scan := &tableScan{
 		override: sn.config.SnapshotQuery(info.TableID), row: make([]any, len(columns)),

@@ -9,17 +9,14 @@ import (
 	"moldau.dev/moldau/connect"
 )
 
-// maxLinger is how long records wait for the end of their transaction.
-const maxLinger = 100 * time.Millisecond
+// maxLinger is how long records wait for further ones while the server is in the middle of a transaction.
+const maxLinger = 20 * time.Millisecond
 
 // stream decides where batches end, and confirms them to the server.
 type stream struct {
 	*source
 	conn    *replicationConn
 	decoder *decoder
-	// peeked is a message that has been received, but belongs to the next batch.
-	peeked    walMessage
-	hasPeeked bool
 	// size is the size of the messages since the last batch.
 	size int
 	// stored is the position in the last batch.
@@ -46,36 +43,24 @@ func (s *source) openStream(ctx context.Context) (*stream, error) {
 }
 
 // poll returns a batch as soon as a transaction has ended and no further message has arrived.
-//
-// In a transaction, it looks at the next message before it ends a batch, in order not to separate changes with the same
-// LSN. Debezium cannot always continue between these.
-func (st *stream) poll(ctx context.Context) (_ connect.Batch, err error) {
+func (st *stream) poll(ctx context.Context) (connect.Batch, error) {
 	defer context.AfterFunc(ctx, st.conn.interrupt)()
-	d := st.decoder
 	for now := time.Now(); ; {
-		isSilent := false
-		if !st.hasPeeked {
-			if st.peeked, st.hasPeeked, err = st.conn.receive(ctx, st.timeout(now)); err != nil {
-				return connect.Batch{}, err
-			}
-			isSilent, now = !st.hasPeeked, time.Now()
+		m, isReceived, err := st.conn.receive(ctx, st.timeout(now))
+		if err != nil {
+			return connect.Batch{}, err
 		}
-		endsLSN := !d.isInTransaction || st.hasPeeked && st.peeked.data != nil && st.peeked.lsn != d.position.lsn
-		if (endsLSN || isSilent) && !d.isRepeating() && st.isDue(ctx, now) {
-			return st.flush(now, endsLSN), nil
-		}
-		if isSilent {
-			continue
-		}
-		if st.emitter.Len() == 0 {
+		if now = time.Now(); st.emitter.Len() == 0 {
 			st.size, st.lingerUntil = 0, now.Add(maxLinger)
 		}
-		st.hasPeeked, st.size = false, st.size+len(st.peeked.data)
-		if err := d.apply(ctx, st.peeked); err != nil {
-			return connect.Batch{}, fmt.Errorf("cannot process the change at %s: %w", st.peeked.lsn, err)
+		if isReceived {
+			st.size += len(m.data)
+			if err := st.decoder.apply(ctx, m); err != nil {
+				return connect.Batch{}, fmt.Errorf("cannot process the change at %s: %w", m.lsn, err)
+			}
 		}
-		if st.emitter.Len() > 0 && !d.isInTransaction && !st.conn.hasBuffered() {
-			return st.flush(now, true), nil
+		if !st.decoder.isRepeating() && st.isDue(ctx, now) {
+			return st.flush(now), nil
 		}
 	}
 }
@@ -83,7 +68,7 @@ func (st *stream) poll(ctx context.Context) (_ connect.Batch, err error) {
 // timeout returns how long to wait for a message.
 func (st *stream) timeout(now time.Time) time.Duration {
 	switch {
-	case st.decoder.isInTransaction || st.emitter.Len() > 0:
+	case st.emitter.Len() > 0 || st.decoder.isRepeating():
 		return maxLinger
 	case st.config.HeartbeatInterval > 0:
 		return min(max(st.heartbeatAt.Sub(now), time.Millisecond), time.Second)
@@ -98,7 +83,7 @@ func (st *stream) isDue(ctx context.Context, now time.Time) bool {
 		return true
 	}
 	if st.emitter.Len() > 0 {
-		return st.isFull(st.size) || now.After(st.lingerUntil)
+		return !st.decoder.isInTransaction && !st.conn.hasBuffered() || st.isFull(st.size) || now.After(st.lingerUntil)
 	}
 	// Storing the position lets the slot advance while only other tables or databases change.
 	return now.After(st.storeAt) && st.decoder.position != st.stored
@@ -114,9 +99,9 @@ func (st *stream) heartbeat(ctx context.Context) {
 	st.heartbeatAt = time.Now().Add(st.config.HeartbeatInterval)
 }
 
-func (st *stream) flush(now time.Time, endsLSN bool) connect.Batch {
+func (st *stream) flush(now time.Time) connect.Batch {
 	p, oldest := st.decoder.position, st.decoder.takeOldestCommit()
-	offset := p.encode(endsLSN && st.decoder.resume == nil)
+	offset := p.encode()
 	st.emitter.AddTransactionTo(offset)
 	st.stored, st.storeAt = p, now.Add(st.storeInterval)
 	batch := st.batch(offset)

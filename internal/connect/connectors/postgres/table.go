@@ -60,13 +60,16 @@ func describeColumn(info columnInfo, c codec, types typeCatalog) debezium.Column
 	declared := types[info.Type]
 	base, modifier := types.resolve(info.Type, info.Modifier)
 	column := debezium.Column{
-		Name: info.Name, TypeName: declared.Name, Comment: info.Comment,
+		Name: info.Name, TypeName: declared.Name,
 		IsText: base.Kind == "e" || slices.Contains([]string{"text", "varchar", "bpchar", "char", "name", "citext"}, base.Name),
 	}
 	if base.Element != 0 {
 		base = types[base.Element]
 	}
 	column.Length, column.Scale = jdbcSize(base.Name, modifier)
+	if info.isInSnapshot && declared.Name == "numeric" && modifier == noModifier {
+		column.Length, column.Scale = 0, debezium.Unknown // Debezium asks the driver in another way here.
+	}
 	serial := map[string]string{"int2": "smallserial", "int4": "serial", "int8": "bigserial"}[declared.Name]
 	if serial != "" && strings.Contains(info.Default, "nextval(") {
 		column.TypeName = serial

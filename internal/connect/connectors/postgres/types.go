@@ -43,6 +43,8 @@ type typeMapper struct {
 
 func (m typeMapper) codec(oid uint32, modifier int) (c codec) {
 	switch t, modifier := m.types.resolve(oid, modifier); {
+	case t.OID == 0: // The type has been dropped since the change. Most such types are enumerations.
+		c = textCodec(plain(connect.TypeString))
 	case t.Element != 0:
 		return m.array(m.types[t.Element], modifier)
 	case t.Kind == "e":

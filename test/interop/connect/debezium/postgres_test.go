@@ -3,6 +3,8 @@
 package debezium
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -12,7 +14,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/jackc/pgx/v5/pgconn"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
 	"moldau.dev/moldau/internal/connect/connectors/postgres"
 	"moldau.dev/moldau/test/harness/dataserver"
@@ -57,7 +61,7 @@ func TestPostgresEventsEqualDebeziums(t *testing.T) {
 		},
 		"columns": {
 			"column.exclude.list": `public\.people\.secret`, "column.mask.with.5.chars": "public.people.phone",
-			"column.truncate.to.4.chars": "public.people.(note|photo)", "column.propagate.source.type": ".*",
+			"column.truncate.to.4.chars": "public.people.(note|photo)", "column.propagate.source.type": `(?!public\.people).*`,
 			"column.mask.hash.SHA-256.with.salt.pepper": "public.people.name", "time.precision.mode": "microseconds",
 			"column.mask.hash.v2.MD5.with.salt.pepper": "public.people.email", "include.unknown.datatypes": "true",
 			"message.key.columns": "public.keyless:b,a", "table.exclude.list": `public\.(?!measurements_1)measure.*`,
@@ -93,10 +97,124 @@ func TestPostgresEventsEqualDebeziums(t *testing.T) {
 					func(e event) bool { return strings.HasSuffix(e.Topic, "zz_empty") }) {
 					run.Next(1)
 				}
-				compareEvents(t, want, serialize(t, run.Records[start:]), nil)
+				compareEvents(t, want, serialize(t, run.Records[start:]), isKnownPostgresDifference)
 			}
 		})
 	}
+}
+
+// isKnownPostgresDifference selects the defects of Debezium that the connector's reference page lists.
+func isKnownPostgresDifference(e event, path string) bool {
+	// With binary.handling.mode=base64, Debezium writes null for an unchanged large value.
+	return e.Topic == "shop_public_large" && path == "value.payload.after.by" && strings.Contains(e.Value, `"op":"u"`) ||
+		// Debezium names the collection of a logical message after the address of a Java object.
+		strings.HasSuffix(path, ".data_collection") &&
+			regexp.MustCompile(`(?i)logical_?decoding_?message`).MatchString(e.Value)
+}
+
+// TestPostgresOffsetsPassBetweenJavaAndGo lets Debezium and Moldau take turns on one slot. The turns end at all kinds of
+// places: in a snapshot's last row, in transactions, between the rows of one COPY, and while nothing changes.
+func TestPostgresOffsetsPassBetweenJavaAndGo(t *testing.T) {
+	server := dataserver.StartPostgres(t)
+	for _, database := range []string{"java_first", "go_first"} {
+		t.Run(database, func(t *testing.T) {
+			server.Exec(t, "postgres", "CREATE DATABASE "+database)
+			server.Exec(t, database, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
+			config := postgresConfig(server, database, "shared",
+				map[string]string{"max.batch.size": "3", "status.update.interval.ms": "50"})
+			turns := &turns{t: t, plugin: postgres.Plugins()[0], config: config, isJavaNext: database == "java_first"}
+			turns.take(2)
+			want := append([]int{1, 2}, writeTransactions(t, server, database)...)
+			for count := 1; len(turns.ids) < len(want); count = count%7 + 1 {
+				turns.take(min(count, len(want)-len(turns.ids)))
+			}
+			turns.idle(func() { server.Exec(t, "postgres", "CREATE TABLE "+database+" ()") })
+			server.Exec(t, database, "INSERT INTO t VALUES (0)")
+			turns.take(1)
+			if diff := cmp.Diff(append(want, 0), turns.ids); diff != "" {
+				t.Errorf("rows were lost, repeated or reordered (-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+// writeTransactions inserts rows into the table t, and returns their IDs in the order of their commits.
+func writeTransactions(t *testing.T, server *dataserver.Postgres, database string) (ids []int) {
+	t.Helper()
+	rows := func(format string, first, last int) string {
+		for id := first; id <= last; id++ {
+			ids = append(ids, id)
+		}
+		return fmt.Sprintf(format, first, last)
+	}
+	const insert, copyRows = "INSERT INTO t SELECT generate_series(%d, %d);", "COPY t FROM PROGRAM 'seq %d %d';"
+	for base := 100; base <= 300; base += 100 {
+		server.Exec(t, database, rows(copyRows, base, base+4)+rows(copyRows, base+5, base+9))
+		// The first changes of the slow transaction have lower LSNs than the transactions that commit before it.
+		slow, err := pgconn.Connect(t.Context(), server.URL(database))
+		if err != nil {
+			t.Fatal(err)
+		}
+		beginErr := slow.Exec(t.Context(), "BEGIN;"+fmt.Sprintf(insert, base+20, base+24)).Close()
+		server.Exec(t, database, rows(insert, base+10, base+10))
+		server.Exec(t, database, rows(insert, base+11, base+15))
+		rows(insert, base+20, base+24)
+		commitErr := slow.Exec(t.Context(), rows(copyRows, base+25, base+29)+"COMMIT").Close()
+		if err := errors.Join(beginErr, commitErr, slow.Close(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return ids
+}
+
+// turns runs Debezium and Moldau alternately, each from the other's offset, and collects the IDs of the rows.
+type turns struct {
+	t          *testing.T
+	plugin     connect.Plugin
+	config     map[string]string
+	isJavaNext bool
+	offsets    []connect.Offset
+	ids        []int
+}
+
+// take reads at least count rows.
+func (r *turns) take(count int) {
+	var events []event
+	if r.isJavaNext {
+		java := startJava(r.t, r.plugin.Class, r.config, r.offsets...)
+		events = java.next(count)
+		java.stop()
+		r.offsets = []connect.Offset{events[count-1].Offset}
+	} else {
+		run := connecttest.StartSource(r.t, r.plugin, r.config, connecttest.WithOffsets(r.offsets...))
+		events = serialize(r.t, run.Next(count))
+		run.Crash()
+		r.offsets = run.Offsets
+	}
+	for _, e := range events {
+		var key struct{ Payload struct{ ID int } }
+		if err := json.Unmarshal([]byte(e.Key), &key); err != nil {
+			r.t.Fatal(err)
+		}
+		r.ids = append(r.ids, key.Payload.ID)
+	}
+	r.t.Logf("Java: %t, last row: %d, offset: %v", r.isJavaNext, r.ids[len(r.ids)-1], r.offsets[0].Offset)
+	r.isJavaNext = !r.isJavaNext
+}
+
+// idle lets Moldau store an offset without a record, from which Debezium continues.
+func (r *turns) idle(writeElsewhere func()) {
+	run := connecttest.StartSource(r.t, r.plugin, r.config, connecttest.WithOffsets(r.offsets...))
+	defer run.Crash()
+	writeElsewhere()
+	for isIdle := false; !isIdle; isIdle = run.Offsets[0].Offset["txId"] == nil {
+		batch, err := run.Poll()
+		if err != nil || len(batch.Records) > 0 {
+			r.t.Fatalf("got %d records and the error %v, want only an offset", len(batch.Records), err)
+		}
+		run.Commit(batch)
+	}
+	r.offsets, r.isJavaNext = run.Offsets, true
 }
 
 func compareKeys(t *testing.T, java, moldau map[string]any) {

@@ -1,9 +1,9 @@
--- Each line is a transaction.
+-- The connectors catch up after each line. DDL commits first, because Debezium may read the catalog too early.
 UPDATE numbers SET i4 = 5 WHERE id = 1; DELETE FROM numbers WHERE id = 2;
 UPDATE numbers SET id = 100 WHERE id = 1;
 DELETE FROM required; DELETE FROM defaults;
 UPDATE large SET n = 1;
-ALTER TABLE large REPLICA IDENTITY FULL; UPDATE large SET n = 2; UPDATE large SET n = 2;
+BEGIN; ALTER TABLE large REPLICA IDENTITY FULL; COMMIT; UPDATE large SET n = 2; UPDATE large SET n = 2;
 UPDATE keyless SET b = 'changed' WHERE a = 1; DELETE FROM keyless WHERE a = 2;
 UPDATE unique_key SET c = 'd'; UPDATE unique_key SET b = 'e'; DELETE FROM unique_key;
 UPDATE measurements SET year = 2 WHERE year = 1;
@@ -14,10 +14,10 @@ COPY keyless FROM PROGRAM 'seq -f %g,copied 3' CSV;
 TRUNCATE keyless, unique_key;
 SELECT pg_logical_emit_message(true, 'outbox', 'in a transaction'); INSERT INTO keyless VALUES (6, 'after a message');
 SELECT pg_logical_emit_message(false, 'audit', 'on its own');
-CREATE TABLE created (id int PRIMARY KEY, a text); INSERT INTO created VALUES (1, 'a');
+BEGIN; CREATE TABLE created (id int PRIMARY KEY, a text); COMMIT; INSERT INTO created VALUES (1, 'a');
 SELECT pg_replication_origin_create(current_database()), pg_replication_origin_session_setup(current_database()), pg_replication_origin_xact_setup('1/2', now()); INSERT INTO created VALUES (2, 'replicated');
-ALTER TABLE created ADD b numeric(5, 1) NOT NULL DEFAULT 2; INSERT INTO created VALUES (3, 'a', 3);
-ALTER TABLE created DROP a; ALTER TABLE created ALTER id TYPE bigint; UPDATE created SET b = 4 WHERE id = 1;
-ALTER TABLE created RENAME b TO c; ALTER TABLE created RENAME TO renamed; DELETE FROM renamed WHERE id = 2;
+BEGIN; ALTER TABLE created ADD b numeric(5, 1) NOT NULL DEFAULT 2; COMMIT; INSERT INTO created VALUES (3, 'a', 3);
+BEGIN; ALTER TABLE created DROP a; ALTER TABLE created ALTER id TYPE bigint; COMMIT; UPDATE created SET b = 4 WHERE id = 1;
+BEGIN; ALTER TABLE created RENAME b TO c; ALTER TABLE created RENAME TO renamed; COMMIT; DELETE FROM renamed WHERE id = 2;
 ALTER TYPE mood ADD VALUE 'angry' BEFORE 'ok';
 INSERT INTO texts (e, code) VALUES ('angry', 'x');

@@ -1,0 +1,173 @@
+package postgres
+
+import (
+	"maps"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
+)
+
+func minimalConfig(extra map[string]string) map[string]string {
+	config := map[string]string{
+		"database.hostname": "localhost", "database.user": "capture", "database.dbname": "shop", "topic.prefix": "shop",
+	}
+	maps.Copy(config, extra)
+	return config
+}
+
+func TestSettingsAreChecked(t *testing.T) {
+	for name, value := range map[string]string{
+		"slot.name": "Upper", "topic.prefix": "a b", "table.include.list": "(", identitySetting: "public.a:ALL",
+		"message.key.columns": "public.a", "signal.data.collection": "public.signals", "snapshot.mode": "custom",
+		"slot.stream.params": "binary=true", "column.mask.hash.MD2.with.salt.x": "a", "time.precision.mode": "structured",
+	} {
+		config, err := connect.NewConfig(Plugins()[0].Settings, minimalConfig(map[string]string{name: value}))
+		if err == nil {
+			_, err = newSource(config)
+		}
+		if err == nil || err.Error()[:len(name)] != name {
+			t.Errorf("%s=%s: got the error %v, want one about this setting", name, value, err)
+		}
+	}
+}
+
+// codecsByName returns the codecs of some types, and of their arrays, whose names end with [].
+func codecsByName(t testing.TB, settings map[string]string, names ...string) map[string]codec {
+	created, err := newSource(connecttest.Config(t, Plugins()[0], minimalConfig(settings)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	codecs := map[string]codec{}
+	for _, name := range names {
+		types := typeCatalog{1: {OID: 1, Name: name, Kind: "b"}, 2: {OID: 2, Kind: "b", Element: 1}}
+		mapper := typeMapper{created.(*source).config, created.(*source).settings, types}
+		codecs[name], codecs[name+"[]"] = mapper.codec(1, noModifier), mapper.codec(2, noModifier)
+	}
+	return codecs
+}
+
+// TestTypesOutsideTheComparison covers the values that the comparison with Debezium cannot, because they need an
+// extension or a locale, or because Debezium fails on them.
+func TestTypesOutsideTheComparison(t *testing.T) {
+	codecs := codecsByName(t, map[string]string{"decimal.handling.mode": "string"},
+		"money", "vector", "sparsevec", "geography", "date", "int4", "interval")
+	for _, test := range []struct{ name, text, want string }{
+		{"money", "-1.234,50 €", "-1234.50"},
+		{"money", "($1,234.50)", "-1234.50"},
+		{"money", "￥1,234", "1234"},
+		{"vector", "[1,0.5]", "[1,0.5]"},
+		{"sparsevec", "{1:0.5,3:2}/5", `{"dimensions":5,"vector":{"1":0.5,"3":2}}`},
+		{"sparsevec", "{1:1}/40000", "error"},
+		{"geography", "0107000020E610000000000000", `{"srid":4326,"wkb":"AQcAACDmEAAAAAAAAA=="}`},
+		{"date", "0001-12-31 BC", "-719163"},
+		{"date", "infinity", "2147483647"},
+		{"date", "-infinity", "-2147483648"},
+		{"int4[]", "{{1},{2}}", "error"},
+		{"interval", "infinity", "error"},
+	} {
+		got := "error"
+		if value, err := codecs[test.name].parse(test.text); err == nil {
+			got = connecttest.Text(value)
+		}
+		if got != test.want {
+			t.Errorf("%s %s: got %s, want %s", test.name, test.text, got, test.want)
+		}
+	}
+}
+
+func FuzzValuesMatchTheirSchemas(f *testing.F) {
+	codecs := codecsByName(f, nil, "bool", "int2", "float4", "numeric", "money", "varbit", "bytea", "hstore", "date", "time",
+		"timetz", "timestamp", "timestamptz", "interval", "text", "point", "box", "path", "polygon", "circle", "line",
+		"geometry", "vector", "sparsevec")
+	for _, c := range codecs {
+		f.Add(c.zero)
+	}
+	f.Add(`{"\"a\"=>NULL, \"b\"=>\"c\"",NULL}`)
+	f.Add("0044-03-15 12:00:00.5+05:30 BC")
+	f.Fuzz(func(t *testing.T, text string) {
+		for name, c := range codecs {
+			if c.parse == nil {
+				continue
+			}
+			if value, err := c.parse(text); err == nil {
+				if err := c.schema.Validate(value); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+			}
+		}
+	})
+}
+
+const updateMessage = "\x00\x00\x00\x07K\x00\x01nN\x00\x02t\x00\x00\x00\x02abu"
+
+func TestRowChangeRejectsTruncatedMessages(t *testing.T) {
+	var c rowChange
+	want := rowChange{7, tuple{{kind: nullField}}, tuple{{textField, "ab"}, {kind: unchangedField}}, true, true}
+	if err := c.decode(updateMessage); err != nil || !cmp.Equal(c, want, cmp.AllowUnexported(c, field{})) {
+		t.Errorf("got %+v and the error %v, want %+v", c, err, want)
+	}
+	for length := range len(updateMessage) {
+		if c.decode(updateMessage[:length]) == nil && c.hasNew {
+			t.Errorf("the first %d bytes were decoded as a whole update", length)
+		}
+	}
+}
+
+func FuzzRowChange(f *testing.F) {
+	f.Add(updateMessage)
+	f.Fuzz(func(t *testing.T, data string) {
+		var c rowChange
+		if c.decode(data) == nil && len(c.old)+len(c.new) > len(data) {
+			t.Error("the message has more fields than bytes")
+		}
+	})
+}
+
+func TestOffsetsOfAllVersionsAreUnderstood(t *testing.T) {
+	type summary struct {
+		Restart                     lsn
+		Changes                     int64
+		IsInTransaction, IsSnapshot bool
+	}
+	for text, want := range map[string]summary{
+		`{"lsn":5}`: {Restart: 5},
+		`{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":false}`:                          {Restart: 5, IsSnapshot: true},
+		`{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":true}`:                           {Restart: 5},
+		`{"lsn":5,"txId":1,"snapshot":"INITIAL","snapshot_completed":false}`:                       {Restart: 5, IsSnapshot: true},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":5,"txId":1,"transaction_id":null}`:                     {5, 1, true, false},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"txId":1}`:                                           {7, 1, true, false},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"txId":1,"messageType":"COMMIT"}`:                    {Restart: 7},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"messageType":"MESSAGE"}`:                            {Restart: 7},
+		`{"lsn":7,"lsn_proc":7,"txId":1,"messageType":"INSERT","lsn_events_processed":3}`:          {7, 3, true, false},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":9,"txId":1,"messageType":"DELETE","snapshot":"false"}`: {9, 1, true, false},
+	} {
+		var offset connect.Offset
+		if err := offset.UnmarshalJSON([]byte(`{"offset":` + text + `}`)); err != nil {
+			t.Fatal(err)
+		}
+		stored, err := decodeOffset(offset.Offset)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := (summary{stored.committed, stored.changes, stored.isInTransaction(), stored.snapshot != nil}); got != want {
+			t.Errorf("%s: got %+v, want %+v", text, got, want)
+		}
+	}
+	for _, invalid := range []map[string]any{{}, {"lsn": "0/16B3748"}, {"lsn": int64(-1)}} {
+		if _, err := decodeOffset(invalid); err == nil {
+			t.Errorf("the offset %v was accepted", invalid)
+		}
+	}
+}
+
+func TestSlotNearItsLimitRaisesTheAlert(t *testing.T) {
+	for remaining, want := range map[int64]bool{10: true, 90: false} {
+		slot := slotInfo{Status: "extended", Retained: 100 - remaining, Remaining: &remaining}
+		if alert := slot.alert("a", 0); (alert != "") != want {
+			t.Errorf("with %d%% remaining, the alert is %q", remaining, alert)
+		}
+	}
+}
