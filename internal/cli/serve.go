@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/connectors"
 	"moldau.dev/moldau/internal/cli/schemas"
 	"moldau.dev/moldau/internal/connect/builtin"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -58,6 +59,7 @@ const maxStandaloneConnections = 2048
 
 func addServices(root *cobra.Command, env *cmdline.Env) {
 	addToGroup(root, groupData, schemas.New(env))
+	addToGroup(root, groupData, connectors.New(env))
 	addToGroup(root, groupNode, newConnect())
 	for _, d := range standaloneServices() {
 		addToGroup(root, groupNode, newService(env, d))

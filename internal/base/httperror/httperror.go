@@ -24,10 +24,13 @@ func (e *Error) Status() int {
 	return e.Code
 }
 
-// DecodeResponse decodes the JSON body of a response into v. If the status is 400 or higher, it returns an *Error
-// instead, even if the body is not a valid error response.
+// DecodeResponse decodes the JSON body of a response into v, unless v is nil. If the status is 400 or higher, it
+// returns an *Error instead, even if the body is not a valid error response.
 func DecodeResponse(status int, body []byte, v any) error {
 	if status < http.StatusBadRequest {
+		if v == nil {
+			return nil
+		}
 		return json.Unmarshal(body, v)
 	}
 	var e Error

@@ -74,7 +74,7 @@ type applyCommand struct {
 	throttle     human.Size
 	options      manifest.Options
 	confirm      *cmdline.Confirmation
-	registry     *cmdline.Registry
+	registry     *cmdline.Service
 	manifest     *manifest.Manifest
 }
 
@@ -207,7 +207,7 @@ func reportProblems(env *cmdline.Env, err error) error {
 	return cmdline.Usagef("found %s, and changed nothing", human.Count(len(problems), "problem"))
 }
 
-func (s *session) manifestCluster(registry *cmdline.Registry) *manifest.Cluster {
+func (s *session) manifestCluster(registry *cmdline.Service) *manifest.Cluster {
 	return &manifest.Cluster{
 		Admin:      s.admin,
 		Registry:   registryclient.Client{Transport: registry.Send},

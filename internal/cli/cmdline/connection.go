@@ -38,7 +38,7 @@ type Connection struct {
 	brokers    []string
 	file       string
 	pairs      []string
-	registry   string // registry is the schema registry URL from the flag --registry.
+	services   []*Service // services lists the HTTP services that the command may use.
 	verbosity  int
 	properties func() []Property
 	// fileValues holds all properties of the client properties file, once that file has been read.
@@ -112,7 +112,7 @@ func newConnection(env *Env, extra []Property) *Connection {
 	// Build the list of properties on first use. Every command creates a Connection at startup, but only the command
 	// that runs needs the list.
 	return &Connection{env: env, properties: sync.OnceValue(func() []Property {
-		return slices.Concat(clientProperties(), securityProperties(), registryProperties(), extra)
+		return slices.Concat(clientProperties(), securityProperties(), registryProperties(), connectProperties(), extra)
 	})}
 }
 

@@ -68,17 +68,17 @@ func cleanList(list string) string {
 	return strings.Join(strings.FieldsFunc(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }), ",")
 }
 
-// registryURL returns the URL of the schema registry, which is empty if none was named. The order of precedence is
-// --registry, -X, the properties file, and $MOLDAU_REGISTRY.
-func (c *Connection) registryURL() (string, origin) {
-	const key = registryPrefix + "url"
+// namedURL returns the URL of the service, which is empty if none was named. The order of precedence is the flag, -X,
+// the properties file, and the environment variable.
+func (r *Service) namedURL() (string, origin) {
+	c, key := r.conn, r.prefix+"url"
 	for _, source := range []struct {
 		list   string
 		origin origin
 	}{
-		{cmp.Or(c.registry, c.flagProperty(key)), fromCommandLine},
+		{cmp.Or(r.flag, c.flagProperty(key)), fromCommandLine},
 		{c.fileValues[key], fromFile},
-		{c.env.Getenv(RegistryVariable), fromEnvironment},
+		{c.env.Getenv(r.variable), fromEnvironment},
 	} {
 		if first, _, _ := strings.Cut(source.list, ","); first != "" {
 			return first, source.origin

@@ -41,12 +41,14 @@ func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
 	if file, _ := c.configFile(); file != "" {
 		flags = append(flags, "--command-config", human.ShellQuote(file))
 	}
-	// Leave a registry URL with user information out of the suggested command, because it contains a password.
-	if url, origin := c.registryURL(); origin != fromFile && url != "" && !strings.Contains(url, "@") {
-		if cmd.Parent().PersistentFlags().Lookup("registry") != nil {
-			// Add --registry only if the suggested command is a subcommand of 'moldau schemas'. Other commands reject
-			// the flag unless the key or value encoding is "schema".
-			flags = append(flags, "--registry", human.ShellQuote(url))
+	for _, service := range c.services {
+		// Leave a URL with user information out of the suggested command, because it contains a password.
+		url, origin := service.namedURL()
+		// Add the flag only if the suggested command belongs to the service's group, such as 'moldau schemas'. Other
+		// commands may reject it.
+		if origin != fromFile && url != "" && !strings.Contains(url, "@") &&
+			cmd.Parent().PersistentFlags().Lookup(service.name) != nil {
+			flags = append(flags, "--"+service.name, human.ShellQuote(url))
 		}
 	}
 	return flags

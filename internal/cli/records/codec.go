@@ -17,7 +17,7 @@ import (
 // is "schema". It is not safe for concurrent use.
 type codec struct {
 	key, value part
-	registry   *cmdline.Registry
+	registry   *cmdline.Service
 	schemas    *schemas // schemas is nil unless the key or the value uses the encoding "schema".
 }
 

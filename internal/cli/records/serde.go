@@ -30,7 +30,7 @@ type schemas struct {
 	latest map[string]int32
 }
 
-func newSchemas(ctx context.Context, registry *cmdline.Registry) *schemas {
+func newSchemas(ctx context.Context, registry *cmdline.Service) *schemas {
 	return &schemas{serde.NewSchemas(ctx, new(serde.Cache), registry.Send), map[string]int32{}}
 }
 

@@ -95,7 +95,7 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 			cmd := new(cobra.Command)
 			r := NewRegistry(NewConnection(env, cmd), cmd)
 			address, _ := url.Parse(test.atDefaultPort)
-			r.defaultPort = address.Port()
+			r.port = address.Port()
 			if err := cmd.ParseFlags(strings.Fields(test.flags)); err != nil {
 				t.Fatal(err)
 			}

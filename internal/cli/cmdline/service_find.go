@@ -9,16 +9,14 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-
-	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
-// find returns the base URL of the schema registry for the Kafka cluster that the command connects to.
+// find returns the base URL of the service for the Kafka cluster that the command connects to.
 //   - It trusts a URL from the command line, or from the properties file that also sets the bootstrap servers.
-//   - It rejects a URL from any other source if that registry reports a different Kafka cluster ID.
+//   - It rejects a URL from any other source if that service reports a different Kafka cluster ID.
 //   - If no URL is configured, it calls discover.
-func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
-	named, origin := r.conn.registryURL()
+func (r *Service) find(ctx context.Context, s *settings) (string, error) {
+	named, origin := r.namedURL()
 	base := baseURL(named)
 	_, brokers := r.conn.brokerList()
 	together := origin == fromFile && brokers == fromFile
@@ -37,22 +35,22 @@ func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
 	if named == "" {
 		return r.discover(ctx, s, admin, cluster)
 	}
-	// Fail only if the schema registry reports a different cluster ID. Ignore other errors: some registries report no
+	// Fail only if the service reports a different cluster ID. Ignore other errors: some services report no
 	// ID, and a connection error is reported more clearly by the next request.
 	if err := r.verify(ctx, s, base, cluster.Cluster); errors.Is(err, errOtherCluster) {
-		namedBy := "$" + RegistryVariable
+		namedBy := "$" + r.variable
 		if origin == fromFile {
 			namedBy, _ = r.conn.configFile()
 		}
-		err = fmt.Errorf("the schema registry that %s names does not serve %s: %w", namedBy, r.conn.address(), err)
-		return "", WithHint(err, "name the registry with --registry to skip this check")
+		err = fmt.Errorf("the %s that %s names does not serve %s: %w", r.title, namedBy, r.conn.address(), err)
+		return "", WithHint(err, "name the %s with --%s to skip this check", r.title, r.name)
 	}
 	return base, nil
 }
 
-// discover returns the URL of the first schema registry that reports the ID of the connected Kafka cluster. It first
-// tries the registry's default port on each bootstrap server. It then tries the addresses in a broker's configuration.
-func (r *Registry) discover(ctx context.Context, s *settings, admin *kadm.Client, c kadm.Metadata) (string, error) {
+// discover returns the URL of the first service that reports the ID of the connected Kafka cluster. It first
+// tries the service's default port on each bootstrap server. It then tries the addresses in a broker's configuration.
+func (r *Service) discover(ctx context.Context, s *settings, admin *kadm.Client, c kadm.Metadata) (string, error) {
 	var failures []error
 	tried := map[string]bool{}
 	belongs := func(base string) bool {
@@ -67,7 +65,7 @@ func (r *Registry) discover(ctx context.Context, s *settings, admin *kadm.Client
 		return err == nil
 	}
 	for _, seed := range s.seeds {
-		if base := baseURL(net.JoinHostPort(hostOf(seed), r.defaultPort)); belongs(base) {
+		if base := baseURL(net.JoinHostPort(hostOf(seed), r.port)); belongs(base) {
 			return base, nil
 		}
 	}
@@ -78,18 +76,18 @@ func (r *Registry) discover(ctx context.Context, s *settings, admin *kadm.Client
 			}
 		}
 	}
-	err := fmt.Errorf("found no schema registry of the cluster at %s:\n%w", r.conn.address(), errors.Join(failures...))
+	err := fmt.Errorf("found no %s of the cluster at %s:\n%w", r.title, r.conn.address(), errors.Join(failures...))
 	if _, ok := Hint(err); ok {
-		// If the error already has a hint, keep it. It tells the user that a schema registry was found but requires
+		// If the error already has a hint, keep it. It tells the user that a service was found but requires
 		// credentials.
 		return "", err
 	}
-	return "", WithHint(err, "name the registry with --registry, or with %surl in the properties file", registryPrefix)
+	return "", WithHint(err, "name the %s with --%s, or with %surl in the properties file", r.title, r.name, r.prefix)
 }
 
-// configuredURLs returns the URLs at which a Moldau broker is configured to serve the registry. It returns nil for
+// configuredURLs returns the URLs at which a Moldau broker is configured to serve the service. It returns nil for
 // other brokers, and if the user may not read the configuration.
-func (r *Registry) configuredURLs(ctx context.Context, admin *kadm.Client, b kadm.BrokerDetail) (urls []string) {
+func (r *Service) configuredURLs(ctx context.Context, admin *kadm.Client, b kadm.BrokerDetail) (urls []string) {
 	resources, _ := admin.DescribeBrokerConfigs(ctx, b.NodeID)
 	values := map[string]string{}
 	for _, resource := range resources {
@@ -102,7 +100,7 @@ func (r *Registry) configuredURLs(ctx context.Context, admin *kadm.Client, b kad
 		scheme = "https://"
 	}
 	for _, l := range []struct{ key, path string }{
-		{"moldau.registry.listener", ""}, {"moldau.http.listener", "/registry"},
+		{"moldau." + r.name + ".listener", ""}, {"moldau.http.listener", "/" + r.name},
 	} {
 		if _, port, err := net.SplitHostPort(values[l.key]); err == nil {
 			urls = append(urls, scheme+net.JoinHostPort(b.Host, port)+l.path)
@@ -113,12 +111,12 @@ func (r *Registry) configuredURLs(ctx context.Context, admin *kadm.Client, b kad
 
 var errOtherCluster = errors.New("it belongs to another cluster")
 
-// verify checks that the schema registry at the URL base belongs to the Kafka cluster with the given ID. The error
-// wraps errOtherCluster if the registry reports a different cluster ID.
-func (r *Registry) verify(ctx context.Context, s *settings, base, clusterID string) error {
+// verify checks that the service at the URL base belongs to the Kafka cluster with the given ID. The error
+// wraps errOtherCluster if the service reports a different cluster ID.
+func (r *Service) verify(ctx context.Context, s *settings, base, clusterID string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.dialTimeout)
 	defer cancel()
-	id, err := registryclient.Client{Transport: r.transport(s, base)}.ClusterID(ctx)
+	id, err := r.clusterID(ctx, r.transport(s, base))
 	switch {
 	case err != nil:
 		return err

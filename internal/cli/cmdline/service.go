@@ -1,0 +1,163 @@
+package cmdline
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/client/properties"
+	"moldau.dev/moldau/internal/schema/registryclient"
+)
+
+// Service connects a command to an HTTP service of the cluster, such as the schema registry. It takes the address and
+// credentials from a flag and from the properties of its Connection. It is not safe for concurrent use.
+type Service struct {
+	conn *Connection
+	// title names the service in messages. name is its flag, its path on a node's main port, and the middle part of the
+	// node's setting moldau.NAME.listener.
+	title, name string
+	// prefix starts the client properties for the URL and the trust store, and loginPrefix those for the credentials.
+	prefix, loginPrefix string
+	// variable is the environment variable with the URL. The one with a bearer token has the suffix _TOKEN.
+	variable string
+	// port is tried first when looking for a service without a configured URL.
+	port string
+	// listCommand is the hint for the status 404.
+	listCommand string
+	// contentType, if not empty, replaces that of the registry. warningHeader names a response header to print.
+	contentType, warningHeader string
+	// clusterID asks the service for the ID of its Kafka cluster.
+	clusterID func(context.Context, registryclient.Transport) (string, error)
+
+	// flag is the value of the flag. base is the URL of the service, which is empty until the first request.
+	flag, base string
+}
+
+// maxServiceResponse limits a response in bytes. It is enough for a page of 500 schemas of 2 MiB.
+const maxServiceResponse = 1 << 30
+
+func newService(conn *Connection, cmd *cobra.Command, r Service) *Service {
+	r.conn, conn.services = conn, append(conn.services, &r)
+	cmd.PersistentFlags().StringVar(&r.flag, r.name, "",
+		"`URL` of the "+r.title+" (default: the one that belongs to the cluster)")
+	return &r
+}
+
+// Send sends an HTTP request to the service, and decodes the JSON response into out, unless that is nil. target is the
+// path and query. Send adds hints to common errors. The first call locates the service.
+func (r *Service) Send(ctx context.Context, method, target string, body []byte, out any) error {
+	s, err := r.conn.settings()
+	if err != nil {
+		return err
+	}
+	if r.base == "" {
+		if r.base, err = r.find(ctx, s); err != nil {
+			return err
+		}
+	}
+	switch err := r.transport(s, r.base)(ctx, method, target, body, out); {
+	case errors.As(err, new(*url.Error)):
+		return WithHint(err, "start a node with 'moldau start', or name another %s with --%s", r.title, r.name)
+	case registryclient.StatusOf(err) == http.StatusNotFound:
+		return WithHint(err, "%s", r.listCommand)
+	default:
+		return err
+	}
+}
+
+// transport returns the transport for the service at the URL base.
+func (r *Service) transport(s *settings, base string) registryclient.Transport {
+	transport := registryclient.HTTP{
+		URL:             base,
+		Do:              func(req *http.Request) (*http.Response, error) { return r.do(s, req) },
+		MaxResponseSize: maxServiceResponse,
+	}
+	return func(ctx context.Context, method, target string, body []byte, out any) error {
+		err := transport.Send(ctx, method, target, body, out)
+		switch {
+		case errors.Is(err, registryclient.ErrInvalidURL):
+			return Usagef("%v", err)
+		case registryclient.StatusOf(err) == http.StatusUnauthorized:
+			return WithHint(err, "set %sbasic.auth.user.info=USER:PASSWORD, or "+
+				"%[1]sbasic.auth.credentials.source=SASL_INHERIT, with -X or --command-config", r.loginPrefix)
+		}
+		return err
+	}
+}
+
+// do sends an HTTP request with the TLS settings and the credentials for its host.
+func (r *Service) do(s *settings, req *http.Request) (*http.Response, error) {
+	client, err := s.httpClient(r.prefix, req.URL.Hostname())
+	if err := errors.Join(err, r.authenticate(s, req)); err != nil {
+		return nil, err
+	}
+	if r.conn.verbosity > 0 {
+		r.conn.env.Notef("%s %s", req.Method, req.URL.Redacted())
+	}
+	if r.contentType != "" {
+		req.Header.Set("Content-Type", r.contentType)
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, fmt.Errorf("cannot reach the %s: %w", r.title, err)
+	}
+	for _, warning := range resp.Header.Values(r.warningHeader) {
+		r.conn.env.Notef("%s %s", r.conn.env.paintErr(yellow, "warning:"), warning)
+	}
+	return resp, nil
+}
+
+// authenticate adds credentials to a request. By default, the Kafka cluster's credentials are sent only
+// to a broker's host, and only over HTTPS or the loopback interface. The user can lift this restriction with
+// SASL_INHERIT.
+func (r *Service) authenticate(s *settings, req *http.Request) error {
+	host := req.URL.Hostname()
+	// Ignore the parse error for a host name, because the resulting zero address does not count as loopback.
+	addr, _ := netip.ParseAddr(host)
+	safe := s.hasBrokerAt(host) && (req.URL.Scheme == "https" || host == "localhost" || addr.IsLoopback())
+	user, password, given := strings.Cut(s.values[r.loginPrefix+"basic.auth.user.info"], ":")
+	token := cmp.Or(s.values[r.loginPrefix+"bearer.auth.token"], r.conn.env.Getenv(r.variable+"_TOKEN"))
+	switch {
+	case req.URL.User != nil:
+	case given:
+		req.SetBasicAuth(user, password)
+	case token != "":
+		req.Header.Set("Authorization", "Bearer "+token)
+	case s.security.SASL != nil && (safe || s.values[r.loginPrefix+"basic.auth.credentials.source"] == "SASL_INHERIT"):
+		header, err := s.security.Authorization(req.Context())
+		req.Header.Set("Authorization", header)
+		return err
+	}
+	return nil
+}
+
+func (s *settings) httpClient(prefix, host string) (_ *http.Client, err error) {
+	secure := s.security.TLS
+	if file := s.values[prefix+"ssl.truststore.location"]; file != "" {
+		secure, err = properties.LoadTLS(map[string]string{
+			"ssl.truststore.location": file,
+			"ssl.truststore.password": s.values[prefix+"ssl.truststore.password"],
+		}, nil)
+	} else if !s.hasBrokerAt(host) {
+		secure = nil
+	}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	if secure != nil {
+		transport.TLSClientConfig = secure(host)
+	}
+	return &http.Client{Transport: transport, Timeout: s.apiTimeout}, err
+}
+
+func (s *settings) hasBrokerAt(host string) bool {
+	return slices.ContainsFunc(s.seeds, func(seed string) bool { return strings.EqualFold(hostOf(seed), host) })
+}
+
+func hostOf(address string) string { return (&url.URL{Host: address}).Hostname() }

@@ -1,0 +1,228 @@
+package connectors
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/connect/api"
+	"moldau.dev/moldau/internal/schema/registryclient"
+)
+
+// settleTimeout is how long a command waits until the tasks have reached a new state.
+const settleTimeout = 20 * time.Second
+
+// await polls the status of a connector until isSettled accepts it or settleTimeout has passed. It returns the latest
+// status, and reports whether it was accepted.
+func (g *commandGroup) await(
+	ctx context.Context, name string, isSettled func(*api.Status) bool,
+) (_ *api.Status, ok bool, _ error) {
+	for start := time.Now(); ; {
+		var status api.Status
+		err := g.get(ctx, pathOf(name)+"/status", &status)
+		ok, isLate := err == nil && isSettled(&status), time.Since(start) > settleTimeout
+		// A Java worker has no status for a moment after a connector was created.
+		if ok || isLate || err != nil && registryclient.StatusOf(err) != http.StatusNotFound {
+			return &status, ok, err
+		}
+		if err := pause.For(ctx, 50*time.Millisecond); err != nil {
+			return nil, false, err
+		}
+	}
+}
+
+// reportStart waits until the tasks of a connector run or have failed, and says so. verb starts the message.
+func (g *commandGroup) reportStart(ctx context.Context, verb, name string) error {
+	isIdle := func(s *api.Status) bool {
+		return verb == "Created" && (s.Connector.State == api.Paused || s.Connector.State == api.Stopped)
+	}
+	status, ok, err := g.await(ctx, name, func(s *api.Status) bool {
+		return isIdle(s) || overallState(s) == api.Failed || len(s.Tasks) > 0 && count(s, api.Running) == len(s.Tasks)
+	})
+	if err != nil {
+		return err
+	}
+	outcome := fmt.Sprintf(" It runs %s.", human.Count(len(status.Tasks), "task"))
+	if !ok {
+		outcome = " Its tasks are still starting."
+	} else if isIdle(status) || overallState(status) == api.Failed {
+		outcome = ""
+	}
+	err = g.out.Write(status, func() error { return g.env.Printf("%s the connector %s.%s", verb, name, outcome) })
+	if err != nil || overallState(status) != api.Failed {
+		return err
+	}
+	reason := status.Connector.Trace
+	for _, t := range status.Tasks {
+		reason = cmp.Or(reason, t.Trace)
+	}
+	return cmdline.WithHint(errors.New("a task has failed: "+firstLine(reason)),
+		"remove the cause, and then check with 'moldau connectors explain %s'", human.ShellQuote(name))
+}
+
+// newAction returns a command that calls do with the name of a connector.
+func (g *commandGroup) newAction(verb, short, long string, do func(context.Context, string) error) *cobra.Command {
+	return &cobra.Command{
+		Use:               verb + " NAME",
+		Short:             short,
+		Long:              long,
+		Example:           "  moldau connectors " + verb + " orders",
+		Args:              cmdline.Args(1, 1),
+		ValidArgsFunction: g.completeNames,
+		RunE:              func(cmd *cobra.Command, args []string) error { return do(cmd.Context(), args[0]) },
+	}
+}
+
+// halt pauses or stops a connector, and waits until none of its tasks runs.
+func (g *commandGroup) halt(ctx context.Context, name, action, done string, state api.State) error {
+	if err := g.send(ctx, http.MethodPut, pathOf(name)+"/"+action, nil, nil); err != nil {
+		return err
+	}
+	status, ok, err := g.await(ctx, name, func(s *api.Status) bool {
+		return s.Connector.State == state && count(s, api.Running) == 0
+	})
+	if err != nil {
+		return err
+	}
+	if !ok {
+		g.env.Notef("Some tasks have not reported yet that they have ended.")
+	}
+	return g.out.Write(status, func() error { return g.env.Printf("%s the connector %s.", done, name) })
+}
+
+func (g *commandGroup) newPause() *cobra.Command {
+	return g.newAction("pause", "Pause a connector", "Pause a connector until it is resumed.",
+		func(ctx context.Context, name string) error { return g.halt(ctx, name, "pause", "Paused", api.Paused) })
+}
+
+func (g *commandGroup) newStop() *cobra.Command {
+	return g.newAction("stop", "Stop a connector, so that its offsets can be changed",
+		"Stop a connector until it is resumed. Unlike a paused connector, it has no tasks,\n"+
+			"and its offsets can be changed.",
+		func(ctx context.Context, name string) error { return g.halt(ctx, name, "stop", "Stopped", api.Stopped) })
+}
+
+func (g *commandGroup) newResume() *cobra.Command {
+	return g.newAction("resume", "Resume a paused or stopped connector",
+		"Resume a paused or stopped connector, and wait briefly until its tasks run.",
+		func(ctx context.Context, name string) error {
+			if err := g.send(ctx, http.MethodPut, pathOf(name)+"/resume", nil, nil); err != nil {
+				return err
+			}
+			return g.reportStart(ctx, "Resumed", name)
+		})
+}
+
+func (g *commandGroup) newRestart() *cobra.Command {
+	var onlyFailed bool
+	cmd := g.newAction("restart", "Restart the tasks of a connector",
+		"Restart the tasks of a connector. Moldau restarts a failed task by itself, with a\n"+
+			"delay that grows. This command restarts it at once.",
+		func(ctx context.Context, name string) error {
+			var status api.Status
+			target := fmt.Sprint(pathOf(name), "/restart?includeTasks=true&onlyFailed=", onlyFailed)
+			if err := g.send(ctx, http.MethodPost, target, nil, &status); err != nil {
+				return err
+			}
+			return g.out.Write(status, func() error {
+				return g.env.Printf("Restarting %s of the connector %s.", human.Count(count(&status, api.Restarting), "task"), name)
+			})
+		})
+	cmd.Flags().BoolVar(&onlyFailed, "only-failed", false, "restart only the tasks that have failed")
+	return cmd
+}
+
+func (g *commandGroup) newDelete() *cobra.Command {
+	var confirm *cmdline.Confirmation
+	cmd := g.newAction("delete", "Delete a connector",
+		"Delete a connector. Its topics and offsets remain, so a new connector with the\n"+
+			"same name continues where this one has ended. A replication slot in PostgreSQL\n"+
+			"also remains, and makes the database keep its WAL until you drop the slot.",
+		func(ctx context.Context, name string) error {
+			var status api.Status
+			if err := g.get(ctx, pathOf(name)+"/status", &status); err != nil {
+				return err
+			}
+			if err := confirm.Ask(ctx, "Delete the connector %s with its configuration?", name); err != nil {
+				return err
+			}
+			if err := g.send(ctx, http.MethodDelete, pathOf(name), nil, nil); err != nil {
+				return err
+			}
+			return g.out.Write(status, func() error { return g.env.Printf("Deleted the connector %s.", name) })
+		})
+	cmd.Aliases, confirm = []string{"rm", "remove"}, cmdline.NewConfirmation(g.env, cmd)
+	return cmd
+}
+
+func (g *commandGroup) newOffsets() *cobra.Command {
+	var file string
+	var reset bool
+	var confirm *cmdline.Confirmation
+	cmd := g.newAction("offsets", "Show or change the offsets of a connector",
+		"Show the offsets of a connector, or change those of a stopped connector.\n\n"+
+			"The file for --set has the format of the output with -o json. Partitions that\n"+
+			"it leaves out keep their offsets. The offset null deletes that of a partition.",
+		func(ctx context.Context, name string) error {
+			if err := g.editOffsets(ctx, name, file, reset, confirm); err != nil {
+				return err
+			}
+			var offsets api.Offsets
+			if err := g.get(ctx, pathOf(name)+"/offsets", &offsets); err != nil {
+				return err
+			}
+			return g.out.Write(offsets, func() error {
+				table := cmdline.NewTable(g.env, "PARTITION", "OFFSET")
+				for _, o := range offsets.Offsets {
+					offset, _ := json.Marshal(o.Offset) // It has just been decoded from JSON.
+					table.Row(o.Key(), string(offset))
+				}
+				return table.Write()
+			})
+		})
+	cmd.Example = `  moldau connectors stop orders
+  moldau connectors offsets orders -o json >offsets.json   # then edit the file
+  moldau connectors offsets orders --set offsets.json
+  moldau connectors resume orders`
+	cmd.Flags().StringVar(&file, "set", "", "set the offsets in this `file`; - reads standard input")
+	cmd.Flags().BoolVar(&reset, "reset", false, "delete all offsets, so that the connector starts over")
+	cmdline.Excludes(cmd, "set", "reset")
+	confirm = cmdline.NewConfirmation(g.env, cmd)
+	return cmd
+}
+
+func (g *commandGroup) editOffsets(
+	ctx context.Context, name, file string, reset bool, confirm *cmdline.Confirmation,
+) error {
+	if file == "" && !reset {
+		return nil
+	}
+	var status api.Status
+	if err := g.get(ctx, pathOf(name)+"/status", &status); err != nil {
+		return err
+	}
+	if status.Connector.State != api.Stopped {
+		return cmdline.WithHint(errors.New("the offsets of a connector can be changed only while it is stopped"),
+			"run 'moldau connectors stop %s' first", human.ShellQuote(name))
+	}
+	if reset {
+		if err := confirm.Ask(ctx, "Delete all offsets of %s? It will copy its whole input again.", name); err != nil {
+			return err
+		}
+		return g.send(ctx, http.MethodDelete, pathOf(name)+"/offsets", nil, nil)
+	}
+	text, err := g.readFile(file)
+	if err != nil {
+		return err
+	}
+	return g.worker.Send(ctx, http.MethodPatch, pathOf(name)+"/offsets", text, nil)
+}
