@@ -41,6 +41,9 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 			t.Errorf("%s has %d queries", what, len(exprs))
 		}
 		for _, expr := range exprs {
+			if strings.Contains(expr, "moldau_connect_") {
+				continue // This node has no Connect worker. test/interop/connect/process checks these alerts.
+			}
 			for _, problem := range checkQuery(expr, known) {
 				t.Errorf("%s: %s: %s", what, expr, problem)
 			}

@@ -338,6 +338,43 @@ groups:
             'moldau tables list' to find the table
           description: >-
             The topic grows beyond its retention limits, and can fill the disks.
+  - name: moldau-connect
+    rules:
+      - alert: MoldauConnectTaskFailing
+        expr: >-
+          max by (instance, connector) (increase(moldau_connect_task_restarts_total[10m])) > 3
+          or max by (instance, connector) (moldau_connect_task_retrying) > 0
+          or max by (instance, connector) (kafka_connect_connect_worker_metrics_connector_failed_task_count) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldauconnecttaskfailing
+          summary: >-
+            A task of the connector {{ $labels.connector }} keeps failing: run
+            'moldau connectors explain {{ $labels.connector }}' to see why
+          description: >-
+            The task copies few or no records. It continues at its offsets when the cause is gone.
+      - alert: MoldauConnectorAlert
+        expr: moldau_connect_task_alert > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldauconnectoralert
+          summary: >-
+            The connector {{ $labels.connector }} reports {{ $labels.alert }}: run
+            'moldau connectors explain {{ $labels.connector }}' to see what to do
+          description: >-
+            The connector has found a risk in the other system, such as a replication slot that fills a database's disk.
+      - alert: MoldauConnectWorkerUnhealthy
+        expr: moldau_connect_worker_healthy == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldauconnectworkerunhealthy
+          summary: >-
+            The Connect worker on {{ $labels.instance }} is not a member of its group: read its log
+          description: >-
+            The worker runs no tasks. If no other worker is healthy, all connectors have stopped.
   - name: moldau-clients
     rules:
       - alert: MoldauGroupLagGrows

@@ -128,6 +128,13 @@ schemaRegistry:
   enabled: false
 restProxy:
   enabled: false
+connect:
+  # Runs a Kafka Connect worker in each broker. Its tasks may use half of resources.limits.memory.
+  enabled: false
+  # Worker properties, such as value.converter or moldau.connect.task.memory.bytes.
+  settings: {}
+  # The names of Secrets that all connectors may read, as ${dir:/etc/kafka/connect/SECRET:KEY}.
+  secrets: []
 
 # Objects for the Prometheus Operator. The pods always serve their metrics on port 9080.
 monitoring:

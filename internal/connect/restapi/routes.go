@@ -84,6 +84,11 @@ func (s *server) health(_ context.Context, c *call) (any, error) {
 
 func (s *server) list(ctx context.Context, c *call) (any, error) {
 	expand := c.URL.Query()["expand"]
+	if slices.Contains(expand, "info") {
+		if err := s.authorize(c, ReadConfig); err != nil {
+			return nil, err
+		}
+	}
 	all, err := s.worker.Connectors(ctx, worker.Expansions{
 		Status: slices.Contains(expand, "status"), Info: slices.Contains(expand, "info"),
 		Explain: slices.Contains(expand, "explain"),

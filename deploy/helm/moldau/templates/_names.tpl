@@ -105,4 +105,7 @@ registry: 8081
 {{- if .Values.restProxy.enabled }}
 rest: 8082
 {{- end }}
+{{- if .Values.connect.enabled }}
+connect: 8083
+{{- end }}
 {{- end }}

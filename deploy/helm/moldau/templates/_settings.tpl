@@ -52,6 +52,15 @@ moldau.http.kafka.listener: CLIENTS
 moldau.console.enable: {{ $v.console.enabled }}
 moldau.registry.listener: {{ $v.schemaRegistry.enabled | ternary ":8081" "" | quote }}
 moldau.rest.listener: {{ $v.restProxy.enabled | ternary ":8082" "" | quote }}
+moldau.connect.enable: {{ $v.connect.enabled }}
+{{- if $v.connect.enabled }}
+{{- $connect := dict "moldau.connect.listener" ":8083" }}
+{{- if $v.connect.secrets }}{{ $_ := set $connect "moldau.connect.allowed.paths" "/etc/kafka/connect" }}{{ end }}
+{{- range $key, $value := $v.connect.settings }}
+{{- $_ := set $connect (print "moldau.connect." (trimPrefix "moldau.connect." $key)) $value }}
+{{- end }}
+{{ toYaml $connect }}
+{{- end }}
 {{- with $v.console.hosts }}
 moldau.http.allowed.hosts: {{ join "," . | quote }}
 {{- end }}

@@ -151,11 +151,18 @@ spec:
             {{- if $v.tls.enabled }}
             - {name: tls, mountPath: /etc/kafka/secrets, readOnly: true}
             {{- end }}
+            {{- $connectSecrets := and $pool.isBroker $v.connect.enabled | ternary $v.connect.secrets list }}
+            {{- range $i, $secret := $connectSecrets }}
+            - {name: connect-{{ $i }}, mountPath: {{ print "/etc/kafka/connect/" $secret | quote }}, readOnly: true}
+            {{- end }}
             {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: config, configMap: {name: {{ $pool.name }}}}
         {{- if $v.tls.enabled }}
         - {name: tls, secret: {secretName: {{ include "moldau.tlsSecret" $ | quote }}}}
+        {{- end }}
+        {{- range $i, $secret := $connectSecrets }}
+        - {name: connect-{{ $i }}, secret: {secretName: {{ quote $secret }}}}
         {{- end }}
         {{- with $v.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:

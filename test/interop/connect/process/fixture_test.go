@@ -1,0 +1,223 @@
+//go:build e2e
+
+package process
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/connectworker"
+	"moldau.dev/moldau/internal/connect/api"
+	"moldau.dev/moldau/internal/connect/process"
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+var binary string
+
+// workerVariable makes the test binary a worker that has the plug-in of probe_test.go.
+const workerVariable = "TEST_CONNECT_WORKER"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(workerVariable) != "" || process.IsChild() {
+		connectworker.Main(probePlugin())
+	}
+	os.Exit(moldau.Main(m, &binary))
+}
+
+const timeout = 90 * time.Second
+
+// must fails the test through a panic, which keeps the setup code short.
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// await polls until check returns nil.
+func await(t *testing.T, check func() error) {
+	t.Helper()
+	for deadline := time.Now().Add(timeout); ; time.Sleep(50 * time.Millisecond) {
+		if err := check(); err == nil {
+			return
+		} else if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+	}
+}
+
+func contains(text, want string) error {
+	if !strings.Contains(text, want) {
+		return fmt.Errorf("want %q in %.2000s", want, text)
+	}
+	return nil
+}
+
+// server is a node or a standalone worker.
+type server struct {
+	*moldau.Process
+	client
+	metricsURL string
+}
+
+func (s *server) stopWith(t *testing.T) {
+	t.Cleanup(func() {
+		s.Kill()
+		if t.Failed() {
+			output := s.Output()
+			t.Log(output[max(0, len(output)-6000):])
+		}
+	})
+}
+
+func (s *server) metrics() string {
+	_, text := client{url: s.metricsURL}.do("GET", "/metrics", nil)
+	return text
+}
+
+func startNode(t *testing.T, dir string, settings ...string) *server {
+	ports := must(moldau.FreeAddresses(2))
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	node := must(moldau.Start(ctx, moldau.Options{Binary: binary, Dir: dir, Overrides: append([]string{
+		"moldau.http.listener=" + ports[0], "moldau.connect.listener=" + ports[1], "moldau.registry.listener=",
+		"moldau.rest.listener=", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+	}, settings...)}))
+	s := &server{node, client{url: "http://" + ports[1]}, "http://" + ports[0]}
+	s.stopWith(t)
+	return s
+}
+
+// startWorker starts a standalone worker with a command, to which it appends the properties file.
+func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string) *server {
+	url := "http://" + must(moldau.FreeAddresses(1))[0]
+	lines := []string{"bootstrap.servers=" + brokers, "listeners=" + url, "group.id=workers"}
+	for _, kind := range []string{"config", "offset", "status"} {
+		lines = append(lines, kind+".storage.topic="+kind+"s", kind+".storage.replication.factor=1")
+	}
+	lines = append(lines, "offset.storage.partitions=1", "status.storage.partitions=1",
+		"key.converter=StringConverter", "value.converter=StringConverter")
+	cmd.Args = append(cmd.Args, writeFile(t, t.TempDir(), "worker.properties", append(lines, settings...)...))
+	s := &server{must(moldau.Run(cmd, nil)), client{url: url}, url}
+	s.stopWith(t)
+	await(t, func() error {
+		_, text := s.do("GET", "/health", nil)
+		return contains(text, `"healthy"`)
+	})
+	return s
+}
+
+func builtinWorker() *exec.Cmd { return exec.Command(binary, "connect") }
+
+func probeWorker() *exec.Cmd {
+	cmd := exec.Command(must(os.Executable()))
+	cmd.Env = append(os.Environ(), workerVariable+"=1")
+	return cmd
+}
+
+func writeFile(t *testing.T, dir, name string, lines ...string) string {
+	t.Helper()
+	path := filepath.Join(dir, name)
+	file := must(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
+	defer file.Close()
+	must(file.WriteString(strings.Join(lines, "\n") + "\n"))
+	return path
+}
+
+// client sends requests to a REST API.
+type client struct{ url, user, password string }
+
+// do returns the status and the body of the response, or 0 and the error.
+func (c client) do(method, path string, body any) (int, string) {
+	req := must(http.NewRequest(method, c.url+path, bytes.NewReader(must(json.Marshal(body)))))
+	req.Header.Set("Content-Type", "application/json")
+	if c.user != "" {
+		req.SetBasicAuth(c.user, c.password)
+	}
+	resp, err := (&http.Client{Timeout: timeout}).Do(req)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer resp.Body.Close()
+	return resp.StatusCode, string(must(io.ReadAll(resp.Body)))
+}
+
+func (c client) expect(t *testing.T, method, path string, body any, status int, text string) {
+	t.Helper()
+	if got, response := c.do(method, path, body); got != status || !strings.Contains(response, text) {
+		t.Fatalf("%s %s as %q: got %d %s, want %d with %q", method, path, c.user, got, response, status, text)
+	}
+}
+
+func (c client) create(t *testing.T, name string, config api.Config) {
+	t.Helper()
+	c.expect(t, "PUT", "/connectors/"+name+"/config", config, http.StatusCreated, "")
+}
+
+// awaitText waits until the response to a GET request contains a text.
+func (c client) awaitText(t *testing.T, path, want string) {
+	t.Helper()
+	await(t, func() error {
+		_, text := c.do("GET", path, nil)
+		return contains(text, want)
+	})
+}
+
+// fileSource and fileSink return configurations that copy lines unchanged.
+func fileSource(path, topic string) api.Config {
+	return api.Config{
+		"connector.class": "FileStreamSource", "file": path, "topic": topic, "value.converter": "StringConverter",
+	}
+}
+
+func fileSink(path, topic string) api.Config {
+	return api.Config{
+		"connector.class": "FileStreamSink", "file": path, "topics": topic, "value.converter": "StringConverter",
+	}
+}
+
+// pipeline copies a file to another one through a topic.
+type pipeline struct {
+	dir   string
+	lines int
+}
+
+func (p *pipeline) create(t *testing.T, c client) {
+	t.Helper()
+	c.create(t, "in", fileSource(writeFile(t, p.dir, "in", "start"), "lines"))
+	c.create(t, "out", fileSink(filepath.Join(p.dir, "out"), "lines"))
+}
+
+// checkFlow appends a line to the input, and waits until it is in the output.
+func (p *pipeline) checkFlow(t *testing.T) {
+	t.Helper()
+	p.lines++
+	line := fmt.Sprintf("line %d.", p.lines)
+	writeFile(t, p.dir, "in", line)
+	await(t, func() error {
+		text, _ := os.ReadFile(filepath.Join(p.dir, "out"))
+		return contains(string(text), line)
+	})
+}
+
+// tasksOf returns the command lines of the children of a process by their IDs.
+func tasksOf(parent int) map[int]string {
+	tasks := map[int]string{}
+	for line := range strings.Lines(string(must(exec.Command("ps", "-A", "-o", "ppid=,pid=,args=").Output()))) {
+		var ppid, pid int
+		if _, err := fmt.Sscan(line, &ppid, &pid); err == nil && ppid == parent {
+			tasks[pid] = line
+		}
+	}
+	return tasks
+}
