@@ -65,7 +65,7 @@ func TestConnectorOnStandaloneWorkerHasItsCreatorsPermissions(t *testing.T) {
 }
 
 func checkPermissions(t *testing.T, cluster *secureCluster, worker *server, dir, configTopic string) {
-	cluster.run("users create alice --password-stdin")
+	cluster.run("users create alice")
 	cluster.run("topics create lines")
 	alice, p := client{worker.url, "alice", secret}, pipeline{dir: dir}
 	source := fileSource(filepath.Join(dir, "in"), "lines")
@@ -94,7 +94,7 @@ func checkPermissions(t *testing.T, cluster *secureCluster, worker *server, dir,
 		alice.awaitText(t, "/connectors/thief/explain", "needs its own credentials")
 	}
 
-	cluster.run("acls deny User:alice write --topic lines --yes")
+	cluster.run("acls deny User:alice write --topic lines")
 	await(t, func() error {
 		writeFile(t, dir, "in", "denied")
 		_, text := alice.do("GET", "/connectors/in/explain", nil)
@@ -108,7 +108,7 @@ func checkPermissions(t *testing.T, cluster *secureCluster, worker *server, dir,
 func TestDeviceLosesItsPermissions(t *testing.T) {
 	t.Parallel()
 	cluster := startSecureCluster(t)
-	cluster.run("users create device --password-stdin")
+	cluster.run("users create device")
 	worker := startWorker(t, probeWorker(), "", append(cluster.login, "moldau.connect.super.users=User:admin")...)
 	admin := client{worker.url, "admin", secret}
 	admin.create(t, "wrong", api.Config{"connector.class": "Probe", "action": "login", "password": "guessed"})
