@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -252,6 +253,10 @@ func parseTopic(c *connect.Config, prefix string, partitions int) topicSettings 
 		}
 	}
 	configs["cleanup.policy"] = new("compact")
+	if configs["segment.bytes"] == nil {
+		// Workers and tasks read these topics whole when they start, and compaction leaves out the active segment.
+		configs["segment.bytes"] = new(strconv.Itoa(16 << 20))
+	}
 	return topicSettings{
 		name: c.String(prefix + "topic"), partitions: int32(partitions),
 		replicationFactor: int16(c.Int(prefix + "replication.factor")), configs: configs,

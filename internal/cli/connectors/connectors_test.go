@@ -1,0 +1,92 @@
+package connectors
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/connectors/files"
+	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/connect/process"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/connect"
+	"moldau.dev/moldau/internal/service/console"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+func plugins() catalog.Catalog { return append(converters.Plugins(), files.Plugins()...) }
+
+func TestMain(m *testing.M) {
+	if process.IsChild() {
+		os.Exit(process.Main(plugins()))
+	}
+	os.Exit(m.Run())
+}
+
+func TestCommandsOperateConnector(t *testing.T) {
+	dir := t.TempDir()
+	input := filepath.Join(dir, "input")
+	if err := os.WriteFile(input, []byte("tea\ncoffee\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	node := servicetest.Start(t, service.Services{connect.Definition(plugins), console.Definition()}, 1,
+		"moldau.connect.listener=", "moldau.connect.allowed.paths="+dir)[0]
+	source := "connector.class=FileStreamSource\ntopic=lines\nfile=" + input
+	sink := `{"name": "out", "config": {"connector.class": "FileStreamSink", "topics": "x", "file": "` + dir + `"}}`
+	for _, step := range []struct {
+		line, in, want string
+		// isEventual is true if the command is repeated until its output matches.
+		isEventual bool
+	}{
+		{line: "plugins", want: `source +\S+FileStreamSourceConnector`},
+		{line: "plugins FileStreamSource", want: `topic +\(required\)`},
+		{line: "create -", in: source, want: "failed: - does not name the connector"},
+		{line: "create -", in: "{\n\"name\": x}", want: "failed: -, line 2"},
+		{line: "try - -n 2 --wait 1m -c name=in", in: source, want: `^lines  null  "tea"\nlines  null  "coffee"\n$`},
+		{line: "create - -c name=in -c topik=x", in: source, want: `(?s)warning: topik .*Created .* in. It runs 1 task`},
+		{line: "create - -c name=in", in: source, want: "failed: .*already exists"},
+		{line: "list", want: `in +source +FileStreamSource +RUNNING +1/1`},
+		{line: "explain in", want: `RUNNING +\S+ +2 +2 +0 +0`, isEventual: true},
+		{line: "offsets in --reset -y", want: "failed: .* only while it is stopped"},
+		{line: "stop in", want: "Stopped the connector in"},
+		{line: "offsets in", want: `{"position":11}`},
+		{
+			line: "offsets in --set -", want: `{"position":4}`,
+			in: `{"offsets": [{"partition": {"filename": "` + input + `"}, "offset": {"position": 4}}]}`,
+		},
+		{line: "resume in", want: "It runs 1 task"},
+		{line: "explain in", want: `RUNNING +\S+ +1 +1 +0 +0`, isEventual: true},
+		{line: "restart in", want: "Restarting 1 task"},
+		{line: "pause in", want: "Paused"},
+		{line: "alter in -c batch.size=7 --delete-config topik", want: "Changed"},
+		{line: "describe in", want: `(?s)PAUSED.*batch.size +7.*lines\n$`},
+		{line: "create -", in: sink, want: `(?s)Created the connector out.\nfailed: a task has failed: .*directory`},
+		{line: "explain out", want: `(?s)Problem: Task 0 has failed.*failed: the connector has a problem`},
+		{line: "delete in", want: "failed"},
+		{line: "delete in -y", want: "Deleted the connector in"},
+		{line: "describe in", want: "failed: Connector in not found"},
+	} {
+		for deadline := time.Now().Add(time.Minute); ; pause.For(t.Context(), 50*time.Millisecond) {
+			var out strings.Builder
+			cmd := New(cmdline.NewEnv(strings.NewReader(step.in), &out, &out))
+			cmd.SilenceErrors, cmd.SilenceUsage = true, true
+			cmd.SetArgs(append(strings.Fields(step.line), "--connect", node.Console+"/connect"))
+			if err := cmd.ExecuteContext(t.Context()); err != nil {
+				fmt.Fprint(&out, "failed: ", err)
+			}
+			if regexp.MustCompile(step.want).MatchString(out.String()) {
+				break
+			}
+			if !step.isEventual || time.Now().After(deadline) {
+				t.Fatalf("%s:\n%s\nwant %s", step.line, &out, step.want)
+			}
+		}
+	}
+}
