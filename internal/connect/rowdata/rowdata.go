@@ -98,6 +98,10 @@ func Scalar(t *row.Type, data connect.Data) (any, error) {
 		if text, ok := data.Value.(string); ok {
 			return strings.ToValidUTF8(text, "\uFFFD"), nil
 		}
+	case row.Int32:
+		if n, ok := values.Int64(data.Value); ok && n == int64(int32(n)) {
+			return int32(n), nil
+		}
 	case row.Int64:
 		if n, ok := values.Int64(data.Value); ok {
 			return n, nil
@@ -168,12 +172,17 @@ func mapValue(t *row.Type, s *connect.Schema, entries []connect.MapEntry) (any, 
 		}
 		result[i] = row.Entry{Key: key, Value: value}
 	}
+	return Map(t, result), nil
+}
+
+// Map returns entries as a value of t, which is a map or a list of structs with a key and a value.
+func Map(t *row.Type, entries []row.Entry) any {
 	if t.Kind == row.Map {
-		return result, nil
+		return entries
 	}
-	pairs := make([]any, len(result))
-	for i, entry := range result {
+	pairs := make([]any, len(entries))
+	for i, entry := range entries {
 		pairs[i] = []any{entry.Key, entry.Value}
 	}
-	return pairs, nil
+	return pairs
 }

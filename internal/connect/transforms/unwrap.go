@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/connect/values"
 )
 
 const deleteModeKey = "delete.tombstone.handling.mode"
@@ -156,7 +157,7 @@ func (u *unwrap) apply(r *connect.Record) (bool, error) {
 	case r.Value.Value == nil:
 		for _, header := range u.headers {
 			if header.field == "op" {
-				addHeader(r, header.name, connect.String("d"))
+				addHeader(r, header.name, values.Primitive("d"))
 			}
 		}
 		return u.keepsTombstones, nil

@@ -1,7 +1,6 @@
 package values
 
 import (
-	"cmp"
 	"encoding/base64"
 	"fmt"
 	"slices"
@@ -22,35 +21,35 @@ const MillisPerDay = 24 * 60 * 60 * 1000
 // default capacity. Java keeps keys that share a bucket in the order of their insertion. That order is not known here,
 // so such keys are sorted.
 func Entries(value any) []connect.MapEntry {
-	m, ok := value.(map[string]any)
-	if !ok {
-		return connect.Entries(value)
-	}
-	buckets := uint32(16)
-	for len(m) > int(buckets/4*3) {
-		buckets *= 2
-	}
-	type placed struct {
-		bucket uint32
-		key    string
-	}
-	keys := make([]placed, 0, len(m))
-	for key := range m {
-		hash := uint32(HashCode(key))
-		keys = append(keys, placed{(hash ^ hash>>16) % buckets, key})
-	}
-	slices.SortFunc(keys, func(a, b placed) int {
-		return cmp.Or(cmp.Compare(a.bucket, b.bucket), cmp.Compare(a.key, b.key))
-	})
-	entries := make([]connect.MapEntry, len(keys))
-	for i, k := range keys {
-		entries[i] = connect.MapEntry{Key: k.key, Value: m[k.key]}
+	entries := connect.Entries(value)
+	if _, ok := value.(map[string]any); ok {
+		SortAsHashMap(entries, func(e connect.MapEntry) string { return e.Key.(string) })
 	}
 	return entries
 }
 
-// HashCode returns the result of Java's String.hashCode.
-func HashCode(s string) (hash int32) {
+// SortAsHashMap takes entries in the order of their insertion into a java.util.HashMap, and sorts them into the order
+// in which the map lists them.
+func SortAsHashMap[T any](entries []T, key func(T) string) {
+	buckets := uint32(16)
+	for len(entries) > int(buckets/4*3) {
+		buckets *= 2
+	}
+	// Each rank has the bucket in its high half, and the original position in its low half.
+	ranks := make([]uint64, len(entries))
+	for i, entry := range entries {
+		hash := uint32(hashCode(key(entry)))
+		ranks[i] = uint64((hash^hash>>16)%buckets)<<32 | uint64(i)
+	}
+	slices.Sort(ranks)
+	original := slices.Clone(entries)
+	for i, rank := range ranks {
+		entries[i] = original[uint32(rank)]
+	}
+}
+
+// hashCode returns the result of Java's String.hashCode.
+func hashCode(s string) (hash int32) {
 	for _, r := range s {
 		if utf16.RuneLen(r) == 2 {
 			high, low := utf16.EncodeRune(r)

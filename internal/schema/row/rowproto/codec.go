@@ -42,6 +42,9 @@ const (
 	wrapperParam  = "moldau.wrapper"
 )
 
+// DefaultPrecision is the precision of a decimal whose field declares none.
+const DefaultPrecision = 38
+
 // Codec converts between rows and the binary encoding of one Protobuf message. It is safe for concurrent use.
 //
 // It works on the wire format directly. Decoding into a dynamicpb message first would allocate without a limit.
@@ -235,12 +238,11 @@ func (b *builder) enumValue(desc protoreflect.EnumDescriptor) (*converter, error
 // declaredType returns the scalar row type that a field's confluent.field_meta params specify, or nil if they specify
 // none.
 func declaredType(params map[string]string) *row.Type {
-	const defaultPrecision = 38
 	if params["precision"] == "" && params["scale"] == "" {
 		return codec.ParseScalar(cmp.Or(params[codec.TypeKey], params[codec.ConnectTypeKey]))
 	}
 	// Ignore the parse error. A malformed decimal precision becomes 0, which Type.Check rejects later.
-	precision, _ := strconv.Atoi(cmp.Or(params["precision"], strconv.Itoa(defaultPrecision)))
+	precision, _ := strconv.Atoi(cmp.Or(params["precision"], strconv.Itoa(DefaultPrecision)))
 	scale, _ := strconv.Atoi(params["scale"])
 	return &row.Type{Kind: row.Decimal, Precision: precision, Scale: scale}
 }

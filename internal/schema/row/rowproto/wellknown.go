@@ -70,7 +70,7 @@ func wellKnown(base *converter, declared *row.Type) (*converter, error) {
 		return derive(base, declared, fromTimeOfDay, toTimeOfDay), nil
 	case is(decimalMessage, row.Bytes, row.Int64, row.Int32):
 		if !declares(declared, row.Decimal) {
-			declared = &row.Type{Kind: row.Decimal, Precision: 38, Scale: 9}
+			declared = &row.Type{Kind: row.Decimal, Precision: DefaultPrecision, Scale: 9}
 		}
 		return decimal(base, declared), declared.Check()
 	}
@@ -159,7 +159,10 @@ func decimal(base *converter, typ *row.Type) *converter {
 		return row.ParseDecimal(fmt.Sprintf("%se%d", unscaled, -scale), typ.Precision, typ.Scale)
 	}
 	to := func(value any) ([]any, error) {
-		return []any{codec.ToTwosComplement(value.(*big.Int), 0), int64(typ.Precision), int32(typ.Scale)}, nil
+		// As in Confluent's serializers, the precision is that of the number and not that of its type.
+		unscaled := value.(*big.Int)
+		digits := len(strings.TrimPrefix(unscaled.String(), "-"))
+		return []any{codec.ToTwosComplement(unscaled, 0), int64(digits), int32(typ.Scale)}, nil
 	}
 	return derive(base, typ, from, to)
 }

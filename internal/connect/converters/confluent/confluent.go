@@ -1,0 +1,259 @@
+// Package confluent implements Confluent's AvroConverter, ProtobufConverter and JsonSchemaConverter. They store schemas
+// in a schema registry, and start each key or value with the ID of its schema.
+package confluent
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/schema"
+)
+
+// Plugins returns the converters that use a schema registry.
+func Plugins() []connect.Plugin {
+	plugin := func(class, name string, settings []connect.Setting, newFormat func(*connect.Config) format) connect.Plugin {
+		return connect.Plugin{
+			Class: "io.confluent.connect." + class, Doc: "Stores values as " + name + ", with their schema in a registry.",
+			Settings: slices.Concat(settings, commonSettings()),
+			NewConverter: func(config *connect.Config, use connect.ConverterContext) (connect.Converter, error) {
+				return newConverter(config, use, newFormat(config))
+			},
+		}
+	}
+	return []connect.Plugin{
+		plugin("avro.AvroConverter", "Avro", avroSettings(), newAvro),
+		plugin("protobuf.ProtobufConverter", "Protobuf", protobufSettings(), newProtobuf),
+		plugin("json.JsonSchemaConverter", "JSON", jsonSettings(), newJSON),
+	}
+}
+
+// format is the part of a converter that depends on the schema language.
+type format interface {
+	schemaType() schema.Type
+	// isTombstone reports whether data is stored as null.
+	isTombstone(data connect.Data) bool
+	// generate returns the schema to register for s, and the name that the subject name strategies use.
+	generate(s *connect.Schema) (_ *schema.Schema, recordName string, _ error)
+	// newWriter returns a writer for the values of s. target is the result of generate, or comes from the registry.
+	newWriter(s *connect.Schema, target *schema.Schema) (writer, error)
+	// newReader returns a reader for the values of source. version is that of the subject, or 0.
+	newReader(source *schema.Schema, version int) (reader, error)
+}
+
+// A writer appends the bytes after the schema ID, and a reader parses them.
+type (
+	writer func(dst []byte, value any) ([]byte, error)
+	reader func(payload []byte) (connect.Data, error)
+)
+
+type converter struct {
+	format   format
+	registry *registry
+	// strategy is the simple name of the subject name strategy, and suffix is -key or -value.
+	strategy, suffix string
+	// At most one of registers, usesLatest and fixedID >= 0 applies. Without any, the schema must be registered.
+	registers, usesLatest bool
+	fixedID               int32
+	// isStrict is true if a schema from the registry must be backward compatible with the generated one.
+	isStrict    bool
+	readsLatest bool
+	isDryRun    bool
+
+	writerOf func(topicAndSchema) (writer, error)
+	readerOf func(topicAndID) (reader, error)
+	// lastSize is the size of the last result of Encode, which predicts the next one.
+	lastSize int
+}
+
+type topicAndSchema struct {
+	topic  string
+	schema *connect.Schema
+}
+
+type topicAndID struct {
+	topic string
+	id    schema.ID
+}
+
+func newConverter(config *connect.Config, use connect.ConverterContext, f format) (_ connect.Converter, err error) {
+	part := "value"
+	if use.IsKey {
+		part = "key"
+	}
+	c := &converter{
+		format: f, suffix: "-" + part, isDryRun: use.IsDryRun, fixedID: -1,
+		strategy:    strings.TrimPrefix(config.String(part+".subject.name.strategy"), strategyPackage),
+		readsLatest: config.Bool("use.latest.version"),
+	}
+	switch id := config.Int("use.schema.id"); {
+	case config.Bool("auto.register.schemas"):
+		c.registers = true
+	case id >= 0:
+		c.fixedID, c.isStrict = int32(id), config.Bool("id.compatibility.strict")
+	case c.readsLatest:
+		c.usesLatest, c.isStrict = true, config.Bool("latest.compatibility.strict")
+	}
+	c.writerOf, c.readerOf = memo.Func(c.newWriter), memo.Func(c.newReader)
+	c.registry, err = newRegistry(config, use)
+	return c, err
+}
+
+func (c *converter) subject(topic, recordName string) (string, error) {
+	switch {
+	case c.strategy != "RecordNameStrategy" && c.strategy != "TopicRecordNameStrategy":
+		return topic + c.suffix, nil
+	case recordName == "":
+		return "", fmt.Errorf("%s needs a record with a name. Use TopicNameStrategy instead", c.strategy)
+	case c.strategy == "RecordNameStrategy":
+		return recordName, nil
+	}
+	return topic + "-" + recordName, nil
+}
+
+func (c *converter) Encode(topic string, data connect.Data) ([]byte, error) {
+	if c.format.isTombstone(data) {
+		return nil, nil
+	}
+	write, err := c.writerOf(topicAndSchema{topic, data.Schema})
+	if err != nil {
+		return nil, err
+	}
+	const maxGuess = 16 << 10
+	b, err := write(make([]byte, 0, min(c.lastSize+c.lastSize/4, maxGuess)), data.Value)
+	c.lastSize = len(b)
+	return b, err
+}
+
+// newWriter returns a writer that also writes the schema ID.
+func (c *converter) newWriter(key topicAndSchema) (writer, error) {
+	target, err := c.target(key)
+	if err != nil {
+		return nil, err
+	}
+	write, err := c.format.newWriter(key.schema, target.Schema)
+	if err != nil {
+		return nil, fmt.Errorf("the record does not fit the schema with the ID %s: %w", target.id, err)
+	}
+	return func(dst []byte, value any) ([]byte, error) {
+		return write(schema.AppendID(dst, target.id.Number), value)
+	}, nil
+}
+
+// target returns the schema with which the values of a Connect schema are written.
+func (c *converter) target(key topicAndSchema) (target registered, _ error) {
+	generated, recordName, err := c.format.generate(key.schema)
+	isChosen := c.usesLatest || c.fixedID >= 0
+	if err != nil && (!isChosen || c.isStrict) {
+		return target, err
+	}
+	subject, err := c.subject(key.topic, recordName)
+	switch {
+	case err != nil:
+		return target, err
+	case c.usesLatest:
+		target, err = c.registry.latestOf(subject, c.format.schemaType())
+	case isChosen:
+		target, err = c.registry.byID(schema.ID{Number: c.fixedID}, subject, c.format.schemaType())
+	case c.registers && c.isDryRun:
+		return registered{Schema: generated}, nil
+	default:
+		id, err := c.registry.idOf(subject, generated, c.registers)
+		return registered{generated, id}, err
+	}
+	if err == nil && c.isStrict {
+		err = checkCompatible(target, generated)
+	}
+	return target, err
+}
+
+func checkCompatible(target registered, generated *schema.Schema) error {
+	differences := schema.Check(target.Schema, generated, schema.Strict)
+	if len(differences) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the schema with the ID %s is not backward compatible with the record's schema: %s %s. To write "+
+		"the record anyway, set latest.compatibility.strict or id.compatibility.strict to false",
+		target.id, differences[0].Path, differences[0].Cause)
+}
+
+func (c *converter) Decode(topic string, b []byte) (connect.Data, error) {
+	if b == nil {
+		return connect.Data{}, nil
+	}
+	id, payload, ok := schema.ReadID(b)
+	if !ok {
+		return connect.Data{}, errors.New("the data does not start with a schema ID (unknown magic byte). Check that " +
+			"the converter matches the topic's format; keys often need StringConverter")
+	}
+	read, err := c.readerOf(topicAndID{topic, id})
+	if err != nil {
+		return connect.Data{}, err
+	}
+	return read(payload)
+}
+
+func (c *converter) newReader(key topicAndID) (reader, error) {
+	source, err := c.registry.byID(key.id, key.topic+c.suffix, c.format.schemaType())
+	if err != nil {
+		return nil, err
+	}
+	subject, _ := c.subject(key.topic, source.Name()) // A schema without a subject can still be read.
+	read, err := c.versionedReader(subject, source)
+	if err != nil || !c.readsLatest {
+		return read, err
+	}
+	latest, err := c.registry.latestOf(subject, c.format.schemaType())
+	if err != nil || latest.id == source.id {
+		return read, err
+	}
+	readLatest, err := c.versionedReader(subject, latest)
+	return c.upgrade(read, latest, readLatest), err
+}
+
+func (c *converter) versionedReader(subject string, source registered) (reader, error) {
+	version, err := c.registry.versionOf(subject, source.id)
+	if err != nil {
+		return nil, err
+	}
+	read, err := c.format.newReader(source.Schema, version)
+	if err != nil {
+		return nil, fmt.Errorf("the schema with the ID %s cannot be used in Connect: %w", source.id, err)
+	}
+	return read, nil
+}
+
+// upgrade returns a reader that converts the results of read to the latest schema, by writing them with that schema and
+// reading them again.
+func (c *converter) upgrade(read reader, latest registered, readLatest reader) reader {
+	writerOf := memo.Func(func(s *connect.Schema) (writer, error) { return c.format.newWriter(s, latest.Schema) })
+	return func(payload []byte) (connect.Data, error) {
+		data, err := read(payload)
+		if err != nil {
+			return data, err
+		}
+		write, err := writerOf(data.Schema)
+		if err == nil {
+			payload, err = write(nil, data.Value)
+		}
+		if err != nil {
+			return connect.Data{}, fmt.Errorf("the record does not fit the latest schema, with the ID %s: %w", latest.id, err)
+		}
+		return readLatest(payload)
+	}
+}
+
+// withVersion gives a new schema the version of its subject, unless it has its own.
+func withVersion(s *connect.Schema, version int) *connect.Schema {
+	if s != nil {
+		s.Version = cmp.Or(s.Version, version)
+	}
+	return s
+}
+
+var errNoSchema = errors.New("the record has no schema. Use a converter that needs none, such as JsonConverter, or " +
+	"set use.latest.version to true and both auto.register.schemas and latest.compatibility.strict to false")

@@ -1,0 +1,241 @@
+package confluent
+
+import (
+	"errors"
+	"fmt"
+	"math/big"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/avrodata"
+	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/connect/rowdata"
+	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/row/rowproto"
+)
+
+// These names appear in the Connect schemas of Protobuf messages.
+const (
+	protoEnumParameter = "io.confluent.connect.protobuf.Enum"
+	protoTagParameter  = "io.confluent.connect.protobuf.Tag"
+	protoTypeParameter = "io.confluent.connect.protobuf.Type"
+	protoUnionPrefix   = "io.confluent.connect.protobuf.Union."
+)
+
+func protobufSettings() []connect.Setting {
+	return slices.Concat(
+		[]connect.Setting{
+			flag("enhanced.protobuf.schema.support", "false", "Name schemas with the full names of messages and enums."),
+			flag("optional.for.nullables", "false", "Declare optional fields with the keyword optional, to keep null."),
+			flag("wrapper.for.nullables", "false", "Declare optional fields with types such as Int32Value, to keep null."),
+			flag("generate.index.for.unions", "true", "Append the index of a oneof to the name of its field."),
+			scrubSetting(),
+		},
+		declare(connect.Unsupported, "false", "int.for.enums", "generate.struct.for.nulls", "flatten.unions"),
+		declare(connect.Unsupported, "true", "optional.for.proto2", "wrapper.for.raw.primitives", "skip.known.types"),
+		declare(connect.Ignored, "", "reference.lookup.only", "reference.subject.name.strategy"),
+	)
+}
+
+type protobufFormat struct {
+	isEnhanced, usesOptional, usesWrappers, indexesUnions, scrubsNames, keepsNull bool
+}
+
+func newProtobuf(config *connect.Config) format {
+	return protobufFormat{
+		isEnhanced: config.Bool("enhanced.protobuf.schema.support"), usesOptional: config.Bool("optional.for.nullables"),
+		usesWrappers: config.Bool("wrapper.for.nullables"), indexesUnions: config.Bool("generate.index.for.unions"),
+		scrubsNames: config.Bool("scrub.invalid.names"), keepsNull: config.Bool("ignore.default.for.nullables"),
+	}
+}
+
+func (protobufFormat) schemaType() schema.Type { return schema.Protobuf }
+
+func (protobufFormat) isTombstone(data connect.Data) bool { return data.Value == nil }
+
+func (f protobufFormat) scrub(name string) string {
+	if !f.scrubsNames {
+		return name
+	}
+	if name = avrodata.ScrubName(name); strings.HasPrefix(name, "_") {
+		return "x" + name
+	}
+	return name
+}
+
+func isOneof(s *connect.Schema) bool {
+	return s.Type == connect.TypeStruct && strings.HasPrefix(s.Name, protoUnionPrefix)
+}
+
+func (f protobufFormat) newWriter(s *connect.Schema, target *schema.Schema) (writer, error) {
+	if s == nil {
+		return nil, errors.New("the record has no schema. Use a converter that needs none, such as JsonConverter")
+	}
+	// The values are written as the top-level message with their name, or else as the first one.
+	indexes := []int{0}
+	if named := target.Descriptor().Messages().ByName(protoreflect.Name(f.rootName(s))); named != nil {
+		indexes[0] = named.Index()
+	}
+	message, err := target.Message(indexes)
+	if err != nil {
+		return nil, err
+	}
+	codec, err := rowproto.NewCodec(message)
+	return func(dst []byte, value any) ([]byte, error) {
+		converted, err := f.toRow(codec.Type(), connect.Data{Schema: s, Value: value})
+		if err != nil {
+			return nil, err
+		}
+		return codec.Append(schema.AppendIndexes(dst, indexes), converted)
+	}, err
+}
+
+// toRow converts data to the row type of a message or a field. The codec validates the result.
+func (f protobufFormat) toRow(t *row.Type, data connect.Data) (_ any, err error) {
+	switch value := data.Value.(type) {
+	case nil:
+		return absentValue(t), nil
+	case *connect.Struct:
+		if t.Kind != row.Struct && len(value.Values) == 1 {
+			return f.toRow(t, values.Field(value, 0, true)) // The struct stands for a wrapper, such as Int32Value.
+		}
+		fields := make([]any, len(t.Fields))
+		for i, field := range t.Fields {
+			fields[i] = absentValue(field.Type)
+		}
+		return fields, f.setFields(fields, t, value)
+	case []any:
+		elements := make([]any, len(value))
+		for i := 0; i < len(value) && err == nil && t.Kind == row.List; i++ {
+			elements[i], err = f.toRow(t.Elem, connect.Data{Schema: data.Schema.Elem, Value: value[i]})
+		}
+		return elements, err
+	case map[string]any, []connect.MapEntry:
+		return f.mapToRow(t, data)
+	case int64:
+		if t.Kind == row.Decimal {
+			return new(big.Int).SetUint64(uint64(value)), nil // The field has the type uint64.
+		}
+	}
+	return rowdata.Scalar(t, data)
+}
+
+// absentValue returns the value of a field that is not written.
+func absentValue(t *row.Type) any {
+	switch {
+	case t.Nullable:
+		return nil
+	case t.Kind == row.Enum:
+		return t.Symbols[0]
+	case t.Kind >= row.Int8 && t.Kind <= row.Float64:
+		return values.FromInt64(connect.TypeInt8+connect.Type(t.Kind-row.Int8), 0)
+	}
+	return [...]any{
+		row.Boolean: false, row.Decimal: new(big.Int), row.String: "", row.Bytes: []byte{}, row.List: []any{},
+		row.Map: []row.Entry{},
+	}[t.Kind]
+}
+
+// setFields copies the fields of a struct that the message has. The members of a oneof are fields of the message.
+func (f protobufFormat) setFields(fields []any, t *row.Type, s *connect.Struct) (err error) {
+	for i, field := range s.Schema.Fields {
+		data, name, target := values.Field(s, i, !f.keepsNull), f.scrub(field.Name), i
+		if i >= len(t.Fields) || t.Fields[i].Name != name {
+			target = slices.IndexFunc(t.Fields, func(candidate row.Field) bool { return candidate.Name == name })
+		}
+		if union, ok := data.Value.(*connect.Struct); ok && isOneof(field.Schema) {
+			err = f.setFields(fields, t, union)
+		} else if target >= 0 && data.Value != nil {
+			fields[target], err = f.toRow(t.Fields[target].Type, data)
+		}
+		if err != nil {
+			return row.InField(field.Name, err)
+		}
+	}
+	return nil
+}
+
+// entryTypes returns the row types of the keys and values of a map field, or of a repeated message with two fields.
+func entryTypes(t *row.Type) (key, value *row.Type, ok bool) {
+	if t.Kind == row.List && len(t.Elem.Fields) == 2 {
+		return t.Elem.Fields[0].Type, t.Elem.Fields[1].Type, true
+	}
+	return t.Key, t.Elem, t.Kind == row.Map
+}
+
+func (f protobufFormat) mapToRow(t *row.Type, data connect.Data) (any, error) {
+	keyType, valueType, ok := entryTypes(t)
+	if !ok {
+		return nil, fmt.Errorf("a map cannot be written as the type %s", t)
+	}
+	entries := []row.Entry{}
+	for _, entry := range values.Entries(data.Value) {
+		key, keyErr := f.toRow(keyType, connect.Data{Schema: data.Schema.Key, Value: entry.Key})
+		value, valueErr := f.toRow(valueType, connect.Data{Schema: data.Schema.Elem, Value: entry.Value})
+		if err := errors.Join(keyErr, valueErr); err != nil {
+			return nil, err
+		}
+		entries = append(entries, row.Entry{Key: key, Value: value})
+	}
+	return rowdata.Map(t, entries), nil
+}
+
+func (f protobufFormat) newReader(source *schema.Schema, version int) (reader, error) {
+	readerOf := memo.Func(func(message protoreflect.MessageDescriptor) (reader, error) {
+		codec, err := rowproto.NewCodec(message)
+		if err != nil {
+			return nil, fmt.Errorf("the message %s cannot be used in Connect: %w", message.FullName(), err)
+		}
+		root := f.deriveRoot(message, codec.Type())
+		withVersion(root.schema, version)
+		return func(payload []byte) (connect.Data, error) {
+			value, err := codec.Decode(payload)
+			if err != nil {
+				return connect.Data{}, err
+			}
+			return connect.Data{Schema: root.schema, Value: root.convert(value)}, nil
+		}, nil
+	})
+	return func(payload []byte) (connect.Data, error) {
+		indexes, payload, ok := schema.ReadIndexes(payload)
+		if !ok {
+			return connect.Data{}, errors.New("the message indexes after the schema ID are invalid")
+		}
+		message, err := source.Message(indexes)
+		if err != nil {
+			return connect.Data{}, err
+		}
+		read, err := readerOf(message)
+		if err != nil {
+			return connect.Data{}, err
+		}
+		return read(payload)
+	}, nil
+}
+
+// scalarFromRow converts a row value without children to a value of s.
+func scalarFromRow(s *connect.Schema, value any) any {
+	switch value := value.(type) {
+	case *big.Int:
+		if s.Type == connect.TypeInt64 {
+			return int64(value.Uint64())
+		}
+		return connect.DecimalBytes(value)
+	case time.Duration:
+		return int32(value.Milliseconds())
+	case time.Time:
+		if s.Name == connect.DateName {
+			return connect.Days(value)
+		}
+		return value.UnixMilli()
+	case [16]byte:
+		return value[:]
+	}
+	return value
+}
