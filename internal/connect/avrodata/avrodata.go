@@ -70,7 +70,9 @@ func logicalType(name string) string {
 	return ""
 }
 
-func hasStringKeys(s *connect.Schema) bool { return s.Key.Type == connect.TypeString && !s.Key.Optional }
+func hasStringKeys(s *connect.Schema) bool {
+	return s.Key.Type == connect.TypeString && !s.Key.Optional
+}
 
 func (o Options) scrub(name string) string {
 	if !o.ScrubsNames {

@@ -168,8 +168,10 @@ func (d *deriver) union(t *schema.AvroType) (*connect.Schema, error) {
 			_, name = splitName(name)
 		}
 		if s.FieldIndex(name) >= 0 {
-			return nil, fmt.Errorf("a union has two branches with the name %s. Set enhanced.avro.schema.support to true",
-				name)
+			return nil, fmt.Errorf(
+				"a union has two branches with the name %s. Set enhanced.avro.schema.support to true",
+				name,
+			)
 		}
 		branchSchema, err := d.derive(branch, "")
 		if err != nil {

@@ -45,7 +45,9 @@ type generator struct {
 func (g *generator) write(text string) { g.text = append(g.text, text...) }
 
 // member writes the name of a member of the current object, followed by JSON text.
-func (g *generator) member(name, text string) { g.text = append(jsontree.AppendName(g.text, name), text...) }
+func (g *generator) member(name, text string) {
+	g.text = append(jsontree.AppendName(g.text, name), text...)
+}
 
 // textMember writes a member with a string value, unless the value is empty.
 func (g *generator) textMember(name, value string) {
@@ -139,7 +141,8 @@ func haveSameLayout(a, b *connect.Schema) bool {
 	if a == b || a == nil || b == nil {
 		return a == b
 	}
-	return a.Type == b.Type && a.Scale() == b.Scale() && haveSameLayout(a.Key, b.Key) && haveSameLayout(a.Elem, b.Elem) &&
+	return a.Type == b.Type && a.Scale() == b.Scale() && haveSameLayout(a.Key, b.Key) &&
+		haveSameLayout(a.Elem, b.Elem) &&
 		slices.EqualFunc(a.Fields, b.Fields, func(x, y connect.Field) bool {
 			return x.Name == y.Name && haveSameLayout(x.Schema, y.Schema)
 		})

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/connectors/datagen"
 	"moldau.dev/moldau/internal/connect/connectors/elasticsearch"
 	"moldau.dev/moldau/internal/connect/connectors/files"
 	"moldau.dev/moldau/internal/connect/connectors/httpsink"
@@ -19,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/postgres"
 	"moldau.dev/moldau/internal/connect/connectors/syslog"
 	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/connect/converters/confluent"
 	"moldau.dev/moldau/internal/connect/transforms"
 )
 
@@ -27,6 +29,8 @@ func Catalog() catalog.Catalog {
 	return slices.Concat(
 		catalog.Catalog{},
 		converters.Plugins(),
+		confluent.Plugins(),
+		datagen.Plugins(),
 		mirror.Plugins(),
 		transforms.Plugins(),
 		files.Plugins(),

@@ -24,7 +24,10 @@ func Plugins() []connect.Plugin {
 		jsonPlugin(),
 		stateless(storage+"StringConverter", "Stores text in UTF-8. Other values are converted to text.", text{},
 			connect.Setting{
-				Name: "converter.encoding", Default: "UTF-8", Values: []string{"UTF-8", "UTF8"}, Doc: "The character set.",
+				Name:    "converter.encoding",
+				Default: "UTF-8",
+				Values:  []string{"UTF-8", "UTF8"},
+				Doc:     "The character set.",
 			}),
 		stateless(storage+"SimpleHeaderConverter", "Stores header values as text, and infers their types.", header{}),
 		stateless(other+"ByteArrayConverter", "Passes bytes through unchanged.", raw{}),
@@ -49,7 +52,9 @@ func ignoredSettings() []connect.Setting {
 
 func stateless(class, doc string, converter connect.Converter, settings ...connect.Setting) connect.Plugin {
 	return connect.Plugin{
-		Class: class, Doc: doc, Settings: append(settings, ignoredSettings()...),
+		Class:        class,
+		Doc:          doc,
+		Settings:     append(settings, ignoredSettings()...),
 		NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) { return converter, nil },
 	}
 }

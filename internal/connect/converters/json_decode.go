@@ -73,7 +73,8 @@ func checkTemporal(name string, node jsontree.Node) error {
 	switch n, ok := node.Int(); {
 	case !ok:
 		return mismatch(name, node)
-	case name == connect.DateName && n != int64(int32(n)), name == connect.TimeName && (n < 0 || n > values.MillisPerDay):
+	case name == connect.DateName && n != int64(int32(n)),
+		name == connect.TimeName && (n < 0 || n > values.MillisPerDay):
 		return fmt.Errorf("the number is outside the range of the type %s", name)
 	}
 	return nil

@@ -147,7 +147,11 @@ func (f JSONFormat) appendMap(dst []byte, schema *connect.Schema, entries []conn
 	return append(dst, '}'), nil
 }
 
-func (f JSONFormat) appendPairs(dst []byte, key, elem *connect.Schema, entries []connect.MapEntry) (_ []byte, err error) {
+func (f JSONFormat) appendPairs(
+	dst []byte,
+	key, elem *connect.Schema,
+	entries []connect.MapEntry,
+) (_ []byte, err error) {
 	dst = append(dst, '[')
 	for _, entry := range entries {
 		if dst, err = f.appendValue(append(jsontree.AppendComma(dst), '['), key, entry.Key); err != nil {

@@ -65,7 +65,9 @@ const (
 
 func (f field) isNumber() bool { return f >= year }
 
-func (f field) isYear() bool { return f == year || f == yearOfEra || f == usWeekYear || f == isoWeekYear }
+func (f field) isYear() bool {
+	return f == year || f == yearOfEra || f == usWeekYear || f == isoWeekYear
+}
 
 // element is a part of a pattern.
 type element struct {
@@ -162,7 +164,10 @@ func (d Dialect) element(letter byte, width int) (element, error) {
 	e := element{field: d.field(letter), width: width}
 	switch {
 	case e.field == literal, e.field == quarter && width > 2, e.field == zoneName && width > 3:
-		return e, fmt.Errorf("%s is not supported. Put literal text in single quotes", strings.Repeat(string(letter), width))
+		return e, fmt.Errorf(
+			"%s is not supported. Put literal text in single quotes",
+			strings.Repeat(string(letter), width),
+		)
 	case e.field == month && width >= 3:
 		e.field = monthName
 	case e.field != zoneOffset:

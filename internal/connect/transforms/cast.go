@@ -32,8 +32,12 @@ func newCast(config *connect.Config) (edit, error) {
 		target, ok := parseCastTarget(strings.TrimSpace(typeName))
 		switch {
 		case !ok:
-			return nil, connect.Invalidf("spec", "%q is not a type to cast to. Use int8, int16, int32, int64, float32, "+
-				"float64, boolean or string", typeName)
+			return nil, connect.Invalidf(
+				"spec",
+				"%q is not a type to cast to. Use int8, int16, int32, int64, float32, "+
+					"float64, boolean or string",
+				typeName,
+			)
 		case !hasName && len(spec) > 1:
 			return nil, connect.Invalidf("spec", "a type without a field converts the whole value, so it must be the "+
 				"only element")

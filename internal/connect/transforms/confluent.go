@@ -24,8 +24,10 @@ func confluentPlugins() []connect.Plugin {
 	return slices.Concat(
 		keyAndValue(confluentPackage+"ExtractTopic", topicDoc, newExtractTopic, topicSettings...),
 		keyAndValue(confluentPackage+"Drop", "Replaces the key or the value with null.", newDrop, connect.Setting{
-			Name: "schema.behavior", Default: "nullify", Values: []string{"nullify", "retain", "validate", "force_optional"},
-			Doc: "Remove the schema, keep it, require that it is optional, or make it optional.",
+			Name:    "schema.behavior",
+			Default: "nullify",
+			Values:  []string{"nullify", "retain", "validate", "force_optional"},
+			Doc:     "Remove the schema, keep it, require that it is optional, or make it optional.",
 		}),
 		[]connect.Plugin{
 			{
@@ -79,7 +81,9 @@ func setTopic(r *connect.Record, topic connect.Data, isOptional bool) error {
 	if topic.Value != nil {
 		r.Topic = values.ToString(topic)
 	} else if !isOptional {
-		return errors.New("the topic is missing or null. To keep the old topic instead, set skip.missing.or.null to true")
+		return errors.New(
+			"the topic is missing or null. To keep the old topic instead, set skip.missing.or.null to true",
+		)
 	}
 	return nil
 }

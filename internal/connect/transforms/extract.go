@@ -6,8 +6,18 @@ import (
 )
 
 func extractFieldPlugins() []connect.Plugin {
-	return keyAndValue(kafkaPackage+"ExtractField", "Replaces a struct or a map with one of its fields.", newExtractField,
-		connect.Setting{Name: "field", Required: true, Doc: "The name of the field."}, syntaxSetting(), orDefaultSetting())
+	return keyAndValue(
+		kafkaPackage+"ExtractField",
+		"Replaces a struct or a map with one of its fields.",
+		newExtractField,
+		connect.Setting{
+			Name:     "field",
+			Required: true,
+			Doc:      "The name of the field.",
+		},
+		syntaxSetting(),
+		orDefaultSetting(),
+	)
 }
 
 func newExtractField(config *connect.Config) (edit, error) {
@@ -47,8 +57,14 @@ func valueToKeyPlugin() connect.Plugin {
 	return connect.Plugin{
 		Class: kafkaPackage + "ValueToKey", Doc: "Replaces the key with fields of the value.",
 		Settings: []connect.Setting{
-			{Name: "fields", Type: connect.SettingList, Required: true, Doc: "The fields of the value that form the key."},
-			syntaxSetting(), orDefaultSetting(),
+			{
+				Name:     "fields",
+				Type:     connect.SettingList,
+				Required: true,
+				Doc:      "The fields of the value that form the key.",
+			},
+			syntaxSetting(),
+			orDefaultSetting(),
 		},
 		NewTransform: newValueToKey,
 	}

@@ -24,11 +24,15 @@ func filterPlugins() []connect.Plugin {
 			},
 		},
 		{
-			Class: predicates + "HasHeaderKey", Doc: "Selects records that have a header.", NewPredicate: newHasHeaderKey,
-			Settings: []connect.Setting{{Name: "name", Required: true, Doc: "The name of the header."}},
+			Class:        predicates + "HasHeaderKey",
+			Doc:          "Selects records that have a header.",
+			NewPredicate: newHasHeaderKey,
+			Settings:     []connect.Setting{{Name: "name", Required: true, Doc: "The name of the header."}},
 		},
 		{
-			Class: predicates + "TopicNameMatches", Doc: "Selects records by their topic.", NewPredicate: newTopicNameMatches,
+			Class:        predicates + "TopicNameMatches",
+			Doc:          "Selects records by their topic.",
+			NewPredicate: newTopicNameMatches,
 			Settings: []connect.Setting{
 				{Name: "pattern", Required: true, Doc: "A regular expression that must match the whole name."},
 			},

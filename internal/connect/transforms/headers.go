@@ -16,11 +16,16 @@ func headerPlugins() []connect.Plugin {
 			list("fields", "The names of the fields."),
 			list("headers", "The names of the headers, in the order of the fields."),
 			connect.Setting{
-				Name: "operation", Required: true, Values: []string{"move", "copy"}, Doc: "With move, the fields are removed.",
+				Name:     "operation",
+				Required: true,
+				Values:   []string{"move", "copy"},
+				Doc:      "With move, the fields are removed.",
 			},
 			orDefaultSetting()),
 		connect.Plugin{
-			Class: kafkaPackage + "InsertHeader", Doc: "Adds a header with a constant value.", NewTransform: newInsertHeader,
+			Class:        kafkaPackage + "InsertHeader",
+			Doc:          "Adds a header with a constant value.",
+			NewTransform: newInsertHeader,
 			Settings: []connect.Setting{
 				{Name: "header", Required: true, Doc: "The name of the header."},
 				{Name: "value.literal", Doc: "The value of the header. Its type is inferred, so 1 is a number."},

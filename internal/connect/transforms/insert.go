@@ -42,8 +42,16 @@ func newInsertField(config *connect.Config) (edit, error) {
 	}
 	static := any(config.String("static.value"))
 	add("topic.field", &connect.Schema{Type: connect.TypeString}, func(r *connect.Record) any { return r.Topic })
-	add("partition.field", &connect.Schema{Type: connect.TypeInt32}, func(r *connect.Record) any { return deref(r.Partition) })
-	add("offset.field", &connect.Schema{Type: connect.TypeInt64}, func(r *connect.Record) any { return deref(r.Offset) })
+	add(
+		"partition.field",
+		&connect.Schema{Type: connect.TypeInt32},
+		func(r *connect.Record) any { return deref(r.Partition) },
+	)
+	add(
+		"offset.field",
+		&connect.Schema{Type: connect.TypeInt64},
+		func(r *connect.Record) any { return deref(r.Offset) },
+	)
 	add("timestamp.field", connect.TimestampSchema(), timestampOf)
 	add("static.field", &connect.Schema{Type: connect.TypeString}, func(*connect.Record) any { return static })
 	switch {

@@ -22,7 +22,11 @@ func logicalRouterPlugins() []connect.Plugin {
 				{Name: "key.field.regex", Doc: "A regular expression that rewrites the topic in the added key field."},
 				{Name: "key.field.replacement", Doc: "The replacement for key.field.regex."},
 				adjustmentSetting("schema.name.adjustment.mode", "schema names"),
-				{Name: "logical.destination.cache.size", Aliases: []string{"logical.table.cache.size"}, Support: connect.Ignored},
+				{
+					Name:    "logical.destination.cache.size",
+					Aliases: []string{"logical.table.cache.size"},
+					Support: connect.Ignored,
+				},
 			},
 			NewTransform: newLogicalRouter,
 		}

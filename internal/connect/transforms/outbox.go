@@ -36,17 +36,32 @@ func outboxPlugin() connect.Plugin {
 			column("table.field.event.schema.version", "", "the version of the envelope's schema"),
 			column("route.by.field", "aggregatetype", "the text from which the topic is derived"),
 			{
-				Name: placementKey, Type: connect.SettingList,
-				Doc: "Further columns in the form column:placement[:name]. The placement is header, envelope or partition.",
+				Name: placementKey,
+				Type: connect.SettingList,
+				Doc:  "Further columns in the form column:placement[:name]. The placement is header, envelope or partition.",
 			},
-			choice("table.field.additional.missing", "What to do if a further column does not exist.", "error", "ignore"),
-			{Name: "route.topic.regex", Default: "(?<routedByValue>.*)", Doc: "A regular expression for route.by.field."},
+			choice(
+				"table.field.additional.missing",
+				"What to do if a further column does not exist.",
+				"error",
+				"ignore",
+			),
+			{
+				Name:    "route.topic.regex",
+				Default: "(?<routedByValue>.*)",
+				Doc:     "A regular expression for route.by.field.",
+			},
 			{Name: "route.topic.replacement", Default: "outbox.event.${routedByValue}", Doc: "The topic."},
 			flag("route.tombstone.on.empty.payload", "Write a tombstone if the payload is null or blank."),
 			choice("table.op.invalid.behavior", "Log and skip an updated row, or fail.", "warn", "error", "fatal"),
 			flag("table.expand.json.payload", "Parse a payload in JSON, and infer its schema."),
 			choice("table.json.payload.null.behavior", "What a null member becomes.", "ignore", "optional_bytes"),
-			choice("table.json.payload.empty.array.behavior", "What an empty array becomes.", "ignore", "optional_string"),
+			choice(
+				"table.json.payload.empty.array.behavior",
+				"What an empty array becomes.",
+				"ignore",
+				"optional_string",
+			),
 			{Name: "field.name.adjustment.mode", Default: "none", Support: connect.Unsupported},
 			{Name: "table.fields.additional.error.on.missing", Default: "true", Support: connect.Unsupported,
 				Doc: "Set table.field.additional.missing to ignore."},
@@ -85,9 +100,14 @@ type outboxEnvelope struct {
 
 func newOutbox(config *connect.Config) (_ connect.Transform, err error) {
 	o := &outbox{
-		id: config.String("table.field.event.id"), key: config.String("table.field.event.key"),
-		payload: config.String("table.field.event.payload"), routeBy: config.String("route.by.field"),
-		timestamp: config.String("table.field.event.timestamp"), version: config.String("table.field.event.schema.version"),
+		id:      config.String("table.field.event.id"),
+		key:     config.String("table.field.event.key"),
+		payload: config.String("table.field.event.payload"),
+		routeBy: config.String("route.by.field"),
+		timestamp: config.String(
+			"table.field.event.timestamp",
+		),
+		version:         config.String("table.field.event.schema.version"),
 		ignoresMissing:  config.String("table.field.additional.missing") == "ignore",
 		writesTombstone: config.Bool("route.tombstone.on.empty.payload"),
 		onUpdate:        config.String("table.op.invalid.behavior"),
@@ -95,7 +115,11 @@ func newOutbox(config *connect.Config) (_ connect.Transform, err error) {
 	o.envelopeOf = memo.Func(o.envelopeLayout)
 	for _, element := range config.List(placementKey) {
 		parts := append(strings.Split(element, ":"), "", "")
-		p := placement{strings.TrimSpace(parts[0]), strings.ToLower(strings.TrimSpace(parts[1])), strings.TrimSpace(parts[2])}
+		p := placement{
+			strings.TrimSpace(parts[0]),
+			strings.ToLower(strings.TrimSpace(parts[1])),
+			strings.TrimSpace(parts[2]),
+		}
 		if !slices.Contains([]string{"header", "envelope", "partition"}, p.place) {
 			return nil, connect.Invalidf(placementKey, "%q needs a placement, such as %s:header", element, p.column)
 		}

@@ -39,7 +39,10 @@ func newReplaceField(config *connect.Config) (edit, error) {
 		isKept := !slices.Contains(exclude, name) && (len(include) == 0 || slices.Contains(include, name))
 		return cmp.Or(renames[name], name), isKept
 	}
-	reshape := newReshaper(config.Bool(orDefaultKey), func(s *connect.Schema) *layout { return renameLayout(s, rename) })
+	reshape := newReshaper(
+		config.Bool(orDefaultKey),
+		func(s *connect.Schema) *layout { return renameLayout(s, rename) },
+	)
 	return func(_ *connect.Record, data *connect.Data) error {
 		if data.Value == nil {
 			return nil
@@ -72,7 +75,8 @@ func maskFieldPlugins() []connect.Plugin {
 	return keyAndValue(kafkaPackage+"MaskField", "Replaces the values of fields with a constant.", newMaskField,
 		connect.Setting{Name: "fields", Type: connect.SettingList, Required: true, Doc: "The fields to mask."},
 		connect.Setting{
-			Name: "replacement", Doc: "The new value of strings and numbers. The default is the zero value of each type.",
+			Name: "replacement",
+			Doc:  "The new value of strings and numbers. The default is the zero value of each type.",
 		},
 		orDefaultSetting())
 }

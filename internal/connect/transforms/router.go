@@ -49,7 +49,9 @@ func newTimestampRouter(config *connect.Config) (connect.Transform, error) {
 	template := config.String("topic.format")
 	return func(r *connect.Record) (bool, error) {
 		if r.Timestamp.IsZero() {
-			return false, errors.New("the record has no timestamp. Most sources set none, so use TimestampRouter in a sink")
+			return false, errors.New(
+				"the record has no timestamp. Most sources set none, so use TimestampRouter in a sink",
+			)
 		}
 		withTopic := strings.ReplaceAll(template, "${topic}", r.Topic)
 		r.Topic = strings.ReplaceAll(withTopic, "${timestamp}", format.Format(r.Timestamp.UTC()))

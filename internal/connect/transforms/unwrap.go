@@ -102,7 +102,10 @@ func parseReferences(config *connect.Config, key string) (references []reference
 		if strings.Contains(alias, ":") || strings.Count(path, ".") > 1 {
 			return nil, connect.Invalidf(key, "%q does not have the form [struct.]field[:name]", element)
 		}
-		r := reference{name: config.String(key+".prefix") + cmp.Or(alias, strings.Replace(path, ".", "_", 1)), field: path}
+		r := reference{
+			name:  config.String(key+".prefix") + cmp.Or(alias, strings.Replace(path, ".", "_", 1)),
+			field: path,
+		}
 		switch {
 		case strings.Contains(path, "."):
 			r.parent, r.field, _ = strings.Cut(path, ".")
@@ -141,7 +144,15 @@ func (u *unwrap) plan(envelope *connect.Schema) (*unwrapPlan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &unwrapPlan{row: copyLayout(after.Schema), fields: resolve(u.fields, envelope), headers: resolve(u.headers, envelope)}
+	before, err := fieldPath{"before"}.get(connect.Data{Schema: envelope}, false)
+	if err == nil && len(before.Schema.Fields) != len(after.Schema.Fields) {
+		return nil, errors.New("the fields before and after of the change event have different schemas")
+	}
+	p := &unwrapPlan{
+		row:     copyLayout(after.Schema),
+		fields:  resolve(u.fields, envelope),
+		headers: resolve(u.headers, envelope),
+	}
 	if u.onDelete == "rewrite" {
 		p.row.add("__deleted", connect.String("").Schema, -1)
 	}

@@ -109,9 +109,13 @@ type Decimal struct {
 	Scale    int
 }
 
-// maxDigits bounds the length and the scale of decimals, and with them the cost of arithmetic. It is above the limits
-// of PostgreSQL's type numeric.
-const maxDigits = 150_000
+// These limits bound the cost of arithmetic on untrusted decimals. They allow every numeric of PostgreSQL.
+const (
+	maxDigits   = 150_000
+	maxExponent = 1000
+	// maxShift is the maximum number of digits that Rescale adds or removes.
+	maxShift = 20_000
+)
 
 // DecimalOf returns the number that data holds. The result is false unless data is a decimal that is not null.
 func DecimalOf(data connect.Data) (Decimal, bool) {
@@ -131,8 +135,8 @@ func ParseDecimal(text string) (Decimal, error) {
 		exponent, err = strconv.ParseInt(text[i+1:], 10, 32)
 	}
 	whole, fraction, _ := strings.Cut(mantissa, ".")
-	if len(text) > maxDigits || max(exponent, -exponent) > maxDigits {
-		return Decimal{}, fmt.Errorf("the number has more than %d digits", maxDigits)
+	if len(text) > maxDigits || max(exponent, -exponent) > maxExponent {
+		return Decimal{}, errors.New("the number has too many digits, or its exponent is too large")
 	}
 	unscaled, ok := new(big.Int).SetString(whole+fraction, 10)
 	if !ok || err != nil || strings.ContainsAny(fraction, "+-") {
@@ -144,7 +148,7 @@ func ParseDecimal(text string) (Decimal, error) {
 // Rescale returns the number times 10^scale without its fraction, and whether that is exact.
 func (d Decimal) Rescale(scale int) (_ *big.Int, isExact bool) {
 	shift := scale - d.Scale
-	if max(shift, -shift) > 2*maxDigits {
+	if max(shift, -shift) > maxShift {
 		return new(big.Int), d.Unscaled.Sign() == 0
 	}
 	power := new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(max(shift, -shift))), nil)
@@ -159,7 +163,10 @@ func (d Decimal) Rescale(scale int) (_ *big.Int, isExact bool) {
 func (d Decimal) Bytes(scale int) ([]byte, error) {
 	unscaled, isExact := d.Rescale(scale)
 	if !isExact {
-		return nil, fmt.Errorf("the number has more digits after the decimal point than the schema's scale of %d", scale)
+		return nil, fmt.Errorf(
+			"the number has more digits after the decimal point than the schema's scale of %d",
+			scale,
+		)
 	}
 	return connect.DecimalBytes(unscaled), nil
 }

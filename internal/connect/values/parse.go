@@ -34,7 +34,9 @@ func Primitive(value any) connect.Data {
 func Parse(text string) connect.Data {
 	p := parser{text}
 	data, ok := p.value(0)
-	if isLiteral := data.Value == nil || connect.TypeOf(data.Value) == connect.TypeBoolean; !ok || isLiteral && p.rest != "" {
+	if isLiteral := data.Value == nil ||
+		connect.TypeOf(data.Value) == connect.TypeBoolean; !ok ||
+		isLiteral && p.rest != "" {
 		return Primitive(text)
 	}
 	return data
@@ -117,7 +119,10 @@ func parseToken(token string) (connect.Data, bool) {
 			return Primitive(value), true
 		}
 	}
-	return connect.Data{Schema: connect.DecimalSchema(decimal.Scale), Value: connect.DecimalBytes(decimal.Unscaled)}, true
+	return connect.Data{
+		Schema: connect.DecimalSchema(decimal.Scale),
+		Value:  connect.DecimalBytes(decimal.Unscaled),
+	}, true
 }
 
 func parseTemporal(text string) (connect.Data, bool) {

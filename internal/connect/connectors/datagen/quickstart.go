@@ -43,7 +43,9 @@ func counting(kind string, start, step int64) string {
 	return constrained(primitive(kind), `"iteration":{"start":%d,"step":%d}`, start, step)
 }
 
-func matching(expression string) string { return constrained(primitive("string"), `"regex":%q`, expression) }
+func matching(expression string) string {
+	return constrained(primitive("string"), `"regex":%q`, expression)
+}
 
 func quickstarts() map[string]quickstart {
 	userID, city := matching("User_[1-9]"), matching("Brno|Lisbon|Nairobi|Osaka|Quito|Tampere")
@@ -82,15 +84,38 @@ func quickstarts() map[string]quickstart {
 
 func clickstreamQuickstarts(city, timestamp string) map[string]quickstart {
 	return map[string]quickstart{
-		"clickstream": {"ip", record("clickstream.events",
-			"ip", matching(`192\.0\.2\.[1-3][0-9]`), "userid", between("int", -1, 40), "remote_user", matching("-"),
-			"time", counting("string", 1, 10), "_time", counting("long", 1, 10),
-			"request", matching(`GET /(index|cart|search|account)\.html HTTP/1\.1`), "status", matching("200|302|404|500"),
-			"bytes", matching("[1-9][0-9]{2,4}"), "referrer", matching("-"),
-			"agent", matching(`Mozilla/5\.0 \((Linux|Macintosh|Windows NT 10\.0)\)`))},
-		"clickstream_codes": {"code", constrained(record("clickstream.codes", "code", `"int"`, "definition", `"string"`),
-			`"options":[{"code":200,"definition":"OK"},{"code":302,"definition":"Found"},`+
-				`{"code":404,"definition":"Not Found"},{"code":500,"definition":"Internal Server Error"}]`)},
+		"clickstream": {
+			"ip",
+			record(
+				"clickstream.events",
+				"ip",
+				matching(`192\.0\.2\.[1-3][0-9]`),
+				"userid",
+				between("int", -1, 40),
+				"remote_user",
+				matching("-"),
+				"time",
+				counting("string", 1, 10),
+				"_time",
+				counting("long", 1, 10),
+				"request",
+				matching(`GET /(index|cart|search|account)\.html HTTP/1\.1`),
+				"status",
+				matching("200|302|404|500"),
+				"bytes",
+				matching("[1-9][0-9]{2,4}"),
+				"referrer",
+				matching("-"),
+				"agent",
+				matching(`Mozilla/5\.0 \((Linux|Macintosh|Windows NT 10\.0)\)`),
+			),
+		},
+		"clickstream_codes": {
+			"code",
+			constrained(record("clickstream.codes", "code", `"int"`, "definition", `"string"`),
+				`"options":[{"code":200,"definition":"OK"},{"code":302,"definition":"Found"},`+
+					`{"code":404,"definition":"Not Found"},{"code":500,"definition":"Internal Server Error"}]`),
+		},
 		"clickstream_users": {"user_id", record("clickstream.users",
 			"user_id", counting("int", 1, 1), "username", matching("(otter|heron|lynx|marten)[1-9][0-9]"),
 			"registered_at", timestamp, "first_name", matching("Amara|Bo|Carmen|Dmitri|Eva|Farid"),
@@ -109,9 +134,22 @@ func shopQuickstarts(city string) map[string]quickstart {
 		"purchases": {"id", record("datagen.example.purchase",
 			"id", id, "item_type", matching("kettle|lamp|notebook|socks|umbrella"), "quantity", between("long", 1, 10),
 			"price_per_unit", constrained(price, `"range":{"min":10,"max":50}`))},
-		"transactions": {"transaction_id", record("datagen.example.transactions",
-			"transaction_id", counting("long", 1, 1), "card_id", between("long", 1, 24), "user_id", matching("User_[1-9]"),
-			"purchase_id", id, "store_id", between("int", 1, 7))},
+		"transactions": {
+			"transaction_id",
+			record(
+				"datagen.example.transactions",
+				"transaction_id",
+				counting("long", 1, 1),
+				"card_id",
+				between("long", 1, 24),
+				"user_id",
+				matching("User_[1-9]"),
+				"purchase_id",
+				id,
+				"store_id",
+				between("int", 1, 7),
+			),
+		},
 		"stores": {"store_id", record("datagen.example.stores",
 			"store_id", between("int", 1, 7), "city", city, "state", matching("[A-Z]{2}"))},
 		"credit_cards": {"card_id", record("datagen.example.users",

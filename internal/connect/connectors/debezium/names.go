@@ -1,9 +1,7 @@
 package debezium
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode/utf16"
 )
@@ -64,20 +62,4 @@ func AdjustName(name, mode string, allowDots bool) string {
 		}
 	}
 	return adjusted.String()
-}
-
-// SortAsHashMap takes entries in the order of their insertion into a java.util.HashMap, and sorts them into the order
-// in which the map lists them. Some values in Debezium's events show this order.
-func SortAsHashMap[T any](entries []T, key func(T) string) {
-	buckets := uint32(16)
-	for len(entries) > int(buckets/4*3) {
-		buckets *= 2
-	}
-	bucket := func(entry T) (hash uint32) {
-		for _, char := range javaChars(key(entry)) {
-			hash = 31*hash + uint32(char)
-		}
-		return (hash ^ hash>>16) % buckets
-	}
-	slices.SortStableFunc(entries, func(a, b T) int { return cmp.Compare(bucket(a), bucket(b)) })
 }

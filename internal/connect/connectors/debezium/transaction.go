@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/values"
 )
 
 // transaction implements provide.transaction.metadata.
@@ -82,7 +83,7 @@ func (e *Emitter) End(at time.Time) {
 		return
 	}
 	tables := slices.Clone(t.tables)
-	SortAsHashMap(tables, func(name string) string { return name })
+	values.SortAsHashMap(tables, func(name string) string { return name })
 	collections := make([]any, len(tables))
 	for i, name := range tables {
 		collections[i] = connect.NewStruct(t.collection, name, t.counts[name])

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
+	"moldau.dev/moldau/internal/connect/values"
 )
 
 // historyRecord is an entry of Debezium's schema history.
@@ -192,7 +193,7 @@ func affectedTables(changes []ddl.Change, database string) any {
 			names = append(names, change.Name.Table)
 		}
 	}
-	debezium.SortAsHashMap(names, func(table string) string { return database + "." + table })
+	values.SortAsHashMap(names, func(table string) string { return database + "." + table })
 	return nullIfEmpty(strings.Join(names, ","))
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/connectors/debezium"
+	"moldau.dev/moldau/internal/connect/values"
 )
 
 // cutElement returns the first element of an array or an hstore, which is a string or nil, and the text after it.
@@ -71,16 +71,16 @@ func parseHstore(text string) (entries []connect.MapEntry, _ error) {
 }
 
 func hstoreAsMap(entries []connect.MapEntry) any {
-	values := make(map[string]any, len(entries))
+	byKey := make(map[string]any, len(entries))
 	for _, entry := range entries {
-		values[entry.Key.(string)] = entry.Value
+		byKey[entry.Key.(string)] = entry.Value
 	}
-	return values
+	return byKey
 }
 
 // hstoreAsJSON returns the same text as Debezium, including the order of the keys and the escapes.
 func hstoreAsJSON(entries []connect.MapEntry) any {
-	debezium.SortAsHashMap(entries, func(entry connect.MapEntry) string { return entry.Key.(string) })
+	values.SortAsHashMap(entries, func(entry connect.MapEntry) string { return entry.Key.(string) })
 	text := []byte{'{'}
 	for i, entry := range entries {
 		if i > 0 {

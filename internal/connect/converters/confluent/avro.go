@@ -11,7 +11,11 @@ import (
 func avroSettings() []connect.Setting {
 	return slices.Concat(
 		[]connect.Setting{
-			flag("connect.meta.data", "true", "Store names, versions, defaults and parameters as connect.* attributes."),
+			flag(
+				"connect.meta.data",
+				"true",
+				"Store names, versions, defaults and parameters as connect.* attributes.",
+			),
 			flag("enhanced.avro.schema.support", "false", "Keep enums, and the full names of the branches of unions."),
 			scrubSetting(),
 		},

@@ -18,7 +18,8 @@ import (
 func Plugins() []connect.Plugin {
 	plugin := func(class, name string, settings []connect.Setting, newFormat func(*connect.Config) format) connect.Plugin {
 		return connect.Plugin{
-			Class: "io.confluent.connect." + class, Doc: "Stores values as " + name + ", with their schema in a registry.",
+			Class:    "io.confluent.connect." + class,
+			Doc:      "Stores values as " + name + ", with their schema in a registry.",
 			Settings: slices.Concat(settings, commonSettings()),
 			NewConverter: func(config *connect.Config, use connect.ConverterContext) (connect.Converter, error) {
 				return newConverter(config, use, newFormat(config))
@@ -241,7 +242,11 @@ func (c *converter) upgrade(read reader, latest registered, readLatest reader) r
 			payload, err = write(nil, data.Value)
 		}
 		if err != nil {
-			return connect.Data{}, fmt.Errorf("the record does not fit the latest schema, with the ID %s: %w", latest.id, err)
+			return connect.Data{}, fmt.Errorf(
+				"the record does not fit the latest schema, with the ID %s: %w",
+				latest.id,
+				err,
+			)
 		}
 		return readLatest(payload)
 	}

@@ -123,7 +123,8 @@ func (f jsonFormat) appendStruct(dst []byte, s *connect.Struct) (_ []byte, err e
 // entrySchema returns the schema of the elements of a map that is not an object.
 func entrySchema(s *connect.Schema) *connect.Schema {
 	return &connect.Schema{
-		Type: connect.TypeStruct, Fields: []connect.Field{{Name: "key", Schema: s.Key}, {Name: "value", Schema: s.Elem}},
+		Type:   connect.TypeStruct,
+		Fields: []connect.Field{{Name: "key", Schema: s.Key}, {Name: "value", Schema: s.Elem}},
 	}
 }
 

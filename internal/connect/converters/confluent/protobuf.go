@@ -13,7 +13,6 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/avrodata"
 	"moldau.dev/moldau/internal/connect/memo"
-	"moldau.dev/moldau/internal/connect/rowdata"
 	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/row"
@@ -31,9 +30,17 @@ const (
 func protobufSettings() []connect.Setting {
 	return slices.Concat(
 		[]connect.Setting{
-			flag("enhanced.protobuf.schema.support", "false", "Name schemas with the full names of messages and enums."),
+			flag(
+				"enhanced.protobuf.schema.support",
+				"false",
+				"Name schemas with the full names of messages and enums.",
+			),
 			flag("optional.for.nullables", "false", "Declare optional fields with the keyword optional, to keep null."),
-			flag("wrapper.for.nullables", "false", "Declare optional fields with types such as Int32Value, to keep null."),
+			flag(
+				"wrapper.for.nullables",
+				"false",
+				"Declare optional fields with types such as Int32Value, to keep null.",
+			),
 			flag("generate.index.for.unions", "true", "Append the index of a oneof to the name of its field."),
 			scrubSetting(),
 		},
@@ -49,9 +56,14 @@ type protobufFormat struct {
 
 func newProtobuf(config *connect.Config) format {
 	return protobufFormat{
-		isEnhanced: config.Bool("enhanced.protobuf.schema.support"), usesOptional: config.Bool("optional.for.nullables"),
-		usesWrappers: config.Bool("wrapper.for.nullables"), indexesUnions: config.Bool("generate.index.for.unions"),
-		scrubsNames: config.Bool("scrub.invalid.names"), keepsNull: config.Bool("ignore.default.for.nullables"),
+		isEnhanced: config.Bool(
+			"enhanced.protobuf.schema.support",
+		),
+		usesOptional:  config.Bool("optional.for.nullables"),
+		usesWrappers:  config.Bool("wrapper.for.nullables"),
+		indexesUnions: config.Bool("generate.index.for.unions"),
+		scrubsNames:   config.Bool("scrub.invalid.names"),
+		keepsNull:     config.Bool("ignore.default.for.nullables"),
 	}
 }
 
@@ -102,9 +114,6 @@ func (f protobufFormat) toRow(t *row.Type, data connect.Data) (_ any, err error)
 	case nil:
 		return absentValue(t), nil
 	case *connect.Struct:
-		if t.Kind != row.Struct && len(value.Values) == 1 {
-			return f.toRow(t, values.Field(value, 0, true)) // The struct stands for a wrapper, such as Int32Value.
-		}
 		fields := make([]any, len(t.Fields))
 		for i, field := range t.Fields {
 			fields[i] = absentValue(field.Type)
@@ -118,12 +127,30 @@ func (f protobufFormat) toRow(t *row.Type, data connect.Data) (_ any, err error)
 		return elements, err
 	case map[string]any, []connect.MapEntry:
 		return f.mapToRow(t, data)
-	case int64:
-		if t.Kind == row.Decimal {
-			return new(big.Int).SetUint64(uint64(value)), nil // The field has the type uint64.
-		}
 	}
-	return rowdata.Scalar(t, data)
+	return scalarToRow(t, data)
+}
+
+// scalarToRow converts a value without children. It returns the value unchanged if it does not fit the type.
+func scalarToRow(t *row.Type, data connect.Data) (any, error) {
+	if decimal, ok := values.DecimalOf(data); ok && t.Kind == row.Decimal {
+		b, err := decimal.Bytes(t.Scale)
+		return connect.UnscaledDecimal(b), err
+	}
+	instant, isTime := data.Time()
+	switch n, isInteger := values.Int64(data.Value); {
+	case isTime && t.Kind == row.Time:
+		return time.Duration(n) * time.Millisecond, nil
+	case isTime && t.Kind >= row.Date:
+		return instant, nil
+	case isInteger && t.Kind == row.Decimal && t.Scale == 0:
+		return new(big.Int).SetUint64(uint64(n)), nil // The field has the type uint64.
+	case isInteger && t.Kind == row.Int64:
+		return n, nil
+	case isInteger && t.Kind == row.Int32 && n == int64(int32(n)):
+		return int32(n), nil
+	}
+	return data.Value, nil
 }
 
 // absentValue returns the value of a field that is not written.
@@ -174,16 +201,19 @@ func (f protobufFormat) mapToRow(t *row.Type, data connect.Data) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("a map cannot be written as the type %s", t)
 	}
-	entries := []row.Entry{}
+	entries, pairs := []row.Entry{}, []any{}
 	for _, entry := range values.Entries(data.Value) {
 		key, keyErr := f.toRow(keyType, connect.Data{Schema: data.Schema.Key, Value: entry.Key})
 		value, valueErr := f.toRow(valueType, connect.Data{Schema: data.Schema.Elem, Value: entry.Value})
 		if err := errors.Join(keyErr, valueErr); err != nil {
 			return nil, err
 		}
-		entries = append(entries, row.Entry{Key: key, Value: value})
+		entries, pairs = append(entries, row.Entry{Key: key, Value: value}), append(pairs, []any{key, value})
 	}
-	return rowdata.Map(t, entries), nil
+	if t.Kind == row.List {
+		return pairs, nil
+	}
+	return entries, nil
 }
 
 func (f protobufFormat) newReader(source *schema.Schema, version int) (reader, error) {

@@ -200,11 +200,6 @@ func (f protobufFormat) deriveSingle(field protoreflect.FieldDescriptor, t *row.
 		return f.deriveMessage(message, t)
 	case t.Kind == row.Enum:
 		return f.deriveEnum(field.Enum())
-	case message != nil && !f.usesWrappers && t.Kind != row.JSON && message.Fields().Len() == 1:
-		// Package rowproto unwraps a type such as Int32Value, but Confluent keeps the struct by default.
-		var b structBuilder
-		b.add("value", f.deriveField(message.Fields().Get(0), t))
-		return b.build(f.nameOf(message))
 	}
 	d := deriveScalar(t, message == nil || isUint64Wrapper(message))
 	if isInteger := d.schema.Type <= connect.TypeInt64; isInteger && message == nil &&

@@ -131,7 +131,10 @@ func (g *protoGenerator) message(name string, fields []connect.Field) {
 		}
 		declarations = append(declarations, "oneof "+g.typeName(field.Schema)+" {")
 		for _, member := range field.Schema.Fields {
-			declarations = append(declarations, g.field(member, member.Schema.Parameter(protoTagParameter), true, defined))
+			declarations = append(
+				declarations,
+				g.field(member, member.Schema.Parameter(protoTagParameter), true, defined),
+			)
 		}
 		declarations = append(declarations, "}")
 	}
@@ -150,7 +153,14 @@ func (g *protoGenerator) field(field connect.Field, tag string, isMember bool, d
 		label = "optional"
 	}
 	number, _ := strconv.Atoi(tag) // The parser rejects the number 0.
-	return fmt.Sprintf("%s %s %s = %d%s;", label, g.fieldType(s, name, isMember, defined), name, number, fieldOptions(s))
+	return fmt.Sprintf(
+		"%s %s %s = %d%s;",
+		label,
+		g.fieldType(s, name, isMember, defined),
+		name,
+		number,
+		fieldOptions(s),
+	)
 }
 
 func (g *protoGenerator) fieldType(s *connect.Schema, fieldName string, isMember bool, defined map[string]bool) string {
@@ -243,7 +253,7 @@ func fieldOptions(s *connect.Schema) string {
 	var params []string
 	add := func(key, value string) {
 		if value != "" {
-			params = append(params, fmt.Sprintf("{value: %q, key: %q}", value, key))
+			params = append(params, fmt.Sprintf("{key: %q, value: %q}", key, value))
 		}
 	}
 	switch {

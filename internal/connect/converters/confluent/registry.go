@@ -147,8 +147,13 @@ func (r *registry) byID(id schema.ID, subject string, want schema.Type) (registe
 		return registered{}, fmt.Errorf("cannot get the schema with the ID %s: %w", id, err)
 	}
 	if schema.Type(found.Type) != want {
-		return registered{}, fmt.Errorf("the schema with the ID %s has the type %s, but the converter needs %s. Choose "+
-			"the converter for that type", id, found.Type, want)
+		return registered{}, fmt.Errorf(
+			"the schema with the ID %s has the type %s, but the converter needs %s. Choose "+
+				"the converter for that type",
+			id,
+			found.Type,
+			want,
+		)
 	}
 	source := schema.Source{Type: want, Text: found.Text, Lax: true}
 	for _, imported := range found.Imports {

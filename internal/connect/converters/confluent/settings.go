@@ -39,14 +39,23 @@ func commonSettings() []connect.Setting {
 	const idPackage = "io.confluent.kafka.serializers.schema.id."
 	return slices.Concat(
 		[]connect.Setting{
-			flag("auto.register.schemas", "true", "Register new schemas. It takes precedence over the next two settings."),
+			flag(
+				"auto.register.schemas",
+				"true",
+				"Register new schemas. It takes precedence over the next two settings.",
+			),
 			{Name: "use.schema.id", Type: connect.SettingInt, Default: "-1", Min: -1, Doc: "Write with this schema."},
 			flag("use.latest.version", "false", "Write and read with the latest version of the subject."),
 			flag("id.compatibility.strict", "true", "Check that use.schema.id is compatible with the record's schema."),
-			flag("latest.compatibility.strict", "true", "Check that the latest version is compatible with the record's."),
+			flag(
+				"latest.compatibility.strict",
+				"true",
+				"Check that the latest version is compatible with the record's.",
+			),
 			flag("normalize.schemas", "false", "Let the registry normalize schemas."),
 			flag("ignore.default.for.nullables", "false", "Write null instead of the default of an optional field."),
-			strategy("key"), strategy("value"),
+			strategy("key"),
+			strategy("value"),
 		},
 		clientSettings(), tlsconfig.ClientSettings(tlsPrefix),
 		declare(connect.Unsupported, "", "use.schema.guid", "use.latest.with.metadata", "schema.format", "proxy.host",
@@ -70,7 +79,11 @@ func clientSettings() []connect.Setting {
 		return connect.Setting{Name: name, Type: connect.SettingInt, Default: fallback, Doc: doc}
 	}
 	return []connect.Setting{
-		{Name: urlKey, Type: connect.SettingList, Doc: "The URLs of the registry. The default is the worker's registry."},
+		{
+			Name: urlKey,
+			Type: connect.SettingList,
+			Doc:  "The URLs of the registry. The default is the worker's registry.",
+		},
 		{
 			Name: "basic.auth.credentials.source", Aliases: []string{"schema.registry.basic.auth.credentials.source"},
 			Default: "URL", Values: []string{"URL", "USER_INFO"},
@@ -84,7 +97,12 @@ func clientSettings() []connect.Setting {
 		{Name: "request.header.*", Type: connect.SettingPassword, Doc: "Further HTTP headers."},
 		millis("http.connect.timeout.ms", "60000", "With http.read.timeout.ms, the time limit of a request."),
 		millis("http.read.timeout.ms", "60000", "With http.connect.timeout.ms, the time limit of a request."),
-		{Name: "max.retries", Type: connect.SettingInt, Default: "3", Doc: "How often to repeat a request in an outage."},
+		{
+			Name:    "max.retries",
+			Type:    connect.SettingInt,
+			Default: "3",
+			Doc:     "How often to repeat a request in an outage.",
+		},
 		millis("retries.wait.ms", "1000", "The delay before the first retry. It doubles with each retry."),
 		millis("retries.max.wait.ms", "20000", "The maximum delay between retries."),
 	}

@@ -121,7 +121,7 @@ func TestEncodingMatchesProtobufLibrary(t *testing.T) {
 				`confluent.type.Decimal d = 4 [(confluent.field_meta) = {
 					params: [{key: "precision", value: "4"}, {key: "scale", value: "2"}]}]; }`,
 			`a {seconds: -1 nanos: 5} b {year: 2024 month: 2 day: 29} c {hours: 1 nanos: 2}
-				d {value: "\xff" precision: 4 scale: 2}`,
+				d {value: "\xff" precision: 1 scale: 2}`,
 			"struct<a: timestamptz(ns)?, b: date?, c: time(ns)?, d: decimal(4,2)?>",
 			[]any{time.Unix(-1, 5).UTC(), rowtest.Time("2024-02-29T00:00:00Z"), time.Hour + 2, big.NewInt(-1)},
 		},

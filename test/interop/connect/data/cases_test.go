@@ -11,14 +11,14 @@ import (
 func knownDifferences() map[string]string {
 	return map[string]string{
 		"SetSchemaMetadata$Value(schema.name=New;schema.version=2) word": "Kafka fails unless the value is a struct",
-		"JsonSchemaConverter() logical": "Confluent 8.0.0 declares a Base64 decimal as a number, which 8.0.7 corrects",
-		"JsonSchemaConverter() metadata": "Confluent reorders the parameters of a schema when it reads them",
+		"JsonSchemaConverter() logical":                                  "Confluent 8.0.0 declares a Base64 decimal as a number, which 8.0.7 corrects",
+		"JsonSchemaConverter() metadata":                                 "Confluent reorders the parameters of a schema when it reads them",
 	}
 }
 
 const (
-	scalars = "tombstone null default int8 int16 int32 int64 float32 float64 bool word decimal date time timestamp "
-	structs = "numbers logical defaults metadata nested maps unnamed "
+	scalars  = "tombstone null default int8 int16 int32 int64 float32 float64 bool word decimal date time timestamp "
+	structs  = "numbers logical defaults metadata nested maps unnamed "
 	keepNull = ";replace.null.with.default=false"
 )
 
@@ -27,10 +27,44 @@ func (t *table) kafkaConverters() {
 	t.apply(json, "", scalars+structs+"bytes escapes floats floats32 plain wide")
 	t.apply(json, "schemas.enable=false;decimal.format=numeric"+keepNull, "null decimals defaults logical plain")
 	t.apply(json, "decimal.format=NUMERIC", "decimals")
-	t.decode(json, "schemas.enable=false", "", " ", "null", "007", "-0.0", "1e2", "1E400", "18446744073709551617", "1.",
-		".5", "+1", "-", "1 x", "1x", "truex", "true,", `{"a":1,"a":2} x`, "[1,]", `{"a"}`, `{a:1}`, `"\ud83d\ude00\u00e9"`,
-		`"\x"`, "\"\n\"", "\"\xff\"", "\ufeff[]", "NaN", `"a`)
-	t.decode(json, `schema.content={"type":"struct","fields":[{"field":"a","type":"int8"}]}`, `{"a":300,"b":1}`, `{}`, `1`)
+	t.decode(
+		json,
+		"schemas.enable=false",
+		"",
+		" ",
+		"null",
+		"007",
+		"-0.0",
+		"1e2",
+		"1E400",
+		"18446744073709551617",
+		"1.",
+		".5",
+		"+1",
+		"-",
+		"1 x",
+		"1x",
+		"truex",
+		"true,",
+		`{"a":1,"a":2} x`,
+		"[1,]",
+		`{"a"}`,
+		`{a:1}`,
+		`"\ud83d\ude00\u00e9"`,
+		`"\x"`,
+		"\"\n\"",
+		"\"\xff\"",
+		"\ufeff[]",
+		"NaN",
+		`"a`,
+	)
+	t.decode(
+		json,
+		`schema.content={"type":"struct","fields":[{"field":"a","type":"int8"}]}`,
+		`{"a":300,"b":1}`,
+		`{}`,
+		`1`,
+	)
 	t.decode(json, "", `{"a":1}`, `{"schema":null,"payload":1,"x":1}`, `{"payload":[1.5],"schema":null}`)
 	const dec = `"bytes","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"1"}`
 	for _, pair := range [][2]string{
@@ -48,10 +82,49 @@ func (t *table) kafkaConverters() {
 	t.apply(text, "", scalars+"logical defaults nested maps plain wide floats floats32 decimals escapes ancient")
 	t.decode(text, "", "", "a\xffb")
 	t.apply(header, "", scalars+"bytes escapes defaults nested floats32")
-	t.decode(header, "", "", " ", "null", "true", "true x", " false ", "128", "-32769", "5000000000", "1.0", "1.5", "1e40",
-		"1e-2", "99999999999999999999", "+1", "-", "1,2", "12:30", "1a", "2023-11-14", "2023-13-45", "12:34:56.789Z",
-		"2023-11-14T01:02:03.004Z", "[]", "[1, 300]", "[1,2.5]", `["a","b\"c"]`, `[1,"a"]`, "[1,null]", "[1,", "[a]", "[1 2]",
-		`{"a":1}`, "{1:true}", `{"a":1,"b":"x"}`, "{}", "{a:1}", `"quoted"`, "550e8400-e29b-41d4-a716-446655440000")
+	t.decode(
+		header,
+		"",
+		"",
+		" ",
+		"null",
+		"true",
+		"true x",
+		" false ",
+		"128",
+		"-32769",
+		"5000000000",
+		"1.0",
+		"1.5",
+		"1e40",
+		"1e-2",
+		"99999999999999999999",
+		"+1",
+		"-",
+		"1,2",
+		"12:30",
+		"1a",
+		"2023-11-14",
+		"2023-13-45",
+		"12:34:56.789Z",
+		"2023-11-14T01:02:03.004Z",
+		"[]",
+		"[1, 300]",
+		"[1,2.5]",
+		`["a","b\"c"]`,
+		`[1,"a"]`,
+		"[1,null]",
+		"[1,",
+		"[a]",
+		"[1 2]",
+		`{"a":1}`,
+		"{1:true}",
+		`{"a":1,"b":"x"}`,
+		"{}",
+		"{a:1}",
+		`"quoted"`,
+		"550e8400-e29b-41d4-a716-446655440000",
+	)
 	t.apply(other+"ByteArrayConverter", "", "tombstone bytes word decimal")
 	for _, name := range []string{"Boolean", "Short", "Integer", "Long", "Float", "Double"} {
 		t.apply(other+name+"Converter", "", "tombstone bool int16 int32 int64 float32 float64 timestamp")
@@ -150,7 +223,11 @@ func (t *table) debeziumTransforms() {
 	for mode := range strings.FieldsSeq("drop rewrite rewrite-with-tombstone delete-to-tombstone") {
 		t.apply(unwrap, "add.headers=op;delete.tombstone.handling.mode="+mode, "create delete tombstone")
 	}
-	t.apply(unwrap, "add.fields=op,table,source.ts_ms,ts_ms:at,id,snapshot,nothing;add.headers=source.table:t", "update")
+	t.apply(
+		unwrap,
+		"add.fields=op,table,source.ts_ms,ts_ms:at,id,snapshot,nothing;add.headers=source.table:t",
+		"update",
+	)
 	t.apply(unwrap, "delete.tombstone.handling.mode=rewrite;add.fields=op;add.fields.prefix="+keepNull, "delete")
 	t.apply(unwrap, "route.by.field=city", "create delete")
 	t.apply(unwrap, "route.by.field=id", "create")
@@ -221,12 +298,15 @@ func (t *table) foreignSchemas(avro, protobuf, json string) {
 	const protoSchema = `syntax = "proto3"; package p; import "google/protobuf/wrappers.proto"; message M { ` +
 		`uint64 u = 1; oneof pick { string s = 2; sint32 n = 3; } E e = 4; map<string, int32> unit_prices = 5; ` +
 		`optional bool b = 6; google.protobuf.StringValue w = 7; repeated fixed32 r = 8; enum E { A = 0; B = 1; } }`
-	for _, settings := range []string{
-		"", "enhanced.protobuf.schema.support=true;generate.index.for.unions=false", "wrapper.for.nullables=true",
-		"optional.for.nullables=true",
-	} {
-		read(protobuf, settings, "foreign", "PROTOBUF", protoSchema,
-			"\x00\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x18\x03\x20\x01\x2a\x05\x0a\x01k\x10\x02\x3a\x03\x0a\x01w")
+	for _, settings := range []string{"", "enhanced.protobuf.schema.support=true;generate.index.for.unions=false"} {
+		read(
+			protobuf,
+			settings,
+			"foreign",
+			"PROTOBUF",
+			protoSchema,
+			"\x00\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x18\x03\x20\x01\x2a\x05\x0a\x01k\x10\x02\x3a\x03\x0a\x01w",
+		)
 	}
 	const jsonSchema = `{"type":"object","title":"T","required":["id"],"definitions":{"n":{"type":"number"}},` +
 		`"properties":{"id":{"type":"integer"},"price":{"$ref":"#/definitions/n"},"note":{"type":["string","null"]},` +

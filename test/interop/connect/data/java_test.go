@@ -33,7 +33,13 @@ func TestResultsEqualJavaResults(t *testing.T) {
 		key, keyErr := envelope(c.key)
 		value, valueErr := envelope(c.value)
 		err := json.NewEncoder(&input).Encode(map[string]any{
-			"Name": c.name, "Class": c.class, "Config": config, "Topic": c.topic, "Key": key, "Value": value, "Bytes": c.bytes,
+			"Name":   c.name,
+			"Class":  c.class,
+			"Config": config,
+			"Topic":  c.topic,
+			"Key":    key,
+			"Value":  value,
+			"Bytes":  c.bytes,
 		})
 		if keyErr != nil || valueErr != nil || err != nil {
 			t.Fatal(c.name, keyErr, valueErr, err)
@@ -62,9 +68,19 @@ func TestResultsEqualJavaResults(t *testing.T) {
 }
 
 func runJava(t *testing.T, input *bytes.Buffer) []byte {
-	java := exec.CommandContext(t.Context(), "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Duser.timezone=UTC",
-		"-Duser.language=en", "-Duser.country=US", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
-		"-cp", filepath.Join(*jars, "*"), "testdata/Cases.java")
+	java := exec.CommandContext(
+		t.Context(),
+		"java",
+		"-XX:TieredStopAtLevel=1",
+		"-XX:+UseSerialGC",
+		"-Duser.timezone=UTC",
+		"-Duser.language=en",
+		"-Duser.country=US",
+		"-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+		"-cp",
+		filepath.Join(*jars, "*"),
+		"testdata/Cases.java",
+	)
 	var exceptions bytes.Buffer
 	java.Stdin, java.Stderr = input, &exceptions
 	output, err := java.Output()

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http/httptest"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -70,10 +71,13 @@ func (c testCase) start(t *testing.T) (map[string]string, *registrytest.Registry
 	return config, registry
 }
 
+// Confluent writes the two members of a Protobuf field's parameter in an order that depends on identity hash codes.
+var valueBeforeKey = regexp.MustCompile(`(value: ".*")(,\s+)(key: ".*")`)
+
 // summarize returns a result and the registered schemas as one line.
 func summarize(result []string, registry *registrytest.Registry) string {
 	for _, s := range registry.Schemas() {
-		result = append(result, s.Subject, s.Text)
+		result = append(result, s.Subject, valueBeforeKey.ReplaceAllString(s.Text, "$3$2$1"))
 	}
 	for i, part := range result {
 		// Java's transforms return maps of several classes and capacities, so the order of their entries varies.

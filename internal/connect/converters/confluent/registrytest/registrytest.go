@@ -73,7 +73,11 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	hasText := func(s Schema, subject string) bool { return s.Subject == subject && s.Text == body.Text }
 	handle("GET /schemas/ids/{name}", false, hasID)
 	handle("GET /schemas/ids/{name}/versions", true, hasID)
-	handle("GET /subjects/{name}/versions/{version}", false, func(s Schema, name string) bool { return s.Subject == name })
+	handle(
+		"GET /subjects/{name}/versions/{version}",
+		false,
+		func(s Schema, name string) bool { return s.Subject == name },
+	)
 	handle("POST /subjects/{name}", false, hasText)
 	mux.HandleFunc("POST /subjects/{name}/versions", func(w http.ResponseWriter, request *http.Request) {
 		_ = json.NewEncoder(w).Encode(r.Register(request.PathValue("name"), body.Type, body.Text))

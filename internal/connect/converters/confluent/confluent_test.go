@@ -1,0 +1,264 @@
+package confluent
+
+import (
+	"context"
+	"encoding/pem"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/connect/converters/confluent/registrytest"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/registryclient"
+	"moldau.dev/moldau/internal/schema/row"
+)
+
+// test/interop/connect/data compares the schemas and the bytes with Confluent's.
+
+// These are the indexes of the converters in Plugins.
+const (
+	avro = iota
+	protobuf
+	jsonSchema
+)
+
+// workerRegistry returns the context of a worker that has the registry.
+func workerRegistry(registry http.Handler) connect.ConverterContext {
+	transport := registryclient.HTTP{URL: "http://registry", Do: func(r *http.Request) (*http.Response, error) {
+		recorder := httptest.NewRecorder()
+		registry.ServeHTTP(recorder, r)
+		return recorder.Result(), nil
+	}}
+	return connect.ConverterContext{Context: context.Background(), Registry: transport.Send}
+}
+
+// configure takes settings in the form key=value.
+func configure(plugin int, use connect.ConverterContext, settings ...string) (connect.Converter, error) {
+	values := map[string]string{"retries.wait.ms": "0"}
+	for _, setting := range settings {
+		key, value, _ := strings.Cut(setting, "=")
+		values[key] = value
+	}
+	config, err := connect.NewConfig(Plugins()[plugin].Settings, values)
+	if err != nil {
+		return nil, err
+	}
+	return Plugins()[plugin].NewConverter(config, use)
+}
+
+func mustConfigure(t testing.TB, plugin int, use connect.ConverterContext, settings ...string) connect.Converter {
+	c, err := configure(plugin, use, settings...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// order returns a struct with a new schema.
+func order() connect.Data {
+	s := &connect.Schema{Type: connect.TypeStruct, Name: "Order", Fields: []connect.Field{
+		{
+			Name:   "id",
+			Schema: &connect.Schema{Type: connect.TypeInt32},
+		},
+		{Name: "note", Schema: connect.String("").Schema},
+	}}
+	return connect.Data{Schema: s, Value: connect.NewStruct(s, int32(7), "x")}
+}
+
+func checkDecode(t *testing.T, c connect.Converter, b []byte, want string) {
+	t.Helper()
+	data, err := c.Decode("t", b)
+	if got, _ := converters.AppendJSON(nil, data); err != nil || string(got) != want {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}
+
+func TestARegistryIsRequired(t *testing.T) {
+	for _, settings := range [][]string{nil, {"schema.registry.url=user:secret@host"}} {
+		_, err := configure(avro, connect.ConverterContext{}, settings...)
+		if e, ok := errors.AsType[*connect.SettingError](
+			err,
+		); !ok || e.Name != urlKey ||
+			strings.Contains(e.Error(), "secret") {
+			t.Errorf("%v: got %v", settings, err)
+		}
+	}
+}
+
+func TestEqualSchemasAreRegisteredOnce(t *testing.T) {
+	var registry registrytest.Registry
+	requests := 0
+	use := workerRegistry(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests++
+		registry.ServeHTTP(w, r)
+	}))
+	use.IsKey = true
+	c := mustConfigure(t, avro, use)
+	for range 3 {
+		if _, err := c.Encode("t", order()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := registry.Schemas(); requests != 1 || got[0].Subject != "t-key" {
+		t.Errorf("got %d requests and the schemas %v", requests, got)
+	}
+}
+
+func TestDryRunRegistersNothing(t *testing.T) {
+	var registry registrytest.Registry
+	use := workerRegistry(&registry)
+	use.IsDryRun = true
+	if _, err := mustConfigure(t, avro, use).Encode("t", order()); err != nil || len(registry.Schemas()) > 0 {
+		t.Errorf("got %v and the schemas %v", err, registry.Schemas())
+	}
+}
+
+func TestOnlyOutagesAreRetriable(t *testing.T) {
+	for status, wantRequests := range map[int]int{503: 4, 429: 4, 409: 1, 401: 1} {
+		requests := 0
+		c := mustConfigure(t, avro, workerRegistry(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			requests++
+			w.WriteHeader(status)
+		})))
+		_, err := c.Encode("t", order())
+		if err == nil || connect.IsRetriable(err) != (wantRequests > 1) || requests != wantRequests {
+			t.Errorf("status %d: got %v after %d requests", status, err, requests)
+		}
+	}
+}
+
+func TestFailoverWithTLSAndBasicAuth(t *testing.T) {
+	var registry registrytest.Registry
+	var failures atomic.Int32
+	down := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		failures.Add(1)
+		w.WriteHeader(http.StatusBadGateway)
+	}))
+	defer down.Close()
+	up := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if user, password, _ := r.BasicAuth(); user != "ann" || password != "a:b" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		registry.ServeHTTP(w, r)
+	}))
+	defer up.Close()
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: up.Certificate().Raw})
+	c := mustConfigure(
+		t,
+		avro,
+		connect.ConverterContext{Context: t.Context()},
+		"schema.registry.url="+down.URL+","+up.URL,
+		"basic.auth.credentials.source=USER_INFO",
+		"basic.auth.user.info=ann:a:b",
+		"schema.registry.ssl.truststore.type=PEM",
+		"schema.registry.ssl.truststore.certificates="+string(certificate),
+	)
+	b, err := c.Encode("t", order())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if checkDecode(t, c, b, `{"id":7,"note":"x"}`); failures.Load() != 1 {
+		t.Errorf("the failed server got %d requests, want 1", failures.Load())
+	}
+}
+
+func TestSchemasFromTheRegistryAreMatchedByName(t *testing.T) {
+	for plugin, latest := range map[int][2]string{
+		avro: {"AVRO", `{"type":"record","name":"Order","fields":[{"name":"unit","type":"string","default":""},` +
+			`{"name":"id","type":["null","long"]}]}`},
+		protobuf: {"PROTOBUF", `syntax = "proto3"; message Other {} message Order { string unit = 3; int64 id = 1; }`},
+	} {
+		var registry registrytest.Registry
+		use := workerRegistry(&registry)
+		old, _ := mustConfigure(t, plugin, use).Encode("t", order())
+		registry.Register("t-value", latest[0], latest[1])
+		const want = `{"unit":"","id":7}`
+		checkDecode(t, mustConfigure(t, plugin, use, "use.latest.version=true"), old, want)
+		for _, setting := range []string{"use.latest.version=true", "use.schema.id=2"} {
+			c := mustConfigure(t, plugin, use, "auto.register.schemas=false", setting)
+			b, err := c.Encode("t", order())
+			if err != nil {
+				t.Fatal(err)
+			}
+			checkDecode(t, c, b, want)
+		}
+	}
+}
+
+func TestUnboundedSchemasAndValuesAreRejected(t *testing.T) {
+	const emptyRecords = `{"type":"array","items":{"type":"record","name":"E","fields":[]}}`
+	for _, c := range []struct {
+		plugin           int
+		schemaType, text string
+		want             error
+	}{
+		{avro, "AVRO", `{"type":"record","name":"N","fields":[{"name":"next","type":["null","N"]}]}`, row.ErrRecursive},
+		{avro, "AVRO", emptyRecords, row.ErrValueTooLarge},
+		{jsonSchema, "JSON", `{"type":"object","properties":{"next":{"$ref":"#"}}}`, row.ErrRecursive},
+	} {
+		var registry registrytest.Registry
+		registry.Register("t-value", c.schemaType, c.text)
+		_, err := mustConfigure(
+			t,
+			c.plugin,
+			workerRegistry(&registry),
+		).Decode("t", []byte("\x00\x00\x00\x00\x01\xfe\xff\xff\x7f"))
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", c.text, err, c.want)
+		}
+	}
+}
+
+// FuzzDecode reads any payload with any schema, and writes the result in all formats.
+func FuzzDecode(f *testing.F) {
+	f.Add(uint8(avro), `{"type":"record","name":"R","fields":[{"name":"u","type":["null","int",{"type":"map",`+
+		`"values":{"type":"enum","name":"E","symbols":["A"]}}],"default":null},{"name":"f","type":{"type":"fixed",`+
+		`"name":"F","size":1,"logicalType":"decimal","precision":2}}]}`, []byte("\x04\x02\x02k\x00\x00\x01"))
+	f.Add(
+		uint8(protobuf),
+		`syntax = "proto3"; import "google/protobuf/struct.proto"; message M { oneof o { uint64 a = 1; `+
+			`M2 b = 2; } map<int32, string> m = 3; google.protobuf.Struct s = 4; } message M2 { repeated bool r = 1; }`,
+		[]byte("\x00\x08\x01\x1a\x02\x08\x01"),
+	)
+	f.Add(
+		uint8(jsonSchema),
+		`{"allOf":[{"properties":{"a":{"type":["integer","string"],"default":1}}},{"properties":{"m":`+
+			`{"type":"array","connect.type":"map","items":{"properties":{"key":{"type":"number"},"value":{"enum":["x"]}}}}}}]}`,
+		[]byte(`{"a":"s","m":[{"key":1,"value":"x"}]}`),
+	)
+	var formats []format
+	for plugin := range Plugins() {
+		formats = append(formats, mustConfigure(f, plugin, workerRegistry(nil)).(*converter).format)
+	}
+	f.Fuzz(func(_ *testing.T, index uint8, text string, payload []byte) {
+		from := formats[int(index)%len(formats)]
+		source, err := schema.Parse(schema.Source{Type: from.schemaType(), Text: text, Lax: true})
+		if err != nil {
+			return
+		}
+		read, err := from.newReader(source, 1)
+		if err != nil {
+			return
+		}
+		if data, err := read(payload); err == nil {
+			for _, to := range formats {
+				rewrite(to, data)
+			}
+		}
+	})
+}
+
+func rewrite(to format, data connect.Data) {
+	if generated, _, err := to.generate(data.Schema); err == nil && !to.isTombstone(data) {
+		if write, err := to.newWriter(data.Schema, generated); err == nil {
+			_, _ = write(nil, data.Value)
+		}
+	}
+}

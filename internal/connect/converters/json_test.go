@@ -1,0 +1,106 @@
+package converters
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"testing"
+
+	"moldau.dev/moldau/connect"
+)
+
+// test/interop/connect/data compares the converters with Java's.
+
+// changeEvent returns data that resembles an insert from Debezium.
+func changeEvent() connect.Data {
+	row := &connect.Struct{Schema: &connect.Schema{Type: connect.TypeStruct, Optional: true, Name: "db.public.t.Value"}}
+	for i, value := range []any{int64(123456789), "Ada Lovelace", 12.5, true, "ada@example.com", int32(1815), []byte("abc")} {
+		field := connect.Field{Name: fmt.Sprint("column_", i), Schema: &connect.Schema{Type: connect.TypeOf(value)}}
+		row.Schema.Fields, row.Values = append(row.Schema.Fields, field), append(row.Values, value)
+	}
+	s := &connect.Schema{Type: connect.TypeStruct, Name: "db.public.t.Envelope", Fields: []connect.Field{
+		{Name: "before", Schema: row.Schema}, {Name: "after", Schema: row.Schema}, {Name: "source", Schema: row.Schema},
+	}}
+	return connect.Data{Schema: s, Value: connect.NewStruct(s, nil, row, row)}
+}
+
+func TestEncodeAllocatesOnlyItsResult(t *testing.T) {
+	c, data := NewJSON(JSONFormat{}, true), changeEvent()
+	if n := testing.AllocsPerRun(10, func() { _, _ = c.Encode("t", data) }); n != 1 {
+		t.Errorf("got %v allocations, want 1", n)
+	}
+}
+
+func TestDecodeGivesEqualSchemasOneAddress(t *testing.T) {
+	c := NewJSON(JSONFormat{}, true)
+	seen := map[connect.Type]*connect.Schema{}
+	for _, name := range []string{"int8", "int8", "int16", "int8", "int16"} {
+		data, err := c.Decode("t", fmt.Appendf(nil, `{"schema":{"type":%q},"payload":1}`, name))
+		if err != nil || jsonTypeNames[connect.TypeOf(data.Value)] != name {
+			t.Fatalf("%s: got %#v, %v", name, data.Value, err)
+		}
+		if first, ok := seen[data.Schema.Type]; ok && first != data.Schema {
+			t.Errorf("the schema %s has a new address", name)
+		}
+		seen[data.Schema.Type] = data.Schema
+	}
+}
+
+func TestAppendJSON(t *testing.T) {
+	got, err := AppendJSON([]byte("x="), connect.Data{Value: []any{math.NaN(), "a\xff", nil}})
+	if want := "x=[\"NaN\",\"a\uFFFD\",null]"; err != nil || string(got) != want {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+	event := changeEvent()
+	event.Value.(*connect.Struct).Values[1].(*connect.Struct).Values[0] = "1"
+	_, err = AppendJSON(nil, event)
+	const want = "field after: field column_0: a value of type STRING does not match the schema type INT64"
+	if err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+// FuzzDecodeJSON checks that a decoded value matches its schema, and can be encoded and decoded again.
+func FuzzDecodeJSON(f *testing.F) {
+	seed, _ := NewJSON(JSONFormat{}, true).Encode("t", changeEvent())
+	f.Add(seed)
+	f.Add([]byte(`{"schema":null,"payload":{"a":[1,2.5,null]}}`))
+	f.Add([]byte(`{"schema":{"type":"map","keys":{"type":"int8"},"values":{"type":"bytes","default":"AQ==",` +
+		`"name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"1"}}},"payload":[[1,null],[2,1e2]]}`))
+	f.Fuzz(func(t *testing.T, input []byte) {
+		c := NewJSON(JSONFormat{}, true)
+		data, err := c.Decode("t", bytes.Clone(input))
+		if err != nil {
+			return
+		}
+		if err := data.Schema.Validate(data.Value); err != nil {
+			t.Fatal(err)
+		}
+		encoded, err := c.Encode("t", data)
+		if err == nil {
+			_, err = c.Decode("t", encoded)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func BenchmarkJSON(b *testing.B) {
+	for _, hasEnvelope := range []bool{true, false} {
+		c, data := NewJSON(JSONFormat{}, hasEnvelope), changeEvent()
+		encoded, _ := c.Encode("t", data)
+		b.Run(fmt.Sprint("encode/schemas=", hasEnvelope), func(b *testing.B) {
+			b.SetBytes(int64(len(encoded)))
+			for b.Loop() {
+				_, _ = c.Encode("t", data)
+			}
+		})
+		b.Run(fmt.Sprint("decode/schemas=", hasEnvelope), func(b *testing.B) {
+			b.SetBytes(int64(len(encoded)))
+			for b.Loop() {
+				_, _ = c.Decode("t", encoded)
+			}
+		})
+	}
+}

@@ -1,0 +1,103 @@
+package transforms
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/converters"
+)
+
+// test/interop/connect/data compares the transforms with Java's. These tests cover the rest: Confluent's transforms,
+// former settings, and deliberate differences.
+
+// run applies a transform to a record whose topic is t. It returns the topic and the value, "dropped" or the error.
+func run(t *testing.T, class, settings string, value connect.Data) string {
+	plugin, err := catalog.Catalog(Plugins()).Find(class, catalog.Transform)
+	if err != nil {
+		t.Fatal(err)
+	}
+	values := map[string]string{}
+	for setting := range strings.FieldsSeq(settings) {
+		key, text, _ := strings.Cut(setting, "=")
+		values[key] = text
+	}
+	config, err := connect.NewConfig(plugin.Settings, values)
+	if err != nil {
+		return err.Error()
+	}
+	transform, err := plugin.NewTransform(config)
+	if err != nil {
+		return err.Error()
+	}
+	r := connect.Record{Topic: "t", Value: value, Headers: []connect.Header{{Key: "h", Data: connect.String("other")}}}
+	switch keep, err := transform(&r); {
+	case err != nil:
+		return err.Error()
+	case !keep:
+		return "dropped"
+	}
+	text, err := converters.AppendJSON(nil, r.Value)
+	return fmt.Sprint(r.Topic, " ", string(text), " ", err)
+}
+
+// structOf returns a struct whose fields are optional strings, or copies of the given structs.
+func structOf(name string, fields ...any) connect.Data {
+	s := &connect.Struct{Schema: &connect.Schema{Type: connect.TypeStruct, Name: name, Optional: true}}
+	for i := 0; i < len(fields); i += 2 {
+		data, ok := fields[i+1].(connect.Data)
+		if !ok {
+			data = connect.String(fields[i+1].(string))
+		}
+		s.Schema.Fields = append(s.Schema.Fields, connect.Field{Name: fields[i].(string), Schema: data.Schema})
+		s.Values = append(s.Values, data.Value)
+	}
+	return connect.Data{Schema: s.Schema, Value: s}
+}
+
+func TestTransforms(t *testing.T) {
+	row, tombstone := structOf("Value", "city", "Brno", "pin", "1234"), connect.Data{}
+	deletion := structOf("t.Envelope", "before", row, "after", connect.Data{Schema: row.Schema})
+	required := connect.Data{Schema: &connect.Schema{Type: connect.TypeInt8}, Value: int8(1)}
+	outbox := func(payload string) connect.Data {
+		return structOf("t.Envelope", "after",
+			structOf("Value", "id", "1", "aggregatetype", "a", "aggregateid", "2", "payload", payload))
+	}
+	const expand = "table.expand.json.payload=true"
+	for _, c := range []struct {
+		class, settings string
+		value           connect.Data
+		want            string
+	}{
+		{"ExtractTopic$Value", "field=city", row, "Brno {"},
+		{"ExtractTopic$Value", "", connect.String("x"), `x "x"`},
+		{"ExtractTopic$Value", "field=zip", row, `the record has no field "zip"`},
+		{"ExtractTopic$Value", "field=zip skip.missing.or.null=true", row, "t {"},
+		{"ExtractTopic$Key", "", row, "the topic is missing or null"},
+		{"ExtractTopic$Header", "field=h", row, "other {"},
+		{"Drop$Value", "", required, "t null <nil>"},
+		{"Drop$Value", "schema.behavior=force_optional", required, "t null <nil>"},
+		{"Drop$Value", "schema.behavior=validate", required, "the schema is not optional"},
+		{"TombstoneHandler", "behavior=ignore", tombstone, "dropped"},
+		{"TombstoneHandler", "behavior=fail", tombstone, "the record is a tombstone"},
+		{"TombstoneHandler", "behavior=fail", row, "t {"},
+		{"ReplaceField$Value", "blacklist=pin", row, `t {"city":"Brno"}`},
+		{"ExtractNewRecordState", "drop.tombstones=false", tombstone, "t null"},
+		{"ExtractNewRecordState", "drop.tombstones=false", deletion, "dropped"},
+		{"ExtractNewRecordState", "delete.handling.mode=rewrite", deletion, `t {"city":"Brno","pin":"1234","__deleted":"true"}`},
+		{"ExtractNewRecordState", "delete.handling.mode=rewrite delete.tombstone.handling.mode=drop", deletion, "dropped"},
+		{"ExtractNewRecordState", "drop.fields.header.name=h", deletion, "drop.fields.header.name: this setting would"},
+		{"ExtractNewRecordState", "", structOf("t.Envelope", "before", structOf(""), "after", row), "the fields before"},
+		{"EventRouter", expand, outbox(`[{"o":{"a":1}},{"o":{"b":2}}]`), `outbox.event.a [{"o":{"a":1,"b":null}},{"o":{"a":null,"b":2}}]`},
+		{"InsertField$Value", "offset.field=o", row, "the records of a source have no offset"},
+		{"TimestampRouter", "", row, "the record has no timestamp"},
+		{"RegexRouter", "regex=(?!a).* replacement=x", row, "regex: "},
+		{"TimestampConverter$Value", "field=a target.type=Date", connect.Data{Value: map[string]any{"a": int64(1)}}, "a record without a schema"},
+	} {
+		if got := run(t, c.class, c.settings, c.value); !strings.HasPrefix(got, c.want) {
+			t.Errorf("%s with %s: got %s, want %s", c.class, c.settings, got, c.want)
+		}
+	}
+}
