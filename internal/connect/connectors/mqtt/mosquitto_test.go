@@ -50,16 +50,12 @@ func sourceConfig(address, qos string) map[string]string {
 // expectAll calls next until the run has as many distinct values as want, and compares them.
 func expectAll(t *testing.T, run *connecttest.SourceRun, next func(int) []connect.Record, want []string) {
 	t.Helper()
-	var got []string
-	defer func() {
-		t.Helper()
-		if diff := cmp.Diff(want, got); diff != "" {
-			t.Error(diff)
-		}
-	}()
-	for len(got) < len(want) {
-		next(max(1, (len(want)-len(got))/2))
-		got = slices.Compact(slices.Sorted(slices.Values(valuesOf(run.Records))))
+	distinct := func() []string { return slices.Compact(slices.Sorted(slices.Values(valuesOf(run.Records)))) }
+	for len(distinct()) < len(want) {
+		next(len(want) - len(distinct()))
+	}
+	if diff := cmp.Diff(want, distinct()); diff != "" {
+		t.Error(diff)
 	}
 }
 
