@@ -20,7 +20,10 @@ func TestReadingsReachTheirTopics(t *testing.T) {
 		t.Fatal(err)
 	}
 	plugins := mqtt.Plugins()
-	i := slices.IndexFunc(plugins, func(p connect.Plugin) bool { return p.Class == connector.Config["connector.class"] })
+	i := slices.IndexFunc(
+		plugins,
+		func(p connect.Plugin) bool { return p.Class == connector.Config["connector.class"] },
+	)
 	source, addr := listenertest.Start(t, plugins[i], connecttest.OpenCluster{},
 		map[string]string{"topic.mappings": connector.Config["topic.mappings"]})
 	var err error

@@ -28,6 +28,9 @@ const (
 	socketFD = 3
 	// gcPercent is higher than Go's default, because most tasks have a small heap and allocate quickly.
 	gcPercent = 200
+	// largeGCPercent applies while a task has more than largeTaskBytes of live data and stacks, for example because it
+	// has thousands of connections. With gcPercent, its garbage would take twice as much memory again.
+	largeGCPercent, largeTaskBytes = 50, 48 << 20
 	// heartbeatInterval is the maximum time between two heartbeats.
 	heartbeatInterval = time.Second
 )
@@ -165,11 +168,27 @@ func (c *child) sendHeartbeats(finished <-chan struct{}) {
 			isLast = true
 			continue
 		}
+		adjustGC()
 		h.MemoryBytes = runtimeMemory()
 		if c.send(message{Heartbeat: &h}) != nil {
 			h.Report = nil // JSON cannot represent a gauge that is not a number.
 			c.notify(message{Heartbeat: &h})
 		}
+	}
+}
+
+func adjustGC() {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/gc/gogc:percent"},
+	}
+	metrics.Read(samples)
+	percent := gcPercent
+	if samples[0].Value.Uint64()+samples[1].Value.Uint64() > largeTaskBytes {
+		percent = largeGCPercent
+	}
+	// SetGCPercent stops all goroutines, so call it only for a change.
+	if samples[2].Value.Uint64() != uint64(percent) {
+		debug.SetGCPercent(percent)
 	}
 }
 

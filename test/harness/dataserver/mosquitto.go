@@ -32,12 +32,16 @@ func StartMosquitto(t testing.TB, settings ...string) *Mosquitto {
 		t.Fatal(err)
 	}
 	program := Program(t, "mosquitto/sbin/mosquitto")
-	m.Process = Start(t, func() *exec.Cmd { return Command(dir, program, "-c", config) }, func(ctx context.Context) error {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", m.Addr)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
+	m.Process = Start(
+		t,
+		func() *exec.Cmd { return Command(dir, program, "-c", config) },
+		func(ctx context.Context) error {
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", m.Addr)
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		},
+	)
 	return m
 }

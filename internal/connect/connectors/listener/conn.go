@@ -72,7 +72,12 @@ type Conn struct {
 }
 
 func (s *Server) newConn(ctx context.Context, socket net.Conn) *Conn {
-	c := &Conn{Conn: socket, socket: socket, server: s, From: socket.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()}
+	c := &Conn{
+		Conn:   socket,
+		socket: socket,
+		server: s,
+		From:   socket.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap(),
+	}
 	c.Context, c.cancel = context.WithCancel(ctx)
 	if s.HasTLS() {
 		c.Conn = tls.Server(socket, s.tls)

@@ -91,10 +91,17 @@ type Server struct {
 // configuration has any ssl.* setting.
 func New(config *connect.Config, protocol string) (s *Server, err error) {
 	s = &Server{
-		Inbox: inbox.New(), IdleTimeout: config.Millis("idle.timeout.ms"), protocol: protocol,
-		address:        net.JoinHostPort(cmp.Or(config.String("listen.host"), "127.0.0.1"), config.String("listen.port")),
+		Inbox:       inbox.New(),
+		IdleTimeout: config.Millis("idle.timeout.ms"),
+		protocol:    protocol,
+		address: net.JoinHostPort(
+			cmp.Or(config.String("listen.host"), "127.0.0.1"),
+			config.String("listen.port"),
+		),
 		maxConnections: config.Int("max.connections"),
-		pending:        fair.NewPool(fair.Limit{Name: "connections without a login", Size: maxPending, Revocable: true}),
+		pending: fair.NewPool(
+			fair.Limit{Name: "connections without a login", Size: maxPending, Revocable: true},
+		),
 		buffers: fair.NewPool(fair.Limit{
 			Name: "bytes of large messages", Size: bufferBytes, Revocable: true, TimeSlice: LoginTimeout,
 		}),

@@ -43,7 +43,13 @@ func brokerSettings(own ...connect.Setting) []connect.Setting {
 		},
 		{Name: "mqtt.username", Doc: "The user name for the broker."},
 		{Name: "mqtt.password", Type: connect.SettingPassword, Doc: "The password for the broker."},
-		{Name: "mqtt.qos", Type: connect.SettingInt, Default: "0", Max: 2, Doc: "The QoS. With 0, messages can be lost."},
+		{
+			Name:    "mqtt.qos",
+			Type:    connect.SettingInt,
+			Default: "0",
+			Max:     2,
+			Doc:     "The QoS. With 0, messages can be lost.",
+		},
 		{
 			Name: "mqtt.connect.timeout.seconds", Type: connect.SettingInt, Default: "30", Min: 1,
 			Doc: "How long to wait for a connection to one broker.",
@@ -68,7 +74,11 @@ type broker struct {
 
 func newBroker(config *connect.Config) (b broker, err error) {
 	b = broker{
-		user: config.String("mqtt.username"), password: config.String("mqtt.password"), qos: byte(config.Int("mqtt.qos")),
+		user: config.String(
+			"mqtt.username",
+		),
+		password:  config.String("mqtt.password"),
+		qos:       byte(config.Int("mqtt.qos")),
 		timeout:   time.Duration(config.Int("mqtt.connect.timeout.seconds")) * time.Second,
 		keepAlive: time.Duration(config.Int("mqtt.keepalive.interval.seconds")) * time.Second,
 	}

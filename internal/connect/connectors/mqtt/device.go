@@ -170,7 +170,9 @@ func (d *device) serverProperties(h *hello) []byte {
 		p = binary.BigEndian.AppendUint16(append(p, propServerKeepAlive), uint16(seconds))
 	}
 	if h.clientID == "" {
-		p = append(binary.BigEndian.AppendUint16(append(p, propAssignedClientID), uint16(len(d.clientID))), d.clientID...)
+		p = append(
+			binary.BigEndian.AppendUint16(append(p, propAssignedClientID), uint16(len(d.clientID))),
+			d.clientID...)
 	}
 	return p
 }

@@ -148,7 +148,11 @@ func TestPahoPublishesWithMQTT311OverTLS(t *testing.T) {
 		}
 	})
 	const origin = " mqtt.client.id=d1 mqtt.principal=User:app mqtt.qos="
-	want := []string{"data s/1 " + origin + "0", "data s/1 x" + origin + "1", "data s/1 xx" + origin + "2 mqtt.retained=true"}
+	want := []string{
+		"data s/1 " + origin + "0",
+		"data s/1 x" + origin + "1",
+		"data s/1 xx" + origin + "2 mqtt.retained=true",
+	}
 	if diff := cmp.Diff(want, describe(s.Records)); diff != "" {
 		t.Error(diff)
 	}
@@ -159,7 +163,11 @@ func TestPahoPublishesWithMQTT5(t *testing.T) {
 	s := startEndpoint(t, settings)
 	c := paho5.NewClient(paho5.ClientConfig{Conn: tls.Client(listenertest.Dial(t, "tcp", s.address), secure)})
 	connack, err := c.Connect(t.Context(), &paho5.Connect{
-		CleanStart: true, UsernameFlag: true, Username: "app", PasswordFlag: true, Password: []byte(listenertest.Password),
+		CleanStart:   true,
+		UsernameFlag: true,
+		Username:     "app",
+		PasswordFlag: true,
+		Password:     []byte(listenertest.Password),
 	})
 	if err != nil {
 		t.Fatal(err)

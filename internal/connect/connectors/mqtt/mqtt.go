@@ -35,8 +35,13 @@ func newRecord(kafkaTopic, mqttTopic string, payload []byte, headers []connect.H
 		payload = []byte{}
 	}
 	return connect.Record{
-		Topic: kafkaTopic, Headers: headers,
-		Key: connect.Data{Schema: stringSchema, Value: mqttTopic}, Value: connect.Data{Schema: bytesSchema, Value: payload},
+		Topic:   kafkaTopic,
+		Headers: headers,
+		Key: connect.Data{
+			Schema: stringSchema,
+			Value:  mqttTopic,
+		},
+		Value: connect.Data{Schema: bytesSchema, Value: payload},
 	}
 }
 

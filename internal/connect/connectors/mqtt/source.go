@@ -24,7 +24,10 @@ func sourcePlugin() connect.Plugin {
 		HasOneTask: true,
 		Settings: brokerSettings(
 			connect.Setting{
-				Name: "mqtt.topics", Type: connect.SettingList, Required: true, Doc: "The topic filters to subscribe to.",
+				Name:     "mqtt.topics",
+				Type:     connect.SettingList,
+				Required: true,
+				Doc:      "The topic filters to subscribe to.",
 			},
 			connect.Setting{Name: "kafka.topic", Default: "mqtt", Doc: "The topic that receives the messages."},
 			connect.Setting{

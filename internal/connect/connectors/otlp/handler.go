@@ -47,7 +47,12 @@ func (s *source) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	e := encoding{isJSON: mediaType == jsonType}
 	w.Header().Set("Content-Type", e.mediaType())
-	rejected, err := 0, refuse(http.StatusUnsupportedMediaType, "the Content-Type must be %s or %s", protoType, jsonType)
+	rejected, err := 0, refuse(
+		http.StatusUnsupportedMediaType,
+		"the Content-Type must be %s or %s",
+		protoType,
+		jsonType,
+	)
 	if mediaType == e.mediaType() {
 		rejected, err = s.handle(c, r, e)
 	}

@@ -55,7 +55,10 @@ func logRecords(data *logs.LogsData, schema *connect.Schema) iter.Seq2[connect.R
 						nonEmpty(l.GetEventName()), text(l.GetBody()), attributeMap(l.GetAttributes(), text),
 						nonEmpty(hex.EncodeToString(l.GetTraceId())), nonEmpty(hex.EncodeToString(l.GetSpanId())),
 						resource, nonEmpty(scope.GetName()), nonEmpty(scope.GetVersion()), scopeAttributes)
-					if !yield(connect.Record{Value: connect.Data{Schema: schema, Value: value}}, sharedSize+proto.Size(l)) {
+					if !yield(
+						connect.Record{Value: connect.Data{Schema: schema, Value: value}},
+						sharedSize+proto.Size(l),
+					) {
 						return
 					}
 				}

@@ -116,7 +116,12 @@ func TestLargeLogRecordIsReportedAsRejected(t *testing.T) {
 		map[string]string{"logs.topic": "logs", "max.record.bytes": "128"})
 	result := post(t, new(http.Client), "http://"+address+"/v1/logs", `{"resourceLogs":[{"scopeLogs":[{"logRecords":[`+
 		`{"body":{"stringValue":"`+strings.Repeat("x", 128)+`"}},{}]}]}]}`)
-	if got := complete(t, run, result); len(run.Records) != 1 || !strings.Contains(got.body, `"rejectedLogRecords":"1"`) {
+	if got := complete(
+		t,
+		run,
+		result,
+	); len(run.Records) != 1 ||
+		!strings.Contains(got.body, `"rejectedLogRecords":"1"`) {
 		t.Errorf("got %v", got)
 	}
 }
@@ -131,7 +136,10 @@ func TestRawFormatsSplitLargeRequests(t *testing.T) {
 		strings.Join(spans, ",") + `]}]}]}`
 	for format, e := range map[string]encoding{"otlp_proto": {}, "otlp_json": {isJSON: true}} {
 		run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{}, map[string]string{
-			"traces.topic": "spans", "format": format, "max.record.bytes": "300", "value.converter": "ByteArrayConverter",
+			"traces.topic":     "spans",
+			"format":           format,
+			"max.record.bytes": "300",
+			"value.converter":  "ByteArrayConverter",
 		})
 		result := post(t, new(http.Client), "http://"+address+"/v1/traces", body)
 		var got []string
@@ -146,7 +154,10 @@ func TestRawFormatsSplitLargeRequests(t *testing.T) {
 				resource := data.ResourceSpans[0]
 				for _, span := range resource.ScopeSpans[0].Spans {
 					got = append(got, strings.Join([]string{
-						resource.SchemaUrl, resource.ScopeSpans[0].Scope.Name, hex.EncodeToString(span.TraceId), span.Name,
+						resource.SchemaUrl,
+						resource.ScopeSpans[0].Scope.Name,
+						hex.EncodeToString(span.TraceId),
+						span.Name,
 					}, " "))
 				}
 			}

@@ -82,8 +82,13 @@ func TestLoad(t *testing.T) {
 		latencies = append(latencies, d.latencies...)
 	}
 	if slices.Sort(latencies); len(latencies) > 0 {
-		t.Logf("from the scheduled time to PUBACK: median %v, p99 %v",
-			latencies[len(latencies)/2].Round(time.Millisecond), latencies[len(latencies)*99/100].Round(time.Millisecond))
+		t.Logf(
+			"from the scheduled time to PUBACK: median %v, p99 %v",
+			latencies[len(latencies)/2].Round(
+				time.Millisecond,
+			),
+			latencies[len(latencies)*99/100].Round(time.Millisecond),
+		)
 	}
 	distinct, total := countRecords(t, node.Addr())
 	lost, m := count*len(fleet)-distinct, <-peak
