@@ -20,9 +20,6 @@ const (
 	LoginTimeout = 10 * time.Second
 	// maxPending is the number of connections that may wait for their admission.
 	maxPending = 1024
-	// pendingWait is how long a new connection waits for room among those before it displaces one. The wait makes a
-	// burst of honest clients queue in the kernel, so that they do not displace each other.
-	pendingWait = 10 * time.Millisecond
 	// bufferBytes limits the total size of the messages that are being received and are larger than smallMessage.
 	bufferBytes, smallMessage = 32 << 20, 4 << 10
 	// bufferWait is how long a large message waits for memory.
@@ -34,6 +31,9 @@ type acceptor struct {
 	net.Listener
 	ctx    context.Context
 	server *Server
+	// accepted is a ring of the times of the latest connections. oldest is the index of the earliest.
+	accepted [maxPending]time.Time
+	oldest   int
 }
 
 func (a *acceptor) Accept() (net.Conn, error) {
@@ -41,7 +41,9 @@ func (a *acceptor) Accept() (net.Conn, error) {
 		socket, err := a.Listener.Accept()
 		if err == nil {
 			a.server.task.Monitor.SetAlert("accept_failed", "")
-			return a.server.newConn(a.ctx, socket), nil
+			c := a.server.newConn(a.ctx, socket)
+			a.makeRoom(c)
+			return c, nil
 		}
 		if a.ctx.Err() != nil {
 			return nil, err
@@ -50,6 +52,21 @@ func (a *acceptor) Accept() (net.Conn, error) {
 			fmt.Sprintf("Clients cannot connect: %v. Raise the worker's limit on open files.", err))
 		_ = pause.For(a.ctx, retryInterval) // If the context has ended, the next Accept fails.
 	}
+}
+
+// makeRoom adds a connection to the pending ones. If there are maxPending already, it waits for a free place, until the
+// oldest of them has certainly had its grace period. Only then does it displace one. A burst of honest clients
+// therefore queues in the kernel, and these clients do not displace each other.
+func (a *acceptor) makeRoom(c *Conn) {
+	pending := a.server.pending
+	lease, err := c.acquire(pending, "", 1, max(0, a.server.grace-time.Since(a.accepted[a.oldest])))
+	if err != nil {
+		lease = pending.Seize(c.client(""), 1)
+	}
+	a.accepted[a.oldest], a.oldest = time.Now(), (a.oldest+1)%maxPending
+	c.pending = lease
+	_ = c.SetDeadline(time.Now().Add(LoginTimeout)) // SetDeadline fails only if the connection is closed.
+	context.AfterFunc(c.Context, c.Abort)
 }
 
 // Conn is the connection of a client. It is pending until Admit has been called. A pending connection has a deadline of
@@ -82,12 +99,6 @@ func (s *Server) newConn(ctx context.Context, socket net.Conn) *Conn {
 	if s.HasTLS() {
 		c.Conn = tls.Server(socket, s.tls)
 	}
-	var err error
-	if c.pending, err = c.acquire(s.pending, "", 1, pendingWait); err != nil {
-		c.pending = s.pending.Seize(c.client(""), 1)
-	}
-	_ = c.SetDeadline(time.Now().Add(LoginTimeout)) // SetDeadline fails only if the connection is closed.
-	context.AfterFunc(c.Context, c.Abort)
 	return c
 }
 

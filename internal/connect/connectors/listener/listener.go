@@ -78,8 +78,10 @@ type Server struct {
 	goroutines sync.WaitGroup
 	// pending limits the connections that have not been admitted, and buffers the memory of large messages.
 	pending, buffers *fair.Pool
-	rejections       atomic.Int64
-	rejectionLog     rate.Sometimes
+	// grace is how long a pending connection is safe from newer ones from the same address.
+	grace        time.Duration
+	rejections   atomic.Int64
+	rejectionLog rate.Sometimes
 	// activity is set before the first client arrives.
 	activity string
 
@@ -105,6 +107,7 @@ func New(config *connect.Config, protocol string) (s *Server, err error) {
 		buffers: fair.NewPool(fair.Limit{
 			Name: "bytes of large messages", Size: bufferBytes, Revocable: true, TimeSlice: LoginTimeout,
 		}),
+		grace:        LoginTimeout / 2,
 		rejectionLog: rate.Sometimes{Interval: 10 * time.Second},
 	}
 	if len(config.WithPrefix("ssl.")) > 0 {

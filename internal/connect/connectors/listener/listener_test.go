@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
@@ -24,9 +25,12 @@ func (e echo) Open(ctx context.Context, task *connect.SourceTask) error {
 	})
 }
 
+const testGrace = 500 * time.Millisecond
+
 func echoPlugin() connect.Plugin {
 	return connect.Plugin{Settings: Settings(0, 2), NewSource: func(config *connect.Config) (connect.Source, error) {
 		server, err := New(config, "echo")
+		server.grace = testGrace
 		return echo{server}, err
 	}}
 }
@@ -75,6 +79,7 @@ func TestSilentConnectionsDisplaceOnlyEachOther(t *testing.T) {
 	_, address := listenertest.Start(t, echoPlugin(), nil)
 	admitted := listenertest.Dial(t, "tcp", address)
 	responds(admitted)
+	start := time.Now()
 	oldest := listenertest.Dial(t, "tcp", address)
 	for range maxPending {
 		listenertest.Dial(t, "tcp", address)
@@ -84,5 +89,8 @@ func TestSilentConnectionsDisplaceOnlyEachOther(t *testing.T) {
 	}
 	if _, err := oldest.Read([]byte{0}); err != io.EOF { //nolint:errorlint // Read does not wrap io.EOF.
 		t.Errorf("the oldest silent connection: %v, want EOF", err)
+	}
+	if waited := time.Since(start); waited < testGrace {
+		t.Errorf("a connection was displaced after only %v", waited)
 	}
 }
