@@ -93,11 +93,7 @@ func open(h *service.Host, plugins func() catalog.Catalog) (service.Handler, err
 	n.instance = sync.OnceValue(func() *instance {
 		i := blueprint{
 			id: fmt.Sprint("node-", h.Node.ID), settings: s, plugins: plugins(), host: h, memoryPercent: 50,
-			clients: func() access.Clients {
-				c := h.Node.Clients()
-				maps.Copy(c.Properties, s.worker.Clients)
-				return c
-			},
+			clients:     h.Node.Clients,
 			permissions: nodePermissions{h},
 		}.build()
 		n.built.Store(i)
