@@ -38,7 +38,11 @@ func mayBypassVFS(file, function string) bool {
 		// SASL reads the JAAS files, keytabs and krb5.conf named in server.properties.
 		return function == "os.ReadFile" || function == "os.ReadDir"
 	case file == "internal/security/ssl/store.go": // TLS reads key stores and trust stores.
-		return function == "os.Open" || function == "os.Stat"
+		return function == "os.OpenFile" || function == "os.Stat"
+	case file == "internal/connect/process/os_linux.go": // The supervisor of tasks uses /proc.
+		return true
+	case file == "internal/service/connect/standalone.go": // A standalone worker reads its properties file.
+		return function == "os.ReadFile"
 	default:
 		return file == "internal/kafka/config/load.go" && function == "os.ReadFile"
 	}

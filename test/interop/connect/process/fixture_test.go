@@ -5,6 +5,7 @@ package process
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -101,6 +102,9 @@ func startNode(t *testing.T, dir string, settings ...string) *server {
 // startWorker starts a standalone worker with a command, to which it appends the properties file.
 func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string) *server {
 	url := "http://" + must(moldau.FreeAddresses(1))[0]
+	if strings.Contains(fmt.Sprint(settings), "listeners.https.") {
+		url = strings.Replace(url, "http", "https", 1)
+	}
 	lines := []string{"bootstrap.servers=" + brokers, "listeners=" + url, "group.id=workers"}
 	for _, kind := range []string{"config", "offset", "status"} {
 		lines = append(lines, kind+".storage.topic="+kind+"s", kind+".storage.replication.factor=1")
@@ -144,7 +148,8 @@ func (c client) do(method, path string, body any) (int, string) {
 	if c.user != "" {
 		req.SetBasicAuth(c.user, c.password)
 	}
-	resp, err := (&http.Client{Timeout: timeout}).Do(req)
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
+	resp, err := (&http.Client{Timeout: timeout, Transport: transport}).Do(req)
 	if err != nil {
 		return 0, err.Error()
 	}

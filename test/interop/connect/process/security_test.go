@@ -3,11 +3,17 @@
 package process
 
 import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -119,4 +125,68 @@ func TestDeviceLosesItsPermissions(t *testing.T) {
 	admin.awaitText(t, "/connectors/right/explain", "Result: true")
 	cluster.run("users delete device --yes")
 	admin.awaitText(t, "/connectors/right/explain", "Result: false")
+}
+
+func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
+	t.Parallel()
+	cluster, address := startSecureCluster(t), must(moldau.FreeAddresses(1))[0]
+	cluster.run("users create device")
+	cluster.run("topics create sensors")
+	cluster.run("acls allow User:device write --topic sensors")
+	client{cluster.url, "admin", secret}.create(t, "mqtt", api.Config{
+		"connector.class": "MqttEndpointSourceConnector", "topic.mappings": "#:sensors",
+		"listen.port": strings.TrimPrefix(address, "127.0.0.1:"),
+	})
+	var conn net.Conn
+	await(t, func() (err error) {
+		conn, err = net.Dial("tcp", address)
+		return err
+	})
+	defer conn.Close()
+	// exchange sends a short MQTT 3.1.1 packet, and expects a response of four bytes.
+	exchange := func(kind byte, body, want string) error {
+		_ = conn.SetDeadline(time.Now().Add(timeout))
+		_, _ = conn.Write(append([]byte{kind, byte(len(body))}, body...))
+		got := make([]byte, 4)
+		if _, err := io.ReadFull(conn, got); err != nil || string(got) != want {
+			return fmt.Errorf("got %x and the error %w, want %x", got, err, want)
+		}
+		return nil
+	}
+	text := func(s string) string { return string([]byte{0, byte(len(s))}) + s }
+	login := text("MQTT") + "\x04\xc2\x00\x00" + text("id") + text("device") + text(secret)
+	publish := func() error { return exchange(0x32, text("t")+"\x00\x01value", "\x40\x02\x00\x01") }
+	if err := errors.Join(exchange(0x10, login, "\x20\x02\x00\x00"), publish()); err != nil {
+		t.Fatal(err)
+	}
+	cluster.run("users delete device --yes")
+	await(t, func() error {
+		if publish() == nil {
+			return errors.New("the deleted user can still publish")
+		}
+		return nil
+	})
+}
+
+func TestWorkersWithCertificates(t *testing.T) {
+	t.Parallel()
+	certs, ports := t.TempDir(), must(moldau.FreeAddresses(3))
+	must(exec.Command(binary, "certs", "node", "localhost", "127.0.0.1", "--dir", certs).Output())
+	stores := strings.Fields(string(must(os.ReadFile(filepath.Join(certs, "localhost.properties")))))
+	inNode, standalone := pipeline{dir: t.TempDir()}, pipeline{dir: t.TempDir()}
+	node := startNode(t, t.TempDir(), append(stores, "moldau.connect.allowed.paths="+inNode.dir,
+		"listeners=SSL://"+ports[0]+",PLAINTEXT://"+ports[1]+",CONTROLLER://"+ports[2],
+		"controller.quorum.bootstrap.servers="+ports[2], "inter.broker.listener.name=SSL", "ssl.client.auth=required",
+		"moldau.http.kafka.listener=PLAINTEXT")...)
+	inNode.create(t, node.client)
+	inNode.checkFlow(t)
+
+	worker := startWorker(t, builtinWorker(), ports[0], append(stores, "security.protocol=SSL",
+		"moldau.connect.require.login=false", "moldau.connect.allowed.paths="+standalone.dir,
+		"listeners.https.ssl.keystore.location="+filepath.Join(certs, "localhost.pem"))...)
+	worker.create(t, "files", fileSource(writeFile(t, standalone.dir, "in", "start"), "other"))
+	worker.create(t, "copy", fileSink(filepath.Join(standalone.dir, "out"), "other"))
+	standalone.checkFlow(t)
+	worker.expect(t, "PUT", "/connectors/spy/config", fileSink(filepath.Join(standalone.dir, "spy"), "configs"),
+		http.StatusBadRequest, "the topic configs is internal")
 }
