@@ -218,7 +218,7 @@ type Definition struct {
 	Width         string   `json:"width"`
 	DisplayName   string   `json:"display_name"`
 	Dependents    []string `json:"dependents"`
-	Order         int      `json:"order"`
+	Order         int      `json:"order_in_group"`
 }
 
 // Validation is the response of PUT /connector-plugins/P/config/validate.
