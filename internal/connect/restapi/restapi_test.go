@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -48,8 +49,10 @@ func newWorker(t *testing.T) *worker.Worker {
 		Catalog: catalog.Catalog{
 			{Class: "test.Source", NewSource: func(*connect.Config) (connect.Source, error) { return nil, nil }},
 			{
-				Class:        "test.Plain",
-				NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) { return nil, nil },
+				Class: "test.Plain",
+				NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) {
+					return nil, nil
+				},
 			},
 		},
 	})
@@ -103,7 +106,7 @@ func TestResponses(t *testing.T) {
 	}
 }
 
-func TestUnknownKeyGivesAWarningHeader(t *testing.T) {
+func TestUnknownKeyReturnsAWarningHeader(t *testing.T) {
 	got := send(t, New(newWorker(t), Options{}),
 		`PUT /connector-plugins/Source/config/validate {"name":"c","connector.class":"Source","task.max\n":"1"}`)
 	if warning := got.Header().Get(api.WarningHeader); !strings.HasPrefix(warning, "task.max? is not a known setting") {
@@ -111,9 +114,10 @@ func TestUnknownKeyGivesAWarningHeader(t *testing.T) {
 	}
 }
 
-func TestOnlyHealthIsPublicAndOnlyGetIsARead(t *testing.T) {
+func TestEachEndpointAsksForItsAccess(t *testing.T) {
 	var asked Access
 	denial := errors.New("denied")
+	showsConfig := regexp.MustCompile(`{connector}(/config|/tasks)?$`)
 	w := newWorker(t)
 	handler := New(w, Options{Challenge: "Basic", Authorize: func(_ *http.Request, access Access) (string, error) {
 		asked = access
@@ -125,13 +129,24 @@ func TestOnlyHealthIsPublicAndOnlyGetIsARead(t *testing.T) {
 			want, status := Write, http.StatusForbidden
 			if path == "/health" {
 				want, status = 0, http.StatusOK
+			} else if method == http.MethodGet && showsConfig.MatchString(path) {
+				want = ReadConfig
 			} else if method == http.MethodGet {
 				want = Read
 			}
-			if got := send(t, handler, method+" "+strings.TrimSuffix(path, "{$}")); got.Code != status || asked != want {
+			if got := send(
+				t,
+				handler,
+				method+" "+strings.TrimSuffix(path, "{$}"),
+			); got.Code != status ||
+				asked != want {
 				t.Errorf("%s %s: got the status %d after asking for the access %d", method, path, got.Code, asked)
 			}
 		}
+	}
+	denial = nil
+	if send(t, handler, "GET /connectors?expand=info"); asked != ReadConfig {
+		t.Errorf("a list with configurations asks for the access %d", asked)
 	}
 	denial = api.Errorf(http.StatusUnauthorized, "log in")
 	if got := send(t, handler, "GET /"); got.Code != 401 || got.Header().Get("WWW-Authenticate") != "Basic" {

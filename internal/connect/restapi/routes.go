@@ -181,7 +181,10 @@ func (s *server) alterOffsets(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	if len(request.Offsets) == 0 {
-		return nil, api.Errorf(http.StatusBadRequest, "Partitions / offsets need to be provided for an alter offsets request")
+		return nil, api.Errorf(
+			http.StatusBadRequest,
+			"Partitions / offsets need to be provided for an alter offsets request",
+		)
 	}
 	err := s.worker.EditOffsets(ctx, c.connector(), request.Offsets)
 	return api.Message{Message: "The offsets for this connector have been altered successfully"}, err
@@ -255,7 +258,10 @@ func (s *server) try(ctx context.Context, c *call) (any, error) {
 	}
 	wait, err := time.ParseDuration(cmp.Or(c.URL.Query().Get("wait"), "10s"))
 	if err != nil || wait <= 0 || wait > maxWait {
-		return nil, api.Errorf(http.StatusBadRequest, "The parameter wait must be a duration such as 10s, and at most 1m")
+		return nil, api.Errorf(
+			http.StatusBadRequest,
+			"The parameter wait must be a duration such as 10s, and at most 1m",
+		)
 	}
 	var request api.CreateRequest
 	if err := c.decode(&request); err != nil {

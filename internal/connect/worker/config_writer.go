@@ -54,7 +54,7 @@ func (h *herder) change(ctx context.Context, decide decision) error {
 
 func (h *herder) decideAtEnd(ctx context.Context, decide decision) (records []*kgo.Record, err error) {
 	if err = h.configLog.readToEnd(ctx); err == nil {
-		h.view(func() { records, err = decide(h.configs) })
+		h.locked(func() { records, err = decide(h.configs) })
 	}
 	return records, err
 }

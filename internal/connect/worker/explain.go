@@ -19,7 +19,7 @@ const idleTime = 30 * time.Second
 
 func (h *herder) explanation(c *connector) *api.Explanation {
 	e := &api.Explanation{Name: c.name, Type: string(c.kind()), Class: c.config["connector.class"], Creator: c.creator}
-	h.view(func() { e.Connector, e.Tasks = h.connectorStatus(c), h.taskDetails(c) })
+	h.locked(func() { e.Connector, e.Tasks = h.connectorStatus(c), h.taskDetails(c) })
 	e.Findings = diagnose(e, time.Now())
 	return e
 }
@@ -139,7 +139,11 @@ func (d *diagnosis) flow(r *task.Report) {
 	}
 	switch pending := r.Read - r.Written - r.Filtered - r.Skipped; {
 	case r.Problem != "":
-		d.problem("The task continues by itself when the cause is gone.", "keeps retrying after an error: %s", r.Problem)
+		d.problem(
+			"The task continues by itself when the cause is gone.",
+			"keeps retrying after an error: %s",
+			r.Problem,
+		)
 	case r.Written > 0 && d.now.Sub(r.LastWrite) < idleTime && r.Lag > 0:
 		d.note("", "is writing, and is %s behind%s", human.Count(r.Lag, "record"), activity)
 	case r.Written > 0 && d.now.Sub(r.LastWrite) < idleTime:

@@ -21,7 +21,7 @@ func TestDiagnoseSaysWhyNothingFlows(t *testing.T) {
 		{"source", task.Report{Read: 3, Written: 3, LastWrite: now}, false, "is writing, and has written 3 records."},
 		{"source", task.Report{Read: 3, Written: 3, LastWrite: now.Add(-time.Hour)}, false, "has caught up"},
 		{"source", task.Report{Read: 3, Filtered: 3}, true, "the transforms have dropped all"},
-		{"source", task.Report{Problem: "connection refused"}, true, "keeps retrying after an error: connection refused."},
+		{"source", task.Report{Problem: "connection refused"}, true, "retrying after an error: connection refused."},
 		{"source", task.Report{Alerts: map[string]string{"slot": "Drop it."}}, true, "the alert slot: Drop it."},
 		{"sink", task.Report{}, true, "has no partitions"},
 		{"sink", task.Report{Partitions: 1, Read: 2, Lag: 5}, false, "has 7 records that it has not written"},

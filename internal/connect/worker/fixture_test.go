@@ -40,8 +40,10 @@ func testCatalog() catalog.Catalog {
 			NewSource: func(*connect.Config) (connect.Source, error) { return nil, nil },
 		},
 		{
-			Class:        "test.Converter",
-			NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) { return nil, nil },
+			Class: "test.Converter",
+			NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) {
+				return nil, nil
+			},
 		},
 	}
 }
@@ -295,7 +297,8 @@ func (n *node) awaitLoad(count int) time.Duration {
 	n.cluster.t.Helper()
 	return n.cluster.eventually(fmt.Sprintf("%s runs %d tasks", n.opts.ID, count), func() bool {
 		tasks := n.LocalTasks()
-		return len(tasks) == count && !slices.ContainsFunc(tasks, func(t LocalTask) bool { return t.State != api.Running })
+		return len(tasks) == count &&
+			!slices.ContainsFunc(tasks, func(t LocalTask) bool { return t.State != api.Running })
 	})
 }
 

@@ -96,12 +96,12 @@ func (h *herder) join(ctx context.Context) error {
 				h.member.id = ""
 			})
 		case errors.Is(err, kerr.InconsistentGroupProtocol):
-			return fatalf("cannot join the group %s, because Java workers or other clients use it. Moldau cannot share "+
-				"a group with them. To take over their connectors, stop all of them first. To run beside them, choose "+
-				"another group.id and other internal topics: %w", h.settings.GroupID, err)
+			return fatalf("cannot join the group %s, because Java workers or other clients use it. "+
+				"To take over their connectors, stop all of them first. "+
+				"To run beside them, choose another group.id and other internal topics: %w", h.settings.GroupID, err)
 		case errors.Is(err, kerr.InvalidSessionTimeout):
-			return fatalf("the brokers reject session.timeout.ms=%d. Choose a value between their "+
-				"group.min.session.timeout.ms and group.max.session.timeout.ms: %w", millis(h.settings.sessionTimeout), err)
+			return fatalf("the brokers reject the worker's session.timeout.ms. Choose a value between their "+
+				"group.min.session.timeout.ms and group.max.session.timeout.ms: %w", err)
 		case errors.Is(err, kerr.GroupAuthorizationFailed):
 			return fatalf("cannot join the group %s. Give the worker the permission Read on it: %w",
 				h.settings.GroupID, err)
@@ -142,7 +142,13 @@ func (h *herder) rebalance(ctx context.Context) error {
 	assigned := setOf(received.Tasks)
 	h.update(func() {
 		if h.member.generation == noGeneration {
-			h.logger.Info("The Connect worker has joined its group", "group", h.settings.GroupID, "leader", received.Leader)
+			h.logger.Info(
+				"The Connect worker has joined its group",
+				"group",
+				h.settings.GroupID,
+				"leader",
+				received.Leader,
+			)
 		}
 		h.hasStarted = true
 		h.member = membership{
@@ -156,7 +162,7 @@ func (h *herder) rebalance(ctx context.Context) error {
 // sendClaim sends a JoinGroup request, and returns the response and the claim in the request.
 func (h *herder) sendClaim(ctx context.Context) (_ *kmsg.JoinGroupResponse, own claim, _ error) {
 	request := kmsg.NewPtrJoinGroupRequest()
-	h.view(func() {
+	h.locked(func() {
 		request.MemberID = h.member.id
 		own = claim{Generation: h.member.generation, Owned: slices.SortedFunc(maps.Keys(h.member.assigned), compareIDs)}
 		for id := range h.tasks {
@@ -174,7 +180,7 @@ func (h *herder) sendClaim(ctx context.Context) (_ *kmsg.JoinGroupResponse, own 
 		return nil, own, err
 	}
 	if err = kerr.ErrorForCode(response.ErrorCode); err == nil || errors.Is(err, kerr.MemberIDRequired) {
-		h.view(func() { h.member.id = response.MemberID })
+		h.locked(func() { h.member.id = response.MemberID })
 	}
 	return response, own, err
 }
@@ -188,7 +194,7 @@ func (h *herder) assignMembers(
 	}
 	common := assignment{Leader: h.worker.opts.ID}
 	var tasks []api.TaskID
-	h.view(func() { tasks, common.ConfigOffset = h.configs.runnableTasks(), h.configLog.next[0] })
+	h.locked(func() { tasks, common.ConfigOffset = h.configs.runnableTasks(), h.configLog.next[0] })
 	exists := setOf(tasks)
 	claims := make([]claim, len(members))
 	for i, member := range members {
@@ -215,7 +221,7 @@ func (h *herder) keepHeartbeating(ctx context.Context) {
 func (h *herder) heartbeat(ctx context.Context) {
 	request := kmsg.NewPtrHeartbeatRequest()
 	request.Group = h.settings.GroupID
-	h.view(func() { request.MemberID, request.Generation = h.member.id, h.member.generation })
+	h.locked(func() { request.MemberID, request.Generation = h.member.id, h.member.generation })
 	if request.Generation == noGeneration {
 		return
 	}
@@ -237,7 +243,8 @@ func (h *herder) heartbeat(ctx context.Context) {
 			if start.After(m.lastContact) {
 				m.lastContact = start
 			}
-		case errors.Is(err, kerr.UnknownMemberID) || time.Since(m.lastContact) > leaseSessions*h.settings.sessionTimeout:
+		case errors.Is(err, kerr.UnknownMemberID),
+			time.Since(m.lastContact) > leaseSessions*h.settings.sessionTimeout:
 			h.forfeit(err)
 		default:
 			h.obstacle = err
@@ -248,7 +255,7 @@ func (h *herder) heartbeat(ctx context.Context) {
 // leave makes the group rebalance at once, instead of after the session timeout.
 func (h *herder) leave(ctx context.Context) {
 	request := kmsg.NewPtrLeaveGroupRequest()
-	h.view(func() { request.MemberID = h.member.id })
+	h.locked(func() { request.MemberID = h.member.id })
 	if request.MemberID == "" {
 		return
 	}

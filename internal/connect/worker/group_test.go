@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/connect/api"
@@ -132,4 +133,16 @@ func TestUnsuitableConfigTopicIsAnError(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWorkerStartsOnATopicWhoseRecordsHaveExpired(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.CreateTopic("statuses", 1, "retention.ms=1000")
+		c.Produce("statuses", "old")
+		time.Sleep(time.Hour)
+		_, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(),
+			[]kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, "statuses")
+		must(t, err)
+		c.start("a")
+	})
 }

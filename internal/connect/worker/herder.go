@@ -75,11 +75,11 @@ func newHerder(w *Worker) *herder {
 	}
 }
 
-// view calls read with the mutex held.
-func (h *herder) view(read func()) {
+// locked calls do with the mutex held. do may change only what no task and no waiting goroutine depends on.
+func (h *herder) locked(do func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	read()
+	do()
 }
 
 // update calls change with the mutex held, and then acts on the new state.
@@ -123,8 +123,7 @@ func (e fatalError) Unwrap() error { return e.error }
 
 func fatalf(format string, args ...any) error { return fatalError{fmt.Errorf(format, args...)} }
 
-// retry calls attempt until it succeeds, its error is a fatalError, or ctx ends. It logs the other errors, except the
-// first one. goal completes the sentence "The worker cannot".
+// retry calls attempt until it succeeds, its error is a fatalError, or ctx ends. goal names the operation in the log.
 func (h *herder) retry(ctx context.Context, goal string, attempt func() error) error {
 	for failures := 0; ; failures++ {
 		err := attempt()
@@ -133,7 +132,7 @@ func (h *herder) retry(ctx context.Context, goal string, attempt func() error) e
 		}
 		// The logarithmic spacing keeps a long outage from filling the log.
 		if failures > 0 && failures&(failures-1) == 0 {
-			h.logger.Warn("The Connect worker cannot "+goal+", and tries again", "error", err)
+			h.logger.Warn("An operation of the Connect worker has failed, and is retried", "goal", goal, "error", err)
 		}
 		if err := pause.For(ctx, retryDelay(failures)); err != nil {
 			return err
@@ -143,7 +142,7 @@ func (h *herder) retry(ctx context.Context, goal string, attempt func() error) e
 
 // noteObstacle records the result of an attempt for health, and returns it.
 func (h *herder) noteObstacle(err error) error {
-	h.view(func() { h.obstacle = err })
+	h.locked(func() { h.obstacle = err })
 	return err
 }
 
@@ -166,7 +165,7 @@ func (h *herder) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer h.statusLog.close()
-	if _, err = h.prepareTopic(ctx, h.settings.offsets); err != nil {
+	if err = h.prepareTopic(ctx, h.settings.offsets); err != nil {
 		return err
 	}
 	return h.serve(ctx)

@@ -104,7 +104,10 @@ func (w *Worker) Validate(ctx context.Context, class string, config api.Config, 
 
 // unmaskStored restores the masked values of a configuration from the stored connector with the same name.
 func (w *Worker) unmaskStored(ctx context.Context, config api.Config) (api.Config, error) {
-	if !slices.ContainsFunc(slices.Collect(maps.Values(config)), func(v string) bool { return strings.Contains(v, api.Mask) }) {
+	if !slices.ContainsFunc(
+		slices.Collect(maps.Values(config)),
+		func(v string) bool { return strings.Contains(v, api.Mask) },
+	) {
 		return config, nil
 	}
 	_, c, err := w.lookup(ctx, config["name"])

@@ -20,7 +20,7 @@ const (
 // lookup returns a connector, or nil if it does not exist.
 func (w *Worker) lookup(ctx context.Context, name string) (h *herder, c *connector, err error) {
 	if h, err = w.refreshed(ctx); err == nil {
-		h.view(func() { c = h.configs.connectors[name] })
+		h.locked(func() { c = h.configs.connectors[name] })
 	}
 	return h, c, err
 }
@@ -44,7 +44,7 @@ func (w *Worker) Connectors(ctx context.Context, expand Expansions) (map[string]
 		return nil, err
 	}
 	var connectors []*connector
-	h.view(func() { connectors = slices.Collect(maps.Values(h.configs.connectors)) })
+	h.locked(func() { connectors = slices.Collect(maps.Values(h.configs.connectors)) })
 	if expand.Explain {
 		h.collectReports(ctx, connectors)
 	}
@@ -143,7 +143,7 @@ func (w *Worker) ActiveTopics(ctx context.Context, name string) (topics []string
 	}
 	h, err := w.refreshed(ctx)
 	if err == nil {
-		h.view(func() { topics = h.statuses.topicsOf(name) })
+		h.locked(func() { topics = h.statuses.topicsOf(name) })
 	}
 	return topics, err
 }

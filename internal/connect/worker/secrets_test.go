@@ -43,7 +43,16 @@ func TestMask(t *testing.T) {
 }
 
 func TestSpellingsIncludeEscapedForms(t *testing.T) {
-	got, want := spellings([]string{"a\"b\n", "p%40ss", "1"}), []string{`a"b`, "a%22b", `a\"b`, "p%2540ss", "p%40ss", "p@ss"}
+	got, want := spellings(
+		[]string{"a\"b\n", "p%40ss", "1"},
+	), []string{
+		`a"b`,
+		"a%22b",
+		`a\"b`,
+		"p%2540ss",
+		"p%40ss",
+		"p@ss",
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

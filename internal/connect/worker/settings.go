@@ -68,8 +68,12 @@ func storageSettings() []connect.Setting {
 		settings = append(settings,
 			connect.Setting{Name: prefix + "topic", Required: true, Doc: "The topic that stores " + t.contents + "."},
 			connect.Setting{
-				Name: prefix + "replication.factor", Type: connect.SettingInt, Default: "3", Min: -1, Max: math.MaxInt16,
-				Doc: "The replication factor with which the topic is created. -1 is the broker's default.",
+				Name:    prefix + "replication.factor",
+				Type:    connect.SettingInt,
+				Default: "3",
+				Min:     -1,
+				Max:     math.MaxInt16,
+				Doc:     "The replication factor with which the topic is created. -1 is the broker's default.",
 			},
 			connect.Setting{Name: prefix + "*", Doc: "Further settings with which the topic is created."})
 		if t.partitions != "" {
@@ -94,7 +98,11 @@ func enabled(name, doc string) connect.Setting {
 // scheduled.rebalance.max.delay.ms is ignored. The tasks of a killed worker therefore move within 10 seconds.
 func groupSettings() []connect.Setting {
 	return []connect.Setting{
-		{Name: "group.id", Required: true, Doc: "The name of the Connect cluster, which is also the name of its group."},
+		{
+			Name:     "group.id",
+			Required: true,
+			Doc:      "The name of the Connect cluster, which is also the name of its group.",
+		},
 		positive("session.timeout.ms", "6000", "The time without a heartbeat after which a worker loses its tasks."),
 		positive("heartbeat.interval.ms", "1000", "The time between two heartbeats."),
 		positive("rebalance.timeout.ms", "60000", "How long the group waits for a live worker to rejoin."),
@@ -116,8 +124,10 @@ func connectorSettings() []connect.Setting {
 		{Name: "consumer.*"},
 		{Name: "admin.*"},
 		{
-			Name: "exactly.once.source.support", Default: "disabled", Values: []string{"disabled", "preparing", "enabled"},
-			Doc: "With enabled, sources write their records and offsets in transactions (KIP-618).",
+			Name:    "exactly.once.source.support",
+			Default: "disabled",
+			Values:  []string{"disabled", "preparing", "enabled"},
+			Doc:     "With enabled, sources write their records and offsets in transactions (KIP-618).",
 		},
 		positive("offset.flush.interval.ms", "60000", "The maximum time between two commits of a task's offsets."),
 		positive("task.shutdown.graceful.timeout.ms", "5000", "How long a task may take to stop."),
@@ -208,7 +218,10 @@ func (s *Settings) check() error {
 		return connect.Invalidf("heartbeat.interval.ms", "the value must be less than session.timeout.ms")
 	}
 	if s.configs.name == s.offsets.name || s.statuses.name == s.configs.name || s.statuses.name == s.offsets.name {
-		return connect.Invalidf("config.storage.topic", "the config, offset and status topics must have different names")
+		return connect.Invalidf(
+			"config.storage.topic",
+			"the config, offset and status topics must have different names",
+		)
 	}
 	return nil
 }

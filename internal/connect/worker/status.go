@@ -28,7 +28,7 @@ const (
 )
 
 const (
-	// publishInterval is the minimum time between two writes of statuses. It limits the traffic if two workers disagree.
+	// publishInterval is the minimum time between two writes of statuses. It slows down two workers that disagree.
 	publishInterval = 50 * time.Millisecond
 	// maxReportBytes limits a report in the status topic, and maxReportTopics the topics that it lists.
 	maxReportBytes, maxReportTopics = 64 << 10, 100
@@ -307,7 +307,12 @@ func (h *herder) taskDetails(c *connector) []api.TaskDetail {
 func (h *herder) status(c *connector) *api.Status {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	status := &api.Status{Name: c.name, Connector: h.connectorStatus(c), Tasks: []api.TaskStatus{}, Type: string(c.kind())}
+	status := &api.Status{
+		Name:      c.name,
+		Connector: h.connectorStatus(c),
+		Tasks:     []api.TaskStatus{},
+		Type:      string(c.kind()),
+	}
 	for _, detail := range h.taskDetails(c) {
 		status.Tasks = append(status.Tasks, detail.TaskStatus)
 	}
@@ -329,7 +334,7 @@ func (h *herder) collectReports(ctx context.Context, connectors []*connector) {
 		return true
 	}
 	var areAllLocal bool
-	h.view(func() { areAllLocal = areFresh(h.statuses.reportRequest + 1) })
+	h.locked(func() { areAllLocal = areFresh(h.statuses.reportRequest + 1) })
 	if areAllLocal || h.asking.Acquire(ctx, 1) != nil {
 		return
 	}

@@ -39,7 +39,7 @@ func (h *herder) reconcileTasks() {
 	for id, t := range h.tasks {
 		c := h.ownedConnector(id)
 		shouldRun := c != nil && c.target == targetStarted && c.areTasksCurrent &&
-			!(h.settings.IsExactlyOnce && h.needsFencing(c))
+			(!h.settings.IsExactlyOnce || !h.needsFencing(c))
 		switch {
 		case t.stop != nil:
 			if !shouldRun || t.generation != c.generation {
@@ -177,7 +177,7 @@ func (s *supervisor) Confirm(ctx context.Context) error {
 func (s *supervisor) Report(report task.Report) {
 	h, t := s.herder, s.task
 	var hasNews bool
-	h.view(func() {
+	h.locked(func() {
 		select {
 		case <-s.ended:
 			return

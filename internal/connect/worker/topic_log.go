@@ -37,16 +37,11 @@ type topicLog struct {
 // openLog creates the topic if necessary, and returns when it has applied all existing records. It calls apply with the
 // herder's mutex held.
 func (h *herder) openLog(ctx context.Context, t topicSettings, apply func(*kgo.Record) error) (*topicLog, error) {
-	partitions, err := h.prepareTopic(ctx, t)
-	if err != nil {
+	if err := h.prepareTopic(ctx, t); err != nil {
 		return nil, err
 	}
-	starts := map[int32]kgo.Offset{}
-	for partition := range int32(partitions) {
-		starts[partition] = kgo.NewOffset().AtStart()
-	}
 	consumer, err := h.worker.opts.Host.NewClient(nil,
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.name: starts}),
+		kgo.ConsumeTopics(t.name), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		// The last offset of a partition can be a transaction marker, which readToEnd must see.
 		kgo.KeepControlRecords(),
@@ -63,7 +58,7 @@ func (h *herder) openLog(ctx context.Context, t topicSettings, apply func(*kgo.R
 	err = h.retry(ctx, "read its topics", func() error {
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		return h.noteObstacle(l.readToEnd(ctx))
+		return h.noteObstacle(l.catchUp(ctx))
 	})
 	if err != nil {
 		l.close()
@@ -92,7 +87,15 @@ func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 				l.next[r.Partition] = r.Offset + 1
 				if !r.Attrs.IsControl() && apply(r) != nil {
 					// The decoder's error could quote a secret.
-					logger.Warn("Skipped a malformed record", "topic", l.topic, "key", string(r.Key), "offset", r.Offset)
+					logger.Warn(
+						"Skipped a malformed record",
+						"topic",
+						l.topic,
+						"key",
+						string(r.Key),
+						"offset",
+						r.Offset,
+					)
 				}
 			}
 		})
@@ -106,18 +109,41 @@ func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 	}
 }
 
+// catchUp is the first readToEnd. It skips to the start of each partition, because a partition whose records have all
+// been deleted has an end above zero, but nothing to consume.
+func (l *topicLog) catchUp(ctx context.Context) error {
+	starts, err := l.list(ctx, (*kadm.Client).ListStartOffsets)
+	if err != nil {
+		return err
+	}
+	l.herder.locked(func() {
+		for partition, start := range starts {
+			l.next[partition] = max(l.next[partition], start)
+		}
+	})
+	return l.readToEnd(ctx)
+}
+
 // readToEnd returns when all records that were committed before the call have been applied.
 func (l *topicLog) readToEnd(ctx context.Context) error {
-	listed, err := kadm.NewClient(l.client).ListCommittedOffsets(ctx, l.topic)
-	if err == nil {
-		err = listed.Error()
-	}
+	ends, err := l.list(ctx, (*kadm.Client).ListCommittedOffsets)
 	if err != nil {
-		return fmt.Errorf("cannot find the end of the topic %s: %w", l.topic, err)
+		return err
 	}
-	ends := map[int32]int64{}
-	listed.Each(func(o kadm.ListedOffset) { ends[o.Partition] = o.Offset })
 	return l.readTo(ctx, ends)
+}
+
+// list returns one offset for each partition.
+func (l *topicLog) list(
+	ctx context.Context, method func(*kadm.Client, context.Context, ...string) (kadm.ListedOffsets, error),
+) (map[int32]int64, error) {
+	listed, err := method(kadm.NewClient(l.client), ctx, l.topic)
+	if err = cmp.Or(err, listed.Error()); err != nil {
+		return nil, fmt.Errorf("cannot list the offsets of the topic %s: %w", l.topic, err)
+	}
+	offsets := map[int32]int64{}
+	listed.Each(func(o kadm.ListedOffset) { offsets[o.Partition] = o.Offset })
+	return offsets, nil
 }
 
 // readTo returns when the records before the given offsets have been applied.
@@ -167,13 +193,16 @@ func produce(ctx context.Context, producer *kgo.Client, records []*kgo.Record) e
 	}
 }
 
-// prepareTopic creates an internal topic if it is missing, checks it, and returns its number of partitions.
-func (h *herder) prepareTopic(ctx context.Context, t topicSettings) (partitions int, err error) {
+// prepareTopic creates an internal topic if it is missing, and checks it.
+func (h *herder) prepareTopic(ctx context.Context, t topicSettings) error {
 	admin := kadm.NewClient(h.client)
-	err = h.retry(ctx, "prepare its topics", func() error {
+	return h.retry(ctx, "prepare its topics", func() error {
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		if partitions, err = h.ensureTopic(ctx, admin, t); err == nil {
+		partitions, err := h.ensureTopic(ctx, admin, t)
+		if err == nil && t.name == h.settings.ConfigTopic && partitions != 1 {
+			err = fatalf("it has %d partitions, but must have one. Choose another config.storage.topic", partitions)
+		} else if err == nil {
 			err = checkCompaction(ctx, admin, t.name)
 		}
 		if err != nil {
@@ -181,11 +210,6 @@ func (h *herder) prepareTopic(ctx context.Context, t topicSettings) (partitions 
 		}
 		return h.noteObstacle(err)
 	})
-	if err == nil && t.name == h.settings.ConfigTopic && partitions != 1 {
-		err = fatalf("the config topic %s has %d partitions, but must have one. Choose another config.storage.topic",
-			t.name, partitions)
-	}
-	return partitions, err
 }
 
 func (h *herder) ensureTopic(ctx context.Context, admin *kadm.Client, t topicSettings) (partitions int, _ error) {
@@ -224,7 +248,10 @@ func checkCompaction(ctx context.Context, admin *kadm.Client, topic string) erro
 	for _, resource := range resources {
 		for _, c := range resource.Configs {
 			if c.Key == "cleanup.policy" && c.MaybeValue() != "compact" {
-				return fatalf("its cleanup.policy is %s, so it would lose data. Set the policy to compact", c.MaybeValue())
+				return fatalf(
+					"its cleanup.policy is %s, so it would lose data. Set the policy to compact",
+					c.MaybeValue(),
+				)
 			}
 		}
 	}

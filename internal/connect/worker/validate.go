@@ -43,8 +43,12 @@ func (v *validation) err() error {
 	for _, m := range v.mistakes {
 		fmt.Fprintf(&lines, "\n%s: %s", m.Name, m.Message)
 	}
-	return api.Errorf(http.StatusBadRequest, "Connector configuration is invalid and contains the following %d error(s):%s",
-		len(v.mistakes), &lines)
+	return api.Errorf(
+		http.StatusBadRequest,
+		"Connector configuration is invalid and contains the following %d error(s):%s",
+		len(v.mistakes),
+		&lines,
+	)
 }
 
 // build checks a configuration without contacting any other system.
@@ -112,7 +116,11 @@ func (w *Worker) buildNew(ctx context.Context, config api.Config, creator string
 	v := w.build(ctx, config, creator)
 	if name := config["name"]; len(name) > maxNameBytes || name == "." || name == ".." ||
 		strings.ContainsFunc(name, unicode.IsControl) {
-		v.add("name", "a name must have at most %d bytes and no control characters, and must not be . or ..", maxNameBytes)
+		v.add(
+			"name",
+			"a name must have at most %d bytes and no control characters, and must not be . or ..",
+			maxNameBytes,
+		)
 	}
 	if v.pipeline.Plugin != nil && size*v.pipeline.Tasks() > maxGenerationBytes {
 		v.add("tasks.max", "the configurations of all tasks together are larger than %d MiB. Use fewer tasks",
@@ -123,9 +131,18 @@ func (w *Worker) buildNew(ctx context.Context, config api.Config, creator string
 			v.add(key, "the value contains %s, but is not the masked form of a stored value. Send the secret itself",
 				api.Mask)
 		} else if match := reference().FindStringSubmatch(v.spec.Config[key]); match != nil &&
-			slices.Contains([]string{"file", "directory", "dir", "env"}, match[1]) && config[key] == v.spec.Config[key] {
-			v.pipeline.Warnings = append(v.pipeline.Warnings,
-				fmt.Sprintf("%s is used literally, because the worker's config.providers does not list %s", key, match[1]))
+			slices.Contains(
+				[]string{"file", "directory", "dir", "env"},
+				match[1],
+			) && config[key] == v.spec.Config[key] {
+			v.pipeline.Warnings = append(
+				v.pipeline.Warnings,
+				fmt.Sprintf(
+					"%s is used literally, because the worker's config.providers does not list %s",
+					key,
+					match[1],
+				),
+			)
 		}
 	}
 	return v, nil

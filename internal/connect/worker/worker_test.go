@@ -79,7 +79,12 @@ func TestConcurrentWritesOnSeveralWorkersAreSerialized(t *testing.T) {
 				} else {
 					wantError(t, err, http.StatusConflict, "already exists")
 				}
-				if _, err := n.Patch(t.Context(), "c", api.Patch{fmt.Sprint("label.", i): new("v")}, alice); err != nil {
+				if _, err := n.Patch(
+					t.Context(),
+					"c",
+					api.Patch{fmt.Sprint("label.", i): new("v")},
+					alice,
+				); err != nil {
 					t.Error(err)
 				}
 			})
@@ -245,7 +250,8 @@ func TestPreviousGenerationIsFencedBeforeTasksStart(t *testing.T) {
 func TestTakeoverFromJavaWorkers(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.CreateTopic("configs", 1, "cleanup.policy=compact")
-		c.write("configs",
+		c.write(
+			"configs",
 			`session-key={"key":"AA==","algorithm":"HmacSHA256","creation-timestamp":1}`,
 			`connector-known={"properties":{"name":"known","connector.class":"test.Source","tasks.max":"2","url":null}}`,
 			`task-known-0={"properties":{"tables":"a,b"}}`,
@@ -257,7 +263,8 @@ func TestTakeoverFromJavaWorkers(t *testing.T) {
 			`target-state-old={"state":"PAUSED"}`,
 			`connector-old={"properties":{"name":"old","connector.class":"test.Source"}}`,
 			`connector-wrong={"properties":{"name":"wrong","connector.class":"test.Source","port":"x"}}`,
-			`connector-malformed=[`)
+			`connector-malformed=[`,
+		)
 		before := len(c.configRecords())
 		a := c.start("a")
 		a.awaitStates("known", "RUNNING RUNNING RUNNING")
@@ -309,7 +316,8 @@ func TestSecretsReachOnlyTheTask(t *testing.T) {
 		validation, _, err := a.Validate(t.Context(), "Source", pairs(info.Config, "port="+provided), alice)
 		must(t, err)
 		responses := string(encode([]any{stored, tasks, validation}))
-		if validation.ErrorCount != 1 || strings.Contains(responses, "-secret") || strings.Contains(responses, "provided-") {
+		if validation.ErrorCount != 1 || strings.Contains(responses, "-secret") ||
+			strings.Contains(responses, "provided-") {
 			t.Errorf("the responses are %s", responses)
 		}
 		_, err = a.Put(t.Context(), "c", source("url=db://u:[hidden]@other"), alice)

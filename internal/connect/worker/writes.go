@@ -43,7 +43,11 @@ func initialTarget(state api.State) (target, error) {
 	case api.Paused, api.Stopped:
 		return target(state), nil
 	default:
-		return "", api.Errorf(http.StatusBadRequest, "The initial_state %q is invalid. Use RUNNING, PAUSED or STOPPED", state)
+		return "", api.Errorf(
+			http.StatusBadRequest,
+			"The initial_state %q is invalid. Use RUNNING, PAUSED or STOPPED",
+			state,
+		)
 	}
 }
 
@@ -283,7 +287,7 @@ func (w *Worker) forgetTopics(ctx context.Context, name string) error {
 		return err
 	}
 	var tombstones []*kgo.Record
-	h.view(func() {
+	h.locked(func() {
 		for _, topic := range h.statuses.topicsOf(name) {
 			tombstones = append(tombstones, newRecord(activeTopic{name, topic}.key(), nil))
 		}

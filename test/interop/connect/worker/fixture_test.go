@@ -36,7 +36,7 @@ import (
 
 var jars = flag.String("jars", "", "the directory with the jars of pom.xml")
 
-const patience = 2 * time.Minute
+const timeout = 2 * time.Minute
 
 // The tests share a broker, because its start takes longer than they do.
 func TestAgainstJavaWorker(t *testing.T) {
@@ -198,7 +198,7 @@ var transient = regexp.MustCompile(`rebalance|stale configuration|no known leade
 
 func eventually(t *testing.T, check func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(100 * time.Millisecond) {
 		if err := check(); err == nil {
 			return
 		} else if time.Now().After(deadline) {

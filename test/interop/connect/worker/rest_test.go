@@ -203,5 +203,8 @@ func labelOf(element any, index int) string {
 		}
 		return name
 	}
+	if id, ok := object["id"].(float64); ok {
+		return fmt.Sprint(id) // Java lists the tasks of a restart in any order.
+	}
 	return fmt.Sprint(index)
 }
