@@ -58,8 +58,9 @@ func (p *parser) parse(text []byte, now time.Time) *message {
 
 // parseStandard returns nil for a message that follows neither RFC.
 func (p *parser) parseStandard(text []byte, now time.Time) *message {
-	if parsed, err := p.modern.Parse(text); err == nil {
-		modern := parsed.(*rfc5424.SyslogMessage)
+	// The machines return neither a message nor an error for some incomplete texts, so only the message is checked.
+	parsed, _ := p.modern.Parse(text)
+	if modern, ok := parsed.(*rfc5424.SyslogMessage); ok {
 		m := &message{Base: modern.Base, format: "rfc5424"}
 		if modern.StructuredData != nil {
 			m.structured = *modern.StructuredData
@@ -69,11 +70,12 @@ func (p *parser) parseStandard(text []byte, now time.Time) *message {
 		}
 		return m
 	}
-	parsed, err := p.bsd.Parse(text)
-	if err != nil {
+	parsed, _ = p.bsd.Parse(text)
+	bsd, ok := parsed.(*rfc3164.SyslogMessage)
+	if !ok {
 		return nil
 	}
-	m := &message{Base: parsed.(*rfc3164.SyslogMessage).Base, format: "rfc3164"}
+	m := &message{Base: bsd.Base, format: "rfc3164"}
 	if m.Timestamp != nil && m.Timestamp.Year() == 0 {
 		*m.Timestamp = p.complete(*m.Timestamp, now)
 	}

@@ -90,6 +90,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(`<165>1 2025-10-11T22:14:15.003Z web shop 77 ID47 [a@1 k="v\]"] paid`))
 	f.Add([]byte("<34>Feb 29 23:59:59.123 db su[12]: failed"))
 	f.Add([]byte("<34>2025-10-11T22:14:15+02:00 db su: failed"))
+	f.Add([]byte("<0>0"))
 	p, schema := newParser(time.UTC), messageSchema()
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if err := schema.Validate(p.parse(text, time.Now()).data(schema).Value); err != nil {
