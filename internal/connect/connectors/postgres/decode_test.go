@@ -53,7 +53,7 @@ func codecsByName(t testing.TB, settings map[string]string, names ...string) map
 // extension or a locale, or because Debezium fails on them.
 func TestTypesOutsideTheComparison(t *testing.T) {
 	codecs := codecsByName(t, map[string]string{"decimal.handling.mode": "string"},
-		"money", "vector", "sparsevec", "geography", "date", "int4", "interval")
+		"money", "vector", "sparsevec", "geography", "int4", "interval")
 	for _, test := range []struct{ name, text, want string }{
 		{"money", "-1.234,50 €", "-1234.50"},
 		{"money", "($1,234.50)", "-1234.50"},
@@ -62,9 +62,6 @@ func TestTypesOutsideTheComparison(t *testing.T) {
 		{"sparsevec", "{1:0.5,3:2}/5", `{"dimensions":5,"vector":{"1":0.5,"3":2}}`},
 		{"sparsevec", "{1:1}/40000", "error"},
 		{"geography", "0107000020E610000000000000", `{"srid":4326,"wkb":"AQcAACDmEAAAAAAAAA=="}`},
-		{"date", "0001-12-31 BC", "-719163"},
-		{"date", "infinity", "2147483647"},
-		{"date", "-infinity", "-2147483648"},
 		{"int4[]", "{{1},{2}}", "error"},
 		{"interval", "infinity", "error"},
 	} {
@@ -137,8 +134,8 @@ func TestOffsetsOfAllVersionsAreUnderstood(t *testing.T) {
 		`{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":false}`:                          {Restart: 5, IsSnapshot: true},
 		`{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":true}`:                           {Restart: 5},
 		`{"lsn":5,"txId":1,"snapshot":"INITIAL","snapshot_completed":false}`:                       {Restart: 5, IsSnapshot: true},
-		`{"lsn":7,"lsn_proc":7,"lsn_commit":5,"txId":1,"transaction_id":null}`:                     {5, 1, true, false},
-		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"txId":1}`:                                           {7, 1, true, false},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":5,"txId":1,"transaction_id":null}`:                     {5, 0, true, false},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"txId":1}`:                                           {7, 0, true, false},
 		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"txId":1,"messageType":"COMMIT"}`:                    {Restart: 7},
 		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"messageType":"MESSAGE"}`:                            {Restart: 7},
 		`{"lsn":7,"lsn_proc":7,"txId":1,"messageType":"INSERT","lsn_events_processed":3}`:          {7, 3, true, false},

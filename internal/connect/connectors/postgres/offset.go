@@ -135,8 +135,8 @@ func decodeOffset(offset map[string]any) (*storedOffset, error) {
 		time: time.UnixMicro(o.Micros),
 	}}
 	if o.Kind == "" && o.Processed != 0 {
-		// Old versions of Debezium store no kind. If the transaction is complete after all, the server does not send it.
-		stored.kind = kindInsert
+		// Old versions of Debezium store no kind. This choice may repeat the changes at the LSN, but never loses one.
+		stored.kind = kindBegin
 	}
 	if stored.kind != kindBegin && stored.kind != kindCommit && stored.kind != kindMessage && stored.kind != "" {
 		stored.changes = max(o.Changes, 1) // Without a count, repeating rows is better than losing them.

@@ -33,9 +33,6 @@ func (m typeMapper) temporal(name string, precision int) codec {
 	switch name {
 	case "date":
 		schema, convert := m.config.Date()
-		if schema.Type == connect.TypeInt32 {
-			return instantCodec(schema, convert, int32(math.MaxInt32), int32(math.MinInt32))
-		}
 		return instantCodec(schema, convert, convert(infinity), convert(minusInfinity))
 	case "timestamp":
 		schema, convert := m.config.Timestamp(precision)

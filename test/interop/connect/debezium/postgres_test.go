@@ -45,7 +45,8 @@ func readScript(t *testing.T, name string) string {
 func TestPostgresEventsEqualDebeziums(t *testing.T) {
 	server := dataserver.StartPostgres(t)
 	for database, settings := range map[string]map[string]string{
-		"defaults": {},
+		"defaults":    {},
+		"nanoseconds": {"time.precision.mode": "nanoseconds", "table.include.list": "public.times,public.arrays,.*empty"},
 		"strings": {
 			"decimal.handling.mode": "string", "binary.handling.mode": "hex", "time.precision.mode": "isostring",
 			"interval.handling.mode": "string", "hstore.handling.mode": "map", "schema.name.adjustment.mode": "avro",

@@ -21,6 +21,7 @@ INSERT INTO times VALUES
 INSERT INTO times (t, tz, ts, ts3, tstz, i) VALUES ('24:00:00', '24:00:00+00', 'infinity', 'infinity', 'infinity', '0');
 INSERT INTO times (ts, ts3, tstz, i) VALUES ('-infinity', '-infinity', '-infinity', '100000 hours');
 INSERT INTO times (ts, tstz) VALUES ('0044-03-15 12:00 BC', '0044-03-15 12:00+00 BC'), ('12345-01-01', '12345-01-01+00');
+INSERT INTO times (d) VALUES ('infinity'), ('-infinity'), ('0044-03-15 BC');
 INSERT INTO shapes VALUES
   (nextval('ids'), '(1.5,-2)', '(0,0),(2,3)', '[(1,2),(3,4)]', '[(0,0),(1,1),(2,0)]', '((0,0),(1,1),(2,0))', '<(1,2),3>', '{1,-1,0}'),
   (nextval('ids'), NULL, NULL, NULL, '((0,0),(1,1))', '((0,0),(1,1),(0,0))', NULL, NULL);
@@ -37,6 +38,7 @@ INSERT INTO required VALUES (nextval('ids'), true, 1, 1, 1, 1, 't', 'b', md5('a'
 INSERT INTO large SELECT nextval('ids'), 0, string_agg(md5(i::text), ''), jsonb_agg(md5(i::text)),
   string_agg(decode(md5(i::text), 'hex'), ''), array_agg(md5(i::text)), array_agg(hashtext(i::text)),
   array_agg(md5(i::text)::uuid), hstore(array_agg(md5(i::text)), array_agg(i::text)) FROM generate_series(1, 1000) i;
+INSERT INTO rare VALUES (nextval('ids'), 1234, '1.6 s');
 INSERT INTO keyless VALUES (1, 'one'), (2, NULL);
 INSERT INTO unique_key VALUES (nextval('ids'), 'b', 'c');
 INSERT INTO "other-schema"."Ünusual name" VALUES (nextval('ids'), 'k', 'v');

@@ -49,5 +49,6 @@ CREATE TABLE measurements (id int, year int, PRIMARY KEY (id, year)) PARTITION B
 CREATE TABLE measurements_1 PARTITION OF measurements FOR VALUES IN (1);
 CREATE TABLE measurements_2 PARTITION OF measurements FOR VALUES IN (2);
 CREATE TABLE people (id int PRIMARY KEY, name varchar(30), email text, phone text, note text, secret text, photo bytea);
+CREATE TABLE rare (id int PRIMARY KEY, hundreds numeric(4, -2), i0 interval second(0), twice int GENERATED ALWAYS AS (id * 2) STORED);
 CREATE TABLE zz_empty (id int PRIMARY KEY);
 CREATE SEQUENCE ids;
