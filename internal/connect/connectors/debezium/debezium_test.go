@@ -115,16 +115,14 @@ func TestUnscaled(t *testing.T) {
 		scale int
 		want  string
 	}{
-		{"-1.5", 3, "-1500"}, {"1200", -2, "12"}, {"0", -2, "0"}, {"0.129", 2, "12"},
+		{"-1.5", 3, "-1500"}, {"1200", 0, "1200"}, {"0.129", 2, "12"},
 		{"12345678901234567890.1", 1, "123456789012345678901"},
 	} {
 		if got, err := Unscaled(test.text, test.scale); err != nil || connect.UnscaledDecimal(got).String() != test.want {
 			t.Errorf("%s with the scale %d: got %x and the error %v, want %s", test.text, test.scale, got, err, test.want)
 		}
 	}
-	for _, scale := range []int{2, -3} {
-		if _, err := Unscaled("NaN", scale); !errors.Is(err, ErrNotDecimal) {
-			t.Errorf("NaN with the scale %d: got the error %v", scale, err)
-		}
+	if _, err := Unscaled("NaN", 2); !errors.Is(err, ErrNotDecimal) {
+		t.Errorf("NaN: got the error %v", err)
 	}
 }

@@ -59,18 +59,12 @@ func (c *Config) Decimal(precision, scale int) (*connect.Schema, func(string) (a
 	return schema, func(text string) (any, error) { return Unscaled(text, scale) }
 }
 
-// Unscaled returns the value of Kafka Connect's Decimal for a number in text form. It drops the digits beyond scale.
+// Unscaled returns the value of Kafka Connect's Decimal for a number in text form. It drops the digits beyond scale,
+// which must not be negative.
 func Unscaled(text string, scale int) ([]byte, error) {
-	if text == "NaN" {
-		return nil, ErrNotDecimal // A negative scale would remove its letters.
-	}
 	whole, fraction, _ := strings.Cut(text, ".")
-	digits := whole + fraction
-	if excess := len(fraction) - scale; excess < 0 {
-		digits += strings.Repeat("0", -excess)
-	} else if digits = digits[:max(len(digits)-excess, 0)]; digits == "" || digits == "-" {
-		digits = "0"
-	}
+	kept := min(len(fraction), scale)
+	digits := whole + fraction[:kept] + strings.Repeat("0", scale-kept)
 	if small, err := strconv.ParseInt(digits, 10, 64); err == nil {
 		return connect.DecimalBytes(big.NewInt(small)), nil
 	}
@@ -117,7 +111,7 @@ func ISOTime(sinceMidnight time.Duration) string {
 const isoTimestamp = "2006-01-02T15:04:05.999999999Z"
 
 // Timestamp returns the schema and the conversion of a timestamp column without a time zone. The conversion takes the
-// column's date and time in UTC.
+// column's date and time in UTC. It returns nil for a year that does not fit into 64 bits of nanoseconds.
 func (c *Config) Timestamp(precision int) (*connect.Schema, func(time.Time) any) {
 	millis := func(t time.Time) any { return t.UnixMilli() }
 	switch mode := c.settings.String("time.precision.mode"); {
@@ -126,7 +120,12 @@ func (c *Config) Timestamp(precision int) (*connect.Schema, func(time.Time) any)
 	case mode == "isostring":
 		return LogicalSchema(connect.TypeString, "time.IsoTimestamp"), func(t time.Time) any { return iso(t, isoTimestamp) }
 	case mode == "nanoseconds":
-		return LogicalSchema(connect.TypeInt64, "time.NanoTimestamp"), func(t time.Time) any { return t.UnixNano() }
+		return LogicalSchema(connect.TypeInt64, "time.NanoTimestamp"), func(t time.Time) any {
+			if !time.Unix(0, t.UnixNano()).Equal(t) {
+				return nil
+			}
+			return t.UnixNano()
+		}
 	case mode != "microseconds" && precision <= 3:
 		return LogicalSchema(connect.TypeInt64, "time.Timestamp"), millis
 	}

@@ -53,8 +53,8 @@ func (s *source) checkSlot(slot *slotInfo) error {
 			s.slotName, s.db.config.Database)
 	case slot.Plugin != "pgoutput":
 		return connect.Invalidf("slot.name", "the slot %s uses the plug-in %s, but this connector needs pgoutput. To "+
-			"start with a new snapshot, choose another slot name and reset the offsets. To continue without one, see "+
-			"the page on the PostgreSQL connector. Drop the old slot afterwards", s.slotName, slot.Plugin)
+			"start with a new snapshot, choose another slot name and reset the offsets. To continue without one, copy the "+
+			"slot as docs/reference/connectors/postgres.md describes. Drop the old slot afterwards", s.slotName, slot.Plugin)
 	}
 	return nil
 }

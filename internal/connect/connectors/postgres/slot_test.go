@@ -3,9 +3,12 @@
 package postgres
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
 
@@ -56,8 +59,17 @@ func TestSlot(t *testing.T) {
 	})
 	t.Run("other_plugin", func(t *testing.T) {
 		f := newFixture(t, server, oneItem)
-		f.exec("SELECT pg_create_logical_replication_slot(current_database(), 'test_decoding')")
+		f.exec("CREATE PUBLICATION dbz_publication FOR ALL TABLES")
+		start := f.value("SELECT lsn - '0/0' FROM pg_create_logical_replication_slot(current_database(), 'test_decoding')")
 		f.wantError(f.check(), "uses the plug-in test_decoding")
+		// These are the steps on the reference page.
+		f.exec("INSERT INTO items VALUES (2)")
+		f.slot("pg_copy_logical_replication_slot(slot_name, 'copy', false, 'pgoutput')")
+		offset := connect.Offset{
+			Partition: map[string]any{"server": "shop"}, Offset: map[string]any{"lsn": json.Number(start)},
+		}
+		run := connecttest.StartSource(t, Plugins()[0], f.config("slot.name=copy"), connecttest.WithOffsets(offset))
+		f.wantEvents(run.Next(1), "c items 2")
 	})
 	t.Run("retained_wal", func(t *testing.T) {
 		f := newFixture(t, server, oneItem)

@@ -28,18 +28,20 @@ func temporalSize(name string, modifier int) (length, scale int) {
 }
 
 func (m typeMapper) temporal(name string, precision int) codec {
-	// PostgreSQL's Java driver represents infinite dates and timestamps by these instants.
-	infinity, minusInfinity := time.UnixMilli(9223372036825200000).UTC(), time.UnixMilli(-9223372036832400000).UTC()
+	// Debezium represents infinite dates and timestamps by these values.
+	const infiniteYear, infiniteMillis, minusInfiniteMillis = 5877611, 9223372036825200000, -9223372036832400000
 	switch name {
 	case "date":
 		schema, convert := m.config.Date()
-		return instantCodec(schema, convert, convert(infinity), convert(minusInfinity))
+		return instantCodec(schema, convert, convert(time.Date(infiniteYear, 6, 21, 0, 0, 0, 0, time.UTC)),
+			convert(time.Date(-infiniteYear, 6, 22, 0, 0, 0, 0, time.UTC)))
 	case "timestamp":
 		schema, convert := m.config.Timestamp(precision)
 		if strings.HasSuffix(schema.Name, "MicroTimestamp") || strings.HasSuffix(schema.Name, "NanoTimestamp") {
 			return instantCodec(schema, convert, int64(math.MaxInt64), int64(math.MinInt64))
 		}
-		return instantCodec(schema, convert, convert(infinity), convert(minusInfinity))
+		return instantCodec(schema, convert, convert(time.UnixMilli(infiniteMillis)),
+			convert(time.UnixMilli(minusInfiniteMillis)))
 	case "timestamptz":
 		schema, convert := debezium.ZonedTimestamp(precision)
 		return instantCodec(schema, convert, "infinity", "-infinity")
@@ -69,8 +71,10 @@ func instantCodec(schema *connect.Schema, convert func(time.Time) any, infinity,
 			return minusInfinity, nil
 		}
 		s := timeScanner{text: text}
-		instant := s.instant()
-		return convert(instant), s.finish()
+		if value := convert(s.instant()); value != nil {
+			return value, s.finish()
+		}
+		return nil, errFormat
 	}}
 }
 

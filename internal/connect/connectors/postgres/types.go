@@ -131,8 +131,8 @@ func jdbcSize(name string, modifier int) (length, scale int) {
 		if modifier == noModifier {
 			return unlimitedNumeric, 0
 		}
-		// The scale has 11 bits, and may be negative.
-		return (modifier - headerSize) >> 16, ((modifier-headerSize)&0x7ff ^ 0x400) - 0x400
+		// Like the driver, this reads a negative scale as a large one. The values remain correct.
+		return (modifier - headerSize) >> 16, (modifier - headerSize) & 0xffff
 	case "varchar", "bpchar":
 		if modifier != noModifier {
 			return modifier - headerSize, 0
@@ -204,8 +204,7 @@ func (m typeMapper) numeric(isUnlimited bool, precision, scale int) codec {
 		case "-Infinity":
 			return "NEGATIVE_INFINITY", nil
 		}
-		// Only the default of a column can have another scale than the column.
-		if _, fraction, _ := strings.Cut(text, "."); isUnlimited || len(fraction) == max(scale, 0) {
+		if _, fraction, _ := strings.Cut(text, "."); isUnlimited || len(fraction) == scale {
 			return text, nil
 		}
 		return round(text, scale)
