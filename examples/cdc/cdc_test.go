@@ -29,7 +29,8 @@ func TestTablesConvergeAfterKills(t *testing.T) {
 		t.Fatal(err)
 	}
 	options := moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
-		"listeners=PLAINTEXT://" + addresses[0] + ",CONTROLLER://" + addresses[1], "moldau.connect.listener=" + addresses[2],
+		"listeners=PLAINTEXT://" + addresses[0] + ",CONTROLLER://" + addresses[1],
+		"moldau.connect.listener=" + addresses[2],
 	}}
 	start := func() *moldau.Process {
 		node, err := moldau.Start(t.Context(), options)
@@ -48,7 +49,9 @@ func TestTablesConvergeAfterKills(t *testing.T) {
 			UPDATE orders SET quantity = quantity + 1 WHERE id %% 7 = 0; DELETE FROM orders WHERE id %% 11 = %d`,
 			round*rows, (round+1)*rows-1, round))
 		await(t, node, func() bool {
-			return len(server.Exec(t, "reports", fmt.Sprint("SELECT FROM orders WHERE id >= ", round*rows, " LIMIT 1"))) > 0
+			return len(
+				server.Exec(t, "reports", fmt.Sprint("SELECT FROM orders WHERE id >= ", round*rows, " LIMIT 1")),
+			) > 0
 		})
 		if round == 2 {
 			server.Restart()
@@ -67,11 +70,16 @@ func TestTablesConvergeAfterKills(t *testing.T) {
 
 func runScript(t *testing.T, server *dataserver.Postgres, environment ...string) {
 	t.Helper()
-	path := []string{filepath.Dir(binary), filepath.Dir(dataserver.Program(t, "postgresql/bin/psql")), os.Getenv("PATH")}
+	path := []string{
+		filepath.Dir(binary),
+		filepath.Dir(dataserver.Program(t, "postgresql/bin/psql")),
+		os.Getenv("PATH"),
+	}
 	script := exec.CommandContext(t.Context(), "./run.sh")
 	script.Env = append(environment, "PATH="+strings.Join(path, ":"), "PGHOST="+server.Host, "PGPORT="+server.Port,
 		"PGUSER=postgres", "PGPASSWORD="+dataserver.PostgresPassword)
-	if output, err := script.CombinedOutput(); err != nil || !strings.HasSuffix(string(output), "1|tea|3\n3|cocoa|1\n") {
+	if output, err := script.CombinedOutput(); err != nil ||
+		!strings.HasSuffix(string(output), "1|tea|3\n3|cocoa|1\n") {
 		t.Fatalf("the script ended with the error %v:\n%s", err, output)
 	}
 }

@@ -115,11 +115,22 @@ func TestUnscaled(t *testing.T) {
 		scale int
 		want  string
 	}{
-		{"-1.5", 3, "-1500"}, {"1200", 0, "1200"}, {"0.129", 2, "12"},
+		{"-1.5", 3, "-1500"},
+		{"1200", 0, "1200"},
+		{"0.129", 2, "12"},
 		{"12345678901234567890.1", 1, "123456789012345678901"},
 	} {
-		if got, err := Unscaled(test.text, test.scale); err != nil || connect.UnscaledDecimal(got).String() != test.want {
-			t.Errorf("%s with the scale %d: got %x and the error %v, want %s", test.text, test.scale, got, err, test.want)
+		got, err := Unscaled(test.text, test.scale)
+		if err != nil ||
+			connect.UnscaledDecimal(got).String() != test.want {
+			t.Errorf(
+				"%s with the scale %d: got %x and the error %v, want %s",
+				test.text,
+				test.scale,
+				got,
+				err,
+				test.want,
+			)
 		}
 	}
 	if _, err := Unscaled("NaN", 2); !errors.Is(err, ErrNotDecimal) {

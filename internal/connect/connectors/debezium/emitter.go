@@ -59,10 +59,18 @@ func sourceSchema(d Dialect) *connect.Schema {
 	snapshot := EnumSchema("true,first,first_in_data_collection,last_in_data_collection,last,false,incremental")
 	snapshot.Optional, snapshot.Default = true, "false"
 	return StructSchema(d.SourceName, 1, append([]connect.Field{
-		Required("version", connect.TypeString), Required("connector", connect.TypeString),
-		Required("name", connect.TypeString), Required("ts_ms", connect.TypeInt64), {Name: "snapshot", Schema: snapshot},
-		Required("db", connect.TypeString), Optional("sequence", connect.TypeString),
-		Optional("ts_us", connect.TypeInt64), Optional("ts_ns", connect.TypeInt64),
+		Required("version", connect.TypeString),
+		Required("connector", connect.TypeString),
+		Required(
+			"name",
+			connect.TypeString,
+		),
+		Required("ts_ms", connect.TypeInt64),
+		{Name: "snapshot", Schema: snapshot},
+		Required("db", connect.TypeString),
+		Optional("sequence", connect.TypeString),
+		Optional("ts_us", connect.TypeInt64),
+		Optional("ts_ns", connect.TypeInt64),
 	}, d.SourceFields...)...)
 }
 
@@ -141,8 +149,14 @@ func (e *Emitter) Update(t *Table, oldRow, newRow []any, source *connect.Struct)
 		header := func(name string, key any) []connect.Header {
 			return []connect.Header{{Key: name, Data: connect.Data{Schema: t.key.schema, Value: key}}}
 		}
-		e.emit(t, event{op: "d", key: oldKey, before: before, source: source, headers: header("__debezium.newkey", newKey)})
-		e.emit(t, event{op: "c", key: newKey, after: after, source: source, headers: header("__debezium.oldkey", oldKey)})
+		e.emit(
+			t,
+			event{op: "d", key: oldKey, before: before, source: source, headers: header("__debezium.newkey", newKey)},
+		)
+		e.emit(
+			t,
+			event{op: "c", key: newKey, after: after, source: source, headers: header("__debezium.oldkey", oldKey)},
+		)
 	}
 }
 

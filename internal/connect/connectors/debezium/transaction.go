@@ -33,15 +33,21 @@ func newTransaction(c *Config) transaction {
 			Required("status", connect.TypeString), Required("id", connect.TypeString),
 			Optional("event_count", connect.TypeInt64),
 			connect.Field{
-				Name: "data_collections", Schema: &connect.Schema{Type: connect.TypeArray, Optional: true, Elem: collection},
+				Name:   "data_collections",
+				Schema: &connect.Schema{Type: connect.TypeArray, Optional: true, Elem: collection},
 			},
 			Required("ts_ms", connect.TypeInt64)),
 	}
 }
 
 func blockSchema() *connect.Schema {
-	return StructSchema("event.block", 1, Required("id", connect.TypeString), Required("total_order", connect.TypeInt64),
-		Required("data_collection_order", connect.TypeInt64)).AsOptional()
+	return StructSchema(
+		"event.block",
+		1,
+		Required("id", connect.TypeString),
+		Required("total_order", connect.TypeInt64),
+		Required("data_collection_order", connect.TypeInt64),
+	).AsOptional()
 }
 
 // HasTransactionMetadata reports whether provide.transaction.metadata is set. Otherwise the other methods for

@@ -118,7 +118,10 @@ func (c *Config) Timestamp(precision int) (*connect.Schema, func(time.Time) any)
 	case mode == "connect":
 		return connect.TimestampSchema(), millis
 	case mode == "isostring":
-		return LogicalSchema(connect.TypeString, "time.IsoTimestamp"), func(t time.Time) any { return iso(t, isoTimestamp) }
+		return LogicalSchema(
+			connect.TypeString,
+			"time.IsoTimestamp",
+		), func(t time.Time) any { return iso(t, isoTimestamp) }
 	case mode == "nanoseconds":
 		return LogicalSchema(connect.TypeInt64, "time.NanoTimestamp"), func(t time.Time) any {
 			if !time.Unix(0, t.UnixNano()).Equal(t) {

@@ -21,8 +21,8 @@ type tableInfo struct {
 	// HasIdentity is true if the WAL identifies the old row of an update or a delete.
 	HasIdentity, HasPrimaryKey bool
 	// HasChildren is true if other tables inherit from this one. Partitions do not count.
-	HasChildren, IsPartitioned bool
-	IsLogged, IsReadable       bool
+	HasChildren, IsPartitioned, IsPartition bool
+	IsLogged, IsReadable                    bool
 }
 
 const tablesQuery = `
@@ -31,7 +31,7 @@ SELECT n.nspname AS namespace, c.relname AS name, c.oid::int8, c.reltuples AS ro
 		ELSE 'USING INDEX ' || coalesce(ic.relname, '') END AS identity,
 	c.relreplident = 'f' OR i.indrelid IS NOT NULL OR c.relreplident = 'd' AND p.indimmediate IS TRUE AS hasIdentity,
 	p.indrelid IS NOT NULL AS hasPrimaryKey, c.relkind = 'r' AND c.relhassubclass AS hasChildren,
-	c.relkind = 'p' AS isPartitioned, c.relpersistence = 'p' AS isLogged,
+	c.relkind = 'p' AS isPartitioned, c.relispartition AS isPartition, c.relpersistence = 'p' AS isLogged,
 	has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT') AS isReadable
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	LEFT JOIN pg_index p ON p.indrelid = c.oid AND p.indisprimary

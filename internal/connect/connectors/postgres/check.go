@@ -37,9 +37,13 @@ func (s *source) checkServer() error {
 	case s.server.Version < 11_00_00:
 		return connect.Invalidf("database.hostname", "the connector needs PostgreSQL 11 or later")
 	case s.mode.streams && s.server.WALLevel != "logical":
-		return connect.Invalidf("database.hostname", "the server has wal_level=%s, but change capture needs logical. Run "+
-			"ALTER SYSTEM SET wal_level = logical, and restart the server. On Amazon RDS, set rds.logical_replication=1",
-			s.server.WALLevel)
+		return connect.Invalidf(
+			"database.hostname",
+			"the server has wal_level=%s, but change capture needs logical. Run "+
+				"ALTER SYSTEM SET wal_level = logical, and restart the server. On Amazon RDS, "+
+				"set rds.logical_replication=1",
+			s.server.WALLevel,
+		)
 	}
 	return nil
 }
@@ -63,10 +67,14 @@ func (s *source) checkPublication(ctx context.Context, all, captured []tableInfo
 		return err
 	}
 	if len(plan.unidentified) > 0 {
-		return connect.Invalidf(setting, "the publication would make every UPDATE and DELETE of these tables fail, because "+
-			"they have no replica identity: %s. Add a primary key, or run ALTER TABLE name REPLICA IDENTITY FULL. To leave "+
-			"a table out, use the mode filtered with table.include.list. To accept this, create the publication yourself",
-			tableNames(plan.unidentified))
+		return connect.Invalidf(
+			setting,
+			"the publication would make every UPDATE and DELETE of these tables fail, because "+
+				"they have no replica identity: %s. Add a primary key, "+
+				"or run ALTER TABLE name REPLICA IDENTITY FULL. To leave a table out, "+
+				"use the mode filtered with table.include.list. To accept this, create the publication yourself",
+			tableNames(plan.unidentified),
+		)
 	}
 	last := plan.statements[len(plan.statements)-1]
 	if !strings.HasPrefix(last, "CREATE") {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,7 +27,10 @@ func TestCheck(t *testing.T) {
 		if err := check(); err != nil {
 			t.Error(err)
 		}
-		f.start("database.user=capture", "database.password=capture")
+		run := f.start("database.user=capture", "database.password=capture", "snapshot.mode=no_data")
+		if activity := run.Activity(); !strings.HasSuffix(activity, "dbz_publication lacked public.items") {
+			t.Errorf("the activity is %q, want the table that is not published", activity)
+		}
 	})
 	t.Run("replica_identity", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable+"CREATE TABLE log (v text)")
@@ -42,9 +46,18 @@ func TestCheck(t *testing.T) {
 	})
 	t.Run("filtered_publication_follows_the_list", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable+"CREATE TABLE more (id int PRIMARY KEY)")
-		run := f.start("publication.autocreate.mode=filtered", "table.include.list=public.items", "publication.name=My 'Own'")
+		run := f.start(
+			"publication.autocreate.mode=filtered",
+			"table.include.list=public.items",
+			"publication.name=My 'Own'",
+		)
 		f.commitNext(run)
-		run = f.replace(run, "publication.autocreate.mode=filtered", "table.include.list=public.more", "publication.name=My 'Own'")
+		run = f.replace(
+			run,
+			"publication.autocreate.mode=filtered",
+			"table.include.list=public.more",
+			"publication.name=My 'Own'",
+		)
 		run.Restart()
 		f.exec("INSERT INTO items VALUES (1); INSERT INTO more VALUES (2)")
 		f.wantEvents(run.Next(1), "c more 2")

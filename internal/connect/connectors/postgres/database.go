@@ -41,16 +41,26 @@ func newDatabase(settings *connect.Config) (*database, error) {
 			properties[name] = settings.String("database." + name)
 		}
 	}
-	address := net.JoinHostPort(strings.Trim(settings.String("database.hostname"), "[]"), settings.String("database.port"))
-	config, err := jdbc.PostgresConfig("jdbc:postgresql://"+address+"/"+url.PathEscape(settings.String("database.dbname")),
-		properties, settings.Files)
+	address := net.JoinHostPort(
+		strings.Trim(settings.String("database.hostname"), "[]"),
+		settings.String("database.port"),
+	)
+	config, err := jdbc.PostgresConfig(
+		"jdbc:postgresql://"+address+"/"+url.PathEscape(settings.String("database.dbname")),
+		properties,
+		settings.Files,
+	)
 	if err != nil {
 		return nil, connect.Invalidf("database.hostname", "the settings of the connection are invalid: %w", err)
 	}
 	// The server sends values as text, whose format depends on these settings.
 	maps.Copy(config.RuntimeParams, map[string]string{
-		"IntervalStyle": "iso_8601", "extra_float_digits": "3", "bytea_output": "hex", "standard_conforming_strings": "on",
-		"statement_timeout": "0", "idle_in_transaction_session_timeout": "0",
+		"IntervalStyle":                       "iso_8601",
+		"extra_float_digits":                  "3",
+		"bytea_output":                        "hex",
+		"standard_conforming_strings":         "on",
+		"statement_timeout":                   "0",
+		"idle_in_transaction_session_timeout": "0",
 	})
 	return &database{
 		config: config, timeout: settings.Millis("database.query.timeout.ms"),
@@ -58,9 +68,18 @@ func newDatabase(settings *connect.Config) (*database, error) {
 	}, nil
 }
 
+func dial(ctx context.Context, config *pgconn.Config) (*pgconn.PgConn, error) {
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	// With sslmode=prefer, the error also describes the attempt with TLS, which would distract from the cause.
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return nil, fmt.Errorf("the server has refused the connection: %w", refusal)
+	}
+	return conn, err
+}
+
 // connect opens an ordinary session.
 func (d *database) connect(ctx context.Context) (*pgconn.PgConn, error) {
-	conn, err := pgconn.ConnectConfig(ctx, d.config)
+	conn, err := dial(ctx, d.config)
 	if err != nil || d.initialStatements == "" {
 		return conn, err
 	}
@@ -75,9 +94,9 @@ func (d *database) connect(ctx context.Context) (*pgconn.PgConn, error) {
 func (d *database) connectForReplication(ctx context.Context) (*pgconn.PgConn, error) {
 	config := d.config.Copy()
 	config.RuntimeParams["replication"] = "database"
-	conn, err := pgconn.ConnectConfig(ctx, config)
+	conn, err := dial(ctx, config)
 	if hasCode(err, insufficientPrivilege) {
-		return nil, connect.Invalidf("database.user", "the user may not replicate: %w. Run ALTER ROLE %s REPLICATION, "+
+		return nil, connect.Invalidf("database.user", "%w. Run ALTER ROLE %s REPLICATION, "+
 			"or GRANT rds_replication on Amazon RDS", err, quote(config.User))
 	}
 	return conn, err

@@ -22,7 +22,8 @@ func TestSettingsAreChecked(t *testing.T) {
 	for name, value := range map[string]string{
 		"slot.name": "Upper", "topic.prefix": "a b", "table.include.list": "(", identitySetting: "public.a:ALL",
 		"message.key.columns": "public.a", "signal.data.collection": "public.signals", "snapshot.mode": "custom",
-		"slot.stream.params": "binary=true", "column.mask.hash.MD2.with.salt.x": "a", "time.precision.mode": "structured",
+		"slot.stream.params": "binary=true", "column.mask.hash.MD2.with.salt.x": "a",
+		"time.precision.mode": "structured",
 	} {
 		config, err := connect.NewConfig(Plugins()[0].Settings, minimalConfig(map[string]string{name: value}))
 		if err == nil {
@@ -76,9 +77,34 @@ func TestTypesOutsideTheComparison(t *testing.T) {
 }
 
 func FuzzValuesMatchTheirSchemas(f *testing.F) {
-	codecs := codecsByName(f, nil, "bool", "int2", "float4", "numeric", "money", "varbit", "bytea", "hstore", "date", "time",
-		"timetz", "timestamp", "timestamptz", "interval", "text", "point", "box", "path", "polygon", "circle", "line",
-		"geometry", "vector", "sparsevec")
+	codecs := codecsByName(
+		f,
+		nil,
+		"bool",
+		"int2",
+		"float4",
+		"numeric",
+		"money",
+		"varbit",
+		"bytea",
+		"hstore",
+		"date",
+		"time",
+		"timetz",
+		"timestamp",
+		"timestamptz",
+		"interval",
+		"text",
+		"point",
+		"box",
+		"path",
+		"polygon",
+		"circle",
+		"line",
+		"geometry",
+		"vector",
+		"sparsevec",
+	)
 	for _, c := range codecs {
 		f.Add(c.zero)
 	}
@@ -131,15 +157,15 @@ func TestOffsetsOfAllVersionsAreUnderstood(t *testing.T) {
 	}
 	for text, want := range map[string]summary{
 		`{"lsn":5}`: {Restart: 5},
-		`{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":false}`:                          {Restart: 5, IsSnapshot: true},
-		`{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":true}`:                           {Restart: 5},
-		`{"lsn":5,"txId":1,"snapshot":"INITIAL","snapshot_completed":false}`:                       {Restart: 5, IsSnapshot: true},
-		`{"lsn":7,"lsn_proc":7,"lsn_commit":5,"txId":1,"transaction_id":null}`:                     {5, 0, true, false},
-		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"txId":1}`:                                           {7, 0, true, false},
-		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"txId":1,"messageType":"COMMIT"}`:                    {Restart: 7},
-		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"messageType":"MESSAGE"}`:                            {Restart: 7},
-		`{"lsn":7,"lsn_proc":7,"txId":1,"messageType":"INSERT","lsn_events_processed":3}`:          {7, 3, true, false},
-		`{"lsn":7,"lsn_proc":7,"lsn_commit":9,"txId":1,"messageType":"DELETE","snapshot":"false"}`: {9, 1, true, false},
+		`{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":false}`:                 {5, 0, false, true},
+		`{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":true}`:                  {Restart: 5},
+		`{"lsn":5,"txId":1,"snapshot":"INITIAL","snapshot_completed":false}`:              {5, 0, false, true},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":5,"txId":1,"transaction_id":null}`:            {5, 0, true, false},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"txId":1}`:                                  {7, 0, true, false},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"txId":1,"messageType":"COMMIT"}`:           {Restart: 7},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":7,"messageType":"MESSAGE"}`:                   {Restart: 7},
+		`{"lsn":7,"lsn_proc":7,"txId":1,"messageType":"INSERT","lsn_events_processed":3}`: {7, 3, true, false},
+		`{"lsn":7,"lsn_proc":7,"lsn_commit":9,"txId":1,"messageType":"DELETE"}`:           {9, 1, true, false},
 	} {
 		var offset connect.Offset
 		if err := offset.UnmarshalJSON([]byte(`{"offset":` + text + `}`)); err != nil {
@@ -149,7 +175,8 @@ func TestOffsetsOfAllVersionsAreUnderstood(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := (summary{stored.committed, stored.changes, stored.isInTransaction(), stored.snapshot != nil}); got != want {
+		got := summary{stored.committed, stored.changes, stored.isInTransaction(), stored.snapshot != nil}
+		if got != want {
 			t.Errorf("%s: got %+v, want %+v", text, got, want)
 		}
 	}
@@ -157,6 +184,16 @@ func TestOffsetsOfAllVersionsAreUnderstood(t *testing.T) {
 		if _, err := decodeOffset(invalid); err == nil {
 			t.Errorf("the offset %v was accepted", invalid)
 		}
+	}
+}
+
+// The server may send keepalive messages before it reaches the transaction in which the previous task stopped.
+func TestKeepaliveRetainsThePositionInATransaction(t *testing.T) {
+	d := decoder{position: position{committed: 10, kind: kindInsert, lsn: 5, xid: 7, changes: 3}}
+	want := d.position
+	want.committed = 20
+	if d.keepalive(20); d.position != want {
+		t.Errorf("got %+v, want %+v", d.position, want)
 	}
 }
 

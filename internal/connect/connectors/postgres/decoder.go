@@ -162,8 +162,16 @@ func (d *decoder) commit(end lsn) {
 
 func (d *decoder) sourceOf(namespace, name any) *connect.Struct {
 	at := d.position.lsn
-	return d.emitter.Source(debezium.Source{Time: d.position.time, Database: d.database, Sequence: sequence(d.lastCommit, at)},
-		namespace, name, d.xid, int64(at), nil, d.origin, d.originLSN)
+	return d.emitter.Source(
+		debezium.Source{Time: d.position.time, Database: d.database, Sequence: sequence(d.lastCommit, at)},
+		namespace,
+		name,
+		d.xid,
+		int64(at),
+		nil,
+		d.origin,
+		d.originLSN,
+	)
 }
 
 // describe handles the description of a table, which precedes its first change and follows each ALTER TABLE. The
@@ -260,7 +268,7 @@ func (d *decoder) learnLabels(ctx context.Context, r *relation) error {
 	return nil
 }
 
-// convertChange returns the rows of d.change, which are nil if the message lacks them. They are valid until the next call.
+// convertChange returns the rows of d.change, or nil for a row that it lacks. They are valid until the next call.
 func (d *decoder) convertChange(t *table) (oldRow, newRow []any, err error) {
 	if d.change.hasOld {
 		if d.oldRow, err = d.convertRow(d.oldRow, t, d.change.old, nil); err != nil {
@@ -319,10 +327,18 @@ func newMessageSchemas(s *source) (m messageSchemas) {
 	prefix := debezium.Optional("prefix", connect.TypeString)
 	m.key, m.encode = debezium.StructSchema(name+"Key", 1, prefix), encode
 	m.message = debezium.StructSchema(name, 1, prefix, connect.Field{Name: "content", Schema: content.AsOptional()})
-	m.value = debezium.StructSchema(name+"Value", 1,
-		debezium.Required("op", connect.TypeString), debezium.Optional("ts_ms", connect.TypeInt64),
+	m.value = debezium.StructSchema(
+		name+"Value",
+		1,
+		debezium.Required("op", connect.TypeString),
+		debezium.Optional("ts_ms", connect.TypeInt64),
 		connect.Field{Name: "source", Schema: s.emitter.SourceSchema},
-		connect.Field{Name: "transaction", Schema: s.emitter.BlockSchema}, connect.Field{Name: "message", Schema: m.message})
+		connect.Field{
+			Name:   "transaction",
+			Schema: s.emitter.BlockSchema,
+		},
+		connect.Field{Name: "message", Schema: m.message},
+	)
 	return m
 }
 
@@ -338,9 +354,12 @@ func (d *decoder) message(m *pglogrepl.LogicalDecodingMessage) error {
 		d.emit(func() {
 			message := connect.NewStruct(d.messages.message, m.Prefix, d.messages.encode(bytes.Clone(m.Content)))
 			d.emitter.Add(connect.Record{
-				Topic: d.config.Prefix + ".message", Key: debezium.Data(connect.NewStruct(d.messages.key, m.Prefix)),
-				Value: debezium.Data(connect.NewStruct(d.messages.value, "m", time.Now().UnixMilli(), d.sourceOf("", ""),
-					d.emitter.CountEvent("LOGICAL_DECODING_MESSAGE"), message)),
+				Topic: d.config.Prefix + ".message",
+				Key:   debezium.Data(connect.NewStruct(d.messages.key, m.Prefix)),
+				Value: debezium.Data(
+					connect.NewStruct(d.messages.value, "m", time.Now().UnixMilli(), d.sourceOf("", ""),
+						d.emitter.CountEvent("LOGICAL_DECODING_MESSAGE"), message),
+				),
 			})
 		})
 	}

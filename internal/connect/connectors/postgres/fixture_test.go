@@ -142,7 +142,10 @@ func summaries(records []connect.Record) (texts []string) {
 		if fields, ok := r.Key.Value.(*connect.Struct); ok {
 			key = fmt.Sprintln(fields.Values...)
 		}
-		texts = append(texts, strings.TrimSpace(fmt.Sprintln(operation, strings.TrimPrefix(r.Topic, "shop.public."), key)))
+		texts = append(
+			texts,
+			strings.TrimSpace(fmt.Sprintln(operation, strings.TrimPrefix(r.Topic, "shop.public."), key)),
+		)
 	}
 	return texts
 }

@@ -85,7 +85,9 @@ func (p position) encodeSnapshot(reached *progress) map[string]any {
 	if reached != nil {
 		key, _ := json.Marshal(reached.Key) // Strings cannot fail.
 		maps.Copy(offset, map[string]any{
-			"moldau_snapshot_table": reached.Table, "moldau_snapshot_plan": reached.Plan, "moldau_snapshot_key": string(key),
+			"moldau_snapshot_table": reached.Table,
+			"moldau_snapshot_plan":  reached.Plan,
+			"moldau_snapshot_key":   string(key),
 		})
 	}
 	return offset

@@ -26,7 +26,11 @@ func parseIdentityRules(entries []string) (rules []identityRule, _ error) {
 	for _, entry := range entries {
 		parts := regexp.MustCompile(`(?i)^(.+):\s*(?:(DEFAULT|FULL|NOTHING)|INDEX\s+(.+))$`).FindStringSubmatch(entry)
 		if parts == nil {
-			return nil, connect.Invalidf(identitySetting, "%q must end with :DEFAULT, :FULL, :NOTHING or :INDEX name", entry)
+			return nil, connect.Invalidf(
+				identitySetting,
+				"%q must end with :DEFAULT, :FULL, :NOTHING or :INDEX name",
+				entry,
+			)
 		}
 		tables, err := debezium.NewPatternFilter(identitySetting, parts[1])
 		if err != nil {
@@ -85,7 +89,10 @@ func (s *source) planPublication(ctx context.Context, all, captured []tableInfo)
 		if index, ok := strings.CutPrefix(identity, usingIndex); ok {
 			identity = usingIndex + quote(index)
 		}
-		plan.statements = append(plan.statements, "ALTER TABLE "+quoteTable(table.TableID)+" REPLICA IDENTITY "+identity)
+		plan.statements = append(
+			plan.statements,
+			"ALTER TABLE "+quoteTable(table.TableID)+" REPLICA IDENTITY "+identity,
+		)
 	}
 	statement, added, err := s.publicationStatement(ctx, all, captured)
 	if statement == "" || err != nil {
@@ -132,8 +139,12 @@ FROM pg_publication p WHERE pubname = $1`, name)
 	case err != nil, existing != nil && (mode != "filtered" || s.server.IsStandby):
 		return "", nil, err
 	case existing != nil && existing.HasAllTables:
-		return "", nil, connect.Invalidf(modeSetting, "the publication %s is FOR ALL TABLES, so it cannot be filtered. "+
-			"Use the mode all_tables, or another publication.name and slot.name", name)
+		return "", nil, connect.Invalidf(
+			modeSetting,
+			"the publication %s is FOR ALL TABLES, so it cannot be filtered. "+
+				"Use the mode all_tables, or another publication.name and slot.name",
+			name,
+		)
 	case existing != nil:
 		added := slices.DeleteFunc(slices.Clone(wanted), func(t tableInfo) bool {
 			return slices.Contains(existing.Tables, t.OID)
@@ -173,6 +184,25 @@ func (s *source) publicationOptions() string {
 		return ""
 	}
 	return " WITH (" + strings.Join(options, ", ") + ")"
+}
+
+// describeStream returns the task's activity while it streams. It names the usual reasons for missing events.
+func (s *source) describeStream(ctx context.Context) (string, error) {
+	activity, name := "Streaming changes from the replication slot "+s.slotName, s.settings.String("publication.name")
+	_, captured, err := s.listTables(ctx, s.db)
+	if err != nil || len(captured) == 0 {
+		return activity + ". At the start, no table matched the include and exclude lists", err
+	}
+	published, err := query[debezium.TableID](ctx, s.db,
+		`SELECT schemaname AS namespace, tablename AS name FROM pg_publication_tables WHERE pubname = $1`, name)
+	// Of a partitioned table, the view lists either the root or the partitions.
+	missing := slices.DeleteFunc(captured, func(t tableInfo) bool {
+		return t.IsPartitioned || t.IsPartition || slices.Contains(published, t.TableID)
+	})
+	if len(missing) > 0 {
+		activity += fmt.Sprintf(". At the start, the publication %s lacked %s", name, tableNames(missing))
+	}
+	return activity, err
 }
 
 // tableNames lists tables for a message.

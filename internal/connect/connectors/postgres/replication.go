@@ -43,7 +43,10 @@ func (s *source) startReplication(ctx context.Context) (*replicationConn, error)
 	if err != nil {
 		return nil, err
 	}
-	options := []string{"proto_version '1'", "publication_names " + quoteLiteral(quote(s.settings.String("publication.name")))}
+	options := []string{
+		"proto_version '1'",
+		"publication_names " + quoteLiteral(quote(s.settings.String("publication.name"))),
+	}
 	if s.server.Version >= 14_00_00 {
 		options = append(options, "messages 'true'")
 	}
@@ -148,8 +151,11 @@ func decodeReplication(received pgproto3.BackendMessage) (walMessage, bool, erro
 	case *pgproto3.ErrorResponse:
 		var err error = pgconn.ErrorResponseToPgError(received)
 		if hasCode(err, undefinedObject) {
-			err = fmt.Errorf("%w. The publication must be older than the changes in the slot. If it is newer, drop the "+
-				"slot and reset the connector's offsets", err)
+			err = fmt.Errorf(
+				"%w. The publication must be older than the changes in the slot. If it is newer, drop the "+
+					"slot and reset the connector's offsets",
+				err,
+			)
 		}
 		return walMessage{}, false, fmt.Errorf("the server has ended the replication: %w", err)
 	case *pgproto3.CopyDone, *pgproto3.CommandComplete:

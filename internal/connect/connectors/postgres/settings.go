@@ -35,7 +35,14 @@ func dialect() debezium.Dialect {
 func connectionSettings() []connect.Setting {
 	return []connect.Setting{
 		{Name: "database.hostname", Required: true, Doc: "The host name or address of the server."},
-		{Name: "database.port", Type: connect.SettingInt, Default: "5432", Min: 1, Max: 65535, Doc: "The server's port."},
+		{
+			Name:    "database.port",
+			Type:    connect.SettingInt,
+			Default: "5432",
+			Min:     1,
+			Max:     65535,
+			Doc:     "The server's port.",
+		},
 		{Name: "database.user", Required: true, Doc: "A user with the REPLICATION attribute who can read the tables."},
 		{Name: "database.password", Type: connect.SettingPassword, Doc: "The password of the user."},
 		{Name: "database.dbname", Required: true, Doc: "The database to capture."},
@@ -67,7 +74,11 @@ func replicationSettings() []connect.Setting {
 			Name: "plugin.name", Default: "decoderbufs", Values: []string{"pgoutput", "decoderbufs", "wal2json"},
 			Doc: "The connector always uses pgoutput, which gives the same events. An existing slot must use it too.",
 		},
-		{Name: "slot.name", Default: "debezium", Doc: "The replication slot. Each connector of a server needs its own."},
+		{
+			Name:    "slot.name",
+			Default: "debezium",
+			Doc:     "The replication slot. Each connector of a server needs its own.",
+		},
 		{
 			Name: "slot.drop.on.stop", Type: connect.SettingBool, Default: "false",
 			Doc: "Drop the slot when the task stops. Use it only in tests, because later changes are lost.",
@@ -142,7 +153,14 @@ func snapshotSettings() []connect.Setting {
 	return []connect.Setting{
 		{
 			Name: "snapshot.mode", Default: "initial", Values: []string{
-				"initial", "always", "initial_only", "no_data", "when_needed", "configuration_based", "never", "exported",
+				"initial",
+				"always",
+				"initial_only",
+				"no_data",
+				"when_needed",
+				"configuration_based",
+				"never",
+				"exported",
 			},
 			Doc: "When to read the existing rows. never is the former name of no_data, and exported that of initial.",
 		},
@@ -182,14 +200,32 @@ func typeSettings() []connect.Setting {
 }
 
 func unusedSettings() []connect.Setting {
-	return append(debezium.Ignored(
-		"database.tcpKeepAlive", "schema.refresh.mode", "snapshot.isolation.mode", "read.only", "lsn.flush.timeout.ms",
-		"lsn.flush.timeout.action", "internal.create.slot.command.timeout",
-		configurationBased+"snapshot.schema", configurationBased+"snapshot.on.schema.error",
-		// Many configurations contain these settings of the MySQL connector. Debezium does not use them either.
-		"include.schema.changes", "database.server.id", "database.include.list", "database.whitelist",
-		"database.history", "database.history.*", "schema.history.internal", "schema.history.internal.*"),
-		debezium.Unsupported("sourceinfo.struct.maker", "io.debezium.connector.postgresql.PostgresSourceInfoStructMaker", ""),
+	return append(
+		debezium.Ignored(
+			"database.tcpKeepAlive",
+			"schema.refresh.mode",
+			"snapshot.isolation.mode",
+			"read.only",
+			"lsn.flush.timeout.ms",
+			"lsn.flush.timeout.action",
+			"internal.create.slot.command.timeout",
+			configurationBased+"snapshot.schema",
+			configurationBased+"snapshot.on.schema.error",
+			// Many configurations contain these settings of the MySQL connector. Debezium does not use them either.
+			"include.schema.changes",
+			"database.server.id",
+			"database.include.list",
+			"database.whitelist",
+			"database.history",
+			"database.history.*",
+			"schema.history.internal",
+			"schema.history.internal.*",
+		),
+		debezium.Unsupported(
+			"sourceinfo.struct.maker",
+			"io.debezium.connector.postgresql.PostgresSourceInfoStructMaker",
+			"",
+		),
 		debezium.Unsupported("xmin.fetch.interval.ms", "0", ""),
 		debezium.Unsupported("internal.slot.seek.to.known.offset.on.start", "false", "Use offset.mismatch.strategy."),
 		debezium.Unsupported("truncate.handling.mode", "skip", "Use skipped.operations=none."),

@@ -53,8 +53,9 @@ func (s *source) checkSlot(slot *slotInfo) error {
 			s.slotName, s.db.config.Database)
 	case slot.Plugin != "pgoutput":
 		return connect.Invalidf("slot.name", "the slot %s uses the plug-in %s, but this connector needs pgoutput. To "+
-			"start with a new snapshot, choose another slot name and reset the offsets. To continue without one, copy the "+
-			"slot as docs/reference/connectors/postgres.md describes. Drop the old slot afterwards", s.slotName, slot.Plugin)
+			"start with a new snapshot, choose another slot name and reset the offsets. "+
+			"To continue without one, copy the slot as docs/reference/connectors/postgres.md describes. "+
+			"Drop the old slot afterwards", s.slotName, slot.Plugin)
 	}
 	return nil
 }
@@ -158,7 +159,12 @@ func (s *source) dropSlot(ctx context.Context) error {
 	conn, err := s.db.connectForReplication(ctx)
 	if err == nil {
 		defer closeSession(conn)
-		err = pglogrepl.DropReplicationSlot(ctx, conn, quote(s.slotName), pglogrepl.DropReplicationSlotOptions{Wait: true})
+		err = pglogrepl.DropReplicationSlot(
+			ctx,
+			conn,
+			quote(s.slotName),
+			pglogrepl.DropReplicationSlotOptions{Wait: true},
+		)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot drop the replication slot %s: %w", s.slotName, err)

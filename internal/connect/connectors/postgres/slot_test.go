@@ -55,12 +55,17 @@ func TestSlot(t *testing.T) {
 		f := newFixture(t, server, oneItem)
 		first := f.start("snapshot.mode=no_data")
 		defer first.Crash()
-		f.wantError(f.replace(f.start("slot.name=other"), "slot.max.retries=0").Open(), "Give each connector its own slot.name")
+		f.wantError(
+			f.replace(f.start("slot.name=other"), "slot.max.retries=0").Open(),
+			"Give each connector its own slot.name",
+		)
 	})
 	t.Run("other_plugin", func(t *testing.T) {
 		f := newFixture(t, server, oneItem)
 		f.exec("CREATE PUBLICATION dbz_publication FOR ALL TABLES")
-		start := f.value("SELECT lsn - '0/0' FROM pg_create_logical_replication_slot(current_database(), 'test_decoding')")
+		start := f.value(
+			"SELECT lsn - '0/0' FROM pg_create_logical_replication_slot(current_database(), 'test_decoding')",
+		)
 		f.wantError(f.check(), "uses the plug-in test_decoding")
 		// These are the steps on the reference page.
 		f.exec("INSERT INTO items VALUES (2)")
@@ -75,7 +80,10 @@ func TestSlot(t *testing.T) {
 		f := newFixture(t, server, oneItem)
 		run := f.start(alertSetting + "=1000000")
 		f.exec("INSERT INTO items SELECT generate_series(2, 2000), repeat('x', 1000)")
-		f.eventually("the alert is raised", func() bool { return strings.Contains(run.Alert("slot_retains_wal"), alertSetting) })
+		f.eventually(
+			"the alert is raised",
+			func() bool { return strings.Contains(run.Alert("slot_retains_wal"), alertSetting) },
+		)
 		if retained, lag := run.Gauge("slot_retained_bytes"), run.Gauge("slot_lag_bytes"); retained < 1e6 || lag < 9e5 {
 			t.Errorf("the gauges are %v and %v, want at least 1 MB", retained, lag)
 		}
@@ -88,7 +96,11 @@ func TestSlot(t *testing.T) {
 }
 
 func TestInvalidatedSlot(t *testing.T) {
-	f := newFixture(t, dataserver.StartPostgres(t, "max_slot_wal_keep_size=1MB"), itemsTable+"INSERT INTO items VALUES (1)")
+	f := newFixture(
+		t,
+		dataserver.StartPostgres(t, "max_slot_wal_keep_size=1MB"),
+		itemsTable+"INSERT INTO items VALUES (1)",
+	)
 	run := f.start()
 	run.Next(1)
 	f.eventually("the alert says that the slot is lost", func() bool {

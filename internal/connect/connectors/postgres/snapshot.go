@@ -165,7 +165,13 @@ func (sn *snapshot) poll(ctx context.Context) (connect.Batch, error) {
 
 func (sn *snapshot) partialBatch() connect.Batch {
 	scan, table := sn.scan, sn.tables[sn.next]
-	activity := fmt.Sprintf("Reading table %d of %d for the snapshot: %s, %d", sn.next+1, len(sn.tables), table, scan.count)
+	activity := fmt.Sprintf(
+		"Reading table %d of %d for the snapshot: %s, %d",
+		sn.next+1,
+		len(sn.tables),
+		table,
+		scan.count,
+	)
 	if table.Rows > 0 && scan.after == nil {
 		activity += fmt.Sprintf(" of about %.0f", table.Rows)
 	}
@@ -241,7 +247,9 @@ type tableScan struct {
 
 func (sn *snapshot) newScan(index int) (*tableScan, error) {
 	info := sn.tables[index]
-	sn.task.Monitor.SetActivity(fmt.Sprintf("Reading table %d of %d for the snapshot: %s", index+1, len(sn.tables), info))
+	sn.task.Monitor.SetActivity(
+		fmt.Sprintf("Reading table %d of %d for the snapshot: %s", index+1, len(sn.tables), info),
+	)
 	columns, key, err := readColumns(sn.ctx, session{sn.conn}, info.OID)
 	if err != nil {
 		return nil, err

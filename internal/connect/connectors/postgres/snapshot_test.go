@@ -36,13 +36,23 @@ func TestSnapshot(t *testing.T) {
 				t.Errorf("the activity is %q, want the progress", activity)
 			}
 			for _, table := range []string{"items", "later"} {
-				f.exec(fmt.Sprintf(`UPDATE %s SET v = 'round %d' WHERE id %% 5 = %[2]d %% 5; DELETE FROM %[1]s WHERE id = %[2]d * 3;
-					UPDATE %[1]s SET id = -id WHERE id = 41 - %[2]d; INSERT INTO %[1]s VALUES (100 + %[2]d, 'new')`, table, round))
+				f.exec(
+					fmt.Sprintf(
+						`UPDATE %s SET v = 'round %d' WHERE id %% 5 = %[2]d %% 5;
+					DELETE FROM %[1]s WHERE id = %[2]d * 3;
+					UPDATE %[1]s SET id = -id WHERE id = 41 - %[2]d; INSERT INTO %[1]s VALUES (100 + %[2]d, 'new')`,
+						table,
+						round,
+					),
+				)
 			}
 			run.Restart()
 		}
 		f.exec("INSERT INTO items VALUES (0)")
-		f.eventually("the stream has caught up", func() bool { return slices.Contains(summaries(run.Next(1)), "c items 0") })
+		f.eventually(
+			"the stream has caught up",
+			func() bool { return slices.Contains(summaries(run.Next(1)), "c items 0") },
+		)
 		f.wantCopy(run.Records, "items")
 		f.wantCopy(run.Records, "later")
 	})

@@ -60,8 +60,10 @@ func parseSnapshotMode(settings *connect.Config) snapshotMode {
 	case "configuration_based":
 		readsData := settings.Bool(configurationBased + "snapshot.data")
 		return snapshotMode{
-			atFirstStart: readsData, atEachStart: readsData, streams: settings.Bool(configurationBased + "start.stream"),
-			afterLoss: settings.Bool(configurationBased + "snapshot.on.data.error"),
+			atFirstStart: readsData,
+			atEachStart:  readsData,
+			streams:      settings.Bool(configurationBased + "start.stream"),
+			afterLoss:    settings.Bool(configurationBased + "snapshot.on.data.error"),
 		}
 	}
 	return snapshotMode{atFirstStart: true, streams: true}

@@ -53,7 +53,8 @@ func spatialCodec(name string) codec {
 func numbersCodec(schema *connect.Schema, zero string, minCount int, build func(string, []float64) any) codec {
 	return codec{schema: schema, zero: zero, parse: func(text string) (any, error) {
 		var numbers []float64
-		for field := range strings.FieldsFuncSeq(text, func(c rune) bool { return strings.ContainsRune("()[]{}<>,:/", c) }) {
+		isPunctuation := func(c rune) bool { return strings.ContainsRune("()[]{}<>,:/", c) }
+		for field := range strings.FieldsFuncSeq(text, isPunctuation) {
 			number, err := strconv.ParseFloat(field, 64)
 			if err != nil {
 				return nil, errFormat

@@ -28,11 +28,15 @@ type stream struct {
 }
 
 func (s *source) openStream(ctx context.Context) (*stream, error) {
+	activity, err := s.describeStream(ctx)
+	if err != nil {
+		return nil, err
+	}
 	conn, err := s.startReplication(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s.task.Monitor.SetActivity("Streaming changes from the replication slot " + s.slotName)
+	s.task.Monitor.SetActivity(activity)
 	mode := s.settings.String("lsn.flush.mode")
 	return &stream{
 		source: s, conn: conn, decoder: newDecoder(s), heartbeatAt: time.Now().Add(s.config.HeartbeatInterval),

@@ -23,7 +23,9 @@ func TestStream(t *testing.T) {
 	t.Run("crashes_repeat_and_lose_nothing", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable)
 		settings := []string{"snapshot.mode=no_data", "provide.transaction.metadata=true", "skipped.operations=none"}
-		steady, crashing := f.start(append(settings, "slot.name=steady")...), f.start(append(settings, "max.batch.size=2")...)
+		steady, crashing := f.start(
+			append(settings, "slot.name=steady")...), f.start(
+			append(settings, "max.batch.size=2")...)
 		slow, err := pgconn.Connect(t.Context(), server.URL(f.name))
 		if err != nil {
 			t.Fatal(err)
@@ -80,7 +82,8 @@ func TestStream(t *testing.T) {
 	t.Run("slot_advances_while_tables_are_idle", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable)
 		run := f.start()
-		end := server.Exec(t, "postgres", "CREATE TABLE elsewhere AS SELECT 1; SELECT pg_current_wal_insert_lsn()")[0][0]
+		server.Exec(t, "postgres", "CREATE TABLE elsewhere AS SELECT 1")
+		end := f.value("SELECT pg_current_wal_lsn()")
 		f.eventually("the offset has passed the other database's change", func() bool {
 			f.commitNext(run)
 			return f.value(fmt.Sprintf("SELECT %d >= '%s'::pg_lsn - '0/0'", run.Offsets[0].Offset["lsn"], end)) == "t"
@@ -95,7 +98,10 @@ func TestStream(t *testing.T) {
 		run := f.start("snapshot.mode=no_data", "heartbeat.interval.ms=20",
 			"heartbeat.action.query=INSERT INTO beats DEFAULT VALUES")
 		f.wantEvents(run.Next(1)[:1], "- __debezium-heartbeat.shop shop")
-		f.eventually("the query's row arrives", func() bool { return slices.Contains(summaries(run.Next(1)), "c beats 1") })
+		f.eventually(
+			"the query's row arrives",
+			func() bool { return slices.Contains(summaries(run.Next(1)), "c beats 1") },
+		)
 	})
 	t.Run("dropped_table_and_type_keep_key_and_values", func(t *testing.T) {
 		f := newFixture(t, server, "CREATE TYPE color AS ENUM ('red'); CREATE TABLE gone (id int PRIMARY KEY, v color)")
@@ -159,7 +165,10 @@ func TestStreamSurvivesFaults(t *testing.T) {
 		const rows = 20_000 // These do not fit into the buffers of the sockets.
 		f.exec(fmt.Sprintf("INSERT INTO items SELECT generate_series(1, %d), repeat('x', 1000)", rows))
 		later := f.value("SELECT now() + '3 s'")
-		f.eventually("the server's timeout has passed", func() bool { return f.value("SELECT now() > '"+later+"'") == "t" })
+		f.eventually(
+			"the server's timeout has passed",
+			func() bool { return f.value("SELECT now() > '"+later+"'") == "t" },
+		)
 		f.wantEvents(run.Next(rows), events("c", "items", 1, rows)...)
 	})
 	t.Run("silent_server_is_detected", func(t *testing.T) {

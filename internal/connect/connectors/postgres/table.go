@@ -60,8 +60,10 @@ func describeColumn(info columnInfo, c codec, types typeCatalog) debezium.Column
 	declared := types[info.Type]
 	base, modifier := types.resolve(info.Type, info.Modifier)
 	column := debezium.Column{
-		Name: info.Name, TypeName: declared.Name,
-		IsText: base.Kind == "e" || slices.Contains([]string{"text", "varchar", "bpchar", "char", "name", "citext"}, base.Name),
+		Name:     info.Name,
+		TypeName: declared.Name,
+		IsText: base.Kind == "e" ||
+			slices.Contains([]string{"text", "varchar", "bpchar", "char", "name", "citext"}, base.Name),
 	}
 	if base.Element != 0 {
 		base = types[base.Element]

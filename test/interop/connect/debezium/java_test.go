@@ -46,7 +46,7 @@ var sharedDriver = sync.OnceValues(func() (*driver, error) {
 	if *jars == "" {
 		return nil, errors.New("the flag -jars is required; 'make connect-test' sets it")
 	}
-	cmd := exec.Command("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", //nolint:noctx // It outlives each test.
+	cmd := exec.Command("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
 		"-Duser.timezone=UTC", "-Dfile.encoding=UTF-8", "-Dorg.slf4j.simpleLogger.defaultLogLevel="+*javaLog,
 		"-cp", filepath.Join(*jars, "*"), "testdata/Driver.java")
 	cmd.Stderr = os.Stderr
@@ -218,7 +218,13 @@ func compareEvents(t *testing.T, java, moldau []event, isVolatile func(e event, 
 				parent = path + "."
 			}
 			difference := fmt.Sprintf("Debezium has %.200q, Moldau has %.200q", want[path], got[path])
-			if id := strings.Replace(path, ".before.", ".after.", 1) + difference; !reported[id] && len(reported) < maxReports {
+			if id := strings.Replace(
+				path,
+				".before.",
+				".after.",
+				1,
+			) + difference; !reported[id] &&
+				len(reported) < maxReports {
 				reported[id] = true
 				t.Errorf("event %d in %s: %s: %s", i, java[i].Topic, path, difference)
 			}

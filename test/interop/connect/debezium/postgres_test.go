@@ -46,7 +46,7 @@ func TestPostgresEventsEqualDebeziums(t *testing.T) {
 	server := dataserver.StartPostgres(t)
 	for database, settings := range map[string]map[string]string{
 		"defaults":    {},
-		"nanoseconds": {"time.precision.mode": "nanoseconds", "table.include.list": "public.times,public.arrays,.*empty"},
+		"nanoseconds": {"time.precision.mode": "nanoseconds", "table.include.list": ".*times,.*arrays,.*empty"},
 		"strings": {
 			"decimal.handling.mode": "string", "binary.handling.mode": "hex", "time.precision.mode": "isostring",
 			"interval.handling.mode": "string", "hstore.handling.mode": "map", "schema.name.adjustment.mode": "avro",
@@ -62,9 +62,11 @@ func TestPostgresEventsEqualDebeziums(t *testing.T) {
 		},
 		"columns": {
 			"column.exclude.list": `public\.people\.secret`, "column.mask.with.5.chars": "public.people.phone",
-			"column.truncate.to.4.chars": "public.people.(note|photo)", "column.propagate.source.type": `(?!public\.people).*`,
-			"column.mask.hash.SHA-256.with.salt.pepper": "public.people.name", "time.precision.mode": "microseconds",
-			"column.mask.hash.v2.MD5.with.salt.pepper": "public.people.email", "include.unknown.datatypes": "true",
+			"column.truncate.to.4.chars":                "public.people.(note|photo)",
+			"column.propagate.source.type":              `(?!public\.people).*`,
+			"column.mask.hash.SHA-256.with.salt.pepper": "public.people.name",
+			"time.precision.mode":                       "microseconds",
+			"column.mask.hash.v2.MD5.with.salt.pepper":  "public.people.email", "include.unknown.datatypes": "true",
 			"message.key.columns": "public.keyless:b,a", "table.exclude.list": `public\.(?!measurements_1)measure.*`,
 			"snapshot.select.statement.overrides":                "public.numbers",
 			"snapshot.select.statement.overrides.public.numbers": "SELECT * FROM numbers WHERE id < 3 ORDER BY id DESC",
@@ -93,12 +95,7 @@ func TestPostgresEventsEqualDebeziums(t *testing.T) {
 				if settings["provide.transaction.metadata"] != "" {
 					want = append(want, java.next(1)...)
 				}
-				start := len(run.Records)
-				for len(run.Records) == start || !slices.ContainsFunc(serialize(t, run.Records[max(start, len(run.Records)-2):]),
-					func(e event) bool { return strings.HasSuffix(e.Topic, "zz_empty") }) {
-					run.Next(1)
-				}
-				compareEvents(t, want, serialize(t, run.Records[start:]), isKnownPostgresDifference)
+				compareEvents(t, want, serialize(t, run.Next(len(want))), isKnownPostgresDifference)
 			}
 		})
 	}
@@ -107,7 +104,8 @@ func TestPostgresEventsEqualDebeziums(t *testing.T) {
 // isKnownPostgresDifference selects the defects of Debezium that the connector's reference page lists.
 func isKnownPostgresDifference(e event, path string) bool {
 	// With binary.handling.mode=base64, Debezium writes null for an unchanged large value.
-	return e.Topic == "shop_public_large" && path == "value.payload.after.by" && strings.Contains(e.Value, `"op":"u"`) ||
+	return e.Topic == "shop_public_large" && path == "value.payload.after.by" &&
+		strings.Contains(e.Value, `"op":"u"`) ||
 		// Debezium names the collection of a logical message after the address of a Java object.
 		strings.HasSuffix(path, ".data_collection") &&
 			regexp.MustCompile(`(?i)logical_?decoding_?message`).MatchString(e.Value)
