@@ -61,10 +61,7 @@ func sourceSchema(d Dialect) *connect.Schema {
 	return StructSchema(d.SourceName, 1, append([]connect.Field{
 		Required("version", connect.TypeString),
 		Required("connector", connect.TypeString),
-		Required(
-			"name",
-			connect.TypeString,
-		),
+		Required("name", connect.TypeString),
 		Required("ts_ms", connect.TypeInt64),
 		{Name: "snapshot", Schema: snapshot},
 		Required("db", connect.TypeString),

@@ -75,16 +75,14 @@ func (e *Emitter) NewTable(id TableID, columns []Column, key []string) (*Table, 
 		}
 	}
 	t.envelope = StructSchema(
-		c.SchemaName(topic+".Envelope"),
-		2,
+		c.SchemaName(topic+".Envelope"), 2,
 		connect.Field{Name: "before", Schema: t.value.schema},
 		connect.Field{Name: "after", Schema: t.value.schema},
 		connect.Field{Name: "source", Schema: e.SourceSchema},
 		connect.Field{Name: "transaction", Schema: e.BlockSchema},
 		Required("op", connect.TypeString),
 		Optional(
-			"ts_ms",
-			connect.TypeInt64,
+			"ts_ms", connect.TypeInt64,
 		),
 		Optional("ts_us", connect.TypeInt64),
 		Optional("ts_ns", connect.TypeInt64),

@@ -42,10 +42,7 @@ func newTransaction(c *Config) transaction {
 
 func blockSchema() *connect.Schema {
 	return StructSchema(
-		"event.block",
-		1,
-		Required("id", connect.TypeString),
-		Required("total_order", connect.TypeInt64),
+		"event.block", 1, Required("id", connect.TypeString), Required("total_order", connect.TypeInt64),
 		Required("data_collection_order", connect.TypeInt64),
 	).AsOptional()
 }

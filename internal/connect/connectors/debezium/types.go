@@ -119,8 +119,7 @@ func (c *Config) Timestamp(precision int) (*connect.Schema, func(time.Time) any)
 		return connect.TimestampSchema(), millis
 	case mode == "isostring":
 		return LogicalSchema(
-			connect.TypeString,
-			"time.IsoTimestamp",
+			connect.TypeString, "time.IsoTimestamp",
 		), func(t time.Time) any { return iso(t, isoTimestamp) }
 	case mode == "nanoseconds":
 		return LogicalSchema(connect.TypeInt64, "time.NanoTimestamp"), func(t time.Time) any {

@@ -47,15 +47,11 @@ func TestCheck(t *testing.T) {
 	t.Run("filtered_publication_follows_the_list", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable+"CREATE TABLE more (id int PRIMARY KEY)")
 		run := f.start(
-			"publication.autocreate.mode=filtered",
-			"table.include.list=public.items",
-			"publication.name=My 'Own'",
+			"publication.autocreate.mode=filtered", "table.include.list=public.items", "publication.name=My 'Own'",
 		)
 		f.commitNext(run)
 		run = f.replace(
-			run,
-			"publication.autocreate.mode=filtered",
-			"table.include.list=public.more",
+			run, "publication.autocreate.mode=filtered", "table.include.list=public.more",
 			"publication.name=My 'Own'",
 		)
 		run.Restart()

@@ -42,8 +42,7 @@ func newDatabase(settings *connect.Config) (*database, error) {
 		}
 	}
 	address := net.JoinHostPort(
-		strings.Trim(settings.String("database.hostname"), "[]"),
-		settings.String("database.port"),
+		strings.Trim(settings.String("database.hostname"), "[]"), settings.String("database.port"),
 	)
 	config, err := jdbc.PostgresConfig(
 		"jdbc:postgresql://"+address+"/"+url.PathEscape(settings.String("database.dbname")),

@@ -78,32 +78,9 @@ func TestTypesOutsideTheComparison(t *testing.T) {
 
 func FuzzValuesMatchTheirSchemas(f *testing.F) {
 	codecs := codecsByName(
-		f,
-		nil,
-		"bool",
-		"int2",
-		"float4",
-		"numeric",
-		"money",
-		"varbit",
-		"bytea",
-		"hstore",
-		"date",
-		"time",
-		"timetz",
-		"timestamp",
-		"timestamptz",
-		"interval",
-		"text",
-		"point",
-		"box",
-		"path",
-		"polygon",
-		"circle",
-		"line",
-		"geometry",
-		"vector",
-		"sparsevec",
+		f, nil, "bool", "int2", "float4", "numeric", "money", "varbit", "bytea", "hstore", "date", "time", "timetz",
+		"timestamp", "timestamptz", "interval", "text", "point", "box", "path", "polygon", "circle", "line",
+		"geometry", "vector", "sparsevec",
 	)
 	for _, c := range codecs {
 		f.Add(c.zero)

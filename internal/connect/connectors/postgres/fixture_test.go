@@ -143,8 +143,7 @@ func summaries(records []connect.Record) (texts []string) {
 			key = fmt.Sprintln(fields.Values...)
 		}
 		texts = append(
-			texts,
-			strings.TrimSpace(fmt.Sprintln(operation, strings.TrimPrefix(r.Topic, "shop.public."), key)),
+			texts, strings.TrimSpace(fmt.Sprintln(operation, strings.TrimPrefix(r.Topic, "shop.public."), key)),
 		)
 	}
 	return texts

@@ -90,8 +90,7 @@ func (s *source) planPublication(ctx context.Context, all, captured []tableInfo)
 			identity = usingIndex + quote(index)
 		}
 		plan.statements = append(
-			plan.statements,
-			"ALTER TABLE "+quoteTable(table.TableID)+" REPLICA IDENTITY "+identity,
+			plan.statements, "ALTER TABLE "+quoteTable(table.TableID)+" REPLICA IDENTITY "+identity,
 		)
 	}
 	statement, added, err := s.publicationStatement(ctx, all, captured)

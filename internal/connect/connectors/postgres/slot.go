@@ -160,9 +160,7 @@ func (s *source) dropSlot(ctx context.Context) error {
 	if err == nil {
 		defer closeSession(conn)
 		err = pglogrepl.DropReplicationSlot(
-			ctx,
-			conn,
-			quote(s.slotName),
+			ctx, conn, quote(s.slotName),
 			pglogrepl.DropReplicationSlotOptions{Wait: true},
 		)
 	}

@@ -97,9 +97,7 @@ func TestSlot(t *testing.T) {
 
 func TestInvalidatedSlot(t *testing.T) {
 	f := newFixture(
-		t,
-		dataserver.StartPostgres(t, "max_slot_wal_keep_size=1MB"),
-		itemsTable+"INSERT INTO items VALUES (1)",
+		t, dataserver.StartPostgres(t, "max_slot_wal_keep_size=1MB"), itemsTable+"INSERT INTO items VALUES (1)",
 	)
 	run := f.start()
 	run.Next(1)

@@ -50,8 +50,7 @@ func TestSnapshot(t *testing.T) {
 		}
 		f.exec("INSERT INTO items VALUES (0)")
 		f.eventually(
-			"the stream has caught up",
-			func() bool { return slices.Contains(summaries(run.Next(1)), "c items 0") },
+			"the stream has caught up", func() bool { return slices.Contains(summaries(run.Next(1)), "c items 0") },
 		)
 		f.wantCopy(run.Records, "items")
 		f.wantCopy(run.Records, "later")

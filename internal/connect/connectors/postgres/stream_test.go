@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -99,8 +100,7 @@ func TestStream(t *testing.T) {
 			"heartbeat.action.query=INSERT INTO beats DEFAULT VALUES")
 		f.wantEvents(run.Next(1)[:1], "- __debezium-heartbeat.shop shop")
 		f.eventually(
-			"the query's row arrives",
-			func() bool { return slices.Contains(summaries(run.Next(1)), "c beats 1") },
+			"the query's row arrives", func() bool { return slices.Contains(summaries(run.Next(1)), "c beats 1") },
 		)
 	})
 	t.Run("dropped_table_and_type_keep_key_and_values", func(t *testing.T) {
@@ -159,6 +159,17 @@ func TestStreamSurvivesFaults(t *testing.T) {
 		f.wantEvents(run.Records, events("c", "items", 1, rounds*rows)...)
 		f.wantCopy(run.Records, "items")
 	})
+	t.Run("server_can_shut_down", func(t *testing.T) {
+		// A WAL sender delays the shutdown until its client has confirmed the end of the WAL.
+		f := newFixture(t, server, itemsTable)
+		run := f.start("snapshot.mode=no_data")
+		server.Signal(syscall.SIGINT)
+		f.wantError(pollUntilError(run), "shuts down")
+		server.Restart()
+		run.Restart()
+		f.exec("INSERT INTO items VALUES (1)")
+		f.wantEvents(run.Next(1), "c items 1")
+	})
 	t.Run("back_pressure_keeps_the_connection", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable)
 		run := f.start("snapshot.mode=no_data")
@@ -166,8 +177,7 @@ func TestStreamSurvivesFaults(t *testing.T) {
 		f.exec(fmt.Sprintf("INSERT INTO items SELECT generate_series(1, %d), repeat('x', 1000)", rows))
 		later := f.value("SELECT now() + '3 s'")
 		f.eventually(
-			"the server's timeout has passed",
-			func() bool { return f.value("SELECT now() > '"+later+"'") == "t" },
+			"the server's timeout has passed", func() bool { return f.value("SELECT now() > '"+later+"'") == "t" },
 		)
 		f.wantEvents(run.Next(rows), events("c", "items", 1, rows)...)
 	})
