@@ -5,6 +5,7 @@ package mysql
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -59,13 +60,15 @@ func runAll(t *testing.T, server *dataserver.MySQL, tests map[string]func(*fixtu
 // themselves.
 func testTypes(f *fixture) {
 	const rows = 13
+	trailingZeros := regexp.MustCompile(`0*(\.0*)?Z`) // A snapshot omits those of a TIMESTAMP.
 	stream := f.startStreaming()
 	f.execFile("tables.sql")
 	f.execFile("rows.sql")
 	values := func(records []connect.Record) map[string]string {
 		byKey := map[string]string{}
 		for _, r := range records {
-			byKey[r.Topic+connecttest.Text(r.Key.Value)] = connecttest.Text(field(r.Value.Value, "after"))
+			row := connecttest.Text(field(r.Value.Value, "after"))
+			byKey[r.Topic+connecttest.Text(r.Key.Value)] = trailingZeros.ReplaceAllString(row, "Z")
 		}
 		return byKey
 	}

@@ -54,8 +54,7 @@ func changesTable(change ddl.Change) bool {
 // restoreCatalog applies the history up to the session's offset to its catalog. It reports whether that part has any
 // record.
 func (s *session) restoreCatalog() (hasRecords bool, _ error) {
-	// After a crash, the history can contain a statement twice. A fenced task can even repeat it after later ones.
-	seen := map[string]bool{}
+	var latest offset
 	err := s.history.read(s.ctx, func(encoded []byte) error {
 		var r historyRecord
 		if err := json.Unmarshal(encoded, &r); err != nil || r.Source.Server != s.Prefix {
@@ -64,14 +63,13 @@ func (s *session) restoreCatalog() (hasRecords bool, _ error) {
 		if isIncluded, err := s.offset.includes(r.Position); !isIncluded {
 			return err
 		}
-		key := fmt.Sprint(r.Position, r.Position.GTIDs, r.Position.Event, r.SQL)
-		if r.Position.Snapshot != nil {
-			clear(seen)
+		// After a crash, a task records statements again, and a fenced task can do so at any time. Such a record must
+		// not undo later ones. A snapshot replaces everything before it.
+		if isNew, err := r.Position.includes(latest); !isNew && r.Position.Snapshot == nil {
+			return err
 		}
-		if !seen[key] {
-			seen[key], hasRecords = true, true
-			r.applyTo(s.catalog)
-		}
+		r.applyTo(s.catalog)
+		latest, hasRecords = r.Position, true
 		return nil
 	})
 	if err != nil {
@@ -187,6 +185,9 @@ func (s *session) announce(change ddl.Change, source *connect.Struct) {
 
 // affectedTables returns the value of source.table in the schema change events of a statement.
 func affectedTables(changes []ddl.Change, database string) any {
+	if changes[0].Kind == ddl.Other {
+		return ""
+	}
 	var names []string
 	for _, change := range changes {
 		if changesTable(change) && change.Name.Database == database && !slices.Contains(names, change.Name.Table) {

@@ -86,7 +86,9 @@ func (s *session) recoverHistory() error {
 	if err != nil {
 		return err
 	}
-	return s.record(definitions.all(), s.offset)
+	position := s.offset
+	position.Snapshot = initialSnapshot
+	return s.record(definitions.all(), position)
 }
 
 // blockWrites takes a global read lock. If the user may not do so, as on Amazon RDS, it locks the captured tables. The

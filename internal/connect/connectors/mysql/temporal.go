@@ -18,8 +18,11 @@ func (c *config) temporalType(kind ddl.Kind, precision int) columnType {
 	}
 	switch kind {
 	case ddl.Year:
-		return viaInteger(debezium.LogicalSchema(connect.TypeInt32, "time.Year"),
+		t := viaInteger(debezium.LogicalSchema(connect.TypeInt32, "time.Year"),
 			func(year int64) any { return int32(adjust(int(year))) }, protocol.MYSQL_TYPE_YEAR)
+		// The binlog counts from 1900, and Debezium makes no exception for the year 0000.
+		t.fromLog = func(year any) (any, error) { return int32(max(asInteger(year), 1900)), nil }
+		return t
 	case ddl.Date:
 		schema, convert := c.Date()
 		return viaTime(schema, convert, adjust, protocol.MYSQL_TYPE_DATE)
@@ -27,15 +30,7 @@ func (c *config) temporalType(kind ddl.Kind, precision int) columnType {
 		schema, convert := c.Timestamp(precision)
 		return viaTime(schema, convert, adjust, protocol.MYSQL_TYPE_DATETIME2)
 	case ddl.Timestamp:
-		schema, convert := debezium.ZonedTimestamp(precision)
-		t := viaTime(schema, convert, adjust, protocol.MYSQL_TYPE_TIMESTAMP2)
-		t.fromLiteral = func(literal string) (any, error) {
-			if literal == t.zero { // This stands for CURRENT_TIMESTAMP, and Debezium treats it as a zero date.
-				return nil, nil
-			}
-			return t.fromText(literal)
-		}
-		return t
+		return timestampType(precision, adjust)
 	}
 	schema, convert := c.Time(precision)
 	t := viaText(schema, func(text string) (any, error) {
@@ -43,6 +38,22 @@ func (c *config) temporalType(kind ddl.Kind, precision int) columnType {
 		return convert(d), err
 	}, protocol.MYSQL_TYPE_TIME2)
 	t.zero = "0:0"
+	return t
+}
+
+func timestampType(precision int, adjust func(int) int) columnType {
+	withDigits := func(digits int) columnType {
+		schema, convert := debezium.ZonedTimestamp(digits)
+		return viaTime(schema, convert, adjust, protocol.MYSQL_TYPE_TIMESTAMP2)
+	}
+	t, exact := withDigits(precision), withDigits(precision).fromText
+	t.fromText = withDigits(0).fromText // Debezium omits trailing zeros only in a snapshot.
+	t.fromLiteral = func(literal string) (any, error) {
+		if literal == t.zero { // This stands for CURRENT_TIMESTAMP, and Debezium treats it as a zero date.
+			return nil, nil
+		}
+		return exact(literal)
+	}
 	return t
 }
 

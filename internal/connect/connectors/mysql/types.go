@@ -375,7 +375,15 @@ func jsonType() columnType {
 	t := viaText(debezium.LogicalSchema(connect.TypeString, "data.Json"),
 		func(document string) (any, error) { return nullIfEmpty(document), nil },
 		protocol.MYSQL_TYPE_JSON, protocol.MYSQL_TYPE_BLOB)
-	t.zero = "{}"
+	// The replication package renders MySQL's binary JSON as a string, with needless escapes for HTML.
+	unescape := strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&",
+		`\u2028`, "\u2028", `\u2029`, "\u2029")
+	t.zero, t.fromLog = "{}", func(value any) (any, error) {
+		if rendered, ok := value.(string); ok && strings.Contains(rendered, `\u`) {
+			value = unescape.Replace(rendered)
+		}
+		return nullIfEmpty(asString(value)), nil
+	}
 	return t
 }
 
