@@ -23,7 +23,6 @@ type Column struct {
 	// TypeName, Length and Scale are the values that the JDBC driver reports.
 	TypeName      string
 	Length, Scale int
-	Comment       string
 }
 
 // Table holds the topic and the schemas of one version of a table.
@@ -55,9 +54,6 @@ func (e *Emitter) NewTable(id TableID, columns []Column, key []string) (*Table, 
 	c := e.config
 	topic := sanitizeTopic(c.topic(c.Prefix, id.Namespace, id.Name))
 	t := &Table{ID: id, Columns: columns, topic: topic, hasWarned: make([]bool, len(columns))}
-	if e.config.settings.Bool("include.schema.comments") {
-		t.Columns = withComments(columns)
-	}
 	keyColumns, err := c.keyOf(t, key)
 	if err != nil {
 		return nil, err
@@ -66,7 +62,7 @@ func (e *Emitter) NewTable(id TableID, columns []Column, key []string) (*Table, 
 		t.key.schema = &connect.Schema{Type: connect.TypeStruct, Name: c.SchemaName(topic + ".Key")}
 	}
 	for _, i := range keyColumns {
-		t.key.add(c.fieldName(columns[i].Name), i, t.Columns[i], nil)
+		t.key.add(c.fieldName(columns[i].Name), i, columns[i], nil)
 	}
 	t.value.schema = &connect.Schema{Type: connect.TypeStruct, Optional: true, Name: c.SchemaName(topic + ".Value")}
 	for i := range columns {
@@ -88,17 +84,6 @@ func (e *Emitter) NewTable(id TableID, columns []Column, key []string) (*Table, 
 		Optional("ts_ns", connect.TypeInt64),
 	)
 	return t, nil
-}
-
-func withComments(columns []Column) []Column {
-	columns = slices.Clone(columns)
-	for i, column := range columns {
-		if column.Schema != nil && column.Comment != "" {
-			schema := *column.Schema
-			schema.Doc, columns[i].Schema = column.Comment, &schema
-		}
-	}
-	return columns
 }
 
 // keyOf returns the positions of the key columns. message.key.columns takes precedence over the primary key.

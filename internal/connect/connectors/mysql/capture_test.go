@@ -5,6 +5,7 @@ package mysql
 import (
 	"fmt"
 	"maps"
+	"net"
 	"regexp"
 	"slices"
 	"strings"
@@ -27,6 +28,7 @@ func TestMySQL(t *testing.T) {
 	runAll(t, server, map[string]func(*fixture){
 		"TopicHistory": testTopicHistory, "Recovery": testRecovery, "DryRun": testDryRun, "TLS": testTLS,
 		"TableLocks": testTableLocks, "IncompleteRows": testIncompleteRows, "Silence": testSilence,
+		"Modes": testModes, "Heartbeats": testHeartbeats, "LargeValue": testLargeValue,
 	})
 }
 
@@ -38,7 +40,9 @@ func TestMySQLWithGTIDsAndCompression(t *testing.T) {
 func TestMariaDB(t *testing.T) {
 	server := dataserver.StartMariaDB(t, "--log-bin-compress", "--log-bin-compress-min-len=100")
 	runAll(t, server, commonTests())
-	runAll(t, server, map[string]func(*fixture){"OwnTypes": testMariaDBTypes, "UnknownDDL": testUnknownDDL})
+	runAll(t, server, map[string]func(*fixture){
+		"OwnTypes": testMariaDBTypes, "UnknownDDL": testUnknownDDL, "Failover": testFailover,
+	})
 }
 
 func commonTests() map[string]func(*fixture) {
@@ -60,7 +64,7 @@ func runAll(t *testing.T, server *dataserver.MySQL, tests map[string]func(*fixtu
 // themselves.
 func testTypes(f *fixture) {
 	const rows = 13
-	trailingZeros := regexp.MustCompile(`0*(\.0*)?Z`) // A snapshot omits those of a TIMESTAMP.
+	trailingZeros := regexp.MustCompile(`[.0]*Z`) // A snapshot omits those of a TIMESTAMP.
 	stream := f.startStreaming()
 	f.execFile("tables.sql")
 	f.execFile("rows.sql")
@@ -302,6 +306,65 @@ func testRecovery(f *fixture) {
 	f.wantFailure(connecttest.StartSource(f, Plugins()[0], f.with(), offsets), "set snapshot.mode=recovery")
 	recovered := connecttest.StartSource(f, Plugins()[0], f.with("snapshot.mode=schema_only_recovery"), offsets)
 	f.wantEvents(recovered.Next(1), `c {"id":1}`)
+}
+
+// testLargeValue uses a row that needs two packets of the protocol.
+func testLargeValue(f *fixture) {
+	const size = 17 << 20
+	insert := fmt.Sprintf("INSERT INTO t VALUES (REPEAT('x', %d))", size)
+	f.exec("CREATE TABLE t (v LONGBLOB);" + insert)
+	run := f.startStreaming()
+	f.exec(insert)
+	run.Next(1)
+	for _, record := range run.Records {
+		if got, _ := field(record.Value.Value, "after", "v").([]byte); string(got) != strings.Repeat("x", size) {
+			f.Errorf("got a value of %d bytes, want %d times x", len(got), size)
+		}
+	}
+}
+
+func testModes(f *fixture) {
+	f.exec("CREATE TABLE t (id INT); INSERT INTO t VALUES (1)")
+	always := f.startStreaming("snapshot.mode=always", "snapshot.locking.mode=extended")
+	always.Restart()
+	always.Next(1)
+	always.Crash()
+	f.wantEvents(always.Records, `r {"id":1}`, `r {"id":1}`)
+	f.wantEvents(f.startStreaming("snapshot.mode=initial_only").Records, `r {"id":1}`)
+	f.wantEvents(f.start("snapshot.mode=never").Next(1), `c {"id":1}`)
+}
+
+func testHeartbeats(f *fixture) {
+	f.exec("CREATE TABLE t (id INT)")
+	run := f.startStreaming("heartbeat.interval.ms=10", "heartbeat.action.query=INSERT INTO t VALUES (1)",
+		"database.initial.statements=USE "+f.database)
+	for topics := map[string]bool{}; !topics["__debezium-heartbeat.p"] || !topics["p."+f.database+".t"]; {
+		for _, record := range run.Next(1) {
+			topics[record.Topic] = true
+		}
+	}
+}
+
+// testFailover moves the connector to a server that has the same transactions at other positions.
+func testFailover(f *fixture) {
+	replica := dataserver.StartMariaDB(f, "--server-id=2", "--log-slave-updates")
+	host, port, _ := net.SplitHostPort(f.server.Addr)
+	start := f.query("@@gtid_binlog_pos", "DUAL")[0]
+	replica.Exec(fmt.Sprintf("CREATE DATABASE %s; RESET MASTER; SET GLOBAL gtid_slave_pos = '%s'; CHANGE "+
+		"MASTER TO master_host = '%s', master_port = %s, master_user = 'root', master_use_gtid = slave_pos; START SLAVE",
+		f.database, start, host, port))
+	config := f.with("max.batch.size=1")
+	before := connecttest.StartSource(f, Plugins()[0], config)
+	f.finishSnapshot(before)
+	f.exec(
+		"CREATE TABLE t (a INT); INSERT INTO t VALUES (1), (2); ALTER TABLE t CHANGE a b INT; INSERT INTO t VALUES (3)",
+	)
+	f.wantEvents(before.Next(1), `c {"a":1}`)
+	before.Crash()
+	replica.Exec("DO MASTER_GTID_WAIT('" + f.query("@@gtid_binlog_pos", "DUAL")[0] + "')")
+	_, config["database.port"], _ = net.SplitHostPort(replica.Addr)
+	after := connecttest.StartSource(f, Plugins()[0], config, connecttest.WithOffsets(before.Offsets...))
+	f.wantEvents(after.Next(2), `c {"a":2}`, `c {"b":3}`)
 }
 
 func testDryRun(f *fixture) {

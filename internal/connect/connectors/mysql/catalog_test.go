@@ -52,8 +52,17 @@ func describeColumn(table string, c ddl.Column, isKey bool) string {
 	if kind == ddl.Boolean {
 		kind = ddl.TinyInt
 	}
-	return fmt.Sprintf("%s %02d %s: kind %d, unsigned %t, charset %s, optional %t, key %t", table, c.Position, c.Name, kind,
-		c.IsUnsigned(), charset, c.IsOptional, isKey)
+	return fmt.Sprintf(
+		"%s %02d %s: kind %d, unsigned %t, charset %s, optional %t, key %t",
+		table,
+		c.Position,
+		c.Name,
+		kind,
+		c.IsUnsigned(),
+		charset,
+		c.IsOptional,
+		isKey,
+	)
 }
 
 func (m *mirror) catalogColumns() (lines []string) {

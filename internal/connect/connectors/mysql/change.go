@@ -76,7 +76,8 @@ func (s *stream) emitRow(t *table, event *replication.RowsEvent, row int64, step
 		}
 	}
 	s.report()
-	switch source := s.source(t.name.Database, t.name.Table, row); event.Type() {
+	s.row = int32(row)
+	switch source := s.source(t.name.Database, t.name.Table); event.Type() {
 	case replication.EnumRowsEventTypeInsert:
 		s.emitter.Create(t.Table, images[0], source)
 	case replication.EnumRowsEventTypeUpdate:
@@ -147,7 +148,7 @@ func (s *stream) handleStatement(event *replication.QueryEvent, after offset) er
 	}
 	s.report()
 	for _, change := range recorded {
-		s.announce(change, s.source(change.Name.Database, affectedTables(changes, change.Name.Database), 0))
+		s.announce(change, s.source(change.Name.Database, affectedTables(changes, change.Name.Database)))
 	}
 	s.offset = after
 	return nil
@@ -159,7 +160,7 @@ func (s *stream) truncate(name ddl.Name) error {
 	}
 	t, err := s.lookUp(name)
 	if t != nil {
-		s.emitter.Truncate(t.Table, s.source(name.Database, name.Table, 0))
+		s.emitter.Truncate(t.Table, s.source(name.Database, name.Table))
 	}
 	return err
 }

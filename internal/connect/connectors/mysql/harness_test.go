@@ -22,7 +22,7 @@ import (
 
 // fixture is a database of its own on a shared server, and the settings of a connector that captures it.
 type fixture struct {
-	*testing.T
+	testing.TB
 	server   *dataserver.MySQL
 	database string
 	config   map[string]string
@@ -30,9 +30,9 @@ type fixture struct {
 
 var fixtures atomic.Int64
 
-func newFixture(t *testing.T, server *dataserver.MySQL) *fixture {
+func newFixture(t testing.TB, server *dataserver.MySQL) *fixture {
 	id := 100 + fixtures.Add(1)
-	f := &fixture{T: t, server: server, database: fmt.Sprint("db", id)}
+	f := &fixture{TB: t, server: server, database: fmt.Sprint("db", id)}
 	f.config = map[string]string{
 		"database.user": "root", "database.server.id": strconv.FormatInt(id, 10), "topic.prefix": "p",
 		"database.include.list": f.database, "include.schema.changes": "false",

@@ -145,7 +145,10 @@ func newChangeSchemas(c *config, source *connect.Schema) (s changeSchemas) {
 		return debezium.StructSchema(c.SchemaName("io.debezium.connector."+name), 1, fields...)
 	}
 	array := func(name string, element *connect.Schema, isOptional bool) connect.Field {
-		return connect.Field{Name: name, Schema: &connect.Schema{Type: connect.TypeArray, Elem: element, Optional: isOptional}}
+		return connect.Field{
+			Name:   name,
+			Schema: &connect.Schema{Type: connect.TypeArray, Elem: element, Optional: isOptional},
+		}
 	}
 	s.column = named("schema.Column", required("name", text), required("jdbcType", number),
 		optional("nativeType", number), required("typeName", text), optional("typeExpression", text),
@@ -172,8 +175,15 @@ func (s *session) announce(change ddl.Change, source *connect.Struct) {
 	}
 	schemas, changes := s.changeSchemas, []any{}
 	if changesTable(change) {
-		changes = append(changes,
-			connect.NewStruct(schemas.change, string(change.Kind), tableID(change.Name), schemas.describe(change.Table)))
+		changes = append(
+			changes,
+			connect.NewStruct(
+				schemas.change,
+				string(change.Kind),
+				tableID(change.Name),
+				schemas.describe(change.Table),
+			),
+		)
 	}
 	s.emitter.Add(connect.Record{
 		Topic: s.Prefix, Partition: new(int32), Headers: s.emitter.Headers,
@@ -208,10 +218,27 @@ func (s changeSchemas) describe(t *ddl.Table) any {
 		if len(c.EnumValues) > 0 {
 			members = toArray(c.EnumValues)
 		}
-		columns[i] = connect.NewStruct(s.column, c.Name, int32(c.JDBCType), nil, c.TypeName,
-			cmp.Or(c.TypeExpression, c.TypeName), nullIfEmpty(c.Charset), optionalInt32(c.Length), optionalInt32(c.Scale),
-			int32(c.Position), c.IsOptional, c.IsAutoIncremented, c.IsGenerated, optionalString(c.Comment),
-			optionalString(c.Default), members)
+		columns[i] = connect.NewStruct(
+			s.column,
+			c.Name,
+			int32(c.JDBCType),
+			nil,
+			c.TypeName,
+			cmp.Or(
+				c.TypeExpression,
+				c.TypeName,
+			),
+			nullIfEmpty(c.Charset),
+			optionalInt32(c.Length),
+			optionalInt32(c.Scale),
+			int32(c.Position),
+			c.IsOptional,
+			c.IsAutoIncremented,
+			c.IsGenerated,
+			optionalString(c.Comment),
+			optionalString(c.Default),
+			members,
+		)
 	}
 	return connect.NewStruct(s.table, nullIfEmpty(t.Charset), toArray(t.Key), columns, optionalString(t.Comment))
 }

@@ -125,9 +125,13 @@ func (s *session) open() (err error) {
 }
 
 func (s *session) newCatalog() *ddl.Catalog {
+	commentsKey := "include.schema.comments"
+	if s.connector == "mariadb" {
+		commentsKey = "include.schema.changes" // Debezium's connector reads this setting instead.
+	}
 	return ddl.NewCatalog(ddl.Dialect{
 		IsMariaDB: s.server.isMariaDB(), FoldsNames: s.server["lower_case_table_names"] != "0",
-		ServerCharset: s.server["character_set_server"], KeepsComments: s.settings.Bool("include.schema.comments"),
+		ServerCharset: s.server["character_set_server"], KeepsComments: s.settings.Bool(commentsKey),
 	})
 }
 

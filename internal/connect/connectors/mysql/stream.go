@@ -41,6 +41,8 @@ type stream struct {
 	serverID   int64
 	time       time.Time
 	tx         transaction
+	// row is the index of the latest row in its event. As in Debezium, a DDL statement repeats it.
+	row int32
 }
 
 // transaction is the state between a GTID and the following commit or DDL statement.
@@ -214,7 +216,7 @@ func (s *stream) handleOther(eventType replication.EventType) error {
 }
 
 func (s *stream) rotate(file string, position int64) {
-	s.file = file
+	s.file, s.row = file, 0
 	s.task.Monitor.SetActivity("Reading the changes in " + file)
 	// With GTIDs, the position changes only together with them. offset.includes relies on that.
 	if s.offset.GTIDs == "" && s.offset.Event == 0 {
@@ -313,7 +315,7 @@ func (s *stream) commit() error {
 	return s.flushIfFull()
 }
 
-func (s *stream) source(database, table any, row int64) *connect.Struct {
+func (s *stream) source(database, table any) *connect.Struct {
 	return s.emitter.Source(debezium.Source{Time: s.time, Database: database},
-		table, s.serverID, s.tx.gtid, s.file, s.start, int32(row), s.tx.thread, s.tx.query)
+		table, s.serverID, s.tx.gtid, s.file, s.start, s.row, s.tx.thread, s.tx.query)
 }

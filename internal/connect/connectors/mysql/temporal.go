@@ -80,7 +80,9 @@ func viaTime(schema *connect.Schema, convert func(time.Time) any, adjust func(in
 		case count < 3:
 			return nil, errInvalidValue
 		}
-		return convert(time.Date(adjust(n[0]), time.Month(n[1]), n[2], n[3], n[4], n[5], nanos(fraction), time.UTC)), nil
+		return convert(
+			time.Date(adjust(n[0]), time.Month(n[1]), n[2], n[3], n[4], n[5], nanos(fraction), time.UTC),
+		), nil
 	}, logType)
 	t.zero = "1970-01-01 00:00:00"
 	return t

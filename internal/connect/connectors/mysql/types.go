@@ -86,14 +86,14 @@ func (t columnType) describe(c *ddl.Column) debezium.Column {
 	if c.Scale != nil {
 		column.Scale = *c.Scale
 	}
-	if c.Comment != nil {
-		column.Comment = *c.Comment
-	}
 	if t.schema == nil {
 		return column
 	}
 	schema := *t.schema
 	schema.Optional, column.Schema = schema.Optional || c.IsOptional, &schema
+	if c.Comment != nil {
+		schema.Doc = *c.Comment
+	}
 	if fallback, err := t.fromText(t.zero); err == nil {
 		column.Fallback = fallback
 	}
@@ -285,7 +285,10 @@ func unchanged(text string) (any, error) { return text, nil }
 
 func stringLogTypes() []byte {
 	return []byte{
-		protocol.MYSQL_TYPE_VARCHAR, protocol.MYSQL_TYPE_STRING, protocol.MYSQL_TYPE_BLOB, protocol.MYSQL_TYPE_VAR_STRING,
+		protocol.MYSQL_TYPE_VARCHAR,
+		protocol.MYSQL_TYPE_STRING,
+		protocol.MYSQL_TYPE_BLOB,
+		protocol.MYSQL_TYPE_VAR_STRING,
 	}
 }
 

@@ -59,7 +59,10 @@ func TestMariaDB(t *testing.T) {
 
 func (s binlogServer) config(database, replicaID string, extra map[string]string) map[string]string {
 	config := map[string]string{
-		"database.user": "root", "database.server.id": replicaID, "database.include.list": database, "topic.prefix": "shop",
+		"database.user":                                   "root",
+		"database.server.id":                              replicaID,
+		"database.include.list":                           database,
+		"topic.prefix":                                    "shop",
 		"schema.history.internal.kafka.topic":             database + replicaID,
 		"schema.history.internal.kafka.bootstrap.servers": s.broker.Addrs()[0],
 	}
@@ -125,9 +128,15 @@ func sortDefinitions(events []event) []event {
 func (s binlogServer) handOver(t *testing.T) {
 	for _, database := range []string{"java_first", "go_first"} {
 		t.Run(database, func(t *testing.T) {
-			s.Exec("CREATE DATABASE " + database + "; USE " + database + "; CREATE TABLE t (c0 INT); INSERT t VALUES (0)")
+			s.Exec(
+				"CREATE DATABASE " + database + "; USE " + database + "; CREATE TABLE t (c0 INT); INSERT t VALUES (0)",
+			)
 			defer s.Exec("DROP DATABASE " + database)
-			config := s.config(database, "13", map[string]string{"max.batch.size": "1", "include.schema.changes": "false"})
+			config := s.config(
+				database,
+				"13",
+				map[string]string{"max.batch.size": "1", "include.schema.changes": "false"},
+			)
 			var offsets []connect.Offset
 			var got []string
 			isJavaNext, after := database == "java_first", regexp.MustCompile(`"after":\{[^}]*\}`)

@@ -36,7 +36,12 @@ func TestUnknownSyntaxRemovesTheTable(t *testing.T) {
 		c := newTestCatalog(t, "CREATE TABLE t (a INT)")
 		_, err := c.Apply(statement, Session{Database: "db"})
 		if failure, ok := errors.AsType[*Error](err); !ok || failure.Table != (Name{"db", "t"}) || len(c.Tables) > 0 {
-			t.Errorf("%s: got the error %v and %d tables, want an error for db.t and none", statement, err, len(c.Tables))
+			t.Errorf(
+				"%s: got the error %v and %d tables, want an error for db.t and none",
+				statement,
+				err,
+				len(c.Tables),
+			)
 		}
 	}
 }

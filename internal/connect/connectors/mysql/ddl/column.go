@@ -132,8 +132,9 @@ func (p *parser) attribute(d *definition) bool {
 	case p.accept("AUTO_INCREMENT"):
 		d.IsAutoIncremented, d.IsGenerated = true, true
 	case p.accept("ON UPDATE"):
-		p.defaultValue()
-		d.IsAutoIncremented, d.IsGenerated = true, true
+		if p.defaultValue(); !p.isMariaDB {
+			d.IsAutoIncremented, d.IsGenerated = true, true
+		}
 	case p.accept("SERIAL DEFAULT VALUE"):
 		d.makeSerial()
 	case p.accept("PRIMARY KEY", "KEY"):

@@ -44,7 +44,7 @@ type Column struct {
 	// Position starts at 1.
 	Position   int  `json:"position"`
 	IsOptional bool `json:"optional"`
-	// IsAutoIncremented and IsGenerated are both true for AUTO_INCREMENT and ON UPDATE.
+	// IsAutoIncremented and IsGenerated are both true for AUTO_INCREMENT, and in MySQL also for ON UPDATE.
 	IsAutoIncremented bool    `json:"autoIncremented"`
 	IsGenerated       bool    `json:"generated"`
 	Comment           *string `json:"comment"`
