@@ -16,7 +16,7 @@ func TestMask(t *testing.T) {
 		{"aws.secret.access.key=s3cret", "[hidden]"},
 		{`consumer.override.sasl.jaas.config=Module required username="u" password="s3cret";`, "[hidden]"},
 		{"url=mongodb://u:s3cret@a:1,b:2/db", "mongodb://u:[hidden]@a:1,b:2/db"},
-		{"url=jdbc:postgresql://h:1/db?password=s3cret&ssl=true", "jdbc:postgresql://h:1/db?password=[hidden]&ssl=true"},
+		{"url=jdbc:postgresql://h:1/db?password=s3cret&a=b", "jdbc:postgresql://h:1/db?password=[hidden]&a=b"},
 		{"headers=Authorization: Bearer s3cret|Accept: */*", "Authorization: Bearer [hidden]|Accept: */*"},
 		{"pin=${env:A}s3cret", "[hidden]"},
 		{"pin=${file:/run/secrets:pin}", "${file:/run/secrets:pin}"},

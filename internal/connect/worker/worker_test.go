@@ -253,7 +253,7 @@ func TestTakeoverFromJavaWorkers(t *testing.T) {
 		c.write(
 			"configs",
 			`session-key={"key":"AA==","algorithm":"HmacSHA256","creation-timestamp":1}`,
-			`connector-known={"properties":{"name":"known","connector.class":"test.Source","tasks.max":"2","url":null}}`,
+			`connector-known={"properties":{"name":"known","connector.class":"Source","tasks.max":"2","url":null}}`,
 			`task-known-0={"properties":{"tables":"a,b"}}`,
 			`commit-known={"tasks":1}`,
 			`restart-connector-known={"include-tasks":true,"only-failed":false}`,
