@@ -1,0 +1,81 @@
+package main
+
+import (
+	"encoding/json"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/connectors/elasticsearch"
+	"moldau.dev/moldau/internal/connect/connectors/files"
+	"moldau.dev/moldau/internal/connect/connectors/otlp"
+	"moldau.dev/moldau/internal/connect/connectors/syslog"
+)
+
+// load returns the plug-in of a connector's file, and its settings without those of the worker.
+func load(t *testing.T, file string) (connect.Plugin, map[string]string) {
+	t.Helper()
+	var connector struct{ Config map[string]string }
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(text, &connector)
+	}
+	plugins := slices.Concat(files.Plugins(), syslog.Plugins(), otlp.Plugins(), elasticsearch.Plugins())
+	i := slices.IndexFunc(plugins, func(p connect.Plugin) bool { return p.Class == connector.Config["connector.class"] })
+	if err != nil || i < 0 {
+		t.Fatalf("%s does not name a connector: %v", file, err)
+	}
+	maps.DeleteFunc(connector.Config, func(key, _ string) bool {
+		return connect.Lookup(catalog.CommonSettings(catalog.Sink), key) != nil || strings.HasPrefix(key, "transforms.")
+	})
+	return plugins[i], connector.Config
+}
+
+// listen starts the source of a file on a free port.
+func listen(t *testing.T, file string) (_ *connecttest.SourceRun, addr string) {
+	t.Helper()
+	addr, release, err := testport.Reserve()
+	if err != nil {
+		t.Fatal(err)
+	}
+	release()
+	plugin, config := load(t, file)
+	_, config["listen.port"], _ = net.SplitHostPort(addr)
+	return connecttest.StartSource(t, plugin, config), addr
+}
+
+func TestEachSourceReceivesItsEvent(t *testing.T) {
+	dir := t.TempDir()
+	plugin, config := load(t, "files.json")
+	config["files"], config["multiline.timeout.ms"] = filepath.Join(dir, filepath.Base(config["files"])), "100"
+	fileSource := connecttest.StartSource(t, plugin, config)
+	syslogSource, syslogAddr := listen(t, "syslog.json")
+	otlpSource, otlpAddr := listen(t, "otlp.json")
+
+	sent := make(chan error, 1)
+	go func() { sent <- run(t.Context(), dir, syslogAddr, otlpAddr) }()
+	for want, source := range map[string]*connecttest.SourceRun{
+		"payment failed\n  at Checkout.pay": fileSource, `"hostname":"web-1"`: syslogSource,
+		`"body":"payment retried"`: otlpSource,
+	} {
+		if got := connecttest.Text(source.Next(1)[0].Value.Value); !strings.Contains(got, want) {
+			t.Errorf("the record is %s, want it to contain %s", got, want)
+		}
+	}
+	if err := <-sent; err != nil {
+		t.Error(err)
+	}
+}
+
+func TestSinkIsValid(t *testing.T) {
+	plugin, config := load(t, "opensearch.json")
+	connecttest.StartSink(t, plugin, config)
+}
