@@ -29,7 +29,8 @@ func load(t *testing.T, file string) (connect.Plugin, map[string]string) {
 		err = json.Unmarshal(text, &connector)
 	}
 	plugins := slices.Concat(files.Plugins(), syslog.Plugins(), otlp.Plugins(), elasticsearch.Plugins())
-	i := slices.IndexFunc(plugins, func(p connect.Plugin) bool { return p.Class == connector.Config["connector.class"] })
+	class := connector.Config["connector.class"]
+	i := slices.IndexFunc(plugins, func(p connect.Plugin) bool { return p.Class == class })
 	if err != nil || i < 0 {
 		t.Fatalf("%s does not name a connector: %v", file, err)
 	}

@@ -129,7 +129,8 @@ func (s openSearch) testMapping(t *testing.T) {
 	s.start(t, confluent, nil).Write(typedRecord("own"))
 	mappings := string(s.Do(t, http.MethodGet, "/typed,own/_mapping", ""))
 	for _, want := range []string{
-		`"at":{"type":"date"}`, `"price":{"type":"double"}`, `"sizes":{"type":"short","null_value":7}`, `"at":{"type":"long"}`,
+		`"at":{"type":"date"}`, `"price":{"type":"double"}`, `"sizes":{"type":"short","null_value":7}`,
+		`"at":{"type":"long"}`,
 	} {
 		if !strings.Contains(mappings, want) {
 			t.Errorf("the mappings lack %s: %s", want, mappings)

@@ -375,7 +375,9 @@ func parseAiven(config *connect.Config, o *options, client *httpclient.Options) 
 		o.stream = &dataStream{
 			keepsTimestamp: true,
 			timestampField: config.String("data.stream.timestamp.field"),
-			templateOf:     func(stream string) string { return cmp.Or(template, stream+"-connector-data-stream-template") },
+			templateOf: func(stream string) string {
+				return cmp.Or(template, stream+"-connector-data-stream-template")
+			},
 		}
 		if prefix := config.String("data.stream.prefix"); prefix != "" {
 			o.indexOf = func(topic string) (string, error) { return prefix + "-" + indexName(topic), nil }

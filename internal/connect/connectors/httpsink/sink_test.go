@@ -108,11 +108,15 @@ func TestRequests(t *testing.T) {
 		},
 		"escaped variables": {
 			settings: settings{"http.api.url": "SERVER/${topic}/${key}?id=${id}"},
-			records:  []connect.Record{record("../a b?&#", object), record("..", object), record(nil, object), record("k", "a")},
-			want:     []string{"POST /t/..%2Fa%20b%3F%26%23?id=7 {id=7}"}, rejected: 3,
+			records: []connect.Record{
+				record("../a b?&#", object), record("..", object), record(nil, object), record("k", "a"),
+			},
+			want: []string{"POST /t/..%2Fa%20b%3F%26%23?id=7 {id=7}"}, rejected: 3,
 		},
 		"deletion ends a batch": {
-			settings: settings{"http.api.url": "SERVER/${key}", "batch.max.size": "9", "behavior.on.null.values": "delete"},
+			settings: settings{
+				"http.api.url": "SERVER/${key}", "batch.max.size": "9", "behavior.on.null.values": "delete",
+			},
 			statuses: []int{200, 200, 404}, records: append(slices.Clip(abc), record("k", nil), record("k", "d")),
 			want: []string{"POST /k a,c", "POST /l b", "DELETE /k", "POST /k d"},
 		},
@@ -124,15 +128,19 @@ func TestRequests(t *testing.T) {
 			records: abc, want: []string{"POST / <ax$ c", "POST / <y"},
 		},
 		"basic authentication": {
-			settings: settings{"auth.type": "basic", "connection.user": "u", "connection.password": "p", "headers": "X-B:1|X-A: a:b"},
-			records:  abc[:1], want: []string{"POST / Basic dTpw a:b a"},
+			settings: settings{
+				"auth.type": "basic", "connection.user": "u", "connection.password": "p", "headers": "X-B:1|X-A: a:b",
+			},
+			records: abc[:1], want: []string{"POST / Basic dTpw a:b a"},
 		},
 		"token is renewed": {
 			settings: settings{
-				"auth.type": "oauth2", "oauth2.token.url": "SERVER/token", "oauth2.client.id": "u", "oauth2.client.secret": "p",
+				"auth.type": "oauth2", "oauth2.token.url": "SERVER/token", "oauth2.client.id": "u",
+				"oauth2.client.secret": "p",
 			},
 			statuses: []int{200, 401}, records: abc[:2], want: []string{
-				"POST /token Basic dTpw grant_type=client_credentials&scope=any", "POST / Bearer t1 a", "POST / Bearer t1 b",
+				"POST /token Basic dTpw grant_type=client_credentials&scope=any",
+				"POST / Bearer t1 a", "POST / Bearer t1 b",
 				"POST /token Basic dTpw grant_type=client_credentials&scope=any", "POST / Bearer t2 b",
 			},
 		},
@@ -156,10 +164,13 @@ func TestRequests(t *testing.T) {
 		"Aiven's token form": {
 			vendor: aiven, settings: settings{
 				"http.authorization.type": "oauth2", "oauth2.access.token.url": "SERVER/token", "oauth2.client.id": "u",
-				"oauth2.client.secret": "p&", "oauth2.client.authorization.mode": "url", "oauth2.request.client.id.property": "app",
+				"oauth2.client.secret": "p&", "oauth2.client.authorization.mode": "url",
+				"oauth2.request.client.id.property": "app",
 			},
 			records: abc[:1],
-			want:    []string{"POST /token app=u&client_secret=p%26&grant_type=client_credentials", "POST / Bearer t1 a"},
+			want: []string{
+				"POST /token app=u&client_secret=p%26&grant_type=client_credentials", "POST / Bearer t1 a",
+			},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

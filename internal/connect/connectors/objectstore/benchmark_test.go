@@ -43,7 +43,7 @@ func orders(count int) (rows []connect.Data) {
 			fmt.Sprint("item-", random.IntN(1000)),
 			[]string{"CZ", "DE", "US"}[id%3],
 			fmt.Sprint("https://shop.example.com/products/", random.IntN(1e5), "?ref=mail"),
-			"Leave the parcel at the door",
+			"Leave the goods at the door",
 			random.Int32N(10),
 			random.Float64()*100,
 			1767223800000+id,

@@ -53,7 +53,8 @@ func richRecords() []connect.Record {
 	}
 	var records []connect.Record
 	for _, row := range []*connect.Struct{
-		connect.NewStruct(schema, int8(1), points, map[string]any{"a": true, "b": nil}, "žluť", []byte("raw"), float32(1.5),
+		connect.NewStruct(schema, int8(1), points, map[string]any{"a": true, "b": nil}, "žluť", []byte("raw"),
+			float32(1.5),
 			-2.25, connect.DecimalBytes(big.NewInt(-12345)), int32(20000), int32(1000), int64(1767223800000)),
 		connect.NewStruct(schema, int8(2), []any{}),
 	} {
@@ -139,8 +140,11 @@ func TestParquetRejectsUnsuitableData(t *testing.T) {
 	)
 	for _, data := range []connect.Data{
 		huge,
-		connect.String("a"), {Value: map[string]any{}}, {Schema: recursive, Value: connect.NewStruct(recursive)},
-		{Schema: rich, Value: connect.NewStruct(rich)}, {Schema: rich, Value: connect.NewStruct(rich, "a", []any{})},
+		connect.String("a"),
+		{Value: map[string]any{}},
+		{Schema: recursive, Value: connect.NewStruct(recursive)},
+		{Schema: rich, Value: connect.NewStruct(rich)},
+		{Schema: rich, Value: connect.NewStruct(rich, "a", []any{})},
 	} {
 		if _, err := newParquetFormat("none").append(nil, data); err == nil {
 			t.Errorf("a value of the type %s was accepted", connect.TypeOf(data.Value))

@@ -35,7 +35,8 @@ func TestObjectNamesAndContents(t *testing.T) {
 			"filename.offset.zero.pad.width": "2",
 		}, texts, table{"t/partition=0/t-0-00.bin": "a \nb \n"}},
 		"fields": {
-			confluent, table{"partitioner.class": fieldPartitioner, "partition.field.name": "a.b,c"},
+			confluent,
+			table{"partitioner.class": fieldPartitioner, "partition.field.name": "a.b,c"},
 			jsonRecords(`{"a":{"b":7},"c":true}`),
 			table{"topics/t/a.b=7/c=true/t+0+0000000000.json": "{\"a\":{\"b\":7},\"c\":true}\n"},
 		},
@@ -76,14 +77,18 @@ func TestObjectNamesAndContents(t *testing.T) {
 			"format.output.type": "json", "format.output.envelope": "false", "aws.s3.prefix": "{{utc_date}}/",
 		}, texts, table{"2026-03-07/t-0-00000000000000000000": "[\n\"a\",\n\"b\"\n]"}},
 		"JSON lines with template": {aiven, table{
-			"format.output.type": "jsonl", "format.output.fields": "timestamp,headers", "file.name.timestamp.source": "event",
-			"file.name.template": "d/{{timestamp:unit=yyyy}}/{{key}}-{{ topic }}-{{partition:padding=true}}-{{start_offset}}",
+			"format.output.type": "jsonl", "format.output.fields": "timestamp,headers",
+			"file.name.timestamp.source": "event",
+			"file.name.template": "d/{{timestamp:unit=yyyy}}/{{key}}-" +
+				"{{ topic }}-{{partition:padding=true}}-{{start_offset}}",
 		}, texts, table{
 			"d/2025/k-t-0000000000-0": `{"timestamp":"2025-12-31T23:30:00Z","headers":[{"value":"x","key":"h"}]}`,
 			"d/2026/l-t-0000000000-1": `{"timestamp":"2026-01-01T00:30:00.001Z","headers":[{"value":"x","key":"h"}]}`,
 		}},
 		"maximum records": {
-			aiven, table{"file.max.records": "1", "format.output.fields.value.encoding": "none"}, texts,
+			aiven,
+			table{"file.max.records": "1", "format.output.fields.value.encoding": "none"},
+			texts,
 			table{"t-0-0": "a", "t-0-1": "b"},
 		},
 	} {
