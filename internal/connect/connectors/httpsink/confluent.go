@@ -22,7 +22,8 @@ func confluentSettings() []connect.Setting {
 			Doc: "The URL. Its path and query may contain ${topic}, ${key} and ${FIELD} for a field of the value.",
 		},
 		{Name: "request.method", Default: "POST", Values: []string{"POST", "PUT", "PATCH"}, Doc: "The HTTP method."},
-		{Name: "headers", Type: connect.SettingPassword, Doc: "The headers of each request, as Name:value."},
+		// As a password, this name would make the worker hide every key that ends with .headers.
+		{Name: "headers", Doc: "The headers of each request, as Name:value."},
 		{Name: "header.separator", Default: "|", Doc: "The text between two headers in the setting headers."},
 		{
 			Name:    "http.connect.timeout.ms",

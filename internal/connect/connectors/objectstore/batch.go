@@ -1,13 +1,16 @@
 package objectstore
 
 import (
+	"crypto/rand"
 	"encoding/binary"
 	"iter"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/vfs"
 )
 
 const (
@@ -32,7 +35,7 @@ type batch struct {
 	// route is the last route that was added to the plan, or was read from it in a replay.
 	route route
 	// spillFile is nil while all chunks are in memory.
-	spillFile *os.File
+	spillFile vfs.File
 
 	// isReplay is true if the batch follows the plan of a previous task. unread holds the rest of that plan's routes.
 	isReplay bool
@@ -176,13 +179,16 @@ func (b *batch) isFull(limit rotation, next int64) bool {
 }
 
 // spill moves all chunks to the spill file. If it fails, the remaining chunks stay in memory.
-func (b *batch) spill() (err error) {
+func (b *batch) spill() error {
 	if b.spillFile == nil {
-		if b.spillFile, err = os.CreateTemp("", "moldau-s3-"); err != nil {
+		name := filepath.Join(os.TempDir(), "moldau-s3-"+rand.Text())
+		file, err := vfs.Default.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
 			return err
 		}
+		b.spillFile = file
 		// Remove the name now, so that a crash leaves nothing behind. On Windows this fails, and close removes it.
-		_ = os.Remove(b.spillFile.Name())
+		_ = vfs.Default.Remove(name)
 	}
 	for _, g := range b.groups {
 		for _, o := range g.objects {
@@ -229,6 +235,6 @@ func (b *batch) reader(o *object) chunkReader {
 func (b *batch) close() {
 	if b.spillFile != nil {
 		_ = b.spillFile.Close() // The content is no longer needed.
-		_ = os.Remove(b.spillFile.Name())
+		_ = vfs.Default.Remove(b.spillFile.Name())
 	}
 }

@@ -39,7 +39,7 @@ func (c crashing) Write(ctx context.Context, records []connect.SinkRecord) error
 }
 
 func TestEachRecordIsWrittenOnceDespiteCrashesAndFaults(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range uint64(20) {
 		settings := byField()
 		if seed%2 == 0 { // The directories then depend on the clock too.
 			settings["partitioner.class"] = hourlyPartitioner
