@@ -96,6 +96,9 @@ func (s *sink) columnsOf(key planKey) ([]column, error) {
 		if s.vendor == debezium {
 			c.name = cmp.Or(c.schema.Parameter("__debezium.source.column.name"), c.name)
 		}
+		if s.vendor == debezium && !s.keepsCase {
+			c.name = strings.ToLower(c.name) // Debezium does so even in MySQL.
+		}
 		if c.name = s.db.storedName(c.name, s.keepsCase); !isIdentifier(c.name) {
 			return nil, dataErrorf("%q is not a valid column name", c.name)
 		}

@@ -91,6 +91,7 @@ func forkSettings(v vendor) []connect.Setting {
 		},
 		unsupported("jdbc.credentials.provider.class", "io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider"),
 		unsupported("jdbc.credentials.provider.*", ""),
+		connect.Setting{Name: "connection.*assword", Type: connect.SettingPassword, Doc: "Secret parameters of the URL."},
 		connect.Setting{Name: "connection.*", Doc: "Further parameters of the URL, such as connection.sslmode."},
 	)
 }

@@ -317,8 +317,11 @@ func postgresKind(name string, modifier int32) columnKind {
 	case "bool":
 		return kindBoolean
 	case "bit":
+		// The Java connectors read the digits as a decimal number or as characters.
 		if modifier <= 1 {
 			return kindBoolean
+		} else if modifier <= 8 {
+			return kindInt8
 		}
 		return kindBytes
 	case "int2":

@@ -232,7 +232,7 @@ func (s *sink) debeziumType(schema *connect.Schema) columnType {
 	case "time.NanoTimestamp":
 		return s.localTimestampType(func(nanos int64) time.Time { return time.Unix(0, nanos) })
 	case "time.ZonedTimestamp":
-		return s.zonedType(choose(s.db, "TIMESTAMPTZ", "DATETIME(6)"), time.RFC3339, timestampLayout)
+		return s.zonedType(choose(s.db, "TIMESTAMPTZ(6)", "DATETIME(6)"), time.RFC3339, timestampLayout)
 	case "time.ZonedTime":
 		return s.zonedType(choose(s.db, "TIMETZ", "TIME(6)"), "15:04:05Z07:00", timeLayout)
 	case "time.MicroDuration":
@@ -242,7 +242,7 @@ func (s *sink) debeziumType(schema *connect.Schema) columnType {
 	case "data.Json":
 		return columnType{sqlType: "JSON"}
 	case "data.Uuid":
-		return columnType{sqlType: choose(s.db, "UUID", "VARCHAR(36)")}
+		return columnType{sqlType: choose(s.db, "UUID", "")}
 	case "data.Xml":
 		return columnType{sqlType: choose(s.db, "XML", "")}
 	case "data.Ltree":
@@ -272,6 +272,9 @@ func (s *sink) debeziumType(schema *connect.Schema) columnType {
 				return quoteElement(e.Key) + "=>" + quoteElement(e.Value)
 			})
 		}), jsonType(schema))
+	}
+	if schema.Type == connect.TypeBoolean {
+		return columnType{sqlType: "BOOLEAN"}
 	}
 	if schema.Type == connect.TypeArray {
 		return choose(s.db, columnType{}, jsonType(schema))

@@ -94,7 +94,7 @@ func (s *source) copyStages(from namespace) mongo.Pipeline {
 	// The Java connector's events have ns as their last field.
 	moveNamespace := []bson.D{
 		doc("$addFields", doc("__", "$ns")), doc("$project", doc("ns", 0)),
-		doc("$addFields", doc("ns", "$__")), doc("$project", doc("__", 0)),
+		doc("$replaceWith", doc("$mergeObjects", bson.A{"$$ROOT", doc("ns", "$__")})), doc("$project", doc("__", 0)),
 	}
 	return slices.Concat(
 		s.copyPipeline,
