@@ -81,7 +81,8 @@ func forkSettings(v vendor) []connect.Setting {
 	if v == aiven {
 		return append(settings, boolSetting("sql.quote.identifiers", "true", quoteDoc))
 	}
-	return append(settings,
+	return append(
+		settings,
 		connect.Setting{
 			Name: "quote.sql.identifiers", Default: "always", Values: []string{"always", "never"}, Doc: quoteDoc,
 		},
@@ -91,7 +92,11 @@ func forkSettings(v vendor) []connect.Setting {
 		},
 		unsupported("jdbc.credentials.provider.class", "io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider"),
 		unsupported("jdbc.credentials.provider.*", ""),
-		connect.Setting{Name: "connection.*assword", Type: connect.SettingPassword, Doc: "Secret parameters of the URL."},
+		connect.Setting{
+			Name: "connection.*assword",
+			Type: connect.SettingPassword,
+			Doc:  "Secret parameters of the URL.",
+		},
 		connect.Setting{Name: "connection.*", Doc: "Further parameters of the URL, such as connection.sslmode."},
 	)
 }

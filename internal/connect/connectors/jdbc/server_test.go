@@ -23,13 +23,40 @@ type server struct {
 }
 
 func TestPostgres(t *testing.T) {
-	p := dataserver.StartPostgres(t)
-	runAll(t, &server{"postgresql", p.Addr, "postgres", dataserver.PostgresPassword, p.Restart, 0})
+	ca, keyStore := dataserver.Certificate(t)
+	p := dataserver.StartPostgres(t, "ssl=on", "ssl_cert_file="+keyStore, "ssl_key_file="+keyStore, "ssl_ca_file="+ca)
+	s := &server{"postgresql", p.Addr, "postgres", dataserver.PostgresPassword, p.Restart, 0}
+	runAll(t, s)
+	f := s.newFixture(t)
+	f.checkTLS("sslmode=verify-full", "sslmode=verify-ca", "sslrootcert="+ca)
+	f.password += "&sslcert=" + keyStore + "&sslkey=" + keyStore
+	f.use(f.database)
+	f.wantRows("SELECT client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid()", "/CN=server")
 }
 
 func TestMySQL(t *testing.T) {
-	m := dataserver.StartMySQL(t)
-	runAll(t, &server{"mysql", m.Addr, "root", "", m.Restart, 0})
+	ca, keyStore := dataserver.Certificate(t)
+	m := dataserver.StartMySQL(t, "--ssl-cert="+keyStore, "--ssl-key="+keyStore)
+	s := &server{"mysql", m.Addr, "root", "", m.Restart, 0}
+	runAll(t, s)
+	s.newFixture(t).checkTLS("sslMode=VERIFY_IDENTITY", "sslMode=VERIFY_CA", "trustCertificateKeyStoreUrl=file:"+ca)
+}
+
+// checkTLS connects with combinations of the given URL parameters.
+func (f *fixture) checkTLS(verifyHost, verifyCA, trust string) {
+	otherName := f.url(strings.Replace(f.addr, "127.0.0.1", "localhost", 1))
+	for url, want := range map[string]string{
+		f.url(f.addr) + "&" + verifyHost + "&" + trust: "",
+		otherName + "&" + verifyHost + "&" + trust:     "certificate",
+		otherName + "&" + verifyCA + "&" + trust:       "",
+		otherName + "&" + verifyCA:                     "certificate",
+	} {
+		s, err := newSink(confluent, connecttest.Config(f, Plugins()[confluent], settings{urlSetting: url}))
+		if err == nil {
+			err = s.(connect.Checker).Check(f.Context())
+		}
+		wantError(f.T, err, want)
+	}
 }
 
 func TestMariaDB(t *testing.T) {

@@ -4,6 +4,7 @@ package mongodb
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -28,13 +29,37 @@ type fixture struct {
 }
 
 func TestWithServer(t *testing.T) {
-	server := dataserver.StartMongoDB(t)
+	ca, keyStore := dataserver.Certificate(t)
+	server := dataserver.StartMongoDB(
+		t,
+		"--tlsMode",
+		"allowTLS",
+		"--tlsCertificateKeyFile",
+		keyStore,
+		"--tlsCAFile",
+		ca,
+	)
+	t.Run("TLS", func(t *testing.T) {
+		uri := "mongodb://" + server.Addr + "/?tls=true&serverSelectionTimeoutMS="
+		check := func(pairs ...string) error {
+			s, err := newSource(connecttest.Config(t, sourcePlugin(), settings(pairs...)))
+			wantError(t, err, "")
+			return s.(connect.Checker).Check(t.Context())
+		}
+		wantError(t, check(uriSetting, uri+"10000&tlsCAFile="+ca, "connection.ssl.keystore", keyStore), "")
+		wantError(
+			t,
+			check(uriSetting, uri+"200&tlsInsecure=true", "connection.ssl.keystore", keyStore),
+			"cannot connect",
+		)
+	})
 	for name, test := range map[string]func(*fixture){
 		"SourceSurvivesFailures": testSourceSurvivesFailures, "SourceCopies": testSourceCopies,
 		"SourceSurvivesDrop": testSourceSurvivesDrop, "SourceSendsHeartbeats": testSourceSendsHeartbeats,
 		"SourceWithLostHistory": testSourceWithLostHistory, "SourceWritesDeadLetters": testSourceWritesDeadLetters,
 		"SinkSurvivesFailures": testSinkSurvivesFailures, "SinkRejectsDocuments": testSinkRejectsDocuments,
 		"SinkAllowsNoOperators": testSinkAllowsNoOperators, "Replication": testReplication,
+		"SinkStrategies": testSinkStrategies,
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := server.Client.Database(name)
@@ -237,4 +262,28 @@ func testReplication(f *fixture) {
 		"change.data.capture.handler", javaPackage+"sink.cdc.mongodb.ChangeStreamHandler")).
 		WriteWithCrashes(source.NextWithCrashes(6)...)
 	wantEqual(f.T, f.documents("c"), f.documents("copy"))
+}
+
+func testSinkStrategies(f *fixture) {
+	const ids, models = javaPackage + "sink.processor.id.strategy.", javaPackage + "sink.writemodel.strategy."
+	write := func(text string, pairs ...string) {
+		connecttest.StartSink(f, sinkPlugin(), f.settings(append(
+			pairs,
+			"namespace.mapper.value.collection.field",
+			"to.name",
+			"namespace.mapper",
+			javaPackage+"sink.namespace.mapping.FieldPathNamespaceMapper",
+		)...)).
+			Write(recordsOf(text, text)...)
+	}
+	write(`{to: {name: "random"}}`, "document.id.strategy", ids+"UuidStrategy",
+		"writemodel.strategy", models+"InsertOneDefaultStrategy")
+	write(`{_id: "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"}`, "document.id.strategy", ids+"UuidProvidedInValueStrategy",
+		"document.id.strategy.overwrite.existing", "true", "writemodel.strategy", models+"UpdateOneTimestampsStrategy")
+	wantEqual(f.T, 2, len(f.documents("random")))
+	pattern := `^\{"_id": \{"\$binary": "oO68mZwLTvi7bWu5vTgKEQ==", "\$type": "04"}, ` +
+		`"_insertedTS": .*"_modifiedTS": [^\n]*$`
+	if got := strings.Join(f.documents("c"), "\n"); !regexp.MustCompile(pattern).MatchString(got) {
+		f.Errorf("the collection has %s", got)
+	}
 }

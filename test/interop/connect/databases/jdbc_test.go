@@ -19,10 +19,13 @@ func changeEvents() []item {
 		{`"int8"`, "-1"}, {`"int16"`, "2"}, {`"int64"`, "9007199254740993"}, {`"float"`, "0.5"}, {`"double"`, "0.1"},
 		{`"boolean"`, "true"}, {`"string"`, `"é'"`}, {`"string", "default": "d"`, `"e"`}, {`"bytes"`, `"AP8="`},
 		{`"bytes"` + kafka + `Decimal", "parameters": {"scale": "2", "connect.decimal.precision": "9"}`, `"AJY="`},
-		{`"int32"` + kafka + `Date"`, "3"}, {`"int32"` + kafka + `Time"`, "1500"}, {`"int64"` + kafka + `Timestamp"`, "1500"},
+		{`"int32"` + kafka + `Date"`, "3"}, {`"int32"` + kafka + `Time"`, "1500"},
+		{`"int64"` + kafka + `Timestamp"`, "1500"},
 		{`"int32"` + debezium + `time.Date"`, "-1"}, {`"int32"` + debezium + `time.Time"`, "1500"},
-		{`"int64"` + debezium + `time.MicroTime"`, "1000001"}, {`"int64"` + debezium + `time.Timestamp"`, "1700000000123"},
-		{`"int64"` + debezium + `time.MicroTimestamp"`, "1700000000123456"}, {`"int32"` + debezium + `time.Year"`, "2020"},
+		{`"int64"` + debezium + `time.MicroTime"`, "1000001"},
+		{`"int64"` + debezium + `time.Timestamp"`, "1700000000123"},
+		{`"int64"` + debezium + `time.MicroTimestamp"`, "1700000000123456"},
+		{`"int32"` + debezium + `time.Year"`, "2020"},
 		{`"string"` + debezium + `time.ZonedTimestamp"`, `"2024-01-01T01:00:00.5+01:00"`},
 		{`"int64"` + debezium + `time.MicroDuration"`, "90000000000"},
 		{`"string"` + debezium + `data.Json"`, `"[1]"`},
@@ -38,11 +41,19 @@ func changeEvents() []item {
 	event := func(op string, id int, values string) item {
 		row := `"type": "struct", "optional": true, "fields": [` + fields + "]}"
 		return item{
-			"shop.items", fmt.Sprintf(`{"schema": {"type": "struct", "fields": [{"field": "id", "type": "int32"}]},
+			"shop.items",
+			fmt.Sprintf(`{"schema": {"type": "struct", "fields": [{"field": "id", "type": "int32"}]},
 				"payload": {"id": %d}}`, id),
-			fmt.Sprintf(`{"schema": {"type": "struct", "name": "shop.items.Envelope", "fields": [{"field": "op", "type": "string"},
-				{"field": "before", %s, {"field": "after", %[1]s]}, "payload": {"op": %q, "before": {"id": %d}, "after": {"id": %[3]d%s}}}`,
-				row, op, id, values),
+			fmt.Sprintf(
+				`{"schema": {"type": "struct", "name": "shop.items.Envelope", "fields": [{"field": "op",
+				"type": "string"},
+				{"field": "before", %s, {"field": "after", %[1]s]}, "payload": {"op": %q, "before": {"id": %d},
+				"after": {"id": %[3]d%s}}}`,
+				row,
+				op,
+				id,
+				values,
+			),
 		}
 	}
 	return []item{event("r", 1, ""), event("c", 2, values), event("c", 3, ""), event("u", 1, values), event("d", 2, "")}
@@ -58,10 +69,27 @@ func TestDebeziumJDBCSink(t *testing.T) {
 		{"mysql://" + mySQL.Addr + "/test", "root", ""},
 	} {
 		sink := func(table string, pairs ...string) job {
-			return job{Task: plugin.TaskClass, Items: changeEvents(), Config: settings(append(pairs, "name", "test",
-				"connection.url", "jdbc:"+server[0], "connection.username", server[1], "connection.password", server[2],
-				"schema.evolution", "basic", "insert.mode", "upsert", "primary.key.mode", "record_key", "delete.enabled", "true",
-				"collection.name.format", table+"_${topic}")...)}
+			return job{Task: plugin.TaskClass, Items: changeEvents(), Config: settings(append(
+				pairs,
+				"name",
+				"test",
+				"connection.url",
+				"jdbc:"+server[0],
+				"connection.username",
+				server[1],
+				"connection.password",
+				server[2],
+				"schema.evolution",
+				"basic",
+				"insert.mode",
+				"upsert",
+				"primary.key.mode",
+				"record_key",
+				"delete.enabled",
+				"true",
+				"collection.name.format",
+				table+"_${topic}",
+			)...)}
 		}
 		jobs = append(jobs, sink("java"))
 		write(t, plugin, sink("go", "moldau.offsets.table", ""))
