@@ -25,11 +25,11 @@ type database interface {
 	// onConflict returns the clause that makes an INSERT update the other columns of a row whose keys exist. The names
 	// are quoted.
 	onConflict(keys, others []string) string
-	// columnsQuery returns a query with one row for each column of a table: its name, whether it may be null, and whether
-	// the database increments it. True is 1.
+	// columnsQuery returns a query with one row for each column of a table: its name, whether it may be null, and
+	// whether the database increments it. True is 1.
 	columnsQuery(table tableName) (sql string, args []any)
-	// tablesQuery returns a query with one row for each table: its schema, its name and its type in JDBC. The arguments are
-	// patterns for LIKE, or empty.
+	// tablesQuery returns a query with one row for each table: its schema, its name and its type in JDBC. The arguments
+	// are patterns for LIKE, or empty.
 	tablesQuery(catalogPattern, schemaPattern string) (sql string, args []any)
 	// classify returns the kind of an error of a session.
 	classify(err error) errorKind
@@ -57,7 +57,8 @@ type rowReader func() ([][]byte, error)
 const (
 	// maxIdleInTransaction limits how long a task that has been paused or cut off blocks its successor with its locks.
 	maxIdleInTransaction = time.Minute
-	// maxIdle is the time after which an unused connection is replaced, because a server or a firewall may have closed it.
+	// maxIdle is the time after which an unused connection is replaced, because a server or a firewall may have closed
+	// it.
 	maxIdle = maxIdleInTransaction / 2
 
 	defaultConnectTimeout = 10 * time.Second

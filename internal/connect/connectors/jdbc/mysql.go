@@ -124,8 +124,8 @@ func (m *mySQL) connect(ctx context.Context) (session, error) {
 	if s.conn, err = s.pool.Conn(handshake); err != nil {
 		return nil, errors.Join(err, s.pool.Close())
 	}
-	// Strict mode rejects a value instead of truncating it. The long net_write_timeout lets a source wait for Kafka in the
-	// middle of a result. The character set comes last, because the escaping of arguments depends on it.
+	// Strict mode rejects a value instead of truncating it. The long net_write_timeout lets a source wait for Kafka in
+	// the middle of a result. The character set comes last, because the escaping of arguments depends on it.
 	settings := fmt.Sprintf("SET sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES'), "+
 		"autocommit = 1, net_write_timeout = 3600, wait_timeout = %.0f", maxIdleInTransaction.Seconds())
 	if m.sessionVariables != "" {
@@ -151,7 +151,8 @@ func (*mySQL) literal(arg any) string {
 	case []byte:
 		return fmt.Sprintf("X'%x'", arg)
 	case string:
-		// This is safe in every sql_mode. A hexadecimal string is not: MariaDB parses a default again without escaping it.
+		// This is safe in every sql_mode. A hexadecimal string is not: MariaDB parses a default again without escaping
+		// it.
 		return "'" + strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(arg) + "'"
 	default:
 		return fmt.Sprint(arg)
@@ -176,8 +177,8 @@ func (*mySQL) columnsQuery(table tableName) (string, []any) {
 
 func (m *mySQL) tablesQuery(catalogPattern, _ string) (string, []any) {
 	return `SELECT table_schema, table_name, IF(table_type = 'VIEW', 'VIEW', 'TABLE') FROM information_schema.tables
-		WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') AND table_type <> 'SEQUENCE'
-			AND table_schema LIKE ? AND (table_schema = DATABASE() OR ?)`,
+		WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
+			AND table_type <> 'SEQUENCE' AND table_schema LIKE ? AND (table_schema = DATABASE() OR ?)`,
 		[]any{cmp.Or(catalogPattern, "%"), catalogPattern != "" || !m.seesOneDatabase}
 }
 
@@ -195,7 +196,8 @@ func (*mySQL) classify(err error) errorKind {
 	// and a CHECK constraint.
 	case 1153, 1265, 1364, 1366, 1369, 3819:
 		return badRow
-	// These are a full disk or table, too many connections, a lock timeout, a read-only server, and a killed or idle session.
+	// These are a full disk or table, too many connections, a lock timeout, a read-only server, and a killed or idle
+	// session.
 	case 1021, 1114, 1203, 1226, 1205, 1290, 1792, 1836, 1317, 1927, 4031:
 		return transient
 	}

@@ -17,9 +17,9 @@ import (
 // next record to write.
 //
 // Each transaction of the sink first locks the rows of its partitions, and compares them with what the task knows:
-//   - If a stored offset is larger, the transaction leaves out the records before it. They were written by a COMMIT whose
-//     response was lost, or by another task. Two tasks that both believe that they own a partition therefore write each
-//     record once, and in order.
+//   - If a stored offset is larger, the transaction leaves out the records before it. They were written by a COMMIT
+//     whose response was lost, or by another task. Two tasks that both believe that they own a partition therefore
+//     write each record once, and in order.
 //   - If it is smaller or missing, a user has reset the offsets or the database has lost transactions. The task fails
 //     with errFenced, because its records may no longer be the next ones.
 //

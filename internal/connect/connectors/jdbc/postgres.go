@@ -25,9 +25,9 @@ type postgres struct{ config *pgconn.Config }
 // harmlessPostgresParameters lists the parameters of PostgreSQL's Java driver that cannot change any result.
 const harmlessPostgresParameters = `stringtype reWriteBatchedInserts tcpKeepAlive tcpNoDelay socketTimeout loginTimeout
 	cancelSignalTimeout sslResponseTimeout prepareThreshold preparedStatementCacheQueries preparedStatementCacheSizeMiB
-	defaultRowFetchSize adaptiveFetch binaryTransfer preferQueryMode autosave assumeMinServerVersion loggerLevel logLevel
+	defaultRowFetchSize adaptiveFetch binaryTransfer preferQueryMode autosave assumeMinServerVersion
 	logServerErrorDetail loadBalanceHosts hostRecheckSeconds sendBufferSize receiveBufferSize
-	useSSL useUnicode characterEncoding autoReconnect serverTimezone`
+	loggerLevel logLevel useSSL useUnicode characterEncoding autoReconnect serverTimezone`
 
 // isolatedPostgresConfig overrides each setting that pgconn would take from the environment or the home directory, and
 // that newPostgres does not replace.
@@ -104,7 +104,8 @@ func postgresTargets(u *jdbcURL, files connect.Files) (targets []*pgconn.Fallbac
 }
 
 func postgresTLSMode(u *jdbcURL) tlsMode {
-	const nonValidating, javaDefault = "org.postgresql.ssl.NonValidatingFactory", "org.postgresql.ssl.DefaultJavaSSLFactory"
+	const nonValidating = "org.postgresql.ssl.NonValidatingFactory"
+	const javaDefault = "org.postgresql.ssl.DefaultJavaSSLFactory"
 	mode := tlsMode(u.take("sslmode", "disable", "allow", "prefer", "require", "verify-ca", "verify-full"))
 	if u.takeBool("ssl") == "true" && mode == "" {
 		mode = tlsVerifyFull
@@ -214,7 +215,8 @@ func (*postgres) classify(err error) errorKind {
 	}
 	hasPrefix := func(prefix string) bool { return strings.HasPrefix(serverError.Code, prefix) }
 	switch {
-	// These are invalid data, constraints, a value too large for an index, a view's CHECK OPTION, and RAISE in a trigger.
+	// These are invalid data, constraints, a value too large for an index, a view's CHECK OPTION, and RAISE in a
+	// trigger.
 	case slices.ContainsFunc([]string{"22", "23", "54000", "44", "P0001"}, hasPrefix):
 		return badRow
 	// These are connections, rollbacks, resources, shutdowns, I/O, locks, a standby, and an idle transaction.
@@ -296,7 +298,8 @@ func (s postgresSession) resultColumns(ctx context.Context, fields []pgconn.Fiel
 	rows, err := s.queryAll(ctx, `SELECT CASE typtype WHEN 'e' THEN 'text' ELSE typname END, attnotnull
 		FROM unnest($1::oid[], $2::oid[], $3::int[]) WITH ORDINALITY AS f (type_id, table_id, number, place)
 			LEFT JOIN pg_type ON pg_type.oid = type_id LEFT JOIN pg_attribute ON attrelid = table_id AND attnum = number
-		ORDER BY place`, array(func(f field) any { return f.DataTypeOID }), array(func(f field) any { return f.TableOID }),
+		ORDER BY place`,
+		array(func(f field) any { return f.DataTypeOID }), array(func(f field) any { return f.TableOID }),
 		array(func(f field) any { return int16(f.TableAttributeNumber) }))
 	columns := make([]resultColumn, len(rows))
 	for i, row := range rows {

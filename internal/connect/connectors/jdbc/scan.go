@@ -14,8 +14,8 @@ import (
 // maxBatchBytes ends a batch before it has batch.max.rows rows.
 const maxBatchBytes = 4 << 20
 
-// scan is a query whose result is read over several calls of Poll. The server waits while the socket's buffer is full, so
-// the size of the result does not matter.
+// scan is a query whose result is read over several calls of Poll. The server waits while the socket's buffer is full,
+// so the size of the result does not matter.
 type scan struct {
 	*input
 	cancel  context.CancelFunc

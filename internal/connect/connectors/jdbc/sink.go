@@ -248,7 +248,8 @@ func (s *sink) commit(ctx context.Context, writes []write) error {
 	return nil
 }
 
-// EditOffsets implements connect.OffsetEditor. It deletes the stored offsets, so that those of the consumer group apply.
+// EditOffsets implements connect.OffsetEditor. It deletes the stored offsets, so that those of the consumer group
+// apply.
 func (s *sink) EditOffsets(ctx context.Context, connector string, offsets []connect.Offset) error {
 	if s.offsets == nil {
 		return nil

@@ -92,7 +92,8 @@ func testSinkSurvivesCrashes(f *fixture) {
 func testSinkSurvivesNetworkFaults(f *fixture) {
 	proxy := dataserver.StartProxy(f, f.addr)
 	run := f.startSink(aiven, urlSetting, f.url(proxy.Addr), "auto.create", "true")
-	for i, fault := range []func(){func() {}, proxy.Cut, proxy.LoseNextResponse, func() { proxy.SetDelay(time.Millisecond) }} {
+	slow := func() { proxy.SetDelay(time.Millisecond) }
+	for i, fault := range []func(){func() {}, proxy.Cut, proxy.LoseNextResponse, slow} {
 		fault()
 		run.Write(items(10*i+1, 10*i+10)...)
 	}
@@ -207,7 +208,8 @@ func testSinkRejectsRows(f *fixture) {
 func tombstone(id int32) connect.Record { return connect.Record{Topic: "items", Key: item(id, "").Key} }
 
 func testSinkUpsertsAndDeletes(f *fixture) {
-	f.startSink(confluent, "auto.create", "true", "insert.mode", "upsert", "pk.mode", "record_key", "delete.enabled", "true").
+	f.startSink(confluent, "auto.create", "true", "insert.mode", "upsert", "pk.mode", "record_key",
+		"delete.enabled", "true").
 		Write(tombstone(1), item(1, "a"), item(1, "b"), item(2, "c"), tombstone(2), tombstone(3), item(3, ""))
 	f.wantRows("SELECT id, name FROM items WHERE name IS NOT NULL ORDER BY id", "1|b", "3|")
 	f.topicID = "second"
@@ -331,7 +333,8 @@ func testSinkAppliesChangeEvents(f *fixture) {
 	}
 	records := []connect.Record{
 		event("r", 9, "old"), event("t", 0, ""), event("c", 1, "a"), event("c", 2, "b"), event("u", 1, "c"),
-		event("d", 2, "b"), {Topic: "shop.public.items", Key: item(2, "").Key},
+		event("d", 2, "b"),
+		{Topic: "shop.public.items", Key: item(2, "").Key},
 	}
 	common := []string{
 		"schema.evolution",

@@ -34,7 +34,7 @@ func sharedSinkSettings(v vendor, batchSize string, extraModes ...string) []conn
 			Name:    "insert.mode",
 			Default: modeInsert,
 			Values:  append([]string{modeInsert, modeUpsert, modeUpdate}, extraModes...),
-			Doc:     "The statement that writes a record. An upsert updates the row with the same key, or else inserts one.",
+			Doc:     "How a record is written. An upsert updates the row with the same key, or else inserts one.",
 		},
 		{
 			Name: keyMode, Default: keyNone, Values: []string{keyNone, keyKafka, keyRecordKey, keyRecordValue},
@@ -63,7 +63,7 @@ func forkSinkSettings() []connect.Setting {
 			Name:     "table.name.format",
 			Default:  "${topic}",
 			Required: true,
-			Doc:      "The name of the table, in which ${topic} stands for the topic. A dot separates the schema from the table.",
+			Doc:      "The table, optionally as schema.table. ${topic} stands for the topic.",
 		},
 		listSetting("fields.whitelist", "The fields of the value that are written; by default, all fields."),
 		boolSetting("auto.create", "false", "Create a table that is missing."),

@@ -72,7 +72,7 @@ func sharedSourceSettings(batchRows string, numericMappings ...string) []connect
 		{
 			Name:   "numeric.mapping",
 			Values: append([]string{"", "none", "precision_only", "best_fit"}, numericMappings...),
-			Doc:    "Which of PostgreSQL's numeric columns become integers or floating-point numbers instead of decimals.",
+			Doc:    "Which of PostgreSQL's numeric columns become integers or doubles instead of decimals.",
 		},
 		boolSetting("numeric.precision.mapping", "false", "The former way to set numeric.mapping=precision_only."),
 	}
@@ -108,7 +108,7 @@ func confluentSourceSettings() []connect.Setting {
 				Name: "timestamp.initial",
 				Type: connect.SettingLong,
 				Min:  math.MinInt64,
-				Doc:  "The milliseconds since 1970 after which a table without an offset is read. -1 is the current time.",
+				Doc:  "The milliseconds since 1970 after which a table without an offset is read. -1 is now.",
 			},
 			{
 				Name: "timestamp.granularity", Default: "connect_logical", Doc: "The representation of timestamps.",
@@ -218,7 +218,9 @@ func (c *sourceConfig) readConfluent(config *connect.Config) error {
 		}
 		return pattern
 	}
-	for name, patterns := range map[string]*[]*regexp.Regexp{"table.include.list": &c.included, "table.exclude.list": &c.excluded} {
+	for name, patterns := range map[string]*[]*regexp.Regexp{
+		"table.include.list": &c.included, "table.exclude.list": &c.excluded,
+	} {
 		for _, expression := range config.List(name) {
 			*patterns = append(*patterns, compile(name, expression))
 		}

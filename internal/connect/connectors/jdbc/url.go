@@ -85,8 +85,8 @@ func parseURL(text string) (*jdbcURL, error) {
 	return u, nil
 }
 
-// addProperties adds parameters from the connector's settings. The URL takes precedence in PostgreSQL's Java driver, and
-// the properties do so in MySQL's.
+// addProperties adds parameters from the connector's settings. The URL takes precedence in PostgreSQL's Java driver,
+// and the properties do so in MySQL's.
 func (u *jdbcURL) addProperties(properties map[string]string) {
 	for name, value := range properties {
 		name = strings.ToLower(name)

@@ -28,8 +28,8 @@ const (
 		maxstalenessseconds readconcernlevel readpreference readpreferencetags replicaset retryreads retrywrites
 		servermonitoringmode serverselectiontimeoutms srvmaxhosts srvservicename ssl tls w`
 	// harmlessOptions lists the options of the Java driver that cannot change any result.
-	harmlessOptions = `sockettimeoutms timeoutms wtimeoutms waitqueuetimeoutms waitqueuemultiple maxlifetimems streamtype
-		uuidrepresentation serverselectiontryonce`
+	harmlessOptions = `sockettimeoutms timeoutms wtimeoutms waitqueuetimeoutms waitqueuemultiple maxlifetimems
+		streamtype uuidrepresentation serverselectiontryonce`
 )
 
 // connection is a task's client with its settings.

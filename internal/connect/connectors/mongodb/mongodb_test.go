@@ -96,8 +96,8 @@ func TestTopicNames(t *testing.T) {
 func TestJSONFormats(t *testing.T) {
 	document := raw(t, `{a: [1, NumberLong(2), 1e7], 'b"': 'é\'😀\n', c: ISODate("2020-01-01"), d: /x/i, e: NaN}`)
 	for format, want := range map[jsonFormat]string{
-		legacyJSON: `{"a": [1, {"$numberLong": "2"}, 1.0E7], "b\"": "é'\ud83d\ude00\n", "c": {"$date": 1577836800000}, ` +
-			`"d": {"$regex": "x", "$options": "i"}, "e": NaN}`,
+		legacyJSON: `{"a": [1, {"$numberLong": "2"}, 1.0E7], "b\"": "é'\ud83d\ude00\n", ` +
+			`"c": {"$date": 1577836800000}, "d": {"$regex": "x", "$options": "i"}, "e": NaN}`,
 		simplifiedJSON: `{"a": [1, 2, 1.0E7], "b\"": "é'\ud83d\ude00\n", "c": "2020-01-01T00:00:00Z", ` +
 			`"d": {"$regularExpression": {"pattern": "x", "options": "i"}}, "e": {"$numberDouble": "NaN"}}`,
 	} {

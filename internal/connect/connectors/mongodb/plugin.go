@@ -40,7 +40,7 @@ func sharedSettings(defaultURI string) []connect.Setting {
 		{
 			Name:   "mongo.errors.tolerance",
 			Values: []string{"none", "all", "data"},
-			Doc:    "Replaces errors.tolerance for the errors of this connector, but not for those of converters and transforms.",
+			Doc:    "Replaces errors.tolerance, except for the errors of converters and transforms.",
 		},
 		ignored("mongo.errors.log.enable"),
 		ignored("provider"),

@@ -173,9 +173,10 @@ func (m *topicMapper) expand(template, database, collection string) string {
 	if collection == "" {
 		around = ""
 	}
-	return strings.NewReplacer("{db}", database, "{coll}", collection, "{sep}", m.separator, "{sep_coll}", around+collection,
-		"{coll_sep}", collection+around, "{sep_coll_sep}", around+collection+around).
-		Replace(template)
+	return strings.NewReplacer(
+		"{db}", database, "{coll}", collection, "{sep}", m.separator,
+		"{sep_coll}", around+collection, "{coll_sep}", collection+around, "{sep_coll_sep}", around+collection+around,
+	).Replace(template)
 }
 
 func joinNonEmpty(separator string, parts ...string) string {

@@ -50,8 +50,8 @@ func defaultValueSchema() *connect.Schema {
 		nested("lsid", field("id", text), field("uid", text)))
 }
 
-// parseAvroSchema converts an Avro schema as the Java connector does. Unlike Confluent's conversion in package avrodata,
-// it ignores logical types and the defaults of unions, and allows dots in the names of fields.
+// parseAvroSchema converts an Avro schema as the Java connector does. Unlike Confluent's conversion in package
+// avrodata, it ignores logical types and the defaults of unions, and allows dots in the names of fields.
 func parseAvroSchema(text string) (*connect.Schema, error) {
 	var root any
 	decoder := json.NewDecoder(strings.NewReader(text))

@@ -21,8 +21,9 @@ func sinkSettings() []connect.Setting {
 // topicSettings returns the settings that can be overridden for a topic.
 func topicSettings() []connect.Setting {
 	chain := classSetting("post.processor.chain", "sink.processor", `DocumentIdAdder NullFieldValueRemover
-		AllowListKeyProjector AllowListValueProjector BlockListKeyProjector BlockListValueProjector WhitelistKeyProjector
-		WhitelistValueProjector BlacklistKeyProjector BlacklistValueProjector field.renaming.RenameByMapping`,
+		AllowListKeyProjector AllowListValueProjector BlockListKeyProjector BlockListValueProjector
+		WhitelistKeyProjector WhitelistValueProjector BlacklistKeyProjector BlacklistValueProjector
+		field.renaming.RenameByMapping`,
 		"The steps that change a document before it is written. DocumentIdAdder comes first unless it is listed.")
 	chain.Type = connect.SettingList
 	handler := classSetting("change.data.capture.handler", "sink.cdc", `mongodb.ChangeStreamHandler
@@ -37,8 +38,9 @@ func topicSettings() []connect.Setting {
 		boolSetting("namespace.mapper.error.if.invalid", "false",
 			"Reject a record without such a field, instead of using the settings database and collection."),
 		classSetting("document.id.strategy", "sink.processor.id.strategy", `BsonOidStrategy KafkaMetaDataStrategy
-			FullKeyStrategy ProvidedInKeyStrategy ProvidedInValueStrategy PartialKeyStrategy PartialValueStrategy UuidStrategy
-			UuidProvidedInKeyStrategy UuidProvidedInValueStrategy`, "The origin of the _id of a document that has none."),
+			FullKeyStrategy ProvidedInKeyStrategy ProvidedInValueStrategy PartialKeyStrategy PartialValueStrategy
+			UuidStrategy UuidProvidedInKeyStrategy UuidProvidedInValueStrategy`,
+			"The origin of the _id of a document that has none."),
 		boolSetting("document.id.strategy.overwrite.existing", "false", "Also replace an _id that the value has."),
 		{
 			Name: "document.id.strategy.uuid.format", Default: "string", Values: []string{"string", "binary"},

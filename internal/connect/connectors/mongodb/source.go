@@ -22,8 +22,8 @@ import (
 const (
 	// maxBatchBytes ends a batch before it has poll.max.batch.size events.
 	maxBatchBytes = 4 << 20
-	// idleOffsetInterval is how often the offset follows the oplog if there are neither events nor heartbeats. Otherwise
-	// the oplog could lose the offset of a quiet collection.
+	// idleOffsetInterval is how often the offset follows the oplog if there are neither events nor heartbeats.
+	// Otherwise the oplog could lose the offset of a quiet collection.
 	idleOffsetInterval = 10 * time.Second
 )
 

@@ -177,10 +177,14 @@ func TestMongoDBSink(t *testing.T) {
 		},
 		{withID("PartialValueStrategy", "value.projection.type", "AllowList", "value.projection.list", "a.b",
 			"writemodel.strategy", models+"ReplaceOneBusinessKeyStrategy"), []item{first, other, second}},
-		{[]string{"post.processor.chain", steps + "AllowListValueProjector", "value.projection.type", "AllowList",
-			"value.projection.list", "_id,a.*,e.f,na*"}, []item{first}},
-		{[]string{"post.processor.chain", steps + "BlockListValueProjector", "value.projection.type", "BlockList",
-			"value.projection.list", "a.c.d,e.f,na*"}, []item{first}},
+		{[]string{
+			"post.processor.chain", steps + "AllowListValueProjector", "value.projection.type", "AllowList",
+			"value.projection.list", "_id,a.*,e.f,na*",
+		}, []item{first}},
+		{[]string{
+			"post.processor.chain", steps + "BlockListValueProjector", "value.projection.type", "BlockList",
+			"value.projection.list", "a.c.d,e.f,na*",
+		}, []item{first}},
 		{
 			[]string{
 				"post.processor.chain",

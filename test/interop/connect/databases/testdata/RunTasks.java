@@ -61,7 +61,8 @@ public class RunTasks {
         long offset = 0;
         for (Item item : job.items) {
             SchemaAndValue key = decode(item.key), value = decode(item.value);
-            task.put(List.of(new SinkRecord(item.topic, 0, key.schema(), key.value(), value.schema(), value.value(), offset++)));
+            task.put(List.of(
+                new SinkRecord(item.topic, 0, key.schema(), key.value(), value.schema(), value.value(), offset++)));
         }
         task.put(List.of()); // Debezium reports an error only in the next call.
         task.stop();
