@@ -86,8 +86,8 @@ func (s *sink) Open(ctx context.Context, task *connect.SinkTask) error {
 	task.Monitor.SetAlert(
 		"at_least_once",
 		fmt.Sprintf("A crash can repeat records: %v. Create the table with %q, grant "+
-			"SELECT, INSERT, UPDATE and DELETE on it, and restart the connector. To accept repeated records, set %s to an "+
-			"empty value.", err, s.offsets.definition(), offsetTableSetting),
+			"SELECT, INSERT, UPDATE and DELETE on it, and restart the connector. To accept repeated records, "+
+			"set %s to an empty value.", err, s.offsets.definition(), offsetTableSetting),
 	)
 	s.offsets = nil
 	return nil

@@ -156,7 +156,7 @@ func (r renames) apply(path string, document bson.D) bson.D {
 // newIDStrategy returns the function for a simple class name in document.id.strategy.
 func newIDStrategy(class string, config *connect.Config) (func(*entry) (any, error), error) {
 	side := sideOf(class)
-	derive := func(document bson.D) (any, error) { return append(bson.D{}, document...), nil }
+	var derive func(bson.D) (any, error)
 	switch class {
 	case "BsonOidStrategy":
 		return func(*entry) (any, error) { return bson.NewObjectID(), nil }, nil
@@ -167,6 +167,8 @@ func newIDStrategy(class string, config *connect.Config) (func(*entry) (any, err
 		return func(e *entry) (any, error) {
 			return fmt.Sprintf("%s#%d#%d", e.record.Topic, e.record.Origin.Partition, e.record.Origin.Offset), nil
 		}, nil
+	case "FullKeyStrategy":
+		derive = func(document bson.D) (any, error) { return append(bson.D{}, document...), nil }
 	case "ProvidedInKeyStrategy", "ProvidedInValueStrategy":
 		derive = providedID
 	case "UuidProvidedInKeyStrategy", "UuidProvidedInValueStrategy":
