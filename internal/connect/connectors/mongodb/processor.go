@@ -168,7 +168,7 @@ func newIDStrategy(class string, config *connect.Config) (func(*entry) (any, err
 			return fmt.Sprintf("%s#%d#%d", e.record.Topic, e.record.Origin.Partition, e.record.Origin.Offset), nil
 		}, nil
 	case "FullKeyStrategy":
-		derive = func(document bson.D) (any, error) { return append(bson.D{}, document...), nil }
+		derive = projectedID(projection("BlockList", nil))
 	case "ProvidedInKeyStrategy", "ProvidedInValueStrategy":
 		derive = providedID
 	case "UuidProvidedInKeyStrategy", "UuidProvidedInValueStrategy":
@@ -184,8 +184,7 @@ func newIDStrategy(class string, config *connect.Config) (func(*entry) (any, err
 		if kind == "none" {
 			return nil, connect.Invalidf(own+"type", "%s needs the value AllowList or BlockList", class)
 		}
-		project := projection(kind, list)
-		derive = func(document bson.D) (any, error) { return project(document), nil }
+		derive = projectedID(projection(kind, list))
 	}
 	return func(e *entry) (any, error) {
 		document, err := e.side(side == "key")
@@ -194,6 +193,10 @@ func newIDStrategy(class string, config *connect.Config) (func(*entry) (any, err
 		}
 		return derive(*document)
 	}, nil
+}
+
+func projectedID(project func(bson.D) bson.D) func(bson.D) (any, error) {
+	return func(document bson.D) (any, error) { return project(document), nil }
 }
 
 func providedID(document bson.D) (any, error) {
