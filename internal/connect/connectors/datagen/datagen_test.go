@@ -57,7 +57,8 @@ func TestContinuesAtTheOffsetOfJava(t *testing.T) {
 			"random.seed":       int64(-5),
 		},
 	}
-	records := connecttest.StartSource(t, Plugins()[0], settings("quickstart", "orders"), connecttest.WithOffsets(offset)).
+	config := settings("quickstart", "orders")
+	records := connecttest.StartSource(t, Plugins()[0], config, connecttest.WithOffsets(offset)).
 		Next(2)
 	if r := records[0]; len(records) != 2 || r.Key.Value != int32(18) || r.Headers[0].Value != int64(3) {
 		t.Errorf("got %d records, the first with the key %v and the headers %v", len(records), r.Key.Value, r.Headers)
@@ -78,7 +79,7 @@ func TestArgProperties(t *testing.T) {
 		{`{"type":"string"}`, `"regex":"x+","length":{"min":2,"max":4}`, `(xxx? ){6}`},
 		{`{"type":"long"}`, `"options":[4,8]`, `([48] ){6}`},
 		{array, `"length":{"min":1,"max":3}`, `(\[[12](,[12])?\] ){6}`},
-		{`{"type":"map","values":["null","boolean"]}`, `"length":1,"keys":{"regex":"k"}`, `(\{"k":(null|true|false)\} ){6}`},
+		{`{"type":"map","values":["null","int"]}`, `"length":1,"keys":{"regex":"k"}`, `(\{"k":(null|-?\d+)\} ){6}`},
 		{`{"type":"int"}`, `"range":{"min":3,"max":3}`, `f: the min of a range .*`},
 		{`{"type":"int"}`, `"options":["a"]`, `f: option 0 is not .*`},
 		{`{"type":"int"}`, `"iteration":{"start":0,"restart":5,"step":-1}`, `f: the step of .*`},

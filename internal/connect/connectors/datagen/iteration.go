@@ -58,7 +58,7 @@ func parseSequence[T int64 | float64](
 	return q, nil
 }
 
-// integerSequence returns a function that gives the i-th value.
+// integerSequence returns a function that computes the i-th value.
 func integerSequence(spec jsontree.Node, s *connect.Schema) (func(i int64) int64, error) {
 	lowest, highest := integerBounds(s)
 	q, err := parseSequence(spec, whole, lowest, highest)
