@@ -52,10 +52,12 @@ func ignoredSettings() []connect.Setting {
 
 func stateless(class, doc string, converter connect.Converter, settings ...connect.Setting) connect.Plugin {
 	return connect.Plugin{
-		Class:        class,
-		Doc:          doc,
-		Settings:     append(settings, ignoredSettings()...),
-		NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) { return converter, nil },
+		Class:    class,
+		Doc:      doc,
+		Settings: append(settings, ignoredSettings()...),
+		NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) {
+			return converter, nil
+		},
 	}
 }
 

@@ -21,7 +21,7 @@ func jsonPlugin() connect.Plugin {
 			},
 			{
 				Name: "schema.content",
-				Doc:  "A schema for all records that a sink reads. The records are then plain JSON. It needs schemas.enable.",
+				Doc:  "The schema with which a sink reads plain JSON. It needs schemas.enable=true.",
 			},
 			{
 				Name: "decimal.format", Default: "BASE64", Values: []string{"BASE64", "NUMERIC"},

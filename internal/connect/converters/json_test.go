@@ -14,7 +14,8 @@ import (
 // changeEvent returns data that resembles an insert from Debezium.
 func changeEvent() connect.Data {
 	row := &connect.Struct{Schema: &connect.Schema{Type: connect.TypeStruct, Optional: true, Name: "db.public.t.Value"}}
-	for i, value := range []any{int64(123456789), "Ada Lovelace", 12.5, true, "ada@example.com", int32(1815), []byte("abc")} {
+	columns := []any{int64(123456789), "Ada Lovelace", 12.5, true, "ada@example.com", int32(1815), []byte("abc")}
+	for i, value := range columns {
 		field := connect.Field{Name: fmt.Sprint("column_", i), Schema: &connect.Schema{Type: connect.TypeOf(value)}}
 		row.Schema.Fields, row.Values = append(row.Schema.Fields, field), append(row.Values, value)
 	}

@@ -20,7 +20,8 @@ func TestFormat(t *testing.T) {
 		{Joda, "'year'=YYYY/'month'=MM/'day'=dd/'hour'=HH", "year=2023/month=12/day=31/hour=00"},
 		{Joda, "xxxx-ww-e S SSS Z ZZ ZZZ", "2023-52-7 1 123 +0100 +01:00 Europe/Prague"},
 		{SimpleDateFormat, "YYYY-ww-W S", "2024-01-6 123"},
-		{JavaTime, "uuuu-MM-dd['T'kk:mm] SSSSSS n Q X XXX VV z", "2023-12-31T24:05 123456 123456789 4 +01 +01:00 Europe/Prague CET"},
+		{JavaTime, "uuuu-MM-dd['T'kk:mm] SSSSSS n Q", "2023-12-31T24:05 123456 123456789 4"},
+		{JavaTime, "X XXX VV z", "+01 +01:00 Europe/Prague CET"},
 	} {
 		if got := MustCompile(c.dialect, c.pattern).Format(sunday); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.pattern, got, c.want)

@@ -50,9 +50,25 @@ func cutAbbreviation(text string) (seconds int, rest string, ok bool) {
 		name    string
 		minutes int
 	}{
-		{"EST", -300}, {"EDT", -240}, {"CST", -360}, {"CDT", -300}, {"MST", -420}, {"MDT", -360}, {"PST", -480},
-		{"PDT", -420}, {"WET", 0}, {"WEST", 60}, {"BST", 60}, {"CET", 60}, {"CEST", 120}, {"EET", 120}, {"EEST", 180},
-		{"JST", 540}, {"KST", 540}, {"AEST", 600}, {"AEDT", 660},
+		{"EST", -300},
+		{"EDT", -240},
+		{"CST", -360},
+		{"CDT", -300},
+		{"MST", -420},
+		{"MDT", -360},
+		{"PST", -480},
+		{"PDT", -420},
+		{"WET", 0},
+		{"WEST", 60},
+		{"BST", 60},
+		{"CET", 60},
+		{"CEST", 120},
+		{"EET", 120},
+		{"EEST", 180},
+		{"JST", 540},
+		{"KST", 540},
+		{"AEST", 600},
+		{"AEDT", 660},
 	} {
 		if rest, ok := strings.CutPrefix(text, zone.name); ok {
 			return zone.minutes * 60, rest, true

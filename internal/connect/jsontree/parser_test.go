@@ -17,7 +17,8 @@ func TestNestingIsLimited(t *testing.T) {
 
 // FuzzParse compares the parser and AppendString with package encoding/json.
 func FuzzParse(f *testing.F) {
-	for _, seed := range []string{`{"a":[1,-2.5e3,true,null],"b\n":{}}`, `"\ud83d\ude00\ud800\u0041é😀\/"`, `[1,]`, "01"} {
+	seeds := []string{`{"a":[1,-2.5e3,true,null],"b\n":{}}`, `"\ud83d\ude00\ud800\u0041é😀\/"`, `[1,]`, "01"}
+	for _, seed := range seeds {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {

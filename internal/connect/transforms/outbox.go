@@ -38,7 +38,7 @@ func outboxPlugin() connect.Plugin {
 			{
 				Name: placementKey,
 				Type: connect.SettingList,
-				Doc:  "Further columns in the form column:placement[:name]. The placement is header, envelope or partition.",
+				Doc:  "Further columns as column:placement[:name], where placement is header, envelope or partition.",
 			},
 			choice(
 				"table.field.additional.missing",
@@ -63,8 +63,10 @@ func outboxPlugin() connect.Plugin {
 				"optional_string",
 			),
 			{Name: "field.name.adjustment.mode", Default: "none", Support: connect.Unsupported},
-			{Name: "table.fields.additional.error.on.missing", Default: "true", Support: connect.Unsupported,
-				Doc: "Set table.field.additional.missing to ignore."},
+			{
+				Name: "table.fields.additional.error.on.missing", Default: "true", Support: connect.Unsupported,
+				Doc: "Set table.field.additional.missing to ignore.",
+			},
 			{Name: "table.field.event.type", Support: connect.Ignored},
 			{Name: "tracing.*", Support: connect.Ignored},
 		},
@@ -177,6 +179,7 @@ func (o *outbox) rejectUpdate(r *connect.Record) error {
 	case "error":
 		level = slog.LevelError
 	}
+	//nolint:sloglint // A transform has no logger. The default one of a task's process is the task's.
 	slog.Log(context.Background(), level, "skipping an update of an outbox table", "topic", r.Topic)
 	return nil
 }

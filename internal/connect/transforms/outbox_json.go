@@ -105,7 +105,8 @@ func (e *expander) inferArray(name string, node jsontree.Node) *connect.Schema {
 	return s
 }
 
-// merge returns a schema for the values of both a and b. Either may be nil, or have the type bytes that stands for null.
+// merge returns a schema for the values of both a and b. Either may be nil, or have the type bytes, which stands for
+// null.
 func (e *expander) merge(a, b *connect.Schema) *connect.Schema {
 	switch {
 	case a == nil, b != nil && a.Type == connect.TypeBytes:

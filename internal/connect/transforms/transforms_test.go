@@ -86,15 +86,31 @@ func TestTransforms(t *testing.T) {
 		{"ReplaceField$Value", "blacklist=pin", row, `t {"city":"Brno"}`},
 		{"ExtractNewRecordState", "drop.tombstones=false", tombstone, "t null"},
 		{"ExtractNewRecordState", "drop.tombstones=false", deletion, "dropped"},
-		{"ExtractNewRecordState", "delete.handling.mode=rewrite", deletion, `t {"city":"Brno","pin":"1234","__deleted":"true"}`},
-		{"ExtractNewRecordState", "delete.handling.mode=rewrite delete.tombstone.handling.mode=drop", deletion, "dropped"},
+		{
+			"ExtractNewRecordState", "delete.handling.mode=rewrite", deletion,
+			`t {"city":"Brno","pin":"1234","__deleted":"true"}`,
+		},
+		{
+			"ExtractNewRecordState", "delete.handling.mode=rewrite delete.tombstone.handling.mode=drop", deletion,
+			"dropped",
+		},
 		{"ExtractNewRecordState", "drop.fields.header.name=h", deletion, "drop.fields.header.name: this setting would"},
-		{"ExtractNewRecordState", "", structOf("t.Envelope", "before", structOf(""), "after", row), "the fields before"},
-		{"EventRouter", expand, outbox(`[{"o":{"a":1}},{"o":{"b":2}}]`), `outbox.event.a [{"o":{"a":1,"b":null}},{"o":{"a":null,"b":2}}]`},
+		{
+			"ExtractNewRecordState", "", structOf("t.Envelope", "before", structOf(""), "after", row),
+			"the fields before",
+		},
+		{
+			"EventRouter", expand, outbox(`[{"o":{"a":1}},{"o":{"b":2}}]`),
+			`outbox.event.a [{"o":{"a":1,"b":null}},{"o":{"a":null,"b":2}}]`,
+		},
 		{"InsertField$Value", "offset.field=o", row, "the records of a source have no offset"},
 		{"TimestampRouter", "", row, "the record has no timestamp"},
 		{"RegexRouter", "regex=(?!a).* replacement=x", row, "regex: "},
-		{"TimestampConverter$Value", "field=a target.type=Date", connect.Data{Value: map[string]any{"a": int64(1)}}, "a record without a schema"},
+		{
+			"TimestampConverter$Value", "field=a target.type=Date",
+			connect.Data{Value: map[string]any{"a": int64(1)}},
+			"a record without a schema",
+		},
 	} {
 		if got := run(t, c.class, c.settings, c.value); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s with %s: got %s, want %s", c.class, c.settings, got, c.want)

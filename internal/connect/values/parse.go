@@ -10,8 +10,15 @@ import (
 
 // primitives holds a required schema for each type that has no children. It is static data, and needs no allocation.
 var primitives = [...]connect.Schema{
-	{}, {Type: connect.TypeInt8}, {Type: connect.TypeInt16}, {Type: connect.TypeInt32}, {Type: connect.TypeInt64},
-	{Type: connect.TypeFloat32}, {Type: connect.TypeFloat64}, {Type: connect.TypeBoolean}, {Type: connect.TypeString},
+	{},
+	{Type: connect.TypeInt8},
+	{Type: connect.TypeInt16},
+	{Type: connect.TypeInt32},
+	{Type: connect.TypeInt64},
+	{Type: connect.TypeFloat32},
+	{Type: connect.TypeFloat64},
+	{Type: connect.TypeBoolean},
+	{Type: connect.TypeString},
 	{Type: connect.TypeBytes},
 }
 

@@ -8,7 +8,8 @@ import (
 // test/interop/connect/data compares this package with Java. These tests cover values that JSON cannot carry there.
 
 func TestAppendFloat(t *testing.T) {
-	for want, f := range map[string]float64{"NaN": math.NaN(), "-Infinity": math.Inf(-1), "-0.0": math.Copysign(0, -1)} {
+	special := map[string]float64{"NaN": math.NaN(), "-Infinity": math.Inf(-1), "-0.0": math.Copysign(0, -1)}
+	for want, f := range special {
 		if got := string(AppendFloat(nil, f, 64)); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -16,7 +17,8 @@ func TestAppendFloat(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	for _, seed := range []string{`{"a":[1,2.5],"b":[]}`, `[[1],["a"]]`, `{1:2023-11-14,2:12:00:00.000Z}`, "1e99999", `["\`} {
+	seeds := []string{`{"a":[1,2.5],"b":[]}`, `[[1],["a"]]`, `{1:2023-11-14,2:12:00:00.000Z}`, "1e99999", `["\`}
+	for _, seed := range seeds {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -16,13 +16,13 @@ import (
 
 // Plugins returns the converters that use a schema registry.
 func Plugins() []connect.Plugin {
-	plugin := func(class, name string, settings []connect.Setting, newFormat func(*connect.Config) format) connect.Plugin {
+	plugin := func(class, name string, settings []connect.Setting, create func(*connect.Config) format) connect.Plugin {
 		return connect.Plugin{
 			Class:    "io.confluent.connect." + class,
 			Doc:      "Stores values as " + name + ", with their schema in a registry.",
 			Settings: slices.Concat(settings, commonSettings()),
 			NewConverter: func(config *connect.Config, use connect.ConverterContext) (connect.Converter, error) {
-				return newConverter(config, use, newFormat(config))
+				return newConverter(config, use, create(config))
 			},
 		}
 	}

@@ -230,7 +230,8 @@ func FuzzDecode(f *testing.F) {
 	f.Add(
 		uint8(jsonSchema),
 		`{"allOf":[{"properties":{"a":{"type":["integer","string"],"default":1}}},{"properties":{"m":`+
-			`{"type":"array","connect.type":"map","items":{"properties":{"key":{"type":"number"},"value":{"enum":["x"]}}}}}}]}`,
+			`{"type":"array","connect.type":"map","items":`+
+			`{"properties":{"key":{"type":"number"},"value":{"enum":["x"]}}}}}}]}`,
 		[]byte(`{"a":"s","m":[{"key":1,"value":"x"}]}`),
 	)
 	var formats []format

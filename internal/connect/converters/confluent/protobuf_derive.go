@@ -195,10 +195,10 @@ func isUint64Wrapper(message protoreflect.MessageDescriptor) bool {
 // deriveSingle converts one value of a field, which may be repeated.
 func (f protobufFormat) deriveSingle(field protoreflect.FieldDescriptor, t *row.Type) derived {
 	message, kind := field.Message(), field.Kind()
-	switch {
-	case t.Kind == row.Struct:
+	switch t.Kind {
+	case row.Struct:
 		return f.deriveMessage(message, t)
-	case t.Kind == row.Enum:
+	case row.Enum:
 		return f.deriveEnum(field.Enum())
 	}
 	d := deriveScalar(t, message == nil || isUint64Wrapper(message))

@@ -175,7 +175,8 @@ func (g *protoGenerator) fieldType(s *connect.Schema, fieldName string, isMember
 		return ""
 	case s.Type == connect.TypeMap:
 		name = mapEntryName(g.typeName(s))
-		define = func() { g.message(name, []connect.Field{entryField("key", s.Key, 1), entryField("value", s.Elem, 2)}) }
+		fields := []connect.Field{entryField("key", s.Key, 1), entryField("value", s.Elem, 2)}
+		define = func() { g.message(name, fields) }
 	case s.Type == connect.TypeStruct:
 		if name = g.typeName(s); name == fieldName {
 			name += "Message"

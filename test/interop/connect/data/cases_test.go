@@ -11,8 +11,9 @@ import (
 func knownDifferences() map[string]string {
 	return map[string]string{
 		"SetSchemaMetadata$Value(schema.name=New;schema.version=2) word": "Kafka fails unless the value is a struct",
-		"JsonSchemaConverter() logical":                                  "Confluent 8.0.0 declares a Base64 decimal as a number, which 8.0.7 corrects",
-		"JsonSchemaConverter() metadata":                                 "Confluent reorders the parameters of a schema when it reads them",
+
+		"JsonSchemaConverter() logical":  "Confluent declares a Base64 decimal as a number in 8.0.0",
+		"JsonSchemaConverter() metadata": "Confluent reorders the parameters of a schema when it reads them",
 	}
 }
 
@@ -68,17 +69,32 @@ func (t *table) kafkaConverters() {
 	t.decode(json, "", `{"a":1}`, `{"schema":null,"payload":1,"x":1}`, `{"payload":[1.5],"schema":null}`)
 	const dec = `"bytes","name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"1"}`
 	for _, pair := range [][2]string{
-		{`"int32"`, `"1"`}, {`"int32"`, `1.9`}, {`"int64"`, `1e30`}, {`"int32"`, `null`}, {`"boolean"`, `1`}, {`"string"`, `1`},
-		{`"string","optional":true`, `1`}, {`"bytes"`, `"!"`}, {`"bytes"`, `"AQ"`}, {`"float"`, `16777217`}, {`"x"`, `1`},
-		{`"int8","default":4`, `null`}, {`"array"`, `[]`}, {`"array","items":{"type":"int8"}`, `{"a":1}`},
-		{`"map","keys":{"type":"int8"},"values":{"type":"int8"}`, `[[1]]`}, {dec, `1.5`}, {dec, `true`},
-		{`"int32","name":"org.apache.kafka.connect.data.Time"`, `-1`}, {`"int8","parameters":{"a":1}`, `1`},
+		{`"int32"`, `"1"`},
+		{`"int32"`, `1.9`},
+		{`"int64"`, `1e30`},
+		{`"int32"`, `null`},
+		{`"boolean"`, `1`},
+		{`"string"`, `1`},
+		{`"string","optional":true`, `1`},
+		{`"bytes"`, `"!"`},
+		{`"bytes"`, `"AQ"`},
+		{`"float"`, `16777217`},
+		{`"x"`, `1`},
+		{`"int8","default":4`, `null`},
+		{`"array"`, `[]`},
+		{`"array","items":{"type":"int8"}`, `{"a":1}`},
+		{`"map","keys":{"type":"int8"},"values":{"type":"int8"}`, `[[1]]`},
+		{dec, `1.5`},
+		{dec, `true`},
+		{`"int32","name":"org.apache.kafka.connect.data.Time"`, `-1`},
+		{`"int8","parameters":{"a":1}`, `1`},
 		{`"int32","name":"org.apache.kafka.connect.data.Date"`, `1.0`},
 		{`"struct","fields":[{"field":"a","type":"int8"},{"field":"a","type":"int8"}]`, `{"a":1}`},
 	} {
 		t.decode(json, "", fmt.Sprintf(`{"schema":{"type":%s},"payload":%s}`, pair[0], pair[1]))
 	}
-	const text, header = "org.apache.kafka.connect.storage.StringConverter", "org.apache.kafka.connect.storage.SimpleHeaderConverter"
+	const storage = "org.apache.kafka.connect.storage."
+	const text, header = storage + "StringConverter", storage + "SimpleHeaderConverter"
 	t.apply(text, "", scalars+"logical defaults nested maps plain wide floats floats32 decimals escapes ancient")
 	t.decode(text, "", "", "a\xffb")
 	t.apply(header, "", scalars+"bytes escapes defaults nested floats32")
@@ -141,48 +157,74 @@ func (t *table) kafkaTransforms() {
 		t.apply(smt+"Cast$Value", fmt.Sprintf("spec=price:%s,day:%[1]s,ts:%[1]s", target), "logical")
 	}
 	for _, c := range [][3]string{
-		{"Cast$Value", "spec=id:string,missing:int8", common}, {"Cast$Value", "spec=n:float64", "defaults"},
-		{"Cast$Value", "spec=n:string" + keepNull, "defaults"}, {"Cast$Value", "spec=home:string", "nested plain"},
-		{"Cast$Value", "spec=bytes", "word"}, {"Cast$Value", "spec=int8,a:int8", "word"},
-		{"ExtractField$Value", "field=note", common + "key"}, {"ExtractField$Key", "field=note" + keepNull, "row"},
+		{"Cast$Value", "spec=id:string,missing:int8", common},
+		{"Cast$Value", "spec=n:float64", "defaults"},
+		{"Cast$Value", "spec=n:string" + keepNull, "defaults"},
+		{"Cast$Value", "spec=home:string", "nested plain"},
+		{"Cast$Value", "spec=bytes", "word"},
+		{"Cast$Value", "spec=int8,a:int8", "word"},
+		{"ExtractField$Value", "field=note", common + "key"},
+		{"ExtractField$Key", "field=note" + keepNull, "row"},
 		{"ExtractField$Value", "field=home.zip", "nested plain"},
 		{"ExtractField$Value", "field=home.zip;field.syntax.version=V2", "nested plain"},
 		{"ExtractField$Value", "field=work.zip;field.syntax.version=V2", "nested plain"},
 		{"ExtractField$Value", "field=home.`a.b`;field.syntax.version=v2", "plain"},
 		{"ExtractField$Value", "field=id.x;field.syntax.version=V2", "nested plain"},
 		{"ExtractField$Value", "field=`a;field.syntax.version=V2", "plain"},
-		{"Flatten$Value", "", common + "nested maps"}, {"Flatten$Key", "delimiter=_", "nested plain update"},
-		{"HoistField$Value", "field=line", common}, {"HoistField$Key", "", "word"},
+		{"Flatten$Value", "", common + "nested maps"},
+		{"Flatten$Key", "delimiter=_", "nested plain update"},
+		{"HoistField$Value", "field=line", common},
+		{"HoistField$Key", "", "word"},
 		{"InsertField$Value", "topic.field=t!;partition.field=p?;offset.field=o;timestamp.field=ts", common},
 		{"InsertField$Key", "static.field=s;static.value=v" + keepNull, "row plain"},
-		{"InsertField$Value", "static.field=id;static.value=v", "row plain"}, {"InsertField$Value", "static.field=s", "row"},
+		{"InsertField$Value", "static.field=id;static.value=v", "row plain"},
+		{"InsertField$Value", "static.field=s", "row"},
 		{"InsertField$Value", "", "row"},
 		{"MaskField$Value", "fields=id,note,tags,missing", common + "nested"},
-		{"MaskField$Value", "fields=a,b,c,d,e,f,g", "numbers"}, {"MaskField$Value", "fields=h", "numbers"},
-		{"MaskField$Value", "fields=day,at,ts,byName,byNumber", "logical maps"}, {"MaskField$Value", "fields=home", "nested"},
+		{"MaskField$Value", "fields=a,b,c,d,e,f,g", "numbers"},
+		{"MaskField$Value", "fields=h", "numbers"},
+		{"MaskField$Value", "fields=day,at,ts,byName,byNumber", "logical maps"},
+		{"MaskField$Value", "fields=home", "nested"},
 		{"MaskField$Key", "fields=a,d,e,city,price;replacement=300.25", "numbers row logical"},
-		{"MaskField$Value", "fields=id;replacement=x", "row"}, {"MaskField$Value", "fields=ts;replacement=1", "logical"},
+		{"MaskField$Value", "fields=id;replacement=x", "row"},
+		{"MaskField$Value", "fields=ts;replacement=1", "logical"},
 		{"ReplaceField$Value", "exclude=city;renames=id:ID", common},
 		{"ReplaceField$Key", "include=note,id;exclude=id" + keepNull, "row plain"},
-		{"ReplaceField$Value", "renames=id:city", "row"}, {"ReplaceField$Value", "renames=id", "row"},
+		{"ReplaceField$Value", "renames=id:city", "row"},
+		{"ReplaceField$Value", "renames=id", "row"},
 		{"SetSchemaMetadata$Value", "schema.name=New;schema.version=2", common},
-		{"SetSchemaMetadata$Key", "schema.version=2" + keepNull, "row"}, {"SetSchemaMetadata$Key", "", "row"},
-		{"ValueToKey", "fields=note,id", common + "key"}, {"ValueToKey", "fields=note" + keepNull, "row"},
+		{"SetSchemaMetadata$Key", "schema.version=2" + keepNull, "row"},
+		{"SetSchemaMetadata$Key", "", "row"},
+		{"ValueToKey", "fields=note,id", common + "key"},
+		{"ValueToKey", "fields=note" + keepNull, "row"},
 		{"ValueToKey", "fields=home.zip;field.syntax.version=V2", "nested plain"},
 		{"HeaderFrom$Value", "fields=id,note;headers=a,b;operation=move", common + "key"},
 		{"HeaderFrom$Key", "fields=note;headers=a;operation=copy" + keepNull, "row plain"},
 		{"HeaderFrom$Key", "fields=id;headers=a,b;operation=copy", "row"},
-		{"InsertHeader", "header=h;value.literal=1", "tombstone"}, {"InsertHeader", "header=h;value.literal=a b", "word"},
-		{"InsertHeader", "header=h", "word"}, {"DropHeaders", "headers=trace,x", "word"}, {"Filter", "", "word"},
-		{"predicates.RecordIsTombstone", "", "tombstone null word"}, {"predicates.HasHeaderKey", "name=trace", "word"},
-		{"predicates.HasHeaderKey", "name=x", "word"}, {"predicates.TopicNameMatches", `pattern=db\..*`, "word"},
-		{"predicates.TopicNameMatches", "pattern=db", "word"}, {"predicates.TopicNameMatches", "pattern=(", "word"},
+		{"InsertHeader", "header=h;value.literal=1", "tombstone"},
+		{"InsertHeader", "header=h;value.literal=a b", "word"},
+		{"InsertHeader", "header=h", "word"},
+		{"DropHeaders", "headers=trace,x", "word"},
+		{"Filter", "", "word"},
+		{"predicates.RecordIsTombstone", "", "tombstone null word"},
+		{"predicates.HasHeaderKey", "name=trace", "word"},
+		{"predicates.HasHeaderKey", "name=x", "word"},
+		{"predicates.TopicNameMatches", `pattern=db\..*`, "word"},
+		{"predicates.TopicNameMatches", "pattern=db", "word"},
+		{"predicates.TopicNameMatches", "pattern=(", "word"},
 	} {
 		t.apply(smt+c[0], c[1], c[2])
 	}
 	for _, c := range [][2]string{
-		{`(.*)\.(.*)`, "$2_$1"}, {`(?<a>\w+)\..*`, `${a}x\$$0`}, {"(.*)", "$11"}, {"db", "x"}, {"(.*?)", "x$1"},
-		{"(.*)", "$2"}, {"(.*)", "${b}"}, {"(x)?.*", "a$1"}, {"db|db.t1", "y"},
+		{`(.*)\.(.*)`, "$2_$1"},
+		{`(?<a>\w+)\..*`, `${a}x\$$0`},
+		{"(.*)", "$11"},
+		{"db", "x"},
+		{"(.*?)", "x$1"},
+		{"(.*)", "$2"},
+		{"(.*)", "${b}"},
+		{"(x)?.*", "a$1"},
+		{"db|db.t1", "y"},
 	} {
 		t.apply(smt+"RegexRouter", "regex="+c[0]+";replacement="+c[1], "tombstone")
 	}
@@ -202,16 +244,25 @@ func (t *table) timeTransforms() {
 	t.apply(class, "target.type=Timestamp;unix.precision=nanoseconds", "int64 negative")
 	t.apply(class, "target.type=string", "int64")
 	for _, pattern := range []string{
-		"G y yy yyyyy M MM MMM MMMM d D E EEEE u", "a H k K h hh m s S SSSSSS", "z Z X XX XXX", "'o''clock' '' 'T'", "q", "'a",
+		"G y yy yyyyy M MM MMM MMMM d D E EEEE u", "a H k K h hh m s S SSSSSS", "z Z X XX XXX",
+		"'o''clock' '' 'T'", "q", "'a",
 	} {
 		t.apply(class, "target.type=string;format="+pattern, "timestamp ancient")
 	}
 	for _, c := range [][2]string{
-		{"yyyyMMddHHmmss", "20231114010203"}, {"yyyy-MM-dd", "2023-1-32 rest"}, {"yyyy-MM-dd", "2023/01/02"},
-		{"dd MMM yyyy h:mm a", "05 february 2020 12:30 AM"}, {"yyyy-MM-dd'T'HH:mm:ss.SSSXXX", "2023-11-14T01:02:03.5+05:30"},
-		{"yyyy-MM-dd'T'HH:mm:ss.SSSSSSX", "2023-11-14T01:02:03.123456Z"}, {"EEE, d MMM yy HH:mm Z", "Tue, 3 Jun 08 11:05 -0700"},
-		{"yyyy-MM-dd HH:mm z", "2023-07-01 10:00 PDT"}, {"yyyy-MM-dd", "1500-02-29"}, {"yyyy-DDD", "2024-366"},
-		{"HH:mm", " 7: 5"}, {"yyyy-MM-dd", "0001-01-01"}, {"yyyy-MM-dd", ""},
+		{"yyyyMMddHHmmss", "20231114010203"},
+		{"yyyy-MM-dd", "2023-1-32 rest"},
+		{"yyyy-MM-dd", "2023/01/02"},
+		{"dd MMM yyyy h:mm a", "05 february 2020 12:30 AM"},
+		{"yyyy-MM-dd'T'HH:mm:ss.SSSXXX", "2023-11-14T01:02:03.5+05:30"},
+		{"yyyy-MM-dd'T'HH:mm:ss.SSSSSSX", "2023-11-14T01:02:03.123456Z"},
+		{"EEE, d MMM yy HH:mm Z", "Tue, 3 Jun 08 11:05 -0700"},
+		{"yyyy-MM-dd HH:mm z", "2023-07-01 10:00 PDT"},
+		{"yyyy-MM-dd", "1500-02-29"},
+		{"yyyy-DDD", "2024-366"},
+		{"HH:mm", " 7: 5"},
+		{"yyyy-MM-dd", "0001-01-01"},
+		{"yyyy-MM-dd", ""},
 	} {
 		t.add(class, "target.type=unix;format="+c[0], c[1], testCase{value: of(c[1])})
 	}
@@ -245,7 +296,8 @@ func (t *table) debeziumTransforms() {
 	} {
 		t.apply(outbox, settings, "outboxText")
 	}
-	const router, route = "io.debezium.transforms.ByLogicalTableRouter", `topic.regex=(.*)\.t\d;topic.replacement=$1.all-t`
+	const router = "io.debezium.transforms.ByLogicalTableRouter"
+	const route = `topic.regex=(.*)\.t\d;topic.replacement=$1.all-t`
 	t.apply(router, route, "create tombstone word")
 	t.apply(router, route+";key.enforce.uniqueness=false;schema.name.adjustment.mode=avro", "delete")
 	t.apply(router, route+`;key.field.name=shard;key.field.regex=.*(\d);key.field.replacement=$1`, "tombstone")
@@ -305,7 +357,8 @@ func (t *table) foreignSchemas(avro, protobuf, json string) {
 			"foreign",
 			"PROTOBUF",
 			protoSchema,
-			"\x00\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x18\x03\x20\x01\x2a\x05\x0a\x01k\x10\x02\x3a\x03\x0a\x01w",
+			"\x00\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"+
+				"\x18\x03\x20\x01\x2a\x05\x0a\x01k\x10\x02\x3a\x03\x0a\x01w",
 		)
 	}
 	const jsonSchema = `{"type":"object","title":"T","required":["id"],"definitions":{"n":{"type":"number"}},` +

@@ -103,7 +103,8 @@ public class Cases {
     static String show(Schema schema, Object value) {
         // The header converter describes mixed arrays and maps with incomplete schemas.
         boolean isContainer = schema != null && !schema.type().isPrimitive() && schema.type() != Schema.Type.STRUCT;
-        byte[] bytes = ENVELOPE.fromConnectData("t", isContainer && schema.valueSchema() == null ? null : schema, value);
+        if (isContainer && schema.valueSchema() == null) schema = null;
+        byte[] bytes = ENVELOPE.fromConnectData("t", schema, value);
         return bytes == null ? "null" : new String(bytes, StandardCharsets.UTF_8);
     }
 }
