@@ -185,7 +185,7 @@ func (e *Emitter) ConversionFailed(t *Table, position int, cause error) error {
 	}
 	if mode == "warn" && !t.hasWarned[position] {
 		t.hasWarned[position] = true
-		e.logger.Warn("values that cannot be converted are replaced by null",
+		e.logger.Warn("Values that cannot be converted are replaced by null",
 			"table", t.ID.String(), "column", column.Name, "error", cause)
 	}
 	return nil
@@ -198,7 +198,7 @@ func (e *Emitter) ProcessingFailed(cause error) error {
 	case "fail":
 		return cause
 	case "warn":
-		e.logger.Warn("skipped a change that cannot be processed", "error", cause)
+		e.logger.Warn("Skipped a change that cannot be processed", "error", cause)
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func (s *source) preparePublication(ctx context.Context) error {
 		}
 	}
 	if len(plan.unidentified) > 0 {
-		s.task.Logger.Warn("the server rejects updates and deletes of published tables without a replica identity",
+		s.task.Logger.Warn("The server rejects updates and deletes of published tables without a replica identity",
 			"tables", tableNames(plan.unidentified))
 	}
 	return nil

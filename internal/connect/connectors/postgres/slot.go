@@ -105,7 +105,7 @@ func (s *source) reconcile(ctx context.Context, stored *storedOffset, slot *slot
 	case slot.Confirmed <= stored.committed:
 		return stored, nil
 	case strategy == "trust_slot" || strategy == "trust_greater_lsn":
-		s.task.Logger.Warn("continuing at the replication slot, which is ahead of the offset",
+		s.task.Logger.Warn("Continuing at the replication slot, which is ahead of the offset",
 			"slot", s.slotName, "slot_lsn", slot.Confirmed.String(), "offset_lsn", stored.committed.String())
 		stored.committed = slot.Confirmed
 		return stored, nil
@@ -116,7 +116,7 @@ func (s *source) reconcile(ctx context.Context, stored *storedOffset, slot *slot
 	err = fmt.Errorf("cannot continue at the offset %s, because the replication slot %s %s", stored.committed,
 		s.slotName, problem)
 	if s.mode.afterLoss || stored.snapshot != nil && s.mode.atFirstStart {
-		s.task.Logger.Warn("starting over, because changes may be missing", "error", err)
+		s.task.Logger.Warn("Starting over, because changes may be missing", "error", err)
 		return nil, nil
 	}
 	return nil, fmt.Errorf("%w. To start over with a new snapshot, set snapshot.mode=when_needed, or stop the "+
@@ -176,7 +176,7 @@ func (s *source) watchSlot(ctx context.Context) {
 		switch slot, err := s.readSlot(ctx); {
 		case ctx.Err() != nil:
 		case err != nil:
-			s.task.Logger.Warn("cannot check the replication slot", "error", err)
+			s.task.Logger.Warn("Cannot check the replication slot", "error", err)
 		case slot != nil:
 			s.task.Monitor.SetGauge("slot_retained_bytes", float64(slot.Retained))
 			s.task.Monitor.SetGauge("slot_lag_bytes", float64(max(slot.Lag, 0)))

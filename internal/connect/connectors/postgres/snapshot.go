@@ -126,13 +126,13 @@ func (sn *snapshot) resume(reached *progress) (err error) {
 		}
 	}
 	if i < 0 || sn.scan.plan != reached.Plan {
-		sn.task.Logger.Info("the interrupted snapshot starts over, because its offset does not match the tables")
+		sn.task.Logger.Info("The interrupted snapshot starts over, because its offset does not match the tables")
 		sn.scan = nil
 		return nil
 	}
 	sn.next, sn.scan.after = i, reached.Key
 	if len(sn.scan.key) == 0 {
-		sn.task.Logger.Warn("the snapshot repeats a table that it cannot read in key order", "table", reached.Table)
+		sn.task.Logger.Warn("The snapshot repeats a table that it cannot read in key order", "table", reached.Table)
 	}
 	return nil
 }

@@ -96,7 +96,7 @@ func (st *stream) isDue(ctx context.Context, now time.Time) bool {
 func (st *stream) heartbeat(ctx context.Context) {
 	if st.config.HeartbeatQuery != "" {
 		if err := st.db.exec(ctx, st.config.HeartbeatQuery); err != nil && ctx.Err() == nil {
-			st.task.Logger.Warn("heartbeat.action.query has failed", "error", err)
+			st.task.Logger.Warn("The statement in heartbeat.action.query has failed", "error", err)
 		}
 	}
 	st.emitter.Heartbeat()

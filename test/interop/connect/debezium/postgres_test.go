@@ -57,8 +57,9 @@ func TestPostgresEventsEqualDebeziums(t *testing.T) {
 		"transactions": {
 			"decimal.handling.mode": "double", "binary.handling.mode": "base64", "time.precision.mode": "connect",
 			"provide.transaction.metadata": "true", "schema.name.adjustment.mode": "avro_unicode",
-			"field.name.adjustment.mode": "avro_unicode", "topic.delimiter": "_", "skip.messages.without.change": "true",
-			"extended.headers.enabled": "false", "message.prefix.exclude.list": "audit",
+			"field.name.adjustment.mode": "avro_unicode", "topic.delimiter": "_",
+			"skip.messages.without.change": "true",
+			"extended.headers.enabled":     "false", "message.prefix.exclude.list": "audit",
 		},
 		"columns": {
 			"column.exclude.list": `public\.people\.secret`, "column.mask.with.5.chars": "public.people.phone",
@@ -86,7 +87,7 @@ func TestPostgresEventsEqualDebeziums(t *testing.T) {
 			})
 			compareKeys(t, want[len(want)-1].Offset.Offset, run.Offsets[0].Offset)
 
-			// Both connectors read a part of each schema from the present catalog, so they must keep up with the changes.
+			// Both connectors read a part of each schema from the present catalog, so they must not lag.
 			_, changes, _ := strings.Cut(strings.TrimSpace(readScript(t, "changes")), "\n")
 			for i, transaction := range append([]string{readScript(t, "rows")}, strings.Split(changes, "\n")...) {
 				server.Exec(t, database, transaction)
@@ -111,8 +112,8 @@ func isKnownPostgresDifference(e event, path string) bool {
 			regexp.MustCompile(`(?i)logical_?decoding_?message`).MatchString(e.Value)
 }
 
-// TestPostgresOffsetsPassBetweenJavaAndGo lets Debezium and Moldau take turns on one slot. The turns end at all kinds of
-// places: in a snapshot's last row, in transactions, between the rows of one COPY, and while nothing changes.
+// TestPostgresOffsetsPassBetweenJavaAndGo lets Debezium and Moldau take turns on one slot. The turns end in a
+// snapshot's last row, in transactions, between the rows of one COPY, and while nothing changes.
 func TestPostgresOffsetsPassBetweenJavaAndGo(t *testing.T) {
 	server := dataserver.StartPostgres(t)
 	for _, database := range []string{"java_first", "go_first"} {
