@@ -167,7 +167,8 @@ func sessionOf(event *replication.QueryEvent) (state ddl.Session, collation stri
 		case flags, autoIncrement:
 		case sqlMode:
 			mode := binary.LittleEndian.Uint32(rest[1:])
-			state.HasANSIQuotes, state.HasNoBackslashEscapes, size = mode&ansiQuotes != 0, mode&noBackslashEscapes != 0, 8
+			state.HasANSIQuotes, state.HasNoBackslashEscapes = mode&ansiQuotes != 0, mode&noBackslashEscapes != 0
+			size = 8
 		case catalog:
 			size = 1 + int(rest[1])
 		case charset:

@@ -135,7 +135,8 @@ func testSnapshotCrashes(f *fixture) {
 		INSERT INTO a VALUES ('', 1), ('', 2), ('a', 18446744073709551614), ('A', 18446744073709551615), ('b', 1),
 			('B''', 1), ('é', 1), ('E', 2), ('z', 0);
 		INSERT INTO c VALUES ('2020-01-01', X'ff', -1), ('2020-01-01', X'ff', 100000000000000000000.1),
-			('2020-01-01', X'ff', 100000000000000000000.2), ('2020-01-01', X'ff00', 0), ('2020-01-01 0:0:0.001', '', 0)`)
+			('2020-01-01', X'ff', 100000000000000000000.2), ('2020-01-01', X'ff00', 0),
+			('2020-01-01 0:0:0.001', '', 0)`)
 	steady := f.startStreaming()
 	steady.Crash()
 	crashing := f.start("max.batch.size=1")
@@ -351,7 +352,8 @@ func testFailover(f *fixture) {
 	host, port, _ := net.SplitHostPort(f.server.Addr)
 	start := f.query("@@gtid_binlog_pos", "DUAL")[0]
 	replica.Exec(fmt.Sprintf("CREATE DATABASE %s; RESET MASTER; SET GLOBAL gtid_slave_pos = '%s'; CHANGE "+
-		"MASTER TO master_host = '%s', master_port = %s, master_user = 'root', master_use_gtid = slave_pos; START SLAVE",
+		"MASTER TO master_host = '%s', master_port = %s, master_user = 'root', master_use_gtid = slave_pos;"+
+		"START SLAVE",
 		f.database, start, host, port))
 	config := f.with("max.batch.size=1")
 	before := connecttest.StartSource(f, Plugins()[0], config)

@@ -6,6 +6,6 @@
 // new session at the offset of the last batch.
 //
 // A binlog identifies columns only by their position. Their names come from a ddl.Catalog, to which the session applies
-// each DDL statement in the binlog. It writes the result to the history before it returns an offset after the statement,
-// so the history is never behind the offset.
+// each DDL statement in the binlog. It writes the result to the history before it returns an offset after the
+// statement, so the history is never behind the offset.
 package mysql

@@ -84,7 +84,8 @@ func connectionSettings(sslMode string) []connect.Setting {
 			Doc: "The connector connects again if the server sends neither changes nor heartbeats for this time.",
 		},
 	}, stores, debezium.Ignored(
-		"connect.keep.alive", "use.nongraceful.disconnect", "binlog.net.read.timeout", "binlog.net.write.timeout",
+		"connect.keep.alive", "connect.keep.alive.max.reconnect.attempts",
+		"use.nongraceful.disconnect", "binlog.net.read.timeout", "binlog.net.write.timeout",
 		"database.server.id.offset", "database.query.timeout.ms", "database.jdbc.driver", "database.protocol",
 		"database.dbname", "database.allowPublicKeyRetrieval", "database.useSSL", "database.connectionTimeZone",
 		"database.serverTimezone", "database.characterEncoding", "database.useUnicode", "database.autoReconnect",
@@ -110,7 +111,7 @@ func captureSettings() []connect.Setting {
 			Name:    "snapshot.locking.mode",
 			Default: "minimal",
 			Values:  []string{"minimal", "extended", "none"},
-			Doc:     "How long a snapshot blocks writes: while it reads the table definitions, until its end, or not at all.",
+			Doc:     "Whether a snapshot blocks writes only at its start, until its end, or not at all.",
 		},
 		{
 			Name: "snapshot.lock.timeout.ms", Type: connect.SettingLong, Default: "10000",

@@ -95,7 +95,8 @@ func (s binlogServer) compare(t *testing.T, database string, settings map[string
 			CREATE TABLE people (id INT PRIMARY KEY, name VARCHAR(20), note MEDIUMTEXT, photo LONGBLOB) CHARSET utf8mb4;
 			CREATE TABLE keyless (a INT, b TEXT); CREATE TABLE documents (id INT PRIMARY KEY, j JSON);
 			CREATE TABLE zz_end (id INT);
-			INSERT INTO people (id, name) VALUES (1, 'Ann'), (2, 'Bo'); INSERT INTO documents VALUES (1, '{"a":[1,"b"]}')`)
+			INSERT INTO people (id, name) VALUES (1, 'Ann'), (2, 'Bo');
+			INSERT INTO documents VALUES (1, '{"a":[1,"b"]}')`)
 		defer s.Exec("DROP DATABASE " + database)
 		s.run(t, database, shared+"tables.sql", shared+"rows.sql")
 		java := startJava(t, s.plugin.Class, s.config(database, "11", settings))

@@ -61,7 +61,8 @@ func (p *parser) constraint(a *alteration) bool {
 		a.primaryKey = p.keyColumns()
 	case p.accept("UNIQUE"):
 		a.uniqueKeys = append(a.uniqueKeys, uniqueKey{columns: p.keyColumns()})
-	case p.accept("KEY", "INDEX", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PERIOD FOR", "VECTOR KEY", "VECTOR INDEX"):
+	case p.accept("KEY", "INDEX", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PERIOD FOR",
+		"VECTOR KEY", "VECTOR INDEX"):
 	default:
 		return false
 	}
@@ -108,8 +109,8 @@ func (p *parser) columnClause(a *alteration, clause columnClause) {
 func (p *parser) alterClause(a *alteration) {
 	switch {
 	case p.at("ORDER BY", "PARTITION", "REMOVE PARTITIONING", "UPGRADE PARTITIONING", "ADD PARTITION", "DROP PARTITION",
-		"DISCARD", "IMPORT", "TRUNCATE", "COALESCE", "REORGANIZE", "EXCHANGE", "ANALYZE", "CHECK", "OPTIMIZE", "REBUILD",
-		"REPAIR", "CONVERT PARTITION", "CONVERT TABLE", "SECONDARY_LOAD", "SECONDARY_UNLOAD"):
+		"DISCARD", "IMPORT", "TRUNCATE", "COALESCE", "REORGANIZE", "EXCHANGE", "ANALYZE", "CHECK", "OPTIMIZE",
+		"REBUILD", "REPAIR", "CONVERT PARTITION", "CONVERT TABLE", "SECONDARY_LOAD", "SECONDARY_UNLOAD"):
 		p.skipUntil() // These clauses come last, and may contain commas.
 	case p.at("ADD SYSTEM VERSIONING", "DROP SYSTEM VERSIONING"):
 		p.failf("system versioning changes hidden columns")

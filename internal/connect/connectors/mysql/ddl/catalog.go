@@ -88,7 +88,7 @@ func (e *Error) Error() string { return "table " + e.Table.String() + ": " + e.E
 // such as those about users, views and temporary tables.
 //
 // The error is an *Error. The catalog then no longer contains the table, because its definition is unknown. For the
-// same reason, renaming or copying an unknown table gives an unknown table.
+// same reason, renaming or copying an unknown table results in an unknown table.
 func (c *Catalog) Apply(sql string, session Session) ([]Change, error) {
 	p := c.newParser(sql, session)
 	if ahead := *p; ahead.isUnreported() {

@@ -36,7 +36,8 @@ func (p *parser) columnType(d *definition) {
 		p.unexpected()
 	}
 	d.TypeName = strings.ToUpper(p.advance().text)
-	for !p.at("CHARACTER SET", "CHAR SET") && p.at("CHAR", "CHARACTER", "VARCHAR", "VARYING", "VARBINARY", "PRECISION") {
+	for !p.at("CHARACTER SET", "CHAR SET") &&
+		p.at("CHAR", "CHARACTER", "VARCHAR", "VARYING", "VARBINARY", "PRECISION") {
 		d.TypeName += " " + strings.ToUpper(p.advance().text)
 	}
 	var kind Kind
@@ -156,7 +157,8 @@ func (p *parser) skipAttribute() bool {
 		p.skipParentheses()
 	case p.accept("CONSTRAINT"):
 		p.skipUntil("CHECK")
-	case p.accept("COLUMN_FORMAT", "STORAGE", "SRID", "REF_SYSTEM_ID", "ENGINE_ATTRIBUTE", "SECONDARY_ENGINE_ATTRIBUTE"):
+	case p.accept("COLUMN_FORMAT", "STORAGE", "SRID", "REF_SYSTEM_ID", "ENGINE_ATTRIBUTE",
+		"SECONDARY_ENGINE_ATTRIBUTE"):
 		p.accept("=")
 		p.advance()
 	case p.accept("REFERENCES"):

@@ -14,8 +14,8 @@ INSERT INTO times VALUES
    '0069-01-01 00:00:00', '1582-10-20 00:00:00', '1970-01-01 02:00:01', NULL, NULL, '0099-01-01', '2000-00-10', 0),
   (NULL, 2000, '0000-00-00', 0, 0, 0, '0000-00-00 00:00:00', '2020-01-00', 0, 0, 0, 0, 0, 0, 0);
 INSERT INTO texts VALUES
-  (NULL, 'ab ', 'wide', 'héllo 🌍 ', '', 'line\nbreak\0', 'long', 'café €', 'привет', '你好', 'こんにちは', 'a🌍', 'ü',
-   'it''s', 'x,z', X'0100', X'00ff00', X'', X'c328'),
+  (NULL, 'ab ', 'wide', 'héllo 🌍 ', '', 'line\nbreak\0', 'long', 'café €', 'привет', '你好', 'こんにちは',
+   'a🌍', 'ü', 'it''s', 'x,z', X'0100', X'00ff00', X'', X'c328'),
   (NULL, '', '', '', '', '', '', '', '', '', '', '', '', 'invalid', '', '', '', '', ''),
   (NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'a,b', 'y', NULL, NULL, NULL, NULL);
 INSERT INTO shapes VALUES

@@ -2,11 +2,13 @@
 UPDATE numbers SET i8 = 1, money = 2.5 WHERE id = 2;
 DELETE FROM times WHERE id < 3;
 UPDATE times SET y = 0 WHERE id = 3;
-BEGIN; UPDATE people SET id = 3 WHERE id = 1; INSERT INTO keyless VALUES (1, 'a'), (1, 'a'); DELETE FROM keyless; COMMIT;
+BEGIN; UPDATE people SET id = 3 WHERE id = 1; INSERT INTO keyless VALUES (1, 'a'), (1, 'a');
+DELETE FROM keyless; COMMIT;
 BEGIN; DELETE FROM people; ROLLBACK;
 BEGIN; INSERT INTO people (id) VALUES (4); SAVEPOINT s; DELETE FROM people; ROLLBACK TO SAVEPOINT s; COMMIT;
 UPDATE people SET photo = REPEAT('large', 40000), note = REPEAT('é', 20000) WHERE id = 2;
-INSERT INTO documents VALUES (2, '{"long key": [1, -2, 4294967296, 18446744073709551615, 1.5, 100.0], "b": {"c": null}}'),
+INSERT INTO documents VALUES
+  (2, '{"long key": [1, -2, 4294967296, 18446744073709551615, 1.5, 100.0], "b": {"c": null}}'),
   (3, '"<a href=\\"x\\">é🌍\\n\\u0001\\\\/</a>"'), (4, 'true'), (5, 'null'), (6, NULL), (7, '[]');
 CREATE DATABASE other; DROP DATABASE other;
 FLUSH LOGS;
