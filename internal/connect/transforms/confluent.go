@@ -117,7 +117,7 @@ func newTombstoneHandler(config *connect.Config) (connect.Transform, error) {
 			return false, errors.New("the record is a tombstone. To drop tombstones, set behavior to ignore")
 		case behavior == "warn":
 			//nolint:sloglint // A transform has no logger. The default one of a task's process is the task's.
-			warning.Do(func() { slog.Warn("dropping tombstones", "topic", r.Topic) })
+			warning.Do(func() { slog.Warn("Dropping tombstones", "topic", r.Topic) })
 		}
 		return false, nil
 	}, nil

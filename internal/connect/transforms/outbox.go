@@ -180,7 +180,7 @@ func (o *outbox) rejectUpdate(r *connect.Record) error {
 		level = slog.LevelError
 	}
 	//nolint:sloglint // A transform has no logger. The default one of a task's process is the task's.
-	slog.Log(context.Background(), level, "skipping an update of an outbox table", "topic", r.Topic)
+	slog.Log(context.Background(), level, "Skipping an update of an outbox table", "topic", r.Topic)
 	return nil
 }
 
