@@ -41,8 +41,8 @@ func cancelSignals() []os.Signal {
 }
 
 // MainAs is like Main for a process that was started under the name program. If that is the name of one of Kafka's
-// scripts, such as /opt/kafka/bin/kafka-topics.sh, MainAs runs that script. If a Connect worker has started the process,
-// MainAs runs its task.
+// scripts, such as /opt/kafka/bin/kafka-topics.sh, MainAs runs that script. If a Connect worker has started the
+// process, MainAs runs its task.
 func MainAs(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	if process.IsChild() {
 		return process.Main(builtin.Catalog())

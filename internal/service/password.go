@@ -21,8 +21,8 @@ func (h *Host) PasswordVersion(mechanism, user string) string {
 }
 
 // VerifyPassword logs in to the cluster for a client that does not use HTTP, and returns the SASL mechanism that has
-// accepted the password. It keeps no Identity. It tries the mechanisms for which isLikely is true first, because brokers
-// delay each rejection. If all reject the password, the error has the status 401.
+// accepted the password. It keeps no Identity. It tries the mechanisms for which isLikely is true first, because
+// brokers delay each rejection. If all reject the password, the error has the status 401.
 func (h *Host) VerifyPassword(
 	ctx context.Context, user, password string, from netip.Addr, isLikely func(mechanism string) bool,
 ) (string, error) {

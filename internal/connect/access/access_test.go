@@ -7,13 +7,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	franz "github.com/twmb/franz-go/pkg/sasl"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/bubble"
 )
 
 func jaas(user string) string { return `Module required username="` + user + `" password="secret";` }
@@ -73,13 +73,18 @@ func (a *oneUser) Authorize(_ context.Context, s Subject, p connect.Permission) 
 }
 
 func TestDevicesWithOnePasswordShareALogin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		authority := &oneUser{password: "right"}
 		host := &Host{Authority: authority}
 		var devices sync.WaitGroup
 		for i := range byte(200) {
 			devices.Go(func() {
-				if _, err := host.Login(t.Context(), "device", "right", netip.AddrFrom4([4]byte{10, 0, 0, i})); err != nil {
+				if _, err := host.Login(
+					t.Context(),
+					"device",
+					"right",
+					netip.AddrFrom4([4]byte{10, 0, 0, i}),
+				); err != nil {
 					t.Error(err)
 				}
 			})
@@ -93,7 +98,7 @@ func TestDevicesWithOnePasswordShareALogin(t *testing.T) {
 }
 
 func TestUserSeesChangesWithinSeconds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		authority := &oneUser{password: "right", isAllowed: true}
 		user, err := (&Host{Authority: authority}).Login(t.Context(), "device", "right", netip.Addr{})
 		if err != nil {

@@ -108,7 +108,10 @@ func (c *Clients) overriddenOptions(overrides map[string]string) ([]kgo.Opt, err
 	maps.Copy(values, overrides)
 	opts, err := properties.Options(values, properties.Access{Files: c.Files, Redirects: c.Redirects})
 	if err != nil {
-		return nil, fmt.Errorf("the connector overrides the connection to Kafka, so it needs its own credentials: %w", err)
+		return nil, fmt.Errorf(
+			"the connector overrides the connection to Kafka, so it needs its own credentials: %w",
+			err,
+		)
 	}
 	return opts, nil
 }
@@ -122,8 +125,8 @@ func isPublic(key string) bool {
 	}, key)
 }
 
-// inlineTrustStore replaces the path of the worker's trust store with its certificates. The file itself must stay out of
-// a connector's reach, because it may also be the worker's key store.
+// inlineTrustStore replaces the path of the worker's trust store with its certificates. The file itself must stay out
+// of a connector's reach, because it may also be the worker's key store.
 func inlineTrustStore(values map[string]string) error {
 	path := values["ssl.truststore.location"]
 	if path == "" {

@@ -29,7 +29,8 @@ func (e *logEntry) writeTo(logger *slog.Logger) {
 	for i, a := range e.Attrs {
 		attrs[i] = slog.String(a[0], a[1])
 	}
-	logger.LogAttrs(context.Background(), e.Level, e.Message, attrs...) //nolint:sloglint // The child chose the message.
+	//nolint:sloglint // The child chose the message.
+	logger.LogAttrs(context.Background(), e.Level, e.Message, attrs...)
 }
 
 // logHandler is a slog.Handler that limits the rate and the size of records, and removes their secrets.

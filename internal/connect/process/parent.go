@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -62,11 +63,14 @@ func (p *parent) start() error {
 	}
 	defer theirs.Close() //nolint:errcheck // The child has its own descriptor.
 	p.channel = newChannel(ours)
+	label := fmt.Sprintf("--%s=%q", p.job.Method, p.job.Spec.Connector)
 	p.cmd = &exec.Cmd{
 		Path: path,
 		// The arguments only label the process. A program that does not call Main fails because of the unknown flag.
-		Args: []string{processName, fmt.Sprintf("--%s=%q", p.job.Method, p.job.Spec.Connector), fmt.Sprint(p.job.Spec.Index)},
-		Env:  initialEnvironment(), ExtraFiles: []*os.File{theirs}, SysProcAttr: ownProcessGroup(),
+		Args:        []string{processName, label, strconv.Itoa(p.job.Spec.Index)},
+		Env:         initialEnvironment(),
+		ExtraFiles:  []*os.File{theirs},
+		SysProcAttr: ownProcessGroup(),
 	}
 	if p.output, err = p.cmd.StdoutPipe(); err == nil {
 		p.cmd.Stderr = p.cmd.Stdout
@@ -190,8 +194,12 @@ func (p *parent) checkMemory() error {
 	if limit := r.opts.TotalMemoryBytes; limit > 0 && total > limit && used > limit/r.children.Load() {
 		// Release the memory now, so that no other task is killed for the same excess.
 		r.memoryBytes.Add(-p.memoryBytes.Swap(0))
-		return fmt.Errorf("it used %s of memory, and all tasks of this worker exceeded their limit of %s. Add workers, "+
-			"or raise moldau.connect.memory.bytes", human.Bytes(used), human.Bytes(limit))
+		return fmt.Errorf(
+			"it used %s of memory, and all tasks of this worker exceeded their limit of %s. Add workers, "+
+				"or raise moldau.connect.memory.bytes",
+			human.Bytes(used),
+			human.Bytes(limit),
+		)
 	}
 	return nil
 }

@@ -76,7 +76,12 @@ func (s *scripted) Check(ctx context.Context, spec task.Spec) ([]task.Mistake, e
 		return nil, err
 	}
 	status := registryclient.StatusOf(s.Host.Registry(spec.Creator)(ctx, "GET", "/subjects", nil, nil))
-	return []task.Mistake{{Name: user.Principal(), Message: fmt.Sprint(status)}}, user.Authorize(ctx, connect.Permission{})
+	return []task.Mistake{
+			{Name: user.Principal(), Message: fmt.Sprint(status)},
+		}, user.Authorize(
+			ctx,
+			connect.Permission{},
+		)
 }
 
 func (s *scripted) EditOffsets(_ context.Context, _ task.Spec, offsets []connect.Offset) error {
@@ -202,7 +207,11 @@ func TestLogIsLimitedAndHasNoSecrets(t *testing.T) {
 		t.Errorf("got the error %v", err)
 	}
 	text := log.String()
-	if n := strings.Count(text, "connector=log task=0 url=db://[hidden] error=[hidden]"); n < logBurst || n > 5*logBurst {
+	if n := strings.Count(
+		text,
+		"connector=log task=0 url=db://[hidden] error=[hidden]",
+	); n < logBurst ||
+		n > 5*logBurst {
 		t.Errorf("the log has %d of the lines", n)
 	}
 	if strings.Contains(text, secret) || !strings.Contains(text, `line="output [hidden]"`) {

@@ -29,8 +29,8 @@ type Connect struct {
 	Enable bool
 	// Properties holds the settings that start with ConnectPrefix, with that prefix. It may contain secrets.
 	Properties map[string]string
-	// Topics maps "config", "offset" and "status" to the names of the worker's topics. The default names differ from the
-	// usual ones, so that a node leaves the topics of Java workers alone.
+	// Topics maps "config", "offset" and "status" to the names of the worker's topics. The default names differ from
+	// the usual ones, so that a node leaves the topics of Java workers alone.
 	Topics map[string]string
 	// ReplicationFactor is the default for these topics, which is offsets.topic.replication.factor.
 	ReplicationFactor int

@@ -57,7 +57,10 @@ func openKerberosClient(o *Options, entry map[string]string) (Client, error) {
 		return nil, errors.New(
 			"GSSAPI needs the service name of the nodes' principals: set sasl.kerberos.service.name, usually to kafka")
 	case c.keytab != "" && c.principal == "", c.keytab == "" && o.Files != nil:
-		return nil, o.missingOptionsError("a keytab and a principal", `useKeyTab=true keyTab="..." principal="NAME@REALM"`)
+		return nil, o.missingOptionsError(
+			"a keytab and a principal",
+			`useKeyTab=true keyTab="..." principal="NAME@REALM"`,
+		)
 	}
 	var err error
 	c.conf, err = readKrb5Conf(o.Kerberos.ConfFile)

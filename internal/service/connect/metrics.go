@@ -59,7 +59,12 @@ func reportMetrics() []reportMetric {
 			own + "lag_records", "Records that the task has not read.", catalog.Sink,
 			func(r *task.Report) int64 { return r.Lag },
 		},
-		{own + "memory_bytes", "Memory of the task's process.", "", func(r *task.Report) int64 { return r.MemoryBytes }},
+		{
+			own + "memory_bytes",
+			"Memory of the task's process.",
+			"",
+			func(r *task.Report) int64 { return r.MemoryBytes },
+		},
 		{
 			own + "retrying", "1 while the task retries a temporary error.", "",
 			func(r *task.Report) int64 { return int64(toFloat(r.Problem != "")) },
@@ -143,7 +148,7 @@ func (e *exposition) begin(name, help string) {
 	if strings.HasSuffix(name, "_total") {
 		kind = "counter"
 	}
-	fmt.Fprintf(e, "# HELP %s %s\n# TYPE %[1]s %[3]s\n", name, help, kind)
+	fmt.Fprintf(&e.Buffer, "# HELP %s %s\n# TYPE %[1]s %[3]s\n", name, help, kind)
 }
 
 func (e *exposition) taskSample(t worker.LocalTask, value float64, labels ...string) {
@@ -159,13 +164,13 @@ func (e *exposition) sample(value float64, labels ...string) {
 		for _, escape := range [][2]string{{`\`, `\\`}, {`"`, `\"`}, {"\n", `\n`}} {
 			text = strings.ReplaceAll(text, escape[0], escape[1])
 		}
-		fmt.Fprintf(e, `%s%s="%s"`, separator, pair[0], text)
+		fmt.Fprintf(&e.Buffer, `%s%s="%s"`, separator, pair[0], text)
 		separator = ","
 	}
 	if len(labels) > 0 {
 		e.WriteByte('}')
 	}
-	fmt.Fprintf(e, " %s\n", strconv.FormatFloat(value, 'f', -1, 64))
+	fmt.Fprintf(&e.Buffer, " %s\n", strconv.FormatFloat(value, 'f', -1, 64))
 }
 
 func toFloat(b bool) float64 {

@@ -3,6 +3,7 @@ package connect
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -32,7 +33,7 @@ type ports []*port
 
 func (ps *ports) listen(ctx context.Context, s *settings, logger *slog.Logger) error {
 	if len(s.List("listeners")) == 0 {
-		return fmt.Errorf("listeners is empty: set it to a URL such as http://localhost:8083")
+		return errors.New("listeners is empty: set it to a URL such as http://localhost:8083")
 	}
 	_, separatesAdmin := s.worker.Properties["admin.listeners"]
 	for _, key := range []string{"listeners", "admin.listeners"} {
@@ -65,7 +66,7 @@ func keyStoreOf(all map[string]string, setting string) map[string]string {
 
 func (p *port) listen(ctx context.Context, address string, keyStore map[string]string) (err error) {
 	if p.url, err = url.Parse(address); err != nil || p.url.Scheme != "http" && p.url.Scheme != "https" {
-		return fmt.Errorf("want a URL such as http://localhost:8083")
+		return errors.New("want a URL such as http://localhost:8083")
 	}
 	if p.url.Scheme == "https" {
 		if err := p.server.UseKeyStore(keyStore); err != nil {

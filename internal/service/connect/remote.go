@@ -43,8 +43,13 @@ func newRemotePermissions(s *settings, client *kgo.Client, requiresLogin bool) *
 		superUsers[i] = strings.TrimSpace(superUsers[i])
 	}
 	r := &remotePermissions{
-		policy: acl.Policy{SuperUsers: superUsers, AllowIfNoACL: s.Bool(allowIfNoACLKey)}, requiresLogin: requiresLogin,
-		workerTopics: []string{s.worker.ConfigTopic, s.worker.OffsetsTopic, s.worker.Properties["status.storage.topic"]},
+		policy:        acl.Policy{SuperUsers: superUsers, AllowIfNoACL: s.Bool(allowIfNoACLKey)},
+		requiresLogin: requiresLogin,
+		workerTopics: []string{
+			s.worker.ConfigTopic,
+			s.worker.OffsetsTopic,
+			s.worker.Properties["status.storage.topic"],
+		},
 	}
 	r.acls.load = func(ctx context.Context) (*acl.Index, error) { return describeACLs(ctx, client) }
 	r.users.load = func(ctx context.Context) (map[scramUser]bool, error) { return describeUsers(ctx, client) }

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -72,7 +71,7 @@ func warnOfUnusedKeys(logger *slog.Logger, properties map[string]string, more []
 			continue
 		}
 		// A line of a private key becomes a key if the previous line lacks its backslash.
-		if isName, _ := regexp.MatchString(`^[a-z][a-z0-9_.-]*$`, key); !isName {
+		if strings.Trim(key, "abcdefghijklmnopqrstuvwxyz0123456789_.-") != "" {
 			key = "(a line that is not a setting)"
 		}
 		logger.Warn("A setting of the Connect worker is unknown and has no effect", "key", key)

@@ -61,7 +61,14 @@ func TestNodeOutlivesItsTasksButNotTheReverse(t *testing.T) {
 	if topics, _ := filepath.Glob(filepath.Join(data, "_connect*")); topics != nil {
 		t.Errorf("the idle worker has created %v", topics)
 	}
-	node.expect(t, "PUT", "/connectors/x/config", fileSource("/etc/passwd", "x"), http.StatusBadRequest, "allowed.paths")
+	node.expect(
+		t,
+		"PUT",
+		"/connectors/x/config",
+		fileSource("/etc/passwd", "x"),
+		http.StatusBadRequest,
+		"allowed.paths",
+	)
 	p.create(t, client{url: node.metricsURL + "/connect"})
 	p.checkFlow(t)
 

@@ -50,7 +50,11 @@ func (p *probe) Poll(ctx context.Context) (connect.Batch, error) {
 		p.task.Monitor.SetActivity("Hanging")
 		select {}
 	case "login":
-		write := connect.Permission{Operation: kmsg.ACLOperationWrite, Resource: kmsg.ACLResourceTypeTopic, Name: "sensors"}
+		write := connect.Permission{
+			Operation: kmsg.ACLOperationWrite,
+			Resource:  kmsg.ACLResourceTypeTopic,
+			Name:      "sensors",
+		}
 		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 			p.task.Monitor.SetActivity(fmt.Sprint("Result: ", p.device.Authorize(ctx, write) == nil))
 		}

@@ -31,14 +31,19 @@ func startSecureCluster(t *testing.T, settings ...string) *secureCluster {
 	const plain = `org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="` +
 		secret + `"`
 	ports := must(moldau.FreeAddresses(2))
-	node := startNode(t, t.TempDir(), append(settings,
-		"listeners=SASL_PLAINTEXT://"+ports[0]+",CONTROLLER://"+ports[1], "controller.quorum.bootstrap.servers="+ports[1],
-		"inter.broker.listener.name=SASL_PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512", "super.users=User:admin;User:ANONYMOUS",
+	node := startNode(t, t.TempDir(), append(
+		settings,
+		"listeners=SASL_PLAINTEXT://"+ports[0]+",CONTROLLER://"+ports[1],
+		"controller.quorum.bootstrap.servers="+ports[1],
+		"inter.broker.listener.name=SASL_PLAINTEXT",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
+		"super.users=User:admin;User:ANONYMOUS",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config="+plain+` user_admin="`+secret+`";`,
 		"listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config="+
-			"org.apache.kafka.common.security.scram.ScramLoginModule required;")...)
+			"org.apache.kafka.common.security.scram.ScramLoginModule required;",
+	)...)
 	return &secureCluster{node, t, []string{
 		"bootstrap.servers=" + ports[0], "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN",
 		"sasl.jaas.config=" + plain + ";",
