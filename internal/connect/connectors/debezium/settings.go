@@ -35,7 +35,8 @@ func Settings(d Dialect) []connect.Setting {
 		"incremental.snapshot.*", "signal.poll.interval.ms", "signal.emit.*", "signal.kafka.*", "signal.consumer.*",
 		"notification.sink.topic.name", "notification.http.*", "snapshot.mode.custom.name",
 		"snapshot.query.mode.custom.name", "snapshot.locking.mode.custom.name", "internal.advanced.metrics.enable",
-		"internal.offset.activity.monitor.interval.ms", "internal.signal.*", "internal.custom.retriable.exception",
+		"internal.offset.activity.monitor.interval.ms", "internal.signal.*", "internal.legacy.snapshot.max.threads",
+		"internal.custom.retriable.exception",
 		"internal.snapshot.scan.all.columns.force", "guardrail.collections.limit.action",
 	))
 }

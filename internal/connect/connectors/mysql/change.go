@@ -24,7 +24,7 @@ func (s *stream) lookUp(name ddl.Name) (t *table, err error) {
 		err = fmt.Errorf("the schema history has no definition of the captured table %s. Exclude the table, or reset "+
 			"the offsets to take a new snapshot", name)
 	case mode == "warn":
-		s.task.Logger.Warn("skipping the changes of a table without a definition", "table", name.String())
+		s.task.Logger.Warn("Skipping the changes of a table without a definition", "table", name.String())
 	}
 	if err == nil {
 		s.tables[name] = t

@@ -231,7 +231,7 @@ func (s *session) applyDDL(catalog *ddl.Catalog, statement string, state ddl.Ses
 		return nil, fmt.Errorf("cannot understand a DDL statement for the captured %w. Exclude the table, reset the "+
 			"offsets to take a new snapshot, or run the connector on a Java worker", failure)
 	}
-	s.task.Logger.Warn("the definition of a table is now unknown", "error", failure)
+	s.task.Logger.Warn("The definition of a table is now unknown", "error", failure)
 	return []ddl.Change{{Name: failure.Table, SQL: statement}}, nil
 }
 
