@@ -162,7 +162,7 @@ func describeType(c Column) (parameters []connect.Parameter, _ func(any) any) {
 	add("type", strings.ToUpper(c.TypeName), true)
 	add("length", strconv.Itoa(c.Length), c.Length != Unknown)
 	add("scale", strconv.Itoa(c.Scale), c.Scale != Unknown)
-	add("comment", c.Schema.Doc, c.Schema.Doc != "")
+	add("comment", c.Comment, c.Comment != "")
 	add("name", c.Name, true)
 	return parameters, nil
 }

@@ -23,6 +23,8 @@ type Column struct {
 	// TypeName, Length and Scale are the values that the JDBC driver reports.
 	TypeName      string
 	Length, Scale int
+	// Comment is the comment in the database. Schema.Doc may instead describe a logical type.
+	Comment string
 }
 
 // Table holds the topic and the schemas of one version of a table.

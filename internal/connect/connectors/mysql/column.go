@@ -92,7 +92,7 @@ func (t columnType) describe(c *ddl.Column) debezium.Column {
 	schema := *t.schema
 	schema.Optional, column.Schema = schema.Optional || c.IsOptional, &schema
 	if c.Comment != nil {
-		schema.Doc = *c.Comment
+		schema.Doc, column.Comment = *c.Comment, *c.Comment
 	}
 	if fallback, err := t.fromText(t.zero); err == nil {
 		column.Fallback = fallback
