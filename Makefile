@@ -20,7 +20,8 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
-  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test
+  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test \
+  connect-test connect-java-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -254,6 +255,29 @@ bin/lake/jars/complete: $(LAKE)/pom.xml $(wildcard $(LAKE)/testdata/*.java)
 
 lake-test: build bin/lake/venv/complete bin/lake/jars/complete ## read Iceberg tables with three engines, also after KILLS kills (needs Java 17, Maven, Python 3 and minio)
 	$(E2E) -timeout 30m -v ./$(LAKE) $(BINARY) -tools $(CURDIR)/bin/lake $(if $(KILLS),-kills $(KILLS))
+
+CONNECT := test/interop/connect
+# The servers are outside the clone, because they run as another user if the tests run as root.
+export CONNECT_SERVERS ?= /var/tmp/moldau-test-servers
+
+$(CONNECT_SERVERS)/complete: test/harness/dataserver/install.sh
+	$< $(@D)
+	@touch $@
+
+bin/connect/%/complete: $(CONNECT)/%/pom.xml
+	rm -rf $(@D)
+	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	@touch $@
+
+connect-test: build $(CONNECT_SERVERS)/complete ## test connectors against real servers, with faults (needs micromamba, APT, Java 17 and minio)
+	$(E2E) -count 1 -timeout 20m ./internal/connect/connectors/...
+	$(E2E) -timeout 20m ./$(CONNECT)/process ./examples/cdc $(BINARY)
+	$(E2E) -timeout 1h ./$(CONNECT)/pipeline $(BINARY) $(if $(KILLS),-kills $(KILLS))
+
+connect-java-test: $(NEEDJARS) $(CONNECT_SERVERS)/complete $(patsubst %,bin/connect/%/complete,worker debezium databases) ## compare Connect with a Java worker and Java's connectors (needs Java 17, Maven, micromamba and APT)
+	$(WITHJARS) $(E2E) -timeout 20m ./$(CONNECT)/worker -jars $(CURDIR)/bin/connect/worker
+	$(E2E) -timeout 20m ./$(CONNECT)/data ./$(CONNECT)/debezium -jars $(CURDIR)/bin/connect/debezium
+	$(E2E) -timeout 20m ./$(CONNECT)/databases -jars $(CURDIR)/bin/connect/databases
 
 sasl: build $(NEEDJARS) ## test every SASL mechanism with real clients (needs Java, Python and Kerberos; see CONTRIBUTING.md)
 	test/interop/clients/run install python

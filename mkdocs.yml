@@ -79,6 +79,12 @@ nav:
       - guides/compaction.md
       - guides/schemas.md
       - guides/tables.md
+      - Connectors:
+          - guides/connectors.md
+          - guides/change-capture.md
+          - guides/log-aggregation.md
+          - guides/mqtt.md
+          - guides/mirroring.md
       - guides/rest.md
       - guides/containers.md
       - guides/testing.md
@@ -90,6 +96,7 @@ nav:
           - operations/checklist.md
           - operations/sizing.md
           - operations/migrate.md
+          - operations/connect.md
       - Maintain:
           - operations/cluster.md
           - operations/scale-up.md
@@ -125,6 +132,24 @@ nav:
       - reference/metrics.md
       - reference/registry-api.md
       - reference/rest-api.md
+      - reference/connect-api.md
+      - Connectors:
+          - reference/connectors/postgres.md
+          - reference/connectors/mysql.md
+          - reference/connectors/jdbc.md
+          - reference/connectors/s3.md
+          - reference/connectors/files.md
+          - reference/connectors/syslog.md
+          - reference/connectors/otlp.md
+          - reference/connectors/elasticsearch.md
+          - reference/connectors/http.md
+          - reference/connectors/mqtt.md
+          - reference/connectors/mirror.md
+          - reference/connectors/mongodb.md
+          - reference/connectors/datagen.md
+          - reference/connectors/converters.md
+          - reference/connectors/transforms.md
+          - reference/connectors/settings.md
       - Compatibility:
           - reference/apis.md
           - reference/differences.md
@@ -155,6 +180,7 @@ nav:
           - internals/adr/0015-tiered-storage.md
           - internals/adr/0016-restore-points.md
           - internals/adr/0017-iceberg-tables.md
+          - internals/adr/0018-connect-worker.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -220,7 +220,7 @@ func (s *Server) Reject(from netip.Addr, reason error) {
 	s.task.Monitor.SetActivity(fmt.Sprintf("%s. Latest rejection, at %s from %s: %.400v",
 		s.activity, human.Time(time.Now()), from, reason))
 	s.rejectionLog.Do(func() {
-		s.task.Logger.Warn("rejected a client of a connector", "address", from, "error", fmt.Sprintf("%.400v", reason))
+		s.task.Logger.Warn("Rejected a client of a connector", "address", from, "error", fmt.Sprintf("%.400v", reason))
 	})
 }
 
