@@ -312,8 +312,8 @@ func (d *device) publish(first byte, body []byte) error {
 	return d.add(ctx, topic, &m, len(body), acknowledge)
 }
 
-// isRepeated notes the identifier of a QoS 2 message, and reports whether it was noted before. The note is lost with the
-// connection, and at most receiveMaximum are kept, so QoS 2 guarantees no more than QoS 1.
+// isRepeated notes the identifier of a QoS 2 message, and reports whether it was noted before. The note is lost with
+// the connection, and at most receiveMaximum are kept, so QoS 2 guarantees no more than QoS 1.
 func (d *device) isRepeated(id uint16) bool {
 	if d.unreleased == nil {
 		d.unreleased = map[uint16]struct{}{}

@@ -11,7 +11,7 @@ import (
 )
 
 // sinkWindow is the number of messages that the sink publishes before it waits for the broker. With QoS 2, it is
-// sinkWindowQoS2, because brokers keep such messages until their release. Mosquitto drops more than 20.
+// sinkWindowQoS2, because brokers keep such messages until their release. Mosquitto allows 20 by default.
 const sinkWindow, sinkWindowQoS2 = 500, 10
 
 func sinkPlugin() connect.Plugin {
