@@ -53,6 +53,14 @@ func (s *source) openSnapshot(ctx context.Context, exported string, reached *pro
 }
 
 func (sn *snapshot) begin(exported string) error {
+	// The ID for the events comes from a separate transaction. If the snapshot's transaction had one, the server could
+	// not create a replication slot for any other connector until the snapshot has ended.
+	own, err := queryRow[struct{ XID int64 }](sn.ctx, session{sn.conn},
+		`SELECT CASE WHEN NOT pg_is_in_recovery() THEN txid_current() END AS xid`)
+	if err != nil {
+		return err
+	}
+	sn.at.xid, sn.xid = own.XID, own.XID
 	statements := "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY"
 	if exported != "" {
 		statements += "; SET TRANSACTION SNAPSHOT " + quoteLiteral(exported)
@@ -60,12 +68,6 @@ func (sn *snapshot) begin(exported string) error {
 	if err := sn.conn.Exec(sn.ctx, statements).Close(); err != nil {
 		return err
 	}
-	own, err := queryRow[struct{ XID int64 }](sn.ctx, session{sn.conn},
-		`SELECT CASE WHEN NOT pg_is_in_recovery() THEN txid_current() END AS xid`)
-	if err != nil {
-		return err
-	}
-	sn.at.xid, sn.xid = own.XID, own.XID
 	_, captured, err := sn.listTables(sn.ctx, session{sn.conn})
 	if err != nil {
 		return err

@@ -55,6 +55,11 @@ func TestSnapshot(t *testing.T) {
 		f.wantCopy(run.Records, "items")
 		f.wantCopy(run.Records, "later")
 	})
+	t.Run("does_not_block_the_creation_of_other_slots", func(t *testing.T) {
+		f := newFixture(t, server, threeItems)
+		f.start("max.batch.size=1").Next(1)
+		f.exec("SET statement_timeout = '30s'; SELECT pg_create_logical_replication_slot('other', 'pgoutput', true)")
+	})
 	t.Run("table_without_a_key_is_repeated", func(t *testing.T) {
 		f := newFixture(t, server, threeItems+"CREATE TABLE log AS SELECT generate_series(1, 3)")
 		run := f.start("max.batch.size=2")
