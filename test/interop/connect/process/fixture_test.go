@@ -216,13 +216,4 @@ func (p *pipeline) checkFlow(t *testing.T) {
 }
 
 // tasksOf returns the command lines of the children of a process by their IDs.
-func tasksOf(parent int) map[int]string {
-	tasks := map[int]string{}
-	for line := range strings.Lines(string(must(exec.Command("ps", "-A", "-o", "ppid=,pid=,args=").Output()))) {
-		var ppid, pid int
-		if _, err := fmt.Sscan(line, &ppid, &pid); err == nil && ppid == parent {
-			tasks[pid] = line
-		}
-	}
-	return tasks
-}
+func tasksOf(parent int) map[int]string { return must(moldau.Children(context.Background(), parent)) }

@@ -1,0 +1,113 @@
+//go:build e2e
+
+package pipeline
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+// freezeTime is long enough for the group to give the tasks of a frozen worker to another one.
+const freezeTime = 2 * sessionTimeout
+
+// fault is a kind of failure. When inject returns, all servers are running again.
+type fault struct {
+	name   string
+	inject func(*pipeline)
+}
+
+func faults() []fault {
+	return []fault{
+		{"kill a task", func(p *pipeline) { p.killTaskOf(pick(connectors())) }},
+		{"kill a node", (*pipeline).killNode},
+		{"freeze a task", (*pipeline).freezeTask},
+		{"freeze a node while its tasks run", (*pipeline).freezeNode},
+		{"freeze a node and its tasks", (*pipeline).freezeMachine},
+		{"kill the source database", func(p *pipeline) { p.source.Restart() }},
+		{"kill a target database", func(p *pipeline) { pick([]func(){p.mirror.Restart, p.history.Restart})() }},
+		{"cut connections", (*pipeline).cutConnections},
+	}
+}
+
+func pick[T any](choices []T) T { return choices[rand.IntN(len(choices))] }
+
+// findTask returns the process of a task of a connector, and its node.
+func (p *pipeline) findTask(connector string) (host *node, pid int) {
+	p.await("a task of "+connector, func() error {
+		for _, i := range rand.Perm(nodeCount) {
+			for child, command := range must(moldau.Children(p.t.Context(), p.nodes[i].PID())) {
+				if strings.Contains(command, strconv.Quote(connector)) {
+					host, pid = p.nodes[i], child
+					return nil
+				}
+			}
+		}
+		return errors.New("no node runs one")
+	})
+	return host, pid
+}
+
+// signal ignores the error that a task has already exited.
+func signal(pid int, s syscall.Signal) { _ = syscall.Kill(pid, s) }
+
+func (p *pipeline) killTaskOf(connector string) {
+	_, pid := p.findTask(connector)
+	signal(pid, syscall.SIGKILL)
+}
+
+// killNode restarts the node either before or after its session has expired.
+func (p *pipeline) killNode() {
+	n, _ := p.findTask(pick(connectors()))
+	n.Kill()
+	time.Sleep(rand.N(freezeTime))
+	n.Process = must(moldau.Start(p.context(), n.options))
+}
+
+func (p *pipeline) freezeTask() {
+	_, pid := p.findTask(pick(connectors()))
+	signal(pid, syscall.SIGSTOP)
+	time.Sleep(freezeTime)
+	signal(pid, syscall.SIGCONT)
+}
+
+func (p *pipeline) freezeNode() {
+	n, _ := p.findTask(pick(connectors()))
+	n.Signal(syscall.SIGSTOP)
+	time.Sleep(freezeTime)
+	n.Signal(syscall.SIGCONT)
+}
+
+// freezeMachine wakes the tasks before their node, so that nothing tells them that they have been replaced.
+func (p *pipeline) freezeMachine() {
+	n, _ := p.findTask(pick(connectors()))
+	n.Signal(syscall.SIGSTOP)
+	tasks := must(moldau.Children(p.t.Context(), n.PID()))
+	for pid := range tasks {
+		signal(pid, syscall.SIGSTOP)
+	}
+	time.Sleep(freezeTime)
+	for pid := range tasks {
+		signal(pid, syscall.SIGCONT)
+	}
+	time.Sleep(500 * time.Millisecond)
+	n.Signal(syscall.SIGCONT)
+}
+
+// cutConnections interrupts the connections to the brokers and the databases for a second. A lost response leaves the
+// client in doubt whether its commit has taken effect.
+func (p *pipeline) cutConnections() {
+	for range 20 {
+		if proxy := pick(p.proxies); rand.IntN(3) == 0 {
+			proxy.Cut()
+		} else {
+			proxy.LoseNextResponse()
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+}
