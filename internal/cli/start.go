@@ -132,6 +132,7 @@ func (f *nodeFlags) run(
 		return err
 	}
 	raiseGOMAXPROCS()
+	unmapInitPages()
 	limitHeap(hooks.MemoryLimit)
 	delayFirstGC()
 	defer runtime.KeepAlive(cmdline.NewBallast(ballast))

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package cli
+
+// unmapInitPages does nothing on this system.
+func unmapInitPages() {}
