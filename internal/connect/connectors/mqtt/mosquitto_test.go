@@ -47,12 +47,12 @@ func sourceConfig(address, qos string) map[string]string {
 	}
 }
 
-// expectAll calls next until the run has as many distinct values as want, and compares them.
-func expectAll(t *testing.T, run *connecttest.SourceRun, next func(int) []connect.Record, want []string) {
+// expectAll polls until the run has as many distinct values as want, and compares them.
+func expectAll(t *testing.T, run *connecttest.SourceRun, want []string) {
 	t.Helper()
 	distinct := func() []string { return slices.Compact(slices.Sorted(slices.Values(valuesOf(run.Records)))) }
 	for len(distinct()) < len(want) {
-		next(len(want) - len(distinct()))
+		run.Next(len(want) - len(distinct()))
 	}
 	if diff := cmp.Diff(want, distinct()); diff != "" {
 		t.Error(diff)
@@ -85,7 +85,9 @@ func TestSourceSurvivesCrashes(t *testing.T) {
 		run.Crash()
 		publishLines(t, broker.Addr, numbers(0, 300), "-t", "s/1", "-q", qos)
 		run.Restart()
-		expectAll(t, run, run.NextWithCrashes, numbers(0, 300))
+		// A crash can overtake every acknowledgement, so the source needs a time without crashes to finish.
+		run.NextWithCrashes(300)
+		expectAll(t, run, numbers(0, 300))
 		want := "mqtt s/1 0000 mqtt.message.id=1 mqtt.qos=" + qos + " mqtt.retained=false mqtt.duplicate="
 		if got := describe(run.Records)[0]; !strings.HasPrefix(got, want) {
 			t.Errorf("the first record is %s", got)
@@ -103,7 +105,7 @@ func TestSourceSurvivesNetworkCutAndBrokerKill(t *testing.T) {
 	run.Next(40)
 	broker.Restart()
 	publishLines(t, broker.Addr, numbers(150, 200), "-t", "s/1", "-q", "1")
-	expectAll(t, run, run.Next, numbers(0, 200))
+	expectAll(t, run, numbers(0, 200))
 }
 
 func TestDryRunAndOldFiltersLeaveSessionIntact(t *testing.T) {
@@ -116,7 +118,7 @@ func TestDryRunAndOldFiltersLeaveSessionIntact(t *testing.T) {
 	dry.Next(2)
 	config["mqtt.topics"] = "s/kept"
 	run := connecttest.StartSource(t, sourcePlugin(), config)
-	expectAll(t, run, run.Next, []string{"kept"})
+	expectAll(t, run, []string{"kept"})
 }
 
 func TestSinkSurvivesCrashesAndNetworkFaults(t *testing.T) {
@@ -136,7 +138,7 @@ func TestSinkSurvivesCrashesAndNetworkFaults(t *testing.T) {
 		proxy.Cut()
 		run.IsTolerant = true
 		run.Write(append(records[200:], connect.Record{Topic: "s/1", Value: connect.Data{Value: int32(1)}})...)
-		expectAll(t, subscriber, subscriber.Next, numbers(0, 300))
+		expectAll(t, subscriber, numbers(0, 300))
 		if len(run.Rejected) == 0 {
 			t.Error("the sink has accepted a number")
 		}

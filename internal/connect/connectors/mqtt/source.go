@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	paho "github.com/eclipse/paho.mqtt.golang"
 
@@ -59,6 +60,8 @@ type source struct {
 	inbox   *inbox.Inbox
 	// conn is nil if the next Poll must connect.
 	conn *connection
+	// acknowledged is closed when conn has ended and its last acknowledgement has been passed to Paho.
+	acknowledged chan struct{}
 }
 
 func newSource(config *connect.Config) (connect.Source, error) {
@@ -117,7 +120,8 @@ func (s *source) subscribe() error {
 		return err
 	}
 	s.conn = c
-	go acknowledge(c.ctx, committed)
+	s.acknowledged = make(chan struct{})
+	go acknowledge(c.ctx, committed, s.acknowledged)
 	go func() {
 		defer start()
 		if err := s.requestSubscriptions(c); err != nil {
@@ -174,13 +178,13 @@ func (s *source) receive(c *connection, m paho.Message, committed chan<- paho.Me
 }
 
 // acknowledge runs in its own goroutine, because Ack blocks while the broker does not read.
-func acknowledge(ctx context.Context, committed <-chan paho.Message) {
-	for {
+func acknowledge(ctx context.Context, committed <-chan paho.Message, done chan<- struct{}) {
+	defer close(done)
+	for ctx.Err() == nil || len(committed) > 0 {
 		select {
 		case m := <-committed:
 			m.Ack()
 		case <-ctx.Done():
-			return
 		}
 	}
 }
@@ -202,7 +206,14 @@ func (s *source) Poll(ctx context.Context) (connect.Batch, error) {
 	return batch, err
 }
 
+// Close tries to send the last acknowledgements, so that a restart does not repeat their messages.
 func (s *source) Close() error {
+	if s.conn != nil {
+		select {
+		case <-s.acknowledged:
+		case <-time.After(disconnectMillis * time.Millisecond):
+		}
+	}
 	s.conn.close()
 	return nil
 }
