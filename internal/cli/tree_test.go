@@ -89,8 +89,10 @@ func TestHelpExamplesAreIndented(t *testing.T) {
 // Every example in the help is valid and contacts the given cluster, never a default address.
 func TestEveryCommandConnectsToTheSpecifiedCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, file := range []string{"order.avsc", "order.proto", "cluster.yaml", "topics.yaml"} {
-		if err := os.WriteFile(file, nil, 0o600); err != nil {
+	for file, text := range map[string]string{
+		"order.avsc": "", "order.proto": "", "cluster.yaml": "", "topics.yaml": "", "orders.json": `{"name": "orders"}`,
+	} {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -252,8 +254,8 @@ func TestEveryFlagIsCoveredByATestScript(t *testing.T) {
 	// follower, a group with unevenly distributed load, a new controller or a browser.
 	needsMore := map[string]bool{"despite-replicas": true, "no-keys": true, "endpoint": true, "no-login": true}
 	for _, cmd := range leaves(root) {
-		if cmd.Parent().Name() == "schemas" {
-			// The clusters of the test scripts have no schema registry, so package schemas tests these flags instead.
+		if group := cmd.Parent().Name(); group == "schemas" || group == "connectors" {
+			// The clusters of the test scripts have no HTTP services, so the commands' own packages test these flags.
 			continue
 		}
 		var missing []string

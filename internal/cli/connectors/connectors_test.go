@@ -46,6 +46,7 @@ func TestCommandsOperateConnector(t *testing.T) {
 		isEventual bool
 	}{
 		{line: "plugins", want: `source +\S+FileStreamSourceConnector`},
+		{line: "plugins --all", want: `converter +\S+JsonConverter`},
 		{line: "plugins FileStreamSource", want: `topic +\(required\)`},
 		{line: "create -", in: source, want: "failed: - does not name the connector"},
 		{line: "create -", in: "{\n\"name\": x}", want: "failed: -, line 2"},
@@ -63,10 +64,14 @@ func TestCommandsOperateConnector(t *testing.T) {
 		},
 		{line: "resume in", want: "It runs 1 task"},
 		{line: "explain in", want: `RUNNING +\S+ +1 +1 +0 +0`, isEventual: true},
+		{line: "restart in --only-failed", want: "Restarting 0 tasks"},
 		{line: "restart in", want: "Restarting 1 task"},
 		{line: "pause in", want: "Paused"},
+		{line: "create - --replace -c name=in -c topik=y", in: source, want: "Changed the connector in"},
 		{line: "alter in -c batch.size=7 --delete-config topik", want: "Changed"},
 		{line: "describe in", want: `(?s)PAUSED.*batch.size +7.*lines\n$`},
+		{line: "stop in", want: "Stopped"},
+		{line: "offsets in --reset -y", want: `^PARTITION +OFFSET\n$`},
 		{line: "create -", in: sink, want: `(?s)Created the connector out.\nfailed: a task has failed: .*directory`},
 		{line: "explain out", want: `(?s)Problem: Task 0 has failed.*failed: the connector has a problem`},
 		{line: "delete in", want: "failed"},
