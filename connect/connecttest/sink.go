@@ -23,6 +23,8 @@ type SinkRun struct {
 	IsTolerant bool
 	// Rejected lists the records that the sink has rejected while IsTolerant was set.
 	Rejected []connect.SinkRecord
+	// TopicID is the ID of every topic. A run with another ID simulates topics that were created again.
+	TopicID string
 
 	t       testing.TB
 	newSink func() (connect.Sink, error)
@@ -69,7 +71,9 @@ func (r *SinkRun) Open() error {
 	r.sink, r.next = sink, map[connect.TopicPartition]int64{}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	defer time.AfterFunc(timeout, r.cancel).Stop()
-	return sink.Open(r.ctx, &connect.SinkTask{Task: r.task, Reject: r.reject})
+	return sink.Open(r.ctx, &connect.SinkTask{
+		Task: r.task, Reject: r.reject, TopicID: func(string) string { return r.TopicID },
+	})
 }
 
 func (r *SinkRun) reject(record *connect.SinkRecord, reason error) error {

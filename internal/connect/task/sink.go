@@ -33,6 +33,8 @@ type sink struct {
 	// mu serializes the poll loop with the rebalance callbacks, and so all calls of the connector.
 	mu         sync.Mutex
 	partitions map[connect.TopicPartition]*sinkPartition
+	// topicIDs holds the IDs of the topics in the current call of Assign.
+	topicIDs map[string]kadm.TopicID
 	// failure is the error that ends the task.
 	failure error
 	// polled holds the originals of the records in the current call of Write.
@@ -70,8 +72,9 @@ func runSink(ctx context.Context, l lifecycle) (err error) {
 	}
 	defer s.closeConnector(s.Sink)
 	task := &connect.SinkTask{
-		Task:   s.connectorTask(),
-		Reject: func(r *connect.SinkRecord, reason error) error { return s.reject(ctx, r, reason) },
+		Task:    s.connectorTask(),
+		Reject:  func(r *connect.SinkRecord, reason error) error { return s.reject(ctx, r, reason) },
+		TopicID: func(topic string) string { return s.topicIDs[topic].String() },
 	}
 	if err := s.call("open", func() error { return s.Sink.Open(ctx, task) }); err != nil {
 		return err
@@ -260,6 +263,8 @@ func (s *sink) admit(ctx context.Context, fetches kgo.Fetches) (err error) {
 	if err != nil || !ok || added == nil {
 		return err
 	}
+	s.topicIDs = map[string]kadm.TopicID{}
+	fetches.EachTopic(func(fetched kgo.FetchTopic) { s.topicIDs[fetched.Topic] = fetched.TopicID })
 	var stored map[connect.TopicPartition]int64
 	err = s.retry(s.stopping, func() error {
 		return s.call("take over partitions", func() (err error) { stored, err = sink.Assign(ctx, added); return err })

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -154,6 +155,30 @@ func TestSinkSkipsStoredRecordsAndCommitsNoBufferedOnes(t *testing.T) {
 	f.wantOffsets(local, spec, inputOffset(3))
 	sink.stored = 5
 	f.start(sink, "topics", "in").wantFailure("that partition ends at 4")
+}
+
+// identifyingSink sends the ID of its first topic before the values.
+type identifyingSink struct{ *channelSink }
+
+func (s identifyingSink) Assign(
+	_ context.Context, partitions []connect.TopicPartition,
+) (map[connect.TopicPartition]int64, error) {
+	s.values <- s.task.TopicID(partitions[0].Topic)
+	return nil, nil
+}
+
+func (identifyingSink) Revoke([]connect.TopicPartition) {}
+
+func TestSinkLearnsTheIDsOfItsTopics(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.Produce("in", "a")
+	topics, err := kadm.NewClient(f.Client()).ListTopics(t.Context(), "in")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sink := identifyingSink{newChannelSink()}
+	f.start(sink, "topics", "in")
+	sink.want(t, topics["in"].ID.String(), "a")
 }
 
 func TestSinkSkipsAbortedRecordsAndCommitsPastMarkers(t *testing.T) {

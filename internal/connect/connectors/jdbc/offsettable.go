@@ -1,14 +1,11 @@
 package jdbc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/connect"
 )
@@ -35,16 +32,6 @@ var errFenced = errors.New(
 	"the offset in the database has gone back, because the connector's offsets were changed or " +
 		"the database has lost transactions. The task must restart",
 )
-
-func lookUpTopicID(ctx context.Context, cluster connect.Cluster, topic string) (string, error) {
-	client, err := cluster.NewClient()
-	if err != nil {
-		return "", err
-	}
-	defer client.Close()
-	topics, err := kadm.NewClient(client).ListTopics(ctx, topic)
-	return topics[topic].ID.String(), cmp.Or(err, topics[topic].Err)
-}
 
 // definition returns the statement that creates the table.
 func (t *offsetTable) definition() string {

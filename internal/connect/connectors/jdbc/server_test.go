@@ -3,7 +3,6 @@
 package jdbc
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -138,20 +137,9 @@ func (f *fixture) wantEqual(want, got any) {
 	}
 }
 
-// sinkPlugin returns a plug-in that needs no broker to look up the IDs of topics.
-func (f *fixture) sinkPlugin(v vendor) connect.Plugin {
-	plugin := Plugins()[v]
-	plugin.NewSink = func(config *connect.Config) (connect.Sink, error) {
-		s, err := newSink(v, config)
-		if err == nil {
-			s.(*sink).topicID = func(context.Context, connect.Cluster, string) (string, error) { return f.topicID, nil }
-		}
-		return s, err
-	}
-	return plugin
-}
-
 func (f *fixture) startSink(v vendor, pairs ...string) *connecttest.SinkRun {
 	f.Helper()
-	return connecttest.StartSink(f, f.sinkPlugin(v), f.settings(pairs...))
+	run := connecttest.StartSink(f, Plugins()[v], f.settings(pairs...))
+	run.TopicID = f.topicID
+	return run
 }

@@ -19,7 +19,6 @@ type sink struct {
 	offsets *offsetTable
 	// partitions holds the assigned partitions.
 	partitions map[connect.TopicPartition]*partition
-	topicID    func(ctx context.Context, cluster connect.Cluster, topic string) (string, error)
 }
 
 // partition is the progress in a Kafka partition. Each offset is that of the next record.
@@ -58,7 +57,7 @@ func newSink(v vendor, config *connect.Config) (connect.Sink, error) {
 		return nil, err
 	}
 	s := &sink{
-		link: link{db: db}, sinkConfig: c, topicID: lookUpTopicID,
+		link: link{db: db}, sinkConfig: c,
 		plans: map[planKey]*plan{}, partitions: map[connect.TopicPartition]*partition{},
 	}
 	if c.offsetsTable != "" {
@@ -97,20 +96,14 @@ func (s *sink) Open(ctx context.Context, task *connect.SinkTask) error {
 func (s *sink) Assign(
 	ctx context.Context, partitions []connect.TopicPartition,
 ) (map[connect.TopicPartition]int64, error) {
-	stored, topicIDs := map[connect.TopicPartition]int64{}, map[string]string{}
+	stored := map[connect.TopicPartition]int64{}
 	for _, tp := range partitions {
-		p := &partition{}
+		p := &partition{topicID: s.task.TopicID(tp.Topic)}
 		s.partitions[tp] = p
 		if s.offsets == nil {
 			continue
 		}
 		var err error
-		if p.topicID = topicIDs[tp.Topic]; p.topicID == "" {
-			if p.topicID, err = s.topicID(ctx, s.task.Cluster, tp.Topic); err != nil {
-				return nil, fmt.Errorf("cannot look up the ID of the topic %s: %w", tp.Topic, err)
-			}
-			topicIDs[tp.Topic] = p.topicID
-		}
 		if p.written, err = s.offsets.register(ctx, tp, p.topicID); err != nil {
 			return nil, s.fail(err)
 		}

@@ -180,7 +180,7 @@ func testSinkWithoutCreatePrivilege(f *fixture) {
 	}
 	strict := connecttest.NewSinkRun(
 		f,
-		f.sinkPlugin(confluent),
+		Plugins()[confluent],
 		f.settings(urlSetting, url, offsetTableSetting, "mine"),
 	)
 	wantError(f.T, strict.Open(), "cannot create or use the table mine")

@@ -85,7 +85,9 @@ func recordsOf(data []byte) iter.Seq[[]byte] {
 	}
 }
 
-func newBatch(began time.Time) *batch { return &batch{byID: map[string]*group{}, began: began} }
+func newBatch(topicID string, began time.Time) *batch {
+	return &batch{plan: plan{TopicID: topicID}, byID: map[string]*group{}, began: began}
+}
 
 func newReplay(p *plan, outputs int) *batch {
 	b := &batch{plan: *p, isReplay: true, unread: p.Routes, route: route{offset: p.Start}}

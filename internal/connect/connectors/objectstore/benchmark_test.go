@@ -98,7 +98,7 @@ func BenchmarkSink(b *testing.B) {
 			)
 			s := must(f.plugin.NewSink(connecttest.Config(b, f.plugin, f.config))).(*sink)
 			s.task, s.bucket.store = &connect.SinkTask{
-				Task: connect.Task{Monitor: new(connecttest.Monitor)},
+				Task: connect.Task{Monitor: new(connecttest.Monitor)}, TopicID: func(string) string { return "" },
 			}, discardingStore{
 				f.store,
 			}

@@ -31,8 +31,9 @@ var errFenced = errors.New("another task has written this partition in the meant
 
 // plan says which objects hold the records with the offsets from Start to End-1.
 type plan struct {
-	Start int64 `json:"start"`
-	End   int64 `json:"end"`
+	TopicID string `json:"topicId"`
+	Start   int64  `json:"start"`
+	End     int64  `json:"end"`
 	// Names holds the name of each group.
 	Names []string `json:"names"`
 	// Routes holds the changes from one group to another, as appendRoute encodes them. The first group is 0.

@@ -58,7 +58,8 @@ type sink struct {
 // partition is the state of one Kafka partition.
 type partition struct {
 	// next is the offset after the last record that was processed.
-	next int64
+	next    int64
+	topicID string
 	// journal is nil if the connector is not exactly-once.
 	journal *journal
 	// batch is nil if no records are waiting.
@@ -88,7 +89,7 @@ func (s *sink) Assign(
 ) (map[connect.TopicPartition]int64, error) {
 	s.Revoke(assigned)
 	for _, id := range assigned {
-		s.partitions[id] = new(partition)
+		s.partitions[id] = &partition{topicID: s.task.TopicID(id.Topic)}
 	}
 	if !s.bucket.hasJournal {
 		return nil, nil
@@ -104,7 +105,12 @@ func (s *sink) Assign(
 	})
 	offsets := map[connect.TopicPartition]int64{}
 	for _, id := range assigned {
-		if p := s.partitions[id]; p.batch != nil {
+		switch p := s.partitions[id]; {
+		case p.batch == nil:
+		case p.batch.plan.TopicID != p.topicID:
+			return nil, fmt.Errorf("the topic %s was created again, so its objects would replace those of the old topic. "+
+				"Write to another directory, or stop the connector and reset its offsets to replace them", id.Topic)
+		default:
 			offsets[id] = p.next
 		}
 	}
@@ -180,7 +186,7 @@ func (s *sink) add(p *partition, r *connect.SinkRecord, now time.Time) error {
 	}
 	b := p.batch
 	if b == nil {
-		b = newBatch(at)
+		b = newBatch(p.topicID, at)
 		if s.rotation.deadline != nil {
 			b.deadline = s.rotation.deadline(now)
 		}

@@ -237,3 +237,20 @@ func FuzzDecodePlan(f *testing.F) {
 		}
 	})
 }
+
+func TestPlanOfDeletedTopicSkipsNoRecords(t *testing.T) {
+	f := newFixture(t, confluent, map[string]string{"flush.size": "2"})
+	f.deliver(f.start(), jsonRecords("1", "2", "3", "4")...)
+	run := f.start()
+	run.TopicID = "second"
+	run.Append(jsonRecords("5", "6", "7", "8")...)
+	if _, err := run.Deliver(math.MaxInt); err == nil || !strings.Contains(err.Error(), "created again") {
+		t.Fatalf("got the error %v, want one about the new topic", err)
+	}
+	if err := f.sink.EditOffsets(t.Context(), "test", nil); err != nil {
+		t.Fatal(err)
+	}
+	run.Restart()
+	f.deliver(run)
+	checkEachOnce(t, f.objects(), jsonRecords("5", "6", "7", "8"))
+}
