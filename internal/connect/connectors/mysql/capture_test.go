@@ -29,6 +29,7 @@ func TestMySQL(t *testing.T) {
 		"TopicHistory": testTopicHistory, "Recovery": testRecovery, "DryRun": testDryRun, "TLS": testTLS,
 		"TableLocks": testTableLocks, "IncompleteRows": testIncompleteRows, "Silence": testSilence,
 		"Modes": testModes, "Heartbeats": testHeartbeats, "LargeValue": testLargeValue,
+		"SnapshotStartsOver": testSnapshotStartsOver,
 	})
 }
 
@@ -432,4 +433,26 @@ func testSilence(f *fixture) {
 	}
 	f.exec("DELETE FROM t")
 	f.wantEvents(run.Next(2), `d {"id":1}`, tombstone)
+}
+
+// testSnapshotStartsOver moves unread rows before the place that an interrupted snapshot has reached.
+func testSnapshotStartsOver(f *fixture) {
+	for change, table := range map[string]string{
+		"ALTER TABLE m CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin": "m",
+		"ALTER TABLE m DROP PRIMARY KEY, ADD PRIMARY KEY (v)":                "m",
+		"RENAME TABLE z TO a": "a",
+	} {
+		f.exec(`DROP TABLE IF EXISTS a, m, z; CREATE TABLE m (id CHAR PRIMARY KEY, v CHAR NOT NULL);
+			INSERT INTO m VALUES ('a', 'b'), ('B', 'a'), ('c', 'c'); CREATE TABLE z AS SELECT * FROM m WHERE id = 'B'`)
+		run := f.start("max.batch.size=1")
+		run.Next(1)
+		run.Crash()
+		f.exec(change)
+		run.Restart()
+		next := run.Next(1)[0].Value.Value
+		if got := fmt.Sprint(field(next, "source", "table"), field(next, "after", "id")); got != table+"B" {
+			f.Errorf("after %s, the next table and key are %s, want %sB", change, got, table)
+		}
+		run.Crash()
+	}
 }

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -21,6 +22,8 @@ type copier struct {
 	// first is the index of the table to start with. offset.SnapshotKey applies to it.
 	first     int
 	startedAt time.Time
+	// plan is the result of planOf for the current table.
+	plan string
 	// pending is the last row that was read. Its event says whether more rows follow, so it waits for the next one.
 	pending *copiedRow
 }
@@ -68,7 +71,7 @@ func (c *copier) run() error {
 		return err
 	}
 	c.emitPending(true, true)
-	c.offset.Snapshot, c.offset.SnapshotTable, c.offset.SnapshotKey = nil, "", ""
+	c.offset.Snapshot, c.offset.SnapshotTable, c.offset.SnapshotKey, c.offset.SnapshotPlan = nil, "", "", ""
 	return c.flush()
 }
 
@@ -77,6 +80,9 @@ func (c *copier) copyTable(index int, after string) error {
 	name := c.tables[index]
 	t, err := c.newTable(name, c.definitions[name])
 	if err != nil {
+		return err
+	}
+	if c.plan, err = c.planOf(index); err != nil {
 		return err
 	}
 	statement, key := c.SnapshotQuery(t.ID), []int(nil)
@@ -103,6 +109,25 @@ func (c *copier) copyTable(index int, after string) error {
 		}
 		return nil
 	})
+}
+
+// planOf returns a hash of what decides which rows precede a place in a table: the tables before it, and the names,
+// types and collations of its key's columns. A copy can continue at that place only if the hash is unchanged.
+func (c *copier) planOf(index int) (string, error) {
+	name, hash := c.tables[index], sha256.New()
+	columns, err := c.db.query("SHOW FULL COLUMNS FROM " + name.Quoted())
+	if err != nil {
+		return "", err
+	}
+	for _, key := range c.definitions[name].Key {
+		for _, column := range columns {
+			if strings.EqualFold(column[0], key) {
+				fmt.Fprintf(hash, "%q", column[:3])
+			}
+		}
+	}
+	fmt.Fprintf(hash, "%q", c.tables[:index])
+	return hex.EncodeToString(hash.Sum(nil)[:8]), nil
 }
 
 func (c *copier) showProgress(index, rows int) {
@@ -143,7 +168,7 @@ func (c *copier) add(next *copiedRow) error {
 	if c.pending = next; previous == nil || !c.isFull() {
 		return nil
 	}
-	c.offset.SnapshotTable, c.offset.SnapshotKey = tableID(c.tables[next.index]), ""
+	c.offset.SnapshotTable, c.offset.SnapshotKey, c.offset.SnapshotPlan = tableID(c.tables[next.index]), "", c.plan
 	if isSameTable {
 		c.offset.SnapshotKey = encodeKey(previous.key)
 	}

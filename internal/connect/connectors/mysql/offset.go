@@ -32,10 +32,11 @@ type offset struct {
 	// Snapshot is "INITIAL" while a snapshot runs. Earlier versions of Debezium wrote true.
 	Snapshot           any  `json:"snapshot,omitempty"`
 	IsSnapshotComplete bool `json:"snapshot_completed,omitempty"`
-	// SnapshotTable is the table that the snapshot continues with, after the row with SnapshotKey. Debezium ignores
-	// both fields, and starts the snapshot again.
+	// SnapshotTable is the table that the snapshot continues with, after the row with SnapshotKey. SnapshotPlan is
+	// the result of copier.planOf for it. Debezium ignores these fields, and starts the snapshot again.
 	SnapshotTable string `json:"snapshot_table,omitempty"`
 	SnapshotKey   string `json:"snapshot_key,omitempty"`
+	SnapshotPlan  string `json:"snapshot_plan,omitempty"`
 }
 
 const initialSnapshot = "INITIAL"

@@ -66,7 +66,12 @@ func (s *session) resumeSnapshot() error {
 		return err
 	}
 	c.first = slices.IndexFunc(c.tables, func(name ddl.Name) bool { return tableID(name) == s.offset.SnapshotTable })
-	if c.first < 0 {
+	if c.first >= 0 {
+		if c.plan, err = c.planOf(c.first); err != nil {
+			return err
+		}
+	}
+	if c.first < 0 || c.plan != s.offset.SnapshotPlan {
 		c.first, s.offset.SnapshotKey = 0, ""
 	}
 	return c.run()
