@@ -174,8 +174,14 @@ func (p *projection) of(row []any) any {
 
 // Uses reports whether the key or the value contains the column at a position. Other columns need not be read.
 func (t *Table) Uses(position int) bool {
-	matches := func(f projectedField) bool { return f.column == position }
-	return slices.ContainsFunc(t.key.fields, matches) || slices.ContainsFunc(t.value.fields, matches)
+	return t.key.has(position) || t.value.has(position)
+}
+
+// IsKey reports whether the key contains the column at a position.
+func (t *Table) IsKey(position int) bool { return t.key.has(position) }
+
+func (p *projection) has(position int) bool {
+	return slices.ContainsFunc(p.fields, func(f projectedField) bool { return f.column == position })
 }
 
 // ConversionFailed applies event.converting.failure.handling.mode to a value that does not fit its column's schema. If

@@ -16,10 +16,12 @@ type tableInfo struct {
 	OID uint32
 	// Rows is the planner's estimate. It is not positive if the table has not been analyzed.
 	Rows float64
+	// PrimaryIndex is the OID of the primary key's index, or 0. It changes with the key's columns, types and collations.
+	PrimaryIndex uint32
 	// Identity is the replica identity, spelled as in ALTER TABLE but with an index name that is not quoted.
 	Identity string
 	// HasIdentity is true if the WAL identifies the old row of an update or a delete.
-	HasIdentity, HasPrimaryKey bool
+	HasIdentity bool
 	// HasChildren is true if other tables inherit from this one. Partitions do not count.
 	HasChildren, IsPartitioned, IsPartition bool
 	IsLogged, IsReadable                    bool
@@ -30,7 +32,7 @@ SELECT n.nspname AS namespace, c.relname AS name, c.oid::int8, c.reltuples AS ro
 	CASE c.relreplident WHEN 'd' THEN 'DEFAULT' WHEN 'f' THEN 'FULL' WHEN 'n' THEN 'NOTHING'
 		ELSE 'USING INDEX ' || coalesce(ic.relname, '') END AS identity,
 	c.relreplident = 'f' OR i.indrelid IS NOT NULL OR c.relreplident = 'd' AND p.indimmediate IS TRUE AS hasIdentity,
-	p.indrelid IS NOT NULL AS hasPrimaryKey, c.relkind = 'r' AND c.relhassubclass AS hasChildren,
+	p.indexrelid::int8 AS primaryIndex, c.relkind = 'r' AND c.relhassubclass AS hasChildren,
 	c.relkind = 'p' AS isPartitioned, c.relispartition AS isPartition, c.relpersistence = 'p' AS isLogged,
 	has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT') AS isReadable
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -83,13 +85,14 @@ FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
 WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped
 ORDER BY a.attnum`
 
-// keyQuery selects the columns of the primary key, or else those of the first unique index without expressions.
+// keyQuery selects the columns of the primary key, or else those of the replica identity's index, or else those of the
+// first unique index without expressions.
 const keyQuery = `
 SELECT a.attname AS name
 FROM (
 	SELECT i.* FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
 	WHERE i.indrelid = $1 AND i.indisunique AND i.indexprs IS NULL
-	ORDER BY i.indisprimary DESC, i.indisclustered DESC, c.relname LIMIT 1
+	ORDER BY i.indisprimary DESC, i.indisreplident DESC, i.indisclustered DESC, c.relname LIMIT 1
 ) i, unnest(i.indkey) WITH ORDINALITY k(attnum, position), pg_attribute a
 WHERE a.attrelid = i.indrelid AND a.attnum = k.attnum AND k.position <= i.indnkeyatts
 ORDER BY k.position`

@@ -40,6 +40,8 @@ type decoder struct {
 type relation struct {
 	*table
 	message *pglogrepl.RelationMessage
+	// unlogged holds the positions of the key's columns that the replica identity, and so each old row, lacks.
+	unlogged []int
 }
 
 func newDecoder(s *source) *decoder {
@@ -209,7 +211,15 @@ func (d *decoder) describe(ctx context.Context, m *pglogrepl.RelationMessage) er
 	if err != nil {
 		return fmt.Errorf("cannot describe the table %s: %w", id, err)
 	}
-	d.relations[m.RelationID] = &relation{t, m}
+	r := &relation{table: t, message: m}
+	for i, column := range columns {
+		if len(identity) > 0 && t.IsKey(i) && !slices.Contains(identity, column.Name) {
+			r.unlogged = append(r.unlogged, i)
+			d.task.Logger.Warn("Delete events have wrong keys until the table has REPLICA IDENTITY FULL",
+				"table", id.String(), "missing_column", column.Name)
+		}
+	}
+	d.relations[m.RelationID] = r
 	return nil
 }
 
@@ -231,7 +241,7 @@ func (d *decoder) row(ctx context.Context, kind string, m walMessage) error {
 	if err := d.learnLabels(ctx, r); err != nil {
 		return err
 	}
-	oldRow, newRow, err := d.convertChange(r.table)
+	oldRow, newRow, err := d.convertChange(r)
 	if err != nil {
 		return d.emitter.ProcessingFailed(err)
 	}
@@ -268,18 +278,26 @@ func (d *decoder) learnLabels(ctx context.Context, r *relation) error {
 }
 
 // convertChange returns the rows of d.change, or nil for a row that it lacks. They are valid until the next call.
-func (d *decoder) convertChange(t *table) (oldRow, newRow []any, err error) {
+func (d *decoder) convertChange(r *relation) (oldRow, newRow []any, err error) {
 	if d.change.hasOld {
-		if d.oldRow, err = d.convertRow(d.oldRow, t, d.change.old, nil); err != nil {
+		if d.oldRow, err = d.convertRow(d.oldRow, r.table, d.change.old, nil); err != nil {
 			return nil, nil, err
 		}
 		oldRow = d.oldRow
 	}
 	if d.change.hasNew {
-		d.newRow, err = d.convertRow(d.newRow, t, d.change.new, oldRow)
+		if d.newRow, err = d.convertRow(d.newRow, r.table, d.change.new, oldRow); err != nil {
+			return nil, nil, err
+		}
 		newRow = d.newRow
 	}
-	return oldRow, newRow, err
+	if oldRow != nil && newRow != nil {
+		// Otherwise the update would look like a change of the key, and would delete the row whose key is zero.
+		for _, i := range r.unlogged {
+			oldRow[i] = newRow[i]
+		}
+	}
+	return oldRow, newRow, nil
 }
 
 // convertRow reuses the memory of row. oldRow provides unchanged values, and may be nil.

@@ -71,7 +71,7 @@ type progress struct {
 	// Table is the table that was being read. Key holds the primary key of its latest row, if the table can continue.
 	Table string   `json:"moldau_snapshot_table"`
 	Key   []string `json:"-"`
-	// Plan is a hash of the tables up to Table, and of the columns of Key. If these change, the snapshot starts over.
+	// Plan is a hash of the tables up to Table, and of the index of Key. If these change, the snapshot starts over.
 	Plan string `json:"moldau_snapshot_plan"`
 }
 
@@ -126,7 +126,8 @@ func decodeOffset(offset map[string]any) (*storedOffset, error) {
 	if err == nil && o.Key != "" {
 		err = json.Unmarshal([]byte(o.Key), &o.progress.Key)
 	}
-	if err == nil && o.LSN == 0 && o.Processed == 0 {
+	// The BEGIN of a transaction with a replication origin has no LSN, so its offset has only lsn_commit.
+	if err == nil && cmp.Or(o.Commit, o.Processed, o.LSN) == 0 {
 		err = errors.New("it needs the field lsn")
 	}
 	if err != nil {

@@ -85,7 +85,7 @@ func (s *source) planPublication(ctx context.Context, all, captured []tableInfo)
 		if identity == table.Identity {
 			continue
 		}
-		hasIdentity[table.OID] = identity != "NOTHING" && (identity != "DEFAULT" || table.HasPrimaryKey)
+		hasIdentity[table.OID] = identity != "NOTHING" && (identity != "DEFAULT" || table.PrimaryIndex != 0)
 		if index, ok := strings.CutPrefix(identity, usingIndex); ok {
 			identity = usingIndex + quote(index)
 		}

@@ -266,13 +266,14 @@ func (sn *snapshot) newScan(index int) (*tableScan, error) {
 	if scan.table, err = sn.newTable(sn.ctx, session{sn.conn}, info.TableID, columns, key); err != nil {
 		return nil, err
 	}
-	if !info.HasPrimaryKey || info.HasChildren || scan.override != "" {
+	if info.PrimaryIndex == 0 || info.HasChildren || scan.override != "" {
 		key = nil
 	}
 	for _, name := range key {
 		scan.key = append(scan.key, scan.columnIndex(name))
 	}
-	hash := sha256.Sum256(fmt.Appendf(nil, "%s %q", join(sn.tables[:index+1], tableInfo.String), key))
+	hash := sha256.Sum256(fmt.Appendf(nil, "%s %d %q", join(sn.tables[:index+1], tableInfo.String), info.PrimaryIndex,
+		key))
 	scan.plan = fmt.Sprintf("%x", hash[:8])
 	return scan, nil
 }

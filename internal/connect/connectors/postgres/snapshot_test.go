@@ -76,6 +76,15 @@ func TestSnapshot(t *testing.T) {
 		run.Restart()
 		f.wantEvents(run.Next(4), "r early 1", "r items 1", "r items 2", "r items 3")
 	})
+	t.Run("starts_over_if_the_order_of_the_key_changes", func(t *testing.T) {
+		f := newFixture(t, server, itemsTable+"INSERT INTO items SELECT generate_series(8, 11)")
+		run := f.start("max.batch.size=1")
+		run.Next(1)
+		run.Crash()
+		f.exec("ALTER TABLE items ALTER id TYPE text")
+		run.Restart()
+		f.wantEvents(run.Next(1), "r items 10")
+	})
 	t.Run("crash_before_the_first_offset", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable)
 		run := f.start()

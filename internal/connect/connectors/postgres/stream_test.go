@@ -56,6 +56,28 @@ func TestStream(t *testing.T) {
 			t.Errorf("crashes changed the events (-without +with):\n%s", diff)
 		}
 	})
+	t.Run("crash_after_a_begin_without_a_position", func(t *testing.T) {
+		f := newFixture(t, server, itemsTable+"SELECT pg_replication_origin_create('upstream')")
+		run := f.start("snapshot.mode=no_data", "provide.transaction.metadata=true", "max.batch.size=1")
+		f.exec("SELECT pg_replication_origin_session_setup('upstream'); INSERT INTO items VALUES (1)")
+		run.Next(1)
+		run.Restart()
+		f.wantEvents(run.Next(1), "c items 1")
+	})
+	t.Run("replica_identity_is_not_the_first_unique_index", func(t *testing.T) {
+		f := newFixture(t, server, `CREATE TABLE items (a int NOT NULL UNIQUE, b int NOT NULL UNIQUE);
+			ALTER TABLE items REPLICA IDENTITY USING INDEX items_b_key`)
+		run := f.start("snapshot.mode=no_data")
+		f.exec("INSERT INTO items VALUES (1, 2); DELETE FROM items")
+		f.wantEvents(run.Next(3), "c items 2", "d items 2", "- items 2")
+	})
+	t.Run("replica_identity_lacks_the_key", func(t *testing.T) {
+		f := newFixture(t, server, `CREATE TABLE items (id int PRIMARY KEY, b int NOT NULL UNIQUE);
+			ALTER TABLE items REPLICA IDENTITY USING INDEX items_b_key`)
+		run := f.start("snapshot.mode=no_data")
+		f.exec("INSERT INTO items VALUES (1, 2); UPDATE items SET b = 3")
+		f.wantEvents(run.Next(2), "c items 1", "u items 1")
+	})
 	t.Run("slot_advances_only_after_a_commit", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable)
 		run := f.start("snapshot.mode=no_data")
