@@ -274,8 +274,14 @@ func (s *tailSource) endingAt(f *logFile, size int64) ending {
 	switch quiet := time.Since(f.changed); {
 	case f.isRotated && quiet >= s.rotationWait:
 		return endsFile
-	case quiet >= s.eventTimeout:
+	case quiet >= s.eventTimeout, s.hasSuccessor(f): // The last event must precede those of the successor.
 		return endsEvent
 	}
 	return mayContinue
+}
+
+// hasSuccessor reports whether a file has been rotated, and the new file under its path has text.
+func (s *tailSource) hasSuccessor(f *logFile) bool {
+	isSuccessor := func(newer *logFile) bool { return newer.path == f.path }
+	return f.isRotated && slices.ContainsFunc(s.files[slices.Index(s.files, f)+1:], isSuccessor)
 }

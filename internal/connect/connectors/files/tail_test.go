@@ -232,3 +232,12 @@ func FuzzSplitter(f *testing.F) {
 		}
 	})
 }
+
+func TestTailWritesLastEventOfRotatedFileFirst(t *testing.T) {
+	run, log := startTail(t, "app.log*", "multiline.start.pattern", `^\d`, "multiline.timeout.ms", "3600000")
+	appendLines(t, log, "1", "2", " trace")
+	expect(t, run, "1")
+	must(t, os.Rename(log, log+".1"))
+	appendLines(t, log, "3", "4")
+	expect(t, run, "2\n trace", "3")
+}
