@@ -97,6 +97,12 @@ func TestOpenSearch(t *testing.T) {
 			s.check(t, method, want)
 		})
 	}
+	t.Run("tombstone before the index exists", func(t *testing.T) {
+		run := s.start(t, aiven, settings{"index.write.method": "upsert", "behavior.on.null.values": "delete"})
+		run.Write(record("late", "a", "null"))
+		run.Write(record("late", "b", `{"n":1}`))
+		s.check(t, "late", map[string]string{"b": `{"n":1}`})
+	})
 	t.Run("data streams with crashes", func(t *testing.T) {
 		records, want := events("stream", 100, `"@timestamp":1767223800000,`)
 		s.start(t, aiven, settings{"key.ignore": "true", "data.stream.enabled": "true"}).WriteWithCrashes(records...)

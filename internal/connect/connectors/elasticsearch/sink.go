@@ -252,7 +252,7 @@ func (s *sink) settle(sent []operation, results []result) (again []operation, tr
 			// Repeat the later operations on a document too, so that the last record determines its content.
 			op.isSent = true
 			again = append(again, op)
-		case r.Error == nil:
+		case r.Error == nil, op.action == "delete" && r.Error.Type == "index_not_found_exception":
 			s.succeeded[op.record.Origin.TopicPartition], s.conflictsInARow = true, 0
 		case isTransient(r.Status), isConflict && op.action == "update":
 			op.isSent, delayed[op.target] = true, true
