@@ -1,0 +1,70 @@
+package builtin
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/catalog"
+)
+
+var configsDir = flag.String("configs", "", "a directory with connector configurations in the JSON of the REST API")
+
+// TestConfigsInDirectory reports which configurations a worker accepts, and why it rejects the others. It needs no
+// servers:
+//
+//	go test ./internal/connect/builtin -v -run TestConfigsInDirectory -configs DIR
+func TestConfigsInDirectory(t *testing.T) {
+	if *configsDir == "" {
+		t.Skip("-configs is not set")
+	}
+	files, err := filepath.Glob(filepath.Join(*configsDir, "*.json"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("%s has no JSON files: %v", *configsDir, err)
+	}
+	plugins, accepted := Catalog(), 0
+	env := catalog.Environment{IsExactlyOnce: true, Files: connect.Files{"/"}, Converters: map[string]string{
+		"key.converter": "JsonConverter", "value.converter": "JsonConverter", "header.converter": "SimpleHeaderConverter",
+	}}
+	for _, file := range files {
+		name := filepath.Base(file)
+		pipeline, err := plugins.Build(readConfig(t, file), env, connect.ConverterContext{})
+		if err == nil {
+			accepted++
+			t.Logf("%s: accepted", name)
+		}
+		for _, e := range catalog.SettingErrors(err) {
+			t.Logf("%s: rejected: %v", name, e)
+		}
+		for _, warning := range pipeline.Warnings {
+			t.Logf("%s: warning: %s", name, warning)
+		}
+	}
+	t.Logf("%d of %d configurations are accepted", accepted, len(files))
+}
+
+// readConfig reads the body of a request that creates a connector.
+func readConfig(t *testing.T, file string) map[string]string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var request struct {
+		Name   string
+		Config map[string]json.RawMessage
+	}
+	if err := json.Unmarshal(text, &request); err != nil {
+		t.Fatalf("%s: %v", file, err)
+	}
+	values := map[string]string{"name": request.Name}
+	for key, raw := range request.Config {
+		value := string(raw)
+		_ = json.Unmarshal(raw, &value) // A number or a Boolean keeps its text.
+		values[key] = value
+	}
+	return values
+}
