@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -32,21 +33,27 @@ type database struct {
 	shared *pgconn.PgConn
 }
 
-func newDatabase(settings *connect.Config) (*database, error) {
-	properties := settings.WithPrefix("driver.")
-	for _, name := range []string{
-		"user", "password", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword", "sslfactory",
-	} {
-		if properties[name] == "" || settings.IsSet("database."+name) {
-			properties[name] = settings.String("database." + name)
+// driverParameters returns the settings that Debezium passes to PostgreSQL's Java driver. It leaves out defaults,
+// because the driver's default of sslmode depends on the parameter ssl.
+func driverParameters(settings *connect.Config) map[string]string {
+	parameters, declared := settings.WithPrefix("driver."), Plugins()[0].Settings
+	passed := []string{"*", "user", "password", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword", "sslfactory"}
+	for name, value := range settings.WithPrefix("database.") {
+		s := connect.Lookup(declared, "database."+name)
+		if slices.Contains(passed, strings.TrimPrefix(s.Name, "database.")) {
+			parameters[name] = strings.TrimSpace(value)
 		}
 	}
+	return parameters
+}
+
+func newDatabase(settings *connect.Config) (*database, error) {
 	address := net.JoinHostPort(
 		strings.Trim(settings.String("database.hostname"), "[]"), settings.String("database.port"),
 	)
 	config, err := jdbc.PostgresConfig(
 		"jdbc:postgresql://"+address+"/"+url.PathEscape(settings.String("database.dbname")),
-		properties,
+		driverParameters(settings),
 		settings.Files,
 	)
 	if err != nil {

@@ -35,6 +35,23 @@ func TestSettingsAreChecked(t *testing.T) {
 	}
 }
 
+func TestDriverParametersAreNotIgnored(t *testing.T) {
+	for _, prefix := range []string{"database.", "driver."} {
+		db, err := newDatabase(connecttest.Config(t, Plugins()[0], minimalConfig(map[string]string{
+			prefix + "ssl": "true", prefix + "options": "-c role=reader", "database.history.kafka.topic": "unused",
+		})))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if db.config.TLSConfig.InsecureSkipVerify || len(db.config.Fallbacks) > 0 {
+			t.Errorf("with %sssl=true, the connector accepts any server", prefix)
+		}
+		if got := db.config.RuntimeParams["options"]; got != "-c role=reader" {
+			t.Errorf("%soptions became %q", prefix, got)
+		}
+	}
+}
+
 // codecsByName returns the codecs of some types, and of their arrays, whose names end with [].
 func codecsByName(t testing.TB, settings map[string]string, names ...string) map[string]codec {
 	created, err := newSource(connecttest.Config(t, Plugins()[0], minimalConfig(settings)))

@@ -14,7 +14,7 @@ func Plugins() []connect.Plugin {
 		TaskClass: "io.debezium.connector.postgresql.PostgresConnectorTask",
 		Doc:       "Captures the inserts, updates and deletes of a PostgreSQL database.",
 		Settings: slices.Concat(connectionSettings(), replicationSettings(), snapshotSettings(), typeSettings(),
-			debezium.Settings(dialect()), unusedSettings()),
+			debezium.Settings(dialect()), unusedSettings(), driverSettings()),
 		HasOneTask: true, IsExactlyOnce: true, NewSource: newSource,
 	}}
 }
@@ -56,7 +56,6 @@ func connectionSettings() []connect.Setting {
 		{Name: "database.sslkey", Doc: "A PEM, DER or PKCS12 file with the private key of the client certificate."},
 		{Name: "database.sslpassword", Type: connect.SettingPassword, Doc: "The password of that key."},
 		{Name: "database.sslfactory", Doc: "One of the classes for TLS that PostgreSQL's Java driver contains."},
-		{Name: "driver.*", Doc: "Parameters of PostgreSQL's Java driver, as in a URL of the JDBC connectors."},
 		{
 			Name: "database.initial.statements",
 			Doc:  "SQL statements that start each session, except for replication. Separate them with semicolons.",
@@ -199,6 +198,14 @@ func typeSettings() []connect.Setting {
 	}
 }
 
+// driverSettings must come last, because an earlier family of keys takes precedence over a later one.
+func driverSettings() []connect.Setting {
+	return []connect.Setting{
+		{Name: "driver.*", Doc: "Parameters of PostgreSQL's Java driver, as in a URL of the JDBC connectors."},
+		{Name: "database.*", Doc: "Like driver.*, for the keys that have no other meaning."},
+	}
+}
+
 func unusedSettings() []connect.Setting {
 	return append(
 		debezium.Ignored(
@@ -207,6 +214,7 @@ func unusedSettings() []connect.Setting {
 			configurationBased+"snapshot.schema", configurationBased+"snapshot.on.schema.error",
 			// Many configurations contain these settings of the MySQL connector. Debezium does not use them either.
 			"include.schema.changes", "database.server.id", "database.include.list", "database.whitelist",
+			"database.exclude.list", "database.blacklist", "database.allowPublicKeyRetrieval",
 			"database.history", "database.history.*", "schema.history.internal", "schema.history.internal.*",
 		),
 		debezium.Unsupported(
