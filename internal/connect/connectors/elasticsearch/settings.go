@@ -1,5 +1,5 @@
-// Package elasticsearch implements Confluent's Elasticsearch sink and Aiven's OpenSearch sink. Both use the part of
-// the REST API that the two servers have in common, so either connector works with either server.
+// Package elasticsearch implements the Elasticsearch and OpenSearch sinks of Confluent and Aiven. They use the part
+// of the REST API that the two servers have in common, so each connector works with either server.
 //
 // Each call of Write sends its records with the bulk API, and returns when the server has stored them. Repeated records
 // have no effect: the ID of a document comes from the record's position in Kafka, or the ID comes from the key and the
@@ -38,6 +38,7 @@ func Plugins() []connect.Plugin {
 		),
 		plugin("io.aiven.kafka.connect.opensearch.OpenSearch", "OpenSearch", aivenSettings(), parseAiven),
 		plugin("io.aiven.kafka.connect.opensearch.Opensearch", "OpenSearch", aivenSettings(), parseAiven),
+		plugin("io.aiven.connect.elasticsearch.Elasticsearch", "Elasticsearch", indexMapSettings(), parseIndexMap),
 	}
 }
 
@@ -179,15 +180,24 @@ func indexName(topic string) string {
 	return name
 }
 
-// useExisting directs the topics to the targets that a setting lists as topic:target.
-func (o *options) useExisting(config *connect.Config, setting string) error {
+// parseTargets returns the target of each topic that a setting lists as topic:target.
+func parseTargets(config *connect.Config, setting string) (map[string]string, error) {
 	targets := map[string]string{}
 	for _, entry := range config.List(setting) {
 		topic, target, _ := strings.Cut(entry, ":")
 		if topic, target = strings.TrimSpace(topic), strings.TrimSpace(target); target == "" || targets[topic] != "" {
-			return connect.Invalidf(setting, "%q must have the form topic:target, with each topic only once", entry)
+			return nil, connect.Invalidf(setting, "%q must have the form topic:target, with each topic only once", entry)
 		}
 		targets[topic] = target
+	}
+	return targets, nil
+}
+
+// useExisting directs the topics to the targets that a setting lists as topic:target.
+func (o *options) useExisting(config *connect.Config, setting string) error {
+	targets, err := parseTargets(config, setting)
+	if err != nil {
+		return err
 	}
 	if len(targets) == 0 {
 		return connect.Invalidf(setting, "list the target of each topic as topic:target")
@@ -267,8 +277,11 @@ func confluentSettings() []connect.Setting {
 	}, tlsconfig.ClientSettings(confluentTLS), httpclient.ProxySettings("proxy."),
 		declare.Ignored("flush.synchronously", "max.connection.idle.time.ms", "max.external.resource.mappings",
 			"log.sensitive.data"),
-		declare.Unsupported("kerberos.user.principal", "kerberos.keytab.path", "topic.index.map",
-			"auto.create.indices.at.start=true"))
+		declare.Unsupported("kerberos.user.principal", "kerberos.keytab.path", "auto.create.indices.at.start=true"),
+		[]connect.Setting{{
+			Name: "topic.index.map", Support: connect.Unsupported,
+			Doc: "Confluent's connector has ignored it since version 11. Use the transform RegexRouter.",
+		}})
 }
 
 func parseConfluent(config *connect.Config, o *options, client *httpclient.Options) (err error) {
@@ -354,11 +367,8 @@ func aivenSettings() []connect.Setting {
 }
 
 func parseAiven(config *connect.Config, o *options, client *httpclient.Options) (err error) {
-	o.isUpsert, o.idWithoutKey = config.String(
-		"index.write.method",
-	) == "upsert", config.String(
-		"key.ignore.id.strategy",
-	)
+	o.isUpsert = config.String("index.write.method") == "upsert"
+	o.idWithoutKey = config.String("key.ignore.id.strategy")
 	o.onConflict = config.String("behavior.on.version.conflict")
 	if client.TLS, err = tlsconfig.Client(config, "connection."); err != nil {
 		return err
@@ -387,6 +397,20 @@ func parseAiven(config *connect.Config, o *options, client *httpclient.Options) 
 		err = o.useExisting(config, "topic.to.existing.resource.mapping")
 	}
 	return errors.Join(err, o.check("index.write.method"))
+}
+
+// indexMapSettings returns the settings of Aiven's Elasticsearch sink that the other connectors lack.
+func indexMapSettings() []connect.Setting {
+	return []connect.Setting{
+		nullSetting("ignore"),
+		{Name: "topic.index.map", Type: connect.SettingList, Doc: "The indices of some topics, as topic:index."},
+	}
+}
+
+func parseIndexMap(config *connect.Config, o *options, _ *httpclient.Options) error {
+	indices, err := parseTargets(config, "topic.index.map")
+	o.indexOf = func(topic string) (string, error) { return cmp.Or(indices[topic], indexName(topic)), nil }
+	return err
 }
 
 func parseRouting(config *connect.Config) (func(*connect.SinkRecord) (string, error), error) {
