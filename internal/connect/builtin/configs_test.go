@@ -46,6 +46,29 @@ func TestConfigsInDirectory(t *testing.T) {
 	t.Logf("%d of %d configurations are accepted", accepted, len(files))
 }
 
+func TestKeysOfTheOriginalsAreDeclared(t *testing.T) {
+	for class, keys := range map[string][]string{
+		"PostgresConnector":     {"database.exclude.list", "database.targetServerType"},
+		"MySqlConnector":        {"schema.include.list", "schema.exclude.list", "schema.whitelist"},
+		"MirrorSourceConnector": {"clusters"},
+		"AvroConverter":         {"specific.avro.reader", "avro.fail.on.trailing.data", "validation.rules.fail.fast"},
+
+		"io.aiven.kafka.connect.http.HttpSinkConnector":             {"oauth2.token.renew.on.status.codes"},
+		"io.aiven.connect.elasticsearch.ElasticsearchSinkConnector": {"topic.index.map"},
+	} {
+		plugin, err := Catalog().Find(class, catalog.Source, catalog.Sink, catalog.Converter)
+		if err != nil {
+			t.Error(err)
+			continue
+		}
+		for _, key := range keys {
+			if connect.Lookup(plugin.Settings, key) == nil {
+				t.Errorf("%s does not declare %s", class, key)
+			}
+		}
+	}
+}
+
 // readConfig reads the body of a request that creates a connector.
 func readConfig(t *testing.T, file string) map[string]string {
 	t.Helper()

@@ -50,7 +50,7 @@ func aivenSettings() []connect.Setting {
 			Doc:     "The form of decimals in JSON.",
 		},
 	}, aivenAuthSettings(), tlsconfig.ClientSettings("http."), httpclient.ProxySettings("http.proxy."),
-		declare.Ignored("kafka.retry.backoff.ms"))
+		declare.Ignored("kafka.retry.backoff.ms"), declare.Unsupported("oauth2.token.renew.on.status.codes=401"))
 }
 
 func aivenAuthSettings() []connect.Setting {

@@ -69,6 +69,7 @@ func sharedSettings() []connect.Setting {
 			Support: connect.Unsupported,
 		},
 		{Name: "metric*", Support: connect.Ignored},
+		{Name: "clusters", Support: connect.Ignored},
 	}
 }
 

@@ -91,6 +91,8 @@ func connectionSettings(sslMode string) []connect.Setting {
 		"database.serverTimezone", "database.characterEncoding", "database.useUnicode", "database.autoReconnect",
 		"database.zeroDateTimeBehavior", "database.connectTimeout", "database.socketTimeout", "database.tcpKeepAlive",
 		"database.useCursorFetch", "database.fetchSize", "database.responseBuffering", "connector.adapter",
+		// Debezium uses these only for databases that have schemas.
+		"schema.include.list", "schema.exclude.list", "schema.whitelist", "schema.blacklist",
 	), []connect.Setting{
 		debezium.Unsupported("database.*", "", "It is an option of the JDBC driver. Remove it."),
 		debezium.Unsupported("driver.*", "", "It is an option of the JDBC driver. Remove it."),

@@ -20,8 +20,9 @@ func avroSettings() []connect.Setting {
 			scrubSetting(),
 		},
 		declare(connect.Unsupported, "false", "allow.optional.map.keys", "discard.type.doc.default",
-			"avro.remove.java.properties", "avro.use.logical.type.converters"),
+			"avro.remove.java.properties", "avro.use.logical.type.converters", "avro.fail.on.trailing.data"),
 		declare(connect.Unsupported, "true", "flatten.singleton.unions"),
+		declare(connect.Ignored, "", "specific.avro.*", "avro.reflection.allow.null"),
 	)
 }
 

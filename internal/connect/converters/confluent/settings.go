@@ -70,7 +70,7 @@ func commonSettings() []connect.Setting {
 		declare(connect.Unsupported, "", "bearer.auth.logical.cluster", "bearer.auth.identity.pool.id"),
 		declare(connect.Ignored, "", "schemas.enable", "converter.type", "schemas.cache.config", "latest.cache.size",
 			"max.schemas.per.subject", "schema.registry.url.randomize", "proxy.port", "schema.reflection",
-			"*.schema.id.deserializer", "rule.service.loader.enable", "rule.metrics.enable"),
+			"*.schema.id.deserializer", "rule.service.loader.enable", "rule.metrics.enable", "validation.rules.*"),
 	)
 }
 
