@@ -235,16 +235,16 @@ func (b *builder) names(key string) (names []string) {
 	for _, name := range b.Config.List(key) {
 		if slices.Contains(names, name) {
 			b.invalid(key, "%q is listed twice. Give each use its own name", name)
-		} else if names = append(names, name); len(names) > maxSteps {
-			b.invalid(key, "the list has more than %d names", maxSteps)
+		} else if names = append(names, name); len(names) > maxNames {
+			b.invalid(key, "the list has more than %d names", maxNames)
 			return nil
 		}
 	}
 	return names
 }
 
-// maxSteps limits the transforms of a connector, and also its predicates.
-const maxSteps = 256
+// maxNames limits the transforms of a connector, and also its predicates and its groups of topics.
+const maxNames = 256
 
 func (b *builder) buildStep(name string, predicates map[string]connect.Predicate) {
 	prefix := "transforms." + name + "."
@@ -288,7 +288,7 @@ func (b *builder) checkSource() {
 	case isRequired && !b.Plugin.IsExactlyOnce:
 		b.invalid(key, "this connector can repeat records after a crash. Remove the setting to accept that")
 	}
-	for _, group := range b.Config.List("topic.creation.groups") {
+	for _, group := range b.names("topic.creation.groups") {
 		for _, list := range []string{".include", ".exclude"} {
 			name := "topic.creation." + group + list
 			if _, err := MatchAny(b.values[name]); err != nil {

@@ -118,7 +118,7 @@ func (c *child) do(ctx context.Context, runner task.Runner) *result {
 	case methodRun:
 		err = runner.Run(ctx, j.Spec, c)
 	case methodCheck:
-		r.Mistakes, err = runner.Check(ctx, j.Spec)
+		r.Verdict, err = runner.Check(ctx, j.Spec)
 	case methodTry:
 		r.Samples, err = runner.Try(ctx, j.Spec, j.Limit, j.Wait)
 	case methodOffsets:

@@ -70,18 +70,14 @@ func (s *scripted) Run(ctx context.Context, spec task.Spec, supervisor task.Supe
 	return nil
 }
 
-func (s *scripted) Check(ctx context.Context, spec task.Spec) ([]task.Mistake, error) {
+func (s *scripted) Check(ctx context.Context, spec task.Spec) (task.Verdict, error) {
 	user, err := s.Host.Login(ctx, "device", "\xff", netip.IPv6Loopback())
 	if err != nil {
-		return nil, err
+		return task.Verdict{}, err
 	}
 	status := registryclient.StatusOf(s.Host.Registry(spec.Creator)(ctx, "GET", "/subjects", nil, nil))
-	return []task.Mistake{
-			{Name: user.Principal(), Message: fmt.Sprint(status)},
-		}, user.Authorize(
-			ctx,
-			connect.Permission{},
-		)
+	mistakes := []task.Mistake{{Name: user.Principal(), Message: fmt.Sprint(status)}}
+	return task.Verdict{Mistakes: mistakes}, user.Authorize(ctx, connect.Permission{})
 }
 
 func (s *scripted) EditOffsets(_ context.Context, _ task.Spec, offsets []connect.Offset) error {
@@ -222,9 +218,9 @@ func TestLogIsLimitedAndHasNoSecrets(t *testing.T) {
 func TestValuesAndErrorsCrossTheSocket(t *testing.T) {
 	t.Parallel()
 	runner := newTestRunner(nil)
-	mistakes, err := runner.Check(t.Context(), specOf("check"))
-	if !errors.Is(err, connect.ErrDenied) || fmt.Sprint(mistakes) != "[{device:ff 404}]" {
-		t.Errorf("Check returned %v and %v", mistakes, err)
+	verdict, err := runner.Check(t.Context(), specOf("check"))
+	if !errors.Is(err, connect.ErrDenied) || fmt.Sprint(verdict.Mistakes) != "[{device:ff 404}]" {
+		t.Errorf("Check returned %v and %v", verdict, err)
 	}
 	for want, offsets := range map[string][]connect.Offset{
 		"[] true": nil, "[] false": {},

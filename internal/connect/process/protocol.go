@@ -65,10 +65,10 @@ type job struct {
 }
 
 type result struct {
-	Mistakes []task.Mistake
-	Samples  []task.Sample
-	Offsets  []connect.Offset
-	Error    *remoteError
+	Verdict task.Verdict
+	Samples []task.Sample
+	Offsets []connect.Offset
+	Error   *remoteError
 }
 
 // heartbeat shows that the child is alive.

@@ -52,9 +52,9 @@ func (r *Runner) Run(ctx context.Context, spec task.Spec, supervisor task.Superv
 }
 
 // Check implements task.Runner.
-func (r *Runner) Check(ctx context.Context, spec task.Spec) ([]task.Mistake, error) {
+func (r *Runner) Check(ctx context.Context, spec task.Spec) (task.Verdict, error) {
 	result, err := r.executeShort(ctx, job{Method: methodCheck, Spec: spec})
-	return result.Mistakes, err
+	return result.Verdict, err
 }
 
 // Try implements task.Runner.

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -21,15 +23,15 @@ import (
 
 // These tests use a dormant worker, which needs no broker. test/interop/connect/worker covers the other responses.
 
-// offlineHost panics if the worker creates a client.
+// offlineHost creates clients that have no broker.
 type offlineHost struct{ task.Host }
 
 func (offlineHost) Registry(string) registryclient.Transport { return nil }
 
-// echoRunner accepts every configuration, and returns its arguments as samples.
-type echoRunner struct{ task.Runner }
+func (offlineHost) NewClient(map[string]string, ...kgo.Opt) (*kgo.Client, error) { return kgo.NewClient() }
 
-func (echoRunner) Check(context.Context, task.Spec) ([]task.Mistake, error) { return nil, nil }
+// echoRunner returns the arguments of Try as samples.
+type echoRunner struct{ task.Runner }
 
 func (echoRunner) Try(_ context.Context, spec task.Spec, limit int, wait time.Duration) ([]task.Sample, error) {
 	return []task.Sample{{Topic: spec.Creator + " " + wait.String(), Partition: new(int32(limit))}}, nil
@@ -44,18 +46,24 @@ func newWorker(t *testing.T) *worker.Worker {
 		t.Fatal(err)
 	}
 	return worker.New(worker.Options{
-		Settings: settings, Host: offlineHost{}, Runner: echoRunner{}, IsDormant: true,
-		Logger: slog.New(slog.DiscardHandler), Level: new(slog.LevelVar),
-		Catalog: catalog.Catalog{
-			{Class: "test.Source", NewSource: func(*connect.Config) (connect.Source, error) { return nil, nil }},
-			{
-				Class: "test.Plain",
-				NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) {
-					return nil, nil
-				},
-			},
-		},
+		Settings: settings, IsDormant: true, Logger: slog.New(slog.DiscardHandler), Level: new(slog.LevelVar),
+		Runner:  echoRunner{&task.Local{Catalog: testCatalog(func() {}), Host: offlineHost{}}},
+		Catalog: testCatalog(func() { t.Error("the worker has called a constructor in its own process") }),
 	})
+}
+
+// testCatalog returns plug-ins whose constructors call construct.
+func testCatalog(construct func()) catalog.Catalog {
+	return catalog.Catalog{
+		{Class: "test.Source", NewSource: func(*connect.Config) (connect.Source, error) {
+			construct()
+			return nil, nil
+		}},
+		{Class: "test.Plain", NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) {
+			construct()
+			return nil, nil
+		}},
+	}
 }
 
 // send serves a request that has the form "METHOD PATH" or "METHOD PATH BODY".

@@ -9,7 +9,7 @@ import (
 )
 
 // Check implements Runner.
-func (l *Local) Check(ctx context.Context, spec Spec) (mistakes []Mistake, _ error) {
+func (l *Local) Check(ctx context.Context, spec Spec) (Verdict, error) {
 	j, err := l.newJob(ctx, spec, true)
 	if err == nil {
 		err = j.checkWithoutConnector(ctx)
@@ -17,10 +17,11 @@ func (l *Local) Check(ctx context.Context, spec Spec) (mistakes []Mistake, _ err
 	if checker, ok := j.Connector().(connect.Checker); ok && err == nil {
 		err = checker.Check(ctx)
 	}
+	v := Verdict{Settings: j.Settings, Warnings: j.Warnings}
 	for _, e := range catalog.SettingErrors(err) {
-		mistakes = append(mistakes, Mistake{Name: e.Name, Message: spec.Redact(e.Err.Error())})
+		v.Mistakes = append(v.Mistakes, Mistake{Name: e.Name, Message: spec.Redact(e.Err.Error())})
 	}
-	return mistakes, nil
+	return v, nil
 }
 
 // checkWithoutConnector checks the settings of the Kafka clients, and the permissions of the connector's creator.

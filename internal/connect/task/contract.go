@@ -24,9 +24,10 @@ type Runner interface {
 	// Run runs a task until it fails or ctx ends. When ctx ends, the task commits what it has finished, and Run returns
 	// nil.
 	Run(ctx context.Context, spec Spec, supervisor Supervisor) error
-	// Check tests a valid configuration against the other system, if the connector is a connect.Checker, and against
-	// the permissions of its creator. It returns the mistakes. An error means that the test could not be made.
-	Check(ctx context.Context, spec Spec) ([]Mistake, error)
+	// Check builds the pipeline of a configuration. If that succeeds, it tests the configuration against the permissions
+	// of its creator, and against the other system if the connector is a connect.Checker. An error means that the test
+	// could not be made.
+	Check(ctx context.Context, spec Spec) (Verdict, error)
 	// Try returns the first records of a connector after its transforms, and changes nothing. It returns when it has
 	// limit records, or with fewer when wait has passed.
 	Try(ctx context.Context, spec Spec, limit int, wait time.Duration) ([]Sample, error)
@@ -43,6 +44,8 @@ type Spec struct {
 	Index, Count int
 	// Config is the configuration of the connector, with the references to config providers resolved.
 	Config map[string]string
+	// Provided lists the keys of Config whose values come from a config provider, in whole or in part.
+	Provided []string
 	// Secrets lists the strings that must not appear in logs, errors and reports.
 	Secrets []string
 	// Creator is the principal whose permissions the connector has. It is empty for a connector that a Java worker has
@@ -120,6 +123,14 @@ type Report struct {
 	LastWrite time.Time `json:"lastWrite,omitzero"`
 	// MemoryBytes is the memory of the task's process, or 0 if it has no process of its own.
 	MemoryBytes int64 `json:"memoryBytes"`
+}
+
+// Verdict is the result of Runner.Check.
+type Verdict struct {
+	Mistakes []Mistake
+	// Settings and Warnings are those of the catalog.Pipeline.
+	Settings []connect.Setting
+	Warnings []string
 }
 
 // Mistake is a wrong setting.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -39,6 +40,12 @@ type job struct {
 func (l *Local) newJob(ctx context.Context, spec Spec, isDryRun bool) (*job, error) {
 	converters := connect.ConverterContext{Context: ctx, Registry: l.Host.Registry(spec.Creator), IsDryRun: isDryRun}
 	pipeline, err := l.Catalog.Build(spec.Config, spec.Worker.Environment, converters)
+	for _, e := range catalog.SettingErrors(err) {
+		if slices.Contains(spec.Provided, e.Name) {
+			// The error can quote a part of the value, which Redact would not find.
+			e.Err = errors.New("the value from the config provider is not valid for this setting")
+		}
+	}
 	return &job{Pipeline: pipeline, spec: spec, host: l.Host, logger: l.Logger, monitor: new(monitor)}, err
 }
 

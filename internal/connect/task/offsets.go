@@ -31,8 +31,8 @@ type storedOffsets interface {
 func (l *Local) withOffsets(ctx context.Context, spec Spec, use func(*job, storedOffsets) error) (err error) {
 	defer spec.redactError(&err)
 	j, err := l.newJob(ctx, spec, true)
-	if j.Plugin == nil {
-		return err // Other mistakes, such as in a transform, do not affect the offsets.
+	if err != nil {
+		return fmt.Errorf("the configuration is invalid: %w", err)
 	}
 	if j.Kind == catalog.Sink {
 		cl, err := j.newClient("consumer")

@@ -206,8 +206,8 @@ func TestSinkReadsOnlyWhatItsCreatorMayRead(t *testing.T) {
 	f.Produce("in", "a")
 	sink := newChannelSink()
 	local, spec := f.prepare(sink, "topics", "insider")
-	if mistakes, _ := local.Check(t.Context(), spec); len(mistakes) != 1 || mistakes[0].Name != "topics" {
-		t.Errorf("the mistakes are %v", mistakes)
+	if v, _ := local.Check(t.Context(), spec); len(v.Mistakes) != 1 || v.Mistakes[0].Name != "topics" {
+		t.Errorf("the mistakes are %v", v.Mistakes)
 	}
 	if samples, err := local.Try(t.Context(), spec, 1, patience); !errors.Is(err, connect.ErrDenied) {
 		t.Errorf("the trial gives %v, %v", samples, err)
@@ -259,8 +259,8 @@ func TestSinkEvictsItsKilledPredecessor(t *testing.T) {
 func TestCheckRejectsClientSettingsThatChangeResults(t *testing.T) {
 	f := newFixture(t)
 	local, spec := f.prepare(newListSource(), "producer.override.partitioner.class", "com.example.Mine")
-	if mistakes, _ := local.Check(t.Context(), spec); len(mistakes) != 1 ||
-		mistakes[0].Name != "producer.override.partitioner.class" {
-		t.Errorf("the mistakes are %v", mistakes)
+	if v, _ := local.Check(t.Context(), spec); len(v.Mistakes) != 1 ||
+		v.Mistakes[0].Name != "producer.override.partitioner.class" {
+		t.Errorf("the mistakes are %v", v.Mistakes)
 	}
 }

@@ -185,6 +185,9 @@ const stopTime = 300 * time.Millisecond
 func (r runner) Run(ctx context.Context, spec task.Spec, supervisor task.Supervisor) error {
 	a := &attempt{r.node, api.TaskID{Connector: spec.Connector, Task: spec.Index}, spec, supervisor}
 	defer r.node.cluster.register(a)()
+	if _, err := testCatalog().Build(spec.Config, spec.Worker.Environment, connect.ConverterContext{}); err != nil {
+		return err
+	}
 	if reason := spec.Config["fail"]; reason != "" {
 		return errors.New(reason)
 	}
@@ -204,12 +207,12 @@ func (r runner) Run(ctx context.Context, spec task.Spec, supervisor task.Supervi
 	}
 }
 
-func (r runner) Check(_ context.Context, spec task.Spec) ([]task.Mistake, error) {
+func (r runner) Check(ctx context.Context, spec task.Spec) (task.Verdict, error) {
 	time.Sleep(10 * time.Millisecond) // Concurrent requests overlap in this time.
 	if spec.Config["url"] == "unreachable" {
-		return []task.Mistake{{Name: "url", Message: "cannot connect"}}, nil
+		return task.Verdict{Mistakes: []task.Mistake{{Name: "url", Message: "cannot connect"}}}, nil
 	}
-	return nil, nil
+	return (&task.Local{Catalog: testCatalog(), Host: r.node}).Check(ctx, spec)
 }
 
 func (r runner) EditOffsets(_ context.Context, spec task.Spec, _ []connect.Offset) error {

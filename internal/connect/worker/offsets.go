@@ -19,7 +19,7 @@ func (w *Worker) Offsets(ctx context.Context, name string) ([]connect.Offset, er
 	if err != nil {
 		return nil, err
 	}
-	spec, err := w.storedSpec(ctx, c)
+	spec, err := w.storedSpec(c)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func (w *Worker) EditOffsets(ctx context.Context, name string, offsets []connect
 	if err := h.configLog.readToEnd(ctx); err != nil {
 		return err
 	}
-	spec, err := w.storedSpec(ctx, c)
+	spec, err := w.storedSpec(c)
 	if err != nil {
 		return err
 	}
@@ -83,5 +83,5 @@ func (w *Worker) Try(
 	samples, err := callRunner(ctx, w, func(r task.Runner) ([]task.Sample, error) {
 		return r.Try(ctx, v.spec, limit, wait)
 	})
-	return samples, v.pipeline.Warnings, err
+	return samples, v.Warnings, err
 }

@@ -99,7 +99,7 @@ func (w *Worker) Validate(ctx context.Context, class string, config api.Config, 
 	if err != nil {
 		return nil, nil, err
 	}
-	return v.describe(mask(w.opts.Catalog, config)), v.pipeline.Warnings, nil
+	return v.describe(mask(w.opts.Catalog, config)), v.Warnings, nil
 }
 
 // unmaskStored restores the masked values of a configuration from the stored connector with the same name.
@@ -119,7 +119,7 @@ func (w *Worker) unmaskStored(ctx context.Context, config api.Config) (api.Confi
 
 // describe returns one entry for each supported setting, and for each other key with a mistake.
 func (v *validation) describe(masked api.Config) *api.Validation {
-	result := &api.Validation{Name: masked["connector.class"], ErrorCount: len(v.mistakes), Groups: []string{}}
+	result := &api.Validation{Name: masked["connector.class"], ErrorCount: len(v.Mistakes), Groups: []string{}}
 	positions := map[string]int{}
 	add := func(key string, s *connect.Setting) {
 		entry := api.ValidatedSetting{Definition: define(key, s)}
@@ -132,12 +132,12 @@ func (v *validation) describe(masked api.Config) *api.Validation {
 		}
 		positions[key], result.Configs = len(result.Configs), append(result.Configs, entry)
 	}
-	for _, s := range listed(v.pipeline.Settings) {
+	for _, s := range listed(v.Settings) {
 		add(s.Name, s)
 	}
-	for _, m := range v.mistakes {
+	for _, m := range v.Mistakes {
 		if _, ok := positions[m.Name]; !ok {
-			add(m.Name, cmp.Or(connect.Lookup(v.pipeline.Settings, m.Name), &connect.Setting{}))
+			add(m.Name, cmp.Or(connect.Lookup(v.Settings, m.Name), &connect.Setting{}))
 		}
 		value := &result.Configs[positions[m.Name]].Value
 		value.Errors = append(value.Errors, m.Message)

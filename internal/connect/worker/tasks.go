@@ -129,7 +129,7 @@ func (h *herder) supervise(ctx context.Context, id api.TaskID, t *localTask, c *
 // runTask runs a task once, and returns the reason for which it has ended, without secrets.
 func (h *herder) runTask(ctx context.Context, id api.TaskID, t *localTask, c *connector) string {
 	// Each attempt asks the config providers again, so a restart picks up a new password.
-	spec, err := h.worker.storedSpec(ctx, c)
+	spec, err := h.worker.storedSpec(c)
 	spec.Index, spec.Count = id.Task, len(c.tasks)
 	if err == nil {
 		ctx, cancel := context.WithCancel(ctx)

@@ -33,10 +33,12 @@ const (
 type Options struct {
 	Settings *Settings
 	// ID is the worker_id in statuses. By convention, it is the host and port of the worker's REST API.
-	ID      string
+	ID string
+	// Catalog declares the plug-ins. Only Runner calls their constructors, which parse schemas, expressions and keys.
+	// A configuration therefore cannot exhaust or crash the worker's process, which may be a broker.
 	Catalog catalog.Catalog
 	Runner  task.Runner
-	// Host provides the worker's own clients. The worker calls only NewClient and Registry.
+	// Host provides the worker's own clients. The worker calls only NewClient.
 	Host   task.Host
 	Logger *slog.Logger
 	// Level is the level of the logs of the worker and its tasks. If it is nil, the REST API cannot change the level.
@@ -208,8 +210,11 @@ func (w *Worker) newSpec(config api.Config, creator string) (task.Spec, error) {
 	for _, values := range []map[string]string{resolved, settings.Converters, settings.Clients} {
 		secrets = append(secrets, findSecrets(w.opts.Catalog, values)...)
 	}
+	provided := slices.DeleteFunc(slices.Sorted(maps.Keys(config)), func(key string) bool {
+		return config[key] == resolved[key]
+	})
 	return task.Spec{
-		Connector: config["name"], Count: 1, Config: resolved, Secrets: spellings(secrets), Creator: creator,
-		Worker: settings.Settings,
+		Connector: config["name"], Count: 1, Config: resolved, Provided: provided, Secrets: spellings(secrets),
+		Creator: creator, Worker: settings.Settings,
 	}, err
 }

@@ -136,7 +136,7 @@ func (w *Worker) prepare(
 	}
 	next := newConnector(w.opts.Catalog, name, config)
 	next.creator = principal
-	return next, v.pipeline.Warnings, v.err()
+	return next, v.Warnings, v.err()
 }
 
 // connectorRecords returns the records that store a connector and its tasks, or nil if they would change nothing.
