@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -25,6 +26,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/files"
+	"moldau.dev/moldau/internal/connect/connectors/mirror"
 	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/connect/restapi"
 	"moldau.dev/moldau/internal/connect/task"
@@ -62,6 +64,7 @@ func TestAgainstJavaWorker(t *testing.T) {
 	b := &broker{address: node.Addr(), classPath: classes + ":" + filepath.Join(*jars, "*")}
 	t.Run("ResponsesAreEqual", func(t *testing.T) { testResponses(t, b) })
 	t.Run("HandoverLosesAndRepeatsNothing", func(t *testing.T) { testHandover(t, b) })
+	t.Run("MirrorContinuesAfterHandover", func(t *testing.T) { testMirrorHandover(t, b) })
 }
 
 // broker is the task.Host of Moldau's workers. It allows everything.
@@ -133,7 +136,7 @@ func (b *broker) startJava(t *testing.T, group string) *server {
 func (b *broker) newWorker(t *testing.T, group, id string) *worker.Worker {
 	settings, err := worker.ParseSettings(b.properties(group))
 	must(t, err)
-	plugins := catalog.Catalog(append(converters.Plugins(), files.Plugins()...))
+	plugins := catalog.Catalog(slices.Concat(converters.Plugins(), files.Plugins(), mirror.Plugins()))
 	logger := slog.New(slog.NewTextHandler(t.Output(), nil)).With("worker", id)
 	return worker.New(worker.Options{
 		Settings: settings, ID: id, Catalog: plugins, Host: b, Logger: logger, Level: new(slog.LevelVar),

@@ -1,5 +1,5 @@
-<!-- Lists the jars of a Java Connect worker with the FileStream connectors. The worker is under test, so the
-     connectors may be one release older. -->
+<!-- Lists the jars of a Java Connect worker with the FileStream and mirror connectors. The worker is under test,
+     so the connectors may be one release older. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.moldau</groupId>
@@ -16,6 +16,11 @@
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-file</artifactId>
       <version>4.3.0</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-mirror</artifactId>
+      <version>4.3.1</version>
     </dependency>
     <dependency>
       <groupId>org.apache.logging.log4j</groupId>
