@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -47,18 +46,8 @@ type tableOptions struct {
 
 func (o *tableOptions) addFlags(flags *flag.FlagSet) {
 	const labels = "; the table's labels assume the default"
-	all := []string{tablesConvert, tablesBacklog, tablesLatency, tablesMemory}
-	o.selected, o.convertSize, o.backlogSize = all, 1e9, 10e9
-	flags.Func("tables", "comma-separated `benchmarks` of the group tables (default "+strings.Join(all, ",")+")",
-		func(text string) error {
-			o.selected = strings.Split(text, ",")
-			for _, name := range o.selected {
-				if !slices.Contains(all, name) {
-					return fmt.Errorf("unknown benchmark %q: use one of %s", name, strings.Join(all, ", "))
-				}
-			}
-			return nil
-		})
+	o.convertSize, o.backlogSize = 1e9, 10e9
+	addSelectionFlag(flags, groupTables, &o.selected, []string{tablesConvert, tablesBacklog, tablesLatency, tablesMemory})
 	flags.Var(&o.convertSize, "tables-convert-size", "`size` of the keys and values whose conversion rate is measured")
 	flags.Var(&o.backlogSize, "tables-backlog-size",
 		"`size` of the keys and values that are converted while the produce latency is measured"+labels)
@@ -327,14 +316,19 @@ var highWaterMark = regexp.MustCompile(`VmHWM:\s*(\d+) kB`)
 
 // peakResidentMiB returns the highest resident memory that a process has had, including peaks between two samples.
 func peakResidentMiB(pid int) (float64, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	kib, err := readKiB(fmt.Sprintf("/proc/%d/status", pid), highWaterMark)
+	return kib / 1024, err
+}
+
+// readKiB returns the number that a pattern captures in a file.
+func readKiB(path string, pattern *regexp.Regexp) (float64, error) {
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return 0, err
 	}
-	match := highWaterMark.FindSubmatch(status)
+	match := pattern.FindSubmatch(text)
 	if match == nil {
-		return 0, fmt.Errorf("the status of process %d has no VmHWM", pid)
+		return 0, fmt.Errorf("%s does not match %s", path, pattern)
 	}
-	kib, err := strconv.ParseFloat(string(match[1]), 64)
-	return kib / 1024, err
+	return strconv.ParseFloat(string(match[1]), 64)
 }

@@ -22,6 +22,9 @@ const orderSchema = `{"type":"record","name":"Order","fields":[
 	{"name":"is_gift","type":"boolean"},
 	{"name":"note","type":["null","string"]}]}`
 
+// orderKeyBytes is the size of every key.
+const orderKeyBytes = int64(len("customer-1000000"))
+
 var (
 	orderCountries = strings.Fields("US DE GB FR IN BR JP CA CZ ES IT NL PL SE AU MX")
 	orderWords     = strings.Fields("please leave the box with our neighbor at front door call before delivery " +

@@ -29,6 +29,7 @@ type options struct {
 	all, onlyPages, writePages bool
 	skipKafka                  bool
 	tables                     tableOptions
+	connect                    connectOptions
 }
 
 func main() {
@@ -77,6 +78,21 @@ func run(ctx context.Context, args []string) error {
 	return failed
 }
 
+// addSelectionFlag adds a flag with the name of a group, which selects some of all its benchmarks.
+func addSelectionFlag(flags *flag.FlagSet, group string, selected *[]string, all []string) {
+	*selected = all
+	flags.Func(group, "comma-separated `benchmarks` of the group "+group+" (default "+strings.Join(all, ",")+")",
+		func(text string) error {
+			*selected = strings.Split(text, ",")
+			for _, name := range *selected {
+				if !slices.Contains(all, name) {
+					return fmt.Errorf("unknown benchmark %q: use one of %s", name, strings.Join(all, ", "))
+				}
+			}
+			return nil
+		})
+}
+
 func parse(args []string) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
@@ -107,6 +123,7 @@ func parse(args []string) (options, error) {
 	flags.BoolVar(&o.all, "all", false, "also run the groups that appear only in the table of targets")
 	flags.BoolVar(&o.skipKafka, "skip-kafka", false, "measure only Moldau")
 	o.tables.addFlags(flags)
+	o.connect.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -129,6 +146,9 @@ func parse(args []string) (options, error) {
 	}
 	if o.tables.count < 1 || o.tables.active <= 0 || o.tables.baseline <= 0 {
 		return o, errors.New("-tables-count, -tables-duration and -tables-baseline must be positive")
+	}
+	if o.connect.events < 1 || o.connect.devices < 1 || o.connect.duration < time.Second {
+		return o, errors.New("-connect-events and -connect-devices must be positive, and -connect-duration at least 1s")
 	}
 	var err error
 	o.moldau, err = filepath.Abs(o.moldau)

@@ -30,6 +30,7 @@ const (
 	groupTierCold     = "tier-cold"
 	groupTierRestart  = "tier-restart"
 	groupTables       = "tables"
+	groupConnect      = "connect"
 	groupPerfTest     = "perf-test"
 )
 
@@ -197,6 +198,39 @@ var targetRows = []row{
 	{
 		groupTables, "tables-rss-peak", "100 active Iceberg tables: additional peak resident memory", "MiB",
 		target{atMost: 256},
+	},
+	{
+		groupConnect, "connect-capture-cpu", "PostgreSQL change capture, against Debezium: worker CPU per event", "µs",
+		target{speedup: 4},
+	},
+	{
+		groupConnect, "connect-capture-memory", "PostgreSQL change capture, against Debezium: peak worker memory", "MiB",
+		target{speedup: 8},
+	},
+	{
+		groupConnect, "connect-latency-p99",
+		"PostgreSQL change capture at 1,000 changes/s: p99 from the commit until a consumer has the event", "ms",
+		target{atMost: 20},
+	},
+	{
+		groupConnect, "connect-failover-source",
+		"Connect worker killed with kill -9: time until its source's records flow again", "s",
+		target{atMost: 10},
+	},
+	{
+		groupConnect, "connect-failover-sink",
+		"Connect worker killed with kill -9: time until its sink's records flow again", "s",
+		target{atMost: 10},
+	},
+	{
+		groupConnect, "connect-mqtt-memory",
+		"10,000 MQTT devices that publish once a second, with no message lost: peak memory of node and task", "MiB",
+		target{atMost: 400},
+	},
+	{
+		groupConnect, "connect-parquet",
+		"S3 sink: Avro values (10 fields, 159 B) written as Parquet, per CPU-second of the task", "MB/s",
+		target{atLeast: 40},
 	},
 	{
 		groupMembers, "groups-restart",

@@ -88,6 +88,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupTierCold, s.measureColdTier},
 		{groupTierRestart, s.measureTierRestart},
 		{groupTables, s.measureTables},
+		{groupConnect, s.measureConnect},
 		{groupMembers, s.measureGroupRestart},
 		{groupConsuming, s.measureGroups},
 		{groupRegistry, s.measureRegistry},

@@ -5,7 +5,6 @@ import (
 	"net"
 	"os/exec"
 	"path/filepath"
-	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
@@ -23,7 +22,7 @@ type Postgres struct {
 const PostgresPassword = "postgres-secret"
 
 // StartPostgres creates a database cluster and starts its server. Each setting has the form name=value.
-func StartPostgres(t testing.TB, settings ...string) *Postgres {
+func StartPostgres(t TB, settings ...string) *Postgres {
 	t.Helper()
 	dir := Dir(t)
 	p := &Postgres{Addr: FreeAddress(t), DataDir: filepath.Join(dir, "data")}
@@ -56,7 +55,7 @@ func (p *Postgres) URL(database string) string {
 
 // Exec runs SQL statements in a new session of a database, and fails the test on an error. It returns the rows of the
 // last statement as text, with "" for NULL.
-func (p *Postgres) Exec(t testing.TB, database, sql string) (rows [][]string) {
+func (p *Postgres) Exec(t TB, database, sql string) (rows [][]string) {
 	t.Helper()
 	results, err := p.exec(t.Context(), database, sql)
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"syscall"
-	"testing"
 	"time"
 
 	"moldau.dev/moldau/internal/base/pause"
@@ -16,8 +15,18 @@ import (
 // nobody is the user and group ID of the servers if the test runs as root, which several of them refuse to be.
 const nobody = 65534
 
+// TB is the part of testing.TB that a server needs. It lets the benchmarks, which are not tests, start servers too.
+type TB interface {
+	Helper()
+	Fatal(args ...any)
+	Fatalf(format string, args ...any)
+	Cleanup(func())
+	Context() context.Context
+	TempDir() string
+}
+
 // Program returns the path of an installed program, for example Program(t, "postgresql/bin/initdb").
-func Program(t testing.TB, path string) string {
+func Program(t TB, path string) string {
 	t.Helper()
 	program := filepath.Join(os.Getenv("CONNECT_SERVERS"), path)
 	if _, err := os.Stat(program); err != nil {
@@ -27,7 +36,7 @@ func Program(t testing.TB, path string) string {
 }
 
 // FreeAddress returns a loopback address that nothing listens on.
-func FreeAddress(t testing.TB) string {
+func FreeAddress(t TB) string {
 	t.Helper()
 	address, release, err := testport.Reserve()
 	if err != nil {
@@ -38,7 +47,7 @@ func FreeAddress(t testing.TB) string {
 }
 
 // Dir returns a temporary directory that a server may write to.
-func Dir(t testing.TB) string {
+func Dir(t TB) string {
 	t.Helper()
 	// The parent of t.TempDir is closed to other users, and its path is too long for a Unix socket.
 	dir, err := os.MkdirTemp("", "dataserver")
@@ -64,7 +73,7 @@ func Command(dir, program string, args ...string) *exec.Cmd {
 
 // Process is a server that a test can kill and start again.
 type Process struct {
-	t       testing.TB
+	t       TB
 	command func() *exec.Cmd
 	ready   func(context.Context) error
 	log     string
@@ -73,7 +82,7 @@ type Process struct {
 }
 
 // Start runs a server, and waits until ready returns nil. command must return a new result of Command for each call.
-func Start(t testing.TB, command func() *exec.Cmd, ready func(context.Context) error) *Process {
+func Start(t TB, command func() *exec.Cmd, ready func(context.Context) error) *Process {
 	t.Helper()
 	p := &Process{t: t, command: command, ready: ready, log: filepath.Join(t.TempDir(), "log")}
 	t.Cleanup(p.Kill)
