@@ -56,10 +56,10 @@ type rowReader func() ([][]byte, error)
 
 const (
 	// maxIdleInTransaction limits how long a task that has been paused or cut off blocks its successor with its locks.
-	maxIdleInTransaction = time.Minute
-	// maxIdle is the time after which an unused connection is replaced, because a server or a firewall may have closed
-	// it.
-	maxIdle = maxIdleInTransaction / 2
+	maxIdleInTransaction = 8 * time.Second
+	// An unused connection is replaced after these times, because a server or a firewall may have closed it. MySQL
+	// applies maxIdleInTransaction to a sink between its transactions too.
+	maxSourceIdle, maxSinkIdle = 30 * time.Second, maxIdleInTransaction * 3 / 4
 
 	defaultConnectTimeout = 10 * time.Second
 )
@@ -131,11 +131,12 @@ type link struct {
 	db database
 	session
 	lastUse time.Time
+	maxIdle time.Duration
 }
 
 // open makes sure that there is a session. The caller must not have a transaction or a result in progress.
 func (l *link) open(ctx context.Context) (err error) {
-	if time.Since(l.lastUse) > maxIdle {
+	if time.Since(l.lastUse) > l.maxIdle {
 		l.disconnect()
 	}
 	l.lastUse = time.Now()

@@ -127,7 +127,7 @@ func (m *mySQL) connect(ctx context.Context) (session, error) {
 	// Strict mode rejects a value instead of truncating it. The long net_write_timeout lets a source wait for Kafka in
 	// the middle of a result. The character set comes last, because the escaping of arguments depends on it.
 	settings := fmt.Sprintf("SET sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES'), "+
-		"autocommit = 1, net_write_timeout = 3600, wait_timeout = %.0f", maxIdleInTransaction.Seconds())
+		"autocommit = 1, net_write_timeout = 3600, wait_timeout = %.0f", 2*maxSourceIdle.Seconds())
 	if m.sessionVariables != "" {
 		settings += ", " + m.sessionVariables
 	}
@@ -215,6 +215,8 @@ type mySQLSession struct {
 	db   *mySQL
 	pool *sql.DB
 	conn *sql.Conn
+	// hasShortTimeout is true once wait_timeout is maxIdleInTransaction.
+	hasShortTimeout bool
 }
 
 func (s *mySQLSession) exec(ctx context.Context, sql string, args ...any) error {
@@ -318,7 +320,15 @@ func (r *mySQLRows) next() ([][]byte, error) {
 	return r.values, nil
 }
 
-func (s *mySQLSession) begin(ctx context.Context) error { return s.exec(ctx, "BEGIN") }
+func (s *mySQLSession) begin(ctx context.Context) error {
+	if !s.hasShortTimeout {
+		if err := s.exec(ctx, fmt.Sprintf("SET wait_timeout = %.0f", maxIdleInTransaction.Seconds())); err != nil {
+			return err
+		}
+		s.hasShortTimeout = true
+	}
+	return s.exec(ctx, "BEGIN")
+}
 
 // apply combines consecutive inserts into statements with many rows.
 func (s *mySQLSession) apply(ctx context.Context, writes []write) error {

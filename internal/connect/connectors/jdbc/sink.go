@@ -57,7 +57,7 @@ func newSink(v vendor, config *connect.Config) (connect.Sink, error) {
 		return nil, err
 	}
 	s := &sink{
-		link: link{db: db}, sinkConfig: c,
+		link: link{db: db, maxIdle: maxSinkIdle}, sinkConfig: c,
 		plans: map[planKey]*plan{}, partitions: map[connect.TopicPartition]*partition{},
 	}
 	if c.offsetsTable != "" {

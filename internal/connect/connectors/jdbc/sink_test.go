@@ -22,6 +22,7 @@ func sinkTests() map[string]func(*fixture) {
 		"SinkSurvivesCrashes":          testSinkSurvivesCrashes,
 		"SinkSurvivesNetworkFaults":    testSinkSurvivesNetworkFaults,
 		"SinkSurvivesLostCommit":       testSinkSurvivesLostCommit,
+		"SinkLocksExpireSoon":          testSinkLocksExpireSoon,
 		"SinkWithTwoOwners":            testSinkWithTwoOwners,
 		"SinkWithRecreatedTopic":       testSinkWithRecreatedTopic,
 		"SinkWithoutCreatePrivilege":   testSinkWithoutCreatePrivilege,
@@ -159,6 +160,18 @@ func testSinkWithTwoOwners(f *fixture) {
 	_, err := paused.Deliver(100)
 	wantError(f.T, err, "has gone back")
 	f.wantItems(2)
+}
+
+// The locks of a task on a failed machine must not delay its successor much beyond the workers' session timeout.
+func testSinkLocksExpireSoon(f *fixture) {
+	l := link{db: f.db}
+	defer l.disconnect()
+	wantError(f.T, l.open(f.Context()), "")
+	wantError(f.T, l.begin(f.Context()), "")
+	rows, err := l.queryAll(f.Context(),
+		choose(f.db, "SHOW idle_in_transaction_session_timeout", "SELECT CONCAT(@@wait_timeout, 's')"))
+	wantError(f.T, err, "")
+	f.wantEqual([][]string{{"8s"}}, rows)
 }
 
 func testSinkWithRecreatedTopic(f *fixture) {

@@ -66,7 +66,7 @@ func newSource(v vendor, config *connect.Config) (connect.Source, error) {
 	if err := errors.Join(dbErr, err); err != nil {
 		return nil, err
 	}
-	return &source{link: link{db: db}, sourceConfig: c, inputs: map[tableName]*input{}}, nil
+	return &source{link: link{db: db, maxIdle: maxSourceIdle}, sourceConfig: c, inputs: map[tableName]*input{}}, nil
 }
 
 // Open implements connect.Source.

@@ -61,8 +61,18 @@ func (s *source) startReplication(ctx context.Context) (*replicationConn, error)
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.maxSilence)
 	defer cancel()
-	if err := pglogrepl.StartReplication(ctx, session, quote(s.slotName), s.start.committed,
-		pglogrepl.StartReplicationOptions{PluginArgs: options}); err != nil {
+	// If this task's machine fails, nothing closes the connection, and the next task cannot use the slot until the
+	// timeout. A session can set its own timeout since PostgreSQL 12.
+	if limit := s.settings.Millis(releaseSetting); s.server.Version >= 12_00_00 &&
+		(senderTimeout == 0 || limit < senderTimeout) {
+		senderTimeout = limit
+		err = session.Exec(ctx, fmt.Sprint("SET wal_sender_timeout = ", limit.Milliseconds())).Close()
+	}
+	if err == nil {
+		err = pglogrepl.StartReplication(ctx, session, quote(s.slotName), s.start.committed,
+			pglogrepl.StartReplicationOptions{PluginArgs: options})
+	}
+	if err != nil {
 		closeSession(session)
 		return nil, fmt.Errorf("cannot stream from the replication slot %s: %w", s.slotName, err)
 	}

@@ -103,6 +103,10 @@ func replicationSettings() []connect.Setting {
 			Doc: "Raise an alert if the slot retains more WAL than this. 0 disables the limit.",
 		},
 		{
+			Name: releaseSetting, Type: connect.SettingInt, Default: "8000", Min: 1000,
+			Doc: "The server releases the slot if the task is silent for this time, or for wal_sender_timeout if shorter.",
+		},
+		{
 			Name: "moldau.stream.timeout.ms", Type: connect.SettingInt, Default: "60000", Min: 1000,
 			Doc: "Reconnect if the server is silent for this time, or for its wal_sender_timeout if that is longer.",
 		},

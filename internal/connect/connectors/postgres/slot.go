@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 )
 
-const alertSetting = "moldau.slot.alert.bytes"
+const alertSetting, releaseSetting = "moldau.slot.alert.bytes", "moldau.slot.release.timeout.ms"
 
 // slotInfo is a row of pg_replication_slots.
 type slotInfo struct {

@@ -214,6 +214,14 @@ func TestStreamSurvivesFaults(t *testing.T) {
 	})
 }
 
+func TestServerReleasesTheSlotOfASilentTask(t *testing.T) {
+	f := newFixture(t, dataserver.StartPostgres(t, "wal_sender_timeout=1h"), itemsTable)
+	proxy, port := f.proxy()
+	f.start(port, "snapshot.mode=no_data", releaseSetting+"=1000")
+	proxy.SetDelay(time.Hour)
+	f.eventually("the slot is free", func() bool { return f.slot("active") == "f" })
+}
+
 // BenchmarkStream measures the decoding of inserts with six columns. Its time includes the server's.
 func BenchmarkStream(b *testing.B) {
 	f := newFixture(b, dataserver.StartPostgres(b), "CREATE TABLE orders (id bigint PRIMARY KEY, customer int, "+

@@ -87,6 +87,7 @@ func (p *pipeline) createConnectors() {
 			"database.user": "capture", "database.password": "capture-secret",
 			"table.include.list": "public.items", "topic.prefix": prefix, "slot.name": prefix,
 			"exactly.once.support": "required", "max.batch.size": "200",
+			"moldau.slot.release.timeout.ms": fmt.Sprint(sessionTimeout.Milliseconds()),
 		}
 		maps.Copy(config, more)
 		return config

@@ -83,15 +83,18 @@ func (p *pipeline) freezeNode() {
 	n.Signal(syscall.SIGCONT)
 }
 
-// freezeMachine wakes the tasks before their node, so that nothing tells them that they have been replaced.
+// freezeMachine keeps a node and its tasks frozen until their successors have written records. It wakes the tasks
+// before their node, so that nothing tells them that they have been replaced.
 func (p *pipeline) freezeMachine() {
 	n, _ := p.findTask(pick(connectors()))
 	n.Signal(syscall.SIGSTOP)
 	tasks := must(moldau.Children(p.t.Context(), n.PID()))
 	for pid := range tasks {
 		signal(pid, syscall.SIGSTOP)
+		p.t.Cleanup(func() { signal(pid, syscall.SIGCONT) }) // A frozen task would outlive a failed test.
 	}
-	time.Sleep(freezeTime)
+	time.Sleep(sessionTimeout)
+	p.awaitProgress(p.positions())
 	for pid := range tasks {
 		signal(pid, syscall.SIGCONT)
 	}
