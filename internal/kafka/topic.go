@@ -23,6 +23,13 @@ const RemoteLogMetadataTopic = "__remote_log_metadata"
 // SchemasTopic is the topic in which schema registries store their state. It is not marked as internal.
 const SchemasTopic = "_schemas"
 
+// ConnectTopicPrefix starts the default names of the topics in which the Connect workers of nodes store their state.
+// ConnectConfigTopic is one of them. They are not marked as internal, and exist only after the first connector.
+const (
+	ConnectTopicPrefix = "_connect-"
+	ConnectConfigTopic = ConnectTopicPrefix + "configs"
+)
+
 // maxTopicNameLength limits the length of a topic name, so that the name of a partition directory is a valid file name
 // even with its longest suffix.
 const maxTopicNameLength = 249

@@ -152,9 +152,10 @@ monitoring:
 apply:
   # The content of the file: --set-file apply.file=cluster.yaml
   file: ""
-  # The names of Secrets whose keys become environment variables of the Job, for 'passwordEnv' in the file.
+  # The names of Secrets whose keys become environment variables of the Job, for 'passwordEnv' and 'secretEnv'.
   secrets: []
-  # With sasl.enabled, the Job needs a login to register schemas. The file may itself create this user and its ACLs.
+  # With sasl.enabled, the Job needs a login for schemas and connectors. The connectors get this user's permissions.
+  # The file may itself create the user and its ACLs.
   registryLogin:
     user: ""
     # The environment variable that holds the password.

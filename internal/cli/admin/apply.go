@@ -22,9 +22,9 @@ func newApply(env *cmdline.Env) *cobra.Command {
 	var a applyCommand
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE",
-		Short: "Make topics, settings, users, ACLs, quotas and schemas match a file",
-		Long: `Make topics, settings, users, ACLs, quotas and schemas match a YAML file.
-'moldau export' writes such a file. This is a small one:
+		Short: "Make topics, users, ACLs, schemas, connectors and more match a file",
+		Long: `Make topics, settings, users, ACLs, quotas, schemas and connectors match a YAML
+file. 'moldau export' writes such a file. This is a small one:
 
   topics:
     - name: orders
@@ -45,6 +45,7 @@ The exit code is 2 if the file has mistakes, in which case nothing is changed.`,
 	}
 	t := &commandGroup{env: env, conn: cmdline.NewConnection(env, cmd), out: cmdline.NewOutput(env, cmd)}
 	a.registry = cmdline.NewRegistry(t.conn, cmd)
+	a.worker = cmdline.NewConnect(t.conn, cmd)
 	a.confirm = cmdline.NewConfirmation(env, cmd)
 	flags := cmd.Flags()
 	flags.StringArrayVarP(&a.files, "file", "f", nil, "YAML `file` to apply, or - for standard input (repeatable)")
@@ -75,6 +76,7 @@ type applyCommand struct {
 	options      manifest.Options
 	confirm      *cmdline.Confirmation
 	registry     *cmdline.Service
+	worker       *cmdline.Service
 	manifest     *manifest.Manifest
 }
 
@@ -111,7 +113,7 @@ func (a *applyCommand) load(env *cmdline.Env) (err error) {
 }
 
 func (a *applyCommand) run(ctx context.Context, s *session, _ []string) error {
-	cluster := s.manifestCluster(a.registry)
+	cluster := s.manifestCluster(a.registry, a.worker)
 	a.options.Caller = s.conn.Principal()
 	a.options.Throttle = int64(a.throttle)
 	plan, err := cluster.Plan(ctx, a.manifest, a.options)
@@ -207,10 +209,11 @@ func reportProblems(env *cmdline.Env, err error) error {
 	return cmdline.Usagef("found %s, and changed nothing", human.Count(len(problems), "problem"))
 }
 
-func (s *session) manifestCluster(registry *cmdline.Service) *manifest.Cluster {
+func (s *session) manifestCluster(registry, worker *cmdline.Service) *manifest.Cluster {
 	return &manifest.Cluster{
 		Admin:      s.admin,
 		Registry:   registryclient.Client{Transport: registry.Send},
+		Worker:     registryclient.Client{Transport: worker.Send},
 		OnProgress: progressLine(s.env),
 	}
 }

@@ -12,13 +12,13 @@ import (
 func newExport(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export",
-		Short: "Write topics, settings, users, ACLs, quotas and schemas as a file",
-		Long: `Write topics, settings, users, ACLs, quotas and schemas to standard output, in
-the format that 'moldau apply' reads.
+		Short: "Write topics, users, ACLs, schemas, connectors and more as a file",
+		Long: `Write topics, settings, users, ACLs, quotas, schemas and connectors to standard
+output, in the format that 'moldau apply' reads.
 
-The output contains no records and no secrets. For each user it names an
-environment variable, from which 'moldau apply' reads the password. It omits
-internal topics and temporary settings, such as the throttles of moves.`,
+The output contains no records and no secrets. For each password it names an
+environment variable, from which 'moldau apply' reads it. It omits internal
+topics and temporary settings, such as the throttles of moves.`,
 		Example: `  moldau export > cluster.yaml
   moldau export --only topics,acls`,
 		Args: cmdline.Args(0, 0),
@@ -28,14 +28,14 @@ internal topics and temporary settings, such as the throttles of moves.`,
 		conn: cmdline.NewConnection(env, cmd),
 		out:  cmdline.NewOutput(env, cmd, "yaml", cmdline.FormatJSON),
 	}
-	registry := cmdline.NewRegistry(t.conn, cmd)
+	registry, worker := cmdline.NewRegistry(t.conn, cmd), cmdline.NewConnect(t.conn, cmd)
 	only := cmd.Flags().StringSlice("only", nil, "write only these `sections`: "+joinKinds(manifest.Sections()))
 	cmd.RunE = t.run(func(ctx context.Context, s *session, _ []string) error {
 		sections, err := manifest.ParseKinds(*only, manifest.Sections())
 		if err != nil {
 			return cmdline.Usagef("--only: %w", err)
 		}
-		m, warnings, err := s.manifestCluster(registry).Export(ctx, sections)
+		m, warnings, err := s.manifestCluster(registry, worker).Export(ctx, sections)
 		if err != nil {
 			return err
 		}

@@ -14,11 +14,13 @@ import (
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
-// Cluster is a Kafka cluster with its schema registry.
+// Cluster is a Kafka cluster with its schema registry and its Connect worker.
 type Cluster struct {
 	Admin *admin.Client
 	// Registry is used only for the section schemas.
 	Registry registryclient.Client
+	// Worker sends requests to Kafka Connect's REST API. It is used only for the section connectors.
+	Worker registryclient.Client
 	// OnProgress, if not nil, receives a one-line status for each step of a long operation, and then an empty status.
 	OnProgress func(status string)
 }
@@ -41,7 +43,10 @@ type state struct {
 	// subjects holds the live versions of each subject in ascending order.
 	subjects map[string][]registeredSchema
 	// levels holds the compatibility levels that are set, by subject. The empty subject has the registry's default.
-	levels map[string]string
+	levels     map[string]string
+	connectors map[string]*connectorState
+	// passwordKeys holds the keys that the class of any existing or declared connector defines as a password.
+	passwordKeys map[string]bool
 }
 
 // Plan returns the changes that make the cluster match m, and changes nothing. The error is of type [Problems] if a
@@ -93,6 +98,10 @@ func (c *Cluster) readFor(ctx context.Context, m *Manifest, opts Options) (*stat
 		{
 			len(m.Schemas) > 0 || m.Schemas != nil && prunes(Schemas),
 			func(ctx context.Context, s *state) error { return c.readSchemas(ctx, s, m.Schemas) },
+		},
+		{
+			len(m.Connectors) > 0 || m.Connectors != nil && prunes(Connectors),
+			func(ctx context.Context, s *state) error { return c.readConnectors(ctx, s, m.Connectors) },
 		},
 	} {
 		if step.needed {
@@ -155,16 +164,22 @@ func (c *Cluster) Export(ctx context.Context, sections []Kind) (*Manifest, []str
 		{ACLs, c.readACLs, e.acls},
 		{Quotas, c.readQuotas, e.quotas},
 		{Schemas, func(ctx context.Context, s *state) error { return c.readSchemas(ctx, s, nil) }, e.schemas},
+		{Connectors, func(ctx context.Context, s *state) error { return c.readConnectors(ctx, s, nil) }, e.connectors},
 	} {
 		if !selected(section.kind) {
 			continue
 		}
-		optional := section.kind == Schemas && len(sections) == 0 && have.topics[kafka.SchemasTopic] == nil
+		// A cluster need not have the service of a section, unless it has that service's topic.
+		service, hasService := map[Kind]struct{ name, topic string }{
+			Schemas:    {"schema registry", kafka.SchemasTopic},
+			Connectors: {"Connect worker", kafka.ConnectConfigTopic},
+		}[section.kind]
+		optional := hasService && len(sections) == 0 && have.topics[service.topic] == nil
 		switch err := section.read(ctx, have); {
 		case err == nil:
 			section.export()
 		case optional && ctx.Err() == nil:
-			e.warnf("no schemas are exported, because no schema registry responds")
+			e.warnf("no %s are exported, because no %s responds", section.kind, service.name)
 		default:
 			return nil, nil, fmt.Errorf("export the %s: %w", section.kind, err)
 		}

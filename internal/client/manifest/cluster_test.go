@@ -15,18 +15,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/connect"
+	"moldau.dev/moldau/internal/service/console"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-// cluster is a running cluster with an authorizer, a schema registry and an audit topic.
+// cluster is a running cluster with an authorizer, a schema registry, a Connect worker and an audit topic.
 type cluster struct {
 	*manifest.Cluster
 	t *testing.T
 }
 
 func startCluster(t *testing.T, brokers int) cluster {
-	node := servicetest.Start(t, service.Services{registry.Definition()}, brokers,
+	services := service.Services{registry.Definition(), connect.Definition(plugins), console.Definition()}
+	node := servicetest.Start(t, services, brokers, "moldau.connect.listener=",
 		"authorizer.class.name="+config.StandardAuthorizer, "super.users=User:ANONYMOUS", "moldau.audit.topic=audit")[0]
 	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
 	if err != nil {
@@ -34,16 +37,27 @@ func startCluster(t *testing.T, brokers int) cluster {
 	}
 	t.Cleanup(client.Close)
 	transport := registryclient.HTTP{URL: node.Registry, Do: http.DefaultClient.Do, MaxResponseSize: 1 << 20}
+	worker := registryclient.HTTP{URL: node.Console + "/connect", Do: func(r *http.Request) (*http.Response, error) {
+		r.Header.Set("Content-Type", "application/json")
+		return http.DefaultClient.Do(r)
+	}}
 	return cluster{&manifest.Cluster{
 		Admin:    admin.New(client, admin.Options{}),
 		Registry: registryclient.Client{Transport: transport.Send},
+		Worker:   registryclient.Client{Transport: worker.Send},
 	}, t}
 }
 
-// plan parses text as a file in the directory of the examples. Every environment variable is set.
+// plan parses text as a file in the directory of the examples. Every environment variable except UNSET is set.
 func (c cluster) plan(text string, prune ...manifest.Kind) (*manifest.Plan, error) {
+	getenv := func(name string) string {
+		if name == "UNSET" {
+			return ""
+		}
+		return "secret"
+	}
 	m, err := manifest.Parse([]manifest.File{{Name: "../../../examples/f.yaml", Text: []byte(text)}},
-		manifest.Environment{Getenv: func(string) string { return "secret" }, ReadFile: os.ReadFile})
+		manifest.Environment{Getenv: getenv, ReadFile: os.ReadFile})
 	if err != nil {
 		return nil, err
 	}
@@ -111,6 +125,8 @@ schemas:
   - {subject: ":.eu:user", type: json, schema: '{"$ref": "id.json"}', references: [{name: id.json, subject: id}]}
   - {subject: history, compatibility: NONE, schema: '"int"'}
   - {subject: history, schema: '"string"'}
+connectors:
+  - {name: a/b, state: stopped, config: {connector.class: Idle, size: 007, note: ""}, secretEnv: {pin: A}}
 `
 
 func TestExportReproducesTheClusterOnAnEmptyOne(t *testing.T) {
@@ -125,7 +141,7 @@ func TestExportReproducesTheClusterOnAnEmptyOne(t *testing.T) {
 	// The history of this subject now violates its level.
 	source.apply("schemas: [{subject: history, compatibility: FULL}]")
 	exported := source.export()
-	for _, unwanted := range []string{"secret", "name: audit", "name: _schemas"} {
+	for _, unwanted := range []string{": secret", "name: _connect", "name: audit", "name: _schemas"} {
 		if strings.Contains(exported, unwanted) {
 			t.Errorf("the export contains %q:\n%s", unwanted, exported)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
@@ -19,6 +20,8 @@ type Manifest struct {
 	ACLs     List[ACL]        `json:"acls,omitzero"     yaml:"acls,omitempty"`
 	Quotas   List[Quota]      `json:"quotas,omitzero"   yaml:"quotas,omitempty"`
 	Schemas  List[Schema]     `json:"schemas,omitzero"  yaml:"schemas,omitempty"`
+
+	Connectors List[Connector] `json:"connectors,omitzero" yaml:"connectors,omitempty"`
 }
 
 // Only returns a manifest that has only the given sections of m.
@@ -38,6 +41,8 @@ func (m *Manifest) Only(sections []Kind) *Manifest {
 			only.Quotas = m.Quotas
 		case Schemas:
 			only.Schemas = m.Schemas
+		case Connectors:
+			only.Connectors = m.Connectors
 		}
 	}
 	return only
@@ -161,6 +166,21 @@ type Reference struct {
 	Version int    `json:"version,omitzero" yaml:"version,omitempty"`
 }
 
+// Connector describes a connector of Kafka Connect.
+type Connector struct {
+	Name string `json:"name" yaml:"name"`
+	// State is running, paused or stopped. If it is empty, a new connector runs and an existing one keeps its state.
+	State string `json:"state,omitempty" yaml:"state,omitempty"`
+	// Config and SecretEnv together are the whole configuration. SecretEnv maps keys to the environment variables that
+	// hold their values.
+	Config    Settings `json:"config"              yaml:"config"`
+	SecretEnv Settings `json:"secretEnv,omitempty" yaml:"secretEnv,omitempty"`
+
+	// values is the configuration for the worker. It lacks the secrets whose environment variables are not set.
+	values api.Config
+	at     Position
+}
+
 // WriteYAML writes the manifest in the format that Parse reads. It never writes passwords.
 func (m *Manifest) WriteYAML(w io.Writer) error {
 	encoder := yaml.NewEncoder(w)
@@ -184,10 +204,13 @@ const (
 	ACLs           Kind = "acls"
 	Quotas         Kind = "quotas"
 	Schemas        Kind = "schemas"
+	Connectors     Kind = "connectors"
 )
 
 // Sections returns the kinds that are sections of a manifest.
-func Sections() []Kind { return []Kind{Topics, BrokerSettings, Users, ACLs, Quotas, Schemas} }
+func Sections() []Kind {
+	return []Kind{Topics, BrokerSettings, Users, ACLs, Quotas, Schemas, Connectors}
+}
 
 // PrunableKinds returns the kinds that a plan can prune.
 func PrunableKinds() []Kind { return slices.Insert(Sections(), 1, TopicSettings) }
@@ -225,6 +248,7 @@ func (m *Manifest) sections() []Kind {
 		ACLs:           m.ACLs != nil,
 		Quotas:         m.Quotas != nil,
 		Schemas:        m.Schemas != nil,
+		Connectors:     m.Connectors != nil,
 	}
 	return slices.DeleteFunc(Sections(), func(k Kind) bool { return !has[k] })
 }

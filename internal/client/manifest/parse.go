@@ -63,6 +63,7 @@ func (p *parser) parseFile(file File) {
 				string(ACLs):           parseList(p, &m.ACLs, p.acl),
 				string(Quotas):         parseList(p, &m.Quotas, p.quota),
 				string(Schemas):        parseList(p, &m.Schemas, p.schema),
+				string(Connectors):     parseList(p, &m.Connectors, p.connector),
 			})
 		}
 	}

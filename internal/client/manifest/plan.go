@@ -90,12 +90,17 @@ const (
 	topicPhase
 	userPhase
 	quotaPhase
-	// Resources are deleted only after all others have been created and updated.
+	// Connectors are deleted before the topics that they would create again, and before their successors need their
+	// ports.
+	deleteConnectorPhase
+	// Resources are deleted only after those of the earlier phases have been created and updated.
 	deletePhase
 	// ACLs can take permissions from the caller, so they change late. New ACLs precede the deletion of old ones, so
 	// that clients keep their access while an ACL is replaced.
 	addACLPhase
 	deleteACLPhase
+	// Connectors start at once, so they follow the topics, schemas and ACLs that they need.
+	connectorPhase
 	// The caller cannot open new connections after its own password has changed.
 	ownPasswordPhase
 )
@@ -176,6 +181,8 @@ func diff(want *Manifest, have *state, opts Options) (*Plan, Problems) {
 			d.quotas()
 		case Schemas:
 			d.schemas()
+		case Connectors:
+			d.connectors()
 		}
 	}
 	slices.SortStableFunc(d.Changes, func(a, b Change) int { return cmp.Compare(a.phase, b.phase) })

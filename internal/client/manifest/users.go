@@ -251,7 +251,7 @@ func (u deleteUser) execute(ctx context.Context, c *Cluster) error {
 
 func (e *exporter) users() {
 	users := List[User]{}
-	owners := map[string]string{} // owners maps each environment variable to its user.
+	variables := variableNames{}
 	for _, id := range e.have.credentialIDs() {
 		u := User{Name: id.user, Mechanism: id.mechanism.String()}
 		if iterations := e.have.users[id].iterations; iterations != scram.MinIterations {
@@ -261,23 +261,28 @@ func (e *exporter) users() {
 			users[last].Mechanism = ""
 			continue
 		}
-		// Names such as a-b and a.b must not share a variable, because the users would get the same password.
-		u.PasswordEnv = passwordVariable(u.Name)
-		for n := 2; cmp.Or(owners[u.PasswordEnv], u.Name) != u.Name; n++ {
-			u.PasswordEnv = fmt.Sprintf("%s_%d", passwordVariable(u.Name), n)
-		}
-		owners[u.PasswordEnv] = u.Name
+		u.PasswordEnv = variables.assign("PASSWORD_", u.Name)
 		users = append(users, u)
 	}
 	e.manifest.Users = users
 }
 
-// passwordVariable returns the environment variable that an export names for a user's password.
-func passwordVariable(user string) string {
-	return "PASSWORD_" + strings.Map(func(r rune) rune {
+// variableNames maps each environment variable that an export names to the owner of its secret.
+type variableNames map[string]string
+
+// assign returns the environment variable for the secret of an owner. Owners such as a-b and a.b get different
+// variables, because they would otherwise share a secret.
+func (v variableNames) assign(prefix, owner string) string {
+	base := prefix + strings.Map(func(r rune) rune {
 		if 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' {
 			return r
 		}
 		return '_'
-	}, strings.ToUpper(user))
+	}, strings.ToUpper(owner))
+	name := base
+	for n := 2; cmp.Or(v[name], owner) != owner; n++ {
+		name = fmt.Sprintf("%s_%d", base, n)
+	}
+	v[name] = owner
+	return name
 }

@@ -130,6 +130,12 @@ type CreateRequest struct {
 	InitialState State `json:"initial_state,omitempty"`
 }
 
+// Comparison is the response of POST /connectors/C/config/compare, whose body has some keys of a configuration.
+type Comparison struct {
+	// Different lists the keys whose stored values are not those of the request, in sorted order.
+	Different []string `json:"different"`
+}
+
 // Connector is the response of GET /connectors/C.
 type Connector struct {
 	Name   string   `json:"name"`

@@ -35,6 +35,7 @@ func (s *server) routes() map[string]map[string]endpoint {
 		connector + "/offsets": {
 			"GET": {Read, s.offsets, ok}, "PATCH": {Write, s.alterOffsets, ok}, "DELETE": {Write, s.resetOffsets, ok},
 		},
+		connector + "/config/compare":       {"POST": {Write, s.compare, ok}},
 		connector + "/status":               {"GET": {Read, show(w.Status), ok}},
 		connector + "/explain":              {"GET": {Read, show(w.Explain), ok}},
 		connector + "/pause":                {"PUT": {Write, act(w.Pause), accepted}},
@@ -113,6 +114,14 @@ func (s *server) config(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	return info.Config, nil
+}
+
+func (s *server) compare(ctx context.Context, c *call) (any, error) {
+	var config api.Config
+	if err := c.decode(&config); err != nil {
+		return nil, err
+	}
+	return s.worker.Compare(ctx, c.connector(), config)
 }
 
 func (s *server) put(ctx context.Context, c *call) (any, error) {

@@ -6,13 +6,12 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -22,11 +21,6 @@ const (
 	directoryProvider = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
 	envProvider       = "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
 )
-
-// reference matches ${provider:key} and ${provider:path:key}.
-var reference = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}`)
-})
 
 // providers holds the config providers of a worker by name.
 type providers map[string]provider
@@ -80,7 +74,7 @@ func (ps providers) unrestricted() providers {
 
 // isReferencedBy reports whether a value refers to one of the providers.
 func (ps providers) isReferencedBy(value string) bool {
-	return slices.ContainsFunc(reference().FindAllStringSubmatch(value, -1), func(match []string) bool {
+	return slices.ContainsFunc(api.Reference().FindAllStringSubmatch(value, -1), func(match []string) bool {
 		_, ok := ps[match[1]]
 		return ok
 	})
@@ -98,8 +92,8 @@ func (ps providers) resolve(values map[string]string) (resolved map[string]strin
 	size := 0
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		var err error
-		resolved[key] = reference().ReplaceAllStringFunc(values[key], func(text string) string {
-			match := reference().FindStringSubmatch(text)
+		resolved[key] = api.Reference().ReplaceAllStringFunc(values[key], func(text string) string {
+			match := api.Reference().FindStringSubmatch(text)
 			p, ok := ps[match[1]]
 			if !ok || err != nil {
 				return text

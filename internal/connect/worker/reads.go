@@ -84,6 +84,24 @@ func (w *Worker) Connector(ctx context.Context, name string) (*api.Connector, er
 	return w.info(c), nil
 }
 
+// Compare returns the keys of config whose values differ from the stored ones. It lets a client that sees only masks
+// find out whether a secret has changed. A caller could guess secrets with it, so it is only for callers that may also
+// replace them.
+func (w *Worker) Compare(ctx context.Context, name string, config api.Config) (*api.Comparison, error) {
+	_, c, err := w.find(ctx, name, notFound)
+	if err != nil {
+		return nil, err
+	}
+	result := &api.Comparison{Different: []string{}}
+	config = unmask(w.opts.Catalog, config, c.config)
+	for _, key := range slices.Sorted(maps.Keys(config)) {
+		if stored, ok := c.config[key]; !ok || stored != config[key] {
+			result.Different = append(result.Different, key)
+		}
+	}
+	return result, nil
+}
+
 // Tasks returns the configurations of a connector's tasks.
 func (w *Worker) Tasks(ctx context.Context, name string) ([]api.Task, error) {
 	_, c, err := w.find(ctx, name, notFound)

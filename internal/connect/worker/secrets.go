@@ -3,36 +3,18 @@ package worker
 import (
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 )
 
-// secretName matches the keys whose values are secret even if no plug-in declares them as passwords. It looks only at
-// the end, because keys such as oauth2.token.url are not secret.
-var secretName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?i)(password|passwd|passphrase|pwd|secret|token|credentials?(\.json)?|authorization|` +
-		`jaas\.config|user\.info|connection[._-]?string|keyfile|` +
-		`(api|access|secret|account|private|license|keystore|ssl)[._-]?key)$`)
-})
-
-// embeddedSecret matches a secret within a value, in the only group that takes part in the match. It finds the password
-// of a URL, a parameter of a URL or a JAAS configuration, and an HTTP header.
-var embeddedSecret = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?i)://[^/:@\s]*:([^/\s]+)@` +
-		`|(?:password|passwd|pwd|secret|token|api[_-]?key|signature|\bsig)=\s*(?:"([^"]+)"|'([^']+)'|([^&;\s"']+))` +
-		`|(?:authorization|api[_-]?key|token)\s*:\s*(?:(?:basic|bearer)\s+)?([^|,\r\n/@]+[^|,\r\n]*)`)
-})
-
 // isSecretKey reports whether the whole value of a key is secret.
 func isSecretKey(plugins catalog.Catalog, key string) bool {
-	if secretName().MatchString(key) {
+	if api.IsSecretName(key) {
 		return true
 	}
 	// The key of a converter or a transform has a prefix. A password of any plug-in counts, so that the result does not
@@ -48,33 +30,9 @@ func isSecretKey(plugins catalog.Catalog, key string) bool {
 	return false
 }
 
-// isReference reports whether a text is exactly one reference to a config provider, which is not a secret itself.
-func isReference(text string) bool { return text != "" && reference().FindString(text) == text }
-
-// replaceEmbedded replaces each secret within a value with the result of replace.
-func replaceEmbedded(value string, replace func(secret string) string) string {
-	var result strings.Builder
-	end := 0
-	for _, match := range embeddedSecret().FindAllStringSubmatchIndex(value, -1) {
-		for group := range slices.Chunk(match[2:], 2) {
-			if group[0] >= 0 && !isReference(value[group[0]:group[1]]) {
-				result.WriteString(value[end:group[0]] + replace(value[group[0]:group[1]]))
-				end = group[1]
-			}
-		}
-	}
-	return result.String() + value[end:]
-}
-
 // maskValue returns a value as responses show it.
 func maskValue(plugins catalog.Catalog, key, value string) string {
-	switch {
-	case value == "" || isReference(value):
-		return value
-	case isSecretKey(plugins, key):
-		return api.Mask
-	}
-	return replaceEmbedded(value, func(string) string { return api.Mask })
+	return api.MaskValue(value, isSecretKey(plugins, key))
 }
 
 // mask returns a configuration as responses show it.
@@ -102,10 +60,10 @@ func unmask(plugins catalog.Catalog, config, stored api.Config) api.Config {
 // findSecrets returns the secrets in a configuration.
 func findSecrets(plugins catalog.Catalog, config map[string]string) (secrets []string) {
 	for key, value := range config {
-		if !isReference(value) && isSecretKey(plugins, key) {
+		if !api.IsReference(value) && isSecretKey(plugins, key) {
 			secrets = append(secrets, value)
 		}
-		replaceEmbedded(value, func(secret string) string {
+		api.ReplaceEmbedded(value, func(secret string) string {
 			secrets = append(secrets, secret)
 			return ""
 		})

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // ConnectPrefix starts the keys of a node's Kafka Connect worker.
@@ -40,7 +42,9 @@ func connectSettings(v values, raw map[string]string) Connect {
 	c := Connect{
 		Enable: v.bool("moldau.connect.enable"), Properties: map[string]string{},
 		Topics: map[string]string{
-			"config": "_connect-configs", "offset": "_connect-offsets", "status": "_connect-status",
+			"config": kafka.ConnectConfigTopic,
+			"offset": kafka.ConnectTopicPrefix + "offsets",
+			"status": kafka.ConnectTopicPrefix + "status",
 		},
 		ReplicationFactor: int(v["offsets.topic.replication.factor"].(int16)),
 	}

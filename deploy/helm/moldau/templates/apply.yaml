@@ -4,6 +4,7 @@ moldau cluster health --wait 10m
 {{- with .Values.apply.registryLogin }}{{ if .user }}
 moldau apply -f $file --yes --only users,acls
 echo 'basic.auth.user.info={{ .user }}:{{ printf "${env:%s}" .passwordEnv }}' >>"$MOLDAU_CONFIG"
+echo 'connect.basic.auth.user.info={{ .user }}:{{ printf "${env:%s}" .passwordEnv }}' >>"$MOLDAU_CONFIG"
 {{- end }}{{ end }}
 exec moldau apply -f $file --yes
 {{- end }}

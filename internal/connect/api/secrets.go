@@ -1,0 +1,64 @@
+package api
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// secretName matches the keys whose values are secret even if no plug-in declares them as passwords. It looks only at
+// the end, because keys such as oauth2.token.url are not secret.
+var secretName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?i)(password|passwd|passphrase|pwd|secret|token|credentials?(\.json)?|authorization|` +
+		`jaas\.config|user\.info|connection[._-]?string|keyfile|` +
+		`(api|access|secret|account|private|license|keystore|ssl)[._-]?key)$`)
+})
+
+// embeddedSecret matches a secret within a value, in the only group that takes part in the match. It finds the password
+// of a URL, a parameter of a URL or a JAAS configuration, and an HTTP header.
+var embeddedSecret = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?i)://[^/:@\s]*:([^/\s]+)@` +
+		`|(?:password|passwd|pwd|secret|token|api[_-]?key|signature|\bsig)=\s*(?:"([^"]+)"|'([^']+)'|([^&;\s"']+))` +
+		`|(?:authorization|api[_-]?key|token)\s*:\s*(?:(?:basic|bearer)\s+)?([^|,\r\n/@]+[^|,\r\n]*)`)
+})
+
+// reference matches ${provider:key} and ${provider:path:key}.
+var reference = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}`)
+})
+
+// Reference returns the pattern of a reference to a config provider. Its groups are the provider, the path and the key.
+func Reference() *regexp.Regexp { return reference() }
+
+// IsSecretName reports whether the name of a key shows that its whole value is secret.
+func IsSecretName(key string) bool { return secretName().MatchString(key) }
+
+// IsReference reports whether a text is exactly one reference to a config provider, which is not a secret itself.
+func IsReference(text string) bool { return text != "" && reference().FindString(text) == text }
+
+// ReplaceEmbedded replaces each secret within a value with the result of replace.
+func ReplaceEmbedded(value string, replace func(secret string) string) string {
+	var result strings.Builder
+	end := 0
+	for _, match := range embeddedSecret().FindAllStringSubmatchIndex(value, -1) {
+		for group := range slices.Chunk(match[2:], 2) {
+			if group[0] >= 0 && !IsReference(value[group[0]:group[1]]) {
+				result.WriteString(value[end:group[0]] + replace(value[group[0]:group[1]]))
+				end = group[1]
+			}
+		}
+	}
+	return result.String() + value[end:]
+}
+
+// MaskValue replaces the secrets in a value with Mask. isSecret says that the whole value is a secret.
+func MaskValue(value string, isSecret bool) string {
+	switch {
+	case value == "" || IsReference(value):
+		return value
+	case isSecret:
+		return Mask
+	}
+	return ReplaceEmbedded(value, func(string) string { return Mask })
+}
