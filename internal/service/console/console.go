@@ -4,9 +4,9 @@
 // The package has no cluster logic of its own. Each API request calls internal/client/admin with the Kafka client of
 // the logged-in user, so ACLs, quotas and the audit log apply as for any other client. The command line uses the same
 // package, so a page can show the equivalent command beside each action. The overview, the long lists, the moves and
-// the doctor's findings come from snapshots that are cached per user. The pages get records from the REST proxy and
-// schemas from the schema registry. The charts start with the history that Moldau's brokers keep (see package
-// historytag).
+// the doctor's findings come from snapshots that are cached per user. The pages get records from the REST proxy,
+// schemas from the schema registry, and connectors from the node's Connect worker. The charts start with the history
+// that Moldau's brokers keep (see package historytag).
 //
 // Invariants:
 //
@@ -50,7 +50,7 @@ func Open(h *service.Host) (service.Handler, error) {
 	c := &console{host: h, assets: assets, operations: operations()}
 	c.operationSlots = fair.NewPool(fair.Limit{Name: "console commands", Size: maxOperations, Revocable: true})
 	c.views = newSnapshotCache("console snapshots", minRefreshInterval, maxSnapshotAge, readView)
-	c.diagnoses = newSnapshotCache("console diagnoses", minDiagnosisInterval, maxDiagnosisAge, readDiagnosis)
+	c.diagnoses = newSnapshotCache("console diagnoses", minDiagnosisInterval, maxDiagnosisAge, c.readDiagnosis)
 	c.moves = newSnapshotCache("console move lists", minMovesInterval, maxSnapshotAge, readMoves)
 	c.HandleFunc("GET /{$}", c.servePage)
 	c.HandleFunc("GET /{asset}", c.serveAsset)

@@ -5,6 +5,7 @@ import { toggleTimeZone, utc } from "./format";
 import { Shortcuts, onKey, sectionLink, sections } from "./shortcuts";
 import { Access } from "./pages/access";
 import { Broker, Brokers } from "./pages/brokers";
+import { Connector, Connectors } from "./pages/connectors";
 import { Doctor } from "./pages/doctor";
 import { Group, Groups } from "./pages/groups";
 import { Login } from "./pages/login";
@@ -40,6 +41,8 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
       return part === "reset" ? <Reset group={name} /> : <Group name={name} />;
     case "schemas":
       return name ? <Subject name={name} /> : <Subjects />;
+    case "connectors":
+      return name ? <Connector name={name} /> : <Connectors />;
     case "brokers":
       return name ? <Broker id={name} /> : <Brokers />;
     case "store":

@@ -34,11 +34,14 @@ export function command(
 export const shellQuote = (text: string) =>
   /^[\w+=.,:/@%-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 
-/** Returns the flags that point a command at this console's cluster and schema registry. */
+/** Returns the flags that point a command at this console's cluster, schema registry and Connect worker. */
 function clusterFlags(c: Command): string[] {
   const schemas = c.flags.some(([name, value]) => name.endsWith("-as") && String(value).startsWith("schema"));
-  const registry = `--registry ${shellQuote(new URL("registry", document.baseURI).href)}`;
-  return [`-b ${shellQuote(session.brokers)}`, ...(schemas || c.name.startsWith("schemas ") ? [registry] : [])];
+  const service = (name: string) => `--${name} ${shellQuote(new URL(name, document.baseURI).href)}`;
+  const flags = [`-b ${shellQuote(session.brokers)}`];
+  if (schemas || c.name.startsWith("schemas ")) flags.push(service("registry"));
+  if (c.name.startsWith("connectors ")) flags.push(service("connect"));
+  return flags;
 }
 
 /** Formats a command for a shell. A string is returned unchanged, because it already names the cluster. */

@@ -101,6 +101,9 @@ interface FormProps {
   confirm?: string;
   /** Returns the link to open after the action succeeds. */
   then?: (values: Values) => string;
+  /** Further buttons beside the one that submits, and the output of those buttons. */
+  buttons?: Children;
+  result?: Children;
   children?: Children;
 }
 
@@ -152,6 +155,7 @@ export function Form(p: FormProps & { cancel?: string }) {
         {p.confirm && <Field label={`Type ${p.confirm} to confirm`} name="confirm" />}
       </div>
       {values && p.command && <ShellCommand of={p.command(values)} />}
+      {p.result}
       <Problem text={state.problem} />
       <div class="row">
         <button
@@ -161,6 +165,7 @@ export function Form(p: FormProps & { cancel?: string }) {
         >
           {p.submit ?? p.title}
         </button>
+        {p.buttons}
         {p.cancel && (
           <a class="button" href={p.cancel}>
             {state.message ? "Close" : "Cancel"}

@@ -8,6 +8,7 @@ export const sections = {
   t: "Topics",
   g: "Groups",
   s: "Schemas",
+  c: "Connectors",
   b: "Brokers",
   r: "Store",
   i: "Tables",

@@ -304,6 +304,31 @@ const steps = {
     await expectNoText("fresh");
   },
 
+  async connectors() {
+    await open("Connectors");
+    await expectText("There are no connectors");
+    await runAction("New connector", {}, "Try");
+    await expectText('"viewtime"');
+    await checkPage("connector-try");
+    await activate("Create");
+    await expectHeading("pageviews");
+    await expectText("Task 0 is writing", "kafka.topic", "current.iteration");
+    await checkPage("connector");
+    await runAction("Restart", {}, "Restart the connector");
+    await expectFormClosed();
+    await runAction("Pause", {}, "Pause the connector");
+    await expectText("The connector is paused");
+    await runAction("Resume", {}, "Resume the connector");
+    await expectNoText("The connector is paused");
+    await open("Connectors");
+    await expectText("1 of 1");
+    assert.match(await runShownCommand(), /pageviews +source/);
+    await checkPage("connectors");
+    await activate("pageviews");
+    await runAction("Delete", { "Type pageviews to confirm": "pageviews" }, "Delete the connector");
+    await expectText("There are no connectors");
+  },
+
   async brokers() {
     await open("Brokers");
     await expectText("active controller");
