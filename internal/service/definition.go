@@ -25,6 +25,8 @@ const (
 	REST Name = "rest"
 	// Console is the web console. Its port is the main port, which also serves /session and the other services.
 	Console Name = "console"
+	// Connect is the REST API of the Kafka Connect worker.
+	Connect Name = "connect"
 	// Iceberg writes the tables of topics, and serves their REST catalog.
 	Iceberg Name = "iceberg"
 )

@@ -43,6 +43,7 @@ and Moldau 0.1 do not provide the facts for some checks. The output names those 
   moldau doctor --fail-on critical -o json`,
 	}
 	t := newCommandGroup(env, cmd)
+	d.worker = cmdline.NewConnect(t.conn, cmd)
 	cmd.Flags().StringSliceVar(&d.skip, "skip", nil, "leave out these `checks`")
 	cmd.Flags().StringVar(&d.failOn, "fail-on", string(doctor.Warning),
 		"lowest `severity` that causes exit code 1: critical, warning or info")
@@ -60,6 +61,7 @@ and Moldau 0.1 do not provide the facts for some checks. The output names those 
 type doctorFlags struct {
 	skip   []string
 	failOn string
+	worker *cmdline.Service
 }
 
 func (d *doctorFlags) check() error {
@@ -76,7 +78,8 @@ func (d *doctorFlags) check() error {
 }
 
 func (d *doctorFlags) run(ctx context.Context, s *session, _ []string) error {
-	facts, err := doctor.Gather(ctx, s.admin, s.env.Now())
+	worker := doctor.Worker{Send: d.worker.Send, IsNamed: d.worker.IsNamed()}
+	facts, err := doctor.Gather(ctx, s.admin, worker, s.env.Now())
 	if err != nil {
 		return err
 	}

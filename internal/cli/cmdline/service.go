@@ -73,6 +73,13 @@ func (r *Service) Send(ctx context.Context, method, target string, body []byte, 
 	}
 }
 
+// IsNamed reports whether the user has configured the URL of the service. Call it only after the connection's settings
+// have been read, as when a client has been created.
+func (r *Service) IsNamed() bool {
+	named, _ := r.namedURL()
+	return named != ""
+}
+
 // transport returns the transport for the service at the URL base.
 func (r *Service) transport(s *settings, base string) registryclient.Transport {
 	transport := registryclient.HTTP{

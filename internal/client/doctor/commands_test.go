@@ -8,13 +8,14 @@ import (
 
 	"moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/connectors"
 	"moldau.dev/moldau/internal/client/doctor"
 )
 
 func TestSuggestedCommandsExist(t *testing.T) {
 	for _, line := range doctor.SuggestedCommands() {
 		env, root := cmdline.NewEnv(nil, nil, nil), new(cobra.Command)
-		root.AddCommand(admin.New(env)...)
+		root.AddCommand(append(admin.New(env), connectors.New(env))...)
 		cmd, args, err := root.Find(strings.Fields(line)[1:])
 		if err == nil {
 			err = cmd.ParseFlags(args)

@@ -132,6 +132,7 @@ func allChecks() []check {
 		{"store", "The object store, if there is one, works and is intact", checkStore},
 		{"backups", "Periodic backups, if they are enabled, are up to date", checkBackups},
 		{"tables", "The Iceberg tables, if there are any, keep up with their topics", checkTables},
+		{"connectors", "No connector has failed or has raised an alert", checkConnectors},
 		{"certificates", "No certificate is about to expire", checkCertificates},
 		{"open-listeners", "Remote clients are authenticated and authorized", checkListeners},
 		{"skew", "The brokers have similar numbers of replicas, leaders and bytes", checkSkew},

@@ -1,6 +1,8 @@
 package doctor
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
@@ -306,6 +309,23 @@ func withStore(change func(*admin.StoreStatus)) func(*Facts) {
 	}
 }
 
+// withConnectors sets the connectors to a worker's response.
+func withConnectors(response string) func(*Facts) {
+	return func(f *Facts) { f.Connectors.Err = json.Unmarshal([]byte(response), &f.Connectors.Value) }
+}
+
+func TestWorkerIsAskedOnlyIfItIsKnownToExist(t *testing.T) {
+	send := func(context.Context, string, string, []byte, any) error { return nil }
+	used := []admin.TopicInventory{{}}
+	used[0].Name = kafka.ConnectConfigTopic
+	if (Worker{Send: send}).isExpected(nil) || (Worker{}).isExpected(used) {
+		t.Error("a worker is expected without its topic, or without a way to reach it")
+	}
+	if !(Worker{Send: send}).isExpected(used) || !(Worker{Send: send, IsNamed: true}).isExpected(nil) {
+		t.Error("a worker is not expected despite its topic or its address")
+	}
+}
+
 func withTable(lag storetag.TableLag, errs ...admin.TableError) func(*Facts) {
 	return func(f *Facts) { f.Tables.Value = []admin.Table{{Topic: "orders", TableLag: lag, Errors: errs}} }
 }
@@ -332,6 +352,17 @@ func storeScenarios() []scenario {
 		{
 			"unknown restore points", withStore(func(s *admin.StoreStatus) { s.Backups.Error = "timeout" }),
 			"backups?", "timeout",
+		},
+		{"a paused connector", withConnectors(`{"a": {"status": {"connector": {"state": "PAUSED"}}}}`), "", ""},
+		{
+			"a failed task of a Java worker",
+			withConnectors(`{"a": {"status": {"name": "a", "tasks": [{"id": 2, "state": "FAILED", "trace": "x"}]}}}`),
+			"connectors warning", "a, task 2: x",
+		},
+		{
+			"an alert of a connector",
+			withConnectors(`{"a": {"explain": {"name": "a", "tasks": [{}, {"report": {"alerts": {"slot": "x"}}}]}}}`),
+			"connectors warning", "a, task 0: x",
 		},
 		{"a current table", withTable(storetag.TableLag{LagRecords: 9, LagMs: 30_000}), "", ""},
 		{"a lagging table", withTable(storetag.TableLag{LagMs: 3 * 3_600_000}), "tables warning", "lags by 3h"},

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
@@ -26,6 +27,7 @@ type Facts struct {
 	Decommissions Result[[]operations.Decommission]
 	Store         Result[admin.StoreStatus]
 	Tables        Result[[]admin.Table]
+	Connectors    Result[map[string]api.Expanded]
 }
 
 // Result is the outcome of one request. After a partial failure it has both a value and an error.
@@ -36,7 +38,7 @@ type Result[T any] struct {
 
 // Gather reads the facts as the user of cl. It changes nothing. It fails only if the cluster's metadata cannot be read,
 // or if ctx ends.
-func Gather(ctx context.Context, cl *admin.Client, now time.Time) (*Facts, error) {
+func Gather(ctx context.Context, cl *admin.Client, worker Worker, now time.Time) (*Facts, error) {
 	facts := &Facts{Now: now}
 	requests, cancel := context.WithTimeout(ctx, operationsTimeout)
 	defer cancel()
@@ -55,6 +57,8 @@ func Gather(ctx context.Context, cl *admin.Client, now time.Time) (*Facts, error
 	inventory, err := cl.Inventory(ctx)
 	if err != nil {
 		cancel()
+	} else if worker.isExpected(inventory.Topics) {
+		facts.Connectors = read(ctx, nil, worker.connectors)
 	}
 	wg.Wait()
 	if err = cmp.Or(err, ctx.Err()); err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // Name is the name of the service.
-const Name service.Name = "connect"
+const Name = service.Connect
 
 // instance is a worker with its REST API.
 type instance struct {

@@ -30,8 +30,22 @@ type finding struct {
 	Omitted int `json:"omitted"`
 }
 
-func readDiagnosis(ctx context.Context, id *service.Identity, _ *diagnosis) (*diagnosis, error) {
-	facts, err := doctor.Gather(ctx, adminClient(id), time.Now())
+// workerFor returns the Connect worker of this node with the permissions of id, if the node runs one.
+func (c *console) workerFor(id *service.Identity) doctor.Worker {
+	if c.host.Node == nil || !c.host.Config.Connect.Enable {
+		return doctor.Worker{}
+	}
+	return doctor.Worker{Send: func(ctx context.Context, method, target string, body []byte, out any) error {
+		resp, err := c.host.Call(ctx, id, service.LocalNode, service.Connect, method, target, body)
+		if err != nil {
+			return err
+		}
+		return resp.Decode(out)
+	}}
+}
+
+func (c *console) readDiagnosis(ctx context.Context, id *service.Identity, _ *diagnosis) (*diagnosis, error) {
+	facts, err := doctor.Gather(ctx, adminClient(id), c.workerFor(id), time.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,114 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/connect/api"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/schema/registryclient"
+)
+
+// Worker is the REST API of the cluster's Connect worker. The zero value stands for no access to a worker.
+type Worker struct {
+	Send registryclient.Transport
+	// IsNamed is true if the user has given the worker's address, so that it is known to exist.
+	IsNamed bool
+}
+
+// isExpected reports whether the worker should be asked. Otherwise the cluster's nodes have never had a connector, and
+// the search for a worker could only take time and fail.
+func (w Worker) isExpected(topics []admin.TopicInventory) bool {
+	return w.Send != nil && (w.IsNamed ||
+		slices.ContainsFunc(topics, func(t admin.TopicInventory) bool { return t.Name == kafka.ConnectConfigTopic }))
+}
+
+// connectors returns the connectors by name. A Java worker leaves out the explanations.
+func (w Worker) connectors(ctx context.Context) (all map[string]api.Expanded, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, operationsTimeout)
+	defer cancel()
+	err := w.Send(ctx, http.MethodGet, "/connectors?expand=status&expand=explain", nil, &all)
+	if registryclient.StatusOf(err) == http.StatusForbidden {
+		err = admin.ErrUnauthorized
+	}
+	return all, err
+}
+
+func checkConnectors(e *examination) {
+	if err := e.Connectors.Err; err != nil {
+		e.omitAll(explain(err, describeCluster))
+	}
+	var failed, alerted groups[string]
+	for _, name := range slices.Sorted(maps.Keys(e.Connectors.Value)) {
+		for _, failure := range failuresOf(e.Connectors.Value[name].Status) {
+			failed.add(name, failure)
+		}
+		for _, alert := range alertsOf(e.Connectors.Value[name].Explain) {
+			alerted.add(name, alert)
+		}
+	}
+	e.reportConnectors(failed, "failed", Finding{
+		Risk: "No records flow. Records that expire in the source in the meantime are lost.",
+		Hint: "Remove the cause that the error names. Moldau's workers restart a failed task by themselves.",
+	})
+	e.reportConnectors(alerted, "raised an alert", Finding{
+		Risk: "The connector or the system that it connects to may stop working.",
+		Hint: "Remove the cause that each alert names.",
+	})
+}
+
+// reportConnectors completes and reports a finding, if it affects any connector. participle follows "has".
+func (e *examination) reportConnectors(affected groups[string], participle string, f Finding) {
+	if len(affected.keys) == 0 {
+		return
+	}
+	f.Severity, f.Summary = Warning, counted(len(affected.keys), "connector", "has", "have")+" "+participle
+	for _, name := range affected.keys {
+		f.Affected = append(f.Affected, affected.items[name]...)
+	}
+	// A Java worker cannot explain a connector, and the command would read a name such as -bexample.com as a flag.
+	f.Command = "moldau connectors list"
+	if first := affected.keys[0]; e.Connectors.Value[first].Explain != nil && !strings.HasPrefix(first, "-") {
+		f.Command = "moldau connectors explain " + human.ShellQuote(first)
+	}
+	e.report(f)
+}
+
+// failuresOf describes the failures of a connector and its tasks, without stack traces. status may be nil.
+func failuresOf(status *api.Status) (failures []string) {
+	if status == nil {
+		return nil
+	}
+	add := func(subject string, s api.InstanceStatus) {
+		if reason, _, _ := strings.Cut(s.Trace, "\n"); s.State == api.Failed {
+			failures = append(failures, subject+": "+reason)
+		}
+	}
+	add(status.Name, status.Connector)
+	for _, t := range status.Tasks {
+		add(fmt.Sprintf("%s, task %d", status.Name, t.ID), t.InstanceStatus)
+	}
+	return failures
+}
+
+// alertsOf describes the alerts of a connector's tasks. explanation may be nil.
+func alertsOf(explanation *api.Explanation) (alerts []string) {
+	if explanation == nil {
+		return nil
+	}
+	for _, t := range explanation.Tasks {
+		if t.Report == nil {
+			continue
+		}
+		for _, name := range slices.Sorted(maps.Keys(t.Report.Alerts)) {
+			alerts = append(alerts, fmt.Sprintf("%s, task %d: %s", explanation.Name, t.ID, t.Report.Alerts[name]))
+		}
+	}
+	return alerts
+}
