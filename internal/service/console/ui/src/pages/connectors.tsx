@@ -91,7 +91,7 @@ export function Connectors() {
               ["Type", (s) => s.type],
               ["State", overallState],
               [">Running tasks", runningTasks],
-              ["Error", (s) => failure(s)?.trace?.split("\n")[0]],
+              ["Error", (s) => long(failure(s)?.trace?.split("\n")[0])],
             ]}
           />
         )}
