@@ -10,7 +10,6 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
@@ -22,6 +21,28 @@ type Worker struct {
 	IsNamed bool
 }
 
+// Connector holds the parts of a worker's JSON for a connector that the check needs.
+type Connector struct {
+	Status struct {
+		Connector instanceStatus
+		Tasks     []instanceStatus
+	}
+	// Explain is empty for a Java worker.
+	Explain struct {
+		Name  string
+		Tasks []struct {
+			ID     int
+			Report struct{ Alerts map[string]string }
+		}
+	}
+}
+
+// instanceStatus is the status of a task, or of a connector if it has no ID.
+type instanceStatus struct {
+	ID           int
+	State, Trace string
+}
+
 // isExpected reports whether the worker should be asked. Otherwise the cluster's nodes have never had a connector, and
 // the search for a worker could only take time and fail.
 func (w Worker) isExpected(topics []admin.TopicInventory) bool {
@@ -29,8 +50,8 @@ func (w Worker) isExpected(topics []admin.TopicInventory) bool {
 		slices.ContainsFunc(topics, func(t admin.TopicInventory) bool { return t.Name == kafka.ConnectConfigTopic }))
 }
 
-// connectors returns the connectors by name. A Java worker leaves out the explanations.
-func (w Worker) connectors(ctx context.Context) (all map[string]api.Expanded, _ error) {
+// connectors returns the connectors by name.
+func (w Worker) connectors(ctx context.Context) (all map[string]Connector, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, operationsTimeout)
 	defer cancel()
 	err := w.Send(ctx, http.MethodGet, "/connectors?expand=status&expand=explain", nil, &all)
@@ -46,10 +67,10 @@ func checkConnectors(e *examination) {
 	}
 	var failed, alerted groups[string]
 	for _, name := range slices.Sorted(maps.Keys(e.Connectors.Value)) {
-		for _, failure := range failuresOf(e.Connectors.Value[name].Status) {
+		for _, failure := range e.Connectors.Value[name].failures(name) {
 			failed.add(name, failure)
 		}
-		for _, alert := range alertsOf(e.Connectors.Value[name].Explain) {
+		for _, alert := range e.Connectors.Value[name].alerts(name) {
 			alerted.add(name, alert)
 		}
 	}
@@ -74,40 +95,31 @@ func (e *examination) reportConnectors(affected groups[string], participle strin
 	}
 	// A Java worker cannot explain a connector, and the command would read a name such as -bexample.com as a flag.
 	f.Command = "moldau connectors list"
-	if first := affected.keys[0]; e.Connectors.Value[first].Explain != nil && !strings.HasPrefix(first, "-") {
+	if first := affected.keys[0]; e.Connectors.Value[first].Explain.Name != "" && !strings.HasPrefix(first, "-") {
 		f.Command = "moldau connectors explain " + human.ShellQuote(first)
 	}
 	e.report(f)
 }
 
-// failuresOf describes the failures of a connector and its tasks, without stack traces. status may be nil.
-func failuresOf(status *api.Status) (failures []string) {
-	if status == nil {
-		return nil
-	}
-	add := func(subject string, s api.InstanceStatus) {
-		if reason, _, _ := strings.Cut(s.Trace, "\n"); s.State == api.Failed {
+// failures describes the failures of the connector and its tasks, without stack traces.
+func (c Connector) failures(name string) (failures []string) {
+	add := func(subject string, s instanceStatus) {
+		if reason, _, _ := strings.Cut(s.Trace, "\n"); s.State == "FAILED" {
 			failures = append(failures, subject+": "+reason)
 		}
 	}
-	add(status.Name, status.Connector)
-	for _, t := range status.Tasks {
-		add(fmt.Sprintf("%s, task %d", status.Name, t.ID), t.InstanceStatus)
+	add(name, c.Status.Connector)
+	for _, t := range c.Status.Tasks {
+		add(fmt.Sprintf("%s, task %d", name, t.ID), t)
 	}
 	return failures
 }
 
-// alertsOf describes the alerts of a connector's tasks. explanation may be nil.
-func alertsOf(explanation *api.Explanation) (alerts []string) {
-	if explanation == nil {
-		return nil
-	}
-	for _, t := range explanation.Tasks {
-		if t.Report == nil {
-			continue
-		}
-		for _, name := range slices.Sorted(maps.Keys(t.Report.Alerts)) {
-			alerts = append(alerts, fmt.Sprintf("%s, task %d: %s", explanation.Name, t.ID, t.Report.Alerts[name]))
+// alerts describes the alerts of the connector's tasks.
+func (c Connector) alerts(name string) (alerts []string) {
+	for _, t := range c.Explain.Tasks {
+		for _, key := range slices.Sorted(maps.Keys(t.Report.Alerts)) {
+			alerts = append(alerts, fmt.Sprintf("%s, task %d: %s", name, t.ID, t.Report.Alerts[key]))
 		}
 	}
 	return alerts

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
@@ -27,7 +26,7 @@ type Facts struct {
 	Decommissions Result[[]operations.Decommission]
 	Store         Result[admin.StoreStatus]
 	Tables        Result[[]admin.Table]
-	Connectors    Result[map[string]api.Expanded]
+	Connectors    Result[map[string]Connector]
 }
 
 // Result is the outcome of one request. After a partial failure it has both a value and an error.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/internal/connect/api"
+	"moldau.dev/moldau/internal/security/masking"
 )
 
 // These are the states that a manifest can request for a connector.
@@ -19,7 +19,7 @@ const (
 const classKey = "connector.class"
 
 func (p *parser) connector(e entry) Connector {
-	c := Connector{at: e.at, values: api.Config{}}
+	c := Connector{at: e.at, values: map[string]string{}}
 	valid := p.mapping(e, fields{
 		"name":  p.text(&c.Name),
 		"state": p.choice(&c.State, running, paused, stopped),
@@ -64,18 +64,18 @@ func checkVariableName(key, name string) (string, error) {
 // connectorState describes an existing connector.
 type connectorState struct {
 	// config has masks in place of secrets, unless it comes from a Java worker.
-	config api.Config
+	config map[string]string
 	state  string
 	// secrets holds the results of comparing the masked values with those of the manifest, by key.
 	secrets map[string]comparison
 }
 
 // isMasked reports whether a worker has hidden all or a part of a value.
-func isMasked(value string) bool { return strings.Contains(value, api.Mask) }
+func isMasked(value string) bool { return strings.Contains(value, masking.Mask) }
 
 // mask returns a value of a connector's configuration without its secrets.
 func (s *state) mask(key, value string) string {
-	return api.MaskValue(value, s.passwordKeys[key] || api.IsSecretName(key))
+	return masking.Value(value, s.passwordKeys[key] || masking.IsSecretName(key))
 }
 
 func (d *differ) connectors() {
@@ -102,7 +102,7 @@ func (d *differ) connector(c Connector) {
 	change := Change{Action: Update, Kind: Connectors, Resource: "connector " + c.Name, at: c.at, phase: connectorPhase}
 	have := d.have.connectors[c.Name]
 	if have == nil {
-		change.Action, have = Create, &connectorState{config: api.Config{"name": c.Name}}
+		change.Action, have = Create, &connectorState{config: map[string]string{"name": c.Name}}
 	}
 	if !d.keepUnsetSecrets(&c, have) {
 		return
@@ -139,8 +139,8 @@ func (d *differ) canValidate(c Connector) bool {
 	return true
 }
 
-// keepUnsetSecrets gives c the existing value of each secret whose environment variable is not set. A worker replaces a
-// masked value with the stored one. The result is false if a secret has no existing value.
+// keepUnsetSecrets adds to c the existing value of each secret whose environment variable is not set. A worker
+// replaces a masked value with the stored one. The result is false if a secret has no existing value.
 func (d *differ) keepUnsetSecrets(c *Connector, have *connectorState) bool {
 	c.values = maps.Clone(c.values)
 	complete := true
@@ -164,8 +164,8 @@ func (d *differ) keepUnsetSecrets(c *Connector, have *connectorState) bool {
 // connectorConfig returns the differences between two configurations, without their secrets.
 func (d *differ) connectorConfig(c Connector, have *connectorState) (details []Detail) {
 	show := func(key, value string) string {
-		if _, isSecret := c.SecretEnv[key]; isSecret || have.config[key] == api.Mask {
-			return api.MaskValue(value, true)
+		if _, isSecret := c.SecretEnv[key]; isSecret || have.config[key] == masking.Mask {
+			return masking.Value(value, true)
 		}
 		return d.have.mask(key, value)
 	}
@@ -175,7 +175,7 @@ func (d *differ) connectorConfig(c Connector, have *connectorState) (details []D
 		case !exists:
 			details = append(details, added(key, show(key, value)))
 		case old == value || have.secrets[key] == samePassword:
-		case have.secrets[key] == notCompared && isMasked(old) && old == api.MaskValue(value, old == api.Mask):
+		case have.secrets[key] == notCompared && isMasked(old) && old == masking.Value(value, old == masking.Mask):
 			d.warnf("%s of connector %s cannot be compared, because you may not change it", key, c.Name)
 		case show(key, old) == show(key, value):
 			details = append(details, changed(key, show(key, old), "(new)"))

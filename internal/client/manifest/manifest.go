@@ -7,7 +7,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
@@ -177,7 +176,7 @@ type Connector struct {
 	SecretEnv Settings `json:"secretEnv,omitempty" yaml:"secretEnv,omitempty"`
 
 	// values is the configuration for the worker. It lacks the secrets whose environment variables are not set.
-	values api.Config
+	values map[string]string
 	at     Position
 }
 

@@ -10,9 +10,23 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/schema/registryclient"
+	"moldau.dev/moldau/internal/security/masking"
 )
+
+// workerConnector is a connector in the JSON form of the worker's list.
+type workerConnector struct {
+	Info   *struct{ Config map[string]string }
+	Status struct{ Connector struct{ State string } }
+}
+
+// state returns the state in which the connector is meant to be. A failed connector is meant to run.
+func (w workerConnector) state() string {
+	if state := strings.ToLower(w.Status.Connector.State); state == paused || state == stopped {
+		return state
+	}
+	return running
+}
 
 func connectorPath(name string) string { return "/connectors/" + url.PathEscape(name) }
 
@@ -20,7 +34,7 @@ func pluginPath(class string) string { return "/connector-plugins/" + url.PathEs
 
 // readConnectors reads all connectors, and compares the secrets of the declared ones.
 func (c *Cluster) readConnectors(ctx context.Context, s *state, declared []Connector) error {
-	var all map[string]api.Expanded
+	var all map[string]workerConnector
 	if err := c.Worker.Do(ctx, http.MethodGet, "/connectors?expand=info&expand=status", nil, &all); err != nil {
 		return fmt.Errorf("list the connectors: %w", err)
 	}
@@ -30,7 +44,7 @@ func (c *Cluster) readConnectors(ctx context.Context, s *state, declared []Conne
 		if e.Info == nil { // A Java worker omits it for a connector that is being deleted.
 			continue
 		}
-		s.connectors[name] = &connectorState{config: e.Info.Config, state: requestedState(e.Status)}
+		s.connectors[name] = &connectorState{config: e.Info.Config, state: e.state()}
 		classes = append(classes, e.Info.Config[classKey])
 	}
 	for _, want := range declared {
@@ -45,19 +59,11 @@ func (c *Cluster) readConnectors(ctx context.Context, s *state, declared []Conne
 	return c.readPasswordKeys(ctx, s, slices.Compact(classes))
 }
 
-// requestedState returns the state in which a connector is meant to be. A failed connector is meant to run.
-func requestedState(status *api.Status) string {
-	if status != nil && (status.Connector.State == api.Paused || status.Connector.State == api.Stopped) {
-		return strings.ToLower(string(status.Connector.State))
-	}
-	return running
-}
-
 // readPasswordKeys reads the keys that the classes of connectors declare as passwords.
 func (c *Cluster) readPasswordKeys(ctx context.Context, s *state, classes []string) error {
 	s.passwordKeys = map[string]bool{}
 	for _, class := range classes {
-		var definitions []api.Definition
+		var definitions []struct{ Name, Type string }
 		err := c.Worker.Do(ctx, http.MethodGet, pluginPath(class)+"/config", nil, &definitions)
 		// The validation reports an unknown class.
 		if status := registryclient.StatusOf(err); err != nil && status != http.StatusNotFound &&
@@ -76,7 +82,7 @@ func (c *Cluster) readPasswordKeys(ctx context.Context, s *state, classes []stri
 // compareSecrets has the worker compare the values that it has masked. It compares nothing if the caller may not change
 // connectors.
 func (c *Cluster) compareSecrets(ctx context.Context, want Connector, have *connectorState) error {
-	secrets := api.Config{}
+	secrets := map[string]string{}
 	for key, value := range want.values {
 		if isMasked(have.config[key]) {
 			secrets[key] = value
@@ -85,7 +91,7 @@ func (c *Cluster) compareSecrets(ctx context.Context, want Connector, have *conn
 	if len(secrets) == 0 {
 		return nil
 	}
-	var result api.Comparison
+	var result struct{ Different []string }
 	err := c.Worker.Do(ctx, http.MethodPost, connectorPath(want.Name)+"/config/compare", secrets, &result)
 	if registryclient.StatusOf(err) == http.StatusForbidden {
 		return nil
@@ -112,14 +118,21 @@ func (s storeConnector) validate(ctx context.Context, c *Cluster) error {
 	if !s.canValidate {
 		return nil
 	}
-	var result api.Validation
+	var result struct {
+		Configs []struct {
+			Value struct {
+				Name   string
+				Errors []string
+			}
+		}
+	}
 	err := c.Worker.Do(ctx, http.MethodPut, pluginPath(s.values[classKey])+"/config/validate", s.values, &result)
 	switch status := registryclient.StatusOf(err); {
 	case status == http.StatusForbidden:
 		return rejection{fmt.Errorf("validate connector %s: %w: %w", s.Name, admin.ErrUnauthorized, err)}
 	case status == http.StatusBadRequest || status == http.StatusRequestEntityTooLarge:
 		return s.invalid(err.Error())
-	case err != nil || result.ErrorCount == 0:
+	case err != nil:
 		return err
 	}
 	var mistakes []string
@@ -127,6 +140,9 @@ func (s storeConnector) validate(ctx context.Context, c *Cluster) error {
 		for _, message := range setting.Value.Errors {
 			mistakes = append(mistakes, setting.Value.Name+": "+message)
 		}
+	}
+	if len(mistakes) == 0 {
+		return nil
 	}
 	return s.invalid(strings.Join(mistakes, "; "))
 }
@@ -140,7 +156,7 @@ func (s storeConnector) invalid(reason string) error {
 func (s storeConnector) redacted(message string) error {
 	for key := range s.SecretEnv {
 		if secret := s.values[key]; secret != "" {
-			message = strings.ReplaceAll(message, secret, api.Mask)
+			message = strings.ReplaceAll(message, secret, masking.Mask)
 		}
 	}
 	return errors.New(message)
@@ -148,9 +164,9 @@ func (s storeConnector) redacted(message string) error {
 
 func (s storeConnector) execute(ctx context.Context, c *Cluster) (err error) {
 	if s.isNew {
-		request := api.CreateRequest{Name: s.Name, Config: s.values}
-		if s.State != running { // Workers before Kafka 3.7 do not know the field.
-			request.InitialState = api.State(strings.ToUpper(s.State))
+		request := map[string]any{"name": s.Name, "config": s.values}
+		if s.State == paused || s.State == stopped { // Workers before Kafka 3.7 do not know the field.
+			request["initial_state"] = strings.ToUpper(s.State)
 		}
 		err = c.Worker.Do(ctx, http.MethodPost, "/connectors", request, nil)
 	} else {

@@ -11,10 +11,11 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/task"
+	"moldau.dev/moldau/internal/security/masking"
 )
 
 // Mask replaces each secret in a response. A request that sends a masked value back keeps the stored value.
-const Mask = "[hidden]"
+const Mask = masking.Mask
 
 // WarningHeader is the response header that carries one warning about a configuration, such as an unknown key.
 const WarningHeader = "Moldau-Warning"

@@ -11,8 +11,8 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/saferegexp"
-	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/masking"
 )
 
 // These are the classes of the config providers (KIP-297).
@@ -74,7 +74,7 @@ func (ps providers) unrestricted() providers {
 
 // isReferencedBy reports whether a value refers to one of the providers.
 func (ps providers) isReferencedBy(value string) bool {
-	return slices.ContainsFunc(api.Reference().FindAllStringSubmatch(value, -1), func(match []string) bool {
+	return slices.ContainsFunc(masking.Reference().FindAllStringSubmatch(value, -1), func(match []string) bool {
 		_, ok := ps[match[1]]
 		return ok
 	})
@@ -92,8 +92,8 @@ func (ps providers) resolve(values map[string]string) (resolved map[string]strin
 	size := 0
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		var err error
-		resolved[key] = api.Reference().ReplaceAllStringFunc(values[key], func(text string) string {
-			match := api.Reference().FindStringSubmatch(text)
+		resolved[key] = masking.Reference().ReplaceAllStringFunc(values[key], func(text string) string {
+			match := masking.Reference().FindStringSubmatch(text)
 			p, ok := ps[match[1]]
 			if !ok || err != nil {
 				return text

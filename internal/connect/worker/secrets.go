@@ -10,11 +10,12 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/security/masking"
 )
 
 // isSecretKey reports whether the whole value of a key is secret.
 func isSecretKey(plugins catalog.Catalog, key string) bool {
-	if api.IsSecretName(key) {
+	if masking.IsSecretName(key) {
 		return true
 	}
 	// The key of a converter or a transform has a prefix. A password of any plug-in counts, so that the result does not
@@ -32,7 +33,7 @@ func isSecretKey(plugins catalog.Catalog, key string) bool {
 
 // maskValue returns a value as responses show it.
 func maskValue(plugins catalog.Catalog, key, value string) string {
-	return api.MaskValue(value, isSecretKey(plugins, key))
+	return masking.Value(value, isSecretKey(plugins, key))
 }
 
 // mask returns a configuration as responses show it.
@@ -60,10 +61,10 @@ func unmask(plugins catalog.Catalog, config, stored api.Config) api.Config {
 // findSecrets returns the secrets in a configuration.
 func findSecrets(plugins catalog.Catalog, config map[string]string) (secrets []string) {
 	for key, value := range config {
-		if !api.IsReference(value) && isSecretKey(plugins, key) {
+		if !masking.IsReference(value) && isSecretKey(plugins, key) {
 			secrets = append(secrets, value)
 		}
-		api.ReplaceEmbedded(value, func(secret string) string {
+		masking.ReplaceEmbedded(value, func(secret string) string {
 			secrets = append(secrets, secret)
 			return ""
 		})

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
+	"moldau.dev/moldau/internal/security/masking"
 )
 
 const (
@@ -101,7 +102,7 @@ func (v *validation) checkNew(config api.Config) (warnings []string) {
 		if strings.Contains(config[key], api.Mask) {
 			v.add(key, "the value contains %s, but is not the masked form of a stored value. Send the secret itself",
 				api.Mask)
-		} else if match := api.Reference().FindStringSubmatch(config[key]); match != nil &&
+		} else if match := masking.Reference().FindStringSubmatch(config[key]); match != nil &&
 			slices.Contains([]string{"file", "directory", "dir", "env"}, match[1]) && config[key] == v.spec.Config[key] {
 			warnings = append(warnings, fmt.Sprintf(
 				"%s is used literally, because the worker's config.providers does not list %s", key, match[1]))

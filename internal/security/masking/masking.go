@@ -1,4 +1,6 @@
-package api
+// Package masking finds and hides the secrets in the configuration of a connector. A worker uses it for its responses.
+// 'moldau apply' and 'moldau export' use it for their output, because a Java worker hides nothing.
+package masking
 
 import (
 	"regexp"
@@ -6,6 +8,9 @@ import (
 	"strings"
 	"sync"
 )
+
+// Mask replaces a secret.
+const Mask = "[hidden]"
 
 // secretName matches the keys whose values are secret even if no plug-in declares them as passwords. It looks only at
 // the end, because keys such as oauth2.token.url are not secret.
@@ -52,8 +57,8 @@ func ReplaceEmbedded(value string, replace func(secret string) string) string {
 	return result.String() + value[end:]
 }
 
-// MaskValue replaces the secrets in a value with Mask. isSecret says that the whole value is a secret.
-func MaskValue(value string, isSecret bool) string {
+// Value replaces the secrets in a value with Mask. isSecret says that the whole value is a secret.
+func Value(value string, isSecret bool) string {
 	switch {
 	case value == "" || IsReference(value):
 		return value
