@@ -170,6 +170,34 @@ func TestRecordsAreCopiedExactlyOnceThroughFaults(t *testing.T) {
 	await(t, describe(c.source, "orders"), func() string { return describe(c.target, "east.orders") })
 }
 
+func TestRecreatedTopicIsCopiedFromItsStart(t *testing.T) {
+	c := startClusters(t)
+	c.source.CreateTopic("orders", 1)
+	want := c.produce("orders", 0, 0, 3)
+	copied := func() string {
+		var values []string
+		for _, r := range c.target.Records("east.orders", 0) {
+			values = append(values, string(r.Value))
+		}
+		return strings.Join(values, " ")
+	}
+	first := c.run("MirrorSource", 0, 1)
+	c.awaitTopic("east.orders")
+	await(t, strings.Join(want, " "), copied)
+	first.stop()
+
+	if _, err := kadm.NewClient(c.source.Client()).DeleteTopic(t.Context(), "orders"); err != nil {
+		t.Fatal(err)
+	}
+	c.source.CreateTopic("orders", 1)
+	want = append(want, c.produce("orders", 0, 3, 10)...)
+	c.run("MirrorSource", 0, 1)
+	await(t, true, func() bool { return strings.HasSuffix(copied(), "9") })
+	if got, want := copied(), strings.Join(want, " "); got != want {
+		t.Errorf("the copy has %s, want %s", got, want)
+	}
+}
+
 func TestGroupContinuesInTheTarget(t *testing.T) {
 	c := startClusters(t)
 	c.source.CreateTopic("orders", 1)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -36,16 +37,27 @@ type source struct {
 	syncs      *syncWriter
 	background sync.WaitGroup
 
-	// stored holds the offset after the last copied record of each partition when the task started. assigned holds the
-	// partitions that the consumer has, and topics the source topics that have a copy. Only maintain uses them.
-	stored   map[connect.TopicPartition]int64
+	// stored holds the progress of each partition when the task started. assigned holds the partitions that the consumer
+	// has, and topics the source topics that have a copy. Only maintain uses them.
+	stored   map[connect.TopicPartition]progress
 	assigned map[connect.TopicPartition]bool
 	topics   []string
 }
 
+// progress says how far a partition has been copied.
+type progress struct {
+	// next is the offset after the last copied record.
+	next int64
+	// topicID is empty if MirrorMaker 2 has stored the offset, or if the source is older than Kafka 3.1.
+	topicID string
+}
+
+// topicIDKey is the field of an offset that holds progress.topicID. MirrorMaker 2 ignores it.
+const topicIDKey = "topic_id"
+
 func newSource(config *connect.Config) (connect.Source, error) {
 	f, flowErr := newFlow(config)
-	s := &source{flow: f, stored: map[connect.TopicPartition]int64{}, assigned: map[connect.TopicPartition]bool{}}
+	s := &source{flow: f, stored: map[connect.TopicPartition]progress{}, assigned: map[connect.TopicPartition]bool{}}
 	var filterErr, consumerErr error
 	s.isExcludedConfig, filterErr = compile(config, "config.properties.exclude")
 	s.consumerConfig, consumerErr = connect.NewConfig([]connect.Setting{
@@ -65,7 +77,8 @@ func (s *source) Open(ctx context.Context, task *connect.SourceTask) (err error)
 	}
 	for _, o := range task.Offsets {
 		if partition, next, err := parseOffset(o); err == nil && o.Partition["cluster"] == s.policy.source {
-			s.stored[partition] = next
+			topicID, _ := o.Offset[topicIDKey].(string)
+			s.stored[partition] = progress{next, topicID}
 		}
 	}
 	isolation := kgo.ReadCommitted()
@@ -119,6 +132,8 @@ func (s *source) Poll(ctx context.Context) (connect.Batch, error) {
 	}
 	batch := connect.Batch{Records: make([]connect.Record, 0, fetches.NumRecords())}
 	origins := make([]connect.Position, 0, cap(batch.Records))
+	topicIDs := map[string]kadm.TopicID{}
+	fetches.EachTopic(func(t kgo.FetchTopic) { topicIDs[t.Topic] = t.TopicID })
 	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 		if len(p.Records) == 0 {
 			return
@@ -138,9 +153,13 @@ func (s *source) Poll(ctx context.Context) (connect.Batch, error) {
 			origins = append(origins, connect.Position{TopicPartition: partition, Offset: r.Offset})
 		}
 		last := p.Records[len(p.Records)-1]
+		offset := map[string]any{"offset": last.Offset}
+		if id := topicIDs[p.Topic]; id != (kadm.TopicID{}) {
+			offset[topicIDKey] = id.String()
+		}
 		batch.Offsets = append(batch.Offsets, connect.Offset{
 			Partition: map[string]any{"cluster": s.policy.source, "topic": p.Topic, "partition": p.Partition},
-			Offset:    map[string]any{"offset": last.Offset},
+			Offset:    offset,
 		})
 		s.task.Monitor.SetGauge("record_age_seconds", time.Since(last.Timestamp).Seconds())
 	})

@@ -86,15 +86,26 @@ func (s *source) assign(topic kadm.TopicDetail) {
 		if s.assigned[partition] || !s.task.Owns(partition.String()) {
 			continue
 		}
-		s.assigned[partition], added[number] = true, kgo.NewOffset().AtStart()
-		if next, ok := s.stored[partition]; ok {
-			added[number] = kgo.NewOffset().At(next)
-		} else if s.consumerConfig.String("auto.offset.reset") == "latest" {
-			added[number] = kgo.NewOffset().AtEnd()
-		}
+		s.assigned[partition], added[number] = true, s.startOffset(partition, topic.ID)
 	}
 	if len(added) > 0 {
 		s.consumer.AddConsumePartitions(map[string]map[int32]kgo.Offset{topic.Topic: added})
+	}
+}
+
+// startOffset returns where the consumer starts to read a partition, whose topic now has the given ID.
+func (s *source) startOffset(partition connect.TopicPartition, id kadm.TopicID) kgo.Offset {
+	switch stored, ok := s.stored[partition]; {
+	case !ok && s.consumerConfig.String("auto.offset.reset") == "latest":
+		return kgo.NewOffset().AtEnd()
+	case !ok:
+		return kgo.NewOffset().AtStart()
+	case stored.topicID != "" && stored.topicID != id.String():
+		s.task.Logger.Warn("A source topic was created again. Its records are appended to the existing copy",
+			"partition", partition)
+		return kgo.NewOffset().AtStart()
+	default:
+		return kgo.NewOffset().At(stored.next)
 	}
 }
 
