@@ -26,6 +26,7 @@ func sinkTests() map[string]func(*fixture) {
 		"SinkWithTwoOwners":            testSinkWithTwoOwners,
 		"SinkWithRecreatedTopic":       testSinkWithRecreatedTopic,
 		"SinkWithoutCreatePrivilege":   testSinkWithoutCreatePrivilege,
+		"SinkDistinguishesKeys":        testSinkDistinguishesKeys,
 		"SinkRejectsRows":              testSinkRejectsRows,
 		"SinkUpsertsAndDeletes":        testSinkUpsertsAndDeletes,
 		"SinkEvolvesWithHostileNames":  testSinkEvolvesWithHostileNames,
@@ -229,6 +230,14 @@ func testSinkUpsertsAndDeletes(f *fixture) {
 	f.startSink(aiven, "insert.mode", "update", "pk.mode", "record_value", "pk.fields", "id").
 		Write(item(3, "d"), item(4, "e"))
 	f.wantRows("SELECT id, name FROM items ORDER BY id", "1|b", "3|d")
+}
+
+func testSinkDistinguishesKeys(f *fixture) {
+	run := f.startSink(confluent, "auto.create", "true", "insert.mode", "upsert", "pk.mode", "record_value")
+	for _, id := range []string{"e", "E", "é"} {
+		run.Write(connect.Record{Topic: "items", Value: structOf("", field{"id", id, nil})})
+	}
+	f.wantRows("SELECT COUNT(*) FROM items", "3")
 }
 
 func testSinkEvolvesWithHostileNames(f *fixture) {

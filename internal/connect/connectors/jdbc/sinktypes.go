@@ -109,7 +109,8 @@ func (s *sink) physicalType(schema *connect.Schema, isKey bool) (columnType, err
 		// MySQL cannot use TEXT or BLOB in a primary key.
 		large := [...]string{confluent: "TEXT", aiven: "VARCHAR(256)", debezium: "LONGTEXT"}[s.vendor]
 		if isKey {
-			large = "VARCHAR(256)"
+			// The default collations ignore case and accents, so an upsert would replace the row of another key.
+			large = "VARCHAR(256) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"
 		}
 		return columnType{sqlType: choose(s.db, "TEXT", large)}, nil
 	case connect.TypeBytes:
