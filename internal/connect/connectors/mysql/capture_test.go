@@ -29,7 +29,7 @@ func TestMySQL(t *testing.T) {
 		"TopicHistory": testTopicHistory, "Recovery": testRecovery, "DryRun": testDryRun, "TLS": testTLS,
 		"TableLocks": testTableLocks, "IncompleteRows": testIncompleteRows, "Silence": testSilence,
 		"Modes": testModes, "Heartbeats": testHeartbeats, "LargeValue": testLargeValue,
-		"SnapshotStartsOver": testSnapshotStartsOver,
+		"SnapshotStartsOver": testSnapshotStartsOver, "AmbiguousKeys": testAmbiguousKeys,
 	})
 }
 
@@ -454,5 +454,17 @@ func testSnapshotStartsOver(f *fixture) {
 			f.Errorf("after %s, the next table and key are %s, want %sB", change, got, table)
 		}
 		run.Crash()
+	}
+}
+
+// testAmbiguousKeys uses sjis, whose code 0x5C becomes 0x815F after a conversion to Unicode and back.
+func testAmbiguousKeys(f *fixture) {
+	f.exec("CREATE TABLE t (id CHAR CHARSET sjis PRIMARY KEY); INSERT INTO t VALUES (_sjis X'5C'), ('^'), ('あ')")
+	run := f.start("max.batch.size=1")
+	run.Next(1)
+	run.Restart()
+	f.finishSnapshot(run)
+	if got := summarize(run.Records); !slices.Contains(got, `r {"id":"^"}`) {
+		f.Errorf("the snapshot lacks a row: %v", got)
 	}
 }

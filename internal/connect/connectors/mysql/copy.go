@@ -187,12 +187,19 @@ func (c *copier) emitPending(isLastRow, isLastTable bool) {
 func (t *table) resumableKey() (positions []int) {
 	for _, name := range t.definition.Key {
 		i := t.definition.Index(name)
-		if c := &t.definition.Columns[i]; c.IsOptional || keyLiteral(c, "0") == "" {
+		if c := &t.definition.Columns[i]; c.IsOptional || keyLiteral(c, "0") == "" || !isLossless(c.Charset) {
 			return nil
 		}
 		positions = append(positions, i)
 	}
 	return positions
+}
+
+// isLossless reports whether text in a character set is unchanged by the conversion to Unicode and back. In others,
+// such as sjis, different keys can have the same text.
+func isLossless(charset string) bool {
+	return strings.HasPrefix(charset, "utf") ||
+		slices.Contains([]string{"", "binary", "ascii", "latin1", "ucs2"}, charset)
 }
 
 // encodeKey returns the value of offset.SnapshotKey. Each part starts with x, so that an empty string has a key too.

@@ -16,8 +16,11 @@ type tableInfo struct {
 	OID uint32
 	// Rows is the planner's estimate. It is not positive if the table has not been analyzed.
 	Rows float64
-	// PrimaryIndex is the OID of the primary key's index, or 0. It changes with the key's columns, types and collations.
+	// PrimaryIndex is the OID of the primary key's index, or 0. It changes with the key's columns and their types.
 	PrimaryIndex uint32
+	// HasComparableKey is true if there is a primary key, and the search path has the operators of its types.
+	// Otherwise > may cast a value, for example from citext to text, and disagree with ORDER BY.
+	HasComparableKey bool
 	// Identity is the replica identity, spelled as in ALTER TABLE but with an index name that is not quoted.
 	Identity string
 	// HasIdentity is true if the WAL identifies the old row of an update or a delete.
@@ -33,6 +36,7 @@ SELECT n.nspname AS namespace, c.relname AS name, c.oid::int8, c.reltuples AS ro
 		ELSE 'USING INDEX ' || coalesce(ic.relname, '') END AS identity,
 	c.relreplident = 'f' OR i.indrelid IS NOT NULL OR c.relreplident = 'd' AND p.indimmediate IS TRUE AS hasIdentity,
 	p.indexrelid::int8 AS primaryIndex, c.relkind = 'r' AND c.relhassubclass AS hasChildren,
+	(SELECT bool_and(pg_opclass_is_visible(class)) FROM unnest(p.indclass) class) AS hasComparableKey,
 	c.relkind = 'p' AS isPartitioned, c.relispartition AS isPartition, c.relpersistence = 'p' AS isLogged,
 	has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT') AS isReadable
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace

@@ -266,7 +266,7 @@ func (sn *snapshot) newScan(index int) (*tableScan, error) {
 	if scan.table, err = sn.newTable(sn.ctx, session{sn.conn}, info.TableID, columns, key); err != nil {
 		return nil, err
 	}
-	if info.PrimaryIndex == 0 || info.HasChildren || scan.override != "" {
+	if !info.HasComparableKey || info.HasChildren || scan.override != "" {
 		key = nil
 	}
 	for _, name := range key {

@@ -85,6 +85,18 @@ func TestSnapshot(t *testing.T) {
 		run.Restart()
 		f.wantEvents(run.Next(1), "r items 10")
 	})
+	t.Run("key_operators_outside_the_search_path", func(t *testing.T) {
+		f := newFixture(t, server, `CREATE SCHEMA extensions; CREATE EXTENSION citext SCHEMA extensions;
+			CREATE TABLE items (id extensions.citext COLLATE "C" PRIMARY KEY, v text);
+			INSERT INTO items VALUES ('a'), ('B'), ('c')`)
+		run := f.start("max.batch.size=1")
+		run.Next(1)
+		run.Restart()
+		for run.Offsets[0].Offset["snapshot_completed"] == false {
+			f.commitNext(run)
+		}
+		f.wantCopy(run.Records, "items")
+	})
 	t.Run("crash_before_the_first_offset", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable)
 		run := f.start()
