@@ -108,7 +108,7 @@ func (s *sink) Assign(
 		switch p := s.partitions[id]; {
 		case p.batch == nil:
 		case p.batch.plan.TopicID != p.topicID:
-			return nil, fmt.Errorf("the topic %s was created again, so its objects would replace those of the old topic. "+
+			return nil, fmt.Errorf("the topic %s was created again, so its objects would replace the old ones. "+
 				"Write to another directory, or stop the connector and reset its offsets to replace them", id.Topic)
 		default:
 			offsets[id] = p.next
