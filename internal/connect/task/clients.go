@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -91,7 +92,11 @@ func (j *job) clientConfig(role string, settings []connect.Setting) (*connect.Co
 
 // clientID returns the client ID that Kafka gives the client with this role.
 func (j *job) clientID(role string) string {
-	return fmt.Sprintf("connector-%s-%s-%d", role, j.spec.Connector, j.spec.Index)
+	return j.clientIDPrefix(role) + strconv.Itoa(j.spec.Index)
+}
+
+func (j *job) clientIDPrefix(role string) string {
+	return "connector-" + role + "-" + j.spec.Connector + "-"
 }
 
 func (j *job) newClient(role string, opts ...kgo.Opt) (*kgo.Client, error) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -95,10 +94,9 @@ func (s *offsetStore) edit(ctx context.Context, offsets []connect.Offset, approv
 	if _, err := s.load(ctx); err != nil { // This finds the stored keys.
 		return err
 	}
-	for _, offset := range offsets {
-		if _, err := s.record(offset); err != nil {
-			return fmt.Errorf("%w: %w", ErrInvalidOffsets, err)
-		}
+	records, err := s.records(offsets)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalidOffsets, err)
 	}
 	if err := approve(); err != nil {
 		return err
@@ -106,7 +104,13 @@ func (s *offsetStore) edit(ctx context.Context, offsets []connect.Offset, approv
 	if err := s.prepare(ctx); err != nil {
 		return err
 	}
-	return s.store(ctx, offsets, func() error { return nil })
+	// Change the copy first. If it kept a deleted offset, that offset would return when compaction removes the tombstone.
+	if s.backup != nil {
+		if err := s.backup.write(ctx, records); err != nil {
+			return err
+		}
+	}
+	return s.primary.write(ctx, records)
 }
 
 // groupOffsets is the offsets of a sink, which its consumer group stores.
@@ -207,11 +211,16 @@ func (g *groupOffsets) ensureEmpty(ctx context.Context) error {
 	if err := g.authorizeGroup(ctx); err != nil {
 		return err
 	}
-	prefix := "connector-consumer-" + g.spec.Connector + "-"
-	if dead := g.members(ctx, g.client, func(id string) bool { return strings.HasPrefix(id, prefix) }); dead != nil {
-		g.evict(ctx, g.client, dead)
+	var dead []string
+	for _, member := range g.members(ctx, g.client) {
+		if _, ok := g.taskIndex(member); ok {
+			dead = append(dead, member.MemberID)
+		}
 	}
-	if g.members(ctx, g.client, func(string) bool { return true }) != nil {
+	if err := g.evict(ctx, g.client, dead...); err != nil {
+		return explainKafka(err, "cannot remove the stopped tasks from the group %s", g.group())
+	}
+	if len(g.members(ctx, g.client)) > 0 {
 		return fmt.Errorf("%w: the group %s still has members. Stop them, and try again", ErrInvalidOffsets, g.group())
 	}
 	return nil

@@ -30,8 +30,9 @@ type sink struct {
 	config      *connect.Config
 	deadLetters *deadLetters
 
-	// mu serializes the poll loop with the rebalance callbacks, and so all calls of the connector.
-	mu         sync.Mutex
+	// turn is a lock that serializes the poll loop with the rebalance callbacks, and so all calls of the connector. It is
+	// held during I/O, so a sync.Mutex would stop the virtual time of tests.
+	turn       chan struct{}
 	partitions map[connect.TopicPartition]*sinkPartition
 	// topicIDs holds the IDs of the topics in the current call of Assign.
 	topicIDs map[string]kadm.TopicID
@@ -53,10 +54,13 @@ type sinkPartition struct {
 	next int64
 	// committed is the latest offset that the task has committed, and end the latest known end of the partition.
 	committed, end int64
+	// epoch is the leader epoch of the last handled record, or -1. It is committed, so that the next consumer notices if
+	// the partition has lost its last records (KIP-320).
+	epoch int32
 }
 
 func runSink(ctx context.Context, l lifecycle) (err error) {
-	s := &sink{lifecycle: l, partitions: map[connect.TopicPartition]*sinkPartition{}}
+	s := &sink{lifecycle: l, turn: make(chan struct{}, 1), partitions: map[connect.TopicPartition]*sinkPartition{}}
 	if s.config, err = s.clientConfig("consumer", consumerSettings()); err != nil {
 		return err
 	}
@@ -80,32 +84,51 @@ func runSink(ctx context.Context, l lifecycle) (err error) {
 		return err
 	}
 	close(s.opened)
-	if s.consumer, err = s.newConsumer(s.groupOptions(ctx)...); err != nil {
+	connected, disconnect := context.WithCancel(context.WithoutCancel(ctx))
+	defer disconnect()
+	if s.consumer, err = s.newConsumer(append(s.groupOptions(ctx), kgo.WithContext(connected))...); err != nil {
 		return err
 	}
-	defer s.leave()
+	defer s.leave(disconnect)
 	polling, stopPolling := context.WithCancelCause(s.stopping)
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer stopPolling(nil)
-	// The consumer joins the group only when it has a topic, so these members belong to earlier instances of the task.
-	predecessors := s.members(polling, s.consumer, s.isOwnClient)
 	background.Go(func() { stopPolling(s.subscribe(polling, s.consumer)) })
-	background.Go(func() { s.evictPredecessor(polling, predecessors) })
+	background.Go(func() { s.evictPredecessors(polling) })
 	s.consume(ctx, polling)
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.lock()()
 	clear(s.partitions)
 	return cmp.Or(s.failure, context.Cause(polling))
 }
 
-// leave closes the consumer without waiting long for an unreachable coordinator.
-func (s *sink) leave() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+// leaveTimeout limits each of the two attempts to leave the group.
+const leaveTimeout = 500 * time.Millisecond
+
+// leave closes the consumer without waiting long for the coordinator. disconnect aborts the consumer's requests.
+//
+// The consumer does not leave during a rebalance, which can last minutes. Another client then removes its member, for
+// which the next rebalance would otherwise wait.
+func (s *sink) leave(disconnect func()) {
+	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	s.consumer.AllowRebalance()
-	_ = s.consumer.LeaveGroupContext(ctx) // Otherwise the next task evicts this member.
+	hasLeft := s.consumer.LeaveGroupContext(ctx) == nil
+	if !hasLeft {
+		disconnect()
+	}
 	s.consumer.Close()
+	s.consumer.AllowRebalance() // Close polls once more, which can block one of its own goroutines.
+	member, _ := s.consumer.GroupMetadata()
+	if hasLeft || member == "" {
+		return
+	}
+	if cl, err := s.newClient("consumer"); err == nil {
+		defer cl.Close()
+		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+		defer cancel()
+		_ = s.evict(ctx, cl, member) // Otherwise the next task evicts it.
+	}
 }
 
 // call calls a method of the connector, and fails the task if the call takes longer than max.poll.interval.ms.
@@ -122,6 +145,7 @@ func (s *sink) groupOptions(ctx context.Context) []kgo.Opt {
 		kgo.KeepControlRecords(), // The committed offset must pass the markers of transactions, or a lag would remain.
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, added map[string][]int32) {
 			s.countPartitions(added, 1)
+			s.monitor.setProblem(nil)
 		}),
 		kgo.OnPartitionsRevoked(func(_ context.Context, _ *kgo.Client, revoked map[string][]int32) {
 			s.revoke(ctx, revoked, true)
@@ -140,8 +164,7 @@ func (s *sink) countPartitions(partitions map[string][]int32, sign int) {
 
 func (s *sink) revoke(ctx context.Context, revoked map[string][]int32, mayCommit bool) {
 	s.countPartitions(revoked, -1)
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.lock()()
 	var used []connect.TopicPartition
 	for topic, numbers := range revoked {
 		for _, number := range numbers {
@@ -183,17 +206,21 @@ func (s *sink) consume(ctx, polling context.Context) {
 	}
 }
 
-// locked calls do with mu held, and reports whether the task can continue.
+func (s *sink) lock() (unlock func()) {
+	s.turn <- struct{}{}
+	return func() { <-s.turn }
+}
+
+// locked calls do with the lock held, and reports whether the task can continue.
 func (s *sink) locked(do func()) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.lock()()
 	do()
 	return s.failure == nil
 }
 
 // handle writes the records of one poll.
 func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
-	if err := s.checkFetches(fetches); err != nil {
+	if err := s.checkFetches(ctx, fetches); err != nil {
 		return err
 	}
 	if err := s.admit(ctx, fetches); err != nil {
@@ -217,28 +244,52 @@ func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
 	fetches.EachPartition(func(fetched kgo.FetchTopicPartition) {
 		if count := len(fetched.Records); count > 0 {
 			p := s.partitions[connect.TopicPartition{Topic: fetched.Topic, Partition: fetched.Partition}]
-			p.next, p.end = max(p.next, fetched.Records[count-1].Offset+1), fetched.HighWatermark
+			last := fetched.Records[count-1]
+			if p.end = fetched.HighWatermark; last.Offset >= p.next {
+				p.next, p.epoch = last.Offset+1, last.LeaderEpoch
+			}
 		}
 	})
 	return nil
 }
 
 // checkFetches returns the first error of a poll from which the client does not recover.
-func (s *sink) checkFetches(fetches kgo.Fetches) error {
+func (s *sink) checkFetches(ctx context.Context, fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
 		_, isGroupError := errors.AsType[*kgo.ErrGroupSession](e.Err)
+		loss, isLoss := errors.AsType[*kgo.ErrDataLoss](e.Err)
 		switch {
+		case isLoss:
+			return s.rewind(ctx, loss)
 		case errors.Is(e.Err, context.Canceled), errors.Is(e.Err, context.DeadlineExceeded):
 		case isGroupError && (errors.Is(e.Err, kerr.UnknownMemberID) || errors.Is(e.Err, kerr.IllegalGeneration)):
 			s.logger.Warn("Joining the consumer group again", "group", s.group(), "error", e.Err)
 		case isGroupError:
-			return explainKafka(e.Err, "cannot consume in the group %s", s.group())
+			// The consumer joins again by itself, so the task survives an outage of the coordinator.
+			err := explainKafka(e.Err, "cannot consume in the group %s", s.group())
+			if !connect.IsRetriable(err) {
+				return err
+			}
+			s.monitor.setProblem(err)
 		default:
-			// This includes a truncated or recreated partition, after which the offsets in s.partitions are wrong.
 			return explainKafka(e.Err, "cannot read %s-%d", e.Topic, e.Partition)
 		}
 	}
 	return nil
+}
+
+// rewind handles a partition that has lost records, for example in an unclean election. It moves the committed offset
+// back, so that the next task reads the records that have replaced them. The result is the error that ends this task,
+// whose connector may still hold the lost records.
+func (s *sink) rewind(ctx context.Context, loss *kgo.ErrDataLoss) error {
+	partition, offset := connect.TopicPartition{Topic: loss.Topic, Partition: loss.Partition}, loss.ResetTo
+	if p := s.partitions[partition]; p != nil {
+		offset = min(offset, p.committed)
+		delete(s.partitions, partition)
+	}
+	offsets := map[string]map[int32]kgo.EpochOffset{loss.Topic: {loss.Partition: {Epoch: -1, Offset: offset}}}
+	return errors.Join(fmt.Errorf("the cluster has lost the records of %s from offset %d on, which the target may have "+
+		"received. Compare the target with the topic", partition, loss.ResetTo), s.commitOffsets(ctx, offsets))
 }
 
 // admit authorizes the topics of a poll, and assigns the new partitions in it to the connector.
@@ -254,7 +305,7 @@ func (s *sink) admit(ctx context.Context, fetches kgo.Fetches) (err error) {
 		}
 		if p := (connect.TopicPartition{Topic: fetched.Topic, Partition: fetched.Partition}); s.partitions[p] == nil {
 			first := fetched.Records[0].Offset
-			s.partitions[p] = &sinkPartition{next: first, committed: first, end: fetched.HighWatermark}
+			s.partitions[p] = &sinkPartition{next: first, committed: first, end: fetched.HighWatermark, epoch: -1}
 			added = append(added, p)
 			s.monitor.addTopic(p.Topic)
 		}
@@ -354,8 +405,8 @@ func (s *sink) reject(ctx context.Context, r *connect.SinkRecord, reason error) 
 	return nil
 }
 
-// commit flushes the connector, and commits the offsets of the durable records. The caller must hold mu. A commit that
-// Kafka rejects does not fail the task, because the next one repeats it.
+// commit flushes the connector, and commits the offsets of the durable records. The caller must hold the lock. A commit
+// that Kafka rejects does not fail the task, because the next one repeats it.
 func (s *sink) commit(ctx context.Context) {
 	var pending map[connect.TopicPartition]int64
 	if sink, ok := s.Sink.(connect.BufferedSink); ok {
@@ -379,20 +430,18 @@ func (s *sink) commit(ctx context.Context) {
 			if offsets[partition.Topic] == nil {
 				offsets[partition.Topic] = map[int32]kgo.EpochOffset{}
 			}
-			offsets[partition.Topic][partition.Partition] = kgo.EpochOffset{Epoch: -1, Offset: offset}
+			offsets[partition.Topic][partition.Partition] = kgo.EpochOffset{Epoch: p.epoch, Offset: offset}
 		}
 	}
 	s.monitor.update(func(r *Report) { r.Lag = lag })
 	if len(offsets) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
-	defer cancel()
-	err := commitOffsets(ctx, s.consumer, offsets)
+	err := s.commitOffsets(ctx, offsets)
 	if errors.Is(err, kerr.RebalanceInProgress) {
 		return
 	}
-	if s.monitor.setProblem(explainKafka(err, "cannot commit the offsets of the group %s", s.group())); err == nil {
+	if s.monitor.setProblem(err); err == nil {
 		for partition, p := range s.partitions {
 			p.committed = max(p.committed, offsets[partition.Topic][partition.Partition].Offset)
 		}
@@ -402,8 +451,10 @@ func (s *sink) commit(ctx context.Context) {
 // commitTimeout is the default of Kafka's offset.flush.timeout.ms.
 const commitTimeout = 5 * time.Second
 
-func commitOffsets(ctx context.Context, consumer *kgo.Client, offsets map[string]map[int32]kgo.EpochOffset) (err error) {
-	consumer.CommitOffsetsSync(ctx, offsets,
+func (s *sink) commitOffsets(ctx context.Context, offsets map[string]map[int32]kgo.EpochOffset) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	s.consumer.CommitOffsetsSync(ctx, offsets,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, requestErr error) {
 			if err = requestErr; err != nil {
 				return
@@ -414,5 +465,5 @@ func commitOffsets(ctx context.Context, consumer *kgo.Client, offsets map[string
 				}
 			}
 		})
-	return err
+	return explainKafka(err, "cannot commit the offsets of the group %s", s.group())
 }

@@ -233,23 +233,27 @@ func TestSinkThatHangsFails(t *testing.T) {
 		wantFailure("for the connector to write records")
 }
 
-func TestSinkEvictsItsKilledPredecessor(t *testing.T) {
-	f := newFixture(t, moldautest.WithTopic("in", 1))
-	// This member never sends a heartbeat, and its session lasts longer than the test.
+// joinAndDie adds a member to the sink's group that never sends a heartbeat. Its session lasts longer than the test.
+func (f *fixture) joinAndDie(clientID string) {
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Group, join.ProtocolType = "connect-c", "consumer"
 	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 600_000, 600_000
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{
 		{Name: "cooperative-sticky", Metadata: (&kmsg.ConsumerMemberMetadata{Topics: []string{"in"}}).AppendTo(nil)},
 	}
-	dead := f.Client(kgo.ClientID("connector-consumer-c-0"))
+	dead := f.Client(kgo.ClientID(clientID))
 	for range 2 {
-		resp, err := join.RequestWith(t.Context(), dead)
+		resp, err := join.RequestWith(f.t.Context(), dead)
 		if err != nil {
-			t.Fatal(err)
+			f.t.Fatal(err)
 		}
 		join.MemberID = resp.MemberID
 	}
+}
+
+func TestSinkEvictsItsKilledPredecessor(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.joinAndDie("connector-consumer-c-0")
 	f.Produce("in", "a")
 	sink := newChannelSink()
 	f.start(sink, "topics", "in")
@@ -263,4 +267,77 @@ func TestCheckRejectsClientSettingsThatChangeResults(t *testing.T) {
 		v.Mistakes[0].Name != "producer.override.partitioner.class" {
 		t.Errorf("the mistakes are %v", v.Mistakes)
 	}
+}
+
+func TestSinkReadsTheRecordsThatReplaceLostOnes(t *testing.T) {
+	f := newFixture(t, moldautest.WithConfig("log.flush.interval.messages=1"),
+		moldautest.WithTopic("in", 1, "flush.messages=1000"))
+	f.Produce("in", "a")
+	f.Restart()
+	f.Produce("in", "lost")
+	sink := newChannelSink()
+	task := f.start(sink, "topics", "in")
+	sink.want(t, "a", "lost")
+	task.stop()
+	f.PowerFailure()
+	f.Start()
+	f.Produce("in", "b", "c")
+	f.WantRecords("in", "a", "b", "c")
+	f.start(sink, "topics", "in").wantFailure("has lost the records of in-0 from offset 1 on")
+	f.start(sink, "topics", "in")
+	sink.want(t, "b", "c")
+}
+
+func TestEditingOffsetsDoesNotEvictAnotherConnector(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.Produce("in", "a")
+	sink := newChannelSink()
+	local, spec := f.prepare(sink, "topics", "in", "consumer.override.group.id", "shared")
+	other := spec
+	other.Connector += "-copy"
+	f.run(local, other, nil)
+	sink.want(t, "a")
+	if err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(0)}); !errors.Is(err, ErrInvalidOffsets) {
+		t.Errorf("editing the offsets of an active group gives %v", err)
+	}
+}
+
+func TestSinkEvictsAKilledTaskThatNoLongerExists(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.joinAndDie("connector-consumer-c-1")
+	f.Produce("in", "a")
+	sink := newChannelSink()
+	f.start(sink, "topics", "in")
+	sink.want(t, "a")
+}
+
+func TestSinkLeavesItsGroupDuringARebalance(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.joinAndDie("stranger")
+	admin := kadm.NewClient(f.Client())
+	members := func() int {
+		groups, _ := admin.DescribeGroups(t.Context(), "connect-c")
+		return len(groups["connect-c"].Members)
+	}
+	task := f.start(newChannelSink(), "topics", "in")
+	task.await(func(Report) bool { return members() == 2 })
+	task.stop()
+	if count := members(); count != 1 {
+		t.Errorf("the group has %d members", count)
+	}
+}
+
+func TestSinkSurvivesAnOutageOfTheBroker(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.Produce("in", "a")
+	sink := newChannelSink()
+	task := f.start(sink, "topics", "in")
+	sink.want(t, "a")
+	f.Kill()
+	task.await(func(r Report) bool { return strings.Contains(r.Problem, "cannot consume in the group") })
+	f.Start()
+	f.Produce("in", "b")
+	for receive(t, sink.values) != "b" { //nolint:revive // The first record may be repeated.
+	}
+	task.await(func(r Report) bool { return r.Problem == "" })
 }

@@ -5,12 +5,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -32,9 +34,10 @@ type offsetStore struct {
 	primary offsetTopic
 	backup  *offsetTopic
 	worker  *kgo.Client
-	// keys maps Offset.Key to the stored key of that partition. Java looks up offsets by the bytes of their keys, and
-	// the order of the fields in a key depends on the Java connector.
-	keys map[string][]byte
+	// keys maps Offset.Key to the stored keys of that partition. Java looks up offsets by the bytes of their keys, and
+	// the order of the fields in a key depends on the Java connector. A partition can therefore have several keys. The
+	// latest record decides, and each change is written with all of them.
+	keys map[string][]string
 }
 
 type offsetTopic struct {
@@ -51,7 +54,7 @@ func (j *job) newOffsetStore(p *producer) (*offsetStore, error) {
 		return nil, err
 	}
 	shared := offsetTopic{j.spec.Worker.OffsetsTopic, worker}
-	s := &offsetStore{job: j, producer: p, primary: shared, worker: worker, keys: map[string][]byte{}}
+	s := &offsetStore{job: j, producer: p, primary: shared, worker: worker, keys: map[string][]string{}}
 	own := cmp.Or(j.Config.String("offsets.storage.topic"), shared.name)
 	isElsewhere := j.overrides("producer")["bootstrap.servers"] != ""
 	if own != shared.name || isElsewhere && j.spec.Worker.IsExactlyOnce {
@@ -69,10 +72,18 @@ func (s *offsetStore) close() {
 	s.worker.Close()
 }
 
-// prepare creates the connector's own topic if necessary.
+// prepare creates the connector's own topic if necessary. It waits for the worker's topic, because a source would
+// otherwise start from its beginning, fail to store an offset, and repeat the same records after each restart.
 func (s *offsetStore) prepare(ctx context.Context) error {
 	if s.backup == nil {
-		return nil
+		return s.retry(ctx, func() error {
+			_, err := client.DescribeTopic(ctx, s.primary.client, s.primary.name, false)
+			if errors.Is(err, kerr.UnknownTopicOrPartition) {
+				return connect.Retriable(fmt.Errorf("the offsets topic %s does not exist. Restore it, or restart a worker "+
+					"to create an empty one, with which all sources start from their beginning", s.primary.name))
+			}
+			return explainKafka(err, "cannot look up the offsets topic %s", s.primary.name)
+		})
 	}
 	return s.producer.prepare(ctx, s.primary.name, func(string) *topicSpec {
 		return &topicSpec{partitions: 1, replicas: -1, configs: map[string]*string{
@@ -99,8 +110,6 @@ func (s *offsetStore) load(ctx context.Context) ([]connect.Offset, error) {
 	for _, key := range slices.Sorted(maps.Keys(found)) {
 		if found[key].Offset != nil {
 			offsets = append(offsets, found[key])
-		} else {
-			delete(s.keys, key)
 		}
 	}
 	return offsets, nil
@@ -114,7 +123,7 @@ func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[str
 		if bytes.Contains(r.Key, name) {
 			if previous := latest[string(r.Key)]; previous == nil || previous.Offset < r.Offset {
 				// The copies keep the fetched data from staying in memory.
-				latest[string(r.Key)] = &kgo.Record{Value: bytes.Clone(r.Value), Offset: r.Offset}
+				latest[string(r.Key)] = &kgo.Record{Value: bytes.Clone(r.Value), Offset: r.Offset, Timestamp: r.Timestamp}
 			}
 		}
 		return nil
@@ -122,40 +131,34 @@ func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[str
 	if err != nil {
 		return err
 	}
-	for key, r := range latest {
+	byAge := func(a, b string) int { return latest[a].Timestamp.Compare(latest[b].Timestamp) }
+	for _, key := range slices.SortedFunc(maps.Keys(latest), byAge) {
 		var parts []json.RawMessage
 		if json.Unmarshal([]byte(key), &parts) != nil || len(parts) != 2 || !bytes.Equal(parts[0], name) {
 			continue
 		}
 		var offset connect.Offset
-		text := fmt.Sprintf(`{"partition":%s,"offset":%s}`, parts[1], cmp.Or(string(r.Value), "null"))
+		text := fmt.Sprintf(`{"partition":%s,"offset":%s}`, parts[1], cmp.Or(string(latest[key].Value), "null"))
 		if err := json.Unmarshal([]byte(text), &offset); err != nil {
 			return fmt.Errorf("the offset of %s in the topic %s is malformed: %w. Write a tombstone with this key to "+
 				"delete it", key, topic.name, err)
 		}
-		found[offset.Key()], s.keys[offset.Key()] = offset, []byte(key)
+		id := offset.Key()
+		if found[id] = offset; !slices.Contains(s.keys[id], key) {
+			s.keys[id] = append(s.keys[id], key)
+		}
 	}
 	return nil
 }
 
 // store writes offsets, and then calls commit, which must make the producer's records durable.
 func (s *offsetStore) store(ctx context.Context, offsets []connect.Offset, commit func() error) error {
-	records := make([]*kgo.Record, len(offsets))
-	for i, offset := range offsets {
-		var err error
-		if records[i], err = s.record(offset); err != nil {
-			return err
-		}
-	}
-	written := kgo.AbortingFirstErrPromise(s.primary.client)
-	for _, r := range records {
-		s.primary.client.Produce(ctx, s.primary.address(r), written.Promise())
-	}
-	if err := s.primary.client.Flush(ctx); err != nil {
+	records, err := s.records(offsets)
+	if err != nil {
 		return err
 	}
-	if err := written.Err(); err != nil {
-		return explainKafka(err, "cannot write to the offsets topic %s", s.primary.name)
+	if err := s.primary.write(ctx, records); err != nil {
+		return err
 	}
 	if err := commit(); err != nil || s.backup == nil {
 		return err
@@ -166,31 +169,54 @@ func (s *offsetStore) store(ctx context.Context, offsets []connect.Offset, commi
 	return nil
 }
 
+// write returns when the topic has acknowledged the records.
+func (t *offsetTopic) write(ctx context.Context, records []*kgo.Record) error {
+	written := kgo.AbortingFirstErrPromise(t.client)
+	for _, r := range records {
+		t.client.Produce(ctx, t.address(r), written.Promise())
+	}
+	if err := t.client.Flush(ctx); err != nil {
+		return err
+	}
+	return explainKafka(written.Err(), "cannot write to the offsets topic %s", t.name)
+}
+
 // address returns a copy of a record for this topic.
 func (t *offsetTopic) address(r *kgo.Record) *kgo.Record {
 	return &kgo.Record{Topic: t.name, Partition: client.AnyPartition, Key: r.Key, Value: r.Value}
 }
 
-func (s *offsetStore) record(offset connect.Offset) (*kgo.Record, error) {
-	// Decoding checks the fields, and gives them the types of the data model.
-	var normal connect.Offset
-	text, err := json.Marshal(offset)
-	if err == nil {
-		err = json.Unmarshal(text, &normal)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("the offset is invalid: %w", err)
-	}
-	r := &kgo.Record{Key: s.keys[normal.Key()]}
-	if r.Key == nil {
-		var partition any
-		if normal.Partition != nil {
-			partition = normal.Partition
+// records returns the records that store offsets.
+func (s *offsetStore) records(offsets []connect.Offset) (records []*kgo.Record, _ error) {
+	for _, offset := range offsets {
+		// Decoding checks the fields, and gives them the types of the data model.
+		var normal connect.Offset
+		text, err := json.Marshal(offset)
+		if err == nil {
+			err = json.Unmarshal(text, &normal)
 		}
-		r.Key = asJSON(connect.Data{Value: []any{s.spec.Connector, partition}})
+		if err != nil {
+			return nil, fmt.Errorf("the offset is invalid: %w", err)
+		}
+		var value []byte
+		if normal.Offset != nil {
+			value = asJSON(connect.Data{Value: normal.Offset})
+		}
+		for _, key := range s.keysOf(normal) {
+			records = append(records, &kgo.Record{Key: []byte(key), Value: value})
+		}
 	}
-	if normal.Offset != nil {
-		r.Value = asJSON(connect.Data{Value: normal.Offset})
+	return records, nil
+}
+
+// keysOf returns the stored keys of an offset, or a new one.
+func (s *offsetStore) keysOf(offset connect.Offset) []string {
+	if keys := s.keys[offset.Key()]; keys != nil {
+		return keys
 	}
-	return r, nil
+	var partition any
+	if offset.Partition != nil {
+		partition = offset.Partition
+	}
+	return []string{string(asJSON(connect.Data{Value: []any{s.spec.Connector, partition}}))}
 }

@@ -277,3 +277,62 @@ func TestTryShowsTransformedRecordsAndWritesNothing(t *testing.T) {
 		t.Errorf("an idle source gives %v, %v", samples, err)
 	}
 }
+
+func TestLatestSpellingOfAnOffsetsKeyWins(t *testing.T) {
+	f := newFixture(t)
+	keys := []string{`["c",{"z":1,"a":2}]`, `["c",{"a":2,"z":1}]`, `["c",{"a":2, "z":1}]`}
+	for i, value := range [][]byte{nil, []byte(`{"n":1}`), []byte(`{"n":2}`)} {
+		r := &kgo.Record{
+			Topic: "offsets", Key: []byte(keys[i]), Value: value, Timestamp: time.Now().Add(time.Duration(i-9) * time.Second),
+		}
+		if err := f.Client().ProduceSync(t.Context(), r).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	local, spec := f.prepare(newListSource())
+	want := connect.Offset{Partition: map[string]any{"a": int64(2), "z": int64(1)}, Offset: map[string]any{"n": int64(2)}}
+	for range 10 {
+		f.wantOffsets(local, spec, want)
+	}
+	if err := local.EditOffsets(t.Context(), spec, nil); err != nil {
+		t.Fatal(err)
+	}
+	// Compaction would otherwise bring the older offset back when it removes the tombstone.
+	latest := map[string][]byte{}
+	for _, r := range f.Records("offsets", 3) {
+		latest[string(r.Key)] = r.Value
+	}
+	if diff := cmp.Diff(map[string][]byte{keys[0]: nil, keys[1]: nil, keys[2]: nil}, latest); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestResetFailsIfTheWorkersCopyOfAnOffsetRemains(t *testing.T) {
+	f := newFixture(t)
+	source := newListSource("a")
+	task := f.start(source, "offsets.storage.topic", "own")
+	receive(t, source.committed)
+	task.stop()
+	fault := f.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", ClientID: "connector-offsets-c-0"}, "Produce")
+	local, spec := f.prepare(source, "offsets.storage.topic", "own")
+	if err := local.EditOffsets(t.Context(), spec, nil); err == nil {
+		t.Error("the reset has succeeded")
+	}
+	fault.Remove()
+	if err := local.EditOffsets(t.Context(), spec, nil); err != nil {
+		t.Fatal(err)
+	}
+	f.wantOffsets(f.prepare(source))
+}
+
+func TestSourceDoesNotStartAgainWithoutTheOffsetsTopic(t *testing.T) {
+	f := newFixture(t)
+	local, spec := f.prepare(newListSource("a"))
+	spec.Worker.OffsetsTopic = "deleted"
+	f.run(local, spec, nil).await(func(r Report) bool {
+		if r.IsOpen {
+			t.Fatal("the source has started without offsets")
+		}
+		return strings.Contains(r.Problem, "the offsets topic deleted does not exist")
+	})
+}

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/saferegexp"
 )
@@ -156,42 +157,59 @@ func (j *job) subscribe(ctx context.Context, consumer *kgo.Client) error {
 	}
 }
 
-// evictPredecessor removes the previous instance of the task from the group. After a crash, the group would otherwise
-// wait for its session to expire. A failure is harmless, because it only causes that delay.
+// evictPredecessors removes the members that killed tasks have left behind: the earlier instances of this task, and the
+// tasks beyond the current number. The group would otherwise wait for their sessions to expire.
 //
 // The eviction waits until this instance has joined. If the group became empty, the coordinator would delay the next
 // rebalance by group.initial.rebalance.delay.ms.
-func (s *sink) evictPredecessor(ctx context.Context, predecessors []string) {
-	ctx, cancel := context.WithTimeout(ctx, s.config.Millis("session.timeout.ms"))
-	defer cancel()
-	for len(predecessors) > 0 && pause.For(ctx, 50*time.Millisecond) == nil {
-		members := s.members(ctx, s.consumer, s.isOwnClient)
-		if slices.ContainsFunc(members, func(id string) bool { return !slices.Contains(predecessors, id) }) {
-			s.evict(ctx, s.consumer, predecessors)
+func (s *sink) evictPredecessors(ctx context.Context) {
+	policy := backoff.Policy{Min: 50 * time.Millisecond, Max: time.Second}
+	for retry := 0; pause.For(ctx, policy.Delay(retry)) == nil; retry++ {
+		own, _ := s.consumer.GroupMetadata()
+		if own == "" {
+			continue
+		}
+		var hasJoined bool
+		var dead []string
+		for _, member := range s.members(ctx, s.consumer) {
+			if member.MemberID == own {
+				hasJoined = true
+			} else if index, ok := s.taskIndex(member); ok && (index == s.spec.Index || index >= s.spec.Count) {
+				dead = append(dead, member.MemberID)
+			}
+		}
+		if hasJoined && s.evict(ctx, s.consumer, dead...) == nil {
 			return
 		}
 	}
 }
 
-func (s *sink) isOwnClient(clientID string) bool { return clientID == s.clientID("consumer") }
-
-// members returns the IDs of the members of a sink's group whose client IDs match.
-func (j *job) members(ctx context.Context, cl *kgo.Client, matches func(clientID string) bool) (ids []string) {
-	groups, _ := kadm.NewClient(cl).DescribeGroups(ctx, j.group())
-	for _, member := range groups[j.group()].Members {
-		if matches(member.ClientID) {
-			ids = append(ids, member.MemberID)
-		}
-	}
-	return ids
+// taskIndex returns the number of the task that a member is, and reports whether it is a task of this connector.
+func (j *job) taskIndex(member kadm.DescribedGroupMember) (int, bool) {
+	suffix, hasPrefix := strings.CutPrefix(member.ClientID, j.clientIDPrefix("consumer"))
+	index, err := strconv.Atoi(suffix)
+	return index, hasPrefix && err == nil
 }
 
-// evict removes members from a sink's group, if it can.
-func (j *job) evict(ctx context.Context, cl *kgo.Client, members []string) {
+// members returns the members of a sink's group, or nil if it cannot be described.
+func (j *job) members(ctx context.Context, cl *kgo.Client) []kadm.DescribedGroupMember {
+	groups, _ := kadm.NewClient(cl).DescribeGroups(ctx, j.group())
+	return groups[j.group()].Members
+}
+
+// evict removes members from a sink's group.
+func (j *job) evict(ctx context.Context, cl *kgo.Client, members ...string) error {
+	if len(members) == 0 {
+		return nil
+	}
 	req := kmsg.NewPtrLeaveGroupRequest()
 	req.Group = j.group()
 	for _, id := range members {
 		req.Members = append(req.Members, kmsg.LeaveGroupRequestMember{MemberID: id, Reason: new("the task has ended")})
 	}
-	_, _ = req.RequestWith(ctx, cl)
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
 }
