@@ -2,6 +2,7 @@ package worker
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -145,4 +146,62 @@ func TestWorkerStartsOnATopicWhoseRecordsHaveExpired(t *testing.T) {
 		must(t, err)
 		c.start("a")
 	})
+}
+
+func TestWorkersFollowADeletedTopic(t *testing.T) {
+	for topic, tasks := range map[string]int{"configs": 0, "statuses": 1} {
+		t.Run(topic, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				a, b := c.start("a"), c.start("b")
+				a.put("old", source())
+				a.awaitStates("old", "RUNNING RUNNING")
+				_, err := kadm.NewClient(c.Client()).DeleteTopic(t.Context(), topic)
+				must(t, err)
+				time.Sleep(time.Minute)
+				a.put("new", source("tasks.max=2"))
+				a.awaitStates("new", "RUNNING RUNNING RUNNING")
+				b.awaitStates("new", "RUNNING RUNNING RUNNING")
+				if running := c.attempts("old"); len(running) != tasks {
+					t.Errorf("%d old tasks run, want %d", len(running), tasks)
+				}
+			})
+		})
+	}
+}
+
+func TestWorkerForgetsTheRecordsThatTheBrokerHasLost(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("kept", source())
+		c.Restart()
+		a.put("lost", source("tasks.max=5"))
+		a.awaitLoad(6)
+		c.PowerFailure()
+		c.Start()
+		time.Sleep(time.Minute)
+		a.put("new", source())
+		a.awaitStates("new", "RUNNING RUNNING")
+		a.awaitLoad(2)
+	})
+}
+
+func TestOffsetsCanBeEditedAfterCompaction(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("c", source())
+		a.awaitLoad(1)
+		must(t, a.Stop(t.Context(), "c"))
+		must(t, a.EditOffsets(t.Context(), "c", nil))
+		a.put("c", source("port=1"))
+		_, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{
+			{Name: "max.compaction.lag.ms", Value: new("1000")}, {Name: "min.cleanable.dirty.ratio", Value: new("0")},
+		}, "configs")
+		must(t, err)
+		c.eventually("the topic is compacted", func() bool {
+			time.Sleep(5 * time.Second)
+			c.write("configs", "session-key={}")
+			return !slices.Contains(c.configRecords(), `commit-c={"tasks":1}`)
+		})
+		must(t, c.start("b").EditOffsets(t.Context(), "c", nil))
+	}, "exactly.once.source.support=enabled")
 }

@@ -30,7 +30,7 @@ func retryDelay(retry int) time.Duration {
 	return backoff.Policy{Min: 50 * time.Millisecond, Max: 2 * time.Second}.Delay(retry)
 }
 
-// herder is the state of one call of Worker.Run.
+// herder is the state of a running worker. Each call of Worker.Run begins with a new one.
 //
 // One mutex guards the state, and nothing does I/O while holding it. Every change goes through update, which starts and
 // stops the local tasks and then wakes the goroutines that wait in await. These goroutines compare the state with what
@@ -40,6 +40,8 @@ type herder struct {
 	settings   *Settings
 	logger     *slog.Logger
 	wasStarted atomic.Bool
+	// abandon ends run, so that Worker.Run builds a new herder from the topics.
+	abandon context.CancelFunc
 	// The clients are set before hasStarted.
 	client               *kgo.Client
 	configLog, statusLog *topicLog
@@ -146,7 +148,10 @@ func (h *herder) noteObstacle(err error) error {
 	return err
 }
 
+// run returns nil when ctx has ended, or when the herder has been abandoned.
 func (h *herder) run(ctx context.Context) (err error) {
+	ctx, h.abandon = context.WithCancel(ctx)
+	defer h.abandon()
 	defer func() {
 		if ctx.Err() != nil {
 			err = nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -17,6 +18,9 @@ import (
 
 // metadataMinAge lets a client find a new partition leader quickly. franz-go's default is 5 seconds.
 const metadataMinAge = 100 * time.Millisecond
+
+// listRetries lets a request wait about 7 seconds for a partition that has no leader.
+const listRetries = 8
 
 // topicLog applies the committed records of a compacted topic to the state of a herder.
 //
@@ -82,6 +86,12 @@ func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 		if ctx.Err() != nil {
 			return
 		}
+		if i := slices.IndexFunc(fetches.Errors(), isLoss); i >= 0 {
+			logger.Error("A topic of the Connect worker was deleted or has lost records. The worker restarts its tasks "+
+				"from what the topics now contain", "topic", l.topic, "error", fetches.Errors()[i].Err)
+			l.herder.abandon()
+			return
+		}
 		l.herder.update(func() {
 			for r := range fetches.RecordsAll() {
 				l.next[r.Partition] = r.Offset + 1
@@ -109,6 +119,12 @@ func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 	}
 }
 
+// isLoss reports whether an error means that records which the worker has applied no longer exist.
+func isLoss(e kgo.FetchError) bool {
+	_, isTruncated := errors.AsType[*kgo.ErrDataLoss](e.Err)
+	return isTruncated || errors.Is(e.Err, kerr.UnknownTopicID) || errors.Is(e.Err, kerr.UnknownTopicOrPartition)
+}
+
 // catchUp is the first readToEnd. It skips to the start of each partition, because a partition whose records have all
 // been deleted has an end above zero, but nothing to consume.
 func (l *topicLog) catchUp(ctx context.Context) error {
@@ -133,17 +149,21 @@ func (l *topicLog) readToEnd(ctx context.Context) error {
 	return l.readTo(ctx, ends)
 }
 
-// list returns one offset for each partition.
+// list returns one offset for each partition. It waits for the election of a leader.
 func (l *topicLog) list(
 	ctx context.Context, method func(*kadm.Client, context.Context, ...string) (kadm.ListedOffsets, error),
 ) (map[int32]int64, error) {
-	listed, err := method(kadm.NewClient(l.client), ctx, l.topic)
-	if err = cmp.Or(err, listed.Error()); err != nil {
-		return nil, fmt.Errorf("cannot list the offsets of the topic %s: %w", l.topic, err)
+	for retry := 0; ; retry++ {
+		listed, err := method(kadm.NewClient(l.client), ctx, l.topic)
+		if err = cmp.Or(err, listed.Error()); err == nil {
+			offsets := map[int32]int64{}
+			listed.Each(func(o kadm.ListedOffset) { offsets[o.Partition] = o.Offset })
+			return offsets, nil
+		}
+		if !kerr.IsRetriable(err) || retry == listRetries || pause.For(ctx, retryDelay(retry)) != nil {
+			return nil, fmt.Errorf("cannot list the offsets of the topic %s: %w", l.topic, err)
+		}
 	}
-	offsets := map[int32]int64{}
-	listed.Each(func(o kadm.ListedOffset) { offsets[o.Partition] = o.Offset })
-	return offsets, nil
 }
 
 // readTo returns when the records before the given offsets have been applied.

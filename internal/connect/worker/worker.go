@@ -56,7 +56,7 @@ type Worker struct {
 	// awake is closed when the dormancy ends.
 	awake    chan struct{}
 	wakeOnce sync.Once
-	// herder holds the state of the latest call of Run. Before the first call, it is empty.
+	// herder holds the current state. Before the first call of Run, it is empty.
 	herder      atomic.Pointer[herder]
 	clusterID   atomic.Pointer[string]
 	runnerCalls *semaphore.Weighted
@@ -83,12 +83,17 @@ func (w *Worker) Run(ctx context.Context) error {
 		return nil
 	case <-w.awake:
 	}
-	if w.herder.Load().wasStarted.Swap(true) {
-		next := newHerder(w)
-		next.wasStarted.Store(true)
-		w.herder.Store(next)
+	for ctx.Err() == nil {
+		if w.herder.Load().wasStarted.Swap(true) {
+			next := newHerder(w)
+			next.wasStarted.Store(true)
+			w.herder.Store(next)
+		}
+		if err := w.herder.Load().run(ctx); err != nil {
+			return err
+		}
 	}
-	return w.herder.Load().run(ctx)
+	return nil
 }
 
 // Wake ends the dormancy of the worker. Call it when the config topic exists. Further calls have no effect.
