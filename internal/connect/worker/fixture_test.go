@@ -77,6 +77,8 @@ type cluster struct {
 	t *testing.T
 	// settings holds the changes to the properties of each worker.
 	settings []string
+	// plugins, if not nil, replaces testCatalog. The workers then run real tasks.
+	plugins catalog.Catalog
 
 	mu sync.Mutex
 	// running holds the attempts in progress, and starts counts all attempts.
@@ -126,10 +128,14 @@ func (c *cluster) startDormant(id string) *node {
 	settings, err := ParseSettings(properties(c.settings...))
 	must(c.t, err)
 	n := &node{cluster: c, done: make(chan struct{})}
-	n.Worker = New(Options{
+	opts := Options{
 		Settings: settings, ID: id, Catalog: testCatalog(), Runner: runner{node: n}, Host: n, Level: new(slog.LevelVar),
 		Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil)).With("worker", id), IsDormant: true,
-	})
+	}
+	if c.plugins != nil {
+		opts.Catalog, opts.Runner = c.plugins, &task.Local{Catalog: c.plugins, Host: n, Logger: opts.Logger}
+	}
+	n.Worker = New(opts)
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer close(n.done)
@@ -149,6 +155,8 @@ func (n *node) NewClient(_ map[string]string, opts ...kgo.Opt) (*kgo.Client, err
 }
 
 func (n *node) Registry(string) registryclient.Transport { return nil }
+
+func (n *node) Authorize(context.Context, string, connect.Permission) error { return nil }
 
 func (n *node) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := n.cluster.DialContext(ctx, network, address)
