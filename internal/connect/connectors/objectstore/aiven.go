@@ -103,9 +103,8 @@ func aivenFormatSettings() []connect.Setting {
 }
 
 func newAiven(config *connect.Config) (connect.Sink, error) {
-	b, bucketErr := newBucket(config, objstore.Location{
-		Region: config.String("aws.s3.region"), Encryption: config.String("aws.s3.sse.algorithm"),
-	}, "aws.s3.bucket.name", "aws.s3.endpoint")
+	b, bucketErr := newBucket(config, objstore.Location{Encryption: config.String("aws.s3.sse.algorithm")},
+		"aws.s3.bucket.name", "aws.s3.endpoint", "aws.s3.region")
 	out, outputErr := aivenOutput(config)
 	l, err := aivenNames(config)
 	if err := errors.Join(bucketErr, outputErr, err); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -37,8 +38,10 @@ type bucket struct {
 }
 
 // newBucket completes a location with the settings that the vendors have in common, or that differ only in name.
-func newBucket(config *connect.Config, l objstore.Location, nameSetting, urlSetting string) (*bucket, error) {
-	l.Scheme, l.Bucket = objstore.S3, config.String(nameSetting)
+func newBucket(
+	config *connect.Config, l objstore.Location, nameSetting, urlSetting, regionSetting string,
+) (*bucket, error) {
+	l.Scheme, l.Bucket, l.Region = objstore.S3, config.String(nameSetting), config.String(regionSetting)
 	l.AccessKeyID, l.SecretAccessKey = config.String(accessKeySetting), config.String(secretKeySetting)
 	if objstore.CheckKey(l.Bucket) != nil || strings.ContainsAny(l.Bucket, "/:") {
 		return nil, connect.Invalidf(
@@ -46,6 +49,10 @@ func newBucket(config *connect.Config, l objstore.Location, nameSetting, urlSett
 			"%q is not the name of a bucket. Leave out s3:// and any path",
 			l.Bucket,
 		)
+	}
+	// The region becomes a part of the name of the host that receives the worker's web identity token.
+	if !regexp.MustCompile(`^[\w-]*$`).MatchString(l.Region) {
+		return nil, connect.Invalidf(regionSetting, "%q is not the name of a region, such as eu-west-1", l.Region)
 	}
 	if err := setEndpoint(&l, config.String(urlSetting), config.Files); err != nil {
 		return nil, &connect.SettingError{Name: urlSetting, Err: err}

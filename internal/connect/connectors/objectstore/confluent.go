@@ -173,10 +173,9 @@ func confluentRotationSettings() []connect.Setting {
 
 func newConfluent(config *connect.Config) (connect.Sink, error) {
 	b, bucketErr := newBucket(config, objstore.Location{
-		Region: config.String("s3.region"), PathStyle: new(config.Bool("s3.path.style.access.enabled")),
-		ACL: config.String("s3.acl.canned"), Encryption: config.String("s3.ssea.name"),
-		KMSKeyID: config.String("s3.sse.kms.key.id"),
-	}, "s3.bucket.name", "store.url")
+		PathStyle: new(config.Bool("s3.path.style.access.enabled")), ACL: config.String("s3.acl.canned"),
+		Encryption: config.String("s3.ssea.name"), KMSKeyID: config.String("s3.sse.kms.key.id"),
+	}, "s3.bucket.name", "store.url", "s3.region")
 	l, err := confluentLayout(config)
 	if err := errors.Join(bucketErr, err); err != nil {
 		return nil, err

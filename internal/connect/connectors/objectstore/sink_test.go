@@ -208,6 +208,8 @@ func TestInvalidSettings(t *testing.T) {
 			accessKeySetting: "", secretKeySetting: "", "s3.bucket.name": "allowed", "store.url": "http://elsewhere",
 		}, "not sent to a connector's endpoint"},
 		{confluent, map[string]string{"store.url": "file:///data", "s3.bucket.name": ".."}, "s3.bucket.name: "},
+		{confluent, map[string]string{"s3.region": "example.com/"}, "s3.region: "},
+		{aiven, map[string]string{"aws.s3.region": "example.com/"}, "aws.s3.region: "},
 		{confluent, map[string]string{"store.url": "file:///etc"}, "moldau.connect.allowed.paths"},
 		{confluent, map[string]string{"partitioner.class": timePartitioner}, "path.format: "},
 		{confluent, map[string]string{
