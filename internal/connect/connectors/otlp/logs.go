@@ -7,12 +7,12 @@ import (
 	"encoding/json"
 	"iter"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
 	common "go.opentelemetry.io/proto/otlp/common/v1"
 	logs "go.opentelemetry.io/proto/otlp/logs/v1"
-	"google.golang.org/protobuf/proto"
 
 	"moldau.dev/moldau/connect"
 )
@@ -39,32 +39,65 @@ func logSchema() *connect.Schema {
 	}}
 }
 
-// logRecords yields a record without a topic for each log record, and the size of its contents in OTLP.
+// logRecords yields a record without a topic for each log record, and the size of its texts in JSON.
 func logRecords(data *logs.LogsData, schema *connect.Schema) iter.Seq2[connect.Record, int] {
 	now := uint64(time.Now().UnixNano())
 	return func(yield func(connect.Record, int) bool) {
 		for _, r := range data.GetResourceLogs() {
-			resource, resourceSize := attributeMap(r.GetResource().GetAttributes(), text), proto.Size(r.GetResource())
+			resource := attributeMap(r.GetResource().GetAttributes(), text)
+			resourceSize := jsonSize(resource)
 			for _, s := range r.GetScopeLogs() {
-				scope, sharedSize := s.GetScope(), resourceSize+proto.Size(s.GetScope())
-				scopeAttributes := attributeMap(scope.GetAttributes(), text)
+				scope := s.GetScope()
+				shared := []any{
+					resource, nonEmpty(scope.GetName()), nonEmpty(scope.GetVersion()),
+					attributeMap(scope.GetAttributes(), text),
+				}
+				sharedSize := resourceSize + jsonSize(shared[1:]...)
 				for _, l := range s.GetLogRecords() {
 					nanos := int64(cmp.Or(l.GetTimeUnixNano(), l.GetObservedTimeUnixNano(), now))
-					value := connect.NewStruct(schema,
-						nanos/1e6, nanos, int32(l.GetSeverityNumber()), nonEmpty(l.GetSeverityText()),
+					own := []any{
+						nanos / 1e6, nanos, int32(l.GetSeverityNumber()), nonEmpty(l.GetSeverityText()),
 						nonEmpty(l.GetEventName()), text(l.GetBody()), attributeMap(l.GetAttributes(), text),
 						nonEmpty(hex.EncodeToString(l.GetTraceId())), nonEmpty(hex.EncodeToString(l.GetSpanId())),
-						resource, nonEmpty(scope.GetName()), nonEmpty(scope.GetVersion()), scopeAttributes)
-					if !yield(
-						connect.Record{Value: connect.Data{Schema: schema, Value: value}},
-						sharedSize+proto.Size(l),
-					) {
+					}
+					value := connect.NewStruct(schema, slices.Concat(own, shared)...)
+					record := connect.Record{Value: connect.Data{Schema: schema, Value: value}}
+					if !yield(record, sharedSize+jsonSize(own...)) {
 						return
 					}
 				}
 			}
 		}
 	}
+}
+
+// jsonSize returns about how many bytes the strings and maps among the values take in JSON, which is the largest of
+// the converters' formats. If a sender could make a record too large for Kafka, the task would fail for all senders.
+func jsonSize(values ...any) (size int) {
+	for _, value := range values {
+		switch value := value.(type) {
+		case string:
+			size += quotedSize(value)
+		case map[string]any:
+			for key, element := range value {
+				size += quotedSize(key) + len(":null,") + jsonSize(element)
+			}
+		}
+	}
+	return size
+}
+
+func quotedSize(s string) int {
+	size := len(s) + len(`""`)
+	for i := range len(s) {
+		switch c := s[i]; {
+		case c == '"' || c == '\\' || c == '\n' || c == '\r' || c == '\t':
+			size++
+		case c < ' ':
+			size += len("u0000")
+		}
+	}
+	return size
 }
 
 func nonEmpty(s string) any {

@@ -114,15 +114,14 @@ func TestNoSuccessWithoutCommit(t *testing.T) {
 func TestLargeLogRecordIsReportedAsRejected(t *testing.T) {
 	run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{},
 		map[string]string{"logs.topic": "logs", "max.record.bytes": "128"})
-	result := post(t, new(http.Client), "http://"+address+"/v1/logs", `{"resourceLogs":[{"scopeLogs":[{"logRecords":[`+
-		`{"body":{"stringValue":"`+strings.Repeat("x", 128)+`"}},{}]}]}]}`)
-	if got := complete(
-		t,
-		run,
-		result,
-	); len(run.Records) != 1 ||
-		!strings.Contains(got.body, `"rejectedLogRecords":"1"`) {
-		t.Errorf("got %v", got)
+	// A control character takes six bytes in JSON. A record that became too large for Kafka would fail the task.
+	for i, body := range []string{strings.Repeat("x", 129), strings.Repeat(`\u0001`, 22)} {
+		result := post(t, new(http.Client), "http://"+address+"/v1/logs", `{"resourceLogs":[{"scopeLogs":[{`+
+			`"logRecords":[{"body":{"stringValue":"`+body+`"}},{}]}]}]}`)
+		if got := complete(t, run, result); len(run.Records) != i+1 ||
+			!strings.Contains(got.body, `"rejectedLogRecords":"1"`) {
+			t.Errorf("%.20s: got %v", body, got)
+		}
 	}
 }
 
