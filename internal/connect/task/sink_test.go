@@ -226,6 +226,23 @@ func TestSinkReadsOnlyWhatItsCreatorMayRead(t *testing.T) {
 	}
 }
 
+func TestSinkCannotTakeOverAnotherGroup(t *testing.T) {
+	f := newFixture(t)
+	f.denied.Store(connect.Permission{
+		Operation: kmsg.ACLOperationRead, Resource: kmsg.ACLResourceTypeGroup, Name: "connect-c",
+	}, true)
+	for group, want := range map[string]string{"": "permission denied", "cluster": "the group of the workers"} {
+		local, spec := f.prepare(newChannelSink(), "topics", "in", "consumer.override.group.id", group)
+		v, _ := local.Check(t.Context(), spec)
+		if len(v.Mistakes) != 1 || !strings.Contains(v.Mistakes[0].Message, want) {
+			t.Errorf("with the group %q, the mistakes are %v", group, v.Mistakes)
+		}
+		if err := local.EditOffsets(t.Context(), spec, nil); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("with the group %q, a reset of the offsets returns %v", group, err)
+		}
+	}
+}
+
 func TestSinkThatHangsFails(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("in", 1))
 	f.Produce("in", "hang")

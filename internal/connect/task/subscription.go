@@ -33,11 +33,11 @@ func (j *job) group() string {
 	return cmp.Or(j.Config.WithPrefix("consumer.override.")["group.id"], "connect-"+j.spec.Connector)
 }
 
-// authorizeGroup checks the permission for a sink's group. The default group needs none, because it belongs to the
-// connector.
+// authorizeGroup checks that a sink may use its group. This includes the default group, because the name of a connector
+// can select any group that starts with "connect-".
 func (j *job) authorizeGroup(ctx context.Context) error {
-	if j.group() == "connect-"+j.spec.Connector {
-		return nil
+	if j.group() == j.spec.Worker.GroupID {
+		return fmt.Errorf("%s is the group of the workers. Rename the connector or its group", j.group())
 	}
 	return j.Authorize(ctx,
 		connect.Permission{Operation: kmsg.ACLOperationRead, Resource: kmsg.ACLResourceTypeGroup, Name: j.group()})
