@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -54,15 +53,31 @@ type Spec struct {
 	Worker  Settings
 }
 
-// Redact replaces the secrets in a text.
+// Redact replaces the secrets in a text. Secrets may contain or overlap each other. It searches only the original text,
+// because a secret may also be a part of the replacement.
 func (s *Spec) Redact(text string) string {
-	// A secret may contain a shorter one.
-	for _, secret := range slices.SortedFunc(slices.Values(s.Secrets), func(a, b string) int { return len(b) - len(a) }) {
-		if secret != "" {
-			text = strings.ReplaceAll(text, secret, "[hidden]")
+	isSecret := make([]bool, len(text))
+	for _, secret := range s.Secrets {
+		for end := 0; secret != ""; {
+			skipped := strings.Index(text[end:], secret)
+			if skipped < 0 {
+				break
+			}
+			end += skipped + len(secret)
+			for i := end - len(secret); i < end; i++ {
+				isSecret[i] = true
+			}
 		}
 	}
-	return text
+	var redacted strings.Builder
+	for i := range len(text) {
+		if !isSecret[i] {
+			redacted.WriteByte(text[i])
+		} else if i == 0 || !isSecret[i-1] {
+			redacted.WriteString("[hidden]")
+		}
+	}
+	return redacted.String()
 }
 
 // Settings holds the settings of a worker that its tasks need.
