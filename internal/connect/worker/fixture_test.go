@@ -28,7 +28,8 @@ const alice = "User:alice"
 
 func testCatalog() catalog.Catalog {
 	settings := []connect.Setting{
-		{Name: "pin", Type: connect.SettingPassword},
+		{Name: "pin", Aliases: []string{"code"}, Type: connect.SettingPassword},
+		{Name: "header.*", Type: connect.SettingPassword},
 		{Name: "port", Type: connect.SettingInt},
 		{Name: "url"},
 		{Name: "fail"},

@@ -23,12 +23,18 @@ func isSecretKey(plugins catalog.Catalog, key string) bool {
 	for i := range plugins {
 		for j := range plugins[i].Settings {
 			s := &plugins[i].Settings[j]
-			if s.Type == connect.SettingPassword && (s.Matches(key) || strings.HasSuffix(key, "."+s.Name)) {
+			if s.Type == connect.SettingPassword && matchesWithAnyPrefix(s, key) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// matchesWithAnyPrefix reports whether a setting declares a key, or the part of the key after one of its dots.
+func matchesWithAnyPrefix(s *connect.Setting, key string) bool {
+	matches := func(name string) bool { return (&connect.Setting{Name: "*." + name}).Matches(key) }
+	return s.Matches(key) || matches(s.Name) || slices.ContainsFunc(s.Aliases, matches)
 }
 
 // maskValue returns a value as responses show it.

@@ -12,6 +12,11 @@ func TestMask(t *testing.T) {
 	for _, tc := range []struct{ setting, want string }{
 		{"pin=s3cret", "[hidden]"},
 		{"transforms.t.pin=s3cret", "[hidden]"},
+		{"transforms.t.code=s3cret", "[hidden]"},
+		{"value.converter.header.X-Tenant=s3cret", "[hidden]"},
+		{"url=jdbc:mysql://h/db?password=a;'b s3cret&a=b", "jdbc:mysql://h/db?password=[hidden]&a=b"},
+		{"headers=Cookie: id=s3cret|X-Auth-Key:s3cret", "Cookie: [hidden]|X-Auth-Key:[hidden]"},
+		{"url=http://shop-auth:8080/", "http://shop-auth:8080/"},
 		{"database.password=s3cret", "[hidden]"},
 		{"aws.secret.access.key=s3cret", "[hidden]"},
 		{`consumer.override.sasl.jaas.config=Module required username="u" password="s3cret";`, "[hidden]"},
@@ -35,8 +40,7 @@ func TestMask(t *testing.T) {
 			t.Errorf("%s is restored as %q", tc.setting, restored[key])
 		}
 		secrets := findSecrets(testCatalog(), config)
-		if isFound := slices.Contains(secrets, "s3cret") || slices.Contains(secrets, value); value != "" &&
-			isFound != strings.Contains(value, "s3cret") {
+		if strings.Contains(strings.Join(secrets, " "), "s3cret") != strings.Contains(value, "s3cret") {
 			t.Errorf("%s has the secrets %q", tc.setting, secrets)
 		}
 	}

@@ -24,8 +24,10 @@ var secretName = sync.OnceValue(func() *regexp.Regexp {
 // of a URL, a parameter of a URL or a JAAS configuration, and an HTTP header.
 var embeddedSecret = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(?i)://[^/:@\s]*:([^/\s]+)@` +
+		`|[?&]\w*password=([^&]+)` +
 		`|(?:password|passwd|pwd|secret|token|api[_-]?key|signature|\bsig)=\s*(?:"([^"]+)"|'([^']+)'|([^&;\s"']+))` +
-		`|(?:authorization|api[_-]?key|token)\s*:\s*(?:(?:basic|bearer)\s+)?([^|,\r\n/@]+[^|,\r\n]*)`)
+		`|(?:authorization|api[_-]?key|token|cookie|\bx-[\w-]*(?:auth|key|password|secret))\s*:\s*` +
+		`(?:(?:basic|bearer)\s+)?([^|,\r\n/@]+[^|,\r\n]*)`)
 })
 
 // reference matches ${provider:key} and ${provider:path:key}.
