@@ -80,7 +80,7 @@ func (ps providers) isReferencedBy(value string) bool {
 	})
 }
 
-// maxProvidedBytes limits the sum of the values that providers insert into one configuration.
+// maxProvidedBytes limits what providers read for one configuration. A file counts once for each reference to it.
 const maxProvidedBytes = 4 << 20
 
 // resolve returns a copy of values in which the references are replaced, and the inserted strings. As in Kafka, a
@@ -100,10 +100,12 @@ func (ps providers) resolve(values map[string]string) (resolved map[string]strin
 			}
 			var value string
 			if size <= maxProvidedBytes {
-				value, err = p.lookup(match[2], match[3])
+				value, err = p.read(match[2], match[3])
 			}
 			if size += len(value); size > maxProvidedBytes {
-				err = errors.New("the provided values are larger than 4 MiB")
+				err = errors.New("the config providers would read more than 4 MiB for this configuration")
+			} else if err == nil && p.class == fileProvider {
+				value, err = findProperty(value, match[2], match[3])
 			}
 			if err != nil {
 				errs = append(errs, connect.Invalidf(key, "cannot resolve %s: %w", text, err))
@@ -116,7 +118,8 @@ func (ps providers) resolve(values map[string]string) (resolved map[string]strin
 	return resolved, provided, errors.Join(errs...)
 }
 
-func (p provider) lookup(path, key string) (string, error) {
+// read returns the whole variable or file that a reference names.
+func (p provider) read(path, key string) (string, error) {
 	switch p.class {
 	case envProvider:
 		if !p.isAllowedEnv(key) {
@@ -127,14 +130,15 @@ func (p provider) lookup(path, key string) (string, error) {
 		}
 		return "", errors.New("the variable is not set on this worker")
 	case directoryProvider:
-		data, err := p.files.ReadFile(filepath.Join(path, key))
-		return string(data), err
+		path = filepath.Join(path, key)
 	}
 	data, err := p.files.ReadFile(path)
-	if err != nil {
-		return "", err
-	}
-	properties, err := config.ReadProperties(data)
+	return string(data), err
+}
+
+// findProperty returns the value of a key in the text of the properties file at path.
+func findProperty(text, path, key string) (string, error) {
+	properties, err := config.ReadProperties([]byte(text))
 	if err != nil {
 		// The parser's error could quote the file.
 		return "", fmt.Errorf("%s is not a valid properties file", path)

@@ -24,6 +24,7 @@ func TestProvidersAreLimitedExceptForTheWorkersOwnProperties(t *testing.T) {
 	for _, dir := range []string{allowed, other} {
 		must(t, os.WriteFile(filepath.Join(dir, "f"), []byte("k=v"), 0o600))
 	}
+	must(t, os.WriteFile(filepath.Join(allowed, "large"), []byte("k=v\n#"+strings.Repeat("x", 1<<20)), 0o600))
 	must(t, os.Symlink(filepath.Join(other, "f"), filepath.Join(allowed, "link")))
 	t.Setenv("APP_USER", "u")
 	t.Setenv("PRIVATE", "p")
@@ -37,15 +38,16 @@ func TestProvidersAreLimitedExceptForTheWorkersOwnProperties(t *testing.T) {
 		t.Errorf("group.id is %q", settings.GroupID)
 	}
 	for value, want := range map[string]string{
-		"${file:" + allowed + "/f:k}-${env:APP_USER}": "v-u",
-		"${dir:" + allowed + ":f}":                    "k=v",
-		"${topic} ${vault:k}":                         "${topic} ${vault:k}",
-		"${file:" + allowed + "/f:missing}":           "does not have the key",
-		"${file:" + other + "/f:k}":                   "permission denied",
-		"${dir:" + allowed + ":link}":                 "permission denied",
-		"${dir:" + allowed + ":../002/f}":             "permission denied",
-		"${env:PRIVATE}":                              "not allowed",
-		"${noenv:APP_USER}":                           "not allowed",
+		"${file:" + allowed + "/f:k}-${env:APP_USER}":    "v-u",
+		"${dir:" + allowed + ":f}":                       "k=v",
+		"${topic} ${vault:k}":                            "${topic} ${vault:k}",
+		"${file:" + allowed + "/f:missing}":              "does not have the key",
+		"${file:" + other + "/f:k}":                      "permission denied",
+		"${dir:" + allowed + ":link}":                    "permission denied",
+		"${dir:" + allowed + ":../002/f}":                "permission denied",
+		strings.Repeat("${file:"+allowed+"/large:k}", 5): "more than 4 MiB",
+		"${env:PRIVATE}":                                 "not allowed",
+		"${noenv:APP_USER}":                              "not allowed",
 	} {
 		resolved, _, err := settings.providers.resolve(map[string]string{"key": value})
 		if err == nil && resolved["key"] != want || err != nil && !strings.Contains(err.Error(), want) {
