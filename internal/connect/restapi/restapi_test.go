@@ -28,7 +28,9 @@ type offlineHost struct{ task.Host }
 
 func (offlineHost) Registry(string) registryclient.Transport { return nil }
 
-func (offlineHost) NewClient(map[string]string, ...kgo.Opt) (*kgo.Client, error) { return kgo.NewClient() }
+func (offlineHost) NewClient(map[string]string, ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient()
+}
 
 // echoRunner returns the arguments of Try as samples.
 type echoRunner struct{ task.Runner }
