@@ -33,7 +33,12 @@ func isSecretKey(plugins catalog.Catalog, key string) bool {
 
 // matchesWithAnyPrefix reports whether a setting declares a key, or the part of the key after one of its dots.
 func matchesWithAnyPrefix(s *connect.Setting, key string) bool {
-	matches := func(name string) bool { return (&connect.Setting{Name: "*." + name}).Matches(key) }
+	matches := func(name string) bool {
+		if strings.Contains(name, "*") {
+			return (&connect.Setting{Name: "*." + name}).Matches(key)
+		}
+		return strings.HasSuffix(key, "."+name) // This is much faster than a pattern if the key is long.
+	}
 	return s.Matches(key) || matches(s.Name) || slices.ContainsFunc(s.Aliases, matches)
 }
 
