@@ -39,6 +39,8 @@ type Service struct {
 
 	// flag is the value of the flag. base is the URL of the service, which is empty until the first request.
 	flag, base string
+	// warnings lists the warnings that have been printed. A validation and the change after it have the same ones.
+	warnings []string
 }
 
 // maxServiceResponse limits a response in bytes. It is enough for a page of 500 schemas of 2 MiB.
@@ -117,7 +119,10 @@ func (r *Service) do(s *settings, req *http.Request) (*http.Response, error) {
 		return nil, fmt.Errorf("cannot reach the %s: %w", r.title, err)
 	}
 	for _, warning := range resp.Header.Values(r.warningHeader) {
-		r.conn.env.Notef("%s %s", r.conn.env.paintErr(yellow, "warning:"), warning)
+		if !slices.Contains(r.warnings, warning) {
+			r.warnings = append(r.warnings, warning)
+			r.conn.env.Notef("%s %s", r.conn.env.paintErr(yellow, "warning:"), warning)
+		}
 	}
 	return resp, nil
 }

@@ -34,7 +34,9 @@ func plugins() catalog.Catalog {
 	return append(converters.Plugins(), connect.Plugin{
 		Class: "Idle", NewSource: func(*connect.Config) (connect.Source, error) { return idle{}, nil },
 		Settings: []connect.Setting{
-			{Name: "pin", Type: connect.SettingPassword}, {Name: "size", Type: connect.SettingInt}, {Name: "url"},
+			{Name: "pin", Type: connect.SettingPassword},
+			{Name: "size", Type: connect.SettingInt},
+			{Name: "url"},
 			{Name: "note"},
 		},
 	})
