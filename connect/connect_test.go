@@ -141,3 +141,11 @@ func TestFilesStayInsideTheAllowedDirectories(t *testing.T) {
 		t.Error("an empty list allows a file")
 	}
 }
+
+// A sink may derive the ID of a document from the printed position.
+func TestPrintedPositionHasTheOffset(t *testing.T) {
+	position := connect.Position{TopicPartition: connect.TopicPartition{Topic: "orders", Partition: 1}, Offset: 42}
+	if got := position.String(); got != "orders-1@42" {
+		t.Errorf("got %s, want orders-1@42", got)
+	}
+}

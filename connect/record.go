@@ -66,6 +66,9 @@ type Position struct {
 	Offset int64
 }
 
+// String returns the partition and the offset, such as orders-0@42.
+func (p Position) String() string { return fmt.Sprintf("%s@%d", p.TopicPartition, p.Offset) }
+
 // SinkRecord is a record that has been read from Kafka and has passed the transforms.
 type SinkRecord struct {
 	Record

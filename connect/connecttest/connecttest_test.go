@@ -16,6 +16,7 @@ type verdict struct {
 }
 
 func (v *verdict) Errorf(string, ...any) { v.hasFailed = true }
+func (v *verdict) Fatalf(string, ...any) { v.hasFailed = true }
 
 // queue is a source whose server remembers the acknowledged position.
 type queue struct {
@@ -56,6 +57,24 @@ func TestCheckSourceFindsBugs(t *testing.T) {
 		connecttest.CheckSource(v, plugin, nil, "1", "2", "3")
 		if v.hasFailed != (bug != "") {
 			t.Errorf("for a source with the bug %q, the failure is %v", bug, v.hasFailed)
+		}
+	}
+}
+
+func TestCommitRejectsRecordsThatWorkerWouldReject(t *testing.T) {
+	plugin := connect.Plugin{NewSource: func(*connect.Config) (connect.Source, error) {
+		return &queue{acknowledged: new(0)}, nil
+	}}
+	for mistake, record := range map[string]connect.Record{
+		"":             {Topic: "t", Value: connect.Data{Value: map[string]any{"a": []any{int64(1), nil}}}},
+		"no topic":     {Value: connect.String("a")},
+		"nested int":   {Topic: "t", Value: connect.Data{Value: map[string]any{"a": []any{1}}}},
+		"wrong header": {Topic: "t", Headers: []connect.Header{{Key: "h", Data: connect.Data{Value: 1}}}},
+	} {
+		v := &verdict{TB: t}
+		connecttest.StartSource(v, plugin, nil).Commit(connect.Batch{Records: []connect.Record{record}})
+		if v.hasFailed != (mistake != "") {
+			t.Errorf("for a record with the mistake %q, the failure is %v", mistake, v.hasFailed)
 		}
 	}
 }

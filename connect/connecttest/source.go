@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -93,14 +94,13 @@ func (r *SourceRun) Poll() (batch connect.Batch, err error) {
 }
 
 // Commit stores the records and the offsets of a batch, and calls its Committed function. It fails the test if a record
-// does not match its schema.
+// has no topic, does not match its schema, or has a Go type that is not part of the data model.
 func (r *SourceRun) Commit(batch connect.Batch) {
 	r.t.Helper()
 	positions := make([]connect.Position, len(batch.Records))
 	for i, record := range batch.Records {
-		if err := errors.Join(record.Key.Schema.Validate(record.Key.Value),
-			record.Value.Schema.Validate(record.Value.Value)); err != nil {
-			r.t.Fatalf("a record for the topic %s does not match its schema: %v", record.Topic, err)
+		if err := checkRecord(record); err != nil {
+			r.t.Fatalf("a record for the topic %q is invalid: %v", record.Topic, err)
 		}
 		positions[i].Topic, positions[i].Offset = record.Topic, int64(len(r.Records))
 		if record.Partition != nil {
@@ -203,4 +203,38 @@ func CheckSource(t testing.TB, plugin connect.Plugin, config map[string]string, 
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("the source lost, repeated or reordered records (-want +got):\n%s", diff)
 	}
+}
+
+// checkRecord returns an error if a worker could not write the record.
+func checkRecord(record connect.Record) error {
+	if record.Topic == "" {
+		return errors.New("the field Topic must be set")
+	}
+	parts := []connect.Data{record.Key, record.Value}
+	for _, header := range record.Headers {
+		parts = append(parts, header.Data)
+	}
+	for _, part := range parts {
+		if err := errors.Join(part.Schema.Validate(part.Value), checkTypes(part.Value)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkTypes returns an error if the value, or an element of its arrays and maps, is outside the data model.
+func checkTypes(value any) error {
+	if value != nil && connect.TypeOf(value) == 0 {
+		return fmt.Errorf("the Go type %T is not part of the data model; see connect.Type", value)
+	}
+	elements, _ := value.([]any)
+	for _, entry := range connect.Entries(value) {
+		elements = append(elements, entry.Key, entry.Value)
+	}
+	for _, element := range elements {
+		if err := checkTypes(element); err != nil {
+			return err
+		}
+	}
+	return nil
 }
