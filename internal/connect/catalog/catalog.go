@@ -6,6 +6,7 @@ package catalog
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -70,16 +71,29 @@ func (c Catalog) Find(class string, kinds ...Kind) (*connect.Plugin, error) {
 	if byShortName != nil {
 		return byShortName, nil
 	}
-	advice := "Run the connector on a Java worker, which can use the same Kafka cluster. " +
-		"'moldau connectors plugins' lists the classes of this worker"
-	if nearest, ok := config.Nearest(class, slices.Values(classes)); ok {
-		advice += ", of which the most similar is " + nearest
-	}
-	return nil, fmt.Errorf("this worker does not have the class %q. %s", class, advice)
+	return nil, unknownClass(class, classes)
 }
 
+// unknownClass returns the error for a class that is either misspelled or available only in Java.
+func unknownClass(class string, known []string) error {
+	// Only the short names are compared, because the packages of unrelated classes are often almost equal.
+	byShortName := map[string]string{}
+	for _, name := range slices.Backward(known) {
+		byShortName[shortName(name)] = name
+		byShortName[strings.TrimSuffix(shortName(name), "Connector")] = name
+	}
+	var suggestion string
+	if nearest, ok := config.Nearest(shortName(class), slices.Values(slices.Sorted(maps.Keys(byShortName)))); ok {
+		suggestion = "Did you mean " + byShortName[nearest] + "? "
+	}
+	return fmt.Errorf("this worker does not have the class %q. %s'moldau connectors plugins --all' lists its classes. "+
+		"If you need another one, run the connector on a Java worker, which can use the same Kafka cluster",
+		class, suggestion)
+}
+
+func shortName(class string) string { return class[strings.LastIndex(class, ".")+1:] }
+
 func hasShortName(p *connect.Plugin, name string) bool {
-	short := p.Class[strings.LastIndex(p.Class, ".")+1:]
-	suffix, ok := strings.CutPrefix(short, name)
+	suffix, ok := strings.CutPrefix(shortName(p.Class), name)
 	return ok && name != "" && slices.Contains([]string{"", "Connector", "Converter", "Transformation"}, suffix)
 }

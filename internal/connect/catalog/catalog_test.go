@@ -80,6 +80,28 @@ func TestUnknownClassAdvisesJavaWorker(t *testing.T) {
 	}
 }
 
+func TestMisspelledClassSuggestsTheRightOneFirst(t *testing.T) {
+	for settings, want := range map[string]string{
+		"connector.class=com.example.TabelSinkConnector": `Connector". Did you mean com.example.TableSinkConnector?`,
+		"connector.class=TabelSink":                      `"TabelSink". Did you mean com.example.TableSinkConnector?`,
+		"connector.class=QueueSource key.converter=Text": "'moldau connectors plugins --all' lists",
+	} {
+		if _, err := build(settings); !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %s", settings, err, want)
+		}
+	}
+}
+
+func TestPanicOfConstructorIsAnError(t *testing.T) {
+	c := Catalog{{Class: "Careless", NewSource: func(c *connect.Config) (connect.Source, error) {
+		return nil, connect.Invalidf(c.String("undeclared"), "wrong")
+	}}}
+	p, err := c.Build(map[string]string{"connector.class": "Careless"}, Environment{}, connect.ConverterContext{})
+	if p == nil || err == nil || !strings.Contains(err.Error(), "undeclared is not declared") {
+		t.Errorf("got %v and %v, want a pipeline and the message of the panic", p, err)
+	}
+}
+
 func TestSettingsWithoutEffectCauseWarnings(t *testing.T) {
 	p, err := build("connector.class=TableSink topics=a tabel.name=x value.converter.schemas.enable=true")
 	want := []string{
