@@ -14,12 +14,13 @@ import (
 // Confirmation implements the prompt and the flag -y, --yes of a destructive command.
 type Confirmation struct {
 	env *Env
+	cmd *cobra.Command
 	yes bool
 }
 
 // NewConfirmation adds -y, --yes to a command.
 func NewConfirmation(env *Env, cmd *cobra.Command) *Confirmation {
-	c := &Confirmation{env: env}
+	c := &Confirmation{env: env, cmd: cmd}
 	cmd.Flags().BoolVarP(&c.yes, "yes", "y", false, "do not ask for confirmation")
 	return c
 }
@@ -40,8 +41,11 @@ func (c *Confirmation) Ask(ctx context.Context, format string, args ...any) erro
 	}
 	prompt := fmt.Sprintf(format, args...)
 	if !c.WillPrompt() {
-		return WithHint(Usagef("%s Cannot ask for confirmation without a terminal", prompt),
-			"add -y to skip the confirmation, or --dry-run to see what would be done")
+		hint := "add -y to skip the confirmation"
+		if c.cmd.Flags().Lookup("dry-run") != nil {
+			hint += ", or --dry-run to see what would be done"
+		}
+		return WithHint(Usagef("%s Cannot ask for confirmation without a terminal", prompt), "%s", hint)
 	}
 	if _, err := fmt.Fprintf(c.env.Err, "%s [y/N] ", prompt); err != nil {
 		return err

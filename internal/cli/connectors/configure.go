@@ -40,11 +40,11 @@ func (g *commandGroup) readConnector(file string, settings []string) (c api.Crea
 	if err != nil {
 		return c, err
 	}
-	if !bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
-		c.Config, err = config.ReadProperties(text)
-	} else if err = json.Unmarshal(text, &c); err == nil && c.Config == nil {
-		err = json.Unmarshal(text, &c.Config)
+	text = bytes.TrimPrefix(text, []byte("\ufeff")) // Some editors on Windows write a byte order mark.
+	if len(bytes.TrimSpace(text)) == 0 && len(settings) == 0 {
+		return c, fmt.Errorf("%s is empty", file)
 	}
+	c, err = parseConnector(text)
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return c, fmt.Errorf("%s, line %d: %w", file, 1+bytes.Count(text[:syntax.Offset], []byte("\n")), err)
 	} else if err != nil {
@@ -59,6 +59,23 @@ func (g *commandGroup) readConnector(file string, settings []string) (c api.Crea
 		err = cmdline.WithHint(fmt.Errorf("%s does not name the connector", file), "add a name, or pass -c name=NAME")
 	}
 	return c, err
+}
+
+func parseConnector(text []byte) (c api.CreateRequest, err error) {
+	switch start := bytes.TrimSpace(text); {
+	case bytes.HasPrefix(start, []byte("[")):
+		return c, errors.New("the file has a JSON array, but must have one connector")
+	case !bytes.HasPrefix(start, []byte("{")):
+		c.Config, err = config.ReadProperties(text)
+		return c, err
+	}
+	if err := json.Unmarshal(text, &c); err != nil || c.Config != nil {
+		return c, err
+	}
+	if err := json.Unmarshal(text, &c.Config); err != nil {
+		return c, fmt.Errorf(`there is no field "config", so each field is read as a setting: %w`, err)
+	}
+	return c, nil
 }
 
 func parseSettings(settings []string) (api.Patch, error) {
