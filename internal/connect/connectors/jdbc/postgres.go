@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -147,8 +148,26 @@ func postgresStores(u *jdbcURL, files connect.Files) (map[string]string, error) 
 	return stores, nil
 }
 
+// DialPostgres opens a session. If the server refuses it, the error wraps a *pgconn.PgError.
+func DialPostgres(ctx context.Context, config *pgconn.Config) (*pgconn.PgConn, error) {
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	if err == nil || ctx.Err() != nil {
+		return conn, err
+	}
+	// With sslmode=prefer, err describes an attempt with TLS and one without. The first would distract from the cause.
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return nil, fmt.Errorf("the server has refused the connection: %w", refusal)
+	}
+	if _, ok := errors.AsType[net.Error](err); ok {
+		attempts := slices.Compact(strings.Split(errors.Unwrap(err).Error(), "\n"))
+		return nil, fmt.Errorf("%s. Check the host and the port, and that PostgreSQL is running",
+			strings.Join(attempts, "; "))
+	}
+	return nil, err
+}
+
 func (p *postgres) connect(ctx context.Context) (session, error) {
-	conn, err := pgconn.ConnectConfig(ctx, p.config)
+	conn, err := DialPostgres(ctx, p.config)
 	if err != nil {
 		return nil, err
 	}

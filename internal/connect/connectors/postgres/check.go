@@ -12,7 +12,12 @@ import (
 // Check implements connect.Checker.
 func (s *source) Check(ctx context.Context) (err error) {
 	defer s.db.close()
-	if s.server, err = readServer(ctx, s.db); err != nil {
+	switch s.server, err = readServer(ctx, s.db); {
+	case hasCode(err, invalidPassword):
+		return connect.Invalidf("database.password", "%w. Check the user name and the password", err)
+	case hasCode(err, unknownDatabase):
+		return connect.Invalidf("database.dbname", "%w", err)
+	case err != nil:
 		return connect.Invalidf("database.hostname", "%w", err)
 	}
 	if err := s.checkServer(); err != nil {

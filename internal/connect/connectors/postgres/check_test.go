@@ -19,7 +19,9 @@ func TestCheck(t *testing.T) {
 	t.Run("permissions", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable+"CREATE ROLE capture LOGIN PASSWORD 'capture'")
 		check := func() error { return f.check("database.user=capture", "database.password=capture") }
-		f.wantError(f.check("database.password=wrong"), "password authentication failed")
+		f.wantError(f.check("database.password=wrong"), "database.password: the server has refused the connection")
+		f.wantError(f.check("database.dbname=typo"), "database.dbname: the server has refused the connection")
+		f.wantError(f.check("database.port=1"), "connection refused. Check the host and the port")
 		f.wantError(check(), `ALTER ROLE "capture" REPLICATION`)
 		f.wantError(check(), "the snapshot cannot read public.items")
 		f.wantError(check(), `Run this as a superuser: CREATE PUBLICATION "dbz_publication" FOR ALL TABLES`)

@@ -74,18 +74,9 @@ func newDatabase(settings *connect.Config) (*database, error) {
 	}, nil
 }
 
-func dial(ctx context.Context, config *pgconn.Config) (*pgconn.PgConn, error) {
-	conn, err := pgconn.ConnectConfig(ctx, config)
-	// With sslmode=prefer, the error also describes the attempt with TLS, which would distract from the cause.
-	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return nil, fmt.Errorf("the server has refused the connection: %w", refusal)
-	}
-	return conn, err
-}
-
 // connect opens an ordinary session.
 func (d *database) connect(ctx context.Context) (*pgconn.PgConn, error) {
-	conn, err := dial(ctx, d.config)
+	conn, err := jdbc.DialPostgres(ctx, d.config)
 	if err != nil || d.initialStatements == "" {
 		return conn, err
 	}
@@ -100,7 +91,7 @@ func (d *database) connect(ctx context.Context) (*pgconn.PgConn, error) {
 func (d *database) connectForReplication(ctx context.Context) (*pgconn.PgConn, error) {
 	config := d.config.Copy()
 	config.RuntimeParams["replication"] = "database"
-	conn, err := dial(ctx, config)
+	conn, err := jdbc.DialPostgres(ctx, config)
 	if hasCode(err, insufficientPrivilege) {
 		return nil, connect.Invalidf("database.user", "%w. Run ALTER ROLE %s REPLICATION, "+
 			"or GRANT rds_replication on Amazon RDS", err, quote(config.User))
@@ -186,7 +177,12 @@ func parameters[T any](args []T) [][]byte {
 }
 
 // These are SQLSTATE codes.
-const insufficientPrivilege, undefinedObject = "42501", "42704"
+const (
+	invalidPassword       = "28P01"
+	unknownDatabase       = "3D000"
+	insufficientPrivilege = "42501"
+	undefinedObject       = "42704"
+)
 
 func hasCode(err error, code string) bool {
 	serverError, ok := errors.AsType[*pgconn.PgError](err)
