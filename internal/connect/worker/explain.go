@@ -160,6 +160,9 @@ func (d *diagnosis) flow(r *task.Report) {
 	case pending > 0 || r.Lag > 0:
 		d.note("The target may be slow, or the connector may collect records for a larger write.",
 			"has %s that it has not written yet%s", human.Count(max(pending, 0)+r.Lag, "record"), activity)
+	case len(r.Alerts) > 0:
+		// The cause of an alert may keep the task from reading, so it may not have caught up.
+		d.note("", "is not writing%s", activity)
 	case r.Written > 0:
 		d.note("", "has caught up. Its latest write was %s ago%s", d.since(r.LastWrite), activity)
 	default:

@@ -36,3 +36,16 @@ func TestDiagnoseSaysWhyNothingFlows(t *testing.T) {
 		}
 	}
 }
+
+func TestTaskWithAlertIsNotSaidToHaveCaughtUp(t *testing.T) {
+	now, running := time.Now(), api.InstanceStatus{State: api.Running}
+	report := &task.Report{
+		Read: 3, Written: 3, LastWrite: now.Add(-time.Hour), Alerts: map[string]string{"source_unreachable": "refused"},
+	}
+	findings := diagnose(&api.Explanation{Name: "c", Type: "source", Connector: running, Tasks: []api.TaskDetail{{
+		TaskStatus: api.TaskStatus{InstanceStatus: running}, Progress: api.Progress{Report: report},
+	}}}, now)
+	if got := findings[len(findings)-1].Message; got != "Task 0 is not writing." {
+		t.Errorf("the last finding is %q", got)
+	}
+}

@@ -123,7 +123,8 @@ func (p provider) read(path, key string) (string, error) {
 	switch p.class {
 	case envProvider:
 		if !p.isAllowedEnv(key) {
-			return "", errors.New("the variable is not allowed. Add it to the provider's param.allowlist.pattern")
+			return "", errors.New("the variable is not allowed. Add it to the worker's setting " +
+				"config.providers.NAME.param.allowlist.pattern, where NAME is the name of the provider")
 		}
 		if value, ok := os.LookupEnv(key); ok {
 			return value, nil

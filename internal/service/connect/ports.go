@@ -12,6 +12,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 
 	"moldau.dev/moldau/internal/service"
 )
@@ -74,6 +75,9 @@ func (p *port) listen(ctx context.Context, address string, keyStore map[string]s
 		}
 	}
 	p.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", p.url.Host)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return fmt.Errorf("%w. Stop the worker or the node that has the port, or choose another port", err)
+	}
 	return err
 }
 
