@@ -25,9 +25,13 @@ const (
 
 // recordError is the reason why one record cannot be processed.
 type recordError struct {
-	// class is the class name of the plug-in that has failed, and step the name of the transform, if it is one.
-	stage, class, step string
-	err                error
+	// stage is the part of the pipeline that has failed, such as stageKey.
+	stage string
+	// class is the class name of the plug-in that has failed.
+	class string
+	// step is the name of the transform. It is set only for stageTransform.
+	step string
+	err  error
 }
 
 func (e *recordError) Error() string {

@@ -73,7 +73,7 @@ type layout struct {
 type column struct {
 	// source is the index of the field in the input, or -1 if the caller of build sets the value.
 	source int
-	// convert changes a value that is not null. It may be nil.
+	// convert, if not nil, returns the new value of the field. It is not called for null values.
 	convert func(connect.Data) (any, error)
 }
 

@@ -61,7 +61,8 @@ func (h *herder) decideAtEnd(ctx context.Context, decide decision) (records []*k
 
 func (h *herder) transact(ctx context.Context, decide decision) error {
 	id := "connect-cluster-" + h.settings.GroupID
-	// A new client for each attempt cannot recover from being fenced without the knowledge of this function.
+	// Each attempt has its own client. A reused client could silently get a new epoch after another worker has fenced
+	// it, and would then write a decision that is based on an outdated view of the topic.
 	producer, err := h.worker.opts.Host.NewClient(nil, kgo.TransactionalID(id), kgo.TransactionTimeout(attemptTimeout),
 		kgo.DefaultProduceTopic(h.settings.ConfigTopic), kgo.ProducerLinger(0), kgo.MetadataMinAge(metadataMinAge))
 	if err != nil {

@@ -44,7 +44,8 @@ func (a *assignment) covers(s *configState) bool { return a.ConfigOffset > s.tas
 // membership is the state of a worker in its classic Kafka group.
 type membership struct {
 	id string
-	// assignment is the latest one. generation is its generation, and assigned the set of its tasks.
+	// assignment is the latest assignment from the group's leader, and generation is the group generation in which it
+	// was made. assigned holds its tasks as a set.
 	assignment
 	generation int32
 	assigned   map[api.TaskID]bool

@@ -342,7 +342,7 @@ func (h *herder) collectReports(ctx context.Context, connectors []*connector) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	if request := newRecord(reportRequestKey, struct{}{}); h.statusLog.append(ctx, request) == nil {
-		// The explanation names the workers that have not responded in time.
+		// A timeout is not an error here, because the explanation names the workers that have not responded.
 		_ = h.await(ctx, func() bool { return areFresh(h.statuses.reportRequest) })
 	}
 }

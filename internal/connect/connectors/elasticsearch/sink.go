@@ -35,8 +35,10 @@ type sink struct {
 	pending   []operation
 
 	// repeating holds the partitions that may still deliver records that an earlier task has written. A partition
-	// leaves it after a Write with a success and without a conflict. conflicted and succeeded describe that Write.
-	repeating, conflicted, succeeded map[connect.TopicPartition]bool
+	// is removed when one call of Write has stored some of its records and has had no version conflict for it.
+	repeating map[connect.TopicPartition]bool
+	// conflicted and succeeded hold the partitions that have had a conflict or a stored record in the current Write.
+	conflicted, succeeded map[connect.TopicPartition]bool
 	// conflictsInARow counts the conflicts since the last success, and skipped all records that were skipped.
 	conflictsInARow, skipped int
 }

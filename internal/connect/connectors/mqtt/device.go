@@ -269,7 +269,7 @@ func (d *device) control(first byte, body []byte) error {
 		}
 		return d.outbox.reply(response)
 	case typeDisconnect:
-		// In MQTT 5, every other reason code asks for the will.
+		// A normal disconnect discards the will. In MQTT 5, the will is still published after any other reason code.
 		if len(body) == 0 || body[0] == codeSuccess {
 			d.will = nil
 		}

@@ -97,7 +97,7 @@ func (e *endpoint) authorizeAny(ctx context.Context, user connect.User) (err err
 	return asRefusal(err, codeNotAuthorized)
 }
 
-// asRefusal gives the error of a login or an authorization its reason code.
+// asRefusal adds an MQTT reason code to the error of a login or an authorization. It returns nil if err is nil.
 func asRefusal(err error, codeIfDenied byte) error {
 	switch {
 	case err == nil:

@@ -126,7 +126,8 @@ func asString(value any) string {
 	return s
 }
 
-// asInteger returns an integer from the binlog. Whether it has a sign depends on the binlog's metadata.
+// asInteger converts an integer from the binlog to an int64. The binlog's metadata decides whether value has a signed
+// or an unsigned Go type, so both are accepted.
 func asInteger(value any) int64 {
 	switch n := value.(type) {
 	case int8:

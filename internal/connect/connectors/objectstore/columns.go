@@ -66,7 +66,8 @@ func newTable(schema *connect.Schema) (*table, error) {
 	return t, nil
 }
 
-// build completes c, and returns its node without the repetition.
+// build adds the children and the leaves of c, and returns the Parquet node for its type. The caller marks the node as
+// required, optional or repeated.
 func (t *table) build(c *column) (_ parquet.Node, err error) {
 	if len(c.path) > maxDepth || len(t.leaves) >= maxColumns {
 		return nil, fmt.Errorf("it is recursive, is nested more than %d levels deep, or has more than %d columns",
