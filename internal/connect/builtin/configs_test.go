@@ -27,7 +27,8 @@ func TestConfigsInDirectory(t *testing.T) {
 	}
 	plugins, accepted := Catalog(), 0
 	env := catalog.Environment{IsExactlyOnce: true, Files: connect.Files{"/"}, Converters: map[string]string{
-		"key.converter": "JsonConverter", "value.converter": "JsonConverter", "header.converter": "SimpleHeaderConverter",
+		"key.converter": "JsonConverter", "value.converter": "JsonConverter",
+		"header.converter": "SimpleHeaderConverter",
 	}}
 	for _, file := range files {
 		name := filepath.Base(file)

@@ -186,7 +186,7 @@ func parseTargets(config *connect.Config, setting string) (map[string]string, er
 	for _, entry := range config.List(setting) {
 		topic, target, _ := strings.Cut(entry, ":")
 		if topic, target = strings.TrimSpace(topic), strings.TrimSpace(target); target == "" || targets[topic] != "" {
-			return nil, connect.Invalidf(setting, "%q must have the form topic:target, with each topic only once", entry)
+			return nil, connect.Invalidf(setting, "%q must have the form topic:target, with each topic once", entry)
 		}
 		targets[topic] = target
 	}

@@ -37,8 +37,8 @@ type source struct {
 	syncs      *syncWriter
 	background sync.WaitGroup
 
-	// stored holds the progress of each partition when the task started. assigned holds the partitions that the consumer
-	// has, and topics the source topics that have a copy. Only maintain uses them.
+	// stored holds the progress of each partition when the task started. assigned holds the partitions that the
+	// consumer has, and topics the source topics that have a copy. Only maintain uses them.
 	stored   map[connect.TopicPartition]progress
 	assigned map[connect.TopicPartition]bool
 	topics   []string

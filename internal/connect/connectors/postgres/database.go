@@ -37,7 +37,9 @@ type database struct {
 // because the driver's default of sslmode depends on the parameter ssl.
 func driverParameters(settings *connect.Config) map[string]string {
 	parameters, declared := settings.WithPrefix("driver."), Plugins()[0].Settings
-	passed := []string{"*", "user", "password", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword", "sslfactory"}
+	passed := []string{
+		"*", "user", "password", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword", "sslfactory",
+	}
 	for name, value := range settings.WithPrefix("database.") {
 		s := connect.Lookup(declared, "database."+name)
 		if slices.Contains(passed, strings.TrimPrefix(s.Name, "database.")) {
