@@ -52,8 +52,7 @@ func (r *connectRun) workerCommand(kind, dir string) ([]string, error) {
 	if kind == moldau {
 		// The worker runs a copy of the binary. Otherwise a part of its code would count as the node's memory.
 		program := filepath.Join(dir, "moldau")
-		code, err := os.ReadFile(r.options.moldau)
-		return []string{program, "connect"}, errors.Join(err, os.WriteFile(program, code, 0o700))
+		return []string{program, "connect"}, copyProgram(program, r.options.moldau)
 	}
 	jars := r.options.connect.jars
 	found, _ := filepath.Glob(filepath.Join(jars, "debezium-connector-postgres-*.jar"))
@@ -68,6 +67,25 @@ func (r *connectRun) workerCommand(kind, dir string) ([]string, error) {
 	return slices.Concat([]string{"java"}, apachekafka.StartScriptFlags, []string{
 		"-Xms256M", "-Xmx2G", "-cp", filepath.Join(jars, "*"), "org.apache.kafka.connect.cli.ConnectDistributed",
 	}), nil
+}
+
+// copyProgram writes one page at a time. After a large write, the kernel would cache the file in huge pages and map
+// those whole, so that code which never runs would count as memory.
+func copyProgram(to, from string) error {
+	code, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	file, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o700)
+	if err != nil {
+		return err
+	}
+	for page := range slices.Chunk(code, os.Getpagesize()) {
+		if _, err = file.Write(page); err != nil {
+			break
+		}
+	}
+	return errors.Join(err, file.Close())
 }
 
 // measureWorkerFailover measures the time from kill -9 of one of two workers until a new row passes through a source

@@ -1,7 +1,8 @@
 package avrodata
 
 import (
-	"strings"
+	"bytes"
+	"unicode/utf8"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/values"
@@ -108,7 +109,11 @@ func (d *decoder) primitive(t connect.Type) any {
 	case connect.TypeFloat64:
 		return d.Double()
 	case connect.TypeString:
-		return strings.ToValidUTF8(string(d.Bytes()), "\uFFFD")
+		text := d.Bytes()
+		if !utf8.Valid(text) { // This check is much faster than ToValidUTF8.
+			text = bytes.ToValidUTF8(text, []byte("\uFFFD"))
+		}
+		return string(text)
 	case connect.TypeBytes:
 		return d.Bytes()
 	}

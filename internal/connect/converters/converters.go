@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"unicode/utf8"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/values"
@@ -79,7 +80,12 @@ func (text) Decode(_ string, b []byte) (connect.Data, error) {
 }
 
 // decodeUTF8 replaces each invalid byte with U+FFFD.
-func decodeUTF8(b []byte) string { return strings.Map(func(r rune) rune { return r }, string(b)) }
+func decodeUTF8(b []byte) string {
+	if utf8.Valid(b) {
+		return string(b)
+	}
+	return strings.Map(func(r rune) rune { return r }, string(b))
+}
 
 // header is SimpleHeaderConverter.
 type header struct{}

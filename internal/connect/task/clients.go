@@ -112,7 +112,7 @@ func (j *job) newClient(role string, opts ...kgo.Opt) (*kgo.Client, error) {
 }
 
 // producerBufferBytes limits the records that a producer has not finished sending. A larger max.request.size raises it.
-const producerBufferBytes = 16 << 20
+const producerBufferBytes = 8 << 20
 
 // newProducer returns a producer for the topics that it prepares. The caller must close the result.
 func (j *job) newProducer(opts ...kgo.Opt) (*producer, error) {

@@ -18,7 +18,7 @@ import (
 
 const (
 	// queueBatches and queueBytes limit the serialized batches that wait for the next round.
-	queueBatches, queueBytes = 1024, 8 << 20
+	queueBatches, queueBytes = 1024, 4 << 20
 	// recordOverhead approximates the memory of a kgo.Record without its contents.
 	recordOverhead = 200
 	// roundInterval is the shortest time between the starts of two rounds. It limits the rate of transactions and of

@@ -19,6 +19,10 @@ const (
 	rowGroupSize = 16 << 20
 	// pageMemory is the memory in bytes for the unfinished pages of all columns of one object.
 	pageMemory = 2 << 20
+	// firstPageChunks is the number of chunks after which the first pages of a row group end. The library abandons a
+	// dictionary that is too large only at the end of a page. A full page of unique strings would cost a fifth of the
+	// sink's CPU time.
+	firstPageChunks = 4
 )
 
 // parquetFormat uses only data pages of version 1 with plain and dictionary encoding, which every engine can read.
@@ -61,16 +65,21 @@ func (f parquetFormat) write(w io.Writer, schema *connect.Schema, chunks chunkRe
 	}
 	file := parquet.NewGenericWriter[any](w, f.options(t)...)
 	var group *parquet.ConcurrentRowGroupWriter
+	var groupChunks int
 	columns := make([][]parquet.Value, len(t.leaves))
 	err = chunks(func(data []byte) (err error) {
 		for row := range recordsOf(data) {
 			t.split(columns, row)
 		}
 		if group == nil {
-			group = file.BeginRowGroup()
+			group, groupChunks = file.BeginRowGroup(), 0
 		}
+		groupChunks++
 		for i, column := range group.ColumnWriters() {
-			if _, err := column.WriteRowValues(columns[i]); err != nil {
+			if _, err = column.WriteRowValues(columns[i]); err == nil && groupChunks == firstPageChunks {
+				err = column.Flush()
+			}
+			if err != nil {
 				return err
 			}
 			columns[i] = columns[i][:0]
