@@ -38,6 +38,9 @@ func producerSettings() []connect.Setting {
 //
 // Differs from Kafka: sinks read with isolation.level=read_committed by default. With Kafka's default, a sink writes
 // the records of aborted transactions, so the output of an exactly-once source would reach it more than once.
+//
+// Differs from Kafka: a sink's consumer has session.timeout.ms=10000 by default instead of 45000. A task that ends while
+// it joins the group leaves a member behind, and the other tasks wait for that member's session to expire.
 func consumerSettings() []connect.Setting {
 	return []connect.Setting{
 		{Name: "group.id"},
@@ -46,7 +49,7 @@ func consumerSettings() []connect.Setting {
 		{Name: "isolation.level", Default: "read_committed", Values: []string{"read_committed", "read_uncommitted"}},
 		{Name: "max.poll.records", Type: connect.SettingInt, Default: "2000", Min: 1},
 		{Name: "max.poll.interval.ms", Type: connect.SettingInt, Default: "300000", Min: 1000},
-		{Name: "session.timeout.ms", Type: connect.SettingInt, Default: "45000", Min: 1000},
+		{Name: "session.timeout.ms", Type: connect.SettingInt, Default: "10000", Min: 1000},
 		{Name: "fetch.min.bytes", Type: connect.SettingInt, Default: "1"},
 		{Name: "fetch.max.wait.ms", Type: connect.SettingInt, Default: "500", Min: 10},
 		{Name: "max.partition.fetch.bytes", Type: connect.SettingInt, Default: "1048576", Min: 1},
@@ -103,6 +106,7 @@ func (j *job) newClient(role string, opts ...kgo.Opt) (*kgo.Client, error) {
 	overrides := j.overrides(role)
 	defaults := []kgo.Opt{
 		kgo.ClientID(cmp.Or(overrides["client.id"], j.clientID(role))), kgo.MetadataMinAge(100 * time.Millisecond),
+		client.WatchBrokers(),
 	}
 	cl, err := j.host.NewClient(overrides, append(defaults, opts...)...)
 	if err != nil {

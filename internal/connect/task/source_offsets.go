@@ -49,6 +49,7 @@ type offsetTopic struct {
 // of the records. The caller must close it.
 func (j *job) newOffsetStore(p *producer) (*offsetStore, error) {
 	worker, err := j.host.NewClient(nil, kgo.ClientID(j.clientID("offsets")), kgo.ProducerLinger(0),
+		client.WatchBrokers(),
 		kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 )
@@ -64,7 +65,8 @@ func (h *herder) transact(ctx context.Context, decide decision) error {
 	// Each attempt has its own client. A reused client could silently get a new epoch after another worker has fenced
 	// it, and would then write a decision that is based on an outdated view of the topic.
 	producer, err := h.worker.opts.Host.NewClient(nil, kgo.TransactionalID(id), kgo.TransactionTimeout(attemptTimeout),
-		kgo.DefaultProduceTopic(h.settings.ConfigTopic), kgo.ProducerLinger(0), kgo.MetadataMinAge(metadataMinAge))
+		kgo.DefaultProduceTopic(h.settings.ConfigTopic), kgo.ProducerLinger(0), kgo.MetadataMinAge(metadataMinAge),
+		client.WatchBrokers())
 	if err != nil {
 		return err
 	}

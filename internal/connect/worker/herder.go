@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/api"
 )
 
@@ -158,7 +159,8 @@ func (h *herder) run(ctx context.Context) (err error) {
 		}
 		h.beginStop(err)
 	}()
-	if h.client, err = h.worker.opts.Host.NewClient(nil, kgo.MetadataMinAge(metadataMinAge)); err != nil {
+	h.client, err = h.worker.opts.Host.NewClient(nil, kgo.MetadataMinAge(metadataMinAge), client.WatchBrokers())
+	if err != nil {
 		return err
 	}
 	defer h.client.Close()

@@ -46,7 +46,7 @@ func (h *herder) openLog(ctx context.Context, t topicSettings, apply func(*kgo.R
 	}
 	consumer, err := h.worker.opts.Host.NewClient(nil,
 		kgo.ConsumeTopics(t.name), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), client.WatchBrokers(),
 		// The last offset of a partition can be a transaction marker, which readToEnd must see.
 		kgo.KeepControlRecords(),
 		kgo.DefaultProduceTopic(t.name), kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerLinger(0),

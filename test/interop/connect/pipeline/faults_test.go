@@ -10,11 +10,18 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// freezeTime is long enough for the group to give the tasks of a frozen worker to another one.
-const freezeTime = 2 * sessionTimeout
+const (
+	// freezeTime is long enough for the group to give the tasks of a frozen worker to another one.
+	freezeTime = 2 * sessionTimeout
+	// maxTakeover is generous for a busy machine, but below the timeouts of Kafka's clients and of the databases.
+	maxTakeover = 40 * time.Second
+)
 
 // fault is a kind of failure. When inject returns, all servers are running again.
 type fault struct {
@@ -28,7 +35,8 @@ func faults() []fault {
 		{"kill a node", (*pipeline).killNode},
 		{"freeze a task", (*pipeline).freezeTask},
 		{"freeze a node while its tasks run", (*pipeline).freezeNode},
-		{"freeze a node and its tasks", (*pipeline).freezeMachine},
+		{"freeze a node and its tasks", func(p *pipeline) { p.freezeMachine(p.busyNode()) }},
+		{"freeze the coordinator and its tasks", func(p *pipeline) { p.freezeMachine(p.coordinator()) }},
 		{"kill the source database", func(p *pipeline) { p.source.Restart() }},
 		{"kill a target database", func(p *pipeline) { pick([]func(){p.mirror.Restart, p.history.Restart})() }},
 		{"cut connections", (*pipeline).cutConnections},
@@ -53,6 +61,26 @@ func (p *pipeline) findTask(connector string) (host *node, pid int) {
 	return host, pid
 }
 
+// busyNode returns a random node that runs a task.
+func (p *pipeline) busyNode() *node {
+	n, _ := p.findTask(pick(connectors()))
+	return n
+}
+
+// coordinator returns the node that coordinates the group of the workers.
+func (p *pipeline) coordinator() (n *node) {
+	cl := must(kgo.NewClient(kgo.SeedBrokers(p.nodes[0].Addr())))
+	defer cl.Close()
+	p.await("the coordinator", func() error {
+		found := kadm.NewClient(cl).FindGroupCoordinators(p.t.Context(), "moldau-connect")["moldau-connect"]
+		if found.Err == nil {
+			n = p.nodes[found.NodeID-1]
+		}
+		return found.Err
+	})
+	return n
+}
+
 // signal ignores the error that a task has already exited.
 func signal(pid int, s syscall.Signal) { _ = syscall.Kill(pid, s) }
 
@@ -63,7 +91,7 @@ func (p *pipeline) killTaskOf(connector string) {
 
 // killNode restarts the node either before or after its session has expired.
 func (p *pipeline) killNode() {
-	n, _ := p.findTask(pick(connectors()))
+	n := p.busyNode()
 	n.Kill()
 	time.Sleep(rand.N(freezeTime))
 	n.Process = must(moldau.Start(p.context(), n.options))
@@ -77,7 +105,7 @@ func (p *pipeline) freezeTask() {
 }
 
 func (p *pipeline) freezeNode() {
-	n, _ := p.findTask(pick(connectors()))
+	n := p.busyNode()
 	n.Signal(syscall.SIGSTOP)
 	time.Sleep(freezeTime)
 	n.Signal(syscall.SIGCONT)
@@ -85,8 +113,8 @@ func (p *pipeline) freezeNode() {
 
 // freezeMachine keeps a node and its tasks frozen until their successors have written records. It wakes the tasks
 // before their node, so that nothing tells them that they have been replaced.
-func (p *pipeline) freezeMachine() {
-	n, _ := p.findTask(pick(connectors()))
+func (p *pipeline) freezeMachine(n *node) {
+	began := time.Now()
 	n.Signal(syscall.SIGSTOP)
 	tasks := must(moldau.Children(p.t.Context(), n.PID()))
 	for pid := range tasks {
@@ -95,6 +123,9 @@ func (p *pipeline) freezeMachine() {
 	}
 	time.Sleep(sessionTimeout)
 	p.awaitProgress(p.positions())
+	if took := time.Since(began); took > maxTakeover {
+		p.t.Errorf("the other nodes needed %v to take over", took)
+	}
 	for pid := range tasks {
 		signal(pid, syscall.SIGCONT)
 	}
