@@ -25,7 +25,7 @@ type brokerWatcher struct{}
 func (brokerWatcher) OnNewClient(cl *kgo.Client) {
 	go func() {
 		for ctx := cl.Context(); pause.For(ctx, watchInterval) == nil; {
-			// The client takes the brokers in turn. A request to the failed one must not delay the next request, and the
+			// The client takes the brokers in turn. A request to the failed one must not delay the next one, and the
 			// client's timeouts limit how many are in flight.
 			go func() { _, _ = cl.Request(ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}) }()
 		}

@@ -47,7 +47,8 @@ type tableOptions struct {
 func (o *tableOptions) addFlags(flags *flag.FlagSet) {
 	const labels = "; the table's labels assume the default"
 	o.convertSize, o.backlogSize = 1e9, 10e9
-	addSelectionFlag(flags, groupTables, &o.selected, []string{tablesConvert, tablesBacklog, tablesLatency, tablesMemory})
+	addSelectionFlag(flags, groupTables, &o.selected,
+		[]string{tablesConvert, tablesBacklog, tablesLatency, tablesMemory})
 	flags.Var(&o.convertSize, "tables-convert-size", "`size` of the keys and values whose conversion rate is measured")
 	flags.Var(&o.backlogSize, "tables-backlog-size",
 		"`size` of the keys and values that are converted while the produce latency is measured"+labels)

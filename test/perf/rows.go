@@ -204,7 +204,8 @@ var targetRows = []row{
 		target{speedup: 4},
 	},
 	{
-		groupConnect, "connect-capture-memory", "PostgreSQL change capture, against Debezium: peak worker memory", "MiB",
+		groupConnect, "connect-capture-memory",
+		"PostgreSQL change capture, against Debezium: peak worker memory", "MiB",
 		target{speedup: 8},
 	},
 	{

@@ -39,8 +39,8 @@ func producerSettings() []connect.Setting {
 // Differs from Kafka: sinks read with isolation.level=read_committed by default. With Kafka's default, a sink writes
 // the records of aborted transactions, so the output of an exactly-once source would reach it more than once.
 //
-// Differs from Kafka: a sink's consumer has session.timeout.ms=10000 by default instead of 45000. A task that ends while
-// it joins the group leaves a member behind, and the other tasks wait for that member's session to expire.
+// Differs from Kafka: a sink's consumer has session.timeout.ms=10000 by default instead of 45000. A task that ends
+// while it joins the group leaves a member behind, and the other tasks wait for that member's session to expire.
 func consumerSettings() []connect.Setting {
 	return []connect.Setting{
 		{Name: "group.id"},

@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 )
 
-// PutConnector creates or updates a connector through the REST API of Kafka Connect at url. While the worker is starting
-// or rebalancing, it retries until ctx ends.
+// PutConnector creates or updates a connector through the REST API of Kafka Connect at url. While the worker is
+// starting or rebalancing, it retries until ctx ends.
 func PutConnector(ctx context.Context, url, name string, config map[string]string) error {
 	body, _ := json.Marshal(config) // Strings cannot fail.
 	for {

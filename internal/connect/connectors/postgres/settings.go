@@ -104,7 +104,7 @@ func replicationSettings() []connect.Setting {
 		},
 		{
 			Name: releaseSetting, Type: connect.SettingInt, Default: "8000", Min: 1000,
-			Doc: "The server releases the slot if the task is silent for this time, or for wal_sender_timeout if shorter.",
+			Doc: "The server releases the slot of a silent task after this time, or a shorter wal_sender_timeout.",
 		},
 		{
 			Name: "moldau.stream.timeout.ms", Type: connect.SettingInt, Default: "60000", Min: 1000,

@@ -122,7 +122,8 @@ func (p *pipeline) readTable(server *dataserver.Postgres) (table, error) {
 }
 
 func (p *pipeline) readHistory() (events []event) {
-	rows := must(p.history.DB.Query("SELECT part, __op, id, version, body, coalesce(note, '') FROM items ORDER BY arrival"))
+	rows := must(p.history.DB.Query(
+		"SELECT part, __op, id, version, body, coalesce(note, '') FROM items ORDER BY arrival"))
 	defer rows.Close()
 	for rows.Next() {
 		var e event

@@ -25,7 +25,7 @@ const (
 	largeTransaction = 1000
 )
 
-// sourceSchema gives each version of a row a unique number, and writes each change to the journal.
+// sourceSchema assigns a unique number to each version of a row, and writes each change to the journal.
 // jsonb_populate_record ignores the note until that column exists. The policy blocks a snapshot in the middle of the
 // table while another session holds an advisory lock.
 const sourceSchema = `
