@@ -35,8 +35,9 @@ func faults() []fault {
 		{"kill a node", (*pipeline).killNode},
 		{"freeze a task", (*pipeline).freezeTask},
 		{"freeze a node while its tasks run", (*pipeline).freezeNode},
-		{"freeze a node and its tasks", func(p *pipeline) { p.freezeMachine(p.busyNode()) }},
-		{"freeze the coordinator and its tasks", func(p *pipeline) { p.freezeMachine(p.coordinator()) }},
+		{"freeze a node and its tasks", func(p *pipeline) { p.freezeMachine(p.busyNode(), sessionTimeout) }},
+		// A worker that does not find the new coordinator stops its tasks after three session timeouts.
+		{"freeze the coordinator", func(p *pipeline) { p.freezeMachine(p.coordinator(), 4*sessionTimeout) }},
 		{"kill the source database", func(p *pipeline) { p.source.Restart() }},
 		{"kill a target database", func(p *pipeline) { pick([]func(){p.mirror.Restart, p.history.Restart})() }},
 		{"cut connections", (*pipeline).cutConnections},
@@ -113,7 +114,7 @@ func (p *pipeline) freezeNode() {
 
 // freezeMachine keeps a node and its tasks frozen until their successors have written records. It wakes the tasks
 // before their node, so that nothing tells them that they have been replaced.
-func (p *pipeline) freezeMachine(n *node) {
+func (p *pipeline) freezeMachine(n *node, atLeast time.Duration) {
 	began := time.Now()
 	n.Signal(syscall.SIGSTOP)
 	tasks := must(moldau.Children(p.t.Context(), n.PID()))
@@ -121,7 +122,7 @@ func (p *pipeline) freezeMachine(n *node) {
 		signal(pid, syscall.SIGSTOP)
 		p.t.Cleanup(func() { signal(pid, syscall.SIGCONT) }) // A frozen task would outlive a failed test.
 	}
-	time.Sleep(sessionTimeout)
+	time.Sleep(atLeast)
 	p.awaitProgress(p.positions())
 	if took := time.Since(began); took > maxTakeover {
 		p.t.Errorf("the other nodes needed %v to take over", took)
