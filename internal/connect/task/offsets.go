@@ -104,7 +104,7 @@ func (s *offsetStore) edit(ctx context.Context, offsets []connect.Offset, approv
 	if err := s.prepare(ctx); err != nil {
 		return err
 	}
-	// Change the copy first. If it kept a deleted offset, that offset would return when compaction removes the tombstone.
+	// Change the copy first. A deleted offset that remained in it would return after compaction.
 	if s.backup != nil {
 		if err := s.backup.write(ctx, records); err != nil {
 			return err

@@ -30,8 +30,8 @@ type sink struct {
 	config      *connect.Config
 	deadLetters *deadLetters
 
-	// turn is a lock that serializes the poll loop with the rebalance callbacks, and so all calls of the connector. It is
-	// held during I/O, so a sync.Mutex would stop the virtual time of tests.
+	// turn is a lock that serializes the poll loop with the rebalance callbacks, and so all calls of the connector.
+	// It is held during I/O, so a sync.Mutex would stop the virtual time of tests.
 	turn       chan struct{}
 	partitions map[connect.TopicPartition]*sinkPartition
 	// topicIDs holds the IDs of the topics in the current call of Assign.
@@ -54,8 +54,8 @@ type sinkPartition struct {
 	next int64
 	// committed is the latest offset that the task has committed, and end the latest known end of the partition.
 	committed, end int64
-	// epoch is the leader epoch of the last handled record, or -1. It is committed, so that the next consumer notices if
-	// the partition has lost its last records (KIP-320).
+	// epoch is the leader epoch of the last handled record, or -1. It is committed, so that the next consumer notices
+	// if the partition has lost its last records (KIP-320).
 	epoch int32
 }
 
@@ -288,8 +288,9 @@ func (s *sink) rewind(ctx context.Context, loss *kgo.ErrDataLoss) error {
 		delete(s.partitions, partition)
 	}
 	offsets := map[string]map[int32]kgo.EpochOffset{loss.Topic: {loss.Partition: {Epoch: -1, Offset: offset}}}
-	return errors.Join(fmt.Errorf("the cluster has lost the records of %s from offset %d on, which the target may have "+
-		"received. Compare the target with the topic", partition, loss.ResetTo), s.commitOffsets(ctx, offsets))
+	err := fmt.Errorf("the cluster has lost the records of %s from offset %d on, which the target may have received. "+
+		"Compare the target with the topic", partition, loss.ResetTo)
+	return errors.Join(err, s.commitOffsets(ctx, offsets))
 }
 
 // admit authorizes the topics of a poll, and assigns the new partitions in it to the connector.

@@ -314,8 +314,9 @@ func TestEditingOffsetsDoesNotEvictAnotherConnector(t *testing.T) {
 	other.Connector += "-copy"
 	f.run(local, other, nil)
 	sink.want(t, "a")
-	if err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(0)}); !errors.Is(err, ErrInvalidOffsets) {
-		t.Errorf("editing the offsets of an active group gives %v", err)
+	err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(0)})
+	if !errors.Is(err, ErrInvalidOffsets) {
+		t.Errorf("editing the offsets of an active group returns %v", err)
 	}
 }
 
@@ -330,7 +331,7 @@ func TestSinkEvictsAKilledTaskThatNoLongerExists(t *testing.T) {
 
 func TestSinkLeavesItsGroupDuringARebalance(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("in", 1))
-	f.joinAndDie("stranger")
+	f.joinAndDie("other")
 	admin := kadm.NewClient(f.Client())
 	members := func() int {
 		groups, _ := admin.DescribeGroups(t.Context(), "connect-c")

@@ -80,8 +80,8 @@ func (s *offsetStore) prepare(ctx context.Context) error {
 		return s.retry(ctx, func() error {
 			_, err := client.DescribeTopic(ctx, s.primary.client, s.primary.name, false)
 			if errors.Is(err, kerr.UnknownTopicOrPartition) {
-				return connect.Retriable(fmt.Errorf("the offsets topic %s does not exist. Restore it, or restart a worker "+
-					"to create an empty one, with which all sources start from their beginning", s.primary.name))
+				return connect.Retriable(fmt.Errorf("the offsets topic %s does not exist. Restore it, or restart a "+
+					"worker to create an empty one, with which all sources start over", s.primary.name))
 			}
 			return explainKafka(err, "cannot look up the offsets topic %s", s.primary.name)
 		})
@@ -124,7 +124,9 @@ func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[str
 		if bytes.Contains(r.Key, name) {
 			if previous := latest[string(r.Key)]; previous == nil || previous.Offset < r.Offset {
 				// The copies keep the fetched data from staying in memory.
-				latest[string(r.Key)] = &kgo.Record{Value: bytes.Clone(r.Value), Offset: r.Offset, Timestamp: r.Timestamp}
+				latest[string(r.Key)] = &kgo.Record{
+					Value: bytes.Clone(r.Value), Offset: r.Offset, Timestamp: r.Timestamp,
+				}
 			}
 		}
 		return nil
@@ -190,7 +192,7 @@ func (t *offsetTopic) address(r *kgo.Record) *kgo.Record {
 // records returns the records that store offsets.
 func (s *offsetStore) records(offsets []connect.Offset) (records []*kgo.Record, _ error) {
 	for _, offset := range offsets {
-		// Decoding checks the fields, and gives them the types of the data model.
+		// Decoding checks the fields, and converts them to the types of the data model.
 		var normal connect.Offset
 		text, err := json.Marshal(offset)
 		if err == nil {

@@ -282,15 +282,16 @@ func TestLatestSpellingOfAnOffsetsKeyWins(t *testing.T) {
 	f := newFixture(t)
 	keys := []string{`["c",{"z":1,"a":2}]`, `["c",{"a":2,"z":1}]`, `["c",{"a":2, "z":1}]`}
 	for i, value := range [][]byte{nil, []byte(`{"n":1}`), []byte(`{"n":2}`)} {
-		r := &kgo.Record{
-			Topic: "offsets", Key: []byte(keys[i]), Value: value, Timestamp: time.Now().Add(time.Duration(i-9) * time.Second),
-		}
+		r := &kgo.Record{Topic: "offsets", Key: []byte(keys[i]), Value: value}
+		r.Timestamp = time.Now().Add(time.Duration(i-9) * time.Second)
 		if err := f.Client().ProduceSync(t.Context(), r).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	local, spec := f.prepare(newListSource())
-	want := connect.Offset{Partition: map[string]any{"a": int64(2), "z": int64(1)}, Offset: map[string]any{"n": int64(2)}}
+	want := connect.Offset{
+		Partition: map[string]any{"a": int64(2), "z": int64(1)}, Offset: map[string]any{"n": int64(2)},
+	}
 	for range 10 {
 		f.wantOffsets(local, spec, want)
 	}
@@ -313,7 +314,8 @@ func TestResetFailsIfTheWorkersCopyOfAnOffsetRemains(t *testing.T) {
 	task := f.start(source, "offsets.storage.topic", "own")
 	receive(t, source.committed)
 	task.stop()
-	fault := f.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", ClientID: "connector-offsets-c-0"}, "Produce")
+	denial := moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", ClientID: "connector-offsets-c-0"}
+	fault := f.Inject(denial, "Produce")
 	local, spec := f.prepare(source, "offsets.storage.topic", "own")
 	if err := local.EditOffsets(t.Context(), spec, nil); err == nil {
 		t.Error("the reset has succeeded")

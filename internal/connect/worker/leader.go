@@ -51,9 +51,10 @@ func (h *herder) keepPreparingTasks(ctx context.Context) {
 	_ = goroutines.Wait() // The goroutines fail only because ctx has ended.
 }
 
-// needsFencing reports whether the previous generation of a connector's tasks still has to be fenced. A connector without
-// current and previous tasks never does. Its isFenced depends on whether the worker has read the topic before or after
-// compaction, which can leave the record of the connector behind that of the fencing.
+// needsFencing reports whether the previous generation of a connector's tasks still has to be fenced.
+//
+// The result is false for a connector that has neither current nor previous tasks. Its isFenced can differ between
+// workers, because compaction can leave the record of the connector after that of the fencing.
 func (h *herder) needsFencing(c *connector) bool {
 	hasTasks := len(c.tasks) > 0 || h.configs.producers[c.name] > 0
 	return h.settings.fencesTasks && c.kind() == catalog.Source && !c.isFenced && hasTasks

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strconv"
 	"sync"
@@ -200,7 +201,7 @@ func (s *simulation) disturb() {
 }
 
 func ignoreNotFound(err error) error {
-	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == 404 {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == http.StatusNotFound {
 		return nil
 	}
 	return err

@@ -87,8 +87,8 @@ func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 			return
 		}
 		if i := slices.IndexFunc(fetches.Errors(), isLoss); i >= 0 {
-			logger.Error("A topic of the Connect worker was deleted or has lost records. The worker restarts its tasks "+
-				"from what the topics now contain", "topic", l.topic, "error", fetches.Errors()[i].Err)
+			logger.Error("A topic of the Connect worker was deleted or has lost records, so the worker restarts",
+				"topic", l.topic, "error", fetches.Errors()[i].Err)
 			l.herder.abandon()
 			return
 		}
