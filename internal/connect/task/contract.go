@@ -23,9 +23,9 @@ type Runner interface {
 	// Run runs a task until it fails or ctx ends. When ctx ends, the task commits what it has finished, and Run returns
 	// nil.
 	Run(ctx context.Context, spec Spec, supervisor Supervisor) error
-	// Check builds the pipeline of a configuration. If that succeeds, it tests the configuration against the permissions
-	// of its creator, and against the other system if the connector is a connect.Checker. An error means that the test
-	// could not be made.
+	// Check builds the pipeline of a configuration. If that succeeds, it tests the configuration against the
+	// permissions of its creator, and against the other system if the connector is a connect.Checker. An error means
+	// that the test could not be made.
 	Check(ctx context.Context, spec Spec) (Verdict, error)
 	// Try returns the first records of a connector after its transforms, and changes nothing. It returns when it has
 	// limit records, or with fewer when wait has passed.

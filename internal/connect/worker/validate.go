@@ -103,7 +103,8 @@ func (v *validation) checkNew(config api.Config) (warnings []string) {
 			v.add(key, "the value contains %s, but is not the masked form of a stored value. Send the secret itself",
 				api.Mask)
 		} else if match := masking.Reference().FindStringSubmatch(config[key]); match != nil &&
-			slices.Contains([]string{"file", "directory", "dir", "env"}, match[1]) && config[key] == v.spec.Config[key] {
+			config[key] == v.spec.Config[key] &&
+			slices.Contains([]string{"file", "directory", "dir", "env"}, match[1]) {
 			warnings = append(warnings, fmt.Sprintf(
 				"%s is used literally, because the worker's config.providers does not list %s", key, match[1]))
 		}
