@@ -122,11 +122,11 @@ func (c *copier) planOf(index int) (string, error) {
 	for _, key := range c.definitions[name].Key {
 		for _, column := range columns {
 			if strings.EqualFold(column[0], key) {
-				fmt.Fprintf(hash, "%q", column[:3])
+				_, _ = fmt.Fprintf(hash, "%q", column[:3])
 			}
 		}
 	}
-	fmt.Fprintf(hash, "%q", c.tables[:index])
+	_, _ = fmt.Fprintf(hash, "%q", c.tables[:index])
 	return hex.EncodeToString(hash.Sum(nil)[:8]), nil
 }
 
