@@ -13,10 +13,16 @@ import (
 	"moldau.dev/moldau/internal/security/masking"
 )
 
-// isSecretKey reports whether the whole value of a key is secret.
-func isSecretKey(plugins catalog.Catalog, key string) bool {
+// isSecretKey reports whether the whole value of a key in a connector's configuration is secret.
+func isSecretKey(plugins catalog.Catalog, config map[string]string, key string) bool {
 	if masking.IsSecretName(key) {
 		return true
+	}
+	// Connectors disagree about keys such as connection.url, so the connector's own declaration takes precedence.
+	if plugin, err := plugins.Find(config["connector.class"], catalog.Source, catalog.Sink); err == nil {
+		if s := connect.Lookup(plugin.Settings, key); s != nil && s.Name == key && s.Support == connect.Supported {
+			return s.Type == connect.SettingPassword
+		}
 	}
 	// The key of a converter or a transform has a prefix. A password of any plug-in counts, so that the result does not
 	// depend on the rest of the configuration, which may be wrong.
@@ -42,9 +48,9 @@ func matchesWithAnyPrefix(s *connect.Setting, key string) bool {
 	return s.Matches(key) || matches(s.Name) || slices.ContainsFunc(s.Aliases, matches)
 }
 
-// maskValue returns a value as responses show it.
-func maskValue(plugins catalog.Catalog, key, value string) string {
-	return masking.Value(value, isSecretKey(plugins, key))
+// maskValue returns the value of a key as responses show it.
+func maskValue(plugins catalog.Catalog, config api.Config, key string) string {
+	return masking.Value(config[key], isSecretKey(plugins, config, key))
 }
 
 // mask returns a configuration as responses show it.
@@ -52,8 +58,8 @@ func maskValue(plugins catalog.Catalog, key, value string) string {
 // Differs from Kafka: responses never contain secrets. Kafka returns a configuration as it was stored.
 func mask(plugins catalog.Catalog, config api.Config) api.Config {
 	masked := make(api.Config, len(config))
-	for key, value := range config {
-		masked[key] = maskValue(plugins, key, value)
+	for key := range config {
+		masked[key] = maskValue(plugins, config, key)
 	}
 	return masked
 }
@@ -62,7 +68,7 @@ func mask(plugins catalog.Catalog, config api.Config) api.Config {
 func unmask(plugins catalog.Catalog, config, stored api.Config) api.Config {
 	restored := maps.Clone(config)
 	for key, value := range config {
-		if original, ok := stored[key]; ok && value == maskValue(plugins, key, original) {
+		if original, ok := stored[key]; ok && value == maskValue(plugins, stored, key) {
 			restored[key] = original
 		}
 	}
@@ -72,7 +78,7 @@ func unmask(plugins catalog.Catalog, config, stored api.Config) api.Config {
 // findSecrets returns the secrets in a configuration.
 func findSecrets(plugins catalog.Catalog, config map[string]string) (secrets []string) {
 	for key, value := range config {
-		if !masking.IsReference(value) && isSecretKey(plugins, key) {
+		if !masking.IsReference(value) && isSecretKey(plugins, config, key) {
 			secrets = append(secrets, value)
 		}
 		masking.ReplaceEmbedded(value, func(secret string) string {

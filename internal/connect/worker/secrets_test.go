@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/api"
 )
 
@@ -42,6 +43,23 @@ func TestMask(t *testing.T) {
 		secrets := findSecrets(testCatalog(), config)
 		if strings.Contains(strings.Join(secrets, " "), "s3cret") != strings.Contains(value, "s3cret") {
 			t.Errorf("%s has the secrets %q", tc.setting, secrets)
+		}
+	}
+}
+
+// The URL of a database is a password for the JDBC connectors, but the same key is not one for OpenSearch.
+func TestConnectorsOwnSettingTakesPrecedence(t *testing.T) {
+	plugins := append(testCatalog(), connect.Plugin{
+		Class: "test.Sink", Settings: []connect.Setting{{Name: "pin"}, {Name: "*"}},
+		NewSink: func(*connect.Config) (connect.Sink, error) { return nil, nil },
+	})
+	for class, want := range map[string]string{"test.Sink": "1234", "test.Source": "[hidden]", "typo": "[hidden]"} {
+		config := api.Config{"connector.class": class, "pin": "1234", "transforms.t.pin": "5678"}
+		if masked := mask(plugins, config); masked["pin"] != want || masked["transforms.t.pin"] != "[hidden]" {
+			t.Errorf("got %v, want pin=%s, and the transform's pin hidden", masked, want)
+		}
+		if secrets := findSecrets(plugins, config); slices.Contains(secrets, "1234") == (want == "1234") {
+			t.Errorf("%s has the secrets %q", class, secrets)
 		}
 	}
 }
