@@ -59,7 +59,7 @@ upgrade-test: build $(PREVIOUS) ## roll a loaded cluster from the last release t
 	$(E2E) -timeout 20m -v ./test/e2e/process -run TestUpgradeAndRollback $(BINARY) -previous $(abspath $(PREVIOUS))
 
 docs-test: build ## run the commands in the documentation, or in one PAGE, and check their output (Linux, iproute2, curl, jq)
-	$(E2E) -timeout 30m ./test/e2e/docs $(if $(PAGE),-v -run 'TestPages/$(PAGE)') $(BINARY)
+	$(E2E) -timeout 30m ./test/e2e/docs $(if $(PAGE),-v -run 'TestPages/$(subst /,_,$(PAGE))') $(BINARY)
 
 # TARGETS can be an input of a GitHub workflow. It is read from the environment, so that it is never parsed as code.
 nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a skipped test is a failure
