@@ -79,8 +79,9 @@ func unknownClass(class string, known []string) error {
 	// Only the short names are compared, because the packages of unrelated classes are often almost equal.
 	byShortName := map[string]string{}
 	for _, name := range slices.Backward(known) {
+		outer, _, _ := strings.Cut(shortName(name), "$") // A transform may end with $Key or $Value.
 		byShortName[shortName(name)] = name
-		byShortName[strings.TrimSuffix(shortName(name), "Connector")] = name
+		byShortName[strings.TrimSuffix(outer, "Connector")] = name
 	}
 	var suggestion string
 	if nearest, ok := config.Nearest(shortName(class), slices.Values(slices.Sorted(maps.Keys(byShortName)))); ok {

@@ -92,13 +92,9 @@ func TestMisspelledClassSuggestsTheRightOneFirst(t *testing.T) {
 	}
 }
 
-func TestPanicOfConstructorIsAnError(t *testing.T) {
-	c := Catalog{{Class: "Careless", NewSource: func(c *connect.Config) (connect.Source, error) {
-		return nil, connect.Invalidf(c.String("undeclared"), "wrong")
-	}}}
-	p, err := c.Build(map[string]string{"connector.class": "Careless"}, Environment{}, connect.ConverterContext{})
-	if p == nil || err == nil || !strings.Contains(err.Error(), "undeclared is not declared") {
-		t.Errorf("got %v and %v, want a pipeline and the message of the panic", p, err)
+func TestTransformWithoutKeyOrValueGetsSuggestion(t *testing.T) {
+	if err := unknownClass("a.Cast", []string{"a.Cast$Value"}); !strings.Contains(err.Error(), "mean a.Cast$Value?") {
+		t.Error(err)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
-	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -28,7 +27,7 @@ type Environment struct {
 
 // Pipeline is a connector with its transforms and converters. None of them has been opened.
 type Pipeline struct {
-	// Plugin is nil if the class is unknown, or if a constructor has panicked. All other fields are then empty.
+	// Plugin is nil if the class of the connector is unknown. All other fields are then empty.
 	Plugin *connect.Plugin
 	Kind   Kind
 	// Config holds the values of CommonSettings.
@@ -94,14 +93,7 @@ func SettingErrors(err error) (errs []*connect.SettingError) {
 // pipeline has its Settings and Warnings.
 func (c Catalog) Build(
 	values map[string]string, env Environment, converters connect.ConverterContext,
-) (pipeline *Pipeline, err error) {
-	// Unlike the other methods of a plug-in, its constructor also runs in the worker's own process.
-	defer func() {
-		if reason := recover(); reason != nil {
-			pipeline = &Pipeline{}
-			err = connect.Invalidf("connector.class", "a plug-in has panicked: %v\n%s", reason, debug.Stack())
-		}
-	}()
+) (*Pipeline, error) {
 	plugin, err := c.Find(values["connector.class"], Source, Sink)
 	if err != nil {
 		return &Pipeline{}, &connect.SettingError{Name: "connector.class", Err: err}
