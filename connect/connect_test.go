@@ -39,7 +39,10 @@ func TestDateIsTheLocalCalendarDay(t *testing.T) {
 
 func TestValidateNamesTheWrongField(t *testing.T) {
 	schema := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{
-		{Name: "sizes", Schema: &connect.Schema{Type: connect.TypeArray, Elem: &connect.Schema{Type: connect.TypeInt32}}},
+		{
+			Name:   "sizes",
+			Schema: &connect.Schema{Type: connect.TypeArray, Elem: &connect.Schema{Type: connect.TypeInt32}},
+		},
 		{Name: "note", Schema: connect.String("").Schema},
 	}}
 	if err := schema.Validate(connect.NewStruct(schema, []any{int32(1)})); err != nil {
@@ -125,14 +128,14 @@ func TestFilesStayInsideTheAllowedDirectories(t *testing.T) {
 	files := connect.Files{path("logs"), path("pods")}
 	for _, name := range []string{"logs2/secret", "logs/escape", "logs/up/secret", "logs/up/new"} {
 		if _, err := files.ReadFile(path(name)); !errors.Is(err, fs.ErrPermission) {
-			t.Errorf("reading %s gives %v", name, err)
+			t.Errorf("reading %s returns %v", name, err)
 		}
 	}
 	if _, err := files.OpenFile(path("logs/dangling"), os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
 		t.Error("a file was created through a link")
 	}
 	if data, err := files.ReadFile(path("logs/app")); string(data) != "line" {
-		t.Errorf("a link into another allowed directory gives %v", err)
+		t.Errorf("a link into another allowed directory returns %v", err)
 	}
 	if matches, err := files.Glob(path("logs/*")); !slices.Equal(matches, []string{path("logs/app")}) {
 		t.Errorf("the matches are %v, %v", matches, err)

@@ -1,7 +1,7 @@
 // Package connect defines connectors for Moldau's Kafka Connect worker. A source connector copies data from another
 // system into Kafka, and a sink connector copies records from Kafka into another system.
 //
-// A connector is a type that implements [Source] or [Sink], and a [Plugin] that gives it a class name and declares its
+// A connector is a type that implements [Source] or [Sink], and a [Plugin] that declares its class name and its
 // settings. The worker does everything else: it serves the REST API, distributes tasks, applies transforms and
 // converters, stores offsets, and restarts a task that has failed.
 //

@@ -58,7 +58,11 @@ func (f Files) denied(path string) error {
 
 // OpenFile is like os.OpenFile.
 func (f Files) OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
-	return access(f, path, func(root *os.Root, name string) (*os.File, error) { return root.OpenFile(name, flag, perm) })
+	return access(
+		f,
+		path,
+		func(root *os.Root, name string) (*os.File, error) { return root.OpenFile(name, flag, perm) },
+	)
 }
 
 // Stat is like os.Stat.

@@ -62,7 +62,7 @@ type Setting struct {
 	Values []string
 	// Min and Max are the inclusive bounds of an integer. Min defaults to 0. If Max is 0, only the type limits it.
 	Min, Max int64
-	// Doc gives the meaning and the unit. For an Unsupported setting, it says what to do instead, and may be empty.
+	// Doc states the meaning and the unit. For an Unsupported setting, it says what to do instead, and may be empty.
 	Doc     string
 	Support Support
 }

@@ -41,7 +41,7 @@ type Monitor interface {
 	SetGauge(name string, value float64)
 }
 
-// Cluster gives a task access to the worker's Kafka cluster. Most connectors do not need it. Its methods are safe for
+// Cluster lets a task use the worker's Kafka cluster. Most connectors do not need it. Its methods are safe for
 // concurrent use.
 type Cluster interface {
 	// NewClient returns a client, which the caller must close. The client has the worker's permissions. The connector

@@ -140,7 +140,7 @@ func (r *SinkRun) Deliver(limit int) (int, error) {
 	return len(batch), nil
 }
 
-// assign gives the task the partitions that it does not have yet.
+// assign assigns the partitions that the task does not have yet.
 func (r *SinkRun) assign() error {
 	var added []connect.TopicPartition
 	for partition := range r.end {

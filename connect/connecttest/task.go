@@ -27,7 +27,7 @@ const retryDelay = 20 * time.Millisecond
 // Option changes the context of a task.
 type Option func(*connect.SourceTask)
 
-// WithOffsets gives a source stored offsets to start from.
+// WithOffsets sets the stored offsets from which a source starts.
 func WithOffsets(offsets ...connect.Offset) Option {
 	return func(t *connect.SourceTask) { t.Offsets = offsets }
 }

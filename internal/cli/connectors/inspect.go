@@ -35,8 +35,15 @@ func (g *commandGroup) newList() *cobra.Command {
 				for _, name := range slices.Sorted(maps.Keys(all)) {
 					if c := all[name]; c.Status != nil && c.Info != nil {
 						class := c.Info.Config["connector.class"]
-						table.Row(name, c.Status.Type, class[strings.LastIndex(class, ".")+1:],
-							g.paint(overallState(c.Status)), fmt.Sprintf("%d/%d", count(c.Status, api.Running), len(c.Status.Tasks)))
+						table.Row(
+							name,
+							c.Status.Type,
+							class[strings.LastIndex(class, ".")+1:],
+							g.paint(
+								overallState(c.Status),
+							),
+							fmt.Sprintf("%d/%d", count(c.Status, api.Running), len(c.Status.Tasks)),
+						)
 					}
 				}
 				return table.Write()
@@ -131,7 +138,8 @@ func (g *commandGroup) newExplain() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var e api.Explanation
 			err := g.get(cmd.Context(), pathOf(args[0])+"/explain", &e)
-			if registryclient.StatusOf(err) == http.StatusNotFound && g.get(cmd.Context(), pathOf(args[0]), nil) == nil {
+			if registryclient.StatusOf(err) == http.StatusNotFound &&
+				g.get(cmd.Context(), pathOf(args[0]), nil) == nil {
 				return cmdline.WithHint(errors.New("only Moldau's workers can explain a connector"),
 					"'moldau connectors describe %s' shows its state", human.ShellQuote(args[0]))
 			}
@@ -158,7 +166,17 @@ func (g *commandGroup) explain(e *api.Explanation) error {
 			text.WriteString("  " + g.env.Key("hint:") + " " + g.env.SuggestIn(f.Hint) + "\n")
 		}
 	}
-	table := cmdline.NewTable(g.env, ">TASK", "STATE", "WORKER", ">READ", ">WRITTEN", ">FILTERED", ">SKIPPED", ">MEMORY")
+	table := cmdline.NewTable(
+		g.env,
+		">TASK",
+		"STATE",
+		"WORKER",
+		">READ",
+		">WRITTEN",
+		">FILTERED",
+		">SKIPPED",
+		">MEMORY",
+	)
 	for _, t := range e.Tasks {
 		if r := t.Report; r != nil {
 			table.Row(t.ID, g.paint(t.State), t.WorkerID, human.Number(r.Read), human.Number(r.Written),
@@ -182,7 +200,11 @@ func (g *commandGroup) newPlugins() *cobra.Command {
 				return g.listSettings(cmd, args[0])
 			}
 			var plugins []api.Plugin
-			if err := g.get(cmd.Context(), fmt.Sprint("/connector-plugins?connectorsOnly=", !all), &plugins); err != nil {
+			if err := g.get(
+				cmd.Context(),
+				fmt.Sprint("/connector-plugins?connectorsOnly=", !all),
+				&plugins,
+			); err != nil {
 				return err
 			}
 			return g.out.Write(plugins, func() error {

@@ -134,7 +134,11 @@ func (g *commandGroup) newRestart() *cobra.Command {
 				return err
 			}
 			return g.out.Write(status, func() error {
-				return g.env.Printf("Restarting %s of the connector %s.", human.Count(count(&status, api.Restarting), "task"), name)
+				return g.env.Printf(
+					"Restarting %s of the connector %s.",
+					human.Count(count(&status, api.Restarting), "task"),
+					name,
+				)
 			})
 		})
 	cmd.Flags().BoolVar(&onlyFailed, "only-failed", false, "restart only the tasks that have failed")

@@ -81,7 +81,10 @@ func describe(page *strings.Builder, level, title, doc string, settings []connec
 			meaning += " Also named " + code(s.Aliases...) + "."
 		}
 		cells := []string{code(s.Name), byDefault, meaning}
-		rows = append(rows, "| "+strings.ReplaceAll(strings.ReplaceAll(strings.Join(cells, "\t"), "|", `\|`), "\t", " | ")+" |")
+		rows = append(
+			rows,
+			"| "+strings.ReplaceAll(strings.ReplaceAll(strings.Join(cells, "\t"), "|", `\|`), "\t", " | ")+" |",
+		)
 	}
 	if rows != nil {
 		fmt.Fprintf(page, "\n| Setting | Default | Meaning |\n|---|---|---|\n%s\n", strings.Join(rows, "\n"))

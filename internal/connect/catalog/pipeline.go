@@ -171,7 +171,11 @@ func (b *builder) configureFrom(
 }
 
 // find returns the plug-in that the key classKey names, with its checked settings. It returns nil after an error.
-func (b *builder) find(values map[string]string, classKey, prefix string, kind Kind) (*connect.Plugin, *connect.Config) {
+func (b *builder) find(
+	values map[string]string,
+	classKey, prefix string,
+	kind Kind,
+) (*connect.Plugin, *connect.Config) {
 	plugin, err := b.catalog.Find(values[classKey], kind)
 	if err != nil {
 		b.invalid(classKey, "%w", err)
@@ -284,7 +288,10 @@ func (b *builder) checkSource() {
 	const key = "exactly.once.support"
 	switch isRequired := b.Config.String(key) == "required"; {
 	case isRequired && !b.env.IsExactlyOnce:
-		b.invalid(key, "this worker does not write sources exactly once. Set its exactly.once.source.support to enabled")
+		b.invalid(
+			key,
+			"this worker does not write sources exactly once. Set its exactly.once.source.support to enabled",
+		)
 	case isRequired && !b.Plugin.IsExactlyOnce:
 		b.invalid(key, "this connector can repeat records after a crash. Remove the setting to accept that")
 	}
@@ -334,7 +341,11 @@ func (b *builder) checkSink() {
 		isConsumed = deadLetters != "" && pattern.MatchString(deadLetters)
 	}
 	if isConsumed {
-		b.invalid(deadLetterKey, "the connector would read its own dead-letter topic %s. Choose another name", deadLetters)
+		b.invalid(
+			deadLetterKey,
+			"the connector would read its own dead-letter topic %s. Choose another name",
+			deadLetters,
+		)
 	}
 }
 

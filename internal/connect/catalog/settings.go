@@ -67,8 +67,10 @@ func sourceSettings() []connect.Setting {
 			Doc: "The names of groups of topics that are created with their own settings (KIP-158).",
 		},
 		{
-			Name: "topic.creation.*.partitions", Type: connect.SettingInt, Min: -1,
-			Doc: "The number of partitions of a new topic in a group, or in the group default. -1 is the broker's default.",
+			Name: "topic.creation.*.partitions",
+			Type: connect.SettingInt,
+			Min:  -1,
+			Doc:  "The number of partitions of a new topic in a group, or in the group default. -1 is the broker's default.",
 		},
 		{
 			Name: "topic.creation.*.replication.factor", Type: connect.SettingInt, Min: -1, Max: math.MaxInt16,
@@ -76,8 +78,10 @@ func sourceSettings() []connect.Setting {
 		},
 		{Name: "topic.creation.*", Doc: "The patterns include and exclude of a group, and its topic settings."},
 		{
-			Name: "exactly.once.support", Default: "requested", Values: []string{"requested", "required"},
-			Doc: "With required, the connector is rejected unless both it and the worker support exactly-once (KIP-618).",
+			Name:    "exactly.once.support",
+			Default: "requested",
+			Values:  []string{"requested", "required"},
+			Doc:     "With required, the connector is rejected unless both it and the worker support exactly-once (KIP-618).",
 		},
 		{
 			Name: "transaction.boundary", Default: "poll", Values: []string{"poll", "interval", "connector"},

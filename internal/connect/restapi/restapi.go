@@ -137,7 +137,7 @@ func (s *server) authorize(c *call, access Access) (err error) {
 	return denial
 }
 
-// asAPIError gives an error the status fallback, unless it has one.
+// asAPIError adds the status fallback to an error, unless it has one.
 func asAPIError(err error, fallback int) *api.Error {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e

@@ -93,7 +93,7 @@ func (j *job) clientConfig(role string, settings []connect.Setting) (*connect.Co
 	return config, errors.Join(errs...)
 }
 
-// clientID returns the client ID that Kafka gives the client with this role.
+// clientID returns the client ID that Kafka uses for the client with this role.
 func (j *job) clientID(role string) string {
 	return j.clientIDPrefix(role) + strconv.Itoa(j.spec.Index)
 }

@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-const patience = time.Minute
+const timeout = time.Minute
 
 // fixture is a broker, and a Host for it.
 type fixture struct {
@@ -133,7 +133,7 @@ func (r *running) stop() (last Report) {
 
 func (r *running) await(condition func(Report) bool) {
 	r.t.Helper()
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(timeout); ; {
 		if report := receive(r.t, r.reports); condition(report) {
 			return
 		} else if time.Now().After(deadline) {
@@ -153,7 +153,7 @@ func receive[T any](t *testing.T, c <-chan T) (value T) {
 	t.Helper()
 	select {
 	case value = <-c:
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		t.Fatal("timeout")
 	}
 	return value

@@ -165,7 +165,7 @@ func (j *job) retry(ctx context.Context, do func() error) error {
 	return err
 }
 
-// retryAfter is like retry after a first call that has returned err. It gives up after timeout, unless that is negative.
+// retryAfter is like retry after a first call that has returned err. It stops after timeout, unless that is negative.
 func (j *job) retryAfter(ctx context.Context, err error, timeout time.Duration, do func() error) error {
 	defer j.monitor.setProblem(nil)
 	policy := backoff.Policy{Min: 100 * time.Millisecond, Max: min(j.Config.Millis("errors.retry.delay.max.ms"), maxDelay)}

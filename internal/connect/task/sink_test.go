@@ -110,7 +110,7 @@ func TestSinkContinuesAtItsOffsets(t *testing.T) {
 	}
 	f.wantOffsets(local, spec, inputOffset(2))
 	if err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(-1)}); !errors.Is(err, ErrInvalidOffsets) {
-		t.Errorf("a negative offset gives %v", err)
+		t.Errorf("a negative offset returns %v", err)
 	}
 	if err := local.EditOffsets(t.Context(), spec, nil); err != nil {
 		t.Fatal(err)
@@ -209,12 +209,12 @@ func TestSinkReadsOnlyWhatItsCreatorMayRead(t *testing.T) {
 	if v, _ := local.Check(t.Context(), spec); len(v.Mistakes) != 1 || v.Mistakes[0].Name != "topics" {
 		t.Errorf("the mistakes are %v", v.Mistakes)
 	}
-	if samples, err := local.Try(t.Context(), spec, 1, patience); !errors.Is(err, connect.ErrDenied) {
-		t.Errorf("the trial gives %v, %v", samples, err)
+	if samples, err := local.Try(t.Context(), spec, 1, timeout); !errors.Is(err, connect.ErrDenied) {
+		t.Errorf("the trial returns %v, %v", samples, err)
 	}
 	local, spec = f.prepare(sink, "topics.regex", "in.*")
-	if samples, err := local.Try(t.Context(), spec, 1, patience); err != nil || string(samples[0].Value) != `"a"` {
-		t.Errorf("the trial gives %v, %v", samples, err)
+	if samples, err := local.Try(t.Context(), spec, 1, timeout); err != nil || string(samples[0].Value) != `"a"` {
+		t.Errorf("the trial returns %v, %v", samples, err)
 	}
 	task := f.run(local, spec, nil)
 	sink.want(t, "a")

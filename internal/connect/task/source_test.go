@@ -184,7 +184,7 @@ func TestEditedSourceOffsetKeepsTheStoredKey(t *testing.T) {
 	}
 	nested := []connect.Offset{{Partition: inputPartition, Offset: map[string]any{"n": []any{}}}}
 	if err := local.EditOffsets(t.Context(), spec, nested); !errors.Is(err, ErrInvalidOffsets) {
-		t.Errorf("a nested offset gives %v", err)
+		t.Errorf("a nested offset returns %v", err)
 	}
 	if err := local.EditOffsets(t.Context(), spec, nil); err != nil {
 		t.Fatal(err)
@@ -261,7 +261,7 @@ func TestSourceStopsWhenItsCreatorLosesThePermission(t *testing.T) {
 func TestTryShowsTransformedRecordsAndWritesNothing(t *testing.T) {
 	f := newFixture(t)
 	local, spec := f.prepare(newListSource("drop", "a", "bad", "b"))
-	samples, err := local.Try(t.Context(), spec, 2, patience)
+	samples, err := local.Try(t.Context(), spec, 2, timeout)
 	want := []Sample{
 		{Topic: "out", Key: []byte("null"), Value: []byte(`"a"`)},
 		{Topic: "out", Key: []byte("null"), Value: []byte(`"bad"`), Error: "the transform judge failed: the value is bad"},
@@ -274,7 +274,7 @@ func TestTryShowsTransformedRecordsAndWritesNothing(t *testing.T) {
 	}
 	local, spec = f.prepare(newListSource())
 	if samples, err := local.Try(t.Context(), spec, 2, time.Millisecond); err != nil || len(samples) > 0 {
-		t.Errorf("an idle source gives %v, %v", samples, err)
+		t.Errorf("an idle source returns %v, %v", samples, err)
 	}
 }
 

@@ -17,7 +17,7 @@ type expander struct {
 	parser jsontree.Parser
 	// isMixed is set if an array of the current payload has no common schema.
 	isMixed bool
-	// schemas gives equal schemas the same address. The keys are their JSON.
+	// schemas maps equal schemas to one address. The keys are their JSON.
 	schemas memo.Cache[string, *connect.Schema]
 }
 

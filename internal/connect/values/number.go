@@ -1,4 +1,4 @@
-// Package values gives Connect's values the behaviour that they have in Java: their text, the order of map entries, and
+// Package values implements the behaviour that Connect's values have in Java: their text, the order of map entries, and
 // the conversions between numbers. Converters and transforms need it to produce the same bytes as Kafka's.
 //
 // In Apache Kafka: Values, and the toString methods of the JDK.

@@ -63,7 +63,7 @@ const (
 	targetStopped target = "STOPPED"
 )
 
-// newRecord returns a record with a JSON value. A nil value gives a tombstone.
+// newRecord returns a record with a JSON value. A nil value makes a tombstone.
 func newRecord(key string, value any) *kgo.Record {
 	r := &kgo.Record{Key: []byte(key)}
 	if value != nil {

@@ -59,7 +59,7 @@ type membership struct {
 
 func (h *herder) isLeader() bool { return h.member.isLeader && h.stopReason == nil }
 
-// forfeit gives up the assignment, because the group may have given the tasks to other workers.
+// forfeit drops the assignment, because the group may have given the tasks to other workers.
 func (h *herder) forfeit(reason error) {
 	if len(h.member.assigned) > 0 {
 		h.logger.Warn("The Connect worker has lost its group, and stops its tasks", "error", reason)

@@ -98,7 +98,7 @@ func spellings(secrets []string) (all []string) {
 	for _, secret := range secrets {
 		secret = strings.TrimSpace(secret)
 		quoted := strconv.Quote(secret)
-		decoded, _ := url.PathUnescape(secret) // An error gives an empty string, which is removed below.
+		decoded, _ := url.PathUnescape(secret) // An error leaves an empty string, which is removed below.
 		all = append(all, secret, quoted[1:len(quoted)-1], decoded, url.QueryEscape(secret))
 	}
 	slices.Sort(all)

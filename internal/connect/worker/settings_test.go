@@ -51,7 +51,7 @@ func TestProvidersAreLimitedExceptForTheWorkersOwnProperties(t *testing.T) {
 	} {
 		resolved, _, err := settings.providers.resolve(map[string]string{"key": value})
 		if err == nil && resolved["key"] != want || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s gives %q and the error %v, want %q", value, resolved["key"], err, want)
+			t.Errorf("%s returns %q and the error %v, want %q", value, resolved["key"], err, want)
 		}
 	}
 }

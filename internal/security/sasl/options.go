@@ -36,7 +36,7 @@ type Options struct {
 	Files Files
 }
 
-// Files gives access to some of the machine's files. connect.Files implements it.
+// Files provides access to some of the machine's files. connect.Files implements it.
 type Files interface {
 	ssl.FileSystem
 	ReadFile(path string) ([]byte, error)

@@ -20,7 +20,7 @@ import (
 // CA bundle is about a twentieth of this size.
 const maxStoreBytes = 4 << 20
 
-// FileSystem gives access to the files of key stores and trust stores. Its methods are like those of package os.
+// FileSystem provides access to the files of key stores and trust stores. Its methods are like those of package os.
 type FileSystem interface {
 	Stat(path string) (fs.FileInfo, error)
 	OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error)

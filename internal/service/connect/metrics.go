@@ -23,7 +23,7 @@ type reportMetric struct {
 	value func(*task.Report) int64
 }
 
-// reportMetrics returns the metrics of task.Report. Those of Kafka's MBeans have the names that the JMX exporter gives
+// reportMetrics returns the metrics of task.Report. Those of Kafka's MBeans have the names that the JMX exporter uses for
 // them.
 func reportMetrics() []reportMetric {
 	const (

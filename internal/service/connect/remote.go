@@ -83,7 +83,7 @@ func (r *remotePermissions) authorizeAsWorker(p connect.Permission) error {
 	return nil
 }
 
-// passwordVersion only tells whether a SCRAM user exists, because Kafka reveals nothing about a password.
+// passwordVersion only reports whether a SCRAM user exists, because Kafka reveals nothing about a password.
 func (r *remotePermissions) passwordVersion(ctx context.Context, mechanism, user string) (string, error) {
 	m, ok := scram.Parse(mechanism)
 	if !ok {

@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/base/testport"
 )
 
-// nobody is the user and group ID of the servers if the test runs as root, which several of them refuse to be.
-const nobody = 65534
+// unprivileged is the user and group ID of the servers if the test runs as root, which several of them refuse to be.
+const unprivileged = 65534
 
 // TB is the part of testing.TB that a server needs. It lets the benchmarks, which are not tests, start servers too.
 type TB interface {
@@ -52,7 +52,7 @@ func Dir(t TB) string {
 	// The parent of t.TempDir is closed to other users, and its path is too long for a Unix socket.
 	dir, err := os.MkdirTemp("", "dataserver")
 	if err == nil && os.Getuid() == 0 {
-		err = os.Chown(dir, nobody, nobody)
+		err = os.Chown(dir, unprivileged, unprivileged)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func Command(dir, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(context.Background(), program, args...)
 	cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Setpgid: true}
 	if os.Getuid() == 0 {
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: unprivileged, Gid: unprivileged}
 	}
 	return cmd
 }

@@ -17,7 +17,7 @@ import (
 // object is a JSON object in a request.
 type object = map[string]any
 
-// prepare creates the target of a record if it does not exist, and gives it a mapping if it has none.
+// prepare creates the target of a record if it does not exist, and adds a mapping if it has none.
 func (s *sink) prepare(ctx context.Context, index string, r *connect.SinkRecord) error {
 	if _, ok := s.prepared.Get(index); ok {
 		return nil

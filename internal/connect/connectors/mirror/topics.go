@@ -53,7 +53,7 @@ func (s *source) refreshTopics(ctx context.Context) (failure error) {
 	return failure
 }
 
-// ensureRemote gives the copy of a topic as many partitions as the topic has. Several tasks may do so at once.
+// ensureRemote creates the copy of a topic, or adds its missing partitions. Several tasks may do so at once.
 func (s *source) ensureRemote(ctx context.Context, topic kadm.TopicDetail, existing int) error {
 	remote, wanted := s.remote(topic.Topic), len(topic.Partitions)
 	if existing >= wanted {

@@ -106,7 +106,7 @@ func (f jsonFormat) convertElements(schema *connect.Schema, v bson.RawValue) (an
 
 // inferrer derives schemas from documents, for output.schema.infer.value.
 type inferrer struct {
-	// unknown is the schema of null. It is an optional string, but gives way to the other elements of an array.
+	// unknown is the schema of null. It is an optional string, but yields to the other elements of an array.
 	unknown *connect.Schema
 	// recent holds the latest distinct schemas, because converters cache their work by a schema's address.
 	recent []*connect.Schema

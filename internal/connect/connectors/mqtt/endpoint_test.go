@@ -228,8 +228,8 @@ func TestRefusedConnections(t *testing.T) {
 		packet []byte
 		want   string
 	}{
-		"unknown user":    {connectPacket(version5, "d", "nobody", 0, ""), "20 008600"},
-		"unknown user 3":  {connectPacket(version311, "d", "nobody", 0, ""), "20 0004"},
+		"unknown user":    {connectPacket(version5, "d", "unknown", 0, ""), "20 008600"},
+		"unknown user 3":  {connectPacket(version311, "d", "unknown", 0, ""), "20 0004"},
 		"no topic":        {connectPacket(version5, "d", "guest", 0, ""), "20 008700"},
 		"forbidden will":  {connectPacket(version311, "d", "app", 0, "s/private"), "20 0005"},
 		"unmapped will":   {connectPacket(version5, "d", "app", 0, "x"), "20 009000"},
@@ -322,9 +322,9 @@ func TestSilentDeviceIsDisconnected(t *testing.T) {
 func TestClientIDIsTakenOverOnlyBySameUser(t *testing.T) {
 	s := startEndpoint(t, nil)
 	first := s.login(version5, "d", "app", "s/will")
-	stranger := s.login(version5, "d", "other", "")
-	stranger.send(encode(typePingreq))
-	stranger.expect("d0")
+	outsider := s.login(version5, "d", "other", "")
+	outsider.send(encode(typePingreq))
+	outsider.expect("d0")
 	first.send(encode(typePingreq))
 	first.expect("d0")
 	s.login(version5, "d", "app", "").send(publishPacket(version5, 0, 0, "s/1", "back"))

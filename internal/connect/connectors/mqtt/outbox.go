@@ -87,7 +87,7 @@ func (o *outbox) take() (packets []byte, count int) {
 	return packets, count
 }
 
-// finish sends the outstanding responses and then a last packet, which may be nil. It gives up after closeTimeout. Only
+// finish sends the outstanding responses and then a last packet, which may be nil. It stops after closeTimeout. Only
 // the reader may call it.
 func (o *outbox) finish(packet []byte) {
 	defer time.AfterFunc(closeTimeout, o.conn.Abort).Stop()

@@ -82,7 +82,7 @@ func (p *parser) parseStandard(text []byte, now time.Time) *message {
 	return m
 }
 
-// complete gives an RFC 3164 timestamp its time zone, and the latest year in which it is at most a month after now.
+// complete sets the time zone of an RFC 3164 timestamp, and the latest year in which it is at most a month after now.
 func (p *parser) complete(t, now time.Time) time.Time {
 	limit := now.AddDate(0, 1, 0)
 	for year := limit.Year(); ; year-- {

@@ -252,7 +252,7 @@ func (c *converter) upgrade(read reader, latest registered, readLatest reader) r
 	}
 }
 
-// withVersion gives a new schema the version of its subject, unless it has its own.
+// withVersion sets the version of a new schema to that of its subject, unless it has its own.
 func withVersion(s *connect.Schema, version int) *connect.Schema {
 	if s != nil {
 		s.Version = cmp.Or(s.Version, version)
