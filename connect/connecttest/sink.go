@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 )
 
-// SinkRun runs one task of a sink connector, and stands in for Kafka. The task owns every partition. The methods must be
-// called from the test's goroutine. Those without an error result fail the test if the connector fails or takes more
+// SinkRun runs one task of a sink connector, and stands in for Kafka. The task owns every partition. The methods must
+// be called from the test's goroutine. Those without an error result fail the test if the connector fails or takes more
 // than a minute.
 type SinkRun struct {
 	Monitor

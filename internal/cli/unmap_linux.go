@@ -27,7 +27,8 @@ func unmapInitPages() {
 			_, err := fmt.Sscanf(line, "%x-%x %s", &start, &end, &permissions)
 			isCandidate = err == nil && !strings.Contains(permissions, "w")
 		} else if size, ok := strings.CutPrefix(line, "Anonymous:"); ok && isCandidate {
-			// A mapping with anonymous pages has been modified, by relocations or a debugger. Those changes would be lost.
+			// A mapping with anonymous pages has been modified, by relocations or a debugger. Those changes would be
+			// lost.
 			if isCandidate = false; strings.TrimSpace(size) == "0 kB" {
 				_, _, _ = unix.Syscall(unix.SYS_MADVISE, start, end-start, unix.MADV_DONTNEED)
 			}

@@ -55,7 +55,10 @@ func TestCommandsOperateConnector(t *testing.T) {
 		{line: "create -", in: "\n", want: "failed: - is empty"},
 		{line: "create -", in: "[" + sink + "]", want: "failed: -: .* one connector"},
 		{line: "try - -n 2 --wait 1m -c name=in", in: source, want: `^lines  null  "tea"\nlines  null  "coffee"\n$`},
-		{line: "create - -c name=in -c topik=x", in: source, want: `(?s)warning: topik .*Created .* in. It runs 1 task`},
+		{
+			line: "create - -c name=in -c topik=x", in: source,
+			want: `(?s)warning: topik .*Created .* in. It runs 1 task`,
+		},
 		{line: "create - -c name=in", in: source, want: "failed: .*already exists"},
 		{line: "list", want: `in +source +FileStreamSource +RUNNING +1/1`},
 		{line: "explain in", want: `RUNNING +\S+ +2 +2 +0 +0`, isEventual: true},

@@ -48,21 +48,23 @@ func build(settings string) (*Pipeline, error) {
 
 func TestMistakesNameTheirSettings(t *testing.T) {
 	const sink = "connector.class=TableSink topics=a "
-	for settings, want := range map[string]string{
-		sink:                                 "",
-		"connector.class=com.example.Oracle": "connector.class",
-		"connector.class=TableSink":          "topics topics.regex",
-		"connector.class=TableSink topics.regex=d.* errors.deadletterqueue.topic.name=dead": "errors.deadletterqueue.topic.name",
-		"connector.class=QueueSource exactly.once.support=required":                         "exactly.once.support",
-		"connector.class=QueueSource topic.creation.groups=g topic.creation.g.include=(":    "topic.creation.g.include",
-		"connector.class=QueueSource topic.creation.default.partitions=x":                   "topic.creation.default.partitions",
-
-		sink + "value.converter=Json value.converter.schemas.enable=x": "value.converter.schemas.enable",
-		sink + "key.converter=Suffix":                                  "key.converter",
-		sink + "transforms=t":                                          "transforms.t.type",
-		sink + "transforms=t transforms.t.type=Suffix":                 "transforms.t.text",
-		sink + "transforms=t transforms.t.type=Suffix transforms.t.text=x transforms.t.predicate=p": "transforms.t.predicate",
+	const source, transform = "connector.class=QueueSource ", sink + "transforms=t transforms.t.type=Suffix "
+	const deadLetters = "errors.deadletterqueue.topic.name"
+	for _, c := range [][2]string{
+		{sink, ""},
+		{"connector.class=com.example.Oracle", "connector.class"},
+		{"connector.class=TableSink", "topics topics.regex"},
+		{"connector.class=TableSink topics.regex=d.* " + deadLetters + "=dead", deadLetters},
+		{source + "exactly.once.support=required", "exactly.once.support"},
+		{source + "topic.creation.groups=g topic.creation.g.include=(", "topic.creation.g.include"},
+		{source + "topic.creation.default.partitions=x", "topic.creation.default.partitions"},
+		{sink + "value.converter=Json value.converter.schemas.enable=x", "value.converter.schemas.enable"},
+		{sink + "key.converter=Suffix", "key.converter"},
+		{sink + "transforms=t", "transforms.t.type"},
+		{transform, "transforms.t.text"},
+		{transform + "transforms.t.text=x transforms.t.predicate=p", "transforms.t.predicate"},
 	} {
+		settings, want := c[0], c[1]
 		_, err := build(settings)
 		var names []string
 		for _, e := range SettingErrors(err) {

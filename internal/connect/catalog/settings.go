@@ -70,7 +70,8 @@ func sourceSettings() []connect.Setting {
 			Name: "topic.creation.*.partitions",
 			Type: connect.SettingInt,
 			Min:  -1,
-			Doc:  "The number of partitions of a new topic in a group, or in the group default. -1 is the broker's default.",
+			Doc: "The number of partitions of a new topic in a group, or in the group default. -1 is the broker's " +
+				"default.",
 		},
 		{
 			Name: "topic.creation.*.replication.factor", Type: connect.SettingInt, Min: -1, Max: math.MaxInt16,
@@ -81,7 +82,8 @@ func sourceSettings() []connect.Setting {
 			Name:    "exactly.once.support",
 			Default: "requested",
 			Values:  []string{"requested", "required"},
-			Doc:     "With required, the connector is rejected unless both it and the worker support exactly-once (KIP-618).",
+			Doc: "With required, the connector is rejected unless both it and the worker support exactly-once " +
+				"(KIP-618).",
 		},
 		{
 			Name: "transaction.boundary", Default: "poll", Values: []string{"poll", "interval", "connector"},

@@ -32,7 +32,7 @@ func TestEncodeAllocatesOnlyItsResult(t *testing.T) {
 	}
 }
 
-func TestDecodeGivesEqualSchemasOneAddress(t *testing.T) {
+func TestEqualSchemasAreDecodedToOneAddress(t *testing.T) {
 	c := NewJSON(JSONFormat{}, true)
 	seen := map[connect.Type]*connect.Schema{}
 	for _, name := range []string{"int8", "int8", "int16", "int8", "int16"} {

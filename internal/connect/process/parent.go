@@ -144,8 +144,8 @@ func (p *parent) wait(ctx context.Context) (result, error) {
 	case crash != "":
 		return result{}, fmt.Errorf("the process of the task crashed: %s", crash)
 	}
-	return result{}, fmt.Errorf("the process of the task ended unexpectedly (%v). Unless an operator has killed it, check the "+
-		"kernel's log for a lack of memory", p.cmd.ProcessState)
+	return result{}, fmt.Errorf("the process of the task ended unexpectedly (%v). Unless an operator has killed it, "+
+		"check the kernel's log for a lack of memory", p.cmd.ProcessState)
 }
 
 // closeFiles may be called twice, so it ignores errors.

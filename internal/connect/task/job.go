@@ -168,7 +168,10 @@ func (j *job) retry(ctx context.Context, do func() error) error {
 // retryAfter is like retry after a first call that has returned err. It stops after timeout, unless that is negative.
 func (j *job) retryAfter(ctx context.Context, err error, timeout time.Duration, do func() error) error {
 	defer j.monitor.setProblem(nil)
-	policy := backoff.Policy{Min: 100 * time.Millisecond, Max: min(j.Config.Millis("errors.retry.delay.max.ms"), maxDelay)}
+	policy := backoff.Policy{
+		Min: 100 * time.Millisecond,
+		Max: min(j.Config.Millis("errors.retry.delay.max.ms"), maxDelay),
+	}
 	policy.Max = max(policy.Max, time.Millisecond)
 	for start, attempt := time.Now(), 0; connect.IsRetriable(err); attempt++ {
 		if timeout >= 0 && time.Since(start) >= timeout {

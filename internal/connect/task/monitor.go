@@ -121,7 +121,8 @@ func (m *monitor) snapshot(spec *Spec) Report {
 	defer m.mu.Unlock()
 	r := m.report
 	if waited := time.Since(m.wait.since); r.Problem == "" && m.wait.subject != "" && waited >= slowWait {
-		r.Problem = fmt.Sprintf("the task has waited %s for %s", human.Duration(waited.Round(time.Second)), m.wait.subject)
+		r.Problem = fmt.Sprintf("the task has waited %s for %s", human.Duration(waited.Round(time.Second)),
+			m.wait.subject)
 	}
 	clean := func(text string) string {
 		text = spec.Redact(text)

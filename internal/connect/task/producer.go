@@ -59,7 +59,8 @@ func (p *producer) batchLimit(topic string) int32 {
 // reject the whole batch, and the client could not tell which of its records is the cause.
 func (p *producer) checkSize(r *kgo.Record) error {
 	if size, limit := recordSize(r)+batchOverhead, int(p.batchLimit(r.Topic)); size > limit {
-		return fmt.Errorf("the record has %d bytes, and the limit is %d. Raise both producer.override.max.request.size "+
+		return fmt.Errorf("the record has %d bytes, and the limit is %d. Raise both "+
+			"producer.override.max.request.size "+
 			"and the topic's max.message.bytes", size, limit)
 	}
 	return nil

@@ -327,8 +327,8 @@ func (s *sink) admit(ctx context.Context, fetches kgo.Fetches) (err error) {
 	for _, partition := range added {
 		p := s.partitions[partition]
 		if offset := stored[partition]; offset > p.end && !s.hasOffset(ctx, partition, offset) {
-			return fmt.Errorf("the target has stored the offset %d for %s, but that partition ends at %d. If the topic "+
-				"was created again, stop the connector and reset its offsets", offset, partition, p.end)
+			return fmt.Errorf("the target has stored the offset %d for %s, but that partition ends at %d. If the "+
+				"topic was created again, stop the connector and reset its offsets", offset, partition, p.end)
 		}
 		p.next = max(p.next, stored[partition])
 	}
@@ -370,7 +370,8 @@ func (s *sink) convert(ctx context.Context) ([]connect.SinkRecord, error) {
 // skip applies errors.tolerance to a record that has failed. The caller must flush the dead letters.
 func (s *sink) skip(r *kgo.Record, failure *recordError) error {
 	subject := fmt.Sprintf("the record at offset %d of %s-%d", r.Offset, r.Topic, r.Partition)
-	if err := s.tolerate(subject, failure, func() (string, string) { return string(r.Key), string(r.Value) }); err != nil {
+	contents := func() (string, string) { return string(r.Key), string(r.Value) }
+	if err := s.tolerate(subject, failure, contents); err != nil {
 		return err
 	}
 	s.deadLetters.add(r, failure)

@@ -109,7 +109,8 @@ func TestSinkContinuesAtItsOffsets(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.wantOffsets(local, spec, inputOffset(2))
-	if err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(-1)}); !errors.Is(err, ErrInvalidOffsets) {
+	invalid := []connect.Offset{inputOffset(-1)}
+	if err := local.EditOffsets(t.Context(), spec, invalid); !errors.Is(err, ErrInvalidOffsets) {
 		t.Errorf("a negative offset returns %v", err)
 	}
 	if err := local.EditOffsets(t.Context(), spec, nil); err != nil {
@@ -123,7 +124,8 @@ func TestSinkWritesDeadLettersOnceWithHeaders(t *testing.T) {
 	f.Produce("in", "a", "bad", "reject", "flaky")
 	sink := newChannelSink()
 	config := []string{
-		"topics", "in", "errors.deadletterqueue.topic.name", "dead", "errors.deadletterqueue.context.headers.enable", "true",
+		"topics", "in", "errors.deadletterqueue.topic.name", "dead",
+		"errors.deadletterqueue.context.headers.enable", "true",
 	}
 	f.start(sink, config...).wantFailure("the record at offset 1 of in-0")
 	f.start(sink, append(config, "errors.tolerance", "all")...)
@@ -185,7 +187,8 @@ func TestSinkSkipsAbortedRecordsAndCommitsPastMarkers(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("in", 1))
 	producer := f.Client(kgo.TransactionalID("t"), kgo.DefaultProduceTopic("in"))
 	for _, value := range []string{"aborted", "committed"} {
-		err := errors.Join(producer.BeginTransaction(), producer.ProduceSync(t.Context(), kgo.StringRecord(value)).FirstErr(),
+		err := errors.Join(producer.BeginTransaction(),
+			producer.ProduceSync(t.Context(), kgo.StringRecord(value)).FirstErr(),
 			producer.EndTransaction(t.Context(), value == "committed"))
 		if err != nil {
 			t.Fatal(err)

@@ -45,8 +45,8 @@ type offsetTopic struct {
 	client *kgo.Client
 }
 
-// newOffsetStore returns a store that writes through p whenever the offsets must be in the cluster or in the transaction
-// of the records. The caller must close it.
+// newOffsetStore returns a store that writes through p whenever the offsets must be in the cluster or in the
+// transaction of the records. The caller must close it.
 func (j *job) newOffsetStore(p *producer) (*offsetStore, error) {
 	worker, err := j.host.NewClient(nil, kgo.ClientID(j.clientID("offsets")), kgo.ProducerLinger(0),
 		client.WatchBrokers(),

@@ -31,7 +31,8 @@ type listSource struct {
 // newListSource returns a source of the values in list that come after its offset, and then of those sent to values.
 func newListSource(list ...string) *listSource {
 	return &listSource{
-		values: make(chan string), list: list, opened: make(chan struct{}), committed: make(chan connect.Position, 1000),
+		values: make(chan string), list: list, opened: make(chan struct{}),
+		committed: make(chan connect.Position, 1000),
 	}
 }
 
@@ -88,10 +89,12 @@ func TestSourceContinuesAtItsOffsets(t *testing.T) {
 			f.WantRecords("out", "a")
 			source := newListSource("a", "drop", "b", "drop")
 			second := f.start(source)
-			if b, dropped := receive(t, source.committed), receive(t, source.committed); b.Offset < 1 || dropped.Offset != -1 {
+			if b, dropped := receive(t, source.committed), receive(t, source.committed); b.Offset < 1 ||
+				dropped.Offset != -1 {
 				t.Errorf("the positions are %v and %v", b, dropped)
 			}
-			if r := second.stop(); r.Read != 2 || r.Written != 1 || r.Filtered != 1 || !cmp.Equal(r.Topics, []string{"out"}) {
+			if r := second.stop(); r.Read != 2 || r.Written != 1 || r.Filtered != 1 ||
+				!cmp.Equal(r.Topics, []string{"out"}) {
 				t.Errorf("the report is %+v", r)
 			}
 			f.WantRecords("out", "a", "b")
@@ -145,14 +148,18 @@ func TestOffsetsIgnoreOpenAndAbortedTransactions(t *testing.T) {
 	f := newFixture(t)
 	write := func(id string, next string, end ...kgo.TransactionEndTry) {
 		cl := f.Client(kgo.TransactionalID(id))
-		r := &kgo.Record{Topic: "offsets", Key: []byte(`["c",{"input":"list"}]`), Value: []byte(`{"next":` + next + `}`)}
+		r := &kgo.Record{
+			Topic: "offsets", Key: []byte(`["c",{"input":"list"}]`),
+			Value: []byte(`{"next":` + next + `}`),
+		}
 		if err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(t.Context(), r).FirstErr()); err != nil {
 			t.Fatal(err)
 		}
 		for _, commit := range end {
 			// Initializing the ID again waits until the markers are written.
 			err := cl.EndTransaction(t.Context(), commit)
-			if _, _, initErr := f.Client(kgo.TransactionalID(id)).ProducerID(t.Context()); errors.Join(err, initErr) != nil {
+			_, _, initErr := f.Client(kgo.TransactionalID(id)).ProducerID(t.Context())
+			if err != nil || initErr != nil {
 				t.Fatal(err, initErr)
 			}
 		}
@@ -264,7 +271,10 @@ func TestTryShowsTransformedRecordsAndWritesNothing(t *testing.T) {
 	samples, err := local.Try(t.Context(), spec, 2, timeout)
 	want := []Sample{
 		{Topic: "out", Key: []byte("null"), Value: []byte(`"a"`)},
-		{Topic: "out", Key: []byte("null"), Value: []byte(`"bad"`), Error: "the transform judge failed: the value is bad"},
+		{
+			Topic: "out", Key: []byte("null"), Value: []byte(`"bad"`),
+			Error: "the transform judge failed: the value is bad",
+		},
 	}
 	if diff := cmp.Diff(want, samples); err != nil || diff != "" {
 		t.Error(err, diff)

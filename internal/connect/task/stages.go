@@ -82,7 +82,10 @@ func (j *job) encode(ctx context.Context, r *connect.Record, out *kgo.Record) (f
 		if failure != nil {
 			return nil
 		}
-		if err := j.attempt(ctx, func() (err error) { b, err = converter.Encode(r.Topic, data); return err }); err != nil {
+		if err := j.attempt(ctx, func() (err error) {
+			b, err = converter.Encode(r.Topic, data)
+			return err
+		}); err != nil {
 			failure = &recordError{stage: stage, class: converter.Class, err: err}
 		}
 		return b
@@ -104,7 +107,10 @@ func (j *job) decode(ctx context.Context, r *kgo.Record, out *connect.SinkRecord
 		if failure != nil {
 			return data
 		}
-		if err := j.attempt(ctx, func() (err error) { data, err = converter.Decode(r.Topic, b); return err }); err != nil {
+		if err := j.attempt(ctx, func() (err error) {
+			data, err = converter.Decode(r.Topic, b)
+			return err
+		}); err != nil {
 			failure = &recordError{stage: stage, class: converter.Class, err: err}
 		}
 		return data
@@ -140,7 +146,8 @@ func (j *job) tolerate(subject string, failure *recordError, contents func() (ke
 		attrs := []any{"error", j.spec.Redact(err.Error()), "stage", failure.stage, "class", failure.class}
 		if j.Config.Bool("errors.log.include.messages") {
 			key, value := contents()
-			attrs = append(attrs, "key", key[:min(len(key), maxTextSize)], "value", value[:min(len(value), maxTextSize)])
+			attrs = append(attrs, "key", key[:min(len(key), maxTextSize)], "value",
+				value[:min(len(value), maxTextSize)])
 		}
 		j.logger.Error("Cannot process a record", attrs...)
 	}

@@ -90,7 +90,8 @@ func (t *trial) trySink(ctx context.Context) error {
 		return err
 	}
 	if len(topics) == 0 {
-		return fmt.Errorf("there is no topic to read. Create %s", cmp.Or(strings.Join(missing, ", "), "a matching topic"))
+		return fmt.Errorf("there is no topic to read. Create %s",
+			cmp.Or(strings.Join(missing, ", "), "a matching topic"))
 	}
 	consumer.AddConsumeTopics(topics.Names()...)
 	for t.hasStarted = true; ; {

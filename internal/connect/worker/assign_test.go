@@ -84,7 +84,7 @@ func (m *groupModel) leave(t *rapid.T) {
 	}
 }
 
-func TestAssignMovesTasksOnlyToFillANewWorker(t *testing.T) {
+func TestAssignMovesTasksOnlyToFillAddedWorker(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		m := &groupModel{workers: []claim{{}}}
 		withoutMoves := func(change func(*rapid.T)) func(*rapid.T) {

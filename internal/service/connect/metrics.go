@@ -23,8 +23,8 @@ type reportMetric struct {
 	value func(*task.Report) int64
 }
 
-// reportMetrics returns the metrics of task.Report. Those of Kafka's MBeans have the names that the JMX exporter uses for
-// them.
+// reportMetrics returns the metrics of task.Report. Those of Kafka's MBeans have the names that the JMX exporter uses
+// for them.
 func reportMetrics() []reportMetric {
 	const (
 		source = "kafka_connect_source_task_metrics_"

@@ -1,9 +1,9 @@
 // Package listener is the common part of the source connectors that are servers: their settings, their port, TLS, and
 // their limits on connections and memory.
 //
-// Every task of a connector listens on the same port, so tasks.max equal to the number of workers starts one listener on
-// each. A task that finds the port in use waits until it is free. Two tasks on one machine therefore do not fail: one
-// of them is a standby. The same wait covers a restart during which the previous task is still ending.
+// Every task of a connector listens on the same port, so tasks.max equal to the number of workers starts one listener
+// on each. A task that finds the port in use waits until it is free. Two tasks on one machine therefore do not fail:
+// one of them is a standby. The same wait covers a restart during which the previous task is still ending.
 package listener
 
 import (

@@ -169,7 +169,8 @@ func (c *checkpointer) translateGroups(ctx context.Context, batch *connect.Batch
 }
 
 // translate returns the checkpoint of a committed offset, and reports whether it replaces the latest one. Old syncs are
-// dropped over time, so a later translation can be less precise. A checkpoint therefore goes back only if the group has.
+// dropped over time, so a later translation can be less precise. A checkpoint therefore goes back only if the group
+// has.
 func (c *checkpointer) translate(group string, offset kadm.OffsetResponse) (checkpointKey, checkpoint, bool) {
 	key := checkpointKey{group, connect.TopicPartition{Topic: c.remote(offset.Topic), Partition: offset.Partition}}
 	downstream, ok := c.histories[connect.TopicPartition{Topic: offset.Topic, Partition: offset.Partition}].
@@ -192,8 +193,8 @@ func (c *checkpointer) syncGroups(ctx context.Context) (failure error) {
 	return failure
 }
 
-// syncGroup commits the checkpoints that are ahead of a group's offsets in the target. The coordinator rejects the commit
-// if the group has members there.
+// syncGroup commits the checkpoints that are ahead of a group's offsets in the target. The coordinator rejects the
+// commit if the group has members there.
 func (c *checkpointer) syncGroup(ctx context.Context, group string, keys []checkpointKey) error {
 	if err := c.to.authorize(ctx, kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group); err != nil {
 		return err
@@ -212,7 +213,8 @@ func (c *checkpointer) syncGroup(ctx context.Context, group string, keys []check
 			return err
 		}
 		changes.Add(kadm.Offset{
-			Topic: key.Topic, Partition: key.Partition, At: latest.downstream, LeaderEpoch: -1, Metadata: latest.metadata,
+			Topic: key.Topic, Partition: key.Partition, At: latest.downstream, LeaderEpoch: -1,
+			Metadata: latest.metadata,
 		})
 	}
 	if len(changes) == 0 {

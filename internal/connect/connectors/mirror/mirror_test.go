@@ -116,8 +116,9 @@ func (c *clusters) produce(topic string, partition int32, from, to int) (values 
 	for i := from; i < to; i++ {
 		values = append(values, strconv.Itoa(i))
 		records = append(records, &kgo.Record{
-			Topic: topic, Partition: partition, Value: []byte(strconv.Itoa(i)), Timestamp: time.UnixMilli(recently + int64(i)),
-			Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{0xff}}},
+			Topic: topic, Partition: partition, Value: []byte(strconv.Itoa(i)),
+			Timestamp: time.UnixMilli(recently + int64(i)),
+			Headers:   []kgo.RecordHeader{{Key: "h", Value: []byte{0xff}}},
 		})
 	}
 	producer := c.source.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -255,7 +256,8 @@ func TestSettingsAndACLsAreCopied(t *testing.T) {
 	}, "orders")
 	await(t, "retention.ms=86400003", own)
 	await(t, "east.orders User:app READ;", func() (text string) {
-		all := kadm.NewACLs().Topics().ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Operations(kadm.OpAny)
+		all := kadm.NewACLs().Topics().ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().
+			Operations(kadm.OpAny)
 		results, _ := target.DescribeACLs(t.Context(), all)
 		for _, acl := range results[0].Described {
 			text += fmt.Sprint(acl.Name, " ", acl.Principal, " ", acl.Operation, ";")
@@ -306,8 +308,8 @@ func TestHeartbeatHasTheFormatOfMirrorMaker(t *testing.T) {
 
 func TestPolicyAvoidsCyclesAndInternalTopics(t *testing.T) {
 	p, err := newPolicy(connecttest.Config(t, Plugins()[0], map[string]string{
-		"source.cluster.bootstrap.servers": "localhost:1", "source.cluster.alias": "east", "target.cluster.alias": "west",
-		"topics": ".*orders, .*internal",
+		"source.cluster.bootstrap.servers": "localhost:1", "source.cluster.alias": "east",
+		"target.cluster.alias": "west", "topics": ".*orders, .*internal",
 	}))
 	if err != nil {
 		t.Fatal(err)
@@ -342,7 +344,8 @@ func TestTranslationNeverSkipsARecord(t *testing.T) {
 	for upstream := range end {
 		got, ok := h.translate(upstream)
 		if !ok || got > last[upstream] || end-upstream < maxHistory/2 && got != last[upstream] {
-			t.Fatalf("the offset %d is translated to %d, %v, but its record is at %d", upstream, got, ok, last[upstream])
+			t.Fatalf("the offset %d is translated to %d, %v, but its record is at %d", upstream, got, ok,
+				last[upstream])
 		}
 	}
 	if len(h) > maxHistory {

@@ -26,7 +26,8 @@ func Plugins() []connect.Plugin {
 			}
 		}
 		return connect.Plugin{
-			Class: classPrefix + name + "Connector", TaskClass: classPrefix + name + "Task", Doc: doc, Settings: settings,
+			Class: classPrefix + name + "Connector", TaskClass: classPrefix + name + "Task", Doc: doc,
+			Settings:         settings,
 			DefaultConverter: "org.apache.kafka.connect.converters.ByteArrayConverter", NewSource: newSource,
 		}
 	}
@@ -79,12 +80,14 @@ func flowSettings() []connect.Setting {
 		{Name: "source.cluster.bootstrap.servers", Required: true, Doc: "The brokers of the source cluster."},
 		{Name: "topics", Default: ".*", Doc: "Regular expressions for the topics to copy, separated by commas."},
 		{
-			Name: "topics.exclude", Aliases: []string{"topics.blacklist"}, Default: `mm2.*\.internal, .*\.replica, __.*`,
-			Doc: "Regular expressions for the topics to leave out.",
+			Name: "topics.exclude", Aliases: []string{"topics.blacklist"},
+			Default: `mm2.*\.internal, .*\.replica, __.*`,
+			Doc:     "Regular expressions for the topics to leave out.",
 		},
 		{
 			Name: "replication.policy.class", Default: defaultPolicy, Values: []string{defaultPolicy, identityPolicy},
-			Doc: "The default policy puts the source's alias before each topic name. The identity policy keeps the names.",
+			Doc: "The default policy puts the source's alias before each topic name. The identity policy keeps the " +
+				"names.",
 		},
 		{
 			Name: "replication.policy.separator", Default: ".",
@@ -115,7 +118,8 @@ func sourceSettings() []connect.Setting {
 		interval("sync.topic.acls", "600"),
 		{
 			Name: "config.properties.exclude", Aliases: []string{"config.properties.blacklist"},
-			Default: `(follower|leader)\.replication\.throttled\.replicas, message\.timestamp\.(difference\.max\.ms|type), ` +
+			Default: `(follower|leader)\.replication\.throttled\.replicas, ` +
+				`message\.timestamp\.(difference\.max\.ms|type), ` +
 				`unclean\.leader\.election\.enable, min\.insync\.replicas`,
 			Doc: "Regular expressions for the topic settings that are not copied.",
 		},
@@ -142,12 +146,14 @@ func checkpointSettings() []connect.Setting {
 	return []connect.Setting{
 		{Name: "groups", Default: ".*", Doc: "Regular expressions for the groups to translate, separated by commas."},
 		{
-			Name: "groups.exclude", Aliases: []string{"groups.blacklist"}, Default: "console-consumer-.*, connect-.*, __.*",
-			Doc: "Regular expressions for the groups to leave out.",
+			Name: "groups.exclude", Aliases: []string{"groups.blacklist"},
+			Default: "console-consumer-.*, connect-.*, __.*",
+			Doc:     "Regular expressions for the groups to leave out.",
 		},
 		enabled("emit.checkpoints", "true", "Write the translated offsets to the checkpoint topic."),
 		interval("emit.checkpoints", "60"),
-		enabled("sync.group.offsets", "false", "Commit the translated offsets for the target's groups without members."),
+		enabled("sync.group.offsets", "false",
+			"Commit the translated offsets for the target's groups without members."),
 		interval("sync.group.offsets", "60"),
 		replicationFactor("checkpoints.topic.replication.factor", "3"),
 		enabled("refresh.groups", "true", "Look for new groups before each translation."),

@@ -141,7 +141,8 @@ func (s *source) Poll(ctx context.Context) (connect.Batch, error) {
 		partition, remote := connect.TopicPartition{Topic: p.Topic, Partition: p.Partition}, s.remote(p.Topic)
 		for _, r := range p.Records {
 			copied := connect.Record{
-				Topic: remote, Partition: &partition.Partition, Key: connect.Bytes(r.Key), Value: connect.Bytes(r.Value),
+				Topic: remote, Partition: &partition.Partition, Key: connect.Bytes(r.Key),
+				Value: connect.Bytes(r.Value),
 			}
 			if r.Timestamp.UnixMilli() >= 0 {
 				copied.Timestamp = r.Timestamp
@@ -178,10 +179,13 @@ func (s *source) handleError(ctx context.Context, e kgo.FetchError) error {
 		return nil
 	}
 	if errors.Is(e.Err, kerr.OffsetOutOfRange) {
-		s.task.Monitor.SetAlert("records_missed", fmt.Sprintf("The next record of %s no longer exists in the source, so "+
-			"the mirror continues at the first one. Raise the retention there, and then restart the connector", partition))
+		s.task.Monitor.SetAlert("records_missed",
+			fmt.Sprintf("The next record of %s no longer exists in the source, so "+
+				"the mirror continues at the first one. Raise the retention there, and then restart the connector",
+				partition))
 		s.consumer.RemoveConsumePartitions(map[string][]int32{e.Topic: {e.Partition}})
-		s.consumer.AddConsumePartitions(map[string]map[int32]kgo.Offset{e.Topic: {e.Partition: kgo.NewOffset().AtStart()}})
+		start := kgo.NewOffset().AtStart()
+		s.consumer.AddConsumePartitions(map[string]map[int32]kgo.Offset{e.Topic: {e.Partition: start}})
 		return nil
 	}
 	return cmp.Or(ctx.Err(), s.from.failed(e.Err, "read %s", partition))
@@ -194,8 +198,10 @@ func parseOffset(o connect.Offset) (_ connect.TopicPartition, next int64, _ erro
 	_, hasCluster := o.Partition["cluster"].(string)
 	last, hasOffset := o.Offset["offset"].(int64)
 	if !hasTopic || !hasPartition || !hasCluster || !hasOffset || last < -1 {
-		return connect.TopicPartition{}, 0, errors.New(`an offset must have the form {"partition": {"cluster": "source", ` +
-			`"topic": "orders", "partition": 0}, "offset": {"offset": 99}}, with the offset of the last copied record`)
+		return connect.TopicPartition{}, 0,
+			errors.New(`an offset must have the form {"partition": {"cluster": "source", ` +
+				`"topic": "orders", "partition": 0}, "offset": {"offset": 99}}, with the offset of the last copied ` +
+				`record`)
 	}
 	return connect.TopicPartition{Topic: topic, Partition: int32(partition)}, last + 1, nil
 }

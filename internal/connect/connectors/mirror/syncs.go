@@ -128,8 +128,9 @@ func (h history) search(offset int64) (int, bool) {
 	})
 }
 
-// add returns the history with a newer sync. If the mirror has gone back, the syncs after it are obsolete. If the history
-// is full, every second sync of its older half is dropped, so precision decreases with the distance from the end.
+// add returns the history with a newer sync. If the mirror has gone back, the syncs after it are obsolete. If the
+// history is full, every second sync of its older half is dropped, so precision decreases with the distance from the
+// end.
 func (h history) add(s offsetSync) history {
 	i, _ := h.search(s.upstream)
 	h = h[:i]

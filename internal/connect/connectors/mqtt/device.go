@@ -260,7 +260,7 @@ func (d *device) control(first byte, body []byte) error {
 		delete(d.unreleased, id)
 		return d.outbox.reply(encodeAck(typePubcomp, id, codeSuccess))
 	case typeSubscribe, typeUnsubscribe:
-		response, err := answerSubscription(first, body, d.version)
+		response, err := refuseSubscription(first, body, d.version)
 		if err != nil {
 			return err
 		}

@@ -308,8 +308,8 @@ func decodeConnect(body []byte) (hello, error) {
 	return h, d.end()
 }
 
-// answerSubscription returns the response to a SUBSCRIBE or an UNSUBSCRIBE packet. No subscription is ever made.
-func answerSubscription(first byte, body []byte, version byte) ([]byte, error) {
+// refuseSubscription returns the response to a SUBSCRIBE or an UNSUBSCRIBE packet. No subscription is ever made.
+func refuseSubscription(first byte, body []byte, version byte) ([]byte, error) {
 	d := decoder{data: body, version: version}
 	response := binary.BigEndian.AppendUint16(nil, d.packetID())
 	if d.properties(); version == version5 {

@@ -63,7 +63,7 @@ func FuzzPacket(f *testing.F) {
 			_, err = decodeConnect(body)
 		case typeSubscribe, typeUnsubscribe:
 			var response []byte
-			if response, err = answerSubscription(first, body, version); err == nil && isModern {
+			if response, err = refuseSubscription(first, body, version); err == nil && isModern {
 				_, err = packets.ReadPacket(bytes.NewReader(response))
 			}
 		default:

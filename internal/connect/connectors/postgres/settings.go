@@ -71,7 +71,8 @@ func replicationSettings() []connect.Setting {
 	return append([]connect.Setting{
 		{
 			Name: "plugin.name", Default: "decoderbufs", Values: []string{"pgoutput", "decoderbufs", "wal2json"},
-			Doc: "The connector always uses pgoutput, which produces the same events. An existing slot must use it too.",
+			Doc: "The connector always uses pgoutput, which produces the same events. An existing slot must use it " +
+				"too.",
 		},
 		{
 			Name:    "slot.name",

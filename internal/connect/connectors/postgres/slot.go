@@ -63,13 +63,13 @@ func (s *source) checkSlot(slot *slotInfo) error {
 // awaitSlot returns the slot when no other connection uses it. The server may not have noticed yet that the previous
 // task has ended.
 func (s *source) awaitSlot(ctx context.Context) (*slotInfo, error) {
-	patience := time.Duration(s.settings.Int("slot.max.retries")) * s.settings.Millis("slot.retry.delay.ms")
+	timeout := time.Duration(s.settings.Int("slot.max.retries")) * s.settings.Millis("slot.retry.delay.ms")
 	for start := time.Now(); ; {
 		slot, err := s.readSlot(ctx)
 		if err = errors.Join(err, s.checkSlot(slot)); err != nil || slot == nil || slot.PID == 0 {
 			return slot, err
 		}
-		if time.Since(start) >= patience {
+		if time.Since(start) >= timeout {
 			return nil, fmt.Errorf("the server process %d uses the replication slot %s. Give each connector its own "+
 				"slot.name, or end the process with SELECT pg_terminate_backend(%[1]d)", slot.PID, s.slotName)
 		}

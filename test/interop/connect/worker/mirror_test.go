@@ -76,7 +76,8 @@ func testMirrorHandover(t *testing.T, b *broker) {
 func mirrorConfig(class, address string) string {
 	return fmt.Sprintf(`{
 		"connector.class": "org.apache.kafka.connect.mirror.%sConnector", "topics": "orders", "groups": "billing.*",
-		"source.cluster.alias": "east", "source.cluster.bootstrap.servers": %q, "target.cluster.bootstrap.servers": %[2]q,
+		"source.cluster.alias": "east", "source.cluster.bootstrap.servers": %q,
+		"target.cluster.bootstrap.servers": %[2]q,
 		"key.converter": "ByteArrayConverter", "value.converter": "ByteArrayConverter",
 		"replication.factor": 1, "offset-syncs.topic.replication.factor": 1, "checkpoints.topic.replication.factor": 1,
 		"sync.group.offsets.enabled": true, "sync.group.offsets.interval.seconds": 1,
