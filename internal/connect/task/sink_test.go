@@ -358,7 +358,7 @@ func TestSinkSurvivesAnOutageOfTheBroker(t *testing.T) {
 	task.await(func(r Report) bool { return strings.Contains(r.Problem, "cannot consume in the group") })
 	f.Start()
 	f.Produce("in", "b")
-	for receive(t, sink.values) != "b" { //nolint:revive // The first record may be repeated.
+	for receive(t, sink.values) != "b" { // The first record may be repeated.
 	}
 	task.await(func(r Report) bool { return r.Problem == "" })
 }

@@ -90,7 +90,7 @@ func runSource(ctx context.Context, l lifecycle) (err error) {
 	if err = s.write(ctx); err != nil {
 		stopPolling()
 		s.end()
-		for range s.queue { //nolint:revive // The connector must not be closed before Poll has returned.
+		for range s.queue { // The connector must not be closed before Poll has returned.
 		}
 	}
 	return cmp.Or(err, pollErr)
