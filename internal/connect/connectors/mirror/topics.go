@@ -101,7 +101,7 @@ func (s *source) startOffset(partition connect.TopicPartition, id kadm.TopicID) 
 	case !ok:
 		return kgo.NewOffset().AtStart()
 	case stored.topicID != "" && stored.topicID != id.String():
-		s.task.Logger.Warn("A source topic was created again. Its records are appended to the existing copy",
+		s.task.Logger.Warn("A source topic was created again. Its records are appended to the existing copy.",
 			"partition", partition)
 		return kgo.NewOffset().AtStart()
 	default:
