@@ -69,6 +69,7 @@ sim: ## simulate clusters under faults; CORES and NODES are ranges of seeds, as 
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
 	cd broker/internal/sim/nodes && $(GO) test -tags synctests -timeout $(if $(NODES),0,10m) -seeds $(or $(NODES),0:6)
 	$(GO) test -tags synctests -run TestEachCauseOfLagIsNamed ./internal/client/admin
+	$(GO) test -tags synctests -run TestRandomFaults ./internal/connect/worker
 
 sim-planted: ## plant bugs one at a time, and check that the simulations catch them
 	$(GO) test -count 1 -timeout 1h -v -tags planted ./broker/internal/sim

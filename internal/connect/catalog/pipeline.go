@@ -76,7 +76,7 @@ func (p *Pipeline) Connector() any {
 // SettingErrors returns the parts of an error of Build or of a connect.Checker. A part that names no setting is
 // attributed to connector.class.
 func SettingErrors(err error) (errs []*connect.SettingError) {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // Only a direct join is split.
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		for _, part := range joined.Unwrap() {
 			errs = append(errs, SettingErrors(part)...)
 		}

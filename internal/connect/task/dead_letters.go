@@ -3,7 +3,6 @@ package task
 import (
 	"cmp"
 	"context"
-
 	"fmt"
 	"slices"
 	"strconv"
