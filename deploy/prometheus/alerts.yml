@@ -372,7 +372,7 @@ groups:
         annotations:
           runbook: docs/operations/runbook.md#moldauconnectworkerunhealthy
           summary: >-
-            The Connect worker on {{ $labels.instance }} is not a member of its group: read its log
+            The Connect worker on {{ $labels.instance }} is not a member of its group: read its log to see why
           description: >-
             The worker runs no tasks. If no other worker is healthy, all connectors have stopped.
   - name: moldau-clients
