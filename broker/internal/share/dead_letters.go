@@ -149,13 +149,14 @@ func (b *dlqWriter) seek(offset kafka.Offset) {
 
 // copyBatch reads the source batch that contains the next record, and adds its failed records, with keys and values, to
 // the batch for the dead-letter queue. A record that is missing from the log or cannot be decompressed is added without
-// key and value.
+// key and value. If the log reports damage, which starts a repair from another replica, the record waits for it.
 //
 // If the records do not all fit, the source batch is decompressed again later. Caching it would keep one decompressed
 // batch per share partition in memory while the dead-letter topic is unavailable.
 func (b *dlqWriter) copyBatch() error {
 	got, err := b.replica.ReadAsLeader(b.leaderEpoch, replica.ReadUncommitted, b.next, 0)
-	if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) && !errors.Is(err, kerr.CorruptMessage) {
+	isCorrupt := errors.Is(err, kerr.CorruptMessage)
+	if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) && !isCorrupt {
 		return err
 	}
 	if got.Pending {
@@ -172,6 +173,8 @@ func (b *dlqWriter) copyBatch() error {
 		// Retry later, because the record is in the log but above this broker's high watermark. The previous leader
 		// delivered the record when its own high watermark was higher.
 		return kerr.OffsetNotAvailable
+	case isCorrupt && b.isReplicated():
+		return kafka.Errorf(kerr.CorruptMessage, "the record is damaged, and waits for a repair from another replica")
 	case err != nil:
 		b.add(nil, nil)
 		return nil
@@ -187,6 +190,12 @@ func (b *dlqWriter) copyBatch() error {
 	}
 	b.addHeadersOnly(batch.NextOffset())
 	return nil
+}
+
+// isReplicated reports whether the source partition has another replica.
+func (b *dlqWriter) isReplicated() bool {
+	source := b.opts.Replicas.Image().Partition(b.replica.TopicPartition())
+	return source != nil && len(source.Replicas) > 1
 }
 
 // addHeadersOnly adds a dead-letter record with headers but no key or value for each remaining source offset below end,
