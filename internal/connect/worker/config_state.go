@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 )
@@ -65,7 +66,7 @@ const (
 
 // newRecord returns a record with a JSON value. A nil value makes a tombstone.
 func newRecord(key string, value any) *kgo.Record {
-	r := &kgo.Record{Key: []byte(key)}
+	r := &kgo.Record{Key: []byte(key), Partition: client.AnyPartition}
 	if value != nil {
 		r.Value = encode(value)
 	}

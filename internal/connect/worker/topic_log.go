@@ -97,15 +97,8 @@ func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 				l.next[r.Partition] = r.Offset + 1
 				if !r.Attrs.IsControl() && apply(r) != nil {
 					// The decoder's error could quote a secret.
-					logger.Warn(
-						"Skipped a malformed record",
-						"topic",
-						l.topic,
-						"key",
-						string(r.Key),
-						"offset",
-						r.Offset,
-					)
+					logger.Warn("Skipped a malformed record",
+						"topic", l.topic, "key", string(r.Key), "offset", r.Offset)
 				}
 			}
 		})

@@ -346,3 +346,18 @@ func TestLimits(t *testing.T) {
 		reject("c", http.StatusBadRequest, "does not allow this override", "producer.override.acks=0")
 	}, "moldau.connect.max.connectors=2", "moldau.connect.max.tasks=3", overridePolicyKey+"=Principal")
 }
+
+// If a key were in two partitions, a worker could read the status that a Java worker has left after the current one.
+func TestStatusesArePartitionedByKeyAsInJava(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("c", source("tasks.max=4"))
+		a.awaitStates("c", "RUNNING RUNNING RUNNING RUNNING RUNNING")
+		byKey := kgo.StickyKeyPartitioner(nil).ForTopic("")
+		for _, r := range c.Records(properties()["status.storage.topic"], 5) {
+			if want := byKey.Partition(r, 2); int(r.Partition) != want {
+				t.Errorf("%s is in the partition %d, want %d", r.Key, r.Partition, want)
+			}
+		}
+	})
+}
