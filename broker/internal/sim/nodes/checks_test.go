@@ -61,11 +61,14 @@ func (c *cluster) awaitWithin(bound time.Duration, conditions ...condition) {
 }
 
 // awaitRecovery waits until the cluster has recovered and each client has completed an operation.
-func (c *cluster) awaitRecovery() {
+func (c *cluster) awaitRecovery() { c.awaitRecoveryOf(func(string) bool { return true }) }
+
+// awaitRecoveryOf is like awaitRecovery, but waits only for the clients whose names match.
+func (c *cluster) awaitRecoveryOf(matches func(client string) bool) {
 	faultsEnded := time.Now()
 	c.await(append(slices.Clone(recovered), func(*cluster) error {
 		for name, last := range c.successes.Range {
-			if !last.(time.Time).After(faultsEnded) {
+			if matches(name.(string)) && !last.(time.Time).After(faultsEnded) {
 				return fmt.Errorf("%s has not completed an operation for %v", name, time.Since(last.(time.Time)))
 			}
 		}

@@ -33,13 +33,8 @@ func TestClientsWorkWhileTheStoreHangs(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			defer c.bucket.add(storeFault{inject: memstore.Always(memstore.Hang)})()
 			time.Sleep(30 * time.Second)
-			for name := range c.successes.Range {
-				if strings.HasPrefix(name.(string), rereader) {
-					c.successes.Delete(name)
-				}
-			}
 			c.inject(rng, fault{"kill", weakens, (*injection).kill}, c.leader(keptTopic, 0), time.Second)
-			c.awaitRecovery()
+			c.awaitRecoveryOf(func(client string) bool { return !strings.HasPrefix(client, rereader) })
 		})
 	})
 }
