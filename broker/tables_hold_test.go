@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/peer"
@@ -18,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/objstore/memstore"
@@ -31,16 +31,17 @@ func heldTopic() map[string]*string {
 	}
 }
 
-// fillHeldTopic writes the offsets 0 to 49, with ten records in each segment.
+// fillHeldTopic writes the offsets 0 to 49 to broker 1, with ten records in each segment. It builds the batches itself,
+// because a producer may split them, which would move the segment boundaries.
 func (n *testNode) fillHeldTopic(topic string) {
 	n.t.Helper()
-	cl := n.client(kgo.ManualFlushing(), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	defer cl.Close()
+	c := n.raw()
 	for range 5 {
+		b := record.NewBuilder(record.NewOptions(0))
 		for range 10 {
-			cl.Produce(n.t.Context(), &kgo.Record{Topic: topic, Value: []byte(strings.Repeat("x", 100))}, nil)
+			b.Append(time.Now().UnixMilli(), nil, []byte(strings.Repeat("x", 100)))
 		}
-		checkErr(n.t, cl.Flush(n.t.Context()))
+		checkErr(n.t, c.produceBatch(topic, 0, b.Build()))
 	}
 }
 
