@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -81,12 +82,26 @@ func (t *offsetTable) register(ctx context.Context, tp connect.TopicPartition, t
 	if err := t.open(ctx); err != nil {
 		return 0, err
 	}
+	t.evictOwner(ctx, tp, topicID)
 	insert := "INSERT INTO $table (connector, topic, topic_id, kafka_partition, next_offset) VALUES (?, ?, ?, ?, 0)" +
 		t.db.onConflict([]string{"connector", "topic", "topic_id", "kafka_partition"}, nil)
 	if err := t.exec(ctx, t.sql(insert), t.key(tp, topicID)...); err != nil {
 		return 0, fmt.Errorf("cannot add %s to the table %s: %w", tp, t.name, err)
 	}
 	return t.lock(ctx, tp, topicID)
+}
+
+// evictOwner ends the PostgreSQL session of an earlier task that still locks the row of a partition.
+//
+// maxIdleInTransaction does not apply while the server waits for the rest of a pipeline. If a machine fails at that
+// point, the lock remains until TCP times out, which by default can take two hours. xmax is the locking transaction.
+func (t *offsetTable) evictOwner(ctx context.Context, tp connect.TopicPartition, topicID string) {
+	if _, ok := t.db.(*postgres); ok {
+		// The server may forbid or lack this function. The task then waits for the lock.
+		_ = t.exec(ctx, t.sql(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+			WHERE usename = session_user AND application_name = current_setting('application_name')
+				AND backend_xid = (SELECT xmax FROM $table`+whereRow+")"), t.key(tp, topicID)...)
+	}
 }
 
 // lock locks the row of a partition until the end of the transaction, and returns its offset.
@@ -115,7 +130,7 @@ func (t *offsetTable) advance(
 			return err
 		}
 		if stored < p.written {
-			return fmt.Errorf("%s: %w", tp, errFenced)
+			return t.describeLoss(ctx, partitions)
 		}
 		p.written = stored
 		updates = append(
@@ -124,6 +139,22 @@ func (t *offsetTable) advance(
 		)
 	}
 	return t.apply(ctx, updates)
+}
+
+// describeLoss returns errFenced with the offsets of all partitions that have gone back. The next task overwrites them,
+// so only this error tells an operator which records the database lacks.
+func (t *offsetTable) describeLoss(ctx context.Context, partitions map[connect.TopicPartition]*partition) error {
+	var losses []string
+	for tp, p := range partitions {
+		switch stored, err := t.lock(ctx, tp, p.topicID); {
+		case err != nil && !errors.Is(err, errFenced):
+			return err
+		case stored < p.written:
+			losses = append(losses, fmt.Sprintf("%s is at offset %d instead of %d", tp, stored, p.written))
+		}
+	}
+	slices.Sort(losses)
+	return fmt.Errorf("%w, and does not write the missing records again: %s", errFenced, strings.Join(losses, ", "))
 }
 
 // forget deletes the rows of the given partitions. No partitions mean all rows of the connector, because that is how a

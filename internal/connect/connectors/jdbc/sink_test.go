@@ -23,6 +23,8 @@ func sinkTests() map[string]func(*fixture) {
 		"SinkSurvivesNetworkFaults":    testSinkSurvivesNetworkFaults,
 		"SinkSurvivesLostCommit":       testSinkSurvivesLostCommit,
 		"SinkLocksExpireSoon":          testSinkLocksExpireSoon,
+		"SinkReplacesSilentOwner":      testSinkReplacesSilentOwner,
+		"SinkNamesLostRecords":         testSinkNamesLostRecords,
 		"SinkWithTwoOwners":            testSinkWithTwoOwners,
 		"SinkWithRecreatedTopic":       testSinkWithRecreatedTopic,
 		"SinkWithoutCreatePrivilege":   testSinkWithoutCreatePrivilege,
@@ -173,6 +175,34 @@ func testSinkLocksExpireSoon(f *fixture) {
 		choose(f.db, "SHOW idle_in_transaction_session_timeout", "SELECT CONCAT(@@wait_timeout, 's')"))
 	wantError(f.T, err, "")
 	f.wantEqual([][]string{{"8s"}}, rows)
+}
+
+// PostgreSQL does not consider a session idle while it waits for the rest of a pipeline.
+func testSinkReplacesSilentOwner(f *fixture) {
+	if f.scheme != "postgresql" {
+		return
+	}
+	f.startSink(confluent, "auto.create", "true").Write(items(1, 2)...)
+	silent := link{db: f.db}
+	defer silent.disconnect()
+	wantError(f.T, silent.open(f.Context()), "")
+	wantError(f.T, silent.begin(f.Context()), "")
+	wantError(f.T, silent.exec(f.Context(), "SELECT FROM moldau_connect_offsets FOR UPDATE"), "")
+	wantError(f.T, silent.exec(f.Context(), "UPDATE moldau_connect_offsets SET next_offset = 2"), "")
+	pipeline := silent.session.(postgresSession).conn.StartPipeline(f.Context())
+	pipeline.SendQueryParams("INSERT INTO items VALUES (3)", nil, nil, nil, nil)
+	wantError(f.T, pipeline.Flush(), "")
+	f.startSink(confluent).Write(items(1, 4)...)
+	f.wantItems(4)
+}
+
+func testSinkNamesLostRecords(f *fixture) {
+	run := f.startSink(confluent, "auto.create", "true")
+	run.Write(item(1, "a"), item(2, "b"), item(3, "c"))
+	f.exec("UPDATE moldau_connect_offsets SET next_offset = 1")
+	run.Append(item(4, "d"))
+	_, err := run.Deliver(1)
+	wantError(f.T, err, "items-0 is at offset 1 instead of 3")
 }
 
 func testSinkWithRecreatedTopic(f *fixture) {
