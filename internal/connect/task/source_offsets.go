@@ -122,10 +122,10 @@ func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[str
 	latest := map[string]*kgo.Record{}
 	err := client.ScanTopic(ctx, topic.client, topic.name, func(r *kgo.Record) error {
 		if bytes.Contains(r.Key, name) {
-			if previous := latest[string(r.Key)]; previous == nil || previous.Offset < r.Offset {
+			if previous := latest[string(r.Key)]; previous == nil || isOlder(previous, r) {
 				// The copies keep the fetched data from staying in memory.
 				latest[string(r.Key)] = &kgo.Record{
-					Value: bytes.Clone(r.Value), Offset: r.Offset, Timestamp: r.Timestamp,
+					Value: bytes.Clone(r.Value), Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp,
 				}
 			}
 		}
@@ -152,6 +152,15 @@ func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[str
 		}
 	}
 	return nil
+}
+
+// isOlder reports whether a was written before b. They are in different partitions if the topic has been given more
+// partitions in between.
+func isOlder(a, b *kgo.Record) bool {
+	if a.Partition != b.Partition {
+		return a.Timestamp.Before(b.Timestamp)
+	}
+	return a.Offset < b.Offset
 }
 
 // store writes offsets, and then calls commit, which must make the producer's records durable.

@@ -348,3 +348,19 @@ func TestSourceDoesNotStartAgainWithoutTheOffsetsTopic(t *testing.T) {
 		return strings.Contains(r.Problem, "the offsets topic deleted does not exist")
 	})
 }
+
+func TestLatestOffsetWinsAfterTheOffsetsTopicHasGrown(t *testing.T) {
+	f := newFixture(t)
+	producer := f.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for i, partition := range []int32{0, 0, 0, 1} {
+		r := &kgo.Record{
+			Topic: "offsets", Partition: partition, Timestamp: time.Now().Add(time.Duration(i-9) * time.Second),
+			Key: []byte(`["c",{"input":"list"}]`), Value: []byte(`{"next":` + strconv.Itoa(i) + `}`),
+		}
+		if err := producer.ProduceSync(t.Context(), r).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	local, spec := f.prepare(newListSource())
+	f.wantOffsets(local, spec, listOffset(3))
+}
