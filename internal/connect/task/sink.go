@@ -143,6 +143,7 @@ func (s *sink) groupOptions(ctx context.Context) []kgo.Opt {
 		kgo.BlockRebalanceOnPoll(), kgo.SessionTimeout(session), kgo.HeartbeatInterval(min(session/3, time.Second)),
 		kgo.RebalanceTimeout(s.config.Millis("max.poll.interval.ms")),
 		kgo.KeepControlRecords(), // The committed offset must pass the markers of transactions, or a lag would remain.
+		kgo.AdjustFetchOffsetsFn(s.commitStartOffsets),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, added map[string][]int32) {
 			s.countPartitions(added, 1)
 			s.monitor.setProblem(nil)
@@ -220,6 +221,7 @@ func (s *sink) locked(do func()) bool {
 
 // handle writes the records of one poll.
 func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
+	member, _ := s.consumer.GroupMetadata()
 	if err := s.checkFetches(ctx, fetches); err != nil {
 		return err
 	}
@@ -233,10 +235,7 @@ func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
 		return err
 	}
 	if len(records) > 0 {
-		err := s.retry(s.stopping, func() error {
-			return s.call("write records", func() error { return s.Sink.Write(ctx, records) })
-		})
-		if err != nil {
+		if err := s.write(ctx, member, records); err != nil {
 			return err
 		}
 		s.monitor.addWritten(len(records) - s.rejected)
@@ -251,6 +250,23 @@ func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
 		}
 	})
 	return nil
+}
+
+// write passes records to the connector until it accepts them. member is the ID with which the task has polled them.
+//
+// The task does not rebalance in this time, so the group removes it if an outage of the target lasts long. It must then
+// stop retrying. Otherwise its records could overwrite the later ones that the next owner has written.
+func (s *sink) write(ctx context.Context, member string, records []connect.SinkRecord) error {
+	isRetry := false
+	return s.retry(s.stopping, func() error {
+		if isRetry {
+			if err := s.checkMembership(s.stopping, member); err != nil {
+				return err
+			}
+		}
+		isRetry = true
+		return s.call("write records", func() error { return s.Sink.Write(ctx, records) })
+	})
 }
 
 // checkFetches returns the first error of a poll from which the client does not recover.

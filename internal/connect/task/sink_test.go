@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -361,4 +362,55 @@ func TestSinkSurvivesAnOutageOfTheBroker(t *testing.T) {
 	for receive(t, sink.values) != "b" { // The first record may be repeated.
 	}
 	task.await(func(r Report) bool { return r.Problem == "" })
+}
+
+func TestSinkThatStartsAtTheEndKeepsThatPosition(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.Produce("in", "old")
+	fetching := make(chan struct{})
+	notify := sync.OnceValue(func() bool { close(fetching); return false })
+	f.Inject(moldautest.Fault{Match: func(kmsg.Request) bool { return notify() }}, "Fetch")
+	sink := newChannelSink()
+	config := []string{"topics", "in", "consumer.override.auto.offset.reset", "latest"}
+	task := f.start(sink, config...)
+	receive(t, fetching)
+	f.Produce("in", "a", "bad")
+	task.wantFailure("the value is bad")
+	local, spec := f.prepare(sink, config...)
+	f.wantOffsets(local, spec, inputOffset(1))
+	f.start(sink, append(config, "errors.tolerance", "all")...)
+	sink.want(t, "a")
+}
+
+// stalledSink reports its first call of Write, and fails it with a temporary error when resume is closed.
+type stalledSink struct {
+	*channelSink
+	resume chan struct{}
+}
+
+func (s stalledSink) Write(ctx context.Context, _ []connect.SinkRecord) error {
+	if s.isRetried {
+		return errors.New("old records have overwritten those of the next owner")
+	}
+	s.isRetried = true
+	s.values <- "stalled"
+	select {
+	case <-s.resume:
+	case <-ctx.Done():
+	}
+	return connect.Retriable(errors.New("the connection was lost"))
+}
+
+func TestSinkDoesNotRetryAfterItHasLostItsPartitions(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.Produce("in", "old")
+	stalled := stalledSink{newChannelSink(), make(chan struct{})}
+	first := f.start(stalled, "topics", "in")
+	stalled.want(t, "stalled")
+	f.Produce("in", "new")
+	successor := newChannelSink()
+	f.start(successor, "topics", "in")
+	successor.want(t, "old", "new")
+	close(stalled.resume)
+	first.wantFailure("no longer a member of the group connect-c")
 }

@@ -157,6 +157,66 @@ func (j *job) subscribe(ctx context.Context, consumer *kgo.Client) error {
 	}
 }
 
+// commitStartOffsets replaces each start offset that means "the end of the partition" by a number, and commits it.
+//
+// Differs from Kafka: a sink with auto.offset.reset=latest commits its start offsets before it reads. Otherwise a task
+// that is restarted before its first commit would move to the end again, and skip the records in between.
+func (s *sink) commitStartOffsets(
+	ctx context.Context, starts map[string]map[int32]kgo.Offset,
+) (map[string]map[int32]kgo.Offset, error) {
+	var atEnd kadm.TopicsSet
+	for topic, partitions := range starts {
+		for partition, start := range partitions {
+			if start == kgo.NewOffset().AtEnd() {
+				atEnd.Add(topic, partition)
+			}
+		}
+	}
+	if len(atEnd) == 0 {
+		return starts, nil
+	}
+	list := (*kadm.Client).ListCommittedOffsets
+	if s.config.String("isolation.level") == "read_uncommitted" {
+		list = (*kadm.Client).ListEndOffsets
+	}
+	ends, err := list(kadm.NewClient(s.consumer), ctx, atEnd.Topics()...)
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), err)
+	}
+	offsets := map[string]map[int32]kgo.EpochOffset{}
+	for topic, partitions := range atEnd {
+		offsets[topic] = map[int32]kgo.EpochOffset{}
+		for partition := range partitions {
+			end, ok := ends.Lookup(topic, partition)
+			if !ok || end.Err != nil {
+				return nil, cmp.Or(end.Err, error(kerr.LeaderNotAvailable))
+			}
+			starts[topic][partition] = kgo.NewOffset().At(end.Offset)
+			offsets[topic][partition] = kgo.EpochOffset{Epoch: -1, Offset: end.Offset}
+		}
+	}
+	return starts, s.commitOffsets(ctx, offsets)
+}
+
+// checkMembership returns an error unless the coordinator confirms that a member is still in the sink's group.
+func (s *sink) checkMembership(ctx context.Context, member string) error {
+	req := kmsg.NewPtrHeartbeatRequest()
+	req.Group, req.MemberID = s.group(), member
+	_, req.Generation = s.consumer.GroupMetadata()
+	resp, err := req.RequestWith(ctx, s.consumer)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	switch {
+	case errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration):
+		return nil
+	case errors.Is(err, kerr.UnknownMemberID):
+		return fmt.Errorf("the task cannot retry a write, because it is no longer a member of the group %s. It "+
+			"continues at the committed offsets when it restarts", s.group())
+	}
+	return explainKafka(err, "cannot consume in the group %s", s.group())
+}
+
 // evictPredecessors removes the members that killed tasks have left behind: the earlier instances of this task, and the
 // tasks beyond the current number. The group would otherwise wait for their sessions to expire.
 //
