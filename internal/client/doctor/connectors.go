@@ -43,8 +43,8 @@ type instanceStatus struct {
 	State, Trace string
 }
 
-// isExpected reports whether the worker should be asked. Otherwise the cluster's nodes have never had a connector, and
-// the search for a worker could only take time and fail.
+// isExpected reports whether the user has named a worker, or the cluster has the config topic of its nodes' workers.
+// Without that topic the nodes have no connectors, so the doctor does not spend time searching for a worker.
 func (w Worker) isExpected(topics []admin.TopicInventory) bool {
 	return w.Send != nil && (w.IsNamed ||
 		slices.ContainsFunc(topics, func(t admin.TopicInventory) bool { return t.Name == kafka.ConnectConfigTopic }))

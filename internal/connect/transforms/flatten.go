@@ -66,8 +66,8 @@ func (f *flattener) addEntries(flat map[string]any, prefix string, nested map[st
 	return flat
 }
 
-// addFields adds the leaves of a struct's schema. parent holds that schema and its default. A leaf is optional if any
-// of its parents is.
+// addFields adds the fields of the struct parent.Schema to l, and replaces each nested struct with its own fields.
+// parent.Value is the struct's default value. A field becomes optional if any struct that contains it is optional.
 func (f *flattener) addFields(l *layout, prefix string, parent connect.Data, isOptional bool) {
 	for i, child := range parent.Schema.Fields {
 		s := basics(child.Schema)

@@ -55,7 +55,7 @@ const (
 type options struct {
 	// indexOf returns the index, alias or data stream for a topic.
 	indexOf func(topic string) (string, error)
-	// isExisting is true if the targets must not be created.
+	// isExisting is true if the indexes or data streams must already exist, so that the sink never creates one.
 	isExisting bool
 	// stream is nil unless the targets are data streams.
 	stream *dataStream

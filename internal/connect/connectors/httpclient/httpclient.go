@@ -36,7 +36,7 @@ type Options struct {
 	MaxResponse int64
 }
 
-// Client is safe for concurrent use.
+// Client sends HTTP requests and limits the size of the responses. It is safe for concurrent use.
 type Client struct {
 	client      http.Client
 	maxResponse int64

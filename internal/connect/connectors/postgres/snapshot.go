@@ -21,7 +21,7 @@ type snapshot struct {
 	ctx    context.Context //nolint:containedctx // A query continues over many calls of poll.
 	cancel context.CancelFunc
 	conn   *pgconn.PgConn
-	// at holds the start of the stream, and the transaction and the time of the snapshot.
+	// at is the WAL position at which streaming starts after the snapshot. Its xid and time are those of the snapshot.
 	at                           position
 	database, sequence, xid, lsn any
 

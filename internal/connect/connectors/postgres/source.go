@@ -33,9 +33,11 @@ type source struct {
 	// snapshot is not nil while the task reads one. stream is not nil after that.
 	snapshot *snapshot
 	stream   *stream
-	// usesSlot is true once the task has accepted or created the slot.
-	usesSlot, hasFailed bool
-	monitor             sync.WaitGroup
+	// usesSlot is true once the task has created the replication slot, or has found an existing one that it can use.
+	usesSlot bool
+	// hasFailed is true if Open or the latest Poll has failed. Close then keeps the slot despite slot.drop.on.stop.
+	hasFailed bool
+	monitor   sync.WaitGroup
 }
 
 // snapshotMode is the meaning of snapshot.mode.
