@@ -94,9 +94,10 @@ func confluentAuthSettings() []connect.Setting {
 	}
 }
 
+const noReporter = "Responses are not written to topics. For rejected records, set errors.tolerance=all and " +
+	"errors.deadletterqueue.topic.name."
+
 func confluentOtherSettings() []connect.Setting {
-	const noReporter = "Responses are not written to topics. For rejected records, set errors.tolerance=all and " +
-		"errors.deadletterqueue.topic.name."
 	return slices.Concat([]connect.Setting{
 		{Name: "reporter.result.topic.name", Support: connect.Unsupported, Doc: noReporter},
 		{Name: "reporter.error.topic.name", Support: connect.Unsupported, Doc: noReporter},
@@ -127,7 +128,19 @@ func newConfluent(config *connect.Config) (connect.Sink, error) {
 		ConnectTimeout: config.Millis("http.connect.timeout.ms"), Timeout: config.Millis("http.request.timeout.ms"),
 	})
 	headerErr := addHeaders(s.header, "headers", split(config, "headers", "header.separator"))
-	return s, errors.Join(err, headerErr, s.configureConfluentBody(config), s.configureConfluentAuth(config))
+	return s, errors.Join(err, headerErr, s.configureConfluentBody(config), s.configureConfluentAuth(config),
+		checkReporter(config))
+}
+
+// checkReporter returns an error if Confluent's connector would write responses to its default topics. It does so
+// unless their names are set to empty values.
+func checkReporter(config *connect.Config) error {
+	const key = "reporter.bootstrap.servers"
+	isOff := config.IsSet("reporter.result.topic.name") && config.IsSet("reporter.error.topic.name")
+	if servers, _ := config.Raw(key); servers == "" || isOff {
+		return nil
+	}
+	return connect.Invalidf(key, "this setting is not supported. Remove it. %s", noReporter)
 }
 
 // split divides a setting at the separator that another setting holds.

@@ -238,3 +238,18 @@ func TestInvalidSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestReporterWithDefaultTopicsIsRejected(t *testing.T) {
+	plugin := httpsink.Plugins()[confluent]
+	values := settings{"http.api.url": "http://example.com", "reporter.bootstrap.servers": "kafka:9092"}
+	for _, key := range []string{"reporter.result.topic.name", "reporter.error.topic.name"} {
+		_, err := plugin.NewSink(connecttest.Config(t, plugin, values))
+		if !strings.HasPrefix(fmt.Sprint(err), "reporter.bootstrap.servers") {
+			t.Errorf("%v: the error is %v", values, err)
+		}
+		values[key] = ""
+	}
+	if _, err := plugin.NewSink(connecttest.Config(t, plugin, values)); err != nil {
+		t.Errorf("both topics are turned off, but the error is %v", err)
+	}
+}
