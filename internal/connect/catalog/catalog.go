@@ -79,6 +79,11 @@ func unknownClass(class string, known []string) error {
 	// Only the short names are compared, because the packages of unrelated classes are often almost equal.
 	byShortName := map[string]string{}
 	for _, name := range slices.Backward(known) {
+		// Another vendor's class is no replacement. For example, Kafka's Filter ignores the condition of Debezium's
+		// Filter, and drops all records.
+		if !strings.HasPrefix(name, vendor(class)) {
+			continue
+		}
 		outer, _, _ := strings.Cut(shortName(name), "$") // A transform may end with $Key or $Value.
 		byShortName[shortName(name)] = name
 		byShortName[strings.TrimSuffix(outer, "Connector")] = name
@@ -90,6 +95,12 @@ func unknownClass(class string, known []string) error {
 	return fmt.Errorf("this worker does not have the class %q. %s'moldau connectors plugins --all' lists its classes. "+
 		"If you need another one, run the connector on a Java worker, which can use the same Kafka cluster",
 		class, suggestion)
+}
+
+// vendor returns at most the first two parts of a class's package, such as io.debezium.
+func vendor(class string) string {
+	parts := strings.SplitN(class, ".", 3)
+	return strings.Join(parts[:len(parts)-1], ".")
 }
 
 func shortName(class string) string { return class[strings.LastIndex(class, ".")+1:] }

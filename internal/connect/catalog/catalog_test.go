@@ -100,6 +100,15 @@ func TestTransformWithoutKeyOrValueGetsSuggestion(t *testing.T) {
 	}
 }
 
+func TestClassOfAnotherVendorIsNotSuggested(t *testing.T) {
+	known := []string{"org.apache.kafka.connect.transforms.Filter", "org.apache.kafka.connect.transforms.Flatten$Value"}
+	for _, class := range []string{"io.debezium.transforms.Filter", "io.confluent.connect.transforms.Filter$Value"} {
+		if err := unknownClass(class, known); strings.Contains(err.Error(), "Did you mean") {
+			t.Error(err)
+		}
+	}
+}
+
 func TestSettingsWithoutEffectCauseWarnings(t *testing.T) {
 	p, err := build("connector.class=TableSink topics=a tabel.name=x value.converter.schemas.enable=true")
 	want := []string{
