@@ -29,6 +29,8 @@ func (q *queue) Open(_ context.Context, task *connect.SourceTask) error {
 	stored, _ := task.Offset(nil)["next"].(int64)
 	if q.next = max(int(stored), *q.acknowledged); q.bug == "ignores its offset" {
 		q.next = *q.acknowledged
+	} else if q.bug == "repeats its last record" {
+		q.next = max(q.next-1, 0)
 	}
 	return nil
 }
@@ -59,6 +61,17 @@ func TestCheckSourceFindsBugs(t *testing.T) {
 			t.Errorf("for a source with the bug %q, the failure is %v", bug, v.hasFailed)
 		}
 	}
+}
+
+func TestCheckSourceAllowsAtLeastOnceSourceToRepeatAfterEveryRestart(t *testing.T) {
+	acknowledged, starts := 0, 0
+	plugin := connect.Plugin{NewSource: func(*connect.Config) (connect.Source, error) {
+		if starts++; starts > 100 {
+			t.Fatal("the source is always restarted before it reaches a new record")
+		}
+		return &queue{acknowledged: &acknowledged, bug: "repeats its last record"}, nil
+	}}
+	connecttest.CheckSource(t, plugin, nil, "1", "2", "3")
 }
 
 func TestCommitRejectsRecordsThatWorkerWouldReject(t *testing.T) {
@@ -121,5 +134,40 @@ func TestCheckSinkFindsBugs(t *testing.T) {
 		if v.hasFailed != (bug != "") {
 			t.Errorf("for a sink with the bug %q, the failure is %v", bug, v.hasFailed)
 		}
+	}
+}
+
+// lazySink keeps a single record in memory until the next write, although it is not a BufferedSink.
+type lazySink struct {
+	rows   *[]string
+	buffer []string
+}
+
+func (*lazySink) Open(context.Context, *connect.SinkTask) error { return nil }
+func (*lazySink) Close() error                                  { return nil }
+
+func (s *lazySink) Write(_ context.Context, records []connect.SinkRecord) error {
+	for _, r := range records {
+		s.buffer = append(s.buffer, r.Value.Value.(string))
+	}
+	if len(s.buffer) > 1 {
+		*s.rows, s.buffer = append(*s.rows, s.buffer...), nil
+	}
+	return nil
+}
+
+func TestCheckSinkFindsRecordThatIsCommittedBeforeItIsStored(t *testing.T) {
+	var rows []string
+	var records []connect.Record
+	for i := range 20 {
+		records = append(records, connect.Record{Topic: "t", Value: connect.String(strconv.Itoa(i))})
+	}
+	plugin := connect.Plugin{NewSink: func(*connect.Config) (connect.Sink, error) {
+		return &lazySink{rows: &rows}, nil
+	}}
+	v := &verdict{TB: t}
+	connecttest.CheckSink(v, plugin, nil, records, func() []string { return rows })
+	if !v.hasFailed {
+		t.Error("the sink has passed, although a crash after a commit loses its buffer")
 	}
 }

@@ -198,14 +198,21 @@ func (r *SinkRun) Write(records ...connect.Record) {
 	}
 }
 
-// WriteWithCrashes is like Write, but crashes and restarts the task repeatedly. Each crash comes after a write whose
-// offsets have not been committed. The batches differ in size, so the records come again with other boundaries.
+// WriteWithCrashes is like Write, but crashes and restarts the task repeatedly. One crash comes directly after a
+// commit, and the others after a write whose offsets have not been committed. The batches differ in size, so the
+// records come again with other boundaries.
 func (r *SinkRun) WriteWithCrashes(records ...connect.Record) {
 	r.t.Helper()
-	const crashes = 6
+	const rounds = 6
 	r.Append(records...)
-	for round := 1; round <= crashes; round++ {
-		size := max(1, round*len(records)/(crashes*crashes))
+	r.mustDeliver(1)
+	r.Restart()
+	// A sink that wrongly keeps a small write in memory loses it here. A further write could make it store the record.
+	r.mustDeliver(1)
+	r.Commit()
+	r.Restart()
+	for round := 1; round <= rounds; round++ {
+		size := max(1, round*len(records)/(rounds*rounds))
 		r.mustDeliver(size)
 		r.Commit()
 		r.mustDeliver(size + 1)

@@ -187,16 +187,22 @@ func (r *SourceRun) NextWithCrashes(count int) []connect.Record {
 // the records are want, in this order. Values are compared as by Text. If plugin.IsExactlyOnce is false, records may be
 // repeated, so the elements of want must be distinct.
 //
-// Configure the source to return small batches, so that the crashes fall between its records.
+// Configure the source to return small batches, so that the crashes fall between its records. CheckSource returns when
+// it has all elements of want, so it does not test the offsets of the last batch.
 func CheckSource(t testing.TB, plugin connect.Plugin, config map[string]string, want ...string) {
 	t.Helper()
 	r := StartSource(t, plugin, config)
 	var got []string
 	seen := map[string]bool{}
+	next := r.NextWithCrashes
 	for deadline := time.Now().Add(timeout); len(got) < len(want) && time.Now().Before(deadline); {
-		for _, record := range r.NextWithCrashes(len(want) - len(got)) {
+		records := next(len(want) - len(got))
+		// If these records are all repeats, let the source run without a crash until it reaches a new one.
+		next = r.Next
+		for _, record := range records {
 			if text := Text(record.Value.Value); plugin.IsExactlyOnce || !seen[text] {
 				got, seen[text] = append(got, text), true
+				next = r.NextWithCrashes
 			}
 		}
 	}
