@@ -46,7 +46,7 @@ type state struct {
 	levels     map[string]string
 	connectors map[string]*connectorState
 	// passwordKeys holds the keys that the class of any existing or declared connector defines as a password.
-	passwordKeys map[string]bool
+	passwordKeys map[classSetting]bool
 }
 
 // Plan returns the changes that make the cluster match m, and changes nothing. The error is of type [Problems] if a

@@ -73,9 +73,15 @@ type connectorState struct {
 // isMasked reports whether a worker has hidden all or a part of a value.
 func isMasked(value string) bool { return strings.Contains(value, masking.Mask) }
 
-// mask returns a value of a connector's configuration without its secrets.
-func (s *state) mask(key, value string) string {
-	return masking.Value(value, s.passwordKeys[key] || masking.IsSecretName(key))
+// classSetting identifies a setting of a connector class. A key such as connection.url is a password only in some
+// classes.
+type classSetting struct{ class, key string }
+
+// mask returns a value of a connector's configuration without its secrets. It hides the whole value if one of the
+// classes declares the key as a password.
+func (s *state) mask(key, value string, classes ...string) string {
+	isPassword := slices.ContainsFunc(classes, func(c string) bool { return s.passwordKeys[classSetting{c, key}] })
+	return masking.Value(value, isPassword || masking.IsSecretName(key))
 }
 
 func (d *differ) connectors() {
@@ -167,7 +173,7 @@ func (d *differ) connectorConfig(c Connector, have *connectorState) (details []D
 		if _, isSecret := c.SecretEnv[key]; isSecret || have.config[key] == masking.Mask {
 			return masking.Value(value, true)
 		}
-		return d.have.mask(key, value)
+		return d.have.mask(key, value, have.config[classKey], c.values[classKey])
 	}
 	for _, key := range sortedKeys(c.values) {
 		value := c.values[key]
@@ -198,7 +204,7 @@ func (e *exporter) connectors() {
 		have := e.have.connectors[name]
 		c := Connector{Name: name, State: have.state, Config: Settings{}, SecretEnv: Settings{}}
 		for _, key := range sortedKeys(have.config) {
-			if value := e.have.mask(key, have.config[key]); isMasked(value) {
+			if value := e.have.mask(key, have.config[key], have.config[classKey]); isMasked(value) {
 				c.SecretEnv[key] = Value{Text: variables.assign("CONNECTOR_", name+"\n"+key)}
 			} else if key != "name" {
 				c.Config[key] = Value{Text: value}

@@ -144,6 +144,28 @@ func TestExportHidesTheSecretsOfJavaWorkers(t *testing.T) {
 	}
 }
 
+func TestExportKeepsSettingThatIsPasswordOnlyInAnotherClass(t *testing.T) {
+	send := func(_ context.Context, _, target string, _ []byte, out any) error {
+		response := `{"a": {"info": {"config": {"connector.class": "Search", "url": "x://h"}}},
+			"b": {"info": {"config": {"connector.class": "Jdbc", "url": "x://h"}}}}`
+		switch target {
+		case "/connector-plugins/Search/config":
+			response = `[{"name": "url", "type": "STRING"}]`
+		case "/connector-plugins/Jdbc/config":
+			response = `[{"name": "url", "type": "PASSWORD"}]`
+		}
+		return json.Unmarshal([]byte(response), out)
+	}
+	c := manifest.Cluster{Worker: registryclient.Client{Transport: send}}
+	m, _, err := c.Export(t.Context(), []manifest.Kind{manifest.Connectors})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if a, b := m.Connectors[0], m.Connectors[1]; len(a.SecretEnv) != 0 || len(b.SecretEnv) != 1 {
+		t.Errorf("the secrets are %v and %v, want only the URL of b", a.SecretEnv, b.SecretEnv)
+	}
+}
+
 func TestManifestWithoutConnectorsNeedsNoWorker(t *testing.T) {
 	cluster{new(manifest.Cluster), t}.wantNoChanges("connectors: []")
 }

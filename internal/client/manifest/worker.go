@@ -61,7 +61,7 @@ func (c *Cluster) readConnectors(ctx context.Context, s *state, declared []Conne
 
 // readPasswordKeys reads the keys that the classes of connectors declare as passwords.
 func (c *Cluster) readPasswordKeys(ctx context.Context, s *state, classes []string) error {
-	s.passwordKeys = map[string]bool{}
+	s.passwordKeys = map[classSetting]bool{}
 	for _, class := range classes {
 		var definitions []struct{ Name, Type string }
 		err := c.Worker.Do(ctx, http.MethodGet, pluginPath(class)+"/config", nil, &definitions)
@@ -72,7 +72,7 @@ func (c *Cluster) readPasswordKeys(ctx context.Context, s *state, classes []stri
 		}
 		for _, definition := range definitions {
 			if definition.Type == "PASSWORD" {
-				s.passwordKeys[definition.Name] = true
+				s.passwordKeys[classSetting{class, definition.Name}] = true
 			}
 		}
 	}
