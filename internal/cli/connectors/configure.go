@@ -190,7 +190,8 @@ func (g *commandGroup) newTry() *cobra.Command {
 				return err
 			}
 			if len(samples.Records) == 0 {
-				g.env.Notef("The connector has started, but has found no record within %s.", human.Duration(wait))
+				g.env.Notef("The connector has found no record within %s, or its transforms have dropped all records.",
+					human.Duration(wait))
 			}
 			return g.out.Write(samples.Records, func() error { return g.writeSamples(samples) })
 		},

@@ -2,6 +2,8 @@ package connectors
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -54,7 +56,7 @@ func TestCommandsOperateConnector(t *testing.T) {
 		{line: "create -", in: "\ufeff{\n\"name\": x}", want: "failed: -, line 2"},
 		{line: "create -", in: "\n", want: "failed: - is empty"},
 		{line: "create -", in: "[" + sink + "]", want: "failed: -: .* one connector"},
-		{line: "try - -n 2 --wait 1m -c name=in", in: source, want: `^lines  null  "tea"\nlines  null  "coffee"\n$`},
+		{line: "try - -n 2 --wait 25s -c name=in", in: source, want: `^lines  null  "tea"\nlines  null  "coffee"\n$`},
 		{
 			line: "create - -c name=in -c topik=x", in: source,
 			want: `(?s)warning: topik .*Created .* in. It runs 1 task`,
@@ -100,5 +102,36 @@ func TestCommandsOperateConnector(t *testing.T) {
 				t.Fatalf("%s:\n%s\nwant %s", step.line, &out, step.want)
 			}
 		}
+	}
+}
+
+// listFrom runs the command list with a server that has the handler.
+func listFrom(t *testing.T, handler http.HandlerFunc) (string, error) {
+	server := httptest.NewServer(handler)
+	defer server.Close()
+	var out strings.Builder
+	cmd := New(cmdline.NewEnv(strings.NewReader(""), &out, &out))
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SetArgs([]string{"list", "--connect", server.URL})
+	err := cmd.ExecuteContext(t.Context())
+	return out.String(), err
+}
+
+func TestListNeedsNoPermissionToReadConfigurations(t *testing.T) {
+	out, err := listFrom(t, func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.RawQuery, "expand=info") {
+			http.Error(w, `{"error_code": 403, "message": "denied"}`, http.StatusForbidden)
+			return
+		}
+		fmt.Fprint(w, `{"in": {"status": {"type": "source", "connector": {"state": "STOPPED"}}}}`)
+	})
+	if err != nil || !regexp.MustCompile(`in +source +- +STOPPED`).MatchString(out) {
+		t.Errorf("got %q and the error %v", out, err)
+	}
+}
+
+func TestListReportsServerThatIsNoWorker(t *testing.T) {
+	if _, err := listFrom(t, http.NotFound); err == nil || !strings.Contains(err.Error(), "not a Connect worker") {
+		t.Errorf("the error is %v", err)
 	}
 }

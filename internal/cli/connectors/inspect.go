@@ -2,6 +2,7 @@ package connectors
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -26,22 +27,23 @@ func (g *commandGroup) newList() *cobra.Command {
 		Example: "  moldau connectors list",
 		Args:    cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var all map[string]api.Expanded
-			if err := g.get(cmd.Context(), "/connectors?expand=status&expand=info", &all); err != nil {
+			all, err := g.list(cmd.Context())
+			if err != nil {
 				return err
 			}
 			return g.out.Write(all, func() error {
 				table := cmdline.NewTable(g.env, "~NAME", "TYPE", "~CLASS", "STATE", ">TASKS")
 				for _, name := range slices.Sorted(maps.Keys(all)) {
-					if c := all[name]; c.Status != nil && c.Info != nil {
-						class := c.Info.Config["connector.class"]
+					if c := all[name]; c.Status != nil {
+						class := "-"
+						if c.Info != nil {
+							class = c.Info.Config["connector.class"]
+						}
 						table.Row(
 							name,
 							c.Status.Type,
 							class[strings.LastIndex(class, ".")+1:],
-							g.paint(
-								overallState(c.Status),
-							),
+							g.paint(overallState(c.Status)),
 							fmt.Sprintf("%d/%d", count(c.Status, api.Running), len(c.Status.Tasks)),
 						)
 					}
@@ -50,6 +52,19 @@ func (g *commandGroup) newList() *cobra.Command {
 			})
 		},
 	}
+}
+
+// list returns the statuses of all connectors, and their configurations if the user may read them.
+func (g *commandGroup) list(ctx context.Context) (all map[string]api.Expanded, _ error) {
+	err := g.get(ctx, "/connectors?expand=status&expand=info", &all)
+	switch registryclient.StatusOf(err) {
+	case http.StatusForbidden:
+		err = g.get(ctx, "/connectors?expand=status", &all)
+	case http.StatusNotFound:
+		err = cmdline.WithHint(errors.New("the server has no path /connectors, so it is not a Connect worker"),
+			"check the URL. A worker uses port 8083 by default, or the path /connect on the console's port")
+	}
+	return all, err
 }
 
 // count returns the number of tasks in a state.

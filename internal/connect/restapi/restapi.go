@@ -115,9 +115,12 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, methods map[strin
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	if body, err := e.handle(ctx, c); err != nil {
+	switch body, err := e.handle(ctx, c); {
+	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
+		writeError(w, context.Cause(ctx))
+	case err != nil:
 		writeError(w, err)
-	} else {
+	default:
 		write(w, c.status, body)
 	}
 }

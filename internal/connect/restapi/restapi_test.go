@@ -104,7 +104,7 @@ func TestResponses(t *testing.T) {
 		{"GET /connector-plugins?connectorsOnly=false", 200, `"type":"header_converter"`},
 		{`PUT /admin/loggers/root {"level":"DEBUG"}`, 200, `["root"]`},
 		{"GET /admin/loggers", 200, `{"root":{"level":"DEBUG","last_modified":1`},
-		{`POST /moldau/try?wait=1h {}`, 400, "at most 1m"},
+		{`POST /moldau/try?wait=30s {}`, 400, "at most 25s"},
 		{
 			`POST /moldau/try?limit=3&wait=2s {"config":{"connector.class":"Source"}}`, 200,
 			`{"records":[{"topic":"User:ANONYMOUS 2s","partition":3`,
@@ -113,6 +113,18 @@ func TestResponses(t *testing.T) {
 		if got := send(t, handler, tc.request); got.Code != tc.status || !strings.Contains(got.Body.String(), tc.body) {
 			t.Errorf("%.80s: got %d %s, want %d %s", tc.request, got.Code, got.Body, tc.status, tc.body)
 		}
+	}
+}
+
+func TestCanceledRequestReportsTheCause(t *testing.T) {
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(errors.New("the request took too long"))
+	response := httptest.NewRecorder()
+	new(server).serve(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil), map[string]endpoint{
+		http.MethodGet: {handle: func(ctx context.Context, _ *call) (any, error) { return nil, ctx.Err() }},
+	})
+	if !strings.Contains(response.Body.String(), "took too long") {
+		t.Errorf("the response is %s", response.Body)
 	}
 }
 

@@ -257,7 +257,8 @@ func (s *server) setLogger(ctx context.Context, c *call) (any, error) {
 // These are the bounds of the parameters of POST /moldau/try.
 const (
 	maxSamples = 1000
-	maxWait    = time.Minute
+	// maxWait leaves time for the validation before the HTTP server ends the request after 30 s (service.Timeout).
+	maxWait = 25 * time.Second
 )
 
 func (s *server) try(ctx context.Context, c *call) (any, error) {
@@ -267,10 +268,8 @@ func (s *server) try(ctx context.Context, c *call) (any, error) {
 	}
 	wait, err := time.ParseDuration(cmp.Or(c.URL.Query().Get("wait"), "10s"))
 	if err != nil || wait <= 0 || wait > maxWait {
-		return nil, api.Errorf(
-			http.StatusBadRequest,
-			"The parameter wait must be a duration such as 10s, and at most 1m",
-		)
+		return nil, api.Errorf(http.StatusBadRequest,
+			"The parameter wait must be a duration such as 10s, and at most %v", maxWait)
 	}
 	var request api.CreateRequest
 	if err := c.decode(&request); err != nil {
