@@ -104,7 +104,8 @@ func (s *source) takeOver(ctx context.Context) (offsets []connect.Offset, err er
 	err = s.monitor.await("Kafka to return the stored offsets", 0, func() error {
 		if s.spec.Worker.IsExactlyOnce {
 			if _, _, err := s.producer.client.ProducerID(ctx); err != nil {
-				return explainKafka(err, "cannot start the transactional producer")
+				return explainKafka(err, "cannot start the producer with the transactional ID %s",
+					TransactionalID(s.spec.Worker.GroupID, s.spec.Connector, s.spec.Index))
 			}
 			if err := s.supervisor.Confirm(ctx); err != nil {
 				return err

@@ -364,3 +364,14 @@ func TestLatestOffsetWinsAfterTheOffsetsTopicHasGrown(t *testing.T) {
 	local, spec := f.prepare(newListSource())
 	f.wantOffsets(local, spec, listOffset(3))
 }
+
+func TestRejectedProducerNamesItsTransactionalID(t *testing.T) {
+	f := newFixture(t)
+	f.isExactlyOnce = true
+	local, spec := f.prepare(newListSource())
+	// The broker rejects a timeout above its transaction.max.timeout.ms.
+	spec.Worker.Clients = map[string]string{"producer.transaction.timeout.ms": "86400000"}
+	if err := f.run(local, spec, nil).result(); err == nil || !strings.Contains(err.Error(), "cluster-c-0") {
+		t.Errorf("the error is %v", err)
+	}
+}
