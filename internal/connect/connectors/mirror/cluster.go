@@ -34,7 +34,7 @@ type cluster struct {
 // source is used.
 func openCluster(config *connect.Config, side string, worker connect.Cluster) (_ *cluster, err error) {
 	c := &cluster{config: config, side: side}
-	if c.properties("admin")["bootstrap.servers"] == "" {
+	if !c.hasBrokers() {
 		c.worker = worker
 	}
 	if c.client, err = c.newClient("admin"); err == nil {
@@ -42,6 +42,9 @@ func openCluster(config *connect.Config, side string, worker connect.Cluster) (_
 	}
 	return c, err
 }
+
+// hasBrokers reports whether the configuration names the brokers of the cluster.
+func (c *cluster) hasBrokers() bool { return c.properties("admin")["bootstrap.servers"] != "" }
 
 // properties returns the settings of a client. role is consumer, producer or admin.
 func (c *cluster) properties(role string) map[string]string {
@@ -166,11 +169,20 @@ func (f *flow) Close() error {
 	return nil
 }
 
-// Check implements connect.Checker. It checks only the settings of the connection. The source cluster may be down, for
-// example while a user prepares to fail over.
+// Check implements connect.Checker. It checks only the settings of the connections. The source cluster may be down,
+// for example while a user prepares to fail over.
 func (f *flow) Check(context.Context) error {
-	from, err := openCluster(f.config, "source", nil)
-	from.close()
+	return errors.Join(checkConnection(f.config, "source"), checkConnection(f.config, "target"))
+}
+
+// checkConnection checks the connection settings of a cluster without connecting. The worker's cluster needs none.
+func checkConnection(config *connect.Config, side string) error {
+	c := &cluster{config: config, side: side}
+	if side == "target" && !c.hasBrokers() {
+		return nil
+	}
+	defer c.close()
+	_, err := c.newClient("admin")
 	return err
 }
 

@@ -18,6 +18,9 @@ func newHeartbeater(config *connect.Config) (connect.Source, error) {
 	return &heartbeater{config: config, emit: newSchedule(config, "emit.heartbeats")}, nil
 }
 
+// Check implements connect.Checker.
+func (h *heartbeater) Check(context.Context) error { return checkConnection(h.config, "target") }
+
 func (h *heartbeater) Open(ctx context.Context, task *connect.SourceTask) error {
 	if task.IsDryRun || h.emit.interval == 0 {
 		return nil

@@ -352,3 +352,29 @@ func TestTranslationNeverSkipsARecord(t *testing.T) {
 		t.Errorf("the history has %d syncs", len(h))
 	}
 }
+
+func TestValidationRejectsUnsupportedSettings(t *testing.T) {
+	local := task.Local{
+		Catalog: append(Plugins(), converters.Plugins()...), Host: startClusters(t),
+		Logger: slog.New(slog.DiscardHandler),
+	}
+	for _, test := range []struct{ class, key, value, want string }{
+		{"MirrorSource", "target.cluster.security.protocol", "TLS", "security.protocol=TLS"},
+		{"MirrorCheckpoint", "target.cluster.security.protocol", "TLS", "security.protocol=TLS"},
+		{"MirrorHeartbeat", "target.cluster.security.protocol", "TLS", "security.protocol=TLS"},
+		{"MirrorHeartbeat", "replication.policy.class", "com.example.Policy", "replication.policy.class"},
+		{"MirrorSource", "source.consumer.interceptor.classes", "com.example.Decrypt", "interceptor.classes"},
+		{"MirrorSource", "target.cluster.bootstrap.servers", "", "[]"},
+		{"MirrorHeartbeat", "target.cluster.bootstrap.servers", "", "[]"},
+	} {
+		config := map[string]string{
+			"name": "mirror", "connector.class": test.class,
+			"source.cluster.bootstrap.servers": "127.0.0.1:1", "target.cluster.bootstrap.servers": "127.0.0.1:1",
+		}
+		config[test.key] = test.value
+		verdict, err := local.Check(t.Context(), task.Spec{Connector: "mirror", Count: 1, Config: config})
+		if got := fmt.Sprint(verdict.Mistakes); err != nil || !strings.Contains(got, test.want) {
+			t.Errorf("%s with %s=%s: got %s, %v, want %s", test.class, test.key, test.value, got, err, test.want)
+		}
+	}
+}

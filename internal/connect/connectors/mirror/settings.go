@@ -66,6 +66,11 @@ func sharedSettings() []connect.Setting {
 			Doc: "The time limit for one refresh of the topics or groups.",
 		},
 		{
+			Name: "replication.policy.class", Default: defaultPolicy, Values: []string{defaultPolicy, identityPolicy},
+			Doc: "The default policy puts the source's alias before each topic name. The identity policy keeps the " +
+				"names.",
+		},
+		{
 			Name: "forwarding.admin.class", Default: "org.apache.kafka.clients.admin.ForwardingAdmin",
 			Support: connect.Unsupported,
 		},
@@ -83,11 +88,6 @@ func flowSettings() []connect.Setting {
 			Name: "topics.exclude", Aliases: []string{"topics.blacklist"},
 			Default: `mm2.*\.internal, .*\.replica, __.*`,
 			Doc:     "Regular expressions for the topics to leave out.",
-		},
-		{
-			Name: "replication.policy.class", Default: defaultPolicy, Values: []string{defaultPolicy, identityPolicy},
-			Doc: "The default policy puts the source's alias before each topic name. The identity policy keeps the " +
-				"names.",
 		},
 		{
 			Name: "replication.policy.separator", Default: ".",

@@ -64,6 +64,11 @@ func newSource(config *connect.Config) (connect.Source, error) {
 		{Name: "auto.offset.reset", Default: "earliest", Values: []string{"earliest", "latest"}},
 		{Name: "isolation.level", Default: "read_committed", Values: []string{"read_committed", "read_uncommitted"}},
 		{Name: "client.rack"},
+		{
+			// An interceptor can change records. The accepted one only measures.
+			Name: "interceptor.classes", Support: connect.Unsupported,
+			Default: "io.confluent.monitoring.clients.interceptor.MonitoringConsumerInterceptor",
+		},
 	}, (&cluster{config: config, side: "source"}).properties("consumer"))
 	for _, e := range catalog.SettingErrors(consumerErr) {
 		e.Name = "source.consumer." + e.Name
