@@ -45,10 +45,14 @@ type position struct {
 func (p position) isInTransaction() bool { return p.kind != "" && p.kind != kindCommit && p.xid != 0 }
 
 // includes reports whether a message of the same transaction is at or before the position. The LSN of a logical message
-// is its end, so such a message precedes the changes with the same LSN.
+// is its end, so the next changes have the same LSN. The server may send these first if they belong to another
+// subtransaction. A logical message therefore comes after the changes that its position counts.
 func (p position) includes(other position) bool {
-	return other.kind == kindBegin || other.kind != kindCommit &&
-		cmp.Or(cmp.Compare(other.lsn, p.lsn), cmp.Compare(other.changes, p.changes)) <= 0
+	order := cmp.Or(cmp.Compare(other.lsn, p.lsn), cmp.Compare(other.changes, p.changes))
+	if order == 0 && other.kind == kindMessage {
+		return p.kind == kindMessage
+	}
+	return other.kind == kindBegin || other.kind != kindCommit && order <= 0
 }
 
 // encode returns Debezium's offset.
@@ -62,6 +66,9 @@ func (p position) encode() map[string]any {
 	}
 	if p.changes > 0 {
 		offset["lsn_events_processed"] = p.changes
+	}
+	if p.changes > 0 && p.kind == kindMessage {
+		offset["moldau_changes_before_message"] = p.changes // Debezium's count may include the message itself.
 	}
 	return offset
 }
@@ -111,6 +118,7 @@ func decodeOffset(offset map[string]any) (*storedOffset, error) {
 		Processed    lsn    `json:"lsn_proc"`
 		Commit       lsn    `json:"lsn_commit"`
 		Changes      int64  `json:"lsn_events_processed"`
+		Preceding    int64  `json:"moldau_changes_before_message"`
 		Kind         string `json:"messageType"`
 		XID          int64  `json:"txId"`
 		Micros       int64  `json:"ts_usec"`
@@ -135,7 +143,7 @@ func decodeOffset(offset map[string]any) (*storedOffset, error) {
 	}
 	stored := &storedOffset{position: position{
 		committed: cmp.Or(o.Commit, o.Processed, o.LSN), kind: o.Kind, lsn: cmp.Or(o.LSN, o.Processed), xid: o.XID,
-		time: time.UnixMicro(o.Micros),
+		time: time.UnixMicro(o.Micros), changes: o.Preceding,
 	}}
 	if o.Kind == "" && o.Processed != 0 {
 		// Old versions of Debezium store no kind. This choice may repeat the changes at the LSN, but never loses one.

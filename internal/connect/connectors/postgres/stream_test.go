@@ -56,6 +56,20 @@ func TestStream(t *testing.T) {
 			t.Errorf("crashes changed the events (-without +with):\n%s", diff)
 		}
 	})
+	t.Run("message_follows_a_change_with_the_same_lsn", func(t *testing.T) {
+		f := newFixture(t, server, itemsTable)
+		run := f.start("snapshot.mode=no_data", "max.batch.size=1")
+		f.exec(`BEGIN; INSERT INTO items VALUES (1); SAVEPOINT s; SELECT pg_logical_emit_message(true, 'a', 'b');
+			RELEASE s; INSERT INTO items VALUES (2), (3), (4); COMMIT`)
+		for range 4 {
+			run.Next(1)
+			run.Restart()
+		}
+		got := slices.Sorted(slices.Values(summaries(run.Records)))
+		if want := append(events("c", "items", 1, 3), "m shop.message a"); !slices.Equal(got, want) {
+			t.Errorf("got the events %q, want %q", got, want)
+		}
+	})
 	t.Run("crash_after_a_begin_without_a_position", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable+"SELECT pg_replication_origin_create('upstream')")
 		run := f.start("snapshot.mode=no_data", "provide.transaction.metadata=true", "max.batch.size=1")
