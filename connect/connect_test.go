@@ -57,7 +57,7 @@ func TestValidateNamesTheWrongField(t *testing.T) {
 func settings() []connect.Setting {
 	return []connect.Setting{
 		{Name: "prefix", Aliases: []string{"server.name"}, Required: true},
-		{Name: "mode", Default: "bulk", Values: []string{"bulk", "incrementing"}},
+		{Name: "mode", Default: "bulk", Values: []string{"", "bulk", "incrementing"}},
 		{Name: "size", Type: connect.SettingInt, Default: "10", Min: 1},
 		{Name: "tables", Type: connect.SettingList},
 		{Name: "queue", Type: connect.SettingInt, Support: connect.Ignored},

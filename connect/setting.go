@@ -143,7 +143,8 @@ func oneOf(value string, allowed []string) (string, error) {
 			return candidate, nil
 		}
 	}
-	return "", fmt.Errorf("%q is not supported. Use one of: %s", value, strings.Join(allowed, ", "))
+	choices := slices.DeleteFunc(slices.Clone(allowed), func(choice string) bool { return choice == "" })
+	return "", fmt.Errorf("%q is not supported. Use one of: %s", value, strings.Join(choices, ", "))
 }
 
 func splitList(value string) (elements []string) {

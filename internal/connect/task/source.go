@@ -75,7 +75,9 @@ func runSource(ctx context.Context, l lifecycle) (err error) {
 		return err
 	}
 	defer s.closeConnector(s.Source)
-	if err := s.Source.Open(ctx, &connect.SourceTask{Task: s.connectorTask(), Offsets: stored}); err != nil {
+	task := &connect.SourceTask{Task: s.connectorTask(), Offsets: stored}
+	err = s.monitor.await("the connector to open", 0, func() error { return s.Source.Open(ctx, task) })
+	if err != nil {
 		return err
 	}
 	close(s.opened)

@@ -375,3 +375,19 @@ func TestRejectedProducerNamesItsTransactionalID(t *testing.T) {
 		t.Errorf("the error is %v", err)
 	}
 }
+
+// hangingSource never returns from Open, and behaves as if it had already been there for slowWait.
+type hangingSource struct{ connect.Source }
+
+func (hangingSource) Open(ctx context.Context, task *connect.SourceTask) error {
+	m := task.Monitor.(*monitor)
+	m.update(func(*Report) { m.wait.since = m.wait.since.Add(-slowWait) })
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestSourceThatHangsInOpenIsReported(t *testing.T) {
+	newFixture(t).start(hangingSource{newListSource()}).await(func(r Report) bool {
+		return strings.Contains(r.Problem, "for the connector to open")
+	})
+}

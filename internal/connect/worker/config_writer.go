@@ -32,7 +32,8 @@ type decision func(*configState) ([]*kgo.Record, error)
 //  3. It writes the records in a transaction. If another writer has taken step 1 in the meantime, Kafka rejects the
 //     transaction, and the writer starts again after a random delay.
 //
-// Differs from Kafka: there, only the leader writes, and the other workers forward requests to it over HTTP.
+// Differs from Kafka: every worker writes to the config topic itself. In Kafka, only the leader does, and the other
+// workers forward requests to it over HTTP.
 func (h *herder) change(ctx context.Context, decide decision) error {
 	if err := h.writing.Acquire(ctx, 1); err != nil {
 		return err

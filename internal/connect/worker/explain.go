@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -88,8 +87,11 @@ func (d *diagnosis) run() {
 	switch {
 	case d.State == api.Failed:
 		d.failure()
-	case d.State != api.Running && r != nil && cmp.Or(r.Problem, r.Activity) != "":
-		d.note("", "is starting: %s", cmp.Or(r.Problem, r.Activity))
+	case d.State != api.Running && r != nil && r.Problem != "":
+		d.problem("The task starts by itself when the cause is gone. To try again now, run: "+d.restart,
+			"has not started yet: %s%s", r.Problem, activitySuffix(r))
+	case d.State != api.Running && r != nil && r.Activity != "":
+		d.note("", "is starting: %s", r.Activity)
 	case d.State != api.Running:
 		d.note(leaderHint, "is starting, or waits for a worker")
 	case r == nil:
@@ -131,12 +133,17 @@ func (d *diagnosis) warnings(r *task.Report) {
 	}
 }
 
+// activitySuffix returns the text that appends a task's activity to a finding, or "" if the task reports none.
+func activitySuffix(r *task.Report) string {
+	if r.Activity == "" {
+		return ""
+	}
+	return ". Its activity is: " + r.Activity
+}
+
 // flow adds the one finding that says whether the task writes records, and why not.
 func (d *diagnosis) flow(r *task.Report) {
-	var activity string
-	if r.Activity != "" {
-		activity = ". Its activity is: " + r.Activity
-	}
+	activity := activitySuffix(r)
 	switch pending := r.Read - r.Written - r.Filtered - r.Skipped; {
 	case r.Problem != "":
 		d.problem(

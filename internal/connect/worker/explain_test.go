@@ -49,3 +49,15 @@ func TestTaskWithAlertIsNotSaidToHaveCaughtUp(t *testing.T) {
 		t.Errorf("the last finding is %q", got)
 	}
 }
+
+func TestTaskThatCannotStartIsAProblem(t *testing.T) {
+	report := &task.Report{Problem: "the task has waited 1m for the connector to open", Activity: "Creating the slot"}
+	got := diagnose(&api.Explanation{
+		Name: "c", Type: "source", Connector: api.InstanceStatus{State: api.Running},
+		Tasks: []api.TaskDetail{{Progress: api.Progress{Report: report}}},
+	}, time.Now())[0]
+	want := "Task 0 has not started yet: " + report.Problem + ". Its activity is: Creating the slot."
+	if !got.IsProblem || got.Message != want {
+		t.Errorf("got %+v, want the problem %q", got, want)
+	}
+}

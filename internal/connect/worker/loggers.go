@@ -14,7 +14,7 @@ import (
 
 // RootLogger is the name of the worker's only logger.
 //
-// Differs from Kafka: there is no logger for each class.
+// Differs from Kafka: /admin/loggers has only the root logger. Kafka has one for each Java class.
 const RootLogger = "root"
 
 // LogLevel returns the level of RootLogger (KIP-495).
