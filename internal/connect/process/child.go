@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/connect/access"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
@@ -53,12 +54,7 @@ func serve(newRunner func(task.Host, *slog.Logger) task.Runner) int {
 		return 1
 	}
 	nameProcess()
-	c := &child{
-		channel: newChannel(inheritedSocket()),
-		reports: make(chan task.Report, 1),
-		slots:   make(chan struct{}, maxCalls),
-		pending: map[uint64]chan *reply{},
-	}
+	c := newChild(newChannel(inheritedSocket()))
 	first, err := c.receive()
 	if err != nil || first.Job == nil {
 		fmt.Fprintf(os.Stderr, "%sonly a Connect worker may set $%s\n", fatalPrefix, childVariable)
@@ -93,10 +89,22 @@ type child struct {
 	reports chan task.Report
 	// slots has one element for each call to which the parent has not replied.
 	slots chan struct{}
+	// logins divides maxLogins of the slots among the addresses of clients.
+	logins *fair.Pool
 
 	mu      sync.Mutex // mu guards the fields below.
 	lastID  uint64
 	pending map[uint64]chan *reply
+}
+
+func newChild(parent *channel) *child {
+	return &child{
+		channel: parent,
+		reports: make(chan task.Report, 1),
+		slots:   make(chan struct{}, maxCalls),
+		logins:  fair.NewPool(fair.Limit{Name: "logins", Size: maxLogins}),
+		pending: map[uint64]chan *reply{},
+	}
 }
 
 func (c *child) configureRuntime() {
@@ -144,13 +152,18 @@ func (c *child) listen(stop func()) {
 		case m.Level != nil:
 			c.level.Set(*m.Level)
 		case m.Reply != nil:
-			c.mu.Lock()
-			c.pending[m.Reply.ID] <- m.Reply // The channel has room for this one reply.
-			delete(c.pending, m.Reply.ID)
-			c.mu.Unlock()
-			<-c.slots
+			c.deliver(m.Reply)
 		}
 	}
+}
+
+// deliver passes a reply to its caller.
+func (c *child) deliver(r *reply) {
+	c.mu.Lock()
+	c.pending[r.ID] <- r // The channel has room for this one reply.
+	delete(c.pending, r.ID)
+	c.mu.Unlock()
+	<-c.slots
 }
 
 // notify sends a message that has no reply. If the parent is gone, listen handles that.
@@ -227,8 +240,25 @@ func (c *child) Authorize(ctx context.Context, s access.Subject, p connect.Permi
 
 // Login implements access.Authority.
 func (c *child) Login(ctx context.Context, user, password string, from netip.Addr) (access.Subject, error) {
-	r, err := c.call(ctx, call{Method: methodLogin, User: []byte(user), Password: []byte(password), From: from})
-	return r.Subject, err
+	lease, err := c.logins.Acquire(fair.NewContext(ctx, fair.Client{Addr: from}), 1)
+	if err != nil {
+		return access.Subject{}, err
+	}
+	request := call{Method: methodLogin, User: []byte(user), Password: []byte(password), From: from}
+	var r reply
+	done := make(chan struct{})
+	go func() {
+		// The call keeps its slot until the parent replies, even if the client has left. The lease must last as long.
+		defer close(done)
+		defer lease.Release()
+		r, err = c.call(context.WithoutCancel(ctx), request)
+	}()
+	select {
+	case <-done:
+		return r.Subject, err
+	case <-ctx.Done():
+		return access.Subject{}, ctx.Err()
+	}
 }
 
 // Registry implements access.Authority. The parent always uses the permissions of the connector's creator.

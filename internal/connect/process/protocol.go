@@ -157,6 +157,9 @@ const (
 	maxMessageBytes = 32 << 20
 	// maxCalls limits the concurrent calls of a child.
 	maxCalls = 64
+	// maxLogins limits the calls that are logins. Any client can cause them, and a wrong password takes long. They must
+	// leave room for the authorizations, without which no record is written.
+	maxLogins = maxCalls / 4
 )
 
 // channel is one end of the socket. Any goroutine may send, but only one may receive.
