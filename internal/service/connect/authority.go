@@ -7,8 +7,11 @@ import (
 	"net/http"
 	"net/netip"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/service"
 )
@@ -24,6 +27,8 @@ type permissions interface {
 // authority implements access.Authority.
 type authority struct {
 	host *service.Host
+	// devices checks the passwords of the clients of tasks.
+	devices *service.Host
 	permissions
 	// defaultCreator replaces an empty principal. It is empty if such connectors have the worker's permissions.
 	defaultCreator string
@@ -38,11 +43,20 @@ func (a *authority) Authorize(ctx context.Context, s access.Subject, p connect.P
 		}
 	}
 	s.Principal = cmp.Or(s.Principal, a.defaultCreator)
+	if p.Operation == kmsg.ACLOperationWrite && p.Name == kafka.RemoteLogMetadataTopic {
+		// A forged record could delete any remote segment. The broker has the same rule, but it sees only the worker.
+		err := a.authorize(ctx, s, connect.Permission{
+			Operation: kmsg.ACLOperationClusterAction, Resource: kmsg.ACLResourceTypeCluster, Name: service.ClusterName,
+		})
+		if err != nil {
+			return err
+		}
+	}
 	return a.authorize(ctx, s, p)
 }
 
 func (a *authority) Login(ctx context.Context, user, password string, from netip.Addr) (access.Subject, error) {
-	if !a.host.RequiresLogin() {
+	if !a.devices.RequiresLogin() {
 		return access.Subject{Principal: service.Anonymous}, nil
 	}
 	// Read the versions first. If the password changes during the login, the subject is then stale.
@@ -53,7 +67,8 @@ func (a *authority) Login(ctx context.Context, user, password string, from netip
 			return access.Subject{}, err
 		}
 	}
-	mechanism, err := a.host.VerifyPassword(ctx, user, password, from, func(m string) bool { return versions[m] != "" })
+	isLikely := func(mechanism string) bool { return versions[mechanism] != "" }
+	mechanism, err := a.devices.VerifyPassword(ctx, user, password, from, isLikely)
 	if err != nil && service.AsError(err).Status() == http.StatusUnauthorized {
 		err = fmt.Errorf("%w: the user name or the password is wrong", connect.ErrDenied)
 	}

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"log/slog"
 	"net/http"
 
@@ -31,6 +32,8 @@ type blueprint struct {
 	plugins  catalog.Catalog
 	host     *service.Host
 	clients  func() access.Clients
+	// devices checks the passwords of the clients of tasks. If it is nil, host does so.
+	devices *service.Host
 	// permissions decides for the subjects that are logged in.
 	permissions permissions
 	// memoryPercent is the default share of the container's memory for all tasks.
@@ -45,7 +48,10 @@ func (b blueprint) build() *instance {
 		c.Files = s.worker.Files
 		return c
 	}
-	authority := &authority{host: b.host, permissions: b.permissions, defaultCreator: s.String(defaultCreatorKey)}
+	authority := &authority{
+		host: b.host, devices: cmp.Or(b.devices, b.host), permissions: b.permissions,
+		defaultCreator: s.String(defaultCreatorKey),
+	}
 	w := worker.New(worker.Options{
 		Settings: s.worker, ID: b.id, Catalog: b.plugins, Logger: b.host.Logger, Level: b.level,
 		IsDormant: b.host.Node != nil,

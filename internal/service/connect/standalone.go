@@ -102,6 +102,11 @@ func (o Standalone) Run(ctx context.Context) error {
 	if err := ports.listen(ctx, s, o.Logger); err != nil {
 		return err
 	}
+	devices := service.NewHost(service.Options{Config: httpConfig, Cluster: cluster, Logger: o.Logger})
+	defer devices.Close()
+	if s.hasOpenAPI() {
+		cluster.Mechanisms = nil
+	}
 	var i *instance
 	host := service.NewHost(service.Options{
 		Config: httpConfig, Cluster: cluster, Logger: o.Logger, HostNames: ports.hostNames(s),
@@ -112,7 +117,7 @@ func (o Standalone) Run(ctx context.Context) error {
 	defer host.Close()
 	id := ports.workerID(s)
 	i = blueprint{
-		id: id, settings: s, plugins: o.Plugins, host: host, memoryPercent: 85, level: o.Level,
+		id: id, settings: s, plugins: o.Plugins, host: host, devices: devices, memoryPercent: 85, level: o.Level,
 		clients:     func() access.Clients { return clients },
 		permissions: newRemotePermissions(s, client, host.RequiresLogin()),
 	}.build()
@@ -152,7 +157,10 @@ func (o Standalone) loadSettings() (*settings, error) {
 // dialTimeout limits the connections with which users log in.
 const dialTimeout = 10 * time.Second
 
-// clusterOf describes how the users of the REST API log in.
+// hasOpenAPI reports whether the operator has turned off the logins of the REST API. Devices must still log in.
+func (s *settings) hasOpenAPI() bool { return s.IsSet(requireLoginKey) && !s.Bool(requireLoginKey) }
+
+// clusterOf describes how devices and the users of the REST API log in.
 //
 // Differs from Kafka: if a worker logs in to Kafka, clients of its REST API must log in as Kafka users, unless
 // moldau.connect.require.login is false. In Kafka, every client that reaches the port has the worker's permissions.
@@ -169,11 +177,11 @@ func clusterOf(s *settings) (service.Cluster, error) {
 			return []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.Dialer(security.Dialer(dialTimeout))}
 		},
 	}
-	switch isChosen := s.IsSet(requireLoginKey); {
-	case isChosen && !s.Bool(requireLoginKey):
+	switch {
 	case security.SASL != nil:
 		cluster.Mechanisms = append(scramMechanisms(), "PLAIN", "OAUTHBEARER")
-	case isChosen:
+	case s.hasOpenAPI():
+	case s.Bool(requireLoginKey):
 		return cluster, errors.New(requireLoginKey + " needs a listener with SASL: change security.protocol")
 	case security.HasCertificate():
 		return cluster, errors.New("every client that can reach the REST API would have the permissions of the " +

@@ -132,6 +132,33 @@ func TestDeviceLosesItsPermissions(t *testing.T) {
 	admin.awaitText(t, "/connectors/right/explain", "Result: false")
 }
 
+func TestDevicesLogInEvenIfTheRESTAPIIsOpen(t *testing.T) {
+	t.Parallel()
+	cluster := startSecureCluster(t)
+	cluster.run("users create device")
+	worker := startWorker(t, probeWorker(), "", append(cluster.login, "moldau.connect.require.login=false")...)
+	worker.create(t, "wrong", api.Config{"connector.class": "Probe", "action": "login", "password": "guessed"})
+	worker.awaitText(t, "/connectors/wrong/explain", "the user name or the password is wrong")
+	worker.create(t, "right", api.Config{"connector.class": "Probe", "action": "login", "password": secret})
+	worker.awaitText(t, "/connectors/right/explain", "Result: false")
+	cluster.run("acls allow User:device write --topic sensors")
+	worker.awaitText(t, "/connectors/right/explain", "Result: true")
+}
+
+func TestConnectorCannotForgeTheMetadataOfTieredStorage(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	cluster := startSecureCluster(t, "moldau.connect.allowed.paths="+dir)
+	cluster.run("users create alice")
+	cluster.run("topics create __remote_log_metadata")
+	cluster.run("acls allow User:alice write --topic *")
+	cluster.run("acls allow User:alice alter --cluster")
+	alice := client{cluster.url, "alice", secret}
+	alice.awaitText(t, "/connectors", "[]")
+	alice.create(t, "forger", fileSource(writeFile(t, dir, "in", "forged"), "__remote_log_metadata"))
+	alice.awaitText(t, "/connectors/forger/explain", "User:alice does not have the ACL CLUSTER_ACTION")
+}
+
 func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 	t.Parallel()
 	cluster, address := startSecureCluster(t), must(moldau.FreeAddresses(1))[0]
