@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/client"
@@ -171,6 +172,9 @@ func (g *groupOffsets) edit(ctx context.Context, offsets []connect.Offset, appro
 		if topic == "" || !hasPartition || !hasOffset && offset.Offset != nil {
 			return fmt.Errorf(`%w: the offsets of a sink must have the form {"partition": {"kafka_topic": "orders", `+
 				`"kafka_partition": 0}, "offset": {"kafka_offset": 100}}, or the offset null`, ErrInvalidOffsets)
+		}
+		if err := g.authorizeTopic(ctx, kmsg.ACLOperationRead, topic); err != nil {
+			return fmt.Errorf("%w: %w", ErrInvalidOffsets, err)
 		}
 		if offsets[i] = sinkOffset(topic, int32(partition)); hasOffset {
 			offsets[i].Offset = map[string]any{"kafka_offset": at}

@@ -309,7 +309,7 @@ func (s *sink) rewind(ctx context.Context, loss *kgo.ErrDataLoss) error {
 	return errors.Join(err, s.commitOffsets(ctx, offsets))
 }
 
-// admit authorizes the topics of a poll, and assigns the new partitions in it to the connector.
+// admit authorizes the group and the topics of a poll, and assigns the new partitions in it to the connector.
 func (s *sink) admit(ctx context.Context, fetches kgo.Fetches) (err error) {
 	var added []connect.TopicPartition
 	authorized := map[string]bool{}
@@ -327,6 +327,9 @@ func (s *sink) admit(ctx context.Context, fetches kgo.Fetches) (err error) {
 			s.monitor.addTopic(p.Topic)
 		}
 	})
+	if err == nil && len(authorized) > 0 {
+		err = s.authorizeGroup(ctx)
+	}
 	sink, ok := s.Sink.(connect.PartitionedSink)
 	if err != nil || !ok || added == nil {
 		return err

@@ -247,6 +247,33 @@ func TestSinkCannotTakeOverAnotherGroup(t *testing.T) {
 	}
 }
 
+func TestSinkStopsWhenItsCreatorLosesTheGroup(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.Produce("in", "a")
+	sink := newChannelSink()
+	task := f.start(sink, "topics", "in")
+	sink.want(t, "a")
+	f.denied.Store(connect.Permission{
+		Operation: kmsg.ACLOperationRead, Resource: kmsg.ACLResourceTypeGroup, Name: "connect-c",
+	}, true)
+	f.Produce("in", "b")
+	task.wantFailure("permission denied")
+	if len(sink.values) > 0 {
+		t.Errorf("the sink has received %q", <-sink.values)
+	}
+}
+
+func TestEditingOffsetsNeedsThePermissionForTheTopic(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	f.denied.Store(topicPermission(kmsg.ACLOperationRead, "in"), true)
+	local, spec := f.prepare(newChannelSink(), "topics", "other")
+	err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(2)})
+	if !errors.Is(err, connect.ErrDenied) {
+		t.Errorf("got %v, want a denial", err)
+	}
+	f.wantOffsets(local, spec)
+}
+
 func TestSinkThatHangsFails(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("in", 1))
 	f.Produce("in", "hang")

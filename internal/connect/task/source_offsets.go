@@ -166,6 +166,9 @@ func isOlder(a, b *kgo.Record) bool {
 // store writes offsets, and then calls commit, which must make the producer's records durable.
 func (s *offsetStore) store(ctx context.Context, offsets []connect.Offset, commit func() error) error {
 	records, err := s.records(offsets)
+	if err == nil && s.backup != nil {
+		err = s.authorizeTopic(ctx, kmsg.ACLOperationWrite, s.primary.name)
+	}
 	if err != nil {
 		return err
 	}

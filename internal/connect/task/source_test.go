@@ -265,6 +265,17 @@ func TestSourceStopsWhenItsCreatorLosesThePermission(t *testing.T) {
 	f.WantRecords("out", "a")
 }
 
+func TestSourceStopsWhenItsCreatorLosesItsOffsetsTopic(t *testing.T) {
+	f := newFixture(t)
+	source := newListSource("a")
+	task := f.start(source, "offsets.storage.topic", "own")
+	receive(t, source.committed)
+	f.denied.Store(topicPermission(kmsg.ACLOperationWrite, "own"), true)
+	source.values <- "b"
+	task.wantFailure("permission denied")
+	f.WantRecords("own", `{"next":1}`)
+}
+
 func TestTryShowsTransformedRecordsAndWritesNothing(t *testing.T) {
 	f := newFixture(t)
 	local, spec := f.prepare(newListSource("drop", "a", "bad", "b"))
