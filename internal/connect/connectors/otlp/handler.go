@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/connect/connectors/listener"
 )
 
@@ -144,18 +145,20 @@ func (s *source) receive(ctx context.Context, c *client, r *http.Request, e enco
 	if err != nil {
 		return 0, err
 	}
-	if err := s.decoded.Acquire(ctx, 1); err != nil {
+	turn, err := s.decoded.Acquire(fair.NewContext(ctx, fair.Client{Principal: c.user.Principal(), Addr: c.From}), 1)
+	if err != nil {
 		return 0, err
 	}
-	defer s.decoded.Release(1)
+	defer turn.Release()
 	message := sig.newMessage()
 	if err := e.unmarshal(body, message, s.maxRequestBytes/elementBytes); err != nil {
 		return 0, err
 	}
+	out := output{source: s, topic: sig.topic}
 	if s.format == nil {
-		return s.addLogs(ctx, sig.topic, logRecords(message.(*logs.LogsData), s.schema))
+		return out.addLogs(ctx, logRecords(message.(*logs.LogsData), s.schema))
 	}
-	return 0, s.addRaw(ctx, sig.topic, message)
+	return 0, out.addRaw(ctx, message)
 }
 
 func (s *source) readBody(r *http.Request) (body []byte, err error) {
@@ -186,40 +189,55 @@ func errTooLarge() error {
 		"the request is too large. Send smaller batches, or raise the connector's max.request.bytes")
 }
 
+// output adds the records of one request to the inbox.
+type output struct {
+	*source
+	topic string
+	// size is the total size of the records so far, in bytes.
+	size int64
+}
+
+func (o *output) add(ctx context.Context, record connect.Record, size int) error {
+	if o.size += int64(size); o.size > maxExpansion*int64(o.maxRequestBytes) {
+		return errTooLarge()
+	}
+	record.Topic = o.topic
+	return o.Add(ctx, []connect.Record{record}, size, nil)
+}
+
 // addLogs adds the records one by one. Each repeats its resource, so together they can be far larger than the request.
-func (s *source) addLogs(ctx context.Context, topic string, records iter.Seq2[connect.Record, int]) (int, error) {
+func (o *output) addLogs(ctx context.Context, records iter.Seq2[connect.Record, int]) (int, error) {
 	rejected := 0
 	for record, size := range records {
-		record.Topic = topic
-		if size > s.maxRecordBytes {
+		if size > o.maxRecordBytes {
 			rejected++
-		} else if err := s.Add(ctx, []connect.Record{record}, size, nil); err != nil {
+		} else if err := o.add(ctx, record, size); err != nil {
 			return 0, err
 		}
 	}
 	return rejected, nil
 }
 
-func (s *source) addRaw(ctx context.Context, topic string, message proto.Message) error {
+func (o *output) addRaw(ctx context.Context, message proto.Message) error {
 	if proto.Size(message) == 0 {
 		return nil
 	}
-	value, err := s.format.marshal(message)
+	value, err := o.format.marshal(message)
 	if err != nil {
 		return statusError{http.StatusBadRequest, err}
 	}
-	if len(value) <= s.maxRecordBytes {
-		return s.Add(ctx, []connect.Record{{Topic: topic, Value: connect.Bytes(value)}}, len(value), nil)
+	if len(value) <= o.maxRecordBytes {
+		return o.add(ctx, connect.Record{Value: connect.Bytes(value)}, len(value))
 	}
 	first, second := halve(message.ProtoReflect(), 0)
 	if first == nil {
 		return refuse(http.StatusRequestEntityTooLarge,
-			"a single log record, metric or span exceeds max.record.bytes (%d)", s.maxRecordBytes)
+			"a single log record, metric or span exceeds max.record.bytes (%d)", o.maxRecordBytes)
 	}
-	if err := s.addRaw(ctx, topic, first.Interface()); err != nil {
+	if err := o.addRaw(ctx, first.Interface()); err != nil {
 		return err
 	}
-	return s.addRaw(ctx, topic, second.Interface())
+	return o.addRaw(ctx, second.Interface())
 }
 
 // flush waits until Kafka has everything that has been added to the inbox.

@@ -16,10 +16,10 @@ import (
 	logs "go.opentelemetry.io/proto/otlp/logs/v1"
 	metrics "go.opentelemetry.io/proto/otlp/metrics/v1"
 	trace "go.opentelemetry.io/proto/otlp/trace/v1"
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/connect/connectors/listener"
 )
 
@@ -28,6 +28,9 @@ const (
 	requestTimeout = 30 * time.Second
 	// maxDecoded is the number of requests that may be in memory in decoded form, which is many times their size.
 	maxDecoded = 2
+	// maxExpansion limits the records of one request, as a multiple of max.request.bytes. Each record repeats its
+	// resource, so a request of one kilobyte could otherwise become many gigabytes.
+	maxExpansion = 64
 )
 
 // Plugins returns the OTLP connector.
@@ -73,13 +76,14 @@ type source struct {
 	schema                          *connect.Schema
 
 	cluster connect.Cluster
-	decoded *semaphore.Weighted
+	decoded *fair.Pool
 }
 
 func newSource(config *connect.Config) (connect.Source, error) {
 	server, err := listener.New(config, "OTLP/HTTP")
 	s := &source{
-		Server: server, signals: map[string]signal{}, schema: logSchema(), decoded: semaphore.NewWeighted(maxDecoded),
+		Server: server, signals: map[string]signal{}, schema: logSchema(),
+		decoded:         fair.NewPool(fair.Limit{Name: "decoded requests", Size: maxDecoded}),
 		format:          map[string]*encoding{"otlp_proto": {}, "otlp_json": {isJSON: true}}[config.String("format")],
 		maxRequestBytes: config.Int("max.request.bytes"), maxRecordBytes: config.Int("max.record.bytes"),
 	}

@@ -3,12 +3,14 @@ package otlp
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"encoding/hex"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
 	logs "go.opentelemetry.io/proto/otlp/logs/v1"
@@ -17,7 +19,10 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/connect/connectors/listener"
 	"moldau.dev/moldau/internal/connect/connectors/listener/listenertest"
+	"moldau.dev/moldau/internal/connect/inbox"
 )
 
 const (
@@ -165,6 +170,55 @@ func TestRawFormatsSplitLargeRequests(t *testing.T) {
 			t.Errorf("%s: %s", format, diff)
 		}
 	}
+}
+
+func TestRepeatedResourceIsLimited(t *testing.T) {
+	body := `{"resourceLogs":[{"resource":{"attributes":[{"key":"` + strings.Repeat("x", 3000) + `"}]},` +
+		`"scopeLogs":[{"logRecords":[{}` + strings.Repeat(",{}", 255) + `]}]}]}`
+	// With these limits, each record has room for the resource and for one or two log records.
+	for format, recordBytes := range map[string]string{"structured": "4000", "otlp_proto": "3019"} {
+		run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{}, map[string]string{
+			"logs.topic": "logs", "format": format, "value.converter": "ByteArrayConverter",
+			"max.request.bytes": "4096", "max.record.bytes": recordBytes,
+		})
+		got := complete(t, run, post(t, new(http.Client), "http://"+address+"/v1/logs", body))
+		if got.status != http.StatusRequestEntityTooLarge || !strings.Contains(got.body, "max.request.bytes") {
+			t.Errorf("%s: got %v after %d records", format, got, len(run.Records))
+		}
+	}
+}
+
+func TestUsersTakeTurnsToDecode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		config, _ := connect.NewConfig(Plugins()[0].Settings, map[string]string{"logs.topic": "logs"})
+		created, _ := newSource(config)
+		s, cluster := created.(*source), listenertest.Cluster{Topics: map[string][]string{"busy": nil, "other": nil}}
+		// With a full inbox, a request that has records keeps its place until it is canceled.
+		if err := s.Add(t.Context(), nil, inbox.Capacity, nil); err != nil {
+			t.Fatal(err)
+		}
+		send := func(ctx context.Context, name, body string) <-chan error {
+			defer synctest.Wait()
+			c, result := &client{Conn: new(listener.Conn)}, make(chan error, 1)
+			c.user, _ = cluster.Login(ctx, name, listenertest.Password, c.From)
+			request, _ := http.NewRequestWithContext(ctx, http.MethodPost, "/", strings.NewReader(body))
+			go func() {
+				_, err := s.receive(ctx, c, request, encoding{isJSON: true}, s.signals["/v1/logs"])
+				result <- err
+			}()
+			return result
+		}
+		first, cancelFirst := context.WithCancel(t.Context())
+		send(first, "busy", logsJSON)
+		for range 2 * maxDecoded {
+			send(t.Context(), "busy", logsJSON)
+		}
+		result := send(t.Context(), "other", "{}")
+		cancelFirst()
+		if synctest.Wait(); len(result) == 0 || <-result != nil {
+			t.Error("a user waits for all requests of another one")
+		}
+	})
 }
 
 func TestRefusals(t *testing.T) {
