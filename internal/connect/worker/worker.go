@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -59,14 +59,17 @@ type Worker struct {
 	// herder holds the current state. Before the first call of Run, it is empty.
 	herder      atomic.Pointer[herder]
 	clusterID   atomic.Pointer[string]
-	runnerCalls *semaphore.Weighted
+	runnerCalls *fair.Pool
 	// levelChanged is the time at which a request last set the log level, in milliseconds since the Unix epoch.
 	levelChanged atomic.Pointer[int64]
 }
 
 // New returns a worker that does nothing until Run is called.
 func New(opts Options) *Worker {
-	w := &Worker{opts: opts, awake: make(chan struct{}), runnerCalls: semaphore.NewWeighted(maxRunnerCalls)}
+	w := &Worker{
+		opts: opts, awake: make(chan struct{}),
+		runnerCalls: fair.NewPool(fair.Limit{Name: "requests that run a connector", Size: maxRunnerCalls}),
+	}
 	w.herder.Store(newHerder(w))
 	if !opts.IsDormant {
 		w.Wake()
@@ -199,12 +202,13 @@ func (w *Worker) change(ctx context.Context, decide decision) error {
 	return h.change(ctx, decide)
 }
 
-// callRunner calls do when fewer than maxRunnerCalls other calls are in progress.
+// callRunner calls do when fewer than maxRunnerCalls other calls are in progress. Waiting users take turns.
 func callRunner[T any](ctx context.Context, w *Worker, do func(task.Runner) (T, error)) (zero T, _ error) {
-	if err := w.runnerCalls.Acquire(ctx, 1); err != nil {
+	lease, err := w.runnerCalls.Acquire(ctx, 1)
+	if err != nil {
 		return zero, err
 	}
-	defer w.runnerCalls.Release(1)
+	defer lease.Release()
 	return do(w.opts.Runner)
 }
 

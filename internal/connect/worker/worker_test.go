@@ -11,10 +11,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
 )
@@ -358,6 +361,32 @@ func TestStatusesArePartitionedByKeyAsInJava(t *testing.T) {
 			if want := byKey.Partition(r, 2); int(r.Partition) != want {
 				t.Errorf("%s is in the partition %d, want %d", r.Key, r.Partition, want)
 			}
+		}
+	})
+}
+
+// Reading offsets needs only the permission to describe the cluster, but it uses the runner.
+func TestRequestsOfOneUserDoNotDelayAnother(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		settings, err := ParseSettings(properties())
+		must(t, err)
+		w := New(Options{Settings: settings, Logger: slog.New(slog.DiscardHandler), IsDormant: true})
+		request := func(principal string) {
+			ctx := fair.NewContext(t.Context(), fair.Client{Principal: principal})
+			_, _ = callRunner(ctx, w, func(task.Runner) (any, error) {
+				time.Sleep(time.Second)
+				return nil, nil
+			})
+		}
+		var flood sync.WaitGroup
+		defer flood.Wait()
+		for range 100 {
+			flood.Go(func() { request("User:reader") })
+		}
+		synctest.Wait()
+		start := time.Now()
+		if request(alice); time.Since(start) > 2*time.Second {
+			t.Errorf("a request of one second took %v", time.Since(start))
 		}
 	})
 }
