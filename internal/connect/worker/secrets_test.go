@@ -17,6 +17,7 @@ func TestMask(t *testing.T) {
 		{"value.converter.header.X-Tenant=s3cret", "[hidden]"},
 		{"url=jdbc:mysql://h/db?password=a;'b s3cret&a=b", "jdbc:mysql://h/db?password=[hidden]&a=b"},
 		{"headers=Cookie: id=s3cret|X-Auth-Key:s3cret", "Cookie: [hidden]|X-Auth-Key:[hidden]"},
+		{"headers=X-Api-Key:/s3cret|X-Token:@s3cret", "X-Api-Key:[hidden]|X-Token:[hidden]"},
 		{"url=http://shop-auth:8080/", "http://shop-auth:8080/"},
 		{"database.password=s3cret", "[hidden]"},
 		{"aws.secret.access.key=s3cret", "[hidden]"},

@@ -27,7 +27,7 @@ var embeddedSecret = sync.OnceValue(func() *regexp.Regexp {
 		`|[?&]\w*password=([^&]+)` +
 		`|(?:password|passwd|pwd|secret|token|api[_-]?key|signature|\bsig)=\s*(?:"([^"]+)"|'([^']+)'|([^&;\s"']+))` +
 		`|(?:authorization|api[_-]?key|token|cookie|\bx-[\w-]*(?:auth|key|password|secret))\s*:\s*` +
-		`(?:(?:basic|bearer)\s+)?([^|,\r\n/@]+[^|,\r\n]*)`)
+		`(?:(?:basic|bearer)\s+)?(/?[^|,\r\n/][^|,\r\n]*)`)
 })
 
 // reference matches ${provider:key} and ${provider:path:key}.

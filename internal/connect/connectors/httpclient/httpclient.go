@@ -22,6 +22,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/version"
+	"moldau.dev/moldau/internal/security/masking"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -71,6 +72,9 @@ type Response struct {
 	Body   []byte
 	// Server is the scheme, host and port of the request.
 	Server string
+
+	// authorization is the header Authorization of the request.
+	authorization string
 }
 
 // Do sends one request. An error means that there was no complete response.
@@ -82,7 +86,7 @@ func (c *Client) Do(ctx context.Context, method, target string, header http.Head
 	request.Header.Set("User-Agent", "moldau/"+version.Number)
 	maps.Copy(request.Header, header)
 	request.Host = cmp.Or(header.Get("Host"), request.Host)
-	r := &Response{Server: request.URL.Scheme + "://" + request.URL.Host}
+	r := &Response{Server: request.URL.Scheme + "://" + request.URL.Host, authorization: header.Get("Authorization")}
 	response, err := c.client.Do(request)
 	if err == nil {
 		defer func() { _ = response.Body.Close() }() // The body was only read.
@@ -116,7 +120,13 @@ func (r *Response) Err() error {
 	case r.Status == http.StatusUnauthorized, r.Status == http.StatusForbidden:
 		hint = ". Check the connector's credentials and their permissions"
 	}
-	return fmt.Errorf("%s responded with %d %s: %.400q%s", r.Server, r.Status, http.StatusText(r.Status), r.Body, hint)
+	// A server may repeat the credentials that it rejects. The worker cannot remove them later, because it knows
+	// neither an OAuth2 token nor an encoded password, and because the error may have only their beginning.
+	body := string(r.Body)
+	if words := strings.Fields(r.authorization); len(words) > 0 {
+		body = strings.ReplaceAll(body, words[len(words)-1], masking.Mask)
+	}
+	return fmt.Errorf("%s responded with %d %s: %.400q%s", r.Server, r.Status, http.StatusText(r.Status), body, hint)
 }
 
 var errInvalidURL = errors.New("the value must be a URL such as https://example.com:8443/path")
