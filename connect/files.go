@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // Files lists the directories whose contents connectors may use. An empty list allows nothing, and a list with "/"
@@ -106,13 +107,18 @@ func resolveLinks(path string) string {
 	return path
 }
 
-// ReadFile returns the contents of a file of at most 16 MiB, such as a certificate.
+// ReadFile returns the contents of a regular file of at most 16 MiB, such as a certificate.
 func (f Files) ReadFile(path string) ([]byte, error) {
-	file, err := f.OpenFile(path, os.O_RDONLY, 0)
+	file, err := f.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // Opening a pipe would otherwise block.
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close() //nolint:errcheck // The file was only read.
+	if info, err := file.Stat(); err != nil {
+		return nil, err
+	} else if !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
 	data, err := io.ReadAll(io.LimitReader(file, maxFileSize+1))
 	if len(data) > maxFileSize {
 		return nil, fmt.Errorf("%s is larger than 16 MiB", path)
