@@ -118,6 +118,9 @@ func (b *bucket) open() (err error) {
 	overwriting := b.location
 	overwriting.CanOverwrite = true
 	b.overwriting, err = b.openStore(overwriting)
+	if err == nil && b.location.Scheme == objstore.File {
+		b.store, b.overwriting = confinedStore{b.store, b}, confinedStore{b.overwriting, b}
+	}
 	return err
 }
 

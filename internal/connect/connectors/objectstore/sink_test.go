@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
@@ -255,4 +257,33 @@ func TestPlanOfDeletedTopicSkipsNoRecords(t *testing.T) {
 	run.Restart()
 	f.deliver(run)
 	checkEachOnce(t, f.objects(), jsonRecords("5", "6", "7", "8"))
+}
+
+func TestLinkInABucketCannotLeaveTheAllowedDirectories(t *testing.T) {
+	allowed, outside := t.TempDir(), t.TempDir()
+	b := &bucket{
+		location: objstore.Location{Scheme: objstore.File, Dir: allowed}, files: connect.Files{allowed},
+		openStore: openStore,
+	}
+	if err := errors.Join(os.Symlink(outside, filepath.Join(allowed, "link")), b.open()); err != nil {
+		t.Fatal(err)
+	}
+	if err := b.store.Create(t.Context(), "topics/new", strings.NewReader("x"), 1); err != nil {
+		t.Fatal(err)
+	}
+	errs := map[string]error{
+		"Create":  b.overwriting.Create(t.Context(), "link/dir/new", strings.NewReader("x"), 1),
+		"Replace": b.store.Replace(t.Context(), "link/new", nil),
+		"Delete":  b.store.Delete(t.Context(), "link/new"),
+		"List":    nil,
+	}
+	_, errs["Open"] = b.store.Open(t.Context(), "link/new", 0, 1)
+	for _, err := range b.store.List(t.Context(), "link/") {
+		errs["List"] = err
+	}
+	for method, err := range errs {
+		if !errors.Is(err, os.ErrPermission) {
+			t.Errorf("%s returns %v", method, err)
+		}
+	}
 }
