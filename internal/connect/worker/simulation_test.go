@@ -28,7 +28,8 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-var seeds = flag.Uint64("seeds", 3, "number of seeds to simulate")
+// Seed 6 cuts off a worker before it has written its first status.
+var seeds = flag.Uint64("seeds", 7, "number of seeds to simulate")
 
 const (
 	// inputs is the number of counters that the source reads, and eventPartitions that of the partitions of its topic.

@@ -196,6 +196,11 @@ func (l *topicLog) append(ctx context.Context, records ...*kgo.Record) error {
 // produce is like ProduceSync, but returns when ctx ends. An idempotent producer does not give up a record that it has
 // sent, so ProduceSync would wait for an unavailable broker.
 func produce(ctx context.Context, producer *kgo.Client, records []*kgo.Record) error {
+	// Get the producer ID first. With buffered records and no reachable broker, the client would request the ID again
+	// and again without a back-off.
+	if _, _, err := producer.ProducerID(ctx); err != nil {
+		return err
+	}
 	result := make(chan error, 1)
 	go func() { result <- producer.ProduceSync(ctx, records...).FirstErr() }()
 	select {
