@@ -46,6 +46,8 @@ type Request struct {
 	Parameters []Parameter `json:"parameters,omitempty"`
 	// IsReadOnly makes a statement that would change anything fail with types.ErrReadOnly.
 	IsReadOnly bool `json:"isReadOnly,omitempty"`
+	// IsPostgreSQL makes a pull query name its result columns as PostgreSQL does, for example COUNT for COUNT(*).
+	IsPostgreSQL bool `json:"isPostgreSQL,omitempty"`
 }
 
 // Parameter is the value of a placeholder in a query.
