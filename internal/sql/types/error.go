@@ -3,6 +3,10 @@ package types
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Class is the category of an Error. An API derives its status code from it. Test for it with errors.Is.
@@ -79,6 +83,19 @@ func (e *Error) WithHint(format string, args ...any) *Error {
 	hinted := *e
 	hinted.Hint = fmt.Sprintf(format, args...)
 	return &hinted
+}
+
+// Suggest returns the error with the hint "did you mean X?" if a candidate is similar to word, ignoring case. Otherwise
+// it returns the error unchanged.
+func (e *Error) Suggest(word string, candidates []string) *Error {
+	folded := make([]string, len(candidates))
+	for i, c := range candidates {
+		folded[i] = strings.ToLower(c)
+	}
+	if nearest, ok := config.Nearest(strings.ToLower(word), slices.Values(folded)); ok {
+		return e.WithHint("did you mean %s?", candidates[slices.Index(folded, nearest)])
+	}
+	return e
 }
 
 // Error returns the message, without the position and the hint.
