@@ -1,9 +1,136 @@
 package api
 
-// Result is the outcome of a statement that is not a query.
+import (
+	"encoding/json"
+
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// Result is the outcome of a statement that is not a query. Table and Message together are the whole result for a
+// person. The fields after them have the same content for programs. The statement determines which of them is set, and
+// an empty list is nil.
 type Result struct {
-	// Message says what a statement has changed, such as "Stream created".
+	// Table is nil if the statement has only a Message.
+	Table *Table `json:"table,omitempty"`
+	// Message says what a statement has changed, such as "Stream created". After a Table, it may have several lines.
 	Message string `json:"message,omitempty"`
 	// QueryID identifies the persistent query that the statement has started, if any.
 	QueryID string `json:"queryId,omitempty"`
+	// Sequence grows with each change of the definitions. It is 0 if the statement has changed none.
+	Sequence int64 `json:"sequence,omitempty"`
+	// Session replaces the client's session after SET, UNSET, DEFINE and UNDEFINE.
+	Session *Session `json:"session,omitempty"`
+
+	// Sources is the result of SHOW STREAMS, SHOW TABLES and DESCRIBE.
+	Sources []Source `json:"sources,omitempty"`
+	// Queries is the result of SHOW QUERIES and EXPLAIN.
+	Queries []Query `json:"queries,omitempty"`
+	// Topics is the result of SHOW TOPICS.
+	Topics []Topic `json:"topics,omitempty"`
+	// Types is the result of SHOW TYPES.
+	Types []types.Field `json:"types,omitempty"`
+	// Properties is the result of SHOW PROPERTIES.
+	Properties []Property `json:"properties,omitempty"`
+	// Connect is the response of Kafka Connect to a connector statement. For SHOW CONNECTORS and DESCRIBE CONNECTOR, it
+	// maps each name to an object with the members "info" and "status".
+	Connect json.RawMessage `json:"connect,omitempty"`
+}
+
+// Table is a result as text. Each row has one value for each column.
+type Table struct {
+	Columns []string   `json:"columns"`
+	Rows    [][]string `json:"rows"`
+}
+
+// Session holds the values for Request.Properties and Request.Variables.
+type Session struct {
+	Properties map[string]string `json:"properties"`
+	Variables  map[string]string `json:"variables"`
+}
+
+// Source describes a stream or a table.
+type Source struct {
+	catalog.Source
+	// Statement and Owner are empty for a topic that has a schema but no declaration.
+	Statement string `json:"statement"`
+	Owner     string `json:"owner"`
+	// Replicas, Readers and Writers are set only by DESCRIBE and by SHOW with EXTENDED.
+	Replicas int     `json:"replicas,omitempty"`
+	Readers  []Query `json:"readers,omitempty"`
+	Writers  []Query `json:"writers,omitempty"`
+}
+
+// QueryKind says how long a query runs.
+type QueryKind string
+
+// These are the kinds of queries.
+const (
+	Persistent QueryKind = "PERSISTENT"
+	Push       QueryKind = "PUSH"
+	Pull       QueryKind = "PULL"
+)
+
+// QueryState is the state of a query.
+type QueryState string
+
+// These are the states of queries. A query in the state Failing is retried until it is terminated.
+const (
+	Starting QueryState = "STARTING"
+	Running  QueryState = "RUNNING"
+	Paused   QueryState = "PAUSED"
+	Failing  QueryState = "ERROR"
+)
+
+// Query describes a query. After EXPLAIN of a statement, it has no ID and no State.
+type Query struct {
+	ID        string    `json:"id"`
+	Kind      QueryKind `json:"kind"`
+	Statement string    `json:"statement"`
+	Owner     string    `json:"owner"`
+	// Sources and Sink are names of streams and tables. Sink and SinkTopic may be empty.
+	Sources   []string `json:"sources"`
+	Sink      string   `json:"sink,omitempty"`
+	SinkTopic string   `json:"sinkTopic,omitempty"`
+	// Group is the ID of the streams group of a persistent query.
+	Group string `json:"group,omitempty"`
+	// Columns and Plan are set only by EXPLAIN.
+	Columns []catalog.Column `json:"columns,omitempty"`
+	Plan    string           `json:"plan,omitempty"`
+
+	State QueryState `json:"state"`
+	// Nodes has the state on each node that has responded, by Host.Address.
+	Nodes map[string]QueryState `json:"nodes,omitempty"`
+	// Error says why the query is Failing, and what to do.
+	Error string `json:"error,omitempty"`
+	// Replacement describes the progress of CREATE OR REPLACE, if one is under way.
+	Replacement string `json:"replacement,omitempty"`
+	// Lag is the number of offsets that the query has yet to read.
+	Lag int64 `json:"lag"`
+	// The counters are sums over the nodes. Each node counts rows since it started the query.
+	Processed int64 `json:"processed"`
+	Produced  int64 `json:"produced"`
+	Late      int64 `json:"late"`
+	Failed    int64 `json:"failed"`
+	Dropped   int64 `json:"dropped"`
+	// LastRowError is the reason for a recent row that counts as Failed.
+	LastRowError string `json:"lastRowError,omitempty"`
+}
+
+// Topic describes a topic.
+type Topic struct {
+	Name string `json:"name"`
+	// Replicas has the number of replicas of each partition.
+	Replicas []int `json:"replicas"`
+	// Consumers and Groups are set only by SHOW TOPICS EXTENDED.
+	Consumers int `json:"consumers,omitempty"`
+	Groups    int `json:"groups,omitempty"`
+}
+
+// Property is a setting with its effective value.
+type Property struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+	// IsOverridden is true if the session has set the value.
+	IsOverridden bool `json:"isOverridden,omitempty"`
 }
