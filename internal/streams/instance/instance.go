@@ -149,6 +149,7 @@ func (in *Instance) run(ctx context.Context) error {
 	context.AfterFunc(ctx, func() { time.AfterFunc(disconnectDelay, in.disconnect) })
 	group.Go(func() error { return in.retry(ctx, in.logger, func() error { return in.globals.follow(ctx) }) })
 	group.Go(func() error { return in.progress.run(ctx) })
+	group.Go(func() error { return in.progress.followCommits(ctx) })
 	group.Go(func() error { return in.queries.serve(ctx) })
 	group.Go(func() error { return in.maintainState(ctx) })
 	for number := 1; number <= in.config.Threads; number++ {

@@ -2,13 +2,13 @@ package instance
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/streams/plan"
+	"moldau.dev/moldau/internal/streams/task"
 )
 
 // probeInterval is the pause between two probes, and so the precision of the idle timeout.
@@ -37,10 +37,13 @@ type progressProbe struct {
 	// wanted is set by threads that have windows or timers. Without them, the probe sends no requests.
 	wanted atomic.Bool
 	latest atomic.Pointer[watermark]
+	// commitsWanted and commits are the request and the result of followCommits.
+	commitsWanted chan struct{}
+	commits       atomic.Pointer[task.Progress]
 }
 
 func newProgressProbe(p *plan.Plan, c *cluster) *progressProbe {
-	probe := &progressProbe{cluster: c}
+	probe := &progressProbe{cluster: c, commitsWanted: make(chan struct{}, 1)}
 	for _, sub := range p.Subtopologies {
 		probe.sources = append(probe.sources, topicNames(sub.Topics(plan.Source))...)
 	}
@@ -94,12 +97,9 @@ func (p *progressProbe) probe(ctx context.Context) (map[topicPartition]int64, er
 		return !slices.Contains(p.upstream, tp.topic)
 	})
 	for round := 0; ; round++ {
-		ends, err := p.cluster.listOffsets(ctx, topics, latestOffset, partitions)
+		ends, err := p.listEnds(ctx, topics, partitions)
 		if err != nil {
 			return nil, err
-		}
-		if len(topics) < len(p.sources) || !hasAll(ends, partitions) {
-			return nil, errors.New("a source partition is unavailable")
 		}
 		if round == p.rounds {
 			return ends, nil

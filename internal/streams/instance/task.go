@@ -65,8 +65,8 @@ func newOwnedTask(s *session, id taskID, r role) *ownedTask {
 
 // tick lets the task advance its stream time, once it has read up to a watermark.
 func (t *ownedTask) tick(now time.Time) error {
-	if t.task == nil || !t.task.NeedsTicks() {
-		return nil
+	if err := t.align(); err != nil || t.task == nil || !t.task.NeedsTicks() {
+		return err
 	}
 	probe := t.session.progress
 	probe.wanted.Store(true)
@@ -83,11 +83,8 @@ func (t *ownedTask) tick(now time.Time) error {
 		t.task.ResetIdleTime()
 	}
 	t.ticked = t.watermark
-	err := t.task.Tick(now, t.watermark.time)
-	// A clock that has moved shows in the metadata of the offsets.
-	in := t.task.Inputs()[0]
-	t.changed = t.changed || in.Offset() != t.committed[in.Topic]
-	return err
+	defer t.noteClockChanges()
+	return t.task.Tick(now, t.watermark.time)
 }
 
 // needsCommit reports whether the task has done work, or has skipped offsets such as those of transaction markers.

@@ -16,8 +16,11 @@ type timed interface {
 // clock is the stream time of one operator: the highest timestamp that the operator has seen. It never goes back. It is
 // committed with the offsets, so the same records are late before and after a restart.
 type clock struct {
-	now   *int64
-	owner timed
+	now *int64
+	// seen is the highest timestamp of the operator's records, and limit is the task's time limit. Both are nil unless
+	// the task is aligned. The clock then shows the lower of the two.
+	seen, limit *int64
+	owner       timed
 	// active indicates that the operator has received a record since the last call of Tick.
 	active bool
 	// idleSince is the wall time at which Tick first saw the operator's latest record, and base was the stream time.
@@ -32,6 +35,9 @@ func (s *step) newClock(name string, owner timed) *clock {
 	if t.handedOver {
 		*c.now = max(*c.now, t.StreamTime())
 	}
+	if limit := t.alignment.timeLimit; limit != nil {
+		c.seen, c.limit = t.counter(privateCounter+name+"/seen", noTime), limit
+	}
 	t.clocks = append(t.clocks, c)
 	return c
 }
@@ -39,6 +45,10 @@ func (s *step) newClock(name string, owner timed) *clock {
 // observe moves the clock to the timestamp of a record if that is later, and returns the stream time.
 func (c *clock) observe(timestamp int64) int64 {
 	c.active = true
+	if c.limit != nil {
+		*c.seen = max(*c.seen, timestamp)
+		timestamp = min(timestamp, *c.limit)
+	}
 	*c.now = max(*c.now, timestamp)
 	return *c.now
 }

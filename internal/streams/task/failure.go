@@ -19,6 +19,13 @@ type ErrorPolicy struct {
 	Continue bool
 	// DeadLetterTopic, if set together with Continue, receives the input record that led to the failure.
 	DeadLetterTopic string
+	// KeepLate also writes the input records that are dropped as late to DeadLetterTopic.
+	KeepLate bool
+	// Rewrite, if not nil, returns what a dead letter holds in place of an input record, which it must not modify. It
+	// can hide confidential fields, or convert a record of a repartition topic to a readable format.
+	Rewrite func(input *kgo.Record) *kgo.Record
+	// IsFatal, if not nil, reports whether an error stops the task although Continue is set.
+	IsFatal func(error) bool
 }
 
 // RecordError is the failure of one record in one operator.
@@ -63,22 +70,31 @@ func (t *Task) fail(n *Node, err error) {
 	if t.err != nil {
 		return
 	}
+	failure, policy := t.newFailure(n, err), &t.config.OnError
+	if !policy.Continue || errors.Is(err, ErrUnavailable) || policy.IsFatal != nil && policy.IsFatal(err) {
+		t.err = failure
+		return
+	}
+	t.writeDeadLetter(failure)
+	t.host.Failed(failure)
+}
+
+func (t *Task) newFailure(n *Node, err error) *RecordError {
 	failure := &RecordError{Operator: n.Label(), Partition: t.partition, Offset: -1, Err: err}
 	if r := t.origin.record; r != nil {
-		failure.Topic, failure.Offset = r.Topic, r.Offset
+		failure.Topic, failure.Partition, failure.Offset = r.Topic, r.Partition, r.Offset
 	}
 	if p, ok := errors.AsType[*panicError](err); ok {
 		failure.Stack = string(p.stack)
 	}
-	if !t.config.OnError.Continue || errors.Is(err, ErrUnavailable) {
-		t.err = failure
-		return
-	}
+	return failure
+}
+
+func (t *Task) writeDeadLetter(failure *RecordError) {
 	if topic := t.config.OnError.DeadLetterTopic; topic != "" && !t.origin.hasDeadLetter {
 		t.origin.hasDeadLetter = true
 		t.host.Produce(t.deadLetter(topic, failure), nil)
 	}
-	t.host.Failed(failure)
 }
 
 // maxErrorHeaderSize limits the message and the stack trace in a dead letter, in bytes.
@@ -92,10 +108,13 @@ const maxErrorHeaderSize = 8 << 10
 func (t *Task) deadLetter(topic string, failure *RecordError) *kgo.Record {
 	letter := &kgo.Record{Topic: topic, Partition: anyPartition, Key: slices.Clone(t.origin.key)}
 	if r := t.origin.record; r != nil {
-		letter.Key, letter.Value, letter.Headers = r.Key, r.Value, slices.Clone(r.Headers)
 		if !t.isFromFuture(r.Timestamp.UnixMilli()) {
 			letter.Timestamp = r.Timestamp
 		}
+		if rewrite := t.config.OnError.Rewrite; rewrite != nil {
+			r = rewrite(r)
+		}
+		letter.Key, letter.Value, letter.Headers = r.Key, r.Value, slices.Clone(r.Headers)
 	}
 	ownHeaders, headerLimit := len(letter.Headers), maxErrorHeaderSize
 	if t.config.MaxRecordSize > 0 {

@@ -20,6 +20,9 @@ type StreamJoin struct {
 	Before, After time.Duration
 	// Grace is how long a record waits for an out-of-order partner after its window has ended.
 	Grace time.Duration
+	// ReportLate reports a record as Late if it arrives after its window and the grace period, because it may have
+	// missed partners. It is still joined with the records that are stored.
+	ReportLate bool
 	// Left and Right encode the records of the two inputs. They must encode the keys alike.
 	Left, Right Codecs
 	Join        Joiner
@@ -94,10 +97,11 @@ const firstSequence = 1 << 30
 
 // streamJoiner is the processor of JoinStreams.
 type streamJoiner struct {
-	step  *step
-	join  Joiner
-	clock *clock
-	grace int64
+	step       *step
+	join       Joiner
+	clock      *clock
+	grace      int64
+	reportLate bool
 	// sides has the left and the right input.
 	sides [2]*streamSide
 	// sequence counts the stored records.
@@ -120,7 +124,7 @@ type streamSide struct {
 }
 
 func newStreamJoiner(s *step, spec StreamJoin, records, unmatched [2]*Store) *streamJoiner {
-	j := &streamJoiner{step: s, join: spec.Join, grace: spec.Grace.Milliseconds()}
+	j := &streamJoiner{step: s, join: spec.Join, grace: spec.Grace.Milliseconds(), reportLate: spec.ReportLate}
 	j.clock = s.newClock(records[0].Name, j)
 	j.sequence = s.task.counter(privateCounter+records[0].Name+"/sequence", 0)
 	before, after := spec.Before.Milliseconds(), spec.After.Milliseconds()
@@ -154,6 +158,8 @@ func (j *streamJoiner) process(port int, r Record) error {
 		return j.step.drop(NullValue)
 	case r.Timestamp == now:
 		j.emitClosed()
+	case j.reportLate && r.Timestamp+this.after+j.grace < now:
+		_ = j.step.drop(Late)
 	}
 	return j.joinAndStore(this, other, r)
 }
@@ -208,7 +214,7 @@ func (j *streamJoiner) store(side *streamSide, timestamp int64, data []byte, wai
 	if waits {
 		side.unmatched.insert(j.key, unmatchedSlot(at), data)
 	}
-	side.expire(timestamp)
+	side.expire(min(timestamp, j.clock.time()))
 }
 
 // unmatchedSlot returns the slot of the copy of a record. Its sequence number is low, so that a key comes before the
@@ -269,7 +275,7 @@ func (j *streamJoiner) nextClosed() (next *streamSide) {
 	return next
 }
 
-// advance implements timed. Only Tick calls it, so neither side lags behind.
+// advance implements timed. Only Tick and Align call it, so neither side lags behind.
 func (j *streamJoiner) advance() {
 	j.emitClosed()
 	for _, side := range j.sides {

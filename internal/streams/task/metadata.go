@@ -59,24 +59,42 @@ func (in *Input) Offset() Offset {
 
 var errTruncatedMetadata = errors.New("it is truncated; commit the offset again without metadata")
 
-// loadMetadata restores the partition time and the counters. It ignores metadata that Kafka Streams cannot have
-// written, such as the member ID that some consumers commit.
-func (t *Task) loadMetadata(in *Input, committed Offset) error {
+// metadata is the decoded form of Offset.Metadata.
+type metadata struct {
+	time     int64
+	counters map[string]int64
+}
+
+// parseMetadata returns no time and nil counters for metadata that Kafka Streams cannot have written, such as the
+// member ID that some consumers commit.
+func parseMetadata(text string) (metadata, error) {
 	const headerSize = 1 + 8
-	data, err := base64.StdEncoding.DecodeString(committed.Metadata)
+	data, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(data) < headerSize || data[0] != 1 && data[0] != metadataVersion {
-		return nil
+		return metadata{time: noTime}, nil
 	}
-	in.time = min(max(readInt64(data[1:]), noTime), maxTimestamp)
+	m := metadata{time: min(max(readInt64(data[1:]), noTime), maxTimestamp), counters: map[string]int64{}}
 	data = data[min(len(data), headerSize+4):] // The entries fill the rest, so their count is not needed.
-	isOurs := false
 	for len(data) > 0 {
 		if len(data) < 4 || int64(len(data)) < 4+int64(binary.BigEndian.Uint32(data))+8 {
-			return errTruncatedMetadata
+			return m, errTruncatedMetadata
 		}
 		end := 4 + int(binary.BigEndian.Uint32(data))
-		name, value := string(data[4:end]), readInt64(data[end:])
+		m.counters[string(data[4:end])] = readInt64(data[end:])
 		data = data[end+8:]
+	}
+	return m, nil
+}
+
+// loadMetadata restores the partition time and the counters.
+func (t *Task) loadMetadata(in *Input, committed Offset) error {
+	m, err := parseMetadata(committed.Metadata)
+	if err != nil || m.counters == nil {
+		return err
+	}
+	in.time = m.time
+	isOurs := false
+	for name, value := range m.counters {
 		if name == offsetCounter {
 			isOurs = value == committed.Next
 		} else {

@@ -64,6 +64,16 @@ func (b *Builder) Repartition(in *Node, name string, partitions int32, codecs Co
 	return b.addSource(Source{Topic: topic.Name, Codecs: codecs}, topic)
 }
 
+// RepartitionTable is like Repartition for the records that fill a table. With Config.AlignTime, a stream is joined
+// with that table only after it has been loaded.
+func (b *Builder) RepartitionTable(in *Node, name string, partitions int32, codecs Codecs) *Node {
+	n := b.Repartition(in, name, partitions, codecs)
+	if n.source != nil {
+		n.source.IsTable = true
+	}
+	return n
+}
+
 // outputBuffer allocates output records and their bytes in blocks, which saves three allocations for each record.
 type outputBuffer struct {
 	records []kgo.Record

@@ -16,6 +16,9 @@ import (
 type Source struct {
 	Topic  string
 	Codecs Codecs
+	// Decode, if not nil, returns the key and the value of a record in place of the codecs, which then only name the
+	// formats in the plan. It is also called for null keys and values. Its results must not refer to the record.
+	Decode func(*kgo.Record) (key, value any, err error)
 	// Timestamp returns the event time of a record in milliseconds since 1970. If it is nil, the record's own timestamp
 	// is used.
 	Timestamp func(Record) (int64, error)
@@ -53,6 +56,8 @@ type Input struct {
 	caughtUp bool
 	// time is the highest timestamp that was processed from this partition.
 	time int64
+	// loadEnd is the offset up to which a table must be read before the task processes any stream.
+	loadEnd int64
 
 	// head is the decoded form of queue[0], and headErr is its error. They are valid if headDecoded is true.
 	head        Record
@@ -98,8 +103,13 @@ func (in *Input) Position() int64 {
 	return in.end
 }
 
+// LoadFirst makes the task read the input of a table up to an offset before it processes any stream.
+func (in *Input) LoadFirst(end int64) { in.loadEnd = end }
+
+func (in *Input) isTable() bool { return in.step.node.source.IsTable }
+
 func (in *Input) rank() int {
-	if in.step.node.source.IsTable {
+	if in.isTable() {
 		return 0
 	}
 	return 1
@@ -123,10 +133,7 @@ func (in *Input) decode(raw *kgo.Record) (err error) {
 		}
 	}()
 	source, r := in.step.node.source, &in.head
-	if r.Key, err = decode(source.Codecs.Key, Field{in.Topic, true}, raw.Key); err != nil {
-		return err
-	}
-	if r.Value, err = decode(source.Codecs.Value, Field{in.Topic, false}, raw.Value); err != nil {
+	if r.Key, r.Value, err = source.decode(raw); err != nil {
 		return err
 	}
 	if source.Timestamp != nil {
@@ -145,6 +152,17 @@ func (in *Input) decode(raw *kgo.Record) (err error) {
 			time.UnixMilli(r.Timestamp).UTC().Format(time.RFC3339))
 	}
 	return nil
+}
+
+func (s *Source) decode(raw *kgo.Record) (key, value any, err error) {
+	if s.Decode != nil {
+		return s.Decode(raw)
+	}
+	if key, err = decode(s.Codecs.Key, Field{s.Topic, true}, raw.Key); err != nil {
+		return nil, nil, err
+	}
+	value, err = decode(s.Codecs.Value, Field{s.Topic, false}, raw.Value)
+	return key, value, err
 }
 
 // isFromFuture reports whether a timestamp is after Config.LatestTime.

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -83,6 +84,9 @@ func (s *step) recoverPanic() {
 
 // drop reports that the operator ignores the current record by design. It returns nil, as the result of process.
 func (s *step) drop(reason DropReason) error {
+	if reason == Late && s.task.config.OnError.KeepLate {
+		s.task.writeDeadLetter(s.task.newFailure(s.node, errors.New(string(Late))))
+	}
 	s.task.host.Dropped(&s.node.Node, reason, s.task.origin.record)
 	return nil
 }

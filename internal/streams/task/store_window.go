@@ -32,8 +32,8 @@ type slot struct{ time, second int64 }
 // ChangeLoggingSessionBytesStore.
 type windowLayout struct {
 	kind plan.StoreKind
-	// size is the length of each window of a window store, in milliseconds.
-	size int64
+	// grid gives the end of each window of a window store.
+	grid windowGrid
 }
 
 const (
@@ -127,7 +127,7 @@ func (l windowLayout) bounds(at slot) (start, end int64) {
 	if l.kind == plan.SessionStore {
 		return at.second, at.time
 	}
-	return at.time, at.time + l.size
+	return at.time, l.grid.end(at.time)
 }
 
 func (l windowLayout) appendEntryKey(dst, key []byte, at slot) []byte {

@@ -34,6 +34,9 @@ type Config struct {
 	// IdleTimeout is how long an operator must be without input before its stream time follows the wall clock. If it is
 	// not positive, only records advance stream time, as in Kafka Streams.
 	IdleTimeout time.Duration
+	// AlignTime makes the tasks after a repartition topic wait for the tasks before it. The shell must then call
+	// Task.Align while Task.NeedsProgress is true. See alignment.go.
+	AlignTime bool
 	// MaxRecordSize limits the key, value and headers of an output or changelog record, in bytes. 0 means no limit.
 	MaxRecordSize int
 	// LatestTime returns the latest event time that an input record may have now. If it is nil, there is no limit.
@@ -49,7 +52,8 @@ type Task struct {
 	inputs []*Input
 	clocks []*clock
 	// counters holds the numbers that are committed with the offsets. See metadata.go.
-	counters map[string]*int64
+	counters  map[string]*int64
+	alignment alignment
 	// handedOver indicates that another program, such as Kafka Streams, committed the offsets at which the task starts.
 	handedOver bool
 	// latestTime caches the result of Config.LatestTime, in milliseconds since 1970.
@@ -91,6 +95,9 @@ func New(sub *Subtopology, partition int32, starts map[string]Start, config Conf
 		}
 	}
 	slices.SortStableFunc(t.inputs, func(a, b *Input) int { return a.rank() - b.rank() })
+	if config.AlignTime {
+		t.startAlignment(sub)
+	}
 	for _, n := range sub.nodes {
 		if n.open != nil {
 			steps[n].processor = n.open(steps[n])
@@ -101,6 +108,14 @@ func New(sub *Subtopology, partition int32, starts map[string]Start, config Conf
 
 // Inputs returns the task's input partitions. The caller must not modify the slice.
 func (t *Task) Inputs() []*Input { return t.inputs }
+
+// AddInput adds a queue for a further partition of the topic of an input, so that a single task can read whole topics
+// in the order of event time. The task must have been started with Start.Partitions set to 1.
+func (t *Task) AddInput(sibling *Input, next int64) *Input {
+	in := newInput(sibling.step, Start{Offset: Offset{Next: next}, Partitions: 1}, anyPlacement)
+	t.inputs = slices.Insert(t.inputs, slices.Index(t.inputs, sibling)+1, in)
+	return in
+}
 
 // Process handles up to limit queued records, and returns their number. It takes the record with the lowest timestamp
 // among the heads of the queues. It stops early if a queue is empty although its partition has more records, because
@@ -130,7 +145,12 @@ func (t *Task) NextTimestamp() (int64, bool) {
 
 func (t *Task) nextInput() *Input {
 	var oldest *Input
+	isLoading := false
 	for _, in := range t.inputs {
+		if isLoading && !in.isTable() {
+			break
+		}
+		isLoading = isLoading || in.Position() < in.loadEnd
 		if len(in.queue) == 0 {
 			if !in.caughtUp {
 				return nil

@@ -13,8 +13,9 @@ type windowAggregator struct {
 	store *windowStore
 	clock *clock
 	kind  WindowKind
-	// size and hop are Windows.Size and Windows.Advance. The close time is behind the stream time by delay.
-	size, hop, delay int64
+	windowGrid
+	// The close time is behind the stream time by delay. retention is Windows.Retention.
+	delay, retention int64
 
 	// closeTime is the close time up to which final results have been emitted. It is also kept without a Final node, so
 	// that a version that adds one starts with the open windows. Kafka Streams calls this counter
@@ -41,7 +42,7 @@ type windowChange struct {
 func newWindowAggregator(s *step, store *Store, w Windows, aggregation Aggregation) *windowAggregator {
 	a := &windowAggregator{
 		Aggregation: aggregation, step: s, store: s.windowStore(store), kind: w.Kind,
-		size: w.Size.Milliseconds(), hop: w.Advance.Milliseconds(), delay: w.Grace.Milliseconds(),
+		windowGrid: w.grid(), retention: w.Retention.Milliseconds(), delay: w.Grace.Milliseconds(),
 		closeTime: s.task.counter(store.Name, noTime),
 	}
 	if w.Kind == SessionWindows {
@@ -95,9 +96,8 @@ func (a *windowAggregator) process(_ int, r Record) (err error) {
 }
 
 func (a *windowAggregator) stageTimeWindows(r Record) error {
-	first := max(0, r.Timestamp-a.size+a.hop) / a.hop * a.hop
-	for start := first; start <= r.Timestamp; start += a.hop {
-		at := slot{time: start}
+	for start, last := a.span(r.Timestamp); start <= last; start += a.hop {
+		at := slot{time: a.instant(start)}
 		data := a.store.get(a.key, at)
 		if err := a.stageAdd(r, windowEntry{at, data}, data != nil); err != nil {
 			return err
@@ -115,7 +115,7 @@ func (a *windowAggregator) stageSession(r Record) error {
 	merged := slot{time: r.Timestamp, second: r.Timestamp}
 	var aggregate any
 	for _, session := range a.store.scan(a.key, r.Timestamp-a.size, maxTimestamp) {
-		if session.second > r.Timestamp+a.size {
+		if session.second > r.Timestamp+a.size || a.isClosed(session.slot) {
 			continue
 		}
 		old, err := a.store.decodeStamped(session.data)
@@ -129,7 +129,7 @@ func (a *windowAggregator) stageSession(r Record) error {
 		a.staged = append(a.staged, windowChange{windowEntry{slot: session.slot}, stamped{nil, session.time}, true})
 	}
 	if a.isLate = a.isClosed(merged); a.isLate {
-		return nil // Nothing is staged, because the store has only open sessions.
+		return nil // Nothing is staged, because only open sessions are merged.
 	}
 	// Like Kafka Streams, emit a deletion even for a session that keeps its bounds, unless it is a single instant.
 	exists := merged.time == merged.second && len(a.staged) > 0
@@ -196,7 +196,7 @@ func (a *windowAggregator) advance() {
 	if a.kind == SlidingWindows {
 		limit -= a.size + 1 // See stageSlidingWindows.
 	}
-	a.store.expire(limit)
+	a.store.expire(min(limit, a.clock.time()-a.retention))
 }
 
 // hasPending implements timed.
@@ -233,7 +233,7 @@ func (a *windowAggregator) lastClosed(closeTime int64) int64 {
 	if a.kind == SlidingWindows {
 		return closeTime - a.size - 1
 	}
-	return closeTime - a.size
+	return a.lastEnded(closeTime)
 }
 
 func (a *windowAggregator) isClosed(at slot) bool { return at.time <= a.lastClosed(*a.closeTime) }

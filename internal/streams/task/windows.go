@@ -33,6 +33,12 @@ type Windows struct {
 	Advance time.Duration
 	// Grace is how long a window accepts records after its end, in stream time. For a session, it starts after the gap.
 	Grace time.Duration
+	// Retention is how long a window stays available to queries, in stream time since its start, or since the end of a
+	// session. A window is always kept until it closes.
+	Retention time.Duration
+	// Location, if not nil, makes TimeWindows start and end at midnight in a time zone. Size and Advance must then be
+	// multiples of 24 hours, and count calendar days.
+	Location *time.Location
 }
 
 // Windowed is the key in the output of a windowed aggregation. Start and End are in milliseconds since 1970.
@@ -49,8 +55,10 @@ func (w Windows) validate() error {
 		return fmt.Errorf("the size or gap is %v, but it must be positive", w.Size)
 	case w.Kind == TimeWindows && (w.Advance <= 0 || w.Advance > w.Size):
 		return fmt.Errorf("the advance is %v, but it must be positive and at most the size of %v", w.Advance, w.Size)
+	case w.Location != nil && (w.Kind != TimeWindows || w.Size%day != 0 || w.Advance%day != 0):
+		return errors.New("a time zone needs tumbling or hopping windows whose size and advance are whole days")
 	}
-	return validateDurations(w.Grace, w.Size, w.Advance)
+	return validateDurations(w.Grace, w.Size, w.Advance, w.Retention)
 }
 
 // validateDurations checks the rules that windowed aggregations and joins share.
@@ -69,6 +77,8 @@ func validateDurations(grace time.Duration, others ...time.Duration) error {
 // shape describes the windows without their grace period.
 func (w Windows) shape() string {
 	switch {
+	case w.Location != nil:
+		return Windows{Size: w.Size, Advance: w.Advance}.shape() + " in " + w.Location.String()
 	case w.Kind == SessionWindows:
 		return fmt.Sprintf("sessions with gap %v", w.Size)
 	case w.Kind == SlidingWindows:
@@ -91,7 +101,7 @@ func (b *Builder) AggregateWindows(in *Node, w Windows, a Aggregation) *Node {
 	if err := w.validate(); err != nil {
 		b.Errorf("the windows of %s %s are invalid: %w", a.Kind, a.Store, err)
 	}
-	layout := windowLayout{kind: plan.WindowStore, size: w.Size.Milliseconds()}
+	layout := windowLayout{kind: plan.WindowStore, grid: w.grid()}
 	if w.Kind == SessionWindows {
 		layout = windowLayout{kind: plan.SessionStore}
 		if a.Merge == nil {
@@ -103,6 +113,7 @@ func (b *Builder) AggregateWindows(in *Node, w Windows, a Aggregation) *Node {
 	if w.Kind == SlidingWindows {
 		store.RetentionMs += w.Size.Milliseconds()
 	}
+	store.RetentionMs = max(store.RetentionMs, w.Retention.Milliseconds())
 	n := b.addKeyed(a.Kind, store.Name, []*Node{in}, store)
 	n.Detail = fmt.Sprintf("%s, grace %v", w.shape(), w.Grace)
 	n.open = func(s *step) processor { return newWindowAggregator(s, store, w, a) }
@@ -158,12 +169,12 @@ func notWindowed(key any) error {
 //
 // In Apache Kafka: WindowedSerdes.
 func (w Windows) KeyCodec(inner Codec) Codec {
-	return windowedCodec{inner: inner, size: w.Size.Milliseconds(), isSession: w.Kind == SessionWindows}
+	return windowedCodec{inner: inner, grid: w.grid(), isSession: w.Kind == SessionWindows}
 }
 
 type windowedCodec struct {
 	inner     Codec
-	size      int64
+	grid      windowGrid
 	isSession bool
 }
 
@@ -213,5 +224,5 @@ func (c windowedCodec) Decode(field Field, data []byte) (any, error) {
 	if c.isSession {
 		return Windowed{key, start, readInt64(data[keySize:])}, nil
 	}
-	return Windowed{key, start, start + c.size}, nil
+	return Windowed{key, start, c.grid.end(start)}, nil
 }
