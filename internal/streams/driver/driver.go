@@ -7,6 +7,7 @@ package driver
 import (
 	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -26,6 +27,8 @@ type Driver struct {
 	config     task.Config
 	partitions int32
 	now        time.Time
+	// random is nil unless Shuffle has been called.
+	random *rand.Rand
 
 	tasks   []*host
 	globals map[*task.Store]*memoryStore
@@ -232,30 +235,4 @@ func (d *Driver) run() error {
 		}
 	}
 	return nil
-}
-
-// drain processes the queued records of all tasks, the oldest first.
-func (d *Driver) drain() error {
-	for {
-		output := d.output
-		d.output = nil
-		for _, r := range output {
-			if err := d.append(r); err != nil {
-				return err
-			}
-		}
-		var next *host
-		var oldest int64
-		for _, h := range d.tasks {
-			if timestamp, ok := h.task.NextTimestamp(); ok && (next == nil || timestamp < oldest) {
-				next, oldest = h, timestamp
-			}
-		}
-		if next == nil {
-			return nil
-		}
-		if _, err := next.task.Process(1); err != nil {
-			return err
-		}
-	}
 }

@@ -1,13 +1,11 @@
 package driver
 
 import (
-	"iter"
 	"slices"
-	"strings"
 
-	"github.com/RaduBerinde/btreemap"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/streams/memstore"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -53,7 +51,11 @@ func (h *host) restart() (err error) {
 		return err
 	}
 	for _, in := range h.task.Inputs() {
-		in.Add(task.Fetched{Next: in.Position(), End: in.Position()})
+		t := d.topic(in.Topic)
+		unread := slices.DeleteFunc(slices.Clone(t.records), func(r *kgo.Record) bool {
+			return r.Partition != h.partition || r.Offset < in.Position()
+		})
+		in.Add(task.Fetched{Records: unread, Next: t.ends[h.partition], End: t.ends[h.partition]})
 	}
 	return nil
 }
@@ -93,42 +95,24 @@ func (h *host) Misplaced(error, *kgo.Record) {}
 
 // memoryStore implements task.Bytes. If it has a layout, it appends every change to its changelog.
 type memoryStore struct {
-	entries   *btreemap.BTreeMap[string, []byte]
+	*memstore.Store
 	layout    task.Layout
 	changelog []task.Change
 }
 
 func newMemoryStore() *memoryStore {
-	return &memoryStore{entries: btreemap.New[string, []byte](16, strings.Compare)}
-}
-
-// Get implements task.Reader.
-func (m *memoryStore) Get(key []byte) []byte {
-	_, value, _ := m.entries.Get(string(key))
-	return value
-}
-
-// Scan implements task.Reader.
-func (m *memoryStore) Scan(start, end []byte) iter.Seq2[[]byte, []byte] {
-	return func(yield func(key, value []byte) bool) {
-		for key, value := range m.entries.Ascend(btreemap.GE(string(start)), btreemap.LT(string(end))) {
-			if !yield([]byte(key), value) {
-				return
-			}
-		}
-	}
+	return &memoryStore{Store: memstore.New()}
 }
 
 // Set implements task.Bytes.
 func (m *memoryStore) Set(key, value []byte) {
-	value = append([]byte{}, value...)
-	m.entries.ReplaceOrInsert(string(key), value)
-	m.log(key, value)
+	m.Store.Set(key, value)
+	m.log(key, m.Get(key))
 }
 
 // Delete implements task.Bytes.
 func (m *memoryStore) Delete(key []byte) {
-	m.entries.Delete(string(key))
+	m.Store.Delete(key)
 	m.log(key, nil)
 }
 

@@ -82,6 +82,14 @@ type Fetched struct {
 	Next, End int64
 }
 
+// Before returns the result as if the partition ended at the given offset.
+func (f Fetched) Before(end int64) Fetched {
+	for len(f.Records) > 0 && f.Records[len(f.Records)-1].Offset >= end {
+		f.Records = f.Records[:len(f.Records)-1]
+	}
+	return Fetched{Records: f.Records, Next: min(f.Next, end), End: min(f.End, end)}
+}
+
 // Add appends fetched records to the queue. The task owns them afterwards.
 func (in *Input) Add(fetched Fetched) {
 	if len(in.queue) == 0 {
@@ -102,9 +110,6 @@ func (in *Input) Position() int64 {
 	}
 	return in.end
 }
-
-// LoadFirst makes the task read the input of a table up to an offset before it processes any stream.
-func (in *Input) LoadFirst(end int64) { in.loadEnd = end }
 
 func (in *Input) isTable() bool { return in.step.node.source.IsTable }
 

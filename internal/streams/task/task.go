@@ -111,8 +111,8 @@ func (t *Task) Inputs() []*Input { return t.inputs }
 
 // AddInput adds a queue for a further partition of the topic of an input, so that a single task can read whole topics
 // in the order of event time. The task must have been started with Start.Partitions set to 1.
-func (t *Task) AddInput(sibling *Input, next int64) *Input {
-	in := newInput(sibling.step, Start{Offset: Offset{Next: next}, Partitions: 1}, anyPlacement)
+func (t *Task) AddInput(sibling *Input) *Input {
+	in := newInput(sibling.step, Start{Partitions: 1}, anyPlacement)
 	t.inputs = slices.Insert(t.inputs, slices.Index(t.inputs, sibling)+1, in)
 	return in
 }

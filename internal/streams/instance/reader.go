@@ -1,0 +1,98 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/streams/task"
+)
+
+// Reader fetches committed records for a task that belongs to no group. It is not safe for concurrent use.
+type Reader struct {
+	ctx     context.Context
+	cancel  context.CancelFunc
+	fetcher *fetcher
+}
+
+// Range is the offsets from Start up to End in one partition.
+type Range struct {
+	Topic      string
+	Partition  int32
+	Start, End int64
+}
+
+// NewReader returns a Reader that works until ctx ends. The caller must close it.
+func NewReader(ctx context.Context, clientID string, options []kgo.Opt) (*Reader, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	c, err := newCluster(clientID, append(slices.Clip(options), kgo.WithContext(ctx)))
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	return &Reader{ctx: ctx, cancel: cancel, fetcher: newFetcher(c)}, nil
+}
+
+// Ranges returns the offsets that each partition of the topics has, up to the high watermark. It retries for a few
+// seconds, and then fails with task.ErrUnavailable.
+func (r *Reader) Ranges(topics ...string) ([]Range, error) {
+	f := r.fetcher
+	for deadline := time.Now().Add(requestTimeout); time.Now().Before(deadline); {
+		if err := f.loadTopics(r.ctx, topics...); err != nil {
+			return nil, err
+		}
+		partitions := partitionsOf(f.topics)
+		listed, err := f.cluster.listRanges(r.ctx, f.topics, partitions)
+		if err != nil {
+			return nil, err
+		}
+		if len(f.topics) >= len(topics) && hasAll(listed, partitions) {
+			ranges := make([]Range, len(partitions))
+			for i, tp := range partitions {
+				ranges[i] = Range{tp.topic, tp.partition, listed[tp].start, listed[tp].end}
+			}
+			return ranges, nil
+		}
+		if err := pause.For(r.ctx, retryDelay); err != nil {
+			return nil, err
+		}
+	}
+	return nil, fmt.Errorf("list the offsets of %s: a topic is missing or has an offline partition: %w",
+		strings.Join(topics, ", "), task.ErrUnavailable)
+}
+
+// Follow makes Poll pass the result of each fetch from a partition to deliver, until stop is called. Ranges must have
+// returned the partition. No fetch starts while isFull is true. The results end at from.End.
+func (r *Reader) Follow(from Range, isFull func() bool, deliver func(task.Fetched) error) (stop func()) {
+	c := &cursor{topicPartition: topicPartition{from.Topic, from.Partition}, next: from.Start, isFull: isFull}
+	c.deliver = func(f task.Fetched) error { return deliver(f.Before(from.End)) }
+	r.fetcher.add(c)
+	return func() { c.closed = true }
+}
+
+// Poll waits briefly for one response, and delivers it. After an error, the Reader can only be closed.
+func (r *Reader) Poll() error {
+	if err := r.fetcher.send(r.ctx); err != nil {
+		return err
+	}
+	select {
+	case result := <-r.fetcher.results:
+		return r.fetcher.handle(result)
+	case <-time.After(min(time.Second, time.Until(r.fetcher.refreshAt))):
+		return nil
+	case <-r.ctx.Done():
+		return context.Cause(r.ctx)
+	}
+}
+
+// Close ends all requests and closes the connections.
+func (r *Reader) Close() {
+	r.cancel()
+	r.fetcher.requests.Wait()
+	r.fetcher.cluster.Close()
+}
