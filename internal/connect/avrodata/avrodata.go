@@ -29,7 +29,8 @@ const (
 	namespace    = "io.confluent.connect.avro"
 	defaultName  = namespace + ".ConnectDefault"
 	mapEntryName = namespace + ".MapEntry"
-	unionName    = namespace + ".Union"
+	// UnionName is the name of a struct that stands for a union.
+	UnionName    = namespace + ".Union"
 	anythingName = namespace + ".Anything"
 
 	enumParameter        = namespace + ".Enum"

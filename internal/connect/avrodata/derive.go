@@ -158,7 +158,7 @@ func (d *deriver) record(t *schema.AvroType) (*connect.Schema, error) {
 }
 
 func (d *deriver) union(t *schema.AvroType) (*connect.Schema, error) {
-	s := &connect.Schema{Type: connect.TypeStruct, Name: unionName, Optional: nullBranch(t) >= 0}
+	s := &connect.Schema{Type: connect.TypeStruct, Name: UnionName, Optional: nullBranch(t) >= 0}
 	for _, branch := range t.Parts {
 		if branch.Kind == "null" {
 			continue
@@ -230,7 +230,7 @@ func parseDefault(s *connect.Schema, text string) any {
 func FromJSON(s *connect.Schema, node jsontree.Node) any {
 	switch kind := node.Kind(); {
 	case node.IsNull():
-	case s.Name == unionName && len(s.Fields) > 0:
+	case s.Name == UnionName && len(s.Fields) > 0:
 		return connect.NewStruct(s, FromJSON(s.Fields[0].Schema, node))
 	case s.Type == connect.TypeStruct && kind == jsontree.Object:
 		record := connect.NewStruct(s)

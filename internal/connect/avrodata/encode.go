@@ -32,7 +32,7 @@ func (o Options) NewEncoder(s *connect.Schema, avro *schema.Schema) (Encoder, er
 
 func (o Options) compile(s *connect.Schema, t *schema.AvroType) (Encoder, error) {
 	compile := o.compileBranch
-	if s.Name == unionName {
+	if s.Name == UnionName {
 		compile = o.compileUnion
 	}
 	nonNull, err := compile(s, t)

@@ -59,7 +59,7 @@ func (g *generator) textMember(name, value string) {
 // nullable writes the type for s, in a union with null if s is optional.
 func (g *generator) nullable(s *connect.Schema) {
 	switch {
-	case s.Name == unionName:
+	case s.Name == UnionName:
 		g.write("[")
 		if s.Optional {
 			g.write(`"null"`)
@@ -321,7 +321,7 @@ func (g *generator) mapValue(s *connect.Schema, entries []connect.MapEntry) {
 }
 
 func (g *generator) structValue(s *connect.Struct) {
-	if s.Schema.Name == unionName && len(s.Values) > 0 {
+	if s.Schema.Name == UnionName && len(s.Values) > 0 {
 		g.value(s.Schema.Fields[0].Schema, s.Values[0])
 		return
 	}

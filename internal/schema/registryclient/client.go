@@ -49,6 +49,13 @@ func StatusOf(err error) int {
 	return 0
 }
 
+// IsOutage reports whether a request failed because the registry is unreachable or overloaded.
+func IsOutage(err error) bool {
+	status := StatusOf(err)
+	return err != nil && (status == 0 || status >= http.StatusInternalServerError ||
+		status == http.StatusRequestTimeout || status == http.StatusTooManyRequests)
+}
+
 // SubjectPath returns the URL path of a subject.
 func SubjectPath(subject string) string { return "/subjects/" + url.PathEscape(subject) }
 

@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// maskPlaceholder is the placeholder that replaces masked data.
-const maskPlaceholder = "***"
+// MaskPlaceholder is the placeholder that replaces masked data.
+const MaskPlaceholder = "***"
 
 // Mask maps "key", "value" and "headers" to the paths of the fields to hide in that part of a record. Names are
 // compared without regard to case and underscores, because a Protobuf field card_number is named cardNumber in JSON.
@@ -54,14 +54,15 @@ func namesMatch(pattern, name string) bool {
 	return isWildcard(pattern) || normalizeName(pattern) == normalizeName(name)
 }
 
-func (m Mask) headers(headers []kgo.RecordHeader) []kgo.RecordHeader {
+// Headers returns the headers with the placeholder as the value of each masked one. It does not modify its argument.
+func (m Mask) Headers(headers []kgo.RecordHeader) []kgo.RecordHeader {
 	if m["headers"] == nil {
 		return headers
 	}
 	headers = slices.Clone(headers)
 	for i, h := range headers {
 		if slices.ContainsFunc(m["headers"], func(p []string) bool { return len(p) == 0 || namesMatch(p[0], h.Key) }) {
-			headers[i].Value = []byte(maskPlaceholder)
+			headers[i].Value = []byte(MaskPlaceholder)
 		}
 	}
 	return headers
@@ -69,7 +70,7 @@ func (m Mask) headers(headers []kgo.RecordHeader) []kgo.RecordHeader {
 
 // hide replaces the whole content of d with the placeholder.
 func (d *Data) hide() {
-	*d = Data{Type: String, Bytes: []byte(maskPlaceholder), Size: d.Size, Masked: true}
+	*d = Data{Type: String, Bytes: []byte(MaskPlaceholder), Size: d.Size, Masked: true}
 }
 
 func (d *Data) mask(paths [][]string, aliases aliases) {
@@ -95,6 +96,18 @@ type selection struct {
 	byName bool
 }
 
+func (s selection) hidesAll() bool {
+	return slices.ContainsFunc(s.paths, func(p []string) bool { return len(p) == 0 })
+}
+
+func (s selection) hidesScalar(value any) bool {
+	// Redact strings that look like embedded JSON, because they may contain a field that must be masked.
+	text := strings.TrimLeftFunc(as[string](value), func(r rune) bool {
+		return unicode.IsSpace(r) || r == '"' || r == '\\' || r == '\ufeff'
+	})
+	return s.byName && value != nil || strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")
+}
+
 // masker copies a valid JSON document token by token and redacts the masked fields. Working on tokens preserves the
 // order of object keys, and redacts every occurrence of a duplicate key.
 type masker struct {
@@ -105,11 +118,11 @@ type masker struct {
 }
 
 func (m *masker) value(s selection, depth int) {
-	hide := depth > maxDepth || slices.ContainsFunc(s.paths, func(p []string) bool { return len(p) == 0 })
+	hide := depth > maxDepth || s.hidesAll()
 	if hide || len(s.paths) == 0 {
 		var whole json.RawMessage
 		if m.in.Decode(&whole) != nil || hide {
-			whole, m.masked = appendString(nil, maskPlaceholder), true
+			whole, m.masked = appendString(nil, MaskPlaceholder), true
 		}
 		m.out = append(m.out, whole...)
 		return
@@ -117,12 +130,8 @@ func (m *masker) value(s selection, depth int) {
 	token, _ := m.in.Token() // Ignore the error, because the document is known to be valid JSON.
 	opening, nested := token.(json.Delim)
 	if !nested {
-		// Redact strings that look like embedded JSON, because they may contain a field that must be masked.
-		text := strings.TrimLeftFunc(as[string](token), func(r rune) bool {
-			return unicode.IsSpace(r) || r == '"' || r == '\\' || r == '\ufeff'
-		})
-		if s.byName && token != nil || strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") {
-			token, m.masked = maskPlaceholder, true
+		if s.hidesScalar(token) {
+			token, m.masked = MaskPlaceholder, true
 		}
 		m.out = append(m.out, Marshal(token)...)
 		return
@@ -134,7 +143,7 @@ func (m *masker) value(s selection, depth int) {
 		if opening == '{' {
 			name, _ := m.in.Token()
 			m.out = append(appendString(m.out, as[string](name)), ':')
-			inner = m.descend(s.paths, as[string](name))
+			inner = m.aliases.descend(s.paths, as[string](name))
 		}
 		m.value(inner, depth+1)
 	}
@@ -144,7 +153,7 @@ func (m *masker) value(s selection, depth int) {
 
 // descend selects the mask paths that apply inside the named JSON field. The returned paths are relative to the field's
 // value. The argument must not contain an empty path.
-func (m *masker) descend(paths [][]string, name string) (inner selection) {
+func (a aliases) descend(paths [][]string, name string) (inner selection) {
 	add := func(p []string) {
 		if !slices.ContainsFunc(inner.paths, func(q []string) bool { return slices.Equal(p, q) }) {
 			inner.paths = append(inner.paths, p)
@@ -154,7 +163,7 @@ func (m *masker) descend(paths [][]string, name string) (inner selection) {
 		for ; len(p) > 1 && p[0] == "**"; p = p[1:] {
 			add(p)
 		}
-		if namesMatch(p[0], name) || len(m.aliases) > 0 && m.aliases[alias{normalizeName(name), normalizeName(p[0])}] {
+		if namesMatch(p[0], name) || len(a) > 0 && a[alias{normalizeName(name), normalizeName(p[0])}] {
 			add(p[1:])
 			inner.byName = inner.byName || !isWildcard(p[0])
 		}

@@ -79,7 +79,7 @@ func TestMaskedDataIsHiddenIfTheRegistryFails(t *testing.T) {
 			return send(ctx, method, target, body, out)
 		}
 		got := view.Decode(&kgo.Record{Value: append(schema.AppendID(nil, 1), `{"n":1}`...)}).Value
-		if string(got.Bytes) != maskPlaceholder || !strings.Contains(got.Problem, "another context") {
+		if string(got.Bytes) != MaskPlaceholder || !strings.Contains(got.Problem, "another context") {
 			t.Errorf("%s fails: got %s with the problem %q", failing, got.Bytes, got.Problem)
 		}
 	}

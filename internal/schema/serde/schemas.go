@@ -34,7 +34,7 @@ type Schemas struct {
 	cache  *Cache
 	client registryclient.Client
 
-	// found and unique remember the results of ByID and isUnique. They are reset after lookupTime.
+	// found and unique remember the results of ByID and IsUnique. They are reset after lookupTime.
 	found  map[lookupKey]lookupResult
 	unique map[uniqueKey]bool
 	since  time.Time
@@ -110,10 +110,10 @@ func (s *Schemas) fetch(id schema.ID, subject string) (*Schema, error) {
 	return s.cache.Get(source, parse)
 }
 
-// isUnique reports whether id refers to the same schema in every schema context that uses this ID. The argument found
-// is the schema that the preceding ByID call returned. isUnique returns false if the check fails, for example because
+// IsUnique reports whether id refers to the same schema in every schema context that uses this ID. The argument found
+// is the schema that the preceding ByID call returned. IsUnique returns false if the check fails, for example because
 // the user may not read one of the schemas.
-func (s *Schemas) isUnique(id schema.ID, found *Schema) bool {
+func (s *Schemas) IsUnique(id schema.ID, found *Schema) bool {
 	key := uniqueKey{id, found.hash}
 	unique, known := s.unique[key]
 	if !known {

@@ -52,7 +52,7 @@ type View struct {
 // Decode decodes and masks a record. It detects from the content whether each key and value has a schema ID, is a JSON
 // object or array, is text, or is binary.
 func (v *View) Decode(r *kgo.Record) Record {
-	headers := v.Mask.headers(r.Headers)
+	headers := v.Mask.Headers(r.Headers)
 	masked := !slices.EqualFunc(headers, r.Headers, func(a, b kgo.RecordHeader) bool {
 		return bytes.Equal(a.Value, b.Value)
 	})
@@ -92,8 +92,7 @@ func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string)
 		}
 	} else if IsText(b) {
 		d.Type = String
-		text := bytes.TrimSpace(b)
-		if len(b) <= maxDecoded && len(text) > 0 && (text[0] == '{' || text[0] == '[') && json.Valid(b) {
+		if isJSONContainer(b) {
 			d.Type = JSON
 		}
 	}
@@ -110,6 +109,12 @@ func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string)
 		return &d
 	}
 	return &raw
+}
+
+// isJSONContainer reports whether b is a JSON object or array that is small enough to be decoded.
+func isJSONContainer(b []byte) bool {
+	text := bytes.TrimSpace(b)
+	return len(b) <= maxDecoded && len(text) > 0 && (text[0] == '{' || text[0] == '[') && json.Valid(b)
 }
 
 // errAmbiguous indicates that a record cannot be masked safely, because its schema ID may refer to different schemas in
@@ -129,7 +134,7 @@ func (v *View) decodePayload(d *Data, id schema.ID, subject string, payload []by
 	if err != nil {
 		return nil, err
 	}
-	if masked && !v.Schemas.isUnique(id, s) {
+	if masked && !v.Schemas.IsUnique(id, s) {
 		return nil, errAmbiguous
 	}
 	document, err := s.decode(payload, v.TaggedUnions && !masked)

@@ -81,7 +81,8 @@ func (f protobufFormat) scrub(name string) string {
 	return name
 }
 
-func isOneof(s *connect.Schema) bool {
+// IsOneof reports whether s is a struct that stands for a Protobuf oneof. Its fields are the members.
+func IsOneof(s *connect.Schema) bool {
 	return s.Type == connect.TypeStruct && strings.HasPrefix(s.Name, protoUnionPrefix)
 }
 
@@ -176,7 +177,7 @@ func (f protobufFormat) setFields(fields []any, t *row.Type, s *connect.Struct) 
 		if i >= len(t.Fields) || t.Fields[i].Name != name {
 			target = slices.IndexFunc(t.Fields, func(candidate row.Field) bool { return candidate.Name == name })
 		}
-		if union, ok := data.Value.(*connect.Struct); ok && isOneof(field.Schema) {
+		if union, ok := data.Value.(*connect.Struct); ok && IsOneof(field.Schema) {
 			err = f.setFields(fields, t, union)
 		} else if target >= 0 && data.Value != nil {
 			fields[target], err = f.toRow(t.Fields[target].Type, data)

@@ -125,7 +125,7 @@ func (g *protoGenerator) message(name string, fields []connect.Field) {
 		if tag == "" {
 			tag, next = strconv.Itoa(next), next+1
 		}
-		if !isOneof(field.Schema) {
+		if !IsOneof(field.Schema) {
 			declarations = append(declarations, g.field(field, tag, false, defined))
 			continue
 		}

@@ -95,7 +95,7 @@ func withRetries(config *connect.Config, transports []registryclient.Transport) 
 		delay := config.Millis("retries.wait.ms")
 		for retries := config.Int("max.retries"); ; retries-- {
 			for range transports {
-				if err = transports[current](ctx, method, target, body, out); !isOutage(err) {
+				if err = transports[current](ctx, method, target, body, out); !registryclient.IsOutage(err) {
 					return err
 				}
 				current = (current + 1) % len(transports)
@@ -106,12 +106,6 @@ func withRetries(config *connect.Config, transports []registryclient.Transport) 
 			delay = min(2*delay, config.Millis("retries.max.wait.ms"))
 		}
 	}
-}
-
-func isOutage(err error) bool {
-	status := registryclient.StatusOf(err)
-	return err != nil && (status == 0 || status >= http.StatusInternalServerError ||
-		status == http.StatusRequestTimeout || status == http.StatusTooManyRequests)
 }
 
 // idOf returns the ID of a schema in a subject. If mayRegister is true, it adds a schema that the subject lacks.

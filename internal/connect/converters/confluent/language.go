@@ -1,0 +1,83 @@
+package confluent
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/avrodata"
+	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/row/rowproto"
+)
+
+// Language converts between Connect's data model and one schema language, for a caller that accesses the registry
+// itself. It has the default settings of the converters, except that decimals in JSON are numbers.
+type Language struct {
+	Type schema.Type
+	// UsesOptional and UsesWrappers are the Protobuf settings optional.for.nullables and wrapper.for.nullables.
+	UsesOptional, UsesWrappers bool
+}
+
+func (l Language) format() format {
+	switch l.Type {
+	case schema.Protobuf:
+		return protobufFormat{usesOptional: l.UsesOptional, usesWrappers: l.UsesWrappers, indexesUnions: true}
+	case schema.JSON:
+		return jsonFormat{JSONFormat: converters.JSONFormat{HasNumericDecimals: true}}
+	}
+	return avroFormat{}
+}
+
+// Generate returns the schema that a converter registers for s.
+func (l Language) Generate(s *connect.Schema) (*schema.Schema, error) {
+	generated, _, err := l.format().generate(s)
+	return generated, err
+}
+
+// Derive returns the Connect schema for source, or nil if source describes values without a schema. For Protobuf,
+// messageName selects a top-level message by its full or simple name. The default is the first message.
+func (l Language) Derive(source *schema.Schema, messageName string) (*connect.Schema, error) {
+	switch f := l.format().(type) {
+	case protobufFormat:
+		message, err := findMessage(source, messageName)
+		if err != nil {
+			return nil, err
+		}
+		codec, err := rowproto.NewCodec(message)
+		if err != nil {
+			return nil, err
+		}
+		return f.deriveRoot(message, codec.Type()).schema, nil
+	case jsonFormat:
+		return new(jsonDeriver).derive(source.JSONRoot())
+	}
+	return avrodata.Options{}.ConnectSchema(source.AvroType())
+}
+
+func findMessage(source *schema.Schema, name string) (protoreflect.MessageDescriptor, error) {
+	if name == "" {
+		return source.Message([]int{0})
+	}
+	message := source.Descriptor().Messages().ByName(protoreflect.FullName(name).Name())
+	if message == nil {
+		return nil, fmt.Errorf("the schema has no top-level message %s", name)
+	}
+	return message, nil
+}
+
+// NewWriter returns a function that appends the bytes after the schema ID for a value of s. The function is safe for
+// concurrent use.
+func (l Language) NewWriter(s *connect.Schema, target *schema.Schema) (func([]byte, any) ([]byte, error), error) {
+	return l.format().newWriter(s, target)
+}
+
+// NewReader returns a function that parses the bytes after the schema ID. Its results may refer to those bytes. The
+// function is not safe for concurrent use.
+func (l Language) NewReader(source *schema.Schema) (func([]byte) (connect.Data, error), error) {
+	return l.format().newReader(source, 0)
+}
+
+// IsUnion reports whether s is a struct that stands for a union of Avro or JSON Schema. Its fields are the branches.
+func IsUnion(s *connect.Schema) bool { return s.Name == jsonUnionName || s.Name == avrodata.UnionName }

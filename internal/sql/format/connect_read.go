@@ -1,0 +1,142 @@
+package format
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// fromConnect converts the values of a Connect schema to a SQL type.
+type fromConnect struct {
+	from *connect.Schema
+	to   *types.Type
+	// key and elem convert the contents of an array or a map.
+	key, elem *fromConnect
+	// fields and sources hold the conversion and the index in from.Fields for each SQL field, or nil and -1.
+	fields  []*fromConnect
+	sources []int
+}
+
+// newFromConnect returns an error if a value of from cannot be read as to.
+func newFromConnect(from *connect.Schema, to *types.Type) (c *fromConnect, err error) {
+	if !isReadableAs(from, to) {
+		return nil, fmt.Errorf("the schema's type %s cannot be read as %s", from.Type, to.Kind)
+	}
+	c = &fromConnect{from: from, to: to}
+	switch to.Kind {
+	case types.ArrayKind:
+		c.elem, err = newFromConnect(from.Elem, to.Elem)
+	case types.MapKind:
+		if c.key, err = newFromConnect(from.Key, to.Key); err == nil {
+			c.elem, err = newFromConnect(from.Elem, to.Elem)
+		}
+	case types.StructKind:
+		c.sources, c.fields = matchFields(to, from), make([]*fromConnect, len(to.Fields))
+		for i, source := range c.sources {
+			if source < 0 {
+				continue
+			}
+			if c.fields[i], err = newFromConnect(from.Fields[source].Schema, to.Fields[i].Type); err != nil {
+				return nil, row.InField(to.Fields[i].Name, err)
+			}
+		}
+	}
+	return c, err
+}
+
+// isReadableAs reports whether the types match at the top level. A number can be read as a wider number of its kind,
+// and numbers and booleans can be read as strings.
+func isReadableAs(from *connect.Schema, to *types.Type) bool {
+	switch {
+	case isIntegral(to), to.Kind == types.StringKind:
+		return from.Type <= connectTypeOf(to)
+	case to.Kind == types.DoubleKind:
+		return isFloat(from)
+	case to.Kind == types.DecimalKind:
+		return isDecimal(from)
+	}
+	return from.Type == connectTypeOf(to)
+}
+
+func (c *fromConnect) convert(b *budget, value any) (any, error) {
+	switch v := value.(type) {
+	case nil:
+		return nil, nil
+	case masked:
+		return placeholder(c.to), nil
+	case string:
+		return value, nil
+	case []byte:
+		return c.convertBytes(v)
+	case *connect.Struct:
+		return c.convertStruct(b, v)
+	case []any:
+		return convertElements(v, func(element any) (any, error) { return c.elem.convert(b, element) })
+	case map[string]any, []connect.MapEntry:
+		return c.convertMap(b, connect.Entries(v))
+	}
+	if c.to.Kind == types.StringKind {
+		return values.ToString(connect.Data{Value: value}), nil
+	}
+	if n, ok := values.Int64(value); ok {
+		return fromInt64(c.to, n)
+	}
+	if f, ok := value.(float32); ok {
+		return float64(f), nil
+	}
+	return value, nil
+}
+
+func (c *fromConnect) convertBytes(data []byte) (any, error) {
+	switch {
+	case c.to.Kind == types.BytesKind:
+		return slices.Clone(data), nil
+	case len(data) > row.MaxPrecision:
+		return nil, outOfRange(c.to)
+	}
+	return parseDecimal(c.to, fmt.Sprintf("%de%d", connect.UnscaledDecimal(data), -c.from.Scale()))
+}
+
+func (c *fromConnect) convertStruct(b *budget, s *connect.Struct) (any, error) {
+	fields, err := b.newStruct(len(c.fields))
+	if err != nil {
+		return nil, err
+	}
+	for i, field := range c.fields {
+		if field == nil {
+			continue
+		}
+		if fields[i], err = field.convert(b, values.Field(s, c.sources[i], true).Value); err != nil {
+			return nil, row.InField(c.to.Fields[i].Name, err)
+		}
+	}
+	return types.StructValue(fields), nil
+}
+
+func (c *fromConnect) convertMap(b *budget, entries []connect.MapEntry) (any, error) {
+	converted := make([]types.Entry, len(entries))
+	for i, entry := range entries {
+		key, keyErr := c.key.convert(b, entry.Key)
+		value, valueErr := c.elem.convert(b, entry.Value)
+		if err := cmp.Or(keyErr, valueErr); err != nil {
+			return nil, row.AtIndex(i, err)
+		}
+		converted[i] = types.Entry{Key: key, Value: value}
+	}
+	return types.NewMap(converted), nil
+}
+
+func convertElements(elements []any, convert func(any) (any, error)) (_ any, err error) {
+	converted := make([]any, len(elements))
+	for i, element := range elements {
+		if converted[i], err = convert(element); err != nil {
+			return nil, row.AtIndex(i, err)
+		}
+	}
+	return converted, nil
+}

@@ -1,0 +1,107 @@
+package format
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/shopspring/decimal"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// toConnect converts the values of a SQL type to a Connect schema.
+type toConnect struct {
+	to *connect.Schema
+	// key and elem convert the contents of an array or a map.
+	key, elem *toConnect
+	// fields and targets hold the conversion and the index in to.Fields for each SQL field.
+	fields  []*toConnect
+	targets []int
+}
+
+// newToConnect returns an error if the schema lacks a field of from, or has another type for it.
+func newToConnect(from *types.Type, to *connect.Schema) (c *toConnect, err error) {
+	if !isWritableAs(from, to) {
+		return nil, fmt.Errorf("%s cannot be written as the schema's type %s", from, to.Type)
+	}
+	c = &toConnect{to: to}
+	switch from.Kind {
+	case types.ArrayKind:
+		c.elem, err = newToConnect(from.Elem, to.Elem)
+	case types.MapKind:
+		if c.key, err = newToConnect(from.Key, to.Key); err == nil {
+			c.elem, err = newToConnect(from.Elem, to.Elem)
+		}
+	case types.StructKind:
+		c.targets, c.fields = matchFields(from, to), make([]*toConnect, len(from.Fields))
+		for i, f := range from.Fields {
+			if c.targets[i] < 0 {
+				return nil, row.InField(f.Name, errors.New("the schema has no such field"))
+			}
+			if c.fields[i], err = newToConnect(f.Type, to.Fields[c.targets[i]].Schema); err != nil {
+				return nil, row.InField(f.Name, err)
+			}
+		}
+	}
+	return c, err
+}
+
+func isWritableAs(from *types.Type, to *connect.Schema) bool {
+	switch from.Kind {
+	case types.StringKind:
+		return to.Type == connect.TypeString
+	case types.DecimalKind:
+		return isDecimal(to) && to.Scale() >= from.Scale && to.Scale() <= row.MaxPrecision
+	}
+	return isReadableAs(to, from)
+}
+
+func (c *toConnect) convert(value any) (any, error) {
+	if n, ok := toInt64(value); ok {
+		narrowed := values.FromInt64(c.to.Type, n)
+		if kept, _ := values.Int64(narrowed); kept != n {
+			return nil, outOfRange(c.to.Type)
+		}
+		return narrowed, nil
+	}
+	switch v := value.(type) {
+	case float64:
+		return values.FromFloat64(c.to.Type, v), nil
+	case decimal.Decimal:
+		return connect.DecimalBytes(v.Round(int32(c.to.Scale())).Coefficient()), nil
+	case types.StructValue:
+		return c.convertStruct(v)
+	case []any:
+		return convertElements(v, c.elem.convert)
+	case types.MapValue:
+		return c.convertMap(v)
+	}
+	return value, nil
+}
+
+func (c *toConnect) convertStruct(fields types.StructValue) (_ any, err error) {
+	s := connect.NewStruct(c.to)
+	for i, target := range c.targets {
+		if s.Values[target], err = c.fields[i].convert(fields[i]); err != nil {
+			return nil, row.InField(c.to.Fields[target].Name, err)
+		}
+	}
+	return s, nil
+}
+
+func (c *toConnect) convertMap(entries types.MapValue) (any, error) {
+	converted := make([]connect.MapEntry, len(entries))
+	for i, entry := range entries {
+		key, keyErr := c.key.convert(entry.Key)
+		value, valueErr := c.elem.convert(entry.Value)
+		if err := cmp.Or(keyErr, valueErr); err != nil {
+			return nil, row.AtIndex(i, err)
+		}
+		converted[i] = connect.MapEntry{Key: key, Value: value}
+	}
+	return converted, nil
+}

@@ -1,0 +1,182 @@
+package format
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"sync"
+
+	"moldau.dev/moldau/internal/connect/jsontree"
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/serde"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// jsonDecoder holds the state for decoding one document. Its buffers are reused, so that decoding allocates only the
+// values of the declared columns.
+type jsonDecoder struct {
+	parser jsontree.Parser
+	budget
+	isMasked bool
+	// members is a stack with the JSON value for each field of the structs that are being decoded.
+	members []jsonMember
+}
+
+type jsonMember struct {
+	node jsontree.Node
+	// isExact is true if the member's name also has the case of the field's name.
+	isExact bool
+}
+
+var jsonDecoders = sync.Pool{New: func() any { return new(jsonDecoder) }}
+
+func (e *jsonEncoding) decode(data []byte, fields []any) (any, error) {
+	isMasked := !e.mask.IsEmpty()
+	if isMasked {
+		var ok bool
+		if data, ok = e.mask.MaskJSON(data); !ok {
+			return nil, errHidden
+		}
+	}
+	d := jsonDecoders.Get().(*jsonDecoder)
+	defer jsonDecoders.Put(d)
+	d.budget, d.isMasked, d.members = budget{}, isMasked, d.members[:0]
+	node, _, err := d.parser.Cut(data)
+	switch {
+	case err != nil && data[0] == 0:
+		return nil, errors.New("the data seems to start with a schema ID; use the format JSON_SR, AVRO or PROTOBUF")
+	case err != nil:
+		return nil, err
+	case node == nil:
+		return nil, errors.New("the data is empty")
+	case fields != nil && node.Kind() == jsontree.Object:
+		return types.StructValue(fields), d.setFields(e.root, node, fields)
+	}
+	return d.value(e.root, node)
+}
+
+func (d *jsonDecoder) value(t *jsonType, node jsontree.Node) (any, error) {
+	switch kind := node.Kind(); {
+	case node.IsNull():
+		return nil, nil
+	case t.Kind == types.StringKind && kind == jsontree.String:
+		return node.Text(), nil
+	case t.Kind == types.StringKind:
+		return string(appendAsText(nil, node)), nil
+	case node.IsNumber():
+		return jsonNumber(t.Type, node)
+	case kind == jsontree.Boolean && t.Kind == types.BooleanKind:
+		return node.IsTrue(), nil
+	case kind == jsontree.String && d.isMasked && node.Text() == serde.MaskPlaceholder:
+		return nil, nil
+	case kind == jsontree.String && t.Kind != types.BooleanKind && !t.IsCompound():
+		return parseScalar(t.Type, node.Text())
+	case kind == jsontree.Array && t.Kind == types.ArrayKind:
+		return d.elements(t, node)
+	case kind == jsontree.Object && t.Kind == types.MapKind:
+		return d.entries(t, node)
+	case kind == jsontree.Object && t.Kind == types.StructKind:
+		fields, err := d.newStruct(len(t.fields))
+		if err != nil {
+			return nil, err
+		}
+		return types.StructValue(fields), d.setFields(t, node, fields)
+	}
+	return nil, fmt.Errorf("%s cannot be read as %s", node.Kind(), t.Kind)
+}
+
+// setFields gives each field the member with its name, or else the member whose name in upper case is the field's.
+func (d *jsonDecoder) setFields(t *jsonType, object jsontree.Node, fields []any) (err error) {
+	start := len(d.members)
+	d.members = append(d.members, make([]jsonMember, len(fields))...)
+	members := d.members[start:]
+	var buffer [64]byte
+	for name, node := range object.Members() {
+		if i, ok := t.indexes[string(name)]; ok {
+			members[i] = jsonMember{node: node, isExact: true}
+		}
+		if upper := appendUpper(buffer[:0], name); !bytes.Equal(upper, name) {
+			if i, ok := t.indexes[string(upper)]; ok && !members[i].isExact {
+				members[i].node = node
+			}
+		}
+	}
+	for i, member := range members {
+		if fields[i], err = d.value(t.fields[i], member.node); err != nil {
+			return row.InField(t.Fields[i].Name, err)
+		}
+	}
+	d.members = d.members[:start]
+	return nil
+}
+
+func (d *jsonDecoder) elements(t *jsonType, array jsontree.Node) (any, error) {
+	elements := make([]any, 0, array.Len())
+	for node := range array.Elements() {
+		element, err := d.value(t.elem, node)
+		if err != nil {
+			return nil, row.AtIndex(len(elements), err)
+		}
+		elements = append(elements, element)
+	}
+	return elements, nil
+}
+
+func (d *jsonDecoder) entries(t *jsonType, object jsontree.Node) (any, error) {
+	entries := make([]types.Entry, 0, object.Len())
+	for name, node := range object.Members() {
+		value, err := d.value(t.elem, node)
+		if err != nil {
+			return nil, row.AtIndex(len(entries), err)
+		}
+		entries = append(entries, types.Entry{Key: string(name), Value: value})
+	}
+	return types.NewMap(entries), nil
+}
+
+// jsonNumber converts a number. For an integral type, it discards the fraction.
+func jsonNumber(t *types.Type, node jsontree.Node) (any, error) {
+	switch {
+	case t.Kind == types.DoubleKind:
+		return node.Float(64), nil
+	case t.Kind == types.DecimalKind:
+		return parseDecimal(t, string(node.Source()))
+	case !isIntegral(t):
+		return nil, fmt.Errorf("a number cannot be read as %s", t.Kind)
+	}
+	if n, ok := node.Int(); ok {
+		return fromInt64(t, n)
+	}
+	// A float64 has too few digits for a BIGINT, so use it only for a number with an exponent.
+	whole, fraction, _ := bytes.Cut(node.Source(), []byte("."))
+	if n, err := strconv.ParseInt(string(whole), 10, 64); err == nil && !bytes.ContainsAny(fraction, "eE") {
+		return fromInt64(t, n)
+	}
+	if f := node.Float(64); math.Abs(f) < math.MaxInt64 {
+		return fromInt64(t, int64(f))
+	}
+	return nil, outOfRange(t)
+}
+
+// appendAsText appends the value that a STRING column gets. As in ksqlDB, an object becomes compact JSON, but an array
+// becomes the text of a Java list, whose strings have no quotes.
+func appendAsText(dst []byte, node jsontree.Node) []byte {
+	switch node.Kind() {
+	case jsontree.String:
+		return append(dst, node.Bytes()...)
+	case jsontree.Object:
+		if compact, err := serde.Compact(dst, node.Source()); err == nil {
+			return compact
+		}
+	case jsontree.Array:
+		dst = append(dst, '[')
+		separator := ""
+		for element := range node.Elements() {
+			dst, separator = appendAsText(append(dst, separator...), element), ", "
+		}
+		return append(dst, ']')
+	}
+	return append(dst, node.Source()...)
+}

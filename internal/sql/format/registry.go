@@ -1,0 +1,106 @@
+package format
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/registryclient"
+	"moldau.dev/moldau/internal/schema/serde"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// ErrNoSchema matches the error for a subject that has no schema.
+var ErrNoSchema = &types.Error{
+	Class: types.ErrNotFound, Message: "no schema is registered", Hint: "Declare the columns, or register a schema.",
+}
+
+// Registry accesses a schema registry with the permissions of one principal. It is safe for concurrent use. A nil
+// Registry stands for a cluster without a registry.
+type Registry struct {
+	ctx       context.Context
+	transport registryclient.Transport
+	parsed    serde.Cache
+}
+
+// NewRegistry returns a Registry, or nil if transport is nil. ctx applies to the requests of codecs.
+func NewRegistry(ctx context.Context, transport registryclient.Transport) *Registry {
+	if transport == nil {
+		return nil
+	}
+	return &Registry{ctx: ctx, transport: transport}
+}
+
+// Infer returns p with the columns of the schema that Format.SchemaID selects, or else of the subject's latest schema.
+// As in ksqlDB, the names keep their case only with a SchemaID, and an unwrapped column is named ROWKEY or ROWVAL.
+// If Format.Name is empty, Infer also chooses the format and the wrapping.
+func (r *Registry) Infer(ctx context.Context, p Part) (Part, error) {
+	_, source, err := r.session(ctx).existing(p)
+	if err != nil {
+		return p, err
+	}
+	choosesFormat := p.Format.Name == ""
+	p.Format.Name = formatOf(source.Type())
+	t, err := p.typeOf(source)
+	if err != nil {
+		return p, types.ErrInvalid.Errorf("cannot infer columns from the schema of %s: %v", p.Subject(), err)
+	}
+	if choosesFormat && !p.IsKey {
+		p.Format.IsUnwrapped = t.Kind != types.StructKind
+	}
+	switch {
+	case p.unwrapsSingle() && p.IsKey:
+		p.Columns = []types.Field{{Name: "ROWKEY", Type: t}}
+	case p.unwrapsSingle():
+		p.Columns = []types.Field{{Name: "ROWVAL", Type: t}}
+	case len(t.Fields) == 0:
+		return p, types.ErrInvalid.Errorf("the schema of %s has no fields", p.Subject()).
+			WithHint("Set WRAP_SINGLE_VALUE=false to read the whole value as one column.")
+	default:
+		p.Columns = t.Fields
+	}
+	return p, nil
+}
+
+func formatOf(t schema.Type) string {
+	if t == schema.JSON {
+		return JSONSR
+	}
+	return string(t)
+}
+
+func (p Part) typeOf(source *schema.Schema) (*types.Type, error) {
+	s, err := p.derive(source)
+	if err != nil {
+		return nil, err
+	}
+	if p.Format.SchemaID != 0 {
+		return sqlTypeOf(s, func(name string) string { return name })
+	}
+	return sqlTypeOf(s, strings.ToUpper)
+}
+
+// Register adds the schema with which a Codec writes p to p's subject. With a Format.SchemaID, it checks that the
+// columns fit that schema. It does nothing for a part without columns or a format without a schema.
+func (r *Registry) Register(ctx context.Context, p Part) error {
+	if !p.features().HasSchema || len(p.Columns) == 0 {
+		return nil
+	}
+	s := r.session(ctx)
+	if _, err := s.writer(p); err != nil || p.Format.SchemaID == 0 {
+		return err
+	}
+	return s.addToSubject(p)
+}
+
+// RegisterIfAbsent is like Register, but does nothing if the subject has a schema.
+func (r *Registry) RegisterIfAbsent(ctx context.Context, p Part) error {
+	if !p.features().HasSchema || len(p.Columns) == 0 {
+		return nil
+	}
+	if _, err := r.session(ctx).latestID(p); !errors.Is(err, ErrNoSchema) {
+		return err
+	}
+	return r.Register(ctx, p)
+}

@@ -1,0 +1,120 @@
+package format
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/shopspring/decimal"
+
+	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// parseScalar converts the text of a value in the formats JSON and DELIMITED. Its errors do not quote the text.
+func parseScalar(t *types.Type, text string) (any, error) {
+	switch t.Kind {
+	case types.StringKind:
+		return text, nil
+	case types.BooleanKind:
+		return strings.EqualFold(text, "true"), nil
+	case types.DecimalKind:
+		return parseDecimal(t, text)
+	case types.DoubleKind:
+		if f, err := strconv.ParseFloat(strings.TrimSpace(text), 64); err == nil || errors.Is(err, strconv.ErrRange) {
+			return f, nil
+		}
+	case types.BytesKind:
+		if b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(text, "=\r\n")); err == nil {
+			return b, nil
+		}
+		return nil, errors.New("the text is not valid Base64")
+	default:
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+			return fromInt64(t, n)
+		}
+	}
+	return nil, fmt.Errorf("the text is not a number that is valid for %s", t)
+}
+
+func parseDecimal(t *types.Type, text string) (any, error) {
+	unscaled, err := row.ParseDecimal(strings.TrimPrefix(text, "+"), t.Precision, t.Scale)
+	if err != nil {
+		return nil, err
+	}
+	return decimal.NewFromBigInt(unscaled, -int32(t.Scale)), nil
+}
+
+// appendScalar is the inverse of parseScalar.
+func appendScalar(dst []byte, t *types.Type, value any) ([]byte, error) {
+	if n, ok := toInt64(value); ok {
+		return strconv.AppendInt(dst, n, 10), nil
+	}
+	switch value := value.(type) {
+	case string:
+		return append(dst, value...), nil
+	case bool:
+		return strconv.AppendBool(dst, value), nil
+	case float64:
+		return values.AppendFloat(dst, value, 64), nil
+	case decimal.Decimal:
+		return append(dst, value.StringFixed(max(0, -value.Exponent()))...), nil
+	case []byte:
+		return base64.StdEncoding.AppendEncode(dst, value), nil
+	}
+	return nil, wrongGoType(t, value)
+}
+
+// isIntegral reports whether the formats store the values of t as integers.
+func isIntegral(t *types.Type) bool {
+	switch t.Kind {
+	case types.IntegerKind, types.BigintKind, types.DateKind, types.TimeKind, types.TimestampKind:
+		return true
+	}
+	return false
+}
+
+// fromInt64 returns the value of an integral type that is stored as n.
+//
+// Differs from ksqlDB: A record with a JSON number that is out of range for its INTEGER or BIGINT column is counted as
+// undecodable. ksqlDB keeps the low bits of the number, which gives a wrong value without a warning.
+func fromInt64(t *types.Type, n int64) (any, error) {
+	switch {
+	case t.Kind == types.BigintKind:
+		return n, nil
+	case t.Kind == types.TimestampKind:
+		return types.TimestampValue(n), nil
+	case n != int64(int32(n)):
+	case t.Kind == types.IntegerKind:
+		return int32(n), nil
+	case t.Kind == types.DateKind:
+		return types.DateValue(n), nil
+	case n >= 0 && n < types.MillisPerDay:
+		return types.TimeValue(n), nil
+	}
+	return nil, outOfRange(t)
+}
+
+func outOfRange(t fmt.Stringer) error { return fmt.Errorf("the number is out of range for %s", t) }
+
+func toInt64(value any) (int64, bool) {
+	switch value := value.(type) {
+	case int64:
+		return value, true
+	case int32:
+		return int64(value), true
+	case types.TimestampValue:
+		return int64(value), true
+	case types.DateValue:
+		return int64(value), true
+	case types.TimeValue:
+		return int64(value), true
+	}
+	return 0, false
+}
+
+// validText returns data as a string. As in Java, invalid UTF-8 becomes the replacement character.
+func validText(data []byte) string { return strings.ToValidUTF8(string(data), "\uFFFD") }

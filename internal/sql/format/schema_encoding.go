@@ -1,0 +1,122 @@
+package format
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/sql/types"
+	"moldau.dev/moldau/internal/streams/task"
+)
+
+// failedLookupTTL is how long a codec remembers that a schema ID is unknown or unusable. Without it, each record with
+// that ID would cost a request.
+const failedLookupTTL = 5 * time.Second
+
+// schemaEncoding implements the formats AVRO, JSON_SR and PROTOBUF, whose data starts with a schema ID.
+type schemaEncoding struct {
+	codecOptions
+	part     Part
+	registry *Registry
+	// writer is nil until the schema for writing has been registered or fetched.
+	writer atomic.Pointer[schemaWriter]
+
+	mu      sync.Mutex // mu guards lookups. It is not held during a request.
+	lookups memo.Cache[schema.ID, lookup]
+}
+
+type schemaWriter struct {
+	id    int32
+	write payloadWriter
+}
+
+// lookup is the result for a schema ID: a reader, or an error that applies until expiry.
+type lookup struct {
+	reader *payloadReader
+	err    error
+	expiry time.Time
+}
+
+func newSchemaEncoding(p Part, registry *Registry, options codecOptions) (_ encoding, err error) {
+	if p.Format.SchemaID == 0 {
+		_, err = p.Schema()
+	}
+	return &schemaEncoding{codecOptions: options, part: p, registry: registry}, err
+}
+
+func (e *schemaEncoding) append(dst []byte, value any) (_ []byte, err error) {
+	w := e.writer.Load()
+	if w == nil {
+		if w, err = e.newWriter(); err != nil {
+			return nil, blockingError{err}
+		}
+		e.writer.Store(w)
+	}
+	return w.write(schema.AppendID(dst, w.id), value)
+}
+
+func (e *schemaEncoding) newWriter() (*schemaWriter, error) {
+	s := e.registry.codecSession()
+	if e.prefersLatest {
+		if w, err := s.existingWriter(e.part); err == nil || errors.Is(err, task.ErrUnavailable) {
+			return w, err
+		}
+	}
+	return s.writer(e.part)
+}
+
+func (e *schemaEncoding) decode(data []byte, _ []any) (any, error) {
+	reader, payload, err := e.open(data)
+	switch {
+	case err == nil:
+		return reader.decode(payload)
+	case e.mask.IsEmpty():
+		return nil, err
+	case errors.Is(err, task.ErrUnavailable):
+		// The error may contain the schema ID. If the topic has another format, that is a part of the masked data.
+		class := types.AsError(err).Class
+		return nil, blockingError{class.Errorf("cannot get the schema from the registry: %v", class)}
+	}
+	return nil, errHidden
+}
+
+// open returns the reader for the schema ID at the start of data, and the bytes after the ID.
+func (e *schemaEncoding) open(data []byte) (*payloadReader, []byte, error) {
+	id, payload, ok := schema.ReadID(data)
+	if !ok {
+		return nil, nil, errors.New("the data does not start with a schema ID; check the format of the topic")
+	}
+	e.mu.Lock()
+	found, ok := e.lookups.Get(id)
+	e.mu.Unlock()
+	if !ok || found.err != nil && time.Now().After(found.expiry) {
+		found = e.lookUp(id)
+	}
+	return found.reader, payload, found.err
+}
+
+func (e *schemaEncoding) lookUp(id schema.ID) lookup {
+	s := e.registry.codecSession()
+	source, err := s.byID(e.part, id)
+	if err == nil && !e.mask.IsEmpty() && !s.schemas.IsUnique(id, source) {
+		// A user could register a schema with this ID and other field names in another context.
+		if err = s.outage; err == nil {
+			err = errHidden
+		}
+	}
+	found, size := lookup{err: err, expiry: time.Now().Add(failedLookupTTL)}, 0
+	if errors.Is(err, task.ErrUnavailable) {
+		return found
+	}
+	if err == nil {
+		found.reader = newPayloadReader(e.part, source.Parsed(), e.mask.WithAliases(source))
+		size = len(source.Parsed().Text())
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.lookups.Put(id, found, size)
+	return found
+}
