@@ -1,24 +1,18 @@
 package task
 
-import (
-	"math"
-	"slices"
-)
+import "slices"
 
 // alignment keeps the results of a topology independent of how fast its tasks run.
 //
 // Several tasks write to each partition of a repartition topic. While they work through a backlog, one of them can be
 // hours of event time ahead of another. Without alignment, its records would close the windows that the other one has
-// yet to fill. Likewise, a stream could be joined with a table whose rows are still on their way.
+// yet to fill.
 //
 // Tasks learn about each other through the committed offsets, whose metadata has the time of each partition. The shell
-// reads them into a Progress. A task derives two things from it:
-//
-//   - Its time limit. This is the lowest time of all input partitions that have unprocessed records. Everything that
-//     was produced before that time is below the end offsets of the Progress. The task therefore first reads up to
-//     these offsets, and then lets its clocks advance to the limit. Records are never held back, only the clocks are.
-//   - The offsets at which its repartitioned tables are complete. After a start, the task processes no stream until it
-//     has reached them.
+// reads them into a Progress. From it, a task derives its time limit: the lowest time of all input partitions that have
+// unprocessed records. Everything that was produced before that time is below the end offsets of the Progress. The task
+// therefore first reads up to these offsets, and then lets its clocks advance to the limit. Records are not held back,
+// only the clocks are.
 //
 // The time limit corresponds to a watermark in Apache Flink. Kafka Streams has no counterpart.
 type alignment struct {
@@ -29,11 +23,6 @@ type alignment struct {
 	pending Progress
 	// upstream holds the repartition topics that earlier subtopologies read.
 	upstream []string
-
-	// awaitsTables indicates that the task does not know yet where its repartitioned tables are complete. They are when
-	// their source topics have been committed up to the end offsets of first.
-	awaitsTables bool
-	first        Progress
 }
 
 // limitCounter is the name under which a task commits its time limit.
@@ -62,13 +51,12 @@ func NewPartitionProgress(committed Offset, end int64) PartitionProgress {
 func (t *Task) startAlignment(sub *Subtopology) {
 	a := &t.alignment
 	a.topology, a.upstream = sub.topology, sub.upstreamTopics()
-	hasStream := slices.ContainsFunc(t.inputs, func(in *Input) bool { return !in.isTable() })
 	for _, in := range t.inputs {
 		switch {
 		case !in.step.node.Topic.Repartition:
-		case in.isTable() && hasStream:
-			in.loadEnd, a.awaitsTables = math.MaxInt64, true
-		case !in.isTable() && sub.topology.hasWindows():
+		case in.isTable():
+			t.barrier.tables = append(t.barrier.tables, in)
+		case sub.topology.hasWindows():
 			a.timeLimit = t.counter(limitCounter, noTime)
 		}
 	}
@@ -76,9 +64,9 @@ func (t *Task) startAlignment(sub *Subtopology) {
 
 // NeedsProgress reports whether the task is waiting for other tasks, so that the shell must call Align.
 func (t *Task) NeedsProgress() bool {
-	a := &t.alignment
-	return a.awaitsTables || a.timeLimit != nil && slices.ContainsFunc(t.inputs, func(in *Input) bool {
-		return !in.isTable() && in.time > *a.timeLimit
+	limit := t.alignment.timeLimit
+	return slices.ContainsFunc(t.inputs, func(in *Input) bool {
+		return t.barrier.holds(in) || limit != nil && !in.isTable() && in.time > *limit
 	})
 }
 
@@ -88,21 +76,12 @@ func (t *Task) NeedsProgress() bool {
 // Differs from ksqlDB: a window or a join that follows a repartition closes only when all input partitions have reached
 // its end, or have no more records. In ksqlDB, the fastest partition closes it. A query that works through a backlog
 // then drops many rows as late.
-//
-// Differs from ksqlDB: if the table of a stream-table join has to be repartitioned, the query loads the whole table
-// before it reads the stream. Old rows of the stream are therefore joined with the current rows of the table. ksqlDB
-// rejects most such joins, and otherwise misses the rows of the table that have not arrived yet.
 func (t *Task) Align(latest Progress) error {
 	a := &t.alignment
 	if slices.ContainsFunc(t.inputs, func(in *Input) bool { return len(latest[in.Topic]) != int(in.partitions) }) {
 		return t.err // A topic has got more partitions. Either the task or the Progress will be replaced.
 	}
-	if a.awaitsTables && a.hasSentTables(latest) {
-		a.awaitsTables, a.first = false, nil
-		for _, in := range t.inputs {
-			in.loadEnd = min(in.loadEnd, latest[in.Topic][t.partition].end)
-		}
-	}
+	t.moveBarrier(latest)
 	if a.timeLimit == nil {
 		return t.err
 	}
@@ -116,25 +95,6 @@ func (t *Task) Align(latest Progress) error {
 		a.pending = latest
 	}
 	return t.err
-}
-
-// hasSentTables reports whether the rows that the tables had at the first call are now in the repartition topics.
-func (a *alignment) hasSentTables(latest Progress) bool {
-	if a.first == nil {
-		a.first = latest
-	}
-	for _, n := range a.topology.sources {
-		if !n.source.IsTable || n.Topic.Repartition {
-			continue
-		}
-		first := a.first[n.Topic.Name]
-		for i, p := range latest[n.Topic.Name] {
-			if i < len(first) && p.next < min(first[i].end, p.end) {
-				return false
-			}
-		}
-	}
-	return true
 }
 
 func (t *Task) hasReached(p Progress) bool {

@@ -56,8 +56,8 @@ type Input struct {
 	caughtUp bool
 	// time is the highest timestamp that was processed from this partition.
 	time int64
-	// loadEnd is the offset up to which a table must be read before the task processes any stream.
-	loadEnd int64
+	// barrier is the offset up to which a stream may be read, or a table must be read first. See tableBarrier.
+	barrier int64
 
 	// head is the decoded form of queue[0], and headErr is its error. They are valid if headDecoded is true.
 	head        Record

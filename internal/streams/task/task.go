@@ -54,6 +54,7 @@ type Task struct {
 	// counters holds the numbers that are committed with the offsets. See metadata.go.
 	counters  map[string]*int64
 	alignment alignment
+	barrier   tableBarrier
 	// handedOver indicates that another program, such as Kafka Streams, committed the offsets at which the task starts.
 	handedOver bool
 	// latestTime caches the result of Config.LatestTime, in milliseconds since 1970.
@@ -145,12 +146,11 @@ func (t *Task) NextTimestamp() (int64, bool) {
 
 func (t *Task) nextInput() *Input {
 	var oldest *Input
-	isLoading := false
+	isHeld := len(t.barrier.tables) > 0 && slices.ContainsFunc(t.inputs, t.barrier.holds)
 	for _, in := range t.inputs {
-		if isLoading && !in.isTable() {
+		if isHeld && !in.isTable() {
 			break
 		}
-		isLoading = isLoading || in.Position() < in.loadEnd
 		if len(in.queue) == 0 {
 			if !in.caughtUp {
 				return nil
