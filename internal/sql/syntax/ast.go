@@ -7,8 +7,9 @@
 package syntax
 
 // Pos is the position of the word that an error about a node points at. Every node embeds it. It is the zero value in
-// nodes that do not come from the parser.
+// nodes that do not come from the parser. It can be converted to a types.Position.
 type Pos struct {
+	Offset int // in bytes, starts at 0
 	Line   int // starts at 1
 	Column int // in characters, starts at 1
 }
