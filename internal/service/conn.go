@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"runtime"
+	"sync"
 	"time"
 
 	"moldau.dev/moldau/internal/base/fair"
@@ -26,7 +27,8 @@ const (
 // listener wraps each accepted connection in a conn, and counts it against the Server's limit on open connections.
 type listener struct {
 	net.Listener
-	server *Server
+	server      *Server
+	offersHTTP2 bool
 }
 
 func (l listener) Accept() (net.Conn, error) {
@@ -49,6 +51,9 @@ func (l listener) Accept() (net.Conn, error) {
 	if s.tls == nil {
 		return c, nil
 	}
+	if l.offersHTTP2 {
+		return newHiddenTLSConn(c), nil
+	}
 	c.Conn = tls.Server(raw, s.tls)
 	return tlsConn{c}, nil
 }
@@ -62,8 +67,11 @@ type conn struct {
 	// lease counts this connection against the server's limit on open connections.
 	lease *fair.Lease
 
-	// These fields track the memory of the request header that is being read. They need no lock, because net/http never
-	// calls Read concurrently with its ConnState callback.
+	// mu guards the fields below. With HTTP/2, reads and requests are concurrent.
+	mu sync.Mutex
+	// pins counts the requests that a Host is serving.
+	pins int
+	// These fields track the memory of the request header that is being read.
 	inHeader    bool
 	headerCost  int64
 	headerLease *fair.Lease
@@ -83,11 +91,22 @@ func pinConn(ctx context.Context) (unpin func()) {
 	if !ok {
 		return func() {}
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pins++
 	c.lease.Pin()
-	return c.lease.Renew
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.pins--; c.pins == 0 {
+			c.lease.Renew()
+		}
+	}
 }
 
 func (c *conn) setState(state http.ConnState) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	switch state {
 	case http.StateNew:
 	case http.StateActive:
@@ -102,6 +121,7 @@ func (c *conn) setState(state http.ConnState) {
 		c.headerLease = nil
 		c.lease.Renew()
 	default:
+		c.inHeader = false
 		c.headerLease.Release()
 		c.lease.Release()
 	}
@@ -109,6 +129,8 @@ func (c *conn) setState(state http.ConnState) {
 
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.inHeader && n > 0 {
 		// Count each byte of the request header twice against the memory limit, because net/http collects a long line
 		// in a growing buffer.
@@ -150,6 +172,13 @@ type tlsConn struct{ *conn }
 // ConnectionState performs the handshake. net/http calls it once, on the connection's goroutine, to set Request.TLS.
 // After a failed handshake the first read fails, which ends the connection.
 func (c tlsConn) ConnectionState() tls.ConnectionState {
+	c.shakeHands()
+	_ = c.SetDeadline(time.Time{})
+	return c.Conn.(*tls.Conn).ConnectionState()
+}
+
+// shakeHands performs the TLS handshake, and closes the connection if it fails. It leaves a deadline set.
+func (c *conn) shakeHands() {
 	secure := c.Conn.(*tls.Conn)
 	_ = c.SetDeadline(time.Now().Add(Timeout)) // SetDeadline fails only if the connection is closed.
 	if err := secure.HandshakeContext(context.Background()); err != nil {
@@ -159,6 +188,4 @@ func (c tlsConn) ConnectionState() tls.ConnectionState {
 		c.server.Logger.Warn("TLS handshake of an HTTP client failed", "address", c.RemoteAddr(), "error", err)
 		_ = secure.NetConn().Close()
 	}
-	_ = c.SetDeadline(time.Time{})
-	return secure.ConnectionState()
 }

@@ -27,6 +27,8 @@ const (
 	Console Name = "console"
 	// Connect is the REST API of the Kafka Connect worker.
 	Connect Name = "connect"
+	// SQL is the streaming SQL engine with ksqlDB's REST API.
+	SQL Name = "sql"
 	// Iceberg writes the tables of topics, and serves their REST catalog.
 	Iceberg Name = "iceberg"
 )
@@ -64,6 +66,8 @@ type Definition struct {
 	// Relayable allows other brokers to relay requests to the service. Set it only if the service keeps state that
 	// exists on a single node. See Host.Forward.
 	Relayable bool
+	// HTTP2 is true if the service's own port also accepts HTTP/2.
+	HTTP2 bool
 	// IsStream, if not nil, reports whether the body of a request is unbounded. The host does not buffer such a body,
 	// and the service must read it through Host.NewBody.
 	IsStream func(*http.Request) bool

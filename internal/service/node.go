@@ -40,6 +40,14 @@ type Node struct {
 	IsLocalOnly bool
 }
 
+// Recheck is like Authorize for a check that is repeated every few seconds. Only a denial goes to the log and the audit
+// trail.
+func (n *Node) Recheck(a Action) bool {
+	quiet := a
+	quiet.SkipLogging = true
+	return n.Authorize(quiet) || n.Authorize(a)
+}
+
 // Action is an operation that a user wants to perform on a resource.
 type Action struct {
 	Principal string

@@ -54,21 +54,28 @@ type Server struct {
 // Serve starts to serve a listener in the background, and takes ownership of it. Calls of Serve and Close must not
 // overlap.
 func (s *Server) Serve(l net.Listener, handler http.Handler) {
+	s.start(s.newServer(handler), listener{Listener: l, server: s})
+}
+
+func (s *Server) newServer(handler http.Handler) *http.Server {
 	if s.servers == nil {
 		s.connections = fair.NewPool(fair.Limit{Name: "connections", Size: int64(s.MaxConnections), Revocable: true})
 		s.headers = fair.NewPool(fair.Limit{Name: "large headers", Size: headerMemory, Revocable: true})
 		s.responses = fair.NewPool(fair.Limit{Name: "large responses", Size: responseMemory, Revocable: true})
 	}
-	server := &http.Server{
+	return &http.Server{
 		Handler: handler, ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelWarn),
 		MaxHeaderBytes:    maxHeaderBytes,
 		ReadHeaderTimeout: Timeout, ReadTimeout: Timeout, WriteTimeout: Timeout, IdleTimeout: idleTimeout,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return c.(trackedConn).newContext(ctx) },
 		ConnState:   func(c net.Conn, state http.ConnState) { c.(trackedConn).setState(state) },
 	}
+}
+
+func (s *Server) start(server *http.Server, l listener) {
 	s.servers = append(s.servers, server)
 	// Ignore the error, because Serve returns only after Close.
-	s.serving.Go(func() { _ = server.Serve(listener{l, s}) })
+	s.serving.Go(func() { _ = server.Serve(l) })
 }
 
 // trackedConn is the interface that plain and TLS connections of the server have in common.

@@ -132,8 +132,12 @@ func (g *Gateway) openPort(
 	if err != nil {
 		return listeners.ListenError(key, address, err)
 	}
+	serve := g.server.Serve
+	if slices.ContainsFunc(g.options.Services, func(d service.Definition) bool { return d.Name == name && d.HTTP2 }) {
+		serve = g.server.ServeWithHTTP2
+	}
 	for _, socket := range sockets {
-		g.server.Serve(socket, handler)
+		serve(socket, handler)
 	}
 	g.addrs[name] = sockets[0].Addr()
 	//nolint:sloglint // There is one fixed message for each service.

@@ -45,6 +45,9 @@ func (c *Clients) NewClient(overrides map[string]string, opts ...kgo.Opt) (*kgo.
 	return kgo.NewClient(slices.Concat(defaults, connection, opts)...)
 }
 
+// Options returns the options with which a client connects and logs in as the worker.
+func (c *Clients) Options() ([]kgo.Opt, error) { return c.options(nil) }
+
 func (c *Clients) options(overrides map[string]string) ([]kgo.Opt, error) {
 	own, ok := c.ownProperties(overrides)
 	if !ok {

@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
@@ -43,6 +45,18 @@ func (s Subject) Action(p connect.Permission) acl.Action {
 		Principal: s.Principal, Host: s.Addr.Unmap().String(), Operation: p.Operation,
 		Resource: acl.Resource{Type: p.Resource, Name: p.Name},
 	}
+}
+
+// Required returns the permissions that a subject needs so that a service may use p on its behalf.
+func Required(p connect.Permission) []connect.Permission {
+	if p.Operation == kmsg.ACLOperationWrite && p.Name == kafka.RemoteLogMetadataTopic {
+		// A forged record could delete any remote segment. The broker has the same rule, but it sees only the service.
+		return []connect.Permission{
+			{Operation: kmsg.ACLOperationClusterAction, Resource: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster"},
+			p,
+		}
+	}
+	return []connect.Permission{p}
 }
 
 // Denied returns the error for an action that the ACLs do not allow.

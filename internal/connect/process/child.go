@@ -7,15 +7,14 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
-	"os/signal"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
-	"syscall"
 	"time"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/connect/access"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
@@ -23,10 +22,6 @@ import (
 )
 
 const (
-	// childVariable is the environment variable that marks a child. Its value is the buildID of the parent.
-	childVariable = "MOLDAU_CONNECT_TASK"
-	// socketFD is the child's file descriptor of the socket.
-	socketFD = 3
 	// gcPercent is higher than Go's default, because most tasks have a small heap and allocate quickly.
 	gcPercent = 200
 	// largeGCPercent applies while a task has more than largeTaskBytes of live data and stacks, for example because it
@@ -36,8 +31,12 @@ const (
 	heartbeatInterval = time.Second
 )
 
+func kind() subprocess.Kind {
+	return subprocess.Kind{Name: "moldau-task", Variable: "MOLDAU_CONNECT_TASK"}
+}
+
 // IsChild reports whether a Runner has started this process. The program must then call Main before anything else.
-func IsChild() bool { return os.Getenv(childVariable) != "" }
+func IsChild() bool { return kind().IsChild() }
 
 // Main does the job for which a Runner has started this process, and returns the exit code.
 func Main(plugins catalog.Catalog) int {
@@ -47,22 +46,18 @@ func Main(plugins catalog.Catalog) int {
 }
 
 func serve(newRunner func(task.Host, *slog.Logger) task.Runner) int {
-	// A service manager may signal all processes of the worker. The parent then stops its tasks in order.
-	signal.Ignore(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	if os.Getenv(childVariable) != buildID() {
-		fmt.Fprintln(os.Stderr, fatalPrefix+"the executable has been replaced by another version. Restart the worker")
-		return 1
+	socket, err := kind().Attach()
+	if err != nil {
+		return subprocess.Fail(err)
 	}
-	nameProcess()
-	c := newChild(newChannel(inheritedSocket()))
+	c := newChild(newChannel(socket))
 	first, err := c.receive()
 	if err != nil || first.Job == nil {
-		fmt.Fprintf(os.Stderr, "%sonly a Connect worker may set $%s\n", fatalPrefix, childVariable)
-		return 1
+		return subprocess.Fail(fmt.Errorf("only a Connect worker may set $%s", kind().Variable))
 	}
 	c.job = first.Job
 	c.configureRuntime()
-	logger := newLogger(&c.level, c.job.Spec.Redact, func(e *logEntry) { c.notify(message{Log: e}) })
+	logger := subprocess.NewLogger(&c.level, c.job.Spec.Redact, func(e *subprocess.LogEntry) { c.notify(message{Log: e}) })
 	slog.SetDefault(logger)
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -182,7 +177,7 @@ func (c *child) sendHeartbeats(finished <-chan struct{}) {
 			continue
 		}
 		adjustGC()
-		h.MemoryBytes = runtimeMemory()
+		h.MemoryBytes = subprocess.RuntimeMemory()
 		if c.send(message{Heartbeat: &h}) != nil {
 			h.Report = nil // JSON cannot represent a gauge that is not a number.
 			c.notify(message{Heartbeat: &h})
@@ -203,12 +198,6 @@ func adjustGC() {
 	if samples[2].Value.Uint64() != uint64(percent) {
 		debug.SetGCPercent(percent)
 	}
-}
-
-func runtimeMemory() int64 {
-	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
-	metrics.Read(samples)
-	return int64(samples[0].Value.Uint64() - samples[1].Value.Uint64())
 }
 
 // Report implements task.Supervisor. It replaces a report that has not been sent yet.
@@ -295,7 +284,7 @@ func (c *child) call(ctx context.Context, request call) (reply, error) {
 	}
 	select {
 	case r := <-replies:
-		return *r, r.Error.decode()
+		return *r, r.Error.Decode(sentinels())
 	case <-ctx.Done():
 		return reply{}, ctx.Err()
 	}

@@ -1,22 +1,16 @@
 package process
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"os"
-	"os/exec"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"moldau.dev/moldau/internal/base/human"
-	"moldau.dev/moldau/internal/base/version"
+	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
@@ -26,10 +20,8 @@ const (
 	watchInterval = 200 * time.Millisecond
 	// callTimeout limits the time that the parent spends on one call of a child.
 	callTimeout = time.Minute
-	// maxCrashBytes limits the part of a Go crash report that becomes the error of a task.
-	maxCrashBytes = 4 << 10
-	// fatalPrefix starts a crash report of the Go runtime that is not a panic.
-	fatalPrefix = "fatal error: "
+	// niceness is the scheduling priority of a child. The broker gets three times as much CPU time as a busy task.
+	niceness = 5
 )
 
 // parent supervises one child.
@@ -40,63 +32,20 @@ type parent struct {
 	registry   registryclient.Transport
 	logger     *slog.Logger
 
-	cmd     *exec.Cmd
+	child   *subprocess.Child
 	channel *channel
-	output  io.ReadCloser
 	// reportedBytes is the memory in the latest heartbeat, and memoryBytes is the latest measurement.
 	reportedBytes, memoryBytes atomic.Int64
 	// silence counts the checks since the latest heartbeat. A clock would also advance while the machine is suspended.
 	silence atomic.Int64
 }
 
-// buildID identifies the protocol. Parent and child may differ if the executable has been replaced on disk.
-func buildID() string { return version.Number + "+" + version.Commit() }
-
-func (p *parent) start() error {
-	path, err := executable()
-	if err != nil {
-		return err
-	}
-	ours, theirs, err := socketPair()
-	if err != nil {
-		return err
-	}
-	defer theirs.Close() //nolint:errcheck // The child has its own descriptor.
-	p.channel = newChannel(ours)
+func (p *parent) start() (err error) {
 	label := fmt.Sprintf("--%s=%q", p.job.Method, p.job.Spec.Connector)
-	p.cmd = &exec.Cmd{
-		Path: path,
-		// The arguments only label the process. A program that does not call Main fails because of the unknown flag.
-		Args:        []string{processName, label, strconv.Itoa(p.job.Spec.Index)},
-		Env:         initialEnvironment(),
-		ExtraFiles:  []*os.File{theirs},
-		SysProcAttr: ownProcessGroup(),
+	if p.child, err = kind().Start(niceness, label, strconv.Itoa(p.job.Spec.Index)); err == nil {
+		p.channel = newChannel(p.child.Socket)
 	}
-	if p.output, err = p.cmd.StdoutPipe(); err == nil {
-		p.cmd.Stderr = p.cmd.Stdout
-		err = p.cmd.Start()
-	}
-	if err != nil {
-		return errors.Join(err, ours.Close())
-	}
-	deprioritize(p.cmd.Process.Pid)
-	return nil
-}
-
-// processName is the name of a child in the output of ps.
-const processName = "moldau-task"
-
-// initialEnvironment returns the variables that configure the Go runtime and its libraries, and that hold no secrets.
-func initialEnvironment() []string {
-	env := []string{childVariable + "=" + buildID()}
-	for _, name := range []string{
-		"PATH", "TZ", "TMPDIR", "ZONEINFO", "SSL_CERT_FILE", "SSL_CERT_DIR", "GODEBUG", "GOCOVERDIR",
-	} {
-		if value, ok := os.LookupEnv(name); ok {
-			env = append(env, name+"="+value)
-		}
-	}
-	return env
+	return err
 }
 
 // wait serves the child until it has exited, and returns its result. No step depends on the child's cooperation: a
@@ -125,33 +74,26 @@ func (p *parent) wait(ctx context.Context) (result, error) {
 		final = p.listen(callCtx, &helpers)
 	})
 	reason := p.watch(ctx, disconnected)
-	killGroup(p.cmd.Process)
+	p.child.Kill()
 	cancelCalls()
 	// A process that has left the child's group could keep the pipe and the socket open.
-	defer time.AfterFunc(time.Second, p.closeFiles).Stop()
+	defer time.AfterFunc(time.Second, p.child.CloseFiles).Stop()
 	helpers.Wait()
-	p.closeFiles()
-	_ = p.cmd.Wait() // ProcessState has the exit status.
+	state := p.child.Wait()
 	p.runner.memoryBytes.Add(-p.memoryBytes.Load())
 	switch {
 	case final != nil:
 		if final.Error != nil {
 			final.Error.Message = p.job.Spec.Redact(final.Error.Message)
 		}
-		return *final, final.Error.decode()
+		return *final, final.Error.Decode(sentinels())
 	case reason != nil:
 		return result{}, fmt.Errorf("the process of the task was killed, because %w", reason)
 	case crash != "":
 		return result{}, fmt.Errorf("the process of the task crashed: %s", crash)
 	}
 	return result{}, fmt.Errorf("the process of the task ended unexpectedly (%v). Unless an operator has killed it, "+
-		"check the kernel's log for a lack of memory", p.cmd.ProcessState)
-}
-
-// closeFiles may be called twice, so it ignores errors.
-func (p *parent) closeFiles() {
-	_ = p.channel.conn.Close()
-	_ = p.output.Close()
+		"check the kernel's log for a lack of memory", state)
 }
 
 // notify sends a message. If the child is gone, listen handles that.
@@ -181,7 +123,7 @@ func (p *parent) watch(ctx context.Context, disconnected <-chan struct{}) error 
 }
 
 func (p *parent) checkMemory() error {
-	used, ok := residentBytes(p.cmd.Process.Pid)
+	used, ok := p.child.ResidentBytes()
 	if !ok {
 		used = p.reportedBytes.Load()
 	}
@@ -214,10 +156,10 @@ func (p *parent) listen(ctx context.Context, calls *sync.WaitGroup) *result {
 		case m.Result != nil:
 			return m.Result
 		case m.Log != nil:
-			m.Log.writeTo(p.logger)
+			m.Log.Log(p.logger)
 		case m.Heartbeat != nil:
 			p.handleHeartbeat(m.Heartbeat)
-			if now := levelOf(p.logger); now != level {
+			if now := subprocess.LevelOf(p.logger); now != level {
 				level = now
 				p.notify(message{Level: &now})
 			}
@@ -266,21 +208,8 @@ func (p *parent) handleCall(ctx context.Context, c *call) *reply {
 // readOutput logs the child's standard output and standard error until they close. If the child has crashed, it returns
 // the start of the crash report instead of logging it.
 func (p *parent) readOutput() string {
-	logger := newLogger(slog.LevelInfo, p.job.Spec.Redact, func(e *logEntry) { e.writeTo(p.logger) })
-	var crash strings.Builder
-	lines := bufio.NewReaderSize(p.output, 2*maxLogTextBytes)
-	for isContinued := false; ; {
-		data, isPrefix, err := lines.ReadLine()
-		if err != nil {
-			return strings.TrimSpace(p.job.Spec.Redact(crash.String()))
-		}
-		switch line := string(data); {
-		case isContinued, crash.Len() >= maxCrashBytes:
-		case crash.Len() > 0, strings.HasPrefix(line, "panic: "), strings.HasPrefix(line, fatalPrefix):
-			crash.WriteString(line + "\n")
-		default:
-			logger.Info("A task has written to its standard output", "line", line)
-		}
-		isContinued = isPrefix
-	}
+	logger := subprocess.NewLogger(slog.LevelInfo, p.job.Spec.Redact, func(e *subprocess.LogEntry) { e.Log(p.logger) })
+	return p.job.Spec.Redact(p.child.ReadOutput(func(line string) {
+		logger.Info("A task has written to its standard output", "line", line)
+	}))
 }

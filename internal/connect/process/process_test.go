@@ -19,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/connect/access"
 	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/internal/schema/registryclient"
@@ -60,7 +61,7 @@ func (s *scripted) Run(ctx context.Context, spec task.Spec, supervisor task.Supe
 		return supervisor.Confirm(ctx)
 	case "log":
 		fmt.Println("output", secret)
-		for range 10 * logBurst {
+		for range 10 * subprocess.LogBurst {
 			s.Logger.With("url", "db://"+secret).Info("Message", "error", errors.New(secret))
 		}
 		return fmt.Errorf("%s, %s%s", secret, os.Getenv("ALLOWED"), os.Getenv("HOME"))
@@ -206,8 +207,8 @@ func TestLogIsLimitedAndHasNoSecrets(t *testing.T) {
 	if n := strings.Count(
 		text,
 		"connector=log task=0 url=db://[hidden] error=[hidden]",
-	); n < logBurst ||
-		n > 5*logBurst {
+	); n < subprocess.LogBurst ||
+		n > 5*subprocess.LogBurst {
 		t.Errorf("the log has %d of the lines", n)
 	}
 	if strings.Contains(text, secret) || !strings.Contains(text, `line="output [hidden]"`) {

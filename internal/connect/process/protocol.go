@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -13,7 +12,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/connect/access"
 	"moldau.dev/moldau/internal/connect/task"
 )
@@ -27,10 +26,10 @@ type message struct {
 	Level *slog.Level `json:",omitempty"`
 	Reply *reply      `json:",omitempty"`
 
-	Heartbeat *heartbeat `json:",omitempty"`
-	Log       *logEntry  `json:",omitempty"`
-	Call      *call      `json:",omitempty"`
-	Result    *result    `json:",omitempty"`
+	Heartbeat *heartbeat           `json:",omitempty"`
+	Log       *subprocess.LogEntry `json:",omitempty"`
+	Call      *call                `json:",omitempty"`
+	Result    *result              `json:",omitempty"`
 }
 
 // method names a method of task.Runner, task.Supervisor or access.Authority.
@@ -68,7 +67,7 @@ type result struct {
 	Verdict task.Verdict
 	Samples []task.Sample
 	Offsets []connect.Offset
-	Error   *remoteError
+	Error   *subprocess.Error
 }
 
 // heartbeat shows that the child is alive.
@@ -97,60 +96,19 @@ type call struct {
 
 type reply struct {
 	ID      uint64
-	Subject access.Subject  `json:",omitzero"`
-	Body    json.RawMessage `json:",omitempty"`
-	Error   *remoteError    `json:",omitempty"`
+	Subject access.Subject    `json:",omitzero"`
+	Body    json.RawMessage   `json:",omitempty"`
+	Error   *subprocess.Error `json:",omitempty"`
 }
 
-// remoteError is an error of the other process. It matches the same sentinels as the original.
-type remoteError struct {
-	Message string
-	// Sentinels holds indexes into the result of the function sentinels.
-	Sentinels []int
-	HTTP      *httperror.Error
-}
-
+// sentinels returns the errors that can be matched in the other process.
 func sentinels() []error {
 	return []error{
 		connect.ErrDenied, task.ErrInvalidOffsets, access.ErrStaleLogin, context.Canceled, context.DeadlineExceeded,
 	}
 }
 
-func encodeError(err error) *remoteError {
-	if err == nil {
-		return nil
-	}
-	e := &remoteError{Message: err.Error()}
-	for i, sentinel := range sentinels() {
-		if errors.Is(err, sentinel) {
-			e.Sentinels = append(e.Sentinels, i)
-		}
-	}
-	e.HTTP, _ = errors.AsType[*httperror.Error](err)
-	return e
-}
-
-// decode returns e as an error, which is nil if e is.
-func (e *remoteError) decode() error {
-	if e == nil {
-		return nil
-	}
-	return e
-}
-
-func (e *remoteError) Error() string { return e.Message }
-
-func (e *remoteError) Unwrap() (causes []error) {
-	for _, i := range e.Sentinels {
-		if all := sentinels(); i >= 0 && i < len(all) {
-			causes = append(causes, all[i])
-		}
-	}
-	if e.HTTP != nil {
-		causes = append(causes, e.HTTP)
-	}
-	return causes
-}
+func encodeError(err error) *subprocess.Error { return subprocess.EncodeError(err, sentinels()) }
 
 const (
 	// maxMessageBytes limits the memory that a child can make its parent allocate.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/connect/access"
 	"moldau.dev/moldau/internal/connect/task"
 )
@@ -95,7 +96,7 @@ func (r *Runner) execute(ctx context.Context, j job, supervisor task.Supervisor)
 		p.logger = p.logger.With("task", j.Spec.Index)
 	}
 	j.Clients, j.HasRegistry, j.Environment = r.opts.Clients(), p.registry != nil, r.opts.Environment
-	j.MemoryBytes, j.Level = r.opts.MemoryBytes, levelOf(p.logger)
+	j.MemoryBytes, j.Level = r.opts.MemoryBytes, subprocess.LevelOf(p.logger)
 	if err := p.start(); err != nil {
 		return result{}, fmt.Errorf("start the process of the task: %w", err)
 	}

@@ -7,11 +7,8 @@ import (
 	"net/http"
 	"net/netip"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/access"
-	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/service"
 )
@@ -43,16 +40,12 @@ func (a *authority) Authorize(ctx context.Context, s access.Subject, p connect.P
 		}
 	}
 	s.Principal = cmp.Or(s.Principal, a.defaultCreator)
-	if p.Operation == kmsg.ACLOperationWrite && p.Name == kafka.RemoteLogMetadataTopic {
-		// A forged record could delete any remote segment. The broker has the same rule, but it sees only the worker.
-		err := a.authorize(ctx, s, connect.Permission{
-			Operation: kmsg.ACLOperationClusterAction, Resource: kmsg.ACLResourceTypeCluster, Name: service.ClusterName,
-		})
-		if err != nil {
+	for _, needed := range access.Required(p) {
+		if err := a.authorize(ctx, s, needed); err != nil {
 			return err
 		}
 	}
-	return a.authorize(ctx, s, p)
+	return nil
 }
 
 func (a *authority) Login(ctx context.Context, user, password string, from netip.Addr) (access.Subject, error) {

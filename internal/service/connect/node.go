@@ -151,13 +151,9 @@ type nodePermissions struct{ host *service.Host }
 func (n nodePermissions) authorize(_ context.Context, s access.Subject, p connect.Permission) error {
 	action := service.Action{
 		Principal: s.Principal, Addr: s.Addr, Operation: p.Operation, Kind: p.Resource, Name: p.Name,
-		HTTPRequest: "connector", SkipLogging: true,
+		HTTPRequest: "connector",
 	}
-	// Tasks repeat their checks every few seconds, so only denials go to the log and the audit trail.
-	if n.host.Node.Authorize(action) {
-		return nil
-	}
-	if action.SkipLogging = false; n.host.Node.Authorize(action) {
+	if n.host.Node.Recheck(action) {
 		return nil
 	}
 	if s.Principal == unknownCreator {

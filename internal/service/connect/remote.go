@@ -2,14 +2,10 @@ package connect
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -23,18 +19,10 @@ import (
 // remotePermissions implements permissions for a standalone worker. It reads the ACLs and the SCRAM users with the
 // worker's credentials, and decides as Kafka's StandardAuthorizer does.
 type remotePermissions struct {
-	// policy holds the brokers' settings, which a client cannot read.
-	policy        acl.Policy
+	cluster       *access.Remote
 	requiresLogin bool
 	// workerTopics lists the config, offset and status topics.
 	workerTopics []string
-	acls         snapshot[*acl.Index]
-	users        snapshot[map[scramUser]bool]
-}
-
-type scramUser struct {
-	name      string
-	mechanism int8
 }
 
 func newRemotePermissions(s *settings, client *kgo.Client, requiresLogin bool) *remotePermissions {
@@ -42,8 +30,9 @@ func newRemotePermissions(s *settings, client *kgo.Client, requiresLogin bool) *
 	for i := range superUsers {
 		superUsers[i] = strings.TrimSpace(superUsers[i])
 	}
-	r := &remotePermissions{
-		policy:        acl.Policy{SuperUsers: superUsers, AllowIfNoACL: s.Bool(allowIfNoACLKey)},
+	policy := acl.Policy{SuperUsers: superUsers, AllowIfNoACL: s.Bool(allowIfNoACLKey)}
+	return &remotePermissions{
+		cluster:       access.NewRemote(client, policy),
 		requiresLogin: requiresLogin,
 		workerTopics: []string{
 			s.worker.ConfigTopic,
@@ -51,20 +40,17 @@ func newRemotePermissions(s *settings, client *kgo.Client, requiresLogin bool) *
 			s.worker.Properties["status.storage.topic"],
 		},
 	}
-	r.acls.load = func(ctx context.Context) (*acl.Index, error) { return describeACLs(ctx, client) }
-	r.users.load = func(ctx context.Context) (map[scramUser]bool, error) { return describeUsers(ctx, client) }
-	return r
 }
 
 func (r *remotePermissions) authorize(ctx context.Context, s access.Subject, p connect.Permission) error {
 	if s.Principal == "" || s.Principal == service.Anonymous && !r.requiresLogin {
 		return r.authorizeAsWorker(p)
 	}
-	index, err := r.acls.get(ctx)
+	isAllowed, err := r.cluster.IsAllowed(ctx, s.Action(p))
 	if err != nil {
 		return fmt.Errorf("read the ACLs, for which the worker needs DESCRIBE on the cluster: %w", err)
 	}
-	if index == nil || r.policy.Decide(index, s.Action(p)).Allowed {
+	if isAllowed {
 		return nil
 	}
 	return fmt.Errorf("%w. If this is a super user, add it to the worker's setting %s", access.Denied(s.Action(p)),
@@ -89,69 +75,12 @@ func (r *remotePermissions) passwordVersion(ctx context.Context, mechanism, user
 	if !ok {
 		return "", nil
 	}
-	users, err := r.users.get(ctx)
+	exists, err := r.cluster.HasUser(ctx, m, user)
 	if err != nil {
 		return "", fmt.Errorf("read the users, for which the worker needs DESCRIBE on the cluster: %w", err)
 	}
-	if users[scramUser{user, int8(m)}] {
+	if exists {
 		return "exists", nil
 	}
 	return "", nil
-}
-
-// describeACLs returns nil if the cluster has no authorizer.
-func describeACLs(ctx context.Context, client *kgo.Client) (*acl.Index, error) {
-	resp, err := acl.MatchAll().Request().RequestWith(ctx, client)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if errors.Is(err, kerr.SecurityDisabled) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	return acl.NewIndex(acl.FromDescribeResponse(resp)), nil
-}
-
-func describeUsers(ctx context.Context, client *kgo.Client) (map[scramUser]bool, error) {
-	resp, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, client)
-	if err != nil {
-		return nil, err
-	}
-	users := map[scramUser]bool{}
-	for _, result := range resp.Results {
-		for _, info := range result.CredentialInfos {
-			users[scramUser{result.User, info.Mechanism}] = true
-		}
-	}
-	return users, kerr.ErrorForCode(resp.ErrorCode)
-}
-
-const (
-	// snapshotLifetime is how long the ACLs and the users are cached, and also how long an error is.
-	snapshotLifetime = 2 * time.Second
-	loadTimeout      = 10 * time.Second
-)
-
-// snapshot caches one value that is read from the cluster. It is safe for concurrent use.
-type snapshot[T any] struct {
-	load func(context.Context) (T, error)
-
-	mu      sync.Mutex // mu guards the fields below, and is held during load, which all callers need.
-	value   T
-	err     error
-	expires time.Time
-}
-
-func (s *snapshot[T]) get(ctx context.Context) (T, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if time.Now().After(s.expires) {
-		// Other callers share the result, so the end of this caller's context must not cause an error.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), loadTimeout)
-		defer cancel()
-		s.value, s.err = s.load(ctx)
-		s.expires = time.Now().Add(snapshotLifetime)
-	}
-	return s.value, s.err
 }

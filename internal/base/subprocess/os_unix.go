@@ -1,14 +1,11 @@
 //go:build unix
 
-package process
+package subprocess
 
 import (
 	"os"
 	"syscall"
 )
-
-// niceness is the scheduling priority of a child. The broker gets three times as much CPU time as a busy task.
-const niceness = 5
 
 func socketPair() (ours, theirs *os.File, _ error) {
 	// Hold the lock until the descriptors are marked, so that no other child inherits them.
@@ -37,7 +34,7 @@ func killGroup(child *os.Process) { _ = syscall.Kill(-child.Pid, syscall.SIGKILL
 
 // deprioritize makes the kernel prefer the broker when CPU time or memory is short. A sandbox may forbid that, which is
 // no reason to fail.
-func deprioritize(pid int) {
+func deprioritize(pid, niceness int) {
 	// On Linux each thread has its own priority, and only PRIO_PGRP changes all of them.
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, pid, niceness)
 	preferAsOOMVictim(pid)

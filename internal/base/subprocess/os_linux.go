@@ -1,4 +1,4 @@
-package process
+package subprocess
 
 import (
 	"fmt"
@@ -9,13 +9,13 @@ import (
 func executable() (string, error) { return "/proc/self/exe", nil }
 
 // nameProcess replaces the name "exe", which top would otherwise show.
-func nameProcess() { _ = os.WriteFile("/proc/self/comm", []byte(processName), 0) }
+func nameProcess(name string) { _ = os.WriteFile("/proc/self/comm", []byte(name), 0) }
 
 func preferAsOOMVictim(pid int) {
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), []byte("1000"), 0)
 }
 
-// residentBytes returns the memory of a process without the pages of its executable, which all tasks share.
+// residentBytes returns the memory of a process without the pages of its executable, which all children share.
 func residentBytes(pid int) (int64, bool) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 	var size, resident, shared int64

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package process
+package subprocess
 
 import (
 	"errors"
@@ -16,4 +16,4 @@ func ownProcessGroup() *syscall.SysProcAttr { return nil }
 
 func killGroup(child *os.Process) { _ = child.Kill() }
 
-func deprioritize(int) {}
+func deprioritize(_, _ int) {}

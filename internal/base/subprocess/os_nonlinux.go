@@ -1,14 +1,14 @@
 //go:build !linux
 
-package process
+package subprocess
 
 import "os"
 
 func executable() (string, error) { return os.Executable() }
 
-func nameProcess() {}
+func nameProcess(string) {}
 
 func preferAsOOMVictim(int) {}
 
-// residentBytes reports false, because this system has no /proc. The parent then uses the memory in the heartbeats.
+// residentBytes reports false, because this system has no /proc.
 func residentBytes(int) (int64, bool) { return 0, false }

@@ -1,4 +1,4 @@
-package process
+package subprocess
 
 import (
 	"context"
@@ -13,18 +13,19 @@ import (
 // These constants limit the log of one child.
 const (
 	logLinesPerSecond = 50
-	logBurst          = 500
+	LogBurst          = 500
 	maxLogTextBytes   = 8 << 10
 )
 
-// logEntry is a log record whose attributes have been formatted.
-type logEntry struct {
+// LogEntry is a log record whose attributes have been formatted.
+type LogEntry struct {
 	Level   slog.Level
 	Message string
 	Attrs   [][2]string
 }
 
-func (e *logEntry) writeTo(logger *slog.Logger) {
+// Log writes the entry to a logger.
+func (e *LogEntry) Log(logger *slog.Logger) {
 	attrs := make([]slog.Attr, len(e.Attrs))
 	for i, a := range e.Attrs {
 		attrs[i] = slog.String(a[0], a[1])
@@ -44,13 +45,14 @@ type logHandler struct {
 type logOutput struct {
 	level   slog.Leveler
 	redact  func(string) string
-	emit    func(*logEntry)
+	emit    func(*LogEntry)
 	limiter *rate.Limiter
 	omitted atomic.Int64
 }
 
-func newLogger(level slog.Leveler, redact func(string) string, emit func(*logEntry)) *slog.Logger {
-	limiter := rate.NewLimiter(logLinesPerSecond, logBurst)
+// NewLogger returns a logger that passes its records to emit, after redact has removed the secrets from their texts.
+func NewLogger(level slog.Leveler, redact func(string) string, emit func(*LogEntry)) *slog.Logger {
+	limiter := rate.NewLimiter(logLinesPerSecond, LogBurst)
 	return slog.New(logHandler{logOutput: &logOutput{level: level, redact: redact, emit: emit, limiter: limiter}})
 }
 
@@ -81,7 +83,7 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 	if n := h.omitted.Swap(0); n > 0 {
 		h.add(slog.Int64("omitted.lines", n))
 	}
-	h.emit(&logEntry{Level: r.Level, Message: h.clean(r.Message), Attrs: h.attrs})
+	h.emit(&LogEntry{Level: r.Level, Message: h.clean(r.Message), Attrs: h.attrs})
 	return nil
 }
 
@@ -98,8 +100,8 @@ func (o *logOutput) clean(text string) string {
 	return text
 }
 
-// levelOf returns the lowest level that a logger writes.
-func levelOf(logger *slog.Logger) slog.Level {
+// LevelOf returns the lowest level that a logger writes.
+func LevelOf(logger *slog.Logger) slog.Level {
 	level := slog.LevelDebug
 	for level <= slog.LevelError && !logger.Enabled(context.Background(), level) {
 		level++
