@@ -22,6 +22,8 @@ type Result struct {
 	// Session replaces the client's session after SET, UNSET, DEFINE and UNDEFINE.
 	Session *Session `json:"session,omitempty"`
 
+	// Command says which statement has the result, so that a front end need not parse it.
+	Command Command `json:"command"`
 	// Sources is the result of SHOW STREAMS, SHOW TABLES and DESCRIBE.
 	Sources []Source `json:"sources,omitempty"`
 	// Queries is the result of SHOW QUERIES and EXPLAIN.
