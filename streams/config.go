@@ -104,7 +104,21 @@ const (
 	maxTimeAhead = 100 * 366 * 24 * time.Hour
 )
 
-// resolve fills in the defaults, except that of StateDir, and checks the result.
+// process returns the settings of the process with their defaults, except that of StateDir.
+func (c Config) process() instance.ProcessConfig {
+	process := instance.ProcessConfig{
+		ClientOptions: c.ClientOptions,
+		StateDir:      c.StateDir,
+		StateMemory:   cmp.Or(c.StateMemory, defaultStateMemory),
+		Logger:        cmp.Or(c.Logger, slog.Default()),
+	}
+	if len(c.Brokers) > 0 {
+		process.ClientOptions = slices.Concat(c.ClientOptions, []kgo.Opt{kgo.SeedBrokers(c.Brokers...)})
+	}
+	return process
+}
+
+// resolve fills in the defaults of the application, and checks the result.
 func (c Config) resolve(taskConfig task.Config) (instance.Config, error) {
 	taskConfig.MaxRecordSize = cmp.Or(c.MaxRecordSize, defaultMaxRecordSize)
 	timeAhead := cmp.Or(c.MaxTimeAhead, defaultMaxTimeAhead)
@@ -112,9 +126,6 @@ func (c Config) resolve(taskConfig task.Config) (instance.Config, error) {
 	commitInterval := cmp.Or(c.CommitInterval, defaultCommitInterval)
 	resolved := instance.Config{
 		Task:               taskConfig,
-		ClientOptions:      c.ClientOptions,
-		StateDir:           c.StateDir,
-		StateMemory:        cmp.Or(c.StateMemory, defaultStateMemory),
 		Threads:            cmp.Or(c.Threads, 1),
 		AtLeastOnce:        c.AtLeastOnce,
 		CommitInterval:     commitInterval,
@@ -124,10 +135,6 @@ func (c Config) resolve(taskConfig task.Config) (instance.Config, error) {
 		ReplicationFactor:  int16(cmp.Or(c.ReplicationFactor, -1)),
 		AllowStateLoss:     c.AllowStateLoss,
 		Queries:            instance.QueryConfig(c.Queries),
-		Logger:             cmp.Or(c.Logger, slog.Default()),
-	}
-	if len(c.Brokers) > 0 {
-		resolved.ClientOptions = slices.Concat(c.ClientOptions, []kgo.Opt{kgo.SeedBrokers(c.Brokers...)})
 	}
 	var errs []error
 	require := func(ok bool, field string, value any, rule string) {
@@ -138,7 +145,7 @@ func (c Config) resolve(taskConfig task.Config) (instance.Config, error) {
 	for _, broker := range c.Brokers {
 		require(!strings.ContainsAny(broker, ",/ "), "Brokers", c.Brokers, "a slice with one host:port in each element")
 	}
-	require(resolved.StateMemory >= minStateMemory && resolved.StateMemory <= maxStateMemory,
+	require(c.StateMemory == 0 || c.StateMemory >= minStateMemory && c.StateMemory <= maxStateMemory,
 		"StateMemory", c.StateMemory, "a number of bytes between 8 MiB and 1 TiB")
 	require(c.Threads >= 0, "Threads", c.Threads, "positive")
 	require(commitInterval >= time.Millisecond, "CommitInterval", c.CommitInterval, "at least 1ms")

@@ -50,11 +50,12 @@ func (t *Topology) Start(ctx context.Context, config Config) (*Instance, error) 
 	if err != nil {
 		return nil, err
 	}
+	process := config.process()
 	for number := 1; ; number++ {
 		if config.StateDir == "" {
-			resolved.StateDir = defaultStateDir(topology.Plan.Application, number)
+			process.StateDir = defaultStateDir(topology.Plan.Application, number)
 		}
-		running, err := instance.Start(ctx, topology, resolved)
+		running, err := instance.Start(ctx, topology, process, resolved)
 		if err == nil {
 			return &Instance{topology, running}, nil
 		}

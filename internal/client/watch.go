@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -25,9 +27,42 @@ type brokerWatcher struct{}
 func (brokerWatcher) OnNewClient(cl *kgo.Client) {
 	go func() {
 		for ctx := cl.Context(); pause.For(ctx, watchInterval) == nil; {
-			// The client takes the brokers in turn. A request to the failed one must not delay the next one, and the
-			// client's timeouts limit how many are in flight.
-			go func() { _, _ = cl.Request(ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}) }()
+			refreshBrokers(cl)
 		}
 	}()
+}
+
+// refreshBrokers does not wait for the response. The client takes the brokers in turn. A request to the failed one must
+// not delay the next one, and the client's timeouts limit how many are in flight.
+func refreshBrokers(cl *kgo.Client) {
+	go func() { _, _ = cl.Request(cl.Context(), &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}) }()
+}
+
+// SharedWatcher has the effect of WatchBrokers on many clients, which send no requests for it while the list of brokers
+// stays the same. The zero value is ready for use.
+type SharedWatcher struct {
+	clients sync.Map // The keys have the type *kgo.Client.
+}
+
+// Option returns the option that adds a client to the watcher until the client is closed.
+func (w *SharedWatcher) Option() kgo.Opt { return kgo.WithHooks(w) }
+
+// OnNewClient implements kgo.HookNewClient.
+func (w *SharedWatcher) OnNewClient(cl *kgo.Client) {
+	w.clients.Store(cl, nil)
+	context.AfterFunc(cl.Context(), func() { w.clients.Delete(cl) })
+}
+
+// Run refreshes each client that knows another number of brokers than reference, until ctx ends. reference must have
+// the option WatchBrokers. The Kafka client does not reveal the IDs, so a client notices only at its own next Metadata
+// request if one broker replaces another at the same moment.
+func (w *SharedWatcher) Run(ctx context.Context, reference *kgo.Client) {
+	for pause.For(ctx, watchInterval/4) == nil {
+		brokers := len(reference.DiscoveredBrokers())
+		for key := range w.clients.Range {
+			if cl := key.(*kgo.Client); len(cl.DiscoveredBrokers()) != brokers {
+				refreshBrokers(cl)
+			}
+		}
+	}
 }

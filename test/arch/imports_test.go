@@ -84,9 +84,9 @@ func TestEmbeddedBrokerLinksNoCloudSDK(t *testing.T) {
 }
 
 // The state store is large, and only the programs that process streams need it.
-func TestBinaryLinksNoStreamsRuntime(t *testing.T) {
+func TestEmbeddedBrokerLinksNoPebble(t *testing.T) {
 	runtime := []string{"github.com/cockroachdb/pebble", "internal/streams/state", "internal/streams/instance"}
-	checkNotLinked(t, runtime, "use internal/streams/plan or internal/streams/admin instead", "cmd/moldau")
+	checkNotLinked(t, runtime, "use internal/streams/plan or internal/sql/api instead", "broker", "moldautest")
 }
 
 // checkNotLinked fails the test if one of the roots imports a forbidden package, directly or not.

@@ -106,3 +106,11 @@ const AddressTokenPrefix = "for-"
 // reports its task offsets and task end offsets. If all members of a group have the tag, the coordinator assigns
 // warm-up tasks even if the group configuration does not set streams.num.warmup.replicas.
 const WarmupClientTag = "moldau.warmup"
+
+// SessionTimeoutClientTag is a client tag in StreamsGroupHeartbeat with which a member shortens its own session
+// timeout. The value is in milliseconds. The member must send heartbeats often enough, whatever interval it is told.
+const SessionTimeoutClientTag = "moldau.session.timeout.ms"
+
+// RankClientTag is a client tag in StreamsGroupHeartbeat. If all members of a group have it, and the tasks cannot be
+// divided evenly, the members whose values come first in byte order get the remainder.
+const RankClientTag = "moldau.rank"

@@ -46,12 +46,17 @@ func newCluster(application string, options []kgo.Opt) (*cluster, error) {
 	versions.SetMaxKeyVersion(kmsg.TxnOffsetCommit.Int16(), 5)
 	versions.SetMaxKeyVersion(kmsg.StreamsGroupHeartbeat.Int16(), 1)
 	versions.SetMaxKeyVersion(kmsg.StreamsGroupDescribe.Int16(), 0)
-	cl, err := kgo.NewClient(clientOptions([]kgo.Opt{kgo.ClientID(application), client.WatchBrokers()}, options,
+	cl, err := kgo.NewClient(clientOptions([]kgo.Opt{kgo.ClientID(application)}, options,
 		kgo.MaxVersions(versions), kgo.RecordPartitioner(client.NewPartitioner()))...)
 	if err != nil {
 		return nil, fatal(fmt.Errorf("the client options are invalid: %w", err))
 	}
 	return &cluster{Client: cl, admin: kadm.NewClient(cl), group: application}, nil
+}
+
+// forGroup returns a cluster for another group that uses the same client. It must not be closed.
+func (c *cluster) forGroup(group string) *cluster {
+	return &cluster{Client: c.Client, admin: c.admin, group: group}
 }
 
 // topicMetadata describes a topic that exists.

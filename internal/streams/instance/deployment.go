@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -49,17 +48,20 @@ func prepareDeployment(ctx context.Context, in *Instance) (*deployment, error) {
 	if err != nil {
 		return nil, err
 	}
-	running, err := planstore.Read(ctx, in.cluster.Client, in.application())
+	var running *plan.Plan
+	if !in.config.Managed {
+		running, err = planstore.Read(ctx, in.cluster.Client, in.application())
+	}
 	if errors.Is(err, plan.ErrInvalid) {
 		return nil, fatal(err)
 	} else if err != nil {
 		return nil, err
 	}
-	group, err := describeGroupTopology(ctx, in.cluster)
+	described, err := describeGroup(ctx, in.cluster)
 	if err != nil {
 		return nil, err
 	}
-	next := in.topology.Plan
+	group, next := described.Topology, in.topology.Plan
 	d := &deployment{
 		instance: in, heartbeatVersion: heartbeatVersion, joining: make(chan struct{}, 1),
 		topology: wireTopology(next, in.config.ReplicationFactor),
@@ -67,15 +69,18 @@ func prepareDeployment(ctx context.Context, in *Instance) (*deployment, error) {
 	if group != nil {
 		d.topology.Epoch = group.Epoch
 	}
-	if running != nil {
+	switch {
+	case running != nil:
 		err = d.checkChanges(plan.Compare(running, next))
-	} else {
+	case group == nil && in.config.Managed:
+		err = removeAssignmentDelays(ctx, in)
+	default:
 		err = d.checkHandover(ctx, group)
 	}
 	if err != nil {
 		return nil, err
 	}
-	d.isNewPlan = running == nil || !isSameJSON(running, next)
+	d.isNewPlan = !in.config.Managed && (running == nil || !isSameJSON(running, next))
 	return d, setStandbyReplicas(ctx, in)
 }
 
@@ -100,10 +105,9 @@ func heartbeatVersion(ctx context.Context, c *cluster) (int16, error) {
 	return highest, nil
 }
 
-// describeGroupTopology returns the topology of the application's streams group, or nil if there is no such group.
-func describeGroupTopology(ctx context.Context, c *cluster) (*kmsg.StreamsGroupDescribeResponseGroupTopology, error) {
-	var topology *kmsg.StreamsGroupDescribeResponseGroupTopology
-	err := retryTransient(ctx, func() error {
+// describeGroup describes the application's streams group. Its Topology is nil if there is no such group.
+func describeGroup(ctx context.Context, c *cluster) (described kmsg.StreamsGroupDescribeResponseGroup, err error) {
+	err = retryTransient(ctx, func() error {
 		coordinator, err := c.findCoordinator(ctx)
 		if err != nil {
 			return err
@@ -115,14 +119,14 @@ func describeGroupTopology(ctx context.Context, c *cluster) (*kmsg.StreamsGroupD
 			return err
 		}
 		for _, group := range resp.Groups {
-			topology, err = group.Topology, responseError(group.ErrorCode, group.ErrorMessage)
+			described, err = group, responseError(group.ErrorCode, group.ErrorMessage)
 		}
 		return err
 	})
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return nil, fmt.Errorf("describe group %s: %w", c.group, err)
+		return described, fmt.Errorf("describe group %s: %w", c.group, err)
 	}
-	return topology, nil
+	return described, nil
 }
 
 // checkChanges fails for changes that the configuration does not allow.
@@ -153,14 +157,8 @@ func (d *deployment) checkChanges(changes []plan.Change) error {
 func (d *deployment) checkHandover(ctx context.Context, group *kmsg.StreamsGroupDescribeResponseGroupTopology) error {
 	in := d.instance
 	own := in.topology.Plan.InternalTopics()
-	var others []string
-	if group != nil {
-		for _, sub := range group.Subtopologies {
-			for _, topic := range slices.Concat(sub.StateChangelogTopics, sub.RepartitionSourceTopics) {
-				others = append(others, topic.Topic)
-			}
-		}
-	} else {
+	others := internalTopics(group)
+	if group == nil {
 		// The classic protocol stores no topology, so the names of the topics are the only evidence. They can also
 		// belong to an application with a longer ID, so they count only if this group has offsets with metadata. Kafka
 		// Streams commits its stream time as metadata, and a reset removes it.
@@ -185,29 +183,6 @@ func (d *deployment) checkHandover(ctx context.Context, group *kmsg.StreamsGroup
 		}
 	}
 	return d.checkChanges(changes)
-}
-
-// setStandbyReplicas changes the group's configuration, because the coordinator places the standbys.
-func setStandbyReplicas(ctx context.Context, in *Instance) error {
-	if in.config.StandbyReplicas == 0 {
-		return nil
-	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
-		ResourceName: in.application(),
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
-			Name: "streams.num.standby.replicas", Value: new(strconv.Itoa(in.config.StandbyReplicas)),
-		}},
-	}}
-	resp, err := req.RequestWith(ctx, in.cluster)
-	if err == nil && len(resp.Resources) > 0 {
-		err = responseError(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
-	}
-	if err != nil {
-		return fmt.Errorf("set streams.num.standby.replicas of group %s: %w", in.application(), err)
-	}
-	return nil
 }
 
 // join makes a member join the group. The first successful call also stores the plan.

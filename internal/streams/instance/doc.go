@@ -1,7 +1,9 @@
 // Package instance runs a topology against a cluster. It is the shell around the tasks of package task.
 //
-// An Instance has one state database and one or more threads. Each thread is a member of the application's streams
-// group (KIP-1071), and runs the tasks that the coordinator assigns to it. It uses only the Kafka protocol.
+// A Process has one state database and one Budget, which the Instances of any number of applications share. Package
+// streams runs one application in it, and SQL runs one for each query. An Instance has one or more threads. Each thread
+// is a member of the application's streams group (KIP-1071), and runs the tasks that the coordinator assigns to it. It
+// uses only the Kafka protocol.
 //
 // A thread works in sessions. A session has one membership, one transactional producer and the uncommitted state of its
 // tasks. Any failure that is not routine, such as being fenced or a commit with an unknown outcome, ends the session.

@@ -3,6 +3,8 @@ package instance
 import (
 	"errors"
 	"fmt"
+	"log/slog"
+	"runtime/debug"
 	"slices"
 	"syscall"
 
@@ -56,7 +58,27 @@ func responseError(code int16, message *string) error {
 // ErrStateDirInUse means that another instance has locked the state directory.
 var ErrStateDirInUse = errors.New("another instance is using the state directory")
 
-func explainStateError(dir string, err error) error {
+// These errors let a caller give its own hint.
+var (
+	ErrTopicsMismatch = errors.New("the topics do not fit the topology")
+	ErrMissingSource  = errors.New("an input topic is missing")
+	ErrPanic          = errors.New("panic")
+)
+
+// catchPanic calls work, and turns a panic into a fatal error, so that it stops only one application of the process.
+func catchPanic(logger *slog.Logger, work func() error) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = fatal(fmt.Errorf("%w: %v", ErrPanic, value))
+			logger.Error("The application has panicked", "error", err, "stack", string(debug.Stack()),
+				"hint", "report this bug if the stack has no function of your own")
+		}
+	}()
+	return work()
+}
+
+func (p *Process) explainStateError(err error) error {
+	dir := p.config.StateDir
 	// Pebble has no error value for a directory that this process has locked itself.
 	if errors.Is(err, syscall.EAGAIN) || err.Error() == "lock held by current process" {
 		return fatal(client.WithHint(fmt.Errorf("%w: %s", ErrStateDirInUse, dir),

@@ -26,6 +26,11 @@ const (
 	// partition of that broker will need a fetch soon.
 	idleFetchWait = 250 * time.Millisecond
 	busyFetchWait = 5 * time.Millisecond
+	// maxFetchWait is the limit up to which the wait grows while no records arrive.
+	maxFetchWait = 5 * time.Second
+	// recordOverhead and headerOverhead are the sizes of a kgo.Record with its pointer, and of a kgo.RecordHeader.
+	recordOverhead = 192
+	headerOverhead = 40
 	// The metadata is refreshed after retryDelay if a fetch has failed, and otherwise after metadataMaxAge.
 	retryDelay     = 100 * time.Millisecond
 	metadataMaxAge = 15 * time.Second
@@ -39,6 +44,13 @@ type cursor struct {
 	isFull func() bool
 	// deliver receives the result of each fetch, even if it has no records.
 	deliver func(task.Fetched) error
+	// queued returns the number of delivered records that the reader still holds. It may be nil. recordSize is their
+	// average memory in bytes.
+	queued     func() int
+	recordSize int64
+	// hasResult indicates that deliver has been called. The first fetch does not wait, because a task does not process
+	// any input until it has heard from all of its partitions.
+	hasResult bool
 	// fetching indicates that a request is in flight, and failed that the cursor waits for new metadata.
 	fetching, failed, closed bool
 }
@@ -49,14 +61,20 @@ type cursor struct {
 // It sends its own Fetch requests, because franz-go's consumer reports nothing about a partition without new records. A
 // task must know that such a partition is exhausted, and a restore must get past offsets that compaction has removed.
 type fetcher struct {
-	cluster *cluster
+	cluster   *cluster
+	scheduler *scheduler
+	// size limits one response, and held is the input memory that the readers were last known to hold, in bytes.
+	size int
+	held int64
+	// activeAt is the time at which a cursor was last added or has last moved.
+	activeAt time.Time
 	// topics holds the metadata of the topics of all cursors.
 	topics    map[string]topicMetadata
 	refreshAt time.Time
 	// cursors is ordered so that a partition that has just returned records comes last.
 	cursors []*cursor
-	// busy holds the brokers with a request in flight.
-	busy     map[int32]bool
+	// busy holds the brokers with a request in flight. The function interrupts the request if its wait is long.
+	busy     map[int32]func()
 	results  chan fetchResult
 	requests sync.WaitGroup
 }
@@ -66,17 +84,39 @@ type fetchResult struct {
 	cursors []*cursor
 	// partitions lacks the cursors that the response lacks, which are all of them if the request failed.
 	partitions map[*cursor]partitionResult
+	// size is the input memory that the records have taken.
+	size int64
 }
 
 type partitionResult struct {
 	task.Fetched
-	err error
+	size int64
+	err  error
 }
 
-func newFetcher(c *cluster) *fetcher {
+func newFetcher(c *cluster, s *scheduler) *fetcher {
 	return &fetcher{
-		cluster: c, topics: map[string]topicMetadata{}, busy: map[int32]bool{}, results: make(chan fetchResult),
+		cluster: c, scheduler: s, size: maxFetchSize,
+		topics: map[string]topicMetadata{}, busy: map[int32]func(){}, results: make(chan fetchResult),
 	}
+}
+
+// close waits for the requests, whose context must have ended, and releases the input memory.
+func (f *fetcher) close() {
+	f.requests.Wait()
+	f.scheduler.addInput(-f.held)
+}
+
+// releaseMemory returns the memory of the records that the readers have processed.
+func (f *fetcher) releaseMemory() {
+	var held int64
+	for _, c := range f.cursors {
+		if c.queued != nil {
+			held += int64(c.queued()) * c.recordSize
+		}
+	}
+	f.scheduler.addInput(held - f.held)
+	f.held = held
 }
 
 // loadTopics refreshes the metadata of the known topics, and adds the given ones if they exist. It fails if a known
@@ -106,12 +146,13 @@ func (f *fetcher) loadTopics(ctx context.Context, topics ...string) error {
 }
 
 // add starts to read a partition whose topic is loaded. To stop, set the cursor's field closed.
-func (f *fetcher) add(c *cursor) { f.cursors = append(f.cursors, c) }
+func (f *fetcher) add(c *cursor) { f.cursors, f.activeAt = append(f.cursors, c), time.Now() }
 
 // send starts a request to each broker that has none in flight and leads a partition whose reader needs records. The
-// caller must call it again at refreshAt. The requests end with ctx, after which the caller waits for f.requests.
+// caller must call it again at refreshAt. The requests end with ctx, after which the caller calls close.
 func (f *fetcher) send(ctx context.Context) error {
 	f.cursors = slices.DeleteFunc(f.cursors, func(c *cursor) bool { return c.closed })
+	f.releaseMemory()
 	if !time.Now().Before(f.refreshAt) {
 		if err := f.loadTopics(ctx); err != nil {
 			return err
@@ -120,18 +161,20 @@ func (f *fetcher) send(ctx context.Context) error {
 	wanted, withheld := map[int32][]*cursor{}, map[int32]bool{}
 	for _, c := range f.cursors {
 		switch broker := f.topics[c.topic].leaders[c.partition].broker; {
-		case c.fetching || f.busy[broker]:
+		case c.fetching:
 		case broker < 0:
 			f.retryLater(c)
 		case c.failed || c.isFull != nil && c.isFull():
 			withheld[broker] = true
+		case f.busy[broker] != nil:
+			f.busy[broker]()
 		default:
 			wanted[broker] = append(wanted[broker], c)
 		}
 	}
 	for broker, cursors := range wanted {
-		wait := idleFetchWait
-		if withheld[broker] {
+		wait := min(max(time.Since(f.activeAt)/2, idleFetchWait), maxFetchWait)
+		if withheld[broker] || slices.ContainsFunc(cursors, func(c *cursor) bool { return !c.hasResult }) {
 			wait = busyFetchWait
 		}
 		f.start(ctx, broker, cursors, wait)
@@ -154,7 +197,7 @@ type fetchedPartition struct {
 
 func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wait time.Duration) {
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, maxFetchSize
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, int32(f.size)
 	req.IsolationLevel = 1 // read_committed
 	requested := make(map[fetchedPartition]*cursor, len(cursors))
 	for _, c := range cursors {
@@ -164,30 +207,67 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.CurrentLeaderEpoch = c.partition, c.next, topic.leaders[c.partition].epoch
-		p.PartitionMaxBytes = int32(min(max(maxFetchSize/len(f.cursors), minPartitionSize), maxPartitionSize))
+		p.PartitionMaxBytes = int32(min(max(f.size/len(f.cursors), minPartitionSize), maxPartitionSize))
 		last := &req.Topics[len(req.Topics)-1]
 		last.Partitions = append(last.Partitions, p)
 		requested[fetchedPartition{topic.id, c.partition}], c.fetching = c, true
 	}
-	f.busy[broker] = true
+	requestCtx, cancel := context.WithTimeout(ctx, wait+2*requestTimeout)
+	f.busy[broker] = func() {
+		if wait > idleFetchWait { // An interruption costs the connection.
+			cancel()
+		}
+	}
 	f.requests.Go(func() {
-		result := fetchResult{broker: broker, cursors: cursors}
-		requestCtx, cancel := context.WithTimeout(ctx, wait+2*requestTimeout)
 		defer cancel()
+		result := fetchResult{broker: broker, cursors: cursors}
 		if resp, err := req.RequestWith(requestCtx, f.cluster.Broker(int(broker))); err == nil {
-			result.partitions = decodeResponse(resp, requested)
+			decode := func() int64 {
+				result.partitions, result.size = decodeResponse(resp, requested)
+				return result.size
+			}
+			if hasBatches(resp) {
+				f.scheduler.admitInput(ctx, decode)
+			} else {
+				decode()
+			}
 		}
 		select {
 		case f.results <- result:
 		case <-ctx.Done():
+			f.scheduler.addInput(-result.size)
 		}
 	})
 }
 
+func hasBatches(resp *kmsg.FetchResponse) bool {
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			if len(t.Partitions[i].RecordBatches) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// memoryOf estimates the memory of decoded records in bytes.
+func memoryOf(records []*kgo.Record) (size int64) {
+	for _, r := range records {
+		size += int64(recordOverhead + len(r.Key) + len(r.Value))
+		for _, h := range r.Headers {
+			size += int64(headerOverhead + len(h.Key) + len(h.Value))
+		}
+	}
+	return size
+}
+
 // decodeResponse runs outside the owner's goroutine. It reads only those fields of the cursors that do not change while
 // a request is in flight.
-func decodeResponse(resp *kmsg.FetchResponse, requested map[fetchedPartition]*cursor) map[*cursor]partitionResult {
-	results := make(map[*cursor]partitionResult, len(requested))
+func decodeResponse(
+	resp *kmsg.FetchResponse, requested map[fetchedPartition]*cursor,
+) (results map[*cursor]partitionResult, size int64) {
+	results = make(map[*cursor]partitionResult, len(requested))
 	decoder := client.FetchDecoder{MaxBatchSize: record.MaxStoredDecompressed}
 	for _, t := range resp.Topics {
 		for i := range t.Partitions {
@@ -200,16 +280,19 @@ func decodeResponse(resp *kmsg.FetchResponse, requested map[fetchedPartition]*cu
 				Topic: c.topic, Partition: c.partition, Offset: c.next, IsolationLevel: kgo.ReadCommitted(),
 			}, p)
 			results[c] = partitionResult{
-				task.Fetched{Records: decoded.Records, Next: next, End: p.LastStableOffset}, decoded.Err,
+				task.Fetched{Records: decoded.Records, Next: next, End: p.LastStableOffset},
+				memoryOf(decoded.Records), decoded.Err,
 			}
+			size += results[c].size
 		}
 	}
-	return results
+	return results, size
 }
 
 // handle delivers the records of a response. After an error, the fetcher must not be used any more.
 func (f *fetcher) handle(result fetchResult) error {
 	delete(f.busy, result.broker)
+	f.held += result.size
 	var served []*cursor
 	for _, c := range result.cursors {
 		c.fetching = false
@@ -222,9 +305,12 @@ func (f *fetcher) handle(result fetchResult) error {
 			return fmt.Errorf("fetch %s at offset %d: %w", c.topicPartition, c.next, client.ExplainError(p.err, ""))
 		default:
 			if p.Next > c.next {
-				served = append(served, c)
+				served, f.activeAt = append(served, c), time.Now()
 			}
-			c.next = p.Next
+			if len(p.Records) > 0 {
+				c.recordSize = p.size / int64(len(p.Records))
+			}
+			c.next, c.hasResult = p.Next, true
 			if err := c.deliver(p.Fetched); err != nil {
 				return err
 			}

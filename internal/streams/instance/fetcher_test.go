@@ -22,7 +22,7 @@ func TestOneResponseIsNotDecompressedWithoutALimit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f := newFetcher(&cluster{Client: b.Client()})
+	f := newFetcher(&cluster{Client: b.Client()}, newScheduler(Budget{}))
 	if err := f.loadTopics(t.Context(), "bombs"); err != nil {
 		t.Fatal(err)
 	}

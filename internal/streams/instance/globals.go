@@ -28,10 +28,16 @@ func newGlobals(in *Instance) *globals {
 	g := &globals{instance: in, stores: map[*task.Store]*localStore{}, loaded: make(chan struct{})}
 	buffer := in.db.NewBuffer()
 	for _, definition := range in.topology.Globals {
-		store := buffer.Open(state.ID{Name: definition.Name, Partition: globalPartition})
+		store := buffer.Open(in.storeID(definition.Name, globalPartition))
 		g.stores[definition] = &localStore{Store: store, definition: definition}
 	}
 	return g
+}
+
+func (g *globals) close() {
+	for _, s := range g.stores {
+		s.Close()
+	}
 }
 
 func (g *globals) isLoaded() bool {
@@ -49,8 +55,14 @@ func (g *globals) follow(ctx context.Context) error {
 		close(g.loaded)
 		return nil
 	}
-	f := newFetcher(g.instance.cluster)
-	defer f.requests.Wait()
+	// A fetch that waits for records would block the shared client's connection.
+	c, err := newCluster(g.instance.application(), g.instance.clientOptions)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	f := newFetcher(c, g.instance.scheduler)
+	defer f.close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for _, s := range g.stores {
@@ -100,7 +112,7 @@ func (g *globals) startFollowing(ctx context.Context, f *fetcher, s *localStore)
 				"start the application again"))
 		}
 		if err := s.clear(in.logger, reason, metadata.id, ranges); err != nil {
-			return explainStateError(in.config.StateDir, err)
+			return in.shared.explainStateError(err)
 		}
 	}
 	s.follow(f, ranges, in.metrics.taskRestored.WithLabelValues("global", "global"))

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
@@ -20,16 +20,9 @@ import (
 	"moldau.dev/moldau/internal/streams/task"
 )
 
-// Config configures an Instance. It has no defaults: package streams documents the fields, fills them and checks them.
+// Config configures an Instance. It has no defaults. Package streams documents the fields without a comment.
 type Config struct {
 	Task task.Config
-	// ClientOptions has the addresses of the brokers and the credentials.
-	ClientOptions []kgo.Opt
-	// StateDir is the directory of this instance's database.
-	StateDir    string
-	StateMemory int64
-	// FS replaces the operating system's file system in tests.
-	FS vfs.FS
 
 	Threads            int
 	AtLeastOnce        bool
@@ -42,7 +35,25 @@ type Config struct {
 	AllowStateLoss    bool
 
 	Queries QueryConfig
-	Logger  *slog.Logger
+	// Peers carries queries over the caller's connections. It is an alternative to Queries.
+	Peers Peers
+
+	// Managed indicates one of many applications that a service starts on all of its nodes, and whose topology never
+	// changes. No plan is stored, the group assigns tasks without a delay, and groups with few tasks prefer different
+	// nodes.
+	Managed bool
+	// SessionTimeout, if positive, asks for a shorter session timeout than the broker's. Apache Kafka ignores it.
+	SessionTimeout time.Duration
+	// StartOffsets has, by topic and partition, the first offset to read if the group has committed none.
+	StartOffsets map[string]map[int32]int64
+	// EndOffsets limits the input of the topics that it has. A partition that it lacks is not read.
+	EndOffsets map[string]map[int32]int64
+	// Redirect replaces the topics of output records. An empty replacement discards the records.
+	Redirect map[string]string
+	// Admit, if set, is called after each join of the group and before any task starts. An error ends the session.
+	Admit func(context.Context) error
+	// Counters, if set, counts the records. It can outlast the instance.
+	Counters *Counters
 }
 
 const (
@@ -52,10 +63,6 @@ const (
 	shutdownTimeout = 10 * time.Second
 	// disconnectDelay limits a whole shutdown: the last commit, an abort, and leaving the group.
 	disconnectDelay = shutdownTimeout + 2*abortTimeout
-	// flushInterval limits the age of the changes that a crash removes from the state directory.
-	flushInterval = 30 * time.Second
-	// cleanupDelay is how long the stores of a task stay on disk after it has moved away (state.cleanup.delay.ms).
-	cleanupDelay = 10 * time.Minute
 )
 
 var retryPolicy = backoff.Policy{Min: 50 * time.Millisecond, Max: 5 * time.Second}
@@ -65,7 +72,14 @@ type Instance struct {
 	topology *task.Topology
 	config   Config
 	logger   *slog.Logger
-	db       *state.DB
+	shared   *Process
+	// ownsProcess indicates that the instance is the only one of its Process, and closes it.
+	ownsProcess bool
+	db          *state.DB
+	scheduler   *scheduler
+	// clientOptions applies to the clients of sessions and of global tables.
+	clientOptions []kgo.Opt
+	threads       []*thread
 	// cluster serves the requests that belong to no session.
 	cluster    *cluster
 	deployment *deployment
@@ -81,18 +95,40 @@ type Instance struct {
 	err  error
 }
 
-// Start opens the state directory, checks the topology against the running version, and starts the threads. The
-// instance runs until ctx ends or a thread fails.
-func Start(ctx context.Context, topology *task.Topology, config Config) (*Instance, error) {
-	connected, disconnect := context.WithCancel(context.WithoutCancel(ctx))
-	config.ClientOptions = append(slices.Clip(config.ClientOptions), kgo.WithContext(connected))
-	in := &Instance{
-		topology:   topology,
-		config:     config,
-		logger:     config.Logger.With("application", topology.Plan.Application),
-		disconnect: disconnect,
-		done:       make(chan struct{}),
+// Start runs an application in a Process of its own. The texts of its errors include the hints for package streams.
+func Start(ctx context.Context, topology *task.Topology, shared ProcessConfig, config Config) (*Instance, error) {
+	shared.ClientID = topology.Plan.Application
+	p, err := OpenProcess(shared)
+	if err != nil {
+		return nil, withHintInText(err)
 	}
+	in := p.newInstance(p.connected, p.disconnect, topology, config)
+	in.ownsProcess = true
+	return in.start(ctx)
+}
+
+// Start checks the topology against the running version, and starts the threads. The instance runs until ctx ends or a
+// thread fails. A process may have one instance of each application at a time.
+func (p *Process) Start(ctx context.Context, topology *task.Topology, config Config) (*Instance, error) {
+	connected, disconnect := context.WithCancel(p.connected)
+	return p.newInstance(connected, disconnect, topology, config).start(ctx)
+}
+
+func (p *Process) newInstance(
+	connected context.Context, disconnect context.CancelFunc, topology *task.Topology, config Config,
+) *Instance {
+	config.Counters = cmp.Or(config.Counters, new(Counters))
+	return &Instance{
+		topology: topology, config: config, shared: p, db: p.db, scheduler: p.scheduler,
+		logger:        p.config.Logger.With("application", topology.Plan.Application),
+		cluster:       p.cluster.forGroup(topology.Plan.Application),
+		clientOptions: append(slices.Clip(p.config.ClientOptions), kgo.WithContext(connected), p.watcher.Option()),
+		disconnect:    disconnect,
+		done:          make(chan struct{}),
+	}
+}
+
+func (in *Instance) start(ctx context.Context) (*Instance, error) {
 	if err := in.open(ctx); err != nil {
 		return nil, in.closeAfter(err)
 	}
@@ -104,14 +140,8 @@ func Start(ctx context.Context, topology *task.Topology, config Config) (*Instan
 }
 
 func (in *Instance) open(ctx context.Context) (err error) {
-	in.db, err = state.Open(in.config.StateDir, state.Options{
-		Memory: in.config.StateMemory, Buffers: in.config.Threads, FS: in.config.FS, Logger: in.logger,
-	})
-	if err != nil {
-		return explainStateError(in.config.StateDir, err)
-	}
-	if in.cluster, err = newCluster(in.application(), in.config.ClientOptions); err != nil {
-		return err
+	for number := 1; number <= in.config.Threads; number++ {
+		in.threads = append(in.threads, newThread(in, number))
 	}
 	in.metrics = newMetrics(in.application(), in.db.DiskUsage)
 	in.progress = newProgressProbe(in.topology.Plan, in.cluster)
@@ -151,12 +181,12 @@ func (in *Instance) run(ctx context.Context) error {
 	group.Go(func() error { return in.progress.run(ctx) })
 	group.Go(func() error { return in.progress.followCommits(ctx) })
 	group.Go(func() error { return in.queries.serve(ctx) })
-	group.Go(func() error { return in.maintainState(ctx) })
-	for number := 1; number <= in.config.Threads; number++ {
+	group.Go(func() error { return in.shared.awaitFailure(ctx) })
+	for _, t := range in.threads {
 		group.Go(func() error {
 			select {
 			case <-in.globals.loaded:
-				return newThread(in, number).run(ctx)
+				return t.run(ctx)
 			case <-ctx.Done():
 				return nil
 			}
@@ -170,7 +200,7 @@ func (in *Instance) retry(ctx context.Context, logger *slog.Logger, attempt func
 	var failures backoff.Counter
 	for {
 		began := time.Now()
-		err := attempt()
+		err := catchPanic(logger, attempt)
 		if err == nil || isFatal(err) {
 			return err
 		}
@@ -188,39 +218,25 @@ func (in *Instance) retry(ctx context.Context, logger *slog.Logger, attempt func
 	}
 }
 
-func (in *Instance) maintainState(ctx context.Context) error {
-	for pause.For(ctx, flushInterval) == nil {
-		if err := errors.Join(in.db.RemoveUnused(time.Now().Add(-cleanupDelay)), in.db.Flush()); err != nil {
-			return explainStateError(in.config.StateDir, err)
-		}
-	}
-	return nil
-}
-
-// closeAfter closes the instance, and returns the error for the user. err may be nil.
+// closeAfter releases what open has created, and returns the error for the user. err may be nil.
 func (in *Instance) closeAfter(err error) error {
-	return withHintInText(errors.Join(withPermissionHint(in.application(), err), in.close()))
-}
-
-// close releases what open has created, which may be only a part.
-func (in *Instance) close() error {
 	in.disconnect()
 	if in.queries != nil {
 		in.queries.close()
 	}
-	if in.metrics != nil {
-		in.metrics.close()
+	in.metrics.close()
+	in.globals.close()
+	if !in.ownsProcess {
+		return err
 	}
-	if in.cluster != nil {
-		in.cluster.Close()
-	}
-	if in.db != nil {
-		return in.db.Close()
-	}
-	return nil
+	return withHintInText(errors.Join(withPermissionHint(in.application(), err), in.shared.Close()))
 }
 
 func (in *Instance) application() string { return in.topology.Plan.Application }
+
+func (in *Instance) storeID(name string, partition int32) state.ID {
+	return state.ID{Application: in.application(), Name: name, Partition: partition}
+}
 
 // clientOptions returns the user's options between the defaults, which they may override, and the required options.
 func clientOptions(defaults, user []kgo.Opt, required ...kgo.Opt) []kgo.Opt {
@@ -228,7 +244,7 @@ func clientOptions(defaults, user []kgo.Opt, required ...kgo.Opt) []kgo.Opt {
 	return slices.Concat(common, defaults, user, required)
 }
 
-// Wait blocks until the instance has stopped and has closed its state directory. It returns nil after the context of
+// Wait blocks until the instance has stopped and has released its state. It returns nil after the context of
 // Start has ended, and otherwise the error that stopped the instance.
 func (in *Instance) Wait() error {
 	<-in.done

@@ -3,6 +3,8 @@ package instance
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -23,9 +25,11 @@ import (
 
 const (
 	// maxHeartbeatInterval is shorter than the coordinator's default of 5 s, because each step of a rebalance waits for
-	// a heartbeat. startupHeartbeatInterval applies while the coordinator creates topics or waits for more members.
+	// a heartbeat. After a join or a new member epoch, the interval starts at minHeartbeatInterval and then doubles.
+	// startupHeartbeatInterval limits it while the coordinator creates topics or waits for more members.
 	maxHeartbeatInterval     = time.Second
 	startupHeartbeatInterval = 100 * time.Millisecond
+	minHeartbeatInterval     = 20 * time.Millisecond
 	// stallTimeout is how long a thread may be blocked before it releases its tasks (max.poll.interval.ms).
 	stallTimeout = 5 * time.Minute
 
@@ -131,10 +135,7 @@ func (m *member) setReport(r report) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !maps.Equal(m.report.owned, r.owned) {
-		select {
-		case m.wake <- struct{}{}:
-		default:
-		}
+		signal(m.wake)
 	}
 	m.report = r
 	if len(m.assignments) == 0 {
@@ -175,7 +176,7 @@ func (m *member) join(ctx context.Context, topology *kmsg.StreamsGroupHeartbeatR
 	req.Topology, req.ProcessID = topology, new(m.thread.db.ProcessID())
 	req.RebalanceTimeoutMillis = int32(stallTimeout.Milliseconds())
 	req.UserEndpoint = m.thread.queries.endpoint
-	req.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: extension.WarmupClientTag, Value: "true"}}
+	req.ClientTags = m.clientTags()
 	var resp *kmsg.StreamsGroupHeartbeatResponse
 	timeout, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -190,6 +191,23 @@ func (m *member) join(ctx context.Context, topology *kmsg.StreamsGroupHeartbeatR
 		return m.handle(resp)
 	}
 	return fmt.Errorf("join group %s: %w", m.cluster.group, err)
+}
+
+// clientTags returns the member's requests for features of Moldau's coordinator.
+func (m *member) clientTags() (tags []kmsg.StreamsGroupHeartbeatRequestClientTag) {
+	add := func(key, value string) {
+		tags = append(tags, kmsg.StreamsGroupHeartbeatRequestClientTag{Key: key, Value: value})
+	}
+	add(extension.WarmupClientTag, "true")
+	if timeout := m.thread.config.SessionTimeout; timeout > 0 {
+		add(extension.SessionTimeoutClientTag, strconv.FormatInt(timeout.Milliseconds(), 10))
+	}
+	if m.thread.config.Managed {
+		// The member ID has the application and the process, so this is rendezvous hashing.
+		hash := sha256.Sum256([]byte(m.id))
+		add(extension.RankClientTag, hex.EncodeToString(hash[:4]))
+	}
+	return tags
 }
 
 // run sends heartbeats until ctx ends or the membership is lost. It always returns an error.
@@ -223,6 +241,7 @@ func (m *member) run(ctx context.Context) error {
 			return fmt.Errorf("heartbeat: %w", err)
 		default:
 			mayHaveMissed = mayHaveMissed || !isCode
+			m.interval = min(2*m.interval, maxHeartbeatInterval)
 			m.thread.warn("A heartbeat failed and will be retried", "error", err)
 		}
 	}
@@ -280,9 +299,11 @@ func (m *member) send(
 }
 
 func (m *member) handle(resp *kmsg.StreamsGroupHeartbeatResponse) error {
-	m.epoch.Store(resp.MemberEpoch)
+	if m.epoch.Swap(resp.MemberEpoch) != resp.MemberEpoch {
+		m.interval = minHeartbeatInterval / 2
+	}
 	m.endpointEpoch = resp.EndpointInformationEpoch
-	m.interval = min(time.Duration(resp.HeartbeatIntervalMillis)*time.Millisecond, maxHeartbeatInterval)
+	m.interval = min(2*m.interval, time.Duration(resp.HeartbeatIntervalMillis)*time.Millisecond, maxHeartbeatInterval)
 	if resp.PartitionsByUserEndpoint != nil {
 		m.thread.queries.setOwners(resp.PartitionsByUserEndpoint)
 	}
@@ -315,6 +336,7 @@ func (m *member) isStale() bool {
 // handleStatuses logs the statuses that need the user's attention, and fails if the application must stop.
 func (m *member) handleStatuses(statuses []kmsg.StreamsGroupHeartbeatResponseStatus) error {
 	current := map[int8]time.Time{}
+	var problem error
 	for _, s := range statuses {
 		since, known := m.statusSince[s.StatusCode]
 		if !known {
@@ -323,24 +345,34 @@ func (m *member) handleStatuses(statuses []kmsg.StreamsGroupHeartbeatResponseSta
 		isRoutine := false
 		switch s.StatusCode {
 		case incorrectlyPartitionedTopics:
-			return fatal(client.WithHint(fmt.Errorf("the topics do not fit the topology: %s",
+			return fatal(client.WithHint(fmt.Errorf("%w: %s", ErrTopicsMismatch,
 				strings.TrimSuffix(s.StatusDetail, ".")),
 				"the inputs of a join need the same number of partitions, so repartition one of them; "+
 					"if you have added partitions to an input, keep the old count of a repartition topic "+
 					"with the option Partitions, or discard all state with 'moldau streams reset %s'", m.cluster.group))
 		case shutdownApplication:
 			return fatal(fmt.Errorf("the group is shutting down: %s", s.StatusDetail))
+		case missingSourceTopics:
+			// The coordinator may hear of a new topic later than the client that has created it.
+			isRoutine = !since.IsZero() && time.Since(since) < maxHeartbeatInterval
 		case assignmentDelayed, missingInternalTopics:
 			isRoutine = !since.IsZero() && time.Since(since) < 2*requestTimeout
 		}
-		if isRoutine {
-			m.interval = startupHeartbeatInterval
-		} else if !since.IsZero() {
+		switch {
+		case isRoutine:
+			m.interval = min(m.interval, startupHeartbeatInterval)
+		case s.StatusCode == missingSourceTopics:
+			problem = fmt.Errorf("%w: %s", ErrMissingSource, s.StatusDetail)
+		default:
+			problem = errors.New(s.StatusDetail)
+		}
+		if !isRoutine && !since.IsZero() {
 			since = time.Time{}
 			m.thread.logger.Warn("The group's coordinator reports a problem", "problem", s.StatusDetail)
 		}
 		current[s.StatusCode] = since
 	}
 	m.statusSince = current
+	m.thread.groupStatus.Store(&Status{Ready: len(statuses) == 0, Problem: problem})
 	return nil
 }

@@ -25,6 +25,8 @@ const (
 	maxBufferedBytes = 16 << 20
 	// batchOverhead is more than the size of a batch header and the fields of one record.
 	batchOverhead = 1 << 10
+	// producerIdleTime is the time without output after which a producer closes its client.
+	producerIdleTime = 30 * time.Second
 )
 
 // commitRetryPolicy has short delays, because the usual cause of a retry is that the markers of the previous
@@ -39,6 +41,7 @@ var commitRetryPolicy = backoff.Policy{Min: time.Millisecond, Max: 200 * time.Mi
 //
 // In Apache Kafka: StreamsProducer, RecordCollectorImpl.
 type producer struct {
+	// client exists only while the session has output, because it costs memory and connections.
 	client  *kgo.Client
 	cluster *cluster
 	member  *member
@@ -62,12 +65,20 @@ type transaction struct {
 	producerEpoch   int16
 }
 
-func newProducer(t *thread, c *cluster, m *member) (*producer, error) {
+func newProducer(t *thread, c *cluster, m *member) *producer {
 	p := &producer{cluster: c, member: m, config: &t.config}
 	p.acknowledge = p.onAcknowledged
+	if !t.config.AtLeastOnce {
+		p.transactionalID, p.offsetsOnly.transactionalID = t.name, t.name+"-offsets"
+	}
+	return p
+}
+
+// connect creates the client, and gives it a new producer epoch.
+func (p *producer) connect(ctx context.Context) error {
+	t := p.member.thread
 	defaults := []kgo.Opt{
 		kgo.ClientID(t.name + "-producer"),
-		client.WatchBrokers(),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ProducerLinger(min(t.config.CommitInterval/2, 50*time.Millisecond)),
 		kgo.ProducerBatchMaxBytes(int32(t.config.Task.MaxRecordSize + batchOverhead)),
@@ -78,14 +89,21 @@ func newProducer(t *thread, c *cluster, m *member) (*producer, error) {
 	}
 	required := []kgo.Opt{kgo.RecordPartitioner(partitioner{}), kgo.RequiredAcks(kgo.AllISRAcks())}
 	if !t.config.AtLeastOnce {
-		p.transactionalID, p.offsetsOnly.transactionalID = t.name, t.name+"-offsets"
 		required = append(required, kgo.TransactionalID(t.name), kgo.TransactionTimeout(t.config.TransactionTimeout))
 	}
 	var err error
-	if p.client, err = kgo.NewClient(clientOptions(defaults, t.config.ClientOptions, required...)...); err != nil {
-		return nil, fatal(fmt.Errorf("the client options are invalid for the producer: %w", err))
+	if p.client, err = kgo.NewClient(clientOptions(defaults, t.clientOptions, required...)...); err != nil {
+		return fatal(fmt.Errorf("the client options are invalid for the producer: %w", err))
 	}
-	return p, nil
+	if p.transactionalID == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.config.TransactionTimeout)
+	defer cancel()
+	return retryTransient(ctx, func() error {
+		_, _, err := p.client.ProducerID(ctx)
+		return err
+	})
 }
 
 // init fences the earlier sessions of the thread, and waits until their transactions are complete.
@@ -95,40 +113,48 @@ func (p *producer) init(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.config.TransactionTimeout)
 	defer cancel()
-	err := retryTransient(ctx, func() error {
-		req := kmsg.NewPtrInitProducerIDRequest()
-		req.TransactionalID = &p.offsetsOnly.transactionalID
-		req.TransactionTimeoutMillis = int32(p.config.TransactionTimeout.Milliseconds())
-		resp, err := req.RequestWith(ctx, p.cluster)
-		if err != nil {
-			return err
-		}
-		p.offsetsOnly.producerID, p.offsetsOnly.producerEpoch = resp.ProducerID, resp.ProducerEpoch
-		return kerr.ErrorForCode(resp.ErrorCode)
-	})
-	if err == nil {
-		err = retryTransient(ctx, func() error {
-			_, _, err := p.client.ProducerID(ctx)
-			return err
+	for _, txn := range []*transaction{&p.offsetsOnly, {transactionalID: p.transactionalID}} {
+		err := retryTransient(ctx, func() error {
+			req := kmsg.NewPtrInitProducerIDRequest()
+			req.TransactionalID = &txn.transactionalID
+			req.TransactionTimeoutMillis = int32(p.config.TransactionTimeout.Milliseconds())
+			resp, err := req.RequestWith(ctx, p.cluster)
+			if err != nil {
+				return err
+			}
+			txn.producerID, txn.producerEpoch = resp.ProducerID, resp.ProducerEpoch
+			return kerr.ErrorForCode(resp.ErrorCode)
 		})
-	}
-	if err != nil {
-		return fmt.Errorf("initialize transactional ID %s: %w", p.transactionalID, client.ExplainError(err, ""))
+		if err != nil {
+			return fmt.Errorf("initialize transactional ID %s: %w", p.transactionalID, client.ExplainError(err, ""))
+		}
 	}
 	return nil
 }
 
 // produce sends a record, and blocks while the buffer is full. A failure is reported by err and by commit.
 func (p *producer) produce(ctx context.Context, r *kgo.Record) {
-	if !p.hasRecords && p.transactionalID != "" {
-		p.began = time.Now()
-		if err := p.client.BeginTransaction(); err != nil {
+	if !p.hasRecords {
+		if err := p.begin(ctx); err != nil {
 			p.onAcknowledged(r, err)
 			return
 		}
 	}
 	p.hasRecords = true
 	p.client.Produce(ctx, r, p.acknowledge)
+}
+
+// begin prepares for the first record after a commit.
+func (p *producer) begin(ctx context.Context) error {
+	err := p.err()
+	if err == nil && p.client == nil {
+		err = p.connect(ctx)
+	}
+	p.began = time.Now()
+	if err == nil && p.transactionalID != "" {
+		err = p.client.BeginTransaction()
+	}
+	return err
 }
 
 func (p *producer) onAcknowledged(r *kgo.Record, cause error) {
@@ -151,15 +177,36 @@ func (p *producer) err() error {
 	return nil
 }
 
+// bufferedSize estimates the memory of the records that are not acknowledged, in bytes.
+func (p *producer) bufferedSize() int64 {
+	if !p.hasRecords {
+		return 0
+	}
+	return p.client.BufferedProduceBytes() + p.client.BufferedProduceRecords()*recordOverhead
+}
+
+// flush waits until all records are acknowledged.
+func (p *producer) flush(ctx context.Context) error {
+	if !p.hasRecords {
+		return p.err()
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.config.TransactionTimeout)
+	defer cancel()
+	if err := p.client.Flush(ctx); err != nil {
+		return cmp.Or(p.err(), fmt.Errorf("wait for the brokers to acknowledge the output: %w", err))
+	}
+	return p.err()
+}
+
 // commit waits until all records are acknowledged, and then commits them with the offsets. After an error, the outcome
 // is unknown, and the producer must not be used any more.
 func (p *producer) commit(ctx context.Context, offsets map[topicPartition]task.Offset) error {
 	ctx, cancel := context.WithTimeout(ctx, p.config.TransactionTimeout)
 	defer cancel()
-	if err := p.client.Flush(ctx); err != nil || p.err() != nil {
-		return cmp.Or(p.err(), fmt.Errorf("wait for the brokers to acknowledge the output: %w", err))
+	err := p.flush(ctx)
+	if err != nil {
+		return err
 	}
-	var err error
 	switch {
 	case p.transactionalID == "":
 		err = p.commitOffsets(ctx, offsets)
@@ -288,11 +335,21 @@ func (p *producer) explain(err error) error {
 	return err
 }
 
+func (p *producer) closeIfIdle(now time.Time) {
+	if p.client != nil && !p.hasRecords && now.Sub(p.began) > producerIdleTime {
+		p.client.Close()
+		p.client = nil
+	}
+}
+
 // abortTimeout limits the attempt to abort at the end of a session.
 const abortTimeout = 2 * time.Second
 
 // close aborts the open transaction, if it can. Otherwise the thread's next session or the transaction timeout does.
 func (p *producer) close(ctx context.Context) {
+	if p.client == nil {
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 	if p.hasRecords && p.transactionalID != "" && p.client.AbortBufferedRecords(ctx) == nil {

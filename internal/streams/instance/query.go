@@ -24,8 +24,16 @@ const queryTimeout = time.Minute
 // errNotHere means that an instance is not running the task that has a key.
 var errNotHere = errors.New("the task is not running there")
 
-// errStopped is the error of a query after the instance has stopped.
-var errStopped = errors.New("the instance has stopped")
+// ErrStopped is the error of a query after the instance has stopped.
+var ErrStopped = errors.New("the instance has stopped")
+
+// Peers connects the instances of an application through the caller. The zero value connects nothing.
+type Peers struct {
+	// Self is the name under which the other instances know this one.
+	Self string
+	// Query calls QueryLocal of the named instance. An error is retried, unless it matches errors.ErrUnsupported.
+	Query func(ctx context.Context, peer string, store state.ID, key []byte) ([]task.Entry, error)
+}
 
 // queryService reads committed state from the instance that runs a key's task.
 //
@@ -33,8 +41,10 @@ var errStopped = errors.New("the instance has stopped")
 // a rebalance. Kafka Streams queries only local stores, and leaves the connection between instances to the user.
 type queryService struct {
 	instance *Instance
-	// endpoint is the advertised address. It is nil, and so is transport, if the instance serves no queries.
-	endpoint  *kmsg.StreamsGroupHeartbeatRequestUserEndpoint
+	// endpoint is the advertised address. It is nil if the instance serves no queries.
+	endpoint *kmsg.StreamsGroupHeartbeatRequestUserEndpoint
+	peers    Peers
+	// transport is nil unless the instance has its own listener.
 	transport *queryTransport
 
 	// mu is also held while a store is read, so that the database is not closed during a query.
@@ -43,6 +53,8 @@ type queryService struct {
 	running map[state.ID]*state.Store
 	// owners has the address of the instance that reads each input partition.
 	owners map[topicPartition]string
+	// members has the addresses of all instances.
+	members []string
 	// partitions caches the partition counts of input topics. The count of a topic with state cannot change.
 	partitions map[string]int32
 	closed     bool
@@ -50,6 +62,9 @@ type queryService struct {
 
 func newQueryService(ctx context.Context, in *Instance) (*queryService, error) {
 	q := &queryService{instance: in, running: map[state.ID]*state.Store{}, partitions: map[string]int32{}}
+	if q.peers = in.config.Peers; q.peers.Self != "" {
+		q.endpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: q.peers.Self}
+	}
 	if in.config.Queries.Listen == "" {
 		return q, nil
 	}
@@ -57,6 +72,7 @@ func newQueryService(ctx context.Context, in *Instance) (*queryService, error) {
 	if q.transport, q.endpoint, err = listenForQueries(ctx, in.application(), in.config.Queries); err != nil {
 		return nil, fmt.Errorf("listen for interactive queries: %w", err)
 	}
+	q.peers.Query = q.transport.query
 	return q, nil
 }
 
@@ -65,7 +81,7 @@ func (q *queryService) serve(ctx context.Context) error {
 	if q.transport == nil {
 		return nil
 	}
-	return q.transport.serve(ctx, q.instance.logger, q.readLocal)
+	return q.transport.serve(ctx, q.instance.logger, q.instance.QueryLocal)
 }
 
 func (q *queryService) close() {
@@ -81,7 +97,7 @@ func (q *queryService) addStores(partition int32, stores []*localStore) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, s := range stores {
-		q.running[state.ID{Name: s.definition.Name, Partition: partition}] = s.Store
+		q.running[q.instance.storeID(s.definition.Name, partition)] = s.Store
 	}
 }
 
@@ -89,14 +105,19 @@ func (q *queryService) removeStores(partition int32, stores []*localStore) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, s := range stores {
-		delete(q.running, state.ID{Name: s.definition.Name, Partition: partition})
+		delete(q.running, q.instance.storeID(s.definition.Name, partition))
 	}
 }
 
 func (q *queryService) setOwners(endpoints []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint) {
 	owners := map[topicPartition]string{}
+	var members []string
 	for _, e := range endpoints {
-		address := net.JoinHostPort(e.UserEndpoint.Host, strconv.Itoa(int(e.UserEndpoint.Port)))
+		address := e.UserEndpoint.Host
+		if e.UserEndpoint.Port != 0 { // An endpoint without a port is the name of a peer.
+			address = net.JoinHostPort(address, strconv.Itoa(int(e.UserEndpoint.Port)))
+		}
+		members = append(members, address)
 		for _, t := range e.ActivePartitions {
 			for _, partition := range t.Partitions {
 				owners[topicPartition{t.Topic, partition}] = address
@@ -105,7 +126,19 @@ func (q *queryService) setOwners(endpoints []kmsg.StreamsGroupHeartbeatResponseP
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.owners = owners
+	q.owners, q.members = owners, members
+}
+
+// Peers returns the names of the group's instances, including this one. The caller must not modify the slice.
+func (in *Instance) Peers() []string {
+	in.queries.mu.RLock()
+	defer in.queries.mu.RUnlock()
+	return in.queries.members
+}
+
+// QueryLocal responds to the query of another instance. It fails if this instance is not running the store's task.
+func (in *Instance) QueryLocal(store state.ID, key []byte) ([]task.Entry, error) {
+	return in.queries.readLocal(in.storeID(store.Name, store.Partition), key)
 }
 
 // Query returns the committed entries of an encoded key in a store. It retries while the key's task is moving or
@@ -125,7 +158,7 @@ func (in *Instance) Query(ctx context.Context, store string, key []byte) ([]task
 		if err == nil {
 			return entries, nil
 		}
-		if isFatal(err) {
+		if isFatal(err) || errors.Is(err, errors.ErrUnsupported) {
 			return nil, withHintInText(fmt.Errorf("query store %s: %w", store, err))
 		}
 		if timeout := pause.For(ctx, commitRetryPolicy.Delay(retry)); timeout != nil {
@@ -139,13 +172,13 @@ func (q *queryService) attempt(
 	ctx context.Context, store string, sub *task.Subtopology, key []byte,
 ) ([]task.Entry, error) {
 	if sub == nil {
-		return q.readLocal(state.ID{Name: store, Partition: globalPartition}, key)
+		return q.readLocal(q.instance.storeID(store, globalPartition), key)
 	}
 	input, err := q.locate(ctx, store, sub, key)
 	if err != nil {
 		return nil, err
 	}
-	id := state.ID{Name: store, Partition: input.partition}
+	id := q.instance.storeID(store, input.partition)
 	entries, err := q.readLocal(id, key)
 	if !errors.Is(err, errNotHere) {
 		return entries, err
@@ -153,11 +186,14 @@ func (q *queryService) attempt(
 	q.mu.RLock()
 	owner := q.owners[input]
 	q.mu.RUnlock()
-	if q.transport == nil || owner == "" {
+	if self := q.peers.Self; self != "" && (owner == "" || owner == self) {
+		return nil, fmt.Errorf("task %s is starting or moving", taskID{sub.ID, input.partition})
+	}
+	if q.peers.Query == nil || owner == "" {
 		return nil, fmt.Errorf("no instance that serves queries is running task %s; wait until the task has started, "+
 			"and set Queries.Listen on all instances if there are several", taskID{sub.ID, input.partition})
 	}
-	return q.transport.query(ctx, owner, id, key)
+	return q.peers.Query(ctx, owner, id, key)
 }
 
 // locate returns the input partition through which a key reaches a store.
@@ -165,7 +201,7 @@ func (q *queryService) locate(
 	ctx context.Context, store string, sub *task.Subtopology, key []byte,
 ) (topicPartition, error) {
 	if q.isClosed() {
-		return topicPartition{}, fatal(errStopped)
+		return topicPartition{}, fatal(ErrStopped)
 	}
 	topic := sub.InputOf(store)
 	q.mu.RLock()
@@ -194,7 +230,7 @@ func (q *queryService) readLocal(id state.ID, key []byte) ([]task.Entry, error) 
 	q.mu.RLock()
 	defer q.mu.RUnlock()
 	if q.closed {
-		return nil, fatal(errStopped)
+		return nil, fatal(ErrStopped)
 	}
 	in := q.instance
 	definition, _ := in.topology.FindStore(id.Name)
@@ -208,7 +244,7 @@ func (q *queryService) readLocal(id state.ID, key []byte) ([]task.Entry, error) 
 	reader := store.NewReader()
 	entries := definition.Layout.Query(reader, key)
 	if err := reader.Err(); err != nil {
-		return nil, explainStateError(in.config.StateDir, err)
+		return nil, in.shared.explainStateError(err)
 	}
 	return entries, nil
 }

@@ -15,15 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
 const (
-	// recordsPerTurn is how many records a task may process before the next task gets its turn.
-	recordsPerTurn = 1000
-	// housekeepingInterval is how often a session starts waiting tasks, advances idle ones and updates its report.
+	// housekeepingInterval is how often a busy session advances its idle tasks and updates its report.
 	housekeepingInterval = 100 * time.Millisecond
 	// purgeInterval is how often processed records are deleted from repartition topics (repartition.purge.interval.ms).
 	purgeInterval = 30 * time.Second
@@ -49,11 +46,16 @@ type session struct {
 	outputs map[string]bool
 
 	// commitTimer sets commitDue and signals commitSignal. The flag is cheap enough to be checked after every record.
+	// The timer is nil while no commit is scheduled.
 	commitTimer  *time.Timer
 	commitDue    atomic.Bool
 	commitSignal chan struct{}
 
-	housekeepingAt, purgeAt time.Time
+	housekeepingAt, purgeAt, committedAt time.Time
+	// busyAt is the time at which the session last had records. It is zero while the session counts as idle.
+	busyAt time.Time
+	// isAssigned and hasCommitted indicate that the session has had its first assignment and its first commit.
+	isAssigned, hasCommitted bool
 }
 
 // runSession joins the group and processes records. When stop ends, it commits and leaves the group.
@@ -64,14 +66,15 @@ func runSession(stop context.Context, t *thread) (err error) {
 		thread: t, ctx: ctx, buffer: t.db.NewBuffer(), outputs: map[string]bool{},
 		commitSignal: make(chan struct{}, 1), purgeAt: time.Now().Add(purgeInterval),
 	}
-	if s.cluster, err = newCluster(t.application(), t.config.ClientOptions); err != nil {
+	if s.cluster, err = newCluster(t.application(), t.clientOptions); err != nil {
 		return err
 	}
 	defer s.cluster.Close()
-	s.member, s.fetcher = newMember(t, s.cluster), newFetcher(s.cluster)
-	if s.producer, err = newProducer(t, s.cluster, s.member); err != nil {
-		return err
-	}
+	s.member, s.fetcher = newMember(t, s.cluster), newFetcher(s.cluster, t.scheduler)
+	s.producer = newProducer(t, s.cluster, s.member)
+	t.scheduler.sessions.Add(1)
+	defer t.scheduler.sessions.Add(-1)
+	defer s.markIdle()
 	s.background.Go(func() {
 		select {
 		case <-stop.Done():
@@ -86,7 +89,7 @@ func runSession(stop context.Context, t *thread) (err error) {
 	}
 	if err == nil {
 		s.background.Go(func() { cancel(s.member.run(ctx)) })
-		if err = s.loop(stop); err != nil && !isFatal(err) {
+		if err = catchPanic(t.logger, func() error { return s.loop(stop) }); err != nil && !isFatal(err) {
 			// The loss of the membership is the reason for other errors.
 			err = s.producer.explain(cmp.Or(context.Cause(ctx), err))
 		}
@@ -94,7 +97,7 @@ func runSession(stop context.Context, t *thread) (err error) {
 
 	cancel(nil)
 	s.background.Wait()
-	s.fetcher.requests.Wait()
+	s.fetcher.close()
 	s.producer.close(ctx)
 	for _, owned := range s.tasks {
 		owned.close()
@@ -107,14 +110,13 @@ func runSession(stop context.Context, t *thread) (err error) {
 
 // loop is the main loop of a thread. It never blocks while a task has records to process.
 func (s *session) loop(stop context.Context) error {
-	s.commitTimer = time.AfterFunc(s.config.CommitInterval, func() {
-		s.commitDue.Store(true)
-		select {
-		case s.commitSignal <- struct{}{}:
-		default:
+	if s.config.Admit != nil {
+		if err := s.config.Admit(stop); err != nil {
+			return err
 		}
-	})
-	defer s.commitTimer.Stop()
+	}
+	s.committedAt = time.Now()
+	defer s.cancelCommit()
 	wakeUp := time.NewTimer(0)
 	defer wakeUp.Stop()
 	immediately := make(chan time.Time)
@@ -126,11 +128,14 @@ func (s *session) loop(stop context.Context) error {
 		}
 		var timeout <-chan time.Time = immediately
 		if !busy {
-			wakeUp.Reset(time.Until(s.housekeepingAt))
+			wakeUp.Reset(min(time.Until(s.housekeepingAt), time.Until(s.fetcher.refreshAt)))
 			timeout = wakeUp.C
 		}
 		select {
 		case result := <-s.fetcher.results:
+			if result.size > 0 {
+				s.markBusy()
+			}
 			err = s.fetcher.handle(result)
 		case assigned := <-s.member.assignments:
 			err = s.reassign(assigned)
@@ -168,49 +173,16 @@ func (s *session) step() (busy bool, err error) {
 	if s.mustCommit() {
 		return true, s.commit()
 	}
+	if s.commitTimer == nil && slices.ContainsFunc(s.tasks, (*ownedTask).needsCommit) {
+		s.scheduleCommit()
+	}
 	return busy, nil
-}
-
-func (s *session) mustCommit() bool { return s.commitDue.Load() || s.buffer.IsFull() }
-
-// process lets each running task process records in turn, until a commit is due.
-func (s *session) process() (busy bool, err error) {
-	for i, owned := range s.tasks {
-		if owned.task == nil {
-			continue
-		}
-		n := 0
-		for ; n < recordsPerTurn && (n == 0 || !s.mustCommit()); n++ {
-			if processed, err := owned.task.Process(1); err != nil {
-				return false, cmp.Or(s.err(), explainRecordError(err))
-			} else if processed == 0 {
-				break
-			}
-		}
-		if n > 0 {
-			busy, owned.changed = true, true
-			owned.metrics.countProcessed(n)
-		}
-		if n > 0 && s.mustCommit() {
-			s.tasks = slices.Concat(s.tasks[i+1:], s.tasks[:i+1])
-			break
-		}
-	}
-	return busy, s.err()
-}
-
-func explainRecordError(err error) error {
-	if errors.Is(err, task.ErrUnavailable) {
-		return err
-	}
-	return client.WithHint(err, "fix the cause, or pass SkipFailures or DeadLetterTopic to streams.New "+
-		"to skip such records or to write them to a dead-letter topic")
 }
 
 // err returns the failure of a store or of an output record.
 func (s *session) err() error {
 	if err := s.buffer.Err(); err != nil {
-		return explainStateError(s.config.StateDir, err)
+		return s.shared.explainStateError(err)
 	}
 	return s.producer.err()
 }
@@ -219,8 +191,8 @@ func (s *session) err() error {
 // transaction. Only after that has committed do the changes enter the state directory.
 func (s *session) commit() error {
 	began := time.Now()
-	s.commitDue.Store(false)
-	defer s.commitTimer.Reset(s.config.CommitInterval)
+	s.cancelCommit()
+	defer func() { s.committedAt = time.Now() }()
 	if err := s.err(); err != nil {
 		return err
 	}
@@ -243,6 +215,8 @@ func (s *session) commit() error {
 			return err
 		}
 	}
+	s.hasCommitted = true
+	s.publishStatus()
 	s.metrics.commitLatency.WithLabelValues(s.number).Observe(float64(time.Since(began)) / float64(time.Millisecond))
 	s.metrics.commits.WithLabelValues(s.number).Inc()
 	return nil
@@ -251,7 +225,9 @@ func (s *session) commit() error {
 // reassign closes the tasks that the member has lost, and adds the new ones. A task whose role changes is closed and
 // opened again, which is cheap because its state stays on disk.
 func (s *session) reassign(assigned assignment) error {
+	s.isAssigned = true
 	if maps.Equal(assigned, s.owned()) {
+		s.report()
 		return nil
 	}
 	// The coordinator passes a task on as soon as the member no longer reports it.
@@ -307,9 +283,11 @@ func (s *session) report() {
 		}
 	}
 	s.member.setReport(r)
+	s.publishStatus()
 }
 
 func (s *session) keepHouse(now time.Time) error {
+	s.adjustShares(now)
 	if err := s.startWaitingTasks(); err != nil {
 		return err
 	}
@@ -324,7 +302,7 @@ func (s *session) keepHouse(now time.Time) error {
 		s.purgeAt = now.Add(purgeInterval)
 		s.purgeRepartitionTopics()
 	}
-	s.housekeepingAt = time.Now().Add(housekeepingInterval)
+	s.housekeepingAt = time.Now().Add(s.housekeepingDelay())
 	return nil
 }
 

@@ -217,19 +217,24 @@ func (s *simulation) start(name string, disk *vfs.MemFS) *machine {
 		s.t.Fatal(err)
 	}
 	definition.Config.MaxRecordSize = 1000
-	config := instance.Config{
-		Task:          definition.Config,
+	shared := instance.ProcessConfig{
 		ClientOptions: []kgo.Opt{kgo.SeedBrokers(s.brokers.Addrs()...), kgo.Dialer(m.dialer(s.brokers))},
 		StateDir:      "state", StateMemory: 8 << 20, FS: disk,
+		Logger: slog.New(slog.NewTextHandler(s.t.Output(), nil)).With("machine", name),
+	}
+	if s.IntN(2) == 0 {
+		shared.Budget = instance.Budget{CPUs: 1, InputMemory: 1000, OutputMemory: 1000, CommitsPerSecond: 5}
+	}
+	config := instance.Config{
+		Task:    definition.Config,
 		Threads: cmp.Or(s.threads, 1+s.IntN(2)), StandbyReplicas: s.standbys, ReplicationFactor: -1,
 		CommitInterval: time.Duration(100+s.IntN(1500)) * time.Millisecond, TransactionTimeout: 30 * time.Second,
-		Logger: slog.New(slog.NewTextHandler(s.t.Output(), nil)).With("machine", name),
 	}
 	s.background.Go(func() {
 		defer close(m.done)
-		in, err := instance.Start(ctx, topology, config)
+		in, err := instance.Start(ctx, topology, shared, config)
 		for err != nil && ctx.Err() == nil && strings.Contains(err.Error(), "contact the cluster") {
-			in, err = instance.Start(ctx, topology, config) // The machine was paused while it started.
+			in, err = instance.Start(ctx, topology, shared, config) // The machine was paused while it started.
 		}
 		if err == nil {
 			err = in.Wait()

@@ -33,6 +33,8 @@ type ownedTask struct {
 	starts    map[string]task.Start
 	committed map[string]task.Offset
 	purged    map[string]int64
+	// inputEnds has the last known end offset of each source topic.
+	inputEnds map[string]int64
 
 	// task is nil until the stores of an active task are restored.
 	task    *task.Task
@@ -57,6 +59,7 @@ func newOwnedTask(s *session, id taskID, r role) *ownedTask {
 		starts:      map[string]task.Start{},
 		committed:   map[string]task.Offset{},
 		purged:      map[string]int64{},
+		inputEnds:   map[string]int64{},
 		lastChanges: map[*localStore]*kgo.Record{},
 		assignedAt:  time.Now(),
 		progressAt:  time.Now().Add(progressInterval / 5),
@@ -85,6 +88,21 @@ func (t *ownedTask) tick(now time.Time) error {
 	t.ticked = t.watermark
 	defer t.noteClockChanges()
 	return t.task.Tick(now, t.watermark.time)
+}
+
+// hasInput reports whether the task has queued records.
+func (t *ownedTask) hasInput() bool {
+	return t.task != nil && slices.ContainsFunc(t.task.Inputs(), func(in *task.Input) bool { return in.Len() > 0 })
+}
+
+// inputLag returns the number of input offsets that a running task is known to lack.
+func (t *ownedTask) inputLag() (lag int64) {
+	if t.task != nil {
+		for _, in := range t.task.Inputs() {
+			lag += max(0, t.inputEnds[in.Topic]-in.Position())
+		}
+	}
+	return lag
 }
 
 // needsCommit reports whether the task has done work, or has skipped offsets such as those of transaction markers.
@@ -170,6 +188,11 @@ func (t *ownedTask) Produce(r *kgo.Record, partitionKey []byte) {
 	if s.buffer.Err() != nil {
 		return // The record may have been computed from a failed read.
 	}
+	if topic, ok := s.config.Redirect[r.Topic]; ok {
+		if r.Topic = topic; topic == "" {
+			return
+		}
+	}
 	if !s.outputs[r.Topic] {
 		s.outputs[r.Topic] = true
 		s.createIfAllowed(r.Topic)
@@ -178,13 +201,15 @@ func (t *ownedTask) Produce(r *kgo.Record, partitionKey []byte) {
 		r.Context = withPartitionKey(s.ctx, partitionKey)
 	}
 	t.metrics.produced.Inc()
+	s.config.Counters.produced.Add(1)
 	s.producer.produce(s.ctx, r)
 }
 
 // createIfAllowed lets the broker create an output topic if auto.create.topics.enable is true. The producer itself does
-// not allow that, because it would also create a deleted internal topic again, with the wrong configuration.
+// not allow that, because it would also create a deleted internal topic again, with the wrong configuration. The output
+// topic of a Managed application is missing only if a user has deleted it.
 func (s *session) createIfAllowed(topic string) {
-	if slices.Contains(s.topology.Plan.InternalTopics(), topic) {
+	if s.config.Managed || slices.Contains(s.topology.Plan.InternalTopics(), topic) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
@@ -196,6 +221,7 @@ func (s *session) createIfAllowed(topic string) {
 func (t *ownedTask) Failed(failure *task.RecordError) {
 	t.metrics.dropped.Inc()
 	t.metrics.failed.Inc()
+	t.session.config.Counters.CountFailure(failure)
 	if topic := t.session.config.Task.OnError.DeadLetterTopic; topic != "" {
 		t.session.warn("A record failed and was sent to the dead-letter topic", "error", failure, "topic", topic)
 	} else {
@@ -209,6 +235,11 @@ func (t *ownedTask) Dropped(operator *plan.Node, reason task.DropReason, input *
 		return // A newer result replaces this one, so nothing is lost.
 	}
 	t.metrics.dropped.Inc()
+	if counters := t.session.config.Counters; reason == task.Late {
+		counters.late.Add(1)
+	} else {
+		counters.dropped.Add(1)
+	}
 	args := []any{"operator", operator.Label(), "reason", string(reason), "task", t.id.String()}
 	if input != nil {
 		args = append(args, "topic", input.Topic, "offset", input.Offset)

@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"moldau.dev/moldau/internal/streams/state"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -58,7 +59,7 @@ func (s *session) startWaitingTasks() error {
 // openStores reports whether all stores are open. A thread that has been fenced may still have one open for a moment.
 func (t *ownedTask) openStores() bool {
 	for _, definition := range t.subtopology.Stores[len(t.stores):] {
-		store := t.session.buffer.Open(state.ID{Name: definition.Name, Partition: t.id.partition})
+		store := t.session.buffer.Open(t.session.storeID(definition.Name, t.id.partition))
 		if store == nil {
 			return false
 		}
@@ -101,7 +102,7 @@ func (t *ownedTask) changelogs() []topicPartition {
 func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[topicPartition]offsetRange) error {
 	s := t.session
 	for _, tp := range t.inputs() {
-		t.committed[tp.topic] = committed[tp]
+		t.committed[tp.topic], t.inputEnds[tp.topic] = committed[tp], ranges[tp].end
 		t.starts[tp.topic] = task.Start{
 			Offset:     t.startOffset(tp, committed[tp], ranges[tp]),
 			Partitions: int32(len(s.fetcher.topics[tp.topic].leaders)),
@@ -111,7 +112,7 @@ func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[t
 		topicID := s.fetcher.topics[store.definition.Changelog].id
 		if reason := store.staleReason(s.ctx, s.cluster, topicID, ranges); reason != "" {
 			if err := store.clear(s.logger, reason, topicID, ranges); err != nil {
-				return explainStateError(s.config.StateDir, err)
+				return s.shared.explainStateError(err)
 			}
 		}
 		store.follow(s.fetcher, ranges, t.metrics.restored)
@@ -121,6 +122,9 @@ func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[t
 }
 
 func (t *ownedTask) startOffset(tp topicPartition, committed task.Offset, available offsetRange) task.Offset {
+	if start, ok := t.session.config.StartOffsets[tp.topic][tp.partition]; ok && committed.Next < 0 {
+		committed.Next = start
+	}
 	switch {
 	case committed.Next < 0 && t.session.config.StartAtEnd && t.subtopology.ReadsAsStream(tp.topic):
 		return task.Offset{Next: available.end}
@@ -130,6 +134,7 @@ func (t *ownedTask) startOffset(tp topicPartition, committed task.Offset, availa
 		t.session.logger.Error("Input records were deleted before the application could process them",
 			"partition", tp.String(), "records", available.start-committed.Next,
 			"hint", "give the topic a retention time that is longer than the application's downtime and lag")
+		t.session.config.Counters.dropped.Add(available.start - committed.Next)
 		t.metrics.dropped.Add(float64(available.start - committed.Next))
 		committed.Next = available.start
 	case committed.Next > available.end:
@@ -161,26 +166,40 @@ func (t *ownedTask) runIfRestored() (err error) {
 		return fatal(err)
 	}
 	for _, in := range t.task.Inputs() {
-		c := &cursor{topicPartition: topicPartition{in.Topic, t.id.partition}, next: in.Position()}
-		consumed, lag := s.metrics.inputMetrics(t.metrics, c.topicPartition)
-		// The queue holds at most two responses, which limits its memory if the records are large.
-		lastResponse := 0
-		c.isFull = func() bool { return in.Len() >= maxQueuedRecords || in.Len() > lastResponse }
-		c.deliver = func(fetched task.Fetched) error {
-			lastResponse = cmp.Or(len(fetched.Records), lastResponse)
-			in.Add(fetched)
-			consumed.Add(float64(len(fetched.Records)))
-			lag.Set(float64(max(0, fetched.End-in.Position())))
-			return nil
-		}
+		c := t.newInputCursor(in)
 		t.cursors = append(t.cursors, c)
 		s.fetcher.add(c)
 	}
 	s.queries.addStores(t.id.partition, t.stores)
+	s.publishStatus()
 	if t.progressLogged {
 		s.logger.Info("A task is running", "task", t.id.String(), "after", time.Since(t.assignedAt).Round(time.Second))
 	}
 	return nil
+}
+
+func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
+	c := &cursor{topicPartition: topicPartition{in.Topic, t.id.partition}, next: in.Position(), queued: in.Len}
+	consumed, lag := t.session.metrics.inputMetrics(t.metrics, c.topicPartition)
+	ends, isBounded := t.session.config.EndOffsets[in.Topic]
+	end := max(ends[t.id.partition], in.Position())
+	// The queue holds at most two responses, which limits its memory if the records are large.
+	lastResponse := 0
+	c.isFull = func() bool { return in.Len() >= maxQueuedRecords || in.Len() > lastResponse }
+	c.deliver = func(fetched task.Fetched) error {
+		if isBounded {
+			fetched.Records = slices.DeleteFunc(fetched.Records, func(r *kgo.Record) bool { return r.Offset >= end })
+			fetched.Next, fetched.End = min(fetched.Next, end), min(fetched.End, end)
+			c.closed = fetched.Next == end
+		}
+		lastResponse = cmp.Or(len(fetched.Records), lastResponse)
+		in.Add(fetched)
+		t.inputEnds[in.Topic] = fetched.End
+		consumed.Add(float64(len(fetched.Records)))
+		lag.Set(float64(max(0, fetched.End-in.Position())))
+		return nil
+	}
+	return c
 }
 
 // hasOffsets reports whether any input of the task has a committed offset.

@@ -20,18 +20,24 @@ type thread struct {
 	number string
 	logger *slog.Logger
 
+	// The session publishes status, and its member publishes groupStatus.
+	status, groupStatus atomic.Pointer[Status]
+
 	warnings   *rate.Limiter
 	suppressed atomic.Int64
 }
 
 func newThread(in *Instance, number int) *thread {
-	return &thread{
+	t := &thread{
 		Instance: in,
 		name:     fmt.Sprintf("%s-%s-%d", in.application(), in.db.ProcessID(), number),
 		number:   strconv.Itoa(number),
 		logger:   in.logger.With("thread", number),
 		warnings: rate.NewLimiter(rate.Every(time.Second), 20),
 	}
+	t.status.Store(&Status{})
+	t.groupStatus.Store(&Status{})
+	return t
 }
 
 // run returns nil after ctx has ended, or a fatal error.
@@ -40,6 +46,7 @@ func (t *thread) run(ctx context.Context) error {
 	defer t.metrics.aliveThreads.Dec()
 	return t.retry(ctx, t.logger, func() error {
 		err := runSession(ctx, t)
+		t.status.Store(&Status{Problem: err})
 		if err != nil {
 			t.metrics.sessionFailures.WithLabelValues(t.number).Inc()
 		}
@@ -63,7 +70,7 @@ func (t *thread) warn(message string, args ...any) {
 // the coordinator places a task where its state is, and knows when a warm-up task has caught up.
 func (in *Instance) taskOffsets() map[taskID]int64 {
 	offsets := map[taskID]int64{}
-	for id, checkpoint := range in.db.Checkpoints() {
+	for id, checkpoint := range in.db.Checkpoints(in.application()) {
 		if _, sub := in.topology.FindStore(id.Name); sub != nil && id.Partition >= 0 && len(checkpoint.Offsets) == 1 {
 			offsets[taskID{sub.ID, id.Partition}] += checkpoint.Offsets[0]
 		}

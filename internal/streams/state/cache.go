@@ -44,6 +44,17 @@ func newRowCache(size int64) *rowCache {
 	return &rowCache{seed: maphash.MakeSeed(), current: generation{index: map[uint64]position{}}, limit: size / 2}
 }
 
+// resize changes the size of the cache in bytes. If it shrinks, it drops the generations that no longer fit.
+func (c *rowCache) resize(size int64) {
+	if size/2 < c.limit && c.previous.size()+c.current.size() > size {
+		c.previous = generation{}
+		if c.current.size() > size {
+			c.current = generation{index: map[uint64]position{}}
+		}
+	}
+	c.limit = size / 2
+}
+
 func (c *rowCache) hash(store uint32, key []byte) uint64 {
 	return maphash.Bytes(c.seed, key) + uint64(store)
 }
@@ -75,11 +86,20 @@ func (c *rowCache) put(store uint32, key, value []byte) {
 		delete(c.current.index, hash)
 		return
 	}
-	if int64(len(c.current.chunks))*chunkSize+int64(len(c.current.index))*indexEntrySize > c.limit {
+	if c.current.size() > c.limit {
 		delete(c.current.index, hash)
 		c.previous, c.current = c.current, generation{index: map[uint64]position{}}
 	}
 	c.current.add(hash, store, key, value)
+}
+
+// size estimates the memory of the generation in bytes.
+func (g *generation) size() int64 {
+	last := len(g.chunks) - 1
+	if last < 0 {
+		return 0
+	}
+	return int64(last)*chunkSize + int64(cap(g.chunks[last])) + int64(len(g.index))*indexEntrySize
 }
 
 func (g *generation) get(hash uint64, store uint32, key []byte) ([]byte, bool) {
@@ -100,8 +120,11 @@ func (g *generation) get(hash uint64, store uint32, key []byte) ([]byte, bool) {
 }
 
 func (g *generation) add(hash uint64, store uint32, key, value []byte) {
+	if g.chunks == nil {
+		g.chunks = [][]byte{nil} // The first chunk grows as needed, because a process can have many small caches.
+	}
 	last := len(g.chunks) - 1
-	if last < 0 || len(g.chunks[last])+headerSize+len(key)+len(value) > chunkSize {
+	if len(g.chunks[last])+headerSize+len(key)+len(value) > chunkSize {
 		g.chunks = append(g.chunks, make([]byte, 0, chunkSize))
 		last++
 	}

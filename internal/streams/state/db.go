@@ -28,8 +28,6 @@ var (
 type Options struct {
 	// Memory limits the memtables, the block cache and all Buffers together, in bytes.
 	Memory int64
-	// Buffers is the number of Buffers that exist at the same time. It must be positive.
-	Buffers int
 	// FS replaces the operating system's file system in tests.
 	FS     vfs.FS
 	Logger *slog.Logger
@@ -47,8 +45,9 @@ const (
 
 // ID identifies one partition of a store.
 type ID struct {
-	Name      string `json:"name"`
-	Partition int32  `json:"partition"`
+	Application string `json:"application"`
+	Name        string `json:"name"`
+	Partition   int32  `json:"partition"`
 }
 
 // Checkpoint says which part of its changelog a store contains. The zero value describes an empty store.
@@ -141,14 +140,16 @@ func (db *DB) loadCatalog() error {
 // ProcessID returns a UUID that stays the same as long as the directory exists.
 func (db *DB) ProcessID() string { return db.processID }
 
-// Checkpoints returns the checkpoints of all stores on disk, including those that are not open. The caller must not
-// modify their offsets.
-func (db *DB) Checkpoints() map[ID]Checkpoint {
+// Checkpoints returns the checkpoints of an application's stores on disk, including those that are not open. The caller
+// must not modify their offsets.
+func (db *DB) Checkpoints(application string) map[ID]Checkpoint {
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	checkpoints := make(map[ID]Checkpoint, len(db.catalog))
+	checkpoints := map[ID]Checkpoint{}
 	for id, entry := range db.catalog {
-		checkpoints[id] = entry.Checkpoint
+		if id.Application == application {
+			checkpoints[id] = entry.Checkpoint
+		}
 	}
 	return checkpoints
 }
@@ -172,12 +173,21 @@ func (db *DB) acquire(id ID) *catalogEntry {
 
 // RemoveUnused deletes the stores that have not been open since the given time.
 func (db *DB) RemoveUnused(since time.Time) error {
+	return db.removeClosed(func(entry *catalogEntry) bool { return !entry.closedAt.After(since) })
+}
+
+// RemoveApplications deletes the closed stores of the applications that match. matches must not call the DB.
+func (db *DB) RemoveApplications(matches func(application string) bool) error {
+	return db.removeClosed(func(entry *catalogEntry) bool { return matches(entry.Application) })
+}
+
+func (db *DB) removeClosed(matches func(*catalogEntry) bool) error {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	batch := db.pebble.NewBatch()
 	defer func() { _ = batch.Close() }() // It only releases memory.
 	for id, entry := range db.catalog {
-		if entry.closedAt.IsZero() || entry.closedAt.After(since) {
+		if entry.closedAt.IsZero() || !matches(entry) {
 			continue
 		}
 		if err := errors.Join(entry.deleteData(batch), batch.Delete(entry.catalogKey(), nil)); err != nil {

@@ -13,7 +13,7 @@
 // The keys of the database are:
 //
 //	0 uint32 | "process"                 the process ID
-//	0 uint32 | "store" | store ID uint32 the name, partition and Checkpoint of a store, as JSON
+//	0 uint32 | "store" | store ID uint32 the ID and the Checkpoint of a store, as JSON
 //	store ID uint32 | key                an entry of that store
 //
 // In Apache Kafka: RocksDBStore, StateDirectory, and the transactional state stores of KIP-892.

@@ -21,7 +21,7 @@ import (
 
 func open(t *testing.T, fs vfs.FS) *DB {
 	t.Helper()
-	db, err := Open("state", Options{Memory: 2 << 20, Buffers: 1, FS: fs, Logger: slog.New(slog.DiscardHandler)})
+	db, err := Open("state", Options{Memory: 2 << 20, FS: fs, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,12 +76,12 @@ func TestStoresMatchTheirCheckpointsAfterAnyCrash(t *testing.T) {
 			db := open(t, fs)
 			buffer := db.NewBuffer()
 			for i, m := range stores {
-				m.reopen(t, buffer, ID{"counts", int32(i)})
+				m.reopen(t, buffer, ID{"app", "counts", int32(i)})
 				survived = survived || len(m.current) > 0
 			}
 			for range 3000 {
 				i := random.IntN(len(stores))
-				stores[i].step(t, random, buffer, ID{"counts", int32(i)})
+				stores[i].step(t, random, buffer, ID{"app", "counts", int32(i)})
 			}
 			fs = fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: random.IntN(101), RNG: random})
 			if err := db.Close(); err != nil {
@@ -166,7 +166,7 @@ func TestBufferIsFullUntilItsChangesAreCommitted(t *testing.T) {
 	db := open(t, vfs.NewMem())
 	defer db.Close()
 	buffer := db.NewBuffer()
-	s := buffer.Open(ID{"counts", 0})
+	s := buffer.Open(ID{"app", "counts", 0})
 	for range 1000 {
 		s.Set([]byte("same"), make([]byte, 1000))
 	}
@@ -187,7 +187,7 @@ func TestBufferIsFullUntilItsChangesAreCommitted(t *testing.T) {
 func TestStoreIsOpenInOneBufferAndIsRemovedWhenUnused(t *testing.T) {
 	fs := vfs.NewMem()
 	db := open(t, fs)
-	processID, used, unused := db.ProcessID(), ID{"counts", 0}, ID{"counts", 1}
+	processID, used, unused := db.ProcessID(), ID{"app", "counts", 0}, ID{"app", "counts", 1}
 	for _, id := range []ID{used, unused} {
 		s := db.NewBuffer().Open(id)
 		s.Set([]byte("key"), []byte("value"))
@@ -220,7 +220,7 @@ func TestFailedReadPreventsTheCommit(t *testing.T) {
 	failing := &errorfs.Toggle{Injector: errorfs.ErrInjected.If(errorfs.Reads)}
 	fs := errorfs.Wrap(vfs.NewMem(), failing)
 	db := open(t, fs)
-	s := db.NewBuffer().Open(ID{"counts", 0})
+	s := db.NewBuffer().Open(ID{"app", "counts", 0})
 	// The large entry keeps the next one out of the block that Open reads.
 	s.Set([]byte("a"), make([]byte, 20_000))
 	s.Set([]byte("key"), []byte("1"))
@@ -230,7 +230,7 @@ func TestFailedReadPreventsTheCommit(t *testing.T) {
 	db = open(t, fs)
 	defer db.Close()
 	buffer := db.NewBuffer()
-	s = buffer.Open(ID{"counts", 0})
+	s = buffer.Open(ID{"app", "counts", 0})
 	failing.On()
 	defer failing.Off()
 	if s.Get([]byte("key")) != nil || buffer.Err() == nil || s.Commit(Checkpoint{}) == nil {

@@ -29,10 +29,19 @@ type Buffer struct {
 // record.
 const changeOverhead = 320
 
-// NewBuffer returns an empty Buffer with its share of the memory.
+// NewBuffer returns an empty Buffer. It may use all memory for Buffers until Resize is called.
 func (db *DB) NewBuffer() *Buffer {
-	memory := db.options.Memory / int64(db.options.Buffers)
-	return &Buffer{db: db, cache: newRowCache(memory / rowCacheShare), limit: memory / uncommittedShare}
+	b := &Buffer{db: db, cache: newRowCache(0)}
+	b.Resize(1)
+	return b
+}
+
+// Resize sets the Buffer's fraction of the memory for Buffers, and drops the cached entries that exceed it. The
+// fractions of all Buffers should add up to at most 1.
+func (b *Buffer) Resize(fraction float64) {
+	memory := int64(float64(b.db.options.Memory) * fraction)
+	b.limit = max(1, memory/uncommittedShare)
+	b.cache.resize(memory / rowCacheShare)
 }
 
 // IsFull reports whether the uncommitted changes have reached their share of the memory.

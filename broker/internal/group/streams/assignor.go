@@ -12,6 +12,9 @@ type worker struct {
 	process *process
 	// stale is set if the member runs an older topology. It keeps its previous tasks and receives no others.
 	stale bool
+	// rank is the value of the client tag moldau.rank. limit is the number of active tasks that the rank allows.
+	rank  string
+	limit int
 	// zones holds the member's values for the rack-aware assignment tags.
 	zones []string
 	// previous holds the member's tasks in the previous target assignment, running holds its current tasks, and
@@ -83,6 +86,7 @@ func (a *assignor) keepPrevious(w *worker, l *layout) {
 
 func (a *assignor) assignActive(all []task) {
 	a.quota = common.NewQuota(len(all), len(a.workers))
+	a.limitByRank(len(all))
 	// Interleave the tasks of the subtopologies, so that a member that must give up tasks keeps some from each
 	// subtopology.
 	mixed := slices.SortedStableFunc(slices.Values(all), func(t, u task) int {
@@ -98,13 +102,32 @@ func (a *assignor) assignActive(all []task) {
 	}
 }
 
+// limitByRank sets the limit of each worker for n active tasks.
+//
+// Differs from Kafka: if all members of a streams group have the client tag moldau.rank, the tasks that remain after
+// an even division go to the members with the lowest values. SQL queries use this to spread over the nodes. Kafka
+// leaves these tasks where they are, so the first node to start would keep all queries that have one partition.
+func (a *assignor) limitByRank(n int) {
+	ranked := slices.SortedStableFunc(slices.Values(a.workers), func(v, w *worker) int {
+		return cmp.Compare(v.rank, w.rank)
+	})
+	for i, w := range ranked {
+		w.limit = n / len(ranked)
+		if i < n%len(ranked) || ranked[0].rank == "" {
+			w.limit++
+		}
+	}
+}
+
 // tryAssignActive assigns a task that has no owner yet as an active task. It picks the least loaded eligible member
 // that is below its task quota.
 func (a *assignor) tryAssignActive(t task, to []*worker, fits func(*worker) bool) {
 	if len(a.owners[t]) > 0 {
 		return
 	}
-	w := bestWorker(to, func(w *worker) bool { return a.quota.Allows(len(w.assigned)) && fits(w) }, byLoad)
+	w := bestWorker(to, func(w *worker) bool {
+		return a.quota.Allows(len(w.assigned)) && len(w.assigned) < w.limit && fits(w)
+	}, byLoad)
 	if w != nil {
 		a.quota.RecordAssigned(len(w.assigned))
 		a.assignTask(t, w, active)

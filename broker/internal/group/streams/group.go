@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -105,7 +106,7 @@ func (g *Group) Replay(r common.Record) {
 // Loaded implements common.Group.
 func (g *Group) Loaded(now time.Time) {
 	for _, id := range g.MemberIDs() {
-		g.SetTimer(common.SessionTimer, id, now, g.Config().StreamsSessionTimeout)
+		g.SetTimer(common.SessionTimer, id, now, g.sessionTimeout(id))
 		if g.current(id).State == unrevoked {
 			g.awaitRevocation(now, id)
 		}
@@ -187,6 +188,7 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 		w := &worker{
 			process:  processes[m.ProcessID],
 			stale:    g.isStale(id),
+			rank:     m.ClientTags[extension.RankClientTag],
 			previous: g.Targets[id],
 			running:  g.current(id).Assigned,
 			assigned: tasks{},

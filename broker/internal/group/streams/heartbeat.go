@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -117,7 +119,7 @@ func (g *Group) Heartbeat(
 	}
 	resp.Status = g.statuses(req, g.assign(now))
 	g.reconcile(now, id, has)
-	g.SetTimer(common.SessionTimer, id, now, config.StreamsSessionTimeout)
+	g.SetTimer(common.SessionTimer, id, now, g.sessionTimeout(id))
 
 	after := g.current(id)
 	changed := before != after && !maps.Equal(before.Assigned, after.Assigned)
@@ -141,6 +143,23 @@ func (g *Group) Heartbeat(
 		resp.PartitionsByUserEndpoint = g.endpoints(id)
 	}
 	return g.layout().missing, nil
+}
+
+// minTaggedSessionTimeout is the default of group.min.session.timeout.ms, the lower limit in classic groups.
+const minTaggedSessionTimeout = 6 * time.Second
+
+// sessionTimeout returns the session timeout of a member.
+//
+// Differs from Kafka: a member of a streams group can shorten its own session timeout to as little as 6 seconds with
+// the client tag moldau.session.timeout.ms, unless the group sets streams.session.timeout.ms. SQL queries use this for
+// a fast failover. In Kafka, the timeout is at least group.streams.min.session.timeout.ms, by default 45 seconds.
+func (g *Group) sessionTimeout(id string) time.Duration {
+	configured := g.Config().StreamsSessionTimeout
+	ms, err := strconv.ParseInt(g.Members[id].ClientTags[extension.SessionTimeoutClientTag], 10, 32)
+	if _, set := g.Env.Image.GroupConfig(g.ID)["streams.session.timeout.ms"]; set || err != nil {
+		return configured
+	}
+	return min(max(time.Duration(ms)*time.Millisecond, minTaggedSessionTimeout), configured)
 }
 
 // admit performs all checks that can reject a heartbeat. It also restores the assignment of a returning static member.

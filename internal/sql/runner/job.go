@@ -1,0 +1,132 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/streams/instance"
+)
+
+const (
+	defaultCommitInterval = 100 * time.Millisecond
+	// These two fit the defaults of max.message.bytes and message.timestamp.after.max.ms.
+	defaultMaxRecordSize = 1_000_000
+	defaultMaxTimeAhead  = time.Hour
+	// failoverTimeout is the time after which the tasks and the open transactions of a silent node are taken from it.
+	failoverTimeout = 10 * time.Second
+	// probation is how long a restarted job must run before its last failure is forgotten.
+	probation = 5 * time.Second
+)
+
+var restartPolicy = backoff.Policy{Min: time.Second, Max: 30 * time.Second}
+
+// job runs one instance of a Job after another.
+type job struct {
+	runner     *Runner
+	id         string
+	definition Job
+	counters   instance.Counters
+	stop       context.CancelFunc
+	done       chan struct{}
+
+	mu sync.Mutex
+	// instance is nil while the job is connecting or waiting for a restart.
+	instance  *instance.Instance
+	startedAt time.Time
+	// failure is the error that stopped the previous instance.
+	failure  error
+	restarts int
+}
+
+// run restarts the job after each failure, until ctx ends. An instance recovers from outages by itself, so a failure
+// here usually needs a person. The retries let the job continue as soon as the cause is gone.
+func (j *job) run(ctx context.Context) {
+	var failures backoff.Counter
+	for ctx.Err() == nil {
+		began := time.Now()
+		err := j.runInstance(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		j.mu.Lock()
+		j.instance, j.failure = nil, err
+		j.restarts++
+		j.mu.Unlock()
+		if time.Since(began) > restartPolicy.Max {
+			failures.Reset()
+		}
+		delay := failures.Next(restartPolicy)
+		j.runner.config.Logger.Error("A query has failed and will be restarted",
+			"application", j.id, "error", err, "delay", delay, "hint", hintFor(err))
+		_ = pause.For(ctx, delay)
+	}
+}
+
+func (j *job) runInstance(ctx context.Context) error {
+	in, err := j.runner.process.Start(ctx, j.definition.Topology, j.instanceConfig())
+	if err != nil {
+		return err
+	}
+	j.mu.Lock()
+	j.instance, j.startedAt = in, time.Now()
+	j.mu.Unlock()
+	return in.Wait()
+}
+
+func (j *job) instanceConfig() instance.Config {
+	r, d := j.runner, j.definition
+	d.Task.MaxRecordSize = cmp.Or(d.Task.MaxRecordSize, defaultMaxRecordSize)
+	if d.Task.LatestTime == nil {
+		d.Task.LatestTime = func() time.Time { return time.Now().Add(defaultMaxTimeAhead) }
+	}
+	interval := cmp.Or(max(d.CommitInterval, 0), defaultCommitInterval)
+	return instance.Config{
+		Task: d.Task, Threads: 1, Managed: true, Counters: &j.counters,
+		CommitInterval: interval, TransactionTimeout: interval + failoverTimeout, SessionTimeout: failoverTimeout,
+		StartOffsets: d.StartOffsets, EndOffsets: d.EndOffsets, Redirect: d.Redirect, Admit: d.Admit,
+		StandbyReplicas: d.StandbyReplicas, ReplicationFactor: cmp.Or(r.config.ReplicationFactor, -1),
+		Peers: instance.Peers{Self: r.config.Self, Query: r.lookupOnPeer},
+	}
+}
+
+// current returns the running instance and the last failure. Both may be nil.
+func (j *job) current() (*instance.Instance, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.instance, j.failure
+}
+
+func (j *job) status() Status {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	status := Status{State: Starting, Restarts: j.restarts, Counts: j.counters.Load()}
+	problem := j.failure
+	if j.instance != nil {
+		current := j.instance.Status()
+		status.Tasks, status.Lag = current.Tasks, current.Lag
+		if current.Ready {
+			status.State = Running
+		}
+		if current.Problem != nil || time.Since(j.startedAt) > probation {
+			problem = current.Problem
+		}
+	}
+	if problem != nil {
+		status.State, status.Error, status.Hint = Failing, problem.Error(), hintFor(problem)
+	}
+	return status
+}
+
+// withHint replaces the hint of an error, which may be nil, by one for a user of SQL.
+func withHint(err error) error {
+	if err == nil || errors.Is(err, context.Canceled) {
+		return err
+	}
+	return client.WithHint(err, "%s", hintFor(err))
+}

@@ -1,0 +1,91 @@
+package instance
+
+import (
+	"cmp"
+	"strings"
+	"sync/atomic"
+)
+
+// Status describes what the threads of an instance are doing.
+type Status struct {
+	// Ready indicates that all threads have their assignments, and that all active tasks are running.
+	Ready bool
+	// Tasks is the number of active tasks.
+	Tasks int
+	// Lag is the number of input and changelog offsets that the active tasks are known to lack.
+	Lag int64
+	// Problem is the reason why a thread is retrying, or why the coordinator assigns no tasks. It may be nil.
+	Problem error
+}
+
+// Status returns the current status. It does not block.
+func (in *Instance) Status() Status {
+	total := Status{Ready: true}
+	for _, t := range in.threads {
+		status, group := t.status.Load(), t.groupStatus.Load()
+		total.Ready = total.Ready && status.Ready && group.Ready
+		total.Tasks += status.Tasks
+		total.Lag += status.Lag
+		total.Problem = cmp.Or(total.Problem, group.Problem, status.Problem)
+	}
+	return total
+}
+
+// publishStatus updates the thread's status. The error of the previous session stays until this one has committed or
+// has no work, because this one may be about to fail in the same way.
+func (s *session) publishStatus() {
+	status := Status{Ready: s.isAssigned}
+	for _, owned := range s.tasks {
+		if owned.role == active {
+			status.Tasks++
+			status.Ready = status.Ready && owned.task != nil
+			status.Lag += owned.restoreLag() + owned.inputLag()
+		}
+	}
+	if !s.hasCommitted && (!status.Ready || status.Lag > 0 || s.isBusy()) {
+		status.Problem = s.status.Load().Problem
+	}
+	s.status.Store(&status)
+}
+
+// Counters counts the records of an application in this process. The zero value is ready for concurrent use.
+type Counters struct {
+	processed, produced, late, failed, dropped atomic.Int64
+	lastError                                  atomic.Pointer[error]
+}
+
+// Counts holds the values of Counters. A record counts again if it is processed again after a failure.
+type Counts struct {
+	// Processed and Produced count input and output records, including those of repartition topics.
+	Processed int64 `json:"processed"`
+	Produced  int64 `json:"produced"`
+	// Late counts the records that arrived after the grace period, Failed those with an error, and Dropped those that
+	// were ignored for another reason, such as a null key.
+	Late    int64 `json:"late"`
+	Failed  int64 `json:"failed"`
+	Dropped int64 `json:"dropped"`
+	// LastRowError describes the last failed record.
+	LastRowError string `json:"lastRowError,omitempty"`
+}
+
+// maxRowErrorSize limits Counts.LastRowError, in bytes.
+const maxRowErrorSize = 1 << 10
+
+// CountFailure counts a record that has failed without stopping the application.
+func (c *Counters) CountFailure(err error) {
+	c.failed.Add(1)
+	c.lastError.Store(&err)
+}
+
+// Load returns the current values.
+func (c *Counters) Load() Counts {
+	counts := Counts{
+		Processed: c.processed.Load(), Produced: c.produced.Load(),
+		Late: c.late.Load(), Failed: c.failed.Load(), Dropped: c.dropped.Load(),
+	}
+	if err := c.lastError.Load(); err != nil {
+		text := (*err).Error()
+		counts.LastRowError = strings.ToValidUTF8(text[:min(len(text), maxRowErrorSize)], "")
+	}
+	return counts
+}
