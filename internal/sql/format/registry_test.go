@@ -1,0 +1,107 @@
+package format
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/sandbox/memregistry"
+	"moldau.dev/moldau/internal/sql/types"
+	"moldau.dev/moldau/internal/streams/task"
+)
+
+const (
+	orderSchema = `{"type":"record","name":"Order","fields":[{"name":"id","type":"int"}]}`
+	orderData   = "\x00\x00\x00\x00\x01\x0e"
+)
+
+// faultyRegistry counts requests, and fails them while err is set.
+type faultyRegistry struct {
+	memregistry.Registry
+	err      error
+	requests int
+}
+
+func (r *faultyRegistry) send(ctx context.Context, method, target string, body []byte, out any) error {
+	if r.requests++; r.err != nil {
+		return r.err
+	}
+	return r.Send(ctx, method, target, body, out)
+}
+
+func (r *faultyRegistry) addOrder() {
+	r.Register(memregistry.Version{Subject: "t-value", Type: Avro, Text: orderSchema})
+}
+
+func TestRegistryFailureIsNotBlamedOnTheRecord(t *testing.T) {
+	for _, cause := range []error{io.EOF, &httperror.Error{Code: 50001}, &httperror.Error{Code: 40301}} {
+		r := &faultyRegistry{err: cause}
+		r.addOrder()
+		codec := must(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))
+		_, decodeErr := codec.Decode([]byte(orderData))
+		_, encodeErr := codec.Encode(nil, []any{nil})
+		if !errors.Is(decodeErr, task.ErrUnavailable) || !errors.Is(encodeErr, task.ErrUnavailable) {
+			t.Errorf("%#v: got %v and %v", cause, decodeErr, encodeErr)
+		}
+		r.err = nil
+		if got, err := codec.Decode([]byte(orderData)); err != nil || got[0] != int64(7) {
+			t.Errorf("after the outage: got %v, %v", got, err)
+		}
+	}
+}
+
+func TestUnknownIDIsCachedBriefly(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := new(faultyRegistry)
+		codec := must(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))
+		codec.Decode([]byte(orderData))
+		r.addOrder()
+		r.requests = 0
+		if _, err := codec.Decode([]byte(orderData)); err == nil || errors.Is(err, task.ErrUnavailable) {
+			t.Errorf("got %v, want an error of the record", err)
+		}
+		for range 2 {
+			time.Sleep(2 * failedLookupTTL)
+			must(codec.Decode([]byte(orderData)))
+		}
+		if r.requests != 1 {
+			t.Errorf("got %d requests, want 1", r.requests)
+		}
+	})
+}
+
+func TestExistingSchemaIsKept(t *testing.T) {
+	r := new(faultyRegistry)
+	registry := NewRegistry(t.Context(), r.send)
+	if _, err := registry.Infer(t.Context(), part(Avro)); !errors.Is(err, ErrNoSchema) {
+		t.Errorf("got %v, want ErrNoSchema", err)
+	}
+	r.addOrder()
+	p := must(registry.Infer(t.Context(), part(Avro)))
+	must(0, registry.RegisterIfAbsent(t.Context(), p))
+	record := must(must(NewEncoder(sourceOf(p), registry)).Encode([]any{int32(7)}, Meta{HasValue: true}))
+	if p.Columns[0].Name != "ID" || string(record.Value) != orderData {
+		t.Errorf("got the columns %v and the value %q", p.Columns, record.Value)
+	}
+}
+
+func TestSchemaIDSelectsTheSchema(t *testing.T) {
+	r := new(faultyRegistry)
+	r.addOrder()
+	registry := NewRegistry(t.Context(), r.send)
+	p := must(registry.Infer(t.Context(), Part{Topic: "u", Format: catalog.Format{SchemaID: 1}}))
+	must(0, registry.Register(t.Context(), p))
+	if id := must(registry.session(t.Context()).latestID(p)); id != 1 || p.Columns[0].Name != "id" {
+		t.Errorf("got the ID %d and the columns %v", id, p.Columns)
+	}
+	p.Columns = fields("id", types.Integer, "EXTRA", types.String)
+	if err := registry.Register(t.Context(), p); err == nil || !strings.Contains(err.Error(), "EXTRA") {
+		t.Errorf("got %v, want an error about the extra column", err)
+	}
+}
