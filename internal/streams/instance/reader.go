@@ -35,7 +35,7 @@ func NewReader(ctx context.Context, clientID string, options []kgo.Opt) (*Reader
 		cancel()
 		return nil, err
 	}
-	return &Reader{ctx: ctx, cancel: cancel, fetcher: newFetcher(c)}, nil
+	return &Reader{ctx: ctx, cancel: cancel, fetcher: newFetcher(c, newScheduler(Budget{}))}, nil
 }
 
 // Ranges returns the offsets that each partition of the topics has, up to the high watermark. It retries for a few
