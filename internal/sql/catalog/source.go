@@ -37,6 +37,8 @@ type Source struct {
 	TimestampFormat string `json:"timestampFormat,omitempty"`
 	// IsReadOnly is true for CREATE SOURCE STREAM and CREATE SOURCE TABLE.
 	IsReadOnly bool `json:"isReadOnly,omitempty"`
+	// IsDerived is true for CREATE STREAM AS and CREATE TABLE AS.
+	IsDerived bool `json:"isDerived,omitempty"`
 }
 
 // Role names the part of a record that holds a column.

@@ -104,6 +104,15 @@ func DecodeBinary(data []byte) (any, error) {
 	return v, nil
 }
 
+// CutBinary is like DecodeBinary for the first of several values. It also returns the bytes after that value.
+func CutBinary(data []byte) (v any, rest []byte, err error) {
+	d := decoder{rest: data, elementsLeft: int64(len(data))}
+	if v = d.value(0); d.failed {
+		return nil, nil, errMalformed
+	}
+	return v, d.rest, nil
+}
+
 type decoder struct {
 	rest []byte
 	// elementsLeft limits the sum of all counts. Each element needs at least one byte of the input.

@@ -20,6 +20,8 @@ type Builder struct {
 	// topics holds the topics that the topology reads, including changelogs. Each may be claimed only once.
 	topics map[string]bool
 	errs   []error
+	// isSingleTask is set by SingleTask.
+	isSingleTask bool
 }
 
 // Node is an operator in a topology. It holds no state: each task opens its own processor for it.
@@ -43,6 +45,11 @@ type Node struct {
 	isTable bool
 	// onlyReadsLast indicates that the records of the last input cause no output. The operator looks up values in it.
 	onlyReadsLast bool
+	// isRelocated indicates a source whose records may be in any partition, because Relocate moves them. isRelocation
+	// indicates the source of the topic through which it moves them.
+	isRelocated, isRelocation bool
+	// isGroupedTable indicates that the node is the result of GroupTable.
+	isGroupedTable bool
 }
 
 // NewBuilder returns an empty Builder for the given application.id.
@@ -53,6 +60,10 @@ func NewBuilder(application string) *Builder {
 	}
 	return b
 }
+
+// SingleTask declares that one task will receive all input, for example because each source has one partition. Later
+// operators then pass their records on directly, where they would otherwise use a repartition topic.
+func (b *Builder) SingleTask() { b.isSingleTask = true }
 
 // Errorf adds an error to those that Build returns.
 func (b *Builder) Errorf(format string, args ...any) {

@@ -26,6 +26,12 @@ type StreamJoin struct {
 	// Left and Right encode the records of the two inputs. They must encode the keys alike.
 	Left, Right Codecs
 	Join        Joiner
+	// IsEager makes a left or outer join emit a record without a partner at once, even if a partner may still arrive.
+	// Kafka Streams does that with the deprecated JoinWindows.of.
+	IsEager bool
+	// If MaxMatches is positive, a record with more partners fails with the error TooManyMatches.
+	MaxMatches     int
+	TooManyMatches error
 }
 
 // JoinStreams adds a node that emits a result for each pair of records with the same key that are close enough in time.
@@ -67,10 +73,10 @@ func (b *Builder) JoinStreams(left, right *Node, j StreamJoin) *Node {
 	}
 	records := [2]*Store{addStore(leftSuffix, plan.JoinStore, j.Left), addStore(rightSuffix, plan.JoinStore, j.Right)}
 	var unmatched [2]*Store
-	if j.Kind != InnerJoin {
+	if j.Kind != InnerJoin && !j.IsEager {
 		unmatched[0] = addStore("-left-unmatched", plan.InternalStore, j.Left)
 	}
-	if j.Kind == OuterJoin {
+	if j.Kind == OuterJoin && !j.IsEager {
 		unmatched[1] = addStore("-right-unmatched", plan.InternalStore, j.Right)
 	}
 	n := b.addKeyed(kind, j.Name, []*Node{left, right}, stores...)
@@ -97,11 +103,10 @@ const firstSequence = 1 << 30
 
 // streamJoiner is the processor of JoinStreams.
 type streamJoiner struct {
-	step       *step
-	join       Joiner
-	clock      *clock
-	grace      int64
-	reportLate bool
+	step  *step
+	spec  StreamJoin
+	clock *clock
+	grace int64
 	// sides has the left and the right input.
 	sides [2]*streamSide
 	// sequence counts the stored records.
@@ -112,6 +117,8 @@ type streamJoiner struct {
 // streamSide is the state of one input of a streamJoiner.
 type streamSide struct {
 	isLeft bool
+	// emitsAlone indicates that a record without a partner has a result.
+	emitsAlone bool
 	// A record at time t matches the records of the other side from t-before to t+after.
 	before, after int64
 	// records holds the records from newest-retention onwards. As in Kafka Streams, newest is the highest timestamp of
@@ -119,12 +126,12 @@ type streamSide struct {
 	records   *windowStore
 	newest    *int64
 	retention int64
-	// unmatched holds a copy of each record that has no partner yet. It is nil if such records have no result.
+	// unmatched holds a copy of each record that has no partner yet. It is nil if such records do not wait.
 	unmatched *windowStore
 }
 
 func newStreamJoiner(s *step, spec StreamJoin, records, unmatched [2]*Store) *streamJoiner {
-	j := &streamJoiner{step: s, join: spec.Join, grace: spec.Grace.Milliseconds(), reportLate: spec.ReportLate}
+	j := &streamJoiner{step: s, spec: spec, grace: spec.Grace.Milliseconds()}
 	j.clock = s.newClock(records[0].Name, j)
 	j.sequence = s.task.counter(privateCounter+records[0].Name+"/sequence", 0)
 	before, after := spec.Before.Milliseconds(), spec.After.Milliseconds()
@@ -137,6 +144,7 @@ func newStreamJoiner(s *step, spec StreamJoin, records, unmatched [2]*Store) *st
 			// earlier than that, and loses their results.
 			retention: max(before+after-1, after) + j.grace,
 		}
+		side.emitsAlone = spec.Kind == OuterJoin || spec.Kind == LeftJoin && side.isLeft
 		if unmatched[port] != nil {
 			side.unmatched = s.windowStore(unmatched[port])
 		}
@@ -150,7 +158,7 @@ func (j *streamJoiner) process(port int, r Record) error {
 	this, other := j.sides[port], j.sides[1-port]
 	now := j.clock.observe(r.Timestamp)
 	switch {
-	case r.Key == nil && r.Value != nil && this.unmatched != nil:
+	case r.Key == nil && r.Value != nil && this.emitsAlone:
 		return j.emitAlone(this, r)
 	case r.Key == nil:
 		return j.step.drop(NullKey)
@@ -158,7 +166,7 @@ func (j *streamJoiner) process(port int, r Record) error {
 		return j.step.drop(NullValue)
 	case r.Timestamp == now:
 		j.emitClosed()
-	case j.reportLate && r.Timestamp+this.after+j.grace < now:
+	case j.spec.ReportLate && r.Timestamp+this.after+j.grace < now:
 		_ = j.step.drop(Late)
 	}
 	return j.joinAndStore(this, other, r)
@@ -173,10 +181,14 @@ func (j *streamJoiner) joinAndStore(this, other *streamSide, r Record) (err erro
 	if err != nil {
 		return err
 	}
-	partners := other.records.scan(j.key, r.Timestamp-this.before, r.Timestamp+this.after)
-	isAlone := len(partners) == 0 && this.unmatched != nil
+	partners := other.records.layout.scan(
+		other.records.bytes, j.key, r.Timestamp-this.before, r.Timestamp+this.after, j.spec.MaxMatches)
+	if j.spec.MaxMatches > 0 && len(partners) > j.spec.MaxMatches {
+		return j.spec.TooManyMatches
+	}
+	isAlone := len(partners) == 0 && this.emitsAlone
 	// Like Kafka Streams, do not wait for the grace period if the record's window has ended before its arrival.
-	waits := isAlone && r.Timestamp+this.after >= j.clock.time()
+	waits := isAlone && !j.spec.IsEager && r.Timestamp+this.after >= j.clock.time()
 	if isAlone && !waits {
 		if err := j.emitAlone(this, r); err != nil {
 			return err
@@ -232,7 +244,7 @@ func (j *streamJoiner) result(side *streamSide, r Record, partner any) (Record, 
 	if !side.isLeft {
 		left, right = right, left
 	}
-	value, err := j.join(r.Key, left, right)
+	value, err := j.spec.Join(r.Key, left, right)
 	return r.withValue(value), err
 }
 

@@ -49,6 +49,9 @@ type Codec interface {
 // policy does not apply to it. The shell aborts the transaction and processes the record again later.
 var ErrUnavailable = errors.New("a service is temporarily unavailable")
 
+// ErrNull is returned by the codec of a sink for a value whose encoding is null.
+var ErrNull = errors.New("the encoding is null")
+
 // Codecs holds the codecs of a topic or a store.
 type Codecs struct{ Key, Value Codec }
 

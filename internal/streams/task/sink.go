@@ -1,6 +1,7 @@
 package task
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -52,6 +53,10 @@ func (b *Builder) SinkEach(in *Node, choose func(Record) (string, error), codecs
 // Differs from Kafka: in package streams, Repartition passes on records with a null key. KStream.repartition drops them
 // without a warning, unless a left or outer join comes later in the topology.
 func (b *Builder) Repartition(in *Node, name string, partitions int32, codecs Codecs) *Node {
+	if b.isSingleTask {
+		in.keyChanged = false
+		return in
+	}
 	if partitions < 0 {
 		b.Errorf("repartition topic %q cannot have %d partitions; use 0 to let the broker choose", name, partitions)
 	}
@@ -123,6 +128,9 @@ func (o *outputBuffer) encode(codec Codec, field Field, value any) ([]byte, erro
 		o.bytes = make([]byte, 0, bytesPerBlock)
 	}
 	data, err := encode(o.bytes, codec, field, value)
+	if errors.Is(err, ErrNull) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}

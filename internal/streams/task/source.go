@@ -54,6 +54,8 @@ type Input struct {
 	end int64
 	// caughtUp indicates that the partition had no records after end at the last fetch.
 	caughtUp bool
+	// hasRelocated indicates that Relocate in this task has written to any partition of the topic.
+	hasRelocated bool
 	// time is the highest timestamp that was processed from this partition.
 	time int64
 	// barrier is the offset up to which a stream may be read, or a table must be read first. See tableBarrier.
@@ -66,7 +68,7 @@ type Input struct {
 }
 
 func newInput(s *step, start Start, p placement) *Input {
-	if s.node.source.TrustPartitioning || s.node.Topic.Repartition || start.Partitions == 1 {
+	if s.node.source.TrustPartitioning || s.node.isRelocated || s.node.Topic.Repartition || start.Partitions == 1 {
 		p = anyPlacement
 	}
 	return &Input{

@@ -61,6 +61,18 @@ func (b *Builder) SelectKey(in *Node, mapper Mapper) *Node {
 	return n
 }
 
+// Rewrite adds a node of the given kind that replaces each record of a stream, or leaves it out if rewrite returns
+// false. Unlike with SelectKey, the caller is responsible for the partitioning of a changed key.
+func (b *Builder) Rewrite(in *Node, kind string, rewrite func(Record) (Record, bool, error)) *Node {
+	return b.addStateless(kind, func(s *step, r Record) error {
+		r, kept, err := rewrite(r)
+		if kept && err == nil {
+			s.forward(r)
+		}
+		return err
+	}, in)
+}
+
 // Merge adds a node that passes the records of all its input streams.
 //
 // Differs from Kafka: if a stream is merged with itself, package streams emits each record twice, as it does if any

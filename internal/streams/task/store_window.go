@@ -92,7 +92,7 @@ func (l windowLayout) Changelog(key, value []byte) (Change, bool) {
 // Query implements Layout. The windows are in ascending order.
 func (l windowLayout) Query(store Reader, key []byte) []Entry {
 	var entries []Entry
-	for _, e := range l.scan(store, key, 0, maxTimestamp) {
+	for _, e := range l.scan(store, key, 0, maxTimestamp, 0) {
 		start, end := l.bounds(e.slot)
 		value := e.data[timestampSize:]
 		entries = append(entries, Entry{Value: value, Timestamp: e.timestamp(), Start: start, End: end})
@@ -108,8 +108,9 @@ type windowEntry struct {
 
 func (e windowEntry) timestamp() int64 { return readInt64(e.data) }
 
-// scan returns the entries of a key with first <= time <= last, in ascending order.
-func (l windowLayout) scan(store Reader, key []byte, first, last int64) []windowEntry {
+// scan returns the entries of a key with first <= time <= last, in ascending order. If limit is positive, it stops as
+// soon as it has more entries than that.
+func (l windowLayout) scan(store Reader, key []byte, first, last int64, limit int) []windowEntry {
 	if first = max(first, 0); first > last {
 		return nil
 	}
@@ -118,6 +119,9 @@ func (l windowLayout) scan(store Reader, key []byte, first, last int64) []window
 	for entryKey, data := range store.Scan(start, end) {
 		_, at := l.splitKey(entryKey)
 		entries = append(entries, windowEntry{at, slices.Clone(data)})
+		if limit > 0 && len(entries) > limit {
+			break
+		}
 	}
 	return entries
 }
@@ -215,7 +219,7 @@ func (w *windowStore) get(key []byte, at slot) []byte { return w.bytes.Get(w.ent
 
 // scan returns the entries of a key with first <= time <= last, in ascending order.
 func (w *windowStore) scan(key []byte, first, last int64) []windowEntry {
-	return w.layout.scan(w.bytes, key, first, last)
+	return w.layout.scan(w.bytes, key, first, last, 0)
 }
 
 // read returns the decoded key and value of an entry.

@@ -22,7 +22,7 @@ type tableBarrier struct {
 
 // holds reports whether the next record of an input must wait.
 func (b *tableBarrier) holds(in *Input) bool {
-	if len(b.tables) == 0 || in.isTable() || len(in.queue) == 0 {
+	if in.isTable() || len(in.queue) == 0 || !slices.ContainsFunc(b.tables, (*Input).isInUse) {
 		return false
 	}
 	return in.Position() >= in.barrier ||

@@ -25,7 +25,9 @@ func (b *Builder) GroupTable(
 	n := b.add("GroupTable", name, in)
 	keyField := Field{plan.RepartitionTopic(b.application, name), true}
 	n.open = func(s *step) processor { return &tableGrouper{s, mapper, codecs.Key, keyField} }
-	return b.Repartition(n, name, partitions, Codecs{codecs.Key, groupChangeCodec{codecs.Value}})
+	grouped := b.Repartition(n, name, partitions, Codecs{codecs.Key, groupChangeCodec{codecs.Value}})
+	grouped.isGroupedTable = true
+	return grouped
 }
 
 type tableGrouper struct {
@@ -85,7 +87,7 @@ func (g *tableGrouper) member(r Record) (groupMember, error) {
 func (b *Builder) AggregateTable(grouped *Node, a Aggregation) *Node {
 	open := func(t storedTable) processor { return &tableAggregator{t, a} }
 	n := b.addStoredTable(a.Kind, a.Store, a.Codecs, open, grouped)
-	if !grouped.isGroupedTable() {
+	if !grouped.isGroupedTable {
 		b.Errorf("%s needs a grouped table, but its input is %s; pass the result of GroupTable",
 			n.Label(), grouped.Label())
 	}
@@ -93,14 +95,6 @@ func (b *Builder) AggregateTable(grouped *Node, a Aggregation) *Node {
 		b.Errorf("%s aggregates a table, whose rows can change; give it both an adder and a subtractor", n.Label())
 	}
 	return n
-}
-
-func (n *Node) isGroupedTable() bool {
-	if n.source == nil {
-		return false
-	}
-	_, ok := n.source.Codecs.Value.(groupChangeCodec)
-	return ok
 }
 
 type tableAggregator struct {
