@@ -102,8 +102,9 @@ func (n *node) writeRE2(b *strings.Builder) {
 // If possible, it is matched by package regexp in linear time. Expressions with lookaround, backreferences, atomic
 // groups or long repetitions use a backtracking matcher, whose number of steps is limited.
 type Java struct {
-	root   *node
-	groups int
+	root       *node
+	groups     int
+	groupNamed map[string]int
 	// linear is the equivalent Go regexp, which matches in linear time. It is nil if the expression needs backtracking.
 	linear *regexp.Regexp
 	// hasDollar is set if the expression has $ or \Z.
@@ -124,13 +125,26 @@ func CompileJava(expression string, spend func(steps int) bool) (*Java, error) {
 	if err != nil {
 		return nil, err
 	}
-	j := &Java{root: p.root, groups: p.groups, hasDollar: p.hasDollar, spend: spend}
+	j := &Java{root: p.root, groups: p.groups, groupNamed: p.groupNamed, hasDollar: p.hasDollar, spend: spend}
 	if !p.hasLineAnchors && p.root.size <= maxSize && spend(20*p.root.size) {
 		// If package regexp cannot compile the expression, Find falls back to backtracking.
 		j.linear, _ = p.compileRE2()
 	}
 	return j, nil
 }
+
+// WithBudget returns a copy that reports its work to spend. Different copies may be used concurrently.
+func (j *Java) WithBudget(spend func(steps int) bool) *Java {
+	c := *j
+	c.spend = spend
+	return &c
+}
+
+// Groups returns the number of capturing groups.
+func (j *Java) Groups() int { return j.groups }
+
+// GroupNamed returns the number of a named group, or 0 if there is no such group.
+func (j *Java) GroupNamed(name string) int { return j.groupNamed[name] }
 
 // Find reports whether the expression matches anywhere in s. The only error is ErrTooExpensive.
 func (j *Java) Find(s string) (bool, error) {

@@ -28,19 +28,33 @@ type backtracker struct {
 }
 
 func backtrack(j *Java, text string) (bool, error) {
+	groups, err := j.FindGroups(text, 0)
+	return groups != nil, err
+}
+
+// FindGroups returns the first match that starts at or after the byte offset from, or nil. The result has the start and
+// the end of the whole match, followed by those of each group. A group that has not matched starts at -1. FindGroups
+// always uses the backtracking matcher. The only error is ErrTooExpensive.
+func (j *Java) FindGroups(text string, from int) ([][2]int, error) {
 	m := backtracker{text: text, spend: j.spend, captures: make([][2]int, j.groups+1)}
 	for i := range m.captures {
 		m.captures[i][0] = -1
 	}
-	found := false
+	accept := func(end int) bool {
+		m.captures[0][1] = end
+		return true
+	}
 	m.visit(len(m.captures))
-	for at := 0; at <= len(text) && !found && !m.exhausted; at++ {
-		found = m.isCharacterStart(at) && m.match(j.root, at, func(int) bool { return true })
+	for at := from; at <= len(text) && !m.exhausted; at++ {
+		if m.isCharacterStart(at) && m.match(j.root, at, accept) && !m.exhausted {
+			m.captures[0][0] = at
+			return m.captures, nil
+		}
 	}
 	if m.exhausted {
-		return false, ErrTooExpensive
+		return nil, ErrTooExpensive
 	}
-	return found, nil
+	return nil, nil
 }
 
 // visit adds n to the work that the current match has done, counted in syntax tree nodes or characters. It returns
