@@ -1,0 +1,126 @@
+package expr
+
+import (
+	"moldau.dev/moldau/internal/sql/function"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// IsAggregate reports whether a name is that of an aggregate function.
+func IsAggregate(name string) bool { return hasKind(name, function.Aggregate) }
+
+// IsTableFunction reports whether a name is that of a table function.
+func IsTableFunction(name string) bool { return hasKind(name, function.Table) }
+
+func hasKind(name string, kind function.Kind) bool {
+	f := function.Lookup(name)
+	return f != nil && f.Kind == kind
+}
+
+// CompileTableFunction compiles a call to an ARRAY with one element for each row. NULL stands for no rows.
+func CompileTableFunction(call *syntax.Call, s *Scope) (Compiled, error) {
+	c := compiler{Scope: s}
+	f, err := lookup(call, function.Table)
+	if err != nil {
+		return Compiled{}, err
+	}
+	args, err := c.all(call.Args...)
+	if err != nil {
+		return Compiled{}, err
+	}
+	return c.builtin(call, f.Name, args...)
+}
+
+// lookup returns the function of a call, which must be of the given kind.
+func lookup(e *syntax.Call, kind function.Kind) (*function.Function, error) {
+	switch f := function.Lookup(e.Name); {
+	case e.Over != nil:
+		return nil, syntax.Errorf(e, "%s does not support OVER here", e.Name).WithHint("use GROUP BY and WINDOW")
+	case f == nil:
+		var names []string
+		for _, f := range function.All() {
+			names = append(append(names, f.Name), f.Aliases...)
+		}
+		return nil, syntax.Errorf(e, "function %s does not exist", e.Name).
+			WithHint("SHOW FUNCTIONS lists the functions").Suggest(e.Name, names)
+	case f.Kind != kind && f.Kind == function.Aggregate:
+		return nil, syntax.Errorf(e, "aggregate function %s is not allowed here", e.Name).
+			WithHint("use it in SELECT or HAVING of a query with GROUP BY, and not inside another aggregate function")
+	case f.Kind != kind:
+		return nil, syntax.Errorf(e, "function %s is not allowed here", e.Name).WithHint("use it in the SELECT list")
+	case e.Star && f.Name != "COUNT":
+		return nil, syntax.Errorf(e, "function %s does not accept *", e.Name).WithHint("name the columns")
+	case e.Distinct && kind != function.Aggregate:
+		return nil, syntax.Errorf(e, "only aggregate functions accept DISTINCT")
+	default:
+		return f, nil
+	}
+}
+
+func (c compiler) call(e *syntax.Call) (Compiled, error) {
+	f, err := lookup(e, function.Scalar)
+	if err != nil {
+		return Compiled{}, err
+	}
+	if f.Category == "LAMBDA" {
+		return c.lambdaCall(e, f)
+	}
+	switch args, err := c.arguments(e, f); {
+	case err != nil:
+		return Compiled{}, err
+	case f.Name == "COALESCE" && len(args) > 0, f.Name == "IFNULL" && len(args) == 2:
+		return c.coalesce(args)
+	default:
+		return c.builtin(e, f.Name, args...)
+	}
+}
+
+// arguments compiles the arguments of a call, of which the first may be a unit such as DAYS.
+func (c compiler) arguments(e *syntax.Call, f *function.Function) ([]Compiled, error) {
+	if parameters := f.Variants[0].Parameters; len(e.Args) == 0 || len(parameters) == 0 || parameters[0].Type != "UNIT" {
+		return c.all(e.Args...)
+	}
+	unit := Constant(types.Bigint, nil)
+	if word, ok := e.Args[0].(*syntax.ColumnRef); ok && function.Unit(word.Name) > 0 {
+		unit = Constant(types.Bigint, function.Unit(word.Name))
+	} else if l, ok := e.Args[0].(*syntax.Literal); !ok || l.Kind != syntax.NullLiteral {
+		return nil, syntax.Errorf(e.Args[0], "the first argument of %s must be a unit", f.Name).
+			WithHint("use MILLISECONDS, SECONDS, MINUTES, HOURS or DAYS without quotes")
+	}
+	others, err := c.all(e.Args[1:]...)
+	return append([]Compiled{unit}, others...), err
+}
+
+// builtin compiles a call of an existing function. Its errors at run time have its name and the position of e.
+func (c compiler) builtin(e syntax.Node, name string, args ...Compiled) (Compiled, error) {
+	call, err := function.Lookup(name).Bind(typesOf(args), c.Now)
+	if err == nil && len(args) > 2 && call.Parameters[0] == call.Parameters[len(args)-1] {
+		err = checkConversions(args, call.Parameters[0])
+	}
+	if err == nil {
+		err = castEach(args, call.Parameters)
+	}
+	if err != nil {
+		return Compiled{}, locate(e, err)
+	}
+	eval := call.Eval
+	call.Eval = func(b *function.Budget, a function.Args) (any, error) {
+		v, err := eval(b, a)
+		if err != nil {
+			named := types.AsError(err)
+			named.Message = name + ": " + named.Message
+			return nil, locate(e, named)
+		}
+		return v, nil
+	}
+	return apply(call, args...), nil
+}
+
+// atTimeZone returns the local time in a zone, as PostgreSQL does for a timestamp with a time zone.
+func (c compiler) atTimeZone(e *syntax.AtTimeZone) (Compiled, error) {
+	x, err := c.compile(e.X)
+	if err != nil {
+		return x, err
+	}
+	return c.builtin(e, "CONVERT_TZ", x, Constant(types.String, "UTC"), Constant(types.String, e.Zone))
+}

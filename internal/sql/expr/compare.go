@@ -1,0 +1,181 @@
+package expr
+
+import (
+	"cmp"
+	"slices"
+
+	"moldau.dev/moldau/internal/sql/function"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// outcomes holds the results of a comparison if the left side is less than, equal to and greater than the right side.
+type outcomes [3]bool
+
+// outcomesOf returns nil if op is not a comparison.
+func outcomesOf(op syntax.Op) *outcomes {
+	switch op {
+	case syntax.OpEq:
+		return &outcomes{false, true, false}
+	case syntax.OpNe:
+		return &outcomes{true, false, true}
+	case syntax.OpLt:
+		return &outcomes{true, false, false}
+	case syntax.OpLe:
+		return &outcomes{true, true, false}
+	case syntax.OpGt:
+		return &outcomes{false, false, true}
+	case syntax.OpGe:
+		return &outcomes{false, true, true}
+	}
+	return nil
+}
+
+// test compares two values of the same type.
+//
+// Differs from ksqlDB: NULL follows the three-valued logic of standard SQL. A comparison, BETWEEN, IN or LIKE with NULL
+// is NULL, and so is its negation. In ksqlDB a comparison with NULL is false, so NOT (x = 5) selects the rows without
+// x. Write x IS DISTINCT FROM 5 to select them.
+func (o *outcomes) test(x, y any) any {
+	if x == nil || y == nil {
+		return nil
+	}
+	return o[types.Compare(x, y)+1]
+}
+
+func compareNumbers[N cmp.Ordered](o *outcomes, operands []Compiled) Compiled {
+	return strict(types.Boolean, operands, func(x, y N) (any, error) { return o[cmp.Compare(x, y)+1], nil })
+}
+
+// comparison compiles a comparison of two values.
+//
+// Differs from ksqlDB: NaN equals NaN and is less than every number, so that conditions agree with sorting and
+// grouping. In ksqlDB, NaN is neither equal to, less than nor greater than any value.
+func (c compiler) comparison(e *syntax.Binary) (Compiled, error) {
+	operands, err := c.comparable(e.Left, e.Right)
+	if err != nil {
+		return Compiled{}, err
+	}
+	o, t := outcomesOf(e.Op), operands[0].Type
+	switch {
+	case o == nil:
+		return combine(types.Boolean, func(a function.Args) any {
+			return (types.Compare(a[0], a[1]) == 0) == (e.Op == syntax.OpNotDistinct)
+		}, operands...), nil
+	case t.IsCompound() && e.Op != syntax.OpEq && e.Op != syntax.OpNe && !c.Standard:
+		return Compiled{}, invalid("operator %s does not accept %s", e.Op, t).WithHint("compare single elements or fields")
+	case t.Kind == types.IntegerKind:
+		return compareNumbers[int32](o, operands), nil
+	case t.Kind == types.BigintKind:
+		return compareNumbers[int64](o, operands), nil
+	case t.Kind == types.DoubleKind:
+		return compareNumbers[float64](o, operands), nil
+	}
+	return combine(types.Boolean, func(a function.Args) any { return o.test(a[0], a[1]) }, operands...), nil
+}
+
+// comparable compiles expressions that are compared with each other, and converts them to one type.
+func (c compiler) comparable(list ...syntax.Expr) ([]Compiled, error) {
+	operands, err := c.all(list...)
+	if err != nil {
+		return nil, err
+	}
+	timeColumn := slices.IndexFunc(list, isTimeColumn)
+	for i, operand := range operands {
+		text, isText := operand.value.(string)
+		switch {
+		case isText && timeColumn >= 0 && operands[timeColumn].Type.Kind == types.BigintKind && !c.isNumberText(text):
+			operands[i], err = c.builtin(list[i], "UNIX_TIMESTAMP", operand)
+		case isText && c.Standard && i == 0:
+			operands[i], err = castImplicitly(operand, adaptedTextType(text, operands[1].Type))
+		}
+		if err != nil {
+			return nil, locate(list[i], err)
+		}
+	}
+	// A number must not adapt to a string, because it would then be compared as text.
+	operands, _, err = unify(operands, c.Standard && operands[0].Type.Kind != types.StringKind)
+	return operands, err
+}
+
+// isNumberText reports whether a string next to a time column counts milliseconds. Four digits are a year.
+func (c compiler) isNumberText(text string) bool {
+	return c.Standard && len(text) != len("2026") && adaptedTextType(text, types.Bigint).IsNumeric()
+}
+
+// isTimeColumn reports whether e is a column of milliseconds that may be compared with a text such as '2026-03-01'.
+func isTimeColumn(e syntax.Expr) bool {
+	ref, ok := e.(*syntax.ColumnRef)
+	return ok && (ref.Name == "ROWTIME" || ref.Name == "WINDOWSTART" || ref.Name == "WINDOWEND")
+}
+
+func (c compiler) between(e *syntax.Between) (Compiled, error) {
+	operands, err := c.comparable(e.X, e.Low, e.High)
+	if err != nil {
+		return Compiled{}, err
+	}
+	atMost := outcomesOf(syntax.OpLe)
+	return negateIf(e.Not, combine(types.Boolean, func(a function.Args) any {
+		return junction(false, atMost.test(a[1], a[0]), atMost.test(a[0], a[2]))
+	}, operands...)), nil
+}
+
+// in finds constants by binary search, and compares the other elements of the list one by one.
+func (c compiler) in(e *syntax.In) (Compiled, error) {
+	list, err := c.all(append([]syntax.Expr{e.X}, e.List...)...)
+	if err != nil {
+		return Compiled{}, err
+	}
+	if list, _, err = Unify(list); err != nil {
+		return Compiled{}, err
+	}
+	var constants []any
+	operands := []Compiled{list[0]}
+	for _, element := range list[1:] {
+		if element.value != nil {
+			constants = append(constants, element.value)
+		} else {
+			operands = append(operands, element)
+		}
+	}
+	slices.SortFunc(constants, types.Compare)
+	equal := outcomesOf(syntax.OpEq)
+	return negateIf(e.Not, combine(types.Boolean, func(a function.Args) any {
+		if a[0] == nil {
+			return nil
+		}
+		_, found := slices.BinarySearchFunc(constants, a[0], types.Compare)
+		return junction(true, found, equal.testEach(true, a[0], a[1:]))
+	}, operands...)), nil
+}
+
+// testEach compares x with each element, and combines the results as junction does.
+func (o *outcomes) testEach(decisive bool, x any, elements []any) any {
+	var result any = !decisive
+	for i := 0; i < len(elements) && result != decisive; i++ {
+		result = junction(decisive, result, o.test(x, elements[i]))
+	}
+	return result
+}
+
+func (c compiler) quantified(e *syntax.Quantified) (Compiled, error) {
+	operands, err := c.all(e.Left, e.Right)
+	if err != nil {
+		return Compiled{}, err
+	}
+	o, left, right := outcomesOf(e.Op), operands[0].Type, operands[1].Type
+	array, ok := function.CommonType(types.Array(left), right)
+	if !ok || o == nil {
+		return Compiled{}, invalid("ANY and ALL do not accept %s %s %s", left, e.Op, right).
+			WithHint("compare a value with an array of the same type")
+	}
+	if err := castEach(operands, []*types.Type{array.Elem, array}); err != nil {
+		return Compiled{}, err
+	}
+	return combine(types.Boolean, func(a function.Args) any {
+		if a[1] == nil {
+			return nil
+		}
+		return o.testEach(!e.All, a[0], a[1].([]any))
+	}, operands...), nil
+}

@@ -1,0 +1,210 @@
+package function
+
+import (
+	"slices"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+const (
+	// maxStateSize limits the encoding of a state that grows, so that it fits into a changelog record of the default
+	// maximum size. maxStateMemory limits the time for copying and encoding the state for each row.
+	//
+	// Differs from ksqlDB: a continuous query fails with an error that names the function if an aggregate such as
+	// COLLECT_LIST grows beyond 900 KiB for one group, or beyond 4 MiB in memory. ksqlDB lets it grow until the broker
+	// rejects the changelog record.
+	maxStateSize   = 900 << 10
+	maxStateMemory = 4 << 20
+)
+
+// AggregateCall describes a call of an aggregate function.
+type AggregateCall struct {
+	// Args has the type of each argument. It is empty for COUNT(*).
+	Args []*types.Type
+	// Constants has the value of each constant argument, and nil for the others.
+	Constants Args
+	// IsDistinct is true if each value of the first argument counts once.
+	IsDistinct bool
+	// IsStandard selects the results of standard SQL for SUM and AVG, instead of ksqlDB's.
+	IsStandard bool
+	// Settings may have the keys ksql.functions.collect_list.limit and ksql.functions.collect_set.limit.
+	Settings map[string]string
+}
+
+// Aggregator is an aggregate function that is bound to a call. It is safe for concurrent use.
+//
+// The state of a group is a SQL value, which is nil at first. States are never modified in place, and a method that
+// fails returns the old state. Changelogs hold states, so their form must never change.
+type Aggregator struct {
+	// Parameters has the type to which the caller must cast each argument.
+	Parameters []*types.Type
+	// Type is the type of the result, and StateType the type of the state.
+	Type, StateType *types.Type
+
+	name string
+	call AggregateCall
+	// acceptsNull is false if rows with a NULL argument are ignored.
+	acceptsNull bool
+	// grows is true if the state can grow with the number of rows.
+	grows bool
+	// empty replaces the state nil.
+	empty         any
+	add, subtract step
+	// addInPlace is an optional, faster form of add that may modify the state.
+	addInPlace step
+	// merge combines two states that are not nil.
+	merge  func(earlier, later any) (any, error)
+	result func(state any) (any, error)
+	// ofDistinct is an optional aggregator that has the same result if it gets each value only once.
+	ofDistinct *Aggregator
+}
+
+type step func(state any, args Args) (any, error)
+
+func aggregating(signature string, bind func(*Aggregator) error) Variant {
+	v := declared(signature)
+	v.aggregate = bind
+	return v
+}
+
+// BindAggregate binds an aggregate function.
+func (f *Function) BindAggregate(call AggregateCall) (*Aggregator, error) {
+	v, parameters, result := f.choose(call.Args)
+	if v.aggregate == nil || call.IsDistinct && len(call.Args) == 0 {
+		return nil, f.Mismatch(call.Args)
+	}
+	g := &Aggregator{
+		Parameters: parameters, Type: result, StateType: result,
+		name: f.Name, call: call, acceptsNull: v.acceptsNull, result: unchanged,
+	}
+	if err := v.aggregate(g); err != nil {
+		return nil, err
+	}
+	if call.IsDistinct {
+		return g.distinct()
+	}
+	return g, nil
+}
+
+// Add returns the state after one more row.
+func (g *Aggregator) Add(state any, args Args) (any, error) { return g.apply(g.add, state, args) }
+
+// CanSubtract reports whether Subtract may be called, which an aggregation of a table needs.
+func (g *Aggregator) CanSubtract() bool { return g.subtract != nil }
+
+// Subtract returns the state without a row that was added before.
+func (g *Aggregator) Subtract(state any, args Args) (any, error) {
+	return g.apply(g.subtract, state, args)
+}
+
+// Merge combines the states of two session windows.
+func (g *Aggregator) Merge(earlier, later any) (any, error) {
+	switch {
+	case earlier == nil:
+		return later, nil
+	case later == nil:
+		return earlier, nil
+	}
+	return g.apply(func(any, Args) (any, error) { return g.merge(earlier, later) }, earlier, nil)
+}
+
+// Result returns the value of the function for a state.
+func (g *Aggregator) Result(state any) (any, error) { return g.result(g.orEmpty(state)) }
+
+func (g *Aggregator) apply(change step, state any, args Args) (any, error) {
+	if g.ignores(args) {
+		return state, nil
+	}
+	next, err := change(g.orEmpty(state), args)
+	if err != nil {
+		return state, err
+	}
+	if g.grows {
+		switch size := types.Size(next); {
+		case size > maxStateMemory:
+			return state, g.tooLarge(maxStateMemory)
+		case size > maxStateSize && len(types.AppendBinary(nil, next)) > maxStateSize:
+			return state, g.tooLarge(maxStateSize)
+		}
+	}
+	return next, nil
+}
+
+func (g *Aggregator) ignores(args Args) bool { return !g.acceptsNull && hasNull(args) }
+
+func (g *Aggregator) orEmpty(state any) any {
+	if state == nil {
+		return g.empty
+	}
+	return state
+}
+
+func (g *Aggregator) tooLarge(limit int64) error {
+	return types.ErrLimit.Errorf("the state of %s exceeds %s for one group", g.name, human.Bytes(limit)).
+		WithHint("use a window, smaller groups, or a bounded function such as COUNT_DISTINCT or LATEST_BY_OFFSET(x, 10)")
+}
+
+// requireConstants fails unless all arguments from an index on are constant.
+func (g *Aggregator) requireConstants(start int) error {
+	if i := slices.Index(g.call.Constants[start:], nil); i >= 0 {
+		return types.ErrInvalid.Errorf("argument %d of %s must be a constant that is not NULL", start+i+1, g.name)
+	}
+	return nil
+}
+
+// Accumulator aggregates one group of a query that ends. Unlike Aggregator.Add, it does not copy a list for each row.
+// It is not safe for concurrent use.
+type Accumulator struct {
+	aggregator *Aggregator
+	state      any
+	// seen is nil unless each value counts once.
+	seen     valueSet
+	seenSize int
+	// stateSize is the size of the state when it was last measured, and addedSize that of the arguments since then.
+	stateSize, addedSize int
+}
+
+// NewAccumulator returns the accumulator of an empty group.
+func (g *Aggregator) NewAccumulator() *Accumulator {
+	if g.ofDistinct != nil {
+		return &Accumulator{aggregator: g.ofDistinct, seen: valueSet{}}
+	}
+	return &Accumulator{aggregator: g}
+}
+
+// Add adds a row. It fails with types.ErrLimit if the group needs more than MaxRowMemory.
+func (c *Accumulator) Add(args Args) error {
+	g, add := c.aggregator, c.aggregator.add
+	if g.ignores(args) || c.seen != nil && !c.seen.add(args[0]) {
+		return nil
+	}
+	if c.seen != nil {
+		c.seenSize += types.Size(args[0])
+	}
+	if g.addInPlace != nil {
+		add = g.addInPlace
+	}
+	state, err := add(g.orEmpty(c.state), args)
+	if err != nil {
+		return err
+	}
+	c.state = state
+	for _, arg := range args {
+		c.addedSize += types.Size(arg)
+	}
+	// Measuring a large state is slow, so it waits until the state may have grown by a quarter.
+	if c.addedSize >= c.stateSize/4 {
+		c.stateSize, c.addedSize = types.Size(state), 0
+	}
+	if c.Size() > MaxRowMemory {
+		return g.tooLarge(MaxRowMemory)
+	}
+	return nil
+}
+
+// Size returns the approximate memory in bytes.
+func (c *Accumulator) Size() int { return c.stateSize + c.seenSize }
+
+// Result returns the value of the function. No row may be added afterwards.
+func (c *Accumulator) Result() (any, error) { return c.aggregator.Result(c.state) }
