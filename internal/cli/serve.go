@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/connectors"
 	"moldau.dev/moldau/internal/cli/schemas"
+	sqlcli "moldau.dev/moldau/internal/cli/sql"
 	"moldau.dev/moldau/internal/connect/builtin"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
@@ -60,6 +61,7 @@ const maxStandaloneConnections = 2048
 func addServices(root *cobra.Command, env *cmdline.Env) {
 	addToGroup(root, groupData, schemas.New(env))
 	addToGroup(root, groupData, connectors.New(env))
+	addToGroup(root, groupData, sqlcli.New(env))
 	addToGroup(root, groupNode, newConnect())
 	for _, d := range standaloneServices() {
 		addToGroup(root, groupNode, newService(env, d))

@@ -255,7 +255,7 @@ func TestEveryFlagIsCoveredByATestScript(t *testing.T) {
 	// follower, a group with unevenly distributed load, a new controller or a browser.
 	needsMore := map[string]bool{"despite-replicas": true, "no-keys": true, "endpoint": true, "no-login": true}
 	for _, cmd := range leaves(root) {
-		if group := cmd.Parent().Name(); group == "schemas" || group == "connectors" {
+		if group := cmd.Parent().Name(); group == "schemas" || group == "connectors" || group == "sql" {
 			// The clusters of the test scripts have no HTTP services, so the commands' own packages test these flags.
 			continue
 		}

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -71,9 +69,9 @@ func (s *session) writeTables(tables []admin.Table) error {
 		}
 		if len(t.Errors) > 0 {
 			first := t.Errors[0]
-			notes = append(notes, fmt.Sprintf("Table %s, broker %d: %s", t.Topic, first.Broker, printable(first.Error)))
+			notes = append(notes, fmt.Sprintf("Table %s, broker %d: %s", t.Topic, first.Broker, cmdline.Printable(first.Error)))
 		} else if len(t.Warnings) > 0 {
-			notes = append(notes, fmt.Sprintf("Table %s: %s", t.Topic, printable(t.Warnings[0])))
+			notes = append(notes, fmt.Sprintf("Table %s: %s", t.Topic, cmdline.Printable(t.Warnings[0])))
 		}
 	}
 	defer s.writeNotes(notes)
@@ -135,7 +133,7 @@ func (s *session) writeTable(d *admin.TableDescription) error {
 	if len(d.Columns) > 0 {
 		columns := cmdline.NewTable(s.env, "COLUMN", "TYPE")
 		for _, c := range d.Columns {
-			columns.Row(printable(c.Name), printable(c.Type))
+			columns.Row(cmdline.Printable(c.Name), cmdline.Printable(c.Type))
 		}
 		err = cmp.Or(err, s.writeSection(columns))
 	}
@@ -156,14 +154,6 @@ func (s *session) writeTable(d *admin.TableDescription) error {
 	return err
 }
 
-// printable quotes text that has control characters, so that the users of a topic cannot control the terminal.
-func printable(text string) string {
-	if strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
-		return strconv.Quote(text)
-	}
-	return text
-}
-
 func (s *session) heldOrOK(held bool) string {
 	if held {
 		return s.env.Warn("held")
@@ -176,10 +166,10 @@ func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
 	facts.Add("Topic", t.Topic)
 	facts.Add("State", s.tableState(t.State))
 	for _, e := range t.Errors {
-		facts.Add("Error", fmt.Sprintf("broker %d: %s", e.Broker, printable(e.Error)))
+		facts.Add("Error", fmt.Sprintf("broker %d: %s", e.Broker, cmdline.Printable(e.Error)))
 	}
 	for _, warning := range t.Warnings {
-		facts.Add("Warning", printable(warning))
+		facts.Add("Warning", cmdline.Printable(warning))
 	}
 	facts.Add("Mode", t.Mode)
 	facts.Add("Lag", fmt.Sprintf("%s (%s)", human.Count(t.LagRecords, "record"), wholeSeconds(t.LagMs)))
@@ -190,7 +180,7 @@ func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
 	facts.Add("Rows", rowCount(t))
 	facts.Add("Error rows", t.ErrorRows)
 	if t.LastRowError != "" {
-		facts.Add("Last row error", printable(t.LastRowError))
+		facts.Add("Last row error", cmdline.Printable(t.LastRowError))
 	}
 	facts.Add("Size", human.Bytes(t.SizeBytes))
 	facts.Add("Files", fmt.Sprintf("%d data, %d delete", t.DataFiles, t.DeleteFiles))
@@ -198,7 +188,7 @@ func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
 	if t.CommittedMs > 0 {
 		facts.Add("Last commit", wholeSeconds(s.env.Now().UnixMilli()-t.CommittedMs)+" ago")
 	}
-	facts.Add("Partitioned by", cmp.Or(printable(t.PartitionedBy), "none"))
+	facts.Add("Partitioned by", cmp.Or(cmdline.Printable(t.PartitionedBy), "none"))
 	facts.Add("Location", t.Location)
 	return facts
 }

@@ -112,7 +112,8 @@ func newConnection(env *Env, extra []Property) *Connection {
 	// Build the list of properties on first use. Every command creates a Connection at startup, but only the command
 	// that runs needs the list.
 	return &Connection{env: env, properties: sync.OnceValue(func() []Property {
-		return slices.Concat(clientProperties(), securityProperties(), registryProperties(), connectProperties(), extra)
+		return slices.Concat(clientProperties(), securityProperties(), registryProperties(), connectProperties(),
+			sqlProperties(), extra)
 	})}
 }
 

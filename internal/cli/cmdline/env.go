@@ -83,6 +83,16 @@ func (e *Env) Width() int {
 	return width
 }
 
+// Height returns the height of the terminal in lines, or 0 if standard output is not a terminal.
+func (e *Env) Height() int {
+	if file, ok := e.Out.(*os.File); ok {
+		if _, height, err := term.GetSize(int(file.Fd())); err == nil {
+			return height
+		}
+	}
+	return 0
+}
+
 // Printf writes a line of a result to standard output.
 func (e *Env) Printf(format string, args ...any) error {
 	_, err := fmt.Fprintf(e.Out, format+"\n", args...)
@@ -94,6 +104,9 @@ func (e *Env) Printf(format string, args ...any) error {
 func (e *Env) Notef(format string, args ...any) {
 	_, _ = fmt.Fprintln(e.Err, e.SuggestIn(fmt.Sprintf(format, args...)))
 }
+
+// Warning writes a warning to standard error.
+func (e *Env) Warning(message string) { e.Notef("%s %s", e.paintErr(yellow, "warning:"), message) }
 
 func isTerminal(stream any) bool {
 	file, ok := stream.(*os.File)

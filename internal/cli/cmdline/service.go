@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,9 +23,11 @@ import (
 // credentials from a flag and from the properties of its Connection. It is not safe for concurrent use.
 type Service struct {
 	conn *Connection
-	// title names the service in messages. name is its flag, its path on a node's main port, and the middle part of the
+	// title names the service in messages. name is its path on a node's main port, and the middle part of the
 	// node's setting moldau.NAME.listener.
 	title, name string
+	// flagName is the flag for the URL. It defaults to name.
+	flagName string
 	// prefix starts the client properties for the URL and the trust store, and loginPrefix those for the credentials.
 	prefix, loginPrefix string
 	// variable is the environment variable with the URL. The one with a bearer token has the suffix _TOKEN.
@@ -48,7 +52,8 @@ const maxServiceResponse = 1 << 30
 
 func newService(conn *Connection, cmd *cobra.Command, r Service) *Service {
 	r.conn, conn.services = conn, append(conn.services, &r)
-	cmd.PersistentFlags().StringVar(&r.flag, r.name, "",
+	r.flagName = cmp.Or(r.flagName, r.name)
+	cmd.PersistentFlags().StringVar(&r.flag, r.flagName, "",
 		"`URL` of the "+r.title+" (default: the one that belongs to the cluster)")
 	return &r
 }
@@ -56,18 +61,50 @@ func newService(conn *Connection, cmd *cobra.Command, r Service) *Service {
 // Send sends an HTTP request to the service, and decodes the JSON response into out, unless that is nil. target is the
 // path and query. Send adds hints to common errors. The first call locates the service.
 func (r *Service) Send(ctx context.Context, method, target string, body []byte, out any) error {
-	s, err := r.conn.settings()
+	s, err := r.locate(ctx)
 	if err != nil {
 		return err
 	}
-	if r.base == "" {
-		if r.base, err = r.find(ctx, s); err != nil {
-			return err
-		}
+	return r.explain(r.transport(s, r.base)(ctx, method, target, body, out))
+}
+
+// Post is like Send for a response that may last for any time. The caller must check its status and close its body.
+func (r *Service) Post(ctx context.Context, target string, body []byte) (*http.Response, error) {
+	s, err := r.locate(ctx)
+	if err != nil {
+		return nil, err
 	}
-	switch err := r.transport(s, r.base)(ctx, method, target, body, out); {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, r.base+target, bytes.NewReader(body))
+	if err != nil {
+		// The error would quote the URL, which may contain a password.
+		return nil, Usagef("the address of the %s is not a valid URL", r.title)
+	}
+	resp, err := r.do(s, req, 0)
+	if err == nil && resp.StatusCode == http.StatusUnauthorized {
+		_ = resp.Body.Close()
+		return nil, r.withLoginHint(fmt.Errorf("the %s needs valid credentials", r.title))
+	}
+	return resp, r.explain(err)
+}
+
+// locate finds the URL of the service if it is not known yet, and returns the settings of the connection.
+func (r *Service) locate(ctx context.Context) (*settings, error) {
+	s, err := r.conn.settings()
+	if err == nil && r.base == "" {
+		r.base, err = r.find(ctx, s)
+	}
+	return s, err
+}
+
+func (r *Service) withLoginHint(err error) error {
+	return WithHint(err, "set %sbasic.auth.user.info=USER:PASSWORD, or "+
+		"%[1]sbasic.auth.credentials.source=SASL_INHERIT, with -X or --command-config", r.loginPrefix)
+}
+
+func (r *Service) explain(err error) error {
+	switch {
 	case errors.As(err, new(*url.Error)):
-		return WithHint(err, "start a node with 'moldau start', or name another %s with --%s", r.title, r.name)
+		return WithHint(err, "start a node with 'moldau start', or name another %s with --%s", r.title, r.flagName)
 	case registryclient.StatusOf(err) == http.StatusNotFound:
 		return WithHint(err, "%s", r.listCommand)
 	default:
@@ -86,7 +123,7 @@ func (r *Service) IsNamed() bool {
 func (r *Service) transport(s *settings, base string) registryclient.Transport {
 	transport := registryclient.HTTP{
 		URL:             base,
-		Do:              func(req *http.Request) (*http.Response, error) { return r.do(s, req) },
+		Do:              func(req *http.Request) (*http.Response, error) { return r.do(s, req, s.apiTimeout) },
 		MaxResponseSize: maxServiceResponse,
 	}
 	return func(ctx context.Context, method, target string, body []byte, out any) error {
@@ -95,15 +132,14 @@ func (r *Service) transport(s *settings, base string) registryclient.Transport {
 		case errors.Is(err, registryclient.ErrInvalidURL):
 			return Usagef("%v", err)
 		case registryclient.StatusOf(err) == http.StatusUnauthorized:
-			return WithHint(err, "set %sbasic.auth.user.info=USER:PASSWORD, or "+
-				"%[1]sbasic.auth.credentials.source=SASL_INHERIT, with -X or --command-config", r.loginPrefix)
+			return r.withLoginHint(err)
 		}
 		return err
 	}
 }
 
-// do sends an HTTP request with the TLS settings and the credentials for its host.
-func (r *Service) do(s *settings, req *http.Request) (*http.Response, error) {
+// do sends an HTTP request with the TLS settings and the credentials for its host. A timeout of 0 means no limit.
+func (r *Service) do(s *settings, req *http.Request, timeout time.Duration) (*http.Response, error) {
 	client, err := s.httpClient(r.prefix, req.URL.Hostname())
 	if err := errors.Join(err, r.authenticate(s, req)); err != nil {
 		return nil, err
@@ -114,6 +150,7 @@ func (r *Service) do(s *settings, req *http.Request) (*http.Response, error) {
 	if r.contentType != "" {
 		req.Header.Set("Content-Type", r.contentType)
 	}
+	client.Timeout = timeout
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("cannot reach the %s: %w", r.title, err)
@@ -121,7 +158,7 @@ func (r *Service) do(s *settings, req *http.Request) (*http.Response, error) {
 	for _, warning := range resp.Header.Values(r.warningHeader) {
 		if !slices.Contains(r.warnings, warning) {
 			r.warnings = append(r.warnings, warning)
-			r.conn.env.Notef("%s %s", r.conn.env.paintErr(yellow, "warning:"), warning)
+			r.conn.env.Warning(warning)
 		}
 	}
 	return resp, nil
@@ -165,7 +202,7 @@ func (s *settings) httpClient(prefix, host string) (_ *http.Client, err error) {
 	if secure != nil {
 		transport.TLSClientConfig = secure(host)
 	}
-	return &http.Client{Transport: transport, Timeout: s.apiTimeout}, err
+	return &http.Client{Transport: transport}, err
 }
 
 func (s *settings) hasBrokerAt(host string) bool {

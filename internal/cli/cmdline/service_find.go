@@ -43,7 +43,7 @@ func (r *Service) find(ctx context.Context, s *settings) (string, error) {
 			namedBy, _ = r.conn.configFile()
 		}
 		err = fmt.Errorf("the %s that %s names does not serve %s: %w", r.title, namedBy, r.conn.address(), err)
-		return "", WithHint(err, "name the %s with --%s to skip this check", r.title, r.name)
+		return "", WithHint(err, "name the %s with --%s to skip this check", r.title, r.flagName)
 	}
 	return base, nil
 }
@@ -82,7 +82,8 @@ func (r *Service) discover(ctx context.Context, s *settings, admin *kadm.Client,
 		// credentials.
 		return "", err
 	}
-	return "", WithHint(err, "name the %s with --%s, or with %surl in the properties file", r.title, r.name, r.prefix)
+	return "", WithHint(err, "name the %s with --%s, or with %surl in the properties file",
+		r.title, r.flagName, r.prefix)
 }
 
 // configuredURLs returns the URLs at which a Moldau broker is configured to serve the service. It returns nil for

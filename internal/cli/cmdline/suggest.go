@@ -47,8 +47,8 @@ func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
 		// Add the flag only if the suggested command belongs to the service's group, such as 'moldau schemas'. Other
 		// commands may reject it.
 		if origin != fromFile && url != "" && !strings.Contains(url, "@") &&
-			cmd.Parent().PersistentFlags().Lookup(service.name) != nil {
-			flags = append(flags, "--"+service.name, human.ShellQuote(url))
+			cmd.Parent().PersistentFlags().Lookup(service.flagName) != nil {
+			flags = append(flags, "--"+service.flagName, human.ShellQuote(url))
 		}
 	}
 	return flags

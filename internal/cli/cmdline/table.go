@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/mattn/go-runewidth"
@@ -36,11 +38,18 @@ type Table struct {
 	env     *Env
 	columns []Column
 	rows    [][]string
+	// flushed holds the widths of the columns at the last Flush. It is nil before the first one.
+	flushed []int
 }
 
 // NewTable returns an empty table.
 func NewTable(env *Env, names ...string) *Table {
-	return &Table{env: env, columns: Columns(names...)}
+	return NewTableOf(env, Columns(names...))
+}
+
+// NewTableOf is like NewTable for columns whose names are not constants.
+func NewTableOf(env *Env, columns []Column) *Table {
+	return &Table{env: env, columns: columns}
 }
 
 // Row appends a row. Cells are formatted with fmt.Sprint, and an empty cell is printed as "-".
@@ -57,6 +66,9 @@ func (t *Table) Row(cells ...any) {
 	t.rows = append(t.rows, row)
 }
 
+// VerbatimRow appends a row with exactly one cell for each column. Unlike Row, it leaves an empty cell empty.
+func (t *Table) VerbatimRow(cells []string) { t.rows = append(t.rows, slices.Clone(cells)) }
+
 // WriteUnlessEmpty is like Write, but omits even the header if the table has no rows. Commands use it to list the
 // operations that succeeded, so that they print only the error if all operations failed.
 func (t *Table) WriteUnlessEmpty() error {
@@ -68,6 +80,28 @@ func (t *Table) WriteUnlessEmpty() error {
 
 // Write prints the table to standard output. An empty table consists of the header only.
 func (t *Table) Write() error {
+	_, err := io.WriteString(t.env.Out, t.render())
+	return err
+}
+
+// Flush prints the rows and removes them, for a table that grows while it is printed. Only the first call prints the
+// header. Later rows can widen a column, but never narrow it.
+func (t *Table) Flush() error {
+	err := t.Write()
+	t.flushed, t.rows = t.widths(), nil
+	return err
+}
+
+// Lines returns the lines that Write would print, truncated to width.
+func (t *Table) Lines(width int) []string {
+	var lines []string
+	for line := range strings.Lines(t.render()) {
+		lines = append(lines, Truncate(strings.TrimSuffix(line, "\n"), width))
+	}
+	return lines
+}
+
+func (t *Table) render() string {
 	if width := t.env.Width(); width > 0 {
 		t.shrink(width)
 	}
@@ -77,10 +111,18 @@ func (t *Table) Write() error {
 		header[i] = t.env.Bold(c.Name)
 	}
 	var out strings.Builder
-	for _, row := range append([][]string{header}, t.rows...) {
+	rows := t.rows
+	if t.flushed == nil {
+		rows = append([][]string{header}, rows...)
+	}
+	for _, row := range rows {
 		gap := 0 // Write padding only before a cell, because trailing spaces could make a line wrap.
 		for i, cell := range row {
-			padding := widths[i] - cellWidth(cell)
+			padding := widths[i] - CellWidth(cell)
+			if cell == "" {
+				gap += padding + 2
+				continue
+			}
 			if t.columns[i].Right {
 				gap, padding = gap+padding, 0
 			}
@@ -89,27 +131,35 @@ func (t *Table) Write() error {
 		}
 		out.WriteByte('\n')
 	}
-	_, err := io.WriteString(t.env.Out, out.String())
-	return err
+	return out.String()
 }
 
 // widths returns the display width of each column.
 func (t *Table) widths() []int {
 	widths := make([]int, len(t.columns))
+	copy(widths, t.flushed)
 	for i, c := range t.columns {
-		widths[i] = cellWidth(c.Name)
+		widths[i] = max(widths[i], CellWidth(c.Name))
 		for _, row := range t.rows {
-			widths[i] = max(widths[i], cellWidth(row[i]))
+			widths[i] = max(widths[i], CellWidth(row[i]))
 		}
 	}
 	return widths
 }
 
+// Printable quotes text that has control characters, so that the users of a topic cannot control the terminal.
+func Printable(text string) string {
+	if strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
 // escapes matches ANSI color sequences, which have no display width.
 var escapes = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// cellWidth returns the width of a cell in terminal columns.
-func cellWidth(cell string) int {
+// CellWidth returns the width of a cell in terminal columns.
+func CellWidth(cell string) int {
 	width := 0
 	for _, r := range escapes.ReplaceAllString(cell, "") {
 		// Add up the widths of single runes. Measuring grapheme clusters would need Unicode tables that add about 330
@@ -119,13 +169,13 @@ func cellWidth(cell string) int {
 	return width
 }
 
-// truncate shortens a cell to the given width. It keeps the color if the whole cell has one color.
-func truncate(cell string, width int) string {
-	if cellWidth(cell) <= width {
+// Truncate shortens a cell to the given width. It keeps the color if the whole cell has one color.
+func Truncate(cell string, width int) string {
+	if CellWidth(cell) <= width {
 		return cell
 	}
 	plain := escapes.ReplaceAllString(cell, "")
-	end, room := 0, width-cellWidth("…")
+	end, room := 0, width-CellWidth("…")
 	for i, r := range plain {
 		room -= runewidth.RuneWidth(r)
 		if room < 0 {
@@ -164,7 +214,7 @@ func (t *Table) shrink(width int) {
 		widths[widest] -= cut
 		total -= cut
 		for _, row := range t.rows {
-			row[widest] = truncate(row[widest], widths[widest])
+			row[widest] = Truncate(row[widest], widths[widest])
 		}
 	}
 }

@@ -47,6 +47,15 @@ var keywords = sync.OnceValue(func() []string {
 // Keywords returns all keywords of the grammar in alphabetical order. Most of them are not reserved.
 func Keywords() []string { return slices.Clone(keywords()) }
 
+// KeywordsAfter returns the keywords that can follow the first words of a statement. It parses the words once for each
+// keyword, so they should be few.
+func KeywordsAfter(start string) []string {
+	return slices.DeleteFunc(Keywords(), func(keyword string) bool {
+		input := sample(start + " " + keyword)
+		return progress[statementRule](input) < len(input)
+	})
+}
+
 // terminal is a token as the grammar sees it. Words are in upper case. Strings and quoted names keep their quotes, so
 // that they never match a keyword. The value of an optional terminal that is absent is empty.
 type terminal = lexer.Token

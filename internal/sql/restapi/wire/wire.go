@@ -27,8 +27,8 @@ type Session struct {
 	Variables  map[string]string `json:"sessionVariables,omitempty"`
 }
 
-// Event is one line of a response. At most one of Header, Row, End and Error is set. The server sends an empty event
-// while a query has no rows, so that proxies keep the connection open.
+// Event is one line of a response. At most one of Header, Row, Warning, End and Error is set. The server sends an empty
+// event periodically, so that proxies keep the connection open.
 type Event struct {
 	Header *Header `json:"header,omitempty"`
 	// Row has one value for each column, in the JSON form of its type.
@@ -36,9 +36,11 @@ type Event struct {
 	// Key identifies the row of a table that Row replaces or deletes. It is opaque, and set only if Header.IsTable is.
 	Key string `json:"key,omitempty"`
 	// IsDeleted is true if the row with Key has been deleted.
-	IsDeleted bool   `json:"deleted,omitempty"`
-	End       *End   `json:"end,omitempty"`
-	Error     *Error `json:"error,omitempty"`
+	IsDeleted bool `json:"deleted,omitempty"`
+	// Warning is a warning that has come up after the header.
+	Warning string `json:"warning,omitempty"`
+	End     *End   `json:"end,omitempty"`
+	Error   *Error `json:"error,omitempty"`
 }
 
 // Header starts the result of a statement.
