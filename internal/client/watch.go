@@ -60,7 +60,8 @@ func (w *SharedWatcher) Run(ctx context.Context, reference *kgo.Client) {
 	for pause.For(ctx, watchInterval/4) == nil {
 		brokers := len(reference.DiscoveredBrokers())
 		for key := range w.clients.Range {
-			if cl := key.(*kgo.Client); len(cl.DiscoveredBrokers()) != brokers {
+			cl := key.(*kgo.Client)
+			if known := len(cl.DiscoveredBrokers()); known > 0 && brokers > 0 && known != brokers {
 				refreshBrokers(cl)
 			}
 		}

@@ -169,7 +169,7 @@ func (r *Runner) WaitCaughtUp(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return withHint(r.process.WaitCaughtUp(ctx, j.definition.Topology.Plan))
+	return withHint(r.process.WaitCaughtUp(ctx, j.definition.Topology.Plan, j.definition.EndOffsets))
 }
 
 // ReportRowError counts a failure that the topology has handled itself, for example by using NULL as a result.

@@ -58,6 +58,11 @@ func (p *progressProbe) listEnds(
 	if err == nil && (len(topics) < len(p.sources) || !hasAll(ends, partitions)) {
 		return nil, errors.New("a source partition is unavailable")
 	}
+	for tp, end := range ends {
+		if limits, ok := p.limits[tp.topic]; ok {
+			ends[tp] = min(end, limits[tp.partition])
+		}
+	}
 	return ends, err
 }
 
@@ -67,10 +72,7 @@ func (t *ownedTask) align() error {
 		return nil
 	}
 	probe := t.session.progress
-	select {
-	case probe.commitsWanted <- struct{}{}:
-	default:
-	}
+	signal(probe.commitsWanted)
 	latest := probe.commits.Load()
 	if latest == nil {
 		return nil

@@ -173,9 +173,10 @@ func (f *fetcher) send(ctx context.Context) error {
 		}
 	}
 	for broker, cursors := range wanted {
-		wait := min(max(time.Since(f.activeAt)/2, idleFetchWait), maxFetchWait)
+		quiet := time.Since(f.activeAt)
+		wait := min(max(quiet/2, idleFetchWait), maxFetchWait)
 		if withheld[broker] || slices.ContainsFunc(cursors, func(c *cursor) bool { return !c.hasResult }) {
-			wait = busyFetchWait
+			wait = min(max(quiet/4, busyFetchWait), idleFetchWait)
 		}
 		f.start(ctx, broker, cursors, wait)
 	}

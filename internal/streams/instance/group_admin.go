@@ -150,9 +150,9 @@ func internalTopics(topology *kmsg.StreamsGroupDescribeResponseGroupTopology) (t
 }
 
 // WaitCaughtUp blocks until the group of an application has committed all input that exists now, and all records that
-// this input causes in repartition topics. It retries until ctx ends.
-func (p *Process) WaitCaughtUp(ctx context.Context, application *plan.Plan) error {
-	probe := newProgressProbe(application, p.cluster.forGroup(application.Application))
+// this input causes in repartition topics. limits is its Config.EndOffsets. It retries until ctx ends.
+func (p *Process) WaitCaughtUp(ctx context.Context, application *plan.Plan, limits map[string]map[int32]int64) error {
+	probe := newProgressProbe(application, p.cluster.forGroup(application.Application), limits)
 	return persist(ctx, func() error {
 		ends, err := probe.probe(ctx)
 		if err != nil {

@@ -144,7 +144,7 @@ func (in *Instance) open(ctx context.Context) (err error) {
 		in.threads = append(in.threads, newThread(in, number))
 	}
 	in.metrics = newMetrics(in.application(), in.db.DiskUsage)
-	in.progress = newProgressProbe(in.topology.Plan, in.cluster)
+	in.progress = newProgressProbe(in.topology.Plan, in.cluster, in.config.EndOffsets)
 	in.globals = newGlobals(in)
 	if in.queries, err = newQueryService(ctx, in); err != nil {
 		return err

@@ -303,7 +303,9 @@ func (m *member) handle(resp *kmsg.StreamsGroupHeartbeatResponse) error {
 		m.interval = minHeartbeatInterval / 2
 	}
 	m.endpointEpoch = resp.EndpointInformationEpoch
-	m.interval = min(2*m.interval, time.Duration(resp.HeartbeatIntervalMillis)*time.Millisecond, maxHeartbeatInterval)
+	// In a process with many sessions, heartbeats are the main cost of an idle one.
+	limit := max(maxHeartbeatInterval, m.thread.scheduler.idleInterval()/2)
+	m.interval = min(2*m.interval, time.Duration(resp.HeartbeatIntervalMillis)*time.Millisecond, limit)
 	if resp.PartitionsByUserEndpoint != nil {
 		m.thread.queries.setOwners(resp.PartitionsByUserEndpoint)
 	}

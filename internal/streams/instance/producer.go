@@ -26,7 +26,7 @@ const (
 	// batchOverhead is more than the size of a batch header and the fields of one record.
 	batchOverhead = 1 << 10
 	// producerIdleTime is the time without output after which a producer closes its client.
-	producerIdleTime = 30 * time.Second
+	producerIdleTime = 10 * time.Second
 )
 
 // commitRetryPolicy has short delays, because the usual cause of a retry is that the markers of the previous

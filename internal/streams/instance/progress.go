@@ -34,16 +34,20 @@ type progressProbe struct {
 	// sources holds all source topics, and upstream those of the subtopologies that write to another source topic.
 	sources, upstream []string
 	rounds            int
-	// wanted is set by threads that have windows or timers. Without them, the probe sends no requests.
-	wanted atomic.Bool
+	// limits is Config.EndOffsets.
+	limits map[string]map[int32]int64
+	// wanted is signaled by threads that have windows or timers. Without them, the probe sends no requests.
+	wanted chan struct{}
 	latest atomic.Pointer[watermark]
 	// commitsWanted and commits are the request and the result of followCommits.
 	commitsWanted chan struct{}
 	commits       atomic.Pointer[task.Progress]
 }
 
-func newProgressProbe(p *plan.Plan, c *cluster) *progressProbe {
-	probe := &progressProbe{cluster: c, commitsWanted: make(chan struct{}, 1)}
+func newProgressProbe(p *plan.Plan, c *cluster, limits map[string]map[int32]int64) *progressProbe {
+	probe := &progressProbe{
+		cluster: c, limits: limits, wanted: make(chan struct{}, 1), commitsWanted: make(chan struct{}, 1),
+	}
 	for _, sub := range p.Subtopologies {
 		probe.sources = append(probe.sources, topicNames(sub.Topics(plan.Source))...)
 	}
@@ -71,8 +75,10 @@ func topicNames(topics []plan.Topic) []string {
 func (p *progressProbe) run(ctx context.Context) error {
 	outages := 0
 	for pause.For(ctx, probeInterval) == nil {
-		if !p.wanted.Swap(false) {
-			continue
+		select {
+		case <-p.wanted:
+		case <-ctx.Done():
+			return nil
 		}
 		began := time.Now()
 		switch ends, err := p.probe(ctx); {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -30,7 +31,7 @@ type Range struct {
 // NewReader returns a Reader that works until ctx ends. The caller must close it.
 func NewReader(ctx context.Context, clientID string, options []kgo.Opt) (*Reader, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	c, err := newCluster(clientID, append(slices.Clip(options), kgo.WithContext(ctx)))
+	c, err := newCluster(clientID, append(slices.Clip(options), kgo.WithContext(ctx), client.WatchBrokers()))
 	if err != nil {
 		cancel()
 		return nil, err
@@ -93,6 +94,6 @@ func (r *Reader) Poll() error {
 // Close ends all requests and closes the connections.
 func (r *Reader) Close() {
 	r.cancel()
-	r.fetcher.requests.Wait()
+	r.fetcher.close()
 	r.fetcher.cluster.Close()
 }

@@ -11,8 +11,8 @@ import (
 type Budget struct {
 	// CPUs is the number of threads that process records at the same time.
 	CPUs int
-	// InputMemory is for fetched records, and OutputMemory for records that wait for a broker, in bytes. A broker
-	// always returns a whole batch, so each fetch in flight can exceed the budget by one batch that is not decoded.
+	// InputMemory is for fetched records, and OutputMemory for records that wait for a broker, in bytes. They are not
+	// hard limits: a broker always returns a whole batch, and input is throttled but not stopped at the limit.
 	InputMemory, OutputMemory int64
 	// CommitsPerSecond stretches the commit intervals of busy threads, but not beyond a second.
 	CommitsPerSecond int
@@ -26,8 +26,10 @@ const (
 	turnTimeout = 50 * time.Millisecond
 	// busyPeriod is how long a session counts as busy after it has last had records.
 	busyPeriod = 2 * time.Second
-	// admissionTimeout is how long the first response in line waits for input memory.
-	admissionTimeout = 200 * time.Millisecond
+	// While the input memory is exhausted, responses are admitted at a rate of one budget in overdraftPeriod, but none
+	// waits for longer than maxAdmissionWait at the head of the line.
+	overdraftPeriod  = 16 * time.Second
+	maxAdmissionWait = time.Second
 	// idleCostPerSession and maxIdleInterval determine how often an idle session does its housekeeping.
 	idleCostPerSession = 25 * time.Millisecond
 	maxIdleInterval    = 5 * time.Second
@@ -49,6 +51,8 @@ type scheduler struct {
 	input atomic.Int64
 	// admitting has an element while a response waits for input memory or is decoded. inputFreed wakes that response.
 	admitting, inputFreed chan struct{}
+	// overdraftAt is the time from which the next response may exceed the budget. admitting guards it.
+	overdraftAt time.Time
 }
 
 func newScheduler(budget Budget) *scheduler {
@@ -97,20 +101,25 @@ func (s *scheduler) fetchSize() int {
 // admitInput waits for input memory and calls decode, which returns the memory that it has taken. The caller releases
 // that with addInput. The wait is limited, because the memory may be held by joins that wait for their other input.
 func (s *scheduler) admitInput(ctx context.Context, decode func() int64) {
-	if s.budget.InputMemory > 0 {
-		select {
-		case s.admitting <- struct{}{}:
-			defer func() { <-s.admitting }()
-			s.awaitInputMemory()
-		case <-ctx.Done():
-			return
-		}
+	if s.budget.InputMemory == 0 {
+		s.addInput(decode())
+		return
 	}
-	s.addInput(decode())
+	select {
+	case s.admitting <- struct{}{}:
+		defer func() { <-s.admitting }()
+	case <-ctx.Done():
+		return
+	}
+	s.awaitInputMemory()
+	size := decode()
+	s.addInput(size)
+	wait := time.Duration(float64(overdraftPeriod) * float64(size) / float64(s.budget.InputMemory))
+	s.overdraftAt = time.Now().Add(min(wait, maxAdmissionWait))
 }
 
 func (s *scheduler) awaitInputMemory() {
-	for timeout := time.After(admissionTimeout); s.input.Load() >= s.budget.InputMemory; {
+	for timeout := time.After(time.Until(s.overdraftAt)); s.input.Load() >= s.budget.InputMemory; {
 		select {
 		case <-s.inputFreed:
 		case <-timeout:

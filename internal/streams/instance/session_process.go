@@ -134,6 +134,8 @@ func (s *session) housekeepingDelay() time.Duration {
 		if !owned.started {
 			// A new internal topic becomes available within milliseconds, but an outage can last.
 			delay = min(delay, max(time.Since(owned.assignedAt)/2, 10*time.Millisecond), time.Second)
+		} else if owned.task != nil && owned.task.NeedsProgress() {
+			delay = min(delay, housekeepingInterval)
 		}
 	}
 	return delay

@@ -72,7 +72,7 @@ func (t *ownedTask) tick(now time.Time) error {
 		return err
 	}
 	probe := t.session.progress
-	probe.wanted.Store(true)
+	signal(probe.wanted)
 	// A task that lags keeps its watermark. It might never reach one if it always took the latest.
 	if t.watermark == t.ticked {
 		t.watermark = probe.latest.Load()

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -188,8 +186,7 @@ func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
 	c.isFull = func() bool { return in.Len() >= maxQueuedRecords || in.Len() > lastResponse }
 	c.deliver = func(fetched task.Fetched) error {
 		if isBounded {
-			fetched.Records = slices.DeleteFunc(fetched.Records, func(r *kgo.Record) bool { return r.Offset >= end })
-			fetched.Next, fetched.End = min(fetched.Next, end), min(fetched.End, end)
+			fetched = fetched.Before(end)
 			c.closed = fetched.Next == end
 		}
 		lastResponse = cmp.Or(len(fetched.Records), lastResponse)

@@ -118,6 +118,8 @@ func (m *modelStore) step(t *testing.T, random *rand.Rand, buffer *Buffer, id ID
 	case choice < 450:
 		delete(m.current, key)
 		m.Delete([]byte(key))
+	case choice < 453:
+		buffer.Resize(random.Float64())
 	case choice < 920:
 		want, exists := m.current[key]
 		if got := m.Get([]byte(key)); (got != nil) != exists || string(got) != want {
@@ -159,6 +161,9 @@ func TestCacheStaysWithinItsLimit(t *testing.T) {
 	}
 	if _, cached := cache.get(1, []byte("0")); !cached {
 		t.Error("the cache has dropped the entry that was used most recently")
+	}
+	if cache.resize(limit / 10); cache.current.size()+cache.previous.size() > limit/10 {
+		t.Error("the cache has kept entries beyond its new limit")
 	}
 }
 

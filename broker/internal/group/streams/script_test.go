@@ -193,6 +193,12 @@ func parseHeartbeat(d *datadriven.TestData, topology *streams.Topology) *kmsg.St
 		req.ClientTags = append(req.ClientTags,
 			kmsg.StreamsGroupHeartbeatRequestClientTag{Key: extension.WarmupClientTag, Value: "true"})
 	}
+	for _, tag := range []string{extension.RankClientTag, extension.SessionTimeoutClientTag} {
+		if d.HasArg(tag) {
+			req.ClientTags = append(req.ClientTags,
+				kmsg.StreamsGroupHeartbeatRequestClientTag{Key: tag, Value: value(d, tag)})
+		}
+	}
 	if d.HasArg("port") {
 		req.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Port: uint16(number(value(d, "port")))}
 	}
