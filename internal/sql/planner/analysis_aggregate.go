@@ -1,0 +1,213 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/expr"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+	"moldau.dev/moldau/internal/streams/task"
+)
+
+const day = 24 * time.Hour
+
+// aggregation describes GROUP BY, WINDOW and HAVING. The SELECT list and HAVING read the row of a group, which has the
+// key, the start and the end of the window, and the result of each function.
+type aggregation struct {
+	key *newKey
+	// readsTable indicates that input rows can change, so that they must also be subtracted.
+	readsTable bool
+	// calls has the canonical expression of each function, and arguments has the columns that the functions read.
+	calls     []syntax.Expr
+	functions []*expr.Aggregate
+	arguments []*column
+	// windows and having may be nil.
+	windows *task.Windows
+	having  *expr.Compiled
+}
+
+// firstResult returns the index of the first function's result in the row of a group.
+func (g *aggregation) firstResult() int { return len(g.key.values) + 2 }
+
+func (a *analysis) analyzeGroupBy() (err error) {
+	q := a.query
+	switch call := findAggregate(q); {
+	case call == nil && len(q.GroupBy) > 0:
+		return syntax.Errorf(q.GroupBy[0], "GROUP BY needs an aggregate function in SELECT or HAVING").
+			WithHint("add one, such as COUNT(*) or LATEST_BY_OFFSET(column)")
+	case call == nil && q.Window != nil:
+		return syntax.Errorf(q.Window, "WINDOW needs GROUP BY and an aggregate function")
+	case call == nil && q.Having != nil:
+		return syntax.Errorf(q.Having, "HAVING needs GROUP BY and an aggregate function").WithHint("use WHERE")
+	case call == nil:
+		return nil
+	case len(q.GroupBy) == 0 && (a.definition.Kind != Push || a.partitionBy != nil):
+		return syntax.Errorf(call, "%s needs GROUP BY, because the resulting table needs a key", call.Name).
+			WithHint("to aggregate all rows, group them by a constant, as in GROUP BY 'all'")
+	}
+	g := &aggregation{readsTable: a.isTable}
+	if g.key, err = a.changeKey(q.GroupBy); err != nil {
+		return err
+	}
+	a.aggregation, a.isTable, a.window = g, true, nil
+	if q.Having != nil {
+		// The windows are not set yet, which keeps their bounds out of HAVING.
+		having, err := expr.CompileCondition(q.Having, a.resolving(a.resolveInGroup))
+		if err != nil {
+			return err
+		}
+		g.having = &having
+	}
+	if q.Window == nil {
+		return nil
+	}
+	return a.analyzeWindow(q.Window)
+}
+
+// findAggregate returns the first call of an aggregate function in SELECT or HAVING, or nil.
+func findAggregate(q *syntax.Select) (found *syntax.Call) {
+	visit := func(e syntax.Expr) bool {
+		if call, ok := e.(*syntax.Call); ok && found == nil && expr.IsAggregate(call.Name) {
+			found = call
+		}
+		return found == nil
+	}
+	for _, item := range q.Items {
+		syntax.Walk(item.Expr, visit)
+	}
+	if q.Having != nil {
+		syntax.Walk(q.Having, visit)
+	}
+	return found
+}
+
+// resolveInGroup compiles the parts of an expression that the row of a group has.
+func (a *analysis) resolveInGroup(e syntax.Expr) (expr.Compiled, bool, error) {
+	g := a.aggregation
+	// A literal stays a constant, because some functions need one.
+	if _, isLiteral := e.(*syntax.Literal); !isLiteral {
+		if i := a.indexIn(g.key.exprs, e); i >= 0 {
+			return expr.Column(a.key[i].typ, i), true, nil
+		}
+	}
+	switch e := e.(type) {
+	case *syntax.Call:
+		if expr.IsAggregate(e.Name) {
+			result, err := a.addAggregate(e)
+			return result, true, err
+		}
+	case *syntax.ColumnRef:
+		if bound := slices.Index([]string{windowStart, windowEnd}, e.Name); bound >= 0 && g.windows != nil {
+			return expr.Column(types.Bigint, len(a.key)+bound), true, nil
+		}
+		if a.columnOf(e) == nil {
+			return expr.Compiled{}, true, a.unresolved(e)
+		}
+		return expr.Compiled{}, true, syntax.Errorf(e, "column %s is neither grouped nor aggregated", e.Name).
+			WithHint("add it to GROUP BY, or use a function such as LATEST_BY_OFFSET(%s)", syntax.Format(e))
+	}
+	return expr.Compiled{}, false, nil
+}
+
+func (a *analysis) addAggregate(call *syntax.Call) (expr.Compiled, error) {
+	g := a.aggregation
+	index := a.indexIn(g.calls, call)
+	if index < 0 {
+		function, err := expr.CompileAggregate(call, a.recording(&g.arguments))
+		switch index = len(g.calls); {
+		case err != nil:
+			return expr.Compiled{}, err
+		case index == maxColumns:
+			return expr.Compiled{}, errorOf(types.ErrLimit, call, "a query can have at most %d aggregates", maxColumns)
+		case g.readsTable && !function.CanSubtract():
+			return expr.Compiled{}, syntax.Errorf(call,
+				"%s cannot aggregate a table continuously, because it cannot remove a changed row", call.Name).
+				WithHint("aggregate a stream, or use a SELECT without EMIT")
+		}
+		g.calls, g.functions = append(g.calls, a.canonical(call)), append(g.functions, function)
+	}
+	return expr.Column(g.functions[index].Type, g.firstResult()+index), nil
+}
+
+func (a *analysis) analyzeWindow(clause *syntax.Window) (err error) {
+	w := &task.Windows{Size: clause.Size, Advance: clause.Size, Grace: a.gracePeriod(clause)}
+	a.window = &catalog.Window{Kind: catalog.WindowKind(clause.Kind), Size: clause.Size, TimeZone: clause.TimeZone}
+	switch clause.Kind {
+	case syntax.Hopping:
+		w.Advance = clause.Advance
+	case syntax.Session:
+		w.Kind, a.window.Size = task.SessionWindows, 0
+	}
+	if clause.Retention != nil {
+		w.Retention = *clause.Retention
+	}
+	switch {
+	case a.aggregation.readsTable:
+		return syntax.Errorf(clause, "WINDOW needs a stream, but the query reads a table")
+	case w.Size <= 0:
+		return syntax.Errorf(clause, "the size of a window must be positive")
+	case w.Advance <= 0 || w.Advance > w.Size:
+		return syntax.Errorf(clause, "ADVANCE BY must be positive and at most the size of the window")
+	case windowsPerRow(w) > maxWindowsPerRow:
+		return errorOf(types.ErrLimit, clause, "each row would be in %d windows, but the limit is %d",
+			windowsPerRow(w), maxWindowsPerRow).WithHint("increase ADVANCE BY")
+	case clause.Retention != nil && w.Retention < w.Size+w.Grace:
+		return syntax.Errorf(clause, "RETENTION must be at least the size of the window plus the grace period")
+	}
+	if w.Location, err = timeZoneOf(clause); err != nil {
+		return err
+	}
+	a.aggregation.windows = w
+	return checkDurations(clause, &clause.Size, clause.Grace, clause.Retention)
+}
+
+func windowsPerRow(w *task.Windows) int64 { return int64((w.Size-1)/w.Advance) + 1 }
+
+// gracePeriod returns the grace period of a window. By default, a window accepts rows for a day after its start.
+//
+// Differs from ksqlDB: with EMIT FINAL, the default grace period is 0, and the statement warns about it. In ksqlDB, a
+// window stays open for 24 hours by default, so such a query seems to have no results.
+func (a *analysis) gracePeriod(w *syntax.Window) time.Duration {
+	switch {
+	case w.Grace != nil:
+		return *w.Grace
+	case a.query.Emit == syntax.EmitFinal:
+		a.warnings = append(a.warnings,
+			"EMIT FINAL closes each window at its end and drops later rows. Add GRACE PERIOD to wait for them.")
+		return 0
+	case w.Retention != nil:
+		return max(min(day, *w.Retention)-w.Size, 0)
+	}
+	return max(day-w.Size, 0)
+}
+
+// timeZoneOf returns the time zone of a window, or nil.
+//
+// Differs from ksqlDB: windows of whole days can start at midnight in a time zone, as in WINDOW TUMBLING (SIZE 1 DAY,
+// TIME ZONE 'Europe/Prague'). They follow daylight saving time. In ksqlDB, days always start at midnight UTC.
+func timeZoneOf(w *syntax.Window) (*time.Location, error) {
+	if w.TimeZone == "" {
+		return nil, nil
+	}
+	if w.Kind == syntax.Session || w.Size%day != 0 || w.Advance%day != 0 {
+		return nil, syntax.Errorf(w, "TIME ZONE needs tumbling or hopping windows of whole days")
+	}
+	location, err := time.LoadLocation(w.TimeZone)
+	if err != nil || location == time.Local {
+		return nil, syntax.Errorf(w, "the time zone %q is unknown", w.TimeZone).
+			WithHint("use an IANA name, such as 'Europe/Prague'")
+	}
+	return location, nil
+}
+
+// checkDurations returns an error if the sum of some durations could overflow. It ignores nil.
+func checkDurations(at syntax.Node, durations ...*time.Duration) error {
+	for _, d := range durations {
+		if d != nil && *d > maxDays*day {
+			return errorOf(types.ErrLimit, at, "a duration can be at most %d days", maxDays)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,161 @@
+package planner
+
+import (
+	"moldau.dev/moldau/internal/sql/expr"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+	"moldau.dev/moldau/internal/streams/task"
+)
+
+// aggregate applies WHERE, GROUP BY, WINDOW and HAVING. It returns the store of the result, or nil with EMIT FINAL.
+func (b *builder) aggregate(f *flow) *task.Store {
+	g := aggregator{b.aggregation, b.evaluator}
+	if f.isTable {
+		b.place(f, b.choosePlacement(f), "table")
+	}
+	b.filter(f)
+	b.groupRows(f)
+	b.explain("Aggregate %s for each %s", formatList(g.calls), formatList(b.query.GroupBy))
+	spec := task.Aggregation{
+		Kind: "Aggregate", Store: "aggregate", Add: g.add, Subtract: g.subtract, Merge: g.merge,
+		Codecs: task.Codecs{Key: f.placement.keys, Value: groupCodec{len(g.functions)}},
+	}
+	switch {
+	case f.isTable:
+		f.node = b.graph.AggregateTable(f.node, spec)
+	case g.windows != nil:
+		f.node = b.graph.AggregateWindows(f.node, *g.windows, spec)
+	default:
+		f.node = b.graph.Aggregate(f.node, spec)
+	}
+	isFinal := b.query.Emit == syntax.EmitFinal
+	if isFinal {
+		b.explain("Wait until each window closes")
+		f.node = b.graph.Final(f.node)
+	}
+	store := f.node.Store()
+	if g.having != nil {
+		b.explain("Filter the groups by %s", syntax.Format(b.query.Having))
+		f.node = b.graph.Rewrite(f.node, "Having", hideGroup)
+	}
+	return store
+}
+
+// groupRows sends each row to the task that owns its group. Rows with a NULL in the key are dropped and counted.
+func (b *builder) groupRows(f *flow) {
+	const name = "group"
+	key := b.aggregation.key
+	keyOf := func(r task.Record) (any, error) { return b.keyOf(key.values, r.Value) }
+	if b.definition.DeadLetterTopic == "" {
+		f.columns = b.aggregation.arguments
+	}
+	if key.isUnchanged && !f.isTable {
+		f.node = b.graph.Rewrite(f.node, "GroupByKey", func(r task.Record) (_ task.Record, _ bool, err error) {
+			r.Key, err = keyOf(r)
+			return r, true, err
+		})
+		b.place(f, b.choosePlacement(f), name)
+		return
+	}
+	f.placement = internalPlacement(nil)
+	if !b.isSingleTask {
+		b.explain("Repartition %s, because it is grouped by %s", f.label, formatList(b.query.GroupBy))
+	}
+	if !f.isTable {
+		b.describeInternalTopic(name, f)
+		f.node = b.graph.GroupBy(f.node, name, keyOf, 0, b.codecs(f))
+		return
+	}
+	// GroupTable also maps the old row, and leaves out a row without a key silently.
+	b.graph.ForEach(f.node, func(r task.Record) error {
+		if group, _ := quiet().keyOf(key.values, r.Value); group == nil && r.Value != nil {
+			return b.tolerate(types.ErrData.Errorf("a row belongs to no group, because a value of GROUP BY is NULL"))
+		}
+		return nil
+	})
+	f.node = b.graph.GroupTable(f.node, name, func(r task.Record) (any, any, error) {
+		group, err := quiet().keyOf(key.values, r.Value)
+		return group, r.Value, err
+	}, 0, b.codecs(f))
+}
+
+// group is the aggregate of one key, or of one window of a key.
+type group struct {
+	// states has the state of each function.
+	states []any
+	// isVisible indicates that the group satisfies HAVING. wasVisible is the same before the current record.
+	isVisible, wasVisible bool
+}
+
+// hideGroup deletes a group from the result when it stops satisfying HAVING, and then leaves out its changes.
+func hideGroup(r task.Record) (task.Record, bool, error) {
+	g, ok := r.Value.(*group)
+	if !ok || g.isVisible {
+		return r, true, nil
+	}
+	r.Value = nil
+	return r, g.wasVisible, nil
+}
+
+// aggregator computes groups. A function that fails for a row keeps its state.
+type aggregator struct {
+	*aggregation
+	evaluator
+}
+
+func (a aggregator) add(r task.Record, current any) (any, error) {
+	return a.update(r, current, (*expr.Aggregate).Add)
+}
+
+func (a aggregator) subtract(r task.Record, current any) (any, error) {
+	return a.update(r, current, (*expr.Aggregate).Subtract)
+}
+
+func (a aggregator) update(
+	r task.Record, current any, apply func(*expr.Aggregate, any, []any) (any, error),
+) (_ any, err error) {
+	g, ok := current.(*group)
+	if !ok {
+		g = &group{states: make([]any, len(a.functions)), isVisible: true}
+	}
+	for i, function := range a.functions {
+		if g.states[i], err = apply(function, g.states[i], r.Value.([]any)); a.tolerate(err) != nil {
+			return nil, err
+		}
+	}
+	if a.having == nil {
+		return g, nil
+	}
+	row, err := a.row(r.Key, g)
+	if err == nil {
+		g.isVisible, err = a.test(a.having, row)
+	}
+	return g, err
+}
+
+func (a aggregator) merge(_, first, second any) (_ any, err error) {
+	if first == nil {
+		return second, nil
+	}
+	g, later := first.(*group), second.(*group)
+	for i, function := range a.functions {
+		if g.states[i], err = function.Merge(g.states[i], later.states[i]); a.tolerate(err) != nil {
+			return nil, err
+		}
+	}
+	return g, nil
+}
+
+// row returns the row that the SELECT list and HAVING read.
+func (a aggregator) row(key any, g *group) ([]any, error) {
+	first := a.firstResult()
+	row := appendKey(make([]any, 0, first+len(a.functions)), key)[:first]
+	for i, function := range a.functions {
+		result, err := function.Result(g.states[i])
+		if a.tolerate(err) != nil {
+			return nil, err
+		}
+		row = append(row, result)
+	}
+	return row, nil
+}

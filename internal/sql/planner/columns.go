@@ -1,0 +1,186 @@
+package planner
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/expr"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// These are the names of the pseudo-columns.
+const (
+	rowTime      = "ROWTIME"
+	rowPartition = "ROWPARTITION"
+	rowOffset    = "ROWOFFSET"
+	windowStart  = "WINDOWSTART"
+	windowEnd    = "WINDOWEND"
+)
+
+func isWindowBound(name string) bool { return name == windowStart || name == windowEnd }
+
+func isPseudoColumn(name string) bool {
+	return name == rowTime || name == rowPartition || name == rowOffset || isWindowBound(name)
+}
+
+func indexOf(columns []catalog.Column, name string) int {
+	return slices.IndexFunc(columns, func(c catalog.Column) bool { return c.Name == name })
+}
+
+func namesOf(columns []catalog.Column) []string {
+	names := make([]string, len(columns))
+	for i, c := range columns {
+		names[i] = c.Name
+	}
+	return names
+}
+
+func unknownColumn(at syntax.Node, name string, known []string) error {
+	return syntax.Errorf(at, "column %s does not exist", name).
+		WithHint("DESCRIBE lists the columns of a stream or a table").Suggest(name, known)
+}
+
+func (p *Planner) addColumns(s *catalog.Source, definitions []syntax.ColumnDef) error {
+	for _, d := range definitions {
+		t, err := expr.ResolveType(d.Type, p.namedType)
+		if err != nil {
+			return err
+		}
+		c := catalog.Column{Name: d.Name, Type: t, HeaderKey: d.HeaderKey}
+		switch {
+		case d.Constraint == syntax.Key && s.Kind == catalog.Table:
+			return syntax.Errorf(d, "a table cannot have a KEY column").WithHint("write PRIMARY KEY")
+		case d.Constraint == syntax.PrimaryKey && s.Kind == catalog.Stream:
+			return syntax.Errorf(d, "a stream cannot have a PRIMARY KEY").WithHint("write KEY")
+		case d.Constraint == syntax.Key || d.Constraint == syntax.PrimaryKey:
+			c.Role = catalog.Key
+		case d.Constraint != syntax.NoConstraint:
+			c.Role = catalog.Header
+		}
+		if err := checkColumn(c, s.Columns); err != nil {
+			return locate(err, d)
+		}
+		s.Columns = append(s.Columns, c)
+	}
+	return checkColumns(s.Columns)
+}
+
+func checkColumns(columns []catalog.Column) error {
+	var all []*types.Type
+	for i, c := range columns {
+		if err := checkColumn(c, columns[:i]); err != nil {
+			return err
+		}
+		all = append(all, c.Type)
+	}
+	return checkTypeSize(all...)
+}
+
+// checkColumn returns an error if a column cannot be added to the earlier columns of a source.
+func checkColumn(c catalog.Column, earlier []catalog.Column) error {
+	switch {
+	case len(earlier) == maxColumns:
+		return types.ErrLimit.Errorf("a stream or a table can have at most %d columns", maxColumns)
+	case isPseudoColumn(c.Name):
+		return types.ErrInvalid.Errorf("the name %s is reserved for a pseudo-column", c.Name).
+			WithHint("give the column another name, in a query with AS")
+	case indexOf(earlier, c.Name) >= 0:
+		return types.ErrInvalid.Errorf("two columns have the name %s", c.Name).
+			WithHint("give one of them another name, in a query with AS")
+	case c.Role == catalog.Key:
+		return checkKeyType(c.Type)
+	case c.Role == catalog.Header:
+		return checkHeaderColumn(c, earlier)
+	}
+	return nil
+}
+
+func checkKeyType(t *types.Type) error {
+	if err := checkTypeSize(t); err != nil {
+		return err
+	}
+	if t.Contains(types.MapKind) {
+		return types.ErrInvalid.Errorf("a key cannot contain a MAP, because equal maps can have different encodings").
+			WithHint("use a STRUCT, or an entry of the map")
+	}
+	return checkTyped(t)
+}
+
+func checkTyped(t *types.Type) error {
+	if t.Contains(types.NullKind) {
+		return types.ErrInvalid.Errorf("the type of NULL is unknown").
+			WithHint("name the type, for example CAST(NULL AS STRING)")
+	}
+	return nil
+}
+
+func checkHeaderColumn(c catalog.Column, earlier []catalog.Column) error {
+	want := types.Bytes
+	if c.HeaderKey == "" {
+		want = types.Array(types.Struct(
+			types.Field{Name: "KEY", Type: types.String}, types.Field{Name: "VALUE", Type: types.Bytes}))
+	}
+	if !c.Type.Equal(want) {
+		return types.ErrInvalid.Errorf("header column %s must have the type %s", c.Name, want)
+	}
+	for _, e := range earlier {
+		if e.Role == catalog.Header && (e.HeaderKey == c.HeaderKey || e.HeaderKey == "" || c.HeaderKey == "") {
+			return types.ErrInvalid.Errorf("columns %s and %s hold the same header", e.Name, c.Name).
+				WithHint("declare either one HEADERS column, or one HEADER column for each key")
+		}
+	}
+	return nil
+}
+
+func checkTypeSize(list ...*types.Type) error {
+	parts := 0
+	var exceeds func(t *types.Type, depth int) bool
+	exceeds = func(t *types.Type, depth int) bool {
+		if t == nil {
+			return false
+		}
+		parts++
+		return parts > maxTypeParts || depth > maxTypeDepth || exceeds(t.Key, depth+1) || exceeds(t.Elem, depth+1) ||
+			slices.ContainsFunc(t.Fields, func(f types.Field) bool { return exceeds(f.Type, depth+1) })
+	}
+	if slices.ContainsFunc(list, func(t *types.Type) bool { return exceeds(t, 1) }) {
+		return types.ErrLimit.Errorf("the types have more than %d parts or %d levels", maxTypeParts, maxTypeDepth)
+	}
+	return nil
+}
+
+// generatedPrefix is the prefix of the names of expressions without an alias.
+const generatedPrefix = "KSQL_COL"
+
+// nameSet generates column names that are not in the set yet.
+type nameSet map[string]bool
+
+// forExpr returns a name for an expression that is not a column.
+func (s nameSet) forExpr(e syntax.Expr) string {
+	field, ok := e.(*syntax.Field)
+	if !ok {
+		return s.next(generatedPrefix)
+	}
+	if stem := strings.TrimRight(field.Name, "0123456789"); stem != field.Name && strings.HasSuffix(stem, "_") {
+		return s.next(stem[:len(stem)-1])
+	}
+	return s.next(field.Name)
+}
+
+// next adds and returns the first free name of STEM, STEM_1, STEM_2 and so on. STEM and STEM_0 count as the same.
+func (s nameSet) next(stem string) string {
+	for n := 0; ; n++ {
+		name := stem + "_" + strconv.Itoa(n)
+		if s[name] || n == 0 && s[stem] {
+			continue
+		}
+		if n == 0 && stem != generatedPrefix {
+			name = stem
+		}
+		s[name] = true
+		return name
+	}
+}

@@ -1,0 +1,149 @@
+package planner
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/expr"
+	"moldau.dev/moldau/internal/sql/format"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// Insert is the row of INSERT INTO ... VALUES.
+type Insert struct {
+	Target *catalog.Source
+
+	planner   *Planner
+	statement *syntax.InsertValues
+	// columns has the columns of the target, followed by ROWTIME. indexes has the column of each value.
+	columns []catalog.Column
+	indexes []int
+}
+
+func (p *Planner) insertValues(s *syntax.InsertValues) (*Change, error) {
+	target, err := p.declared(s.Target)
+	switch {
+	case err != nil:
+		return nil, err
+	case target.IsReadOnly:
+		return nil, readOnly(s.Target, target)
+	case target.Window != nil:
+		return nil, syntax.Errorf(s.Target, "values cannot be inserted into %s, because it is windowed", target.Name)
+	}
+	in := &Insert{Target: target, planner: p, statement: s}
+	in.columns = append(slices.Clone(target.Columns), catalog.Column{Name: rowTime, Type: types.Bigint})
+	names := s.Columns
+	if len(names) == 0 {
+		for _, f := range slices.Concat(target.Fields(catalog.Key), target.Fields(catalog.Value)) {
+			names = append(names, syntax.Ident{Name: f.Name})
+		}
+	}
+	if len(names) != len(s.Values) {
+		return nil, syntax.Errorf(s.Target, "the statement has %d values for %d columns", len(s.Values), len(names)).
+			WithHint("list the column of each value, as in INSERT INTO name (A, B) VALUES (1, 2)")
+	}
+	for _, name := range names {
+		if err := in.addColumn(name); err != nil {
+			return nil, err
+		}
+	}
+	return &Change{Insert: in, Message: "Row inserted"}, nil
+}
+
+func (in *Insert) addColumn(name syntax.Ident) error {
+	index := indexOf(in.columns, name.Name)
+	switch {
+	case index < 0 && !isPseudoColumn(name.Name):
+		return unknownColumn(name, name.Name, namesOf(in.columns))
+	case index < 0 || in.columns[index].Role == catalog.Header:
+		return syntax.Errorf(name, "column %s is read-only", name.Name).WithHint("remove it from the statement")
+	case slices.Contains(in.indexes, index):
+		return syntax.Errorf(name, "column %s is listed twice", name.Name)
+	}
+	in.indexes = append(in.indexes, index)
+	return nil
+}
+
+// Record evaluates the values and returns their record, whose Partition is -1. It may register a schema, so the caller
+// authorizes the statement first.
+func (in *Insert) Record(now time.Time) (*kgo.Record, error) {
+	row := make([]any, len(in.columns))
+	for i, e := range in.statement.Values {
+		value, err := in.planner.Evaluate(e, in.columns[in.indexes[i]].Type, now)
+		if err != nil {
+			return nil, err
+		}
+		row[in.indexes[i]] = value
+	}
+	meta := format.Meta{HasValue: true, Timestamp: now.UnixMilli()}
+	if timestamp, ok := row[len(row)-1].(int64); ok {
+		meta.Timestamp = timestamp
+	}
+	if meta.Timestamp < 0 {
+		return nil, syntax.Errorf(in.statement.Target, "ROWTIME must not be negative")
+	}
+	for i, c := range in.Target.Columns {
+		if c.Role == catalog.Key && row[i] == nil && in.Target.Kind == catalog.Table {
+			return nil, syntax.Errorf(in.statement.Target, "the primary key column %s needs a value", c.Name)
+		}
+		meta.HasKey = meta.HasKey || c.Role == catalog.Key
+	}
+	encoder, err := format.NewEncoder(in.Target, in.planner.Registry)
+	if err != nil {
+		return nil, err
+	}
+	return encoder.Encode(row[:len(row)-1], meta)
+}
+
+// Evaluate returns the value of an expression without columns, converted to a type as for INSERT INTO ... VALUES.
+func (p *Planner) Evaluate(e syntax.Expr, t *types.Type, now time.Time) (any, error) {
+	scope := &expr.Scope{Now: func() time.Time { return now }, Settings: p.Settings, Type: p.namedType}
+	scope.Resolve = func(e syntax.Expr) (_ expr.Compiled, _ bool, err error) {
+		if ref, ok := e.(*syntax.ColumnRef); ok {
+			err = syntax.Errorf(ref, "a value cannot refer to column %s", ref.Name).
+				WithHint("write a string in single quotes")
+		}
+		return expr.Compiled{}, err != nil, err
+	}
+	compiled, err := expr.Compile(e, scope)
+	if err != nil {
+		return nil, err
+	}
+	if compiled, err = expr.Coerce(compiled, t); err != nil {
+		return nil, locate(err, e)
+	}
+	value, err := compiled.Eval(nil)
+	return value, locate(err, e)
+}
+
+func (p *Planner) insertSelect(ctx context.Context, s *syntax.InsertSelect) (*Change, error) {
+	target, err := p.declared(s.Target)
+	switch {
+	case err != nil:
+		return nil, err
+	case target.IsReadOnly:
+		return nil, readOnly(s.Target, target)
+	case target.Kind == catalog.Table:
+		return nil, syntax.Errorf(s.Target, "a query can insert only into a stream, but %s is a table", target.Name).
+			WithHint("use CREATE TABLE ... AS SELECT")
+	case len(target.Fields(catalog.Header)) > 0:
+		return nil, syntax.Errorf(s.Target, "a query cannot insert into %s, because it has header columns", target.Name)
+	}
+	w := readProperties(s.Target, s.With, insertProperties)
+	d := &Definition{Kind: InsertInto, Sink: target, ID: w.queryID(), DeadLetterTopic: w.topic("DEAD_LETTER_TOPIC")}
+	if w.err != nil {
+		return nil, w.err
+	}
+	if _, err := p.define(ctx, d, s.Query); err != nil {
+		return nil, err
+	}
+	if err := d.checkTopics(w); err != nil {
+		return nil, err
+	}
+	return &Change{Query: d, Message: "Query created", Warnings: d.Warnings}, nil
+}
