@@ -44,7 +44,7 @@ func (p Part) Schema() (*schema.Schema, error) {
 		// The outer error recommends settings of Kafka Connect, which do not apply here.
 		cause := cmp.Or(errors.Unwrap(err), err)
 		return nil, types.ErrInvalid.Errorf("the %s columns have no %s schema: %v", p.name(), p.Format.Name, cause).
-			WithHint("Rename or change the column, or use the format JSON.")
+			WithHint("rename or change the column, or use the format JSON")
 	}
 	return generated, nil
 }

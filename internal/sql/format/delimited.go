@@ -30,7 +30,7 @@ func newDelimitedEncoding(p Part) (encoding, error) {
 		delimiter = " "
 	case utf8.RuneCountInString(delimiter) != 1 || strings.ContainsAny(delimiter, "\"\r\n\uFFFD"):
 		return nil, types.ErrInvalid.Errorf("%q is not a valid %s", delimiter, p.property("DELIMITER")).
-			WithHint("Use TAB, SPACE, or one character other than a double quote or a line break.")
+			WithHint("use TAB, SPACE, or one character other than a double quote or a line break")
 	}
 	return &delimitedEncoding{columns: p.Columns, delimiter: delimiter, terminators: delimiter + "\r\n"}, nil
 }

@@ -56,7 +56,7 @@ func FeaturesOf(name string) (Features, error) {
 	}
 	names := []string{Avro, Delimited, JSON, JSONSR, Kafka, None, Protobuf, ProtobufNoSR}
 	return Features{}, types.ErrInvalid.Errorf("unknown format %q", name).
-		WithHint("Use one of %s.", strings.Join(names, ", "))
+		WithHint("use one of %s", strings.Join(names, ", "))
 }
 
 // Part describes the keys or the values of a topic. A key with one column is unwrapped if its format allows that.
@@ -145,13 +145,13 @@ func (p Part) checkProperties() error {
 		return nil
 	}
 	return types.ErrInvalid.Errorf("the format %s does not support %s", f.Name, property).
-		WithHint("Remove the property, or choose another %s.", p.property("FORMAT"))
+		WithHint("remove the property, or choose another %s", p.property("FORMAT"))
 }
 
 func (p Part) checkColumns() error {
 	unsupported := func(what string) error {
 		return types.ErrInvalid.Errorf("the %s format %s does not support %s", p.name(), p.Format.Name, what).
-			WithHint("Change the columns, or choose another %s.", p.property("FORMAT"))
+			WithHint("change the columns, or choose another %s", p.property("FORMAT"))
 	}
 	switch {
 	case p.Format.Name == None && len(p.Columns) > 0:
@@ -165,10 +165,10 @@ func (p Part) checkColumns() error {
 		switch {
 		case c.Type.Contains(types.NullKind):
 			return types.ErrInvalid.Errorf("the type of column %s is unknown", c.Name).
-				WithHint("Write CAST(NULL AS type) instead of NULL.")
+				WithHint("write CAST(NULL AS type) instead of NULL")
 		case p.IsKey && c.Type.Contains(types.MapKind):
 			return types.ErrInvalid.Errorf("the key column %s contains a MAP, which has no unique encoding", c.Name).
-				WithHint("Use a STRUCT instead.")
+				WithHint("use a STRUCT instead")
 		case p.Format.Name == Kafka && !isKafkaType(c.Type), p.Format.Name == Delimited && c.Type.IsCompound():
 			return unsupported("the column " + c.String())
 		case !p.isProtobuf() && !hasOnlyStringKeys(c.Type):

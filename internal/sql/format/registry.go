@@ -13,7 +13,7 @@ import (
 
 // ErrNoSchema matches the error for a subject that has no schema.
 var ErrNoSchema = &types.Error{
-	Class: types.ErrNotFound, Message: "no schema is registered", Hint: "Declare the columns, or register a schema.",
+	Class: types.ErrNotFound, Message: "no schema is registered", Hint: "declare the columns, or register a schema",
 }
 
 // Registry accesses a schema registry with the permissions of one principal. It is safe for concurrent use. A nil
@@ -56,7 +56,7 @@ func (r *Registry) Infer(ctx context.Context, p Part) (Part, error) {
 		p.Columns = []types.Field{{Name: "ROWVAL", Type: t}}
 	case len(t.Fields) == 0:
 		return p, types.ErrInvalid.Errorf("the schema of %s has no fields", p.Subject()).
-			WithHint("Set WRAP_SINGLE_VALUE=false to read the whole value as one column.")
+			WithHint("set WRAP_SINGLE_VALUE=false to read the whole value as one column")
 	default:
 		p.Columns = t.Fields
 	}

@@ -65,7 +65,7 @@ func (r *Registry) codecSession() *session {
 func (s *session) send(ctx context.Context, method, target string, body []byte, out any) error {
 	if s.registry == nil {
 		return blockingError{types.ErrInvalid.Errorf("no schema registry is configured").
-			WithHint("Configure a registry, or use a format that needs none, such as JSON.")}
+			WithHint("configure a registry, or use a format that needs none, such as JSON")}
 	}
 	if s.outage != nil {
 		// The client repeats a failed lookup without its subject, which could find a schema of another context.
@@ -94,7 +94,7 @@ func (s *session) byID(p Part, id schema.ID) (*serde.Schema, error) {
 	}
 	if name := formatOf(found.Parsed().Type()); p.Format.Name != "" && name != p.Format.Name {
 		return nil, types.ErrInvalid.Errorf("the schema with the ID %s is for %s, not for %s", id, name, p.Format.Name).
-			WithHint("Set %s='%s'.", p.property("FORMAT"), name)
+			WithHint("set %s='%s'", p.property("FORMAT"), name)
 	}
 	return found, nil
 }

@@ -18,7 +18,7 @@ func NewTimestampReader(t *types.Type, pattern string) (func(any) (int64, error)
 		return nil, types.ErrInvalid.Errorf("the TIMESTAMP column must be a BIGINT, TIMESTAMP or STRING, not %s", t)
 	case isText && pattern == "":
 		return nil, types.ErrInvalid.Errorf("a TIMESTAMP column of type STRING needs a TIMESTAMP_FORMAT").
-			WithHint("For example, add TIMESTAMP_FORMAT='yyyy-MM-dd HH:mm:ss'.")
+			WithHint("for example, add TIMESTAMP_FORMAT='yyyy-MM-dd HH:mm:ss'")
 	case !isText && pattern != "":
 		return nil, types.ErrInvalid.Errorf("TIMESTAMP_FORMAT applies only to a TIMESTAMP column of type STRING")
 	case !isText:

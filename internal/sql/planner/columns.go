@@ -43,6 +43,13 @@ func unknownColumn(at syntax.Node, name string, known []string) error {
 		WithHint("DESCRIBE lists the columns of a stream or a table").Suggest(name, known)
 }
 
+// Columns returns the columns that definitions declare for a stream or a table.
+func (p *Planner) Columns(kind catalog.Kind, definitions []syntax.ColumnDef) ([]catalog.Column, error) {
+	s := &catalog.Source{Kind: kind}
+	err := p.addColumns(s, definitions)
+	return s.Columns, err
+}
+
 func (p *Planner) addColumns(s *catalog.Source, definitions []syntax.ColumnDef) error {
 	for _, d := range definitions {
 		t, err := expr.ResolveType(d.Type, p.namedType)

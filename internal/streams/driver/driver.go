@@ -7,6 +7,7 @@ package driver
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -21,7 +22,7 @@ import (
 const tickInterval = time.Second
 
 // Driver holds the topics, stores and tasks of one topology. Every topic has the same number of partitions, unless the
-// topology sets the count of a repartition topic. A Driver is not safe for concurrent use.
+// topology or NewWithTopics sets its count. A Driver is not safe for concurrent use.
 type Driver struct {
 	topology   *task.Topology
 	config     task.Config
@@ -59,9 +60,19 @@ type topic struct {
 
 // New returns a Driver whose clock starts at now. The number of partitions must be positive.
 func New(topology *task.Topology, config task.Config, partitions int32, now time.Time) (*Driver, error) {
+	return NewWithTopics(topology, config, partitions, nil, now)
+}
+
+// NewWithTopics is like New, but takes the partition counts of some topics from counts.
+func NewWithTopics(
+	topology *task.Topology, config task.Config, partitions int32, counts map[string]int32, now time.Time,
+) (*Driver, error) {
 	d := &Driver{
 		topology: topology, config: config, partitions: partitions, now: now,
 		globals: map[*task.Store]*memoryStore{}, topics: map[string]*topic{},
+	}
+	for name, count := range counts {
+		d.topics[name] = &topic{ends: make([]int64, count)}
 	}
 	for _, global := range topology.Globals {
 		d.globals[global] = newMemoryStore()
@@ -87,8 +98,8 @@ func New(topology *task.Topology, config task.Config, partitions int32, now time
 func (d *Driver) createRepartitionTopics(sub *plan.Subtopology) error {
 	counts := map[string]int32{}
 	for _, t := range sub.Topics(plan.Source) {
-		if counts[t.Name] = t.Partitions; !t.Repartition {
-			counts[t.Name] = d.partitions
+		if counts[t.Name] = t.Partitions; !t.Repartition || d.topics[t.Name] != nil {
+			counts[t.Name] = d.Partitions(t.Name)
 		}
 	}
 	for _, set := range sub.Copartitioned {
@@ -145,18 +156,31 @@ func (d *Driver) Deliver(name string) error {
 
 // Advance moves the wall clock forward, so that idle operators close their windows and fire their timers.
 func (d *Driver) Advance(duration time.Duration) error {
-	end := d.now.Add(duration)
-	for d.now.Before(end) {
-		// Long periods pass in larger steps, so that the cost does not depend on the duration.
-		step := max(tickInterval, duration/10_000)
-		if d.now = d.now.Add(step); d.now.After(end) {
-			d.now = end
-		}
-		if err := d.run(); err != nil {
+	for now := range Ticks(d.now, duration) {
+		if err := d.Tick(now); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// Ticks returns the times at which Advance stops the clock. The last one is start plus duration.
+func Ticks(start time.Time, duration time.Duration) iter.Seq[time.Time] {
+	// Long periods pass in larger steps, so that the cost does not depend on the duration.
+	step := max(tickInterval, duration/10_000)
+	return func(yield func(time.Time) bool) {
+		for elapsed := time.Duration(0); elapsed < duration; {
+			if elapsed += min(step, duration-elapsed); !yield(start.Add(elapsed)) {
+				return
+			}
+		}
+	}
+}
+
+// Tick moves the wall clock to now in one step. With Ticks, it lets several drivers share a clock.
+func (d *Driver) Tick(now time.Time) error {
+	d.now = now
+	return d.run()
 }
 
 // Records returns all records of a topic in the order in which they were written. The caller must not modify them.

@@ -1,0 +1,117 @@
+package sandbox
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+func start(t *testing.T, config Config, script string) *Sandbox {
+	t.Helper()
+	s := New(t.Context(), config)
+	check(t, s.Run(`CREATE STREAM sales (shop STRING, n INT) WITH (KAFKA_TOPIC='sales', VALUE_FORMAT='JSON');`+script))
+	return s
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func rowsOf(t *testing.T, s *Sandbox, name string) (text string) {
+	t.Helper()
+	rows, err := s.Rows(name)
+	check(t, err)
+	for _, row := range rows {
+		text += fmt.Sprint(row.Values)
+	}
+	return text
+}
+
+func expectRows(t *testing.T, s *Sandbox, name, want string) {
+	t.Helper()
+	if got := rowsOf(t, s, name); got != want {
+		t.Errorf("%s has the rows %s, want %s", name, got, want)
+	}
+}
+
+func TestChainedQueriesSurviveRestartsWithAnyPartitioning(t *testing.T) {
+	for _, config := range []Config{
+		{},
+		{Partitions: 3, MergesPartitions: true},
+		{Partitions: 3, AlignsTime: true, Random: rand.New(rand.NewPCG(1, 2))},
+	} {
+		s := start(t, config, `
+			CREATE TABLE shops (id STRING PRIMARY KEY, city STRING)
+				WITH (KAFKA_TOPIC='shops', VALUE_FORMAT='AVRO', PARTITIONS=2);
+			INSERT INTO shops VALUES ('a', 'Brno');
+			INSERT INTO shops VALUES ('d', 'Brno');
+			CREATE STREAM located WITH (PARTITIONS=5) AS SELECT * FROM sales JOIN shops ON shop = id;
+			CREATE TABLE totals AS SELECT shops_city, SUM(sales_n) FROM located GROUP BY shops_city;`)
+		a := &kgo.Record{Topic: "sales", Partition: -1, Value: []byte(`{"shop":"a","n":1}`)}
+		d := &kgo.Record{Topic: "sales", Partition: -1, Value: []byte(`{"shop":"d","n":10}`)}
+		check(t, errors.Join(s.Produce(a, d, a), s.Restart(), s.Produce(d, a)))
+		if got := rowsOf(t, s, "TOTALS"); !strings.HasSuffix(got, "[Brno 23]") {
+			t.Errorf("%+v: got %s", config, got)
+		}
+	}
+}
+
+func TestAdvanceClosesWindows(t *testing.T) {
+	s := start(t, Config{Partitions: 2, AlignsTime: true}, `
+		CREATE TABLE hourly AS SELECT shop, SUM(n) FROM sales WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY shop EMIT FINAL;
+		INSERT INTO sales VALUES ('a', 1);`)
+	check(t, s.Advance(59*time.Minute))
+	expectRows(t, s, "HOURLY", "")
+	check(t, s.Advance(3*time.Minute))
+	expectRows(t, s, "HOURLY", "[a 1]")
+}
+
+func TestReplacementRebuildsTablesAndContinuesStreams(t *testing.T) {
+	s := start(t, Config{}, `
+		INSERT INTO sales VALUES ('a', 1);
+		INSERT INTO sales VALUES ('b', 2);
+		CREATE STREAM copied AS SELECT n FROM sales;
+		CREATE TABLE totals AS SELECT shop, SUM(n) FROM sales GROUP BY shop;
+		CREATE OR REPLACE STREAM copied AS SELECT -n AS n FROM sales;
+		CREATE OR REPLACE TABLE totals AS SELECT shop, SUM(n) FROM sales WHERE n > 1 GROUP BY shop;
+		SET 'auto.offset.reset' = 'latest';
+		CREATE STREAM recent AS SELECT n FROM sales;
+		INSERT INTO sales VALUES ('b', 3);`)
+	expectRows(t, s, "COPIED", "[1][2][-3]")
+	expectRows(t, s, "TOTALS", "[a 1][b 2][a <nil>][b 5]")
+	expectRows(t, s, "RECENT", "[3]")
+}
+
+func TestUndecodableRecordIsReportedAndKept(t *testing.T) {
+	s := start(t, Config{}, `CREATE STREAM copied WITH (DEAD_LETTER_TOPIC='bad') AS SELECT * FROM sales;`)
+	check(t, s.Produce(&kgo.Record{Topic: "sales", Value: []byte("{")}))
+	if len(s.Problems) != 1 || len(s.Records("bad")) != 1 {
+		t.Errorf("got the problems %v and %d dead letters", s.Problems, len(s.Records("bad")))
+	}
+}
+
+func TestSourceInUseCannotBeDropped(t *testing.T) {
+	s := start(t, Config{}, `CREATE STREAM copied AS SELECT * FROM sales;`)
+	if err := s.Run("DROP STREAM sales;"); !errors.Is(err, types.ErrConflict) {
+		t.Errorf("got %v, want a conflict", err)
+	}
+	check(t, s.Run("DROP STREAM copied; DROP STREAM sales;"))
+}
+
+func TestCycleOfQueriesEnds(t *testing.T) {
+	s := start(t, Config{}, `CREATE STREAM copied AS SELECT * FROM sales; INSERT INTO sales SELECT * FROM copied;`)
+	s.state.logSize = maxLogSize - 100_000
+	if err := s.Run("INSERT INTO sales VALUES ('a', 1);"); !errors.Is(err, types.ErrLimit) {
+		t.Errorf("got %v, want ErrLimit", err)
+	}
+}
