@@ -69,7 +69,8 @@ func (s *session) writeTables(tables []admin.Table) error {
 		}
 		if len(t.Errors) > 0 {
 			first := t.Errors[0]
-			notes = append(notes, fmt.Sprintf("Table %s, broker %d: %s", t.Topic, first.Broker, cmdline.Printable(first.Error)))
+			reason := cmdline.Printable(first.Error)
+			notes = append(notes, fmt.Sprintf("Table %s, broker %d: %s", t.Topic, first.Broker, reason))
 		} else if len(t.Warnings) > 0 {
 			notes = append(notes, fmt.Sprintf("Table %s: %s", t.Topic, cmdline.Printable(t.Warnings[0])))
 		}

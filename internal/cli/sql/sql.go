@@ -58,8 +58,8 @@ one line of JSON.
 	flags.AddFlagSet(inherited)
 	flags.StringArrayVarP(&c.statements, "execute", "e", nil, "run these `statements` and exit (repeatable)")
 	flags.StringArrayVarP(&c.files, "file", "f", nil, "run this `file` and exit; - is standard input (repeatable)")
-	flags.StringArrayVar(&c.properties, "set", nil, "set the property `name=value`, as SET does (repeatable)")
-	flags.StringArrayVarP(&c.variables, "define", "d", nil, "set the variable `name=value`, as DEFINE does (repeatable)")
+	flags.StringArrayVar(&c.properties, "set", nil, "set the property `name=value`, like SET (repeatable)")
+	flags.StringArrayVarP(&c.variables, "define", "d", nil, "set the variable `name=value`, like DEFINE (repeatable)")
 	cmdline.Excludes(cmd, "execute", "file")
 	return cmd
 }

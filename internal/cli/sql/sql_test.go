@@ -31,7 +31,8 @@ func startService(t *testing.T, live <-chan string) string {
 	responses := map[string]string{
 		"SHOW STREAMS": list("ORDERS"), "SHOW TABLES": list("my table"), "SHOW FUNCTIONS": list("UCASE"),
 		"DESCRIBE ORDERS": list("QUANTITY"), "DESCRIBE `my table`": list("QUALITY"),
-		"SELECT ROWS": pullHeader + `{"row":["a\u001b",9007199254740993]}` + "\n{}\n" + `{"row":["",null]}` + "\n" + end,
+		"SELECT ROWS": pullHeader + `{"row":["a\u001b",9007199254740993]}` + "\n{}\n" +
+			`{"row":["",null]}` + "\n" + end,
 		"SELECT CUT":  pullHeader + `{"row":["a",1]}` + "\n",
 		"SELECT FAIL": pullHeader + `{"error":{"message":"division by zero"}}`,
 		"SELECT GONE": tableHeader + `{"row":["a",null],"key":"a","deleted":true}` + "\n" + end,

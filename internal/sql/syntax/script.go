@@ -2,6 +2,7 @@ package syntax
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"strings"
 )
@@ -22,7 +23,11 @@ type Comment struct {
 
 // Split divides a script at the semicolons outside strings, quoted names and comments. It omits empty statements and
 // the comments after the last statement.
-func Split(script string) []Piece {
+func Split(script string) []Piece { return SplitN(script, math.MaxInt) }
+
+// SplitN is like Split, but it stops after n statements, where n is positive. Use it for untrusted scripts, because a
+// Piece needs much more memory than the shortest statement.
+func SplitN(script string, n int) []Piece {
 	var pieces []Piece
 	var piece Piece
 	for t := range Tokens(script) {
@@ -39,6 +44,9 @@ func Split(script string) []Piece {
 		case piece.Text != "":
 			piece.Text, piece.Terminated = script[piece.Offset:t.End()], true
 			pieces = append(pieces, piece)
+			if len(pieces) == n {
+				return pieces
+			}
 			piece = Piece{}
 		}
 	}

@@ -20,6 +20,12 @@ func TestSplitIgnoresQuotedSemicolons(t *testing.T) {
 	}
 }
 
+func TestSplitNStopsAtTheLimit(t *testing.T) {
+	if pieces := SplitN("a; b; c", 2); len(pieces) != 2 {
+		t.Errorf("got %v", pieces)
+	}
+}
+
 func TestIncomplete(t *testing.T) {
 	for script, want := range map[string]bool{
 		"": false, "-- a": false, "a; -- b": false, "a": true, "a; b": true, "a ';": true, "a; /* ;": true,
