@@ -35,6 +35,15 @@ type joinSide struct {
 	input int
 	// isKey indicates that the expression is the key of the side's rows.
 	isKey bool
+	// mayBeAbsent indicates that an earlier outer join can leave the input's columns NULL in a row that has a key. Such
+	// a row must match nothing.
+	mayBeAbsent bool
+}
+
+// clearsKey reports whether a left row whose input is absent gets a null key, so that it matches nothing. In the other
+// joins, the row keeps its key, and rowJoiner ignores its partner.
+func (j *join) clearsKey() bool {
+	return j.left.mayBeAbsent && (j.method == streamStream || j.method == streamTable && j.Kind == syntax.InnerJoin)
 }
 
 // flattenJoins returns the sources of a FROM clause, and the join that adds each source after the first.
@@ -108,8 +117,18 @@ func (a *analysis) analyzeCondition(j *join) (err error) {
 	}
 	keys := j.input.keyColumns()
 	j.left.isKey = len(a.key) == 1 && a.indexIn(a.key[0].forms, j.left.expr) >= 0
+	j.left.mayBeAbsent = a.mayBeAbsent(j.left.input)
 	j.right.isKey = len(keys) == 1 && a.columnOf(j.right.expr) == keys[0]
 	return locate(checkKeyType(j.left.value.Type), equality)
+}
+
+// mayBeAbsent reports whether the joins so far can have a result without a row of an input.
+func (a *analysis) mayBeAbsent(input int) bool {
+	return slices.ContainsFunc(a.joins, func(j *join) bool {
+		isOuterFor := func(kind syntax.JoinKind) bool { return j.Kind == kind || j.Kind == syntax.FullJoin }
+		return input == j.right.input && isOuterFor(syntax.LeftJoin) ||
+			input < j.right.input && isOuterFor(syntax.RightJoin)
+	})
 }
 
 func (a *analysis) analyzeSide(e syntax.Expr) (joinSide, error) {
@@ -147,6 +166,10 @@ func (a *analysis) chooseMethod(j *join) error {
 	if (j.method == streamTable || j.method == foreignKey) && j.Kind != syntax.InnerJoin && j.Kind != syntax.LeftJoin {
 		return syntax.Errorf(j, "a %s join cannot be a %s JOIN", j.method, j.Kind).WithHint("use JOIN or LEFT JOIN")
 	}
+	if j.method == tableTable && j.Kind == syntax.FullJoin && j.left.mayBeAbsent {
+		a.warnings = append(a.warnings, "The FULL JOIN with "+j.input.alias+" matches rows by their key even if "+
+			syntax.Format(j.left.expr)+" is NULL, because a table has only one row for each key.")
+	}
 	return nil
 }
 
@@ -180,7 +203,7 @@ func (a *analysis) setJoinKey(j *join) {
 	case j.method == foreignKey:
 		return
 	case j.Kind == syntax.FullJoin: // Either side can be NULL, so neither stands for the key.
-	case j.left.isKey:
+	case j.left.isKey && (!j.clearsKey() || j.Kind != syntax.LeftJoin):
 		key.forms = slices.Concat(a.key[0].forms, []syntax.Expr{j.right.expr})
 	default:
 		key.forms = []syntax.Expr{j.left.expr, j.right.expr}

@@ -60,8 +60,12 @@ func (b *builder) placeSides(left, right *flow, j *join, name string) {
 		}
 		return
 	}
-	b.keyBy(left, j.left)
-	b.keyBy(right, j.right)
+	if !j.left.isKey || j.clearsKey() {
+		b.keyBy(left, j.left)
+	}
+	if !j.right.isKey {
+		b.keyBy(right, j.right)
+	}
 	target := b.choosePlacement(left, right)
 	if j.method == streamTable {
 		// The rows of a repartitioned table could arrive after the stream rows that need them.
@@ -71,12 +75,8 @@ func (b *builder) placeSides(left, right *flow, j *join, name string) {
 	b.place(right, target, name+"-right")
 }
 
-// keyBy makes one side of the join condition the key of a stream. After an outer join, a column that stands for the key
-// can be NULL. Such a row must match nothing, so the key of a joined row is always computed again.
+// keyBy makes one side of the join condition the key of a stream.
 func (b *builder) keyBy(f *flow, side joinSide) {
-	if f.isTable || side.isKey && !f.isPlaced {
-		return
-	}
 	value := []expr.Compiled{side.value}
 	f.node = b.graph.Rewrite(f.node, "SelectKey", func(r task.Record) (task.Record, bool, error) {
 		key, err := b.keyOf(value, r.Value)
@@ -121,9 +121,7 @@ type rowJoiner struct {
 func (r *rowJoiner) combine(key, left, right any) (any, error) {
 	leftRow, _ := left.([]any)
 	rightRow, _ := right.([]any)
-	if j := r.join; j.method == tableTable && leftRow != nil {
-		// An earlier outer join may have left the column NULL, although the row has the key. A FULL JOIN would then
-		// need two rows for one key, so it keeps the match.
+	if j := r.join; j.left.mayBeAbsent && leftRow != nil {
 		switch value, err := r.builder.eval(&j.left.value, leftRow); {
 		case err != nil || value == nil && j.Kind == syntax.InnerJoin:
 			return nil, err

@@ -119,9 +119,9 @@ func (s *subscriber) process(_ int, r Record) error {
 	}
 	// The old reference is also deleted after an error or a panic. Otherwise its subscription would pair the new row
 	// with a right row that it may no longer refer to.
-	stored := false
+	replaced := false
 	defer func() {
-		if !stored {
+		if !replaced {
 			s.references.bytes.Delete(key)
 		}
 	}()
@@ -129,12 +129,13 @@ func (s *subscriber) process(_ int, r Record) error {
 	if err != nil {
 		return err
 	}
-	if current.hash != (rowHash{}) {
-		if err := s.references.put(key, stamped{current, r.Timestamp}); err != nil {
-			return err
-		}
-		stored = true
+	// The store changes first, because with SingleTask the response arrives before subscribe returns.
+	if current.hash == (rowHash{}) {
+		s.references.bytes.Delete(key)
+	} else if err := s.references.put(key, stamped{current, r.Timestamp}); err != nil {
+		return err
 	}
+	replaced = true
 	s.subscribe(r, key, previous.payload, current)
 	return nil
 }

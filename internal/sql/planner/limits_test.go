@@ -1,0 +1,71 @@
+package planner
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+func numbered(pattern string, n int) string {
+	var text strings.Builder
+	for i := range n {
+		fmt.Fprintf(&text, pattern, i)
+	}
+	return text.String()
+}
+
+func scriptWithStreams(t testing.TB, names ...string) *script {
+	s := newScript(t)
+	for _, name := range names {
+		require.NoError(t, s.execute(fmt.Sprintf(
+			"CREATE STREAM %s (k STRING KEY, n INT, l ARRAY<INT>) WITH (KAFKA_TOPIC='%[1]s', PARTITIONS=1)", name)))
+	}
+	return s
+}
+
+func TestOversizedStatementsAreRejected(t *testing.T) {
+	s := scriptWithStreams(t, "a")
+	for message, statement := range map[string]string{
+		"16 joins":           "SELECT * FROM a" + numbered(" JOIN t%d ON k = k", maxJoins+1),
+		"2000 columns":       "SELECT *" + strings.Repeat(", *", maxColumns/3) + " FROM a",
+		"64 columns":         "SELECT COUNT(*) FROM a GROUP BY k" + numbered(", %d", maxKeyColumns),
+		"64 table functions": "SELECT k" + numbered(", EXPLODE(ARRAY[%d])", maxTableFunctions+1) + " FROM a",
+		"86400 windows":      "SELECT COUNT(*) FROM a WINDOW HOPPING (SIZE 1 DAY, ADVANCE BY 1 SECOND) GROUP BY k",
+		"30000 days":         "SELECT COUNT(*) FROM a WINDOW SESSION (30001 DAYS) GROUP BY k",
+	} {
+		err := s.execute(statement)
+		require.ErrorIs(t, err, types.ErrLimit, message)
+		require.ErrorContains(t, err, message)
+	}
+}
+
+func TestNamedTypesCannotGrowExponentially(t *testing.T) {
+	s := newScript(t)
+	err := s.execute("CREATE TYPE t0 AS INT")
+	for i := 0; i < 20 && err == nil; i++ {
+		err = s.execute(fmt.Sprintf("CREATE TYPE t%d AS STRUCT<a t%d, b t%[2]d>", i+1, i))
+	}
+	require.ErrorIs(t, err, types.ErrLimit)
+}
+
+func TestTableFunctionFailsBeyondItsLimit(t *testing.T) {
+	s := scriptWithStreams(t, "a")
+	require.NoError(t, s.execute("SELECT EXPLODE(l) FROM a"))
+	require.NoError(t, s.send(`a 0 k {"l":[0`+strings.Repeat(",0", maxRowsPerInput-1)+"]}"))
+	require.ErrorIs(t, s.send(`a 0 k {"l":[0`+strings.Repeat(",0", maxRowsPerInput)+"]}"), types.ErrLimit)
+}
+
+func TestJoinsShareTheLimitOfMatches(t *testing.T) {
+	s := scriptWithStreams(t, "a", "b0", "b1", "b2")
+	require.NoError(t, s.execute("SELECT a.n FROM a"+numbered(" JOIN b%d WITHIN 1 HOUR ON a.k = b%[1]d.k", 3)))
+	for range 100 {
+		require.NoError(t, s.send("a 0 k {}"))
+	}
+	require.NoError(t, s.send("b0 0 k {}"))
+	require.NoError(t, s.send("a 0 k {}"))
+	require.ErrorIs(t, s.send("b0 0 k {}"), types.ErrLimit)
+}
