@@ -23,6 +23,12 @@ const RemoteLogMetadataTopic = "__remote_log_metadata"
 // SchemasTopic is the topic in which schema registries store their state. It is not marked as internal.
 const SchemasTopic = "_schemas"
 
+// SQLPrefix starts the names of all internal topics, groups and transactional IDs of the SQL service.
+const SQLPrefix = "_moldau-sql-"
+
+// SQLDefinitionsTopic returns the topic in which a SQL service stores its streams, tables and queries.
+func SQLDefinitionsTopic(serviceID string) string { return SQLPrefix + serviceID + "-definitions" }
+
 // ConnectTopicPrefix starts the default names of the topics in which the Connect workers of nodes store their state.
 // ConnectConfigTopic is one of them. They are not marked as internal, and exist only after the first connector.
 const (

@@ -39,6 +39,16 @@ type Handler interface {
 	Close()
 }
 
+// Disabled is the Handler of a service that the operator has turned off. Its value is the message of each response.
+type Disabled string
+
+func (d Disabled) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	WriteError(w, Errorf(http.StatusNotFound, "%s", string(d)))
+}
+
+// Close implements Handler.
+func (Disabled) Close() {}
+
 // MetricsWriter is implemented by a Handler that has its own metrics.
 type MetricsWriter interface {
 	// WriteMetrics writes in the Prometheus text format. It may be called during and after Close.

@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"io"
 	"log/slog"
 	"net/http"
@@ -18,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/version"
+	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -50,6 +52,8 @@ type Options struct {
 	Cluster  Cluster
 	// Node is nil if the host runs outside a broker.
 	Node *Node
+	// TLS is the Server.TLSConfig of the ports, for services that also have ports of other protocols.
+	TLS *tls.Config
 	// HostNames are host names of this process that browsers may use, in addition to moldau.http.allowed.hosts.
 	HostNames []string
 	// MaxRequests limits the number of concurrent requests. The default is 1,024.
@@ -71,6 +75,8 @@ type Host struct {
 	Logger *slog.Logger
 	// Node is nil if the host runs outside a broker.
 	Node *Node
+	// TLS is nil unless the ports use TLS.
+	TLS *tls.Config
 
 	cluster Cluster
 	// services lists the HTTP services in the order of Options.Services.
@@ -98,7 +104,7 @@ type Host struct {
 func NewHost(o Options) *Host {
 	h := &Host{
 		Config: o.Config, Logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), Node: o.Node, cluster: o.Cluster,
-		guard: NewGuard(o.Config, o.HostNames), stats: o.Stats,
+		guard: NewGuard(o.Config, o.HostNames), stats: o.Stats, TLS: o.TLS,
 		requests: fair.NewPool(fair.Limit{Name: "requests", Size: int64(cmp.Or(o.MaxRequests, 1024)), Revocable: true}),
 		bodies: fair.NewPool(fair.Limit{
 			Name: "large request bodies", Size: largeBodies * o.Config.MaxRequestBytes, Revocable: true,
@@ -191,6 +197,14 @@ func (h *Host) Context() context.Context { return h.ctx }
 // user; use Identity.NewClient for that. The caller must close the client.
 func (h *Host) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(slices.Concat(clientDefaults(), h.cluster.ServiceOpts, opts)...)
+}
+
+// ServiceOptions returns the options with which NewClient connects and logs in.
+func (h *Host) ServiceOptions() []kgo.Opt { return slices.Clip(h.cluster.ServiceOpts) }
+
+// SuggestCommand adds -b to a command line that a user may copy, so that the command cannot act on another cluster.
+func (h *Host) SuggestCommand(command string) string {
+	return command + " -b " + acl.Quote(h.cluster.Brokers)
 }
 
 // Software and SoftwareVersion are the name and version that the host's Kafka clients report (KIP-511). Software is

@@ -73,3 +73,6 @@ func (s *Server) TLSContext() *ssl.Context {
 	}
 	return s.stores()
 }
+
+// TLSConfig returns the configuration of new connections, or nil if the server does not use TLS.
+func (s *Server) TLSConfig() *tls.Config { return s.tls }

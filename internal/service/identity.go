@@ -48,6 +48,8 @@ type Identity struct {
 	end         context.CancelFunc
 	// mayRead, if not nil, allows READ on topics in addition to the ACLs. Only Host.RegistryForTable sets it.
 	mayRead func(topic string) bool
+	// decider authorizes a Forwarded identity outside a broker. Only Host.TransportFor sets it.
+	decider Decider
 
 	// mechanism is the SASL mechanism that the login succeeded with.
 	mechanism string
@@ -182,7 +184,7 @@ func (id *Identity) Brokers() string { return id.host.cluster.Brokers }
 
 // SuggestCommand adds -b to a command line that the user may copy, so that the command cannot act on another cluster.
 func (id *Identity) SuggestCommand(command string) string {
-	return command + " -b " + acl.Quote(id.Brokers())
+	return id.host.SuggestCommand(command)
 }
 
 func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
@@ -193,9 +195,12 @@ func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
 		id.mayRead(a.Name) {
 		return true, nil
 	}
+	a.Principal, a.Addr = id.Principal, id.Addr
 	if node := id.host.Node; node != nil {
-		a.Principal, a.Addr = id.Principal, id.Addr
 		return node.Authorize(a), nil
+	}
+	if id.decider != nil {
+		return id.decider(ctx, a)
 	}
 	key := resource{a.Kind, a.Name}
 	id.mu.Lock()

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/lake/source"
 )
 
@@ -59,6 +60,16 @@ type Action struct {
 	HTTPRequest string
 	// SkipLogging is true if a denial should not be logged.
 	SkipLogging bool
+}
+
+// ACL returns the action in the form that an authorizer needs.
+func (a Action) ACL() acl.Action {
+	return acl.Action{
+		Principal: a.Principal,
+		Host:      a.Addr.Unmap().String(),
+		Operation: a.Operation,
+		Resource:  acl.Resource{Type: a.Kind, Name: a.Name},
+	}
 }
 
 // LocalNode is the node ID that selects this process in Call and Forward.

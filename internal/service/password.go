@@ -43,3 +43,22 @@ func (h *Host) VerifyPassword(
 	}
 	return "", errCredentials
 }
+
+// Login admits and authenticates a client of another protocol exactly like an HTTP client. The user and the password
+// are ignored unless the host RequiresLogin. The caller must release the identity.
+func (h *Host) Login(ctx context.Context, user, password string, from netip.Addr) (*Identity, error) {
+	if err := h.enter(); err != nil {
+		return nil, err
+	}
+	defer h.serving.RUnlock()
+	if h.cluster.Admit != nil {
+		if err := h.cluster.Admit(from); err != nil {
+			return nil, err
+		}
+	}
+	var c credentials
+	if h.RequiresLogin() {
+		c = credentials{user: user, password: password}
+	}
+	return h.identities.get(fair.NewContext(ctx, fair.Client{Addr: from, Stats: h.stats}), c, from)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strings"
 
@@ -13,10 +14,19 @@ import (
 
 // RegistryFor returns the schema registry with the permissions of a principal. It works only in a broker.
 func (h *Host) RegistryFor(principal string) registryclient.Transport {
+	return h.TransportFor(Registry, principal, netip.Addr{}, nil)
+}
+
+// Decider reports whether the ACLs allow an action.
+type Decider func(context.Context, Action) (bool, error)
+
+// TransportFor returns a service of this process with the permissions of a principal whose credentials are unknown.
+// addr may be zero. Outside a broker, decider checks the permissions and must not be nil.
+func (h *Host) TransportFor(name Name, principal string, addr netip.Addr, decider Decider) registryclient.Transport {
 	return func(ctx context.Context, method, target string, body []byte, out any) error {
-		id := &Identity{Principal: principal, Forwarded: true, host: h, ctx: h.ctx}
-		resp, err := h.Call(ctx, id, LocalNode, Registry, method, target, body)
-		if err != nil {
+		id := &Identity{Principal: principal, Addr: addr, Forwarded: true, host: h, ctx: h.ctx, decider: decider}
+		resp, err := h.Call(ctx, id, LocalNode, name, method, target, body)
+		if err != nil || resp.Status == http.StatusNoContent {
 			return err
 		}
 		return resp.Decode(out)

@@ -14,7 +14,6 @@ import (
 	"moldau.dev/moldau/broker/internal/security/authn"
 	"moldau.dev/moldau/broker/internal/security/authorizer"
 	"moldau.dev/moldau/broker/internal/security/certs"
-	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/schema/validation"
@@ -57,6 +56,7 @@ func (g *Gateway) StartServices(backend Backend) error {
 		Config:    g.config.HTTP,
 		Services:  g.options.Services,
 		Cluster:   cluster,
+		TLS:       g.server.TLSConfig(),
 		HostNames: hostNames(g.config),
 		Logger:    g.options.Logger,
 		Stats:     &g.rejections,
@@ -199,12 +199,7 @@ func (be Backend) unfencedBrokers() []int32 {
 // authorize reports whether the broker's authorizer allows an action of an HTTP user. It implements
 // service.Node.Authorize.
 func (be Backend) authorize(a service.Action) bool {
-	action := acl.Action{
-		Principal: a.Principal,
-		Host:      a.Addr.Unmap().String(),
-		Operation: a.Operation,
-		Resource:  acl.Resource{Type: a.Kind, Name: a.Name},
-	}
+	action := a.ACL()
 	if a.SkipLogging {
 		return be.Authorizer.Decide(action).Allowed
 	}

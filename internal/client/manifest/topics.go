@@ -64,7 +64,8 @@ type topicState struct {
 // pruned.
 func (s *state) isInternal(topic string) bool {
 	return strings.HasPrefix(topic, "__") || strings.HasPrefix(topic, "_confluent") ||
-		strings.HasPrefix(topic, kafka.ConnectTopicPrefix) || topic == kafka.SchemasTopic || topic == s.auditTopic
+		strings.HasPrefix(topic, kafka.ConnectTopicPrefix) || strings.HasPrefix(topic, kafka.SQLPrefix) ||
+		topic == kafka.SchemasTopic || topic == s.auditTopic
 }
 
 // readTopics reads all topics, and the settings of the declared ones. If declared is nil, it reads the settings of all

@@ -158,6 +158,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 	b.Balancer = balancerSettings(v)
 	b.SASL, b.DelegationTokens = saslSettings(v), tokenSettings(v)
 	b.setDirs(v)
+	b.HTTP.SQL = sqlSettings(v, b)
 	var errs []error
 	var err error
 	if b.Voters, err = parseVoters(v.list("controller.quorum.voters")); err != nil {

@@ -43,8 +43,18 @@ var httpKeys = []Key{
 			"If that listener is empty or uses port 0, the same applies to this one by default.",
 	},
 	{
+		Name:       "moldau.sql.listener",
+		Type:       String,
+		Default:    "localhost:8088",
+		Validator:  hostPortValidator{},
+		Importance: Medium,
+		MoldauOnly: true,
+		Doc: "The dedicated host:port of the SQL API, or empty for none. The API is also served under /sql/ on " +
+			"moldau.http.listener. If that listener is empty or uses port 0, the same applies to this one by default.",
+	},
+	{
 		Name: "moldau.console.enable", Type: Boolean, Default: true, Importance: Medium, MoldauOnly: true,
-		Doc: "Whether moldau.http.listener serves the console, /registry/, /rest/ and /connect/ in addition to " +
+		Doc: "Whether moldau.http.listener serves the console, /registry/, /rest/, /connect/ and /sql/ besides " +
 			"health checks and metrics. If not set, they are served only when the listener's host is localhost or a " +
 			"loopback address.",
 	},
@@ -83,8 +93,8 @@ var httpKeys = []Key{
 	},
 	{
 		Name: "moldau.http.read.only", Type: Boolean, Default: false, Importance: Medium, MoldauOnly: true,
-		Doc: "Whether the registry, the REST proxy and the console reject all changes, regardless of the user's " +
-			"permissions.",
+		Doc: "Whether the registry, the REST proxy, SQL and the console reject all changes, regardless of the " +
+			"user's permissions.",
 	},
 	{
 		Name:       "moldau.http.masked.fields",
@@ -175,6 +185,7 @@ type HTTP struct {
 
 	ConsumerInstanceTimeout time.Duration
 	Connect                 Connect
+	SQL                     SQL
 }
 
 // MaskedField identifies a record field whose content the HTTP services mask. It is one entry of the setting
@@ -198,7 +209,8 @@ func httpSettings(v values, raw map[string]string) HTTP {
 			// Disable the built-in schema registry's listener, because the configured external registry may run on this
 			// machine and need the same port.
 			return ""
-		case !set && key == "moldau.connect.listener" && !v.bool("moldau.connect.enable"):
+		case !set && key == "moldau.connect.listener" && !v.bool("moldau.connect.enable"),
+			!set && key == "moldau.sql.listener" && !v.bool("moldau.sql.enable"):
 			return ""
 		case !set && strings.HasSuffix(v.text("moldau.http.listener"), ":0"):
 			return "localhost:0"

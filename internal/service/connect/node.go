@@ -81,7 +81,8 @@ type nodeService struct {
 
 func open(h *service.Host, plugins func() catalog.Catalog) (service.Handler, error) {
 	if !h.Config.Connect.Enable {
-		return disabled{}, nil
+		return service.Disabled(
+			"This node runs no Connect worker, because moldau.connect.enable is false: use another node"), nil
 	}
 	properties := nodeProperties(h.Config.Connect, h.Node.IsLocalOnly)
 	s, err := parseSettings(properties, nil)
@@ -134,16 +135,6 @@ func (n *nodeService) WriteMetrics(w io.Writer) error {
 }
 
 func (n *nodeService) Close() { n.running.Wait() }
-
-// disabled is the service of a node that runs no worker.
-type disabled struct{}
-
-func (disabled) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	service.WriteError(w, service.Errorf(http.StatusNotFound,
-		"This node runs no Connect worker, because moldau.connect.enable is false: use another node"))
-}
-
-func (disabled) Close() {}
 
 // nodePermissions implements permissions with the broker's authorizer.
 type nodePermissions struct{ host *service.Host }

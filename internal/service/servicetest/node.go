@@ -18,8 +18,8 @@ type Node struct {
 	*broker.Node
 	// Kafka is the host:port of the broker's PLAINTEXT listener.
 	Kafka string
-	// Console, Registry and REST are the URLs of the services' ports, without a trailing slash.
-	Console, Registry, REST string
+	// Console, Registry, REST and SQL are the URLs of the services' ports, without a trailing slash.
+	Console, Registry, REST, SQL string
 }
 
 // Start starts n brokers with the IDs 1 to n, and stops them when the test ends. The first broker is also the only
@@ -49,6 +49,7 @@ func Start(t testing.TB, services service.Services, n int, settings ...string) [
 			Console:  probe.ServiceURL(service.Console),
 			Registry: probe.ServiceURL(service.Registry),
 			REST:     probe.ServiceURL(service.REST),
+			SQL:      probe.ServiceURL(service.SQL),
 		}
 		t.Cleanup(node.Stop)
 		nodes = append(nodes, node)

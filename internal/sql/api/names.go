@@ -1,9 +1,13 @@
 package api
 
-import "cmp"
+import (
+	"cmp"
+
+	"moldau.dev/moldau/internal/kafka"
+)
 
 // InternalPrefix starts the names of all internal topics, groups and transactional IDs of the SQL service.
-const InternalPrefix = "_moldau-sql-"
+const InternalPrefix = kafka.SQLPrefix
 
 // DefaultServiceID is the ID of a SQL service that is not configured with one.
 const DefaultServiceID = "default"
@@ -11,5 +15,5 @@ const DefaultServiceID = "default"
 // DefinitionsTopic returns the name of the topic in which a SQL service stores its streams, tables and queries. The
 // first statement that defines one of them creates the topic.
 func DefinitionsTopic(serviceID string) string {
-	return InternalPrefix + cmp.Or(serviceID, DefaultServiceID) + "-definitions"
+	return kafka.SQLDefinitionsTopic(cmp.Or(serviceID, DefaultServiceID))
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +22,7 @@ func (c *Core) internalTopics() []internalTopic {
 	b := c.options.Config.Broker
 	transactionMinISR := new(strconv.Itoa(b.TransactionStateLogMinISR))
 	shareMinISR := new(strconv.Itoa(int(b.ShareCoordinatorStateTopicMinISR)))
-	connect := b.HTTP.Connect
+	connect, sql := b.HTTP.Connect, b.HTTP.SQL
 	return []internalTopic{
 		{kafka.ConsumerOffsetsTopic, int(b.OffsetsTopicReplicationFactor), nil},
 		{kafka.TransactionStateTopic, int(b.TransactionStateLogReplicationFactor), transactionMinISR},
@@ -32,6 +33,7 @@ func (c *Core) internalTopics() []internalTopic {
 		{connect.Topics["config"], connect.ReplicationFactor, nil},
 		{connect.Topics["offset"], connect.ReplicationFactor, nil},
 		{connect.Topics["status"], connect.ReplicationFactor, nil},
+		{kafka.SQLDefinitionsTopic(sql.ServiceID), cmp.Or(int(sql.ReplicationFactor), 3), nil},
 	}
 }
 
