@@ -1,0 +1,119 @@
+package restapi
+
+import (
+	"context"
+	"encoding/base64"
+	"net/http"
+
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/restapi/wire"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// serveStatements serves the endpoint that package wire describes.
+func (s *server) serveStatements(w *response, r *http.Request) error {
+	script, err := s.readScript(r, r.Body)
+	if err != nil {
+		return err
+	}
+	w.setContentType(wire.ContentType)
+	w.keepAlive("{}\n")
+	for i, statement := range script.statements {
+		if i > 0 && w.flush() != nil {
+			break
+		}
+		out := &eventOutput{w: w, statement: statement}
+		if err := out.execute(r.Context(), s.Engine, script); err != nil {
+			if err = (&statementError{error: err, statement: statement}); !w.settle() {
+				return err
+			}
+			_ = out.send(wire.Event{Error: new(toErrorBody(r.Context(), err).Error)}) // The client may be gone.
+			break
+		}
+	}
+	return nil
+}
+
+// eventOutput is an api.Output that writes the events of one statement.
+type eventOutput struct {
+	w         *response
+	statement syntax.Piece
+	header    api.Header
+	// warnings holds the warnings that precede the header.
+	warnings  []string
+	hasHeader bool
+}
+
+func (o *eventOutput) execute(ctx context.Context, engine api.Engine, script *script) error {
+	result, err := engine.Execute(ctx, script.request(o.statement), o)
+	if err != nil {
+		return err
+	}
+	if result == nil {
+		return o.send(wire.Event{End: &wire.End{}})
+	}
+	script.apply(result)
+	header, rows := api.Header{QueryID: result.QueryID}, []api.Row(nil)
+	if t := result.Table; t != nil {
+		header.Columns = convert(t.Columns, func(name string) catalog.Column {
+			return catalog.Column{Name: name, Type: types.String}
+		})
+		rows = convert(t.Rows, func(row []string) api.Row {
+			return api.Row{Values: convert(row, func(text string) any { return text })}
+		})
+	}
+	if err := o.Header(header); err != nil {
+		return err
+	}
+	if err := o.Rows(rows); err != nil {
+		return err
+	}
+	return o.send(wire.Event{End: &wire.End{Message: result.Message, Session: (*wire.Session)(result.Session)}})
+}
+
+func (o *eventOutput) send(e wire.Event) error { return o.w.write(marshal(e), []byte("\n")) }
+
+func (o *eventOutput) Header(h api.Header) error {
+	o.header, o.hasHeader = h, true
+	err := o.send(wire.Event{Header: &wire.Header{
+		Statement: o.statement.Text, QueryID: h.QueryID, IsPush: h.IsPush, IsTable: h.IsTable, Warnings: o.warnings,
+		Columns: convert(h.Columns, func(c catalog.Column) wire.Column {
+			return wire.Column{Name: c.Name, Type: c.Type.String(), IsKey: c.Role == catalog.Key}
+		}),
+	}})
+	if err != nil || !h.IsPush {
+		return err
+	}
+	return o.w.flush()
+}
+
+func (o *eventOutput) Rows(rows []api.Row) error {
+	var line []byte
+	for _, row := range rows {
+		// This is the JSON of a wire.Event, without the cost of reflection.
+		line = appendValues(append(line[:0], `{"row":`...), o.header.Columns, row)
+		if o.header.IsTable {
+			line = append(base64.StdEncoding.AppendEncode(append(line, `,"key":"`...), row.Key), '"')
+		}
+		if row.IsDeletion {
+			line = append(line, `,"deleted":true`...)
+		}
+		if err := o.w.write(line, []byte("}\n")); err != nil {
+			return err
+		}
+	}
+	return o.w.flush()
+}
+
+func (o *eventOutput) Warning(message string) error {
+	if !o.hasHeader {
+		o.warnings = append(o.warnings, message)
+		return nil
+	}
+	if err := o.send(wire.Event{Warning: message}); err != nil {
+		return err
+	}
+	return o.w.flush()
+}
