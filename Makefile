@@ -19,7 +19,7 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
-  cluster-secured sasl hostile overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
+  cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
   dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test \
   connect-test connect-java-test streams-test
 
@@ -300,6 +300,9 @@ sasl: build $(NEEDJARS) ## test every SASL mechanism with real clients (needs Ja
 hostile: build ## run hostile clients for DURATION; writes docs/internals/reliability/hostile.md
 	$(E2E) -timeout 2h ./test/faults/hostile $(BINARY) -duration $(or $(DURATION),5m) \
 	  -report $(CURDIR)/docs/internals/reliability/hostile.md
+
+sql-faults: build ## kill, pause and add nodes under 50 SQL queries, with each fault ROUNDS times, and check the results
+	$(E2E) -v -timeout 1h ./test/faults/sql $(BINARY) -rounds $(or $(ROUNDS),2)
 
 overload: build ## check for DURATION that saturated CPUs cause no broker to be fenced (Linux)
 	$(E2E) -v -timeout 0 ./test/faults/overload $(BINARY) -duration $(or $(DURATION),1h)

@@ -27,6 +27,7 @@ import (
 // do not affect the measurements. Only its methods that read the catalog are safe for concurrent use.
 type tableNode struct {
 	*broker
+	httpAddr                string
 	catalogURL, registryURL string
 	http                    *http.Client
 	admin                   *kadm.Client
@@ -78,7 +79,7 @@ func (s *suite) withTableNode(ctx context.Context, extra map[string]string, use 
 	return use(&tableNode{
 		broker: b, catalogURL: "http://" + addrs[2] + "/iceberg", registryURL: "http://" + addrs[3],
 		http: &http.Client{Timeout: time.Minute}, admin: kadm.NewClient(client), conn: conn,
-		orders: newOrderGenerator(),
+		orders: newOrderGenerator(), httpAddr: addrs[2],
 	})
 }
 

@@ -31,6 +31,7 @@ type options struct {
 	tables                     tableOptions
 	connect                    connectOptions
 	streams                    streamsOptions
+	sql                        sqlOptions
 }
 
 func main() {
@@ -126,6 +127,7 @@ func parse(args []string) (options, error) {
 	o.tables.addFlags(flags)
 	o.connect.addFlags(flags)
 	o.streams.addFlags(flags)
+	o.sql.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}

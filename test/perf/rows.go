@@ -32,6 +32,7 @@ const (
 	groupTables       = "tables"
 	groupConnect      = "connect"
 	groupStreams      = "streams"
+	groupSQL          = "sql"
 	groupPerfTest     = "perf-test"
 )
 
@@ -207,6 +208,12 @@ var targetRows = []row{
 		"Streams, 10 million keys: time from the start after kill -9 until the first committed result", "s",
 		target{atMost: 2},
 	},
+	{groupSQL, "sql-start", "SQL: median time from a statement until its query runs", "ms", target{atMost: 300}},
+	{groupSQL, "sql-restart", "SQL: time from the start of a node until its 200 queries run", "s", target{atMost: 3}},
+	{groupSQL, "sql-memory", "SQL, 200 idle queries: memory of the SQL process", "MiB", target{atMost: 100}},
+	{groupSQL, "sql-pull-p99", "SQL, 1,000 pull queries by key per second: p99 latency", "ms", target{atMost: 2}},
+	{groupSQL, "sql-throughput", "SQL: throughput relative to package streams", "times", target{atLeast: 0.5}},
+	{groupSQL, "sql-produce-p99", "SQL, 50 busy queries: produce p99 relative to none", "times", target{atMost: 1.5}},
 	{
 		groupTables, "tables-visible-max", "100 active Iceberg tables: longest time from acknowledged to visible", "s",
 		target{atMost: 60},

@@ -22,8 +22,7 @@ func (s *suite) streamsAppPath() string { return filepath.Join(s.installation.di
 
 // buildStreamsApps compiles the applications from the working tree.
 func (s *suite) buildStreamsApps(ctx context.Context) error {
-	o, built := s.options.streams, s.streamsAppPath()+".built"
-	commands := [][]string{{"go", "build", "-o", built, streamsAppSource}}
+	o := s.options.streams
 	if !s.options.skipKafka {
 		found, _ := filepath.Glob(filepath.Join(o.jars, "kafka-streams-[0-9]*.jar"))
 		if len(found) != 1 {
@@ -31,15 +30,25 @@ func (s *suite) buildStreamsApps(ctx context.Context) error {
 				"or set -skip-kafka", o.jars)
 		}
 		s.results.Notes = append(s.results.Notes, groupStreams+": Java runs "+filepath.Base(found[0])+".")
-		commands = append(commands, []string{
-			"javac", "-proc:none", "-cp", filepath.Join(o.jars, "*"), "-d", s.installation.dir,
-			filepath.Join(streamsAppSource, "testdata", "StreamsApp.java"),
-		})
-	}
-	for _, args := range commands {
-		if output, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("compile the application with %s: %w\n%s", args[0], err, output)
+		if err := compileApp(ctx, "javac", "-proc:none", "-cp", filepath.Join(o.jars, "*"), "-d", s.installation.dir,
+			filepath.Join(streamsAppSource, "testdata", "StreamsApp.java")); err != nil {
+			return err
 		}
+	}
+	return s.buildGoApp(ctx)
+}
+
+func compileApp(ctx context.Context, compiler string, args ...string) error {
+	if output, err := exec.CommandContext(ctx, compiler, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("compile the application with %s: %w\n%s", compiler, err, output)
+	}
+	return nil
+}
+
+func (s *suite) buildGoApp(ctx context.Context) error {
+	o, built := s.options.streams, s.streamsAppPath()+".built"
+	if err := compileApp(ctx, "go", "build", "-o", built, streamsAppSource); err != nil {
+		return err
 	}
 	if o.profiles != "" {
 		if err := os.MkdirAll(o.profiles, 0o750); err != nil {

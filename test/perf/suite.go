@@ -90,6 +90,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupTables, s.measureTables},
 		{groupConnect, s.measureConnect},
 		{groupStreams, s.measureStreams},
+		{groupSQL, s.measureSQL},
 		{groupMembers, s.measureGroupRestart},
 		{groupConsuming, s.measureGroups},
 		{groupRegistry, s.measureRegistry},

@@ -48,7 +48,7 @@ func put(ctx context.Context, url string, body []byte) (status int, _ error) {
 }
 
 // Children returns the command lines of the children of a process by their IDs. The children of a node or a worker are
-// its Connect tasks, and the command line of a task contains the quoted name of its connector.
+// its SQL process and its Connect tasks. The command line of a task contains the quoted name of its connector.
 func Children(ctx context.Context, parent int) (map[int]string, error) {
 	output, err := exec.CommandContext(ctx, "ps", "-A", "-ww", "-o", "ppid=,pid=,args=").Output()
 	children := map[int]string{}

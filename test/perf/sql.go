@@ -1,0 +1,212 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	process "moldau.dev/moldau/test/harness/moldau"
+)
+
+// sqlOptions holds the flags of the group "sql". The flag -streams-scale also applies to it.
+type sqlOptions struct {
+	selected []string
+	nice     string
+}
+
+func (o *sqlOptions) addFlags(flags *flag.FlagSet) {
+	addSelectionFlag(flags, groupSQL, &o.selected, slices.Sorted(maps.Keys(sqlBenchmarks())))
+	flags.StringVar(&o.nice, "sql-nice", "", "`value` of moldau.sql.nice; use 0 for a trial on a busy machine")
+}
+
+func sqlBenchmarks() map[string]func(*sqlRun, context.Context) error {
+	return map[string]func(*sqlRun, context.Context) error{
+		"idle": (*sqlRun).measureIdleQueries, "pull": (*sqlRun).measurePullQueries,
+		"throughput": (*sqlRun).measureThroughput, "produce": (*sqlRun).measureInterference,
+	}
+}
+
+// sqlRun is one round of one benchmark of the group "sql", on a new unpinned node.
+type sqlRun struct {
+	*streamsRun
+	sql *process.SQL
+}
+
+// measureSQL runs the group "sql". If one benchmark fails, the others still run.
+func (s *suite) measureSQL(ctx context.Context) (failed error) {
+	o, properties := s.options.sql, map[string]string{}
+	if o.nice != "" {
+		properties["moldau.sql.nice"] = o.nice
+	}
+	if scale := s.options.streams.scale; scale != 1 || o.nice != "" {
+		s.results.Notes = append(s.results.Notes,
+			fmt.Sprintf("%s: a trial with scale %g and the properties %v.", groupSQL, scale, properties))
+	}
+	for round := 0; round < s.options.rounds && failed == nil; round++ {
+		for _, name := range o.selected {
+			s.logf("sql, round %d of %d: %s", round+1, s.options.rounds, name)
+			err := s.withTableNode(ctx, properties, func(n *tableNode) error {
+				ctx, cancel := context.WithTimeout(ctx, 2*awaitTimeout)
+				defer cancel()
+				return sqlBenchmarks()[name](&sqlRun{&streamsRun{s, n, name, round}, process.NewSQL(n.httpAddr)}, ctx)
+			})
+			if err != nil {
+				failed = errors.Join(failed, fmt.Errorf("%s: %w", name, err))
+			}
+		}
+	}
+	return failed
+}
+
+func (r *sqlRun) report(metric string, value float64) {
+	r.record(measurement{Metric: "sql-" + metric, Broker: moldau, Round: r.round, Value: value})
+}
+
+// sqlValue returns a JSON value of about 100 bytes.
+func sqlValue(amount int) []byte {
+	return fmt.Appendf(nil, `{"amount":%d,"region":"north","note":"%s"}`, amount, streamsValue(amount)[:60])
+}
+
+// createInput writes records whose keys take turns, and declares the stream "orders" for them. The amount of record i
+// is i modulo 1,000.
+func (r *sqlRun) createInput(ctx context.Context, records, keys int) error {
+	err := r.fillTopic(ctx, backlogInput, nil, records, func(i int) (int, []byte) {
+		return i % keys, sqlValue(i % 1000)
+	})
+	if err == nil {
+		_, err = r.sql.Execute(ctx, "CREATE STREAM orders (id STRING KEY, amount BIGINT, region STRING, note STRING) "+
+			"WITH (KAFKA_TOPIC='"+backlogInput+"', VALUE_FORMAT='JSON');")
+	}
+	return err
+}
+
+// minSQLAmount is the condition of the benchmarks' query. The workload "totals" of streamsapp has the same topology.
+const minSQLAmount = 100
+
+// createQuery creates the table and the topic totalsN.
+func (r *sqlRun) createQuery(ctx context.Context, n int) error {
+	_, err := r.sql.Execute(ctx, fmt.Sprintf("CREATE TABLE totals%d WITH (KAFKA_TOPIC='totals%[1]d') AS "+
+		"SELECT id, COUNT(*) AS n, SUM(amount) AS total FROM orders WHERE amount >= %d GROUP BY id;", n, minSQLAmount))
+	return err
+}
+
+// awaitRunning polls until so many queries are running. It polls less often if the list is long.
+func (r *sqlRun) awaitRunning(ctx context.Context, queries int) error {
+	for {
+		err := r.sql.CheckRunning(ctx, queries)
+		if err == nil {
+			return nil
+		}
+		if wait(ctx, time.Duration(5+queries/10)*time.Millisecond) != nil {
+			return fmt.Errorf("%w\n%s", err, r.node.logTail())
+		}
+	}
+}
+
+// sqlPID returns the ID of the node's SQL process.
+func (r *sqlRun) sqlPID(ctx context.Context) (int, error) {
+	children, err := process.Children(ctx, r.node.pid())
+	for pid := range children {
+		return pid, nil
+	}
+	return 0, errors.Join(err, errors.New("the node has no SQL process"))
+}
+
+// measureIdleQueries creates 200 queries one after another, lets them become idle, and restarts the node.
+func (r *sqlRun) measureIdleQueries(ctx context.Context) error {
+	queries := scaled(r.streamsRun, 200)
+	if err := r.createInput(ctx, 200, 100); err != nil {
+		return err
+	}
+	var startsMs []float64
+	for n := range queries {
+		began := time.Now()
+		if err := r.createQuery(ctx, n); err != nil {
+			return err
+		}
+		if err := r.awaitRunning(ctx, n+1); err != nil {
+			return err
+		}
+		startsMs = append(startsMs, time.Since(began).Seconds()*1e3)
+	}
+	r.report("start", median(startsMs))
+	r.report("start-first", startsMs[0])
+	r.report("start-max", slices.Max(startsMs))
+	if err := r.measureIdleCost(ctx); err != nil {
+		return err
+	}
+	if err := r.node.stop(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := r.node.start(anyCPU); err != nil {
+		return err
+	}
+	if err := r.awaitRunning(ctx, queries); err != nil {
+		return err
+	}
+	r.report("restart", time.Since(began).Seconds())
+	return nil
+}
+
+func (r *sqlRun) measureIdleCost(ctx context.Context) error {
+	pid, err := r.sqlPID(ctx)
+	if err = errors.Join(err, wait(ctx, scaled(r.streamsRun, 20*time.Second))); err != nil {
+		return err
+	}
+	began := time.Now()
+	before, beforeErr := cpuSeconds(pid, r.node.pid())
+	for metric, pid := range map[string]int{"memory": pid, "memory-broker": r.node.pid()} {
+		peak, err := peakMiBDuring(ctx, []int{pid}, func() error { return wait(ctx, r.options.duration) })
+		if err != nil {
+			return err
+		}
+		r.report(metric, peak)
+	}
+	after, err := cpuSeconds(pid, r.node.pid())
+	r.report("idle-cores", (after-before)/time.Since(began).Seconds())
+	return errors.Join(beforeErr, err)
+}
+
+// measurePullQueries starts a query for a random key every millisecond, without waiting for the earlier ones.
+func (r *sqlRun) measurePullQueries(ctx context.Context) error {
+	thousands := scaled(r.streamsRun, 100)
+	if err := r.createInput(ctx, thousands*1000, thousands*1000); err != nil {
+		return err
+	}
+	if _, _, err := r.runQuery(ctx, &streamsBacklog{records: thousands * 1000}); err != nil {
+		return err
+	}
+	if err := wait(ctx, settleDelay); err != nil {
+		return err
+	}
+	const warmup = 1000
+	latenciesMs := make([]float64, warmup+scaled(r.streamsRun, 10_000))
+	group, ctx := errgroup.WithContext(ctx)
+	random, began := newStreamsRandom(), time.Now()
+	for i := 0; i < len(latenciesMs) && ctx.Err() == nil; i++ {
+		time.Sleep(time.Until(began.Add(time.Duration(i) * time.Millisecond)))
+		amount, sent := minSQLAmount+random.IntN(1000-minSQLAmount), time.Now()
+		key := streamsKey(random.IntN(thousands)*1000 + amount)
+		group.Go(func() error {
+			rows, err := r.sql.Execute(ctx, fmt.Sprintf("SELECT * FROM totals0 WHERE id = '%s';", key))
+			latenciesMs[i] = time.Since(sent).Seconds() * 1e3
+			if err == nil && (len(rows) != 1 || rows[0]["TOTAL"] != fmt.Sprint(amount)) {
+				return fmt.Errorf("key %s has the rows %v, but its total is %d", key, rows, amount)
+			}
+			return err
+		})
+	}
+	if err := errors.Join(context.Cause(ctx), group.Wait()); err != nil {
+		return err
+	}
+	r.report("pull-p50", median(latenciesMs[warmup:]))
+	r.report("pull-p99", percentile99(latenciesMs[warmup:]))
+	return nil
+}
