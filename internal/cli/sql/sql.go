@@ -61,6 +61,7 @@ one line of JSON.
 	flags.StringArrayVar(&c.properties, "set", nil, "set the property `name=value`, like SET (repeatable)")
 	flags.StringArrayVarP(&c.variables, "define", "d", nil, "set the variable `name=value`, like DEFINE (repeatable)")
 	cmdline.Excludes(cmd, "execute", "file")
+	cmd.AddCommand(newTestCommand(env))
 	return cmd
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/shopspring/decimal"
 
@@ -48,6 +49,17 @@ func newToConnect(from *types.Type, to *connect.Schema) (c *toConnect, err error
 		}
 	}
 	return c, err
+}
+
+// checkRequiredFields returns an error if a record has a field that would be null in every value, but must not be.
+func checkRequiredFields(from *types.Type, to *connect.Schema) error {
+	targets := matchFields(from, to)
+	for i, f := range to.Fields {
+		if !f.Schema.Optional && f.Schema.Default == nil && !slices.Contains(targets, i) {
+			return fmt.Errorf("the required field %s has no column", f.Name)
+		}
+	}
+	return nil
 }
 
 func isWritableAs(from *types.Type, to *connect.Schema) bool {

@@ -171,7 +171,7 @@ func (p Part) checkColumns() error {
 				WithHint("use a STRUCT instead")
 		case p.Format.Name == Kafka && !isKafkaType(c.Type), p.Format.Name == Delimited && c.Type.IsCompound():
 			return unsupported("the column " + c.String())
-		case !p.isProtobuf() && !hasOnlyStringKeys(c.Type):
+		case !hasOnlyStringKeys(c.Type):
 			return unsupported("a MAP whose keys are not strings, as in column " + c.Name)
 		}
 	}

@@ -83,6 +83,9 @@ func (p Part) typeOf(source *schema.Schema) (*types.Type, error) {
 
 // Register adds the schema with which a Codec writes p to p's subject. With a Format.SchemaID, it checks that the
 // columns fit that schema. It does nothing for a part without columns or a format without a schema.
+//
+// Differs from ksqlDB: With KEY_SCHEMA_ID or VALUE_SCHEMA_ID, the columns of a query are matched with the fields of
+// the schema by name, so their order does not matter. ksqlDB also requires the order and the case of the schema.
 func (r *Registry) Register(ctx context.Context, p Part) error {
 	if !p.features().HasSchema || len(p.Columns) == 0 {
 		return nil

@@ -148,6 +148,9 @@ func (s *session) existingWriter(p Part) (*schemaWriter, error) {
 	}
 	w := &schemaWriter{id: id}
 	derived, err := p.derive(target)
+	if err == nil && p.Format.Name == Avro {
+		err = checkRequiredFields(p.rootType(), derived)
+	}
 	if err == nil {
 		w.write, err = newPayloadWriter(p, derived, target)
 	}

@@ -53,6 +53,9 @@ func (e *execution) checkPostConditions() error {
 			continue
 		}
 		source := e.sourceOf(want.Name)
+		if !e.listsTopic(want.Name) {
+			want.Partitions = 0 // ksqlDB's runner reports defaultPartitions, whichever count the statement chooses.
+		}
 		err := cmp.Or(
 			expect("partition count", source.Partitions, cmp.Or(want.Partitions, source.Partitions)),
 			e.checkPart(format.KeyOf(source), want.KeyFormat, want.KeySchema),
