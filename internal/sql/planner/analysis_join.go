@@ -84,7 +84,7 @@ func (a *analysis) analyzeJoins(clauses []*syntax.Join) error {
 	}
 	isColumn := func(e syntax.Expr) bool { return a.columnOf(e) != nil }
 	if len(clauses) > 0 && !slices.ContainsFunc(a.key[0].forms, isColumn) {
-		generated := catalog.Column{Name: a.usedNames().next("ROWKEY"), Type: a.key[0].typ}
+		generated := catalog.Column{Name: a.usedNames().Next("ROWKEY"), Type: a.key[0].typ}
 		a.joinKey = a.addColumn(nil, generated, a.newSlot())
 		a.key[0].forms = []syntax.Expr{a.joinKey.ref(a.query)}
 	} else if len(clauses) > 0 {

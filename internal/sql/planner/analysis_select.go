@@ -118,14 +118,17 @@ func (a *analysis) expandItems() ([]*item, error) {
 }
 
 // defaultName returns the name of an expression without an alias.
-func (a *analysis) defaultName(e syntax.Expr, names nameSet) string {
+func (a *analysis) defaultName(e syntax.Expr, names *catalog.Namer) string {
 	if c := a.columnOf(e); c != nil && len(a.byName[c.Name]) > 1 {
 		return c.prefixedName()
 	}
 	if ref, ok := e.(*syntax.ColumnRef); ok {
 		return ref.Name
 	}
-	return names.forExpr(e)
+	if field, ok := e.(*syntax.Field); ok {
+		return names.ForField(field.Name)
+	}
+	return names.ForExpression()
 }
 
 func (a *analysis) expandStar(star *syntax.Star) ([]*item, error) {
@@ -261,9 +264,9 @@ func (a *analysis) projectForSink(items []*item) error {
 // Differs from ksqlDB: a persistent query does not have to select its key. The key is still written, and becomes a
 // hidden column that SELECT * leaves out. ksqlDB rejects such a query, although it accepts the same push query.
 func (a *analysis) addHiddenKeys() {
-	columns, names := a.output.columns, nameSet{}
+	columns, names := a.output.columns, new(catalog.Namer)
 	for _, c := range columns {
-		names[c.Name] = true
+		names.Reserve(c.Name)
 	}
 	for i, key := range a.key {
 		if columns[i].Type != nil {
@@ -273,7 +276,7 @@ func (a *analysis) addHiddenKeys() {
 		if c := a.columnOf(key.forms[0]); c != nil && !isPseudoColumn(c.Name) {
 			stem = c.Name
 		}
-		columns[i] = catalog.Column{Name: names.next(stem), Type: key.typ, Role: catalog.Key, IsHidden: true}
+		columns[i] = catalog.Column{Name: names.Next(stem), Type: key.typ, Role: catalog.Key, IsHidden: true}
 	}
 }
 

@@ -2,8 +2,6 @@ package planner
 
 import (
 	"slices"
-	"strconv"
-	"strings"
 
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/expr"
@@ -157,37 +155,4 @@ func checkTypeSize(list ...*types.Type) error {
 		return types.ErrLimit.Errorf("the types have more than %d parts or %d levels", maxTypeParts, maxTypeDepth)
 	}
 	return nil
-}
-
-// generatedPrefix is the prefix of the names of expressions without an alias.
-const generatedPrefix = "KSQL_COL"
-
-// nameSet generates column names that are not in the set yet.
-type nameSet map[string]bool
-
-// forExpr returns a name for an expression that is not a column.
-func (s nameSet) forExpr(e syntax.Expr) string {
-	field, ok := e.(*syntax.Field)
-	if !ok {
-		return s.next(generatedPrefix)
-	}
-	if stem := strings.TrimRight(field.Name, "0123456789"); stem != field.Name && strings.HasSuffix(stem, "_") {
-		return s.next(stem[:len(stem)-1])
-	}
-	return s.next(field.Name)
-}
-
-// next adds and returns the first free name of STEM, STEM_1, STEM_2 and so on. STEM and STEM_0 count as the same.
-func (s nameSet) next(stem string) string {
-	for n := 0; ; n++ {
-		name := stem + "_" + strconv.Itoa(n)
-		if s[name] || n == 0 && s[stem] {
-			continue
-		}
-		if n == 0 && stem != generatedPrefix {
-			name = stem
-		}
-		s[name] = true
-		return name
-	}
 }

@@ -79,10 +79,10 @@ func (s *scope) reserve(c *column) {
 }
 
 // usedNames returns the names that a generated name must avoid.
-func (s *scope) usedNames() nameSet {
-	names := nameSet{}
+func (s *scope) usedNames() *catalog.Namer {
+	names := new(catalog.Namer)
 	for name := range s.byName {
-		names[name] = true
+		names.Reserve(name)
 	}
 	return names
 }

@@ -122,6 +122,8 @@ type Join struct {
 	Left, Right Relation
 	Within      *Within // may be nil
 	On          Expr    // nil for a CrossJoin
+	// Using has the columns of USING. On is then the equivalent condition.
+	Using []string
 }
 
 // Within is WITHIN (before, after) [GRACE PERIOD grace]. With a single duration, Before equals After.

@@ -196,6 +196,11 @@ func (p *printer) join(j *Join) {
 		}
 		p.printIf(w.Grace != nil, " GRACE PERIOD ", w.Grace)
 	}
+	if len(j.Using) > 0 {
+		p.print(" USING")
+		p.alias("", j.Using)
+		return
+	}
 	p.printIf(j.On != nil, " ON ", j.On)
 }
 

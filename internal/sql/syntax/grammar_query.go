@@ -249,7 +249,6 @@ func (r *joinRule) apply(b *builder, left Relation) Relation {
 		Pos: at(r.Pos), Kind: cmp.Or(r.Kind, InnerJoin), Left: left, Right: r.Right.build(b),
 		Within: r.Within.build(b), On: r.On.build(b),
 	}
-	// USING is only a short form of ON. It does not merge the two columns into one, as standard SQL does.
 	for _, column := range r.Using.idents() {
 		condition := &Binary{
 			Pos: column.Pos, Op: OpEq, Left: b.columnOf(left, column), Right: b.columnOf(join.Right, column),
@@ -257,7 +256,7 @@ func (r *joinRule) apply(b *builder, left Relation) Relation {
 		if join.On != nil {
 			condition = &Binary{Pos: column.Pos, Op: OpAnd, Left: join.On, Right: condition}
 		}
-		join.On = condition
+		join.On, join.Using = condition, append(join.Using, column.Name)
 	}
 	return join
 }
