@@ -1,0 +1,123 @@
+package pgcatalog
+
+import (
+	"encoding/hex"
+	"strconv"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// ParseValue parses PostgreSQL's text format of a type that is neither compound nor DECIMAL. Times are truncated to
+// milliseconds, and a timestamp without an offset is in UTC.
+func ParseValue(t *types.Type, text string) (any, error) {
+	if t.Kind == types.StringKind {
+		return text, nil
+	}
+	if value, ok := parseValue(t.Kind, text); ok {
+		return value, nil
+	}
+	return nil, types.ErrData.Errorf("cannot convert %.100q to %s", text, TypeOf(t).standard)
+}
+
+func parseValue(kind types.Kind, text string) (any, bool) {
+	switch trimmed := strings.TrimSpace(text); kind {
+	case types.BooleanKind:
+		switch strings.ToLower(trimmed) {
+		case "t", "true", "y", "yes", "on", "1":
+			return true, true
+		case "f", "false", "n", "no", "off", "0":
+			return false, true
+		}
+	case types.IntegerKind:
+		n, err := strconv.ParseInt(trimmed, 10, 32)
+		return int32(n), err == nil
+	case types.BigintKind:
+		n, err := strconv.ParseInt(trimmed, 10, 64)
+		return n, err == nil
+	case types.DoubleKind:
+		f, err := strconv.ParseFloat(trimmed, 64)
+		return f, err == nil
+	case types.BytesKind:
+		if digits, ok := strings.CutPrefix(text, `\x`); ok {
+			data, err := hex.DecodeString(digits)
+			return data, err == nil
+		}
+		return []byte(text), !strings.Contains(text, `\`)
+	case types.DateKind:
+		t, ok := parseTime(trimmed)
+		midnight := time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
+		return types.DateValue(midnight.UnixMilli() / types.MillisPerDay), ok
+	case types.TimeKind:
+		t, ok := parseTime("1970-01-01 " + trimmed)
+		_, offset := t.Zone()
+		return types.TimeValue(t.UnixMilli() + int64(offset)*1000), ok
+	case types.TimestampKind:
+		t, ok := parseTime(trimmed)
+		return types.TimestampValue(t.UnixMilli()), ok
+	}
+	return nil, false
+}
+
+// parseTime parses a date with an optional time and an optional offset. JDBC sends an offset even with a date.
+func parseTime(text string) (time.Time, bool) {
+	text = strings.Replace(text, "T", " ", 1)
+	for _, clock := range []string{" 15:04:05", "", " 15:04"} {
+		for _, offset := range []string{"", "Z07", "Z07:00", "Z07:00:00", " Z07", " Z07:00"} {
+			if t, err := time.Parse(time.DateOnly+clock+offset, text); err == nil {
+				return t, true
+			}
+		}
+	}
+	return time.Time{}, false
+}
+
+// ParseArray returns the elements of an array with one dimension, such as {1,"a b",NULL}. NULL is nil.
+func ParseArray(text string) ([]*string, error) {
+	malformed := types.ErrData.Errorf("the array is malformed or has several dimensions").
+		WithHint(`write an array as {1,2} or {"a","b"}`)
+	rest, ok := strings.CutPrefix(strings.TrimSpace(text), "{")
+	if !ok {
+		return nil, malformed
+	}
+	elements := []*string{}
+	if strings.TrimSpace(rest) == "}" {
+		return elements, nil
+	}
+	for ok {
+		var element *string
+		element, rest = cutElement(strings.TrimSpace(rest))
+		elements = append(elements, element)
+		if rest == "}" {
+			return elements, nil
+		}
+		rest, ok = strings.CutPrefix(rest, ",")
+	}
+	return nil, malformed
+}
+
+// cutElement returns the first element of text and what follows it. The rest is empty if the element is malformed.
+func cutElement(text string) (element *string, rest string) {
+	if !strings.HasPrefix(text, `"`) {
+		end := strings.IndexAny(text, `,{}"\`)
+		if end <= 0 {
+			return nil, ""
+		}
+		if word := strings.TrimSpace(text[:end]); !strings.EqualFold(word, "NULL") {
+			element = &word
+		}
+		return element, text[end:]
+	}
+	var unquoted []byte
+	for i := 1; i < len(text)-1; i++ {
+		switch text[i] {
+		case '"':
+			return new(string(unquoted)), strings.TrimSpace(text[i+1:])
+		case '\\':
+			i++
+		}
+		unquoted = append(unquoted, text[i])
+	}
+	return nil, ""
+}
