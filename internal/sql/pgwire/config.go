@@ -21,7 +21,8 @@ import (
 type Config struct {
 	Engine api.Engine
 	// Login authenticates a client. It is first called without a password. If that fails, the server asks the client
-	// for a password and calls it again. The client does not see the text of an error.
+	// for a password and calls it again. The server repeats the successful call every few seconds, and closes the
+	// connection when it fails. The client does not see the text of an error.
 	Login func(ctx context.Context, credentials Credentials) (api.User, error)
 	// TLS, if not nil, is required of all clients.
 	TLS *tls.Config

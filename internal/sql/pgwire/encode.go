@@ -1,0 +1,215 @@
+package pgwire
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/shopspring/decimal"
+
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/pgcatalog"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// Binary dates and timestamps count from 1 January 2000.
+const (
+	epochDays = 10957
+	epochMs   = epochDays * types.MillisPerDay
+)
+
+// nullLength is the length of a NULL element of a binary array.
+const nullLength = math.MaxUint32
+
+// formats has no code if all values are text, one code for all values, or one code for each.
+type formats []int16
+
+func (f formats) fits(n int) bool {
+	isUnknown := func(code int16) bool { return code != pgproto3.TextFormat && code != pgproto3.BinaryFormat }
+	return (len(f) <= 1 || len(f) == n) && !slices.ContainsFunc(f, isUnknown)
+}
+
+func (f formats) at(index int) int16 {
+	if len(f) == 0 {
+		return pgproto3.TextFormat
+	}
+	return f[min(index, len(f)-1)]
+}
+
+func describeRows(columns []catalog.Column, f formats) pgproto3.BackendMessage {
+	if len(columns) == 0 {
+		return &pgproto3.NoData{}
+	}
+	fields := make([]pgproto3.FieldDescription, len(columns))
+	for i, c := range columns {
+		t := pgcatalog.TypeOf(c.Type)
+		fields[i] = pgproto3.FieldDescription{
+			Name: []byte(sanitize(c.Name)), DataTypeOID: t.OID, DataTypeSize: t.Size,
+			TypeModifier: pgcatalog.Modifier(c.Type), Format: f.at(i),
+		}
+	}
+	return &pgproto3.RowDescription{Fields: fields}
+}
+
+// rowEncoder encodes rows into a buffer that it reuses. Package pgtype of pgx could encode the values, but it would
+// link the codecs of all other PostgreSQL types into the binary. The tests use it to check the encodings.
+type rowEncoder struct {
+	row    pgproto3.DataRow
+	buffer []byte
+}
+
+// encode returns a message that is valid until the next call.
+func (e *rowEncoder) encode(columns []catalog.Column, f formats, values []any) *pgproto3.DataRow {
+	// The buffer must not be nil, because an empty string would then become NULL.
+	e.row.Values, e.buffer = e.row.Values[:0], slices.Grow(e.buffer[:0], 128)
+	for i, v := range values {
+		start := len(e.buffer)
+		switch {
+		case v == nil:
+			e.row.Values = append(e.row.Values, nil)
+			continue
+		case f.at(i) == pgproto3.BinaryFormat:
+			e.buffer = appendBinary(e.buffer, columns[i].Type, v)
+		default:
+			e.buffer = appendText(e.buffer, columns[i].Type, v)
+		}
+		e.row.Values = append(e.row.Values, e.buffer[start:])
+	}
+	return &e.row
+}
+
+// appendText appends a value that is not NULL in the text format of pgcatalog.TypeOf(t).
+func appendText(dst []byte, t *types.Type, v any) []byte {
+	switch v := v.(type) {
+	case bool:
+		return append(dst, strconv.FormatBool(v)[0])
+	case float64:
+		return appendFloat(dst, v)
+	case string:
+		return append(dst, sanitize(v)...)
+	case []byte:
+		return hex.AppendEncode(append(dst, `\x`...), v)
+	case types.DateValue:
+		return appendDate(dst, v.UTC(), "-01-02")
+	case types.TimeValue:
+		return v.UTC().AppendFormat(dst, "15:04:05.999")
+	case types.TimestampValue:
+		return appendDate(dst, v.UTC(), "-01-02 15:04:05.999-07")
+	case []any:
+		if !t.Elem.IsCompound() {
+			return appendTextArray(dst, t.Elem, v)
+		}
+	}
+	return types.AppendJSON(dst, t, v)
+}
+
+func appendFloat(dst []byte, v float64) []byte {
+	switch size := math.Abs(v); {
+	case math.IsInf(v, 0):
+		return append(dst, types.Text(types.Double, v)...)
+	case size >= 1e15 || size > 0 && size < 1e-4:
+		return strconv.AppendFloat(dst, v, 'e', -1, 64)
+	}
+	return strconv.AppendFloat(dst, v, 'f', -1, 64)
+}
+
+// appendDate appends the year and then the rest of t in a layout. PostgreSQL has no year 0 and no negative years.
+func appendDate(dst []byte, t time.Time, layout string) []byte {
+	year, era := t.Year(), ""
+	if year < 1 {
+		year, era = 1-year, " BC"
+	}
+	return append(t.AppendFormat(fmt.Appendf(dst, "%04d", year), layout), era...)
+}
+
+func appendTextArray(dst []byte, elem *types.Type, elements []any) []byte {
+	dst = append(dst, '{')
+	for i, v := range elements {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		if v == nil {
+			dst = append(dst, "NULL"...)
+			continue
+		}
+		text := string(appendText(nil, elem, v))
+		if text == "" || strings.EqualFold(text, "NULL") || strings.ContainsAny(text, "{},\"\\ \t\n\r\v\f") {
+			text = `"` + strings.ReplaceAll(strings.ReplaceAll(text, `\`, `\\`), `"`, `\"`) + `"`
+		}
+		dst = append(dst, text...)
+	}
+	return append(dst, '}')
+}
+
+// appendBinary appends a value that is not NULL in the binary format of pgcatalog.TypeOf(t).
+func appendBinary(dst []byte, t *types.Type, v any) []byte {
+	switch v := v.(type) {
+	case bool:
+		if v {
+			return append(dst, 1)
+		}
+		return append(dst, 0)
+	case int32:
+		return binary.BigEndian.AppendUint32(dst, uint32(v))
+	case int64:
+		return binary.BigEndian.AppendUint64(dst, uint64(v))
+	case float64:
+		return binary.BigEndian.AppendUint64(dst, math.Float64bits(v))
+	case decimal.Decimal:
+		return appendNumeric(dst, v)
+	case []byte:
+		return append(dst, v...)
+	case types.DateValue:
+		return binary.BigEndian.AppendUint32(dst, uint32(max(int64(v)-epochDays, math.MinInt32)))
+	case types.TimeValue:
+		return binary.BigEndian.AppendUint64(dst, uint64(v)*1000)
+	case types.TimestampValue:
+		return binary.BigEndian.AppendUint64(dst, uint64(microseconds(v)))
+	case []any:
+		if !t.Elem.IsCompound() {
+			return appendBinaryArray(dst, t.Elem, v)
+		}
+	}
+	return appendText(dst, t, v)
+}
+
+// microseconds returns the binary form of a timestamp. A value out of range becomes infinity or -infinity.
+func microseconds(v types.TimestampValue) int64 {
+	switch {
+	case v > math.MaxInt64/1000+epochMs:
+		return math.MaxInt64
+	case v < math.MinInt64/1000+epochMs:
+		return math.MinInt64
+	}
+	return (int64(v) - epochMs) * 1000
+}
+
+// appendBinaryArray appends the number of dimensions, a flag for NULL elements, the element type, the length and the
+// first index of each dimension, and then each element after its length.
+func appendBinaryArray(dst []byte, elem *types.Type, elements []any) []byte {
+	header := []uint32{0, 0, pgcatalog.TypeOf(elem).OID}
+	if len(elements) > 0 {
+		header = append(header, uint32(len(elements)), 1)
+		header[0] = 1
+	}
+	if slices.Contains(elements, nil) {
+		header[1] = 1
+	}
+	for _, field := range header {
+		dst = binary.BigEndian.AppendUint32(dst, field)
+	}
+	for _, v := range elements {
+		dst = binary.BigEndian.AppendUint32(dst, nullLength)
+		if start := len(dst); v != nil {
+			dst = appendBinary(dst, elem, v)
+			binary.BigEndian.PutUint32(dst[start-4:], uint32(len(dst)-start))
+		}
+	}
+	return dst
+}
