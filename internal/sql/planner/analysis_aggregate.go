@@ -84,6 +84,9 @@ func findAggregate(q *syntax.Select) (found *syntax.Call) {
 }
 
 // resolveInGroup compiles the parts of an expression that the row of a group has.
+//
+// Differs from ksqlDB: a windowed aggregation of a join can select WINDOWSTART and WINDOWEND. ksqlDB cannot resolve
+// these names after a join.
 func (a *analysis) resolveInGroup(e syntax.Expr) (expr.Compiled, bool, error) {
 	g := a.aggregation
 	// A literal stays a constant, because some functions need one.

@@ -123,6 +123,9 @@ func (a *analysis) analyzeCondition(j *join) (err error) {
 }
 
 // mayBeAbsent reports whether the joins so far can have a result without a row of an input.
+//
+// Differs from ksqlDB: in A LEFT JOIN B ON A.ID = B.ID JOIN C ON B.ID = C.ID, a row without a match in B has no match
+// in C, because B.ID is NULL. ksqlDB compares the record's key instead, and so finds a match that SQL does not have.
 func (a *analysis) mayBeAbsent(input int) bool {
 	return slices.ContainsFunc(a.joins, func(j *join) bool {
 		isOuterFor := func(kind syntax.JoinKind) bool { return j.Kind == kind || j.Kind == syntax.FullJoin }
@@ -173,6 +176,10 @@ func (a *analysis) chooseMethod(j *join) error {
 	return nil
 }
 
+// checkJoinWindows checks WITHIN and the windows in the keys of both sides.
+//
+// Differs from ksqlDB: sources with windows of different sizes can be joined in any key format, and rows match if their
+// windows have the same start. ksqlDB allows that only for key formats that use the schema registry.
 func (a *analysis) checkJoinWindows(j *join) error {
 	left, right := a.window, j.input.Window
 	switch {

@@ -131,6 +131,11 @@ func (a *analysis) defaultName(e syntax.Expr, names *catalog.Namer) string {
 	return names.ForExpression()
 }
 
+// expandStar returns the columns that a star selects. A new key from PARTITION BY comes first.
+//
+// Differs from ksqlDB: SELECT * with PARTITION BY ROWTIME names the key ROWTIME_1, and likewise for the other
+// pseudo-columns. ksqlDB creates a column with the reserved name, which is then ambiguous. After a join with PARTITION
+// BY, the star of ksqlDB also selects the pseudo-columns, which it otherwise leaves out. In Moldau, it never does.
 func (a *analysis) expandStar(star *syntax.Star) ([]*item, error) {
 	if star.Struct != nil {
 		return a.expandStruct(star)
@@ -170,6 +175,8 @@ func (a *analysis) expandStar(star *syntax.Star) ([]*item, error) {
 		items[i] = &item{name: a.defaultName(e, names), expr: e}
 		if c := a.columnOf(e); c != nil && len(a.joins) > 0 {
 			items[i].name = c.prefixedName()
+		} else if c != nil && i < len(newKey) && isPseudoColumn(c.Name) {
+			items[i].name = names.next(c.Name)
 		}
 	}
 	return items, nil
@@ -234,7 +241,7 @@ func (a *analysis) projectForSink(items []*item) error {
 	p := &a.output
 	p.columns = make([]catalog.Column, len(a.key))
 	for _, it := range items {
-		if a.windowBound(it) >= 0 && it.name == a.defaultName(it.expr, nil) && isWindowBound(it.name) {
+		if a.windowBound(it) >= 0 && it.name == it.expr.(*syntax.ColumnRef).Name {
 			continue // The sink has this pseudo-column anyway.
 		}
 		c := catalog.Column{Name: it.name, Type: it.value.Type}

@@ -8,6 +8,9 @@ import (
 )
 
 // aggregate applies WHERE, GROUP BY, WINDOW and HAVING. It returns the store of the result, or nil with EMIT FINAL.
+//
+// Differs from ksqlDB: EMIT FINAL emits every window, also if no later row arrives. ksqlDB needs a later row to close a
+// window, and loses the result if that row moves the time beyond the window's retention.
 func (b *builder) aggregate(f *flow) *task.Store {
 	g := aggregator{b.aggregation, b.evaluator}
 	if f.isTable {
@@ -17,7 +20,7 @@ func (b *builder) aggregate(f *flow) *task.Store {
 	b.groupRows(f)
 	b.explain("Aggregate %s for each %s", formatList(g.calls), formatList(b.query.GroupBy))
 	spec := task.Aggregation{
-		Kind: "Aggregate", Store: "aggregate", Add: g.add, Subtract: g.subtract, Merge: g.merge,
+		Kind: "Aggregate", Store: "aggregate", Add: g.add, Subtract: g.subtract, Merge: g.merge, Limit: limitWindows,
 		Codecs: task.Codecs{Key: f.placement.keys, Value: groupCodec{len(g.functions)}},
 	}
 	switch {

@@ -5,7 +5,6 @@ import (
 
 	"moldau.dev/moldau/internal/sql/expr"
 	"moldau.dev/moldau/internal/sql/syntax"
-	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -93,12 +92,10 @@ func (b *builder) keyBy(f *flow, side joinSide) {
 // Differs from ksqlDB: WITHIN (before, after) always describes the time of the right row relative to the left row.
 // ksqlDB reverses the meaning in a RIGHT JOIN, which then matches other pairs than the same INNER JOIN.
 func (b *builder) streamJoin(j *join) task.StreamJoin {
-	w, limit := j.Within, b.rowsPerInput()
+	w := j.Within
 	spec := task.StreamJoin{
 		Before: w.Before, After: w.After, Grace: max(day-w.Before-w.After, 0), IsEager: w.Grace == nil,
-		ReportLate: true, MaxMatches: limit,
-		TooManyMatches: types.ErrLimit.Errorf("a row has more than %d matches in the join with %s", limit, j.input.Name).
-			WithHint("shorten WITHIN, or join on a more selective key"),
+		ReportLate: true, Limit: b.limitMatches(j),
 	}
 	if w.Grace != nil {
 		spec.Grace = *w.Grace

@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"math"
 	"slices"
 
 	"moldau.dev/moldau/internal/sql/expr"
@@ -116,18 +115,4 @@ func (b *builder) expand(f *flow) {
 		}
 		return nil
 	})
-}
-
-// rowsPerInput returns the limit for each step that multiplies rows. Such steps share maxRowsPerRecord equally.
-func (a *analysis) rowsPerInput() int {
-	steps, budget := min(len(a.tableFunctions), 1), float64(maxRowsPerRecord)
-	for _, j := range a.joins {
-		if j.method == streamStream {
-			steps++
-		}
-	}
-	if a.aggregation != nil && a.aggregation.windows != nil {
-		budget /= float64(windowsPerRow(a.aggregation.windows))
-	}
-	return min(maxRowsPerInput, int(math.Round(math.Pow(budget, 1/float64(steps)))))
 }

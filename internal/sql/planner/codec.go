@@ -66,6 +66,10 @@ func windowedCodec(inner task.Codec, w *catalog.Window) task.Codec {
 }
 
 // internalFormat is the name of the binary encoding of package types in a plan.
+//
+// Differs from ksqlDB: joins and aggregations work with every value format, because stores and internal topics have an
+// encoding of their own. ksqlDB uses the format of the source there, so it rejects them for KAFKA, and rejects
+// functions such as AVG for DELIMITED.
 const internalFormat = "sql"
 
 // keyCodec encodes a key in a store or an internal topic.

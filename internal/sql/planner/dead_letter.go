@@ -14,6 +14,7 @@ import (
 //
 // Differs from ksqlDB: WITH (DEAD_LETTER_TOPIC='name') keeps the rows that a persistent query cannot decode or write,
 // and those that arrive after their window has closed. ksqlDB only logs such rows, so they cannot be processed again.
+// A row with an invalid timestamp is always handled this way, and ksql.timestamp.throw.on.invalid has no effect.
 func (b *builder) errorPolicy() task.ErrorPolicy {
 	return task.ErrorPolicy{
 		Continue: true, DeadLetterTopic: b.definition.DeadLetterTopic, KeepLate: b.definition.DeadLetterTopic != "",

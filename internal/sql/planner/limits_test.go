@@ -69,3 +69,14 @@ func TestJoinsShareTheLimitOfMatches(t *testing.T) {
 	require.NoError(t, s.send("a 0 k {}"))
 	require.ErrorIs(t, s.send("b0 0 k {}"), types.ErrLimit)
 }
+
+func TestLargeRowsCannotFillTheMemory(t *testing.T) {
+	key := strings.Repeat("k", 1<<20)
+	s := scriptWithStreams(t, "a", "b")
+	require.NoError(t, s.execute("SELECT MAX(k) FROM a WINDOW HOPPING (SIZE 1 HOUR, ADVANCE BY 1 MINUTE) GROUP BY n"))
+	require.ErrorIs(t, s.send("a 3600000 "+key+` {"n":1}`), types.ErrLimit)
+
+	require.NoError(t, s.execute("SELECT LEN(a.k) FROM a JOIN b WITHIN 1 HOUR ON a.n = b.n"))
+	require.NoError(t, s.send("a 0 "+strings.Repeat("k", maxSizePerInput)+` {"n":1}`))
+	require.ErrorIs(t, s.send(`b 0 k {"n":1}`), types.ErrLimit)
+}

@@ -17,6 +17,8 @@ import (
 
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/format"
+	"moldau.dev/moldau/internal/sql/sandbox/memregistry"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/driver"
@@ -57,12 +59,13 @@ func TestScripts(t *testing.T) {
 
 // script implements Catalog.
 type script struct {
-	t       testing.TB
-	sources map[string]*catalog.Source
-	types   map[string]*types.Type
-	topics  map[string]int32
-	mask    serde.Mask
-	out     strings.Builder
+	t        testing.TB
+	sources  map[string]*catalog.Source
+	types    map[string]*types.Type
+	topics   map[string]int32
+	mask     serde.Mask
+	registry *format.Registry
+	out      strings.Builder
 
 	query  *Query
 	driver *driver.Driver
@@ -73,7 +76,7 @@ type script struct {
 func newScript(t testing.TB) *script {
 	return &script{
 		t: t, sources: map[string]*catalog.Source{}, types: map[string]*types.Type{}, topics: map[string]int32{},
-		mask: serde.Mask{},
+		mask: serde.Mask{}, registry: format.NewRegistry(t.Context(), new(memregistry.Registry).Send),
 	}
 }
 
@@ -92,7 +95,7 @@ func (s *script) plan(text string) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Planner{Catalog: s, Settings: map[string]string{valueFormatSetting: "JSON"}}
+	p := &Planner{Catalog: s, Registry: s.registry, Settings: map[string]string{valueFormatSetting: "JSON"}}
 	if query, ok := statement.(*syntax.Select); ok {
 		d, err := p.PlanPush(s.t.Context(), query)
 		return &Change{Query: d}, err
@@ -106,6 +109,7 @@ func (s *script) execute(text string) error {
 		return err
 	}
 	if c.Source != nil {
+		require.NoError(s.t, (&Planner{Registry: s.registry}).RegisterSchemas(s.t.Context(), c.Source))
 		s.sources[c.Source.Name], s.topics[c.Source.Topic] = c.Source, c.Source.Partitions
 		s.printf("%s (%s)", c.Source.Name, describeColumns(c.Source.Columns))
 	}
@@ -143,6 +147,7 @@ func (s *script) build(d *Definition) *Query {
 	require.NoError(s.t, json.Unmarshal(data, &stored))
 	q, err := Build(&stored, Options{
 		Application: "q",
+		Registry:    s.registry,
 		Mask:        func(string) serde.Mask { return s.mask },
 		OnError:     func(err error) { s.printf("counted: %v", err) },
 		Emit: func(r Row) error {

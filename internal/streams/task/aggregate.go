@@ -14,6 +14,8 @@ type Aggregation struct {
 	Subtract func(r Record, aggregate any) (any, error)
 	// Merge combines the aggregates of two sessions of a key. Only session windows need it. The first may be nil.
 	Merge func(key, first, second any) (any, error)
+	// Limit, if not nil, bounds the windows that one record changes.
+	Limit Limit
 }
 
 // Aggregate adds a table that holds the aggregate of each key of a stream. It drops records with a null key or value.

@@ -53,6 +53,13 @@ func TestAlignedResultsDoNotDependOnTheSpeedOfTasks(t *testing.T) {
 			w := task.Windows{Size: 10 * ms, Advance: 10 * ms, Grace: 50 * ms}
 			return finalTally(b, byInitial(b, leftJoin(b), "joined"), w)
 		},
+		"window after a relocation": func(b *task.Builder) *task.Node {
+			in := b.Rewrite(streamOf(b, "l"), "Misplace", func(r task.Record) (_ task.Record, _ bool, err error) {
+				r.Key, err = initialOf(r)
+				return r, true, err
+			})
+			return finalTally(b, b.Relocate(in, "moved", plain), tumbling)
+		},
 		"repartitioned table": func(b *task.Builder) *task.Node {
 			rows := b.RepartitionTable(b.Source(task.Source{Topic: "t", Codecs: plain, IsTable: true}), "t", 0, plain)
 			return b.JoinTable(streamOf(b, "l"), b.ToTable(rows, "t", plain), task.InnerJoin, joinWithPlus)

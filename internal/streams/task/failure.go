@@ -145,6 +145,17 @@ func (t *Task) deadLetter(topic string, failure *RecordError) *kgo.Record {
 	return letter
 }
 
+// Limit is called whenever an operator holds one more store entry in memory for the current record. It receives the
+// number of these entries and their total size in bytes. If it returns an error, the record fails and changes nothing.
+type Limit func(n, size int) error
+
+func (l Limit) check(n, size int) error {
+	if l == nil {
+		return nil
+	}
+	return l(n, size)
+}
+
 // checkSize returns an error if a record of the given size cannot be produced. The check happens here, because the
 // error policy cannot be applied any more when the broker rejects the record.
 func (t *Task) checkSize(topic string, size int) error {

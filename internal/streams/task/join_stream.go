@@ -29,9 +29,8 @@ type StreamJoin struct {
 	// IsEager makes a left or outer join emit a record without a partner at once, even if a partner may still arrive.
 	// Kafka Streams does that with the deprecated JoinWindows.of.
 	IsEager bool
-	// If MaxMatches is positive, a record with more partners fails with the error TooManyMatches.
-	MaxMatches     int
-	TooManyMatches error
+	// Limit, if not nil, bounds the partners of one record.
+	Limit Limit
 }
 
 // JoinStreams adds a node that emits a result for each pair of records with the same key that are close enough in time.
@@ -181,10 +180,9 @@ func (j *streamJoiner) joinAndStore(this, other *streamSide, r Record) (err erro
 	if err != nil {
 		return err
 	}
-	partners := other.records.layout.scan(
-		other.records.bytes, j.key, r.Timestamp-this.before, r.Timestamp+this.after, j.spec.MaxMatches)
-	if j.spec.MaxMatches > 0 && len(partners) > j.spec.MaxMatches {
-		return j.spec.TooManyMatches
+	partners, err := j.findPartners(other.records, r.Timestamp-this.before, r.Timestamp+this.after)
+	if err != nil {
+		return err
 	}
 	isAlone := len(partners) == 0 && this.emitsAlone
 	// Like Kafka Streams, do not wait for the grace period if the record's window has ended before its arrival.
@@ -213,6 +211,18 @@ func (j *streamJoiner) joinAndStore(this, other *streamSide, r Record) (err erro
 		j.step.forward(results[i])
 	}
 	return nil
+}
+
+// findPartners returns the records of the current key with first <= time <= last.
+func (j *streamJoiner) findPartners(records *windowStore, first, last int64) (partners []windowEntry, err error) {
+	size := 0
+	for partner := range records.layout.scan(records.bytes, j.key, first, last) {
+		partners, size = append(partners, partner), size+len(partner.data)
+		if err := j.spec.Limit.check(len(partners), size); err != nil {
+			return nil, err
+		}
+	}
+	return partners, nil
 }
 
 // store adds the current record to its side, and deletes the records that this makes expire.

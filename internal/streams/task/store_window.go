@@ -3,6 +3,7 @@ package task
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 
@@ -92,7 +93,7 @@ func (l windowLayout) Changelog(key, value []byte) (Change, bool) {
 // Query implements Layout. The windows are in ascending order.
 func (l windowLayout) Query(store Reader, key []byte) []Entry {
 	var entries []Entry
-	for _, e := range l.scan(store, key, 0, maxTimestamp, 0) {
+	for e := range l.scan(store, key, 0, maxTimestamp) {
 		start, end := l.bounds(e.slot)
 		value := e.data[timestampSize:]
 		entries = append(entries, Entry{Value: value, Timestamp: e.timestamp(), Start: start, End: end})
@@ -108,22 +109,19 @@ type windowEntry struct {
 
 func (e windowEntry) timestamp() int64 { return readInt64(e.data) }
 
-// scan returns the entries of a key with first <= time <= last, in ascending order. If limit is positive, it stops as
-// soon as it has more entries than that.
-func (l windowLayout) scan(store Reader, key []byte, first, last int64, limit int) []windowEntry {
-	if first = max(first, 0); first > last {
-		return nil
-	}
-	var entries []windowEntry
-	start, end := l.appendEntryKey(nil, key, slot{time: first}), l.appendEntryKey(nil, key, slot{time: last + 1})
-	for entryKey, data := range store.Scan(start, end) {
-		_, at := l.splitKey(entryKey)
-		entries = append(entries, windowEntry{at, slices.Clone(data)})
-		if limit > 0 && len(entries) > limit {
-			break
+// scan yields the entries of a key with first <= time <= last, in ascending order.
+func (l windowLayout) scan(store Reader, key []byte, first, last int64) iter.Seq[windowEntry] {
+	return func(yield func(windowEntry) bool) {
+		if max(first, 0) > last {
+			return
+		}
+		start := l.appendEntryKey(nil, key, slot{time: max(first, 0)})
+		for entryKey, data := range store.Scan(start, l.appendEntryKey(nil, key, slot{time: last + 1})) {
+			if _, at := l.splitKey(entryKey); !yield(windowEntry{at, slices.Clone(data)}) {
+				return
+			}
 		}
 	}
-	return entries
 }
 
 // bounds returns the window of a slot.
@@ -219,7 +217,7 @@ func (w *windowStore) get(key []byte, at slot) []byte { return w.bytes.Get(w.ent
 
 // scan returns the entries of a key with first <= time <= last, in ascending order.
 func (w *windowStore) scan(key []byte, first, last int64) []windowEntry {
-	return w.layout.scan(w.bytes, key, first, last, 0)
+	return slices.Collect(w.layout.scan(w.bytes, key, first, last))
 }
 
 // read returns the decoded key and value of an entry.

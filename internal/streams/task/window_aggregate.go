@@ -26,8 +26,9 @@ type windowAggregator struct {
 	unemitted *indexCursor
 
 	// key is the encoded key of the current record, and staged holds its changes.
-	key    []byte
-	staged []windowChange
+	key        []byte
+	staged     []windowChange
+	stagedSize int
 	// isLate indicates that the current record belongs to at least one closed window.
 	isLate bool
 }
@@ -76,7 +77,7 @@ func (a *windowAggregator) process(_ int, r Record) (err error) {
 	if a.key, err = a.store.EncodeKey(a.key[:0], r.Key); err != nil {
 		return err
 	}
-	a.staged, a.isLate = a.staged[:0], false
+	a.staged, a.stagedSize, a.isLate = a.staged[:0], 0, false
 	switch a.kind {
 	case TimeWindows:
 		err = a.stageTimeWindows(r)
@@ -162,8 +163,12 @@ func (a *windowAggregator) stageAdd(r Record, window windowEntry, exists bool) e
 
 func (a *windowAggregator) stage(at slot, value stamped, exists bool) error {
 	data, err := a.store.encode(a.key, value)
+	if err != nil {
+		return err
+	}
 	a.staged = append(a.staged, windowChange{windowEntry{at, data}, value, exists})
-	return err
+	a.stagedSize += len(a.key) + len(data)
+	return a.Limit.check(len(a.staged), a.stagedSize)
 }
 
 func (a *windowAggregator) applyStaged(r Record) {
