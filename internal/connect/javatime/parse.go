@@ -129,7 +129,8 @@ func (p *parser) parseZone(e *element) bool {
 	}
 	seconds, rest, ok := cutOffset(p.rest)
 	if !ok {
-		seconds, rest, ok = cutAbbreviation(p.rest)
+		p.location, p.rest, ok = p.dialect.cutAbbreviation(p.rest)
+		return ok
 	}
 	p.location, p.rest = time.FixedZone("", seconds), rest
 	return ok
