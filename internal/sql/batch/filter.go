@@ -27,14 +27,7 @@ func (s *scope) compilePredicate(conditions []syntax.Expr) (predicate, error) {
 	})
 }
 
-func (p predicate) accepts(row []any) (bool, error) {
-	for _, condition := range p {
-		if value, err := condition.Eval(row); err != nil || value != true {
-			return false, err
-		}
-	}
-	return true, nil
-}
+func (p predicate) accepts(row []any) (bool, error) { return expr.AllTrue(p, row) }
 
 // filter returns the rows of input for which all conditions are true.
 func (s *scope) filter(input *operator, conditions []syntax.Expr) (*operator, error) {

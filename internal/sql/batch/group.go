@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/internal/sql/expr"
+	"moldau.dev/moldau/internal/sql/function"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -21,7 +22,14 @@ type grouping struct {
 
 type group struct {
 	key          []any
-	accumulators []*expr.Accumulator
+	accumulators []*function.Accumulator
+}
+
+func (g *group) stateSize() (size int) {
+	for _, accumulator := range g.accumulators {
+		size += accumulator.Size()
+	}
+	return size
 }
 
 func isAggregate(call *syntax.Call) bool { return call.Over == nil && expr.IsAggregate(call.Name) }
@@ -117,22 +125,17 @@ func (g *grouping) collect(memory *account) ([]*group, error) {
 				return err
 			}
 		}
-		for _, accumulator := range current.accumulators {
-			before := accumulator.Size()
-			if err := accumulator.Add(row); err != nil {
-				return err
-			}
-			if err := memory.charge(accumulator.Size() - before); err != nil {
-				return err
-			}
+		before := current.stateSize()
+		if err := expr.Accumulate(current.accumulators, g.aggregates, row); err != nil {
+			return err
 		}
-		return nil
+		return memory.charge(current.stateSize() - before)
 	})
 	return groups, err
 }
 
 func (g *grouping) newGroup(key []any) *group {
-	accumulators := make([]*expr.Accumulator, len(g.aggregates))
+	accumulators := make([]*function.Accumulator, len(g.aggregates))
 	for i, aggregate := range g.aggregates {
 		accumulators[i] = aggregate.NewAccumulator()
 	}

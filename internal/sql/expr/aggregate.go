@@ -5,8 +5,7 @@ import (
 	"moldau.dev/moldau/internal/sql/syntax"
 )
 
-// Aggregate is a compiled call of an aggregate function. It is a function.Aggregator that takes rows instead of
-// arguments.
+// Aggregate is a compiled call of an aggregate function. See function.Aggregator for the rules about its state.
 type Aggregate struct {
 	*function.Aggregator
 	args []Compiled
@@ -27,7 +26,8 @@ func CompileAggregate(call *syntax.Call, s *Scope) (*Aggregate, error) {
 		constants[i] = arg.value
 	}
 	aggregator, err := f.BindAggregate(function.AggregateCall{
-		Args: typesOf(args), Constants: constants, IsDistinct: call.Distinct, IsStandard: s.Standard, Settings: s.Settings,
+		Args: typesOf(args), Constants: constants, IsDistinct: call.Distinct,
+		IsStandard: s.Standard, Settings: s.Settings,
 	})
 	if err == nil {
 		err = castEach(args, aggregator.Parameters)
@@ -38,42 +38,45 @@ func CompileAggregate(call *syntax.Call, s *Scope) (*Aggregate, error) {
 	return &Aggregate{aggregator, args}, nil
 }
 
-// Add returns the state after one more row. The first state is nil. After an error, it returns the old state.
-func (a *Aggregate) Add(state any, row []any) (any, error) {
-	return a.step(a.Aggregator.Add, state, row)
+// AddAll replaces states[i] with the state of list[i] after one more row. The arguments and the states of all functions
+// share one budget. A function that fails keeps its state, and its error is handled as in EvalAll.
+func AddAll(states []any, list []*Aggregate, row []any, onError func(index int, err error)) error {
+	return withArguments(list, row, onError, func(i int, args function.Args) (_ any, err error) {
+		states[i], err = list[i].Add(states[i], args)
+		return states[i], err
+	})
 }
 
-// Subtract reverses Add. It may be called only if CanSubtract is true.
-func (a *Aggregate) Subtract(state any, row []any) (any, error) {
-	return a.step(a.Aggregator.Subtract, state, row)
+// SubtractAll reverses AddAll. CanSubtract must be true for all functions.
+func SubtractAll(states []any, list []*Aggregate, row []any, onError func(index int, err error)) error {
+	return withArguments(list, row, onError, func(i int, args function.Args) (_ any, err error) {
+		states[i], err = list[i].Subtract(states[i], args)
+		return states[i], err
+	})
 }
 
-func (a *Aggregate) step(change func(any, function.Args) (any, error), state any, row []any) (any, error) {
+// Accumulate adds a row to the accumulator of each function. The arguments of all functions share one budget.
+func Accumulate(accumulators []*function.Accumulator, list []*Aggregate, row []any) error {
+	return withArguments(list, row, nil, func(i int, args function.Args) (any, error) {
+		return nil, accumulators[i].Add(args)
+	})
+}
+
+// withArguments calls update with the arguments of each function, and charges the state that it returns.
+func withArguments(
+	list []*Aggregate, row []any, onError func(int, error), update func(int, function.Args) (any, error),
+) error {
 	f := newFrame(row)
 	defer f.release()
-	if _, err := f.push(a.args); err != nil {
-		return state, err
+	for i, a := range list {
+		f.pop(0)
+		_, err := f.push(a.args)
+		if err == nil {
+			_, err = f.keep(update(i, f.stack))
+		}
+		if err := report(onError, i, err); err != nil {
+			return err
+		}
 	}
-	return change(state, f.stack)
-}
-
-// Accumulator is a function.Accumulator that takes rows instead of arguments.
-type Accumulator struct {
-	*function.Accumulator
-	args []Compiled
-}
-
-// NewAccumulator returns the accumulator of an empty group.
-func (a *Aggregate) NewAccumulator() *Accumulator {
-	return &Accumulator{a.Aggregator.NewAccumulator(), a.args}
-}
-
-// Add adds a row.
-func (a *Accumulator) Add(row []any) error {
-	f := newFrame(row)
-	defer f.release()
-	if _, err := f.push(a.args); err != nil {
-		return err
-	}
-	return a.Accumulator.Add(f.stack)
+	return nil
 }

@@ -69,15 +69,18 @@ func (c compiler) call(e *syntax.Call) (Compiled, error) {
 	case err != nil:
 		return Compiled{}, err
 	case f.Name == "COALESCE" && len(args) > 0, f.Name == "IFNULL" && len(args) == 2:
-		return c.coalesce(args)
+		return c.coalesce(c.tolerate(args...))
+	case f.Name == "ARRAY_LENGTH" && len(args) == 1 && args[0].Type.Kind == types.ArrayKind:
+		return arrayLength(c.tolerate(args...)[0]), nil
 	default:
-		return c.builtin(e, f.Name, args...)
+		return c.builtin(e, f.Name, c.tolerate(args...)...)
 	}
 }
 
 // arguments compiles the arguments of a call, of which the first may be a unit such as DAYS.
 func (c compiler) arguments(e *syntax.Call, f *function.Function) ([]Compiled, error) {
-	if parameters := f.Variants[0].Parameters; len(e.Args) == 0 || len(parameters) == 0 || parameters[0].Type != "UNIT" {
+	parameters := f.Variants[0].Parameters
+	if len(e.Args) == 0 || len(parameters) == 0 || parameters[0].Type != "UNIT" {
 		return c.all(e.Args...)
 	}
 	unit := Constant(types.Bigint, nil)

@@ -63,7 +63,8 @@ func (c compiler) comparison(e *syntax.Binary) (Compiled, error) {
 			return (types.Compare(a[0], a[1]) == 0) == (e.Op == syntax.OpNotDistinct)
 		}, operands...), nil
 	case t.IsCompound() && e.Op != syntax.OpEq && e.Op != syntax.OpNe && !c.Standard:
-		return Compiled{}, invalid("operator %s does not accept %s", e.Op, t).WithHint("compare single elements or fields")
+		return Compiled{}, invalid("operator %s does not accept %s", e.Op, t).
+			WithHint("compare single elements or fields")
 	case t.Kind == types.IntegerKind:
 		return compareNumbers[int32](o, operands), nil
 	case t.Kind == types.BigintKind:

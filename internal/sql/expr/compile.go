@@ -19,6 +19,9 @@ type Scope struct {
 	Type func(name string) *types.Type
 	// Now is the clock. If it is nil, functions such as NOW are rejected.
 	Now func() time.Time
+	// OnError enables ksqlDB's rule for continuous queries: a CAST, an argument or an element that fails is NULL, and
+	// the evaluation continues. OnError gets the first such error of each evaluation, and may be called concurrently.
+	OnError func(error)
 	// Settings holds the settings of the query.
 	Settings map[string]string
 	// Standard selects PostgreSQL's rules for queries that end. SUM and AVG of no values are NULL, SUM widens its type,
@@ -110,6 +113,28 @@ func (c compiler) all(list ...syntax.Expr) (compiled []Compiled, err error) {
 		}
 	}
 	return compiled, nil
+}
+
+// tolerate applies the rule of Scope.OnError to each expression of a list in place.
+func (c compiler) tolerate(list ...Compiled) []Compiled {
+	const workPerError = 4096
+	for i, x := range list {
+		if c.OnError == nil || x.isConstant || x.direct != nil {
+			continue
+		}
+		list[i].eval = func(f *frame) (any, error) {
+			v, err := x.eval(f)
+			if err == nil || !errors.Is(err, types.ErrData) {
+				return v, err
+			}
+			if !f.hasReported {
+				f.hasReported = true
+				c.OnError(err)
+			}
+			return nil, f.Spend(workPerError)
+		}
+	}
+	return list
 }
 
 func (c compiler) condition(e syntax.Expr) (Compiled, error) {

@@ -78,15 +78,33 @@ func EvalAll(dst []any, list []Compiled, row []any, onError func(index int, err 
 	defer f.release()
 	for i := range list {
 		v, err := f.keep(list[i].eval(f))
-		if err != nil {
-			if onError == nil || errors.Is(err, types.ErrLimit) {
-				return err
-			}
-			onError(i, err)
+		if err := report(onError, i, err); err != nil {
+			return err
 		}
 		dst[i] = v
 	}
 	return nil
+}
+
+// report passes an error to onError, or returns it if it must end the evaluation.
+func report(onError func(index int, err error), index int, err error) error {
+	if err == nil || onError == nil || errors.Is(err, types.ErrLimit) {
+		return err
+	}
+	onError(index, err)
+	return nil
+}
+
+// AllTrue reports whether a row satisfies all conditions, which share one budget.
+func AllTrue(conditions []Compiled, row []any) (bool, error) {
+	f := newFrame(row)
+	defer f.release()
+	for i := range conditions {
+		if v, err := conditions[i].eval(f); v != true || err != nil {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // frame is the state of the evaluation for one row.
@@ -95,6 +113,8 @@ type frame struct {
 	row []any
 	// stack holds the arguments of the calls in progress, and variables those of the lambdas in progress.
 	stack, variables []any
+	// hasReported is true after a call of Scope.OnError.
+	hasReported bool
 }
 
 var frames = sync.Pool{New: func() any { return new(frame) }}
@@ -107,7 +127,7 @@ func newFrame(row []any) *frame {
 
 func (f *frame) release() {
 	f.pop(0)
-	f.row, f.variables = nil, f.variables[:0]
+	f.row, f.variables, f.hasReported = nil, f.variables[:0], false
 	frames.Put(f)
 }
 

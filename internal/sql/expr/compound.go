@@ -20,7 +20,7 @@ func (c compiler) elements(list []syntax.Expr) ([]Compiled, *types.Type, error) 
 		err = invalid("the type of the elements is unknown").
 			WithHint("add an element that has a type, such as CAST(NULL AS STRING)")
 	}
-	return compiled, t, err
+	return c.tolerate(compiled...), t, err
 }
 
 func (c compiler) array(e *syntax.Array) (Compiled, error) {
@@ -65,6 +65,7 @@ func (c compiler) structOf(e *syntax.Struct) (_ Compiled, err error) {
 	if err != nil {
 		return Compiled{}, err
 	}
+	c.tolerate(values...)
 	return combine(t, func(a function.Args) any { return append(types.StructValue{}, a...) }, values...), nil
 }
 
@@ -110,6 +111,12 @@ func element(collection, key any) any {
 		return nil
 	}
 	return array[position-1]
+}
+
+// arrayLength compiles ARRAY_LENGTH. Unlike other functions, it is not charged for reading the whole array, so a lambda
+// can call it for each element.
+func arrayLength(x Compiled) Compiled {
+	return overCollection(types.Integer, x, func(_ *frame, array []any) (any, error) { return int32(len(array)), nil })
 }
 
 func (c compiler) field(e *syntax.Field) (Compiled, error) {

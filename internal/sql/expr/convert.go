@@ -35,16 +35,20 @@ func (c compiler) cast(e *syntax.Cast) (Compiled, error) {
 	if err != nil {
 		return Compiled{}, err
 	}
-	switch array, _ := e.X.(*syntax.Array); {
-	case array != nil && len(array.Elems) == 0 && to.Kind == types.ArrayKind:
+	if array, ok := e.X.(*syntax.Array); ok && len(array.Elems) == 0 && to.Kind == types.ArrayKind {
 		return Constant(to, []any{}), nil
-	default:
-		x, err := c.compile(e.X)
-		if err != nil {
-			return x, err
-		}
-		return Cast(x, to)
 	}
+	x, err := c.compile(e.X)
+	if err != nil {
+		return x, err
+	}
+	if x, err = Cast(x, to); err != nil {
+		return x, err
+	}
+	return c.tolerate(derive(to, func(f *frame) (any, error) {
+		v, err := x.eval(f)
+		return v, locate(e, err)
+	}, x))[0], nil
 }
 
 // castImplicitly is like Cast, but rejects a string literal that is not valid for the type before any row is read.

@@ -69,10 +69,11 @@ func evaluateNode(e syntax.Expr, s *Scope) (_ *types.Type, v any, err error) {
 }
 
 func addAll(a *Aggregate, state any, rows [][]any) (_ any, err error) {
+	states := []any{state}
 	for i := 0; i < len(rows) && err == nil; i++ {
-		state, err = a.Add(state, rows[i])
+		err = AddAll(states, []*Aggregate{a}, rows[i], nil)
 	}
-	return state, err
+	return states[0], err
 }
 
 func show(t *types.Type, v any, err error) string {

@@ -75,6 +75,9 @@ func (c compiler) usesVariable(e syntax.Expr) (found bool) {
 }
 
 // lambdaCall compiles TRANSFORM, FILTER and REDUCE.
+//
+// Differs from ksqlDB: arithmetic on a NULL element in a lambda gives NULL for that element only. In ksqlDB it is an
+// error, which makes the whole result NULL.
 func (c compiler) lambdaCall(e *syntax.Call, f *function.Function) (Compiled, error) {
 	if len(e.Args) == 0 {
 		return Compiled{}, f.Mismatch(nil)
@@ -89,7 +92,8 @@ func (c compiler) lambdaCall(e *syntax.Call, f *function.Function) (Compiled, er
 	}
 	switch {
 	case x.Type.Elem == nil || len(e.Args) != len(variant.Parameters):
-		return x, invalid("function %s does not accept these arguments", f.Name).WithHint("use %s", f.Signature(variant))
+		return x, invalid("function %s does not accept these arguments", f.Name).
+			WithHint("use %s", f.Signature(variant))
 	case f.Name == "REDUCE":
 		return c.reduce(e, x, parameters)
 	}
@@ -157,7 +161,9 @@ func transformMap(x Compiled, key, value lambda) Compiled {
 
 func filter(x Compiled, l lambda) Compiled {
 	if x.Type.Kind == types.MapKind {
-		return filterOf[types.MapValue](x, func(f *frame, e types.Entry) (any, error) { return l.call(f, e.Key, e.Value) })
+		return filterOf[types.MapValue](x, func(f *frame, e types.Entry) (any, error) {
+			return l.call(f, e.Key, e.Value)
+		})
 	}
 	return filterOf[[]any](x, func(f *frame, v any) (any, error) { return l.call(f, v) })
 }

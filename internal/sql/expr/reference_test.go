@@ -24,6 +24,8 @@ This page lists the operators and the functions of ´moldau sql´. In the shell,
 - Numbers widen implicitly from INTEGER through BIGINT and DECIMAL to DOUBLE. ´1.5´ is a DECIMAL, and ´1.5E0´ a DOUBLE.
 - A string such as ´'2026-03-01T12:30'´ converts implicitly to a DATE, a TIME or a TIMESTAMP.
 - Positions in strings and arrays start at 1.
+- A value that a function cannot process is an error in a query that ends. A continuous query counts the error and
+  continues with NULL, so ´COALESCE(CAST(text AS INT), 0)´ gives 0 for a text that is not a number.
 
 ## Operators
 
@@ -36,12 +38,13 @@ This page lists the operators and the functions of ´moldau sql´. In the shell,
 | ´x = ANY (array)´, ´x > ALL (array)´ | Comparison with each element. |
 | ´IS NULL´, ´IS TRUE´, ´IS FALSE´, ´IS DISTINCT FROM´ | Tests that are never NULL. ´IS NOT´ negates them. |
 | ´AND´ ´OR´ ´NOT´ | Three-valued logic. |
-| ´LIKE´, ´ILIKE´ | ´%´ matches any text, and ´_´ one character. ´ILIKE´ ignores case. ´ESCAPE 'c'´ sets the escape character. The default is a backslash in a query that ends, and none in a continuous query. |
+| ´LIKE´, ´ILIKE´ | ´%´ matches any text, and ´_´ one character. ´ILIKE´ ignores case. |
+| ´LIKE p ESCAPE 'c'´ | Sets the escape character. Only queries that end have a default, which is a backslash. |
 | ´~´ ´!~´ ´~*´ ´!~*´ | A regular expression matches a part of the string. ´!´ negates, and ´*´ ignores case. |
 | ´CASE´ | The result of the first matching ´WHEN´, or of ´ELSE´. |
 | ´CAST(x AS type)´, ´x::type´ | Conversion. |
 | ´ARRAY[1, 2]´, ´MAP('a' := 1)´, ´STRUCT(a := 1)´ | Construction of compound values. |
-| ´array[1]´, ´map['a']´, ´struct->a´ | An element or a field. ´array[-1]´ is the last element. A missing element is NULL. |
+| ´array[1]´, ´map['a']´, ´struct->a´ | An element or a field, or NULL. ´array[-1]´ is the last element. |
 | ´x AT TIME ZONE 'zone'´ | The local time of a timestamp. |
 `
 
@@ -62,8 +65,9 @@ var referenceSections = []struct{ category, title, introduction string }{
 	{"MATHEMATICAL", "Numbers", ""},
 	{
 		"DATE / TIME", "Dates and times",
-		"Patterns have the syntax of Java's ´DateTimeFormatter´. A zone is a name such as ´Europe/Prague´ or an offset\n" +
-			"such as ´+02:00´, and the default is UTC. A UNIT is MILLISECONDS, SECONDS, MINUTES, HOURS or DAYS.",
+		"Patterns have the syntax of Java's ´DateTimeFormatter´. A zone is a name such as ´Europe/Prague´\n" +
+			"or an offset such as ´+02:00´, and the default is UTC.\n" +
+			"A UNIT is MILLISECONDS, SECONDS, MINUTES, HOURS or DAYS.",
 	},
 	{"CONDITIONAL", "Conditional functions", ""},
 	{"ARRAY", "Arrays", ""},

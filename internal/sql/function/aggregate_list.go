@@ -19,7 +19,8 @@ func collectingAggregates() []*Function {
 		define("COLLECT_SET", "Returns the distinct values, including NULL, in the order of their arrival. "+
 			"If `ksql.functions.collect_set.limit` is set, it ignores values beyond that number.",
 			`COLLECT_SET(item)`, `["tea","jam","oil"]`, aggregating("value T -> ARRAY<T>", bindSet).withNulls()),
-		define("STRING_AGG", "Joins the values with a constant delimiter.", `STRING_AGG(item, '/')`, `"tea/jam/tea/oil"`,
+		define("STRING_AGG", "Joins the values with a constant delimiter.",
+			`STRING_AGG(item, '/')`, `"tea/jam/tea/oil"`,
 			aggregating("text STRING, delimiter STRING -> STRING", bindStringAgg)),
 		define("EARLIEST_BY_OFFSET", "Returns the first value, or the first count values."+nulls,
 			`EARLIEST_BY_OFFSET(item, 2)`, `["tea","jam"]`, offsetVariants(firstOf)...),
@@ -29,10 +30,13 @@ func collectingAggregates() []*Function {
 			"STRUCT with the lower-case fields sort_col, col0, col1 and so on.", `TOPK(qty, 2)`, `[6,4]`,
 			aggregating("value T, others ANY..., count INTEGER -> ARRAY<T>", bindTop).withNulls()),
 		define("TOPKDISTINCT", "Returns the count largest distinct values in descending order.",
-			`TOPKDISTINCT(item, 2)`, `["tea","oil"]`, aggregating("value T, count INTEGER -> ARRAY<T>", bindTopDistinct)),
+			`TOPKDISTINCT(item, 2)`, `["tea","oil"]`,
+			aggregating("value T, count INTEGER -> ARRAY<T>", bindTopDistinct)),
 		define("HISTOGRAM", "Counts the occurrences of each of the first 1,000 distinct strings.",
-			`HISTOGRAM(item)`, `{"jam":1,"oil":1,"tea":2}`, aggregating("text STRING -> MAP<STRING,BIGINT>", bindHistogram)),
-		define("ATTR", "Returns the value that all rows have in common, or NULL if they differ.", `ATTR(LEN(item))`, `3`,
+			`HISTOGRAM(item)`, `{"jam":1,"oil":1,"tea":2}`,
+			aggregating("text STRING -> MAP<STRING,BIGINT>", bindHistogram)),
+		define("ATTR", "Returns the value that all rows have in common, or NULL if they differ.",
+			`ATTR(LEN(item))`, `3`,
 			aggregating("value T -> T", bindAttr).withNulls()),
 	}
 }
@@ -109,6 +113,11 @@ func bindSet(g *Aggregator) error {
 }
 
 func bindStringAgg(g *Aggregator) error {
+	// The limit on the state also bounds the result only if the delimiter is about as small as an element.
+	const maxDelimiterSize = 64
+	if len(g.call.Constants.text(1)) > maxDelimiterSize {
+		return types.ErrLimit.Errorf("the delimiter of STRING_AGG must have at most %d bytes", maxDelimiterSize)
+	}
 	listOf(g, firstOf, math.MaxInt)
 	g.subtract = removeLast
 	g.result = func(state any) (any, error) {

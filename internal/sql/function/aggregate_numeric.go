@@ -101,6 +101,9 @@ func bindSum(g *Aggregator) error {
 
 // sumDecimals checks the precision of the result and not of the state. A row that is left out of the state would make
 // all later sums wrong.
+//
+// Differs from ksqlDB: while the SUM of a DECIMAL is too large for its type, a continuous query emits NULL and counts
+// an error. ksqlDB stops the query for all groups. Cast the argument to a higher precision to avoid both.
 func sumDecimals(g *Aggregator) {
 	g.empty = decimal.New(0, -int32(g.Type.Scale))
 	g.merge = func(x, y any) (any, error) { return valueOrZero[decimal.Decimal](x).Add(y.(decimal.Decimal)), nil }
@@ -160,6 +163,9 @@ func bindAverage(g *Aggregator) error {
 
 // moments summarizes pairs of numbers: their count, their sums, and the sums of the products of their deviations from
 // the means. Unlike plain sums of squares, these stay accurate for large numbers that are close together.
+//
+// Differs from ksqlDB: CORRELATION, the standard deviation and functions such as LN can differ from ksqlDB in the last
+// digits of a DOUBLE, because they use other formulas and Go's mathematical library.
 type moments struct{ n, x, y, xx, yy, xy float64 }
 
 func momentsOf(state any) moments {
@@ -183,6 +189,14 @@ func (m moments) plus(o moments) any {
 		r.xx += dx * dx / weight
 		r.yy += dy * dy / weight
 		r.xy += dx * dy / weight
+		// If the remaining numbers are all equal, a subtraction leaves only a rounding error.
+		const relativeError = 1e-13
+		if r.xx < m.xx*relativeError {
+			r.xx, r.xy = 0, 0
+		}
+		if r.yy < m.yy*relativeError {
+			r.yy, r.xy = 0, 0
+		}
 	}
 	return []any{r.n, r.x, r.y, r.xx, r.yy, r.xy}
 }

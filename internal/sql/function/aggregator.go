@@ -142,7 +142,7 @@ func (g *Aggregator) orEmpty(state any) any {
 
 func (g *Aggregator) tooLarge(limit int64) error {
 	return types.ErrLimit.Errorf("the state of %s exceeds %s for one group", g.name, human.Bytes(limit)).
-		WithHint("use a window, smaller groups, or a bounded function such as COUNT_DISTINCT or LATEST_BY_OFFSET(x, 10)")
+		WithHint("use a window, smaller groups, or a bounded function such as COUNT_DISTINCT or TOPK")
 }
 
 // requireConstants fails unless all arguments from an index on are constant.

@@ -16,7 +16,7 @@ func arrayFunctions() []*Function {
 		return int32(len(a.array(0)))
 	}
 	return []*Function{
-		define("ARRAY_LENGTH CARDINALITY", "Returns the number of elements. With PostgreSQL's dimension, the result is "+
+		define("ARRAY_LENGTH CARDINALITY", "Returns the number of elements. With PostgreSQL's dimension, it is "+
 			"NULL if the array is empty or the dimension is not 1.", `ARRAY_LENGTH(ARRAY[5, 6])`, `2`,
 			simple("array ARRAY<T>, dimension INTEGER? -> INTEGER", arrayLength)),
 		define("ARRAY_CONTAINS", "Reports whether an array has an element, which may be NULL. It is never NULL.",
@@ -56,7 +56,8 @@ func arrayFunctions() []*Function {
 func setFunctions() []*Function {
 	const binary = "left ARRAY<T>, right ARRAY<T> -> ARRAY<T>"
 	return []*Function{
-		define("ARRAY_DISTINCT", "Keeps the first occurrence of each element.", `ARRAY_DISTINCT(ARRAY[6, 5, 6])`, `[6,5]`,
+		define("ARRAY_DISTINCT", "Keeps the first occurrence of each element.",
+			`ARRAY_DISTINCT(ARRAY[6, 5, 6])`, `[6,5]`,
 			simple("array ARRAY<T> -> ARRAY<T>", func(a Args) any { return except(a.array(0), nil) })),
 		define("ARRAY_UNION", "Returns the distinct elements that are in either array.",
 			`ARRAY_UNION(ARRAY[5, 6], ARRAY[6, 7])`, `[5,6,7]`,

@@ -2,6 +2,10 @@ package function
 
 import "moldau.dev/moldau/internal/sql/types"
 
+// conditionalFunctions returns the functions that choose one of their arguments.
+//
+// Differs from ksqlDB: GREATEST, LEAST and COALESCE convert numbers of different types to their common type, so a
+// DECIMAL result has the largest scale of the arguments. ksqlDB rejects most such calls.
 func conditionalFunctions() []*Function {
 	return []*Function{
 		// Package expr implements COALESCE and IFNULL, because they evaluate only the arguments that they need.
@@ -26,7 +30,7 @@ func conditionalFunctions() []*Function {
 // lambdaFunctions describes the functions that take lambdas. Package expr implements them.
 func lambdaFunctions() []*Function {
 	return []*Function{
-		define("TRANSFORM", "Applies a lambda to each element. A map needs two lambdas, which both get the key and the "+
+		define("TRANSFORM", "Applies a lambda to each element. A map needs two lambdas, which get the key and the "+
 			"value. They return the new key, which must be unique, and the new value.",
 			`TRANSFORM(ARRAY[5, 6], x => x * 2)`, `[10,12]`,
 			declared("array ARRAY<T>, element LAMBDA -> ARRAY<R>"),

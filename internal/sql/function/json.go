@@ -23,7 +23,8 @@ func jsonFunctions() []*Function {
 			`IS_JSON_STRING('{"a":')`, `false`,
 			jsonPredicate("text STRING -> BOOLEAN", func(n jsontree.Node, _ Args) bool { return n != nil })),
 		define("JSON_ARRAY_CONTAINS", "Reports whether a JSON array has a scalar element. It is never NULL.",
-			`JSON_ARRAY_CONTAINS('[5, 6]', 6)`, `true`, jsonPredicate("json STRING, element T -> BOOLEAN", jsonContains)),
+			`JSON_ARRAY_CONTAINS('[5, 6]', 6)`, `true`,
+			jsonPredicate("json STRING, element T -> BOOLEAN", jsonContains)),
 		define("JSON_ARRAY_LENGTH", "Returns the length of a JSON array, or NULL for other values.",
 			`JSON_ARRAY_LENGTH('[5, [6, 7]]')`, `2`,
 			jsonVariant("INTEGER", jsontree.Array, func(n jsontree.Node) any { return int32(n.Len()) })),
@@ -34,7 +35,7 @@ func jsonFunctions() []*Function {
 		define("JSON_RECORDS", "Converts a JSON object to a map. It returns NULL for other values.",
 			`JSON_RECORDS('{"a": "x", "b": [1]}')`, `{"a":"x","b":"[1]"}`,
 			jsonVariant("MAP<STRING,STRING>", jsontree.Object, jsonRecords)),
-		define("JSON_CONCAT", "Merges JSON objects, where later keys take precedence. If not all arguments are objects, "+
+		define("JSON_CONCAT", "Merges JSON objects, where later keys take precedence. With other arguments, "+
 			"it concatenates arrays, and any other value counts as one element.", `JSON_CONCAT('[5]', '6')`, `"[5,6]"`,
 			fallible("json STRING, others STRING... -> STRING", concatJSON)),
 		define("TO_JSON_STRING", "Converts a value to JSON. NULL becomes the text null.",

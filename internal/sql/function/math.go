@@ -43,7 +43,8 @@ func mathFunctions() []*Function {
 			volatile("-> DOUBLE", func() any { return rand.Float64() })),
 		define("GEO_DISTANCE", "Returns the great-circle distance between two points that are given in degrees. "+
 			"The unit is KM, which is the default, or MILES.", `ROUND(GEO_DISTANCE(50, 14, 49, 14))`, `111`,
-			fallible("lat1 DOUBLE, lon1 DOUBLE, lat2 DOUBLE, lon2 DOUBLE, unit STRING? -> DOUBLE", distance).withNulls()),
+			fallible("lat1 DOUBLE, lon1 DOUBLE, lat2 DOUBLE, lon2 DOUBLE, unit STRING? -> DOUBLE", distance).
+				withNulls()),
 	}
 }
 
@@ -72,14 +73,14 @@ func trigonometricFunctions() []*Function {
 func roundingFunctions() []*Function {
 	const places = " Negative places are before the decimal point. With places, a DECIMAL keeps its scale."
 	return []*Function{
-		define("CEIL CEILING", "Rounds up to a whole number of the same type.", `CEIL(1.2)`, `2.0`,
+		define("CEIL CEILING", "Rounds up to a whole number.", `CEIL(1.2)`, `2.0`,
 			wholeVariants(math.Ceil, decimal.Decimal.Ceil)...),
-		define("FLOOR", "Rounds down to a whole number of the same type.", `FLOOR(-1.2)`, `-2.0`,
+		define("FLOOR", "Rounds down to a whole number.", `FLOOR(-1.2)`, `-2.0`,
 			wholeVariants(math.Floor, decimal.Decimal.Floor)...),
 		define("ROUND", "Rounds to the nearest number, and a half towards positive infinity."+places,
-			`ROUND(2.345, 2)`, `2.350`, placesVariants(roundDouble, roundDecimal)...),
+			`ROUND(2.345, 2)`, `2.350`, placesVariants(roundDouble, roundDecimal, 1)...),
 		define("TRUNC", "Rounds towards zero."+places, `TRUNC(-2.7)`, `-2`,
-			placesVariants(math.Trunc, decimal.Decimal.RoundDown)...),
+			placesVariants(math.Trunc, decimal.Decimal.RoundDown, 0)...),
 	}
 }
 
@@ -112,11 +113,20 @@ func distance(_ *Budget, a Args) (any, error) {
 	return nil, invalid("the unit must be KM or MILES")
 }
 
+// withCarry returns a DECIMAL type that also holds the values of t after they are rounded away from zero.
+//
+// Differs from ksqlDB: ROUND, CEIL and FLOOR of a DECIMAL have one more digit before the decimal point than their
+// argument. In ksqlDB, a result such as ROUND(9.5) does not fit into its type.
+func withCarry(t *types.Type, digits int) *types.Type {
+	return types.Decimal(min(t.Precision+digits, MaxPrecision), t.Scale)
+}
+
 func wholeVariants(ofDouble func(float64) float64, ofDecimal func(decimal.Decimal) decimal.Decimal) []Variant {
 	return []Variant{
 		simple("x INTEGER -> INTEGER", firstArg),
 		simple("x BIGINT -> BIGINT", firstArg),
 		prepared("x DECIMAL -> DECIMAL", func(c *Call) error {
+			c.Type = withCarry(c.Type, 1)
 			c.Eval = func(_ *Budget, a Args) (any, error) { return FitDecimal(ofDecimal(a.decimal(0)), c.Type) }
 			return nil
 		}),
@@ -124,7 +134,10 @@ func wholeVariants(ofDouble func(float64) float64, ofDecimal func(decimal.Decima
 	}
 }
 
-func placesVariants(ofDouble func(float64) float64, ofDecimal func(decimal.Decimal, int32) decimal.Decimal) []Variant {
+// placesVariants returns the variants of ROUND and TRUNC. carry is the number of digits by which a result can grow.
+func placesVariants(
+	ofDouble func(float64) float64, ofDecimal func(decimal.Decimal, int32) decimal.Decimal, carry int,
+) []Variant {
 	round := func(a Args) decimal.Decimal {
 		// Places outside the digits of the number all give the same result, but would need huge powers of ten.
 		d := ToDecimal(a[0])
@@ -136,6 +149,7 @@ func placesVariants(ofDouble func(float64) float64, ofDecimal func(decimal.Decim
 			if len(c.Parameters) == 1 {
 				c.Type = types.Decimal(max(1, c.Type.Precision-c.Type.Scale), 0)
 			}
+			c.Type = withCarry(c.Type, carry)
 			c.Eval = func(_ *Budget, a Args) (any, error) { return FitDecimal(round(a), c.Type) }
 			return nil
 		}),

@@ -54,7 +54,7 @@ func regexpVariant(signature string, patternIndex int, eval func(matcher, Args) 
 			case errors.Is(err, saferegexp.ErrTooExpensive):
 				return nil, types.ErrLimit.Errorf("regular expression: %v", err)
 			}
-			return nil, invalid("invalid regular expression: %v", err)
+			return nil, invalid("the pattern cannot be applied: %v", err)
 		}
 		return nil
 	})

@@ -105,6 +105,9 @@ func appendSortedJSON(dst []byte, t *types.Type, v any) []byte {
 
 // InJavaOrder returns the entries of a map with STRING keys in the order of Java's HashMap, which ksqlDB exposes. Keys
 // in the same bucket and keys of other types stay sorted.
+//
+// Differs from ksqlDB: MAP_KEYS, MAP_VALUES and REDUCE visit the entries of a map in an order that depends only on its
+// keys. It is usually ksqlDB's order, but that also depends on how the map was built.
 func InJavaOrder(m types.MapValue) []types.Entry {
 	entries := slices.Clone(m)
 	values.SortAsHashMap(entries, func(e types.Entry) string {

@@ -79,7 +79,9 @@ func trimVariant(trim func(string, func(rune) bool) string) Variant {
 			return trim(a.text(0), isControl), nil
 		}
 		set := a.text(1)
-		trimmed := trim(a.text(0), func(r rune) bool { return b.Spend(len(set)) == nil && strings.ContainsRune(set, r) })
+		trimmed := trim(a.text(0), func(r rune) bool {
+			return b.Spend(len(set)) == nil && strings.ContainsRune(set, r)
+		})
 		return trimmed, b.Spend(0)
 	})
 }

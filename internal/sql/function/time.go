@@ -2,10 +2,7 @@ package function
 
 import (
 	"strings"
-	"sync"
 	"time"
-
-	lru "github.com/hashicorp/golang-lru/v2"
 
 	"moldau.dev/moldau/internal/connect/javatime"
 	"moldau.dev/moldau/internal/sql/types"
@@ -140,36 +137,19 @@ func shiftVariant(typeName string, sign int64) Variant {
 	})
 }
 
-// zones caches time zones for all queries, because a zone often comes from a column and loading one reads a file.
-var zones = sync.OnceValue(func() *lru.Cache[string, *time.Location] {
-	cache, _ := lru.New[string, *time.Location](1024) // It fails only if the size is not positive.
-	return cache
-})
-
-func zone(b *Budget, id string) (*time.Location, error) {
-	const maxIDSize, loadWork = 64, 8 << 10
-	if id == "UTC" {
-		return time.UTC, nil
-	}
-	if location, ok := zones().Get(id); ok {
-		return location, nil
-	}
-	if err := b.Spend(loadWork); err != nil {
-		return nil, err
-	}
-	id = detach(id[:min(len(id), maxIDSize)])
+func zone(id string) (*time.Location, error) {
 	location, err := javatime.Zone(id)
 	if err != nil {
-		return nil, invalid("%v", err)
+		return nil, types.ErrData.Errorf("the time zone is unknown").
+			WithHint("use a name such as UTC or Europe/Prague, or an offset such as +02:00")
 	}
-	zones().Add(id, location)
 	return location, nil
 }
 
-func convertZone(b *Budget, a Args) (any, error) {
+func convertZone(_ *Budget, a Args) (any, error) {
 	var seconds [2]int
 	for i := range seconds {
-		location, err := zone(b, a.text(1+i))
+		location, err := zone(a.text(1 + i))
 		if err != nil {
 			return nil, err
 		}

@@ -76,7 +76,7 @@ func layoutVariant(signature string, dialect javatime.Dialect, eval layoutFunc) 
 			if err != nil {
 				return nil, err
 			}
-			location, err := zone(b, optional(a, 2, "UTC"))
+			location, err := zone(optional(a, 2, "UTC"))
 			if err != nil {
 				return nil, err
 			}
@@ -109,9 +109,10 @@ func parseTime(v any, layout *javatime.Layout, location *time.Location, result *
 // isoLayouts holds the layouts of casts from STRING. A space may replace the T, as PostgreSQL's clients write it.
 var isoLayouts = sync.OnceValue(func() map[types.Kind]*javatime.Layout {
 	return map[types.Kind]*javatime.Layout{
-		types.DateKind:      javatime.MustCompile(javatime.JavaTime, "uuuu[-MM[-dd]]"),
-		types.TimeKind:      javatime.MustCompile(javatime.JavaTime, "HH:mm[:ss[.S]]"),
-		types.TimestampKind: javatime.MustCompile(javatime.JavaTime, "uuuu[-MM[-dd['T'][ ][HH[:mm[:ss[.S]]]][ ][XXX]]]"),
+		types.DateKind: javatime.MustCompile(javatime.JavaTime, "uuuu[-MM[-dd]]"),
+		types.TimeKind: javatime.MustCompile(javatime.JavaTime, "HH:mm[:ss[.S]]"),
+		types.TimestampKind: javatime.MustCompile(javatime.JavaTime,
+			"uuuu[-MM[-dd['T'][ ][HH[:mm[:ss[.S]]]][ ][XXX]]]"),
 	}
 })
 

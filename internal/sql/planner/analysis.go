@@ -3,7 +3,6 @@ package planner
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/expr"
@@ -52,11 +51,10 @@ type newKey struct {
 	isUnchanged bool
 }
 
-func analyze(
-	d *Definition, query *syntax.Select, namedType func(string) *types.Type, now func() time.Time,
-) (*analysis, error) {
+func analyze(d *Definition, query *syntax.Select, base expr.Scope) (*analysis, error) {
+	base.Settings = d.Settings
 	a := &analysis{definition: d, query: query}
-	a.byName, a.base = map[string][]*column{}, expr.Scope{Now: now, Settings: d.Settings, Type: namedType}
+	a.byName, a.base = map[string][]*column{}, base
 	for _, step := range []func() error{
 		a.analyzeFrom, a.analyzeWhere, a.analyzePartitionBy, a.analyzeGroupBy, a.checkResultKind, a.analyzeSelect,
 	} {

@@ -77,16 +77,17 @@ func Build(d *Definition, options Options) (*Query, error) {
 	if options.Now == nil {
 		options.Now = time.Now
 	}
+	if options.OnError == nil {
+		options.OnError = func(error) {}
+	}
 	namedType := func(name string) *types.Type { return d.Types[name] }
-	a, err := analyze(d, query, namedType, options.Now)
+	a, err := analyze(d, query, expr.Scope{Type: namedType, Now: options.Now, OnError: options.OnError})
 	if err != nil {
 		return nil, err
 	}
 	b := &builder{analysis: a, options: options, graph: task.NewBuilder(options.Application)}
 	b.deadLetters = deadLetterFormats{}
-	if b.evaluator = quiet(); options.OnError != nil {
-		b.onError = func(_ int, err error) { options.OnError(err) }
-	}
+	b.onError = func(_ int, err error) { options.OnError(err) }
 	return b.build()
 }
 

@@ -107,24 +107,22 @@ type aggregator struct {
 }
 
 func (a aggregator) add(r task.Record, current any) (any, error) {
-	return a.update(r, current, (*expr.Aggregate).Add)
+	return a.update(r, current, expr.AddAll)
 }
 
 func (a aggregator) subtract(r task.Record, current any) (any, error) {
-	return a.update(r, current, (*expr.Aggregate).Subtract)
+	return a.update(r, current, expr.SubtractAll)
 }
 
 func (a aggregator) update(
-	r task.Record, current any, apply func(*expr.Aggregate, any, []any) (any, error),
-) (_ any, err error) {
+	r task.Record, current any, apply func([]any, []*expr.Aggregate, []any, func(int, error)) error,
+) (any, error) {
 	g, ok := current.(*group)
 	if !ok {
 		g = &group{states: make([]any, len(a.functions)), isVisible: true}
 	}
-	for i, function := range a.functions {
-		if g.states[i], err = apply(function, g.states[i], r.Value.([]any)); a.tolerate(err) != nil {
-			return nil, err
-		}
+	if err := apply(g.states, a.functions, r.Value.([]any), a.onError); err != nil {
+		return nil, err
 	}
 	if a.having == nil {
 		return g, nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/expr"
 	"moldau.dev/moldau/internal/sql/format"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
@@ -74,7 +75,7 @@ func (p *Planner) define(ctx context.Context, d *Definition, query *syntax.Selec
 		}
 		return d.Types[name]
 	}
-	a, err := analyze(d, query, recordType, time.Now)
+	a, err := analyze(d, query, expr.Scope{Type: recordType, Now: time.Now})
 	if err == nil {
 		d.Warnings = a.warnings
 	}
