@@ -8,6 +8,7 @@ import (
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/expr"
 	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
 )
 
 const (
@@ -239,12 +240,17 @@ func (x keyExtractor) inArray(part int, e syntax.Expr) []keyPattern {
 	return x.withValues(part, values)
 }
 
-// withValues returns a pattern for each value. A value that the key column cannot hold exactly leads to a scan.
+// withValues returns a pattern for each value. A value that cannot be converted to the key's type leads to a scan.
 func (x keyExtractor) withValues(part int, values []expr.Compiled) []keyPattern {
 	keyType := x.scope.columns[x.keyColumns[part]].Type
 	patterns := make([]keyPattern, len(values))
 	for i, value := range values {
 		converted, err := expr.Coerce(value, keyType)
+		if err != nil && keyType.IsNumeric() && value.Type.Kind != types.DoubleKind {
+			// Drivers pass a number as a wider type or as text. If the cast rounds it, no key equals it, and the filter
+			// removes the row that is found. A DOUBLE can equal several keys.
+			converted, err = expr.Cast(value, keyType)
+		}
 		if err != nil {
 			return x.anyKey()
 		}

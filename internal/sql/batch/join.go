@@ -130,12 +130,15 @@ func (j *join) plan(where []syntax.Expr) (*operator, error) {
 			j.residual = append(j.residual, residual[i])
 		}
 	}
-	method := "Hash join"
+	method, kind := "Hash join", j.node.Kind
+	if kind == syntax.CrossJoin && len(during) > 0 {
+		kind = syntax.InnerJoin
+	}
 	if len(j.keys.left) == 0 {
 		method = "Nested loop join"
 	}
 	return j.scope.filter(&operator{
-		label:   method + " (" + strings.ToLower(string(j.node.Kind)) + ")",
+		label:   method + " (" + strings.ToLower(string(kind)) + ")",
 		details: during,
 		inputs:  []*operator{left, right},
 		run:     func(yield consumer) error { return j.run(left, right, yield) },

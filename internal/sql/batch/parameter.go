@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"moldau.dev/moldau/internal/sql/api"
@@ -176,8 +177,8 @@ func (p *Plan) compileParameter(ref *syntax.Param) (expr.Compiled, error) {
 	if parameter.value == nil {
 		value, err := parseValue(parameter.Type, parameter.Text)
 		if err != nil {
-			return value, types.ErrData.Errorf("the parameter $%d is not a valid %s: %v",
-				ref.Number, parameter.Type.Kind, err).At(types.Position(ref.Position()))
+			return value, types.ErrData.Errorf("the parameter $%d is invalid: %.200v", ref.Number, err).
+				At(types.Position(ref.Position()))
 		}
 		parameter.value = &value
 	}
@@ -193,6 +194,9 @@ func parseValue(t *types.Type, text *string) (expr.Compiled, error) {
 	case types.BytesKind:
 		data, err := base64.StdEncoding.DecodeString(*text)
 		return expr.Constant(t, data), err
+	case types.DoubleKind: // CAST rejects Infinity.
+		f, err := strconv.ParseFloat(*text, 64)
+		return expr.Constant(t, f), err
 	case types.DecimalKind:
 		return expr.Compile(&syntax.Literal{Kind: syntax.DecimalLiteral, Value: *text}, &expr.Scope{})
 	case types.ArrayKind:

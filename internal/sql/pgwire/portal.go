@@ -179,6 +179,6 @@ func checkSameColumns(described, actual []catalog.Column) error {
 	// Drivers recognize this message or this routine, and prepare the statement again.
 	return &pgError{
 		Code: featureNotSupported, Message: "cached plan must not change result type", Routine: "RevalidateCachedQuery",
-		Hint: "The columns of a stream or table have changed. Prepare the statement again.",
+		Hint: "prepare the statement again, because the columns of a stream or table have changed",
 	}
 }
