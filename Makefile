@@ -21,7 +21,7 @@ BINARY    := -binary $(CURDIR)/bin/moldau
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
   dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test \
-  connect-test connect-java-test streams-test
+  connect-test connect-java-test streams-test sql-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -58,7 +58,7 @@ bin/moldau-$(RELEASED):
 upgrade-test: build $(PREVIOUS) ## roll a loaded cluster from the last release to this code and back (needs Go and Git)
 	$(E2E) -timeout 20m -v ./test/e2e/process -run TestUpgradeAndRollback $(BINARY) -previous $(abspath $(PREVIOUS))
 
-docs-test: build ## run the commands in the documentation, or in one PAGE, and check their output (Linux, iproute2, curl, jq)
+docs-test: build ## run the commands in the documentation, or in one PAGE, and check their output (Linux, iproute2, curl, jq, psql)
 	$(E2E) -timeout 30m ./test/e2e/docs $(if $(PAGE),-v -run 'TestPages/$(subst /,_,$(PAGE))') $(BINARY)
 
 # TARGETS can be an input of a GitHub workflow. It is read from the environment, so that it is never parsed as code.
@@ -280,6 +280,22 @@ connect-java-test: $(NEEDJARS) $(CONNECT_SERVERS)/complete $(patsubst %,bin/conn
 	$(WITHJARS) $(E2E) -timeout 20m ./$(CONNECT)/worker -jars $(CURDIR)/bin/connect/worker
 	$(E2E) -timeout 20m ./$(CONNECT)/data ./$(CONNECT)/debezium -jars $(CURDIR)/bin/connect/debezium
 	$(E2E) -timeout 20m ./$(CONNECT)/databases -jars $(CURDIR)/bin/connect/databases
+
+SQL := test/interop/sql
+
+bin/sql/venv/complete: $(SQL)/requirements.txt
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/pip install -q --no-compile -r $<
+	@touch $@
+
+bin/sql/jars/complete: $(SQL)/pom.xml $(wildcard $(SQL)/testdata/*.java)
+	rm -rf $(@D)
+	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	javac -proc:none -cp '$(@D)/*' -d $(@D) $(filter %.java,$^)
+	@touch $@
+
+sql-test: build bin/sql/venv/complete bin/sql/jars/complete ## test the SQL service with real clients (needs psql, Java 17, Maven and Python 3)
+	$(E2E) ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql
 
 STREAMS := test/interop/streams
 

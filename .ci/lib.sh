@@ -30,7 +30,7 @@ need_dist_tools() {
 
 # need_docs_test_tools installs the tools that 'make docs-test' and the commands in the documentation use.
 need_docs_test_tools() {
-  need ip iproute2 && need curl curl && need jq jq
+  need ip iproute2 && need curl curl && need jq jq && need psql postgresql-client
 }
 
 # need_conda COMMAND PACKAGE installs a package that Debian lacks into bin/COMMAND, if the command is missing.
@@ -67,4 +67,9 @@ need_connect_servers() {
 # need_python installs Python 3 with its module for virtual environments.
 need_python() {
   python3 -c 'import ensurepip' 2>/dev/null || provide "Python's venv module" python3-venv
+}
+
+# need_sql_clients installs the tools that 'make sql-test' uses. psycopg loads the libpq that comes with psql.
+need_sql_clients() {
+  need_java && need_python && need psql postgresql-client
 }
