@@ -176,7 +176,7 @@ func (a *analysis) expandStar(star *syntax.Star) ([]*item, error) {
 		if c := a.columnOf(e); c != nil && len(a.joins) > 0 {
 			items[i].name = c.prefixedName()
 		} else if c != nil && i < len(newKey) && isPseudoColumn(c.Name) {
-			items[i].name = names.next(c.Name)
+			items[i].name = names.Next(c.Name)
 		}
 	}
 	return items, nil
