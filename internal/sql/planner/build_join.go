@@ -95,7 +95,7 @@ func (b *builder) streamJoin(j *join) task.StreamJoin {
 	w := j.Within
 	spec := task.StreamJoin{
 		Before: w.Before, After: w.After, Grace: max(day-w.Before-w.After, 0), IsEager: w.Grace == nil,
-		ReportLate: true, Limit: b.limitMatches(j),
+		HasStrictGrace: true, Limit: b.limitMatches(j),
 	}
 	if w.Grace != nil {
 		spec.Grace = *w.Grace

@@ -35,7 +35,7 @@ func TestAlignedResultsDoNotDependOnTheSpeedOfTasks(t *testing.T) {
 	leftJoin := func(b *task.Builder) *task.Node {
 		left, right := byInitial(b, streamOf(b, "l"), "left"), byInitial(b, streamOf(b, "r"), "right")
 		return b.JoinStreams(left, right, task.StreamJoin{
-			Name: "join", Kind: task.LeftJoin, Before: 3 * ms, After: 3 * ms, ReportLate: true,
+			Name: "join", Kind: task.LeftJoin, Before: 3 * ms, After: 3 * ms, HasStrictGrace: true,
 			Left: plain, Right: plain, Join: joinWithPlus,
 		})
 	}

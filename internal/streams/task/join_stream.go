@@ -20,9 +20,12 @@ type StreamJoin struct {
 	Before, After time.Duration
 	// Grace is how long a record waits for an out-of-order partner after its window has ended.
 	Grace time.Duration
-	// ReportLate reports a record as Late if it arrives after its window and the grace period, because it may have
-	// missed partners. It is still joined with the records that are stored.
-	ReportLate bool
+	// HasStrictGrace makes an out-of-order record wait for a partner until its window and the grace period have passed.
+	// A record that arrives after that is reported as Late, but is still joined with the records that are stored.
+	//
+	// Differs from ksqlDB: in an outer join of streams with a grace period, a row that arrives out of order waits for
+	// its partner like any other row. ksqlDB emits it at once with NULLs, and again when the partner arrives.
+	HasStrictGrace bool
 	// Left and Right encode the records of the two inputs. They must encode the keys alike.
 	Left, Right Codecs
 	Join        Joiner
@@ -165,7 +168,7 @@ func (j *streamJoiner) process(port int, r Record) error {
 		return j.step.drop(NullValue)
 	case r.Timestamp == now:
 		j.emitClosed()
-	case j.spec.ReportLate && r.Timestamp+this.after+j.grace < now:
+	case j.spec.HasStrictGrace && r.Timestamp+this.after+j.grace < now:
 		_ = j.step.drop(Late)
 	}
 	return j.joinAndStore(this, other, r)
@@ -185,8 +188,12 @@ func (j *streamJoiner) joinAndStore(this, other *streamSide, r Record) (err erro
 		return err
 	}
 	isAlone := len(partners) == 0 && this.emitsAlone
-	// Like Kafka Streams, do not wait for the grace period if the record's window has ended before its arrival.
-	waits := isAlone && !j.spec.IsEager && r.Timestamp+this.after >= j.clock.time()
+	// Kafka Streams does not wait for the grace period if the record's window has ended before its arrival.
+	deadline := r.Timestamp + this.after
+	if j.spec.HasStrictGrace {
+		deadline += j.grace
+	}
+	waits := isAlone && !j.spec.IsEager && deadline >= j.clock.time()
 	if isAlone && !waits {
 		if err := j.emitAlone(this, r); err != nil {
 			return err
