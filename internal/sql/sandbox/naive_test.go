@@ -159,7 +159,8 @@ func (g generator) query(from relation) (statement string, rows []string) {
 	if from.isTable {
 		kind, partitionBy = "TABLE", ""
 	}
-	return fmt.Sprintf("CREATE %s RESULT AS SELECT %s AS X1, %s + 0 AS X2 FROM %s%s%s;",
+	// As in ksqlDB, a bare join column would become the key column, which has a value even if its side has no row.
+	return fmt.Sprintf("CREATE %s RESULT AS SELECT %s + 0 AS X1, %s + 0 AS X2 FROM %s%s%s;",
 		kind, a.sql, b.sql, from.sql, where, partitionBy), rows
 }
 

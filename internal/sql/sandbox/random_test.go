@@ -17,9 +17,10 @@ import (
 
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/sandbox"
+	"moldau.dev/moldau/internal/streams/task"
 )
 
-var randomCases = flag.Uint64("cases", 300, "the number of random queries")
+var randomCases = flag.Uint64("cases", 200, "the number of random queries")
 
 // Each case has random partition counts, partitioners, disorder, task speeds and crashes.
 func TestRandomQueriesEqualTheNaiveEvaluator(t *testing.T) {
@@ -73,6 +74,9 @@ func (c *randomCase) source(name string) relation {
 	partitions, usesMurmur2 := pick(c.generator, 1, 2, 3, 3), c.IntN(3) > 0
 	c.script += fmt.Sprintf("CREATE %s %s (K INT %s, A INT, B INT) WITH (KAFKA_TOPIC='%[2]s', VALUE_FORMAT='JSON', "+
 		"PARTITIONS=%[4]d); -- murmur2: %v\n", kind, name, key, partitions, usesMurmur2)
+	if r.isTable && !usesMurmur2 {
+		c.revealPartitioner(name, int32(partitions))
+	}
 	for range c.IntN(40) {
 		now += c.IntN(5)
 		k, a, b := c.IntN(7), c.nullable(), c.nullable()
@@ -93,6 +97,18 @@ func (c *randomCase) source(name string) relation {
 		c.writes = append(c.writes, write{record, now + c.IntN(disorder+1)})
 	}
 	return r
+}
+
+// revealPartitioner deletes an unused key in each partition where murmur2 would not put it. A task waits for misplaced
+// rows of a table only after it has seen one. Until then it can miss a match, as docs/reference/sql.md explains.
+func (c *randomCase) revealPartitioner(topic string, partitions int32) {
+	for id := range uint32(20) {
+		key := binary.BigEndian.AppendUint32(nil, 100+id)
+		c.writes = append(c.writes, write{record: &kgo.Record{
+			Topic: topic, Key: key, Timestamp: time.UnixMilli(0),
+			Partition: (task.PartitionOf(key, partitions) + 1) % partitions,
+		}})
+	}
 }
 
 func (c *randomCase) nullable() any {

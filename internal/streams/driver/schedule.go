@@ -26,7 +26,7 @@ func (d *Driver) drain() error {
 			}
 			idle = 0
 		}
-		if !d.config.AlignTime {
+		if !slices.ContainsFunc(d.tasks, func(h *host) bool { return h.task.NeedsProgress() }) {
 			return nil
 		}
 		if err := d.align(); err != nil {
@@ -78,9 +78,6 @@ func (d *Driver) step() (busy bool, err error) {
 
 // align tells the tasks about each other's progress. All output must be in its topics.
 func (d *Driver) align() error {
-	if !slices.ContainsFunc(d.tasks, func(h *host) bool { return h.task.NeedsProgress() }) {
-		return nil
-	}
 	progress := task.Progress{}
 	for _, h := range d.tasks { // The tasks of a subtopology are in the order of their partitions.
 		for _, in := range h.task.Inputs() {
