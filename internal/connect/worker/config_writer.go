@@ -3,13 +3,10 @@ package worker
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/pause"
@@ -45,7 +42,7 @@ func (h *herder) change(ctx context.Context, decide decision) error {
 			return err
 		}
 		err := h.transact(ctx, decide)
-		if !isFencingError(err) {
+		if !client.IsFencingError(err) {
 			return err
 		}
 		if pause.For(ctx, rand.N(retryDelay(conflicts+1))) != nil {
@@ -83,7 +80,7 @@ func (h *herder) transact(ctx context.Context, decide decision) error {
 	if err != nil || len(records) == 0 {
 		return err
 	}
-	if err = produce(ctx, producer, records); err == nil {
+	if err = client.ProduceAll(ctx, producer, records); err == nil {
 		err = producer.EndTransaction(ctx, kgo.TryCommit)
 	}
 	if err != nil {
@@ -91,14 +88,6 @@ func (h *herder) transact(ctx context.Context, decide decision) error {
 		return fmt.Errorf("cannot write to the topic %s: %w", h.settings.ConfigTopic, err)
 	}
 	return h.configLog.readPast(ctx, records)
-}
-
-// isFencingError reports whether another producer with the same transactional ID has made an operation fail.
-func isFencingError(err error) bool {
-	return slices.ContainsFunc([]error{
-		kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping, kerr.InvalidTxnState,
-		kerr.ConcurrentTransactions, kerr.TransactionAbortable,
-	}, func(target error) bool { return errors.Is(err, target) })
 }
 
 // taskRecords returns the records that commit the tasks that a connector should have, or nil if it has them.

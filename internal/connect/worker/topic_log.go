@@ -187,28 +187,10 @@ func (l *topicLog) readPast(ctx context.Context, records []*kgo.Record) error {
 
 // append writes records without a transaction, and returns when they have been applied.
 func (l *topicLog) append(ctx context.Context, records ...*kgo.Record) error {
-	if err := produce(ctx, l.client, records); err != nil {
+	if err := client.ProduceAll(ctx, l.client, records); err != nil {
 		return fmt.Errorf("cannot write to the topic %s: %w", l.topic, err)
 	}
 	return l.readPast(ctx, records)
-}
-
-// produce is like ProduceSync, but returns when ctx ends. An idempotent producer does not give up a record that it has
-// sent, so ProduceSync would wait for an unavailable broker.
-func produce(ctx context.Context, producer *kgo.Client, records []*kgo.Record) error {
-	// Get the producer ID first. With buffered records and no reachable broker, the client would request the ID again
-	// and again without a back-off.
-	if _, _, err := producer.ProducerID(ctx); err != nil {
-		return err
-	}
-	result := make(chan error, 1)
-	go func() { result <- producer.ProduceSync(ctx, records...).FirstErr() }()
-	select {
-	case err := <-result:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // prepareTopic creates an internal topic if it is missing, and checks it.

@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
 )
@@ -244,7 +245,7 @@ func TestPreviousGenerationIsFencedBeforeTasksStart(t *testing.T) {
 			t.Error("a task of the previous generation was confirmed")
 		}
 		c.eventually("the new task starts", func() bool { return c.startsOf("c") == 3 })
-		if err := zombie.EndTransaction(t.Context(), kgo.TryCommit); !isFencingError(err) {
+		if err := zombie.EndTransaction(t.Context(), kgo.TryCommit); !client.IsFencingError(err) {
 			t.Errorf("the commit of the zombie returned %v", err)
 		}
 	}, exactlyOnce)
