@@ -25,21 +25,31 @@ type Insert struct {
 	indexes []int
 }
 
-func (p *Planner) insertValues(s *syntax.InsertValues) (*Change, error) {
-	target, err := p.declared(s.Target)
+// InsertInto returns an Insert without values. The caller passes its rows to Encode.
+func (p *Planner) InsertInto(name syntax.Ident) (*Insert, error) {
+	target, err := p.declared(name)
 	switch {
 	case err != nil:
 		return nil, err
 	case target.IsReadOnly:
-		return nil, readOnly(s.Target, target)
+		return nil, readOnly(name, target)
 	case target.Window != nil:
-		return nil, syntax.Errorf(s.Target, "values cannot be inserted into %s, because it is windowed", target.Name)
+		return nil, syntax.Errorf(name, "values cannot be inserted into %s, because it is windowed", target.Name)
 	}
-	in := &Insert{Target: target, planner: p, statement: s}
+	in := &Insert{Target: target, planner: p, statement: &syntax.InsertValues{Target: name}}
 	in.columns = append(slices.Clone(target.Columns), catalog.Column{Name: rowTime, Type: types.Bigint})
+	return in, nil
+}
+
+func (p *Planner) insertValues(s *syntax.InsertValues) (*Change, error) {
+	in, err := p.InsertInto(s.Target)
+	if err != nil {
+		return nil, err
+	}
+	in.statement = s
 	names := s.Columns
 	if len(names) == 0 {
-		for _, f := range slices.Concat(target.Fields(catalog.Key), target.Fields(catalog.Value)) {
+		for _, f := range slices.Concat(in.Target.Fields(catalog.Key), in.Target.Fields(catalog.Value)) {
 			names = append(names, syntax.Ident{Name: f.Name})
 		}
 	}
@@ -80,6 +90,20 @@ func (in *Insert) Record(now time.Time) (*kgo.Record, error) {
 		}
 		row[in.indexes[i]] = value
 	}
+	return in.Encode(row, now)
+}
+
+// Fields describes the rows that Encode takes. They have the columns of the target, followed by ROWTIME.
+func (in *Insert) Fields() []types.Field {
+	fields := make([]types.Field, len(in.columns))
+	for i, c := range in.columns {
+		fields[i] = types.Field{Name: c.Name, Type: c.Type}
+	}
+	return fields
+}
+
+// Encode is like Record for a row of values.
+func (in *Insert) Encode(row []any, now time.Time) (*kgo.Record, error) {
 	meta := format.Meta{HasValue: true, Timestamp: now.UnixMilli()}
 	if timestamp, ok := row[len(row)-1].(int64); ok {
 		meta.Timestamp = timestamp
@@ -90,6 +114,9 @@ func (in *Insert) Record(now time.Time) (*kgo.Record, error) {
 	for i, c := range in.Target.Columns {
 		if c.Role == catalog.Key && row[i] == nil && in.Target.Kind == catalog.Table {
 			return nil, syntax.Errorf(in.statement.Target, "the primary key column %s needs a value", c.Name)
+		}
+		if c.Role == catalog.Header && row[i] != nil {
+			return nil, syntax.Errorf(in.statement.Target, "column %s is read-only", c.Name)
 		}
 		meta.HasKey = meta.HasKey || c.Role == catalog.Key
 	}

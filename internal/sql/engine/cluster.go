@@ -1,0 +1,206 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/engine/definitions"
+	"moldau.dev/moldau/internal/sql/engine/scan"
+	"moldau.dev/moldau/internal/sql/planner"
+)
+
+// cluster is the engine's access to the brokers. It checks no permissions of users. It is safe for concurrent use.
+type cluster struct {
+	config Config
+	client *kgo.Client
+
+	mu sync.Mutex
+	// written has the topics as they were when client last produced to them.
+	written map[string]topicInfo
+}
+
+type topicInfo struct {
+	id         [16]byte
+	partitions int32
+	replicas   int16
+}
+
+func newCluster(config Config) (c *cluster, err error) {
+	c = &cluster{config: config, written: map[string]topicInfo{}}
+	c.client, err = c.newClient(kgo.RecordPartitioner(client.NewPartitioner()), kgo.MaxBufferedBytes(16<<20))
+	return c, err
+}
+
+func (c *cluster) newClient(extra ...kgo.Opt) (*kgo.Client, error) {
+	options, err := c.config.Host.ClientOptions()
+	if err != nil {
+		return nil, err
+	}
+	own := []kgo.Opt{
+		kgo.ClientID("moldau-sql"), client.WatchBrokers(), kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(100 * time.Millisecond),
+		kgo.RetryBackoffFn(backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Delay),
+	}
+	return kgo.NewClient(slices.Concat(options, own, extra)...)
+}
+
+// describeTopic describes a topic, and reports whether it exists.
+func (c *cluster) describeTopic(ctx context.Context, name string) (topicInfo, bool, error) {
+	topic, err := client.DescribeTopic(ctx, c.client, name, false)
+	switch {
+	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException):
+		return topicInfo{}, false, nil
+	case err != nil:
+		return topicInfo{}, false, fmt.Errorf("describe topic %s: %w", name, client.ExplainError(err, ""))
+	case len(topic.Partitions) == 0:
+		return topicInfo{}, false, nil
+	}
+	return topicInfo{topic.TopicID, int32(len(topic.Partitions)), int16(len(topic.Partitions[0].Replicas))}, true, nil
+}
+
+// listTopics returns all topics, sorted by name.
+func (c *cluster) listTopics(ctx context.Context) (topics []api.Topic, _ error) {
+	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client)
+	if err != nil {
+		return nil, fmt.Errorf("list the topics: %w", err)
+	}
+	for _, t := range resp.Topics {
+		topic := api.Topic{Name: *t.Topic}
+		for _, p := range t.Partitions {
+			topic.Replicas = append(topic.Replicas, len(p.Replicas))
+		}
+		topics = append(topics, topic)
+	}
+	slices.SortFunc(topics, func(a, b api.Topic) int { return cmp.Compare(a.Name, b.Name) })
+	return topics, nil
+}
+
+// replicationFactor returns the replication factor for internal topics.
+func (c *cluster) replicationFactor(ctx context.Context) (int16, error) {
+	if c.config.ReplicationFactor != 0 {
+		return c.config.ReplicationFactor, nil
+	}
+	metadata, err := kadm.NewClient(c.client).BrokerMetadata(ctx)
+	return int16(min(3, len(metadata.Brokers))), err
+}
+
+func (c *cluster) createInternalTopic(
+	ctx context.Context, name string, partitions int32, configs map[string]string,
+) error {
+	replicas, err := c.replicationFactor(ctx)
+	if err == nil {
+		_, err = c.createTopic(ctx, planner.Topic{
+			Name: name, Partitions: partitions, Replicas: replicas, Configs: configs,
+		})
+	}
+	return err
+}
+
+// createTopic creates a topic unless it exists, and waits until a broker describes it.
+func (c *cluster) createTopic(ctx context.Context, t planner.Topic) (info topicInfo, err error) {
+	configs := map[string]*string{}
+	for key, value := range t.Configs {
+		configs[key] = &value
+	}
+	resp, err := kadm.NewClient(c.client).CreateTopic(ctx, t.Partitions, t.Replicas, configs, t.Name)
+	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+		return info, fmt.Errorf("create topic %s: %w", t.Name, client.ExplainError(err, resp.ErrMessage))
+	}
+	err = poll(ctx, func() (exists bool, err error) {
+		info, exists, err = c.describeTopic(ctx, t.Name)
+		return exists, err
+	})
+	return info, err
+}
+
+// deleteTopic deletes a topic by ID, or by name if the ID is zero. The topic need not exist.
+func (c *cluster) deleteTopic(ctx context.Context, name string, id [16]byte) error {
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	if req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: id}}; id == [16]byte{} {
+		req.Topics[0].Topic = &name
+	}
+	resp, err := req.RequestWith(ctx, c.client)
+	if err == nil && len(resp.Topics) == 1 {
+		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+	}
+	if err != nil && !errors.Is(err, kerr.UnknownTopicID) && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return fmt.Errorf("delete topic %s: %w", name, client.ExplainError(err, ""))
+	}
+	return poll(ctx, func() (bool, error) {
+		info, exists, err := c.describeTopic(ctx, name)
+		return !exists || info.id != id, err
+	})
+}
+
+// produce writes records to one topic, and waits for their acknowledgements.
+func (c *cluster) produce(ctx context.Context, topic string, records []*kgo.Record) error {
+	info, exists, err := c.describeTopic(ctx, topic)
+	if err != nil || !exists {
+		return cmp.Or(err, fmt.Errorf("write to topic %s: %w", topic, scan.ErrNoTopic))
+	}
+	c.mu.Lock()
+	earlier, isKnown := c.written[topic]
+	c.written[topic] = info
+	c.mu.Unlock()
+	if isKnown && earlier.id != info.id {
+		c.client.PurgeTopicsFromProducing(topic) // The client would keep the ID of the deleted topic.
+	}
+	// A canceled record would also fail the records of other users in its partition, so only a timeout ends the wait.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statementTimeout)
+	defer cancel()
+	if err := client.ProduceAll(ctx, c.client, records); err != nil {
+		return fmt.Errorf("write to topic %s: %w", topic, client.ExplainError(err, ""))
+	}
+	return nil
+}
+
+// awaitEmptyGroup blocks until a streams group has no members.
+func (c *cluster) awaitEmptyGroup(ctx context.Context, id string) error {
+	return poll(ctx, func() (bool, error) {
+		group := client.Group{Group: id, Type: client.StreamsGroup}
+		err := client.DescribeGroups(ctx, c.client, &group)
+		return len(group.Members) == 0, err
+	})
+}
+
+// position returns the offsets up to which a version has committed its work. It waits for open transactions.
+func (c *cluster) position(ctx context.Context, v *definitions.Version) (definitions.Offsets, error) {
+	var committed kadm.OffsetResponses
+	err := poll(ctx, func() (_ bool, err error) {
+		committed, err = kadm.NewClient(c.client).FetchOffsets(kadm.RequireStable(ctx), v.Group)
+		if err = cmp.Or(err, committed.Error()); kerr.IsRetriable(err) {
+			return false, nil
+		}
+		return true, err
+	})
+	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		return nil, fmt.Errorf("fetch the offsets of group %s: %w", v.Group, client.ExplainError(err, ""))
+	}
+	position := definitions.Offsets{}
+	for topic, offsets := range v.ResetOffsets() {
+		position[topic] = maps.Clone(offsets)
+	}
+	committed.Each(func(o kadm.OffsetResponse) {
+		if position[o.Topic] == nil {
+			position[o.Topic] = map[int32]int64{}
+		}
+		if o.At >= 0 {
+			position[o.Topic][o.Partition] = o.At
+		}
+	})
+	return position, nil
+}

@@ -1,0 +1,255 @@
+package engine
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/engine/definitions"
+	"moldau.dev/moldau/internal/sql/engine/scan"
+	"moldau.dev/moldau/internal/sql/planner"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// defineQuery proposes a new persistent query, or a new version of one.
+func (p *proposal) defineQuery() (err error) {
+	d := p.change.Query
+	q := &definitions.Query{Owner: p.user.Principal, Target: cmp.Or(p.change.Source, d.Sink).Name}
+	q.ID = cmp.Or(strings.ToUpper(d.ID), fmt.Sprintf("%s_%s_%d", d.Kind, identifier(q.Target), p.state.Offset))
+	if d.ID == "" && d.Kind == planner.InsertInto {
+		q.ID = fmt.Sprintf("%s_%d", d.Kind, p.state.Offset)
+	}
+	var source *definitions.Source
+	var old *definitions.Query
+	if p.change.Source != nil {
+		if source, err = p.newSource(); err != nil {
+			return err
+		}
+		old, q.ID, q.Owner = p.state.Queries[source.QueryID], cmp.Or(source.QueryID, q.ID), source.Owner
+	}
+	if q.Current, err = p.newVersion(q.ID); err != nil {
+		return err
+	}
+	p.result.QueryID, p.result.Message = q.ID, "Created query with ID "+q.ID
+	if source != nil {
+		source.QueryID, source.Inputs = q.ID, q.Current.Inputs()
+		p.records = append(p.records, source.Record())
+	}
+	if old != nil {
+		return p.replaceQuery(old, q.Current, source)
+	}
+	if p.state.Queries[q.ID] != nil {
+		return types.ErrConflict.Errorf("the query ID %s is taken", q.ID).WithHint("choose another QUERY_ID")
+	}
+	if _, n := p.state.Owned(q.Owner); n >= p.config.Limits.PersistentQueries {
+		return types.ErrLimit.Errorf("%s has reached the limit of %d persistent queries",
+			q.Owner, p.config.Limits.PersistentQueries).WithHint("terminate those that are no longer needed")
+	}
+	p.records = append(p.records, q.Record())
+	return nil
+}
+
+// identifier returns the start of a name in a form that needs no quotes in SQL, and that is legal in a topic name.
+func identifier(name string) string {
+	const maxLength = 64
+	legal := strings.Map(func(r rune) rune {
+		if r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
+			return r
+		}
+		return '_'
+	}, strings.ToUpper(name))
+	return legal[:min(len(legal), maxLength)]
+}
+
+// newVersion authorizes the statement's query, and fixes its start offsets. A record that is written after the
+// statement is therefore processed, however late the query starts.
+func (p *proposal) newVersion(queryID string) (definitions.Version, error) {
+	group := fmt.Sprintf("%s%s-%s-%08x", api.InternalPrefix, p.config.ServiceID, identifier(queryID), rand.Uint32())
+	v := definitions.Version{
+		Group:   group,
+		Creator: p.user.Principal, Statement: p.text, Plan: p.change.Query, Start: definitions.Offsets{},
+		IdleTimeout: p.settings.idleTimeout, CommitInterval: p.settings.commitInterval,
+	}
+	if _, err := p.grantVersion(p.ctx, &v); err != nil {
+		return v, err
+	}
+	if p.state.FormsCycle(&v) {
+		return v, types.ErrInvalid.Errorf("the output of the query would reach its own input").
+			WithHint("write to a topic from which none of its sources is derived")
+	}
+	for _, name := range v.Inputs() {
+		if v.ReadsAsTable(name) || p.settings.offsetReset == "earliest" {
+			continue
+		}
+		topic, err := scan.Open(p.ctx, p.engine.cluster.client, name)
+		if err != nil {
+			return v, err
+		}
+		v.Start[name] = topic.Ends()
+	}
+	return v, p.addDeadLetterTopic(v.Plan.DeadLetterTopic)
+}
+
+func (p *proposal) addDeadLetterTopic(name string) error {
+	if name == "" {
+		return nil
+	}
+	_, exists, err := userCatalog{p.call, p.state}.Topic(p.ctx, name)
+	if err == nil && !exists {
+		p.topics = append(p.topics, planner.Topic{Name: name, Partitions: -1, Replicas: -1})
+	}
+	return err
+}
+
+// replaceQuery proposes a replacement. The definition of the running version cancels a replacement instead.
+func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, sink *definitions.Source) (err error) {
+	if sink.Kind == catalog.Stream || p.settings.offsetReset != "earliest" {
+		for _, topic := range q.Current.Inputs() {
+			if slices.Contains(next.Inputs(), topic) && !next.ReadsAsTable(topic) {
+				next.Start[topic] = q.Current.Start[topic]
+			}
+		}
+	}
+	switch {
+	case next.IsEquivalent(&q.Current):
+		p.result.Message = fmt.Sprintf("Query %s keeps its current version", q.ID)
+		p.records, err = q.Replace(nil)
+		return err
+	case q.Replacement != nil && next.IsEquivalent(&q.Replacement.Next):
+		p.records, p.result.Message = nil, fmt.Sprintf("Query %s is already building this version", q.ID)
+		return nil
+	case q.IsPaused:
+		p.change.Warnings = append(p.change.Warnings, "The query is paused. The new version is built after RESUME.")
+	}
+	if err := p.checkReplacement(q, &next, sink.Source); err != nil {
+		return err
+	}
+	p.result.Message = "Created a new version of query " + q.ID
+	p.records, err = q.Replace(&definitions.Replacement{
+		Next: next, Source: *sink, Phase: definitions.Preparing, Driver: p.config.Host.Address(),
+	})
+	return err
+}
+
+// checkReplacement rejects a new version that readers of the sink could not follow.
+func (p *proposal) checkReplacement(q *definitions.Query, next *definitions.Version, sink *catalog.Source) error {
+	old := p.state.Sources[sink.Name]
+	reject := func(reason string) error {
+		return types.ErrInvalid.Errorf("cannot replace %s, because %s", sink.Name, reason).
+			WithHint("create the new version under another name")
+	}
+	if dependents := p.state.Dependents(old); len(dependents) > 0 {
+		for _, column := range old.Columns {
+			if !slices.ContainsFunc(sink.Columns, func(c catalog.Column) bool {
+				return c.Name == column.Name && c.Role == column.Role && c.Type.Equal(column.Type)
+			}) {
+				return reject(fmt.Sprintf("column %s would change for %s", column.Name, p.nameQueries(dependents)))
+			}
+		}
+	}
+	for _, v := range []*definitions.Version{&q.Current, next} {
+		// Such a join emits a row when time passes, and not at an input offset. No cut could divide its output exactly.
+		if sink.Kind == catalog.Stream && hasDelayedJoin(v.Statement) {
+			return reject("an outer join with a GRACE PERIOD could lose or repeat rows at the switch")
+		}
+	}
+	return p.checkDeletedInput(next, sink)
+}
+
+// hasDelayedJoin reports whether a CREATE AS statement holds rows without a partner until their join window closes.
+func hasDelayedJoin(text string) bool {
+	statement, _ := syntax.Parse(text) // The text has been parsed before.
+	create, ok := statement.(*syntax.CreateAs)
+	if !ok {
+		return false
+	}
+	for join, ok := create.Query.From.(*syntax.Join); ok; join, ok = join.Left.(*syntax.Join) {
+		if join.Kind != syntax.InnerJoin && join.Within != nil && join.Within.Grace != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// checkDeletedInput keeps a table from losing the effect of expired records without the consent of the user.
+func (p *proposal) checkDeletedInput(next *definitions.Version, sink *catalog.Source) error {
+	for _, name := range next.Inputs() {
+		if sink.Kind != catalog.Table || next.ReadsAsTable(name) {
+			continue
+		}
+		topic, err := scan.Open(p.ctx, p.engine.cluster.client, name)
+		if err != nil {
+			return err
+		}
+		isCut := func(r scan.Range) bool { return r.Start > next.Start[name][r.Partition] }
+		if slices.ContainsFunc(topic.Partitions, isCut) && p.settings.offsetReset != "earliest" {
+			return types.ErrInvalid.Errorf("topic %s no longer has its oldest records, so %s would lose their effect",
+				name, sink.Name).WithHint("to accept that, first run SET 'auto.offset.reset' = 'earliest'")
+		} else if slices.ContainsFunc(topic.Partitions, isCut) {
+			p.change.Warnings = append(p.change.Warnings, fmt.Sprintf(
+				"Topic %s no longer has its oldest records. The new version is computed from the rest.", name))
+		}
+	}
+	return nil
+}
+
+// control runs TERMINATE, PAUSE and RESUME.
+func (c *call) control(s *syntax.ControlQuery) (*api.Result, error) {
+	result := &api.Result{Message: "Query " + strings.ToLower(string(s.Action)) + "d"}
+	for _, running := range c.engine.transients.listPushes() {
+		q := running.description
+		if s.Action == syntax.Terminate && strings.EqualFold(q.ID, s.QueryID.Name) && c.mayManage(c.ctx, q.Owner) {
+			running.cancel(errQueryEnded)
+			return result, nil
+		}
+	}
+	var records []definitions.Record
+	err := c.engine.definitions.Change(c.ctx, func(state *definitions.State) ([]definitions.Record, error) {
+		queries, err := c.controlledQueries(state, s)
+		records = nil
+		for _, q := range queries {
+			switch {
+			case q.Replacement.IsRewritingSink():
+				return nil, types.ErrConflict.Errorf("query %s is switching to a new version", q.ID).
+					WithHint("wait until SHOW QUERIES no longer shows the replacement, or drop the table")
+			case s.Action == syntax.Terminate:
+				records = append(records, state.Terminate(q)...)
+			case s.Action == syntax.Pause:
+				records = append(records, q.Pause()...)
+			default:
+				records = append(records, q.Resume()...)
+			}
+		}
+		if s.All {
+			result.Message = fmt.Sprintf("Queries %sd: %d", strings.ToLower(string(s.Action)), len(queries))
+		}
+		return records, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.settle(records, result)
+	return result, nil
+}
+
+// controlledQueries returns the queries that a statement applies to. ALL stands for those that the user may manage.
+func (c *call) controlledQueries(state *definitions.State, s *syntax.ControlQuery) ([]*definitions.Query, error) {
+	if s.All {
+		return slices.DeleteFunc(definitions.Sorted(state.Queries), func(q *definitions.Query) bool {
+			return !c.mayManage(c.ctx, q.Owner)
+		}), nil
+	}
+	q, err := c.findQuery(state, s.QueryID)
+	if err == nil {
+		err = c.requireOwner(c.ctx, q.ID, q.Owner)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return []*definitions.Query{q}, nil
+}

@@ -1,0 +1,180 @@
+package definitions
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/planner"
+)
+
+// Offsets holds offsets by topic and partition.
+type Offsets = map[string]map[int32]int64
+
+// Query is a persistent query.
+type Query struct {
+	ID    string `json:"id"`
+	Owner string `json:"owner"`
+	// Revision is the offset of the query's record. It distinguishes two records with equal content.
+	Revision int64 `json:"-"`
+	// Target names the stream or table that the query writes or maintains.
+	Target      string       `json:"target"`
+	Current     Version      `json:"current"`
+	Replacement *Replacement `json:"replacement,omitempty"`
+	IsPaused    bool         `json:"isPaused,omitempty"`
+	// NeedsCheckpoint is true from PAUSE until all nodes have stopped and Current.Checkpoint is up to date.
+	NeedsCheckpoint bool `json:"needsCheckpoint,omitempty"`
+}
+
+// Version is one version of a query. It has everything from which each node builds the same topology.
+type Version struct {
+	// Group is the ID of the streams group. It is never used again.
+	Group string `json:"group"`
+	// Creator is the principal whose permissions and masks apply.
+	Creator   string              `json:"creator"`
+	Statement string              `json:"statement"`
+	Plan      *planner.Definition `json:"plan"`
+	// Start holds the first offsets to read. Any other partition is read from its beginning.
+	Start Offsets `json:"start,omitempty"`
+	// Checkpoint holds the offsets at the last PAUSE, because brokers expire the offsets of a group without members.
+	Checkpoint     Offsets       `json:"checkpoint,omitempty"`
+	IdleTimeout    time.Duration `json:"idleTimeout"`
+	CommitInterval time.Duration `json:"commitInterval"`
+}
+
+// Job says how the nodes must run a version now.
+type Job struct {
+	QueryID string
+	Version
+	// End, if not nil, holds the offsets at which the job stops reading its sources.
+	End Offsets
+	// Redirect maps an output topic to the topic that receives its records instead. An empty name discards them.
+	Redirect map[string]string
+}
+
+// Jobs returns the jobs that every node must run for the query.
+func (q *Query) Jobs() []Job {
+	current, r := Job{QueryID: q.ID, Version: q.Current}, q.Replacement
+	switch {
+	case q.IsPaused:
+		return nil
+	case r == nil || r.Phase == Preparing:
+		return []Job{current}
+	case r.Phase == Building:
+		return []Job{current, q.NextJob()}
+	case r.Phase == Draining:
+		return q.DrainingJobs()
+	}
+	return nil
+}
+
+// Versions returns the current version, followed by the version that will replace it, if any.
+func (q *Query) Versions() []*Version {
+	if q.Replacement == nil {
+		return []*Version{&q.Current}
+	}
+	return []*Version{&q.Current, &q.Replacement.Next}
+}
+
+// Reads reports whether a version of the query reads the source with the given name.
+func (q *Query) Reads(name string) bool {
+	return slices.ContainsFunc(q.Versions(), func(v *Version) bool {
+		return slices.ContainsFunc(v.Plan.Sources, func(s *catalog.Source) bool { return s.Name == name })
+	})
+}
+
+// Topics returns the inputs and outputs of all versions.
+func (q *Query) Topics() (topics []string) {
+	for _, v := range q.Versions() {
+		topics = slices.Concat(topics, v.Inputs(), v.Outputs())
+	}
+	return topics
+}
+
+// Pause returns the records that pause the query.
+func (q Query) Pause() []Record {
+	if q.IsPaused {
+		return nil
+	}
+	q.IsPaused, q.NeedsCheckpoint = true, true
+	return []Record{q.Record()}
+}
+
+// SaveCheckpoint returns the records that complete a PAUSE.
+func (q Query) SaveCheckpoint(offsets Offsets) []Record {
+	q.Current.Checkpoint, q.NeedsCheckpoint = offsets, false
+	return []Record{q.Record()}
+}
+
+// Resume returns the records that resume the query.
+func (q Query) Resume() []Record {
+	if !q.IsPaused {
+		return nil
+	}
+	q.IsPaused, q.NeedsCheckpoint = false, false
+	return []Record{q.Record()}
+}
+
+func (q *Query) cleanup() *Cleanup {
+	c := &Cleanup{ID: q.Current.Group, Topics: map[string][16]byte{}}
+	if r := q.Replacement; r != nil {
+		c = r.cleanup(r.Next.Group)
+	}
+	c.Groups = append(c.Groups, q.Current.Group)
+	return c
+}
+
+func (q *Query) isComplete() bool {
+	if r := q.Replacement; r != nil && r.Source.Source == nil {
+		return false
+	}
+	return !slices.ContainsFunc(q.Versions(), func(v *Version) bool {
+		return v.Group == "" || v.Plan == nil || slices.Contains(v.Plan.Sources, nil)
+	})
+}
+
+// Inputs returns the topics of the version's sources.
+func (v *Version) Inputs() (topics []string) {
+	for _, source := range v.Plan.Sources {
+		topics = append(topics, source.Topic)
+	}
+	return topics
+}
+
+// Outputs returns the topics that the version writes, without its internal topics.
+func (v *Version) Outputs() (topics []string) {
+	if v.Plan.Sink != nil {
+		topics = append(topics, v.Plan.Sink.Topic)
+	}
+	if v.Plan.DeadLetterTopic != "" {
+		topics = append(topics, v.Plan.DeadLetterTopic)
+	}
+	return topics
+}
+
+// ReadsAsTable reports whether a topic is that of a table among the sources. It is then read from its beginning.
+func (v *Version) ReadsAsTable(topic string) bool {
+	return slices.ContainsFunc(v.Plan.Sources, func(s *catalog.Source) bool {
+		return s.Topic == topic && s.Kind == catalog.Table
+	})
+}
+
+// ResetOffsets returns the offsets from which the version reads if its group has none.
+func (v *Version) ResetOffsets() Offsets {
+	if v.Checkpoint != nil {
+		return v.Checkpoint
+	}
+	return v.Start
+}
+
+// IsEquivalent reports whether two versions compute the same result from the same input in the same way.
+func (v *Version) IsEquivalent(other *Version) bool {
+	// A stored plan has lost the difference between nil and empty, so the plans are compared as JSON.
+	a, aErr := json.Marshal(v.Plan)
+	b, bErr := json.Marshal(other.Plan)
+	return aErr == nil && bErr == nil && bytes.Equal(a, b) && v.Creator == other.Creator &&
+		v.IdleTimeout == other.IdleTimeout && v.CommitInterval == other.CommitInterval &&
+		Distance(v.Start, other.Start) == 0 && Distance(other.Start, v.Start) == 0
+}

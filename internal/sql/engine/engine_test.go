@@ -1,0 +1,265 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/engine/scan"
+	"moldau.dev/moldau/internal/sql/types"
+	"moldau.dev/moldau/moldautest"
+)
+
+func TestTableSurvivesRestartAndServesQueriesOnAllNodes(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec(createOrders, "INSERT INTO orders VALUES ('0', 'too early', 1)", createTotals)
+		changes := a.subscribe("SELECT * FROM totals EMIT CHANGES LIMIT 1")
+		f.order("tea", 2)
+		f.check(changes.text(), "tea 2")
+
+		a.stop()
+		f.order("tea", 3)
+		f.order("jam", 1)
+		a, b := f.start("a"), f.start("b")
+		b.awaitRows(selectTotals, "jam 1|tea 5")
+		b.awaitState(api.Running)
+		for _, s := range []session{a, b} {
+			s = s.with(tableScanProperty, "false")
+			s.awaitRows("SELECT total FROM totals WHERE item IN ('tea', 'jam', 'none') ORDER BY 1", "1|5")
+			s.want(selectTotals, "*would scan*")
+		}
+		f.check(a.metrics(), `*moldau_sql_pull_scans_total 0*moldau_sql_query_state{query="CTAS_TOTALS_*`)
+	})
+}
+
+func TestDropIsCompletedByAnotherNode(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec(createOrders, createTotals)
+		f.order("tea", 2)
+		a.awaitRows(selectTotals, "tea 2")
+		a.want("DROP STREAM orders", "conflict: *used by CTAS_TOTALS_*")
+		fault := f.Inject(moldautest.Fault{Error: "UNKNOWN_SERVER_ERROR"}, "DeleteTopics")
+		a.want("DROP TABLE totals DELETE TOPIC", "*continues in the background.")
+		a.want(createTotals, "conflict: topic TOTALS is being deleted*")
+		a.stop()
+		fault.Remove()
+
+		b := f.start("b")
+		f.await("0", func() string { return strconv.Itoa(len(b.state().Cleanups)) })
+		groups, err := client.ListGroups(t.Context(), f.client)
+		if topics := b.exec("SHOW ALL TOPICS").text(); strings.Contains(topics, "TOTALS") || len(groups) > 0 {
+			t.Errorf("the topics %s and the groups %v remain: %v", topics, groups, err)
+		}
+		for range 2 {
+			b.exec("DROP STREAM orders DELETE TOPIC", createOrders, createTotals,
+				"INSERT INTO orders VALUES ('1', 'jam', 1)")
+			b.awaitRows(selectTotals, "jam 1")
+			b.exec("DROP TABLE totals DELETE TOPIC")
+		}
+	})
+}
+
+func TestPausedQueryContinuesAfterItsOffsetsExpire(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		id := a.exec(createOrders, createTotals).QueryID
+		f.order("tea", 2)
+		a.awaitRows(selectTotals, "tea 2")
+		a.want("PAUSE "+id, "Query paused")
+		a.awaitState(api.Paused)
+		_, err := kadm.NewClient(f.client).DeleteGroup(t.Context(), a.state().Queries[id].Current.Group)
+		f.must(err)
+		f.order("tea", 3)
+		a.want("SELECT total FROM totals WHERE item = 'tea'", "2")
+		a.exec("RESUME ALL")
+		a.awaitRows(selectTotals, "tea 5")
+		a.want("TERMINATE "+id, "Query terminated")
+		a.want("SHOW QUERIES", "")
+		a.want(selectTotals, "tea 5")
+	})
+}
+
+func TestConflictingStatementsHaveOneWinner(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		nodes := []session{f.start("a"), f.start("b"), f.start("c")}
+		for round := range 6 {
+			f.Inject(moldautest.Fault{DropResponse: round%2 == 1, Times: 1}, "EndTxn")
+			var responses []*response
+			for _, n := range nodes {
+				responses = append(responses, n.send(fmt.Sprintf("CREATE TYPE t%d AS STRUCT<`%s` INT>", round, n.name)))
+			}
+			var winners string
+			for i, r := range responses {
+				if text := r.text(); r.err == nil {
+					winners += nodes[i].name
+				} else {
+					f.check(text, "*already exists*")
+				}
+			}
+			for _, n := range nodes {
+				f.check(winners, n.exec("SHOW TYPES").Types[round].Type.Fields[0].Name)
+			}
+		}
+	})
+}
+
+func TestWriterRecognizesItsCommitAfterBeingFenced(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a, b := f.start("a"), f.start("b")
+		a.exec("CREATE TYPE warm AS INT")
+		isolate := sync.OnceFunc(func() { a.isIsolated.Store(true) })
+		f.Inject(moldautest.Fault{DropResponse: true, Times: 1, Match: func(kmsg.Request) bool {
+			isolate()
+			return true
+		}}, "EndTxn")
+		first := a.send("CREATE TYPE t AS INT")
+		b.awaitRows("SHOW TYPES", "T INTEGER|WARM INTEGER")
+		b.exec("DROP TYPE t")
+		a.isIsolated.Store(false)
+		f.check(first.text(), "Type created")
+		a.want("SHOW TYPES", "WARM INTEGER")
+	})
+}
+
+func TestStatements(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		const schema = `{"id":1,"version":1,"schema":"{\"type\":\"record\",\"name\":\"R\",` +
+			`\"fields\":[{\"name\":\"n\",\"type\":\"int\"}]}"}`
+		f.responses = map[string]string{
+			"GET /subjects/typed-value/versions/latest": schema, "GET /schemas/ids/1": schema,
+			"GET /subjects/typed-value/versions/-1": schema,
+
+			"GET /connectors":  `{"C":{"status":{"type":"sink","tasks":[{"id":0,"state":"FAILED","trace":"why"}]}}}`,
+			"POST /connectors": `{}`, "GET /connector-plugins": `[{"class":"P","type":"sink","version":"1"}]`,
+		}
+		f.CreateTopic("typed", 1)
+		f.write("typed", "k", "\x00\x00\x00\x00\x01\x0e")
+		a := f.start("a")
+		a.request.Variables = a.exec("DEFINE source = 'orders'").Session.Variables
+		for _, step := range [][2]string{
+			{"SELECT n FROM typed", "7"},
+			{"SHOW ALL TOPICS", "*typed 1 1"},
+			{createOrders, "Stream created"},
+			{"ALTER STREAM ${source} ADD COLUMN note STRING", "Stream *"},
+			{"DESCRIBE orders EXTENDED", "ID STRING KEY|ITEM STRING|N INTEGER|NOTE STRING|*2 partitions*alice*"},
+			{"INSERT INTO orders (ROWTIME, id, n) VALUES (5, 'a', 1)", "Row inserted"},
+			{`SELECT id, ROWTIME, ROWOFFSET FROM "orders"`, "a 5 0"},
+			{"PRINT orders FROM BEGINNING LIMIT 1", `5 * 0 a {*"N":1*} STRING JSON`},
+			{"PRINT order", "not found: *did you mean orders?"},
+			{"SELECT * FROM orders EMIT CHANGES LIMIT 0", ""},
+			{"EXPLAIN " + createTotals, "*epartition*"},
+			{"SHOW TOPICS EXTENDED", "orders 2 1 0 0|typed 1 1 0 0"},
+			{"CREATE STREAM copy AS SELECT * FROM orders", "Created query with ID CSAS_COPY_*"},
+			{"INSERT INTO orders SELECT * FROM copy", "*would reach its own input*"},
+			{"INSERT INTO copy WITH (QUERY_ID='more') SELECT * FROM orders", "Created query with ID MORE"},
+			{"INSERT INTO copy WITH (QUERY_ID='more') SELECT * FROM orders", "conflict: *"},
+			{"EXPLAIN more", "Query: *MORE*INSERT INTO copy*"},
+			{"DROP STREAM copy", "conflict: *used by MORE*"},
+			{"SHOW STREAMS", "COPY COPY KAFKA JSON false|ORDERS orders KAFKA JSON false"},
+			{"CREATE STREAM twin (n INT) WITH (KAFKA_TOPIC='orders', FORMAT='JSON')", "Stream created"},
+			{"DROP STREAM twin DELETE TOPIC", "conflict: *also uses topic orders*"},
+			{"SET 'ksql.streams.auto.offset.reset' = 'first'", "invalid statement: *'earliest' or 'latest'"},
+			{"DESCRIBE FUNCTION ucase", "UCASE(*) STRING|Description*"},
+			{"ASSERT TOPIC orders WITH (PARTITIONS=2)", "Topic orders exists"},
+			{"ASSERT TOPIC orders WITH (PARTITIONS=3)", "invalid statement: *PARTITIONS=2 instead of 3"},
+			{"ASSERT NOT EXISTS SCHEMA SUBJECT 'typed-value'", "invalid statement: *exists"},
+			{"ASSERT NOT EXISTS SCHEMA ID 2", "Schema 2 does not exist"},
+			{"CREATE SINK CONNECTOR c WITH ('tasks.max'=1)", "Created connector C"},
+			{"SHOW SOURCE CONNECTORS", ""},
+			{"SHOW CONNECTORS", "C SINK * 0 of 1"},
+			{"DESCRIBE CONNECTOR c", "0 FAILED why|*"},
+			{"SHOW CONNECTOR PLUGINS", "P SINK 1"},
+			{"DROP CONNECTOR IF EXISTS d", "Connector D does not exist"},
+		} {
+			a.want(step[0], step[1])
+		}
+		a.request.IsReadOnly = true
+		a.want("TERMINATE ALL", "read-only access: *")
+	})
+}
+
+func TestInsertWritesNoRowIfOneIsInvalid(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec("CREATE TABLE t (k INT PRIMARY KEY, v STRUCT<d DATE, m MAP<STRING, ARRAY<BYTES>>>) " +
+			"WITH (KAFKA_TOPIC='t', FORMAT='JSON', PARTITIONS=1)")
+		for _, bad := range []string{`[]`, `{}`, `{"k":1.5}`, `{"k":1,"x":1}`, `{"k":1,"v":2}`} {
+			err := a.engine.Insert(t.Context(), a.request.User, "t", [][]byte{[]byte(`{"k":9}`), []byte(bad)})
+			if !errors.Is(err, types.ErrData) {
+				t.Errorf("%s: got %v", bad, err)
+			}
+		}
+		row := []byte(`{"k":1,"v":{"d":"2026-01-02","m":{"a":["AQ=="]}}}`)
+		f.must(a.engine.Insert(t.Context(), a.request.User, "`T`", [][]byte{row}))
+		a.want("SELECT * FROM t", "1 [2026-01-02 [{a [[1]]}]]")
+	})
+}
+
+func TestBadRecordsAreSkippedAndReported(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec(createOrders, "CREATE STREAM copy WITH (DEAD_LETTER_TOPIC='bad') AS SELECT * FROM orders")
+		f.write("orders", "1", "{broken")
+		f.order("tea", 1)
+		f.WantRecords("bad", "{broken")
+		for _, query := range []string{"SELECT n FROM orders", "SELECT n FROM orders EMIT CHANGES LIMIT 1"} {
+			r := a.with(offsetResetProperty, "earliest").exec(query)
+			f.check(fmt.Sprint(r.rows, len(r.warnings)), "[1] 1")
+		}
+		a.want("SHOW QUERIES", "* 0 1 *orders*")
+		f.deny("bob READ orders")
+		f.check(a.as("bob").exec("SHOW QUERIES").Queries[0].LastRowError, hiddenReason)
+	})
+}
+
+func TestScansWithMoreKeysThanFitInMemory(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		random := rand.New(rand.NewPCG(1, 2))
+		open := func(name string) *scan.Topic {
+			topic, err := scan.Open(t.Context(), f.client, name)
+			f.must(err)
+			return topic
+		}
+		rows := map[string]string{}
+		for _, name := range []string{"target", "source"} {
+			f.CreateTopic(name, 2)
+			clear(rows)
+			for range 100 {
+				key := strconv.Itoa(random.IntN(50))
+				rows[key] = strings.Repeat("x", random.IntN(3))
+				f.write(name, key, rows[key])
+			}
+		}
+		maps.DeleteFunc(rows, func(_, value string) bool { return value == "" })
+		aborted := f.Client(kgo.TransactionalID("aborted"), kgo.DefaultProduceTopic("source"))
+		f.must(aborted.BeginTransaction())
+		f.must(aborted.ProduceSync(t.Context(), kgo.KeyStringRecord("1", "aborted")).FirstErr())
+		f.must(aborted.EndTransaction(t.Context(), kgo.TryAbort))
+
+		f.must(scan.Diff(t.Context(), open("source"), open("target"), 7, func(r *kgo.Record) error {
+			return f.client.ProduceSync(t.Context(), r).FirstErr()
+		}))
+		f.must(scan.Diff(t.Context(), open("source"), open("target"), 7, func(r *kgo.Record) error {
+			return fmt.Errorf("key %s still differs", r.Key)
+		}))
+		got := map[string]string{}
+		f.must(open("target").Latest(t.Context(), 7, func(r *kgo.Record) error {
+			got[string(r.Key)] += string(r.Value)
+			return nil
+		}))
+		f.check(fmt.Sprint(got), fmt.Sprint(rows))
+	})
+}

@@ -1,0 +1,190 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/semaphore"
+
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/engine/definitions"
+	"moldau.dev/moldau/internal/sql/engine/scan"
+	"moldau.dev/moldau/internal/sql/planner"
+	"moldau.dev/moldau/internal/sql/runner"
+	"moldau.dev/moldau/internal/streams/task"
+)
+
+// jobs connects the versions of persistent queries to the runner. It is safe for concurrent use.
+type jobs struct {
+	engine *Engine
+	// runner is nil until the first persistent query needs it. opening admits one goroutine that opens it.
+	runner  atomic.Pointer[runner.Runner]
+	opening *semaphore.Weighted
+
+	mu sync.Mutex
+	// states has the state of each running job that can serve lookups, by group.
+	states map[string]*planner.State
+	// failures has the errors of work outside the runner: by group for a job, and by query ID for a replacement.
+	failures map[string]string
+}
+
+func newJobs(e *Engine) *jobs {
+	return &jobs{
+		engine: e, opening: semaphore.NewWeighted(1),
+		states: map[string]*planner.State{}, failures: map[string]string{},
+	}
+}
+
+// open returns the runner. The definitions must have been read.
+func (j *jobs) open(ctx context.Context) (*runner.Runner, error) {
+	if err := j.opening.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer j.opening.Release(1)
+	if r := j.runner.Load(); r != nil {
+		return r, nil
+	}
+	config := j.engine.config
+	options, err := config.Host.ClientOptions()
+	if err != nil {
+		return nil, err
+	}
+	// The replication factor is part of a group's topology, so it must not depend on the brokers that are up now.
+	topic, exists, err := j.engine.cluster.describeTopic(ctx, api.DefinitionsTopic(config.ServiceID))
+	if err != nil || !exists {
+		return nil, cmp.Or(err, fmt.Errorf("describe the topic of the definitions: %w", scan.ErrNoTopic))
+	}
+	r, err := runner.Open(runner.Config{
+		ClientOptions: options, StateDir: config.StateDir, Memory: config.Limits.Memory / 2, CPUs: config.Limits.CPUs,
+		Self: config.Host.Address(), CallPeer: config.Host.CallPeer, Logger: config.Logger,
+		ReplicationFactor: cmp.Or(config.ReplicationFactor, topic.replicas),
+	})
+	if err != nil {
+		return nil, err
+	}
+	// Queries may have been dropped while this node was down.
+	state, _ := j.engine.definitions.Current()
+	if err := r.RetainState(state.HasGroup); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	j.runner.Store(r)
+	return r, nil
+}
+
+// run runs a job until ctx ends, whenever its creator has the permissions for it.
+func (j *jobs) run(ctx context.Context, job definitions.Job) {
+	e := j.engine
+	e.retry(ctx, job.Group, func() error { return j.runWhileGranted(ctx, job) })
+	// Another node may have finished the cleanup already. A late join of this node has then created the group again.
+	if state, _ := e.definitions.Current(); !state.HasGroup(job.Group) {
+		e.retry(e.lifetime, job.Group, func() error { return j.delete(e.lifetime, job.Group) })
+	}
+}
+
+func (j *jobs) runWhileGranted(ctx context.Context, job definitions.Job) error {
+	g, err := j.engine.accessOf(api.User{Principal: job.Creator}).grantVersion(ctx, &job.Version)
+	if err != nil {
+		return err
+	}
+	r, err := j.open(ctx)
+	if err != nil {
+		return err
+	}
+	// The job processes records until it has stopped. A canceled schema lookup must not count as a bad record.
+	lookups, endLookups := context.WithCancel(context.WithoutCancel(ctx))
+	defer endLookups()
+	built, err := planner.Build(job.Plan, planner.Options{
+		Application: job.Group, Registry: g.registry(lookups), Mask: g.maskOf,
+		OnError: func(err error) { r.ReportRowError(job.Group, err) },
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.Start(j.describe(job, built)); err != nil {
+		return err
+	}
+	defer r.Stop(job.Group)
+	j.setFailure(job.Group, "")
+	// The state of a source table has the masks of its creator, while its topic has none.
+	if job.Plan.Sink != nil || !g.hasMasks() {
+		j.setState(job.Group, built.State)
+		defer j.setState(job.Group, nil)
+	}
+	return g.awaitRevocation(ctx)
+}
+
+func (j *jobs) describe(job definitions.Job, built *planner.Query) runner.Job {
+	config := task.Config{OnError: built.OnError, AlignTime: true}
+	if built.NeedsIdleTimeout {
+		config.IdleTimeout = job.IdleTimeout
+	}
+	return runner.Job{
+		Topology: built.Topology, Task: config,
+		StartOffsets: job.ResetOffsets(), EndOffsets: job.End, Redirect: job.Redirect,
+		CommitInterval: job.CommitInterval, StandbyReplicas: j.engine.config.StandbyReplicas,
+		// See definitions.Replacement for why a node must check this after each join.
+		Admit: func(ctx context.Context) error {
+			state, err := j.engine.definitions.Sync(ctx)
+			if err == nil && !state.HasJob(job) {
+				return errOutdated
+			}
+			return err
+		},
+	}
+}
+
+var errOutdated = errors.New("the definition of the query has changed")
+
+// delete removes the local state, the internal topics and the group of a version.
+func (j *jobs) delete(ctx context.Context, group string) error {
+	r, err := j.open(ctx)
+	if err != nil {
+		return err
+	}
+	return r.Delete(ctx, group)
+}
+
+func (j *jobs) close() error {
+	if r := j.runner.Load(); r != nil {
+		return r.Close()
+	}
+	return nil
+}
+
+func (j *jobs) state(group string) *planner.State {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.states[group]
+}
+
+func (j *jobs) setState(group string, state *planner.State) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.states[group] = state; state == nil {
+		delete(j.states, group)
+	}
+}
+
+func (j *jobs) failure(id string) string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.failures[id]
+}
+
+func (j *jobs) setFailure(id, reason string) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.failures[id] = reason; reason == "" {
+		delete(j.failures, id)
+	}
+}
+
+// buildForInspection builds a version for its plan and its columns. The result has no masks, and must not run.
+func (e *Engine) buildForInspection(ctx context.Context, v *definitions.Version) (*planner.Query, error) {
+	registry := e.accessOf(api.User{Principal: v.Creator}).registry(ctx)
+	return planner.Build(v.Plan, planner.Options{Application: v.Group, Registry: registry})
+}

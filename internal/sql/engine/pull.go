@@ -1,0 +1,133 @@
+package engine
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/batch"
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/engine/definitions"
+	"moldau.dev/moldau/internal/sql/pgcatalog"
+	"moldau.dev/moldau/internal/sql/planner"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// pullQuery is a planned query that ends.
+type pullQuery struct {
+	*call
+	state   *definitions.State
+	planner *planner.Planner
+	plan    *batch.Plan
+	granted *grant
+	budget  *budget
+	sources []string
+	// needsSync is true if the query reads more than the state of persistent queries.
+	needsSync bool
+}
+
+// planPull plans a query that ends. A query that looks up state uses the definitions that this node already has, which
+// saves the round trips of a read. They are read only if they lack something that the query needs.
+func (c *call) planPull(s *syntax.Select) (*pullQuery, error) {
+	cached, _ := c.engine.definitions.Current()
+	q, planErr := c.planPullIn(cached, s)
+	if planErr == nil && !q.needsSync && s.Where != nil && len(q.sources) == 1 && c.engine.definitions.IsFollowing() {
+		return q, nil
+	}
+	switch state, err := c.sync(); {
+	case err != nil:
+		return nil, err
+	case state != cached:
+		return c.planPullIn(state, s)
+	}
+	return q, planErr
+}
+
+func (c *call) planPullIn(state *definitions.State, s *syntax.Select) (q *pullQuery, err error) {
+	q = &pullQuery{call: c, state: state, planner: c.planner(state), budget: c.newBudget()}
+	if q.granted, err = c.grant(c.ctx, nil, nil); err != nil {
+		return nil, err
+	}
+	q.plan, err = batch.New(s, batch.Config{
+		Resolve: q.resolve, Extension: pgcatalog.New(c.user.Principal, q.listSources), Now: time.Now(),
+		Parameters: c.request.Parameters, IsPostgreSQL: c.request.IsPostgreSQL, Settings: c.settings.values,
+	})
+	return q, err
+}
+
+func (q *pullQuery) listSources() (sources []*catalog.Source, _ error) {
+	for _, source := range q.visibleSources(q.state) {
+		sources = append(sources, source.Source)
+	}
+	return sources, nil
+}
+
+func (q *pullQuery) resolve(ref *syntax.TableRef) (batch.Relation, error) {
+	source, err := q.planner.Resolve(q.ctx, syntax.Ident{Pos: ref.Pos, Name: q.matchName(q.state, ref.Name)})
+	if err == nil {
+		err = q.granted.addInput(q.ctx, source.Topic)
+	}
+	if err != nil {
+		return nil, err
+	}
+	q.sources = append(q.sources, source.Name)
+	relation := newTopicRelation(q, source)
+	if indexed := relation.withState(); indexed != nil {
+		return indexed, nil
+	}
+	q.needsSync = true
+	return relation, nil
+}
+
+func (q *pullQuery) header() api.Header {
+	id := "query_" + strconv.FormatInt(rand.Int64(), 10)
+	return api.Header{QueryID: id, Columns: q.plan.Columns(), Parameters: q.plan.Parameters()}
+}
+
+func (c *call) runPull(s *syntax.Select) error {
+	defer prometheus.NewTimer(c.engine.metrics.pullSeconds).ObserveDuration()
+	q, err := c.planPull(s)
+	if err != nil {
+		return err
+	}
+	defer q.budget.close()
+	if err := c.out.Header(q.header()); err != nil {
+		return err
+	}
+	return c.whileGranted(q.granted, func() error {
+		rows, limits := rowBuffer{out: c.out}, batch.Limits{Memory: q.budget.limit, Budget: q.budget}
+		err := q.plan.Run(c.ctx, limits, func(row []any) error { return rows.add(api.Row{Values: row}) })
+		if err != nil {
+			return err
+		}
+		return rows.flush()
+	})
+}
+
+// rowBuffer collects rows for one call of Output.Rows. A slow client blocks that call, and so the query.
+type rowBuffer struct {
+	out  api.Output
+	rows []api.Row
+	size int
+}
+
+func (b *rowBuffer) add(row api.Row) error {
+	const maxRows, maxSize = 500, 64 << 10
+	b.rows = append(b.rows, row)
+	if b.size += types.Size(row.Values) + len(row.Key); b.size < maxSize && len(b.rows) < maxRows {
+		return nil
+	}
+	return b.flush()
+}
+
+func (b *rowBuffer) flush() error {
+	rows := b.rows
+	if b.rows, b.size = nil, 0; len(rows) == 0 {
+		return nil
+	}
+	return b.out.Rows(rows)
+}

@@ -1,0 +1,152 @@
+package engine
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/planner"
+	"moldau.dev/moldau/internal/sql/push"
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+	"moldau.dev/moldau/internal/streams/task"
+)
+
+// pushQuery is a query with EMIT, or a PRINT statement.
+type pushQuery struct {
+	*call
+	header      api.Header
+	sources     []string
+	warnings    []string
+	granted     *grant
+	topology    *task.Topology
+	explain     func() string
+	startAtEnd  bool
+	idleTimeout time.Duration
+	// remaining is the number of rows until the LIMIT. It is negative if there is no limit.
+	remaining int64
+
+	rows rowBuffer
+	// isLoaded is false while the output comes from rows that tables had before the start.
+	isLoaded  bool
+	hasWarned bool
+}
+
+func (c *call) planPush(s *syntax.Select) (*pushQuery, error) {
+	state, err := c.sync()
+	if err != nil {
+		return nil, err
+	}
+	p := c.planner(state)
+	definition, err := p.PlanPush(c.ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	q := &pushQuery{call: c, warnings: definition.Warnings, startAtEnd: c.settings.offsetReset == "latest"}
+	var inputs []string
+	for _, source := range definition.Sources {
+		q.sources, inputs = append(q.sources, source.Name), append(inputs, source.Topic)
+		// As in ksqlDB, the default is the end of a stream and the beginning of a table.
+		q.startAtEnd = q.startAtEnd || source.Kind == catalog.Stream && c.settings.offsetReset == ""
+	}
+	if q.granted, err = c.grant(c.ctx, inputs, nil); err != nil {
+		return nil, err
+	}
+	id := newPushID(q.sources[0])
+	built, err := planner.Build(definition, planner.Options{
+		Application: id, Registry: p.Registry, Mask: q.granted.maskOf, OnError: q.warnOnce, Emit: q.emit,
+	})
+	if err != nil {
+		return nil, err
+	}
+	q.header = api.Header{QueryID: id, Columns: built.Columns, IsPush: true, IsTable: built.IsTable}
+	q.topology, q.explain, q.remaining = built.Topology, built.Explain, built.Limit
+	if built.NeedsIdleTimeout {
+		q.idleTimeout = c.settings.idleTimeout
+	}
+	return q, nil
+}
+
+func newPushID(source string) string {
+	return fmt.Sprintf("transient_%s_%d", identifier(source), rand.Int64())
+}
+
+func (c *call) runPush(s *syntax.Select) error {
+	q, err := c.planPush(s)
+	if err != nil {
+		return err
+	}
+	return q.run()
+}
+
+func (q *pushQuery) run() error {
+	options, err := q.config.Host.ClientOptions()
+	if err != nil {
+		return err
+	}
+	description := api.Query{
+		ID: q.header.QueryID, Kind: api.Push, Statement: q.text, Owner: q.user.Principal, Sources: q.sources,
+		State: api.Running, Nodes: map[string]api.QueryState{q.config.Host.Address(): api.Running},
+	}
+	inputs := slices.Collect(maps.Keys(q.granted.masks))
+	if err := q.slot.becomePush(&runningPush{description: description, inputs: inputs, cancel: q.cancel}); err != nil {
+		return err
+	}
+	memory := q.newBudget()
+	defer memory.close()
+	q.rows.out = q.out
+	return q.whileGranted(q.granted, func() error {
+		return push.Run(q.ctx, q.topology, push.Config{
+			ClientOptions: options, StartAtEnd: q.startAtEnd, IdleTimeout: q.idleTimeout,
+			OnStart: q.start, OnLoaded: func() { q.isLoaded = true },
+			Flush: q.rows.flush, Warn: q.out.Warning, Reserve: memory.reserve,
+		})
+	})
+}
+
+func (q *pushQuery) start() error {
+	if err := q.warn(q.warnings...); err != nil {
+		return err
+	}
+	if err := q.out.Header(q.header); err != nil || q.remaining != 0 {
+		return err
+	}
+	return errQueryEnded
+}
+
+// emit sends a row. To end the query, it records the cause and returns the only error that push.Run does not skip.
+func (q *pushQuery) emit(result planner.Row) error {
+	if q.isLoaded && q.ctx.Err() == nil {
+		row := api.Row{Values: result.Values, IsDeletion: result.Deleted}
+		if q.header.IsTable {
+			row.Key = types.AppendBinary(nil, result.Key)
+		}
+		err := q.rows.add(row)
+		if q.remaining--; err == nil && q.remaining == 0 {
+			err = cmp.Or(q.rows.flush(), errQueryEnded)
+		}
+		if err != nil {
+			q.cancel(err)
+		}
+	}
+	if q.ctx.Err() != nil {
+		return types.ErrLimit
+	}
+	return nil
+}
+
+// warnOnce tells the user about the first expression that fails.
+func (q *pushQuery) warnOnce(cause error) {
+	if q.hasWarned {
+		return
+	}
+	q.hasWarned = true
+	if err := q.warn("An expression that fails yields NULL. The first failure is: " + errorText(cause)); err != nil {
+		q.cancel(err)
+	}
+}

@@ -1,0 +1,209 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/engine/scan"
+	"moldau.dev/moldau/internal/sql/format"
+	"moldau.dev/moldau/internal/sql/planner"
+	"moldau.dev/moldau/internal/sql/types"
+	"moldau.dev/moldau/internal/streams/task"
+)
+
+const (
+	// scanMemory is charged for the response that a scan holds, and for its decoded records.
+	scanMemory = 4 * scan.FetchSize
+	// lookupTimeout is how long a lookup waits for the owner of a key before it scans the topic instead.
+	lookupTimeout = 3 * time.Second
+)
+
+// maxScanKeys returns the number of keys that the scan of a table holds at a time.
+func (e *Engine) maxScanKeys() int { return int(e.config.Limits.Memory / 16 / scan.KeyMemory) }
+
+// topicRelation reads a stream or a table from its topic. A row has the key columns, the bounds of the window if there
+// is one, the other columns, and the pseudo-columns.
+//
+// Differs from ksqlDB: A pull query can read any table. If no persistent query has the table's state, Moldau scans its
+// topic. ksqlDB reads only tables that CREATE TABLE AS or CREATE SOURCE TABLE has made.
+type topicRelation struct {
+	query   *pullQuery
+	source  *catalog.Source
+	columns []catalog.Column
+	// keys and others are indexes into source.Columns.
+	keys, others []int
+	// topic is opened by the first scan, so that all scans see the same rows.
+	topic     *scan.Topic
+	hasWarned bool
+}
+
+func newTopicRelation(q *pullQuery, source *catalog.Source) *topicRelation {
+	r := &topicRelation{query: q, source: source}
+	var others []catalog.Column
+	for i, column := range source.Columns {
+		if column.Role == catalog.Key {
+			r.keys, r.columns = append(r.keys, i), append(r.columns, column)
+		} else {
+			r.others, others = append(r.others, i), append(others, column)
+		}
+	}
+	if source.Window != nil {
+		r.columns = append(r.columns, catalog.Column{Name: "WINDOWSTART", Type: types.Bigint},
+			catalog.Column{Name: "WINDOWEND", Type: types.Bigint})
+	}
+	r.columns = append(r.columns, others...)
+	r.columns = append(r.columns, catalog.Column{Name: "ROWTIME", Type: types.Bigint, IsHidden: true})
+	if source.Kind == catalog.Stream { // State does not know the offset of a row.
+		r.columns = append(r.columns, catalog.Column{Name: "ROWPARTITION", Type: types.Integer, IsHidden: true},
+			catalog.Column{Name: "ROWOFFSET", Type: types.Bigint, IsHidden: true})
+	}
+	return r
+}
+
+// Columns implements batch.Relation.
+func (r *topicRelation) Columns() []catalog.Column { return r.columns }
+
+// arrange returns a row up to its ROWTIME. The values have the order of the source's columns.
+func (r *topicRelation) arrange(values []any, timestamp, windowStart, windowEnd int64) []any {
+	row := make([]any, 0, len(r.columns))
+	for _, i := range r.keys {
+		row = append(row, values[i])
+	}
+	if r.source.Window != nil {
+		row = append(row, windowStart, windowEnd)
+	}
+	for _, i := range r.others {
+		row = append(row, values[i])
+	}
+	return append(row, timestamp)
+}
+
+// Scan implements batch.Relation.
+func (r *topicRelation) Scan(ctx context.Context, yield func([]any) error) error {
+	q, isTable := r.query, r.source.Kind == catalog.Table
+	if isTable && !q.settings.mayScanTables {
+		return types.ErrInvalid.Errorf("the query would scan table %s", r.source.Name).
+			WithHint("select rows by key, or run SET '%s' = 'true'", tableScanProperty)
+	}
+	visit, err := r.decodeTo(yield)
+	if err != nil {
+		return err
+	}
+	if r.topic == nil {
+		if r.topic, err = scan.Open(ctx, q.engine.cluster.client, r.source.Topic); err != nil {
+			return err
+		}
+	}
+	var maxKeys int64
+	if isTable {
+		for _, p := range r.topic.Partitions {
+			maxKeys = min(maxKeys+p.End-p.Start, int64(q.engine.maxScanKeys()))
+		}
+	}
+	memory := scanMemory + maxKeys*scan.KeyMemory
+	if err := q.budget.reserve(memory); err != nil {
+		return err
+	}
+	defer q.budget.Release(memory)
+	q.engine.metrics.scans.Inc()
+	if isTable {
+		return r.topic.Latest(ctx, int(maxKeys), visit)
+	}
+	return r.topic.Read(ctx, r.topic.Partitions, visit)
+}
+
+// decodeTo returns a function that passes the row of a record to yield. It skips a record that cannot be decoded.
+func (r *topicRelation) decodeTo(yield func([]any) error) (func(*kgo.Record) error, error) {
+	q := r.query
+	decoder, err := format.NewDecoder(r.source, q.planner.Registry, q.granted.maskOf(r.source.Topic))
+	values := make([]any, len(r.source.Columns))
+	return func(record *kgo.Record) error {
+		clear(values)
+		meta, err := decoder.Decode(record, values)
+		switch {
+		case errors.Is(err, types.ErrLimit), errors.Is(err, task.ErrUnavailable):
+			return err
+		case err != nil && !r.hasWarned:
+			r.hasWarned = true
+			return q.warn(fmt.Sprintf("Undecodable records are skipped. The first is at offset %d of %s-%d: %v",
+				record.Offset, record.Topic, record.Partition, err))
+		case err != nil || !meta.HasValue:
+			return nil
+		}
+		row := r.arrange(values, meta.Timestamp, meta.WindowStart, meta.WindowEnd)
+		if r.source.Kind == catalog.Stream {
+			row = append(row, record.Partition, record.Offset)
+		}
+		return yield(row)
+	}, err
+}
+
+// stateRelation is a table whose rows can also be looked up in the state of its persistent query.
+type stateRelation struct {
+	*topicRelation
+	group string
+	state *planner.State
+}
+
+// withState returns nil unless the table has state that the user may see. State is not masked.
+func (r *topicRelation) withState() *stateRelation {
+	q := r.query
+	declared := q.state.Sources[r.source.Name]
+	if declared == nil || declared.Topic != r.source.Topic || len(q.granted.maskOf(r.source.Topic)) > 0 {
+		return nil
+	}
+	writer := q.state.Queries[declared.QueryID]
+	if writer == nil {
+		return nil
+	}
+	state := q.engine.jobs.state(writer.Current.Group)
+	if state == nil {
+		return nil
+	}
+	return &stateRelation{r, writer.Current.Group, state}
+}
+
+// Lookup implements batch.Index. While the state is unavailable, for example during a failover, it scans the topic.
+func (r *stateRelation) Lookup(ctx context.Context, key []any, yield func([]any) error) error {
+	if r.topic == nil { // After one scan, later keys do not wait for the state again.
+		rows, err := r.lookUpState(ctx, key)
+		for _, row := range rows {
+			if err := yield(r.arrange(row.Values, row.Timestamp, row.WindowStart, row.WindowEnd)); err != nil {
+				return err
+			}
+		}
+		if err == nil {
+			return nil
+		}
+		if !r.query.settings.mayScanTables {
+			// The cause can quote a row of a source that the user may not read.
+			return types.ErrUnavailable.Errorf("the state of table %s is unavailable", r.source.Name).
+				WithHint("try again; SHOW QUERIES shows whether its query is failing")
+		}
+	}
+	return r.Scan(ctx, func(row []any) error {
+		if types.Compare(row[:len(key)], key) != 0 {
+			return nil
+		}
+		return yield(row)
+	})
+}
+
+func (r *stateRelation) lookUpState(ctx context.Context, key []any) ([]planner.StateRow, error) {
+	encoded, err := r.state.Key(key)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	entries, err := r.query.engine.jobs.runner.Load().Lookup(ctx, r.group, r.state.Store, encoded)
+	if err != nil {
+		return nil, err
+	}
+	return r.state.Rows(key, entries)
+}

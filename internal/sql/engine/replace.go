@@ -1,0 +1,284 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/engine/definitions"
+	"moldau.dev/moldau/internal/sql/engine/scan"
+	"moldau.dev/moldau/internal/sql/engine/store"
+	"moldau.dev/moldau/internal/streams/plan"
+)
+
+const (
+	// takeoverPings is the number of pings, one a second, that the driver of a replacement must miss to lose its role.
+	takeoverPings = 5
+	// copyChunkSize limits a transaction that rewrites a table, in bytes. Statements can run between two of them.
+	copyChunkSize = 4 << 20
+)
+
+// advance completes a PAUSE, or one phase of a replacement. It ends by writing a new record of the query, for which
+// reconcile calls it again. definitions.Replacement describes the phases.
+func (e *Engine) advance(ctx context.Context, q *definitions.Query) error {
+	records, err := e.nextStep(ctx, q)
+	if err != nil {
+		return err
+	}
+	if err := e.definitions.Change(ctx, ifUnchanged(q, records)); !errors.Is(err, errOutdated) {
+		return err
+	}
+	return nil
+}
+
+func ifUnchanged(q *definitions.Query, records []definitions.Record) store.Decision {
+	return func(state *definitions.State) ([]definitions.Record, error) {
+		if current := state.Queries[q.ID]; current == nil || current.Revision != q.Revision {
+			return nil, errOutdated
+		}
+		return records, nil
+	}
+}
+
+func (e *Engine) nextStep(ctx context.Context, q *definitions.Query) (_ []definitions.Record, err error) {
+	if q.NeedsCheckpoint {
+		if err := e.cluster.awaitEmptyGroup(ctx, q.Current.Group); err != nil {
+			return nil, err
+		}
+		position, err := e.cluster.position(ctx, &q.Current)
+		return q.SaveCheckpoint(position), err
+	}
+	r := replacer{engine: e, query: q, Replacement: *q.Replacement}
+	switch {
+	case r.Driver != e.config.Host.Address():
+		err = r.takeOver(ctx)
+	case r.Phase == definitions.Preparing:
+		err = r.prepare(ctx)
+	case r.Phase == definitions.Building:
+		err = r.build(ctx)
+	case r.Phase == definitions.Stopping:
+		err = r.findCut(ctx)
+	case r.Phase == definitions.Draining:
+		r.Phase = definitions.Switching
+		err = poll(ctx, func() (bool, error) { return r.isDrained(ctx, q.DrainingJobs()...) })
+	default:
+		return q.Switch(), r.prepareSwitch(ctx)
+	}
+	return q.Advance(r.Replacement), err
+}
+
+// replacer does the work of one phase. Its methods change its own copy of the Replacement.
+type replacer struct {
+	definitions.Replacement
+	engine *Engine
+	query  *definitions.Query
+}
+
+// takeOver blocks until the driver no longer responds, and then makes this engine the driver.
+func (r *replacer) takeOver(ctx context.Context) error {
+	host := r.engine.config.Host
+	for missed := 0; missed < takeoverPings; {
+		if err := pause.For(ctx, time.Second); err != nil {
+			return err
+		}
+		missed++
+		attempt, cancel := context.WithTimeout(ctx, time.Second)
+		if _, err := host.CallPeer(attempt, r.Driver, []byte(ping)); err == nil {
+			missed = 0
+		}
+		cancel()
+	}
+	r.Driver = host.Address()
+	return nil
+}
+
+func (r *replacer) prepare(ctx context.Context) (err error) {
+	r.Phase = definitions.Building
+	if r.End, err = r.target(ctx); err != nil {
+		return err
+	}
+	if staging := r.StagingTopic(); staging != "" {
+		sink, err := scan.Open(ctx, r.engine.cluster.client, r.Source.Topic)
+		if err != nil {
+			return err
+		}
+		configs := map[string]string{"cleanup.policy": "compact", "message.timestamp.type": "CreateTime"}
+		return r.engine.cluster.createInternalTopic(ctx, staging, int32(len(sink.Partitions)), configs)
+	}
+	built, err := r.engine.buildForInspection(ctx, &r.Next)
+	if err != nil || hasJoinStore(built.Topology.Plan) {
+		return err
+	}
+	// Only a join of streams keeps state about earlier rows of a stream. Any other query can skip them.
+	r.Next.Start = definitions.Offsets{}
+	for _, topic := range r.Next.Inputs() {
+		if !r.Next.ReadsAsTable(topic) {
+			r.Next.Start[topic] = r.End[topic]
+		}
+	}
+	return nil
+}
+
+func hasJoinStore(p *plan.Plan) bool {
+	return slices.ContainsFunc(p.Subtopologies, func(sub plan.Subtopology) bool {
+		return slices.ContainsFunc(sub.Stores, func(s plan.Store) bool { return s.Kind == plan.JoinStore })
+	})
+}
+
+// target returns the offsets up to which the new version may read now without writing to the sink.
+func (r *replacer) target(ctx context.Context) (definitions.Offsets, error) {
+	position, err := r.engine.cluster.position(ctx, &r.query.Current)
+	if err != nil {
+		return nil, err
+	}
+	target := definitions.Offsets{}
+	for _, name := range r.query.Current.Inputs() {
+		target[name] = position[name]
+	}
+	for _, name := range r.Next.Inputs() {
+		switch _, isShared := target[name]; {
+		case isShared:
+		case r.Source.Kind == catalog.Stream && !r.Next.ReadsAsTable(name):
+			target[name] = r.Next.Start[name] // The old version has written no output for these rows.
+		default:
+			topic, err := scan.Open(ctx, r.engine.cluster.client, name)
+			if err != nil {
+				return nil, err
+			}
+			target[name] = topic.Ends()
+		}
+	}
+	return target, nil
+}
+
+func (r *replacer) build(ctx context.Context) error {
+	if err := poll(ctx, func() (bool, error) { return r.isDrained(ctx, r.query.NextJob()) }); err != nil {
+		return err
+	}
+	target, err := r.target(ctx)
+	r.CatchUp(target)
+	return err
+}
+
+func (r *replacer) findCut(ctx context.Context) (err error) {
+	if err = r.engine.cluster.awaitEmptyGroup(ctx, r.query.Current.Group); err == nil {
+		r.Phase = definitions.Draining
+		r.End, err = r.target(ctx)
+	}
+	return err
+}
+
+// isDrained reports whether jobs have committed all effects of their input up to End.
+func (r *replacer) isDrained(ctx context.Context, jobs ...definitions.Job) (bool, error) {
+	for _, job := range jobs {
+		if n, err := r.engine.remaining(ctx, job); err != nil || n > 0 {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// remaining returns the number of offsets that a job has yet to commit, up to End and in its repartition topics.
+//
+// It fetches the committed offsets before the high watermarks. The output for all committed input is therefore below
+// those watermarks. If that output is committed too, nothing is on its way.
+func (e *Engine) remaining(ctx context.Context, job definitions.Job) (n int64, _ error) {
+	built, err := e.buildForInspection(ctx, &job.Version)
+	if err != nil {
+		return 0, err
+	}
+	position, err := e.cluster.position(ctx, &job.Version)
+	if err != nil {
+		return 0, err
+	}
+	for _, sub := range built.Topology.Plan.Subtopologies {
+		for _, input := range sub.Topics(plan.Source) {
+			topic, err := scan.OpenToHighWatermark(ctx, e.cluster.client, input.Name)
+			if input.Repartition && errors.Is(err, scan.ErrNoTopic) {
+				n++ // The job has not started yet.
+				continue
+			} else if err != nil {
+				return 0, err
+			}
+			for _, p := range topic.Partitions {
+				if !input.Repartition {
+					p.End = min(p.End, job.End[input.Name][p.Partition])
+				}
+				n += max(0, p.End-max(p.Start, position[input.Name][p.Partition]))
+			}
+		}
+	}
+	return n, nil
+}
+
+func (r *replacer) prepareSwitch(ctx context.Context) error {
+	for _, v := range r.query.Versions() {
+		if err := r.engine.cluster.awaitEmptyGroup(ctx, v.Group); err != nil {
+			return err
+		}
+	}
+	if r.StagingTopic() == "" {
+		return nil
+	}
+	return r.rewriteSink(ctx)
+}
+
+// rewriteSink gives the sink the rows of the staging topic. It writes in transactions of the definitions, so a driver
+// that was paused cannot overwrite a newer row after another driver has completed the switch.
+func (r *replacer) rewriteSink(ctx context.Context) error {
+	e := r.engine
+	if err := e.rewriting.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer e.rewriting.Release(1)
+	staging, err := scan.OpenToHighWatermark(ctx, e.cluster.client, r.StagingTopic())
+	if err != nil {
+		return err
+	}
+	sink, err := scan.OpenToHighWatermark(ctx, e.cluster.client, r.Source.Topic)
+	if err != nil {
+		return err
+	}
+	var chunk []*kgo.Record
+	var size int
+	flush := func() error {
+		_, err := e.accessOf(api.User{Principal: r.Next.Creator}).grantVersion(ctx, &r.Next)
+		if err == nil {
+			err = e.definitions.ChangeWith(ctx, chunk, ifUnchanged(r.query, nil))
+		}
+		chunk, size = nil, 0
+		return err
+	}
+	err = scan.Diff(ctx, staging, sink, e.maxScanKeys(), func(record *kgo.Record) error {
+		chunk = append(chunk, record)
+		if size += detach(record); size < copyChunkSize {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
+// detach copies the data of a record, so that it does not keep a whole fetch response in memory. It returns the
+// approximate memory of the record in bytes.
+func detach(r *kgo.Record) int {
+	const overhead = 200
+	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
+	size := overhead + len(r.Key) + len(r.Value)
+	for i, h := range r.Headers {
+		r.Headers[i] = kgo.RecordHeader{Key: strings.Clone(h.Key), Value: bytes.Clone(h.Value)}
+		size += len(h.Key) + len(h.Value)
+	}
+	return size
+}

@@ -1,0 +1,138 @@
+package engine
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/testtier"
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/engine/definitions"
+)
+
+// replaceUnderLoad replaces a query through node a while orders with n = 1, 2, ... arrive, and returns their number.
+// If phase is not empty, a loses its connections in that phase, and returns with outdated definitions after the switch.
+func replaceUnderLoad(a, b session, id, statement string, phase definitions.Phase) (n int) {
+	f, ctx := a.fixture, a.t.Context()
+	produce := func() {
+		n++
+		f.order([]string{"tea", "jam"}[n%2], n)
+		f.must(pause.For(ctx, time.Duration(n)*2*time.Millisecond))
+	}
+	b.awaitState(api.Running)
+	for range 15 {
+		produce()
+	}
+	old := b.state().Queries[id].Current.Group
+	var isolating sync.WaitGroup
+	if phase != "" {
+		isolating.Go(func() {
+			a.isIsolated.Store(a.engine.definitions.Await(ctx, func(s *definitions.State) bool {
+				q := s.Queries[id]
+				return q.Current.Group != old || q.Replacement != nil && q.Replacement.Phase == phase
+			}) == nil)
+		})
+	}
+	replacing := a.send(statement)
+	for b.state().Queries[id].Current.Group == old {
+		if produce(); n == 400 {
+			f.t.Fatalf("no switch: %s: %s", replacing.text(), b.exec("SHOW QUERIES").text())
+		}
+	}
+	isolating.Wait()
+	a.isIsolated.Store(false)
+	for range 10 {
+		produce()
+	}
+	<-replacing.done
+	f.await("false", func() string {
+		topics := b.exec("SHOW ALL TOPICS").text()
+		return fmt.Sprint(strings.Contains(topics, old) || strings.Contains(topics, "-staging"))
+	})
+	return n
+}
+
+func withFailureInEachPhase(t *testing.T, test func(a, b session, phase definitions.Phase)) {
+	for _, phase := range testtier.Pick([]definitions.Phase{""}, []definitions.Phase{
+		"", definitions.Preparing, definitions.Building, definitions.Stopping, definitions.Draining,
+		definitions.Switching,
+	}) {
+		t.Run(cmp.Or(string(phase), "no failure"), func(t *testing.T) {
+			withFixture(t, func(_ *testing.T, f *fixture) { test(f.start("a"), f.start("b"), phase) })
+		})
+	}
+}
+
+func TestReplacedStreamHasEachRowOnce(t *testing.T) {
+	withFailureInEachPhase(t, func(a, b session, phase definitions.Phase) {
+		a.exec(createOrders, "CREATE TABLE items (item STRING PRIMARY KEY, price INT) "+
+			"WITH (KAFKA_TOPIC='items', VALUE_FORMAT='JSON', PARTITIONS=2)",
+			"INSERT INTO items VALUES ('tea', 1)", "INSERT INTO items VALUES ('jam', 1)")
+		const priced = "CREATE OR REPLACE STREAM priced AS SELECT o.item, n, price * %d AS price " +
+			"FROM orders o JOIN items i ON o.item = i.item"
+		id := a.exec(fmt.Sprintf(priced, 1)).QueryID
+		n := replaceUnderLoad(a, b, id, fmt.Sprintf(priced, 2), phase)
+		b.awaitRows("SELECT COUNT(DISTINCT n) FROM priced", strconv.Itoa(n))
+		b.want("SELECT COUNT(*), MIN(price), MAX(price) FROM priced", fmt.Sprintf("%d 1 2", n))
+	})
+}
+
+func TestReplacedTableHasOnlyRowsOfNewVersion(t *testing.T) {
+	withFailureInEachPhase(t, func(a, b session, phase definitions.Phase) {
+		id := a.exec(createOrders, "INSERT INTO orders VALUES ('0', 'too early', 1)", createTotals).QueryID
+		a.order("rare", 7)
+		n := replaceUnderLoad(a, b, id, "CREATE OR REPLACE TABLE totals AS "+
+			"SELECT item, COUNT(*) AS total FROM orders WHERE item <> 'jam' GROUP BY item", phase)
+		b.awaitRows(selectTotals, fmt.Sprintf("rare 1|tea %d", n/2))
+		b.awaitRows("SELECT total FROM totals WHERE item IN ('rare', 'jam')", "1")
+	})
+}
+
+func TestReplacedJoinFindsPartnersFromBeforeSwitch(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		const paid = "CREATE OR REPLACE STREAM paid AS SELECT o.id, %d AS v " +
+			"FROM orders o %s JOIN payments p WITHIN 1 HOUR GRACE PERIOD 1 MINUTE ON o.id = p.id"
+		a.exec(createOrders, strings.ReplaceAll(createOrders, "orders", "payments"), fmt.Sprintf(paid, 1, ""))
+		f.order("tea", 2)
+		f.order("tea", 1)
+		f.write("payments", "1", "{}")
+		a.awaitRows("SELECT * FROM paid", "1 1")
+		a.want(fmt.Sprintf(paid, 2, "LEFT"), "*could lose or repeat rows*")
+		a.exec(fmt.Sprintf(paid, 2, ""))
+		f.write("payments", "2", "{}")
+		a.awaitRows("SELECT * FROM paid ORDER BY 1", "1 1|2 2")
+	})
+}
+
+func TestFailingReplacementLeavesOldVersionRunning(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		id := a.exec(createOrders, createTotals).QueryID
+		f.order("tea", 1)
+		a.awaitRows(selectTotals, "tea 1")
+		hostile := strings.Replace(createTotals, "SUM(n)", "SUM(LEN(LPAD(item, n * 2000000000, 'x')))", 1)
+		a.want(hostile, "*SHOW QUERIES shows the progress.")
+		a.want("SHOW QUERIES", "*RUNNING*replacement: building, failing: *")
+		f.order("tea", 1)
+		a.awaitRows(selectTotals, "tea 2")
+		a.want(createTotals, "*keeps its current version")
+		if a.state().Queries[id].Replacement != nil {
+			t.Error("the replacement was not canceled")
+		}
+
+		admin := kadm.NewClient(f.client)
+		ends, err := admin.ListEndOffsets(t.Context(), "orders")
+		f.must(err)
+		_, err = admin.DeleteRecords(t.Context(), ends.Offsets())
+		f.must(err)
+		a.want(createTotals+" HAVING SUM(n) > 0", "invalid statement: *no longer has its oldest records*")
+	})
+}

@@ -1,0 +1,119 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/engine/definitions"
+	"moldau.dev/moldau/internal/sql/runner"
+)
+
+// hiddenReason replaces the text of an error that could quote a value.
+const hiddenReason = "the reason is shown only to users who may read all fields of the query's sources"
+
+// describeQueries describes persistent queries with their status on all nodes.
+func (c *call) describeQueries(queries []*definitions.Query) (described []api.Query) {
+	var statuses map[string]runner.Status
+	if r := c.engine.jobs.runner.Load(); r != nil && len(queries) > 0 {
+		statuses = r.ClusterStatuses(c.ctx)
+	}
+	for _, q := range queries {
+		status := statuses[q.Current.Group]
+		d := describeVersion(&q.Current)
+		d.ID, d.Owner, d.State = q.ID, q.Owner, c.engine.stateOf(q, status)
+		d.Error, d.LastRowError = c.failureOf(&q.Current, status), c.redact(&q.Current, status.LastRowError)
+		d.Lag, d.Processed, d.Produced = status.Lag, status.Processed, status.Produced
+		d.Late, d.Failed, d.Dropped = status.Late, status.Failed, status.Dropped
+		d.Nodes = map[string]api.QueryState{c.config.Host.Address(): c.engine.stateOf(q, runner.Status{})}
+		for node, local := range status.Nodes {
+			d.Nodes[node] = c.engine.stateOf(q, local)
+		}
+		if q.Replacement != nil {
+			d.Replacement = c.describeReplacement(q, statuses[q.Replacement.Next.Group])
+		}
+		described = append(described, d)
+	}
+	return described
+}
+
+func describeVersion(v *definitions.Version) api.Query {
+	d := api.Query{Kind: api.Persistent, Statement: v.Statement, Group: v.Group}
+	for _, source := range v.Plan.Sources {
+		d.Sources = append(d.Sources, source.Name)
+	}
+	if sink := v.Plan.Sink; sink != nil {
+		d.Sink, d.SinkTopic = sink.Name, sink.Topic
+	}
+	return d
+}
+
+func (e *Engine) stateOf(q *definitions.Query, status runner.Status) api.QueryState {
+	switch {
+	case q.IsPaused:
+		return api.Paused
+	case status.State == runner.Failing || e.jobs.failure(q.Current.Group) != "":
+		return api.Failing
+	case status.State == runner.Running:
+		return api.Running
+	}
+	return api.Starting
+}
+
+func (c *call) failureOf(v *definitions.Version, status runner.Status) string {
+	return cmp.Or(c.engine.jobs.failure(v.Group), c.redact(v, joinHint(status.Error, status.Hint)))
+}
+
+// redact hides an error of a version from a user who may not see the rows that the version sees.
+func (c *call) redact(v *definitions.Version, reason string) string {
+	if reason == "" || v.Creator == c.user.Principal || c.maySeeValues(c.ctx, v.Inputs()) {
+		return reason
+	}
+	return hiddenReason
+}
+
+func (c *call) describeReplacement(q *definitions.Query, status runner.Status) string {
+	r := q.Replacement
+	text := fmt.Sprintf("replacement: %s", r.Phase)
+	failure := cmp.Or(c.failureOf(&r.Next, status), c.engine.jobs.failure(q.ID))
+	switch {
+	case q.IsPaused:
+		return text + ", waiting for RESUME"
+	case r.Next.Creator != c.user.Principal && !c.mayDescribe(c.ctx, q.Topics()...):
+		return text
+	case failure != "":
+		return text + ", failing: " + failure
+	case r.Phase == definitions.Building || r.Phase == definitions.Draining:
+		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+		defer cancel()
+		if n, err := c.engine.remaining(ctx, q.NextJob()); err == nil {
+			return fmt.Sprintf("%s, %s left", text, human.Count(n, "offset"))
+		}
+	}
+	return text
+}
+
+// statusText renders the status of a persistent query as lines.
+func statusText(q api.Query) string {
+	return fields("Query", q.ID, "State", string(q.State), "Error", q.Error, "Progress", q.Replacement,
+		"Group", q.Group, "Lag", human.Number(q.Lag),
+		"Rows", fmt.Sprintf("%d processed, %d produced, %d late, %d failed, %d dropped",
+			q.Processed, q.Produced, q.Late, q.Failed, q.Dropped),
+		"Failed row", q.LastRowError)
+}
+
+// fields renders pairs of a label and a value as lines. It leaves out empty values.
+func fields(pairs ...string) string {
+	var lines []string
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] != "" {
+			lines = append(lines, fmt.Sprintf("%-13s %s", pair[0]+":", pair[1]))
+		}
+	}
+	return strings.Join(lines, "\n")
+}

@@ -1,0 +1,194 @@
+// Package store keeps the definitions of a SQL service in a compacted topic with one partition. It is the shell around
+// package definitions. Every node reads and writes the topic, and there is no leader.
+//
+// Differs from ksqlDB: Moldau stores the current definition of each name, so a restart reads only what still exists.
+// ksqlDB stores every statement in its command topic, and runs all of them again at each start.
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/semaphore"
+
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/sql/engine/definitions"
+	"moldau.dev/moldau/internal/sql/engine/scan"
+)
+
+const (
+	// pollInterval is the longest time between two reads of the topic while the cluster is available.
+	pollInterval = 5 * time.Second
+	// compactionLag keeps compaction away from new records. A reader that is further behind starts over, because it
+	// could miss a tombstone.
+	compactionLag = time.Hour
+	// deletionDelay is how long a known topic must be missing to count as deleted. A broker's metadata can be outdated.
+	deletionDelay = 30 * time.Second
+	// attemptTimeout limits one read or one transaction.
+	attemptTimeout = 30 * time.Second
+)
+
+// Config configures a Store. All fields are required.
+type Config struct {
+	// Topic is also the transactional ID.
+	Topic string
+	// Client is used for reading. NewClient creates the clients that block or that have transactions.
+	Client    *kgo.Client
+	NewClient func(...kgo.Opt) (*kgo.Client, error)
+	// CreateTopic creates the topic with one partition, unless it exists.
+	CreateTopic func(ctx context.Context, configs map[string]string) error
+	Logger      *slog.Logger
+}
+
+// Store is one node's copy of the definitions. It is safe for concurrent use.
+type Store struct {
+	config Config
+	// reading and writing each admit one goroutine. A writer may acquire reading.
+	reading, writing *semaphore.Weighted
+	// reads counts the reads that have begun.
+	reads  atomic.Int64
+	latest atomic.Pointer[snapshot]
+}
+
+// snapshot is the result of a successful read.
+type snapshot struct {
+	state *definitions.State
+	// outdated is closed when there is a newer state.
+	outdated chan struct{}
+	// topicID is zero if the topic does not exist.
+	topicID [16]byte
+	read    int64
+	readAt  time.Time
+}
+
+// New returns a Store without definitions. It does not use the network.
+func New(config Config) *Store {
+	s := &Store{config: config, reading: semaphore.NewWeighted(1), writing: semaphore.NewWeighted(1)}
+	s.latest.Store(&snapshot{state: definitions.NewState(), outdated: make(chan struct{})})
+	return s
+}
+
+// Run follows the changes of the other nodes until ctx ends.
+func (s *Store) Run(ctx context.Context) error {
+	waiter, err := s.config.NewClient()
+	if err != nil {
+		return err
+	}
+	defer waiter.Close()
+	var failures backoff.Counter
+	for ctx.Err() == nil {
+		if err := s.poll(ctx, waiter); err == nil {
+			failures.Reset()
+		} else if ctx.Err() == nil {
+			s.config.Logger.Warn("The SQL engine cannot read its definitions, and tries again", "error", err)
+			_ = pause.For(ctx, failures.Next(backoff.Policy{Min: 100 * time.Millisecond, Max: pollInterval}))
+		}
+	}
+	return nil
+}
+
+func (s *Store) poll(ctx context.Context, waiter *kgo.Client) error {
+	topic, openErr := scan.Open(ctx, waiter, s.config.Topic)
+	switch _, err := s.Sync(ctx); {
+	case err != nil:
+		return err
+	case errors.Is(openErr, scan.ErrNoTopic):
+		return pause.For(ctx, time.Second)
+	case openErr != nil:
+		return openErr
+	}
+	return topic.Await(ctx, 0, pollInterval)
+}
+
+// Current returns the latest state that this node has read, and a channel that is closed when there is a newer one.
+func (s *Store) Current() (*definitions.State, <-chan struct{}) {
+	latest := s.latest.Load()
+	return latest.state, latest.outdated
+}
+
+// IsFollowing reports whether the node has read the topic recently. Current is then usually a round trip behind.
+func (s *Store) IsFollowing() bool { return time.Since(s.latest.Load().readAt) < 2*pollInterval }
+
+// Await blocks until the state satisfies a condition, or until ctx ends.
+func (s *Store) Await(ctx context.Context, condition func(*definitions.State) bool) error {
+	for {
+		state, outdated := s.Current()
+		if condition(state) {
+			return nil
+		}
+		select {
+		case <-outdated:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// Sync returns a state with every change that has returned before the call, on any node.
+func (s *Store) Sync(ctx context.Context) (*definitions.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	begun := s.reads.Load()
+	if err := s.reading.Acquire(ctx, 1); err != nil {
+		return nil, fmt.Errorf("read topic %s: %w", s.config.Topic, err)
+	}
+	defer s.reading.Release(1)
+	previous := s.latest.Load()
+	if previous.read > begun {
+		return previous.state, nil // Concurrent callers share one read.
+	}
+	next := *previous
+	next.read = s.reads.Add(1)
+	if err := s.read(ctx, &next); err != nil {
+		return nil, err
+	}
+	if next.state != previous.state {
+		next.outdated = make(chan struct{})
+		defer close(previous.outdated)
+	}
+	next.readAt = time.Now()
+	s.latest.Store(&next)
+	return next.state, nil
+}
+
+// read advances a snapshot to the last stable offset. Transactions do not overlap, so it never sees a part of one.
+func (s *Store) read(ctx context.Context, into *snapshot) error {
+	topic, err := scan.Open(ctx, s.config.Client, s.config.Topic)
+	switch isMissing := errors.Is(err, scan.ErrNoTopic); {
+	case isMissing && into.topicID == [16]byte{}:
+		return nil
+	case isMissing && time.Since(into.readAt) > deletionDelay:
+		into.state, into.topicID = definitions.NewState(), [16]byte{}
+		return nil
+	case err != nil:
+		return err
+	}
+	rest := topic.Partitions[0]
+	// Round(0) selects the wall clock, which also counts the time for which the machine was suspended.
+	if topic.ID != into.topicID || time.Since(into.readAt.Round(0)) > compactionLag {
+		into.state, into.topicID = definitions.NewState(), topic.ID
+	}
+	if rest.End < into.state.Offset {
+		// The state must never go back, because the engine deletes the queries that disappear from it.
+		return fmt.Errorf("topic %s ends at offset %d, but this node has read it up to %d; "+
+			"if the topic has lost records, restart the node", topic.Name, rest.End, into.state.Offset)
+	}
+	if rest.End == into.state.Offset {
+		return nil
+	}
+	into.state = into.state.Clone()
+	rest.Start, into.state.Offset = max(rest.Start, into.state.Offset), rest.End
+	return topic.Read(ctx, []scan.Range{rest}, func(r *kgo.Record) error {
+		if err := into.state.Apply(r.Offset, string(r.Key), r.Value); err != nil {
+			s.config.Logger.Warn("Skipped a malformed record",
+				"topic", r.Topic, "key", string(r.Key), "offset", r.Offset, "error", err)
+		}
+		return nil
+	})
+}
