@@ -52,10 +52,7 @@ type result struct {
 
 // New checks and plans a query. It reads no rows, and does not modify the syntax tree.
 func New(query *syntax.Select, config Config) (*Plan, error) {
-	p := &Plan{config: config}
-	for _, given := range config.Parameters {
-		p.parameters = append(p.parameters, parameter{Parameter: given})
-	}
+	p := newPlan(config)
 	var err error
 	if p.root, err = p.planQuery(query, nil); err != nil {
 		return nil, err
@@ -66,6 +63,14 @@ func New(query *syntax.Select, config Config) (*Plan, error) {
 		}
 	}
 	return p, nil
+}
+
+func newPlan(config Config) *Plan {
+	p := &Plan{config: config}
+	for _, given := range config.Parameters {
+		p.parameters = append(p.parameters, parameter{Parameter: given})
+	}
+	return p
 }
 
 // Columns returns the columns of the result.
