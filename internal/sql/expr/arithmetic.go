@@ -85,7 +85,7 @@ func (c compiler) concat(e syntax.Node, operands ...Compiled) (Compiled, error) 
 
 // arithmetic compiles an operator on numbers, or + on strings.
 //
-// Differs from ksqlDB: adding NULL to a string with + gives NULL, as in standard SQL. ksqlDB appends the word null.
+// Differs from ksqlDB: adding NULL to a string with + returns NULL, as in standard SQL. ksqlDB appends the word null.
 func (c compiler) arithmetic(e *syntax.Binary, operands []Compiled) (Compiled, error) {
 	left, right := operands[0], operands[1]
 	operands, t, err := unify(operands, c.Standard && left.Type.IsNumeric())

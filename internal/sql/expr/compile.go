@@ -225,7 +225,7 @@ func invalid(format string, args ...any) *types.Error {
 	return types.ErrInvalid.Errorf(format, args...)
 }
 
-// locate gives an error the position of a node, unless it has one.
+// locate adds the position of a node to an error that has none.
 func locate(n syntax.Node, err error) error {
 	if e, ok := errors.AsType[*types.Error](err); ok && e.Position == (types.Position{}) {
 		return e.At(syntax.Errorf(n, "").Position)

@@ -76,7 +76,7 @@ func (c compiler) usesVariable(e syntax.Expr) (found bool) {
 
 // lambdaCall compiles TRANSFORM, FILTER and REDUCE.
 //
-// Differs from ksqlDB: arithmetic on a NULL element in a lambda gives NULL for that element only. In ksqlDB it is an
+// Differs from ksqlDB: arithmetic on a NULL element in a lambda returns NULL for that element only. In ksqlDB it is an
 // error, which makes the whole result NULL.
 func (c compiler) lambdaCall(e *syntax.Call, f *function.Function) (Compiled, error) {
 	if len(e.Args) == 0 {

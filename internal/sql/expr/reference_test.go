@@ -25,7 +25,7 @@ This page lists the operators and the functions of ´moldau sql´. In the shell,
 - A string such as ´'2026-03-01T12:30'´ converts implicitly to a DATE, a TIME or a TIMESTAMP.
 - Positions in strings and arrays start at 1.
 - A value that a function cannot process is an error in a query that ends. A continuous query counts the error and
-  continues with NULL, so ´COALESCE(CAST(text AS INT), 0)´ gives 0 for a text that is not a number.
+  continues with NULL, so ´COALESCE(CAST(text AS INT), 0)´ returns 0 for a text that is not a number.
 
 ## Operators
 
