@@ -9,6 +9,7 @@ export const session: { principal: string; password: boolean; oidc: boolean; rea
 
 /**
  * Sends an HTTP request. Throws an Error with the server's message if the request fails; its cause is the HTTP status.
+ * Its property `body` has the JSON of the response.
  */
 export async function call(url: string, method = "GET", body?: unknown, signal?: AbortSignal): Promise<Response> {
   const headers = { "Content-Type": "application/json", "Confluent-Accept-Unknown-Properties": "true" };
@@ -19,7 +20,18 @@ export async function call(url: string, method = "GET", body?: unknown, signal?:
   if (response.status === 401 && session.principal && !(await request<typeof session>("session")).principal)
     location.reload();
   const failure = await response.json().catch(() => ({}));
-  throw new Error(failure.message ?? `${response.status} ${response.statusText}`, { cause: response.status });
+  const error = new Error(failure.message ?? `${response.status} ${response.statusText}`, { cause: response.status });
+  throw Object.assign(error, { body: failure });
+}
+
+/** Yields each part of a streaming response as soon as the separator after it has arrived. */
+export async function* split(response: Response, separator: string) {
+  const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
+  for (let buffered = "", chunk; !(chunk = await reader.read()).done;) {
+    const parts = (buffered + chunk.value).split(separator);
+    buffered = parts.pop()!;
+    yield* parts;
+  }
 }
 
 export async function request<T>(url: string, method?: string, body?: unknown, signal?: AbortSignal): Promise<T> {
@@ -58,8 +70,13 @@ export function onReload(callback: () => void): () => void {
 /**
  * Loads JSON from `url`, unless it is undefined, and reloads it every `everyMs` milliseconds while the tab is visible.
  * An interval of 0 disables polling. If a reload fails, the previous data is returned together with the error.
+ * `get` replaces the GET request.
  */
-export function useLoad<T>(url: string | undefined, everyMs = refreshMs): Loaded<T> {
+export function useLoad<T>(
+  url: string | undefined,
+  everyMs = refreshMs,
+  get = (url: string, signal: AbortSignal) => request<T>(url, "GET", undefined, signal),
+): Loaded<T> {
   const [state, setState] = useState<Loaded<T> & { url?: string }>({});
   useLayoutEffect(() => {
     if (!url) return;
@@ -75,7 +92,7 @@ export function useLoad<T>(url: string | undefined, everyMs = refreshMs): Loaded
       pending = new AbortController();
       const { signal } = pending;
       try {
-        setState({ url, data: await request<T>(url, "GET", undefined, signal) });
+        setState({ url, data: await get(url, signal) });
       } catch (e) {
         if (signal.aborted) return;
         setState((old) => ({ url, data: old.url === url ? old.data : undefined, problem: (e as Error).message }));

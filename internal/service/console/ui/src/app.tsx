@@ -14,6 +14,7 @@ import { Overview } from "./pages/overview";
 import { RecordPage } from "./pages/record";
 import { Reset } from "./pages/reset";
 import { Subject, Subjects } from "./pages/schemas";
+import { SQL } from "./pages/sql";
 import { Store } from "./pages/store";
 import { Application, Applications } from "./pages/streams";
 import { Tables } from "./pages/tables";
@@ -42,6 +43,8 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
       return part === "reset" ? <Reset group={name} /> : <Group name={name} />;
     case "streams":
       return name ? <Application name={name} /> : <Applications />;
+    case "sql":
+      return <SQL />;
     case "schemas":
       return name ? <Subject name={name} /> : <Subjects />;
     case "connectors":

@@ -8,6 +8,7 @@ export const sections = {
   t: "Topics",
   g: "Groups",
   p: "Streams",
+  q: "SQL",
   s: "Schemas",
   c: "Connectors",
   b: "Brokers",

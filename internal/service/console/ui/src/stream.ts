@@ -1,5 +1,5 @@
 import { useLayoutEffect, useState } from "preact/hooks";
-import { call, parse } from "./api";
+import { call, parse, split } from "./api";
 import type { KafkaRecord } from "./record";
 
 /** The progress of reading records from a topic. */
@@ -21,18 +21,9 @@ export interface StreamState {
  * Calls `on` for each server-sent event. Unlike EventSource, it throws the server's error message if the request fails.
  */
 async function listen(url: string, signal: AbortSignal, on: (event: string, data: string, id?: string) => void) {
-  const reader = (await call(url, "GET", undefined, signal)).body!.pipeThrough(new TextDecoderStream()).getReader();
-  for (let buffered = "", chunk; !(chunk = await reader.read()).done;) {
-    const blocks = (buffered + chunk.value).split("\n\n");
-    buffered = blocks.pop()!;
-    for (const block of blocks) {
-      const {
-        event = "message",
-        data,
-        id,
-      } = Object.fromEntries(block.split("\n").map((line) => line.split(/: ?(.*)/s)));
-      if (data) on(event, data, id);
-    }
+  for await (const block of split(await call(url, "GET", undefined, signal), "\n\n")) {
+    const fields = Object.fromEntries(block.split("\n").map((line) => line.split(/: ?(.*)/s)));
+    if (fields.data) on(fields.event ?? "message", fields.data, fields.id);
   }
 }
 

@@ -23,6 +23,22 @@ async function takeConsole(url) {
   await page.goto(`${url}#/topics/orders?${search}`);
   await page.getByText("customer-").first().waitFor();
   await save("console-records");
+  await page.goto(`${url}#/sql`);
+  await page.getByLabel("Statements").fill(
+    `CREATE STREAM orders (item STRING, amount DOUBLE) WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='JSON');
+CREATE STREAM large_orders AS SELECT * FROM orders WHERE amount > 190;`,
+  );
+  await page.keyboard.press("Control+Enter");
+  await page.getByRole("cell", { name: "running", exact: true }).waitFor();
+  await page.getByLabel("Statements").fill(
+    "SELECT item, COUNT(*) AS orders, MAX(amount) AS largest\nFROM large_orders\nGROUP BY item\nEMIT CHANGES;",
+  );
+  await page.keyboard.press("Control+Enter");
+  await page.waitForTimeout(10_000);
+  await page.screenshot({ path: `${directory}/console-sql.png`, fullPage: true });
+  await page.getByLabel("Statements").fill("DROP STREAM large_orders DELETE TOPIC;");
+  await page.keyboard.press("Control+Enter");
+  await page.getByText("There are no queries").waitFor();
 }
 
 async function takeMoves(url) {

@@ -341,6 +341,28 @@ const steps = {
     await expectText("There are no connectors");
   },
 
+  async sql() {
+    await open("SQL");
+    await expectText("There are no queries");
+    await submit({ Statements: "SHOW STRAEMS;" }, "Run");
+    await expectText("Line 1, column 6", "did you mean STREAMS?");
+    const script = `
+      CREATE STREAM sales (item STRING KEY, price DECIMAL(5, 2))
+        WITH (KAFKA_TOPIC='sales', VALUE_FORMAT='JSON', PARTITIONS=1);
+      INSERT INTO sales VALUES ('tea', 1.25);
+      INSERT INTO sales VALUES ('tea', 2.25);
+      SET 'auto.offset.reset'='earliest';`;
+    await submit({ Statements: `${script} CREATE STREAM copy AS SELECT * FROM sales;` }, "Run");
+    await page.getByRole("cell", { name: "running", exact: true }).waitFor();
+    await submit({ Statements: "SELECT item, SUM(price) AS total FROM copy GROUP BY item EMIT CHANGES;" }, "Run");
+    await expectText("3.50", "Changes received: 2");
+    await expectNoText("1.25");
+    await checkPage("sql");
+    await activate("Stop");
+    await submit({ Statements: "DROP STREAM copy DELETE TOPIC; DROP STREAM sales DELETE TOPIC;" }, "Run");
+    await expectText("There are no queries");
+  },
+
   async brokers() {
     await open("Brokers");
     await expectText("active controller");
