@@ -110,7 +110,7 @@ func (c *cluster) createInternalTopic(
 	return err
 }
 
-// createTopic creates a topic unless it exists, and waits until a broker describes it.
+// createTopic creates a topic unless it exists, and waits until the brokers describe it.
 func (c *cluster) createTopic(ctx context.Context, t planner.Topic) (info topicInfo, err error) {
 	configs := map[string]*string{}
 	for key, value := range t.Configs {
@@ -120,6 +120,7 @@ func (c *cluster) createTopic(ctx context.Context, t planner.Topic) (info topicI
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return info, fmt.Errorf("create topic %s: %w", t.Name, client.ExplainError(err, resp.ErrMessage))
 	}
+	c.awaitMetadata(ctx, t.Name, func(t kmsg.MetadataResponseTopic) bool { return t.ErrorCode == 0 })
 	err = poll(ctx, func() (exists bool, err error) {
 		info, exists, err = c.describeTopic(ctx, t.Name)
 		return exists, err
@@ -137,13 +138,35 @@ func (c *cluster) deleteTopic(ctx context.Context, name string, id [16]byte) err
 	if err == nil && len(resp.Topics) == 1 {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	}
+	if errors.Is(err, kerr.TopicDeletionDisabled) {
+		c.config.Logger.Warn("A topic of a SQL query cannot be deleted", "topic", name, "error", err,
+			"hint", "set delete.topic.enable to true, and then delete the topic yourself")
+		return nil
+	}
 	if err != nil && !errors.Is(err, kerr.UnknownTopicID) && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return fmt.Errorf("delete topic %s: %w", name, client.ExplainError(err, ""))
 	}
-	return poll(ctx, func() (bool, error) {
-		info, exists, err := c.describeTopic(ctx, name)
-		return !exists || info.id != id, err
-	})
+	c.awaitMetadata(ctx, name, func(t kmsg.MetadataResponseTopic) bool { return t.ErrorCode != 0 || t.TopicID != id })
+	return nil
+}
+
+// awaitMetadata waits until all brokers know of a change of a topic, because the next statement may ask any of them. It
+// skips a broker that fails, and gives up after a short time.
+func (c *cluster) awaitMetadata(ctx context.Context, name string, isChanged func(kmsg.MetadataResponseTopic) bool) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	var waits sync.WaitGroup
+	for _, broker := range c.client.DiscoveredBrokers() {
+		waits.Go(func() {
+			_ = poll(ctx, func() (bool, error) {
+				req := kmsg.NewPtrMetadataRequest()
+				req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &name}}, false
+				resp, err := req.RequestWith(ctx, broker)
+				return err == nil && slices.ContainsFunc(resp.Topics, isChanged), err
+			})
+		})
+	}
+	waits.Wait()
 }
 
 // produce writes records to one topic, and waits for their acknowledgements.

@@ -129,7 +129,7 @@ func TestWriterRecognizesItsCommitAfterBeingFenced(t *testing.T) {
 		b.awaitRows("SHOW TYPES", "T INTEGER|WARM INTEGER")
 		b.exec("DROP TYPE t")
 		a.isIsolated.Store(false)
-		f.check(first.text(), "Type created")
+		f.check(first.text(), "Type T created")
 		a.want("SHOW TYPES", "WARM INTEGER")
 	})
 }
@@ -151,6 +151,8 @@ func TestStatements(t *testing.T) {
 		a.request.Variables = a.exec("DEFINE source = 'orders'").Session.Variables
 		for _, step := range [][2]string{
 			{"SELECT n FROM typed", "7"},
+			{"CREATE TYPE amount AS BIGINT", "Type *"},
+			{"SELECT CAST('1' AS amount)", "1"},
 			{"SHOW ALL TOPICS", "*typed 1 1"},
 			{createOrders, "Stream created"},
 			{"ALTER STREAM ${source} ADD COLUMN note STRING", "Stream *"},

@@ -55,6 +55,10 @@ func (c *call) planPullIn(state *definitions.State, s *syntax.Select) (q *pullQu
 	q.plan, err = batch.New(s, batch.Config{
 		Resolve: q.resolve, Extension: pgcatalog.New(c.user.Principal, q.listSources), Now: time.Now(),
 		Parameters: c.request.Parameters, IsPostgreSQL: c.request.IsPostgreSQL, Settings: c.settings.values,
+		Type: func(name string) *types.Type {
+			t, _ := q.planner.Catalog.Type(name)
+			return t
+		},
 	})
 	return q, err
 }

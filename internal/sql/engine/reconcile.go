@@ -2,12 +2,9 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"reflect"
 	"sync"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
@@ -23,6 +20,7 @@ func (e *Engine) reconcile(ctx context.Context) {
 	running := workers[definitions.Job]{run: e.jobs.run}
 	changing := workers[*definitions.Query]{run: func(ctx context.Context, q *definitions.Query) {
 		e.retry(ctx, q.ID, func() error { return e.advance(ctx, q) })
+		e.retry(e.lifetime, q.ID, func() error { return e.deleteLateStagingTopic(e.lifetime, q) })
 	}}
 	cleaning := workers[*definitions.Cleanup]{run: func(ctx context.Context, c *definitions.Cleanup) {
 		e.retry(ctx, "cleanup of "+c.ID, func() error { return e.clean(ctx, c) })
@@ -79,9 +77,7 @@ func (e *Engine) clean(ctx context.Context, c *definitions.Cleanup) error {
 		}
 	}
 	for name, id := range c.Topics {
-		if err := e.cluster.deleteTopic(ctx, name, id); errors.Is(err, kerr.TopicDeletionDisabled) {
-			e.config.Logger.Warn("A topic of a SQL query cannot be deleted", "topic", name, "error", err)
-		} else if err != nil {
+		if err := e.cluster.deleteTopic(ctx, name, id); err != nil {
 			return err
 		}
 	}

@@ -39,6 +39,20 @@ func (e *Engine) advance(ctx context.Context, q *definitions.Query) error {
 	return nil
 }
 
+// deleteLateStagingTopic deletes the staging topic of a replacement that has ended while this engine was preparing
+// it. The engine may have created the topic again after the cleanup.
+func (e *Engine) deleteLateStagingTopic(ctx context.Context, q *definitions.Query) error {
+	r := q.Replacement
+	if r == nil || r.Phase != definitions.Preparing || r.StagingTopic() == "" {
+		return nil
+	}
+	state, _ := e.definitions.Current()
+	if now := state.Queries[q.ID]; now != nil && now.Replacement != nil && now.Replacement.Next.Group == r.Next.Group {
+		return nil
+	}
+	return e.cluster.deleteTopic(ctx, r.StagingTopic(), [16]byte{})
+}
+
 func ifUnchanged(q *definitions.Query, records []definitions.Record) store.Decision {
 	return func(state *definitions.State) ([]definitions.Record, error) {
 		if current := state.Queries[q.ID]; current == nil || current.Revision != q.Revision {
