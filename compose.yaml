@@ -34,6 +34,7 @@ x-settings: &settings
   KAFKA_MOLDAU_REGISTRY_LISTENER: ":8081"
   KAFKA_MOLDAU_REST_LISTENER: ":8082"
   KAFKA_MOLDAU_CONNECT_LISTENER: ":8083"
+  KAFKA_MOLDAU_SQL_LISTENER: ":8088"
   KAFKA_MOLDAU_HTTP_ALLOWED_HOSTS: moldau1,moldau2,moldau3
   # The bootstrap server for commands such as 'docker compose exec moldau1 moldau topics list'.
   MOLDAU_BROKERS: localhost:19092
@@ -51,6 +52,7 @@ services:
       - 127.0.0.1:8081:8081 # The schema registry.
       - 127.0.0.1:8082:8082 # The REST proxy.
       - 127.0.0.1:8083:8083 # Kafka Connect.
+      - 127.0.0.1:8088:8088 # Streaming SQL.
     volumes:
       - data1:/var/lib/kafka/data
 

@@ -31,6 +31,7 @@ func TestTablesConvergeAfterKills(t *testing.T) {
 	options := moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
 		"listeners=PLAINTEXT://" + addresses[0] + ",CONTROLLER://" + addresses[1],
 		"moldau.connect.listener=" + addresses[2],
+		"moldau.sql.listener=",
 	}}
 	start := func() *moldau.Process {
 		node, err := moldau.Start(t.Context(), options)

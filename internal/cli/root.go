@@ -21,6 +21,8 @@ import (
 	"moldau.dev/moldau/internal/cli/records"
 	"moldau.dev/moldau/internal/connect/builtin"
 	"moldau.dev/moldau/internal/connect/process"
+	sqlservice "moldau.dev/moldau/internal/service/sql"
+	sqlprocess "moldau.dev/moldau/internal/sql/process"
 )
 
 // These are the IDs of the command groups in the help output.
@@ -42,10 +44,13 @@ func cancelSignals() []os.Signal {
 
 // MainAs is like Main for a process that was started under the name program. If that is the name of one of Kafka's
 // scripts, such as /opt/kafka/bin/kafka-topics.sh, MainAs runs that script. If a Connect worker has started the
-// process, MainAs runs its task.
+// process, MainAs runs its task. If a node has started it for SQL, MainAs runs the SQL engine.
 func MainAs(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	if process.IsChild() {
 		return process.Main(builtin.Catalog())
+	}
+	if sqlprocess.IsChild() {
+		return sqlprocess.Main(sqlservice.NewEngine)
 	}
 	if kafkascripts.IsScript(program) {
 		args = append([]string{"scripts", "run", program}, args...)

@@ -27,6 +27,7 @@ import (
 	"moldau.dev/moldau/internal/service/iceberg"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/rest"
+	sqlservice "moldau.dev/moldau/internal/service/sql"
 )
 
 // services returns the HTTP services of the binary. A node hosts all of them. To add a service, add its definition
@@ -37,6 +38,7 @@ func services() service.Services {
 		rest.Definition(),
 		iceberg.Definition(),
 		connect.Definition(builtin.Catalog),
+		sqlservice.Definition(),
 		console.Definition(),
 	}
 }
@@ -53,6 +55,10 @@ type standaloneService struct {
 	listen    string
 	overrides []string
 	noLogin   bool
+	// defaults holds settings of the form key=value, over which overrides take precedence.
+	defaults []string
+	// sql is nil unless the service is SQL.
+	sql *sqlservice.Standalone
 }
 
 // maxStandaloneConnections limits the HTTP connections of a service that runs outside a node.
@@ -61,15 +67,17 @@ const maxStandaloneConnections = 2048
 func addServices(root *cobra.Command, env *cmdline.Env) {
 	addToGroup(root, groupData, schemas.New(env))
 	addToGroup(root, groupData, connectors.New(env))
-	addToGroup(root, groupData, sqlcli.New(env))
+	sql := sqlcli.New(env)
+	sql.AddCommand(newSQLServe(env))
+	addToGroup(root, groupData, sql)
 	addToGroup(root, groupNode, newConnect())
 	for _, d := range standaloneServices() {
-		addToGroup(root, groupNode, newService(env, d))
+		addToGroup(root, groupNode, new(standaloneService).newCommand(env, d))
 	}
 }
 
-func newService(env *cmdline.Env, d service.Definition) *cobra.Command {
-	s := standaloneService{service: d.Name}
+func (s *standaloneService) newCommand(env *cmdline.Env, d service.Definition) *cobra.Command {
+	s.service = d.Name
 	title := "the " + d.Title
 	address := "localhost:0"
 	if key, ok := config.MoldauKeys().Lookup(d.ListenerKey); ok {
@@ -107,13 +115,13 @@ except for the listener keys. It also accepts ssl.* and moldau.ssl.* for HTTPS.`
 		"require no login: every HTTP client acts with the credentials from -X")
 	log.addFlags(cmd)
 	addOverrides(cmd, &s.overrides)
-	cmdline.Check(cmd, func([]string) error { return checkServiceOverrides(s.overrides) })
+	cmdline.Check(cmd, func([]string) error { return s.checkOverrides() })
 	return cmd
 }
 
-// checkServiceOverrides rejects configuration keys that apply only to a node and have no effect on a standalone HTTP
+// checkOverrides rejects configuration keys that apply only to a node and have no effect on a standalone HTTP
 // service.
-func checkServiceOverrides(overrides []string) error {
+func (s *standaloneService) checkOverrides() error {
 	used := []string{
 		"moldau.http.", "ssl.", "moldau.ssl.", "listener.name.http.", "config.providers",
 		"sasl.oauthbearer.sub.claim.name",
@@ -125,8 +133,11 @@ func checkServiceOverrides(overrides []string) error {
 			used = append(used, "moldau."+string(d.Name)+".")
 		}
 	}
-	for _, o := range overrides {
+	for _, o := range s.overrides {
 		key, _, _ := config.CutSetting(o)
+		if s.sql != nil && isStandaloneSQLKey(key) {
+			continue
+		}
 		hasPrefix := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
 		if strings.HasSuffix(key, ".listener") || !slices.ContainsFunc(used, hasPrefix) {
 			err := cmdline.Usagef("--override %s has no effect outside a node", config.WithoutValue(o))
@@ -138,7 +149,7 @@ func checkServiceOverrides(overrides []string) error {
 }
 
 func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error {
-	static, warnings, err := config.Load(config.Sources{Overrides: s.overrides})
+	static, warnings, err := config.Load(config.Sources{Overrides: slices.Concat(s.defaults, s.overrides)})
 	for _, w := range warnings {
 		logger.Warn(string(w)) //nolint:sloglint // The warning is the message.
 	}
@@ -165,23 +176,47 @@ func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error 
 		// their first request.
 		hosted[i].Eager = hosted[i].Eager && hosted[i].Name == s.service
 	}
+	if s.sql != nil {
+		hosted = append(hosted, s.sql.Definition())
+	}
 	host := service.NewHost(service.Options{
 		Config:    static.Broker.HTTP,
 		Services:  hosted,
 		Cluster:   cluster,
+		TLS:       server.TLSConfig(),
 		HostNames: []string{name},
 		Logger:    logger,
 	})
-	server.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/healthz" {
-			host.Serve(s.service, w, r)
+	return s.serve(ctx, &server, listener, host)
+}
+
+// serve serves the port until ctx ends or the service fails, and then closes its arguments.
+func (s *standaloneService) serve(ctx context.Context, server *service.Server, l net.Listener, h *service.Host) error {
+	defer server.Close()
+	defer h.Close()
+	running, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	// public has the endpoints that need no login.
+	public, serve := http.NewServeMux(), server.Serve
+	public.HandleFunc("/healthz", func(http.ResponseWriter, *http.Request) {})
+	if s.sql != nil {
+		if err := s.sql.Start(h, l.Addr(), public, fail); err != nil {
+			return errors.Join(err, l.Close())
 		}
+		serve = server.ServeWithHTTP2
+	}
+	serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if handler, pattern := public.Handler(r); pattern != "" {
+			handler.ServeHTTP(w, r)
+			return
+		}
+		h.Serve(s.service, w, r)
 	}))
-	host.Start()
-	logger.Info("Service is ready", "service", s.service, "url", server.URL(listener.Addr()))
-	<-ctx.Done()
-	host.Close()
-	server.Close()
+	h.Start()
+	h.Logger.Info("Service is ready", "service", s.service, "url", server.URL(l.Addr()))
+	if <-running.Done(); ctx.Err() == nil {
+		return context.Cause(running)
+	}
 	return nil
 }
 

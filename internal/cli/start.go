@@ -44,6 +44,7 @@ first starts. It uses these defaults:
   Schema registry              http://localhost:8081
   REST proxy                   http://localhost:8082
   Connect API                  http://localhost:8083
+  SQL API                      http://localhost:8088
   Data                         ./moldau-data
 
 With a file, the node reads Kafka's settings from it. KAFKA_* environment
@@ -202,7 +203,9 @@ func portOverrides(port uint16) []string {
 // noServicePorts returns settings that disable the dedicated listeners of the HTTP services. This avoids port conflicts
 // with a node that uses the default ports. The services remain available under their paths, such as /registry/.
 func noServicePorts() []string {
-	return []string{"moldau.registry.listener=", "moldau.rest.listener=", "moldau.connect.listener="}
+	return []string{
+		"moldau.registry.listener=", "moldau.rest.listener=", "moldau.connect.listener=", "moldau.sql.listener=",
+	}
 }
 
 // runNode runs a node until ctx is canceled or the node fails.

@@ -135,6 +135,9 @@ connect:
   settings: {}
   # The names of Secrets that all connectors may read, as ${dir:/etc/kafka/connect/SECRET:KEY}.
   secrets: []
+sql:
+  # Runs streaming SQL in each broker. It may use a third of resources.limits.memory, but at most 2 GiB.
+  enabled: false
 
 # Objects for the Prometheus Operator. The pods always serve their metrics on port 9080.
 monitoring:

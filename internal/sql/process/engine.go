@@ -167,8 +167,8 @@ func call[R any](ctx context.Context, e *Engine, m method, args any, onItem item
 	}
 	if errors.Is(err, errDisconnected) {
 		// The reason is not for the user, because a crash report may have data of other users.
-		err = types.ErrUnavailable.Errorf("The SQL process of this node has stopped during the statement.").
-			WithHint("A change may have taken effect. The node's log has the reason, and the process restarts.")
+		err = types.ErrUnavailable.Errorf("the SQL process of this node has stopped during the statement").
+			WithHint("a change may have taken effect. The node's log has the reason, and the process restarts")
 	}
 	return result, err
 }
@@ -195,6 +195,6 @@ func (e *Engine) awaitLink(ctx context.Context) (*link, error) {
 }
 
 func errNotRunning() error {
-	return types.ErrUnavailable.Errorf("The SQL process of this node is not running.").
-		WithHint("Try again, or use another node. The node's log has the reason.")
+	return types.ErrUnavailable.Errorf("the SQL process of this node is not running").
+		WithHint("try again, or use another node. The node's log has the reason")
 }

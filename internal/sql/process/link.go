@@ -190,8 +190,8 @@ func (l *link) serve(ctx context.Context, call frame, in *incomingCall) {
 
 func (l *link) send(ctx context.Context, f frame) error {
 	if len(f.data) > maxFrameBytes {
-		return types.ErrLimit.Errorf("A row, a request or a result is larger than %d MiB.", maxFrameBytes>>20).
-			WithHint("Select or send less data at a time.")
+		return types.ErrLimit.Errorf("a row, a request or a result is larger than %d MiB", maxFrameBytes>>20).
+			WithHint("select or send less data at a time")
 	}
 	select {
 	case l.outbox <- f:

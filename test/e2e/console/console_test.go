@@ -53,7 +53,7 @@ func start(t *testing.T, overrides ...string) *node {
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEOPLE:PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"inter.broker.listener.name=PLAINTEXT",
 		"moldau.http.listener=" + n.http, "moldau.registry.listener=", "moldau.rest.listener=",
-		"moldau.connect.listener=",
+		"moldau.connect.listener=", "moldau.sql.listener=",
 		"group.initial.rebalance.delay.ms=0",
 	}, overrides...)})
 	n.must(err)

@@ -24,7 +24,7 @@ func TestStartOnTerminalPrintsSummaryAndWarnings(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), binary, "start", "--color", "never", "-o", "log.dirs="+t.TempDir(),
 		"-o", fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s", addresses[0], addresses[1]),
 		"-o", "moldau.http.listener="+addresses[2], "-o", "moldau.registry.listener=", "-o", "moldau.rest.listener=",
-		"-o", "moldau.connect.listener=",
+		"-o", "moldau.connect.listener=", "-o", "moldau.sql.listener=",
 		"-o", "no.such.key=1")
 	cmd.Stdout, cmd.Stderr = terminal, terminal
 	if err := cmd.Start(); err != nil {

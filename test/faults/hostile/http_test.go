@@ -39,7 +39,7 @@ func TestHostileHTTPClientsDoNotHarmKafkaClients(t *testing.T) {
 	s := &harness{t: t, http: addresses[0]}
 	if s.process, err = moldau.Start(t.Context(), moldau.Options{Binary: program, Dir: t.TempDir(), Overrides: []string{
 		"moldau.http.listener=" + s.http, "moldau.registry.listener=", "moldau.rest.listener=",
-		"moldau.connect.listener=",
+		"moldau.connect.listener=", "moldau.sql.listener=",
 		"message.max.bytes=104000000",
 	}}); err != nil {
 		t.Fatal(err)

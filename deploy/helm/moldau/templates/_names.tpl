@@ -108,4 +108,7 @@ rest: 8082
 {{- if .Values.connect.enabled }}
 connect: 8083
 {{- end }}
+{{- if .Values.sql.enabled }}
+sql: 8088
+{{- end }}
 {{- end }}

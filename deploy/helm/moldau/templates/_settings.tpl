@@ -61,6 +61,10 @@ moldau.connect.enable: {{ $v.connect.enabled }}
 {{- end }}
 {{ toYaml $connect }}
 {{- end }}
+moldau.sql.enable: {{ $v.sql.enabled }}
+{{- if $v.sql.enabled }}
+moldau.sql.listener: ":8088"
+{{- end }}
 {{- with $v.console.hosts }}
 moldau.http.allowed.hosts: {{ join "," . | quote }}
 {{- end }}

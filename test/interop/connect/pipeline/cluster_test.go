@@ -64,6 +64,7 @@ func (p *pipeline) startNodes() {
 				"transaction.state.log.replication.factor=3", "transaction.state.log.num.partitions=3",
 				"group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=0",
 				"moldau.connect.listener=" + workers[i], "moldau.connect.restart.backoff.max.ms=2000",
+				"moldau.sql.listener=",
 				fmt.Sprint("moldau.connect.session.timeout.ms=", sessionTimeout.Milliseconds()),
 				"moldau.connect.heartbeat.interval.ms=300",
 			},

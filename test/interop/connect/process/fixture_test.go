@@ -92,6 +92,7 @@ func startNode(t *testing.T, dir string, settings ...string) *server {
 	defer cancel()
 	node := must(moldau.Start(ctx, moldau.Options{Binary: binary, Dir: dir, Overrides: append([]string{
 		"moldau.http.listener=" + ports[0], "moldau.connect.listener=" + ports[1], "moldau.registry.listener=",
+		"moldau.sql.listener=",
 		"moldau.rest.listener=", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
 	}, settings...)}))
 	s := &server{node, client{url: "http://" + ports[1]}, "http://" + ports[0]}

@@ -1,0 +1,81 @@
+package sql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/process"
+)
+
+// Definition describes the SQL service of a node, whose engine runs in a child process. If process.IsChild is true, the
+// program must call process.Main with NewEngine.
+func Definition() service.Definition {
+	return definition(func(h *service.Host) (service.Handler, error) { return open(h, h.Config) })
+}
+
+// InProcessDefinition is like Definition, but the engine runs in the node's process and starts at once. It is for
+// tests, which must set moldau.sql.state.dir if their log directory is in memory.
+func InProcessDefinition() service.Definition {
+	return definition(func(h *service.Host) (service.Handler, error) {
+		host := newNodeHost(h)
+		e, err := NewEngine(withMemoryLimit(h.Config.SQL, nodeMemoryDivisor), host, h.Logger)
+		if err != nil {
+			return nil, err
+		}
+		return start(host, e)
+	})
+}
+
+// nodeMemoryDivisor leaves two thirds of a container to the broker and its other services.
+const nodeMemoryDivisor = 3
+
+func open(h *service.Host, c config.HTTP) (service.Handler, error) {
+	if !c.SQL.Enable {
+		return service.Disabled("This node does not run SQL, because moldau.sql.enable is false: use another node"), nil
+	}
+	c.SQL = withMemoryLimit(c.SQL, nodeMemoryDivisor)
+	host := newNodeHost(h)
+	child := process.New(process.Options{Config: c, Host: host, Clients: h.Node.Clients, Logger: h.Logger})
+	i, err := start(host, child)
+	if err != nil {
+		return nil, err
+	}
+	i.running.Go(func() {
+		if h.Node.AwaitTopic(h.Context(), api.DefinitionsTopic(c.SQL.ServiceID)) == nil {
+			child.Wake()
+		}
+	})
+	return i, nil
+}
+
+// nodeAddress is the format of a node's api.Host.Address. The port has no meaning, but ksqlDB's clients need one.
+const nodeAddress = "node-%d:8088"
+
+func newNodeHost(h *service.Host) *engineHost {
+	return &engineHost{
+		host: h, address: fmt.Sprintf(nodeAddress, h.Node.ID),
+		isAllowed: func(_ context.Context, a service.Action) (bool, error) { return h.Node.Recheck(a), nil },
+		sendToPeer: func(ctx context.Context, address string, message []byte) ([]byte, error) {
+			return relay(ctx, h, address, message)
+		},
+	}
+}
+
+// relay sends a message to the engine of another node over the inter-broker listener.
+func relay(ctx context.Context, h *service.Host, address string, message []byte) ([]byte, error) {
+	var node int32
+	if _, err := fmt.Sscanf(address, nodeAddress, &node); err != nil {
+		return nil, errors.New("it is not a node: give 'moldau sql serve' its own moldau.sql.service.id")
+	}
+	sender := &service.Identity{Principal: "Service:sql", Forwarded: true}
+	resp, err := h.Call(ctx, sender, node, service.SQL, http.MethodPost, peerPath, message)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Body, resp.Decode(nil)
+}

@@ -1,0 +1,158 @@
+package sql
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/registry"
+	"moldau.dev/moldau/internal/service/servicetest"
+	"moldau.dev/moldau/internal/sql/process"
+)
+
+func TestMain(m *testing.M) {
+	if process.IsChild() {
+		os.Exit(process.Main(NewEngine))
+	}
+	os.Exit(m.Run())
+}
+
+// startNodes starts nodes that each have their own state directory.
+func startNodes(t *testing.T, n int, settings ...string) []*servicetest.Node {
+	t.Parallel()
+	dir := t.TempDir()
+	sql := definition(func(h *service.Host) (service.Handler, error) {
+		c := h.Config
+		c.SQL.StateDir, c.SQL.Niceness = fmt.Sprint(dir, "/", h.Node.ID), 0
+		return open(h, c)
+	})
+	return servicetest.Start(t, service.Services{registry.Definition(), sql}, n, settings...)
+}
+
+// post sends statements, and returns the status and the body of the response.
+func post(t *testing.T, url, statements string) string {
+	t.Helper()
+	body, _ := json.Marshal(map[string]string{"sql": statements})
+	resp, err := servicetest.Client.Post(url, "application/json", bytes.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, _ := io.ReadAll(resp.Body)
+	return fmt.Sprintf("%d\n%s", resp.StatusCode, text)
+}
+
+func expect(t *testing.T, url, statements, want string) {
+	t.Helper()
+	if got := post(t, url, statements); !strings.Contains(got, want) {
+		t.Errorf("%s: got %s, want %s", statements, got, want)
+	}
+}
+
+// await repeats statements until their response contains want.
+func await(t *testing.T, url, statements, want string) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		if strings.Contains(post(t, url, statements), want) {
+			return
+		}
+	}
+	expect(t, url, statements, want)
+}
+
+const createCards = `CREATE STREAM cards (id INT KEY, card STRING)
+	WITH (KAFKA_TOPIC='cards', VALUE_FORMAT='AVRO', PARTITIONS=4);
+	INSERT INTO cards VALUES (1, '4111');`
+
+func TestEachStatementHasItsEntity(t *testing.T) {
+	node := startNodes(t, 1)[0]
+	for _, c := range [][2]string{
+		{createCards, "\"commandId\":\"stream/`CARDS`/create\""},
+		{"CREATE STREAM copy AS SELECT * FROM cards", `"queryId":"CSAS_COPY`},
+		{"SHOW STREAMS", `{"isWindowed":false,"keyFormat":"KAFKA","name":"CARDS","topic":"cards","type":"STREAM"`},
+		{"LIST TABLES", `"tables":[]`},
+		{"SHOW STREAMS EXTENDED", `"extended":true`},
+		{"DESCRIBE STREAMS", `"sourceConstraints":["COPY"]`},
+		{"DESCRIBE cards", `{"name":"ID","schema":{"fields":null,"memberSchema":null,"type":"INTEGER"},"type":"KEY"}`},
+		{"SHOW QUERIES", `"queryType":"PERSISTENT","sinkKafkaTopics":["COPY"],"sinks":["COPY"],"state":"RUNNING"`},
+		{"SHOW QUERIES EXTENDED", `"sources":["CARDS"]`},
+		{"EXPLAIN SELECT card FROM cards EMIT CHANGES", `"fields":[{"name":"CARD"`},
+		{"EXPLAIN SELECT card FROM cards", `"@type":"queryDescription"`},
+		{"SHOW TOPICS EXTENDED", `"name":"cards","replicaInfo":[1,1,1,1]`},
+		{"CREATE TYPE money AS DECIMAL(9, 2); SHOW TYPES", `"parameters":{"precision":9,"scale":2}`},
+		{"SET 'auto.offset.reset'='earliest'; SHOW PROPERTIES", `"overwrittenProperties":["auto.offset.reset"]`},
+		{"DEFINE V = 'x'; SHOW VARIABLES", `"variables":[{"name":"V","value":"x"}]`},
+		{"SHOW FUNCTIONS", `"name":"SUM","type":"AGGREGATE"`},
+		{"DESCRIBE FUNCTION len", `"returnType":"INTEGER"`},
+		{"ASSERT SCHEMA SUBJECT 'cards-value'", `"exists":true,"id":null`},
+		{"ASSERT NOT EXISTS TOPIC cards TIMEOUT 0 SECONDS", `"error_code":41700`},
+		{"TERMINATE ALL", `"commandId":"terminate/ALL/execute"`},
+		{"SELECT * FROM cards", `"error_code":40002`},
+	} {
+		expect(t, node.SQL+"/ksql", c[0], c[1])
+	}
+	expect(t, node.SQL+"/query", "DROP STREAM copy", "only SELECT and PRINT")
+	expect(t, node.SQL+"/ksql", "DROP STREAM copy", "SUCCESS")
+	expect(t, node.SQL+"/query", "PRINT cards FROM BEGINNING LIMIT 1", "Value format: AVRO\nrowtime: 2")
+	expect(t, node.SQL+peerPath, "", `"error_code":40400`)
+}
+
+func TestOtherNodeStartsEngineAndRespondsToPeers(t *testing.T) {
+	nodes := startNodes(t, 2)
+	expect(t, nodes[0].SQL+"/ksql", createCards+"CREATE TABLE n AS SELECT id, COUNT(*) FROM cards GROUP BY id", "200\n")
+	await(t, nodes[0].SQL+"/ksql", "SHOW QUERIES EXTENDED", `"node-2:8088":"RUNNING"`)
+	for _, node := range nodes {
+		await(t, node.SQL+"/query-stream", "SELECT * FROM n WHERE id = 1", "[1,1]")
+	}
+}
+
+func TestReadOnlyNodeRejectsChanges(t *testing.T) {
+	node := startNodes(t, 1, "moldau.http.read.only=true")[0]
+	for _, path := range []string{"/ksql", "/statements", "/inserts-stream"} {
+		expect(t, node.SQL+path, createCards, `"error_code":40300`)
+	}
+	expect(t, node.SQL+"/ksql", "SHOW STREAMS", "200\n")
+}
+
+func TestLoginsPermissionsAndMasksApplyToBothProtocols(t *testing.T) {
+	postgres, release, err := testport.Reserve()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer release()
+	node := startNodes(t, 1,
+		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:SASL_PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN", "listener.name.out.plain.sasl.jaas.config="+
+			`org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="a" user_bob="b";`,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:ANONYMOUS;User:alice", "moldau.http.masked.fields=cards:value.card",
+		"moldau.sql.postgres.listener="+postgres)[0]
+	as := func(login string) string { return strings.Replace(node.SQL, "//", "//"+login+"@", 1) + "/statements" }
+	const query = "SELECT card FROM cards"
+	expect(t, as("alice:wrong"), query, `"error_code":40100`)
+	expect(t, as("bob:b"), createCards, `"error_code":40301,"message":"User:bob does not have the ACL`)
+	expect(t, as("alice:a"), createCards+query, `{"row":["***"]}`)
+
+	for login, want := range map[string]string{"alice:a": "***", "alice:wrong": "28P01", "bob:b": "SQLSTATE 42"} {
+		conn, err := pgconn.Connect(t.Context(), "postgres://"+login+"@"+postgres+"?sslmode=disable")
+		var rows [][][]byte
+		if err == nil {
+			result := conn.ExecParams(t.Context(), query, nil, nil, nil, nil).Read()
+			rows, err = result.Rows, result.Err
+			conn.Close(t.Context())
+		}
+		if got := fmt.Sprintf("%s %v", rows, err); !strings.Contains(got, want) {
+			t.Errorf("%s got %s, want %s", login, got, want)
+		}
+	}
+}
