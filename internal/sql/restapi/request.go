@@ -15,6 +15,9 @@ import (
 // maxRequestBytes limits a script together with its session.
 const maxRequestBytes = 1 << 20
 
+// maxStatements limits the statements of a request, each of which needs memory beyond its text.
+const maxStatements = 10_000
+
 // requestBody has the fields of ksqlDB's KsqlRequest and QueryStreamArgs. It lacks commandSequenceNumber, because the
 // engine looks for new definitions by itself.
 type requestBody struct {
@@ -69,8 +72,13 @@ func (s *server) readScript(r *http.Request, from io.Reader) (*script, error) {
 	if len(body.Properties) == 0 {
 		body.Properties = body.StreamsProperties
 	}
+	statements := syntax.SplitN(cmp.Or(body.SQL, body.KSQL), maxStatements+1)
+	if len(statements) > maxStatements {
+		return nil, errorf(codeTooLarge, "The request has more than %d statements. Send fewer at a time.",
+			maxStatements)
+	}
 	return &script{
-		statements: syntax.Split(cmp.Or(body.SQL, body.KSQL)),
+		statements: statements,
 		session: api.Request{
 			User: s.User(r), Properties: body.Properties, Variables: body.Variables, IsReadOnly: s.IsReadOnly,
 		},

@@ -9,7 +9,7 @@ import (
 )
 
 type queryRule struct {
-	First   *selectRule  `parser:"@@"`
+	First   *termRule    `parser:"@@"`
 	Unions  []*unionRule `parser:"@@*"`
 	OrderBy []*orderRule `parser:"('ORDER' 'BY' @@ (',' @@)*)?"`
 	Emit    Emit         `parser:"('EMIT' @('CHANGES' | 'FINAL'))?"`
@@ -17,8 +17,13 @@ type queryRule struct {
 }
 
 func (r *queryRule) build(b *builder) *Select {
-	q := r.First.build(b)
-	q.Unions, q.OrderBy, q.Emit = buildAll(b, r.Unions), buildAll(b, r.OrderBy), r.Emit
+	terms := r.First.unions(b, true)
+	for _, union := range r.Unions {
+		terms = append(terms, union.Term.unions(b, union.All)...)
+	}
+	q := terms[0].Query
+	q.Unions = append(q.Unions, terms[1:]...)
+	q.OrderBy, q.Emit = buildAll(b, r.OrderBy), r.Emit
 	for _, count := range r.Counts {
 		clause := &q.Limit
 		if count.Keyword.Value == "OFFSET" {
@@ -55,20 +60,37 @@ func (r *countRule) build(b *builder) Expr {
 }
 
 type unionRule struct {
-	All    bool        `parser:"'UNION' @'ALL'?"`
-	Select *selectRule `parser:"( @@"`
-	Values []*exprRule `parser:"| 'VALUES' '(' @@ (',' @@)* ')' )"`
+	All  bool      `parser:"'UNION' @'ALL'?"`
+	Term *termRule `parser:"@@"`
 }
 
-func (r *unionRule) build(b *builder) Union {
+// termRule is an operand of UNION. Each row of VALUES becomes a SELECT without FROM.
+type termRule struct {
+	Select *selectRule `parser:"  @@"`
+	Rows   []*rowRule  `parser:"| 'VALUES' @@ (',' @@)*"`
+}
+
+func (r *termRule) unions(b *builder, all bool) []Union {
 	if r.Select != nil {
-		return Union{All: r.All, Query: r.Select.build(b)}
+		return []Union{{All: all, Query: r.Select.build(b)}}
 	}
+	var unions []Union
+	for _, row := range r.Rows {
+		unions = append(unions, Union{All: all, Query: row.build(b)})
+	}
+	return unions
+}
+
+type rowRule struct {
+	Values []*exprRule `parser:"'(' @@ (',' @@)* ')'"`
+}
+
+func (r *rowRule) build(b *builder) *Select {
 	var items []SelectItem
 	for i, e := range buildAll(b, r.Values) {
 		items = append(items, SelectItem{Pos: e.Position(), Expr: e, Alias: "COLUMN" + strconv.Itoa(i+1)})
 	}
-	return Union{All: r.All, Query: &Select{Pos: items[0].Pos, Items: items}}
+	return &Select{Pos: items[0].Pos, Items: items}
 }
 
 type orderRule struct {
@@ -208,7 +230,7 @@ func (r *relationRule) build(b *builder) Relation {
 
 type sourceRule struct {
 	Pos     lexer.Position
-	Nested  *relationRule `parser:"  (?= '(' (?! 'SELECT')) '(' @@ ')'"`
+	Nested  *relationRule `parser:"  (?= '(' (?! 'SELECT' | 'VALUES')) '(' @@ ')'"`
 	Named   *namedRule    `parser:"| ( @@"`
 	Query   *queryRule    `parser:"  | '(' @@ ')' )"`
 	Alias   *aliasRule    `parser:"  ( @@"`
