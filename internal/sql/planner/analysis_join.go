@@ -53,7 +53,7 @@ func flattenJoins(from syntax.Relation) ([]*syntax.TableRef, []*syntax.Join, err
 	for from != nil {
 		last := from
 		if from = nil; len(joins) > maxJoins {
-			return nil, nil, errorOf(types.ErrLimit, joins[0], "a continuous query can have at most %d joins", maxJoins).
+			return nil, nil, errorOf(types.ErrLimit, joins[0], "a query can have at most %d joins", maxJoins).
 				WithHint("split it into several queries")
 		}
 		if j, ok := last.(*syntax.Join); ok {

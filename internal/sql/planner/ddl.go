@@ -265,5 +265,6 @@ func (p *Planner) dropType(d *syntax.DropType) (*Change, error) {
 	if d.IfExists {
 		return &Change{Message: "Type " + name + " does not exist"}, nil
 	}
-	return nil, errorOf(types.ErrNotFound, d.Name, "type %s does not exist", name).WithHint("SHOW TYPES lists the names")
+	return nil, errorOf(types.ErrNotFound, d.Name, "type %s does not exist", name).
+		WithHint("SHOW TYPES lists the names")
 }
