@@ -47,6 +47,7 @@ type Request struct {
 	// IsReadOnly makes a statement that would change anything fail with types.ErrReadOnly.
 	IsReadOnly bool `json:"isReadOnly,omitempty"`
 	// IsPostgreSQL makes a pull query name its result columns as PostgreSQL does, for example COUNT for COUNT(*).
+	// It also makes EXPLAIN return a Table.
 	IsPostgreSQL bool `json:"isPostgreSQL,omitempty"`
 }
 
@@ -76,7 +77,7 @@ type Header struct {
 	IsPush bool `json:"isPush,omitempty"`
 	// IsTable is true if the rows of a push query are changes of a table.
 	IsTable bool `json:"isTable,omitempty"`
-	// Parameters holds the types of $1, $2 and so on.
+	// Parameters holds the types of $1, $2 and so on. Only Prepare sets it.
 	Parameters []*types.Type `json:"parameters,omitempty"`
 }
 

@@ -38,6 +38,8 @@ type call struct {
 	text string
 	out  api.Output
 	slot *slot
+	// parameterTypes is set when a query is planned.
+	parameterTypes []*types.Type
 }
 
 // Execute implements api.Engine.
@@ -66,6 +68,9 @@ func (e *Engine) Prepare(ctx context.Context, request api.Request) (header *api.
 		statement, err := c.parse()
 		if err == nil {
 			header, err = c.prepare(statement)
+		}
+		if err == nil {
+			header.Parameters = c.parameterTypes
 		}
 		return err
 	})

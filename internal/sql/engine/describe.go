@@ -170,6 +170,13 @@ func (c *call) explain(s *syntax.Explain) (*api.Result, error) {
 	} else {
 		q.Statement = syntax.Format(s.Statement)
 	}
+	if c.request.IsPostgreSQL {
+		result := &api.Result{Table: &api.Table{Columns: []string{"QUERY PLAN"}}}
+		for line := range strings.Lines(text) {
+			result.Table.Rows = append(result.Table.Rows, []string{strings.TrimSuffix(line, "\n")})
+		}
+		return result, nil
+	}
 	return &api.Result{Message: text, Queries: []api.Query{q}}, nil
 }
 

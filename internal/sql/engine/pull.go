@@ -47,20 +47,41 @@ func (c *call) planPull(s *syntax.Select) (*pullQuery, error) {
 	return q, planErr
 }
 
-func (c *call) planPullIn(state *definitions.State, s *syntax.Select) (q *pullQuery, err error) {
-	q = &pullQuery{call: c, state: state, planner: c.planner(state), budget: c.newBudget()}
-	if q.granted, err = c.grant(c.ctx, nil, nil); err != nil {
+func (c *call) planPullIn(state *definitions.State, s *syntax.Select) (*pullQuery, error) {
+	q, err := c.newPullQuery(state)
+	if err != nil {
 		return nil, err
 	}
-	q.plan, err = batch.New(s, batch.Config{
-		Resolve: q.resolve, Extension: pgcatalog.New(c.user.Principal, q.listSources), Now: time.Now(),
-		Parameters: c.request.Parameters, IsPostgreSQL: c.request.IsPostgreSQL, Settings: c.settings.values,
+	if q.plan, err = batch.New(s, q.batchConfig()); err == nil {
+		c.parameterTypes = q.plan.Parameters()
+	}
+	return q, err
+}
+
+func (c *call) newPullQuery(state *definitions.State) (q *pullQuery, err error) {
+	q = &pullQuery{call: c, state: state, planner: c.planner(state), budget: c.newBudget()}
+	q.granted, err = c.grant(c.ctx, nil, nil)
+	return q, err
+}
+
+func (q *pullQuery) batchConfig() batch.Config {
+	return batch.Config{
+		Resolve: q.resolve, Extension: pgcatalog.New(q.user.Principal, q.listSources), Now: time.Now(),
+		Parameters: q.request.Parameters, IsPostgreSQL: q.request.IsPostgreSQL, Settings: q.settings.values,
 		Type: func(name string) *types.Type {
 			t, _ := q.planner.Catalog.Type(name)
 			return t
 		},
-	})
-	return q, err
+	}
+}
+
+// bindParameters replaces the parameters of a push query with their values.
+func (c *call) bindParameters(state *definitions.State, s *syntax.Select) (*syntax.Select, error) {
+	q, err := c.newPullQuery(state)
+	if err == nil {
+		s, c.parameterTypes, err = batch.BindWhere(s, q.batchConfig())
+	}
+	return s, err
 }
 
 func (q *pullQuery) listSources() (sources []*catalog.Source, _ error) {
@@ -89,7 +110,7 @@ func (q *pullQuery) resolve(ref *syntax.TableRef) (batch.Relation, error) {
 
 func (q *pullQuery) header() api.Header {
 	id := "query_" + strconv.FormatInt(rand.Int64(), 10)
-	return api.Header{QueryID: id, Columns: q.plan.Columns(), Parameters: q.plan.Parameters()}
+	return api.Header{QueryID: id, Columns: q.plan.Columns()}
 }
 
 func (c *call) runPull(s *syntax.Select) error {

@@ -42,6 +42,9 @@ func (c *call) planPush(s *syntax.Select) (*pushQuery, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s, err = c.bindParameters(state, s); err != nil {
+		return nil, err
+	}
 	p := c.planner(state)
 	definition, err := p.PlanPush(c.ctx, s)
 	if err != nil {

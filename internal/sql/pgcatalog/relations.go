@@ -20,7 +20,7 @@ func relationCatalogs() []definition {
 			attoptions:text[] attfdwoptions:text[]`, forClasses(attributeRows)},
 		{"pg_index", 2610, `indexrelid:oid indrelid:oid indnatts:int2 indnkeyatts:int2 indisunique:bool
 			indnullsnotdistinct:bool indisprimary:bool indisexclusion:bool indisclustered:bool indisvalid:bool
-			indisready:bool indisreplident:bool indkey:int2[] indoption:int2[] indexprs
+			indimmediate:bool indisready:bool indisreplident:bool indkey:int2[] indoption:int2[] indexprs
 			indpred`, forPrimaryKeys(indexRows)},
 		{"pg_constraint", 2606, `oid:oid conname connamespace:oid contype condeferrable:bool condeferred:bool
 			convalidated:bool conrelid:oid contypid:oid conindid:oid conparentid:oid confrelid:oid confupdtype
@@ -86,7 +86,7 @@ func indexRows(c *class, add func(record)) {
 	add(record{
 		"indexrelid": c.keyOID(), "indrelid": c.oid, "indnatts": n, "indnkeyatts": n, "indisunique": true,
 		"indisprimary": true, "indisvalid": true, "indisready": true, "indkey": c.keyArray(),
-		"indoption": slices.Repeat([]any{int32(0)}, int(n)),
+		"indimmediate": true, "indoption": slices.Repeat([]any{int32(0)}, int(n)),
 	})
 }
 
