@@ -99,7 +99,7 @@ func (e *Engine) withCall(ctx context.Context, request api.Request, run func(*ca
 	return err
 }
 
-// classify gives an error of the cluster a class. It returns other errors unchanged.
+// classify adds a class to an error of the cluster. It returns other errors unchanged.
 func classify(err error) error {
 	_, isKafkaError := errors.AsType[*kerr.Error](err)
 	classified := types.AsError(err)

@@ -151,7 +151,7 @@ func (c *cluster) deleteTopic(ctx context.Context, name string, id [16]byte) err
 }
 
 // awaitMetadata waits until all brokers know of a change of a topic, because the next statement may ask any of them. It
-// skips a broker that fails, and gives up after a short time.
+// skips a broker that fails, and waits for at most two seconds.
 func (c *cluster) awaitMetadata(ctx context.Context, name string, isChanged func(kmsg.MetadataResponseTopic) bool) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

@@ -38,7 +38,7 @@ func (c *call) callConnect(method, target string, in, out any) error {
 	return classifyHTTP(registryclient.Client{Transport: transport}.Do(c.ctx, method, target, in, out))
 }
 
-// classifyHTTP gives an error response of another service the class that fits its status.
+// classifyHTTP converts an error response of another service to the class that fits its status.
 func classifyHTTP(err error) error {
 	class := types.ErrInvalid
 	switch status := registryclient.StatusOf(err); {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/engine/scan"
@@ -45,6 +46,7 @@ func TestTableSurvivesRestartAndServesQueriesOnAllNodes(t *testing.T) {
 }
 
 func TestDropIsCompletedByAnotherNode(t *testing.T) {
+	testtier.RequireFull(t)
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a")
 		a.exec(createOrders, createTotals)
@@ -73,6 +75,7 @@ func TestDropIsCompletedByAnotherNode(t *testing.T) {
 }
 
 func TestPausedQueryContinuesAfterItsOffsetsExpire(t *testing.T) {
+	testtier.RequireFull(t)
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a")
 		id := a.exec(createOrders, createTotals).QueryID

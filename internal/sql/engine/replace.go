@@ -245,7 +245,7 @@ func (r *replacer) prepareSwitch(ctx context.Context) error {
 	return r.rewriteSink(ctx)
 }
 
-// rewriteSink gives the sink the rows of the staging topic. It writes in transactions of the definitions, so a driver
+// rewriteSink makes the sink equal to the staging topic. It writes in transactions of the definitions, so a driver
 // that was paused cannot overwrite a newer row after another driver has completed the switch.
 func (r *replacer) rewriteSink(ctx context.Context) error {
 	e := r.engine

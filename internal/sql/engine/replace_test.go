@@ -96,6 +96,7 @@ func TestReplacedTableHasOnlyRowsOfNewVersion(t *testing.T) {
 }
 
 func TestReplacedJoinFindsPartnersFromBeforeSwitch(t *testing.T) {
+	testtier.RequireFull(t)
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a")
 		const paid = "CREATE OR REPLACE STREAM paid AS SELECT o.id, %d AS v " +
@@ -113,6 +114,7 @@ func TestReplacedJoinFindsPartnersFromBeforeSwitch(t *testing.T) {
 }
 
 func TestFailingReplacementLeavesOldVersionRunning(t *testing.T) {
+	testtier.RequireFull(t)
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a")
 		id := a.exec(createOrders, createTotals).QueryID

@@ -60,7 +60,7 @@ func TestNoGroupIsForgottenAndCompactionChangesNothing(t *testing.T) {
 		compacted.Apply(0, key, value)
 	}
 	if !reflect.DeepEqual(compacted, s) {
-		t.Error("the compacted topic gives another state")
+		t.Error("the compacted topic results in another state")
 	}
 }
 
