@@ -52,7 +52,7 @@ func (c compiler) compile(e syntax.Expr) (Compiled, error) {
 	}
 	compiled, err := c.node(e)
 	if err == nil {
-		err = checkTypeSize(compiled.Type)
+		err = CheckTypeSize(compiled.Type)
 	}
 	return compiled, locate(e, err)
 }

@@ -87,7 +87,7 @@ func unify(list []Compiled, adaptsConstants bool) ([]Compiled, *types.Type, erro
 				WithHint("convert one of the values with CAST")
 		}
 		if next != common {
-			if err := checkTypeSize(next); err != nil {
+			if err := CheckTypeSize(next); err != nil {
 				return nil, nil, err
 			}
 		}

@@ -34,7 +34,7 @@ var simpleTypes = sync.OnceValue(func() map[string]*types.Type {
 func ResolveType(t *syntax.Type, named func(name string) *types.Type) (*types.Type, error) {
 	resolved, err := typeResolver(named).resolve(t)
 	if err == nil {
-		err = checkTypeSize(resolved)
+		err = CheckTypeSize(resolved)
 	}
 	if err != nil {
 		return nil, locate(t, err)
@@ -89,7 +89,8 @@ func structType(fields []types.Field) (*types.Type, error) {
 	return types.Struct(fields...), nil
 }
 
-func checkTypeSize(t *types.Type) error {
+// CheckTypeSize returns an error that matches types.ErrLimit if a type has too many levels or fields.
+func CheckTypeSize(t *types.Type) error {
 	if new(typeSize).exceeds(t, 0) {
 		return types.ErrLimit.Errorf("the type is too large").
 			WithHint("use at most %d levels and %d fields", maxTypeDepth, maxTypeParts)

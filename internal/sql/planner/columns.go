@@ -74,14 +74,14 @@ func (p *Planner) addColumns(s *catalog.Source, definitions []syntax.ColumnDef) 
 }
 
 func checkColumns(columns []catalog.Column) error {
-	var all []*types.Type
+	var all []types.Field
 	for i, c := range columns {
 		if err := checkColumn(c, columns[:i]); err != nil {
 			return err
 		}
-		all = append(all, c.Type)
+		all = append(all, types.Field{Name: c.Name, Type: c.Type})
 	}
-	return checkTypeSize(all...)
+	return expr.CheckTypeSize(types.Struct(all...))
 }
 
 // checkColumn returns an error if a column cannot be added to the earlier columns of a source.
@@ -104,9 +104,6 @@ func checkColumn(c catalog.Column, earlier []catalog.Column) error {
 }
 
 func checkKeyType(t *types.Type) error {
-	if err := checkTypeSize(t); err != nil {
-		return err
-	}
 	if t.Contains(types.MapKind) {
 		return types.ErrInvalid.Errorf("a key cannot contain a MAP, because equal maps can have different encodings").
 			WithHint("use a STRUCT, or an entry of the map")
@@ -136,23 +133,6 @@ func checkHeaderColumn(c catalog.Column, earlier []catalog.Column) error {
 			return types.ErrInvalid.Errorf("columns %s and %s hold the same header", e.Name, c.Name).
 				WithHint("declare either one HEADERS column, or one HEADER column for each key")
 		}
-	}
-	return nil
-}
-
-func checkTypeSize(list ...*types.Type) error {
-	parts := 0
-	var exceeds func(t *types.Type, depth int) bool
-	exceeds = func(t *types.Type, depth int) bool {
-		if t == nil {
-			return false
-		}
-		parts++
-		return parts > maxTypeParts || depth > maxTypeDepth || exceeds(t.Key, depth+1) || exceeds(t.Elem, depth+1) ||
-			slices.ContainsFunc(t.Fields, func(f types.Field) bool { return exceeds(f.Type, depth+1) })
-	}
-	if slices.ContainsFunc(list, func(t *types.Type) bool { return exceeds(t, 1) }) {
-		return types.ErrLimit.Errorf("the types have more than %d parts or %d levels", maxTypeParts, maxTypeDepth)
 	}
 	return nil
 }

@@ -251,9 +251,6 @@ func (p *Planner) createType(c *syntax.CreateType) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkTypeSize(t); err != nil {
-		return nil, locate(err, c.Name)
-	}
 	return &Change{Type: &NamedType{Name: name, Type: t}, Message: "Type " + name + " created"}, nil
 }
 

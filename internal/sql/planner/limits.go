@@ -14,10 +14,6 @@ const (
 	maxTableFunctions = 64
 	// maxColumns applies to a source, to a SELECT list and to the aggregates of a query.
 	maxColumns = 2000
-	// maxTypeParts counts the nested types in a named type, or in all columns of a source. Named types that refer to
-	// each other can otherwise grow exponentially.
-	maxTypeParts = 20_000
-	maxTypeDepth = 100
 	// maxKeyColumns applies to GROUP BY and PARTITION BY.
 	maxKeyColumns = 64
 	// maxDays applies to each duration in WINDOW and WITHIN.

@@ -43,12 +43,10 @@ func TestOversizedStatementsAreRejected(t *testing.T) {
 	}
 }
 
-func TestNamedTypesCannotGrowExponentially(t *testing.T) {
+func TestColumnsShareTheLimitOfNestedTypes(t *testing.T) {
 	s := newScript(t)
-	err := s.execute("CREATE TYPE t0 AS INT")
-	for i := 0; i < 20 && err == nil; i++ {
-		err = s.execute(fmt.Sprintf("CREATE TYPE t%d AS STRUCT<a t%d, b t%[2]d>", i+1, i))
-	}
+	require.NoError(t, s.execute("CREATE TYPE wide AS STRUCT<f INT"+numbered(", f%d INT", 100)+">"))
+	err := s.execute("CREATE STREAM s (n INT" + numbered(", c%d wide", 100) + ") WITH (KAFKA_TOPIC='s', PARTITIONS=1)")
 	require.ErrorIs(t, err, types.ErrLimit)
 }
 
