@@ -20,7 +20,7 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
-  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test \
+  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
   connect-test connect-java-test streams-test sql-test
 
 help: ## list the targets
@@ -308,6 +308,10 @@ bin/streams/complete: $(STREAMS)/pom.xml $(wildcard $(STREAMS)/testdata/*.java)
 streams-test: build $(NEEDJARS) bin/streams/complete ## compare package streams with Kafka Streams on CASES random topologies, and test handovers (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 2h -parallel 8 ./$(STREAMS) $(BINARY) -jars $(CURDIR)/bin/streams \
 	  $(if $(CASES),-cases $(CASES)) $(if $(FIRST_CASE),-seed $(FIRST_CASE))
+
+sql-conformance: ## run ksqlDB's query validation tests in the directory KSQL_TESTS; writes docs/internals/ksqldb-comparison.md
+	$(GO) test -count 1 ./test/interop/ksql \
+	  $(if $(KSQL_TESTS),-tests $(abspath $(KSQL_TESTS)) -report $(CURDIR)/docs/internals/ksqldb-comparison.md)
 
 sasl: build $(NEEDJARS) ## test every SASL mechanism with real clients (needs Java, Python and Kerberos; see CONTRIBUTING.md)
 	test/interop/clients/run install python

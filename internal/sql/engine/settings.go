@@ -17,16 +17,17 @@ import (
 
 // These are the properties that the engine reads. The planner and the functions read the others.
 const (
-	offsetResetProperty    = "auto.offset.reset"
+	offsetResetProperty    = api.OffsetResetProperty
 	commitIntervalProperty = "commit.interval.ms"
-	idleTimeoutProperty    = "ksql.idle.timeout.ms"
+	idleTimeoutProperty    = api.IdleTimeoutProperty
 	tableScanProperty      = "ksql.query.pull.table.scan.enabled"
 )
 
 // defaultProperties returns all properties that have an effect. An empty value selects a built-in behavior.
 func defaultProperties() map[string]string {
 	return map[string]string{
-		offsetResetProperty: "", commitIntervalProperty: "100", idleTimeoutProperty: "30000", tableScanProperty: "true",
+		offsetResetProperty: "", commitIntervalProperty: "100",
+		idleTimeoutProperty: api.DefaultIdleTimeoutMs, tableScanProperty: "true",
 
 		"ksql.persistence.default.format.key":   format.Kafka,
 		"ksql.persistence.default.format.value": "",
@@ -47,17 +48,12 @@ type settings struct {
 	mayScanTables               bool
 }
 
-// canonicalName removes the prefixes under which ksqlDB also accepts the properties of Kafka Streams.
-func canonicalName(name string) string {
-	return strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(name), "ksql.streams."), "consumer.")
-}
-
 func parseSettings(server, session map[string]string) (settings, error) {
 	s, defaults := settings{values: map[string]string{}}, defaultProperties()
 	for _, properties := range []map[string]string{server, session} {
 		for _, name := range slices.Sorted(maps.Keys(properties)) {
-			if _, ok := defaults[canonicalName(name)]; ok {
-				s.values[canonicalName(name)] = properties[name]
+			if _, ok := defaults[api.CanonicalName(name)]; ok {
+				s.values[api.CanonicalName(name)] = properties[name]
 			}
 		}
 	}
@@ -93,7 +89,9 @@ func (c *call) changeSession(statement syntax.Statement) (*api.Result, error) {
 	maps.Copy(session.Properties, c.request.Properties)
 	maps.Copy(session.Variables, c.request.Variables)
 	remove := func(values map[string]string, name string) {
-		maps.DeleteFunc(values, func(other, _ string) bool { return canonicalName(other) == canonicalName(name) })
+		maps.DeleteFunc(values, func(other, _ string) bool {
+			return api.CanonicalName(other) == api.CanonicalName(name)
+		})
 	}
 	result := &api.Result{Session: session}
 	switch s := statement.(type) {
@@ -122,7 +120,7 @@ func (c *call) changeSession(statement syntax.Statement) (*api.Result, error) {
 // Streams, for example with cache.max.bytes.buffering, therefore still run. ksqlDB rejects an unknown property.
 func (c *call) checkProperty(s *syntax.Set) error {
 	known := slices.Sorted(maps.Keys(defaultProperties()))
-	if !slices.Contains(known, canonicalName(s.Name)) {
+	if !slices.Contains(known, api.CanonicalName(s.Name)) {
 		return c.warn(errorText(types.ErrInvalid.Errorf("Property '%s' has no effect", s.Name).
 			WithHint("SHOW PROPERTIES lists those that have one").Suggest(s.Name, known)))
 	}
@@ -134,7 +132,7 @@ func (c *call) showProperties() *api.Result {
 	result, defaults := newTable("Property", "Value", "Scope"), defaultProperties()
 	overridden := map[string]bool{}
 	for name := range c.request.Properties {
-		overridden[canonicalName(name)] = true
+		overridden[api.CanonicalName(name)] = true
 	}
 	for _, name := range slices.Sorted(maps.Keys(defaults)) {
 		value, scope := cmp.Or(c.settings.values[name], defaults[name]), "SERVER"

@@ -155,7 +155,8 @@ func (s *session) existingWriter(p Part) (*schemaWriter, error) {
 		w.write, err = newPayloadWriter(p, derived, target)
 	}
 	if err != nil {
-		return nil, types.ErrInvalid.Errorf("the %s columns do not fit the schema with the ID %d: %v", p.name(), id, err)
+		return nil, types.ErrInvalid.Errorf("the %s columns do not fit the schema with the ID %d: %v",
+			p.name(), id, err)
 	}
 	return w, nil
 }

@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,18 +11,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/planner"
+	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/driver"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
-const (
-	maxProblems = 100
-	// idleTimeout is the default of a cluster.
-	idleTimeout = 30 * time.Second
-)
+const maxProblems = 100
 
 // query is a persistent query with a sink.
 type query struct {
@@ -51,7 +50,7 @@ func (s *Sandbox) start(d *planner.Definition) (err error) {
 	q := &query{Definition: d, starts: map[string]int{}, copied: map[string]int{}}
 	for _, source := range d.Sources {
 		q.starts[source.Topic] = s.state.topics[source.Topic].start
-		if source.Kind == catalog.Stream && strings.EqualFold(s.Planner.Settings["auto.offset.reset"], "latest") {
+		if source.Kind == catalog.Stream && strings.EqualFold(s.Planner.Settings[api.OffsetResetProperty], "latest") {
 			q.starts[source.Topic] = len(s.state.log)
 		}
 	}
@@ -94,7 +93,10 @@ func (s *Sandbox) newDriver(q *query) (*driver.Driver, error) {
 	}
 	config := task.Config{OnError: built.OnError, AlignTime: s.config.AlignsTime}
 	if built.NeedsIdleTimeout {
-		config.IdleTimeout = idleTimeout
+		millis := cmp.Or(s.Planner.Settings[api.IdleTimeoutProperty], api.DefaultIdleTimeoutMs)
+		if config.IdleTimeout, err = time.ParseDuration(millis + "ms"); err != nil {
+			return nil, types.ErrInvalid.Errorf("%s must be a number of milliseconds", api.IdleTimeoutProperty)
+		}
 	}
 	return driver.NewWithTopics(built.Topology, config, largest, counts, s.now)
 }

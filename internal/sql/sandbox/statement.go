@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/planner"
 	"moldau.dev/moldau/internal/sql/syntax"
@@ -24,10 +25,14 @@ func (s *Sandbox) Run(script string) error {
 func (s *Sandbox) Execute(statement syntax.Statement) error {
 	switch statement := statement.(type) {
 	case *syntax.Set:
-		s.Planner.Settings[statement.Name] = statement.Value
+		s.Planner.Settings[api.CanonicalName(statement.Name)] = statement.Value
 		return nil
 	case *syntax.Unset:
-		delete(s.Planner.Settings, statement.Name)
+		name := api.CanonicalName(statement.Name)
+		s.Planner.Settings[name] = s.config.Settings[name]
+		if s.Planner.Settings[name] == "" {
+			delete(s.Planner.Settings, name)
+		}
 		return nil
 	case *syntax.CreateSource:
 		s.assumeTopic(statement.With)

@@ -38,7 +38,8 @@ func (e *execution) assertValues(s *syntax.AssertValues) error {
 			Message: fmt.Sprintf("%s has no row %d", source.Name, n+1), Details: []string{"expected: " + want.String()},
 		}
 	}
-	if got = got.project(want.columns); got.isTombstone != want.isTombstone || types.Compare(got.values, want.values) != 0 {
+	got = got.project(want.columns)
+	if got.isTombstone != want.isTombstone || types.Compare(got.values, want.values) != 0 {
 		return mismatch(fmt.Sprintf("row %d of %s differs", n, source.Name), want.String(), got.String())
 	}
 	return nil
@@ -104,7 +105,8 @@ func listedColumns(source *catalog.Source, s *syntax.AssertValues) (listed []cat
 	for _, name := range s.Columns {
 		i := slices.Index(namesOf(all), name.Name)
 		if i < 0 {
-			return nil, syntax.Errorf(name, "%s has no column %s", source.Name, name.Name).Suggest(name.Name, namesOf(all))
+			return nil, syntax.Errorf(name, "%s has no column %s", source.Name, name.Name).
+				Suggest(name.Name, namesOf(all))
 		}
 		listed = append(listed, all[i])
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/sandbox"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
@@ -130,9 +131,11 @@ func (s step) belongsToTest() bool {
 // a mistake in the setup cannot make the test pass. If the test names a Java exception, neither the class nor the
 // expected message is compared, because Moldau has other error messages than ksqlDB.
 func (t *Test) Run(ctx context.Context, partitions int32) *Failure {
-	clusterDefaults := map[string]string{"auto.offset.reset": "latest"}
+	config := sandbox.Config{
+		Partitions: partitions, AlignsTime: true, Settings: map[string]string{api.OffsetResetProperty: "latest"},
+	}
 	e := &execution{
-		box:      sandbox.New(ctx, sandbox.Config{Partitions: partitions, AlignsTime: true, Settings: clusterDefaults}),
+		box:      sandbox.New(ctx, config),
 		readFile: t.readFile, variables: map[string]string{}, asserted: map[string]int{},
 	}
 	for i, s := range t.steps {

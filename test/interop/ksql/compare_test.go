@@ -33,6 +33,12 @@ func (e *execution) compareOutputs() error {
 			byTopic[spec.Topic] = append(byTopic[spec.Topic], spec)
 		}
 	}
+	// ksqlDB's runner checks nothing if a case expects no output. This runner requires that there is none.
+	for _, name := range e.box.Planner.Catalog.SourceNames() {
+		if source := must(e.box.Source(name)); source.IsDerived && e.Outputs != nil && len(e.Outputs) == 0 {
+			byTopic[source.Topic] = nil
+		}
+	}
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 		got, want := e.box.Records(topic), byTopic[topic]
 		for i := range max(len(got), len(want)) {

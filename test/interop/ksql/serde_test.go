@@ -47,7 +47,8 @@ func (e *execution) encodeRecord(spec recordSpec) *kgo.Record {
 	millis, _ := spec.Timestamp.Int64() // The default is 0.
 	r := &kgo.Record{
 		Topic: spec.Topic, Timestamp: time.UnixMilli(millis), Headers: spec.Headers,
-		Key: e.encode(format.KeyOf(source), parse(spec.Key)), Value: e.encode(format.ValueOf(source), parse(spec.Value)),
+		Key:   e.encode(format.KeyOf(source), parse(spec.Key)),
+		Value: e.encode(format.ValueOf(source), parse(spec.Value)),
 	}
 	if spec.Window != nil && source.Window != nil {
 		if source.Window.Kind == catalog.Session {
