@@ -183,7 +183,7 @@ func errorOf(class types.Class, at syntax.Node, message string, args ...any) *ty
 	return err
 }
 
-// locate gives an error the position of a node, unless it has a position. It returns nil for nil.
+// locate sets the position of an error to that of a node, unless it has one. It returns nil for nil.
 func locate(err error, at syntax.Node) error {
 	if err == nil {
 		return nil

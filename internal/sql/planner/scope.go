@@ -71,7 +71,7 @@ func (s *scope) newSlot() int {
 	return s.width - 1
 }
 
-// reserve gives a column a slot, unless it has one.
+// reserve assigns a slot to a column, unless it has one.
 func (s *scope) reserve(c *column) {
 	if c.slot == noSlot {
 		c.slot = s.newSlot()
