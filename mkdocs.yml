@@ -82,6 +82,10 @@ nav:
       - Stream processing:
           - guides/streams.md
           - guides/streams-for-java-users.md
+      - Streaming SQL:
+          - guides/sql.md
+          - guides/sql-testing.md
+          - guides/sql-postgresql.md
       - Connectors:
           - guides/connectors.md
           - guides/change-capture.md
@@ -101,6 +105,7 @@ nav:
           - operations/migrate.md
           - operations/connect.md
           - operations/streams.md
+          - operations/sql.md
       - Maintain:
           - operations/cluster.md
           - operations/scale-up.md
@@ -137,6 +142,12 @@ nav:
       - reference/registry-api.md
       - reference/rest-api.md
       - reference/connect-api.md
+      - Streaming SQL:
+          - reference/sql.md
+          - reference/sql-functions.md
+          - reference/sql-shell.md
+          - reference/sql-api.md
+          - reference/sql-differences.md
       - Connectors:
           - reference/connectors/postgres.md
           - reference/connectors/mysql.md
@@ -186,6 +197,7 @@ nav:
           - internals/adr/0017-iceberg-tables.md
           - internals/adr/0018-connect-worker.md
           - internals/adr/0019-streams-runtime.md
+          - internals/adr/0020-streaming-sql.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md
@@ -213,6 +225,7 @@ nav:
           - internals/reliability/hostile.md
           - internals/reliability/soak.md
       - internals/kafka-comparison.md
+      - internals/ksqldb-comparison.md
       - internals/performance-targets.md
       - internals/performance-profile.md
       - Contributing: repository/CONTRIBUTING.md
