@@ -111,7 +111,7 @@ func (c *Codec) decodeInto(values []any, data []byte) (isPresent bool, err error
 	return isPresent && err == nil, classify(err)
 }
 
-// classify gives an error the class ErrData, unless it has a class.
+// classify returns the error with the class ErrData, unless it has a class.
 func classify(err error) error {
 	if err == nil {
 		return nil

@@ -87,7 +87,7 @@ func (d *jsonDecoder) value(t *jsonType, node jsontree.Node) (any, error) {
 	return nil, fmt.Errorf("%s cannot be read as %s", node.Kind(), t.Kind)
 }
 
-// setFields gives each field the member with its name, or else the member whose name in upper case is the field's.
+// setFields reads each field from the member with its name, or else from the one with that name in upper case.
 func (d *jsonDecoder) setFields(t *jsonType, object jsontree.Node, fields []any) (err error) {
 	start := len(d.members)
 	d.members = append(d.members, make([]jsonMember, len(fields))...)

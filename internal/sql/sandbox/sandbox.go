@@ -27,7 +27,7 @@ type Config struct {
 	// Partitions is the partition count of a topic that CREATE STREAM or CREATE TABLE declares without PARTITIONS. The
 	// default is 1.
 	Partitions int32
-	// MergesPartitions gives every topic one partition at run time, although queries are planned for the declared
+	// MergesPartitions runs every topic with one partition, although queries are planned for the declared
 	// counts. All records then share one stream time, as in Kafka's TopologyTestDriver.
 	MergesPartitions bool
 	// AlignsTime enables task.Config.AlignTime, as in a cluster.

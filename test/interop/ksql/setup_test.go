@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/sql/syntax"
 )
 
-// defaultPartitions is the count that ksqlDB's runner gives a topic that the case does not list.
+// defaultPartitions is the count that ksqlDB's runner uses for a topic that the case does not list.
 const defaultPartitions = 4
 
 // setUp creates the sandbox with the topics and the schemas that exist before the first statement.
