@@ -294,7 +294,12 @@ bin/sql/jars/complete: $(SQL)/pom.xml $(wildcard $(SQL)/testdata/*.java)
 	javac -proc:none -cp '$(@D)/*' -d $(@D) $(filter %.java,$^)
 	@touch $@
 
-sql-test: build bin/sql/venv/complete bin/sql/jars/complete ## test the SQL service with real clients (needs psql, Java 17, Maven and Python 3)
+bin/sql/node/complete: $(SQL)/package.json
+	mkdir -p $(@D) && cp $< $(@D)
+	cd $(@D) && npm install --no-audit --no-fund --ignore-scripts
+	@touch $@
+
+sql-test: build bin/sql/node/complete bin/sql/venv/complete bin/sql/jars/complete ## test the SQL service with real clients (needs psql, Java 17, Maven, Python 3 and Node)
 	$(E2E) ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql
 
 STREAMS := test/interop/streams

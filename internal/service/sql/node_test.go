@@ -12,11 +12,11 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/servicetest"
 	"moldau.dev/moldau/internal/sql/process"
+	"moldau.dev/moldau/test/harness/moldau"
 )
 
 func TestMain(m *testing.M) {
@@ -108,7 +108,8 @@ func TestEachStatementHasItsEntity(t *testing.T) {
 
 func TestOtherNodeStartsEngineAndRespondsToPeers(t *testing.T) {
 	nodes := startNodes(t, 2)
-	expect(t, nodes[0].SQL+"/ksql", createCards+"CREATE TABLE n AS SELECT id, COUNT(*) FROM cards GROUP BY id", "200\n")
+	expect(t, nodes[0].SQL+"/ksql", createCards+"SET 'auto.offset.reset'='earliest';"+
+		"CREATE TABLE n AS SELECT id, COUNT(*) FROM cards GROUP BY id", "200\n")
 	await(t, nodes[0].SQL+"/ksql", "SHOW QUERIES EXTENDED", `"node-2:8088":"RUNNING"`)
 	for _, node := range nodes {
 		await(t, node.SQL+"/query-stream", "SELECT * FROM n WHERE id = 1", "[1,1]")
@@ -124,11 +125,11 @@ func TestReadOnlyNodeRejectsChanges(t *testing.T) {
 }
 
 func TestLoginsPermissionsAndMasksApplyToBothProtocols(t *testing.T) {
-	postgres, release, err := testport.Reserve()
+	addresses, err := moldau.FreeAddresses(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer release()
+	postgres := addresses[0]
 	node := startNodes(t, 1,
 		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:SASL_PLAINTEXT",

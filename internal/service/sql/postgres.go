@@ -2,9 +2,10 @@ package sql
 
 import (
 	"context"
-	"fmt"
 	"net"
+	"net/http"
 
+	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/pgwire"
 )
@@ -18,7 +19,8 @@ func (i *instance) startPostgres() error {
 	}
 	listener, err := new(net.ListenConfig).Listen(h.Context(), "tcp", address)
 	if err != nil {
-		return fmt.Errorf("%s=%s: %w. Choose another address, or leave it empty", key, address, err)
+		return service.Errorf(http.StatusInternalServerError,
+			"%s=%s: %v. Choose another address, or leave it empty", key, address, err)
 	}
 	server := pgwire.New(pgwire.Config{Engine: i.engine, Login: i.login, TLS: h.TLS, Logger: h.Logger})
 	h.Logger.Info("The PostgreSQL protocol is served", key, listener.Addr().String())

@@ -107,6 +107,14 @@ func TestFormats(t *testing.T) {
 	})
 }
 
+func TestLargeScriptsAreRejected(t *testing.T) {
+	for _, script := range []string{strings.Repeat("x", maxRequestBytes), strings.Repeat("set;", maxPieces+1)} {
+		if got := send(newHandler(), "POST", "/ksql", "", `{"ksql":"`+script+`"}`); got[:3] != "413" {
+			t.Errorf("got %s", got)
+		}
+	}
+}
+
 func TestIdlePushQueryIsKeptAliveUntilItsOwnerClosesIt(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		h, response := newHandler(), make(chan string)

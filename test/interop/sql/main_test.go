@@ -36,14 +36,18 @@ func startNode(t *testing.T) node {
 	if err != nil {
 		t.Fatal(err)
 	}
+	stopAtCleanup(t, process)
+	return n
+}
+
+func stopAtCleanup(t *testing.T, process *moldau.Process) {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := process.Stop(ctx); err != nil || t.Failed() {
-			t.Errorf("the node exited with %v. Its log:\n%s", err, process.Output())
+			t.Errorf("the process exited with %v. Its log:\n%s", err, process.Output())
 		}
 	})
-	return n
 }
 
 // execute runs statements with the shell.
