@@ -285,7 +285,7 @@ func (h *Host) Serve(service Name, w http.ResponseWriter, r *http.Request) {
 	defer cancel(nil)
 	defer context.AfterFunc(h.ctx, func() { cancel(nil) })()
 	resp := &response{
-		ResponseWriter: w, ctx: ctx, errorBody: errorBody,
+		ResponseWriter: w, ctx: ctx, errorBody: errorBody, isHTTP2: r.ProtoMajor == 2,
 		timeout: time.AfterFunc(Timeout, func() { cancel(errTimeout) }),
 	}
 	defer resp.timeout.Stop()

@@ -14,8 +14,8 @@ const (
 	streamCost = 8 << 10
 )
 
-// ServeWithHTTP2 is like Serve, but also accepts HTTP/2. Without TLS, a client must start with HTTP/2 at once (RFC 9113,
-// section 3.3).
+// ServeWithHTTP2 is like Serve, but also accepts HTTP/2. Without TLS, a client must start with HTTP/2 at once
+// (RFC 9113, section 3.3).
 func (s *Server) ServeWithHTTP2(l net.Listener, handler http.Handler) {
 	server := s.newServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c := r.Context().Value(connKey{}).(*conn)

@@ -25,6 +25,8 @@ type response struct {
 	ctx context.Context
 	// timeout is the timer that cancels the request's context after Timeout. NewStream stops the timer.
 	timeout *time.Timer
+	// isHTTP2 is true if deadlines affect only this request, so that the connection stays usable after an interrupt.
+	isHTTP2 bool
 	// bodyUnread is true while the handler may still read the body from the connection.
 	bodyUnread atomic.Bool
 	// errorBody is the service's Definition.ErrorBody.
@@ -59,7 +61,9 @@ func (w *response) interrupt() {
 // The handler cannot detect that itself, because it sees only a canceled context or a closed Kafka connection.
 func (w *response) WriteHeader(status int) {
 	if w.ctx.Err() != nil {
-		w.Header().Set("Connection", "close")
+		if !w.isHTTP2 {
+			w.Header().Set("Connection", "close")
+		}
 		// Renew the write deadline of the canceled request, because the handler may have needed longer than
 		// finalWriteTimeout to stop.
 		w.interrupt()

@@ -57,7 +57,9 @@ func serve(newRunner func(task.Host, *slog.Logger) task.Runner) int {
 	}
 	c.job = first.Job
 	c.configureRuntime()
-	logger := subprocess.NewLogger(&c.level, c.job.Spec.Redact, func(e *subprocess.LogEntry) { c.notify(message{Log: e}) })
+	logger := subprocess.NewLogger(&c.level, c.job.Spec.Redact, func(e *subprocess.LogEntry) {
+		c.notify(message{Log: e})
+	})
 	slog.SetDefault(logger)
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()

@@ -62,7 +62,7 @@ func (h *engineHost) Connect(user api.User) registryclient.Transport {
 	}
 	return func(context.Context, string, string, []byte, any) error {
 		return types.ErrInvalid.Errorf("this SQL process runs outside a node, so it has no Connect worker").
-			WithHint("use the command 'moldau connector' instead")
+			WithHint("use the command 'moldau connectors' instead")
 	}
 }
 

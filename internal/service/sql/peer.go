@@ -62,10 +62,10 @@ const (
 
 // peers carries the calls between standalone processes over their HTTP ports.
 //
-// A process learns the addresses of its peers from Kafka, so it must not reveal the secret or a message to the server at
-// such an address. Each call therefore has an ID that consists of the time and a random text. Both sides derive three
-// keys from the secret, the ID and the receiver's address. The first key is sent as a proof, so that the receiver reads
-// no body from a stranger. The others encrypt and authenticate the request and the response with AES-GCM.
+// A process learns the addresses of its peers from Kafka, so it must not reveal the secret or a message to the server
+// at such an address. Each call therefore has an ID that consists of the time and a random text. Both sides derive
+// three keys from the secret, the ID and the receiver's address. The first key is sent as a proof, so that the receiver
+// reads no body from an untrusted client. The others protect the request and the response with AES-GCM.
 type peers struct {
 	// secret is empty if the operator has set none. All calls then fail.
 	secret, address, scheme string

@@ -92,7 +92,8 @@ func toWireError(ctx context.Context, err error) wire.Error {
 	}
 	if ctx.Err() != nil {
 		return wire.Error{
-			Code: codeNotReady, Message: "The statement was canceled, because the node is stopping or the login has ended.",
+			Code:    codeNotReady,
+			Message: "The statement was canceled, because the node is stopping or the login has ended.",
 		}
 	}
 	e := types.AsError(err)

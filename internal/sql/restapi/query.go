@@ -32,6 +32,8 @@ func (s *server) serveQueryStream(w *response, r *http.Request) error {
 	if w.setContentType(contentType); contentType == typeV1 {
 		return s.respondToQuery(w, r, &objectWriter{w: w})
 	}
+	// Some clients parse each HTTP/2 frame as one row, because ksqlDB sends its rows that way.
+	w.isUnbuffered = r.ProtoMajor == 2
 	return s.respondToQuery(w, r, &arrayWriter{list: list{w: w, isArray: contentType == typeJSON}})
 }
 

@@ -15,9 +15,6 @@ import (
 // maxRequestBytes limits a script together with its session.
 const maxRequestBytes = 1 << 20
 
-// maxPieces limits the statements and comments of a script. Each needs far more memory than its shortest text.
-const maxPieces = 20_000
-
 // maxStatements limits the statements of a request, each of which needs memory beyond its text.
 const maxStatements = 10_000
 
@@ -72,10 +69,6 @@ func (s *server) readScript(r *http.Request, from io.Reader) (*script, error) {
 	if err := readJSON(from, &body); err != nil {
 		return nil, err
 	}
-	text := cmp.Or(body.SQL, body.KSQL)
-	if len(text) > maxPieces && countPieces(text) > maxPieces {
-		return nil, errorf(codeTooLarge, "The request has more than %d statements and comments. Split it.", maxPieces)
-	}
 	if len(body.Properties) == 0 {
 		body.Properties = body.StreamsProperties
 	}
@@ -90,15 +83,6 @@ func (s *server) readScript(r *http.Request, from io.Reader) (*script, error) {
 			User: s.User(r), Properties: body.Properties, Variables: body.Variables, IsReadOnly: s.IsReadOnly,
 		},
 	}, nil
-}
-
-func countPieces(text string) (n int) {
-	for token := range syntax.Tokens(text) {
-		if token.Text == ";" || token.Kind == syntax.CommentToken {
-			n++
-		}
-	}
-	return n
 }
 
 func (s *script) request(statement syntax.Piece) api.Request {

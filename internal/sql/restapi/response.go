@@ -22,6 +22,8 @@ const (
 type response struct {
 	w      http.ResponseWriter
 	stream Stream
+	// isUnbuffered makes each call of write send its data.
+	isUnbuffered bool
 
 	mu     sync.Mutex // mu guards the fields below. It is held during writes, which time out.
 	status int
@@ -49,7 +51,7 @@ func (r *response) write(parts ...[]byte) error {
 	for _, part := range parts {
 		r.buffer = append(r.buffer, part...)
 	}
-	if len(r.buffer) < flushBytes {
+	if len(r.buffer) < flushBytes && !r.isUnbuffered {
 		return nil
 	}
 	return r.flushLocked()

@@ -33,7 +33,8 @@ func (scriptedEngine) Execute(ctx context.Context, r api.Request, out api.Output
 	for word := range strings.FieldsSeq(strings.TrimSuffix(r.Statement, ";")) {
 		switch word {
 		case "pull", "push":
-			err = out.Header(api.Header{QueryID: "q", Columns: columns, IsPush: word == "push", IsTable: word == "push"})
+			isPush := word == "push"
+			err = out.Header(api.Header{QueryID: "q", Columns: columns, IsPush: isPush, IsTable: isPush})
 		case "row":
 			err = out.Rows([]api.Row{{Values: []any{"a", []any{int64(1), nil}}, Key: []byte("a")}})
 		case "delete":
@@ -108,7 +109,7 @@ func TestFormats(t *testing.T) {
 }
 
 func TestLargeScriptsAreRejected(t *testing.T) {
-	for _, script := range []string{strings.Repeat("x", maxRequestBytes), strings.Repeat("set;", maxPieces+1)} {
+	for _, script := range []string{strings.Repeat("x", maxRequestBytes), strings.Repeat("set;", maxStatements+1)} {
 		if got := send(newHandler(), "POST", "/ksql", "", `{"ksql":"`+script+`"}`); got[:3] != "413" {
 			t.Errorf("got %s", got)
 		}
