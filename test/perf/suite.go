@@ -26,7 +26,9 @@ type suite struct {
 
 func newSuite(ctx context.Context, o options, dir string) (*suite, error) {
 	install, err := apachekafka.Find()
-	if err != nil {
+	if errors.Is(err, apachekafka.ErrNotInstalled) && o.skipKafka {
+		install = new(apachekafka.Install) // It can still write the properties file of a Moldau node.
+	} else if err != nil {
 		return nil, err
 	}
 	if _, err := os.Stat(o.moldau); err != nil {
