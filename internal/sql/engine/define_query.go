@@ -35,6 +35,9 @@ func (p *proposal) defineQuery() (err error) {
 	if q.Current, err = p.newVersion(q.ID); err != nil {
 		return err
 	}
+	if err := p.inheritReplicas(q.Current.Inputs()); err != nil {
+		return err
+	}
 	p.result.QueryID, p.result.Message = q.ID, "Created query with ID "+q.ID
 	if source != nil {
 		source.QueryID, source.Inputs = q.ID, q.Current.Inputs()
@@ -104,6 +107,25 @@ func (p *proposal) addDeadLetterTopic(name string) error {
 		p.topics = append(p.topics, planner.Topic{Name: name, Partitions: -1, Replicas: -1})
 	}
 	return err
+}
+
+// inheritReplicas gives the new topics of a query the highest replication factor of its inputs, unless the statement
+// sets one. With the broker's default, which is often 1, the loss of one node would stop the query.
+func (p *proposal) inheritReplicas(inputs []string) error {
+	var replicas int16
+	for _, name := range inputs {
+		topic, _, err := p.engine.cluster.describeTopic(p.ctx, name)
+		if err != nil {
+			return err
+		}
+		replicas = max(replicas, topic.replicas)
+	}
+	for i, topic := range p.topics {
+		if topic.Replicas < 0 && replicas > 0 {
+			p.topics[i].Replicas = replicas
+		}
+	}
+	return nil
 }
 
 // replaceQuery proposes a replacement. The definition of the running version cancels a replacement instead.

@@ -328,6 +328,9 @@ func retryTransient(ctx context.Context, attempt func() error) error {
 // explain adds a hint to the error of a session if the open transaction has outlasted its timeout. The broker's error
 // says only that the producer is fenced, and the next attempt may take just as long.
 func (p *producer) explain(err error) error {
+	if p.config.Managed {
+		return err // Its users cannot change the timeout.
+	}
 	if age := time.Since(p.began); p.hasRecords && p.transactionalID != "" && age >= p.config.TransactionTimeout {
 		return fmt.Errorf("%w; the transaction was open for %v, so raise TransactionTimeout if this error repeats",
 			err, age.Round(time.Millisecond))

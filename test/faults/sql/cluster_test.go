@@ -73,6 +73,7 @@ func (c *cluster) add() *node {
 			"moldau.http.listener=" + addresses[1], "min.insync.replicas=2",
 			"offsets.topic.replication.factor=3", "offsets.topic.num.partitions=6",
 			"transaction.state.log.replication.factor=3", "transaction.state.log.num.partitions=6",
+			"moldau.sql.listener=", "moldau.connect.listener=", "moldau.rest.listener=", "moldau.registry.listener=",
 			"moldau.sql.nice=0", // All nodes share the CPUs of one machine.
 		},
 	}
