@@ -49,10 +49,7 @@ func (s *scope) planGrouping(input *operator, q *syntax.Select, list *selectList
 	if g.keys, err = s.compileAll(keys); err != nil {
 		return nil, err
 	}
-	g.aggregates, err = mapAll(calls, func(call *syntax.Call) (*expr.Aggregate, error) {
-		return expr.CompileAggregate(call, &s.compiler)
-	})
-	if err != nil {
+	if g.aggregates, err = mapAll(calls, s.compileAggregate); err != nil {
 		return nil, err
 	}
 	for i := range s.columns {
@@ -76,6 +73,17 @@ func (s *scope) planGrouping(input *operator, q *syntax.Select, list *selectList
 	}
 	g.width = len(s.columns)
 	return s.filter(input.then("Aggregate", keys, g.run), having)
+}
+
+func (s *scope) compileAggregate(call *syntax.Call) (*expr.Aggregate, error) {
+	before := s.outerReferences
+	aggregate, err := expr.CompileAggregate(call, &s.compiler)
+	// In standard SQL, such a call aggregates the rows of the outer query.
+	if err == nil && s.outerReferences > before && s.sidesOf(call, len(s.columns)) == 0 {
+		err = syntax.Errorf(call, "%s in a subquery uses only columns of the outer query", call.Name).
+			WithHint("compute it in a subquery in FROM")
+	}
+	return aggregate, err
 }
 
 func (g *grouping) run(yield consumer) error {

@@ -18,6 +18,8 @@ type scope struct {
 	compiler expr.Scope
 	columns  []column
 	outer    *frame // nil unless the expressions are in a subquery
+	// outerReferences counts the compiled references to columns of outer queries.
+	outerReferences int
 	// computed maps a node to the column that already has its value.
 	computed map[syntax.Expr]int
 	// groupKeys does the same for the canonical text of each GROUP BY expression that is not a column.
@@ -152,6 +154,7 @@ func (s *scope) searchOutwards(ref *syntax.ColumnRef) (expr.Compiled, bool, erro
 		return c, ok, err
 	}
 	s.outer.isCorrelated = true
+	s.outerReferences++
 	return expr.New(c.Type, func([]any) (any, error) { return c.Eval(s.outer.row) }), true, nil
 }
 

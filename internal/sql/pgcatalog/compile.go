@@ -114,8 +114,11 @@ func resolveType(t *syntax.Type) *types.Type {
 			return types.Array(elem)
 		}
 	}
-	if t.Name == "INT" {
+	switch t.Name {
+	case "INT":
 		return types.Integer
+	case "FLOAT":
+		return types.Double
 	}
 	if named := typeByName(t.Name); named != nil && (named.kind != types.DecimalKind || len(t.Params) == 0) {
 		return named.SQLType()

@@ -48,15 +48,19 @@ func errRepeated(keyword terminal) error {
 
 type countRule struct {
 	Keyword terminal `parser:"@('LIMIT' | 'OFFSET')"`
-	Count   terminal `parser:"@(Integer | Param)"`
+	Count   terminal `parser:"@(Integer | Param | String)"`
 }
 
 func (r *countRule) build(b *builder) Expr {
 	if r.Count.Type == paramTerminal {
 		return b.param(r.Count)
 	}
-	b.integer(r.Count, 0, math.MaxInt64)
-	return literalOf(r.Count)
+	count := r.Count
+	if count.Type == stringTerminal { // A driver that writes parameters into the text puts them in quotes.
+		count.Value = textOf(count)
+	}
+	n := b.integer(count, 0, math.MaxInt64)
+	return &Literal{Pos: posOf(count), Kind: IntegerLiteral, Value: strconv.FormatInt(n, 10)}
 }
 
 type unionRule struct {
