@@ -93,7 +93,7 @@ func (p *Plan) bindFunction(ref *syntax.FunctionRef, outer *frame) (*fromItem, e
 	return p.bindOperator(rows, columns, outer), rename(columns, ref.Columns, ref)
 }
 
-// seriesRows gives GENERATE_SERIES in FROM the meaning that it has in PostgreSQL: it returns rows instead of an array,
+// seriesRows makes GENERATE_SERIES in FROM behave as in PostgreSQL: it returns rows instead of an array,
 // and it does not count down by default.
 func seriesRows(call *syntax.Call) *syntax.Call {
 	var array syntax.Expr = call

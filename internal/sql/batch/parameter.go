@@ -19,7 +19,7 @@ import (
 // maxParameters is the bound of the PostgreSQL protocol.
 const maxParameters = math.MaxUint16
 
-// parameter is a placeholder such as $1. If the caller gives no type, the first use determines it, as in PostgreSQL.
+// parameter is a placeholder such as $1. If the caller sets no type, the first use determines it, as in PostgreSQL.
 type parameter struct {
 	api.Parameter
 	value *expr.Compiled // nil before the first use
@@ -51,7 +51,7 @@ func (p *Plan) isUntyped(e syntax.Expr) bool {
 	return parameter != nil && parameter.Type == nil
 }
 
-// expect gives a type to those operands that are parameters without one.
+// expect assigns a type to those operands that are parameters without one.
 func (p *Plan) expect(t *types.Type, operands ...syntax.Expr) {
 	for _, e := range operands {
 		if t != nil && t.Kind != types.NullKind && p.isUntyped(e) {
@@ -60,7 +60,7 @@ func (p *Plan) expect(t *types.Type, operands ...syntax.Expr) {
 	}
 }
 
-// inferParameters gives types to the parameters among the direct operands of e.
+// inferParameters assigns types to the parameters among the direct operands of e.
 func (s *scope) inferParameters(e syntax.Expr) error {
 	switch e := e.(type) {
 	case *syntax.Unary:
@@ -113,7 +113,7 @@ func (s *scope) inferFrom(known, target syntax.Expr, derive func(*types.Type) *t
 	return err
 }
 
-// inferAlike gives the parameters among operands the type of the first other operand.
+// inferAlike assigns the type of the first other operand to the parameters among operands.
 func (s *scope) inferAlike(operands ...syntax.Expr) error {
 	known := slices.IndexFunc(operands, func(e syntax.Expr) bool { return e != nil && !s.plan.isUntyped(e) })
 	if known < 0 || !slices.ContainsFunc(operands, s.plan.isUntyped) {

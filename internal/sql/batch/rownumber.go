@@ -15,7 +15,8 @@ const maxWindowFunctions = 16
 func (s *scope) planWindowFunctions(rows *operator, list []syntax.Expr) (_ *operator, err error) {
 	for i, call := range findCalls(list, func(call *syntax.Call) bool { return call.Over != nil }) {
 		if i == maxWindowFunctions {
-			return nil, types.ErrLimit.Errorf("a SELECT can have at most %d calls with OVER", i).At(types.Position(call.Position()))
+			return nil, types.ErrLimit.Errorf("a SELECT can have at most %d calls with OVER", i).
+				At(types.Position(call.Position()))
 		}
 		if rows, err = s.planRowNumber(rows, call); err != nil {
 			return nil, err

@@ -44,10 +44,15 @@ func (l *selectList) add(e syntax.Expr, name string) {
 	if name == "" {
 		c.Name = l.defaultName(e)
 	}
-	if index := l.scope.find(e); index >= 0 && l.scope.columns[index].Role == catalog.Key {
+	if index := l.scope.find(e); index >= 0 && l.scope.columns[index].isKeyAs(c.Name) {
 		c.Role = catalog.Key
 	}
 	l.columns, l.exprs = append(l.columns, c), append(l.exprs, e)
+}
+
+// isKeyAs reports whether ksqlDB marks the column as a key when it is selected under a name.
+func (c *column) isKeyAs(name string) bool {
+	return name == c.Name && (c.Role == catalog.Key || name == "WINDOWSTART" || name == "WINDOWEND")
 }
 
 func (l *selectList) addFields(star *syntax.Star) error {
@@ -86,7 +91,7 @@ func (l *selectList) addColumns(star *syntax.Star) error {
 	return nil
 }
 
-// prefixedName returns the name that ksqlDB gives to a column of a join.
+// prefixedName returns the name that ksqlDB uses for a column of a join.
 func (c *column) prefixedName() string {
 	if c.table == "" {
 		return c.Name

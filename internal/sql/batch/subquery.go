@@ -82,7 +82,8 @@ func (q subquery) scalar(at syntax.Node) expr.Compiled {
 		hasRow := false
 		err = q.run(func(row []any) error {
 			if hasRow {
-				return types.ErrData.Errorf("the subquery returned more than one row").At(types.Position(at.Position())).
+				return types.ErrData.Errorf("the subquery returned more than one row").
+					At(types.Position(at.Position())).
 					WithHint("use an aggregate function or LIMIT 1 in the subquery")
 			}
 			value, hasRow = row[0], true

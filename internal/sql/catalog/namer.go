@@ -8,7 +8,7 @@ import (
 // generatedPrefix is the prefix of the names of expressions without an alias.
 const generatedPrefix = "KSQL_COL"
 
-// Namer generates the names that ksqlDB gives to columns without an alias. The zero value is ready for use.
+// Namer generates the names that ksqlDB uses for columns without an alias. The zero value is ready for use.
 type Namer struct {
 	reserved map[string]bool
 	// next has the lowest number that may still be free for each stem.

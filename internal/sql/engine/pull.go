@@ -28,6 +28,8 @@ type pullQuery struct {
 	sources []string
 	// needsSync is true if the query reads more than the state of persistent queries.
 	needsSync bool
+	// readsStream is true if a source is a stream. As in ksqlDB, the result then has no key.
+	readsStream bool
 }
 
 // planPull plans a query that ends. A query that looks up state uses the definitions that this node already has, which
@@ -100,6 +102,7 @@ func (q *pullQuery) resolve(ref *syntax.TableRef) (batch.Relation, error) {
 		return nil, err
 	}
 	q.sources = append(q.sources, source.Name)
+	q.readsStream = q.readsStream || source.Kind == catalog.Stream
 	relation := newTopicRelation(q, source)
 	if indexed := relation.withState(); indexed != nil {
 		return indexed, nil
@@ -110,7 +113,13 @@ func (q *pullQuery) resolve(ref *syntax.TableRef) (batch.Relation, error) {
 
 func (q *pullQuery) header() api.Header {
 	id := "query_" + strconv.FormatInt(rand.Int64(), 10)
-	return api.Header{QueryID: id, Columns: q.plan.Columns()}
+	columns := q.plan.Columns()
+	if q.readsStream {
+		for i := range columns {
+			columns[i].Role = catalog.Value
+		}
+	}
+	return api.Header{QueryID: id, Columns: columns}
 }
 
 func (c *call) runPull(s *syntax.Select) error {

@@ -80,7 +80,8 @@ func (c *Catalog) Relation(ref *syntax.TableRef) (batch.Relation, error) {
 	if schema == "" {
 		return nil, nil
 	}
-	return nil, types.ErrNotFound.Errorf("relation %s.%s does not exist", schema, name).At(types.Position(ref.Position())).
+	return nil, types.ErrNotFound.Errorf("relation %s.%s does not exist", schema, name).
+		At(types.Position(ref.Position())).
 		WithHint("streams and tables are in the schema public; information_schema.tables lists all relations")
 }
 

@@ -31,8 +31,8 @@ func identifierCast(e syntax.Expr) (identifierType, bool) {
 	return identifierType{}, false
 }
 
-// compileIdentifier compiles a cast to an identifier type. The type of a further cast, which may be nil, chooses between
-// the OID and the name.
+// compileIdentifier compiles a cast to an identifier type. The type of a further cast, which may be nil, chooses
+// between the OID and the name.
 func (c *Catalog) compileIdentifier(cast *syntax.Cast, then *types.Type, scope *expr.Scope) (expr.Compiled, error) {
 	t, _ := identifierCast(cast)
 	value, err := expr.Compile(cast.X, scope)

@@ -37,7 +37,7 @@ func (s *session) parseFetch(st *statement) (action, error) {
 	if st.accept("ALL") {
 		n = allRows
 	} else if len(st.head) > 0 && st.head[0].Kind == syntax.NumberToken {
-		n, _ = strconv.ParseInt(st.next().Text, 10, 64) // A fraction gives 0, which is rejected below.
+		n, _ = strconv.ParseInt(st.next().Text, 10, 64) // A fraction becomes 0, which is rejected below.
 	}
 	_ = st.accept("FROM") || st.accept("IN")
 	name := st.name()

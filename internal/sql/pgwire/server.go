@@ -87,7 +87,7 @@ func (s *Server) removePendingLocked(old *session) {
 	s.pending = slices.DeleteFunc(s.pending, func(other *session) bool { return other == old })
 }
 
-// admit gives a process ID to a session that has logged in.
+// admit assigns a process ID to a session that has logged in.
 func (s *Server) admit(next *session) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -128,7 +128,8 @@ func FuzzSession(f *testing.F) {
 		f.Add(string(data))
 	}
 	f.Fuzz(func(t *testing.T, input string) {
-		s := newSession(t.Context(), New(Config{Engine: emptyEngine{}}), replayedSocket{input: strings.NewReader(input)})
+		server := New(Config{Engine: emptyEngine{}})
+		s := newSession(t.Context(), server, replayedSocket{input: strings.NewReader(input)})
 		s.serve()
 		s.closePortals()
 		s.closeStatements()
