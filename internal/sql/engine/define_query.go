@@ -109,7 +109,7 @@ func (p *proposal) addDeadLetterTopic(name string) error {
 	return err
 }
 
-// inheritReplicas gives the new topics of a query the highest replication factor of its inputs, unless the statement
+// inheritReplicas copies the highest replication factor of the inputs to the new topics, unless the statement
 // sets one. With the broker's default, which is often 1, the loss of one node would stop the query.
 func (p *proposal) inheritReplicas(inputs []string) error {
 	var replicas int16

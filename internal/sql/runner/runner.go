@@ -43,7 +43,7 @@ type Config struct {
 	// Self is the name that other nodes pass to CallPeer to reach this node.
 	Self string
 	// CallPeer passes a request to HandlePeer of another node, and returns its result. The channel must be
-	// authenticated, because it gives access to all state. If CallPeer is nil, only local keys and statuses are found.
+	// authenticated, because it exposes all state. If CallPeer is nil, only local keys and statuses are found.
 	CallPeer func(ctx context.Context, peer string, request []byte) ([]byte, error)
 
 	Logger *slog.Logger

@@ -74,7 +74,7 @@ func newProducer(t *thread, c *cluster, m *member) *producer {
 	return p
 }
 
-// connect creates the client, and gives it a new producer epoch.
+// connect creates the client, which gets a new producer epoch.
 func (p *producer) connect(ctx context.Context) error {
 	t := p.member.thread
 	defaults := []kgo.Opt{
