@@ -122,7 +122,7 @@ func TestJobsWithTheSameStoreNameHaveTheirOwnState(t *testing.T) {
 	f.wantCount(r, "last", "tea", 2)
 }
 
-func TestJobsWithOneTaskSpreadToANewNodeAndAreReadFromBoth(t *testing.T) {
+func TestJobsWithOneTaskSpreadToAnAddedNodeAndAreReadFromBoth(t *testing.T) {
 	const jobs = 24 // The chance that all of them prefer the same node is one in eight million.
 	f := newFixture(t)
 	tea := &kgo.Record{Topic: "words", Key: []byte("tea"), Value: []byte("1")}
