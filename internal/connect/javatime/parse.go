@@ -15,7 +15,7 @@ const maxDigits = 9
 // of 1970-01-01T00:00:00. Patterns with week numbers or quarters cannot be parsed.
 //
 // With SimpleDateFormat, text after the last field is ignored, and a field outside its range carries over, so that
-// January 32 is February 1. The other dialects reject both.
+// January 32 is February 1. The other dialects reject both, except that JavaTime reads 24:00 as the end of the day.
 func (l *Layout) Parse(text string, location *time.Location) (time.Time, error) {
 	p := parser{dialect: l.dialect, rest: text, location: location}
 	p.values[year], p.values[month], p.values[day], p.values[era] = 1970, 1, 1, 1
@@ -146,10 +146,17 @@ func (p *parser) result() (_ time.Time, isInRange bool) {
 		v[month], v[day] = 1, v[dayOfYear]
 	}
 	hours := cmp.Or(v[hour], v[halfDayHour]+12*v[halfDay])
+	isEndOfDay := p.dialect == JavaTime && hours == 24 && v[minute]+v[second]+v[millisecond]+v[nanosecond] == 0
+	if isEndOfDay {
+		hours = 0
+	}
 	t := time.Date(1970, time.January, 1+p.dialect.days(v[year], v[month], v[day]), hours, v[minute], v[second],
 		v[nanosecond]+v[millisecond]*1e6, p.location)
 	isInRange = t.Year() == v[year] && (v[dayOfYear] != 0 || int(t.Month()) == v[month]) &&
 		hours < 24 && v[minute] < 60 && v[second] < 60
+	if isEndOfDay {
+		t = time.Date(v[year], time.Month(v[month]), v[day]+1, 0, 0, 0, 0, p.location)
+	}
 	return t, isInRange
 }
 

@@ -119,7 +119,7 @@ var isoLayouts = sync.OnceValue(func() map[types.Kind]*javatime.Layout {
 func parseISO(text string, to *types.Type) (any, error) {
 	const maxYear, exampleMs = 9999, 1772368200000
 	t, err := isoLayouts()[to.Kind].Parse(text, time.UTC)
-	if err != nil || t.Year() > maxYear {
+	if err != nil || t.Year() > maxYear || to.Kind == types.TimeKind && t.Day() > 1 {
 		return nil, types.ErrData.Errorf("the text is not a valid %s", to).
 			WithHint("write it as in '%s', or use PARSE_%s with a pattern", fromMillis(exampleMs, to), to)
 	}

@@ -26,6 +26,14 @@ func TestSplitNStopsAtTheLimit(t *testing.T) {
 	}
 }
 
+func TestBackslashIsIgnoredOnlyAtTheEndOfALine(t *testing.T) {
+	for text, want := range map[string]bool{"SELECT a,\\\n b \\ \r\n\\\nFROM s": true, "SELECT a \\ FROM s": false} {
+		if _, err := Parse(text); (err == nil) != want {
+			t.Errorf("%q: got error %v", text, err)
+		}
+	}
+}
+
 func TestIncomplete(t *testing.T) {
 	for script, want := range map[string]bool{
 		"": false, "-- a": false, "a; -- b": false, "a": true, "a; b": true, "a ';": true, "a; /* ;": true,

@@ -48,7 +48,7 @@ func tokensAt(text string, start Pos) iter.Seq[Token] {
 		pos := start
 		for {
 			unread := text[pos.Offset-start.Offset:]
-			rest := strings.TrimLeftFunc(unread, isSpace)
+			rest := skipSpace(unread)
 			if rest == "" {
 				return
 			}
@@ -60,6 +60,18 @@ func tokensAt(text string, start Pos) iter.Seq[Token] {
 			}
 			pos = t.after(t.Text)
 		}
+	}
+}
+
+// skipSpace removes leading white space. That includes a backslash at the end of a line, which ksqlDB's shell accepts
+// and once required.
+func skipSpace(s string) string {
+	for {
+		s = strings.TrimLeftFunc(s, isSpace)
+		if byteAt(s, 0) != '\\' || byteAt(strings.TrimLeft(s[1:], " \t\r"), 0) != '\n' {
+			return s
+		}
+		s = s[1:]
 	}
 }
 
