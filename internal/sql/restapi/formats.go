@@ -110,7 +110,8 @@ func (o *objectWriter) begin(h api.Header) error {
 	}
 	schema := strings.Join(convert(h.Columns, func(c catalog.Column) string {
 		text := types.Field{Name: c.Name, Type: c.Type}.String()
-		if c.Role == catalog.Key && !h.IsPush {
+		isKey := c.Role == catalog.Key || c.Name == "WINDOWSTART" || c.Name == "WINDOWEND"
+		if isKey && !h.IsPush {
 			text += " KEY"
 		}
 		return text

@@ -35,6 +35,8 @@ func (scriptedEngine) Execute(ctx context.Context, r api.Request, out api.Output
 		case "pull", "push":
 			isPush := word == "push"
 			err = out.Header(api.Header{QueryID: "q", Columns: columns, IsPush: isPush, IsTable: isPush})
+		case "windowed":
+			columns[1] = catalog.Column{Name: "WINDOWEND", Type: types.Bigint}
 		case "row":
 			err = out.Rows([]api.Row{{Values: []any{"a", []any{int64(1), nil}}, Key: []byte("a")}})
 		case "delete":
@@ -112,6 +114,15 @@ func TestLargeScriptsAreRejected(t *testing.T) {
 	for _, script := range []string{strings.Repeat("x", maxRequestBytes), strings.Repeat("set;", maxStatements+1)} {
 		if got := send(newHandler(), "POST", "/ksql", "", `{"ksql":"`+script+`"}`); got[:3] != "413" {
 			t.Errorf("got %s", got)
+		}
+	}
+}
+
+func TestWindowBoundsAreKeysOnlyInPullQueries(t *testing.T) {
+	for kind, want := range map[string]bool{"pull": true, "push": false} {
+		got := send(newHandler(), "POST", "/query", "", `{"ksql": "windowed `+kind+`;"}`)
+		if strings.Contains(got, "`WINDOWEND` BIGINT KEY") != want {
+			t.Errorf("%s: got %s", kind, got)
 		}
 	}
 }
