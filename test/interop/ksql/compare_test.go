@@ -35,7 +35,7 @@ func (e *execution) compareOutputs() error {
 	}
 	// ksqlDB's runner checks nothing if a case expects no output. This runner requires that there is none.
 	for _, name := range e.box.Planner.Catalog.SourceNames() {
-		if source := must(e.box.Source(name)); source.IsDerived && e.Outputs != nil && len(e.Outputs) == 0 {
+		if source := must(e.box.Source(name)); source.IsDerived && len(e.Outputs) == 0 {
 			byTopic[source.Topic] = nil
 		}
 	}

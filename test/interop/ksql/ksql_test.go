@@ -57,6 +57,7 @@ func TestEveryDeviationFailsACase(t *testing.T) {
 		"value":          {0, `3.50`, `3.51`},
 		"scale":          {0, `3.50`, `3.5`},
 		"extra field":    {0, `{"TOTAL": 3.50}`, `{}`},
+		"no outputs":     {0, `"outputs"`, `"ignored"`},
 		"timestamp":      {0, `"timestamp": 2000,`, `"timestamp": 2001,`},
 		"window":         {0, `60000`, `60001`},
 		"last format":    {0, `"PROTOBUF_NOSR"`, `"KAFKA"`},

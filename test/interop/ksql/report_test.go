@@ -149,9 +149,10 @@ runner:
 - Decimals and the fractions in the format JSON must have the same digits, unless the case turns that off. Other
   floating-point numbers may differ by less than 0.000001.
 - An expected field also matches the field with that name in upper case.
+- An expected null also matches a missing field if the numbers of fields are equal. Four cases misname such a field.
 - In a format with a schema, empty bytes in a top-level field count as null.
 
-If the expected output is an empty list, no query may write a record. That is stricter than ksqlDB's runner.
+If the expected output is empty or absent, no query may write a record. That is stricter than ksqlDB's runner.
 
 If a case describes the resulting streams and tables, the runner compares their kind, columns, formats, windows and
 value wrapping. If it describes topics, the runner compares their formats and their registered schemas.
