@@ -39,7 +39,7 @@ func mayBypassVFS(file, function string) bool {
 		return function == "os.ReadFile" || function == "os.ReadDir"
 	case file == "internal/security/ssl/store.go": // TLS reads key stores and trust stores.
 		return function == "os.OpenFile" || function == "os.Stat"
-	case file == "internal/connect/process/os_linux.go": // The supervisor of tasks uses /proc.
+	case file == "internal/base/subprocess/os_linux.go": // The supervisor of child processes uses /proc.
 		return true
 	case file == "internal/service/connect/standalone.go": // A standalone worker reads its properties file.
 		return function == "os.ReadFile"

@@ -14,7 +14,7 @@ var snakeCase = regexp.MustCompile(`json:"[A-Za-z]*_`)
 // confluent matches the packages that implement Confluent's APIs or Kafka Connect, whose JSON uses snake case.
 var confluent = regexp.MustCompile(
 	`^internal/(base/httperror|schema/registryclient|service/registry|service/rest)/|^internal/service/[^/]*$|` +
-		`^internal/connect/(api|worker|connectors)/`)
+		`^internal/connect/(api|worker|connectors)/|^internal/sql/restapi/`)
 
 // JSON field names follow Kafka's own schemas and tools: topicId, not topic_id.
 func TestJSONNamesAreInCamelCase(t *testing.T) {

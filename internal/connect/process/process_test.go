@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -182,15 +181,15 @@ func TestChildExitsWhenTheSocketCloses(t *testing.T) {
 	if err := p.start(); err != nil {
 		t.Fatal(err)
 	}
-	defer time.AfterFunc(time.Minute, func() { killGroup(p.cmd.Process) }).Stop()
+	defer time.AfterFunc(time.Minute, p.child.Kill).Stop()
 	p.notify(message{Job: p.job})
 	if _, err := p.channel.receive(); err != nil {
 		t.Fatal(err)
 	}
 	_ = p.channel.conn.Close()
-	output, _ := io.ReadAll(p.output)
-	if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != 1 {
-		t.Errorf("%v: %s", p.cmd.ProcessState, output)
+	output := p.child.ReadOutput(func(line string) { t.Log(line) })
+	if state := p.child.Wait(); state.ExitCode() != 1 {
+		t.Errorf("%v: %s", state, output)
 	}
 }
 
