@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -150,6 +151,17 @@ func (c *cluster) deleteTopic(ctx context.Context, name string, id [16]byte) err
 	return nil
 }
 
+// deleteTopicsOf deletes the internal topics of a group by their prefix. A group that has expired no longer lists them.
+func (c *cluster) deleteTopicsOf(ctx context.Context, group string) error {
+	topics, err := c.listTopics(ctx)
+	for _, topic := range topics {
+		if err == nil && strings.HasPrefix(topic.Name, group+"-") {
+			err = c.deleteTopic(ctx, topic.Name, [16]byte{})
+		}
+	}
+	return err
+}
+
 // awaitMetadata waits until all brokers know of a change of a topic, because the next statement may ask any of them. It
 // skips a broker that fails, and waits for at most two seconds.
 func (c *cluster) awaitMetadata(ctx context.Context, name string, isChanged func(kmsg.MetadataResponseTopic) bool) {
@@ -201,7 +213,7 @@ func (c *cluster) awaitEmptyGroup(ctx context.Context, id string) error {
 }
 
 // position returns the offsets up to which a version has committed its work. It waits for open transactions.
-func (c *cluster) position(ctx context.Context, v *definitions.Version) (definitions.Offsets, error) {
+func (c *cluster) position(ctx context.Context, v *definitions.Version) (definitions.Position, error) {
 	var committed kadm.OffsetResponses
 	err := poll(ctx, func() (_ bool, err error) {
 		committed, err = kadm.NewClient(c.client).FetchOffsets(kadm.RequireStable(ctx), v.Group)
@@ -213,17 +225,26 @@ func (c *cluster) position(ctx context.Context, v *definitions.Version) (definit
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 		return nil, fmt.Errorf("fetch the offsets of group %s: %w", v.Group, client.ExplainError(err, ""))
 	}
-	position := definitions.Offsets{}
-	for topic, offsets := range v.ResetOffsets() {
-		position[topic] = maps.Clone(offsets)
+	position, saved := definitions.Position{}, v.ResetPosition()
+	names := slices.AppendSeq(slices.Collect(maps.Keys(saved)), maps.Keys(committed))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		topic, exists, err := c.describeTopic(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		p := definitions.TopicPosition{ID: topic.id, Offsets: map[int32]int64{}, Metadata: map[int32]string{}}
+		if old := saved[name]; !exists || old.ID == topic.id {
+			p.ID = old.ID
+			maps.Copy(p.Offsets, old.Offsets)
+			maps.Copy(p.Metadata, old.Metadata)
+		}
+		for partition, o := range committed[name] {
+			if o.At >= 0 {
+				p.Offsets[partition], p.Metadata[partition] = o.At, o.Metadata
+			}
+		}
+		position[name] = p
 	}
-	committed.Each(func(o kadm.OffsetResponse) {
-		if position[o.Topic] == nil {
-			position[o.Topic] = map[int32]int64{}
-		}
-		if o.At >= 0 {
-			position[o.Topic][o.Partition] = o.At
-		}
-	})
 	return position, nil
 }

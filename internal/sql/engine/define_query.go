@@ -54,7 +54,21 @@ func (p *proposal) defineQuery() (err error) {
 			q.Owner, p.config.Limits.PersistentQueries).WithHint("terminate those that are no longer needed")
 	}
 	p.records = append(p.records, q.Record())
-	return nil
+	return p.warnOfOldRows(d.Sink)
+}
+
+// warnOfOldRows warns if the topic of a new table has records, usually from a table that was dropped.
+func (p *proposal) warnOfOldRows(sink *catalog.Source) error {
+	if sink == nil || sink.Kind != catalog.Table || p.change.CreateTopic != nil {
+		return nil
+	}
+	topic, err := scan.Open(p.ctx, p.engine.cluster.client, sink.Topic)
+	if err == nil && slices.ContainsFunc(topic.Partitions, func(r scan.Range) bool { return r.Start < r.End }) {
+		p.change.Warnings = append(p.change.Warnings, fmt.Sprintf("Topic %s already has records. Scans and other "+
+			"queries see them as rows of the table, but lookups by key do not. To start with an empty table, "+
+			"drop it with DELETE TOPIC and create it again.", sink.Topic))
+	}
+	return err
 }
 
 // identifier returns the start of a name in a form that needs no quotes in SQL, and that is legal in a topic name.
@@ -77,6 +91,7 @@ func (p *proposal) newVersion(queryID string) (definitions.Version, error) {
 		Group:   group,
 		Creator: p.user.Principal, Statement: p.text, Plan: p.change.Query, Start: definitions.Offsets{},
 		IdleTimeout: p.settings.idleTimeout, CommitInterval: p.settings.commitInterval,
+		TopicIDs: map[string][16]byte{},
 	}
 	if _, err := p.grantVersion(p.ctx, &v); err != nil {
 		return v, err
@@ -86,14 +101,17 @@ func (p *proposal) newVersion(queryID string) (definitions.Version, error) {
 			WithHint("write to a topic from which none of its sources is derived")
 	}
 	for _, name := range v.Inputs() {
-		if v.ReadsAsTable(name) || p.settings.offsetReset == "earliest" {
+		if v.ReadsAsTable(name) {
 			continue
 		}
 		topic, err := scan.Open(p.ctx, p.engine.cluster.client, name)
 		if err != nil {
 			return v, err
 		}
-		v.Start[name] = topic.Ends()
+		v.TopicIDs[name] = topic.ID
+		if p.settings.offsetReset != "earliest" {
+			v.Start[name] = topic.Ends()
+		}
 	}
 	return v, p.addDeadLetterTopic(v.Plan.DeadLetterTopic)
 }
@@ -135,6 +153,9 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 			if slices.Contains(next.Inputs(), topic) && !next.ReadsAsTable(topic) {
 				next.Start[topic] = q.Current.Start[topic]
 			}
+			if isRecreated(topic, &q.Current, &next) {
+				delete(next.Start, topic)
+			}
 		}
 	}
 	switch {
@@ -156,6 +177,12 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 		Next: next, Source: *sink, Phase: definitions.Preparing, Driver: p.config.Host.Address(),
 	})
 	return err
+}
+
+// isRecreated reports whether two versions were created for different topics of the same name.
+func isRecreated(topic string, old, next *definitions.Version) bool {
+	id, isKnown := old.TopicIDs[topic]
+	return isKnown && id != next.TopicIDs[topic]
 }
 
 // checkReplacement rejects a new version that readers of the sink could not follow.
@@ -180,7 +207,7 @@ func (p *proposal) checkReplacement(q *definitions.Query, next *definitions.Vers
 			return reject("an outer join with a GRACE PERIOD could lose or repeat rows at the switch")
 		}
 	}
-	return p.checkDeletedInput(next, sink)
+	return p.checkDeletedInput(&q.Current, next, sink)
 }
 
 // hasDelayedJoin reports whether a CREATE AS statement holds rows without a partner until their join window closes.
@@ -199,7 +226,7 @@ func hasDelayedJoin(text string) bool {
 }
 
 // checkDeletedInput keeps a table from losing the effect of expired records without the consent of the user.
-func (p *proposal) checkDeletedInput(next *definitions.Version, sink *catalog.Source) error {
+func (p *proposal) checkDeletedInput(old, next *definitions.Version, sink *catalog.Source) error {
 	for _, name := range next.Inputs() {
 		if sink.Kind != catalog.Table || next.ReadsAsTable(name) {
 			continue
@@ -209,10 +236,11 @@ func (p *proposal) checkDeletedInput(next *definitions.Version, sink *catalog.So
 			return err
 		}
 		isCut := func(r scan.Range) bool { return r.Start > next.Start[name][r.Partition] }
-		if slices.ContainsFunc(topic.Partitions, isCut) && p.settings.offsetReset != "earliest" {
+		hasLoss := slices.ContainsFunc(topic.Partitions, isCut) || isRecreated(name, old, next)
+		if hasLoss && p.settings.offsetReset != "earliest" {
 			return types.ErrInvalid.Errorf("topic %s no longer has its oldest records, so %s would lose their effect",
 				name, sink.Name).WithHint("to accept that, first run SET 'auto.offset.reset' = 'earliest'")
-		} else if slices.ContainsFunc(topic.Partitions, isCut) {
+		} else if hasLoss {
 			p.change.Warnings = append(p.change.Warnings, fmt.Sprintf(
 				"Topic %s no longer has its oldest records. The new version is computed from the rest.", name))
 		}

@@ -48,10 +48,10 @@ type fixture struct {
 	responses map[string]string
 }
 
-func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
+func withFixture(t *testing.T, test func(*testing.T, *fixture), options ...moldautest.Option) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		broker := moldautest.Start(t, moldautest.WithVirtualNetwork())
+		broker := moldautest.Start(t, append(options, moldautest.WithVirtualNetwork())...)
 		test(t, &fixture{
 			Broker: broker, t: t, client: broker.Client(kgo.RecordPartitioner(client.NewPartitioner())),
 			nodes: map[string]*node{}, denied: map[string]bool{}, masks: map[string]serde.Mask{},

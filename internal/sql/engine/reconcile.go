@@ -75,6 +75,9 @@ func (e *Engine) clean(ctx context.Context, c *definitions.Cleanup) error {
 		if err := e.jobs.delete(ctx, group); err != nil {
 			return err
 		}
+		if err := e.cluster.deleteTopicsOf(ctx, group); err != nil {
+			return err
+		}
 	}
 	for name, id := range c.Topics {
 		if err := e.cluster.deleteTopic(ctx, name, id); err != nil {

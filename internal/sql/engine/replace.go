@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/sql/engine/scan"
 	"moldau.dev/moldau/internal/sql/engine/store"
 	"moldau.dev/moldau/internal/streams/plan"
+	"moldau.dev/moldau/internal/streams/task"
 )
 
 const (
@@ -155,7 +156,7 @@ func (r *replacer) target(ctx context.Context) (definitions.Offsets, error) {
 	}
 	target := definitions.Offsets{}
 	for _, name := range r.query.Current.Inputs() {
-		target[name] = position[name]
+		target[name] = position[name].Offsets
 	}
 	for _, name := range r.Next.Inputs() {
 		switch _, isShared := target[name]; {
@@ -226,7 +227,11 @@ func (e *Engine) remaining(ctx context.Context, job definitions.Job) (n int64, _
 				if !input.Repartition {
 					p.End = min(p.End, job.End[input.Name][p.Partition])
 				}
-				n += max(0, p.End-max(p.Start, position[input.Name][p.Partition]))
+				n += max(0, p.End-max(p.Start, position[input.Name].Offsets[p.Partition]))
+				last := task.Offset{Metadata: position[input.Name].Metadata[p.Partition]}
+				if built.IsTable && last.AwaitsAlignment() {
+					n++ // The staging topic may still lack closed windows, which the switch would delete from the sink.
+				}
 			}
 		}
 	}

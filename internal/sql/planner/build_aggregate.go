@@ -66,7 +66,12 @@ func (b *builder) groupRows(f *flow) {
 	}
 	if !f.isTable {
 		b.describeInternalTopic(name, f)
-		f.node = b.graph.GroupBy(f.node, name, keyOf, 0, b.codecs(f))
+		// With a fixed count, each group stays in its task when a source topic gets more partitions.
+		var partitions int32
+		for _, n := range b.definition.Partitions {
+			partitions = max(partitions, n)
+		}
+		f.node = b.graph.GroupBy(f.node, name, keyOf, partitions, b.codecs(f))
 		return
 	}
 	// GroupTable also maps the old row, and leaves out a row without a key silently.

@@ -25,7 +25,7 @@ func hintFor(err error) string {
 	case is(instance.ErrPanic):
 		return "this is a bug in Moldau; please report it with the statement and the node's log"
 	case is(instance.ErrTopicsMismatch):
-		return "the number of partitions of an input topic has changed; create the query again"
+		return "the number of partitions of an input topic has changed; repeat the query with CREATE OR REPLACE"
 	case is(instance.ErrMissingSource):
 		return "create the missing topic, or stop the query with TERMINATE"
 	case is(instance.ErrStateDirInUse):

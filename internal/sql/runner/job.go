@@ -89,7 +89,7 @@ func (j *job) instanceConfig() instance.Config {
 	return instance.Config{
 		Task: d.Task, Threads: 1, Managed: true, Counters: &j.counters,
 		CommitInterval: interval, TransactionTimeout: interval + failoverTimeout, SessionTimeout: failoverTimeout,
-		StartOffsets: d.StartOffsets, EndOffsets: d.EndOffsets, Redirect: d.Redirect, Admit: d.Admit,
+		StartOffset: d.StartOffset, EndOffsets: d.EndOffsets, Redirect: d.Redirect, Admit: d.Admit,
 		StandbyReplicas: d.StandbyReplicas, ReplicationFactor: cmp.Or(r.config.ReplicationFactor, -1),
 		Peers: instance.Peers{Self: r.config.Self, Query: r.lookupOnPeer},
 	}

@@ -55,9 +55,9 @@ type Job struct {
 	Topology *task.Topology
 	// Task gets defaults for MaxRecordSize and LatestTime that fit the defaults of a topic.
 	Task task.Config
-	// StartOffsets has, by topic and partition, the first offset to read if the job has committed none. Any other
+	// StartOffset, if set, may choose the first offset of a partition for which the job has committed none. Any other
 	// partition is read from its beginning.
-	StartOffsets map[string]map[int32]int64
+	StartOffset func(topic string, topicID [16]byte, partition int32) (task.Offset, bool)
 	// EndOffsets limits the input of the topics that it has to the offsets below these. A partition that it lacks is
 	// not read.
 	EndOffsets map[string]map[int32]int64

@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/internal/sql/runner"
 	"moldau.dev/moldau/internal/streams/bridge"
+	"moldau.dev/moldau/internal/streams/task"
 	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/streams"
 )
@@ -111,7 +112,9 @@ func TestJobsWithTheSameStoreNameHaveTheirOwnState(t *testing.T) {
 	f := newFixture(t)
 	f.broker.Produce("words", "tea", "tea", "tea")
 	r, all, last := f.open("a"), f.job("all", countWords), f.job("last", countWords)
-	last.StartOffsets = map[string]map[int32]int64{"words": {0: 2}}
+	last.StartOffset = func(topic string, _ [16]byte, partition int32) (task.Offset, bool) {
+		return task.Offset{Next: 2}, topic == "words" && partition == 0
+	}
 	f.must(errors.Join(r.Start(all), r.Start(last)))
 	f.wantCount(r, "all", "tea", 3)
 	f.wantCount(r, "last", "tea", 1)

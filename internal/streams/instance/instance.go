@@ -44,8 +44,8 @@ type Config struct {
 	Managed bool
 	// SessionTimeout, if positive, asks for a shorter session timeout than the broker's. Apache Kafka ignores it.
 	SessionTimeout time.Duration
-	// StartOffsets has, by topic and partition, the first offset to read if the group has committed none.
-	StartOffsets map[string]map[int32]int64
+	// StartOffset, if set, may choose the first offset of a partition for which the group has committed none.
+	StartOffset func(topic string, topicID [16]byte, partition int32) (task.Offset, bool)
 	// EndOffsets limits the input of the topics that it has. A partition that it lacks is not read.
 	EndOffsets map[string]map[int32]int64
 	// Redirect replaces the topics of output records. An empty replacement discards the records.

@@ -295,6 +295,7 @@ func (s *session) keepHouse(now time.Time) error {
 		if err := owned.tick(now); err != nil {
 			return cmp.Or(s.err(), explainRecordError(err))
 		}
+		owned.renewOffsets(now)
 		owned.showProgress(now)
 	}
 	s.report()

@@ -46,8 +46,8 @@ type ownedTask struct {
 	// watermark is the one that the task must reach for its next tick, and ticked is the one of its last tick.
 	watermark, ticked *watermark
 
-	assignedAt, progressAt time.Time
-	progressLogged         bool
+	assignedAt, progressAt, renewAt time.Time
+	progressLogged                  bool
 }
 
 func newOwnedTask(s *session, id taskID, r role) *ownedTask {
@@ -62,7 +62,19 @@ func newOwnedTask(s *session, id taskID, r role) *ownedTask {
 		inputEnds:   map[string]int64{},
 		lastChanges: map[*localStore]*kgo.Record{},
 		assignedAt:  time.Now(),
+		renewAt:     time.Now().Add(renewalInterval),
 		progressAt:  time.Now().Add(progressInterval / 5),
+	}
+}
+
+// renewalInterval is how often a task commits its offsets even if they have not changed.
+const renewalInterval = 10 * time.Minute
+
+// renewOffsets keeps the offsets of an idle task from expiring. A streams group measures offsets.retention.minutes from
+// the commit, so it would delete old offsets as soon as it is empty, for example during a restart.
+func (t *ownedTask) renewOffsets(now time.Time) {
+	if now.After(t.renewAt) {
+		t.changed, t.renewAt = true, now.Add(renewalInterval)
 	}
 }
 

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -120,8 +121,10 @@ func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[t
 }
 
 func (t *ownedTask) startOffset(tp topicPartition, committed task.Offset, available offsetRange) task.Offset {
-	if start, ok := t.session.config.StartOffsets[tp.topic][tp.partition]; ok && committed.Next < 0 {
-		committed.Next = start
+	if choose := t.session.config.StartOffset; choose != nil && committed.Next < 0 {
+		if start, ok := choose(tp.topic, t.session.fetcher.topics[tp.topic].id, tp.partition); ok {
+			committed = start
+		}
 	}
 	switch {
 	case committed.Next < 0 && t.session.config.StartAtEnd && t.subtopology.ReadsAsStream(tp.topic):
@@ -133,6 +136,8 @@ func (t *ownedTask) startOffset(tp topicPartition, committed task.Offset, availa
 			"partition", tp.String(), "records", available.start-committed.Next,
 			"hint", "give the topic a retention time that is longer than the application's downtime and lag")
 		t.session.config.Counters.dropped.Add(available.start - committed.Next)
+		t.session.config.Counters.lastError.Store(new(fmt.Errorf(
+			"offsets %d to %d of %s were deleted before they were processed", committed.Next, available.start-1, tp)))
 		t.metrics.dropped.Add(float64(available.start - committed.Next))
 		committed.Next = available.start
 	case committed.Next > available.end:
@@ -199,9 +204,11 @@ func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
 	return c
 }
 
-// hasOffsets reports whether any input of the task has a committed offset.
+// hasOffsets reports whether any input of the task has a committed offset, or a saved copy of one.
 func (t *ownedTask) hasOffsets() bool {
-	return slices.ContainsFunc(t.inputs(), func(tp topicPartition) bool { return t.committed[tp.topic].Next >= 0 })
+	return slices.ContainsFunc(t.inputs(), func(tp topicPartition) bool {
+		return t.committed[tp.topic].Next >= 0 || t.starts[tp.topic].Metadata != ""
+	})
 }
 
 func (t *ownedTask) restoreLag() (lag int64) {

@@ -1,6 +1,9 @@
 package task
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // alignment keeps the results of a topology independent of how fast its tasks run.
 //
@@ -27,6 +30,21 @@ type alignment struct {
 
 // limitCounter is the name under which a task commits its time limit.
 const limitCounter = privateCounter + "/limit"
+
+// seenSuffix ends the name under which an aligned clock commits the highest timestamp of its records.
+const seenSuffix = "/seen"
+
+// AwaitsAlignment reports whether the time limit held back a clock of the task that committed the offset. That task may
+// close more windows without further input.
+func (o Offset) AwaitsAlignment() bool {
+	m, _ := parseMetadata(o.Metadata) // The task that owns the partition reports malformed metadata.
+	for name, seen := range m.counters {
+		if strings.HasSuffix(name, seenSuffix) && seen > m.counters[limitCounter] {
+			return true
+		}
+	}
+	return false
+}
 
 // Progress maps each source topic of a topology, including the repartition topics, to the state of all its partitions.
 // The shell must read all committed offsets before it reads any end offset. A Progress is immutable.

@@ -36,7 +36,7 @@ func (s *step) newClock(name string, owner timed) *clock {
 		*c.now = max(*c.now, t.StreamTime())
 	}
 	if limit := t.alignment.timeLimit; limit != nil {
-		c.seen, c.limit = t.counter(privateCounter+name+"/seen", noTime), limit
+		c.seen, c.limit = t.counter(privateCounter+name+seenSuffix, noTime), limit
 	}
 	t.clocks = append(t.clocks, c)
 	return c

@@ -13,6 +13,17 @@ import (
 // Offsets holds offsets by topic and partition.
 type Offsets = map[string]map[int32]int64
 
+// Position says how far a version has read, by topic.
+type Position map[string]TopicPosition
+
+// TopicPosition holds offsets by partition. They do not apply to a later topic of the same name.
+type TopicPosition struct {
+	ID      [16]byte        `json:"id"`
+	Offsets map[int32]int64 `json:"offsets"`
+	// Metadata was committed with the offsets. It has the stream time, without which closed windows would open again.
+	Metadata map[int32]string `json:"metadata,omitempty"`
+}
+
 // Query is a persistent query.
 type Query struct {
 	ID    string `json:"id"`
@@ -38,8 +49,10 @@ type Version struct {
 	Plan      *planner.Definition `json:"plan"`
 	// Start holds the first offsets to read. Any other partition is read from its beginning.
 	Start Offsets `json:"start,omitempty"`
+	// TopicIDs holds the IDs that the topics of the source streams had when the version was created.
+	TopicIDs map[string][16]byte `json:"topicIds,omitempty"`
 	// Checkpoint holds the offsets at the last PAUSE, because brokers expire the offsets of a group without members.
-	Checkpoint     Offsets       `json:"checkpoint,omitempty"`
+	Checkpoint     Position      `json:"checkpoint,omitempty"`
 	IdleTimeout    time.Duration `json:"idleTimeout"`
 	CommitInterval time.Duration `json:"commitInterval"`
 }
@@ -103,8 +116,8 @@ func (q Query) Pause() []Record {
 }
 
 // SaveCheckpoint returns the records that complete a PAUSE.
-func (q Query) SaveCheckpoint(offsets Offsets) []Record {
-	q.Current.Checkpoint, q.NeedsCheckpoint = offsets, false
+func (q Query) SaveCheckpoint(position Position) []Record {
+	q.Current.Checkpoint, q.NeedsCheckpoint = position, false
 	return []Record{q.Record()}
 }
 
@@ -161,12 +174,16 @@ func (v *Version) ReadsAsTable(topic string) bool {
 	})
 }
 
-// ResetOffsets returns the offsets from which the version reads if its group has none.
-func (v *Version) ResetOffsets() Offsets {
+// ResetPosition returns the position from which the version reads if its group has no offsets.
+func (v *Version) ResetPosition() Position {
 	if v.Checkpoint != nil {
 		return v.Checkpoint
 	}
-	return v.Start
+	position := Position{}
+	for topic, offsets := range v.Start {
+		position[topic] = TopicPosition{ID: v.TopicIDs[topic], Offsets: offsets}
+	}
+	return position
 }
 
 // IsEquivalent reports whether two versions compute the same result from the same input in the same way.

@@ -1,0 +1,128 @@
+package engine
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/testtier"
+	"moldau.dev/moldau/moldautest"
+)
+
+// pauseAndExpire pauses a query, and deletes its group as a broker does after offsets.retention.minutes.
+func (s session) pauseAndExpire(id string) {
+	s.exec("PAUSE " + id)
+	_, err := kadm.NewClient(s.client).DeleteGroup(s.t.Context(), s.state().Queries[id].Current.Group)
+	s.must(err)
+}
+
+func TestOffsetsOfIdleQuerySurviveRestart(t *testing.T) {
+	testtier.RequireFull(t)
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec(createOrders, createTotals)
+		f.order("tea", 1)
+		f.must(pause.For(t.Context(), 11*time.Minute))
+		a.stop()
+		f.must(pause.For(t.Context(), 20*time.Second))
+		f.order("tea", 100)
+		f.start("a").awaitRows(selectTotals, "tea 101")
+	}, moldautest.WithConfig("offsets.retention.minutes=11", "offsets.retention.check.interval.ms=5000"))
+}
+
+func TestRecreatedSourceIsReadFromItsBeginning(t *testing.T) {
+	testtier.RequireFull(t)
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a, admin := f.start("a"), kadm.NewClient(f.client)
+		a.exec(createOrders)
+		f.order("tea", 1)
+		id := a.exec(createTotals).QueryID
+		recreate := func() {
+			_, err := admin.DeleteTopic(t.Context(), "orders")
+			f.must(err)
+			_, err = admin.CreateTopic(t.Context(), 2, 1, nil, "orders")
+			f.must(err)
+			f.client.PurgeTopicsFromProducing("orders")
+			f.order("tea", 1)
+		}
+		a.stop()
+		recreate()
+		a = f.start("a")
+		a.awaitRows(selectTotals, "tea 1")
+		a.exec("PAUSE " + id)
+		recreate()
+		a.exec("RESUME " + id)
+		a.awaitRows(selectTotals, "tea 2")
+		a.want(createTotals+" HAVING SUM(n) > 0", "invalid statement: *no longer has its oldest records*")
+	})
+}
+
+func TestFinalWindowsSurviveReplacementAndLongPause(t *testing.T) {
+	testtier.RequireFull(t)
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		const hourly = "CREATE OR REPLACE TABLE hourly AS SELECT item, COUNT(*) * %d AS n FROM events " +
+			"WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY item EMIT FINAL"
+		const selectHourly = "SELECT n FROM hourly ORDER BY WINDOWSTART"
+		start := time.Now().Add(-12 * time.Hour)
+		write := func(hours ...int) {
+			for _, hour := range hours {
+				at := start.Add(time.Duration(hour) * time.Hour)
+				f.write("events", "k", fmt.Sprintf(`{"item":"tea","ts":%d}`, at.UnixMilli()))
+			}
+		}
+		a := f.start("a")
+		id := a.exec("CREATE STREAM events (item STRING, ts BIGINT) "+
+			"WITH (KAFKA_TOPIC='events', VALUE_FORMAT='JSON', PARTITIONS=2, TIMESTAMP='ts')",
+			fmt.Sprintf(hourly, 1)).QueryID
+		write(0, 0, 1, 2)
+		a.awaitRows(selectHourly, "2|1")
+		a.exec(fmt.Sprintf(hourly, 10))
+		a.want(selectHourly, "20|10")
+
+		a.pauseAndExpire(id)
+		write(0, 3) // The first row is late.
+		a.exec("RESUME " + id)
+		a.awaitRows(selectHourly, "20|10|10")
+	})
+}
+
+func TestDropAfterLongPauseLeavesOnlyTheSink(t *testing.T) {
+	testtier.RequireFull(t)
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		a := f.start("a")
+		id := a.exec(createOrders, createTotals).QueryID
+		f.order("tea", 1)
+		a.awaitRows(selectTotals, "tea 1")
+		a.pauseAndExpire(id)
+		a.exec("DROP TABLE totals")
+		f.check(strconv.Itoa(strings.Count(a.exec("SHOW ALL TOPICS").text(), id)), "0")
+		f.check(strings.Join(a.exec(createTotals).warnings, "|"), "*Topic TOTALS already has records*")
+	})
+}
+
+func TestAggregationContinuesAfterSourceGrowsAndLosesRecords(t *testing.T) {
+	testtier.RequireFull(t)
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a, admin := f.start("a"), kadm.NewClient(f.client)
+		id := a.exec(createOrders, createTotals).QueryID
+		f.order("tea", 1)
+		a.awaitRows(selectTotals, "tea 1")
+		a.exec("PAUSE " + id)
+		f.order("tea", 10)
+		ends, err := admin.ListEndOffsets(t.Context(), "orders")
+		f.must(err)
+		_, err = admin.DeleteRecords(t.Context(), ends.Offsets())
+		f.must(err)
+		_, err = admin.UpdatePartitions(t.Context(), 3, "orders")
+		f.must(err)
+		a.exec("RESUME " + id)
+		f.order("tea", 100)
+		a.awaitRows(selectTotals, "tea 101")
+		a.want("SHOW QUERIES", "*deleted before they were processed*")
+	})
+}
