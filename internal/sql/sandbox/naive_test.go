@@ -22,8 +22,12 @@ type relation struct {
 	columns []string
 	rows    []tuple
 	isTable bool
-	// isDelayed indicates that rows can be emitted long after their time, as in an outer join of streams.
-	isDelayed bool
+	// keys lists the columns of a table that have its key, unless an outer join has left them NULL.
+	keys []string
+	// isOuter indicates that the clause has an outer join.
+	isOuter bool
+	// delay bounds the milliseconds for which outer joins of streams hold a row back.
+	delay int
 }
 
 type expression struct {
@@ -35,6 +39,8 @@ type generator struct {
 	*rand.Rand
 	// grace is the grace period in milliseconds that the disorder of the input needs.
 	grace int
+	// isPull selects pull queries. They have no windows, can join on any columns, and have a group for NULL.
+	isPull bool
 }
 
 func pick[T any](g generator, options ...T) T { return options[g.IntN(len(options))] }
@@ -85,6 +91,7 @@ func (g generator) condition(columns []string, depth int) expression {
 		a, b := g.number(columns, depth), g.number(columns, depth)
 		return pick(g,
 			strict(a, "<=", b, func(x, y int) any { return x <= y }),
+			strict(a, "=", expression{"3", func(tuple) any { return 3 }}, func(x, y int) any { return x == y }),
 			strict(a, "<>", b, func(x, y int) any { return x != y }),
 			expression{"(" + a.sql + " IS NOT NULL)", func(t tuple) any { return a.eval(t) != nil }})
 	}
@@ -102,17 +109,28 @@ func (g generator) condition(columns []string, depth int) expression {
 func (g generator) join(left, right relation) relation {
 	leftKey, rightKey := pick(g, left.columns[0], pick(g, left.columns...)), right.columns[0]
 	kind, window, within := pick(g, "INNER", "LEFT"), "", -1
-	if !right.isTable || left.isTable && leftKey == left.columns[0] {
-		kind = pick(g, "INNER", "LEFT", "RIGHT", "FULL")
+	keys, delay := left.keys, left.delay
+	switch {
+	case g.isPull || !right.isTable:
+		kind, rightKey = pick(g, "INNER", "LEFT", "RIGHT", "FULL"), pick(g, right.columns...)
+	case left.isTable && slices.Contains(keys, leftKey):
+		kind, keys = pick(g, "INNER", "LEFT", "RIGHT"), append(keys, rightKey)
+		// After an outer join, the result of a FULL JOIN could need two rows with one key.
+		if !left.isOuter && g.IntN(4) == 0 {
+			kind, keys = "FULL", nil
+		}
 	}
-	if !right.isTable {
-		rightKey, within = pick(g, right.columns...), 1+g.IntN(10)
-		window = fmt.Sprintf("WITHIN %d MILLISECONDS GRACE PERIOD %d MILLISECONDS ", within, g.grace)
+	if !right.isTable && !g.isPull {
+		within = 1 + g.IntN(10)
+		window = fmt.Sprintf("WITHIN %d MILLISECONDS GRACE PERIOD %d MILLISECONDS ", within, g.grace+delay)
+		if kind != "INNER" {
+			delay += g.grace + delay + 1000
+		}
 	}
 	joined := relation{
 		sql:     fmt.Sprintf("%s %s JOIN %s %sON %s = %s", left.sql, kind, right.sql, window, leftKey, rightKey),
 		columns: slices.Concat(left.columns, right.columns), isTable: left.isTable,
-		isDelayed: left.isDelayed || within >= 0 && kind != "INNER",
+		keys: keys, isOuter: left.isOuter || kind != "INNER", delay: delay,
 	}
 	matches := func(l, r tuple) bool {
 		return l.values[leftKey] != nil && l.values[leftKey] == r.values[rightKey] &&
@@ -146,7 +164,7 @@ func (g generator) query(from relation) (statement string, rows []string) {
 	if g.IntN(2) == 0 {
 		c := g.condition(from.columns, 2)
 		where = " WHERE " + c.sql
-		from.rows = slices.DeleteFunc(from.rows, func(t tuple) bool { return c.eval(t) != true })
+		from.rows = slices.DeleteFunc(slices.Clone(from.rows), func(t tuple) bool { return c.eval(t) != true })
 	}
 	a, b := g.number(from.columns, 1), g.number(from.columns, 2)
 	if g.IntN(2) == 0 {
@@ -156,7 +174,7 @@ func (g generator) query(from relation) (statement string, rows []string) {
 		rows = append(rows, fmt.Sprint(a.eval(t), b.eval(t)))
 	}
 	kind, partitionBy := "STREAM", pick(g, "", " PARTITION BY "+a.sql)
-	if from.isTable {
+	if from.isTable || g.isPull {
 		kind, partitionBy = "TABLE", ""
 	}
 	// As in ksqlDB, a bare join column would become the key column, which has a value even if its side has no row.
@@ -167,13 +185,13 @@ func (g generator) query(from relation) (statement string, rows []string) {
 func (g generator) aggregation(from relation, where string, key, value expression) (statement string, rows []string) {
 	window, split, emit := "", func(all []tuple) map[int][]tuple { return map[int][]tuple{0: all} }, "CHANGES"
 	start := "0"
-	if !from.isTable && g.IntN(3) > 0 {
+	if !from.isTable && !g.isPull && g.IntN(3) > 0 {
 		window, split = g.window(from)
 		start, emit = "WINDOWSTART", pick(g, "CHANGES", "FINAL")
 	}
 	groups := map[any][]tuple{}
 	for _, t := range from.rows {
-		if k := key.eval(t); k != nil {
+		if k := key.eval(t); k != nil || g.isPull {
 			groups[k] = append(groups[k], t)
 		}
 	}
@@ -199,10 +217,7 @@ func (g generator) aggregation(from relation, where string, key, value expressio
 
 // window returns a WINDOW clause, and a function that assigns the rows of a group to the starts of their windows.
 func (g generator) window(from relation) (string, func([]tuple) map[int][]tuple) {
-	size, grace := 2+g.IntN(20), g.grace
-	if from.isDelayed {
-		grace = 2*grace + 1000
-	}
+	size, grace := 2+g.IntN(20), g.grace+from.delay
 	hop := pick(g, 0, size, 1+g.IntN(size))
 	shape := fmt.Sprintf("HOPPING (SIZE %d MILLISECONDS, ADVANCE BY %d", size, hop)
 	switch hop {

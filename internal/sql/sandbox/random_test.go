@@ -44,8 +44,9 @@ func TestRandomQueriesEqualTheNaiveEvaluator(t *testing.T) {
 
 type randomCase struct {
 	generator
-	script string
-	writes []write
+	script  string
+	writes  []write
+	sources []relation
 }
 
 // write is a record with the time at which it is produced.
@@ -55,7 +56,7 @@ type write struct {
 }
 
 func (c *randomCase) from() relation {
-	shape := pick(c.generator, "S", "T", "ST", "SS", "TT", "STT", "SST", "STS")
+	shape := pick(c.generator, "S", "T", "ST", "SS", "TT", "STT", "SST", "STS", "TTT", "SSS", "TTTT")
 	from := c.source(shape[:1] + "0")
 	for i := 1; i < len(shape); i++ {
 		from = c.join(from, c.source(fmt.Sprint(shape[i:i+1], i)))
@@ -67,6 +68,7 @@ func (c *randomCase) from() relation {
 // first row of a stream, so that a stream-table join has only one correct result.
 func (c *randomCase) source(name string) relation {
 	r := relation{sql: name, columns: []string{name + ".K", name + ".A", name + ".B"}, isTable: name[0] == 'T'}
+	r.keys = []string{r.columns[0]}
 	kind, key, now, disorder := "STREAM", "KEY", 200, c.grace
 	if r.isTable {
 		kind, key, now, disorder = "TABLE", "PRIMARY KEY", 0, 0
@@ -96,6 +98,7 @@ func (c *randomCase) source(name string) relation {
 		}
 		c.writes = append(c.writes, write{record, now + c.IntN(disorder+1)})
 	}
+	c.sources = append(c.sources, r)
 	return r
 }
 
@@ -134,7 +137,8 @@ func (c *randomCase) run(t *testing.T, statement string) (rows []string, problem
 			return nil, nil, err
 		}
 	}
-	if err := s.Advance(70 * time.Second); err != nil {
+	// Each join of streams can delay the result by up to two idle timeouts.
+	if err := s.Advance(time.Duration(40+50*strings.Count(statement, "WITHIN")) * time.Second); err != nil {
 		return nil, nil, err
 	}
 	rows, err = finalRows(s, strings.HasSuffix(statement, "FINAL;"))

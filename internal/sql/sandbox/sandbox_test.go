@@ -44,6 +44,20 @@ func expectRows(t *testing.T, s *Sandbox, name, want string) {
 	}
 }
 
+func TestIdleWindowWaitsForTheRowsOfAnOuterJoin(t *testing.T) {
+	s := start(t, Config{}, `
+		CREATE STREAM payments (id INT) WITH (KAFKA_TOPIC='payments', VALUE_FORMAT='JSON');
+		CREATE TABLE counts AS SELECT shop, COUNT(*)
+			FROM sales LEFT JOIN payments WITHIN 1 SECOND GRACE PERIOD 0 SECONDS ON n = id
+			WINDOW TUMBLING (SIZE 15 SECONDS, GRACE PERIOD 5 SECONDS) GROUP BY shop EMIT FINAL;
+		INSERT INTO sales VALUES ('a', 1);
+		INSERT INTO payments VALUES (1);`)
+	check(t, s.Advance(10*time.Second))
+	check(t, s.Run(`INSERT INTO sales VALUES ('a', 2);`))
+	check(t, s.Advance(2*time.Minute))
+	expectRows(t, s, "COUNTS", "[a 2]")
+}
+
 func TestChainedQueriesSurviveRestartsWithAnyPartitioning(t *testing.T) {
 	for _, config := range []Config{
 		{},

@@ -50,6 +50,8 @@ type Node struct {
 	isRelocated, isRelocation bool
 	// isGroupedTable indicates that the node is the result of GroupTable.
 	isGroupedTable bool
+	// delaysOutput indicates an outer join whose idle timeout the nodes that were added after it must wait for.
+	delaysOutput bool
 }
 
 // NewBuilder returns an empty Builder for the given application.id.

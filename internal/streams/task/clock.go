@@ -26,6 +26,9 @@ type clock struct {
 	// idleSince is the wall time at which Tick first saw the operator's latest record, and base was the stream time.
 	idleSince time.Time
 	base      int64
+	// lag is how far the clock stays behind while it is idle. Each earlier outer join can hold a record for its own idle
+	// timeout, and that record must not be late when it arrives.
+	lag time.Duration
 }
 
 // newClock returns the clock of a processor. The name must be stable between versions, so it is the name of a store.
@@ -37,6 +40,11 @@ func (s *step) newClock(name string, owner timed) *clock {
 	}
 	if limit := t.alignment.timeLimit; limit != nil {
 		c.seen, c.limit = t.counter(privateCounter+name+seenSuffix, noTime), limit
+	}
+	for _, earlier := range s.node.builder.nodes[:s.node.ID] {
+		if earlier.delaysOutput {
+			c.lag += t.config.IdleTimeout
+		}
 	}
 	t.clocks = append(t.clocks, c)
 	return c
@@ -86,7 +94,7 @@ func (t *Task) Tick(now, caughtUp time.Time) error {
 		if t.config.IdleTimeout <= 0 || idle < t.config.IdleTimeout || !c.owner.hasPending() {
 			continue
 		}
-		*c.now = max(*c.now, min(c.base+idle.Milliseconds(), caughtUp.UnixMilli()))
+		*c.now = max(*c.now, min(c.base+idle.Milliseconds(), caughtUp.UnixMilli())-c.lag.Milliseconds())
 		c.owner.advance()
 	}
 	return t.err

@@ -82,6 +82,7 @@ func (b *Builder) JoinStreams(left, right *Node, j StreamJoin) *Node {
 		unmatched[1] = addStore("-right-unmatched", plan.InternalStore, j.Right)
 	}
 	n := b.addKeyed(kind, j.Name, []*Node{left, right}, stores...)
+	n.delaysOutput = j.HasStrictGrace && unmatched[0] != nil
 	n.Detail = fmt.Sprintf("%v before, %v after, grace %v", j.Before, j.After, j.Grace)
 	n.open = func(s *step) processor { return newStreamJoiner(s, j, records, unmatched) }
 	return n
