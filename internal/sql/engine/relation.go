@@ -31,6 +31,9 @@ func (e *Engine) maxScanKeys() int { return int(e.config.Limits.Memory / 16 / sc
 //
 // Differs from ksqlDB: A pull query can read any table. If no persistent query has the table's state, Moldau scans its
 // topic. ksqlDB reads only tables that CREATE TABLE AS or CREATE SOURCE TABLE has made.
+//
+// Differs from ksqlDB: A range of keys needs a scan, so it fails if ksql.query.pull.table.scan.enabled is false. A scan
+// reads the topic, so add ORDER BY if the order matters. ksqlDB reads each partition's state in the order of its keys.
 type topicRelation struct {
 	query   *pullQuery
 	source  *catalog.Source

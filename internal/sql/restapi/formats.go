@@ -91,6 +91,9 @@ func (a *arrayWriter) fail(body errorBody) error { return errors.Join(a.add(mars
 
 // objectWriter writes an array of ksqlDB's StreamedRow objects. Clients read it line by line, so a push query ends each
 // line at once. A pull query has no final message, so it cannot write a comma before it has the next row.
+//
+// Differs from ksqlDB: The response to a pull query never has a finalMessage, so that all pull queries end alike.
+// ksqlDB sends one if the query reads a stream.
 type objectWriter struct {
 	w *response
 	// sendsEmptyLines keeps the connection of a push query alive. Only the clients of /query accept empty lines.

@@ -26,8 +26,8 @@ type clock struct {
 	// idleSince is the wall time at which Tick first saw the operator's latest record, and base was the stream time.
 	idleSince time.Time
 	base      int64
-	// lag is how far the clock stays behind while it is idle. Each earlier outer join can hold a record for its own idle
-	// timeout, and that record must not be late when it arrives.
+	// lag is how far the clock stays behind while it is idle. Each earlier outer join can hold a record for its own
+	// idle timeout, and that record must not be late when it arrives.
 	lag time.Duration
 }
 
