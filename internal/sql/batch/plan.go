@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/expr"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -55,6 +56,13 @@ func New(query *syntax.Select, config Config) (*Plan, error) {
 	p := newPlan(config)
 	var err error
 	if p.root, err = p.planQuery(query, nil); err != nil {
+		return nil, err
+	}
+	fields := make([]types.Field, len(p.root.columns))
+	for i, c := range p.root.columns {
+		fields[i] = types.Field{Name: c.Name, Type: c.Type}
+	}
+	if err := expr.CheckTypeSize(types.Struct(fields...)); err != nil {
 		return nil, err
 	}
 	if !config.IsPostgreSQL {

@@ -38,6 +38,8 @@ type call struct {
 	text string
 	out  api.Output
 	slot *slot
+	// planMemory covers the syntax tree and the plan of a long statement.
+	planMemory *budget
 	// parameterTypes is set when a query is planned.
 	parameterTypes []*types.Type
 }
@@ -89,6 +91,8 @@ func (e *Engine) withCall(ctx context.Context, request api.Request, run func(*ca
 	}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	defer c.cancel(nil)
+	c.planMemory = c.newBudget()
+	defer c.planMemory.close()
 	defer context.AfterFunc(e.lifetime, func() { c.cancel(errStopping()) })()
 	if err = run(c); err != nil {
 		err = cmp.Or(context.Cause(c.ctx), classify(err))
@@ -123,6 +127,9 @@ func (c *call) parse() (statement syntax.Statement, err error) {
 	if c.text, err = syntax.Substitute(c.request.Statement, c.request.Variables); err != nil {
 		return nil, err
 	}
+	if err := c.planMemory.reserve(parserMemory(c.text)); err != nil {
+		return nil, err
+	}
 	if statement, err = syntax.Parse(c.text); err != nil {
 		return nil, err
 	}
@@ -132,6 +139,18 @@ func (c *call) parse() (statement syntax.Statement, err error) {
 			WithHint("run the statement with 'moldau sql' or through the REST API")
 	}
 	return statement, nil
+}
+
+// parserMemory estimates the bytes for parsing a statement. A short one is free, so that TERMINATE always works.
+func parserMemory(text string) (size int64) {
+	const shortStatement, perToken, perByte = 2 << 10, 1 << 10, 8
+	if len(text) <= shortStatement {
+		return 0
+	}
+	for range syntax.Tokens(text) {
+		size += perToken
+	}
+	return min(size, syntax.MaxTokens*perToken) + int64(len(text))*perByte
 }
 
 func isReadOnly(statement syntax.Statement) bool {

@@ -61,6 +61,9 @@ func (c *call) propose(state *definitions.State, statement syntax.Statement) (*p
 		return nil, err
 	}
 	p := &proposal{call: c, state: state, change: change, result: api.Result{Message: change.Message}}
+	if err := p.checkStoredSize(); err != nil {
+		return nil, err
+	}
 	if change.CreateTopic != nil {
 		p.topics = append(p.topics, *change.CreateTopic)
 	}
@@ -143,6 +146,24 @@ func (p *proposal) checkDefinitionLimit() error {
 			p.user.Principal, p.config.Limits.Definitions).WithHint("drop those that are no longer needed")
 	}
 	return nil
+}
+
+// checkStoredSize bounds the definitions that each engine must load at its start. Types have a lower limit, because
+// creating one needs no permission. The last definition may exceed the limit.
+func (p *proposal) checkStoredSize() error {
+	const maxTypesSize = 1 << 20
+	ofTypes, size := p.state.OwnedSize(p.user.Principal)
+	kind, limit := "streams, tables and queries", p.config.Limits.Memory/16
+	if p.change.Type != nil {
+		kind, size, limit = "types", ofTypes, maxTypesSize
+	} else if p.change.Source == nil && p.change.Query == nil {
+		return nil
+	}
+	if size < limit {
+		return nil
+	}
+	return types.ErrLimit.Errorf("%s has reached the limit of %s for the definitions of %s",
+		p.user.Principal, human.Bytes(limit), kind).WithHint("drop those that are no longer needed")
 }
 
 func (p *proposal) dropSource(source *definitions.Source) error {

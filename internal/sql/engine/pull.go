@@ -133,7 +133,8 @@ func (c *call) runPull(s *syntax.Select) error {
 		return err
 	}
 	return c.whileGranted(q.granted, func() error {
-		rows, limits := rowBuffer{out: c.out}, batch.Limits{Memory: q.budget.limit, Budget: q.budget}
+		rows := rowBuffer{out: c.out, columns: q.plan.Columns(), budget: q.budget}
+		limits := batch.Limits{Memory: q.budget.limit, Budget: q.budget}
 		err := q.plan.Run(c.ctx, limits, func(row []any) error { return rows.add(api.Row{Values: row}) })
 		if err != nil {
 			return err
@@ -144,15 +145,33 @@ func (c *call) runPull(s *syntax.Select) error {
 
 // rowBuffer collects rows for one call of Output.Rows. A slow client blocks that call, and so the query.
 type rowBuffer struct {
-	out  api.Output
-	rows []api.Row
-	size int
+	out     api.Output
+	columns []catalog.Column
+	budget  *budget
+	rows    []api.Row
+	size    int
 }
 
 func (b *rowBuffer) add(row api.Row) error {
 	const maxRows, maxSize = 500, 64 << 10
+	size := len(row.Key)
+	for i, value := range row.Values {
+		size += types.TextSize(b.columns[i].Type, value)
+		if err := types.CheckTextSize(size); err != nil {
+			return err
+		}
+	}
+	size = max(size, types.Size(row.Values))
+	if size > maxSize {
+		// The front end holds copies of the row until the client has read it, and may be in the broker's process.
+		const copies = 4
+		if err := b.budget.reserve(copies * int64(size)); err != nil {
+			return err
+		}
+		defer b.budget.Release(copies * int64(size))
+	}
 	b.rows = append(b.rows, row)
-	if b.size += types.Size(row.Values) + len(row.Key); b.size < maxSize && len(b.rows) < maxRows {
+	if b.size += size; b.size < maxSize && len(b.rows) < maxRows {
 		return nil
 	}
 	return b.flush()

@@ -102,7 +102,7 @@ func (q *pushQuery) run() error {
 	}
 	memory := q.newBudget()
 	defer memory.close()
-	q.rows.out = q.out
+	q.rows = rowBuffer{out: q.out, columns: q.header.Columns, budget: memory}
 	return q.whileGranted(q.granted, func() error {
 		return push.Run(q.ctx, q.topology, push.Config{
 			ClientOptions: options, StartAtEnd: q.startAtEnd, IdleTimeout: q.idleTimeout,

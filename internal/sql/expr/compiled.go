@@ -121,7 +121,7 @@ var frames = sync.Pool{New: func() any { return new(frame) }}
 
 func newFrame(row []any) *frame {
 	f := frames.Get().(*frame)
-	f.row, f.Work, f.Memory = row, function.MaxRowWork, function.MaxRowMemory
+	f.row, f.Budget = row, function.Budget{Work: function.MaxRowWork, Memory: function.MaxRowMemory}
 	return f
 }
 

@@ -3,6 +3,7 @@ package expr
 import (
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -81,4 +82,9 @@ func TestColumnsOfRowShareOneBudget(t *testing.T) {
 			t.Errorf("%d aggregates: got the error %v, want %v", n, err, want)
 		}
 	}
+}
+
+func TestLargeRowFailsIfTheHeapIsFull(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(30 << 20))
+	checkLimits(t, map[string]string{"padding": "RPAD('a', 25000000, 'bbbbbbbb')"})
 }

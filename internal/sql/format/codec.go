@@ -18,6 +18,8 @@ type Codec struct {
 	isUnwrapped bool
 	// encoding is nil if the part has no columns.
 	encoding encoding
+	// repeating is the root type if it has an ARRAY or a MAP, whose text can be far larger than the value.
+	repeating *types.Type
 }
 
 // encoding is the implementation of a format for one Part.
@@ -65,6 +67,9 @@ func newCodec(p Part, registry *Registry, options codecOptions) (_ *Codec, err e
 	if err != nil {
 		return nil, err
 	}
+	if c.encoding != nil && (p.rootType().Contains(types.ArrayKind) || p.rootType().Contains(types.MapKind)) {
+		c.repeating = p.rootType()
+	}
 	return c, nil
 }
 
@@ -77,6 +82,11 @@ func (c *Codec) Encode(dst []byte, values []any) ([]byte, error) {
 	root := values[0]
 	if !c.isUnwrapped {
 		root = types.StructValue(values)
+	}
+	if c.repeating != nil {
+		if err := types.CheckTextSize(types.TextSize(c.repeating, root)); err != nil {
+			return nil, err
+		}
 	}
 	if dst == nil {
 		dst = []byte{}

@@ -27,6 +27,8 @@ const (
 // exhausts the budget as if it were copied, and the later cost of encoding or comparing any value is bounded too.
 type Budget struct {
 	Work, Memory int
+	// unchecked is the allocated memory that checkHeap has not seen. It is negative after a check in advance.
+	unchecked int
 }
 
 // Spend charges work. The error matches types.ErrLimit.
@@ -40,13 +42,18 @@ func (b *Budget) Spend(work int) error {
 // Allocate charges memory in bytes. The error matches types.ErrLimit.
 func (b *Budget) Allocate(size int) error {
 	b.Memory -= size
+	b.unchecked += size
 	return b.fits(0)
 }
 
 // fits returns an error if a result of the given size would exceed the budget. It charges nothing.
 func (b *Budget) fits(size int) error {
-	if size <= b.Memory {
-		return nil
+	if needed := b.unchecked + size; size <= b.Memory {
+		if needed < heapCheckStep {
+			return nil
+		}
+		b.unchecked = -size
+		return checkHeap(needed)
 	}
 	return types.ErrLimit.Errorf("the expressions need more than %s for one row", human.Bytes(MaxRowMemory)).
 		WithHint("create shorter strings and smaller arrays")

@@ -42,7 +42,7 @@ func jsonFunctions() []*Function {
 			`TO_JSON_STRING(ARRAY[5, NULL])`, `"[5,null]"`,
 			prepared("value T -> STRING", func(c *Call) error {
 				c.Eval = func(_ *Budget, a Args) (any, error) {
-					return finishText(appendSortedJSON(nil, c.Parameters[0], a[0]))
+					return render(appendSortedJSON, c.Parameters[0], a[0])
 				}
 				return nil
 			}).withNulls()),

@@ -14,12 +14,17 @@ func javaText(t *types.Type, v any) (string, error) {
 	if !t.IsCompound() {
 		return scalarText(t, v), nil
 	}
-	return finishText(appendJavaText(nil, t, v))
+	return render(appendJavaText, t, v)
 }
 
-// finishText fails if rendering has stopped at the limit. A text can be much larger than its value, because it repeats
+// render fails if the text exceeds the memory for a row. A text can be much larger than its value, because it repeats
 // the names of fields.
-func finishText(text []byte) (string, error) {
+func render(appendText func([]byte, *types.Type, any) []byte, t *types.Type, v any) (string, error) {
+	const copies = 2 // The buffer is copied when it grows.
+	if err := (&Budget{Memory: MaxRowMemory}).fits(copies * types.TextSize(t, v)); err != nil {
+		return "", err
+	}
+	text := appendText(nil, t, v)
 	if err := (&Budget{Memory: MaxRowMemory}).fits(len(text)); err != nil {
 		return "", err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/pause"
 )
 
@@ -28,6 +29,8 @@ const (
 // Server serves PostgreSQL clients. Its methods are safe for concurrent use.
 type Server struct {
 	config Config
+	// slots divides Config.MaxConnections among the users, so that one user cannot lock out the others.
+	slots *fair.Pool
 
 	mu       sync.Mutex
 	pending  []*session          // not logged in, oldest first
@@ -39,7 +42,8 @@ type Server struct {
 func New(config Config) *Server {
 	config.MaxConnections = cmp.Or(config.MaxConnections, defaultMaxConnections)
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
-	return &Server{config: config, sessions: map[uint32]*session{}}
+	slots := fair.NewPool(fair.Limit{Name: "connections", Size: int64(config.MaxConnections), Revocable: true})
+	return &Server{config: config, slots: slots, sessions: map[uint32]*session{}}
 }
 
 // Serve accepts connections until ctx ends, and then returns nil. Before it returns, it closes the listener and all
@@ -88,10 +92,11 @@ func (s *Server) removePendingLocked(old *session) {
 }
 
 // admit assigns a process ID to a session that has logged in.
-func (s *Server) admit(next *session) error {
+func (s *Server) admit(next *session) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.sessions) >= s.config.MaxConnections {
+	client := fair.Client{Principal: next.user.Principal, Revoke: func(error) { next.stop() }}
+	if next.slot, err = s.slots.TryAcquire(client, 1); err != nil {
 		return errorf(tooManyConnections, "the server already has %d connections", len(s.sessions)).
 			withHint("close idle connections, or connect to another node")
 	}
@@ -107,6 +112,7 @@ func (s *Server) admit(next *session) error {
 func (s *Server) remove(old *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	old.slot.Release()
 	delete(s.sessions, old.id)
 	s.removePendingLocked(old)
 }

@@ -185,3 +185,14 @@ func TestIdlePushQueryEndsWithItsSession(t *testing.T) {
 		})
 	}
 }
+
+func TestOneUserCannotTakeAllConnections(t *testing.T) {
+	withServer(t, Config{MaxConnections: 3}, func(f *fixture) {
+		for range 3 {
+			f.connect("user=guest")
+		}
+		f.must(f.exec(f.connect(""), "SELECT 1"))
+		_, err := f.tryConnect("user=guest")
+		f.requireCode(tooManyConnections, err)
+	})
+}

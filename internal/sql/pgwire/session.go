@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/sql/api"
 )
 
@@ -24,6 +25,7 @@ const (
 // session is one connection. Only its own goroutine changes it.
 type session struct {
 	server *Server
+	slot   *fair.Lease // nil before the login
 	ctx    context.Context
 	// stop closes the connection and cancels its queries. Any goroutine may call it.
 	stop context.CancelFunc

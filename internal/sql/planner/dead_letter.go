@@ -53,6 +53,9 @@ func (b *builder) describeInternalTopic(name string, f *flow) {
 		for i, slot := range codec.slots {
 			values[i] = row.([]any)[slot]
 		}
+		if types.TextSize(types.Struct(fields...), values) > types.MaxTextSize {
+			return r
+		}
 		return &kgo.Record{Value: types.AppendJSON(nil, types.Struct(fields...), values), Headers: r.Headers}
 	}
 }

@@ -167,6 +167,11 @@ func (l *link) dispatch(ctx context.Context, f frame, workers *sync.WaitGroup) b
 func (l *link) serve(ctx context.Context, call frame, in *incomingCall) {
 	defer in.cancel()
 	result, err := l.handle(ctx, method(call.tag), call.data, func(tag byte, data []byte) error {
+		in.unconsumed.Add(itemCost(data))
+		if err := l.send(ctx, frame{frameItem, tag, call.id, data}); err != nil {
+			return err
+		}
+		// Wait after sending, so that the handler's limits cover a large item until the caller has consumed it.
 		for in.unconsumed.Load() >= windowBytes {
 			select {
 			case <-in.credited:
@@ -174,8 +179,7 @@ func (l *link) serve(ctx context.Context, call frame, in *incomingCall) {
 				return ctx.Err()
 			}
 		}
-		in.unconsumed.Add(itemCost(data))
-		return l.send(ctx, frame{frameItem, tag, call.id, data})
+		return nil
 	})
 	if err == nil {
 		err = l.send(ctx, frame{kind: frameResult, id: call.id, data: result})

@@ -21,7 +21,8 @@ func TestStalledCallerBlocksOnlyItsOwnCall(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer ours.Close()
 		go newLink(theirs, func(_ context.Context, m method, request []byte, emit itemFunc) ([]byte, error) {
-			for ; m == methodExecute; emitted.Add(1) {
+			for m == methodExecute {
+				emitted.Add(1)
 				if err := emit(itemRows, nil); err != nil {
 					ended <- err
 					break

@@ -58,7 +58,7 @@ func Run(ctx context.Context, topology *task.Topology, config Config) error {
 	}
 	defer reader.Close()
 	q := &query{host: newHost(config), reader: reader}
-	if err = q.open(topology); err == nil {
+	if err = q.open(ctx, topology); err == nil {
 		err = q.run(ctx)
 	}
 	if errors.Is(err, task.ErrUnavailable) {
@@ -68,7 +68,7 @@ func Run(ctx context.Context, topology *task.Topology, config Config) error {
 }
 
 // open fixes the start offsets, and creates the task with an input for each partition.
-func (q *query) open(topology *task.Topology) error {
+func (q *query) open(ctx context.Context, topology *task.Topology) error {
 	var topics []string
 	starts := map[string]task.Start{}
 	for _, t := range topology.Plan.Subtopologies[0].Topics(plan.Source) {
@@ -81,7 +81,9 @@ func (q *query) open(topology *task.Topology) error {
 	}
 	sub := topology.Subtopologies[0]
 	policy := task.ErrorPolicy{Continue: true, IsFatal: func(err error) bool { return errors.Is(err, types.ErrLimit) }}
-	if q.task, err = task.New(sub, 0, starts, task.Config{OnError: policy, IdleTimeout: q.IdleTimeout}, q); err != nil {
+	config := task.Config{OnError: policy, IdleTimeout: q.IdleTimeout}
+	config.Interrupt = func() error { return cmp.Or(ctx.Err(), q.reserve()) }
+	if q.task, err = task.New(sub, 0, starts, config, q); err != nil {
 		return err
 	}
 	inputs := map[string]*task.Input{}

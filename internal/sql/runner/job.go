@@ -20,6 +20,8 @@ const (
 	defaultMaxTimeAhead  = time.Hour
 	// failoverTimeout is the time after which the tasks and the open transactions of a silent node are taken from it.
 	failoverTimeout = 10 * time.Second
+	// stopTimeout is how long a stopped job may continue with its current record. It then aborts its transaction.
+	stopTimeout = 3 * time.Second
 	// probation is how long a restarted job must run before its last failure is forgotten.
 	probation = 5 * time.Second
 )
@@ -69,7 +71,15 @@ func (j *job) run(ctx context.Context) {
 }
 
 func (j *job) runInstance(ctx context.Context) error {
-	in, err := j.runner.process.Start(ctx, j.definition.Topology, j.instanceConfig())
+	config := j.instanceConfig()
+	deadline := sync.OnceValue(func() time.Time { return time.Now().Add(stopTimeout) })
+	config.Task.Interrupt = func() error {
+		if ctx.Err() != nil && time.Now().After(deadline()) {
+			return errors.New("the query was stopped in the middle of a record")
+		}
+		return nil
+	}
+	in, err := j.runner.process.Start(ctx, j.definition.Topology, config)
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/sql/runner"
 	"moldau.dev/moldau/internal/streams/bridge"
 	"moldau.dev/moldau/internal/streams/task"
@@ -226,4 +229,25 @@ func TestDeleteWaitsForOtherNodesAndKeepsOtherJobs(t *testing.T) {
 		got := fmt.Sprint(groups.Groups(), topics.Names())
 		return got, got == "[q-2] [out q-2-by-word-repartition q-2-counts-changelog words]"
 	})
+}
+
+func TestStopInterruptsARecordThatFansOut(t *testing.T) {
+	testtier.RequireFull(t)
+	f := newFixture(t)
+	f.broker.Produce("words", "tea")
+	const copies = 300
+	var seen atomic.Int64
+	r := f.open("a")
+	f.must(r.Start(f.job("slow", func(w words) {
+		repeat := func(_, _ string) iter.Seq[string] { return slices.Values(make([]string, copies)) }
+		streams.FlatMap(w, repeat).ForEach(func(_, _ string) error {
+			seen.Add(1)
+			time.Sleep(100 * time.Millisecond) // This stands for a costly expression.
+			return nil
+		})
+	})))
+	f.eventually(func() (any, bool) { return seen.Load(), seen.Load() > 0 })
+	if r.Stop("slow"); seen.Load() == copies {
+		t.Error("Stop has waited for the whole record")
+	}
 }

@@ -88,6 +88,10 @@ func (e *Error) WithHint(format string, args ...any) *Error {
 // Suggest returns the error with the hint "did you mean X?" if a candidate is similar to word, ignoring case. Otherwise
 // it returns the error unchanged.
 func (e *Error) Suggest(word string, candidates []string) *Error {
+	const maxLength = 255 // The cost of a comparison is quadratic.
+	if len(word) > maxLength {
+		return e
+	}
 	folded := make([]string, len(candidates))
 	for i, c := range candidates {
 		folded[i] = strings.ToLower(c)

@@ -81,3 +81,53 @@ func appendComma(dst []byte, index int) []byte {
 func appendMember(dst []byte, name string, t *Type, v any) []byte {
 	return AppendJSON(append(jsontree.AppendString(dst, name), ':'), t, v)
 }
+
+// MaxTextSize limits the TextSize of a row that is sent to a client or written to a topic.
+const MaxTextSize = 16 << 20
+
+// CheckTextSize returns an error that matches ErrLimit if size exceeds MaxTextSize.
+func CheckTextSize(size int) error {
+	if size <= MaxTextSize {
+		return nil
+	}
+	return ErrLimit.Errorf("the text of a row is larger than %d MiB", MaxTextSize>>20).
+		WithHint("select smaller values, or use shorter names for the fields of a STRUCT")
+}
+
+// TextSize estimates the bytes that AppendJSON appends, up to 256 MiB. The text can be far larger than the value: each
+// STRUCT repeats the names of its fields, and each level of MAP keys doubles the escape characters.
+func TextSize(t *Type, v any) int {
+	const ceiling, scalarSize = 256 << 20, 8
+	size := scalarSize
+	switch v := v.(type) {
+	case string:
+		size += escapedSize(v)
+	case []byte:
+		size += base64.StdEncoding.EncodedLen(len(v))
+	case decimal.Decimal:
+		size += t.Precision
+	case []any:
+		for i := 0; i < len(v) && size < ceiling; i++ {
+			size += TextSize(t.Elem, v[i])
+		}
+	case StructValue:
+		for i := 0; i < len(v) && size < ceiling; i++ {
+			size += escapedSize(t.Fields[i].Name) + TextSize(t.Fields[i].Type, v[i])
+		}
+	case MapValue:
+		for i := 0; i < len(v) && size < ceiling; i++ {
+			size += 2*TextSize(t.Key, v[i].Key) + TextSize(t.Elem, v[i].Value)
+		}
+	}
+	return min(size, ceiling)
+}
+
+func escapedSize(s string) int {
+	size := len(s)
+	for i := range len(s) {
+		if s[i] < ' ' {
+			size += len("u0000")
+		}
+	}
+	return size
+}

@@ -45,6 +45,9 @@ func (s *step) forward(r Record) {
 }
 
 func (s *step) receive(port int, r Record) {
+	if interrupt := s.task.config.Interrupt; interrupt != nil && s.task.err == nil {
+		s.task.err = interrupt()
+	}
 	if s.task.err != nil {
 		return
 	}

@@ -41,6 +41,9 @@ type Config struct {
 	MaxRecordSize int
 	// LatestTime returns the latest event time that an input record may have now. If it is nil, there is no limit.
 	LatestTime func() time.Time
+	// Interrupt, if not nil, is called before an operator receives a record. An error stops the task, whatever OnError
+	// says. It bounds the work for one input record, which a join or a flat map can multiply.
+	Interrupt func() error
 }
 
 // Task runs a subtopology for one partition. It is not safe for concurrent use.

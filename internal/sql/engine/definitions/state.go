@@ -27,6 +27,8 @@ type State struct {
 	Types    map[string]*Type
 	Queries  map[string]*Query
 	Cleanups map[string]*Cleanup
+	// sizes has the bytes of each record, by key.
+	sizes map[string]int
 }
 
 // Source is the definition of a stream or a table.
@@ -97,19 +99,25 @@ func (r Record) Encode() ([]byte, error) {
 func NewState() *State {
 	return &State{
 		Sources: map[string]*Source{}, Types: map[string]*Type{},
-		Queries: map[string]*Query{}, Cleanups: map[string]*Cleanup{},
+		Queries: map[string]*Query{}, Cleanups: map[string]*Cleanup{}, sizes: map[string]int{},
 	}
 }
 
 // Clone returns a State to which the caller may apply records. It shares the objects, so an object that has the same
 // address in two states has not changed.
 func (s *State) Clone() *State {
-	return &State{s.Offset, maps.Clone(s.Sources), maps.Clone(s.Types), maps.Clone(s.Queries), maps.Clone(s.Cleanups)}
+	return &State{
+		s.Offset, maps.Clone(s.Sources), maps.Clone(s.Types), maps.Clone(s.Queries), maps.Clone(s.Cleanups),
+		maps.Clone(s.sizes),
+	}
 }
 
 // Apply applies an encoded record. It ignores an unknown kind of key, which a later version may have written. A
 // malformed record counts as a tombstone, because compaction will remove the record before it.
 func (s *State) Apply(offset int64, key string, value []byte) error {
+	if s.sizes[key] = len(key) + len(value); value == nil {
+		delete(s.sizes, key)
+	}
 	kind, name, _ := strings.Cut(key, "/")
 	switch kind + "/" {
 	case sourcePrefix:
@@ -170,6 +178,26 @@ func (s *State) Owned(principal string) (names, queries int) {
 		}
 	}
 	return names, queries
+}
+
+// OwnedSize returns the stored bytes of a principal's types, and of its sources and queries.
+func (s *State) OwnedSize(principal string) (ofTypes, ofOthers int64) {
+	sizeOf := func(owner string, r Record) int64 {
+		if owner != principal {
+			return 0
+		}
+		return int64(s.sizes[r.Key])
+	}
+	for _, t := range s.Types {
+		ofTypes += sizeOf(t.Owner, t.Record())
+	}
+	for _, source := range s.Sources {
+		ofOthers += sizeOf(source.Owner, source.Record())
+	}
+	for _, q := range s.Queries {
+		ofOthers += sizeOf(q.Owner, q.Record())
+	}
+	return ofTypes, ofOthers
 }
 
 // Dependents returns the queries that read or write a source, except for the query that maintains it.
