@@ -133,6 +133,12 @@ func CompileJava(expression string, spend func(steps int) bool) (*Java, error) {
 	return j, nil
 }
 
+// CheckJava returns the syntax error of an expression, or nil. It is cheaper than CompileJava.
+func CheckJava(expression string) error {
+	_, err := parseJava(expression)
+	return err
+}
+
 // WithBudget returns a copy that reports its work to spend. Different copies may be used concurrently.
 func (j *Java) WithBudget(spend func(steps int) bool) *Java {
 	c := *j

@@ -106,13 +106,21 @@ func (c compiler) builtin(e syntax.Node, name string, args ...Compiled) (Compile
 	if err != nil {
 		return Compiled{}, locate(e, err)
 	}
+	describe := func(err error) error {
+		named := types.AsError(err)
+		named.Message = name + ": " + named.Message
+		return locate(e, named)
+	}
+	for i, arg := range args {
+		if err := call.CheckConstant(i, arg.value); err != nil {
+			return Compiled{}, describe(err)
+		}
+	}
 	eval := call.Eval
 	call.Eval = func(b *function.Budget, a function.Args) (any, error) {
 		v, err := eval(b, a)
 		if err != nil {
-			named := types.AsError(err)
-			named.Message = name + ": " + named.Message
-			return nil, locate(e, named)
+			return nil, describe(err)
 		}
 		return v, nil
 	}

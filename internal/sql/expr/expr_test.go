@@ -79,6 +79,23 @@ func TestVolatileFunctionsAreNotFolded(t *testing.T) {
 	}
 }
 
+func TestInvalidConstantArgumentFailsBeforeTheFirstRow(t *testing.T) {
+	s := testScope()
+	s.OnError = func(error) {}
+	for _, text := range []string{
+		"REGEXP_EXTRACT('(', item)", "item ~* '['", "PARSE_DATE(item, 'bb')", "PARSE_TIMESTAMP(item, item, 'Prag')",
+		"NOW() AT TIME ZONE 'Prag'", "EXTRACTJSONFIELD(item, '$[')", "TO_BYTES(item, 'hx')", "ENCODE(item, 'hex', '')",
+	} {
+		e, err := syntax.ParseExpr(text)
+		if err == nil {
+			_, err = Compile(e, s)
+		}
+		if !errors.Is(err, types.ErrData) {
+			t.Errorf("%s: got the error %v", text, err)
+		}
+	}
+}
+
 func TestCoerceNeverLosesDigits(t *testing.T) {
 	for text, want := range map[string]bool{"1": true, "1.50": true, "1.55": false, "10": false, "1E0": false} {
 		c, err := Coerce(mustCompile(t, text), types.Decimal(2, 1))

@@ -23,7 +23,8 @@ type Call struct {
 	// IsVolatile is true if equal arguments can give different results.
 	IsVolatile bool
 
-	now func() time.Time
+	now    func() time.Time
+	checks []argumentCheck
 }
 
 // Eval computes a function. The caller charges the budget for the arguments and for the result. An implementation uses
@@ -42,7 +43,7 @@ func (f *Function) Bind(args []*types.Type, now func() time.Time) (*Call, error)
 	if f.Kind == Table {
 		result = types.Array(result)
 	}
-	c := &Call{Parameters: parameters, Type: result, AcceptsNull: v.acceptsNull, now: now}
+	c := &Call{Parameters: parameters, Type: result, AcceptsNull: v.acceptsNull, now: now, checks: v.checks}
 	return c, v.prepare(c)
 }
 

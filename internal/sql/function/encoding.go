@@ -21,7 +21,7 @@ func encodingFunctions() []*Function {
 		define("TO_BYTES DECODE", "Converts a string to bytes."+encodings, `TO_BYTES('ff00', 'hex')`, `"/wA="`,
 			fallible("text STRING, encoding STRING -> BYTES", func(_ *Budget, a Args) (any, error) {
 				return toBytes(a.text(0), a.text(1))
-			})),
+			}).checking(checkEncoding, 1)),
 		define("FROM_BYTES", "Converts bytes to a string."+encodings,
 			`FROM_BYTES(TO_BYTES('ok', 'utf8'), 'hex')`, `"6F6B"`,
 			fallible("data BYTES, encoding STRING -> STRING", func(_ *Budget, a Args) (any, error) {
@@ -29,10 +29,10 @@ func encodingFunctions() []*Function {
 					return strings.ToUpper(hex.EncodeToString(a[0].([]byte))), nil
 				}
 				return fromBytes(a[0].([]byte), a.text(1))
-			})),
+			}).checking(checkEncoding, 1)),
 		define("ENCODE", "Converts a string from one encoding to another."+encodings,
 			`ENCODE('ok', 'utf8', 'base64')`, `"b2s="`,
-			fallible("text STRING, from STRING, to STRING -> STRING", recode)),
+			fallible("text STRING, from STRING, to STRING -> STRING", recode).checking(checkEncoding, 1, 2)),
 		define("INT_FROM_BYTES", "Reads an INTEGER from 4 bytes."+orders,
 			`INT_FROM_BYTES(TO_BYTES('01020000', 'hex'), 'LITTLE_ENDIAN')`, `513`,
 			binaryNumber("INTEGER", 4, func(n uint64) any { return int32(n) })),

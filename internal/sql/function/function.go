@@ -47,6 +47,7 @@ type Variant struct {
 	Returns string
 
 	acceptsNull bool
+	checks      []argumentCheck
 	// Either prepare or aggregate completes a binding. Both are nil if package expr implements the function.
 	prepare   func(*Call) error
 	aggregate func(*Aggregator) error

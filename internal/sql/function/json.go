@@ -18,7 +18,7 @@ func jsonFunctions() []*Function {
 		define("EXTRACTJSONFIELD", "Returns the value at a path, or NULL. A string loses its quotes, and other values "+
 			"are JSON. The steps of a path are `.name`, `[\"name\"]` and `[index]`, where the first index is 0.",
 			`EXTRACTJSONFIELD('{"tags": ["a", "b"]}', '$.tags[1]')`, `"b"`,
-			prepared("json STRING, path STRING -> STRING", prepareExtract)),
+			prepared("json STRING, path STRING -> STRING", prepareExtract).checking(parses(parseJSONPath), 1)),
 		define("IS_JSON_STRING", "Reports whether a string starts with a valid JSON value. It is never NULL.",
 			`IS_JSON_STRING('{"a":')`, `false`,
 			jsonPredicate("text STRING -> BOOLEAN", func(n jsontree.Node, _ Args) bool { return n != nil })),

@@ -48,16 +48,21 @@ func regexpVariant(signature string, patternIndex int, eval func(matcher, Args) 
 			if err == nil {
 				result, err = eval(matcher{re.WithBudget(spend), b}, a)
 			}
-			switch {
-			case err == nil, errors.Is(err, types.ErrLimit):
-				return result, err
-			case errors.Is(err, saferegexp.ErrTooExpensive):
-				return nil, types.ErrLimit.Errorf("regular expression: %v", err)
-			}
-			return nil, invalid("the pattern cannot be applied: %v", err)
+			return result, regexpError(err)
 		}
 		return nil
-	})
+	}).checking(func(pattern string) error { return regexpError(saferegexp.CheckJava(pattern)) }, patternIndex)
+}
+
+// regexpError converts an error of package saferegexp, which may be nil.
+func regexpError(err error) error {
+	switch {
+	case err == nil, errors.Is(err, types.ErrLimit):
+		return err
+	case errors.Is(err, saferegexp.ErrTooExpensive):
+		return types.ErrLimit.Errorf("regular expression: %v", err)
+	}
+	return invalid("the pattern cannot be applied: %v", err)
 }
 
 // each calls visit with the groups of each match.

@@ -41,7 +41,7 @@ func calendarFunctions() []*Function {
 			`TIMESUB(MINUTES, 90, '01:00')`, `"23:30:00"`, shiftVariant("TIME", -1)),
 		define("CONVERT_TZ", "Shifts a timestamp by the difference between two time zones.",
 			`CONVERT_TZ('2026-07-01T12:00', 'UTC', 'Europe/Prague')`, `"2026-07-01T14:00:00.000"`,
-			fallible("time TIMESTAMP, from STRING, to STRING -> TIMESTAMP", convertZone)),
+			fallible("time TIMESTAMP, from STRING, to STRING -> TIMESTAMP", convertZone).checking(parses(zone), 1, 2)),
 		define("DATE_TRUNC", "Returns the start of the "+units+" in UTC. Weeks start on Monday.",
 			`DATE_TRUNC('week', '2026-03-01T12:30')`, `"2026-02-23T00:00:00.000"`,
 			fallible("unit STRING, time TIMESTAMP -> TIMESTAMP", truncateTime)),

@@ -83,7 +83,7 @@ func layoutVariant(signature string, dialect javatime.Dialect, eval layoutFunc) 
 			return eval(a[0], layout, location, c.Type)
 		}
 		return nil
-	})
+	}).checking(parses(compile), 1).checking(parses(zone), 2)
 }
 
 func formatVariant(parameters string) Variant {
