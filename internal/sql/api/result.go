@@ -43,6 +43,8 @@ type Result struct {
 type Table struct {
 	Columns []string   `json:"columns"`
 	Rows    [][]string `json:"rows"`
+	// IsInteger has the names of the columns whose values are decimal integers.
+	IsInteger map[string]bool `json:"isInteger,omitempty"`
 }
 
 // Session holds the values for Request.Properties and Request.Variables.

@@ -64,7 +64,7 @@ type account struct {
 
 func (m *meter) account(purpose string) *account { return &account{meter: m, purpose: purpose} }
 
-// charge adds size bytes, which may be negative.
+// charge counts size more bytes of memory as used. A negative size releases memory.
 func (a *account) charge(size int) error {
 	m := a.meter
 	a.size += int64(size)

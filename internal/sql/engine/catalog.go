@@ -103,11 +103,14 @@ func (c *call) findQuery(state *definitions.State, id syntax.Ident) (*definition
 	if q := state.Queries[strings.ToUpper(id.Name)]; q != nil && (c.maySeeQuery(q) || c.mayManage(c.ctx, q.Owner)) {
 		return q, nil
 	}
-	var ids []string
-	for _, q := range c.visibleQueries(state) {
-		ids = append(ids, q.ID)
-	}
 	err := syntax.Errorf(id, "query %s does not exist", id.Name).WithHint("SHOW QUERIES lists the queries")
 	err.Class = types.ErrNotFound
+	var ids []string
+	for _, q := range c.visibleQueries(state) {
+		if q.Target == id.Name {
+			return nil, err.WithHint("did you mean %s, which writes %s?", q.ID, q.Target)
+		}
+		ids = append(ids, q.ID)
+	}
 	return nil, err.Suggest(id.Name, ids)
 }

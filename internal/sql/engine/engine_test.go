@@ -87,6 +87,8 @@ func TestPausedQueryContinuesAfterItsOffsetsExpire(t *testing.T) {
 		f.must(err)
 		f.order("tea", 3)
 		a.want("SELECT total FROM totals WHERE item = 'tea'", "2")
+		a.want("SHOW QUERIES", id+" PERSISTENT PAUSED TOTALS 1 *")
+		a.want("RESUME totals", "not found: *did you mean "+id+"*")
 		a.exec("RESUME ALL")
 		a.awaitRows(selectTotals, "tea 5")
 		a.want("TERMINATE "+id, "Query terminated")

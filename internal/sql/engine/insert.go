@@ -41,7 +41,10 @@ func (c *call) insertValues(s *syntax.InsertValues) (*api.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &api.Result{Message: change.Message}, c.engine.cluster.produce(c.ctx, topic, []*kgo.Record{record})
+	if err := c.engine.cluster.produce(c.ctx, topic, []*kgo.Record{record}); err != nil {
+		return nil, err
+	}
+	return &api.Result{Message: change.Message}, c.warn(change.Warnings...)
 }
 
 // Insert implements api.Engine. If the error matches types.ErrData, no row has been written.

@@ -18,7 +18,7 @@ import (
 )
 
 func newTable(columns ...string) *api.Result {
-	return &api.Result{Table: &api.Table{Columns: columns, Rows: [][]string{}}}
+	return &api.Result{Table: &api.Table{Columns: columns, IsInteger: map[string]bool{}, Rows: [][]string{}}}
 }
 
 // addRow adds a row to the table of a result. It ignores the values beyond the table's columns.
@@ -26,6 +26,10 @@ func addRow(result *api.Result, values ...any) {
 	row := make([]string, len(result.Table.Columns))
 	for i := range row {
 		row[i] = fmt.Sprint(values[i])
+		switch values[i].(type) {
+		case int, int16, int32, int64:
+			result.Table.IsInteger[result.Table.Columns[i]] = true
+		}
 	}
 	result.Table.Rows = append(result.Table.Rows, row)
 }

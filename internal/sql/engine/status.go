@@ -11,11 +11,15 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
+	"moldau.dev/moldau/internal/sql/engine/scan"
 	"moldau.dev/moldau/internal/sql/runner"
 )
 
 // hiddenReason replaces the text of an error that could quote a value.
 const hiddenReason = "the reason is shown only to users who may read all fields of the query's sources"
+
+// lagTimeout limits the time that one statement spends on the lag of queries that are not running.
+const lagTimeout = 2 * time.Second
 
 // describeQueries describes persistent queries with their status on all nodes.
 func (c *call) describeQueries(queries []*definitions.Query) (described []api.Query) {
@@ -23,6 +27,8 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 	if r := c.engine.jobs.runner.Load(); r != nil && len(queries) > 0 {
 		statuses = r.ClusterStatuses(c.ctx)
 	}
+	lagCtx, cancel := context.WithTimeout(c.ctx, lagTimeout)
+	defer cancel()
 	for _, q := range queries {
 		status := statuses[q.Current.Group]
 		d := describeVersion(&q.Current)
@@ -30,6 +36,12 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 		d.Error, d.LastRowError = c.failureOf(&q.Current, status), c.redact(&q.Current, status.LastRowError)
 		d.Lag, d.Processed, d.Produced = status.Lag, status.Processed, status.Produced
 		d.Late, d.Failed, d.Dropped = status.Late, status.Failed, status.Dropped
+		if d.State == api.Paused || d.State == api.Failing {
+			// Only running tasks report their lag. If the brokers do not respond, that partial number is shown.
+			if lag, err := c.engine.cluster.inputLag(lagCtx, &q.Current); err == nil {
+				d.Lag = max(d.Lag, lag)
+			}
+		}
 		d.Nodes = map[string]api.QueryState{c.config.Host.Address(): c.engine.stateOf(q, runner.Status{})}
 		for node, local := range status.Nodes {
 			d.Nodes[node] = c.engine.stateOf(q, local)
@@ -40,6 +52,24 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 		described = append(described, d)
 	}
 	return described
+}
+
+// inputLag returns the number of offsets in the source topics that a version has not committed.
+func (c *cluster) inputLag(ctx context.Context, v *definitions.Version) (lag int64, _ error) {
+	position, err := c.position(ctx, v)
+	if err != nil {
+		return 0, err
+	}
+	for _, name := range v.Inputs() {
+		topic, err := scan.OpenToHighWatermark(ctx, c.client, name)
+		if err != nil {
+			return 0, err
+		}
+		for _, p := range topic.Partitions {
+			lag += max(0, p.End-max(p.Start, position[name].Offsets[p.Partition]))
+		}
+	}
+	return lag, nil
 }
 
 func describeVersion(v *definitions.Version) api.Query {

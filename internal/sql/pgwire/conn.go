@@ -18,7 +18,7 @@ const (
 	maxMessageSize      = 1 << 20
 	// flushSize is the amount of output that is sent without waiting for the end of the response.
 	flushSize = 32 << 10
-	// writeTimeout frees the query of a client that has stopped reading.
+	// writeTimeout is how long a client may stop reading before its connection is closed and its query ends.
 	writeTimeout = 5 * time.Minute
 )
 

@@ -65,7 +65,7 @@ func windowedCodec(inner task.Codec, w *catalog.Window) task.Codec {
 	return task.Windows{Size: w.Size}.KeyCodec(inner)
 }
 
-// internalFormat is the name of the binary encoding of package types in a plan.
+// internalFormat is the name that a plan shows for the binary row encoding, which package types implements.
 //
 // Differs from ksqlDB: joins and aggregations work with every value format, because stores and internal topics have an
 // encoding of their own. ksqlDB uses the format of the source there, so it rejects them for KAFKA, and rejects

@@ -62,7 +62,21 @@ func (p *Planner) insertValues(s *syntax.InsertValues) (*Change, error) {
 			return nil, err
 		}
 	}
-	return &Change{Insert: in, Message: "Row inserted"}, nil
+	return &Change{Insert: in, Message: "Row inserted", Warnings: in.warnings()}, nil
+}
+
+// warnings returns the reasons for which queries will not see the row.
+func (in *Insert) warnings() (warnings []string) {
+	t := in.Target
+	if t.IsDerived && t.Kind == catalog.Table {
+		warnings = append(warnings, "The row is written only to the topic of "+t.Name+
+			". The query that maintains the table does not see it, and a lookup by key may not find it.")
+	}
+	if t.TimestampColumn != "" && !slices.Contains(in.indexes, indexOf(in.columns, t.TimestampColumn)) {
+		warnings = append(warnings,
+			"Queries will skip the row, because its TIMESTAMP column "+t.TimestampColumn+" has no value.")
+	}
+	return warnings
 }
 
 func (in *Insert) addColumn(name syntax.Ident) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"net/http"
+	"strconv"
 
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
@@ -56,13 +57,8 @@ func (o *eventOutput) execute(ctx context.Context, engine api.Engine, script *sc
 	}
 	script.apply(result)
 	header, rows := api.Header{QueryID: result.QueryID}, []api.Row(nil)
-	if t := result.Table; t != nil {
-		header.Columns = convert(t.Columns, func(name string) catalog.Column {
-			return catalog.Column{Name: name, Type: types.String}
-		})
-		rows = convert(t.Rows, func(row []string) api.Row {
-			return api.Row{Values: convert(row, func(text string) any { return text })}
-		})
+	if result.Table != nil {
+		header.Columns, rows = typedRows(result.Table)
 	}
 	if err := o.Header(header); err != nil {
 		return err
@@ -71,6 +67,27 @@ func (o *eventOutput) execute(ctx context.Context, engine api.Engine, script *sc
 		return err
 	}
 	return o.send(wire.Event{End: &wire.End{Message: result.Message, Session: (*wire.Session)(result.Session)}})
+}
+
+// typedRows converts a table to the form of a query's result.
+func typedRows(t *api.Table) ([]catalog.Column, []api.Row) {
+	columns := convert(t.Columns, func(name string) catalog.Column {
+		if t.IsInteger[name] {
+			return catalog.Column{Name: name, Type: types.Bigint}
+		}
+		return catalog.Column{Name: name, Type: types.String}
+	})
+	return columns, convert(t.Rows, func(texts []string) api.Row {
+		values := make([]any, len(texts))
+		for i, text := range texts {
+			if !t.IsInteger[t.Columns[i]] {
+				values[i] = text
+			} else if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+				values[i] = n
+			}
+		}
+		return api.Row{Values: values}
+	})
 }
 
 func (o *eventOutput) send(e wire.Event) error { return o.w.write(marshal(e), []byte("\n")) }

@@ -145,7 +145,7 @@ func (c *randomCase) run(t *testing.T, statement string) (rows []string, problem
 	return rows, s.Problems, err
 }
 
-// finalRows returns the rows of RESULT. If isFinal is true, a second result for a window shows as a duplicate.
+// finalRows returns the rows of RESULT. If isFinal is true, a window that was emitted twice appears twice.
 func finalRows(s *sandbox.Sandbox, isFinal bool) ([]string, error) {
 	source, err := s.Source("RESULT")
 	if err != nil {

@@ -51,6 +51,9 @@ func progress[R any](input []terminal) int {
 }
 
 func (m *mismatch) explain() error {
+	if hint := m.commonMistake(); hint != "" {
+		return m.unexpected(m.index).WithHint("%s", hint)
+	}
 	if i, keyword := m.findMisspelling(); keyword != "" {
 		return m.unexpected(i).WithHint("did you mean %s?", keyword)
 	}
@@ -68,6 +71,27 @@ func (m *mismatch) explain() error {
 		return err.WithHint("expected %s or %s", strings.Join(expected[:last], ", "), expected[last])
 	}
 	return err
+}
+
+// commonMistake returns a hint for an unquoted topic name, or for syntax that only other databases have.
+func (m *mismatch) commonMistake() string {
+	if m.index == len(m.input) {
+		return ""
+	}
+	switch word, isFirst := m.input[m.index].Value, m.index == 0; {
+	case isFirst && word == "DESC":
+		return "did you mean DESCRIBE?"
+	case isFirst && word == "UPDATE":
+		return "to replace a row of a table, INSERT a row with the same key"
+	case isFirst && word == "DELETE":
+		return "to delete a row of a table, produce a record with its key and a null value"
+	case isFirst:
+	case word == "-" && m.input[m.index-1].Type == nameTerminal:
+		return "write a name with a hyphen in backquotes, as in `my-topic`"
+	case word == "," && m.input[0].Value == "INSERT" && m.input[m.index-1].Value == ")" && m.accepts(";"):
+		return "write one INSERT for each row"
+	}
+	return ""
 }
 
 // unexpected returns an error about the terminal with index i. It never quotes a string, which may be a password.

@@ -16,8 +16,8 @@ import (
 type Source struct {
 	Topic  string
 	Codecs Codecs
-	// Decode, if not nil, returns the key and the value of a record in place of the codecs, which then only name the
-	// formats in the plan. It is also called for null keys and values. Its results must not refer to the record.
+	// Decode, if not nil, decodes each record, even one with a null key or value. The codecs are then used only for the
+	// format names in the plan. The results must not share memory with the record.
 	Decode func(*kgo.Record) (key, value any, err error)
 	// Timestamp returns the event time of a record in milliseconds since 1970. If it is nil, the record's own timestamp
 	// is used.
