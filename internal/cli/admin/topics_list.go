@@ -2,11 +2,14 @@ package admin
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 func (t *commandGroup) newTopicsList() *cobra.Command {
@@ -43,6 +46,12 @@ func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 	})
 	if err != nil {
 		return err
+	}
+	if !l.internal && !l.unhealthy && len(args) == 0 {
+		// Each SQL query has several topics with long names, which brokers do not mark as internal.
+		topics = slices.DeleteFunc(topics, func(t admin.TopicSummary) bool {
+			return strings.HasPrefix(t.Topic, kafka.SQLPrefix)
+		})
 	}
 	if l.quiet {
 		var names []string

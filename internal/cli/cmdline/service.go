@@ -80,9 +80,16 @@ func (r *Service) Post(ctx context.Context, target string, body []byte) (*http.R
 		return nil, Usagef("the address of the %s is not a valid URL", r.title)
 	}
 	resp, err := r.do(s, req, 0)
+	if err != nil && ctx.Err() == nil {
+		r.base = "" // The node may have failed, so the next request locates the service again.
+	}
 	if err == nil && resp.StatusCode == http.StatusUnauthorized {
 		_ = resp.Body.Close()
 		return nil, r.withLoginHint(fmt.Errorf("the %s needs valid credentials", r.title))
+	}
+	if err == nil && resp.StatusCode == http.StatusNotFound {
+		_ = resp.Body.Close()
+		return nil, WithHint(fmt.Errorf("%s responded with 404 Not Found", req.URL.Redacted()), "%s", r.listCommand)
 	}
 	return resp, r.explain(err)
 }

@@ -52,6 +52,26 @@ func TestClusterCredentialsAreSentOnlyToTrustedRegistries(t *testing.T) {
 	}
 }
 
+func TestServiceIsLocatedAgainAfterItsNodeFails(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer node.Close()
+	cmd := new(cobra.Command)
+	r := NewRegistry(NewConnection(&Env{Getenv: func(string) string { return "" }}, cmd), cmd)
+	if err := cmd.ParseFlags([]string{"--registry", node.URL}); err != nil {
+		t.Fatal(err)
+	}
+	r.base = "http://127.0.0.1:0"
+	for _, wantsError := range []bool{true, false} {
+		resp, err := r.Post(t.Context(), "/", nil)
+		if err == nil {
+			resp.Body.Close()
+		}
+		if (err != nil) != wantsError {
+			t.Fatalf("got the error %v, want an error: %t", err, wantsError)
+		}
+	}
+}
+
 func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 	a := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
 	b := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]

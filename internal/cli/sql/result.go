@@ -3,11 +3,13 @@ package sql
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"time"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/sql/restapi/wire"
+	"moldau.dev/moldau/internal/sql/syntax"
 )
 
 const (
@@ -134,6 +136,9 @@ func (r *result) end(message string) error {
 			return err
 		}
 	}
+	if r.isJSON && r.view == nil && isExplain(r.header.Statement) {
+		return json.NewEncoder(r.env.Out).Encode(map[string]string{"Plan": message})
+	}
 	message = printableLines(message)
 	switch {
 	case message == "":
@@ -145,4 +150,13 @@ func (r *result) end(message string) error {
 		message = "\n" + message
 	}
 	return r.env.Printf("%s", message)
+}
+
+func isExplain(statement string) bool {
+	for t := range syntax.Tokens(statement) {
+		if t.Kind != syntax.CommentToken {
+			return t.Value == "EXPLAIN"
+		}
+	}
+	return false
 }

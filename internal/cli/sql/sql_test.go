@@ -33,6 +33,7 @@ func startService(t *testing.T, live <-chan string) string {
 		"DESCRIBE ORDERS": list("QUANTITY"), "DESCRIBE `my table`": list("QUALITY"),
 		"SELECT ROWS": pullHeader + `{"row":["a\u001b",9007199254740993]}` + "\n{}\n" +
 			`{"row":["",null]}` + "\n" + end,
+		"EXPLAIN Q":   `{"header":{"statement":"/* why */ explain q"}}` + "\n" + `{"end":{"message":"1. Read"}}`,
 		"SELECT CUT":  pullHeader + `{"row":["a",1]}` + "\n",
 		"SELECT FAIL": pullHeader + `{"error":{"message":"division by zero"}}`,
 		"SELECT GONE": tableHeader + `{"row":["a",null],"key":"a","deleted":true}` + "\n" + end,
@@ -57,6 +58,8 @@ func startService(t *testing.T, live <-chan string) string {
 			fmt.Fprintf(w, `{"end":{"message":"%v"}}`, request.Session)
 		case "SELECT LOGIN":
 			w.WriteHeader(http.StatusUnauthorized)
+		case "SELECT REGISTRY":
+			http.NotFound(w, r)
 		case "SELECT PROXY":
 			http.Error(w, "<html>", http.StatusBadGateway)
 		case "SELECT LIVE":
@@ -117,6 +120,8 @@ func TestScriptsPrintResultsAndStopAtTheFirstError(t *testing.T) {
 		{args: "-e|select cut", code: 1, out: "K  N\na  1\n", err: "ended before the statement"},
 		{args: "-e|select login", code: 1, err: "sql.basic.auth.user.info"},
 		{args: "-e|select proxy", code: 1, err: "502 Bad Gateway"},
+		{args: "-e|select registry", code: 1, err: "check that --server names"},
+		{args: "-ojson|-e|explain q", out: `{"Plan":"1. Read"}` + "\n"},
 		{args: "-d|v", code: 2, err: "want name=value"},
 		{args: "select 1", code: 2, err: "put -e in front"},
 	} {
