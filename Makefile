@@ -299,8 +299,8 @@ bin/sql/node/complete: $(SQL)/package.json
 	cd $(@D) && npm install --no-audit --no-fund --ignore-scripts
 	@touch $@
 
-sql-test: build bin/sql/node/complete bin/sql/venv/complete bin/sql/jars/complete ## test the SQL service with real clients (needs psql, Java 17, Maven, Python 3 and Node)
-	$(E2E) ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql
+sql-test: build $(NEEDJARS) bin/sql/node/complete bin/sql/venv/complete bin/sql/jars/complete ## test the SQL service with real clients (needs psql, Java 17, Maven, Python 3 and Node)
+	$(WITHJARS) $(E2E) ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql
 
 STREAMS := test/interop/streams
 

@@ -44,6 +44,9 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 			if strings.Contains(expr, "moldau_connect_") {
 				continue // This node has no Connect worker. test/interop/connect/process checks these alerts.
 			}
+			if strings.Contains(expr, "moldau_sql_") {
+				continue // This node has no SQL service. test/interop/sql checks these alerts.
+			}
 			for _, problem := range checkQuery(expr, known) {
 				t.Errorf("%s: %s: %s", what, expr, problem)
 			}

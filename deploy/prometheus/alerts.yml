@@ -375,6 +375,31 @@ groups:
             The Connect worker on {{ $labels.instance }} is not a member of its group: read its log to see why
           description: >-
             The worker runs no tasks. If no other worker is healthy, all connectors have stopped.
+  - name: moldau-sql
+    rules:
+      - alert: MoldauSQLQueryFailing
+        expr: >-
+          max by (instance, query) (increase(moldau_sql_query_restarts_total[10m])) > 3
+          or max by (instance, query) (moldau_sql_query_state{state="ERROR"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldausqlqueryfailing
+          summary: >-
+            The SQL query {{ $labels.query }} keeps failing: run 'EXPLAIN {{ $labels.query }}' in the SQL shell to see
+            why
+          description: >-
+            The query's stream or table is out of date. The query continues at its offsets when the cause is gone.
+      - alert: MoldauSQLProcessRestarting
+        expr: increase(moldau_sql_process_restarts_total[15m]) > 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldausqlprocessrestarting
+          summary: >-
+            The SQL process of {{ $labels.instance }} keeps restarting: read the node's log to see why
+          description: >-
+            Each restart interrupts all SQL queries on the node. The broker is not affected.
   - name: moldau-clients
     rules:
       - alert: MoldauGroupLagGrows

@@ -21,17 +21,18 @@ var (
 func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 
 // node has the addresses of a running node, as host:port.
-type node struct{ rest, postgres string }
+type node struct{ rest, postgres, http string }
 
 func startNode(t *testing.T) node {
 	t.Helper()
-	addresses, err := moldau.FreeAddresses(2)
+	addresses, err := moldau.FreeAddresses(3)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := node{rest: addresses[0], postgres: addresses[1]}
+	n := node{rest: addresses[0], postgres: addresses[1], http: addresses[2]}
 	process, err := moldau.Start(t.Context(), moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
 		"moldau.sql.listener=" + n.rest, "moldau.sql.postgres.listener=" + n.postgres, "moldau.sql.nice=0",
+		"moldau.http.listener=" + n.http,
 	}})
 	if err != nil {
 		t.Fatal(err)
