@@ -84,7 +84,7 @@ func TestInvalidConstantArgumentFailsBeforeTheFirstRow(t *testing.T) {
 	s.OnError = func(error) {}
 	for _, text := range []string{
 		"REGEXP_EXTRACT('(', item)", "item ~* '['", "PARSE_DATE(item, 'bb')", "PARSE_TIMESTAMP(item, item, 'Prag')",
-		"NOW() AT TIME ZONE 'Prag'", "EXTRACTJSONFIELD(item, '$[')", "TO_BYTES(item, 'hx')", "ENCODE(item, 'hex', '')",
+		"NOW() AT TIME ZONE 'Prag'", "EXTRACTJSONFIELD(item, '$[')", "TO_BYTES(item, 'hx')",
 	} {
 		e, err := syntax.ParseExpr(text)
 		if err == nil {

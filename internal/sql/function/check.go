@@ -23,7 +23,7 @@ func (v Variant) checking(check func(string) error, indexes ...int) Variant {
 // CheckConstant returns an error if the call would fail for every row because an argument has the given value.
 //
 // Differs from ksqlDB: a statement fails if it has an invalid constant as a regular expression, a date pattern, a time
-// zone, a JSON path or an encoding. ksqlDB starts the query, which then writes NULL for every row.
+// zone, a JSON path or an encoding of bytes. ksqlDB starts the query, which then writes NULL for every row.
 func (c *Call) CheckConstant(index int, value any) error {
 	if text, ok := value.(string); ok && len(text) <= maxCheckedBytes {
 		for _, a := range c.checks {

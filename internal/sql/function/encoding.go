@@ -32,7 +32,7 @@ func encodingFunctions() []*Function {
 			}).checking(checkEncoding, 1)),
 		define("ENCODE", "Converts a string from one encoding to another."+encodings,
 			`ENCODE('ok', 'utf8', 'base64')`, `"b2s="`,
-			fallible("text STRING, from STRING, to STRING -> STRING", recode).checking(checkEncoding, 1, 2)),
+			fallible("text STRING, from STRING, to STRING -> STRING", recode)),
 		define("INT_FROM_BYTES", "Reads an INTEGER from 4 bytes."+orders,
 			`INT_FROM_BYTES(TO_BYTES('01020000', 'hex'), 'LITTLE_ENDIAN')`, `513`,
 			binaryNumber("INTEGER", 4, func(n uint64) any { return int32(n) })),
