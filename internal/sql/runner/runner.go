@@ -162,16 +162,6 @@ func (r *Runner) RetainState(keep func(id string) bool) error {
 	return r.process.RemoveState(func(id string) bool { return !keep(id) })
 }
 
-// WaitCaughtUp blocks until the nodes together have processed and committed all input that the job had at the time of
-// the call, including its way through repartition topics. It keeps waiting while the job fails, until ctx ends.
-func (r *Runner) WaitCaughtUp(ctx context.Context, id string) error {
-	j, err := r.find(id)
-	if err != nil {
-		return err
-	}
-	return withHint(r.process.WaitCaughtUp(ctx, j.definition.Topology.Plan, j.definition.EndOffsets))
-}
-
 // ReportRowError counts a failure that the topology has handled itself, for example by using NULL as a result.
 func (r *Runner) ReportRowError(id string, cause error) {
 	if j, err := r.find(id); err == nil {
@@ -179,7 +169,7 @@ func (r *Runner) ReportRowError(id string, cause error) {
 	}
 }
 
-// Close stops all jobs and closes the state directory. Calls of Delete and WaitCaughtUp must have returned.
+// Close stops all jobs and closes the state directory. Calls of Delete must have returned.
 func (r *Runner) Close() error {
 	r.mu.Lock()
 	r.closed = true

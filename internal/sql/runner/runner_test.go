@@ -82,12 +82,25 @@ func countWords(w words) {
 
 func (f *fixture) wantCount(r *runner.Runner, id, word string, want uint64) {
 	f.Helper()
-	f.must(r.WaitCaughtUp(f.ctx, id))
+	f.awaitLag(id, "words", 0)
+	f.awaitLag(id, id+"-by-word-repartition", 0)
 	// A store gets its changes just after the commit.
 	f.eventually(func() (any, bool) {
 		entries, err := r.Lookup(f.ctx, id, "counts", []byte(word))
 		f.must(err)
 		return entries, len(entries) == 1 && binary.BigEndian.Uint64(entries[0].Value) == want
+	})
+}
+
+// awaitLag waits until a group has committed all but the given number of offsets of a topic's only partition.
+func (f *fixture) awaitLag(group, topic string, want int64) {
+	f.Helper()
+	admin := kadm.NewClient(f.broker.Client())
+	f.eventually(func() (any, bool) {
+		committed, _ := admin.FetchOffsets(f.ctx, group)
+		ends, _ := admin.ListEndOffsets(f.ctx, topic)
+		next, ok := committed.Lookup(topic, 0)
+		return next, ok && ends[topic][0].Offset-next.At == want
 	})
 }
 
@@ -188,7 +201,8 @@ func TestOutputBeginsWhereADiscardingRunHasEnded(t *testing.T) {
 	f.broker.Produce("words", "a", "b", "c")
 	r, job := f.open("a"), f.job("q", copyWords)
 	job.EndOffsets, job.Redirect = map[string]map[int32]int64{"words": {0: 2}}, map[string]string{"out": ""}
-	f.must(errors.Join(r.Start(job), r.WaitCaughtUp(f.ctx, "q")))
+	f.must(r.Start(job))
+	f.awaitLag("q", "words", 1)
 	r.Stop("q")
 	f.must(r.Start(f.job("q", copyWords)))
 	f.broker.WantRecords("out", "c")
@@ -201,7 +215,8 @@ func TestSkippedRowsAreCounted(t *testing.T) {
 		w.Filter(func(_, word string) bool { return word[0] > 0 }).GroupByKey().Count("counts")
 	})
 	job.Task.OnError.Continue = true
-	f.must(errors.Join(r.Start(job), r.WaitCaughtUp(f.ctx, "q")))
+	f.must(r.Start(job))
+	f.awaitLag("q", "words", 0)
 	s := f.awaitState(r, "q", runner.Running)
 	if s.Processed != 3 || s.Failed != 1 || s.Dropped != 2 || !strings.Contains(s.LastRowError, "offset 0") {
 		t.Errorf("the status is %+v", s)

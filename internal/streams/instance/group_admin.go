@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/streams/plan"
 )
 
 // These are the keys of the group configuration that an instance may set.
@@ -147,19 +145,6 @@ func internalTopics(topology *kmsg.StreamsGroupDescribeResponseGroupTopology) (t
 		}
 	}
 	return topics
-}
-
-// WaitCaughtUp blocks until the group of an application has committed all input that exists now, and all records that
-// this input causes in repartition topics. limits is its Config.EndOffsets. It retries until ctx ends.
-func (p *Process) WaitCaughtUp(ctx context.Context, application *plan.Plan, limits map[string]map[int32]int64) error {
-	probe := newProgressProbe(application, p.cluster.forGroup(application.Application), limits)
-	return persist(ctx, func() error {
-		ends, err := probe.probe(ctx)
-		if err != nil {
-			return err
-		}
-		return probe.awaitCommits(ctx, slices.Collect(maps.Keys(ends)), ends)
-	})
 }
 
 // persist calls attempt until it succeeds, fails with a fatal error, or ctx ends.
