@@ -3,7 +3,16 @@ GO        ?= go
 LINT      := bin/golangci-lint
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 COMMIT    := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=12 --exclude '*'))
-LINKFLAGS := -s -w -X moldau.dev/moldau/internal/base/version.linkedCommit=$(COMMIT)
+LINKFLAGS := -s -w -funcalign=16 -X moldau.dev/moldau/internal/base/version.linkedCommit=$(COMMIT)
+# These packages are compiled without inlining. Together with -funcalign, that saves 5 MB and keeps the binary within its
+# limit of 90 MB. Do not add the packages of the log, the Kafka protocol or the stream operators.
+COMPACT   := go.mongodb.org go.yaml.in \
+  $(addprefix github.com/,andybalholm apache Azure AzureAD bufbuild cockroachdb/errors cockroachdb/redact geoarrow \
+    getsentry go-jose goccy gogo jcmturner minio/minio-go pingcap spf13 tinylib twmb/franz-go/pkg/kadm) \
+  $(addprefix moldau.dev/moldau/,broker/offline broker/internal/backup broker/internal/httpgateway) \
+  $(addprefix moldau.dev/moldau/internal/,cli client/admin client/doctor client/lag client/manifest connect/restapi \
+    connect/worker lake/table service sql/engine sql/pgcatalog sql/sandbox sql/sqltest streams/admin)
+GCFLAGS   := $(COMPACT:%=-gcflags=%/...=-l)
 # All build tags that hide tests. Keep .golangci.yml in step.
 TAGS      := e2e,planted,synctests
 # How long `make fuzz` runs each target: a number of inputs, or a duration such as 1h. Go 1.26 sometimes reports the end
@@ -27,7 +36,8 @@ help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
 
 build: ## build the static binary bin/moldau
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LINKFLAGS)' -o bin/moldau ./cmd/moldau
+	@echo build bin/moldau
+	@CGO_ENABLED=0 $(GO) build -trimpath $(GCFLAGS) -ldflags '$(LINKFLAGS)' -o bin/moldau ./cmd/moldau
 
 test: ## run go vet and the quick tier of tests (needs only Go)
 	$(GO) vet -tags $(TAGS) ./...
@@ -144,7 +154,7 @@ FORMATS ?= archive deb rpm $(if $(shell command -v apt-get),image)
 
 dist: ## write the release files for PLATFORMS to dist/; FORMATS selects from archive, deb, rpm and image
 	cd tools && $(GO) build -trimpath -o ../bin/dist ./dist
-	bin/dist -platforms '$(PLATFORMS)' -formats '$(FORMATS)' -ldflags '$(LINKFLAGS)'
+	bin/dist -platforms '$(PLATFORMS)' -formats '$(FORMATS)' -- $(GCFLAGS) -ldflags '$(LINKFLAGS)'
 
 dist-test: ## install the packages under systemd, and run the image and compose.yaml (root on Debian; see CONTRIBUTING.md)
 	cd tools && $(GO) test -trimpath ./dist

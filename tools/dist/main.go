@@ -46,18 +46,18 @@ func main() {
 	log.SetPrefix("dist: ")
 	platforms := flag.String("platforms", "linux/amd64", "the platforms, as GOOS/GOARCH, separated by spaces")
 	names := flag.String("formats", "archive deb rpm image", "the kinds of files, separated by spaces")
-	linkFlags := flag.String("ldflags", "", "the flags for the Go linker")
 	flag.Parse()
 	// Catch the signals, so that an interrupted run removes its temporary directory.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, strings.Fields(*platforms), strings.Fields(*names), *linkFlags)
+	err := run(ctx, strings.Fields(*platforms), strings.Fields(*names), flag.Args())
 	stop()
 	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, platforms, formatNames []string, linkFlags string) error {
+// run builds the release. buildFlags are passed to go build.
+func run(ctx context.Context, platforms, formatNames, buildFlags []string) error {
 	for _, name := range formatNames {
 		if _, ok := formats[name]; !ok {
 			return fmt.Errorf("unknown format %q: choose from %v", name, slices.Sorted(maps.Keys(formats)))
@@ -68,7 +68,7 @@ func run(ctx context.Context, platforms, formatNames []string, linkFlags string)
 		return err
 	}
 	defer func() { _ = os.RemoveAll(tempDir) }()
-	r, err := newRelease(ctx, tempDir, linkFlags)
+	r, err := newRelease(ctx, tempDir, buildFlags)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -23,15 +24,15 @@ type release struct {
 	// licenses is the text of all third-party licences.
 	licenses []byte
 
-	linkFlags string
-	tempDir   string
+	buildFlags []string
+	tempDir    string
 	// shareDir holds the manual pages and the shell completions.
 	shareDir string
 }
 
 // newRelease compiles Moldau for this machine, and asks that binary for its version and its scripts.
-func newRelease(ctx context.Context, tempDir, linkFlags string) (*release, error) {
-	r := &release{tempDir: tempDir, linkFlags: linkFlags, shareDir: filepath.Join(tempDir, "share")}
+func newRelease(ctx context.Context, tempDir string, buildFlags []string) (*release, error) {
+	r := &release{tempDir: tempDir, buildFlags: buildFlags, shareDir: filepath.Join(tempDir, "share")}
 	host, err := r.build(ctx, runtime.GOOS+"/"+runtime.GOARCH)
 	if err != nil {
 		return nil, err
@@ -48,7 +49,9 @@ func newRelease(ctx context.Context, tempDir, linkFlags string) (*release, error
 	if r.licenses, err = collectLicenses(ctx); err != nil {
 		return nil, err
 	}
-	_, err = output(goCommand(ctx, host.os, host.arch, "run", "./internal/cli/manual", r.shareDir))
+	// The same flags let this program reuse the compiled packages.
+	args := slices.Concat([]string{"run"}, buildFlags, []string{"./internal/cli/manual", r.shareDir})
+	_, err = output(goCommand(ctx, host.os, host.arch, args...))
 	return r, err
 }
 
@@ -115,8 +118,8 @@ func (r *release) build(ctx context.Context, platform string) (*build, error) {
 	}
 	b := &build{release: r, os: goos, arch: arch, binary: filepath.Join(r.tempDir, goos+"-"+arch, "moldau")}
 	// The commit is in the linker flags. Go's own stamp would differ between a clone and a linked worktree.
-	_, err := output(goCommand(ctx, goos, arch,
-		"build", "-buildvcs=false", "-ldflags", r.linkFlags, "-o", b.binary, "./cmd/moldau"))
+	args := slices.Concat([]string{"build", "-buildvcs=false"}, r.buildFlags, []string{"-o", b.binary, "./cmd/moldau"})
+	_, err := output(goCommand(ctx, goos, arch, args...))
 	return b, err
 }
 
