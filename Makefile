@@ -4,8 +4,8 @@ LINT      := bin/golangci-lint
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 COMMIT    := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=12 --exclude '*'))
 LINKFLAGS := -s -w -funcalign=16 -X moldau.dev/moldau/internal/base/version.linkedCommit=$(COMMIT)
-# These packages are compiled without inlining. Together with -funcalign, that saves 5 MB and keeps the binary within its
-# limit of 90 MB. Do not add the packages of the log, the Kafka protocol or the stream operators.
+# These packages are compiled without inlining. Together with -funcalign, that saves 5 MB and keeps the binary within
+# its limit of 90 MB. Do not add the packages of the log, the Kafka protocol or the stream operators.
 COMPACT   := go.mongodb.org go.yaml.in \
   $(addprefix github.com/,andybalholm apache Azure AzureAD bufbuild cockroachdb/errors cockroachdb/redact geoarrow \
     getsentry go-jose goccy gogo jcmturner minio/minio-go pingcap spf13 tinylib twmb/franz-go/pkg/kadm) \
@@ -28,8 +28,8 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
-  cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
-  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
+  cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
+  dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
   connect-test connect-java-test streams-test sql-test
 
 help: ## list the targets

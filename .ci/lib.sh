@@ -71,5 +71,5 @@ need_python() {
 
 # need_sql_clients installs the tools that 'make sql-test' uses. psycopg loads the libpq that comes with psql.
 need_sql_clients() {
-  need_java && need_python && need psql postgresql-client
+  need_java && need_python && need npm nodejs npm && need psql postgresql-client
 }

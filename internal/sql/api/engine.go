@@ -18,8 +18,8 @@ type Engine interface {
 	Execute(ctx context.Context, request Request, out Output) (*Result, error)
 	// Prepare checks a query and describes its result, without running it.
 	Prepare(ctx context.Context, request Request) (*Header, error)
-	// Insert writes rows to a stream or a table, and returns when the brokers have acknowledged all of them. Each row is
-	// a JSON object with column names as keys.
+	// Insert writes rows to a stream or a table, and returns when the brokers have acknowledged all of them. Each row
+	// is a JSON object with column names as keys.
 	Insert(ctx context.Context, user User, target string, rows [][]byte) error
 	// Metrics returns the metrics of this engine in the Prometheus text format.
 	Metrics(ctx context.Context) ([]byte, error)

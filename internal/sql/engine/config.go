@@ -39,8 +39,8 @@ type Limits struct {
 	Definitions int
 	// PersistentQueries is the number of persistent queries that one principal may own. The default is 500.
 	PersistentQueries int
-	// ConcurrentQueries is the number of push queries that one principal may run on this engine. The same limit applies
-	// separately to all other statements. The default is 100.
+	// ConcurrentQueries is the number of push queries that one principal may run on this engine. The default is 100.
+	// The principal may also run five times as many other statements.
 	ConcurrentQueries int
 }
 

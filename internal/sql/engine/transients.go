@@ -14,6 +14,10 @@ import (
 // errQueryEnded ends a query without an error, at its LIMIT or after TERMINATE.
 var errQueryEnded = errors.New("the query has ended")
 
+// statementsPerPush is how much higher the limit for other statements is than that for push queries. At 1,000 pull
+// queries a second, each pause of 100 ms leaves 100 of them in flight.
+const statementsPerPush = 5
+
 // transients tracks the statements that are running on this engine. It is safe for concurrent use.
 type transients struct {
 	limit int
@@ -51,9 +55,9 @@ func (t *transients) admit(principal string) (*slot, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	q := quota{principal: principal}
-	if t.counts[q] >= t.limit {
+	if limit := statementsPerPush * t.limit; t.counts[q] >= limit {
 		return nil, types.ErrLimit.Errorf("%s is already running %s on this node", principal,
-			human.Count(t.limit, "statement")).WithHint("wait until one of them ends")
+			human.Count(limit, "statement")).WithHint("wait until one of them ends")
 	}
 	t.counts[q]++
 	return &slot{transients: t, quota: q}, nil

@@ -101,7 +101,9 @@ func (g generator) condition(columns []string, depth int) expression {
 	a, b := g.condition(columns, depth-1), g.condition(columns, depth-1)
 	return pick(g,
 		expression{"(NOT " + a.sql + ")", func(t tuple) any { return truth[2-rank(a, t)] }},
-		expression{"(" + a.sql + " AND " + b.sql + ")", func(t tuple) any { return truth[min(rank(a, t), rank(b, t))] }},
+		expression{"(" + a.sql + " AND " + b.sql + ")", func(t tuple) any {
+			return truth[min(rank(a, t), rank(b, t))]
+		}},
 		expression{"(" + a.sql + " OR " + b.sql + ")", func(t tuple) any { return truth[max(rank(a, t), rank(b, t))] }})
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // Format returns the canonical text of a statement, relation, expression or type, without a final semicolon. Parsing
-// the text gives an Equal tree.
+// the text returns an Equal tree.
 func Format(n Node) string {
 	var p printer
 	p.print(n)

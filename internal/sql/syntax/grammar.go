@@ -72,7 +72,7 @@ const (
 	arithmeticTerminal
 )
 
-// terminals gives participle the names of the types of terminals.
+// terminals tells participle the names of the types of terminals.
 type terminals struct{}
 
 func (terminals) Symbols() map[string]lexer.TokenType {
@@ -83,7 +83,7 @@ func (terminals) Symbols() map[string]lexer.TokenType {
 	}
 }
 
-// Lex is never called, because match gives the parser a terminalReader.
+// Lex is never called, because match passes the parser a terminalReader.
 func (terminals) Lex(string, io.Reader) (lexer.Lexer, error) { return nil, errors.ErrUnsupported }
 
 type terminalReader struct{ unread []terminal }

@@ -12,7 +12,7 @@ import (
 // inputs. The records of a key keep their order if the producer sends them all to one partition.
 //
 // The key codec should encode keys like the source topic, and must not be windowed. The result must lead to an operator
-// with state or to a join, which gives the repartition topic the partition count of the source.
+// with state or to a join, so that the repartition topic has the partition count of the source.
 func (b *Builder) Relocate(in *Node, name string, codecs Codecs) *Node {
 	if b.isSingleTask {
 		return in

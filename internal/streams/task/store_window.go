@@ -33,7 +33,7 @@ type slot struct{ time, second int64 }
 // ChangeLoggingSessionBytesStore.
 type windowLayout struct {
 	kind plan.StoreKind
-	// grid gives the end of each window of a window store.
+	// grid computes the end of each window of a window store.
 	grid windowGrid
 }
 
