@@ -42,6 +42,8 @@ func newFixture(t *testing.T) *fixture {
 		moldautest.WithConfig("group.streams.initial.rebalance.delay.ms=3600000"))}
 }
 
+func (f *fixture) admin() *kadm.Client { return kadm.NewClient(f.broker.Client()) }
+
 func (f *fixture) must(err error) {
 	f.Helper()
 	if err != nil {
@@ -83,7 +85,11 @@ func countWords(w words) {
 func (f *fixture) wantCount(r *runner.Runner, id, word string, want uint64) {
 	f.Helper()
 	f.awaitLag(id, "words", 0)
-	f.awaitLag(id, id+"-by-word-repartition", 0)
+	ends, err := f.admin().ListEndOffsets(f.ctx)
+	f.must(err)
+	if topic := id + "-by-word-repartition"; ends[topic] != nil {
+		f.awaitLag(id, topic, 0)
+	}
 	// A store gets its changes just after the commit.
 	f.eventually(func() (any, bool) {
 		entries, err := r.Lookup(f.ctx, id, "counts", []byte(word))
@@ -95,7 +101,7 @@ func (f *fixture) wantCount(r *runner.Runner, id, word string, want uint64) {
 // awaitLag waits until a group has committed all but the given number of offsets of a topic's only partition.
 func (f *fixture) awaitLag(group, topic string, want int64) {
 	f.Helper()
-	admin := kadm.NewClient(f.broker.Client())
+	admin := f.admin()
 	f.eventually(func() (any, bool) {
 		committed, _ := admin.FetchOffsets(f.ctx, group)
 		ends, _ := admin.ListEndOffsets(f.ctx, topic)
