@@ -208,11 +208,13 @@ func TestEmbeddedUIFilesMatchSourcesAndSizeLimit(t *testing.T) {
 	if err != nil || string(assets["sources.sha256"].plain) != fmt.Sprintf("%x\n", sum.Sum(nil)) {
 		t.Errorf("dist is outdated relative to internal/service/console/ui: run make console (%v)", err)
 	}
-	// Only the page of a streams application loads the diagram.
-	if size := len(assets["diagram.js"].gzipped()); size > 2_500 {
-		t.Errorf("the compressed diagram.js has %d bytes, want at most 2500", size)
+	// Only the pages of a streams application, of SQL and of connectors load these files.
+	for name, limit := range map[string]int{"diagram.js": 2_500, "editors.js": 5_000} {
+		if size := len(assets[name].gzipped()); size > limit {
+			t.Errorf("the compressed %s has %d bytes, want at most %d", name, size, limit)
+		}
+		delete(assets, name)
 	}
-	delete(assets, "diagram.js")
 	size := 0
 	for _, a := range assets {
 		size += len(a.gzipped())

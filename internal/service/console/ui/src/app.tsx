@@ -1,11 +1,10 @@
 import { render } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
-import { call, session } from "./api";
+import { call, session, useLoad } from "./api";
 import { toggleTimeZone, utc } from "./format";
 import { Shortcuts, onKey, sectionLink, sections } from "./shortcuts";
 import { Access } from "./pages/access";
 import { Broker, Brokers } from "./pages/brokers";
-import { Connector, Connectors } from "./pages/connectors";
 import { Doctor } from "./pages/doctor";
 import { Group, Groups } from "./pages/groups";
 import { Login } from "./pages/login";
@@ -14,14 +13,20 @@ import { Overview } from "./pages/overview";
 import { RecordPage } from "./pages/record";
 import { Reset } from "./pages/reset";
 import { Subject, Subjects } from "./pages/schemas";
-import { SQL } from "./pages/sql";
 import { Store } from "./pages/store";
 import { Application, Applications } from "./pages/streams";
 import { Tables } from "./pages/tables";
 import { Topic, Topics } from "./pages/topics";
 import { Transaction, Transactions } from "./pages/transactions";
 import { href, route } from "./route";
-import { Badge, Page, Problem } from "./ui";
+import { Badge, type Children, Page, Problem, Show } from "./ui";
+
+/** Loads the code of the pages in editors.ts, and then shows one of them. */
+function Editors(p: { show: (pages: typeof import("./editors")) => Children }) {
+  const pages = useLoad("editors", 0, () => import("./editors"));
+  useLayoutEffect(() => void (route().query.do || focusHeading()), [pages.data]);
+  return <Show of={pages}>{p.show}</Show>;
+}
 
 function View({ path: [section, name, part, partition, offset] }: { path: (string | undefined)[] }) {
   const [error] = useErrorBoundary(reportError);
@@ -44,11 +49,11 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
     case "streams":
       return name ? <Application name={name} /> : <Applications />;
     case "sql":
-      return <SQL />;
+      return <Editors show={({ SQL }) => <SQL />} />;
     case "schemas":
       return name ? <Subject name={name} /> : <Subjects />;
     case "connectors":
-      return name ? <Connector name={name} /> : <Connectors />;
+      return <Editors show={({ Connector, Connectors }) => (name ? <Connector name={name} /> : <Connectors />)} />;
     case "brokers":
       return name ? <Broker id={name} /> : <Brokers />;
     case "store":
