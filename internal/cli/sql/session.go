@@ -50,7 +50,7 @@ func (s *session) runFile(ctx context.Context, path string) error {
 		if err != nil {
 			return err
 		}
-		defer file.Close()
+		defer func() { _ = file.Close() }()
 		name, in = path, file
 	}
 	text, err := io.ReadAll(io.LimitReader(cancelableReader{ctx, in}, maxScriptBytes+1))

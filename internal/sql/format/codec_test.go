@@ -45,9 +45,11 @@ func sample(name string) (Part, []any) {
 		"N", types.Decimal(6, 2), "Y", types.Bytes, "D", types.Date, "T", types.Time, "TS", types.Timestamp,
 		"A", types.Array(types.Integer), "M", types.Map(types.String, types.Struct(fields("X", types.Bigint)...)))
 	values := []any{
-		`é,"`, true, int32(-1), int64(math.MaxInt64), 1e21, decimal.New(-150, -2), []byte{0xff},
+		`é,"`, true, int32(-1), int64(math.MaxInt64), 1e21, decimal.New(-150, -2),
+		[]byte{0xff},
 		types.DateValue(3), types.TimeValue(4), types.TimestampValue(5),
-		[]any{int32(6)}, types.MapValue{{Key: "k", Value: types.StructValue{int64(7)}}},
+		[]any{int32(6)},
+		types.MapValue{{Key: "k", Value: types.StructValue{int64(7)}}},
 	}
 	n := cmp.Or(map[string]int{Kafka: 1, Delimited: 10}[name], len(values))
 	p.Columns = p.Columns[:n]

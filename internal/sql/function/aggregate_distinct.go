@@ -63,7 +63,7 @@ func bindAttr(g *Aggregator) error {
 
 // distinct returns the aggregator for f(DISTINCT x). Its state counts each value, so it can always subtract.
 func (g *Aggregator) distinct() (*Aggregator, error) {
-	if err := g.requireConstants(1); err != nil {
+	if err := g.requireConstants(); err != nil {
 		return nil, err
 	}
 	if !slices.EqualFunc(g.Parameters[1:], g.call.Args[1:], (*types.Type).Equal) {

@@ -126,7 +126,7 @@ func bindStringAgg(g *Aggregator) error {
 		}
 		return join(&Budget{Memory: MaxRowMemory}, state.([]any), g.call.Constants.text(1))
 	}
-	return g.requireConstants(1)
+	return g.requireConstants()
 }
 
 // offsetVariants returns the variants of EARLIEST_BY_OFFSET and LATEST_BY_OFFSET.
@@ -139,7 +139,7 @@ func offsetVariants(keep func([]any, int) []any) []Variant {
 			listOf(g, keep, 1)
 			g.acceptsNull = !optional(g.call.Constants, 1, true)
 			g.result = func(state any) (any, error) { return optional[any](state.([]any), 0, nil), nil }
-			return g.requireConstants(1)
+			return g.requireConstants()
 		}),
 		aggregating("value T, count INTEGER, ignore_nulls BOOLEAN? -> ARRAY<T>", func(g *Aggregator) error {
 			n, err := g.count(1)
@@ -148,7 +148,7 @@ func offsetVariants(keep func([]any, int) []any) []Variant {
 			}
 			listOf(g, keep, n)
 			g.acceptsNull = !optional(g.call.Constants, 2, true)
-			return g.requireConstants(1)
+			return g.requireConstants()
 		}),
 	}
 }

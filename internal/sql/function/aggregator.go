@@ -145,10 +145,10 @@ func (g *Aggregator) tooLarge(limit int64) error {
 		WithHint("use a window, smaller groups, or a bounded function such as COUNT_DISTINCT or TOPK")
 }
 
-// requireConstants fails unless all arguments from an index on are constant.
-func (g *Aggregator) requireConstants(start int) error {
-	if i := slices.Index(g.call.Constants[start:], nil); i >= 0 {
-		return types.ErrInvalid.Errorf("argument %d of %s must be a constant that is not NULL", start+i+1, g.name)
+// requireConstants fails unless all arguments after the first are constant.
+func (g *Aggregator) requireConstants() error {
+	if i := slices.Index(g.call.Constants[1:], nil); i >= 0 {
+		return types.ErrInvalid.Errorf("argument %d of %s must be a constant that is not NULL", i+2, g.name)
 	}
 	return nil
 }

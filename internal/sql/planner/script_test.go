@@ -80,8 +80,9 @@ func newScript(t testing.TB) *script {
 	}
 }
 
-func (s *script) Source(name string) *catalog.Source   { return s.sources[name] }
-func (s *script) SourceNames() []string                { return slices.Sorted(maps.Keys(s.sources)) }
+func (s *script) Source(name string) *catalog.Source { return s.sources[name] }
+func (s *script) SourceNames() []string              { return slices.Sorted(maps.Keys(s.sources)) }
+
 func (s *script) Type(name string) (*types.Type, bool) { return s.types[name], s.types[name] != nil }
 
 func (s *script) Topic(_ context.Context, name string) (Topic, bool, error) {

@@ -52,7 +52,8 @@ func (c *randomCase) pull(ctx context.Context, query string) (rows []string, err
 func (relation) Columns() []catalog.Column {
 	return []catalog.Column{
 		{Name: "K", Type: types.Integer, Role: catalog.Key},
-		{Name: "A", Type: types.Integer}, {Name: "B", Type: types.Integer},
+		{Name: "A", Type: types.Integer},
+		{Name: "B", Type: types.Integer},
 	}
 }
 

@@ -67,7 +67,7 @@ func (p *printer) print(parts ...any) {
 		case []ColumnDef:
 			printList(p, x, p.columnDef)
 		default:
-			p.WriteString(fmt.Sprint(x))
+			fmt.Fprint(&p.Builder, x)
 		}
 	}
 }

@@ -72,7 +72,7 @@ func FuzzDecodeBinary(f *testing.F) {
 
 func TestWrappedErrorKeepsClassPositionAndHint(t *testing.T) {
 	at := Position{Offset: 7, Line: 1, Column: 8}
-	cause := ErrNotFound.Errorf("no such column").At(at).At(Position{Line: 2}).Suggest("NMAE", []string{"ID", "Name"})
+	cause := ErrNotFound.Errorf("no such column").At(at).At(Position{Line: 2}).Suggest("NAMX", []string{"ID", "Name"})
 	got := AsError(fmt.Errorf("plan: %w", cause))
 	want := Error{Class: ErrNotFound, Message: "plan: no such column", Position: at, Hint: "did you mean Name?"}
 	if *got != want || !errors.Is(got, ErrNotFound) {
