@@ -49,6 +49,8 @@ func TestRandomTopologiesMatchTopologyTestDriver(t *testing.T) {
 func TestGeneratorKnowsEveryOperator(t *testing.T) {
 	// Process has no twin in Java, and GroupTable is part of AggregateTable. All nodes have a Sink.
 	known := []string{"Build", "Errorf", "Process", "GroupTable", "GlobalTable", "Sink"}
+	// Package streams does not offer these methods. Only SQL uses them, and the tests in internal/sql cover them.
+	known = append(known, "Relocate", "RepartitionTable", "Rewrite", "SingleTask")
 	for _, fact := range requiredCoverage() {
 		variant, _, _ := strings.Cut(fact, ":")
 		known = append(known, strings.Fields(variant)...)
