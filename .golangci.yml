@@ -1,7 +1,8 @@
 version: "2"
 run:
   timeout: 30m
-  build-tags: [e2e, planted, synctests]
+  # `make lint` checks the files with the tag synctests in a second run.
+  build-tags: [e2e, planted]
 linters:
   default: none
   enable:

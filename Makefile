@@ -15,6 +15,8 @@ COMPACT   := go.mongodb.org go.yaml.in \
 GCFLAGS   := $(COMPACT:%=-gcflags=%/...=-l)
 # All build tags that hide tests. Keep .golangci.yml in step.
 TAGS      := e2e,planted,synctests
+# The directories with tests that need the tag synctests. The tag changes franz-go, so most packages are compiled again.
+SIMULATED  = $(sort $(dir $(shell grep -rl --include='*.go' '^//go:build synctests' ./broker ./internal ./streams)))
 # How long `make fuzz` runs each target: a number of inputs, or a duration such as 1h. Go 1.26 sometimes reports the end
 # of a duration as a failure (golang/go#75804).
 FUZZTIME  ?= 10000x
@@ -24,9 +26,12 @@ NEEDJARS  := $(if $(KAFKA_LIBS),,$(JARS))
 WITHJARS  := KAFKA_LIBS=$(or $(KAFKA_LIBS),$(CURDIR)/$(dir $(JARS)))
 # Tests of the binary have the build tag e2e and receive the binary through a flag, so their results are never cached.
 E2E       := $(GO) test -tags e2e
+# Tests with other build settings leave go vet to `make lint`, because it would check all dependencies again.
+SYNCTEST  := $(GO) test -vet off -tags synctests
+RACETEST  := CGO_ENABLED=1 $(GO) test -vet off -race
 BINARY    := -binary $(CURDIR)/bin/moldau
 
-.PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
+.PHONY: help build build-flags test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
@@ -39,6 +44,9 @@ build: ## build the static binary bin/moldau
 	@echo build bin/moldau
 	@CGO_ENABLED=0 $(GO) build -trimpath $(GCFLAGS) -ldflags '$(LINKFLAGS)' -o bin/moldau ./cmd/moldau
 
+build-flags: ## print the compiler flags of the binary; put them in GOFLAGS to share compiled packages with the tests
+	@echo -trimpath $(GCFLAGS)
+
 test: ## run go vet and the quick tier of tests (needs only Go)
 	$(GO) vet -tags $(TAGS) ./...
 	$(GO) test ./...
@@ -48,9 +56,9 @@ test-full: ## run the full tier, which adds slow tests and more seeds (needs onl
 
 # Without GORACE, every command that a test script runs would sleep for a second when it exits. The examples call
 # synctest.Test as users do, so they must run on one CPU: see internal/base/bubble.
-race: ## run the tests with the race detector; add MOLDAU_TESTS=full for the full tier (needs a C compiler)
-	GORACE=atexit_sleep_ms=0 $(GO) test -race -timeout 30m $$($(GO) list ./... | grep -v '/moldau/examples/')
-	$(GO) test -race -cpu 1 ./examples/...
+race: ## run all tests, or those in PACKAGES, with the race detector; add MOLDAU_TESTS=full for the full tier (needs a C compiler)
+	GORACE=atexit_sleep_ms=0 $(RACETEST) -timeout 30m $(or $(PACKAGES),$$($(GO) list ./... | grep -v '/moldau/examples/'))
+	$(if $(PACKAGES),,$(RACETEST) -cpu 1 ./examples/...)
 
 e2e: build ## test the binary as a process, with short runs of the crash, hostile and soak tests (needs only Go)
 	$(E2E) -timeout 20m ./test/e2e/process ./test/faults/crash ./test/faults/hostile ./test/faults/soak $(BINARY)
@@ -69,7 +77,7 @@ upgrade-test: build $(PREVIOUS) ## roll a loaded cluster from the last release t
 	$(E2E) -timeout 20m -v ./test/e2e/process -run TestUpgradeAndRollback $(BINARY) -previous $(abspath $(PREVIOUS))
 
 docs-test: build ## run the commands in the documentation, or in one PAGE, and check their output (Linux, iproute2, curl, jq, psql)
-	$(E2E) -timeout 30m ./test/e2e/docs $(if $(PAGE),-v -run 'TestPages/$(subst /,_,$(PAGE))') $(BINARY)
+	$(E2E) -timeout 30m -parallel 3 ./test/e2e/docs $(if $(PAGE),-v -run 'TestPages/$(subst /,_,$(PAGE))') $(BINARY)
 
 # TARGETS can be an input of a GitHub workflow. It is read from the environment, so that it is never parsed as code.
 nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a skipped test is a failure
@@ -77,10 +85,10 @@ nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a ski
 
 sim: ## simulate clusters under faults; CORES and NODES are ranges of seeds, as first:end, and STREAMS_SEEDS is a count
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
-	cd broker/internal/sim/nodes && $(GO) test -tags synctests -timeout $(if $(NODES),0,10m) -seeds $(or $(NODES),0:6)
-	$(GO) test -tags synctests -run TestEachCauseOfLagIsNamed ./internal/client/admin
-	$(GO) test -tags synctests -run TestRandomFaults ./internal/connect/worker
-	$(GO) test -tags synctests -timeout 0 ./internal/streams/instance -seeds $(or $(STREAMS_SEEDS),6)
+	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(if $(NODES),0,10m) -seeds $(or $(NODES),0:6)
+	$(SYNCTEST) -run TestEachCauseOfLagIsNamed ./internal/client/admin
+	$(SYNCTEST) -run TestRandomFaults ./internal/connect/worker
+	$(SYNCTEST) -timeout 0 ./internal/streams/instance -seeds $(or $(STREAMS_SEEDS),6)
 
 sim-planted: ## plant bugs one at a time, and check that the simulations catch them
 	$(GO) test -count 1 -timeout 1h -v -tags planted ./broker/internal/sim
@@ -90,6 +98,7 @@ $(LINT): tools/go.mod
 
 lint: $(LINT) ## run the linters
 	$(LINT) run ./...
+	$(LINT) run --build-tags $(TAGS) $(SIMULATED)
 	cd tools && ../$(LINT) run ./...
 
 fmt: $(LINT) ## format the code

@@ -56,7 +56,7 @@ func runInSandbox(t *testing.T) {
 // prepareSandbox sets up the files, the environment and the working directory of a new reader.
 func prepareSandbox(t *testing.T, p page) {
 	var goEnv map[string]string
-	settings := command(t, "go", "env", "-json", "GOROOT", "GOCACHE", "GOMODCACHE", "GOFLAGS")
+	settings := command(t, "go", "env", "-json", "GOROOT", "GOCACHE", "GOMODCACHE", "GOFLAGS", "CGO_ENABLED")
 	check(t, json.Unmarshal([]byte(settings), &goEnv))
 
 	tmp := os.Getenv(sandboxVariable)
