@@ -1,6 +1,9 @@
 package task
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // noTime is the stream time before the first record.
 const noTime = -1
@@ -36,7 +39,7 @@ func (s *step) newClock(name string, owner timed) *clock {
 	t := s.task
 	c := &clock{now: t.counter(privateCounter+name, noTime), owner: owner, active: true}
 	if t.handedOver {
-		*c.now = max(*c.now, t.StreamTime())
+		*c.now = max(*c.now, s.sourceTime())
 	}
 	if limit := t.alignment.timeLimit; limit != nil {
 		c.seen, c.limit = t.counter(privateCounter+name+seenSuffix, noTime), limit
@@ -48,6 +51,18 @@ func (s *step) newClock(name string, owner timed) *clock {
 	}
 	t.clocks = append(t.clocks, c)
 	return c
+}
+
+// sourceTime returns the highest time of the input partitions whose records can reach the step. It estimates the
+// operator's stream time, which Kafka Streams does not commit. The task's other partitions may be far ahead.
+func (s *step) sourceTime() int64 {
+	highest, senders := int64(noTime), reachable(s, (*step).sendingInputs)
+	for _, in := range s.task.inputs {
+		if slices.Contains(senders, in.step) {
+			highest = max(highest, in.time)
+		}
+	}
+	return highest
 }
 
 // observe moves the clock to the timestamp of a record if that is later, and returns the stream time.

@@ -58,9 +58,12 @@ type restoredHost struct {
 	stores map[string]*loggedStore
 }
 
-func startTask(t *testing.T, build func(*task.Builder) *task.Node, logs changelogs, offset task.Offset) *restoredHost {
+// startTask takes one offset for all source topics, or one for each.
+func startTask(
+	t *testing.T, build func(*task.Builder) *task.Node, logs changelogs, offsets ...task.Offset,
+) *restoredHost {
 	t.Helper()
-	h, err := tryStartTask(t, build, logs, offset)
+	h, err := tryStartTask(t, build, logs, offsets...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +71,7 @@ func startTask(t *testing.T, build func(*task.Builder) *task.Node, logs changelo
 }
 
 func tryStartTask(
-	t *testing.T, build func(*task.Builder) *task.Node, logs changelogs, offset task.Offset,
+	t *testing.T, build func(*task.Builder) *task.Node, logs changelogs, offsets ...task.Offset,
 ) (h *restoredHost, err error) {
 	topology := newFixture(t, 1, task.Config{}, build).topology
 	h = &restoredHost{&manualHost{t: t}, map[string]*loggedStore{}}
@@ -82,8 +85,8 @@ func tryStartTask(
 		s.layout, h.stores[store.Name] = store.Layout, s
 	}
 	starts := map[string]task.Start{}
-	for _, topic := range topology.Plan.Subtopologies[0].Topics(plan.Source) {
-		starts[topic.Name] = task.Start{Offset: offset, Partitions: 1}
+	for i, topic := range topology.Plan.Subtopologies[0].Topics(plan.Source) {
+		starts[topic.Name] = task.Start{Offset: offsets[i%len(offsets)], Partitions: 1}
 	}
 	h.task, err = task.New(topology.Subtopologies[0], 0, starts, task.Config{IdleTimeout: time.Second}, h)
 	return h, err
@@ -192,6 +195,13 @@ func TestHandoverIgnoresACloseTimeThatKafkaStreamsDidNotMaintain(t *testing.T) {
 	data[8] = 25
 	offset := task.Offset{Next: 2, Metadata: base64.StdEncoding.EncodeToString(data)}
 	startTask(t, finalsOf(tumbling(10, 0)), h.changelogs(), offset).send("in:k=b@26", "")
+}
+
+// Kafka Streams has processed the topic "other" up to time 25, but has not started on "in".
+func TestHandoverIgnoresTheTimeOfTopicsThatDoNotFeedAnOperator(t *testing.T) {
+	build := func(b *task.Builder) *task.Node { return b.Merge(changesOf(tumbling(10, 0))(b), streamOf(b, "other")) }
+	startTask(t, build, nil, task.Offset{}, task.Offset{Next: 1, Metadata: javaMetadata}).
+		send("in:k=a@5", "k[0,10]=a@5")
 }
 
 func TestRestoredSessionHasTheTimestampOfItsEnd(t *testing.T) {

@@ -174,15 +174,9 @@ func sharedTables(left, right *step) []*step {
 		}
 		return nil
 	}
-	sendingInputs := func(s *step) []*step {
-		if s.node.onlyReadsLast {
-			return s.inputs[:len(s.inputs)-1]
-		}
-		return s.inputs
-	}
 	var shared []*step
 	for _, sides := range [][2]*step{{left, right}, {right, left}} {
-		senders := reachable(sides[1], sendingInputs)
+		senders := reachable(sides[1], (*step).sendingInputs)
 		for _, s := range reachable(sides[0], readInputs) {
 			if !s.node.isDerived() && slices.Contains(senders, s) && !slices.Contains(shared, s) {
 				shared = append(shared, s)

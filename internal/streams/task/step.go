@@ -37,6 +37,14 @@ type edge struct {
 	port int
 }
 
+// sendingInputs returns the inputs whose records can cause output.
+func (s *step) sendingInputs() []*step {
+	if s.node.onlyReadsLast {
+		return s.inputs[:len(s.inputs)-1]
+	}
+	return s.inputs
+}
+
 // forward passes a record to all later steps, in the order in which they were added to the topology.
 func (s *step) forward(r Record) {
 	for _, e := range s.children {
