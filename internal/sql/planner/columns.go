@@ -2,6 +2,7 @@ package planner
 
 import (
 	"slices"
+	"strings"
 
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/expr"
@@ -37,8 +38,12 @@ func namesOf(columns []catalog.Column) []string {
 }
 
 func unknownColumn(at syntax.Node, name string, known []string) error {
-	return syntax.Errorf(at, "column %s does not exist", name).
-		WithHint("DESCRIBE lists the columns of a stream or a table").Suggest(name, known)
+	hint := "DESCRIBE lists the columns of a stream or a table"
+	// Only a quoted name can have lower-case letters.
+	if ref, ok := at.(*syntax.ColumnRef); ok && ref.Table == "" && name != strings.ToUpper(name) {
+		hint = "if this is a string, write it in single quotes"
+	}
+	return syntax.Errorf(at, "column %s does not exist", name).WithHint("%s", hint).Suggest(name, known)
 }
 
 // Columns returns the columns that definitions declare for a stream or a table.
