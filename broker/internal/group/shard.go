@@ -7,6 +7,7 @@ import (
 	"maps"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -242,11 +243,17 @@ func (s *Shard) releaseIfRolledBack(g *classic.Group, err error) {
 }
 
 // cleanUp deletes expired offsets, and deletes empty groups that have no offsets left (KIP-211).
+//
+// Differs from Kafka: the offsets of a group whose ID starts with "_moldau-sql-" do not expire. A SQL query would
+// otherwise process its input twice after a long stop. The SQL service deletes the group together with the query.
 func (s *Shard) cleanUp(now time.Time) result {
 	var r result
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
 		if g, ok := g.(modernGroup); ok && !g.Kind().CommitsOffsets {
+			continue
+		}
+		if strings.HasPrefix(id, kafka.SQLPrefix) {
 			continue
 		}
 		keys, all := s.offsets.Expired(id, g.expiry(), now, s.config().OffsetsRetention)

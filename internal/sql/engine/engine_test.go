@@ -25,10 +25,11 @@ import (
 func TestTableSurvivesRestartAndServesQueriesOnAllNodes(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a")
-		a.exec(createOrders, "INSERT INTO orders VALUES ('0', 'too early', 1)", createTotals)
+		id := a.exec(createOrders, "INSERT INTO orders VALUES ('0', 'too early', 1)", createTotals).QueryID
 		changes := a.subscribe("SELECT * FROM totals EMIT CHANGES LIMIT 1")
 		f.order("tea", 2)
 		f.check(changes.text(), "tea 2")
+		f.check(a.metrics(), `*"processed",query="`+id+`"} 1*"produced",query="`+id+`"} 1*`)
 
 		a.stop()
 		f.order("tea", 3)
@@ -88,6 +89,9 @@ func TestPausedQueryContinuesAfterItsOffsetsExpire(t *testing.T) {
 		f.order("tea", 3)
 		a.want("SELECT total FROM totals WHERE item = 'tea'", "2")
 		a.want("SHOW QUERIES", id+" PERSISTENT PAUSED TOTALS 1 *")
+		if text := a.metrics(); strings.Contains(text, "moldau_sql_query_lag{") {
+			t.Errorf("a query without tasks reports a lag:\n%s", text)
+		}
 		a.want("RESUME totals", "not found: *did you mean "+id+"*")
 		a.exec("RESUME ALL")
 		a.awaitRows(selectTotals, "tea 5")

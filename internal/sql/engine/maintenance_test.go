@@ -14,25 +14,44 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// pauseAndExpire pauses a query, and deletes its group as a broker does after offsets.retention.minutes.
+// pauseAndExpire pauses a query, and deletes its group as Apache Kafka does after offsets.retention.minutes.
 func (s session) pauseAndExpire(id string) {
 	s.exec("PAUSE " + id)
 	_, err := kadm.NewClient(s.client).DeleteGroup(s.t.Context(), s.state().Queries[id].Current.Group)
 	s.must(err)
 }
 
-func TestOffsetsOfIdleQuerySurviveRestart(t *testing.T) {
+// Apache Kafka would delete old offsets as soon as the group is empty, for example during a restart.
+func TestIdleQueryRenewsItsOffsets(t *testing.T) {
+	testtier.RequireFull(t)
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.start("a").exec(createOrders, createTotals)
+		f.order("tea", 1)
+		recordsAfter := func(idle time.Duration) (n int64) {
+			f.must(pause.For(t.Context(), idle))
+			ends, err := kadm.NewClient(f.client).ListEndOffsets(t.Context(), "__consumer_offsets")
+			f.must(err)
+			ends.Each(func(end kadm.ListedOffset) { n += end.Offset })
+			return n
+		}
+		if before := recordsAfter(time.Minute); recordsAfter(10*time.Minute) == before {
+			t.Error("the query has committed no offsets in 10 minutes")
+		}
+	})
+}
+
+func TestQueryContinuesAfterAStopLongerThanOffsetRetention(t *testing.T) {
 	testtier.RequireFull(t)
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a")
 		a.exec(createOrders, createTotals)
 		f.order("tea", 1)
-		f.must(pause.For(t.Context(), 11*time.Minute))
+		a.awaitRows(selectTotals, "tea 1")
 		a.stop()
-		f.must(pause.For(t.Context(), 20*time.Second))
+		f.must(pause.For(t.Context(), 2*time.Minute))
 		f.order("tea", 100)
 		f.start("a").awaitRows(selectTotals, "tea 101")
-	}, moldautest.WithConfig("offsets.retention.minutes=11", "offsets.retention.check.interval.ms=5000"))
+	}, moldautest.WithConfig("offsets.retention.minutes=1", "offsets.retention.check.interval.ms=5000"))
 }
 
 func TestRecreatedSourceIsReadFromItsBeginning(t *testing.T) {

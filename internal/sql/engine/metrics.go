@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/expfmt"
 
+	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/runner"
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -80,8 +81,12 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 		if r := e.jobs.runner.Load(); r != nil {
 			s, _ = r.Status(q.Current.Group)
 		}
-		send(m.state, prometheus.GaugeValue, 1, q.ID, string(e.stateOf(q, s)))
-		send(m.lag, prometheus.GaugeValue, s.Lag, q.ID)
+		current := e.stateOf(q, s)
+		send(m.state, prometheus.GaugeValue, 1, q.ID, string(current))
+		// Only running tasks know their lag. A value of 0 would suggest that the query has caught up.
+		if current != api.Paused && current != api.Failing {
+			send(m.lag, prometheus.GaugeValue, s.Lag, q.ID)
+		}
 		send(m.restarts, prometheus.CounterValue, int64(s.Restarts), q.ID)
 		for outcome, n := range map[string]int64{
 			"processed": s.Processed, "produced": s.Produced, "late": s.Late, "failed": s.Failed, "dropped": s.Dropped,

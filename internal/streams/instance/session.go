@@ -42,8 +42,8 @@ type session struct {
 
 	// tasks is in the order in which the tasks get their next turn.
 	tasks []*ownedTask
-	// outputs holds the topics that the session has written to.
-	outputs map[string]bool
+	// isInternalOutput has an entry for each topic that the session has written to.
+	isInternalOutput map[string]bool
 
 	// commitTimer sets commitDue and signals commitSignal. The flag is cheap enough to be checked after every record.
 	// The timer is nil while no commit is scheduled.
@@ -63,7 +63,7 @@ func runSession(stop context.Context, t *thread) (err error) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(stop))
 	defer cancel(nil)
 	s := &session{
-		thread: t, ctx: ctx, buffer: t.db.NewBuffer(), outputs: map[string]bool{},
+		thread: t, ctx: ctx, buffer: t.db.NewBuffer(), isInternalOutput: map[string]bool{},
 		commitSignal: make(chan struct{}, 1), purgeAt: time.Now().Add(purgeInterval),
 	}
 	if s.cluster, err = newCluster(t.application(), t.clientOptions); err != nil {

@@ -39,7 +39,7 @@ func (s *session) processUntil(deadline time.Time) (progressed bool, err error) 
 		if owned.task == nil {
 			continue
 		}
-		n, isOver := 0, false
+		n, isOver, before := 0, false, owned.task.ExternalRecords()
 		for n < recordsPerTask && !isOver {
 			if processed, err := owned.task.Process(1); err != nil {
 				return false, explainRecordError(err)
@@ -52,7 +52,7 @@ func (s *session) processUntil(deadline time.Time) (progressed bool, err error) 
 		if n > 0 {
 			progressed, owned.changed = true, true
 			owned.metrics.countProcessed(n)
-			s.config.Counters.processed.Add(int64(n))
+			s.config.Counters.processed.Add(owned.task.ExternalRecords() - before)
 		}
 		if isOver {
 			s.tasks = slices.Concat(s.tasks[i+1:], s.tasks[:i+1])

@@ -56,7 +56,7 @@ type Counters struct {
 
 // Counts holds the values of Counters. A record counts again if it is processed again after a failure.
 type Counts struct {
-	// Processed and Produced count input and output records, including those of repartition topics.
+	// Processed and Produced count input and output records, without those of repartition topics.
 	Processed int64 `json:"processed"`
 	Produced  int64 `json:"produced"`
 	// Late counts the records that arrived after the grace period, Failed those with an error, and Dropped those that

@@ -205,15 +205,19 @@ func (t *ownedTask) Produce(r *kgo.Record, partitionKey []byte) {
 			return
 		}
 	}
-	if !s.outputs[r.Topic] {
-		s.outputs[r.Topic] = true
+	isInternal, isKnown := s.isInternalOutput[r.Topic]
+	if !isKnown {
+		isInternal = slices.Contains(s.topology.Plan.InternalTopics(), r.Topic)
+		s.isInternalOutput[r.Topic] = isInternal
 		s.createIfAllowed(r.Topic)
 	}
 	if partitionKey != nil {
 		r.Context = withPartitionKey(s.ctx, partitionKey)
 	}
 	t.metrics.produced.Inc()
-	s.config.Counters.produced.Add(1)
+	if !isInternal {
+		s.config.Counters.produced.Add(1)
+	}
 	s.producer.produce(s.ctx, r)
 }
 
@@ -221,7 +225,7 @@ func (t *ownedTask) Produce(r *kgo.Record, partitionKey []byte) {
 // not allow that, because it would also create a deleted internal topic again, with the wrong configuration. The output
 // topic of a Managed application is missing only if a user has deleted it.
 func (s *session) createIfAllowed(topic string) {
-	if s.config.Managed || slices.Contains(s.topology.Plan.InternalTopics(), topic) {
+	if s.config.Managed || s.isInternalOutput[topic] {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)

@@ -64,6 +64,8 @@ type Task struct {
 	latestTime int64
 	origin     origin
 	output     outputBuffer
+	// external is the result of ExternalRecords.
+	external int64
 	// err is the failure that stopped the task.
 	err error
 }
@@ -134,10 +136,16 @@ func (t *Task) Process(limit int) (n int, err error) {
 		}
 		in.processHead()
 		n++
+		if !in.step.node.Topic.Repartition {
+			t.external++
+		}
 	}
 	t.origin = origin{}
 	return n, t.err
 }
+
+// ExternalRecords returns the number of records that the task has processed, without those of repartition topics.
+func (t *Task) ExternalRecords() int64 { return t.external }
 
 // NextTimestamp returns the timestamp of the record that Process would handle next, and reports whether there is one.
 func (t *Task) NextTimestamp() (int64, bool) {
