@@ -64,6 +64,24 @@ func TestUpgradeSurvivesALostJoinResponse(t *testing.T) {
 	eventually(t, "the new version has tasks", func() bool { return hasActive(upgraded) })
 }
 
+// injectByEpoch applies a fault to the heartbeats whose member epoch matches. A member joins with 0 and leaves with -1.
+func injectByEpoch(b *moldautest.Broker, fault moldautest.Fault, match func(epoch int32) bool) *moldautest.Injected {
+	fault.Match = func(req kmsg.Request) bool { return match(req.(*kmsg.StreamsGroupHeartbeatRequest).MemberEpoch) }
+	return b.Inject(fault, "StreamsGroupHeartbeat")
+}
+
+func TestInstanceThatWaitsToRetryLeavesTheGroupWhenItStops(t *testing.T) {
+	b := startBroker(t, "events", "out")
+	injectByEpoch(b, moldautest.Fault{Error: "UNKNOWN_MEMBER_ID"}, func(epoch int32) bool { return epoch > 0 })
+	leaves := injectByEpoch(b, moldautest.Fault{}, func(epoch int32) bool { return epoch < 0 })
+	r := start(t, b, copying(func() {}), streams.Config{})
+	eventually(t, "the instance waits to retry", func() bool { return r.hasLogged("delay=400ms") })
+	r.stop()
+	if leaves.Hits() == 0 {
+		t.Error("the instance has not left the group")
+	}
+}
+
 func TestSlowFunctionLimitsTheQueueOfLargeRecords(t *testing.T) {
 	b := startBroker(t, "out")
 	b.CreateTopic("events", 1)

@@ -19,6 +19,9 @@ type thread struct {
 	name   string
 	number string
 	logger *slog.Logger
+	// keepsMembership indicates that the last session failed without leaving the group, so that the next session gets
+	// the same tasks.
+	keepsMembership bool
 
 	// The session publishes status, and its member publishes groupStatus.
 	status, groupStatus atomic.Pointer[Status]
@@ -44,6 +47,7 @@ func newThread(in *Instance, number int) *thread {
 func (t *thread) run(ctx context.Context) error {
 	t.metrics.aliveThreads.Inc()
 	defer t.metrics.aliveThreads.Dec()
+	defer t.leaveAfterFailure(ctx)
 	return t.retry(ctx, t.logger, func() error {
 		err := runSession(ctx, t)
 		t.status.Store(&Status{Problem: err})
@@ -52,6 +56,18 @@ func (t *thread) run(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// leaveAfterFailure leaves the group if the thread stops between two sessions. The other members would otherwise wait
+// for the session timeout before they take over its tasks.
+func (t *thread) leaveAfterFailure(ctx context.Context) {
+	if !t.keepsMembership {
+		return
+	}
+	if c, err := newCluster(t.application(), t.clientOptions); err == nil {
+		defer c.Close()
+		newMember(t, c).leave(ctx)
+	}
 }
 
 // warn logs a warning that can occur for every record. It limits the rate, and says how many warnings it has left out.
