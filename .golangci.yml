@@ -61,6 +61,8 @@ linters:
           msg: use bubble.Test, which does not crash the race detector
         - pattern: ^rapid\.Check$
           msg: use proptest.Check, which has a fixed seed
+        - pattern: ^kgo\.TryCommit$
+          msg: use client.CommitTransaction, which cannot abort silently
     lll:
       line-length: 120
       tab-width: 4
@@ -90,6 +92,10 @@ linters:
         linters: [lll]
       # Users copy the examples, and cannot import internal/base/bubble.
       - path: ^(examples/|internal/base/(bubble|proptest)/|moldautest/example_test\.go)
+        linters: [forbidigo]
+      # Tests may commit as any other user of franz-go does.
+      - path: (_test\.go$|^test/)
+        text: kgo\.TryCommit
         linters: [forbidigo]
       # The examples ignore the errors of printing, as ordinary programs do.
       - path: ^examples/

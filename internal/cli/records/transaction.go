@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 )
 
 // defaultTransactionTimeout is Kafka's default for transaction.timeout.ms.
@@ -22,12 +23,12 @@ const defaultTransactionTimeout = time.Minute
 const abortTimeout = 5 * time.Second
 
 // beginTransaction fences any earlier producer with the same transactional ID and begins a transaction.
-func (c *produceCommand) beginTransaction(ctx context.Context, client *kgo.Client) error {
+func (c *produceCommand) beginTransaction(ctx context.Context, producer *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, c.deliveryTimeout)
 	defer cancel()
-	_, _, err := client.ProducerID(ctx)
+	_, _, err := producer.ProducerID(ctx)
 	if err == nil {
-		err = client.BeginTransaction()
+		err = producer.BeginTransaction()
 	}
 	if err != nil {
 		return fmt.Errorf("begin a transaction: %w", cmdline.KafkaError(err, ""))
@@ -37,23 +38,23 @@ func (c *produceCommand) beginTransaction(ctx context.Context, client *kgo.Clien
 
 // endTransaction commits the transaction, or aborts it after a failure or an interrupt. It returns the error of the
 // command.
-func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client, failure error) error {
+func (c *produceCommand) endTransaction(ctx context.Context, producer *kgo.Client, failure error) error {
 	// Abort the transaction if ctx was canceled, even if the input ended normally. Ctrl-C also stops the process that
 	// writes to standard input, which looks like a normal EOF.
 	failure = cmp.Or(failure, ctx.Err())
 	if failure != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 		defer cancel()
-		if client.AbortBufferedRecords(ctx) == nil {
+		if producer.AbortBufferedRecords(ctx) == nil {
 			// If the abort fails, the coordinator aborts the transaction when it times out.
-			_ = client.EndTransaction(ctx, kgo.TryAbort)
+			_ = producer.EndTransaction(ctx, kgo.TryAbort)
 		}
 		c.env.Notef("nothing is committed")
 		return failure
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.deliveryTimeout)
 	defer cancel()
-	switch err := client.EndTransaction(ctx, kgo.TryCommit); {
+	switch err := client.CommitTransaction(ctx, producer); {
 	case err == nil:
 		return nil
 	case errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch),

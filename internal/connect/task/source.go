@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -230,7 +231,7 @@ func (r *round) run(ctx context.Context, batch *sourceBatch) error {
 			if err := r.flush(ctx); err != nil || !isTransaction {
 				return err
 			}
-			return explainKafka(producer.EndTransaction(ctx, kgo.TryCommit), "cannot commit a transaction")
+			return explainKafka(client.CommitTransaction(ctx, producer), "cannot commit a transaction")
 		})
 	})
 	if err != nil {

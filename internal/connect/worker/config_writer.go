@@ -81,7 +81,7 @@ func (h *herder) transact(ctx context.Context, decide decision) error {
 		return err
 	}
 	if err = client.ProduceAll(ctx, producer, records); err == nil {
-		err = producer.EndTransaction(ctx, kgo.TryCommit)
+		err = client.CommitTransaction(ctx, producer)
 	}
 	if err != nil {
 		// The next writer or the timeout aborts the transaction.

@@ -230,7 +230,7 @@ func (p *producer) commitWithRecords(ctx context.Context, offsets map[topicParti
 	if err := p.addOffsets(ctx, transaction{p.transactionalID, id, epoch}, offsets); err != nil {
 		return err
 	}
-	return p.client.EndTransaction(ctx, kgo.TryCommit)
+	return client.CommitTransaction(ctx, p.client)
 }
 
 func (p *producer) commitWithoutRecords(ctx context.Context, offsets map[topicPartition]task.Offset) error {

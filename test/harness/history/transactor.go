@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"moldau.dev/moldau/internal/client"
 )
 
 // Transactor simulates an application with a transactional producer. Most of its transactions commit. At random it also
@@ -150,7 +152,13 @@ func (a *Transactor) commitOffset(ctx context.Context, t *transaction) error {
 
 // end commits or aborts the transaction and reports whether that succeeded. After a failure the application restarts.
 func (a *Transactor) end(ctx context.Context, how kgo.TransactionEndTry) bool {
-	if ctx.Err() != nil || a.client.EndTransaction(ctx, how) != nil {
+	err := ctx.Err()
+	if err == nil && how == kgo.TryCommit {
+		err = client.CommitTransaction(ctx, a.client)
+	} else if err == nil {
+		err = a.client.EndTransaction(ctx, how)
+	}
+	if err != nil {
 		a.Close()
 	}
 	return a.client != nil
@@ -165,7 +173,7 @@ func (a *Transactor) commitAsZombie(ctx context.Context, t *transaction) error {
 		return nil
 	}
 	a.History.setState(t, fenced)
-	if a.Random.IntN(2) == 0 && a.write(ctx, zombie, t) != nil || zombie.EndTransaction(ctx, kgo.TryCommit) != nil {
+	if a.Random.IntN(2) == 0 && a.write(ctx, zombie, t) != nil || client.CommitTransaction(ctx, zombie) != nil {
 		return nil
 	}
 	return fmt.Errorf("%w: the commit of %s is acknowledged", errZombie, t.name)

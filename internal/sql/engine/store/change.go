@@ -146,7 +146,7 @@ func (c *change) attempt(ctx context.Context) error {
 		return err // The next writer or the timeout aborts the transaction.
 	}
 	c.inDoubt = records[0]
-	if err := producer.EndTransaction(ctx, kgo.TryCommit); err != nil {
+	if err := client.CommitTransaction(ctx, producer); err != nil {
 		return err
 	}
 	return c.awaitVisible(ctx, records[0])

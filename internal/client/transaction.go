@@ -27,6 +27,21 @@ func ProduceAll(ctx context.Context, producer *kgo.Client, records []*kgo.Record
 	}
 }
 
+// CommitTransaction commits the producer's open transaction. The caller must have checked the results of all records.
+//
+// It works around a race in franz-go 1.22, which sends the first records of a topic before it has stored the topic's
+// partitions. If EndTransaction runs in between, it finds no partition with records. It then aborts the transaction and
+// returns nil. AbortBufferedRecords has nothing to abort after a flush, but it waits for the lock around both steps.
+func CommitTransaction(ctx context.Context, producer *kgo.Client) error {
+	if err := producer.Flush(ctx); err != nil {
+		return err
+	}
+	if err := producer.AbortBufferedRecords(ctx); err != nil {
+		return err
+	}
+	return producer.EndTransaction(ctx, kgo.TryCommit) //nolint:forbidigo // This is the safe wrapper.
+}
+
 // IsFencingError reports whether another producer with the same transactional ID has made an operation fail.
 func IsFencingError(err error) bool {
 	return slices.ContainsFunc([]error{
