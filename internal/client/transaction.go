@@ -27,11 +27,13 @@ func ProduceAll(ctx context.Context, producer *kgo.Client, records []*kgo.Record
 	}
 }
 
-// CommitTransaction commits the producer's open transaction. The caller must have checked the results of all records.
+// CommitTransaction commits the producer's open transaction. The caller must have checked the results of all records,
+// and must not produce during the call.
 //
 // It works around a race in franz-go 1.22, which sends the first records of a topic before it has stored the topic's
 // partitions. If EndTransaction runs in between, it finds no partition with records. It then aborts the transaction and
-// returns nil. AbortBufferedRecords has nothing to abort after a flush, but it waits for the lock around both steps.
+// returns nil. AbortBufferedRecords has nothing to abort after a flush, but it acquires unknownTopicsMu, and so waits
+// until franz-go's storePartitionsUpdate has returned.
 func CommitTransaction(ctx context.Context, producer *kgo.Client) error {
 	if err := producer.Flush(ctx); err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/classic"
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/offset"
+	"moldau.dev/moldau/broker/internal/group/streams"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -244,19 +245,21 @@ func (s *Shard) releaseIfRolledBack(g *classic.Group, err error) {
 
 // cleanUp deletes expired offsets, and deletes empty groups that have no offsets left (KIP-211).
 //
-// Differs from Kafka: the offsets of a group whose ID starts with "_moldau-sql-" do not expire. A SQL query would
-// otherwise process its input twice after a long stop. The SQL service deletes the group together with the query.
+// Differs from Kafka: the offsets of a streams group whose ID starts with "_moldau-sql-" do not expire. A SQL query
+// would otherwise process its input twice after a long stop. The SQL service deletes the group together with the query.
 func (s *Shard) cleanUp(now time.Time) result {
 	var r result
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
-		if g, ok := g.(modernGroup); ok && !g.Kind().CommitsOffsets {
+		modern, isModern := g.(modernGroup)
+		if isModern && !modern.Kind().CommitsOffsets {
 			continue
 		}
-		if strings.HasPrefix(id, kafka.SQLPrefix) {
-			continue
+		expiry := g.expiry()
+		if isModern && modern.Kind() == streams.Kind && strings.HasPrefix(id, kafka.SQLPrefix) {
+			expiry.Applies = false
 		}
-		keys, all := s.offsets.Expired(id, g.expiry(), now, s.config().OffsetsRetention)
+		keys, all := s.offsets.Expired(id, expiry, now, s.config().OffsetsRetention)
 		r.Records = append(r.Records, offsetTombstones(keys)...)
 		if all && g.isEmpty() {
 			r.Records = append(r.Records, g.tombstones()...)

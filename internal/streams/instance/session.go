@@ -42,7 +42,7 @@ type session struct {
 
 	// tasks is in the order in which the tasks get their next turn.
 	tasks []*ownedTask
-	// isInternalOutput has an entry for each topic that the session has written to.
+	// isInternalOutput says for each topic that the session has written to whether it is an internal topic.
 	isInternalOutput map[string]bool
 
 	// commitTimer sets commitDue and signals commitSignal. The flag is cheap enough to be checked after every record.

@@ -58,8 +58,8 @@ func (t *thread) run(ctx context.Context) error {
 	})
 }
 
-// leaveAfterFailure leaves the group if the thread stops between two sessions. The other members would otherwise wait
-// for the session timeout before they take over its tasks.
+// leaveAfterFailure leaves the group if the thread stops while it waits to retry. The other members would otherwise
+// get its tasks only after the coordinator has missed its heartbeats.
 func (t *thread) leaveAfterFailure(ctx context.Context) {
 	if !t.keepsMembership {
 		return

@@ -64,7 +64,7 @@ type Task struct {
 	latestTime int64
 	origin     origin
 	output     outputBuffer
-	// external is the result of ExternalRecords.
+	// external counts the processed records, without those of repartition topics.
 	external int64
 	// err is the failure that stopped the task.
 	err error
