@@ -2,12 +2,12 @@
 // Apache Kafka and Moldau, with these applications:
 //   - Kafka Streams with exactly_once_v2, with the classic and the streams group protocol
 //   - Kafka Connect with an exactly-once source connector
-//   - a third-party schema registry
+//   - a schema registry in its own process
 //
 // Each test kills the application and the broker. The application must then restore its state from compacted topics.
 // Kafka Streams also runs on a three-node Moldau cluster whose group coordinator is killed.
 //
 // `make ecosystem` runs the tests, which need Java 17 and Maven. The make variable REGISTRY names a program that takes
 // a broker address and an HTTP port and starts a Confluent-compatible registry, such as Karapace. Without it, the
-// registry test is skipped.
+// test runs `moldau registry`.
 package ecosystem

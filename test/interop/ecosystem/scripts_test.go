@@ -190,12 +190,15 @@ func testConnect(s fixture) {
 
 // testSchemaRegistry checks that a restarted registry restores the same state from its compacted topic.
 func testSchemaRegistry(s fixture) {
-	if *registry == "" {
-		s.Skip("the -registry flag is not set")
-	}
 	address := s.freeAddress()
-	_, port, _ := net.SplitHostPort(address)
-	kill := s.launch(*registry, s.Addr(), port)
+	launch := func() (kill func()) {
+		if *registry == "" {
+			return s.launch(*binary, "registry", "--brokers", s.Addr(), "--listen", address)
+		}
+		_, port, _ := net.SplitHostPort(address)
+		return s.launch(*registry, s.Addr(), port)
+	}
+	kill := launch()
 	for _, subject := range []string{"gone", "hidden", "kept"} {
 		for version := range 3 {
 			schema := fmt.Sprintf(
@@ -223,7 +226,7 @@ func testSchemaRegistry(s fixture) {
 	before := state()
 	kill()
 	s.restartBroker()
-	s.launch(*registry, s.Addr(), port)
+	launch()
 	// Register a schema to wait for the restarted registry, which accepts writes only after it has read all of
 	// _schemas.
 	id := s.call("POST", address+"/subjects/new/versions", `{"schema": "\"int\""}`)
