@@ -14,7 +14,12 @@ permissions:
 jobs:
   nightly:
     runs-on: ubuntu-24.04
+    # GitHub ends a job after six hours, which is too short for all targets.
     timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [0, 1, 2]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
@@ -25,13 +30,16 @@ jobs:
           fetch-depth: 0 # make upgrade-test builds the last release from the history.
       - run: git config --global --add safe.directory "$PWD"
       # New vulnerabilities are reported even if the code has not changed.
-      - run: make vulncheck
+      - if: matrix.shard == 0
+        run: make vulncheck
       - if: ${{ !cancelled() }}
         run: make nightly
         env:
           TARGETS: ${{ inputs.targets }}
+          SHARD: ${{ matrix.shard }}
+          SHARDS: ${{ strategy.job-total }}
       - if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4
         with:
-          name: logs
+          name: logs-${{ matrix.shard }}
           path: bin/nightly
