@@ -3,6 +3,7 @@ package lake
 import (
 	"context"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -44,13 +45,15 @@ func TestSlowMergeSucceedsOnBusyTable(t *testing.T) {
 			}
 		})
 		ctx, stop := context.WithCancel(t.Context())
-		go f.newWriter().Run(ctx)
+		var running sync.WaitGroup
+		w := f.newWriter()
+		running.Go(func() { w.Run(ctx) })
 		for range 300 {
 			f.produceValues("v")
 			time.Sleep(time.Second)
 		}
 		stop()
-		time.Sleep(time.Second)
+		running.Wait()
 		if p := f.progress; p.Counters.MergedFiles == 0 {
 			t.Errorf("no merge after %d reads: %d files, %d small manifests, %q", reads, p.Table.DataFiles,
 				must(f.load().Inventory(t.Context(), func() {})).SmallManifests, p.Warnings)
@@ -84,17 +87,18 @@ func TestSlowWriterIsNotStarved(t *testing.T) {
 			}
 		})
 		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
 		for p := range 2 {
 			w := f.newWriter()
 			w.Broker = partitionLeader{f, p}
-			go w.Run(ctx)
+			running.Go(func() { w.Run(ctx) })
 		}
 		for range 150 {
 			f.produceValues("v")
 			time.Sleep(time.Second)
 		}
 		stop()
-		time.Sleep(time.Second)
+		running.Wait()
 		if got := f.load().Checkpoint.Offsets[1]; got == 0 {
 			t.Error("partition 1 has no rows")
 		}
