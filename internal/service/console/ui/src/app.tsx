@@ -106,13 +106,6 @@ function App() {
         </a>
         {session.principal && (
           <>
-            <nav class="tabs" aria-label="Console">
-              {Object.values(sections).map((name) => (
-                <a href={sectionLink(name)} aria-current={sectionLink(name) === href(path.slice(0, 1)) && "page"}>
-                  {name}
-                </a>
-              ))}
-            </nav>
             <div class="row account">
               {session.readOnly && <Badge tone="warn">Read-only</Badge>}
               <button
@@ -135,6 +128,13 @@ function App() {
                 </button>
               )}
             </div>
+            <nav class="tabs" aria-label="Console">
+              {Object.values(sections).map((name) => (
+                <a href={sectionLink(name)} aria-current={sectionLink(name) === href(path.slice(0, 1)) && "page"}>
+                  {name}
+                </a>
+              ))}
+            </nav>
           </>
         )}
       </header>

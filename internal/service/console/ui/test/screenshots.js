@@ -70,7 +70,7 @@ async function takeTerminal(screens) {
   await page.setContent(`<style>
     body { margin: 0; height: 100vh; display: grid; gap: 3px; background: #3a484f; color: #d5dee2; }
     pre { margin: 0; padding: 0 40px; align-content: center; background: #11181c; }
-    pre { font: 22px/27.5px "JetBrains Mono", monospace; font-variant-ligatures: none; }
+    pre { font: 20px/25px "JetBrains Mono", monospace; font-variant-ligatures: none; }
     .sgr1 { color: #fff; font-weight: bold; }
     .sgr2 { color: #8798a1; }
     .sgr31 { color: #ff9a94; }

@@ -118,7 +118,11 @@ const tones: Record<string, Tone> = { RUNNING: "good", PAUSED: "plain", ERROR: "
 
 function Queries() {
   const queries = useLoad("SHOW QUERIES EXTENDED;", undefined, fetchRows);
-  const counter = (name: string): Column<Record<string, string>> => [`>${name}`, (q) => number(q[name])];
+  // Only persistent queries have counters.
+  const counter = (name: string): Column<Record<string, string>> => [
+    `>${name}`,
+    (q) => (q.Sink ? number(q[name]) : "–"),
+  ];
   return (
     <section>
       <h2>Queries</h2>
