@@ -30,6 +30,21 @@ func TestRejectedMergesDoNotFillStore(t *testing.T) {
 	}
 }
 
+// produceWithWriters runs the writers while it produces one record per second. It returns when they have stopped.
+func (f *fixture) produceWithWriters(t *testing.T, records int, writers ...*Writer) {
+	ctx, stop := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	for _, w := range writers {
+		running.Go(func() { w.Run(ctx) })
+	}
+	for range records {
+		f.produceValues("v")
+		time.Sleep(time.Second)
+	}
+	stop()
+	running.Wait()
+}
+
 // A merge of all files takes longer than the snapshot retention.
 func TestSlowMergeSucceedsOnBusyTable(t *testing.T) {
 	testtier.RequireFull(t)
@@ -44,16 +59,7 @@ func TestSlowMergeSucceedsOnBusyTable(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 		})
-		ctx, stop := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		w := f.newWriter()
-		running.Go(func() { w.Run(ctx) })
-		for range 300 {
-			f.produceValues("v")
-			time.Sleep(time.Second)
-		}
-		stop()
-		running.Wait()
+		f.produceWithWriters(t, 300, f.newWriter())
 		if p := f.progress; p.Counters.MergedFiles == 0 {
 			t.Errorf("no merge after %d reads: %d files, %d small manifests, %q", reads, p.Table.DataFiles,
 				must(f.load().Inventory(t.Context(), func() {})).SmallManifests, p.Warnings)
@@ -86,19 +92,9 @@ func TestSlowWriterIsNotStarved(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 		})
-		ctx, stop := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		for p := range 2 {
-			w := f.newWriter()
-			w.Broker = partitionLeader{f, p}
-			running.Go(func() { w.Run(ctx) })
-		}
-		for range 150 {
-			f.produceValues("v")
-			time.Sleep(time.Second)
-		}
-		stop()
-		running.Wait()
+		first, second := f.newWriter(), f.newWriter()
+		first.Broker, second.Broker = partitionLeader{f, 0}, partitionLeader{f, 1}
+		f.produceWithWriters(t, 150, first, second)
 		if got := f.load().Checkpoint.Offsets[1]; got == 0 {
 			t.Error("partition 1 has no rows")
 		}
@@ -152,13 +148,7 @@ func TestMetadataFilesAreRemovedDespiteLateListing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFixture(t, config.TableAppend, 1)
 		f.store.SetFaults(memstore.Faults{ListDelay: 2 * time.Second})
-		ctx, stop := context.WithCancel(t.Context())
-		go f.newWriter().Run(ctx)
-		for range 200 {
-			f.produceValues("v")
-			time.Sleep(time.Second)
-		}
-		stop()
+		f.produceWithWriters(t, 200, f.newWriter())
 		time.Sleep(time.Minute)
 		if got := len(f.keys(".metadata.json")); got > 120 {
 			t.Errorf("got %d metadata files, and %d versions", got, f.load().LastSequenceNumber)
