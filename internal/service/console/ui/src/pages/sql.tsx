@@ -121,7 +121,7 @@ function Queries() {
   // Only persistent queries have counters.
   const counter = (name: string): Column<Record<string, string>> => [
     `>${name}`,
-    (q) => (q.Sink ? number(q[name]) : "–"),
+    (q) => number(q.Sink ? q[name] : null),
   ];
   return (
     <section>
