@@ -86,8 +86,10 @@ func newWorkDir(t *testing.T) string {
 // runShop simulates the services of an online shop until the test ends. It has a sales peak, and one group that stops
 // for a while and then catches up.
 func (n *node) runShop() {
-	n.runCommands("topics create page-views -p 12", "topics create orders payments app-logs -p 6",
-		"topics create shipments notifications -p 3",
+	// With the default retention, the console warns that this load will fill a small disk.
+	const retention = " -c retention.ms=14400000 -c segment.ms=3600000"
+	n.runCommands("topics create page-views -p 12"+retention, "topics create orders payments app-logs -p 6"+retention,
+		"topics create shipments notifications -p 3"+retention,
 		"topics create inventory customers -p 3 -c cleanup.policy=compact")
 	began := time.Now()
 	progress := func() float64 { return time.Since(began).Seconds() / fill.Seconds() }
