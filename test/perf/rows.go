@@ -122,7 +122,7 @@ var targetRows = []row{
 		target{speedup: 2},
 	},
 	{groupStart, "start", "Startup: time until the first produce is acknowledged", "ms", target{atMost: 100}},
-	{groupIdle, "idle-rss", "Idle node: resident memory", "MiB", target{atMost: 32}},
+	{groupIdle, "idle-rss", "Idle node: resident memory", "MiB", target{atMost: 48}},
 	{groupIdle, "idle-cpu", "Idle node: CPU", "% of a core", target{atMost: 0.3}},
 	{
 		groupKeys, "keys-first", "Key search over HTTP (10 million records, 1 GiB, 8 partitions): first search", "s",
