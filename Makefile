@@ -229,7 +229,7 @@ schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on A
 
 # BENCH holds flags of the runner and the names of benchmark groups (default: those of the performance page).
 # ROUNDS is the number of repetitions.
-bench: build $(NEEDJARS) $(if $(filter streams -all,$(BENCH)),bin/streams/complete) ## benchmark Moldau and Apache Kafka; writes docs/performance.md (Linux, Java 17, Maven; 55 minutes)
+bench: build $(NEEDJARS) $(if $(filter streams -all,$(BENCH)),bin/streams/complete) ## benchmark Moldau and Apache Kafka; writes docs/performance.md (Linux, Java 17, Maven; 70 minutes)
 	$(WITHJARS) $(GO) run ./test/perf $(if $(ROUNDS),-rounds $(ROUNDS)) $(BENCH)
 
 crash: build $(NEEDJARS) ## inject ROUNDS kills and power failures under load; writes docs/internals/reliability/crash.md (needs Java 17 and Maven)
