@@ -24,6 +24,8 @@ FUZZTIME  ?= 10000x
 JARS      := bin/kafka/complete
 NEEDJARS  := $(if $(KAFKA_LIBS),,$(JARS))
 WITHJARS  := KAFKA_LIBS=$(or $(KAFKA_LIBS),$(CURDIR)/$(dir $(JARS)))
+# The connectors' servers are outside the clone, because they run as another user if the tests run as root.
+export CONNECT_SERVERS ?= /var/tmp/moldau-test-servers
 # Tests of the binary have the build tag e2e and receive the binary through a flag, so their results are never cached.
 E2E       := $(GO) test -tags e2e
 # Tests with other build settings leave go vet to `make lint`, because it would check all dependencies again.
@@ -227,9 +229,13 @@ schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on A
 	AVRO_LIBS=$(CURDIR)/bin/avro $(GO) test -count 1 -run ApacheAvro ./internal/schema
 	$(WITHJARS) $(E2E) -run TestRegistr ./test/e2e/process $(BINARY) -registry-faults 6
 
+# Two benchmark groups need further downloads.
+BENCH_NEEDS := $(if $(filter streams -all,$(BENCH)),bin/streams/complete) \
+  $(if $(filter connect -all,$(BENCH)),$(CONNECT_SERVERS)/complete bin/connect/debezium/complete)
+
 # BENCH holds flags of the runner and the names of benchmark groups (default: those of the performance page).
 # ROUNDS is the number of repetitions.
-bench: build $(NEEDJARS) $(if $(filter streams -all,$(BENCH)),bin/streams/complete) ## benchmark Moldau and Apache Kafka; writes docs/performance.md (Linux, Java 17, Maven; 70 minutes)
+bench: build $(NEEDJARS) $(BENCH_NEEDS) ## benchmark Moldau and Apache Kafka; writes docs/performance.md (Linux, Java 17, Maven; 70 minutes)
 	$(WITHJARS) $(GO) run ./test/perf $(if $(ROUNDS),-rounds $(ROUNDS)) $(BENCH)
 
 crash: build $(NEEDJARS) ## inject ROUNDS kills and power failures under load; writes docs/internals/reliability/crash.md (needs Java 17 and Maven)
@@ -279,8 +285,6 @@ lake-test: build bin/lake/venv/complete bin/lake/jars/complete ## read Iceberg t
 	$(E2E) -timeout 30m -v ./$(LAKE) $(BINARY) -tools $(CURDIR)/bin/lake $(if $(KILLS),-kills $(KILLS))
 
 CONNECT := test/interop/connect
-# The servers are outside the clone, because they run as another user if the tests run as root.
-export CONNECT_SERVERS ?= /var/tmp/moldau-test-servers
 
 $(CONNECT_SERVERS)/complete: test/harness/dataserver/install.sh
 	$< $(@D)
