@@ -5,13 +5,14 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 COMMIT    := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=12 --exclude '*'))
 LINKFLAGS := -s -w -funcalign=16 -X moldau.dev/moldau/internal/base/version.linkedCommit=$(COMMIT)
 # These packages are compiled without inlining. Together with -funcalign, that saves 5 MB and keeps the binary within
-# its limit of 90 MB. Do not add the packages of the log, the Kafka protocol or the stream operators.
+# its limit of 90 MB. Do not add the packages of the log, the Kafka protocol, the stream operators or the registry.
 COMPACT   := go.mongodb.org go.yaml.in \
   $(addprefix github.com/,andybalholm apache Azure AzureAD bufbuild cockroachdb/errors cockroachdb/redact geoarrow \
     getsentry go-jose goccy gogo jcmturner minio/minio-go pingcap spf13 tinylib twmb/franz-go/pkg/kadm) \
   $(addprefix moldau.dev/moldau/,broker/offline broker/internal/backup broker/internal/httpgateway) \
   $(addprefix moldau.dev/moldau/internal/,cli client/admin client/doctor client/lag client/manifest connect/restapi \
-    connect/worker lake/table service sql/engine sql/pgcatalog sql/sandbox sql/sqltest streams/admin)
+    connect/worker lake/table sql/engine sql/pgcatalog sql/sandbox sql/sqltest streams/admin) \
+  $(addprefix moldau.dev/moldau/internal/service/,connect console iceberg rest sql)
 GCFLAGS   := $(COMPACT:%=-gcflags=%/...=-l)
 # All build tags that hide tests. Keep .golangci.yml in step.
 TAGS      := e2e,planted,synctests
