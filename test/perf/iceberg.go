@@ -28,8 +28,9 @@ const (
 const (
 	backlogTopic      = "orders"
 	backlogPartitions = 8
-	// conversionTimeout limits the wait until a table has all records of its topic.
-	conversionTimeout = 15 * time.Minute
+	// conversionTimeout limits the wait until a table has all records of its topic. A slow machine needs more than 15
+	// minutes for the default backlog.
+	conversionTimeout = 45 * time.Minute
 	activePartitions  = 3
 	// activeRecords is the number of records that each active topic receives per activeInterval.
 	activeRecords  = 10
