@@ -81,7 +81,7 @@ func (s *suite) measureConnect(ctx context.Context) error {
 }
 
 func (s *suite) runConnectBenchmark(ctx context.Context, name string, round int) error {
-	ctx, cancel := context.WithTimeout(ctx, conversionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	addrs, err := process.FreeAddresses(1)
 	if err != nil {

@@ -92,7 +92,7 @@ func (s *suite) measureStreams(ctx context.Context) error {
 }
 
 func (s *suite) runStreamsBenchmark(ctx context.Context, name string, round int) error {
-	ctx, cancel := context.WithTimeout(ctx, conversionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	properties := map[string]string{}
 	if name != "restart" { // The others do not measure the start, so the delay would only make them longer.

@@ -17,6 +17,9 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
+// roundTimeout limits one round of a benchmark of Connect or of stream processing.
+const roundTimeout = 15 * time.Minute
+
 // suite is the state of one benchmark run.
 type suite struct {
 	options      options
