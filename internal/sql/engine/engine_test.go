@@ -46,6 +46,32 @@ func TestTableSurvivesRestartAndServesQueriesOnAllNodes(t *testing.T) {
 	})
 }
 
+func TestInsertIntoDerivedTableIsRejected(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec(createOrders, createTotals)
+		f.order("tea", 2)
+		a.awaitRows(selectTotals, "tea 2")
+
+		const rejected = "*cannot be inserted into table TOTALS*"
+		a.want("INSERT INTO totals (item, total) VALUES ('tea', 9)", rejected)
+		err := a.engine.Insert(t.Context(), a.request.User, "totals", [][]byte{[]byte(`{"item":"tea","total":9}`)})
+		f.check(fmt.Sprint(err), rejected)
+		a.want(selectTotals, "tea 2")
+		a.want("SELECT item, total FROM totals WHERE item = 'tea'", "tea 2")
+	})
+}
+
+func TestShowQueriesHasNoCountersForPushQuery(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec(createOrders)
+		a.subscribe("SELECT * FROM orders EMIT CHANGES")
+		row := a.exec("SHOW QUERIES EXTENDED").Table.Rows[0]
+		f.check(strings.Join(row, ","), "transient_*,PUSH,RUNNING,,,,,,,,,*")
+	})
+}
+
 func TestDropIsCompletedByAnotherNode(t *testing.T) {
 	testtier.RequireFull(t)
 	withFixture(t, func(t *testing.T, f *fixture) {

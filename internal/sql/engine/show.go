@@ -128,9 +128,15 @@ func (c *call) showQueries(state *definitions.State, s *syntax.Show) *api.Result
 		}
 	}
 	for _, q := range result.Queries {
-		addRow(result, q.ID, q.Kind, q.State, q.Sink, q.Lag, q.Processed, q.Late, q.Failed,
+		count := func(n int64) any {
+			if q.Kind == api.Push {
+				return "" // Push queries have no counters. A value of 0 would suggest that they are idle.
+			}
+			return n
+		}
+		addRow(result, q.ID, q.Kind, q.State, q.Sink, count(q.Lag), count(q.Processed), count(q.Late), count(q.Failed),
 			oneLine(cmp.Or(q.Error, q.Replacement, q.LastRowError)),
-			q.Produced, q.Dropped, q.Owner, oneLine(q.Statement))
+			count(q.Produced), count(q.Dropped), q.Owner, oneLine(q.Statement))
 	}
 	return result
 }

@@ -26,6 +26,9 @@ type Insert struct {
 }
 
 // InsertInto returns an Insert without values. The caller passes its rows to Encode.
+//
+// Differs from ksqlDB: Rows cannot be inserted into a table that CREATE TABLE AS has made. ksqlDB writes such a row to
+// the table's topic but not to its state, so push queries see the row and pull queries do not.
 func (p *Planner) InsertInto(name syntax.Ident) (*Insert, error) {
 	target, err := p.declared(name)
 	switch {
@@ -33,6 +36,9 @@ func (p *Planner) InsertInto(name syntax.Ident) (*Insert, error) {
 		return nil, err
 	case target.IsReadOnly:
 		return nil, readOnly(name, target)
+	case target.IsDerived && target.Kind == catalog.Table:
+		return nil, syntax.Errorf(name, "values cannot be inserted into table %s, because it is the result of a query",
+			target.Name).WithHint("insert them into a stream or table that the query reads")
 	case target.Window != nil:
 		return nil, syntax.Errorf(name, "values cannot be inserted into %s, because it is windowed", target.Name)
 	}
@@ -68,10 +74,6 @@ func (p *Planner) insertValues(s *syntax.InsertValues) (*Change, error) {
 // warnings returns the reasons for which queries will not see the row.
 func (in *Insert) warnings() (warnings []string) {
 	t := in.Target
-	if t.IsDerived && t.Kind == catalog.Table {
-		warnings = append(warnings, "The row is written only to the topic of "+t.Name+
-			". The query that maintains the table does not see it, and a lookup by key may not find it.")
-	}
 	if t.TimestampColumn != "" && !slices.Contains(in.indexes, indexOf(in.columns, t.TimestampColumn)) {
 		warnings = append(warnings,
 			"Queries will skip the row, because its TIMESTAMP column "+t.TimestampColumn+" has no value.")
