@@ -27,7 +27,8 @@ import (
 // at random, and the store fails, loses responses, and pauses them for longer than the snapshot retention. Every
 // snapshot must have exactly the rows of the records below its offsets.
 func TestTableMatchesLogDespiteFaults(t *testing.T) {
-	for seed := range uint64(testtier.Pick(2, 12)) {
+	testtier.RequireFull(t)
+	for seed := range uint64(12) {
 		mode := []config.TableMode{config.TableAppend, config.TableUpsert}[seed%2]
 		t.Run(fmt.Sprint(mode, seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

@@ -43,7 +43,7 @@ type Result struct {
 type Table struct {
 	Columns []string   `json:"columns"`
 	Rows    [][]string `json:"rows"`
-	// IsInteger has the names of the columns whose values are decimal integers. An empty value means NULL.
+	// IsInteger has the names of the columns whose values are decimal integers, or empty if they are unknown.
 	IsInteger map[string]bool `json:"isInteger,omitempty"`
 }
 

@@ -67,8 +67,11 @@ func TestShowQueriesHasNoCountersForPushQuery(t *testing.T) {
 		a := f.start("a")
 		a.exec(createOrders)
 		a.subscribe("SELECT * FROM orders EMIT CHANGES")
-		row := a.exec("SHOW QUERIES EXTENDED").Table.Rows[0]
-		f.check(strings.Join(row, ","), "transient_*,PUSH,RUNNING,,,,,,,,,*")
+		table := a.exec("SHOW QUERIES EXTENDED").Table
+		f.check(strings.Join(table.Rows[0], ","), "transient_*,PUSH,RUNNING,,,,,,,,,*")
+		if !table.IsInteger["Lag"] {
+			t.Error("the column Lag is not an integer column")
+		}
 	})
 }
 

@@ -121,6 +121,9 @@ func (c *call) showQueries(state *definitions.State, s *syntax.Show) *api.Result
 	if s.Extended {
 		result.Table.Columns = append(result.Table.Columns, "Produced", "Dropped", "Owner", "Statement")
 	}
+	for _, column := range []string{"Lag", "Processed", "Late", "Failed", "Produced", "Dropped"} {
+		result.Table.IsInteger[column] = true // addRow cannot infer the type if there are only push queries.
+	}
 	result.Queries = c.describeQueries(c.visibleQueries(state))
 	for _, p := range c.engine.transients.listPushes() {
 		if c.mayManage(c.ctx, p.description.Owner) && c.mayDescribe(c.ctx, p.inputs...) {

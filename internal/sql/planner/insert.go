@@ -38,7 +38,8 @@ func (p *Planner) InsertInto(name syntax.Ident) (*Insert, error) {
 		return nil, readOnly(name, target)
 	case target.IsDerived && target.Kind == catalog.Table:
 		return nil, syntax.Errorf(name, "values cannot be inserted into table %s, because it is the result of a query",
-			target.Name).WithHint("insert them into a stream or table that the query reads")
+			target.Name).WithHint("insert them into a source of the query, or drop the table and declare its " +
+			"topic with CREATE TABLE")
 	case target.Window != nil:
 		return nil, syntax.Errorf(name, "values cannot be inserted into %s, because it is windowed", target.Name)
 	}

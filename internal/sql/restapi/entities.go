@@ -93,6 +93,9 @@ func queryStatus(state api.QueryState) string {
 
 // queryDetails returns the facts about a query for which ksqlDB has no fields.
 func queryDetails(q api.Query) object {
+	if q.Kind == api.Push {
+		return object{"owner": q.Owner, "state": q.State}
+	}
 	return object{
 		"owner": q.Owner, "state": q.State, "error": q.Error, "replacement": q.Replacement, "lag": q.Lag,
 		"processed": q.Processed, "produced": q.Produced, "late": q.Late, "failed": q.Failed, "dropped": q.Dropped,
