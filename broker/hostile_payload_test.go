@@ -148,10 +148,14 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 	// Join with member metadata that is larger than the maximum record size of __consumer_offsets.
 	big := *join
 	big.Group = "big"
+	// Both the client and the coordinator use the rebalance timeout as the deadline for SyncGroup.
+	big.RebalanceTimeoutMillis = 60_000
 	big.MemberID = c.obtainMemberID(&big)
 	big.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, 2*mib)}}
-	before := heapInUse()
 	joined := sendRequest[*kmsg.JoinGroupResponse](c, &big)
+	if err := kerr.ErrorForCode(joined.ErrorCode); err != nil {
+		t.Fatalf("JoinGroup with large metadata: %v", err)
+	}
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Group = "big"
 	sync.MemberID = joined.MemberID
@@ -162,15 +166,11 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 		MemberID:         joined.MemberID,
 		MemberAssignment: make([]byte, 2*mib),
 	}}
-	if joined.ErrorCode == 0 {
-		resp := sendRequest[*kmsg.SyncGroupResponse](c, sync)
-		t.Logf("sync of a giant assignment: %v", kerr.ErrorForCode(resp.ErrorCode))
-		if resp.ErrorCode == 0 {
-			t.Error("an assignment that fits no record was acknowledged")
-		}
+	// Kafka also reports an assignment that exceeds the record size as UNKNOWN_SERVER_ERROR.
+	synced := sendRequest[*kmsg.SyncGroupResponse](c, sync)
+	if err := kerr.ErrorForCode(synced.ErrorCode); !errors.Is(err, kerr.UnknownServerError) {
+		t.Errorf("SyncGroup with an oversized assignment returned %v, want UNKNOWN_SERVER_ERROR", err)
 	}
-	t.Logf("join with giant metadata: %v; heap %d MiB before, %d after",
-		kerr.ErrorForCode(joined.ErrorCode), before/mib, heapInUse()/mib)
 	n.produce("t", 0, 10)
 }
 
