@@ -56,6 +56,9 @@
 //	hosts NAME...     Create servers with these fully qualified names. Other directives use the first label.
 //	                  Braces expand as in Bash.
 //
+// A step before "interrupt" must show that the program is running, for example by waiting for its output. Ctrl-C is
+// lost if it arrives before the shell has started the program.
+//
 // # Hosts
 //
 // A host has its own network interface, host name, home directory, /etc, /var/lib, /var/log and /var/backups. It is
