@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // storedOffsets is the offsets of a connector, wherever they are stored.
@@ -172,6 +173,10 @@ func (g *groupOffsets) edit(ctx context.Context, offsets []connect.Offset, appro
 		if topic == "" || !hasPartition || !hasOffset && offset.Offset != nil {
 			return fmt.Errorf(`%w: the offsets of a sink must have the form {"partition": {"kafka_topic": "orders", `+
 				`"kafka_partition": 0}, "offset": {"kafka_offset": 100}}, or the offset null`, ErrInvalidOffsets)
+		}
+		// An oversized name would overflow its length field in OffsetDelete, and could then select other topics.
+		if err := kafka.ValidateTopicName(topic); err != nil {
+			return fmt.Errorf("%w: %w", ErrInvalidOffsets, err)
 		}
 		if err := g.authorizeTopic(ctx, kmsg.ACLOperationRead, topic); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalidOffsets, err)

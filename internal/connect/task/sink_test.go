@@ -120,6 +120,26 @@ func TestSinkContinuesAtItsOffsets(t *testing.T) {
 	f.wantOffsets(local, spec)
 }
 
+// OffsetDelete stores the length of a topic name in 16 bits. If that length overflows, the broker reads the rest of the
+// name as further topics, for which the connector's creator has not been authorized.
+func TestOffsetEditRejectsOversizedTopicName(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	local, spec := f.prepare(newChannelSink(), "topics", "in")
+	if err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(2)}); err != nil {
+		t.Fatal(err)
+	}
+	// These bytes encode the topic "a" without partitions, and then partition 0 of the topic "in".
+	const encodedTopics = "a\x00\x00\x00\x00" + "\x00\x02in\x00\x00\x00\x01\x00\x00\x00\x00"
+	var edit []connect.Offset
+	for _, padding := range []string{"x", "y"} {
+		edit = append(edit, sinkOffset(encodedTopics+strings.Repeat(padding, 1<<16+1-len(encodedTopics)), 0))
+	}
+	if err := local.EditOffsets(t.Context(), spec, edit); !errors.Is(err, ErrInvalidOffsets) {
+		t.Errorf("EditOffsets returned %.200v, want ErrInvalidOffsets", err)
+	}
+	f.wantOffsets(local, spec, inputOffset(2))
+}
+
 func TestSinkWritesDeadLettersOnceWithHeaders(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("in", 1))
 	f.Produce("in", "a", "bad", "reject", "flaky")
