@@ -53,6 +53,11 @@ func (scriptedEngine) Execute(ctx context.Context, r api.Request, out api.Output
 		case "create":
 			command := api.Command{Verb: "CREATE", Object: "STREAM", Name: "S"}
 			return &api.Result{Message: fmt.Sprint(r.Properties), Command: command}, nil
+		case "queries":
+			return &api.Result{
+				Command: api.Command{Verb: "SHOW", Object: "QUERIES"},
+				Queries: []api.Query{{ID: "q", Kind: api.Push}},
+			}, nil
 		case "connectors":
 			return &api.Result{Command: api.Command{Verb: "SHOW", Object: "CONNECTORS"}, Connect: []byte(`{"c": {
 				"info": {"config": {"connector.class": "File"}},
@@ -124,6 +129,13 @@ func TestWindowBoundsAreKeysOnlyInPullQueries(t *testing.T) {
 		if strings.Contains(got, "`WINDOWEND` BIGINT KEY") != want {
 			t.Errorf("%s: got %s", kind, got)
 		}
+	}
+}
+
+func TestPushQueryIsListedWithoutCounters(t *testing.T) {
+	got := send(newHandler(), "POST", "/ksql", "", `{"ksql": "queries;"}`)
+	if !strings.Contains(got, `"queryType":"PUSH"`) || strings.Contains(got, `"processed"`) {
+		t.Errorf("got %s, want a push query without counters", got)
 	}
 }
 
