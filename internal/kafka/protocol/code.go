@@ -3,6 +3,8 @@ package protocol
 import (
 	"context"
 	"errors"
+	"math"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -39,10 +41,16 @@ func ErrorName(code int16) string {
 
 // Message returns the error message for the client, which is that of a *kafka.Error in err's chain. For other errors it
 // returns nil, so that internal details stay in the broker and the client shows the default text of the error code.
+//
+// Differs from Kafka: An error message is truncated to 32767 bytes, the protocol's limit for strings. Kafka fails to
+// encode a response with a longer message, which can occur if the message quotes a long name from the request.
 func Message(err error) *string {
 	var e *kafka.Error
-	if errors.As(err, &e) {
-		return &e.Message
+	if !errors.As(err, &e) {
+		return nil
 	}
-	return nil
+	if len(e.Message) > math.MaxInt16 {
+		return new(strings.ToValidUTF8(e.Message[:math.MaxInt16], ""))
+	}
+	return &e.Message
 }

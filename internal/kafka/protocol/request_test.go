@@ -290,6 +290,14 @@ func TestErrorsMapToProtocolCodeAndMessage(t *testing.T) {
 	}
 }
 
+func TestLongErrorMessageFitsItsLengthField(t *testing.T) {
+	// The limit of 32767 bytes falls in the middle of a character.
+	got := *Message(kafka.Errorf(kerr.InvalidRequest, "%s", strings.Repeat("é", 20_000)))
+	if want := strings.Repeat("é", 16_383); got != want {
+		t.Errorf("the message has %d bytes, want the first %d", len(got), len(want))
+	}
+}
+
 func BenchmarkDecodeProduce(b *testing.B) {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version = 12
