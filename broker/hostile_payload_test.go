@@ -145,10 +145,11 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 			rejected, members)
 	}
 
-	// Join with member metadata that is larger than the maximum record size of __consumer_offsets.
+	// Make the record of a group, which holds the metadata and assignments of its members, too large to store.
 	big := *join
 	big.Group = "big"
-	// Both the client and the coordinator use the rebalance timeout as the deadline for SyncGroup.
+	// Both the client and the coordinator use the rebalance timeout as the deadline for SyncGroup. A short timeout
+	// expires on a busy machine.
 	big.RebalanceTimeoutMillis = 60_000
 	big.MemberID = c.obtainMemberID(&big)
 	big.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, 2*mib)}}
@@ -166,10 +167,10 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 		MemberID:         joined.MemberID,
 		MemberAssignment: make([]byte, 2*mib),
 	}}
-	// Kafka also reports an assignment that exceeds the record size as UNKNOWN_SERVER_ERROR.
+	// Kafka also reports a group record that is too large as UNKNOWN_SERVER_ERROR.
 	synced := sendRequest[*kmsg.SyncGroupResponse](c, sync)
 	if err := kerr.ErrorForCode(synced.ErrorCode); !errors.Is(err, kerr.UnknownServerError) {
-		t.Errorf("SyncGroup with an oversized assignment returned %v, want UNKNOWN_SERVER_ERROR", err)
+		t.Errorf("SyncGroup for an oversized group returned %v, want UNKNOWN_SERVER_ERROR", err)
 	}
 	n.produce("t", 0, 10)
 }

@@ -174,7 +174,8 @@ func (g *groupOffsets) edit(ctx context.Context, offsets []connect.Offset, appro
 			return fmt.Errorf(`%w: the offsets of a sink must have the form {"partition": {"kafka_topic": "orders", `+
 				`"kafka_partition": 0}, "offset": {"kafka_offset": 100}}, or the offset null`, ErrInvalidOffsets)
 		}
-		// An oversized name would overflow its length field in OffsetDelete, and could then select other topics.
+		// OffsetDelete has a 16-bit length for the name. After an overflow, the broker would read the rest of the name
+		// as further topics, which have not been authorized.
 		if err := kafka.ValidateTopicName(topic); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalidOffsets, err)
 		}

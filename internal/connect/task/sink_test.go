@@ -130,6 +130,7 @@ func TestOffsetEditRejectsOversizedTopicName(t *testing.T) {
 	}
 	// These bytes encode the topic "a" without partitions, and then partition 0 of the topic "in".
 	const encodedTopics = "a\x00\x00\x00\x00" + "\x00\x02in\x00\x00\x00\x01\x00\x00\x00\x00"
+	// The length of each name wraps around to 1. Two names make the broker expect two topics.
 	var edit []connect.Offset
 	for _, padding := range []string{"x", "y"} {
 		edit = append(edit, sinkOffset(encodedTopics+strings.Repeat(padding, 1<<16+1-len(encodedTopics)), 0))
