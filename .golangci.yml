@@ -1,6 +1,6 @@
 version: "2"
 run:
-  timeout: 30m
+  # Do not set a timeout. CI runs the linters at idle priority, so they can wait a long time for the tests.
   # `make lint` checks the files with the tag synctests in a second run.
   build-tags: [e2e, planted]
 linters:
