@@ -33,7 +33,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/objstore/memstore"
-	"moldau.dev/moldau/internal/restorepoint"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
 // These settings restore the newest point without waiting for the heartbeat of the old cluster.

@@ -32,7 +32,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/objstore"
-	"moldau.dev/moldau/internal/restorepoint"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 

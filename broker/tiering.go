@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
-	"moldau.dev/moldau/internal/restorepoint"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
 // openStore checks the settings of the object store, without contacting it.

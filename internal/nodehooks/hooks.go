@@ -4,7 +4,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/objstore"
-	"moldau.dev/moldau/internal/restorepoint"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 	"moldau.dev/moldau/internal/service"
 )
 

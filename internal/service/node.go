@@ -15,7 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/httperror"
-	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/lake/source"
 )

@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
-	"moldau.dev/moldau/internal/restorepoint"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension"
-	"moldau.dev/moldau/internal/restorepoint"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
 // waitTimeout is the time after which a restore logs what it is waiting for.

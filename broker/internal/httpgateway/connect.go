@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/sasl"
 )

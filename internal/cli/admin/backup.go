@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/objstore/cloud"
-	"moldau.dev/moldau/internal/restorepoint"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
 // storeTimeout is the time without progress after which a command cancels a request to a store.

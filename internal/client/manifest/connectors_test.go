@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/client/manifest"
 	"moldau.dev/moldau/internal/connect/catalog"
-	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/connect/process"
+	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 

@@ -19,9 +19,9 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/otlp"
 	"moldau.dev/moldau/internal/connect/connectors/postgres"
 	"moldau.dev/moldau/internal/connect/connectors/syslog"
-	"moldau.dev/moldau/internal/connect/converters"
-	"moldau.dev/moldau/internal/connect/converters/confluent"
 	"moldau.dev/moldau/internal/connect/transforms"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/converters/confluent"
 )
 
 // Catalog returns all built-in connectors, converters, transforms and predicates.

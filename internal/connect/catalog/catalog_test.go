@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/schema/converters"
 )
 
 func testCatalog() Catalog {

@@ -9,7 +9,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/bubble"
-	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/client/access"
 )
 
 func TestLoginsFromOneAddressDoNotDelayOtherCalls(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/catalog"
-	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/schema/converters"
 )
 
 // maxSampleBytes limits the size of the result of Try.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/memo"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/base/memo"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 func castPlugins() []connect.Plugin {

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/memo"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/base/memo"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 func confluentPlugins() []connect.Plugin {

@@ -2,7 +2,7 @@ package transforms
 
 import (
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/base/memo"
 )
 
 func extractFieldPlugins() []connect.Plugin {

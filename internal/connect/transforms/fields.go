@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/memo"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 func asStruct(value any) (*connect.Struct, error) {

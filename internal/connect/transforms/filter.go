@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/base/saferegexp"
-	"moldau.dev/moldau/internal/connect/memo"
 )
 
 func filterPlugins() []connect.Plugin {

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/memo"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/base/memo"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 func flattenPlugins() []connect.Plugin {

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 func headerPlugins() []connect.Plugin {

@@ -2,9 +2,9 @@ package transforms
 
 import (
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
-	"moldau.dev/moldau/internal/connect/memo"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 func logicalRouterPlugins() []connect.Plugin {

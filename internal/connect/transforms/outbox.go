@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/base/memo"
 )
 
 const placementKey = "table.fields.additional.placement"

@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/converters"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/base/memo"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/jsontree"
 )
 
 // expander infers the schema of the JSON in an outbox table.

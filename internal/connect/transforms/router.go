@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/base/saferegexp"
-	"moldau.dev/moldau/internal/connect/javatime"
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/schema/javatime"
 )
 
 func routerPlugins() []connect.Plugin {

@@ -7,7 +7,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/catalog"
-	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/schema/converters"
 )
 
 // test/interop/connect/data compares the transforms with Java's. These tests cover the rest: Confluent's transforms,

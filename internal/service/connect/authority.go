@@ -8,7 +8,7 @@ import (
 	"net/netip"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/service"
 )

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/worker"
 	"moldau.dev/moldau/internal/kafka/config"

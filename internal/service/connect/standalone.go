@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/client/properties"
-	"moldau.dev/moldau/internal/connect/access"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/schema/serde"

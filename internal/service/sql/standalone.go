@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"

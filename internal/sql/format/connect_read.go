@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/values"
 	"moldau.dev/moldau/internal/sql/types"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/shopspring/decimal"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/values"
 	"moldau.dev/moldau/internal/sql/types"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"sync"
 
-	"moldau.dev/moldau/internal/connect/jsontree"
+	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/types"

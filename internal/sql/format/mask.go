@@ -2,9 +2,9 @@ package format
 
 import (
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/converters/confluent"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/converters/confluent"
 	"moldau.dev/moldau/internal/schema/serde"
+	"moldau.dev/moldau/internal/schema/values"
 	"moldau.dev/moldau/internal/sql/types"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/serde"
 )

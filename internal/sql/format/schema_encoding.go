@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/task"

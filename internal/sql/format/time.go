@@ -3,7 +3,7 @@ package format
 import (
 	"time"
 
-	"moldau.dev/moldau/internal/connect/javatime"
+	"moldau.dev/moldau/internal/schema/javatime"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/task"

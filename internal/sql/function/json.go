@@ -9,7 +9,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"moldau.dev/moldau/internal/connect/jsontree"
+	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/sql/types"
 )
 

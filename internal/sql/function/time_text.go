@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"moldau.dev/moldau/internal/connect/javatime"
+	"moldau.dev/moldau/internal/schema/javatime"
 	"moldau.dev/moldau/internal/sql/types"
 )
 

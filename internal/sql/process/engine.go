@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/connect/access"
+	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/types"

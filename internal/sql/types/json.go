@@ -8,8 +8,8 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/jsontree"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // Text returns a value of type t for display. A DOUBLE is written as in Java, BYTES are in Base64, and a compound

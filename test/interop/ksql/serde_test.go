@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/serde"
+	"moldau.dev/moldau/internal/schema/values"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/format"
 	"moldau.dev/moldau/internal/sql/types"

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema/registryclient"
+	"moldau.dev/moldau/internal/schema/values"
 	"moldau.dev/moldau/internal/sql/format"
 	"moldau.dev/moldau/internal/sql/sandbox"
 	"moldau.dev/moldau/internal/sql/sandbox/memregistry"

@@ -21,7 +21,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/record"
-	"moldau.dev/moldau/internal/restorepoint"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
 // objectLayout names the objects of a segment. The first one holds the batches unchanged.

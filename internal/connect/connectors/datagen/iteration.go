@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/jsontree"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // iteration returns a generator that counts from start in steps, and wraps around when it reaches restart.

@@ -6,7 +6,7 @@ import (
 	"regexp/syntax"
 	"unicode/utf8"
 
-	"moldau.dev/moldau/internal/connect/jsontree"
+	"moldau.dev/moldau/internal/schema/jsontree"
 )
 
 // extraRepeats is the maximum number of repetitions that * and + add to their minimum.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // transaction implements provide.transaction.metadata.

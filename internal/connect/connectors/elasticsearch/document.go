@@ -7,9 +7,9 @@ import (
 	"strconv"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/converters"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/jsontree"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // maxIDLength is the server's limit in bytes. A longer ID would fail the whole bulk request.

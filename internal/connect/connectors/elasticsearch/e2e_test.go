@@ -15,7 +15,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
-	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/httpclient"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // object is a JSON object in a request.

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/declare"
 	"moldau.dev/moldau/internal/connect/connectors/httpclient"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 // Plugins returns the Elasticsearch and OpenSearch sink connectors.

@@ -10,8 +10,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/connect/connectors/httpclient"
-	"moldau.dev/moldau/internal/connect/memo"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
 	"moldau.dev/moldau/internal/connect/connectors/httpclient"
-	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/schema/converters"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"os"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 func streamSinkPlugin() connect.Plugin {

@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/declare"
 	"moldau.dev/moldau/internal/connect/connectors/httpclient"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
-	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 func aivenSettings() []connect.Setting {

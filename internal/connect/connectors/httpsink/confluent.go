@@ -10,9 +10,9 @@ import (
 	"moldau.dev/moldau/internal/base/saferegexp"
 	"moldau.dev/moldau/internal/connect/connectors/declare"
 	"moldau.dev/moldau/internal/connect/connectors/httpclient"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
-	"moldau.dev/moldau/internal/connect/converters"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/values"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 func confluentSettings() []connect.Setting {

@@ -12,7 +12,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/httpclient"
-	"moldau.dev/moldau/internal/connect/jsontree"
+	"moldau.dev/moldau/internal/schema/jsontree"
 )
 
 // oauthClient obtains access tokens with client credentials (RFC 6749, section 4.4). Package oauth2 cannot be used,

@@ -9,7 +9,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/httpclient"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // urlTemplate is a URL with the variables ${topic}, ${key} and ${FIELD}.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/javatime"
+	"moldau.dev/moldau/internal/schema/javatime"
 )
 
 // vendor is the author of a Java connector. The vendors differ in their settings, defaults and column types.

@@ -29,8 +29,8 @@ import (
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
 	"moldau.dev/moldau/internal/connect/inbox"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 const (

@@ -21,8 +21,8 @@ import (
 	"moldau.dev/moldau/connect/connecttest"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/catalog"
-	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/connect/task"
+	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/moldautest"
 )

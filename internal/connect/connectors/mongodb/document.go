@@ -9,7 +9,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 const idField = "_id"

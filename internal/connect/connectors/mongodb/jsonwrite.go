@@ -11,7 +11,7 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // jsonFormat writes BSON as the same JSON text as MongoDB's Java driver. The Go driver differs in spaces and escapes,

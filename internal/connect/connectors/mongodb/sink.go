@@ -9,7 +9,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/base/memo"
 )
 
 // sink writes records in their order, with one ordered bulk write for each run of records with the same collection.

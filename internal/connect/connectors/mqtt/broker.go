@@ -17,7 +17,7 @@ import (
 	"github.com/eclipse/paho.mqtt.golang/packets"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 const (

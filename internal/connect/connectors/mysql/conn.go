@@ -16,7 +16,7 @@ import (
 	protocol "github.com/go-mysql-org/go-mysql/mysql"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 // newTLSConfig returns nil if TLS is disabled.

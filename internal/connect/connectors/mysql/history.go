@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // historyRecord is an entry of Debezium's schema history.

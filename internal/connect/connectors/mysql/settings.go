@@ -9,7 +9,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 // Plugins returns Debezium's connectors for MySQL and MariaDB.

@@ -10,8 +10,8 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/declare"
-	"moldau.dev/moldau/internal/connect/javatime"
 	"moldau.dev/moldau/internal/objstore"
+	"moldau.dev/moldau/internal/schema/javatime"
 )
 
 func aivenSettings() []connect.Setting {

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/avrodata"
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/base/memo"
+	"moldau.dev/moldau/internal/schema/avrodata"
 )
 
 // avroFormat writes Avro object container files.

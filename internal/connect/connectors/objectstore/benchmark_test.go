@@ -10,9 +10,9 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
-	"moldau.dev/moldau/internal/connect/avrodata"
-	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/objstore"
+	"moldau.dev/moldau/internal/schema/avrodata"
+	"moldau.dev/moldau/internal/schema/converters"
 )
 
 // orders returns rows with ten fields, which take about 150 bytes in Avro.

@@ -13,8 +13,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/avrodata"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/avrodata"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 const (

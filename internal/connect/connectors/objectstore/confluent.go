@@ -11,10 +11,10 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/declare"
-	"moldau.dev/moldau/internal/connect/converters"
-	"moldau.dev/moldau/internal/connect/javatime"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/objstore"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/javatime"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 const (

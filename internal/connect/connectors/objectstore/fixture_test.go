@@ -14,9 +14,9 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
-	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/objstore/memstore"
+	"moldau.dev/moldau/internal/schema/converters"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // output describes one of the objects of each group.

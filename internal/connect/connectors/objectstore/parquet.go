@@ -10,8 +10,8 @@ import (
 	"github.com/parquet-go/parquet-go/compress/snappy"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/base/version"
-	"moldau.dev/moldau/internal/connect/memo"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/javatime"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/javatime"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/objstore"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // template is a parsed file.name.template.

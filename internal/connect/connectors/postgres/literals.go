@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // cutElement returns the first element of an array or an hstore, which is a string or nil, and the text after it.

@@ -12,7 +12,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/listener"
-	"moldau.dev/moldau/internal/connect/javatime"
+	"moldau.dev/moldau/internal/schema/javatime"
 )
 
 // Plugins returns the syslog connector.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/converters"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // of returns a value with the required schema of its type.

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"moldau.dev/moldau/internal/connect/converters/confluent/registrytest"
+	"moldau.dev/moldau/internal/schema/converters/confluent/registrytest"
 )
 
 var (

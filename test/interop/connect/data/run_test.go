@@ -14,10 +14,10 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/catalog"
-	"moldau.dev/moldau/internal/connect/converters"
-	"moldau.dev/moldau/internal/connect/converters/confluent"
-	"moldau.dev/moldau/internal/connect/converters/confluent/registrytest"
 	"moldau.dev/moldau/internal/connect/transforms"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/converters/confluent"
+	"moldau.dev/moldau/internal/schema/converters/confluent/registrytest"
 )
 
 const goldenFile = "testdata/java.txt"

@@ -14,7 +14,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
-	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/schema/converters"
 )
 
 var jars = flag.String("jars", "", "the directory with the jars of pom.xml")

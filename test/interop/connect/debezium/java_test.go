@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/converters"
+	"moldau.dev/moldau/internal/schema/converters"
 )
 
 var (

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // Plugins returns the converters of Apache Kafka.

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/converters"
-	"moldau.dev/moldau/internal/connect/converters/confluent/registrytest"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/converters/confluent/registrytest"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/schema/row"
 )

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/jsontree"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // ParseJSON returns the value of exactly one JSON text, without a schema. Integers become int64, other numbers float64,

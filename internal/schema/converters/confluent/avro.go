@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/avrodata"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/avrodata"
 )
 
 func avroSettings() []connect.Setting {

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // ConnectSchema returns a new Connect schema for an Avro type. It returns nil for Confluent's record Anything. Other

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/jsontree"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // anythingSchema describes a value without a schema. At most one of its fields is not null.

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/jsontree"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 func (f jsonFormat) generate(s *connect.Schema) (*schema.Schema, string, error) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/schema"
 )
 

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/converters"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // These names appear in the Connect schemas of JSON Schemas.

@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // jsonDeriver converts one JSON Schema to a Connect schema.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
 	"moldau.dev/moldau/internal/security/ssl"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 func must[T any](value T, err error) T {

@@ -5,10 +5,10 @@ import (
 	"unicode/utf8"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/values"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/avrowire"
 	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // maxValues limits the values in one record. An empty Avro record takes no bytes, so the input's size is no limit.

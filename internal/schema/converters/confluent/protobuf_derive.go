@@ -8,10 +8,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/avrodata"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/avrodata"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/row/rowproto"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // derived is the Connect schema for a part of a Protobuf schema, with the conversion of its row values. The functions

@@ -9,8 +9,8 @@ import (
 	"strconv"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/schema/jsontree"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // JSONFormat holds the options of JsonConverter. The zero JSONFormat has Kafka's defaults.

@@ -11,7 +11,7 @@ import (
 	"unicode/utf16"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/javatime"
+	"moldau.dev/moldau/internal/schema/javatime"
 )
 
 // MillisPerDay is the length of a day in milliseconds.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 const strategyPackage = "io.confluent.kafka.serializers.subject."

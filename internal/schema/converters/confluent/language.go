@@ -6,9 +6,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/avrodata"
-	"moldau.dev/moldau/internal/connect/converters"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/avrodata"
+	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/row/rowproto"
 )
 

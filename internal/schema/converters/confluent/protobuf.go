@@ -11,12 +11,12 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/avrodata"
-	"moldau.dev/moldau/internal/connect/memo"
-	"moldau.dev/moldau/internal/connect/values"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/avrodata"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/row/rowproto"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // These names appear in the Connect schemas of Protobuf messages.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
+	"moldau.dev/moldau/internal/schema/jsontree"
 )
 
 // jsonTypeNames is indexed by connect.Type.

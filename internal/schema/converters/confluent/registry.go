@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/connect/connectors/tlsconfig"
-	"moldau.dev/moldau/internal/connect/memo"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/registryclient"
+	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
 const urlKey, tlsPrefix = "schema.registry.url", "schema.registry."

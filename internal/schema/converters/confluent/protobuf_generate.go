@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/avrodata"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/avrodata"
 )
 
 const wrappersFile = "google/protobuf/wrappers.proto"

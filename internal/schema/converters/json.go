@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/jsontree"
-	"moldau.dev/moldau/internal/connect/memo"
+	"moldau.dev/moldau/internal/base/memo"
+	"moldau.dev/moldau/internal/schema/jsontree"
 )
 
 func jsonPlugin() connect.Plugin {
