@@ -2,13 +2,14 @@ package moldautest
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -46,13 +47,7 @@ func lookupByName[T any](kind, name string, byName map[string]T) (T, error) {
 			near = append(near, known)
 		}
 	}
-	if closest, ok := config.Nearest(name, func(yield func(string) bool) {
-		for known := range byName {
-			if !yield(known) {
-				return
-			}
-		}
-	}); ok && !slices.Contains(near, closest) {
+	if closest, ok := spelling.Nearest(name, slices.Sorted(maps.Keys(byName))); ok && !slices.Contains(near, closest) {
 		near = append(near, closest)
 	}
 	slices.Sort(near)

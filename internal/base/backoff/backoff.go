@@ -1,6 +1,7 @@
-// Package backoff computes exponentially growing delays between retries.
+// Package backoff computes exponentially growing delays between retries, and has the loop that retries an operation.
 //
-// It reads no clock and never sleeps, so deterministic state machines can use it. Use pause.For to wait for a delay.
+// [Policy.Delay] and [Counter] read no clock and use no randomness, so deterministic state machines can use them. All
+// other code uses [Policy.Retry] or [Policy.Wait], which add jitter.
 package backoff
 
 import "time"

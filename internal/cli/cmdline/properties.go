@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/client/properties"
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Property describes a Kafka client property that a command accepts.
@@ -95,12 +94,6 @@ func millisSetter(field func(*settings) *time.Duration) func(*settings, string) 
 		*field(s) = d
 		return nil
 	}
-}
-
-// Nearest returns the candidate that is most similar to a misspelled name, and reports whether it is similar enough to
-// suggest.
-func Nearest(name string, candidates []string) (string, bool) {
-	return config.Nearest(name, slices.Values(candidates))
 }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -205,7 +206,7 @@ func (c *Connection) correctionHint(key string) (hint string, ok bool) {
 	if ours, ok := librdkafkaNames[key]; ok {
 		return "that is a librdkafka property, but this command uses the Java names: set " + ours, true
 	}
-	near, ok := Nearest(key, c.propertyNames())
+	near, ok := spelling.Nearest(key, c.propertyNames())
 	return "did you mean " + near + "?", ok
 }
 
@@ -237,7 +238,7 @@ func (c *Connection) checkBrokers() error {
 		if key == bootstrapServers {
 			return WithHint(Usagef("the properties have no value for %s", key), hint)
 		}
-		_, misspelled := Nearest(key, []string{bootstrapServers})
+		_, misspelled := spelling.Nearest(key, []string{bootstrapServers})
 		if misspelled || strings.Contains(key, "bootstrap") || strings.HasSuffix(key, "broker.list") {
 			return WithHint(Usagef("the properties have %s, but no value for %s", key, bootstrapServers), hint)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/spelling"
 )
 
 // usageError marks an error as caused by invalid flags or arguments.
@@ -77,7 +78,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 		}
 	}
 	err := Usagef("there is no command %q", strings.TrimSpace(commandName(cmd)+" "+name))
-	if near, ok := Nearest(name, names); ok {
+	if near, ok := spelling.Nearest(name, names); ok {
 		return WithHint(err, "did you mean '%s %s'?", cmd.CommandPath(), near)
 	}
 	return WithHint(err, "'%s --help' lists the commands", cmd.CommandPath())
@@ -102,7 +103,7 @@ func FlagError(cmd *cobra.Command, err error) error {
 				names = append(names, f.Name)
 			}
 		})
-		if near, ok := Nearest(unknown.GetSpecifiedName(), names); ok && unknown.GetSpecifiedShortnames() == "" {
+		if near, ok := spelling.Nearest(unknown.GetSpecifiedName(), names); ok && unknown.GetSpecifiedShortnames() == "" {
 			return WithHint(AsUsage(err), "did you mean --%s?", near)
 		}
 	case errors.As(err, &invalid):

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/base/invariant"
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -153,7 +154,7 @@ func (o *options) resolve(name string) (flag, error) {
 	if len(matches) > 1 {
 		return flag{}, cmdline.WithHint(err, "it could mean --%s", strings.Join(matches, " or --"))
 	}
-	if near, ok := cmdline.Nearest(name, supported); ok {
+	if near, ok := spelling.Nearest(name, supported); ok {
 		return flag{}, cmdline.WithHint(err, "did you mean --%s?", near)
 	}
 	return flag{}, err

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -73,7 +74,7 @@ func unknownTopic(ctx context.Context, admin *kadm.Client, name string) error {
 	err := &unknownTopicError{name: name}
 	// Ignore a failure to list the topics. The list is needed only to suggest a similar topic name.
 	if all, listErr := admin.ListTopics(ctx); listErr == nil {
-		if near, ok := cmdline.Nearest(name, all.Names()); ok {
+		if near, ok := spelling.Nearest(name, all.Names()); ok {
 			err.near = near
 		}
 	}

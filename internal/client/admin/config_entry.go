@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -73,7 +74,7 @@ func ParseConfigResource(kind, name string) (ConfigResource, error) {
 	}
 	slices.Sort(kinds)
 	err := invalidf("unknown kind of resource %q: want one of %s", kind, strings.Join(kinds, ", "))
-	if near, ok := nearest(kind, kinds); ok {
+	if near, ok := spelling.Nearest(kind, kinds); ok {
 		return ConfigResource{}, withHint(err, "did you mean %s?", near)
 	}
 	return ConfigResource{}, err

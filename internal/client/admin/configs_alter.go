@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -240,7 +241,7 @@ func addKeyHint(err error, message string, kind kmsg.ConfigResourceType, names [
 			}
 			continue
 		}
-		if near, ok := nearest(name, known); ok {
+		if near, ok := spelling.Nearest(name, known); ok {
 			return withHint(err, "did you mean %s?", near)
 		}
 	}

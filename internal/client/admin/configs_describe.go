@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -130,7 +131,7 @@ func (cl *Client) describeKeys(ctx context.Context, r ConfigResource, names []st
 			continue
 		}
 		err := notFoundf("%s has no configuration %q", r, name)
-		if near, ok := nearest(name, keyNames(r.Type)); ok {
+		if near, ok := spelling.Nearest(name, keyNames(r.Type)); ok {
 			return nil, withHint(err, "did you mean %s?", near)
 		}
 		return nil, withHint(err, "'moldau configs describe %s %s --all' lists them",

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/client"
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Kinds of errors, for use with errors.Is.
@@ -118,15 +118,10 @@ func withHint(err error, format string, args ...any) error {
 // unknownName returns the error for a name that does not exist. The hint suggests the most similar name.
 func unknownName(noun, name string, names []string) error {
 	err := notFoundf("there is no %s %q", noun, name)
-	if near, ok := nearest(name, names); ok {
+	if near, ok := spelling.Nearest(name, names); ok {
 		return withHint(err, "did you mean %s?", near)
 	}
 	return withHint(err, "'moldau %ss list' lists them", noun)
-}
-
-// nearest returns the candidate that is most similar to a misspelled name, and reports whether one is similar enough.
-func nearest(name string, candidates []string) (string, bool) {
-	return config.Nearest(name, slices.Values(candidates))
 }
 
 // failures collects the errors of individual items in an operation whose other items may succeed.

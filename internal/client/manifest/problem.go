@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Position is a line of a file. The zero value stands for no position, as for a resource that is pruned.
@@ -85,7 +85,7 @@ func (p *Problems) asError() error {
 // withSuggestion adds a hint to the error about an unknown name. The hint is the most similar known name, or the list
 // of all of them.
 func withSuggestion(err error, name string, known []string) error {
-	if near, ok := config.Nearest(name, slices.Values(known)); ok {
+	if near, ok := spelling.Nearest(name, known); ok {
 		return client.WithHint(err, "did you mean %s?", near)
 	}
 	return client.WithHint(err, "use %s", strings.Join(known, ", "))

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/base/spelling"
 )
 
 // Kind is the type of a plug-in, spelled as in the REST API.
@@ -89,7 +89,7 @@ func unknownClass(class string, known []string) error {
 		byShortName[strings.TrimSuffix(outer, "Connector")] = name
 	}
 	var suggestion string
-	if nearest, ok := config.Nearest(shortName(class), slices.Values(slices.Sorted(maps.Keys(byShortName)))); ok {
+	if nearest, ok := spelling.Nearest(shortName(class), slices.Sorted(maps.Keys(byShortName))); ok {
 		suggestion = "Did you mean " + byShortName[nearest] + "? "
 	}
 	return fmt.Errorf("this worker does not have the class %q. %s'moldau connectors plugins --all' lists its classes. "+

@@ -10,7 +10,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/saferegexp"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/base/spelling"
 )
 
 // Environment holds the parts of a worker that affect the meaning of a connector's configuration.
@@ -350,12 +350,9 @@ func (b *builder) checkSink() {
 }
 
 func (b *builder) warnOfUnknownKeys() {
-	names := func(yield func(string) bool) {
-		for _, s := range b.Settings {
-			if !yield(s.Name) {
-				return
-			}
-		}
+	var names []string
+	for _, s := range b.Settings {
+		names = append(names, s.Name)
 	}
 	for _, key := range slices.Sorted(maps.Keys(b.values)) {
 		if connect.Lookup(b.Settings, key) != nil {
@@ -365,7 +362,7 @@ func (b *builder) warnOfUnknownKeys() {
 			return
 		}
 		warning := key + " is not a known setting, and has no effect"
-		if nearest, ok := config.Nearest(key, names); ok {
+		if nearest, ok := spelling.Nearest(key, names); ok {
 			warning += ". Did you mean " + nearest + "?"
 		}
 		b.Warnings = append(b.Warnings, warning)

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/spelling"
 )
 
 // formerKeys maps the keys of earlier Kafka versions and of Confluent Platform to migration hints.
@@ -148,7 +150,7 @@ func isMechanismKey(name string) bool {
 // isLikelyTypo reports whether name is within two edits of a broker key.
 func isLikelyTypo(name string) bool {
 	near, ok := brokerDef.Nearest(name)
-	return ok && editDistance(name, near, 3) < 3
+	return ok && spelling.Distance(name, near, 3) < 3
 }
 
 // suggestion returns a message suffix that suggests the intended key for an unknown name, or "".

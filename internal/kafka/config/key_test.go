@@ -2,7 +2,6 @@ package config
 
 import (
 	"math"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -78,15 +77,6 @@ func TestNearestSuggestsKeyForTypo(t *testing.T) {
 	} {
 		if got, ok := brokerDef.Nearest(name); got != want || ok != (want != "") {
 			t.Errorf("%s: %q %v, want %q", name, got, ok, want)
-		}
-	}
-}
-
-// A name of one or two letters must not match a candidate with which it shares no letter.
-func TestShortNameIsNotMatchedToUnrelatedSuggestion(t *testing.T) {
-	for name, want := range map[string]string{"x": "", "ab": "a", "qq": "", "orde": "orders"} {
-		if got, _ := Nearest(name, slices.Values([]string{"a", "b", "orders"})); got != want {
-			t.Errorf("%s: %q, want %q", name, got, want)
 		}
 	}
 }

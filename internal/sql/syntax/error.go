@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
@@ -118,7 +118,7 @@ func (m *mismatch) findMisspelling() (int, string) {
 	for i := max(m.index-1, 0); i <= m.index && i < len(m.input); i++ {
 		candidates := Keywords()
 		for range attemptsPerWord {
-			keyword, ok := config.Nearest(m.input[i].Value, slices.Values(candidates))
+			keyword, ok := spelling.Nearest(m.input[i].Value, candidates)
 			if !ok || !isWord(m.input[i].Value) || isReserved(m.input[i].Value) {
 				break
 			}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/base/spelling"
 )
 
 // Class is the category of an Error. An API derives its status code from it. Test for it with errors.Is.
@@ -96,7 +96,7 @@ func (e *Error) Suggest(word string, candidates []string) *Error {
 	for i, c := range candidates {
 		folded[i] = strings.ToLower(c)
 	}
-	if nearest, ok := config.Nearest(strings.ToLower(word), slices.Values(folded)); ok {
+	if nearest, ok := spelling.Nearest(strings.ToLower(word), folded); ok {
 		return e.WithHint("did you mean %s?", candidates[slices.Index(folded, nearest)])
 	}
 	return e
