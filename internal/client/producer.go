@@ -23,6 +23,7 @@ import (
 type Producer struct {
 	client        *kgo.Client
 	transactional bool
+	deliveries    Deliveries
 	// produced is the number of records so far.
 	produced   int64
 	needsFlush chan struct{}
@@ -57,14 +58,14 @@ func (p *Producer) Produce(ctx context.Context, r *kgo.Record, done func(*kgo.Re
 	p.produced++
 	number := p.produced
 	partition := r.Partition
-	p.client.Produce(ctx, r, func(r *kgo.Record, err error) {
+	p.deliveries.Produce(ctx, p.client, r, p.deliveries.Track(func(r *kgo.Record, err error) {
 		if p.transactional || !errors.Is(err, kerr.UnknownTopicID) {
 			done(r, err)
 			return
 		}
 		r.Partition = partition // The client has chosen a partition of the deleted topic.
 		p.hold(heldRecord{r, number, done})
-	})
+	}))
 }
 
 // NeedsFlush returns a channel that receives a value when records wait to be resent. A caller that waits for input must
@@ -73,7 +74,7 @@ func (p *Producer) NeedsFlush() <-chan struct{} { return p.needsFlush }
 
 // Flush blocks until all records have their final result. It fails only if ctx ends first.
 func (p *Producer) Flush(ctx context.Context) error {
-	if err := p.client.Flush(ctx); err != nil {
+	if err := p.deliveries.Flush(ctx, p.client); err != nil {
 		return err
 	}
 	held := p.takeHeld()
@@ -83,9 +84,9 @@ func (p *Producer) Flush(ctx context.Context) error {
 			topics[h.record.Topic] = true
 			p.client.PurgeTopicsFromProducing(h.record.Topic)
 		}
-		p.client.Produce(ctx, h.record, h.done)
+		p.deliveries.Produce(ctx, p.client, h.record, p.deliveries.Track(h.done))
 	}
-	return p.client.Flush(ctx)
+	return p.deliveries.Flush(ctx, p.client)
 }
 
 func (p *Producer) hold(h heldRecord) {

@@ -166,8 +166,8 @@ func (s *sender) send(r *kgo.Record) error {
 // completes within timeout. After a signal such as SIGINT, the limit is interruptedTimeout instead. While no record
 // completes, watch prints the error that causes the retries.
 //
-// The delivery timeout of franz-go is unsuitable. It counts from the record's timestamp, which may be years in the
-// past.
+// The delivery timeout of franz-go is unsuitable, because it does not apply to records that an idempotent producer has
+// already sent.
 func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stalled func(error)) {
 	last := int64(-1)
 	since := time.Now()

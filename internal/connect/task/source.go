@@ -206,6 +206,7 @@ type round struct {
 	records, written int
 	latest           map[string]connect.Offset
 	callbacks        []func()
+	deliveries       client.Deliveries
 	// failure is the first error of a record.
 	failure atomic.Pointer[error]
 }
@@ -273,16 +274,16 @@ func (r *round) next(ctx context.Context, start time.Time) *sourceBatch {
 
 // produce hands the records of a batch to the Kafka client. It blocks while the client's buffer is full.
 func (r *round) produce(ctx context.Context, batch *sourceBatch) {
-	done := func(record *kgo.Record, err error) {
+	done := r.deliveries.Track(func(record *kgo.Record, err error) {
 		if err != nil {
 			r.failure.CompareAndSwap(nil, new(explainKafka(err, "cannot write to the topic %s", record.Topic)))
 		}
 		// Release the contents now. The round keeps the record only for its position.
 		record.Key, record.Value, record.Headers = nil, nil, nil
-	}
+	})
 	for i := range batch.records {
 		if record := &batch.records[i]; record.Topic != "" {
-			r.producer.client.Produce(ctx, record, done)
+			r.deliveries.Produce(ctx, r.producer.client, record, done)
 			r.written++
 		}
 	}
@@ -308,7 +309,7 @@ func (b *sourceBatch) positions() []connect.Position {
 
 // flush waits until all records of the round have been acknowledged.
 func (r *round) flush(ctx context.Context) error {
-	if err := r.producer.client.Flush(ctx); err != nil {
+	if err := r.deliveries.Flush(ctx, r.producer.client); err != nil {
 		return err
 	}
 	if err := r.failure.Load(); err != nil {

@@ -54,7 +54,8 @@ type producer struct {
 	// began is the time at which the transaction got its first record.
 	began time.Time
 	// acknowledge is the method onAcknowledged, bound once to save an allocation for each record.
-	acknowledge func(*kgo.Record, error)
+	acknowledge client.Callback
+	deliveries  client.Deliveries
 	failure     atomic.Pointer[error]
 }
 
@@ -67,7 +68,7 @@ type transaction struct {
 
 func newProducer(t *thread, c *cluster, m *member) *producer {
 	p := &producer{cluster: c, member: m, config: &t.config}
-	p.acknowledge = p.onAcknowledged
+	p.acknowledge = p.deliveries.Track(p.onAcknowledged)
 	if !t.config.AtLeastOnce {
 		p.transactionalID, p.offsetsOnly.transactionalID = t.name, t.name+"-offsets"
 	}
@@ -141,7 +142,7 @@ func (p *producer) produce(ctx context.Context, r *kgo.Record) {
 		}
 	}
 	p.hasRecords = true
-	p.client.Produce(ctx, r, p.acknowledge)
+	p.deliveries.Produce(ctx, p.client, r, p.acknowledge)
 }
 
 // begin prepares for the first record after a commit.
@@ -192,7 +193,7 @@ func (p *producer) flush(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.config.TransactionTimeout)
 	defer cancel()
-	if err := p.client.Flush(ctx); err != nil {
+	if err := p.deliveries.Flush(ctx, p.client); err != nil {
 		return cmp.Or(p.err(), fmt.Errorf("wait for the brokers to acknowledge the output: %w", err))
 	}
 	return p.err()
