@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/backoff"
 )
 
 // timeout limits each wait for a connector.
@@ -75,12 +75,7 @@ func Config(t testing.TB, plugin connect.Plugin, values map[string]string) *conn
 
 // retry calls do until it returns an error that is not retriable, or until ctx ends.
 func retry(ctx context.Context, do func() error) error {
-	for {
-		err := do()
-		if !connect.IsRetriable(err) || pause.For(ctx, retryDelay) != nil {
-			return err
-		}
-	}
+	return backoff.Policy{Min: retryDelay, Max: retryDelay}.Retry(ctx, do, backoff.If(connect.IsRetriable))
 }
 
 // Text returns a value as text that a test can compare. Strings and bytes are returned unchanged, and other values as

@@ -122,7 +122,7 @@ func (t *task) repeat(ctx context.Context, a activity, last time.Time) {
 		}
 		t.report(a, err)
 		if err != nil {
-			_ = pause.For(ctx, failures.Next(failureDelay))
+			_ = failures.Wait(ctx, failureDelay)
 		} else {
 			failures.Reset()
 		}

@@ -10,7 +10,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
@@ -67,7 +66,7 @@ func (s *Service) writeObjects(ctx context.Context, id string) (*restorepoint.Ma
 			return m, err
 		}
 		s.opts.Logger.Info("An attempt to create a restore point has failed; retrying", "point", id, "error", err)
-		if pause.For(ctx, retryBackoff.Delay(number)) != nil {
+		if retryBackoff.Wait(ctx, number) != nil {
 			return nil, err
 		}
 	}

@@ -11,7 +11,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -61,7 +60,7 @@ func (m *Manager) runISRUpdates(ctx context.Context) error {
 			retries.Reset()
 			continue
 		}
-		if pause.For(ctx, retries.Next(controllerBackoff)) != nil {
+		if retries.Wait(ctx, controllerBackoff) != nil {
 			return nil
 		}
 	}

@@ -11,7 +11,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -153,7 +152,7 @@ func (m *Manager) runAssignments(ctx context.Context) error {
 			continue
 		}
 		m.assignments.add(replicas...)
-		if pause.For(ctx, retries.Next(controllerBackoff)) != nil {
+		if retries.Wait(ctx, controllerBackoff) != nil {
 			return nil
 		}
 	}

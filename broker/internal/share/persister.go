@@ -11,7 +11,6 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/share/sharestate"
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -39,7 +38,7 @@ const retryTimeout = 15 * time.Second
 func retry(ctx context.Context, try func() (done bool)) {
 	start := time.Now()
 	for n := 0; !try() && time.Since(start) < retryTimeout; n++ {
-		if pause.For(ctx, retryBackoff.Delay(n)) != nil {
+		if retryBackoff.Wait(ctx, n) != nil {
 			return
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -112,7 +111,7 @@ func (s *Service) completeTransaction(
 		}
 		leaderless := missing.count(kerr.LeaderNotAvailable)
 		s.Stats.Leaderless.Add(leaderless)
-		again := pause.For(ctx, markerBackoff.Delay(retry)) == nil
+		again := markerBackoff.Wait(ctx, retry) == nil
 		s.Stats.Leaderless.Add(-leaderless)
 		if !again {
 			return

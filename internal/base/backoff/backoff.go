@@ -1,7 +1,7 @@
 // Package backoff computes exponentially growing delays between retries, and has the loop that retries an operation.
 //
-// [Policy.Delay] and [Counter] read no clock and use no randomness, so deterministic state machines can use them. All
-// other code uses [Policy.Retry] or [Policy.Wait], which add jitter.
+// [Policy.Delay] and [Counter.Next] read no clock and use no randomness, so deterministic state machines can use them.
+// Other code uses [Policy.Retry] or a Wait method, which add jitter.
 package backoff
 
 import "time"

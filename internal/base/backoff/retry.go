@@ -30,12 +30,20 @@ func If(isTransient func(error) bool) func(error, int) bool {
 	return func(err error, _ int) bool { return isTransient(err) }
 }
 
-// Wait blocks for the delay before a retry, or until ctx ends, and returns ctx.Err(). It is for loops that
-// [Policy.Retry] cannot express, such as one that resets its count after progress.
-//
-// The delay is shortened by a random part of up to 20 %, so that clients that failed together do not retry together.
-// Kafka's ExponentialBackoff also uses a jitter of 20 % (KIP-580).
+// Wait blocks for the delay before a retry, with [Jitter], or until ctx ends. It returns ctx.Err(). It is for loops
+// that [Policy.Retry] cannot express, such as one that resets its count after progress.
 func (p Policy) Wait(ctx context.Context, retry int) error {
-	delay := p.Delay(retry)
-	return pause.For(ctx, delay-time.Duration(rand.Int64N(int64(delay/5)+1)))
+	return pause.For(ctx, Jitter(p.Delay(retry)))
+}
+
+// Wait is like [Policy.Wait] for the next retry, and counts that retry.
+func (c *Counter) Wait(ctx context.Context, p Policy) error {
+	c.retries++
+	return p.Wait(ctx, c.retries-1)
+}
+
+// Jitter shortens a delay by a random part of up to 20 %, so that clients that failed together do not retry together.
+// The delay must not be negative. Kafka's clients also use a jitter of 20 % (KIP-580).
+func Jitter(delay time.Duration) time.Duration {
+	return delay - rand.N(delay/5+1)
 }

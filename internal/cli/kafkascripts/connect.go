@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -241,7 +240,7 @@ func (in *invocation) dialFor(
 			in.warnf("WARN %v; retrying", err)
 		}
 		lastErr = err
-		_ = pause.For(waitCtx, retryDelays.Delay(attempt)) // The next attempt notices the end of waitCtx.
+		_ = retryDelays.Wait(waitCtx, attempt) // The next attempt notices the end of waitCtx.
 	}
 }
 

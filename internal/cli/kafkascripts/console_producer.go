@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -258,7 +257,7 @@ func (p *consoleProducer) awaitTopic(ctx context.Context) error {
 			return nil
 		}
 		if isTransient(err) {
-			err = pause.For(ctx, retryDelays.Delay(attempt))
+			err = retryDelays.Wait(ctx, attempt)
 		}
 	}
 	if ctx.Err() != nil {

@@ -15,7 +15,6 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/catalog"
 )
 
@@ -179,7 +178,7 @@ func (j *job) retryAfter(ctx context.Context, err error, timeout time.Duration, 
 		}
 		j.monitor.setProblem(err)
 		j.logger.Warn("Retrying after a temporary error", "error", j.spec.Redact(err.Error()), "attempt", attempt+1)
-		if pause.For(ctx, policy.Delay(attempt)) != nil {
+		if policy.Wait(ctx, attempt) != nil {
 			break
 		}
 		j.monitor.update(func(r *Report) { r.Retries++ })

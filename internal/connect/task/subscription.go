@@ -224,7 +224,7 @@ func (s *sink) checkMembership(ctx context.Context, member string) error {
 // rebalance by group.initial.rebalance.delay.ms.
 func (s *sink) evictPredecessors(ctx context.Context) {
 	policy := backoff.Policy{Min: 50 * time.Millisecond, Max: time.Second}
-	for retry := 0; pause.For(ctx, policy.Delay(retry)) == nil; retry++ {
+	for retry := 0; policy.Wait(ctx, retry) == nil; retry++ {
 		own, _ := s.consumer.GroupMetadata()
 		if own == "" {
 			continue

@@ -45,7 +45,8 @@ func (h *herder) change(ctx context.Context, decide decision) error {
 		if !client.IsFencingError(err) {
 			return err
 		}
-		if pause.For(ctx, rand.N(retryDelay(conflicts+1))) != nil {
+		// The whole delay is random, because writers that retry together would fence each other again.
+		if pause.For(ctx, rand.N(retryPolicy.Delay(conflicts+1))) != nil {
 			return fmt.Errorf("other workers keep writing to the config topic. Try again: %w", err)
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/api"
 )
@@ -26,10 +25,8 @@ const (
 	farewellTimeout = 3 * time.Second
 )
 
-// retryDelay returns the delay before the herder repeats an operation on Kafka.
-func retryDelay(retry int) time.Duration {
-	return backoff.Policy{Min: 50 * time.Millisecond, Max: 2 * time.Second}.Delay(retry)
-}
+// retryPolicy sets the delays before the herder repeats an operation on Kafka.
+var retryPolicy = backoff.Policy{Min: 50 * time.Millisecond, Max: 2 * time.Second}
 
 // herder is the state of a running worker. Each call of Worker.Run begins with a new one.
 //
@@ -128,19 +125,16 @@ func fatalf(format string, args ...any) error { return fatalError{fmt.Errorf(for
 
 // retry calls attempt until it succeeds, its error is a fatalError, or ctx ends. goal names the operation in the log.
 func (h *herder) retry(ctx context.Context, goal string, attempt func() error) error {
-	for failures := 0; ; failures++ {
-		err := attempt()
-		if _, isFatal := errors.AsType[fatalError](err); err == nil || isFatal || ctx.Err() != nil {
-			return err
+	return retryPolicy.Retry(ctx, attempt, func(err error, failures int) bool {
+		if _, isFatal := errors.AsType[fatalError](err); isFatal || ctx.Err() != nil {
+			return false
 		}
 		// The logarithmic spacing keeps a long outage from filling the log.
 		if failures > 0 && failures&(failures-1) == 0 {
 			h.logger.Warn("An operation of the Connect worker has failed, and is retried", "goal", goal, "error", err)
 		}
-		if err := pause.For(ctx, retryDelay(failures)); err != nil {
-			return err
-		}
-	}
+		return true
+	})
 }
 
 // noteObstacle records the result of an attempt for health, and returns it.

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
@@ -109,16 +108,16 @@ func (h *herder) fenceZombies(ctx context.Context, name string) error {
 func (h *herder) fenceProducer(ctx context.Context, transactionalID string) error {
 	request := kmsg.NewPtrInitProducerIDRequest()
 	request.TransactionalID, request.TransactionTimeoutMillis = &transactionalID, millis(attemptTimeout)
-	for retry := 0; ; retry++ {
+	return retryPolicy.Retry(ctx, func() error {
 		response, err := request.RequestWith(ctx, h.client)
-		if err == nil {
-			err = kerr.ErrorForCode(response.ErrorCode)
-		}
-		// The coordinator returns this error until it has aborted the open transaction.
-		if !errors.Is(err, kerr.ConcurrentTransactions) || pause.For(ctx, retryDelay(retry)) != nil {
+		if err != nil {
 			return err
 		}
-	}
+		return kerr.ErrorForCode(response.ErrorCode)
+	}, func(err error, _ int) bool {
+		// The coordinator returns this error until it has aborted the open transaction.
+		return errors.Is(err, kerr.ConcurrentTransactions)
+	})
 }
 
 func millis(d time.Duration) int32 { return int32(d.Milliseconds()) }

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -107,7 +106,7 @@ func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 		} else {
 			logger.Warn("The Connect worker cannot read a topic, and tries again", "topic", l.topic, "error", err)
 			failures++
-			_ = pause.For(ctx, retryDelay(failures)) // The next poll notices the end of ctx.
+			_ = retryPolicy.Wait(ctx, failures) // The next poll notices the end of ctx.
 		}
 	}
 }
@@ -153,7 +152,7 @@ func (l *topicLog) list(
 			listed.Each(func(o kadm.ListedOffset) { offsets[o.Partition] = o.Offset })
 			return offsets, nil
 		}
-		if !kerr.IsRetriable(err) || retry == listRetries || pause.For(ctx, retryDelay(retry)) != nil {
+		if !kerr.IsRetriable(err) || retry == listRetries || retryPolicy.Wait(ctx, retry) != nil {
 			return nil, fmt.Errorf("cannot list the offsets of the topic %s: %w", l.topic, err)
 		}
 	}

@@ -26,7 +26,6 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/fair"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/api"
@@ -142,7 +141,7 @@ func poll(ctx context.Context, check func() (bool, error)) error {
 		if isDone, err := check(); isDone || err != nil {
 			return err
 		}
-		if err := pause.For(ctx, policy.Delay(retry)); err != nil {
+		if err := policy.Wait(ctx, retry); err != nil {
 			return err
 		}
 	}

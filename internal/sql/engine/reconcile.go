@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
 )
 
@@ -54,19 +53,18 @@ func (e *Engine) retry(ctx context.Context, id string, work func() error) {
 	defer e.jobs.setFailure(id, "")
 	attempt := func() (err error) {
 		defer e.recoverPanic(&err)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		return work()
 	}
-	for retry := 0; ctx.Err() == nil; retry++ {
-		err := attempt()
-		if err == nil || ctx.Err() != nil {
-			return
-		}
-		if text := errorText(err); text != e.jobs.failure(id) {
+	_ = retryPolicy.Retry(ctx, attempt, func(err error, _ int) bool {
+		if text := errorText(err); ctx.Err() == nil && text != e.jobs.failure(id) {
 			e.jobs.setFailure(id, text)
 			e.config.Logger.Warn("Work on a SQL query has failed, and is retried", "id", id, "error", text)
 		}
-		_ = pause.For(ctx, retryPolicy.Delay(retry)) // The loop notices the end of ctx.
-	}
+		return true
+	})
 }
 
 // clean does the work of a cleanup. All engines do that, and the first to finish removes the record.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/streams/instance"
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
@@ -52,7 +51,7 @@ func (r *Runner) Lookup(ctx context.Context, id, store string, key []byte) ([]ta
 		case failure != nil:
 			return nil, fmt.Errorf("the query that computes the table has failed: %w", withHint(failure))
 		}
-		if err := pause.For(ctx, policy.Delay(retry)); err != nil {
+		if err := policy.Wait(ctx, retry); err != nil {
 			return nil, fmt.Errorf("wait for the query that computes the table to start: %w", err)
 		}
 	}

@@ -11,8 +11,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"moldau.dev/moldau/internal/base/pause"
 )
 
 // These are the keys of the group configuration that an instance may set.
@@ -44,7 +42,7 @@ func removeAssignmentDelays(ctx context.Context, in *Instance) error {
 	}
 	// The coordinator hears of the change later than the controller, and reads the delay only at the first join.
 	for retry := 0; err == nil && retry < 8 && in.cluster.hasRebalanceDelay(ctx); retry++ {
-		err = pause.For(ctx, commitRetryPolicy.Delay(retry))
+		err = commitRetryPolicy.Wait(ctx, retry)
 	}
 	return err
 }
@@ -149,13 +147,9 @@ func internalTopics(topology *kmsg.StreamsGroupDescribeResponseGroupTopology) (t
 
 // persist calls attempt until it succeeds, fails with a fatal error, or ctx ends.
 func persist(ctx context.Context, attempt func() error) error {
-	for retry := 0; ; retry++ {
-		err := attempt()
-		if err == nil || isFatal(err) {
-			return err
-		}
-		if timeout := pause.For(ctx, retryPolicy.Delay(retry)); timeout != nil {
-			return fmt.Errorf("%w: %w", timeout, err)
-		}
+	err := retryPolicy.Retry(ctx, attempt, func(err error, _ int) bool { return !isFatal(err) })
+	if err == nil || isFatal(err) {
+		return err
 	}
+	return fmt.Errorf("%w: %w", ctx.Err(), err)
 }

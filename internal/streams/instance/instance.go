@@ -210,7 +210,7 @@ func (in *Instance) retry(ctx context.Context, logger *slog.Logger, attempt func
 		if time.Since(began) > retryPolicy.Max {
 			failures.Reset()
 		}
-		delay := failures.Next(retryPolicy)
+		delay := backoff.Jitter(failures.Next(retryPolicy))
 		logger.Warn("The application will retry from its last commit", "error", err, "delay", delay)
 		if pause.For(ctx, delay) != nil {
 			return nil

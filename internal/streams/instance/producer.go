@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -317,13 +316,9 @@ func (p *producer) commitOffsets(ctx context.Context, offsets map[topicPartition
 // retryTransient calls attempt until it succeeds, fails for a lasting reason, or ctx ends. An outdated member epoch is
 // transient, because the response with the new epoch may be on its way. If the member is fenced instead, ctx ends.
 func retryTransient(ctx context.Context, attempt func() error) error {
-	for retry := 0; ; retry++ {
-		err := attempt()
-		outdated := errors.Is(err, kerr.StaleMemberEpoch) || errors.Is(err, kerr.IllegalGeneration)
-		if !isTransient(err) && !outdated || pause.For(ctx, commitRetryPolicy.Delay(retry)) != nil {
-			return err
-		}
-	}
+	return commitRetryPolicy.Retry(ctx, attempt, func(err error, _ int) bool {
+		return isTransient(err) || errors.Is(err, kerr.StaleMemberEpoch) || errors.Is(err, kerr.IllegalGeneration)
+	})
 }
 
 // explain adds a hint to the error of a session if the open transaction has outlasted its timeout. The broker's error

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/task"
@@ -124,6 +125,7 @@ func (p *progressProbe) awaitCommits(
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, maxProbeWait)
 	defer cancel()
+	policy := backoff.Policy{Min: retryPolicy.Min, Max: min(retryPolicy.Max, probeInterval)}
 	for attempt := 0; ; attempt++ {
 		committed, err := p.cluster.fetchOffsets(ctx, allowPending, partitions)
 		if err != nil {
@@ -133,7 +135,7 @@ func (p *progressProbe) awaitCommits(
 		if !slices.ContainsFunc(partitions, isBehind) {
 			return nil
 		}
-		if err := pause.For(ctx, min(retryPolicy.Delay(attempt), probeInterval)); err != nil {
+		if err := policy.Wait(ctx, attempt); err != nil {
 			return err
 		}
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -161,7 +160,7 @@ func (in *Instance) Query(ctx context.Context, store string, key []byte) ([]task
 		if isFatal(err) || errors.Is(err, errors.ErrUnsupported) {
 			return nil, withHintInText(fmt.Errorf("query store %s: %w", store, err))
 		}
-		if timeout := pause.For(ctx, commitRetryPolicy.Delay(retry)); timeout != nil {
+		if timeout := commitRetryPolicy.Wait(ctx, retry); timeout != nil {
 			return nil, fmt.Errorf("query store %s: %w: %w", store, timeout, err)
 		}
 	}

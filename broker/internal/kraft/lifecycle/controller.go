@@ -9,7 +9,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
 )
@@ -38,18 +37,16 @@ func RegisterController(ctx context.Context, o Options, incarnation kafka.UUID) 
 		req.Features = append(req.Features, feature)
 	}
 	extension.PutJSON(&req.UnknownTags, extension.NodeDirectoriesTag, o.Directories)
-	var retries backoff.Counter
 	var logOnce sync.Once
-	for {
+	err := retryBackoff.Retry(ctx, func() error {
 		_, err := o.Controller.RegisterController(ctx, req)
-		if err == nil {
-			return nil
-		}
 		if isRefusedAsDecommissioned(err) {
 			logOnce.Do(o.logDecommissioned)
 		}
-		if !isRetriable(err) || pause.For(ctx, retries.Next(retryBackoff)) != nil {
-			return fmt.Errorf("register controller %d: %w", o.NodeID, err)
-		}
+		return err
+	}, backoff.If(isRetriable))
+	if err != nil {
+		return fmt.Errorf("register controller %d: %w", o.NodeID, err)
 	}
+	return nil
 }

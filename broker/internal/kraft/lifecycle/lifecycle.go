@@ -190,7 +190,7 @@ func (l *Lifecycle) Register(parent context.Context) error {
 		default:
 			l.o.Logger.Warn("Registering the broker failed, trying again", "err", err)
 		}
-		if pause.For(ctx, retries.Next(retryBackoff)) != nil {
+		if retries.Wait(ctx, retryBackoff) != nil {
 			return l.registrationFailure(parent, err)
 		}
 	}
@@ -304,7 +304,7 @@ func (l *Lifecycle) Unfence(ctx context.Context) error {
 		case errors.Is(err, kerr.StaleBrokerEpoch) && (!l.lostToDecommission(ctx) || l.isReplaced()):
 			return fmt.Errorf("unfence broker %d: %w", l.o.NodeID, err)
 		}
-		if pause.For(ctx, retries.Next(retryBackoff)) != nil {
+		if retries.Wait(ctx, retryBackoff) != nil {
 			return fmt.Errorf("unfence broker %d: %w", l.o.NodeID, errors.Join(ctx.Err(), err))
 		}
 	}

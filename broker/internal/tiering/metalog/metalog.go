@@ -24,7 +24,6 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -136,12 +135,7 @@ func (l *Log) appendBatch(ctx context.Context, p remotemeta.Partition, batch rec
 
 // retry calls try until it succeeds or ctx ends, and then returns its last error.
 func retry(ctx context.Context, try func() error) error {
-	var delays backoff.Counter
-	for {
-		if err := try(); err == nil || pause.For(ctx, delays.Next(retries)) != nil {
-			return err
-		}
-	}
+	return retries.Retry(ctx, try, backoff.Always)
 }
 
 // await blocks until the Index includes the records of a partition of the metadata topic below end.
