@@ -104,10 +104,12 @@ func TestBrokerDescribesItsCatalog(t *testing.T) {
 	if got.URL != want || !got.RequiresLogin {
 		t.Errorf("the built-in catalog is %+v, want the URL %s and a login", got, want)
 	}
-	if _, got = describe("moldau.http.listener=localhost:0", "moldau.console.enable=false"); got.URL != "" {
+	_, got = describe("moldau.http.listener=localhost:0", "moldau.console.enable=false")
+	if got.URL != "" {
 		t.Errorf("the catalog that is not served is %+v", got)
 	}
-	if _, got = describe("moldau.iceberg.catalog.url=https://lake/api"); got.URL != "https://lake/api" {
+	_, got = describe("moldau.iceberg.catalog.url=https://lake/api")
+	if got.URL != "https://lake/api" {
 		t.Errorf("the external catalog is %+v", got)
 	}
 }

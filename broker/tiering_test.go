@@ -527,7 +527,8 @@ func TestTieredTopicIsCompacted(t *testing.T) {
 		var records []*kgo.Record
 		for i := from; i < to; i++ {
 			r := &kgo.Record{Topic: "profiles", Key: fmt.Append(nil, i)}
-			if delete(want, string(r.Key)); !isDelete {
+			delete(want, string(r.Key))
+			if !isDelete {
 				r.Value = fmt.Appendf(nil, "%0100d", round)
 				want[string(r.Key)] = string(r.Value)
 			}
@@ -548,10 +549,12 @@ func TestTieredTopicIsCompacted(t *testing.T) {
 		defer consumer.Close()
 		for next := int64(0); next < end; {
 			consumer.PollFetches(t.Context()).EachRecord(func(r *kgo.Record) {
-				if delete(got, string(r.Key)); r.Value != nil {
+				delete(got, string(r.Key))
+				if r.Value != nil {
 					got[string(r.Key)] = string(r.Value)
 				}
-				if next = r.Offset + 1; r.Offset < 1500 {
+				next = r.Offset + 1
+				if r.Offset < 1500 {
 					oldest++
 				}
 			})
@@ -575,7 +578,8 @@ func TestCompactedSegmentIsReadableAfterItsFirstEpochWasDeleted(t *testing.T) {
 		records := make([]*kgo.Record, count)
 		for i := range records {
 			records[i] = &kgo.Record{Topic: "profiles", Key: fmt.Append(nil, next), Value: make([]byte, 100)}
-			if next++; next == 500 {
+			next++
+			if next == 500 {
 				records[i].Key = []byte("25") // Compaction must rewrite the first segment.
 			}
 		}

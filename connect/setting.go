@@ -149,7 +149,8 @@ func oneOf(value string, allowed []string) (string, error) {
 
 func splitList(value string) (elements []string) {
 	for element := range strings.SplitSeq(value, ",") {
-		if element = strings.TrimSpace(element); element != "" {
+		element = strings.TrimSpace(element)
+		if element != "" {
 			elements = append(elements, element)
 		}
 	}

@@ -62,7 +62,8 @@ func parseFlags() service.Standalone {
 	}
 	// Parse exits after an error. The second call accepts flags after the file.
 	_ = flags.Parse(os.Args[1:])
-	if worker.File = flags.Arg(0); worker.File != "" {
+	worker.File = flags.Arg(0)
+	if worker.File != "" {
 		_ = flags.Parse(flags.Args()[1:])
 	}
 	if worker.File == "" || flags.NArg() > 0 || *format != "text" && *format != "json" {
@@ -70,7 +71,8 @@ func parseFlags() service.Standalone {
 		os.Exit(2)
 	}
 	options := &slog.HandlerOptions{Level: worker.Level}
-	if worker.Logger = slog.New(slog.NewTextHandler(os.Stderr, options)); *format == "json" {
+	worker.Logger = slog.New(slog.NewTextHandler(os.Stderr, options))
+	if *format == "json" {
 		worker.Logger = slog.New(slog.NewJSONHandler(os.Stderr, options))
 	}
 	return worker

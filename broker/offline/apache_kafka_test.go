@@ -124,8 +124,10 @@ func withoutNull(v any) any {
 		for name, field := range v {
 			if field == nil || name == "subscription" || name == "assignment" || isDefault(name, field) {
 				delete(v, name)
-			} else if v[name] = withoutNull(field); name == "inControlledShutdown" {
+			} else if name == "inControlledShutdown" {
 				v[name] = true // This field is a number in BrokerRegistrationChangeRecord and a boolean elsewhere.
+			} else {
+				v[name] = withoutNull(field)
 			}
 		}
 	case []any:

@@ -27,7 +27,8 @@ type queue struct {
 
 func (q *queue) Open(_ context.Context, task *connect.SourceTask) error {
 	stored, _ := task.Offset(nil)["next"].(int64)
-	if q.next = max(int(stored), *q.acknowledged); q.bug == "ignores its offset" {
+	q.next = max(int(stored), *q.acknowledged)
+	if q.bug == "ignores its offset" {
 		q.next = *q.acknowledged
 	} else if q.bug == "repeats its last record" {
 		q.next = max(q.next-1, 0)
@@ -66,7 +67,8 @@ func TestCheckSourceFindsBugs(t *testing.T) {
 func TestCheckSourceAllowsAtLeastOnceSourceToRepeatAfterEveryRestart(t *testing.T) {
 	acknowledged, starts := 0, 0
 	plugin := connect.Plugin{NewSource: func(*connect.Config) (connect.Source, error) {
-		if starts++; starts > 100 {
+		starts++
+		if starts > 100 {
 			t.Fatal("the source is always restarted before it reaches a new record")
 		}
 		return &queue{acknowledged: &acknowledged, bug: "repeats its last record"}, nil
@@ -112,7 +114,8 @@ func (s *table) Assign(_ context.Context, added []connect.TopicPartition) (map[c
 
 func (s *table) Write(_ context.Context, records []connect.SinkRecord) error {
 	for _, r := range records {
-		if s.buffer = append(s.buffer, r.Value.Value.(string)); s.bug != "buffers" || len(s.buffer) == 5 {
+		s.buffer = append(s.buffer, r.Value.Value.(string))
+		if s.bug != "buffers" || len(s.buffer) == 5 {
 			*s.rows, s.buffer = append(*s.rows, s.buffer...), nil
 		}
 	}

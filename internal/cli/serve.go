@@ -214,7 +214,8 @@ func (s *standaloneService) serve(ctx context.Context, server *service.Server, l
 	}))
 	h.Start()
 	h.Logger.Info("Service is ready", "service", s.service, "url", server.URL(l.Addr()))
-	if <-running.Done(); ctx.Err() == nil {
+	<-running.Done()
+	if ctx.Err() == nil {
 		return context.Cause(running)
 	}
 	return nil

@@ -29,7 +29,8 @@ func unmapInitPages() {
 		} else if size, ok := strings.CutPrefix(line, "Anonymous:"); ok && isCandidate {
 			// A mapping with anonymous pages has been modified, by relocations or a debugger. Those changes would be
 			// lost.
-			if isCandidate = false; strings.TrimSpace(size) == "0 kB" {
+			isCandidate = false
+			if strings.TrimSpace(size) == "0 kB" {
 				_, _, _ = unix.Syscall(unix.SYS_MADVISE, start, end-start, unix.MADV_DONTNEED)
 			}
 		}

@@ -174,7 +174,8 @@ func (c *cursor) consumeBatch(batch record.Batch, accept func(*input) error) err
 			return &damageError{c.Index, c.next}
 		}
 		in.Record = r
-		if in.offset, in.timestampMs = batch.Offset(&in.Record), batch.Timestamp(&in.Record); in.offset < c.next {
+		in.offset, in.timestampMs = batch.Offset(&in.Record), batch.Timestamp(&in.Record)
+		if in.offset < c.next {
 			continue
 		}
 		if err := accept(&in); err != nil {

@@ -162,7 +162,8 @@ func (r *round) run(ctx context.Context) (more bool, err error) {
 	}
 	err = r.commit(ctx, r.rows.draft, r.topic.Config.SnapshotRetention,
 		func(c *table.Checkpoint) error { return r.advance(c, moved) })
-	if r.rounds.record(err); err != nil {
+	r.rounds.record(err)
+	if err != nil {
 		return false, err
 	}
 	r.countCommitted(moved)

@@ -263,7 +263,8 @@ func TestSlowBatchDoesNotHoldWorker(t *testing.T) {
 			task := f.newTask()
 			for more := true; more; {
 				began := time.Now()
-				if more = must(task.ingest(t.Context())); time.Since(began) > 2*maxRoundTime+2*f.registryDelay {
+				more = must(task.ingest(t.Context()))
+				if time.Since(began) > 2*maxRoundTime+2*f.registryDelay {
 					t.Errorf("a round of the mode %s took %v", mode, time.Since(began))
 				}
 			}

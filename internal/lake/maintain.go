@@ -75,7 +75,8 @@ func (m *maintainer) mergeFiles(ctx context.Context, meter *meter, retention tim
 	if err := cmp.Or(foldErr, packErr); err != nil {
 		return false, fmt.Errorf("merge files: %w", err)
 	}
-	if more = moreFolding || morePacking; isIdle && !more {
+	more = moreFolding || morePacking
+	if isIdle && !more {
 		m.settledAt = current.LastSequenceNumber
 	}
 	return more, nil
@@ -241,7 +242,8 @@ func (g *merge) fold(isIdle bool) error {
 		return err
 	}
 	// If files remain, the deletes must stay. They no longer apply to the new files, so the next merge continues.
-	if g.more = !isComplete || plan.isFull; isComplete {
+	g.more = !isComplete || plan.isFull
+	if isComplete {
 		g.removed = append(g.removed, plan.deletes...)
 	}
 	return nil

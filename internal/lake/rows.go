@@ -210,7 +210,8 @@ func (w *rowWriter) changeFor(t *table.Table, fields []row.Field) (_ *table.Chan
 		return nil, nil, err
 	}
 	var change table.Change
-	if descriptions = evolution.Changes; len(descriptions) > 0 {
+	descriptions = evolution.Changes
+	if len(descriptions) > 0 {
 		newest := slices.MaxFunc(t.Schemas, func(a, b *iceberg.Schema) int { return a.ID - b.ID })
 		schema = iceberg.NewSchema(newest.ID+1, builtinColumnsLast(evolution.Columns, w.settings.Mode)...)
 		if all, err := json.Marshal([]any{t.Schemas, schema}); err != nil || len(all) > maxSchemasSize {

@@ -156,7 +156,8 @@ func (s *simulation) check(current *table.Table) {
 		if s.settings.Mode == config.TableUpsert {
 			identity = string(p.key)
 		}
-		if want[identity] = text; p.value == nil && s.settings.Mode == config.TableUpsert {
+		want[identity] = text
+		if p.value == nil && s.settings.Mode == config.TableUpsert {
 			delete(want, identity)
 		}
 	}

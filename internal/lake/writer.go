@@ -78,7 +78,8 @@ func (w *Writer) Run(ctx context.Context) {
 			if !ok {
 				continue
 			}
-			if tasks[topic.ID] = previous[topic.ID]; tasks[topic.ID] == nil {
+			tasks[topic.ID] = previous[topic.ID]
+			if tasks[topic.ID] == nil {
 				tasks[topic.ID] = w.newTask(topic).start(ctx, &running)
 			}
 			delete(previous, topic.ID)

@@ -83,7 +83,8 @@ func (l Location) String() string {
 	root := l.Bucket
 	switch l.Scheme {
 	case File:
-		if root = filepath.ToSlash(l.Dir); !filepath.IsAbs(l.Dir) {
+		root = filepath.ToSlash(l.Dir)
+		if !filepath.IsAbs(l.Dir) {
 			return strings.TrimSuffix(root+"/"+l.Prefix, "/") // A file URL cannot be relative.
 		}
 	case Azure:
@@ -145,7 +146,8 @@ func parseURL(text string) (Location, error) {
 		if u.Host != "" || u.Path == "" {
 			return l, errors.New("a file URL needs three slashes and an absolute path, as in file:///mnt/tier")
 		}
-		if l.Dir = filepath.FromSlash(u.Path); filepath.VolumeName(rest) != "" {
+		l.Dir = filepath.FromSlash(u.Path)
+		if filepath.VolumeName(rest) != "" {
 			l.Dir = filepath.FromSlash(rest)
 		}
 		rest = ""
@@ -271,7 +273,8 @@ func setPartSize(l *Location, value string) error {
 }
 
 func setStorageClass(l *Location, value string) error {
-	if l.StorageClass = strings.ToUpper(value); l.StorageClass == "GLACIER" || l.StorageClass == "DEEP_ARCHIVE" {
+	l.StorageClass = strings.ToUpper(value)
+	if l.StorageClass == "GLACIER" || l.StorageClass == "DEEP_ARCHIVE" {
 		return fmt.Errorf("consumers could not read objects of the class %s; use GLACIER_IR or STANDARD_IA", value)
 	}
 	return nil

@@ -47,7 +47,8 @@ type watchdog struct {
 func (w *watchdog) setPaused(paused bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.paused = paused; paused {
+	w.paused = paused
+	if paused {
 		w.timer.Stop()
 	} else {
 		w.timer.Reset(w.stall)

@@ -98,7 +98,8 @@ func pinConn(ctx context.Context) (unpin func()) {
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.pins--; c.pins == 0 {
+		c.pins--
+		if c.pins == 0 {
 			c.lease.Renew()
 		}
 	}

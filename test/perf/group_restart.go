@@ -134,7 +134,10 @@ func (c *memberTracker) awaitStable(ctx context.Context, incarnation int64) erro
 		var last error
 		if alive := c.alive[incarnation].Load(); alive < classicGroups*membersEach {
 			last = fmt.Errorf("%d of %d members are alive", alive, classicGroups*membersEach)
-		} else if last = c.checkStable(ctx); last == nil {
+		} else {
+			last = c.checkStable(ctx)
+		}
+		if last == nil {
 			return nil
 		}
 		if err := wait(ctx, manyRetryDelay); err != nil {

@@ -120,7 +120,8 @@ func (r *sqlRun) busyLag(ctx context.Context) (total int, _ error) {
 	rows, err := r.sql.Execute(ctx, "SHOW QUERIES;")
 	for _, row := range rows {
 		lag, _ := strconv.Atoi(row["Lag"])
-		if total += lag; lag == 0 || row["State"] != "RUNNING" {
+		total += lag
+		if lag == 0 || row["State"] != "RUNNING" {
 			return 0, fmt.Errorf("a query is not busy: %v", row)
 		}
 	}

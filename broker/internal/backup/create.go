@@ -158,7 +158,8 @@ func (a *attempt) upload(ctx context.Context, covered coverage) (parts []restore
 		uploaded := 0
 		parts = parts[:0]
 		for _, r := range results {
-			if uploaded += r.Uploaded; r.Part != nil {
+			uploaded += r.Uploaded
+			if r.Part != nil {
 				parts = append(parts, *r.Part)
 			}
 		}

@@ -108,7 +108,8 @@ func (r *copiedRecord) code(c *flex.Codec) {
 
 func codeNullableBytes(c *flex.Codec, b *[]byte) {
 	present := *b != nil
-	if c.Bool(&present); present {
+	c.Bool(&present)
+	if present {
 		c.Bytes(b)
 	}
 }

@@ -277,7 +277,8 @@ func (r restorer) awaitCluster(ctx context.Context, obstacle func(*metadata.Imag
 	defer cancel()
 	var last error
 	image, err := r.opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
-		if last = obstacle(image); last != nil {
+		last = obstacle(image)
+		if last != nil {
 			r.setPhase(last.Error())
 		}
 		// The last broker to join may have the lowest ID. That broker must then take the next step, not this one.

@@ -148,7 +148,10 @@ func (f *Forwarder) Run(ctx context.Context) error {
 		f.queuedBytes.Add(-int64(len(batch)))
 		if err == nil {
 			f.forwarded.Add(pushes)
-		} else if f.lost.Add(pushes); !failing && ctx.Err() == nil {
+		} else {
+			f.lost.Add(pushes)
+		}
+		if err != nil && !failing && ctx.Err() == nil {
 			f.logger.Warn("Cannot forward client metrics to the OTLP receiver; dropping them until it recovers",
 				"error", err,
 				"hint", "check that the receiver is running, and check moldau.telemetry.otlp.url (HTTP, usually port "+

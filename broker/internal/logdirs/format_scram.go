@@ -36,7 +36,8 @@ func (o *FormatOptions) scramRecords() ([]metadata.Record, error) {
 func initialUserRecords(users string) ([]metadata.Record, error) {
 	var records []metadata.Record
 	for entry := range strings.SplitAfterSeq(users, "];") {
-		if entry = strings.TrimSuffix(strings.TrimSpace(entry), ";"); entry == "" {
+		entry = strings.TrimSuffix(strings.TrimSpace(entry), ";")
+		if entry == "" {
 			continue
 		}
 		record, err := parseSCRAM(entry)

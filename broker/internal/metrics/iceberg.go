@@ -43,7 +43,8 @@ func writeIceberg(e *exposition, manager *tables.Manager, limit int) {
 		var sum, largest float64
 		for i := range all {
 			value := m.of(&all[i])
-			if sum, largest = sum+value, max(largest, value); i < limit {
+			sum, largest = sum+value, max(largest, value)
+			if i < limit {
 				e.sample(value, all[i].Topic)
 			}
 		}

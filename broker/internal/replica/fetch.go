@@ -502,7 +502,8 @@ func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchRes
 	if params.Rack != "" && r.core.IsLeader() {
 		f.ReadReplica, f.Redirected = r.preferredReadReplica(params.Rack, w.Offset)
 	}
-	if f.catchUp = r.catchUpOf(params.Replica); f.catchUp != nil && err == nil && !f.Diverging {
+	f.catchUp = r.catchUpOf(params.Replica)
+	if f.catchUp != nil && err == nil && !f.Diverging {
 		f.catchUp.advance(w.Offset, f.leaderEnd)
 	}
 	end, f.retryAfter = r.fetchEndLocked(params, w)

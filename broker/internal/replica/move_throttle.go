@@ -146,7 +146,8 @@ func (c *catchUp) record(now time.Time, size int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	charged := size
-	if c.spendsCredit = c.isFreeLocked(); c.spendsCredit {
+	c.spendsCredit = c.isFreeLocked()
+	if c.spendsCredit {
 		charged = 0
 	}
 	c.pacer.record(now, int64(size), int64(charged))

@@ -95,7 +95,8 @@ func (r *Replica) readOffloaded(f *FetchResult, q RemoteRead) (err error) {
 		for q.From = from; ; {
 			if q.From < log.LocalLogStartOffset() {
 				got, err := tier.Read(r, q)
-				if f.Aborted = got.Aborted; err != nil || got.Resume == 0 {
+				f.Aborted = got.Aborted
+				if err != nil || got.Resume == 0 {
 					return got.Records, err
 				}
 				q.From = got.Resume
@@ -109,7 +110,8 @@ func (r *Replica) readOffloaded(f *FetchResult, q RemoteRead) (err error) {
 			}
 		}
 	})
-	if f.Pending = errors.Is(err, ErrRemotePending); f.Pending {
+	f.Pending = errors.Is(err, ErrRemotePending)
+	if f.Pending {
 		return nil
 	}
 	f.EndsEarly = f.Records.Size > 0 // Waiting cannot make the result larger.

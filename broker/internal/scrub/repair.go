@@ -78,7 +78,8 @@ func (s *Scrubber) repair(ctx context.Context, l *storage.Log, d storage.Damaged
 			if replaceErr == nil {
 				s.resign(ctx, l, id)
 			}
-			if replaceErr = s.options.Logs.ReplaceRecords(ctx, l, sources[i]); replaceErr == nil {
+			replaceErr = s.options.Logs.ReplaceRecords(ctx, l, sources[i])
+			if replaceErr == nil {
 				return finished(nil, fmt.Sprint("all records of the partition were copied from broker ", id))
 			}
 		}

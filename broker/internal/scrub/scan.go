@@ -209,11 +209,13 @@ func (s *Scrubber) scanLog(ctx context.Context, next position, onRead func(size 
 			if segment.Size == 0 || segment.NextOffset <= max(next.Offset, l.LocalLogStartOffset()) {
 				continue
 			}
-			if s.throttle.Wait(ctx, segmentCost, rate); ctx.Err() != nil {
+			s.throttle.Wait(ctx, segmentCost, rate)
+			if ctx.Err() != nil {
 				return
 			}
 			end, err := l.Scrub(ctx, segment.BaseOffset, read)
-			if changed = errors.Is(err, storage.ErrLogChanged); changed || errors.Is(err, context.Canceled) {
+			changed = errors.Is(err, storage.ErrLogChanged)
+			if changed || errors.Is(err, context.Canceled) {
 				break
 			}
 			s.onVerified(segmentKey{l, segment.BaseOffset}, err)

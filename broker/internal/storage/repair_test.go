@@ -428,7 +428,8 @@ func TestPowerFailureDuringRepairIsSafe(t *testing.T) {
 			for _, second := range collectCrashStates(first, fs, []int{60}, func() {
 				fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir()))
 			}) {
-				if tried++; tried%faultStride(19) != 0 {
+				tried++
+				if tried%faultStride(19) != 0 {
 					continue
 				}
 				after := fx.startOn(second)

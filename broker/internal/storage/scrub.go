@@ -41,7 +41,8 @@ func (l *Log) DamagedSegments() (all []DamagedSegment) {
 		}
 		found := DamagedSegment{BaseOffset: s.BaseOffset(), Path: s.Path(), Damage: d}
 		for _, r := range d.Ranges {
-			if r.Start = max(r.Start, start); r.Start < r.End {
+			r.Start = max(r.Start, start)
+			if r.Start < r.End {
 				found.Unreadable = append(found.Unreadable, r)
 			}
 		}

@@ -161,7 +161,8 @@ func (c *check) update(change func(*storetag.CheckStatus)) {
 
 func (c *check) finish(err error) {
 	c.update(func(s *storetag.CheckStatus) {
-		if s.Finished = time.Now(); err != nil {
+		s.Finished = time.Now()
+		if err != nil {
 			s.Error = err.Error()
 		}
 		if s.Orphans > s.DeletedOrphans {
@@ -235,7 +236,8 @@ func (c *check) readMetadata(ctx context.Context) (all []needed, _ error) {
 	}
 	isNeeded := map[kafka.UUID]bool{}
 	add := func(s needed) {
-		if c.known[s.ID] = true; !isNeeded[s.ID] && (s.inRestorePoint || s.State == remotemeta.CopyFinished) {
+		c.known[s.ID] = true
+		if !isNeeded[s.ID] && (s.inRestorePoint || s.State == remotemeta.CopyFinished) {
 			all, isNeeded[s.ID] = append(all, s), true
 		}
 	}
@@ -297,7 +299,8 @@ func (c *check) checkOrphan(ctx context.Context, object objstore.Object) error {
 		return err
 	}
 	c.update(func(s *storetag.CheckStatus) {
-		if s.Orphans, s.OrphanBytes = s.Orphans+1, s.OrphanBytes+object.Size; len(s.OrphanKeys) < maxOrphanKeys {
+		s.Orphans, s.OrphanBytes = s.Orphans+1, s.OrphanBytes+object.Size
+		if len(s.OrphanKeys) < maxOrphanKeys {
 			s.OrphanKeys = append(s.OrphanKeys, object.Key)
 		}
 	})

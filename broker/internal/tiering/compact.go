@@ -73,7 +73,8 @@ type delayedOffset struct {
 
 // follow records the current offset, and returns an offset that it has not been below for at least delayMs.
 func (d *delayedOffset) follow(current kafka.Offset, nowMs, delayMs int64) kafka.Offset {
-	if d.value, d.next = min(d.value, current), min(d.next, current); d.value == d.next {
+	d.value, d.next = min(d.value, current), min(d.next, current)
+	if d.value == d.next {
 		d.next, d.sinceMs = current, nowMs
 	}
 	if nowMs-d.sinceMs >= delayMs {
@@ -212,7 +213,8 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 				kept = c.pass.Placeholder(b) // It lets a consumer advance to the end of the segment.
 			}
 			c.bytesRead, size = c.bytesRead+int64(len(b)), size+int64(len(kept))
-			if changed = changed || !bytes.Equal(kept, b); kept == nil {
+			changed = changed || !bytes.Equal(kept, b)
+			if kept == nil {
 				return true, nil
 			}
 			if txn, ok := c.pass.AbortedTxn(kept); ok && txn.LastOffset == kept.BaseOffset() {

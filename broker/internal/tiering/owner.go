@@ -242,7 +242,8 @@ func (m *Manager) runOwnership() {
 			reported = ""
 			m.opts.Logger.Info("The object store works again", "store", m.opts.Store.String())
 		}
-		if delay = heartbeatInterval; m.owner.Load().generation == 0 && !m.settings().ReadOnly {
+		delay = heartbeatInterval
+		if m.owner.Load().generation == 0 && !m.settings().ReadOnly {
 			delay = time.Second
 		}
 		if !wasWritable && m.CheckWritable() == nil {

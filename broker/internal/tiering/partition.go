@@ -128,7 +128,8 @@ func (p *partition) currentTerm() *term {
 		p.term.cancel()
 	}
 	t := &term{partition: p, epoch: epoch, isLeader: isLeader, uploader: uploader{turn: make(chan struct{}, 1)}}
-	if t.ctx, t.cancel = context.WithCancel(p.m.ctx); p.closed {
+	t.ctx, t.cancel = context.WithCancel(p.m.ctx)
+	if p.closed {
 		t.cancel()
 	}
 	p.term = t
@@ -138,7 +139,8 @@ func (p *partition) currentTerm() *term {
 func (p *partition) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed = true; p.term != nil {
+	p.closed = true
+	if p.term != nil {
 		p.term.cancel()
 	}
 }
@@ -185,7 +187,8 @@ func (t *term) start(k *task, what string, run func(context.Context) error) bool
 			t.m.opts.Logger.Warn("A task of tiered storage has failed and will be retried",
 				"partition", t.id.String(), "task", what, "error", err, "hint", "'moldau store status' shows the state")
 		}
-		if k.running, k.err = false, err; err == nil {
+		k.running, k.err = false, err
+		if err == nil {
 			k.delays.Reset()
 			return
 		}

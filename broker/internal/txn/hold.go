@@ -39,7 +39,8 @@ func (s *Service) HoldCommits(ctx context.Context, lease time.Duration) (*Commit
 
 // Release ends the hold, and reports whether it was active until now.
 func (h *CommitHold) Release() (wasActive bool) {
-	if wasActive = h.lease.Stop(); wasActive {
+	wasActive = h.lease.Stop()
+	if wasActive {
 		close(h.ended)
 	}
 	return wasActive

@@ -20,7 +20,8 @@ func TestCacheIsBounded(t *testing.T) {
 func TestFuncCachesResultsButNotErrors(t *testing.T) {
 	calls := 0
 	f := Func(func(string) (int, error) {
-		if calls++; calls == 1 {
+		calls++
+		if calls == 1 {
 			return 0, errors.ErrUnsupported
 		}
 		return calls, nil

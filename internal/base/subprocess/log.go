@@ -94,7 +94,8 @@ func (h *logHandler) add(a slog.Attr) bool {
 
 // clean removes the secrets before it shortens a text, so that no part of a secret remains.
 func (o *logOutput) clean(text string) string {
-	if text = o.redact(text); len(text) > maxLogTextBytes {
+	text = o.redact(text)
+	if len(text) > maxLogTextBytes {
 		return strings.ToValidUTF8(text[:maxLogTextBytes], "") + "..."
 	}
 	return text

@@ -41,7 +41,8 @@ func (f *uncachedFile) ReadAt(p []byte, position int64) (int, error) {
 	skip := int(position % directAlignment)
 	aligned := f.alignedBuffer((skip + len(p) + directAlignment - 1) / directAlignment * directAlignment)
 	n, err := f.File.ReadAt(aligned, position-int64(skip))
-	if n = copy(p, aligned[min(skip, n):n]); n == len(p) {
+	n = copy(p, aligned[min(skip, n):n])
+	if n == len(p) {
 		return n, nil
 	}
 	if errors.Is(err, syscall.EINVAL) && setUncached(f.File, false) == nil {

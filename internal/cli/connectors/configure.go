@@ -55,7 +55,8 @@ func (g *commandGroup) readConnector(file string, settings []string) (c api.Crea
 		c.Name = *name
 	}
 	c.Config = patch.Apply(c.Config)
-	if c.Name = cmp.Or(c.Name, c.Config["name"]); c.Name == "" && err == nil {
+	c.Name = cmp.Or(c.Name, c.Config["name"])
+	if c.Name == "" && err == nil {
 		err = cmdline.WithHint(fmt.Errorf("%s does not name the connector", file), "add a name, or pass -c name=NAME")
 	}
 	return c, err

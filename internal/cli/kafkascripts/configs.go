@@ -241,7 +241,8 @@ func parseConfigChanges(in *invocation) (configChanges, error) {
 	changes := configChanges{set: map[string]string{}}
 	for _, list := range in.values("delete-config") {
 		for key := range strings.SplitSeq(list, ",") {
-			if key = strings.TrimSpace(key); key != "" {
+			key = strings.TrimSpace(key)
+			if key != "" {
 				changes.removed = append(changes.removed, key)
 			}
 		}

@@ -72,7 +72,8 @@ func runLogDirs(ctx context.Context, in *invocation) error {
 		return failf("ERROR: The given brokers do not exist from --broker-list: %s. Current existent brokers: %s",
 			joinValues(unknown, ","), joinValues(running, ","))
 	}
-	if brokers = sortedSet(brokers); len(brokers) == 0 {
+	brokers = sortedSet(brokers)
+	if len(brokers) == 0 {
 		brokers = running
 	}
 	in.println("Querying brokers for log directories information")

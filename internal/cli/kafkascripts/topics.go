@@ -224,7 +224,8 @@ func createTopic(ctx context.Context, in *invocation) error {
 		req.ReplicationFactor = int16(factor)
 	}
 	if in.has("partitions") {
-		if req.Partitions = in.int32("partitions"); req.Partitions < 1 {
+		req.Partitions = in.int32("partitions")
+		if req.Partitions < 1 {
 			return illegalArgumentf("The partitions must be greater than 0")
 		}
 	}

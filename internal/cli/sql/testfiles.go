@@ -70,7 +70,8 @@ func (c *testCommand) run(ctx context.Context, paths []string) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if results = append(results, testResult{test.File, test.Name, failure == nil, failure}); failure != nil {
+		results = append(results, testResult{test.File, test.Name, failure == nil, failure})
+		if failure != nil {
 			failed++
 		}
 	}

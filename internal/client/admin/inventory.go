@@ -134,7 +134,8 @@ func (cl *Client) readNodeInventory(ctx context.Context, node Node, all []Node) 
 	if errors.Is(n.ReportErr, nodetag.ErrUnsupported) {
 		n.Configs = cl.readBrokerConfigs(ctx, node.NodeID)
 	}
-	if n.DirsErr = cl.CheckClusterPermission(ctx, kmsg.ACLOperationDescribe); n.DirsErr == nil {
+	n.DirsErr = cl.CheckClusterPermission(ctx, kmsg.ACLOperationDescribe)
+	if n.DirsErr == nil {
 		dirs, err := cl.kadm.DescribeBrokerLogDirs(ctx, node.NodeID, nil)
 		n.Dirs, n.DirsErr = dirs.Sorted(), toError(err)
 	}

@@ -150,7 +150,8 @@ func (cl *Client) awaitScrubs(
 			if ok && status.Requested.Replicas == 0 && started[id].Requested.Replicas > 0 {
 				failed.add(errors.New("the broker has restarted before it finished"), "scrub of broker %d", id)
 			}
-			if statuses[id] = status; !ok {
+			statuses[id] = status
+			if !ok {
 				delete(statuses, id)
 			}
 		}

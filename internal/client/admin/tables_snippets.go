@@ -48,7 +48,8 @@ func tableSnippets(topic, metadataLocation string, c storetag.Catalog) (s TableS
 	if c.RequiresLogin {
 		login = "CLIENT_ID 'USER', CLIENT_SECRET 'PASSWORD'"
 		settings = append(settings, ".credential=USER:PASSWORD")
-		if s.Note = "Replace USER and PASSWORD with your login for the cluster."; c.External {
+		s.Note = "Replace USER and PASSWORD with your login for the cluster."
+		if c.External {
 			s.Note = "Replace USER and PASSWORD with your OAuth client ID and secret for the catalog."
 		}
 	}

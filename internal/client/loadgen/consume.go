@@ -132,7 +132,10 @@ func (f *fetcher) loop() error {
 		f.run.spend(int(got.bytes))
 		if got.bytes > 0 {
 			empty = 0
-		} else if empty++; empty > 2*len(f.frames) {
+			continue
+		}
+		empty++
+		if empty > 2*len(f.frames) {
 			return errors.New("the topic is empty: produce some records first, or set a fill size")
 		}
 	}

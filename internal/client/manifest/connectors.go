@@ -125,11 +125,13 @@ func (d *differ) connector(c Connector) {
 	default:
 		change.Details = append(change.Details, changed("state", have.state, c.State))
 		// The tasks must neither resume with the old configuration, nor start with the new one before they pause.
-		if steps = append(steps, setState); c.State != running {
+		steps = append(steps, setState)
+		if c.State != running {
 			slices.Reverse(steps)
 		}
 	}
-	if change.op = steps; len(steps) > 0 {
+	change.op = steps
+	if len(steps) > 0 {
 		d.plan(change)
 	}
 }

@@ -118,7 +118,8 @@ func TestPluginsAreWellFormed(t *testing.T) {
 			if names[s.Name] || s.Support == connect.Supported && s.Doc == "" {
 				t.Errorf("%s declares %s twice or without a description", p.Class, s.Name)
 			}
-			if names[s.Name] = true; s.Default != "" {
+			names[s.Name] = true
+			if s.Default != "" {
 				values[s.Name] = s.Default
 			}
 		}

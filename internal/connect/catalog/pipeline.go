@@ -194,7 +194,8 @@ func (b *builder) find(
 func (b *builder) converter(key string, context connect.ConverterContext) NamedConverter {
 	values := b.values
 	if b.Config.String(key) == "" {
-		if values = b.env.Converters; b.Plugin.DefaultConverter != "" {
+		values = b.env.Converters
+		if b.Plugin.DefaultConverter != "" {
 			values = map[string]string{key: b.Plugin.DefaultConverter}
 		}
 		for name, value := range b.Config.WithPrefix(key + ".") {
@@ -239,7 +240,10 @@ func (b *builder) names(key string) (names []string) {
 	for _, name := range b.Config.List(key) {
 		if slices.Contains(names, name) {
 			b.invalid(key, "%q is listed twice. Give each use its own name", name)
-		} else if names = append(names, name); len(names) > maxNames {
+			continue
+		}
+		names = append(names, name)
+		if len(names) > maxNames {
 			b.invalid(key, "the list has more than %d names", maxNames)
 			return nil
 		}
@@ -310,7 +314,8 @@ func (b *builder) checkSource() {
 func MatchAny(list string) (func(name string) bool, error) {
 	var patterns []*regexp.Regexp
 	for expression := range strings.SplitSeq(list, ",") {
-		if expression = strings.TrimSpace(expression); expression != "" {
+		expression = strings.TrimSpace(expression)
+		if expression != "" {
 			pattern, err := saferegexp.CompileJavaFullMatch(expression)
 			if err != nil {
 				return nil, err

@@ -35,7 +35,8 @@ func TestLoginsFromOneAddressDoNotDelayOtherCalls(t *testing.T) {
 			ctx, disconnect := context.WithCancel(t.Context())
 			t.Cleanup(disconnect)
 			go func() { _, _ = c.Login(ctx, "guess", "", netip.MustParseAddr("10.0.0.1")) }()
-			if flood = append(flood, sent()...); i < maxCalls {
+			flood = append(flood, sent()...)
+			if i < maxCalls {
 				disconnect() // The parent continues to check this password.
 			}
 		}

@@ -177,7 +177,8 @@ func (p *parent) handleHeartbeat(h *heartbeat) {
 	p.silence.Store(0)
 	p.reportedBytes.Store(h.MemoryBytes)
 	if h.Report != nil && p.supervisor != nil {
-		if h.Report.MemoryBytes = p.memoryBytes.Load(); h.Report.MemoryBytes == 0 {
+		h.Report.MemoryBytes = p.memoryBytes.Load()
+		if h.Report.MemoryBytes == 0 {
 			h.Report.MemoryBytes = h.MemoryBytes
 		}
 		p.supervisor.Report(*h.Report)

@@ -107,7 +107,8 @@ type recorder struct {
 func (*recorder) Confirm(context.Context) error { return nil }
 
 func (r *recorder) Report(report task.Report) {
-	if r.last = report; report.IsOpen && r.onOpen != nil {
+	r.last = report
+	if report.IsOpen && r.onOpen != nil {
 		r.onOpen()
 	}
 }

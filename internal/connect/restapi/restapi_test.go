@@ -167,7 +167,8 @@ func TestEachEndpointAsksForItsAccess(t *testing.T) {
 		}
 	}
 	denial = nil
-	if send(t, handler, "GET /connectors?expand=info"); asked != ReadConfig {
+	send(t, handler, "GET /connectors?expand=info")
+	if asked != ReadConfig {
 		t.Errorf("a list with configurations asks for the access %d", asked)
 	}
 	denial = api.Errorf(http.StatusUnauthorized, "log in")

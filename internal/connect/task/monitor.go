@@ -76,7 +76,8 @@ func setBounded[V any](m *map[string]V, name string, value V) {
 // setProblem reports a temporary error. A nil error clears it.
 func (m *monitor) setProblem(err error) {
 	m.update(func(r *Report) {
-		if r.Problem = ""; err != nil {
+		r.Problem = ""
+		if err != nil {
 			r.Problem = err.Error()
 		}
 	})

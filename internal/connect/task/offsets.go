@@ -182,7 +182,8 @@ func (g *groupOffsets) edit(ctx context.Context, offsets []connect.Offset, appro
 		if err := g.authorizeTopic(ctx, kmsg.ACLOperationRead, topic); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalidOffsets, err)
 		}
-		if offsets[i] = sinkOffset(topic, int32(partition)); hasOffset {
+		offsets[i] = sinkOffset(topic, int32(partition))
+		if hasOffset {
 			offsets[i].Offset = map[string]any{"kafka_offset": at}
 			changed.AddOffset(topic, int32(partition), at, -1)
 		} else {

@@ -84,7 +84,8 @@ func (p *producer) prepare(ctx context.Context, topic string, spec func(topic st
 	if _, ok := p.limits.Load(topic); ok {
 		return nil
 	}
-	if p.topics++; p.topics > maxTopics {
+	p.topics++
+	if p.topics > maxTopics {
 		return fmt.Errorf("the task has written to %d topics, which is the limit. Check how it names topics", maxTopics)
 	}
 	admin, err := p.newClient("admin")

@@ -244,7 +244,8 @@ func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
 		if count := len(fetched.Records); count > 0 {
 			p := s.partitions[connect.TopicPartition{Topic: fetched.Topic, Partition: fetched.Partition}]
 			last := fetched.Records[count-1]
-			if p.end = fetched.HighWatermark; last.Offset >= p.next {
+			p.end = fetched.HighWatermark
+			if last.Offset >= p.next {
 				p.next, p.epoch = last.Offset+1, last.LeaderEpoch
 			}
 		}
@@ -462,7 +463,8 @@ func (s *sink) commit(ctx context.Context) {
 	if errors.Is(err, kerr.RebalanceInProgress) {
 		return
 	}
-	if s.monitor.setProblem(err); err == nil {
+	s.monitor.setProblem(err)
+	if err == nil {
 		for partition, p := range s.partitions {
 			p.committed = max(p.committed, offsets[partition.Topic][partition.Partition].Offset)
 		}

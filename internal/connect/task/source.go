@@ -300,7 +300,8 @@ func (r *round) produce(ctx context.Context, batch *sourceBatch) {
 func (b *sourceBatch) positions() []connect.Position {
 	positions := make([]connect.Position, len(b.records))
 	for i := range b.records {
-		if positions[i] = positionOf(&b.records[i]); b.records[i].Topic == "" {
+		positions[i] = positionOf(&b.records[i])
+		if b.records[i].Topic == "" {
 			positions[i].Offset = -1
 		}
 	}

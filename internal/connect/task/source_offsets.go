@@ -147,7 +147,8 @@ func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[str
 				"delete it", key, topic.name, err)
 		}
 		id := offset.Key()
-		if found[id] = offset; !slices.Contains(s.keys[id], key) {
+		found[id] = offset
+		if !slices.Contains(s.keys[id], key) {
 			s.keys[id] = append(s.keys[id], key)
 		}
 	}

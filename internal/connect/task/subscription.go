@@ -148,7 +148,8 @@ func (j *job) subscribe(ctx context.Context, consumer *kgo.Client) error {
 			j.monitor.SetActivity(waiting)
 		}
 		interval := discoveryInterval
-		if wasWaiting = waiting != ""; wasWaiting {
+		wasWaiting = waiting != ""
+		if wasWaiting {
 			interval = waitingInterval
 		}
 		if err := pause.For(ctx, interval); err != nil {

@@ -129,7 +129,8 @@ func (t *trial) add(r *connect.Record, keep bool, failure *recordError) error {
 	if failure != nil {
 		sample.Error = t.spec.Redact(failure.Error())
 	}
-	if t.samples = append(t.samples, sample); len(t.samples) >= t.limit || t.size >= maxSampleBytes {
+	t.samples = append(t.samples, sample)
+	if len(t.samples) >= t.limit || t.size >= maxSampleBytes {
 		return errEnoughSamples
 	}
 	return nil

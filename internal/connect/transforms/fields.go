@@ -105,7 +105,8 @@ func (l *layout) build(input *connect.Struct, orDefault bool) (_ *connect.Struct
 			continue
 		}
 		data := values.Field(input, c.source, orDefault)
-		if output.Values[i] = data.Value; c.convert == nil || data.Value == nil {
+		output.Values[i] = data.Value
+		if c.convert == nil || data.Value == nil {
 			continue
 		}
 		if output.Values[i], err = c.convert(data); err != nil {

@@ -34,7 +34,8 @@ func newInsertField(config *connect.Config) (edit, error) {
 	add := func(key string, schema *connect.Schema, value func(*connect.Record) any) {
 		if name := config.String(key); name != "" {
 			name, isRequired := strings.CutSuffix(name, "!")
-			if schema.Optional = !isRequired; schema.Optional {
+			schema.Optional = !isRequired
+			if schema.Optional {
 				name = strings.TrimSuffix(name, "?")
 			}
 			insertions = append(insertions, insertion{name, schema, value})

@@ -84,7 +84,8 @@ func (e *expander) inferStruct(name string, node jsontree.Node) *connect.Schema 
 func (e *expander) inferArray(name string, node jsontree.Node) *connect.Schema {
 	s := &connect.Schema{Type: connect.TypeArray, Optional: true}
 	if node.Len() == 0 {
-		if s.Elem = connect.String("").Schema; !e.keepsEmptyArrays {
+		s.Elem = connect.String("").Schema
+		if !e.keepsEmptyArrays {
 			return nil
 		}
 		return s

@@ -95,7 +95,8 @@ func newRewriter(config *connect.Config, regexKey, replacementKey string) (_ *re
 func (w *rewriter) rewrite(name string) (string, bool) {
 	result, ok := w.results.Get(name)
 	if !ok {
-		if result = (rewritten{name, w.whole.MatchString(name)}); result.matches {
+		result = (rewritten{name, w.whole.MatchString(name)})
+		if result.matches {
 			match := w.first.FindStringSubmatchIndex(name)
 			result.name = string(w.first.ExpandString(nil, w.template, name, match)) + name[match[1]:]
 		}
@@ -110,13 +111,15 @@ func translateReplacement(replacement string, pattern *regexp.Regexp) (string, e
 	for rest := replacement; rest != ""; {
 		if reference, ok := strings.CutPrefix(rest, "$"); ok {
 			var group int
-			if group, rest = cutGroup(reference, pattern); group < 0 {
+			group, rest = cutGroup(reference, pattern)
+			if group < 0 {
 				return "", fmt.Errorf("$%s does not refer to a group of the regular expression", reference)
 			}
 			fmt.Fprintf(&template, "${%d}", group)
 			continue
 		}
-		if rest = strings.TrimPrefix(rest, `\`); rest == "" {
+		rest = strings.TrimPrefix(rest, `\`)
+		if rest == "" {
 			return "", errors.New("the value ends with a backslash")
 		}
 		template.WriteString(strings.ReplaceAll(rest[:1], "$", "$$"))

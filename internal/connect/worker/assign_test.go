@@ -91,7 +91,8 @@ func TestAssignMovesTasksOnlyToFillAddedWorker(t *testing.T) {
 			return func(t *rapid.T) {
 				m.revocations = 0
 				change(t)
-				if m.settle(t); m.revocations > 0 {
+				m.settle(t)
+				if m.revocations > 0 {
 					t.Fatalf("%d tasks were restarted", m.revocations)
 				}
 			}

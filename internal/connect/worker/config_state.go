@@ -307,7 +307,8 @@ func (s *configState) applyTarget(name string, data []byte) error {
 		if err := json.Unmarshal(data, &value); err != nil {
 			return err
 		}
-		if t = cmp.Or(value.StateV2, value.State); t != targetStarted && t != targetPaused && t != targetStopped {
+		t = cmp.Or(value.StateV2, value.State)
+		if t != targetStarted && t != targetPaused && t != targetStopped {
 			return errors.New("the target state is unknown")
 		}
 		s.targets[name] = t

@@ -81,7 +81,8 @@ func (h *herder) fenceZombies(ctx context.Context, name string) error {
 	var zombies int
 	// Tasks that respond get the time to commit their last transaction.
 	h.awaitFor(ctx, h.settings.ShutdownTimeout, func() bool {
-		if c = h.configs.connectors[name]; c == nil || !h.needsFencing(c) || !h.isLeader() {
+		c = h.configs.connectors[name]
+		if c == nil || !h.needsFencing(c) || !h.isLeader() {
 			c = nil
 			return true
 		}

@@ -48,7 +48,8 @@ func parseProviders(c *connect.Config) (providers, error) {
 		if paths := values["param.allowed.paths"]; paths != "" {
 			p.files = nil
 			for path := range strings.SplitSeq(paths, ",") {
-				if path = strings.TrimSpace(path); path != "" {
+				path = strings.TrimSpace(path)
+				if path != "" {
 					p.files = append(p.files, path)
 				}
 			}
@@ -102,7 +103,8 @@ func (ps providers) resolve(values map[string]string) (resolved map[string]strin
 			if size <= maxProvidedBytes {
 				value, err = p.read(match[2], match[3])
 			}
-			if size += len(value); size > maxProvidedBytes {
+			size += len(value)
+			if size > maxProvidedBytes {
 				err = errors.New("the config providers would read more than 4 MiB for this configuration")
 			} else if err == nil && p.class == fileProvider {
 				value, err = findProperty(value, match[2], match[3])

@@ -377,7 +377,8 @@ func (a *archive) Flush(ctx context.Context) (map[connect.TopicPartition]int64, 
 		for _, position := range buffer[:due] {
 			a.s.store(position)
 		}
-		if a.buffers[p] = buffer[due:]; due < len(buffer) {
+		a.buffers[p] = buffer[due:]
+		if due < len(buffer) {
 			pending[p] = buffer[due].Offset
 		}
 	}

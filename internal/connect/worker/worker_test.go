@@ -112,7 +112,8 @@ func TestPausedWriterIsFenced(t *testing.T) {
 			if s.connectors["c"] != nil {
 				return nil, nil
 			}
-			if calls++; calls == 2 {
+			calls++
+			if calls == 2 {
 				h.mu.Unlock()
 				b.put("c", source("port=2"))
 				h.mu.Lock()
@@ -386,7 +387,8 @@ func TestRequestsOfOneUserDoNotDelayAnother(t *testing.T) {
 		}
 		synctest.Wait()
 		start := time.Now()
-		if request(alice); time.Since(start) > 2*time.Second {
+		request(alice)
+		if time.Since(start) > 2*time.Second {
 			t.Errorf("a request of one second took %v", time.Since(start))
 		}
 	})

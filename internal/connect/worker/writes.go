@@ -37,7 +37,8 @@ func (w *Worker) Create(ctx context.Context, request api.CreateRequest, principa
 }
 
 func initialTarget(state api.State) (target, error) {
-	switch state = api.State(strings.ToUpper(string(state))); state {
+	state = api.State(strings.ToUpper(string(state)))
+	switch state {
 	case "", api.Running:
 		return targetStarted, nil
 	case api.Paused, api.Stopped:

@@ -236,7 +236,8 @@ func parsePartitioning(text string) (fields []PartitionField, _ error) {
 			return nil, fmt.Errorf("the column %.80s has two transforms of the same kind", field.Column)
 		}
 		seen[kind] = true
-		if fields = append(fields, field); len(fields) > maxPartitionFields {
+		fields = append(fields, field)
+		if len(fields) > maxPartitionFields {
 			return nil, fmt.Errorf("it has more than %d fields", maxPartitionFields)
 		}
 	}

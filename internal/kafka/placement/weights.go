@@ -48,7 +48,8 @@ func (p *Plan) SpreadSize(tolerance Tolerance) []Change {
 		}
 		net, back := weight(i), -1
 		if ofTopic := p.topicLoad(p.topicOf[i]); ofTopic[from] <= ofTopic[to] {
-			if back = p.firstRelocatable(lightest[p.topicOf[i]], to, from); back < 0 {
+			back = p.firstRelocatable(lightest[p.topicOf[i]], to, from)
+			if back < 0 {
 				return false
 			}
 			net -= weight(back)

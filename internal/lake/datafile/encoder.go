@@ -39,7 +39,8 @@ type Row struct {
 func (r *Row) reset() {
 	for i, values := range r.columns {
 		clear(values)
-		if r.columns[i] = values[:0]; r.size > 2*chunkSize {
+		r.columns[i] = values[:0]
+		if r.size > 2*chunkSize {
 			r.columns[i] = nil
 		}
 	}

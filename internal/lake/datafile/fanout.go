@@ -94,7 +94,8 @@ func (f *FanOut) Write(r *Row) error {
 	}
 	p := f.last
 	if p == nil || p.key != key {
-		if p = f.partitions[key]; p == nil {
+		p = f.partitions[key]
+		if p == nil {
 			p = &partition{key: key, pending: Row{columns: make([][]parquet.Value, len(r.columns))}}
 			f.partitions[key] = p
 		}
@@ -151,7 +152,8 @@ func (f *FanOut) drain(p *partition) error {
 		target := f.target
 		target.Partition = map[int]any{}
 		for i, field := range f.fields {
-			if target.Partition[field.FieldID] = nil; p.key[i] != nil {
+			target.Partition[field.FieldID] = nil
+			if p.key[i] != nil {
 				target.Partition[field.FieldID] = p.key[i].Any()
 			}
 		}

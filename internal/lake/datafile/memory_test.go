@@ -47,7 +47,8 @@ func TestMemoryDoesNotGrowWithLargeRows(t *testing.T) {
 		}
 		before, calls := liveMemory(), 0
 		check := func() error {
-			if calls++; calls%8 == 1 {
+			calls++
+			if calls%8 == 1 {
 				if used := liveMemory() - before; used > limit {
 					t.Fatalf("%v: %d MiB are in use at check %d", c.typ, used>>20, calls)
 				}

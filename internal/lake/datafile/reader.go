@@ -166,7 +166,8 @@ func (r *Reader) copyGroup(group parquet.RowGroup, keep func(parquet.Row) bool, 
 	rows := make([]parquet.Row, 1)
 	for total := int64(0); ; {
 		n, readErr := reader.ReadRows(rows)
-		if total += int64(n); n == 1 {
+		total += int64(n)
+		if n == 1 {
 			isKept := keep(rows[0])
 			for _, v := range rows[0] {
 				chunk.size += valueSize + len(bytesOf(v))

@@ -160,7 +160,8 @@ func (d *Draft) Change(ctx context.Context, t *Table, checkpoint Checkpoint, ret
 	s.Summary, change.properties = checkpoint.encode()
 	d.summarize(s.Summary, t.Current(), manifests)
 	var oldest *Snapshot
-	if oldest, change.expired = t.expiry(time.Now().Add(-retention)); oldest != nil {
+	oldest, change.expired = t.expiry(time.Now().Add(-retention))
+	if oldest != nil {
 		change.properties[fenceKey] = strconv.FormatInt(max(t.Fence(), oldest.SequenceNumber), 10)
 	}
 	return change, nil

@@ -132,7 +132,8 @@ func (w *manifestWriters) write(
 	if err := write(m.writer, e); err != nil {
 		return err
 	}
-	if m.entries++; m.entries >= fullManifest {
+	m.entries++
+	if m.entries >= fullManifest {
 		return w.close(ctx, kind)
 	}
 	return nil

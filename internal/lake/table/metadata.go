@@ -183,7 +183,8 @@ func (m *Metadata) expiry(cutoff time.Time) (oldestKept *Snapshot, expired []int
 	}
 	var size int
 	for _, s := range m.history() {
-		switch size += s.size(); {
+		size += s.size()
+		switch {
 		case oldestKept == nil && (!s.isAfter(cutoff) || size >= maxHistorySize):
 			oldestKept = s
 		case oldestKept != nil && !named[s.ID]:
@@ -240,7 +241,8 @@ func (m *Metadata) apply(c Change) Metadata {
 		next.LastColumnID = max(m.LastColumnID, c.Schema.HighestFieldID())
 	}
 	if c.Spec != nil {
-		if next.DefaultSpecID = c.Spec.ID(); m.SpecByID(c.Spec.ID()) == nil {
+		next.DefaultSpecID = c.Spec.ID()
+		if m.SpecByID(c.Spec.ID()) == nil {
 			next.Specs = append(slices.Clip(m.Specs), *c.Spec)
 			next.LastPartitionID = max(m.LastPartitionID, c.Spec.LastAssignedFieldID())
 		}

@@ -93,7 +93,8 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[objstore.Obje
 		more := true
 		err := s.service.List(ctx, s.location.Prefix+prefix, func(o objstore.Object) bool {
 			// Skip the names that are not keys, such as the directory markers that consoles create.
-			if o.Key = strings.TrimPrefix(o.Key, s.location.Prefix); objstore.CheckKey(o.Key) == nil {
+			o.Key = strings.TrimPrefix(o.Key, s.location.Prefix)
+			if objstore.CheckKey(o.Key) == nil {
 				more = yield(o, nil)
 			}
 			return more

@@ -59,7 +59,8 @@ func Open(l objstore.Location) (objstore.Store, error) {
 		MaxRetries: httpstore.MaxAttempts,
 	}
 	if l.PathStyle != nil {
-		if options.BucketLookup = minio.BucketLookupDNS; *l.PathStyle {
+		options.BucketLookup = minio.BucketLookupDNS
+		if *l.PathStyle {
 			options.BucketLookup = minio.BucketLookupPath
 		}
 	}

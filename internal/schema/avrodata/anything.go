@@ -42,7 +42,8 @@ func appendAnything(dst []byte, value any) (_ []byte, err error) {
 			dst = append(dst, 0)
 			continue
 		}
-		switch dst = binary.AppendVarint(dst, 1); t {
+		dst = binary.AppendVarint(dst, 1)
+		switch t {
 		case connect.TypeArray:
 			dst, err = appendBlock(dst, value.([]any), appendAnything)
 		case connect.TypeMap:
@@ -55,7 +56,8 @@ func appendAnything(dst []byte, value any) (_ []byte, err error) {
 }
 
 func (d *decoder) anything(depth int) (value any) {
-	if d.spend(); depth > jsontree.MaxDepth {
+	d.spend()
+	if depth > jsontree.MaxDepth {
 		d.Fail(errors.New("the value is nested too deeply"))
 	}
 	for _, t := range anythingTypes {

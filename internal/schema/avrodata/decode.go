@@ -35,13 +35,15 @@ type decoder struct {
 }
 
 func (d *decoder) spend() {
-	if d.count++; d.count > maxValues {
+	d.count++
+	if d.count > maxValues {
 		d.Fail(row.ErrValueTooLarge)
 	}
 }
 
 func (d *decoder) value(s *connect.Schema, t *schema.AvroType) any {
-	if d.spend(); d.Err() != nil {
+	d.spend()
+	if d.Err() != nil {
 		return nil
 	}
 	switch {

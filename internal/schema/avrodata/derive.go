@@ -56,7 +56,8 @@ func (d *deriver) derive(t *schema.AvroType, fieldDefault string) (*connect.Sche
 	if slices.Contains(d.path, t) {
 		return nil, row.ErrRecursive
 	}
-	if d.size += 1 + len(t.Symbols); d.size > row.MaxTypeSize || len(d.path) > row.MaxDepth {
+	d.size += 1 + len(t.Symbols)
+	if d.size > row.MaxTypeSize || len(d.path) > row.MaxDepth {
 		return nil, row.ErrTypeTooLarge
 	}
 	d.path = append(d.path, t)

@@ -18,7 +18,8 @@ func (o Options) Schema(s *connect.Schema) (*schema.Schema, error) {
 	text := anythingSchema
 	if s != nil {
 		g := generator{Options: o, defined: map[string]*connect.Schema{}}
-		if g.nullable(s); g.err != nil {
+		g.nullable(s)
+		if g.err != nil {
 			return nil, g.err
 		}
 		text = string(g.text)
@@ -91,7 +92,8 @@ func (g *generator) nonNull(s *connect.Schema) {
 	case s.Type == connect.TypeString && g.IsEnhanced && s.Parameter(enumParameter) != "":
 		isNew = g.enum(s)
 	case s.Type == connect.TypeBytes && s.Name != "" && s.Parameter(fixedSizeParameter) != "":
-		if isNew = g.beginNamed("fixed", s.Name, s); isNew {
+		isNew = g.beginNamed("fixed", s.Name, s)
+		if isNew {
 			g.member("size", g.integerParameter(s, fixedSizeParameter, ""))
 		}
 	case s.Type == connect.TypeArray:

@@ -161,7 +161,8 @@ func (c fixedSize) Decode(_ string, b []byte) (connect.Data, error) {
 	}
 	switch c.schema.Type {
 	case connect.TypeBoolean:
-		if data.Value = bits == 1; bits > 1 {
+		data.Value = bits == 1
+		if bits > 1 {
 			return data, fmt.Errorf("a boolean is the byte 0 or 1, but the record has %d", bits)
 		}
 	case connect.TypeFloat32:

@@ -153,7 +153,8 @@ func cutQuoted(pattern string) (text, rest string, err error) {
 		if !ok {
 			return "", "", errors.New("a quote is not closed")
 		}
-		if text += part; !strings.HasPrefix(rest, "'") {
+		text += part
+		if !strings.HasPrefix(rest, "'") {
 			return text, rest, nil
 		}
 		text, pattern = text+"'", rest

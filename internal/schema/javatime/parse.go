@@ -111,7 +111,8 @@ func (p *parser) parseName(f field) bool {
 			if len(p.rest) < len(name) || !strings.EqualFold(p.rest[:len(name)], name) {
 				continue
 			}
-			if p.rest, p.values[f] = p.rest[len(name):], i; f == monthName {
+			p.rest, p.values[f] = p.rest[len(name):], i
+			if f == monthName {
 				p.values[month] = i + 1
 			}
 			return true

@@ -53,7 +53,8 @@ func cutOffset(text string) (seconds int, rest string, ok bool) {
 	if hasMinutes {
 		rest = afterMinutes
 	}
-	if seconds = hours*3600 + minutes*60; text[0] == '-' {
+	seconds = hours*3600 + minutes*60
+	if text[0] == '-' {
 		seconds = -seconds
 	}
 	return seconds, rest, ok && hours < 24 && minutes < 60

@@ -150,7 +150,8 @@ func unescape(content []byte) []byte {
 	text := make([]byte, 0, len(content))
 	for {
 		plain, rest, found := bytes.Cut(content, []byte{'\\'})
-		if text = append(text, plain...); !found {
+		text = append(text, plain...)
+		if !found {
 			return text
 		}
 		if rest[0] != 'u' {
@@ -158,7 +159,8 @@ func unescape(content []byte) []byte {
 			continue
 		}
 		r, _ := parseHex(rest[1:])
-		if content = rest[5:]; bytes.HasPrefix(content, []byte(`\u`)) {
+		content = rest[5:]
+		if bytes.HasPrefix(content, []byte(`\u`)) {
 			low, _ := parseHex(content[2:])
 			if pair := utf16.DecodeRune(r, low); pair != utf8.RuneError {
 				r, content = pair, content[6:]

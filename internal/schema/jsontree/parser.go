@@ -41,7 +41,8 @@ func (p *Parser) Cut(input []byte) (_ Node, rest []byte, _ error) {
 	}
 	clear(p.tokens) // Old tokens would keep old inputs in memory.
 	p.input, p.position, p.tokens = bytes.TrimPrefix(input, []byte("\ufeff")), 0, p.tokens[:0]
-	if p.peek(); p.position == len(p.input) {
+	p.peek()
+	if p.position == len(p.input) {
 		return nil, nil, nil
 	}
 	if err := p.value(0); err != nil {
@@ -119,7 +120,8 @@ func (p *Parser) container(closer byte, depth int) error {
 		return p.expected(fmt.Sprintf("at most %d levels of nesting", MaxDepth))
 	}
 	p.position++
-	if p.peek(); p.skip(closer) {
+	p.peek()
+	if p.skip(closer) {
 		return nil
 	}
 	for {
@@ -131,7 +133,8 @@ func (p *Parser) container(closer byte, depth int) error {
 		if err := p.value(depth + 1); err != nil {
 			return err
 		}
-		if p.peek(); p.skip(closer) {
+		p.peek()
+		if p.skip(closer) {
 			return nil
 		}
 		if !p.skip(',') {
@@ -147,7 +150,8 @@ func (p *Parser) memberName() error {
 	if err := p.value(1); err != nil {
 		return err
 	}
-	if p.peek(); !p.skip(':') {
+	p.peek()
+	if !p.skip(':') {
 		return p.expected("a colon")
 	}
 	return nil

@@ -133,7 +133,8 @@ func parseToken(token string) (connect.Data, bool) {
 }
 
 func parseTemporal(text string) (connect.Data, bool) {
-	switch text = strings.ReplaceAll(text, `\:`, ":"); len(text) {
+	text = strings.ReplaceAll(text, `\:`, ":")
+	switch len(text) {
 	case len("2006-01-02"):
 		t, err := layouts().date.Parse(text, time.UTC)
 		return connect.Data{Schema: &dateSchema, Value: connect.Days(t)}, err == nil

@@ -87,7 +87,10 @@ func (c *Context) Anonymous() *Context {
 	a.own = nil
 	if c.roots != nil {
 		a.roots = c.roots.Clone()
-	} else if a.roots, _ = x509.SystemCertPool(); a.roots == nil {
+	} else {
+		a.roots, _ = x509.SystemCertPool()
+	}
+	if a.roots == nil {
 		a.roots = x509.NewCertPool()
 	}
 	for _, own := range c.KeyStoreCertificates() {

@@ -25,7 +25,10 @@ func (c *call) readableVersionsWithID(limit int) (visible []*catalog.Version, _ 
 	for v := range c.VersionsWithID(id, c.requestedSubject()) {
 		if !c.canRead(v.Subject) {
 			hidden = cmp.Or(hidden, v)
-		} else if visible = append(visible, v); len(visible) == limit {
+			continue
+		}
+		visible = append(visible, v)
+		if len(visible) == limit {
 			break
 		}
 	}

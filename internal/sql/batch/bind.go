@@ -35,7 +35,8 @@ func BindWhere(query *syntax.Select, config Config) (*syntax.Select, []*types.Ty
 			return nil
 		}
 		value, _ := parameter.value.Constant()
-		if size += types.Size(value); size > maxBoundSize {
+		size += types.Size(value)
+		if size > maxBoundSize {
 			err = types.ErrLimit.Errorf("the parameters of a push query exceed %d bytes", maxBoundSize)
 			return nil
 		}

@@ -20,7 +20,8 @@ func (p *Plan) bindRelation(relation syntax.Relation, outer *frame) (*fromItem, 
 	if join, ok := relation.(*syntax.Join); ok {
 		return p.bindJoin(join, outer)
 	}
-	if p.relations++; p.relations > maxRelations {
+	p.relations++
+	if p.relations > maxRelations {
 		return nil, types.ErrLimit.Errorf("the query has more than %d sources and subqueries", maxRelations).
 			WithHint("split it into several queries")
 	}

@@ -39,7 +39,8 @@ func (m *meter) countInput() error {
 }
 
 func (m *meter) spend(steps int) error {
-	if m.stepsLeft -= int64(steps); m.stepsLeft < 0 {
+	m.stepsLeft -= int64(steps)
+	if m.stepsLeft < 0 {
 		return types.ErrLimit.Errorf("the query examines too many combinations of rows").
 			WithHint("join on equal columns that have few duplicates, or filter the rows with WHERE")
 	}

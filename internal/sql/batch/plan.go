@@ -137,7 +137,8 @@ func (o *operator) then(label string, details []syntax.Expr, run func(yield cons
 }
 
 func (p *Plan) spendPlanning(steps int) error {
-	if p.planningSteps += steps; p.planningSteps > maxPlanningSteps {
+	p.planningSteps += steps
+	if p.planningSteps > maxPlanningSteps {
 		return types.ErrLimit.Errorf("the query is too complex to plan").WithHint("split it into several queries")
 	}
 	return nil

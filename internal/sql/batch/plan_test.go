@@ -230,7 +230,8 @@ func TestRunStopsAtCancellationOrErrorOfConsumer(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			rows := 0
 			err = plan.Run(ctx, batch.Limits{}, func([]any) error {
-				if rows++; !errors.Is(want, context.Canceled) {
+				rows++
+				if !errors.Is(want, context.Canceled) {
 					return want
 				}
 				cancel()

@@ -160,7 +160,8 @@ func (b bounds) apply(input *operator) *operator {
 		}
 		var n int64
 		err := input.run(func(row []any) error {
-			if n++; n <= b.start {
+			n++
+			if n <= b.start {
 				return nil
 			}
 			if err := yield(row); err != nil || n < b.end {

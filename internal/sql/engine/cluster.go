@@ -132,7 +132,8 @@ func (c *cluster) createTopic(ctx context.Context, t planner.Topic) (info topicI
 // deleteTopic deletes a topic by ID, or by name if the ID is zero. The topic need not exist.
 func (c *cluster) deleteTopic(ctx context.Context, name string, id [16]byte) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	if req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: id}}; id == [16]byte{} {
+	req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: id}}
+	if id == [16]byte{} {
 		req.Topics[0].Topic = &name
 	}
 	resp, err := req.RequestWith(ctx, c.client)

@@ -126,7 +126,8 @@ func (c *call) describeConnector(wanted string) (result *api.Result, err error) 
 	result = newTable("Task", "State", "Error")
 	var names []string
 	result.Connect, err = c.listConnectors(func(name string, d connector) bool {
-		if names = append(names, name); name != wanted {
+		names = append(names, name)
+		if name != wanted {
 			return false
 		}
 		for _, t := range d.Status.Tasks {

@@ -252,7 +252,8 @@ func (r *response) Warning(message string) error {
 
 // text waits for the end of the statement, and returns its error, or its rows and its message.
 func (r *response) text() string {
-	if <-r.done; r.err != nil {
+	<-r.done
+	if r.err != nil {
 		return fmt.Sprintf("%s: %s", types.AsError(r.err).Class, errorText(r.err))
 	}
 	lines := slices.Clone(r.rows)

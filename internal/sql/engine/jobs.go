@@ -169,7 +169,8 @@ func (j *jobs) state(group string) *planner.State {
 func (j *jobs) setState(group string, state *planner.State) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.states[group] = state; state == nil {
+	j.states[group] = state
+	if state == nil {
 		delete(j.states, group)
 	}
 }
@@ -183,7 +184,8 @@ func (j *jobs) failure(id string) string {
 func (j *jobs) setFailure(id, reason string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.failures[id] = reason; reason == "" {
+	j.failures[id] = reason
+	if reason == "" {
 		delete(j.failures, id)
 	}
 }

@@ -49,7 +49,8 @@ func (c *call) print(s *syntax.PrintTopic) (err error) {
 	})
 	var seen int64
 	builder.ForEach(records, func(r task.Record) error {
-		if seen++; (seen-1)%max(s.Interval, 1) != 0 {
+		seen++
+		if (seen-1)%max(s.Interval, 1) != 0 {
 			return nil
 		}
 		record := view.Decode(r.Value.(*kgo.Record))

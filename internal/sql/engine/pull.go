@@ -171,7 +171,8 @@ func (b *rowBuffer) add(row api.Row) error {
 		defer b.budget.Release(copies * int64(size))
 	}
 	b.rows = append(b.rows, row)
-	if b.size += size; b.size < maxSize && len(b.rows) < maxRows {
+	b.size += size
+	if b.size < maxSize && len(b.rows) < maxRows {
 		return nil
 	}
 	return b.flush()
@@ -179,7 +180,8 @@ func (b *rowBuffer) add(row api.Row) error {
 
 func (b *rowBuffer) flush() error {
 	rows := b.rows
-	if b.rows, b.size = nil, 0; len(rows) == 0 {
+	b.rows, b.size = nil, 0
+	if len(rows) == 0 {
 		return nil
 	}
 	return b.out.Rows(rows)

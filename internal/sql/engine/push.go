@@ -130,7 +130,8 @@ func (q *pushQuery) emit(result planner.Row) error {
 			row.Key = types.AppendBinary(nil, result.Key)
 		}
 		err := q.rows.add(row)
-		if q.remaining--; err == nil && q.remaining == 0 {
+		q.remaining--
+		if err == nil && q.remaining == 0 {
 			err = cmp.Or(q.rows.flush(), errQueryEnded)
 		}
 		if err != nil {

@@ -278,7 +278,8 @@ func (r *replacer) rewriteSink(ctx context.Context) error {
 	}
 	err = scan.Diff(ctx, staging, sink, e.maxScanKeys(), func(record *kgo.Record) error {
 		chunk = append(chunk, record)
-		if size += detach(record); size < copyChunkSize {
+		size += detach(record)
+		if size < copyChunkSize {
 			return nil
 		}
 		return flush()

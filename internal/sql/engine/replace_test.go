@@ -42,7 +42,8 @@ func replaceUnderLoad(a, b session, id, statement string, phase definitions.Phas
 	}
 	replacing := a.send(statement)
 	for b.state().Queries[id].Current.Group == old {
-		if produce(); n == 400 {
+		produce()
+		if n == 400 {
 			f.t.Fatalf("no switch: %s: %s", replacing.text(), b.exec("SHOW QUERIES").text())
 		}
 	}

@@ -62,7 +62,8 @@ func parseSettings(server, session map[string]string) (settings, error) {
 		return types.ErrInvalid.Errorf("'%s' is not a valid value of '%s'", value(name), name).
 			WithHint("use %s", expected)
 	}
-	if s.offsetReset = value(offsetResetProperty); !slices.Contains([]string{"", "earliest", "latest"}, s.offsetReset) {
+	s.offsetReset = value(offsetResetProperty)
+	if !slices.Contains([]string{"", "earliest", "latest"}, s.offsetReset) {
 		return s, invalid(offsetResetProperty, "'earliest' or 'latest'")
 	}
 	idle, err := strconv.ParseUint(value(idleTimeoutProperty), 10, 32)

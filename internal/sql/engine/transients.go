@@ -95,7 +95,8 @@ func (s *slot) release() {
 func (s *slot) releaseLocked() {
 	t := s.transients
 	delete(t.pushes, s.pushID)
-	if t.counts[s.quota]--; t.counts[s.quota] == 0 {
+	t.counts[s.quota]--
+	if t.counts[s.quota] == 0 {
 		delete(t.counts, s.quota)
 	}
 }

@@ -23,7 +23,8 @@ func TestScripts(t *testing.T) {
 			s.Standard = d.Cmd == "standard"
 			for line := range strings.SplitSeq(d.Input, "\n") {
 				resultType, v, err := evaluate(line, s)
-				if out.WriteString(show(resultType, v, err)); err == nil {
+				out.WriteString(show(resultType, v, err))
+				if err == nil {
 					fmt.Fprint(&out, " ", resultType)
 				}
 				out.WriteByte('\n')

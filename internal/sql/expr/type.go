@@ -105,11 +105,13 @@ func (s *typeSize) exceeds(t *types.Type, depth int) bool {
 	if t == nil {
 		return false
 	}
-	if s.parts++; s.parts > maxTypeParts || s.names > maxTypeNames || depth > maxTypeDepth {
+	s.parts++
+	if s.parts > maxTypeParts || s.names > maxTypeNames || depth > maxTypeDepth {
 		return true
 	}
 	for _, f := range t.Fields {
-		if s.names += len(f.Name); s.exceeds(f.Type, depth+1) {
+		s.names += len(f.Name)
+		if s.exceeds(f.Type, depth+1) {
 			return true
 		}
 	}

@@ -138,7 +138,8 @@ type budget struct{ fields int }
 
 func (b *budget) newStruct(n int) ([]any, error) {
 	const fieldSize = 16
-	if b.fields += n; b.fields > row.MaxValueSize/fieldSize {
+	b.fields += n
+	if b.fields > row.MaxValueSize/fieldSize {
 		return nil, row.ErrValueTooLarge
 	}
 	return make([]any, n), nil

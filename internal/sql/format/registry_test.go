@@ -29,7 +29,8 @@ type faultyRegistry struct {
 }
 
 func (r *faultyRegistry) send(ctx context.Context, method, target string, body []byte, out any) error {
-	if r.requests++; r.err != nil {
+	r.requests++
+	if r.err != nil {
 		return r.err
 	}
 	return r.Send(ctx, method, target, body, out)

@@ -112,7 +112,8 @@ func (s *session) latestID(p Part) (int32, error) {
 
 // existing returns the schema with the part's SchemaID, or else the latest schema of its subject.
 func (s *session) existing(p Part) (id int32, _ *schema.Schema, err error) {
-	if id = int32(p.Format.SchemaID); id == 0 {
+	id = int32(p.Format.SchemaID)
+	if id == 0 {
 		if id, err = s.latestID(p); err != nil {
 			return 0, nil, err
 		}

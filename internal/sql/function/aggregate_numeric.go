@@ -83,7 +83,8 @@ func bindSum(g *Aggregator) error {
 	case g.call.IsStandard && t.Kind == types.DecimalKind:
 		g.Type = types.Decimal(max(t.Precision, min(t.Precision+extraDigits, MaxPrecision)), t.Scale)
 	}
-	switch g.StateType = g.Type; g.Type.Kind {
+	g.StateType = g.Type
+	switch g.Type.Kind {
 	case types.IntegerKind:
 		sumOf(g, func(a Args) int32 { return a[0].(int32) })
 	case types.BigintKind:

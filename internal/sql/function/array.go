@@ -149,7 +149,8 @@ func joinVariant(signature string, nullText any) Variant {
 			}
 			texts := make(Args, len(a.array(0)))
 			for i, v := range a.array(0) {
-				if texts[i] = optional(a, 2, nullText); v != nil {
+				texts[i] = optional(a, 2, nullText)
+				if v != nil {
 					texts[i] = scalarText(elem, v)
 					if err := b.Allocate(len(texts.text(i))); err != nil {
 						return nil, err

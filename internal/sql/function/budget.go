@@ -33,7 +33,8 @@ type Budget struct {
 
 // Spend charges work. The error matches types.ErrLimit.
 func (b *Budget) Spend(work int) error {
-	if b.Work -= work; b.Work < 0 {
+	b.Work -= work
+	if b.Work < 0 {
 		return tooMuchWork()
 	}
 	return nil

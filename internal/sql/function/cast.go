@@ -71,7 +71,8 @@ func (g *growth) convert(convert Conversion, v any) (result any) {
 	if g.err != nil {
 		return nil
 	}
-	if result, g.err = convert(v); g.err == nil {
+	result, g.err = convert(v)
+	if g.err == nil {
 		g.size += types.Size(result)
 		g.err = (&Budget{Memory: MaxRowMemory}).fits(g.size)
 	}

@@ -64,7 +64,8 @@ func ParseDecimal(text string) (decimal.Decimal, error) {
 
 // FitDecimal rounds half away from zero to the scale of t. It fails if the result exceeds the precision of t.
 func FitDecimal(d decimal.Decimal, t *types.Type) (any, error) {
-	if d = d.Round(int32(t.Scale)); Digits(d) > t.Precision {
+	d = d.Round(int32(t.Scale))
+	if Digits(d) > t.Precision {
 		return nil, types.ErrData.Errorf("the number is too large for %s", t).
 			WithHint("cast it to a DECIMAL with a higher precision")
 	}

@@ -20,7 +20,8 @@ func TestSketchEstimatesAndMerges(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))
 		for i := range n {
 			hash := random.Uint64()
-			if whole = whole.add(hash).add(hash); i%4 == 0 {
+			whole = whole.add(hash).add(hash)
+			if i%4 == 0 {
 				few = few.add(hash)
 			} else {
 				most = most.add(hash)

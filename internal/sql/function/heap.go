@@ -24,11 +24,13 @@ var admitted struct {
 func checkHeap(size int) error {
 	admitted.Lock()
 	defer admitted.Unlock()
-	if admitted.size += uint64(size); heapHasRoom(admitted.size) {
+	admitted.size += uint64(size)
+	if heapHasRoom(admitted.size) {
 		return nil
 	}
 	runtime.GC()
-	if admitted.size = uint64(size); heapHasRoom(admitted.size) {
+	admitted.size = uint64(size)
+	if heapHasRoom(admitted.size) {
 		return nil
 	}
 	return types.ErrLimit.Errorf("the expressions need more memory for one row than the running queries have left").

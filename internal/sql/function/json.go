@@ -141,7 +141,8 @@ func parseJSONPath(path string) (steps []string, _ error) {
 }
 
 func cutJSONStep(path string) (step, rest string, ok bool) {
-	switch rest = path[1:]; {
+	rest = path[1:]
+	switch {
 	case strings.HasPrefix(path, `["`):
 		quoted, _ := strconv.QuotedPrefix(rest) // After an error, quoted is empty and Unquote fails.
 		step, err := strconv.Unquote(quoted)

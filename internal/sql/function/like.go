@@ -60,7 +60,8 @@ func matchLike(b *Budget, text string, pattern []rune) (bool, error) {
 		r, size := utf8.DecodeRuneInString(text)
 		switch hasNext := next < len(pattern); {
 		case hasNext && pattern[next] == anyText:
-			if next++; next == len(pattern) {
+			next++
+			if next == len(pattern) {
 				return true, nil
 			}
 			retryNext, retryText = next, text

@@ -152,7 +152,8 @@ func splitPart(_ *Budget, a Args) (any, error) {
 		position += strings.Count(text, delimiter) + 2
 	}
 	for part := range strings.SplitSeq(text, delimiter) {
-		if position--; position == 0 {
+		position--
+		if position == 0 {
 			return detach(part), nil
 		}
 	}

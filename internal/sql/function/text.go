@@ -54,7 +54,8 @@ func mapText(f func(string) string) Variant {
 func initCap(s string) string {
 	startsWord := true
 	return strings.Map(func(r rune) rune {
-		if r = unicode.ToLower(r); startsWord {
+		r = unicode.ToLower(r)
+		if startsWord {
 			r = unicode.ToUpper(r)
 		}
 		startsWord = unicode.IsSpace(r)

@@ -117,7 +117,8 @@ func Modifier(t *types.Type) int32 {
 
 func formatType(oid, modifier int64) string {
 	t := TypeByOID(uint32(oid))
-	switch modifier -= modifierOffset; {
+	modifier -= modifierOffset
+	switch {
 	case t == nil:
 		return "-"
 	case t.kind == types.DecimalKind && modifier >= 0:

@@ -112,7 +112,8 @@ func decodeArray(elem *pgcatalog.Type, format int16, data []byte) (_ string, err
 		if *element, err = decodeParameter(elem, format, []byte(*element)); err != nil {
 			return "", err
 		}
-		if size += len(*element); size > maxParametersSize {
+		size += len(*element)
+		if size > maxParametersSize {
 			return "", errors.New("the array is too large")
 		}
 	}
@@ -133,7 +134,8 @@ func splitBinaryArray(data []byte) ([]*string, error) {
 	n, rest := binary.BigEndian.Uint32(data[emptySize:]), data[headerSize:]
 	for len(rest) >= 4 {
 		size := binary.BigEndian.Uint32(rest)
-		switch rest = rest[4:]; {
+		rest = rest[4:]
+		switch {
 		case size == nullLength:
 			elements = append(elements, nil)
 		case size > uint32(len(rest)):

@@ -74,7 +74,8 @@ func (s *session) handleBind(m *pgproto3.Bind) error {
 		if err != nil {
 			return errorf(invalidRepresentation, "the parameter $%d is not a valid %s: %.200v", i+1, t.Name, err)
 		}
-		if size += len(text); size > maxParametersSize {
+		size += len(text)
+		if size > maxParametersSize {
 			return errorf(programLimitExceeded, "the parameters exceed %d bytes as text", maxParametersSize)
 		}
 		p.parameters[i].Text = &text
@@ -160,7 +161,8 @@ func (s *session) addPortal(name string, p *portal) error {
 	// A portal keeps its statement in memory even if the client closes the statement.
 	p.size = len(name) + p.statement.memory()
 	for _, parameter := range p.parameters {
-		if p.size += itemSize; parameter.Text != nil {
+		p.size += itemSize
+		if parameter.Text != nil {
 			p.size += len(*parameter.Text)
 		}
 	}

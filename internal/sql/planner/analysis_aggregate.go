@@ -119,7 +119,8 @@ func (a *analysis) addAggregate(call *syntax.Call) (expr.Compiled, error) {
 	index := a.indexIn(g.calls, call)
 	if index < 0 {
 		function, err := expr.CompileAggregate(call, a.recording(&g.arguments))
-		switch index = len(g.calls); {
+		index = len(g.calls)
+		switch {
 		case err != nil:
 			return expr.Compiled{}, err
 		case index == maxColumns:

@@ -52,7 +52,8 @@ func flattenJoins(from syntax.Relation) ([]*syntax.TableRef, []*syntax.Join, err
 	var joins []*syntax.Join
 	for from != nil {
 		last := from
-		if from = nil; len(joins) > maxJoins {
+		from = nil
+		if len(joins) > maxJoins {
 			return nil, nil, errorOf(types.ErrLimit, joins[0], "a query can have at most %d joins", maxJoins).
 				WithHint("split it into several queries")
 		}

@@ -82,7 +82,8 @@ func (a *analysis) addTableFunction(call *syntax.Call) (expr.Compiled, error) {
 	same := func(f tableFunction) bool { return syntax.Equal(f.call, call) }
 	index := slices.IndexFunc(a.tableFunctions, same)
 	if index < 0 {
-		if index = len(a.tableFunctions); index == maxTableFunctions {
+		index = len(a.tableFunctions)
+		if index == maxTableFunctions {
 			return expr.Compiled{}, errorOf(types.ErrLimit, call, "a query can have at most %d table functions", index)
 		}
 		list, err := expr.CompileTableFunction(call, a.resolving(a.resolve))

@@ -118,7 +118,8 @@ type builder struct {
 func (b *builder) build() (q *Query, err error) {
 	d := b.definition
 	isPartitioned := func(s *catalog.Source) bool { return d.Partitions[s.Topic] > 1 }
-	if b.isSingleTask = d.Kind == Push || !slices.ContainsFunc(d.Sources, isPartitioned); b.isSingleTask {
+	b.isSingleTask = d.Kind == Push || !slices.ContainsFunc(d.Sources, isPartitioned)
+	if b.isSingleTask {
 		b.graph.SingleTask()
 	}
 	q = &Query{Columns: b.output.columns, IsTable: b.isTable, Limit: -1, OnError: b.errorPolicy()}

@@ -129,7 +129,8 @@ func (r *rowJoiner) combine(key, left, right any) (any, error) {
 		}
 	}
 	row := make([]any, r.builder.width)
-	if copy(row, leftRow); rightRow != nil {
+	copy(row, leftRow)
+	if rightRow != nil {
 		for _, slot := range r.rightSlots {
 			row[slot] = rightRow[slot]
 		}

@@ -98,7 +98,8 @@ func (b *builder) place(f *flow, target placement, name string) {
 		b.explain("Keep the partitions of %s, and move only rows that another partitioner has placed", f.label)
 		f.node = b.graph.Relocate(f.node, name, b.codecs(f))
 	}
-	if f.isPlaced = true; f.isTable && !f.canLookUp {
+	f.isPlaced = true
+	if f.isTable && !f.canLookUp {
 		f.node, f.canLookUp = b.graph.ToTable(f.node, name, b.codecs(f)), true
 	}
 }

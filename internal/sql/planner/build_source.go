@@ -69,7 +69,8 @@ func (s *sourceReader) decode(r *kgo.Record) (key, value any, err error) {
 		parts[i] = row[slot]
 	}
 	if meta.HasKey && (len(parts) > 1 || len(parts) == 1 && parts[0] != nil) {
-		if key = parts; s.Window != nil {
+		key = parts
+		if s.Window != nil {
 			key = task.Windowed{Key: key, Start: meta.WindowStart, End: meta.WindowEnd}
 		}
 	}

@@ -40,7 +40,8 @@ func withhold(*kgo.Record) *kgo.Record { return &kgo.Record{} }
 func (b *builder) describeInternalTopic(name string, f *flow) {
 	codec, fields := b.rowCodec(f.columns), make([]types.Field, len(f.columns))
 	for i, c := range f.columns {
-		if fields[i] = (types.Field{Name: c.Name, Type: c.Type}); len(b.joins) > 0 {
+		fields[i] = (types.Field{Name: c.Name, Type: c.Type})
+		if len(b.joins) > 0 {
 			fields[i].Name = c.prefixedName()
 		}
 	}

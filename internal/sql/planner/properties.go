@@ -151,7 +151,8 @@ func (w *properties) format(part string, inherited catalog.Format) catalog.Forma
 	f.NullRepresentation = cmp.Or(
 		w.choice(part+"_PROTOBUF_NULLABLE_REPRESENTATION", "OPTIONAL", "WRAPPER"), inherited.NullRepresentation)
 	f.SchemaName = w.text(w.either(part+"_SCHEMA_FULL_NAME", part+"_AVRO_SCHEMA_FULL_NAME"))
-	if f.SchemaID = int(w.number(part+"_SCHEMA_ID", 1, math.MaxInt32)); f.SchemaID != 0 && !features.HasSchema {
+	f.SchemaID = int(w.number(part+"_SCHEMA_ID", 1, math.MaxInt32))
+	if f.SchemaID != 0 && !features.HasSchema {
 		w.reject(part+"_SCHEMA_ID", "used with AVRO, PROTOBUF or JSON_SR, but the format is "+f.Name)
 	}
 	return f
@@ -177,13 +178,15 @@ func (w *properties) setWrapping(s *catalog.Source, setting string) {
 // setTimestamp sets the column that holds the event time of a source.
 func (w *properties) setTimestamp(s *catalog.Source) {
 	name := w.text("TIMESTAMP")
-	if s.TimestampFormat = w.text("TIMESTAMP_FORMAT"); name == "" {
+	s.TimestampFormat = w.text("TIMESTAMP_FORMAT")
+	if name == "" {
 		if s.TimestampFormat != "" {
 			w.reject("TIMESTAMP_FORMAT", "used together with TIMESTAMP")
 		}
 		return
 	}
-	if s.TimestampColumn = strings.Trim(name, "`\""); s.TimestampColumn == name {
+	s.TimestampColumn = strings.Trim(name, "`\"")
+	if s.TimestampColumn == name {
 		s.TimestampColumn = strings.ToUpper(name)
 	}
 	index := indexOf(s.Columns, s.TimestampColumn)
@@ -249,7 +252,8 @@ func (p *Planner) planTopic(
 		s.Partitions = existing.Partitions
 		return nil, nil
 	}
-	if s.Partitions = cmp.Or(partitions, defaultPartitions); s.Partitions == 0 {
+	s.Partitions = cmp.Or(partitions, defaultPartitions)
+	if s.Partitions == 0 {
 		return nil, errorOf(types.ErrNotFound, w.at("KAFKA_TOPIC"), "topic %s does not exist", s.Topic).
 			WithHint("to create it, add PARTITIONS to the WITH clause")
 	}

@@ -134,7 +134,8 @@ func (s *script) execute(text string) error {
 	case c.Drop != nil:
 		delete(s.sources, c.Drop.Name)
 	}
-	if delete(s.types, c.DropType); c.Source == nil {
+	delete(s.types, c.DropType)
+	if c.Source == nil {
 		s.printf("%s", c.Message)
 	}
 	return nil

@@ -83,7 +83,8 @@ func (e *Engine) Run(ctx context.Context) error {
 		started := time.Now()
 		err := e.runChild(ctx)
 		e.memoryBytes.Store(0)
-		if e.setState(nil, err); ctx.Err() != nil {
+		e.setState(nil, err)
+		if ctx.Err() != nil {
 			break
 		}
 		if time.Since(started) > stableTime {

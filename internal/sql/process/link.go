@@ -247,7 +247,8 @@ func (l *link) consume(ctx context.Context, replies <-chan frame, onItem itemFun
 			return f, nil
 		}
 		err = onItem(f.tag, f.data)
-		if consumed += itemCost(f.data); err == nil && consumed >= windowBytes/2 {
+		consumed += itemCost(f.data)
+		if err == nil && consumed >= windowBytes/2 {
 			err = l.send(ctx, frame{kind: frameCredit, id: f.id, data: binary.AppendVarint(nil, consumed)})
 			consumed = 0
 		}

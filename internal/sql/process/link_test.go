@@ -38,7 +38,8 @@ func TestStalledCallerBlocksOnlyItsOwnCall(t *testing.T) {
 		for range 3 * window {
 			results <- nil
 		}
-		if synctest.Wait(); emitted.Load() != 4*window {
+		synctest.Wait()
+		if emitted.Load() != 4*window {
 			t.Errorf("the handler has emitted %d items, want %d", emitted.Load(), 4*window)
 		}
 		_, err := caller.call(t.Context(), methodInsert, make([]byte, maxFrameBytes+1), nil)

@@ -99,7 +99,8 @@ func (in *inserter) run(ctx context.Context) error {
 func (in *inserter) readBatch() (rows [][]byte, _ error) {
 	for {
 		line, err := in.lines.ReadBytes('\n')
-		if line = bytes.TrimSpace(line); len(line) > 0 && (err == nil || errors.Is(err, io.EOF)) {
+		line = bytes.TrimSpace(line)
+		if len(line) > 0 && (err == nil || errors.Is(err, io.EOF)) {
 			rows = append(rows, line)
 		}
 		buffered, _ := in.lines.Peek(in.lines.Buffered()) // Peeking at buffered bytes cannot fail.

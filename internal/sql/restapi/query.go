@@ -18,7 +18,8 @@ func (s *server) serveQuery(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if w.setContentType(contentType); contentType == typeDelimited {
+	w.setContentType(contentType)
+	if contentType == typeDelimited {
 		return s.respondToQuery(w, r, &arrayWriter{list: list{w: w}})
 	}
 	return s.respondToQuery(w, r, &objectWriter{w: w, sendsEmptyLines: true})
@@ -29,7 +30,8 @@ func (s *server) serveQueryStream(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if w.setContentType(contentType); contentType == typeV1 {
+	w.setContentType(contentType)
+	if contentType == typeV1 {
 		return s.respondToQuery(w, r, &objectWriter{w: w})
 	}
 	// Some clients parse each HTTP/2 frame as one row, because ksqlDB sends its rows that way.
@@ -102,7 +104,8 @@ type queryOutput struct {
 }
 
 func (o *queryOutput) Header(h api.Header) error {
-	if o.isPush = h.IsPush; h.IsPush {
+	o.isPush = h.IsPush
+	if h.IsPush {
 		o.onPush(h.QueryID)
 	}
 	if err := o.writer.begin(h); err != nil || !o.isPush {

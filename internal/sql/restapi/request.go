@@ -118,7 +118,8 @@ func negotiate(r *http.Request, offers ...string) (string, error) {
 	accepted := strings.Join(r.Header.Values("Accept"), ",")
 	for item := range strings.SplitSeq(accepted, ",") {
 		name, _, _ := strings.Cut(item, ";")
-		if name = strings.TrimSpace(name); slices.Contains(offers, name) {
+		name = strings.TrimSpace(name)
+		if slices.Contains(offers, name) {
 			return name, nil
 		}
 	}

@@ -79,7 +79,8 @@ func (r *response) sendLocked() error {
 		r.w.WriteHeader(r.status)
 	}
 	_, err := r.stream.Write(r.buffer)
-	if r.buffer = r.buffer[:0]; cap(r.buffer) > 2*flushBytes {
+	r.buffer = r.buffer[:0]
+	if cap(r.buffer) > 2*flushBytes {
 		r.buffer = nil
 	}
 	return err
@@ -99,7 +100,8 @@ func (r *response) keepAlive(message string) {
 		if r.timer == nil {
 			return
 		}
-		if r.buffer = append(r.buffer, message...); r.flushLocked() == nil {
+		r.buffer = append(r.buffer, message...)
+		if r.flushLocked() == nil {
 			r.timer.Reset(keepAliveInterval)
 		}
 	})

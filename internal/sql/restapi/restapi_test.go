@@ -169,7 +169,8 @@ func TestInsertIsAcknowledgedBeforeRequestEnds(t *testing.T) {
 	acks := bufio.NewScanner(resp.Body)
 	for seq := range 2 {
 		fmt.Fprintln(rows, "{}")
-		if acks.Scan(); acks.Text() != fmt.Sprintf(`{"status":"ok","seq":%d}`, seq) {
+		acks.Scan()
+		if acks.Text() != fmt.Sprintf(`{"status":"ok","seq":%d}`, seq) {
 			t.Errorf("got %q", acks.Text())
 		}
 	}

@@ -30,7 +30,8 @@ func (s *server) serveWebSocket(w *response, r *http.Request) error {
 		},
 	}
 	conn, err := upgrader.Upgrade(hijacker{w.w}, r, nil)
-	if w.isClosed = rejection == nil; err != nil {
+	w.isClosed = rejection == nil
+	if err != nil {
 		return rejection
 	}
 	ctx, cancel := context.WithCancel(r.Context())

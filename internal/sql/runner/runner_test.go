@@ -268,7 +268,8 @@ func TestStopInterruptsARecordThatFansOut(t *testing.T) {
 		})
 	})))
 	f.eventually(func() (any, bool) { return seen.Load(), seen.Load() > 0 })
-	if r.Stop("slow"); seen.Load() == copies {
+	r.Stop("slow")
+	if seen.Load() == copies {
 		t.Error("Stop has waited for the whole record")
 	}
 }

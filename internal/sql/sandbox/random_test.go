@@ -167,7 +167,8 @@ func finalRows(s *sandbox.Sandbox, isFinal bool) ([]string, error) {
 				values = append(values, decoded[i].Values[j])
 			}
 		}
-		if rows[id] = fmt.Sprint(values...); record.Value == nil {
+		rows[id] = fmt.Sprint(values...)
+		if record.Value == nil {
 			delete(rows, id)
 		}
 	}

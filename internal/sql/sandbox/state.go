@@ -79,7 +79,8 @@ func (s *Sandbox) append(records []*kgo.Record) error {
 	const recordOverhead = 512
 	for _, original := range records {
 		r := *original
-		if s.state.logSize += recordOverhead + len(r.Key) + len(r.Value); s.state.logSize > maxLogSize {
+		s.state.logSize += recordOverhead + len(r.Key) + len(r.Value)
+		if s.state.logSize > maxLogSize {
 			return types.ErrLimit.Errorf("the topics hold more than %d MiB", maxLogSize>>20).
 				WithHint("check whether queries feed each other in a cycle")
 		}

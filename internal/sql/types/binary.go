@@ -107,7 +107,8 @@ func DecodeBinary(data []byte) (any, error) {
 // CutBinary is like DecodeBinary for the first of several values. It also returns the bytes after that value.
 func CutBinary(data []byte) (v any, rest []byte, err error) {
 	d := decoder{rest: data, elementsLeft: int64(len(data))}
-	if v = d.value(0); d.failed {
+	v = d.value(0)
+	if d.failed {
 		return nil, nil, errMalformed
 	}
 	return v, d.rest, nil

@@ -98,7 +98,8 @@ func NewWithTopics(
 func (d *Driver) createRepartitionTopics(sub *plan.Subtopology) error {
 	counts := map[string]int32{}
 	for _, t := range sub.Topics(plan.Source) {
-		if counts[t.Name] = t.Partitions; !t.Repartition || d.topics[t.Name] != nil {
+		counts[t.Name] = t.Partitions
+		if !t.Repartition || d.topics[t.Name] != nil {
 			counts[t.Name] = d.Partitions(t.Name)
 		}
 	}
@@ -170,7 +171,8 @@ func Ticks(start time.Time, duration time.Duration) iter.Seq[time.Time] {
 	step := max(tickInterval, duration/10_000)
 	return func(yield func(time.Time) bool) {
 		for elapsed := time.Duration(0); elapsed < duration; {
-			if elapsed += min(step, duration-elapsed); !yield(start.Add(elapsed)) {
+			elapsed += min(step, duration-elapsed)
+			if !yield(start.Add(elapsed)) {
 				return
 			}
 		}

@@ -61,7 +61,8 @@ type queryService struct {
 
 func newQueryService(ctx context.Context, in *Instance) (*queryService, error) {
 	q := &queryService{instance: in, running: map[state.ID]*state.Store{}, partitions: map[string]int32{}}
-	if q.peers = in.config.Peers; q.peers.Self != "" {
+	q.peers = in.config.Peers
+	if q.peers.Self != "" {
 		q.endpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: q.peers.Self}
 	}
 	if in.config.Queries.Listen == "" {
@@ -208,7 +209,8 @@ func (q *queryService) locate(
 	q.mu.RUnlock()
 	if partitions == 0 {
 		found, err := q.instance.cluster.metadata(ctx, []string{topic})
-		if partitions = int32(len(found[topic].leaders)); partitions == 0 {
+		partitions = int32(len(found[topic].leaders))
+		if partitions == 0 {
 			return topicPartition{}, cmp.Or(err, fmt.Errorf("topic %s does not exist yet", topic))
 		}
 		q.mu.Lock()

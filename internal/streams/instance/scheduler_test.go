@@ -48,7 +48,8 @@ func TestInputWaitsForMemoryButNotForever(t *testing.T) {
 		admit := func(want time.Duration) {
 			t.Helper()
 			began := time.Now()
-			if s.admitInput(t.Context(), func() int64 { return 100 }); time.Since(began) != want {
+			s.admitInput(t.Context(), func() int64 { return 100 })
+			if time.Since(began) != want {
 				t.Errorf("the response waited for %v, want %v", time.Since(began), want)
 			}
 		}

@@ -102,7 +102,8 @@ func runSession(stop context.Context, t *thread) (err error) {
 	for _, owned := range s.tasks {
 		owned.close()
 	}
-	if t.keepsMembership = stop.Err() == nil && !isFatal(err); !t.keepsMembership {
+	t.keepsMembership = stop.Err() == nil && !isFatal(err)
+	if !t.keepsMembership {
 		s.member.leave(ctx)
 	}
 	return err

@@ -201,7 +201,8 @@ func (t *ownedTask) Produce(r *kgo.Record, partitionKey []byte) {
 		return // The record may have been computed from a failed read.
 	}
 	if topic, ok := s.config.Redirect[r.Topic]; ok {
-		if r.Topic = topic; topic == "" {
+		r.Topic = topic
+		if topic == "" {
 			return
 		}
 	}

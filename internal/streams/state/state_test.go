@@ -162,7 +162,8 @@ func TestCacheStaysWithinItsLimit(t *testing.T) {
 	if _, cached := cache.get(1, []byte("0")); !cached {
 		t.Error("the cache has dropped the entry that was used most recently")
 	}
-	if cache.resize(limit / 10); cache.current.size()+cache.previous.size() > limit/10 {
+	cache.resize(limit / 10)
+	if cache.current.size()+cache.previous.size() > limit/10 {
 		t.Error("the cache has kept entries beyond its new limit")
 	}
 }
@@ -184,7 +185,8 @@ func TestBufferIsFullUntilItsChangesAreCommitted(t *testing.T) {
 	if !buffer.IsFull() {
 		t.Error("the buffer is not full")
 	}
-	if commit(t, s, 1); buffer.size != 0 {
+	commit(t, s, 1)
+	if buffer.size != 0 {
 		t.Errorf("the buffer has %d bytes after the commit", buffer.size)
 	}
 }

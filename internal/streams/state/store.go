@@ -245,10 +245,12 @@ func (s *Store) write(checkpoint Checkpoint, fill func(*pebble.Batch) error) err
 	batch := b.db.pebble.NewBatch()
 	defer func() { _ = batch.Close() }() // It only releases memory.
 	entry, err := json.Marshal(catalogEntry{ID: s.entry.ID, Checkpoint: checkpoint})
-	if b.err = errors.Join(err, batch.Set(s.entry.catalogKey(), entry, nil), fill(batch)); b.err != nil {
+	b.err = errors.Join(err, batch.Set(s.entry.catalogKey(), entry, nil), fill(batch))
+	if b.err != nil {
 		return b.err
 	}
-	if b.err = batch.Commit(pebble.NoSync); b.err != nil {
+	b.err = batch.Commit(pebble.NoSync)
+	if b.err != nil {
 		return b.err
 	}
 	b.db.mu.Lock()

@@ -150,7 +150,8 @@ func (f *fixture) play(script string) {
 func (f *fixture) rows(topic string) map[string]string {
 	rows := map[string]string{}
 	for _, r := range f.Records(topic) {
-		if rows[string(r.Key)] = string(r.Value); r.Value == nil {
+		rows[string(r.Key)] = string(r.Value)
+		if r.Value == nil {
 			delete(rows, string(r.Key))
 		}
 	}

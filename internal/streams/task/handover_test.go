@@ -41,7 +41,8 @@ func (s *loggedStore) Scan(start, end []byte) iter.Seq2[[]byte, []byte] {
 func (s *loggedStore) Delete(key []byte) { s.Set(key, nil) }
 
 func (s *loggedStore) Set(key, value []byte) {
-	if s.entries[string(key)] = slices.Clone(value); value == nil {
+	s.entries[string(key)] = slices.Clone(value)
+	if value == nil {
 		delete(s.entries, string(key))
 	}
 	if s.layout == nil {

@@ -53,7 +53,8 @@ func (s *KeyState) Now() int64 { return s.now }
 // If OnTimer sets a timer that is not later than the one that is firing, the timer is set for Now()+1 instead.
 // Otherwise it could fire forever.
 func (s *KeyState) SetTimer(at int64) {
-	if at = max(at, 0); at <= s.firing {
+	at = max(at, 0)
+	if at <= s.firing {
 		at = s.now + 1
 	}
 	s.timers = append(s.timers, timerChange{at, true})

@@ -202,7 +202,8 @@ func (in *Input) processHead() {
 		in.step.forward(in.head)
 	}
 	in.head, in.headDecoded = Record{}, false
-	if in.queue = in.queue[1:]; len(in.queue) == 0 {
+	in.queue = in.queue[1:]
+	if len(in.queue) == 0 {
 		in.queue = nil // Release the fetch response.
 	}
 }

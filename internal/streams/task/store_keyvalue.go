@@ -62,7 +62,8 @@ func (kv *keyValues) put(key any, v stamped) (err error) {
 	if kv.key, err = kv.EncodeKey(kv.key[:0], key); err != nil {
 		return err
 	}
-	if kv.value = kv.value[:0]; v.value != nil {
+	kv.value = kv.value[:0]
+	if v.value != nil {
 		if kv.value, err = kv.encodeStamped(kv.value, v); err != nil {
 			return err
 		}

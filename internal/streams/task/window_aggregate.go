@@ -60,7 +60,8 @@ func newWindowAggregator(s *step, store *Store, w Windows, aggregation Aggregati
 }
 
 func (a *windowAggregator) addFinal(s *step) {
-	if a.finals = append(a.finals, s); a.unemitted == nil {
+	a.finals = append(a.finals, s)
+	if a.unemitted == nil {
 		a.unemitted = a.store.newCursor(a.lastClosed(*a.closeTime) + 1)
 	}
 }
@@ -129,7 +130,8 @@ func (a *windowAggregator) stageSession(r Record) error {
 		merged = slot{time: max(merged.time, session.time), second: min(merged.second, session.second)}
 		a.staged = append(a.staged, windowChange{windowEntry{slot: session.slot}, stamped{nil, session.time}, true})
 	}
-	if a.isLate = a.isClosed(merged); a.isLate {
+	a.isLate = a.isClosed(merged)
+	if a.isLate {
 		return nil // Nothing is staged, because only open sessions are merged.
 	}
 	// Like Kafka Streams, emit a deletion even for a session that keeps its bounds, unless it is a single instant.

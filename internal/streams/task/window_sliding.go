@@ -16,7 +16,8 @@ import "slices"
 // can miss a window for a record at the very end of the grace period.
 func (a *windowAggregator) stageSlidingWindows(r Record) error {
 	t := r.Timestamp
-	if a.isLate = a.isClosed(slot{time: t}); a.isLate {
+	a.isLate = a.isClosed(slot{time: t})
+	if a.isLate {
 		return nil
 	}
 	s := slidingUpdate{windowAggregator: a, record: r, windows: a.store.scan(a.key, t-2*a.size, t+1)}
@@ -120,7 +121,8 @@ func (s *slidingUpdate) createRight(latest windowEntry) {
 		return
 	}
 	var value stamped
-	if value, s.err = s.store.decodeStamped(latest.data); s.err == nil {
+	value, s.err = s.store.decodeStamped(latest.data)
+	if s.err == nil {
 		s.err = s.stage(right.slot, value, false)
 	}
 }

@@ -130,7 +130,8 @@ func (l *load) checkNoSurplus() {
 	total := 0
 	for _, q := range l.queries {
 		got, want := len(l.output[q.name]), len(q.output(l.events))
-		if total += got; got != want || want == 0 {
+		total += got
+		if got != want || want == 0 {
 			l.t.Errorf("%s has written %d records, want %d and at least one: %s", q.name, got, want, q.text)
 		}
 	}

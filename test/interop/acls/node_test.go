@@ -114,8 +114,11 @@ func (n *node) send(username, at string, req kmsg.Request) kmsg.Response {
 		if wrapped.ErrorCode != 0 {
 			return wrapped
 		}
-	} else if respBytes = n.exchange(username, at, frame); respBytes == nil {
-		return nil
+	} else {
+		respBytes = n.exchange(username, at, frame)
+		if respBytes == nil {
+			return nil
+		}
 	}
 	resp := req.ResponseKind()
 	_, err := protocol.DecodeResponse(resp, respBytes)

@@ -54,7 +54,8 @@ func (r *report) tallyOf(c *testCase) *tally {
 // admit counts a case, and reports whether it can run.
 func (r *report) admit(c *testCase) bool {
 	t := r.tallyOf(c)
-	switch t.total++; {
+	t.total++
+	switch {
 	case c.isDisabled():
 		t.disabled++
 	case c.needsTestFunction():
@@ -73,7 +74,8 @@ func (r *report) add(c *testCase, err error) {
 		return
 	}
 	cause := cmp.Or(r.causeOf[c.id()], r.causes[len(r.causes)-1])
-	if cause.failed = append(cause.failed, c); cause.isDeliberate {
+	cause.failed = append(cause.failed, c)
+	if cause.isDeliberate {
 		t.differences++
 	} else {
 		t.gaps++

@@ -90,7 +90,8 @@ func describeEvent(r *kgo.Record) string {
 	} else {
 		payload := r.Value[5:]
 		number, size := encoding.Varint(payload)
-		if id = number; size < len(payload) {
+		id = number
+		if size < len(payload) {
 			note = string(payload[size+1:])
 		}
 	}
@@ -180,7 +181,8 @@ func consumeEvents(p *topic) (facts []string) {
 		fetches := client.PollFetches(ctx)
 		must(p.t, ctx.Err())
 		for r := range fetches.RecordsAll() {
-			if facts = append(facts, describeEvent(r)); r.Offset+1 == p.ends[r.Partition] {
+			facts = append(facts, describeEvent(r))
+			if r.Offset+1 == p.ends[r.Partition] {
 				complete++
 			}
 		}

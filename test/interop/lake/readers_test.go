@@ -197,7 +197,8 @@ func difference(label string, a, b []string) string {
 	}
 	var extra []string
 	for _, s := range a {
-		if counts[s]--; counts[s] < 0 {
+		counts[s]--
+		if counts[s] < 0 {
 			extra = append(extra, fmt.Sprintf("%.300s", s))
 		}
 	}

@@ -127,7 +127,8 @@ func TestUpserts(t *testing.T) {
 		for i := range 60 {
 			r := &kgo.Record{Key: fmt.Append(nil, "key\xff", (i*(round+1))%50)}
 			key := base64.StdEncoding.EncodeToString(r.Key)
-			if delete(values, key); (i+round)%4 != 0 {
+			delete(values, key)
+			if (i+round)%4 != 0 {
 				values[key] = fmt.Sprint("value ", round, " ", i)
 				r.Value = []byte(values[key])
 			}
@@ -138,7 +139,8 @@ func TestUpserts(t *testing.T) {
 		for key, value := range values {
 			want = append(want, key+" "+value)
 		}
-		if last = p.awaitRows(); round > 0 && last.count("total-delete-files") == 0 {
+		last = p.awaitRows()
+		if round > 0 && last.count("total-delete-files") == 0 {
 			t.Fatalf("the snapshot has no delete files: %v", last)
 		}
 		q := p.query()

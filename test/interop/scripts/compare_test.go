@@ -60,7 +60,8 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	var install *apachekafka.Install
-	if install, javaErr = apachekafka.Find(); javaErr == nil {
+	install, javaErr = apachekafka.Find()
+	if javaErr == nil {
 		java, javaErr = install.StartToolRunner(dir)
 	}
 	code := moldau.Main(m, &binary)

@@ -200,7 +200,8 @@ func (h *handover) actualResults() results {
 	for _, r := range h.topic("sessions") {
 		n := len(r.Key) - 16
 		session := fmt.Sprintf("sessions %s %d-%d", r.Key[:n], readInt64(r.Key[n+8:]), readInt64(r.Key[n:]))
-		if delete(got, session); r.Value != nil {
+		delete(got, session)
+		if r.Value != nil {
 			got[session] = readInt64(r.Value)
 		}
 	}

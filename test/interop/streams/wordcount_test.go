@@ -142,7 +142,8 @@ func (w *wordCount) counts(topic string) results {
 	latest := results{}
 	for _, r := range w.topic(topic) {
 		key := string(r.Key)
-		if latest[key]++; readInt64(r.Value) != latest[key] {
+		latest[key]++
+		if readInt64(r.Value) != latest[key] {
 			w.t.Fatalf("%s has the count %d for %s at offset %d of partition %d, want %d",
 				topic, readInt64(r.Value), key, r.Offset, r.Partition, latest[key])
 		}

@@ -40,7 +40,8 @@ func checkUncordon(image *metadata.Image, a *alteration) error {
 
 func splitDirs(list string) (dirs []string) {
 	for dir := range strings.SplitSeq(list, ",") {
-		if dir = strings.TrimSpace(dir); dir != "" {
+		dir = strings.TrimSpace(dir)
+		if dir != "" {
 			dirs = append(dirs, dir)
 		}
 	}

@@ -77,7 +77,8 @@ func (v *view) join(members []response) (Outcome, *waitReason, error) {
 			"%s belongs to cluster %s, but %s belongs to cluster %s",
 			first.address, first.ClusterID, members[i].address, members[i].ClusterID), nil
 	}
-	if members = slices.DeleteFunc(members, isForeign); len(members) == 0 {
+	members = slices.DeleteFunc(members, isForeign)
+	if len(members) == 0 {
 		return Outcome{}, nil, fmt.Errorf("the controller at %s belongs to cluster %s, but CLUSTER_ID or the log "+
 			"directories of this node name cluster %s: correct or remove CLUSTER_ID, or correct "+
 			"controller.quorum.bootstrap.servers", first.address, first.ClusterID, clusterID)

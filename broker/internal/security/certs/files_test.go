@@ -40,7 +40,8 @@ func (s secret) publish(key, certificate *ssl.Identity, ca *ssl.CA) {
 	version, _ := os.MkdirTemp(s.dir, "..version")
 	for rest := key.PEM(); len(bytes.TrimSpace(rest)) > 0; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block.Type != "CERTIFICATE" {
+		block, rest = pem.Decode(rest)
+		if block.Type != "CERTIFICATE" {
 			os.WriteFile(filepath.Join(version, "tls.key"), pem.EncodeToMemory(block), 0o600)
 		}
 	}

@@ -45,7 +45,8 @@ func randomTier(seed uint64) tierLayout {
 		return tierLayout{}
 	}
 	rng, l := sim.NewRNG(^seed), eagerTier
-	if l.localLimit = sim.Pick(rng, "1", "1", "2000", "8000"); l.localLimit != "1" && rng.OneIn(2) {
+	l.localLimit = sim.Pick(rng, "1", "1", "2000", "8000")
+	if l.localLimit != "1" && rng.OneIn(2) {
 		l.localRetention = "log.local.retention.ms"
 	}
 	l.late, l.startAtTierEnd, l.listDelay = rng.OneIn(3), rng.OneIn(3), sim.Pick(rng, 0, 2*time.Second)

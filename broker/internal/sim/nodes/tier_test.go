@@ -172,7 +172,8 @@ func (l *load) reread(topic string, newCheck func() func(*kgo.Record) error) {
 			if result.Err == nil && (next > at.Offset || next >= fetched.LastStableOffset) {
 				l.recordSuccess(name)
 			}
-			if at.Offset = next; result.Err == nil && next >= fetched.LastStableOffset {
+			at.Offset = next
+			if result.Err == nil && next >= fetched.LastStableOffset {
 				check = nil
 				return
 			}

@@ -35,7 +35,8 @@ func SearchBatch(
 			if !isPlausibleHeader(b, size-position, next) {
 				continue
 			}
-			if budget -= int64(b.Size()); budget < 0 {
+			budget -= int64(b.Size())
+			if budget < 0 {
 				return 0, false, nil
 			}
 			if valid, err := hasValidChecksumAt(f, position, b); err != nil || valid {

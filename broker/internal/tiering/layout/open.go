@@ -127,7 +127,8 @@ func (l *aiven) configure(plugin map[string]string, fsys vfs.FS) (err error) {
 		"encryption.enabled": &encrypt,
 	} {
 		value := strings.ToLower(plugin[key])
-		if *flag = value == "true"; !*flag && value != "false" && value != "" {
+		*flag = value == "true"
+		if !*flag && value != "false" && value != "" {
 			return fmt.Errorf("rsm.config.%s is %q; set it to true or false", key, plugin[key])
 		}
 	}

@@ -45,7 +45,8 @@ type snapshotHeader struct {
 
 func (h *snapshotHeader) code(c *flex.Codec) {
 	version := int16(snapshotVersion)
-	if c.Int16(&version); version != snapshotVersion {
+	c.Int16(&version)
+	if version != snapshotVersion {
 		c.Fail(fmt.Errorf("unknown version %d", version))
 	}
 	c.UUID(&h.topicID)

@@ -69,7 +69,8 @@ func (r *Record) code(c *flex.Codec) {
 	c.UUID(&r.Segment.ID)
 	c.Tags()
 	extra := r.Segment.Extras()
-	if r.Update = key == keyUpdate; r.Update {
+	r.Update = key == keyUpdate
+	if r.Update {
 		r.codeUpdate(c, &extra)
 	} else {
 		r.Segment.code(c, &extra)

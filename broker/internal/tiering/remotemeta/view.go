@@ -115,7 +115,8 @@ func (v *View) overlay(added Piece) (tail []Piece) {
 func (v *View) extend(s *Segment, from, to kafka.Offset) {
 	if n := len(v.Pieces); n > 0 {
 		last := &v.Pieces[n-1]
-		if from = max(from, last.To); last.Segment == s && last.To == from {
+		from = max(from, last.To)
+		if last.Segment == s && last.To == from {
 			last.To = max(last.To, to)
 			return
 		}

@@ -52,7 +52,8 @@ func TestViewMatchesAModel(t *testing.T) {
 					want = s
 				}
 			}
-			if used[want] = true; want == nil {
+			used[want] = true
+			if want == nil {
 				gap = offset
 			}
 			if got, _ := view.At(offset); got.Segment != want || view.End(offset) != gap {

@@ -121,7 +121,8 @@ func (e *entry) moveTo(to *lru, cost int64) {
 		e.list.entries.Remove(e.element)
 		e.list.bytes -= e.cost
 	}
-	if e.list, e.cost = to, cost; to != nil {
+	e.list, e.cost = to, cost
+	if to != nil {
 		e.element = to.entries.PushBack(e)
 		to.bytes += cost
 	}
@@ -176,7 +177,8 @@ func (c *Cache) evict(unreadFor time.Duration, diskBytes, memoryBytes int64) {
 	c.mu.Lock()
 	for element := c.unread.entries.Front(); element != nil; {
 		e := element.Value.(*entry)
-		if element = element.Next(); e.waiters == nil && time.Since(e.loadedAt) >= unreadFor {
+		element = element.Next()
+		if e.waiters == nil && time.Since(e.loadedAt) >= unreadFor {
 			e.moveTo(&c.disk, e.cost)
 		}
 	}

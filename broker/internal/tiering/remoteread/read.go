@@ -179,7 +179,8 @@ func (c *Cache) chunk(l *Log, at position) (*chunk, error) {
 
 // runBeforeLocked returns chunk.run of the preceding chunk, or 0 if that is not cached.
 func (c *Cache) runBeforeLocked(l *Log, at position) int {
-	if at.n--; at.n < 0 {
+	at.n--
+	if at.n < 0 {
 		previous, ok := l.View.At(at.piece.From - 1)
 		if !ok {
 			return 0
@@ -211,7 +212,8 @@ func (c *Cache) readAheadLocked(l *Log, at position, run int) {
 			if window == 0 || c.loading >= settings.Readers || c.unread.bytes >= settings.CacheBytes/2 {
 				return
 			}
-			if window--; c.lookupLocked(next.key()) == nil {
+			window--
+			if c.lookupLocked(next.key()) == nil {
 				c.startChunkLocked(l.Partition, next)
 			}
 		}

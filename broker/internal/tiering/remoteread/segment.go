@@ -123,7 +123,8 @@ func (s *Segment) Batches(ctx context.Context, from, to kafka.Offset, each func(
 				return err
 			}
 			more := b.BaseOffset() < to
-			if batches = rest; more && b.NextOffset() > from {
+			batches = rest
+			if more && b.NextOffset() > from {
 				more, err = each(b)
 			}
 			if err == nil && !more {

@@ -93,7 +93,8 @@ func newSource(config *connect.Config) (connect.Source, error) {
 		s.seed = config.Long(seedKey)
 	}
 	keyField = cmp.Or(config.String("schema.keyfield"), keyField)
-	if s.keyIndex = s.plan.schema.FieldIndex(keyField); s.keyIndex < 0 && keyField != "" {
+	s.keyIndex = s.plan.schema.FieldIndex(keyField)
+	if s.keyIndex < 0 && keyField != "" {
 		return nil, connect.Invalidf("schema.keyfield", "the schema has no field %q", keyField)
 	}
 	return s, nil

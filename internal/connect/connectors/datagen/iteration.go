@@ -48,7 +48,8 @@ func parseSequence[T int64 | float64](
 	if get(spec.Get("restart"), highest) < q.start {
 		q.step = -1
 	}
-	if q.step = get(spec.Get("step"), q.step); q.step < 0 {
+	q.step = get(spec.Get("step"), q.step)
+	if q.step < 0 {
 		highest = lowest
 	}
 	q.restart, q.initial = get(spec.Get("restart"), highest), get(spec.Get("initial"), q.start)

@@ -48,7 +48,8 @@ func (p *plan) skip(count int64) {
 // reserve accounts for copies of a value with the given size. It returns their product.
 func (p *plan) reserve(copies, size int64) (int64, error) {
 	total := min(copies, maxRecordSize+1) * min(size, maxRecordSize+1)
-	if p.maxSize += total; p.maxSize > maxRecordSize {
+	p.maxSize += total
+	if p.maxSize > maxRecordSize {
 		return 0, errors.New("a record could be larger than 16 MiB. Reduce the lengths in arg.properties")
 	}
 	return total, nil

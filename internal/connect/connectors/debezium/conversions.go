@@ -146,7 +146,8 @@ func ZonedTimestamp(precision int) (*connect.Schema, func(time.Time) any) {
 
 // iso formats an instant in UTC. As in Java, a year with more than four digits has a sign.
 func iso(t time.Time, layout string) string {
-	if t = t.UTC(); t.Year() > 9999 {
+	t = t.UTC()
+	if t.Year() > 9999 {
 		return "+" + t.Format(layout)
 	}
 	return t.Format(layout)

@@ -33,7 +33,8 @@ func settingPatterns(settings *connect.Config, key string) (patterns, error) {
 func splitExpressions(list string) (expressions []string) {
 	const escapedComma = "\x00"
 	for expression := range strings.SplitSeq(strings.ReplaceAll(list, `\,`, escapedComma), ",") {
-		if expression = strings.TrimSpace(expression); expression != "" {
+		expression = strings.TrimSpace(expression)
+		if expression != "" {
 			expressions = append(expressions, strings.ReplaceAll(expression, escapedComma, ","))
 		}
 	}

@@ -141,7 +141,8 @@ func (p *projection) add(name string, position int, column Column, mapper column
 	}
 	schema, field := *column.Schema, projectedField{column: position}
 	if !schema.Optional {
-		if field.replaceNull = schema.Default; schema.Default == nil {
+		field.replaceNull = schema.Default
+		if schema.Default == nil {
 			field.replaceNull = column.Fallback
 		}
 	}
@@ -162,7 +163,8 @@ func (p *projection) of(row []any) any {
 	values := make([]any, len(p.fields))
 	for i := range p.fields {
 		field := &p.fields[i]
-		if values[i] = row[field.column]; values[i] == nil {
+		values[i] = row[field.column]
+		if values[i] == nil {
 			values[i] = field.replaceNull
 		}
 		if field.transform != nil {

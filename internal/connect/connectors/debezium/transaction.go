@@ -73,7 +73,8 @@ func (e *Emitter) CountEvent(collection string) any {
 		return nil
 	}
 	t.total++
-	if t.counts[collection]++; t.counts[collection] == 1 {
+	t.counts[collection]++
+	if t.counts[collection] == 1 {
 		t.tables = append(t.tables, collection)
 	}
 	return connect.NewStruct(e.BlockSchema, t.eventID, t.total, t.counts[collection])

@@ -70,7 +70,8 @@ func changes(topic string) (records []connect.Record, want map[string]string) {
 	want = map[string]string{}
 	for n := range 300 {
 		key, value := fmt.Sprint("k", n%17), fmt.Sprintf(`{"n":%d}`, n)
-		if want[key] = value; n%7 == 3 {
+		want[key] = value
+		if n%7 == 3 {
 			value = "null"
 			delete(want, key)
 		}

@@ -185,7 +185,8 @@ func parseTargets(config *connect.Config, setting string) (map[string]string, er
 	targets := map[string]string{}
 	for _, entry := range config.List(setting) {
 		topic, target, _ := strings.Cut(entry, ":")
-		if topic, target = strings.TrimSpace(topic), strings.TrimSpace(target); target == "" || targets[topic] != "" {
+		topic, target = strings.TrimSpace(topic), strings.TrimSpace(target)
+		if target == "" || targets[topic] != "" {
 			return nil, connect.Invalidf(setting, "%q must have the form topic:target, with each topic once", entry)
 		}
 		targets[topic] = target

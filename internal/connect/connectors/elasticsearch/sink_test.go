@@ -94,7 +94,8 @@ func (s *scriptedServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	statuses, _ := step.([]int)
 	items := make([]string, strings.Count(body, `"_index"`))
 	for i := range items {
-		if items[i] = `{"index":{"status":200}}`; i < len(statuses) && statuses[i] != 200 {
+		items[i] = `{"index":{"status":200}}`
+		if i < len(statuses) && statuses[i] != 200 {
 			kind := map[int]string{400: "mapper_parsing_exception"}[statuses[i]]
 			items[i] = fmt.Sprintf(`{"index":{"status":%d,"error":{"type":%q,"reason":"scripted"}}}`, statuses[i], kind)
 		}

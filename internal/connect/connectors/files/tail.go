@@ -229,7 +229,8 @@ func (s *tailSource) readFiles() (records []connect.Record, err error) {
 		if records, err = s.read(f, records); err != nil {
 			return nil, err
 		}
-		if f.isIdle = f.position == before; !f.isIdle {
+		f.isIdle = f.position == before
+		if !f.isIdle {
 			size += f.position - before
 			s.changes = append(s.changes, f.offset())
 		}

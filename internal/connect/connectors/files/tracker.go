@@ -166,7 +166,8 @@ func (t *tracker) noteRotations(matches []entry) {
 		if isRotated != f.isRotated {
 			f.isRotated, f.changed, f.isComplete = isRotated, time.Now(), false
 		}
-		if f.isIdle = false; isMatch || !f.isComplete {
+		f.isIdle = false
+		if isMatch || !f.isComplete {
 			return false
 		}
 		t.forget(f.cursor)

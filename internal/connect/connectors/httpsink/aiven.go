@@ -88,7 +88,8 @@ func newAiven(config *connect.Config) (connect.Sink, error) {
 	}
 	s.onNull, s.onError, s.retry.statuses = "fail", "fail", statusRanges{{http.StatusBadRequest, math.MaxInt}}
 	s.encode = textOrJSON(converters.JSONFormat{HasNumericDecimals: config.String("decimal.format") == "NUMERIC"})
-	if s.batch.maxRecords = 1; config.Bool("batching.enabled") {
+	s.batch.maxRecords = 1
+	if config.Bool("batching.enabled") {
 		s.batch = batchFormat{
 			maxRecords: config.Int("batch.max.size"), prefix: rawOr(config, "batch.prefix", ""),
 			separator: rawOr(config, "batch.separator", "\n"), suffix: rawOr(config, "batch.suffix", "\n"),

@@ -72,7 +72,8 @@ func rawOr(config *connect.Config, name, fallback string) string {
 func addHeaders(header http.Header, setting string, entries []string) error {
 	valid := regexp.MustCompile("^[-!#$%&'*+.^_`|~0-9A-Za-z]+ *:[^\\x00-\\x08\\x0a-\\x1f\\x7f]*$")
 	for i, entry := range entries {
-		if entry = strings.TrimSpace(entry); entry == "" {
+		entry = strings.TrimSpace(entry)
+		if entry == "" {
 			continue
 		}
 		if !valid.MatchString(entry) {

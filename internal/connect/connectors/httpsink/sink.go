@@ -174,7 +174,8 @@ func (s *sink) attempt(ctx context.Context, r *request) (isDone bool, _ error) {
 	if !isAboutRecords(status) {
 		return false, connect.Retriable(failure)
 	}
-	if r.failures++; r.failures <= s.retry.retries && s.retry.statuses.contain(status) {
+	r.failures++
+	if r.failures <= s.retry.retries && s.retry.statuses.contain(status) {
 		return false, pause.For(ctx, min(s.retry.delay, maxWriteTime))
 	}
 	for _, record := range r.records {
@@ -231,7 +232,8 @@ func (s *sink) skip(r *connect.SinkRecord, reason error) error {
 }
 
 func (s *sink) logSkipped(r *connect.SinkRecord, behavior string, reason error) {
-	if s.skipped++; behavior == "log" {
+	s.skipped++
+	if behavior == "log" {
 		s.task.Logger.Warn("Skipped a record", "partition", r.Origin.TopicPartition, "offset", r.Origin.Offset,
 			"error", reason)
 	}

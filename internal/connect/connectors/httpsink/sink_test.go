@@ -56,7 +56,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"access_token":"t%d","token_type":"bearer","expires_in":3600}`, s.tokens)
 	case len(s.statuses) > 0:
 		status := s.statuses[0]
-		if s.statuses = s.statuses[1:]; status == cut {
+		s.statuses = s.statuses[1:]
+		if status == cut {
 			panic(http.ErrAbortHandler)
 		}
 		w.Header().Set("Location", "/elsewhere")

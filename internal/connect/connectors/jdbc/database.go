@@ -190,7 +190,8 @@ func parseTableName(db database, text string, isQuoted bool) (tableName, error) 
 		var part string
 		if quote := db.quote("")[:1]; strings.HasPrefix(rest, quote) {
 			part, rest, _ = strings.Cut(rest[1:], quote)
-			if rest, hasMore = strings.CutPrefix(rest, "."); !hasMore && rest != "" {
+			rest, hasMore = strings.CutPrefix(rest, ".")
+			if !hasMore && rest != "" {
 				part = ""
 			}
 		} else {

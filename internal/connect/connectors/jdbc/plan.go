@@ -99,7 +99,8 @@ func (s *sink) columnsOf(key planKey) ([]column, error) {
 		if s.vendor == debezium && !s.keepsCase {
 			c.name = strings.ToLower(c.name) // Debezium does so even in MySQL.
 		}
-		if c.name = s.db.storedName(c.name, s.keepsCase); !isIdentifier(c.name) {
+		c.name = s.db.storedName(c.name, s.keepsCase)
+		if !isIdentifier(c.name) {
 			return nil, dataErrorf("%q is not a valid column name", c.name)
 		}
 		if c.columnType, err = s.typeOf(c.schema, c.isKey); err != nil {

@@ -177,7 +177,8 @@ func (s *source) readBatch(ctx context.Context) (batch connect.Batch, _ error) {
 		value := connect.Data{Schema: scan.schema, Value: current.value}
 		batch.Records, size = append(batch.Records, connect.Record{Topic: topic, Value: value}), size+current.size
 	}
-	if scan.position = reached; s.usesID || s.usesTimestamp {
+	scan.position = reached
+	if s.usesID || s.usesTimestamp {
 		batch.Offsets = []connect.Offset{s.offset(scan.input)}
 	}
 	if scan.next == nil {
@@ -191,7 +192,8 @@ func (s *source) readBatch(ctx context.Context) (batch connect.Batch, _ error) {
 func (s *source) readRow() error {
 	scan := s.scan
 	texts, err := scan.read()
-	if scan.next = nil; texts == nil {
+	scan.next = nil
+	if texts == nil {
 		return err
 	}
 	r := &row{value: connect.NewStruct(scan.schema)}

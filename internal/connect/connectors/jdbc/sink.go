@@ -107,7 +107,8 @@ func (s *sink) Assign(
 		if p.written, err = s.offsets.register(ctx, tp, p.topicID); err != nil {
 			return nil, s.fail(err)
 		}
-		if p.accepted = p.written; p.written > 0 {
+		p.accepted = p.written
+		if p.written > 0 {
 			stored[tp] = p.written
 		}
 	}

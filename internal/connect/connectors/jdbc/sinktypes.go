@@ -199,7 +199,8 @@ func (s *sink) arrayType(elem *connect.Schema) (columnType, error) {
 			if err != nil {
 				return nil, err
 			}
-			if texts[i] = quoteElement(arg); elem.Type == connect.TypeArray && arg != nil {
+			texts[i] = quoteElement(arg)
+			if elem.Type == connect.TypeArray && arg != nil {
 				texts[i] = arg.(string)
 			}
 		}

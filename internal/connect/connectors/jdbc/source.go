@@ -116,7 +116,8 @@ func (s *source) nextInput(ctx context.Context) (*input, error) {
 			if !in.nextPoll.After(time.Now()) {
 				return in, nil
 			}
-			if activity = "Waiting for the next poll of " + in.String(); in.nextPoll.Before(wakeUp) {
+			activity = "Waiting for the next poll of " + in.String()
+			if in.nextPoll.Before(wakeUp) {
 				wakeUp = in.nextPoll
 			}
 		}

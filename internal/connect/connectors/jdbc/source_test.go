@@ -138,7 +138,8 @@ func testSourceStreamsThroughFailures(f *fixture) {
 		case 1:
 			var memory runtime.MemStats
 			runtime.GC()
-			if runtime.ReadMemStats(&memory); memory.HeapAlloc > rows*rowBytes/3 {
+			runtime.ReadMemStats(&memory)
+			if memory.HeapAlloc > rows*rowBytes/3 {
 				f.Errorf("the heap has %d bytes", memory.HeapAlloc)
 			}
 			proxy.Cut()

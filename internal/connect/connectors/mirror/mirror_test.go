@@ -332,7 +332,8 @@ func TestTranslationNeverSkipsARecord(t *testing.T) {
 	var copies []offsetSync
 	for next := (offsetSync{}); len(copies) < 5*maxHistory; {
 		copies, h = append(copies, next), h.add(next)
-		if next.upstream, next.downstream = next.upstream+1, next.downstream+1+random.Int64N(2); random.IntN(200) == 0 {
+		next.upstream, next.downstream = next.upstream+1, next.downstream+1+random.Int64N(2)
+		if random.IntN(200) == 0 {
 			next.upstream = max(next.upstream-20, 0)
 		}
 	}

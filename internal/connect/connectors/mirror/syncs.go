@@ -54,7 +54,8 @@ func (s *source) newSyncWriter(ctx context.Context) (*syncWriter, error) {
 		if err = cmp.Or(err, cluster.authorizeTopic(ctx, kmsg.ACLOperationWrite, topic)); err != nil {
 			return err
 		}
-		if exists = true; unsent == nil {
+		exists = true
+		if unsent == nil {
 			unsent = w.take()
 		}
 		for i, r := range unsent {

@@ -40,7 +40,8 @@ func (s *source) refreshTopics(ctx context.Context) (failure error) {
 		if err == nil && !s.task.IsDryRun {
 			err = s.ensureRemote(ctx, topic, len(targets[s.remote(topic.Topic)].Partitions))
 		}
-		if failure = cmp.Or(failure, err); err == nil {
+		failure = cmp.Or(failure, err)
+		if err == nil {
 			s.topics = append(s.topics, topic.Topic)
 			s.assign(topic)
 		}

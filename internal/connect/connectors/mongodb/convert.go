@@ -75,7 +75,9 @@ func (f jsonFormat) convertStruct(schema *connect.Schema, document bson.Raw) (an
 		var err error
 		if !v.IsZero() {
 			result.Values[i], err = f.convert(field.Schema, v)
-		} else if result.Values[i] = field.Schema.Default; result.Values[i] == nil && !field.Schema.Optional {
+		} else if field.Schema.Default != nil || field.Schema.Optional {
+			result.Values[i] = field.Schema.Default
+		} else {
 			err = errors.New("it is missing")
 		}
 		if err != nil {

@@ -38,7 +38,8 @@ func (w *topicWriter) valueModel(e *entry) (mongo.WriteModel, error) {
 			return nil, fmt.Errorf("%s needs an _id that is a document. Check document.id.strategy and "+
 				"document.id.strategy.overwrite.existing", w.strategy)
 		}
-		if document = without(document, idField); strings.HasPrefix(w.idStrategy, "Partial") {
+		document = without(document, idField)
+		if strings.HasPrefix(w.idStrategy, "Partial") {
 			fields = flatten("", fields)
 		}
 	}

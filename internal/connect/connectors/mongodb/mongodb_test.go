@@ -68,7 +68,8 @@ func TestSourceSettings(t *testing.T) {
 		if err == nil {
 			_, err = newSource(config)
 		}
-		if wantError(t, err, test[0]); err != nil && strings.Contains(err.Error(), "hunter2") {
+		wantError(t, err, test[0])
+		if err != nil && strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("the error contains the password: %v", err)
 		}
 	}

@@ -120,7 +120,8 @@ func parseRenames(text string) (renames, error) {
 	r := renames{}
 	for _, document := range documents {
 		from, _ := get(document, "oldName").(string)
-		if r[from], _ = get(document, "newName").(string); from == "" || r[from] == "" {
+		r[from], _ = get(document, "newName").(string)
+		if from == "" || r[from] == "" {
 			return nil, errors.New("each element needs the strings oldName and newName")
 		}
 	}

@@ -81,7 +81,8 @@ func (m *recordMaker) append(records []connect.Record, event bson.Raw) ([]connec
 	if m.isDocumentOnly {
 		// The document is null if it was deleted before the server could look it up. The delete event follows.
 		full := event.Lookup("fullDocument")
-		if value, _ = full.DocumentOK(); value == nil && (!m.writesTombstones || !full.IsZero()) {
+		value, _ = full.DocumentOK()
+		if value == nil && (!m.writesTombstones || !full.IsZero()) {
 			return records, nil
 		}
 	}

@@ -163,7 +163,8 @@ func (s *source) findStart(ctx context.Context) error {
 		return err
 	}
 	defer s.closeStream()
-	if s.token = slices.Clone(s.stream.ResumeToken()); s.token == nil {
+	s.token = slices.Clone(s.stream.ResumeToken())
+	if s.token == nil {
 		return errors.New("the server returned no resume token. The connector needs MongoDB 4.4 or later")
 	}
 	return nil

@@ -154,7 +154,8 @@ func (d *device) login(h *hello) (err error) {
 		{Key: headerPrefix + "client.id", Data: connect.String(d.clientID)},
 		{Key: headerPrefix + "principal", Data: connect.String(d.principal)},
 	}
-	if d.timeout = time.Duration(h.keepAliveSeconds) * time.Second * 3 / 2; d.timeout == 0 {
+	d.timeout = time.Duration(h.keepAliveSeconds) * time.Second * 3 / 2
+	if d.timeout == 0 {
 		d.timeout = d.endpoint.IdleTimeout
 	}
 	return nil
@@ -290,7 +291,8 @@ func (d *device) publish(first byte, body []byte) error {
 	if err != nil {
 		// Only the PUBACK of MQTT 5 can refuse a message. After a temporary error, the device must send it again.
 		r, _ := errors.AsType[refusal](err)
-		if code = r.code; d.version != version5 || m.qos == 0 || code == codeUnavailable {
+		code = r.code
+		if d.version != version5 || m.qos == 0 || code == codeUnavailable {
 			return err
 		}
 		d.reject(err)

@@ -138,7 +138,8 @@ func TestPahoPublishesWithMQTT311OverTLS(t *testing.T) {
 			SetClientID("d1").SetUsername("app").SetPassword(listenertest.Password))
 		defer c.Disconnect(disconnectMillis)
 		await := func(token paho.Token) {
-			if token.Wait(); token.Error() != nil {
+			token.Wait()
+			if token.Error() != nil {
 				t.Error(token.Error())
 			}
 		}

@@ -102,7 +102,8 @@ func readHeader(r *bufio.Reader) (first byte, size int, err error) {
 func readVarint(r io.ByteReader) (value int, _ error) {
 	for shift := 0; shift < 4*7; shift += 7 {
 		b, err := r.ReadByte()
-		if value |= int(b&0x7f) << shift; err != nil || b < 0x80 {
+		value |= int(b&0x7f) << shift
+		if err != nil || b < 0x80 {
 			return value, err
 		}
 	}
@@ -312,7 +313,8 @@ func decodeConnect(body []byte) (hello, error) {
 func refuseSubscription(first byte, body []byte, version byte) ([]byte, error) {
 	d := decoder{data: body, version: version}
 	response := binary.BigEndian.AppendUint16(nil, d.packetID())
-	if d.properties(); version == version5 {
+	d.properties()
+	if version == version5 {
 		response = append(response, 0) // The response has no properties.
 	}
 	for count := 0; d.err == nil && (count == 0 || len(d.data) > 0); count++ {

@@ -199,7 +199,8 @@ func replay(f *fixture, records []connect.Record) []string {
 	rows, seen := map[any]string{}, map[string]bool{}
 	for _, r := range records {
 		id, event := field(r.Key.Value, "id"), r.Value.Value
-		if delete(rows, id); field(event, "after") != nil {
+		delete(rows, id)
+		if field(event, "after") != nil {
 			rows[id] = fmt.Sprint(id, field(event, "after", "v"))
 		}
 		identity := fmt.Sprint(id, field(event, "op"), field(event, "source", "file"), field(event, "source", "pos"))

@@ -80,7 +80,8 @@ func (m *mirror) serverColumns() (lines []string) {
 		"information_schema.columns WHERE table_name <> 'v' AND table_schema = '"+m.database+"'") {
 		v := strings.SplitN(line, " ", 8)
 		c := ddl.Column{Name: v[7], TypeName: v[2], Charset: v[4], IsOptional: v[5] == "YES"}
-		if _, _ = fmt.Sscan(v[1], &c.Position); v[3] == "1" {
+		_, _ = fmt.Sscan(v[1], &c.Position)
+		if v[3] == "1" {
 			c.TypeName += " UNSIGNED"
 		}
 		lines = append(lines, describeColumn(v[0], c, v[6] == "PRI"))
@@ -96,7 +97,8 @@ func testDDLCorpus(f *fixture) {
 	}
 	m, statements := newMirror(f), strings.Split(strings.TrimSpace(string(corpus)), "\n")
 	for i, statement := range statements {
-		if m.apply(statement); m.applied <= i && i < len(statements)-4 {
+		m.apply(statement)
+		if m.applied <= i && i < len(statements)-4 {
 			f.Fatalf("the server rejected %s: %v", statement, f.try(statement))
 		}
 	}

@@ -16,7 +16,8 @@ import (
 // charsetDecoder returns a function that converts text in one of the server's character sets to UTF-8, and replaces
 // invalid bytes. It returns nil if the character set is not supported.
 func charsetDecoder(charset string) func(string) string {
-	switch charset = strings.ToLower(charset); charset {
+	charset = strings.ToLower(charset)
+	switch charset {
 	case "", "utf8", "utf8mb3", "utf8mb4", "ascii", "binary":
 		return func(text string) string { return strings.ToValidUTF8(text, "\ufffd") }
 	}

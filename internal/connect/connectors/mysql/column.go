@@ -101,7 +101,8 @@ func (t columnType) describe(c *ddl.Column) debezium.Column {
 		return column
 	}
 	if value, err := t.fromLiteral(*c.Default); err == nil {
-		if schema.Default = value; value == nil && !c.IsOptional {
+		schema.Default = value
+		if value == nil && !c.IsOptional {
 			schema.Default = column.Fallback
 		}
 	}
@@ -255,7 +256,8 @@ func (c *config) decimalType(column *ddl.Column) columnType {
 	}
 	schema, convert := c.Decimal(column.Size(), scale)
 	t := viaText(schema, convert, protocol.MYSQL_TYPE_NEWDECIMAL)
-	if t.zero, t.fromLiteral = "0", numeric(scale, convert); strings.HasSuffix(column.TypeName, "ZEROFILL") {
+	t.zero, t.fromLiteral = "0", numeric(scale, convert)
+	if strings.HasSuffix(column.TypeName, "ZEROFILL") {
 		t.fromText = t.fromLiteral // This removes the leading zeros.
 	}
 	return t

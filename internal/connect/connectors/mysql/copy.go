@@ -99,7 +99,8 @@ func (c *copier) copyTable(index int, after string) error {
 		if err := c.readRow(row, fields, positions, key); err != nil {
 			return err
 		}
-		if count++; count%progressInterval == 0 {
+		count++
+		if count%progressInterval == 0 {
 			c.showProgress(index, count)
 		}
 		return c.add(row)
@@ -165,7 +166,8 @@ func (c *copier) add(next *copiedRow) error {
 	previous := c.pending
 	isSameTable := previous != nil && previous.index == next.index
 	c.emitPending(!isSameTable, false)
-	if c.pending = next; previous == nil || !c.isFull() {
+	c.pending = next
+	if previous == nil || !c.isFull() {
 		return nil
 	}
 	c.offset.SnapshotTable, c.offset.SnapshotKey, c.offset.SnapshotPlan = tableID(c.tables[next.index]), "", c.plan

@@ -104,7 +104,8 @@ func (h fileHistory) read(_ context.Context, use func([]byte) error) error {
 		if errors.Is(err, io.EOF) {
 			return file.Truncate(size)
 		}
-		if size += int64(len(line)); err == nil && len(bytes.TrimSpace(line)) > 0 {
+		size += int64(len(line))
+		if err == nil && len(bytes.TrimSpace(line)) > 0 {
 			err = use(line)
 		}
 		if err != nil {
@@ -169,7 +170,8 @@ func otherCluster(
 ) (*kgo.Client, error) {
 	values := settings.WithPrefix(oldHistoryKey + ".producer.")
 	maps.Copy(values, settings.WithPrefix(historyKey+".producer."))
-	if values["bootstrap.servers"] = settings.String(historyServersKey); values["bootstrap.servers"] == "" {
+	values["bootstrap.servers"] = settings.String(historyServersKey)
+	if values["bootstrap.servers"] == "" {
 		return nil, nil
 	}
 	own, err := kadm.NewClient(worker).BrokerMetadata(ctx)
@@ -234,7 +236,8 @@ func (h *topicHistory) read(ctx context.Context, use func([]byte) error) error {
 			return connect.Retriable(err)
 		}
 		for record := range fetches.RecordsAll() {
-			if next = record.Offset + 1; record.Value == nil {
+			next = record.Offset + 1
+			if record.Value == nil {
 				continue
 			}
 			if err := use(record.Value); err != nil {

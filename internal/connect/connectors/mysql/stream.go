@@ -180,7 +180,8 @@ func (s *stream) handle(event *replication.BinlogEvent) (err error) {
 	case *replication.GtidTaggedLogEvent:
 		err = s.setGTID(&e.GTIDEvent)
 	case *replication.MariadbGTIDEvent:
-		if s.tx = (transaction{gtid: e.GTID.String()}); !e.IsStandalone() {
+		s.tx = (transaction{gtid: e.GTID.String()})
+		if !e.IsStandalone() {
 			s.begin()
 		}
 	case *replication.TransactionPayloadEvent:
@@ -241,7 +242,8 @@ func joinGTIDs(gtids []protocol.MariadbGTID) string {
 }
 
 func (s *stream) setGTID(event *replication.GTIDEvent) error {
-	if s.tx = (transaction{}); event.GNO == 0 { // The transaction is anonymous.
+	s.tx = (transaction{})
+	if event.GNO == 0 { // The transaction is anonymous.
 		return nil
 	}
 	gtid, err := event.GTIDNext()
@@ -307,7 +309,8 @@ func (s *stream) commit() error {
 		return err
 	}
 	s.report()
-	if s.emitter.End(s.time); s.isDelivered(-1) {
+	s.emitter.End(s.time)
+	if s.isDelivered(-1) {
 		s.emitter.Take()
 	}
 	s.task.Monitor.SetGauge(lagGauge, max(0, time.Since(s.time).Seconds()))

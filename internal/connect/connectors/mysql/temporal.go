@@ -110,7 +110,10 @@ func splitNumbers(text string, numbers []int) int {
 	for _, c := range []byte(text) {
 		if '0' <= c && c <= '9' {
 			numbers[i] = 10*numbers[i] + int(c-'0')
-		} else if i++; i == len(numbers) {
+			continue
+		}
+		i++
+		if i == len(numbers) {
 			return 0
 		}
 	}
@@ -120,7 +123,8 @@ func splitNumbers(text string, numbers []int) int {
 // nanos converts the digits after the decimal point of a second.
 func nanos(fraction string) (n int) {
 	for i := range 9 {
-		if n *= 10; i < len(fraction) {
+		n *= 10
+		if i < len(fraction) {
 			n += int(fraction[i] - '0')
 		}
 	}

@@ -311,7 +311,8 @@ func (t *table) split(columns [][]parquet.Value, row []byte) {
 
 func readLeaf(kind parquet.Kind, data []byte) (_ parquet.Value, rest []byte) {
 	n, size := binary.Varint(data)
-	switch rest = data[size:]; kind {
+	rest = data[size:]
+	switch kind {
 	case parquet.Boolean:
 		return parquet.BooleanValue(n != 0), rest
 	case parquet.Int32:

@@ -128,7 +128,8 @@ func (s *sink) uploadsOf(b *batch) (uploads []*upload) {
 func (s *sink) existingKeys(ctx context.Context, uploads []*upload) (keys []string, _ error) {
 	err := forEach(uploads, func(u *upload) error {
 		r, err := s.bucket.store.Open(ctx, u.key, 0, 1)
-		if u.exists = err == nil; u.exists {
+		u.exists = err == nil
+		if u.exists {
 			return r.Close()
 		}
 		return unless(err, fs.ErrNotExist)

@@ -378,7 +378,8 @@ func headerView(isWrapped bool) view {
 			}
 			headers[i] = connect.NewStruct(header, h.Key, values.Format(h.Data))
 		}
-		if data = (connect.Data{Schema: list, Value: headers}); isWrapped {
+		data = (connect.Data{Schema: list, Value: headers})
+		if isWrapped {
 			data, err = wrap(data)
 		}
 		return data, true, err

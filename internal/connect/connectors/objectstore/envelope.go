@@ -116,7 +116,8 @@ func (e envelope) structView(kind string) view {
 	parts := make([]connect.Data, len(e.fields))
 	return func(r *connect.SinkRecord) (data connect.Data, _ bool, err error) {
 		for i, name := range e.fields {
-			if parts[i] = field(r, name); name == "headers" {
+			parts[i] = field(r, name)
+			if name == "headers" {
 				parts[i] = connect.Data{Schema: headers, Value: headerTexts(r.Headers)}
 			}
 		}
@@ -133,7 +134,8 @@ func (e envelope) structView(kind string) view {
 func headerTexts(headers []connect.Header) map[string]any {
 	entries := make(map[string]any, len(headers))
 	for _, h := range headers {
-		if entries[h.Key] = nil; h.Value != nil {
+		entries[h.Key] = nil
+		if h.Value != nil {
 			entries[h.Key] = values.Format(h.Data)
 		}
 	}

@@ -112,7 +112,8 @@ func (j *journal) list(ctx context.Context) (lowest, highest int64, _ error) {
 		if number <= 0 {
 			continue
 		}
-		if highest = max(highest, number); lowest == 0 || number < lowest {
+		highest = max(highest, number)
+		if lowest == 0 || number < lowest {
 			lowest = number
 		}
 	}

@@ -107,10 +107,12 @@ func TestScheduleIsAlignedToMidnight(t *testing.T) {
 	f := newFixture(t, confluent, map[string]string{"rotate.schedule.interval.ms": "3600000"})
 	run := f.start()
 	f.deliver(run, jsonRecords("1")...)
-	if f.now = f.now.Add(30*time.Minute - 1); run.Commit() {
+	f.now = f.now.Add(30*time.Minute - 1)
+	if run.Commit() {
 		t.Error("the record was uploaded before 10:00")
 	}
-	if f.now = f.now.Add(1); !run.Commit() {
+	f.now = f.now.Add(1)
+	if !run.Commit() {
 		t.Error("the record was not uploaded at 10:00")
 	}
 }

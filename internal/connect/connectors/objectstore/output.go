@@ -40,7 +40,8 @@ type entry struct {
 // encode sets e to the form that a record will have in an object. It returns errNeedsNewBatch if the schemas conflict.
 func (out *output) encode(e *entry, r *connect.SinkRecord, o *object) error {
 	data, isPresent, err := out.view(r)
-	if e.isPresent = isPresent; err != nil || !isPresent {
+	e.isPresent = isPresent
+	if err != nil || !isPresent {
 		return err
 	}
 	if len(o.chunks) > 0 && !data.Schema.Equal(o.schema) {

@@ -99,7 +99,8 @@ func TestPausedTaskWritesNoDuplicates(t *testing.T) {
 		wasPaused = false
 		f.store.SetHook(func(_ context.Context, _ memstore.Op, phase memstore.Phase) {
 			if phase == memstore.Before {
-				if requests++; requests == pauseAt+1 {
+				requests++
+				if requests == pauseAt+1 {
 					wasPaused = true
 					successor.drain(successor.start(), records...)
 				}

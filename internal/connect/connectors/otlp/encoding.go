@@ -142,7 +142,8 @@ func halve(m protoreflect.Message, level int) (first, second protoreflect.Messag
 		elements[i] = list.Get(i).Message()
 	}
 	if len(elements) == 1 && level < 2 {
-		if first, second = halve(elements[0], level+1); first != nil {
+		first, second = halve(elements[0], level+1)
+		if first != nil {
 			elements = []protoreflect.Message{first, second}
 		}
 	}

@@ -198,7 +198,8 @@ type output struct {
 }
 
 func (o *output) add(ctx context.Context, record connect.Record, size int) error {
-	if o.size += int64(size); o.size > maxExpansion*int64(o.maxRequestBytes) {
+	o.size += int64(size)
+	if o.size > maxExpansion*int64(o.maxRequestBytes) {
 		return errTooLarge()
 	}
 	record.Topic = o.topic

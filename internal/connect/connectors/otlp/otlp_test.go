@@ -215,7 +215,8 @@ func TestUsersTakeTurnsToDecode(t *testing.T) {
 		}
 		result := send(t.Context(), "other", "{}")
 		cancelFirst()
-		if synctest.Wait(); len(result) == 0 || <-result != nil {
+		synctest.Wait()
+		if len(result) == 0 || <-result != nil {
 			t.Error("a user waits for all requests of another one")
 		}
 	})

@@ -237,7 +237,8 @@ func (m typeMapper) money() codec {
 	schema, parse := m.config.Decimal(debezium.Unknown, scale)
 	zero, _ := round("0", scale)
 	return codec{schema: schema, zero: zero, parse: func(text string) (_ any, err error) {
-		if text = moneyAmount(text); schema.Type == connect.TypeBytes {
+		text = moneyAmount(text)
+		if schema.Type == connect.TypeBytes {
 			if text, err = round(text, scale); err != nil {
 				return nil, err
 			}

@@ -186,7 +186,8 @@ func TestKeepaliveRetainsThePositionInATransaction(t *testing.T) {
 	d := decoder{position: position{committed: 10, kind: kindInsert, lsn: 5, xid: 7, changes: 3}}
 	want := d.position
 	want.committed = 20
-	if d.keepalive(20); d.position != want {
+	d.keepalive(20)
+	if d.position != want {
 		t.Errorf("got %+v, want %+v", d.position, want)
 	}
 }

@@ -118,7 +118,8 @@ func (d *decoder) advance(kind string, at lsn) {
 	if at != p.lsn || kind == kindCommit {
 		p.changes = 0
 	}
-	if p.kind, p.lsn = kind, at; kind != kindBegin && kind != kindCommit && kind != kindMessage {
+	p.kind, p.lsn = kind, at
+	if kind != kindBegin && kind != kindCommit && kind != kindMessage {
 		p.changes++
 	}
 	if d.isRepeating() && !d.resume.includes(*p) {
@@ -138,7 +139,8 @@ func (d *decoder) transactionID() string {
 func (d *decoder) emit(add func()) {
 	switch {
 	case !d.isRepeating():
-		if add(); d.oldestCommit.IsZero() && d.emitter.Len() > 0 {
+		add()
+		if d.oldestCommit.IsZero() && d.emitter.Len() > 0 {
 			d.oldestCommit = d.position.time
 		}
 	case d.emitter.HasTransactionMetadata():
@@ -270,7 +272,8 @@ func (d *decoder) learnLabels(ctx context.Context, r *relation) error {
 			return err
 		}
 		*r = *d.relations[r.message.RelationID]
-		if labels = r.codecs[i].labels; labels != nil {
+		labels = r.codecs[i].labels
+		if labels != nil {
 			labels[f.text] = true // It may have been renamed since then.
 		}
 	}
@@ -302,7 +305,8 @@ func (d *decoder) convertChange(r *relation) (oldRow, newRow []any, err error) {
 
 // convertRow reuses the memory of row. oldRow provides unchanged values, and may be nil.
 func (d *decoder) convertRow(row []any, t *table, fields tuple, oldRow []any) (_ []any, err error) {
-	if row = row[:0]; row == nil {
+	row = row[:0]
+	if row == nil {
 		row = []any{} // A table may have no columns.
 	}
 	for i, f := range fields {

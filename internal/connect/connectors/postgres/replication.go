@@ -138,7 +138,8 @@ func (c *replicationConn) receive(ctx context.Context, timeout time.Duration) (w
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 		return walMessage{}, false, fmt.Errorf("the replication connection has failed: %w", err)
 	}
-	if c.silence += timeout; c.silence > c.maxSilence {
+	c.silence += timeout
+	if c.silence > c.maxSilence {
 		return walMessage{}, false, fmt.Errorf("the server has not responded on the replication connection for %s",
 			human.Duration(c.maxSilence))
 	}

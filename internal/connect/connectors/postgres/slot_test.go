@@ -24,10 +24,12 @@ func TestSlot(t *testing.T) {
 		f.wantError(run.Open(), "the replication slot dropped does not exist")
 		run = f.replace(run, "snapshot.mode=when_needed", "slot.drop.on.stop=true", "slot.failover=true")
 		run.Restart()
-		if f.wantEvents(run.Next(1), "r items 1"); f.slot("failover") != "t" {
+		f.wantEvents(run.Next(1), "r items 1")
+		if f.slot("failover") != "t" {
 			t.Error("the slot is not a failover slot")
 		}
-		if run.Crash(); f.slot("count(*)") != "0" {
+		run.Crash()
+		if f.slot("count(*)") != "0" {
 			t.Error("slot.drop.on.stop has left the slot")
 		}
 	})

@@ -213,7 +213,8 @@ func (sn *snapshot) emitRow(scan *tableScan) (size int, err error) {
 	}
 	scan.count++
 	for i, field := range scan.current {
-		if scan.row[i], size = nil, size+len(field.text); field.kind != textField {
+		scan.row[i], size = nil, size+len(field.text)
+		if field.kind != textField {
 			continue
 		}
 		if scan.row[i], err = scan.table.convert(sn.emitter, i, field.text); err != nil {
@@ -318,7 +319,8 @@ func (scan *tableScan) start(ctx context.Context, conn *pgconn.PgConn) error {
 // advance makes the next row the current one, and reads the row after it.
 func (scan *tableScan) advance() error {
 	scan.current, scan.peek = scan.peek, scan.current
-	if scan.hasNext = scan.reader.NextRow(); !scan.hasNext {
+	scan.hasNext = scan.reader.NextRow()
+	if !scan.hasNext {
 		_, err := scan.reader.Close()
 		return err
 	}

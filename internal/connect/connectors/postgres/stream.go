@@ -54,7 +54,8 @@ func (st *stream) poll(ctx context.Context) (connect.Batch, error) {
 		if err != nil {
 			return connect.Batch{}, err
 		}
-		if now = time.Now(); st.emitter.Len() == 0 {
+		now = time.Now()
+		if st.emitter.Len() == 0 {
 			st.size, st.lingerUntil = 0, now.Add(maxLinger)
 		}
 		if isReceived {

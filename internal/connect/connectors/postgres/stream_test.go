@@ -145,7 +145,8 @@ func TestStream(t *testing.T) {
 		f.exec("INSERT INTO gone VALUES (1, 'red')")
 		f.exec("DROP TABLE gone; DROP TYPE color")
 		records := run.Next(1)
-		if f.wantEvents(records, "c gone 1"); after(records[0]).Get("v") != "red" {
+		f.wantEvents(records, "c gone 1")
+		if after(records[0]).Get("v") != "red" {
 			t.Errorf("got the row %s, want the color red", connecttest.Text(after(records[0])))
 		}
 	})

@@ -14,7 +14,8 @@ import (
 
 // temporalSize implements jdbcSize for the types with fractions of a second.
 func temporalSize(name string, modifier int) (length, scale int) {
-	if scale = modifier & 0xffff; scale > 6 {
+	scale = modifier & 0xffff
+	if scale > 6 {
 		scale = 6
 	}
 	if name == "interval" {

@@ -32,12 +32,14 @@ func (c *rowChange) decode(data string) (err error) {
 		return errMalformed
 	}
 	c.relation, data = bigEndian(data[:4]), data[4:]
-	if c.hasOld = data != "" && (data[0] == 'K' || data[0] == 'O'); c.hasOld {
+	c.hasOld = data != "" && (data[0] == 'K' || data[0] == 'O')
+	if c.hasOld {
 		if c.old, data, err = decodeTuple(c.old[:0], data[1:]); err != nil {
 			return err
 		}
 	}
-	if c.hasNew = data != "" && data[0] == 'N'; c.hasNew {
+	c.hasNew = data != "" && data[0] == 'N'
+	if c.hasNew {
 		if c.new, data, err = decodeTuple(c.new[:0], data[1:]); err != nil {
 			return err
 		}

@@ -58,7 +58,8 @@ func newSource(config *connect.Config) (connect.Source, error) {
 		err = connect.Invalidf("protocol", "TLS does not work over UDP. Set protocol=tcp, or remove the ssl.* settings")
 	}
 	var zoneErr error
-	if s.zone, zoneErr = javatime.Zone(config.String("timezone")); zoneErr != nil {
+	s.zone, zoneErr = javatime.Zone(config.String("timezone"))
+	if zoneErr != nil {
 		err = errors.Join(err, &connect.SettingError{Name: "timezone", Err: zoneErr})
 	}
 	return s, err
@@ -96,7 +97,8 @@ func (s *source) serve(ctx context.Context, conn *listener.Conn) {
 
 // receive adds a message to the inbox. It blocks while Kafka is slower than the senders.
 func (s *source) receive(ctx context.Context, p *parser, text []byte, isTruncated bool, from netip.Addr) error {
-	if text = bytes.TrimRight(text, "\r"+terminators); len(text) == 0 {
+	text = bytes.TrimRight(text, "\r"+terminators)
+	if len(text) == 0 {
 		return nil
 	}
 	m := p.parse(text, time.Now())

@@ -164,7 +164,8 @@ func TestFailoverWithTLSAndBasicAuth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if checkDecode(t, c, b, `{"id":7,"note":"x"}`); failures.Load() != 1 {
+	checkDecode(t, c, b, `{"id":7,"note":"x"}`)
+	if failures.Load() != 1 {
 		t.Errorf("the failed server got %d requests, want 1", failures.Load())
 	}
 }

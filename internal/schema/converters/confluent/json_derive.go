@@ -28,7 +28,8 @@ func (d *jsonDeriver) enter(node schema.JSONNode) error {
 	if slices.Contains(d.path, node) {
 		return row.ErrRecursive
 	}
-	if d.size++; d.size > row.MaxTypeSize || len(d.path) > row.MaxDepth {
+	d.size++
+	if d.size > row.MaxTypeSize || len(d.path) > row.MaxDepth {
 		return row.ErrTypeTooLarge
 	}
 	d.path = append(d.path, node)
@@ -190,7 +191,8 @@ func (d *jsonDeriver) addProperties(s *connect.Schema, node schema.JSONNode) err
 			return err
 		}
 		err := d.addProperties(s, part)
-		if d.leave(); err != nil {
+		d.leave()
+		if err != nil {
 			return err
 		}
 	}

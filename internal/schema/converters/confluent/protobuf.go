@@ -75,7 +75,8 @@ func (f protobufFormat) scrub(name string) string {
 	if !f.scrubsNames {
 		return name
 	}
-	if name = avrodata.ScrubName(name); strings.HasPrefix(name, "_") {
+	name = avrodata.ScrubName(name)
+	if strings.HasPrefix(name, "_") {
 		return "x" + name
 	}
 	return name

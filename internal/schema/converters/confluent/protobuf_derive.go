@@ -179,7 +179,8 @@ func mapFieldName(entryName string) string {
 	name := []byte(entryName[:start])
 	for i, c := range []byte(strings.TrimSuffix(entryName[start:], "Entry")) {
 		if 'A' <= c && c <= 'Z' {
-			if c += 'a' - 'A'; i > 0 {
+			c += 'a' - 'A'
+			if i > 0 {
 				name = append(name, '_')
 			}
 		}
@@ -226,7 +227,8 @@ func deriveScalar(t *row.Type, isInteger bool) derived {
 	var s *connect.Schema
 	switch t.Kind {
 	case row.Decimal:
-		if s = connect.DecimalSchema(t.Scale); isInteger {
+		s = connect.DecimalSchema(t.Scale)
+		if isInteger {
 			s = &connect.Schema{Type: connect.TypeInt64}
 		} else if t.Precision != rowproto.DefaultPrecision {
 			values.SetParameter(s, avrodata.PrecisionParameter, strconv.Itoa(t.Precision))

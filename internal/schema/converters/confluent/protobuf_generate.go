@@ -178,7 +178,8 @@ func (g *protoGenerator) fieldType(s *connect.Schema, fieldName string, isMember
 		fields := []connect.Field{entryField("key", s.Key, 1), entryField("value", s.Elem, 2)}
 		define = func() { g.message(name, fields) }
 	case s.Type == connect.TypeStruct:
-		if name = g.typeName(s); name == fieldName {
+		name = g.typeName(s)
+		if name == fieldName {
 			name += "Message"
 		}
 		define = func() { g.message(name, s.Fields) }

@@ -115,7 +115,8 @@ func (s *State) Clone() *State {
 // Apply applies an encoded record. It ignores an unknown kind of key, which a later version may have written. A
 // malformed record counts as a tombstone, because compaction will remove the record before it.
 func (s *State) Apply(offset int64, key string, value []byte) error {
-	if s.sizes[key] = len(key) + len(value); value == nil {
+	s.sizes[key] = len(key) + len(value)
+	if value == nil {
 		delete(s.sizes, key)
 	}
 	kind, name, _ := strings.Cut(key, "/")

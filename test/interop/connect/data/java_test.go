@@ -54,7 +54,8 @@ func TestResultsEqualJavaResults(t *testing.T) {
 		if err := output.Decode(&result); err != nil {
 			t.Fatal(c.name, err)
 		}
-		if current[c.name] = results[c.name]; result[0] != "unavailable" {
+		current[c.name] = results[c.name]
+		if result[0] != "unavailable" {
 			current[c.name] = summarize(result, registries[i])
 		}
 		fmt.Fprintf(&golden, "%s\t%s\n", c.name, current[c.name])

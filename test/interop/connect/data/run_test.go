@@ -173,7 +173,8 @@ func (c testCase) convert(converter connect.Converter) (result []string, err err
 		for i := range b {
 			latin1[i] = rune(b[i])
 		}
-		if result = []string{"bytes " + string(latin1)}; b == nil {
+		result = []string{"bytes " + string(latin1)}
+		if b == nil {
 			result[0] = "null"
 		}
 	}

@@ -90,7 +90,8 @@ func checkEvents(events []event, journal []change, want table) error {
 		}
 		delete(missing, e.change)
 		latest[l], isStreaming[e.partition] = position, true
-		if got[e.Item.ID] = e.Item; e.Op == "d" {
+		got[e.Item.ID] = e.Item
+		if e.Op == "d" {
 			delete(got, e.Item.ID)
 		}
 	}

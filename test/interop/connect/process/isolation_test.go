@@ -113,7 +113,8 @@ func checkMetricsAreKnown(t *testing.T, exported string) {
 	page := string(must(os.ReadFile(root + "docs/operations/connect.md")))
 	states := regexp.MustCompile(`connector_[a-z]+_task_count`)
 	for _, name := range names.FindAllString(exported, -1) {
-		if name = states.ReplaceAllString(name, "connector_STATE_task_count"); !strings.Contains(page, "`"+name+"`") {
+		name = states.ReplaceAllString(name, "connector_STATE_task_count")
+		if !strings.Contains(page, "`"+name+"`") {
 			t.Errorf("%s is not documented", name)
 		}
 	}

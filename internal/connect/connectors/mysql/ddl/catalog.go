@@ -181,12 +181,14 @@ func (p *parser) acceptAlterTable() bool {
 
 func (p *parser) createTable() []Change {
 	isConditional := p.accept("IF NOT EXISTS")
-	if p.subject = p.tableName(); isConditional && p.catalog.Tables[p.subject] != nil {
+	p.subject = p.tableName()
+	if isConditional && p.catalog.Tables[p.subject] != nil {
 		return nil
 	}
 	if p.accept("LIKE", "( LIKE") {
 		t := p.catalog.Tables[p.tableName()]
-		if p.catalog.set(p.subject, t); t == nil {
+		p.catalog.set(p.subject, t)
+		if t == nil {
 			return nil
 		}
 		return []Change{{Kind: Created, Name: p.subject, Table: t, SQL: p.text()}}
@@ -196,7 +198,8 @@ func (p *parser) createTable() []Change {
 	p.elements(&a, false)
 	p.optionsUntil(&a.options, "PARTITION", "SELECT")
 	// With binlog_format=ROW, the server logs the resulting columns instead of a query.
-	if p.skipUntil("SELECT"); !p.atEnd() {
+	p.skipUntil("SELECT")
+	if !p.atEnd() {
 		p.unexpected()
 	}
 	return p.finish(Created, &Table{}, &a)
@@ -207,7 +210,8 @@ func (p *parser) alterTable() []Change {
 	p.skipLockTimeout()
 	a := alteration{name: p.subject}
 	for !p.atEnd() {
-		if p.alterClause(&a); !p.atEnd() && !p.at("PARTITION", "REMOVE PARTITIONING") {
+		p.alterClause(&a)
+		if !p.atEnd() && !p.at("PARTITION", "REMOVE PARTITIONING") {
 			p.expect(",")
 		}
 	}
@@ -233,7 +237,8 @@ func (p *parser) finish(kind ChangeKind, old *Table, a *alteration) []Change {
 		change.Previous = p.subject
 		delete(p.catalog.Tables, p.subject)
 	}
-	if p.catalog.set(a.name, change.Table); change.Table == nil {
+	p.catalog.set(a.name, change.Table)
+	if change.Table == nil {
 		return nil
 	}
 	return []Change{change}
@@ -273,7 +278,8 @@ func (p *parser) renameTables() (changes []Change) {
 		}
 		delete(p.catalog.Tables, p.subject)
 		change := Change{Kind: Altered, Name: name, Previous: p.subject, Table: t, SQL: prefix + p.sql[start:p.last]}
-		if p.catalog.set(name, t); t == nil {
+		p.catalog.set(name, t)
+		if t == nil {
 			change.Kind = Other
 		}
 		changes = append(changes, change)
@@ -321,7 +327,8 @@ func (p *parser) alterDatabase() []Change {
 
 func (p *parser) databaseOptions(name, defaultCharset string) {
 	var o options
-	if p.optionsUntil(&o); o.charset == "default" {
+	p.optionsUntil(&o)
+	if o.charset == "default" {
 		o.charset = p.catalog.ServerCharset
 	}
 	p.catalog.charsets[name] = cmp.Or(o.charset, defaultCharset)

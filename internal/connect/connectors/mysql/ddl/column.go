@@ -41,7 +41,8 @@ func (p *parser) columnType(d *definition) {
 		d.TypeName += " " + strings.ToUpper(p.advance().text)
 	}
 	var kind Kind
-	switch kind, d.JDBCType = lookUpType(d.TypeName); {
+	kind, d.JDBCType = lookUpType(d.TypeName)
+	switch {
 	case kind == Enum:
 		d.EnumValues, d.Length = p.members(), new(1)
 	case kind == Set:
@@ -133,7 +134,8 @@ func (p *parser) attribute(d *definition) bool {
 	case p.accept("AUTO_INCREMENT"):
 		d.IsAutoIncremented, d.IsGenerated = true, true
 	case p.accept("ON UPDATE"):
-		if p.defaultValue(); !p.isMariaDB {
+		p.defaultValue()
+		if !p.isMariaDB {
 			d.IsAutoIncremented, d.IsGenerated = true, true
 		}
 	case p.accept("SERIAL DEFAULT VALUE"):

@@ -62,7 +62,8 @@ func (p *parser) accept(phrases ...string) bool {
 	for _, phrase := range phrases {
 		before, matches := *p, true
 		for word := range strings.SplitSeq(phrase, " ") {
-			if matches = strings.EqualFold(p.token.text, word); !matches {
+			matches = strings.EqualFold(p.token.text, word)
+			if !matches {
 				break
 			}
 			p.advance()

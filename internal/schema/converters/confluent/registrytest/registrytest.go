@@ -61,7 +61,8 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 				if !matches(s, request.PathValue("name")) {
 					continue
 				}
-				if status, response = http.StatusOK, s; asList {
+				status, response = http.StatusOK, s
+				if asList {
 					response = []Schema{s}
 				}
 			}

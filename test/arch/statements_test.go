@@ -1,0 +1,50 @@
+package arch
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"testing"
+)
+
+// A reader takes "if n++; n > limit" for a condition, and misses that it changes n in both branches.
+func TestNoStatementHidesInTheHeadOfIfOrSwitch(t *testing.T) {
+	t.Parallel()
+	for _, name := range goFiles(t) {
+		positions := token.NewFileSet()
+		file, err := parser.ParseFile(positions, filepath.Join(root, name), nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for node := range ast.Preorder(file) {
+			if init := initStatement(node); init != nil && !isIdiomaticInit(init) {
+				t.Errorf("%s:%d: move the statement before the semicolon to a line of its own",
+					name, positions.Position(init.Pos()).Line)
+			}
+		}
+	}
+}
+
+// initStatement returns the statement in the head of an if or a switch statement, or nil.
+func initStatement(node ast.Node) ast.Stmt {
+	switch node := node.(type) {
+	case *ast.IfStmt:
+		return node.Init
+	case *ast.SwitchStmt:
+		return node.Init
+	case *ast.TypeSwitchStmt:
+		return node.Init
+	}
+	return nil
+}
+
+// isIdiomaticInit reports whether a statement declares variables, or assigns results that end with err or ok.
+func isIdiomaticInit(statement ast.Stmt) bool {
+	assignment, ok := statement.(*ast.AssignStmt)
+	if !ok {
+		return false
+	}
+	last, ok := assignment.Lhs[len(assignment.Lhs)-1].(*ast.Ident)
+	return assignment.Tok == token.DEFINE || ok && (last.Name == "err" || last.Name == "ok")
+}
