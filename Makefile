@@ -27,18 +27,24 @@ NEEDJARS  := $(if $(KAFKA_LIBS),,$(JARS))
 WITHJARS  := KAFKA_LIBS=$(or $(KAFKA_LIBS),$(CURDIR)/$(dir $(JARS)))
 # The connectors' servers are outside the clone, because they run as another user if the tests run as root.
 export CONNECT_SERVERS ?= /var/tmp/moldau-test-servers
+DATABASES   := $(patsubst %,$(CONNECT_SERVERS)/%/complete,postgresql mariadb)
+ALL_SERVERS := $(DATABASES) $(patsubst %,$(CONNECT_SERVERS)/%/complete,mysql mongodb mosquitto opensearch)
+# The following commands leave go vet to `make lint`, because it would check all dependencies again.
 # Tests of the binary have the build tag e2e and receive the binary through a flag, so their results are never cached.
-E2E       := $(GO) test -tags e2e
-# Tests with other build settings leave go vet to `make lint`, because it would check all dependencies again.
+E2E       := $(GO) test -vet off -tags e2e
 SYNCTEST  := $(GO) test -vet off -tags synctests
 RACETEST  := CGO_ENABLED=1 $(GO) test -vet off -race
 BINARY    := -binary $(CURDIR)/bin/moldau
+# $(call tagged,TAG,DIRS) expands to the arguments of go test that select only the tests that need the build tag. The
+# other tests in those directories already run in `go test ./...`.
+tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) | \
+  xargs sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd '|' -))$$'
 
 .PHONY: help build build-flags test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
-  connect-test connect-java-test streams-test sql-test
+  database-test connect-test connect-java-test streams-test sql-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -81,18 +87,18 @@ upgrade-test: build $(PREVIOUS) ## roll a loaded cluster from the last release t
 	$(E2E) -timeout 20m -v ./test/e2e/process -run TestUpgradeAndRollback $(BINARY) -previous $(abspath $(PREVIOUS))
 
 docs-test: build ## run the commands in the documentation, or in one PAGE, and check their output (Linux, iproute2, curl, jq, psql)
-	$(E2E) -timeout 30m -parallel 3 ./test/e2e/docs $(if $(PAGE),-v -run 'TestPages/$(subst /,_,$(PAGE))') $(BINARY)
+	$(E2E) -timeout 30m -parallel 3 $(call tagged,e2e,./test/e2e/docs) \
+	  $(if $(PAGE),-v -run 'TestPages/$(subst /,_,$(PAGE))') $(BINARY)
 
 # TARGETS can be an input of a GitHub workflow. It is read from the environment, so that it is never parsed as code.
 nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a skipped test is a failure
 	.ci/nightly $$TARGETS
 
 sim: ## simulate clusters under faults; CORES and NODES are ranges of seeds, as first:end, and STREAMS_SEEDS is a count
-	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
+	cd broker/internal/sim/cores && $(GO) test -vet off -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
 	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(if $(NODES),0,10m) -seeds $(or $(NODES),0:6)
-	$(SYNCTEST) -run TestEachCauseOfLagIsNamed ./internal/client/admin
-	$(SYNCTEST) -run TestRandomFaults ./internal/connect/worker
-	$(SYNCTEST) -timeout 0 ./internal/streams/instance -seeds $(or $(STREAMS_SEEDS),6)
+	$(SYNCTEST) $(call tagged,synctests,./internal/client/admin ./internal/connect/worker)
+	$(SYNCTEST) -timeout 0 $(call tagged,synctests,./internal/streams/instance) -seeds $(or $(STREAMS_SEEDS),6)
 
 sim-planted: ## plant bugs one at a time, and check that the simulations catch them
 	$(GO) test -count 1 -timeout 1h -v -tags planted ./broker/internal/sim
@@ -214,7 +220,7 @@ mixed: build $(NEEDJARS) ## run mixed clusters and migrate them in both directio
 
 compat: build $(NEEDJARS) ## compare responses with Apache Kafka's; writes docs/internals/kafka-comparison.md (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/compat $(BINARY) -answers $(CURDIR)/docs/internals/kafka-comparison.md
-	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/interop/acls -run ApacheKafka
+	$(WITHJARS) $(GO) test -vet off -count 1 -timeout 20m ./test/interop/acls -run ApacheKafka
 
 scripts: build $(NEEDJARS) ## compare kafka-topics and the other scripts with the Java tools (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/scripts $(BINARY)
@@ -232,7 +238,7 @@ schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on A
 
 # Two benchmark groups need further downloads.
 BENCH_NEEDS := $(if $(filter streams -all,$(BENCH)),bin/streams/complete) \
-  $(if $(filter connect -all,$(BENCH)),$(CONNECT_SERVERS)/complete bin/connect/debezium/complete)
+  $(if $(filter connect -all,$(BENCH)),$(ALL_SERVERS) bin/connect/debezium/complete)
 
 # BENCH holds flags of the runner and the names of benchmark groups (default: those of the performance page).
 # ROUNDS is the number of repetitions.
@@ -287,8 +293,8 @@ lake-test: build bin/lake/venv/complete bin/lake/jars/complete ## read Iceberg t
 
 CONNECT := test/interop/connect
 
-$(CONNECT_SERVERS)/complete: test/harness/dataserver/install.sh
-	$< $(@D)
+$(CONNECT_SERVERS)/%/complete: test/harness/dataserver/install.sh
+	$< $(CONNECT_SERVERS) $*
 	@touch $@
 
 bin/connect/%/complete: $(CONNECT)/%/pom.xml
@@ -296,12 +302,15 @@ bin/connect/%/complete: $(CONNECT)/%/pom.xml
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
 	@touch $@
 
-connect-test: build $(CONNECT_SERVERS)/complete ## test connectors against real servers, with faults (needs micromamba, APT, Java 17 and minio)
+database-test: $(DATABASES) ## test the database connectors against PostgreSQL and MariaDB (needs micromamba and APT)
+	$(E2E) -count 1 $(call tagged,e2e,$(addprefix ./internal/connect/connectors/,postgres mysql jdbc)) -skip '^TestMySQL'
+
+connect-test: build $(ALL_SERVERS) ## test connectors against real servers, with faults (needs micromamba, APT, Java 17 and minio)
 	$(E2E) -count 1 -timeout 20m ./internal/connect/connectors/...
 	$(E2E) -timeout 20m ./$(CONNECT)/process ./examples/cdc $(BINARY)
 	$(E2E) -timeout 1h ./$(CONNECT)/pipeline $(BINARY) $(if $(KILLS),-kills $(KILLS))
 
-connect-java-test: $(NEEDJARS) $(CONNECT_SERVERS)/complete $(patsubst %,bin/connect/%/complete,worker debezium databases) ## compare Connect with a Java worker and Java's connectors (needs Java 17, Maven, micromamba and APT)
+connect-java-test: $(NEEDJARS) $(ALL_SERVERS) $(patsubst %,bin/connect/%/complete,worker debezium databases) ## compare Connect with a Java worker and Java's connectors (needs Java 17, Maven, micromamba and APT)
 	$(WITHJARS) $(E2E) -timeout 20m ./$(CONNECT)/worker -jars $(CURDIR)/bin/connect/worker
 	$(E2E) -timeout 20m ./$(CONNECT)/data ./$(CONNECT)/debezium -jars $(CURDIR)/bin/connect/debezium
 	$(E2E) -timeout 20m ./$(CONNECT)/databases -jars $(CURDIR)/bin/connect/databases

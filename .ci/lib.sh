@@ -67,10 +67,15 @@ need_store_servers() {
     (cd bin/azurite && npm install --no-audit --no-fund --ignore-scripts --loglevel error azurite@3.35.0)
 }
 
-# need_connect_servers prepares the installation of the servers that 'make connect-test' runs. The MariaDB packages are
-# downloaded with APT, which needs current package lists.
+# need_database_servers prepares the installation of the servers that 'make database-test' runs. The MariaDB packages
+# are downloaded with APT, which needs current package lists.
+need_database_servers() {
+  need ps procps && apt-get update -qq
+}
+
+# need_connect_servers prepares the installation of the servers that 'make connect-test' runs.
 need_connect_servers() {
-  need_java && need_store_servers && need ps procps && apt-get update -qq
+  need_java && need_store_servers && need_database_servers
 }
 
 # need_python installs Python 3 with its module for virtual environments.

@@ -13,10 +13,15 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  # The tests run as root on Debian, because they install their tools and create namespaces.
+  # Each part of .ci/run is a job. They run as root on Debian, because they install their tools and create namespaces.
   test:
+    name: ${{ matrix.part }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [test, race, static, simulation, binary, databases, interop]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
@@ -25,9 +30,22 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
-      - run: .ci/run
+      # The parts compile with different flags, so each has its own build cache.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /go/pkg/mod
+            ~/.cache/go-build
+          key: ${{ matrix.part }}-${{ hashFiles('go.sum', 'tools/go.sum') }}
+          restore-keys: ${{ matrix.part }}-
+      - if: matrix.part == 'binary' || matrix.part == 'databases'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: .ci/run ${{ matrix.part }}
 
-  checks:
+  vulncheck:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
@@ -38,6 +56,4 @@ jobs:
         with:
           go-version: "1.26"
           check-latest: true
-      - run: make lint-workflows
       - run: make vulncheck
-      - run: make docs

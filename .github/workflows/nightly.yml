@@ -29,6 +29,10 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # make upgrade-test builds the last release from the history.
       - run: git config --global --add safe.directory "$PWD"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       # New vulnerabilities are reported even if the code has not changed.
       - if: matrix.shard == 0
         run: make vulncheck
