@@ -44,7 +44,7 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
-  database-test connect-test connect-java-test streams-test sql-test
+  ci-downloads database-test connect-test connect-java-test streams-test sql-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -333,7 +333,9 @@ bin/sql/node/complete: $(SQL)/package.json
 	cd $(@D) && npm install --no-audit --no-fund --ignore-scripts
 	@touch $@
 
-sql-test: build $(NEEDJARS) bin/sql/node/complete bin/sql/venv/complete bin/sql/jars/complete ## test the SQL service with real clients (needs psql, Java 17, Maven, Python 3 and Node)
+SQL_CLIENTS := bin/sql/node/complete bin/sql/venv/complete bin/sql/jars/complete
+
+sql-test: build $(NEEDJARS) $(SQL_CLIENTS) ## test the SQL service with real clients (needs psql, Java 17, Maven, Python 3 and Node)
 	$(WITHJARS) $(E2E) ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql
 
 STREAMS := test/interop/streams
@@ -347,6 +349,9 @@ bin/streams/complete: $(STREAMS)/pom.xml $(wildcard $(STREAMS)/testdata/*.java)
 streams-test: build $(NEEDJARS) bin/streams/complete ## compare package streams with Kafka Streams on CASES random topologies, and test handovers (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 2h -parallel 8 ./$(STREAMS) $(BINARY) -jars $(CURDIR)/bin/streams \
 	  $(if $(CASES),-cases $(CASES)) $(if $(FIRST_CASE),-seed $(FIRST_CASE))
+
+ci-downloads: $(NEEDJARS) $(DATABASES) $(SQL_CLIENTS) bin/streams/complete bin/docs-venv/complete
+	cd tools && $(GO) mod download
 
 sql-conformance: ## run ksqlDB's query validation tests in the directory KSQL_TESTS; writes docs/internals/ksqldb-comparison.md
 	$(GO) test -count 1 ./test/interop/ksql \
