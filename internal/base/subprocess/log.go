@@ -2,6 +2,7 @@ package subprocess
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 	"slices"
 	"strings"
@@ -32,6 +33,16 @@ func (e *LogEntry) Log(logger *slog.Logger) {
 	}
 	//nolint:sloglint // The child chose the message.
 	logger.LogAttrs(context.Background(), e.Level, e.Message, attrs...)
+}
+
+// LogItem writes an item that holds a LogEntry to a logger. It returns an error if the item is malformed.
+func LogItem(logger *slog.Logger, data []byte) error {
+	var e LogEntry
+	if err := json.Unmarshal(data, &e); err != nil {
+		return err
+	}
+	e.Log(logger)
+	return nil
 }
 
 // logHandler is a slog.Handler that limits the rate and the size of records, and removes their secrets.

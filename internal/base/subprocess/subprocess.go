@@ -1,18 +1,27 @@
 // Package subprocess runs a part of the program in a child process, so that its crashes and its use of memory and CPU
 // time cannot stop the parent. The child is the same executable, and has one socket to its parent. It must exit when
-// that socket closes, which also happens if the parent is killed.
+// that socket closes, which also happens if the parent is killed. A Link carries calls over the socket, and
+// Child.Supervise enforces the child's limits.
+//
+// Both ends of a Link run the same version, so its format may change freely. On Linux, the child runs the parent's own
+// file even after an upgrade has replaced it. On other systems, Kind.Attach rejects another version before it reads
+// a frame.
 package subprocess
 
 import (
 	"bufio"
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
 	"runtime/metrics"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"moldau.dev/moldau/internal/base/version"
@@ -33,19 +42,24 @@ type Kind struct {
 	Name string
 	// Variable is the environment variable that marks a child. Its value is the version of the parent.
 	Variable string
+	Errors   ErrorCodec
 }
 
-// Child is the parent's handle of a child process. The parent must call Kill and then Wait.
+// Child is the parent's handle of a child process. The parent must call Supervise, or Kill and then Wait.
 type Child struct {
-	Socket io.ReadWriteCloser
+	Link *Link
 
 	cmd    *exec.Cmd
 	output io.ReadCloser
+	// reportedBytes is the memory in the child's latest response to methodPing.
+	reportedBytes atomic.Int64
+	// silence counts the checks since that response. A clock would also advance while the machine is suspended.
+	silence atomic.Int64
 }
 
-// Start starts a child whose threads have the given nice value. The arguments only label the process. The first one
-// should look like a flag, so that a program that does not check IsChild fails.
-func (k Kind) Start(niceness int, args ...string) (*Child, error) {
+// Start starts a child whose threads have the given nice value, and whose calls go to handle. The arguments only label
+// the process. The first one should look like a flag, so that a program that does not check IsChild fails.
+func (k Kind) Start(handle Handler, niceness int, args ...string) (*Child, error) {
 	path, err := executable()
 	if err != nil {
 		return nil, err
@@ -55,7 +69,7 @@ func (k Kind) Start(niceness int, args ...string) (*Child, error) {
 		return nil, err
 	}
 	defer theirs.Close() //nolint:errcheck // The child has its own descriptor.
-	c := &Child{Socket: ours, cmd: &exec.Cmd{
+	c := &Child{Link: NewLink(ours, k.Errors, handle), cmd: &exec.Cmd{
 		Path:        path,
 		Args:        append([]string{k.Name}, args...),
 		Env:         k.environment(),
@@ -95,9 +109,6 @@ func (c *Child) PID() int { return c.cmd.Process.Pid }
 // Deprioritize sets the nice value of all threads. Start can miss a thread that the child is just creating.
 func (c *Child) Deprioritize(niceness int) { deprioritize(c.PID(), niceness) }
 
-// ResidentBytes returns the memory of the child. If it reports false, the child must report its RuntimeMemory instead.
-func (c *Child) ResidentBytes() (int64, bool) { return residentBytes(c.PID()) }
-
 // ReadOutput passes the lines of the child's standard output and standard error to onLine until both close. If the
 // child has crashed, ReadOutput returns the start of the crash report instead of passing it on.
 func (c *Child) ReadOutput(onLine func(string)) string {
@@ -122,15 +133,15 @@ func (c *Child) ReadOutput(onLine func(string)) string {
 // Kill kills the child and its descendants. It must not be called after Wait.
 func (c *Child) Kill() { killGroup(c.cmd.Process) }
 
-// CloseFiles ends the reads of Socket and ReadOutput. It may be called more than once.
-func (c *Child) CloseFiles() {
-	_ = c.Socket.Close()
+// closeFiles ends the reads of Link and ReadOutput. It may be called more than once.
+func (c *Child) closeFiles() {
+	_ = c.Link.Close()
 	_ = c.output.Close()
 }
 
 // Wait closes the files, and waits until the child has exited.
 func (c *Child) Wait() *os.ProcessState {
-	c.CloseFiles()
+	c.closeFiles()
 	_ = c.cmd.Wait() // ProcessState has the exit status.
 	return c.cmd.ProcessState
 }
@@ -138,15 +149,39 @@ func (c *Child) Wait() *os.ProcessState {
 // IsChild reports whether Start has started this process.
 func (k Kind) IsChild() bool { return os.Getenv(k.Variable) != "" }
 
-// Attach prepares this process to be a child, and returns the socket to its parent.
-func (k Kind) Attach() (io.ReadWriteCloser, error) {
+// Parent is the child's handle of its parent.
+type Parent struct {
+	Link *Link
+	// Stopping ends when the parent asks the child to stop.
+	Stopping context.Context
+	// LogLevel follows the level of the parent's logger, with a delay of pingInterval.
+	LogLevel slog.LevelVar
+}
+
+// Attach prepares this process to be a child. The calls of the parent go to handle while the caller runs the link.
+func (k Kind) Attach(handle Handler) (*Parent, error) {
 	// A service manager may signal all processes of a service. The parent then stops its children in order.
 	signal.Ignore(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	if os.Getenv(k.Variable) != buildID() {
 		return nil, errors.New("the executable has been replaced by another version. Restart the node or the worker")
 	}
 	nameProcess(k.Name)
-	return inheritedSocket(), nil
+	stopping, stop := context.WithCancel(context.Background())
+	p := &Parent{Stopping: stopping}
+	p.Link = NewLink(inheritedSocket(), k.Errors, func(ctx context.Context, r *Request) ([]byte, error) {
+		switch r.Method {
+		case methodPing:
+			return Apply(r, func(level slog.Level) (int64, error) {
+				p.LogLevel.Set(level)
+				return RuntimeMemory(), nil
+			})
+		case methodStop:
+			stop()
+			return json.Marshal(None{})
+		}
+		return handle(ctx, r)
+	})
+	return p, nil
 }
 
 // Fail writes err as a crash report for the parent, and returns the exit code for the child.

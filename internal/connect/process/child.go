@@ -3,6 +3,7 @@ package process
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -10,6 +11,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"moldau.dev/moldau/connect"
@@ -27,18 +29,23 @@ const (
 	// largeGCPercent applies while a task has more than largeTaskBytes of live data and stacks, for example because it
 	// has thousands of connections. With gcPercent, its garbage would take twice as much memory again.
 	largeGCPercent, largeTaskBytes = 50, 48 << 20
-	// heartbeatInterval is the maximum time between two heartbeats.
-	heartbeatInterval = time.Second
+	// gcCheckInterval is the maximum time between two checks for that.
+	gcCheckInterval = time.Second
 )
 
 func kind() subprocess.Kind {
-	return subprocess.Kind{Name: "moldau-task", Variable: "MOLDAU_CONNECT_TASK"}
+	return subprocess.Kind{
+		Name: "moldau-task", Variable: "MOLDAU_CONNECT_TASK",
+		Errors: subprocess.ErrorCodec{Encode: encodeError, Decode: decodeError, TooLarge: errTooLarge},
+	}
 }
 
 // IsChild reports whether a Runner has started this process. The program must then call Main before anything else.
 func IsChild() bool { return kind().IsChild() }
 
-// Main does the job for which a Runner has started this process, and returns the exit code.
+// Main does the job for which a Runner has started this process. The parent kills the process when it has the result.
+// Main returns an exit code if the parent disconnects instead. The caller must then exit at once, because Main does not
+// wait for the task: another worker may soon run the same task.
 func Main(plugins catalog.Catalog) int {
 	return serve(func(host task.Host, logger *slog.Logger) task.Runner {
 		return &task.Local{Catalog: plugins, Host: host, Logger: logger}
@@ -46,66 +53,76 @@ func Main(plugins catalog.Catalog) int {
 }
 
 func serve(newRunner func(task.Host, *slog.Logger) task.Runner) int {
-	socket, err := kind().Attach()
+	c := newChild(newRunner)
+	parent, err := kind().Attach(c.handleJob)
 	if err != nil {
 		return subprocess.Fail(err)
 	}
-	c := newChild(newChannel(socket))
-	first, err := c.receive()
-	if err != nil || first.Job == nil {
+	c.parent = parent
+	go parent.Link.Run()
+	<-parent.Link.Closed()
+	if !c.hasJob.Load() {
 		return subprocess.Fail(fmt.Errorf("only a Connect worker may set $%s", kind().Variable))
 	}
-	c.job = first.Job
-	c.configureRuntime()
-	logger := subprocess.NewLogger(&c.level, c.job.Spec.Redact, func(e *subprocess.LogEntry) {
-		c.notify(message{Log: e})
-	})
-	slog.SetDefault(logger)
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-	go c.listen(stop)
-	finished := make(chan struct{})
-	var beating sync.WaitGroup
-	beating.Go(func() { c.sendHeartbeats(finished) })
-	host := &access.Host{Clients: func() access.Clients { return c.job.Clients }, Authority: c}
-	r := c.do(ctx, newRunner(host, logger))
-	close(finished)
-	beating.Wait()
-	if err := c.send(message{Result: r}); err != nil {
-		c.notify(message{Result: &result{Error: encodeError(fmt.Errorf("return the result: %w", err))}})
-	}
-	return 0
+	return 1
 }
 
 // child is the state of a child process. It implements task.Supervisor and access.Authority by calling the parent.
 type child struct {
-	*channel
-	job   *job
-	level slog.LevelVar
-	// reports holds the report that the next heartbeat carries.
+	parent    *subprocess.Parent
+	newRunner func(task.Host, *slog.Logger) task.Runner
+	job       job
+	hasJob    atomic.Bool
+	// reports holds the report that has not been sent yet.
 	reports chan task.Report
-	// slots has one element for each call to which the parent has not replied.
+	// slots has one element for each call that waits for the parent.
 	slots chan struct{}
 	// logins divides maxLogins of the slots among the addresses of clients.
 	logins *fair.Pool
-
-	mu      sync.Mutex // mu guards the fields below.
-	lastID  uint64
-	pending map[uint64]chan *reply
 }
 
-func newChild(parent *channel) *child {
+func newChild(newRunner func(task.Host, *slog.Logger) task.Runner) *child {
 	return &child{
-		channel: parent,
-		reports: make(chan task.Report, 1),
-		slots:   make(chan struct{}, maxCalls),
-		logins:  fair.NewPool(fair.Limit{Name: "logins", Size: maxLogins}),
-		pending: map[uint64]chan *reply{},
+		newRunner: newRunner,
+		reports:   make(chan task.Report, 1),
+		slots:     make(chan struct{}, maxCalls),
+		logins:    fair.NewPool(fair.Limit{Name: "logins", Size: maxLogins}),
 	}
 }
 
+func (c *child) handleJob(_ context.Context, request *subprocess.Request) ([]byte, error) {
+	c.hasJob.Store(true)
+	data, err := subprocess.Apply(request, func(j job) (*result, error) {
+		c.job = j
+		return c.run(request), nil
+	})
+	if len(data) > subprocess.MaxFrameBytes {
+		err = errTooLarge
+	}
+	if err != nil {
+		return nil, errors.New(c.job.Spec.Redact("return the result: " + err.Error()))
+	}
+	return data, nil
+}
+
+func (c *child) run(request *subprocess.Request) *result {
+	c.configureRuntime()
+	logger := subprocess.NewLogger(&c.parent.LogLevel, c.job.Spec.Redact, func(e *subprocess.LogEntry) {
+		_ = request.Notify(itemLog, e) // If the parent is gone, serve handles that.
+	})
+	slog.SetDefault(logger)
+	finished := make(chan struct{})
+	var reporting sync.WaitGroup
+	reporting.Go(func() { c.sendReports(request, finished) })
+	host := &access.Host{Clients: func() access.Clients { return c.job.Clients }, Authority: c}
+	r := c.do(c.parent.Stopping, c.newRunner(host, logger))
+	close(finished)
+	reporting.Wait()
+	return r
+}
+
 func (c *child) configureRuntime() {
-	c.level.Set(c.job.Level)
+	c.parent.LogLevel.Set(c.job.Level)
 	for name, value := range c.job.Environment {
 		_ = os.Setenv(name, value) // The parent has the same variable, so it is valid.
 	}
@@ -133,56 +150,20 @@ func (c *child) do(ctx context.Context, runner task.Runner) *result {
 	default:
 		err = fmt.Errorf("unknown method %q", j.Method)
 	}
-	r.Error = encodeError(err)
+	r.Error = subprocess.EncodeError(err, sentinels())
 	return &r
 }
 
-// listen handles the messages of the parent. It ends the process if the parent has died, because another worker may
-// soon run the same task.
-func (c *child) listen(stop func()) {
-	for {
-		switch m, err := c.receive(); {
-		case err != nil:
-			os.Exit(1)
-		case m.Stop:
-			stop()
-		case m.Level != nil:
-			c.level.Set(*m.Level)
-		case m.Reply != nil:
-			c.deliver(m.Reply)
-		}
-	}
-}
-
-// deliver passes a reply to its caller.
-func (c *child) deliver(r *reply) {
-	c.mu.Lock()
-	c.pending[r.ID] <- r // The channel has room for this one reply.
-	delete(c.pending, r.ID)
-	c.mu.Unlock()
-	<-c.slots
-}
-
-// notify sends a message that has no reply. If the parent is gone, listen handles that.
-func (c *child) notify(m message) { _ = c.send(m) }
-
-func (c *child) sendHeartbeats(finished <-chan struct{}) {
-	timer := time.NewTimer(0)
-	for isLast := false; !isLast || len(c.reports) > 0; timer.Reset(heartbeatInterval) {
-		var h heartbeat
+// sendReports sends the task's reports until finished is closed and the last one has been sent. It also runs adjustGC.
+func (c *child) sendReports(request *subprocess.Request, finished <-chan struct{}) {
+	for isLast := false; !isLast || len(c.reports) > 0; adjustGC() {
 		select {
 		case report := <-c.reports:
-			h.Report = &report
-		case <-timer.C:
+			report.MemoryBytes = subprocess.RuntimeMemory()
+			_ = request.Notify(itemReport, report) // JSON cannot represent a gauge that is not a number.
+		case <-time.After(gcCheckInterval):
 		case <-finished:
 			isLast = true
-			continue
-		}
-		adjustGC()
-		h.MemoryBytes = subprocess.RuntimeMemory()
-		if c.send(message{Heartbeat: &h}) != nil {
-			h.Report = nil // JSON cannot represent a gauge that is not a number.
-			c.notify(message{Heartbeat: &h})
 		}
 	}
 }
@@ -219,13 +200,13 @@ func (c *child) Report(r task.Report) {
 
 // Confirm implements task.Supervisor.
 func (c *child) Confirm(ctx context.Context) error {
-	_, err := c.call(ctx, call{Method: methodConfirm})
+	_, err := call[none](ctx, c, callConfirm, none{})
 	return err
 }
 
 // Authorize implements access.Authority.
 func (c *child) Authorize(ctx context.Context, s access.Subject, p connect.Permission) error {
-	_, err := c.call(ctx, call{Method: methodAuthorize, Subject: s, Permission: p})
+	_, err := call[none](ctx, c, callAuthorize, authorizeArgs{s, p})
 	return err
 }
 
@@ -235,18 +216,18 @@ func (c *child) Login(ctx context.Context, user, password string, from netip.Add
 	if err != nil {
 		return access.Subject{}, err
 	}
-	request := call{Method: methodLogin, User: []byte(user), Password: []byte(password), From: from}
-	var r reply
+	args := loginArgs{[]byte(user), []byte(password), from}
+	var subject access.Subject
 	done := make(chan struct{})
 	go func() {
-		// The call keeps its slot until the parent replies, even if the client has left. The lease must last as long.
+		// The parent checks the password to the end, even if the client has left. The lease must last as long.
 		defer close(done)
 		defer lease.Release()
-		r, err = c.call(context.WithoutCancel(ctx), request)
+		subject, err = call[access.Subject](context.WithoutCancel(ctx), c, callLogin, args)
 	}()
 	select {
 	case <-done:
-		return r.Subject, err
+		return subject, err
 	case <-ctx.Done():
 		return access.Subject{}, ctx.Err()
 	}
@@ -258,36 +239,25 @@ func (c *child) Registry(string) registryclient.Transport {
 		return nil
 	}
 	return func(ctx context.Context, method, target string, body []byte, out any) error {
-		r, err := c.call(ctx, call{Method: methodRegistry, HTTPMethod: method, Target: target, Body: body})
+		response, err := call[json.RawMessage](ctx, c, callRegistry, registryArgs{method, target, body})
 		if err != nil {
 			return err
 		}
-		return json.Unmarshal(r.Body, out)
+		return json.Unmarshal(response, out)
 	}
 }
 
-func (c *child) call(ctx context.Context, request call) (reply, error) {
+// call waits for a free slot, and calls a method of the parent.
+func call[R any](ctx context.Context, c *child, m subprocess.Method, args any) (result R, err error) {
 	select {
 	case c.slots <- struct{}{}:
+		defer func() { <-c.slots }()
 	case <-ctx.Done():
-		return reply{}, ctx.Err()
+		return result, ctx.Err()
 	}
-	replies := make(chan *reply, 1)
-	c.mu.Lock()
-	c.lastID++
-	request.ID, c.pending[c.lastID] = c.lastID, replies
-	c.mu.Unlock()
-	if err := c.send(message{Call: &request}); err != nil {
-		c.mu.Lock()
-		delete(c.pending, request.ID)
-		c.mu.Unlock()
-		<-c.slots
-		return reply{}, fmt.Errorf("call the worker: %w", err)
+	result, err = subprocess.Call[R](ctx, c.parent.Link, m, args, nil)
+	if errors.Is(err, errTooLarge) || errors.Is(err, subprocess.ErrDisconnected) {
+		err = fmt.Errorf("call the worker: %w", err)
 	}
-	select {
-	case r := <-replies:
-		return *r, r.Error.Decode(sentinels())
-	case <-ctx.Done():
-		return reply{}, ctx.Err()
-	}
+	return result, err
 }

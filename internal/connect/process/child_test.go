@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/client/access"
 )
 
@@ -16,13 +17,25 @@ func TestLoginsFromOneAddressDoNotDelayOtherCalls(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer theirs.Close()
-		c, calls := newChild(newChannel(ours)), make(chan *call, 4*maxCalls)
-		go func() {
-			parent := newChannel(theirs)
-			for m, err := parent.receive(); err == nil; m, err = parent.receive() {
-				calls <- m.Call
-			}
-		}()
+		// The parent responds to a call when the test closes its channel reply.
+		type call struct {
+			loginArgs
+			reply chan struct{}
+		}
+		c, calls := newChild(nil), make(chan *call, 4*maxCalls)
+		c.parent = &subprocess.Parent{Link: subprocess.NewLink(ours, kind().Errors, nil)}
+		go c.parent.Link.Run()
+		go subprocess.NewLink(theirs, kind().Errors, func(ctx context.Context, r *subprocess.Request) ([]byte, error) {
+			return subprocess.Apply(r, func(a loginArgs) (none, error) {
+				received := &call{a, make(chan struct{})}
+				calls <- received
+				select {
+				case <-received.reply:
+				case <-ctx.Done():
+				}
+				return none{}, nil
+			})
+		}).Run()
 		// sent returns the new calls that have reached the parent.
 		sent := func() (list []*call) {
 			for synctest.Wait(); len(calls) > 0; {
@@ -47,13 +60,13 @@ func TestLoginsFromOneAddressDoNotDelayOtherCalls(t *testing.T) {
 		}
 		go func() { _, _ = c.Login(t.Context(), "device", "", netip.MustParseAddr("10.0.0.2")) }()
 		synctest.Wait()
-		c.deliver(&reply{ID: flood[0].ID})
+		close(flood[0].reply)
 		next := sent()
 		if len(next) != 1 || string(next[0].User) != "device" {
 			t.Error("a login from another address is not the next call")
 		}
 		for open := append(flood[1:], next...); len(open) > 0; open = append(open[1:], sent()...) {
-			c.deliver(&reply{ID: open[0].ID})
+			close(open[0].reply)
 		}
 	})
 }

@@ -3,7 +3,7 @@
 //
 // Runner starts the running executable again with an environment variable. The program's main function sees that with
 // IsChild and calls Main, in which task.Local does the work. The child has its own connections to Kafka, so no record
-// passes through the parent. Everything else is a line of JSON on an inherited socket; see protocol.go.
+// passes through the parent. Everything else is a call on a subprocess.Link; see protocol.go.
 //
 // Invariants:
 //

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -44,6 +45,7 @@ func (s *scripted) Run(ctx context.Context, spec task.Spec, supervisor task.Supe
 	}
 	switch spec.Connector {
 	case "panic":
+		s.Logger.Info("Last words")
 		panic("the password is " + secret)
 	case "freeze":
 		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
@@ -54,6 +56,13 @@ func (s *scripted) Run(ctx context.Context, spec task.Spec, supervisor task.Supe
 	case "hang":
 		supervisor.Report(task.Report{IsOpen: true})
 		select {}
+	case "debug":
+		supervisor.Report(task.Report{IsOpen: true})
+		<-ctx.Done()
+		for ticks := time.Tick(time.Millisecond); !s.Logger.Enabled(ctx, slog.LevelDebug); {
+			<-ticks
+		}
+		return nil
 	case "signal":
 		_ = syscall.Kill(os.Getpid(), syscall.SIGINT)
 		_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
@@ -131,7 +140,7 @@ func TestMisbehavingTaskEndsWithItsReason(t *testing.T) {
 		connector, want string
 		change          func(*Options)
 	}{
-		{"panic", "crashed: panic: the password is [hidden]", nil},
+		{"panic", "crashed: panic: the password is [hidden]\n", nil},
 		{"kill", "ended unexpectedly (signal: killed)", nil},
 		{"freeze", "did not respond for 1s", func(o *Options) { o.HeartbeatTimeout = time.Second }},
 		{"hang", "task.shutdown.graceful.timeout.ms", func(o *Options) { o.ShutdownTimeout = time.Millisecond }},
@@ -157,6 +166,16 @@ func TestMisbehavingTaskEndsWithItsReason(t *testing.T) {
 	}
 }
 
+func TestLogEntryBeforeACrashIsDelivered(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	runner := newTestRunner(func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	err := runner.Run(t.Context(), specOf("panic"), &recorder{})
+	if err == nil || !strings.Contains(log.String(), "Last words") {
+		t.Errorf("got the error %v and the log %q", err, log.String())
+	}
+}
+
 func TestStoppedTaskDeliversItsLastReport(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -166,6 +185,23 @@ func TestStoppedTaskDeliversItsLastReport(t *testing.T) {
 	}
 	if r := supervisor.last; r.Activity != "last" || r.MemoryBytes == 0 {
 		t.Errorf("the last report is %+v", r)
+	}
+}
+
+// The level travels with the pings, so this also shows that a task that is stopping does not count as silent.
+func TestStoppingTaskFollowsTheLogLevel(t *testing.T) {
+	t.Parallel()
+	var level slog.LevelVar
+	runner := newTestRunner(func(o *Options) {
+		o.Logger = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: &level}))
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	supervisor := &recorder{onOpen: func() {
+		cancel()
+		level.Set(slog.LevelDebug)
+	}}
+	if err := runner.Run(ctx, specOf("debug"), supervisor); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -183,11 +219,14 @@ func TestChildExitsWhenTheSocketCloses(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer time.AfterFunc(time.Minute, p.child.Kill).Stop()
-	p.notify(message{Job: p.job})
-	if _, err := p.channel.receive(); err != nil {
+	go p.child.Link.Run()
+	_, err := subprocess.Call[result](t.Context(), p.child.Link, callJob, p.job, func(byte, []byte) error {
+		_ = p.child.Link.Close()
+		return io.EOF
+	})
+	if !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
-	_ = p.channel.conn.Close()
 	output := p.child.ReadOutput(func(line string) { t.Log(line) })
 	if state := p.child.Wait(); state.ExitCode() != 1 {
 		t.Errorf("%v: %s", state, output)

@@ -1,14 +1,11 @@
 package process
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/netip"
-	"sync"
 	"time"
 
 	"moldau.dev/moldau/connect"
@@ -17,22 +14,25 @@ import (
 	"moldau.dev/moldau/internal/connect/task"
 )
 
-// message is one line on the socket. The parent sends a Job, and later only Stop and replies. The child sends
-// heartbeats, log entries and calls, and finally the Result.
-type message struct {
-	Job  *job `json:",omitempty"`
-	Stop bool `json:",omitempty"`
-	// Level is the new log level of the worker.
-	Level *slog.Level `json:",omitempty"`
-	Reply *reply      `json:",omitempty"`
+// These are the methods of the link. Arguments and results are JSON.
+const (
+	// The parent calls callJob once. Its items are itemReport and itemLog.
+	callJob subprocess.Method = iota
 
-	Heartbeat *heartbeat           `json:",omitempty"`
-	Log       *subprocess.LogEntry `json:",omitempty"`
-	Call      *call                `json:",omitempty"`
-	Result    *result              `json:",omitempty"`
-}
+	// The child calls these methods of task.Supervisor and access.Authority.
+	callConfirm
+	callAuthorize
+	callLogin
+	callRegistry
+)
 
-// method names a method of task.Runner, task.Supervisor or access.Authority.
+// These are the tags of items.
+const (
+	itemReport byte = iota
+	itemLog
+)
+
+// method names a method of task.Runner.
 type method string
 
 const (
@@ -41,11 +41,6 @@ const (
 	methodTry         method = "try"
 	methodOffsets     method = "offsets"
 	methodEditOffsets method = "edit-offsets"
-
-	methodConfirm   method = "confirm"
-	methodAuthorize method = "authorize"
-	methodLogin     method = "login"
-	methodRegistry  method = "registry"
 )
 
 // job is a call of a method of task.Runner, with everything that the child needs for it.
@@ -70,36 +65,24 @@ type result struct {
 	Error   *subprocess.Error
 }
 
-// heartbeat shows that the child is alive.
-type heartbeat struct {
-	// MemoryBytes is the memory of the child's Go runtime.
-	MemoryBytes int64
-	// Report is nil unless the task has reported since the previous heartbeat.
-	Report *task.Report
-}
-
-// call is a request of the child. Method selects the fields that are used.
-type call struct {
-	ID     uint64
-	Method method
-
-	Subject    access.Subject     `json:",omitzero"`
+type authorizeArgs struct {
+	Subject access.Subject
+	// An empty permission is omitted, because kmsg cannot decode its unknown operation.
 	Permission connect.Permission `json:",omitzero"`
+}
 
+type loginArgs struct {
 	// User and Password are bytes, because JSON would change a string that is not valid UTF-8.
-	User, Password []byte     `json:",omitempty"`
-	From           netip.Addr `json:",omitzero"`
-
-	HTTPMethod, Target string `json:",omitempty"`
-	Body               []byte `json:",omitempty"`
+	User, Password []byte
+	From           netip.Addr
 }
 
-type reply struct {
-	ID      uint64
-	Subject access.Subject    `json:",omitzero"`
-	Body    json.RawMessage   `json:",omitempty"`
-	Error   *subprocess.Error `json:",omitempty"`
+type registryArgs struct {
+	Method, Target string
+	Body           []byte
 }
+
+type none = subprocess.None
 
 // sentinels returns the errors that can be matched in the other process.
 func sentinels() []error {
@@ -108,49 +91,25 @@ func sentinels() []error {
 	}
 }
 
-func encodeError(err error) *subprocess.Error { return subprocess.EncodeError(err, sentinels()) }
+var errTooLarge = fmt.Errorf("the message has more than %d bytes", subprocess.MaxFrameBytes)
+
+func encodeError(err error) []byte {
+	data, _ := json.Marshal(subprocess.EncodeError(err, sentinels())) // Strings and integers cannot fail.
+	return data
+}
+
+func decodeError(data []byte) error {
+	var e subprocess.Error
+	if err := json.Unmarshal(data, &e); err != nil {
+		return err
+	}
+	return e.Decode(sentinels())
+}
 
 const (
-	// maxMessageBytes limits the memory that a child can make its parent allocate.
-	maxMessageBytes = 32 << 20
 	// maxCalls limits the concurrent calls of a child.
 	maxCalls = 64
 	// maxLogins limits the calls that are logins. Any client can cause them, and a wrong password takes long. They must
 	// leave room for the authorizations, without which no record is written.
 	maxLogins = maxCalls / 4
 )
-
-// channel is one end of the socket. Any goroutine may send, but only one may receive.
-type channel struct {
-	conn    io.ReadWriteCloser
-	lines   *bufio.Scanner
-	sending sync.Mutex
-}
-
-func newChannel(conn io.ReadWriteCloser) *channel {
-	lines := bufio.NewScanner(conn)
-	lines.Buffer(nil, maxMessageBytes)
-	return &channel{conn: conn, lines: lines}
-}
-
-func (c *channel) send(m message) error {
-	line, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	if len(line) >= maxMessageBytes {
-		return fmt.Errorf("the message has more than %d bytes", maxMessageBytes)
-	}
-	c.sending.Lock()
-	defer c.sending.Unlock()
-	_, err = c.conn.Write(append(line, '\n'))
-	return err
-}
-
-func (c *channel) receive() (m message, _ error) {
-	if !c.lines.Scan() {
-		return m, io.EOF
-	}
-	err := json.Unmarshal(c.lines.Bytes(), &m)
-	return m, err
-}

@@ -2,16 +2,15 @@ package process
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"runtime"
 	"runtime/debug"
-	"sync"
 
 	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/types"
 )
 
 // Runnable is an engine that works while its Run method does.
@@ -24,7 +23,13 @@ type Runnable interface {
 type Factory func(config.SQL, api.Host, *slog.Logger) (Runnable, error)
 
 func kind() subprocess.Kind {
-	return subprocess.Kind{Name: "moldau-sql", Variable: "MOLDAU_SQL_PROCESS"}
+	tooLarge := types.ErrLimit.
+		Errorf("a row, a request or a result is larger than %d MiB", subprocess.MaxFrameBytes>>20).
+		WithHint("select or send less data at a time")
+	return subprocess.Kind{
+		Name: "moldau-sql", Variable: "MOLDAU_SQL_PROCESS",
+		Errors: subprocess.ErrorCodec{Encode: encodeError, Decode: decodeError, TooLarge: tooLarge},
+	}
 }
 
 // IsChild reports whether an Engine has started this process. The program must then call Main before anything else.
@@ -33,15 +38,14 @@ func IsChild() bool { return kind().IsChild() }
 // Main serves the parent until it disconnects, and returns the exit code. The caller must exit at once, because Main
 // does not wait for the engine: other nodes may soon run the same tasks.
 func Main(newEngine Factory) int {
-	socket, err := kind().Attach()
+	c := &child{newEngine: newEngine, ready: make(chan struct{})}
+	parent, err := kind().Attach(c.handle)
 	if err != nil {
 		return subprocess.Fail(err)
 	}
-	c := &child{newEngine: newEngine, ready: make(chan struct{})}
-	c.ctx, c.stop = context.WithCancel(context.Background())
-	c.link = newLink(socket, c.handle)
-	go c.link.run()
-	<-c.link.closed
+	c.parent = parent
+	go parent.Link.Run()
+	<-parent.Link.Closed()
 	return 1
 }
 
@@ -57,61 +61,47 @@ func LimitRuntime(c config.SQL) {
 
 // child is the state of the child process.
 type child struct {
-	link      *link
+	parent    *subprocess.Parent
 	newEngine Factory
-	// ctx ends when the parent calls methodStop.
-	ctx  context.Context
-	stop context.CancelFunc
 	// ready is closed when engine is set.
 	ready  chan struct{}
 	engine Runnable
 }
 
-func (c *child) handle(ctx context.Context, m method, request []byte, emit itemFunc) ([]byte, error) {
-	switch m {
-	case methodRun:
-		return apply(request, func(a runArgs) (none, error) { return none{}, c.run(a, emit) })
-	case methodStop:
-		c.stop()
-		return json.Marshal(none{})
-	case methodMemory:
-		return json.Marshal(subprocess.RuntimeMemory())
+func (c *child) handle(ctx context.Context, request *subprocess.Request) ([]byte, error) {
+	if request.Method == methodRun {
+		return subprocess.Apply(request, func(a runArgs) (none, error) { return none{}, c.run(a, request) })
 	}
 	<-c.ready
-	switch e := c.engine; m {
+	switch e := c.engine; request.Method {
 	case methodExecute:
-		return apply(request, func(r api.Request) (*api.Result, error) { return e.Execute(ctx, r, itemOutput(emit)) })
+		return subprocess.Apply(request, func(r api.Request) (*api.Result, error) {
+			return e.Execute(ctx, r, itemOutput(request.Emit))
+		})
 	case methodPrepare:
-		return apply(request, func(r api.Request) (*api.Header, error) { return e.Prepare(ctx, r) })
+		return subprocess.Apply(request, func(r api.Request) (*api.Header, error) { return e.Prepare(ctx, r) })
 	case methodInsert:
-		return apply(request, func(a insertArgs) (none, error) {
+		return subprocess.Apply(request, func(a insertArgs) (none, error) {
 			return none{}, e.Insert(ctx, a.User, a.Target, a.Rows)
 		})
 	case methodMetrics:
-		return apply(request, func(none) ([]byte, error) { return e.Metrics(ctx) })
+		return subprocess.Apply(request, func(none) ([]byte, error) { return e.Metrics(ctx) })
 	case methodHandlePeer:
-		return apply(request, func(message []byte) ([]byte, error) { return e.HandlePeer(ctx, message) })
+		return subprocess.Apply(request, func(message []byte) ([]byte, error) { return e.HandlePeer(ctx, message) })
 	}
-	return nil, fmt.Errorf("unknown method %d", m)
+	return nil, fmt.Errorf("unknown method %d", request.Method)
 }
 
-func (c *child) run(a runArgs, emit itemFunc) (err error) {
+func (c *child) run(a runArgs, request *subprocess.Request) (err error) {
 	LimitRuntime(a.Config)
-	var emitting sync.Mutex
-	notify := func(tag byte, data []byte) {
-		emitting.Lock()
-		defer emitting.Unlock()
-		_ = emit(tag, data) // If the parent is gone, Main handles that.
-	}
 	logger := subprocess.NewLogger(a.Level, func(text string) string { return text }, func(e *subprocess.LogEntry) {
-		data, _ := json.Marshal(e) // Strings cannot fail.
-		notify(itemLog, data)
+		_ = request.Notify(itemLog, e) // If the parent is gone, Main handles that.
 	})
 	slog.SetDefault(logger)
-	if c.engine, err = c.newEngine(a.Config, newRemoteHost(c.link, a), logger); err != nil {
+	if c.engine, err = c.newEngine(a.Config, newRemoteHost(c.parent.Link, a), logger); err != nil {
 		return err
 	}
 	close(c.ready)
-	notify(itemReady, nil)
-	return c.engine.Run(c.ctx)
+	_ = request.Notify(itemReady, none{})
+	return c.engine.Run(c.parent.Stopping)
 }

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/sql/api"
@@ -52,7 +53,7 @@ type Engine struct {
 // state is an immutable description of the current child.
 type state struct {
 	// link is nil unless a child is ready.
-	link *link
+	link *subprocess.Link
 	// failure is the reason for which the last child has ended. It is nil while a child is ready.
 	failure error
 	// replaced is closed when there is a newer state.
@@ -98,7 +99,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	return nil
 }
 
-func (e *Engine) setState(l *link, failure error) {
+func (e *Engine) setState(l *subprocess.Link, failure error) {
 	close(e.state.Swap(&state{l, failure, make(chan struct{})}).replaced)
 }
 
@@ -109,7 +110,7 @@ func (e *Engine) IsHealthy() bool { return e.state.Load().failure == nil }
 func (e *Engine) Execute(ctx context.Context, request api.Request, out api.Output) (*api.Result, error) {
 	client := fair.FromContext(ctx)
 	return call[*api.Result](ctx, e, methodExecute, request, func(tag byte, data []byte) error {
-		if len(data) > minItemCost {
+		if len(data) > subprocess.MinItemCost {
 			defer e.rows.Seize(client, rowExpansion*int64(len(data))).Release()
 		}
 		return deliver(out, tag, data)
@@ -153,20 +154,22 @@ func (e *Engine) Metrics(ctx context.Context) (text []byte, _ error) {
 		return nil, nil
 	}
 	if s.link != nil {
-		if own, err := invoke[[]byte](ctx, s.link, methodMetrics, none{}, nil); err == nil {
+		if own, err := subprocess.Call[[]byte](ctx, s.link, methodMetrics, none{}, nil); err == nil {
 			text, up = own, 1
 		}
 	}
 	return fmt.Appendf(text, processMetrics, up, e.restarts.Load(), e.memoryBytes.Load()), nil
 }
 
-// call is like invoke, but first waits for a child.
-func call[R any](ctx context.Context, e *Engine, m method, args any, onItem itemFunc) (result R, _ error) {
+// call is like subprocess.Call, but first waits for a child.
+func call[R any](
+	ctx context.Context, e *Engine, m subprocess.Method, args any, onItem subprocess.ItemFunc,
+) (result R, _ error) {
 	l, err := e.awaitLink(ctx)
 	if err == nil {
-		result, err = invoke[R](ctx, l, m, args, onItem)
+		result, err = subprocess.Call[R](ctx, l, m, args, onItem)
 	}
-	if errors.Is(err, errDisconnected) {
+	if errors.Is(err, subprocess.ErrDisconnected) {
 		// The reason is not for the user, because a crash report may have data of other users.
 		err = types.ErrUnavailable.Errorf("the SQL process of this node has stopped during the statement").
 			WithHint("a change may have taken effect. The node's log has the reason, and the process restarts")
@@ -174,13 +177,13 @@ func call[R any](ctx context.Context, e *Engine, m method, args any, onItem item
 	return result, err
 }
 
-func (e *Engine) awaitLink(ctx context.Context) (*link, error) {
+func (e *Engine) awaitLink(ctx context.Context) (*subprocess.Link, error) {
 	e.Wake()
 	for timeout := time.After(startTimeout); ; {
 		s := e.state.Load()
 		if s.link != nil {
 			select {
-			case <-s.link.closed:
+			case <-s.link.Closed():
 			default:
 				return s.link, nil
 			}

@@ -10,6 +10,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/schema/registryclient"
@@ -27,20 +28,20 @@ const (
 
 // remoteHost implements api.Host in the child.
 type remoteHost struct {
-	link    *link
+	link    *subprocess.Link
 	address string
 	masks   config.HTTP
 	// grants has the times at which the node has allowed something. Denials are not cached.
 	grants *lru.Cache[authorizeArgs, time.Time]
 }
 
-func newRemoteHost(l *link, a runArgs) *remoteHost {
+func newRemoteHost(l *subprocess.Link, a runArgs) *remoteHost {
 	grants, _ := lru.New[authorizeArgs, time.Time](maxGrants) // It fails only for a size below 1.
 	return &remoteHost{l, a.Address, config.HTTP{MaskedFields: a.MaskedFields, UnmaskedUsers: a.UnmaskedUsers}, grants}
 }
 
 func (h *remoteHost) ClientOptions() ([]kgo.Opt, error) {
-	clients, err := invoke[access.Clients](context.Background(), h.link, methodClients, none{}, nil)
+	clients, err := subprocess.Call[access.Clients](context.Background(), h.link, methodClients, none{}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +53,7 @@ func (h *remoteHost) Authorize(ctx context.Context, user api.User, p api.Permiss
 	if granted, ok := h.grants.Get(args); ok && now.Sub(granted) < grantLifetime {
 		return nil
 	}
-	_, err := invoke[none](ctx, h.link, methodAuthorize, args, nil)
+	_, err := subprocess.Call[none](ctx, h.link, methodAuthorize, args, nil)
 	if err == nil {
 		h.grants.Add(args, now)
 	}
@@ -67,9 +68,9 @@ func (h *remoteHost) Connect(user api.User) registryclient.Transport {
 	return h.transport(methodConnect, user)
 }
 
-func (h *remoteHost) transport(m method, user api.User) registryclient.Transport {
+func (h *remoteHost) transport(m subprocess.Method, user api.User) registryclient.Transport {
 	return func(ctx context.Context, verb, target string, body []byte, out any) error {
-		response, err := invoke[json.RawMessage](ctx, h.link, m, httpArgs{user, verb, target, body}, nil)
+		response, err := subprocess.Call[json.RawMessage](ctx, h.link, m, httpArgs{user, verb, target, body}, nil)
 		if err != nil || out == nil {
 			return err
 		}
@@ -84,11 +85,11 @@ func (h *remoteHost) Mask(principal, topic string) serde.Mask {
 func (h *remoteHost) Address() string { return h.address }
 
 func (h *remoteHost) CallPeer(ctx context.Context, address string, message []byte) ([]byte, error) {
-	return invoke[[]byte](ctx, h.link, methodCallPeer, peerArgs{address, message}, nil)
+	return subprocess.Call[[]byte](ctx, h.link, methodCallPeer, peerArgs{address, message}, nil)
 }
 
 // serveHost handles the calls of remoteHost in the node.
-func (o *Options) serveHost(ctx context.Context, m method, request []byte, _ itemFunc) (_ []byte, err error) {
+func (o *Options) serveHost(ctx context.Context, request *subprocess.Request) (_ []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, hostCallTimeout)
 	defer cancel()
 	defer func() { // Recover as net/http does, because the call may run the handler of an HTTP service.
@@ -97,21 +98,25 @@ func (o *Options) serveHost(ctx context.Context, m method, request []byte, _ ite
 			err = fmt.Errorf("the node has failed to handle a call: %v", value)
 		}
 	}()
-	switch m {
+	switch request.Method {
 	case methodClients:
 		return json.Marshal(o.Clients())
 	case methodAuthorize:
-		return apply(request, func(a authorizeArgs) (none, error) {
+		return subprocess.Apply(request, func(a authorizeArgs) (none, error) {
 			return none{}, o.Host.Authorize(ctx, a.User, a.Permission)
 		})
 	case methodRegistry:
-		return apply(request, func(a httpArgs) (any, error) { return a.send(ctx, o.Host.Registry(a.User.Principal)) })
+		return subprocess.Apply(request, func(a httpArgs) (any, error) {
+			return a.send(ctx, o.Host.Registry(a.User.Principal))
+		})
 	case methodConnect:
-		return apply(request, func(a httpArgs) (any, error) { return a.send(ctx, o.Host.Connect(a.User)) })
+		return subprocess.Apply(request, func(a httpArgs) (any, error) { return a.send(ctx, o.Host.Connect(a.User)) })
 	case methodCallPeer:
-		return apply(request, func(a peerArgs) ([]byte, error) { return o.Host.CallPeer(ctx, a.Address, a.Message) })
+		return subprocess.Apply(request, func(a peerArgs) ([]byte, error) {
+			return o.Host.CallPeer(ctx, a.Address, a.Message)
+		})
 	}
-	return nil, fmt.Errorf("unknown method %d", m)
+	return nil, fmt.Errorf("unknown method %d", request.Method)
 }
 
 func (a httpArgs) send(ctx context.Context, transport registryclient.Transport) (json.RawMessage, error) {

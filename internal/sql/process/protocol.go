@@ -14,15 +14,10 @@ import (
 	"moldau.dev/moldau/internal/sql/types"
 )
 
-// method selects the function that a call runs. Arguments and results are JSON.
-type method byte
-
+// These are the methods of the link. Arguments and results are JSON.
 const (
-	// methodRun runs the engine until methodStop. Its items are itemReady and itemLog.
-	methodRun method = iota
-	methodStop
-	// methodMemory returns the memory of the child, and shows that the child responds.
-	methodMemory
+	// methodRun runs the engine until the parent asks it to stop. Its items are itemReady and itemLog.
+	methodRun subprocess.Method = iota
 
 	// These are the methods of api.Engine.
 	methodExecute
@@ -78,35 +73,9 @@ type peerArgs struct {
 	Message []byte
 }
 
-// none is the argument or the result of a method that has none.
-type none struct{}
+type none = subprocess.None
 
-// invoke calls a method whose result has the type R.
-func invoke[R any](ctx context.Context, l *link, m method, args any, onItem itemFunc) (result R, _ error) {
-	data, err := json.Marshal(args)
-	if err == nil {
-		data, err = l.call(ctx, m, data, onItem)
-	}
-	if err == nil {
-		err = json.Unmarshal(data, &result)
-	}
-	return result, err
-}
-
-// apply is the counterpart of invoke in a handler.
-func apply[A, R any](request []byte, fn func(A) (R, error)) ([]byte, error) {
-	var args A
-	if err := json.Unmarshal(request, &args); err != nil {
-		return nil, err
-	}
-	result, err := fn(args)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(result)
-}
-
-// remoteError is the data of a frameError.
+// remoteError is the form in which an error crosses the link.
 type remoteError struct {
 	subprocess.Error
 	SQL *types.Error
@@ -143,7 +112,7 @@ func decodeError(data []byte) error {
 const chunkBytes = 32 << 10
 
 // itemOutput is an api.Output that emits items.
-type itemOutput itemFunc
+type itemOutput subprocess.ItemFunc
 
 func (emit itemOutput) Header(h api.Header) error {
 	data, err := json.Marshal(h)
