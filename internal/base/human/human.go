@@ -114,3 +114,7 @@ func ShellQuote(s string) string {
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
+
+// Truncate returns at most the first limit bytes of s as valid UTF-8. It omits a character that crosses the limit, and
+// all invalid bytes. The result may share memory with s.
+func Truncate(s string, limit int) string { return strings.ToValidUTF8(s[:min(len(s), limit)], "") }

@@ -122,3 +122,11 @@ func TestParseDurationAcceptsDaysAndWeeks(t *testing.T) {
 		}
 	}
 }
+
+func TestTruncateKeepsWholeCharacters(t *testing.T) {
+	for limit, want := range []string{"", "a", "a", "a", "a€", "a€", "a€b", "a€b"} {
+		if got := Truncate("a€\xffb", limit); got != want {
+			t.Errorf("limit %d: got %q, want %q", limit, got, want)
+		}
+	}
+}

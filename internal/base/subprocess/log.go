@@ -5,10 +5,11 @@ import (
 	"encoding/json"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"golang.org/x/time/rate"
+
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // These constants limit the log of one child.
@@ -107,7 +108,7 @@ func (h *logHandler) add(a slog.Attr) bool {
 func (o *logOutput) clean(text string) string {
 	text = o.redact(text)
 	if len(text) > maxLogTextBytes {
-		return strings.ToValidUTF8(text[:maxLogTextBytes], "") + "..."
+		return human.Truncate(text, maxLogTextBytes) + "..."
 	}
 	return text
 }

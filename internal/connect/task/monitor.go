@@ -5,7 +5,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -125,10 +124,7 @@ func (m *monitor) snapshot(spec *Spec) Report {
 		r.Problem = fmt.Sprintf("the task has waited %s for %s", human.Duration(waited.Round(time.Second)),
 			m.wait.subject)
 	}
-	clean := func(text string) string {
-		text = spec.Redact(text)
-		return strings.ToValidUTF8(text[:min(len(text), maxTextSize)], "")
-	}
+	clean := func(text string) string { return human.Truncate(spec.Redact(text), maxTextSize) }
 	r.Activity, r.Problem, r.LastSkip = clean(r.Activity), clean(r.Problem), clean(r.LastSkip)
 	r.Alerts, r.Gauges, r.Topics = maps.Clone(r.Alerts), maps.Clone(r.Gauges), slices.Clone(r.Topics)
 	for name, message := range r.Alerts {

@@ -3,9 +3,9 @@ package worker
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
@@ -140,8 +140,7 @@ func (h *herder) runTask(ctx context.Context, id api.TaskID, t *localTask, c *co
 	if err == nil {
 		return "the task has ended without an error"
 	}
-	trace := spec.Redact(err.Error())
-	return strings.ToValidUTF8(trace[:min(len(trace), maxTraceBytes)], "")
+	return human.Truncate(spec.Redact(err.Error()), maxTraceBytes)
 }
 
 // supervisor implements task.Supervisor for one attempt to run a task.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"math"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -50,7 +50,7 @@ func Message(err error) *string {
 		return nil
 	}
 	if len(e.Message) > math.MaxInt16 {
-		return new(strings.ToValidUTF8(e.Message[:math.MaxInt16], ""))
+		return new(human.Truncate(e.Message, math.MaxInt16))
 	}
 	return &e.Message
 }

@@ -28,6 +28,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/schema/row"
 )
 
@@ -228,7 +229,7 @@ func (e *Evolution) evolveStruct(
 		}
 		before := len(e.Changes)
 		column := iceberg.NestedField{ID: e.newID(), Name: name, Type: e.evolveType(prefix+name, nil, f.Type)}
-		column.Doc = strings.ToValidUTF8(f.Doc[:min(len(f.Doc), maxDocSize)], "")
+		column.Doc = human.Truncate(f.Doc, maxDocSize)
 		change := "added " + prefix + name
 		if name != f.Name {
 			change += fmt.Sprintf(" for the field %s, whose name is taken or whose type has changed", f.Name)

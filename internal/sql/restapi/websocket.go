@@ -12,6 +12,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
@@ -119,6 +120,6 @@ func (s *socketWriter) fail(body errorBody) error {
 
 // close sends the whole reason before the close frame. As in ksqlDB, its member is named "error" even after a success.
 func (s *socketWriter) close(code int, reason string) error {
-	frame := websocket.FormatCloseMessage(code, strings.ToValidUTF8(reason[:min(len(reason), maxCloseReason)], ""))
+	frame := websocket.FormatCloseMessage(code, human.Truncate(reason, maxCloseReason))
 	return errors.Join(s.send(marshal(object{"error": reason})), s.conn.WriteMessage(websocket.CloseMessage, frame))
 }

@@ -2,8 +2,9 @@ package instance
 
 import (
 	"cmp"
-	"strings"
 	"sync/atomic"
+
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // Status describes what the threads of an instance are doing.
@@ -85,7 +86,7 @@ func (c *Counters) Load() Counts {
 	}
 	if err := c.lastError.Load(); err != nil {
 		text := (*err).Error()
-		counts.LastRowError = strings.ToValidUTF8(text[:min(len(text), maxRowErrorSize)], "")
+		counts.LastRowError = human.Truncate(text, maxRowErrorSize)
 	}
 	return counts
 }

@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // ErrorPolicy says what happens to a record that cannot be decoded, processed or encoded. The zero value stops the
@@ -128,7 +129,7 @@ func (t *Task) deadLetter(topic string, failure *RecordError) *kgo.Record {
 		{"partition", strconv.Itoa(int(failure.Partition))},
 		{"offset", strconv.FormatInt(failure.Offset, 10)},
 	} {
-		value := strings.ToValidUTF8(header[1][:min(len(header[1]), headerLimit)], "")
+		value := human.Truncate(header[1], headerLimit)
 		letter.Headers = append(letter.Headers,
 			kgo.RecordHeader{Key: "__streams.errors." + header[0], Value: []byte(value)})
 	}

@@ -2,12 +2,12 @@ package classic
 
 import (
 	"math"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -91,7 +91,7 @@ func (g *Group) joinNew(
 func (g *Group) newMemberID(name string) string {
 	suffix := "-" + g.env.UniqueSuffix()
 	if room := math.MaxInt16 - len(suffix); len(name) > room {
-		name = strings.ToValidUTF8(name[:room], "")
+		name = human.Truncate(name, room)
 	}
 	return name + suffix
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
@@ -117,7 +118,7 @@ func isSpace(r rune) bool { return r == ' ' || r >= '\t' && r <= '\r' }
 func abbreviate(s string) string {
 	const limit = 120
 	if len(s) > limit {
-		return s[:limit] + "..."
+		return human.Truncate(s, limit) + "..."
 	}
 	return s
 }

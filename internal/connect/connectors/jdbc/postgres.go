@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // postgres implements database for PostgreSQL. It exchanges all values as text, and lets the server infer their types.
@@ -180,13 +181,13 @@ func (*postgres) quote(identifier string) string {
 
 func (*postgres) storedName(identifier string, isQuoted bool) string {
 	const maxBytes = 63
-	name := []byte(identifier[:min(len(identifier), maxBytes)])
+	name := []byte(human.Truncate(identifier, maxBytes))
 	for i, c := range name {
 		if !isQuoted && 'A' <= c && c <= 'Z' {
 			name[i] += 'a' - 'A'
 		}
 	}
-	return strings.ToValidUTF8(string(name), "")
+	return string(name)
 }
 
 func (*postgres) literal(arg any) string {

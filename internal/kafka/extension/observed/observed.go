@@ -21,6 +21,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
@@ -64,7 +65,7 @@ func Truncate(s string) string {
 	if len(s) <= limit {
 		return s
 	}
-	return strings.Clone(strings.ToValidUTF8(s[:limit], ""))
+	return strings.Clone(human.Truncate(s, limit))
 }
 
 // Mark is a sample of an offset. Ago is the time since the sample was taken.
