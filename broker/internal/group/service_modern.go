@@ -22,10 +22,7 @@ func (s *Service) decide(ctx context.Context, id string, op func(*Shard, now) er
 
 // codeAndMessage returns the error code and the optional error message for a client.
 func (s *Service) codeAndMessage(api kmsg.Key, err error) (code int16, message *string) {
-	if kafkaErr, ok := errors.AsType[*kafka.Error](err); ok {
-		message = &kafkaErr.Message
-	}
-	return s.clientError(api, err).Code, message
+	return s.clientError(api, err).Code, protocol.Message(err)
 }
 
 // errorResponseWithMessage is like errorResponse but includes the error's message, if it has one.

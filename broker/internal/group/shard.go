@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 type result = coordinator.Result[Record]
@@ -388,12 +389,11 @@ func (s *Shard) describeGroups(ids []string, version int16) []kmsg.DescribeGroup
 		d.Group = id
 		d.State = classic.Dead.String()
 		if version >= 6 {
-			d.ErrorCode = kerr.GroupIDNotFound.Code
-			message := fmt.Sprintf("Group %s not found.", id)
+			err := kafka.Errorf(kerr.GroupIDNotFound, "Group %s not found.", id)
 			if s.groups[id] != nil {
-				message = fmt.Sprintf("Group %s is not a classic group.", id)
+				err = kafka.Errorf(kerr.GroupIDNotFound, "Group %s is not a classic group.", id)
 			}
-			d.ErrorMessage = &message
+			d.ErrorCode, d.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		}
 		described = append(described, d)
 	}

@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -9,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/scram"
 )
 
@@ -29,7 +32,7 @@ func (h *Handlers) DescribeUserScramCredentials(
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
 	resp.ErrorMessage = new("")
 	for _, user := range slices.Sorted(maps.Keys(named)) {
-		result := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: user, ErrorMessage: new("")}
+		result := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: user}
 		for _, m := range scram.Mechanisms() {
 			if c := image.ScramCredential(int8(m), user); c != nil && named[user] == 1 {
 				result.CredentialInfos = append(result.CredentialInfos,
@@ -39,15 +42,16 @@ func (h *Handlers) DescribeUserScramCredentials(
 					})
 			}
 		}
+		var err error
 		switch {
 		case named[user] > 1:
-			result.ErrorCode = kerr.DuplicateResource.Code
-			result.ErrorMessage = new("Cannot describe SCRAM credentials for the same user twice in a single " +
-				"request: " + user)
+			err = kafka.Errorf(kerr.DuplicateResource,
+				"Cannot describe SCRAM credentials for the same user twice in a single request: %s", user)
 		case result.CredentialInfos == nil:
-			result.ErrorCode = kerr.ResourceNotFound.Code
-			result.ErrorMessage = new("Attempt to describe a user credential that does not exist: " + user)
+			err = kafka.Errorf(kerr.ResourceNotFound,
+				"Attempt to describe a user credential that does not exist: %s", user)
 		}
+		result.ErrorCode, result.ErrorMessage = protocol.Code(err), cmp.Or(protocol.Message(err), new(""))
 		resp.Results = append(resp.Results, result)
 	}
 	return resp, nil

@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // upgradesKRaftVersion reports whether req converts the static quorum to a dynamic one.
@@ -42,8 +43,8 @@ func (l *Local) upgradeKRaftVersion(ctx context.Context, req *kmsg.UpdateFeature
 	voters, err := l.DescribeVoters(ctx)
 	if err != nil {
 		resp.Results = nil
-		resp.ErrorCode = kerr.InvalidUpdateVersion.Code
-		resp.ErrorMessage = new("Cannot upgrade kraft.version: " + err.Error() + ".")
+		err = kafka.Errorf(kerr.InvalidUpdateVersion, "Cannot upgrade kraft.version: %v.", err)
+		resp.ErrorCode, resp.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		return resp, nil
 	}
 	if req.ValidateOnly {

@@ -1,7 +1,7 @@
 package controller
 
 import (
-	"errors"
+	"cmp"
 	"strconv"
 	"time"
 
@@ -27,13 +27,10 @@ func (c *Core) UpdateFeatures(_ time.Time, req *kmsg.UpdateFeaturesRequest) Resu
 	resp.Version = req.Version
 	records, err := c.updateFeatures(req)
 	if err != nil {
-		var kafkaErr *kafka.Error
-		message := err.Error()
-		if errors.As(err, &kafkaErr) {
-			message = kafkaErr.Message
-		}
-		message = "The update failed for all features since the following feature had an error: " + message
-		resp.ErrorCode, resp.ErrorMessage = protocol.Code(err), &message
+		resp.ErrorCode = protocol.Code(err)
+		resp.ErrorMessage = protocol.Message(kafka.Errorf(kerr.TypedErrorForCode(resp.ErrorCode),
+			"The update failed for all features since the following feature had an error: %s",
+			*cmp.Or(protocol.Message(err), new(err.Error()))))
 		return Result{Response: resp}
 	}
 	if req.Version <= 1 {
