@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,3 +23,13 @@ func (e *Error) Error() string { return e.Code.Message + ": " + e.Message }
 
 // Unwrap returns the protocol error code, so that errors.Is can match it.
 func (e *Error) Unwrap() error { return e.Code }
+
+// ResponseError returns an *Error for the error code and the message of a response, or nil if the code is 0. Without a
+// message, it uses the description of the code.
+func ResponseError(code int16, message *string) error {
+	known := kerr.TypedErrorForCode(code)
+	if known == nil {
+		return nil
+	}
+	return &Error{Code: known, Message: *cmp.Or(message, &known.Description)}
+}

@@ -71,7 +71,7 @@ func (s *Service) SaveShareOffsets(ctx context.Context) (all []Saved, _ error) {
 			case summary.ErrorCode == kerr.UnknownTopicOrPartition.Code: // The topic has been deleted.
 			case summary.ErrorCode != 0:
 				return nil, fmt.Errorf("read the offsets of the share group %q: %w",
-					g.id, errorOf(summary.ErrorCode, summary.ErrorMessage))
+					g.id, kafka.ResponseError(summary.ErrorCode, summary.ErrorMessage))
 			case summary.StartOffset >= 0:
 				saved.Offsets = append(saved.Offsets, SavedOffset{
 					TopicID: p.TopicID, Partition: p.Index, Offset: kafka.Offset(summary.StartOffset),

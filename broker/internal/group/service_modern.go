@@ -28,7 +28,7 @@ func (s *Service) codeAndMessage(api kmsg.Key, err error) (code int16, message *
 // errorResponseWithMessage is like errorResponse but includes the error's message, if it has one.
 func errorResponseWithMessage[Resp kmsg.Response](s *Service, req kmsg.Request, err error) Resp {
 	if _, ok := errors.AsType[*kafka.Error](err); ok {
-		return protocol.ErrorResponse(req, errorOf(s.codeAndMessage(kmsg.Key(req.Key()), err))).(Resp)
+		return protocol.ErrorResponse(req, kafka.ResponseError(s.codeAndMessage(kmsg.Key(req.Key()), err))).(Resp)
 	}
 	return errorResponse[Resp](s, req, err)
 }

@@ -155,7 +155,7 @@ func (s *Service) changeShareState(
 		outcome, err = s.executeShareJob(ctx, job)
 	}
 	if err != nil {
-		return nil, errorOf(s.codeAndMessage(api, err))
+		return nil, kafka.ResponseError(s.codeAndMessage(api, err))
 	}
 	return outcome, nil
 }

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -79,7 +78,8 @@ func (s *Service) initializeState(ctx context.Context, job *share.Job, outcome s
 	}
 	for _, t := range s.opts.SharePersister.Initialize(ctx, req).Topics {
 		for _, p := range t.Partitions {
-			outcome[common.Partition{TopicID: t.TopicID, Index: p.Partition}] = errorOf(p.ErrorCode, p.ErrorMessage)
+			partition := common.Partition{TopicID: t.TopicID, Index: p.Partition}
+			outcome[partition] = kafka.ResponseError(p.ErrorCode, p.ErrorMessage)
 		}
 	}
 }
@@ -95,15 +95,8 @@ func (s *Service) deleteState(ctx context.Context, job *share.Job, outcome share
 	}
 	for _, t := range s.opts.SharePersister.Delete(ctx, req).Topics {
 		for _, p := range t.Partitions {
-			outcome[common.Partition{TopicID: t.TopicID, Index: p.Partition}] = errorOf(p.ErrorCode, p.ErrorMessage)
+			partition := common.Partition{TopicID: t.TopicID, Index: p.Partition}
+			outcome[partition] = kafka.ResponseError(p.ErrorCode, p.ErrorMessage)
 		}
 	}
-}
-
-func errorOf(code int16, message *string) error {
-	if code == 0 {
-		return nil
-	}
-	known := kerr.TypedErrorForCode(code)
-	return kafka.Errorf(known, "%s", *cmp.Or(message, &known.Description))
 }

@@ -94,19 +94,13 @@ func (c *Creator) create(ctx context.Context, w creation) error {
 	if !ok {
 		return fmt.Errorf("create topics %v: unexpected response type %T from the controller", names, resp)
 	}
-	var first error
 	for _, t := range created.Topics {
-		code := kerr.TypedErrorForCode(t.ErrorCode)
-		if code == nil || code == kerr.TopicAlreadyExists || first != nil {
-			continue
+		err := kafka.ResponseError(t.ErrorCode, t.ErrorMessage)
+		if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+			return fmt.Errorf("create topic %q: %w", t.Topic, err)
 		}
-		message := code.Description
-		if t.ErrorMessage != nil {
-			message = *t.ErrorMessage
-		}
-		first = fmt.Errorf("create topic %q: %w", t.Topic, kafka.Errorf(code, "%s", message))
 	}
-	return first
+	return nil
 }
 
 // Enqueue queues topics for background creation on behalf of caller, and skips those that are already queued. It never

@@ -8,7 +8,6 @@
 package nodetag
 
 import (
-	"errors"
 	"path"
 	"strings"
 	"time"
@@ -135,15 +134,11 @@ func NewResponse(req *kmsg.DescribeClusterRequest, report *Report) *kmsg.Describ
 // ReportOf returns the report in the response to a request from NewRequest. It returns ErrUnsupported if the node has
 // ignored the query, and a *kafka.Error if it has rejected the query.
 func ReportOf(resp *kmsg.DescribeClusterResponse) (*Report, error) {
-	if code := kerr.TypedErrorForCode(resp.ErrorCode); code != nil {
-		if errors.Is(code, kerr.UnsupportedVersion) {
-			return nil, ErrUnsupported
-		}
-		message := code.Description
-		if resp.ErrorMessage != nil {
-			message = *resp.ErrorMessage
-		}
-		return nil, kafka.Errorf(code, "%s", message)
+	if resp.ErrorCode == kerr.UnsupportedVersion.Code {
+		return nil, ErrUnsupported
+	}
+	if err := kafka.ResponseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return nil, err
 	}
 	report, ok := extension.GetJSON[Report](&resp.UnknownTags, extension.NodeReportTag, maxReportSize)
 	if !ok {

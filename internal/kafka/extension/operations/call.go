@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
@@ -67,11 +66,8 @@ func (m Method[Args, Result]) ResultOf(resp kmsg.Response) (result Result, err e
 	default:
 		return result, fmt.Errorf("call %s: unexpected response of type %T", m.Name, resp)
 	}
-	if rejection := kerr.TypedErrorForCode(code); rejection != nil {
-		if message == nil {
-			message = &rejection.Description
-		}
-		return result, kafka.Errorf(rejection, "%s", *message)
+	if err := kafka.ResponseError(code, message); err != nil {
+		return result, err
 	}
 	result, ok := extension.GetJSON[Result](tags, extension.OperationTag, math.MaxInt)
 	if !ok {

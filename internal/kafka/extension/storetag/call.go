@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
@@ -52,12 +51,8 @@ func (m Method[Args, Result]) ResultOf(response kmsg.Response) (result Result, e
 	if !ok {
 		return result, fmt.Errorf("call %s: unexpected response of type %T", m.Name, response)
 	}
-	if failure := kerr.TypedErrorForCode(resp.ErrorCode); failure != nil {
-		message := failure.Description
-		if resp.ErrorMessage != nil {
-			message = *resp.ErrorMessage
-		}
-		return result, kafka.Errorf(failure, "%s", message)
+	if err := kafka.ResponseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return result, err
 	}
 	if result, ok = extension.GetJSON[Result](&resp.UnknownTags, extension.StoreTag, math.MaxInt); !ok {
 		return result, ErrUnsupported
