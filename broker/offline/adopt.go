@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"math"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -101,7 +100,7 @@ func FindAdoption(
 	}
 	a := &Adoption{NodeID: b.NodeID, ClusterID: dirs.ClusterID, fs: fsys, static: static, dirs: dirs}
 	if l := b.AdvertisedListeners; len(l) > 0 {
-		a.Address = net.JoinHostPort(cmp.Or(l[0].Host, "localhost"), fmt.Sprint(l[0].Port))
+		a.Address = kafka.HostPort(cmp.Or(l[0].Host, "localhost"), l[0].Port)
 	}
 	defer func() {
 		if err != nil {

@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"math"
-	"net"
 	"sync/atomic"
 	"time"
 
@@ -131,7 +130,7 @@ func (x *Exporter) writeCluster(e *exposition, image *metadata.Image) {
 	e.begin(brokerInfo)
 	for b := range image.Brokers() {
 		for _, at := range b.Endpoints[:min(1, len(b.Endpoints))] {
-			e.sample(1, itoa(int(b.ID)), net.JoinHostPort(at.Host, itoa(int(at.Port))))
+			e.sample(1, itoa(int(b.ID)), kafka.HostPort(at.Host, at.Port))
 		}
 	}
 	e.begin(topicPartitions)

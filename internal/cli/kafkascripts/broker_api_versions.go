@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -87,7 +87,7 @@ func (n clusterNode) String() string {
 	return fmt.Sprintf("%s:%d (id: %d rack: %s isFenced: %t)", n.Host, n.Port, n.NodeID, orNull(n.Rack), n.IsFenced)
 }
 
-func (n clusterNode) address() string { return net.JoinHostPort(n.Host, strconv.Itoa(int(n.Port))) }
+func (n clusterNode) address() string { return kafka.HostPort(n.Host, n.Port) }
 
 // hashCode returns the result of Node.hashCode for a node that is not fenced.
 func (n clusterNode) hashCode() int32 {

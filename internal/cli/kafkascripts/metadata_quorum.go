@@ -159,7 +159,7 @@ func (q *quorumState) formatReplicas(replicas []replicaState) string {
 }
 
 func formatEndpoint(listener, host string, port uint16) string {
-	return listener + "://" + net.JoinHostPort(host, strconv.Itoa(int(port)))
+	return listener + "://" + kafka.HostPort(host, port)
 }
 
 func printReplication(in *invocation, q *quorumState) {

@@ -3,9 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
-	"net"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -41,7 +39,7 @@ func (n *Node) Address() string {
 	if n.Host == "" {
 		return ""
 	}
-	return net.JoinHostPort(n.Host, strconv.Itoa(int(n.Port)))
+	return kafka.HostPort(n.Host, n.Port)
 }
 
 // ClusterDescription summarizes a cluster. Controller and Metadata are nil if they are unknown.

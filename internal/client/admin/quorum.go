@@ -3,9 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
-	"net"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -49,7 +47,7 @@ type Endpoint struct {
 }
 
 // String returns the endpoint's host:port.
-func (e Endpoint) String() string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }
+func (e Endpoint) String() string { return kafka.HostPort(e.Host, e.Port) }
 
 // Address returns the host:port of the replica's first endpoint, or "" if it has none.
 func (r *QuorumReplica) Address() string {

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // clientID is the client ID in the requests of the load generator.
@@ -97,7 +99,7 @@ func (c *Cluster) describe(ctx context.Context) error {
 		return fmt.Errorf("request the list of brokers from %v: %w", c.info.Bootstrap, err)
 	}
 	for _, b := range metadata.Brokers {
-		c.brokers = append(c.brokers, broker{id: b.NodeID, addr: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))})
+		c.brokers = append(c.brokers, broker{id: b.NodeID, addr: kafka.HostPort(b.Host, b.Port)})
 	}
 	if len(c.brokers) == 0 {
 		return fmt.Errorf("%v: the cluster metadata lists no brokers", c.info.Bootstrap)
@@ -237,7 +239,7 @@ func (c *Cluster) resolveLeaders(ctx context.Context, t *topic) error {
 	}
 	addrs := map[int32]string{}
 	for _, b := range metadata.Brokers {
-		addrs[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+		addrs[b.NodeID] = kafka.HostPort(b.Host, b.Port)
 	}
 	led := map[int32][]int32{}
 	for _, p := range detail.Partitions.Sorted() {

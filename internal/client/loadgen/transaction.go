@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -68,7 +66,7 @@ func (c *Cluster) newTransactor(
 		Commit:          true,
 	}
 	var err error
-	t.coordinator, err = c.dial(ctx, net.JoinHostPort(shard.Meta.Host, strconv.Itoa(int(shard.Meta.Port))), readBuffer)
+	t.coordinator, err = c.dial(ctx, kafka.HostPort(shard.Meta.Host, shard.Meta.Port), readBuffer)
 	if err != nil {
 		return nil, err
 	}

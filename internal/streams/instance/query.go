@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -115,7 +114,7 @@ func (q *queryService) setOwners(endpoints []kmsg.StreamsGroupHeartbeatResponseP
 	for _, e := range endpoints {
 		address := e.UserEndpoint.Host
 		if e.UserEndpoint.Port != 0 { // An endpoint without a port is the name of a peer.
-			address = net.JoinHostPort(address, strconv.Itoa(int(e.UserEndpoint.Port)))
+			address = kafka.HostPort(address, e.UserEndpoint.Port)
 		}
 		members = append(members, address)
 		for _, t := range e.ActivePartitions {

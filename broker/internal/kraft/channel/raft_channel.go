@@ -7,9 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
@@ -250,7 +248,7 @@ func (c *RaftChannel) DescribeVoters(voters []quorum.Voter) string {
 	if len(voters) == 0 {
 		return "no voters are known yet, so this node queries controller.quorum.bootstrap.servers"
 	}
-	own := net.JoinHostPort(c.o.Endpoint.Host, strconv.Itoa(int(c.o.Endpoint.Port)))
+	own := kafka.HostPort(c.o.Endpoint.Host, c.o.Endpoint.Port)
 	var parts []string
 	for _, v := range voters {
 		at, _ := c.configuredAddress(v.ID)
@@ -316,7 +314,7 @@ func (c *RaftChannel) setAnnounced(node kafka.NodeID, host string, port uint16) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.announced[node]; known || len(c.announced) < maxAnnounced {
-		c.announced[node] = net.JoinHostPort(host, strconv.Itoa(int(port)))
+		c.announced[node] = kafka.HostPort(host, port)
 	}
 }
 

@@ -2,9 +2,7 @@ package lifecycle
 
 import (
 	"context"
-	"net"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -42,7 +40,7 @@ func (l *Lifecycle) otherNodeAddress() string {
 	if b == nil || len(b.Endpoints) == 0 || l.isSuccessorOf(b) {
 		return ""
 	}
-	return net.JoinHostPort(b.Endpoints[0].Host, strconv.Itoa(int(b.Endpoints[0].Port)))
+	return kafka.HostPort(b.Endpoints[0].Host, b.Endpoints[0].Port)
 }
 
 // isSuccessorOf reports whether this process is a restart of the registered broker b. That is the case if this process

@@ -91,7 +91,8 @@ func (h candidateHandler) recordSender(req kmsg.Request) {
 	switch req := req.(type) {
 	case *protocol.RaftMessagesRequest:
 		if kafka.NodeID(req.To) == f.Static.Broker.NodeID {
-			c = contact{id: kafka.NodeID(req.From), clusterID: req.ClusterID, address: hostPort(req.Host, req.Port)}
+			address := kafka.HostPort(req.Host, req.Port)
+			c = contact{id: kafka.NodeID(req.From), clusterID: req.ClusterID, address: address}
 		}
 	case *kmsg.FetchRequest:
 		// A Fetch request for offset 0 does not prove that a cluster already exists. It may come from a new broker that

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // view holds what a controller without a metadata log has observed in one round of probes.
@@ -117,7 +118,7 @@ func formatVoters(voters []quorum.Voter) string {
 	var entries []string
 	for _, v := range voters {
 		for _, e := range v.Endpoints[:min(1, len(v.Endpoints))] {
-			entries = append(entries, fmt.Sprintf("%d@%s:%v", v.ID, hostPort(e.Host, e.Port), v.DirectoryID))
+			entries = append(entries, fmt.Sprintf("%d@%s:%v", v.ID, kafka.HostPort(e.Host, e.Port), v.DirectoryID))
 		}
 	}
 	return strings.Join(entries, ",")

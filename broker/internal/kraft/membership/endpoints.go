@@ -1,9 +1,6 @@
 package membership
 
 import (
-	"net"
-	"strconv"
-
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
@@ -63,7 +60,7 @@ func ControllerEndpoint(q *quorum.Quorum, id kafka.NodeID, listener string) (quo
 // ControllerAddress returns the host:port at which the node with the configuration b reaches a controller.
 func ControllerAddress(q *quorum.Quorum, b *config.Broker, id kafka.NodeID) (string, bool) {
 	e, ok := ControllerEndpoint(q, id, b.ControllerListenerNames[0])
-	return hostPort(e.Host, e.Port), ok
+	return kafka.HostPort(e.Host, e.Port), ok
 }
 
 // BrokerAddress returns the host:port of the inter-broker listener of broker id. The listener name is
@@ -71,12 +68,8 @@ func ControllerAddress(q *quorum.Quorum, b *config.Broker, id kafka.NodeID) (str
 func BrokerAddress(image *metadata.Image, b *config.Broker, id kafka.NodeID) (string, bool) {
 	if broker := image.Broker(id); broker != nil {
 		if e, ok := broker.Endpoint(b.InterBrokerListener); ok {
-			return hostPort(e.Host, e.Port), true
+			return kafka.HostPort(e.Host, e.Port), true
 		}
 	}
 	return "", false
-}
-
-func hostPort(host string, port uint16) string {
-	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }

@@ -8,6 +8,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -53,7 +54,7 @@ func (d *FailureDetector) Follow(image *metadata.Image) {
 		if !ok {
 			// Fall back to the broker's first listener, because a controller-only node may not know the name of the
 			// inter-broker listener.
-			address = hostPort(b.Endpoints[0].Host, b.Endpoints[0].Port)
+			address = kafka.HostPort(b.Endpoints[0].Host, b.Endpoints[0].Port)
 		}
 		addresses[peer.Process{Node: b.ID, BrokerEpoch: b.Epoch}] = address
 	}

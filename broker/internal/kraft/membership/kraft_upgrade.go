@@ -44,7 +44,7 @@ func (m *Member) describeVoter(ctx context.Context, id kafka.NodeID) (state prob
 		return state, errors.New("it does not follow the active controller; wait until it does, and try again")
 	}
 	// After the upgrade, the controllers use the advertised address instead of the one in controller.quorum.voters.
-	if advertised := hostPort(state.Endpoints[0].Host, state.Endpoints[0].Port); advertised != address {
+	if advertised := kafka.HostPort(state.Endpoints[0].Host, state.Endpoints[0].Port); advertised != address {
 		same, err := probe.Controller(ctx, m.Peers, advertised)
 		if err != nil || same.DirectoryID != state.DirectoryID {
 			return state, fmt.Errorf("it does not respond at its advertised address %s; "+

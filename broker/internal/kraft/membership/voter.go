@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"strconv"
 	"time"
@@ -355,7 +354,7 @@ func (m *Member) findLeader(ctx context.Context) (address string, epoch kafka.Le
 		}
 		leader := resp.(*kmsg.UpdateRaftVoterResponse).CurrentLeader
 		if leader.Host != "" && kafka.LeaderEpoch(leader.LeaderEpoch) > epoch {
-			address = net.JoinHostPort(leader.Host, strconv.Itoa(int(leader.Port)))
+			address = kafka.HostPort(leader.Host, leader.Port)
 			epoch = kafka.LeaderEpoch(leader.LeaderEpoch)
 		}
 	}

@@ -2,9 +2,7 @@ package observer
 
 import (
 	"errors"
-	"net"
 	"slices"
-	"strconv"
 	"sync"
 
 	"moldau.dev/moldau/broker/internal/kraft/loader"
@@ -62,7 +60,7 @@ func (c *controllerAddresses) learnLeader(id kafka.NodeID, host string, port int
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	was, _ := c.addressLocked(id)
-	c.leader, c.leaderAddress = id, net.JoinHostPort(host, strconv.Itoa(int(port)))
+	c.leader, c.leaderAddress = id, kafka.HostPort(host, port)
 	return was != c.leaderAddress
 }
 
@@ -96,12 +94,12 @@ func (c *controllerAddresses) addressLocked(id kafka.NodeID) (string, bool) {
 		}
 		at := v.Endpoints[max(0,
 			slices.IndexFunc(v.Endpoints, func(e record.VoterEndpoint) bool { return e.Name == c.listener }))]
-		return net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port))), true
+		return kafka.HostPort(at.Host, at.Port), true
 	}
 	if registered := c.metadata.Image().Controller(id); registered != nil {
 		for _, at := range registered.Endpoints {
 			if at.Name == c.listener {
-				return net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port))), true
+				return kafka.HostPort(at.Host, at.Port), true
 			}
 		}
 	}
