@@ -88,3 +88,7 @@ func CoordinatorPartition(id string, n int32) int32 {
 	}
 	return max(hash, -hash) % n
 }
+
+// WriteNeedsClusterAction reports whether a writer of the topic needs the permission CLUSTER_ACTION in addition to
+// WRITE. A forged record in RemoteLogMetadataTopic could delete any remote segment.
+func WriteNeedsClusterAction(topic string) bool { return topic == RemoteLogMetadataTopic }

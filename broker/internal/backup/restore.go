@@ -327,11 +327,16 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 	if _, err := callAll(ctx, r.Service, unfencedBrokers(before), Load, args, r.Load); err != nil {
 		return err
 	}
+	return r.checkLeaders(ctx, before, nil)
+}
+
+// checkLeaders returns an error if a coordinator, or a leader of one of the topics, has changed since the image before.
+func (r restorer) checkLeaders(ctx context.Context, before *metadata.Image, topics []*metadata.Topic) error {
 	after, err := r.opts.CurrentImage(ctx)
 	if err != nil {
 		return err
 	}
-	return leadersOf(before, nil).checkUnchanged(leadersOf(after, nil))
+	return leadersOf(before, topics).checkUnchanged(leadersOf(after, topics))
 }
 
 // findShort returns the partitions that lack records of the point. Without moldau.restore.skip.damaged, it returns an
@@ -341,13 +346,8 @@ func (r restorer) findShort(ctx context.Context, before *metadata.Image, args Lo
 	if err != nil {
 		return nil, err
 	}
-	after, err := r.opts.CurrentImage(ctx)
-	if err != nil {
-		return nil, err
-	}
 	// If a partition has changed its leader meanwhile, neither broker may have looked at it.
-	topics := slices.Collect(before.Topics())
-	if err := leadersOf(before, topics).checkUnchanged(leadersOf(after, topics)); err != nil {
+	if err := r.checkLeaders(ctx, before, slices.Collect(before.Topics())); err != nil {
 		return nil, err
 	}
 	short := slices.Concat(results...)

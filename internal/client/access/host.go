@@ -49,8 +49,8 @@ func (s Subject) Action(p connect.Permission) acl.Action {
 
 // Required returns the permissions that a subject needs so that a service may use p on its behalf.
 func Required(p connect.Permission) []connect.Permission {
-	if p.Operation == kmsg.ACLOperationWrite && p.Name == kafka.RemoteLogMetadataTopic {
-		// A forged record could delete any remote segment. The broker has the same rule, but it sees only the service.
+	if p.Operation == kmsg.ACLOperationWrite && kafka.WriteNeedsClusterAction(p.Name) {
+		// The broker checks this too, but it sees only the service.
 		return []connect.Permission{
 			{Operation: kmsg.ACLOperationClusterAction, Resource: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster"},
 			p,

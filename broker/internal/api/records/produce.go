@@ -141,9 +141,9 @@ func (p *produceRequest) resolveTopics() {
 		if err == nil && len(t.Partitions) > 0 {
 			err = p.rc.Authorize(kmsg.ACLOperationWrite, request.Topic(name))
 		}
-		if err == nil && name == kafka.RemoteLogMetadataTopic &&
+		if err == nil && kafka.WriteNeedsClusterAction(name) &&
 			!p.rc.Allows(kmsg.ACLOperationClusterAction, request.Cluster) {
-			err = kerr.TopicAuthorizationFailed // A forged record could delete any remote segment.
+			err = kerr.TopicAuthorizationFailed
 		}
 		p.topics = append(p.topics, producedTopic{name, err})
 	}

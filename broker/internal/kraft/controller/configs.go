@@ -227,59 +227,59 @@ func (c *Core) checkResourceExists(resource metadata.ConfigResource) error {
 // isKnownResourceType reports whether the protocol defines the resource type.
 func isKnownResourceType(t metadata.ResourceType) bool { return t.String() != "UNKNOWN" }
 
-// resourceCount counts how often each resource occurs in a request.
-type resourceCount map[metadata.ConfigResource]int
-
-// checkDuplicate reports whether the config resource r occurs in the request more than once. reported is true if an
-// earlier call has already returned that result for r.
-func (n resourceCount) checkDuplicate(r metadata.ConfigResource) (duplicate, reported bool) {
-	count := n[r]
-	if count > 1 {
-		n[r] = 0
-	}
-	return count != 1, count == 0
-}
-
 // IncrementalAlterConfigs sets, deletes, appends to and subtracts from configs (KIP-339). The changes of each resource
 // are atomic, and each resource has its own error in the response. Log levels (BROKER_LOGGER) are rejected, because
 // brokers handle them locally.
 func (c *Core) IncrementalAlterConfigs(_ time.Time, req *kmsg.IncrementalAlterConfigsRequest) Result {
-	count := resourceCount{}
-	for i := range req.Resources {
-		count[resourceOf(req.Resources[i].ResourceType, req.Resources[i].ResourceName)]++
+	resources := make([]metadata.ConfigResource, len(req.Resources))
+	for i, r := range req.Resources {
+		resources[i] = resourceOf(r.ResourceType, r.ResourceName)
 	}
-	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
-	resp.Version = req.Version
-	var records []metadata.Record
-	for i := range req.Resources {
-		r := &req.Resources[i]
-		resource := resourceOf(r.ResourceType, r.ResourceName)
-		duplicate, reported := count.checkDuplicate(resource)
-		if reported {
-			continue
-		}
+	records, results := c.alterResources(resources, func(i int, change *configChange) error {
+		return change.alter(req.Resources[i].Configs)
+	})
+	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
+	for _, r := range results {
+		resp.Resources = append(resp.Resources, kmsg.IncrementalAlterConfigsResponseResource(r))
+	}
+	return c.configResult(records, resp, req.ValidateOnly)
+}
+
+// alterResources calls edit with the index of each resource, and checks the change. It returns the records of the valid
+// changes, and one result for each distinct resource.
+func (c *Core) alterResources(
+	resources []metadata.ConfigResource, edit func(int, *configChange) error,
+) (records []metadata.Record, results []kmsg.AlterConfigsResponseResource) {
+	counts := map[metadata.ConfigResource]int{}
+	for _, resource := range resources {
+		counts[resource]++
+	}
+	for i, resource := range resources {
 		var err error
 		change := configChange{resource: resource, existing: c.image.Config(resource)}
 		switch {
+		case counts[resource] == 0: // The duplicate already has its result.
+			continue
 		case !isKnownResourceType(resource.Type):
-			err = kafka.Errorf(kerr.UnsupportedVersion, "Unknown resource type %d.", r.ResourceType)
-		case duplicate:
+			err = kafka.Errorf(kerr.UnsupportedVersion, "Unknown resource type %d.", resource.Type)
+		case counts[resource] > 1:
 			err = kafka.Errorf(kerr.InvalidRequest, "Duplicate resource.")
 		default:
-			err = change.alter(r.Configs)
+			err = edit(i, &change)
 		}
+		delete(counts, resource)
 		if err == nil {
 			err = c.checkConfigChange(&change)
 		}
 		if err == nil {
 			records = append(records, change.records()...)
 		}
-		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
-		rr.ErrorCode, rr.ErrorMessage = protocol.Code(err), protocol.Message(err)
-		resp.Resources = append(resp.Resources, rr)
+		results = append(results, kmsg.AlterConfigsResponseResource{
+			ResourceType: kmsg.ConfigResourceType(resource.Type), ResourceName: resource.Name,
+			ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err),
+		})
 	}
-	return c.configResult(records, resp, req.ValidateOnly)
+	return records, results
 }
 
 func resourceOf(t kmsg.ConfigResourceType, name string) metadata.ConfigResource {
@@ -353,39 +353,16 @@ func definitions(t metadata.ResourceType) *config.Def {
 // AlterConfigs handles the legacy API that replaces all configs of a resource. Each resource has its own error in the
 // response.
 func (c *Core) AlterConfigs(_ time.Time, req *kmsg.AlterConfigsRequest) Result {
-	count := resourceCount{}
-	for i := range req.Resources {
-		count[resourceOf(req.Resources[i].ResourceType, req.Resources[i].ResourceName)]++
+	resources := make([]metadata.ConfigResource, len(req.Resources))
+	for i, r := range req.Resources {
+		resources[i] = resourceOf(r.ResourceType, r.ResourceName)
 	}
-	resp := kmsg.NewPtrAlterConfigsResponse()
-	resp.Version = req.Version
-	var records []metadata.Record
-	for i := range req.Resources {
-		r := &req.Resources[i]
-		resource := resourceOf(r.ResourceType, r.ResourceName)
-		duplicate, reported := count.checkDuplicate(resource)
-		if reported {
-			continue
-		}
-		var err error
-		change := configChange{resource: resource, existing: c.image.Config(resource)}
-		switch {
-		case !isKnownResourceType(resource.Type):
-			err = kafka.Errorf(kerr.UnsupportedVersion, "Unknown resource type %d.", r.ResourceType)
-		case duplicate:
-			err = kafka.Errorf(kerr.InvalidRequest, "Duplicate resource.")
-		default:
-			change.replace(r.Configs)
-			err = c.checkConfigChange(&change)
-		}
-		if err == nil {
-			records = append(records, change.records()...)
-		}
-		rr := kmsg.NewAlterConfigsResponseResource()
-		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
-		rr.ErrorCode, rr.ErrorMessage = protocol.Code(err), protocol.Message(err)
-		resp.Resources = append(resp.Resources, rr)
-	}
+	records, results := c.alterResources(resources, func(i int, change *configChange) error {
+		change.replace(req.Resources[i].Configs)
+		return nil
+	})
+	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
+	resp.Resources = results
 	return c.configResult(records, resp, req.ValidateOnly)
 }
 

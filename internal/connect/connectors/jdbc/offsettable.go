@@ -96,11 +96,12 @@ func (t *offsetTable) register(ctx context.Context, tp connect.TopicPartition, t
 // maxIdleInTransaction does not apply while the server waits for the rest of a pipeline. If a machine fails at that
 // point, the lock remains until TCP times out, which by default can take two hours. xmax is the locking transaction.
 func (t *offsetTable) evictOwner(ctx context.Context, tp connect.TopicPartition, topicID string) {
-	if _, ok := t.db.(*postgres); ok {
+	evict := choose(t.db, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+		WHERE usename = session_user AND application_name = current_setting('application_name')
+			AND backend_xid = (SELECT xmax FROM $table`+whereRow+")", "")
+	if evict != "" {
 		// The server may forbid or lack this function. The task then waits for the lock.
-		_ = t.exec(ctx, t.sql(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-			WHERE usename = session_user AND application_name = current_setting('application_name')
-				AND backend_xid = (SELECT xmax FROM $table`+whereRow+")"), t.key(tp, topicID)...)
+		_ = t.exec(ctx, t.sql(evict), t.key(tp, topicID)...)
 	}
 }
 
