@@ -229,7 +229,7 @@ func (m *metadataLayer) commonHandlers(forward request.Handler, image func() *me
 		Clients:      &clients.Handlers{Telemetry: m.telemetry},
 		Topics: &topics.Handlers{
 			Forward: forward, Image: image, ClusterID: clusterID,
-			MaxPartitions: s.settings.Broker().MaxRequestPartitionSizeLimit, Logger: s.logger,
+			MaxPartitions: s.settings.Broker().MaxRequestPartitionSizeLimit,
 		},
 		Configs: &configs.Handlers{
 			Forward: forward, Image: image, Config: s.static,

@@ -25,16 +25,13 @@ type Delta struct {
 
 // changes identifies the parts of the metadata that records have modified.
 type changes struct {
-	topics      map[kafka.UUID]map[int32]struct{}
-	brokers     map[kafka.NodeID]struct{}
-	controllers map[kafka.NodeID]struct{}
-	configs     map[ConfigResource]struct{}
-	features    bool
-	producerIDs bool
-	quotas      bool
-	acls        bool
-	scram       bool
-	tokens      bool
+	topics  map[kafka.UUID]map[int32]struct{}
+	brokers map[kafka.NodeID]struct{}
+	configs map[ConfigResource]struct{}
+	quotas  bool
+	acls    bool
+	scram   bool
+	tokens  bool
 	// removedScram has the SCRAM credentials that were removed, even if they have been set again since.
 	removedScram []scramKey
 	// former holds the previous state of each partition from which a replica was removed. RemovedReplicas uses it to
@@ -53,10 +50,9 @@ const allPartitions int32 = -1
 
 func newChanges() changes {
 	return changes{
-		topics:      map[kafka.UUID]map[int32]struct{}{},
-		brokers:     map[kafka.NodeID]struct{}{},
-		controllers: map[kafka.NodeID]struct{}{},
-		configs:     map[ConfigResource]struct{}{},
+		topics:  map[kafka.UUID]map[int32]struct{}{},
+		brokers: map[kafka.NodeID]struct{}{},
+		configs: map[ConfigResource]struct{}{},
 	}
 }
 
@@ -75,10 +71,7 @@ func (c *changes) merge(other *changes) {
 		maps.Copy(c.topic(id), partitions)
 	}
 	maps.Copy(c.brokers, other.brokers)
-	maps.Copy(c.controllers, other.controllers)
 	maps.Copy(c.configs, other.configs)
-	c.features = c.features || other.features
-	c.producerIDs = c.producerIDs || other.producerIDs
 	c.quotas = c.quotas || other.quotas
 	c.acls = c.acls || other.acls
 	c.scram = c.scram || other.scram
@@ -243,28 +236,10 @@ func (d *Delta) Brokers() []kafka.NodeID {
 	return slices.Sorted(maps.Keys(changed.brokers))
 }
 
-// Controllers lists the controllers that were registered or unregistered.
-func (d *Delta) Controllers() []kafka.NodeID {
-	_, changed := d.visible()
-	return slices.Sorted(maps.Keys(changed.controllers))
-}
-
 // Configs returns the resources whose configs changed, including deleted topics.
 func (d *Delta) Configs() []ConfigResource {
 	_, changed := d.visible()
 	return slices.SortedFunc(maps.Keys(changed.configs), ConfigResource.compare)
-}
-
-// FeaturesChanged reports whether a feature level changed.
-func (d *Delta) FeaturesChanged() bool {
-	_, c := d.visible()
-	return c.features
-}
-
-// ProducerIDsChanged reports whether a block of producer IDs was allocated.
-func (d *Delta) ProducerIDsChanged() bool {
-	_, c := d.visible()
-	return c.producerIDs
 }
 
 // ClientQuotasChanged reports whether a client quota changed.
@@ -309,15 +284,9 @@ func Diff(base, next *Image) *Delta {
 	for id := range changedKeys(base.brokers, next.brokers, equalDeep[*Broker]) {
 		d.changes.brokers[id] = struct{}{}
 	}
-	for id := range changedKeys(base.controllers, next.controllers, equalDeep[*Controller]) {
-		d.changes.controllers[id] = struct{}{}
-	}
 	for r := range changedKeys(base.configs, next.configs, maps.Equal[map[string]string, map[string]string]) {
 		d.changes.configs[r] = struct{}{}
 	}
-	d.changes.features = base.metadataVersion != next.metadataVersion ||
-		!equalTrees(base.features, next.features, func(a, b int16) bool { return a == b })
-	d.changes.producerIDs = base.nextProducerID != next.nextProducerID
 	d.changes.quotas = !equalTrees(base.quotas, next.quotas, equalDeep[*ClientQuota])
 	d.changes.acls = !equalTrees(base.acls, next.acls, equalDeep[*AccessControlEntryRecord])
 	d.changes.scram = !equalTrees(base.scram, next.scram, equalDeep[*UserScramCredentialRecord])

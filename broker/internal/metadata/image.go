@@ -203,12 +203,6 @@ func (im *Image) ClientQuota(entity []QuotaEntity) *ClientQuota {
 // NextProducerID returns the first producer ID that has not been allocated to a broker.
 func (im *Image) NextProducerID() kafka.ProducerID { return max(im.nextProducerID, 0) }
 
-// ACL returns the ACL with the given ID, or nil if it does not exist.
-func (im *Image) ACL(id kafka.UUID) *AccessControlEntryRecord {
-	acl, _ := im.acls.get(id)
-	return acl
-}
-
 // ACLs yields the ACLs, ordered by ID.
 func (im *Image) ACLs() iter.Seq[*AccessControlEntryRecord] { return values(im.acls.all()) }
 

@@ -263,12 +263,10 @@ func checkDiff(t *rapid.T, replayed, diff *Delta) {
 		}
 	}
 	for _, flags := range [][2]bool{
-		{diff.FeaturesChanged(), replayed.FeaturesChanged()},
 		{diff.ACLsChanged(), replayed.ACLsChanged()},
 		{diff.ClientQuotasChanged(), replayed.ClientQuotasChanged()},
 		{diff.ScramChanged(), replayed.ScramChanged()},
 		{diff.DelegationTokensChanged(), replayed.DelegationTokensChanged()},
-		{diff.ProducerIDsChanged(), replayed.ProducerIDsChanged()},
 	} {
 		if flags[0] && !flags[1] {
 			t.Fatal("the Delta does not name a change")

@@ -27,7 +27,6 @@ func (d *Delta) Replay(record Record) error {
 		return d.replayFeatureLevel(r)
 	case *ProducerIDsRecord:
 		d.next.nextProducerID = r.NextProducerID
-		d.changes.producerIDs = true
 	case *ClientQuotaRecord:
 		d.replayClientQuota(r)
 	case *NoOpRecord, *ZkMigrationStateRecord:
@@ -57,10 +56,8 @@ func (d *Delta) replayOther(record Record) error {
 			Endpoints:        r.Endpoints,
 			Features:         r.Features,
 		})
-		d.changes.controllers[r.ControllerID] = struct{}{}
 	case *UnregisterControllerRecord:
 		d.next.controllers = d.next.controllers.remove(r.ControllerID)
-		d.changes.controllers[r.ControllerID] = struct{}{}
 	case *AccessControlEntryRecord:
 		d.next.acls = d.next.acls.put(r.ID, r)
 		d.changes.acls = true
@@ -226,7 +223,6 @@ func (d *Delta) replayFeatureLevel(r *FeatureLevelRecord) error {
 	default:
 		d.next.features = d.next.features.put(r.Name, r.Level)
 	}
-	d.changes.features = true
 	return nil
 }
 

@@ -15,7 +15,6 @@ import (
 	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/clientmetrics"
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
 	"moldau.dev/moldau/broker/internal/kraft/liveness"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
@@ -71,18 +70,17 @@ type Sources struct {
 	Metadata  *loader.Loader
 	Raft      Raft
 	// Quorum is the source of the controller metrics. It is nil on a node without the controller role.
-	Quorum    *quorum.Quorum
-	Liveness  *liveness.Monitor
-	Lifecycle *lifecycle.Lifecycle
-	StopGate  *restart.Gate
-	CatchUp   *restart.CatchUp
-	Loading   *storage.LoadProgress
-	Logs      *storage.Manager
-	Cleaner   *cleaner.Cleaner
-	Scrubber  *scrub.Scrubber
-	Backups   *backup.Service
-	Tables    *tables.Manager
-	Replicas  *replica.Manager
+	Quorum   *quorum.Quorum
+	Liveness *liveness.Monitor
+	StopGate *restart.Gate
+	CatchUp  *restart.CatchUp
+	Loading  *storage.LoadProgress
+	Logs     *storage.Manager
+	Cleaner  *cleaner.Cleaner
+	Scrubber *scrub.Scrubber
+	Backups  *backup.Service
+	Tables   *tables.Manager
+	Replicas *replica.Manager
 	// Tier is nil without an object store. If it is set, Replicas may still be nil.
 	Tier   *tiering.Manager
 	Groups *group.Service

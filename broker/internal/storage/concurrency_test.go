@@ -635,3 +635,16 @@ func TestDeletingLogDuringSyncKeepsLogDirOnline(t *testing.T) {
 	}
 	mustClose(t, m)
 }
+
+// PreviousBrokerEpoch returns the epoch of the broker's last registration if all log directories were shut down cleanly
+// in that epoch, and checkpoint.NoBrokerEpoch otherwise. Only in the first case may the controller assume that the
+// replicas lost no records (KIP-966).
+func (m *Manager) PreviousBrokerEpoch() kafka.BrokerEpoch {
+	epoch := m.dirs[0].brokerEpoch
+	for _, d := range m.dirs {
+		if !d.clean || d.brokerEpoch != epoch {
+			return checkpoint.NoBrokerEpoch
+		}
+	}
+	return epoch
+}

@@ -4,7 +4,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -84,19 +83,6 @@ func (m *Manager) Cordon(paths []string) (ids []kafka.UUID) {
 	return ids
 }
 
-// PreviousBrokerEpoch returns the epoch of the broker's last registration if all log directories were shut down cleanly
-// in that epoch, and checkpoint.NoBrokerEpoch otherwise. Only in the first case may the controller assume that the
-// replicas lost no records (KIP-966).
-func (m *Manager) PreviousBrokerEpoch() kafka.BrokerEpoch {
-	epoch := m.dirs[0].brokerEpoch
-	for _, d := range m.dirs {
-		if !d.clean || d.brokerEpoch != epoch {
-			return checkpoint.NoBrokerEpoch
-		}
-	}
-	return epoch
-}
-
 // OpenFiles returns the number of log files that are currently open.
 func (m *Manager) OpenFiles() int { return m.env.handles.NumOpen() }
 
@@ -164,11 +150,4 @@ func (l *Log) StartVerification(v producerstate.Verification) (producerstate.Gua
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.producers.StartVerification(v)
-}
-
-// HasOngoingTransaction reports whether the producer has an open transaction in this log.
-func (l *Log) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.ProducerEpoch) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.producers.HasOngoingTransaction(id, epoch)
 }

@@ -18,19 +18,6 @@ func Definition() service.Definition {
 	return definition(func(h *service.Host) (service.Handler, error) { return open(h, h.Config) })
 }
 
-// InProcessDefinition is like Definition, but the engine runs in the node's process and starts at once. It is for
-// tests, which must set moldau.sql.state.dir if their log directory is in memory.
-func InProcessDefinition() service.Definition {
-	return definition(func(h *service.Host) (service.Handler, error) {
-		host := newNodeHost(h)
-		e, err := NewEngine(withMemoryLimit(h.Config.SQL, nodeMemoryDivisor), host, h.Logger)
-		if err != nil {
-			return nil, err
-		}
-		return start(host, e)
-	})
-}
-
 // nodeMemoryDivisor leaves two thirds of a container to the broker and its other services.
 const nodeMemoryDivisor = 3
 

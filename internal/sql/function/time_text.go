@@ -43,21 +43,6 @@ func timeTextFunctions() []*Function {
 	}
 }
 
-// TimestampParser returns a function that parses milliseconds since 1970 as STRINGTOTIMESTAMP does.
-func TimestampParser(pattern string) (func(text string) (ms int64, err error), error) {
-	layout, err := javatime.Compile(javatime.JavaTime, pattern)
-	if err != nil {
-		return nil, types.ErrInvalid.Errorf("%v", err)
-	}
-	return func(text string) (int64, error) {
-		t, err := layout.Parse(text, time.UTC)
-		if err != nil {
-			return 0, invalid("%v", err)
-		}
-		return t.UnixMilli(), nil
-	}, nil
-}
-
 type layoutFunc func(v any, layout *javatime.Layout, location *time.Location, result *types.Type) (any, error)
 
 // layoutVariant returns a variant whose arguments are a value, a pattern and an optional time zone.

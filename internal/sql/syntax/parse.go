@@ -23,9 +23,6 @@ func (p Piece) Parse() (Statement, error) { return parse(p, (*statementRule).bui
 // ParseExpr parses an expression.
 func ParseExpr(text string) (Expr, error) { return parse(wholeText(text), (*exprRule).build) }
 
-// ParseType parses the name of a type.
-func ParseType(text string) (*Type, error) { return parse(wholeText(text), (*typeRule).build) }
-
 // ParseColumns parses column declarations without parentheses, such as "ID INT KEY, NAME STRING".
 func ParseColumns(text string) ([]ColumnDef, error) {
 	return parse(wholeText(text), (*columnsRule).build)

@@ -2,7 +2,6 @@ package topics
 
 import (
 	"context"
-	"log/slog"
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -24,5 +23,4 @@ type Handlers struct {
 	// AwaitLeaders, if not nil, waits briefly for new partition leaders to appear in the metadata after a broker has
 	// failed. It waits only if relevant returns true for the failed broker.
 	AwaitLeaders func(ctx context.Context, relevant func(broker kafka.NodeID) bool)
-	Logger       *slog.Logger
 }

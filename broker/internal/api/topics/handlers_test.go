@@ -66,7 +66,6 @@ func handlers(im *metadata.Image) *Handlers {
 		Image:         func() *metadata.Image { return im },
 		ClusterID:     "c",
 		MaxPartitions: 2000,
-		Logger:        slog.New(slog.DiscardHandler),
 	}
 }
 

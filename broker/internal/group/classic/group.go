@@ -114,9 +114,6 @@ func (g *Group) ID() string { return g.id }
 // State returns the group's state.
 func (g *Group) State() State { return g.state }
 
-// Generation returns the current generation ID.
-func (g *Group) Generation() int32 { return g.generation }
-
 // ProtocolType returns the members' protocol type. It is empty if the group never had members.
 func (g *Group) ProtocolType() string { return g.protocolType }
 

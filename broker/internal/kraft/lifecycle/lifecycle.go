@@ -130,9 +130,6 @@ func New(o Options) *Lifecycle {
 // BrokerEpoch returns the epoch of this incarnation, or -1 before Register has succeeded.
 func (l *Lifecycle) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(l.epoch.Load()) }
 
-// IncarnationID returns the random ID of this broker process.
-func (l *Lifecycle) IncarnationID() kafka.UUID { return l.incarnation }
-
 // IsFenced reports whether the broker is fenced, according to the last heartbeat response.
 func (l *Lifecycle) IsFenced() bool {
 	l.mu.Lock()

@@ -156,8 +156,8 @@ func (p *Partition) Trim(logStartOffset kafka.Offset) {
 
 // Summary holds statistics about a Partition. Its counts refer to in-flight offsets.
 type Summary struct {
-	StartOffset, EndOffset                     kafka.Offset
-	Acquired, Redelivered, Archiving, Complete int
+	StartOffset, EndOffset        kafka.Offset
+	Acquired, Archiving, Complete int
 	// Runs is the number of offset ranges that hold the in-flight records. All records in a range have the same
 	// delivery state.
 	Runs int
@@ -176,9 +176,6 @@ func (p *Partition) Summary() Summary {
 		r := &p.runs[i]
 		if i == 0 {
 			s.Holder, s.Deliveries = r.holder, r.count
-		}
-		if r.count > 1 && !r.state.IsComplete() {
-			s.Redelivered += r.len()
 		}
 		switch {
 		case r.state.IsComplete():

@@ -289,13 +289,6 @@ func TestReadMetaPropertiesParsesOrRejectsFiles(t *testing.T) {
 	if _, err := ReadMetaProperties(memfs.New(), "/"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("missing file: %v", err)
 	}
-	fsys := memfs.New()
-	for _, want := range []bool{false, true} {
-		if got, err := IsFormatted(fsys, "/"); got != want || err != nil {
-			t.Errorf("IsFormatted = %t, %v", got, err)
-		}
-		must(t, WriteMetaProperties(fsys, "/", MetaProperties{Version: 1, ClusterID: "c"}, time.Now()))
-	}
 }
 
 func TestCleanShutdownMarkerRoundTrip(t *testing.T) {

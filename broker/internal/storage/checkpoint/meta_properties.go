@@ -1,9 +1,7 @@
 package checkpoint
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -58,15 +56,6 @@ func ReadMetaProperties(fsys vfs.FS, dir string) (MetaProperties, error) {
 // comment that contains the time.
 func WriteMetaProperties(fsys vfs.FS, dir string, m MetaProperties, now time.Time) error {
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, MetaPropertiesFile), m.encode(now))
-}
-
-// IsFormatted reports whether the directory has a meta.properties file.
-func IsFormatted(fsys vfs.FS, dir string) (bool, error) {
-	_, err := fsys.Stat(filepath.Join(dir, MetaPropertiesFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	return err == nil, err
 }
 
 func (m MetaProperties) encode(now time.Time) []byte {

@@ -206,15 +206,6 @@ func (m *Manager) TrackUnreplicated(aborted []AbortedTxn) {
 	m.unstable = nil
 }
 
-// FirstUndecidedOffset returns the first offset of the oldest open transaction. It returns false if no transaction is
-// open.
-func (m *Manager) FirstUndecidedOffset() (kafka.Offset, bool) {
-	if len(m.ongoing) == 0 {
-		return kafka.UnknownOffset, false
-	}
-	return m.ongoing[0].firstOffset, true
-}
-
 // OnHighWatermark stops tracking the completed transactions whose marker is below the high watermark.
 func (m *Manager) OnHighWatermark(highWatermark kafka.Offset) {
 	n := len(m.unreplicated)

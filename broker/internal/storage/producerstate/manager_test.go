@@ -131,3 +131,12 @@ func TestActiveProducersAreSortedByID(t *testing.T) {
 		t.Error("ongoing transactions are wrong")
 	}
 }
+
+// FirstUndecidedOffset returns the first offset of the oldest open transaction. It returns false if no transaction is
+// open.
+func (m *Manager) FirstUndecidedOffset() (kafka.Offset, bool) {
+	if len(m.ongoing) == 0 {
+		return kafka.UnknownOffset, false
+	}
+	return m.ongoing[0].firstOffset, true
+}

@@ -68,7 +68,6 @@ func (c *Client) Close() error {
 // Response is a response with any status.
 type Response struct {
 	Status int
-	Header http.Header
 	Body   []byte
 	// Server is the scheme, host and port of the request.
 	Server string
@@ -90,7 +89,7 @@ func (c *Client) Do(ctx context.Context, method, target string, header http.Head
 	response, err := c.client.Do(request)
 	if err == nil {
 		defer func() { _ = response.Body.Close() }() // The body was only read.
-		r.Status, r.Header = response.StatusCode, response.Header
+		r.Status = response.StatusCode
 		r.Body, err = io.ReadAll(io.LimitReader(response.Body, c.maxResponse))
 	}
 	if err != nil {
