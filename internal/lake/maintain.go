@@ -39,6 +39,9 @@ type maintainer struct {
 	lacksFiles bool
 	// merges describes the latest commits of merged files.
 	merges commitHistory
+	// inventory lists the files of the version inventoried. It lets the merges of one round read the manifests once.
+	inventory   *table.Inventory
+	inventoried *table.Table
 }
 
 // maintain is one round of maintenance. Only the leader of the first partition does it, so that brokers rarely merge
@@ -70,6 +73,7 @@ func (m *maintainer) mergeFiles(ctx context.Context, meter *meter, retention tim
 		return false, err
 	}
 	isIdle := time.Since(time.UnixMilli(current.LastUpdatedMs)) >= retention
+	defer func() { m.inventoried, m.inventory = nil, nil }()
 	moreFolding, foldErr := m.runMerge(ctx, meter, retention, func(g *merge) error { return g.fold(isIdle) })
 	morePacking, packErr := m.runMerge(ctx, meter, retention, (*merge).pack)
 	if err := cmp.Or(foldErr, packErr); err != nil {
@@ -97,10 +101,15 @@ func (m *maintainer) runMerge(
 	g.limits.mergeSize = scaled(&m.merges, m.limits.mergeSize)
 	g.limits.mergeFiles = max(scaled(&m.merges, m.limits.mergeFiles), 2)
 	g.draft = g.table.NewDraft()
-	if g.inventory, err = g.table.Inventory(ctx, meter.pacer(ctx)); err != nil {
-		return false, err
+	if m.inventoried != g.table {
+		m.inventoried = nil
+		if m.inventory, err = g.table.Inventory(ctx, meter.pacer(ctx)); err != nil {
+			return false, err
+		}
 	}
+	g.inventory, m.inventoried = m.inventory, g.table
 	if m.lacksFiles {
+		m.inventoried = nil // OmitMissing changes the inventory.
 		if g.missing, err = g.inventory.OmitMissing(ctx); err != nil {
 			return false, err
 		}

@@ -1,6 +1,8 @@
 package lake
 
 import (
+	"context"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +11,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/lake/table"
+	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
 // newMaintainer commits n rows one by one, and returns a maintainer for their table.
@@ -54,4 +57,21 @@ func TestMetadataFilesAreRemovedBeforeSnapshotsExpire(t *testing.T) {
 			t.Errorf("got %d metadata files, want 10", len(files))
 		}
 	})
+}
+
+func TestRoundWithoutMergesReadsEachManifestOnce(t *testing.T) {
+	f := newFixture(t, config.TableAppend, 1)
+	m := f.newMaintainer(1)
+	reads := map[string]int{}
+	f.store.SetHook(func(_ context.Context, op memstore.Op, phase memstore.Phase) {
+		if phase == memstore.Before && strings.HasSuffix(op.Key, ".avro") {
+			reads[op.Key]++
+		}
+	})
+	meter := m.budget.newMeter()
+	defer meter.close(t.Context())
+	must(m.mergeFiles(t.Context(), meter, time.Hour))
+	if counts := slices.Collect(maps.Values(reads)); !slices.Equal(counts, []int{1, 1}) {
+		t.Errorf("got the reads %v, want one of the manifest list and one of the manifest", reads)
+	}
 }
