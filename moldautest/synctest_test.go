@@ -58,7 +58,8 @@ func TestRetentionDeletesSegments(t *testing.T) {
 // consumeInBackground starts a group member that consumes until the test ends.
 func consumeInBackground(t *testing.T, b *moldautest.Broker, clientID string) *kgo.Client {
 	t.Helper()
-	cl := b.Client(kgo.ClientID(clientID), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
+	// Automatic commits would wait for a mutex while the client retries its join, which stops virtual time.
+	cl := b.Client(kgo.ClientID(clientID), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit(),
 		kgo.Balancers(kgo.RangeBalancer()), kgo.SessionTimeout(45*time.Second), kgo.RebalanceTimeout(time.Minute))
 	go func() {
 		for !cl.PollFetches(context.Background()).IsClientClosed() {

@@ -224,9 +224,12 @@ func TestCommitWithUnknownOutcomeIsNotRepeated(t *testing.T) {
 	b, c := startBroker(t, "events"), newCounter("counts")
 	r := start(t, b, c.Topology, streams.Config{ClientOptions: []kgo.Opt{kgo.RequestRetries(0)}})
 	c.countOnceMore(t, b, r, 1)
-	b.Inject(moldautest.Fault{DropResponse: true, Times: 1, Match: func(req kmsg.Request) bool {
+	hasRecords := func(req kmsg.Request) bool {
 		return !strings.HasSuffix(req.(*kmsg.EndTxnRequest).TransactionalID, "-offsets")
-	}}, "EndTxn")
+	}
+	// The broker commits, but its response is lost. The client's second request does not reveal the outcome either.
+	b.Inject(moldautest.Fault{DropResponse: true, Times: 1, Match: hasRecords}, "EndTxn")
+	b.Inject(moldautest.Fault{Error: "UNKNOWN_SERVER_ERROR", Times: 1, Match: hasRecords}, "EndTxn")
 	c.countOnceMore(t, b, r, 2)
 	c.countOnceMore(t, b, r, 3)
 	r.stop()

@@ -160,7 +160,7 @@ var kinds = map[string]string{
 func (g *schemaWriter) kind(stmts []ast.Stmt) (kind string, nullableSince int, element []ast.Stmt) {
 	for _, stmt := range stmts {
 		switch stmt := stmt.(type) {
-		case *ast.ForStmt:
+		case *ast.RangeStmt:
 			return arrayKind(stmts, stmt.Body.List)
 		case *ast.IfStmt:
 			if stmt.Init != nil && strings.HasPrefix(source(stmt.Init), "present := b.Int8()") {
@@ -199,8 +199,8 @@ func arrayKind(stmts, element []ast.Stmt) (kind string, nullableSince int, _ []a
 	return "array", 0, element
 }
 
-// firstRead returns the name of the first kbin.Reader method that the statements call, without the prefixes "Unsafe"
-// and "Compact".
+// firstRead returns the type that the statements read first, such as "Int32". kmsg reads it with a function such as
+// readInt32, or with a method of the kbin.Reader b.
 func firstRead(stmts []ast.Stmt) (method string) {
 	for _, stmt := range stmts {
 		ast.Inspect(stmt, func(n ast.Node) bool {
@@ -208,8 +208,10 @@ func firstRead(stmts []ast.Stmt) (method string) {
 			if !ok || method != "" {
 				return method == ""
 			}
-			if sel, ok := call.Fun.(*ast.SelectorExpr); ok && source(sel.X) == "b" {
-				method = strings.TrimPrefix(strings.TrimPrefix(sel.Sel.Name, "Unsafe"), "Compact")
+			for _, prefix := range []string{"read", "b."} {
+				if name, ok := strings.CutPrefix(source(call.Fun), prefix); ok {
+					method = name
+				}
 			}
 			return true
 		})
