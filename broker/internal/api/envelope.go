@@ -65,8 +65,12 @@ func (e *envelopeHandler) Envelope(
 	if errors.Is(client.Rejected, kerr.NotController) {
 		return nil, client.Rejected
 	}
+	frame := protocol.AppendResponse(nil, header.CorrelationID, innerResp)
+	if frame == nil {
+		return nil, protocol.ErrStringTooLong
+	}
 	resp := req.ResponseKind().(*kmsg.EnvelopeResponse)
-	resp.ResponseData = protocol.AppendResponse(nil, header.CorrelationID, innerResp)[4:]
+	resp.ResponseData = frame[4:]
 	return resp, nil
 }
 

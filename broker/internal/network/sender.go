@@ -137,9 +137,12 @@ func (s *sender) stageHeader(r *Request) (err error) {
 			return &encodeError{err}
 		}
 		if s.pieces == nil {
-			before := len(s.stage)
-			s.stage = protocol.AppendResponse(s.stage, r.Header.CorrelationID, m)
-			r.responseBytes = int64(len(s.stage) - before)
+			stage := protocol.AppendResponse(s.stage, r.Header.CorrelationID, m)
+			if stage == nil {
+				return &encodeError{protocol.ErrStringTooLong}
+			}
+			r.responseBytes = int64(len(stage) - len(s.stage))
+			s.stage = stage
 			return nil
 		}
 		size = int64(s.pieces.Size())

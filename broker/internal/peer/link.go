@@ -308,6 +308,9 @@ func (l *link) write(req kmsg.Request) error {
 	defer l.client.buffers.Put(buffer)
 	l.correlation++
 	*buffer = l.client.formatter.AppendRequest((*buffer)[:0], req, l.correlation)
+	if *buffer == nil {
+		return protocol.ErrStringTooLong
+	}
 	if n, err := l.conn.Write(*buffer); n < len(*buffer) {
 		return err
 	}

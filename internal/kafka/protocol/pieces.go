@@ -37,7 +37,8 @@ type Pieces struct {
 }
 
 // NewPieces returns an incremental encoder for resp, or nil if resp is small or cannot be split. The encoder owns resp
-// until Append has returned the last piece. NewPieces returns an error if the response is too large for a frame.
+// until Append has returned the last piece. NewPieces returns an error if the response is too large for a frame, or
+// has a string that is too long.
 func NewPieces(resp kmsg.Response) (*Pieces, error) { return splitResponse(resp, minListLength) }
 
 func splitResponse(resp kmsg.Response, minLength int) (*Pieces, error) {
@@ -54,6 +55,9 @@ func splitResponse(resp kmsg.Response, minLength int) (*Pieces, error) {
 	var piece []byte
 	for p.next < p.all.Len() {
 		piece = p.appendElements(piece[:0])
+		if piece == nil {
+			return nil, ErrStringTooLong
+		}
 		p.size += len(piece)
 		if p.size > math.MaxInt32-MaxResponseHeaderSize {
 			return nil, fmt.Errorf("the %s response is larger than %d bytes", KeyName(resp.Key()), math.MaxInt32)
@@ -74,9 +78,12 @@ func longestList(resp reflect.Value) (longest reflect.Value) {
 
 // findList locates the longest array in the encoded response. It sets p.prefix and p.suffix to the bytes before and
 // after the array. It returns false if the array is inside a tagged field, because the field's size prefix would then
-// change with the array.
+// change with the array. It also returns false if the first elements cannot be encoded.
 func (p *Pieces) findList() bool {
 	one, two := p.appendRange(nil, 0, 1), p.appendRange(nil, 0, 2)
+	if two == nil {
+		return false
+	}
 	at := 0
 	for at < len(one) && one[at] == two[at] {
 		at++
@@ -106,10 +113,13 @@ func (p *Pieces) appendLength(dst []byte, n int) []byte {
 }
 
 // appendElements encodes the next p.step array elements into dst. It then adjusts p.step so that the next chunk has
-// about pieceBytes bytes.
+// about pieceBytes bytes. It returns nil if the elements cannot be encoded.
 func (p *Pieces) appendElements(dst []byte) []byte {
 	start, n := len(dst), min(p.step, p.all.Len()-p.next)
 	dst = p.appendRange(dst, p.next, p.next+n)
+	if dst == nil {
+		return nil
+	}
 	from := start + len(p.prefix) + len(p.appendLength(nil, n))
 	size := copy(dst[start:], dst[from:len(dst)-len(p.suffix)])
 	p.next += n

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -57,5 +58,18 @@ func TestSmallResponsesAreNotSplit(t *testing.T) {
 	resp.Topics = make([]kmsg.MetadataResponseTopic, minListLength-1)
 	if p, err := NewPieces(resp); p != nil || err != nil {
 		t.Errorf("got %v, %v", p, err)
+	}
+}
+
+func TestResponseWithAnOversizedStringIsRejected(t *testing.T) {
+	for _, index := range []int{0, 1, 2, minListLength - 1} {
+		resp := &kmsg.CreateTopicsResponse{Version: 7, Topics: make([]kmsg.CreateTopicsResponseTopic, minListLength)}
+		resp.Topics[index].ErrorMessage = new(strings.Repeat("x", maxTextBytes+1))
+		if pieces, _ := NewPieces(resp); pieces != nil {
+			t.Errorf("element %d: NewPieces has accepted the response", index)
+		}
+		if frame := AppendResponse([]byte("before"), 1, resp); frame != nil {
+			t.Errorf("element %d: AppendResponse has returned %d bytes", index, len(frame))
+		}
 	}
 }

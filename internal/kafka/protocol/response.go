@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,8 +11,11 @@ import (
 // MaxResponseHeaderSize is the combined size in bytes of the size prefix and the longest response header.
 const MaxResponseHeaderSize = 4 + 4 + 1
 
-// AppendResponse appends the whole response to dst: size, header and body, in
-// the version that the response carries.
+// ErrStringTooLong indicates that a message cannot be encoded. The encoders of kmsg return nil for such a message.
+var ErrStringTooLong = errors.New("the message has a string that exceeds the protocol's limit of 32767 bytes")
+
+// AppendResponse appends the whole response to dst: size, header and body, in the version that the response carries. It
+// returns nil if the response cannot be encoded (see ErrStringTooLong).
 func AppendResponse(dst []byte, correlationID int32, resp kmsg.Response) []byte {
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
@@ -20,6 +24,9 @@ func AppendResponse(dst []byte, correlationID int32, resp kmsg.Response) []byte 
 		dst = append(dst, 0)
 	}
 	dst = resp.AppendTo(dst)
+	if dst == nil {
+		return nil
+	}
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
 	return dst
 }
