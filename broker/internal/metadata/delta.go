@@ -188,7 +188,7 @@ func (d *Delta) Topics() []TopicChange {
 	var deleted, others []TopicChange
 	for _, id := range slices.SortedFunc(maps.Keys(changed.topics), compareUUID) {
 		c := TopicChange{Old: d.base.TopicByID(id)}
-		c.New, _ = next.topicsByID.get(id)
+		c.New, _ = treeGet(next.topicsByID, id)
 		switch {
 		case c.New == nil && c.Old == nil:
 			// The topic was created and deleted within this Delta.
@@ -216,7 +216,7 @@ type Replica struct {
 func (d *Delta) RemovedReplicas(broker kafka.NodeID) iter.Seq[Replica] {
 	next, changed := d.visible()
 	left := func(id kafka.UUID, partition int32, was *Partition) bool {
-		now, _ := next.topicsByID.get(id)
+		now, _ := treeGet(next.topicsByID, id)
 		return was.HasReplica(broker) && (now == nil || !now.Partition(partition).HasReplica(broker))
 	}
 	return func(yield func(Replica) bool) {
@@ -328,7 +328,7 @@ func Diff(base, next *Image) *Delta {
 func (d *Delta) diffTopic(id kafka.UUID) {
 	partitions := d.changes.topic(id)
 	old := d.base.TopicByID(id)
-	topic, ok := d.next.topicsByID.get(id)
+	topic, ok := treeGet(d.next.topicsByID, id)
 	if !ok {
 		d.changes.former = append(d.changes.former, formerPartition{old, allPartitions})
 		return
@@ -350,13 +350,13 @@ func (d *Delta) diffTopic(id kafka.UUID) {
 // changedKeys yields the keys whose values differ between a and b, including keys that only one of them has.
 func changedKeys[K, V any](a, b tree[K, V], equal func(V, V) bool) iter.Seq[K] {
 	return func(yield func(K) bool) {
-		for key, value := range a.all() {
-			if other, ok := b.get(key); (!ok || !equal(value, other)) && !yield(key) {
+		for key, value := range treeAll(a) {
+			if other, ok := treeGet(b, key); (!ok || !equal(value, other)) && !yield(key) {
 				return
 			}
 		}
-		for key := range b.all() {
-			if _, ok := a.get(key); !ok && !yield(key) {
+		for key := range treeAll(b) {
+			if _, ok := treeGet(a, key); !ok && !yield(key) {
 				return
 			}
 		}

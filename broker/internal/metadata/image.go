@@ -90,7 +90,7 @@ func (im *Image) Feature(name string) int16 {
 	if name == FeatureMetadataVersion {
 		return int16(im.metadataVersion)
 	}
-	level, _ := im.features.get(name)
+	level, _ := treeGet(im.features, name)
 	return level
 }
 
@@ -98,7 +98,7 @@ func (im *Image) Feature(name string) int16 {
 func (im *Image) Features() iter.Seq2[string, int16] {
 	return func(yield func(string, int16) bool) {
 		pending := im.metadataVersion != 0
-		for name, level := range im.features.all() {
+		for name, level := range treeAll(im.features) {
 			if pending && name > FeatureMetadataVersion {
 				pending = false
 				if !yield(FeatureMetadataVersion, int16(im.metadataVersion)) {
@@ -120,34 +120,34 @@ func (im *Image) ELREnabled() bool { return im.Feature(FeatureEligibleLeaderRepl
 
 // Broker returns a broker's registration, or nil.
 func (im *Image) Broker(id kafka.NodeID) *Broker {
-	b, _ := im.brokers.get(id)
+	b, _ := treeGet(im.brokers, id)
 	return b
 }
 
 // NumBrokers returns the number of registered brokers, including fenced ones.
-func (im *Image) NumBrokers() int { return im.brokers.len() }
+func (im *Image) NumBrokers() int { return im.brokers.size }
 
 // Brokers yields the registered brokers, ordered by ID.
-func (im *Image) Brokers() iter.Seq[*Broker] { return values(im.brokers.all()) }
+func (im *Image) Brokers() iter.Seq[*Broker] { return values(treeAll(im.brokers)) }
 
 // Controller returns a controller's registration, or nil.
 func (im *Image) Controller(id kafka.NodeID) *Controller {
-	c, _ := im.controllers.get(id)
+	c, _ := treeGet(im.controllers, id)
 	return c
 }
 
 // Controllers yields the registered controllers, ordered by ID.
-func (im *Image) Controllers() iter.Seq[*Controller] { return values(im.controllers.all()) }
+func (im *Image) Controllers() iter.Seq[*Controller] { return values(treeAll(im.controllers)) }
 
 // Topic returns a topic by name, or nil.
 func (im *Image) Topic(name string) *Topic {
-	t, _ := im.topicsByName.get(name)
+	t, _ := treeGet(im.topicsByName, name)
 	return t
 }
 
 // TopicByID returns the topic with the given ID, or nil if it does not exist.
 func (im *Image) TopicByID(id kafka.UUID) *Topic {
-	t, _ := im.topicsByID.get(id)
+	t, _ := treeGet(im.topicsByID, id)
 	return t
 }
 
@@ -161,20 +161,22 @@ func (im *Image) Partition(tp kafka.TopicPartition) *Partition {
 }
 
 // NumTopics returns the number of topics.
-func (im *Image) NumTopics() int { return im.topicsByName.len() }
+func (im *Image) NumTopics() int { return im.topicsByName.size }
 
 // NumPartitions returns the total number of partitions of all topics.
 func (im *Image) NumPartitions() int { return im.partitions }
 
 // Topics yields the topics in the order of their names.
-func (im *Image) Topics() iter.Seq[*Topic] { return values(im.topicsByName.all()) }
+func (im *Image) Topics() iter.Seq[*Topic] { return values(treeAll(im.topicsByName)) }
 
 // TopicsFrom yields the topics whose names are not less than name, in order.
-func (im *Image) TopicsFrom(name string) iter.Seq[*Topic] { return values(im.topicsByName.from(name)) }
+func (im *Image) TopicsFrom(name string) iter.Seq[*Topic] {
+	return values(treeFrom(im.topicsByName, name))
+}
 
 // Config returns the explicitly set configs of a resource, or nil if it has none. The caller must not modify the map.
 func (im *Image) Config(resource ConfigResource) map[string]string {
-	configs, _ := im.configs.get(resource)
+	configs, _ := treeGet(im.configs, resource)
 	return configs
 }
 
@@ -189,14 +191,14 @@ func (im *Image) GroupConfig(id string) map[string]string {
 }
 
 // Configs yields all resources that have configs, ordered by type and name. The caller must not modify the maps.
-func (im *Image) Configs() iter.Seq2[ConfigResource, map[string]string] { return im.configs.all() }
+func (im *Image) Configs() iter.Seq2[ConfigResource, map[string]string] { return treeAll(im.configs) }
 
 // ClientQuotas yields all quotas.
-func (im *Image) ClientQuotas() iter.Seq[*ClientQuota] { return values(im.quotas.all()) }
+func (im *Image) ClientQuotas() iter.Seq[*ClientQuota] { return values(treeAll(im.quotas)) }
 
 // ClientQuota returns the quotas that are set for exactly the given entity, or nil if there are none.
 func (im *Image) ClientQuota(entity []QuotaEntity) *ClientQuota {
-	q, _ := im.quotas.get(quotaKey(entity))
+	q, _ := treeGet(im.quotas, quotaKey(entity))
 	return q
 }
 
@@ -205,23 +207,23 @@ func (im *Image) NextProducerID() kafka.ProducerID { return max(im.nextProducerI
 
 // ACL returns the ACL with the given ID, or nil if it does not exist.
 func (im *Image) ACL(id kafka.UUID) *AccessControlEntryRecord {
-	acl, _ := im.acls.get(id)
+	acl, _ := treeGet(im.acls, id)
 	return acl
 }
 
 // ACLs yields the ACLs, ordered by ID.
-func (im *Image) ACLs() iter.Seq[*AccessControlEntryRecord] { return values(im.acls.all()) }
+func (im *Image) ACLs() iter.Seq[*AccessControlEntryRecord] { return values(treeAll(im.acls)) }
 
 // ScramCredential returns a user's credential for a mechanism, or nil.
 func (im *Image) ScramCredential(mechanism int8, user string) *UserScramCredentialRecord {
-	s, _ := im.scram.get(scramKey{mechanism, user})
+	s, _ := treeGet(im.scram, scramKey{mechanism, user})
 	return s
 }
 
 // FirstScramCredential returns the credential of the first user, in name order, who has one for mechanism. It returns
 // nil if there is none.
 func (im *Image) FirstScramCredential(mechanism int8) (first *UserScramCredentialRecord) {
-	for _, s := range im.scram.from(scramKey{mechanism: mechanism}) {
+	for _, s := range treeFrom(im.scram, scramKey{mechanism: mechanism}) {
 		if s.Mechanism == mechanism {
 			first = s
 		}
@@ -232,17 +234,19 @@ func (im *Image) FirstScramCredential(mechanism int8) (first *UserScramCredentia
 
 // ScramCredentials yields all SCRAM credentials, ordered by mechanism and user.
 func (im *Image) ScramCredentials() iter.Seq[*UserScramCredentialRecord] {
-	return values(im.scram.all())
+	return values(treeAll(im.scram))
 }
 
 // DelegationToken returns the delegation token with the given ID, or nil if it does not exist.
 func (im *Image) DelegationToken(id string) *DelegationTokenRecord {
-	t, _ := im.tokens.get(id)
+	t, _ := treeGet(im.tokens, id)
 	return t
 }
 
 // DelegationTokens yields the delegation tokens, ordered by ID.
-func (im *Image) DelegationTokens() iter.Seq[*DelegationTokenRecord] { return values(im.tokens.all()) }
+func (im *Image) DelegationTokens() iter.Seq[*DelegationTokenRecord] {
+	return values(treeAll(im.tokens))
+}
 
 // Equal reports whether both Images contain the same metadata, ignoring their offsets.
 func (im *Image) Equal(other *Image) bool {
@@ -262,11 +266,11 @@ func (im *Image) Equal(other *Image) bool {
 func equalDeep[T any](a, b T) bool { return reflect.DeepEqual(a, b) }
 
 func equalTrees[K, V any](a, b tree[K, V], equal func(V, V) bool) bool {
-	if a.len() != b.len() {
+	if a.size != b.size {
 		return false
 	}
-	for key, value := range a.all() {
-		if other, ok := b.get(key); !ok || !equal(value, other) {
+	for key, value := range treeAll(a) {
+		if other, ok := treeGet(b, key); !ok || !equal(value, other) {
 			return false
 		}
 	}

@@ -294,25 +294,25 @@ func TestTreeIsAnOrderedMap(t *testing.T) {
 		for i := range rapid.IntRange(0, 200).Draw(rt, "steps") {
 			key := rapid.IntRange(0, 60).Draw(rt, "key")
 			if rapid.IntRange(0, 2).Draw(rt, "op") == 0 {
-				tr = tr.remove(key)
+				tr = treeRemove(tr, key)
 				delete(model, key)
 			} else {
-				tr = tr.put(key, i)
+				tr = treePut(tr, key, i)
 				model[key] = i
 			}
 		}
 		last, n := -1, 0
-		for key, value := range tr.all() {
+		for key, value := range treeAll(tr) {
 			if key <= last || model[key] != value {
 				rt.Fatalf("%d: %d after %d", key, value, last)
 			}
 			last, n = key, n+1
 		}
-		if n != len(model) || tr.len() != n {
-			rt.Fatalf("%d entries, len %d, want %d", n, tr.len(), len(model))
+		if n != len(model) || tr.size != n {
+			rt.Fatalf("%d entries, len %d, want %d", n, tr.size, len(model))
 		}
 		from := rapid.IntRange(0, 60).Draw(rt, "from")
-		for key := range tr.from(from) {
+		for key := range treeFrom(tr, from) {
 			if key < from {
 				rt.Fatalf("%d from %d", key, from)
 			}

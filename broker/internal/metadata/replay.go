@@ -50,7 +50,7 @@ func (d *Delta) replayOther(record Record) error {
 		*BrokerRegistrationChangeRecord:
 		return d.replayBroker(record)
 	case *RegisterControllerRecord:
-		d.next.controllers = d.next.controllers.put(r.ControllerID, &Controller{
+		d.next.controllers = treePut(d.next.controllers, r.ControllerID, &Controller{
 			ID:               r.ControllerID,
 			IncarnationID:    r.IncarnationID,
 			ZkMigrationReady: r.ZkMigrationReady,
@@ -59,26 +59,26 @@ func (d *Delta) replayOther(record Record) error {
 		})
 		d.changes.controllers[r.ControllerID] = struct{}{}
 	case *UnregisterControllerRecord:
-		d.next.controllers = d.next.controllers.remove(r.ControllerID)
+		d.next.controllers = treeRemove(d.next.controllers, r.ControllerID)
 		d.changes.controllers[r.ControllerID] = struct{}{}
 	case *AccessControlEntryRecord:
-		d.next.acls = d.next.acls.put(r.ID, r)
+		d.next.acls = treePut(d.next.acls, r.ID, r)
 		d.changes.acls = true
 	case *RemoveAccessControlEntryRecord:
-		d.next.acls = d.next.acls.remove(r.ID)
+		d.next.acls = treeRemove(d.next.acls, r.ID)
 		d.changes.acls = true
 	case *UserScramCredentialRecord:
-		d.next.scram = d.next.scram.put(scramKey{r.Mechanism, r.Name}, r)
+		d.next.scram = treePut(d.next.scram, scramKey{r.Mechanism, r.Name}, r)
 		d.changes.scram = true
 	case *RemoveUserScramCredentialRecord:
-		d.next.scram = d.next.scram.remove(scramKey{r.Mechanism, r.Name})
+		d.next.scram = treeRemove(d.next.scram, scramKey{r.Mechanism, r.Name})
 		d.changes.removedScram = append(d.changes.removedScram, scramKey{r.Mechanism, r.Name})
 		d.changes.scram = true
 	case *DelegationTokenRecord:
-		d.next.tokens = d.next.tokens.put(r.TokenID, r)
+		d.next.tokens = treePut(d.next.tokens, r.TokenID, r)
 		d.changes.tokens = true
 	case *RemoveDelegationTokenRecord:
-		d.next.tokens = d.next.tokens.remove(r.TokenID)
+		d.next.tokens = treeRemove(d.next.tokens, r.TokenID)
 		d.changes.tokens = true
 	default:
 		return fmt.Errorf("replay %T: no such record", record)
@@ -87,10 +87,10 @@ func (d *Delta) replayOther(record Record) error {
 }
 
 func (d *Delta) replayTopic(r *TopicRecord) error {
-	if _, ok := d.next.topicsByName.get(r.Name); ok {
+	if _, ok := treeGet(d.next.topicsByName, r.Name); ok {
 		return fmt.Errorf("replay TopicRecord: topic %q exists already", r.Name)
 	}
-	if _, ok := d.next.topicsByID.get(r.TopicID); ok {
+	if _, ok := treeGet(d.next.topicsByID, r.TopicID); ok {
 		return fmt.Errorf("replay TopicRecord: topic id %v exists already", r.TopicID)
 	}
 	d.putTopic(&Topic{Name: r.Name, ID: r.TopicID, partitions: tree[int32, *Partition]{compare: comparePartitionID}})
@@ -100,12 +100,12 @@ func (d *Delta) replayTopic(r *TopicRecord) error {
 }
 
 func (d *Delta) putTopic(t *Topic) {
-	d.next.topicsByName = d.next.topicsByName.put(t.Name, t)
-	d.next.topicsByID = d.next.topicsByID.put(t.ID, t)
+	d.next.topicsByName = treePut(d.next.topicsByName, t.Name, t)
+	d.next.topicsByID = treePut(d.next.topicsByID, t.ID, t)
 }
 
 func (d *Delta) replayPartition(r *PartitionRecord) error {
-	t, ok := d.next.topicsByID.get(r.TopicID)
+	t, ok := treeGet(d.next.topicsByID, r.TopicID)
 	if !ok {
 		return fmt.Errorf("replay PartitionRecord: topic id %v does not exist", r.TopicID)
 	}
@@ -122,7 +122,7 @@ func (d *Delta) replayPartition(r *PartitionRecord) error {
 }
 
 func (d *Delta) replayPartitionChange(r *PartitionChangeRecord) error {
-	t, ok := d.next.topicsByID.get(r.TopicID)
+	t, ok := treeGet(d.next.topicsByID, r.TopicID)
 	if !ok {
 		return fmt.Errorf("replay PartitionChangeRecord: topic id %v does not exist", r.TopicID)
 	}
@@ -143,31 +143,31 @@ func (d *Delta) replayPartitionChange(r *PartitionChangeRecord) error {
 }
 
 func (d *Delta) replayRemoveTopic(r *RemoveTopicRecord) error {
-	t, ok := d.next.topicsByID.get(r.TopicID)
+	t, ok := treeGet(d.next.topicsByID, r.TopicID)
 	if !ok {
 		return fmt.Errorf("replay RemoveTopicRecord: topic id %v does not exist", r.TopicID)
 	}
-	d.next.topicsByID = d.next.topicsByID.remove(t.ID)
-	d.next.topicsByName = d.next.topicsByName.remove(t.Name)
+	d.next.topicsByID = treeRemove(d.next.topicsByID, t.ID)
+	d.next.topicsByName = treeRemove(d.next.topicsByName, t.Name)
 	d.next.partitions -= t.NumPartitions()
 	d.changes.topic(t.ID)
 	d.changes.former = append(d.changes.former, formerPartition{t, allPartitions})
 	resource := ConfigResource{ResourceTopic, t.Name}
-	d.next.configs = d.next.configs.remove(resource)
+	d.next.configs = treeRemove(d.next.configs, resource)
 	d.changes.configs[resource] = struct{}{}
 	return nil
 }
 
 func (d *Delta) replayClearElr(r *ClearElrRecord) error {
 	if r.TopicName == "" {
-		for t := range values(d.next.topicsByName.all()) {
+		for t := range values(treeAll(d.next.topicsByName)) {
 			if err := d.clearElr(t); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	t, ok := d.next.topicsByName.get(r.TopicName)
+	t, ok := treeGet(d.next.topicsByName, r.TopicName)
 	if !ok {
 		return fmt.Errorf("replay ClearElrRecord: topic %q does not exist", r.TopicName)
 	}
@@ -191,7 +191,7 @@ func (d *Delta) clearElr(t *Topic) error {
 func (d *Delta) replayConfig(r *ConfigRecord) {
 	resource := ConfigResource{r.ResourceType, r.ResourceName}
 	d.changes.configs[resource] = struct{}{}
-	old, _ := d.next.configs.get(resource)
+	old, _ := treeGet(d.next.configs, resource)
 	configs := maps.Clone(old)
 	if configs == nil {
 		configs = map[string]string{}
@@ -202,10 +202,10 @@ func (d *Delta) replayConfig(r *ConfigRecord) {
 		configs[r.Name] = *r.Value
 	}
 	if len(configs) == 0 {
-		d.next.configs = d.next.configs.remove(resource)
+		d.next.configs = treeRemove(d.next.configs, resource)
 		return
 	}
-	d.next.configs = d.next.configs.put(resource, configs)
+	d.next.configs = treePut(d.next.configs, resource, configs)
 }
 
 func (d *Delta) replayFeatureLevel(r *FeatureLevelRecord) error {
@@ -222,9 +222,9 @@ func (d *Delta) replayFeatureLevel(r *FeatureLevelRecord) error {
 		// Kafka versions wrote such a record by mistake (KAFKA-18979).
 		return nil
 	case r.Level == 0:
-		d.next.features = d.next.features.remove(r.Name)
+		d.next.features = treeRemove(d.next.features, r.Name)
 	default:
-		d.next.features = d.next.features.put(r.Name, r.Level)
+		d.next.features = treePut(d.next.features, r.Name, r.Level)
 	}
 	d.changes.features = true
 	return nil
@@ -233,7 +233,7 @@ func (d *Delta) replayFeatureLevel(r *FeatureLevelRecord) error {
 func (d *Delta) replayClientQuota(r *ClientQuotaRecord) {
 	key := quotaKey(r.Entity)
 	next := &ClientQuota{Entity: sortedEntity(r.Entity), Values: map[string]float64{}}
-	if old, ok := d.next.quotas.get(key); ok {
+	if old, ok := treeGet(d.next.quotas, key); ok {
 		maps.Copy(next.Values, old.Values)
 	}
 	if r.Remove {
@@ -242,9 +242,9 @@ func (d *Delta) replayClientQuota(r *ClientQuotaRecord) {
 		next.Values[r.Name] = r.Value
 	}
 	if len(next.Values) == 0 {
-		d.next.quotas = d.next.quotas.remove(key)
+		d.next.quotas = treeRemove(d.next.quotas, key)
 	} else {
-		d.next.quotas = d.next.quotas.put(key, next)
+		d.next.quotas = treePut(d.next.quotas, key, next)
 	}
 	d.changes.quotas = true
 }
@@ -252,10 +252,10 @@ func (d *Delta) replayClientQuota(r *ClientQuotaRecord) {
 func (d *Delta) replayBroker(record Record) error {
 	switch r := record.(type) {
 	case *RegisterBrokerRecord:
-		d.next.brokers = d.next.brokers.put(r.BrokerID, brokerOf(r))
+		d.next.brokers = treePut(d.next.brokers, r.BrokerID, brokerOf(r))
 		d.changes.brokers[r.BrokerID] = struct{}{}
 	case *UnregisterBrokerRecord:
-		d.next.brokers = d.next.brokers.remove(r.BrokerID)
+		d.next.brokers = treeRemove(d.next.brokers, r.BrokerID)
 		d.changes.brokers[r.BrokerID] = struct{}{}
 	case *FenceBrokerRecord:
 		return d.changeBroker(&BrokerRegistrationChangeRecord{
@@ -276,7 +276,7 @@ func (d *Delta) replayBroker(record Record) error {
 }
 
 func (d *Delta) changeBroker(r *BrokerRegistrationChangeRecord) error {
-	b, ok := d.next.brokers.get(r.BrokerID)
+	b, ok := treeGet(d.next.brokers, r.BrokerID)
 	switch {
 	case !ok:
 		return fmt.Errorf("replay change of broker %d: it is not registered", r.BrokerID)
@@ -286,7 +286,7 @@ func (d *Delta) changeBroker(r *BrokerRegistrationChangeRecord) error {
 	case r.Fenced < Unfence || r.Fenced > Fence:
 		return fmt.Errorf("replay change of broker %d: fencing change %d is unknown", r.BrokerID, r.Fenced)
 	}
-	d.next.brokers = d.next.brokers.put(b.ID, b.merge(r))
+	d.next.brokers = treePut(d.next.brokers, b.ID, b.merge(r))
 	d.changes.brokers[b.ID] = struct{}{}
 	return nil
 }

@@ -26,7 +26,7 @@ func (im *Image) featureRecords(yield func(Record) bool) bool {
 		!yield(&FeatureLevelRecord{Name: FeatureMetadataVersion, Level: int16(im.metadataVersion)}) {
 		return false
 	}
-	for name, level := range im.features.all() {
+	for name, level := range treeAll(im.features) {
 		if !yield(&FeatureLevelRecord{Name: name, Level: level}) {
 			return false
 		}

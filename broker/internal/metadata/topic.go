@@ -17,20 +17,20 @@ type Topic struct {
 }
 
 // NumPartitions returns the number of partitions of the topic.
-func (t *Topic) NumPartitions() int { return t.partitions.len() }
+func (t *Topic) NumPartitions() int { return t.partitions.size }
 
 // Partition returns the state of a partition of the topic, or nil if it does not exist.
 func (t *Topic) Partition(partition int32) *Partition {
-	p, _ := t.partitions.get(partition)
+	p, _ := treeGet(t.partitions, partition)
 	return p
 }
 
 // Partitions yields the partitions in order.
-func (t *Topic) Partitions() iter.Seq2[int32, *Partition] { return t.partitions.all() }
+func (t *Topic) Partitions() iter.Seq2[int32, *Partition] { return treeAll(t.partitions) }
 
 // withPartition returns the topic with one partition replaced.
 func (t *Topic) withPartition(id int32, p *Partition) *Topic {
-	return &Topic{Name: t.Name, ID: t.ID, partitions: t.partitions.put(id, p)}
+	return &Topic{Name: t.Name, ID: t.ID, partitions: treePut(t.partitions, id, p)}
 }
 
 // Partition is the state of a partition in an Image. It never changes.

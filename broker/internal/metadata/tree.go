@@ -2,9 +2,12 @@ package metadata
 
 import "iter"
 
-// tree is a persistent ordered map. put and remove return a new tree that shares all nodes with the old one except for
-// the path to the key. It is an AVL tree, so with 10,000 keys a path has at most 19 nodes. A tree with only compare set
-// is an empty map.
+// tree is a persistent ordered map. treePut and treeRemove return a new tree that shares all nodes with the old one
+// except for the path to the key. It is an AVL tree, so with 10,000 keys a path has at most 19 nodes. A tree with only
+// compare set is an empty map.
+//
+// tree and treeNode have no methods, because Go would compile them again for each field of Image in every package that
+// uses an Image. It compiles a generic function only where it is called.
 type tree[K, V any] struct {
 	root    *treeNode[K, V]
 	size    int
@@ -20,9 +23,7 @@ type treeNode[K, V any] struct {
 	height int8
 }
 
-func (t tree[K, V]) len() int { return t.size }
-
-func (t tree[K, V]) get(key K) (V, bool) {
+func treeGet[K, V any](t tree[K, V], key K) (V, bool) {
 	for n := t.root; n != nil; {
 		switch order := t.compare(key, n.key); {
 		case order < 0:
@@ -37,8 +38,8 @@ func (t tree[K, V]) get(key K) (V, bool) {
 	return zero, false
 }
 
-func (t tree[K, V]) put(key K, value V) tree[K, V] {
-	root, added := t.putAt(t.root, key, value)
+func treePut[K, V any](t tree[K, V], key K, value V) tree[K, V] {
+	root, added := putAt(t, t.root, key, value)
 	t.root = root
 	if added {
 		t.size++
@@ -46,16 +47,16 @@ func (t tree[K, V]) put(key K, value V) tree[K, V] {
 	return t
 }
 
-func (t tree[K, V]) putAt(n *treeNode[K, V], key K, value V) (_ *treeNode[K, V], added bool) {
+func putAt[K, V any](t tree[K, V], n *treeNode[K, V], key K, value V) (_ *treeNode[K, V], added bool) {
 	if n == nil {
 		return &treeNode[K, V]{key: key, value: value, height: 1}, true
 	}
 	m := *n
 	switch order := t.compare(key, n.key); {
 	case order < 0:
-		m.left, added = t.putAt(n.left, key, value)
+		m.left, added = putAt(t, n.left, key, value)
 	case order > 0:
-		m.right, added = t.putAt(n.right, key, value)
+		m.right, added = putAt(t, n.right, key, value)
 	default:
 		m.value = value
 		return &m, false
@@ -63,22 +64,22 @@ func (t tree[K, V]) putAt(n *treeNode[K, V], key K, value V) (_ *treeNode[K, V],
 	return rebalance(&m), added
 }
 
-func (t tree[K, V]) remove(key K) tree[K, V] {
-	if _, ok := t.get(key); !ok {
+func treeRemove[K, V any](t tree[K, V], key K) tree[K, V] {
+	if _, ok := treeGet(t, key); !ok {
 		return t
 	}
-	t.root = t.removeAt(t.root, key)
+	t.root = removeAt(t, t.root, key)
 	t.size--
 	return t
 }
 
-func (t tree[K, V]) removeAt(n *treeNode[K, V], key K) *treeNode[K, V] {
+func removeAt[K, V any](t tree[K, V], n *treeNode[K, V], key K) *treeNode[K, V] {
 	m := *n
 	switch order := t.compare(key, n.key); {
 	case order < 0:
-		m.left = t.removeAt(n.left, key)
+		m.left = removeAt(t, n.left, key)
 	case order > 0:
-		m.right = t.removeAt(n.right, key)
+		m.right = removeAt(t, n.right, key)
 	case n.left == nil:
 		return n.right
 	case n.right == nil:
@@ -89,40 +90,40 @@ func (t tree[K, V]) removeAt(n *treeNode[K, V], key K) *treeNode[K, V] {
 			next = next.left
 		}
 		m.key, m.value = next.key, next.value
-		m.right = t.removeAt(n.right, next.key)
+		m.right = removeAt(t, n.right, next.key)
 	}
 	return rebalance(&m)
 }
 
-func (n *treeNode[K, V]) heightOf() int8 {
+func heightOf[K, V any](n *treeNode[K, V]) int8 {
 	if n == nil {
 		return 0
 	}
 	return n.height
 }
 
-func (n *treeNode[K, V]) update() {
-	n.height = max(n.left.heightOf(), n.right.heightOf()) + 1
+func updateHeight[K, V any](n *treeNode[K, V]) {
+	n.height = max(heightOf(n.left), heightOf(n.right)) + 1
 }
 
 // rebalance restores the AVL invariant at n, whose subtree heights differ by at most two. It modifies n, so n must not
 // be shared with another tree.
 func rebalance[K, V any](n *treeNode[K, V]) *treeNode[K, V] {
-	switch n.left.heightOf() - n.right.heightOf() {
+	switch heightOf(n.left) - heightOf(n.right) {
 	case 2:
-		if n.left.left.heightOf() < n.left.right.heightOf() {
+		if heightOf(n.left.left) < heightOf(n.left.right) {
 			left := *n.left
 			n.left = rotateLeft(&left)
 		}
 		return rotateRight(n)
 	case -2:
-		if n.right.right.heightOf() < n.right.left.heightOf() {
+		if heightOf(n.right.right) < heightOf(n.right.left) {
 			right := *n.right
 			n.right = rotateRight(&right)
 		}
 		return rotateLeft(n)
 	default:
-		n.update()
+		updateHeight(n)
 		return n
 	}
 }
@@ -130,42 +131,42 @@ func rebalance[K, V any](n *treeNode[K, V]) *treeNode[K, V] {
 func rotateLeft[K, V any](n *treeNode[K, V]) *treeNode[K, V] {
 	up := *n.right
 	n.right = up.left
-	n.update()
+	updateHeight(n)
 	up.left = n
-	up.update()
+	updateHeight(&up)
 	return &up
 }
 
 func rotateRight[K, V any](n *treeNode[K, V]) *treeNode[K, V] {
 	up := *n.left
 	n.left = up.right
-	n.update()
+	updateHeight(n)
 	up.right = n
-	up.update()
+	updateHeight(&up)
 	return &up
 }
 
-// all yields the entries in the order of the keys.
-func (t tree[K, V]) all() iter.Seq2[K, V] {
-	return func(yield func(K, V) bool) { t.root.walk(yield) }
+// treeAll yields the entries in the order of the keys.
+func treeAll[K, V any](t tree[K, V]) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) { walk(t.root, yield) }
 }
 
-func (n *treeNode[K, V]) walk(yield func(K, V) bool) bool {
-	return n == nil || n.left.walk(yield) && yield(n.key, n.value) && n.right.walk(yield)
+func walk[K, V any](n *treeNode[K, V], yield func(K, V) bool) bool {
+	return n == nil || walk(n.left, yield) && yield(n.key, n.value) && walk(n.right, yield)
 }
 
-// from yields the entries whose keys are not less than start, in order.
-func (t tree[K, V]) from(start K) iter.Seq2[K, V] {
-	return func(yield func(K, V) bool) { t.root.walkFrom(start, t.compare, yield) }
+// treeFrom yields the entries whose keys are not less than start, in order.
+func treeFrom[K, V any](t tree[K, V], start K) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) { walkFrom(t.root, start, t.compare, yield) }
 }
 
-func (n *treeNode[K, V]) walkFrom(start K, compare func(a, b K) int, yield func(K, V) bool) bool {
+func walkFrom[K, V any](n *treeNode[K, V], start K, compare func(a, b K) int, yield func(K, V) bool) bool {
 	switch {
 	case n == nil:
 		return true
 	case compare(n.key, start) < 0:
-		return n.right.walkFrom(start, compare, yield)
+		return walkFrom(n.right, start, compare, yield)
 	default:
-		return n.left.walkFrom(start, compare, yield) && yield(n.key, n.value) && n.right.walk(yield)
+		return walkFrom(n.left, start, compare, yield) && yield(n.key, n.value) && walk(n.right, yield)
 	}
 }
