@@ -95,7 +95,7 @@ func (p *partition[S, R]) finishLoad(now time.Time, l *loader[S, R], err error, 
 	p.follow(now, nil, p.rt.image.Load())
 }
 
-func (rt *Runtime[S, R]) recordLoadTime(took time.Duration) {
+func (rt *runtime[S, R]) recordLoadTime(took time.Duration) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	rt.mu.loads++
@@ -103,9 +103,7 @@ func (rt *Runtime[S, R]) recordLoadTime(took time.Duration) {
 	rt.mu.longestLoad = max(rt.mu.longestLoad, took)
 }
 
-// LoadTimes returns the longest and the mean time to load a partition since the runtime started, including the wait for
-// a free loader. Both are zero before the first load.
-func (rt *Runtime[S, R]) LoadTimes() (longest, mean time.Duration) {
+func (rt *runtime[S, R]) LoadTimes() (longest, mean time.Duration) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	return rt.mu.longestLoad, rt.mu.loadTime / time.Duration(max(rt.mu.loads, 1))

@@ -34,7 +34,7 @@ const (
 // partition is the state that Runtime keeps for one partition of the internal topic. Only the goroutine of the
 // partition's event loop accesses it, unless a field's comment states otherwise.
 type partition[S Shard[R], R any] struct {
-	rt   *Runtime[S, R]
+	rt   *runtime[S, R]
 	loop *loop[S, R]
 	tp   kafka.TopicPartition
 	log  *slog.Logger
@@ -49,7 +49,7 @@ type partition[S Shard[R], R any] struct {
 	loadRetries int
 	// closed is set when the runtime has stopped.
 	closed bool
-	// loadsQueued is the number of queued events that will load this partition. It is guarded by Runtime.mu.
+	// loadsQueued is the number of queued events that will load this partition. It is guarded by runtime.mu.
 	loadsQueued int
 
 	// shard and env are valid only in the active state, that is, after the partition has been loaded.
@@ -103,7 +103,7 @@ type read[S any] struct {
 	done func(error)
 }
 
-func newPartition[S Shard[R], R any](rt *Runtime[S, R], l *loop[S, R], tp kafka.TopicPartition) *partition[S, R] {
+func newPartition[S Shard[R], R any](rt *runtime[S, R], l *loop[S, R], tp kafka.TopicPartition) *partition[S, R] {
 	return &partition[S, R]{
 		rt: rt, loop: l, tp: tp, epoch: kafka.NoLeaderEpoch,
 		log: rt.opts.Logger.With("coordinator", rt.opts.Name, "partition", tp.String()),

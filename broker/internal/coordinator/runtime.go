@@ -57,7 +57,51 @@ const AdaptiveLinger time.Duration = -1
 
 // Runtime runs a coordinator's state machines (shards), one for each partition of an internal topic that this broker
 // leads. It is safe for concurrent use. Operations complete only while Run is running.
-type Runtime[S Shard[R], R any] struct {
+//
+// Runtime is an interface to keep the build fast. Go compiles the methods of a generic struct, and of the structs in
+// its fields, again in every package that uses a coordinator.
+type Runtime[S Shard[R], R any] interface {
+	// Run runs the event loops until ctx is done. It then unloads every partition, fails pending operations with
+	// COORDINATOR_NOT_AVAILABLE, and returns after all of the runtime's goroutines have exited.
+	Run(ctx context.Context) error
+
+	// Follow applies a metadata update. It loads or unloads the partitions whose leader changed, and passes the update
+	// to the shards. The replica manager must have applied the update first.
+	Follow(delta *metadata.Delta, image *metadata.Image)
+
+	// PartitionOf returns the partition that a group ID or transactional ID maps to. The leader of that partition is
+	// the ID's coordinator.
+	PartitionOf(id string) kafka.TopicPartition
+
+	// Partitions returns the partitions that this broker coordinates or is loading, in unspecified order.
+	Partitions() []kafka.TopicPartition
+
+	// Submit runs op on the partition's shard. It calls done exactly once, when all state that op wrote or read is
+	// committed or when the operation has failed. done runs on an event loop and must not block. It receives an error
+	// from op or from the log (see ResponseError), or COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR,
+	// COORDINATOR_NOT_AVAILABLE or REQUEST_TIMED_OUT.
+	Submit(tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error), done func(error))
+
+	// Write is like Submit but waits for the result. If ctx is done first, Write returns ctx.Err(). In that case op may
+	// still run, so the caller must not read variables that op sets.
+	Write(ctx context.Context, tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error)) error
+
+	// Read runs op on the committed state of the partition's shard and then calls done, without waiting for
+	// replication. op must not modify the shard. For state that is never written to the log, such as heartbeat times,
+	// op sees the latest value.
+	Read(tp kafka.TopicPartition, op func(s S), done func(error))
+
+	// EndTransaction appends a transaction marker after all earlier writes to the partition, and replays it. It calls
+	// done as Submit does.
+	EndTransaction(tp kafka.TopicPartition, m Marker, done func(error))
+
+	// LoadTimes returns the longest and the mean time to load a partition since the runtime started, including the wait
+	// for a free loader. Both are zero before the first load.
+	LoadTimes() (longest, mean time.Duration)
+}
+
+// runtime implements Runtime.
+type runtime[S Shard[R], R any] struct {
 	opts  Options[S, R]
 	loops []*loop[S, R]
 	// loading is a semaphore that limits the number of concurrent loads.
@@ -77,12 +121,12 @@ type Runtime[S Shard[R], R any] struct {
 }
 
 // New returns a Runtime that has no partitions yet.
-func New[S Shard[R], R any](opts Options[S, R]) *Runtime[S, R] {
+func New[S Shard[R], R any](opts Options[S, R]) Runtime[S, R] {
 	invariant.Assert(
 		opts.Topic != "" && opts.Log != nil && opts.Codec != nil && opts.NewShard != nil && opts.Logger != nil,
 		"runtime %q is missing a required option", opts.Name)
 	opts.Threads = max(opts.Threads, 1)
-	rt := &Runtime[S, R]{opts: opts, loading: make(chan struct{}, opts.Threads)}
+	rt := &runtime[S, R]{opts: opts, loading: make(chan struct{}, opts.Threads)}
 	rt.image.Store(metadata.EmptyImage())
 	rt.mu.partitions = make(map[kafka.TopicPartition]*partition[S, R])
 	for range opts.Threads {
@@ -91,7 +135,7 @@ func New[S Shard[R], R any](opts Options[S, R]) *Runtime[S, R] {
 	return rt
 }
 
-func (rt *Runtime[S, R]) settings() Settings {
+func (rt *runtime[S, R]) settings() Settings {
 	var s Settings
 	if rt.opts.Settings != nil {
 		s = rt.opts.Settings()
@@ -105,9 +149,7 @@ func (rt *Runtime[S, R]) settings() Settings {
 	return s
 }
 
-// Run runs the event loops until ctx is done. It then unloads every partition, fails pending operations with
-// COORDINATOR_NOT_AVAILABLE, and returns after all of the runtime's goroutines have exited.
-func (rt *Runtime[S, R]) Run(ctx context.Context) error {
+func (rt *runtime[S, R]) Run(ctx context.Context) error {
 	var g errgroup.Group
 	for _, l := range rt.loops {
 		g.Go(func() error {
@@ -126,9 +168,7 @@ func (rt *Runtime[S, R]) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Follow applies a metadata update. It loads or unloads the partitions whose leader changed, and passes the update to
-// the shards. The replica manager must have applied the update first.
-func (rt *Runtime[S, R]) Follow(delta *metadata.Delta, image *metadata.Image) {
+func (rt *runtime[S, R]) Follow(delta *metadata.Delta, image *metadata.Image) {
 	rt.image.Store(image)
 	topics := delta.Topics()
 	for _, change := range topics {
@@ -152,7 +192,7 @@ func (rt *Runtime[S, R]) Follow(delta *metadata.Delta, image *metadata.Image) {
 	}
 }
 
-func (rt *Runtime[S, R]) applyLeaderChange(tp kafka.TopicPartition, p *metadata.Partition) {
+func (rt *runtime[S, R]) applyLeaderChange(tp kafka.TopicPartition, p *metadata.Partition) {
 	if p.Leader == rt.opts.NodeID {
 		rt.load(tp, p.LeaderEpoch)
 	} else {
@@ -162,7 +202,7 @@ func (rt *Runtime[S, R]) applyLeaderChange(tp kafka.TopicPartition, p *metadata.
 
 // load makes this broker the coordinator of a partition that it leads in the given epoch. The log is read in the
 // background.
-func (rt *Runtime[S, R]) load(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) {
+func (rt *runtime[S, R]) load(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	if rt.mu.closed {
@@ -184,7 +224,7 @@ func (rt *Runtime[S, R]) load(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) 
 
 // unload stops coordinating a partition because another broker leads it in the given epoch. It has no effect if the
 // partition was loaded in a later epoch. With NoLeaderEpoch, which is used for a deleted partition, it always unloads.
-func (rt *Runtime[S, R]) unload(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) {
+func (rt *runtime[S, R]) unload(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) {
 	if p := rt.partition(tp); p != nil {
 		p.loop.post(func(now time.Time) {
 			if epoch == kafka.NoLeaderEpoch || epoch >= p.epoch {
@@ -195,9 +235,7 @@ func (rt *Runtime[S, R]) unload(tp kafka.TopicPartition, epoch kafka.LeaderEpoch
 	}
 }
 
-// PartitionOf returns the partition that a group ID or transactional ID maps to. The leader of that partition is the
-// ID's coordinator.
-func (rt *Runtime[S, R]) PartitionOf(id string) kafka.TopicPartition {
+func (rt *runtime[S, R]) PartitionOf(id string) kafka.TopicPartition {
 	n := rt.opts.DefaultPartitions
 	if topic := rt.image.Load().Topic(rt.opts.Topic); topic != nil {
 		n = int32(topic.NumPartitions())
@@ -205,12 +243,11 @@ func (rt *Runtime[S, R]) PartitionOf(id string) kafka.TopicPartition {
 	return rt.topicPartition(kafka.CoordinatorPartition(id, n))
 }
 
-func (rt *Runtime[S, R]) topicPartition(id int32) kafka.TopicPartition {
+func (rt *runtime[S, R]) topicPartition(id int32) kafka.TopicPartition {
 	return kafka.TopicPartition{Topic: rt.opts.Topic, Partition: id}
 }
 
-// Partitions returns the partitions that this broker coordinates or is loading, in unspecified order.
-func (rt *Runtime[S, R]) Partitions() []kafka.TopicPartition {
+func (rt *runtime[S, R]) Partitions() []kafka.TopicPartition {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	tps := make([]kafka.TopicPartition, 0, len(rt.mu.partitions))
@@ -220,38 +257,27 @@ func (rt *Runtime[S, R]) Partitions() []kafka.TopicPartition {
 	return tps
 }
 
-// Submit runs op on the partition's shard. It calls done exactly once, when all state that op wrote or read is
-// committed or when the operation has failed. done runs on an event loop and must not block. It receives an error from
-// op or from the log (see ResponseError), or COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR, COORDINATOR_NOT_AVAILABLE
-// or REQUEST_TIMED_OUT.
-func (rt *Runtime[S, R]) Submit(
+func (rt *runtime[S, R]) Submit(
 	tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error), done func(error),
 ) {
 	rt.post(tp, func(p *partition[S, R], now time.Time) { p.execute(now, op, done) }, done)
 }
 
-// Write is like Submit but waits for the result. If ctx is done first, Write returns ctx.Err(). In that case op may
-// still run, so the caller must not read variables that op sets.
-func (rt *Runtime[S, R]) Write(
+func (rt *runtime[S, R]) Write(
 	ctx context.Context, tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error),
 ) error {
 	return Wait(ctx, func(done func(error)) { rt.Submit(tp, op, done) })
 }
 
-// Read runs op on the committed state of the partition's shard and then calls done, without waiting for replication. op
-// must not modify the shard. For state that is never written to the log, such as heartbeat times, op sees the latest
-// value.
-func (rt *Runtime[S, R]) Read(tp kafka.TopicPartition, op func(s S), done func(error)) {
+func (rt *runtime[S, R]) Read(tp kafka.TopicPartition, op func(s S), done func(error)) {
 	rt.post(tp, func(p *partition[S, R], _ time.Time) { p.read(op, done) }, done)
 }
 
-// EndTransaction appends a transaction marker after all earlier writes to the partition, and replays it. It calls done
-// as Submit does.
-func (rt *Runtime[S, R]) EndTransaction(tp kafka.TopicPartition, m Marker, done func(error)) {
+func (rt *runtime[S, R]) EndTransaction(tp kafka.TopicPartition, m Marker, done func(error)) {
 	rt.post(tp, func(p *partition[S, R], now time.Time) { p.endTransaction(now, m, done) }, done)
 }
 
-func (rt *Runtime[S, R]) post(tp kafka.TopicPartition, event func(*partition[S, R], time.Time), done func(error)) {
+func (rt *runtime[S, R]) post(tp kafka.TopicPartition, event func(*partition[S, R], time.Time), done func(error)) {
 	p := rt.partition(tp)
 	if p == nil {
 		done(kerr.NotCoordinator)
@@ -298,14 +324,14 @@ func Wait(ctx context.Context, submit func(done func(error))) error {
 	}
 }
 
-func (rt *Runtime[S, R]) partition(tp kafka.TopicPartition) *partition[S, R] {
+func (rt *runtime[S, R]) partition(tp kafka.TopicPartition) *partition[S, R] {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	return rt.mu.partitions[tp]
 }
 
 // drop removes an unloaded partition from the runtime, unless a new load is already queued.
-func (rt *Runtime[S, R]) drop(p *partition[S, R]) {
+func (rt *runtime[S, R]) drop(p *partition[S, R]) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	if p.loadsQueued == 0 {
@@ -313,6 +339,6 @@ func (rt *Runtime[S, R]) drop(p *partition[S, R]) {
 	}
 }
 
-func (rt *Runtime[S, R]) loopOf(tp kafka.TopicPartition) *loop[S, R] {
+func (rt *runtime[S, R]) loopOf(tp kafka.TopicPartition) *loop[S, R] {
 	return rt.loops[int(uint32(tp.Partition))%len(rt.loops)]
 }

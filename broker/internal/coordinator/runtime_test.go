@@ -104,7 +104,7 @@ func (wordCodec) Decode(key, _ []byte) (string, error) {
 type fixture struct {
 	t   *testing.T
 	log *coordinatortest.Log
-	rt  *coordinator.Runtime[*wordShard, string]
+	rt  coordinator.Runtime[*wordShard, string]
 
 	mu      sync.Mutex
 	unloads []error

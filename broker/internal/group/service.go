@@ -42,7 +42,7 @@ type Options struct {
 // concurrent use, and Run must be running.
 type Service struct {
 	opts       Options
-	runtime    *coordinator.Runtime[*Shard, Record]
+	runtime    coordinator.Runtime[*Shard, Record]
 	resolver   *resolver
 	shareJobs  chan *share.Job
 	rebalances map[*common.Kind]*atomic.Int64

@@ -20,7 +20,7 @@ import (
 type Coordinator struct {
 	opts    *Options
 	stats   *Stats
-	runtime *coordinator.Runtime[*sharestate.Shard, sharestate.Record]
+	runtime coordinator.Runtime[*sharestate.Shard, sharestate.Record]
 }
 
 func newCoordinator(opts *Options, stats *Stats) *Coordinator {

@@ -60,7 +60,7 @@ type Service struct {
 	Stats Stats
 
 	opts       Options
-	runtime    *coordinator.Runtime[*shard, txnstate.Record]
+	runtime    coordinator.Runtime[*shard, txnstate.Record]
 	markers    *batchSender[kafka.ProducerID, Markers]
 	additions  *batchSender[string, Addition]
 	listClient *peer.Client
