@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -133,7 +134,7 @@ func ReadClientProperties(file string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	values, err := config.ReadProperties(text)
+	values, err := propfile.ParseMap(text)
 	if err == nil {
 		err = config.ResolveProviders(values, config.Sources{Environ: os.Environ(), ReadFile: os.ReadFile})
 	}

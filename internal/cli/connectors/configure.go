@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/connect/api"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
@@ -67,7 +67,7 @@ func parseConnector(text []byte) (c api.CreateRequest, err error) {
 	case bytes.HasPrefix(start, []byte("[")):
 		return c, errors.New("the file has a JSON array, but must have one connector")
 	case !bytes.HasPrefix(start, []byte("{")):
-		c.Config, err = config.ReadProperties(text)
+		c.Config, err = propfile.ParseMap(text)
 		return c, err
 	}
 	if err := json.Unmarshal(text, &c); err != nil || c.Config != nil {

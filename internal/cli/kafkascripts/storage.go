@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -88,7 +89,7 @@ func readProperties(file string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return config.ReadProperties(text)
+	return propfile.ParseMap(text)
 }
 
 func runStorageFormat(ctx context.Context, in *invocation) error {

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/base/saferegexp"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/masking"
 )
 
@@ -141,7 +141,7 @@ func (p provider) read(path, key string) (string, error) {
 
 // findProperty returns the value of a key in the text of the properties file at path.
 func findProperty(text, path, key string) (string, error) {
-	properties, err := config.ReadProperties([]byte(text))
+	properties, err := propfile.ParseMap([]byte(text))
 	if err != nil {
 		// The parser's error could quote the file.
 		return "", fmt.Errorf("%s is not a valid properties file", path)

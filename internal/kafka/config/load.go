@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"moldau.dev/moldau/internal/base/propfile"
 )
 
 // Sources specifies where Load reads a node's configuration. In increasing order of precedence, the sources are
@@ -127,7 +129,7 @@ func (l *loader) readSources() error {
 			return fmt.Errorf("read the configuration: %w. "+
 				"Pass the path of a server.properties file, or omit it to start with the defaults", err)
 		}
-		properties, err := parseProperties(text)
+		properties, err := propfile.Parse(text)
 		if err != nil {
 			l.fail(fmt.Errorf("read the configuration %s: %w", l.src.File, err))
 		}

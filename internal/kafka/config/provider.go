@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/base/saferegexp"
 )
 
@@ -166,7 +167,7 @@ func (l *loader) fileProvider(allowed []string) provider {
 		if err != nil {
 			return "", false, fmt.Errorf("could not read properties from file %s: %w", path, err)
 		}
-		properties, err := parseProperties(text)
+		properties, err := propfile.Parse(text)
 		if err != nil {
 			return "", false, fmt.Errorf("could not read properties from file %s: %w", path, err)
 		}

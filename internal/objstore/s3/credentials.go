@@ -14,8 +14,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"golang.org/x/sync/singleflight"
 
+	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/base/vfs"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/objstore/httpstore"
 )
@@ -185,7 +185,7 @@ func readCredentialsFile(name string) (credentials.Value, error) {
 	if err != nil {
 		return credentials.Value{}, err
 	}
-	properties, err := config.ReadProperties(data)
+	properties, err := propfile.ParseMap(data)
 	if err != nil {
 		return credentials.Value{}, errors.New("it is not a valid properties file") // The cause may quote a secret.
 	}

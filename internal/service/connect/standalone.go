@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -131,7 +132,7 @@ func (o Standalone) loadSettings() (*settings, error) {
 	if err != nil {
 		return nil, err
 	}
-	given, err := config.ReadProperties(text)
+	given, err := propfile.ParseMap(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", o.File, err)
 	}

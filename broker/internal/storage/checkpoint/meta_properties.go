@@ -10,9 +10,9 @@ import (
 	"time"
 	"unicode/utf16"
 
+	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // MetaPropertiesFile is the name of the file that identifies a log directory.
@@ -111,7 +111,7 @@ func escapeProperty(value string) string {
 }
 
 func parseMetaProperties(name string, data []byte) (MetaProperties, error) {
-	props, err := config.ReadProperties(data)
+	props, err := propfile.ParseMap(data)
 	if err != nil {
 		return MetaProperties{}, corruptf(name, "%v", err)
 	}

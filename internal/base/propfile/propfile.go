@@ -1,4 +1,5 @@
-package config
+// Package propfile parses Java properties files, as java.util.Properties does.
+package propfile
 
 import (
 	"cmp"
@@ -9,20 +10,20 @@ import (
 	"unicode/utf8"
 )
 
-// property is one entry of a properties file with the line it starts on.
-type property struct {
+// Property is one entry of a properties file with the line it starts on.
+type Property struct {
 	Name, Value string
 	Line        int
 }
 
-// parseProperties parses a Java properties file. The text is ISO 8859-1. A key and its value are separated by "=", ":"
+// Parse parses a Java properties file. The text is ISO 8859-1. A key and its value are separated by "=", ":"
 // or white space. Lines that start with # or ! are comments, and a trailing backslash continues a line. Keys and values
 // may contain the escapes \t, \n, \r, \f and \uXXXX. References of the form "${...}" are left for the config providers.
 //
 // Duplicate keys are returned in file order. The error lists every malformed line, and the valid entries are returned
 // along with it.
-func parseProperties(text []byte) ([]property, error) {
-	var out []property
+func Parse(text []byte) ([]Property, error) {
+	var out []Property
 	var errs []error
 	s := lineScanner{text: text}
 	for s.next() {
@@ -33,14 +34,14 @@ func parseProperties(text []byte) ([]property, error) {
 			errs = append(errs, fmt.Errorf("line %d: %w", s.start, err))
 			continue
 		}
-		out = append(out, property{Name: n, Value: v, Line: s.start})
+		out = append(out, Property{Name: n, Value: v, Line: s.start})
 	}
 	return out, errors.Join(errs...)
 }
 
-// ReadProperties parses an arbitrary Java properties file and returns the last value of each key.
-func ReadProperties(text []byte) (map[string]string, error) {
-	entries, err := parseProperties(text)
+// ParseMap is like Parse, but returns the last value of each key.
+func ParseMap(text []byte) (map[string]string, error) {
+	entries, err := Parse(text)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package config
+package propfile
 
 import (
 	"bytes"
@@ -30,7 +30,7 @@ func latin1UTF8(b []byte) []byte {
 	return out
 }
 
-func asMap(list []property) map[string]string {
+func asMap(list []Property) map[string]string {
 	m := map[string]string{}
 	for _, p := range list {
 		m[p.Name] = p.Value
@@ -38,7 +38,7 @@ func asMap(list []property) map[string]string {
 	return m
 }
 
-func TestParsePropertiesMatchesJava(t *testing.T) {
+func TestParseMatchesJava(t *testing.T) {
 	golden, err := os.ReadFile("testdata/properties.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestParsePropertiesMatchesJava(t *testing.T) {
 		if err := json.Unmarshal([]byte(line), &[]any{&input, &want}); err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
-		list, err := parseProperties(latin1(input))
+		list, err := Parse(latin1(input))
 		if (err != nil) != (want == nil) {
 			t.Errorf("%q: error %v, want %v", input, err, want)
 		}
@@ -64,25 +64,25 @@ func TestParsePropertiesMatchesJava(t *testing.T) {
 	}
 }
 
-func TestParsePropertiesReportsLineNumbers(t *testing.T) {
-	list, err := parseProperties([]byte("# one\n\na=1,\\\n  2\n\rb=3\r\nc=4"))
-	want := []property{{"a", "1,2", 3}, {"b", "3", 6}, {"c", "4", 7}}
+func TestParseReportsLineNumbers(t *testing.T) {
+	list, err := Parse([]byte("# one\n\na=1,\\\n  2\n\rb=3\r\nc=4"))
+	want := []Property{{"a", "1,2", 3}, {"b", "3", 6}, {"c", "4", 7}}
 	if diff := cmp.Diff(want, list); err != nil || diff != "" {
 		t.Errorf("%v\n%s", err, diff)
 	}
-	if _, err := parseProperties([]byte("a=1\nb=\\u12")); err == nil || !strings.Contains(err.Error(), "line 2") {
+	if _, err := Parse([]byte("a=1\nb=\\u12")); err == nil || !strings.Contains(err.Error(), "line 2") {
 		t.Errorf("a malformed escape: %v", err)
 	}
 }
 
-// FuzzProperties checks that the parser does not panic, and compares it with a third-party parser on input without
+// FuzzParse checks that the parser does not panic, and compares it with a third-party parser on input without
 // escapes.
-func FuzzProperties(f *testing.F) {
+func FuzzParse(f *testing.F) {
 	for _, seed := range []string{"a=b", "a=b\\\r\n c", "a\\u0041 : x\\", "# c\n!d\nk", "\\u00", "=\\", "a=\xff\x00"} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		list, err := parseProperties(b)
+		list, err := Parse(b)
 		for _, p := range list {
 			if p.Line < 1 || p.Line > 1+strings.Count(string(b), "\n")+strings.Count(string(b), "\r") {
 				t.Errorf("%q is on line %d", p.Name, p.Line)
