@@ -6,15 +6,15 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
 // BenchmarkIngestAvro converts records of about 150 bytes with ten fields. test/perf measures a whole broker.
 func BenchmarkIngestAvro(b *testing.B) {
-	f := newFixture(b, config.TableAppend, 1)
-	f.settings.PartitionBy = []config.PartitionField{{Column: "kafka.timestamp", Transform: "day"}}
+	f := newFixture(b, tableconfig.Append, 1)
+	f.settings.PartitionBy = []tableconfig.PartitionField{{Column: "kafka.timestamp", Transform: "day"}}
 	fields := ""
 	for i := range 5 {
 		fields += fmt.Sprintf(`,{"name":"n%d","type":"long"},{"name":"s%[1]d","type":"string"}`, i)

@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"moldau.dev/moldau/internal/base/httperror"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/datafile"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/registryclient"
@@ -59,7 +59,7 @@ func singleColumn(name string, t *row.Type, decode func([]byte) (any, error)) *f
 
 // decoder finds the format of each record in one round. It is not safe for concurrent use.
 type decoder struct {
-	settings config.TopicTable
+	settings tableconfig.Topic
 	// subject and keySubject are the subjects of the topic's values and keys.
 	subject, keySubject string
 	registry            registryclient.Transport
@@ -87,7 +87,7 @@ type lookupResult struct {
 
 func newDecoder(
 	topic string,
-	settings config.TopicTable,
+	settings tableconfig.Topic,
 	registry registryclient.Transport,
 	cache *serde.Cache,
 ) *decoder {
@@ -100,7 +100,7 @@ func newDecoder(
 			return bytes.Clone(b), nil
 		}),
 	}
-	if settings.Mode == config.TableDebezium {
+	if settings.Mode == tableconfig.Debezium {
 		d.text = singleColumn(valueColumn, stringType, unwrapJSONEvent)
 		d.binary = failingFormat(errNoEvent)
 	}
@@ -156,7 +156,7 @@ func (d *decoder) formatOf(ctx context.Context, in *input) (_ *format, payload [
 func (d *decoder) keyPrefix(ctx context.Context, in *input) (int, error) {
 	_, rest, isFramed := schema.ReadID(in.Key)
 	isKeyID := func(h record.Header) bool { return h.Key == schema.KeyIDHeader && h.Value != nil }
-	if d.settings.Mode != config.TableDebezium || !d.settings.UsesSchemas || !isFramed ||
+	if d.settings.Mode != tableconfig.Debezium || !d.settings.UsesSchemas || !isFramed ||
 		slices.ContainsFunc(in.Headers, isKeyID) {
 		return 0, nil
 	}
@@ -283,7 +283,7 @@ type rowCodec interface {
 // newFormat returns the format for a schema. For Protobuf, indexes select the message, and encodedIndexes is their
 // form in a record.
 func (d *decoder) newFormat(s *serde.Schema, indexes []int, encodedIndexes []byte) *format {
-	isEvent := d.settings.Mode == config.TableDebezium
+	isEvent := d.settings.Mode == tableconfig.Debezium
 	codec, err := newCodec(s.Parsed(), indexes)
 	switch {
 	case errors.Is(err, row.ErrRecursive) && !isEvent:

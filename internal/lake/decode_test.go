@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -17,8 +17,8 @@ func TestLongPartitionValueLeadsToErrorRow(t *testing.T) {
 		"truncate[1024]": {"value": long},
 		"bucket[4]":      {"value": long},
 	} {
-		f := newFixture(t, config.TableAppend, 1)
-		f.settings.PartitionBy = []config.PartitionField{{Column: valueColumn, Transform: transform}}
+		f := newFixture(t, tableconfig.Append, 1)
+		f.settings.PartitionBy = []tableconfig.PartitionField{{Column: valueColumn, Transform: transform}}
 		f.produceValues(long, long[1:])
 		f.mustIngest()
 		f.expectRows(want, testRow{"value": long[1:]})
@@ -28,15 +28,15 @@ func TestLongPartitionValueLeadsToErrorRow(t *testing.T) {
 func TestDebeziumIgnoresSchemaIDOfKeyOnlyIfKeysHaveSchemas(t *testing.T) {
 	inHeader := []record.Header{{Key: schema.KeyIDHeader, Value: []byte(framed(3, ""))}}
 	for _, c := range []struct {
-		mode       config.TableMode
+		mode       tableconfig.Mode
 		hasSubject bool
 		headers    []record.Header
 		wantRows   int
 	}{
-		{config.TableDebezium, true, nil, 1},
-		{config.TableDebezium, true, inHeader, 4},
-		{config.TableDebezium, false, nil, 4},
-		{config.TableUpsert, true, nil, 4},
+		{tableconfig.Debezium, true, nil, 1},
+		{tableconfig.Debezium, true, inHeader, 4},
+		{tableconfig.Debezium, false, nil, 4},
+		{tableconfig.Upsert, true, nil, 4},
 	} {
 		f := newFixture(t, c.mode, 1)
 		if c.hasSubject {
@@ -62,7 +62,7 @@ func TestDebeziumIgnoresSchemaIDOfKeyOnlyIfKeysHaveSchemas(t *testing.T) {
 }
 
 func TestDebeziumDocumentGoesToColumnValue(t *testing.T) {
-	f := newFixture(t, config.TableDebezium, 1)
+	f := newFixture(t, tableconfig.Debezium, 1)
 	send := func(key, value string) { f.produce(0, plain, record.Record{Key: []byte(key), Value: []byte(value)}) }
 	send("a", `{"op":"c","after":"{\"_id\":1}"}`)
 	f.mustIngest()

@@ -20,8 +20,8 @@ import (
 
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/lake/table"
 	"moldau.dev/moldau/internal/objstore"
@@ -38,7 +38,7 @@ type fixture struct {
 	registryDelay time.Duration
 
 	mu          sync.Mutex
-	settings    config.TopicTable
+	settings    tableconfig.Topic
 	leaderEpoch kafka.LeaderEpoch
 	logs        []fakeLog
 	// responses maps the path of a registry request to its response. registryErr fails all requests.
@@ -57,10 +57,10 @@ type abortedTransaction struct{ first, marker kafka.Offset }
 
 const producerID = 7
 
-func newFixture(t testing.TB, mode config.TableMode, partitions int) *fixture {
+func newFixture(t testing.TB, mode tableconfig.Mode, partitions int) *fixture {
 	return &fixture{
 		t: t, store: memstore.New(), logs: make([]fakeLog, partitions), responses: map[string]any{},
-		settings: config.TopicTable{
+		settings: tableconfig.Topic{
 			Enabled: true, Mode: mode, UsesSchemas: true,
 			CommitInterval: time.Second, MaintenanceInterval: 3 * time.Second, SnapshotRetention: 10 * time.Second,
 		},
@@ -69,7 +69,7 @@ func newFixture(t testing.TB, mode config.TableMode, partitions int) *fixture {
 
 func (f *fixture) Store() objstore.Store             { return f.store }
 func (*fixture) CheckWritable() error                { return nil }
-func (*fixture) Settings() config.IcebergSettings    { return config.IcebergSettings{CPUPercent: 100} }
+func (*fixture) Settings() tableconfig.Broker        { return tableconfig.Broker{CPUPercent: 100} }
 func (*fixture) Topics() ([]string, <-chan struct{}) { return []string{"t"}, nil }
 
 func (f *fixture) Topic(string) (source.Topic, bool) {

@@ -12,7 +12,7 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/columns"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/lake/table"
@@ -213,7 +213,7 @@ func (r *round) accept(ctx context.Context, in *input) error {
 	if r.records > 0 && (isLate || r.upserts.size >= r.upsertSize || r.rows.fileCount() >= r.maxFiles) {
 		return errFull
 	}
-	if r.topic.Config.Mode != config.TableAppend {
+	if r.topic.Config.Mode != tableconfig.Append {
 		var err error
 		if in.keyPrefix, err = r.rows.decoder.keyPrefix(ctx, in); err != nil {
 			return err

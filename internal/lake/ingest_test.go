@@ -15,8 +15,8 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/httperror"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/objstore/memstore"
 	"moldau.dev/moldau/internal/schema"
 )
@@ -50,7 +50,7 @@ func avroRecord(fields string) string {
 }
 
 func TestTopicWithoutSchemaGetsValueColumns(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues(`{"a":1}`, "\xff", framed(9, "x"))
 	f.produce(0, plain, record.Record{Key: []byte("k"), Headers: []record.Header{{Key: "h\xff", Value: []byte("v")}}})
 	f.mustIngest()
@@ -59,7 +59,7 @@ func TestTopicWithoutSchemaGetsValueColumns(t *testing.T) {
 }
 
 func TestColumnsFollowSchemas(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.register(1, "AVRO", avroRecord(`{"name":"id","type":"int"},{"name":"kafka","type":"string"}`))
 	f.register(2, "AVRO", avroRecord(`{"name":"id","type":"string"}`))
 	f.register(3, "PROTOBUF", `syntax="proto3"; message A { A next = 1; } message B { int64 id = 1; }`)
@@ -80,7 +80,7 @@ func TestColumnsFollowSchemas(t *testing.T) {
 }
 
 func TestUndecodableRecordsBecomeRowsWithErrors(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.register(1, "AVRO", avroRecord(`{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}}`))
 	tooLate := framed(1, "\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01")
 	f.produceValues(framed(1, ""), framed(9, "x"), "text", tooLate, framed(1, "\x02"))
@@ -97,7 +97,7 @@ func TestUndecodableRecordsBecomeRowsWithErrors(t *testing.T) {
 }
 
 func TestUnavailableRegistryDelaysRows(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.register(1, "AVRO", `"string"`)
 	f.produceValues(framed(1, "\x02x"))
 	failures := []error{errors.New("refused"), &httperror.Error{Code: 404}, &httperror.Error{Code: 40301}}
@@ -112,7 +112,7 @@ func TestUnavailableRegistryDelaysRows(t *testing.T) {
 }
 
 func TestDebeziumEventsAreAppliedByKey(t *testing.T) {
-	f := newFixture(t, config.TableDebezium, 1)
+	f := newFixture(t, tableconfig.Debezium, 1)
 	send := func(key, value string) { f.produce(0, plain, record.Record{Key: []byte(key), Value: []byte(value)}) }
 	send("a", `{"op":"c","after":{"n":1}}`)
 	send("b", `{"schema":{},"payload":{"op":"r","after":{"n":2}}}`)
@@ -133,16 +133,16 @@ func TestDebeziumEventsAreAppliedByKey(t *testing.T) {
 }
 
 func TestModeOfTableCannotChange(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.mustIngest()
-	f.settings.Mode = config.TableUpsert
+	f.settings.Mode = tableconfig.Upsert
 	if err := f.ingest(); err == nil || !strings.Contains(err.Error(), "iceberg.mode") {
 		t.Errorf("got %v, want an error about iceberg.mode", err)
 	}
 }
 
 func TestTableContinuesWhereTruncatedLogDiverges(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues("a", "lost")
 	f.mustIngest()
 	f.logs[0].batches, f.logs[0].end, f.leaderEpoch = f.logs[0].batches[:1], 1, 1
@@ -152,7 +152,7 @@ func TestTableContinuesWhereTruncatedLogDiverges(t *testing.T) {
 }
 
 func TestDivergenceIsFoundAlthoughOffsetsAreEqual(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues("a", "lost")
 	f.mustIngest()
 	f.logs[0].batches, f.logs[0].end, f.leaderEpoch = f.logs[0].batches[:1], 1, 1
@@ -165,7 +165,7 @@ func TestDivergenceIsFoundAlthoughOffsetsAreEqual(t *testing.T) {
 }
 
 func TestVanishedTableIsNotReplaced(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues("a")
 	task := f.newTask()
 	must(task.ingest(t.Context()))
@@ -182,7 +182,7 @@ func TestVanishedTableIsNotReplaced(t *testing.T) {
 }
 
 func TestReplacedLeaderDoesNotRewindTable(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues("a")
 	stale := f.logs[0]
 	f.leaderEpoch = 1
@@ -196,7 +196,7 @@ func TestReplacedLeaderDoesNotRewindTable(t *testing.T) {
 }
 
 func TestDeletedRecordsAreCounted(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues("a")
 	f.mustIngest()
 	f.produceValues("b", "c", "d")
@@ -209,7 +209,7 @@ func TestDeletedRecordsAreCounted(t *testing.T) {
 }
 
 func TestDamagedBatchStopsOnlyItsPartition(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 2)
+	f := newFixture(t, tableconfig.Append, 2)
 	f.produceValues("damaged")
 	f.produce(1, plain, record.Record{Value: []byte("intact")})
 	f.logs[0].batches[0][record.HeaderSize+7]++
@@ -220,8 +220,8 @@ func TestDamagedBatchStopsOnlyItsPartition(t *testing.T) {
 }
 
 func TestRoundMayEndInsideBatch(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
-	f.settings.PartitionBy = []config.PartitionField{{Column: "kafka.offset", Transform: "identity"}}
+	f := newFixture(t, tableconfig.Append, 1)
+	f.settings.PartitionBy = []tableconfig.PartitionField{{Column: "kafka.offset", Transform: "identity"}}
 	f.produce(0, committed, make([]record.Record, maxRoundFiles+5)...)
 	f.mustIngest()
 	if current := f.load(); len(f.rows(current)) != maxRoundFiles+5 || len(current.Snapshots) != 2 {
@@ -230,8 +230,8 @@ func TestRoundMayEndInsideBatch(t *testing.T) {
 }
 
 func TestUpsertsRespectLimitOfFiles(t *testing.T) {
-	f := newFixture(t, config.TableUpsert, 1)
-	f.settings.PartitionBy = []config.PartitionField{{Column: "kafka.offset", Transform: "identity"}}
+	f := newFixture(t, tableconfig.Upsert, 1)
+	f.settings.PartitionBy = []tableconfig.PartitionField{{Column: "kafka.offset", Transform: "identity"}}
 	records := make([]record.Record, 2*maxRoundFiles+5)
 	for i := range records {
 		records[i] = record.Record{Key: fmt.Append(nil, i), Value: []byte("v")}
@@ -251,7 +251,7 @@ func TestUpsertsRespectLimitOfFiles(t *testing.T) {
 
 // Each record has another schema ID, and each request to the registry takes a second.
 func TestSlowBatchDoesNotHoldWorker(t *testing.T) {
-	for _, mode := range []config.TableMode{config.TableAppend, config.TableUpsert} {
+	for _, mode := range []tableconfig.Mode{tableconfig.Append, tableconfig.Upsert} {
 		bubble.Test(t, func(t *testing.T) {
 			f := newFixture(t, mode, 1)
 			f.registryDelay = time.Second
@@ -276,7 +276,7 @@ func TestSlowBatchDoesNotHoldWorker(t *testing.T) {
 }
 
 func TestRejectedCommitsDoNotFillStore(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues("a")
 	f.mustIngest()
 	f.produceValues("b")

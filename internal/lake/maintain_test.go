@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/table"
 )
 
@@ -23,7 +23,7 @@ func (f *fixture) newMaintainer(n int) *maintainer {
 }
 
 func TestLostFileDoesNotStopMerges(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	m := f.newMaintainer(5)
 	lost := f.keys(".parquet")[2]
 	data, _ := f.store.Get(lost)
@@ -45,7 +45,7 @@ func TestLostFileDoesNotStopMerges(t *testing.T) {
 // Each metadata file lists all snapshots, so keeping these files as long as the snapshots would take quadratic space.
 func TestMetadataFilesAreRemovedBeforeSnapshotsExpire(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFixture(t, config.TableAppend, 1)
+		f := newFixture(t, tableconfig.Append, 1)
 		f.settings.SnapshotRetention = 24 * time.Hour
 		m := f.newMaintainer(15)
 		time.Sleep(2 * time.Minute)

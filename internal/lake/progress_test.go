@@ -11,15 +11,15 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/testtier"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/lake/table"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
 func TestRejectedMergesDoNotFillStore(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	m := f.newMaintainer(5)
 	f.rejectCommits()
 	for range 20 {
@@ -49,7 +49,7 @@ func (f *fixture) produceWithWriters(t *testing.T, records int, writers ...*Writ
 func TestSlowMergeSucceedsOnBusyTable(t *testing.T) {
 	testtier.RequireFull(t)
 	bubble.Test(t, func(t *testing.T) {
-		f := newFixture(t, config.TableAppend, 1)
+		f := newFixture(t, tableconfig.Append, 1)
 		f.settings.MaintenanceInterval = 10 * time.Second
 		f.newMaintainer(150) // This is the backlog of an interruption of maintenance.
 		var reads int
@@ -83,9 +83,9 @@ func (l partitionLeader) Topic(name string) (source.Topic, bool) {
 func TestSlowWriterIsNotStarved(t *testing.T) {
 	testtier.RequireFull(t)
 	bubble.Test(t, func(t *testing.T) {
-		f := newFixture(t, config.TableAppend, 2)
+		f := newFixture(t, tableconfig.Append, 2)
 		f.settings.MaintenanceInterval = 10 * time.Second
-		f.settings.PartitionBy = []config.PartitionField{{Column: "kafka.offset", Transform: "bucket[200]"}}
+		f.settings.PartitionBy = []tableconfig.PartitionField{{Column: "kafka.offset", Transform: "bucket[200]"}}
 		f.produce(1, plain, make([]record.Record, 1000)...)
 		f.store.SetHook(func(_ context.Context, op memstore.Op, phase memstore.Phase) {
 			if op.Kind == memstore.Create && strings.HasSuffix(op.Key, ".parquet") && phase == memstore.Before {
@@ -103,7 +103,7 @@ func TestSlowWriterIsNotStarved(t *testing.T) {
 
 func TestIdleTableAtSizeLimitKeepsSnapshots(t *testing.T) {
 	testtier.RequireFull(t)
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.settings.SnapshotRetention = 24 * time.Hour
 	m := f.newMaintainer(1)
 	must(0, m.commit(t.Context(), f.load().NewDraft(), time.Hour, func(c *table.Checkpoint) error {
@@ -125,7 +125,7 @@ func TestIdleTableAtSizeLimitKeepsSnapshots(t *testing.T) {
 }
 
 func TestRepairOfDivergenceIsCommittedOnce(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues("a", "lost")
 	f.mustIngest()
 	f.logs[0].batches, f.logs[0].end, f.leaderEpoch = f.logs[0].batches[:1], 1, 1
@@ -146,7 +146,7 @@ func TestRepairOfDivergenceIsCommittedOnce(t *testing.T) {
 func TestMetadataFilesAreRemovedDespiteLateListing(t *testing.T) {
 	testtier.RequireFull(t)
 	bubble.Test(t, func(t *testing.T) {
-		f := newFixture(t, config.TableAppend, 1)
+		f := newFixture(t, tableconfig.Append, 1)
 		f.store.SetFaults(memstore.Faults{ListDelay: 2 * time.Second})
 		f.produceWithWriters(t, 200, f.newWriter())
 		time.Sleep(time.Minute)
@@ -158,7 +158,7 @@ func TestMetadataFilesAreRemovedDespiteLateListing(t *testing.T) {
 
 func TestHintSurvivesPausedWriter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFixture(t, config.TableAppend, 1)
+		f := newFixture(t, tableconfig.Append, 1)
 		f.newMaintainer(1)
 		f.produceValues("v")
 		f.store.SetHook(func(_ context.Context, op memstore.Op, _ memstore.Phase) {
@@ -198,7 +198,7 @@ func (b *slowBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Respon
 
 func TestIdlePartitionsDoNotKeepWriterBusy(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := newFixture(t, config.TableAppend, 300)
+		f := newFixture(t, tableconfig.Append, 300)
 		for p := range f.logs {
 			f.produce(p, plain, record.Record{Value: []byte("v")})
 		}

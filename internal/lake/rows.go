@@ -12,7 +12,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/columns"
 	"moldau.dev/moldau/internal/lake/datafile"
 	"moldau.dev/moldau/internal/lake/table"
@@ -53,9 +53,9 @@ var (
 
 // builtinFields returns the fields that every row has. They come first, so a field of the value with the same name
 // gets a suffix.
-func builtinFields(mode config.TableMode) []row.Field {
+func builtinFields(mode tableconfig.Mode) []row.Field {
 	fields := []row.Field{{Name: kafkaColumn, Type: kafkaType}}
-	if mode != config.TableAppend {
+	if mode != tableconfig.Append {
 		fields = append(fields, row.Field{Name: keyColumn, Type: bytesType})
 	}
 	return fields
@@ -64,7 +64,7 @@ func builtinFields(mode config.TableMode) []row.Field {
 // rowWriter turns the records of one round into data files. It adds the columns that they need to the table.
 type rowWriter struct {
 	task     *task
-	settings config.TopicTable
+	settings tableconfig.Topic
 	draft    *table.Draft
 	decoder  *decoder
 	// table is the newest version that the round has seen. It has the schemas and specs of all files.
@@ -91,7 +91,7 @@ func (w *rowWriter) write(ctx context.Context, in *input) error {
 		return err
 	}
 	values, problem := f.decode(payload)
-	if w.settings.Mode != config.TableAppend && in.Key == nil {
+	if w.settings.Mode != tableconfig.Append && in.Key == nil {
 		problem = errNoKey
 	}
 	if errors.Is(problem, errDeleted) {
@@ -145,7 +145,7 @@ func (w *rowWriter) encode(ctx context.Context, f *format, in *input, values []a
 	key := cloneValue(in.Key)
 	w.kafka = append(w.kafka[:0], in.partition, int64(in.offset), timestamp, key, headers, errorValue, raw)
 	w.values = append(w.values[:0], w.kafka)
-	if w.settings.Mode != config.TableAppend {
+	if w.settings.Mode != tableconfig.Append {
 		w.values = append(w.values, cloneValue(in.rowKey()))
 	}
 	w.values = append(w.values, values...)
@@ -231,7 +231,7 @@ func (w *rowWriter) changeFor(t *table.Table, fields []row.Field) (_ *table.Chan
 }
 
 // builtinColumnsLast moves the built-in columns behind the value's columns, where they disturb SELECT * least.
-func builtinColumnsLast(all []iceberg.NestedField, mode config.TableMode) []iceberg.NestedField {
+func builtinColumnsLast(all []iceberg.NestedField, mode tableconfig.Mode) []iceberg.NestedField {
 	builtin := builtinFields(mode)
 	rank := func(c iceberg.NestedField) int {
 		return slices.IndexFunc(builtin, func(f row.Field) bool { return f.Name == c.Name })

@@ -17,8 +17,8 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/table"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
@@ -29,7 +29,7 @@ import (
 func TestTableMatchesLogDespiteFaults(t *testing.T) {
 	testtier.RequireFull(t)
 	for seed := range uint64(12) {
-		mode := []config.TableMode{config.TableAppend, config.TableUpsert}[seed%2]
+		mode := []tableconfig.Mode{tableconfig.Append, tableconfig.Upsert}[seed%2]
 		t.Run(fmt.Sprint(mode, seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := &simulation{fixture: newFixture(t, mode, 2), random: rand.New(rand.NewPCG(seed, 0))}
@@ -118,7 +118,7 @@ func (s *simulation) injectFaults() {
 func (s *simulation) produceRandomly(step int) {
 	if step%40 == 20 { // Change the partition spec.
 		s.mu.Lock()
-		s.settings.PartitionBy = []config.PartitionField{
+		s.settings.PartitionBy = []tableconfig.PartitionField{
 			{Column: "value", Transform: fmt.Sprintf("bucket[%d]", step/40+1)},
 		}
 		s.mu.Unlock()
@@ -153,11 +153,11 @@ func (s *simulation) check(current *table.Table) {
 		records++
 		identity := fmt.Sprintf("%d@%d", p.partition, p.offset)
 		text := identity + "=" + string(p.value)
-		if s.settings.Mode == config.TableUpsert {
+		if s.settings.Mode == tableconfig.Upsert {
 			identity = string(p.key)
 		}
 		want[identity] = text
-		if p.value == nil && s.settings.Mode == config.TableUpsert {
+		if p.value == nil && s.settings.Mode == tableconfig.Upsert {
 			delete(want, identity)
 		}
 	}
@@ -201,8 +201,8 @@ func (s *simulation) checkSettled() {
 // TestFoldingKeepsRows checks the table after each merge of a large table with few updates. That leads to minor folds,
 // and to major folds that need several merges.
 func TestFoldingKeepsRows(t *testing.T) {
-	s := &simulation{fixture: newFixture(t, config.TableUpsert, 2), random: rand.New(rand.NewPCG(1, 0))}
-	s.settings.PartitionBy = []config.PartitionField{{Column: "kafka.key", Transform: "bucket[3]"}}
+	s := &simulation{fixture: newFixture(t, tableconfig.Upsert, 2), random: rand.New(rand.NewPCG(1, 0))}
+	s.settings.PartitionBy = []tableconfig.PartitionField{{Column: "kafka.key", Transform: "bucket[3]"}}
 	s.settings.SnapshotRetention = time.Hour
 	for key := range 200 {
 		r := record.Record{Key: fmt.Append(nil, 0, "/", key)}

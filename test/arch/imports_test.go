@@ -89,6 +89,14 @@ func TestEmbeddedBrokerLinksNoPebble(t *testing.T) {
 	checkNotLinked(t, runtime, "use internal/streams/plan or internal/sql/api instead", "broker", "moldautest")
 }
 
+// The key tables change often, and each change rebuilds and reruns the tests of every package that depends on them.
+func TestLibrariesDoNotDependOnKeyTables(t *testing.T) {
+	checkNotLinked(t, []string{"internal/kafka/config"}, "pass the settings in a struct, like those of saslconfig",
+		"broker/internal/peer", "broker/internal/storage/checkpoint", "broker/internal/tiering/metalog",
+		"internal/lake", "internal/objstore/cloud", "internal/schema/serde", "internal/security/sasl",
+		"internal/sql/engine", "internal/sql/pgwire", "internal/sql/restapi", "internal/sql/sqltest", "streams")
+}
+
 // checkNotLinked fails the test if one of the roots imports a forbidden package, directly or not.
 func checkNotLinked(t *testing.T, forbidden []string, hint string, roots ...string) {
 	packages, seen := readPackages(t), map[string]bool{}

@@ -31,7 +31,7 @@ func (be Backend) clientSettings() access.Clients {
 		c.Properties["security.protocol"] = strings.TrimPrefix(c.Properties["security.protocol"], "SASL_")
 		mechanism := b.SASL.InterBrokerMechanism
 		settings, _ := b.SASLOf(own.Name, mechanism) // Package authn has logged the error, and the login will fail.
-		c.Login = &sasl.Options{SASL: settings, Mechanism: mechanism, Listener: own.Name}
+		c.Login = &sasl.Options{Settings: settings, Mechanism: mechanism, Listener: own.Name}
 	}
 	return c
 }

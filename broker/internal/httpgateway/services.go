@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/security/authorizer"
 	"moldau.dev/moldau/broker/internal/security/certs"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/saslconfig"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/schema/validation"
 	"moldau.dev/moldau/internal/security/scram"
@@ -148,7 +149,8 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 		enabled, _ := b.ListenerValue(users.Name, "sasl.enabled.mechanisms")
 		cluster.Mechanisms = strings.Split(strings.ReplaceAll(enabled, " ", ""), ",")
 		cluster.SubjectClaim, _ = b.ListenerValue(users.Name, "sasl.oauthbearer.sub.claim.name")
-		if claim, ok := b.Value(config.SASLPrefix(users.Name, "OAUTHBEARER") + "sasl.oauthbearer.sub.claim.name"); ok {
+		prefix := saslconfig.KeyPrefix(users.Name, "OAUTHBEARER")
+		if claim, ok := b.Value(prefix + "sasl.oauthbearer.sub.claim.name"); ok {
 			cluster.SubjectClaim = claim
 		}
 	}

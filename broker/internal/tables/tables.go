@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/objstore"
 )
@@ -53,7 +54,7 @@ type Manager struct {
 // table is the state of a topic that has iceberg.enable=true.
 type table struct {
 	topicID kafka.UUID
-	config  config.TopicTable
+	config  tableconfig.Topic
 	// progress is the writer's last report. Before the first one, it has only CompleteAt.
 	progress source.Progress
 }
@@ -92,7 +93,7 @@ func (m *Manager) Follow(delta *metadata.Delta, image *metadata.Image) {
 
 // updateLocked brings the state of a topic up to date, and reports whether it has added or removed a table.
 func (m *Manager) updateLocked(name string, image *metadata.Image) bool {
-	var settings config.TopicTable
+	var settings tableconfig.Topic
 	topic, old := image.Topic(name), m.tables[name]
 	// The key has no default on the broker, so the configuration of most topics does not have to be resolved.
 	if topic != nil && image.TopicConfig(name)["iceberg.enable"] != "" {
@@ -138,7 +139,7 @@ func (m *Manager) Store() objstore.Store { return m.opts.Store }
 func (m *Manager) CheckWritable() error { return m.opts.CheckWritable() }
 
 // Settings implements source.Broker.
-func (m *Manager) Settings() config.IcebergSettings { return m.opts.Config().Iceberg }
+func (m *Manager) Settings() tableconfig.Broker { return m.opts.Config().Iceberg }
 
 // Topics implements source.Broker.
 func (m *Manager) Topics() (names []string, changed <-chan struct{}) {

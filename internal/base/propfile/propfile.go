@@ -16,9 +16,9 @@ type Property struct {
 	Line        int
 }
 
-// Parse parses a Java properties file. The text is ISO 8859-1. A key and its value are separated by "=", ":"
-// or white space. Lines that start with # or ! are comments, and a trailing backslash continues a line. Keys and values
-// may contain the escapes \t, \n, \r, \f and \uXXXX. References of the form "${...}" are left for the config providers.
+// Parse parses a Java properties file. The text is ISO 8859-1. A key and its value are separated by "=", ":" or white
+// space. Lines that start with # or ! are comments, and a trailing backslash continues a line. Keys and values may
+// contain the escapes \t, \n, \r, \f and \uXXXX. References of the form "${...}" are left for the config providers.
 //
 // Duplicate keys are returned in file order. The error lists every malformed line, and the valid entries are returned
 // along with it.

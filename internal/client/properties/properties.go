@@ -160,7 +160,7 @@ func (s *Security) openSASL(values map[string]string, access Access) error {
 	}
 	settings.Kerberos.TicketCache = getenv("KRB5CCNAME")
 	s.login = sasl.Options{
-		SASL: settings, Mechanism: cmp.Or(own["sasl.mechanism"], sasl.GSSAPI), Files: access.Files,
+		Settings: settings, Mechanism: cmp.Or(own["sasl.mechanism"], sasl.GSSAPI), Files: access.Files,
 	}
 	s.SASL, err = sasl.OpenClient(s.login)
 	if err != nil && own["sasl.mechanism"] == "" {

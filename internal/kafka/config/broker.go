@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/saslconfig"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 )
 
 // Broker is the effective configuration of this node: the static configuration from Load, with the dynamic
@@ -68,7 +70,7 @@ type Broker struct {
 	ScrubSettings
 	Store   StoreSettings
 	Backup  BackupSettings
-	Iceberg IcebergSettings
+	Iceberg tableconfig.Broker
 	GroupCoordinatorSettings
 	ShareSettings
 	TransactionSettings
@@ -76,7 +78,7 @@ type Broker struct {
 	Balancer BalancerSettings
 
 	// SASL holds the SASL settings without per-listener overrides. SASLOf applies the overrides.
-	SASL             SASL
+	SASL             saslconfig.Settings
 	DelegationTokens DelegationTokens
 
 	// TopicDefaults is the configuration of a topic without overrides. It holds the values of broker keys such as

@@ -198,6 +198,19 @@ type MaskedField struct {
 	Path []string
 }
 
+// MaskFor returns the fields to hide when principal reads topic, in the form of serde.Mask. The result is empty if no
+// field is hidden.
+func (h HTTP) MaskFor(principal, topic string) map[string][][]string {
+	mask := map[string][][]string{}
+	for _, field := range h.MaskedFields {
+		// Ignore the error, because the topic pattern was validated when the configuration was loaded.
+		if matches, _ := path.Match(field.Topics, topic); matches && !slices.Contains(h.UnmaskedUsers, principal) {
+			mask[field.Path[0]] = append(mask[field.Path[0]], field.Path[1:])
+		}
+	}
+	return mask
+}
+
 func httpSettings(v values, raw map[string]string) HTTP {
 	// By default, each HTTP service, such as the REST proxy, follows moldau.http.listener. If that listener is
 	// disabled, the service is disabled too. If that listener has port 0, the service also gets an ephemeral port.

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 )
 
 // icebergTopicKeys are the topic keys for Iceberg tables. Apache Kafka does not have them.
@@ -17,8 +19,8 @@ var icebergTopicKeys = []Key{
 			"Retention and compaction keep each record until it is in the table.",
 	},
 	{
-		Name: "iceberg.mode", Type: String, Default: string(TableAppend), Importance: Medium, MoldauOnly: true,
-		Validator: oneOf{string(TableAppend), string(TableUpsert), string(TableDebezium)},
+		Name: "iceberg.mode", Type: String, Default: string(tableconfig.Append), Importance: Medium, MoldauOnly: true,
+		Validator: oneOf{string(tableconfig.Append), string(tableconfig.Upsert), string(tableconfig.Debezium)},
 		Doc: "How records become rows: append adds a row for each record, upsert replaces or deletes the row with " +
 			"the record's key, and debezium applies change events by key. The mode of a table cannot change.",
 	},
@@ -92,22 +94,10 @@ var icebergKeys = []Key{
 // TableNamespace is the namespace of the tables in the built-in catalog.
 const TableNamespace = "moldau"
 
-// IcebergSettings holds a broker's settings for Iceberg tables.
-type IcebergSettings struct {
-	CPUPercent int // moldau.iceberg.cpu.percent
-	Catalog    CatalogSettings
-}
-
-// CatalogSettings holds the keys moldau.iceberg.catalog.*. URL is empty if the built-in catalog is used.
-type CatalogSettings struct {
-	URL, Warehouse, Namespace           string
-	Token, Credential, OAuth2URL, Scope string
-}
-
-func icebergSettings(v values) IcebergSettings {
-	return IcebergSettings{
+func icebergSettings(v values) tableconfig.Broker {
+	return tableconfig.Broker{
 		CPUPercent: v.int("moldau.iceberg.cpu.percent"),
-		Catalog: CatalogSettings{
+		Catalog: tableconfig.Catalog{
 			URL:        strings.TrimSuffix(v.text("moldau.iceberg.catalog.url"), "/"),
 			Warehouse:  v.text("moldau.iceberg.catalog.warehouse"),
 			Namespace:  v.text("moldau.iceberg.catalog.namespace"),
@@ -119,41 +109,17 @@ func icebergSettings(v values) IcebergSettings {
 	}
 }
 
-// TableMode is a value of iceberg.mode.
-type TableMode string
-
-// These are the ways in which records become rows.
-const (
-	TableAppend   TableMode = "append"
-	TableUpsert   TableMode = "upsert"
-	TableDebezium TableMode = "debezium"
-)
-
-// TopicTable holds the settings of a topic's Iceberg table.
-type TopicTable struct {
-	Enabled bool      // iceberg.enable
-	Mode    TableMode // iceberg.mode
-	// PartitionBy is iceberg.partition.by, with the value auto resolved. It is empty for an unpartitioned table.
-	PartitionBy    []PartitionField
-	UsesSchemas    bool          // iceberg.schema.enable
-	CommitInterval time.Duration // iceberg.commit.interval.ms
-	// SnapshotRetention is iceberg.snapshot.retention.ms, but at least MaintenanceInterval.
-	SnapshotRetention time.Duration
-	// MaintenanceInterval is the time between two rounds of merging files and removing unused ones.
-	MaintenanceInterval time.Duration
-}
-
-func topicTable(v values) TopicTable {
-	t := TopicTable{
+func topicTable(v values) tableconfig.Topic {
+	t := tableconfig.Topic{
 		Enabled:        v.bool("iceberg.enable"),
-		Mode:           TableMode(v.text("iceberg.mode")),
+		Mode:           tableconfig.Mode(v.text("iceberg.mode")),
 		UsesSchemas:    v.bool("iceberg.schema.enable"),
 		CommitInterval: v.duration("iceberg.commit.interval.ms", time.Millisecond),
 	}
 	t.MaintenanceInterval = 10 * t.CommitInterval
 	t.SnapshotRetention = max(v.duration("iceberg.snapshot.retention.ms", time.Millisecond), t.MaintenanceInterval)
 	text := v.text("iceberg.partition.by")
-	if text == "auto" && t.Mode == TableAppend {
+	if text == "auto" && t.Mode == tableconfig.Append {
 		text = "day(kafka.timestamp)"
 	}
 	t.PartitionBy, _ = parsePartitioning(text) // The key's validator has accepted the text.
@@ -183,14 +149,6 @@ func (b *Broker) ValidateTableTopic(name string, overrides map[string]string) er
 	return nil
 }
 
-// PartitionField is one element of iceberg.partition.by.
-type PartitionField struct {
-	// Column is the name of the source column. The names of nested fields are separated by dots.
-	Column string
-	// Transform has the form of the Iceberg specification, such as "identity", "day" or "bucket[16]".
-	Transform string
-}
-
 // maxPartitionFields is the maximum number of elements in iceberg.partition.by.
 const maxPartitionFields = 8
 
@@ -200,11 +158,11 @@ var partitionField = regexp.MustCompile(
 	`^\s*(?:(\w+)\s*\(\s*(?:(\d+)\s*,\s*)?([^\s(),]+)\s*\)|([^\s(),]+))\s*(?:,|$)`)
 
 // parsePartitioning parses a partition spec in the syntax of Spark's PARTITIONED BY.
-func parsePartitioning(text string) (fields []PartitionField, _ error) {
+func parsePartitioning(text string) (fields []tableconfig.PartitionField, _ error) {
 	if text == "auto" || text == "none" {
 		return nil, nil
 	}
-	seen := map[PartitionField]bool{}
+	seen := map[tableconfig.PartitionField]bool{}
 	for text != "" || fields == nil {
 		m := partitionField.FindStringSubmatch(text)
 		if m == nil {
@@ -212,7 +170,7 @@ func parsePartitioning(text string) (fields []PartitionField, _ error) {
 		}
 		text = text[len(m[0]):]
 		name, width := strings.ToLower(m[1]), m[2]
-		field := PartitionField{Column: m[3] + m[4], Transform: strings.TrimSuffix(name, "s")}
+		field := tableconfig.PartitionField{Column: m[3] + m[4], Transform: strings.TrimSuffix(name, "s")}
 		kind := field
 		switch field.Transform {
 		case "year", "month", "day", "hour":

@@ -6,63 +6,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"moldau.dev/moldau/internal/kafka/saslconfig"
 )
-
-// SASL holds the values of the sasl.* keys for inbound and outbound authentication. Each field is named after its key.
-// The struct contains secrets and must not be logged.
-type SASL struct {
-	EnabledMechanisms                         []string
-	InterBrokerMechanism, ControllerMechanism string
-	MaxReceiveSize                            int
-	MaxReauth                                 time.Duration // connections.max.reauth.ms
-	FailedDelay                               time.Duration // connection.failed.authentication.delay.ms
-	JAASConfig, JAASFile                      string
-	// Classes maps each key that names a Java class to its value, which is empty if the key is not set.
-	Classes map[string]string
-	// Retry is the backoff between SASL login attempts (sasl.login.retry.backoff.*).
-	Retry    Backoff
-	Kerberos Kerberos
-	OAuth    OAuth
-}
-
-// Backoff holds the initial and the maximum delay of an exponential back-off that doubles after each failure.
-type Backoff struct{ First, Max time.Duration }
-
-// Kerberos holds the values of the sasl.kerberos.* keys.
-type Kerberos struct {
-	ServiceName       string
-	Rules             []string
-	RenewWindowFactor float64
-	// ConfFile is the path of krb5.conf. TicketCache is the path of the credential cache that kinit writes. No
-	// configuration key sets TicketCache.
-	ConfFile, TicketCache string
-}
-
-// OAuth holds the values of the sasl.oauthbearer.* and sasl.login.* keys.
-type OAuth struct {
-	JWKSURL                string
-	JWKSRefresh, ClockSkew time.Duration
-	JWKSRetry              Backoff
-	Audiences              []string
-	Issuer, SubjectClaim   string
-	// AnyAudience and AnyIssuer are the values of sasl.oauthbearer.allow.unverified.audience and
-	// sasl.oauthbearer.allow.unverified.issuer.
-	AnyAudience, AnyIssuer bool
-
-	TokenURL, ClientID, ClientSecret, Scope string
-	RefreshWindowFactor                     float64
-	// ConnectTimeout and ReadTimeout are 0 if they are not configured.
-	ConnectTimeout, ReadTimeout time.Duration
-	Assertion                   Assertion
-}
-
-// Assertion holds the values of the sasl.oauthbearer.assertion.* keys.
-type Assertion struct {
-	File, TemplateFile, KeyFile, Passphrase, Algorithm string
-	Audience, Issuer, Subject                          string
-	Lifetime, NotBefore                                time.Duration
-	HasID                                              bool
-}
 
 // DelegationTokens holds the values of the delegation.token.* keys.
 type DelegationTokens struct {
@@ -72,24 +18,19 @@ type DelegationTokens struct {
 	ExpiryCheckInterval         time.Duration
 }
 
-// SASLPrefix returns the key prefix for one SASL mechanism on one listener.
-func SASLPrefix(listener, mechanism string) string {
-	return strings.ToLower("listener.name." + listener + "." + mechanism + ".")
-}
-
 // SASLOf returns the SASL settings of one mechanism on a listener, or of the listener itself if mechanism is empty. It
 // returns an error if a value is invalid.
 //
 // The order of precedence is listener.name.<listener>.<mechanism>.<key>, then listener.name.<listener>.<key>, then
 // <key>. As in Apache Kafka, sasl.jaas.config applies only in the first form.
-func (b *Broker) SASLOf(listener, mechanism string) (SASL, error) {
+func (b *Broker) SASLOf(listener, mechanism string) (saslconfig.Settings, error) {
 	v := b.values.clone()
 	for _, prefix := range []string{
-		"listener.name." + strings.ToLower(listener) + ".", SASLPrefix(listener, mechanism),
+		"listener.name." + strings.ToLower(listener) + ".", saslconfig.KeyPrefix(listener, mechanism),
 	} {
 		v["sasl.jaas.config"] = nil
 		if err := v.setPrefixed(b.raw, prefix); err != nil {
-			return SASL{}, err
+			return saslconfig.Settings{}, err
 		}
 	}
 	return saslSettings(v), nil
@@ -97,7 +38,7 @@ func (b *Broker) SASLOf(listener, mechanism string) (SASL, error) {
 
 // ClientSASL returns the SASL settings of a client with the given properties. javaOptions is the value of $KAFKA_OPTS.
 // The error identifies an invalid value.
-func ClientSASL(properties map[string]string, javaOptions string) (SASL, error) {
+func ClientSASL(properties map[string]string, javaOptions string) (saslconfig.Settings, error) {
 	v, all := defaultValues(), javaProperties(javaOptions)
 	maps.Copy(all, properties)
 	err := v.setPrefixed(all, "")
@@ -135,8 +76,8 @@ func javaProperties(options string) map[string]string {
 	return set
 }
 
-func saslSettings(v values) SASL {
-	s := SASL{
+func saslSettings(v values) saslconfig.Settings {
+	s := saslconfig.Settings{
 		EnabledMechanisms:    v.list("sasl.enabled.mechanisms"),
 		InterBrokerMechanism: v.text("sasl.mechanism.inter.broker.protocol"),
 		ControllerMechanism:  v.text("sasl.mechanism.controller.protocol"),
@@ -147,7 +88,7 @@ func saslSettings(v values) SASL {
 		JAASFile:             v.text("moldau.sasl.jaas.file"),
 		Classes:              map[string]string{},
 		Retry:                v.backoff("sasl.login.retry.backoff"),
-		Kerberos: Kerberos{
+		Kerberos: saslconfig.Kerberos{
 			ServiceName:       v.text("sasl.kerberos.service.name"),
 			Rules:             v.list("sasl.kerberos.principal.to.local.rules"),
 			RenewWindowFactor: get[float64](v, "sasl.kerberos.ticket.renew.window.factor"),
@@ -163,9 +104,9 @@ func saslSettings(v values) SASL {
 	return s
 }
 
-func oauthSettings(v values) OAuth {
+func oauthSettings(v values) saslconfig.OAuth {
 	const oauth, assertion = "sasl.oauthbearer.", "sasl.oauthbearer.assertion."
-	return OAuth{
+	return saslconfig.OAuth{
 		JWKSURL:             v.text(oauth + "jwks.endpoint.url"),
 		JWKSRefresh:         v.duration(oauth+"jwks.endpoint.refresh.ms", time.Millisecond),
 		JWKSRetry:           v.backoff(oauth + "jwks.endpoint.retry.backoff"),
@@ -182,7 +123,7 @@ func oauthSettings(v values) OAuth {
 		RefreshWindowFactor: get[float64](v, "sasl.login.refresh.window.factor"),
 		ConnectTimeout:      v.duration("sasl.login.connect.timeout.ms", time.Millisecond),
 		ReadTimeout:         v.duration("sasl.login.read.timeout.ms", time.Millisecond),
-		Assertion: Assertion{
+		Assertion: saslconfig.Assertion{
 			File:         v.text(assertion + "file"),
 			TemplateFile: v.text(assertion + "template.file"),
 			KeyFile:      v.text(assertion + "private.key.file"),
@@ -198,8 +139,11 @@ func oauthSettings(v values) OAuth {
 	}
 }
 
-func (v values) backoff(prefix string) Backoff {
-	return Backoff{v.duration(prefix+".ms", time.Millisecond), v.duration(prefix+".max.ms", time.Millisecond)}
+func (v values) backoff(prefix string) saslconfig.Backoff {
+	return saslconfig.Backoff{
+		First: v.duration(prefix+".ms", time.Millisecond),
+		Max:   v.duration(prefix+".max.ms", time.Millisecond),
+	}
 }
 
 func tokenSettings(v values) DelegationTokens {

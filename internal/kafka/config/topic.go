@@ -3,6 +3,8 @@ package config
 import (
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 )
 
 // Topic is the effective configuration of one topic. It is immutable and may be shared by topics with the same
@@ -52,7 +54,7 @@ type Topic struct {
 
 	Schemas SchemaValidation
 	Tier    TopicTier
-	Table   TopicTable
+	Table   tableconfig.Topic
 }
 
 // Cleanup is a topic's cleanup policy. If neither field is set, records are retained forever.

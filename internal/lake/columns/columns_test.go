@@ -8,7 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/schema/row"
 )
 
@@ -84,24 +84,24 @@ func TestColumnsAreLimited(t *testing.T) {
 func TestResolveSpec(t *testing.T) {
 	schema := evolve(t, structOf("s", structOf("at", of(row.TimestampTZ)), "1st", of(row.String), "f", of(row.Float64)))
 	specs, lastID := []iceberg.PartitionSpec{iceberg.NewPartitionSpecID(0)}, iceberg.PartitionDataIDStart-1
-	day, bucket := config.PartitionField{
+	day, bucket := tableconfig.PartitionField{
 		Column:    "s.at",
 		Transform: "day",
-	}, config.PartitionField{
+	}, tableconfig.PartitionField{
 		Column:    "1ST",
 		Transform: "bucket[4]",
 	}
 	for _, c := range []struct {
-		fields []config.PartitionField
+		fields []tableconfig.PartitionField
 		want   string
 	}{
-		{[]config.PartitionField{day}, "spec 1 up to 1000: day(s.at), 0 warnings"},
-		{[]config.PartitionField{bucket, day}, "spec 2 up to 1001: bucket(4, 1st), day(s.at), 0 warnings"},
+		{[]tableconfig.PartitionField{day}, "spec 1 up to 1000: day(s.at), 0 warnings"},
+		{[]tableconfig.PartitionField{bucket, day}, "spec 2 up to 1001: bucket(4, 1st), day(s.at), 0 warnings"},
 		{
-			[]config.PartitionField{day, {Column: "x", Transform: "identity"}},
+			[]tableconfig.PartitionField{day, {Column: "x", Transform: "identity"}},
 			"spec 1 up to 1001: day(s.at), 1 warnings",
 		},
-		{[]config.PartitionField{{Column: "f", Transform: "identity"}}, "spec 0 up to 1001: none, 1 warnings"},
+		{[]tableconfig.PartitionField{{Column: "f", Transform: "identity"}}, "spec 0 up to 1001: none, 1 warnings"},
 	} {
 		spec, warnings := ResolveSpec(c.fields, schema, specs, lastID)
 		specs, lastID = append(specs, spec), max(lastID, spec.LastAssignedFieldID())
@@ -140,10 +140,10 @@ func TestLengthOfPathsIsLimited(t *testing.T) {
 
 func TestResolveSpecIgnoresRedundantFields(t *testing.T) {
 	schema := evolve(t, structOf("x", of(row.Int32), "t", of(row.TimestampTZ)))
-	var wanted []config.PartitionField
+	var wanted []tableconfig.PartitionField
 	for field := range strings.FieldsSeq("identity:x identity:X bucket[4]:x bucket[8]:X day:t hour:T identity:t") {
 		transform, column, _ := strings.Cut(field, ":")
-		wanted = append(wanted, config.PartitionField{Column: column, Transform: transform})
+		wanted = append(wanted, tableconfig.PartitionField{Column: column, Transform: transform})
 	}
 	spec, warnings := ResolveSpec(wanted, schema, nil, iceberg.PartitionDataIDStart-1)
 	if got := DescribeSpec(&spec, schema); got != "x, bucket(4, x), day(t), t" || len(warnings) != 3 {
@@ -153,7 +153,7 @@ func TestResolveSpecIgnoresRedundantFields(t *testing.T) {
 
 // Iceberg's Java library cannot load a table in which a partition field has the name of another column.
 func TestColumnNeverHasNameOfPartitionField(t *testing.T) {
-	wanted := []config.PartitionField{{Column: "x", Transform: "bucket[4]"}}
+	wanted := []tableconfig.PartitionField{{Column: "x", Transform: "bucket[4]"}}
 	spec, _ := ResolveSpec(wanted, evolve(t, structOf("x", of(row.Int32))), nil, iceberg.PartitionDataIDStart-1)
 	name := spec.Field(0).Name
 	if got := evolve(t, structOf(name, of(row.Int32))).Field(0).Name; got != name+"_v2" {

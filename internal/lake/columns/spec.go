@@ -9,7 +9,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 )
 
 // ResolveSpec returns the partition spec that iceberg.partition.by describes for a schema. The result is one of the
@@ -18,7 +18,7 @@ import (
 // A field is left out if its column does not exist, has an unsuitable type, or already has a transform of the same
 // kind. A warning then says why. A setting must not stop a table, and a later schema may add the column.
 func ResolveSpec(
-	wanted []config.PartitionField, schema *iceberg.Schema, specs []iceberg.PartitionSpec, lastFieldID int,
+	wanted []tableconfig.PartitionField, schema *iceberg.Schema, specs []iceberg.PartitionSpec, lastFieldID int,
 ) (_ iceberg.PartitionSpec, warnings []string) {
 	var known, fields []iceberg.PartitionField
 	newID := 0
@@ -116,7 +116,7 @@ var (
 
 // fieldName returns the name of a partition field, such as kafka_timestamp_day_field1000. It must be valid in Avro, and
 // must differ from the names of all other partition fields and of all present and future columns.
-func fieldName(f config.PartitionField, id int) string {
+func fieldName(f tableconfig.PartitionField, id int) string {
 	return notInAvroName.ReplaceAllString(fmt.Sprint(f.Column, " ", f.Transform, " field", id), "_")
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/columns"
 	"moldau.dev/moldau/internal/lake/table"
 	"moldau.dev/moldau/internal/objstore/memstore"
@@ -25,7 +25,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func newTarget(store *memstore.Store, partitionBy ...config.PartitionField) Target {
+func newTarget(store *memstore.Store, partitionBy ...tableconfig.PartitionField) Target {
 	schema := iceberg.NewSchema(0, must(columns.Evolve(nil, 0, fields)).Columns...)
 	spec, _ := columns.ResolveSpec(partitionBy, schema, nil, iceberg.PartitionDataIDStart-1)
 	t := &table.Table{Dir: table.DirectoryOf(store, "t", kafka.UUID{1})}
@@ -55,7 +55,7 @@ func open(t *testing.T, target Target, f iceberg.DataFile) *Reader {
 
 func TestFanOutPutsEachRowIntoItsPartition(t *testing.T) {
 	const rows, width = 12_000, 300 // The rows exceed maxPendingSize, and their partitions exceed maxOpenFiles.
-	target := newTarget(memstore.New(), config.PartitionField{Column: "n", Transform: "truncate[300]"})
+	target := newTarget(memstore.New(), tableconfig.PartitionField{Column: "n", Transform: "truncate[300]"})
 	seen := map[int64]bool{}
 	for _, f := range must(write(t, target, rows)) {
 		must(0, open(t, target, f).VisitKeys("key", func(key []byte) bool {

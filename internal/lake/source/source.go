@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/objstore"
 )
 
@@ -24,7 +24,7 @@ type Broker interface {
 	// CheckWritable returns an error unless the cluster owns the store and may write to it.
 	CheckWritable() error
 	// Settings returns the current settings, including the dynamic ones.
-	Settings() config.IcebergSettings
+	Settings() tableconfig.Broker
 	// Topics returns the names of all topics in the cluster that have iceberg.enable=true, in order. The channel is
 	// closed when the list may have changed.
 	Topics() (names []string, changed <-chan struct{})
@@ -40,7 +40,7 @@ type Broker interface {
 type Topic struct {
 	Name   string
 	ID     kafka.UUID
-	Config config.TopicTable
+	Config tableconfig.Topic
 	// HasReplica is true if this broker has a replica of any partition.
 	HasReplica bool
 	// Led lists the partitions that this broker leads, in order.

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 )
 
 // restTimeout limits one request to an external catalog.
@@ -29,7 +29,7 @@ const restTimeout = 30 * time.Second
 // RESTCatalog is a client for a catalog that implements Iceberg's REST API. The catalog writes the metadata files, and
 // Moldau writes all other files. The table of a topic has the topic's name.
 type RESTCatalog struct {
-	settings  config.CatalogSettings
+	settings  tableconfig.Catalog
 	transport *http.Transport
 	client    *http.Client
 	// root is the URL below which the namespaces are. It is nil until the catalog has sent its configuration.
@@ -38,7 +38,7 @@ type RESTCatalog struct {
 
 // NewRESTCatalog returns a client for the catalog at settings.URL. It does not use the network. The caller must call
 // Close.
-func NewRESTCatalog(settings config.CatalogSettings) *RESTCatalog {
+func NewRESTCatalog(settings tableconfig.Catalog) *RESTCatalog {
 	c := &RESTCatalog{
 		settings:  settings,
 		transport: &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: time.Minute},

@@ -12,7 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
@@ -194,7 +194,7 @@ func TestFilesOfEarlierTableInDirectoryAreKept(t *testing.T) {
 func TestExternalCatalogDoesNotReplaceBuiltInTable(t *testing.T) {
 	withTable(t, func(f *fixture) {
 		current := f.load()
-		err := NewRESTCatalog(config.CatalogSettings{}).Create(f.t.Context(), f.dir, current.Schema(), nil)
+		err := NewRESTCatalog(tableconfig.Catalog{}).Create(f.t.Context(), f.dir, current.Schema(), nil)
 		if err == nil || !strings.Contains(err.Error(), current.MetadataLocation) {
 			t.Errorf("got %v, want an error that names the metadata file", err)
 		}

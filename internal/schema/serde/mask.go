@@ -3,14 +3,11 @@ package serde
 import (
 	"bytes"
 	"encoding/json"
-	"path"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // MaskPlaceholder is the placeholder that replaces masked data.
@@ -19,18 +16,6 @@ const MaskPlaceholder = "***"
 // Mask maps "key", "value" and "headers" to the paths of the fields to hide in that part of a record. Names are
 // compared without regard to case and underscores, because a Protobuf field card_number is named cardNumber in JSON.
 type Mask map[string][][]string
-
-// MaskOf returns the mask that applies when principal reads topic. The mask is empty if no field is hidden.
-func MaskOf(c config.HTTP, principal, topic string) Mask {
-	mask := Mask{}
-	for _, field := range c.MaskedFields {
-		// Ignore the error, because the topic pattern was validated when the configuration was loaded.
-		if matches, _ := path.Match(field.Topics, topic); matches && !slices.Contains(c.UnmaskedUsers, principal) {
-			mask[field.Path[0]] = append(mask[field.Path[0]], field.Path[1:])
-		}
-	}
-	return mask
-}
 
 // aliases is the set of alternative names that a schema declares for its fields. A mask also matches these names.
 type aliases map[alias]bool

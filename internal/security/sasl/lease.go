@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/saslconfig"
 )
 
 const (
@@ -37,7 +37,7 @@ type renewer[T any] struct {
 	// fetch obtains a new token, ticket or key set, and must return within seconds. It keeps running after the caller
 	// of get has timed out, so that a provider that is slower than the request timeout still works.
 	fetch func() (lease[T], error)
-	retry config.Backoff
+	retry saslconfig.Backoff
 
 	mu        sync.Mutex // mu guards the fields below. It is never held while blocking.
 	current   lease[T]

@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/saslconfig"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -110,7 +110,7 @@ func openRetriever(o *Options, entry map[string]string) (func() (string, error),
 // grant requests OAuth tokens with a client secret (RFC 6749, section 4.4) or with a JWT assertion (RFC 7523). If
 // bearer is set, the assertion is sent as the authorization grant. Otherwise it replaces the client secret.
 type grant struct {
-	config.OAuth
+	saslconfig.OAuth
 	from   *endpoint
 	bearer bool
 }
@@ -189,7 +189,7 @@ func (o *Options) assertion() (string, error) {
 	return signed.CompactSerialize()
 }
 
-func assertionClaims(a config.Assertion, template claims) claims {
+func assertionClaims(a saslconfig.Assertion, template claims) claims {
 	c := claims{"iss": a.Issuer, "sub": a.Subject, "aud": a.Audience}
 	now := time.Now()
 	maps.DeleteFunc(c, func(_ string, value any) bool { return value == "" })

@@ -11,12 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/saslconfig"
 )
 
 // oauthServer is the OAUTHBEARER server. It validates JSON Web Tokens.
 type oauthServer struct {
-	config.OAuth
+	saslconfig.OAuth
 	// keys caches the identity provider's keys. It is nil if the server accepts unsigned tokens.
 	keys *renewer[[]webKey]
 	// scopes lists the scopes that an unsigned token must have in the claim named scopeClaim.
@@ -64,7 +64,7 @@ func newUnsecuredServer(options map[string]string) (Server, error) {
 		return nil, errors.New("unsecuredValidatorAllowableClockSkewMs: want milliseconds")
 	}
 	return &oauthServer{
-		OAuth: config.OAuth{
+		OAuth: saslconfig.OAuth{
 			SubjectClaim: cmp.Or(options["PrincipalClaimName"], "sub"),
 			ClockSkew:    time.Duration(skewMs) * time.Millisecond,
 		},

@@ -20,7 +20,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"moldau.dev/moldau/internal/base/bubble"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/saslconfig"
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
 )
 
@@ -99,7 +99,7 @@ func TestCachedTokenIsUsedWhileProviderIsDown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var fetches atomic.Int32
 		r := renewer[int32]{
-			retry: config.Backoff{First: time.Minute, Max: time.Minute},
+			retry: saslconfig.Backoff{First: time.Minute, Max: time.Minute},
 			fetch: func() (lease[int32], error) {
 				if n := fetches.Add(1); n != 2 {
 					return leaseUntil(n, time.Now().Add(100*time.Second), 0.8), nil

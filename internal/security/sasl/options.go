@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/saslconfig"
 	"moldau.dev/moldau/internal/security/scram"
 	"moldau.dev/moldau/internal/security/ssl"
 )
@@ -24,7 +24,7 @@ const Mechanisms = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI"
 
 // Options holds the settings of one SASL mechanism, for a client or a server.
 type Options struct {
-	config.SASL
+	saslconfig.Settings
 	Mechanism string
 	// Listener is the name of the listener that the settings apply to. It is empty for a client.
 	Listener string
@@ -47,7 +47,7 @@ func (o *Options) key(name string) string {
 	if o.Listener == "" {
 		return name
 	}
-	return config.SASLPrefix(o.Listener, o.Mechanism) + name
+	return saslconfig.KeyPrefix(o.Listener, o.Mechanism) + name
 }
 
 // These are the class names of the JAAS login modules.

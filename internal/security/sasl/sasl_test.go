@@ -37,7 +37,7 @@ func options(mechanism, entry string, settings ...string) Options {
 		key, value, _ := strings.Cut(setting, "=")
 		properties[key] = value
 	}
-	o.SASL = must(config.ClientSASL(properties, ""))
+	o.Settings = must(config.ClientSASL(properties, ""))
 	return o
 }
 

@@ -153,7 +153,7 @@ func (k *consumer) renderer(c *call) func(*kgo.Record) ([]byte, error) {
 	return func(r *kgo.Record) ([]byte, error) {
 		if r.Topic != topic {
 			topic = r.Topic
-			view.Mask = serde.MaskOf(c.host.Config, k.name.principal, r.Topic)
+			view.Mask = c.host.Config.MaskFor(k.name.principal, r.Topic)
 		}
 		decoded := view.Decode(r)
 		value, ok := k.embed(decoded.Value)

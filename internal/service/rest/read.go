@@ -136,7 +136,7 @@ func (r *readRequest) parse(q *parameters) (err error) {
 }
 
 func (c *call) view(topic string) serde.View {
-	return serde.View{Schemas: c.schemas(c.r.Context(), c.id), Mask: serde.MaskOf(c.host.Config, c.id.Principal, topic)}
+	return serde.View{Schemas: c.schemas(c.r.Context(), c.id), Mask: c.host.Config.MaskFor(c.id.Principal, topic)}
 }
 
 func maskedError(topic string) error {

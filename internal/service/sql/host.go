@@ -71,7 +71,7 @@ func (h *engineHost) transport(name service.Name, user api.User) registryclient.
 }
 
 func (h *engineHost) Mask(principal, topic string) serde.Mask {
-	return serde.MaskOf(h.host.Config, principal, topic)
+	return h.host.Config.MaskFor(principal, topic)
 }
 
 func (h *engineHost) Address() string { return h.address }

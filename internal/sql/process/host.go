@@ -78,7 +78,7 @@ func (h *remoteHost) transport(m method, user api.User) registryclient.Transport
 }
 
 func (h *remoteHost) Mask(principal, topic string) serde.Mask {
-	return serde.MaskOf(h.masks, principal, topic)
+	return h.masks.MaskFor(principal, topic)
 }
 
 func (h *remoteHost) Address() string { return h.address }

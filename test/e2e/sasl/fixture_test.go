@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/saslconfig"
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -158,7 +158,7 @@ func (f *fixture) settings(own string) map[string]string {
 	}
 	for _, listener := range []string{"PLAINTEXT", "CONTROLLER"} {
 		for _, m := range mechanisms {
-			prefix := config.SASLPrefix(listener, m)
+			prefix := saslconfig.KeyPrefix(listener, m)
 			entry := f.jaas(login{m, node, secret, false})
 			switch m {
 			case "GSSAPI":

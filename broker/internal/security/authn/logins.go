@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/saslconfig"
 	"moldau.dev/moldau/internal/security/sasl"
 	"moldau.dev/moldau/internal/security/ssl"
 )
@@ -70,7 +71,7 @@ type Logins struct {
 
 type listener struct {
 	config.Listener
-	settings      config.SASL
+	settings      saslconfig.Settings
 	forController bool
 	mechanisms    map[string]*mechanism
 }
@@ -133,7 +134,7 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 		return err
 	}
 	server, err := sasl.OpenServer(
-		sasl.Options{SASL: settings, Mechanism: name, Listener: l.Name, ReplayCache: &all.replays},
+		sasl.Options{Settings: settings, Mechanism: name, Listener: l.Name, ReplayCache: &all.replays},
 		users{all.o.Image, all.o.Config.DelegationTokens.SecretKey, l.forController})
 	if err != nil {
 		return err
@@ -156,7 +157,7 @@ func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Clie
 	}
 	settings, err := all.o.Config.SASLOf(listener, mechanism)
 	if err == nil {
-		options := sasl.Options{SASL: settings, Mechanism: mechanism, Listener: listener}
+		options := sasl.Options{Settings: settings, Mechanism: mechanism, Listener: listener}
 		all.nodeLogins = append(all.nodeLogins, nodeLogin{mechanism: mechanism, username: options.Username()})
 		client, err = sasl.OpenClient(options)
 	}
