@@ -79,7 +79,7 @@ func (h *remoteHost) transport(m subprocess.Method, user api.User) registryclien
 }
 
 func (h *remoteHost) Mask(principal, topic string) serde.Mask {
-	return serde.MaskOf(h.masks, principal, topic)
+	return h.masks.MaskFor(principal, topic)
 }
 
 func (h *remoteHost) Address() string { return h.address }
