@@ -9,7 +9,7 @@
 // schema as an [Import].
 //
 // This package does not encode or decode records. Package serde converts records to and from JSON text, and package row
-// converts them to and from typed values.
+// decodes them to typed values.
 //
 // For Avro, the reference implementations are Apache Avro's Schema.toString and SchemaCompatibility.
 package schema

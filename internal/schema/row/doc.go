@@ -1,8 +1,8 @@
 // Package row is the typed data model for code that works with the contents of records, such as table writers,
 // connectors and SQL. It is independent of any serialization format and imports only the standard library.
 //
-// A [Type] describes values. The packages rowavro, rowproto and rowjson convert types to and from schemas, and values
-// to and from bytes. To convert a record to another format, decode it with one codec and encode it with another.
+// A [Type] describes values. The packages rowavro, rowproto and rowjson derive types from schemas, and decode bytes to
+// values. Package rowproto also encodes values.
 //
 // # Values
 //

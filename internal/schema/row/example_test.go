@@ -3,15 +3,13 @@ package row_test
 import (
 	"fmt"
 	"log"
-	"math/big"
-	"time"
 
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/row/rowavro"
 	"moldau.dev/moldau/internal/schema/row/rowjson"
 )
 
-// This example writes a row as Avro, reads it back, and converts it to JSON.
+// This example derives a row type from an Avro schema, and decodes the same row from Avro and from JSON.
 func Example() {
 	parsed, err := schema.Parse(schema.Source{Type: schema.Avro, Text: `{
 		"type": "record", "name": "Order", "fields": [
@@ -28,30 +26,28 @@ func Example() {
 	}
 	fmt.Println(avroCodec.Type())
 
-	paid := time.Date(2026, time.March, 1, 12, 0, 0, 0, time.UTC)
-	payload, err := avroCodec.Append(nil, []any{int64(9007199254740993), big.NewInt(1990), paid})
+	order, err := avroCodec.Decode([]byte("\x0e\x04\x07\xc6\x02\xd0\x0f"))
 	if err != nil {
 		log.Fatal(err)
 	}
-	order, err := avroCodec.Decode(payload)
-	if err != nil {
-		log.Fatal(err)
-	}
+
+	fmt.Println(order)
 
 	jsonCodec, err := rowjson.NewCodec(avroCodec.Type())
 	if err != nil {
 		log.Fatal(err)
 	}
-	document, err := jsonCodec.Append(nil, order)
+	order, err = jsonCodec.Decode([]byte(`{"id": 7, "total": 19.90, "paid": "1970-01-01T00:00:01Z"}`))
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(string(document))
+	fmt.Println(order)
 
 	_, err = jsonCodec.Decode([]byte(`{"id": 1, "total": 0.999}`))
 	fmt.Println(err)
 	// Output:
 	// struct<id: int64, total: decimal(9,2), paid: timestamptz(ms)?>
-	// {"id":9007199254740993,"total":19.90,"paid":"2026-03-01T12:00:00Z"}
+	// [7 1990 1970-01-01 00:00:01 +0000 UTC]
+	// [7 1990 1970-01-01 00:00:01 +0000 UTC]
 	// total: the number has more than 2 digits after the decimal point
 }

@@ -98,8 +98,7 @@ type Type struct {
 
 // Field is a field of a struct.
 type Field struct {
-	// Name is unique within the struct, and has 1 to MaxNameSize bytes. Avro and Protobuf further restrict its
-	// characters.
+	// Name is unique within the struct, and has 1 to MaxNameSize bytes.
 	Name string
 	Type *Type
 	// Doc is the optional documentation of the field.

@@ -1,6 +1,6 @@
-// Package rowavro converts between rows and Avro.
+// Package rowavro decodes Avro to rows.
 //
-// [NewCodec] derives a row type from an Avro schema, and [Schema] does the reverse. The types correspond as follows:
+// [NewCodec] derives a row type from an Avro schema. The types correspond as follows:
 //
 //	Avro                                       Row
 //	boolean, int, long, float, double          boolean, int32, int64, float32, float64
@@ -19,7 +19,7 @@
 //	union                                      see package row
 //	null                                       a nullable string that is always null
 //
-// As the Avro specification requires, an unknown or invalid logical type is ignored. Invalid defaults are also ignored.
+// As the Avro specification requires, an unknown or invalid logical type is ignored. The row type has no defaults.
 package rowavro
 
 import (
@@ -35,7 +35,7 @@ import (
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
 )
 
-// Codec converts between rows and the binary encoding of one Avro schema. It is safe for concurrent use.
+// Codec decodes the binary encoding of one Avro schema. It is safe for concurrent use.
 type Codec struct {
 	root *node
 }
@@ -47,15 +47,11 @@ type node struct {
 	typ *row.Type
 	// children holds the nodes of a record's fields, a union's branches, an array's items or a map's values.
 	children []*node
-	// symbolIndex maps the symbols of an enum to their positions.
-	symbolIndex map[string]int
 	// isStructUnion is true for an Avro union with several non-null branches. Such a union is decoded as a struct with
 	// one field per branch.
 	isStructUnion bool
 	// fieldIndex is the position of a union branch in the struct that represents the union.
 	fieldIndex int
-	// nullIndex is the position of the null branch in a nullable union.
-	nullIndex int
 }
 
 // NewCodec returns the codec for an Avro schema. The error wraps row.ErrRecursive or row.ErrTypeTooLarge if the schema
@@ -75,14 +71,12 @@ func NewCodec(s *schema.Schema) (*Codec, error) {
 	return &Codec{root: root}, nil
 }
 
-// Type returns the type of the values that the codec decodes and encodes.
+// Type returns the type of the values that the codec decodes.
 func (c *Codec) Type() *row.Type { return c.root.typ }
 
-// builder compiles a parsed Avro type into the tree of nodes that the codec uses for encoding and decoding.
+// builder compiles a parsed Avro type into the tree of nodes that the codec uses for decoding.
 type builder struct {
 	expansion codec.Expansion
-	// defaults is the memory budget that all decoded default values of the schema share.
-	defaults codec.Budget
 	// names caches the names of Avro types, so that all uses of a named type share one copy of its name.
 	names map[*schema.AvroType]typeNames
 }
@@ -124,10 +118,6 @@ func (b *builder) build(avro *schema.AvroType) (*node, error) {
 		err = b.buildCollection(n)
 	case "enum":
 		n.typ = &row.Type{Kind: row.Enum, Name: b.namesOf(avro).full, Symbols: avro.Symbols}
-		n.symbolIndex = make(map[string]int, len(avro.Symbols))
-		for i, symbol := range avro.Symbols {
-			n.symbolIndex[symbol] = i
-		}
 	default:
 		n.typ = b.scalarType(avro)
 	}
@@ -141,12 +131,8 @@ func (b *builder) buildRecord(n *node) error {
 		if err != nil {
 			return row.InField(f.Name, err)
 		}
-		field := row.Field{Name: f.Name, Type: child.typ, Doc: f.Doc()}
-		if field.Default, field.HasDefault, err = parseDefault(child, f, &b.defaults); err != nil {
-			return row.InField(f.Name, err)
-		}
 		n.children = append(n.children, child)
-		n.typ.Fields = append(n.typ.Fields, field)
+		n.typ.Fields = append(n.typ.Fields, row.Field{Name: f.Name, Type: child.typ, Doc: f.Doc()})
 	}
 	return nil
 }
@@ -185,7 +171,6 @@ func (b *builder) buildUnion(n *node) error {
 	for _, branch := range n.avro.Parts {
 		if branch.Kind == "null" {
 			nullable = true
-			n.nullIndex = len(n.children)
 			n.children = append(n.children, &node{avro: branch})
 			continue
 		}

@@ -1,13 +1,13 @@
 package rowavro
 
 import (
-	"bytes"
+	_ "embed"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
 	"math/big"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,54 +19,36 @@ import (
 	"moldau.dev/moldau/internal/schema/row/internal/rowtest"
 )
 
-func codecOf(text string) *Codec { return rowtest.Must(NewCodec(rowtest.Parse(schema.Avro, text))) }
+//go:embed testdata/samples.txt
+var samples string
 
-func generatedCodec(t *row.Type) rowtest.Codec {
-	return rowtest.Must(NewCodec(rowtest.Must(Schema(t))))
-}
+func codecOf(text string) *Codec { return rowtest.Must(NewCodec(rowtest.Parse(schema.Avro, text))) }
 
 func record(name, fields string) string {
 	return `{"type":"record","name":"` + name + `","fields":[` + fields + `]}`
 }
 
-func TestEveryTypeRoundTripsAndIsReadableByAvroLibrary(t *testing.T) {
-	for _, sample := range rowtest.Samples() {
+func TestEveryTypeIsDecoded(t *testing.T) {
+	for _, sample := range rowtest.ParseSamples(samples) {
 		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
-			generated := rowtest.Must(Schema(sample.Type))
-			c := rowtest.Must(NewCodec(generated))
+			c := codecOf(sample.Schema)
 			rowtest.CheckType(t, c.Type(), sample.Type.String())
-			library := avro.MustParse(generated.Text())
-			for _, value := range sample.Values {
-				encoded := rowtest.RoundTrip(t, c, value)
+			rowtest.CheckValue(t, []any{c.Type().Name, c.Type().Fields[0].Doc}, nil,
+				[]any{"shop.Order", rowtest.FirstDoc})
+			library := avro.MustParse(sample.Schema)
+			for i, value := range sample.Values {
+				encoded := rowtest.Must(hex.DecodeString(sample.Encoded[i]))
 				if rest, err := library.Decode(encoded, new(any)); err != nil || len(rest) > 0 {
 					t.Errorf("the library left %d bytes of %x, error %v", len(rest), encoded, err)
 				}
+				got, err := c.Decode(encoded)
+				rowtest.CheckValue(t, got, err, value)
 			}
 		})
 	}
 }
 
-func TestNamesDocsAndDefaultsSurviveSchemaGeneration(t *testing.T) {
-	for _, sample := range rowtest.Samples() {
-		sample.Type.Name = "shop.Order"
-		for _, defaults := range sample.Values {
-			for i, value := range defaults.([]any) {
-				f := &sample.Type.Fields[i]
-				f.Doc = "A field."
-				f.Default = value
-				f.HasDefault = true
-			}
-			generated := rowtest.Must(Schema(sample.Type))
-			got := rowtest.Must(NewCodec(generated)).Type()
-			for i, f := range got.Fields {
-				rowtest.CheckValue(t, []any{got.Name, f.Doc, f.HasDefault, f.Default}, generated.CheckDefaults(),
-					[]any{"shop.Order", "A field.", true, defaults.([]any)[i]})
-			}
-		}
-	}
-}
-
-func TestEncodingMatchesAvroLibrary(t *testing.T) {
+func TestOutputOfAvroLibraryIsDecoded(t *testing.T) {
 	instant := rowtest.Time("1969-07-20T20:17:40.123Z")
 	const id = "ab000000-0000-0000-0000-000000000001"
 	for _, test := range []struct {
@@ -102,10 +84,8 @@ func TestEncodingMatchesAvroLibrary(t *testing.T) {
 		{`"null"`, nil, nil},
 	} {
 		text := record("R", `{"name":"f","type":`+test.schema+`}`)
-		want := rowtest.Must(avro.MustParse(text).Encode(map[string]any{"f": test.library}))
-		if got := rowtest.RoundTrip(t, codecOf(text), []any{test.want}); !bytes.Equal(got, want) {
-			t.Errorf("%s: got %x, want %x", test.schema, got, want)
-		}
+		got, err := codecOf(text).Decode(rowtest.Must(avro.MustParse(text).Encode(map[string]any{"f": test.library})))
+		rowtest.CheckValue(t, got, err, []any{test.want})
 	}
 }
 
@@ -114,42 +94,20 @@ var unionSchema = `["null","int",` + record("a.E", "") + "," + record("b.E", `{"
 func TestUnionBecomesStructWithExactlyOneValue(t *testing.T) {
 	c := codecOf(unionSchema)
 	rowtest.CheckType(t, c.Type(), "struct<int: int32?, E: struct<>?, b_E: struct<n: string?>?>?")
-	for want, value := range map[string][]any{
-		"sets 0 branches":           {nil, nil, nil},
-		"sets 2 branches":           {int32(1), []any{}, nil},
-		"b_E.n: the Avro type null": {nil, nil, []any{"x"}},
+	for payload, want := range map[string]any{
+		"\x00":     nil,
+		"\x02\x02": []any{int32(1), nil, nil},
+		"\x04":     []any{nil, []any{}, nil},
+		"\x06":     []any{nil, nil, []any{nil}},
 	} {
-		_, err := c.Append(nil, value)
-		rowtest.CheckError(t, err, want)
+		got, err := c.Decode([]byte(payload))
+		rowtest.CheckValue(t, got, err, want)
 	}
 }
 
 func TestUnionBranchesGetUniqueNames(t *testing.T) {
 	c := codecOf("[" + record("a.E", "") + "," + record("E", "") + "]")
 	rowtest.CheckType(t, c.Type(), "struct<E: struct<>?, E1: struct<>?>")
-}
-
-func TestReservedAndLongTypeNamesAreReplacedInGeneratedSchema(t *testing.T) {
-	for _, name := range []string{"string", "null", strings.Repeat("n", 1100)} {
-		typ := rowtest.Struct()
-		typ.Name = name
-		rowtest.CheckType(t, generatedCodec(typ).Type(), typ.String())
-	}
-}
-
-func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
-	rowtest.CheckRepeatedTexts(t, Schema)
-
-	// The JSON default of a list of structs repeats the field names for each element, so it can make the schema huge.
-	element := rowtest.Struct(&row.Type{Kind: row.Boolean})
-	element.Fields[0].Name = strings.Repeat("n", row.MaxNameSize)
-	typ := rowtest.Struct(&row.Type{Kind: row.List, Elem: element})
-	typ.Fields[0].Default = slices.Repeat([]any{[]any{true}}, 10_000)
-	typ.Fields[0].HasDefault = true
-	rowtest.CheckAllocation(t, 1<<20, func() {
-		_, err := Schema(typ)
-		rowtest.CheckError(t, err, "too large")
-	})
 }
 
 func TestAllUsesOfNamedTypeShareOneNameString(t *testing.T) {
@@ -161,52 +119,15 @@ func TestAllUsesOfNamedTypeShareOneNameString(t *testing.T) {
 	rowtest.CheckAllocation(t, 5<<20, func() { rowtest.Must(NewCodec(parsed)) })
 }
 
-// wideUnion returns a nullable union of n records with the given fields.
-func wideUnion(n int, fields string) string {
-	var text strings.Builder
-	for i := range n {
-		text.WriteString(record(fmt.Sprint("B", i), fields) + ",")
-	}
-	return "[" + text.String() + `"null"]`
-}
-
-func TestMatchingDefaultAgainstManyUnionBranchesIsLimited(t *testing.T) {
-	var members []string
-	for i := range 1000 {
-		members = append(members, fmt.Sprintf(`"%s%d":1`, strings.Repeat("k", 500), i))
-	}
-	union := wideUnion(200, `{"name":"m","type":{"type":"map","values":"null"}}`)
-	text := record("R", `{"name":"f","type":`+union+`,"default":{"m":{`+strings.Join(members, ",")+"}}}")
-	if _, err := NewCodec(rowtest.Parse(schema.Avro, text)); !errors.Is(err, row.ErrValueTooLarge) {
-		t.Errorf("got %v, want ErrValueTooLarge", err)
-	}
-}
-
-func TestEncodingNullDoesNotSearchUnionBranches(t *testing.T) {
-	c := codecOf(wideUnion(2, ""))
-	// Clear the non-null branches, so that the encoder panics if it visits one.
-	clear(c.root.children[:2])
-	if got := rowtest.Must(c.Append(nil, nil)); string(got) != "\x04" {
-		t.Errorf("got %x, want 04", got)
-	}
-}
-
 func TestTopLevelBytesHaveNoLengthPrefix(t *testing.T) {
-	if got := rowtest.RoundTrip(t, codecOf(`"bytes"`), []byte("abc")); string(got) != "abc" {
-		t.Errorf("got %q, want abc", got)
-	}
+	got, err := codecOf(`"bytes"`).Decode([]byte("abc"))
+	rowtest.CheckValue(t, got, err, []byte("abc"))
 }
 
 func TestInvalidDefaultIsIgnored(t *testing.T) {
 	if f := codecOf(record("R", `{"name":"f","type":"string","default":null}`)).Type().Fields[0]; f.HasDefault {
 		t.Errorf("got the default %v, want none", f.Default)
 	}
-}
-
-func TestUnrepresentableTimestampIsRejected(t *testing.T) {
-	c := codecOf(`{"type":"long","logicalType":"timestamp-nanos"}`)
-	_, err := c.Append(nil, rowtest.Time("9999-01-01T00:00:00Z"))
-	rowtest.CheckError(t, err, "out of range")
 }
 
 func TestDecodeErrorsNameTheField(t *testing.T) {
@@ -245,4 +166,11 @@ func TestRecursiveAndExponentialSchemasAreRejected(t *testing.T) {
 	}
 }
 
-func FuzzDecode(f *testing.F) { rowtest.Fuzz(f, generatedCodec, codecOf(unionSchema)) }
+func FuzzDecode(f *testing.F) {
+	seeds := []rowtest.FuzzSeed{{Codec: codecOf(unionSchema)}}
+	for _, sample := range rowtest.ParseSamples(samples) {
+		data := rowtest.Must(hex.DecodeString(sample.Encoded[0]))
+		seeds = append(seeds, rowtest.FuzzSeed{Codec: codecOf(sample.Schema), Data: data})
+	}
+	rowtest.Fuzz(f, seeds)
+}

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/schema/avrowire"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
@@ -15,7 +16,7 @@ const secondsPerDay = 24 * 60 * 60
 // Decode converts the bytes after the schema ID of a record to a valid value of c.Type. If the whole schema is the
 // type bytes, the payload has no length prefix, as in Confluent's serializers.
 func (c *Codec) Decode(payload []byte) (any, error) {
-	d := decoder{in: avrowire.NewReader(payload), budget: new(codec.Budget)}
+	d := decoder{in: avrowire.NewReader(payload)}
 	if c.root.avro.Kind == "bytes" {
 		return d.fromBytes(c.root, payload)
 	}
@@ -31,7 +32,7 @@ func (c *Codec) Decode(payload []byte) (any, error) {
 
 type decoder struct {
 	in     avrowire.Reader
-	budget *codec.Budget
+	budget codec.Budget
 }
 
 func (d *decoder) decode(n *node) (any, error) {
@@ -182,7 +183,7 @@ func (d *decoder) fromBytes(n *node, b []byte) (any, error) {
 	case row.String, row.JSON:
 		value = string(b)
 	case row.Decimal:
-		value = codec.FromTwosComplement(b)
+		value = connect.UnscaledDecimal(b)
 	case row.UUID:
 		if n.avro.Kind == "string" {
 			return codec.ParseUUID(string(b))

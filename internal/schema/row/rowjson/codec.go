@@ -1,12 +1,12 @@
-// Package rowjson converts between rows and JSON.
+// Package rowjson decodes JSON to rows.
 //
-// JSON values describe themselves, so [NewCodec] needs only a row type. [TypeOf] derives that type from a JSON Schema,
-// and [Schema] does the reverse. Values have these JSON forms:
+// JSON values describe themselves, so [NewCodec] needs only a row type. [TypeOf] derives that type from a JSON Schema.
+// Values have these JSON forms:
 //
 //	Row               JSON
 //	boolean           true or false
-//	integers          a number with all digits; decoding also accepts a string with a number
-//	decimal           as for integers, with all digits of the scale
+//	integers          a number, or a string with a number
+//	decimal           as for integers
 //	float32, float64  a number, or one of the strings "NaN", "Infinity" and "-Infinity"
 //	string, enum      a string
 //	json              the document itself
@@ -15,7 +15,7 @@
 //	date              "2006-01-02"
 //	time              "15:04:05.999999999"
 //	timestamp         "2006-01-02T15:04:05.999999999"
-//	timestamptz       "2006-01-02T15:04:05.999999999Z" (RFC 3339); decoding accepts any offset
+//	timestamptz       "2006-01-02T15:04:05.999999999Z" (RFC 3339), with any offset
 //	struct, list      an object, an array
 //	map               an object, in which boolean and integer keys are quoted
 //
@@ -36,7 +36,7 @@ import (
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
 )
 
-// Codec converts between JSON and the values of one row type. It is safe for concurrent use.
+// Codec decodes JSON to the values of one row type. It is safe for concurrent use.
 type Codec struct {
 	typ *row.Type
 	// indexes maps the names of fields or enum symbols to their positions, for each struct and enum in typ.
@@ -103,7 +103,7 @@ func sizeOf(value any) int {
 	return size
 }
 
-// Type returns the type of the values that the codec decodes and encodes.
+// Type returns the type of the values that the codec decodes.
 func (c *Codec) Type() *row.Type { return c.typ }
 
 // Decode converts one JSON document to a valid value of c.Type.
@@ -128,17 +128,4 @@ func (c *Codec) decode(t *row.Type, document []byte, budget *codec.Budget) (any,
 		return nil, err
 	}
 	return value, nil
-}
-
-// Append validates a value of c.Type and appends it to dst as compact JSON. Besides invalid values, it rejects dates
-// and timestamps outside the years 0 to 9999, and results that are larger than row.MaxValueSize.
-func (c *Codec) Append(dst []byte, value any) ([]byte, error) {
-	if err := c.typ.Validate(value); err != nil {
-		return nil, err
-	}
-	e := encoder{out: dst, limit: len(dst) + row.MaxValueSize}
-	if err := e.encode(c.typ, value); err != nil {
-		return nil, err
-	}
-	return e.out, nil
 }

@@ -2,6 +2,8 @@ package rowjson
 
 import (
 	"bytes"
+	_ "embed"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -18,14 +20,17 @@ import (
 	"moldau.dev/moldau/internal/schema/row/internal/rowtest"
 )
 
+//go:embed testdata/samples.txt
+var samples string
+
 func codecOf(text string) *Codec {
 	return rowtest.Must(NewCodec(rowtest.Must(TypeOf(rowtest.Parse(schema.JSON, text)))))
 }
 
-func TestEveryTypeRoundTripsAndIsValidForGeneratedSchema(t *testing.T) {
-	for _, sample := range rowtest.Samples() {
+func TestEveryTypeIsDecoded(t *testing.T) {
+	for _, sample := range rowtest.ParseSamples(samples) {
 		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
-			text := rowtest.Must(Schema(sample.Type)).Text()
+			text := sample.Schema
 			c := codecOf(text)
 			rowtest.CheckType(t, c.Type(), sample.Type.String())
 			compiler := jsonschema.NewCompiler()
@@ -33,9 +38,11 @@ func TestEveryTypeRoundTripsAndIsValidForGeneratedSchema(t *testing.T) {
 			compiler.AssertContent()
 			compiler.AddResource("s.json", rowtest.Must(jsonschema.UnmarshalJSON(strings.NewReader(text))))
 			library := compiler.MustCompile("s.json")
-			for _, value := range sample.Values {
-				document := rowtest.RoundTrip(t, c, value)
-				err := library.Validate(rowtest.Must(jsonschema.UnmarshalJSON(bytes.NewReader(document))))
+			for i, value := range sample.Values {
+				document := []byte(sample.Encoded[i])
+				got, err := c.Decode(document)
+				rowtest.CheckValue(t, got, err, value)
+				err = library.Validate(rowtest.Must(jsonschema.UnmarshalJSON(bytes.NewReader(document))))
 				if err != nil {
 					t.Errorf("the library rejects %s: %v", document, err)
 				}
@@ -44,20 +51,19 @@ func TestEveryTypeRoundTripsAndIsValidForGeneratedSchema(t *testing.T) {
 	}
 }
 
-func TestNamesDocsAndDefaultsSurviveSchemaGeneration(t *testing.T) {
-	for _, sample := range rowtest.Samples() {
-		sample.Type.Name = "Order"
-		for i, value := range sample.Values[0].([]any) {
-			f := &sample.Type.Fields[i]
-			f.Doc = "A field."
-			f.Default = value
-			f.HasDefault = true
+func TestTypeHasNamesDocsAndDefaultsOfSchema(t *testing.T) {
+	for _, sample := range rowtest.ParseSamples(samples) {
+		// Make the first sample value the default of each property.
+		root := rowtest.Must(jsonschema.UnmarshalJSON(strings.NewReader(sample.Schema))).(map[string]any)
+		defaults := rowtest.Must(jsonschema.UnmarshalJSON(strings.NewReader(sample.Encoded[0]))).(map[string]any)
+		for name, property := range root["properties"].(map[string]any) {
+			property.(map[string]any)["default"] = defaults[name]
 		}
-		c := codecOf(rowtest.Must(Schema(sample.Type)).Text())
+		c := codecOf(string(rowtest.Must(json.Marshal(root))))
 		rowtest.CheckType(t, c.Type(), sample.Type.String())
 		got, err := c.Decode([]byte("{}"))
 		rowtest.CheckValue(t, []any{c.Type().Name, c.Type().Fields[0].Doc, got}, err,
-			[]any{"Order", "A field.", sample.Values[0]})
+			[]any{"shop.Order", rowtest.FirstDoc, sample.Values[0]})
 	}
 }
 
@@ -106,7 +112,6 @@ func TestDecodeAcceptsNonCanonicalJSONValues(t *testing.T) {
 		c := rowtest.Must(NewCodec(codec.ParseScalar(test.typ)))
 		got, err := c.Decode([]byte(test.document))
 		rowtest.CheckValue(t, got, err, test.want)
-		rowtest.RoundTrip(t, c, test.want)
 	}
 }
 
@@ -138,10 +143,6 @@ func TestConnectDecimalAcceptsNumberAndBase64(t *testing.T) {
 	}
 }
 
-func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
-	rowtest.CheckRepeatedTexts(t, Schema)
-}
-
 func TestEachUseOfDefaultCountsTowardSizeLimit(t *testing.T) {
 	c := codecOf(`{"type":"array","items":{"properties":{"a":{"default":"` + strings.Repeat("a", 100_000) + `"}}}}`)
 	if _, err := c.Decode([]byte("[{}" + strings.Repeat(",{}", 1000) + "]")); !errors.Is(err, row.ErrValueTooLarge) {
@@ -160,5 +161,9 @@ func TestSchemaThatExpandsExponentiallyIsRejected(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	rowtest.Fuzz(f, func(t *row.Type) rowtest.Codec { return rowtest.Must(NewCodec(t)) })
+	var seeds []rowtest.FuzzSeed
+	for _, sample := range rowtest.ParseSamples(samples) {
+		seeds = append(seeds, rowtest.FuzzSeed{Codec: codecOf(sample.Schema), Data: []byte(sample.Encoded[0])})
+	}
+	rowtest.Fuzz(f, seeds)
 }

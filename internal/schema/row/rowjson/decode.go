@@ -230,3 +230,21 @@ func parseTime(t *row.Type, text string) (any, error) {
 	}
 	return parsed, nil
 }
+
+// layout returns the format of a date, time or timestamp for package time.
+func layout(kind row.Kind) string {
+	switch kind {
+	case row.Date:
+		return time.DateOnly
+	case row.Time:
+		return "15:04:05.999999999"
+	case row.Timestamp:
+		return "2006-01-02T15:04:05.999999999"
+	}
+	return time.RFC3339Nano
+}
+
+// midnight returns the start of the day that time.Parse assumes for a time without a date.
+func midnight() time.Time { return time.Date(0, time.January, 1, 0, 0, 0, 0, time.UTC) }
+
+func hasFourDigitYear(t time.Time) bool { return t.Year() >= 0 && t.Year() <= 9999 }

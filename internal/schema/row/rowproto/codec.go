@@ -1,7 +1,6 @@
 // Package rowproto converts between rows and Protobuf.
 //
-// [NewCodec] derives a row type from a message descriptor, and [Schema] generates a .proto file for a row type. The
-// types correspond as follows:
+// [NewCodec] derives a row type from a message descriptor. The types correspond as follows:
 //
 //	Protobuf                                   Row
 //	bool, float, double, string, bytes, enum   boolean, float32, float64, string, bytes, enum
@@ -21,7 +20,7 @@
 // extensions are skipped, and an enum number without a symbol becomes its decimal form.
 //
 // The option confluent.field_meta supplies the documentation of a field, and its params refine the type of the field
-// or of its elements. Confluent defines the params "precision", "scale" and "connect.type". Schema also uses
+// or of its elements. Confluent defines the params "precision", "scale" and "connect.type". Moldau also reads
 // "moldau.type" for other scalar types, and "moldau.required" for message fields that are not nullable. A message with
 // the param "moldau.wrapper" in its confluent.message_meta stands for its only field.
 package rowproto

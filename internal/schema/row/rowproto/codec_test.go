@@ -2,6 +2,7 @@ package rowproto
 
 import (
 	"bytes"
+	_ "embed"
 	"errors"
 	"fmt"
 	"math"
@@ -20,6 +21,9 @@ import (
 	"moldau.dev/moldau/internal/schema/row/internal/rowtest"
 )
 
+//go:embed testdata/samples.txt
+var samples string
+
 const header = `syntax = "proto3"; import "google/protobuf/wrappers.proto"; import "google/protobuf/timestamp.proto";
 	import "google/type/date.proto"; import "google/type/timeofday.proto"; import "confluent/type/decimal.proto";
 	import "google/protobuf/struct.proto";`
@@ -36,24 +40,29 @@ func codecOf(fields string) *Codec {
 	return rowtest.Must(NewCodec(parse(header + "message M {" + fields + "}")))
 }
 
-func generatedCodec(t *row.Type) rowtest.Codec {
-	return rowtest.Must(NewCodec(firstMessage(rowtest.Must(Schema(t)))))
+// roundTrip checks that encoding and decoding a value returns the same value. It returns the encoding.
+func roundTrip(t *testing.T, c *Codec, value any) []byte {
+	t.Helper()
+	encoded, err := c.Append(nil, value)
+	if err != nil {
+		t.Fatalf("encode %s: %v", rowtest.Format(value), err)
+	}
+	decoded, err := c.Decode(encoded)
+	rowtest.CheckValue(t, decoded, err, value)
+	return encoded
 }
 
 func TestEveryTypeRoundTripsThroughCodecAndProtobufLibrary(t *testing.T) {
-	for _, sample := range rowtest.Samples() {
+	for _, sample := range rowtest.ParseSamples(samples) {
 		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
-			sample.Type.Name = "shop.Order"
-			sample.Type.Fields[0].Doc = "The \"first\" field."
-			// Parse the printed text, because that is the form which a registry stores.
-			desc := parse(rowtest.Must(Schema(sample.Type)).Text())
+			desc := parse(sample.Schema)
 			c := rowtest.Must(NewCodec(desc))
 			rowtest.CheckType(t, c.Type(), sample.Type.String())
 			rowtest.CheckValue(t, []any{c.Type().Name, c.Type().Fields[0].Doc}, nil,
-				[]any{"shop.Order", sample.Type.Fields[0].Doc})
+				[]any{"shop.Order", rowtest.FirstDoc})
 			for _, value := range sample.Values {
 				message := dynamicpb.NewMessage(desc)
-				encoded := rowtest.RoundTrip(t, c, value)
+				encoded := roundTrip(t, c, value)
 				if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(encoded, message); err != nil {
 					t.Fatal(err)
 				}
@@ -62,33 +71,6 @@ func TestEveryTypeRoundTripsThroughCodecAndProtobufLibrary(t *testing.T) {
 			}
 		})
 	}
-}
-
-// The package io.confluent must not shadow the package confluent, which declares the option field_meta.
-func TestConfluentMetaOptionsResolveInPackageIoConfluent(t *testing.T) {
-	sample := rowtest.Samples()[1]
-	sample.Type.Name = "io.confluent.examples.Order"
-	rowtest.CheckType(t, generatedCodec(sample.Type).Type(), sample.Type.String())
-}
-
-func TestGeneratedSchemaAvoidsConflictingTypeNames(t *testing.T) {
-	for _, name := range []string{
-		"google", "confluent", "confluent.Meta", "google.protobuf.Timestamp", strings.Repeat("n", 1100),
-	} {
-		typ := rowtest.Struct(&row.Type{Kind: row.Timestamp, Unit: time.Millisecond},
-			&row.Type{Kind: row.Enum, Name: name, Symbols: []string{"Symbol"}})
-		typ.Name = name
-		rowtest.CheckType(t, generatedCodec(typ).Type(), typ.String())
-	}
-}
-
-func TestKeywordAsEnumSymbolIsReportedInError(t *testing.T) {
-	_, err := Schema(rowtest.Struct(&row.Type{Kind: row.Enum, Symbols: []string{"free", "reserved"}}))
-	rowtest.CheckError(t, err, `f0: the enum symbol "reserved" is a keyword`)
-}
-
-func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
-	rowtest.CheckRepeatedTexts(t, Schema)
 }
 
 func TestEncodingMatchesProtobufLibrary(t *testing.T) {
@@ -160,7 +142,7 @@ func TestEncodingMatchesProtobufLibrary(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := rowtest.Must(proto.MarshalOptions{Deterministic: true}.Marshal(message))
-		if got := rowtest.RoundTrip(t, c, test.want); !bytes.Equal(got, want) {
+		if got := roundTrip(t, c, test.want); !bytes.Equal(got, want) {
 			t.Errorf("%s: got %x, want %x", test.text, got, want)
 		}
 	}
@@ -253,8 +235,24 @@ func TestRecursiveAndExponentialSchemasAreRejected(t *testing.T) {
 	}
 }
 
+// FuzzDecode checks that every input either fails to decode, or decodes to a valid value that survives a round trip.
 func FuzzDecode(f *testing.F) {
-	rowtest.Fuzz(f, generatedCodec,
+	codecs := []*Codec{
 		codecOf("oneof o { google.protobuf.BytesValue a = 1; sint32 b = 2; } repeated fixed32 c = 3; uint64 d = 4;"),
-		rowtest.Must(NewCodec(parse("message M { repeated group G = 1 { required bool a = 2; } }"))))
+		rowtest.Must(NewCodec(parse("message M { repeated group G = 1 { required bool a = 2; } }"))),
+	}
+	for i := range codecs {
+		f.Add(uint8(i), []byte{})
+	}
+	for _, sample := range rowtest.ParseSamples(samples) {
+		c := rowtest.Must(NewCodec(parse(sample.Schema)))
+		f.Add(uint8(len(codecs)), rowtest.Must(c.Append(nil, sample.Values[0])))
+		codecs = append(codecs, c)
+	}
+	f.Fuzz(func(t *testing.T, index uint8, data []byte) {
+		c := codecs[int(index)%len(codecs)]
+		if value, err := c.Decode(data); err == nil {
+			roundTrip(t, c, value)
+		}
+	})
 }

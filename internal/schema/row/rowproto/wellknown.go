@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
 )
@@ -152,7 +153,7 @@ func decimal(base *converter, typ *row.Type) *converter {
 		if len(content) > row.MaxPrecision {
 			return nil, errors.New("the decimal has too many digits")
 		}
-		unscaled := codec.FromTwosComplement(content)
+		unscaled := connect.UnscaledDecimal(content)
 		if scale == typ.Scale {
 			return unscaled, nil
 		}
@@ -162,7 +163,7 @@ func decimal(base *converter, typ *row.Type) *converter {
 		// As in Confluent's serializers, the precision is that of the number and not that of its type.
 		unscaled := value.(*big.Int)
 		digits := len(strings.TrimPrefix(unscaled.String(), "-"))
-		return []any{codec.ToTwosComplement(unscaled, 0), int64(digits), int32(typ.Scale)}, nil
+		return []any{connect.DecimalBytes(unscaled), int64(digits), int32(typ.Scale)}, nil
 	}
 	return derive(base, typ, from, to)
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"math/big"
 	"slices"
 	"strings"
 	"time"
@@ -60,9 +59,9 @@ func (e *Expansion) Enter(node any, size int) error {
 // Leave marks the end of converting the schema node that was last passed to Enter.
 func (e *Expansion) Leave() { e.ancestors = e.ancestors[:len(e.ancestors)-1] }
 
-// These schema attributes record the exact row type when Avro, Protobuf or JSON Schema has no equivalent type.
+// These schema attributes declare the exact row type when Avro, Protobuf or JSON Schema has no equivalent type.
 const (
-	// TypeKey is the schema property that preserves the exact row type of a scalar. ScalarName returns its value.
+	// TypeKey is the schema property that declares the exact row type of a scalar. ScalarName returns its value.
 	TypeKey = "moldau.type"
 	// ConnectTypeKey is the annotation that Confluent's converters use for types such as int8.
 	ConnectTypeKey = "connect.type"
@@ -102,30 +101,6 @@ func ParseScalar(name string) *row.Type {
 	return t
 }
 
-// IsIdentifier reports whether name is a valid name for a field, type or enum symbol in both Avro and Protobuf.
-func IsIdentifier(name string) bool {
-	for i, c := range name {
-		if c != '_' && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (i == 0 || c < '0' || c > '9') {
-			return false
-		}
-	}
-	return name != ""
-}
-
-// CheckIdentifiers returns an error if one of the names is not valid in Avro and Protobuf.
-func CheckIdentifiers(names ...string) error {
-	for _, name := range names {
-		if !IsIdentifier(name) {
-			return fmt.Errorf("the name %.80q is not valid in this format: use ASCII letters, digits and underscores, "+
-				"and do not start with a digit", name)
-		}
-	}
-	return nil
-}
-
-// IsFullName reports whether name consists of identifiers that are separated by dots.
-func IsFullName(name string) bool { return CheckIdentifiers(strings.Split(name, ".")...) == nil }
-
 // FromInt64 converts n to a value of an integer kind. It returns an error if n is out of range.
 func FromInt64(kind row.Kind, n int64) (any, error) {
 	switch {
@@ -152,30 +127,6 @@ func ToInt64(value any) int64 {
 		return int64(n)
 	}
 	return value.(int64)
-}
-
-// FromTwosComplement decodes a big-endian two's-complement integer. Empty input is zero.
-func FromTwosComplement(b []byte) *big.Int {
-	n := new(big.Int).SetBytes(b)
-	if len(b) > 0 && b[0] >= 0x80 {
-		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
-	}
-	return n
-}
-
-// ToTwosComplement encodes n as a big-endian two's-complement integer with the fewest bytes, but at least minSize.
-func ToTwosComplement(n *big.Int, minSize int) []byte {
-	magnitude := n
-	if n.Sign() < 0 {
-		magnitude = new(big.Int).Not(n)
-	}
-	b := magnitude.FillBytes(make([]byte, max(minSize, magnitude.BitLen()/8+1)))
-	if n.Sign() < 0 {
-		for i := range b {
-			b[i] = ^b[i]
-		}
-	}
-	return b
 }
 
 // ParseUUID parses a UUID in its standard form of 36 characters.

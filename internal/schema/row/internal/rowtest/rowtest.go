@@ -2,12 +2,10 @@
 package rowtest
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"math/big"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +18,6 @@ import (
 type Codec interface {
 	Type() *row.Type
 	Decode([]byte) (any, error)
-	Append([]byte, any) ([]byte, error)
 }
 
 // Sample is a type together with values that every format can represent.
@@ -124,6 +121,28 @@ func Samples() []Sample {
 	return samples
 }
 
+// EncodedSample is a Sample in one format. Its type is named shop.Order, and its first field has the doc FirstDoc.
+type EncodedSample struct {
+	Sample
+	Schema string
+	// Encoded holds the encoding of each value, or is empty if the format has an encoder.
+	Encoded []string
+}
+
+// FirstDoc is the documentation of the first field in the schema of each EncodedSample.
+const FirstDoc = `The "first" field.`
+
+// ParseSamples parses a text that has one paragraph for each of Samples. The first line of a paragraph is the schema,
+// and each further line is a value.
+func ParseSamples(text string) (encoded []EncodedSample) {
+	paragraphs := strings.Split(strings.TrimSpace(text), "\n\n")
+	for i, sample := range Samples() {
+		lines := strings.Split(paragraphs[i], "\n")
+		encoded = append(encoded, EncodedSample{Sample: sample, Schema: lines[0], Encoded: lines[1:]})
+	}
+	return encoded
+}
+
 // combine returns a Sample of a struct type with one field for each given sample. Every value of every given sample
 // occurs in at least one of its rows.
 func combine(fields ...Sample) Sample {
@@ -186,18 +205,6 @@ func CheckType(t testing.TB, got *row.Type, want string) {
 	}
 }
 
-// RoundTrip checks that encoding and decoding a value returns the same value. It returns the encoding.
-func RoundTrip(t testing.TB, c Codec, value any) []byte {
-	t.Helper()
-	encoded, err := c.Append(nil, value)
-	if err != nil {
-		t.Fatalf("encode %s: %v", Format(value), err)
-	}
-	decoded, err := c.Decode(encoded)
-	CheckValue(t, decoded, err, value)
-	return encoded
-}
-
 // CheckAllocation fails the test if the process allocates more than limit bytes while f runs.
 func CheckAllocation(t testing.TB, limit uint64, f func()) {
 	t.Helper()
@@ -210,36 +217,23 @@ func CheckAllocation(t testing.TB, limit uint64, f func()) {
 	}
 }
 
-// CheckRepeatedTexts passes generate a type in which one long doc string occurs many times. It checks that generate
-// returns schema.ErrTooLarge without copying the string for each occurrence.
-func CheckRepeatedTexts(t testing.TB, generate func(*row.Type) (*schema.Schema, error)) {
-	t.Helper()
-	shared := Struct(&row.Type{Kind: row.Boolean})
-	shared.Fields[0].Doc = strings.Repeat("d", 100_000)
-	typ := Struct(slices.Repeat([]*row.Type{shared}, 100)...)
-	CheckAllocation(t, 1<<20, func() {
-		if _, err := generate(typ); !errors.Is(err, schema.ErrTooLarge) {
-			t.Errorf("got %v, want ErrTooLarge", err)
-		}
-	})
+// FuzzSeed is an input for a codec.
+type FuzzSeed struct {
+	Codec Codec
+	Data  []byte
 }
 
-// Fuzz checks that every input either fails to decode, or decodes to a valid value that survives a round trip. It uses
-// the codecs that newCodec returns for the sample types, and the extra codecs.
-func Fuzz(f *testing.F, newCodec func(*row.Type) Codec, extra ...Codec) {
-	codecs := extra
-	for i := range extra {
-		f.Add(uint8(i), []byte{})
-	}
-	for _, sample := range Samples() {
-		c := newCodec(sample.Type)
-		f.Add(uint8(len(codecs)), Must(c.Append(nil, sample.Values[0])))
-		codecs = append(codecs, c)
+// Fuzz checks that every input either fails to decode, or decodes to a valid value. It uses the codecs of the seeds.
+func Fuzz(f *testing.F, seeds []FuzzSeed) {
+	for i, seed := range seeds {
+		f.Add(uint8(i), seed.Data)
 	}
 	f.Fuzz(func(t *testing.T, index uint8, data []byte) {
-		c := codecs[int(index)%len(codecs)]
+		c := seeds[int(index)%len(seeds)].Codec
 		if value, err := c.Decode(data); err == nil {
-			RoundTrip(t, c, value)
+			if err := c.Type().Validate(value); err != nil {
+				t.Errorf("decoded the invalid value %s: %v", Format(value), err)
+			}
 		}
 	})
 }
