@@ -11,6 +11,9 @@ import (
 
 // node is a JSON value that preserves the order of object members and the digits of numbers. A nil node represents an
 // absent member, and the read-only methods accept a nil receiver.
+//
+// Package jsontree has a faster tree for records. It does not fit schemas, which may contain comments, are modified
+// after parsing, and need links to parents and $ref targets.
 type node struct {
 	kind kind
 	// text is the content of a string, or the source text of any other literal.
