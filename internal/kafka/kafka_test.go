@@ -6,23 +6,9 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-)
 
-func TestHashCodeMatchesJava(t *testing.T) {
-	// The expected values come from java.lang.String.hashCode.
-	for s, want := range map[string]int32{
-		"":                 0,
-		"a":                97,
-		"group":            98629247,
-		"grüße":            98768023,
-		"😀":                1772899,
-		"consumer-group-1": 147483020,
-	} {
-		if got := HashCode(s); got != want {
-			t.Errorf("HashCode(%q) = %d, want %d", s, got, want)
-		}
-	}
-}
+	"moldau.dev/moldau/internal/base/jdk"
+)
 
 func TestCoordinatorPartitionMatchesKafka(t *testing.T) {
 	for id, want := range map[string]int32{
@@ -31,7 +17,7 @@ func TestCoordinatorPartitionMatchesKafka(t *testing.T) {
 		"polygenelubricants": 0, // The hash is MinInt32, whose absolute value overflows an int32.
 	} {
 		if got := CoordinatorPartition(id, 4); got != want {
-			t.Errorf("%s (hash %d): got partition %d, want %d", id, HashCode(id), got, want)
+			t.Errorf("%s (hash %d): got partition %d, want %d", id, jdk.HashCode(id), got, want)
 		}
 	}
 }

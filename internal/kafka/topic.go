@@ -3,9 +3,10 @@ package kafka
 import (
 	"math"
 	"strings"
-	"unicode/utf16"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/internal/base/jdk"
 )
 
 // These are the names of the cluster's internal topics.
@@ -69,20 +70,10 @@ func isLegalTopicRune(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-'
 }
 
-// HashCode computes Java's String.hashCode. Kafka uses it to map group IDs and transactional IDs to coordinator
-// partitions.
-func HashCode(s string) int32 {
-	var h int32
-	for _, unit := range utf16.Encode([]rune(s)) {
-		h = 31*h + int32(unit)
-	}
-	return h
-}
-
 // CoordinatorPartition maps a group or transactional id to one of n partitions
 // of its internal topic, as Kafka does. n must be positive.
 func CoordinatorPartition(id string, n int32) int32 {
-	hash := HashCode(id)
+	hash := jdk.HashCode(id)
 	if hash == math.MinInt32 {
 		return 0 // MinInt32 has no absolute value in an int32, so Kafka maps it to 0.
 	}

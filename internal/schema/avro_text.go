@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/jdk"
 )
 
 // avroPrinter prints a schema in the same form as Apache Avro's Schema.toString.
@@ -153,20 +155,18 @@ func (p *avroPrinter) writeNextMember(key string, n *node) {
 	p.member(key, n)
 }
 
-// javaDouble formats a number in the same way as Java's Double.toString.
+// javaDouble formats a number as Jackson writes a Java double.
 func javaDouble(digits string) string {
 	// Ignore the error, because ParseFloat returns infinity for a number that is out of range, as Java does.
 	x, _ := strconv.ParseFloat(digits, 64)
-	mantissa, exponent := strconv.FormatFloat(x, 'f', -1, 64), ""
 	switch size := math.Abs(x); {
 	case math.IsInf(x, 0):
-		return `"` + strings.TrimPrefix(mantissa, "+") + `inity"`
-	case size != 0 && (size < 1e-3 || size >= 1e7):
-		m, e := splitExponent(strconv.FormatFloat(x, 'e', -1, 64))
-		mantissa, exponent = m, "E"+strconv.Itoa(e)
+		return strconv.Quote(jdk.FormatFloat(x, 64))
+	case size != 0 && size <= 1e-322:
+		// Stored schemas have 5.0E-324 where Java writes 4.9E-324, and their fingerprints must not change.
+		if shortest := strconv.FormatFloat(x, 'E', -1, 64); !strings.Contains(shortest, ".") {
+			return strings.Replace(shortest, "E", ".0E", 1)
+		}
 	}
-	if !strings.Contains(mantissa, ".") {
-		mantissa += ".0"
-	}
-	return mantissa + exponent
+	return jdk.FormatFloat(x, 64)
 }

@@ -260,3 +260,16 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+// The fingerprints of stored schemas depend on these texts.
+func TestDefaultsOfDoublesKeepTheirCanonicalText(t *testing.T) {
+	for digits, want := range map[string]string{
+		"1e2": "100.0", "-0.0": "-0.0", "1e7": "1.0E7", "0.00025": "2.5E-4", "-1e399": `"-Infinity"`,
+		"4.9e-324": "5.0E-324", "1.5e-323": "1.5E-323", "-1e-322": "-1.0E-322", "2e-322": "2.0E-322",
+	} {
+		const record = `{"type":"record","name":"R","fields":[{"name":"f","type":"double","default":%s}]}`
+		if got := parse(t, Avro, fmt.Sprintf(record, digits)).Text(); got != fmt.Sprintf(record, want) {
+			t.Errorf("%s: got %s, want the default %s", digits, got, want)
+		}
+	}
+}

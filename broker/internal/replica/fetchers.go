@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -70,7 +71,7 @@ func (f *fetchers) fetcherFor(leader kafka.NodeID, r *Replica) *replicaFetcher {
 		return nil
 	}
 	tp := r.TopicPartition()
-	id := fetcherID{leader: leader, number: int(uint32(31*kafka.HashCode(tp.Topic)+tp.Partition) % uint32(f.perLeader))}
+	id := fetcherID{leader: leader, number: int(uint32(31*jdk.HashCode(tp.Topic)+tp.Partition) % uint32(f.perLeader))}
 	if r.ownCatchUp() != nil {
 		id.number = moveFetcher
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -53,7 +54,7 @@ func runBrokerAPIVersions(ctx context.Context, in *invocation) error {
 			}
 		}
 	}
-	sortLikeHashMap(nodes, defaultHashCapacity, clusterNode.hashCode)
+	jdk.SortByBucket(nodes, jdk.DefaultCapacity, clusterNode.hashCode)
 	printAPIVersions(ctx, in, nodes)
 	return ctx.Err()
 }
@@ -94,10 +95,10 @@ func (n clusterNode) hashCode() int32 {
 	const falseHash = 1237
 	var rack int32
 	if n.Rack != nil {
-		rack = stringHash(*n.Rack)
+		rack = jdk.HashCode(*n.Rack)
 	}
 	h := int32(1)
-	for _, field := range []int32{stringHash(n.Host), n.NodeID, n.Port, rack, falseHash} {
+	for _, field := range []int32{jdk.HashCode(n.Host), n.NodeID, n.Port, rack, falseHash} {
 		h = 31*h + field
 	}
 	return h

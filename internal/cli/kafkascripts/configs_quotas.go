@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/scram"
 )
 
@@ -81,7 +81,7 @@ func formatQuota(entry kmsg.DescribeClientQuotasResponseEntry) string {
 		}
 	}
 	for _, v := range entry.Values {
-		values = append(values, v.Key+"="+config.FormatFloat(v.Value, 64))
+		values = append(values, v.Key+"="+jdk.FormatFloat(v.Value, 64))
 	}
 	return fmt.Sprintf("Quota configs for %s are %s", strings.Join(parts, ", "), strings.Join(sortedSet(values), ", "))
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // formatter converts records to the output of kafka-console-consumer. It corresponds to DefaultMessageFormatter.
@@ -158,10 +158,10 @@ func findDeserializer(class string) (deserializer, error) {
 		d.text = func(b []byte) string { return fmt.Sprint(int64(order.Uint64(b))) }
 	case "FloatDeserializer":
 		d.size = 4
-		d.text = func(b []byte) string { return config.FormatFloat(float64(math.Float32frombits(order.Uint32(b))), 32) }
+		d.text = func(b []byte) string { return jdk.FormatFloat(float64(math.Float32frombits(order.Uint32(b))), 32) }
 	case "DoubleDeserializer":
 		d.size = 8
-		d.text = func(b []byte) string { return config.FormatFloat(math.Float64frombits(order.Uint64(b)), 64) }
+		d.text = func(b []byte) string { return jdk.FormatFloat(math.Float64frombits(order.Uint64(b)), 64) }
 	default:
 		return d, cmdline.WithHint(failf("the deserializer %s is not available, because it is a Java class", class),
 			"'moldau consume' decodes records with Avro, Protobuf and JSON schemas")

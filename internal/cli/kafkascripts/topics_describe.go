@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -60,7 +61,7 @@ func describeTopics(ctx context.Context, in *invocation, c *cluster, all []kmsg.
 		return err
 	}
 	names := topicNames(selected)
-	sortLikeHashMap(names, len(names), stringHash)
+	jdk.SortByBucket(names, len(names), jdk.HashCode)
 	for _, name := range names {
 		if err := topics[name].print(in); err != nil {
 			return err
@@ -175,8 +176,8 @@ func (topics describedTopics) readConfigs(ctx context.Context, c *cluster) error
 		if t := topics[r.ResourceName]; t != nil {
 			t.configs = r.Configs
 			t.configsErr = responseError(r.ErrorCode, r.ErrorMessage)
-			sortLikeHashMap(t.configs, defaultHashCapacity, func(c kmsg.DescribeConfigsResponseResourceConfig) int32 {
-				return stringHash(c.Name)
+			jdk.SortByBucket(t.configs, jdk.DefaultCapacity, func(c kmsg.DescribeConfigsResponseResourceConfig) int32 {
+				return jdk.HashCode(c.Name)
 			})
 		}
 	}

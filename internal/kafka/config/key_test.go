@@ -81,26 +81,7 @@ func TestNearestSuggestsKeyForTypo(t *testing.T) {
 	}
 }
 
-func TestDoubleFormatAndParseMatchJava(t *testing.T) {
-	for f, want := range map[float64]string{
-		0:                    "0.0",
-		math.Copysign(0, -1): "-0.0",
-		1:                    "1.0",
-		0.5:                  "0.5",
-		0.001:                "0.001",
-		0.0001:               "1.0E-4",
-		1e7:                  "1.0E7",
-		9999999:              "9999999.0",
-		math.MaxFloat64:      "1.7976931348623157E308",
-		1.25e-10:             "1.25E-10",
-		-2.5:                 "-2.5",
-		math.Inf(1):          "Infinity",
-		math.Inf(-1):         "-Infinity",
-	} {
-		if got := FormatFloat(f, 64); got != want {
-			t.Errorf("%v: %s, want %s", f, got, want)
-		}
-	}
+func TestDoubleParsingMatchesJava(t *testing.T) {
 	for text, ok := range map[string]bool{
 		"1":     true,
 		" .5 ":  true,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/invariant"
+	"moldau.dev/moldau/internal/base/jdk"
 )
 
 // Error describes why a value was rejected, using Kafka's wording.
@@ -191,36 +192,12 @@ func format(value any) string {
 	case int64:
 		return strconv.FormatInt(v, 10)
 	case float64:
-		return FormatFloat(v, 64)
+		return jdk.FormatFloat(v, 64)
 	case []string:
 		return strings.Join(v, ",")
 	}
 	invariant.Assert(false, "a config value of type %T", value)
 	return ""
-}
-
-// FormatFloat formats x as Kafka does, with Java's Double.toString, or with Float.toString if bits is 32. The result
-// has at least one decimal, and has an exponent if the magnitude of x is outside [1e-3, 1e7).
-func FormatFloat(x float64, bits int) string {
-	withPoint := func(digits string) string {
-		if strings.Contains(digits, ".") {
-			return digits
-		}
-		return digits + ".0"
-	}
-	switch magnitude := math.Abs(x); {
-	case math.IsNaN(x):
-		return "NaN"
-	case math.IsInf(x, 1):
-		return "Infinity"
-	case math.IsInf(x, -1):
-		return "-Infinity"
-	case x == 0, magnitude >= 1e-3 && magnitude < 1e7:
-		return withPoint(strconv.FormatFloat(x, 'f', -1, bits))
-	}
-	digits, exponent, _ := strings.Cut(strconv.FormatFloat(x, 'E', -1, bits), "E")
-	n, _ := strconv.Atoi(exponent) // FormatFloat has written a valid number.
-	return withPoint(digits) + "E" + strconv.Itoa(n)
 }
 
 // Forever is the largest time.Duration, about 292 years. Larger configured durations are clamped to it.

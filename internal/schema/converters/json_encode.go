@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/values"
 )
@@ -86,9 +87,9 @@ func (f JSONFormat) appendNull(dst []byte, schema *connect.Schema) ([]byte, erro
 
 func appendFloat(dst []byte, value float64, bitSize int) []byte {
 	if math.IsNaN(value) || math.IsInf(value, 0) {
-		return append(values.AppendFloat(append(dst, '"'), value, bitSize), '"')
+		return append(jdk.AppendFloat(append(dst, '"'), value, bitSize), '"')
 	}
-	return values.AppendFloat(dst, value, bitSize)
+	return jdk.AppendFloat(dst, value, bitSize)
 }
 
 func (f JSONFormat) appendBytes(dst []byte, schema *connect.Schema, value []byte) []byte {

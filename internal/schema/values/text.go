@@ -8,9 +8,9 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode/utf16"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/schema/javatime"
 )
 
@@ -23,41 +23,9 @@ const MillisPerDay = 24 * 60 * 60 * 1000
 func Entries(value any) []connect.MapEntry {
 	entries := connect.Entries(value)
 	if _, ok := value.(map[string]any); ok {
-		SortAsHashMap(entries, func(e connect.MapEntry) string { return e.Key.(string) })
+		jdk.SortAsHashMap(entries, func(e connect.MapEntry) string { return e.Key.(string) })
 	}
 	return entries
-}
-
-// SortAsHashMap takes entries in the order of their insertion into a java.util.HashMap, and sorts them into the order
-// in which the map lists them.
-func SortAsHashMap[T any](entries []T, key func(T) string) {
-	buckets := uint32(16)
-	for len(entries) > int(buckets/4*3) {
-		buckets *= 2
-	}
-	// Each rank has the bucket in its high half, and the original position in its low half.
-	ranks := make([]uint64, len(entries))
-	for i, entry := range entries {
-		hash := uint32(hashCode(key(entry)))
-		ranks[i] = uint64((hash^hash>>16)%buckets)<<32 | uint64(i)
-	}
-	slices.Sort(ranks)
-	original := slices.Clone(entries)
-	for i, rank := range ranks {
-		entries[i] = original[uint32(rank)]
-	}
-}
-
-// hashCode returns the result of Java's String.hashCode.
-func hashCode(s string) (hash int32) {
-	for _, r := range s {
-		if utf16.RuneLen(r) == 2 {
-			high, low := utf16.EncodeRune(r)
-			hash, r = 31*hash+high, low
-		}
-		hash = 31*hash + r
-	}
-	return hash
 }
 
 // Children returns the schemas of the keys and the elements of a map or an array. Both are nil if schema is nil.
@@ -204,9 +172,9 @@ func appendScalar(dst []byte, data connect.Data) []byte {
 	case nil:
 		return append(dst, "null"...)
 	case float32:
-		return AppendFloat(dst, float64(value), 32)
+		return jdk.AppendFloat(dst, float64(value), 32)
 	case float64:
-		return AppendFloat(dst, value, 64)
+		return jdk.AppendFloat(dst, value, 64)
 	case []byte:
 		return base64.StdEncoding.AppendEncode(dst, value)
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/schema/row"
-	"moldau.dev/moldau/internal/schema/values"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
@@ -59,7 +59,7 @@ func appendScalar(dst []byte, t *types.Type, value any) ([]byte, error) {
 	case bool:
 		return strconv.AppendBool(dst, value), nil
 	case float64:
-		return values.AppendFloat(dst, value, 64), nil
+		return jdk.AppendFloat(dst, value, 64), nil
 	case decimal.Decimal:
 		return append(dst, value.StringFixed(max(0, -value.Exponent()))...), nil
 	case []byte:

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/schema/jsontree"
-	"moldau.dev/moldau/internal/schema/values"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
@@ -115,7 +115,7 @@ func appendSortedJSON(dst []byte, t *types.Type, v any) []byte {
 // keys. It is usually ksqlDB's order, but that also depends on how the map was built.
 func InJavaOrder(m types.MapValue) []types.Entry {
 	entries := slices.Clone(m)
-	values.SortAsHashMap(entries, func(e types.Entry) string {
+	jdk.SortAsHashMap(entries, func(e types.Entry) string {
 		key, _ := e.Key.(string)
 		return key
 	})

@@ -8,8 +8,8 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/schema/jsontree"
-	"moldau.dev/moldau/internal/schema/values"
 )
 
 // Text returns a value of type t for display. A DOUBLE is written as in Java, BYTES are in Base64, and a compound
@@ -21,7 +21,7 @@ func Text(t *Type, v any) string {
 	case []byte:
 		return base64.StdEncoding.EncodeToString(v)
 	case float64:
-		return string(values.AppendFloat(nil, v, 64))
+		return jdk.FormatFloat(v, 64)
 	case DateValue, TimeValue, TimestampValue:
 		return fmt.Sprint(v)
 	}
@@ -44,42 +44,31 @@ func AppendJSON(dst []byte, t *Type, v any) []byte {
 		if math.IsNaN(v) || math.IsInf(v, 0) {
 			return jsontree.AppendString(dst, Text(t, v))
 		}
-		return values.AppendFloat(dst, v, 64)
+		return jdk.AppendFloat(dst, v, 64)
 	case decimal.Decimal:
 		return append(dst, v.StringFixed(max(0, -v.Exponent()))...)
 	case string, []byte, DateValue, TimeValue, TimestampValue:
 		return jsontree.AppendString(dst, Text(t, v))
 	case []any:
 		dst = append(dst, '[')
-		for i, elem := range v {
-			dst = AppendJSON(appendComma(dst, i), t.Elem, elem)
+		for _, elem := range v {
+			dst = AppendJSON(jsontree.AppendComma(dst), t.Elem, elem)
 		}
 		return append(dst, ']')
 	case StructValue:
 		dst = append(dst, '{')
 		for i, f := range t.Fields {
-			dst = appendMember(appendComma(dst, i), f.Name, f.Type, v[i])
+			dst = AppendJSON(jsontree.AppendName(dst, f.Name), f.Type, v[i])
 		}
 		return append(dst, '}')
 	case MapValue:
 		dst = append(dst, '{')
-		for i, e := range v {
-			dst = appendMember(appendComma(dst, i), Text(t.Key, e.Key), t.Elem, e.Value)
+		for _, e := range v {
+			dst = AppendJSON(jsontree.AppendName(dst, Text(t.Key, e.Key)), t.Elem, e.Value)
 		}
 		return append(dst, '}')
 	}
 	panic(notAValue(v))
-}
-
-func appendComma(dst []byte, index int) []byte {
-	if index > 0 {
-		return append(dst, ',')
-	}
-	return dst
-}
-
-func appendMember(dst []byte, name string, t *Type, v any) []byte {
-	return AppendJSON(append(jsontree.AppendString(dst, name), ':'), t, v)
 }
 
 // MaxTextSize limits the TextSize of a row that is sent to a client or written to a topic.

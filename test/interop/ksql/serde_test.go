@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/serde"
@@ -172,7 +173,7 @@ func (e *execution) decode(p format.Part, data []byte) any {
 	case kafkaKind(p) == types.BigintKind && len(data) == 8:
 		return int64(binary.BigEndian.Uint64(data))
 	case kafkaKind(p) == types.DoubleKind && len(data) == 8:
-		return numberOf(parse(values.AppendFloat(nil, math.Float64frombits(binary.BigEndian.Uint64(data)), 64)))
+		return numberOf(parse(jdk.AppendFloat(nil, math.Float64frombits(binary.BigEndian.Uint64(data)), 64)))
 	}
 	return string(data)
 }

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/schema/registryclient"
-	"moldau.dev/moldau/internal/schema/values"
 	"moldau.dev/moldau/internal/sql/format"
 	"moldau.dev/moldau/internal/sql/sandbox"
 	"moldau.dev/moldau/internal/sql/sandbox/memregistry"
@@ -106,7 +106,7 @@ func (e *execution) initialSchemas(declared *sandbox.Sandbox) []memregistry.Vers
 			topics = append(topics, topicSpec{Name: topic})
 		}
 	}
-	values.SortAsHashMap(topics, func(t topicSpec) string { return t.Name })
+	jdk.SortAsHashMap(topics, func(t topicSpec) string { return t.Name })
 	for _, t := range topics {
 		add(t.Name+"-key", t.KeyFormat, t.KeySchema, t.KeySchemaID, t.KeySchemaReferences)
 		add(t.Name+"-value", t.ValueFormat, t.ValueSchema, t.ValueSchemaID, t.ValueSchemaReferences)

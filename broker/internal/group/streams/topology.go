@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -179,17 +180,9 @@ func byID(subtopologies []subtopology) []subtopology {
 // sortInKafkaOrder sorts subtopologies in the iteration order of a Java HashMap. If several subtopologies write to one
 // repartition topic, the first determines its partition count, which must match the topics that Kafka created.
 func sortInKafkaOrder(subtopologies []subtopology) []subtopology {
-	buckets := uint32(16)
-	for int(buckets/4*3) < len(subtopologies) {
-		buckets *= 2
-	}
-	bucket := func(s subtopology) uint32 {
-		h := uint32(kafka.HashCode(s.SubtopologyID))
-		return (h ^ h>>16) % buckets
-	}
-	return slices.SortedStableFunc(slices.Values(subtopologies), func(a, b subtopology) int {
-		return cmp.Compare(bucket(a), bucket(b))
-	})
+	sorted := slices.Clone(subtopologies)
+	jdk.SortAsHashMap(sorted, func(s subtopology) string { return s.SubtopologyID })
+	return sorted
 }
 
 // repartitionCounts returns the partition count of each repartition topic. This is the count that the topology

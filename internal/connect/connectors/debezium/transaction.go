@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/schema/values"
+	"moldau.dev/moldau/internal/base/jdk"
 )
 
 // transaction implements provide.transaction.metadata.
@@ -87,7 +87,7 @@ func (e *Emitter) End(at time.Time) {
 		return
 	}
 	tables := slices.Clone(t.tables)
-	values.SortAsHashMap(tables, func(name string) string { return name })
+	jdk.SortAsHashMap(tables, func(name string) string { return name })
 	collections := make([]any, len(tables))
 	for i, name := range tables {
 		collections[i] = connect.NewStruct(t.collection, name, t.counts[name])

@@ -11,7 +11,7 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
-	"moldau.dev/moldau/internal/schema/values"
+	"moldau.dev/moldau/internal/base/jdk"
 )
 
 // jsonFormat writes BSON as the same JSON text as MongoDB's Java driver. The Go driver differs in spaces and escapes,
@@ -53,7 +53,7 @@ func (f jsonFormat) append(b []byte, v bson.RawValue) []byte {
 		return appendNumber(b, "$numberLong", strconv.FormatInt(v.Int64(), 10), f != simplifiedJSON)
 	case bson.TypeDouble:
 		isSpecial := math.IsNaN(v.Double()) || math.IsInf(v.Double(), 0)
-		return appendNumber(b, "$numberDouble", string(values.AppendFloat(nil, v.Double(), 64)),
+		return appendNumber(b, "$numberDouble", jdk.FormatFloat(v.Double(), 64),
 			f == canonicalJSON || f == simplifiedJSON && isSpecial)
 	case bson.TypeDecimal128:
 		return f.appendTagged(b, "$numberDecimal", v.Decimal128().String())

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
-	"moldau.dev/moldau/internal/schema/values"
 )
 
 // historyRecord is an entry of Debezium's schema history.
@@ -204,7 +204,7 @@ func affectedTables(changes []ddl.Change, database string) any {
 			names = append(names, change.Name.Table)
 		}
 	}
-	values.SortAsHashMap(names, func(table string) string { return database + "." + table })
+	jdk.SortAsHashMap(names, func(table string) string { return database + "." + table })
 	return nullIfEmpty(strings.Join(names, ","))
 }
 

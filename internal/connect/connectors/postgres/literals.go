@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/schema/values"
+	"moldau.dev/moldau/internal/base/jdk"
 )
 
 // cutElement returns the first element of an array or an hstore, which is a string or nil, and the text after it.
@@ -80,7 +80,7 @@ func hstoreAsMap(entries []connect.MapEntry) any {
 
 // hstoreAsJSON returns the same text as Debezium, including the order of the keys and the escapes.
 func hstoreAsJSON(entries []connect.MapEntry) any {
-	values.SortAsHashMap(entries, func(entry connect.MapEntry) string { return entry.Key.(string) })
+	jdk.SortAsHashMap(entries, func(entry connect.MapEntry) string { return entry.Key.(string) })
 	text := []byte{'{'}
 	for i, entry := range entries {
 		if i > 0 {

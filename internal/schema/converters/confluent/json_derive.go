@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/row"
@@ -116,7 +117,7 @@ func (d *jsonDeriver) typed(node schema.JSONNode, typeName string) (*connect.Sch
 
 // hashed returns the members of an object in the order of a Java HashMap.
 func hashed(members []schema.JSONNode) []schema.JSONNode {
-	values.SortAsHashMap(members, schema.JSONNode.Key)
+	jdk.SortAsHashMap(members, schema.JSONNode.Key)
 	return members
 }
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/jsontree"
-	"moldau.dev/moldau/internal/schema/values"
 )
 
 func (f jsonFormat) generate(s *connect.Schema) (*schema.Schema, string, error) {
@@ -55,7 +55,7 @@ func (m *members) addIndex(index int) {
 
 // hashed sorts the members into the order of a Java HashMap.
 func (m members) hashed() members {
-	values.SortAsHashMap(m, func(p connect.Parameter) string { return p.Name })
+	jdk.SortAsHashMap(m, func(p connect.Parameter) string { return p.Name })
 	return m
 }
 
