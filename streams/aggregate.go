@@ -12,33 +12,35 @@ type GroupedStream[K, V any] struct{ flow }
 func (s *Stream[K, V]) GroupByKey() *GroupedStream[K, V] { return &GroupedStream[K, V]{s.flow} }
 
 // GroupBy groups the records by the key that f returns. The records pass through the topic
-// <application>-<name>-repartition to the task that owns the new key. It accepts the option [Partitions].
+// <application>-<name>-repartition to the task that owns the new key.
 func GroupBy[K, V, G any](
-	s *Stream[K, V], name string, f func(key K, value V) G, options ...Option,
+	s *Stream[K, V], name string, f func(key K, value V) G, options ...RepartitionOptions[G, V],
 ) *GroupedStream[G, V] {
-	set := configure[G, V](s.flow, "GroupBy "+name, options, partitionsOption)
-	node := s.builder().GroupBy(s.node, name, mapper(f), set.partitions, set.codecs)
-	return &GroupedStream[G, V]{flow{s.topology, node, set.codecs}}
+	partitions, codecs := configureRepartition(s.flow, "GroupBy "+name, options)
+	node := s.builder().GroupBy(s.node, name, mapper(f), partitions, codecs)
+	return &GroupedStream[G, V]{flow{s.topology, node, codecs}}
 }
 
 // Count returns the number of records of each key, in a store with the given name.
-func (g *GroupedStream[K, V]) Count(name string, options ...Option) *Table[K, int64] {
-	return &Table[K, int64]{g.aggregate(g.builder().Aggregate, counting[K](g.flow, name, options))}
+func (g *GroupedStream[K, V]) Count(name string, codecs ...Codecs[K, int64]) *Table[K, int64] {
+	return &Table[K, int64]{g.aggregate(g.builder().Aggregate, counting(g.flow, name, codecs))}
 }
 
 // Reduce combines the values of each key, in a store with the given name. The first value of a key is its first
 // aggregate. For each later value, reduce returns the new aggregate. A null result deletes the key.
-func (g *GroupedStream[K, V]) Reduce(name string, reduce func(aggregate, value V) V, options ...Option) *Table[K, V] {
-	return &Table[K, V]{g.aggregate(g.builder().Aggregate, reducing[K](g.flow, name, reduce, options))}
+func (g *GroupedStream[K, V]) Reduce(
+	name string, reduce func(aggregate, value V) V, codecs ...Codecs[K, V],
+) *Table[K, V] {
+	return &Table[K, V]{g.aggregate(g.builder().Aggregate, reducing(g.flow, name, reduce, codecs))}
 }
 
 // Aggregate computes a value of another type for each key, in a store with the given name. For each record, add returns
 // the new aggregate. The first aggregate that it receives is the zero value of A, so add must create a map or a pointer
 // itself. It may modify the aggregate that it receives. A null result deletes the key.
 func Aggregate[K, V, A any](
-	g *GroupedStream[K, V], name string, add func(key K, value V, aggregate A) A, options ...Option,
+	g *GroupedStream[K, V], name string, add func(key K, value V, aggregate A) A, codecs ...Codecs[K, A],
 ) *Table[K, A] {
-	return &Table[K, A]{g.aggregate(g.builder().Aggregate, aggregating(g.flow, name, add, options))}
+	return &Table[K, A]{g.aggregate(g.builder().Aggregate, aggregating(g.flow, name, add, codecs))}
 }
 
 // aggregate adds an aggregation with one of the builder's methods, and returns its output.
@@ -47,20 +49,20 @@ func (f flow) aggregate(add func(*task.Node, task.Aggregation) *task.Node, a tas
 }
 
 // newAggregation returns an aggregation into values of type A, without its functions.
-func newAggregation[K, A any](in flow, kind, name string, options []Option) task.Aggregation {
-	return task.Aggregation{Kind: kind, Store: name, Codecs: configure[K, A](in, kind+" "+name, options).codecs}
+func newAggregation[K, A any](in flow, kind, name string, codecs []Codecs[K, A]) task.Aggregation {
+	return task.Aggregation{Kind: kind, Store: name, Codecs: chooseCodecs(in, kind+" "+name, codecs...)}
 }
 
-func counting[K any](in flow, name string, options []Option) task.Aggregation {
+func counting[K any](in flow, name string, codecs []Codecs[K, int64]) task.Aggregation {
 	in.codecs.Value = nil // A count is unrelated to the values, even if they have its type.
-	a := newAggregation[K, int64](in, "Count", name, options)
+	a := newAggregation(in, "Count", name, codecs)
 	a.Add = func(_ task.Record, count any) (any, error) { return fromAny[int64](count) + 1, nil }
 	a.Subtract = func(_ task.Record, count any) (any, error) { return fromAny[int64](count) - 1, nil }
 	a.Merge = func(_, first, second any) (any, error) { return fromAny[int64](first) + fromAny[int64](second), nil }
 	return a
 }
 
-func reducing[K, V any](in flow, name string, reduce func(V, V) V, options []Option) task.Aggregation {
+func reducing[K, V any](in flow, name string, reduce func(V, V) V, codecs []Codecs[K, V]) task.Aggregation {
 	box := boxer[V]()
 	combine := func(aggregate, value any) any {
 		if aggregate == nil {
@@ -68,14 +70,14 @@ func reducing[K, V any](in flow, name string, reduce func(V, V) V, options []Opt
 		}
 		return box(reduce(fromAny[V](aggregate), fromAny[V](value)))
 	}
-	a := newAggregation[K, V](in, "Reduce", name, options)
+	a := newAggregation(in, "Reduce", name, codecs)
 	a.Add = func(r task.Record, aggregate any) (any, error) { return combine(aggregate, r.Value), nil }
 	a.Merge = func(_, first, second any) (any, error) { return combine(first, second), nil }
 	return a
 }
 
-func aggregating[K, V, A any](in flow, name string, add func(K, V, A) A, options []Option) task.Aggregation {
-	a := newAggregation[K, A](in, "Aggregate", name, options)
+func aggregating[K, V, A any](in flow, name string, add func(K, V, A) A, codecs []Codecs[K, A]) task.Aggregation {
+	a := newAggregation(in, "Aggregate", name, codecs)
 	a.Add = aggregator(add)
 	return a
 }

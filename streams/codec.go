@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"moldau.dev/moldau/internal/streams/bridge"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -33,12 +32,6 @@ type Field struct {
 	Topic string
 	// IsKey is true for the key of a record, and false for its value.
 	IsKey bool
-}
-
-// typedCodec is an adapter of any type.
-type typedCodec interface {
-	task.Codec
-	bridge.Typed
 }
 
 // adapter makes a Codec usable by package task.

@@ -33,6 +33,12 @@
 //
 // To branch, pass one stream to several operators.
 //
+// Most operators with a topic or a store take one optional struct as their last argument. The struct has the types of
+// the keys and values, so the compiler checks its codecs and functions. A source infers its own types from it:
+//
+//	orders := streams.From(t, "orders", streams.StreamOptions[string, Order]{EventTime: placedAt})
+//	orders.To("archive", streams.Codecs[string, Order]{Value: avroCodec})
+//
 // The work is divided into tasks, one for each partition. A task calls your functions in the order of its records, but
 // different tasks run concurrently if [Config] has several threads. A function must not modify its arguments, except
 // for an aggregate, because other operators may receive the same pointers, slices and maps.
@@ -72,7 +78,7 @@
 // For another encoding, implement [Codec], or use package moldau.dev/moldau/streams/registry for Avro, Protobuf and
 // JSON Schema with a schema registry. An operator uses the first of these codecs:
 //
-//  1. The one in its own [KeyCodec] or [ValueCodec] option.
+//  1. The one in its own last argument, such as [Codecs] or [StreamOptions].
 //  2. The one of the previous topic or store, if the type has not changed since then.
 //  3. The one that [UseCodec] has set for the type.
 //  4. The default in the table above.
@@ -86,9 +92,10 @@
 //
 // # Time
 //
-// Windows, joins and timers use event time. That is the timestamp of a record, or the result of [EventTime]. The
-// stream time of an operator is the highest event time that it has seen in its task. A window closes when stream time
-// passes the end of the window plus its grace period. A record for a closed window is late, and is dropped.
+// Windows, joins and timers use event time. That is the timestamp of a record, or the result of
+// [StreamOptions.EventTime]. The stream time of an operator is the highest event time that it has seen in its task. A
+// window closes when stream time passes the end of the window plus its grace period. A record for a closed window is
+// late, and is dropped.
 //
 // While the application works through a backlog, its tasks are at different points in time. Records that have passed
 // through [GroupBy] or [Repartition] are then far out of order, and most of them can be late. To process old input with

@@ -30,10 +30,11 @@ func TestRecordFromTheFutureFailsInsteadOfBeingRejectedByTheBroker(t *testing.T)
 	produce(t, b, record("events", "a", "2100"), record("events", "a", "3000"), tomorrow, record("events", "a", "2000"))
 
 	topology := streams.New("app", streams.DeadLetterTopic("dead"))
-	streams.From[string, string](topology, "events", streams.EventTime(func(_, value string) time.Time {
+	newYear := func(_, value string) time.Time {
 		year, _ := strconv.Atoi(value)
 		return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
-	})).To("out")
+	}
+	streams.From(topology, "events", streams.StreamOptions[string, string]{EventTime: newYear}).To("out")
 	start(t, b, topology, streams.Config{}).stopsNot()
 	b.WantRecords("out", "2000")
 	b.WantRecords("dead", "2100", "3000", "tomorrow")

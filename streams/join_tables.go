@@ -53,35 +53,35 @@ func joinTables[V, K, L, R any](left *Table[K, L], right *Table[K, R], j joiner)
 // result has the keys of the left table, and a change of either table updates it. The two tables need not have the same
 // number of partitions.
 //
-// The result is kept in a store with the given name, to which the options apply. The names of the join's internal
+// The result is kept in a store with the given name, to which the codecs apply. The names of the join's internal
 // topics start with that name too. If you add the join to a running application, an existing left row gets its result
 // only when it is written again.
 //
 // In Apache Kafka: KTable.join with a foreign key extractor (KIP-213).
 func JoinForeignKey[K, L, F, R, V any](
 	left *Table[K, L], right *Table[F, R], name string,
-	foreignKey func(key K, value L) F, join func(left L, right R) V, options ...Option,
+	foreignKey func(key K, value L) F, join func(left L, right R) V, codecs ...Codecs[K, V],
 ) *Table[K, V] {
-	return joinForeignKey[V](left, right, name, foreignKey, inner(join), options)
+	return joinForeignKey(left, right, name, foreignKey, inner(join), codecs)
 }
 
 // LeftJoinForeignKey is like [JoinForeignKey], but has every key of the left table. A missing right side is nil.
 func LeftJoinForeignKey[K, L, F, R, V any](
 	left *Table[K, L], right *Table[F, R], name string,
-	foreignKey func(key K, value L) F, join func(left L, right *R) V, options ...Option,
+	foreignKey func(key K, value L) F, join func(left L, right *R) V, codecs ...Codecs[K, V],
 ) *Table[K, V] {
-	return joinForeignKey[V](left, right, name, foreignKey, leftOuter(join), options)
+	return joinForeignKey(left, right, name, foreignKey, leftOuter(join), codecs)
 }
 
-func joinForeignKey[V, K, L, F, R any](
-	left *Table[K, L], right *Table[F, R], name string, foreignKey func(K, L) F, j joiner, options []Option,
+func joinForeignKey[K, L, F, R, V any](
+	left *Table[K, L], right *Table[F, R], name string, foreignKey func(K, L) F, j joiner, codecs []Codecs[K, V],
 ) *Table[K, V] {
 	operator := "JoinForeignKey " + name
-	result := configure[K, V](left.flow, operator, options).codecs
+	result := chooseCodecs(left.flow, operator, codecs...)
 	node := left.builder().JoinForeignKey(left.node, right.node, task.ForeignKeyJoin{
 		Name: name, Kind: j.kind, Join: j.join, ForeignKey: mapper(foreignKey),
-		Left:   configure[K, L](left.flow, operator, nil).codecs,
-		Right:  configure[F, R](right.flow, operator, nil).codecs,
+		Left:   chooseCodecs[K, L](left.flow, operator),
+		Right:  chooseCodecs[F, R](right.flow, operator),
 		Result: result,
 	})
 	return &Table[K, V]{flow{left.topology, node, result}}
@@ -96,11 +96,13 @@ func joinForeignKey[V, K, L, F, R any](
 // In Apache Kafka: GlobalKTable.
 type GlobalTable[K, V any] struct{ global *task.Store }
 
-// GlobalTableFrom returns the global table of a topic. It accepts the option [StoreName].
-func GlobalTableFrom[K, V any](t *Topology, topic string, options ...Option) *GlobalTable[K, V] {
-	s := configure[K, V](flow{topology: t}, "GlobalTableFrom "+topic, options, storeNameOption)
-	t.definition.Inputs[topic] = s.codecs
-	return &GlobalTable[K, V]{t.builder().GlobalTable(topic, cmp.Or(s.storeName, topic), s.codecs)}
+// GlobalTableFrom returns the global table of a topic.
+func GlobalTableFrom[K, V any](t *Topology, topic string, options ...GlobalTableOptions[K, V]) *GlobalTable[K, V] {
+	operator := "GlobalTableFrom " + topic
+	o := single(t, operator, options)
+	codecs := chooseCodecs(flow{topology: t}, operator, Codecs[K, V]{o.KeyCodec, o.ValueCodec})
+	t.definition.Inputs[topic] = codecs
+	return &GlobalTable[K, V]{t.builder().GlobalTable(topic, cmp.Or(o.StoreName, topic), codecs)}
 }
 
 // store returns the store that interactive queries read.

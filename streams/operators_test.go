@@ -85,7 +85,8 @@ func TestFunctionsThatReturnAnErrorFailTheRecord(t *testing.T) {
 
 func TestRepartitionTopicHasTheGivenPartitionCount(t *testing.T) {
 	topology := streams.New("app")
-	streams.Repartition(streams.From[string, int](topology, "in"), "all", value, streams.Partitions(1)).
+	onePartition := streams.RepartitionOptions[int, int]{Partitions: 1}
+	streams.Repartition(streams.From[string, int](topology, "in"), "all", value, onePartition).
 		ForEach(func(int, int) error { return errors.New("report the position") })
 	err := streamstest.Start(t, topology, 50).TrySend("in", "k", 7)
 	if failure, _ := errors.AsType[*streams.RecordError](err); failure == nil || failure.Partition != 0 {
@@ -113,7 +114,7 @@ func TestAggregationsStartFromTheFirstValueOrTheZeroValue(t *testing.T) {
 
 func TestDerivedTablesFollowUpdatesAndDeletions(t *testing.T) {
 	topology := streams.New("app")
-	table := streams.TableFrom[string, int](topology, "in", streams.StoreName("source"))
+	table := streams.TableFrom(topology, "in", streams.TableOptions[string, int]{StoreName: "source"})
 	positive := table.Filter(func(_ string, n int) bool { return n > 0 })
 	streams.MapTable(positive, func(_ string, n int) int { return 2 * n }).Materialize("doubled")
 	bySign := streams.GroupTable(table, "by-sign", func(_ string, n int) (bool, int) { return n > 0, n })
@@ -194,7 +195,7 @@ func TestWindowsUseTheEventTime(t *testing.T) {
 	}
 	sum := func(_ string, a, b int) int { return a + b }
 	topology := streams.New("app")
-	grouped := streams.From[string, int](topology, "in", streams.EventTime(second)).GroupByKey()
+	grouped := streams.From(topology, "in", streams.StreamOptions[string, int]{EventTime: second}).GroupByKey()
 	hopping := streams.AggregateWindows(grouped.WindowedBy(streams.Hopping(20*time.Second, 10*time.Second)), "hop", sum)
 	sliding := grouped.WindowedBy(streams.Sliding(5*time.Second)).Reduce("slide", add)
 	sessions := streams.AggregateSessions(grouped.WindowedBy(streams.Sessions(5*time.Second)), "session", sum, sum)

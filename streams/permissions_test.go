@@ -129,7 +129,7 @@ func runWithout(t *testing.T, address, application string, missing permission, s
 	must(root.ProduceSync(t.Context(), record(in, "a", "one"), record(in, "a", "1")).FirstErr())
 
 	topology := streams.New(application, streams.DeadLetterTopic(dead))
-	streams.GlobalTableFrom[string, string](topology, names, streams.StoreName("names"))
+	streams.GlobalTableFrom(topology, names, streams.GlobalTableOptions[string, string]{StoreName: "names"})
 	numbers := streams.TryMap(streams.From[string, string](topology, in),
 		func(_, text string) (int, error) { return strconv.Atoi(text) })
 	streams.GroupBy(numbers, "by-value", func(_ string, n int) int { return n }).Count("counts").To(out)

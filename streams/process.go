@@ -19,7 +19,7 @@ type Record[K, V any] struct {
 }
 
 // Process calls f for each record, with the state of the record's key. The state is kept in a store with the given
-// name, to which the options apply. Records with a null key are dropped.
+// name, to which the codecs apply. Records with a null key are dropped.
 //
 // Each call of emit produces one output record, with the key, the time and the headers of the input. If f returns an
 // error, the record fails and its changes to the state are discarded, but records that it has emitted are kept. The
@@ -27,9 +27,10 @@ type Record[K, V any] struct {
 //
 // In Apache Kafka: KStream.processValues with a key-value store.
 func Process[K, V, S, R any](
-	s *Stream[K, V], name string, f func(state State[S], record Record[K, V], emit func(R)) error, options ...Option,
+	s *Stream[K, V], name string, f func(state State[S], record Record[K, V], emit func(R)) error,
+	codecs ...Codecs[K, S],
 ) *Stream[K, R] {
-	return ProcessWithTimers(s, name, f, nil, options...)
+	return ProcessWithTimers(s, name, f, nil, codecs...)
 }
 
 // ProcessWithTimers is like [Process], and also calls onTimer when stream time reaches a timer that was set with
@@ -38,10 +39,10 @@ func ProcessWithTimers[K, V, S, R any](
 	s *Stream[K, V], name string,
 	onRecord func(state State[S], record Record[K, V], emit func(R)) error,
 	onTimer func(state State[S], key K, at time.Time, emit func(R)) error,
-	options ...Option,
+	codecs ...Codecs[K, S],
 ) *Stream[K, R] {
 	boxState, boxResult := boxer[S](), boxer[R]()
-	p := task.Processor{Store: name, Codecs: configure[K, S](s.flow, "Process "+name, options).codecs}
+	p := task.Processor{Store: name, Codecs: chooseCodecs(s.flow, "Process "+name, codecs...)}
 	p.OnRecord = func(state *task.KeyState, r task.Record, emit func(any)) error {
 		record := Record[K, V]{fromAny[K](r.Key), fromAny[V](r.Value), timeOf(r.Timestamp), r.Headers}
 		return onRecord(State[S]{state, boxState}, record, func(result R) { emit(boxResult(result)) })

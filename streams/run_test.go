@@ -321,7 +321,7 @@ func TestNewVersionMustNotLoseStateByAccident(t *testing.T) {
 	wantError(t, err, "Store counts is removed or renamed")
 
 	retyped := streams.New("app")
-	streams.TableFrom[string, string](retyped, "events", streams.StoreName("counts"))
+	streams.TableFrom(retyped, "events", streams.TableOptions[string, string]{StoreName: "counts"})
 	_, err = tryStart(t, b, retyped, streams.Config{AllowStateLoss: true})
 	wantError(t, err, "its entries cannot be read")
 

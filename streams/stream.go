@@ -2,7 +2,6 @@ package streams
 
 import (
 	"iter"
-	"time"
 
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -35,29 +34,24 @@ func then[K, V any](in flow, node *task.Node) flow {
 	return out
 }
 
-// From returns the stream of the records in a topic. It accepts the options [EventTime] and [TrustPartitioning]. A
-// topology can read each topic only once.
-func From[K, V any](t *Topology, topic string, options ...Option) *Stream[K, V] {
+// From returns the stream of the records in a topic. A topology can read each topic only once.
+func From[K, V any](t *Topology, topic string, options ...StreamOptions[K, V]) *Stream[K, V] {
 	operator := "From " + topic
-	s := configure[K, V](flow{topology: t}, operator, options, eventTimeOption, trustPartitioningOption)
-	return &Stream[K, V]{flow{t, t.builder().Source(newSource[K, V](t, operator, topic, s)), s.codecs}}
+	source := newSource(t, operator, topic, single(t, operator, options))
+	return &Stream[K, V]{flow{t, t.builder().Source(source), source.Codecs}}
 }
 
-func newSource[K, V any](t *Topology, operator, topic string, s settings) task.Source {
-	t.definition.Inputs[topic] = s.codecs
-	source := task.Source{Topic: topic, Codecs: s.codecs, TrustPartitioning: s.trustPartitioning}
-	switch extract := s.eventTime.(type) {
-	case nil:
-	case func(K, V) time.Time:
+func newSource[K, V any](t *Topology, operator, topic string, o StreamOptions[K, V]) task.Source {
+	codecs := chooseCodecs(flow{topology: t}, operator, Codecs[K, V]{o.KeyCodec, o.ValueCodec})
+	t.definition.Inputs[topic] = codecs
+	source := task.Source{Topic: topic, Codecs: codecs, TrustPartitioning: o.TrustPartitioning}
+	if o.EventTime != nil {
 		source.Timestamp = func(r task.Record) (int64, error) {
 			if r.Value == nil {
 				return r.Timestamp, nil
 			}
-			return extract(fromAny[K](r.Key), fromAny[V](r.Value)).UnixMilli(), nil
+			return o.EventTime(fromAny[K](r.Key), fromAny[V](r.Value)).UnixMilli(), nil
 		}
-	default:
-		t.builder().Errorf("%s has an EventTime function of type %T; pass a %T",
-			operator, extract, (func(K, V) time.Time)(nil))
 	}
 	return source
 }
@@ -120,13 +114,15 @@ func SelectKey[K, V, N any](s *Stream[K, V], f func(key K, value V) N) *Stream[N
 }
 
 // Repartition replaces the key of each record with the result of f, and sends the record to the task that owns the new
-// key. The records pass through the topic <application>-<name>-repartition. It accepts the option [Partitions].
+// key. The records pass through the topic <application>-<name>-repartition.
 //
 // In Apache Kafka: KStream.selectKey, followed by KStream.repartition.
-func Repartition[K, V, N any](s *Stream[K, V], name string, f func(key K, value V) N, options ...Option) *Stream[N, V] {
-	set := configure[N, V](s.flow, "Repartition "+name, options, partitionsOption)
-	node := s.builder().Repartition(SelectKey(s, f).node, name, set.partitions, set.codecs)
-	return &Stream[N, V]{flow{s.topology, node, set.codecs}}
+func Repartition[K, V, N any](
+	s *Stream[K, V], name string, f func(key K, value V) N, options ...RepartitionOptions[N, V],
+) *Stream[N, V] {
+	partitions, codecs := configureRepartition(s.flow, "Repartition "+name, options)
+	node := s.builder().Repartition(SelectKey(s, f).node, name, partitions, codecs)
+	return &Stream[N, V]{flow{s.topology, node, codecs}}
 }
 
 // Merge returns the records of s and of the other streams. The result uses the codecs of s.
@@ -139,8 +135,8 @@ func (s *Stream[K, V]) Merge(others ...*Stream[K, V]) *Stream[K, V] {
 }
 
 // To writes each record to a topic, with its time and its headers. The murmur2 hash of the key selects the partition.
-func (s *Stream[K, V]) To(topic string, options ...Option) {
-	s.sink(topic, configure[K, V](s.flow, "To "+topic, options).codecs)
+func (s *Stream[K, V]) To(topic string, codecs ...Codecs[K, V]) {
+	s.sink(topic, chooseCodecs(s.flow, "To "+topic, codecs...))
 }
 
 func (f flow) sink(topic string, codecs task.Codecs) {
@@ -151,11 +147,11 @@ func (f flow) sink(topic string, codecs task.Codecs) {
 // ToEach writes each record to the topic whose name the function returns. The record fails if the name is invalid.
 //
 // In Apache Kafka: KStream.to with a TopicNameExtractor.
-func (s *Stream[K, V]) ToEach(topic func(key K, value V) string, options ...Option) {
-	codecs := configure[K, V](s.flow, "ToEach", options).codecs
-	s.topology.definition.Routed = append(s.topology.definition.Routed, codecs)
+func (s *Stream[K, V]) ToEach(topic func(key K, value V) string, codecs ...Codecs[K, V]) {
+	chosen := chooseCodecs(s.flow, "ToEach", codecs...)
+	s.topology.definition.Routed = append(s.topology.definition.Routed, chosen)
 	choose := func(key K, value V) (string, error) { return topic(key, value), nil }
-	s.builder().SinkEach(s.node, fallible(choose), codecs)
+	s.builder().SinkEach(s.node, fallible(choose), chosen)
 }
 
 // ForEach calls action for each record. The record fails if action returns an error.

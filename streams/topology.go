@@ -148,8 +148,8 @@ func IdleTimeout(timeout time.Duration) TopologyOption {
 	}
 }
 
-// UseCodec replaces the default codec of the type T, for keys and values in the whole topology. [KeyCodec] and
-// [ValueCodec] take precedence over it.
+// UseCodec replaces the default codec of the type T, for keys and values in the whole topology. A codec that is passed
+// to an operator takes precedence over it.
 func UseCodec[T any](codec Codec[T]) TopologyOption {
 	return func(t *Topology) { t.codecs[reflect.TypeFor[T]()] = adapt(codec) }
 }

@@ -24,20 +24,15 @@ func TestMistakesMakeTheTopologyInvalid(t *testing.T) {
 	type stream = *streams.Stream[string, int]
 	sum := func(_ string, v, sum int) int { return sum + v }
 	for want, build := range map[string]func(*streams.Topology, stream){
-		"but the type there is int; pass a Codec[int]": func(_ *streams.Topology, s stream) {
-			s.To("out", streams.ValueCodec(streams.JSON[string]()))
+		"To out has a nil codec for int64": func(t *streams.Topology, s stream) {
+			streams.UseCodec[int64](nil)(t)
+			streams.Map(s, func(string, int) int64 { return 0 }).To("out")
 		},
-		"To out has a nil codec for int": func(_ *streams.Topology, s stream) {
-			s.To("out", streams.ValueCodec[int](nil))
-		},
-		"To out does not accept the option Partitions": func(_ *streams.Topology, s stream) {
-			s.To("out", streams.Partitions(2))
+		"To out has 2 structs with options": func(_ *streams.Topology, s stream) {
+			s.To("out", streams.Codecs[string, int]{}, streams.Codecs[string, int]{})
 		},
 		"To out has no codec for chan int": func(_ *streams.Topology, s stream) {
 			streams.Map(s, func(string, int) chan int { return nil }).To("out")
-		},
-		"pass a func(string, int) time.Time": func(t *streams.Topology, _ stream) {
-			streams.From[string, int](t, "other", streams.EventTime(value[string, time.Time]))
 		},
 		"change the key with Repartition or GroupBy": func(_ *streams.Topology, s stream) {
 			streams.SelectKey(s, value).GroupByKey().Count("counts")
@@ -71,10 +66,10 @@ func codecNamed[T any](name string) streams.Codec[T] { return named[T]{streams.J
 
 func TestCodecFollowsTheStreamWhileItsTypeIsUnchanged(t *testing.T) {
 	topology := streams.New("app", streams.UseCodec(codecNamed[int64]("global")))
-	in := streams.From[string, int64](topology, "in", streams.ValueCodec(codecNamed[int64]("given")))
+	in := streams.From(topology, "in", streams.StreamOptions[string, int64]{ValueCodec: codecNamed[int64]("given")})
 	grouped := streams.GroupBy(streams.Map(in, value), "grouped", func(key string, _ int64) string { return key })
 	grouped.Reduce("latest", value).To("reduced")
-	grouped.Count("counts", streams.KeyCodec(codecNamed[string]("key"))).To("counted")
+	grouped.Count("counts", streams.Codecs[string, int64]{Key: codecNamed[string]("key")}).To("counted")
 	text := streams.Map(in, func(_ string, n int64) string { return strconv.FormatInt(n, 10) })
 	streams.Map(text, func(_, s string) int64 { return int64(len(s)) }).To("lengths")
 
@@ -150,16 +145,16 @@ func TestDeadLetterTopicReceivesTheInputRecord(t *testing.T) {
 }
 
 func TestMispartitionedInputOfAJoinFailsUnlessItIsTrusted(t *testing.T) {
-	send := func(options ...streams.Option) error {
+	send := func(options ...streams.StreamOptions[string, int]) error {
 		topology := streams.New("app")
 		table := streams.TableFrom[string, int](topology, "table")
-		streams.JoinTable(streams.From[string, int](topology, "in", options...), table, add).To("out")
+		streams.JoinTable(streams.From(topology, "in", options...), table, add).To("out")
 		return streamstest.Start(t, topology, 3).TrySend("in", "a", 1, streamstest.InPartition(0))
 	}
 	if err := send(); !errors.Is(err, streams.ErrMispartitioned) {
 		t.Errorf("got %v, want ErrMispartitioned", err)
 	}
-	if err := send(streams.TrustPartitioning()); err != nil {
+	if err := send(streams.StreamOptions[string, int]{TrustPartitioning: true}); err != nil {
 		t.Error(err)
 	}
 }

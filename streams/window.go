@@ -68,37 +68,37 @@ func (g *GroupedStream[K, V]) WindowedBy(windows Windows) *WindowedStream[K, V] 
 }
 
 // Count returns the number of records of each key and window, in a store with the given name.
-func (w *WindowedStream[K, V]) Count(name string, options ...Option) *WindowedTable[K, int64] {
-	return aggregateWindows[int64](w, counting[K](w.flow, name, options))
+func (w *WindowedStream[K, V]) Count(name string, codecs ...Codecs[K, int64]) *WindowedTable[K, int64] {
+	return aggregateWindows[int64](w, counting(w.flow, name, codecs))
 }
 
 // Reduce is like [GroupedStream.Reduce], for each key and window. It also calls reduce to merge two sessions.
 func (w *WindowedStream[K, V]) Reduce(
-	name string, reduce func(aggregate, value V) V, options ...Option,
+	name string, reduce func(aggregate, value V) V, codecs ...Codecs[K, V],
 ) *WindowedTable[K, V] {
-	return aggregateWindows[V](w, reducing[K](w.flow, name, reduce, options))
+	return aggregateWindows[V](w, reducing(w.flow, name, reduce, codecs))
 }
 
 // AggregateWindows is like [Aggregate], for each key and window. Sessions need [AggregateSessions] instead.
 func AggregateWindows[K, V, A any](
-	w *WindowedStream[K, V], name string, add func(key K, value V, aggregate A) A, options ...Option,
+	w *WindowedStream[K, V], name string, add func(key K, value V, aggregate A) A, codecs ...Codecs[K, A],
 ) *WindowedTable[K, A] {
 	if w.windows.Kind == task.SessionWindows {
 		w.builder().Errorf("AggregateWindows %s cannot merge sessions; use AggregateSessions", name)
 	}
-	return aggregateWindows[A](w, aggregating(w.flow, name, add, options))
+	return aggregateWindows[A](w, aggregating(w.flow, name, add, codecs))
 }
 
 // AggregateSessions is like [Aggregate], for each key and session. When a record extends or connects sessions, merge
 // combines their aggregates one by one, starting with the zero value of A.
 func AggregateSessions[K, V, A any](
 	w *WindowedStream[K, V], name string,
-	add func(key K, value V, aggregate A) A, merge func(key K, first, second A) A, options ...Option,
+	add func(key K, value V, aggregate A) A, merge func(key K, first, second A) A, codecs ...Codecs[K, A],
 ) *WindowedTable[K, A] {
 	if w.windows.Kind != task.SessionWindows {
 		w.builder().Errorf("AggregateSessions %s has windows that are not sessions; use AggregateWindows", name)
 	}
-	a, box := aggregating(w.flow, name, add, options), boxer[A]()
+	a, box := aggregating(w.flow, name, add, codecs), boxer[A]()
 	a.Merge = func(key, first, second any) (any, error) {
 		return box(merge(fromAny[K](key), fromAny[A](first), fromAny[A](second))), nil
 	}
@@ -146,10 +146,10 @@ func MapWindows[K, V, R any](t *WindowedTable[K, V], f func(key K, window Window
 
 // To writes each result to a topic. The key is followed by its window, in the format of Java's WindowedSerdes. For a
 // format that other consumers can read, use [MapWindows].
-func (t *WindowedTable[K, V]) To(topic string, options ...Option) {
-	codecs := configure[K, V](t.flow, "To "+topic, options).codecs
-	codecs.Key = t.windows.KeyCodec(codecs.Key)
-	t.sink(topic, codecs)
+func (t *WindowedTable[K, V]) To(topic string, codecs ...Codecs[K, V]) {
+	chosen := chooseCodecs(t.flow, "To "+topic, codecs...)
+	chosen.Key = t.windows.KeyCodec(chosen.Key)
+	t.sink(topic, chosen)
 }
 
 // store returns the store that interactive queries read.

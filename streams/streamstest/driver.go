@@ -1,7 +1,7 @@
 package streamstest
 
 import (
-	"slices"
+	"errors"
 	"testing"
 	"time"
 
@@ -26,7 +26,7 @@ type Driver struct {
 }
 
 // Start returns a Driver in which every topic has the given number of partitions, unless the topology sets the count
-// with streams.Partitions. It fails the test if the topology is invalid.
+// in its streams.RepartitionOptions. It fails the test if the topology is invalid.
 func Start(t testing.TB, topology *streams.Topology, partitions int) *Driver {
 	t.Helper()
 	if partitions < 1 {
@@ -72,10 +72,14 @@ func (d *Driver) TrySend(topic string, key, value any, options ...SendOption) er
 	if count := d.driver.Partitions(topic); r.Partition >= count {
 		d.t.Fatalf("topic %s has no partition %d; it has %d partitions", topic, r.Partition, count)
 	}
-	if err := d.driver.Advance(r.Timestamp.Sub(d.Now())); err != nil {
-		return err
+	err := d.driver.Advance(r.Timestamp.Sub(d.Now()))
+	if err == nil {
+		err = d.driver.Send(r)
 	}
-	return d.driver.Send(r)
+	if failure, ok := errors.AsType[*task.RecordError](err); ok {
+		return (*streams.RecordError)(failure)
+	}
+	return err
 }
 
 // A SendOption sets a property of the record that [Driver.Send] writes.
@@ -121,7 +125,11 @@ func (d *Driver) Restart() {
 func (d *Driver) Failures() []*streams.RecordError {
 	d.t.Helper()
 	d.followBubble()
-	return slices.Clone(d.driver.Failures)
+	var failures []*streams.RecordError
+	for _, failure := range d.driver.Failures {
+		failures = append(failures, (*streams.RecordError)(failure))
+	}
+	return failures
 }
 
 // Dropped describes each record that an operator ignored by design, such as a late record. An example of a description

@@ -182,7 +182,8 @@ func (m *machine) topology() *streams.Topology {
 	})
 	streams.GroupBy(words, "by-word", byValue).Count("counts").To("counts")
 
-	clicks := streams.GroupBy(streams.From[string, string](t, "clicks"), "by-page", byValue, streams.Partitions(3))
+	clicks := streams.GroupBy(streams.From[string, string](t, "clicks"), "by-page", byValue,
+		streams.RepartitionOptions[string, string]{Partitions: 3})
 	final := clicks.WindowedBy(streams.Tumbling(window).Grace(5 * time.Second)).Count("clicks").Final()
 	final.To("windows")
 	return t
