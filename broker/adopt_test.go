@@ -291,5 +291,5 @@ func TestMetadataRebuildInfersOffsetsTopicPartitionCount(t *testing.T) {
 // loss of the metadata log.
 func findAdoption(t *testing.T, cfg Config) (*offline.Adoption, error) {
 	sources := config.Sources{Overrides: cfg.Overrides}
-	return offline.FindAdoption(t.Context(), cfg.Internal.(nodehooks.Hooks).FS, sources, cfg.Logger)
+	return offline.FindAdoption(t.Context(), nodehooks.Of(cfg).FS, sources, cfg.Logger)
 }

@@ -57,14 +57,13 @@ func checkErr(t testing.TB, err error) {
 // newBackupNode configures a single node with empty disks and a store, but does not start it.
 func newBackupNode(t *testing.T, store *memstore.Store, overrides ...string) *testNode {
 	ports := reservePorts(t, 2)
-	return &testNode{t: t, cfg: Config{
+	return &testNode{t: t, cfg: nodehooks.With(Config{
 		Logger: testLogger(t), Listen: testport.Listen,
-		Internal: nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()},
 		Overrides: slices.Concat([]string{
 			"listeners=PLAINTEXT://" + ports[0] + ",CONTROLLER://" + ports[1], "moldau.http.listener=",
 			"controller.quorum.bootstrap.servers=" + ports[1], "log.dirs=/data",
 		}, backupSettings, overrides),
-	}}
+	}, nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()})}
 }
 
 func startBackupNode(t *testing.T, store *memstore.Store, overrides ...string) *testNode {
@@ -82,7 +81,7 @@ func startBackupCluster(t *testing.T, store *memstore.Store, overrides ...string
 	id := kafka.NewUUID().String()
 	for i := range c.configs {
 		c.configs[i].Environ = []string{"CLUSTER_ID=" + id}
-		c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()}
+		c.configs[i] = nodehooks.With(c.configs[i], nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()})
 	}
 	c.configs[2].Intercept = func(ctx context.Context, r *ClientRequest) Interception {
 		if strings.HasSuffix(r.ClientID, "-backup") {
@@ -460,7 +459,7 @@ func TestBackupSucceedsWhileTopicsComeAndGo(t *testing.T) {
 	var admins atomic.Pointer[kadm.Client]
 	var created atomic.Int64
 	for i := range c.configs {
-		c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()}
+		c.configs[i] = nodehooks.With(c.configs[i], nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()})
 	}
 	// The third node never leads the backup, so it gets a request for each step.
 	c.configs[2].Intercept = func(ctx context.Context, r *ClientRequest) Interception {
@@ -869,7 +868,7 @@ func TestBrokerThatIsNotReadOnlyLeavesADrill(t *testing.T) {
 	result := make(chan error, 1)
 	for i, cfg := range c.configs {
 		cfg.Environ = []string{"CLUSTER_ID=" + id}
-		cfg.Internal = nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()}
+		cfg = nodehooks.With(cfg, nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()})
 		starting.Go(func() {
 			node, err := Start(ctx, cfg)
 			if i == 2 {

@@ -45,8 +45,8 @@ func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtu
 	var nodes []*virtualNode
 	for id := 1; id <= n; id++ {
 		host := network.Host(fmt.Sprint("node", id))
-		v := &virtualNode{t: t, cfg: Config{
-			Logger: testLogger(t).With("node", id), Internal: nodehooks.Hooks{FS: memfs.New()},
+		v := &virtualNode{t: t, cfg: nodehooks.With(Config{
+			Logger:  testLogger(t).With("node", id),
 			Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
 			Listen:  host.Listen,
 			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -59,7 +59,7 @@ func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtu
 				"log.dirs":                  "/data", "moldau.http.listener": "",
 				"controller.quorum.auto.join.enable": "true",
 			},
-		}}
+		}, nodehooks.Hooks{FS: memfs.New()})}
 		maps.Copy(v.cfg.Properties, properties)
 		t.Cleanup(v.stop)
 		nodes = append(nodes, v)
@@ -106,7 +106,7 @@ func (v *virtualNode) stop() {
 
 func (v *virtualNode) replaceDisk() {
 	v.stop()
-	v.cfg.Internal = nodehooks.Hooks{FS: memfs.New()}
+	v.cfg = nodehooks.With(v.cfg, nodehooks.Hooks{FS: memfs.New()})
 }
 
 // state returns "starting", "serving", or the error with which the node has ended.
@@ -234,7 +234,7 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 		nodes := grownCluster(t, 3, 3)
 		nodes[0].createTopic("replicated", 3)
 		nodes[0].stop()
-		if err := nodes[0].cfg.Internal.(nodehooks.Hooks).FS.RemoveAll("/data/__cluster_metadata-0"); err != nil {
+		if err := nodehooks.Of(nodes[0].cfg).FS.RemoveAll("/data/__cluster_metadata-0"); err != nil {
 			t.Fatal(err)
 		}
 		nodes[0].cfg.Properties["metadata.log.dir"] = "/new-disk"

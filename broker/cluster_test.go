@@ -53,17 +53,16 @@ func newTestCluster(
 	ports := reservePorts(t, 2*size)
 	c := &testCluster{t: t, nodes: make([]*testNode, size), addresses: ports[:size:size], controllers: ports[size:]}
 	for i := range size {
-		c.configs = append(c.configs, Config{
+		c.configs = append(c.configs, nodehooks.With(Config{
 			Logger: testLogger(t).With("node", i+1), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-			Listen:   testport.Listen,
-			Internal: nodehooks.Hooks{FS: memfs.New()},
+			Listen: testport.Listen,
 			Overrides: append([]string{
 				fmt.Sprint("node.id=", i+1),
 				"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.controllers[i],
 				quorum(c.controllers), "moldau.http.listener=", "log.dirs=/data",
 				"controller.quorum.election.timeout.ms=200",
 			}, overrides...),
-		})
+		}, nodehooks.Hooks{FS: memfs.New()}))
 	}
 	return c
 }
@@ -86,7 +85,7 @@ func reservePorts(t *testing.T, n int) (addresses []string) {
 // useDisk stores the data of all nodes in temporary directories instead of in memory.
 func (c *testCluster) useDisk() {
 	for i := range c.configs {
-		c.configs[i].Internal = nodehooks.Hooks{}
+		c.configs[i] = nodehooks.With(c.configs[i], nodehooks.Hooks{})
 		c.configs[i].Overrides = append(c.configs[i].Overrides, "log.dirs="+c.t.TempDir())
 	}
 }
@@ -350,7 +349,7 @@ func TestFormatDetectsAClusterWithoutALeader(t *testing.T) {
 		node.stopAbruptly()
 	}
 	c.startWithoutQuorum(0)
-	c.configs[1].Internal = nodehooks.Hooks{FS: memfs.New()}
+	c.configs[1] = nodehooks.With(c.configs[1], nodehooks.Hooks{FS: memfs.New()})
 	_, err := Format(t.Context(), c.configs[1], FormatOptions{Standalone: true})
 	if err == nil || !strings.Contains(err.Error(), "belongs to the running cluster") {
 		t.Errorf("got %v, want a refusal", err)

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 
@@ -51,10 +50,12 @@ type Config struct {
 	// after ctx ends. It is meant for testing clients, and adds a small cost to every request.
 	Intercept func(ctx context.Context, r *ClientRequest) Interception
 
-	// Internal is reserved for the packages of this module, which use it to inject a file system and the HTTP services.
-	// Other programs must leave it nil.
-	Internal any
+	hooksHolder
 }
+
+// hooksHolder hides the name of the embedded field, through which this module injects a file system and the HTTP
+// services.
+type hooksHolder = nodehooks.Holder
 
 // resolvedConfig is a Config with its defaults applied and its settings loaded.
 type resolvedConfig struct {
@@ -66,12 +67,7 @@ type resolvedConfig struct {
 
 // resolve applies the defaults and loads the settings. Its errors match ErrInvalidConfig.
 func (c Config) resolve() (*resolvedConfig, error) {
-	hooks, ok := c.Internal.(nodehooks.Hooks)
-	if !ok && c.Internal != nil {
-		return nil, &classifiedError{
-			ErrInvalidConfig, fmt.Errorf("the field Config.Internal must be nil, but has the type %T", c.Internal),
-		}
-	}
+	hooks := nodehooks.Of(c)
 	if hooks.FS == nil {
 		hooks.FS = vfs.Default
 	}

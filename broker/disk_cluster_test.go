@@ -41,7 +41,7 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 			t.Parallel()
 			c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
 			faulty := faultfs.New(memfs.New())
-			c.configs[1].Internal = nodehooks.Hooks{FS: faulty}
+			c.configs[1] = nodehooks.With(c.configs[1], nodehooks.Hooks{FS: faulty})
 			c.start(0, 1, 2)
 			c.createTopic(c.client(), "events", partitions, map[string]*string{"min.insync.replicas": new("2")})
 			topic := func() *metadata.Topic { return c.nodes[0].meta.metadata.Image().Topic("events") }

@@ -11,10 +11,10 @@ import (
 
 func TestStartAndFormatErrorsWrapSentinelErrors(t *testing.T) {
 	t.Parallel()
-	valid := broker.Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
+	valid := nodehooks.With(broker.Config{Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
 		"moldau.http.listener=", "log.dirs=/data",
-	}}
+	}}, nodehooks.Hooks{FS: memfs.New()})
 	start := func(cfg broker.Config) error {
 		_, err := broker.Start(t.Context(), cfg)
 		return err
@@ -32,7 +32,6 @@ func TestStartAndFormatErrorsWrapSentinelErrors(t *testing.T) {
 		}
 	}
 	check("invalid setting", start(broker.Config{Overrides: []string{"node.id=x"}}), broker.ErrInvalidConfig)
-	check("foreign Internal value", start(broker.Config{Internal: 1}), broker.ErrInvalidConfig)
 	check("conflicting options",
 		format(broker.FormatOptions{Standalone: true, NoInitialControllers: true}), broker.ErrInvalidConfig)
 

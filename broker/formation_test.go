@@ -35,7 +35,7 @@ func formCluster(nodes ...*virtualNode) {
 	nodes[0].createMarkerTopic()
 }
 
-func (v *virtualNode) fs() vfs.FS { return v.cfg.Internal.(nodehooks.Hooks).FS }
+func (v *virtualNode) fs() vfs.FS { return nodehooks.Of(v.cfg).FS }
 
 // wantVoters checks that the nodes serve the original cluster, and are its voters with their current disks.
 func wantVoters(nodes ...*virtualNode) {
@@ -129,12 +129,12 @@ func TestNodeRegainsItsVoteWhenItsOldDiskIsPutBack(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newIdenticalNodes(t, 3)
 		formCluster(nodes...)
-		oldDisk := nodes[2].cfg.Internal
+		oldDisk := nodehooks.Of(nodes[2].cfg)
 		nodes[2].replaceDisk()
 		startNodes(nodes[2])
 		wantVoters(nodes...)
 		nodes[2].stop()
-		nodes[2].cfg.Internal = oldDisk
+		nodes[2].cfg = nodehooks.With(nodes[2].cfg, oldDisk)
 		startNodes(nodes[2])
 		wantVoters(nodes...)
 	})

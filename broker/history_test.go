@@ -32,10 +32,10 @@ func prepareNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 	t.Helper()
 	return &testNode{
 		t: t,
-		cfg: Config{Internal: nodehooks.Hooks{FS: fsys}, Logger: testLogger(t), Overrides: append([]string{
+		cfg: nodehooks.With(Config{Logger: testLogger(t), Overrides: append([]string{
 			"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a,/b",
 			"controller.quorum.bootstrap.servers=localhost:0",
-		}, overrides...)},
+		}, overrides...)}, nodehooks.Hooks{FS: fsys}),
 	}
 }
 

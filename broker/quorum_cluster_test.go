@@ -67,7 +67,7 @@ func TestBrokerWithStaleMetadataIsFenced(t *testing.T) {
 			c := newTestCluster(t, 3, func(all []string) string { return staticVoters(all[:voters]) },
 				"broker.heartbeat.interval.ms=100", "metadata.max.idle.interval.ms=50")
 			disk, third := faultfs.New(memfs.New()), &c.configs[2]
-			third.Internal = nodehooks.Hooks{FS: disk}
+			*third = nodehooks.With(*third, nodehooks.Hooks{FS: disk})
 			third.Overrides = append(third.Overrides, "broker.session.timeout.ms=1000")
 			if role == "observer" {
 				third.Overrides = append(slices.Delete(third.Overrides, 1, 2), "process.roles=broker",
@@ -118,7 +118,7 @@ func TestNodeWithoutMajorityReportsUnavailableVoters(t *testing.T) {
 	eventually(t, "the readiness report names the missing voter", reports("this node; 2@127.0.0.1:"))
 
 	foreign := c.configs[1]
-	foreign.Internal = nodehooks.Hooks{FS: memfs.New()}
+	foreign = nodehooks.With(foreign, nodehooks.Hooks{FS: memfs.New()})
 	foreign.Environ = []string{"CLUSTER_ID=AnotherTestCluster0001"}
 	ctx, cancel := context.WithCancel(t.Context())
 	var starting sync.WaitGroup

@@ -46,7 +46,7 @@ func (n *testNode) flipBit(offset kafka.Offset, positionInBatch int64) {
 	defer slice.Release()
 	segments := l.Segments()
 	i := slices.IndexFunc(segments, func(s storage.SegmentInfo) bool { return s.BaseOffset == slice.SegmentBase })
-	f, err := n.cfg.Internal.(nodehooks.Hooks).FS.OpenFile(segments[i].Path, os.O_RDWR, 0)
+	f, err := nodehooks.Of(n.cfg).FS.OpenFile(segments[i].Path, os.O_RDWR, 0)
 	if err != nil {
 		n.t.Fatal(err)
 	}

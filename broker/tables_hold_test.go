@@ -67,7 +67,7 @@ func TestTableHoldsBackRetentionOnEveryReplica(t *testing.T) {
 	t.Parallel()
 	store, c := memstore.New(), newTestCluster(t, 3, staticVoters, tierSettings...)
 	for i := range c.configs {
-		c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()}
+		c.configs[i] = nodehooks.With(c.configs[i], nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()})
 	}
 	c.start(0, 1, 2)
 	client := c.client()
@@ -151,7 +151,7 @@ func TestTopicConfigChangesDuringLogRecovery(t *testing.T) {
 				<-resume
 			}
 		})
-		v.cfg.Internal = nodehooks.Hooks{FS: disk}
+		v.cfg = nodehooks.With(v.cfg, nodehooks.Hooks{FS: disk})
 		startNodes(v)
 		state := v.state()
 

@@ -29,14 +29,14 @@ func startTableNode(t *testing.T, store *memstore.Store, overrides ...string) (*
 	t.Helper()
 	opened := make(chan source.Broker, 1)
 	n := &testNode{t: t, cfg: tieredConfig(t, store, overrides...)}
-	hooks := n.cfg.Internal.(nodehooks.Hooks)
+	hooks := nodehooks.Of(n.cfg)
 	hooks.Services = service.Services{{
 		Name: service.Iceberg, Path: "/iceberg", Eager: true, Open: func(h *service.Host) (service.Handler, error) {
 			opened <- h.Node.Tables
 			return idleService{http.NotFoundHandler()}, nil
 		},
 	}}
-	n.cfg.Internal = hooks
+	n.cfg = nodehooks.With(n.cfg, hooks)
 	n.start()
 	return n, <-opened
 }

@@ -71,7 +71,7 @@ func TestStoreStatusIsPartialWithBrokerThatIsDown(t *testing.T) {
 	store := memstore.New()
 	c := newTestCluster(t, 3, staticVoters, tierSettings...)
 	for i := range c.configs {
-		c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()}
+		c.configs[i] = nodehooks.With(c.configs[i], nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()})
 	}
 	c.start(0, 1, 2)
 	c.createTopic(c.client(), "events", 6, nil)

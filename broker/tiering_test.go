@@ -35,13 +35,13 @@ var tierSettings = []string{
 }
 
 func tieredConfig(t *testing.T, store *memstore.Store, overrides ...string) Config {
-	return Config{
-		Logger: testLogger(t), Internal: nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()},
+	return nodehooks.With(Config{
+		Logger: testLogger(t),
 		Overrides: slices.Concat(tierSettings, []string{
 			"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/data",
 			"controller.quorum.bootstrap.servers=localhost:0",
 		}, overrides),
-	}
+	}, nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()})
 }
 
 func startTieredNode(t *testing.T, store *memstore.Store, overrides ...string) *testNode {
@@ -284,7 +284,7 @@ func TestNewFollowerStartsFromTheTierAndTakesOver(t *testing.T) {
 	c := newTestCluster(t, 3, staticVoters, append(tierSettings, "broker.session.timeout.ms=2000",
 		"broker.heartbeat.interval.ms=200")...)
 	for i := range c.configs {
-		c.configs[i].Internal = nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()}
+		c.configs[i] = nodehooks.With(c.configs[i], nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()})
 	}
 	c.start(0, 1, 2)
 	admin := kadm.NewClient(c.client())

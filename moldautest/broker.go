@@ -74,15 +74,14 @@ func (b *Broker) start() error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.t.Context()), operationTimeout)
 	defer cancel()
 	tracker := newConnTracker(b.endpoint)
-	node, err := broker.Start(ctx, broker.Config{
+	node, err := broker.Start(ctx, nodehooks.With(broker.Config{
 		Environ:   []string{"CLUSTER_ID=" + b.clusterID},
 		Overrides: b.overrides,
 		Logger:    b.logger,
-		Internal:  nodehooks.Hooks{FS: b.disk.fileSystem()},
 		Listen:    tracker.Listen,
 		Dial:      tracker.Dial,
 		Intercept: b.intercept,
-	})
+	}, nodehooks.Hooks{FS: b.disk.fileSystem()}))
 	if err != nil {
 		return fmt.Errorf("start the broker: %w", err)
 	}

@@ -65,7 +65,7 @@ func TestStoreScripts(t *testing.T) {
 
 func startNode(t *testing.T) clitest.Cluster {
 	node, err := broker.Start(t.Context(),
-		broker.Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
+		nodehooks.With(broker.Config{Overrides: []string{
 			"node.id=1", "log.dirs=/data", "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0",
 			"controller.quorum.bootstrap.servers=localhost:0",
 			"moldau.http.listener=", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4",
@@ -78,7 +78,7 @@ func startNode(t *testing.T) clitest.Cluster {
 			"transaction.abort.timed.out.transaction.cleanup.interval.ms=86400000",
 			// Disable retention, which would delete the scripts' records because their timestamps are from 2020.
 			"log.retention.check.interval.ms=86400000", "log.initial.task.delay.ms=86400000",
-		}, LogLevel: new(slog.LevelVar)})
+		}, LogLevel: new(slog.LevelVar)}, nodehooks.Hooks{FS: memfs.New()}))
 	if err != nil {
 		t.Fatal(err)
 	}

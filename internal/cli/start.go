@@ -113,13 +113,12 @@ func (f *nodeFlags) run(
 			printSummary(node)
 		}
 	}
-	cfg := broker.Config{
+	cfg := nodehooks.With(broker.Config{
 		Overrides: slices.Concat(f.overrides, settings),
 		Environ:   os.Environ(),
 		Logger:    logger,
 		LogLevel:  level,
-		Internal:  hooks,
-	}
+	}, hooks)
 	if len(args) == 1 {
 		cfg.File = args[0]
 	}

@@ -1,3 +1,3 @@
 // Package nodehooks lets the packages of this module configure and inspect a node in ways that the public API of
-// package broker does not offer. A caller puts a Hooks value into broker.Config.Internal.
+// package broker does not offer. A caller adds Hooks to a broker.Config by calling With.
 package nodehooks

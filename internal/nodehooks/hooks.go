@@ -8,8 +8,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// Hooks holds the internal options and callbacks of a node. It is passed in broker.Config.Internal. The zero value
-// keeps the default behavior.
+// Hooks holds the internal options and callbacks of a node. The zero value keeps the default behavior.
 type Hooks struct {
 	// FS replaces the file system of the operating system if it is not nil.
 	FS vfs.FS
@@ -24,6 +23,26 @@ type Hooks struct {
 	// OnReady, if not nil, is called once, just before a successful broker.Start returns.
 	OnReady func(Probe)
 }
+
+// Holder carries Hooks. It is embedded in broker.Config, to which it adds no exported field or method.
+type Holder struct{ hooks Hooks }
+
+func (h *Holder) holder() *Holder { return h }
+
+// configPointer is *broker.Config, which this package cannot import.
+type configPointer[C any] interface {
+	*C
+	holder() *Holder
+}
+
+// With returns a copy of a broker.Config that has the given hooks instead of its own.
+func With[C any, P configPointer[C]](cfg C, hooks Hooks) C {
+	P(&cfg).holder().hooks = hooks
+	return cfg
+}
+
+// Of returns the hooks of a broker.Config.
+func Of[C any, P configPointer[C]](cfg C) Hooks { return P(&cfg).holder().hooks }
 
 // Probe lets the command line and tests inspect a running node. Its functions are safe for concurrent use.
 type Probe struct {

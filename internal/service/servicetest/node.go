@@ -34,12 +34,12 @@ func Start(t testing.TB, services service.Services, n int, settings ...string) [
 		var probe nodehooks.Probe
 		hooks := nodehooks.Hooks{Services: services, FS: memfs.New(), OnReady: func(p nodehooks.Probe) { probe = p }}
 		started, err := broker.Start(t.Context(),
-			broker.Config{Internal: hooks, Overrides: slices.Concat(role, []string{
+			nodehooks.With(broker.Config{Overrides: slices.Concat(role, []string{
 				fmt.Sprint("node.id=", id), "log.dirs=/data", "offsets.topic.num.partitions=1",
 				"transaction.state.log.num.partitions=1",
 				"moldau.http.listener=127.0.0.1:0", "moldau.registry.listener=127.0.0.1:0",
 				"moldau.rest.listener=127.0.0.1:0",
-			}, settings)})
+			}, settings)}, hooks))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -196,16 +196,15 @@ func startNode(t *testing.T, fsys vfs.FS) *memNode {
 	ctx, cancel := withTimeout(t)
 	defer cancel()
 	log := &logTail{}
-	node, err := broker.Start(ctx, broker.Config{
-		Internal: nodehooks.Hooks{FS: fsys},
-		Logger:   slog.New(slog.NewTextHandler(log, nil)),
+	node, err := broker.Start(ctx, nodehooks.With(broker.Config{
+		Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Overrides: append([]string{
 			"log.dirs=" + dataDir + "/a," + dataDir + "/b",
 			"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 			"moldau.http.listener=",
 			"controller.quorum.bootstrap.servers=127.0.0.1:0", syncEveryWrite,
 		}, settings...),
-	})
+	}, nodehooks.Hooks{FS: fsys}))
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log.text())
 	}

@@ -33,12 +33,11 @@ func TestMoldauEnforcesACLsLikeApacheKafka(t *testing.T) {
 	}
 	n := newNode(t, slices.Repeat([]string{"127.0.0.1:0"}, 4))
 	hooks := nodehooks.Hooks{FS: memfs.New(), OnReady: func(p nodehooks.Probe) { n.denials = p.AuthorizationDenials }}
-	running, err := broker.Start(t.Context(), broker.Config{
+	running, err := broker.Start(t.Context(), nodehooks.With(broker.Config{
 		Properties: n.settings,
 		Overrides:  []string{"log.dirs=/data", "moldau.http.listener="},
-		Internal:   hooks,
 		LogLevel:   new(slog.LevelVar),
-	})
+	}, hooks))
 	check(t, err)
 	n.addresses["broker"] = running.Addr("B").String()
 	n.addresses["controller"] = running.Addr("C").String()

@@ -80,7 +80,7 @@ func (m *machine) insertDisk() {
 	disk := memfs.New()
 	if !m.cluster.dynamicQuorum {
 		cfg := m.config()
-		cfg.Internal = nodehooks.Hooks{FS: disk}
+		cfg = nodehooks.With(cfg, nodehooks.Hooks{FS: disk})
 		_, err := broker.Format(m.cluster.ctx, cfg, broker.FormatOptions{ClusterID: m.cluster.id()})
 		m.cluster.check(err)
 	}
@@ -105,10 +105,10 @@ func (m *machine) runProcess(ctx context.Context) {
 		return
 	}
 	cfg := m.config()
-	cfg.Internal = nodehooks.Hooks{
+	cfg = nodehooks.With(cfg, nodehooks.Hooks{
 		FS: p.files, OpenStore: m.storeClient(p).Opener(),
 		OnReady: func(probe nodehooks.Probe) { p.probe.Store(&probe) },
-	}
+	})
 	cfg.Listen = func(ctx context.Context, _, address string) (net.Listener, error) { return m.listen(ctx, p, address) }
 	cfg.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.dial(ctx, p, address) }
 	node, err := broker.Start(runCtx, cfg)
