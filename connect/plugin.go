@@ -30,18 +30,16 @@ type Plugin struct {
 	NewSink      func(*Config) (Sink, error)
 	NewTransform func(*Config) (Transform, error)
 	NewPredicate func(*Config) (Predicate, error)
-	NewConverter func(*Config, ConverterContext) (Converter, error)
+	NewConverter func(*Config, ConverterOptions) (Converter, error)
 }
 
-// ConverterContext tells a converter how it is used.
-type ConverterContext struct {
+// ConverterOptions tells a converter how it is used.
+type ConverterOptions struct {
 	// IsKey is true if the converter serializes keys.
 	IsKey bool
 	// Registry sends a request to the worker's own schema registry with the permissions of the connector's creator, and
 	// decodes the JSON response into out. target is the path and query. Registry is nil if the worker has no registry.
 	Registry func(ctx context.Context, method, target string, body []byte, out any) error
-	// Context ends when the task stops.
-	Context context.Context
 	// IsDryRun is true if the converter must not register schemas.
 	IsDryRun bool
 }

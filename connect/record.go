@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"context"
 	"fmt"
 	"time"
 )
@@ -76,15 +77,16 @@ type SinkRecord struct {
 	Origin Position
 }
 
-// Converter serializes keys, values or header values. It is used by one goroutine at a time.
+// Converter serializes keys, values or header values. It is used by one goroutine at a time. The context of a call
+// ends when the task stops. A converter that waits for a service, such as a schema registry, must then return.
 //
 // In Apache Kafka: Converter and HeaderConverter.
 type Converter interface {
 	// Encode returns the bytes of data for a record in the topic. It returns nil for a tombstone. The caller owns the
 	// result.
-	Encode(topic string, data Data) ([]byte, error)
+	Encode(ctx context.Context, topic string, data Data) ([]byte, error)
 	// Decode is the inverse of Encode. The result may refer to b. Equal schemas should have the same address.
-	Decode(topic string, b []byte) (Data, error)
+	Decode(ctx context.Context, topic string, b []byte) (Data, error)
 }
 
 // Transform changes a record in place, or returns false to drop it. It may replace the record's fields, but must not

@@ -32,7 +32,7 @@ func TestConfigsInDirectory(t *testing.T) {
 	}}
 	for _, file := range files {
 		name := filepath.Base(file)
-		pipeline, err := plugins.Build(readConfig(t, file), env, connect.ConverterContext{})
+		pipeline, err := plugins.Build(readConfig(t, file), env, connect.ConverterOptions{})
 		if err == nil {
 			accepted++
 			t.Logf("%s: accepted", name)

@@ -43,7 +43,7 @@ func build(settings string) (*Pipeline, error) {
 		"key.converter": "String", "value.converter": "Json", "header.converter": "SimpleHeader",
 		"value.converter.schemas.enable": "false",
 	}}
-	return testCatalog().Build(values, env, connect.ConverterContext{})
+	return testCatalog().Build(values, env, connect.ConverterOptions{})
 }
 
 func TestMistakesNameTheirSettings(t *testing.T) {

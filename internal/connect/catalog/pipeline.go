@@ -92,7 +92,7 @@ func SettingErrors(err error) (errs []*connect.SettingError) {
 // values must have been resolved. The error joins one *connect.SettingError for each mistake. Even with an error, the
 // pipeline has its Settings and Warnings.
 func (c Catalog) Build(
-	values map[string]string, env Environment, converters connect.ConverterContext,
+	values map[string]string, env Environment, converters connect.ConverterOptions,
 ) (*Pipeline, error) {
 	plugin, err := c.Find(values["connector.class"], Source, Sink)
 	if err != nil {
@@ -191,7 +191,7 @@ func (b *builder) find(
 
 // converter builds the converter that a key such as key.converter selects. As in Kafka, the connector's settings for a
 // converter count only if the connector also names its class.
-func (b *builder) converter(key string, context connect.ConverterContext) NamedConverter {
+func (b *builder) converter(key string, options connect.ConverterOptions) NamedConverter {
 	values := b.values
 	if b.Config.String(key) == "" {
 		values = b.env.Converters
@@ -209,7 +209,7 @@ func (b *builder) converter(key string, context connect.ConverterContext) NamedC
 	if plugin == nil {
 		return NamedConverter{}
 	}
-	converter, err := plugin.NewConverter(parsed, context)
+	converter, err := plugin.NewConverter(parsed, options)
 	b.report(key+".", key, err)
 	return NamedConverter{plugin.Class, converter}
 }

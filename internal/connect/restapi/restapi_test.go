@@ -61,7 +61,7 @@ func testCatalog(construct func()) catalog.Catalog {
 			construct()
 			return nil, nil
 		}},
-		{Class: "test.Plain", NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) {
+		{Class: "test.Plain", NewConverter: func(*connect.Config, connect.ConverterOptions) (connect.Converter, error) {
 			construct()
 			return nil, nil
 		}},

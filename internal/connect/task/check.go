@@ -10,7 +10,7 @@ import (
 
 // Check implements Runner.
 func (l *Local) Check(ctx context.Context, spec Spec) (Verdict, error) {
-	j, err := l.newJob(ctx, spec, true)
+	j, err := l.newJob(spec, true)
 	if err == nil {
 		err = j.checkWithoutConnector(ctx)
 	}

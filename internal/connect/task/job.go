@@ -35,9 +35,9 @@ type job struct {
 	monitor *monitor
 }
 
-// newJob builds the pipeline of a connector. Its converters work until ctx ends.
-func (l *Local) newJob(ctx context.Context, spec Spec, isDryRun bool) (*job, error) {
-	converters := connect.ConverterContext{Context: ctx, Registry: l.Host.Registry(spec.Creator), IsDryRun: isDryRun}
+// newJob builds the pipeline of a connector.
+func (l *Local) newJob(spec Spec, isDryRun bool) (*job, error) {
+	converters := connect.ConverterOptions{Registry: l.Host.Registry(spec.Creator), IsDryRun: isDryRun}
 	pipeline, err := l.Catalog.Build(spec.Config, spec.Worker.Environment, converters)
 	for _, e := range catalog.SettingErrors(err) {
 		if slices.Contains(spec.Provided, e.Name) {
@@ -57,7 +57,7 @@ func (l *Local) Run(ctx context.Context, spec Spec, supervisor Supervisor) (err 
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(drainTimeout, end) })()
-	j, err := l.newJob(life, spec, false)
+	j, err := l.newJob(spec, false)
 	if err != nil {
 		return fmt.Errorf("the configuration is invalid: %w", err)
 	}

@@ -31,7 +31,7 @@ type storedOffsets interface {
 // withOffsets calls use with the offsets of a connector.
 func (l *Local) withOffsets(ctx context.Context, spec Spec, use func(*job, storedOffsets) error) (err error) {
 	defer spec.redactError(&err)
-	j, err := l.newJob(ctx, spec, true)
+	j, err := l.newJob(spec, true)
 	if err != nil {
 		return fmt.Errorf("the configuration is invalid: %w", err)
 	}

@@ -83,7 +83,7 @@ func (j *job) encode(ctx context.Context, r *connect.Record, out *kgo.Record) (f
 			return nil
 		}
 		if err := j.attempt(ctx, func() (err error) {
-			b, err = converter.Encode(r.Topic, data)
+			b, err = converter.Encode(ctx, r.Topic, data)
 			return err
 		}); err != nil {
 			failure = &recordError{stage: stage, class: converter.Class, err: err}
@@ -108,7 +108,7 @@ func (j *job) decode(ctx context.Context, r *kgo.Record, out *connect.SinkRecord
 			return data
 		}
 		if err := j.attempt(ctx, func() (err error) {
-			data, err = converter.Decode(r.Topic, b)
+			data, err = converter.Decode(ctx, r.Topic, b)
 			return err
 		}); err != nil {
 			failure = &recordError{stage: stage, class: converter.Class, err: err}

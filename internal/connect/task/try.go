@@ -28,7 +28,7 @@ func (l *Local) Try(ctx context.Context, spec Spec, limit int, wait time.Duratio
 	spec.Index, spec.Count = 0, 1
 	life, end := context.WithTimeout(ctx, wait)
 	defer end()
-	j, err := l.newJob(life, spec, true)
+	j, err := l.newJob(spec, true)
 	if err != nil {
 		return nil, err
 	}

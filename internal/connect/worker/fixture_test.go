@@ -42,7 +42,7 @@ func testCatalog() catalog.Catalog {
 		},
 		{
 			Class: "test.Converter",
-			NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) {
+			NewConverter: func(*connect.Config, connect.ConverterOptions) (connect.Converter, error) {
 				return nil, nil
 			},
 		},
@@ -194,7 +194,7 @@ const stopTime = 300 * time.Millisecond
 func (r runner) Run(ctx context.Context, spec task.Spec, supervisor task.Supervisor) error {
 	a := &attempt{r.node, api.TaskID{Connector: spec.Connector, Task: spec.Index}, spec, supervisor}
 	defer r.node.cluster.register(a)()
-	if _, err := testCatalog().Build(spec.Config, spec.Worker.Environment, connect.ConverterContext{}); err != nil {
+	if _, err := testCatalog().Build(spec.Config, spec.Worker.Environment, connect.ConverterOptions{}); err != nil {
 		return err
 	}
 	if reason := spec.Config["fail"]; reason != "" {

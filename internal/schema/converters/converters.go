@@ -4,6 +4,7 @@ package converters
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -56,7 +57,7 @@ func stateless(class, doc string, converter connect.Converter, settings ...conne
 		Class:    class,
 		Doc:      doc,
 		Settings: append(settings, ignoredSettings()...),
-		NewConverter: func(*connect.Config, connect.ConverterContext) (connect.Converter, error) {
+		NewConverter: func(*connect.Config, connect.ConverterOptions) (connect.Converter, error) {
 			return converter, nil
 		},
 	}
@@ -65,14 +66,14 @@ func stateless(class, doc string, converter connect.Converter, settings ...conne
 // text is StringConverter.
 type text struct{}
 
-func (text) Encode(_ string, data connect.Data) ([]byte, error) {
+func (text) Encode(_ context.Context, _ string, data connect.Data) ([]byte, error) {
 	if data.Value == nil {
 		return nil, nil
 	}
 	return []byte(values.ToString(data)), nil
 }
 
-func (text) Decode(_ string, b []byte) (connect.Data, error) {
+func (text) Decode(_ context.Context, _ string, b []byte) (connect.Data, error) {
 	if b == nil {
 		return connect.Data{Schema: connect.String("").Schema}, nil
 	}
@@ -90,14 +91,14 @@ func decodeUTF8(b []byte) string {
 // header is SimpleHeaderConverter.
 type header struct{}
 
-func (header) Encode(_ string, data connect.Data) ([]byte, error) {
+func (header) Encode(_ context.Context, _ string, data connect.Data) ([]byte, error) {
 	if data.Value == nil {
 		return nil, nil
 	}
 	return []byte(values.Format(data)), nil
 }
 
-func (header) Decode(_ string, b []byte) (connect.Data, error) {
+func (header) Decode(_ context.Context, _ string, b []byte) (connect.Data, error) {
 	if b == nil {
 		return connect.Data{}, nil
 	}
@@ -107,7 +108,7 @@ func (header) Decode(_ string, b []byte) (connect.Data, error) {
 // raw is ByteArrayConverter.
 type raw struct{}
 
-func (raw) Encode(_ string, data connect.Data) ([]byte, error) {
+func (raw) Encode(_ context.Context, _ string, data connect.Data) ([]byte, error) {
 	if err := checkType(data, connect.TypeBytes); err != nil {
 		return nil, err
 	}
@@ -115,7 +116,9 @@ func (raw) Encode(_ string, data connect.Data) ([]byte, error) {
 	return bytes.Clone(b), nil
 }
 
-func (raw) Decode(_ string, b []byte) (connect.Data, error) { return connect.Bytes(b), nil }
+func (raw) Decode(_ context.Context, _ string, b []byte) (connect.Data, error) {
+	return connect.Bytes(b), nil
+}
 
 func checkType(data connect.Data, want connect.Type) error {
 	_, isTime := data.Time()
@@ -139,14 +142,14 @@ type fixedSize struct {
 	size   int
 }
 
-func (c fixedSize) Encode(_ string, data connect.Data) ([]byte, error) {
+func (c fixedSize) Encode(_ context.Context, _ string, data connect.Data) ([]byte, error) {
 	if err := checkType(data, c.schema.Type); err != nil || data.Value == nil {
 		return nil, err
 	}
 	return binary.Append(nil, binary.BigEndian, data.Value)
 }
 
-func (c fixedSize) Decode(_ string, b []byte) (connect.Data, error) {
+func (c fixedSize) Decode(_ context.Context, _ string, b []byte) (connect.Data, error) {
 	data := connect.Data{Schema: c.schema}
 	if b == nil {
 		return data, nil

@@ -2,6 +2,7 @@ package converters
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 
@@ -38,7 +39,7 @@ func jsonPlugin() connect.Plugin {
 	}
 }
 
-func newJSON(config *connect.Config, _ connect.ConverterContext) (connect.Converter, error) {
+func newJSON(config *connect.Config, _ connect.ConverterOptions) (connect.Converter, error) {
 	c := &jsonConverter{hasEnvelope: config.Bool("schemas.enable"), format: JSONFormat{
 		HasNumericDecimals: config.String("decimal.format") == "NUMERIC",
 		KeepsNull:          !config.Bool("replace.null.with.default"),
@@ -84,7 +85,7 @@ const (
 	maxRetainedPayload = 1 << 20
 )
 
-func (c *jsonConverter) Encode(_ string, data connect.Data) ([]byte, error) {
+func (c *jsonConverter) Encode(_ context.Context, _ string, data connect.Data) ([]byte, error) {
 	if data.Schema == nil && data.Value == nil {
 		return nil, nil
 	}
@@ -109,7 +110,7 @@ func (c *jsonConverter) Encode(_ string, data connect.Data) ([]byte, error) {
 	return bytes.Join([][]byte{prefix, payload, []byte("}")}, nil), nil
 }
 
-func (c *jsonConverter) Decode(_ string, b []byte) (data connect.Data, err error) {
+func (c *jsonConverter) Decode(_ context.Context, _ string, b []byte) (data connect.Data, err error) {
 	if b == nil {
 		return data, nil
 	}

@@ -27,7 +27,7 @@ func changeEvent() connect.Data {
 
 func TestEncodeAllocatesOnlyItsResult(t *testing.T) {
 	c, data := NewJSON(JSONFormat{}, true), changeEvent()
-	if n := testing.AllocsPerRun(10, func() { _, _ = c.Encode("t", data) }); n != 1 {
+	if n := testing.AllocsPerRun(10, func() { _, _ = c.Encode(t.Context(), "t", data) }); n != 1 {
 		t.Errorf("got %v allocations, want 1", n)
 	}
 }
@@ -36,7 +36,7 @@ func TestEqualSchemasAreDecodedToOneAddress(t *testing.T) {
 	c := NewJSON(JSONFormat{}, true)
 	seen := map[connect.Type]*connect.Schema{}
 	for _, name := range []string{"int8", "int8", "int16", "int8", "int16"} {
-		data, err := c.Decode("t", fmt.Appendf(nil, `{"schema":{"type":%q},"payload":1}`, name))
+		data, err := c.Decode(t.Context(), "t", fmt.Appendf(nil, `{"schema":{"type":%q},"payload":1}`, name))
 		if err != nil || jsonTypeNames[connect.TypeOf(data.Value)] != name {
 			t.Fatalf("%s: got %#v, %v", name, data.Value, err)
 		}
@@ -63,23 +63,23 @@ func TestAppendJSON(t *testing.T) {
 
 // FuzzDecodeJSON checks that a decoded value matches its schema, and can be encoded and decoded again.
 func FuzzDecodeJSON(f *testing.F) {
-	seed, _ := NewJSON(JSONFormat{}, true).Encode("t", changeEvent())
+	seed, _ := NewJSON(JSONFormat{}, true).Encode(f.Context(), "t", changeEvent())
 	f.Add(seed)
 	f.Add([]byte(`{"schema":null,"payload":{"a":[1,2.5,null]}}`))
 	f.Add([]byte(`{"schema":{"type":"map","keys":{"type":"int8"},"values":{"type":"bytes","default":"AQ==",` +
 		`"name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"1"}}},"payload":[[1,null],[2,1e2]]}`))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		c := NewJSON(JSONFormat{}, true)
-		data, err := c.Decode("t", bytes.Clone(input))
+		data, err := c.Decode(t.Context(), "t", bytes.Clone(input))
 		if err != nil {
 			return
 		}
 		if err := data.Schema.Validate(data.Value); err != nil {
 			t.Fatal(err)
 		}
-		encoded, err := c.Encode("t", data)
+		encoded, err := c.Encode(t.Context(), "t", data)
 		if err == nil {
-			_, err = c.Decode("t", encoded)
+			_, err = c.Decode(t.Context(), "t", encoded)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -90,17 +90,17 @@ func FuzzDecodeJSON(f *testing.F) {
 func BenchmarkJSON(b *testing.B) {
 	for _, hasEnvelope := range []bool{true, false} {
 		c, data := NewJSON(JSONFormat{}, hasEnvelope), changeEvent()
-		encoded, _ := c.Encode("t", data)
+		encoded, _ := c.Encode(b.Context(), "t", data)
 		b.Run(fmt.Sprint("encode/schemas=", hasEnvelope), func(b *testing.B) {
 			b.SetBytes(int64(len(encoded)))
 			for b.Loop() {
-				_, _ = c.Encode("t", data)
+				_, _ = c.Encode(b.Context(), "t", data)
 			}
 		})
 		b.Run(fmt.Sprint("decode/schemas=", hasEnvelope), func(b *testing.B) {
 			b.SetBytes(int64(len(encoded)))
 			for b.Loop() {
-				_, _ = c.Decode("t", encoded)
+				_, _ = c.Decode(b.Context(), "t", encoded)
 			}
 		})
 	}

@@ -79,7 +79,8 @@ func BenchmarkSink(b *testing.B) {
 	json := converters.NewJSON(converters.JSONFormat{}, false)
 	var asAvro, asJSON [][]byte
 	for _, row := range rows {
-		asAvro, asJSON = append(asAvro, must(encodeAvro(nil, row.Value))), append(asJSON, must(json.Encode("t", row)))
+		asAvro = append(asAvro, must(encodeAvro(nil, row.Value)))
+		asJSON = append(asJSON, must(json.Encode(b.Context(), "t", row)))
 	}
 	for _, test := range []struct {
 		name, class string
@@ -88,7 +89,9 @@ func BenchmarkSink(b *testing.B) {
 	}{
 		{"AvroToParquet", parquetClass, asAvro, decodeAvro},
 		{"AvroToAvro", avroClass, asAvro, decodeAvro},
-		{"JSONToJSON", jsonClass, asJSON, json.Decode},
+		{"JSONToJSON", jsonClass, asJSON, func(topic string, value []byte) (connect.Data, error) {
+			return json.Decode(b.Context(), topic, value)
+		}},
 	} {
 		b.Run(test.name, func(b *testing.B) {
 			f := newFixture(

@@ -4,6 +4,7 @@ package confluent
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -21,7 +22,7 @@ func Plugins() []connect.Plugin {
 			Class:    "io.confluent.connect." + class,
 			Doc:      "Stores values as " + name + ", with their schema in a registry.",
 			Settings: slices.Concat(settings, commonSettings()),
-			NewConverter: func(config *connect.Config, use connect.ConverterContext) (connect.Converter, error) {
+			NewConverter: func(config *connect.Config, use connect.ConverterOptions) (connect.Converter, error) {
 				return newConverter(config, use, create(config))
 			},
 		}
@@ -65,8 +66,8 @@ type converter struct {
 	readsLatest bool
 	isDryRun    bool
 
-	writerOf func(topicAndSchema) (writer, error)
-	readerOf func(topicAndID) (reader, error)
+	writers memo.Cache[topicAndSchema, writer]
+	readers memo.Cache[topicAndID, reader]
 	// lastSize is the size of the last result of Encode, which predicts the next one.
 	lastSize int
 }
@@ -81,7 +82,7 @@ type topicAndID struct {
 	id    schema.ID
 }
 
-func newConverter(config *connect.Config, use connect.ConverterContext, f format) (_ connect.Converter, err error) {
+func newConverter(config *connect.Config, use connect.ConverterOptions, f format) (_ connect.Converter, err error) {
 	part := "value"
 	if use.IsKey {
 		part = "key"
@@ -99,7 +100,6 @@ func newConverter(config *connect.Config, use connect.ConverterContext, f format
 	case c.readsLatest:
 		c.usesLatest, c.isStrict = true, config.Bool("latest.compatibility.strict")
 	}
-	c.writerOf, c.readerOf = memo.Func(c.newWriter), memo.Func(c.newReader)
 	c.registry, err = newRegistry(config, use)
 	return c, err
 }
@@ -116,11 +116,11 @@ func (c *converter) subject(topic, recordName string) (string, error) {
 	return topic + "-" + recordName, nil
 }
 
-func (c *converter) Encode(topic string, data connect.Data) ([]byte, error) {
+func (c *converter) Encode(ctx context.Context, topic string, data connect.Data) ([]byte, error) {
 	if c.format.isTombstone(data) {
 		return nil, nil
 	}
-	write, err := c.writerOf(topicAndSchema{topic, data.Schema})
+	write, err := cached(ctx, &c.writers, topicAndSchema{topic, data.Schema}, c.newWriter)
 	if err != nil {
 		return nil, err
 	}
@@ -131,8 +131,8 @@ func (c *converter) Encode(topic string, data connect.Data) ([]byte, error) {
 }
 
 // newWriter returns a writer that also writes the schema ID.
-func (c *converter) newWriter(key topicAndSchema) (writer, error) {
-	target, err := c.target(key)
+func (c *converter) newWriter(ctx context.Context, key topicAndSchema) (writer, error) {
+	target, err := c.target(ctx, key)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (c *converter) newWriter(key topicAndSchema) (writer, error) {
 }
 
 // target returns the schema with which the values of a Connect schema are written.
-func (c *converter) target(key topicAndSchema) (target registered, _ error) {
+func (c *converter) target(ctx context.Context, key topicAndSchema) (target registered, _ error) {
 	generated, recordName, err := c.format.generate(key.schema)
 	isChosen := c.usesLatest || c.fixedID >= 0
 	if err != nil && (!isChosen || c.isStrict) {
@@ -157,13 +157,13 @@ func (c *converter) target(key topicAndSchema) (target registered, _ error) {
 	case err != nil:
 		return target, err
 	case c.usesLatest:
-		target, err = c.registry.latestOf(subject, c.format.schemaType())
+		target, err = c.registry.latestOf(ctx, subject, c.format.schemaType())
 	case isChosen:
-		target, err = c.registry.byID(schema.ID{Number: c.fixedID}, subject, c.format.schemaType())
+		target, err = c.registry.byID(ctx, schema.ID{Number: c.fixedID}, subject, c.format.schemaType())
 	case c.registers && c.isDryRun:
 		return registered{Schema: generated}, nil
 	default:
-		id, err := c.registry.idOf(subject, generated, c.registers)
+		id, err := c.registry.idOf(ctx, subject, generated, c.registers)
 		return registered{generated, id}, err
 	}
 	if err == nil && c.isStrict {
@@ -182,7 +182,7 @@ func checkCompatible(target registered, generated *schema.Schema) error {
 		target.id, differences[0].Path, differences[0].Cause)
 }
 
-func (c *converter) Decode(topic string, b []byte) (connect.Data, error) {
+func (c *converter) Decode(ctx context.Context, topic string, b []byte) (connect.Data, error) {
 	if b == nil {
 		return connect.Data{}, nil
 	}
@@ -191,33 +191,33 @@ func (c *converter) Decode(topic string, b []byte) (connect.Data, error) {
 		return connect.Data{}, errors.New("the data does not start with a schema ID (unknown magic byte). Check that " +
 			"the converter matches the topic's format; keys often need StringConverter")
 	}
-	read, err := c.readerOf(topicAndID{topic, id})
+	read, err := cached(ctx, &c.readers, topicAndID{topic, id}, c.newReader)
 	if err != nil {
 		return connect.Data{}, err
 	}
 	return read(payload)
 }
 
-func (c *converter) newReader(key topicAndID) (reader, error) {
-	source, err := c.registry.byID(key.id, key.topic+c.suffix, c.format.schemaType())
+func (c *converter) newReader(ctx context.Context, key topicAndID) (reader, error) {
+	source, err := c.registry.byID(ctx, key.id, key.topic+c.suffix, c.format.schemaType())
 	if err != nil {
 		return nil, err
 	}
 	subject, _ := c.subject(key.topic, source.Name()) // A schema without a subject can still be read.
-	read, err := c.versionedReader(subject, source)
+	read, err := c.versionedReader(ctx, subject, source)
 	if err != nil || !c.readsLatest {
 		return read, err
 	}
-	latest, err := c.registry.latestOf(subject, c.format.schemaType())
+	latest, err := c.registry.latestOf(ctx, subject, c.format.schemaType())
 	if err != nil || latest.id == source.id {
 		return read, err
 	}
-	readLatest, err := c.versionedReader(subject, latest)
+	readLatest, err := c.versionedReader(ctx, subject, latest)
 	return c.upgrade(read, latest, readLatest), err
 }
 
-func (c *converter) versionedReader(subject string, source registered) (reader, error) {
-	version, err := c.registry.versionOf(subject, source.id)
+func (c *converter) versionedReader(ctx context.Context, subject string, source registered) (reader, error) {
+	version, err := c.registry.versionOf(ctx, subject, source.id)
 	if err != nil {
 		return nil, err
 	}
@@ -250,6 +250,20 @@ func (c *converter) upgrade(read reader, latest registered, readLatest reader) r
 		}
 		return readLatest(payload)
 	}
+}
+
+// cached returns the value of a key, and loads it if the cache lacks it. Errors are not cached.
+func cached[K comparable, V any](
+	ctx context.Context, cache *memo.Cache[K, V], key K, load func(context.Context, K) (V, error),
+) (V, error) {
+	if value, ok := cache.Get(key); ok {
+		return value, nil
+	}
+	value, err := load(ctx, key)
+	if err == nil {
+		cache.Put(key, value, 0)
+	}
+	return value, err
 }
 
 // withVersion sets the version of a new schema to that of its subject, unless it has its own.

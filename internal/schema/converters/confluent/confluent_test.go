@@ -1,7 +1,6 @@
 package confluent
 
 import (
-	"context"
 	"encoding/pem"
 	"errors"
 	"net/http"
@@ -27,18 +26,18 @@ const (
 	jsonSchema
 )
 
-// workerRegistry returns the context of a worker that has the registry.
-func workerRegistry(registry http.Handler) connect.ConverterContext {
+// workerRegistry returns the options of a worker that has the registry.
+func workerRegistry(registry http.Handler) connect.ConverterOptions {
 	transport := registryclient.HTTP{URL: "http://registry", Do: func(r *http.Request) (*http.Response, error) {
 		recorder := httptest.NewRecorder()
 		registry.ServeHTTP(recorder, r)
 		return recorder.Result(), nil
 	}}
-	return connect.ConverterContext{Context: context.Background(), Registry: transport.Send}
+	return connect.ConverterOptions{Registry: transport.Send}
 }
 
 // configure takes settings in the form key=value.
-func configure(plugin int, use connect.ConverterContext, settings ...string) (connect.Converter, error) {
+func configure(plugin int, use connect.ConverterOptions, settings ...string) (connect.Converter, error) {
 	values := map[string]string{"retries.wait.ms": "0"}
 	for _, setting := range settings {
 		key, value, _ := strings.Cut(setting, "=")
@@ -51,7 +50,7 @@ func configure(plugin int, use connect.ConverterContext, settings ...string) (co
 	return Plugins()[plugin].NewConverter(config, use)
 }
 
-func mustConfigure(t testing.TB, plugin int, use connect.ConverterContext, settings ...string) connect.Converter {
+func mustConfigure(t testing.TB, plugin int, use connect.ConverterOptions, settings ...string) connect.Converter {
 	c, err := configure(plugin, use, settings...)
 	if err != nil {
 		t.Fatal(err)
@@ -73,7 +72,7 @@ func order() connect.Data {
 
 func checkDecode(t *testing.T, c connect.Converter, b []byte, want string) {
 	t.Helper()
-	data, err := c.Decode("t", b)
+	data, err := c.Decode(t.Context(), "t", b)
 	if got, _ := converters.AppendJSON(nil, data); err != nil || string(got) != want {
 		t.Errorf("got %s, %v, want %s", got, err, want)
 	}
@@ -81,7 +80,7 @@ func checkDecode(t *testing.T, c connect.Converter, b []byte, want string) {
 
 func TestARegistryIsRequired(t *testing.T) {
 	for _, settings := range [][]string{nil, {"schema.registry.url=user:secret@host"}} {
-		_, err := configure(avro, connect.ConverterContext{}, settings...)
+		_, err := configure(avro, connect.ConverterOptions{}, settings...)
 		if e, ok := errors.AsType[*connect.SettingError](
 			err,
 		); !ok || e.Name != urlKey ||
@@ -101,7 +100,7 @@ func TestEqualSchemasAreRegisteredOnce(t *testing.T) {
 	use.IsKey = true
 	c := mustConfigure(t, avro, use)
 	for range 3 {
-		if _, err := c.Encode("t", order()); err != nil {
+		if _, err := c.Encode(t.Context(), "t", order()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -114,7 +113,8 @@ func TestDryRunRegistersNothing(t *testing.T) {
 	var registry registrytest.Registry
 	use := workerRegistry(&registry)
 	use.IsDryRun = true
-	if _, err := mustConfigure(t, avro, use).Encode("t", order()); err != nil || len(registry.Schemas()) > 0 {
+	dryRun := mustConfigure(t, avro, use)
+	if _, err := dryRun.Encode(t.Context(), "t", order()); err != nil || len(registry.Schemas()) > 0 {
 		t.Errorf("got %v and the schemas %v", err, registry.Schemas())
 	}
 }
@@ -126,7 +126,7 @@ func TestOnlyOutagesAreRetriable(t *testing.T) {
 			requests++
 			w.WriteHeader(status)
 		})))
-		_, err := c.Encode("t", order())
+		_, err := c.Encode(t.Context(), "t", order())
 		if err == nil || connect.IsRetriable(err) != (wantRequests > 1) || requests != wantRequests {
 			t.Errorf("status %d: got %v after %d requests", status, err, requests)
 		}
@@ -153,14 +153,14 @@ func TestFailoverWithTLSAndBasicAuth(t *testing.T) {
 	c := mustConfigure(
 		t,
 		avro,
-		connect.ConverterContext{Context: t.Context()},
+		connect.ConverterOptions{},
 		"schema.registry.url="+down.URL+","+up.URL,
 		"basic.auth.credentials.source=USER_INFO",
 		"basic.auth.user.info=ann:a:b",
 		"schema.registry.ssl.truststore.type=PEM",
 		"schema.registry.ssl.truststore.certificates="+string(certificate),
 	)
-	b, err := c.Encode("t", order())
+	b, err := c.Encode(t.Context(), "t", order())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,13 +178,13 @@ func TestSchemasFromTheRegistryAreMatchedByName(t *testing.T) {
 	} {
 		var registry registrytest.Registry
 		use := workerRegistry(&registry)
-		old, _ := mustConfigure(t, plugin, use).Encode("t", order())
+		old, _ := mustConfigure(t, plugin, use).Encode(t.Context(), "t", order())
 		registry.Register("t-value", latest[0], latest[1])
 		const want = `{"unit":"","id":7}`
 		checkDecode(t, mustConfigure(t, plugin, use, "use.latest.version=true"), old, want)
 		for _, setting := range []string{"use.latest.version=true", "use.schema.id=2"} {
 			c := mustConfigure(t, plugin, use, "auto.register.schemas=false", setting)
-			b, err := c.Encode("t", order())
+			b, err := c.Encode(t.Context(), "t", order())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -210,7 +210,7 @@ func TestUnboundedSchemasAndValuesAreRejected(t *testing.T) {
 			t,
 			c.plugin,
 			workerRegistry(&registry),
-		).Decode("t", []byte("\x00\x00\x00\x00\x01\xfe\xff\xff\x7f"))
+		).Decode(t.Context(), "t", []byte("\x00\x00\x00\x00\x01\xfe\xff\xff\x7f"))
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", c.text, err, c.want)
 		}

@@ -21,7 +21,6 @@ const urlKey, tlsPrefix = "schema.registry.url", "schema.registry."
 
 // registry is a schema registry with retries and caches.
 type registry struct {
-	ctx       context.Context
 	client    registryclient.Client
 	normalize bool
 	ids       memo.Cache[subjectAndText, int32]
@@ -36,7 +35,7 @@ type registered struct {
 	id schema.ID
 }
 
-func newRegistry(config *connect.Config, use connect.ConverterContext) (*registry, error) {
+func newRegistry(config *connect.Config, use connect.ConverterOptions) (*registry, error) {
 	transports, err := httpTransports(config)
 	switch {
 	case err != nil:
@@ -48,7 +47,7 @@ func newRegistry(config *connect.Config, use connect.ConverterContext) (*registr
 		transports = append(transports, use.Registry)
 	}
 	return &registry{
-		ctx: use.Context, client: registryclient.Client{Transport: withRetries(config, transports)},
+		client:    registryclient.Client{Transport: withRetries(config, transports)},
 		normalize: config.Bool("normalize.schemas"),
 	}, nil
 }
@@ -109,7 +108,7 @@ func withRetries(config *connect.Config, transports []registryclient.Transport) 
 }
 
 // idOf returns the ID of a schema in a subject. If mayRegister is true, it adds a schema that the subject lacks.
-func (r *registry) idOf(subject string, s *schema.Schema, mayRegister bool) (schema.ID, error) {
+func (r *registry) idOf(ctx context.Context, subject string, s *schema.Schema, mayRegister bool) (schema.ID, error) {
 	key := subjectAndText{subject, s.Text()}
 	if id, ok := r.ids.Get(key); ok {
 		return schema.ID{Number: id}, nil
@@ -120,7 +119,7 @@ func (r *registry) idOf(subject string, s *schema.Schema, mayRegister bool) (sch
 	}
 	var version registryclient.Version
 	request := map[string]any{"schema": s.Text(), "schemaType": s.Type()}
-	err := r.client.Do(r.ctx, http.MethodPost, target+"?normalize="+strconv.FormatBool(r.normalize), request, &version)
+	err := r.client.Do(ctx, http.MethodPost, target+"?normalize="+strconv.FormatBool(r.normalize), request, &version)
 	switch {
 	case err == nil:
 		r.ids.Put(key, version.ID, len(key.text))
@@ -135,8 +134,8 @@ func (r *registry) idOf(subject string, s *schema.Schema, mayRegister bool) (sch
 	return schema.ID{Number: version.ID}, err
 }
 
-func (r *registry) byID(id schema.ID, subject string, want schema.Type) (registered, error) {
-	found, err := r.client.SchemaByID(r.ctx, id.String(), subject)
+func (r *registry) byID(ctx context.Context, id schema.ID, subject string, want schema.Type) (registered, error) {
+	found, err := r.client.SchemaByID(ctx, id.String(), subject)
 	if err != nil {
 		return registered{}, fmt.Errorf("cannot get the schema with the ID %s: %w", id, err)
 	}
@@ -161,15 +160,15 @@ func (r *registry) byID(id schema.ID, subject string, want schema.Type) (registe
 }
 
 // latestOf returns the version that was the latest of a subject when the task first needed it.
-func (r *registry) latestOf(subject string, want schema.Type) (registered, error) {
+func (r *registry) latestOf(ctx context.Context, subject string, want schema.Type) (registered, error) {
 	if latest, ok := r.latest.Get(subject); ok {
 		return latest, nil
 	}
-	version, err := r.client.Version(r.ctx, subject, -1)
+	version, err := r.client.Version(ctx, subject, -1)
 	if err != nil {
 		return registered{}, fmt.Errorf("cannot get the latest version of the subject %s: %w", subject, err)
 	}
-	latest, err := r.byID(schema.ID{Number: version.ID}, subject, want)
+	latest, err := r.byID(ctx, schema.ID{Number: version.ID}, subject, want)
 	if err == nil {
 		r.latest.Put(subject, latest, len(latest.Text()))
 	}
@@ -178,8 +177,8 @@ func (r *registry) latestOf(subject string, want schema.Type) (registered, error
 
 // versionOf returns the version that has a schema in a subject. It returns 0 if there is none, or if the caller may not
 // see it.
-func (r *registry) versionOf(subject string, id schema.ID) (int, error) {
-	version, err := r.client.VersionWithID(r.ctx, subject, id.Number)
+func (r *registry) versionOf(ctx context.Context, subject string, id schema.ID) (int, error) {
+	version, err := r.client.VersionWithID(ctx, subject, id.Number)
 	if connect.IsRetriable(err) {
 		return 0, err
 	}

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -136,11 +137,11 @@ func (c testCase) run(t *testing.T, plugins catalog.Catalog, values map[string]s
 		}
 		return c.transform(t, transform, r)
 	}
-	converter, err := plugin.NewConverter(config, connect.ConverterContext{Context: t.Context()})
+	converter, err := plugin.NewConverter(config, connect.ConverterOptions{})
 	if err != nil {
 		return nil, err
 	}
-	return c.convert(converter)
+	return c.convert(t.Context(), converter)
 }
 
 // transform also checks that the input stays unchanged, and that a second record gets the same schemas.
@@ -163,10 +164,10 @@ func (c testCase) transform(t *testing.T, transform connect.Transform, input con
 	return describe(first)
 }
 
-func (c testCase) convert(converter connect.Converter) (result []string, err error) {
+func (c testCase) convert(ctx context.Context, converter connect.Converter) (result []string, err error) {
 	b := c.bytes
 	if b == nil {
-		if b, err = converter.Encode("t", c.value); err != nil {
+		if b, err = converter.Encode(ctx, "t", c.value); err != nil {
 			return nil, err
 		}
 		latin1 := make([]rune, len(b))
@@ -179,8 +180,8 @@ func (c testCase) convert(converter connect.Converter) (result []string, err err
 		}
 	}
 	// The second call uses the converter's caches.
-	_, _ = converter.Decode("t", b)
-	decoded, err := converter.Decode("t", b)
+	_, _ = converter.Decode(ctx, "t", b)
+	decoded, err := converter.Decode(ctx, "t", b)
 	if err != nil {
 		return result, err
 	}
@@ -214,7 +215,7 @@ func describe(r connect.Record) ([]string, error) {
 }
 
 func envelope(data connect.Data) ([]byte, error) {
-	return converters.NewJSON(converters.JSONFormat{KeepsNull: true}, true).Encode("t", data)
+	return converters.NewJSON(converters.JSONFormat{KeepsNull: true}, true).Encode(context.Background(), "t", data)
 }
 
 func show(data connect.Data) (string, error) {

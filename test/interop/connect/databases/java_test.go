@@ -78,7 +78,7 @@ func runJava(t *testing.T, jobs []job) (results []result) {
 // read runs the job of a source in Go.
 func read(t *testing.T, plugin connect.Plugin, j job) (r result) {
 	encode := func(data connect.Data) string {
-		text, err := converters.NewJSON(converters.JSONFormat{}, true).Encode("", data)
+		text, err := converters.NewJSON(converters.JSONFormat{}, true).Encode(t.Context(), "", data)
 		must(t, err)
 		return string(text)
 	}
@@ -96,7 +96,7 @@ func write(t *testing.T, plugin connect.Plugin, j job) {
 	decode := func(text string) (data connect.Data) {
 		if text != "" {
 			var err error
-			data, err = converters.NewJSON(converters.JSONFormat{}, true).Decode("", []byte(text))
+			data, err = converters.NewJSON(converters.JSONFormat{}, true).Decode(t.Context(), "", []byte(text))
 			must(t, err)
 		}
 		return data

@@ -128,7 +128,7 @@ func serialize(t *testing.T, records []connect.Record) (events []event) {
 	t.Helper()
 	converter := converters.NewJSON(converters.JSONFormat{KeepsNull: true}, true)
 	text := func(data connect.Data) string {
-		encoded, err := converter.Encode("", data)
+		encoded, err := converter.Encode(t.Context(), "", data)
 		if err != nil {
 			t.Fatal(err)
 		}
