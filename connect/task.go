@@ -41,12 +41,14 @@ type Monitor interface {
 	SetGauge(name string, value float64)
 }
 
-// Cluster lets a task use the worker's Kafka cluster. Most connectors do not need it. Its methods are safe for
-// concurrent use.
+// Cluster lets a task use the worker's Kafka cluster. Most connectors do not need it, and [Task.NewClient] is enough
+// to read and write topics. Its methods are safe for concurrent use.
 type Cluster interface {
-	// NewClient returns a client, which the caller must close. The client has the worker's permissions. The connector
-	// must therefore call Authorize for each topic and group that it uses.
-	NewClient(opts ...kgo.Opt) (*kgo.Client, error)
+	// NewPrivilegedClient returns a client that has the permissions of the worker, not those of the connector's
+	// creator. Use it only for what a [Client] cannot do, such as administration, and call Authorize before each
+	// action. Otherwise any user who may create the connector gains the worker's permissions. The caller must close
+	// the client.
+	NewPrivilegedClient(opts ...kgo.Opt) (*kgo.Client, error)
 	// Authorize returns an error that names the missing ACL, unless the creator of the connector has the permission.
 	Authorize(ctx context.Context, p Permission) error
 	// Login checks the password of a client that has connected to the task from the given address. If the cluster
@@ -70,8 +72,8 @@ type Permission struct {
 	Name      string
 }
 
-// ErrDenied is matched by the errors of Cluster and User if a login is wrong or a permission is missing. Other errors
-// mean that the check could not be made.
+// ErrDenied is matched by the errors of Client, Cluster and User if a login is wrong or a permission is missing. Other
+// errors mean that the check could not be made.
 var ErrDenied = errors.New("permission denied")
 
 // Checker is implemented by a Source or Sink that can test its settings against the other system. The worker calls

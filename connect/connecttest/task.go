@@ -155,11 +155,11 @@ func (m *Monitor) Gauge(name string) float64 {
 }
 
 // OpenCluster is a connect.Cluster without logins and ACLs. Its elements are the addresses of brokers, for example from
-// package moldautest. They are needed only if the connector calls NewClient.
+// package moldautest. They are needed only if the connector creates a client.
 type OpenCluster []string
 
-// NewClient implements connect.Cluster.
-func (c OpenCluster) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
+// NewPrivilegedClient implements connect.Cluster.
+func (c OpenCluster) NewPrivilegedClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	if len(c) == 0 {
 		return nil, errors.New("the test has no broker: use connecttest.WithCluster")
 	}

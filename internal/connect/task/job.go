@@ -137,8 +137,10 @@ func (j *job) connectorTask() connect.Task {
 	}
 }
 
-// NewClient implements connect.Cluster.
-func (j *job) NewClient(opts ...kgo.Opt) (*kgo.Client, error) { return j.newClient("admin", opts...) }
+// NewPrivilegedClient implements connect.Cluster.
+func (j *job) NewPrivilegedClient(opts ...kgo.Opt) (*kgo.Client, error) {
+	return j.newClient("admin", opts...)
+}
 
 // Authorize implements connect.Cluster.
 func (j *job) Authorize(ctx context.Context, p connect.Permission) error {

@@ -42,7 +42,7 @@ func startClusters(t *testing.T, opts ...moldautest.Option) *clusters {
 }
 
 func (c *clusters) NewClient(_ map[string]string, opts ...kgo.Opt) (*kgo.Client, error) {
-	return connecttest.OpenCluster(c.target.Addrs()).NewClient(opts...)
+	return connecttest.OpenCluster(c.target.Addrs()).NewPrivilegedClient(opts...)
 }
 
 func (c *clusters) Authorize(_ context.Context, _ string, p connect.Permission) error {
