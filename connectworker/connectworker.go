@@ -1,8 +1,13 @@
-// Package connectworker builds a Kafka Connect worker that has your own plug-ins in addition to Moldau's:
+// Package connectworker builds a Kafka Connect worker that has your own plug-ins, and those of Moldau's connectors that
+// you choose:
 //
 //	func main() {
-//		connectworker.Main(myconnector.Plugin())
+//		connectworker.Main(myconnector.Plugins(), postgres.Plugins(), s3.Plugins())
 //	}
+//
+// Each package below connectworker has one family of built-in connectors, and a program links only the drivers of the
+// packages that it imports. Package connectworker/all has every family. The built-in converters, transforms and
+// predicates are always included.
 //
 // The program works like 'moldau connect', with any Kafka cluster. Package connect describes how to write a plug-in.
 package connectworker
@@ -18,20 +23,22 @@ import (
 	"syscall"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/connect/builtin"
 	"moldau.dev/moldau/internal/connect/process"
+	"moldau.dev/moldau/internal/connect/transforms"
+	"moldau.dev/moldau/internal/schema/converters"
+	"moldau.dev/moldau/internal/schema/converters/confluent"
 	service "moldau.dev/moldau/internal/service/connect"
 )
 
-// Main runs a worker until it receives SIGINT or SIGTERM, and then exits the process. A plug-in replaces a built-in one
-// with the same class name. The command line is:
+// Main runs a worker until it receives SIGINT or SIGTERM, and then exits the process. If several plug-ins have the same
+// class name, the first one is used. The built-in converters and transforms come last. The command line is:
 //
 //	PROGRAM [-o key=value]... [-log-level LEVEL] [-log-format text|json] worker.properties
 //
 // Each task runs in a child process of the same program, in which Main runs only that task. The main function must
 // therefore pass the same plug-ins every time, and must not open ports or start other work before it calls Main.
-func Main(plugins ...connect.Plugin) {
-	all := slices.Concat(plugins, builtin.Catalog())
+func Main(plugins ...[]connect.Plugin) {
+	all := slices.Concat(slices.Concat(plugins...), converters.Plugins(), confluent.Plugins(), transforms.Plugins())
 	if process.IsChild() {
 		os.Exit(process.Main(all))
 	}

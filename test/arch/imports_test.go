@@ -2,6 +2,7 @@ package arch
 
 import (
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -48,6 +49,12 @@ var importRules = []importRule{
 	},
 	{
 		in:        []string{""},
+		except:    []string{"internal/cli", "test"},
+		forbidden: []string{"broker/offline"},
+		reason:    "broker/offline exposes internal types, and is exported only for the command line",
+	},
+	{
+		in:        []string{""},
 		except:    []string{"test"},
 		forbidden: []string{"test"},
 		reason:    "the test harnesses are not part of the product",
@@ -87,6 +94,37 @@ func TestEmbeddedBrokerLinksNoCloudSDK(t *testing.T) {
 func TestEmbeddedBrokerLinksNoPebble(t *testing.T) {
 	runtime := []string{"github.com/cockroachdb/pebble", "internal/streams/state", "internal/streams/instance"}
 	checkNotLinked(t, runtime, "use internal/streams/plan or internal/sql/api instead", "broker", "moldautest")
+}
+
+// A team's worker links only the connectors whose packages it imports.
+func TestConnectWorkerLinksOnlyTheChosenConnectors(t *testing.T) {
+	const hint = "a worker must get a connector only from its own package below connectworker"
+	packages := readPackages(t)
+	var connectors []string
+	for imported := range packages["internal/connect/builtin"].imports {
+		if isBelow(imported, []string{"internal/connect/connectors"}) {
+			connectors = append(connectors, imported)
+		} else if packages["connectworker"].imports[imported] == "" && imported != "internal/connect/catalog" {
+			t.Errorf("connectworker lacks the built-in plug-ins of %s", imported)
+		}
+	}
+	drivers := []string{
+		"github.com/jackc", "github.com/go-sql-driver", "github.com/go-mysql-org", "go.mongodb.org",
+		"github.com/eclipse", "github.com/minio", "github.com/parquet-go", "go.opentelemetry.io",
+	}
+	checkNotLinked(t, slices.Concat(connectors, drivers), hint, "connectworker")
+
+	for _, connector := range connectors {
+		public := "connectworker/" + strings.Replace(path.Base(connector), "objectstore", "s3", 1)
+		if p := packages[public]; p == nil || p.imports[connector] == "" {
+			t.Errorf("add the package %s, which returns the plug-ins of %s", public, connector)
+		}
+		others := slices.DeleteFunc(slices.Clone(connectors), func(other string) bool {
+			// The change capture of PostgreSQL opens its connections through package jdbc.
+			return other == connector || path.Base(connector) == "postgres" && path.Base(other) == "jdbc"
+		})
+		checkNotLinked(t, others, hint, public)
+	}
 }
 
 // checkNotLinked fails the test if one of the roots imports a forbidden package, directly or not.

@@ -11,9 +11,9 @@ import (
 	"moldau.dev/moldau/connect"
 )
 
-// Plugin describes the connector to a worker.
-func Plugin() connect.Plugin {
-	return connect.Plugin{
+// Plugins describes the connector to a worker.
+func Plugins() []connect.Plugin {
+	return []connect.Plugin{{
 		Class: "com.example.SpoolSourceConnector",
 		Doc:   "Writes each new file in a directory to a topic.",
 		Settings: []connect.Setting{
@@ -27,7 +27,7 @@ func Plugin() connect.Plugin {
 			}
 			return &source{files: c.Files, pattern: c.String("pattern"), topic: c.String("topic")}, nil
 		},
-	}
+	}}
 }
 
 type source struct {

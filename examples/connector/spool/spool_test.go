@@ -16,5 +16,5 @@ func TestEachFileIsWrittenOnceDespiteCrashes(t *testing.T) {
 		}
 	}
 	config := map[string]string{"pattern": filepath.Join(dir, "*.xml"), "topic": "invoices"}
-	connecttest.CheckSource(t, Plugin(), config, "in a.xml", "in b.xml", "in c.xml", "in d.xml")
+	connecttest.CheckSource(t, Plugins()[0], config, "in a.xml", "in b.xml", "in c.xml", "in d.xml")
 }

@@ -1,5 +1,5 @@
-// Package builtin lists the plug-ins of Moldau's Connect worker. Only the command line imports it, because it links all
-// database drivers.
+// Package builtin lists the plug-ins of Moldau's Connect worker. Only the command line and connectworker/all import it,
+// because it links all database drivers.
 package builtin
 
 import (

@@ -17,7 +17,9 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connectworker"
+	"moldau.dev/moldau/connectworker/all"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/process"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -30,7 +32,7 @@ const workerVariable = "TEST_CONNECT_WORKER"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(workerVariable) != "" || process.IsChild() {
-		connectworker.Main(probePlugin())
+		connectworker.Main([]connect.Plugin{probePlugin()}, all.Plugins())
 	}
 	os.Exit(moldau.Main(m, &binary))
 }
