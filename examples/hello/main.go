@@ -5,12 +5,10 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"log"
 	"os"
 
-	"github.com/twmb/franz-go/pkg/kgo"
+	"moldau.dev/moldau/examples/hello/greetings"
 )
 
 func main() {
@@ -18,41 +16,7 @@ func main() {
 	if len(os.Args) > 1 {
 		addr = os.Args[1]
 	}
-	if err := run(context.Background(), addr, os.Stdout); err != nil {
+	if err := greetings.Run(context.Background(), addr, os.Stdout); err != nil {
 		log.Fatal(err)
 	}
-}
-
-func run(ctx context.Context, addr string, out io.Writer) error {
-	cl, err := kgo.NewClient(
-		kgo.SeedBrokers(addr),
-		// Automatic topic creation needs auto.create.topics.enable=true on the broker, which is the default.
-		kgo.AllowAutoTopicCreation(),
-		kgo.DefaultProduceTopic("greetings"),
-		kgo.ConsumeTopics("greetings"), // Without a group, the client reads from the beginning and commits no offsets.
-	)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-
-	// Records with the same key go to the same partition, which keeps them in order.
-	for _, greeting := range []string{"Dobrý den", "Grüß Gott", "Hello"} {
-		record := &kgo.Record{Key: []byte("greeter"), Value: []byte(greeting)}
-		// ProduceSync waits for the acknowledgement. For higher throughput, use the asynchronous Produce.
-		if err := cl.ProduceSync(ctx, record).FirstErr(); err != nil {
-			return fmt.Errorf("produce: %w", err)
-		}
-	}
-	for read := 0; read < 3; {
-		fetches := cl.PollFetches(ctx) // PollFetches blocks until records arrive.
-		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("consume: %w", err)
-		}
-		for _, record := range fetches.Records() {
-			fmt.Fprintf(out, "offset %d: %s\n", record.Offset, record.Value)
-			read++
-		}
-	}
-	return nil
 }

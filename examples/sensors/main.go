@@ -8,61 +8,18 @@
 package main
 
 import (
-	"fmt"
-	"io"
 	"log"
-	"math/rand/v2"
 	"os"
 
-	mqtt "github.com/eclipse/paho.mqtt.golang"
+	"moldau.dev/moldau/examples/sensors/thermometers"
 )
-
-const readings = 5
 
 func main() {
 	addr := "localhost:1883"
 	if len(os.Args) > 1 {
 		addr = os.Args[1]
 	}
-	if err := run(addr, os.Stdout); err != nil {
+	if err := thermometers.Run(addr, os.Stdout); err != nil {
 		log.Fatal(err)
 	}
-}
-
-func run(addr string, out io.Writer) error {
-	for _, name := range []string{"attic", "cellar", "kitchen"} {
-		if err := simulate(addr, name); err != nil {
-			return fmt.Errorf("sensor %s: %w", name, err)
-		}
-		fmt.Fprintf(out, "Kafka has %d readings from the %s.\n", readings, name)
-	}
-	return nil
-}
-
-func simulate(addr, name string) error {
-	status, temperature := "sensors/"+name+"/status", "sensors/"+name+"/temperature"
-	// The connector publishes the will if the sensor vanishes without disconnecting.
-	client := mqtt.NewClient(mqtt.NewClientOptions().AddBroker("tcp://"+addr).SetClientID(name).
-		SetWill(status, "lost", 1, false))
-	if err := wait(client.Connect()); err != nil {
-		return fmt.Errorf("connect: %w", err)
-	}
-	defer client.Disconnect(1000)
-
-	// With QoS 1, the acknowledgement comes after Kafka has stored the message.
-	publish := func(topic, payload string) error { return wait(client.Publish(topic, 1, false, payload)) }
-	if err := publish(status, "online"); err != nil {
-		return err
-	}
-	for range readings {
-		if err := publish(temperature, fmt.Sprintf(`{"celsius":%.1f}`, 15+10*rand.Float64())); err != nil {
-			return err
-		}
-	}
-	return publish(status, "offline")
-}
-
-func wait(token mqtt.Token) error {
-	token.Wait()
-	return token.Error()
 }

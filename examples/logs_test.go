@@ -1,4 +1,4 @@
-package main
+package examples
 
 import (
 	"encoding/json"
@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/examples/logs/events"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/elasticsearch"
@@ -24,7 +25,7 @@ import (
 func load(t *testing.T, file string) (connect.Plugin, map[string]string) {
 	t.Helper()
 	var connector struct{ Config map[string]string }
-	text, err := os.ReadFile(file)
+	text, err := os.ReadFile(filepath.Join("logs", file))
 	if err == nil {
 		err = json.Unmarshal(text, &connector)
 	}
@@ -62,7 +63,7 @@ func TestEachSourceReceivesItsEvent(t *testing.T) {
 	otlpSource, otlpAddr := listen(t, "otlp.json")
 
 	sent := make(chan error, 1)
-	go func() { sent <- run(t.Context(), dir, syslogAddr, otlpAddr) }()
+	go func() { sent <- events.Run(t.Context(), dir, syslogAddr, otlpAddr) }()
 	for want, source := range map[string]*connecttest.SourceRun{
 		"payment failed\n  at Checkout.pay": fileSource, `"hostname":"web-1"`: syslogSource,
 		`"body":"payment retried"`: otlpSource,

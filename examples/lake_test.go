@@ -1,4 +1,4 @@
-package main
+package examples
 
 import (
 	"io"
@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/examples/lake/orders"
 	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/moldautest/registrytest"
 )
@@ -16,7 +17,7 @@ func TestEachRunAddsOrders(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithConfig("moldau.store.url="+t.TempDir()))
 	registry := registrytest.Start(t, b)
 	for range 2 {
-		if err := run(t.Context(), b.Addr(), registry, io.Discard); err != nil {
+		if err := orders.Run(t.Context(), b.Addr(), registry, io.Discard); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -25,7 +26,7 @@ func TestEachRunAddsOrders(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer admin.Close()
-	ends, err := admin.ListEndOffsets(t.Context(), topic)
+	ends, err := admin.ListEndOffsets(t.Context(), orders.Topic)
 	var total int64
 	ends.Each(func(end kadm.ListedOffset) { total += end.Offset })
 	if err != nil || total != 200 {

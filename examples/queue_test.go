@@ -1,4 +1,4 @@
-package main
+package examples
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/examples/queue/worker"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -24,7 +25,7 @@ func TestReleasedJobIsRedeliveredToNextMember(t *testing.T) {
 		} {
 			var out strings.Builder
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-			err := run(ctx, &out, kgo.SeedBrokers(b.Addr()), kgo.Dialer(b.DialContext))
+			err := worker.Run(ctx, &out, kgo.SeedBrokers(b.Addr()), kgo.Dialer(b.DialContext))
 			cancel()
 			if err != nil || out.String() != want {
 				t.Errorf("error: %v; got output\n%swant\n%s", err, &out, want)

@@ -1,4 +1,4 @@
-package main
+package examples
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/examples/group/billing"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -62,7 +63,7 @@ func TestMembersShareAndTakeOverPartitions(t *testing.T) {
 			done := make(chan struct{})
 			go func() {
 				defer close(done)
-				if err := run(ctx, o, kgo.SeedBrokers(b.Addr()), kgo.Dialer(b.DialContext)); err != nil {
+				if err := billing.Run(ctx, o, kgo.SeedBrokers(b.Addr()), kgo.Dialer(b.DialContext)); err != nil {
 					t.Error(err)
 				}
 			}()

@@ -1,4 +1,4 @@
-package main
+package examples
 
 import (
 	"bufio"
@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/examples/embedded/server"
 )
 
 // TestHTTPServerServesApplicationAndBrokerEndpoints starts the program twice with the same data directory.
@@ -17,7 +19,7 @@ func TestHTTPServerServesApplicationAndBrokerEndpoints(t *testing.T) {
 		r, w := io.Pipe()
 		ended := make(chan error, 1)
 		go func() {
-			err := run(ctx, dir, "localhost:0", "localhost:0", w)
+			err := server.Run(ctx, dir, "localhost:0", "localhost:0", w)
 			_ = w.CloseWithError(io.EOF)
 			ended <- err
 		}()

@@ -1,4 +1,4 @@
-package main
+package examples
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/examples/ledger/balances"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -37,7 +38,7 @@ func TestEachPaymentIsAppliedExactlyOnce(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		s := &stopAt{text: text, stop: cancel}
-		if err := run(ctx, b.Addr(), file, s); ctx.Err() == nil {
+		if err := balances.Run(ctx, b.Addr(), file, s); ctx.Err() == nil {
 			t.Fatalf("%v, after %s", err, &s.all)
 		}
 	}
@@ -60,7 +61,7 @@ func TestEachPaymentIsAppliedExactlyOnce(t *testing.T) {
 	if err := cl.ProduceSync(t.Context(), kgo.StringRecord("nonsense")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	err := run(t.Context(), b.Addr(), file, io.Discard)
+	err := balances.Run(t.Context(), b.Addr(), file, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "payment at offset 4") {
 		t.Errorf("got %v, want an error for the invalid payment", err)
 	}

@@ -1,4 +1,4 @@
-package clients
+package examples
 
 import (
 	"os"
@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-const pagePath = "../../docs/getting-started/clients.md"
+const pagePath = "../docs/getting-started/clients.md"
 
 func TestPageShowsEveryFileUnchanged(t *testing.T) {
 	page, err := os.ReadFile(pagePath)
@@ -20,7 +20,7 @@ func TestPageShowsEveryFileUnchanged(t *testing.T) {
 		"go/main.go",
 		"node/package.json", "node/hello.js",
 	} {
-		want, err := os.ReadFile(filepath.FromSlash(name))
+		want, err := os.ReadFile(filepath.Join("clients", name))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,15 +1,16 @@
-package main
+package examples
 
 import (
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/examples/eventsourcing/stock"
 	"moldau.dev/moldau/moldautest"
 )
 
 // TestStateIsRebuiltFromEvents restarts the broker between commands, to show that the topic holds all the state.
 func TestStateIsRebuiltFromEvents(t *testing.T) {
-	b := moldautest.Start(t, moldautest.WithTopic(topic, 1, "retention.ms=-1"))
+	b := moldautest.Start(t, moldautest.WithTopic(stock.Topic, 1, "retention.ms=-1"))
 	for _, step := range []struct {
 		command string
 		n       int
@@ -22,7 +23,7 @@ func TestStateIsRebuiltFromEvents(t *testing.T) {
 		{"take", 8, "0 bottles\n"},
 	} {
 		var out strings.Builder
-		if err := run(t.Context(), b.Addr(), step.command, step.n, &out); err != nil {
+		if err := stock.Run(t.Context(), b.Addr(), step.command, step.n, &out); err != nil {
 			out.WriteString(err.Error())
 		}
 		if out.String() != step.want {
@@ -30,5 +31,5 @@ func TestStateIsRebuiltFromEvents(t *testing.T) {
 		}
 		b.Restart()
 	}
-	b.WantRecords(topic, `{"put":10}`, `{"taken":3}`, `{"put":1}`, `{"taken":8}`)
+	b.WantRecords(stock.Topic, `{"put":10}`, `{"taken":3}`, `{"put":1}`, `{"taken":8}`)
 }
