@@ -13,8 +13,6 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-func TestMain(m *testing.M) { clitest.MainInProcess(m) }
-
 // TestCommandScriptsPassOnSingleNode runs each script in testdata/script against a new node.
 func TestCommandScriptsPassOnSingleNode(t *testing.T) {
 	t.Parallel()

@@ -178,7 +178,7 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 		"streams reset":         "testdata/script/streams.txtar",
 		"cluster may-stop":      "testdata/cluster/may_stop.txtar",
 		"cluster decommission":  "testdata/script/decommission.txtar",
-		"log repair":            "logfiles/testdata/script/log_repair.txtar",
+		"log repair":            "testdata/logfiles/log_repair.txtar",
 
 		"cluster features upgrade":   "testdata/script/features.txtar",
 		"cluster features downgrade": "testdata/script/features.txtar",

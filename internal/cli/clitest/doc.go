@@ -5,5 +5,5 @@
 // the additional commands and conditions that [Run] describes. Output that varies between runs, such as ports,
 // timestamps and IDs, is masked with "#" characters of the same length, so that columns keep their widths.
 //
-// To update the expected output in the scripts, run "go test ./internal/cli -update".
+// To update the expected output in the scripts, run "go test ./internal/cli -update-scripts".
 package clitest

@@ -53,7 +53,7 @@ type Cluster struct {
 	Kill, Start func(id int) error
 }
 
-var update = flag.Bool("update", false, "update the expected output in the scripts")
+var update = flag.Bool("update-scripts", false, "update the expected output in the scripts")
 
 // Run runs the scripts in a directory. The conditions [moldau] and [kafka] select lines for one broker implementation,
 // and [quick] is true in the quick test tier against Moldau. In addition to the commands of testscript, scripts can

@@ -1,4 +1,4 @@
-package kafkascripts_test
+package cli_test
 
 import (
 	"testing"
@@ -17,7 +17,7 @@ func TestConsumerGroupsResetsDescribesAndDeletes(t *testing.T) {
 		reset  = groups + "--reset-offsets --group g "
 		table  = `\nGROUP {11}TOPIC {11}PARTITION  NEW-OFFSET\ng {15}a {15}0 {10}`
 	)
-	runSteps(t, b.Addr(), []step{
+	runSteps(t, b.Addr(), []scriptStep{
 		{line: groups + "--describe --group g", stdout: `\nError: .*GroupIdNotFoundException: Group g not found\.\n`},
 		{line: reset + "--topic a --to-latest", stdout: table + `4\n`, stderr: "No action will be performed"},
 		{line: groups + "--list"},
@@ -42,7 +42,7 @@ func TestConsumerGroupsDescribesAGroupWithAForbiddenTopic(t *testing.T) {
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
 	b.Produce("a", "0")
 	b.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("a", "b"), kgo.DisableAutoCommit()).PollFetches(t.Context())
-	runSteps(t, b.Addr(), []step{
+	runSteps(t, b.Addr(), []scriptStep{
 		{line: "kafka-acls $B --add --topic b --deny-principal User:*", stdout: `Adding .*`},
 		{line: "kafka-consumer-groups $B --describe --group g", stdout: `.*\ng +a +0 +- +1 .*\ng +b +0 +- +- .*`},
 	})
@@ -51,7 +51,7 @@ func TestConsumerGroupsDescribesAGroupWithAForbiddenTopic(t *testing.T) {
 func TestConfigsChangesTopicsQuotasAndUsers(t *testing.T) {
 	t.Parallel()
 	const alter, describe = "kafka-configs $B --alter ", "kafka-configs $B --describe "
-	runSteps(t, moldautest.Start(t, moldautest.WithTopic("a", 1)).Addr(), []step{
+	runSteps(t, moldautest.Start(t, moldautest.WithTopic("a", 1)).Addr(), []scriptStep{
 		{
 			line:   alter + "--topic a --add-config cleanup.policy=[compact,delete],retention.ms=5",
 			stdout: `Completed updating config for topic a\.\n`,
@@ -83,7 +83,7 @@ func TestACLsAreRemovedOnlyAfterConfirmation(t *testing.T) {
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
 	const acls = "kafka-acls $B "
 	const group = `Current ACLs .*name=g, .*\t\(principal=User:u, host=\*, operation=READ, permissionType=ALLOW\)\n\n`
-	runSteps(t, b.Addr(), []step{
+	runSteps(t, b.Addr(), []scriptStep{
 		{line: acls + "--add --consumer --topic a --group g --allow-principal User:u", stdout: `(Adding .*){2}`},
 		{line: acls + "--remove --group g", code: 1, stdout: `Are you sure .*`, stderr: "--force"},
 		{line: acls + "--remove --group g", stdin: "n\n", stdout: `Are you sure .*\(y/n\)\n`},
@@ -103,7 +103,7 @@ func TestPartitionAndClusterScripts(t *testing.T) {
 	plan := " --reassignment-json-file " +
 		writeFile(t, `{"partitions": [{"topic":"a", "partition":0, "replicas":[2,1]}]}`)
 	deletion := "kafka-delete-records $B --offset-json-file "
-	runSteps(t, c.Addr(), []step{
+	runSteps(t, c.Addr(), []scriptStep{
 		{line: "kafka-topics $B --create --topic a --replica-assignment 1:2", stdout: `Created topic a\.\n`},
 		{line: reassign + "--generate --broker-list 1,2" + topics, stdout: `Current .*Proposed .*"any"\]\}\]\}\n`},
 		{line: reassign + "--generate --broker-list 2" + topics, code: 1, stdout: `Error: The target replication .*`},
@@ -140,7 +140,7 @@ func TestPartitionAndClusterScripts(t *testing.T) {
 func TestLeaderElectionWithAnEmptyFileSendsNoRequest(t *testing.T) {
 	t.Parallel()
 	const elect = "kafka-leader-election $B --election-type unclean --path-to-json-file "
-	runSteps(t, "127.0.0.1:1", []step{{
+	runSteps(t, "127.0.0.1:1", []scriptStep{{
 		line: elect + writeFile(t, `{"partitions": []}`) + " --command-config " +
 			writeFile(t, "default.api.timeout.ms=100"),
 	}})
@@ -150,7 +150,7 @@ func TestRemoveControllerRetriesAfterTheLeadershipHasMoved(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t)
 	b.Inject(moldautest.Fault{Error: "NOT_CONTROLLER", Times: 2}, "RemoveRaftVoter")
-	runSteps(t, b.Addr(), []step{{
+	runSteps(t, b.Addr(), []scriptStep{{
 		line: "kafka-metadata-quorum $B remove-controller -i 9 -d KZ8S2o4yRJW9xN0pP3oOrg",
 		code: 1, stderr: "VoterNotFoundException",
 	}})

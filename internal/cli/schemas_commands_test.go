@@ -1,4 +1,4 @@
-package schemas
+package cli_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/schemas"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/servicetest"
@@ -39,7 +40,7 @@ func TestCommandsRegisterCheckConfigureAndDeleteSubject(t *testing.T) {
 		{"delete money", "", "failed.*read-only"},
 	} {
 		var out strings.Builder
-		cmd := New(cmdline.NewEnv(strings.NewReader(step.in), &out, &out))
+		cmd := schemas.New(cmdline.NewEnv(strings.NewReader(step.in), &out, &out))
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
 		cmd.SetArgs(append(strings.Fields(step.line), "--registry", node.Registry))
 		if err := cmd.ExecuteContext(t.Context()); err != nil {

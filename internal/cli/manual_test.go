@@ -1,4 +1,4 @@
-package main
+package cli_test
 
 import (
 	"io"
@@ -11,11 +11,12 @@ import (
 
 	"moldau.dev/moldau/internal/cli"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/manual/manpages"
 )
 
 func TestEveryCommandHasManualPage(t *testing.T) {
 	dir := t.TempDir()
-	if err := write(dir); err != nil {
+	if err := manpages.Write(dir); err != nil {
 		t.Fatal(err)
 	}
 	everyCommand(cli.NewRoot(cmdline.NewEnv(os.Stdin, io.Discard, io.Discard)), func(cmd *cobra.Command) {

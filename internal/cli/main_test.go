@@ -1,4 +1,4 @@
-package main
+package cli_test
 
 import (
 	"context"
@@ -8,19 +8,25 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/cli"
+	"moldau.dev/moldau/internal/cli/clitest"
+	"moldau.dev/moldau/internal/connect/process"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// runMainVariable is the environment variable that makes the test binary run moldau's main function. Tests run the test
+// runMainVariable is the environment variable that makes the test binary act as the moldau binary. Tests run the test
 // binary instead of a separately built moldau binary. This way, go test does not reuse cached results after the
 // broker's code changes.
 const runMainVariable = "TEST_RUN_MOLDAU_MAIN"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(runMainVariable) != "" {
-		main()
+		os.Exit(cli.MainAs(os.Args[0], os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 	}
-	os.Exit(m.Run())
+	if process.IsChild() {
+		os.Exit(process.Main(filePlugins()))
+	}
+	clitest.MainInProcess(m)
 }
 
 // The other tests of the binary are in test/e2e and test/faults. They run with "make e2e".
@@ -31,7 +37,7 @@ func TestBinaryAcceptsProduceAndShutsDownCleanly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	process, err := moldau.Start(ctx, moldau.Options{
+	node, err := moldau.Start(ctx, moldau.Options{
 		Binary:  binary,
 		Dir:     t.TempDir(),
 		Environ: []string{runMainVariable + "=1"},
@@ -39,18 +45,18 @@ func TestBinaryAcceptsProduceAndShutsDownCleanly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer process.Kill()
+	defer node.Kill()
 
-	client, err := kgo.NewClient(kgo.SeedBrokers(process.Addr()), kgo.AllowAutoTopicCreation())
+	client, err := kgo.NewClient(kgo.SeedBrokers(node.Addr()), kgo.AllowAutoTopicCreation())
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = client.ProduceSync(ctx, &kgo.Record{Topic: "events", Value: []byte("hello")}).FirstErr()
 	client.Close()
 	if err != nil {
-		t.Fatalf("produce: %v\n%s", err, process.Output())
+		t.Fatalf("produce: %v\n%s", err, node.Output())
 	}
-	if err := process.Stop(ctx); err != nil {
-		t.Fatalf("stop: %v\n%s", err, process.Output())
+	if err := node.Stop(ctx); err != nil {
+		t.Fatalf("stop: %v\n%s", err, node.Output())
 	}
 }

@@ -1,4 +1,4 @@
-package logfiles_test
+package cli_test
 
 import (
 	"io/fs"
@@ -8,23 +8,19 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
-
-	"moldau.dev/moldau/internal/cli/clitest"
 )
 
-func TestMain(m *testing.M) { clitest.Main(m) }
-
-// TestLogCommandScripts runs the scripts in testdata/script. Each script gets a directory named data, which is a copy
+// TestLogCommandScripts runs the scripts in testdata/logfiles. Each script gets a directory named data, which is a copy
 // of a log directory that Apache Kafka wrote. The scripts can use two extra commands:
 //
 //	flip FILE POSITION   flip the lowest bit of the byte at POSITION
 //	cut FILE N           remove the last N bytes
 func TestLogCommandScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
-		Dir: "testdata/script", RequireUniqueNames: true, UpdateScripts: os.Getenv("UPDATE_SCRIPTS") != "",
+		Dir: "testdata/logfiles", RequireUniqueNames: true, UpdateScripts: os.Getenv("UPDATE_SCRIPTS") != "",
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("MOLDAU_TEST_UNMASKED", "1")
-			return copyDir("../../../broker/offline/testdata/kafka", filepath.Join(env.WorkDir, "data"))
+			return copyDir("../../broker/offline/testdata/kafka", filepath.Join(env.WorkDir, "data"))
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"flip": edit("flip FILE POSITION", flip), "cut": edit("cut FILE N", cut),

@@ -1,4 +1,4 @@
-package kafkascripts_test
+package cli_test
 
 import (
 	"bytes"
@@ -21,8 +21,8 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// step is a command line and its expected result.
-type step struct {
+// scriptStep is a command line and its expected result.
+type scriptStep struct {
 	// line is split at spaces. $ADDRESS is the broker's address, and $B is --bootstrap-server with that address.
 	line  string
 	stdin string
@@ -31,17 +31,17 @@ type step struct {
 	code           int
 }
 
-func execute(ctx context.Context, line string, stdin io.Reader, stdout, stderr io.Writer) int {
+func executeScript(ctx context.Context, line string, stdin io.Reader, stdout, stderr io.Writer) int {
 	args := append([]string{"scripts", "run"}, strings.Fields(line)...)
 	return cli.Execute(ctx, cmdline.NewEnv(stdin, stdout, stderr), args)
 }
 
-func runSteps(t *testing.T, address string, steps []step) {
+func runSteps(t *testing.T, address string, steps []scriptStep) {
 	t.Helper()
 	variables := strings.NewReplacer("$B", "--bootstrap-server "+address, "$ADDRESS", address)
 	for _, s := range steps {
 		var stdout, stderr bytes.Buffer
-		code := execute(t.Context(), variables.Replace(s.line), strings.NewReader(s.stdin), &stdout, &stderr)
+		code := executeScript(t.Context(), variables.Replace(s.line), strings.NewReader(s.stdin), &stdout, &stderr)
 		if code != s.code || !regexp.MustCompile(`^(?s:`+s.stdout+`)$`).Match(stdout.Bytes()) ||
 			!regexp.MustCompile(s.stderr).Match(stderr.Bytes()) {
 			t.Errorf("%s\ngot exit code %d, stdout %q, stderr %q\nwant exit code %d, stdout %q, stderr %q",
@@ -52,7 +52,7 @@ func runSteps(t *testing.T, address string, steps []step) {
 
 func TestCommandLinesAreParsedAsInKafka(t *testing.T) {
 	t.Parallel()
-	runSteps(t, "unused:1", []step{
+	runSteps(t, "unused:1", []scriptStep{
 		{line: "kafka-topics", code: 1, stderr: "--if-not-exists"},
 		{line: "/opt/kafka/bin/kafka-topics.sh --version", stdout: `4\.\d+\.\d+\n`},
 		{line: "kafka-topics -vers", stdout: `4\.\d+\.\d+\n`},
@@ -82,7 +82,7 @@ func TestCommandLinesAreParsedAsInKafka(t *testing.T) {
 func TestCommandsOfComposeFiles(t *testing.T) {
 	t.Parallel()
 	const create = "kafka-topics.sh $B --create "
-	runSteps(t, moldautest.Start(t).Addr(), []step{
+	runSteps(t, moldautest.Start(t).Addr(), []scriptStep{
 		{line: "kafka-topics.sh --list --bootstrap-server=$ADDRESS --exclude-internal", stdout: `\n`},
 		{line: "kafka-topics --bootstrap-server PLAINTEXT://$ADDRESS --describe --exclude-internal"},
 		{line: "kafka-broker-api-versions.sh $B", stdout: `\S+ \(id: 1 rack: null .*\tFetch\(1\): .*\)\n`},
@@ -113,7 +113,7 @@ func TestConsoleProducerAndConsumer(t *testing.T) {
 	)
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1), moldautest.WithTopic("small", 1, "max.message.bytes=20000"))
 	small := strings.Repeat("0123456789\n", 3000)
-	runSteps(t, b.Addr(), []step{
+	runSteps(t, b.Addr(), []scriptStep{
 		{
 			line:  produce + "t --property parse.headers=true --property parse.key=true --property null.marker=~",
 			stdin: "h:1,g:~\tk\t1\r\n~\t~\t2\r~\t\t~",
@@ -158,8 +158,8 @@ func TestConsoleConsumerCommitsThePositionAtWhichItStarted(t *testing.T) {
 		interrupt() // The consumer fetches only after it has found its position.
 		return false
 	}}, "Fetch")
-	execute(ctx, "kafka-console-consumer --topic t --group g --bootstrap-server "+b.Addr(), nil, io.Discard, io.Discard)
-	runSteps(t, b.Addr(), []step{
+	executeScript(ctx, "kafka-console-consumer --topic t --group g --bootstrap-server "+b.Addr(), nil, io.Discard, io.Discard)
+	runSteps(t, b.Addr(), []scriptStep{
 		{line: "kafka-consumer-groups $B --describe --group g", stdout: `.*\ng +t +0 +2 +2 +0 .*`},
 	})
 }
@@ -168,7 +168,7 @@ func TestConsoleProducerTimesOutWithoutAResponse(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Inject(moldautest.Fault{Disconnect: true}, "Produce")
-	runSteps(t, b.Addr(), []step{{
+	runSteps(t, b.Addr(), []scriptStep{{
 		line:  "kafka-console-producer $B --topic t --sync --command-property delivery.timeout.ms=1000",
 		stdin: "1\n", code: 1, stderr: "timed out",
 	}})
@@ -191,13 +191,13 @@ func TestConsoleConsumerFollowsARecreatedTopic(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1), moldautest.WithConfig("auto.create.topics.enable=false"))
 	b.Produce("t", "old")
 	recreate := &notifyingWriter{notify: func() {
-		runSteps(t, b.Addr(), []step{{line: "kafka-topics $B --delete --topic t"}})
+		runSteps(t, b.Addr(), []scriptStep{{line: "kafka-topics $B --delete --topic t"}})
 		b.CreateTopic("t", 1)
 		b.Produce("t", "new")
 	}}
 	var stdout bytes.Buffer
 	line := "kafka-console-consumer --topic t --from-beginning --max-messages 2 --timeout-ms 60000 --bootstrap-server "
-	execute(t.Context(), line+b.Addr(), nil, io.MultiWriter(&stdout, recreate), io.Discard)
+	executeScript(t.Context(), line+b.Addr(), nil, io.MultiWriter(&stdout, recreate), io.Discard)
 	if stdout.String() != "old\nnew\n" {
 		t.Errorf("got %q, want the records of both topics", &stdout)
 	}
@@ -212,12 +212,12 @@ func produceUntilDeletion(t *testing.T, b *moldautest.Broker, flags string) (io.
 	exited := make(chan int, 1)
 	go func() {
 		line := "kafka-console-producer --topic t --property parse.key=true --bootstrap-server " + b.Addr()
-		exited <- execute(t.Context(), line+" "+flags, stdin, io.Discard, &stderr)
+		exited <- executeScript(t.Context(), line+" "+flags, stdin, io.Discard, &stderr)
 		_ = stdin.Close()
 	}()
 	_, _ = io.WriteString(input, "a\told\n")
 	b.WantRecords("t", "old")
-	runSteps(t, b.Addr(), []step{{line: "kafka-topics $B --delete --topic t"}})
+	runSteps(t, b.Addr(), []scriptStep{{line: "kafka-topics $B --delete --topic t"}})
 	return input, func() (int, string) {
 		_ = input.Close()
 		code := <-exited
@@ -271,7 +271,7 @@ func TestTopicsWaitsForTheBrokerToStart(t *testing.T) {
 	b.Kill()
 	var stdout bytes.Buffer
 	// The broker starts only after the script has warned about the failed connection.
-	code := execute(t.Context(), "kafka-topics --list --topic t --bootstrap-server "+b.Addr(), nil, &stdout,
+	code := executeScript(t.Context(), "kafka-topics --list --topic t --bootstrap-server "+b.Addr(), nil, &stdout,
 		&notifyingWriter{notify: b.Start})
 	if code != 0 || stdout.String() != "t\n" {
 		t.Errorf("got exit code %d and output %q, want the topic t", code, &stdout)
@@ -281,7 +281,7 @@ func TestTopicsWaitsForTheBrokerToStart(t *testing.T) {
 func TestHealthChecksFailWithoutABroker(t *testing.T) {
 	t.Parallel()
 	config := writeFile(t, "default.api.timeout.ms=100")
-	runSteps(t, "127.0.0.1:1", []step{
+	runSteps(t, "127.0.0.1:1", []scriptStep{
 		{line: "kafka-broker-api-versions $B", code: 1, stderr: "127.0.0.1:1"},
 		{line: "kafka-topics $B --list --command-config " + config, code: 1, stdout: ".*Timed out.*"},
 		{line: "kafka-cluster cluster-id -C $ADDRESS -c " + config, code: 1, stderr: "TimeoutException"},
@@ -303,7 +303,7 @@ func TestStorageFormatsOnce(t *testing.T) {
 		"listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
 		"controller.quorum.bootstrap.servers=localhost:9093", "log.dirs="+t.TempDir())
 	format := "kafka-storage.sh format -t KZ8S2o4yRJW9xN0pP3oOrg --standalone -c " + config
-	runSteps(t, "", []step{
+	runSteps(t, "", []scriptStep{
 		{line: "kafka-storage random-uuid", stdout: `[\w-]{22}\n`},
 		{line: "kafka-storage info -c " + config, code: 1, stdout: `.*is not formatted\.\n\n`},
 		{

@@ -1,4 +1,4 @@
-package connectors
+package cli_test
 
 import (
 	"fmt"
@@ -13,9 +13,9 @@ import (
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/connectors"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/files"
-	"moldau.dev/moldau/internal/connect/process"
 	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/connect"
@@ -23,14 +23,7 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-func plugins() catalog.Catalog { return append(converters.Plugins(), files.Plugins()...) }
-
-func TestMain(m *testing.M) {
-	if process.IsChild() {
-		os.Exit(process.Main(plugins()))
-	}
-	os.Exit(m.Run())
-}
+func filePlugins() catalog.Catalog { return append(converters.Plugins(), files.Plugins()...) }
 
 func TestCommandsOperateConnector(t *testing.T) {
 	dir := t.TempDir()
@@ -38,7 +31,7 @@ func TestCommandsOperateConnector(t *testing.T) {
 	if err := os.WriteFile(input, []byte("tea\ncoffee\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	node := servicetest.Start(t, service.Services{connect.Definition(plugins), console.Definition()}, 1,
+	node := servicetest.Start(t, service.Services{connect.Definition(filePlugins), console.Definition()}, 1,
 		"moldau.connect.listener=", "moldau.connect.allowed.paths="+dir)[0]
 	source := "connector.class=FileStreamSource\ntopic=lines\nfile=" + input
 	sink := `{"name": "out", "config": {"connector.class": "FileStreamSink", "topics": "x", "file": "` + dir + `"}}`
@@ -89,7 +82,7 @@ func TestCommandsOperateConnector(t *testing.T) {
 	} {
 		for deadline := time.Now().Add(time.Minute); ; pause.For(t.Context(), 50*time.Millisecond) {
 			var out strings.Builder
-			cmd := New(cmdline.NewEnv(strings.NewReader(step.in), &out, &out))
+			cmd := connectors.New(cmdline.NewEnv(strings.NewReader(step.in), &out, &out))
 			cmd.SilenceErrors, cmd.SilenceUsage = true, true
 			cmd.SetArgs(append(strings.Fields(step.line), "--connect", node.Console+"/connect"))
 			if err := cmd.ExecuteContext(t.Context()); err != nil {
@@ -110,7 +103,7 @@ func listFrom(t *testing.T, handler http.HandlerFunc) (string, error) {
 	server := httptest.NewServer(handler)
 	defer server.Close()
 	var out strings.Builder
-	cmd := New(cmdline.NewEnv(strings.NewReader(""), &out, &out))
+	cmd := connectors.New(cmdline.NewEnv(strings.NewReader(""), &out, &out))
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetArgs([]string{"list", "--connect", server.URL})
 	err := cmd.ExecuteContext(t.Context())
