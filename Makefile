@@ -97,7 +97,7 @@ nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a ski
 sim: ## simulate clusters under faults; CORES and NODES are ranges of seeds, as first:end, and STREAMS_SEEDS is a count
 	cd broker/internal/sim/cores && $(GO) test -vet off -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
 	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(if $(NODES),0,10m) -seeds $(or $(NODES),0:6)
-	$(SYNCTEST) $(call tagged,synctests,./internal/client/admin ./internal/connect/worker)
+	$(SYNCTEST) $(call tagged,synctests,./internal/client/integration ./internal/connect/worker)
 	$(SYNCTEST) -timeout 0 $(call tagged,synctests,./internal/streams/instance) -seeds $(or $(STREAMS_SEEDS),6)
 
 sim-planted: ## plant bugs one at a time, and check that the simulations catch them

@@ -1,4 +1,4 @@
-package admin
+package integration
 
 import (
 	"strings"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -15,11 +16,11 @@ func TestWatchControllerWarnsWhenQuorumIsLost(t *testing.T) {
 		client := c.Client()
 		warned := func() bool {
 			var notes strings.Builder
-			cl := New(client, Options{OnWarning: func(message string) { notes.WriteString(message) }})
+			cl := admin.New(client, admin.Options{OnWarning: func(message string) { notes.WriteString(message) }})
 			stop := cl.WatchController(t.Context())
 			time.Sleep(15 * time.Second)
 			stop()
-			return strings.Contains(notes.String(), ErrNoController.Error())
+			return strings.Contains(notes.String(), admin.ErrNoController.Error())
 		}
 		if warned() {
 			t.Error("got a warning about a missing controller for a healthy cluster")

@@ -1,4 +1,4 @@
-package manifest_test
+package integration
 
 import (
 	"errors"
@@ -21,14 +21,14 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-// cluster is a running cluster with an authorizer, a schema registry, a Connect worker and an audit topic.
-type cluster struct {
+// manifestCluster is a running cluster with an authorizer, a schema registry, a Connect worker and an audit topic.
+type manifestCluster struct {
 	*manifest.Cluster
 	t *testing.T
 }
 
-func startCluster(t *testing.T, brokers int) cluster {
-	services := service.Services{registry.Definition(), connect.Definition(plugins), console.Definition()}
+func startCluster(t *testing.T, brokers int) manifestCluster {
+	services := service.Services{registry.Definition(), connect.Definition(idlePlugins), console.Definition()}
 	node := servicetest.Start(t, services, brokers, "moldau.connect.listener=",
 		"authorizer.class.name="+config.StandardAuthorizer, "super.users=User:ANONYMOUS", "moldau.audit.topic=audit")[0]
 	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
@@ -41,7 +41,7 @@ func startCluster(t *testing.T, brokers int) cluster {
 		r.Header.Set("Content-Type", "application/json")
 		return http.DefaultClient.Do(r)
 	}}
-	return cluster{&manifest.Cluster{
+	return manifestCluster{&manifest.Cluster{
 		Admin:    admin.New(client, admin.Options{}),
 		Registry: registryclient.Client{Transport: transport.Send},
 		Worker:   registryclient.Client{Transport: worker.Send},
@@ -49,7 +49,7 @@ func startCluster(t *testing.T, brokers int) cluster {
 }
 
 // plan parses text as a file in the directory of the examples. Every environment variable except UNSET is set.
-func (c cluster) plan(text string, prune ...manifest.Kind) (*manifest.Plan, error) {
+func (c manifestCluster) plan(text string, prune ...manifest.Kind) (*manifest.Plan, error) {
 	getenv := func(name string) string {
 		if name == "UNSET" {
 			return ""
@@ -65,7 +65,7 @@ func (c cluster) plan(text string, prune ...manifest.Kind) (*manifest.Plan, erro
 }
 
 // apply applies text, and checks that a second plan is empty.
-func (c cluster) apply(text string, prune ...manifest.Kind) {
+func (c manifestCluster) apply(text string, prune ...manifest.Kind) {
 	c.t.Helper()
 	plan, err := c.plan(text, prune...)
 	if err == nil {
@@ -77,7 +77,7 @@ func (c cluster) apply(text string, prune ...manifest.Kind) {
 	c.wantNoChanges(text, prune...)
 }
 
-func (c cluster) wantNoChanges(text string, prune ...manifest.Kind) {
+func (c manifestCluster) wantNoChanges(text string, prune ...manifest.Kind) {
 	c.t.Helper()
 	plan, err := c.plan(text, prune...)
 	if err != nil || len(plan.Changes)+len(plan.Warnings) > 0 {
@@ -85,7 +85,7 @@ func (c cluster) wantNoChanges(text string, prune ...manifest.Kind) {
 	}
 }
 
-func (c cluster) export() string {
+func (c manifestCluster) export() string {
 	c.t.Helper()
 	var text strings.Builder
 	m, _, err := c.Export(c.t.Context(), nil)

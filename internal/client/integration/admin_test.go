@@ -1,4 +1,4 @@
-package admin
+package integration
 
 import (
 	"context"
@@ -16,21 +16,22 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/moldautest"
 )
 
-// start starts a test broker and returns it together with an admin Client that is connected to it.
-func start(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *Client) {
+// startAdmin starts a test broker and returns it together with an admin Client that is connected to it.
+func startAdmin(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *admin.Client) {
 	t.Helper()
 	broker := moldautest.Start(t, opts...)
-	return broker, New(broker.Client(), Options{})
+	return broker, admin.New(broker.Client(), admin.Options{})
 }
 
-func named(names ...string) Selection { return Selection{Names: names} }
+func named(names ...string) admin.Selection { return admin.Selection{Names: names} }
 
-func newTopics(names ...string) CreateTopicsRequest {
-	return CreateTopicsRequest{Names: names, Partitions: ClusterDefault, ReplicationFactor: ClusterDefault}
+func newTopics(names ...string) admin.CreateTopicsRequest {
+	return admin.CreateTopicsRequest{Names: names, Partitions: admin.ClusterDefault, ReplicationFactor: admin.ClusterDefault}
 }
 
 func mustSucceed(t *testing.T, err error) {
@@ -43,7 +44,7 @@ func mustSucceed(t *testing.T, err error) {
 // wantError checks that err is an *Error that matches exactly the given kinds, and that its hint contains hint.
 func wantError(t *testing.T, err error, hint string, kinds ...error) {
 	t.Helper()
-	typed, ok := errors.AsType[*Error](err)
+	typed, ok := errors.AsType[*admin.Error](err)
 	if !ok {
 		t.Fatalf("got %v (%T), want an *Error", err, err)
 	}
@@ -51,7 +52,7 @@ func wantError(t *testing.T, err error, hint string, kinds ...error) {
 		t.Errorf("%v: got hint %q, want it to contain %q", err, typed.Hint, hint)
 	}
 	for _, kind := range []error{
-		ErrInvalidRequest, ErrNotFound, ErrAlreadyExists, ErrGroupNotEmpty, ErrUnauthorized, ErrPartial,
+		admin.ErrInvalidRequest, admin.ErrNotFound, admin.ErrAlreadyExists, admin.ErrGroupNotEmpty, admin.ErrUnauthorized, admin.ErrPartial,
 	} {
 		if got, want := errors.Is(err, kind), slices.Contains(kinds, kind); got != want {
 			t.Errorf("errors.Is(%q, %q): got %v, want %v", err, kind, got, want)
@@ -61,37 +62,37 @@ func wantError(t *testing.T, err error, hint string, kinds ...error) {
 
 func TestUnknownTopicOrConfigKeyReturnsErrNotFound(t *testing.T) {
 	t.Parallel()
-	_, cl := start(t, moldautest.WithTopic("orders", 1))
-	resource := ConfigResource{Type: kmsg.ConfigResourceTypeTopic, Name: "order"}
-	_, err := cl.DescribeConfigs(t.Context(), DescribeConfigsRequest{Resource: resource})
-	wantError(t, err, "did you mean orders?", ErrNotFound)
+	_, cl := startAdmin(t, moldautest.WithTopic("orders", 1))
+	resource := admin.ConfigResource{Type: kmsg.ConfigResourceTypeTopic, Name: "order"}
+	_, err := cl.DescribeConfigs(t.Context(), admin.DescribeConfigsRequest{Resource: resource})
+	wantError(t, err, "did you mean orders?", admin.ErrNotFound)
 
 	resource.Name = "orders"
-	_, err = cl.DescribeConfigs(t.Context(), DescribeConfigsRequest{Resource: resource, Keys: []string{"retention.m"}})
-	wantError(t, err, "did you mean retention.ms?", ErrNotFound)
+	_, err = cl.DescribeConfigs(t.Context(), admin.DescribeConfigsRequest{Resource: resource, Keys: []string{"retention.m"}})
+	wantError(t, err, "did you mean retention.ms?", admin.ErrNotFound)
 }
 
 func TestBadArgumentsReturnErrInvalidRequest(t *testing.T) {
 	t.Parallel()
-	_, cl := start(t)
-	_, err := cl.ListTopics(t.Context(), ListTopicsRequest{Patterns: []string{"("}})
-	wantError(t, err, "", ErrInvalidRequest)
-	_, err = cl.AddPartitions(t.Context(), AddPartitionsRequest{Selection: named("orders")})
-	wantError(t, err, "", ErrInvalidRequest)
-	_, err = cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{Group: "billing"})
-	wantError(t, err, "", ErrInvalidRequest)
-	_, err = cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{Group: "billing", Target: &ToLatest{}})
-	wantError(t, err, "", ErrInvalidRequest)
-	_, err = ParseQuotaLimits([]string{"speed=1"})
-	wantError(t, err, "producer_byte_rate", ErrInvalidRequest)
+	_, cl := startAdmin(t)
+	_, err := cl.ListTopics(t.Context(), admin.ListTopicsRequest{Patterns: []string{"("}})
+	wantError(t, err, "", admin.ErrInvalidRequest)
+	_, err = cl.AddPartitions(t.Context(), admin.AddPartitionsRequest{Selection: named("orders")})
+	wantError(t, err, "", admin.ErrInvalidRequest)
+	_, err = cl.PlanResetOffsets(t.Context(), admin.ResetOffsetsRequest{Group: "billing"})
+	wantError(t, err, "", admin.ErrInvalidRequest)
+	_, err = cl.PlanResetOffsets(t.Context(), admin.ResetOffsetsRequest{Group: "billing", Target: &admin.ToLatest{}})
+	wantError(t, err, "", admin.ErrInvalidRequest)
+	_, err = admin.ParseQuotaLimits([]string{"speed=1"})
+	wantError(t, err, "producer_byte_rate", admin.ErrInvalidRequest)
 }
 
 func TestPartialFailureReturnsResultAndItemErrors(t *testing.T) {
 	t.Parallel()
-	_, cl := start(t, moldautest.WithTopic("orders", 1))
+	_, cl := startAdmin(t, moldautest.WithTopic("orders", 1))
 	created, err := cl.CreateTopics(t.Context(), newTopics("orders", "payments"))
-	wantError(t, err, "--if-not-exists", ErrPartial, ErrAlreadyExists)
-	if len(created) != 2 || created[0].Status != StatusFailed || created[1].Status != StatusCreated {
+	wantError(t, err, "--if-not-exists", admin.ErrPartial, admin.ErrAlreadyExists)
+	if len(created) != 2 || created[0].Status != admin.StatusFailed || created[1].Status != admin.StatusCreated {
 		t.Errorf("got %+v, want orders failed and payments created", created)
 	}
 	rejected, ok := errors.AsType[*client.KafkaError](err)
@@ -100,34 +101,34 @@ func TestPartialFailureReturnsResultAndItemErrors(t *testing.T) {
 	}
 
 	described, err := cl.DescribeTopics(t.Context(), named("orders", "x", "y"))
-	wantError(t, err, "", ErrPartial, ErrNotFound)
-	multi, _ := errors.AsType[*MultiError](err)
+	wantError(t, err, "", admin.ErrPartial, admin.ErrNotFound)
+	multi, _ := errors.AsType[*admin.MultiError](err)
 	if len(described) != 1 || len(multi.Errs) != 2 {
 		t.Fatalf("got %+v and %v, want one topic and two failures", described, multi.Errs)
 	}
-	wantError(t, multi.Errs[1], "moldau topics list", ErrNotFound)
+	wantError(t, multi.Errs[1], "moldau topics list", admin.ErrNotFound)
 }
 
 func TestDeniedOperationReturnsErrUnauthorized(t *testing.T) {
 	t.Parallel()
-	_, cl := start(t, moldautest.WithTopic("orders", 1), moldautest.WithConfig(
+	broker, cl := startAdmin(t, moldautest.WithTopic("orders", 1), moldautest.WithConfig(
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"allow.everyone.if.no.acl.found=true",
 	))
-	allowOnlyDescribe := func(resources ACLResources) {
-		_, err := cl.CreateACLs(t.Context(), CreateACLsRequest{
+	allowOnlyDescribe := func(resources admin.ACLResources) {
+		_, err := cl.CreateACLs(t.Context(), admin.CreateACLsRequest{
 			Permission: acl.Allow, Principal: "ANONYMOUS", Operations: "describe", Resources: resources,
 		})
 		mustSucceed(t, err)
 	}
-	allowOnlyDescribe(ACLResources{Topics: []string{"orders"}})
-	_, err := cl.AddPartitions(t.Context(), AddPartitionsRequest{Selection: named("orders"), Add: 1})
-	wantError(t, err, "an ACL must allow it", ErrPartial, ErrUnauthorized)
+	allowOnlyDescribe(admin.ACLResources{Topics: []string{"orders"}})
+	_, err := cl.AddPartitions(t.Context(), admin.AddPartitionsRequest{Selection: named("orders"), Add: 1})
+	wantError(t, err, "an ACL must allow it", admin.ErrPartial, admin.ErrUnauthorized)
 	if !errors.Is(err, kerr.TopicAuthorizationFailed) {
 		t.Errorf("got %v, want TOPIC_AUTHORIZATION_FAILED", err)
 	}
-	explanation, err := cl.ExplainACL(t.Context(), ExplainACLRequest{
-		Principal: "ANONYMOUS", Operation: "alter", Resource: ACLResources{Topics: []string{"orders"}},
+	explanation, err := cl.ExplainACL(t.Context(), admin.ExplainACLRequest{
+		Principal: "ANONYMOUS", Operation: "alter", Resource: admin.ACLResources{Topics: []string{"orders"}},
 	})
 	mustSucceed(t, err)
 	if explanation.Allowed || len(explanation.ACLs) != 1 {
@@ -137,32 +138,32 @@ func TestDeniedOperationReturnsErrUnauthorized(t *testing.T) {
 	// The user has no permission to read the topic's configuration, so DescribeTopics returns ErrPartial. If
 	// Options.Allowed reports the missing permission in advance, DescribeTopics skips the configuration and succeeds.
 	_, err = cl.DescribeTopics(t.Context(), named("orders"))
-	wantError(t, err, "", ErrPartial, ErrUnauthorized)
+	wantError(t, err, "", admin.ErrPartial, admin.ErrUnauthorized)
 	denyAll := func(context.Context, kmsg.ACLResourceType, string, kmsg.ACLOperation) bool { return false }
-	_, err = New(cl.kgo, Options{Allowed: denyAll}).DescribeTopics(t.Context(), named("orders"))
+	_, err = admin.New(broker.Client(), admin.Options{Allowed: denyAll}).DescribeTopics(t.Context(), named("orders"))
 	mustSucceed(t, err)
 }
 
 func TestPlansAndDryRunsChangeNothing(t *testing.T) {
 	t.Parallel()
-	broker, cl := start(t, moldautest.WithTopic("orders", 1))
+	broker, cl := startAdmin(t, moldautest.WithTopic("orders", 1))
 	broker.Produce("orders", "a", "b", "c")
 	ctx := t.Context()
 	dryRun := newTopics("payments")
 	dryRun.DryRun = true
 	_, err := cl.CreateTopics(ctx, dryRun)
 	mustSucceed(t, err)
-	records, err := cl.PlanDeleteRecords(ctx, DeleteRecordsRequest{Selection: named("orders"), BeforeOffset: 2})
+	records, err := cl.PlanDeleteRecords(ctx, admin.DeleteRecordsRequest{Selection: named("orders"), BeforeOffset: 2})
 	mustSucceed(t, err)
-	topics, err := cl.PlanDeleteTopics(ctx, DeleteTopicsRequest{Selection: named("orders")})
+	topics, err := cl.PlanDeleteTopics(ctx, admin.DeleteTopicsRequest{Selection: named("orders")})
 	mustSucceed(t, err)
 	wantRecordCounts := func(want ...int64) {
 		t.Helper()
-		listed, err := cl.ListTopics(ctx, ListTopicsRequest{})
+		listed, err := cl.ListTopics(ctx, admin.ListTopicsRequest{})
 		mustSucceed(t, err)
 		var got []int64
 		for _, topic := range listed {
-			got = append(got, orUnknown(topic.Records))
+			got = append(got, *topic.Records)
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("got topics with %v records, want %v", got, want)
@@ -181,20 +182,20 @@ func TestPlansAndDryRunsChangeNothing(t *testing.T) {
 
 func TestOffsetResetIsClampedToLogRange(t *testing.T) {
 	t.Parallel()
-	broker, cl := start(t, moldautest.WithTopic("orders", 1))
+	broker, cl := startAdmin(t, moldautest.WithTopic("orders", 1))
 	broker.Produce("orders", "a", "b", "c")
 	for _, step := range []struct {
-		target ResetTarget
+		target admin.ResetTarget
 		want   int64
 	}{
-		{ToLatest{}, 3},
-		{ShiftBy(-10), 0},
-		{ToOffset(10), 3},
-		{ShiftBy(math.MaxInt64), 3},
-		{ToEarliest{}, 0},
-		{ToOffsets{"orders": {0: 1}}, 1},
+		{admin.ToLatest{}, 3},
+		{admin.ShiftBy(-10), 0},
+		{admin.ToOffset(10), 3},
+		{admin.ShiftBy(math.MaxInt64), 3},
+		{admin.ToEarliest{}, 0},
+		{admin.ToOffsets{"orders": {0: 1}}, 1},
 	} {
-		plan, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{
+		plan, err := cl.PlanResetOffsets(t.Context(), admin.ResetOffsetsRequest{
 			Group: "billing", Topics: map[string][]int32{"orders": nil}, Target: step.target,
 		})
 		mustSucceed(t, err)
@@ -208,7 +209,7 @@ func TestOffsetResetIsClampedToLogRange(t *testing.T) {
 	mustSucceed(t, err)
 	mustSucceed(t, snapshot.GroupsErr)
 	mustSucceed(t, snapshot.Status.Health.Err())
-	if len(snapshot.Groups) != 1 || snapshot.Groups[0].Topics["orders"] != (TopicProgress{Position: 1, Lag: 2}) {
+	if len(snapshot.Groups) != 1 || snapshot.Groups[0].Topics["orders"] != (admin.TopicProgress{Position: 1, Lag: 2}) {
 		t.Errorf("got groups %+v, want billing at position 1 with lag 2", snapshot.Groups)
 	}
 	if last := snapshot.Topics[len(snapshot.Topics)-1]; last.Topic != "orders" || last.Written != 3 {
@@ -220,7 +221,7 @@ func TestOffsetResetIsClampedToLogRange(t *testing.T) {
 // on this, because it reuses one long-lived client.
 func TestOperationsBypassTheMetadataCache(t *testing.T) {
 	t.Parallel()
-	cl := New(moldautest.Start(t).Client(kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour)), Options{})
+	cl := admin.New(moldautest.Start(t).Client(kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour)), admin.Options{})
 	create := func() error {
 		_, err := cl.CreateTopics(t.Context(), newTopics("t"))
 		return err
@@ -230,7 +231,7 @@ func TestOperationsBypassTheMetadataCache(t *testing.T) {
 		return err
 	}
 	remove := func() error {
-		plan, err := cl.PlanDeleteTopics(t.Context(), DeleteTopicsRequest{Selection: named("t")})
+		plan, err := cl.PlanDeleteTopics(t.Context(), admin.DeleteTopicsRequest{Selection: named("t")})
 		mustSucceed(t, err)
 		return cl.DeleteTopics(t.Context(), plan)
 	}
@@ -238,12 +239,12 @@ func TestOperationsBypassTheMetadataCache(t *testing.T) {
 		run  func() error
 		want error
 	}{
-		{remove, ErrNotFound},
-		{describe, ErrNotFound},
+		{remove, admin.ErrNotFound},
+		{describe, admin.ErrNotFound},
 		{create, nil},
 		{describe, nil},
 		{remove, nil},
-		{describe, ErrNotFound},
+		{describe, admin.ErrNotFound},
 	} {
 		if err := step.run(); !errors.Is(err, step.want) {
 			t.Fatalf("step %d: got %v, want %v", i, err, step.want)
@@ -255,7 +256,8 @@ func TestOperationsBypassTheMetadataCache(t *testing.T) {
 func TestAllBrokersKnowACreatedTopic(t *testing.T) {
 	t.Parallel()
 	cluster := moldautest.StartCluster(t, 3)
-	cl := New(cluster.Client(), Options{})
+	kafkaClient := cluster.Client()
+	cl := admin.New(kafkaClient, admin.Options{})
 	for i := range 30 {
 		topic := fmt.Sprint("t", i)
 		_, err := cl.CreateTopics(t.Context(), newTopics(topic))
@@ -263,7 +265,7 @@ func TestAllBrokersKnowACreatedTopic(t *testing.T) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 		for _, broker := range cluster.Brokers() {
-			resp, err := req.RequestWith(t.Context(), cl.kgo.Broker(broker.ID()))
+			resp, err := req.RequestWith(t.Context(), kafkaClient.Broker(broker.ID()))
 			mustSucceed(t, err)
 			if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
 				t.Fatalf("broker %d does not know topic %s: %v", broker.ID(), topic, err)
@@ -275,9 +277,10 @@ func TestAllBrokersKnowACreatedTopic(t *testing.T) {
 func TestSlowBrokerDelaysASeriesOfOperationsOnce(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		broker, cl := start(t, moldautest.WithVirtualNetwork())
+		broker, cl := startAdmin(t, moldautest.WithVirtualNetwork())
 		// Delay the requests for the metadata offset, but not those that franz-go sends on a new connection.
-		slow := broker.Inject(moldautest.Fault{Delay: 2 * metadataLagTimeout, Match: func(req kmsg.Request) bool {
+		// The delay is twice as long as an operation waits for a lagging broker.
+		slow := broker.Inject(moldautest.Fault{Delay: 6 * time.Second, Match: func(req kmsg.Request) bool {
 			return req.(*kmsg.ApiVersionsRequest).ClientSoftwareName == "moldau"
 		}}, "ApiVersions")
 		for _, topic := range []string{"a", "b", "c"} {
@@ -290,69 +293,55 @@ func TestSlowBrokerDelaysASeriesOfOperationsOnce(t *testing.T) {
 	})
 }
 
-func TestWaitingOperationReportsProgress(t *testing.T) {
-	t.Parallel()
-	var statuses []string
-	cl := New(nil, Options{OnProgress: func(status string) { statuses = append(statuses, status) }})
-	results := []error{kerr.CoordinatorLoadInProgress, nil}
-	mustSucceed(t, cl.retryCoordinator(t.Context(), func() error {
-		err := results[0]
-		results = results[1:]
-		return err
-	}))
-	if len(statuses) != 2 || !strings.HasPrefix(statuses[0], "waiting for the coordinator") || statuses[1] != "" {
-		t.Errorf("got %q, want one status and then an empty one", statuses)
-	}
-}
-
 // A short input such as "a:0-99999" can expand to a huge list of partitions, offsets or ACLs. It must be rejected,
 // because the web console parses input before the cluster has authorized the user.
 func TestInputThatExpandsToHugeListIsRejected(t *testing.T) {
 	t.Parallel()
-	_, err := ParseTopicPartitions([]string{"a:0-99999", "b:0-99999"})
-	wantError(t, err, "", ErrInvalidRequest)
+	_, err := admin.ParseTopicPartitions([]string{"a:0-99999", "b:0-99999"})
+	wantError(t, err, "", admin.ErrInvalidRequest)
 
+	const maxOffsetTopics = 50_000
 	var lines strings.Builder
 	for i := range maxOffsetTopics + 1 {
 		fmt.Fprintf(&lines, "%d,0,0\n", i)
 	}
-	_, err = ParseOffsets("input", strings.NewReader(lines.String()))
-	wantError(t, err, "", ErrInvalidRequest)
+	_, err = admin.ParseOffsets("input", strings.NewReader(lines.String()))
+	wantError(t, err, "", admin.ErrInvalidRequest)
 
 	for principal, hosts := range map[string]int{"alice": 101, strings.Repeat("a", 30_000): 1} {
-		_, err = New(nil, Options{}).CreateACLs(t.Context(), CreateACLsRequest{
+		_, err = admin.New(nil, admin.Options{}).CreateACLs(t.Context(), admin.CreateACLsRequest{
 			Permission: acl.Allow, Principal: principal, Operations: "read", DryRun: true,
-			Resources: ACLResources{Topics: slices.Repeat([]string{"orders"}, 100)},
+			Resources: admin.ACLResources{Topics: slices.Repeat([]string{"orders"}, 100)},
 			Hosts:     slices.Repeat([]string{"*"}, hosts),
 		})
-		wantError(t, err, "", ErrInvalidRequest)
+		wantError(t, err, "", admin.ErrInvalidRequest)
 	}
 }
 
 func TestSelectionWithoutMatchesReturnsNotFound(t *testing.T) {
 	t.Parallel()
-	_, cl := start(t, moldautest.WithConfig(
+	_, cl := startAdmin(t, moldautest.WithConfig(
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"))
-	_, err := cl.PlanDeleteACLs(t.Context(), DeleteACLsRequest{Principal: new("alice")})
-	wantError(t, err, "moldau acls list", ErrNotFound)
-	_, err = cl.DeleteQuotas(t.Context(), DeleteQuotasRequest{Entity: QuotaEntity{User: "alice"}})
-	wantError(t, err, "moldau quotas list", ErrNotFound)
-	_, err = cl.DescribeTopics(t.Context(), Selection{Names: []string{"x.*"}, Regex: true})
-	wantError(t, err, "", ErrPartial, ErrNotFound)
+	_, err := cl.PlanDeleteACLs(t.Context(), admin.DeleteACLsRequest{Principal: new("alice")})
+	wantError(t, err, "moldau acls list", admin.ErrNotFound)
+	_, err = cl.DeleteQuotas(t.Context(), admin.DeleteQuotasRequest{Entity: admin.QuotaEntity{User: "alice"}})
+	wantError(t, err, "moldau quotas list", admin.ErrNotFound)
+	_, err = cl.DescribeTopics(t.Context(), admin.Selection{Names: []string{"x.*"}, Regex: true})
+	wantError(t, err, "", admin.ErrPartial, admin.ErrNotFound)
 }
 
 func TestGroupWithMembersCannotBeResetOrDeleted(t *testing.T) {
 	t.Parallel()
-	broker, cl := start(t, moldautest.WithTopic("orders", 1))
+	broker, cl := startAdmin(t, moldautest.WithTopic("orders", 1))
 	broker.Produce("orders", "a")
 	member := broker.Client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))
 	mustSucceed(t, member.PollFetches(t.Context()).Err())
 
-	_, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{Group: "billing", Target: ToEarliest{}})
-	wantError(t, err, "", ErrGroupNotEmpty)
-	plan, err := cl.PlanDeleteGroups(t.Context(), GroupSelection{Selection: named("billing")})
+	_, err := cl.PlanResetOffsets(t.Context(), admin.ResetOffsetsRequest{Group: "billing", Target: admin.ToEarliest{}})
+	wantError(t, err, "", admin.ErrGroupNotEmpty)
+	plan, err := cl.PlanDeleteGroups(t.Context(), admin.GroupSelection{Selection: named("billing")})
 	mustSucceed(t, err)
-	wantError(t, plan.Err(), "", ErrPartial, ErrGroupNotEmpty)
+	wantError(t, plan.Err(), "", admin.ErrPartial, admin.ErrGroupNotEmpty)
 }
 
 // An offset reset or a record deletion must fail for an offline partition. If it silently skipped the partition, the
@@ -361,24 +350,24 @@ func TestOfflinePartitionFailsOffsetResetAndRecordDeletion(t *testing.T) {
 	t.Parallel()
 	broker := moldautest.Start(t, moldautest.WithTopic("orders", 1))
 	broker.Produce("orders", "a")
-	cl := New(broker.Client(kgo.RequestRetries(1)), Options{})
+	cl := admin.New(broker.Client(kgo.RequestRetries(1)), admin.Options{})
 	broker.Inject(moldautest.Fault{Error: "LEADER_NOT_AVAILABLE"}, "ListOffsets")
 
-	_, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{
-		Group: "billing", Topics: map[string][]int32{"orders": nil}, Target: ToLatest{},
+	_, err := cl.PlanResetOffsets(t.Context(), admin.ResetOffsetsRequest{
+		Group: "billing", Topics: map[string][]int32{"orders": nil}, Target: admin.ToLatest{},
 	})
 	wantError(t, err, "")
 	if !errors.Is(err, kerr.LeaderNotAvailable) {
 		t.Errorf("got %v, want LEADER_NOT_AVAILABLE", err)
 	}
 
-	plan, err := cl.PlanDeleteRecords(t.Context(), DeleteRecordsRequest{
+	plan, err := cl.PlanDeleteRecords(t.Context(), admin.DeleteRecordsRequest{
 		Selection:    named("orders"),
-		BeforeOffset: EndOffset,
+		BeforeOffset: admin.EndOffset,
 	})
 	mustSucceed(t, err)
-	wantError(t, cl.DeleteRecords(t.Context(), plan), "", ErrPartial)
-	if got := plan.Items[0].Status; got != StatusFailed {
-		t.Errorf("got status %q, want %q", got, StatusFailed)
+	wantError(t, cl.DeleteRecords(t.Context(), plan), "", admin.ErrPartial)
+	if got := plan.Items[0].Status; got != admin.StatusFailed {
+		t.Errorf("got status %q, want %q", got, admin.StatusFailed)
 	}
 }

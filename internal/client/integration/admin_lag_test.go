@@ -1,6 +1,6 @@
 //go:build synctests
 
-package admin
+package integration
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/lag"
 	"moldau.dev/moldau/moldautest"
 )
@@ -243,8 +244,8 @@ func runScenarios(t *testing.T, selected scenarios, protocol ...kgo.Opt) {
 		}
 		time.Sleep(150*time.Second + 500*time.Millisecond)
 
-		groups, err := New(cluster.Client(), Options{}).ExplainGroups(ctx, ExplainGroupsRequest{
-			GroupSelection: GroupSelection{Selection: Selection{Names: []string{".*"}, Regex: true}},
+		groups, err := admin.New(cluster.Client(), admin.Options{}).ExplainGroups(ctx, admin.ExplainGroupsRequest{
+			GroupSelection: admin.GroupSelection{Selection: admin.Selection{Names: []string{".*"}, Regex: true}},
 			Tolerance:      lag.DefaultTolerance,
 			SampleKeys:     true,
 		})

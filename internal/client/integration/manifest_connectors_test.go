@@ -1,4 +1,4 @@
-package manifest_test
+package integration
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 
@@ -14,7 +13,6 @@ import (
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/client/manifest"
 	"moldau.dev/moldau/internal/connect/catalog"
-	"moldau.dev/moldau/internal/connect/process"
 	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
@@ -30,7 +28,7 @@ func (idle) Poll(ctx context.Context) (connect.Batch, error) {
 	return connect.Batch{}, ctx.Err()
 }
 
-func plugins() catalog.Catalog {
+func idlePlugins() catalog.Catalog {
 	return append(converters.Plugins(), connect.Plugin{
 		Class: "Idle", NewSource: func(*connect.Config) (connect.Source, error) { return idle{}, nil },
 		Settings: []connect.Setting{
@@ -42,20 +40,13 @@ func plugins() catalog.Catalog {
 	})
 }
 
-func TestMain(m *testing.M) {
-	if process.IsChild() {
-		os.Exit(process.Main(plugins()))
-	}
-	os.Exit(m.Run())
-}
-
 // connectorA returns a manifest with the connector a. fields and config are lists in YAML's flow style.
 func connectorA(fields, config string) string {
 	return fmt.Sprintf("connectors: [{name: a, config: {connector.class: Idle, %s}, %s}]", config, fields)
 }
 
 // wantPlan checks the changes and the warnings of a plan, or its problems.
-func (c cluster) wantPlan(text, want string, prune ...manifest.Kind) {
+func (c manifestCluster) wantPlan(text, want string, prune ...manifest.Kind) {
 	c.t.Helper()
 	plan, err := c.plan(text, prune...)
 	var got []string
@@ -110,7 +101,7 @@ func TestConnectorsFollowTheManifest(t *testing.T) {
 }
 
 // withWorker returns a cluster whose worker has the connector a, and denies every request that is not a GET.
-func withWorker(t *testing.T, config string) cluster {
+func withWorker(t *testing.T, config string) manifestCluster {
 	send := func(_ context.Context, method, target string, _ []byte, out any) error {
 		switch {
 		case method != http.MethodGet:
@@ -120,7 +111,7 @@ func withWorker(t *testing.T, config string) cluster {
 		}
 		return json.Unmarshal([]byte(`{"a":{"info":{"config":{"name":"a","connector.class":"Idle",`+config+`}}}}`), out)
 	}
-	return cluster{&manifest.Cluster{Worker: registryclient.Client{Transport: send}}, t}
+	return manifestCluster{&manifest.Cluster{Worker: registryclient.Client{Transport: send}}, t}
 }
 
 func TestSecretsThatCannotBeComparedAreNoDrift(t *testing.T) {
@@ -167,5 +158,5 @@ func TestExportKeepsSettingThatIsPasswordOnlyInAnotherClass(t *testing.T) {
 }
 
 func TestManifestWithoutConnectorsNeedsNoWorker(t *testing.T) {
-	cluster{new(manifest.Cluster), t}.wantNoChanges("connectors: []")
+	manifestCluster{new(manifest.Cluster), t}.wantNoChanges("connectors: []")
 }

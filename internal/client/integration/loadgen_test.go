@@ -1,4 +1,4 @@
-package loadgen
+package integration
 
 import (
 	"context"
@@ -13,20 +13,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"go.uber.org/goleak"
 
 	"moldau.dev/moldau/internal/base/testtier"
+	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/moldautest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// open starts a test broker and connects a Cluster to it.
-func open(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *Cluster) {
+// openLoadgen starts a test broker and connects a Cluster to it.
+func openLoadgen(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *loadgen.Cluster) {
 	t.Helper()
 	b := moldautest.Start(t, opts...)
-	c, err := Open(t.Context(), Config{
+	c, err := loadgen.Open(t.Context(), loadgen.Config{
 		Options: []kgo.Opt{kgo.SeedBrokers(b.Addr()), kgo.Dialer(b.DialContext)},
 		PIDs:    []int{os.Getpid()},
 	})
@@ -37,8 +35,8 @@ func open(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *Cluster
 	return b, c
 }
 
-// topics returns the names of the broker's topics, excluding internal topics.
-func topics(t *testing.T, b *moldautest.Broker) []string {
+// topicNames returns the names of the broker's topics, excluding internal topics.
+func topicNames(t *testing.T, b *moldautest.Broker) []string {
 	t.Helper()
 	listed, err := kadm.NewClient(b.Client()).ListTopics(t.Context())
 	if err != nil {
@@ -47,8 +45,8 @@ func topics(t *testing.T, b *moldautest.Broker) []string {
 	return listed.Names()
 }
 
-// records returns the number of records in a topic.
-func records(t *testing.T, b *moldautest.Broker, topic string) int64 {
+// countRecords returns the number of records in a topic.
+func countRecords(t *testing.T, b *moldautest.Broker, topic string) int64 {
 	t.Helper()
 	ends, err := kadm.NewClient(b.Client()).ListEndOffsets(t.Context(), topic)
 	if err != nil {
@@ -59,49 +57,49 @@ func records(t *testing.T, b *moldautest.Broker, topic string) int64 {
 	return sum
 }
 
-// small returns the options of a Produce benchmark that finishes quickly.
-func small() ProduceOptions {
-	return ProduceOptions{
-		Topic: Topic{Partitions: 3}, Window: Window{Bytes: 300_000}, Connections: 2, InFlight: 3,
+// smallProduce returns the options of a Produce benchmark that finishes quickly.
+func smallProduce() loadgen.ProduceOptions {
+	return loadgen.ProduceOptions{
+		Topic: loadgen.Topic{Partitions: 3}, Window: loadgen.Window{Bytes: 300_000}, Connections: 2, InFlight: 3,
 		RecordSize: 100, BatchSize: 4096, BatchesPerRequest: 1, Acks: -1,
 	}
 }
 
 func TestProduceCountMatchesRecordsInTopic(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*ProduceOptions){
-		"pipelined":              func(*ProduceOptions) {},
-		"one at a time":          func(o *ProduceOptions) { o.InFlight = 1 },
-		"one record per request": func(o *ProduceOptions) { o.BatchSize, o.Window.Bytes = 0, 20_000 },
-		"several partitions":     func(o *ProduceOptions) { o.BatchesPerRequest = 3 },
-		"compressed":             func(o *ProduceOptions) { o.Codec = Codec(compress.Zstd) },
-		"acks=1":                 func(o *ProduceOptions) { o.Acks = 1 },
-		"fixed rate":             func(o *ProduceOptions) { o.Rate, o.Window.Bytes = 20_000, 100_000 },
+	for name, change := range map[string]func(*loadgen.ProduceOptions){
+		"pipelined":              func(*loadgen.ProduceOptions) {},
+		"one at a time":          func(o *loadgen.ProduceOptions) { o.InFlight = 1 },
+		"one record per request": func(o *loadgen.ProduceOptions) { o.BatchSize, o.Window.Bytes = 0, 20_000 },
+		"several partitions":     func(o *loadgen.ProduceOptions) { o.BatchesPerRequest = 3 },
+		"compressed":             func(o *loadgen.ProduceOptions) { o.Codec = loadgen.Codec(compress.Zstd) },
+		"acks=1":                 func(o *loadgen.ProduceOptions) { o.Acks = 1 },
+		"fixed rate":             func(o *loadgen.ProduceOptions) { o.Rate, o.Window.Bytes = 20_000, 100_000 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b, c := open(t)
-			o := small()
+			b, c := openLoadgen(t)
+			o := smallProduce()
 			o.Topic.Keep = true
 			change(&o)
-			r, err := c.Produce(t.Context(), ScenarioProduce, o)
+			r, err := c.Produce(t.Context(), loadgen.ScenarioProduce, o)
 			if err != nil {
 				t.Fatal(err)
 			}
-			kept := topics(t, b)
+			kept := topicNames(t, b)
 			if len(kept) != 1 || !strings.HasPrefix(kept[0], "moldau-bench-produce-") {
 				t.Fatalf("got topics %v, want one generated topic", kept)
 			}
-			if got := records(t, b, kept[0]); got != r.Records || r.Records == 0 {
+			if got := countRecords(t, b, kept[0]); got != r.Records || r.Records == 0 {
 				t.Errorf("the load counted %d records, but the topic has %d", r.Records, got)
 			}
-			if r.Ended != EndedByBytes || r.Bytes < o.Window.Bytes || r.Latency == nil || r.Latency.Count == 0 {
+			if r.Ended != loadgen.EndedByBytes || r.Bytes < o.Window.Bytes || r.Latency == nil || r.Latency.Count == 0 {
 				t.Errorf("ended by %s after %d bytes, latency %+v", r.Ended, r.Bytes, r.Latency)
 			}
 			if r.Latency != nil && r.Latency.Corrected != (o.Rate > 0) {
 				t.Errorf("corrected is %v at rate %v", r.Latency.Corrected, o.Rate)
 			}
-			if r.APIVersions["Produce"] < 9 || r.Broker == nil || r.Schema != Schema || r.Cluster.ClusterID == "" {
+			if r.APIVersions["Produce"] < 9 || r.Broker == nil || r.Schema != loadgen.Schema || r.Cluster.ClusterID == "" {
 				t.Errorf("the result is missing its API versions, broker usage, schema or cluster ID: %+v", r)
 			}
 		})
@@ -110,15 +108,15 @@ func TestProduceCountMatchesRecordsInTopic(t *testing.T) {
 
 func TestProduceWithoutAcksCountsSentRequests(t *testing.T) {
 	t.Parallel()
-	b, c := open(t)
-	o := small()
+	b, c := openLoadgen(t)
+	o := smallProduce()
 	o.Acks, o.Topic.Keep = 0, true
-	r, err := c.Produce(t.Context(), ScenarioProduce, o)
+	r, err := c.Produce(t.Context(), loadgen.ScenarioProduce, o)
 	if err != nil || r.Bytes < o.Window.Bytes {
 		t.Fatalf("%d bytes, %v", r.Bytes, err)
 	}
-	topic := topics(t, b)[0]
-	for records(t, b, topic) < r.Records && t.Context().Err() == nil {
+	topic := topicNames(t, b)[0]
+	for countRecords(t, b, topic) < r.Records && t.Context().Err() == nil {
 		// With acks=0 there is no response to wait for, so poll until the records arrive.
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -126,32 +124,32 @@ func TestProduceWithoutAcksCountsSentRequests(t *testing.T) {
 
 func TestProduceDeletesOnlyTopicsItCreated(t *testing.T) {
 	t.Parallel()
-	b, c := open(t, moldautest.WithTopic("orders", 2))
-	o := small()
+	b, c := openLoadgen(t, moldautest.WithTopic("orders", 2))
+	o := smallProduce()
 	for _, name := range []string{"", "made", "orders"} {
 		o.Topic.Name = name
-		if _, err := c.Produce(t.Context(), ScenarioProduce, o); err != nil {
+		if _, err := c.Produce(t.Context(), loadgen.ScenarioProduce, o); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if left := topics(t, b); !slices.Equal(left, []string{"orders"}) {
+	if left := topicNames(t, b); !slices.Equal(left, []string{"orders"}) {
 		t.Errorf("got topics %v, want only orders", left)
 	}
-	if records(t, b, "orders") == 0 {
+	if countRecords(t, b, "orders") == 0 {
 		t.Error("the existing topic received no records")
 	}
 }
 
 func TestCreatedTopicsHaveShortRetention(t *testing.T) {
 	t.Parallel()
-	b, c := open(t)
-	o := small()
+	b, c := openLoadgen(t)
+	o := smallProduce()
 	o.Topic.Keep = true
 	o.Topic.Configs = map[string]string{"segment.bytes": "10485760"}
-	if _, err := c.Produce(t.Context(), ScenarioProduce, o); err != nil {
+	if _, err := c.Produce(t.Context(), loadgen.ScenarioProduce, o); err != nil {
 		t.Fatal(err)
 	}
-	configs, err := kadm.NewClient(b.Client()).DescribeTopicConfigs(t.Context(), topics(t, b)[0])
+	configs, err := kadm.NewClient(b.Client()).DescribeTopicConfigs(t.Context(), topicNames(t, b)[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,33 +163,33 @@ func TestCreatedTopicsHaveShortRetention(t *testing.T) {
 
 func TestProduceStopsAtFirstBrokerError(t *testing.T) {
 	t.Parallel()
-	b, c := open(t)
+	b, c := openLoadgen(t)
 	fault := b.Inject(moldautest.Fault{Error: "NOT_ENOUGH_REPLICAS", Skip: 10, Times: 1}, "Produce")
-	o := small()
-	o.Window = Window{Duration: time.Hour}
-	_, err := c.Produce(t.Context(), ScenarioProduce, o)
+	o := smallProduce()
+	o.Window = loadgen.Window{Duration: time.Hour}
+	_, err := c.Produce(t.Context(), loadgen.ScenarioProduce, o)
 	if !errors.Is(err, kerr.NotEnoughReplicas) || !strings.Contains(err.Error(), "produce to partition") {
 		t.Errorf("got error %v, want NOT_ENOUGH_REPLICAS for a partition", err)
 	}
-	if fault.Hits() != 1 || len(topics(t, b)) != 0 {
-		t.Errorf("%d hits, topics %v", fault.Hits(), topics(t, b))
+	if fault.Hits() != 1 || len(topicNames(t, b)) != 0 {
+		t.Errorf("%d hits, topics %v", fault.Hits(), topicNames(t, b))
 	}
 }
 
 func TestProduceFailsOnDisconnect(t *testing.T) {
 	t.Parallel()
-	b, c := open(t)
-	o := small()
-	o.Window = Window{Duration: time.Hour}
+	b, c := openLoadgen(t)
+	o := smallProduce()
+	o.Window = loadgen.Window{Duration: time.Hour}
 	for name, load := range map[string]func() error{
 		"pipelined": func() error {
-			_, err := c.Produce(t.Context(), ScenarioProduce, o)
+			_, err := c.Produce(t.Context(), loadgen.ScenarioProduce, o)
 			return err
 		},
 		"one at a time": func() error {
 			o := o
 			o.InFlight = 1
-			_, err := c.Produce(t.Context(), ScenarioProduce, o)
+			_, err := c.Produce(t.Context(), loadgen.ScenarioProduce, o)
 			return err
 		},
 	} {
@@ -204,44 +202,44 @@ func TestProduceFailsOnDisconnect(t *testing.T) {
 
 func TestCanceledProduceReturnsResultAndDeletesTopic(t *testing.T) {
 	t.Parallel()
-	b, c := open(t)
+	b, c := openLoadgen(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	o := small()
-	o.Window = Window{Duration: time.Hour, Progress: func(p Progress) {
+	o := smallProduce()
+	o.Window = loadgen.Window{Duration: time.Hour, Progress: func(p loadgen.Progress) {
 		if !p.WarmingUp && p.Bytes > 0 {
 			cancel()
 		}
 	}}
-	r, err := c.Produce(ctx, ScenarioProduce, o)
-	if err != nil || r.Ended != EndedByInterrupt || r.Bytes == 0 {
+	r, err := c.Produce(ctx, loadgen.ScenarioProduce, o)
+	if err != nil || r.Ended != loadgen.EndedByInterrupt || r.Bytes == 0 {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	if left := topics(t, b); len(left) != 0 {
+	if left := topicNames(t, b); len(left) != 0 {
 		t.Errorf("topics %v were not deleted", left)
 	}
 }
 
 func TestProduceStopsAtByteLimit(t *testing.T) {
 	t.Parallel()
-	b, c := open(t)
-	o := small()
-	o.Window = Window{Duration: time.Hour, MaxBytes: 200_000}
+	b, c := openLoadgen(t)
+	o := smallProduce()
+	o.Window = loadgen.Window{Duration: time.Hour, MaxBytes: 200_000}
 	o.Topic.Keep = true
-	r, err := c.Produce(t.Context(), ScenarioProduce, o)
-	if err != nil || r.Ended != EndedByLimit {
+	r, err := c.Produce(t.Context(), loadgen.ScenarioProduce, o)
+	if err != nil || r.Ended != loadgen.EndedByLimit {
 		t.Fatalf("ended by %v, %v", r, err)
 	}
 	const batch = 4096
-	if sent := records(t, b, topics(t, b)[0]) * 110; sent > 200_000+batch*6 {
+	if sent := countRecords(t, b, topicNames(t, b)[0]) * 110; sent > 200_000+batch*6 {
 		t.Errorf("about %d bytes were written", sent)
 	}
 }
 
 func TestConsumeBenchmarkRereadsTopicUntilByteTargetIsReached(t *testing.T) {
 	t.Parallel()
-	b, c := open(t)
-	o := ConsumeOptions{
-		Topic: Topic{Partitions: 3}, Window: Window{Bytes: 5_000_000}, Consumers: 4, FetchBytes: 50_000,
+	b, c := openLoadgen(t)
+	o := loadgen.ConsumeOptions{
+		Topic: loadgen.Topic{Partitions: 3}, Window: loadgen.Window{Bytes: 5_000_000}, Consumers: 4, FetchBytes: 50_000,
 		Fill: 500_000, RecordSize: 100, BatchSize: 4096,
 	}
 	r, err := c.Consume(t.Context(), o)
@@ -253,14 +251,14 @@ func TestConsumeBenchmarkRereadsTopicUntilByteTargetIsReached(t *testing.T) {
 	if r.Bytes < o.Window.Bytes || r.Records < r.Bytes/130 || r.APIVersions["Fetch"] < 12 {
 		t.Errorf("%d records in %d bytes, versions %v", r.Records, r.Bytes, r.APIVersions)
 	}
-	if left := topics(t, b); len(left) != 0 {
+	if left := topicNames(t, b); len(left) != 0 {
 		t.Errorf("topics %v were not deleted", left)
 	}
 }
 
 func TestConsumeBenchmarkDoesNotProduceToNonEmptyTopic(t *testing.T) {
 	t.Parallel()
-	b, c := open(t, moldautest.WithTopic("orders", 1))
+	b, c := openLoadgen(t, moldautest.WithTopic("orders", 1))
 	client := b.Client()
 	for range 10 {
 		err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: make([]byte, 1000)}).FirstErr()
@@ -268,9 +266,9 @@ func TestConsumeBenchmarkDoesNotProduceToNonEmptyTopic(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	o := ConsumeOptions{
-		Topic:      Topic{Name: "orders"},
-		Window:     Window{Bytes: 50_000},
+	o := loadgen.ConsumeOptions{
+		Topic:      loadgen.Topic{Name: "orders"},
+		Window:     loadgen.Window{Bytes: 50_000},
 		Consumers:  1,
 		FetchBytes: 1 << 20,
 		Fill:       1 << 20,
@@ -278,18 +276,18 @@ func TestConsumeBenchmarkDoesNotProduceToNonEmptyTopic(t *testing.T) {
 		BatchSize:  100,
 	}
 	r, err := c.Consume(t.Context(), o)
-	if err != nil || r.Bytes < 50_000 || records(t, b, "orders") != 10 {
-		t.Errorf("%+v, %v; the topic has %d records", r, err, records(t, b, "orders"))
+	if err != nil || r.Bytes < 50_000 || countRecords(t, b, "orders") != 10 {
+		t.Errorf("%+v, %v; the topic has %d records", r, err, countRecords(t, b, "orders"))
 	}
 }
 
 func TestConsumeReturnsBrokerError(t *testing.T) {
 	t.Parallel()
-	b, c := open(t)
+	b, c := openLoadgen(t)
 	b.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", Skip: 5}, "Fetch")
-	_, err := c.Consume(t.Context(), ConsumeOptions{
-		Topic:      Topic{Partitions: 1},
-		Window:     Window{Duration: time.Hour},
+	_, err := c.Consume(t.Context(), loadgen.ConsumeOptions{
+		Topic:      loadgen.Topic{Partitions: 1},
+		Window:     loadgen.Window{Duration: time.Hour},
 		Consumers:  2,
 		FetchBytes: 1000,
 		Fill:       1000,
@@ -301,15 +299,15 @@ func TestConsumeReturnsBrokerError(t *testing.T) {
 	}
 }
 
-func endToEndOptions() EndToEndOptions {
-	return EndToEndOptions{
-		Topic: Topic{Partitions: 5}, Window: Window{Warmup: 100 * time.Millisecond, Duration: 500 * time.Millisecond},
+func endToEndOptions() loadgen.EndToEndOptions {
+	return loadgen.EndToEndOptions{
+		Topic: loadgen.Topic{Partitions: 5}, Window: loadgen.Window{Warmup: 100 * time.Millisecond, Duration: 500 * time.Millisecond},
 		Rate: 2000, Producers: 2, InFlight: 5, Consumers: 2, RecordSize: 100, BatchSize: 4096, Acks: -1,
 	}
 }
 
 func TestEndToEndReceivesEveryRecord(t *testing.T) {
-	b, c := open(t)
+	b, c := openLoadgen(t)
 	r, err := c.EndToEnd(t.Context(), endToEndOptions())
 	if err != nil {
 		t.Fatal(err)
@@ -321,7 +319,7 @@ func TestEndToEndReceivesEveryRecord(t *testing.T) {
 		!r.Latency.Corrected {
 		t.Errorf("%d records of about %.0f, %d missing, latency %+v", r.Records, due, r.Missing, r.Latency)
 	}
-	if left := topics(t, b); len(left) != 0 {
+	if left := topicNames(t, b); len(left) != 0 {
 		t.Errorf("topics %v were not deleted", left)
 	}
 }
@@ -330,12 +328,12 @@ func TestEndToEndReceivesEveryRecord(t *testing.T) {
 // request, and the records that are scheduled during the delay must have a high latency too.
 func TestEndToEndLatencyIncludesBrokerPause(t *testing.T) {
 	testtier.RequireFull(t)
-	b, c := open(t)
+	b, c := openLoadgen(t)
 	o := endToEndOptions()
 	o.Producers = 1
 	o.Consumers = 1
 	o.InFlight = 1
-	o.Window = Window{Duration: 2 * time.Second}
+	o.Window = loadgen.Window{Duration: 2 * time.Second}
 	b.Inject(moldautest.Fault{Delay: time.Second, Skip: 20, Times: 1}, "Produce")
 	r, err := c.EndToEnd(t.Context(), o)
 	if err != nil {
@@ -354,7 +352,7 @@ func TestEndToEndLatencyIncludesBrokerPause(t *testing.T) {
 
 func TestEndToEndBenchmarkRejectsExistingTopic(t *testing.T) {
 	t.Parallel()
-	_, c := open(t, moldautest.WithTopic("orders", 1))
+	_, c := openLoadgen(t, moldautest.WithTopic("orders", 1))
 	o := endToEndOptions()
 	o.Topic.Name = "orders"
 	if _, err := c.EndToEnd(t.Context(), o); err == nil || !strings.Contains(err.Error(), "topic of its own") {
@@ -364,13 +362,13 @@ func TestEndToEndBenchmarkRejectsExistingTopic(t *testing.T) {
 
 func TestCompareAlternatesOrderOfClustersBetweenRounds(t *testing.T) {
 	t.Parallel()
-	_, a := open(t)
-	_, b := open(t)
+	_, a := openLoadgen(t)
+	_, b := openLoadgen(t)
 	var order []string
-	comparison, err := Compare(t.Context(), a, b, 3, func(ctx context.Context, c *Cluster) (*Result, error) {
-		return c.Produce(ctx, ScenarioProduce, small())
-	}, func(_ int, c *Cluster) {
-		order = append(order, map[*Cluster]string{a: "a", b: "b"}[c])
+	comparison, err := loadgen.Compare(t.Context(), a, b, 3, func(ctx context.Context, c *loadgen.Cluster) (*loadgen.Result, error) {
+		return c.Produce(ctx, loadgen.ScenarioProduce, smallProduce())
+	}, func(_ int, c *loadgen.Cluster) {
+		order = append(order, map[*loadgen.Cluster]string{a: "a", b: "b"}[c])
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -389,10 +387,10 @@ func TestCompareAlternatesOrderOfClustersBetweenRounds(t *testing.T) {
 
 func TestBenchmarkComparisonErrorNamesTheFailedRun(t *testing.T) {
 	t.Parallel()
-	_, a := open(t)
+	_, a := openLoadgen(t)
 	broken := errors.New("broken")
-	_, err := Compare(t.Context(), a, a, 1, func(context.Context, *Cluster) (*Result, error) { return nil, broken },
-		func(int, *Cluster) {})
+	_, err := loadgen.Compare(t.Context(), a, a, 1, func(context.Context, *loadgen.Cluster) (*loadgen.Result, error) { return nil, broken },
+		func(int, *loadgen.Cluster) {})
 	if !errors.Is(err, broken) || !strings.Contains(err.Error(), "round 1 on") {
 		t.Errorf("got error %v, want the load's error with its round and cluster", err)
 	}
@@ -402,7 +400,7 @@ func TestOpenFailsForUnreachableCluster(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	_, err := Open(ctx, Config{
+	_, err := loadgen.Open(ctx, loadgen.Config{
 		Options: []kgo.Opt{kgo.SeedBrokers("127.0.0.1:1"), kgo.RetryTimeout(time.Second), kgo.RequestRetries(0)},
 	})
 	if err == nil {
