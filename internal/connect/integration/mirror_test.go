@@ -1,10 +1,9 @@
-package mirror
+package integration
 
 import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -21,6 +20,7 @@ import (
 	"moldau.dev/moldau/connect/connecttest"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/connectors/mirror"
 	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/registryclient"
@@ -78,7 +78,7 @@ func (c *clusters) run(class string, index, count int, settings ...string) *runn
 		config[key] = value
 	}
 	local := task.Local{
-		Catalog: append(Plugins(), converters.Plugins()...), Host: c, Logger: slog.New(slog.DiscardHandler),
+		Catalog: append(mirror.Plugins(), converters.Plugins()...), Host: c, Logger: slog.New(slog.DiscardHandler),
 	}
 	spec := task.Spec{Connector: class, Index: index, Count: count, Config: config, Worker: task.Settings{
 		GroupID: "cluster", OffsetsTopic: "offsets", Environment: catalog.Environment{IsExactlyOnce: true},
@@ -209,7 +209,7 @@ func TestGroupContinuesInTheTarget(t *testing.T) {
 	if _, err := source.DeleteRecords(t.Context(), deleted); err != nil {
 		t.Fatal(err)
 	}
-	const identity = "replication.policy.class=" + identityPolicy
+	const identity = "replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy"
 	c.run("MirrorSource", 0, 1, identity)
 	c.awaitTopic("orders")
 	copies := c.target.Records("orders", 370)
@@ -306,57 +306,9 @@ func TestHeartbeatHasTheFormatOfMirrorMaker(t *testing.T) {
 	}
 }
 
-func TestPolicyAvoidsCyclesAndInternalTopics(t *testing.T) {
-	p, err := newPolicy(connecttest.Config(t, Plugins()[0], map[string]string{
-		"source.cluster.bootstrap.servers": "localhost:1", "source.cluster.alias": "east",
-		"target.cluster.alias": "west", "topics": ".*orders, .*internal",
-	}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for topic, want := range map[string]bool{
-		"orders": true, "north.orders": true, "west.orders": false, "north.west.orders": false, "east.orders": false,
-		"north.heartbeats": true, "west.heartbeats": false, "other": false, "north.checkpoints.internal": false,
-		"mm2-offset-syncs.north.internal": false,
-	} {
-		if got := p.copies(topic, true); got != want {
-			t.Errorf("copies(%s) = %v", topic, got)
-		}
-	}
-}
-
-// The model is a source and a target with random gaps, between which the mirror sometimes goes back.
-func TestTranslationNeverSkipsARecord(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
-	var h history
-	var copies []offsetSync
-	for next := (offsetSync{}); len(copies) < 5*maxHistory; {
-		copies, h = append(copies, next), h.add(next)
-		next.upstream, next.downstream = next.upstream+1, next.downstream+1+random.Int64N(2)
-		if random.IntN(200) == 0 {
-			next.upstream = max(next.upstream-20, 0)
-		}
-	}
-	last := map[int64]int64{}
-	for _, c := range copies {
-		last[c.upstream] = c.downstream
-	}
-	end := copies[len(copies)-1].upstream
-	for upstream := range end {
-		got, ok := h.translate(upstream)
-		if !ok || got > last[upstream] || end-upstream < maxHistory/2 && got != last[upstream] {
-			t.Fatalf("the offset %d is translated to %d, %v, but its record is at %d", upstream, got, ok,
-				last[upstream])
-		}
-	}
-	if len(h) > maxHistory {
-		t.Errorf("the history has %d syncs", len(h))
-	}
-}
-
 func TestValidationRejectsUnsupportedSettings(t *testing.T) {
 	local := task.Local{
-		Catalog: append(Plugins(), converters.Plugins()...), Host: startClusters(t),
+		Catalog: append(mirror.Plugins(), converters.Plugins()...), Host: startClusters(t),
 		Logger: slog.New(slog.DiscardHandler),
 	}
 	for _, test := range []struct{ class, key, value, want string }{

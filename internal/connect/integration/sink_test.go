@@ -1,4 +1,4 @@
-package task
+package integration
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -84,6 +85,11 @@ func (s bufferedSink) Flush(context.Context) (map[connect.TopicPartition]int64, 
 	return map[connect.TopicPartition]int64{inputTopic: s.pending}, nil
 }
 
+// sinkOffset returns an entry without an offset for a partition of a sink's input.
+func sinkOffset(topic string, partition int64) connect.Offset {
+	return connect.Offset{Partition: map[string]any{"kafka_topic": topic, "kafka_partition": partition}}
+}
+
 func inputOffset(offset int64) connect.Offset {
 	return connect.Offset{Partition: sinkOffset("in", 0).Partition, Offset: map[string]any{"kafka_offset": offset}}
 }
@@ -91,18 +97,18 @@ func inputOffset(offset int64) connect.Offset {
 func TestSinkContinuesAtItsOffsets(t *testing.T) {
 	f := newFixture(t)
 	sink := newChannelSink()
-	task := f.start(sink, "topics", "in")
-	task.await(func(r Report) bool { return r.Activity == "Waiting for topics that do not exist: in" })
+	job := f.start(sink, "topics", "in")
+	job.await(func(r task.Report) bool { return r.Activity == "Waiting for topics that do not exist: in" })
 	f.CreateTopic("in", 1)
 	f.Produce("in", "a", "drop", "flaky")
 	sink.want(t, "a", "flaky")
-	if r := task.stop(); r.Read != 3 || r.Written != 2 || r.Filtered != 1 || r.Retries != 1 {
+	if r := job.stop(); r.Read != 3 || r.Written != 2 || r.Filtered != 1 || r.Retries != 1 {
 		t.Errorf("the report is %+v", r)
 	}
 	f.Produce("in", "b")
-	task = f.start(sink, "topics", "in")
+	job = f.start(sink, "topics", "in")
 	sink.want(t, "b")
-	task.stop()
+	job.stop()
 
 	local, spec := f.prepare(sink, "topics", "in")
 	f.wantOffsets(local, spec, inputOffset(4))
@@ -111,7 +117,7 @@ func TestSinkContinuesAtItsOffsets(t *testing.T) {
 	}
 	f.wantOffsets(local, spec, inputOffset(2))
 	invalid := []connect.Offset{inputOffset(-1)}
-	if err := local.EditOffsets(t.Context(), spec, invalid); !errors.Is(err, ErrInvalidOffsets) {
+	if err := local.EditOffsets(t.Context(), spec, invalid); !errors.Is(err, task.ErrInvalidOffsets) {
 		t.Errorf("a negative offset returns %v", err)
 	}
 	if err := local.EditOffsets(t.Context(), spec, nil); err != nil {
@@ -135,7 +141,7 @@ func TestOffsetEditRejectsOversizedTopicName(t *testing.T) {
 	for _, padding := range []string{"x", "y"} {
 		edit = append(edit, sinkOffset(encodedTopics+strings.Repeat(padding, 1<<16+1-len(encodedTopics)), 0))
 	}
-	if err := local.EditOffsets(t.Context(), spec, edit); !errors.Is(err, ErrInvalidOffsets) {
+	if err := local.EditOffsets(t.Context(), spec, edit); !errors.Is(err, task.ErrInvalidOffsets) {
 		t.Errorf("EditOffsets returned %.200v, want ErrInvalidOffsets", err)
 	}
 	f.wantOffsets(local, spec, inputOffset(2))
@@ -172,9 +178,9 @@ func TestSinkSkipsStoredRecordsAndCommitsNoBufferedOnes(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("in", 1))
 	f.Produce("in", "a", "b", "c", "d")
 	sink := bufferedSink{channelSink: newChannelSink(), stored: 1, pending: 3}
-	task := f.start(sink, "topics", "in")
+	job := f.start(sink, "topics", "in")
 	sink.want(t, "b", "c", "d")
-	task.stop()
+	job.stop()
 	local, spec := f.prepare(sink, "topics", "in")
 	f.wantOffsets(local, spec, inputOffset(3))
 	sink.stored = 5
@@ -217,9 +223,9 @@ func TestSinkSkipsAbortedRecordsAndCommitsPastMarkers(t *testing.T) {
 		}
 	}
 	sink := newChannelSink()
-	task := f.start(sink, "topics", "in")
+	job := f.start(sink, "topics", "in")
 	sink.want(t, "committed")
-	task.stop()
+	job.stop()
 	local, spec := f.prepare(sink, "topics", "in")
 	f.wantOffsets(local, spec, inputOffset(4))
 }
@@ -241,11 +247,11 @@ func TestSinkReadsOnlyWhatItsCreatorMayRead(t *testing.T) {
 	if samples, err := local.Try(t.Context(), spec, 1, timeout); err != nil || string(samples[0].Value) != `"a"` {
 		t.Errorf("the trial returns %v, %v", samples, err)
 	}
-	task := f.run(local, spec, nil)
+	job := f.run(local, spec, nil)
 	sink.want(t, "a")
 	f.denied.Store(topicPermission(kmsg.ACLOperationRead, "in"), true)
 	f.Produce("in", "b")
-	task.wantFailure("")
+	job.wantFailure("")
 	if len(sink.values) > 0 {
 		t.Errorf("the sink has received %q", <-sink.values)
 	}
@@ -272,13 +278,13 @@ func TestSinkStopsWhenItsCreatorLosesTheGroup(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("in", 1))
 	f.Produce("in", "a")
 	sink := newChannelSink()
-	task := f.start(sink, "topics", "in")
+	job := f.start(sink, "topics", "in")
 	sink.want(t, "a")
 	f.denied.Store(connect.Permission{
 		Operation: kmsg.ACLOperationRead, Resource: kmsg.ACLResourceTypeGroup, Name: "connect-c",
 	}, true)
 	f.Produce("in", "b")
-	task.wantFailure("permission denied")
+	job.wantFailure("permission denied")
 	if len(sink.values) > 0 {
 		t.Errorf("the sink has received %q", <-sink.values)
 	}
@@ -345,9 +351,9 @@ func TestSinkReadsTheRecordsThatReplaceLostOnes(t *testing.T) {
 	f.Restart()
 	f.Produce("in", "lost")
 	sink := newChannelSink()
-	task := f.start(sink, "topics", "in")
+	job := f.start(sink, "topics", "in")
 	sink.want(t, "a", "lost")
-	task.stop()
+	job.stop()
 	f.PowerFailure()
 	f.Start()
 	f.Produce("in", "b", "c")
@@ -367,7 +373,7 @@ func TestEditingOffsetsDoesNotEvictAnotherConnector(t *testing.T) {
 	f.run(local, other, nil)
 	sink.want(t, "a")
 	err := local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(0)})
-	if !errors.Is(err, ErrInvalidOffsets) {
+	if !errors.Is(err, task.ErrInvalidOffsets) {
 		t.Errorf("editing the offsets of an active group returns %v", err)
 	}
 }
@@ -389,9 +395,9 @@ func TestSinkLeavesItsGroupDuringARebalance(t *testing.T) {
 		groups, _ := admin.DescribeGroups(t.Context(), "connect-c")
 		return len(groups["connect-c"].Members)
 	}
-	task := f.start(newChannelSink(), "topics", "in")
-	task.await(func(Report) bool { return members() == 2 })
-	task.stop()
+	job := f.start(newChannelSink(), "topics", "in")
+	job.await(func(task.Report) bool { return members() == 2 })
+	job.stop()
 	if count := members(); count != 1 {
 		t.Errorf("the group has %d members", count)
 	}
@@ -401,15 +407,15 @@ func TestSinkSurvivesAnOutageOfTheBroker(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("in", 1))
 	f.Produce("in", "a")
 	sink := newChannelSink()
-	task := f.start(sink, "topics", "in")
+	job := f.start(sink, "topics", "in")
 	sink.want(t, "a")
 	f.Kill()
-	task.await(func(r Report) bool { return strings.Contains(r.Problem, "cannot consume in the group") })
+	job.await(func(r task.Report) bool { return strings.Contains(r.Problem, "cannot consume in the group") })
 	f.Start()
 	f.Produce("in", "b")
 	for receive(t, sink.values) != "b" { // The first record may be repeated.
 	}
-	task.await(func(r Report) bool { return r.Problem == "" })
+	job.await(func(r task.Report) bool { return r.Problem == "" })
 }
 
 func TestSinkThatStartsAtTheEndKeepsThatPosition(t *testing.T) {
@@ -420,10 +426,10 @@ func TestSinkThatStartsAtTheEndKeepsThatPosition(t *testing.T) {
 	f.Inject(moldautest.Fault{Match: func(kmsg.Request) bool { return notify() }}, "Fetch")
 	sink := newChannelSink()
 	config := []string{"topics", "in", "consumer.override.auto.offset.reset", "latest"}
-	task := f.start(sink, config...)
+	job := f.start(sink, config...)
 	receive(t, fetching)
 	f.Produce("in", "a", "bad")
-	task.wantFailure("the value is bad")
+	job.wantFailure("the value is bad")
 	local, spec := f.prepare(sink, config...)
 	f.wantOffsets(local, spec, inputOffset(1))
 	f.start(sink, append(config, "errors.tolerance", "all")...)

@@ -1,4 +1,4 @@
-package task
+package integration
 
 import (
 	"context"
@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -67,7 +69,7 @@ func (s *listSource) Poll(ctx context.Context) (connect.Batch, error) {
 
 func (s *listSource) Close() error { return nil }
 
-func (f *fixture) wantOffsets(local *Local, spec Spec, want ...connect.Offset) {
+func (f *fixture) wantOffsets(local *task.Local, spec task.Spec, want ...connect.Offset) {
 	f.t.Helper()
 	got, err := local.Offsets(f.t.Context(), spec)
 	if diff := cmp.Diff(append([]connect.Offset{}, want...), got); err != nil || diff != "" {
@@ -190,7 +192,7 @@ func TestEditedSourceOffsetKeepsTheStoredKey(t *testing.T) {
 		t.Errorf("the key is %s", got)
 	}
 	nested := []connect.Offset{{Partition: inputPartition, Offset: map[string]any{"n": []any{}}}}
-	if err := local.EditOffsets(t.Context(), spec, nested); !errors.Is(err, ErrInvalidOffsets) {
+	if err := local.EditOffsets(t.Context(), spec, nested); !errors.Is(err, task.ErrInvalidOffsets) {
 		t.Errorf("a nested offset returns %v", err)
 	}
 	if err := local.EditOffsets(t.Context(), spec, nil); err != nil {
@@ -207,9 +209,9 @@ func TestOwnOffsetsTopicTakesOverFromTheWorkers(t *testing.T) {
 		list  []string
 	}{{"", []string{"a"}}, {"own", []string{"a", "b"}}, {"", []string{"a", "b", "c"}}} {
 		source := newListSource(run.list...)
-		task := f.start(source, "offsets.storage.topic", run.topic)
+		job := f.start(source, "offsets.storage.topic", run.topic)
 		receive(t, source.committed)
-		task.stop()
+		job.stop()
 	}
 	f.WantRecords("out", "a", "b", "c")
 	f.WantRecords("own", `{"next":2}`)
@@ -219,9 +221,9 @@ func TestSourceSkipsOnlyPermanentErrors(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("out", 1, "max.message.bytes=1000"))
 	list := []string{"a", "bad", strings.Repeat("x", 1000), "b", "later", "c"}
 	f.start(newListSource(list...)).wantFailure("the transform judge failed: the value is bad. To skip")
-	task := f.start(newListSource(list...), "errors.tolerance", "all", "errors.retry.timeout", "50")
-	task.wantFailure("the registry is down")
-	task.await(func(r Report) bool {
+	job := f.start(newListSource(list...), "errors.tolerance", "all", "errors.retry.timeout", "50")
+	job.wantFailure("the registry is down")
+	job.await(func(r task.Report) bool {
 		return r.Skipped == 2 && r.Retries > 0 && strings.Contains(r.LastSkip, "max.message.bytes")
 	})
 	f.WantRecords("out", "a", "b")
@@ -230,7 +232,7 @@ func TestSourceSkipsOnlyPermanentErrors(t *testing.T) {
 func TestSourceCreatesTopicsByGroup(t *testing.T) {
 	f := newFixture(t, moldautest.WithConfig("auto.create.topics.enable=false"))
 	waiting := f.start(newListSource("a"))
-	waiting.await(func(r Report) bool { return strings.Contains(r.Problem, "the topic out does not exist") })
+	waiting.await(func(r task.Report) bool { return strings.Contains(r.Problem, "the topic out does not exist") })
 	waiting.cancel()
 	source := newListSource("a")
 	f.start(source, "topic.creation.default.partitions", "3", "topic.creation.default.replication.factor", "1",
@@ -257,22 +259,22 @@ func topicPermission(operation kmsg.ACLOperation, topic string) connect.Permissi
 func TestSourceStopsWhenItsCreatorLosesThePermission(t *testing.T) {
 	f := newFixture(t)
 	source := newListSource("a")
-	task := f.start(source, "errors.tolerance", "all")
+	job := f.start(source, "errors.tolerance", "all")
 	receive(t, source.committed)
 	f.denied.Store(topicPermission(kmsg.ACLOperationWrite, "out"), true)
 	source.values <- "b"
-	task.wantFailure("permission denied")
+	job.wantFailure("permission denied")
 	f.WantRecords("out", "a")
 }
 
 func TestSourceStopsWhenItsCreatorLosesItsOffsetsTopic(t *testing.T) {
 	f := newFixture(t)
 	source := newListSource("a")
-	task := f.start(source, "offsets.storage.topic", "own")
+	job := f.start(source, "offsets.storage.topic", "own")
 	receive(t, source.committed)
 	f.denied.Store(topicPermission(kmsg.ACLOperationWrite, "own"), true)
 	source.values <- "b"
-	task.wantFailure("permission denied")
+	job.wantFailure("permission denied")
 	f.WantRecords("own", `{"next":1}`)
 }
 
@@ -280,7 +282,7 @@ func TestTryShowsTransformedRecordsAndWritesNothing(t *testing.T) {
 	f := newFixture(t)
 	local, spec := f.prepare(newListSource("drop", "a", "bad", "b"))
 	samples, err := local.Try(t.Context(), spec, 2, timeout)
-	want := []Sample{
+	want := []task.Sample{
 		{Topic: "out", Key: []byte("null"), Value: []byte(`"a"`)},
 		{
 			Topic: "out", Key: []byte("null"), Value: []byte(`"bad"`),
@@ -332,9 +334,9 @@ func TestLatestSpellingOfAnOffsetsKeyWins(t *testing.T) {
 func TestResetFailsIfTheWorkersCopyOfAnOffsetRemains(t *testing.T) {
 	f := newFixture(t)
 	source := newListSource("a")
-	task := f.start(source, "offsets.storage.topic", "own")
+	job := f.start(source, "offsets.storage.topic", "own")
 	receive(t, source.committed)
-	task.stop()
+	job.stop()
 	denial := moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", ClientID: "connector-offsets-c-0"}
 	fault := f.Inject(denial, "Produce")
 	local, spec := f.prepare(source, "offsets.storage.topic", "own")
@@ -352,7 +354,7 @@ func TestSourceDoesNotStartAgainWithoutTheOffsetsTopic(t *testing.T) {
 	f := newFixture(t)
 	local, spec := f.prepare(newListSource("a"))
 	spec.Worker.OffsetsTopic = "deleted"
-	f.run(local, spec, nil).await(func(r Report) bool {
+	f.run(local, spec, nil).await(func(r task.Report) bool {
 		if r.IsOpen {
 			t.Fatal("the source has started without offsets")
 		}
@@ -387,18 +389,21 @@ func TestRejectedProducerNamesItsTransactionalID(t *testing.T) {
 	}
 }
 
-// hangingSource never returns from Open, and behaves as if it had already been there for slowWait.
+// hangingSource never returns from Open.
 type hangingSource struct{ connect.Source }
 
-func (hangingSource) Open(ctx context.Context, task *connect.SourceTask) error {
-	m := task.Monitor.(*monitor)
-	m.update(func(*Report) { m.wait.since = m.wait.since.Add(-slowWait) })
+func (hangingSource) Open(ctx context.Context, _ *connect.SourceTask) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
 func TestSourceThatHangsInOpenIsReported(t *testing.T) {
-	newFixture(t).start(hangingSource{newListSource()}).await(func(r Report) bool {
-		return strings.Contains(r.Problem, "for the connector to open")
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		b := moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithTopic("offsets", 2))
+		f := &fixture{Broker: b, t: t}
+		f.start(hangingSource{newListSource()}).await(func(r task.Report) bool {
+			return strings.Contains(r.Problem, "for the connector to open")
+		})
 	})
 }

@@ -1,6 +1,10 @@
-package task
+package integration
 
-import "testing"
+import (
+	"testing"
+
+	"moldau.dev/moldau/internal/connect/task"
+)
 
 func TestRedact(t *testing.T) {
 	for _, tc := range []struct {
@@ -12,7 +16,7 @@ func TestRedact(t *testing.T) {
 		// If the replacement were searched again, each further secret could double the text.
 		{[]string{"secret", "hid", "den", "idd"}, "secret", "[hidden]"},
 	} {
-		if got := (&Spec{Secrets: tc.secrets}).Redact(tc.text); got != tc.want {
+		if got := (&task.Spec{Secrets: tc.secrets}).Redact(tc.text); got != tc.want {
 			t.Errorf("%q without %q is %q, want %q", tc.text, tc.secrets, got, tc.want)
 		}
 	}

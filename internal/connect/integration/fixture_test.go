@@ -1,4 +1,4 @@
-package task
+package integration
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/moldautest"
@@ -36,7 +37,7 @@ func newFixture(t *testing.T, opts ...moldautest.Option) *fixture {
 }
 
 func (f *fixture) NewClient(_ map[string]string, opts ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append(opts, kgo.SeedBrokers(f.Addrs()...))...)
+	return kgo.NewClient(append(opts, kgo.SeedBrokers(f.Addrs()...), kgo.Dialer(f.DialContext))...)
 }
 
 func (f *fixture) Authorize(_ context.Context, _ string, p connect.Permission) error {
@@ -53,7 +54,7 @@ func (f *fixture) Login(context.Context, string, string, netip.Addr) (connect.Us
 func (f *fixture) Registry(string) registryclient.Transport { return nil }
 
 // prepare returns a runner and a task for a connect.Source or connect.Sink. config alternates keys and values.
-func (f *fixture) prepare(connector any, config ...string) (*Local, Spec) {
+func (f *fixture) prepare(connector any, config ...string) (*task.Local, task.Spec) {
 	plugin := connect.Plugin{Class: "Test"}
 	if source, ok := connector.(connect.Source); ok {
 		plugin.NewSource = func(*connect.Config) (connect.Source, error) { return source, nil }
@@ -71,12 +72,12 @@ func (f *fixture) prepare(connector any, config ...string) (*Local, Spec) {
 			return r.Value.Value != "drop", nil
 		}, nil
 	}}
-	spec := Spec{
+	spec := task.Spec{
 		Connector: "c", Count: 1, Secrets: []string{"hunter2"},
 		Config: map[string]string{
 			"name": "c", "connector.class": "Test", "transforms": "judge", "transforms.judge.type": "Judge",
 		},
-		Worker: Settings{
+		Worker: task.Settings{
 			GroupID: "cluster", OffsetsTopic: "offsets", CanCreateTopics: true,
 			Environment: catalog.Environment{IsExactlyOnce: f.isExactlyOnce, Converters: map[string]string{
 				"key.converter": "String", "value.converter": "String", "header.converter": "SimpleHeader",
@@ -87,7 +88,7 @@ func (f *fixture) prepare(connector any, config ...string) (*Local, Spec) {
 		spec.Config[config[i]] = config[i+1]
 	}
 	logger := slog.New(slog.NewTextHandler(f.t.Output(), nil))
-	return &Local{Catalog: append(converters.Plugins(), plugin, dropOrFail), Host: f, Logger: logger}, spec
+	return &task.Local{Catalog: append(converters.Plugins(), plugin, dropOrFail), Host: f, Logger: logger}, spec
 }
 
 // running is a task, and its Supervisor.
@@ -95,7 +96,7 @@ type running struct {
 	t       *testing.T
 	cancel  func()
 	result  func() error
-	reports chan Report
+	reports chan task.Report
 	refusal error
 }
 
@@ -104,9 +105,9 @@ func (f *fixture) start(connector any, config ...string) *running {
 	return f.run(local, spec, nil)
 }
 
-func (f *fixture) run(local *Local, spec Spec, refusal error) *running {
+func (f *fixture) run(local *task.Local, spec task.Spec, refusal error) *running {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{t: f.t, cancel: cancel, reports: make(chan Report, 1000), refusal: refusal}
+	r := &running{t: f.t, cancel: cancel, reports: make(chan task.Report, 1000), refusal: refusal}
 	done := make(chan error, 1)
 	go func() { done <- local.Run(ctx, spec, r) }()
 	r.result = sync.OnceValue(func() error { return receive(f.t, done) })
@@ -115,10 +116,10 @@ func (f *fixture) run(local *Local, spec Spec, refusal error) *running {
 }
 
 func (r *running) Confirm(context.Context) error { return r.refusal }
-func (r *running) Report(report Report)          { r.reports <- report }
+func (r *running) Report(report task.Report)     { r.reports <- report }
 
 // stop stops the task, and returns its last report.
-func (r *running) stop() (last Report) {
+func (r *running) stop() (last task.Report) {
 	r.t.Helper()
 	r.cancel()
 	if err := r.result(); err != nil {
@@ -130,7 +131,7 @@ func (r *running) stop() (last Report) {
 	return last
 }
 
-func (r *running) await(condition func(Report) bool) {
+func (r *running) await(condition func(task.Report) bool) {
 	r.t.Helper()
 	for deadline := time.Now().Add(timeout); ; {
 		if report := receive(r.t, r.reports); condition(report) {
