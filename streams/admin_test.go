@@ -1,9 +1,7 @@
-package admin
+package streams_test
 
 import (
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -13,28 +11,29 @@ import (
 
 	"moldau.dev/moldau/internal/client"
 	cluster "moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/streams/admin"
 	"moldau.dev/moldau/internal/streams/grouptest"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/planstore"
 	"moldau.dev/moldau/moldautest"
 )
 
-type fixture struct {
+type adminFixture struct {
 	*testing.T
-	*Client
+	*admin.Client
 	broker *moldautest.Broker
 }
 
-func newFixture(t *testing.T) fixture {
+func newAdminFixture(t *testing.T) adminFixture {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("lines", 1),
 		moldautest.WithConfig("group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"))
 	b.Produce("lines", "a", "b", "c")
 	cl := b.Client(kgo.RecordPartitioner(client.NewPartitioner()))
-	return fixture{t, &Client{Kafka: cl, Cluster: cluster.New(cl, cluster.Options{})}, b}
+	return adminFixture{t, &admin.Client{Kafka: cl, Cluster: cluster.New(cl, cluster.Options{})}, b}
 }
 
-func (f fixture) must(err error) {
+func (f adminFixture) must(err error) {
 	f.Helper()
 	if err != nil {
 		f.Fatal(err)
@@ -42,17 +41,19 @@ func (f fixture) must(err error) {
 }
 
 // runAndStop leaves the group, the internal topics and the offsets of a stopped application with two tasks.
-func (f fixture) runAndStop(p *plan.Plan) {
+func (f adminFixture) runAndStop(p *plan.Plan) {
 	f.must(grouptest.Join(f.Context(), f.Kafka, p, 2))
 	f.must(grouptest.Leave(f.Context(), f.Kafka, p.Application))
 	var offsets kadm.Offsets
-	for _, t := range topicsOf(p, plan.Source) {
-		offsets.Add(kadm.Offset{Topic: t.Name, At: 2, LeaderEpoch: -1, Metadata: "stream time"})
+	for _, sub := range p.Subtopologies {
+		for _, t := range sub.Topics(plan.Source) {
+			offsets.Add(kadm.Offset{Topic: t.Name, At: 2, LeaderEpoch: -1, Metadata: "stream time"})
+		}
 	}
 	f.must(kadm.NewClient(f.Kafka).CommitAllOffsets(f.Context(), p.Application, offsets))
 }
 
-func (f fixture) reset(name string) (*Reset, error) {
+func (f adminFixture) reset(name string) (*admin.Reset, error) {
 	r, err := f.PlanReset(f.Context(), name, cluster.ToEarliest{})
 	if err != nil {
 		return nil, err
@@ -60,11 +61,16 @@ func (f fixture) reset(name string) (*Reset, error) {
 	return r, f.Apply(f.Context(), r)
 }
 
-func (f fixture) wantTopics(want ...string) {
+func (f adminFixture) wantTopics(want ...string) {
 	f.Helper()
-	topics, err := f.listTopics(f.Context())
+	topics, err := f.Cluster.ListTopics(f.Context(), cluster.ListTopicsRequest{MetadataOnly: true})
 	f.must(err)
-	if got := slices.Sorted(maps.Keys(topics)); !slices.Equal(got, want) {
+	var got []string
+	for _, t := range topics {
+		got = append(got, t.Topic)
+	}
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		f.Errorf("got the topics %q, want %q", got, want)
 	}
 }
@@ -73,7 +79,7 @@ func TestInterruptedResetCanBeRepeated(t *testing.T) {
 	for _, api := range []string{"OffsetDelete", "DeleteTopics", "OffsetCommit", "JoinGroup"} {
 		for _, language := range []string{"Go", "Java"} {
 			t.Run(language+" at "+api, func(t *testing.T) {
-				f, p := newFixture(t), grouptest.WordCount("app")
+				f, p := newAdminFixture(t), grouptest.WordCount("app")
 				f.runAndStop(p)
 				if language == "Go" {
 					f.must(planstore.Write(t.Context(), f.Kafka, p, -1))
@@ -98,7 +104,7 @@ func TestInterruptedResetCanBeRepeated(t *testing.T) {
 }
 
 func TestResetWorksWhenOnlyThePlanIsLeft(t *testing.T) {
-	f, p := newFixture(t), grouptest.WordCount("app")
+	f, p := newAdminFixture(t), grouptest.WordCount("app")
 	f.runAndStop(p)
 	f.must(planstore.Write(t.Context(), f.Kafka, p, -1))
 	_, err := kadm.NewClient(f.Kafka).DeleteGroup(t.Context(), "app")
@@ -112,7 +118,7 @@ func TestResetWorksWhenOnlyThePlanIsLeft(t *testing.T) {
 }
 
 func TestResetKeepsTopicsThatAreNotTheApplicationsOwn(t *testing.T) {
-	f, p := newFixture(t), grouptest.WordCount("app")
+	f, p := newAdminFixture(t), grouptest.WordCount("app")
 	f.runAndStop(grouptest.WordCount("app-v2"))
 	f.broker.CreateTopic("app-rates-changelog", 1)
 	p.Globals = []plan.Store{{Name: "global", Changelog: "app-rates-changelog"}}
@@ -142,7 +148,7 @@ func TestResetKeepsTopicsThatAreNotTheApplicationsOwn(t *testing.T) {
 }
 
 func TestApplyRefusesIfAnInstanceHasStartedSinceThePlan(t *testing.T) {
-	f, p := newFixture(t), grouptest.WordCount("app")
+	f, p := newAdminFixture(t), grouptest.WordCount("app")
 	f.runAndStop(p)
 	r, err := f.PlanReset(t.Context(), "app", cluster.ToEarliest{})
 	f.must(err)
@@ -154,7 +160,7 @@ func TestApplyRefusesIfAnInstanceHasStartedSinceThePlan(t *testing.T) {
 }
 
 func TestTasksKeepTheSubtopologyIDsOfAJavaApplication(t *testing.T) {
-	f, p := newFixture(t), grouptest.WordCount("app")
+	f, p := newAdminFixture(t), grouptest.WordCount("app")
 	p.Subtopologies[1].ID = "2"
 	f.runAndStop(p)
 	d, err := f.Describe(t.Context(), "app")
@@ -165,20 +171,8 @@ func TestTasksKeepTheSubtopologyIDsOfAJavaApplication(t *testing.T) {
 	}
 }
 
-func TestMembersOfOneProcessAreOneInstance(t *testing.T) {
-	got := fmt.Sprint(instancesOf(&client.Group{Members: []client.Member{
-		{ProcessID: "b", Tasks: &client.Tasks{Warmup: client.Assignment{"0": {2}}}},
-		{ProcessID: "a", Tasks: &client.Tasks{Active: client.Assignment{"0": {10}}}},
-		{ProcessID: "a", Tasks: &client.Tasks{Active: client.Assignment{"0": {2}}}},
-		{ProcessID: "a", Tasks: &client.Tasks{Standby: client.Assignment{"1": {0}}}},
-	}}))
-	if want := "[{a   0 [0_2 0_10] [1_0] []} {b   0 [] [] [0_2]}]"; got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-}
-
 func TestForgedTopologyCannotNameAnOrdinaryTopicWithTheSamePrefix(t *testing.T) {
-	f, p := newFixture(t), grouptest.WordCount("orders")
+	f, p := newAdminFixture(t), grouptest.WordCount("orders")
 	f.broker.CreateTopic("orders-eu", 1)
 	p.Subtopologies[1].Stores[0].Changelog = "orders-eu"
 	f.runAndStop(p)
@@ -191,7 +185,7 @@ func TestForgedTopologyCannotNameAnOrdinaryTopicWithTheSamePrefix(t *testing.T) 
 func TestResetRefusesATopicThatMayBelongToALongerApplicationID(t *testing.T) {
 	for _, evidence := range []string{"group", "plan"} {
 		t.Run(evidence, func(t *testing.T) {
-			f, p := newFixture(t), grouptest.WordCount("app")
+			f, p := newAdminFixture(t), grouptest.WordCount("app")
 			const topic = "app-v2-counts-changelog"
 			f.broker.CreateTopic(topic, 1)
 			if evidence == "plan" {

@@ -1,4 +1,4 @@
-package streamstest_test
+package streams_test
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package planstore_test
+package streams_test
 
 import (
 	"encoding/json"

@@ -1,0 +1,12 @@
+package streams_test
+
+import (
+	"testing"
+
+	"moldau.dev/moldau/internal/base/testtier"
+)
+
+func TestMain(m *testing.M) {
+	testtier.RaiseParallelism()
+	m.Run()
+}
