@@ -1,4 +1,4 @@
-package registrytest_test
+package moldautest_test
 
 import (
 	"io"

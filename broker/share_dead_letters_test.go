@@ -1,4 +1,4 @@
-package share_test
+package broker_test
 
 import (
 	"fmt"
@@ -24,7 +24,7 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 		// Let the background goroutines of closed clients finish sleeping.
 		t.Cleanup(func() { time.Sleep(time.Minute) })
 		c := moldautest.StartCluster(t, 2, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
-		w := &fixture{Broker: c.Leader("t", 0), t: t, members: map[string]*member{}}
+		w := &shareFixture{Broker: c.Leader("t", 0), t: t, members: map[string]*shareMember{}}
 		other := c.Brokers()[0]
 		if other == w.Broker {
 			other = c.Brokers()[1]

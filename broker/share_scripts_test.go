@@ -1,4 +1,4 @@
-package share_test
+package broker_test
 
 import (
 	"cmp"
@@ -25,10 +25,10 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// Each test case in testdata/scripts runs on a new broker in virtual time, with the case's arguments as broker
+// Each test case in testdata/share_scripts runs on a new broker in virtual time, with the case's arguments as broker
 // settings. Each input line is one command for group "g" and topic "t".
 func TestShareFetchScriptsProduceExpectedOutput(t *testing.T) {
-	datadriven.RunTest(t, "testdata/scripts", func(t *testing.T, d *datadriven.TestData) (out string) {
+	datadriven.RunTest(t, "testdata/share_scripts", func(t *testing.T, d *datadriven.TestData) (out string) {
 		bubble.Test(t, func(t *testing.T) {
 			settings := []string{"transaction.state.log.num.partitions=1"}
 			for _, arg := range d.CmdArgs {
@@ -36,7 +36,7 @@ func TestShareFetchScriptsProduceExpectedOutput(t *testing.T) {
 			}
 			// Let the background goroutines of closed clients finish sleeping.
 			t.Cleanup(func() { time.Sleep(time.Minute) })
-			f := newFixture(t, settings)
+			f := newShareFixture(t, settings)
 			for line := range strings.Lines(d.Input) {
 				words := strings.Fields(line)
 				if output := f.do(words[0], words[1:]); output != "" {
@@ -49,23 +49,23 @@ func TestShareFetchScriptsProduceExpectedOutput(t *testing.T) {
 	})
 }
 
-type fixture struct {
+type shareFixture struct {
 	*moldautest.Broker
 	t           *testing.T
 	topicID     [16]byte
-	members     map[string]*member
+	members     map[string]*shareMember
 	txnProducer *kgo.Client
 	produced    int
 }
 
-type member struct {
+type shareMember struct {
 	net.Conn
 	epoch    int32
 	response chan string
 }
 
-func newFixture(t *testing.T, settings []string) *fixture {
-	f := &fixture{t: t, members: map[string]*member{}}
+func newShareFixture(t *testing.T, settings []string) *shareFixture {
+	f := &shareFixture{t: t, members: map[string]*shareMember{}}
 	f.Broker = moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithConfig(settings...),
 		moldautest.WithTopic("t", 2))
 	f.topicID = f.request(&kmsg.MetadataRequest{
@@ -79,24 +79,24 @@ func newFixture(t *testing.T, settings []string) *fixture {
 	return f
 }
 
-func (f *fixture) must(err error) {
+func (f *shareFixture) must(err error) {
 	f.t.Helper()
 	if err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-func (f *fixture) member(name string) *member {
+func (f *shareFixture) member(name string) *shareMember {
 	if f.members[name] == nil {
 		conn, err := f.DialContext(f.t.Context(), "tcp", f.Addr())
 		f.must(err)
 		f.t.Cleanup(func() { conn.Close() })
-		f.members[name] = &member{Conn: conn, response: make(chan string, 1)}
+		f.members[name] = &shareMember{Conn: conn, response: make(chan string, 1)}
 	}
 	return f.members[name]
 }
 
-func (m *member) request(req kmsg.Request) (kmsg.Response, error) {
+func (m *shareMember) request(req kmsg.Request) (kmsg.Response, error) {
 	req.SetVersion(req.MaxVersion())
 	m.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1))
 	var size int32
@@ -107,7 +107,7 @@ func (m *member) request(req kmsg.Request) (kmsg.Response, error) {
 	return resp, err
 }
 
-func (f *fixture) request(req kmsg.Request) kmsg.Response {
+func (f *shareFixture) request(req kmsg.Request) kmsg.Response {
 	resp, err := f.member("operator").request(req)
 	f.must(err)
 	return resp
@@ -124,7 +124,7 @@ func intArg(words []string, name string, fallback int32) int32 {
 func failure(code int16) string { return strings.TrimSuffix(protocol.ErrorName(code), "NONE") }
 
 // do runs one script step and returns its output.
-func (f *fixture) do(step string, words []string) string {
+func (f *shareFixture) do(step string, words []string) string {
 	switch step {
 	case "fetch", "poll":
 		m, req := f.member(words[0]), f.fetchRequest(words)
@@ -154,7 +154,7 @@ func (f *fixture) do(step string, words []string) string {
 	return ""
 }
 
-func (f *fixture) fetchRequest(words []string) *kmsg.ShareFetchRequest {
+func (f *shareFixture) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 	named := []kmsg.ShareFetchRequestTopicPartition{{}}
 	for _, word := range words {
 		if word == "and" { // In a script, "and" starts a second entry for the same partition in the request.
@@ -192,7 +192,7 @@ func (f *fixture) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 	return req
 }
 
-func (m *member) fetch(req *kmsg.ShareFetchRequest) string {
+func (m *shareMember) fetch(req *kmsg.ShareFetchRequest) string {
 	startTime := time.Now()
 	raw, err := m.request(req)
 	if err != nil {
@@ -233,7 +233,7 @@ func (m *member) fetch(req *kmsg.ShareFetchRequest) string {
 	return output
 }
 
-func (f *fixture) topicStep(step string, words []string) (output string) {
+func (f *shareFixture) topicStep(step string, words []string) (output string) {
 	ctx := f.t.Context()
 	switch step {
 	case "produce":
@@ -291,7 +291,7 @@ func (f *fixture) topicStep(step string, words []string) (output string) {
 	return ""
 }
 
-func (f *fixture) adminStep(step string, words []string) string {
+func (f *shareFixture) adminStep(step string, words []string) string {
 	switch step {
 	case "initialize":
 		return failure(f.request(&kmsg.InitializeShareGroupStateRequest{
