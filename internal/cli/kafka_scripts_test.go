@@ -158,7 +158,8 @@ func TestConsoleConsumerCommitsThePositionAtWhichItStarted(t *testing.T) {
 		interrupt() // The consumer fetches only after it has found its position.
 		return false
 	}}, "Fetch")
-	executeScript(ctx, "kafka-console-consumer --topic t --group g --bootstrap-server "+b.Addr(), nil, io.Discard, io.Discard)
+	executeScript(ctx, "kafka-console-consumer --topic t --group g --bootstrap-server "+b.Addr(),
+		nil, io.Discard, io.Discard)
 	runSteps(t, b.Addr(), []scriptStep{
 		{line: "kafka-consumer-groups $B --describe --group g", stdout: `.*\ng +t +0 +2 +2 +0 .*`},
 	})

@@ -31,7 +31,9 @@ func startAdmin(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *a
 func named(names ...string) admin.Selection { return admin.Selection{Names: names} }
 
 func newTopics(names ...string) admin.CreateTopicsRequest {
-	return admin.CreateTopicsRequest{Names: names, Partitions: admin.ClusterDefault, ReplicationFactor: admin.ClusterDefault}
+	return admin.CreateTopicsRequest{
+		Names: names, Partitions: admin.ClusterDefault, ReplicationFactor: admin.ClusterDefault,
+	}
 }
 
 func mustSucceed(t *testing.T, err error) {
@@ -52,7 +54,8 @@ func wantError(t *testing.T, err error, hint string, kinds ...error) {
 		t.Errorf("%v: got hint %q, want it to contain %q", err, typed.Hint, hint)
 	}
 	for _, kind := range []error{
-		admin.ErrInvalidRequest, admin.ErrNotFound, admin.ErrAlreadyExists, admin.ErrGroupNotEmpty, admin.ErrUnauthorized, admin.ErrPartial,
+		admin.ErrInvalidRequest, admin.ErrNotFound, admin.ErrAlreadyExists, admin.ErrGroupNotEmpty,
+		admin.ErrUnauthorized, admin.ErrPartial,
 	} {
 		if got, want := errors.Is(err, kind), slices.Contains(kinds, kind); got != want {
 			t.Errorf("errors.Is(%q, %q): got %v, want %v", err, kind, got, want)
@@ -68,7 +71,8 @@ func TestUnknownTopicOrConfigKeyReturnsErrNotFound(t *testing.T) {
 	wantError(t, err, "did you mean orders?", admin.ErrNotFound)
 
 	resource.Name = "orders"
-	_, err = cl.DescribeConfigs(t.Context(), admin.DescribeConfigsRequest{Resource: resource, Keys: []string{"retention.m"}})
+	_, err = cl.DescribeConfigs(t.Context(),
+		admin.DescribeConfigsRequest{Resource: resource, Keys: []string{"retention.m"}})
 	wantError(t, err, "did you mean retention.ms?", admin.ErrNotFound)
 }
 
@@ -221,7 +225,8 @@ func TestOffsetResetIsClampedToLogRange(t *testing.T) {
 // on this, because it reuses one long-lived client.
 func TestOperationsBypassTheMetadataCache(t *testing.T) {
 	t.Parallel()
-	cl := admin.New(moldautest.Start(t).Client(kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour)), admin.Options{})
+	kafkaClient := moldautest.Start(t).Client(kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour))
+	cl := admin.New(kafkaClient, admin.Options{})
 	create := func() error {
 		_, err := cl.CreateTopics(t.Context(), newTopics("t"))
 		return err

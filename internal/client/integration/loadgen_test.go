@@ -99,7 +99,8 @@ func TestProduceCountMatchesRecordsInTopic(t *testing.T) {
 			if r.Latency != nil && r.Latency.Corrected != (o.Rate > 0) {
 				t.Errorf("corrected is %v at rate %v", r.Latency.Corrected, o.Rate)
 			}
-			if r.APIVersions["Produce"] < 9 || r.Broker == nil || r.Schema != loadgen.Schema || r.Cluster.ClusterID == "" {
+			if r.APIVersions["Produce"] < 9 || r.Broker == nil || r.Schema != loadgen.Schema ||
+				r.Cluster.ClusterID == "" {
 				t.Errorf("the result is missing its API versions, broker usage, schema or cluster ID: %+v", r)
 			}
 		})
@@ -301,8 +302,9 @@ func TestConsumeReturnsBrokerError(t *testing.T) {
 
 func endToEndOptions() loadgen.EndToEndOptions {
 	return loadgen.EndToEndOptions{
-		Topic: loadgen.Topic{Partitions: 5}, Window: loadgen.Window{Warmup: 100 * time.Millisecond, Duration: 500 * time.Millisecond},
-		Rate: 2000, Producers: 2, InFlight: 5, Consumers: 2, RecordSize: 100, BatchSize: 4096, Acks: -1,
+		Topic:  loadgen.Topic{Partitions: 5},
+		Window: loadgen.Window{Warmup: 100 * time.Millisecond, Duration: 500 * time.Millisecond},
+		Rate:   2000, Producers: 2, InFlight: 5, Consumers: 2, RecordSize: 100, BatchSize: 4096, Acks: -1,
 	}
 }
 
@@ -365,11 +367,12 @@ func TestCompareAlternatesOrderOfClustersBetweenRounds(t *testing.T) {
 	_, a := openLoadgen(t)
 	_, b := openLoadgen(t)
 	var order []string
-	comparison, err := loadgen.Compare(t.Context(), a, b, 3, func(ctx context.Context, c *loadgen.Cluster) (*loadgen.Result, error) {
-		return c.Produce(ctx, loadgen.ScenarioProduce, smallProduce())
-	}, func(_ int, c *loadgen.Cluster) {
-		order = append(order, map[*loadgen.Cluster]string{a: "a", b: "b"}[c])
-	})
+	comparison, err := loadgen.Compare(t.Context(), a, b, 3,
+		func(ctx context.Context, c *loadgen.Cluster) (*loadgen.Result, error) {
+			return c.Produce(ctx, loadgen.ScenarioProduce, smallProduce())
+		}, func(_ int, c *loadgen.Cluster) {
+			order = append(order, map[*loadgen.Cluster]string{a: "a", b: "b"}[c])
+		})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -389,7 +392,8 @@ func TestBenchmarkComparisonErrorNamesTheFailedRun(t *testing.T) {
 	t.Parallel()
 	_, a := openLoadgen(t)
 	broken := errors.New("broken")
-	_, err := loadgen.Compare(t.Context(), a, a, 1, func(context.Context, *loadgen.Cluster) (*loadgen.Result, error) { return nil, broken },
+	_, err := loadgen.Compare(t.Context(), a, a, 1,
+		func(context.Context, *loadgen.Cluster) (*loadgen.Result, error) { return nil, broken },
 		func(int, *loadgen.Cluster) {})
 	if !errors.Is(err, broken) || !strings.Contains(err.Error(), "round 1 on") {
 		t.Errorf("got error %v, want the load's error with its round and cluster", err)
