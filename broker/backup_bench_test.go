@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client/admin"
 )
 
@@ -20,30 +21,30 @@ func BenchmarkRestore1000Partitions(b *testing.B) {
 			"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=",
 			"controller.quorum.bootstrap.servers=localhost:0", "log.dirs=" + b.TempDir(), "moldau.store.url=" + store,
 		}, overrides)})
-		checkErr(b, err)
+		must.OK(b, err)
 		client, err := kgo.NewClient(append(clientOptions(node.Addr("PLAINTEXT").String()), opts...)...)
-		checkErr(b, err)
+		must.OK(b, err)
 		return client, func() {
 			client.Close()
-			checkErr(b, node.Shutdown(ctx))
+			must.OK(b, node.Shutdown(ctx))
 		}
 	}
 	client, stop := start([]kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner())})
 	_, err := kadm.NewClient(client).CreateTopic(ctx, partitions, 1, nil, "t")
-	checkErr(b, err)
+	must.OK(b, err)
 	var records []*kgo.Record
 	for p := range int32(partitions) {
 		records = append(records, &kgo.Record{Topic: "t", Partition: p, Value: make([]byte, 1000)})
 	}
-	checkErr(b, client.ProduceSync(ctx, records...).FirstErr())
+	must.OK(b, client.ProduceSync(ctx, records...).FirstErr())
 	_, err = admin.New(client, admin.Options{}).CreateBackup(ctx)
-	checkErr(b, err)
+	must.OK(b, err)
 	stop()
 	for b.Loop() {
 		client, stop := start([]kgo.Opt{kgo.ConsumeTopics("t")}, restoreSettings...)
 		for read := 0; read < partitions; {
 			fetches := client.PollFetches(ctx)
-			checkErr(b, fetches.Err())
+			must.OK(b, fetches.Err())
 			read += fetches.NumRecords()
 		}
 		b.StopTimer()

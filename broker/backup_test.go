@@ -23,6 +23,7 @@ import (
 	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -46,13 +47,6 @@ var (
 var backupSettings = slices.Concat(tierSettings, []string{
 	"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "group.initial.rebalance.delay.ms=0",
 })
-
-func checkErr(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // newBackupNode configures a single node with empty disks and a store, but does not start it.
 func newBackupNode(t *testing.T, store *memstore.Store, overrides ...string) *testNode {
@@ -106,14 +100,14 @@ func awaitStoreOwnership(t *testing.T, c *testCluster) {
 func createBackup(t *testing.T, client *kgo.Client) storetag.RestorePoint {
 	t.Helper()
 	point, err := admin.New(client, admin.Options{}).CreateBackup(t.Context())
-	checkErr(t, err)
+	must.OK(t, err)
 	return point
 }
 
 func backupStatus(t *testing.T, client *kgo.Client) storetag.BackupStatus {
 	t.Helper()
 	status, err := admin.New(client, admin.Options{}).BackupStatus(t.Context())
-	checkErr(t, err)
+	must.OK(t, err)
 	return status
 }
 
@@ -127,15 +121,15 @@ func readCommitted(t *testing.T, newClient func(...kgo.Opt) *kgo.Client, topic s
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchMaxWait(100*time.Millisecond))
 	defer client.Close()
 	topics, err := kadm.NewClient(client).ListTopics(ctx, topic)
-	checkErr(t, errors.Join(err, topics.Error()))
+	must.OK(t, errors.Join(err, topics.Error()))
 	open, end := len(topics[topic].Partitions), kafka.NewUUID().String()
 	for p := range int32(open) {
 		last := &kgo.Record{Topic: topic, Partition: p, Key: []byte(end), Value: []byte(end)}
-		checkErr(t, client.ProduceSync(ctx, last).FirstErr())
+		must.OK(t, client.ProduceSync(ctx, last).FirstErr())
 	}
 	for open > 0 {
 		fetches := client.PollFetches(ctx)
-		checkErr(t, fetches.Err())
+		must.OK(t, fetches.Err())
 		for _, r := range fetches.Records() {
 			if string(r.Key) == end {
 				open--
@@ -151,7 +145,7 @@ func committedOffset(t *testing.T, client *kgo.Client, group, topic string) (off
 	t.Helper()
 	offsets, err := kadm.NewClient(client).FetchOffsets(t.Context(), group)
 	if !errors.Is(err, kerr.GroupIDNotFound) {
-		checkErr(t, err)
+		must.OK(t, err)
 	}
 	o, ok := offsets.Lookup(topic, 0)
 	return o.At, ok
@@ -161,7 +155,7 @@ func commitOffset(t *testing.T, client *kgo.Client, group, topic string, offset 
 	t.Helper()
 	var offsets kadm.Offsets
 	offsets.AddOffset(topic, 0, offset, -1)
-	checkErr(t, kadm.NewClient(client).CommitAllOffsets(t.Context(), group, offsets))
+	must.OK(t, kadm.NewClient(client).CommitAllOffsets(t.Context(), group, offsets))
 }
 
 // copyWithTransactions copies each record of the topic in-NAME to all three partitions of the topics a and b, in one
@@ -281,7 +275,7 @@ func TestHoldOfCommitsExpires(t *testing.T) {
 	producer := n.client(kgo.TransactionalID("shop"))
 	transact(t, producer, "orders", "tea", 1)
 	hold, err := n.broker.transactions.HoldCommits(t.Context(), 200*time.Millisecond)
-	checkErr(t, err)
+	must.OK(t, err)
 	endTransaction(t, producer, kgo.TryCommit)
 	if hold.Release() {
 		t.Error("the transaction has committed during the hold")
@@ -352,7 +346,7 @@ func TestRestoreBringsBackMetadataSchemasAndOffsets(t *testing.T) {
 	_, configErr := old.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{
 		{Name: "log.cleaner.threads", Value: new("2")},
 	})
-	checkErr(t, errors.Join(shareErr, aclErr, userErr, quotaErr, configErr))
+	must.OK(t, errors.Join(shareErr, aclErr, userErr, quotaErr, configErr))
 	point := createBackup(t, client)
 	if want := []string{kafka.SchemasTopic, "empty", "orders"}; !slices.Equal(point.Covered, want) ||
 		len(point.Uncovered) != 1 || point.Uncovered[0].Topic != "local" || point.Groups != 3 {
@@ -424,7 +418,7 @@ func TestRestorePointKeepsDeletedRecords(t *testing.T) {
 	all.AddOffset("truncated", 0, 10, -1)
 	_, truncateErr := old.admin().DeleteRecords(ctx, all)
 	_, deleteErr := old.admin().DeleteTopic(ctx, "deleted")
-	checkErr(t, errors.Join(truncateErr, deleteErr))
+	must.OK(t, errors.Join(truncateErr, deleteErr))
 	eventually(t, "the tier has dropped the first version of all records", func() bool {
 		old.produce("compacted", 0, 10)
 		consumer := old.client(kgo.ConsumeTopics("compacted"))
@@ -475,7 +469,7 @@ func TestBackupSucceedsWhileTopicsComeAndGo(t *testing.T) {
 	admins.Store(kadm.NewClient(client))
 	for _, topic := range []string{"deleted", "orders"} {
 		c.createTopic(client, topic, 1, nil)
-		checkErr(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr())
+		must.OK(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr())
 		commitOffset(t, client, "readers-of-"+topic, topic, 1)
 	}
 	store.SetHook(func(ctx context.Context, op memstore.Op, phase memstore.Phase) {
@@ -552,7 +546,7 @@ func TestPeriodicBackupsReplaceExpiredOnes(t *testing.T) {
 	_, err := n.admin().AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{
 		{Name: "moldau.backup.interval.ms", Value: new("50")},
 	})
-	checkErr(t, err)
+	must.OK(t, err)
 	eventually(t, "a periodic backup has replaced the first one", func() bool {
 		points := backupStatus(t, client).Points
 		if len(points) == 0 {
@@ -668,7 +662,7 @@ func TestClientsAreKeptOutDuringARestore(t *testing.T) {
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,PUBLIC:PLAINTEXT",
 	}, drillSettings...)...)
 	resolved, err := n.cfg.resolve()
-	checkErr(t, err)
+	must.OK(t, err)
 	node := &Node{shared: newSharedServer(resolved)}
 	ctx, stop := context.WithCancel(t.Context())
 	var starting sync.WaitGroup
@@ -762,7 +756,7 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 	n := startBackupNode(t, memstore.New(), securedSettings()...)
 	root, alice := n.client(loginAs("root")), n.client(loginAs("alice"))
 	_, err := kadm.NewClient(root).CreateTopic(t.Context(), 1, 1, nil, "secret")
-	checkErr(t, err)
+	must.OK(t, err)
 	createBackup(t, root)
 	requests := map[string]*kmsg.DescribeClusterRequest{
 		"describe": storetag.DescribeBackups.NewRequest(struct{}{}),
@@ -774,7 +768,7 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 	allowed := func() (names []string) {
 		for name, req := range requests {
 			resp, err := req.RequestWith(t.Context(), alice)
-			checkErr(t, err)
+			must.OK(t, err)
 			if resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code {
 				names = append(names, name)
 			}
@@ -790,7 +784,7 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 	}{{kmsg.ACLOperationDescribe, []string{"describe"}}, {kmsg.ACLOperationAlter, []string{"describe", "start"}}} {
 		_, err := kadm.NewClient(root).CreateACLs(t.Context(),
 			kadm.NewACLs().Allow("User:alice").Clusters().Operations(test.operation))
-		checkErr(t, err)
+		must.OK(t, err)
 		if got := allowed(); !slices.Equal(got, test.want) {
 			t.Errorf("a user with %v may call %v, want %v", test.operation, got, test.want)
 		}
@@ -807,8 +801,8 @@ func TestEachRestoreUsesNewLeaderEpochs(t *testing.T) {
 	store := memstore.New()
 	n := startBackupNode(t, store)
 	_, err := n.admin().CreateTopic(t.Context(), 1, 1, nil, "orders")
-	checkErr(t, err)
-	checkErr(t, n.client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	must.OK(t, err)
+	must.OK(t, n.client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
 	createBackup(t, n.client())
 	var previous kafka.LeaderEpoch
 	for range 2 {
@@ -845,7 +839,7 @@ func TestRestoreDoesNotExpireTheOtherPoints(t *testing.T) {
 	catalog := restorepoint.NewCatalog(store)
 	aged := &restorepoint.Manifest{}
 	aged.ID = restorepoint.NewID(time.Now().Add(-72 * time.Hour))
-	checkErr(t, catalog.Complete(t.Context(), aged))
+	must.OK(t, catalog.Complete(t.Context(), aged))
 
 	client := startBackupNode(t, store, restoreSettings...).client()
 	createBackup(t, client)
@@ -896,7 +890,7 @@ func TestClientsCannotChangeTheRemoteLogMetadata(t *testing.T) {
 	ctx, n := t.Context(), startBackupNode(t, memstore.New(), securedSettings()...)
 	_, err := kadm.NewClient(n.client(loginAs("root"))).CreateACLs(ctx,
 		kadm.NewACLs().Allow("User:alice").Topics("*").Operations(kmsg.ACLOperationAll))
-	checkErr(t, err)
+	must.OK(t, err)
 	client := n.client(loginAs("alice"), kgo.DisableIdempotentWrite())
 	alice := kadm.NewClient(client)
 	err = client.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr()
@@ -914,7 +908,7 @@ func TestClientsCannotChangeTheRemoteLogMetadata(t *testing.T) {
 		t.Errorf("CreatePartitions: %v", err)
 	}
 	_, err = alice.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("1")}}, topic)
-	checkErr(t, err)
+	must.OK(t, err)
 	if got := n.shared.settings.Topic(topic).RetentionMs; got != -1 {
 		t.Errorf("got retention.ms=%d", got)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 )
 
 func TestCordonedLogDirsReceiveNoNewReplicas(t *testing.T) {
@@ -27,7 +28,7 @@ func TestCordonedLogDirsReceiveNoNewReplicas(t *testing.T) {
 		wantDirs := func(want string) {
 			t.Helper()
 			dirs, err := c.admin.ListLogDirs(t.Context(), []int32{2})
-			c.must(err)
+			must.OK(c.t, err)
 			got := ""
 			for _, d := range dirs {
 				got += fmt.Sprintf("[%s %d cordoned=%t]", d.Dir, d.Partitions, d.Cordoned)
@@ -40,7 +41,7 @@ func TestCordonedLogDirsReceiveNoNewReplicas(t *testing.T) {
 			t.Helper()
 			change := []kadm.AlterConfig{{Name: "cordoned.log.dirs", Value: &dirs}}
 			resp, err := adm.AlterBrokerConfigs(t.Context(), change, 2)
-			c.must(errors.Join(err, resp[0].Err))
+			must.OK(c.t, errors.Join(err, resp[0].Err))
 			time.Sleep(100 * time.Millisecond)
 		}
 		create := func(topic string, replicas int16) error {
@@ -48,7 +49,7 @@ func TestCordonedLogDirsReceiveNoNewReplicas(t *testing.T) {
 			time.Sleep(time.Second)
 			return err
 		}
-		c.must(create("first", 2))
+		must.OK(c.t, create("first", 2))
 		wantDirs("[/a 0 cordoned=true][/b 4 cordoned=false]")
 		moves, err := adm.AlterBrokerReplicaLogDirs(t.Context(), 2,
 			kadm.AlterReplicaLogDirsReq{"/a": {"first": {0: {}}}})
@@ -61,7 +62,7 @@ func TestCordonedLogDirsReceiveNoNewReplicas(t *testing.T) {
 			t.Errorf("a topic that needs the cordoned broker returned %v", err)
 		}
 		cordon("")
-		c.must(create("second", 2))
+		must.OK(c.t, create("second", 2))
 		wantDirs("[/a 4 cordoned=false][/b 4 cordoned=false]")
 
 		// The controller changes the setting of a stopped broker, but only to uncordon directories.
@@ -74,7 +75,7 @@ func TestCordonedLogDirsReceiveNoNewReplicas(t *testing.T) {
 				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "cordoned.log.dirs", Value: &dirs}},
 			}}
 			resp, err := peer.DoOnce(t.Context(), nodes[0].node.shared.controllerPeers(nil), "node1:9093", req)
-			c.must(err)
+			must.OK(c.t, err)
 			got := kerr.ErrorForCode(resp.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
 			if !errors.Is(got, want) {
 				t.Errorf("setting %s through the controller returned %v, want %v", dirs, got, want)

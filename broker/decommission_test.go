@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
@@ -44,20 +45,13 @@ func newDrainCluster(t *testing.T, nodes []*virtualNode) *drainCluster {
 	return &drainCluster{t, nodes, client, admin.New(client, admin.Options{})}
 }
 
-func (c *drainCluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 // image returns the metadata of node 2, which no test removes.
 func (c *drainCluster) image() *metadata.Image { return c.nodes[1].node.meta.metadata.Image() }
 
 func (c *drainCluster) createTopic(name string, partitions int32, replicas int16) {
 	c.t.Helper()
 	_, err := kadm.NewClient(c.client).CreateTopic(c.t.Context(), partitions, replicas, nil, name)
-	c.must(err)
+	must.OK(c.t, err)
 	time.Sleep(time.Second)
 }
 
@@ -91,7 +85,7 @@ func (c *drainCluster) keepProducing(topic string, kilobytes int) (stop func()) 
 func (c *drainCluster) alter(req operations.DecommissionRequest) {
 	c.t.Helper()
 	_, err := c.admin.AlterDecommissions(c.t.Context(), req)
-	c.must(err)
+	must.OK(c.t, err)
 }
 
 func (c *drainCluster) await(nodes ...int32) {
@@ -165,7 +159,7 @@ func TestDecommissionedActiveControllerStaysOutUntilItIsCanceledOrReplaced(t *te
 
 		decommission()
 		began := time.Now()
-		c.must(leaving.node.Shutdown(t.Context()))
+		must.OK(c.t, leaving.node.Shutdown(t.Context()))
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("the shutdown took %v", took)
 		}
@@ -204,7 +198,7 @@ func TestDeadNodesAreDecommissionedAcrossAControllerFailover(t *testing.T) {
 		startNodes(nodes...)
 		c := newDrainCluster(t, nodes)
 		c.createTopic("orders", 10, 3)
-		c.must(c.produce("orders", 100))
+		must.OK(c.t, c.produce("orders", 100))
 		c.nodes[4].stop()
 		c.alter(operations.DecommissionRequest{Keep: []operations.NodeRange{{First: 1, Last: 4}}})
 		c.nodes[0].stop()
@@ -225,7 +219,7 @@ func TestManualPlansAvoidALeavingBroker(t *testing.T) {
 		c.alter(operations.DecommissionRequest{Start: []int32{3}}) // The quorum needs node 3, so it stays registered.
 		time.Sleep(settleTime)
 		plan, err := c.admin.PlanBalance(t.Context(), admin.PartitionSelection{})
-		c.must(err)
+		must.OK(c.t, err)
 		for _, move := range plan.Partitions {
 			if slices.Contains(move.Replicas, 3) {
 				t.Errorf("the plan moves a replica to the leaving broker: %+v", move)
@@ -239,7 +233,7 @@ func (c *drainCluster) wantNoReplicationAlerts() {
 	c.t.Helper()
 	for _, n := range c.nodes {
 		var text strings.Builder
-		c.must(n.node.shared.metrics.Write(c.t.Context(), &text))
+		must.OK(c.t, n.node.shared.metrics.Write(c.t.Context(), &text))
 		for _, name := range []string{"underreplicatedpartitions", "underminisrpartitioncount"} {
 			if !strings.Contains(text.String(), "\nkafka_server_replicamanager_"+name+" 0\n") {
 				c.t.Errorf("the metric %s is not 0", name)
@@ -260,12 +254,12 @@ func TestMovesAreThrottledOnTopOfTheIncomingTraffic(t *testing.T) {
 				_, err := kadm.NewClient(c.client).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{
 					{Name: "moldau.balancer.throttle.bytes.per.second", Value: new(fmt.Sprint(limit))},
 				})
-				c.must(err)
+				must.OK(c.t, err)
 				// The new replica must not count for min.insync.replicas, or the producer would fail.
 				_, err = kadm.NewClient(c.client).CreateTopic(t.Context(), 1, 2,
 					map[string]*string{"min.insync.replicas": new("3")}, "orders")
-				c.must(err)
-				c.must(c.produce("orders", size))
+				must.OK(c.t, err)
+				must.OK(c.t, c.produce("orders", size))
 				tp := kafka.TopicPartition{Topic: "orders"}
 				leaving := slices.DeleteFunc(slices.Clone(c.image().Partition(tp).Replicas),
 					func(id kafka.NodeID) bool { return id == 2 })[0]

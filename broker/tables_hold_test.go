@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -41,7 +42,7 @@ func (n *testNode) fillHeldTopic(topic string) {
 		for range 10 {
 			b.Append(time.Now().UnixMilli(), nil, []byte(strings.Repeat("x", 100)))
 		}
-		checkErr(n.t, c.produceBatch(topic, 0, b.Build()))
+		must.OK(n.t, c.produceBatch(topic, 0, b.Build()))
 	}
 }
 
@@ -57,7 +58,7 @@ func (n *testNode) wantHeldFrom(topic string, want kafka.Offset, step string) {
 	eventually(n.t, "all records are committed", func() bool { return n.firstLog(topic).HighWatermark() == 50 })
 	log := n.firstLog(topic)
 	_, err := log.DeleteOldSegments(time.Now())
-	checkErr(n.t, err)
+	must.OK(n.t, err)
 	if got := log.LogStartOffset(); got != want {
 		n.t.Fatalf("%s: the log starts at %d, want %d", step, got, want)
 	}
@@ -75,7 +76,7 @@ func TestTableHoldsBackRetentionOnEveryReplica(t *testing.T) {
 		t.Helper()
 		result, err := kadm.NewClient(client).AlterPartitionAssignments(t.Context(),
 			kadm.AlterPartitionAssignmentsReq{"events": {0: brokers}})
-		checkErr(t, cmp.Or(err, result.Error()))
+		must.OK(t, cmp.Or(err, result.Error()))
 		for _, n := range c.nodes {
 			eventually(t, "the reassignment is complete", func() bool {
 				_, hasLog := n.broker.logs.Log(eventsPartition)
@@ -126,7 +127,7 @@ func TestTableHoldsBackRetentionAfterRestartMoveAndRebuild(t *testing.T) {
 
 	setRetention := func(bytes int64) {
 		t.Helper()
-		checkErr(t, n.alterTopic(moved.Topic, "retention.bytes", fmt.Sprint(bytes)))
+		must.OK(t, n.alterTopic(moved.Topic, "retention.bytes", fmt.Sprint(bytes)))
 		eventually(t, "the log has the new retention", func() bool {
 			return n.firstLog(moved.Topic).Config().RetentionBytes == bytes
 		})

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/lake/source"
@@ -123,7 +124,7 @@ func TestRecordsAtReusedOffsetsAreHeld(t *testing.T) {
 	n.produce("events", 0, 7)
 	log := n.firstLog("events")
 	_, err := log.Lead(1)
-	checkErr(t, err)
+	must.OK(t, err)
 	progress := tableUpTo(20)
 	progress.LeaderEpochs = map[int32]kafka.LeaderEpoch{0: 0}
 	b.Publish(awaitTable(t, b, "events").ID, progress)
@@ -137,7 +138,7 @@ func TestTablesAreNotWrittenToAnUnmountedStore(t *testing.T) {
 	store := memstore.New()
 	n, b := startTableNode(t, store)
 	eventually(t, "the store is writable", func() bool { return b.CheckWritable() == nil })
-	checkErr(t, store.Delete(t.Context(), "_moldau/owners/1"))
+	must.OK(t, store.Delete(t.Context(), "_moldau/owners/1"))
 	_ = n.broker.tier.CheckOwner(t.Context()) // The broker repeats this check every few seconds.
 	if b.CheckWritable() == nil {
 		t.Error("the store is writable although its owner object is gone")

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -19,12 +20,6 @@ func TestTransactionsSurviveCoordinatorFailure(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	c := newTestCluster(t, 3, staticVoters, "transaction.state.log.num.partitions=1",
 		"transaction.state.log.replication.factor=3")
 	c.start(0, 1, 2)
@@ -42,7 +37,7 @@ func TestTransactionsSurviveCoordinatorFailure(t *testing.T) {
 		kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort, kgo.TryCommit,
 	} {
 		for id, p := range producers {
-			must(p.BeginTransaction())
+			must.OK(t, p.BeginTransaction())
 			var records []*kgo.Record
 			for partition := range int32(3) {
 				value := fmt.Sprint(id, " ", round, partition)
@@ -51,7 +46,7 @@ func TestTransactionsSurviveCoordinatorFailure(t *testing.T) {
 					want = append(want, value)
 				}
 			}
-			must(p.ProduceSync(ctx, records...).FirstErr())
+			must.OK(t, p.ProduceSync(ctx, records...).FirstErr())
 		}
 		if round == 2 {
 			index := c.leaderOf(kafka.TransactionStateTopic)
@@ -59,14 +54,14 @@ func TestTransactionsSurviveCoordinatorFailure(t *testing.T) {
 			c.nodes[index] = nil
 		}
 		for _, p := range producers {
-			must(p.EndTransaction(ctx, end))
+			must.OK(t, p.EndTransaction(ctx, end))
 		}
 	}
 	var got []string
 	for reader := c.client(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		quick); len(got) < len(want); {
 		reader.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
-		must(ctx.Err())
+		must.OK(t, ctx.Err())
 	}
 	slices.Sort(got)
 	slices.Sort(want)

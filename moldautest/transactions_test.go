@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -39,7 +40,7 @@ func newTxnFixture(t *testing.T, client func(...kgo.Opt) *kgo.Client) *txnFixtur
 	x.producer = client(kgo.TransactionalID("x"), kgo.TransactionTimeout(transactionTimeout),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	_, _, err := x.producer.ProducerID(t.Context())
-	x.must(err)
+	must.OK(x.t, err)
 	return x
 }
 
@@ -57,16 +58,9 @@ func onThreeBrokers(t *testing.T, test func(x *txnFixture), settings ...string) 
 	})
 }
 
-func (x *txnFixture) must(err error) {
-	x.t.Helper()
-	if err != nil {
-		x.t.Fatal(err)
-	}
-}
-
 func (x *txnFixture) write(cl *kgo.Client, value string) {
 	x.t.Helper()
-	x.must(cl.ProduceSync(x.t.Context(), &kgo.Record{Topic: "t", Partition: x.partition, Value: []byte(value)}).
+	must.OK(x.t, cl.ProduceSync(x.t.Context(), &kgo.Record{Topic: "t", Partition: x.partition, Value: []byte(value)}).
 		FirstErr())
 }
 
@@ -74,14 +68,14 @@ func (x *txnFixture) write(cl *kgo.Client, value string) {
 // with the value "behind", which read_committed consumers cannot see until the transaction ends.
 func (x *txnFixture) begin() {
 	x.t.Helper()
-	x.must(x.producer.BeginTransaction())
+	must.OK(x.t, x.producer.BeginTransaction())
 	x.write(x.producer, "inside")
 	x.write(x.client(kgo.RecordPartitioner(kgo.ManualPartitioner())), "behind")
 }
 
 func (x *txnFixture) commit() {
 	x.t.Helper()
-	x.must(x.producer.EndTransaction(x.t.Context(), kgo.TryCommit))
+	must.OK(x.t, x.producer.EndTransaction(x.t.Context(), kgo.TryCommit))
 }
 
 // wantRead checks the values that a read_committed consumer receives within the given time.
@@ -135,12 +129,12 @@ func TestTransactionWhoseStateFillsMaxRecordSizeIsAbortedOnTimeout(t *testing.T)
 				ProducerID:               -1,
 				ProducerEpoch:            -1,
 			}).RequestWith(t.Context(), cl)
-			x.must(err)
+			must.OK(x.t, err)
 			added, err := (&kmsg.AddPartitionsToTxnRequest{
 				TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
 				Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}},
 			}).RequestWith(t.Context(), cl)
-			x.must(err)
+			must.OK(x.t, err)
 			if added.Topics[0].Partitions[0].ErrorCode != 0 {
 				break
 			}
@@ -175,7 +169,7 @@ func TestTransactionWaitsForMarkersOfPreviousTransaction(t *testing.T) {
 		x.leader.Inject(moldautest.Fault{Delay: 50 * time.Millisecond}, "WriteTxnMarkers")
 		produces := x.leader.Inject(moldautest.Fault{Delay: time.Nanosecond}, "Produce")
 		x.commit()
-		x.must(x.producer.BeginTransaction())
+		must.OK(x.t, x.producer.BeginTransaction())
 		x.write(x.producer, "next")
 		if produces.Hits() != 1 {
 			x.t.Errorf("the batch was sent %d times", produces.Hits())
@@ -187,8 +181,8 @@ func TestTransactionWaitsForMarkersOfPreviousTransaction(t *testing.T) {
 			ProducerEpoch:            -1,
 		}
 		resp, err := successor.RequestWith(x.t.Context(), x.client().Broker(x.coordinator.ID()))
-		x.must(err)
-		x.must(kerr.ErrorForCode(resp.ErrorCode))
+		must.OK(x.t, err)
+		must.OK(x.t, kerr.ErrorForCode(resp.ErrorCode))
 	})
 }
 
@@ -198,7 +192,7 @@ func TestTransactionCommitsAfterTopicDeletion(t *testing.T) {
 		x.begin()
 		admin := kadm.NewClient(x.client())
 		_, err := admin.DeleteTopic(x.t.Context(), "t")
-		x.must(err)
+		must.OK(x.t, err)
 		x.commit()
 		time.Sleep(5 * time.Second)
 		described, err := admin.DescribeTransactions(x.t.Context(), "x")
@@ -258,7 +252,7 @@ func TestDelayedCommitMarkerDoesNotCommitNextTransaction(t *testing.T) {
 		x.commit()
 		x.begin()
 		id, epoch, err := x.producer.ProducerID(x.t.Context())
-		x.must(err)
+		must.OK(x.t, err)
 		late := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
 			ProducerID:    id,
 			ProducerEpoch: epoch,
@@ -267,12 +261,12 @@ func TestDelayedCommitMarkerDoesNotCommitNextTransaction(t *testing.T) {
 		}}}
 		resp, err := late.RequestWith(x.t.Context(), x.client(kgo.ClientID(fmt.Sprintf("broker-%d-txn-marker-sender",
 			x.coordinator.ID()))).Broker(x.leader.ID()))
-		x.must(err)
+		must.OK(x.t, err)
 		err = kerr.ErrorForCode(resp.Markers[0].Topics[0].Partitions[0].ErrorCode)
 		if !errors.Is(err, kerr.RequestTimedOut) {
 			x.t.Errorf("the late marker: %v", err)
 		}
-		x.must(x.producer.EndTransaction(x.t.Context(), kgo.TryAbort))
+		must.OK(x.t, x.producer.EndTransaction(x.t.Context(), kgo.TryAbort))
 		x.wantRead(time.Minute, "inside", "behind", "behind")
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/streams"
@@ -100,17 +101,11 @@ func startSecuredBroker(t *testing.T) string {
 // committed a result and a dead letter.
 func runWithout(t *testing.T, address, application string, missing permission, settings streams.Config) error {
 	t.Parallel()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	in, names, out, dead := application+".in", application+".names", application+".out", application+".dead"
 	root, err := kgo.NewClient(kgo.SeedBrokers(address), loginAs("root"),
 		kgo.ConsumeTopics(out), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.MetadataMinAge(10*time.Millisecond))
-	must(err)
+	must.OK(t, err)
 	defer root.Close()
 	grant := kmsg.NewPtrCreateACLsRequest()
 	for p := range documentedPermissions {
@@ -122,11 +117,11 @@ func runWithout(t *testing.T, address, application string, missing permission, s
 		}
 	}
 	_, err = grant.RequestWith(t.Context(), root)
-	must(err)
+	must.OK(t, err)
 	// The topics follow the ACLs in the metadata log, so the broker has applied both when it accepts the records.
 	_, err = kadm.NewClient(root).CreateTopics(t.Context(), 1, 1, nil, in, names, out, dead)
-	must(err)
-	must(root.ProduceSync(t.Context(), record(in, "a", "one"), record(in, "a", "1")).FirstErr())
+	must.OK(t, err)
+	must.OK(t, root.ProduceSync(t.Context(), record(in, "a", "one"), record(in, "a", "1")).FirstErr())
 
 	topology := streams.New(application, streams.DeadLetterTopic(dead))
 	streams.GlobalTableFrom[string, string](topology, names, streams.StoreName("names"))

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -22,7 +23,7 @@ import (
 func (w *fixture) dump(path string, o DumpOptions) []Entry {
 	w.t.Helper()
 	var entries []Entry
-	w.must(dump(w.t.Context(), w.fs, path, o, func(e Entry) error {
+	must.OK(w.t, dump(w.t.Context(), w.fs, path, o, func(e Entry) error {
 		entries = append(entries, e)
 		return nil
 	}))
@@ -138,12 +139,12 @@ func TestDumpRedactsCredentialsByDefault(t *testing.T) {
 	text := func(secrets bool) string {
 		data, err := json.Marshal(w.dump(testMetadataDir+"/00000000000000000000.log",
 			DumpOptions{Records: true, Secrets: secrets}))
-		w.must(err)
+		must.OK(w.t, err)
 		m, err := loadMetadata(t.Context(), w.fs, []string{testDir}, MetadataOptions{Secrets: secrets},
 			func(f *Finding) { t.Error(f) })
-		w.must(err)
+		must.OK(w.t, err)
 		tree, err := json.Marshal(m.Root)
-		w.must(err)
+		must.OK(w.t, err)
 		return string(data) + string(tree)
 	}
 	s := text(false)
@@ -161,7 +162,7 @@ func TestMetadataTreeNodeIsFoundByPath(t *testing.T) {
 	w := newFixture(t)
 	m, err := loadMetadata(t.Context(), w.fs, []string{testMetadataDir}, MetadataOptions{},
 		func(f *Finding) { t.Error(f) })
-	w.must(err)
+	must.OK(w.t, err)
 	for path, want := range map[string]string{
 		"/topics/events/id":                  `"` + testTopicID.String() + `"`,
 		"topics/events/partitions/0/isr/":    "[1]",
@@ -292,7 +293,7 @@ func FuzzDump(f *testing.F) {
 		w.write(path, data)
 		o := DumpOptions{Kind: kinds[int(kind)%len(kinds)], Topic: topic, Records: true}
 		n := 0
-		w.must(dump(context.Background(), fsys, path, o, func(e Entry) error {
+		must.OK(w.t, dump(context.Background(), fsys, path, o, func(e Entry) error {
 			n++
 			_, err := json.Marshal(e)
 			return err
@@ -322,7 +323,7 @@ func FuzzVerify(f *testing.F) {
 		var files []string
 		for _, dir := range []string{testDir, testPartitionDir, testMetadataDir} {
 			entries, err := w.fs.ReadDir(dir)
-			w.must(err)
+			must.OK(w.t, err)
 			for _, e := range entries {
 				if !e.IsDir() {
 					files = append(files, filepath.Join(dir, e.Name()))

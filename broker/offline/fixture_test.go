@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -62,8 +63,8 @@ func buildTemplate(t testing.TB) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
 	w := &fixture{t: t, fs: fsys}
-	w.must(w.fs.MkdirAll(testMetadataDir, 0o755))
-	w.must(checkpoint.WriteMetaProperties(w.fs, testDir, checkpoint.MetaProperties{
+	must.OK(w.t, w.fs.MkdirAll(testMetadataDir, 0o755))
+	must.OK(w.t, checkpoint.WriteMetaProperties(w.fs, testDir, checkpoint.MetaProperties{
 		Version: 1, ClusterID: "cluster", NodeID: 1, DirectoryID: testDirectory,
 	}, time.UnixMilli(0)))
 	w.writeMetadata()
@@ -71,17 +72,10 @@ func buildTemplate(t testing.TB) *memfs.FS {
 	return fsys
 }
 
-func (w *fixture) must(err error) {
-	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-}
-
 // writeMetadata writes a bootstrap snapshot and a metadata log that registers the broker and creates the topic.
 func (w *fixture) writeMetadata() {
 	w.t.Helper()
-	w.must(quorum.Format(w.fs, testDir, quorum.FormatOptions{Records: []metadata.Record{
+	must.OK(w.t, quorum.Format(w.fs, testDir, quorum.FormatOptions{Records: []metadata.Record{
 		&metadata.FeatureLevelRecord{
 			Name:  metadata.FeatureMetadataVersion,
 			Level: int16(metadata.NewestMetadataVersion),
@@ -159,7 +153,7 @@ func (w *fixture) storage() *storage.Manager {
 		ConfigFor: func(string) *config.Topic { return topic },
 		Now:       func() time.Time { return time.UnixMilli(2_000_000) },
 	})
-	w.must(err)
+	must.OK(w.t, err)
 	return m
 }
 
@@ -167,7 +161,7 @@ func (w *fixture) writeEvents() {
 	w.t.Helper()
 	m := w.storage()
 	l, err := m.Create(kafka.TopicPartition{Topic: "events"}, testTopicID, testDirectory)
-	w.must(err)
+	must.OK(w.t, err)
 	sequence := map[kafka.ProducerID]int32{}
 	put := func(epoch kafka.LeaderEpoch, producer kafka.ProducerID, transactional bool, codec compress.Codec) {
 		o := record.NewOptions(0)
@@ -186,13 +180,13 @@ func (w *fixture) writeEvents() {
 				record.Header{Key: "h", Value: []byte{0xff}})
 		}
 		_, err := l.AppendAsLeader(b.Build(), epoch, producerstate.Append{})
-		w.must(err)
+		must.OK(w.t, err)
 	}
 	end := func(epoch kafka.LeaderEpoch, producer kafka.ProducerID, commit bool) {
 		b := record.NewEndTxnBatch(record.EndTxnMarker{Commit: commit, CoordinatorEpoch: 2},
 			1_000_000+int64(l.LogEndOffset())*10, producer, 3)
 		_, err := l.AppendAsLeader(b, epoch, producerstate.Append{Origin: record.Coordinator})
-		w.must(err)
+		must.OK(w.t, err)
 	}
 	for i := range 60 {
 		epoch := kafka.LeaderEpoch(i / 20)
@@ -202,18 +196,18 @@ func (w *fixture) writeEvents() {
 		end(epoch, 200, i%2 == 0)
 	}
 	l.SetHighWatermark(l.LogEndOffset())
-	w.must(m.Close(context.Background(), 42))
+	must.OK(w.t, m.Close(context.Background(), 42))
 }
 
 func (w *fixture) write(path string, data []byte) {
 	w.t.Helper()
-	w.must(vfs.WriteFile(w.fs, path, data))
+	must.OK(w.t, vfs.WriteFile(w.fs, path, data))
 }
 
 func (w *fixture) read(path string) []byte {
 	w.t.Helper()
 	data, err := vfs.ReadFile(w.fs, path)
-	w.must(err)
+	must.OK(w.t, err)
 	return data
 }
 
@@ -221,7 +215,7 @@ func (w *fixture) read(path string) []byte {
 func (w *fixture) segments() []kafka.Offset {
 	w.t.Helper()
 	f, err := scanPartitionDir(w.fs, testPartitionDir)
-	w.must(err)
+	must.OK(w.t, err)
 	var bases []kafka.Offset
 	for _, s := range f.segments {
 		bases = append(bases, s.base)
@@ -260,6 +254,6 @@ func (w *fixture) verify(dirs ...string) (findings []*Finding, s *Summary) {
 		},
 	}
 	s, err := v.verify(w.t.Context(), dirs)
-	w.must(err)
+	must.OK(w.t, err)
 	return findings, s
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -50,7 +51,7 @@ func (w *fixture) list() (partitions []Partition, findings []*Finding) {
 			findings = append(findings, f)
 		}
 	})
-	w.must(err)
+	must.OK(w.t, err)
 	return partitions, findings
 }
 
@@ -68,7 +69,7 @@ func TestListReportsDamageAtLogEnd(t *testing.T) {
 			position := 0
 			for {
 				size, err := record.PeekSize(log[position:])
-				w.must(err)
+				must.OK(w.t, err)
 				if position+size == len(log) {
 					break
 				}

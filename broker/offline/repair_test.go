@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -20,9 +21,9 @@ import (
 func (w *fixture) repair() []*Repair {
 	w.t.Helper()
 	repairs, err := findRepairs(w.t.Context(), w.fs, []string{testDir})
-	w.must(err)
+	must.OK(w.t, err)
 	for _, r := range repairs {
-		w.must(r.Apply())
+		must.OK(w.t, r.Apply())
 	}
 	return repairs
 }
@@ -39,16 +40,16 @@ func (w *fixture) readEvents() (end kafka.Offset, records int) {
 	end = l.LogEndOffset()
 	for next := l.LogStartOffset(); next < end; {
 		s, err := l.Read(next, math.MaxInt32, end, true)
-		w.must(err)
+		must.OK(w.t, err)
 		b, err := s.ReadAll(nil)
 		s.Release()
-		w.must(err)
+		must.OK(w.t, err)
 		if len(b) == 0 {
 			w.t.Fatalf("no batch at offset %d; the log ends at %d", next, end)
 		}
 		for len(b) > 0 {
 			batch, rest, err := record.Read(b)
-			w.must(err)
+			must.OK(w.t, err)
 			if err := batch.Check(); err != nil || batch.BaseOffset() != next {
 				w.t.Fatalf("got base offset %d, want %d: %v", batch.BaseOffset(), next, err)
 			}
@@ -57,7 +58,7 @@ func (w *fixture) readEvents() (end kafka.Offset, records int) {
 			records = records + int(batch.Count())
 		}
 	}
-	w.must(m.Close(context.Background(), 43))
+	must.OK(w.t, m.Close(context.Background(), 43))
 	return end, records
 }
 
@@ -121,7 +122,7 @@ func TestRepairKeepsReadableBatches(t *testing.T) {
 				path := w.file(n, segment.LogSuffix)
 				before := w.read(path)
 				if damage == nil {
-					w.must(w.fs.Remove(path))
+					must.OK(w.t, w.fs.Remove(path))
 				} else {
 					w.edit(path, damage)
 				}
@@ -164,12 +165,12 @@ func TestRepairRejectsDataLossOnReplicatedPartition(t *testing.T) {
 		})
 		damaged := w.read(path)
 		repairs, err := findRepairs(t.Context(), w.fs, []string{dir})
-		w.must(err)
+		must.OK(w.t, err)
 		if err := repairs[0].Apply(); err == nil || !bytes.Equal(w.read(path), damaged) {
 			t.Fatalf("repair of %s dropped records that another replica has: %v", dir, err)
 		}
 		repairs[0].DespiteReplicas = true
-		w.must(repairs[0].Apply())
+		must.OK(w.t, repairs[0].Apply())
 		w.readEvents()
 	}
 }
@@ -199,7 +200,7 @@ func TestRepairOfMetadataLogNeverDropsRecords(t *testing.T) {
 	})
 	damaged := w.read(path)
 	repairs, err := findRepairs(t.Context(), w.fs, []string{testDir})
-	w.must(err)
+	must.OK(w.t, err)
 	if len(repairs) != 1 || repairs[0].Apply() == nil || !bytes.Equal(w.read(path), damaged) {
 		t.Errorf("want one repair that fails without changing the log, got %+v", repairs)
 	}
@@ -212,10 +213,10 @@ func TestRepairAcceptsPartitionDirWithoutSegments(t *testing.T) {
 	w := newFixture(t)
 	partitionDir := testPartitionDir
 	entries, err := w.fs.ReadDir(partitionDir)
-	w.must(err)
+	must.OK(w.t, err)
 	for _, e := range entries {
 		if filepath.Ext(e.Name()) == segment.LogSuffix {
-			w.must(w.fs.Remove(filepath.Join(partitionDir, e.Name())))
+			must.OK(w.t, w.fs.Remove(filepath.Join(partitionDir, e.Name())))
 		}
 	}
 	for _, dir := range []string{testDir, partitionDir} {

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -37,11 +38,11 @@ func TestVerifyAcceptsOffloadedLog(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t)
 	for _, suffix := range []string{".index", ".timeindex", ".txnindex", ".log"} {
-		w.must(w.fs.Remove(w.file(0, suffix)))
+		must.OK(w.t, w.fs.Remove(w.file(0, suffix)))
 	}
 	w.write(testDir+"/remote-log-metadata.snapshot", []byte("snapshot"))
 	for _, dir := range []string{"/.remote-cache", "/remote-log-index-cache"} {
-		w.must(w.fs.MkdirAll(testDir+dir, 0o755))
+		must.OK(w.t, w.fs.MkdirAll(testDir+dir, 0o755))
 		w.write(testDir+dir+"/00000000000000000000.log", []byte("partial"))
 	}
 	if findings, _ := w.verify(); len(findings) > 0 {
@@ -125,7 +126,7 @@ var damages = []struct {
 		n := len(w.segments()) - 1
 		w.edit(w.file(n, ".log"), func(b []byte) []byte { return b[:len(b)-7] })
 		w.removeCleanShutdown()
-		w.must(w.fs.Remove(testPartitionDir + "/00000000000000000600.snapshot"))
+		must.OK(w.t, w.fs.Remove(testPartitionDir+"/00000000000000000600.snapshot"))
 		for _, name := range []string{checkpoint.HighWatermarkFile, checkpoint.RecoveryPointFile} {
 			w.write(testDir+"/"+name, []byte("0\n1\nevents 0 590\n"))
 		}
@@ -134,7 +135,7 @@ var damages = []struct {
 		n := len(w.segments()) - 1
 		w.edit(w.file(n, ".log"), func(b []byte) []byte { return b[:nthBatch(b, 2)] })
 		for _, suffix := range []string{".index", ".timeindex", ".txnindex"} {
-			w.must(vfs.RemoveIfExists(w.fs, w.file(n, suffix)))
+			must.OK(w.t, vfs.RemoveIfExists(w.fs, w.file(n, suffix)))
 		}
 		w.edit(testDir+"/"+checkpoint.HighWatermarkFile, func([]byte) []byte { return []byte("0\n1\nevents 0 10\n") })
 	}, []string{"error recovery-point-beyond-end", "warning producer-snapshot-beyond-end"}},
@@ -162,12 +163,12 @@ var damages = []struct {
 	}, []string{"warning batch-max-timestamp", "error timeindex-mismatch"}},
 	{"a missing segment", func(w *fixture) {
 		for _, suffix := range []string{".log", ".index", ".timeindex", ".txnindex"} {
-			w.must(vfs.RemoveIfExists(w.fs, w.fileAfterRemoval(1, suffix)))
+			must.OK(w.t, vfs.RemoveIfExists(w.fs, w.fileAfterRemoval(1, suffix)))
 		}
 	}, []string{"error offset-gap"}},
 	{"a gap in a log that was compacted in the past", func(w *fixture) {
 		for _, suffix := range []string{".log", ".index", ".timeindex", ".txnindex"} {
-			w.must(vfs.RemoveIfExists(w.fs, w.fileAfterRemoval(1, suffix)))
+			must.OK(w.t, vfs.RemoveIfExists(w.fs, w.fileAfterRemoval(1, suffix)))
 		}
 		w.write(testDir+"/"+checkpoint.CleanerOffsetFile, []byte("0\n1\nevents 0 600\n"))
 	}, nil},
@@ -176,7 +177,7 @@ var damages = []struct {
 			at, end := nthBatch(b, 3), nthBatch(b, 4)
 			return slices.Concat(b[:end], b[at:end], b[end:])
 		})
-		w.must(w.fs.Remove(w.file(1, ".index")))
+		must.OK(w.t, w.fs.Remove(w.file(1, ".index")))
 	}, []string{"error offset-order", "warning index-missing"}},
 	{"a decreasing leader epoch", func(w *fixture) {
 		n := len(w.segments()) - 1
@@ -186,7 +187,7 @@ var damages = []struct {
 		})
 	}, []string{"error leader-epoch-order"}},
 	{"an index that is missing", func(w *fixture) {
-		w.must(w.fs.Remove(w.file(1, ".index")))
+		must.OK(w.t, w.fs.Remove(w.file(1, ".index")))
 	}, []string{"warning index-missing"}},
 	{"an index without its log", func(w *fixture) {
 		w.write(testPartitionDir+"/00000000000000099999.index", []byte("12345678"))
@@ -228,7 +229,7 @@ var damages = []struct {
 		})
 	}, []string{"error index-order"}},
 	{"a missing transaction index", func(w *fixture) {
-		w.must(w.fs.Remove(w.file(0, ".txnindex")))
+		must.OK(w.t, w.fs.Remove(w.file(0, ".txnindex")))
 	}, []string{"error txnindex-missing-entry"}},
 	{"a transaction that was not aborted", func(w *fixture) {
 		w.edit(w.file(0, ".txnindex"), func(b []byte) []byte {
@@ -261,19 +262,19 @@ var damages = []struct {
 		})
 	}, []string{"error leader-epoch-mismatch"}},
 	{"a missing leader epoch checkpoint", func(w *fixture) {
-		w.must(w.fs.Remove(testPartitionDir + "/" + leaderepoch.File))
+		must.OK(w.t, w.fs.Remove(testPartitionDir+"/"+leaderepoch.File))
 	}, []string{"error leader-epoch-mismatch"}},
 	{"a directory without files", func(w *fixture) {
-		w.must(w.fs.RemoveAll(testPartitionDir))
-		w.must(w.fs.MkdirAll(testPartitionDir, 0o755))
-		w.must(checkpoint.WritePartitionMetadata(w.fs, testPartitionDir,
+		must.OK(w.t, w.fs.RemoveAll(testPartitionDir))
+		must.OK(w.t, w.fs.MkdirAll(testPartitionDir, 0o755))
+		must.OK(w.t, checkpoint.WritePartitionMetadata(w.fs, testPartitionDir,
 			checkpoint.PartitionMetadata{TopicID: testTopicID}))
 	}, []string{"error no-segments"}},
 	{"a directory that is missing", func(w *fixture) {
-		w.must(w.fs.RemoveAll(testPartitionDir))
+		must.OK(w.t, w.fs.RemoveAll(testPartitionDir))
 	}, []string{"error partition-missing"}},
 	{"a wrong topic ID", func(w *fixture) {
-		w.must(checkpoint.WritePartitionMetadata(w.fs, testPartitionDir,
+		must.OK(w.t, checkpoint.WritePartitionMetadata(w.fs, testPartitionDir,
 			checkpoint.PartitionMetadata{TopicID: kafka.UUID{15: 99}}))
 	}, []string{"error topic-id-mismatch"}},
 	{"a malformed topic ID", func(w *fixture) {
@@ -283,7 +284,7 @@ var damages = []struct {
 		w.copyDir(testPartitionDir, "/data/unknown-0")
 	}, []string{"warning stray"}},
 	{"meta.properties that is missing", func(w *fixture) {
-		w.must(w.fs.Remove(testDir + "/meta.properties"))
+		must.OK(w.t, w.fs.Remove(testDir+"/meta.properties"))
 	}, []string{"error meta-properties"}},
 	{"meta.properties without node id", func(w *fixture) {
 		w.write(testDir+"/meta.properties", []byte("version=1\ncluster.id=x\n"))
@@ -321,11 +322,12 @@ var damages = []struct {
 	{"a torn metadata snapshot", func(w *fixture) {
 		w.edit(testMetadataDir+"/00000000000000000000-0000000000.checkpoint",
 			func(b []byte) []byte { return b[:len(b)/2] })
-		w.must(w.fs.Rename(testMetadataDir+"/00000000000000000000-0000000000.checkpoint",
+		must.OK(w.t, w.fs.Rename(testMetadataDir+"/00000000000000000000-0000000000.checkpoint",
 			testMetadataDir+"/00000000000000000003-0000000001.checkpoint"))
 	}, []string{"error metadata-snapshot-corrupt"}},
 	{"a gap at the start of the metadata log", func(w *fixture) {
-		w.must(w.fs.Rename(testMetadataDir+"/00000000000000000000.log", testMetadataDir+"/00000000000000000004.log"))
+		must.OK(w.t, w.fs.Rename(testMetadataDir+"/00000000000000000000.log",
+			testMetadataDir+"/00000000000000000004.log"))
 	}, []string{"error metadata-gap", "error offset-order"}},
 }
 
@@ -342,25 +344,25 @@ func (w *fixture) fileAfterRemoval(n int, suffix string) string {
 // removedSegmentBase returns the base offset of the segment whose .log file is missing, or -1.
 func (w *fixture) removedSegmentBase() int64 {
 	f, err := scanPartitionDir(w.fs, testPartitionDir)
-	w.must(err)
+	must.OK(w.t, err)
 	for _, orphan := range f.orphans {
 		var base int64
 		_, err := fmt.Sscanf(filepath.Base(orphan), "%d.", &base)
-		w.must(err)
+		must.OK(w.t, err)
 		return base
 	}
 	return -1
 }
 
 func (w *fixture) removeCleanShutdown() {
-	w.must(w.fs.Remove(testDir + "/" + checkpoint.CleanShutdownFile))
+	must.OK(w.t, w.fs.Remove(testDir+"/"+checkpoint.CleanShutdownFile))
 }
 
 func (w *fixture) copyDir(from, to string) {
 	w.t.Helper()
-	w.must(w.fs.MkdirAll(to, 0o755))
+	must.OK(w.t, w.fs.MkdirAll(to, 0o755))
 	entries, err := w.fs.ReadDir(from)
-	w.must(err)
+	must.OK(w.t, err)
 	for _, e := range entries {
 		w.write(filepath.Join(to, e.Name()), w.read(filepath.Join(from, e.Name())))
 	}

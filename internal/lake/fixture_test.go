@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -137,7 +138,7 @@ func (f *fixture) registry(_ context.Context, _, target string, _ []byte, out an
 	case f.registryErr != nil:
 		return f.registryErr
 	case ok:
-		return json.Unmarshal(must(json.Marshal(response)), out)
+		return json.Unmarshal(must.Get(json.Marshal(response)), out)
 	}
 	return &httperror.Error{Code: 40403, Message: "not found"}
 }
@@ -248,7 +249,7 @@ func (f *fixture) mustIngest() {
 }
 
 func (f *fixture) load() *table.Table {
-	return must(table.StoreCatalog{}.Load(f.t.Context(), table.DirectoryOf(f.store, "t", kafka.UUID{1}), nil))
+	return must.Get(table.StoreCatalog{}.Load(f.t.Context(), table.DirectoryOf(f.store, "t", kafka.UUID{1}), nil))
 }
 
 // testRow maps the path of each leaf that is not null to its values as text, separated by commas.
@@ -256,7 +257,7 @@ type testRow map[string]string
 
 // rows reads a table as a query engine would, and applies the equality deletes.
 func (f *fixture) rows(t *table.Table) (rows []testRow) {
-	files := must(t.Inventory(f.t.Context(), func() {})).Files
+	files := must.Get(t.Inventory(f.t.Context(), func() {})).Files
 	deletedAt := map[string]int64{}
 	for _, file := range files {
 		for _, r := range f.readFile(t, file) {
@@ -276,7 +277,7 @@ func (f *fixture) rows(t *table.Table) (rows []testRow) {
 }
 
 func (f *fixture) readFile(t *table.Table, file *table.File) (rows []testRow) {
-	data := must(objstore.ReadAll(f.t.Context(), f.store, must(t.Dir.Key(file.URL)), math.MaxInt32))
+	data := must.Get(objstore.ReadAll(f.t.Context(), f.store, must.Get(t.Dir.Key(file.URL)), math.MaxInt32))
 	reader := parquet.NewGenericReader[any](bytes.NewReader(data))
 	paths := reader.Schema().Columns()
 	for buffer := make([]parquet.Row, 1); ; {
@@ -293,13 +294,6 @@ func (f *fixture) readFile(t *table.Table, file *table.File) (rows []testRow) {
 		if errors.Is(err, io.EOF) {
 			return rows
 		}
-		must(0, err)
+		must.Get(0, err)
 	}
-}
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
 }

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/objstore/memstore"
@@ -168,9 +169,9 @@ func TestVanishedTableIsNotReplaced(t *testing.T) {
 	f := newFixture(t, config.TableAppend, 1)
 	f.produceValues("a")
 	task := f.newTask()
-	must(task.ingest(t.Context()))
+	must.Get(task.ingest(t.Context()))
 	for _, key := range f.keys("") {
-		must(0, f.store.Delete(t.Context(), key))
+		must.Get(0, f.store.Delete(t.Context(), key))
 	}
 	_, err := task.ingest(t.Context())
 	task.report(activity{result: &task.ingestErr}, err)
@@ -263,7 +264,7 @@ func TestSlowBatchDoesNotHoldWorker(t *testing.T) {
 			task := f.newTask()
 			for more := true; more; {
 				began := time.Now()
-				more = must(task.ingest(t.Context()))
+				more = must.Get(task.ingest(t.Context()))
 				if time.Since(began) > 2*maxRoundTime+2*f.registryDelay {
 					t.Errorf("a round of the mode %s took %v", mode, time.Since(began))
 				}
@@ -291,7 +292,7 @@ func TestRejectedCommitsDoNotFillStore(t *testing.T) {
 		t.Errorf("got the files %q, want one committed file and one orphan", files)
 	}
 	f.store.SetFaults(memstore.Faults{})
-	must(task.ingest(t.Context()))
+	must.Get(task.ingest(t.Context()))
 	f.expectRows(testRow{"value": "a"}, testRow{"value": "b"})
 }
 

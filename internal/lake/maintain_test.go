@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/lake/table"
 )
@@ -18,7 +19,7 @@ func (f *fixture) newMaintainer(n int) *maintainer {
 		f.mustIngest()
 	}
 	m := &maintainer{task: f.newTask()}
-	must(m.load(f.t.Context()))
+	must.Get(m.load(f.t.Context()))
 	return m
 }
 
@@ -27,7 +28,7 @@ func TestLostFileDoesNotStopMerges(t *testing.T) {
 	m := f.newMaintainer(5)
 	lost := f.keys(".parquet")[2]
 	data, _ := f.store.Get(lost)
-	must(0, f.store.Delete(t.Context(), lost))
+	must.Get(0, f.store.Delete(t.Context(), lost))
 	for range 3 {
 		if _, err := m.maintain(t.Context()); err == nil || !strings.Contains(err.Error(), lost) {
 			t.Errorf("got %v, want an error about %s", err, lost)
@@ -38,7 +39,7 @@ func TestLostFileDoesNotStopMerges(t *testing.T) {
 			current.Current().Summary)
 	}
 	f.store.Put(lost, data)
-	must(m.maintain(t.Context()))
+	must.Get(m.maintain(t.Context()))
 	f.expectRows(slices.Repeat([]testRow{{"value": "v"}}, 5)...)
 }
 
@@ -49,7 +50,7 @@ func TestMetadataFilesAreRemovedBeforeSnapshotsExpire(t *testing.T) {
 		f.settings.SnapshotRetention = 24 * time.Hour
 		m := f.newMaintainer(15)
 		time.Sleep(2 * time.Minute)
-		must(m.maintain(t.Context()))
+		must.Get(m.maintain(t.Context()))
 		if files := f.keys(".metadata.json"); len(files) != 10 {
 			t.Errorf("got %d metadata files, want 10", len(files))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -62,7 +63,7 @@ func TestSlowMergeSucceedsOnBusyTable(t *testing.T) {
 		f.produceWithWriters(t, 300, f.newWriter())
 		if p := f.progress; p.Counters.MergedFiles == 0 {
 			t.Errorf("no merge after %d reads: %d files, %d small manifests, %q", reads, p.Table.DataFiles,
-				must(f.load().Inventory(t.Context(), func() {})).SmallManifests, p.Warnings)
+				must.Get(f.load().Inventory(t.Context(), func() {})).SmallManifests, p.Warnings)
 		}
 	})
 }
@@ -106,17 +107,17 @@ func TestIdleTableAtSizeLimitKeepsSnapshots(t *testing.T) {
 	f := newFixture(t, config.TableAppend, 1)
 	f.settings.SnapshotRetention = 24 * time.Hour
 	m := f.newMaintainer(1)
-	must(0, m.commit(t.Context(), f.load().NewDraft(), time.Hour, func(c *table.Checkpoint) error {
+	must.Get(0, m.commit(t.Context(), f.load().NewDraft(), time.Hour, func(c *table.Checkpoint) error {
 		for p := range int32(25000) {
 			c.Offsets[p+1] = 1 << 62
 		}
 		return nil
 	}))
 	m = f.newMaintainer(14)
-	must(m.maintain(t.Context()))
+	must.Get(m.maintain(t.Context()))
 	before := f.load()
 	for range 14 {
-		must(m.maintain(t.Context()))
+		must.Get(m.maintain(t.Context()))
 	}
 	if after := f.load(); after.LastSequenceNumber > before.LastSequenceNumber+1 {
 		t.Errorf("%d empty commits have expired the %d snapshots of an idle table",
@@ -167,7 +168,7 @@ func TestHintSurvivesPausedWriter(t *testing.T) {
 				m := f.newMaintainer(15)
 				for range 8 {
 					time.Sleep(20 * time.Second)
-					must(m.maintain(t.Context()))
+					must.Get(m.maintain(t.Context()))
 				}
 			}
 		})
@@ -175,7 +176,7 @@ func TestHintSurvivesPausedWriter(t *testing.T) {
 		m := f.newMaintainer(0)
 		for range 10 {
 			time.Sleep(time.Minute)
-			must(m.maintain(t.Context()))
+			must.Get(m.maintain(t.Context()))
 		}
 		hint, _ := f.store.Get(f.keys("version-hint.text")[0])
 		if len(f.keys("/v"+string(hint)+".metadata.json")) == 0 {
@@ -207,7 +208,7 @@ func TestIdlePartitionsDoNotKeepWriterBusy(t *testing.T) {
 		b, task := &slowBroker{fixture: f}, f.newTask()
 		task.Connect = func() (kmsg.Requestor, func(), error) { return b, func() {}, nil }
 		for range 100 {
-			if !must(task.ingest(t.Context())) {
+			if !must.Get(task.ingest(t.Context())) {
 				return
 			}
 		}

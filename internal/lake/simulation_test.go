@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
@@ -185,7 +186,7 @@ func (s *simulation) checkSettled() {
 		}
 	}
 	stored, size := int64(len(s.keys(".parquet"))), int64(0)
-	for _, f := range must(current.Inventory(s.t.Context(), func() {})).Files {
+	for _, f := range must.Get(current.Inventory(s.t.Context(), func() {})).Files {
 		size += f.Size
 	}
 	snapshot := current.Current()
@@ -214,12 +215,12 @@ func TestFoldingKeepsRows(t *testing.T) {
 	s.mustIngest()
 	m := &maintainer{task: s.newTask()}
 	m.limits = limits{smallSize: 1000, mergeSize: 100_000, mergeFiles: 20, keys: 60}
-	must(m.load(t.Context()))
+	must.Get(m.load(t.Context()))
 	for step := range 14 {
 		s.produceRandomly(step)
 		s.mustIngest()
 		for more := true; more; {
-			more = must(m.maintain(t.Context()))
+			more = must.Get(m.maintain(t.Context()))
 			s.check(s.load())
 		}
 	}

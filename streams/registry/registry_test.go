@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/moldautest/registrytest"
@@ -30,13 +31,6 @@ type order struct {
 }
 
 var orders = streams.Field{Topic: "orders"}
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
 
 func startRegistry(t *testing.T) Config {
 	t.Parallel()
@@ -52,8 +46,8 @@ func wantRecordFailure(t *testing.T, err error, text string) {
 }
 
 func TestTopologyRegistersASubjectForEachTopic(t *testing.T) {
-	client := must(New(startRegistry(t)))
-	topology := streams.New("shop", streams.UseCodec(must(Avro[order](client, ""))))
+	client := must.Get(New(startRegistry(t)))
+	topology := streams.New("shop", streams.UseCodec(must.Get(Avro[order](client, ""))))
 	streams.From[string, order](topology, "orders").ToTable("latest").To("latest-orders")
 	app := streamstest.Start(t, topology, 2)
 	app.Send("orders", "a", order{"a", 7})
@@ -77,23 +71,23 @@ func TestAvroReadsOlderAndNewerSchemas(t *testing.T) {
 	}
 	const fields = `{"type":"record","name":"Order","fields":[
 		{"name":"id","type":"string"},{"name":"total","type":"long"}`
-	client := must(New(startRegistry(t)))
-	older := must(Avro[order](client, fields+`]}`))
-	newer := must(Avro[orderWithCurrency](client, fields+`,{"name":"currency","type":"string","default":"EUR"}]}`))
+	client := must.Get(New(startRegistry(t)))
+	older := must.Get(Avro[order](client, fields+`]}`))
+	newer := must.Get(Avro[orderWithCurrency](client, fields+`,{"name":"currency","type":"string","default":"EUR"}]}`))
 
-	data := must(older.Encode(nil, orders, order{"a", 7}))
+	data := must.Get(older.Encode(nil, orders, order{"a", 7}))
 	if want := "\x00\x00\x00\x00\x01" + "\x02a\x0e"; string(data) != want {
 		t.Errorf("got the bytes %q, want %q", data, want)
 	}
-	if got := must(newer.Decode(orders, data)); got != (orderWithCurrency{"a", 7, "EUR"}) {
+	if got := must.Get(newer.Decode(orders, data)); got != (orderWithCurrency{"a", 7, "EUR"}) {
 		t.Errorf("the newer schema read %+v", got)
 	}
-	data = must(newer.Encode(nil, orders, orderWithCurrency{"b", 8, "CZK"}))
-	if got := must(older.Decode(orders, data)); got != (order{"b", 8}) {
+	data = must.Get(newer.Encode(nil, orders, orderWithCurrency{"b", 8, "CZK"}))
+	if got := must.Get(older.Decode(orders, data)); got != (order{"b", 8}) {
 		t.Errorf("the older schema read %+v", got)
 	}
 
-	incompatible := must(Avro[string](client, `"string"`))
+	incompatible := must.Get(Avro[string](client, `"string"`))
 	_, err := incompatible.Decode(orders, data)
 	wantRecordFailure(t, err, "cannot read data of schema 2")
 	if _, err = incompatible.Encode(nil, orders, "x"); !errors.Is(err, streams.ErrUnavailable) {
@@ -107,58 +101,58 @@ func TestAvroReadsOlderAndNewerSchemas(t *testing.T) {
 
 func TestReadOnlyClientUsesOnlyRegisteredSchemas(t *testing.T) {
 	config := startRegistry(t)
-	registering := must(Avro[order](must(New(config)), ""))
+	registering := must.Get(Avro[order](must.Get(New(config)), ""))
 	config.ReadOnly = true
-	readOnly := must(Avro[order](must(New(config)), ""))
+	readOnly := must.Get(Avro[order](must.Get(New(config)), ""))
 	if _, err := readOnly.Encode(nil, orders, order{}); !errors.Is(err, streams.ErrUnavailable) {
 		t.Errorf("got %v before the registration, want ErrUnavailable", err)
 	}
-	want := must(registering.Encode(nil, orders, order{}))
-	if diff := cmp.Diff(want, must(readOnly.Encode(nil, orders, order{}))); diff != "" {
+	want := must.Get(registering.Encode(nil, orders, order{}))
+	if diff := cmp.Diff(want, must.Get(readOnly.Encode(nil, orders, order{}))); diff != "" {
 		t.Error(diff)
 	}
 }
 
 func TestProtobufWritesThePositionOfItsMessage(t *testing.T) {
-	codec := must(Protobuf[*wrapperspb.StringValue](must(New(startRegistry(t)))))
-	data := must(codec.Encode(nil, orders, wrapperspb.String("a")))
+	codec := must.Get(Protobuf[*wrapperspb.StringValue](must.Get(New(startRegistry(t)))))
+	data := must.Get(codec.Encode(nil, orders, wrapperspb.String("a")))
 	// StringValue is the eighth message of its file.
 	if want := "\x00\x00\x00\x00\x01" + "\x02\x0e" + "\x0a\x01a"; string(data) != want {
 		t.Errorf("got the bytes %q, want %q", data, want)
 	}
-	if got := must(codec.Decode(orders, data)); got.GetValue() != "a" {
+	if got := must.Get(codec.Decode(orders, data)); got.GetValue() != "a" {
 		t.Errorf("got %v", got)
 	}
 }
 
 func TestProtobufImportsAreRegisteredAsReferences(t *testing.T) {
-	client := must(New(startRegistry(t)))
+	client := must.Get(New(startRegistry(t)))
 	var files protoregistry.Files
 	money := &descriptorpb.FileDescriptorProto{
 		Name: new("shop/money.proto"), MessageType: []*descriptorpb.DescriptorProto{{Name: new("Money")}},
 	}
-	if err := files.RegisterFile(must(protodesc.NewFile(money, &files))); err != nil {
+	if err := files.RegisterFile(must.Get(protodesc.NewFile(money, &files))); err != nil {
 		t.Fatal(err)
 	}
 	importer := proto.CloneOf(money)
 	importer.Name, importer.MessageType[0].Name = new("shop/order.proto"), new("Order")
 	importer.Dependency = []string{money.GetName()}
 
-	d := must(protobufDefinition(must(protodesc.NewFile(importer, &files))))
-	version := must(client.register(t.Context(), "orders-value", d))
-	stored := must(client.fetch(schema.ID{Number: version.ID}, orders))
+	d := must.Get(protobufDefinition(must.Get(protodesc.NewFile(importer, &files))))
+	version := must.Get(client.register(t.Context(), "orders-value", d))
+	stored := must.Get(client.fetch(schema.ID{Number: version.ID}, orders))
 	if len(stored.Imports) != 1 || !strings.Contains(stored.Imports[0].Text, "message Money") {
 		t.Errorf("the registry has %+v", stored)
 	}
 }
 
 func TestJSONSchemaRejectsAnInvalidValue(t *testing.T) {
-	codec := must(JSONSchema[order](must(New(startRegistry(t))), `{"properties":{"total":{"minimum":0}}}`))
-	data := must(codec.Encode(nil, orders, order{"a", 7}))
+	codec := must.Get(JSONSchema[order](must.Get(New(startRegistry(t))), `{"properties":{"total":{"minimum":0}}}`))
+	data := must.Get(codec.Encode(nil, orders, order{"a", 7}))
 	if want := "\x00\x00\x00\x00\x01" + `{"id":"a","total":7}`; string(data) != want {
 		t.Errorf("got the bytes %q, want %q", data, want)
 	}
-	if got := must(codec.Decode(orders, data)); got != (order{"a", 7}) {
+	if got := must.Get(codec.Decode(orders, data)); got != (order{"a", 7}) {
 		t.Errorf("got %+v", got)
 	}
 	_, err := codec.Encode(nil, orders, order{"a", -1})
@@ -171,7 +165,7 @@ func TestRegistryFailuresAreNotBlamedOnTheRecord(t *testing.T) {
 		w.WriteHeader(int(status.Load()))
 	}))
 	defer server.Close()
-	codec := must(Avro[order](must(New(Config{URL: server.URL})), ""))
+	codec := must.Get(Avro[order](must.Get(New(Config{URL: server.URL})), ""))
 	const unreachable = 0
 	for _, code := range []int64{401, 403, 404, 429, 500, 503, unreachable} {
 		status.Store(code)
@@ -197,10 +191,12 @@ func TestEachSchemaIsRequestedOnceWithCredentials(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	client := must(New(Config{URL: server.URL + "/", Username: "ann", Password: "secret", HTTPClient: server.Client()}))
-	codec := must(Avro[int64](client, `"long"`))
+	client := must.Get(New(Config{
+		URL: server.URL + "/", Username: "ann", Password: "secret", HTTPClient: server.Client(),
+	}))
+	codec := must.Get(Avro[int64](client, `"long"`))
 	for i := range int64(3) {
-		if got := must(codec.Decode(orders, must(codec.Encode(nil, orders, i)))); got != i {
+		if got := must.Get(codec.Decode(orders, must.Get(codec.Encode(nil, orders, i)))); got != i {
 			t.Errorf("got %d, want %d", got, i)
 		}
 	}
@@ -212,7 +208,7 @@ func TestEachSchemaIsRequestedOnceWithCredentials(t *testing.T) {
 func TestCacheIsBounded(t *testing.T) {
 	var c cache[int, int]
 	for i := range 2 * maxCacheEntries {
-		must(c.get(i, func() (int, error) { return i, nil }))
+		must.Get(c.get(i, func() (int, error) { return i, nil }))
 	}
 	if len(c.entries) != maxCacheEntries {
 		t.Errorf("got %d entries, want %d", len(c.entries), maxCacheEntries)
@@ -220,8 +216,8 @@ func TestCacheIsBounded(t *testing.T) {
 }
 
 func TestAvroRejectsASchemaThatExpandsWithoutInput(t *testing.T) {
-	client := must(New(startRegistry(t)))
-	codec := must(Avro[order](client, ""))
+	client := must.Get(New(startRegistry(t)))
+	codec := must.Get(Avro[order](client, ""))
 	exponential := `{"type":"record","name":"R0","fields":[]}`
 	for i := range 12 {
 		exponential = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[
@@ -234,7 +230,7 @@ func TestAvroRejectsASchemaThatExpandsWithoutInput(t *testing.T) {
 	} {
 		text := `{"type":"record","name":"order","fields":[{"name":"id","type":"string"},
 			{"name":"total","type":"long"},{"name":"extra","type":` + c.extraField + `}]}`
-		id := must(client.api.Register(t.Context(), fmt.Sprint("subject", i), "AVRO", text))
+		id := must.Get(client.api.Register(t.Context(), fmt.Sprint("subject", i), "AVRO", text))
 		_, err := codec.Decode(orders, append(schema.AppendID(nil, id), "\x02a\x0e\x00"...))
 		if c.failure != "" {
 			wantRecordFailure(t, err, c.failure)

@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -44,28 +45,21 @@ func newFixture(t *testing.T) *fixture {
 	fx.logs, err = storage.Open(t.Context(), storage.Options{
 		FS: fx.fs, Dirs: []string{"/data"}, ConfigFor: func(string) *config.Topic { return topic },
 	})
-	fx.must(err)
-	t.Cleanup(func() { fx.must(fx.logs.Close(context.Background(), 1)) })
+	must.OK(fx.t, err)
+	t.Cleanup(func() { must.OK(fx.t, fx.logs.Close(context.Background(), 1)) })
 	for _, name := range []string{"a", "b"} {
 		l, err := fx.logs.Create(kafka.TopicPartition{Topic: name}, kafka.NewUUID(), kafka.UUID{})
-		fx.must(err)
+		must.OK(fx.t, err)
 		for offset := range kafka.Offset(numSegments) {
 			b := record.NewBuilder(record.NewOptions(offset))
 			b.Append(1, nil, make([]byte, segmentSize))
 			_, err := l.AppendAsFollower(b.Build(), kafka.NoLeaderEpoch)
-			fx.must(err)
+			must.OK(fx.t, err)
 		}
 		fx.size += l.Size()
 	}
 	synctest.Wait()
 	return fx
-}
-
-func (fx *fixture) must(err error) {
-	fx.t.Helper()
-	if err != nil {
-		fx.t.Fatal(err)
-	}
 }
 
 // start runs a new Scrubber, as after a restart of the broker.
@@ -81,7 +75,7 @@ func (fx *fixture) start() (s *Scrubber, stop func()) {
 	go func() { done <- s.Run(ctx) }()
 	return s, func() {
 		cancel()
-		fx.must(<-done)
+		must.OK(fx.t, <-done)
 	}
 }
 

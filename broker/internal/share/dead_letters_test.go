@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/moldautest"
@@ -51,7 +52,7 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 		}}})
 		_, err := kadm.NewClient(c.Client()).AlterShareGroupOffsets(t.Context(), "g",
 			kadm.Offsets{"t": {0: {Topic: "t"}}})
-		w.must(err)
+		must.OK(w.t, err)
 		w.do("fetch", []string{"a"})
 
 		slow := other.Inject(moldautest.Fault{Delay: time.Second}, "Produce")

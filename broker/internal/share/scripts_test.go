@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -79,17 +80,10 @@ func newFixture(t *testing.T, settings []string) *fixture {
 	return f
 }
 
-func (f *fixture) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-}
-
 func (f *fixture) member(name string) *member {
 	if f.members[name] == nil {
 		conn, err := f.DialContext(f.t.Context(), "tcp", f.Addr())
-		f.must(err)
+		must.OK(f.t, err)
 		f.t.Cleanup(func() { conn.Close() })
 		f.members[name] = &member{Conn: conn, response: make(chan string, 1)}
 	}
@@ -109,7 +103,7 @@ func (m *member) request(req kmsg.Request) (kmsg.Response, error) {
 
 func (f *fixture) request(req kmsg.Request) kmsg.Response {
 	resp, err := f.member("operator").request(req)
-	f.must(err)
+	must.OK(f.t, err)
 	return resp
 }
 
@@ -139,7 +133,7 @@ func (f *fixture) do(step string, words []string) string {
 		delete(f.members, words[0])
 	case "sleep":
 		d, err := time.ParseDuration(words[0])
-		f.must(err)
+		must.OK(f.t, err)
 		time.Sleep(d)
 	case "crash", "restart", "power-failure":
 		map[string]func(){"crash": f.Kill, "restart": f.Stop, "power-failure": f.PowerFailure}[step]()
@@ -259,10 +253,10 @@ func (f *fixture) topicStep(step string, words []string) (output string) {
 		if f.txnProducer == nil {
 			f.txnProducer = f.Client(kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		}
-		f.must(f.txnProducer.BeginTransaction())
-		f.must(f.txnProducer.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr())
+		must.OK(f.t, f.txnProducer.BeginTransaction())
+		must.OK(f.t, f.txnProducer.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr())
 	case "commit", "abort":
-		f.must(f.txnProducer.EndTransaction(ctx, step == "commit"))
+		must.OK(f.t, f.txnProducer.EndTransaction(ctx, step == "commit"))
 	case "create":
 		f.CreateTopic(words[0], 1, words[1:]...)
 	case "read":
@@ -285,7 +279,7 @@ func (f *fixture) topicStep(step string, words []string) (output string) {
 		})
 	case "pruned":
 		starts, err := kadm.NewClient(f.Client()).ListStartOffsets(ctx, kafka.ShareGroupStateTopic)
-		f.must(err)
+		must.OK(f.t, err)
 		return fmt.Sprint("below ", starts[kafka.ShareGroupStateTopic][0].Offset)
 	}
 	return ""

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // TestSimulationsDetectInjectedBugs is a mutation test. For each entry in bugs, it compiles the broker with that bug
@@ -35,21 +37,16 @@ func TestSimulationsDetectInjectedBugs(t *testing.T) {
 
 func (b *bug) overlay(t *testing.T) (path string) {
 	t.Helper()
-	must := func(err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	dir := t.TempDir()
 	replace := map[string]string{}
 	for m := b; m != nil; m = m.also {
 		original, mutated := m.mutate(t)
 		replace[original] = filepath.Join(dir, filepath.Base(original))
-		must(os.WriteFile(replace[original], mutated, 0o600))
+		must.OK(t, os.WriteFile(replace[original], mutated, 0o600))
 	}
 	path = filepath.Join(dir, "overlay.json")
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
-	must(err)
-	must(os.WriteFile(path, overlay, 0o600))
+	must.OK(t, err)
+	must.OK(t, os.WriteFile(path, overlay, 0o600))
 	return path
 }

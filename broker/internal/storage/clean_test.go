@@ -20,6 +20,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/compaction"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -58,13 +59,13 @@ func (fx compactionFixture) startOn(mem *memfs.FS) *compactionFixture {
 	fx.fs.SetHook(yieldRandomly)
 	var err error
 	fx.m, err = Open(context.Background(), testOptions(fx.fs, c, "/data", "/other"))
-	fx.must(err)
+	must.OK(fx.t, err)
 	fx.l, _ = fx.m.Log(testPartition)
 	if fx.l == nil {
 		fx.l, err = fx.m.Create(testPartition, kafka.NewUUID(), kafka.UUID{})
-		fx.must(err)
+		must.OK(fx.t, err)
 	}
-	fx.must(fx.l.Offline())
+	must.OK(fx.t, fx.l.Offline())
 	return &fx
 }
 
@@ -75,14 +76,7 @@ func yieldRandomly(faultfs.Op) {
 	}
 }
 
-func (fx *compactionFixture) must(err error) {
-	fx.t.Helper()
-	if err != nil {
-		fx.t.Fatal(err)
-	}
-}
-
-func (fx *compactionFixture) close() { fx.must(fx.m.Close(context.Background(), 1)) }
+func (fx *compactionFixture) close() { must.OK(fx.t, fx.m.Close(context.Background(), 1)) }
 
 // put appends a batch with one record per letter of keys. An uppercase letter is a tombstone. Producers with an ID of 2
 // or more are transactional.
@@ -114,12 +108,12 @@ func (fx *compactionFixture) append(b record.Batch) {
 	b.SetBaseOffset(fx.l.LogEndOffset())
 	b.SetLeaderEpoch(fx.epoch)
 	_, err := fx.l.AppendAsFollower(b, fx.epoch)
-	fx.must(err)
+	must.OK(fx.t, err)
 	fx.all = append(slices.Clip(fx.all), b)
 }
 
 func (fx *compactionFixture) roll() {
-	fx.must(fx.l.Roll())
+	must.OK(fx.t, fx.l.Roll())
 	fx.l.dir.flusher.wait()
 }
 
@@ -149,10 +143,10 @@ func (fx *compactionFixture) fillWithDirtyData() *compactionFixture {
 		fx.epoch++
 		commitAll(fx.l)
 		if round == 0 {
-			fx.must(fx.clean(1000, nil))
+			must.OK(fx.t, fx.clean(1000, nil))
 		}
 	}
-	fx.must(fx.l.Flush(context.Background(), fx.l.LogEndOffset()))
+	must.OK(fx.t, fx.l.Flush(context.Background(), fx.l.LogEndOffset()))
 	fx.l.dir.flusher.wait()
 	return fx
 }
@@ -160,10 +154,10 @@ func (fx *compactionFixture) fillWithDirtyData() *compactionFixture {
 func (fx *compactionFixture) read() (all []record.Batch) {
 	for next, end := fx.l.LogStartOffset(), fx.l.LogEndOffset(); next < end; next = all[len(all)-1].NextOffset() {
 		slice, err := fx.l.Read(next, 1, math.MaxInt64, true)
-		fx.must(err)
+		must.OK(fx.t, err)
 		b, err := slice.ReadAll(nil)
 		slice.Release()
-		fx.must(errors.Join(err, record.Batch(b).Check()))
+		must.OK(fx.t, errors.Join(err, record.Batch(b).Check()))
 		all = append(all, b)
 	}
 	return all
@@ -233,7 +227,7 @@ func (fx *compactionFixture) check() {
 	for _, s := range fx.l.segmentList() {
 		var err error
 		index, _, err = s.CollectAborted(index, 0, math.MaxInt64)
-		fx.must(err)
+		must.OK(fx.t, err)
 	}
 	seen := map[string]bool{}
 	for _, b := range batches {
@@ -308,12 +302,12 @@ func TestCompactionMatchesReferenceModel(t *testing.T) {
 					fx.l.SetHighWatermark(fx.all[i].NextOffset())
 				}
 				for range 2 {
-					fx.must(fx.clean(rapid.IntRange(compaction.MinMemory, 200).Draw(t, "memory"), nil))
+					must.OK(fx.t, fx.clean(rapid.IntRange(compaction.MinMemory, 200).Draw(t, "memory"), nil))
 				}
 			},
 			"new leader": func(*rapid.T) {
 				fx.epoch++
-				fx.must(fx.l.TruncateTo(fx.l.HighWatermark()))
+				must.OK(fx.t, fx.l.TruncateTo(fx.l.HighWatermark()))
 				fx.truncateModel()
 			},
 			"power failure": func(t *rapid.T) {
@@ -355,10 +349,11 @@ func collectCrashStates(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (l
 func TestPowerFailureDuringCompactionOrRecoveryIsSafe(t *testing.T) {
 	fx := newCompactionFixture(t).fillWithDirtyData()
 	before, tried := fx.l.Size(), 0
-	for _, first := range collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(fx.clean(1000, nil)) }) {
+	for _, first := range collectCrashStates(fx.mem, fx.fs, []int{50, 100},
+		func() { must.OK(fx.t, fx.clean(1000, nil)) }) {
 		fs := faultfs.New(first)
 		for _, second := range collectCrashStates(first, fs, []int{60}, func() {
-			fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir()))
+			must.OK(fx.t, finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir()))
 		}) {
 			tried++
 			if tried%faultStride(7) != 0 {
@@ -402,7 +397,7 @@ func TestCompactionSurvivesAnyIOError(t *testing.T) {
 				t.Fatalf("%v at operation %d: %v", cause, n, err)
 			}
 			fx.check()
-			fx.must(fx.clean(1000, nil))
+			must.OK(fx.t, fx.clean(1000, nil))
 			fx.check()
 			fx.checkNoLeftovers()
 		}
@@ -413,28 +408,28 @@ func TestCompactionSurvivesAnyIOError(t *testing.T) {
 // step of the pass at which the cleaner holds no lock.
 func TestCompactionIsAbortedByConflictingLogOperation(t *testing.T) {
 	for name, conflict := range map[string]func(*compactionFixture){
-		"truncation": func(fx *compactionFixture) { fx.must(fx.l.TruncateTo(4)) },
+		"truncation": func(fx *compactionFixture) { must.OK(fx.t, fx.l.TruncateTo(4)) },
 		"full truncation": func(fx *compactionFixture) {
-			fx.must(fx.l.TruncateFullyAndStartAt(0))
+			must.OK(fx.t, fx.l.TruncateFullyAndStartAt(0))
 			fx.put(0, "n")
 		},
 		"policy": func(fx *compactionFixture) {
 			changeConfig(fx.l, func(c *config.Topic) { c.Cleanup.Compact = false })
 		},
 		"retention": func(fx *compactionFixture) {
-			fx.must(fx.l.IncrementLogStartOffset(fx.l.activeSegment().BaseOffset()))
+			must.OK(fx.t, fx.l.IncrementLogStartOffset(fx.l.activeSegment().BaseOffset()))
 			_, err := fx.l.DeleteOldSegments(time.Now())
-			fx.must(err)
+			must.OK(fx.t, err)
 		},
 		"deletion": func(fx *compactionFixture) {
-			fx.must(fx.m.Delete(testPartition))
+			must.OK(fx.t, fx.m.Delete(testPartition))
 			fx.m.removeAllDeleted()
 			fx.l = mustCreate(t, fx.m, testPartition)
 			fx.put(0, "n")
 		},
 		"move": func(fx *compactionFixture) {
 			f := mustMove(t, fx.m, map[string]string{"/data": "/other", "/other": "/data"}[fx.l.LogDir()])
-			fx.must(f.Promote(t.Context()))
+			must.OK(fx.t, f.Promote(t.Context()))
 			fx.l = f.Log()
 			fx.check()
 		},
@@ -466,7 +461,7 @@ func TestCompactionIsAbortedByConflictingLogOperation(t *testing.T) {
 func TestReadsContinueDuringSegmentSwap(t *testing.T) {
 	fx := newCompactionFixture(t).fillWithDirtyData()
 	held, err := fx.l.Read(0, 1<<20, fx.l.LogEndOffset(), true)
-	fx.must(err)
+	must.OK(fx.t, err)
 	before, _ := held.ReadAll(nil)
 	ctx, stop := context.WithCancel(t.Context())
 	var readers sync.WaitGroup
@@ -475,14 +470,14 @@ func TestReadsContinueDuringSegmentSwap(t *testing.T) {
 			fx.m.env.handles.CloseAll()
 			fx.read()
 			_, err := fx.l.OffsetForTimestamp(1)
-			fx.must(err)
+			must.OK(fx.t, err)
 		}
 	})
 	for range 100 {
 		fx.put(0, "abC")
 		fx.roll()
 		commitAll(fx.l)
-		fx.must(fx.clean(1000, nil))
+		must.OK(fx.t, fx.clean(1000, nil))
 	}
 	stop()
 	readers.Wait()
@@ -498,17 +493,17 @@ func TestReadsContinueDuringSegmentSwap(t *testing.T) {
 func TestTruncationAndDeletionLowerCleanerCheckpoint(t *testing.T) {
 	for offset := kafka.Offset(-1); offset < 25; offset++ {
 		fx := newCompactionFixture(t).fillWithDirtyData()
-		fx.must(fx.clean(1000, nil))
+		must.OK(fx.t, fx.clean(1000, nil))
 		fx.close()
 		fx = fx.startOn(fx.mem)
 		if fx.l.FirstDirtyOffset() != fx.l.activeSegment().BaseOffset() {
 			t.Fatalf("the first dirty offset is %d after a restart", fx.l.FirstDirtyOffset())
 		}
 		if offset < 0 {
-			fx.must(fx.m.Delete(testPartition))
+			must.OK(fx.t, fx.m.Delete(testPartition))
 			fx.l = mustCreate(t, fx.m, testPartition)
 		} else {
-			fx.must(fx.l.TruncateTo(offset))
+			must.OK(fx.t, fx.l.TruncateTo(offset))
 			// If the truncated log ends in an offset gap left by compaction, recovery must not report that as damage.
 			fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{})).close()
 		}
@@ -531,12 +526,12 @@ func TestUnreplicatedAbortMarkerDoesNotAdvanceLastStableOffset(t *testing.T) {
 			return fx.startOn(fx.mem)
 		},
 		"truncation": func(fx *compactionFixture) *compactionFixture {
-			fx.must(fx.l.TruncateTo(3))
+			must.OK(fx.t, fx.l.TruncateTo(3))
 			return fx
 		},
 		"crash": func(fx *compactionFixture) *compactionFixture {
 			defer fx.close()
-			fx.must(fx.l.dir.writeRecoveryPoints())
+			must.OK(fx.t, fx.l.dir.writeRecoveryPoints())
 			return fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{KeepPercent: 100}))
 		},
 	} {
@@ -555,8 +550,8 @@ func TestUnreplicatedAbortMarkerDoesNotAdvanceLastStableOffset(t *testing.T) {
 			if fx.l.LastStableOffset() != 1 {
 				t.Errorf("the last stable offset is %d, want 1", fx.l.LastStableOffset())
 			}
-			fx.must(fx.clean(1000, nil))
-			fx.must(fx.l.TruncateTo(2))
+			must.OK(fx.t, fx.clean(1000, nil))
+			must.OK(fx.t, fx.l.TruncateTo(2))
 			fx.truncateModel()
 			fx.endTxn(2, true)
 			commitAll(fx.l)
@@ -576,7 +571,7 @@ func TestCompactionLeavesCorruptSegmentUnchanged(t *testing.T) {
 		path := fx.l.segmentList()[0].Path()
 		data, _ := vfs.ReadFile(fx.mem, path)
 		data[position] ^= 3
-		fx.must(vfs.WriteFile(fx.mem, path, data))
+		must.OK(fx.t, vfs.WriteFile(fx.mem, path, data))
 		err := fx.clean(1000, nil)
 		after, _ := vfs.ReadFile(fx.mem, path)
 		if _, corrupt := errors.AsType[*segment.CorruptError](err); !corrupt || !bytes.Equal(after, data) {
@@ -596,7 +591,7 @@ func TestCompactionRewritesOnlyChangedSegments(t *testing.T) {
 	}
 	commitAll(fx.l)
 	before := fx.l.segmentList()
-	fx.must(fx.clean(1000, nil))
+	must.OK(fx.t, fx.clean(1000, nil))
 	if after := fx.l.segmentList(); after[0] != before[0] || after[1] == before[1] {
 		t.Error("want only the second segment to be rewritten")
 	}
@@ -614,10 +609,10 @@ func TestEmptyFirstSegmentPreservesLogStartOffset(t *testing.T) {
 	commitAll(fx.l)
 	fx.close()
 	for _, suffix := range []string{segment.LogSuffix, segment.TimeIndexSuffix} {
-		fx.must(vfs.WriteFile(fx.mem, fx.l.path.Join(segment.FileName(0, suffix)), nil))
+		must.OK(fx.t, vfs.WriteFile(fx.mem, fx.l.path.Join(segment.FileName(0, suffix)), nil))
 	}
 	fx = fx.startOn(fx.mem)
-	fx.must(fx.clean(1000, nil))
+	must.OK(fx.t, fx.clean(1000, nil))
 	if fx.l.LogStartOffset() != 0 || fx.l.NumSegments() != 2 {
 		t.Errorf("got %v with %d segments, want start offset 0 and 2 segments", fx.l, fx.l.NumSegments())
 	}
@@ -632,13 +627,13 @@ func TestConsumerReadsSkipEmptyBatchesLeftByCompaction(t *testing.T) {
 	}
 	fx.roll()
 	commitAll(fx.l)
-	fx.must(fx.clean(1000, nil))
+	must.OK(fx.t, fx.clean(1000, nil))
 	for range 2 {
 		for end, want := range map[kafka.Offset][]kafka.Offset{29: {2, 5, 27, 28}, 4: {2, 3}} {
 			var got []kafka.Offset
 			for next := kafka.Offset(0); next < end; {
 				slice, err := fx.l.ReadForConsumer(next, 1<<20, end, true)
-				fx.must(err)
+				must.OK(fx.t, err)
 				data, _ := slice.ReadAll(nil)
 				slice.Release()
 				for b := range record.Batches(data) {
@@ -668,7 +663,7 @@ func TestMaxTimestampOffsetIgnoresEmptyBatches(t *testing.T) {
 	put("b", 100)
 	fx.roll()
 	commitAll(fx.l)
-	fx.must(fx.clean(1000, nil))
+	must.OK(fx.t, fx.clean(1000, nil))
 	for i, want := range []kafka.Offset{1, 1, 5} {
 		put("c", 100*int64(i+1))
 		if found, err := fx.l.MaxTimestampOffset(); err != nil || found.Offset != want {

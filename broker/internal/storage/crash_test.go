@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -328,7 +329,7 @@ func TestRecordsAfterAFailedRollSurviveACrash(t *testing.T) {
 	for range 8 {
 		mustAppend(t, l, newBatch(2, 50, 1000))
 	}
-	must(t, l.Flush(t.Context(), 16))
+	must.OK(t, l.Flush(t.Context(), 16))
 	if err := verify(mem.CrashClone(memfs.CrashOptions{}), 16); err != nil || injected.Hits() == 0 {
 		t.Errorf("after %d failed rolls: %v", injected.Hits(), err)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
@@ -98,17 +99,10 @@ func createFilledLog(t *testing.T, m *Manager, records int) *Log {
 	return l
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 var durabilityCases = map[string]durabilityCase{
 	"flushed records of a log created after a whole-disk sync": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
-			must(t, m.dirs[0].disk.Sync())
+			must.OK(t, m.dirs[0].disk.Sync())
 			createFilledLog(t, m, 3)
 		},
 		check: func(_ *testing.T, l *Log) bool { return l.LogEndOffset() == 3 && !l.TopicID().IsZero() },
@@ -143,7 +137,7 @@ var durabilityCases = map[string]durabilityCase{
 		segmentBytes: 150,
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := createFilledLog(t, m, 6)
-			must(t, l.IncrementLogStartOffset(l.Segments()[2].BaseOffset))
+			must.OK(t, l.IncrementLogStartOffset(l.Segments()[2].BaseOffset))
 			m.checkpointLogStarts()
 			if n, err := l.DeleteOldSegments(m.env.now()); n != 2 || err != nil {
 				t.Fatal(n, err)
@@ -158,21 +152,21 @@ var durabilityCases = map[string]durabilityCase{
 	"log start offset after SyncLogStart": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := createFilledLog(t, m, 6)
-			must(t, l.IncrementLogStartOffset(4))
-			must(t, l.SyncLogStart())
+			must.OK(t, l.IncrementLogStartOffset(4))
+			must.OK(t, l.SyncLogStart())
 		},
 		check: hasOffsetRange(4, 6),
 	},
 	"log start offset raised while the disk was full": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			l := createFilledLog(t, m, 6)
-			must(t, l.IncrementLogStartOffset(4))
+			must.OK(t, l.IncrementLogStartOffset(4))
 			fault := fs.Inject(faultfs.Fault{
 				Path:  "*log-start-offset-checkpoint*",
 				Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write},
 				Err:   errNoSpace,
 			})
-			must(t, l.SyncLogStart())
+			must.OK(t, l.SyncLogStart())
 			if fault.Hits() == 0 {
 				t.Fatal("nothing was written")
 			}
@@ -184,9 +178,9 @@ var durabilityCases = map[string]durabilityCase{
 	"full truncation to below the log start offset": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := createFilledLog(t, m, 10)
-			must(t, l.IncrementLogStartOffset(8))
+			must.OK(t, l.IncrementLogStartOffset(8))
 			m.checkpointLogStarts()
-			must(t, l.TruncateFullyAndStartAt(2))
+			must.OK(t, l.TruncateFullyAndStartAt(2))
 			mustAppend(t, l, newBatch(3, 10, 1))
 			mustSync(t, l)
 		},
@@ -203,14 +197,14 @@ var durabilityCases = map[string]durabilityCase{
 				Times: 1,
 			})
 			m.dirs[0].checkpoint(m.dirs[0].writeRecoveryPoints)
-			must(t, l.TruncateTo(4))
+			must.OK(t, l.TruncateTo(4))
 		},
 		check: hasOffsetRange(0, 4),
 	},
 	"a truncation after a failed checkpoint of the log start offset": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			l := createFilledLog(t, m, 8)
-			must(t, l.IncrementLogStartOffset(6))
+			must.OK(t, l.IncrementLogStartOffset(6))
 			fs.Inject(faultfs.Fault{
 				Kinds: []faultfs.Kind{faultfs.SyncDir},
 				Path:  "/data",
@@ -218,7 +212,7 @@ var durabilityCases = map[string]durabilityCase{
 				Times: 1,
 			})
 			m.checkpointLogStarts()
-			must(t, l.TruncateFullyAndStartAt(2))
+			must.OK(t, l.TruncateFullyAndStartAt(2))
 		},
 		check: hasOffsetRange(2, 2),
 	},
@@ -227,13 +221,13 @@ var durabilityCases = map[string]durabilityCase{
 			l := mustCreate(t, m, testPartition)
 			appendWith := func(epoch kafka.LeaderEpoch) {
 				_, err := l.AppendAsLeader(newBatch(1, 10, 1), epoch, clientAppend)
-				must(t, err)
+				must.OK(t, err)
 			}
 			appendWith(3)
 			appendWith(5)
 			mustSync(t, l)
 			m.checkpointRecoveryPoints() // Checkpointing the recovery points also writes the leader epoch checkpoint.
-			must(t, l.TruncateTo(1))
+			must.OK(t, l.TruncateTo(1))
 			// Epoch 5 was truncated. Append another record of epoch 3, as a follower does if the new leader has more
 			// records of that epoch.
 			appendWith(3)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -163,7 +164,7 @@ func checkSpaceIsFreed(t *testing.T, segmentBytes int, renames bool, remove func
 			r.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename}, Path: path, Err: errNoSpace})
 		}
 	}
-	must(t, remove(r, l))
+	must.OK(t, remove(r, l))
 	synctest.Wait()
 	if _, usable, _ := r.mem.DiskUsage("/data"); usable < 150_000 {
 		t.Errorf("got %d free bytes with segments %v, want at least 150000", usable, l.Segments())

@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
@@ -33,14 +34,14 @@ func openMoving(t *testing.T, fs vfs.FS) (*Manager, *Log) {
 	t.Helper()
 	m := mustOpen(t, testOptions(fs, crashConfig(), "/a", "/b", "/c"))
 	l, err := m.Resume(testPartition, movedTopic, kafka.UUID{})
-	must(t, err)
+	must.OK(t, err)
 	return m, l
 }
 
 func mustMove(t *testing.T, m *Manager, dir string) *Future {
 	t.Helper()
 	f, err := m.Move(testPartition, dir)
-	must(t, err)
+	must.OK(t, err)
 	return f
 }
 
@@ -52,7 +53,7 @@ func partitionDirs(t *testing.T, fs vfs.FS) string {
 	var all []string
 	for _, dir := range []string{"/a", "/b", "/c"} {
 		entries, err := fs.ReadDir(dir)
-		must(t, err)
+		must.OK(t, err)
 		for _, e := range entries {
 			if name := e.Name(); e.IsDir() && !strings.HasSuffix(name, deleteSuffix) {
 				all = append(all, dir+strings.TrimPrefix(name[strings.LastIndexByte(name, '-'):], "-3"))
@@ -65,7 +66,7 @@ func partitionDirs(t *testing.T, fs vfs.FS) string {
 // promote completes a move between log directories and checks that the new log equals the old one.
 func promote(t *testing.T, f *Future) *Log {
 	t.Helper()
-	must(t, f.Promote(context.Background()))
+	must.OK(t, f.Promote(context.Background()))
 	describe := func(l *Log) string {
 		return fmt.Sprint(l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset(), l.LastStableOffset(), l.LastEpoch(),
 			l.ActiveProducers())
@@ -99,22 +100,22 @@ func TestFutureLogMatchesSourceAfterRandomOperations(t *testing.T) {
 					mustMove(t, m, []string{"/a", "/b", "/c"}[rng.IntN(3)])
 				case n < 55:
 					_, err := l.AppendAsLeader(newBatch(1+rng.IntN(3), 50, i), epoch, clientAppend)
-					must(t, err)
+					must.OK(t, err)
 				case n < 75:
 					_, _, err := f.Copy()
-					must(t, err)
+					must.OK(t, err)
 				case n < 85:
 					epoch++
-					must(t, l.TruncateTo(max(within, l.HighWatermark()+3)))
+					must.OK(t, l.TruncateTo(max(within, l.HighWatermark()+3)))
 				case n < 90:
 					l.SetHighWatermark(within)
-					must(t, errors.Join(l.IncrementLogStartOffset(within), l.SyncLogStart()))
+					must.OK(t, errors.Join(l.IncrementLogStartOffset(within), l.SyncLogStart()))
 					for _, d := range m.dirs {
 						d.deleteOldSegments(d.logs())
 					}
 				case n < 92:
 					epoch++
-					must(t, l.TruncateFullyAndStartAt(kafka.Offset(rng.IntN(50))))
+					must.OK(t, l.TruncateFullyAndStartAt(kafka.Offset(rng.IntN(50))))
 				case n < 95:
 					epoch++
 					crashed := fs.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 50, TearPercent: 30})
@@ -221,7 +222,7 @@ func TestLogDirMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 			crashes = append(crashes, func() { verifyMoved(t, crashed, acked, op) })
 		}
 	})
-	must(t, moveWorkload(m, &acked))
+	must.OK(t, moveWorkload(m, &acked))
 	mustClose(t, m)
 	for i := 0; i < len(crashes); i += faultStride(7) {
 		crashes[i]()
@@ -247,7 +248,7 @@ func TestLogDirMoveSurvivesAnyIOError(t *testing.T) {
 				verifyMoved(t, crashed, acked.Load(), fmt.Sprint(cause, " of operation ", n, " and a power failure"))
 				verifyMoved(t, mem, acked.Load(), fmt.Sprint(cause, " of operation ", n))
 				if injected.Hits() == 0 {
-					must(t, err)
+					must.OK(t, err)
 					t.Log(n/faultStride(19), "times", cause)
 					break
 				}
@@ -269,7 +270,7 @@ func TestLogDirMovePreservesLeaderEpochAndProducerState(t *testing.T) {
 	mustAppend(t, l, newBatch(1, 10, 1))
 	l.SetHighWatermark(2)
 	_, err := l.Lead(5)
-	must(t, errors.Join(err, l.IncrementLogStartOffset(1)))
+	must.OK(t, errors.Join(err, l.IncrementLogStartOffset(1)))
 	l = promote(t, mustMove(t, m, "/b"))
 	if _, err := l.AppendAsLeader(newBatch(1, 10, 1), 4, clientAppend); !errors.Is(err, kerr.NotLeaderForPartition) {
 		t.Errorf("an append for an old leader epoch: %v", err)
@@ -299,7 +300,7 @@ func TestFutureLogIsNotPromotedWhileSourceDirectoryIsOffline(t *testing.T) {
 		t.Errorf("Resume = %v, %v, want KAFKA_STORAGE_ERROR", l, err)
 	}
 	fs.Clear()
-	must(t, m.MarkStray(testPartition))
+	must.OK(t, m.MarkStray(testPartition))
 	if got := partitionDirs(t, fs); got != "/a /b-stray" {
 		t.Errorf("the directories are %s", got)
 	}
@@ -329,7 +330,7 @@ func TestMissingLogIsReportedAsDataLossUnlessPartitionWasDeleted(t *testing.T) {
 		mustAppend(t, l, newBatch(1, 10, 1))
 		l.SetHighWatermark(1)
 		m.checkpointHighWatermarks()
-		must(t, test.remove(m, fs, l))
+		must.OK(t, test.remove(m, fs, l))
 		after := mustOpen(t,
 			testOptions(fs.CrashClone(memfs.CrashOptions{KeepPercent: 100}), crashConfig(), "/a", "/b", "/c"))
 		if lost := after.IsLost(testPartition, movedTopic, kafka.UUID{}); lost != test.lost {
@@ -350,7 +351,7 @@ func TestRemovingLogCancelsMoveToAnotherLogDir(t *testing.T) {
 		fs := memfs.New()
 		m, _ := openMoving(t, fs)
 		f := mustMove(t, m, "/b")
-		must(t, remove(m, testPartition))
+		must.OK(t, remove(m, testPartition))
 		if err := f.Promote(t.Context()); err == nil || f.HandleError(err) || partitionDirs(t, fs) != want {
 			t.Errorf("%v, with the directories %q, want %q", err, partitionDirs(t, fs), want)
 		}

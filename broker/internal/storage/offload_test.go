@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -198,7 +199,7 @@ func TestCompactionKeepsTheStartOfAnAbortedTransactionThatTheTierHas(t *testing.
 		fx.roll()
 		commitAll(fx.l)
 		fx.l.LimitCompaction(fx.l.LogEndOffset(), step.tierCleanedEnd)
-		fx.must(fx.clean(1000, nil))
+		must.OK(fx.t, fx.clean(1000, nil))
 		hasStart := slices.ContainsFunc(fx.read(), func(b record.Batch) bool { return b.BaseOffset() == 1 })
 		if hasStart != step.wantStart {
 			t.Errorf("the tier is compacted up to %d, and the first batch is kept: %t", step.tierCleanedEnd, hasStart)

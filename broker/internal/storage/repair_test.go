@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -47,7 +48,7 @@ func newReplicaFixture(t *testing.T) *compactionFixture {
 
 // replica returns a second fixture with the same files.
 func (fx *compactionFixture) replica() *compactionFixture {
-	fx.must(fx.l.Flush(context.Background(), fx.l.LogEndOffset()))
+	must.OK(fx.t, fx.l.Flush(context.Background(), fx.l.LogEndOffset()))
 	fx.l.dir.flusher.wait()
 	other := fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{KeepPercent: 100}))
 	commitAll(other.l)
@@ -67,20 +68,20 @@ func (fx *compactionFixture) source(_ context.Context, from kafka.Offset) ([]byt
 func (fx *compactionFixture) flip(path string, position int64, bit int) {
 	fx.t.Helper()
 	f, err := fx.mem.OpenFile(path, os.O_RDWR, 0)
-	fx.must(err)
+	must.OK(fx.t, err)
 	b := []byte{0}
 	_, err = f.ReadAt(b, position)
-	fx.must(err)
+	must.OK(fx.t, err)
 	b[0] ^= 1 << bit
 	_, err = f.WriteAt(b, position)
-	fx.must(errors.Join(err, f.Sync(), f.Close()))
+	must.OK(fx.t, errors.Join(err, f.Sync(), f.Close()))
 }
 
 // flipBatch flips a bit in the last byte of the batch that contains offset.
 func (fx *compactionFixture) flipBatch(offset kafka.Offset) {
 	fx.t.Helper()
 	slice, err := fx.l.Read(offset, 1, math.MaxInt64, true)
-	fx.must(err)
+	must.OK(fx.t, err)
 	defer slice.Release()
 	fx.flip(fx.l.floorSegment(slice.SegmentBase).Path(), slice.Position+int64(slice.Size)-1, 0)
 }
@@ -89,7 +90,7 @@ func (fx *compactionFixture) scrub() []DamagedSegment {
 	fx.t.Helper()
 	for _, s := range fx.l.Segments() {
 		_, err := fx.l.Scrub(context.Background(), s.BaseOffset, nil)
-		fx.must(err)
+		must.OK(fx.t, err)
 	}
 	return fx.l.DamagedSegments()
 }
@@ -127,10 +128,10 @@ func (fx *compactionFixture) checkServesAllBut(damaged []segment.DamagedRange) {
 			}
 			continue
 		}
-		fx.must(err)
+		must.OK(fx.t, err)
 		data, err := slice.ReadAll(nil)
 		slice.Release()
-		fx.must(err)
+		must.OK(fx.t, err)
 		if len(data) == 0 || !bytes.HasPrefix(fx.originalFrom(b.BaseOffset()), data) {
 			fx.t.Fatalf("a read of offset %d returned other bytes than were written", b.BaseOffset())
 		}
@@ -168,7 +169,7 @@ func TestEveryFlippedBitIsFoundAndRepaired(t *testing.T) {
 				fx.t.Fatalf("the damaged ranges are %v, want one batch", d.Unreadable)
 			}
 			fx.checkServesAllBut(d.Unreadable)
-			fx.must(fx.repairFrom(healthy))
+			must.OK(fx.t, fx.repairFrom(healthy))
 			fx.checkServesAllBut(nil)
 			fx.check()
 			fx.checkNoLeftovers()
@@ -211,13 +212,13 @@ func TestDamagedIndexIsRebuiltWithoutAnotherReplica(t *testing.T) {
 			path := strings.TrimSuffix(fx.l.Segments()[1].Path, segment.LogSuffix) + test.suffix
 			fx.close()
 			want, err := vfs.ReadFile(fx.mem, path)
-			fx.must(err)
+			must.OK(fx.t, err)
 			fx.flip(path, test.position, 0)
 			fx = fx.startOn(fx.mem)
 			if d := fx.scrubOne(); len(d.Unreadable) > 0 {
 				t.Errorf("the records %v count as damaged", d.Unreadable)
 			}
-			fx.must(fx.repairFrom())
+			must.OK(fx.t, fx.repairFrom())
 			if got, err := vfs.ReadFile(fx.mem, path); err != nil || !bytes.Equal(got, want) {
 				t.Errorf("the rebuilt index is %x (error %v), want %x", got, err, want)
 			}
@@ -241,9 +242,9 @@ func TestReplicasWithDifferentDamageRepairEachOther(t *testing.T) {
 		}
 		a.checkServesAllBut(a.scrubOne().Unreadable)
 	}
-	a.must(a.repairFrom(b, c))
-	b.must(b.repairFrom(c))
-	c.must(c.repairFrom(b))
+	must.OK(a.t, a.repairFrom(b, c))
+	must.OK(b.t, b.repairFrom(c))
+	must.OK(c.t, c.repairFrom(b))
 	for _, fx := range []*compactionFixture{a, b, c} {
 		fx.check()
 		fx.checkNoLeftovers()
@@ -263,7 +264,7 @@ func TestRepairRejectsRecordsOfAnotherLeaderEpoch(t *testing.T) {
 		t.Errorf("the repair returned %v, want ErrNoCopy", err)
 	}
 	// The truncation to the new leader's log removes the damage.
-	fx.must(fx.l.TruncateTo(end))
+	must.OK(fx.t, fx.l.TruncateTo(end))
 	fx.truncateModel()
 	fx.check()
 	fx.checkNoLeftovers()
@@ -281,8 +282,8 @@ func TestDamageInDeletedRecordsNeedsNoOtherReplica(t *testing.T) {
 	if _, err := fx.l.Read(0, 1, math.MaxInt64, true); !errors.Is(err, kerr.CorruptMessage) {
 		t.Errorf("a read of unrepairable records returned %v, want CORRUPT_MESSAGE", err)
 	}
-	fx.must(fx.l.IncrementLogStartOffset(d.Unreadable[0].End))
-	fx.must(fx.repairFrom())
+	must.OK(fx.t, fx.l.IncrementLogStartOffset(d.Unreadable[0].End))
+	must.OK(fx.t, fx.repairFrom())
 	fx.all = fx.all[1:]
 	fx.checkServesAllBut(nil)
 	if damaged := fx.scrub(); len(damaged) > 0 {
@@ -297,12 +298,12 @@ func TestSegmentThatLostItsEndIsRepaired(t *testing.T) {
 	defer healthy.close()
 	fx := healthy.replica()
 	last, err := fx.l.Read(fx.l.Segments()[1].BaseOffset-4, 1, math.MaxInt64, true)
-	fx.must(err)
+	must.OK(fx.t, err)
 	last.Release()
 	f, err := fx.mem.OpenFile(fx.l.Segments()[0].Path, os.O_RDWR, 0)
-	fx.must(err)
+	must.OK(fx.t, err)
 	fx.close()
-	fx.must(errors.Join(f.Truncate(last.Position), f.Close()))
+	must.OK(fx.t, errors.Join(f.Truncate(last.Position), f.Close()))
 	fx = fx.startOn(fx.mem)
 	withoutThem := func(ctx context.Context, _ kafka.Offset) ([]byte, error) {
 		return healthy.source(ctx, healthy.l.Segments()[1].BaseOffset)
@@ -312,7 +313,7 @@ func TestSegmentThatLostItsEndIsRepaired(t *testing.T) {
 		t.Fatalf("a repair from a replica with a gap at the lost offsets returned %v", err)
 	}
 	changeConfig(fx.l, func(c *config.Topic) { c.Cleanup = config.Cleanup{Delete: true} })
-	fx.must(fx.repairFrom(healthy))
+	must.OK(fx.t, fx.repairFrom(healthy))
 	fx.check()
 	fx.checkNoLeftovers()
 }
@@ -324,7 +325,7 @@ func TestUnreadableSectorIsRepairedAndKeepsTheDirectoryOnline(t *testing.T) {
 	fx := healthy.replica()
 	s := fx.l.Segments()[0]
 	fault := fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Read}, Path: s.Path, Err: syscall.EIO})
-	fx.must(fx.repairFrom(healthy))
+	must.OK(fx.t, fx.repairFrom(healthy))
 	fault.Remove()
 	fx.check()
 	fx.checkNoLeftovers()
@@ -338,7 +339,7 @@ func TestDamageOnDiskOnlyIsRepairedFromThePageCache(t *testing.T) {
 	fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Read}, Path: path, Times: 2, Err: syscall.EIO})
 	d := fx.scrubOne()
 	fx.checkServesAllBut(nil)
-	fx.must(fx.l.RepairSegment(t.Context(), d, nil))
+	must.OK(fx.t, fx.l.RepairSegment(t.Context(), d, nil))
 	fx.check()
 	fx.checkNoLeftovers()
 }
@@ -361,7 +362,7 @@ func differentlyCompacted(t *testing.T) (damaged, healthy *compactionFixture) {
 	t.Cleanup(healthy.close)
 	for range 3 {
 		fx.roll()
-		fx.must(fx.clean(1000, nil))
+		must.OK(fx.t, fx.clean(1000, nil))
 	}
 	fx.l.dir.checkpointCleaned()
 	fx.flipBatch(0)
@@ -377,12 +378,12 @@ func TestDifferentlyCompactedReplicaIsReplacedAsAWhole(t *testing.T) {
 	if err := fx.clean(1000, nil); !errors.Is(err, ErrCleaningAborted) {
 		t.Errorf("the compaction of a damaged log returned %v", err)
 	}
-	fx.must(fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source))
+	must.OK(fx.t, fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source))
 	fx.check()
 	fx.endTxn(3, false)
 	fx.roll()
 	commitAll(fx.l)
-	fx.must(fx.clean(1000, nil))
+	must.OK(fx.t, fx.clean(1000, nil))
 	fx.check()
 	fx.checkNoLeftovers()
 }
@@ -391,7 +392,11 @@ func TestReplacementKeepsTheRecordsIfItCannotFinish(t *testing.T) {
 	t.Parallel()
 	for name, breakSource := range map[string]func(fx, source *compactionFixture){
 		"the source is damaged elsewhere": func(_, source *compactionFixture) { source.flipBatch(18) },
-		"the source lags":                 func(_, source *compactionFixture) { source.must(source.l.TruncateTo(18)) },
+		"the source lags": func(_,
+			source *compactionFixture,
+		) {
+			must.OK(source.t, source.l.TruncateTo(18))
+		},
 		"the copy outlasts delete.retention.ms": func(fx, _ *compactionFixture) {
 			now := fx.m.env.now()
 			fx.m.env.now = func() time.Time {
@@ -419,14 +424,14 @@ func TestPowerFailureDuringRepairIsSafe(t *testing.T) {
 	type repairFunc func(fx, healthy *compactionFixture) error
 	run := func(t *testing.T, fx, healthy *compactionFixture, repair repairFunc) {
 		t.Helper()
-		fx.must(fx.l.Flush(t.Context(), fx.l.LogEndOffset()))
+		must.OK(fx.t, fx.l.Flush(t.Context(), fx.l.LogEndOffset()))
 		fx.m.checkpointRecoveryPoints()
 		tried := 0
-		crashes := collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(repair(fx, healthy)) })
+		crashes := collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { must.OK(fx.t, repair(fx, healthy)) })
 		for _, first := range crashes {
 			fs := faultfs.New(first)
 			for _, second := range collectCrashStates(first, fs, []int{60}, func() {
-				fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir()))
+				must.OK(fx.t, finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir()))
 			}) {
 				tried++
 				if tried%faultStride(19) != 0 {
@@ -434,7 +439,7 @@ func TestPowerFailureDuringRepairIsSafe(t *testing.T) {
 				}
 				after := fx.startOn(second)
 				if len(after.scrub()) > 0 {
-					after.must(repair(after, healthy))
+					must.OK(after.t, repair(after, healthy))
 				}
 				after.check()
 				after.checkNoLeftovers()
@@ -466,7 +471,7 @@ func TestRepairSurvivesAFullDiskAtAnyStep(t *testing.T) {
 		hit = injected.Hits() > 0
 		injected.Remove()
 		if err != nil {
-			fx.must(fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source))
+			must.OK(fx.t, fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source))
 		}
 		fx.check()
 		fx.checkNoLeftovers()
@@ -476,13 +481,13 @@ func TestRepairSurvivesAFullDiskAtAnyStep(t *testing.T) {
 func TestScrubAndRepairStopWhenTheLogChanges(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*compactionFixture){
-		"truncation": func(fx *compactionFixture) { fx.must(fx.l.TruncateTo(3)) },
+		"truncation": func(fx *compactionFixture) { must.OK(fx.t, fx.l.TruncateTo(3)) },
 		"retention": func(fx *compactionFixture) {
-			fx.must(fx.l.IncrementLogStartOffset(fx.l.Segments()[1].BaseOffset))
+			must.OK(fx.t, fx.l.IncrementLogStartOffset(fx.l.Segments()[1].BaseOffset))
 			_, err := fx.l.DeleteOldSegments(fx.m.env.now())
-			fx.must(err)
+			must.OK(fx.t, err)
 		},
-		"deletion": func(fx *compactionFixture) { fx.must(fx.m.Delete(testPartition)) },
+		"deletion": func(fx *compactionFixture) { must.OK(fx.t, fx.m.Delete(testPartition)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			healthy := newReplicaFixture(t)
@@ -501,7 +506,7 @@ func TestScrubAndRepairStopWhenTheLogChanges(t *testing.T) {
 				t.Errorf("the repair returned %v", err)
 			}
 			for _, fx := range []*compactionFixture{healthy, scrubbed, repaired} {
-				fx.must(fx.l.Offline())
+				must.OK(fx.t, fx.l.Offline())
 				fx.close()
 			}
 		})
@@ -520,7 +525,7 @@ func TestDamagedLengthDoesNotAllocateItsValue(t *testing.T) {
 			t.Errorf("the scrub read %d bytes at once", size)
 		}
 	})
-	fx.must(err)
+	must.OK(fx.t, err)
 	if r := fx.scrubOne().Unreadable; len(r) != 1 || r[0].End != 1 {
 		t.Errorf("the damaged ranges are %v, want only the first batch", r)
 	}
@@ -533,7 +538,7 @@ func TestReadFromAGapDoesNotSkipADamagedSegment(t *testing.T) {
 	mem := memfs.New()
 	writeWithGaps(t, mem, "/data/"+testPartition.String(), kafka.NewUUID())
 	recoveryPoints := map[kafka.TopicPartition]kafka.Offset{testPartition: 22}
-	must(t, checkpoint.WriteOffsets(mem, "/data/"+checkpoint.RecoveryPointFile, recoveryPoints))
+	must.OK(t, checkpoint.WriteOffsets(mem, "/data/"+checkpoint.RecoveryPointFile, recoveryPoints))
 	fx := (&compactionFixture{t: t}).startOn(mem)
 	defer fx.close()
 	fx.flipBatch(10)
@@ -557,7 +562,7 @@ func TestTruncationAboveDamageWaitsForTheRepair(t *testing.T) {
 			end := fx.l.LogEndOffset()
 			fx.put(0, "x")
 			slice, err := fx.l.Read(fx.l.activeSegment().BaseOffset()+3, 1, math.MaxInt64, true)
-			fx.must(err)
+			must.OK(fx.t, err)
 			slice.Release()
 			fx.flip(fx.l.activeSegment().Path(), slice.Position+position, 2)
 			d := fx.scrubOne()
@@ -570,9 +575,9 @@ func TestTruncationAboveDamageWaitsForTheRepair(t *testing.T) {
 					t.Errorf("the truncation without a repair returned %v, want CORRUPT_MESSAGE", err)
 				}
 			}
-			fx.must(fx.l.Offline())
-			fx.must(fx.repairFrom(healthy))
-			fx.must(fx.l.TruncateTo(end))
+			must.OK(fx.t, fx.l.Offline())
+			must.OK(fx.t, fx.repairFrom(healthy))
+			must.OK(fx.t, fx.l.TruncateTo(end))
 			fx.truncateModel()
 			fx.check()
 			fx.checkNoLeftovers()
@@ -589,7 +594,7 @@ func TestTruncationWithinTheBatchAfterUnrepairableDamage(t *testing.T) {
 	}
 	fx.flipBatch(1)
 	fx.l.SetUnrepairable(fx.scrubOne(), true)
-	fx.must(fx.l.TruncateTo(3))
+	must.OK(fx.t, fx.l.TruncateTo(3))
 	if end := fx.l.LogEndOffset(); end != 2 {
 		t.Errorf("the log ends at offset %d, want 2", end)
 	}
@@ -602,7 +607,7 @@ func TestVerifiedReadDoesNotScanTheRestOfTheSegment(t *testing.T) {
 	defer fx.close()
 	for offset := kafka.Offset(10); offset <= 50; offset += 10 {
 		_, err := fx.l.AppendAsFollower(fetched(offset, 0), 0)
-		fx.must(err)
+		must.OK(fx.t, err)
 	}
 	fx.flipBatch(50)
 	slice, err := fx.l.ReadVerified(0, 1, math.MaxInt64, true)
@@ -629,15 +634,15 @@ func TestMoveDoesNotMixRecordsFromBeforeAndAfterAReplacement(t *testing.T) {
 			replica.roll()
 			commitAll(replica.l)
 		}
-		healthy.must(healthy.clean(1000, nil))
+		must.OK(healthy.t, healthy.clean(1000, nil))
 	}
 	fx.flipBatch(2)
 	fx.scrubOne()
 	f := mustMove(t, fx.m, "/other")
 	_, _, err := f.Copy()
-	fx.must(err)
-	fx.must(fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source))
-	fx.must(f.Promote(t.Context()))
+	must.OK(fx.t, err)
+	must.OK(fx.t, fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source))
+	must.OK(fx.t, f.Promote(t.Context()))
 	fx.l = f.Log()
 	if value, ok := viewOf(fx.read()).latest["a"]; ok {
 		t.Errorf("the deleted key has the value %q again", value)
@@ -652,11 +657,11 @@ func TestDecreasingLeaderEpochsAreNotDamage(t *testing.T) {
 	defer fx.close()
 	fx.epoch = 1
 	_, err := fx.l.Lead(fx.epoch)
-	fx.must(err)
+	must.OK(fx.t, err)
 	fx.put(0, "x")
 	for _, b := range fx.all {
 		_, err := fx.source(t.Context(), b.BaseOffset())
-		fx.must(err)
+		must.OK(fx.t, err)
 	}
 	if damaged := fx.scrub(); len(damaged) > 0 {
 		t.Errorf("the scrub finds damage: %v", damaged[0].Err)
@@ -670,7 +675,7 @@ func TestTransactionThatBeganInDeletedRecordsIsNotDamage(t *testing.T) {
 	fx.put(2, "b")
 	fx.endTxn(2, false)
 	commitAll(fx.l)
-	fx.must(fx.l.IncrementLogStartOffset(1))
+	must.OK(fx.t, fx.l.IncrementLogStartOffset(1))
 	fx.m.checkpointLogStarts()
 	recovered := fx.replica()
 	defer fx.close()
@@ -687,9 +692,9 @@ func TestZeroEntryAtTheStartOfATimeIndexIsNotDamage(t *testing.T) {
 	path := strings.TrimSuffix(fx.l.Segments()[1].Path, segment.LogSuffix) + segment.TimeIndexSuffix
 	fx.close()
 	entries, err := vfs.ReadFile(fx.mem, path)
-	fx.must(err)
+	must.OK(fx.t, err)
 	const entrySize = 12
-	fx.must(vfs.WriteFile(fx.mem, path, append(make([]byte, entrySize), entries...)))
+	must.OK(fx.t, vfs.WriteFile(fx.mem, path, append(make([]byte, entrySize), entries...)))
 	fx = fx.startOn(fx.mem)
 	fx.check()
 	fx.close()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/storage/compaction"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -34,7 +35,7 @@ func TestRetentionKeepsRecordsThatAreNotInTheTable(t *testing.T) {
 		check := func(step string, start kafka.Offset, segments int, held bool) {
 			t.Helper()
 			_, err := fx.l.DeleteOldSegments(time.UnixMilli(fx.m.env.nowMs()).Add(time.Hour))
-			fx.must(err)
+			must.OK(fx.t, err)
 			if fx.l.LogStartOffset() != start || fx.l.NumSegments() != segments || fx.l.IsRetentionHeld() != held {
 				t.Errorf("%s, %s: %v has %d segments, and held is %t",
 					name, step, fx.l, fx.l.NumSegments(), fx.l.IsRetentionHeld())
@@ -43,7 +44,7 @@ func TestRetentionKeepsRecordsThatAreNotInTheTable(t *testing.T) {
 		check("before the first report", 0, 4, true)
 		fx.l.SetTableEnd(3)
 		check("in the middle of a segment", 2, 3, true)
-		fx.must(fx.l.IncrementLogStartOffset(4))
+		must.OK(fx.t, fx.l.IncrementLogStartOffset(4))
 		check("after DeleteRecords", 4, 2, true)
 		fx.l.SetTableEnd(6)
 		check("at the end", 6, 1, false)
@@ -71,9 +72,9 @@ func TestCompactionKeepsRecordsThatAreNotInTheTable(t *testing.T) {
 		obstacle compaction.Obstacle
 	}{{0, 6, compaction.NotInTable}, {5, 4, compaction.NotInTable}, {6, 2, compaction.ActiveSegment}} {
 		fx.l.SetTableEnd(step.tableEnd)
-		fx.must(fx.clean(1000, nil))
+		must.OK(fx.t, fx.clean(1000, nil))
 		backlog, err := fx.l.Backlog()
-		fx.must(err)
+		must.OK(fx.t, err)
 		records := 0
 		for _, b := range fx.read() {
 			records += int(b.Count())

@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/testtier"
 )
@@ -21,8 +22,8 @@ func faultStride(quick int) int { return testtier.Pick(quick, 1) }
 func checkProperty(t *testing.T, quick int, property func(*rapid.T)) {
 	t.Helper()
 	if checks := flag.Lookup("rapid.checks"); !testtier.IsFull() && checks.Value.String() == checks.DefValue {
-		must(t, checks.Value.Set(strconv.Itoa(quick)))
-		defer func() { must(t, checks.Value.Set(checks.DefValue)) }()
+		must.OK(t, checks.Value.Set(strconv.Itoa(quick)))
+		defer func() { must.OK(t, checks.Value.Set(checks.DefValue)) }()
 	}
 	proptest.Check(t, property)
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -30,9 +31,9 @@ func TestTruncationUpdatesMemoryBeforeModifyingFiles(t *testing.T) {
 	for epoch := range kafka.LeaderEpoch(300) {
 		for range 2 {
 			_, err := l.AppendAsLeader(newBatch(1, 50, 1000), epoch, clientAppend)
-			must(t, err)
-			must(t, l.Roll())
+			must.OK(t, err)
+			must.OK(t, l.Roll())
 		}
-		must(t, l.TruncateTo(1))
+		must.OK(t, l.TruncateTo(1))
 	}
 }

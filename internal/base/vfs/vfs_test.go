@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -46,13 +47,6 @@ func forEach(t *testing.T, test func(t *testing.T, fsys vfs.FS, dir string)) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func wantError(t *testing.T, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
@@ -63,9 +57,9 @@ func wantError(t *testing.T, err, want error) {
 func create(t *testing.T, fsys vfs.FS, name, content string) vfs.File {
 	t.Helper()
 	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
-	must(t, err)
+	must.OK(t, err)
 	_, err = f.WriteAt([]byte(content), 0)
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() { _ = f.Close() })
 	return f
 }
@@ -75,7 +69,7 @@ func TestRenameNoReplaceKeepsExistingFile(t *testing.T) {
 		a, b, target := filepath.Join(dir, "a"), filepath.Join(dir, "b"), filepath.Join(dir, "target")
 		create(t, fsys, a, "a")
 		create(t, fsys, b, "b")
-		must(t, fsys.RenameNoReplace(a, target))
+		must.OK(t, fsys.RenameNoReplace(a, target))
 		wantError(t, fsys.RenameNoReplace(b, target), fs.ErrExist)
 		wantError(t, fsys.RenameNoReplace(a, target+"2"), fs.ErrNotExist)
 		if content, err := vfs.ReadFile(fsys, target); string(content) != "a" {
@@ -88,9 +82,9 @@ func TestReadAtAndWriteAtUseGivenOffset(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		f := create(t, fsys, filepath.Join(dir, "f"), "hello")
 		_, err := f.WriteAt([]byte("world"), 10000)
-		must(t, err)
+		must.OK(t, err)
 		size, err := f.Size()
-		must(t, err)
+		must.OK(t, err)
 		if size != 10005 {
 			t.Fatalf("size %d", size)
 		}
@@ -102,18 +96,18 @@ func TestReadAtAndWriteAtUseGivenOffset(t *testing.T) {
 		if n, err = f.ReadAt(p, 10005); n != 0 || !errors.Is(err, io.EOF) {
 			t.Fatalf("ReadAt the end = %d, %v", n, err)
 		}
-		must(t, f.Truncate(3))
-		must(t, f.Truncate(6))
+		must.OK(t, f.Truncate(3))
+		must.OK(t, f.Truncate(6))
 		if n, err = f.ReadAt(p, 0); n != 6 || !bytes.Equal(p[:6], []byte("hel\x00\x00\x00")) {
 			t.Fatalf("after truncations %d, %v, %q", n, err, p[:n])
 		}
-		must(t, f.Preallocate(0, 1<<16))
+		must.OK(t, f.Preallocate(0, 1<<16))
 		size, _ = f.Size()
 		if size != 6 {
 			t.Fatalf("size %d after Preallocate", size)
 		}
-		must(t, f.Sync())
-		must(t, f.Close())
+		must.OK(t, f.Sync())
+		must.OK(t, f.Close())
 		_, err = f.WriteAt(p, 0)
 		wantError(t, err, fs.ErrClosed)
 	})
@@ -129,29 +123,29 @@ func TestFilesCanBeCreatedRenamedAndRemoved(t *testing.T) {
 		create(t, fsys, name("a"), "a")
 		_, err = fsys.OpenFile(name("a"), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
 		wantError(t, err, fs.ErrExist)
-		must(t, fsys.MkdirAll(name("x", "y"), 0o755))
-		must(t, fsys.MkdirAll(name("x", "y"), 0o755))
+		must.OK(t, fsys.MkdirAll(name("x", "y"), 0o755))
+		must.OK(t, fsys.MkdirAll(name("x", "y"), 0o755))
 		create(t, fsys, name("x", "b"), "b")
 		wantError(t, fsys.Remove(name("x")), syscall.ENOTEMPTY)
 		wantError(t, fsys.Rename(name("x"), name("a")), syscall.ENOTDIR)
 		wantError(t, fsys.Rename(name("no"), name("a")), fs.ErrNotExist)
-		must(t, fsys.Rename(name("a"), name("x", "b")))
-		must(t, fsys.SyncDir(dir))
+		must.OK(t, fsys.Rename(name("a"), name("x", "b")))
+		must.OK(t, fsys.SyncDir(dir))
 		data, err := vfs.ReadFile(fsys, name("x", "b"))
-		must(t, err)
+		must.OK(t, err)
 		if string(data) != "a" {
 			t.Fatalf("content %q after rename", data)
 		}
-		must(t, fsys.Rename(name("x"), name("z")))
+		must.OK(t, fsys.Rename(name("x"), name("z")))
 		entries, err := fsys.ReadDir(name("z"))
-		must(t, err)
+		must.OK(t, err)
 		if len(entries) != 2 || entries[0].Name() != "b" || entries[0].IsDir() || !entries[1].IsDir() {
 			t.Fatalf("entries %v", entries)
 		}
-		must(t, fsys.Remove(name("z", "b")))
+		must.OK(t, fsys.Remove(name("z", "b")))
 		wantError(t, fsys.Remove(name("z", "b")), fs.ErrNotExist)
-		must(t, fsys.RemoveAll(name("z")))
-		must(t, fsys.RemoveAll(name("z")))
+		must.OK(t, fsys.RemoveAll(name("z")))
+		must.OK(t, fsys.RemoveAll(name("z")))
 		_, err = fsys.Stat(name("z"))
 		wantError(t, err, fs.ErrNotExist)
 	})
@@ -160,10 +154,10 @@ func TestFilesCanBeCreatedRenamedAndRemoved(t *testing.T) {
 func TestOpenFileIsReadableAfterRemove(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		f := create(t, fsys, filepath.Join(dir, "f"), "data")
-		must(t, fsys.Remove(filepath.Join(dir, "f")))
+		must.OK(t, fsys.Remove(filepath.Join(dir, "f")))
 		p := make([]byte, 4)
 		_, err := f.ReadAt(p, 0)
-		must(t, err)
+		must.OK(t, err)
 		if string(p) != "data" {
 			t.Fatalf("read %q", p)
 		}
@@ -174,20 +168,20 @@ func TestLockIsExclusive(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		name := filepath.Join(dir, ".lock")
 		lock, err := fsys.Lock(name)
-		must(t, err)
+		must.OK(t, err)
 		_, err = fsys.Lock(name)
 		wantError(t, err, vfs.ErrLocked)
-		must(t, lock.Close())
+		must.OK(t, lock.Close())
 		lock, err = fsys.Lock(name)
-		must(t, err)
-		must(t, lock.Close())
+		must.OK(t, err)
+		must.OK(t, lock.Close())
 	})
 }
 
 func TestDiskUsageReportsTotalAndUsableBytes(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		total, usable, err := fsys.DiskUsage(dir)
-		must(t, err)
+		must.OK(t, err)
 		if total <= 0 || usable < 0 || usable > total {
 			t.Fatalf("total %d, usable %d", total, usable)
 		}
@@ -200,20 +194,20 @@ func TestWriteFileReplacesLongerContent(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		for _, write := range []func(vfs.FS, string, []byte) error{vfs.WriteFile, vfs.WriteFileAtomic} {
 			name := filepath.Join(dir, "f")
-			must(t, write(fsys, name, []byte("long content")))
-			must(t, write(fsys, name, []byte("short")))
+			must.OK(t, write(fsys, name, []byte("long content")))
+			must.OK(t, write(fsys, name, []byte("short")))
 			data, err := vfs.ReadFile(fsys, name)
-			must(t, err)
+			must.OK(t, err)
 			if string(data) != "short" {
 				t.Fatalf("content %q", data)
 			}
 			exists, err := vfs.Exists(fsys, name)
-			must(t, err)
+			must.OK(t, err)
 			if !exists {
 				t.Fatal("written file does not exist")
 			}
-			must(t, vfs.RemoveIfExists(fsys, name))
-			must(t, vfs.RemoveIfExists(fsys, name))
+			must.OK(t, vfs.RemoveIfExists(fsys, name))
+			must.OK(t, vfs.RemoveIfExists(fsys, name))
 		}
 	})
 }
@@ -222,16 +216,16 @@ func TestWriteFileAtomicSurvivesCrashes(t *testing.T) {
 	// Simulate crashes with many seeds before each operation of the write. The file must have either the old or the new
 	// content, and the new content once the write has returned.
 	mem := memfs.New()
-	must(t, mem.MkdirAll("/d", 0o755))
-	must(t, mem.SyncDir("/"))
-	must(t, vfs.WriteFileAtomic(mem, "/d/f", []byte("old")))
+	must.OK(t, mem.MkdirAll("/d", 0o755))
+	must.OK(t, mem.SyncDir("/"))
+	must.OK(t, vfs.WriteFileAtomic(mem, "/d/f", []byte("old")))
 	faulty := faultfs.New(mem)
 	crashes := 0
 	check := func(returned bool) {
 		for seed := range uint64(20) {
 			o := memfs.CrashOptions{Seed: seed, KeepPercent: 50, TearPercent: 50}
 			data, err := vfs.ReadFile(mem.CrashClone(o), "/d/f")
-			must(t, err)
+			must.OK(t, err)
 			crashes++
 			if s := string(data); s != "new content" && (returned || s != "old") {
 				t.Fatalf("seed %d: content %q", seed, s)
@@ -239,7 +233,7 @@ func TestWriteFileAtomicSurvivesCrashes(t *testing.T) {
 		}
 	}
 	faulty.SetHook(func(faultfs.Op) { check(false) })
-	must(t, vfs.WriteFileAtomic(faulty, "/d/f", []byte("new content")))
+	must.OK(t, vfs.WriteFileAtomic(faulty, "/d/f", []byte("new content")))
 	check(true)
 	if crashes < 100 {
 		t.Fatalf("only %d crashes", crashes)
@@ -251,11 +245,11 @@ func TestWriteFileAtomicReportsEveryError(t *testing.T) {
 	boom := errors.New("boom")
 	for n := 1; ; n++ {
 		faulty := faultfs.New(memfs.New())
-		must(t, vfs.WriteFileAtomic(faulty, "f", []byte("old")))
+		must.OK(t, vfs.WriteFileAtomic(faulty, "f", []byte("old")))
 		fault := faulty.FailNth(n, boom)
 		err := vfs.WriteFileAtomic(faulty, "f", []byte("new"))
 		if fault.Hits() == 0 {
-			must(t, err)
+			must.OK(t, err)
 			if n < 6 {
 				t.Fatalf("only %d operations", n-1)
 			}
@@ -263,7 +257,7 @@ func TestWriteFileAtomicReportsEveryError(t *testing.T) {
 		}
 		wantError(t, err, boom)
 		data, err := vfs.ReadFile(faulty, "f")
-		must(t, err)
+		must.OK(t, err)
 		if s := string(data); s != "old" && s != "new" {
 			t.Fatalf("n = %d: content %q", n, s)
 		}

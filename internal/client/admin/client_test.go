@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/moldautest"
@@ -31,13 +32,6 @@ func named(names ...string) Selection { return Selection{Names: names} }
 
 func newTopics(names ...string) CreateTopicsRequest {
 	return CreateTopicsRequest{Names: names, Partitions: ClusterDefault, ReplicationFactor: ClusterDefault}
-}
-
-func mustSucceed(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // wantError checks that err is an *Error that matches exactly the given kinds, and that its hint contains hint.
@@ -118,7 +112,7 @@ func TestDeniedOperationReturnsErrUnauthorized(t *testing.T) {
 		_, err := cl.CreateACLs(t.Context(), CreateACLsRequest{
 			Permission: acl.Allow, Principal: "ANONYMOUS", Operations: "describe", Resources: resources,
 		})
-		mustSucceed(t, err)
+		must.OK(t, err)
 	}
 	allowOnlyDescribe(ACLResources{Topics: []string{"orders"}})
 	_, err := cl.AddPartitions(t.Context(), AddPartitionsRequest{Selection: named("orders"), Add: 1})
@@ -129,7 +123,7 @@ func TestDeniedOperationReturnsErrUnauthorized(t *testing.T) {
 	explanation, err := cl.ExplainACL(t.Context(), ExplainACLRequest{
 		Principal: "ANONYMOUS", Operation: "alter", Resource: ACLResources{Topics: []string{"orders"}},
 	})
-	mustSucceed(t, err)
+	must.OK(t, err)
 	if explanation.Allowed || len(explanation.ACLs) != 1 {
 		t.Errorf("got %+v, want a denial with one ACL", explanation)
 	}
@@ -140,7 +134,7 @@ func TestDeniedOperationReturnsErrUnauthorized(t *testing.T) {
 	wantError(t, err, "", ErrPartial, ErrUnauthorized)
 	denyAll := func(context.Context, kmsg.ACLResourceType, string, kmsg.ACLOperation) bool { return false }
 	_, err = New(cl.kgo, Options{Allowed: denyAll}).DescribeTopics(t.Context(), named("orders"))
-	mustSucceed(t, err)
+	must.OK(t, err)
 }
 
 func TestPlansAndDryRunsChangeNothing(t *testing.T) {
@@ -151,15 +145,15 @@ func TestPlansAndDryRunsChangeNothing(t *testing.T) {
 	dryRun := newTopics("payments")
 	dryRun.DryRun = true
 	_, err := cl.CreateTopics(ctx, dryRun)
-	mustSucceed(t, err)
+	must.OK(t, err)
 	records, err := cl.PlanDeleteRecords(ctx, DeleteRecordsRequest{Selection: named("orders"), BeforeOffset: 2})
-	mustSucceed(t, err)
+	must.OK(t, err)
 	topics, err := cl.PlanDeleteTopics(ctx, DeleteTopicsRequest{Selection: named("orders")})
-	mustSucceed(t, err)
+	must.OK(t, err)
 	wantRecordCounts := func(want ...int64) {
 		t.Helper()
 		listed, err := cl.ListTopics(ctx, ListTopicsRequest{})
-		mustSucceed(t, err)
+		must.OK(t, err)
 		var got []int64
 		for _, topic := range listed {
 			got = append(got, orUnknown(topic.Records))
@@ -170,9 +164,9 @@ func TestPlansAndDryRunsChangeNothing(t *testing.T) {
 	}
 	wantRecordCounts(3)
 
-	mustSucceed(t, cl.DeleteRecords(ctx, records))
+	must.OK(t, cl.DeleteRecords(ctx, records))
 	wantRecordCounts(1)
-	mustSucceed(t, cl.DeleteTopics(ctx, topics))
+	must.OK(t, cl.DeleteTopics(ctx, topics))
 	wantRecordCounts()
 	if got := topics.Items[0].Status; got != "deleted" {
 		t.Errorf("got status %q after deletion, want deleted", got)
@@ -197,17 +191,17 @@ func TestOffsetResetIsClampedToLogRange(t *testing.T) {
 		plan, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{
 			Group: "billing", Topics: map[string][]int32{"orders": nil}, Target: step.target,
 		})
-		mustSucceed(t, err)
-		mustSucceed(t, cl.ResetOffsets(t.Context(), plan))
+		must.OK(t, err)
+		must.OK(t, cl.ResetOffsets(t.Context(), plan))
 		if got := plan.Items[0].Offset; got != step.want {
 			t.Errorf("%#v: got offset %d, want %d", step.target, got, step.want)
 		}
 	}
 
 	snapshot, err := cl.Snapshot(t.Context())
-	mustSucceed(t, err)
-	mustSucceed(t, snapshot.GroupsErr)
-	mustSucceed(t, snapshot.Status.Health.Err())
+	must.OK(t, err)
+	must.OK(t, snapshot.GroupsErr)
+	must.OK(t, snapshot.Status.Health.Err())
 	if len(snapshot.Groups) != 1 || snapshot.Groups[0].Topics["orders"] != (TopicProgress{Position: 1, Lag: 2}) {
 		t.Errorf("got groups %+v, want billing at position 1 with lag 2", snapshot.Groups)
 	}
@@ -231,7 +225,7 @@ func TestOperationsBypassTheMetadataCache(t *testing.T) {
 	}
 	remove := func() error {
 		plan, err := cl.PlanDeleteTopics(t.Context(), DeleteTopicsRequest{Selection: named("t")})
-		mustSucceed(t, err)
+		must.OK(t, err)
 		return cl.DeleteTopics(t.Context(), plan)
 	}
 	for i, step := range []struct {
@@ -259,12 +253,12 @@ func TestAllBrokersKnowACreatedTopic(t *testing.T) {
 	for i := range 30 {
 		topic := fmt.Sprint("t", i)
 		_, err := cl.CreateTopics(t.Context(), newTopics(topic))
-		mustSucceed(t, err)
+		must.OK(t, err)
 		req := kmsg.NewPtrMetadataRequest()
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 		for _, broker := range cluster.Brokers() {
 			resp, err := req.RequestWith(t.Context(), cl.kgo.Broker(broker.ID()))
-			mustSucceed(t, err)
+			must.OK(t, err)
 			if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
 				t.Fatalf("broker %d does not know topic %s: %v", broker.ID(), topic, err)
 			}
@@ -282,7 +276,7 @@ func TestSlowBrokerDelaysASeriesOfOperationsOnce(t *testing.T) {
 		}}, "ApiVersions")
 		for _, topic := range []string{"a", "b", "c"} {
 			_, err := cl.CreateTopics(t.Context(), newTopics(topic))
-			mustSucceed(t, err)
+			must.OK(t, err)
 		}
 		if got := slow.Hits(); got != 1 {
 			t.Errorf("the client asked the slow broker %d times, want once", got)
@@ -295,7 +289,7 @@ func TestWaitingOperationReportsProgress(t *testing.T) {
 	var statuses []string
 	cl := New(nil, Options{OnProgress: func(status string) { statuses = append(statuses, status) }})
 	results := []error{kerr.CoordinatorLoadInProgress, nil}
-	mustSucceed(t, cl.retryCoordinator(t.Context(), func() error {
+	must.OK(t, cl.retryCoordinator(t.Context(), func() error {
 		err := results[0]
 		results = results[1:]
 		return err
@@ -346,12 +340,12 @@ func TestGroupWithMembersCannotBeResetOrDeleted(t *testing.T) {
 	broker, cl := start(t, moldautest.WithTopic("orders", 1))
 	broker.Produce("orders", "a")
 	member := broker.Client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))
-	mustSucceed(t, member.PollFetches(t.Context()).Err())
+	must.OK(t, member.PollFetches(t.Context()).Err())
 
 	_, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{Group: "billing", Target: ToEarliest{}})
 	wantError(t, err, "", ErrGroupNotEmpty)
 	plan, err := cl.PlanDeleteGroups(t.Context(), GroupSelection{Selection: named("billing")})
-	mustSucceed(t, err)
+	must.OK(t, err)
 	wantError(t, plan.Err(), "", ErrPartial, ErrGroupNotEmpty)
 }
 
@@ -376,7 +370,7 @@ func TestOfflinePartitionFailsOffsetResetAndRecordDeletion(t *testing.T) {
 		Selection:    named("orders"),
 		BeforeOffset: EndOffset,
 	})
-	mustSucceed(t, err)
+	must.OK(t, err)
 	wantError(t, cl.DeleteRecords(t.Context(), plan), "", ErrPartial)
 	if got := plan.Items[0].Status; got != StatusFailed {
 		t.Errorf("got status %q, want %q", got, StatusFailed)

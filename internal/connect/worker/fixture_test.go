@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
@@ -127,7 +128,7 @@ func (c *cluster) start(id string) *node {
 
 func (c *cluster) startDormant(id string) *node {
 	settings, err := ParseSettings(properties(c.settings...))
-	must(c.t, err)
+	must.OK(c.t, err)
 	n := &node{cluster: c, done: make(chan struct{})}
 	opts := Options{
 		Settings: settings, ID: id, Catalog: testCatalog(), Runner: runner{node: n}, Host: n, Level: new(slog.LevelVar),
@@ -285,7 +286,7 @@ func (c *cluster) eventually(what string, isTrue func() bool) time.Duration {
 func (n *node) put(name string, config api.Config) {
 	n.cluster.t.Helper()
 	_, err := n.Put(n.cluster.t.Context(), name, config, alice)
-	must(n.cluster.t, err)
+	must.OK(n.cluster.t, err)
 }
 
 // awaitStates waits until a connector and its tasks have the given states, separated by spaces.
@@ -294,7 +295,7 @@ func (n *node) awaitStates(name, want string) (status *api.Status) {
 	n.cluster.eventually(name+" is "+want, func() bool {
 		var err error
 		status, err = n.Status(n.cluster.t.Context(), name)
-		must(n.cluster.t, err)
+		must.OK(n.cluster.t, err)
 		states := string(status.Connector.State)
 		for _, t := range status.Tasks {
 			states += " " + string(t.State)
@@ -320,7 +321,7 @@ func (c *cluster) write(topic string, records ...string) {
 	for _, record := range records {
 		key, value, _ := strings.Cut(record, "=")
 		r := &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value)}
-		must(c.t, producer.ProduceSync(c.t.Context(), r).FirstErr())
+		must.OK(c.t, producer.ProduceSync(c.t.Context(), r).FirstErr())
 	}
 }
 
@@ -330,13 +331,6 @@ func (c *cluster) configRecords() (records []string) {
 		records = append(records, string(r.Key)+"="+string(r.Value))
 	}
 	return records
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func wantError(t *testing.T, err error, code int, text string) {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/api"
 )
 
@@ -21,16 +22,16 @@ func TestChangingOneConnectorRestartsNoOtherTask(t *testing.T) {
 		a.awaitLoad(3)
 		b.put("changing", source("tasks.max=1", "port=1"))
 		a.awaitStates("changing", "RUNNING RUNNING")
-		must(t, a.Pause(t.Context(), "changing"))
+		must.OK(t, a.Pause(t.Context(), "changing"))
 		b.awaitStates("changing", "PAUSED PAUSED")
 		if running := c.attempts("changing"); len(running) > 0 {
 			t.Errorf("%d paused tasks run", len(running))
 		}
-		must(t, a.Stop(t.Context(), "changing"))
+		must.OK(t, a.Stop(t.Context(), "changing"))
 		b.awaitStates("changing", "STOPPED")
-		must(t, b.Resume(t.Context(), "changing"))
+		must.OK(t, b.Resume(t.Context(), "changing"))
 		a.awaitStates("changing", "RUNNING RUNNING")
-		must(t, b.Delete(t.Context(), "changing"))
+		must.OK(t, b.Delete(t.Context(), "changing"))
 		a.awaitLoad(1)
 		b.awaitLoad(1)
 		if starts := c.startsOf("steady"); starts != 2 {
@@ -47,7 +48,7 @@ func TestNewWorkerTakesItsShareAndHandsItBackAtOnce(t *testing.T) {
 		b := c.start("b")
 		b.awaitLoad(2)
 		a.awaitLoad(3)
-		must(t, b.stop())
+		must.OK(t, b.stop())
 		if took := a.awaitLoad(5); took > 2*time.Second {
 			t.Errorf("the handover took %v", took)
 		}
@@ -143,7 +144,7 @@ func TestWorkerStartsOnATopicWhoseRecordsHaveExpired(t *testing.T) {
 		time.Sleep(time.Hour)
 		_, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(),
 			[]kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, "statuses")
-		must(t, err)
+		must.OK(t, err)
 		c.start("a")
 	})
 }
@@ -156,7 +157,7 @@ func TestWorkersFollowADeletedTopic(t *testing.T) {
 				a.put("old", source())
 				a.awaitStates("old", "RUNNING RUNNING")
 				_, err := kadm.NewClient(c.Client()).DeleteTopic(t.Context(), topic)
-				must(t, err)
+				must.OK(t, err)
 				time.Sleep(time.Minute)
 				a.put("new", source("tasks.max=2"))
 				a.awaitStates("new", "RUNNING RUNNING RUNNING")
@@ -190,18 +191,18 @@ func TestOffsetsCanBeEditedAfterCompaction(t *testing.T) {
 		a := c.start("a")
 		a.put("c", source())
 		a.awaitLoad(1)
-		must(t, a.Stop(t.Context(), "c"))
-		must(t, a.EditOffsets(t.Context(), "c", nil))
+		must.OK(t, a.Stop(t.Context(), "c"))
+		must.OK(t, a.EditOffsets(t.Context(), "c", nil))
 		a.put("c", source("port=1"))
 		_, err := kadm.NewClient(c.Client()).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{
 			{Name: "max.compaction.lag.ms", Value: new("1000")}, {Name: "min.cleanable.dirty.ratio", Value: new("0")},
 		}, "configs")
-		must(t, err)
+		must.OK(t, err)
 		c.eventually("the topic is compacted", func() bool {
 			time.Sleep(5 * time.Second)
 			c.write("configs", "session-key={}")
 			return !slices.Contains(c.configRecords(), `commit-c={"tasks":1}`)
 		})
-		must(t, c.start("b").EditOffsets(t.Context(), "c", nil))
+		must.OK(t, c.start("b").EditOffsets(t.Context(), "c", nil))
 	}, "exactly.once.source.support=enabled")
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 func TestParseSettingsNamesTheWrongKey(t *testing.T) {
@@ -22,10 +24,10 @@ func TestParseSettingsNamesTheWrongKey(t *testing.T) {
 func TestProvidersAreLimitedExceptForTheWorkersOwnProperties(t *testing.T) {
 	allowed, other := t.TempDir(), t.TempDir()
 	for _, dir := range []string{allowed, other} {
-		must(t, os.WriteFile(filepath.Join(dir, "f"), []byte("k=v"), 0o600))
+		must.OK(t, os.WriteFile(filepath.Join(dir, "f"), []byte("k=v"), 0o600))
 	}
-	must(t, os.WriteFile(filepath.Join(allowed, "large"), []byte("k=v\n#"+strings.Repeat("x", 1<<20)), 0o600))
-	must(t, os.Symlink(filepath.Join(other, "f"), filepath.Join(allowed, "link")))
+	must.OK(t, os.WriteFile(filepath.Join(allowed, "large"), []byte("k=v\n#"+strings.Repeat("x", 1<<20)), 0o600))
+	must.OK(t, os.Symlink(filepath.Join(other, "f"), filepath.Join(allowed, "link")))
 	t.Setenv("APP_USER", "u")
 	t.Setenv("PRIVATE", "p")
 	settings, err := ParseSettings(properties(
@@ -33,7 +35,7 @@ func TestProvidersAreLimitedExceptForTheWorkersOwnProperties(t *testing.T) {
 		"config.providers.file.class="+fileProvider, "config.providers.dir.class="+directoryProvider,
 		"config.providers.env.class="+envProvider, "config.providers.env.param.allowlist.pattern=APP_.*",
 		"config.providers.noenv.class="+envProvider))
-	must(t, err)
+	must.OK(t, err)
 	if settings.GroupID != "p" {
 		t.Errorf("group.id is %q", settings.GroupID)
 	}

@@ -21,6 +21,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -154,7 +155,7 @@ func (s *simulation) disturb() {
 		}},
 		{"restart or kill a worker", func() {
 			worker.setCut(pick(s, false, true))
-			must(s.t, worker.stop())
+			must.OK(s.t, worker.stop())
 			s.sleep(outage)
 			s.workers[i] = s.start(worker.opts.ID)
 		}},

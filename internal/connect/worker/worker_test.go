@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
@@ -48,10 +49,10 @@ func TestConfigTopicHasKafkasFormat(t *testing.T) {
 		a.put("c", source())
 		a.put("c", source())
 		_, err := a.Restart(t.Context(), "c", true, true)
-		must(t, err)
-		must(t, a.Stop(t.Context(), "c"))
-		must(t, a.EditOffsets(t.Context(), "c", nil))
-		must(t, a.Delete(t.Context(), "c"))
+		must.OK(t, err)
+		must.OK(t, a.Stop(t.Context(), "c"))
+		must.OK(t, a.EditOffsets(t.Context(), "c", nil))
+		must.OK(t, a.Delete(t.Context(), "c"))
 		want := []string{
 			`connector-c={"properties":{"connector.class":"test.Source","name":"c"},"moldau.creator":"User:alice"}`,
 			`task-c-0={"properties":{"connector.class":"test.Source","name":"c","task.class":"test.SourceTask"}}`,
@@ -95,7 +96,7 @@ func TestConcurrentWritesOnSeveralWorkersAreSerialized(t *testing.T) {
 		}
 		requests.Wait()
 		info, err := nodes[0].Connector(t.Context(), "c")
-		must(t, err)
+		must.OK(t, err)
 		if created.Load() != 1 || len(info.Config) != 2+9 {
 			t.Errorf("%d requests have created the connector, and its configuration is %v", created.Load(), info.Config)
 		}
@@ -108,7 +109,7 @@ func TestPausedWriterIsFenced(t *testing.T) {
 		a, b := c.start("a"), c.start("b")
 		h := a.herder.Load()
 		var calls int
-		must(t, a.change(t.Context(), func(s *configState) ([]*kgo.Record, error) {
+		must.OK(t, a.change(t.Context(), func(s *configState) ([]*kgo.Record, error) {
 			if s.connectors["c"] != nil {
 				return nil, nil
 			}
@@ -138,12 +139,12 @@ func TestFailedTaskRestartsWithBackoff(t *testing.T) {
 			t.Errorf("four restarts took %v, want %v", took, want)
 		}
 		e, err := a.Explain(t.Context(), "c")
-		must(t, err)
+		must.OK(t, err)
 		if f := e.Findings[0]; !strings.Contains(f.Message, "after 4 restarts") || !strings.Contains(f.Hint, "in 16") {
 			t.Errorf("the finding is %+v", f)
 		}
 		_, err = a.Restart(t.Context(), "c", true, true)
-		must(t, err)
+		must.OK(t, err)
 		if took := c.eventually("the restart", func() bool { return c.startsOf("c") == 6 }); took > time.Second/2 {
 			t.Errorf("the requested restart took %v", took)
 		}
@@ -158,14 +159,14 @@ func TestRequestsReachTasksOnOtherWorkers(t *testing.T) {
 		remote := b.LocalTasks()[0].ID
 		c.eventually("the task has written", func() bool { return b.LocalTasks()[0].Report.Written == 5 })
 		e, err := a.Explain(t.Context(), "c")
-		must(t, err)
+		must.OK(t, err)
 		if r := e.Tasks[remote].Report; r == nil || r.Written < 5 || e.Creator != alice || e.Findings[0].IsProblem {
 			t.Errorf("the explanation is %s", encode(e))
 		}
 
-		must(t, a.RestartTask(t.Context(), api.TaskID{Connector: "c", Task: remote}))
+		must.OK(t, a.RestartTask(t.Context(), api.TaskID{Connector: "c", Task: remote}))
 		c.eventually("the task restarts", func() bool { return c.startsOf("c") == 3 })
-		must(t, a.SetLogLevel(t.Context(), "DEBUG", true))
+		must.OK(t, a.SetLogLevel(t.Context(), "DEBUG", true))
 		c.eventually("the level changes", func() bool { return b.opts.Level.Level() == slog.LevelDebug })
 		b.awaitLoad(1)
 		a.awaitStates("c", "RUNNING RUNNING RUNNING")
@@ -175,7 +176,7 @@ func TestRequestsReachTasksOnOtherWorkers(t *testing.T) {
 
 		b.setCut(true)
 		e, err = a.Explain(t.Context(), "c")
-		must(t, err)
+		must.OK(t, err)
 		if !strings.Contains(e.Findings[0].Message, "the worker b, which has not sent a report") {
 			t.Errorf("the explanation is %s", encode(e))
 		}
@@ -205,14 +206,14 @@ func TestActiveTopics(t *testing.T) {
 		a := c.start("a")
 		has := func(want ...string) bool {
 			topics, err := a.ActiveTopics(t.Context(), "c")
-			must(t, err)
+			must.OK(t, err)
 			return slices.Equal(topics, want)
 		}
 		a.put("c", source())
 		c.eventually("the topic is active", func() bool { return has("events") })
-		must(t, a.ResetActiveTopics(t.Context(), "c"))
+		must.OK(t, a.ResetActiveTopics(t.Context(), "c"))
 		c.eventually("the topic is active again", func() bool { return has("events") })
-		must(t, a.Delete(t.Context(), "c"))
+		must.OK(t, a.Delete(t.Context(), "c"))
 		if !has() {
 			t.Error("a deleted connector has active topics")
 		}
@@ -225,8 +226,8 @@ func TestOffsetsChangeOnlyAfterAllTasksHaveStopped(t *testing.T) {
 		a.put("c", source("tasks.max=2"))
 		a.awaitStates("c", "RUNNING RUNNING RUNNING")
 		wantError(t, b.EditOffsets(t.Context(), "c", nil), http.StatusBadRequest, "STOPPED state")
-		must(t, a.Stop(t.Context(), "c"))
-		must(t, b.EditOffsets(t.Context(), "c", nil))
+		must.OK(t, a.Stop(t.Context(), "c"))
+		must.OK(t, b.EditOffsets(t.Context(), "c", nil))
 	})
 }
 
@@ -238,8 +239,8 @@ func TestPreviousGenerationIsFencedBeforeTasksStart(t *testing.T) {
 		a.awaitLoad(2)
 		old := c.attempts("c")[0]
 		zombie := c.Client(kgo.TransactionalID(task.TransactionalID("g", "c", 1)))
-		must(t, zombie.BeginTransaction())
-		must(t, zombie.ProduceSync(t.Context(), &kgo.Record{Topic: "events"}).FirstErr())
+		must.OK(t, zombie.BeginTransaction())
+		must.OK(t, zombie.ProduceSync(t.Context(), &kgo.Record{Topic: "events"}).FirstErr())
 
 		a.put("c", source("tasks.max=1"))
 		if err := old.Confirm(t.Context()); err == nil {
@@ -293,16 +294,16 @@ func TestTakeoverFromJavaWorkers(t *testing.T) {
 
 func TestSecretsReachOnlyTheTask(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secrets.properties")
-	must(t, os.WriteFile(file, []byte("user=provided-user\n"), 0o600))
+	must.OK(t, os.WriteFile(file, []byte("user=provided-user\n"), 0o600))
 	withCluster(t, func(t *testing.T, c *cluster) {
 		a := c.start("a")
 		provided := "${file:" + file + ":user}"
 		a.put("c", source("pin=first-secret", "url=db://u:second-secret@host", "label.user="+provided))
 		info, err := a.Connector(t.Context(), "c")
-		must(t, err)
+		must.OK(t, err)
 		info.Config["port"] = "1"
 		stored, err := a.Put(t.Context(), "c", info.Config, "User:bob")
-		must(t, err)
+		must.OK(t, err)
 		var spec task.Spec
 		c.eventually("the new configuration runs", func() bool {
 			for _, attempt := range c.attempts("c") {
@@ -317,9 +318,9 @@ func TestSecretsReachOnlyTheTask(t *testing.T) {
 		}
 
 		tasks, err := a.Tasks(t.Context(), "c")
-		must(t, err)
+		must.OK(t, err)
 		validation, _, err := a.Validate(t.Context(), "Source", pairs(info.Config, "port="+provided), alice)
-		must(t, err)
+		must.OK(t, err)
 		responses := string(encode([]any{stored, tasks, validation}))
 		if validation.ErrorCount != 1 || strings.Contains(responses, "-secret") ||
 			strings.Contains(responses, "provided-") {
@@ -371,7 +372,7 @@ func TestStatusesArePartitionedByKeyAsInJava(t *testing.T) {
 func TestRequestsOfOneUserDoNotDelayAnother(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		settings, err := ParseSettings(properties())
-		must(t, err)
+		must.OK(t, err)
 		w := New(Options{Settings: settings, Logger: slog.New(slog.DiscardHandler), IsDormant: true})
 		request := func(principal string) {
 			ctx := fair.NewContext(t.Context(), fair.Client{Principal: principal})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/lake/columns"
@@ -18,30 +19,23 @@ import (
 
 var fields = []row.Field{{Name: "n", Type: &row.Type{Kind: row.Int64}}, {Name: "key", Type: &row.Type{Kind: row.Bytes}}}
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 func newTarget(store *memstore.Store, partitionBy ...config.PartitionField) Target {
-	schema := iceberg.NewSchema(0, must(columns.Evolve(nil, 0, fields)).Columns...)
+	schema := iceberg.NewSchema(0, must.Get(columns.Evolve(nil, 0, fields)).Columns...)
 	spec, _ := columns.ResolveSpec(partitionBy, schema, nil, iceberg.PartitionDataIDStart-1)
 	t := &table.Table{Dir: table.DirectoryOf(store, "t", kafka.UUID{1})}
-	return Target{Dir: t.Dir, Draft: t.NewDraft(), Layout: must(NewLayout(schema)), Spec: &spec}
+	return Target{Dir: t.Dir, Draft: t.NewDraft(), Layout: must.Get(NewLayout(schema)), Spec: &spec}
 }
 
 // write writes the rows 0 to n-1 with 4 KiB of random data each. Each key begins with the row's number.
 func write(t *testing.T, target Target, n int64) ([]iceberg.DataFile, error) {
-	output, encoder := must(NewFanOut(t.Context(), target)), target.Layout.NewEncoder(fields)
+	output, encoder := must.Get(NewFanOut(t.Context(), target)), target.Layout.NewEncoder(fields)
 	defer output.Abort()
 	var r Row
 	for i := range n {
 		key := make([]byte, 4<<10)
-		must(rand.Read(key))
+		must.Get(rand.Read(key))
 		binary.BigEndian.PutUint64(key, uint64(i))
-		must(0, encoder.Encode(&r, []any{i, key}))
+		must.Get(0, encoder.Encode(&r, []any{i, key}))
 		if err := output.Write(&r); err != nil {
 			return nil, err
 		}
@@ -50,15 +44,16 @@ func write(t *testing.T, target Target, n int64) ([]iceberg.DataFile, error) {
 }
 
 func open(t *testing.T, target Target, f iceberg.DataFile) *Reader {
-	return must(Open(t.Context(), target.Dir, &table.File{URL: f.FilePath(), Size: f.FileSizeBytes(), Rows: f.Count()}))
+	return must.Get(Open(t.Context(), target.Dir,
+		&table.File{URL: f.FilePath(), Size: f.FileSizeBytes(), Rows: f.Count()}))
 }
 
 func TestFanOutPutsEachRowIntoItsPartition(t *testing.T) {
 	const rows, width = 12_000, 300 // The rows exceed maxPendingSize, and their partitions exceed maxOpenFiles.
 	target := newTarget(memstore.New(), config.PartitionField{Column: "n", Transform: "truncate[300]"})
 	seen := map[int64]bool{}
-	for _, f := range must(write(t, target, rows)) {
-		must(0, open(t, target, f).VisitKeys("key", func(key []byte) bool {
+	for _, f := range must.Get(write(t, target, rows)) {
+		must.Get(0, open(t, target, f).VisitKeys("key", func(key []byte) bool {
 			n := int64(binary.BigEndian.Uint64(key))
 			if seen[n] || f.Partition()[iceberg.PartitionDataIDStart] != n-n%width {
 				t.Fatalf("row %d is in the partition %v, and was seen before: %v", n, f.Partition(), seen[n])
@@ -74,10 +69,10 @@ func TestFanOutPutsEachRowIntoItsPartition(t *testing.T) {
 
 func TestCopyOfSeveralRowGroupsHasRightBounds(t *testing.T) {
 	target := newTarget(memstore.New())
-	reader, writer := open(t, target, must(write(t, target, 6000))[0]), NewWriter(t.Context(), target)
+	reader, writer := open(t, target, must.Get(write(t, target, 6000))[0]), NewWriter(t.Context(), target)
 	keep := func(key []byte) bool { return binary.BigEndian.Uint64(key) >= 10 }
-	must(0, reader.CopyTo(writer, &Filter{Column: "key", Keep: keep}, func() error { return nil }))
-	f := must(writer.Close())[0]
+	must.Get(0, reader.CopyTo(writer, &Filter{Column: "key", Keep: keep}, func() error { return nil }))
+	f := must.Get(writer.Close())[0]
 	lower, upper := binary.LittleEndian.Uint64(
 		f.LowerBoundValues()[1],
 	), binary.LittleEndian.Uint64(
@@ -94,7 +89,7 @@ func TestCopyOfSeveralRowGroupsHasRightBounds(t *testing.T) {
 func TestFailuresOfStoreAreReported(t *testing.T) {
 	store := memstore.New()
 	target := newTarget(store)
-	reader := open(t, target, must(write(t, target, 1000))[0])
+	reader := open(t, target, must.Get(write(t, target, 1000))[0])
 	store.SetFaults(memstore.Faults{Inject: memstore.Always(memstore.BreakRead)})
 	if err := reader.VisitKeys("key", func([]byte) bool { return true }); err == nil {
 		t.Error("a broken read has succeeded")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/lake/columns"
 	"moldau.dev/moldau/internal/objstore/memstore"
 	"moldau.dev/moldau/internal/schema/row"
@@ -15,7 +16,7 @@ import (
 
 func targetFor(fields []row.Field) Target {
 	target := newTarget(memstore.New())
-	target.Layout = must(NewLayout(iceberg.NewSchema(0, must(columns.Evolve(nil, 0, fields)).Columns...)))
+	target.Layout = must.Get(NewLayout(iceberg.NewSchema(0, must.Get(columns.Evolve(nil, 0, fields)).Columns...)))
 	return target
 }
 
@@ -56,18 +57,18 @@ func TestMemoryDoesNotGrowWithLargeRows(t *testing.T) {
 			return nil
 		}
 		target := targetFor(fields)
-		output, encoder := must(NewFanOut(t.Context(), target)), target.Layout.NewEncoder(fields)
+		output, encoder := must.Get(NewFanOut(t.Context(), target)), target.Layout.NewEncoder(fields)
 		var r Row
 		for i := range rows {
 			values := make([]any, rows)
 			values[i] = c.value
-			must(0, encoder.Encode(&r, values))
-			must(0, output.Write(&r))
-			must(0, check())
+			must.Get(0, encoder.Encode(&r, values))
+			must.Get(0, output.Write(&r))
+			must.Get(0, check())
 		}
 		writer := NewWriter(t.Context(), target)
-		must(0, open(t, target, must(output.Flush())[0]).CopyTo(writer, nil, check))
-		if copied := must(writer.Close())[0].Count(); copied != rows || calls != 2*rows {
+		must.Get(0, open(t, target, must.Get(output.Flush())[0]).CopyTo(writer, nil, check))
+		if copied := must.Get(writer.Close())[0].Count(); copied != rows || calls != 2*rows {
 			t.Errorf("%v: copied %d rows in %d steps, want one step for each of %d", c.typ, copied, calls-rows, rows)
 		}
 	}
@@ -78,13 +79,13 @@ func TestOnlyShortStringsAreBounds(t *testing.T) {
 	long := strings.Repeat("c", maxBoundSize+1)
 	for want, values := range map[string][]any{"a d": {"b", nil, "d", long, "a"}, "b b": {"b"}, " ": {"a", long}} {
 		target := targetFor(fields)
-		output, encoder := must(NewFanOut(t.Context(), target)), target.Layout.NewEncoder(fields)
+		output, encoder := must.Get(NewFanOut(t.Context(), target)), target.Layout.NewEncoder(fields)
 		var r Row
 		for _, v := range values {
-			must(0, encoder.Encode(&r, []any{v}))
-			must(0, output.Write(&r))
+			must.Get(0, encoder.Encode(&r, []any{v}))
+			must.Get(0, output.Write(&r))
 		}
-		f := must(output.Flush())[0]
+		f := must.Get(output.Flush())[0]
 		if got := fmt.Sprintf("%s %s", f.LowerBoundValues()[1], f.UpperBoundValues()[1]); got != want {
 			t.Errorf("%q: got the bounds %q, want %q", values, got, want)
 		}

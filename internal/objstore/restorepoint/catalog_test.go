@@ -8,18 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
 var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // create writes a point whose backup took a minute.
 func create(t *testing.T, c *Catalog, started time.Time) *Manifest {
@@ -27,12 +21,12 @@ func create(t *testing.T, c *Catalog, started time.Time) *Manifest {
 	m := &Manifest{RestorePoint: storetag.RestorePoint{
 		ID: NewID(started), Time: started, Completed: started.Add(time.Minute),
 	}}
-	must(t, c.Begin(t.Context(), m.ID))
+	must.OK(t, c.Begin(t.Context(), m.ID))
 	var err error
 	m.Metadata, err = c.Write(t.Context(), m.ID, "metadata.0", []byte("content"))
-	must(t, err)
-	must(t, c.Complete(t.Context(), m))
-	must(t, c.Refresh(t.Context()))
+	must.OK(t, err)
+	must.OK(t, c.Complete(t.Context(), m))
+	must.OK(t, c.Refresh(t.Context()))
 	return m
 }
 
@@ -42,7 +36,7 @@ func TestNeedsKeepsSegmentsThatWereAliveDuringABackup(t *testing.T) {
 		t.Error("a store without points needs a segment")
 	}
 	create(t, c, noon)
-	must(t, c.Begin(t.Context(), NewID(noon.Add(24*time.Hour))))
+	must.OK(t, c.Begin(t.Context(), NewID(noon.Add(24*time.Hour))))
 	for _, test := range []struct {
 		name             string
 		created, deleted time.Duration
@@ -66,7 +60,7 @@ func TestExpiredSparesTheNewestAndTheRunningPoints(t *testing.T) {
 	oldest, older := create(t, c, noon), create(t, c, noon.Add(time.Hour))
 	create(t, c, noon.Add(2*time.Hour))
 	incomplete := NewID(noon.Add(3 * time.Hour))
-	must(t, c.Begin(t.Context(), incomplete))
+	must.OK(t, c.Begin(t.Context(), incomplete))
 	for now, want := range map[time.Duration][]string{
 		3 * time.Hour:               nil,
 		4*time.Hour + time.Minute:   {oldest.ID},
@@ -85,12 +79,12 @@ func TestAnnouncedPointIsKnownBeforeTheStoreListsIt(t *testing.T) {
 	writer, reader := NewCatalog(store), NewCatalog(store)
 	m := create(t, writer, noon)
 	reader.Announce(m.ID)
-	must(t, reader.Refresh(t.Context()))
+	must.OK(t, reader.Refresh(t.Context()))
 	if got := reader.Newest(); got == nil || got.ID != m.ID {
 		t.Fatalf("got %+v, want the point %s", got, m.ID)
 	}
-	must(t, writer.Delete(t.Context(), m.ID))
-	must(t, reader.Refresh(t.Context()))
+	must.OK(t, writer.Delete(t.Context(), m.ID))
+	must.OK(t, reader.Refresh(t.Context()))
 	if got := reader.Points(); len(got) != 0 {
 		t.Errorf("a deleted point is still known: %+v", got)
 	}
@@ -109,12 +103,12 @@ func TestInterruptedDeletionLeavesAnIncompletePoint(t *testing.T) {
 	if err := c.Delete(t.Context(), m.ID); !errors.Is(err, memstore.ErrInjected) {
 		t.Fatalf("got %v, want the injected error", err)
 	}
-	must(t, c.Refresh(t.Context()))
+	must.OK(t, c.Refresh(t.Context()))
 	if points := c.Points(); len(points) != 1 || len(c.Describe()) != 0 {
 		t.Errorf("got %+v, want one incomplete point", points)
 	}
 	store.SetFaults(memstore.Faults{})
-	must(t, c.Delete(t.Context(), m.ID))
+	must.OK(t, c.Delete(t.Context(), m.ID))
 	if keys := store.Keys(); len(keys) != 0 {
 		t.Errorf("objects are left: %v", keys)
 	}
@@ -134,7 +128,7 @@ func TestDamageIsReported(t *testing.T) {
 	manifest, _ := store.Get(keyOf(m.ID, manifestName))
 	store.Put(keyOf(m.ID, manifestName), []byte(strings.Replace(string(manifest), `"groups":0`, `"groups":1`, 1)))
 	c = NewCatalog(store)
-	must(t, c.Refresh(t.Context()))
+	must.OK(t, c.Refresh(t.Context()))
 	if got := c.Describe(); len(got) != 1 || !strings.Contains(got[0].Damage, "checksum") || c.Newest() != nil {
 		t.Errorf("got %+v, want a damaged point", got)
 	}
@@ -143,7 +137,7 @@ func TestDamageIsReported(t *testing.T) {
 func FuzzDecodeManifest(f *testing.F) {
 	id := NewID(noon)
 	seed, err := (&Manifest{RestorePoint: storetag.RestorePoint{ID: id}}).encode()
-	must(f, err)
+	must.Get(f, err)
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if m, err := decodeManifest(id, data); err == nil && m.ID != id {

@@ -23,39 +23,40 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
 )
 
 var (
-	rsaKey = sync.OnceValue(func() *rsa.PrivateKey { return must(rsa.GenerateKey(rand.Reader, 2048)) })
+	rsaKey = sync.OnceValue(func() *rsa.PrivateKey { return must.Get(rsa.GenerateKey(rand.Reader, 2048)) })
 	rawURL = base64.RawURLEncoding.EncodeToString
 )
 
 func alicesClaims() []byte {
 	now := time.Now().Unix()
-	return must(json.Marshal(claims{
+	return must.Get(json.Marshal(claims{
 		"sub": "alice", "iss": sasltest.Issuer, "aud": sasltest.Audience, "iat": now, "exp": now + 3600,
 	}))
 }
 
 // signWith returns a token signed by go-jose, which is independent of the code under test.
 func signWith(alg jose.SignatureAlgorithm, key any) string {
-	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: jose.JSONWebKey{Key: key, KeyID: "k"}}, nil))
-	return must(must(signer.Sign(alicesClaims())).CompactSerialize())
+	signer := must.Get(jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: jose.JSONWebKey{Key: key, KeyID: "k"}}, nil))
+	return must.Get(must.Get(signer.Sign(alicesClaims())).CompactSerialize())
 }
 
 // signRS256 signs a token with any header, payload and encoding.
 func signRS256(header string, payload []byte, encode func([]byte) string) string {
 	text := encode([]byte(header)) + "." + encode(payload)
 	digest := sha256.Sum256([]byte(text))
-	return text + "." + encode(must(rsa.SignPKCS1v15(nil, rsaKey(), crypto.SHA256, digest[:])))
+	return text + "." + encode(must.Get(rsa.SignPKCS1v15(nil, rsaKey(), crypto.SHA256, digest[:])))
 }
 
 // keySet returns a JSON Web Key Set with one key. The entries of changes override the key's JSON fields.
 func keySet(public any, changes claims) []byte {
-	members := parseClaims(must(jose.JSONWebKey{Key: public, KeyID: "k"}.MarshalJSON()))
+	members := parseClaims(must.Get(jose.JSONWebKey{Key: public, KeyID: "k"}.MarshalJSON()))
 	maps.Copy(members, changes)
-	return must(json.Marshal(claims{"keys": []any{members}}))
+	return must.Get(json.Marshal(claims{"keys": []any{members}}))
 }
 
 type keyCase struct {
@@ -94,13 +95,13 @@ func keyCases() map[string]keyCase {
 		"unknown algorithm":   withToken(signRS256(`{"alg":"ES256K"}`, alicesClaims(), rawURL), `algorithm "ES256K"`),
 		"critical header":     withToken(signRS256(`{"alg":"RS256","crit":["x"]}`, alicesClaims(), rawURL), "[x]"),
 		"public key as a secret": withToken(
-			signWith(jose.HS256, must(x509.MarshalPKIXPublicKey(public))), "does not fit the token's algorithm"),
+			signWith(jose.HS256, must.Get(x509.MarshalPKIXPublicKey(public))), "does not fit the token's algorithm"),
 		"key set is HTML": {[]byte("<html>"), token, "invalid character '<'"},
 	}
 	for short := false; !short; {
 		// Generate keys until the x coordinate has a leading zero byte, which is true for one key in 256.
-		key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
-		point := must(key.PublicKey.Bytes())
+		key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+		point := must.Get(key.PublicKey.Bytes())
 		short = point[1] == 0
 		if short {
 			token := signWith(jose.ES256, key)
@@ -124,7 +125,7 @@ func TestOAuthServerValidatesKeyAndTokenEncodings(t *testing.T) {
 
 // A token is accepted if and only if its signature is intact and the key set contains the signing key.
 func TestSignatureVerificationForEveryAlgorithmAndKeyType(t *testing.T) {
-	ec := func(curve elliptic.Curve) any { return must(ecdsa.GenerateKey(curve, rand.Reader)) }
+	ec := func(curve elliptic.Curve) any { return must.Get(ecdsa.GenerateKey(curve, rand.Reader)) }
 	keys := []struct {
 		private    any
 		algorithms []jose.SignatureAlgorithm

@@ -14,6 +14,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // realm is a fake KDC that issues tickets for the realm EXAMPLE. The tests in test/e2e/sasl use a real KDC.
@@ -26,14 +28,15 @@ type realm struct {
 func newRealm(t testing.TB, etype int32) *realm {
 	r := &realm{t, keytab.New(), etype}
 	for _, service := range []string{"kafka/node", "http/node"} {
-		must(0, r.keys.AddEntry(service, "EXAMPLE", rand.Text(), time.Now(), 1, etype))
+		must.Get(0, r.keys.AddEntry(service, "EXAMPLE", rand.Text(), time.Now(), 1, etype))
 	}
 	return r
 }
 
 func (r *realm) server() Server {
-	return must(OpenServer(
-		options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(r.t, must(r.keys.Marshal()))+`"`), nil))
+	return must.Get(OpenServer(
+		options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(r.t,
+			must.Get(r.keys.Marshal()))+`"`), nil))
 }
 
 func (r *realm) ticket(client, service string, validity time.Duration) *ticket {
@@ -42,7 +45,7 @@ func (r *realm) ticket(client, service string, validity time.Duration) *ticket {
 	end := time.Now().UTC().Add(validity)
 	sealed, key, err := messages.NewTicket(name, realm, types.NewPrincipalName(1, service), "EXAMPLE",
 		types.NewKrbFlags(), r.keys, r.etype, 1, begin, begin, end, end)
-	return must(&ticket{sealed, key, name, realm}, err)
+	return must.Get(&ticket{sealed, key, name, realm}, err)
 }
 
 func (t *ticket) logIn(server Server) (string, [][]byte) {
@@ -85,10 +88,10 @@ func TestKerberosServerRejectsInvalidTickets(t *testing.T) {
 
 func TestKerberosReplayAtAnotherListenerIsRejected(t *testing.T) {
 	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
-	o := options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(t, must(r.keys.Marshal()))+`"`)
+	o := options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(t, must.Get(r.keys.Marshal()))+`"`)
 	o.ReplayCache = new(ReplayCache)
-	_, sent := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(must(OpenServer(o, nil)))
-	again := must(OpenServer(o, nil)).Begin(netip.Addr{})
+	_, sent := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(must.Get(OpenServer(o, nil)))
+	again := must.Get(OpenServer(o, nil)).Begin(netip.Addr{})
 	if again(t.Context(), sent[0]).Rejection == nil {
 		t.Errorf("a login replayed at another listener was not rejected: %s", again(t.Context(), sent[1]).outcome())
 	}
@@ -118,7 +121,7 @@ func TestGSSAPIServerRejectsInvalidSecurityLayerReply(t *testing.T) {
 }
 
 func TestKerberosRulesConvertPrincipalToLocalName(t *testing.T) {
-	rules := must(parseNameRules([]string{
+	rules := must.Get(parseNameRules([]string{
 		"RULE:[1:$1@$0](.*@AD)s/@.*///L", `RULE:[2:$1](App\..*)s/App\.(.*)/$1_x/g`, "RULE:[2:$2](aa)s/a/b/U",
 		"RULE:[1:$1@$0](.*@RAW)", "DEFAULT",
 	}))
@@ -140,8 +143,8 @@ func TestKerberosRulesConvertPrincipalToLocalName(t *testing.T) {
 
 func TestKrb5ConfIncludesAreMerged(t *testing.T) {
 	included := writeTempFile(t, []byte("[libdefaults]\n default_realm = A\n[realms]\n A = {\n kdc = a:88\n }"))
-	must(0, os.WriteFile(included+".bak", []byte("[libdefaults]\n default_realm = OLD\n"), 0o600))
-	conf := must(readKrb5Conf(writeTempFile(t, []byte("includedir "+filepath.Dir(included)+
+	must.Get(0, os.WriteFile(included+".bak", []byte("[libdefaults]\n default_realm = OLD\n"), 0o600))
+	conf := must.Get(readKrb5Conf(writeTempFile(t, []byte("includedir "+filepath.Dir(included)+
 		"\n[libdefaults]\n dns_canonicalize_hostname = fallback\n[realms]\n B = {\n kdc = b\n }\n"))))
 	if conf.LibDefaults.DefaultRealm != "A" || len(conf.Realms) != 2 {
 		t.Errorf("got default realm %s and realms %+v, want A and two realms",

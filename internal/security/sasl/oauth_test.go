@@ -20,12 +20,13 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
 )
 
 func oauthServerOf(keys string) Server {
-	return must(OpenServer(options(OAuthBearer, " ", "sasl.oauthbearer.jwks.endpoint.url="+keys,
+	return must.Get(OpenServer(options(OAuthBearer, " ", "sasl.oauthbearer.jwks.endpoint.url="+keys,
 		"sasl.oauthbearer.expected.audience=another,"+sasltest.Audience,
 		"sasl.oauthbearer.expected.issuer="+sasltest.Issuer), nil))
 }
@@ -68,8 +69,8 @@ func TestOAuthServerRejectsSignedTokenWithInvalidClaims(t *testing.T) {
 		expectBearer(t, server, alice[0]+"."+admin[1]+"."+alice[2], "not signed by")
 		// Try two downgrade attacks: an unsigned token, and an HMAC signature that uses the public key as its secret.
 		expectBearer(t, server, "eyJhbGciOiJub25lIn0."+admin[1]+".", `algorithm "none"`)
-		signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: p.Keys()}, nil))
-		expectBearer(t, server, must(must(signer.Sign([]byte("{}"))).CompactSerialize()), "does not fit")
+		signer := must.Get(jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: p.Keys()}, nil))
+		expectBearer(t, server, must.Get(must.Get(signer.Sign([]byte("{}"))).CompactSerialize()), "does not fit")
 	})
 }
 
@@ -130,14 +131,14 @@ func TestCachedTokenIsUsedWhileProviderIsDown(t *testing.T) {
 
 func TestOAuthClientObtainsTokenFromEachSupportedSource(t *testing.T) {
 	p := sasltest.Start(t)
-	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	encrypted := httptest.NewTLSServer(p)
 	defer encrypted.Close()
 	trust := writeTempFile(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: encrypted.Certificate().Raw}))
 	asserted := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		signed := must(jose.ParseSignedCompact(r.FormValue("assertion")+r.FormValue("client_assertion"),
+		signed := must.Get(jose.ParseSignedCompact(r.FormValue("assertion")+r.FormValue("client_assertion"),
 			[]jose.SignatureAlgorithm{jose.ES256}))
-		c := parseClaims(must(signed.Verify(key.Public())))
+		c := parseClaims(must.Get(signed.Verify(key.Public())))
 		fmt.Fprintf(w, `{"access_token":%q}`,
 			p.Token(c.text("iss")+c.text("more")+signed.Signatures[0].Header.KeyID+" "+r.FormValue("grant_type"), nil))
 	}))
@@ -147,7 +148,7 @@ func TestOAuthClientObtainsTokenFromEachSupportedSource(t *testing.T) {
 	asserting := []string{
 		from + asserted.URL, prefix + "algorithm=es256", prefix + "claim.iss=a",
 		prefix + "private.key.file=" + writeTempFile(t,
-			pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})),
+			pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must.Get(x509.MarshalPKCS8PrivateKey(key))})),
 		prefix + "template.file=" + writeTempFile(t, []byte(`{"payload":{"more":"b"},"header":{"kid":"c"}}`)),
 	}
 	server := oauthServerOf(p.URL + "/keys")
@@ -165,7 +166,7 @@ func TestOAuthClientObtainsTokenFromEachSupportedSource(t *testing.T) {
 			append(asserting,
 				"sasl.oauthbearer.jwt.retriever.class="+kafkaClasses+"oauthbearer.JwtBearerJwtRetriever")...),
 	} {
-		client := must(OpenClient(o))
+		client := must.Get(OpenClient(o))
 		if got, _ := logIn(server, client); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -178,9 +179,9 @@ func TestOAuthClientObtainsTokenFromEachSupportedSource(t *testing.T) {
 }
 
 func TestUnsecuredTokenNeedsRequiredScopes(t *testing.T) {
-	server := must(OpenServer(options(OAuthBearer, `unsecuredValidatorRequiredScope="a b"`), nil))
+	server := must.Get(OpenServer(options(OAuthBearer, `unsecuredValidatorRequiredScope="a b"`), nil))
 	for scopes, want := range map[string]string{"|a|b": "User:alice", "|a": "scopes"} {
-		client := must(OpenClient(options(OAuthBearer,
+		client := must.Get(OpenClient(options(OAuthBearer,
 			"unsecuredLoginStringClaim_sub=alice unsecuredLoginListClaim_scope="+scopes)))
 		if got, _ := logIn(server, client); !strings.Contains(got, want) || !IsUnsecured(server) {
 			t.Errorf("got %q, want %q", got, want)

@@ -13,17 +13,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 	franz "github.com/twmb/franz-go/pkg/sasl"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
 	"moldau.dev/moldau/internal/security/scram"
 )
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
 
 // options returns Options for the listener L. entry holds the options of the JAAS entry, and each setting has the form
 // key=value.
@@ -37,7 +31,7 @@ func options(mechanism, entry string, settings ...string) Options {
 		key, value, _ := strings.Cut(setting, "=")
 		properties[key] = value
 	}
-	o.SASL = must(config.ClientSASL(properties, ""))
+	o.SASL = must.Get(config.ClientSASL(properties, ""))
 	return o
 }
 
@@ -58,7 +52,7 @@ type fakeUsers struct {
 }
 
 func newFakeUsers(m scram.Mechanism, salt []byte) fakeUsers {
-	return fakeUsers{credential: must(m.Derive("secret", salt, 5000)), secret: scram.NewSalt()}
+	return fakeUsers{credential: must.Get(m.Derive("secret", salt, 5000)), secret: scram.NewSalt()}
 }
 
 func (c fakeUsers) Secret() []byte                                         { return c.secret }
@@ -124,8 +118,8 @@ func TestSCRAMLoginAcceptsOnlyValidPasswordsAndTokens(t *testing.T) {
 		} {
 			users := newFakeUsers(m, scram.NewSalt())
 			users.controller = test.controller
-			server := must(OpenServer(options(m.String(), "username=node password=own user_other=its"), users))
-			got, sent := logIn(server, must(OpenClient(options(m.String(), test.entry))))
+			server := must.Get(OpenServer(options(m.String(), "username=node password=own user_other=its"), users))
+			got, sent := logIn(server, must.Get(OpenClient(options(m.String(), test.entry))))
 			if !strings.Contains(got, test.want) || len(sent) != 2 {
 				t.Fatalf("%v, %s: got %q after %d messages, want %q after 2", m, test.entry, got, len(sent), test.want)
 			}
@@ -146,7 +140,7 @@ func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
 		users := newFakeUsers(scram.SHA256, []byte(salt))
 		// Get each SCRAM challenge from a new server, to simulate logins at different nodes.
 		challenge := func(user string) string {
-			step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).
+			step := must.Get(OpenServer(options("SCRAM-SHA-256", ""), users)).
 				Begin(netip.Addr{})(t.Context(), []byte("n,,n="+user+",r=x"))
 			_, salt, _ := strings.Cut(string(step.Response), ",s=")
 			if !regexp.MustCompile(form).MatchString(salt) {
@@ -162,7 +156,8 @@ func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
 
 func TestSCRAMSaltsOfUnknownUsersAreUnpredictable(t *testing.T) {
 	saltOf := func(users fakeUsers, message string) string {
-		step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(), []byte(message))
+		step := must.Get(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(),
+			[]byte(message))
 		return strings.Split(string(step.Response), ",")[1]
 	}
 	const unknownUser = "n,,n=unknown,r=x"
@@ -195,7 +190,7 @@ func TestJAASSectionIsSelectedByListenerAndMechanism(t *testing.T) {
 		inner.KafkaServer { `+plainModule+` required username=inner; };
 		KafkaClient { `+plainModule+` required username=client; };
 		Client { org.apache.zookeeper.server.auth.DigestLoginModule required; };`))
-	settings := must(config.ClientSASL(nil, "-Xmx1g -Djava.security.auth.login.config="+file))
+	settings := must.Get(config.ClientSASL(nil, "-Xmx1g -Djava.security.auth.login.config="+file))
 	for want, o := range map[string]Options{
 		"scram":  {settings, "SCRAM-SHA-512", "L", nil, nil},
 		"plain":  {settings, Plain, "L", nil, nil},
@@ -244,8 +239,8 @@ func TestInvalidSettingsAreReportedWithoutSecrets(t *testing.T) {
 func FuzzSASLMessages(f *testing.F) {
 	provider := sasltest.New(f)
 	servers := []Server{
-		must(OpenServer(options(Plain, "user_alice="+string(scram.NewSalt())), nil)),
-		must(OpenServer(options("SCRAM-SHA-512", ""), newFakeUsers(scram.SHA512, scram.NewSalt()))),
+		must.Get(OpenServer(options(Plain, "user_alice="+string(scram.NewSalt())), nil)),
+		must.Get(OpenServer(options("SCRAM-SHA-512", ""), newFakeUsers(scram.SHA512, scram.NewSalt()))),
 		oauthServerOf("file:" + writeTempFile(f, provider.Keys())),
 		newRealm(f, 18).server(),
 	}

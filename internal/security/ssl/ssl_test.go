@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // load calls Load with settings of the form key=value. The keys omit the prefix "ssl.".
@@ -21,13 +23,6 @@ func load(settings ...string) (*Context, error) {
 	return Load(func(key string) string { return keys[key] })
 }
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 func expectError(t *testing.T, label any, err error, want string) {
 	t.Helper()
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -38,11 +33,11 @@ func expectError(t *testing.T, label any, err error, want string) {
 // handshake runs a TLS handshake. It returns the server's connection state, and the client's error or else the
 // server's.
 func handshake(server *Context, client *tls.Config) (tls.ConnectionState, error) {
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
-	clientConn := tls.Client(must(net.Dial("tcp", l.Addr().String())), client)
+	clientConn := tls.Client(must.Get(net.Dial("tcp", l.Addr().String())), client)
 	defer clientConn.Close()
-	serverConn, done := server.Accept(must(l.Accept())), make(chan error)
+	serverConn, done := server.Accept(must.Get(l.Accept())), make(chan error)
 	defer serverConn.Close()
 	go func() { done <- clientConn.Handshake() }()
 	err := serverConn.Handshake()
@@ -54,7 +49,7 @@ func handshake(server *Context, client *tls.Config) (tls.ConnectionState, error)
 
 func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 	t.Chdir("testdata")
-	text := string(must(os.ReadFile("pkcs1.pem")))
+	text := string(must.Get(os.ReadFile("pkcs1.pem")))
 	for name, settings := range map[string][]string{
 		"PKCS#1 with the CA first": {"keystore.location=pkcs1.pem"},
 		"PEM on one line":          {"keystore.key=" + strings.ReplaceAll(text, "\n", " ")},
@@ -83,8 +78,8 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 		}
 		state, err := handshake(c, c.ClientForHost("localhost"))
 		expectError(t, name, err, "")
-		got := must(c.Principal(state))
-		want := "User:" + string(must(os.ReadFile("name.txt")))
+		got := must.Get(c.Principal(state))
+		want := "User:" + string(must.Get(os.ReadFile("name.txt")))
 		if got != want || len(c.KeyStoreCertificates()) != 2 {
 			t.Errorf("%s: got %s with a chain of %d, want %s with a chain of 2",
 				name, got, len(c.KeyStoreCertificates()), want)
@@ -94,7 +89,7 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 
 func TestCACertificateInPrivateKeyChainIsNotTrusted(t *testing.T) {
 	for _, file := range []string{"openssl.p12", "key.jks"} {
-		trusted := must(load("truststore.location=testdata/"+file, "truststore.password=storepass")).Trusted()
+		trusted := must.Get(load("truststore.location=testdata/"+file, "truststore.password=storepass")).Trusted()
 		if len(trusted) != 1 || trusted[0].IsCA {
 			t.Errorf("%s: got %d trusted certificates, want only the leaf", file, len(trusted))
 		}
@@ -144,23 +139,23 @@ func TestMappingRulesConvertSubjectToPrincipal(t *testing.T) {
 		"RULE:^.*$/guest/":                            "guest",
 		"RULE:.*/guest/":                              "guestguest",
 	} {
-		if got, err := must(parseRules(text)).apply(name); got != want || (err != nil) != (want == "") {
+		if got, err := must.Get(parseRules(text)).apply(name); got != want || (err != nil) != (want == "") {
 			t.Errorf("%s: got %q, %v; want %q", text, got, err, want)
 		}
 	}
 }
 
 func contextWithCert(a *CA, s Subject, validity time.Duration, more ...string) *Context {
-	return must(load(append(more, "keystore.key="+string(must(a.Issue(s, validity)).PEM()),
+	return must.Get(load(append(more, "keystore.key="+string(must.Get(a.Issue(s, validity)).PEM()),
 		"truststore.certificates="+string(a.CertificatePEM()))...))
 }
 
 func TestHandshakeVerifiesCertificates(t *testing.T) {
-	a := must(NewCA("ca", time.Hour))
+	a := must.Get(NewCA("ca", time.Hour))
 	node := Subject{"node", []string{"host", "10.0.0.1"}}
 	good := contextWithCert(a, node, time.Hour)
 	expired := contextWithCert(a, node, -time.Hour)
-	untrusted := contextWithCert(must(NewCA("ca", time.Hour)), node, time.Hour)
+	untrusted := contextWithCert(must.Get(NewCA("ca", time.Hour)), node, time.Hour)
 	for name, test := range map[string]struct {
 		server *Context
 		client *tls.Config
@@ -190,7 +185,7 @@ func TestHandshakeVerifiesCertificates(t *testing.T) {
 }
 
 func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
-	a := must(NewCA("ca", time.Hour))
+	a := must.Get(NewCA("ca", time.Hour))
 	with := func(setting string) *Context {
 		return contextWithCert(a, Subject{"node", []string{"node"}}, time.Hour, setting)
 	}
@@ -219,7 +214,7 @@ func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
 
 // Name must handle arbitrary input, because subjects of untrusted certificates are logged.
 func FuzzDistinguishedName(f *testing.F) {
-	f.Add(must(ReadCertificates("testdata/aes.pem", ""))[0].RawSubject, "RULE:^CN=(.*?),.*$/$1/L,DEFAULT")
+	f.Add(must.Get(ReadCertificates("testdata/aes.pem", ""))[0].RawSubject, "RULE:^CN=(.*?),.*$/$1/L,DEFAULT")
 	f.Fuzz(func(_ *testing.T, raw []byte, text string) {
 		all, _ := parseRules(text)
 		_, _ = all.apply(Name(raw))
@@ -227,7 +222,7 @@ func FuzzDistinguishedName(f *testing.F) {
 }
 
 func TestErrorsForUnsupportedStoresAndCertificatesIncludeHint(t *testing.T) {
-	ca := must(NewCA("ca", time.Hour))
+	ca := must.Get(NewCA("ca", time.Hour))
 	node := contextWithCert(ca, Subject{"node", []string{"host"}}, time.Hour)
 	for want, data := range map[string][]byte{"JCEKS": {0xce, 0xce, 0xce, 0xce, 0}, "in DER": node.Trusted()[0].Raw} {
 		_, err := decodeStore(data, passwords{})

@@ -12,34 +12,28 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/security/ssl"
 	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 func client(files connect.Files, values map[string]string) (*tls.Config, error) {
-	config := must(connect.NewConfig(tlsconfig.ClientSettings("c."), values))
+	config := must.Get(connect.NewConfig(tlsconfig.ClientSettings("c."), values))
 	config.Files = files
 	return tlsconfig.Client(config, "c.")
 }
 
 func server(values map[string]string) (*tls.Config, error) {
-	return tlsconfig.Server(must(connect.NewConfig(tlsconfig.ServerSettings(""), values)), "")
+	return tlsconfig.Server(must.Get(connect.NewConfig(tlsconfig.ServerSettings(""), values)), "")
 }
 
 func TestHandshake(t *testing.T) {
-	ca := must(ssl.NewCA("ca", time.Hour))
+	ca := must.Get(ssl.NewCA("ca", time.Hour))
 	trusted := string(ca.CertificatePEM())
 	// The certificate does not name the address of the test server.
-	own := string(must(ca.Issue(ssl.Subject{Name: "node", Hosts: []string{"elsewhere"}}, time.Hour)).PEM())
+	own := string(must.Get(ca.Issue(ssl.Subject{Name: "node", Hosts: []string{"elsewhere"}}, time.Hour)).PEM())
 	s := httptest.NewUnstartedServer(http.NotFoundHandler())
-	s.TLS = must(server(map[string]string{
+	s.TLS = must.Get(server(map[string]string{
 		"ssl.keystore.key": own, "ssl.truststore.certificates": trusted, "ssl.client.auth": "required",
 	}))
 	s.StartTLS()
@@ -54,7 +48,7 @@ func TestHandshake(t *testing.T) {
 		"unknown CA":         {own, "", "", false},
 		"no certificate":     {"", trusted, "", false},
 	} {
-		transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: must(client(nil, map[string]string{
+		transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: must.Get(client(nil, map[string]string{
 			"c.ssl.keystore.key": test.key, "c.ssl.truststore.certificates": test.trusted,
 			"c.ssl.endpoint.identification.algorithm": test.hostCheck,
 		}))}
@@ -74,7 +68,7 @@ func TestHandshake(t *testing.T) {
 func TestStoresMustBeInAllowedDirectories(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "ca.pem")
-	if err := os.WriteFile(path, must(ssl.NewCA("ca", time.Hour)).CertificatePEM(), 0o600); err != nil {
+	if err := os.WriteFile(path, must.Get(ssl.NewCA("ca", time.Hour)).CertificatePEM(), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	values := map[string]string{"c.ssl.truststore.location": path}

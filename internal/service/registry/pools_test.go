@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/schema/validation"
@@ -44,7 +45,7 @@ func TestRetriedWriteDoesNotWaitForCPULimit(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
 	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r := <-opened
-	defer must(r.cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
+	defer must.Get(r.cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
 	if _, err := writeStale(t, r, func(c *call) (any, error) { return nil, c.beginStep() }); err != nil {
 		t.Error(err)
 	}
@@ -93,7 +94,7 @@ func TestSchemaIDValidationWaitsForCPUOnlyIfSchemaIsNotCached(t *testing.T) {
 	if found, err := inspect(time.Minute, 1); found.Count != 0 || err != nil {
 		t.Errorf("with a free pool: got %v and error %v, want no findings", found, err)
 	}
-	defer must(r.cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
+	defer must.Get(r.cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
 	if found, err := inspect(time.Minute, 1); found.Count != 0 || err != nil {
 		t.Errorf("cached schema with a full pool: got %v and error %v, want no findings", found, err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/schema"
@@ -29,20 +30,13 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 func start(t *testing.T, n int, settings ...string) []*servicetest.Node {
 	t.Parallel()
 	return servicetest.Start(t, service.Services{Definition()}, n, settings...)
 }
 
 func connect(t *testing.T, n *servicetest.Node, opts ...kgo.Opt) *kgo.Client {
-	client := must(kgo.NewClient(append(opts, kgo.SeedBrokers(n.Kafka))...))
+	client := must.Get(kgo.NewClient(append(opts, kgo.SeedBrokers(n.Kafka))...))
 	t.Cleanup(client.Close)
 	return client
 }
@@ -56,12 +50,12 @@ func send(base, line string) string {
 	for i := 1; i < len(parts); i += 2 {
 		parts[i] = string(schema.AppendQuoted(nil, parts[i]))
 	}
-	req := must(http.NewRequest(words[0], base+words[1], strings.NewReader(strings.Join(parts, ""))))
+	req := must.Get(http.NewRequest(words[0], base+words[1], strings.NewReader(strings.Join(parts, ""))))
 	req.Header.Set("Confluent-Accept-Unknown-Properties", fmt.Sprint(modern))
-	resp := must(servicetest.Client.Do(req))
+	resp := must.Get(servicetest.Client.Do(req))
 	defer resp.Body.Close()
 	return strings.TrimSpace(fmt.Sprintf("%d %s",
-		resp.StatusCode, timestamps.ReplaceAll(must(io.ReadAll(resp.Body)), []byte(`"ts":0`))))
+		resp.StatusCode, timestamps.ReplaceAll(must.Get(io.ReadAll(resp.Body)), []byte(`"ts":0`))))
 }
 
 var timestamps = regexp.MustCompile(`"ts":\d+`)
@@ -95,7 +89,7 @@ func TestAPIResponsesMatchGoldenFile(t *testing.T) {
 }
 
 func TestEveryRouteIsDocumented(t *testing.T) {
-	page := string(must(os.ReadFile("../../../docs/reference/registry-api.md")))
+	page := string(must.Get(os.ReadFile("../../../docs/reference/registry-api.md")))
 	for _, r := range routes() {
 		if name := "`" + r.method + " /" + strings.Join(r.path, "/") + "`"; !strings.Contains(page, name) {
 			t.Error(name, "is missing from docs/reference/registry-api.md")
@@ -112,18 +106,18 @@ func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
 	}
 	var stale *snapshot
 	await(t, "the first write", func() bool {
-		stale = must(s.catchUp(ctx))
-		return must(s.append(ctx, stale, []catalog.Record{mode("IMPORT")}))
+		stale = must.Get(s.catchUp(ctx))
+		return must.Get(s.append(ctx, stale, []catalog.Record{mode("IMPORT")}))
 	})
 	for range 10 { // Write more batches than the partition leader retains per producer for deduplication.
-		must(s.append(ctx, must(s.catchUp(ctx)), []catalog.Record{mode("READWRITE")}))
+		must.Get(s.append(ctx, must.Get(s.catchUp(ctx)), []catalog.Record{mode("READWRITE")}))
 	}
 	for _, late := range [][]catalog.Record{{mode("READONLY")}, {mode("READONLY"), mode("READONLY")}} {
-		if err := stale.produceAt(ctx, stale.end, late); err != nil || must(s.append(ctx, stale, late)) {
+		if err := stale.produceAt(ctx, stale.end, late); err != nil || must.Get(s.append(ctx, stale, late)) {
 			t.Errorf("a stale batch was reported as appended, error %v", err)
 		}
 	}
-	if at := must(s.catchUp(ctx)); at.end != 11 || at.Mode("") != catalog.ReadWrite {
+	if at := must.Get(s.catchUp(ctx)); at.end != 11 || at.Mode("") != catalog.ReadWrite {
 		t.Errorf("got end offset %d and mode %s, want 11 and READWRITE", at.end, at.Mode(""))
 	}
 }
@@ -131,7 +125,7 @@ func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
 func TestSchemasTopicIsNotCreatedByReadsAndMustBeCompacted(t *testing.T) {
 	node := start(t, 1)[0]
 	expect(t, send(node.Registry, "GET /schemas/ids/1"), "40403")
-	must(kadm.NewClient(connect(t, node)).CreateTopic(t.Context(), 1, 1, nil, "_schemas"))
+	must.Get(kadm.NewClient(connect(t, node)).CreateTopic(t.Context(), 1, 1, nil, "_schemas"))
 	expect(t, send(node.Registry, "PUT /config {}"), "cleanup.policy=delete")
 }
 
@@ -150,10 +144,11 @@ func TestWritesAreRejectedWhileConfluentRegistryRuns(t *testing.T) {
 	// Writes are still allowed, because the simulated Confluent registry has not written to _schemas yet and may be
 	// using a different topic.
 	expect(t, send(node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ")
-	must(other.ProduceSync(ctx, &kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).First())
+	must.Get(other.ProduceSync(ctx,
+		&kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).First())
 	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "group theirs")
 	expect(t, send(node.Registry, "GET /config"), "NONE")
-	must(kadm.NewClient(other).LeaveGroup(ctx, kadm.LeaveGroup("theirs").InstanceIDs("one")))
+	must.Get(kadm.NewClient(other).LeaveGroup(ctx, kadm.LeaveGroup("theirs").InstanceIDs("one")))
 	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
 }
 
@@ -161,7 +156,7 @@ func TestRegistryURLForwardingLoopIsDetected(t *testing.T) {
 	proxy := httptest.NewUnstartedServer(nil)
 	defer proxy.Close()
 	node := start(t, 1, "moldau.registry.url=http://"+proxy.Listener.Addr().String())[0]
-	proxy.Config.Handler = httputil.NewSingleHostReverseProxy(must(url.Parse(node.Registry)))
+	proxy.Config.Handler = httputil.NewSingleHostReverseProxy(must.Get(url.Parse(node.Registry)))
 	proxy.Start()
 	expect(t, send(node.Registry, "GET /subjects"), "508 ")
 }
@@ -202,7 +197,7 @@ func TestAuthorizationPrecedesSchemaParsing(t *testing.T) {
 	alice := strings.Replace(base, "//", "//alice:p@", 1)
 	await(t, "the registry", func() bool { return send(alice, "GET /subjects") == "200 []" })
 	// Acquire the whole semaphore that limits CPU-intensive work, so that any attempt to parse a schema would block.
-	defer must((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
+	defer must.Get((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
 	expect(t, send(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
 }
 
@@ -232,7 +227,7 @@ func startSecured(t *testing.T) (node *servicetest.Node, root, alice string, all
 	admin := kadm.NewClient(connect(t, node, kgo.SASL(plain.Auth{User: "root", Pass: "p"}.AsMechanism())))
 	return node, root, alice, func(topic string, operations ...kmsg.ACLOperation) {
 		acls := kadm.NewACLs().Allow("User:alice").Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral)
-		must(admin.CreateACLs(t.Context(), acls.Operations(operations...)))
+		must.Get(admin.CreateACLs(t.Context(), acls.Operations(operations...)))
 	}
 }
 
@@ -291,7 +286,7 @@ func TestProduceValidatesSchemaIDs(t *testing.T) {
 			key, value, _ := strings.Cut(setting, "=")
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
 		}
-		ids[name] = must((&kmsg.CreateTopicsRequest{
+		ids[name] = must.Get((&kmsg.CreateTopicsRequest{
 			TimeoutMillis: 60_000,
 			Topics:        []kmsg.CreateTopicsRequestTopic{topic},
 		}).RequestWith(t.Context(), client)).Topics[0].TopicID
@@ -316,7 +311,7 @@ func TestProduceValidatesSchemaIDs(t *testing.T) {
 			}},
 		}
 		await(t, "a final produce response", func() bool {
-			p := must(req.RequestWith(t.Context(), client.Broker(1))).Topics[0].Partitions[0]
+			p := must.Get(req.RequestWith(t.Context(), client.Broker(1))).Topics[0].Partitions[0]
 			outcome = fmt.Sprint("code ", p.ErrorCode)
 			for _, r := range p.ErrorRecords {
 				outcome += fmt.Sprintf(" [%d] %s", r.RelativeOffset, *r.ErrorMessage)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/types"
@@ -83,7 +84,7 @@ func TestRunningQueriesLosePermissions(t *testing.T) {
 		f.check(changes.text(), "permission denied: *")
 		a.awaitState(api.Failing)
 		a.want("SHOW QUERIES", "*denied: alice READ orders")
-		f.must(a.engine.cluster.awaitEmptyGroup(t.Context(), a.exec("SHOW QUERIES").Queries[0].Group))
+		must.OK(f.t, a.engine.cluster.awaitEmptyGroup(t.Context(), a.exec("SHOW QUERIES").Queries[0].Group))
 		f.order("tea", 1)
 		f.deny()
 		a.awaitRows(selectTotals, "tea 1")
@@ -141,6 +142,6 @@ func TestLimitsApplyToEachPrincipal(t *testing.T) {
 		}
 		a.want("SELECT COUNT(*) FROM orders", "100")
 		_, err := a.engine.memory.TryAcquire(fair.Client{Principal: "alice"}, f.limits.Memory/2)
-		f.must(err) // All memory has been returned.
+		must.OK(f.t, err) // All memory has been returned.
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/sql/api"
@@ -114,7 +115,7 @@ func TestPausedQueryContinuesAfterItsOffsetsExpire(t *testing.T) {
 		a.want("PAUSE "+id, "Query paused")
 		a.awaitState(api.Paused)
 		_, err := kadm.NewClient(f.client).DeleteGroup(t.Context(), a.state().Queries[id].Current.Group)
-		f.must(err)
+		must.OK(f.t, err)
 		f.order("tea", 3)
 		a.want("SELECT total FROM totals WHERE item = 'tea'", "2")
 		a.want("SHOW QUERIES", id+" PERSISTENT PAUSED TOTALS 1 *")
@@ -243,7 +244,7 @@ func TestInsertWritesNoRowIfOneIsInvalid(t *testing.T) {
 			}
 		}
 		row := []byte(`{"k":1,"v":{"d":"2026-01-02","m":{"a":["AQ=="]}}}`)
-		f.must(a.engine.Insert(t.Context(), a.request.User, "`T`", [][]byte{row}))
+		must.OK(f.t, a.engine.Insert(t.Context(), a.request.User, "`T`", [][]byte{row}))
 		a.want("SELECT * FROM t", "1 [2026-01-02 [{a [[1]]}]]")
 	})
 }
@@ -270,7 +271,7 @@ func TestScansWithMoreKeysThanFitInMemory(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))
 		open := func(name string) *scan.Topic {
 			topic, err := scan.Open(t.Context(), f.client, name)
-			f.must(err)
+			must.OK(f.t, err)
 			return topic
 		}
 		rows := map[string]string{}
@@ -285,18 +286,18 @@ func TestScansWithMoreKeysThanFitInMemory(t *testing.T) {
 		}
 		maps.DeleteFunc(rows, func(_, value string) bool { return value == "" })
 		aborted := f.Client(kgo.TransactionalID("aborted"), kgo.DefaultProduceTopic("source"))
-		f.must(aborted.BeginTransaction())
-		f.must(aborted.ProduceSync(t.Context(), kgo.KeyStringRecord("1", "aborted")).FirstErr())
-		f.must(aborted.EndTransaction(t.Context(), kgo.TryAbort))
+		must.OK(f.t, aborted.BeginTransaction())
+		must.OK(f.t, aborted.ProduceSync(t.Context(), kgo.KeyStringRecord("1", "aborted")).FirstErr())
+		must.OK(f.t, aborted.EndTransaction(t.Context(), kgo.TryAbort))
 
-		f.must(scan.Diff(t.Context(), open("source"), open("target"), 7, func(r *kgo.Record) error {
+		must.OK(f.t, scan.Diff(t.Context(), open("source"), open("target"), 7, func(r *kgo.Record) error {
 			return f.client.ProduceSync(t.Context(), r).FirstErr()
 		}))
-		f.must(scan.Diff(t.Context(), open("source"), open("target"), 7, func(r *kgo.Record) error {
+		must.OK(f.t, scan.Diff(t.Context(), open("source"), open("target"), 7, func(r *kgo.Record) error {
 			return fmt.Errorf("key %s still differs", r.Key)
 		}))
 		got := map[string]string{}
-		f.must(open("target").Latest(t.Context(), 7, func(r *kgo.Record) error {
+		must.OK(f.t, open("target").Latest(t.Context(), 7, func(r *kgo.Record) error {
 			got[string(r.Key)] += string(r.Value)
 			return nil
 		}))

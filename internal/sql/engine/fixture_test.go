@@ -21,6 +21,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/schema/registryclient"
@@ -75,13 +76,6 @@ func (f *fixture) deny(rules ...string) {
 	})
 }
 
-func (f *fixture) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-}
-
 // await waits until get returns the wanted text.
 func (f *fixture) await(want string, get func() string) {
 	f.t.Helper()
@@ -126,13 +120,13 @@ func (f *fixture) start(name string) session {
 	}
 	var err error
 	n.engine, err = New(config)
-	f.must(err)
+	must.OK(f.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- n.engine.Run(ctx) }()
 	n.stop = sync.OnceFunc(func() {
 		cancel()
-		f.must(<-done)
+		must.OK(f.t, <-done)
 	})
 	f.t.Cleanup(n.stop)
 	f.update(func() { f.nodes[name] = n })
@@ -203,7 +197,7 @@ func (n *node) CallPeer(ctx context.Context, address string, message []byte) ([]
 
 func (n *node) state() *definitions.State {
 	state, err := n.engine.definitions.Sync(n.t.Context())
-	n.must(err)
+	must.OK(n.t, err)
 	return state
 }
 
@@ -288,7 +282,7 @@ func (s session) subscribe(statement string) *response {
 	select {
 	case <-r.started:
 	case <-r.done:
-		s.must(r.err)
+		must.OK(s.t, r.err)
 	}
 	return r
 }
@@ -331,7 +325,7 @@ func (s session) awaitState(state api.QueryState) {
 
 func (s session) metrics() string {
 	text, err := s.engine.Metrics(s.t.Context())
-	s.must(err)
+	must.OK(s.t, err)
 	return string(text)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/moldautest"
@@ -18,7 +19,7 @@ import (
 func (s session) pauseAndExpire(id string) {
 	s.exec("PAUSE " + id)
 	_, err := kadm.NewClient(s.client).DeleteGroup(s.t.Context(), s.state().Queries[id].Current.Group)
-	s.must(err)
+	must.OK(s.t, err)
 }
 
 // Apache Kafka would delete old offsets as soon as the group is empty, for example during a restart.
@@ -28,9 +29,9 @@ func TestIdleQueryRenewsItsOffsets(t *testing.T) {
 		f.start("a").exec(createOrders, createTotals)
 		f.order("tea", 1)
 		recordsAfter := func(idle time.Duration) (n int64) {
-			f.must(pause.For(t.Context(), idle))
+			must.OK(f.t, pause.For(t.Context(), idle))
 			ends, err := kadm.NewClient(f.client).ListEndOffsets(t.Context(), "__consumer_offsets")
-			f.must(err)
+			must.OK(f.t, err)
 			ends.Each(func(end kadm.ListedOffset) { n += end.Offset })
 			return n
 		}
@@ -48,7 +49,7 @@ func TestQueryContinuesAfterAStopLongerThanOffsetRetention(t *testing.T) {
 		f.order("tea", 1)
 		a.awaitRows(selectTotals, "tea 1")
 		a.stop()
-		f.must(pause.For(t.Context(), 2*time.Minute))
+		must.OK(f.t, pause.For(t.Context(), 2*time.Minute))
 		f.order("tea", 100)
 		f.start("a").awaitRows(selectTotals, "tea 101")
 	}, moldautest.WithConfig("offsets.retention.minutes=1", "offsets.retention.check.interval.ms=5000"))
@@ -63,9 +64,9 @@ func TestRecreatedSourceIsReadFromItsBeginning(t *testing.T) {
 		id := a.exec(createTotals).QueryID
 		recreate := func() {
 			_, err := admin.DeleteTopic(t.Context(), "orders")
-			f.must(err)
+			must.OK(f.t, err)
 			_, err = admin.CreateTopic(t.Context(), 2, 1, nil, "orders")
-			f.must(err)
+			must.OK(f.t, err)
 			f.client.PurgeTopicsFromProducing("orders")
 			f.order("tea", 1)
 		}
@@ -134,11 +135,11 @@ func TestAggregationContinuesAfterSourceGrowsAndLosesRecords(t *testing.T) {
 		a.exec("PAUSE " + id)
 		f.order("tea", 10)
 		ends, err := admin.ListEndOffsets(t.Context(), "orders")
-		f.must(err)
+		must.OK(f.t, err)
 		_, err = admin.DeleteRecords(t.Context(), ends.Offsets())
-		f.must(err)
+		must.OK(f.t, err)
 		_, err = admin.UpdatePartitions(t.Context(), 3, "orders")
-		f.must(err)
+		must.OK(f.t, err)
 		a.exec("RESUME " + id)
 		f.order("tea", 100)
 		a.awaitRows(selectTotals, "tea 101")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/sql/api"
@@ -24,7 +25,7 @@ func replaceUnderLoad(a, b session, id, statement string, phase definitions.Phas
 	produce := func() {
 		n++
 		f.order([]string{"tea", "jam"}[n%2], n)
-		f.must(pause.For(ctx, time.Duration(n)*2*time.Millisecond))
+		must.OK(f.t, pause.For(ctx, time.Duration(n)*2*time.Millisecond))
 	}
 	b.awaitState(api.Running)
 	for range 15 {
@@ -133,9 +134,9 @@ func TestFailingReplacementLeavesOldVersionRunning(t *testing.T) {
 
 		admin := kadm.NewClient(f.client)
 		ends, err := admin.ListEndOffsets(t.Context(), "orders")
-		f.must(err)
+		must.OK(f.t, err)
 		_, err = admin.DeleteRecords(t.Context(), ends.Offsets())
-		f.must(err)
+		must.OK(f.t, err)
 		a.want(createTotals+" HAVING SUM(n) > 0", "invalid statement: *no longer has its oldest records*")
 	})
 }

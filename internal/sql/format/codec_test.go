@@ -9,19 +9,13 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/sandbox/memregistry"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
 var formatNames = []string{JSON, JSONSR, Avro, Protobuf, ProtobufNoSR, Delimited, Kafka}
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
 
 // fields returns the fields for pairs of a name and a type.
 func fields(pairs ...any) (list []types.Field) {
@@ -60,9 +54,9 @@ func TestEveryTypeSurvivesEveryFormat(t *testing.T) {
 	for _, name := range formatNames {
 		p, want := sample(name)
 		registry := newRegistry(t)
-		codec := must(NewCodec(p, registry))
-		data := must(codec.Encode([]byte("x"), want))[1:]
-		got := must(codec.Decode(data))
+		codec := must.Get(NewCodec(p, registry))
+		data := must.Get(codec.Encode([]byte("x"), want))[1:]
+		got := must.Get(codec.Decode(data))
 		clear(data)
 		if types.Compare(got, want) != 0 {
 			t.Errorf("%s: got %v, want %v", name, got, want)
@@ -70,7 +64,7 @@ func TestEveryTypeSurvivesEveryFormat(t *testing.T) {
 		if !p.features().HasSchema {
 			continue
 		}
-		inferred := must(registry.Infer(t.Context(), Part{Topic: "t"}))
+		inferred := must.Get(registry.Infer(t.Context(), Part{Topic: "t"}))
 		if inferred.Format != p.Format || !inferred.rootType().Equal(p.rootType()) {
 			t.Errorf("%s: inferred %v", name, inferred)
 		}
@@ -86,8 +80,9 @@ func TestEncodedBytes(t *testing.T) {
 		Protobuf:     "\x00\x00\x00\x00\x01\x00\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x12\x02x ",
 		ProtobufNoSR: "\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x12\x02x ",
 	} {
-		codec := must(NewCodec(part(name, "A", types.Integer, "B", types.String, "C", types.Double), newRegistry(t)))
-		if got := must(codec.Encode(nil, []any{int32(-1), "x ", nil})); string(got) != want {
+		codec := must.Get(NewCodec(part(name, "A", types.Integer, "B", types.String, "C", types.Double),
+			newRegistry(t)))
+		if got := must.Get(codec.Encode(nil, []any{int32(-1), "x ", nil})); string(got) != want {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}
@@ -97,11 +92,11 @@ func TestSingleKeyIsUnwrapped(t *testing.T) {
 	for name, want := range map[string]string{JSON: `""`, Kafka: "", Avro: "\x00\x00\x00\x00\x01\x00"} {
 		p := part(name, "K", types.String)
 		p.IsKey = true
-		codec := must(NewCodec(p, newRegistry(t)))
-		if got := must(codec.Encode(nil, []any{""})); got == nil || string(got) != want {
+		codec := must.Get(NewCodec(p, newRegistry(t)))
+		if got := must.Get(codec.Encode(nil, []any{""})); got == nil || string(got) != want {
 			t.Errorf("%s: the empty string is %#v", name, got)
 		}
-		if got := must(codec.Encode(nil, []any{nil})); got != nil {
+		if got := must.Get(codec.Encode(nil, []any{nil})); got != nil {
 			t.Errorf("%s: NULL is %q", name, got)
 		}
 	}
@@ -135,7 +130,7 @@ func TestCoercions(t *testing.T) {
 		{Kafka, types.Integer, "\x00\x00\x01\x00", "256"},
 		{Kafka, types.Bigint, "\x00\x00\x01\x00", rejected},
 	} {
-		values, err := must(NewCodec(part(c.format, "V", c.typ), nil)).Decode([]byte(c.data))
+		values, err := must.Get(NewCodec(part(c.format, "V", c.typ), nil)).Decode([]byte(c.data))
 		got := rejected
 		if !errors.Is(err, types.ErrData) {
 			got = types.Text(c.typ, values[0])
@@ -172,7 +167,7 @@ func TestMissingFieldsCountTowardsTheSizeLimit(t *testing.T) {
 	for range 5000 {
 		wide.Fields = append(wide.Fields, fields("A", types.String)...)
 	}
-	codec := must(NewCodec(part(JSON, "V", types.Array(wide)), nil))
+	codec := must.Get(NewCodec(part(JSON, "V", types.Array(wide)), nil))
 	if _, err := codec.Decode([]byte(`{"V":[` + strings.Repeat("{},", 1000) + "{}]}")); err == nil {
 		t.Error("3 KB were decoded to 80 MB")
 	}
@@ -183,8 +178,8 @@ func FuzzDecode(f *testing.F) {
 	var codecs []*Codec
 	for i, name := range formatNames {
 		p, values := sample(name)
-		codecs = append(codecs, must(NewCodec(p, newRegistry(f))))
-		f.Add(uint8(i), must(codecs[i].Encode(nil, values)))
+		codecs = append(codecs, must.Get(NewCodec(p, newRegistry(f))))
+		f.Add(uint8(i), must.Get(codecs[i].Encode(nil, values)))
 	}
 	f.Fuzz(func(t *testing.T, i uint8, data []byte) {
 		codec := codecs[int(i)%len(codecs)]
@@ -192,16 +187,16 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if got := must(codec.Decode(must(codec.Encode(nil, want)))); types.Compare(got, want) != 0 {
+		if got := must.Get(codec.Decode(must.Get(codec.Encode(nil, want)))); types.Compare(got, want) != 0 {
 			t.Errorf("%s: got %#v, want %#v", codec.part.Format.Name, got, want)
 		}
 	})
 }
 
 func BenchmarkDecodeJSON(b *testing.B) {
-	codec := must(NewCodec(part(JSON, "ID", types.Bigint, "CUSTOMER", types.String, "TOTAL", types.Double), nil))
+	codec := must.Get(NewCodec(part(JSON, "ID", types.Bigint, "CUSTOMER", types.String, "TOTAL", types.Double), nil))
 	data := []byte(`{"id":123456,"customer":"Ada Lovelace","country":"GB","total":99.95,"paid":true}`)
 	for b.Loop() {
-		must(codec.Decode(data))
+		must.Get(codec.Decode(data))
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/catalog"
@@ -42,20 +43,20 @@ func TestRecordWithWindowHeadersAndEventTime(t *testing.T) {
 	source.Window = &catalog.Window{Kind: catalog.Tumbling, Size: time.Second}
 	source.TimestampColumn, source.TimestampFormat = "AT", "mm:ss"
 	want := Meta{HasKey: true, HasValue: true, Timestamp: 9, WindowStart: 1000, WindowEnd: 2000}
-	r := must(must(NewEncoder(source, nil)).Encode([]any{"01:02", "k", int32(3), nil}, want))
+	r := must.Get(must.Get(NewEncoder(source, nil)).Encode([]any{"01:02", "k", int32(3), nil}, want))
 	r.Headers = []kgo.RecordHeader{{Key: "h", Value: []byte{1}}, {Key: "h", Value: []byte{2}}}
 
-	decoder, row := must(NewDecoder(source, nil, nil)), make([]any, 4)
+	decoder, row := must.Get(NewDecoder(source, nil, nil)), make([]any, 4)
 	want.Timestamp = 62_000
-	if got := must(decoder.Decode(r, row)); got != want || fmt.Sprint(row) != "[01:02 k 3 [2]]" {
+	if got := must.Get(decoder.Decode(r, row)); got != want || fmt.Sprint(row) != "[01:02 k 3 [2]]" {
 		t.Errorf("got %+v and %v", got, row)
 	}
-	masking := must(NewDecoder(source, nil, serde.Mask{"key": {{"id"}}, "headers": {{"H"}}}))
+	masking := must.Get(NewDecoder(source, nil, serde.Mask{"key": {{"id"}}, "headers": {{"H"}}}))
 	if got := observe(masking, r); got != "[01:02 *** 3 [42 42 42]] 0 0" {
 		t.Errorf("with a mask: got %s", got)
 	}
 	r.Value, want.HasValue, want.Timestamp = nil, false, 9
-	if got := must(decoder.Decode(r, make([]any, 4))); got != want {
+	if got := must.Get(decoder.Decode(r, make([]any, 4))); got != want {
 		t.Errorf("tombstone: got %+v", got)
 	}
 }
@@ -88,8 +89,10 @@ func FuzzMask(f *testing.F) {
 	f.Add(`a,"b`, int64(-1<<40))
 	f.Fuzz(func(t *testing.T, number string, pin int64) {
 		for _, codec := range codecs {
-			a := &kgo.Record{Value: must(codec.Encode(nil, []any{types.StructValue{"1", int64(2)}}))}
-			b := &kgo.Record{Value: must(codec.Encode(nil, []any{types.StructValue{validText([]byte(number)), pin}}))}
+			a := &kgo.Record{Value: must.Get(codec.Encode(nil, []any{types.StructValue{"1", int64(2)}}))}
+			b := &kgo.Record{
+				Value: must.Get(codec.Encode(nil, []any{types.StructValue{validText([]byte(number)), pin}})),
+			}
 			for _, d := range decoders {
 				if x, y := observe(d, a), observe(d, b); x != y {
 					t.Errorf("%s read as %v: %q differs from %q", codec.part.Format.Name, d.value.codec.part, x, y)
@@ -119,10 +122,10 @@ func TestMaskFollowsTheWritersSchema(t *testing.T) {
 		text := fmt.Sprintf(map[string]string{Avro: record, Protobuf: proto}[c.format], c.field)
 		r.Register(memregistry.Version{Subject: "t-value", Type: c.format, Text: text})
 		registry := NewRegistry(t.Context(), r.Send)
-		p := must(registry.Infer(t.Context(), part(c.format)))
-		writer := must(registry.session(t.Context()).byID(p, schema.ID{Number: 1}))
-		data := must(writer.Encode(1, []byte(`{"ok":"y","a":`+c.document+"}")))
-		decoder := must(NewDecoder(sourceOf(p), registry, serde.Mask{"value": {strings.Split(c.path, ".")}}))
+		p := must.Get(registry.Infer(t.Context(), part(c.format)))
+		writer := must.Get(registry.session(t.Context()).byID(p, schema.ID{Number: 1}))
+		data := must.Get(writer.Encode(1, []byte(`{"ok":"y","a":`+c.document+"}")))
+		decoder := must.Get(NewDecoder(sourceOf(p), registry, serde.Mask{"value": {strings.Split(c.path, ".")}}))
 		idInHeader := []kgo.RecordHeader{{Key: schema.ValueIDHeader, Value: data[:5]}}
 		for _, r := range []*kgo.Record{{Value: data}, {Value: data[5:], Headers: idInHeader}} {
 			if got := observe(decoder, r); got != c.want+" 0 0" {
@@ -134,7 +137,7 @@ func TestMaskFollowsTheWritersSchema(t *testing.T) {
 
 func TestMaskKeepsOtherJSONFields(t *testing.T) {
 	source := sourceOf(part(JSON, "OK", types.Integer, "PIN", types.Integer, "CARD", types.String))
-	decoder := must(NewDecoder(source, nil, serde.Mask{"value": {{"**", "pin"}}}))
+	decoder := must.Get(NewDecoder(source, nil, serde.Mask{"value": {{"**", "pin"}}}))
 	got := observe(decoder, &kgo.Record{Value: []byte(`{"ok":1,"p\u0069n":2,"card":{"PIN":3}}`)})
 	if want := `[1 <nil> {"PIN":"***"}] 0 0`; got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -154,7 +157,7 @@ func TestMaskHidesDataWhoseSchemaIDIsAmbiguous(t *testing.T) {
 		}
 		return forged.Send(ctx, method, target, body, out)
 	})
-	decoder := must(NewDecoder(sourceOf(part(Avro, "ID", types.String)), registry, serde.Mask{"value": {{"pin"}}}))
+	decoder := must.Get(NewDecoder(sourceOf(part(Avro, "ID", types.String)), registry, serde.Mask{"value": {{"pin"}}}))
 	if got := observe(decoder, &kgo.Record{Value: []byte(orderData)}); got != "[***] 0 0" {
 		t.Errorf("got %s", got)
 	}

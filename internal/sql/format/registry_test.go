@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/sandbox/memregistry"
 	"moldau.dev/moldau/internal/sql/types"
@@ -44,7 +45,7 @@ func TestRegistryFailureIsNotBlamedOnTheRecord(t *testing.T) {
 	for _, cause := range []error{io.EOF, &httperror.Error{Code: 50001}, &httperror.Error{Code: 40301}} {
 		r := &faultyRegistry{err: cause}
 		r.addOrder()
-		codec := must(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))
+		codec := must.Get(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))
 		_, decodeErr := codec.Decode([]byte(orderData))
 		_, encodeErr := codec.Encode(nil, []any{nil})
 		if !errors.Is(decodeErr, task.ErrUnavailable) || !errors.Is(encodeErr, task.ErrUnavailable) {
@@ -60,7 +61,7 @@ func TestRegistryFailureIsNotBlamedOnTheRecord(t *testing.T) {
 func TestUnknownIDIsCachedBriefly(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := new(faultyRegistry)
-		codec := must(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))
+		codec := must.Get(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))
 		codec.Decode([]byte(orderData))
 		r.addOrder()
 		r.requests = 0
@@ -69,7 +70,7 @@ func TestUnknownIDIsCachedBriefly(t *testing.T) {
 		}
 		for range 2 {
 			time.Sleep(2 * failedLookupTTL)
-			must(codec.Decode([]byte(orderData)))
+			must.Get(codec.Decode([]byte(orderData)))
 		}
 		if r.requests != 1 {
 			t.Errorf("got %d requests, want 1", r.requests)
@@ -84,9 +85,9 @@ func TestExistingSchemaIsKept(t *testing.T) {
 		t.Errorf("got %v, want ErrNoSchema", err)
 	}
 	r.addOrder()
-	p := must(registry.Infer(t.Context(), part(Avro)))
-	must(0, registry.RegisterIfAbsent(t.Context(), p))
-	record := must(must(NewEncoder(sourceOf(p), registry)).Encode([]any{int32(7)}, Meta{HasValue: true}))
+	p := must.Get(registry.Infer(t.Context(), part(Avro)))
+	must.Get(0, registry.RegisterIfAbsent(t.Context(), p))
+	record := must.Get(must.Get(NewEncoder(sourceOf(p), registry)).Encode([]any{int32(7)}, Meta{HasValue: true}))
 	if p.Columns[0].Name != "ID" || string(record.Value) != orderData {
 		t.Errorf("got the columns %v and the value %q", p.Columns, record.Value)
 	}
@@ -96,9 +97,9 @@ func TestSchemaIDSelectsTheSchema(t *testing.T) {
 	r := new(faultyRegistry)
 	r.addOrder()
 	registry := NewRegistry(t.Context(), r.send)
-	p := must(registry.Infer(t.Context(), Part{Topic: "u", Format: catalog.Format{SchemaID: 1}}))
-	must(0, registry.Register(t.Context(), p))
-	if id := must(registry.session(t.Context()).latestID(p)); id != 1 || p.Columns[0].Name != "id" {
+	p := must.Get(registry.Infer(t.Context(), Part{Topic: "u", Format: catalog.Format{SchemaID: 1}}))
+	must.Get(0, registry.Register(t.Context(), p))
+	if id := must.Get(registry.session(t.Context()).latestID(p)); id != 1 || p.Columns[0].Name != "id" {
 		t.Errorf("got the ID %d and the columns %v", id, p.Columns)
 	}
 	p.Columns = fields("id", types.Integer, "EXTRA", types.String)

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/batch"
@@ -125,14 +126,14 @@ func withServer(t *testing.T, config Config, test func(f *fixture)) {
 
 func (f *fixture) dial() net.Conn {
 	socket, err := f.client.DialContext(f.Context(), "tcp", address)
-	f.must(err)
+	must.OK(f.T, err)
 	f.Cleanup(func() { socket.Close() })
 	return socket
 }
 
 func (f *fixture) tryConnect(options string) (*pgx.Conn, error) {
 	config, err := pgx.ParseConfig("host=server port=5432 user=alice password=secret sslmode=disable " + options)
-	f.must(err)
+	must.OK(f.T, err)
 	config.DialFunc = f.client.DialContext
 	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
 	c, err := pgx.ConnectConfig(f.Context(), config)
@@ -147,7 +148,7 @@ func (f *fixture) tryConnect(options string) (*pgx.Conn, error) {
 
 func (f *fixture) connect(options string) *pgx.Conn {
 	c, err := f.tryConnect(options)
-	f.must(err)
+	must.OK(f.T, err)
 	return c
 }
 
@@ -166,13 +167,6 @@ func (f *fixture) requireCode(code string, err error) *pgconn.PgError {
 		f.Fatalf("%v: got %v, want %v", e.Message, got, want)
 	}
 	return e
-}
-
-func (f *fixture) must(err error) {
-	f.Helper()
-	if err != nil {
-		f.Fatal(err)
-	}
 }
 
 func (f *fixture) requireRunning(want int32) {

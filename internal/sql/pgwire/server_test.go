@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/sql/api"
 )
 
@@ -26,7 +27,7 @@ func TestLogin(t *testing.T) {
 		}
 
 		guest := f.connect("user=guest password='' sslmode=prefer max_protocol_version=3.2")
-		f.must(f.exec(f.connect(""), "SELECT 1"))
+		must.OK(f.T, f.exec(f.connect(""), "SELECT 1"))
 		request := f.engine.last.Load()
 		if got, want := request.User, (api.User{Principal: "User:alice", Addr: f.client.IP()}); got != want {
 			f.Fatalf("got %v, want %v", got, want)
@@ -86,7 +87,7 @@ func TestTLSIsRequiredIfConfigured(t *testing.T) {
 		// The encrypted connection survives the read timeouts of the probes.
 		c := f.connect("sslmode=require options='-c statement_timeout=3s'")
 		f.requireCode(queryCanceled, f.exec(c, pushQuery))
-		f.must(f.exec(c, "SELECT 1"))
+		must.OK(f.T, f.exec(c, "SELECT 1"))
 	})
 }
 
@@ -109,7 +110,7 @@ func TestLimitsBeforeLogin(t *testing.T) {
 		if got, want := time.Since(start).Round(time.Second), loginTimeout; got != want {
 			f.Fatalf("got %v, want %v", got, want)
 		}
-		f.must(c.Ping(f.Context()))
+		must.OK(f.T, c.Ping(f.Context()))
 	})
 }
 
@@ -122,15 +123,15 @@ func TestLimitsAfterLogin(t *testing.T) {
 			return err
 		}
 		for i := range 8 {
-			f.must(prepare(i))
+			must.OK(f.T, prepare(i))
 		}
 		f.requireCode(programLimitExceeded, prepare(8))
-		f.must(f.exec(c, "DEALLOCATE ALL"))
-		f.must(prepare(8))
+		must.OK(f.T, f.exec(c, "DEALLOCATE ALL"))
+		must.OK(f.T, prepare(8))
 
 		f.requireCode(programLimitExceeded, f.exec(c, "SET a.b = "+strings.Repeat("x", maxEngineSessionSize)))
 		for i := range maxPortals {
-			f.must(f.exec(c, fmt.Sprintf("BEGIN; DECLARE c%d CURSOR FOR SELECT 1", i)))
+			must.OK(f.T, f.exec(c, fmt.Sprintf("BEGIN; DECLARE c%d CURSOR FOR SELECT 1", i)))
 		}
 		f.requireCode(programLimitExceeded, f.exec(c, "DECLARE more CURSOR FOR SELECT 1"))
 	})
@@ -150,19 +151,19 @@ func (f *fixture) startPush(c *pgx.Conn) pgx.Rows {
 func TestCancelRequestNeedsSecretAndEndsOnlyCurrentQuery(t *testing.T) {
 	withServer(t, Config{}, func(f *fixture) {
 		c := f.connect("")
-		f.must(c.PgConn().CancelRequest(f.Context()))
+		must.OK(f.T, c.PgConn().CancelRequest(f.Context()))
 		rows := f.startPush(c)
 		f.exchange(encodeAll(&pgproto3.CancelRequest{ProcessID: c.PgConn().PID(), SecretKey: []byte("fake")}))
 		time.Sleep(time.Minute)
 		f.requireRunning(1)
 
-		f.must(c.PgConn().CancelRequest(f.Context()))
+		must.OK(f.T, c.PgConn().CancelRequest(f.Context()))
 		if rows.Next() {
 			f.Fatal("the query returned another row")
 		}
 		f.requireCode(queryCanceled, rows.Err())
 		f.requireRunning(0)
-		f.must(f.exec(c, "SELECT 1"))
+		must.OK(f.T, f.exec(c, "SELECT 1"))
 	})
 }
 
@@ -191,7 +192,7 @@ func TestOneUserCannotTakeAllConnections(t *testing.T) {
 		for range 3 {
 			f.connect("user=guest")
 		}
-		f.must(f.exec(f.connect(""), "SELECT 1"))
+		must.OK(f.T, f.exec(f.connect(""), "SELECT 1"))
 		_, err := f.tryConnect("user=guest")
 		f.requireCode(tooManyConnections, err)
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/sql/api"
 )
 
@@ -28,7 +29,7 @@ func TestProtocol(t *testing.T) {
 			for line := range strings.SplitSeq(d.Input, "\n") {
 				c.Frontend().Send(parseMessage(line))
 			}
-			f.must(c.Frontend().Flush())
+			must.OK(f.T, c.Frontend().Flush())
 			c.Conn().SetReadDeadline(time.Now().Add(time.Minute))
 			for {
 				message, err := c.Frontend().Receive()

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/sql/runner"
 	"moldau.dev/moldau/internal/streams/bridge"
@@ -44,13 +45,6 @@ func newFixture(t *testing.T) *fixture {
 
 func (f *fixture) admin() *kadm.Client { return kadm.NewClient(f.broker.Client()) }
 
-func (f *fixture) must(err error) {
-	f.Helper()
-	if err != nil {
-		f.Fatal(err)
-	}
-}
-
 func (f *fixture) open(name string) *runner.Runner {
 	r, err := runner.Open(runner.Config{
 		ClientOptions: []kgo.Opt{kgo.SeedBrokers(f.broker.Addrs()...)}, StateDir: f.TempDir(), Self: name,
@@ -60,9 +54,9 @@ func (f *fixture) open(name string) *runner.Runner {
 			return node.(*runner.Runner).HandlePeer(request)
 		},
 	})
-	f.must(err)
+	must.OK(f.T, err)
 	f.nodes.Store(name, r)
-	f.Cleanup(func() { f.must(r.Close()) })
+	f.Cleanup(func() { must.OK(f.T, r.Close()) })
 	return r
 }
 
@@ -72,7 +66,7 @@ func (f *fixture) job(id string, define func(words)) runner.Job {
 	t := streams.New(id)
 	define(streams.From[string, string](t, "words"))
 	topology, err := bridge.Open(t).Builder.Build()
-	f.must(err)
+	must.OK(f.T, err)
 	return runner.Job{Topology: topology}
 }
 
@@ -86,14 +80,14 @@ func (f *fixture) wantCount(r *runner.Runner, id, word string, want uint64) {
 	f.Helper()
 	f.awaitLag(id, "words", 0)
 	ends, err := f.admin().ListEndOffsets(f.ctx)
-	f.must(err)
+	must.OK(f.T, err)
 	if topic := id + "-by-word-repartition"; ends[topic] != nil {
 		f.awaitLag(id, topic, 0)
 	}
 	// A store gets its changes just after the commit.
 	f.eventually(func() (any, bool) {
 		entries, err := r.Lookup(f.ctx, id, "counts", []byte(word))
-		f.must(err)
+		must.OK(f.T, err)
 		return entries, len(entries) == 1 && binary.BigEndian.Uint64(entries[0].Value) == want
 	})
 }
@@ -137,13 +131,13 @@ func TestJobsWithTheSameStoreNameHaveTheirOwnState(t *testing.T) {
 	last.StartOffset = func(topic string, _ [16]byte, partition int32) (task.Offset, bool) {
 		return task.Offset{Next: 2}, topic == "words" && partition == 0
 	}
-	f.must(errors.Join(r.Start(all), r.Start(last)))
+	must.OK(f.T, errors.Join(r.Start(all), r.Start(last)))
 	f.wantCount(r, "all", "tea", 3)
 	f.wantCount(r, "last", "tea", 1)
 
 	r.Stop("last")
 	f.broker.Produce("words", "tea")
-	f.must(r.Start(last))
+	must.OK(f.T, r.Start(last))
 	f.wantCount(r, "last", "tea", 2)
 }
 
@@ -151,11 +145,11 @@ func TestJobsWithOneTaskSpreadToAnAddedNodeAndAreReadFromBoth(t *testing.T) {
 	const jobs = 24 // The chance that all of them prefer the same node is one in eight million.
 	f := newFixture(t)
 	tea := &kgo.Record{Topic: "words", Key: []byte("tea"), Value: []byte("1")}
-	f.must(f.broker.Client().ProduceSync(f.ctx, tea).FirstErr())
+	must.OK(f.T, f.broker.Client().ProduceSync(f.ctx, tea).FirstErr())
 	a, b := f.open("a"), f.open("b")
 	for _, r := range []*runner.Runner{a, b} {
 		for i := range jobs {
-			f.must(r.Start(f.job(fmt.Sprint("q", i), func(w words) { w.GroupByKey().Count("counts") })))
+			must.OK(f.T, r.Start(f.job(fmt.Sprint("q", i), func(w words) { w.GroupByKey().Count("counts") })))
 		}
 		for i := range jobs {
 			f.wantCount(r, fmt.Sprint("q", i), "tea", 1)
@@ -190,7 +184,7 @@ func TestFailingJobRetriesAloneAndShowsItsReason(t *testing.T) {
 			}
 			f.broker.Produce("words", "tea")
 			r := f.open("a")
-			f.must(errors.Join(r.Start(bad), r.Start(f.job("good", countWords))))
+			must.OK(f.T, errors.Join(r.Start(bad), r.Start(f.job("good", countWords))))
 			status := f.awaitState(r, "bad", runner.Failing)
 			if !strings.Contains(status.Error, "broken") || !strings.Contains(status.Hint, hint) {
 				t.Errorf("the status is %+v", status)
@@ -207,10 +201,10 @@ func TestOutputBeginsWhereADiscardingRunHasEnded(t *testing.T) {
 	f.broker.Produce("words", "a", "b", "c")
 	r, job := f.open("a"), f.job("q", copyWords)
 	job.EndOffsets, job.Redirect = map[string]map[int32]int64{"words": {0: 2}}, map[string]string{"out": ""}
-	f.must(r.Start(job))
+	must.OK(f.T, r.Start(job))
 	f.awaitLag("q", "words", 1)
 	r.Stop("q")
-	f.must(r.Start(f.job("q", copyWords)))
+	must.OK(f.T, r.Start(f.job("q", copyWords)))
 	f.broker.WantRecords("out", "c")
 }
 
@@ -221,7 +215,7 @@ func TestSkippedRowsAreCounted(t *testing.T) {
 		w.Filter(func(_, word string) bool { return word[0] > 0 }).GroupByKey().Count("counts")
 	})
 	job.Task.OnError.Continue = true
-	f.must(r.Start(job))
+	must.OK(f.T, r.Start(job))
 	f.awaitLag("q", "words", 0)
 	s := f.awaitState(r, "q", runner.Running)
 	if s.Processed != 3 || s.Failed != 1 || s.Dropped != 2 || !strings.Contains(s.LastRowError, "offset 0") {
@@ -234,7 +228,7 @@ func TestDeleteWaitsForOtherNodesAndKeepsOtherJobs(t *testing.T) {
 	f.broker.Produce("words", "tea")
 	a, b := f.open("a"), f.open("b")
 	for _, id := range []string{"q", "q-2"} {
-		f.must(a.Start(f.job(id, countWords)))
+		must.OK(f.T, a.Start(f.job(id, countWords)))
 		f.wantCount(a, id, "tea", 1)
 	}
 	briefly, cancel := context.WithTimeout(f.ctx, 100*time.Millisecond)
@@ -242,7 +236,7 @@ func TestDeleteWaitsForOtherNodesAndKeepsOtherJobs(t *testing.T) {
 	if err := b.Delete(briefly, "q"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("deleting a running job returned %v", err)
 	}
-	f.must(errors.Join(a.Delete(f.ctx, "q"), b.Delete(f.ctx, "q")))
+	must.OK(f.T, errors.Join(a.Delete(f.ctx, "q"), b.Delete(f.ctx, "q")))
 	admin := kadm.NewClient(f.broker.Client(kgo.MetadataMinAge(10 * time.Millisecond)))
 	f.eventually(func() (any, bool) {
 		topics, _ := admin.ListTopics(f.ctx)
@@ -259,7 +253,7 @@ func TestStopInterruptsARecordThatFansOut(t *testing.T) {
 	const copies = 300
 	var seen atomic.Int64
 	r := f.open("a")
-	f.must(r.Start(f.job("slow", func(w words) {
+	must.OK(f.T, r.Start(f.job("slow", func(w words) {
 		repeat := func(_, _ string) iter.Seq[string] { return slices.Values(make([]string, copies)) }
 		streams.FlatMap(w, repeat).ForEach(func(_, _ string) error {
 			seen.Add(1)

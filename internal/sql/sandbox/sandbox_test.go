@@ -10,27 +10,22 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
 func start(t *testing.T, config Config, script string) *Sandbox {
 	t.Helper()
 	s := New(t.Context(), config)
-	check(t, s.Run(`CREATE STREAM sales (shop STRING, n INT) WITH (KAFKA_TOPIC='sales', VALUE_FORMAT='JSON');`+script))
+	must.OK(t,
+		s.Run(`CREATE STREAM sales (shop STRING, n INT) WITH (KAFKA_TOPIC='sales', VALUE_FORMAT='JSON');`+script))
 	return s
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func rowsOf(t *testing.T, s *Sandbox, name string) (text string) {
 	t.Helper()
 	rows, err := s.Rows(name)
-	check(t, err)
+	must.OK(t, err)
 	for _, row := range rows {
 		text += fmt.Sprint(row.Values)
 	}
@@ -52,9 +47,9 @@ func TestIdleWindowWaitsForTheRowsOfAnOuterJoin(t *testing.T) {
 			WINDOW TUMBLING (SIZE 15 SECONDS, GRACE PERIOD 5 SECONDS) GROUP BY shop EMIT FINAL;
 		INSERT INTO sales VALUES ('a', 1);
 		INSERT INTO payments VALUES (1);`)
-	check(t, s.Advance(10*time.Second))
-	check(t, s.Run(`INSERT INTO sales VALUES ('a', 2);`))
-	check(t, s.Advance(2*time.Minute))
+	must.OK(t, s.Advance(10*time.Second))
+	must.OK(t, s.Run(`INSERT INTO sales VALUES ('a', 2);`))
+	must.OK(t, s.Advance(2*time.Minute))
 	expectRows(t, s, "COUNTS", "[a 2]")
 }
 
@@ -73,7 +68,7 @@ func TestChainedQueriesSurviveRestartsWithAnyPartitioning(t *testing.T) {
 			CREATE TABLE totals AS SELECT shops_city, SUM(sales_n) FROM located GROUP BY shops_city;`)
 		a := &kgo.Record{Topic: "sales", Partition: -1, Value: []byte(`{"shop":"a","n":1}`)}
 		d := &kgo.Record{Topic: "sales", Partition: -1, Value: []byte(`{"shop":"d","n":10}`)}
-		check(t, errors.Join(s.Produce(a, d, a), s.Restart(), s.Produce(d, a)))
+		must.OK(t, errors.Join(s.Produce(a, d, a), s.Restart(), s.Produce(d, a)))
 		if got := rowsOf(t, s, "TOTALS"); !strings.HasSuffix(got, "[Brno 23]") {
 			t.Errorf("%+v: got %s", config, got)
 		}
@@ -84,9 +79,9 @@ func TestAdvanceClosesWindows(t *testing.T) {
 	s := start(t, Config{Partitions: 2, AlignsTime: true}, `
 		CREATE TABLE hourly AS SELECT shop, SUM(n) FROM sales WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY shop EMIT FINAL;
 		INSERT INTO sales VALUES ('a', 1);`)
-	check(t, s.Advance(59*time.Minute))
+	must.OK(t, s.Advance(59*time.Minute))
 	expectRows(t, s, "HOURLY", "")
-	check(t, s.Advance(3*time.Minute))
+	must.OK(t, s.Advance(3*time.Minute))
 	expectRows(t, s, "HOURLY", "[a 1]")
 }
 
@@ -108,7 +103,7 @@ func TestReplacementRebuildsTablesAndContinuesStreams(t *testing.T) {
 
 func TestUndecodableRecordIsReportedAndKept(t *testing.T) {
 	s := start(t, Config{}, `CREATE STREAM copied WITH (DEAD_LETTER_TOPIC='bad') AS SELECT * FROM sales;`)
-	check(t, s.Produce(&kgo.Record{Topic: "sales", Value: []byte("{")}))
+	must.OK(t, s.Produce(&kgo.Record{Topic: "sales", Value: []byte("{")}))
 	if len(s.Problems) != 1 || len(s.Records("bad")) != 1 {
 		t.Errorf("got the problems %v and %d dead letters", s.Problems, len(s.Records("bad")))
 	}
@@ -119,7 +114,7 @@ func TestSourceInUseCannotBeDropped(t *testing.T) {
 	if err := s.Run("DROP STREAM sales;"); !errors.Is(err, types.ErrConflict) {
 		t.Errorf("got %v, want a conflict", err)
 	}
-	check(t, s.Run("DROP STREAM copied; DROP STREAM sales;"))
+	must.OK(t, s.Run("DROP STREAM copied; DROP STREAM sales;"))
 }
 
 func TestCycleOfQueriesEnds(t *testing.T) {

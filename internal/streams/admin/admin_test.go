@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
 	cluster "moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/streams/grouptest"
@@ -34,22 +35,15 @@ func newFixture(t *testing.T) fixture {
 	return fixture{t, &Client{Kafka: cl, Cluster: cluster.New(cl, cluster.Options{})}, b}
 }
 
-func (f fixture) must(err error) {
-	f.Helper()
-	if err != nil {
-		f.Fatal(err)
-	}
-}
-
 // runAndStop leaves the group, the internal topics and the offsets of a stopped application with two tasks.
 func (f fixture) runAndStop(p *plan.Plan) {
-	f.must(grouptest.Join(f.Context(), f.Kafka, p, 2))
-	f.must(grouptest.Leave(f.Context(), f.Kafka, p.Application))
+	must.OK(f.T, grouptest.Join(f.Context(), f.Kafka, p, 2))
+	must.OK(f.T, grouptest.Leave(f.Context(), f.Kafka, p.Application))
 	var offsets kadm.Offsets
 	for _, t := range topicsOf(p, plan.Source) {
 		offsets.Add(kadm.Offset{Topic: t.Name, At: 2, LeaderEpoch: -1, Metadata: "stream time"})
 	}
-	f.must(kadm.NewClient(f.Kafka).CommitAllOffsets(f.Context(), p.Application, offsets))
+	must.OK(f.T, kadm.NewClient(f.Kafka).CommitAllOffsets(f.Context(), p.Application, offsets))
 }
 
 func (f fixture) reset(name string) (*Reset, error) {
@@ -63,7 +57,7 @@ func (f fixture) reset(name string) (*Reset, error) {
 func (f fixture) wantTopics(want ...string) {
 	f.Helper()
 	topics, err := f.listTopics(f.Context())
-	f.must(err)
+	must.OK(f.T, err)
 	if got := slices.Sorted(maps.Keys(topics)); !slices.Equal(got, want) {
 		f.Errorf("got the topics %q, want %q", got, want)
 	}
@@ -76,7 +70,7 @@ func TestInterruptedResetCanBeRepeated(t *testing.T) {
 				f, p := newFixture(t), grouptest.WordCount("app")
 				f.runAndStop(p)
 				if language == "Go" {
-					f.must(planstore.Write(t.Context(), f.Kafka, p, -1))
+					must.OK(f.T, planstore.Write(t.Context(), f.Kafka, p, -1))
 				}
 				fault := f.broker.Inject(moldautest.Fault{Error: "GROUP_AUTHORIZATION_FAILED"}, api)
 				if _, err := f.reset("app"); err == nil {
@@ -84,10 +78,10 @@ func TestInterruptedResetCanBeRepeated(t *testing.T) {
 				}
 				fault.Remove()
 				_, err := f.reset("app")
-				f.must(err)
+				must.OK(f.T, err)
 				f.wantTopics("lines")
 				offsets, err := kadm.NewClient(f.Kafka).FetchOffsets(t.Context(), "app")
-				f.must(err)
+				must.OK(f.T, err)
 				o, ok := offsets.Lookup("lines", 0)
 				if !ok || len(offsets) != 1 || o.At != 0 || o.Metadata == "stream time" {
 					t.Errorf("got the offsets %+v, want only offset 0 of lines without the stream time", offsets)
@@ -100,14 +94,14 @@ func TestInterruptedResetCanBeRepeated(t *testing.T) {
 func TestResetWorksWhenOnlyThePlanIsLeft(t *testing.T) {
 	f, p := newFixture(t), grouptest.WordCount("app")
 	f.runAndStop(p)
-	f.must(planstore.Write(t.Context(), f.Kafka, p, -1))
+	must.OK(f.T, planstore.Write(t.Context(), f.Kafka, p, -1))
 	_, err := kadm.NewClient(f.Kafka).DeleteGroup(t.Context(), "app")
-	f.must(err)
+	must.OK(f.T, err)
 	if d, err := f.Describe(t.Context(), "app"); err != nil || d.State != "Dead" || *d.Lag != 3 {
 		t.Errorf("got %+v, %v, want a dead application with a lag of 3", d, err)
 	}
 	_, err = f.reset("app")
-	f.must(err)
+	must.OK(f.T, err)
 	f.wantTopics("lines")
 }
 
@@ -120,9 +114,9 @@ func TestResetKeepsTopicsThatAreNotTheApplicationsOwn(t *testing.T) {
 		stores := &p.Subtopologies[1].Stores
 		*stores = append(*stores, plan.Store{Name: name, Changelog: plan.ChangelogTopic("app", name)})
 	}
-	f.must(planstore.Write(t.Context(), f.Kafka, p, -1))
+	must.OK(f.T, planstore.Write(t.Context(), f.Kafka, p, -1))
 	r, err := f.reset("app")
-	f.must(err)
+	must.OK(f.T, err)
 	f.wantTopics("app-rates-changelog", "app-v2-by-word-repartition", "app-v2-counts-changelog", "lines")
 	if len(r.Notes) != 2 {
 		t.Errorf("got the notes %q, want one for each topic that is kept", r.Notes)
@@ -136,7 +130,7 @@ func TestResetKeepsTopicsThatAreNotTheApplicationsOwn(t *testing.T) {
 	f.broker.CreateTopic("meal-plan", 1)
 	f.broker.Produce("meal-plan", "soup")
 	_, err = f.reset("meal")
-	f.must(err)
+	must.OK(f.T, err)
 	f.wantTopics("app-rates-changelog", "app-v2-by-word-repartition", "app-v2-counts-changelog", "lines",
 		"meal-plan", "recipes")
 }
@@ -145,8 +139,8 @@ func TestApplyRefusesIfAnInstanceHasStartedSinceThePlan(t *testing.T) {
 	f, p := newFixture(t), grouptest.WordCount("app")
 	f.runAndStop(p)
 	r, err := f.PlanReset(t.Context(), "app", cluster.ToEarliest{})
-	f.must(err)
-	f.must(grouptest.Join(t.Context(), f.Kafka, p, 0))
+	must.OK(f.T, err)
+	must.OK(f.T, grouptest.Join(t.Context(), f.Kafka, p, 0))
 	if err := f.Apply(t.Context(), r); !errors.Is(err, cluster.ErrGroupNotEmpty) {
 		t.Errorf("got %v, want ErrGroupNotEmpty", err)
 	}
@@ -158,7 +152,7 @@ func TestTasksKeepTheSubtopologyIDsOfAJavaApplication(t *testing.T) {
 	p.Subtopologies[1].ID = "2"
 	f.runAndStop(p)
 	d, err := f.Describe(t.Context(), "app")
-	f.must(err)
+	must.OK(f.T, err)
 	if task := d.Sources[1].Partitions[0].Task; task != "2_0" || *d.Lag != 1 ||
 		!strings.Contains(d.Plan.String(), "\n2  app-by-word-repartition") {
 		t.Errorf("got task %s, lag %d and the plan\n%v", task, *d.Lag, d.Plan)
@@ -183,7 +177,7 @@ func TestForgedTopologyCannotNameAnOrdinaryTopicWithTheSamePrefix(t *testing.T) 
 	p.Subtopologies[1].Stores[0].Changelog = "orders-eu"
 	f.runAndStop(p)
 	_, err := f.reset("orders")
-	f.must(err)
+	must.OK(f.T, err)
 	f.wantTopics("lines", "orders-eu")
 }
 
@@ -195,11 +189,11 @@ func TestResetRefusesATopicThatMayBelongToALongerApplicationID(t *testing.T) {
 			const topic = "app-v2-counts-changelog"
 			f.broker.CreateTopic(topic, 1)
 			if evidence == "plan" {
-				f.must(planstore.Write(t.Context(), f.Kafka, grouptest.WordCount("app-v2"), -1))
+				must.OK(f.T, planstore.Write(t.Context(), f.Kafka, grouptest.WordCount("app-v2"), -1))
 			} else {
 				var offsets kadm.Offsets
 				offsets.AddOffset("lines", 0, 1, -1)
-				f.must(kadm.NewClient(f.Kafka).CommitAllOffsets(t.Context(), "app-v2", offsets))
+				must.OK(f.T, kadm.NewClient(f.Kafka).CommitAllOffsets(t.Context(), "app-v2", offsets))
 			}
 			p.Subtopologies[1].Stores[0].Changelog = topic
 			f.runAndStop(p)

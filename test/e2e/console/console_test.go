@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -45,7 +46,7 @@ func start(t *testing.T, overrides ...string) *node {
 	}
 	n := &node{T: t}
 	ports, err := moldau.FreeAddresses(4)
-	n.must(err)
+	must.OK(n.T, err)
 	n.kafka, n.http = ports[0], ports[1]
 	p, err := moldau.Start(t.Context(), moldau.Options{Binary: *binary, Dir: t.TempDir(), Overrides: append([]string{
 		fmt.Sprintf("listeners=PLAINTEXT://%s,PEOPLE://%s,CONTROLLER://%s", n.kafka, ports[2], ports[3]),
@@ -56,23 +57,16 @@ func start(t *testing.T, overrides ...string) *node {
 		"moldau.connect.listener=", "moldau.sql.listener=",
 		"group.initial.rebalance.delay.ms=0",
 	}, overrides...)})
-	n.must(err)
+	must.OK(n.T, err)
 	t.Cleanup(p.Kill)
 	n.client = n.connect(kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	return n
 }
 
-func (n *node) must(err error) {
-	n.Helper()
-	if err != nil {
-		n.Fatal(err)
-	}
-}
-
 func (n *node) connect(opts ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.kafka), kgo.ProducerLinger(0)}, opts...)...)
-	n.must(err)
+	must.OK(n.T, err)
 	n.Cleanup(client.Close)
 	return client
 }
@@ -119,7 +113,7 @@ func (n *node) runBrowserScript(script string, args ...string) {
 	cmd.Env = append(os.Environ(), "MOLDAU_BROKERS="+n.kafka,
 		"PATH="+filepath.Dir(*binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
 	cmd.Stdout, cmd.Stderr = n.Output(), n.Output()
-	n.must(cmd.Run())
+	must.OK(n.T, cmd.Run())
 }
 
 // startDemoNode starts a node with authentication and with sample data for every console page.
@@ -170,13 +164,13 @@ func startDemoNode(t *testing.T) *node {
 			records = append(records, &mirrored)
 		}
 	}
-	n.must(n.client.ProduceSync(t.Context(), records...).FirstErr())
+	must.OK(n.T, n.client.ProduceSync(t.Context(), records...).FirstErr())
 
 	n.runCommands("groups reset billing -t orders --to-latest -y", "groups reset billing -t orders:1 --to-offset 12 -y")
 	for range 3 { // Simulate a consumer that repeatedly crashes on the same record.
 		member := n.connect(kgo.ClientID("invoicer"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
 			kgo.DisableAutoCommit())
-		n.must(member.PollFetches(t.Context()).Err())
+		must.OK(n.T, member.PollFetches(t.Context()).Err())
 		member.Close()
 	}
 	n.produceAtRate("clicks", 2)
@@ -188,8 +182,8 @@ func startDemoNode(t *testing.T) *node {
 	n.repeatInBackground(func(ctx context.Context) { worker.PollFetches(ctx) })
 	n.joinStreamsApplication()
 	writer := n.connect(kgo.TransactionalID("payments-7"), kgo.TransactionTimeout(15*time.Minute))
-	n.must(writer.BeginTransaction())
-	n.must(writer.ProduceSync(t.Context(), &kgo.Record{Topic: "payments", Value: []byte("{}")}).FirstErr())
+	must.OK(n.T, writer.BeginTransaction())
+	must.OK(n.T, writer.ProduceSync(t.Context(), &kgo.Record{Topic: "payments", Value: []byte("{}")}).FirstErr())
 	return n
 }
 
@@ -222,8 +216,8 @@ func TestConsolePerformance(t *testing.T) {
 	n.runCommands("topics create ticks", "groups reset first -t ticks --to-earliest -y", "groups delete first -y")
 	for chunk := range slices.Chunk(names, 100) {
 		created, err := admin.CreateTopics(t.Context(), 10, 1, nil, chunk...)
-		n.must(err)
-		n.must(created.Error())
+		must.OK(n.T, err)
+		must.OK(n.T, created.Error())
 	}
 	var records []*kgo.Record
 	for _, name := range names {
@@ -232,9 +226,9 @@ func TestConsolePerformance(t *testing.T) {
 		for p := range int32(10) {
 			offsets.AddOffset(name, p, 0, -1)
 		}
-		n.must(admin.CommitAllOffsets(t.Context(), "group-of-"+name, offsets))
+		must.OK(n.T, admin.CommitAllOffsets(t.Context(), "group-of-"+name, offsets))
 	}
-	n.must(n.client.ProduceSync(t.Context(), records...).FirstErr())
+	must.OK(n.T, n.client.ProduceSync(t.Context(), records...).FirstErr())
 	n.runBrowserScript("numbers.js", "http://"+n.http+"/", "pages")
 	n.client = n.connect()
 	n.produceAtRate("ticks", 1000)

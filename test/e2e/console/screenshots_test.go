@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 )
 
@@ -69,7 +70,7 @@ func (n *node) startMoves() {
 		}
 	}
 	producer := n.connect(kgo.ProducerBatchCompression(kgo.NoCompression()))
-	n.must(producer.ProduceSync(n.Context(), records...).FirstErr())
+	must.OK(n.T, producer.ProduceSync(n.Context(), records...).FirstErr())
 	n.runCommands("partitions move app-logs --to 3 --throttle 300KB --no-wait -y",
 		"cluster decommission 4 --no-wait -y")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/streams/grouptest"
@@ -21,8 +22,8 @@ func (n *node) joinStreamsApplication() {
 	n.runCommands("topics create customers -p 3",
 		"configs set group order-stats streams.initial.rebalance.delay.ms=0 streams.assignment.interval.ms=0")
 	p, cl := orderStats(), n.connect(kgo.ClientID("stats"), kgo.RecordPartitioner(client.NewPartitioner()))
-	n.must(planstore.Write(n.Context(), cl, p, -1))
-	n.must(grouptest.Join(n.Context(), cl, p, 6))
+	must.OK(n.T, planstore.Write(n.Context(), cl, p, -1))
+	must.OK(n.T, grouptest.Join(n.Context(), cl, p, 6))
 	n.repeatInBackground(func(ctx context.Context) {
 		if pause.For(ctx, 10*time.Second) == nil {
 			_ = grouptest.Join(ctx, cl, p, 0) // The walkthrough notices if the member is gone.

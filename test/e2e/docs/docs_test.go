@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -43,7 +44,7 @@ func TestPages(t *testing.T) {
 
 func testPage(t *testing.T, name string) {
 	p, err := readPage(name)
-	check(t, err)
+	must.OK(t, err)
 	if os.Getenv(sandboxVariable) == "" {
 		t.Parallel()
 		if p.checkout {

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // sandboxVariable is set in the process that runs inside the namespaces. Its value is the directory that becomes /tmp.
@@ -57,21 +59,21 @@ func runInSandbox(t *testing.T) {
 func prepareSandbox(t *testing.T, p page) {
 	var goEnv map[string]string
 	settings := command(t, "go", "env", "-json", "GOROOT", "GOCACHE", "GOMODCACHE", "GOFLAGS", "CGO_ENABLED")
-	check(t, json.Unmarshal([]byte(settings), &goEnv))
+	must.OK(t, json.Unmarshal([]byte(settings), &goEnv))
 
 	tmp := os.Getenv(sandboxVariable)
 	outside := func(path string) string { return filepath.Join(tmp, strings.TrimPrefix(path, "/tmp")) }
 	for _, dir := range []string{homeDir, binaryDir, terminalsDir, blocksDir} {
-		check(t, os.MkdirAll(outside(dir), 0o755))
+		must.OK(t, os.MkdirAll(outside(dir), 0o755))
 	}
-	check(t, os.Chmod(tmp, os.ModeSticky|0o777))
+	must.OK(t, os.Chmod(tmp, os.ModeSticky|0o777))
 	command(t, "cp", binary, outside(binaryDir+"/moldau"))
 	command(t, "cp", "-r", "testdata", outside("/tmp/.test"))
 	for _, dir := range goEnv {
 		if strings.HasPrefix(dir, "/tmp/") {
-			check(t, os.MkdirAll(dir, 0o755))
-			check(t, os.MkdirAll(outside(dir), 0o755))
-			check(t, syscall.Mount(dir, outside(dir), "", syscall.MS_BIND, ""))
+			must.OK(t, os.MkdirAll(dir, 0o755))
+			must.OK(t, os.MkdirAll(outside(dir), 0o755))
+			must.OK(t, syscall.Mount(dir, outside(dir), "", syscall.MS_BIND, ""))
 		}
 	}
 	path := goEnv["GOROOT"] + "/bin:" + os.Getenv("PATH") + ":/usr/sbin:/sbin"
@@ -82,8 +84,8 @@ func prepareSandbox(t *testing.T, p page) {
 	} else {
 		path = binaryDir + ":" + path
 	}
-	check(t, syscall.Mount(tmp, "/tmp", "", syscall.MS_BIND|syscall.MS_REC, ""))
-	check(t, syscall.Mount("proc", "/proc", "proc", syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC, ""))
+	must.OK(t, syscall.Mount(tmp, "/tmp", "", syscall.MS_BIND|syscall.MS_REC, ""))
+	must.OK(t, syscall.Mount("proc", "/proc", "proc", syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC, ""))
 
 	os.Clearenv()
 	delete(goEnv, "GOROOT")
@@ -106,7 +108,7 @@ func prepareSandbox(t *testing.T, p page) {
 
 // copyCheckout copies the files of the repository that Git does not ignore.
 func copyCheckout(t *testing.T, dir string) {
-	check(t, os.Mkdir(dir, 0o755))
+	must.OK(t, os.Mkdir(dir, 0o755))
 	const script = `git -C "$1" ls-files -z --cached --others --exclude-standard |
 		tar -C "$1" -c --null --ignore-failed-read -T - | tar -C "$2" -x --no-same-owner`
 	command(t, "bash", "-o", "pipefail", "-c", script, "bash", root, dir)
@@ -120,11 +122,4 @@ func command(t *testing.T, name string, args ...string) string {
 		t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, output)
 	}
 	return string(output)
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

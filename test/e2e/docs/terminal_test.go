@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/pty"
 )
 
@@ -55,21 +56,21 @@ func openTerminal(t *testing.T, name string, prefix ...string) *terminal {
 	control, tty := pty.Open(t)
 	defer tty.Close()
 	script, commands, err := os.Pipe()
-	check(t, err)
+	must.OK(t, err)
 	defer script.Close()
 	screen, err := os.Create(filepath.Join(terminalsDir, name))
-	check(t, err)
+	must.OK(t, err)
 
 	args := append(prefix, "bash", "/dev/fd/3")
 	shell := exec.Command(args[0], args[1:]...)
 	shell.Stdin, shell.Stdout, shell.Stderr = tty, tty, tty
 	shell.ExtraFiles = []*os.File{script}
 	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	check(t, shell.Start())
+	must.OK(t, shell.Start())
 	go io.Copy(screen, control) // The copy ends with an error when the shell exits.
 
 	_, err = io.WriteString(commands, shellSetup)
-	check(t, err)
+	must.OK(t, err)
 	return &terminal{t: t, keyboard: control, commands: commands, screen: screen.Name()}
 }
 
@@ -77,19 +78,19 @@ func openTerminal(t *testing.T, name string, prefix ...string) *terminal {
 func (term *terminal) run(block string) {
 	term.clear()
 	_, err := fmt.Fprintf(term.commands, "run_block %s; report_status\n", writeTemp(term.t, block))
-	check(term.t, err)
+	must.OK(term.t, err)
 }
 
 func (term *terminal) press(key string) {
 	term.clear()
 	_, err := io.WriteString(term.keyboard, key)
-	check(term.t, err)
+	must.OK(term.t, err)
 }
 
 // clear makes read ignore the output so far.
 func (term *terminal) clear() {
 	info, err := os.Stat(term.screen)
-	check(term.t, err)
+	must.OK(term.t, err)
 	term.start = int(info.Size())
 }
 
@@ -103,13 +104,13 @@ type result struct {
 // read returns what has happened since the last call of run, press or clear.
 func (term *terminal) read() result {
 	screen, err := os.ReadFile(term.screen)
-	check(term.t, err)
+	must.OK(term.t, err)
 	text := lineEnd.ReplaceAllString(string(screen[term.start:]), "\n")
 	r := result{output: overwritten.ReplaceAllString(escapeSequence.ReplaceAllString(text, ""), "")}
 	if m := statusSequence.FindStringSubmatch(text); m != nil {
 		r.ended = true
 		r.status, err = strconv.Atoi(m[1])
-		check(term.t, err)
+		must.OK(term.t, err)
 	}
 	return r
 }
@@ -117,9 +118,9 @@ func (term *terminal) read() result {
 // writeTemp writes text to a new file and returns its path.
 func writeTemp(t *testing.T, text string) string {
 	file, err := os.CreateTemp(blocksDir, "")
-	check(t, err)
+	must.OK(t, err)
 	_, err = file.WriteString(text)
-	check(t, err)
-	check(t, file.Close())
+	must.OK(t, err)
+	must.OK(t, file.Close())
 	return file.Name()
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -36,15 +37,8 @@ func newOperator(t *testing.T, addresses int) *operator {
 	o := &operator{t: t, ctx: ctx}
 	var err error
 	o.addresses, err = moldau.FreeAddresses(addresses)
-	o.must(err)
+	must.OK(o.t, err)
 	return o
-}
-
-func (o *operator) must(err error) {
-	o.t.Helper()
-	if err != nil {
-		o.t.Fatal(err)
-	}
 }
 
 func (o *operator) command(dir, line string) *exec.Cmd {
@@ -55,7 +49,7 @@ func (o *operator) command(dir, line string) *exec.Cmd {
 
 func (o *operator) launch(dir, flags string) *moldau.Process {
 	p, err := moldau.Run(o.command(dir, "start "+flags), nil)
-	o.must(err)
+	must.OK(o.t, err)
 	o.t.Cleanup(p.Kill)
 	return p
 }
@@ -63,7 +57,7 @@ func (o *operator) launch(dir, flags string) *moldau.Process {
 func (o *operator) start(dir, flags string) *moldau.Process {
 	o.t.Helper()
 	p := o.launch(dir, flags)
-	o.must(p.Await(o.ctx))
+	must.OK(o.t, p.Await(o.ctx))
 	return p
 }
 
@@ -94,7 +88,7 @@ func (o *operator) awaitOutput(at *moldau.Process, line, want string) {
 
 func (o *operator) client(at *moldau.Process) *kgo.Client {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(at.Addr()), kgo.MetadataMinAge(50*time.Millisecond))
-	o.must(err)
+	must.OK(o.t, err)
 	o.t.Cleanup(cl.Close)
 	return cl
 }
@@ -113,7 +107,7 @@ func TestNodesJoinWithoutConfigFile(t *testing.T) {
 	// Creating the cluster's first topic with more than one replica also raises the replication factor of internal
 	// topics such as __consumer_offsets.
 	_, err := kadm.NewClient(cl).CreateTopic(o.ctx, 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "both")
-	o.must(err)
+	must.OK(o.t, err)
 	o.eventually(func() error {
 		topics, err := kadm.NewClient(cl).ListTopicsWithInternal(o.ctx, kafka.ConsumerOffsetsTopic)
 		if isr := topics[kafka.ConsumerOffsetsTopic].Partitions[0].ISR; len(isr) != 2 {
@@ -121,9 +115,9 @@ func TestNodesJoinWithoutConfigFile(t *testing.T) {
 		}
 		return nil
 	})
-	o.must(second.Stop(o.ctx))
+	must.OK(o.t, second.Stop(o.ctx))
 	second = o.start(dir, bootstrap) // Restart the second broker with the same directory. It must keep its node ID.
-	o.must(cl.ProduceSync(o.ctx, &kgo.Record{Topic: "both"}).FirstErr())
+	must.OK(o.t, cl.ProduceSync(o.ctx, &kgo.Record{Topic: "both"}).FirstErr())
 
 	o.start(t.TempDir(), bootstrap+" -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[1])
 	o.awaitOutput(second, "quorum describe", o.addresses[1])
@@ -163,13 +157,13 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	o.setFeature(lagging, "eligible.leader.replicas.version", 1, moldau.Upgrade)
 	o.awaitOutput(broker, "cluster unregister 9", "stop it first")
 
-	o.must(lagging.Stop(o.ctx))
+	must.OK(o.t, lagging.Stop(o.ctx))
 	controllers[3].Kill()
 	controllers[4].Kill()
 	// The snapshot file names are sorted from oldest to newest. The metadata log starts at the oldest snapshot.
 	snapshots := func(dir string) []string {
 		names, err := fs.Glob(os.DirFS(dir), "moldau-data/__cluster_metadata-0/*.checkpoint")
-		o.must(err)
+		must.OK(o.t, err)
 		return names
 	}
 	admin, topics := kadm.NewClient(o.client(broker)), 0

@@ -19,6 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/apachekafka"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -236,18 +237,18 @@ func TestRegistriesShareSchemasTopicOnApacheKafka(t *testing.T) {
 		t.Skip(err)
 	}
 	o := &operator{t: t}
-	o.must(err)
+	must.OK(o.t, err)
 	node, err := install.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir()})
-	o.must(err)
-	o.must(node.Format(t.Context(), "4L6g3nShT-eMCtK--X86sw", ""))
+	must.OK(o.t, err)
+	must.OK(o.t, node.Format(t.Context(), "4L6g3nShT-eMCtK--X86sw", ""))
 	running, err := node.Start(t.Context())
-	o.must(err)
+	must.OK(o.t, err)
 	t.Cleanup(func() { running.Kill() })
 	// Create a new test harness with a new timeout, so that the time that Apache Kafka took to start is not counted.
 	o = newOperator(t, 2)
 	for _, address := range o.addresses {
 		p, err := moldau.Run(exec.Command(binary, "registry", "-b", node.Addr(), "--listen", address), t.Output())
-		o.must(err)
+		must.OK(o.t, err)
 		t.Cleanup(p.Kill)
 	}
 	r := startRegistrars(o)

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
 	"moldau.dev/moldau/internal/security/scram"
 	"moldau.dev/moldau/test/harness/apachekafka"
@@ -29,7 +30,7 @@ func TestClientsAuthenticateWithEverySASLMechanism(t *testing.T) {
 	n := f.start("PLAIN")[0]
 	admin := kadm.NewClient(f.franz(n.broker, login{"PLAIN", "alice", secret, false}))
 	token := func(lifetime time.Duration) login {
-		created := must(admin.CreateDelegationToken(f.ctx, kadm.CreateDelegationToken{MaxLifetime: lifetime}))
+		created := must.Get(admin.CreateDelegationToken(f.ctx, kadm.CreateDelegationToken{MaxLifetime: lifetime}))
 		return login{"SCRAM-SHA-512", created.TokenID, scram.TokenPassword(created.HMAC), true}
 	}
 	good := []login{token(time.Hour), {"GSSAPI", "alice", "kafka", false}, {"OAUTHBEARER", "alice", secret, false}}
@@ -75,10 +76,10 @@ func TestNodesAuthenticateWithEverySASLMechanism(t *testing.T) {
 	nodes := f.start(mechanisms...)
 	settings := f.settings("GSSAPI")
 	settings["controller.quorum.voters"] = voters(nodes)
-	kafka := must(must(apachekafka.Find()).NewNode(apachekafka.Options{
+	kafka := must.Get(must.Get(apachekafka.Find()).NewNode(apachekafka.Options{
 		LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Controllers: nodes[0].controller, Properties: settings,
 	}))
-	must(0, kafka.Format(f.ctx, clusterID, ""))
+	must.Get(0, kafka.Format(f.ctx, clusterID, ""))
 	running, err := kafka.Start(f.ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -86,12 +87,12 @@ func TestNodesAuthenticateWithEverySASLMechanism(t *testing.T) {
 	defer running.Kill()
 	client := f.franz(kafka.Addr(), login{"SCRAM-SHA-256", "alice", secret, false})
 	defer client.Close()
-	must(kadm.NewClient(client).CreateTopic(f.ctx, 6, 6, map[string]*string{"min.insync.replicas": new("6")}, "t"))
+	must.Get(kadm.NewClient(client).CreateTopic(f.ctx, 6, 6, map[string]*string{"min.insync.replicas": new("6")}, "t"))
 	for _, n := range nodes {
 		for before := n.metricSum("successful_reauthentication"); n.metricSum("successful_reauthentication") <
 			before+len(nodes); time.Sleep(sessionLifetime / 10) {
 			for p := range int32(6) {
-				must(0, client.ProduceSync(f.ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr())
+				must.Get(0, client.ProduceSync(f.ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr())
 			}
 		}
 		if failed := n.metricSum("failed_authentication") + n.metricSum("failed_reauthentication"); failed > 0 {
@@ -200,6 +201,6 @@ func (f *fixture) franz(broker string, l login) *kgo.Client {
 		"SCRAM-SHA-512": auth.AsSha512Mechanism(),
 		"OAUTHBEARER":   oauth.Auth{Token: f.provider.Token(l.user, sasltest.InvalidClaims(l.user))}.AsMechanism(),
 	}[l.mechanism]
-	return must(kgo.NewClient(kgo.SeedBrokers(broker), kgo.SASL(mechanism),
+	return must.Get(kgo.NewClient(kgo.SeedBrokers(broker), kgo.SASL(mechanism),
 		kgo.RecordPartitioner(kgo.ManualPartitioner())))
 }

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -46,13 +47,6 @@ type fixture struct {
 	provider *sasltest.Provider
 }
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 func newFixture(t *testing.T) *fixture {
 	if *clients == "" {
 		t.Skip("requires Java, Python and Kerberos; run it with make sasl")
@@ -60,7 +54,7 @@ func newFixture(t *testing.T) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Minute)
 	t.Cleanup(cancel)
 	f := &fixture{t, ctx, t.TempDir(), sasltest.Start(t)}
-	address := must(moldau.FreeAddresses(1))[0]
+	address := must.Get(moldau.FreeAddresses(1))[0]
 	conf := f.write("krb5.conf",
 		"[libdefaults]", "default_realm = EXAMPLE", "udp_preference_limit = 1",
 		"rdns = false", "dns_canonicalize_hostname = false", `qualify_shortname = ""`, "dns_lookup_kdc = false",
@@ -78,7 +72,7 @@ func newFixture(t *testing.T) *fixture {
 		f.do("kadmin.local", "ktadd", "-k", f.path("keytab"), principal)
 	}
 	kdc := exec.CommandContext(ctx, "krb5kdc", "-n")
-	must(0, kdc.Start())
+	must.Get(0, kdc.Start())
 	t.Cleanup(func() { kdc.Wait() })
 	f.await("the KDC responds", func() bool {
 		return exec.Command("kinit", "-kt", f.path("keytab"), "alice").Run() == nil
@@ -89,7 +83,7 @@ func newFixture(t *testing.T) *fixture {
 func (f *fixture) path(name string) string { return filepath.Join(f.dir, name) }
 
 func (f *fixture) write(name string, lines ...string) string {
-	return must(f.path(name), os.WriteFile(f.path(name), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	return must.Get(f.path(name), os.WriteFile(f.path(name), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 }
 
 // try runs a command and returns "ok", or the error and output if the command fails.
@@ -188,7 +182,7 @@ type process struct {
 // nodes.
 func (f *fixture) start(own ...string) []process {
 	nodes := make([]process, len(own))
-	addresses := must(moldau.FreeAddresses(3 * len(own)))
+	addresses := must.Get(moldau.FreeAddresses(3 * len(own)))
 	for i, address := range addresses {
 		_, port, _ := net.SplitHostPort(address)
 		addresses[i] = "localhost:" + port
@@ -212,7 +206,7 @@ func (f *fixture) start(own ...string) []process {
 			format = append(format, "--add-scram", "SCRAM-SHA-"+user+",password="+secret+"]")
 		}
 		f.do(*binary, format...)
-		nodes[i].Process = must(moldau.Run(exec.Command(*binary, "start", file), nil))
+		nodes[i].Process = must.Get(moldau.Run(exec.Command(*binary, "start", file), nil))
 		f.Cleanup(func() {
 			nodes[i].Kill()
 			if f.Failed() || strings.Contains(nodes[i].Output(), secret) {
@@ -239,11 +233,11 @@ func voters(nodes []process) string {
 
 // metricSum returns the sum of a metric over all listeners.
 func (p process) metricSum(metric string) (n int) {
-	resp := must(http.Get("http://" + p.http + "/metrics"))
+	resp := must.Get(http.Get("http://" + p.http + "/metrics"))
 	defer resp.Body.Close()
 	for _, m := range regexp.MustCompile(`(?m)_`+metric+`\w*\{.*\} (\d+)$`).
-		FindAllSubmatch(must(io.ReadAll(resp.Body)), -1) {
-		n += must(strconv.Atoi(string(m[1])))
+		FindAllSubmatch(must.Get(io.ReadAll(resp.Body)), -1) {
+		n += must.Get(strconv.Atoi(string(m[1])))
 	}
 	return n
 }

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // requestTimeout is how long clients wait for an unresponsive node.
@@ -68,7 +70,7 @@ func (c *cluster) connect(opts ...kgo.Opt) *kgo.Client {
 		kgo.DialTimeout(requestTimeout / 2), kgo.RequestTimeoutOverhead(requestTimeout / 2),
 		kgo.ProduceRequestTimeout(requestTimeout / 2),
 	}, c.secured.options, opts)...)
-	must(c.t, err)
+	must.OK(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
 }
@@ -138,10 +140,10 @@ func startProgram(c *cluster, w *tracker, name string, args ...string) *program 
 	cmd.Env = append(cmd.Environ(), c.secured.environ...)
 	cmd.Stderr = newLog(c.t, w.name)
 	input, err := cmd.StdinPipe()
-	must(c.t, err)
+	must.OK(c.t, err)
 	output, err := cmd.StdoutPipe()
-	must(c.t, err)
-	must(c.t, cmd.Start())
+	must.OK(c.t, err)
+	must.OK(c.t, cmd.Start())
 	p := &program{input: input, kill: kill}
 	p.listening.Go(func() {
 		for lines := bufio.NewScanner(output); lines.Scan() && ctx.Err() == nil; {

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 var (
@@ -75,7 +77,7 @@ func TestClusterLosesNoDataUnderFaults(t *testing.T) {
 	results := make([]result, len(topologies))
 	t.Cleanup(func() {
 		if *report != "" {
-			must(t, os.WriteFile(*report, []byte(renderReport(results)), 0o644))
+			must.OK(t, os.WriteFile(*report, []byte(renderReport(results)), 0o644))
 		}
 	})
 	for i, s := range topologies {
@@ -145,11 +147,4 @@ func (c *cluster) eventually(what string, try func(context.Context) error) {
 func (c *cluster) logf(format string, args ...any) {
 	c.t.Helper()
 	c.t.Log(time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/history"
 )
 
@@ -68,7 +69,7 @@ func (t *table) step(n int) {
 // paused.
 func (t *table) verify(replicas assignment) (removed int) {
 	t.c.eventually("all acknowledgements of "+tableTopic, t.client.Flush)
-	must(t.c.t, t.CheckReads())
+	must.OK(t.c.t, t.CheckReads())
 	for id := range int32(partitionsPerTopic) {
 		p := history.Partition{Topic: tableTopic, Partition: id}
 		for _, node := range replicas[p] {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // fault injects a failure and later removes it. If the cluster must stay available during the failure, the failure
@@ -129,7 +131,7 @@ var faults = []fault{
 		n := c.randomVictim()
 		c.kill(n)
 		c.load.awaitProgress()
-		must(c.t, os.RemoveAll(n.dir()))
+		must.OK(c.t, os.RemoveAll(n.dir()))
 		c.launch(n)
 	}},
 	{

@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // lostMachineBound leaves room for a busy machine, but is well below the default session timeout. The test prints the
@@ -85,6 +87,6 @@ func (c *cluster) measureLossOf(victim *node) time.Duration {
 	defer victim.nft("flush chain ip faults in; flush chain ip faults out")
 	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
-	must(c.t, producer.ProduceSync(ctx, records...).FirstErr())
+	must.OK(c.t, producer.ProduceSync(ctx, records...).FirstErr())
 	return time.Since(lost)
 }

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // scratch is the mount point of a tmpfs that only the test sees. The ip command stores the names of network namespaces
@@ -66,13 +68,13 @@ func (h *host) clearDropRules() { h.nft("flush chain ip faults in") }
 func (h *host) fill() (free func()) {
 	path := filepath.Join(h.disk, "ballast")
 	var disk syscall.Statfs_t
-	must(h.t, syscall.Statfs(h.disk, &disk))
+	must.OK(h.t, syscall.Statfs(h.disk, &disk))
 	// The node keeps writing, so the exact free space is unknown. Allocate all but 8 MiB at once, and then append
 	// blocks until the disk is full.
 	const written = 8 << 20
 	run(h.t, "fallocate", "--length", fmt.Sprint(disk.Bavail*uint64(disk.Bsize)-written), path)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
-	must(h.t, err)
+	must.OK(h.t, err)
 	defer f.Close()
 	for block := make([]byte, disk.Bsize); err == nil; {
 		_, err = f.Write(block)
@@ -80,7 +82,7 @@ func (h *host) fill() (free func()) {
 	if !errors.Is(err, syscall.ENOSPC) {
 		h.t.Fatal(err)
 	}
-	return func() { must(h.t, os.Remove(path)) }
+	return func() { must.OK(h.t, os.Remove(path)) }
 }
 
 // delayDisk uses strace to delay the given system calls of a node. A frozen file system or a cgroup would also work,
@@ -88,11 +90,11 @@ func (h *host) fill() (free func()) {
 func (c *cluster) delayDisk(n *node, calls string, delay time.Duration) (end func()) {
 	c.logf("%s of %v take %v", calls, n, delay)
 	trace := n.disk + ".trace"
-	must(c.t, os.WriteFile(trace, nil, 0o600))
+	must.OK(c.t, os.WriteFile(trace, nil, 0o600))
 	cmd := exec.CommandContext(c.t.Context(), "strace", "-qq", "-f", "-o", trace, "-p", fmt.Sprint(n.process.PID()),
 		"-e", "trace="+calls, "-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds()))
 	cmd.Stderr = c.t.Output()
-	must(c.t, cmd.Start())
+	must.OK(c.t, cmd.Start())
 	c.eventually("strace", func(context.Context) error {
 		traced, err := os.ReadFile(trace)
 		if err == nil && !bytes.Contains(traced, []byte("(")) {
@@ -101,7 +103,7 @@ func (c *cluster) delayDisk(n *node, calls string, delay time.Duration) (end fun
 		return err
 	})
 	return func() {
-		must(c.t, cmd.Process.Kill())
+		must.OK(c.t, cmd.Process.Kill())
 		_ = cmd.Wait()
 	}
 }

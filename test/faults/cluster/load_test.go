@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/history"
 )
 
@@ -182,7 +183,7 @@ func (l *load) verifyCommits(ctx context.Context) error {
 		if !found {
 			o.At = -1
 		}
-		must(l.c.t, l.commits.Check(g, o.At, acked))
+		must.OK(l.c.t, l.commits.Check(g, o.At, acked))
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -89,7 +90,7 @@ func startCluster(t *testing.T, network int, s topology, timeouts []string) *clu
 // newLog creates a log file whose tail is printed if the test fails.
 func newLog(t *testing.T, name string) *os.File {
 	f, err := os.Create(filepath.Join(t.ArtifactDir(), name+".log"))
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() {
 		f.Close()
 		if t.Failed() {
@@ -129,7 +130,7 @@ func (c *cluster) launch(nodes ...*node) {
 				"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=1000",
 			}, c.timeouts, c.secured.nodes[n]),
 		})
-		must(c.t, err)
+		must.OK(c.t, err)
 	}
 }
 

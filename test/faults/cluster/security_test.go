@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -65,7 +66,7 @@ func (c *cluster) secure() (s securitySettings) {
 		s.nodes[n] = append([]string{"ssl.keystore.location=" + filepath.Join(dir, name+".pem")}, shared...)
 	}
 	context, err := ssl.Load(func(key string) string { return keys[key] })
-	must(c.t, err)
+	must.OK(c.t, err)
 	s.options = append(s.options, kgo.DialTLSConfig(context.Client()))
 	s.environ = []string{
 		"JAVA_SETTINGS=" + strings.Join(java, "\n"), "LIBRDKAFKA_SETTINGS=" + strings.Join(librdkafka, "\n"),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/history"
 )
 
@@ -102,7 +103,7 @@ func (t *transactions) verify() {
 		outcome, err = t.ReadOutcome(ctx, t.c.connect)
 		return err
 	})
-	must(t.c.t, t.Check(outcome))
+	must.OK(t.c.t, t.Check(outcome))
 }
 
 func (t *transactions) stop() {

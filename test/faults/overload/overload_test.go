@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -65,7 +66,7 @@ func TestNoLiveBrokerIsFencedWhileTheCPUsAreSaturated(t *testing.T) {
 	for last := first; pause.For(ctx, reportInterval) == nil; {
 		current := readCPU(t)
 		load, err := os.ReadFile("/proc/loadavg")
-		must(t, err)
+		must.OK(t, err)
 		t.Logf("%v: CPU %.1f%%, load average %s, highest latency %v; %v", time.Since(began).Round(time.Second),
 			current.utilizationSince(last), strings.Fields(string(load))[0],
 			time.Duration(c.longestLatency.Swap(0)).Round(time.Millisecond), &c)
@@ -109,7 +110,7 @@ func (w logWatcher) Write(line []byte) (int, error) {
 
 func startCluster(t *testing.T, c *counters) []*moldau.Process {
 	addresses, err := moldau.FreeAddresses(2 * nodes)
-	must(t, err)
+	must.OK(t, err)
 	var voters []string
 	for i := range nodes {
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addresses[nodes+i]))
@@ -127,12 +128,12 @@ func startCluster(t *testing.T, c *counters) []*moldau.Process {
 				"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
 			},
 		})
-		must(t, err)
+		must.OK(t, err)
 		t.Cleanup(p.Kill)
 		processes = append(processes, p)
 	}
 	for _, p := range processes {
-		must(t, p.Await(t.Context()))
+		must.OK(t, p.Await(t.Context()))
 	}
 	return processes
 }
@@ -144,11 +145,11 @@ func startLoad(ctx context.Context, t *testing.T, processes []*moldau.Process, c
 		seeds = append(seeds, p.Addr())
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(client.Close)
 	_, err = kadm.NewClient(client).CreateTopic(ctx, partitions, nodes,
 		map[string]*string{"min.insync.replicas": new("2")}, topic)
-	must(t, err)
+	must.OK(t, err)
 	go func() {
 		for pause.For(ctx, produceInterval) == nil {
 			sent := time.Now()
@@ -169,7 +170,7 @@ func startBurners(ctx context.Context, t *testing.T) {
 	for range *burners {
 		cmd := exec.CommandContext(ctx, "nice", "-n", strconv.Itoa(*niceness),
 			"sh", "-c", "while kill -0 $PPID; do :; done")
-		must(t, cmd.Start())
+		must.OK(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Wait() })
 	}
 }
@@ -179,22 +180,15 @@ type cpuTime struct{ idle, total int64 }
 
 func readCPU(t *testing.T) cpuTime {
 	stat, err := os.ReadFile("/proc/stat")
-	must(t, err)
+	must.OK(t, err)
 	var user, nice, system, idle, ioWait, irq, softIRQ, steal int64
 	_, err = fmt.Sscanf(string(stat), "cpu %d %d %d %d %d %d %d %d",
 		&user, &nice, &system, &idle, &ioWait, &irq, &softIRQ, &steal)
-	must(t, err)
+	must.OK(t, err)
 	return cpuTime{idle: idle + ioWait, total: user + nice + system + idle + ioWait + irq + softIRQ + steal}
 }
 
 // utilizationSince returns the percentage of time in which the CPUs were busy.
 func (c cpuTime) utilizationSince(earlier cpuTime) float64 {
 	return 100 - 100*float64(c.idle-earlier.idle)/float64(c.total-earlier.total)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -41,7 +42,7 @@ type node struct {
 
 func startCluster(t *testing.T) *cluster {
 	controllers, err := moldau.FreeAddresses(voters)
-	must(t, err)
+	must.OK(t, err)
 	c := &cluster{t: t, controllers: controllers}
 	for range voters {
 		c.add()
@@ -53,10 +54,10 @@ func startCluster(t *testing.T) *cluster {
 // add launches a new node. "go test -artifacts" keeps its log.
 func (c *cluster) add() *node {
 	addresses, err := moldau.FreeAddresses(2)
-	must(c.t, err)
+	must.OK(c.t, err)
 	n := &node{id: len(c.nodes) + 1, address: addresses[0], sql: moldau.NewSQL(addresses[1])}
 	log, err := os.Create(filepath.Join(c.t.ArtifactDir(), fmt.Sprintf("node-%d.log", n.id)))
-	must(c.t, err)
+	must.OK(c.t, err)
 	var quorum []string
 	for i, address := range c.controllers {
 		quorum = append(quorum, fmt.Sprint(i+1, "@", address))
@@ -89,21 +90,21 @@ func (c *cluster) add() *node {
 func (c *cluster) launch(n *node) {
 	var err error
 	n.process, err = moldau.Launch(n.options)
-	must(c.t, err)
+	must.OK(c.t, err)
 }
 
 func (c *cluster) awaitReady() {
 	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	for _, n := range c.nodes {
-		must(c.t, n.process.Await(ctx))
+		must.OK(c.t, n.process.Await(ctx))
 	}
 }
 
 // signalSQL sends a signal only to the node's SQL process, and reports whether there is one.
 func (c *cluster) signalSQL(n *node, signal syscall.Signal) bool {
 	children, err := moldau.Children(context.Background(), n.process.PID())
-	must(c.t, err)
+	must.OK(c.t, err)
 	for pid := range children {
 		syscall.Kill(pid, signal)
 	}
@@ -127,7 +128,7 @@ func (c *cluster) connect(options ...kgo.Opt) *kgo.Client {
 	}
 	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(seeds...), client.WatchBrokers(),
 		kgo.MetadataMinAge(250*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
-	must(c.t, err)
+	must.OK(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
 }
@@ -144,11 +145,4 @@ func (c *cluster) eventually(what string, check func(context.Context) error) {
 		}
 	}
 	c.t.Logf("waited %v for %s", time.Since(began).Round(100*time.Millisecond), what)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

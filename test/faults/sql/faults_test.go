@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -91,7 +92,7 @@ func (c *cluster) define(queries []query) {
 	}
 	for i, statement := range statements {
 		_, err := c.nodes[i%len(c.nodes)].sql.Execute(c.t.Context(), statement)
-		must(c.t, err)
+		must.OK(c.t, err)
 	}
 }
 

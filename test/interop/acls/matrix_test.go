@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -39,10 +40,10 @@ func TestMoldauEnforcesACLsLikeApacheKafka(t *testing.T) {
 		Internal:   hooks,
 		LogLevel:   new(slog.LevelVar),
 	})
-	check(t, err)
+	must.OK(t, err)
 	n.addresses["broker"] = running.Addr("B").String()
 	n.addresses["controller"] = running.Addr("C").String()
-	t.Cleanup(func() { check(t, running.Shutdown(context.Background())) })
+	t.Cleanup(func() { must.OK(t, running.Shutdown(context.Background())) })
 	m := runMatrix(n)
 	for at := range n.addresses {
 		for _, key := range n.advertisedAPIs(at) {
@@ -60,20 +61,20 @@ func TestApacheKafkaAuthorizationMatrix(t *testing.T) {
 	if errors.Is(err, apachekafka.ErrNotInstalled) {
 		t.Skip(err)
 	}
-	check(t, err)
+	must.OK(t, err)
 	addresses, err := moldau.FreeAddresses(4)
-	check(t, err)
+	must.OK(t, err)
 	n := newNode(t, addresses)
 	kafka, err := install.NewNode(apachekafka.Options{
 		LogDirs:    []string{t.TempDir()},
 		WorkDir:    t.TempDir(),
 		Properties: n.settings,
 	})
-	check(t, err)
-	check(t, kafka.Format(t.Context(), "4L6g3nShT-eMCtK--X86sw", ""))
+	must.OK(t, err)
+	must.OK(t, kafka.Format(t.Context(), "4L6g3nShT-eMCtK--X86sw", ""))
 	running, err := kafka.Start(t.Context())
-	check(t, err)
-	t.Cleanup(func() { check(t, running.Kill()) })
+	must.OK(t, err)
+	t.Cleanup(func() { must.OK(t, running.Kill()) })
 	runMatrix(n)
 }
 

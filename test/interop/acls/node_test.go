@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -91,13 +92,6 @@ func newNode(t *testing.T, at []string) *node {
 	return n
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // send sends a request as the given user. The parameter at is "broker" or "controller" to send the request directly, or
 // "envelope" to forward it to the controller in an Envelope request. send returns nil if the node closes the
 // connection.
@@ -122,7 +116,7 @@ func (n *node) send(username, at string, req kmsg.Request) kmsg.Response {
 	}
 	resp := req.ResponseKind()
 	_, err := protocol.DecodeResponse(resp, respBytes)
-	check(n.t, err)
+	must.OK(n.t, err)
 	return resp
 }
 
@@ -131,7 +125,7 @@ func (n *node) exchange(username, at string, frame []byte) []byte {
 	key := [2]string{username, at}
 	if n.conns[key] == nil {
 		conn, err := net.Dial("tcp", n.addresses[at])
-		check(n.t, err)
+		must.OK(n.t, err)
 		n.t.Cleanup(func() { conn.Close() })
 		n.conns[key] = conn
 		n.send(username, at, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})
@@ -145,16 +139,16 @@ func (n *node) exchange(username, at string, frame []byte) []byte {
 	conn := n.conns[key]
 	conn.SetDeadline(time.Now().Add(timeout))
 	_, err := conn.Write(frame)
-	check(n.t, err)
+	must.OK(n.t, err)
 	var size int32
 	if err = binary.Read(conn, binary.BigEndian, &size); errors.Is(err, io.EOF) {
 		delete(n.conns, key)
 		return nil
 	}
-	check(n.t, err)
+	must.OK(n.t, err)
 	respBytes := make([]byte, size)
 	_, err = io.ReadFull(conn, respBytes)
-	check(n.t, err)
+	must.OK(n.t, err)
 	return respBytes
 }
 

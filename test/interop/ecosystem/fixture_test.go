@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/test/harness/apachekafka"
@@ -78,7 +79,7 @@ func (b *broker) Addr() string {
 func newBroker(t *testing.T, kind string) *broker {
 	s := fixture{t, &broker{kind: kind, kill: func() {}}}
 	install, err := apachekafka.Find()
-	s.must(err)
+	must.OK(s.T, err)
 	s.Node, err = install.NewNode(apachekafka.Options{
 		LogDirs: []string{t.TempDir()},
 		WorkDir: t.TempDir(),
@@ -96,9 +97,9 @@ func newBroker(t *testing.T, kind string) *broker {
 			"group.streams.min.heartbeat.interval.ms": "1000",
 		},
 	})
-	s.must(err)
+	must.OK(s.T, err)
 	if kind == "kafka" {
-		s.must(s.Format(t.Context(), kafka.NewUUID().String(), ""))
+		must.OK(s.T, s.Format(t.Context(), kafka.NewUUID().String(), ""))
 	}
 	t.Cleanup(func() { s.kill() })
 	s.restartBroker()
@@ -109,13 +110,6 @@ func newBroker(t *testing.T, kind string) *broker {
 type fixture struct {
 	*testing.T
 	*broker
-}
-
-func (s fixture) must(err error) {
-	s.Helper()
-	if err != nil {
-		s.Fatal(err)
-	}
 }
 
 // restartBroker kills the broker, starts it again and waits until it is ready. In a multi-node cluster, it kills the
@@ -133,16 +127,16 @@ func (s fixture) restartBroker() {
 	defer cancel()
 	if s.kind == "kafka" {
 		p, err := s.Start(ctx)
-		s.must(err)
+		must.OK(s.T, err)
 		s.kill = func() { p.Kill() }
 		return
 	}
 	cmd := exec.Command(*binary, "start", s.PropertiesFile(), "--override", "moldau.http.listener=")
 	cmd.Env = []string{}
 	p, err := moldau.Run(cmd, nil)
-	s.must(err)
+	must.OK(s.T, err)
 	s.kill = p.Kill
-	s.must(p.Await(ctx))
+	must.OK(s.T, p.Await(ctx))
 }
 
 // launch starts a program and returns a function that kills it with SIGKILL.
@@ -152,7 +146,7 @@ func (s fixture) launch(name string, args ...string) (kill func()) {
 	cmd.Stdout = &out
 	cmd.Stderr = &out
 	cmd.WaitDelay = time.Second
-	s.must(cmd.Start())
+	must.OK(s.T, cmd.Start())
 	kill = sync.OnceFunc(func() {
 		cmd.Process.Kill()
 		cmd.Wait()
@@ -176,27 +170,27 @@ func (s fixture) java(args ...string) (kill func()) {
 
 func (s fixture) file(lines ...string) string {
 	path := filepath.Join(s.TempDir(), "file")
-	s.must(os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600))
+	must.OK(s.T, os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600))
 	return path
 }
 
 func (s fixture) freeAddress() string {
 	addresses, err := moldau.FreeAddresses(1)
-	s.must(err)
+	must.OK(s.T, err)
 	return addresses[0]
 }
 
 func (s fixture) client(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(s.Addr(), ",")...),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
-	s.must(err)
+	must.OK(s.T, err)
 	s.Cleanup(cl.Close)
 	return cl
 }
 
 func (s fixture) createTopics(topics ...string) {
 	created, err := kadm.NewClient(s.client()).CreateTopics(s.Context(), 2, -1, nil, topics...)
-	s.must(errors.Join(err, created.Error()))
+	must.OK(s.T, errors.Join(err, created.Error()))
 }
 
 func (s fixture) eventually(try func(context.Context) error) {
@@ -206,7 +200,7 @@ func (s fixture) eventually(try func(context.Context) error) {
 		err := try(ctx)
 		cancel()
 		if err == nil || time.Since(began) > timeout {
-			s.must(err)
+			must.OK(s.T, err)
 			return
 		}
 	}
@@ -232,7 +226,7 @@ func (s fixture) call(method, url, body string) (respBody string) {
 	s.Helper()
 	s.eventually(func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, method, "http://"+url, strings.NewReader(body))
-		s.must(err)
+		must.OK(s.T, err)
 		req.Header.Set("Content-Type", "application/json")
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {

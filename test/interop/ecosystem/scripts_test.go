@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // testStreamsWordCount runs a Kafka Streams word count through a crash while input keeps arriving. Each instance starts
@@ -38,8 +40,8 @@ func testStreamsFailover(s fixture) {
 			{Name: "streams.num.warmup.replicas", Value: new("1")},
 		},
 	}}}).RequestWith(s.Context(), cl)
-	s.must(err)
-	s.must(kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+	must.OK(s.T, err)
+	must.OK(s.T, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 	warmedUp := false
 	// await waits until the group is stable and each member has the given numbers of active, standby and warm-up tasks.
 	await := func(want ...[3]int) {
@@ -95,14 +97,15 @@ func testStreamsJoins(s fixture) {
 	cl := s.client()
 	admin := kadm.NewClient(cl)
 	_, err := admin.CreateTopic(s.Context(), 3, 1, nil, "joins-wide")
-	s.must(err)
+	must.OK(s.T, err)
 	for _, topic := range []string{"joins-global", "joins-wide", "joins-left"} {
-		s.must(cl.ProduceSync(s.Context(), &kgo.Record{Topic: topic, Key: []byte("k"), Value: []byte("k")}).FirstErr())
+		must.OK(s.T, cl.ProduceSync(s.Context(),
+			&kgo.Record{Topic: topic, Key: []byte("k"), Value: []byte("k")}).FirstErr())
 	}
 	s.java("Joins", s.Addr(), s.TempDir())
 	s.newCounter("joins-out").await(4)
 	topics, err := admin.ListTopics(s.Context())
-	s.must(err)
+	must.OK(s.T, err)
 	for name, want := range map[string]int{
 		"rekeyed-repartition":                     3,
 		"fixed-repartition":                       1,

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // testCase is one element of the list "tests" in a file.
@@ -63,9 +65,9 @@ var (
 
 func readCases(t *testing.T, dir string) (cases []*testCase) {
 	t.Helper()
-	for _, path := range must(filepath.Glob(filepath.Join(dir, "*.json"))) {
+	for _, path := range must.Get(filepath.Glob(filepath.Join(dir, "*.json"))) {
 		var file struct{ Tests []json.RawMessage }
-		if err := json.Unmarshal(commentLine.ReplaceAll(must(os.ReadFile(path)), nil), &file); err != nil {
+		if err := json.Unmarshal(commentLine.ReplaceAll(must.Get(os.ReadFile(path)), nil), &file); err != nil {
 			t.Fatalf("%s: %v", path, err)
 		}
 		for _, text := range file.Tests {
@@ -102,9 +104,4 @@ func check(err error) {
 	if err != nil {
 		panic(err)
 	}
-}
-
-func must[T any](value T, err error) T {
-	check(err)
-	return value
 }

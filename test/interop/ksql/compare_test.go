@@ -15,6 +15,7 @@ import (
 	"github.com/shopspring/decimal"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/catalog"
@@ -35,7 +36,7 @@ func (e *execution) compareOutputs() error {
 	}
 	// ksqlDB's runner checks nothing if a case expects no output. This runner requires that there is none.
 	for _, name := range e.box.Planner.Catalog.SourceNames() {
-		if source := must(e.box.Source(name)); source.IsDerived && len(e.Outputs) == 0 {
+		if source := must.Get(e.box.Source(name)); source.IsDerived && len(e.Outputs) == 0 {
 			byTopic[source.Topic] = nil
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // knownFailuresPath names a file of paragraphs. Each starts with "Difference: " or "Gap: " and a reason, and then has
@@ -31,7 +33,8 @@ type cause struct {
 
 func newReport() *report {
 	r := &report{causeOf: map[string]*cause{}}
-	for paragraph := range strings.SplitSeq(strings.TrimSpace(string(must(os.ReadFile(knownFailuresPath)))), "\n\n") {
+	content := strings.TrimSpace(string(must.Get(os.ReadFile(knownFailuresPath))))
+	for paragraph := range strings.SplitSeq(content, "\n\n") {
 		items := strings.Split(paragraph, "\n- ")
 		kind, reason, _ := strings.Cut(items[0], ": ")
 		c := &cause{isDeliberate: kind == "Difference", reason: reason}

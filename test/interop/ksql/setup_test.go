@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/schema/values"
 	"moldau.dev/moldau/internal/sql/format"
@@ -102,7 +103,7 @@ func (e *execution) initialSchemas(declared *sandbox.Sandbox) []memregistry.Vers
 	}
 	topics := slices.Clone(e.Topics)
 	for _, name := range declared.Planner.Catalog.SourceNames() {
-		if topic := must(declared.Source(name)).Topic; !e.listsTopic(topic) {
+		if topic := must.Get(declared.Source(name)).Topic; !e.listsTopic(topic) {
 			topics = append(topics, topicSpec{Name: topic})
 		}
 	}

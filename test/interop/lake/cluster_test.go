@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -39,13 +40,6 @@ type cluster struct {
 	catalog, registry string
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func startCluster(t *testing.T, size int, overrides ...string) *cluster {
 	t.Helper()
 	return startClusterWith(t, size, nil, overrides...)
@@ -55,7 +49,7 @@ func startCluster(t *testing.T, size int, overrides ...string) *cluster {
 func startClusterWith(t *testing.T, size int, environ []string, overrides ...string) *cluster {
 	t.Helper()
 	addresses, err := moldau.FreeAddresses(4 * size)
-	must(t, err)
+	must.OK(t, err)
 	brokers, controllers, web, registries := addresses[:size], addresses[size:], addresses[2*size:], addresses[3*size:]
 	c := &cluster{
 		t: t, brokers: brokers, nodes: make([]*moldau.Process, size), store: t.TempDir(),
@@ -94,7 +88,7 @@ func startClusterWith(t *testing.T, size int, environ []string, overrides ...str
 func (c *cluster) launch(i int) {
 	c.t.Helper()
 	p, err := moldau.Launch(c.options[i])
-	must(c.t, err)
+	must.OK(c.t, err)
 	c.nodes[i] = p
 }
 
@@ -102,7 +96,7 @@ func (c *cluster) awaitReady(i int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
-	must(c.t, c.nodes[i].Await(ctx))
+	must.OK(c.t, c.nodes[i].Await(ctx))
 }
 
 func (c *cluster) stop() {
@@ -223,7 +217,7 @@ func (p *topic) produce(records ...*kgo.Record) {
 	for _, r := range records {
 		client.Produce(ctx, r, promise.Promise())
 	}
-	must(p.t, errors.Join(client.Flush(ctx), promise.Err()))
+	must.OK(p.t, errors.Join(client.Flush(ctx), promise.Err()))
 	for _, r := range records {
 		p.ends[r.Partition] = r.Offset + 1
 	}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -83,7 +84,7 @@ func avroFormat(p *topic, columns []column) ([]byte, func(object) ([]byte, error
 	}
 	text := avroRecord(strings.Join(fields, ","))
 	s, err := avro.Parse(text)
-	must(p.t, err)
+	must.OK(p.t, err)
 	return p.register("AVRO", text), func(value object) ([]byte, error) {
 		for name, field := range value {
 			if text, ok := field.(json.RawMessage); ok {
@@ -104,7 +105,7 @@ func protobufFormat(p *topic, columns []column) ([]byte, func(object) ([]byte, e
 	}
 	text += "}"
 	s, err := schema.Parse(schema.Source{Type: schema.Protobuf, Text: text})
-	must(p.t, err)
+	must.OK(p.t, err)
 	return append(p.register("PROTOBUF", text), 0), func(value object) ([]byte, error) {
 		message := dynamicpb.NewMessage(s.Descriptor().Messages().Get(0))
 		if err := protojson.Unmarshal([]byte(toJSON(value)), message); err != nil {
@@ -176,7 +177,7 @@ func (s *sampleTable) write(f format, columns []column) snapshot {
 			value[c.name], row[c.name] = sample.in, parse([]byte(sample.want))
 		}
 		payload, err := encode(value)
-		must(s.t, err)
+		must.OK(s.t, err)
 		envelope.record.Value = slices.Concat(prefix, payload)
 		records, s.rows = append(records, &envelope.record), append(s.rows, row)
 	}

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 var kills = flag.Int("kills", 8, "the number of times that a broker is killed")
@@ -179,7 +181,7 @@ func consumeEvents(p *topic) (facts []string) {
 	defer cancel()
 	for complete := 0; complete < len(p.ends); {
 		fetches := client.PollFetches(ctx)
-		must(p.t, ctx.Err())
+		must.OK(p.t, ctx.Err())
 		for r := range fetches.RecordsAll() {
 			facts = append(facts, describeEvent(r))
 			if r.Offset+1 == p.ends[r.Partition] {
@@ -197,7 +199,7 @@ func plantOrphan(p *topic) {
 	dir, existing := filepath.Split(p.dataFiles()[0])
 	tag, _, _ := strings.Cut(existing, "-")
 	name := tag + "-0-schema0-" + strings.Repeat("A", 26) + ".parquet"
-	must(p.t, os.WriteFile(filepath.Join(dir, name), []byte("orphan"), 0o600))
+	must.OK(p.t, os.WriteFile(filepath.Join(dir, name), []byte("orphan"), 0o600))
 }
 
 // Every broker leads partitions and commits their rows, and one of them also maintains the table.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/storeserver"
 )
 
@@ -26,13 +27,13 @@ func startJavaCatalog(t *testing.T) string {
 	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 	cmd.Stderr = os.Stderr
 	_, err := cmd.StdinPipe() // The server runs as long as its input is open.
-	must(t, err)
+	must.OK(t, err)
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	must.OK(t, err)
+	must.OK(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
 	url, err := bufio.NewReader(out).ReadString('\n')
-	must(t, err)
+	must.OK(t, err)
 	return strings.TrimSpace(url)
 }
 
@@ -92,8 +93,8 @@ func TestTableMovesToExternalCatalog(t *testing.T) {
 		file = m[1]
 		return nil
 	})
-	must(t, c.call(http.MethodPost, url+"/v1/namespaces", `{"namespace":["moldau"]}`, new(any)))
-	must(t, c.call(http.MethodPost, url+"/v1/namespaces/moldau/register",
+	must.OK(t, c.call(http.MethodPost, url+"/v1/namespaces", `{"namespace":["moldau"]}`, new(any)))
+	must.OK(t, c.call(http.MethodPost, url+"/v1/namespaces/moldau/register",
 		toJSON(object{"name": p.name, "metadata-location": file}), new(any)))
 
 	p.produce(e.next()...)

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -39,7 +40,7 @@ func startCluster(t *testing.T, settings ...string) *cluster {
 	t.Helper()
 	requireJava(t)
 	addresses, err := moldau.FreeAddresses(2 * nodeCount)
-	check(t, err)
+	must.OK(t, err)
 	c := &cluster{
 		dir:         t.TempDir(),
 		id:          kafka.NewUUID().String(),
@@ -64,12 +65,12 @@ func startCluster(t *testing.T, settings ...string) *cluster {
 		start := exec.CommandContext(t.Context(), binary, "start", file)
 		start.Env = environ()
 		node, err := moldau.Run(start, nil)
-		check(t, err)
+		must.OK(t, err)
 		t.Cleanup(node.Kill)
 		c.nodes = append(c.nodes, node)
 	}
 	for _, node := range c.nodes {
-		check(t, node.Await(ctx))
+		must.OK(t, node.Await(ctx))
 	}
 	for _, broker := range c.brokers {
 		client := c.client(t, kgo.SeedBrokers(broker))
@@ -97,7 +98,7 @@ func (c *cluster) writeProperties(t *testing.T, index int, settings []string) (f
 		"moldau.http.listener=",
 	}, settings...)
 	file = node + ".properties"
-	check(t, os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	must.OK(t, os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 	return file
 }
 
@@ -106,7 +107,7 @@ func (c *cluster) client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	defaults := []kgo.Opt{kgo.SeedBrokers(c.brokers...), kgo.MetadataMinAge(10 * time.Millisecond)}
 	client, err := kgo.NewClient(append(defaults, opts...)...)
-	check(t, err)
+	must.OK(t, err)
 	t.Cleanup(client.Close)
 	return client
 }
@@ -126,7 +127,7 @@ func awaitMetadata(t *testing.T, client *kgo.Client) {
 	describe.Operation = kmsg.ACLOperationAny
 	describe.PermissionType = kmsg.ACLPermissionTypeAny
 	brokers, err := kmsg.NewPtrDescribeClusterRequest().RequestWith(t.Context(), client)
-	check(t, err)
+	must.OK(t, err)
 	awaitCount := func(count int) {
 		for _, broker := range brokers.Brokers {
 			await(t, "the brokers have the latest metadata", func() bool {
@@ -136,10 +137,10 @@ func awaitMetadata(t *testing.T, client *kgo.Client) {
 		}
 	}
 	_, err = admin.CreateACLs(t.Context(), acls)
-	check(t, err)
+	must.OK(t, err)
 	awaitCount(1)
 	_, err = admin.DeleteACLs(t.Context(), acls)
-	check(t, err)
+	must.OK(t, err)
 	awaitCount(0)
 }
 
@@ -150,12 +151,5 @@ func await(t *testing.T, condition string, done func() bool) {
 		if time.Now().After(deadline) {
 			t.Fatalf("timeout while waiting until %s", condition)
 		}
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

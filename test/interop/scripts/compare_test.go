@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/apachekafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -78,7 +79,7 @@ func requireJava(t *testing.T) {
 	if errors.Is(javaErr, apachekafka.ErrNotInstalled) {
 		t.Skip(javaErr)
 	}
-	check(t, javaErr)
+	must.OK(t, javaErr)
 }
 
 // testCase is one command line to compare. Its command lines, input and files may contain these variables:
@@ -138,7 +139,7 @@ type runner func(t *testing.T, stdin string, words []string) apachekafka.ToolRes
 func (c *cluster) observe(t *testing.T, client *kgo.Client, tc testCase, twin string, run runner) string {
 	t.Helper()
 	if tc.file != "" {
-		check(t, os.WriteFile(c.expand("$FILE", twin), []byte(c.expand(tc.file, twin)), 0o600))
+		must.OK(t, os.WriteFile(c.expand("$FILE", twin), []byte(c.expand(tc.file, twin)), 0o600))
 	}
 	for _, line := range tc.setup {
 		c.mustRun(t, c.expand(line, twin))
@@ -213,7 +214,7 @@ func runJava(t *testing.T, stdin string, words []string) apachekafka.ToolResult 
 	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
 	defer cancel()
 	result, err := java.Run(ctx, mainClasses[words[0]], stdin, words[1:]...)
-	check(t, err)
+	must.OK(t, err)
 	return result
 }
 
@@ -222,7 +223,7 @@ func (c *cluster) runScript(t *testing.T, stdin string, words []string) apacheka
 	t.Helper()
 	link := filepath.Join(c.dir, words[0]+".sh")
 	if err := os.Symlink(binary, link); !errors.Is(err, os.ErrExist) {
-		check(t, err)
+		must.OK(t, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
 	defer cancel()

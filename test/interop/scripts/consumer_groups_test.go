@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -20,7 +21,7 @@ func (c *cluster) fill(t *testing.T, topic string, partitions int32, count int) 
 	producer := c.client(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	configs := map[string]*string{"message.timestamp.after.max.ms": new("9223372036854775807")}
 	_, err := kadm.NewClient(producer).CreateTopic(t.Context(), partitions, 2, configs, topic)
-	check(t, err)
+	must.OK(t, err)
 	awaitMetadata(t, producer)
 	var records []*kgo.Record
 	for p := range partitions {
@@ -29,7 +30,7 @@ func (c *cluster) fill(t *testing.T, topic string, partitions int32, count int) 
 			records = append(records, &kgo.Record{Topic: topic, Partition: p, Timestamp: timestamp, Value: []byte("v")})
 		}
 	}
-	check(t, producer.ProduceSync(t.Context(), records...).FirstErr())
+	must.OK(t, producer.ProduceSync(t.Context(), records...).FirstErr())
 }
 
 // startGroups starts the members of the groups classic, modern and static, and waits until the groups are stable.

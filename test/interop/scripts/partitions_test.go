@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // sortJSONArrays sorts every array in the lines that are JSON objects. Java prints these arrays in hash order.
@@ -99,7 +101,7 @@ func (c *cluster) createAssigned(t *testing.T, topic string) {
 	}}
 	client := c.client(t)
 	_, err := req.RequestWith(t.Context(), client)
-	check(t, err)
+	must.OK(t, err)
 	awaitMetadata(t, client)
 }
 
@@ -114,7 +116,7 @@ func TestLeaderElection(t *testing.T) {
 		slices.Reverse(replicas)
 		req := kadm.AlterPartitionAssignmentsReq{"orders": {0: replicas, 1: replicas}}
 		_, err := admin.AlterPartitionAssignments(t.Context(), req)
-		check(t, err)
+		must.OK(t, err)
 	}
 	sorted := sortListsAfter("for partitions ") // Java lists the partitions in hash order.
 	const both = `{"partitions": [{"topic": "orders", "partition": 0}, {"topic": "orders", "partition": 1}]}`
@@ -164,7 +166,7 @@ func TestReassignPartitions(t *testing.T) {
 	// A throttled move of this partition does not finish during the test.
 	for range 40 {
 		record := &kgo.Record{Topic: "large", Value: make([]byte, 500_000)}
-		check(t, producer.ProduceSync(t.Context(), record).FirstErr())
+		must.OK(t, producer.ProduceSync(t.Context(), record).FirstErr())
 	}
 	plan := func(partitions ...string) string {
 		return `{"version": 1, "partitions": [{` + strings.Join(partitions, "}, {") + `}]}`

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/apachekafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -70,7 +71,7 @@ func startMoldau(ctx context.Context, t *testing.T) broker {
 		options.Overrides = append(options.Overrides, key+"="+value)
 	}
 	p, err := moldau.Start(ctx, options)
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() {
 		p.Kill()
 		logIfFailed(t, "Moldau", p.Output())
@@ -80,16 +81,16 @@ func startMoldau(ctx context.Context, t *testing.T) broker {
 
 func startApacheKafka(ctx context.Context, t *testing.T) broker {
 	install, err := apachekafka.Find()
-	must(t, err)
+	must.OK(t, err)
 	node, err := install.NewNode(apachekafka.Options{
 		LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Properties: brokerSettings,
 	})
-	must(t, err)
-	must(t, node.Format(ctx, "MoldauStreamsCluster01", ""))
+	must.OK(t, err)
+	must.OK(t, node.Format(ctx, "MoldauStreamsCluster01", ""))
 	p, err := node.Start(ctx)
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() {
-		must(t, p.Kill())
+		must.OK(t, p.Kill())
 		logIfFailed(t, "Apache Kafka", p.Output())
 	})
 	return broker{addr: node.Addr(), isApacheKafka: true}
@@ -99,12 +100,5 @@ func logIfFailed(t *testing.T, name, log string) {
 	const maxSize = 32 << 10
 	if t.Failed() {
 		t.Logf("the end of the log of %s:\n%s", name, log[max(0, len(log)-maxSize):])
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

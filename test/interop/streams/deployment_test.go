@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -53,7 +54,7 @@ func topicName(id, short string) string { return short + "." + id }
 func newDeployment(t *testing.T, b broker, id string, inputs, outputs []string) *deployment {
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.MetadataMinAge(pollInterval), kgo.FetchMaxWait(pollInterval), kgo.UnknownTopicRetries(-1))
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(client.Close)
 	d := &deployment{
 		broker: b, t: t, id: id, client: client, began: time.Now(),
@@ -61,7 +62,7 @@ func newDeployment(t *testing.T, b broker, id string, inputs, outputs []string) 
 	}
 	for _, short := range slices.Concat(inputs, outputs) {
 		_, err := kadm.NewClient(client).CreateTopic(t.Context(), partitions, 1, nil, topicName(id, short))
-		must(t, err)
+		must.OK(t, err)
 	}
 	for _, short := range outputs {
 		client.AddConsumeTopics(topicName(id, short))
@@ -115,7 +116,7 @@ func (d *deployment) topic(short string) []*kgo.Record {
 
 func (d *deployment) start(name string, cmd *exec.Cmd) *moldau.Process {
 	p, err := moldau.Run(cmd, nil)
-	must(d.t, err)
+	must.OK(d.t, err)
 	d.running[p] = name
 	d.t.Cleanup(func() {
 		p.Kill()
@@ -128,7 +129,7 @@ func (d *deployment) stop(p *moldau.Process) {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), waitTimeout)
 	defer cancel()
-	must(d.t, p.Stop(ctx))
+	must.OK(d.t, p.Stop(ctx))
 	delete(d.running, p)
 }
 
@@ -149,7 +150,7 @@ func (d *deployment) await(what string, condition func() error) {
 		d.mu.Lock()
 		failure := d.failure
 		d.mu.Unlock()
-		must(d.t, failure)
+		must.OK(d.t, failure)
 		for p, name := range d.running {
 			select {
 			case <-p.Exited():

@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/streams"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -34,7 +35,7 @@ type program struct {
 func (d *deployment) startProgram(name string, p program) *moldau.Process {
 	p.ID, p.Broker = d.id, d.addr
 	encoded, err := json.Marshal(p)
-	must(d.t, err)
+	must.OK(d.t, err)
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), programVariable+"="+string(encoded))
 	return d.start(name, cmd)

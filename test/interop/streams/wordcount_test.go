@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -61,7 +62,7 @@ func newWordCount(t *testing.T, b broker) *wordCount {
 	d := newDeployment(t, b, "word-count", []string{"lines"}, []string{"word-counts", "initial-counts"})
 	w := &wordCount{deployment: d}
 	addresses, err := moldau.FreeAddresses(len(w.programs))
-	must(t, err)
+	must.OK(t, err)
 	for i := range w.programs {
 		w.programs[i] = program{StateDir: t.TempDir(), StandbyReplicas: 1, HTTP: addresses[i]}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
@@ -32,18 +33,11 @@ func golden(t testing.TB, name string) []byte {
 	return data
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // fsWithFile returns a file system with one file in its root.
 func fsWithFile(t testing.TB, name string, data []byte) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
-	must(t, vfs.WriteFile(fsys, "/"+name, data))
+	must.OK(t, vfs.WriteFile(fsys, "/"+name, data))
 	return fsys
 }
 
@@ -72,7 +66,7 @@ func TestOffsetCheckpointMatchesApacheKafka(t *testing.T) {
 		t.Errorf("wrote %q, Apache Kafka %q", got, data)
 	}
 	got, err := ReadOffsets(fsWithFile(t, "f", data), "/f")
-	must(t, err)
+	must.OK(t, err)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
@@ -127,7 +121,7 @@ func TestReadOffsetsParsesOrRejectsCheckpoints(t *testing.T) {
 				wantCorrupt(t, err, test.corrupt)
 				return
 			}
-			must(t, err)
+			must.OK(t, err)
 			if len(got) != len(test.want) || len(got) > 0 && !cmp.Equal(got, test.want) {
 				t.Errorf("got %v, want %v", got, test.want)
 			}
@@ -173,7 +167,7 @@ func TestLoweringCheckpointedOffsetsIsCrashSafeOnFullDisk(t *testing.T) {
 		lower[kafka.TopicPartition{Topic: "events", Partition: i}] = 1_234_567_890
 	}
 	mem := memfs.New()
-	must(t, WriteOffsets(mem, path, before))
+	must.OK(t, WriteOffsets(mem, path, before))
 	mem.SetCapacity(0)
 	fsys := faultfs.New(mem)
 	check := func(at any, got map[kafka.TopicPartition]kafka.Offset, err error, done bool) {
@@ -196,11 +190,11 @@ func TestLoweringCheckpointedOffsetsIsCrashSafeOnFullDisk(t *testing.T) {
 			check(op, got, err, false)
 		}
 	})
-	must(t, LowerOffsets(fsys, path, lower))
+	must.OK(t, LowerOffsets(fsys, path, lower))
 	fsys.SetHook(nil)
 	got, err := ReadOffsets(mem.CrashClone(memfs.CrashOptions{}), path)
 	check("done", got, err, true)
-	must(t, LowerOffsets(fsys, "/missing", lower))
+	must.OK(t, LowerOffsets(fsys, "/missing", lower))
 }
 
 func TestMetaPropertiesMatchApacheKafka(t *testing.T) {
@@ -211,7 +205,7 @@ func TestMetaPropertiesMatchApacheKafka(t *testing.T) {
 		t.Errorf("wrote %q, Apache Kafka %q", got, data)
 	}
 	got, err := ReadMetaProperties(fsWithFile(t, MetaPropertiesFile, data), "/")
-	must(t, err)
+	must.OK(t, err)
 	if got != m {
 		t.Errorf("read %+v", got)
 	}
@@ -227,7 +221,7 @@ func TestMetaPropertiesEscapingMatchesJava(t *testing.T) {
 		t.Errorf("wrote %q, want %q", data, want)
 	}
 	got, err := parseMetaProperties("f", data)
-	must(t, err)
+	must.OK(t, err)
 	if got != m {
 		t.Errorf("read %+v", got)
 	}
@@ -280,7 +274,7 @@ func TestReadMetaPropertiesParsesOrRejectsFiles(t *testing.T) {
 				wantCorrupt(t, err, test.corrupt)
 				return
 			}
-			must(t, err)
+			must.OK(t, err)
 			if got != test.want {
 				t.Errorf("got %+v, want %+v", got, test.want)
 			}
@@ -294,7 +288,7 @@ func TestReadMetaPropertiesParsesOrRejectsFiles(t *testing.T) {
 		if got, err := IsFormatted(fsys, "/"); got != want || err != nil {
 			t.Errorf("IsFormatted = %t, %v", got, err)
 		}
-		must(t, WriteMetaProperties(fsys, "/", MetaProperties{Version: 1, ClusterID: "c"}, time.Now()))
+		must.OK(t, WriteMetaProperties(fsys, "/", MetaProperties{Version: 1, ClusterID: "c"}, time.Now()))
 	}
 }
 
@@ -308,29 +302,29 @@ func TestCleanShutdownMarkerRoundTrip(t *testing.T) {
 		}
 	}
 	check(NoBrokerEpoch, false)
-	must(t, RemoveCleanShutdown(fsys, "/"))
-	must(t, WriteCleanShutdown(fsys, "/", 42))
+	must.OK(t, RemoveCleanShutdown(fsys, "/"))
+	must.OK(t, WriteCleanShutdown(fsys, "/", 42))
 	check(42, true)
 	data, err := vfs.ReadFile(fsys, "/"+CleanShutdownFile)
-	must(t, err)
+	must.OK(t, err)
 	if string(data) != `{"version":0,"brokerEpoch":42}` {
 		// The clean-shutdown marker must match Apache Kafka's byte for byte.
 		t.Errorf("wrote %q", data)
 	}
 	for _, text := range []string{"", "x", "{}", `{"version":0,"brokerEpoch":null}`, `{"brokerEpoch":"x"}`} {
-		must(t, vfs.WriteFile(fsys, "/"+CleanShutdownFile, []byte(text)))
+		must.OK(t, vfs.WriteFile(fsys, "/"+CleanShutdownFile, []byte(text)))
 		check(NoBrokerEpoch, true)
 	}
-	must(t, vfs.WriteFile(fsys, "/"+CleanShutdownFile, []byte(`{"version":3,"brokerEpoch":7,"more":1}`)))
+	must.OK(t, vfs.WriteFile(fsys, "/"+CleanShutdownFile, []byte(`{"version":3,"brokerEpoch":7,"more":1}`)))
 	check(7, true)
-	must(t, RemoveCleanShutdown(fsys, "/"))
+	must.OK(t, RemoveCleanShutdown(fsys, "/"))
 	check(NoBrokerEpoch, false)
 }
 
 func TestCleanShutdownMarkerRemovalSurvivesPowerFailure(t *testing.T) {
 	fsys := memfs.New()
-	must(t, WriteCleanShutdown(fsys, "/", 1))
-	must(t, RemoveCleanShutdown(fsys, "/"))
+	must.OK(t, WriteCleanShutdown(fsys, "/", 1))
+	must.OK(t, RemoveCleanShutdown(fsys, "/"))
 	if _, clean, err := ReadCleanShutdown(fsys.CrashClone(memfs.CrashOptions{}), "/"); clean || err != nil {
 		t.Errorf("after a power failure: clean %t, %v", clean, err)
 	}
@@ -346,7 +340,7 @@ func TestPartitionMetadataMatchesApacheKafka(t *testing.T) {
 		WritePartitionMetadata, WritePartitionMetadataUnsynced,
 	} {
 		fsys := memfs.New()
-		must(t, write(fsys, "/", m))
+		must.OK(t, write(fsys, "/", m))
 		if got, err := ReadPartitionMetadata(fsys, "/"); got != m || err != nil {
 			t.Errorf("read %+v, %v", got, err)
 		}
@@ -389,7 +383,7 @@ func TestCrashNeverLeavesWrongTopicIDInPartitionMetadata(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(100) {
 		fsys := memfs.New()
-		must(t, WritePartitionMetadataUnsynced(fsys, "/", PartitionMetadata{TopicID: topicID}))
+		must.OK(t, WritePartitionMetadataUnsynced(fsys, "/", PartitionMetadata{TopicID: topicID}))
 		m, err := ReadPartitionMetadata(
 			fsys.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 60, TearPercent: 60}), "/")
 		if err != nil || !m.TopicID.IsZero() && m.TopicID != topicID {
@@ -448,7 +442,7 @@ func TestCheckpointWritesAreAtomicAndDurable(t *testing.T) {
 	for name, w := range writers {
 		t.Run(name, func(t *testing.T) {
 			mem := memfs.New()
-			must(t, w.write(mem, 1))
+			must.OK(t, w.write(mem, 1))
 			faulty := faultfs.New(mem)
 			check := func(returned bool) {
 				for seed := range uint64(10) {
@@ -459,7 +453,7 @@ func TestCheckpointWritesAreAtomicAndDurable(t *testing.T) {
 				}
 			}
 			faulty.SetHook(func(faultfs.Op) { check(false) })
-			must(t, w.write(faulty, 2))
+			must.OK(t, w.write(faulty, 2))
 			check(true)
 		})
 	}
@@ -471,11 +465,11 @@ func TestCheckpointWritesReturnEveryIOError(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for n := 1; ; n++ {
 				fsys := faultfs.New(memfs.New())
-				must(t, w.write(fsys, 1))
+				must.OK(t, w.write(fsys, 1))
 				fault := fsys.FailNth(n, boom)
 				err := w.write(fsys, 2)
 				if fault.Hits() == 0 {
-					must(t, err)
+					must.OK(t, err)
 					return
 				}
 				if !errors.Is(err, boom) {
@@ -494,7 +488,7 @@ func TestCheckpointReadsReturnIOErrors(t *testing.T) {
 	for name, w := range writers {
 		t.Run(name, func(t *testing.T) {
 			fsys := faultfs.New(memfs.New())
-			must(t, w.write(fsys, 1))
+			must.OK(t, w.write(fsys, 1))
 			fsys.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Read}, Err: boom})
 			if _, err := w.read(fsys); !errors.Is(err, boom) {
 				t.Error(err)

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -59,7 +60,7 @@ func withNode(t *testing.T, test func(*node)) {
 			Dirs:      []string{"/data"},
 			ConfigFor: func(string) *config.Topic { return topic },
 		})
-		n.must(err)
+		must.OK(n.t, err)
 		n.Cleaner = New(Options{
 			Logs:   logs,
 			Config: n.settings.Load,
@@ -69,19 +70,12 @@ func withNode(t *testing.T, test func(*node)) {
 		ended := make(chan error)
 		go func() { ended <- n.Run(t.Context()) }()
 		t.Cleanup(func() {
-			n.must(<-ended)
-			n.must(logs.Close(context.Background(), 1))
+			must.OK(n.t, <-ended)
+			must.OK(n.t, logs.Close(context.Background(), 1))
 		})
 		n.advance(0)
 		test(n)
 	})
-}
-
-func (n *node) must(err error) {
-	n.t.Helper()
-	if err != nil {
-		n.t.Fatal(err)
-	}
 }
 
 func (n *node) advance(d time.Duration) {
@@ -103,14 +97,14 @@ func (n *node) write(partition int32, keys int, value []byte) *storage.Log {
 	var err error
 	if !ok {
 		l, err = n.options.Logs.Create(tp, kafka.NewUUID(), kafka.UUID{})
-		n.must(err)
+		must.OK(n.t, err)
 	}
 	b := record.NewBuilder(record.NewOptions(0))
 	for i := range 2 * keys {
 		b.Append(time.Now().Add(-n.age).UnixMilli(), fmt.Append(nil, i%keys), value)
 	}
 	_, err = l.AppendAsLeader(b.Build(), 0, producerstate.Append{Origin: record.Client})
-	n.must(err)
+	must.OK(n.t, err)
 	l.SetHighWatermark(l.LogEndOffset())
 	return l
 }
@@ -119,10 +113,10 @@ func (n *node) write(partition int32, keys int, value []byte) *storage.Log {
 func (n *node) want(l *storage.Log, state string, records int32) {
 	n.t.Helper()
 	slice, err := l.Read(0, 1<<20, l.LogEndOffset(), true)
-	n.must(err)
+	must.OK(n.t, err)
 	defer slice.Release()
 	data, err := slice.ReadAll(nil)
-	n.must(err)
+	must.OK(n.t, err)
 	count := int32(0)
 	for b := range record.Batches(data) {
 		count += b.Count()

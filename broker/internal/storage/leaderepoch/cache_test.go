@@ -12,19 +12,13 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // cacheOf returns a Cache with the given pairs of epoch and start offset.
 func cacheOf(pairs ...[2]int64) *Cache {
@@ -48,16 +42,16 @@ func wantEntries(t *testing.T, c *Cache, pairs ...[2]int64) {
 
 func TestCheckpointFileMatchesApacheKafka(t *testing.T) {
 	golden, err := os.ReadFile("testdata/" + File) // Apache Kafka 4.4.0 wrote this leader-epoch-checkpoint file.
-	must(t, err)
+	must.OK(t, err)
 	c := cacheOf([2]int64{0, 0}, [2]int64{3, 100}, [2]int64{4, 9000000000})
-	must(t, c.Flush())
+	must.OK(t, c.Flush())
 	written, err := vfs.ReadFile(c.fsys, c.path)
-	must(t, err)
+	must.OK(t, err)
 	if string(written) != string(golden) {
 		t.Errorf("wrote %q, Apache Kafka %q", written, golden)
 	}
 	read, err := Open(c.fsys, c.path)
-	must(t, err)
+	must.OK(t, err)
 	wantEntries(t, read, [2]int64{0, 0}, [2]int64{3, 100}, [2]int64{4, 9000000000})
 }
 
@@ -79,7 +73,7 @@ func TestOpenParsesOrRejectsEpochCheckpoint(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys := memfs.New()
-			must(t, vfs.WriteFile(fsys, "/f", []byte(test.text)))
+			must.OK(t, vfs.WriteFile(fsys, "/f", []byte(test.text)))
 			c, err := Open(fsys, "/f")
 			corrupt := (*checkpoint.CorruptError)(nil)
 			if errors.As(err, &corrupt) != test.corrupt || err != nil && !test.corrupt {
@@ -91,7 +85,7 @@ func TestOpenParsesOrRejectsEpochCheckpoint(t *testing.T) {
 		})
 	}
 	c, err := Open(memfs.New(), "/missing")
-	must(t, err)
+	must.OK(t, err)
 	wantEntries(t, c)
 }
 
@@ -205,11 +199,11 @@ func TestTruncationRemovesEpochsOutsideOffsetRange(t *testing.T) {
 func TestFlushWritesCheckpointOnlyIfEpochsChanged(t *testing.T) {
 	fsys := faultfs.New(memfs.New())
 	c := New(fsys, "/d/"+File)
-	must(t, fsys.MkdirAll("/d", 0o755))
+	must.OK(t, fsys.MkdirAll("/d", 0o755))
 	writes := func(flush func() error) int {
 		t.Helper()
 		before := fsys.Count(faultfs.Rename)
-		must(t, flush())
+		must.OK(t, flush())
 		return fsys.Count(faultfs.Rename) - before
 	}
 	upTo := func(o kafka.Offset) func() error { return func() error { return c.FlushUpTo(o) } }
@@ -243,7 +237,7 @@ func TestFlushWritesCheckpointOnlyIfEpochsChanged(t *testing.T) {
 	if writes(upTo(20)) != 1 {
 		t.Error("the file was not rewritten although it lists a truncated epoch below the log end offset")
 	}
-	must(t, fsys.Rename("/d", "/e"))
+	must.OK(t, fsys.Rename("/d", "/e"))
 	c.SetPath("/e/" + File)
 	c.TruncateFromStart(3)
 	if writes(c.Flush) != 1 {
@@ -254,7 +248,7 @@ func TestFlushWritesCheckpointOnlyIfEpochsChanged(t *testing.T) {
 		t.Error("the empty history was not written")
 	}
 	read, err := Open(fsys, "/e/"+File)
-	must(t, err)
+	must.OK(t, err)
 	wantEntries(t, read)
 }
 
@@ -264,20 +258,20 @@ func TestFailedFlushCanBeRetried(t *testing.T) {
 		fsys := faultfs.New(memfs.New())
 		c := New(fsys, "/"+File)
 		c.Assign(1, 0)
-		must(t, c.Flush())
+		must.OK(t, c.Flush())
 		c.Assign(2, 10)
 		fault := fsys.FailNth(n, boom)
 		err := c.Flush()
 		if fault.Hits() == 0 {
-			must(t, err)
+			must.OK(t, err)
 			return
 		}
 		if !errors.Is(err, boom) {
 			t.Fatalf("n = %d: %v", n, err)
 		}
-		must(t, c.Flush())
+		must.OK(t, c.Flush())
 		read, err := Open(fsys, c.path)
-		must(t, err)
+		must.OK(t, err)
 		wantEntries(t, read, [2]int64{1, 0}, [2]int64{2, 10})
 	}
 }
@@ -358,7 +352,7 @@ func FuzzOpen(f *testing.F) {
 	f.Add([]byte("0\n2\n1 5\n2 3\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		fsys := memfs.New()
-		must(t, vfs.WriteFile(fsys, "/f", data))
+		must.OK(t, vfs.WriteFile(fsys, "/f", data))
 		c, err := Open(fsys, "/f")
 		if err != nil {
 			if !strings.Contains(err.Error(), "corrupt") {

@@ -9,13 +9,6 @@ import (
 
 var partition = kafka.TopicPartition{Topic: "t", Partition: 0}
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // dataSpec describes a data batch. By default it is a non-transactional batch with one record.
 type dataSpec struct {
 	id            kafka.ProducerID

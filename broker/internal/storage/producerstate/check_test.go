@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -133,7 +134,7 @@ func TestCheckValidatesSequenceNumbers(t *testing.T) {
 				wantCode(t, err, test.code, test.message)
 				return
 			}
-			must(t, err)
+			must.OK(t, err)
 		})
 	}
 }
@@ -154,7 +155,7 @@ func TestLastFiveBatchesAreDetectedAsDuplicates(t *testing.T) {
 			wantCode(t, err, kerr.OutOfOrderSequenceNumber, "")
 			continue
 		}
-		must(t, err)
+		must.OK(t, err)
 		if duplicate == nil || duplicate.FirstOffset() != w.offset || duplicate.Timestamp != w.timestamp ||
 			duplicate.LastOffset != w.offset+1 {
 			t.Errorf("batch %d: duplicate %+v", i, duplicate)
@@ -173,7 +174,7 @@ func TestDuplicateIsDetectedAcrossSequenceWraparound(t *testing.T) {
 	w := dataSpec{id: 1, sequence: math.MaxInt32 - 1, count: 4}
 	m := managerWith(w.batch())
 	d, err := m.Check(w.batch(), record.Client)
-	must(t, err)
+	must.OK(t, err)
 	if d == nil || d.FirstSequence() != math.MaxInt32-1 || d.LastSequence != 1 {
 		t.Errorf("duplicate %+v", d)
 	}
@@ -246,7 +247,7 @@ func TestCheckValidatesTransactionMarkers(t *testing.T) {
 				wantCode(t, err, test.code, test.message)
 				return
 			}
-			must(t, err)
+			must.OK(t, err)
 		})
 	}
 }
@@ -295,7 +296,7 @@ func TestTransactionalAppendRequiresVerificationWithCoordinator(t *testing.T) {
 			SupportsEpochBump: v2,
 			NowMs:             1,
 		})
-		must(t, err)
+		must.OK(t, err)
 		return g
 	}
 	check := func(m *Manager, w dataSpec, g Guard) error {
@@ -311,13 +312,13 @@ func TestTransactionalAppendRequiresVerificationWithCoordinator(t *testing.T) {
 		t.Fatalf("guards %d, %d", g, again)
 	}
 	wantCode(t, check(m, w, g+1), kerr.InvalidTxnState, "")
-	must(t, check(m, w, g))
+	must.OK(t, check(m, w, g))
 	m.Update(w.batch())
 	// Once the transaction is open in the partition, further batches need no verification guard (KIP-890).
 	if g := start(m, 0, 1, false); g != NoGuard {
 		t.Errorf("guard %d for an open transaction", g)
 	}
-	must(t, check(m, dataSpec{id: 1, sequence: 1, offset: 1, transactional: true}, NoGuard))
+	must.OK(t, check(m, dataSpec{id: 1, sequence: 1, offset: 1, transactional: true}, NoGuard))
 	// A transaction marker invalidates the verification guard (KIP-890) of the transaction that it ends.
 	m.Update(markerSpec{id: 1, offset: 1, commit: true}.batch())
 	wantCode(t, check(m, dataSpec{id: 1, sequence: 1, offset: 2, transactional: true}, g), kerr.InvalidTxnState, "")
@@ -329,9 +330,9 @@ func TestTransactionalAppendRequiresVerificationWithCoordinator(t *testing.T) {
 	// that bumps to that epoch.
 	g = start(m, 1, 0, true)
 	m.Update(markerSpec{id: 1, epoch: 1, offset: 3, commit: true}.batch())
-	must(t, check(m, dataSpec{id: 1, epoch: 1, offset: 4, transactional: true}, g))
+	must.OK(t, check(m, dataSpec{id: 1, epoch: 1, offset: 4, transactional: true}, g))
 	// Writes outside of transactions are not verified.
-	must(t, check(m, dataSpec{id: 9, offset: 4}, NoGuard))
+	must.OK(t, check(m, dataSpec{id: 9, offset: 4}, NoGuard))
 	_, err := m.StartVerification(Verification{ProducerID: 1, ProducerEpoch: 0})
 	wantCode(t, err, kerr.InvalidProducerEpoch, "Epoch of producer 1 is 0, which is smaller than the last seen epoch 1")
 	wantCode(t, check(m, dataSpec{id: 1, offset: 4, transactional: true}, g), kerr.InvalidProducerEpoch, "")
@@ -344,18 +345,18 @@ func TestTransactionVerificationPreservesBatchOrder(t *testing.T) {
 	m := New(partition, config)
 	for _, sequence := range []int32{1, 0} {
 		_, err := m.StartVerification(Verification{ProducerID: 1, BaseSequence: sequence})
-		must(t, err)
+		must.OK(t, err)
 	}
 	g := m.verifications[1].guard
 	_, err := m.CheckAppend(dataSpec{id: 1, sequence: 1, transactional: true}.batch(), Append{Guard: g})
 	wantCode(t, err, kerr.OutOfOrderSequenceNumber, "1 (incoming seq. number), 0 (earliest seen sequence)")
 	_, err = m.CheckAppend(dataSpec{id: 1, sequence: 0, transactional: true}.batch(), Append{Guard: g})
-	must(t, err)
+	must.OK(t, err)
 
 	// In transaction version 2, the first sequence number of an unknown producer must be 0 (KAFKA-18202).
 	m = New(partition, config)
 	g, err = m.StartVerification(Verification{ProducerID: 1, BaseSequence: 5, SupportsEpochBump: true})
-	must(t, err)
+	must.OK(t, err)
 	_, err = m.CheckAppend(dataSpec{id: 1, sequence: 5, transactional: true}.batch(), Append{Guard: g})
 	wantCode(t, err, kerr.OutOfOrderSequenceNumber,
 		"Expected sequence 0 for transactions v2 idempotent producer with no existing state.")

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -68,7 +69,7 @@ func TestEmptyControlBatchIsSkipped(t *testing.T) {
 	batch[59] = 0
 	batch[60] = 0
 	completed, err := m.Replay(batch)
-	must(t, err)
+	must.OK(t, err)
 	if completed != nil || m.MapEndOffset() != 2 {
 		t.Errorf("completed %+v, map end %d", completed, m.MapEndOffset())
 	}
@@ -82,7 +83,7 @@ func TestIdleProducersExpire(t *testing.T) {
 	m.Update(dataSpec{id: 2, offset: 1, timestamp: 1000, transactional: true}.batch())
 	m.Update(dataSpec{id: 3, offset: 2, timestamp: 1001}.batch())
 	_, err := m.StartVerification(Verification{ProducerID: 4, NowMs: 1000})
-	must(t, err)
+	must.OK(t, err)
 	day := (24 * time.Hour).Milliseconds()
 	m.RemoveExpired(1000 + day - 1)
 	if m.Len() != 3 || len(m.verifications) != 1 {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -55,7 +56,7 @@ func TestConditionalMarkerIsRejectedIfProducerStateChanged(t *testing.T) {
 	marker := markerSpec{id: 1, epoch: 1, offset: 2}.batch()
 	seen := Append{Origin: record.Coordinator, IfUnchanged: &m.OpenTransactions()[0]}
 	_, err := m.CheckAppend(marker, seen)
-	must(t, err)
+	must.OK(t, err)
 	m.Update(dataSpec{id: 1, sequence: 1, offset: 1, transactional: true}.batch())
 	if _, err := m.CheckAppend(marker, seen); !errors.Is(err, kerr.InvalidTxnState) {
 		t.Errorf("after another batch: %v", err)
@@ -70,8 +71,8 @@ func TestDelayedBatchDoesNotBlockNextTransaction(t *testing.T) {
 		// Verify two batches: a delayed retry from the committed transaction (sequence 0), and then the first batch of
 		// the next transaction (sequence 1).
 		_, err := m.StartVerification(Verification{ProducerID: 1, BaseSequence: sequence})
-		must(t, err)
+		must.OK(t, err)
 	}
 	_, err := m.Check(dataSpec{id: 1, sequence: 1, offset: 2, transactional: true}.batch(), record.Client)
-	must(t, err)
+	must.OK(t, err)
 }

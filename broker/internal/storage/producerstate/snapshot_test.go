@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -21,7 +22,7 @@ import (
 func golden(t testing.TB, name string) []byte {
 	t.Helper()
 	data, err := os.ReadFile("testdata/" + name)
-	must(t, err)
+	must.OK(t, err)
 	return data
 }
 
@@ -52,10 +53,10 @@ func TestSnapshotMatchesApacheKafka(t *testing.T) {
 		t.Errorf("no producers: %x", got)
 	}
 	fsys := memfs.New()
-	must(t, vfs.WriteFile(fsys, "/00000000000000000024.snapshot", data))
+	must.OK(t, vfs.WriteFile(fsys, "/00000000000000000024.snapshot", data))
 	read := New(partition, nil)
 	from, err := read.Load(fsys, "/", 0, 30, 1700000000300)
-	must(t, err)
+	must.OK(t, err)
 	if from != 24 || !reflect.DeepEqual(read.ActiveProducers(), m.ActiveProducers()) {
 		t.Errorf("from %d, producers %+v, want %+v", from, read.ActiveProducers(), m.ActiveProducers())
 	}
@@ -210,7 +211,7 @@ func TestSnapshotFileNamesAreFormattedAndParsed(t *testing.T) {
 func offsetsIn(t *testing.T, fsys vfs.FS) []kafka.Offset {
 	t.Helper()
 	m := New(partition, nil)
-	must(t, m.listSnapshots(fsys, "/"))
+	must.OK(t, m.listSnapshots(fsys, "/"))
 	return m.snapshots
 }
 
@@ -222,7 +223,7 @@ func managerWithSnapshots(t *testing.T, fsys vfs.FS) (*Manager, []record.Batch) 
 	for o := range int32(35) {
 		if o > 0 && o%10 == 0 {
 			written, err := m.TakeSnapshot(fsys, "/", kafka.Offset(o))
-			must(t, err)
+			must.OK(t, err)
 			if !written {
 				t.Fatalf("no snapshot at %d", o)
 			}
@@ -286,15 +287,15 @@ func TestLoadUsesNewestValidSnapshot(t *testing.T) {
 			fsys := memfs.New()
 			_, log := managerWithSnapshots(t, fsys)
 			if name == "all are gone" {
-				must(t, fsys.Remove("/"+SnapshotFileName(20)))
-				must(t, fsys.Remove("/"+SnapshotFileName(30)))
+				must.OK(t, fsys.Remove("/"+SnapshotFileName(20)))
+				must.OK(t, fsys.Remove("/"+SnapshotFileName(30)))
 			}
 			if test.damage != nil {
-				must(t, test.damage(fsys))
+				must.OK(t, test.damage(fsys))
 			}
 			m := New(partition, nil)
 			from, err := m.Load(fsys, "/", test.start, test.end, 100)
-			must(t, err)
+			must.OK(t, err)
 			if from != test.from || m.MapEndOffset() != from {
 				t.Errorf("replay from %d, want %d", from, test.from)
 			}
@@ -303,7 +304,7 @@ func TestLoadUsesNewestValidSnapshot(t *testing.T) {
 			}
 			for _, b := range log[from:test.end] {
 				_, err := m.Replay(b)
-				must(t, err)
+				must.OK(t, err)
 			}
 			if e := m.ActiveProducers()[0]; e.LastSequence != int32(test.end)-1 || m.MapEndOffset() != test.end {
 				t.Errorf("after replay %+v, map end %d", e, m.MapEndOffset())
@@ -346,10 +347,10 @@ func TestLoadDropsExpiredProducers(t *testing.T) {
 	m.Update(dataSpec{id: 2, offset: 1, timestamp: 100, transactional: true}.batch())
 	m.Update(dataSpec{id: 3, offset: 2, timestamp: 101}.batch())
 	_, err := m.TakeSnapshot(fsys, "/", 3)
-	must(t, err)
+	must.OK(t, err)
 	m = New(partition, config)
 	_, err = m.Load(fsys, "/", 0, 3, 150)
-	must(t, err)
+	must.OK(t, err)
 	if m.Len() != 2 || m.producers[1] != nil {
 		t.Errorf("producers %+v", m.ActiveProducers())
 	}
@@ -389,10 +390,10 @@ func TestSnapshotRemovalDeletesOnlySelectedOffsets(t *testing.T) {
 			fsys := memfs.New()
 			m, _ := managerWithSnapshots(t, fsys)
 			for _, o := range []kafka.Offset{10, 20, 30} {
-				must(t, vfs.SyncFile(fsys, "/"+SnapshotFileName(o)))
+				must.OK(t, vfs.SyncFile(fsys, "/"+SnapshotFileName(o)))
 			}
-			must(t, fsys.SyncDir("/"))
-			must(t, test.remove(m, fsys))
+			must.OK(t, fsys.SyncDir("/"))
+			must.OK(t, test.remove(m, fsys))
 			for where, fsys := range map[string]vfs.FS{
 				"now":                   fsys,
 				"after a power failure": fsys.CrashClone(memfs.CrashOptions{}),
@@ -418,11 +419,11 @@ func TestLoadRestoresProducerStateAfterCrash(t *testing.T) {
 		fsys := mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 60, TearPercent: 30})
 		m := New(partition, nil)
 		from, err := m.Load(fsys, "/", 0, 35, 100)
-		must(t, err)
+		must.OK(t, err)
 		froms[from]++
 		for _, b := range log[from:] {
 			_, err := m.Replay(b)
-			must(t, err)
+			must.OK(t, err)
 		}
 		if !reflect.DeepEqual(m.ActiveProducers(), live.ActiveProducers()) {
 			t.Fatalf("seed %d, from %d: %+v, want %+v", seed, from, m.ActiveProducers(), live.ActiveProducers())
@@ -462,7 +463,7 @@ func TestSnapshotOperationsReturnIOErrors(t *testing.T) {
 			faultfs.Sync, faultfs.Remove, faultfs.ReadDir, faultfs.SyncDir)
 		err := steps(fsys)
 		if fault.Hits() == 0 {
-			must(t, err)
+			must.OK(t, err)
 			if n < 12 {
 				t.Errorf("only %d operations", n-1)
 			}
@@ -471,7 +472,7 @@ func TestSnapshotOperationsReturnIOErrors(t *testing.T) {
 		if !errors.Is(err, boom) {
 			t.Fatalf("n = %d: %v", n, err)
 		}
-		must(t, steps(fsys))
+		must.OK(t, steps(fsys))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -20,7 +21,7 @@ import (
 // line of the trace has an operation, its result and the resulting state.
 func TestProducerStateMatchesApacheKafkaTrace(t *testing.T) {
 	file, err := os.Open("testdata/trace.txt")
-	must(t, err)
+	must.OK(t, err)
 	defer func() { _ = file.Close() }()
 	r := &replayer{t: t, fsys: memfs.New(), m: New(partition, nil), timestamp: 1700000000000}
 	lines := bufio.NewScanner(file)
@@ -34,7 +35,7 @@ func TestProducerStateMatchesApacheKafkaTrace(t *testing.T) {
 			t.Fatalf("line %d: %s: state\n%s, Apache Kafka's\n%s", n, parts[0], got, parts[2])
 		}
 	}
-	must(t, lines.Err())
+	must.OK(t, lines.Err())
 }
 
 type replayer struct {
@@ -53,7 +54,7 @@ func (r *replayer) step(line string) string {
 		var origin string
 		_, err := fmt.Sscan(strings.Join(fields[1:], " "), &w.id, &w.epoch, &w.sequence, &w.count,
 			&w.transactional, &origin)
-		must(r.t, err)
+		must.OK(r.t, err)
 		return r.append(w.batch(), Append{Origin: origins[origin]})
 	case "marker":
 		e := markerSpec{offset: r.end, timestamp: r.timestamp}
@@ -61,23 +62,23 @@ func (r *replayer) step(line string) string {
 		var a Append
 		_, err := fmt.Sscan(strings.Join(fields[1:], " "), &e.id, &e.epoch, &kind, &e.coordinator,
 			&a.TransactionVersion, &origin)
-		must(r.t, err)
+		must.OK(r.t, err)
 		e.commit, a.Origin = kind == "commit", origins[origin]
 		return r.append(e.batch(), a)
 	case "highwatermark":
 		var o int64
 		_, err := fmt.Sscan(fields[1], &o)
-		must(r.t, err)
+		must.OK(r.t, err)
 		r.m.OnHighWatermark(kafka.Offset(o))
 		return "ok"
 	case "reload":
 		r.m.OnHighWatermark(r.end)
 		_, err := r.m.TakeSnapshot(r.fsys, "/", r.end)
-		must(r.t, err)
+		must.OK(r.t, err)
 		r.reduceSnapshotToKafka()
 		r.m = New(partition, nil)
 		from, err := r.m.Load(r.fsys, "/", 0, r.end, r.timestamp)
-		must(r.t, err)
+		must.OK(r.t, err)
 		return fmt.Sprint("ok ", from)
 	default:
 		r.t.Fatalf("unknown step %q", line)
@@ -90,8 +91,8 @@ func (r *replayer) step(line string) string {
 func (r *replayer) reduceSnapshotToKafka() {
 	name := "/" + SnapshotFileName(r.end)
 	data, err := vfs.ReadFile(r.fsys, name)
-	must(r.t, err)
-	must(r.t, vfs.WriteFile(r.fsys, name, asKafkaReads(data)))
+	must.OK(r.t, err)
+	must.OK(r.t, vfs.WriteFile(r.fsys, name, asKafkaReads(data)))
 }
 
 var origins = map[string]record.Origin{
@@ -103,7 +104,7 @@ func (r *replayer) append(b record.Batch, a Append) string {
 	if code := (*kerr.Error)(nil); errors.As(err, &code) {
 		return code.Message
 	}
-	must(r.t, err)
+	must.OK(r.t, err)
 	if duplicate != nil {
 		return fmt.Sprintf("dup %d %d", duplicate.FirstOffset(), duplicate.Timestamp)
 	}

@@ -6,6 +6,8 @@ import (
 	"io"
 	"slices"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 var goldenTxns = []AbortedTxn{{1, 0, 10, 11}, {2, 5, 20, 21}, {1, 12, 30, 25}}
@@ -22,7 +24,7 @@ func TestTransactionIndexMatchesApacheKafka(t *testing.T) {
 	var read []AbortedTxn
 	for rest := data; len(rest) > 0; rest = rest[AbortedTxnSize:] {
 		txn, err := ParseAbortedTxn(rest)
-		must(t, err)
+		must.OK(t, err)
 		read = append(read, txn)
 	}
 	if !slices.Equal(read, goldenTxns) {

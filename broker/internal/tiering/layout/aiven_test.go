@@ -13,13 +13,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/klauspost/compress/zstd"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
 func readTestdata(t testing.TB, name string) []byte {
 	t.Helper()
 	data, err := os.ReadFile("testdata/" + name)
-	must(t, err)
+	must.OK(t, err)
 	return data
 }
 
@@ -42,7 +43,7 @@ func TestReadsSegmentsOfThePlugin(t *testing.T) {
 
 func TestManifestEqualsThatOfThePlugin(t *testing.T) {
 	parse := func(data []byte) (m map[string]any) {
-		must(t, json.Unmarshal(data, &m))
+		must.OK(t, json.Unmarshal(data, &m))
 		// These values are random or depend on the compressor.
 		for name, fields := range map[string][]string{
 			"encryption": {"dataKey", "aad"}, "chunkIndex": {"transformedChunks"},
@@ -71,7 +72,7 @@ func TestSmallFramesStateTheirSize(t *testing.T) {
 	log, _ := store.Get(aivenStem + logSuffix)
 	data, _ := store.Get(aivenStem + manifestSuffix)
 	m, _, err := parseManifest(data, 10)
-	must(t, err)
+	must.OK(t, err)
 	for _, frame := range [][]byte{log, m.Chunks.StoredSizes} {
 		var header zstd.Header
 		if err := header.Decode(frame); err != nil || !header.HasFCS {
@@ -83,7 +84,7 @@ func TestSmallFramesStateTheirSize(t *testing.T) {
 func TestCustomMetadataSelectsKeys(t *testing.T) {
 	// The plug-in returned this with key.prefix=old/ and all three fields: the size, the prefix and the key.
 	custom, err := hex.DecodeString("030003e898010105056f6c642f025151" + hex.EncodeToString([]byte(aivenStem)))
-	must(t, err)
+	must.OK(t, err)
 	store := memstore.New()
 	s := write(t, NewAiven(store), testLog(testLogSize), testIndexes)
 	s.Extra.Custom = custom

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -88,7 +89,7 @@ func openAiven(t testing.TB, store objstore.Store, plugin string) Layout {
 		URL: "s3://bucket", Timeout: time.Minute, ManagerConfig: properties("chunk.size=4096 " + plugin),
 	}
 	l, _, err := Open(settings, vfs.Default, func(objstore.Location) (objstore.Store, error) { return store, nil })
-	must(t, err)
+	must.OK(t, err)
 	return l
 }
 
@@ -109,17 +110,10 @@ func forEachVariant(t *testing.T, test func(t *testing.T, l Layout, store *memst
 	}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func write(t testing.TB, l Layout, log []byte, indexes Indexes) *remotemeta.Segment {
 	t.Helper()
 	s := testSegment(len(log))
-	must(t, l.Write(t.Context(), testPartition, s, bytes.NewReader(log), func() Indexes { return indexes }))
+	must.OK(t, l.Write(t.Context(), testPartition, s, bytes.NewReader(log), func() Indexes { return indexes }))
 	return s
 }
 
@@ -149,7 +143,7 @@ func readSegment(ctx context.Context, l Layout, s *remotemeta.Segment) (log []by
 func checkSegment(t *testing.T, l Layout, s *remotemeta.Segment, wantLog []byte, wantIndexes Indexes) {
 	t.Helper()
 	log, indexes, err := readSegment(t.Context(), l, s)
-	must(t, err)
+	must.OK(t, err)
 	if !bytes.Equal(log, wantLog) || !slices.EqualFunc(indexes[:], wantIndexes[:], bytes.Equal) {
 		t.Errorf("got %d bytes and the indexes %q, want %d bytes and %q", len(log), indexes, len(wantLog), wantIndexes)
 	}
@@ -170,7 +164,7 @@ func TestRangeTakesOneRequest(t *testing.T) {
 	forEachVariant(t, func(t *testing.T, l Layout, store *memstore.Store) {
 		log := testLog(testLogSize)
 		r, err := l.Open(t.Context(), testPartition, write(t, l, log, testIndexes))
-		must(t, err)
+		must.OK(t, err)
 		borders := []int{0, 1, 4095, 4096, 4097, 8192, testLogSize - 1, testLogSize, testLogSize + 1}
 		for i, start := range borders {
 			for _, end := range borders[i:] {

@@ -11,38 +11,32 @@ import (
 
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func create(t testing.TB, fsys vfs.FS, name string, content []byte) vfs.File {
 	t.Helper()
 	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
-	must(t, err)
+	must.OK(t, err)
 	_, err = f.WriteAt(content, 0)
-	must(t, err)
+	must.OK(t, err)
 	return f
 }
 
 func TestCrashLosesUnsyncedChanges(t *testing.T) {
 	fsys := New()
 	f := create(t, fsys, "/f", []byte("synced"))
-	must(t, f.Sync())
-	must(t, fsys.SyncDir("/"))
+	must.OK(t, f.Sync())
+	must.OK(t, fsys.SyncDir("/"))
 	_, err := f.WriteAt([]byte("more"), 6)
-	must(t, err)
+	must.OK(t, err)
 	create(t, fsys, "/g", nil)
 
 	clone := fsys.CrashClone(CrashOptions{})
 	data, err := vfs.ReadFile(clone, "/f")
-	must(t, err)
+	must.OK(t, err)
 	if string(data) != "synced" {
 		t.Errorf("content %q", data)
 	}
@@ -60,13 +54,13 @@ func TestCrashLosesUnsyncedChanges(t *testing.T) {
 
 func TestSyncedFileIsLostIfDirectoryIsNotSynced(t *testing.T) {
 	fsys := New()
-	must(t, fsys.MkdirAll("/d", 0o755))
-	must(t, create(t, fsys, "/d/f", []byte("x")).Sync())
-	must(t, fsys.SyncDir("/d"))
+	must.OK(t, fsys.MkdirAll("/d", 0o755))
+	must.OK(t, create(t, fsys, "/d/f", []byte("x")).Sync())
+	must.OK(t, fsys.SyncDir("/d"))
 	if _, err := fsys.CrashClone(CrashOptions{}).Stat("/d"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a directory whose parent was not synced survived: %v", err)
 	}
-	must(t, fsys.SyncDir("/"))
+	must.OK(t, fsys.SyncDir("/"))
 	if data, err := vfs.ReadFile(fsys.CrashClone(CrashOptions{}), "/d/f"); string(data) != "x" {
 		t.Errorf("content %q, %v", data, err)
 	}
@@ -76,12 +70,12 @@ func TestRenameIsAtomicAcrossCrash(t *testing.T) {
 	seen := map[string]bool{}
 	for seed := range uint64(50) {
 		fsys := New()
-		must(t, fsys.MkdirAll("/a", 0o755))
-		must(t, fsys.MkdirAll("/b", 0o755))
-		must(t, fsys.SyncDir("/"))
-		must(t, create(t, fsys, "/a/f", []byte("f")).Sync())
-		must(t, fsys.SyncDir("/a"))
-		must(t, fsys.Rename("/a/f", "/b/g"))
+		must.OK(t, fsys.MkdirAll("/a", 0o755))
+		must.OK(t, fsys.MkdirAll("/b", 0o755))
+		must.OK(t, fsys.SyncDir("/"))
+		must.OK(t, create(t, fsys, "/a/f", []byte("f")).Sync())
+		must.OK(t, fsys.SyncDir("/a"))
+		must.OK(t, fsys.Rename("/a/f", "/b/g"))
 		clone := fsys.CrashClone(CrashOptions{Seed: seed, KeepPercent: 50})
 		_, errOld := clone.Stat("/a/f")
 		_, errNew := clone.Stat("/b/g")
@@ -89,8 +83,8 @@ func TestRenameIsAtomicAcrossCrash(t *testing.T) {
 			t.Fatalf("seed %d: old name %v, new name %v", seed, errOld, errNew)
 		}
 		seen[fmt.Sprint(errOld == nil)] = true
-		must(t, fsys.SyncDir("/b"))
-		must(t, fsys.SyncDir("/a"))
+		must.OK(t, fsys.SyncDir("/b"))
+		must.OK(t, fsys.SyncDir("/a"))
 		if _, err := fsys.CrashClone(CrashOptions{Seed: seed}).Stat("/b/g"); err != nil {
 			t.Fatalf("seed %d: synced rename lost: %v", seed, err)
 		}
@@ -102,13 +96,13 @@ func TestRenameIsAtomicAcrossCrash(t *testing.T) {
 
 func TestCrossDirectoryRenameNeedsBothDirectoriesSynced(t *testing.T) {
 	fsys := New()
-	must(t, fsys.MkdirAll("/a", 0o755))
-	must(t, fsys.MkdirAll("/b", 0o755))
-	must(t, fsys.SyncDir("/"))
+	must.OK(t, fsys.MkdirAll("/a", 0o755))
+	must.OK(t, fsys.MkdirAll("/b", 0o755))
+	must.OK(t, fsys.SyncDir("/"))
 	f := create(t, fsys, "/a/f", []byte("first"))
-	must(t, f.Sync())
-	must(t, fsys.SyncDir("/a"))
-	must(t, fsys.Rename("/a/f", "/b/g"))
+	must.OK(t, f.Sync())
+	must.OK(t, fsys.SyncDir("/a"))
+	must.OK(t, fsys.Rename("/a/f", "/b/g"))
 	names := func(keepPercent int) string {
 		clone := fsys.CrashClone(CrashOptions{KeepPercent: keepPercent})
 		a, errA := vfs.ReadFile(clone, "/a/f")
@@ -126,15 +120,15 @@ func TestCrossDirectoryRenameNeedsBothDirectoriesSynced(t *testing.T) {
 	}
 	check("first true,  false", " false, first true")
 	// If only the source directory of a rename is synced, a crash can leave the file in neither directory.
-	must(t, fsys.SyncDir("/a"))
+	must.OK(t, fsys.SyncDir("/a"))
 	check(" false,  false", " false, first true")
 	// Create and sync a new file under the old name. It must survive a crash, whether or not the renamed file in the
 	// unsynced directory /b survives.
-	must(t, create(t, fsys, "/a/f", []byte("second")).Sync())
-	must(t, fsys.SyncDir("/a"))
-	must(t, fsys.SyncDir("/a"))
+	must.OK(t, create(t, fsys, "/a/f", []byte("second")).Sync())
+	must.OK(t, fsys.SyncDir("/a"))
+	must.OK(t, fsys.SyncDir("/a"))
 	check("second true,  false", "second true, first true")
-	must(t, fsys.SyncDir("/b"))
+	must.OK(t, fsys.SyncDir("/b"))
 	check("second true, first true", "second true, first true")
 }
 
@@ -143,15 +137,15 @@ func TestCrashCausesTornWrites(t *testing.T) {
 	old := bytes.Repeat([]byte("o"), 3*blockSize)
 	current := bytes.Repeat([]byte("n"), 3*blockSize)
 	f := create(t, fsys, "/f", old)
-	must(t, f.Sync())
-	must(t, fsys.SyncDir("/"))
+	must.OK(t, f.Sync())
+	must.OK(t, fsys.SyncDir("/"))
 	_, err := f.WriteAt(current, 0)
-	must(t, err)
+	must.OK(t, err)
 	torn := 0
 	for seed := range uint64(50) {
 		o := CrashOptions{Seed: seed, KeepPercent: 50, TearPercent: 50}
 		data, err := vfs.ReadFile(fsys.CrashClone(o), "/f")
-		must(t, err)
+		must.OK(t, err)
 		if len(data) != len(old) {
 			t.Fatalf("size %d", len(data))
 		}
@@ -166,7 +160,7 @@ func TestCrashCausesTornWrites(t *testing.T) {
 			}
 		}
 		again, err := vfs.ReadFile(fsys.CrashClone(o), "/f")
-		must(t, err)
+		must.OK(t, err)
 		if !bytes.Equal(data, again) {
 			t.Fatalf("seed %d produced two different results", seed)
 		}
@@ -179,13 +173,13 @@ func TestCrashCausesTornWrites(t *testing.T) {
 func TestCloneAndOriginalAreIndependent(t *testing.T) {
 	fsys := New()
 	f := create(t, fsys, "/f", []byte("one"))
-	must(t, f.Sync())
-	must(t, fsys.SyncDir("/"))
+	must.OK(t, f.Sync())
+	must.OK(t, fsys.SyncDir("/"))
 	clone := fsys.CrashClone(CrashOptions{KeepPercent: 100})
 	g := create(t, clone, "/f", []byte("two"))
-	must(t, g.Sync())
+	must.OK(t, g.Sync())
 	_, err := f.WriteAt([]byte("ONE"), 0)
-	must(t, err)
+	must.OK(t, err)
 	for fsys, want := range map[*FS]string{fsys: "ONE", clone: "two"} {
 		if data, err := vfs.ReadFile(fsys, "/f"); string(data) != want {
 			t.Errorf("content %q, want %q, %v", data, want, err)
@@ -207,20 +201,20 @@ func TestWritesFailWhenCapacityIsReached(t *testing.T) {
 	if _, err := f.WriteAt([]byte("in place"), 0); err != nil {
 		t.Errorf("overwrite on a full disk: %v", err)
 	}
-	must(t, f.Truncate(blockSize))
+	must.OK(t, f.Truncate(blockSize))
 	g := create(t, fsys, "/g", make([]byte, blockSize))
 	if err := g.Preallocate(0, 3*blockSize); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("Preallocate: %v", err)
 	}
-	must(t, fsys.Remove("/g"))
+	must.OK(t, fsys.Remove("/g"))
 	if _, usable, _ := fsys.DiskUsage("/"); usable != 0 {
 		t.Errorf("removing an open file freed its space: usable %d", usable)
 	}
-	must(t, g.Close())
+	must.OK(t, g.Close())
 	if _, usable, _ := fsys.DiskUsage("/"); usable != 2*blockSize {
 		t.Errorf("usable %d after remove and close", usable)
 	}
-	must(t, f.Preallocate(0, 3*blockSize))
+	must.OK(t, f.Preallocate(0, 3*blockSize))
 	clone := fsys.CrashClone(CrashOptions{KeepPercent: 100})
 	if total, usable, _ := clone.DiskUsage("/"); total != 3*blockSize || usable != 2*blockSize {
 		t.Errorf("clone has total %d, usable %d", total, usable)
@@ -246,15 +240,15 @@ func TestOpenFailsAtOpenFileLimit(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	must(t, f.Close())
-	must(t, fsys.SyncDir("/"))
+	must.OK(t, f.Close())
+	must.OK(t, fsys.SyncDir("/"))
 }
 
 func TestLocksDoNotSurviveCrash(t *testing.T) {
 	fsys := New()
 	_, err := fsys.Lock("/.lock")
-	must(t, err)
-	must(t, fsys.SyncDir("/"))
+	must.OK(t, err)
+	must.OK(t, fsys.SyncDir("/"))
 	if _, err := fsys.CrashClone(CrashOptions{}).Lock("/.lock"); err != nil {
 		t.Error(err)
 	}

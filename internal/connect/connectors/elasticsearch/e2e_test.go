@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
@@ -48,7 +49,7 @@ func (s openSearch) check(t *testing.T, index string, want map[string]string) {
 	}
 	got := map[string]string{}
 	for _, hit := range response.Hits.Hits {
-		got[hit.ID] = connecttest.Text(must(converters.ParseJSON(hit.Source)))
+		got[hit.ID] = connecttest.Text(must.Get(converters.ParseJSON(hit.Source)))
 	}
 	if diff := cmp.Diff(want, got); diff != "" || len(response.Hits.Hits) != len(want) {
 		t.Errorf("%s has %d documents, want %d (-want +got):\n%s", index, len(response.Hits.Hits), len(want), diff)
@@ -151,7 +152,7 @@ func (s openSearch) testFaults(t *testing.T) {
 	run.Append(records...)
 	s.proxy.SetDelay(5 * time.Millisecond)
 	for range 5 {
-		must(run.Deliver(30))
+		must.Get(run.Deliver(30))
 		s.proxy.Cut()
 		s.proxy.LoseNextResponse()
 	}

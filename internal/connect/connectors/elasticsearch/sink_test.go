@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/connectors/httpclient"
 	"moldau.dev/moldau/internal/schema/converters"
 )
@@ -30,17 +31,10 @@ const (
 
 type settings = map[string]string
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 func record(topic string, key any, value string) connect.Record {
 	return connect.Record{
 		Topic: topic, Key: connect.Data{Value: key}, Timestamp: time.UnixMilli(1767223800000),
-		Value: connect.Data{Value: must(converters.ParseJSON([]byte(value)))},
+		Value: connect.Data{Value: must.Get(converters.ParseJSON([]byte(value)))},
 	}
 }
 
@@ -75,7 +69,7 @@ type scriptedServer struct {
 }
 
 func (s *scriptedServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body := string(must(io.ReadAll(r.Body)))
+	body := string(must.Get(io.ReadAll(r.Body)))
 	if r.URL.Path != "/_bulk" {
 		fmt.Fprint(w, "{}")
 		return
@@ -289,7 +283,7 @@ func TestCheckUsesTLSAndCredentialsOnEachNode(t *testing.T) {
 		{"right", "true", ""}, {"wrong", "true", "connection.username"}, {"right", "false", "connection.url"},
 	} {
 		plugin := Plugins()[aiven]
-		err := must(plugin.NewSink(connecttest.Config(t, plugin, settings{
+		err := must.Get(plugin.NewSink(connecttest.Config(t, plugin, settings{
 			"connection.url": "http://127.0.0.1:1," + server.URL, "connection.username": "u",
 			"connection.password": test.password, "connection.trust.all.certificates": test.isTrusted,
 		}))).(connect.Checker).Check(t.Context())

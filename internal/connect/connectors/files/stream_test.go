@@ -12,22 +12,16 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func appendText(t *testing.T, path, text string) {
 	t.Helper()
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
-	must(t, err)
+	must.OK(t, err)
 	defer file.Close()
 	_, err = file.WriteString(text)
-	must(t, err)
+	must.OK(t, err)
 }
 
 // expect fails the test unless the next records have the values in want.
@@ -92,7 +86,7 @@ func TestStreamSinkSurvivesCrashes(t *testing.T) {
 	}
 	connecttest.CheckSink(t, streamSinkPlugin(), map[string]string{"file": path}, records, func() []string {
 		data, err := os.ReadFile(path)
-		must(t, err)
+		must.OK(t, err)
 		return strings.Fields(string(data))
 	})
 }
@@ -112,7 +106,7 @@ func TestPathsMustBeAllowed(t *testing.T) {
 	for _, plugin := range Plugins() {
 		config, err := connect.NewConfig(plugin.Settings,
 			map[string]string{"file": "/etc/passwd", "files": "/etc/*", "topic": "t"})
-		must(t, err)
+		must.OK(t, err)
 		config.Files = connect.Files{t.TempDir()}
 		if plugin.NewSink != nil {
 			_, err = plugin.NewSink(config)

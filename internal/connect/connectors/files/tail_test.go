@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // tailConfig returns a configuration for a pattern in a new directory, and the path of app.log there.
@@ -30,8 +31,8 @@ func startTail(t *testing.T, pattern string, settings ...string) (run *connectte
 
 func copyFile(t *testing.T, from, to string) {
 	data, err := os.ReadFile(from)
-	must(t, err)
-	must(t, os.WriteFile(to, data, 0o600))
+	must.OK(t, err)
+	must.OK(t, os.WriteFile(to, data, 0o600))
 }
 
 func numberedLines(count int) (lines []string) {
@@ -50,7 +51,7 @@ func commitUntilOffsets(t *testing.T, run *connecttest.SourceRun, files int) {
 	t.Helper()
 	for len(run.Offsets) != files+1 { // The start marker is also an offset.
 		batch, err := run.Poll()
-		must(t, err)
+		must.OK(t, err)
 		run.Commit(batch)
 	}
 }
@@ -64,10 +65,10 @@ func TestTailSurvivesCrashes(t *testing.T) {
 
 func TestTailFollowsRotation(t *testing.T) {
 	rotations := map[string]func(t *testing.T, log, to string){
-		"rename": func(t *testing.T, log, to string) { must(t, os.Rename(log, to)) },
+		"rename": func(t *testing.T, log, to string) { must.OK(t, os.Rename(log, to)) },
 		"copytruncate": func(t *testing.T, log, to string) {
 			copyFile(t, log, to)
-			must(t, os.Truncate(log, 0))
+			must.OK(t, os.Truncate(log, 0))
 		},
 	}
 	for name, rotate := range rotations {
@@ -108,7 +109,7 @@ func TestTailDoesNotRepeatCopyThatPrecedesTruncation(t *testing.T) {
 	run.Restart()
 	appendLines(t, log, "between the copy and the truncation")
 	expect(t, run, "between the copy and the truncation")
-	must(t, os.Truncate(log, 0))
+	must.OK(t, os.Truncate(log, 0))
 	appendLines(t, log, "after")
 	expect(t, run, "after")
 	run.Restart()
@@ -126,7 +127,7 @@ func TestTailDistinguishesFilesWithEqualStart(t *testing.T) {
 
 	// An equal file is read when it is too old to be part of a rotation.
 	copyFile(t, log, log+"3")
-	must(t, os.Chtimes(log+"3", time.Time{}, time.Now().Add(-2*copyWait)))
+	must.OK(t, os.Chtimes(log+"3", time.Time{}, time.Now().Add(-2*copyWait)))
 	expect(t, run, banner, "first")
 	run.Restart()
 	appendLines(t, log+"3", "third")
@@ -138,7 +139,7 @@ func TestTailFinishesDeletedFileAndDeletesItsOffset(t *testing.T) {
 	appendLines(t, log, "one")
 	expect(t, run, "one")
 	appendText(t, log, "two\nunterminated")
-	must(t, os.Remove(log))
+	must.OK(t, os.Remove(log))
 	expect(t, run, "two", "unterminated")
 	commitUntilOffsets(t, run, 0)
 }
@@ -149,13 +150,13 @@ func TestTailKeepsOffsetOfMissingFileForRetention(t *testing.T) {
 	appendLines(t, log, "one")
 	expect(t, run, "one")
 	away := filepath.Join(t.TempDir(), "away")
-	must(t, os.Rename(log, away))
+	must.OK(t, os.Rename(log, away))
 	run.Restart()
 	appendLines(t, away, "two")
-	must(t, os.Rename(away, log))
+	must.OK(t, os.Rename(away, log))
 	expect(t, run, "two")
 
-	must(t, os.Remove(log))
+	must.OK(t, os.Remove(log))
 	config["missing.file.retention.ms"] = "0"
 	commitUntilOffsets(t, connecttest.StartSource(t, tailPlugin(), config, connecttest.WithOffsets(run.Offsets...)), 0)
 }
@@ -237,7 +238,7 @@ func TestTailWritesLastEventOfRotatedFileFirst(t *testing.T) {
 	run, log := startTail(t, "app.log*", "multiline.start.pattern", `^\d`, "multiline.timeout.ms", "3600000")
 	appendLines(t, log, "1", "2", " trace")
 	expect(t, run, "1")
-	must(t, os.Rename(log, log+".1"))
+	must.OK(t, os.Rename(log, log+".1"))
 	appendLines(t, log, "3", "4")
 	expect(t, run, "2\n trace", "3")
 }

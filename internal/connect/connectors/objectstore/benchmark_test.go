@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/schema/avrodata"
 	"moldau.dev/moldau/internal/schema/converters"
@@ -66,10 +67,10 @@ func BenchmarkSink(b *testing.B) {
 	const recordsPerObject, recordsPerWrite = 100_000, 500
 	rows := orders(recordsPerObject)
 	var options avrodata.Options
-	avroSchema := must(options.Schema(rows[0].Schema))
-	encodeAvro, decoded := must(
+	avroSchema := must.Get(options.Schema(rows[0].Schema))
+	encodeAvro, decoded := must.Get(
 		options.NewEncoder(rows[0].Schema, avroSchema),
-	), must(
+	), must.Get(
 		options.ConnectSchema(avroSchema.AvroType()),
 	)
 	decodeAvro := func(_ string, value []byte) (connect.Data, error) {
@@ -79,7 +80,8 @@ func BenchmarkSink(b *testing.B) {
 	json := converters.NewJSON(converters.JSONFormat{}, false)
 	var asAvro, asJSON [][]byte
 	for _, row := range rows {
-		asAvro, asJSON = append(asAvro, must(encodeAvro(nil, row.Value))), append(asJSON, must(json.Encode("t", row)))
+		asAvro = append(asAvro, must.Get(encodeAvro(nil, row.Value)))
+		asJSON = append(asJSON, must.Get(json.Encode("t", row)))
 	}
 	for _, test := range []struct {
 		name, class string
@@ -96,20 +98,22 @@ func BenchmarkSink(b *testing.B) {
 				confluent,
 				map[string]string{"format.class": test.class, "flush.size": fmt.Sprint(recordsPerObject)},
 			)
-			s := must(f.plugin.NewSink(connecttest.Config(b, f.plugin, f.config))).(*sink)
+			s := must.Get(f.plugin.NewSink(connecttest.Config(b, f.plugin, f.config))).(*sink)
 			s.task, s.bucket.store = &connect.SinkTask{
 				Task: connect.Task{Monitor: new(connecttest.Monitor)}, TopicID: func(string) string { return "" },
 			}, discardingStore{
 				f.store,
 			}
 			next := connect.Position{TopicPartition: connect.TopicPartition{Topic: "t"}}
-			must(s.Assign(b.Context(), []connect.TopicPartition{next.TopicPartition}))
+			must.Get(s.Assign(b.Context(), []connect.TopicPartition{next.TopicPartition}))
 			for b.Loop() {
 				size := 0
 				for batch := range slices.Chunk(test.values, recordsPerWrite) {
 					records := make([]connect.SinkRecord, len(batch))
 					for i, value := range batch {
-						records[i].Topic, records[i].Value, records[i].Origin = "t", must(test.decode("t", value)), next
+						records[i].Topic = "t"
+						records[i].Value = must.Get(test.decode("t", value))
+						records[i].Origin = next
 						next.Offset++
 						size += len(value)
 					}

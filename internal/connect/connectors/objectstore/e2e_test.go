@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/test/harness/dataserver"
 	"moldau.dev/moldau/test/harness/storeserver"
@@ -31,11 +32,13 @@ func TestMinIO(t *testing.T) {
 		return config
 	}
 	server.Setenv(t)
-	store := func(dir string) objstore.Store { return must(openStore(must(objstore.ParseURL(server.URL(dir))))) }
+	store := func(dir string) objstore.Store {
+		return must.Get(openStore(must.Get(objstore.ParseURL(server.URL(dir)))))
+	}
 	objects := func(t *testing.T, dir string) map[string]string {
 		s, contents := store(dir), map[string]string{}
 		for object, err := range s.List(t.Context(), "t/") {
-			contents[must(object, err).Key] = string(must(objstore.ReadAll(t.Context(), s, object.Key, 1<<30)))
+			contents[must.Get(object, err).Key] = string(must.Get(objstore.ReadAll(t.Context(), s, object.Key, 1<<30)))
 		}
 		return contents
 	}
@@ -55,7 +58,7 @@ func TestMinIO(t *testing.T) {
 		defer proxy.SetDelay(0)
 		run, records := connecttest.StartSink(t, plugin, configure("cuts", nil)), numbered(400, 1)
 		run.Append(records...)
-		for must(run.Deliver(100)) > 0 {
+		for must.Get(run.Deliver(100)) > 0 {
 			proxy.Cut()
 			proxy.LoseNextResponse()
 		}
@@ -82,7 +85,7 @@ func TestMinIO(t *testing.T) {
 			"topics.dir": "<nil>", "s3.bucket.name": "NoSuchBucket", secretKeySetting: "SignatureDoesNotMatch",
 		} {
 			config := connecttest.Config(t, plugin, configure("check", map[string]string{setting: "wrong"}))
-			if err := must(plugin.NewSink(config)).(connect.Checker).Check(
+			if err := must.Get(plugin.NewSink(config)).(connect.Checker).Check(
 				t.Context(),
 			); !strings.Contains(
 				fmt.Sprint(err),

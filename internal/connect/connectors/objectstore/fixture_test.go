@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/objstore/memstore"
 	"moldau.dev/moldau/internal/schema/converters"
@@ -114,7 +115,7 @@ func checkEachOnce(t testing.TB, objects map[string]string, records []connect.Re
 	counts := map[string]int{}
 	for _, content := range objects {
 		for line := range strings.Lines(content) {
-			counts[connecttest.Text(must(converters.ParseJSON([]byte(line))))]++
+			counts[connecttest.Text(must.Get(converters.ParseJSON([]byte(line))))]++
 		}
 	}
 	for _, r := range records {
@@ -137,17 +138,10 @@ func (s overwritingStore) Create(ctx context.Context, key string, r io.Reader, _
 	return s.Replace(ctx, key, data)
 }
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 // jsonRecords returns one record of the topic t for each JSON text.
 func jsonRecords(texts ...string) (records []connect.Record) {
 	for _, text := range texts {
-		value := connect.Data{Value: must(converters.ParseJSON([]byte(text)))}
+		value := connect.Data{Value: must.Get(converters.ParseJSON([]byte(text)))}
 		records = append(records, connect.Record{Topic: "t", Value: value})
 	}
 	return records

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // richRecords returns a record with every type, and one in which everything is null or empty.
@@ -83,7 +84,7 @@ func parquetRows(content []byte) (rows []string) {
 	values := make([]any, reader.NumRows())
 	_, _ = reader.Read(values) // The callers compare the rows.
 	for _, value := range values {
-		rows = append(rows, string(must(json.Marshal(value))))
+		rows = append(rows, string(must.Get(json.Marshal(value))))
 	}
 	return rows
 }
@@ -124,7 +125,7 @@ func TestAivenEnvelopeInParquet(t *testing.T) {
 		Offset  int64             `parquet:"offset"`
 		Headers map[string]string `parquet:"headers"`
 	}
-	got := must(parquet.Read[row](bytes.NewReader(content), int64(len(content))))
+	got := must.Get(parquet.Read[row](bytes.NewReader(content), int64(len(content))))
 	if want := []row{{Value: "a", Headers: map[string]string{"h": "1"}}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("the rows are %+v, want %+v", got, want)
 	}
@@ -160,7 +161,7 @@ func TestAvro(t *testing.T) {
 			map[string]string{"format.class": avroClass, "avro.codec": codec},
 			richRecords(),
 		)
-		reader := must(ocf.NewReader(bytes.NewReader(content)))
+		reader := must.Get(ocf.NewReader(bytes.NewReader(content)))
 		var first, second map[string]any
 		if err := errors.Join(reader.Decode(&first), reader.Decode(&second), reader.Close()); err != nil {
 			t.Fatal(err)
@@ -176,14 +177,14 @@ func TestCompressionOfLargeObjects(t *testing.T) {
 	line := strings.Repeat("0123456789", 10_000)
 	records := slices.Repeat([]connect.Record{{Topic: "t", Value: connect.String(line)}}, smallObject/len(line)+1)
 	for codec, decompress := range map[string]func([]byte) ([]byte, error){
-		"gzip":   func(b []byte) ([]byte, error) { return io.ReadAll(must(gzip.NewReader(bytes.NewReader(b)))) },
+		"gzip":   func(b []byte) ([]byte, error) { return io.ReadAll(must.Get(gzip.NewReader(bytes.NewReader(b)))) },
 		"zstd":   func(b []byte) ([]byte, error) { return zstd.DecodeTo(nil, b) },
 		"snappy": xerial.Decode,
 	} {
 		settings := map[string]string{"file.compression.type": codec, "format.output.fields.value.encoding": "none"}
 		key, content := onlyObject(t, aiven, settings, records)
 		want := strings.Repeat("\n"+line, len(records))[1:]
-		if got := must(decompress(content)); string(got) != want || key != "t-0-0"+compressionExtension(codec) {
+		if got := must.Get(decompress(content)); string(got) != want || key != "t-0-0"+compressionExtension(codec) {
 			t.Errorf("%s has %d bytes, want %d", key, len(got), len(want))
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
@@ -166,7 +167,7 @@ func TestBuffersAreBounded(t *testing.T) {
 			f.limits = test.limits
 			run, records := f.start(), numbered(3000, 20)
 			run.Append(records...)
-			for must(run.Deliver(50)) > 0 {
+			for must.Get(run.Deliver(50)) > 0 {
 				const slack = 1 << 10
 				if u, l := f.sink.usage(), f.limits; u.memory > l.memory+slack || u.index > l.index+slack ||
 					u.disk > l.disk {

@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema/converters"
 )
 
@@ -44,13 +45,6 @@ func needJars(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func settings(pairs ...string) map[string]string {
 	values := map[string]string{}
 	for i := 0; i < len(pairs); i += 2 {
@@ -63,15 +57,15 @@ func runJava(t *testing.T, jobs []job) (results []result) {
 	t.Helper()
 	in, out := filepath.Join(t.TempDir(), "jobs"), filepath.Join(t.TempDir(), "results")
 	data, _ := json.Marshal(jobs)
-	must(t, os.WriteFile(in, data, 0o600))
+	must.OK(t, os.WriteFile(in, data, 0o600))
 	output, err := exec.CommandContext(t.Context(), "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
 		"-Duser.timezone=UTC", "-cp", filepath.Join(*jars, "*"), "testdata/RunTasks.java", in, out).CombinedOutput()
 	if err != nil {
 		t.Fatalf("java: %v\n%s", err, output)
 	}
 	data, err = os.ReadFile(out)
-	must(t, err)
-	must(t, json.Unmarshal(data, &results))
+	must.OK(t, err)
+	must.OK(t, json.Unmarshal(data, &results))
 	return results
 }
 
@@ -79,7 +73,7 @@ func runJava(t *testing.T, jobs []job) (results []result) {
 func read(t *testing.T, plugin connect.Plugin, j job) (r result) {
 	encode := func(data connect.Data) string {
 		text, err := converters.NewJSON(converters.JSONFormat{}, true).Encode("", data)
-		must(t, err)
+		must.OK(t, err)
 		return string(text)
 	}
 	run := connecttest.StartSource(t, plugin, j.Config)
@@ -97,7 +91,7 @@ func write(t *testing.T, plugin connect.Plugin, j job) {
 		if text != "" {
 			var err error
 			data, err = converters.NewJSON(converters.JSONFormat{}, true).Decode("", []byte(text))
-			must(t, err)
+			must.OK(t, err)
 		}
 		return data
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/connectors/jdbc"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
@@ -107,14 +108,14 @@ func TestDebeziumJDBCSink(t *testing.T) {
 
 	queryMySQL := func(query string) (table [][]string) {
 		rows, err := mySQL.DB.Query(query)
-		must(t, err)
+		must.OK(t, err)
 		columns, _ := rows.Columns()
 		for rows.Next() {
 			var targets []any
 			for range columns {
 				targets = append(targets, new([]byte))
 			}
-			must(t, rows.Scan(targets...))
+			must.OK(t, rows.Scan(targets...))
 			var row []string
 			for _, target := range targets {
 				row = append(row, string(*target.(*[]byte)))

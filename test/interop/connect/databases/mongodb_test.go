@@ -12,6 +12,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/connectors/mongodb"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
@@ -34,7 +35,7 @@ const allTypes = `{"_id": {"$oid": "5f15aab12435743f9bd126a4"}, "text": "a\"\\/\
 	"nested": {"z": [{"a": null, "_id": {"k": 1}}, {"a": 1, "b": [[], [2]]}, null]}}`
 
 func parse(t *testing.T, text string) (document bson.D) {
-	must(t, bson.UnmarshalExtJSON([]byte(text), false, &document))
+	must.OK(t, bson.UnmarshalExtJSON([]byte(text), false, &document))
 	return document
 }
 
@@ -43,7 +44,7 @@ func TestMongoDBSource(t *testing.T) {
 	server := dataserver.StartMongoDB(t)
 	c := server.Client.Database("shop").Collection("items")
 	start, err := server.Client.Database("other").RunCommand(t.Context(), bson.M{"create": "x"}).Raw()
-	must(t, err)
+	must.OK(t, err)
 	_, err = c.BulkWrite(t.Context(), []mongo.WriteModel{
 		mongo.NewInsertOneModel().SetDocument(parse(t, allTypes)),
 		mongo.NewInsertOneModel().SetDocument(parse(t, `{"_id": 2, "int": 2, "list": [1, 2]}`)),
@@ -53,7 +54,7 @@ func TestMongoDBSource(t *testing.T) {
 		mongo.NewUpdateOneModel().SetFilter(bson.M{"int": 2}).SetUpdate(parse(t, `{"$pop": {"list": 1}}`)),
 		mongo.NewDeleteOneModel().SetFilter(bson.M{"int": 2}),
 	})
-	must(t, err)
+	must.OK(t, err)
 
 	const formatter = mongoPackage + "source.json.formatter."
 	plugin := mongodb.Plugins()[0]
@@ -223,8 +224,8 @@ func TestMongoDBSink(t *testing.T) {
 		documents := func(database string) (texts []string) {
 			var all []bson.D
 			cursor, err := server.Client.Database(fmt.Sprint(database, i)).Collection("t").Find(t.Context(), bson.D{})
-			must(t, err)
-			must(t, cursor.All(t.Context(), &all))
+			must.OK(t, err)
+			must.OK(t, cursor.All(t.Context(), &all))
 			for _, document := range all {
 				if strings.Contains(fmt.Sprint(c.config), "BusinessKey") {
 					document = document[1:] // The server has generated the _id.

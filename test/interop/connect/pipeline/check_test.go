@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
@@ -35,9 +36,9 @@ type table map[int64]item
 
 // check waits until the targets have caught up, and compares them with the source.
 func (p *pipeline) check() {
-	journal := must(query[change](p.context(), p.source,
+	journal := must.Get(query[change](p.context(), p.source,
 		"SELECT jsonb_build_object('op', op, 'item', item) FROM journal ORDER BY n"))
-	want := must(p.readTable(p.source))
+	want := must.Get(p.readTable(p.source))
 	p.await("the PostgreSQL target", func() error {
 		got, err := p.readTable(p.mirror)
 		return cmp.Or(err, compareTables(got, want))
@@ -123,7 +124,7 @@ func (p *pipeline) readTable(server *dataserver.Postgres) (table, error) {
 }
 
 func (p *pipeline) readHistory() (events []event) {
-	rows := must(p.history.DB.Query(
+	rows := must.Get(p.history.DB.Query(
 		"SELECT part, __op, id, version, body, coalesce(note, '') FROM items ORDER BY arrival"))
 	defer rows.Close()
 	for rows.Next() {
@@ -133,12 +134,12 @@ func (p *pipeline) readHistory() (events []event) {
 		}
 		events = append(events, e)
 	}
-	return must(events, rows.Err())
+	return must.Get(events, rows.Err())
 }
 
 // readTopic returns the committed events of the JSON topic.
 func (p *pipeline) readTopic() (events []event, _ error) {
-	cl := must(kgo.NewClient(kgo.SeedBrokers(p.nodes[0].Addr())))
+	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(p.nodes[0].Addr())))
 	defer cl.Close()
 	err := client.ScanTopic(p.context(), cl, jsonTopic, func(r *kgo.Record) error {
 		if r.Value == nil {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/dataserver"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -40,7 +41,7 @@ func (p *pipeline) proxy(server string) string {
 
 // startNodes starts the cluster, and does not wait until it is ready.
 func (p *pipeline) startNodes() {
-	addrs := must(moldau.FreeAddresses(3 * nodeCount))
+	addrs := must.Get(moldau.FreeAddresses(3 * nodeCount))
 	brokers, controllers, workers := addrs[:nodeCount], addrs[nodeCount:2*nodeCount], addrs[2*nodeCount:]
 	var voters []string
 	for i, addr := range controllers {
@@ -51,7 +52,7 @@ func (p *pipeline) startNodes() {
 		logDir = p.t.TempDir()
 	}
 	for i := range nodeCount {
-		log := must(os.Create(filepath.Join(logDir, fmt.Sprintf("node-%d.log", i+1))))
+		log := must.Get(os.Create(filepath.Join(logDir, fmt.Sprintf("node-%d.log", i+1))))
 		n := &node{connectURL: "http://" + workers[i], options: moldau.Options{
 			Binary: binary, Dir: p.t.TempDir(), Log: log, Environ: []string{"CLUSTER_ID=Y29ubmVjdC1waXBlbGluZQ"},
 			Overrides: []string{
@@ -69,7 +70,7 @@ func (p *pipeline) startNodes() {
 				"moldau.connect.heartbeat.interval.ms=300",
 			},
 		}}
-		n.Process = must(moldau.Launch(n.options))
+		n.Process = must.Get(moldau.Launch(n.options))
 		p.nodes = append(p.nodes, n)
 		p.t.Cleanup(func() {
 			n.Kill()

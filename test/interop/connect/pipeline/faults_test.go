@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -50,7 +51,7 @@ func pick[T any](choices []T) T { return choices[rand.IntN(len(choices))] }
 func (p *pipeline) findTask(connector string) (host *node, pid int) {
 	p.await("a task of "+connector, func() error {
 		for _, i := range rand.Perm(nodeCount) {
-			for child, command := range must(moldau.Children(p.t.Context(), p.nodes[i].PID())) {
+			for child, command := range must.Get(moldau.Children(p.t.Context(), p.nodes[i].PID())) {
 				if strings.Contains(command, strconv.Quote(connector)) {
 					host, pid = p.nodes[i], child
 					return nil
@@ -70,7 +71,7 @@ func (p *pipeline) busyNode() *node {
 
 // coordinator returns the node that coordinates the group of the workers.
 func (p *pipeline) coordinator() (n *node) {
-	cl := must(kgo.NewClient(kgo.SeedBrokers(p.nodes[0].Addr())))
+	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(p.nodes[0].Addr())))
 	defer cl.Close()
 	p.await("the coordinator", func() error {
 		found := kadm.NewClient(cl).FindGroupCoordinators(p.t.Context(), "moldau-connect")["moldau-connect"]
@@ -95,7 +96,7 @@ func (p *pipeline) killNode() {
 	n := p.busyNode()
 	n.Kill()
 	time.Sleep(rand.N(freezeTime))
-	n.Process = must(moldau.Start(p.context(), n.options))
+	n.Process = must.Get(moldau.Start(p.context(), n.options))
 }
 
 func (p *pipeline) freezeTask() {
@@ -117,7 +118,7 @@ func (p *pipeline) freezeNode() {
 func (p *pipeline) freezeMachine(n *node, atLeast time.Duration) {
 	began := time.Now()
 	n.Signal(syscall.SIGSTOP)
-	tasks := must(moldau.Children(p.t.Context(), n.PID()))
+	tasks := must.Get(moldau.Children(p.t.Context(), n.PID()))
 	for pid := range tasks {
 		signal(pid, syscall.SIGSTOP)
 		p.t.Cleanup(func() { signal(pid, syscall.SIGCONT) }) // A frozen task would outlive a failed test.

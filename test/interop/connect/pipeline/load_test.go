@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
@@ -58,8 +59,8 @@ func (p *pipeline) createTables() {
 
 // blockSnapshots makes the snapshots wait in the middle of the table until resume is called.
 func (p *pipeline) blockSnapshots() (resume func()) {
-	conn := must(pgx.Connect(p.context(), p.source.URL("postgres")))
-	must(conn.Exec(p.context(), "SELECT pg_advisory_lock(1)"))
+	conn := must.Get(pgx.Connect(p.context(), p.source.URL("postgres")))
+	must.Get(conn.Exec(p.context(), "SELECT pg_advisory_lock(1)"))
 	return func() { conn.Close(p.context()) }
 }
 

@@ -26,14 +26,6 @@ func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 // timeout limits each step.
 const timeout = 3 * time.Minute
 
-// must fails the test through a panic, which keeps the setup code short.
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 // pipeline holds all servers. The connectors reach each of them through one of the proxies.
 type pipeline struct {
 	t              *testing.T

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connectworker"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/process"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -36,14 +37,6 @@ func TestMain(m *testing.M) {
 }
 
 const timeout = 90 * time.Second
-
-// must fails the test through a panic, which keeps the setup code short.
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
 
 // await polls until check returns nil.
 func await(t *testing.T, check func() error) {
@@ -87,10 +80,10 @@ func (s *server) metrics() string {
 }
 
 func startNode(t *testing.T, dir string, settings ...string) *server {
-	ports := must(moldau.FreeAddresses(2))
+	ports := must.Get(moldau.FreeAddresses(2))
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	node := must(moldau.Start(ctx, moldau.Options{Binary: binary, Dir: dir, Overrides: append([]string{
+	node := must.Get(moldau.Start(ctx, moldau.Options{Binary: binary, Dir: dir, Overrides: append([]string{
 		"moldau.http.listener=" + ports[0], "moldau.connect.listener=" + ports[1], "moldau.registry.listener=",
 		"moldau.sql.listener=",
 		"moldau.rest.listener=", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
@@ -102,7 +95,7 @@ func startNode(t *testing.T, dir string, settings ...string) *server {
 
 // startWorker starts a standalone worker with a command, to which it appends the properties file.
 func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string) *server {
-	url := "http://" + must(moldau.FreeAddresses(1))[0]
+	url := "http://" + must.Get(moldau.FreeAddresses(1))[0]
 	if strings.Contains(fmt.Sprint(settings), "listeners.https.") {
 		url = strings.Replace(url, "http", "https", 1)
 	}
@@ -113,7 +106,7 @@ func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string
 	lines = append(lines, "offset.storage.partitions=1", "status.storage.partitions=1",
 		"key.converter=StringConverter", "value.converter=StringConverter")
 	cmd.Args = append(cmd.Args, writeFile(t, t.TempDir(), "worker.properties", append(lines, settings...)...))
-	s := &server{must(moldau.Run(cmd, nil)), client{url: url}, url}
+	s := &server{must.Get(moldau.Run(cmd, nil)), client{url: url}, url}
 	s.stopWith(t)
 	await(t, func() error {
 		_, text := s.do("GET", "/health", nil)
@@ -125,7 +118,7 @@ func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string
 func builtinWorker() *exec.Cmd { return exec.Command(binary, "connect") }
 
 func probeWorker() *exec.Cmd {
-	cmd := exec.Command(must(os.Executable()))
+	cmd := exec.Command(must.Get(os.Executable()))
 	cmd.Env = append(os.Environ(), workerVariable+"=1")
 	return cmd
 }
@@ -133,9 +126,9 @@ func probeWorker() *exec.Cmd {
 func writeFile(t *testing.T, dir, name string, lines ...string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
-	file := must(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
+	file := must.Get(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
 	defer file.Close()
-	must(file.WriteString(strings.Join(lines, "\n") + "\n"))
+	must.Get(file.WriteString(strings.Join(lines, "\n") + "\n"))
 	return path
 }
 
@@ -144,7 +137,7 @@ type client struct{ url, user, password string }
 
 // do returns the status and the body of the response, or 0 and the error.
 func (c client) do(method, path string, body any) (int, string) {
-	req := must(http.NewRequest(method, c.url+path, bytes.NewReader(must(json.Marshal(body)))))
+	req := must.Get(http.NewRequest(method, c.url+path, bytes.NewReader(must.Get(json.Marshal(body)))))
 	req.Header.Set("Content-Type", "application/json")
 	if c.user != "" {
 		req.SetBasicAuth(c.user, c.password)
@@ -155,7 +148,7 @@ func (c client) do(method, path string, body any) (int, string) {
 		return 0, err.Error()
 	}
 	defer resp.Body.Close()
-	return resp.StatusCode, string(must(io.ReadAll(resp.Body)))
+	return resp.StatusCode, string(must.Get(io.ReadAll(resp.Body)))
 }
 
 func (c client) expect(t *testing.T, method, path string, body any, status int, text string) {
@@ -217,4 +210,6 @@ func (p *pipeline) checkFlow(t *testing.T) {
 }
 
 // tasksOf returns the command lines of the children of a process by their IDs.
-func tasksOf(parent int) map[int]string { return must(moldau.Children(context.Background(), parent)) }
+func tasksOf(parent int) map[int]string {
+	return must.Get(moldau.Children(context.Background(), parent))
+}

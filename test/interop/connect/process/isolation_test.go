@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -105,12 +106,12 @@ func checkMetricsAreKnown(t *testing.T, exported string) {
 	t.Helper()
 	const root = "../../../../"
 	names := regexp.MustCompile(`\b(kafka|moldau)_connect_\w+`)
-	for _, name := range names.FindAllString(string(must(os.ReadFile(root+"deploy/prometheus/alerts.yml"))), -1) {
+	for _, name := range names.FindAllString(string(must.Get(os.ReadFile(root+"deploy/prometheus/alerts.yml"))), -1) {
 		if !strings.Contains(exported, "# TYPE "+name+" ") {
 			t.Errorf("an alert uses %s, which is not exported", name)
 		}
 	}
-	page := string(must(os.ReadFile(root + "docs/operations/connect.md")))
+	page := string(must.Get(os.ReadFile(root + "docs/operations/connect.md")))
 	states := regexp.MustCompile(`connector_[a-z]+_task_count`)
 	for _, name := range names.FindAllString(exported, -1) {
 		name = states.ReplaceAllString(name, "connector_STATE_task_count")
@@ -144,7 +145,7 @@ func TestTasksOfKilledWorkerMove(t *testing.T) {
 
 func TestOtherNodesWakeAndTakeTasks(t *testing.T) {
 	t.Parallel()
-	p, ports := pipeline{dir: t.TempDir()}, must(moldau.FreeAddresses(3))
+	p, ports := pipeline{dir: t.TempDir()}, must.Get(moldau.FreeAddresses(3))
 	shared := []string{"moldau.connect.allowed.paths=" + p.dir, "controller.quorum.bootstrap.servers=" + ports[0]}
 	first := startNode(t, t.TempDir(), append(shared, "listeners=PLAINTEXT://"+ports[1]+",CONTROLLER://"+ports[0])...)
 	second := startNode(t, t.TempDir(),

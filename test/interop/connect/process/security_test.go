@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -30,7 +31,7 @@ type secureCluster struct {
 func startSecureCluster(t *testing.T, settings ...string) *secureCluster {
 	const plain = `org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="` +
 		secret + `"`
-	ports := must(moldau.FreeAddresses(2))
+	ports := must.Get(moldau.FreeAddresses(2))
 	node := startNode(t, t.TempDir(), append(
 		settings,
 		"listeners=SASL_PLAINTEXT://"+ports[0]+",CONTROLLER://"+ports[1],
@@ -161,7 +162,7 @@ func TestConnectorCannotForgeTheMetadataOfTieredStorage(t *testing.T) {
 
 func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 	t.Parallel()
-	cluster, address := startSecureCluster(t), must(moldau.FreeAddresses(1))[0]
+	cluster, address := startSecureCluster(t), must.Get(moldau.FreeAddresses(1))[0]
 	cluster.run("users create device")
 	cluster.run("topics create sensors")
 	cluster.run("acls allow User:device write --topic sensors")
@@ -202,9 +203,9 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 
 func TestWorkersWithCertificates(t *testing.T) {
 	t.Parallel()
-	certs, ports := t.TempDir(), must(moldau.FreeAddresses(3))
-	must(exec.Command(binary, "certs", "node", "localhost", "127.0.0.1", "--dir", certs).Output())
-	stores := strings.Fields(string(must(os.ReadFile(filepath.Join(certs, "localhost.properties")))))
+	certs, ports := t.TempDir(), must.Get(moldau.FreeAddresses(3))
+	must.Get(exec.Command(binary, "certs", "node", "localhost", "127.0.0.1", "--dir", certs).Output())
+	stores := strings.Fields(string(must.Get(os.ReadFile(filepath.Join(certs, "localhost.properties")))))
 	inNode, standalone := pipeline{dir: t.TempDir()}, pipeline{dir: t.TempDir()}
 	node := startNode(t, t.TempDir(), append(stores, "moldau.connect.allowed.paths="+inNode.dir,
 		"listeners=SSL://"+ports[0]+",PLAINTEXT://"+ports[1]+",CONTROLLER://"+ports[2],

@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/files"
 	"moldau.dev/moldau/internal/connect/connectors/mirror"
@@ -46,7 +47,7 @@ func TestAgainstJavaWorker(t *testing.T) {
 		t.Skip("-jars is not set")
 	}
 	install, err := apachekafka.Find()
-	must(t, err)
+	must.OK(t, err)
 	node, err := install.NewNode(apachekafka.Options{
 		LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(),
 		Properties: map[string]string{
@@ -54,13 +55,13 @@ func TestAgainstJavaWorker(t *testing.T) {
 			"transaction.state.log.num.partitions": "1",
 		},
 	})
-	must(t, err)
-	must(t, node.Format(t.Context(), "Y29ubmVjdC13b3JrZXItMQ", ""))
+	must.OK(t, err)
+	must.OK(t, node.Format(t.Context(), "Y29ubmVjdC13b3JrZXItMQ", ""))
 	process, err := node.Start(t.Context())
-	must(t, err)
-	defer func() { must(t, process.Kill()) }()
+	must.OK(t, err)
+	defer func() { must.OK(t, process.Kill()) }()
 	classes := t.TempDir()
-	must(t, exec.CommandContext(t.Context(), "javac", "-d", classes, "testdata/AppInfoParser.java").Run())
+	must.OK(t, exec.CommandContext(t.Context(), "javac", "-d", classes, "testdata/AppInfoParser.java").Run())
 	b := &broker{address: node.Addr(), classPath: classes + ":" + filepath.Join(*jars, "*")}
 	t.Run("ResponsesAreEqual", func(t *testing.T) { testResponses(t, b) })
 	t.Run("HandoverLosesAndRepeatsNothing", func(t *testing.T) { testHandover(t, b) })
@@ -109,7 +110,7 @@ type server struct {
 
 func (b *broker) startJava(t *testing.T, group string) *server {
 	addresses, err := moldau.FreeAddresses(1)
-	must(t, err)
+	must.OK(t, err)
 	s := &server{url: "http://" + addresses[0]}
 	properties := b.properties(group)
 	properties["listeners"] = s.url
@@ -118,12 +119,12 @@ func (b *broker) startJava(t *testing.T, group string) *server {
 		fmt.Fprintf(&text, "%s=%s\n", key, value)
 	}
 	file := filepath.Join(t.TempDir(), "worker.properties")
-	must(t, os.WriteFile(file, []byte(text.String()), 0o600))
+	must.OK(t, os.WriteFile(file, []byte(text.String()), 0o600))
 	cmd := exec.CommandContext(t.Context(), "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m",
 		"-cp", b.classPath,
 		"org.apache.kafka.connect.cli.ConnectDistributed", file)
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
-	must(t, cmd.Start())
+	must.OK(t, cmd.Start())
 	s.stop = sync.OnceFunc(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		_ = cmd.Wait() // The JVM reports the signal as its exit status.
@@ -135,7 +136,7 @@ func (b *broker) startJava(t *testing.T, group string) *server {
 
 func (b *broker) newWorker(t *testing.T, group, id string) *worker.Worker {
 	settings, err := worker.ParseSettings(b.properties(group))
-	must(t, err)
+	must.OK(t, err)
 	plugins := catalog.Catalog(slices.Concat(converters.Plugins(), files.Plugins(), mirror.Plugins()))
 	logger := slog.New(slog.NewTextHandler(t.Output(), nil)).With("worker", id)
 	return worker.New(worker.Options{
@@ -153,7 +154,7 @@ func (b *broker) startMoldau(t *testing.T, group, id string) *server {
 	s := &server{url: listener.URL, stop: sync.OnceFunc(func() {
 		listener.Close()
 		cancel()
-		must(t, <-result)
+		must.OK(t, <-result)
 	})}
 	t.Cleanup(s.stop)
 	s.await(t, "GET /health", `"healthy"`)
@@ -170,7 +171,7 @@ type response struct {
 func (s *server) send(t *testing.T, text string) response {
 	parts := append(strings.SplitN(text, " ", 3), "")
 	request, err := http.NewRequestWithContext(t.Context(), parts[0], s.url+parts[1], strings.NewReader(parts[2]))
-	must(t, err)
+	must.OK(t, err)
 	request.Header.Set("Content-Type", "application/json")
 	received, err := http.DefaultClient.Do(request)
 	if err != nil {
@@ -178,7 +179,7 @@ func (s *server) send(t *testing.T, text string) response {
 	}
 	defer received.Body.Close()
 	body, err := io.ReadAll(received.Body)
-	must(t, err)
+	must.OK(t, err)
 	return response{received.StatusCode, strings.TrimPrefix(received.Header.Get("Location"), s.url), string(body)}
 }
 
@@ -207,12 +208,5 @@ func eventually(t *testing.T, check func() error) {
 		} else if time.Now().After(deadline) {
 			t.Fatal(err)
 		}
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

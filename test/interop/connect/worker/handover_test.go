@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // testHandover copies a growing file through a topic into another file, while the workers change. A record that the
@@ -85,7 +87,7 @@ func testHandover(t *testing.T, b *broker) {
 // appendNumbers writes the lines 0, 1, 2 and so on to a file, until finish is called. finish returns their number.
 func appendNumbers(t *testing.T, path string) (finish func() int) {
 	file, err := os.Create(path)
-	must(t, err)
+	must.OK(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
 	var count int

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // testMirrorHandover lets Java, Moldau and Java again copy a topic within one cluster. After each handover, the new
@@ -18,19 +20,19 @@ func testMirrorHandover(t *testing.T, b *broker) {
 	const perWorker = 100
 	client, err := b.NewClient(nil, kgo.DefaultProduceTopic("orders"), kgo.ConsumeTopics("east.orders"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	must(t, err)
+	must.OK(t, err)
 	defer client.Close()
 	admin := kadm.NewClient(client)
 	for _, topic := range []string{"orders", "east.orders"} {
 		_, err = admin.CreateTopic(t.Context(), 1, 1, nil, topic)
-		must(t, err)
+		must.OK(t, err)
 	}
 	var copies []*kgo.Record
 	// checkTranslation checks that a new group at the end of the topic is moved to the end of the copy.
 	checkTranslation := func(group string) {
 		var offsets kadm.Offsets
 		offsets.AddOffset("orders", 0, int64(len(copies)), -1)
-		must(t, admin.CommitAllOffsets(t.Context(), group, offsets))
+		must.OK(t, admin.CommitAllOffsets(t.Context(), group, offsets))
 		eventually(t, func() error {
 			committed, err := admin.FetchOffsets(t.Context(), group)
 			if got, want := committed["east.orders"][0].At, copies[len(copies)-1].Offset+1; err == nil && got != want {
@@ -59,7 +61,7 @@ func testMirrorHandover(t *testing.T, b *broker) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		for len(copies) < (round+1)*perWorker {
 			fetches := client.PollFetches(ctx)
-			must(t, fetches.Err())
+			must.OK(t, fetches.Err())
 			copies = append(copies, fetches.Records()...)
 		}
 		cancel()

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // step is a request. SIDE stands for a name that differs between the two workers, and DIR for a directory.
@@ -147,14 +149,14 @@ func testResponses(t *testing.T, b *broker) {
 func play(t *testing.T, s *server, side string) (results []map[string]string) {
 	defer s.stop()
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "in"), []byte("a\nb\nc\n"), 0o600))
+	must.OK(t, os.WriteFile(filepath.Join(dir, "in"), []byte("a\nb\nc\n"), 0o600))
 	expand, restore := strings.NewReplacer("SIDE", side, "DIR", dir), strings.NewReplacer(side, "SIDE", dir, "DIR")
 	for _, step := range script() {
 		r := s.await(t, expand.Replace(step.request), step.until)
 		fields := map[string]string{"status": fmt.Sprint(r.status), "location": restore.Replace(r.location)}
 		if r.body != "" {
 			var body any
-			must(t, json.Unmarshal([]byte(restore.Replace(r.body)), &body))
+			must.OK(t, json.Unmarshal([]byte(restore.Replace(r.body)), &body))
 			flatten(fields, "body", body, strings.Fields("version worker_id "+step.ignored))
 		}
 		results = append(results, fields)
