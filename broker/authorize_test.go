@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -81,7 +82,7 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 	if err != nil || resp.Results[0].ErrorCode != 0 {
 		n.t.Fatalf("%+v, %v", resp, err)
 	}
-	eventually(n.t, "the node has applied the ACLs", func() bool {
+	must.Eventually(n.t, "the node has applied the ACLs", func() bool {
 		now, _, _ := n.shared.authorizer.Stats()
 		return now > before
 	})
@@ -198,7 +199,7 @@ func TestControllerServesOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 			Start(ctx, cfg)
 		}()
 		var err error
-		eventually(t, "the controller listens", func() bool {
+		must.Eventually(t, "the controller listens", func() bool {
 			_, err = peer.DoOnce(ctx, peer.Options{}, address, acl.MatchAll().Request())
 			return !errors.Is(err, peer.ErrNotDelivered)
 		})

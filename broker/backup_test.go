@@ -93,7 +93,9 @@ func startBackupCluster(t *testing.T, store *memstore.Store, overrides ...string
 func awaitStoreOwnership(t *testing.T, c *testCluster) {
 	t.Helper()
 	for _, n := range c.nodes {
-		eventually(t, "the broker may write to the store", func() bool { return n.broker.tier.CheckWritable() == nil })
+		must.Eventually(t, "the broker may write to the store", func() bool {
+			return n.broker.tier.CheckWritable() == nil
+		})
 	}
 }
 
@@ -246,7 +248,7 @@ func TestRestorePointsHaveNoPartialTransactions(t *testing.T) {
 	for range 4 {
 		for i := range commits {
 			before := commits[i].Load()
-			eventually(t, "more transactions commit", func() bool { return commits[i].Load() > before })
+			must.Eventually(t, "more transactions commit", func() bool { return commits[i].Load() > before })
 		}
 		points = append(points, createBackup(t, client))
 	}
@@ -419,14 +421,14 @@ func TestRestorePointKeepsDeletedRecords(t *testing.T) {
 	_, truncateErr := old.admin().DeleteRecords(ctx, all)
 	_, deleteErr := old.admin().DeleteTopic(ctx, "deleted")
 	must.OK(t, errors.Join(truncateErr, deleteErr))
-	eventually(t, "the tier has dropped the first version of all records", func() bool {
+	must.Eventually(t, "the tier has dropped the first version of all records", func() bool {
 		old.produce("compacted", 0, 10)
 		consumer := old.client(kgo.ConsumeTopics("compacted"))
 		defer consumer.Close()
 		oldest := consumer.PollRecords(ctx, 1).Records()[0].Offset
 		return oldest >= 10 && old.firstLog("compacted").LocalLogStartOffset() >= 10
 	})
-	eventually(t, "no deletion is pending", func() bool {
+	must.Eventually(t, "no deletion is pending", func() bool {
 		return !slices.ContainsFunc(old.storeStatus().Partitions, func(p storetag.PartitionStatus) bool {
 			return p.DeleteLagSegments > 0
 		})
@@ -547,7 +549,7 @@ func TestPeriodicBackupsReplaceExpiredOnes(t *testing.T) {
 		{Name: "moldau.backup.interval.ms", Value: new("50")},
 	})
 	must.OK(t, err)
-	eventually(t, "a periodic backup has replaced the first one", func() bool {
+	must.Eventually(t, "a periodic backup has replaced the first one", func() bool {
 		points := backupStatus(t, client).Points
 		if len(points) == 0 {
 			t.Fatal("the newest point was deleted")
@@ -674,7 +676,7 @@ func TestClientsAreKeptOutDuringARestore(t *testing.T) {
 		}
 		_ = node.Shutdown(ctx)
 	})
-	eventually(t, "/readyz explains the wait", func() bool {
+	must.Eventually(t, "/readyz explains the wait", func() bool {
 		return strings.Contains(fmt.Sprint(node.shared.health.Readiness()), "only 1 of 2 brokers")
 	})
 	for _, test := range []struct {

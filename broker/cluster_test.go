@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -147,7 +148,7 @@ func (c *testCluster) startWithoutQuorum(index int) {
 			_ = node.Shutdown(ctx)
 		}
 	})
-	eventually(c.t, "the controller responds", func() bool {
+	must.Eventually(c.t, "the controller responds", func() bool {
 		_, err := peer.DoOnce(ctx, peer.Options{}, c.controllers[index], kmsg.NewPtrDescribeClusterRequest())
 		return err == nil
 	})
@@ -163,7 +164,7 @@ func (n *testNode) stopAbruptly() {
 // awaitActiveController waits until a node is the active controller, and returns its index.
 func (c *testCluster) awaitActiveController() (index int) {
 	c.t.Helper()
-	eventually(c.t, "a controller is active", func() bool {
+	must.Eventually(c.t, "a controller is active", func() bool {
 		for i, n := range c.nodes {
 			if n != nil && n.controller.quorum.IsActive() {
 				index = i
@@ -189,7 +190,7 @@ func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 // guarantees that the controller has committed the topic. All nodes must be running.
 func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions int32, configs map[string]*string) {
 	c.t.Helper()
-	eventually(c.t, "the topic is created", func() bool {
+	must.Eventually(c.t, "the topic is created", func() bool {
 		_, err := kadm.NewClient(client).CreateTopic(c.t.Context(), partitions, 3, configs, topic)
 		if errors.Is(err, kerr.InvalidReplicationFactor) {
 			return false // Retry, because fewer than three brokers are available for the three replicas yet.
@@ -202,7 +203,7 @@ func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions i
 		return true
 	})
 	for _, n := range c.nodes {
-		eventually(c.t, "the node knows the topic", func() bool {
+		must.Eventually(c.t, "the node knows the topic", func() bool {
 			return n.meta.metadata.Image().Topic(topic) != nil && n.broker.replicas.Image().Topic(topic) != nil
 		})
 	}
@@ -231,7 +232,7 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(first)
-	eventually(t, "the restarted node knows the new topic", func() bool {
+	must.Eventually(t, "the restarted node knows the new topic", func() bool {
 		return c.nodes[first].meta.metadata.Image().Topic("after") != nil
 	})
 	for _, n := range c.nodes {
@@ -269,7 +270,7 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 	}
 	c.start(0)
 	c.start(1, 2)
-	eventually(t, "the quorum has three voters", func() bool {
+	must.Eventually(t, "the quorum has three voters", func() bool {
 		return len(c.nodes[0].controller.quorum.Voters()) == 3 && c.nodes[0].controller.quorum.IsActive()
 	})
 	first := c.nodes[0]

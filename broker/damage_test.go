@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/logdirs"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -102,7 +103,7 @@ func intactDisks(t *testing.T) map[string]*memfs.FS {
 	}
 	// Produce one more record, because syncing it also writes the leader epoch checkpoint to disk.
 	produce(damagedRecords-1, damagedRecords)
-	eventually(t, "the recovery points and epochs are on disk", func() bool {
+	must.Eventually(t, "the recovery points and epochs are on disk", func() bool {
 		points, err := checkpoint.ReadOffsets(mem, "/a/"+checkpoint.RecoveryPointFile)
 		epochs, epochsErr := vfs.ReadFile(mem, "/a/events-0/leader-epoch-checkpoint")
 		return err == nil && epochsErr == nil && string(epochs) == fmt.Sprintf("0\n1\n0 %d\n", deletedRecords) &&
@@ -342,7 +343,7 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	if _, err := n.admin().DeleteTopics(t.Context(), damagedTopic); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the damaged log is gone", func() bool { return len(n.broker.logs.DamagedLogs()) == 0 })
+	must.Eventually(t, "the damaged log is gone", func() bool { return len(n.broker.logs.DamagedLogs()) == 0 })
 	n.createTopic(damagedTopic, 2, nil)
 	if err := n.raw().produce(damagedTopic, 0); err != nil {
 		t.Errorf("produce to the new topic: %v", err)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -78,11 +79,11 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 					}
 				}
 			})
-			eventually(t, "node 2 is in every ISR", func() bool { return inSync(2) == partitions })
+			must.Eventually(t, "node 2 is in every ISR", func() bool { return inSync(2) == partitions })
 			<-rounds
 
 			faulty.Inject(test.fault)
-			eventually(t, "node 2 has left an ISR", func() bool { return inSync(2) < partitions })
+			must.Eventually(t, "node 2 has left an ISR", func() bool { return inSync(2) < partitions })
 			for range 20 {
 				<-rounds
 			}
@@ -96,7 +97,7 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 			}
 			faulty.Clear()
 			if test.recovers {
-				eventually(t, "node 2 is back in every ISR", func() bool { return inSync(2) == partitions })
+				must.Eventually(t, "node 2 is back in every ISR", func() bool { return inSync(2) == partitions })
 			}
 			<-rounds
 			cancel()

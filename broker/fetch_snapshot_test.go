@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -21,7 +22,7 @@ func TestSnapshotIsFetchedInChunks(t *testing.T) {
 	for i := range 30 {
 		n.createTopic(fmt.Sprint("t", i), 1, nil)
 	}
-	eventually(t, "a snapshot exists", func() bool { return n.controller.quorum.Snapshots.Newest().Offset > 0 })
+	must.Eventually(t, "a snapshot exists", func() bool { return n.controller.quorum.Snapshots.Newest().Offset > 0 })
 	newest := n.controller.quorum.Snapshots.Newest()
 	file, err := os.ReadFile(filepath.Join(n.dir, "__cluster_metadata-0", newest.Name()))
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -85,7 +86,9 @@ func TestFullDiskRejectsWritesUntilSpaceIsFreed(t *testing.T) {
 	}
 	for i := range late {
 		// With free space, the node creates the partition logs that it could not create while the disk was full.
-		eventually(t, "the partition is online", func() bool { return c.produce(fmt.Sprintf("late-%d", i), 0) == nil })
+		must.Eventually(t, "the partition is online", func() bool {
+			return c.produce(fmt.Sprintf("late-%d", i), 0) == nil
+		})
 	}
 	n.createTopic("new", 3, nil)
 	n.restart()
@@ -134,7 +137,7 @@ func TestFullDiskIsReportedByReadinessAndMetrics(t *testing.T) {
 		t.Errorf("a full disk has %d bytes", free)
 	}
 	mem.SetCapacity(-1)
-	eventually(t, "the node notices that there is space", func() bool { return ready() == "ok\n" })
+	must.Eventually(t, "the node notices that there is space", func() bool { return ready() == "ok\n" })
 	n.scrape().want(0, "moldau_log_directory_refuses_writes", "logdirectory", "/a")
 }
 
@@ -217,7 +220,7 @@ func TestNodeStartsWithZeroBytesFree(t *testing.T) {
 				t.Errorf("the group's offset on a full disk: %+v, %v", o, err)
 			}
 			full.SetCapacity(-1)
-			eventually(t, "appends succeed again", func() bool { return c2.produceBig("t", 0) == nil })
+			must.Eventually(t, "appends succeed again", func() bool { return c2.produceBig("t", 0) == nil })
 			n2.restart()
 			c2.history.checkRecords(t, readAll(t, n2, "t"))
 		})

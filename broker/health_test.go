@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metrics/health"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
@@ -83,7 +84,7 @@ func TestReadinessReportsRecoveryProgress(t *testing.T) {
 	url := "http://" + <-address
 	<-held
 	// The test blocks the opening of one log. Wait until /readyz reports that the other two are open.
-	eventually(t, "two of three logs are open", func() bool {
+	must.Eventually(t, "two of three logs are open", func() bool {
 		status, body, _ := get(t, url+"/readyz", "")
 		return status == http.StatusServiceUnavailable && body == "not ok\nstart: recovering logs: 2 of 3\n"
 	})
@@ -150,7 +151,7 @@ func TestReadinessReportsUnregisteredBroker(t *testing.T) {
 		t.Fatalf("error %d: %v", resp.ErrorCode, resp.ErrorMessage)
 	}
 	url := "http://" + n.HTTPAddr().String()
-	eventually(t, "the node is not ready", func() bool {
+	must.Eventually(t, "the node is not ready", func() bool {
 		status, body, _ := get(t, url+"/readyz", "")
 		return status == http.StatusServiceUnavailable &&
 			strings.Contains(body, "the broker is not registered any more (STALE_BROKER_EPOCH") &&
@@ -207,7 +208,7 @@ func TestRepeatedLogLinesAreRateLimited(t *testing.T) {
 		req.Topics = append(req.Topics, topic)
 		sendRequest[*kmsg.MetadataResponse](c, req)
 	}
-	eventually(t, "both problems are logged", func() bool { return garbage.Load() >= 1 && topics.Load() >= 20 })
+	must.Eventually(t, "both problems are logged", func() bool { return garbage.Load() >= 1 && topics.Load() >= 20 })
 	// The log rate limiter allows an initial burst of lines, and then one line per second.
 	most := int64(20 + time.Since(begun)/time.Second + 30)
 	if garbage.Load() > 4 || topics.Load() > most {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/nodehooks"
 )
@@ -236,7 +237,7 @@ func readAll(t *testing.T, n *testNode, topic string) map[int32][]*kgo.Record {
 		t.Fatal(err, starts.Error())
 	}
 	var ends kadm.ListedOffsets
-	eventually(t, "a new leader knows its high watermark (KIP-207)", func() bool {
+	must.Eventually(t, "a new leader knows its high watermark (KIP-207)", func() bool {
 		ends, err = admin.ListEndOffsets(ctx, topic)
 		return !errors.Is(ends.Error(), kerr.OffsetNotAvailable)
 	})

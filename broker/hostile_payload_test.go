@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/race"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -99,7 +100,7 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1, Metadata: &metadata}},
 	}}
 	// Retry, because offset commits fail with another error while the group coordinator is loading.
-	eventually(t, "the commit is rejected", func() bool {
+	must.Eventually(t, "the commit is rejected", func() bool {
 		committed := sendRequest[*kmsg.OffsetCommitResponse](c, commit)
 		err := kerr.ErrorForCode(committed.Topics[0].Partitions[0].ErrorCode)
 		if err == nil {

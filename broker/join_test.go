@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
@@ -41,7 +42,7 @@ func startJoining(t *testing.T, controller string, environ []string, overrides .
 		}
 	})
 	listener := regexp.MustCompile(`moldau\.http\.listener=(\S+:\d+)\s`)
-	eventually(t, "the broker opens its HTTP listener", func() bool { return listener.MatchString(log()) })
+	must.Eventually(t, "the broker opens its HTTP listener", func() bool { return listener.MatchString(log()) })
 	j.readyURL = "http://" + listener.FindStringSubmatch(log())[1] + "/readyz"
 	return j
 }
@@ -54,7 +55,7 @@ func (j *joiner) wantReadinessMessage(want string) {
 			j.t.Log(body)
 		}
 	}()
-	eventually(j.t, "/readyz contains "+want, func() bool {
+	must.Eventually(j.t, "/readyz contains "+want, func() bool {
 		_, body, _ = get(j.t, j.readyURL, "")
 		return strings.Contains(body, want)
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -57,7 +58,7 @@ func TestLogDirFailureAffectsOnlyItsPartitions(t *testing.T) {
 			}
 			fault.Err = syscall.EIO
 			injected := faulty.Inject(fault)
-			eventually(t, "the log directory is offline", func() bool {
+			must.Eventually(t, "the log directory is offline", func() bool {
 				for _, p := range partitionsByDir["/b"] {
 					err := c.produce("t", p)
 					if err == nil && injected.Hits() > 0 && fault.Times != 1 &&
@@ -109,7 +110,7 @@ func TestRenameErrorTakesOnlyOneLogDirOffline(t *testing.T) {
 func checkDirIsOffline(t *testing.T, c *rawClient, partitionsByDir map[string][]int32) {
 	t.Helper()
 	for _, p := range partitionsByDir["/b"] {
-		eventually(t, "the partition loses its leader", func() bool { return c.leader("t", p) == -1 })
+		must.Eventually(t, "the partition loses its leader", func() bool { return c.leader("t", p) == -1 })
 		if err := c.produce("t", p); !errors.Is(err, kerr.KafkaStorageError) {
 			t.Errorf("produce to partition %d of the failed directory: %v", p, err)
 		}

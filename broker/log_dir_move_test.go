@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -54,7 +55,7 @@ func (n *testNode) alterLogDir(dir string, want error) {
 func (n *testNode) awaitReplicaInDirs(dirs ...string) {
 	n.t.Helper()
 	admin := n.admin()
-	eventually(n.t, "the replica is in the expected log directories", func() bool {
+	must.Eventually(n.t, "the replica is in the expected log directories", func() bool {
 		described, err := admin.DescribeBrokerLogDirs(n.t.Context(), int32(n.shared.nodeID()),
 			kadm.TopicsSet{moved.Topic: {0: {}}})
 		var got []string
@@ -83,7 +84,7 @@ func (n *testNode) throttleMoves(rate int64) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	eventually(n.t, "the throttle is applied", func() bool {
+	must.Eventually(n.t, "the throttle is applied", func() bool {
 		n.meta.publisher.mu.Lock()
 		defer n.meta.publisher.mu.Unlock()
 		return n.shared.settings.Broker().ReplicaAlterLogDirsIOMaxBytesPerSecond == rate
@@ -161,9 +162,9 @@ func TestLogDirMoveSurvivesDiskFaults(t *testing.T) {
 				disks.Inject(faultfs.Fault{Kinds: writes, Path: "/b/*/*", Err: syscall.ENOSPC})
 			}
 			n.alterLogDir("/c", nil)
-			eventually(t, "the fault is triggered", func() bool { return injected.Hits() > 0 })
+			must.Eventually(t, "the fault is triggered", func() bool { return injected.Hits() > 0 })
 			if test.in == "" {
-				eventually(t, "the partition has no leader", func() bool {
+				must.Eventually(t, "the partition has no leader", func() bool {
 					return n.meta.metadata.Image().Partition(moved).Leader == kafka.NoNode
 				})
 				disks.Clear()
@@ -183,7 +184,7 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	c.start(0, 1, 2)
 	client := c.client(kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
 	admin := kadm.NewClient(client)
-	eventually(t, "every node has a replica", func() bool {
+	must.Eventually(t, "every node has a replica", func() bool {
 		// Ignore the CreateTopic error, because the enclosing loop retries until every node has a replica.
 		_, _ = admin.CreateTopic(t.Context(), 1, 3,
 			map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic)
@@ -208,7 +209,7 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	})
 	for round := range testtier.Pick[int32](4, 8) {
 		before := produced.Load()
-		eventually(t, "more records are produced", func() bool { return produced.Load() > before+10 })
+		must.Eventually(t, "more records are produced", func() bool { return produced.Load() > before+10 })
 		dir := []string{"/b", "/a"}[round%2]
 		for _, n := range c.nodes {
 			n.alterLogDir(dir, nil)
@@ -228,7 +229,7 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	producing.Wait()
 	count := int(produced.Load())
 	checkContiguous(t, moved.Topic, c.nodes[0].consume(moved.Topic, count), count)
-	eventually(t, "all replicas are identical", func() bool {
+	must.Eventually(t, "all replicas are identical", func() bool {
 		first, _ := c.nodes[0].broker.logs.Log(moved)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {
 			l, _ := n.broker.logs.Log(moved)

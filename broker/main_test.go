@@ -2,7 +2,6 @@ package broker
 
 import (
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
@@ -16,17 +15,4 @@ import (
 func TestMain(m *testing.M) {
 	testtier.RaiseParallelism()
 	goleak.VerifyTestMain(m)
-}
-
-// eventually polls the condition until it is true, and fails the test after 30 seconds. The description completes the
-// sentence "timed out waiting until ...".
-func eventually(t *testing.T, description string, condition func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for !condition() {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", description)
-		}
-		time.Sleep(3 * time.Millisecond)
-	}
 }

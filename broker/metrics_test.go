@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/race"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -175,7 +176,7 @@ func TestTopicMetricsMatchTraffic(t *testing.T) {
 	if _, err := n.admin().DeleteTopics(t.Context(), "events"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the metrics of a deleted topic are gone, but not from the total", func() bool {
+	must.Eventually(t, "the metrics of a deleted topic are gone, but not from the total", func() bool {
 		s = n.scrape()
 		return !s.has("kafka_server_brokertopicmetrics_messagesin_total", "topic", "events") &&
 			s.value("kafka_server_brokertopicmetrics_messagesin_total") == 42
@@ -269,7 +270,7 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 	sendRequest[*kmsg.FetchResponse](c, waiting)
 
 	// Poll the metrics, because the broker may count a request after the client has received the response.
-	eventually(t, "all requests are counted", func() bool {
+	must.Eventually(t, "all requests are counted", func() bool {
 		s := n.scrape()
 		lists := s.find("kafka_network_requestmetrics_requests_total", "request", "ListGroups", "version", "4")
 		produces := s.find("kafka_network_requestmetrics_requests_total", "request", "Produce", "version", "9")
@@ -313,7 +314,7 @@ func TestMetricsReportNumberOfOpenConnections(t *testing.T) {
 	n := startNode(t)
 	// At startup, the node connects to its own advertised address to check that it is reachable. Wait until that
 	// connection is closed, so that it does not affect the connection counts below.
-	eventually(t, "the node has tried its own address", func() bool {
+	must.Eventually(t, "the node has tried its own address", func() bool {
 		return n.scrape().value("kafka_server_socket_server_metrics_connection_close_total", "listener",
 			"PLAINTEXT") == 1
 	})
@@ -321,7 +322,7 @@ func TestMetricsReportNumberOfOpenConnections(t *testing.T) {
 		return n.scrape().value("kafka_server_socket_server_metrics_connection_count", "listener", "PLAINTEXT")
 	}
 	silent := n.dial("PLAINTEXT")
-	eventually(t, "the connection is counted", func() bool { return open() == 1 })
+	must.Eventually(t, "the connection is counted", func() bool { return open() == 1 })
 	cl := n.client()
 	if err := cl.Ping(t.Context()); err != nil {
 		t.Fatal(err)
@@ -333,7 +334,7 @@ func TestMetricsReportNumberOfOpenConnections(t *testing.T) {
 	}
 	cl.Close()
 	_ = silent.Close()
-	eventually(t, "the connections are closed", func() bool { return open() == 0 })
+	must.Eventually(t, "the connections are closed", func() bool { return open() == 0 })
 	s = n.scrape()
 	created := s.value("kafka_server_socket_server_metrics_connection_creation_total", "listener", "PLAINTEXT")
 	s.want(created, "kafka_server_socket_server_metrics_connection_close_total", "listener", "PLAINTEXT")
@@ -353,7 +354,7 @@ func TestMetricCardinalityIsBounded(t *testing.T) {
 		for p := range int32(3) {
 			offsets.AddOffset("a", p, 0, -1)
 		}
-		eventually(t, "the group commits", func() bool {
+		must.Eventually(t, "the group commits", func() bool {
 			return admin.CommitAllOffsets(t.Context(), group, offsets) == nil
 		})
 	}
@@ -460,11 +461,11 @@ func TestGroupLagIncludesPartitionsOnOtherBrokers(t *testing.T) {
 		}
 		offsets.AddOffset("t", p, int64(p), -1)
 	}
-	eventually(t, "the offsets are committed", func() bool {
+	must.Eventually(t, "the offsets are committed", func() bool {
 		return admin.CommitAllOffsets(t.Context(), "g", offsets) == nil
 	})
 	var s *scrape
-	eventually(t, "one node shows all partitions", func() bool {
+	must.Eventually(t, "one node shows all partitions", func() bool {
 		return slices.ContainsFunc(c.nodes, func(n *testNode) bool {
 			s = n.scrape()
 			return len(s.values("moldau_group_lag_seconds", "partition")) == 3

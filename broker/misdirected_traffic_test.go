@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
@@ -90,7 +91,9 @@ func TestWrongProtocolOrListenerIsLoggedWithHint(t *testing.T) {
 				defer mu.Unlock()
 				return log.String()
 			}
-			eventually(t, "the node logs a warning", func() bool { return strings.Contains(logged(), "127.0.0.1") })
+			must.Eventually(t, "the node logs a warning", func() bool {
+				return strings.Contains(logged(), "127.0.0.1")
+			})
 			_ = conn.Close()
 			for _, want := range append(test.want, "address=127.0.0.1") {
 				if got := logged(); !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {

@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/nodehooks"
@@ -32,7 +33,7 @@ func TestNewControllerIsObserverUntilAdded(t *testing.T) {
 		c.start(i)
 	}
 	var follower quorum.Voter
-	eventually(t, "the observer has caught up", func() bool {
+	must.Eventually(t, "the observer has caught up", func() bool {
 		s, _ := c.nodes[0].controller.quorum.Status(t.Context())
 		if len(s.Observers) != 1 {
 			return false
@@ -49,7 +50,7 @@ func TestNewControllerIsObserverUntilAdded(t *testing.T) {
 	if err != nil && !errors.Is(err, kerr.NotController) { // Adding the second voter may cause a new election.
 		t.Fatal(err)
 	}
-	eventually(t, "both voters have caught up", func() bool {
+	must.Eventually(t, "both voters have caught up", func() bool {
 		s, _ := c.nodes[c.awaitActiveController()].controller.quorum.Status(t.Context())
 		return len(s.Observers) == 0 && len(s.Voters) == 2 && !s.Voters[0].LastCaughtUp.IsZero() &&
 			!s.Voters[1].LastCaughtUp.IsZero()
@@ -86,20 +87,20 @@ func TestBrokerWithStaleMetadataIsFenced(t *testing.T) {
 					kmsg.NewPtrMetadataRequest())
 				return err == nil
 			}
-			eventually(t, "the broker is unfenced", func() bool { return !fenced() })
+			must.Eventually(t, "the broker is unfenced", func() bool { return !fenced() })
 			disk.Inject(faultfs.Fault{
 				Kinds: []faultfs.Kind{faultfs.Write},
 				Path:  n.shared.static.Broker.MetadataDir + "/__cluster_metadata-0/*.log",
 				Err:   syscall.ENOSPC,
 			})
-			eventually(t, "the broker is fenced and stops responding", func() bool {
+			must.Eventually(t, "the broker is fenced and stops responding", func() bool {
 				return n.broker.lifecycle.HasStaleMetadata() && fenced() && !responds()
 			})
 			if r := n.shared.health.Readiness(); r.OK || !strings.Contains(fmt.Sprint(r), "cannot keep up with") {
 				t.Errorf("unexpected readiness report: %v", r)
 			}
 			disk.Clear()
-			eventually(t, "the broker has recovered", func() bool {
+			must.Eventually(t, "the broker has recovered", func() bool {
 				return !fenced() && n.shared.health.Readiness().OK && responds()
 			})
 		})
@@ -115,7 +116,7 @@ func TestNodeWithoutMajorityReportsUnavailableVoters(t *testing.T) {
 	reports := func(text string) func() bool {
 		return func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].shared.health.Readiness()), text) }
 	}
-	eventually(t, "the readiness report names the missing voter", reports("this node; 2@127.0.0.1:"))
+	must.Eventually(t, "the readiness report names the missing voter", reports("this node; 2@127.0.0.1:"))
 
 	foreign := c.configs[1]
 	foreign.Internal = nodehooks.Hooks{FS: memfs.New()}
@@ -126,5 +127,5 @@ func TestNodeWithoutMajorityReportsUnavailableVoters(t *testing.T) {
 	defer cancel()
 	// Start the node with the wrong cluster ID in the background, because Start blocks without a quorum majority.
 	starting.Go(func() { _, _ = Start(ctx, foreign) })
-	eventually(t, "the readiness report names the cluster ID mismatch", reports("it belongs to another cluster"))
+	must.Eventually(t, "the readiness report names the cluster ID mismatch", reports("it belongs to another cluster"))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -155,7 +156,7 @@ func TestControllerMutationQuotaAppliesOnEveryBroker(t *testing.T) {
 	c.start(0, 1, 2)
 	setDefaultQuota(t, kadm.NewClient(c.client()), "user", "controller_mutation_rate", 0.0001)
 	for _, n := range c.nodes {
-		eventually(t, "the node has applied the quota", func() bool { return n.meta.quotas.Has(quota.Mutation) })
+		must.Eventually(t, "the node has applied the quota", func() bool { return n.meta.quotas.Has(quota.Mutation) })
 	}
 	for _, n := range c.nodes {
 		// Request two topics, so that the second is throttled even if the first still fits into the controller mutation
@@ -181,7 +182,7 @@ func TestConnectionRateQuotaClosesExcessConnections(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "quota.window.num=1")
 	setDefaultQuota(t, n.admin(), "ip", "connection_creation_rate", 1)
-	eventually(t, "the node closes a new connection", func() bool {
+	must.Eventually(t, "the node closes a new connection", func() bool {
 		conn := n.dial("PLAINTEXT")
 		defer conn.Close()
 		_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -48,7 +49,7 @@ func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 			n += fetches.NumRecords()
 		}
 	}
-	eventually(t, "the ISR is complete", func() bool {
+	must.Eventually(t, "the ISR is complete", func() bool {
 		return len(c.nodes[leader].meta.metadata.Image().Partition(kafka.TopicPartition{Topic: "events"}).ISR) == 3
 	})
 	consume()

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -47,7 +48,7 @@ func TestLeaderFailureLosesNoAcknowledgedRecord(t *testing.T) {
 	more := func() {
 		t.Helper()
 		before := written()
-		eventually(t, "100 more records are acknowledged", func() bool { return written() >= before+100 })
+		must.Eventually(t, "100 more records are acknowledged", func() bool { return written() >= before+100 })
 	}
 	more()
 
@@ -57,12 +58,12 @@ func TestLeaderFailureLosesNoAcknowledgedRecord(t *testing.T) {
 	gone.stopAbruptly()
 	more()
 	// Poll for the new leader, because the broker that serves the Metadata request may learn of the election late.
-	eventually(t, "another node is the leader", func() bool {
+	must.Eventually(t, "another node is the leader", func() bool {
 		next := c.leaderOf("events")
 		return next >= 0 && next != leader
 	})
 	c.start(leader)
-	eventually(t, "the old leader is back in the ISR", func() bool {
+	must.Eventually(t, "the old leader is back in the ISR", func() bool {
 		return len(c.nodes[leader].meta.metadata.Image().Partition(eventsPartition).ISR) == 3
 	})
 	more()
@@ -81,7 +82,7 @@ func TestLeaderFailureLosesNoAcknowledgedRecord(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "all replicas have the same end offset", func() bool {
+	must.Eventually(t, "all replicas have the same end offset", func() bool {
 		ends := map[int64]bool{}
 		for _, n := range c.nodes {
 			if log, ok := n.broker.logs.Log(eventsPartition); ok {

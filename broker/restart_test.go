@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // blockReplication keeps a node from reaching other brokers after its next start, for as long as the result is true.
@@ -49,7 +51,7 @@ func TestRollingRestartWaitsForLaggingBroker(t *testing.T) {
 	waiting := c.nodes[second]
 	stopped := make(chan error, 1)
 	go func() { stopped <- waiting.Shutdown(t.Context()) }()
-	eventually(t, "the next node waits and is ready", func() bool {
+	must.Eventually(t, "the next node waits and is ready", func() bool {
 		return waiting.shared.stopGate.IsWaiting() && waiting.isReady()
 	})
 	if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
@@ -64,7 +66,7 @@ func TestRollingRestartWaitsForLaggingBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(second)
-	eventually(t, "all nodes are ready and lead their partitions", func() bool {
+	must.Eventually(t, "all nodes are ready and lead their partitions", func() bool {
 		for _, p := range c.nodes[0].meta.metadata.Image().Topic("t").Partitions() {
 			if !p.HasPreferredLeader() {
 				return false
@@ -93,7 +95,7 @@ func TestWholeClusterStopsAndStartsAgain(t *testing.T) {
 		})
 	}
 	t.Cleanup(stopping.Wait)
-	eventually(t, "all nodes have stopped", func() bool { return running.Load() == 0 })
+	must.Eventually(t, "all nodes have stopped", func() bool { return running.Load() == 0 })
 	for _, n := range c.nodes {
 		if id := n.shared.nodeID(); !n.broker.lifecycle.IsFenced() {
 			t.Errorf("node %d has stopped without a controlled shutdown", id)
@@ -101,7 +103,7 @@ func TestWholeClusterStopsAndStartsAgain(t *testing.T) {
 	}
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {
-		eventually(t, "the node is ready", n.isReady)
+		must.Eventually(t, "the node is ready", n.isReady)
 	}
 }
 
@@ -113,6 +115,6 @@ func TestRestartWaitsAreBounded(t *testing.T) {
 	c.nodes[0].stop()
 	c.blockReplication(0)
 	c.start(0)
-	eventually(t, "the lagging broker reports that it is ready", c.nodes[0].isReady)
+	must.Eventually(t, "the lagging broker reports that it is ready", c.nodes[0].isReady)
 	c.nodes[1].stop()
 }

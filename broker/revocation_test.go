@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/sasl"
@@ -129,7 +130,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 			}
 		}
 		expire()
-		eventually(t, "the expired token is rejected", func() bool {
+		must.Eventually(t, "the expired token is rejected", func() bool {
 			return !works(c.nodes[0], "alice", false) && !works(remote, "alice", false)
 		})
 	})
@@ -160,8 +161,8 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 		}()
 		replicate(t)
 		deleteUser(t, admin, "alice")
-		eventually(t, "the long poll ends", func() bool { return len(ended) > 0 })
-		eventually(t, "the idle connection is closed", func() bool {
+		must.Eventually(t, "the long poll ends", func() bool { return len(ended) > 0 })
+		must.Eventually(t, "the idle connection is closed", func() bool {
 			_, err := idle(&kmsg.MetadataRequest{Version: 1})
 			return err != nil
 		})
@@ -173,7 +174,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 			messages++
 			if messages == 3 { // The third SASL request is the final SCRAM message, which carries the client's proof.
 				deleteUser(t, admin, "bob")
-				eventually(t, "the broker has applied the deletion", func() bool {
+				must.Eventually(t, "the broker has applied the deletion", func() bool {
 					return remote.meta.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil
 				})
 			}
@@ -187,7 +188,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 	t.Run("replication survives a change of the nodes' password", func(t *testing.T) {
 		setPassword(t, admin, "node", "new")
 		for _, n := range c.nodes {
-			eventually(t, "the node has applied the new password", func() bool {
+			must.Eventually(t, "the node has applied the new password", func() bool {
 				return n.meta.metadata.PublishedOffset() >= c.nodes[0].meta.metadata.Image().Offset()
 			})
 		}
@@ -217,7 +218,7 @@ func TestRemovingTrustedCADisconnectsItsClients(t *testing.T) {
 	if err != nil || results[0].Err != nil {
 		t.Fatal(results, err)
 	}
-	eventually(t, "the connection of the removed CA is closed", func() bool {
+	must.Eventually(t, "the connection of the removed CA is closed", func() bool {
 		return requestAPIVersions(leaving) != nil
 	})
 	if err := requestAPIVersions(staying); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
@@ -97,7 +98,7 @@ func newScrubCluster(t *testing.T, configs map[string]*string, overrides ...stri
 
 func (c *testCluster) awaitISR(size int) {
 	c.t.Helper()
-	eventually(c.t, fmt.Sprint("the ISR has ", size, " replicas"), func() bool {
+	must.Eventually(c.t, fmt.Sprint("the ISR has ", size, " replicas"), func() bool {
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {
 			return n != nil && len(n.broker.replicas.Image().Partition(eventsPartition).ISR) != size
 		})
@@ -106,7 +107,7 @@ func (c *testCluster) awaitISR(size int) {
 
 func (c *testCluster) awaitStored(want []byte) {
 	c.t.Helper()
-	eventually(c.t, "all replicas have the original bytes", func() bool {
+	must.Eventually(c.t, "all replicas have the original bytes", func() bool {
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return !bytes.Equal(n.storedEvents(), want) })
 	})
 }
@@ -130,7 +131,7 @@ func TestPeriodicScrubMovesTheLeadershipAndRepairsTheLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.awaitStored(intact)
-	eventually(t, "another node is the leader", func() bool { return c.leaderOf("events") != leader })
+	must.Eventually(t, "another node is the leader", func() bool { return c.leaderOf("events") != leader })
 	produceBatches(t, c.client(), "k")
 	c.nodes[leader].consume("events", 11)
 }
@@ -245,7 +246,7 @@ func TestOnlyReplicaKeepsServingItsOtherRecords(t *testing.T) {
 	n.restart()
 	var damaged []admin.DamagedReplica
 	cl := n.client()
-	eventually(t, "the damage is known again after the restart", func() bool {
+	must.Eventually(t, "the damage is known again after the restart", func() bool {
 		damaged, _ = admin.New(cl, admin.Options{}).DamagedReplicas(t.Context())
 		return len(damaged) == 1 && damaged[0].State == scrubtag.Unrepairable
 	})

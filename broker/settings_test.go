@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
@@ -55,7 +56,7 @@ func TestDynamicConfigsCanDifferBetweenBrokers(t *testing.T) {
 		if err != nil || altered[0].Err != nil {
 			t.Fatal(err, altered)
 		}
-		eventually(t, "the broker has applied its configuration", func() bool {
+		must.Eventually(t, "the broker has applied its configuration", func() bool {
 			return n.shared.settings.Broker().LeaderReplicationThrottledRate == int64(id)
 		})
 	}

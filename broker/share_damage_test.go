@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -31,7 +32,7 @@ func TestDeadLetterWaitsForTheRepairOfItsRecord(t *testing.T) {
 		t.Fatal(err, resp)
 	}
 	leader := c.nodes[c.leaderOf("events")]
-	eventually(t, "the leader knows the group's settings", func() bool {
+	must.Eventually(t, "the leader knows the group's settings", func() bool {
 		return leader.shared.settings.Group("workers").DeadLetterQueueCopyRecordEnable
 	})
 	member := c.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("events"))

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -17,7 +18,7 @@ func TestShareGroupLagMetricReflectsAcknowledgements(t *testing.T) {
 	n.createTopic("jobs", 1, nil)
 	n.produce("jobs", 0, 10)
 	admin := n.admin()
-	eventually(t, "the share group is created", func() bool {
+	must.Eventually(t, "the share group is created", func() bool {
 		errs, err := admin.AlterShareGroupOffsets(t.Context(), "workers", offsetsOf("jobs", 0))
 		return err == nil && errs["jobs"][0] == nil
 	})
@@ -49,7 +50,7 @@ func TestShareGroupLagMetricReflectsAcknowledgements(t *testing.T) {
 	n.restart() // Restart the node to check that the share group's lag is reported even when no member is fetching.
 	labels := []string{"group", "workers", "topic", "jobs", "partition", "0"}
 	var s *scrape
-	eventually(t, "the lag is shown", func() bool {
+	must.Eventually(t, "the lag is shown", func() bool {
 		s = n.scrape()
 		return s.has("moldau_group_lag_seconds", labels...)
 	})

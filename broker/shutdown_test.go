@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 	"go.uber.org/goleak"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -35,7 +36,7 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 			sendRequest[*kmsg.FindCoordinatorResponse](admin, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
 			// Wait for the group coordinator to load __consumer_offsets, which the FindCoordinator request has created.
 			// Until then, JoinGroup would fail, but the test needs it to block.
-			eventually(t, "the group coordinator has loaded", func() bool {
+			must.Eventually(t, "the group coordinator has loaded", func() bool {
 				return n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0
 			})
 			fetch := fetchRequest("t", 0)
@@ -57,7 +58,7 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 					results <- err
 				}()
 			}
-			eventually(t, "the fetch and the join are waiting", func() bool {
+			must.Eventually(t, "the fetch and the join are waiting", func() bool {
 				groups := n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)
 				return n.broker.replicas.PurgatorySizes()["Fetch"] == 1 && groups[0].State == "PreparingRebalance"
 			})
@@ -116,7 +117,7 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 	for i := range int32(inFlight) {
 		send(i)
 	}
-	eventually(t, "all produce requests are waiting", func() bool {
+	must.Eventually(t, "all produce requests are waiting", func() bool {
 		return n.broker.replicas.PurgatorySizes()["Produce"] == inFlight
 	})
 	stopped := make(chan struct{})
@@ -124,7 +125,7 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 		defer close(stopped)
 		n.stop()
 	}()
-	eventually(t, "the node has given up leadership", func() bool {
+	must.Eventually(t, "the node has given up leadership", func() bool {
 		return n.broker.replicas.Image().Partition(tp).Leader != n.shared.nodeID()
 	})
 	send(inFlight) // Send one more Produce request during the shutdown. Whether the node reads it depends on timing.

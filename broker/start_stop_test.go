@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
@@ -109,7 +110,7 @@ func (c *rawClient) obtainMemberID(join *kmsg.JoinGroupRequest) string {
 	find.CoordinatorKeys = []string{join.Group}
 	sendRequest[*kmsg.FindCoordinatorResponse](c, find) // FindCoordinator creates __consumer_offsets.
 	var id string
-	eventually(c.t, "the coordinator assigns a member ID", func() bool {
+	must.Eventually(c.t, "the coordinator assigns a member ID", func() bool {
 		resp := sendRequest[*kmsg.JoinGroupResponse](c, join)
 		id = resp.MemberID
 		return errors.Is(kerr.ErrorForCode(resp.ErrorCode), kerr.MemberIDRequired)
@@ -167,8 +168,8 @@ func TestShutdownIsNotDelayedByBlockedRequests(t *testing.T) {
 		cl := n.client(kgo.RequestRetries(0))
 		wg.Go(func() { _, _ = cl.Broker(1).Request(ctx, req) })
 	}
-	eventually(t, "the fetch waits", func() bool { return n.broker.replicas.PurgatorySizes()["Fetch"] == 1 })
-	eventually(t, "the member waits", func() bool {
+	must.Eventually(t, "the fetch waits", func() bool { return n.broker.replicas.PurgatorySizes()["Fetch"] == 1 })
+	must.Eventually(t, "the member waits", func() bool {
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Groups = []string{"g"}
 		return len(sendRequest[*kmsg.DescribeGroupsResponse](c, describe).Groups[0].Members) == 1

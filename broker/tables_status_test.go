@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/lake/source"
@@ -85,12 +86,12 @@ func TestTableStatusNeedsPermissionsOnTheTopic(t *testing.T) {
 		t.Errorf("without permissions: %+v and %+v", list, one)
 	}
 	allow(kmsg.ACLOperationDescribe)
-	eventually(t, "the table is listed", func() bool { return len(call("").Tables) == 1 })
+	must.Eventually(t, "the table is listed", func() bool { return len(call("").Tables) == 1 })
 	if got := call("t").Tables[0]; got.Columns != nil || got.LastRowError != "" {
 		t.Errorf("with DESCRIBE: %+v", got)
 	}
 	allow(kmsg.ACLOperationRead)
-	eventually(t, "the columns are shown", func() bool { return call("t").Tables[0].Columns != nil })
+	must.Eventually(t, "the columns are shown", func() bool { return call("t").Tables[0].Columns != nil })
 }
 
 func TestBrokerDescribesItsCatalog(t *testing.T) {

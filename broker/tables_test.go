@@ -44,7 +44,7 @@ func startTableNode(t *testing.T, store *memstore.Store, overrides ...string) (*
 
 func awaitTable(t *testing.T, b source.Broker, name string) (topic source.Topic) {
 	t.Helper()
-	eventually(t, "the topic has a table", func() (ok bool) {
+	must.Eventually(t, "the topic has a table", func() (ok bool) {
 		topic, ok = b.Topic(name)
 		return ok
 	})
@@ -80,7 +80,9 @@ func TestTableWriterSeesTopicsComeAndGo(t *testing.T) {
 		t.Errorf("the topic is %+v", a)
 	}
 	alter("a", "iceberg.schema.enable", "false")
-	eventually(t, "the writer sees the new setting", func() bool { return !awaitTable(t, b, "a").Config.UsesSchemas })
+	must.Eventually(t, "the writer sees the new setting", func() bool {
+		return !awaitTable(t, b, "a").Config.UsesSchemas
+	})
 	awaitChange(func() { alter("a", "iceberg.enable", "false") }, "b")
 	awaitChange(func() {
 		if _, err := n.admin().DeleteTopic(t.Context(), "b"); err != nil {
@@ -101,17 +103,17 @@ func TestTableHoldsBackRetentionButNotOffloading(t *testing.T) {
 	n.produce("events", 0, count, smallBatches()...)
 	n.awaitOffloaded("events")
 	log, id := n.firstLog("events"), awaitTable(t, b, "events").ID
-	eventually(t, "retention is held", log.IsRetentionHeld)
+	must.Eventually(t, "retention is held", log.IsRetentionHeld)
 	if start := log.LogStartOffset(); start != 0 {
 		t.Fatalf("the log starts at %d before the first report", start)
 	}
 	b.Publish(id, tableUpTo(count/2))
-	eventually(t, "retention deletes records", func() bool { return log.LogStartOffset() > 0 })
+	must.Eventually(t, "retention deletes records", func() bool { return log.LogStartOffset() > 0 })
 	if start := log.LogStartOffset(); start > count/2 || !log.IsRetentionHeld() {
 		t.Fatalf("the log starts at %d, and held is %t", start, log.IsRetentionHeld())
 	}
 	b.Publish(id, tableUpTo(count))
-	eventually(t, "retention catches up", func() bool {
+	must.Eventually(t, "retention catches up", func() bool {
 		return log.LogStartOffset() > count/2 && !log.IsRetentionHeld()
 	})
 }
@@ -137,7 +139,7 @@ func TestTablesAreNotWrittenToAnUnmountedStore(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()
 	n, b := startTableNode(t, store)
-	eventually(t, "the store is writable", func() bool { return b.CheckWritable() == nil })
+	must.Eventually(t, "the store is writable", func() bool { return b.CheckWritable() == nil })
 	must.OK(t, store.Delete(t.Context(), "_moldau/owners/1"))
 	_ = n.broker.tier.CheckOwner(t.Context()) // The broker repeats this check every few seconds.
 	if b.CheckWritable() == nil {
@@ -154,14 +156,16 @@ func TestTableHoldsBackCompactionOfTheTier(t *testing.T) {
 	for range count / keys {
 		n.produce("events", 0, keys, smallBatches()...)
 	}
-	eventually(t, "records are offloaded", func() bool { return n.firstLog("events").LocalLogStartOffset() > 3*keys })
+	must.Eventually(t, "records are offloaded", func() bool {
+		return n.firstLog("events").LocalLogStartOffset() > 3*keys
+	})
 	b.Publish(awaitTable(t, b, "events").ID, tableUpTo(2*keys))
 	readFrom := func(offset int64) *kgo.Record {
 		consumer := n.client(kgo.ConsumeTopics("events"), kgo.ConsumeStartOffset(kgo.NewOffset().At(offset)))
 		defer consumer.Close()
 		return consumer.PollRecords(t.Context(), 1).Records()[0]
 	}
-	eventually(t, "the tier is compacted", func() bool { return readFrom(0).Offset > 0 })
+	must.Eventually(t, "the tier is compacted", func() bool { return readFrom(0).Offset > 0 })
 	if got := readFrom(2 * keys).Offset; got != 2*keys {
 		t.Errorf("the offsets from %d to %d were removed before they were in the table", 2*keys, got-1)
 	}
@@ -179,7 +183,7 @@ func TestStoreCheckSkipsTables(t *testing.T) {
 	store.Put(orphan, []byte("orphan"))
 	store.Put(source.KeyPrefix+orphan, []byte("part of a table"))
 	n.broker.tier.StartCheck(storetag.CheckArgs{})
-	eventually(t, "the check is finished", func() bool { return !n.storeStatus().Check.Finished.IsZero() })
+	must.Eventually(t, "the check is finished", func() bool { return !n.storeStatus().Check.Finished.IsZero() })
 	if got := n.storeStatus().Check; !slices.Equal(got.OrphanKeys, []string{orphan}) {
 		t.Errorf("the result of the check is %+v", got)
 	}

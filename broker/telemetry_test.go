@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 func (n *testNode) subscribeToClients(op kmsg.IncrementalAlterConfigOp) {
@@ -65,7 +67,7 @@ func TestClientMetricsAreExportedAndForwarded(t *testing.T) {
 	if err := n.client(kgo.ClientID("app")).ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the client's metrics are exported and forwarded", func() bool {
+	must.Eventually(t, "the client's metrics are exported and forwarded", func() bool {
 		return authorization.Load() == "Basic YQ==" &&
 			slices.Contains(n.scrape().values("kafka_client_producer_connection_creation_total", "client_id"), "app")
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -76,14 +77,14 @@ func TestStoreStatusIsPartialWithBrokerThatIsDown(t *testing.T) {
 	c.start(0, 1, 2)
 	c.createTopic(c.client(), "events", 6, nil)
 	client := admin.New(c.nodes[0].client(kgo.RequestRetries(0)), admin.Options{})
-	eventually(t, "the partitions of all brokers are summed up", func() bool {
+	must.Eventually(t, "the partitions of all brokers are summed up", func() bool {
 		status, err := client.StoreStatus(t.Context(), nil)
 		return err == nil && len(status.Brokers) == 3 && len(status.Topics) == 1 && status.Topics[0].Partitions == 6
 	})
 	c.nodes[2].stop()
 	// The result is complete if the metadata no longer lists the broker.
 	// The client does not retry, so a call fails if it asks the stopped broker for the metadata.
-	eventually(t, "the status has the other two brokers", func() bool {
+	must.Eventually(t, "the status has the other two brokers", func() bool {
 		status, err := client.StoreStatus(t.Context(), nil)
 		return (err == nil || errors.Is(err, admin.ErrPartial)) && len(status.Brokers) == 2
 	})

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/tiering"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -70,7 +71,7 @@ func smallBatches() []kgo.Opt {
 func (n *testNode) firstLog(topic string) *storage.Log {
 	n.t.Helper()
 	var log *storage.Log
-	eventually(n.t, "the log exists", func() (ok bool) {
+	must.Eventually(n.t, "the log exists", func() (ok bool) {
 		log, ok = n.broker.logs.Log(kafka.TopicPartition{Topic: topic})
 		return ok
 	})
@@ -79,7 +80,7 @@ func (n *testNode) firstLog(topic string) *storage.Log {
 
 func (n *testNode) awaitOffloaded(topic string) {
 	n.t.Helper()
-	eventually(n.t, "all closed segments are offloaded", func() bool {
+	must.Eventually(n.t, "all closed segments are offloaded", func() bool {
 		log := n.firstLog(topic)
 		return log.HasOffloaded() && log.NumSegments() == 1
 	})
@@ -289,7 +290,7 @@ func TestNewFollowerStartsFromTheTierAndTakesOver(t *testing.T) {
 	c.start(0, 1, 2)
 	admin := kadm.NewClient(c.client())
 	move := func(to int32) {
-		eventually(t, "the partition is reassigned", func() bool {
+		must.Eventually(t, "the partition is reassigned", func() bool {
 			var req kadm.AlterPartitionAssignmentsReq
 			req.Assign("events", 0, []int32{to})
 			_, _ = admin.AlterPartitionAssignments(t.Context(), req) // The condition below shows the result.
@@ -350,7 +351,7 @@ func TestRemoteSegmentsAreDeleted(t *testing.T) {
 		if err := remove(topic); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the objects of the topic "+topic+" are deleted", func() bool {
+		must.Eventually(t, "the objects of the topic "+topic+" are deleted", func() bool {
 			return len(objectsOf(store, topic, "")) == 0 && n.broker.tier.Load().Segments == 0
 		})
 		if topic != "deleted" && log.HasOffloaded() {
@@ -371,7 +372,7 @@ func TestHangingStoreDelaysOnlyRemoteReads(t *testing.T) {
 	local := n.firstLog("events").LocalLogStartOffset()
 	n.produce("events", 20_000, 20_000, smallBatches()...)
 	n.consume("events", 40_000-int(local), kgo.ConsumeResetOffset(kgo.NewOffset().At(int64(local))))
-	eventually(t, "the status shows the outage", func() bool {
+	must.Eventually(t, "the status shows the outage", func() bool {
 		status := n.storeStatus()
 		return status.Error != "" && len(status.Partitions) == 1 && status.Partitions[0].CopyLagSegments > 0
 	})
@@ -386,7 +387,7 @@ func TestHangingStoreDelaysOnlyRemoteReads(t *testing.T) {
 func (n *testNode) checkStore(args storetag.CheckArgs) (status storetag.BrokerStatus) {
 	n.t.Helper()
 	n.broker.tier.StartCheck(args)
-	eventually(n.t, "the check is finished", func() bool {
+	must.Eventually(n.t, "the check is finished", func() bool {
 		status = n.storeStatus()
 		return !status.Check.Finished.IsZero()
 	})
@@ -429,7 +430,7 @@ func TestOrphansAreNotDeletedBelowAnAmbiguousPrefix(t *testing.T) {
 		"remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager",
 		"rsm.config.storage.backend.class=S3Storage", "rsm.config.storage.s3.bucket.name=b", "rsm.config.key.prefix=a")
 	n.broker.tier.StartCheck(storetag.CheckArgs{DeleteOrphans: true})
-	eventually(t, "the check is finished", func() bool { return !n.storeStatus().Check.Finished.IsZero() })
+	must.Eventually(t, "the check is finished", func() bool { return !n.storeStatus().Check.Finished.IsZero() })
 	if got := n.storeStatus().Check.Error; !strings.Contains(got, "slash") {
 		t.Errorf("the check has ended with %q", got)
 	}
@@ -541,7 +542,7 @@ func TestTieredTopicIsCompacted(t *testing.T) {
 	write(0, 0, 1000, false)
 	write(0, 500, 1000, true)
 	round := 0
-	eventually(t, "the tier has neither old values nor tombstones", func() bool {
+	must.Eventually(t, "the tier has neither old values nor tombstones", func() bool {
 		round++
 		write(round, 100, 300, false)
 		end, got, oldest := int64(n.firstLog("profiles").HighWatermark()), map[string]string{}, 0
@@ -564,7 +565,7 @@ func TestTieredTopicIsCompacted(t *testing.T) {
 		}
 		return oldest == 300 && n.firstLog("profiles").LocalLogStartOffset() > 1500
 	})
-	eventually(t, "the replaced objects are deleted", func() bool {
+	must.Eventually(t, "the replaced objects are deleted", func() bool {
 		return len(objectsOf(store, "profiles", ".log")) == n.storeStatus().Partitions[0].RemoteSegments
 	})
 }
@@ -595,7 +596,7 @@ func TestCompactedSegmentIsReadableAfterItsFirstEpochWasDeleted(t *testing.T) {
 	if err := errors.Join(err, n.alterTopic("profiles", "cleanup.policy", "compact")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the tier is compacted", func() bool {
+	must.Eventually(t, "the tier is compacted", func() bool {
 		return n.broker.replicas.StatsFor("profiles").RemoteDelete.Requests.Load() > 0
 	})
 	if damaged := n.checkStore(storetag.CheckArgs{Verify: true}).Damaged; len(damaged) > 0 {
@@ -620,11 +621,11 @@ func TestEmptiedStoreReceivesNoOnlyCopy(t *testing.T) {
 		store.Remove(key)
 	}
 	n.produce("events", 20_000, 20_000, smallBatches()...)
-	eventually(t, "the upload fails", func() bool {
+	must.Eventually(t, "the upload fails", func() bool {
 		return strings.Contains(n.storeStatus().Partitions[0].Error, "is not the store")
 	})
 	n.restart()
-	eventually(t, "the store is not claimed", func() bool {
+	must.Eventually(t, "the store is not claimed", func() bool {
 		return strings.Contains(n.storeStatus().Error, "is not the store")
 	})
 	if now := n.firstLog("events").LocalLogStartOffset(); now != local {

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/security/ssl"
 )
@@ -139,7 +140,7 @@ func TestFailedTLSHandshakesAreLoggedWithHint(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), test.clientError) {
 				t.Errorf("the client got %q, want %q", err, test.clientError)
 			}
-			eventually(t, "the log contains "+test.logged, func() bool {
+			must.Eventually(t, "the log contains "+test.logged, func() bool {
 				_, ok := matched.Load(true)
 				return ok
 			})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
@@ -42,7 +43,7 @@ func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 	url := "http://" + <-address + "/readyz"
 	const want = "not ok\nstart: formatting the log directories: cannot reach any controller: " +
 		"start them, or correct controller.quorum.bootstrap.servers ("
-	eventually(t, "/readyz reports the unreachable controller", func() bool {
+	must.Eventually(t, "/readyz reports the unreachable controller", func() bool {
 		status, body, _ := get(t, url, "")
 		return status == http.StatusServiceUnavailable &&
 			strings.HasPrefix(body, want+controllerAddress+": connect: connection refused)")

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 )
 
@@ -70,12 +71,10 @@ func TestUnexpectedBrokerExitFailsTheTest(t *testing.T) {
 	r := &recorder{TB: t}
 	b := Start(r, WithTopic("t", 1, "flush.messages=1"))
 	b.disk.faulty.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Err: syscall.EIO})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	b.Client(kgo.DefaultProduceTopic("t")).Produce(ctx, kgo.StringRecord("x"), nil)
-	for r.failure() == "" && ctx.Err() == nil {
-		time.Sleep(time.Millisecond)
-	}
+	must.Eventually(t, "the failure", func() bool { return r.failure() != "" })
 	if !strings.Contains(r.failure(), "the broker stopped unexpectedly: ") ||
 		!strings.Contains(r.failure(), "input/output error") {
 		t.Errorf("the test has failed with %q", r.failure())

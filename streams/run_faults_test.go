@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/streams"
 )
@@ -34,7 +35,7 @@ func TestBlockedThreadReportsTheTasksThatItHasYetToStart(t *testing.T) {
 		<-t.Context().Done()
 	})), streams.Config{})
 	second := start(t, b, copying(func() {}), streams.Config{})
-	eventually(t, "both have tasks", func() bool { return hasActive(first) && hasActive(second) })
+	must.Eventually(t, "both have tasks", func() bool { return hasActive(first) && hasActive(second) })
 	var records []*kgo.Record
 	for _, key := range keys {
 		records = append(records, record("events", key, "x"))
@@ -46,7 +47,7 @@ func TestBlockedThreadReportsTheTasksThatItHasYetToStart(t *testing.T) {
 		tasks := req.(*kmsg.StreamsGroupHeartbeatRequest).ActiveTasks
 		return len(tasks) == 1 && len(tasks[0].Partitions) == 4
 	}}, "StreamsGroupHeartbeat")
-	eventually(t, "the first instance reports all tasks", func() bool { return reports.Hits() > 0 })
+	must.Eventually(t, "the first instance reports all tasks", func() bool { return reports.Hits() > 0 })
 }
 
 // The next join has an outdated topology epoch. So has that of an instance that started together with another one.
@@ -61,7 +62,7 @@ func TestUpgradeSurvivesALostJoinResponse(t *testing.T) {
 	extended := newCounter("counts")
 	streams.GroupBy(extended.events, "by-value", func(_, value string) string { return value }).Count("values")
 	upgraded := start(t, b, extended.Topology, streams.Config{})
-	eventually(t, "the new version has tasks", func() bool { return hasActive(upgraded) })
+	must.Eventually(t, "the new version has tasks", func() bool { return hasActive(upgraded) })
 }
 
 // injectByEpoch applies a fault to the heartbeats whose member epoch matches. A member joins with 0 and leaves with -1.
@@ -75,7 +76,7 @@ func TestInstanceThatWaitsToRetryLeavesTheGroupWhenItStops(t *testing.T) {
 	injectByEpoch(b, moldautest.Fault{Error: "UNKNOWN_MEMBER_ID"}, func(epoch int32) bool { return epoch > 0 })
 	leaves := injectByEpoch(b, moldautest.Fault{}, func(epoch int32) bool { return epoch < 0 })
 	r := start(t, b, copying(func() {}), streams.Config{})
-	eventually(t, "the instance waits to retry", func() bool { return r.hasLogged("delay=400ms") })
+	must.Eventually(t, "the instance waits to retry", func() bool { return r.hasLogged("delay=400ms") })
 	r.stop()
 	if leaves.Hits() == 0 {
 		t.Error("the instance has not left the group")
@@ -95,7 +96,7 @@ func TestSlowFunctionLimitsTheQueueOfLargeRecords(t *testing.T) {
 		produce(t, b, batch...)
 	}
 	r := start(t, b, copying(func() { time.Sleep(10 * time.Millisecond) }), streams.Config{})
-	eventually(t, "some records are processed", func() bool { return r.metric(processedMetric) >= 30 })
+	must.Eventually(t, "some records are processed", func() bool { return r.metric(processedMetric) >= 30 })
 	r.stop()
 	if queued := r.metric(fetchedMetric) - r.metric(processedMetric); queued > 3*perFetch {
 		t.Errorf("%v records were queued, want only those of the last fetches", queued)
@@ -109,7 +110,7 @@ func TestLogExplainsATransactionThatTookTooLong(t *testing.T) {
 	}}, "TxnOffsetCommit")
 	produce(t, b, record("events", "a", "1"))
 	r := start(t, b, copying(func() {}), streams.Config{TransactionTimeout: 300 * time.Millisecond})
-	eventually(t, "the log names the setting", func() bool { return r.hasLogged("raise TransactionTimeout") })
+	must.Eventually(t, "the log names the setting", func() bool { return r.hasLogged("raise TransactionTimeout") })
 }
 
 // Without the epoch, a former leader could respond with an old end offset, and a restore would end too early.

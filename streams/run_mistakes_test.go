@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/streams"
 )
 
@@ -35,7 +36,7 @@ func TestStateWithoutOffsetsIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	r = start(t, b, c.Topology, streams.Config{})
-	eventually(t, "the missing offsets are reported", func() bool { return r.hasLogged(warning) })
+	must.Eventually(t, "the missing offsets are reported", func() bool { return r.hasLogged(warning) })
 }
 
 // An HTTP server behaves like this, because it waits for the end of the request line.

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/streams"
 )
@@ -111,17 +112,6 @@ const (
 	processedMetric = "kafka_streams_stream_thread_metrics_process_total"
 )
 
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for deadline := time.Now().Add(time.Minute); !holds(); <-ticker.C {
-		if time.Now().After(deadline) {
-			t.Fatal("timed out waiting until", what)
-		}
-	}
-}
-
 func produce(t *testing.T, b *moldautest.Broker, records ...*kgo.Record) {
 	t.Helper()
 	cl := b.Client(kgo.ProducerLinger(0))
@@ -162,7 +152,7 @@ func (c counter) countOnceMore(t *testing.T, b *moldautest.Broker, r *running, w
 	}
 	produce(t, b, records...)
 	for _, key := range keys {
-		eventually(t, fmt.Sprint(key, " has the count ", want), func() bool {
+		must.Eventually(t, fmt.Sprint(key, " has the count ", want), func() bool {
 			got, _, err := c.counts.Get(t.Context(), r.Instance, key)
 			if err != nil || got > want {
 				t.Fatalf("%s has the count %d and the error %v, want %d", key, got, err, want)
@@ -212,7 +202,9 @@ func TestLocalStateIsDiscardedAfterAReset(t *testing.T) {
 		t.Fatal(err)
 	}
 	r = start(t, b, c.Topology, config)
-	eventually(t, "the input is reprocessed", func() bool { return r.metric(processedMetric) == float64(len(keys)) })
+	must.Eventually(t, "the input is reprocessed", func() bool {
+		return r.metric(processedMetric) == float64(len(keys))
+	})
 	c.countOnceMore(t, b, r, 2)
 	if !r.hasLogged("its changelog was re-created") {
 		t.Error("the log does not say why the state was discarded")
@@ -249,7 +241,7 @@ func TestNewInstanceWarmsUpAndServesQueries(t *testing.T) {
 	setGroupConfig(t, b, "streams.acceptable.recovery.lag", "0")
 
 	second := start(t, b, c.Topology, withQueries(""))
-	eventually(t, "the second instance runs a task", func() bool { return hasActive(second) })
+	must.Eventually(t, "the second instance runs a task", func() bool { return hasActive(second) })
 	if !second.hasLogged(`active="" standby="" warmup=0_`) {
 		t.Error("the tasks have moved without a warm-up")
 	}
@@ -281,8 +273,8 @@ func TestQueryWithAnotherSecretFails(t *testing.T) {
 	b, c := startBroker(t, "events"), newCounter("counts")
 	first := start(t, b, c.Topology, withQueries("first"))
 	second := start(t, b, c.Topology, withQueries("second"))
-	eventually(t, "both have tasks", func() bool { return hasActive(first) && hasActive(second) })
-	eventually(t, "a query for a key of the other instance fails", func() bool {
+	must.Eventually(t, "both have tasks", func() bool { return hasActive(first) && hasActive(second) })
+	must.Eventually(t, "a query for a key of the other instance fails", func() bool {
 		return slices.ContainsFunc(keys, func(key string) bool {
 			_, _, err := c.counts.Get(t.Context(), first.Instance, key)
 			if err != nil {
@@ -301,7 +293,7 @@ func TestStandbyTakesOverWithoutRestoring(t *testing.T) {
 	config.Threads = 2
 	c.countOnceMore(t, b, first, 1)
 	second := start(t, b, c.Topology, config)
-	eventually(t, "the second instance has a copy of all state", func() bool {
+	must.Eventually(t, "the second instance has a copy of all state", func() bool {
 		return second.metric(restoredMetric) == float64(len(keys))
 	})
 	first.stop()
@@ -329,7 +321,7 @@ func TestNewVersionMustNotLoseStateByAccident(t *testing.T) {
 	streams.GroupBy(extended.events, "by-value", func(_, value string) string { return value }).Count("values")
 	upgraded := start(t, b, extended.Topology, withQueries(""))
 	extended.countOnceMore(t, b, upgraded, 2)
-	eventually(t, "the old instance knows that it is old", func() bool { return old.hasLogged("upgrade it") })
+	must.Eventually(t, "the old instance knows that it is old", func() bool { return old.hasLogged("upgrade it") })
 	old.stop()
 	upgraded.stop()
 
@@ -396,7 +388,7 @@ func TestGlobalTableIsLoadedFirstAndFollowed(t *testing.T) {
 	r := start(t, b, topology, streams.Config{})
 	b.WantRecords("out", "Ann")
 	produce(t, b, record("names", "2", "Bob"), &kgo.Record{Topic: "names", Key: []byte("1")})
-	eventually(t, "the table has the changes", func() bool {
+	must.Eventually(t, "the table has the changes", func() bool {
 		_, hasAnn, _ := names.Get(t.Context(), r.Instance, "1")
 		bob, _, _ := names.Get(t.Context(), r.Instance, "2")
 		return !hasAnn && bob == "Bob"
@@ -446,7 +438,7 @@ func TestStartAtEndSkipsOnlyTheRecordsBeforeTheFirstStart(t *testing.T) {
 	b := startBroker(t, "events", "out")
 	produce(t, b, record("events", "a", "1"))
 	r := start(t, b, incrementing(strconv.Atoi), streams.Config{StartAtEnd: true})
-	eventually(t, "the positions are committed", func() bool {
+	must.Eventually(t, "the positions are committed", func() bool {
 		return r.metric("kafka_streams_stream_thread_metrics_commit_total") > 0
 	})
 	r.stop()
@@ -488,7 +480,7 @@ func TestInstanceWaitsForAMissingInput(t *testing.T) {
 	b, c := startBroker(t), newCounter("counts")
 	config := streams.Config{StateDir: t.TempDir()}
 	r := start(t, b, c.Topology, config)
-	eventually(t, "the missing topic is reported", func() bool { return r.hasLogged("events") })
+	must.Eventually(t, "the missing topic is reported", func() bool { return r.hasLogged("events") })
 	b.CreateTopic("events", 2)
 	c.countOnceMore(t, b, r, 1)
 

@@ -9,9 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/files"
@@ -87,7 +86,7 @@ func TestCommandsOperateConnector(t *testing.T) {
 		{line: "delete in -y", want: "Deleted the connector in"},
 		{line: "describe in", want: "failed: Connector in not found"},
 	} {
-		for deadline := time.Now().Add(time.Minute); ; pause.For(t.Context(), 50*time.Millisecond) {
+		try := func() error {
 			var out strings.Builder
 			cmd := New(cmdline.NewEnv(strings.NewReader(step.in), &out, &out))
 			cmd.SilenceErrors, cmd.SilenceUsage = true, true
@@ -95,12 +94,15 @@ func TestCommandsOperateConnector(t *testing.T) {
 			if err := cmd.ExecuteContext(t.Context()); err != nil {
 				fmt.Fprint(&out, "failed: ", err)
 			}
-			if regexp.MustCompile(step.want).MatchString(out.String()) {
-				break
+			if !regexp.MustCompile(step.want).MatchString(out.String()) {
+				return fmt.Errorf("%s:\n%s\nwant %s", step.line, &out, step.want)
 			}
-			if !step.isEventual || time.Now().After(deadline) {
-				t.Fatalf("%s:\n%s\nwant %s", step.line, &out, step.want)
-			}
+			return nil
+		}
+		if step.isEventual {
+			must.Eventually(t, step.line, try)
+		} else {
+			must.OK(t, try())
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/moldautest"
@@ -47,11 +48,12 @@ func (o *output) String() string {
 // await waits until the output contains want.
 func (o *output) await(t *testing.T, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(testTimeout); !strings.Contains(o.String(), want); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("no %q in %q", want, o.String())
+	must.Eventually(t, want, func() error {
+		if got := o.String(); !strings.Contains(got, want) {
+			return fmt.Errorf("the output is %q", got)
 		}
-	}
+		return nil
+	})
 }
 
 // command is a test fixture that runs CLI commands such as produce and consume against a test broker.
@@ -282,12 +284,8 @@ func TestConsumeFollowsNewPartitionsAndTopics(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Retry producing to the new partition, because the broker may learn about it later than the controller.
-	for c := (&command{broker: b}); c.run(ctx, "produce", "t", "new", "-p",
-		"1") != nil; time.Sleep(5 * time.Millisecond) {
-		if t.Context().Err() != nil {
-			t.Fatal("no partition 1")
-		}
-	}
+	producer := &command{broker: b}
+	must.Eventually(t, "partition 1", func() error { return producer.run(ctx, "produce", "t", "new", "-p", "1") })
 	named.out.await(t, "t-1@0 new\n")
 	pattern.out.await(t, "t-1@0 new\n")
 	write("u", "other", "--create")
@@ -451,12 +449,9 @@ func TestConsumeGroupMembersSplitPartitions(t *testing.T) {
 		if err := c.run(ctx, "produce", "t", "-K", ":"); err != nil {
 			t.Fatal(err)
 		}
-		for deadline := time.Now().Add(
-			testTimeout); strings.Count(both(), "\n") < i+100; time.Sleep(5 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("%d records are printed", strings.Count(both(), "\n"))
-			}
-		}
+		must.Eventually(t, fmt.Sprint(i+100, " printed records"), func() bool {
+			return strings.Count(both(), "\n") >= i+100
+		})
 	}
 	interrupt()
 	for range members {

@@ -274,12 +274,7 @@ func (c *cluster) startsOf(connector string) (total int) {
 func (c *cluster) eventually(what string, isTrue func() bool) time.Duration {
 	c.t.Helper()
 	start := time.Now()
-	for !isTrue() {
-		if time.Since(start) > time.Minute {
-			c.t.Fatalf("timed out waiting until %s", what)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	must.Within(c.t, time.Minute, what, isTrue)
 	return time.Since(start)
 }
 

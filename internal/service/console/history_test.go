@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/servicetest"
@@ -85,11 +86,11 @@ func TestLagIsRecordedAcrossBrokers(t *testing.T) {
 	t.Parallel()
 	node := startWithTraffic(t)
 	var points [][2]int64
-	for deadline := time.Now().Add(time.Minute); len(points) == 0 && time.Now().Before(deadline); {
-		time.Sleep(200 * time.Millisecond)
+	must.Eventually(t, "the first sample", func() bool {
 		getJSON(t, node.Console+"/api/v1/lag-history?group=billing", &points)
-	}
-	if len(points) == 0 || points[0][1] != 8 {
+		return len(points) > 0
+	})
+	if points[0][1] != 8 {
 		t.Errorf("points: %v, want a lag of 8", points)
 	}
 }

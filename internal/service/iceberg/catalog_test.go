@@ -11,11 +11,11 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/iceberg"
@@ -159,18 +159,16 @@ func (c *cluster) check(got string, status int, part string) {
 }
 
 // await repeats a GET request until its result contains part, and returns that result.
-func (c *cluster) await(path, header, part string) string {
+func (c *cluster) await(path, header, part string) (got string) {
 	c.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for ticks := time.Tick(20 * time.Millisecond); ; <-ticks {
-		got := c.send("GET "+path, header, "")
-		if strings.Contains(got, part) {
-			return got
+	must.Eventually(c.t, part, func() error {
+		got = c.send("GET "+path, header, "")
+		if !strings.Contains(got, part) {
+			return fmt.Errorf("GET %s: got %s", path, got)
 		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("GET %s: got %s, want %s", path, got, part)
-		}
-	}
+		return nil
+	})
+	return got
 }
 
 // token requests a token.

@@ -58,7 +58,7 @@ func TestSlowWriteReleasesWriteLockAndIsRetried(t *testing.T) {
 	_, err := writeStale(t, r, func(c *call) (any, error) {
 		decisions++
 		if decisions == 1 {
-			await(t, "the write lock to time out", func() bool { return c.beginStep() != nil })
+			must.Eventually(t, "the write lock to time out", func() bool { return c.beginStep() != nil })
 			return nil, errors.New("a handler may report the timeout as a different error")
 		}
 		writing, err := r.writePool.TryAcquire(fair.Client{}, 1)

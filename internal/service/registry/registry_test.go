@@ -67,15 +67,6 @@ func expect(t *testing.T, got, part string) {
 	}
 }
 
-func await(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !condition(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("timed out waiting for", what)
-		}
-	}
-}
-
 func TestAPIResponsesMatchGoldenFile(t *testing.T) {
 	node := start(t, 1)[0]
 	datadriven.RunTest(t, "testdata/api", func(_ *testing.T, d *datadriven.TestData) (responses string) {
@@ -105,7 +96,7 @@ func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
 		return catalog.Record{Key: []byte(`{"keytype":"MODE","magic":0}`), Value: []byte(`{"mode":"` + m + `"}`)}
 	}
 	var stale *snapshot
-	await(t, "the first write", func() bool {
+	must.Eventually(t, "the first write", func() bool {
 		stale = must.Get(s.catchUp(ctx))
 		return must.Get(s.append(ctx, stale, []catalog.Record{mode("IMPORT")}))
 	})
@@ -137,7 +128,7 @@ func TestWritesAreRejectedWhileConfluentRegistryRuns(t *testing.T) {
 		Group: "theirs", InstanceID: new("one"), SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000,
 		ProtocolType: "sr", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "v0"}},
 	}
-	await(t, "the group", func() bool {
+	must.Eventually(t, "the group", func() bool {
 		resp, err := join.RequestWith(ctx, other)
 		return err == nil && resp.ErrorCode == 0
 	})
@@ -195,7 +186,7 @@ func TestJSONStringsAndNumbersAreConvertedAsInConfluentRegistry(t *testing.T) {
 func TestAuthorizationPrecedesSchemaParsing(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t, securedSettings...)
 	alice := strings.Replace(base, "//", "//alice:p@", 1)
-	await(t, "the registry", func() bool { return send(alice, "GET /subjects") == "200 []" })
+	must.Eventually(t, "the registry", func() bool { return send(alice, "GET /subjects") == "200 []" })
 	// Acquire the whole semaphore that limits CPU-intensive work, so that any attempt to parse a schema would block.
 	defer must.Get((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
 	expect(t, send(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
@@ -234,7 +225,7 @@ func startSecured(t *testing.T) (node *servicetest.Node, root, alice string, all
 func TestSubjectsUseACLsOfTheirTopic(t *testing.T) {
 	node, root, alice, allow := startSecured(t)
 	allow("orders", write, configure)
-	await(t, "the ACLs", func() bool {
+	must.Eventually(t, "the ACLs", func() bool {
 		return strings.HasPrefix(send(alice, `PUT /config/orders-key {"alias":"wages-value"}`), "200")
 	})
 	expect(t, send(root, `POST /subjects/wages-value/versions {"schema":"\"long\""}`), `{"id":1}`)
@@ -310,7 +301,7 @@ func TestProduceValidatesSchemaIDs(t *testing.T) {
 				Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}},
 			}},
 		}
-		await(t, "a final produce response", func() bool {
+		must.Eventually(t, "a final produce response", func() bool {
 			p := must.Get(req.RequestWith(t.Context(), client.Broker(1))).Topics[0].Partitions[0]
 			outcome = fmt.Sprint("code ", p.ErrorCode)
 			for _, r := range p.ErrorRecords {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
@@ -61,7 +62,7 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 
 	// A permission on one topic must not reveal the names of other topics.
 	allow("own", read)
-	await(t, "the ACL", func() bool { return strings.Contains(send(alice, "GET /subjects"), "own-value") })
+	must.Eventually(t, "the ACL", func() bool { return strings.Contains(send(alice, "GET /subjects"), "own-value") })
 	callAllRoutes()
 	expect(t, send(alice, "GET /subjects/own-value/versions/1/referencedby"), "200 []")
 	expect(t, send(root, "POST /subjects/:.known:own-value/versions "+record), `{"id":1}`)
@@ -72,7 +73,9 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 
 	// If the caller may describe the topic, the error names the topic that needs the ACL.
 	allow("secret", kmsg.ACLOperationDescribe)
-	await(t, "the ACL", func() bool { return strings.Contains(send(alice, "GET /schemas/ids/1"), "on topic secret") })
+	must.Eventually(t, "the ACL", func() bool {
+		return strings.Contains(send(alice, "GET /schemas/ids/1"), "on topic secret")
+	})
 }
 
 // expand appends the URL path segments to each path. A placeholder segment such as {subject} yields one path for each

@@ -2,7 +2,6 @@ package rest
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,11 +11,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
@@ -108,13 +107,10 @@ func (u testClient) want(request string, status int, parts ...string) string {
 // await repeats a request until the response has the expected status and contains all strings in parts.
 func (u testClient) await(request string, status int, parts ...string) {
 	u.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
-		if _, err := u.try(request, status, parts...); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			u.t.Fatal(err)
-		}
-	}
+	must.Eventually(u.t, request, func() error {
+		_, err := u.try(request, status, parts...)
+		return err
+	})
 }
 
 func (u testClient) createTopic(topic string, partitions int) {
@@ -125,22 +121,15 @@ func (u testClient) createTopic(topic string, partitions int) {
 // awaitTopic waits until every node has the metadata of topic t. This is needed because a proxy may query any broker.
 func awaitTopic(t *testing.T, nodes []*servicetest.Node) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}
 	for _, node := range nodes {
 		client, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
 		defer client.Close()
-		for ; ; time.Sleep(10 * time.Millisecond) {
-			resp, err := (&kmsg.MetadataRequest{
-				Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}},
-			}).RequestWith(ctx, client.SeedBrokers()[0])
-			if err != nil {
-				t.Fatal(err)
-			}
-			if resp.Topics[0].ErrorCode == 0 {
-				break
-			}
-		}
+		must.Eventually(t, "the metadata of the topic", func() bool {
+			resp, err := req.RequestWith(t.Context(), client.SeedBrokers()[0])
+			must.OK(t, err)
+			return resp.Topics[0].ErrorCode == 0
+		})
 	}
 }
 

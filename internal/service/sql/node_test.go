@@ -8,10 +8,10 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/servicetest"
@@ -61,12 +61,12 @@ func expect(t *testing.T, url, statements, want string) {
 // await repeats statements until their response contains want.
 func await(t *testing.T, url, statements, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
-		if strings.Contains(post(t, url, statements), want) {
-			return
+	must.Eventually(t, want, func() error {
+		if got := post(t, url, statements); !strings.Contains(got, want) {
+			return fmt.Errorf("%s: got %s", statements, got)
 		}
-	}
-	expect(t, url, statements, want)
+		return nil
+	})
 }
 
 const createCards = `CREATE STREAM cards (id INT KEY, card STRING)

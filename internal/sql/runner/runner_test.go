@@ -36,7 +36,7 @@ type fixture struct {
 // newFixture starts a broker on which a group gets no tasks unless it overrides the initial rebalance delay.
 func newFixture(t *testing.T) *fixture {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	t.Cleanup(cancel)
 	return &fixture{T: t, ctx: ctx, broker: moldautest.Start(t,
 		moldautest.WithTopic("words", 1), moldautest.WithTopic("out", 1),
@@ -85,7 +85,7 @@ func (f *fixture) wantCount(r *runner.Runner, id, word string, want uint64) {
 		f.awaitLag(id, topic, 0)
 	}
 	// A store gets its changes just after the commit.
-	f.eventually(func() (any, bool) {
+	f.eventually("the count", func() (any, bool) {
 		entries, err := r.Lookup(f.ctx, id, "counts", []byte(word))
 		must.OK(f.T, err)
 		return entries, len(entries) == 1 && binary.BigEndian.Uint64(entries[0].Value) == want
@@ -96,7 +96,7 @@ func (f *fixture) wantCount(r *runner.Runner, id, word string, want uint64) {
 func (f *fixture) awaitLag(group, topic string, want int64) {
 	f.Helper()
 	admin := f.admin()
-	f.eventually(func() (any, bool) {
+	f.eventually("the lag", func() (any, bool) {
 		committed, _ := admin.FetchOffsets(f.ctx, group)
 		ends, _ := admin.ListEndOffsets(f.ctx, topic)
 		next, ok := committed.Lookup(topic, 0)
@@ -104,20 +104,20 @@ func (f *fixture) awaitLag(group, topic string, want int64) {
 	})
 }
 
-func (f *fixture) eventually(check func() (any, bool)) {
+// eventually waits until check returns true. The other result of check appears in the failure message.
+func (f *fixture) eventually(description string, check func() (any, bool)) {
 	f.Helper()
-	for range time.Tick(10 * time.Millisecond) {
-		if got, ok := check(); ok {
-			return
-		} else if f.ctx.Err() != nil {
-			f.Fatalf("timed out with %+v", got)
+	must.Eventually(f, description, func() error {
+		if got, ok := check(); !ok {
+			return fmt.Errorf("got %+v", got)
 		}
-	}
+		return nil
+	})
 }
 
 func (f *fixture) awaitState(r *runner.Runner, id string, want runner.State) (status runner.Status) {
 	f.Helper()
-	f.eventually(func() (any, bool) {
+	f.eventually("the state", func() (any, bool) {
 		status, _ = r.Status(id)
 		return status, status.State == want
 	})
@@ -155,7 +155,7 @@ func TestJobsWithOneTaskSpreadToAnAddedNodeAndAreReadFromBoth(t *testing.T) {
 			f.wantCount(r, fmt.Sprint("q", i), "tea", 1)
 		}
 	}
-	f.eventually(func() (any, bool) {
+	f.eventually("the statuses of both nodes", func() (any, bool) {
 		statuses, tasks, onB, processed := a.ClusterStatuses(f.ctx), 0, 0, int64(0)
 		for _, s := range statuses {
 			tasks, onB, processed = tasks+s.Tasks, onB+s.Nodes["b"].Tasks, processed+s.Processed
@@ -238,7 +238,7 @@ func TestDeleteWaitsForOtherNodesAndKeepsOtherJobs(t *testing.T) {
 	}
 	must.OK(f.T, errors.Join(a.Delete(f.ctx, "q"), b.Delete(f.ctx, "q")))
 	admin := kadm.NewClient(f.broker.Client(kgo.MetadataMinAge(10 * time.Millisecond)))
-	f.eventually(func() (any, bool) {
+	f.eventually("the cleanup", func() (any, bool) {
 		topics, _ := admin.ListTopics(f.ctx)
 		groups, _ := admin.ListGroups(f.ctx)
 		got := fmt.Sprint(groups.Groups(), topics.Names())
@@ -261,7 +261,7 @@ func TestStopInterruptsARecordThatFansOut(t *testing.T) {
 			return nil
 		})
 	})))
-	f.eventually(func() (any, bool) { return seen.Load(), seen.Load() > 0 })
+	f.eventually("the first copy", func() (any, bool) { return seen.Load(), seen.Load() > 0 })
 	r.Stop("slow")
 	if seen.Load() == copies {
 		t.Error("Stop has waited for the whole record")

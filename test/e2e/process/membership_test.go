@@ -61,24 +61,10 @@ func (o *operator) start(dir, flags string) *moldau.Process {
 	return p
 }
 
-func (o *operator) eventually(try func() error) {
-	o.t.Helper()
-	for err := try(); err != nil; {
-		select {
-		case <-o.ctx.Done():
-			o.t.Fatal(err)
-		case <-time.After(50 * time.Millisecond):
-		}
-		if next := try(); o.ctx.Err() == nil {
-			err = next
-		}
-	}
-}
-
 // awaitOutput repeats a CLI command until its output contains want.
 func (o *operator) awaitOutput(at *moldau.Process, line, want string) {
 	o.t.Helper()
-	o.eventually(func() error {
+	must.Eventually(o.t, want, func() error {
 		if out, _ := o.command("", line+" -b "+at.Addr()).CombinedOutput(); !strings.Contains(string(out), want) {
 			return fmt.Errorf("the output of moldau %s does not contain %q:\n%s", line, want, out)
 		}
@@ -102,13 +88,15 @@ func TestNodesJoinWithoutConfigFile(t *testing.T) {
 	dir := t.TempDir()
 	bootstrap := "-o controller.quorum.bootstrap.servers=" + o.addresses[0]
 	cl := o.client(first)
-	o.eventually(func() error { return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error() })
+	must.Eventually(o.t, "the group coordinator", func() error {
+		return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error()
+	})
 	second := o.start(dir, bootstrap)
 	// Creating the cluster's first topic with more than one replica also raises the replication factor of internal
 	// topics such as __consumer_offsets.
 	_, err := kadm.NewClient(cl).CreateTopic(o.ctx, 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "both")
 	must.OK(o.t, err)
-	o.eventually(func() error {
+	must.Eventually(o.t, "the second replica", func() error {
 		topics, err := kadm.NewClient(cl).ListTopicsWithInternal(o.ctx, kafka.ConsumerOffsetsTopic)
 		if isr := topics[kafka.ConsumerOffsetsTopic].Partitions[0].ISR; len(isr) != 2 {
 			return errors.Join(err, fmt.Errorf("committed offsets are on %v, not on both brokers", isr))
@@ -176,7 +164,7 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 			return slices.ContainsFunc(snapshots(dir), func(name string) bool { return name <= newest })
 		}) {
 			topics++
-			o.eventually(func() error {
+			must.Eventually(o.t, "a new topic", func() error {
 				_, err := admin.CreateTopic(o.ctx, 1, 1, nil, fmt.Sprint("t", topics))
 				if !errors.Is(err, kerr.TopicAlreadyExists) {
 					return err
@@ -194,7 +182,7 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	lagging = o.start(laggingDir, common)
 	o.awaitOutput(lagging, "quorum describe", o.addresses[size])
 	for _, p := range []*moldau.Process{controllers[3], controllers[4], lagging} {
-		o.eventually(func() error {
+		must.Eventually(o.t, "the snapshot", func() error {
 			if !strings.Contains(p.Output(), "Installed a metadata snapshot") {
 				return fmt.Errorf("the node has not installed a snapshot:\n%s", p.Output())
 			}
@@ -217,5 +205,5 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 func (o *operator) setFeature(at *moldau.Process, name string, level int16, upgradeType int8) {
 	o.t.Helper()
 	broker := o.client(at).SeedBrokers()[0]
-	o.eventually(func() error { return moldau.SetFeature(o.ctx, broker, name, level, upgradeType) })
+	must.Eventually(o.t, name, func() error { return moldau.SetFeature(o.ctx, broker, name, level, upgradeType) })
 }

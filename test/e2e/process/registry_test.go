@@ -131,16 +131,6 @@ func (r *registrars) record(v schemaVersion) {
 	r.acknowledged++
 }
 
-func (o *operator) awaitThat(what string, holds func() bool) {
-	o.t.Helper()
-	for !holds() {
-		time.Sleep(20 * time.Millisecond)
-		if o.ctx.Err() != nil {
-			o.t.Fatal("timed out waiting for", what)
-		}
-	}
-}
-
 // awaitMore waits until the schema registry has assigned IDs to n more schemas.
 func (r *registrars) awaitMore(n int) {
 	r.t.Helper()
@@ -150,7 +140,7 @@ func (r *registrars) awaitMore(n int) {
 		return len(r.ids)
 	}
 	n += count()
-	r.awaitThat("new ids", func() bool { return count() >= n })
+	must.Eventually(r.t, "new ids", func() bool { return count() >= n })
 }
 
 // verify stops the clients and checks that all schema registry instances list the same schema versions, including
@@ -160,7 +150,7 @@ func (r *registrars) verify() {
 	r.running.Wait()
 	r.t.Logf("%d registrations were acknowledged, with %d ids", r.acknowledged, len(r.ids))
 	for _, address := range r.addresses {
-		r.awaitThat("all versions at "+address, func() bool {
+		must.Eventually(r.t, "all versions at "+address, func() bool {
 			listed := map[string]bool{}
 			for offset := 0; ; offset += 1000 {
 				var page []schemaVersion
@@ -195,7 +185,7 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 	// Wait until every node sees all brokers, because the replication factor of _schemas depends on the number of known
 	// brokers.
 	for _, seed := range client.SeedBrokers() {
-		o.awaitThat("all brokers", func() bool {
+		must.Eventually(o.t, "all brokers", func() bool {
 			resp, err := new(kmsg.MetadataRequest).RequestWith(o.ctx, seed)
 			return err == nil && len(resp.Brokers) == clusterSize
 		})
@@ -204,7 +194,7 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 	for fault := 1; fault <= *registryFaults; fault++ {
 		r.awaitMore(20)
 		var leader int
-		r.awaitThat("three replicas in sync", func() bool {
+		must.Eventually(r.t, "three replicas in sync", func() bool {
 			resp, err := (&kmsg.MetadataRequest{
 				Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.SchemasTopic)}},
 			}).RequestWith(o.ctx, client)

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/history"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -52,10 +52,10 @@ func TestNodesWaitForEachOtherToStop(t *testing.T) {
 	case <-c.nodes[second].Exited():
 		first, second = second, first
 	}
-	awaitLog(ctx, t, c.nodes[second], "Waiting until it is safe to stop")
+	awaitLog(t, c.nodes[second], "Waiting until it is safe to stop")
 	c.launch(first)
 	await(t, c.nodes[first])
-	awaitLog(ctx, t, c.nodes[second], "The controller allows this node to stop")
+	awaitLog(t, c.nodes[second], "The controller allows this node to stop")
 	<-c.nodes[second].Exited()
 	c.launch(second)
 	await(t, c.nodes[second])
@@ -66,25 +66,24 @@ func TestNodesWaitForEachOtherToStop(t *testing.T) {
 func TestSecondSignalEndsTheWaitToStop(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "moldau.shutdown.wait.ms=600000")
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	defer cancel()
 	if out, code := runCommand(t, c.nodes[0], "cluster", "may-stop", "1", "--wait", "1m"); code != 0 {
 		t.Fatal(out)
 	}
 	c.nodes[1].Signal(syscall.SIGTERM)
-	awaitLog(ctx, t, c.nodes[1], "node 1 was allowed to stop")
+	awaitLog(t, c.nodes[1], "node 1 was allowed to stop")
 	stop(t, c.nodes[1])
-	awaitLog(ctx, t, c.nodes[1], "Stopping although it is not safe")
+	awaitLog(t, c.nodes[1], "Stopping although it is not safe")
 }
 
 // awaitLog waits until a process has logged the text.
-func awaitLog(ctx context.Context, t *testing.T, p *moldau.Process, text string) {
+func awaitLog(t *testing.T, p *moldau.Process, text string) {
 	t.Helper()
-	for !strings.Contains(p.Output(), text) {
-		if pause.For(ctx, 20*time.Millisecond) != nil {
-			t.Fatalf("the log does not contain %q:\n%s", text, p.Output())
+	must.Eventually(t, text, func() error {
+		if log := p.Output(); !strings.Contains(log, text) {
+			return fmt.Errorf("the log is:\n%s", log)
 		}
-	}
+		return nil
+	})
 }
 
 // startLoad creates a topic and starts producers with default settings. Each of their errors fails the test. The

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -42,12 +41,7 @@ func TestStandaloneRESTProxyWorksIfDefaultPortIsInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer proxy.Kill()
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(proxy.Output(),
-		"Service is ready"); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal(proxy.Output())
-		}
-	}
+	awaitLog(t, proxy, "Service is ready")
 	const path = "/v3/clusters/-/topics/t/records"
 	text := func(resp *http.Response, err error) string {
 		if err != nil {

@@ -74,7 +74,7 @@ func newFixture(t *testing.T) *fixture {
 	kdc := exec.CommandContext(ctx, "krb5kdc", "-n")
 	must.Get(0, kdc.Start())
 	t.Cleanup(func() { kdc.Wait() })
-	f.await("the KDC responds", func() bool {
+	must.Eventually(f, "the KDC responds", func() bool {
 		return exec.Command("kinit", "-kt", f.path("keytab"), "alice").Run() == nil
 	})
 	return f
@@ -98,15 +98,6 @@ func (f *fixture) do(command string, args ...string) {
 	f.Helper()
 	if outcome := f.try(command, args...); outcome != "ok" {
 		f.Fatalf("%s %s: %s", command, args, outcome)
-	}
-}
-
-func (f *fixture) await(what string, done func() bool) {
-	f.Helper()
-	for ; !done(); time.Sleep(100 * time.Millisecond) {
-		if f.ctx.Err() != nil {
-			f.Fatalf("timed out waiting until %s", what)
-		}
 	}
 }
 

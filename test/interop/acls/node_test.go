@@ -161,16 +161,15 @@ func (n *node) retryUntilOK(at string, req kmsg.Request, text string) kmsg.Respo
 }
 
 // retryAs repeats a request as the given user until the predicate good returns true for the response.
-func (n *node) retryAs(username, at string, req kmsg.Request, good func(kmsg.Response) bool) kmsg.Response {
-	for deadline := time.Now().Add(timeout); ; time.Sleep(5 * time.Millisecond) {
-		resp := n.send(username, at, req)
-		if good(resp) {
-			return resp
+func (n *node) retryAs(username, at string, req kmsg.Request, good func(kmsg.Response) bool) (resp kmsg.Response) {
+	must.Eventually(n.t, protocol.KeyName(req.Key()), func() error {
+		resp = n.send(username, at, req)
+		if !good(resp) {
+			return errors.New(summary(resp))
 		}
-		if time.Now().After(deadline) {
-			n.t.Fatalf("%s: %s", protocol.KeyName(req.Key()), summary(resp))
-		}
-	}
+		return nil
+	})
+	return resp
 }
 
 // awaitMetadata waits until the broker and the controller have applied all earlier metadata changes. It creates a

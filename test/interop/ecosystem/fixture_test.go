@@ -193,17 +193,13 @@ func (s fixture) createTopics(topics ...string) {
 	must.OK(s.T, errors.Join(err, created.Error()))
 }
 
-func (s fixture) eventually(try func(context.Context) error) {
+func (s fixture) eventually(description string, try func(context.Context) error) {
 	s.Helper()
-	for began := time.Now(); ; time.Sleep(300 * time.Millisecond) {
+	must.Within(s, timeout, description, func() error {
 		ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
-		err := try(ctx)
-		cancel()
-		if err == nil || time.Since(began) > timeout {
-			must.OK(s.T, err)
-			return
-		}
-	}
+		defer cancel()
+		return try(ctx)
+	})
 }
 
 // checkCompacted returns nil if the first records of a topic have an offset gap, which shows that the topic was
@@ -224,7 +220,7 @@ func (s fixture) checkCompacted(ctx context.Context, topic string) error {
 // call repeats an HTTP request until it succeeds, and returns the response body.
 func (s fixture) call(method, url, body string) (respBody string) {
 	s.Helper()
-	s.eventually(func(ctx context.Context) error {
+	s.eventually(url, func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, method, "http://"+url, strings.NewReader(body))
 		must.OK(s.T, err)
 		req.Header.Set("Content-Type", "application/json")
@@ -263,7 +259,7 @@ func (s fixture) newCounter(topic string) *counter {
 
 func (c *counter) await(total int) {
 	c.Helper()
-	c.eventually(func(ctx context.Context) error {
+	c.eventually("the records", func(ctx context.Context) error {
 		for c.total < total && ctx.Err() == nil {
 			for r := range c.cl.PollFetches(ctx).RecordsAll() {
 				c.total++
@@ -284,7 +280,7 @@ func (c *counter) await(total int) {
 // topic.
 func (c *counter) awaitOpen() (records int) {
 	admin := kadm.NewClient(c.cl)
-	c.eventually(func(ctx context.Context) error {
+	c.eventually("an open transaction", func(ctx context.Context) error {
 		ends, _ := admin.ListEndOffsets(ctx, c.topic)
 		stable, _ := admin.ListCommittedOffsets(ctx, c.topic)
 		err := errors.New("no transaction is open")

@@ -45,7 +45,7 @@ func testStreamsFailover(s fixture) {
 	warmedUp := false
 	// await waits until the group is stable and each member has the given numbers of active, standby and warm-up tasks.
 	await := func(want ...[3]int) {
-		s.eventually(func(ctx context.Context) error {
+		s.eventually("the group", func(ctx context.Context) error {
 			coordinator := kadm.NewClient(cl).FindGroupCoordinators(ctx, name)[name].NodeID
 			resp, err := (&kmsg.StreamsGroupDescribeRequest{
 				Groups: []string{name},
@@ -156,7 +156,7 @@ func countWords(s fixture, name string, meanwhile func(counts *counter)) {
 func crashAndRecover(output *counter, state string, start func() (kill func())) {
 	kill := start()
 	output.await(200)
-	output.eventually(func(ctx context.Context) error { return output.checkCompacted(ctx, state) })
+	output.eventually("compaction", func(ctx context.Context) error { return output.checkCompacted(ctx, state) })
 	written := output.awaitOpen()
 	kill()
 	output.restartBroker()
@@ -213,7 +213,7 @@ func testSchemaRegistry(s fixture) {
 	for _, path := range []string{"gone", "gone?permanent=true", "hidden", "kept/versions/2"} {
 		s.call("DELETE", address+"/subjects/"+path, "")
 	}
-	s.eventually(func(ctx context.Context) error {
+	s.eventually("compaction", func(ctx context.Context) error {
 		// Keep writing to _schemas while waiting for compaction, so that the active segment rolls and can be compacted.
 		s.call("PUT", address+"/config/kept", `{"compatibility": "FULL"}`)
 		return s.checkCompacted(ctx, "_schemas")

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	mkafka "moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
@@ -98,9 +99,9 @@ func TestApacheKafkaBrokerJoinsMoldauController(t *testing.T) {
 			return true
 		}
 	}
-	await(ctx, t, "both replicas in sync", inSync(2))
+	must.Eventually(t, "both replicas in sync", inSync(2))
 	check(t, k.Stop(ctx), "stop Apache Kafka")
-	await(ctx, t, "only Moldau in the ISR", inSync(1))
+	must.Eventually(t, "only Moldau in the ISR", inSync(1))
 	check(t, m.Stop(ctx), "stop moldau")
 }
 
@@ -158,17 +159,5 @@ func TestApacheKafkaQuorumToolAddsAndRemovesVoter(t *testing.T) {
 	tool("remove-controller", "--controller-id", "2", "--controller-directory-id", directory[1])
 	if status := tool("describe", "--status"); regexp.MustCompile(`CurrentVoters:.*"id": 2`).MatchString(status) {
 		t.Errorf("node 2 is still a voter:\n%s", status)
-	}
-}
-
-// await polls until ok returns true, and fails the test if ctx ends first.
-func await(ctx context.Context, t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for !ok() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("timed out waiting for: %s", what)
-		case <-time.After(50 * time.Millisecond):
-		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // Apache Kafka and Moldau take turns on one data directory. Each starts with an open transaction and with segments that
@@ -44,7 +46,7 @@ func TestCompactedLogAndOpenTransactionSurviveBrokerSwitch(t *testing.T) {
 				a.end(ctx, n%3 != 1)
 			}
 			a.begin(ctx)
-			w.poll(ctx, "compaction", func() bool { return isClean(w.readPartition(ctx, compactedTopic)) })
+			must.Eventually(w.t, "compaction", func() bool { return isClean(w.readPartition(ctx, compactedTopic)) })
 			a.check(w.readPartition(ctx, compactedTopic))
 		})
 	}

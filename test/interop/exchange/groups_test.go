@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	mkafka "moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
@@ -77,7 +78,7 @@ func send[R kmsg.Response](ctx context.Context, g *groups, req kmsg.Request, cod
 	g.t.Helper()
 	var err error
 	name := kmsg.NameForKey(req.Key())
-	g.poll(ctx, name, func() bool {
+	must.Eventually(g.t, name, func() bool {
 		raw, sendErr := g.cl.Broker(apachekafka.NodeID).Request(ctx, req)
 		check(g.t, sendErr, name)
 		resp = raw.(R)
@@ -160,7 +161,7 @@ func (g *groups) join(id string) {
 // awaitStable sends heartbeats that acknowledge each member's assignment until all groups are stable. It returns a
 // description of the groups.
 func (g *groups) awaitStable(ctx context.Context) (described string) {
-	g.poll(ctx, "stable groups", func() bool {
+	must.Eventually(g.t, "stable groups", func() bool {
 		for _, m := range g.members {
 			g.sendHeartbeats(ctx, m)
 		}
@@ -246,7 +247,7 @@ func (g *groups) processShareRecords(ctx context.Context, round int64) {
 			Partitions: []kmsg.ShareFetchRequestTopicPartition{{}},
 		}},
 	}
-	g.poll(ctx, "the records", func() bool {
+	must.Eventually(g.t, "the records", func() bool {
 		for _, t := range send(ctx, g, fetch, func(r *kmsg.ShareFetchResponse) int16 { return r.ErrorCode }).Topics {
 			for _, acquired := range t.Partitions[0].AcquiredRecords {
 				for offset := acquired.FirstOffset; offset <= acquired.LastOffset; offset++ {

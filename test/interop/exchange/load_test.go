@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // These constants are the names of the test topics.
@@ -174,7 +176,7 @@ func (w *writer) writeTransactions(ctx context.Context) {
 // awaitStable waits until the markers of a topic's transactions are written.
 func (w *writer) awaitStable(ctx context.Context, topic string) {
 	w.t.Helper()
-	w.poll(ctx, "the end of the transactions in "+topic, func() bool {
+	must.Eventually(w.t, "the end of the transactions in "+topic, func() bool {
 		stable, err := w.adm.ListCommittedOffsets(ctx, topic)
 		check(w.t, err, "stable offsets")
 		ends, err := w.adm.ListEndOffsets(ctx, topic)
@@ -279,7 +281,7 @@ func (w *writer) alterBroker(ctx context.Context, key, value string, brokers ...
 func (w *writer) allocateProducerID(ctx context.Context) int64 {
 	w.t.Helper()
 	var id int64
-	w.poll(ctx, "a producer id", func() bool {
+	must.Eventually(w.t, "a producer id", func() bool {
 		resp, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, w.cl)
 		check(w.t, err, "producer id")
 		switch err := kerr.ErrorForCode(resp.ErrorCode); {
@@ -299,7 +301,7 @@ func (w *writer) allocateProducerID(ctx context.Context) int64 {
 // awaitCompaction waits until compaction has removed more than a quarter of the records of the compacted topic.
 func (w *writer) awaitCompaction(ctx context.Context) {
 	w.t.Helper()
-	w.poll(ctx, "compaction", func() bool {
+	must.Eventually(w.t, "compaction", func() bool {
 		s := w.readPartition(ctx, compactedTopic)
 		return int64(len(s.Records)) < s.End*3/4
 	})
@@ -311,16 +313,4 @@ func (w *writer) readPartition(ctx context.Context, topic string) *partitionStat
 	meta, err := w.adm.Metadata(ctx, topic)
 	check(w.t, err, "metadata")
 	return capturePartition(ctx, w.t, w.cl, topic, meta.Topics[topic].ID, 0)
-}
-
-// poll calls done until it returns true, and fails the test if ctx ends first.
-func (w *writer) poll(ctx context.Context, what string, done func() bool) {
-	w.t.Helper()
-	for tick := time.NewTicker(50 * time.Millisecond); !done(); {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			w.t.Fatalf("waiting for %s: %v", what, ctx.Err())
-		}
-	}
 }

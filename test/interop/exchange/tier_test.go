@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	mkafka "moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
@@ -89,7 +90,7 @@ func (ch tierChain) fillTier(ctx context.Context, w *writer) {
 	w.alterTopic(ctx, tieredTopic, "local.retention.bytes", "1")
 	written := w.writeLongTransactions(ctx)
 	w.produce(ctx, tieredTopic, 1, multiSegmentBytes)
-	w.poll(ctx, "the local deletion of all closed segments", func() bool {
+	must.Eventually(w.t, "the local deletion of all closed segments", func() bool {
 		return countFiles(ch.t, ch.dirs[0], tieredTopic+"-0", "*.log") == 1
 	})
 	w.consume(ctx, classicGroup, tieredTopic)
@@ -114,7 +115,7 @@ func (ch tierChain) fillTier(ctx context.Context, w *writer) {
 // emptyTier checks that retention deletes all remote segments, whichever broker has uploaded them.
 func (ch tierChain) emptyTier(ctx context.Context, w *writer) {
 	w.alterTopic(ctx, tieredTopic, "retention.bytes", "1")
-	w.poll(ctx, "an empty tier", func() bool {
+	must.Eventually(w.t, "an empty tier", func() bool {
 		return countFiles(ch.t, ch.properties["rsm.config.dir"], "kafka-tiered-storage", tieredTopic+"-*", "*") == 0
 	})
 }

@@ -123,22 +123,6 @@ func (c *cluster) newClient(options ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// eventually calls try until it succeeds.
-func (c *cluster) eventually(goal string, try func() error) {
-	c.t.Helper()
-	ticker := time.NewTicker(100 * time.Millisecond)
-	defer ticker.Stop()
-	for began := time.Now(); ; <-ticker.C {
-		err := try()
-		if err == nil {
-			return
-		}
-		if time.Since(began) > waitTimeout {
-			c.t.Fatalf("timed out waiting for %s: %v", goal, err)
-		}
-	}
-}
-
 // call sends an HTTP request, and decodes the JSON response into out.
 func (c *cluster) call(method, url, body string, out any) error {
 	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
@@ -176,7 +160,7 @@ func (c *cluster) createTopic(name string, partitions int32, settings ...string)
 		key, value, _ := strings.Cut(setting, "=")
 		configs[key] = &value
 	}
-	c.eventually("the creation of "+name, func() error {
+	must.Eventually(c.t, "the creation of "+name, func() error {
 		_, err := kadm.NewClient(c.client).CreateTopic(c.t.Context(), partitions, int16(len(c.nodes)), configs, name)
 		return err
 	})
@@ -185,7 +169,7 @@ func (c *cluster) createTopic(name string, partitions int32, settings ...string)
 
 func (p *topic) set(key, value string) {
 	p.t.Helper()
-	p.eventually("the change of "+key, func() error {
+	must.Eventually(p.t, "the change of "+key, func() error {
 		results, err := kadm.NewClient(p.client).AlterTopicConfigs(p.t.Context(),
 			[]kadm.AlterConfig{{Name: key, Value: &value}}, p.name)
 		if err != nil {
@@ -199,7 +183,7 @@ func (p *topic) set(key, value string) {
 func (p *topic) register(schemaType, schema string) []byte {
 	p.t.Helper()
 	var result struct{ ID int }
-	p.eventually("the registration of a schema", func() error {
+	must.Eventually(p.t, "the registration of a schema", func() error {
 		return p.call(http.MethodPost, p.registry+"/subjects/"+p.name+"-value/versions",
 			toJSON(object{"schemaType": schemaType, "schema": schema}), &result)
 	})
@@ -253,7 +237,7 @@ func (s snapshot) covers(ends map[int32]int64) bool {
 // awaitSnapshot returns the oldest retained snapshot that is accepted, as soon as there is one.
 func (p *topic) awaitSnapshot(goal string, accept func(snapshot) bool) (found snapshot) {
 	p.t.Helper()
-	p.eventually(goal, func() error {
+	must.Eventually(p.t, goal, func() error {
 		all, err := p.snapshots()
 		if err != nil {
 			return err
@@ -311,7 +295,7 @@ func (p *topic) dataFiles() (paths []string) {
 // store has no other data files. It then raises the retention, so that a slow reader cannot lose its snapshot.
 func (p *topic) awaitCleanup(maxFiles int) (current snapshot) {
 	p.t.Helper()
-	p.eventually("the removal of unused files", func() error {
+	must.Eventually(p.t, "the removal of unused files", func() error {
 		all, err := p.snapshots()
 		if err != nil {
 			return err

@@ -133,7 +133,7 @@ type sampleTable struct {
 func createSampleTable(t *testing.T, settings ...string) *sampleTable {
 	t.Helper()
 	c := startCluster(t, 1)
-	c.eventually("the registry", func() error {
+	must.Eventually(c.t, "the registry", func() error {
 		return c.call("PUT", c.registry+"/config", `{"compatibility":"NONE"}`, &object{})
 	})
 	return &sampleTable{topic: c.createTopic("samples", 1, append(settings, "iceberg.enable=true")...)}

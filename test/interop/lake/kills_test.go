@@ -219,7 +219,7 @@ func TestEachRecordHasOneRowAfterKills(t *testing.T) {
 	merges := map[int64]bool{}
 	awaitCommit := func(goal string, accept func(snapshot) bool) {
 		var all []snapshot
-		c.eventually(goal, func() (err error) {
+		must.Eventually(c.t, goal, func() (err error) {
 			if all, err = p.snapshots(); err == nil && !slices.ContainsFunc(all, accept) {
 				return fmt.Errorf("the current snapshot is %v", all[len(all)-1])
 			}
@@ -255,8 +255,8 @@ func TestEachRecordHasOneRowAfterKills(t *testing.T) {
 
 	// These transactions end any open one, and the second marks the end of each partition.
 	e.version.Store(int64(len(eventFields) - 1))
-	c.eventually("an aborted transaction", func() error { return w.write(e.next(), kgo.TryAbort) })
-	c.eventually("the last transaction", func() error {
+	must.Eventually(c.t, "an aborted transaction", func() error { return w.write(e.next(), kgo.TryAbort) })
+	must.Eventually(c.t, "the last transaction", func() error {
 		records := e.next()
 		err := w.write(records, kgo.TryCommit)
 		for _, r := range records {

@@ -85,7 +85,7 @@ func TestTableMovesToExternalCatalog(t *testing.T) {
 	c.launch(0)
 	c.awaitReady(0)
 	var file string
-	c.eventually("the advice to register the table", func() error {
+	must.Eventually(c.t, "the advice to register the table", func() error {
 		m := regexp.MustCompile(`register the metadata file (\S+)`).FindStringSubmatch(c.nodes[0].Output())
 		if m == nil {
 			return errors.New("it is not in the log")

@@ -74,7 +74,7 @@ func startCluster(t *testing.T, settings ...string) *cluster {
 	}
 	for _, broker := range c.brokers {
 		client := c.client(t, kgo.SeedBrokers(broker))
-		await(t, "every broker knows all brokers", func() bool {
+		must.Eventually(t, "every broker knows all brokers", func() bool {
 			return client.Ping(ctx) == nil && len(client.DiscoveredBrokers()) == nodeCount
 		})
 	}
@@ -130,7 +130,7 @@ func awaitMetadata(t *testing.T, client *kgo.Client) {
 	must.OK(t, err)
 	awaitCount := func(count int) {
 		for _, broker := range brokers.Brokers {
-			await(t, "the brokers have the latest metadata", func() bool {
+			must.Eventually(t, "the brokers have the latest metadata", func() bool {
 				resp, err := describe.RequestWith(t.Context(), client.Broker(int(broker.NodeID)))
 				return err == nil && len(resp.Resources) == count
 			})
@@ -142,14 +142,4 @@ func awaitMetadata(t *testing.T, client *kgo.Client) {
 	_, err = admin.DeleteACLs(t.Context(), acls)
 	must.OK(t, err)
 	awaitCount(0)
-}
-
-// await polls until done reports true.
-func await(t *testing.T, condition string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(commandTimeout); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timeout while waiting until %s", condition)
-		}
-	}
 }

@@ -47,7 +47,7 @@ func (c *cluster) startGroups(t *testing.T) {
 	join("modern", kgo.WithContext(context.WithValue(t.Context(), "opt_in_kafka_next_gen_balancer_beta", true)))
 	observer := c.client(t)
 	for name, members := range map[string]int{"classic": 2, "static": 1, "modern": 1} {
-		await(t, "group "+name+" is stable", func() bool {
+		must.Eventually(t, "group "+name+" is stable", func() bool {
 			groups, err := client.ListGroups(t.Context(), observer)
 			g := groups[name]
 			if err != nil || g == nil || client.DescribeGroups(t.Context(), observer, g) != nil {

@@ -178,7 +178,7 @@ func TestReassignPartitions(t *testing.T) {
 		toDir     = plan(`"topic": "$TWIN", "partition": 1, "replicas": [3, 2], "log_dirs": ["any", "$DIR/node2/b"]`)
 	)
 	awaitTwinMoved := func(t *testing.T, _ string) {
-		await(t, "the moves are complete", func() bool {
+		must.Eventually(t, "the moves are complete", func() bool {
 			return !strings.Contains(c.mustRun(t, verify+" --preserve-throttles"), "in progress")
 		})
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 func TestMetadataQuorum(t *testing.T) {
@@ -25,7 +27,7 @@ func TestMetadataQuorum(t *testing.T) {
 	// ensure repeats a change until it has taken effect. The quorum rejects a change while another is in progress.
 	ensure := func(change string, voter bool) func(*testing.T, string) {
 		return func(t *testing.T, _ string) {
-			await(t, "the voters have changed", func() bool {
+			must.Eventually(t, "the voters have changed", func() bool {
 				c.runScript(t, "", splitWords(c.expand(quorum+change, "")))
 				voters, _, _ := strings.Cut(c.mustRun(t, quorum+"describe --status"), "CurrentObservers")
 				return strings.Contains(voters, c.directoryIDs[node-1]) == voter

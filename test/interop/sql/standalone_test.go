@@ -3,6 +3,7 @@
 package sql
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -69,18 +71,16 @@ func startStandalone(t *testing.T, kafka, address string) {
 func awaitResponse(t *testing.T, url, statements, want string) {
 	t.Helper()
 	client, request := http.Client{Timeout: time.Minute}, fmt.Sprintf(`{"sql":%q}`, statements)
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	must.Eventually(t, want, func() error {
 		var body []byte
 		resp, err := client.Post("http://"+url, "application/json", strings.NewReader(request))
 		if err == nil {
 			body, err = io.ReadAll(resp.Body)
 			resp.Body.Close()
 		}
-		if strings.Contains(string(body), want) {
-			return
+		if !strings.Contains(string(body), want) {
+			return errors.Join(fmt.Errorf("%s: got %s", statements, body), err)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: got %s, %v, want %s", statements, body, err, want)
-		}
-	}
+		return nil
+	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/connectors/listener/listenertest"
 )
 
@@ -53,7 +54,7 @@ func TestSecondTaskOnMachineIsStandby(t *testing.T) {
 		t.Errorf("there is no alert, and the activity is %q", second.Activity())
 	}
 	first.Crash()
-	listenertest.Await(t, "the standby", func() bool { return strings.HasPrefix(second.Activity(), "Listening") })
+	must.Eventually(t, "the standby", func() bool { return strings.HasPrefix(second.Activity(), "Listening") })
 	if !responds(listenertest.Dial(t, "tcp", address)) || second.Alert("port_in_use") != "" {
 		t.Error("the standby has not taken over")
 	}
@@ -69,7 +70,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 		t.Fatal("a client above the limit was admitted")
 	}
 	first.Close()
-	listenertest.Await(t, "the release", func() bool { return run.Gauge("connections") == 1 })
+	must.Eventually(t, "the release", func() bool { return run.Gauge("connections") == 1 })
 	if !responds(listenertest.Dial(t, "tcp", address)) {
 		t.Fatal("a closed connection still counts")
 	}

@@ -19,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
@@ -102,13 +103,12 @@ func (c *clusters) run(class string, index, count int, settings ...string) *runn
 // await waits until get returns want.
 func await[T comparable](t *testing.T, want T, get func() T) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for got := get(); got != want; got = get() {
-		if pause.For(ctx, 20*time.Millisecond) != nil {
-			t.Fatalf("got %v, want %v", got, want)
+	must.Eventually(t, fmt.Sprint(want), func() error {
+		if got := get(); got != want {
+			return fmt.Errorf("got %v", got)
 		}
-	}
+		return nil
+	})
 }
 
 func (c *clusters) produce(topic string, partition int32, from, to int) (values []string) {

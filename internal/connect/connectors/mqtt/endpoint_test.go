@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/connectors/listener/listenertest"
 )
 
@@ -198,7 +199,7 @@ func TestAcknowledgementWaitsForKafka(t *testing.T) {
 	c := s.login(version311, "d", "app", "")
 	c.send(publishPacket(version311, 1, 1, "s/1", "a"))
 	var batch connect.Batch
-	listenertest.Await(t, "the message", func() bool {
+	must.Eventually(t, "the message", func() bool {
 		batch, _ = s.Poll()
 		return len(batch.Records) > 0
 	})

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/connectors/listener"
 	"moldau.dev/moldau/internal/connect/connectors/listener/listenertest"
 	"moldau.dev/moldau/internal/connect/inbox"
@@ -106,7 +107,7 @@ func TestLogsBecomeStructuredRecords(t *testing.T) {
 func TestNoSuccessWithoutCommit(t *testing.T) {
 	run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{}, map[string]string{"logs.topic": "l"})
 	result := post(t, new(http.Client), "http://"+address+"/v1/logs", logsJSON)
-	listenertest.Await(t, "the record", func() bool {
+	must.Eventually(t, "the record", func() bool {
 		batch, _ := run.Poll()
 		return len(batch.Records) > 0
 	})

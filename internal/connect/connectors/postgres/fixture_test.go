@@ -8,12 +8,12 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
 
@@ -91,17 +91,6 @@ func (f *fixture) check(settings ...string) error {
 	return source.(connect.Checker).Check(f.Context())
 }
 
-func (f *fixture) eventually(what string, isTrue func() bool) {
-	f.Helper()
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for deadline := time.Now().Add(time.Minute); !isTrue(); <-ticker.C {
-		if time.Now().After(deadline) {
-			f.Fatalf("timed out until %s", what)
-		}
-	}
-}
-
 // commitNext commits the next batch, which may have no records.
 func (f *fixture) commitNext(run *connecttest.SourceRun) {
 	f.Helper()
@@ -114,7 +103,7 @@ func (f *fixture) commitNext(run *connecttest.SourceRun) {
 
 func (f *fixture) dropSlot() {
 	f.Helper()
-	f.eventually("the slot is free", func() bool { return f.slot("active") == "f" })
+	must.Eventually(f, "the slot is free", func() bool { return f.slot("active") == "f" })
 	f.exec("SELECT pg_drop_replication_slot('" + f.name + "')")
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
 
@@ -82,14 +83,13 @@ func TestSlot(t *testing.T) {
 		f := newFixture(t, server, oneItem)
 		run := f.start(alertSetting + "=1000000")
 		f.exec("INSERT INTO items SELECT generate_series(2, 2000), repeat('x', 1000)")
-		f.eventually(
-			"the alert is raised",
-			func() bool { return strings.Contains(run.Alert("slot_retains_wal"), alertSetting) },
-		)
+		must.Eventually(f, "the alert is raised", func() bool {
+			return strings.Contains(run.Alert("slot_retains_wal"), alertSetting)
+		})
 		if retained, lag := run.Gauge("slot_retained_bytes"), run.Gauge("slot_lag_bytes"); retained < 1e6 || lag < 9e5 {
 			t.Errorf("the gauges are %v and %v, want at least 1 MB", retained, lag)
 		}
-		f.eventually("the alert is cleared", func() bool {
+		must.Eventually(f, "the alert is cleared", func() bool {
 			f.exec("CHECKPOINT") // The slot releases WAL only up to the start of a checkpoint.
 			f.commitNext(run)
 			return run.Alert("slot_retains_wal") == ""
@@ -103,7 +103,7 @@ func TestInvalidatedSlot(t *testing.T) {
 	)
 	run := f.start()
 	run.Next(1)
-	f.eventually("the alert says that the slot is lost", func() bool {
+	must.Eventually(f, "the alert says that the slot is lost", func() bool {
 		f.exec("UPDATE items SET v = 'x'; SELECT pg_switch_wal(); CHECKPOINT")
 		return strings.Contains(run.Alert("slot_retains_wal"), "has invalidated")
 	})

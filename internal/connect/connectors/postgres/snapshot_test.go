@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
 
@@ -49,9 +50,9 @@ func TestSnapshot(t *testing.T) {
 			run.Restart()
 		}
 		f.exec("INSERT INTO items VALUES (0)")
-		f.eventually(
-			"the stream has caught up", func() bool { return slices.Contains(summaries(run.Next(1)), "c items 0") },
-		)
+		must.Eventually(f, "the stream has caught up", func() bool {
+			return slices.Contains(summaries(run.Next(1)), "c items 0")
+		})
 		f.wantCopy(run.Records, "items")
 		f.wantCopy(run.Records, "later")
 	})

@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
 
@@ -105,14 +106,14 @@ func TestStream(t *testing.T) {
 			}
 		}
 		polled := f.value("SELECT now()")
-		f.eventually("the task has sent its status", func() bool {
+		must.Eventually(f, "the task has sent its status", func() bool {
 			return f.slot("(SELECT reply_time > '"+polled+"' FROM pg_stat_replication WHERE pid = active_pid)") == "t"
 		})
 		if now := f.slot("confirmed_flush_lsn"); now != before {
 			t.Fatalf("the slot has advanced from %s to %s before the commit", before, now)
 		}
 		run.Commit(batch)
-		f.eventually("the slot is at the offset", func() bool {
+		must.Eventually(f, "the slot is at the offset", func() bool {
 			return f.slot("confirmed_flush_lsn - '0/0'") == fmt.Sprint(run.Offsets[0].Offset["lsn_commit"])
 		})
 	})
@@ -121,11 +122,11 @@ func TestStream(t *testing.T) {
 		run := f.start()
 		server.Exec(t, "postgres", "CREATE TABLE elsewhere AS SELECT 1")
 		end := f.value("SELECT pg_current_wal_lsn()")
-		f.eventually("the offset has passed the other database's change", func() bool {
+		must.Eventually(f, "the offset has passed the other database's change", func() bool {
 			f.commitNext(run)
 			return f.value(fmt.Sprintf("SELECT %d >= '%s'::pg_lsn - '0/0'", run.Offsets[0].Offset["lsn"], end)) == "t"
 		})
-		f.eventually("the slot has too", func() bool { return f.slot("confirmed_flush_lsn >= '"+end+"'") == "t" })
+		must.Eventually(f, "the slot has too", func() bool { return f.slot("confirmed_flush_lsn >= '"+end+"'") == "t" })
 		run.Restart()
 		f.exec("INSERT INTO items VALUES (1)")
 		f.wantEvents(run.Next(1), "c items 1")
@@ -135,9 +136,9 @@ func TestStream(t *testing.T) {
 		run := f.start("snapshot.mode=no_data", "heartbeat.interval.ms=20",
 			"heartbeat.action.query=INSERT INTO beats DEFAULT VALUES")
 		f.wantEvents(run.Next(1)[:1], "- __debezium-heartbeat.shop shop")
-		f.eventually(
-			"the query's row arrives", func() bool { return slices.Contains(summaries(run.Next(1)), "c beats 1") },
-		)
+		must.Eventually(f, "the query's row arrives", func() bool {
+			return slices.Contains(summaries(run.Next(1)), "c beats 1")
+		})
 	})
 	t.Run("dropped_table_and_type_keep_key_and_values", func(t *testing.T) {
 		f := newFixture(t, server, "CREATE TYPE color AS ENUM ('red'); CREATE TABLE gone (id int PRIMARY KEY, v color)")
@@ -213,9 +214,9 @@ func TestStreamSurvivesFaults(t *testing.T) {
 		const rows = 20_000 // These do not fit into the buffers of the sockets.
 		f.exec(fmt.Sprintf("INSERT INTO items SELECT generate_series(1, %d), repeat('x', 1000)", rows))
 		later := f.value("SELECT now() + '3 s'")
-		f.eventually(
-			"the server's timeout has passed", func() bool { return f.value("SELECT now() > '"+later+"'") == "t" },
-		)
+		must.Eventually(f, "the server's timeout has passed", func() bool {
+			return f.value("SELECT now() > '"+later+"'") == "t"
+		})
 		f.wantEvents(run.Next(rows), events("c", "items", 1, rows)...)
 	})
 	t.Run("silent_server_is_detected", func(t *testing.T) {
@@ -234,7 +235,7 @@ func TestServerReleasesTheSlotOfASilentTask(t *testing.T) {
 	proxy, port := f.proxy()
 	f.start(port, "snapshot.mode=no_data", releaseSetting+"=1000")
 	proxy.SetDelay(time.Hour)
-	f.eventually("the slot is free", func() bool { return f.slot("active") == "f" })
+	must.Eventually(f, "the slot is free", func() bool { return f.slot("active") == "f" })
 }
 
 // BenchmarkStream measures the decoding of inserts with six columns. Its time includes the server's.

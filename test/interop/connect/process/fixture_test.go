@@ -38,18 +38,6 @@ func TestMain(m *testing.M) {
 
 const timeout = 90 * time.Second
 
-// await polls until check returns nil.
-func await(t *testing.T, check func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(timeout); ; time.Sleep(50 * time.Millisecond) {
-		if err := check(); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
-}
-
 func contains(text, want string) error {
 	if !strings.Contains(text, want) {
 		return fmt.Errorf("want %q in %.2000s", want, text)
@@ -108,7 +96,7 @@ func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string
 	cmd.Args = append(cmd.Args, writeFile(t, t.TempDir(), "worker.properties", append(lines, settings...)...))
 	s := &server{must.Get(moldau.Run(cmd, nil)), client{url: url}, url}
 	s.stopWith(t)
-	await(t, func() error {
+	must.Eventually(t, "a healthy worker", func() error {
 		_, text := s.do("GET", "/health", nil)
 		return contains(text, `"healthy"`)
 	})
@@ -166,7 +154,7 @@ func (c client) create(t *testing.T, name string, config api.Config) {
 // awaitText waits until the response to a GET request contains a text.
 func (c client) awaitText(t *testing.T, path, want string) {
 	t.Helper()
-	await(t, func() error {
+	must.Eventually(t, path, func() error {
 		_, text := c.do("GET", path, nil)
 		return contains(text, want)
 	})
@@ -203,7 +191,7 @@ func (p *pipeline) checkFlow(t *testing.T) {
 	p.lines++
 	line := fmt.Sprintf("line %d.", p.lines)
 	writeFile(t, p.dir, "in", line)
-	await(t, func() error {
+	must.Eventually(t, "the output file", func() error {
 		text, _ := os.ReadFile(filepath.Join(p.dir, "out"))
 		return contains(string(text), line)
 	})

@@ -42,7 +42,7 @@ func TestMisbehavingTasksHarmNoOtherTask(t *testing.T) {
 		}
 		worker.expect(t, "DELETE", "/connectors/"+action, nil, http.StatusNoContent, "")
 	}
-	await(t, func() error {
+	must.Eventually(t, "the healthy tasks", func() error {
 		if now := tasksOf(worker.PID()); fmt.Sprint(now) != fmt.Sprint(healthy) {
 			return fmt.Errorf("the tasks are %v, want %v", now, healthy)
 		}
@@ -83,7 +83,7 @@ func TestNodeOutlivesItsTasksButNotTheReverse(t *testing.T) {
 	tasks := tasksOf(node.PID())
 	node.Kill()
 	for pid := range tasks {
-		await(t, func() error {
+		must.Eventually(t, "the end of the tasks", func() error {
 			// An orphan remains as a zombie if the init process of a container does not wait for it.
 			if state, err := exec.Command("ps", "-o", "stat=", "-p", fmt.Sprint(pid)).Output(); err == nil &&
 				!strings.Contains(string(state), "Z") {
@@ -129,10 +129,12 @@ func TestTasksOfKilledWorkerMove(t *testing.T) {
 	survivor := startWorker(t, builtinWorker(), brokers, settings...)
 	p.create(t, victim.client)
 	p.checkFlow(t)
-	await(t, func() error { return contains(victim.metrics(), "metrics_task_count 1\n") })
+	must.Eventually(t, "a task on the victim", func() error {
+		return contains(victim.metrics(), "metrics_task_count 1\n")
+	})
 	victim.Kill()
 	killed := time.Now()
-	await(t, func() error {
+	must.Eventually(t, "both tasks on the survivor", func() error {
 		if n := strings.Count(survivor.metrics(), `status="running"`); n != 2 {
 			return fmt.Errorf("the survivor runs %d tasks", n)
 		}
@@ -152,5 +154,7 @@ func TestOtherNodesWakeAndTakeTasks(t *testing.T) {
 		append(shared, "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://"+ports[2])...)
 	p.create(t, first.client)
 	p.checkFlow(t)
-	await(t, func() error { return contains(second.metrics(), `status="running"`) })
+	must.Eventually(t, "the task on the second node", func() error {
+		return contains(second.metrics(), `status="running"`)
+	})
 }

@@ -93,7 +93,7 @@ func checkPermissions(t *testing.T, cluster *secureCluster, worker *server, dir,
 	cluster.run("acls allow User:alice alter --cluster")
 	cluster.run("acls allow User:alice all --topic lines")
 	cluster.run("acls allow User:alice read --group connect- --prefixed")
-	await(t, func() error {
+	must.Eventually(t, "the rejection of the connector", func() error {
 		_, text := alice.do("PUT", "/connectors/spy/config", fileSink(filepath.Join(dir, "spy"), configTopic))
 		return contains(text, "User:alice does not have the ACL READ on topic "+configTopic)
 	})
@@ -107,7 +107,7 @@ func checkPermissions(t *testing.T, cluster *secureCluster, worker *server, dir,
 	}
 
 	cluster.run("acls deny User:alice write --topic lines")
-	await(t, func() error {
+	must.Eventually(t, "the denied write", func() error {
 		writeFile(t, dir, "in", "denied")
 		_, text := alice.do("GET", "/connectors/in/explain", nil)
 		return contains(text, "User:alice does not have the ACL WRITE on topic lines")
@@ -171,7 +171,7 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 		"listen.port": strings.TrimPrefix(address, "127.0.0.1:"),
 	})
 	var conn net.Conn
-	await(t, func() (err error) {
+	must.Eventually(t, "the MQTT listener", func() (err error) {
 		conn, err = net.Dial("tcp", address)
 		return err
 	})
@@ -193,7 +193,7 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster.run("users delete device --yes")
-	await(t, func() error {
+	must.Eventually(t, "the rejection of the device", func() error {
 		if publish() == nil {
 			return errors.New("the deleted user can still publish")
 		}

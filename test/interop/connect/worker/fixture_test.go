@@ -186,7 +186,7 @@ func (s *server) send(t *testing.T, text string) response {
 // await repeats a request until the worker is not rebalancing, and the body matches a regular expression.
 func (s *server) await(t *testing.T, request, pattern string) (r response) {
 	t.Helper()
-	eventually(t, func() error {
+	must.Eventually(t, "the response", func() error {
 		r = s.send(t, request)
 		isRebalancing := r.status >= http.StatusConflict && transient.MatchString(r.body)
 		if r.status == 0 || isRebalancing || !regexp.MustCompile(pattern).MatchString(r.body) {
@@ -199,14 +199,3 @@ func (s *server) await(t *testing.T, request, pattern string) (r response) {
 
 // transient matches the errors with which a Java worker asks the client to try again.
 var transient = regexp.MustCompile(`rebalance|stale configuration|no known leader`)
-
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(timeout); ; time.Sleep(100 * time.Millisecond) {
-		if err := check(); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
-}

@@ -36,7 +36,7 @@ func testHandover(t *testing.T, b *broker) {
 	}
 	awaitLines := func(count int) {
 		t.Helper()
-		eventually(t, func() error {
+		must.Eventually(t, "the output", func() error {
 			if got := len(output()); got < count {
 				return fmt.Errorf("the output has %d lines, want %d", got, count)
 			}

@@ -33,7 +33,7 @@ func testMirrorHandover(t *testing.T, b *broker) {
 		var offsets kadm.Offsets
 		offsets.AddOffset("orders", 0, int64(len(copies)), -1)
 		must.OK(t, admin.CommitAllOffsets(t.Context(), group, offsets))
-		eventually(t, func() error {
+		must.Eventually(t, "the committed offsets", func() error {
 			committed, err := admin.FetchOffsets(t.Context(), group)
 			if got, want := committed["east.orders"][0].At, copies[len(copies)-1].Offset+1; err == nil && got != want {
 				return fmt.Errorf("%s is at %d, want %d", group, got, want)

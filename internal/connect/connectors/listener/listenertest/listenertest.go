@@ -18,7 +18,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
-	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -65,7 +65,7 @@ func CommitDuring(t testing.TB, run *connecttest.SourceRun, do func()) {
 		defer isDone.Store(true)
 		do()
 	}()
-	Await(t, "the client", func() bool {
+	must.Eventually(t, "the client", func() bool {
 		batch, err := run.Poll()
 		if err != nil {
 			t.Fatal(err)
@@ -90,18 +90,6 @@ func Dial(t testing.TB, network, address string) net.Conn {
 	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(time.Minute)) // SetDeadline fails only if the connection is closed.
 	return conn
-}
-
-// Await fails the test unless the condition becomes true within a minute.
-func Await(t testing.TB, description string, condition func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for !condition() {
-		if pause.For(ctx, time.Millisecond) != nil {
-			t.Fatalf("timed out while waiting for %s", description)
-		}
-	}
 }
 
 // TLS returns the settings of a server with a new certificate, and the configuration of a client that trusts it. The
