@@ -50,9 +50,9 @@ var backupSettings = slices.Concat(tierSettings, []string{
 
 // newBackupNode configures a single node with empty disks and a store, but does not start it.
 func newBackupNode(t *testing.T, store *memstore.Store, overrides ...string) *testNode {
-	ports := reservePorts(t, 2)
+	ports := testport.Addresses(t, 2)
 	return &testNode{t: t, cfg: Config{
-		Logger: testLogger(t), Listen: testport.Listen,
+		Logger:   testLogger(t),
 		Internal: nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()},
 		Overrides: slices.Concat([]string{
 			"listeners=PLAINTEXT://" + ports[0] + ",CONTROLLER://" + ports[1], "moldau.http.listener=",
@@ -657,7 +657,7 @@ func TestClientsAreKeptOutDuringARestore(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()
 	createBackup(t, startBackupNode(t, store).client())
-	ports := reservePorts(t, 3)
+	ports := testport.Addresses(t, 3)
 	n := newBackupNode(t, store, append([]string{
 		"moldau.restore.brokers=2", "controller.quorum.bootstrap.servers=" + ports[1],
 		"listeners=PLAINTEXT://" + ports[0] + ",CONTROLLER://" + ports[1] + ",PUBLIC://" + ports[2],

@@ -51,12 +51,11 @@ func newTestCluster(
 	t *testing.T, size int, quorum func(controllers []string) string, overrides ...string,
 ) *testCluster {
 	t.Helper()
-	ports := reservePorts(t, 2*size)
+	ports := testport.Addresses(t, 2*size)
 	c := &testCluster{t: t, nodes: make([]*testNode, size), addresses: ports[:size:size], controllers: ports[size:]}
 	for i := range size {
 		c.configs = append(c.configs, Config{
 			Logger: testLogger(t).With("node", i+1), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-			Listen:   testport.Listen,
 			Internal: nodehooks.Hooks{FS: memfs.New()},
 			Overrides: append([]string{
 				fmt.Sprint("node.id=", i+1),
@@ -67,21 +66,6 @@ func newTestCluster(
 		})
 	}
 	return c
-}
-
-// reservePorts returns n loopback addresses that are reserved until the test ends. A node can listen on them only if
-// its Config.Listen is testport.Listen.
-func reservePorts(t *testing.T, n int) (addresses []string) {
-	t.Helper()
-	for range n {
-		address, release, err := testport.Reserve()
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(release)
-		addresses = append(addresses, address)
-	}
-	return addresses
 }
 
 // useDisk stores the data of all nodes in temporary directories instead of in memory.

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -527,7 +528,7 @@ func TestRecreatedTopicDoesNotReuseOldLog(t *testing.T) {
 
 func TestUnreachableAdvertisedListenerIsLoggedWithHint(t *testing.T) {
 	t.Parallel()
-	address := reservePorts(t, 1)[0]
+	address := testport.Address(t)
 	warnings := &warningLog{seen: make(chan string, 16)}
 	cfg := Config{Logger: slog.New(slog.NewTextHandler(warnings, nil)), Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "advertised.listeners=PLAINTEXT://" + address,

@@ -18,7 +18,7 @@ import (
 // up.
 func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 	t.Parallel()
-	controllerAddress := reservePorts(t, 1)[0]
+	controllerAddress := testport.Address(t)
 	lines, logged := io.Pipe()
 	defer logged.Close()
 	address := make(chan string, 1)
@@ -50,7 +50,6 @@ func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 	})
 	controller := prepareNodeOn(t, memfs.New(), "process.roles=controller", "listeners=CONTROLLER://"+controllerAddress,
 		"controller.quorum.bootstrap.servers="+controllerAddress)
-	controller.cfg.Listen = testport.Listen
 	controller.start()
 	if err := <-started; err != nil {
 		t.Fatal(err)
@@ -63,7 +62,7 @@ func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 
 func TestBrokerStartTimesOutWithoutControllers(t *testing.T) {
 	t.Parallel()
-	controllerAddress := reservePorts(t, 1)[0]
+	controllerAddress := testport.Address(t)
 	cfg := Config{Environ: []string{"CLUSTER_ID=abc"}, Overrides: []string{
 		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0",
 		"controller.quorum.bootstrap.servers=" + controllerAddress,

@@ -42,9 +42,12 @@ func newEndpoint(network *simnet.Network, id int, virtual bool) (*endpoint, erro
 	if virtual {
 		return p, nil
 	}
-	var err error
-	p.kafka, p.release, err = testport.Reserve()
-	return p, err
+	addresses, release, err := testport.Reserve(1)
+	if err != nil {
+		return nil, err
+	}
+	p.kafka, p.release = addresses[0], release
+	return p, nil
 }
 
 func (p *endpoint) close() {
@@ -68,7 +71,7 @@ func (p *endpoint) listen(ctx context.Context, network, address string) (net.Lis
 	if onVirtualNetwork(address) {
 		return p.host.Listen(ctx, network, address)
 	}
-	return testport.Listen(ctx, network, address)
+	return new(net.ListenConfig).Listen(ctx, network, address)
 }
 
 func (p *endpoint) dial(ctx context.Context, network, address string) (net.Conn, error) {

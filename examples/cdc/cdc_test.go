@@ -24,13 +24,10 @@ func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 // TestTablesConvergeAfterKills runs the script, and then kills the node and the database while changes flow.
 func TestTablesConvergeAfterKills(t *testing.T) {
 	server := dataserver.StartPostgres(t)
-	addresses, err := moldau.FreeAddresses(3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kafka, controller, connect := dataserver.FreeAddress(t), dataserver.FreeAddress(t), dataserver.FreeAddress(t)
 	options := moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
-		"listeners=PLAINTEXT://" + addresses[0] + ",CONTROLLER://" + addresses[1],
-		"moldau.connect.listener=" + addresses[2],
+		"listeners=PLAINTEXT://" + kafka + ",CONTROLLER://" + controller,
+		"moldau.connect.listener=" + connect,
 		"moldau.sql.listener=",
 	}}
 	start := func() *moldau.Process {
@@ -42,7 +39,7 @@ func TestTablesConvergeAfterKills(t *testing.T) {
 		return node
 	}
 	node := start()
-	runScript(t, server, "MOLDAU_BROKERS="+node.Addr(), "MOLDAU_CONNECT=http://"+addresses[2])
+	runScript(t, server, "MOLDAU_BROKERS="+node.Addr(), "MOLDAU_CONNECT=http://"+connect)
 
 	const rounds, rows = 3, 10_000
 	for round := 1; round <= rounds; round++ {

@@ -43,11 +43,7 @@ func load(t *testing.T, file string) (connect.Plugin, map[string]string) {
 // listen starts the source of a file on a free port.
 func listen(t *testing.T, file string) (_ *connecttest.SourceRun, addr string) {
 	t.Helper()
-	addr, release, err := testport.Reserve()
-	if err != nil {
-		t.Fatal(err)
-	}
-	release()
+	addr = testport.Address(t)
 	plugin, config := load(t, file)
 	_, config["listen.port"], _ = net.SplitHostPort(addr)
 	return connecttest.StartSource(t, plugin, config), addr

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/apachekafka"
-	process "moldau.dev/moldau/test/harness/moldau"
 )
 
 // These constants name the two broker implementations, in the code and in the result files.
@@ -61,9 +61,7 @@ func (i *installation) newBroker(ctx context.Context, kind string) (*broker, err
 // newBrokerWith is like newBroker but applies additional properties. It adds the listener settings to the properties
 // map.
 func (i *installation) newBrokerWith(ctx context.Context, kind string, properties map[string]string) (*broker, error) {
-	// FreeAddresses picks ports that the kernel does not use for outgoing connections, so they stay free while the node
-	// restarts.
-	addrs, err := process.FreeAddresses(2)
+	addrs, _, err := testport.Reserve(2)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client/loadgen"
 	process "moldau.dev/moldau/test/harness/moldau"
 )
@@ -86,7 +87,7 @@ type testCluster struct {
 
 // newCluster creates the nodes of a cluster, with empty directories, but does not start them.
 func (i *installation) newCluster(ctx context.Context, kind string) (*testCluster, error) {
-	addrs, err := process.FreeAddresses(2 * clusterSize)
+	addrs, _, err := testport.Reserve(2 * clusterSize)
 	if err != nil {
 		return nil, err
 	}

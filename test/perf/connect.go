@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client/loadgen"
 	process "moldau.dev/moldau/test/harness/moldau"
 )
@@ -83,7 +84,7 @@ func (s *suite) measureConnect(ctx context.Context) error {
 func (s *suite) runConnectBenchmark(ctx context.Context, name string, round int) error {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	addrs, err := process.FreeAddresses(1)
+	addrs, _, err := testport.Reserve(1)
 	if err != nil {
 		return err
 	}

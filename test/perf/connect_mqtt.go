@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client"
 	process "moldau.dev/moldau/test/harness/moldau"
 )
@@ -64,7 +65,7 @@ func (r *connectRun) measureDevices(ctx context.Context) error {
 // startEndpoint creates the connector, and returns the address for the devices and the process of the task.
 func (r *connectRun) startEndpoint(ctx context.Context) (addr string, task int, _ error) {
 	const name = "devices"
-	addrs, err := process.FreeAddresses(1)
+	addrs, _, err := testport.Reserve(1)
 	if err != nil {
 		return "", 0, err
 	}

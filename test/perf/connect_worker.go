@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/apachekafka"
 	process "moldau.dev/moldau/test/harness/moldau"
 )
@@ -19,7 +20,7 @@ import (
 // Both kinds get the same properties, which are Kafka's defaults and more. Workers of one kind form a cluster. The
 // caller must remove the worker.
 func (r *connectRun) startWorker(ctx context.Context, kind string, more ...string) (*broker, error) {
-	addrs, err := process.FreeAddresses(1)
+	addrs, _, err := testport.Reserve(1)
 	if err != nil {
 		return nil, err
 	}

@@ -18,9 +18,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/internal/kafka/record"
-	process "moldau.dev/moldau/test/harness/moldau"
 )
 
 // tableNode is a Moldau node with a directory as its store. Tiered storage is off for all its topics, so that uploads
@@ -37,7 +37,7 @@ type tableNode struct {
 
 // withTableNode starts a node with additional properties, calls use, and deletes the node and its store.
 func (s *suite) withTableNode(ctx context.Context, extra map[string]string, use func(*tableNode) error) (err error) {
-	addrs, err := process.FreeAddresses(4)
+	addrs, _, err := testport.Reserve(4)
 	if err != nil {
 		return err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/kafka/record"
-	process "moldau.dev/moldau/test/harness/moldau"
 )
 
 // These constants describe the topic for the key search benchmark, which holds 1 GiB of records with unique keys.
@@ -23,7 +23,7 @@ const searchedRecords, searchedValueSize, searchedBatch, searchedPartitions = 10
 
 // measureKeySearch measures key searches on a freshly started node whose files are in the page cache.
 func (s *suite) measureKeySearch(ctx context.Context) (err error) {
-	addrs, err := process.FreeAddresses(3)
+	addrs, _, err := testport.Reserve(3)
 	if err != nil {
 		return err
 	}

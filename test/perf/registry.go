@@ -17,10 +17,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/record"
-	process "moldau.dev/moldau/test/harness/moldau"
 )
 
 const (
@@ -39,7 +39,7 @@ type schemaNode struct {
 
 // measureRegistry measures Moldau's schema registry. Apache Kafka has no registry to compare it with.
 func (s *suite) measureRegistry(ctx context.Context) (err error) {
-	addrs, err := process.FreeAddresses(3)
+	addrs, _, err := testport.Reserve(3)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	process "moldau.dev/moldau/test/harness/moldau"
+	"moldau.dev/moldau/internal/base/testport"
 )
 
 // cipherSuite is the suite that Apache Kafka prefers. Moldau would otherwise choose the cheaper AES-128, which would
@@ -42,7 +42,7 @@ func (s *suite) measureTLS(ctx context.Context) (err error) {
 		return nil
 	}
 	pair, err := s.warmPair(ctx, func(ctx context.Context, kind string) (*broker, error) {
-		addrs, err := process.FreeAddresses(3)
+		addrs, _, err := testport.Reserve(3)
 		if err != nil {
 			return nil, err
 		}

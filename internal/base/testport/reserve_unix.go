@@ -3,63 +3,73 @@
 package testport
 
 import (
-	"context"
-	"fmt"
-	"net"
-	"net/netip"
-	"os"
+	"math/rand/v2"
+	"runtime"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
-// Reserve binds a free loopback port without listening on it. Until release is called, the kernel does not assign the
-// port to another socket. Connections to it fail with ECONNREFUSED except while a listener from [Listen] is open.
-func Reserve() (address string, release func(), err error) {
-	syscall.ForkLock.RLock() // macOS has no SOCK_CLOEXEC, so prevent fork until close-on-exec is set.
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
+// lockPort uses the TCP ports from firstPort and the next portCount UDP ports. All are below macOS's ephemeral range.
+const firstPort, portCount = 20_000, 10_000
+
+func reservePort() (port int, release func(), err error) {
+	// Prevent a fork, because the child process would inherit a socket that is not yet marked close-on-exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	if runtime.GOOS == "linux" {
+		return holdPort()
+	}
+	return lockPort()
+}
+
+// holdPort binds an ephemeral port without listening on it. Linux never assigns a bound port by itself. It lets a
+// server bind that port explicitly if both sockets have SO_REUSEADDR.
+func holdPort() (port int, release func(), err error) {
+	fd, release, err := bind(syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return 0, nil, err
+	}
+	address, err := syscall.Getsockname(fd)
 	if err == nil {
-		unix.CloseOnExec(fd)
+		err = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)
 	}
-	syscall.ForkLock.RUnlock()
-	if err != nil {
-		return "", nil, os.NewSyscallError("socket", err)
-	}
-	release = func() { _ = unix.Close(fd) }
-	if err := sharePort(fd); err != nil {
-		release()
-		return "", nil, err
-	}
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		release()
-		return "", nil, os.NewSyscallError("bind", err)
-	}
-	bound, err := unix.Getsockname(fd)
 	if err != nil {
 		release()
-		return "", nil, os.NewSyscallError("getsockname", err)
+		return 0, nil, err
 	}
-	inet, ok := bound.(*unix.SockaddrInet4)
-	if !ok {
-		release()
-		return "", nil, fmt.Errorf("unexpected socket address type %T", bound)
-	}
-	return netip.AddrPortFrom(netip.AddrFrom4(inet.Addr), uint16(inet.Port)).String(), release, nil
+	return address.(*syscall.SockaddrInet4).Port, release, nil
 }
 
-// Listen listens on an address that [Reserve] has returned. It has the signature of [net.ListenConfig.Listen].
-func Listen(ctx context.Context, network, address string) (net.Listener, error) {
-	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
-		var failed error
-		if err := c.Control(func(fd uintptr) { failed = sharePort(int(fd)) }); err != nil {
-			return err
+// lockPort is for systems on which a server cannot share a bound port. It picks an unused port that the kernel never
+// assigns by itself. A UDP socket on a corresponding port is the lock that excludes other reservations.
+func lockPort() (port int, release func(), err error) {
+	for range 1000 {
+		port = firstPort + rand.IntN(portCount)
+		_, release, err = bind(syscall.SOCK_DGRAM, port+portCount)
+		if err != nil {
+			continue
 		}
-		return failed
-	}}
-	return lc.Listen(ctx, network, address)
+		var closeProbe func()
+		_, closeProbe, err = bind(syscall.SOCK_STREAM, port)
+		if err == nil {
+			closeProbe()
+			return port, release, nil
+		}
+		release()
+	}
+	return 0, nil, err
 }
 
-// sharePort sets SO_REUSEPORT, which lets sockets of the same user bind the same port.
-func sharePort(fd int) error {
-	return os.NewSyscallError("setsockopt", unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1))
+// bind returns a socket of the given type that is bound to a loopback port, and a function that closes it.
+func bind(socketType, port int) (fd int, closeSocket func(), err error) {
+	fd, err = syscall.Socket(syscall.AF_INET, socketType, 0)
+	if err != nil {
+		return 0, nil, err
+	}
+	syscall.CloseOnExec(fd)
+	closeSocket = func() { _ = syscall.Close(fd) }
+	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port}); err != nil {
+		closeSocket()
+		return 0, nil, err
+	}
+	return fd, closeSocket, nil
 }

@@ -84,11 +84,7 @@ func wantError(t *testing.T, err error, want string) {
 
 func TestErrorsOfEndpointsHaveHints(t *testing.T) {
 	isolate(t, "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY="+secret, "AZURE_STORAGE_SAS_TOKEN=sig="+secret)
-	closed, release, err := testport.Reserve()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(release)
+	closed := testport.Address(t)
 	ignoreRange := func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 		fmt.Fprint(w, "the whole object")

@@ -12,11 +12,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/servicetest"
 	"moldau.dev/moldau/internal/sql/process"
-	"moldau.dev/moldau/test/harness/moldau"
 )
 
 func TestMain(m *testing.M) {
@@ -125,11 +125,7 @@ func TestReadOnlyNodeRejectsChanges(t *testing.T) {
 }
 
 func TestLoginsPermissionsAndMasksApplyToBothProtocols(t *testing.T) {
-	addresses, err := moldau.FreeAddresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	postgres := addresses[0]
+	postgres := testport.Address(t)
 	node := startNodes(t, 1,
 		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:SASL_PLAINTEXT",

@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -45,8 +46,7 @@ func start(t *testing.T, overrides ...string) *node {
 		t.Skip("requires Node.js and a browser; run it with make console-test or make console-bench")
 	}
 	n := &node{T: t}
-	ports, err := moldau.FreeAddresses(4)
-	must.OK(n.T, err)
+	ports := testport.Addresses(t, 4)
 	n.kafka, n.http = ports[0], ports[1]
 	p, err := moldau.Start(t.Context(), moldau.Options{Binary: *binary, Dir: t.TempDir(), Overrides: append([]string{
 		fmt.Sprintf("listeners=PLAINTEXT://%s,PEOPLE://%s,CONTROLLER://%s", n.kafka, ports[2], ports[3]),

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -38,10 +39,7 @@ func startCluster(t *testing.T, overrides ...string) *cluster {
 
 func startClusterOf(t *testing.T, binary string, overrides ...string) *cluster {
 	t.Helper()
-	addresses, err := moldau.FreeAddresses(2 * clusterSize)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addresses := testport.Addresses(t, 2*clusterSize)
 	c := &cluster{t: t, binary: binary, overrides: overrides, addresses: addresses}
 	c.nodes = make([]*moldau.Process, clusterSize)
 	for i := range clusterSize {

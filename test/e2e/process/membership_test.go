@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -34,11 +35,7 @@ type operator struct {
 func newOperator(t *testing.T, addresses int) *operator {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	o := &operator{t: t, ctx: ctx}
-	var err error
-	o.addresses, err = moldau.FreeAddresses(addresses)
-	must.OK(o.t, err)
-	return o
+	return &operator{t: t, ctx: ctx, addresses: testport.Addresses(t, addresses)}
 }
 
 func (o *operator) command(dir, line string) *exec.Cmd {

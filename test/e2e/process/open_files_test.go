@@ -12,16 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
 // When idle connections exhaust the file descriptor limit, the node must still accept clients and health checks.
 func TestIdleConnectionsDoNotExhaustFileDescriptors(t *testing.T) {
-	addresses, err := moldau.FreeAddresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	web := addresses[0]
+	web := testport.Address(t)
 	cmd := exec.Command("sh", "-c", `ulimit -n 256 && exec "$0" "$@"`, binary, "start", "-o", "log.dirs="+t.TempDir(),
 		"-o", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "-o",
 		"controller.quorum.bootstrap.servers=127.0.0.1:0", "-o", "moldau.http.listener="+web)

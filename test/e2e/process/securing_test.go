@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/history"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -110,8 +111,7 @@ func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 	_, section, _ := strings.Cut(string(page), "\n## Secure a running cluster without downtime\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	w.blocks = regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(section, -1)
-	w.addresses, err = moldau.FreeAddresses(5 * clusterSize)
-	w.must(err)
+	w.addresses = testport.Addresses(t, 5*clusterSize)
 	pairs := []string{"/etc/moldau/tls", filepath.Join(w.dir, "certs"), "/var/log/moldau", w.dir}
 	for i, name := range nodeNames {
 		for port := 9092; port <= 9096; port++ {

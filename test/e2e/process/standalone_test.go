@@ -10,14 +10,12 @@ import (
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
 func TestStandaloneRESTProxyWorksIfDefaultPortIsInUse(t *testing.T) {
-	addresses, err := moldau.FreeAddresses(2)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addresses := testport.Addresses(t, 2)
 	taken, listenErr := net.Listen("tcp", "127.0.0.1:8082")
 	node, err := moldau.Start(t.Context(), moldau.Options{
 		Binary:    binary,

@@ -10,16 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"moldau.dev/moldau/test/harness/moldau"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/pty"
 )
 
 func TestStartOnTerminalPrintsSummaryAndWarnings(t *testing.T) {
 	t.Parallel()
-	addresses, err := moldau.FreeAddresses(3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addresses := testport.Addresses(t, 3)
 	screen, terminal := pty.Open(t)
 	cmd := exec.CommandContext(t.Context(), binary, "start", "--color", "never", "-o", "log.dirs="+t.TempDir(),
 		"-o", fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s", addresses[0], addresses[1]),

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -54,7 +55,7 @@ func newFixture(t *testing.T) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Minute)
 	t.Cleanup(cancel)
 	f := &fixture{t, ctx, t.TempDir(), sasltest.Start(t)}
-	address := must.Get(moldau.FreeAddresses(1))[0]
+	address := testport.Address(f)
 	conf := f.write("krb5.conf",
 		"[libdefaults]", "default_realm = EXAMPLE", "udp_preference_limit = 1",
 		"rdns = false", "dns_canonicalize_hostname = false", `qualify_shortname = ""`, "dns_lookup_kdc = false",
@@ -173,7 +174,7 @@ type process struct {
 // nodes.
 func (f *fixture) start(own ...string) []process {
 	nodes := make([]process, len(own))
-	addresses := must.Get(moldau.FreeAddresses(3 * len(own)))
+	addresses := testport.Addresses(f, 3*len(own))
 	for i, address := range addresses {
 		_, port, _ := net.SplitHostPort(address)
 		addresses[i] = "localhost:" + port

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 	"moldau.dev/moldau/test/harness/storeserver"
 )
@@ -34,13 +35,10 @@ type node struct {
 // startNode starts a node with an empty log directory, and waits until it is ready.
 func startNode(ctx context.Context, t *testing.T, overrides ...string) node {
 	t.Helper()
-	http, err := moldau.FreeAddresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	http := testport.Address(t)
 	dir := t.TempDir()
 	p, err := moldau.Start(ctx, moldau.Options{Binary: binary, Dir: dir, Overrides: append(overrides,
-		"moldau.http.listener="+http[0], "moldau.registry.listener=", "moldau.rest.listener=")})
+		"moldau.http.listener="+http, "moldau.registry.listener=", "moldau.rest.listener=")})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/history"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -57,14 +58,11 @@ type killTest struct {
 // because recovery must tolerate being interrupted.
 func TestKilledBrokerLosesNoAcknowledgedData(t *testing.T) {
 	t.Logf("seed %d", *seed)
-	addresses, err := moldau.FreeAddresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	address := testport.Address(t)
 	k := &killTest{
 		t:        t,
 		expected: newExpectedState(),
-		addr:     addresses[0],
+		addr:     address,
 		options:  moldau.Options{Binary: binary, Dir: t.TempDir()},
 	}
 	for i, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.ZstdCompression()} {

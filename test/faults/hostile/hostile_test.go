@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -100,13 +101,11 @@ type harness struct {
 // TestHostileClientsDoNotHarmOthers runs all attacks against one node and checks their effects.
 func TestHostileClientsDoNotHarmOthers(t *testing.T) {
 	t.Logf("seed %d", *seed)
-	addresses, err := moldau.FreeAddresses(3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addresses := testport.Addresses(t, 3)
 	s := &harness{t: t, http: addresses[2]}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+	var err error
 	s.process, err = moldau.Start(ctx, moldau.Options{Binary: program, Dir: t.TempDir(), Overrides: append([]string{
 		"listeners=PLAINTEXT://" + addresses[0] + ",CONTROLLER://" + addresses[1], "moldau.http.listener=" + s.http,
 	}, settings...)})

@@ -17,6 +17,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client/browse"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -32,18 +34,14 @@ const (
 // TestHostileHTTPClientsDoNotHarmKafkaClients runs one attack after another against the REST proxy, while a Kafka
 // client must produce and consume every record. With -v, it logs that client's latency.
 func TestHostileHTTPClientsDoNotHarmKafkaClients(t *testing.T) {
-	addresses, err := moldau.FreeAddresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &harness{t: t, http: addresses[0]}
-	if s.process, err = moldau.Start(t.Context(), moldau.Options{Binary: program, Dir: t.TempDir(), Overrides: []string{
+	s := &harness{t: t, http: testport.Address(t)}
+	var err error
+	s.process, err = moldau.Start(t.Context(), moldau.Options{Binary: program, Dir: t.TempDir(), Overrides: []string{
 		"moldau.http.listener=" + s.http, "moldau.registry.listener=", "moldau.rest.listener=",
 		"moldau.connect.listener=", "moldau.sql.listener=",
 		"message.max.bytes=104000000",
-	}}); err != nil {
-		t.Fatal(err)
-	}
+	}})
+	must.OK(t, err)
 	t.Cleanup(s.process.Kill)
 	s.createTopics(t.Context())
 	s.fillForBrowsers()

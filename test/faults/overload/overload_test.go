@@ -20,6 +20,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -109,8 +110,7 @@ func (w logWatcher) Write(line []byte) (int, error) {
 }
 
 func startCluster(t *testing.T, c *counters) []*moldau.Process {
-	addresses, err := moldau.FreeAddresses(2 * nodes)
-	must.OK(t, err)
+	addresses := testport.Addresses(t, 2*nodes)
 	var voters []string
 	for i := range nodes {
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addresses[nodes+i]))

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -24,12 +26,8 @@ type node struct {
 }
 
 // startNode starts a node with the given data directory.
-func startNode(dir string) (*node, error) {
-	addresses, err := moldau.FreeAddresses(2)
-	if err != nil {
-		return nil, err
-	}
-	n := &node{addr: addresses[0], http: addresses[1]}
+func startNode(t *testing.T, dir string) (*node, error) {
+	n := &node{addr: testport.Address(t), http: testport.Address(t)}
 	n.options = moldau.Options{Binary: binary, Dir: dir, Log: io.Discard, Overrides: []string{
 		"listeners=PLAINTEXT://" + n.addr + ",CONTROLLER://127.0.0.1:0", "moldau.http.listener=" + n.http,
 		"offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=300", "group.min.session.timeout.ms=1000",

@@ -74,7 +74,7 @@ func TestSoakHasNoDataLossOrLeaks(t *testing.T) {
 		deletions:  newDeletions(),
 	}
 	var err error
-	if s.node, err = startNode(dir); err != nil {
+	if s.node, err = startNode(t, dir); err != nil {
 		t.Fatal(err)
 	}
 	defer s.node.kill()

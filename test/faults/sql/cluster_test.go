@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -41,8 +42,7 @@ type node struct {
 }
 
 func startCluster(t *testing.T) *cluster {
-	controllers, err := moldau.FreeAddresses(voters)
-	must.OK(t, err)
+	controllers := testport.Addresses(t, voters)
 	c := &cluster{t: t, controllers: controllers}
 	for range voters {
 		c.add()
@@ -53,8 +53,7 @@ func startCluster(t *testing.T) *cluster {
 
 // add launches a new node. "go test -artifacts" keeps its log.
 func (c *cluster) add() *node {
-	addresses, err := moldau.FreeAddresses(2)
-	must.OK(c.t, err)
+	addresses := testport.Addresses(c.t, 2)
 	n := &node{id: len(c.nodes) + 1, address: addresses[0], sql: moldau.NewSQL(addresses[1])}
 	log, err := os.Create(filepath.Join(c.t.ArtifactDir(), fmt.Sprintf("node-%d.log", n.id)))
 	must.OK(c.t, err)

@@ -4,12 +4,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/testport"
 )
 
 // Options configure a node. By default the node is a combined broker and controller in a single-node cluster.
@@ -46,17 +47,18 @@ type Node struct {
 // NodeID is the default node.id of a Node.
 const NodeID = 1
 
-// NewNode picks free ports and writes the node's configuration files. It does not start the node.
+// NewNode reserves ports until this process exits, and writes the node's configuration files. It does not start the
+// node.
 func (i *Install) NewNode(o Options) (*Node, error) {
-	ports, err := freePorts(2)
+	addresses, _, err := testport.Reserve(2)
 	if err != nil {
 		return nil, err
 	}
 	n := &Node{
 		install:    i,
 		opts:       o,
-		addr:       fmt.Sprintf("localhost:%d", ports[0]),
-		controller: fmt.Sprintf("localhost:%d", ports[1]),
+		addr:       strings.Replace(addresses[0], "127.0.0.1", "localhost", 1),
+		controller: strings.Replace(addresses[1], "127.0.0.1", "localhost", 1),
 		file:       filepath.Join(o.WorkDir, "server.properties"),
 		log4j:      filepath.Join(o.WorkDir, "log4j2.properties"),
 	}
@@ -156,18 +158,4 @@ func (n *Node) Format(ctx context.Context, clusterID, release string) error {
 	}
 	_, _, err := n.install.RunTool(ctx, StorageTool, args...)
 	return err
-}
-
-// freePorts returns n unused TCP ports of the loopback interface.
-func freePorts(n int) ([]int, error) {
-	var ports []int
-	for range n {
-		l, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", "localhost:0")
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = l.Close() }() // Keep all listeners open until the end, so that the ports are distinct.
-		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
-	}
-	return ports, nil
 }

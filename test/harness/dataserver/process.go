@@ -35,16 +35,8 @@ func Program(t TB, path string) string {
 	return program
 }
 
-// FreeAddress returns a loopback address that nothing listens on.
-func FreeAddress(t TB) string {
-	t.Helper()
-	address, release, err := testport.Reserve()
-	if err != nil {
-		t.Fatal(err)
-	}
-	release() // The servers cannot share a reserved port.
-	return address
-}
+// FreeAddress returns a loopback address that is reserved until the test ends.
+func FreeAddress(t TB) string { return testport.Address(t) }
 
 // Dir returns a temporary directory that a server may write to.
 func Dir(t TB) string {

@@ -53,7 +53,7 @@ func (s *Server) Setenv(t testing.TB) {
 // StartMinIO starts an S3 server in the region us-east-1.
 func StartMinIO(t testing.TB) *Server {
 	t.Helper()
-	address := freeAddress(t)
+	address := testport.Address(t)
 	s := &Server{
 		Endpoint: "http://" + address, root: "s3://" + Bucket,
 		Env: []string{"AWS_ACCESS_KEY_ID=" + User, "AWS_SECRET_ACCESS_KEY=" + Secret, "AWS_REGION=us-east-1"},
@@ -77,7 +77,7 @@ func StartMinIO(t testing.TB) *Server {
 // StartAzurite starts a server for Azure Blob Storage.
 func StartAzurite(t testing.TB) *Server {
 	t.Helper()
-	address := freeAddress(t)
+	address := testport.Address(t)
 	host, port, _ := net.SplitHostPort(address)
 	s := &Server{
 		Endpoint: "http://" + address + "/" + User, root: "azure://" + User + "/" + Bucket,
@@ -98,16 +98,6 @@ func StartAzurite(t testing.TB) *Server {
 		t.Fatal(err)
 	}
 	return s
-}
-
-func freeAddress(t testing.TB) string {
-	t.Helper()
-	address, release, err := testport.Reserve()
-	if err != nil {
-		t.Fatal(err)
-	}
-	release() // The servers cannot share a reserved port.
-	return address
 }
 
 // start runs a server, and waits until it responds to readyURL with a status below 500.

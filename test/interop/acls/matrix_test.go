@@ -20,12 +20,12 @@ import (
 
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/test/harness/apachekafka"
-	"moldau.dev/moldau/test/harness/moldau"
 )
 
 func TestMoldauEnforcesACLsLikeApacheKafka(t *testing.T) {
@@ -62,8 +62,7 @@ func TestApacheKafkaAuthorizationMatrix(t *testing.T) {
 		t.Skip(err)
 	}
 	must.OK(t, err)
-	addresses, err := moldau.FreeAddresses(4)
-	must.OK(t, err)
+	addresses := testport.Addresses(t, 4)
 	n := newNode(t, addresses)
 	kafka, err := install.NewNode(apachekafka.Options{
 		LogDirs:    []string{t.TempDir()},

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/cli/clitest"
 	"moldau.dev/moldau/test/harness/apachekafka"
-	"moldau.dev/moldau/test/harness/moldau"
 )
 
 // TestClusterCommandsOnApacheKafka runs the three-node test scripts of package cli against three Apache Kafka nodes.
@@ -49,10 +49,7 @@ type kafkaCluster struct {
 func newKafkaCluster(t *testing.T, install *apachekafka.Install) *kafkaCluster {
 	t.Helper()
 	const size = 3
-	ports, err := moldau.FreeAddresses(2 * size)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ports := testport.Addresses(t, 2*size)
 	var voters []string
 	for i := range size {
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, ports[size+i]))

@@ -174,12 +174,6 @@ func (s fixture) file(lines ...string) string {
 	return path
 }
 
-func (s fixture) freeAddress() string {
-	addresses, err := moldau.FreeAddresses(1)
-	must.OK(s.T, err)
-	return addresses[0]
-}
-
 func (s fixture) client(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(s.Addr(), ",")...),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))...)

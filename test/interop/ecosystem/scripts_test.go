@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 )
 
 // testStreamsWordCount runs a Kafka Streams word count through a crash while input keeps arriving. Each instance starts
@@ -168,7 +169,7 @@ func crashAndRecover(output *counter, state string, start func() (kill func())) 
 func testConnect(s fixture) {
 	s.createTopics("numbers")
 	const converter = "org.apache.kafka.connect.storage.StringConverter"
-	address := s.freeAddress()
+	address := testport.Address(s)
 	numbers := s.newCounter("numbers")
 	created := false
 	properties := s.file("bootstrap.servers="+s.Addr(), "group.id=connect", "listeners=http://"+address,
@@ -193,7 +194,7 @@ func testConnect(s fixture) {
 
 // testSchemaRegistry checks that a restarted registry restores the same state from its compacted topic.
 func testSchemaRegistry(s fixture) {
-	address := s.freeAddress()
+	address := testport.Address(s)
 	launch := func() (kill func()) {
 		if *registry == "" {
 			return s.launch(*binary, "registry", "--brokers", s.Addr(), "--listen", address)

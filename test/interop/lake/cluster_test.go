@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -48,8 +49,7 @@ func startCluster(t *testing.T, size int, overrides ...string) *cluster {
 // startClusterWith is like startCluster, and also sets environment variables.
 func startClusterWith(t *testing.T, size int, environ []string, overrides ...string) *cluster {
 	t.Helper()
-	addresses, err := moldau.FreeAddresses(4 * size)
-	must.OK(t, err)
+	addresses := testport.Addresses(t, 4*size)
 	brokers, controllers, web, registries := addresses[:size], addresses[size:], addresses[2*size:], addresses[3*size:]
 	c := &cluster{
 		t: t, brokers: brokers, nodes: make([]*moldau.Process, size), store: t.TempDir(),

@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/test/harness/apachekafka"
@@ -75,8 +76,7 @@ func newCluster(t *testing.T, quorum quorumKind, properties map[string]string, r
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
 	c := &cluster{t: t, ctx: ctx, kafka: install, release: "4.4", began: time.Now()}
-	addresses, err := moldau.FreeAddresses(2 * len(roles))
-	check(t, err, "find ports")
+	addresses := testport.Addresses(t, 2*len(roles))
 	var controllers []string
 	for i, role := range roles {
 		voter := fmt.Sprintf("%d@%s", i+1, addresses[2*i+1])

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/apachekafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -89,14 +90,13 @@ func kafkaController(ctx context.Context, t *testing.T) controller {
 }
 
 func moldauController(_ context.Context, t *testing.T) controller {
-	addresses, err := moldau.FreeAddresses(1)
-	check(t, err, "find a port")
+	address := testport.Address(t)
 	options := moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
-		"process.roles=controller", "listeners=CONTROLLER://" + addresses[0],
-		"controller.quorum.bootstrap.servers=" + addresses[0],
+		"process.roles=controller", "listeners=CONTROLLER://" + address,
+		"controller.quorum.bootstrap.servers=" + address,
 		snapshotsEvery + "=2000",
 	}}
-	return controller{addresses[0], 0, func(ctx context.Context) (func(context.Context) error, error) {
+	return controller{address, 0, func(ctx context.Context) (func(context.Context) error, error) {
 		p, err := moldau.Start(ctx, options)
 		if err != nil {
 			return nil, err
@@ -111,20 +111,20 @@ func TestBrokerSurvivesRestartsAndControllerOutage(t *testing.T) {
 }
 
 func testRestartsAndOutage(ctx context.Context, t *testing.T, c controller) {
-	addresses, err := moldau.FreeAddresses(1)
-	check(t, err, "find a port")
+	address := testport.Address(t)
 	f := &fixture{
 		t:          t,
 		ctx:        ctx,
 		controller: c,
-		addr:       addresses[0],
+		addr:       address,
 		options: moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
-			"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + addresses[0],
+			"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + address,
 			"controller.quorum.bootstrap.servers=" + c.addr,
 			// Use replication factor 1 for __consumer_offsets, because the cluster has only one broker.
 			"offsets.topic.num.partitions=4", "offsets.topic.replication.factor=1",
 		}},
 	}
+	var err error
 	f.stopController, err = c.start(ctx)
 	check(t, err, "start the controller")
 	f.startBroker()

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -24,8 +25,7 @@ func replicate(ctx context.Context, t *testing.T, c controller) {
 	stop, err := c.start(ctx)
 	check(t, err, "start the controller")
 	defer func() { check(t, stop(ctx), "stop the controller") }()
-	addresses, err := moldau.FreeAddresses(all)
-	check(t, err, "find ports")
+	addresses := testport.Addresses(t, all)
 	var nodes [all]*moldau.Process
 	var options [all]moldau.Options
 	start := func(i int) {

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -39,8 +40,7 @@ type cluster struct {
 func startCluster(t *testing.T, settings ...string) *cluster {
 	t.Helper()
 	requireJava(t)
-	addresses, err := moldau.FreeAddresses(2 * nodeCount)
-	must.OK(t, err)
+	addresses := testport.Addresses(t, 2*nodeCount)
 	c := &cluster{
 		dir:         t.TempDir(),
 		id:          kafka.NewUUID().String(),

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/apachekafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -13,11 +14,8 @@ import (
 func TestStandaloneProcessRunsOnApacheKafka(t *testing.T) {
 	t.Parallel()
 	kafka := startApacheKafka(t)
-	addresses, err := moldau.FreeAddresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command(binary, "sql", "serve", "-b", kafka, "--listen", addresses[0])
+	address := testport.Address(t)
+	cmd := exec.Command(binary, "sql", "serve", "-b", kafka, "--listen", address)
 	cmd.Dir = t.TempDir()
 	process, err := moldau.Run(cmd, nil)
 	if err != nil {
@@ -25,7 +23,7 @@ func TestStandaloneProcessRunsOnApacheKafka(t *testing.T) {
 	}
 	stopAtCleanup(t, process)
 
-	n := node{rest: addresses[0]}
+	n := node{rest: address}
 	awaitResponse(t, n.rest+"/ksql", "SHOW STREAMS", `"streams"`)
 	n.execute(t, `
 		CREATE STREAM s (item STRING, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO', PARTITIONS=2);

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -25,10 +26,7 @@ type node struct{ rest, postgres, http string }
 
 func startNode(t *testing.T) node {
 	t.Helper()
-	addresses, err := moldau.FreeAddresses(3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addresses := testport.Addresses(t, 3)
 	n := node{rest: addresses[0], postgres: addresses[1], http: addresses[2]}
 	process, err := moldau.Start(t.Context(), moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
 		"moldau.sql.listener=" + n.rest, "moldau.sql.postgres.listener=" + n.postgres, "moldau.sql.nice=0",

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -20,10 +21,7 @@ const plainLogin = "org.apache.kafka.common.security.plain.PlainLoginModule requ
 
 func TestStandaloneProcessesShareQueriesAndCheckPermissions(t *testing.T) {
 	t.Parallel()
-	addresses, err := moldau.FreeAddresses(3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addresses := testport.Addresses(t, 3)
 	kafka, first, second := addresses[0], addresses[1], addresses[2]
 	broker, err := moldau.Start(t.Context(), moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
 		"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0,SASL_PLAINTEXT://" + kafka,

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -61,8 +61,7 @@ type wordCount struct {
 func newWordCount(t *testing.T, b broker) *wordCount {
 	d := newDeployment(t, b, "word-count", []string{"lines"}, []string{"word-counts", "initial-counts"})
 	w := &wordCount{deployment: d}
-	addresses, err := moldau.FreeAddresses(len(w.programs))
-	must.OK(t, err)
+	addresses := testport.Addresses(t, len(w.programs))
 	for i := range w.programs {
 		w.programs[i] = program{StateDir: t.TempDir(), StandbyReplicas: 1, HTTP: addresses[i]}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/dataserver"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -41,7 +42,7 @@ func (p *pipeline) proxy(server string) string {
 
 // startNodes starts the cluster, and does not wait until it is ready.
 func (p *pipeline) startNodes() {
-	addrs := must.Get(moldau.FreeAddresses(3 * nodeCount))
+	addrs := testport.Addresses(p.t, 3*nodeCount)
 	brokers, controllers, workers := addrs[:nodeCount], addrs[nodeCount:2*nodeCount], addrs[2*nodeCount:]
 	var voters []string
 	for i, addr := range controllers {

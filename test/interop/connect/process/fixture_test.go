@@ -19,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/connectworker"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/process"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -68,7 +69,7 @@ func (s *server) metrics() string {
 }
 
 func startNode(t *testing.T, dir string, settings ...string) *server {
-	ports := must.Get(moldau.FreeAddresses(2))
+	ports := testport.Addresses(t, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	node := must.Get(moldau.Start(ctx, moldau.Options{Binary: binary, Dir: dir, Overrides: append([]string{
@@ -83,7 +84,7 @@ func startNode(t *testing.T, dir string, settings ...string) *server {
 
 // startWorker starts a standalone worker with a command, to which it appends the properties file.
 func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string) *server {
-	url := "http://" + must.Get(moldau.FreeAddresses(1))[0]
+	url := "http://" + testport.Address(t)
 	if strings.Contains(fmt.Sprint(settings), "listeners.https.") {
 		url = strings.Replace(url, "http", "https", 1)
 	}

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/connect/api"
-	"moldau.dev/moldau/test/harness/moldau"
 )
 
 const secret = "correct-horse-battery"
@@ -147,7 +147,7 @@ func TestTasksOfKilledWorkerMove(t *testing.T) {
 
 func TestOtherNodesWakeAndTakeTasks(t *testing.T) {
 	t.Parallel()
-	p, ports := pipeline{dir: t.TempDir()}, must.Get(moldau.FreeAddresses(3))
+	p, ports := pipeline{dir: t.TempDir()}, testport.Addresses(t, 3)
 	shared := []string{"moldau.connect.allowed.paths=" + p.dir, "controller.quorum.bootstrap.servers=" + ports[0]}
 	first := startNode(t, t.TempDir(), append(shared, "listeners=PLAINTEXT://"+ports[1]+",CONTROLLER://"+ports[0])...)
 	second := startNode(t, t.TempDir(),

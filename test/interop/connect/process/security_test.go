@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/connect/api"
-	"moldau.dev/moldau/test/harness/moldau"
 )
 
 // secureCluster is a node with SASL and ACLs. The user admin is a super user and logs in with PLAIN.
@@ -31,7 +31,7 @@ type secureCluster struct {
 func startSecureCluster(t *testing.T, settings ...string) *secureCluster {
 	const plain = `org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="` +
 		secret + `"`
-	ports := must.Get(moldau.FreeAddresses(2))
+	ports := testport.Addresses(t, 2)
 	node := startNode(t, t.TempDir(), append(
 		settings,
 		"listeners=SASL_PLAINTEXT://"+ports[0]+",CONTROLLER://"+ports[1],
@@ -162,7 +162,7 @@ func TestConnectorCannotForgeTheMetadataOfTieredStorage(t *testing.T) {
 
 func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 	t.Parallel()
-	cluster, address := startSecureCluster(t), must.Get(moldau.FreeAddresses(1))[0]
+	cluster, address := startSecureCluster(t), testport.Address(t)
 	cluster.run("users create device")
 	cluster.run("topics create sensors")
 	cluster.run("acls allow User:device write --topic sensors")
@@ -203,7 +203,7 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 
 func TestWorkersWithCertificates(t *testing.T) {
 	t.Parallel()
-	certs, ports := t.TempDir(), must.Get(moldau.FreeAddresses(3))
+	certs, ports := t.TempDir(), testport.Addresses(t, 3)
 	must.Get(exec.Command(binary, "certs", "node", "localhost", "127.0.0.1", "--dir", certs).Output())
 	stores := strings.Fields(string(must.Get(os.ReadFile(filepath.Join(certs, "localhost.properties")))))
 	inNode, standalone := pipeline{dir: t.TempDir()}, pipeline{dir: t.TempDir()}

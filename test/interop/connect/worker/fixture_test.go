@@ -25,6 +25,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/files"
 	"moldau.dev/moldau/internal/connect/connectors/mirror"
@@ -34,7 +35,6 @@ import (
 	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/test/harness/apachekafka"
-	"moldau.dev/moldau/test/harness/moldau"
 )
 
 var jars = flag.String("jars", "", "the directory with the jars of pom.xml")
@@ -109,9 +109,7 @@ type server struct {
 }
 
 func (b *broker) startJava(t *testing.T, group string) *server {
-	addresses, err := moldau.FreeAddresses(1)
-	must.OK(t, err)
-	s := &server{url: "http://" + addresses[0]}
+	s := &server{url: "http://" + testport.Address(t)}
 	properties := b.properties(group)
 	properties["listeners"] = s.url
 	var text strings.Builder
