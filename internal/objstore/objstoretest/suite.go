@@ -16,6 +16,7 @@ import (
 	"testing/iotest"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/objstore"
 )
 
@@ -45,9 +46,7 @@ func Content(seed byte, size int) []byte {
 // Create creates an object, and ends the test if that fails.
 func Create(t *testing.T, s objstore.Store, key string, data []byte) {
 	t.Helper()
-	if err := s.Create(t.Context(), key, bytes.NewReader(data), int64(len(data))); err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, s.Create(t.Context(), key, bytes.NewReader(data), int64(len(data))))
 }
 
 // Keys returns the sorted keys that begin with prefix, and ends the test if the listing fails.
@@ -55,9 +54,7 @@ func Keys(t *testing.T, s objstore.Store, prefix string) []string {
 	t.Helper()
 	var keys []string
 	for o, err := range s.List(t.Context(), prefix) {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.OK(t, err)
 		keys = append(keys, o.Key)
 	}
 	slices.Sort(keys)
@@ -108,9 +105,7 @@ func testUnknownSize(t *testing.T, s objstore.Store, size int) {
 		t.Errorf("Create = %v, want the error of the source", err)
 	}
 	wantMissing(t, s, "a")
-	if err := s.Create(t.Context(), "a", bytes.NewReader(data), objstore.UnknownSize); err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, s.Create(t.Context(), "a", bytes.NewReader(data), objstore.UnknownSize))
 	WantContent(t, s, "a", data)
 }
 
@@ -173,9 +168,7 @@ func testRanges(t *testing.T, s objstore.Store) {
 
 func testReplace(t *testing.T, s objstore.Store) {
 	for _, content := range []string{"first", "", "third"} {
-		if err := s.Replace(t.Context(), "a/marker", []byte(content)); err != nil {
-			t.Fatal(err)
-		}
+		must.OK(t, s.Replace(t.Context(), "a/marker", []byte(content)))
 		WantContent(t, s, "a/marker", []byte(content))
 	}
 }

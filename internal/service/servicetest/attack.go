@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
 )
@@ -88,9 +89,7 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 func Listen(t testing.TB, server *service.Server, handler http.Handler, from string) string {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	server.Serve(spoofingListener{l, &net.TCPAddr{IP: net.ParseIP(from)}}, handler)
 	return l.Addr().String()
 }
@@ -99,9 +98,7 @@ func Listen(t testing.TB, server *service.Server, handler http.Handler, from str
 func Send(t testing.TB, address, text string) net.Conn {
 	t.Helper()
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	_, _ = io.WriteString(conn, text) // Ignore a write error, because the server may close the connection at any time.
 	return conn

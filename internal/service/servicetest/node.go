@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/service"
@@ -40,9 +41,7 @@ func Start(t testing.TB, services service.Services, n int, settings ...string) [
 				"moldau.http.listener=127.0.0.1:0", "moldau.registry.listener=127.0.0.1:0",
 				"moldau.rest.listener=127.0.0.1:0",
 			}, settings)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.OK(t, err)
 		node := &Node{
 			Node:     started,
 			Kafka:    started.Addr("PLAINTEXT").String(),

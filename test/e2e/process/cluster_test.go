@@ -4,6 +4,7 @@ package process
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -15,68 +16,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// cluster consists of three processes, each of which is both a broker and a controller. nodes[i] has the node.id i+1.
+// cluster consists of three processes, each of which is both a broker and a controller.
 type cluster struct {
+	*moldau.Cluster
 	t *testing.T
-	// binary and overrides apply to the nodes that are launched from now on.
-	binary    string
-	overrides []string
-	addresses []string // addresses holds the broker listeners, followed by the controller listeners.
-	dirs      []string
-	nodes     []*moldau.Process
 }
 
 const clusterSize = 3
 
+func newCluster(t *testing.T, binary string, overrides ...string) *cluster {
+	return &cluster{moldau.NewCluster(t, clusterSize, moldau.Options{Binary: binary, Overrides: overrides}), t}
+}
+
 func startCluster(t *testing.T, overrides ...string) *cluster {
 	t.Helper()
-	return startClusterOf(t, binary, overrides...)
-}
-
-func startClusterOf(t *testing.T, binary string, overrides ...string) *cluster {
-	t.Helper()
-	addresses := testport.Addresses(t, 2*clusterSize)
-	c := &cluster{t: t, binary: binary, overrides: overrides, addresses: addresses}
-	c.nodes = make([]*moldau.Process, clusterSize)
-	for i := range clusterSize {
-		c.dirs = append(c.dirs, t.TempDir())
-		c.launch(i)
-	}
-	for _, p := range c.nodes {
-		await(t, p)
-	}
+	c := newCluster(t, binary, overrides...)
+	c.Start()
 	return c
-}
-
-// launch starts a node without waiting for it to become ready.
-func (c *cluster) launch(i int) {
-	c.t.Helper()
-	c.nodes[i] = c.launchNode(c.dirs[i], fmt.Sprint("node.id=", i+1),
-		"listeners=PLAINTEXT://"+c.addresses[i]+",CONTROLLER://"+c.addresses[clusterSize+i])
-}
-
-// launchNode starts a process with the settings of the cluster and the given settings.
-func (c *cluster) launchNode(dir string, settings ...string) *moldau.Process {
-	c.t.Helper()
-	var voters []string
-	for n, address := range c.addresses[clusterSize:] {
-		voters = append(voters, fmt.Sprintf("%d@%s", n+1, address))
-	}
-	settings = append(settings, "controller.quorum.voters="+strings.Join(voters, ","))
-	p, err := moldau.Launch(moldau.Options{
-		Binary:    c.binary,
-		Dir:       dir,
-		Environ:   []string{"CLUSTER_ID=MoldauTestCluster00001"},
-		Overrides: append(settings, c.overrides...),
-	})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return p
 }
 
 // stop stops all nodes concurrently. If they stopped in sequence, the last node would have no quorum to approve its
@@ -84,7 +44,7 @@ func (c *cluster) launchNode(dir string, settings ...string) *moldau.Process {
 func (c *cluster) stop(ctx context.Context) {
 	c.t.Helper()
 	var stopping sync.WaitGroup
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		stopping.Go(func() {
 			if err := p.Stop(ctx); err != nil {
 				c.t.Errorf("%v\n%s", err, p.Output())
@@ -96,7 +56,7 @@ func (c *cluster) stop(ctx context.Context) {
 
 func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.addresses[:clusterSize]...)}, opts...)...)
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.Brokers...)}, opts...)...)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -137,7 +97,7 @@ func TestClusterSurvivesActiveControllerKill(t *testing.T) {
 	}
 	produce(0)
 	leader := activeController(ctx, t, cl)
-	c.nodes[leader-1].Kill()
+	c.Nodes[leader-1].Kill()
 	began := time.Now()
 	if _, err := admin.CreateTopic(ctx, 1, 1, nil, "after"); err != nil {
 		t.Fatal(err)
@@ -157,8 +117,7 @@ func TestClusterSurvivesActiveControllerKill(t *testing.T) {
 	if next := activeController(ctx, t, cl); next == leader {
 		t.Errorf("the killed node %d is still reported as the active controller", leader)
 	}
-	c.launch(int(leader - 1))
-	await(t, c.nodes[leader-1])
+	c.Nodes[leader-1].Start()
 	c.stop(ctx)
 }
 
@@ -177,19 +136,15 @@ func activeController(ctx context.Context, t *testing.T, cl *kgo.Client) int32 {
 func TestClusterStatusDoesNotHangOnUnresponsiveBroker(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "broker.session.timeout.ms=600000")
-	for _, p := range c.nodes {
-		defer p.Kill()
-	}
-	for began := time.Now(); ; { // Wait until the queried node sees all nodes as up.
-		if out, _ := runCommand(t, c.nodes[2], "cluster", "status"); strings.Count(out, " up ") == clusterSize {
-			break
-		} else if time.Since(began) > time.Minute {
-			t.Fatal(out)
+	must.Eventually(t, "the queried node sees all nodes as up", func() error {
+		if out, _ := runCommand(t, c.Nodes[2].Process, "cluster", "status"); strings.Count(out, " up ") != clusterSize {
+			return errors.New(out)
 		}
-	}
-	c.nodes[0].Signal(syscall.SIGSTOP)
-	c.nodes[1].Kill()
-	out, code := runCommand(t, c.nodes[2], "cluster", "status")
+		return nil
+	})
+	c.Nodes[0].Signal(syscall.SIGSTOP)
+	c.Nodes[1].Kill()
+	out, code := runCommand(t, c.Nodes[2].Process, "cluster", "status")
 	if code != 1 || !strings.Contains(out, "there is no active controller") ||
 		!regexp.MustCompile(`(?m)^ +1 .* unreachable `).MatchString(out) {
 		t.Errorf("exit code %d: %s", code, out)

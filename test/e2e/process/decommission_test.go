@@ -93,7 +93,7 @@ func TestDecommissionUnderLoad(t *testing.T) {
 // runCommand runs a moldau command against the cluster, and returns its output.
 func (c *cluster) runCommand(args ...string) string {
 	c.t.Helper()
-	out, err := exec.CommandContext(c.t.Context(), binary, append(args, "-b", c.addresses[0])...).CombinedOutput()
+	out, err := exec.CommandContext(c.t.Context(), binary, append(args, "-b", c.Brokers[0])...).CombinedOutput()
 	if err != nil {
 		c.t.Fatalf("%q: %v\n%s", args, err, out)
 	}

@@ -168,18 +168,11 @@ func (r *registrars) verify() {
 }
 
 func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
-	o := newOperator(t, 3*clusterSize)
-	c := &cluster{t: t, binary: binary, addresses: o.addresses[clusterSize:]}
-	c.nodes = make([]*moldau.Process, clusterSize)
-	o.addresses = o.addresses[:clusterSize]
-	launch := func(i int) {
-		c.overrides = []string{"moldau.registry.listener=" + o.addresses[i]}
-		c.launch(i)
-		t.Cleanup(c.nodes[i].Kill)
-	}
-	for i := range clusterSize {
-		c.dirs = append(c.dirs, t.TempDir())
-		launch(i)
+	o := newOperator(t, clusterSize)
+	c := newCluster(t, binary)
+	for i, n := range c.Nodes {
+		n.Overrides = append(n.Overrides, "moldau.registry.listener="+o.addresses[i])
+		n.Launch()
 	}
 	client := c.client()
 	// Wait until every node sees all brokers, because the replication factor of _schemas depends on the number of known
@@ -206,16 +199,16 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 			return leader >= 0 && len(p.ISR) == clusterSize
 		})
 		if fault%3 == 0 {
-			c.nodes[leader].Signal(syscall.SIGSTOP)
+			c.Nodes[leader].Signal(syscall.SIGSTOP)
 			// Wait for nine more schemas to be registered. At most eight requests are in flight at a time, so at least
 			// one of the nine was sent after the partition leader was paused.
 			r.awaitMore(9)
-			c.nodes[leader].Signal(syscall.SIGCONT)
+			c.Nodes[leader].Signal(syscall.SIGCONT)
 			continue
 		}
-		c.nodes[leader].Kill()
+		c.Nodes[leader].Kill()
 		r.awaitMore(20)
-		launch(leader)
+		c.Nodes[leader].Launch()
 	}
 	r.awaitMore(20)
 	r.verify()

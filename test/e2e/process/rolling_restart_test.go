@@ -45,20 +45,18 @@ func TestNodesWaitForEachOtherToStop(t *testing.T) {
 	finish := c.startLoad(ctx)
 	first := int(activeController(ctx, t, c.client())) - 1
 	second := (first + 1) % clusterSize
-	c.nodes[first].Signal(syscall.SIGTERM)
-	c.nodes[second].Signal(syscall.SIGTERM)
+	c.Nodes[first].Signal(syscall.SIGTERM)
+	c.Nodes[second].Signal(syscall.SIGTERM)
 	select {
-	case <-c.nodes[first].Exited():
-	case <-c.nodes[second].Exited():
+	case <-c.Nodes[first].Exited():
+	case <-c.Nodes[second].Exited():
 		first, second = second, first
 	}
-	awaitLog(t, c.nodes[second], "Waiting until it is safe to stop")
-	c.launch(first)
-	await(t, c.nodes[first])
-	awaitLog(t, c.nodes[second], "The controller allows this node to stop")
-	<-c.nodes[second].Exited()
-	c.launch(second)
-	await(t, c.nodes[second])
+	awaitLog(t, c.Nodes[second].Process, "Waiting until it is safe to stop")
+	c.Nodes[first].Start()
+	awaitLog(t, c.Nodes[second].Process, "The controller allows this node to stop")
+	<-c.Nodes[second].Exited()
+	c.Nodes[second].Start()
 	finish()
 	c.stop(ctx)
 }
@@ -66,13 +64,13 @@ func TestNodesWaitForEachOtherToStop(t *testing.T) {
 func TestSecondSignalEndsTheWaitToStop(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "moldau.shutdown.wait.ms=600000")
-	if out, code := runCommand(t, c.nodes[0], "cluster", "may-stop", "1", "--wait", "1m"); code != 0 {
+	if out, code := runCommand(t, c.Nodes[0].Process, "cluster", "may-stop", "1", "--wait", "1m"); code != 0 {
 		t.Fatal(out)
 	}
-	c.nodes[1].Signal(syscall.SIGTERM)
-	awaitLog(t, c.nodes[1], "node 1 was allowed to stop")
-	stop(t, c.nodes[1])
-	awaitLog(t, c.nodes[1], "Stopping although it is not safe")
+	c.Nodes[1].Signal(syscall.SIGTERM)
+	awaitLog(t, c.Nodes[1].Process, "node 1 was allowed to stop")
+	stop(t, c.Nodes[1].Process)
+	awaitLog(t, c.Nodes[1].Process, "Stopping although it is not safe")
 }
 
 // awaitLog waits until a process has logged the text.
@@ -135,10 +133,9 @@ func (c *cluster) startLoad(ctx context.Context) (finish func()) {
 func (c *cluster) roll(ctx context.Context) {
 	c.t.Helper()
 	admin := kadm.NewClient(c.client())
-	for i, p := range c.nodes {
-		stop(c.t, p)
-		c.launch(i)
-		await(c.t, c.nodes[i])
+	for _, n := range c.Nodes {
+		stop(c.t, n.Process)
+		n.Start()
 		awaitInSync(ctx, c.t, admin)
 	}
 }

@@ -88,7 +88,7 @@ func (c *cluster) addBroker(id int) *moldau.Process {
 		Dir:    c.t.TempDir(),
 		Overrides: []string{
 			fmt.Sprint("node.id=", id), "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0",
-			"controller.quorum.bootstrap.servers=" + strings.Join(c.addresses[clusterSize:], ","),
+			"controller.quorum.bootstrap.servers=" + strings.Join(c.Controllers, ","),
 		},
 	})
 	if err != nil {

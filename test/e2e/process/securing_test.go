@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -92,16 +91,15 @@ type walkthrough struct {
 	// settings accumulates the properties from the code blocks that have been applied so far. exports accumulates their
 	// shell export lines.
 	settings, exports string
-	// reserved holds open listeners on the ports that each node will need after its first restart, so that no other
-	// process takes those ports in the meantime.
-	reserved [clusterSize][]net.Listener
+	// addresses holds the addresses for the ports 9092 to 9096 of the guide.
+	addresses []string
 }
 
 func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)
 	w := &walkthrough{
-		cluster: &cluster{t: t, binary: binary, nodes: make([]*moldau.Process, clusterSize)},
+		cluster: newCluster(t, binary),
 		ctx:     ctx,
 		dir:     t.TempDir(),
 		quorum:  quorum,
@@ -111,16 +109,11 @@ func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 	_, section, _ := strings.Cut(string(page), "\n## Secure a running cluster without downtime\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	w.blocks = regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(section, -1)
-	w.addresses = testport.Addresses(t, 5*clusterSize)
+	w.addresses = slices.Concat(w.Brokers, w.Controllers, testport.Addresses(t, 3*clusterSize))
 	pairs := []string{"/etc/moldau/tls", filepath.Join(w.dir, "certs"), "/var/log/moldau", w.dir}
 	for i, name := range nodeNames {
 		for port := 9092; port <= 9096; port++ {
 			pairs = append(pairs, fmt.Sprint(name, ".example.com:", port), w.addressesFor(port)[i])
-			if port >= 9094 {
-				l, err := net.Listen("tcp", w.addressesFor(port)[i])
-				w.must(err)
-				w.reserved[i] = append(w.reserved[i], l)
-			}
 		}
 		pairs = append(pairs, name+".example.com", "127.0.0.1")
 		if quorum != fixedQuorum {
@@ -137,8 +130,8 @@ func (w *walkthrough) must(err error) {
 	if err == nil {
 		return
 	}
-	for i, p := range w.nodes {
-		if p != nil {
+	for i, p := range w.Nodes {
+		if p.Process != nil {
 			w.t.Logf("node %d:\n%s", i+1, p.Output())
 		}
 	}
@@ -211,7 +204,7 @@ func (w *walkthrough) begin() {
 		w.must(w.try(format + " " + name + ".properties"))
 		w.start(i)
 	}
-	for _, p := range w.nodes {
+	for _, p := range w.Nodes {
 		w.must(p.Await(w.ctx))
 	}
 }
@@ -221,20 +214,16 @@ func (w *walkthrough) start(i int) {
 	cmd.Env = []string{}
 	p, err := moldau.Run(cmd, nil)
 	w.must(err)
-	w.t.Cleanup(p.Kill)
-	w.nodes[i] = p
+	w.Nodes[i].Process = p
 }
 
 func (w *walkthrough) restartAll() {
 	w.t.Helper()
 	w.configure()
-	for i, p := range w.nodes {
+	for i, p := range w.Nodes {
 		w.must(p.Stop(w.ctx))
-		for _, l := range w.reserved[i] {
-			l.Close()
-		}
 		w.start(i)
-		w.must(w.nodes[i].Await(w.ctx))
+		w.must(w.Nodes[i].Await(w.ctx))
 		w.must(w.try("moldau cluster health --wait 2m"))
 	}
 }

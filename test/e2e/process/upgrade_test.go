@@ -5,7 +5,6 @@ package process
 import (
 	"context"
 	"flag"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,48 +29,42 @@ func TestUpgradeAndRollback(t *testing.T) {
 	// Frequent snapshots make each version read the snapshots of the other one, and not only its log.
 	common := []string{"metadata.log.max.record.bytes.between.snapshots=1024"}
 	current := slices.Concat(common, []string{"moldau.shutdown.wait.ms=30000", "moldau.balancer.delay.ms=3600000"})
-	c := startClusterOf(t, *previous, common...)
+	c := newCluster(t, *previous, common...)
+	c.Start()
 	finish := c.startLoad(ctx)
 
 	t.Log("upgrade")
-	c.binary, c.overrides = binary, current
+	c.Options = moldau.Options{Binary: binary, Overrides: current}
 	c.roll(ctx)
 
 	t.Log("decommission a broker, and let the balancer begin to fill another one")
-	leaving := c.startBroker(4, t.TempDir())
+	leaving := c.NewBroker(4)
+	leaving.Start()
 	c.awaitCommand(ctx, "cluster decommission 4 --yes", "")
-	stop(t, leaving)
+	stop(t, leaving.Process)
 	c.awaitCommand(ctx,
 		"configs set broker default moldau.balancer.delay.ms=0 moldau.balancer.throttle.bytes.per.second=1", "")
-	dir := t.TempDir()
-	added := c.startBroker(5, dir)
+	added := c.NewBroker(5)
+	added.Start()
 	c.awaitCommand(ctx, "cluster balancer status -o json", `"topic": "`+rollingTopic+`"`)
 
 	t.Log("rollback")
-	c.binary, c.overrides = *previous, common
-	stop(t, added)
-	added = c.startBroker(5, dir)
+	c.Options = moldau.Options{Binary: *previous, Overrides: common}
+	stop(t, added.Process)
+	added.Start()
 	c.roll(ctx)
 	// The last release knows no throttle for the balancer's moves, so it completes them.
 	c.awaitCommand(ctx, "partitions status -o json", `^\[\]`)
 	c.awaitCommand(ctx, "cluster nodes", `(?m)^ +5 .* up +\d+ +[1-9]`)
 
 	t.Log("second upgrade")
-	c.binary, c.overrides = binary, current
+	c.Options = moldau.Options{Binary: binary, Overrides: current}
 	c.roll(ctx)
 	c.awaitCommand(ctx, "cluster decommission -o json", `"nodeId": 4,\s+"phase": "complete"`)
 
 	finish()
-	stop(t, added)
+	stop(t, added.Process)
 	c.stop(ctx)
-}
-
-// startBroker starts a node that is only a broker, and waits until it is ready.
-func (c *cluster) startBroker(id int, dir string) *moldau.Process {
-	c.t.Helper()
-	p := c.launchNode(dir, fmt.Sprint("node.id=", id), "process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0")
-	await(c.t, p)
-	return p
 }
 
 // awaitCommand repeats a command of the current binary until it succeeds and its output matches the pattern.
@@ -81,7 +74,7 @@ func (c *cluster) awaitCommand(ctx context.Context, line, pattern string) {
 	defer cancel()
 	want := regexp.MustCompile(pattern)
 	for {
-		out, code := runCommand(c.t, c.nodes[0], strings.Fields(line)...)
+		out, code := runCommand(c.t, c.Nodes[0].Process, strings.Fields(line)...)
 		if code == 0 && want.MatchString(out) {
 			return
 		}

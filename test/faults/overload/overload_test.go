@@ -20,7 +20,6 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -57,10 +56,10 @@ func TestNoLiveBrokerIsFencedWhileTheCPUsAreSaturated(t *testing.T) {
 		t.Skip("runs for a long time; run it with make overload")
 	}
 	var c counters
-	processes := startCluster(t, &c)
+	cluster := startCluster(t, &c)
 	ctx, cancel := context.WithTimeout(t.Context(), *duration)
 	defer cancel()
-	startLoad(ctx, t, processes, &c)
+	startLoad(ctx, t, cluster.Brokers, &c)
 	startBurners(ctx, t)
 
 	began, first := time.Now(), readCPU(t)
@@ -75,7 +74,7 @@ func TestNoLiveBrokerIsFencedWhileTheCPUsAreSaturated(t *testing.T) {
 	}
 	t.Logf("RESULT after %v with %.1f%% of %d CPUs in use: %v", time.Since(began).Round(time.Second),
 		readCPU(t).utilizationSince(first), runtime.NumCPU(), &c)
-	for i, p := range processes {
+	for i, p := range cluster.Nodes {
 		select {
 		case <-p.Exited():
 			t.Errorf("node %d has exited:\n%s", i+1, p.Output())
@@ -109,41 +108,17 @@ func (w logWatcher) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func startCluster(t *testing.T, c *counters) []*moldau.Process {
-	addresses := testport.Addresses(t, 2*nodes)
-	var voters []string
-	for i := range nodes {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addresses[nodes+i]))
+func startCluster(t *testing.T, c *counters) *moldau.Cluster {
+	cluster := moldau.NewCluster(t, nodes, moldau.Options{Binary: *binary})
+	for _, n := range cluster.Nodes {
+		n.Log = logWatcher{t: t, node: n.ID, counters: c}
 	}
-	var processes []*moldau.Process
-	for i := range nodes {
-		p, err := moldau.Launch(moldau.Options{
-			Binary:  *binary,
-			Dir:     t.TempDir(),
-			Log:     logWatcher{t: t, node: i + 1, counters: c},
-			Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-			Overrides: []string{
-				fmt.Sprint("node.id=", i+1),
-				"listeners=PLAINTEXT://" + addresses[i] + ",CONTROLLER://" + addresses[nodes+i],
-				"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
-			},
-		})
-		must.OK(t, err)
-		t.Cleanup(p.Kill)
-		processes = append(processes, p)
-	}
-	for _, p := range processes {
-		must.OK(t, p.Await(t.Context()))
-	}
-	return processes
+	cluster.Start()
+	return cluster
 }
 
 // startLoad creates the topic, and writes to it until ctx is done.
-func startLoad(ctx context.Context, t *testing.T, processes []*moldau.Process, c *counters) {
-	var seeds []string
-	for _, p := range processes {
-		seeds = append(seeds, p.Addr())
-	}
+func startLoad(ctx context.Context, t *testing.T, seeds []string, c *counters) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	must.OK(t, err)
 	t.Cleanup(client.Close)

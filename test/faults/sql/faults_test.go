@@ -36,7 +36,7 @@ var faults = []struct {
 }{
 	{"kill", func(c *cluster, n *node) func() {
 		c.kill(n)
-		return func() { c.launch(n) }
+		return n.Launch
 	}},
 	{"pause", func(c *cluster, n *node) func() {
 		c.signal(n, syscall.SIGSTOP)
@@ -65,7 +65,7 @@ func TestResultsStayExactWhileNodesAreKilledPausedAndAdded(t *testing.T) {
 			c.addAndAwaitTasks()
 		}
 		fault, n := faults[i%len(faults)], c.nodes[random.IntN(len(c.nodes))]
-		t.Log(fault.name, "node", n.id)
+		t.Log(fault.name, "node", n.ID)
 		repair := fault.inject(c, n)
 		c.awaitProgress(l)
 		repair()
@@ -75,7 +75,7 @@ func TestResultsStayExactWhileNodesAreKilledPausedAndAdded(t *testing.T) {
 	l.stopInput()
 	c.eventually("all results", func(context.Context) error { return l.checkComplete(l.acknowledged()) })
 	for _, n := range c.nodes {
-		c.eventually(fmt.Sprint("exact pull queries on node ", n.id), func(ctx context.Context) error {
+		c.eventually(fmt.Sprint("exact pull queries on node ", n.ID), func(ctx context.Context) error {
 			return checkPullQueries(ctx, n, l)
 		})
 	}
@@ -128,10 +128,10 @@ func (c *cluster) awaitRecovery(n *node) {
 var activeTasks = regexp.MustCompile(`Received a new assignment.* active=\d`)
 
 func (c *cluster) addAndAwaitTasks() {
-	n := c.add()
+	n := c.add(c.NewBroker(len(c.nodes) + 1))
 	c.awaitReady()
 	c.eventually("tasks on a new node", func(context.Context) error {
-		if !activeTasks.MatchString(n.process.Output()) {
+		if !activeTasks.MatchString(n.Output()) {
 			return errors.New("its log shows no active task")
 		}
 		return nil

@@ -11,6 +11,8 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // MongoDB is a replica set with one member, which requires no login.
@@ -29,9 +31,7 @@ func StartMongoDB(t testing.TB, serverOptions ...string) *MongoDB {
 	m := &MongoDB{Addr: FreeAddress(t)}
 	var err error
 	m.Client, err = mongo.Connect(options.Client().SetHosts([]string{m.Addr}).SetDirect(true))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	host, port, _ := net.SplitHostPort(m.Addr)
 	args := append([]string{
 		"--dbpath", dir, "--bind_ip", host, "--port", port, "--nounixsocket", "--replSet", "test", "--oplogSize", "64",

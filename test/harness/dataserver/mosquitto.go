@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // Mosquitto is an MQTT broker that accepts anonymous clients. It saves its sessions after every change, so they survive
@@ -28,9 +30,7 @@ func StartMosquitto(t testing.TB, settings ...string) *Mosquitto {
 		"autosave_on_changes true", "autosave_interval 1",
 	}, settings...)
 	config := filepath.Join(dir, "mosquitto.conf")
-	if err := os.WriteFile(config, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, os.WriteFile(config, []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 	program := Program(t, "mosquitto/sbin/mosquitto")
 	m.Process = Start(
 		t,

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // MySQL is a MySQL or MariaDB server that writes a binlog in row format. The user root has no password, and the
@@ -98,9 +100,7 @@ func (m *MySQL) open(t testing.TB, database string) *sql.DB {
 	config.User, config.Net, config.Addr, config.DBName = "root", "tcp", m.Addr, database
 	config.MultiStatements, config.Logger = true, &mysql.NopLogger{}
 	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	db := sql.OpenDB(connector)
 	t.Cleanup(func() { _ = db.Close() })
 	return db

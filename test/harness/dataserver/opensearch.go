@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // OpenSearch is a single node without authentication.
@@ -39,9 +41,7 @@ func StartOpenSearch(t testing.TB) *OpenSearch {
 	settings := fmt.Sprintf("discovery.type: single-node\nnetwork.host: 127.0.0.1\nhttp.port: %s\ntransport.port: %s\n"+
 		"cluster.routing.allocation.disk.threshold_enabled: false\n", port, transportPort)
 	//nolint:gosec // The server runs as another user.
-	if err := os.WriteFile(filepath.Join(home, "config", "opensearch.yml"), []byte(settings), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, os.WriteFile(filepath.Join(home, "config", "opensearch.yml"), []byte(settings), 0o644))
 	s.Process = Start(t, func() *exec.Cmd {
 		return Command(home, "java", "-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
 			"-Djava.security.manager=allow", "-Dlog4j2.disable.jmx=true", "-Djava.io.tmpdir="+home+"/tmp",

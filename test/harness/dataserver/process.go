@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
 )
@@ -17,9 +18,7 @@ const unprivileged = 65534
 
 // TB is the part of testing.TB that a server needs. It lets the benchmarks, which are not tests, start servers too.
 type TB interface {
-	Helper()
-	Fatal(args ...any)
-	Fatalf(format string, args ...any)
+	must.TB
 	Cleanup(func())
 	Context() context.Context
 	TempDir() string
@@ -46,9 +45,7 @@ func Dir(t TB) string {
 	if err == nil && os.Getuid() == 0 {
 		err = os.Chown(dir, unprivileged, unprivileged)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir
 }
@@ -87,15 +84,11 @@ func (p *Process) Restart() {
 	p.t.Helper()
 	p.Kill()
 	log, err := os.Create(p.log)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	must.OK(p.t, err)
 	defer func() { _ = log.Close() }() // Only the server writes to the file.
 	cmd, exited := p.command(), make(chan struct{})
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
+	must.OK(p.t, cmd.Start())
 	p.cmd, p.exited = cmd, exited
 	ctx, cancel := context.WithTimeout(p.t.Context(), 5*time.Minute)
 	defer cancel()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 )
 
@@ -24,9 +25,7 @@ type Proxy struct {
 func StartProxy(t testing.TB, server string) *Proxy {
 	t.Helper()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	p := &Proxy{Addr: listener.Addr().String()}
 	t.Cleanup(func() {
 		_ = listener.Close()

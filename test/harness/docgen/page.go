@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 var update = flag.Bool("update", false, "write the generated pages of docs/")
@@ -15,14 +17,10 @@ var update = flag.Bool("update", false, "write the generated pages of docs/")
 func Page(t *testing.T, name, text string) {
 	t.Helper()
 	root, err := moduleRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	path := filepath.Join(root, filepath.FromSlash(name))
 	if *update {
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must.OK(t, os.WriteFile(path, []byte(text), 0o644))
 		return
 	}
 	if page, err := os.ReadFile(path); err != nil || string(page) != text {

@@ -2,7 +2,8 @@
 // would.
 //
 // Main passes the path of the binary to the tests. Launch starts a Process without waiting, and Start waits until the
-// node is ready. A Process keeps its most recent log lines and is stopped by PID only.
+// node is ready. A Process keeps its most recent log lines and is stopped by PID only. NewCluster configures several
+// nodes. Tests that need no processes use moldautest instead.
 //
 // Package test/harness/apachekafka does the same for Apache Kafka.
 package moldau

@@ -15,6 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
 )
 
@@ -68,9 +69,7 @@ func StartMinIO(t testing.TB) *Server {
 	if err == nil {
 		err = client.MakeBucket(t.Context(), Bucket, minio.MakeBucketOptions{})
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	return s
 }
 
@@ -87,16 +86,12 @@ func StartAzurite(t testing.TB) *Server {
 		"--blobHost", host, "--blobPort", port, "--location", t.TempDir(), "--skipApiVersionCheck",
 		"--disableTelemetry")
 	key, err := container.NewSharedKeyCredential(User, Secret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	client, err := container.NewClientWithSharedKeyCredential(s.Endpoint+"/"+Bucket, key, nil)
 	if err == nil {
 		_, err = client.Create(t.Context(), nil)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	return s
 }
 
@@ -104,9 +99,7 @@ func StartAzurite(t testing.TB) *Server {
 func start(t testing.TB, readyURL string, env []string, command string, args ...string) {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	defer func() { _ = log.Close() }() // Only the server writes to the file.
 	cmd := exec.CommandContext(t.Context(), command, args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), env...), log, log
@@ -134,9 +127,7 @@ func start(t testing.TB, readyURL string, env []string, command string, args ...
 func responds(t testing.TB, url string) bool {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	response, err := (&http.Client{Timeout: 5 * time.Second}).Do(request)
 	if err != nil {
 		return false

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/cli/clitest"
 	"moldau.dev/moldau/test/harness/apachekafka"
+	"moldau.dev/moldau/test/harness/moldau"
 )
 
 // TestClusterCommandsOnApacheKafka runs the three-node test scripts of package cli against three Apache Kafka nodes.
@@ -50,10 +51,6 @@ func newKafkaCluster(t *testing.T, install *apachekafka.Install) *kafkaCluster {
 	t.Helper()
 	const size = 3
 	ports := testport.Addresses(t, 2*size)
-	var voters []string
-	for i := range size {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, ports[size+i]))
-	}
 	c := &kafkaCluster{t: t, address: strings.Join(ports[:size], ","), processes: make([]*apachekafka.Process, size)}
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
@@ -65,7 +62,7 @@ func newKafkaCluster(t *testing.T, install *apachekafka.Install) *kafkaCluster {
 			Properties: map[string]string{
 				"node.id":                               fmt.Sprint(i + 1),
 				"broker.rack":                           string(rune('a' + i)),
-				"controller.quorum.voters":              strings.Join(voters, ","),
+				"controller.quorum.voters":              moldau.Voters(ports[size:]),
 				"listeners":                             "PLAINTEXT://" + ports[i] + ",CONTROLLER://" + ports[size+i],
 				"offsets.topic.replication.factor":      "3",
 				"broker.session.timeout.ms":             "3000",

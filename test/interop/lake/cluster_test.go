@@ -31,12 +31,10 @@ const waitTimeout = 3 * time.Minute
 
 // cluster consists of nodes that are brokers and controllers, and that share a store.
 type cluster struct {
-	t       *testing.T
-	options []moldau.Options
-	nodes   []*moldau.Process
-	brokers []string
-	client  *kgo.Client
-	store   string
+	*moldau.Cluster
+	t      *testing.T
+	client *kgo.Client
+	store  string
 	// catalog and registry are URLs. They belong to the first node, unless a test changes them.
 	catalog, registry string
 }
@@ -49,71 +47,26 @@ func startCluster(t *testing.T, size int, overrides ...string) *cluster {
 // startClusterWith is like startCluster, and also sets environment variables.
 func startClusterWith(t *testing.T, size int, environ []string, overrides ...string) *cluster {
 	t.Helper()
-	addresses := testport.Addresses(t, 4*size)
-	brokers, controllers, web, registries := addresses[:size], addresses[size:], addresses[2*size:], addresses[3*size:]
+	web, registries := testport.Addresses(t, size), testport.Addresses(t, size)
 	c := &cluster{
-		t: t, brokers: brokers, nodes: make([]*moldau.Process, size), store: t.TempDir(),
-		catalog: "http://" + web[0] + "/iceberg", registry: "http://" + registries[0],
+		t: t, store: t.TempDir(), catalog: "http://" + web[0] + "/iceberg", registry: "http://" + registries[0],
 	}
-	var voters []string
-	for i := range size {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, controllers[i]))
+	c.Cluster = moldau.NewCluster(t, size, moldau.Options{Binary: binary, Environ: environ, Overrides: append([]string{
+		"moldau.rest.listener=", "moldau.store.url=file://" + c.store, "moldau.iceberg.cpu.percent=100",
+		"transaction.state.log.num.partitions=3",
+	}, overrides...)})
+	for i, n := range c.Nodes {
+		n.Overrides = append(n.Overrides, "moldau.http.listener="+web[i], "moldau.registry.listener="+registries[i])
 	}
-	for i := range size {
-		c.options = append(c.options, moldau.Options{
-			Binary:  binary,
-			Dir:     t.TempDir(),
-			Environ: append([]string{"CLUSTER_ID=MoldauTestCluster00001"}, environ...),
-			Overrides: append([]string{
-				fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + strings.Join(voters, ","),
-				"listeners=PLAINTEXT://" + brokers[i] + ",CONTROLLER://" + controllers[i],
-				"moldau.http.listener=" + web[i], "moldau.registry.listener=" + registries[i], "moldau.rest.listener=",
-				"moldau.store.url=file://" + c.store, "moldau.iceberg.cpu.percent=100",
-				"transaction.state.log.num.partitions=3",
-			}, overrides...),
-		})
-	}
-	t.Cleanup(c.stop)
-	for i := range size {
-		c.launch(i)
-	}
-	for i := range size {
-		c.awaitReady(i)
-	}
+	c.Start()
 	c.client = c.newClient()
 	t.Cleanup(c.client.Close)
 	return c
 }
 
-func (c *cluster) launch(i int) {
-	c.t.Helper()
-	p, err := moldau.Launch(c.options[i])
-	must.OK(c.t, err)
-	c.nodes[i] = p
-}
-
-func (c *cluster) awaitReady(i int) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
-	defer cancel()
-	must.OK(c.t, c.nodes[i].Await(ctx))
-}
-
-func (c *cluster) stop() {
-	for i, p := range c.nodes {
-		if p == nil {
-			continue
-		}
-		p.Kill()
-		if log := p.Output(); c.t.Failed() {
-			c.t.Logf("The log of node %d ends with:\n%s", i+1, log[max(0, len(log)-3000):])
-		}
-	}
-}
-
 // newClient returns a client that leaves the choice of partitions to the caller. The caller must close it.
 func (c *cluster) newClient(options ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.brokers...), kgo.RetryTimeout(waitTimeout),
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.Brokers...), kgo.RetryTimeout(waitTimeout),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
 		kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))...)
@@ -161,7 +114,7 @@ func (c *cluster) createTopic(name string, partitions int32, settings ...string)
 		configs[key] = &value
 	}
 	must.Eventually(c.t, "the creation of "+name, func() error {
-		_, err := kadm.NewClient(c.client).CreateTopic(c.t.Context(), partitions, int16(len(c.nodes)), configs, name)
+		_, err := kadm.NewClient(c.client).CreateTopic(c.t.Context(), partitions, int16(len(c.Nodes)), configs, name)
 		return err
 	})
 	return &topic{c, name, map[int32]int64{}}

@@ -240,15 +240,14 @@ func TestEachRecordHasOneRowAfterKills(t *testing.T) {
 		if kill%3 == 2 {
 			awaitCommit("a merge", func(s snapshot) bool { return s.Sequence >= next && s.isMerge() })
 		}
-		victim := rand.N(len(c.nodes))
+		victim := rand.N(len(c.Nodes))
 		select {
-		case <-c.nodes[victim].Exited():
+		case <-c.Nodes[victim].Exited():
 			t.Fatalf("node %d has exited by itself", victim+1)
 		default:
 		}
-		c.nodes[victim].Kill()
-		c.launch(victim)
-		c.awaitReady(victim)
+		c.Nodes[victim].Kill()
+		c.Nodes[victim].Start()
 	}
 	elapsed := time.Since(began)
 	stopLoad()

@@ -79,14 +79,13 @@ func TestTableMovesToExternalCatalog(t *testing.T) {
 	p.produce(e.next()...)
 	before := p.awaitRows()
 
-	c.nodes[0].Kill()
-	c.options[0].Overrides = append(c.options[0].Overrides, "moldau.iceberg.catalog.url="+url)
+	c.Nodes[0].Kill()
+	c.Nodes[0].Overrides = append(c.Nodes[0].Overrides, "moldau.iceberg.catalog.url="+url)
 	c.catalog = url
-	c.launch(0)
-	c.awaitReady(0)
+	c.Nodes[0].Start()
 	var file string
 	must.Eventually(c.t, "the advice to register the table", func() error {
-		m := regexp.MustCompile(`register the metadata file (\S+)`).FindStringSubmatch(c.nodes[0].Output())
+		m := regexp.MustCompile(`register the metadata file (\S+)`).FindStringSubmatch(c.Nodes[0].Output())
 		if m == nil {
 			return errors.New("it is not in the log")
 		}

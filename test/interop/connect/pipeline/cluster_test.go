@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/base/must"
@@ -28,8 +27,7 @@ const (
 )
 
 type node struct {
-	*moldau.Process
-	options    moldau.Options
+	*moldau.Node
 	connectURL string
 }
 
@@ -42,37 +40,27 @@ func (p *pipeline) proxy(server string) string {
 
 // startNodes starts the cluster, and does not wait until it is ready.
 func (p *pipeline) startNodes() {
-	addrs := testport.Addresses(p.t, 3*nodeCount)
-	brokers, controllers, workers := addrs[:nodeCount], addrs[nodeCount:2*nodeCount], addrs[2*nodeCount:]
-	var voters []string
-	for i, addr := range controllers {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addr))
-	}
+	cluster := moldau.NewCluster(p.t, nodeCount, moldau.Options{Binary: binary, Overrides: []string{
+		"default.replication.factor=3", "min.insync.replicas=2", "num.partitions=3",
+		"offsets.topic.replication.factor=3", "offsets.topic.num.partitions=3",
+		"transaction.state.log.replication.factor=3", "transaction.state.log.num.partitions=3",
+		"group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=0",
+		"moldau.connect.restart.backoff.max.ms=2000", "moldau.sql.listener=",
+		fmt.Sprint("moldau.connect.session.timeout.ms=", sessionTimeout.Milliseconds()),
+		"moldau.connect.heartbeat.interval.ms=300",
+	}})
 	logDir := *logs
 	if logDir == "" {
 		logDir = p.t.TempDir()
 	}
-	for i := range nodeCount {
-		log := must.Get(os.Create(filepath.Join(logDir, fmt.Sprintf("node-%d.log", i+1))))
-		n := &node{connectURL: "http://" + workers[i], options: moldau.Options{
-			Binary: binary, Dir: p.t.TempDir(), Log: log, Environ: []string{"CLUSTER_ID=Y29ubmVjdC1waXBlbGluZQ"},
-			Overrides: []string{
-				fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + strings.Join(voters, ","),
-				"controller.quorum.bootstrap.servers=",
-				"listeners=PLAINTEXT://" + brokers[i] + ",CONTROLLER://" + controllers[i],
-				"advertised.listeners=PLAINTEXT://" + p.proxy(brokers[i]) + ",CONTROLLER://" + controllers[i],
-				"default.replication.factor=3", "min.insync.replicas=2", "num.partitions=3",
-				"offsets.topic.replication.factor=3", "offsets.topic.num.partitions=3",
-				"transaction.state.log.replication.factor=3", "transaction.state.log.num.partitions=3",
-				"group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=0",
-				"moldau.connect.listener=" + workers[i], "moldau.connect.restart.backoff.max.ms=2000",
-				"moldau.sql.listener=",
-				fmt.Sprint("moldau.connect.session.timeout.ms=", sessionTimeout.Milliseconds()),
-				"moldau.connect.heartbeat.interval.ms=300",
-			},
-		}}
-		n.Process = must.Get(moldau.Launch(n.options))
-		p.nodes = append(p.nodes, n)
+	for i, n := range cluster.Nodes {
+		worker := testport.Address(p.t)
+		log := must.Get(os.Create(filepath.Join(logDir, fmt.Sprintf("node-%d.log", n.ID))))
+		n.Log = log
+		n.Overrides = append(n.Overrides, "moldau.connect.listener="+worker,
+			"advertised.listeners=PLAINTEXT://"+p.proxy(cluster.Brokers[i])+",CONTROLLER://"+cluster.Controllers[i])
+		n.Launch()
+		p.nodes = append(p.nodes, &node{Node: n, connectURL: "http://" + worker})
 		p.t.Cleanup(func() {
 			n.Kill()
 			log.Close()

@@ -96,7 +96,7 @@ func (p *pipeline) killNode() {
 	n := p.busyNode()
 	n.Kill()
 	time.Sleep(rand.N(freezeTime))
-	n.Process = must.Get(moldau.Start(p.context(), n.options))
+	n.Start()
 }
 
 func (p *pipeline) freezeTask() {

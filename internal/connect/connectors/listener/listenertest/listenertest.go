@@ -67,9 +67,7 @@ func CommitDuring(t testing.TB, run *connecttest.SourceRun, do func()) {
 	}()
 	must.Eventually(t, "the client", func() bool {
 		batch, err := run.Poll()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.OK(t, err)
 		run.Commit(batch)
 		return isDone.Load()
 	})
@@ -84,9 +82,7 @@ func Address(activity string) string {
 func Dial(t testing.TB, network, address string) net.Conn {
 	t.Helper()
 	conn, err := new(net.Dialer).DialContext(t.Context(), network, address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(time.Minute)) // SetDeadline fails only if the connection is closed.
 	return conn
@@ -97,13 +93,9 @@ func Dial(t testing.TB, network, address string) net.Conn {
 func TLS(t testing.TB) (settings map[string]string, client *tls.Config) {
 	t.Helper()
 	ca, err := ssl.NewCA("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	server, err := ca.Issue(ssl.Subject{Name: "server", Hosts: []string{"127.0.0.1"}}, time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	client = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
 	client.RootCAs.AddCert(ca.Certificate)
 	return map[string]string{
