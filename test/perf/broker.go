@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
@@ -53,20 +54,23 @@ var kafkaDefaults = map[string]string{
 	"group.initial.rebalance.delay.ms":             "3000",
 }
 
-// newBroker creates a single-node cluster without starting it.
-func (i *installation) newBroker(ctx context.Context, kind string) (*broker, error) {
-	return i.newBrokerWith(ctx, kind, map[string]string{})
-}
-
-// newBrokerWith is like newBroker but applies additional properties. It adds the listener settings to the properties
-// map.
-func (i *installation) newBrokerWith(ctx context.Context, kind string, properties map[string]string) (*broker, error) {
-	addrs, _, err := testport.Reserve(2)
+// newBroker creates a single-node cluster without starting it. It adds the listener settings to properties, which may
+// be nil. These include an address for each of the keys in httpListeners.
+func (i *installation) newBroker(
+	ctx context.Context, kind string, properties map[string]string, httpListeners ...string,
+) (*broker, error) {
+	addrs, _, err := testport.Reserve(2 + len(httpListeners))
 	if err != nil {
 		return nil, err
 	}
-	properties["listeners"], properties["controller.quorum.bootstrap.servers"] = "PLAINTEXT://"+addrs[0]+
-		",CONTROLLER://"+addrs[1], addrs[1]
+	if properties == nil {
+		properties = map[string]string{}
+	}
+	properties["listeners"] = "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1]
+	properties["controller.quorum.bootstrap.servers"] = addrs[1]
+	for n, key := range httpListeners {
+		properties[key] = addrs[2+n]
+	}
 	return i.newNode(ctx, kind, addrs[0], properties)
 }
 
@@ -225,30 +229,47 @@ const (
 	settleDelay = time.Second
 )
 
+// startAndAwait starts the node on the CPU pin, or on anyCPU, and waits until it is ready.
+func (b *broker) startAndAwait(ctx context.Context, pin int) error {
+	if err := b.start(pin); err != nil {
+		return err
+	}
+	return b.awaitReady(ctx)
+}
+
 // awaitReady waits until the broker can create a topic and serve ListOffsets for it.
 func (b *broker) awaitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
-	defer cancel()
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(pollInterval))
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	admin := kadm.NewClient(client)
-	var last error
-	for n := 0; ; n++ {
-		last = probe(ctx, admin, fmt.Sprintf("probe-%d-%d", time.Now().UnixNano(), n))
-		if last == nil {
-			return wait(ctx, settleDelay)
-		}
+	err = b.retry(ctx, awaitTimeout, pollInterval, "readiness", func(ctx context.Context) error {
+		return probe(ctx, kadm.NewClient(client), fmt.Sprint("probe-", time.Now().UnixNano()))
+	})
+	if err != nil {
+		return err
+	}
+	return pause.For(ctx, settleDelay)
+}
+
+// retry calls try until it succeeds, the timeout expires or the node exits. The interval is constant, because it is the
+// resolution of several measurements.
+func (b *broker) retry(
+	ctx context.Context, timeout, interval time.Duration, goal string, try func(context.Context) error,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for err := try(ctx); err != nil; err = try(ctx) {
 		select {
 		case <-b.exited:
 			return fmt.Errorf("%s exited\n%s", b.kind, b.logTail())
 		case <-ctx.Done():
-			return fmt.Errorf("%s did not become ready: %w\n%s", b.kind, last, b.logTail())
-		case <-time.After(pollInterval):
+			return fmt.Errorf("%s: wait for %s: %w\n%s", b.kind, goal, err, b.logTail())
+		case <-time.After(interval):
 		}
 	}
+	return nil
 }
 
 func probe(ctx context.Context, admin *kadm.Client, topic string) error {
@@ -263,16 +284,4 @@ func probe(ctx context.Context, admin *kadm.Client, topic string) error {
 	}
 	_, deleteErr := admin.DeleteTopic(ctx, topic)
 	return errors.Join(err, deleteErr)
-}
-
-// wait sleeps for d. It returns ctx.Err() if ctx is done first.
-func wait(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client/loadgen"
 	process "moldau.dev/moldau/test/harness/moldau"
@@ -91,16 +91,12 @@ func (i *installation) newCluster(ctx context.Context, kind string) (*testCluste
 	if err != nil {
 		return nil, err
 	}
-	var voters []string
-	for n := range clusterSize {
-		voters = append(voters, fmt.Sprintf("%d@%s", n+1, addrs[clusterSize+n]))
-	}
 	c := &testCluster{}
 	for n := range clusterSize {
 		b, err := i.newNode(ctx, kind, addrs[n], map[string]string{
 			"node.id":                          fmt.Sprint(n + 1),
 			"listeners":                        "PLAINTEXT://" + addrs[n] + ",CONTROLLER://" + addrs[clusterSize+n],
-			"controller.quorum.voters":         strings.Join(voters, ","),
+			"controller.quorum.voters":         process.Voters(addrs[clusterSize:]),
 			"offsets.topic.replication.factor": "3",
 		})
 		if err != nil {
@@ -184,11 +180,11 @@ func (c *testCluster) restoreLeaders(ctx context.Context) error {
 		}
 		if settled {
 			// Before the next measurement, give the nodes time to establish failure detection and fetch sessions.
-			return wait(ctx, 2*settleDelay)
+			return pause.For(ctx, 2*settleDelay)
 		}
 		// The election fails until the preferred replicas are in sync, so errors are ignored.
 		_, _ = c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
-		if err := wait(ctx, pollInterval); err != nil {
+		if err := pause.For(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
@@ -202,13 +198,13 @@ func (c *testCluster) activeController(ctx context.Context) (int, error) {
 
 // measureIdle measures the memory and CPU usage of an idle node, averaged over the three nodes.
 func (c *testCluster) measureIdle(ctx context.Context, report func(string, float64)) error {
-	if err := wait(ctx, idleSettle); err != nil {
+	if err := pause.For(ctx, idleSettle); err != nil {
 		return err
 	}
 	var used [2]loadgen.Process
 	for i := range used {
 		if i > 0 {
-			if err := wait(ctx, idleSample); err != nil {
+			if err := pause.For(ctx, idleSample); err != nil {
 				return err
 			}
 		}
@@ -333,7 +329,7 @@ func (c *testCluster) stopLeader(ctx context.Context, report func(string, float6
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if err := wait(ctx, settleDelay); err != nil {
+	if err := pause.For(ctx, settleDelay); err != nil {
 		return err
 	}
 	if _, err := p.firstAckAfter(ctx, index, time.Now()); err != nil {
@@ -371,7 +367,7 @@ func (c *testCluster) produce(ctx context.Context, indexes ...int) (*producer, e
 	p := &producer{client: client, cancel: cancel, done: make(chan struct{}), acked: make(chan struct{})}
 	go func() {
 		defer close(p.done)
-		for wait(ctx, produceInterval) == nil {
+		for pause.For(ctx, produceInterval) == nil {
 			sent := time.Now()
 			for _, index := range indexes {
 				client.Produce(ctx, &kgo.Record{Topic: clusterTopic, Partition: int32(index), Value: make([]byte, 100)},

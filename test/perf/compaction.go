@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
@@ -21,7 +22,7 @@ import (
 // compaction afterwards.
 func (s *suite) measureCompaction(ctx context.Context) error {
 	for _, kind := range s.kinds() {
-		b, err := s.installation.newBroker(ctx, kind)
+		b, err := s.installation.newBroker(ctx, kind, nil)
 		if err != nil {
 			return err
 		}
@@ -33,10 +34,7 @@ func (s *suite) measureCompaction(ctx context.Context) error {
 }
 
 func (s *suite) compactOn(ctx context.Context, b *broker) error {
-	if err := b.start(s.options.brokerCore); err != nil {
-		return err
-	}
-	if err := b.awaitReady(ctx); err != nil {
+	if err := b.startAndAwait(ctx, s.options.brokerCore); err != nil {
 		return err
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ProducerBatchCompression(kgo.NoCompression()),
@@ -92,7 +90,7 @@ func compact(
 		// Ignore a read error, because the log cleaner may not have written its checkpoint file yet.
 		checkpoint, _ := os.ReadFile(filepath.Join(b.dir, "data", "cleaner-offset-checkpoint"))
 		now, err := loadgen.ReadProcess(b.pid())
-		if err := errors.Join(err, wait(ctx, pollInterval)); err != nil {
+		if err := errors.Join(err, pause.For(ctx, pollInterval)); err != nil {
 			return 0, 0, fmt.Errorf("wait for the cleaner: %w\n%s", err, b.logTail())
 		}
 		rss = max(rss, now.RSS)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client/loadgen"
 	process "moldau.dev/moldau/test/harness/moldau"
@@ -110,7 +111,7 @@ func await(ctx context.Context, b *broker, what string, isDone func() (bool, err
 	for {
 		done, err := isDone()
 		if err == nil && !done {
-			err = wait(ctx, pollInterval)
+			err = pause.For(ctx, pollInterval)
 		}
 		if err != nil {
 			return fmt.Errorf("wait for %s: %w\n%s", what, err, b.logTail())
@@ -164,7 +165,7 @@ func peakMiBDuring(ctx context.Context, pids []int, load func() error) (peak flo
 		return load()
 	})
 	for isLast := false; !isLast; {
-		isLast = wait(sampling, 500*time.Millisecond) != nil
+		isLast = pause.For(sampling, 500*time.Millisecond) != nil
 		total := 0.0
 		for _, pid := range pids {
 			kib, err := readKiB(fmt.Sprintf("/proc/%d/smaps_rollup", pid), proportionalSize)

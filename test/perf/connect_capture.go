@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/pause"
 	process "moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -98,7 +99,8 @@ func (r *connectRun) measureCaptureLatency(ctx context.Context) error {
 		group, ctx := errgroup.WithContext(ctx)
 		group.Go(func() (err error) {
 			for i := 0; i < count && err == nil; i++ {
-				err = errors.Join(wait(ctx, time.Until(began.Add(time.Duration(i)*interval))), db.insert(ctx, 1, 1))
+				due := began.Add(time.Duration(i) * interval)
+				err = errors.Join(pause.For(ctx, time.Until(due)), db.insert(ctx, 1, 1))
 			}
 			return err
 		})

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client"
 	process "moldau.dev/moldau/test/harness/moldau"
@@ -139,7 +140,7 @@ func (d *device) exchange(request packets.ControlPacket) (packets.ControlPacket,
 // publish sends count messages with QoS 1, one in each second from the given time.
 func (d *device) publish(ctx context.Context, due time.Time, count int) error {
 	for i := range count {
-		if err := wait(ctx, time.Until(due)); err != nil {
+		if err := pause.For(ctx, time.Until(due)); err != nil {
 			return err
 		}
 		id := uint16(i%math.MaxUint16 + 1)

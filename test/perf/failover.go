@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
@@ -141,7 +142,7 @@ func awaitPartitions(ctx context.Context, b *broker, ready func(*partitionState)
 		}
 		if n == topicsPerRequest*partitionsPerTopic {
 			first += topicsPerRequest
-		} else if err := wait(ctx, pollInterval); err != nil {
+		} else if err := pause.For(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
@@ -168,7 +169,7 @@ func (c *testCluster) awaitEndOffsets(ctx context.Context) error {
 		if n == manyTopics*partitionsPerTopic {
 			return nil
 		}
-		if err := wait(ctx, pollInterval); err != nil {
+		if err := pause.For(ctx, pollInterval); err != nil {
 			return errors.Join(err, last)
 		}
 	}

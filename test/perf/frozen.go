@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/pause"
 )
 
 // measureFrozen measures the outages that clients observe when a node is stopped with SIGSTOP.
@@ -79,7 +81,7 @@ func (c *testCluster) freeze(ctx context.Context, index int) (cluster, client ti
 	if err := victim.pause(); err != nil {
 		return 0, 0, err
 	}
-	if err := wait(ctx, produceInterval); err != nil { // The signal takes effect asynchronously.
+	if err := pause.For(ctx, produceInterval); err != nil { // The signal takes effect asynchronously.
 		return 0, 0, err
 	}
 	gone := time.Now()

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/loadgen"
 	ids "moldau.dev/moldau/internal/kafka"
@@ -61,7 +62,7 @@ func withStableGroups(
 	}
 	var err error
 	for err == nil && slices.ContainsFunc(g.groups, isUnstable) {
-		err = wait(running, time.Millisecond)
+		err = pause.For(running, time.Millisecond)
 	}
 	g.timeToStable = time.Since(began)
 	if err == nil {
@@ -110,13 +111,13 @@ func (t groupSpec) connect(ctx context.Context, b *broker) (members []*groupMemb
 	}
 	first := members[0]
 	for err == nil && first.findCoordinator() != nil {
-		err = wait(ctx, memberRetryDelay)
+		err = pause.For(ctx, memberRetryDelay)
 	}
 	// group.initial.rebalance.delay.ms cannot be set per group, but it applies only to empty groups. Join one member in
 	// advance to avoid the delay.
 	for err == nil && t.protocol == client.ClassicGroup && t.heartbeat > 0 && !first.joined {
 		if _, err = first.beatClassic(); kerr.IsRetriable(err) {
-			err = wait(ctx, memberRetryDelay)
+			err = pause.For(ctx, memberRetryDelay)
 		}
 	}
 	return members, errors.Join(err, t.configure(ctx, b, group))
@@ -140,7 +141,7 @@ type assignment struct {
 }
 
 func (a *groupMember) run(ctx context.Context, after time.Duration) error {
-	for wait(ctx, after) == nil {
+	for pause.For(ctx, after) == nil {
 		var err error
 		if after, err = a.beat(); kerr.IsRetriable(err) {
 			after = memberRetryDelay

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
@@ -42,7 +43,7 @@ func (s *suite) measureGroupRestart(ctx context.Context) error {
 }
 
 func (s *suite) measureGroupRestartOf(ctx context.Context, kind string, round int) (err error) {
-	b, err := s.installation.newBroker(ctx, kind)
+	b, err := s.installation.newBroker(ctx, kind, nil)
 	if err != nil {
 		return err
 	}
@@ -50,10 +51,7 @@ func (s *suite) measureGroupRestartOf(ctx context.Context, kind string, round in
 	if err := prepareMachine(); err != nil {
 		return err
 	}
-	if err := b.start(anyCPU); err != nil {
-		return err
-	}
-	if err := b.awaitReady(ctx); err != nil {
+	if err := b.startAndAwait(ctx, anyCPU); err != nil {
 		return err
 	}
 	tracker := &memberTracker{addr: b.addr}
@@ -96,23 +94,12 @@ func (s *suite) measureGroupRestartOf(ctx context.Context, kind string, round in
 // awaitListening waits until the broker accepts connections. The members stay idle until then, because 500 reconnecting
 // members would take CPU time from the starting broker.
 func awaitListening(ctx context.Context, b *broker) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	for {
-		probing, done := context.WithCancel(ctx)
-		_, err := loadgen.Dial(probing, b.addr)
-		done()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-b.exited:
-			return fmt.Errorf("%s exited\n%s", b.kind, b.logTail())
-		case <-ctx.Done():
-			return fmt.Errorf("%s does not accept connections: %w", b.kind, err)
-		case <-time.After(retryDelay):
-		}
-	}
+	return b.retry(ctx, startTimeout, retryDelay, "a connection", func(ctx context.Context) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		_, err := loadgen.Dial(ctx, b.addr)
+		return err
+	})
 }
 
 // memberTracker holds the state that all group members share in the group restart benchmark.
@@ -140,7 +127,7 @@ func (c *memberTracker) awaitStable(ctx context.Context, incarnation int64) erro
 		if last == nil {
 			return nil
 		}
-		if err := wait(ctx, manyRetryDelay); err != nil {
+		if err := pause.For(ctx, manyRetryDelay); err != nil {
 			return fmt.Errorf("the groups did not become stable: %w", last)
 		}
 	}
@@ -197,17 +184,17 @@ type member struct {
 func (m *member) run(ctx context.Context) error {
 	defer func() { m.disconnect() }()
 	for ctx.Err() == nil {
-		pause := memberRetryDelay
+		delay := memberRetryDelay
 		if m.incarnation.Load() > 0 {
 			err := m.step(ctx)
 			switch {
 			case err == nil:
-				pause = heartbeatInterval
+				delay = heartbeatInterval
 			case m.handleError(err):
 				continue
 			}
 		}
-		if err := wait(ctx, pause); err != nil {
+		if err := pause.For(ctx, delay); err != nil {
 			return err
 		}
 	}

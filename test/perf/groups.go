@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
@@ -29,7 +30,7 @@ const (
 func (s *suite) measureGroups(ctx context.Context) (err error) {
 	pair, err := s.warmPair(ctx, func(ctx context.Context, kind string) (*broker, error) {
 		ms := fmt.Sprint(fastHeartbeat.Milliseconds())
-		return s.installation.newBrokerWith(ctx, kind, map[string]string{
+		return s.installation.newBroker(ctx, kind, map[string]string{
 			"group.consumer.min.heartbeat.interval.ms": ms,
 			"group.share.min.heartbeat.interval.ms":    ms,
 		})
@@ -99,7 +100,7 @@ func joinMeasure(t groupSpec, stay time.Duration) measure {
 	return func(ctx context.Context, b *broker) (seconds float64, err error) {
 		err = withStableGroups(ctx, b, []groupSpec{t}, func(ctx context.Context, g *groupSet) error {
 			seconds = g.timeToStable.Seconds()
-			return wait(ctx, stay)
+			return pause.For(ctx, stay)
 		})
 		return seconds, err
 	}
@@ -117,7 +118,7 @@ func (s *suite) measureIdleGroups(ctx context.Context, b *broker) (percent float
 	err = withStableGroups(ctx, b, specs, func(ctx context.Context, _ *groupSet) error {
 		began := time.Now()
 		before, err := loadgen.ReadProcess(b.pid())
-		if err = errors.Join(err, wait(ctx, 2*s.options.duration)); err != nil {
+		if err = errors.Join(err, pause.For(ctx, 2*s.options.duration)); err != nil {
 			return err
 		}
 		after, err := loadgen.ReadProcess(b.pid())
@@ -160,7 +161,7 @@ func (t groupSpec) configure(ctx context.Context, b *broker, group string) error
 			ConfigNames:  []string{reset},
 		}},
 	}
-	for err = kerr.ErrorForCode(altered.Resources[0].ErrorCode); err == nil; err = wait(ctx, memberRetryDelay) {
+	for err = kerr.ErrorForCode(altered.Resources[0].ErrorCode); err == nil; err = pause.For(ctx, memberRetryDelay) {
 		resp, err := describe.RequestWith(ctx, cl)
 		if err != nil || resp.Resources[0].Configs[0].Source == kmsg.ConfigSourceGroupConfig {
 			return err

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
@@ -235,7 +236,7 @@ func (s *suite) runActiveTopics(ctx context.Context, hasTables bool) (result act
 		for i := 0; hasTables && i < len(topics); i++ {
 			group.Go(func() error {
 				// Spread the requests to the catalog over the polling interval.
-				if err := wait(ctx, time.Second*time.Duration(i)/time.Duration(len(topics))); err != nil {
+				if err := pause.For(ctx, time.Second*time.Duration(i)/time.Duration(len(topics))); err != nil {
 					return err
 				}
 				return n.watchTable(ctx, topics[i], int64(ticks*activeRecords), &visible[i])
@@ -262,7 +263,7 @@ func (n *tableNode) produceToAll(ctx context.Context, topics []string, ticks int
 	var resident []float64
 	began := time.Now()
 	for tick := range ticks {
-		if err := wait(ctx, time.Until(began.Add(time.Duration(tick)*activeInterval))); err != nil {
+		if err := pause.For(ctx, time.Until(began.Add(time.Duration(tick)*activeInterval))); err != nil {
 			return 0, err
 		}
 		p := tick % activePartitions
@@ -295,7 +296,7 @@ func (n *tableNode) watchTable(ctx context.Context, topic string, records int64,
 		if offsets.total() >= records {
 			return nil
 		}
-		if err := wait(ctx, time.Second); err != nil {
+		if err := pause.For(ctx, time.Second); err != nil {
 			return fmt.Errorf("wait for the table of %s: %w", topic, err)
 		}
 	}

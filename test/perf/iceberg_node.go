@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -37,33 +37,19 @@ type tableNode struct {
 
 // withTableNode starts a node with additional properties, calls use, and deletes the node and its store.
 func (s *suite) withTableNode(ctx context.Context, extra map[string]string, use func(*tableNode) error) (err error) {
-	addrs, _, err := testport.Reserve(4)
-	if err != nil {
-		return err
-	}
 	store, err := filepath.Abs(filepath.Join(s.installation.dir, "tables-store"))
 	if err != nil {
 		return err
 	}
-	properties := map[string]string{
-		"listeners":                           "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1],
-		"controller.quorum.bootstrap.servers": addrs[1],
-		"moldau.http.listener":                addrs[2],
-		"moldau.registry.listener":            addrs[3],
-		"moldau.store.url":                    store,
-		"moldau.store.all.topics":             "false",
-	}
+	properties := map[string]string{"moldau.store.url": store, "moldau.store.all.topics": "false"}
 	maps.Copy(properties, extra)
-	b, err := s.installation.newNode(ctx, moldau, addrs[0], properties)
+	b, err := s.installation.newBroker(ctx, moldau, properties, "moldau.http.listener", "moldau.registry.listener")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.remove(), os.RemoveAll(store)) }()
 	syncDisks()
-	if err := b.start(anyCPU); err != nil {
-		return err
-	}
-	if err := b.awaitReady(ctx); err != nil {
+	if err := b.startAndAwait(ctx, anyCPU); err != nil {
 		return err
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(pollInterval))
@@ -76,10 +62,11 @@ func (s *suite) withTableNode(ctx context.Context, extra map[string]string, use 
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+	httpAddr, registryAddr := properties["moldau.http.listener"], properties["moldau.registry.listener"]
 	return use(&tableNode{
-		broker: b, catalogURL: "http://" + addrs[2] + "/iceberg", registryURL: "http://" + addrs[3],
+		broker: b, catalogURL: "http://" + httpAddr + "/iceberg", registryURL: "http://" + registryAddr,
 		http: &http.Client{Timeout: time.Minute}, admin: kadm.NewClient(client), conn: conn,
-		orders: newOrderGenerator(), httpAddr: addrs[2],
+		orders: newOrderGenerator(), httpAddr: httpAddr,
 	})
 }
 
@@ -128,14 +115,10 @@ func (n *tableNode) createTopics(ctx context.Context, partitions int32, hasTable
 	if err := errors.Join(err, created.Error()); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
-	defer cancel()
-	for {
+	return n.retry(ctx, awaitTimeout, pollInterval, "the leaders", func(ctx context.Context) error {
 		ends, err := n.admin.ListEndOffsets(ctx, topics...)
-		if err = errors.Join(err, ends.Error()); err == nil || wait(ctx, pollInterval) != nil {
-			return err
-		}
-	}
+		return errors.Join(err, ends.Error())
+	})
 }
 
 // produce sends one uncompressed batch of count new orders to a partition of each topic, and waits for the
@@ -181,7 +164,7 @@ func (n *tableNode) fillBacklog(ctx context.Context, atLeast int64) (records, si
 		}
 		records, size = records+perBatch, size+sent
 	}
-	return records, size, errors.Join(prepareMachine(), wait(ctx, settleDelay))
+	return records, size, errors.Join(prepareMachine(), pause.For(ctx, settleDelay))
 }
 
 func (n *tableNode) enableTable(ctx context.Context, topic string) error {
@@ -240,7 +223,7 @@ func (n *tableNode) awaitRecords(ctx context.Context, topic string, records int6
 		if err != nil || offsets.total() >= records {
 			return err
 		}
-		if err := wait(ctx, pollInterval); err != nil {
+		if err := pause.For(ctx, pollInterval); err != nil {
 			return fmt.Errorf("wait for the table of %s: %w\n%s", topic, err, n.logTail())
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -23,15 +23,9 @@ const searchedRecords, searchedValueSize, searchedBatch, searchedPartitions = 10
 
 // measureKeySearch measures key searches on a freshly started node whose files are in the page cache.
 func (s *suite) measureKeySearch(ctx context.Context) (err error) {
-	addrs, _, err := testport.Reserve(3)
-	if err != nil {
-		return err
-	}
-	b, err := s.installation.newNode(ctx, moldau, addrs[0], map[string]string{
-		"listeners":                           "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1],
-		"controller.quorum.bootstrap.servers": addrs[1],
-		"moldau.rest.listener":                addrs[2],
-	})
+	const listener = "moldau.rest.listener"
+	properties := map[string]string{}
+	b, err := s.installation.newBroker(ctx, moldau, properties, listener)
 	if err != nil {
 		return err
 	}
@@ -43,12 +37,12 @@ func (s *suite) measureKeySearch(ctx context.Context) (err error) {
 		return err
 	}
 	for round := range s.options.rounds {
-		err := errors.Join(s.stopWithin(ctx, b), b.start(anyCPU), b.awaitReady(ctx), wait(ctx, pollInterval))
+		err := errors.Join(s.stopWithin(ctx, b), b.start(anyCPU), b.awaitReady(ctx), pause.For(ctx, pollInterval))
 		if err != nil {
 			return err
 		}
 		start := time.Now()
-		if err := searchKey(ctx, addrs[2], 4711); err != nil {
+		if err := searchKey(ctx, properties[listener], 4711); err != nil {
 			return err
 		}
 		s.record(measurement{Metric: "keys-first", Broker: moldau, Round: round, Value: time.Since(start).Seconds()})
@@ -114,10 +108,7 @@ func searchKey(ctx context.Context, address string, key int) error {
 
 // startWithTopic starts a node, waits until it is ready, and creates a topic on it.
 func startWithTopic(ctx context.Context, b *broker, topic string, partitions int32) error {
-	if err := b.start(anyCPU); err != nil {
-		return err
-	}
-	if err := b.awaitReady(ctx); err != nil {
+	if err := b.startAndAwait(ctx, anyCPU); err != nil {
 		return err
 	}
 	return createTopic(ctx, b, topic, partitions)

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
@@ -59,7 +60,7 @@ func (s *suite) onNewNodes(
 	var brokers []*broker
 	defer func() { err = errors.Join(err, remove(brokers)) }()
 	for round, kind := range s.slowRounds(groupPartitions) {
-		b, err := s.installation.newBroker(ctx, kind)
+		b, err := s.installation.newBroker(ctx, kind, nil)
 		if err == nil {
 			brokers = append(brokers, b)
 			err = errors.Join(measure(ctx, b, round), b.kill())
@@ -99,10 +100,7 @@ func (s *suite) measurePartitionsOf(ctx context.Context, b *broker, round int) e
 	if err := prepareMachine(); err != nil {
 		return err
 	}
-	if err := b.start(anyCPU); err != nil {
-		return err
-	}
-	if err := b.awaitReady(ctx); err != nil {
+	if err := b.startAndAwait(ctx, anyCPU); err != nil {
 		return err
 	}
 	timed := s.stopwatch(ctx, b.kind, round)
@@ -237,7 +235,7 @@ func produceOnce(ctx context.Context, conn *loadgen.Conn, t kmsg.ProduceRequestT
 			}
 		}
 		if len(pending) > 0 {
-			if err := wait(ctx, manyRetryDelay); err != nil {
+			if err := pause.For(ctx, manyRetryDelay); err != nil {
 				return err
 			}
 		}
@@ -261,7 +259,7 @@ func awaitEndOffsets(ctx context.Context, b *broker) error {
 		if last == nil {
 			continue
 		}
-		if err := wait(ctx, manyRetryDelay); err != nil {
+		if err := pause.For(ctx, manyRetryDelay); err != nil {
 			return fmt.Errorf("some partitions are still unavailable: %w", errors.Join(err, last))
 		}
 	}

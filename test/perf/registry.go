@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -39,21 +39,15 @@ type schemaNode struct {
 
 // measureRegistry measures Moldau's schema registry. Apache Kafka has no registry to compare it with.
 func (s *suite) measureRegistry(ctx context.Context) (err error) {
-	addrs, _, err := testport.Reserve(3)
-	if err != nil {
-		return err
-	}
-	b, err := s.installation.newNode(ctx, moldau, addrs[0], map[string]string{
-		"listeners":                           "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1],
-		"controller.quorum.bootstrap.servers": addrs[1],
-		"moldau.registry.listener":            addrs[2],
-	})
+	const listener = "moldau.registry.listener"
+	properties := map[string]string{}
+	b, err := s.installation.newBroker(ctx, moldau, properties, listener)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.remove()) }()
 	n := &schemaNode{
-		b, "http://" + addrs[2], http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: schemaReaders}},
+		b, "http://" + properties[listener], http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: schemaReaders}},
 	}
 	if err := n.fill(ctx); err != nil {
 		return err
@@ -84,10 +78,7 @@ func (s *suite) measureRegistry(ctx context.Context) (err error) {
 // fill starts the node and populates the _schemas topic as another schema registry would have. It writes one batch per
 // schema, and each schema has ten fields.
 func (n *schemaNode) fill(ctx context.Context) error {
-	if err := n.start(anyCPU); err != nil {
-		return err
-	}
-	if err := n.awaitReady(ctx); err != nil {
+	if err := n.startAndAwait(ctx, anyCPU); err != nil {
 		return err
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(n.addr), kgo.ProducerLinger(0),
@@ -144,7 +135,7 @@ func (n *schemaNode) startReady(ctx context.Context, core int) (float64, error) 
 	begin := time.Now()
 	err := n.start(core)
 	for err == nil && n.read(ctx, manySchemas) != nil {
-		err = wait(ctx, retryDelay)
+		err = pause.For(ctx, retryDelay)
 	}
 	return ms(time.Since(begin)), err
 }

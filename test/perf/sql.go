@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/pause"
 	process "moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -103,7 +104,7 @@ func (r *sqlRun) awaitRunning(ctx context.Context, queries int) error {
 		if err == nil {
 			return nil
 		}
-		if wait(ctx, time.Duration(5+queries/10)*time.Millisecond) != nil {
+		if pause.For(ctx, time.Duration(5+queries/10)*time.Millisecond) != nil {
 			return fmt.Errorf("%w\n%s", err, r.node.logTail())
 		}
 	}
@@ -157,13 +158,13 @@ func (r *sqlRun) measureIdleQueries(ctx context.Context) error {
 
 func (r *sqlRun) measureIdleCost(ctx context.Context) error {
 	pid, err := r.sqlPID(ctx)
-	if err = errors.Join(err, wait(ctx, scaled(r.streamsRun, 20*time.Second))); err != nil {
+	if err = errors.Join(err, pause.For(ctx, scaled(r.streamsRun, 20*time.Second))); err != nil {
 		return err
 	}
 	began := time.Now()
 	before, beforeErr := cpuSeconds(pid, r.node.pid())
 	for metric, pid := range map[string]int{"memory": pid, "memory-broker": r.node.pid()} {
-		peak, err := peakMiBDuring(ctx, []int{pid}, func() error { return wait(ctx, r.options.duration) })
+		peak, err := peakMiBDuring(ctx, []int{pid}, func() error { return pause.For(ctx, r.options.duration) })
 		if err != nil {
 			return err
 		}
@@ -183,7 +184,7 @@ func (r *sqlRun) measurePullQueries(ctx context.Context) error {
 	if _, _, err := r.runQuery(ctx, &streamsBacklog{records: thousands * 1000}); err != nil {
 		return err
 	}
-	if err := wait(ctx, settleDelay); err != nil {
+	if err := pause.For(ctx, settleDelay); err != nil {
 		return err
 	}
 	const warmup = 1000

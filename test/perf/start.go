@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -30,15 +31,12 @@ func (s *suite) measureStartup(ctx context.Context) error {
 	// Ignore an error from removing the brokers, so that it does not hide the benchmark's own error.
 	defer func() { _ = remove(brokers) }()
 	for _, kind := range s.kinds() {
-		b, err := s.installation.newBroker(ctx, kind)
+		b, err := s.installation.newBroker(ctx, kind, nil)
 		if err != nil {
 			return err
 		}
 		brokers = append(brokers, b)
-		if err := b.start(anyCPU); err != nil {
-			return err
-		}
-		if err := b.awaitReady(ctx); err != nil {
+		if err := b.startAndAwait(ctx, anyCPU); err != nil {
 			return err
 		}
 		if err := createTopic(ctx, b, "first", 1); err != nil {
@@ -94,34 +92,17 @@ func createTopic(ctx context.Context, b *broker, topic string, partitions int32)
 	if _, err := admin.CreateTopic(ctx, partitions, 1, nil, topic); err != nil {
 		return fmt.Errorf("create topic %s: %w", topic, err)
 	}
-	for {
+	return b.retry(ctx, awaitTimeout, pollInterval, "the leaders", func(ctx context.Context) error {
 		offsets, err := admin.ListEndOffsets(ctx, topic)
-		if err == nil && offsets.Error() == nil {
-			return nil
-		}
-		if err := wait(ctx, pollInterval); err != nil {
-			return err
-		}
-	}
+		return errors.Join(err, offsets.Error())
+	})
 }
 
 // awaitFirstAck tries to produce one record until the broker acknowledges it.
 func awaitFirstAck(ctx context.Context, b *broker) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	for {
-		err := tryProduce(ctx, b)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-b.exited:
-			return fmt.Errorf("%s exited\n%s", b.kind, b.logTail())
-		case <-ctx.Done():
-			return fmt.Errorf("%s did not acknowledge a record: %w\n%s", b.kind, err, b.logTail())
-		case <-time.After(retryDelay):
-		}
-	}
+	return b.retry(ctx, startTimeout, retryDelay, "an acknowledgement", func(ctx context.Context) error {
+		return tryProduce(ctx, b)
+	})
 }
 
 // tryProduce connects and produces one record. It retries retriable error codes, but not connection errors.
@@ -151,7 +132,7 @@ func tryProduce(ctx context.Context, b *broker) error {
 		if !kerr.IsRetriable(err) {
 			return err
 		}
-		if err := wait(ctx, retryDelay); err != nil {
+		if err := pause.For(ctx, retryDelay); err != nil {
 			return err
 		}
 	}
@@ -189,19 +170,16 @@ func (s *suite) idleRound(ctx context.Context, round int) (err error) {
 	var brokers []*broker
 	defer func() { err = errors.Join(err, remove(brokers)) }()
 	for _, kind := range s.kinds() {
-		b, err := s.installation.newBroker(ctx, kind)
+		b, err := s.installation.newBroker(ctx, kind, nil)
 		if err != nil {
 			return err
 		}
 		brokers = append(brokers, b)
-		if err := b.start(anyCPU); err != nil {
-			return err
-		}
-		if err := b.awaitReady(ctx); err != nil {
+		if err := b.startAndAwait(ctx, anyCPU); err != nil {
 			return err
 		}
 	}
-	if err := wait(ctx, idleSettle); err != nil {
+	if err := pause.For(ctx, idleSettle); err != nil {
 		return err
 	}
 	before := make([]loadgen.Process, len(brokers))
@@ -210,7 +188,7 @@ func (s *suite) idleRound(ctx context.Context, round int) (err error) {
 			return err
 		}
 	}
-	if err := wait(ctx, idleSample); err != nil {
+	if err := pause.For(ctx, idleSample); err != nil {
 		return err
 	}
 	for i, b := range brokers {

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/base/pause"
 )
 
 const streamsAppSource = "./test/perf/streamsapp"
@@ -153,7 +155,7 @@ func (a *streamsApp) awaitCommits(ctx context.Context, isDone func(records, part
 		case err == nil && done:
 			return nil
 		case err == nil:
-			err = wait(ctx, commitPollInterval)
+			err = pause.For(ctx, commitPollInterval)
 		}
 		if err != nil {
 			return fmt.Errorf("wait for commits after %d records: %w\n%s", records, err, a.logTail())

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/internal/base/pause"
 )
 
 // steadyLoad is the input of a count that arrives at a constant rate, with uniformly random keys.
@@ -29,7 +31,7 @@ func (r *streamsRun) measureMemory(ctx context.Context) error {
 		return r.withApp(ctx, c, func(app *streamsApp) error {
 			var peak float64
 			err := app.runUnderLoad(ctx, c.partitions, load, func(ctx context.Context) (err error) {
-				peak, err = peakMiBDuring(ctx, []int{app.pid()}, func() error { return wait(ctx, load.duration) })
+				peak, err = peakMiBDuring(ctx, []int{app.pid()}, func() error { return pause.For(ctx, load.duration) })
 				return err
 			})
 			if err == nil {
@@ -64,7 +66,7 @@ func (r *streamsRun) measureRestart(ctx context.Context) error {
 			}
 			m := measurement{Metric: "streams-restart", Broker: kind, Round: r.round}
 			err := app.runUnderLoad(ctx, c.partitions, load, func(ctx context.Context) (err error) {
-				if err = wait(ctx, load.duration); err == nil {
+				if err = pause.For(ctx, load.duration); err == nil {
 					m.Value, err = app.killAndRestart(ctx)
 				}
 				return err

@@ -118,7 +118,9 @@ func (s *suite) run(ctx context.Context) error {
 // runPinned runs the given benchmark groups against one Moldau broker and one Apache Kafka broker, both pinned to a
 // CPU.
 func (s *suite) runPinned(ctx context.Context, groups []group) (err error) {
-	pair, err := s.warmPair(ctx, s.installation.newBroker, s.warm)
+	pair, err := s.warmPair(ctx, func(ctx context.Context, kind string) (*broker, error) {
+		return s.installation.newBroker(ctx, kind, nil)
+	}, s.warm)
 	defer func() { err = errors.Join(err, remove(pair)) }()
 	if err != nil {
 		return err
@@ -192,10 +194,7 @@ func (s *suite) warmPair(
 			return pair, err
 		}
 		pair = append(pair, b)
-		if err := b.start(s.options.brokerCore); err != nil {
-			return pair, err
-		}
-		if err := b.awaitReady(ctx); err != nil {
+		if err := b.startAndAwait(ctx, s.options.brokerCore); err != nil {
 			return pair, err
 		}
 		s.logf("warming up %s", kind)

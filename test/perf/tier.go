@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
@@ -40,7 +41,7 @@ func (s *suite) measureTier(ctx context.Context) (err error) {
 	pair, err := s.warmPair(ctx, func(ctx context.Context, kind string) (*broker, error) {
 		properties := apachekafka.TierProperties(filepath.Join(s.installation.dir, kind+"-tier"), 1)
 		properties["moldau.store.cache.bytes"] = fmt.Sprint(2 << 30)
-		return s.installation.newBrokerWith(ctx, kind, properties)
+		return s.installation.newBroker(ctx, kind, properties)
 	}, func(ctx context.Context, b *broker) error {
 		if _, err := s.load(ctx, b, "warm-up", -1, args(1, time.Second)...); err != nil {
 			return err
@@ -87,7 +88,7 @@ func awaitOffloaded(ctx context.Context, b *broker, topic string, local int64) e
 		if done {
 			return nil
 		}
-		if err := wait(ctx, pollInterval); err != nil {
+		if err := pause.For(ctx, pollInterval); err != nil {
 			return fmt.Errorf("wait until %s is offloaded: %w\n%s", topic, err, b.logTail())
 		}
 	}
@@ -103,7 +104,7 @@ type aivenNode struct {
 
 // startOnDirectory starts a node with its tier in a directory. The caller must remove the node unless it is nil.
 func startOnDirectory(ctx context.Context, i *installation) (*aivenNode, error) {
-	b, err := i.newBrokerWith(ctx, moldau, map[string]string{
+	b, err := i.newBroker(ctx, moldau, map[string]string{
 		"remote.log.storage.system.enable":      "true",
 		"remote.log.storage.manager.class.name": "io.aiven.kafka.tieredstorage.RemoteStorageManager",
 		"remote.log.manager.task.interval.ms":   "1000",
@@ -357,7 +358,7 @@ func restartTiered(ctx context.Context, b *broker, topic string, partitions int)
 		client.PauseFetchPartitions(map[string][]int32{topic: slices.Collect(maps.Keys(served))})
 	}
 	took := time.Since(began)
-	if err := wait(ctx, 3*settleDelay); err != nil {
+	if err := pause.For(ctx, 3*settleDelay); err != nil {
 		return 0, 0, err
 	}
 	process, err := loadgen.ReadProcess(b.pid())
