@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -210,7 +211,7 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 	if second := c.awaitActiveController(); second == first {
 		t.Fatal("no other node became the active controller")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	if _, err := admin.CreateTopic(ctx, 3, 1, nil, "after"); err != nil {
 		t.Fatal(err)
@@ -230,16 +231,21 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 // When the nodes stop one at a time, the last ones no longer have a KRaft majority. They must still shut down promptly.
 func TestLastNodesShutDownPromptlyWithoutQuorum(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, staticVoters)
-	c.start(0, 1, 2)
-	for i, n := range c.nodes {
-		began := time.Now()
-		n.stop()
-		c.nodes[i] = nil
-		if took := time.Since(began); took > 15*time.Second {
-			t.Errorf("node %d stopped after %v", i+1, took)
+	bubble.Test(t, func(t *testing.T) {
+		nodes := newVirtualNodes(t, 3, map[string]string{
+			"controller.quorum.voters":           "1@node1:9093,2@node2:9093,3@node3:9093",
+			"controller.quorum.auto.join.enable": "false",
+		})
+		startNodes(nodes...)
+		wantState("serving", nodes...)
+		for i, v := range nodes {
+			began := time.Now()
+			must.OK(t, v.node.Shutdown(t.Context()))
+			if took := time.Since(began); took > 15*time.Second {
+				t.Errorf("node %d stopped after %v", i+1, took)
+			}
 		}
-	}
+	})
 }
 
 // Two controllers join a standalone controller automatically. The cluster then survives the loss of the first

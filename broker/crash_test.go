@@ -7,11 +7,11 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -108,7 +108,7 @@ func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 	faulty := faultfs.New(mem)
 	faulty.SetHook(c.hook)
 	n := startNodeOn(t, faulty, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=3")
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	if _, err := n.admin().CreateTopic(ctx, crashPartitions, 1, nil, crashTopic); err != nil {
 		t.Fatal(err)
@@ -156,7 +156,7 @@ func checkCrash(t *testing.T, c crash, depth int) {
 	faulty := faultfs.New(c.fsys)
 	faulty.SetHook(recovery.hook)
 	n := startNodeOn(t, faulty, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=3")
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	topics, err := n.admin().ListTopics(ctx, crashTopic)
 	if err != nil {

@@ -240,7 +240,13 @@ func TestStartSuggestsMetadataLogDirIfLogIsElsewhere(t *testing.T) {
 func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 	before := storedRecords(readFileTree(t, fs, "/a"))
 	n := startDamageTestNode(t, fs)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	mustStart := strings.HasPrefix(damaged, "/a/events-0") ||
+		strings.Contains(damaged, "checkpoint") && !strings.Contains(damaged, damagedMetadata)
+	limit := 10 * time.Second // With other damage, the start may also fail or never end.
+	if mustStart {
+		limit = must.Timeout
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	node, err := Start(ctx, n.cfg)
 	if err == nil {
@@ -251,8 +257,7 @@ func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 		checkPartition(t, n, 1)
 		checkPartition(t, n, 0)
 		n.stop()
-	} else if strings.HasPrefix(damaged, "/a/events-0") ||
-		strings.Contains(damaged, "checkpoint") && !strings.Contains(damaged, damagedMetadata) {
+	} else if mustStart {
 		t.Errorf("the node does not start: %v", err)
 	}
 	after := storedRecords(readFileTree(t, fs, "/a"))

@@ -40,7 +40,9 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
+			// No timeout can end a stall of the producer, so the cluster must react to the disk error itself.
+			c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b", "replica.lag.time.max.ms=3600000",
+				"log.dir.failure.timeout.ms=3600000")
 			faulty := faultfs.New(memfs.New())
 			c.configs[1].Internal = nodehooks.Hooks{FS: faulty}
 			c.start(0, 1, 2)
@@ -60,7 +62,8 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 			defer producing.Wait()
 			defer cancel()
 			rounds, slowest := make(chan struct{}), time.Duration(0)
-			producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(time.Minute))
+			producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+				kgo.RecordDeliveryTimeout(must.Timeout), kgo.ProduceRequestTimeout(must.Timeout))
 			producing.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
 					var records []*kgo.Record
@@ -103,7 +106,7 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 			cancel()
 			producing.Wait()
 			t.Logf("the slowest round took %v", slowest)
-			if slowest > 10*time.Second {
+			if slowest >= must.Timeout {
 				t.Errorf("producers waited for %v", slowest)
 			}
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -74,7 +75,7 @@ func runNodeOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h
 	if err = n.runWorkload(workloadCtx, h); err != nil {
 		err = fmt.Errorf("workload: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	if stopErr := n.Shutdown(ctx); err == nil && stopErr != nil {
 		err = fmt.Errorf("shutdown: %w", stopErr)
@@ -88,7 +89,7 @@ func runNodeOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h
 // runWorkload creates topics, produces records, commits an offset and deletes a topic. It records the acknowledged
 // writes in h.
 func (n *testNode) runWorkload(ctx context.Context, h *history) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, must.Timeout)
 	cl := n.client(kgo.DefaultProduceTopic(crashTopic), kgo.RecordRetries(0), kgo.AllowIdempotentProduceCancellation(),
 		kgo.RequestRetries(1000), kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
 	// Close the client when ctx is canceled, because ProduceSync ignores its context while it waits for a producer ID.

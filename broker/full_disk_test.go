@@ -64,7 +64,7 @@ func TestFullDiskRejectsWritesUntilSpaceIsFreed(t *testing.T) {
 	mem.SetCapacity(0)
 	c.wantFullDisk("t", 3)
 	late := c.createUntilRejected()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	admin := n.admin()
 	upTo := kadm.Offsets{}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/nodehooks"
 )
@@ -55,7 +56,7 @@ func FuzzFrame(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer func() { _ = other.Close() }()
-		_ = other.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = other.SetDeadline(time.Now().Add(must.Timeout))
 		if _, err := other.Write(frameOf(versions, 1)); err != nil {
 			t.Fatal(err)
 		}

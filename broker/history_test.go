@@ -166,7 +166,7 @@ func (h *history) topicLoad(ctx context.Context, admin *kadm.Client) error {
 // unacknowledged writes.
 func (h *history) check(t *testing.T, n *testNode) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	admin := n.admin()
 	topics, err := admin.ListTopics(ctx)
@@ -229,7 +229,7 @@ func (h *history) checkRecords(t *testing.T, byPartition map[int32][]*kgo.Record
 // readAll reads a topic from its start to its current end.
 func readAll(t *testing.T, n *testNode, topic string) map[int32][]*kgo.Record {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	admin := n.admin()
 	starts, err := admin.ListStartOffsets(ctx, topic)

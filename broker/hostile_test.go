@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/test/faults/hostile"
@@ -94,19 +95,19 @@ func peakHeap() (stop func() int64) {
 
 const mib = 1 << 20
 
-// attackWith sends malformed requests to addr until ctx is canceled, reconnecting as needed. It returns the number of
-// requests sent.
-func attackWith(ctx context.Context, f *hostile.Frames, addr string) (sent int) {
+// attackWith sends malformed requests to addr until ctx is canceled, reconnecting as needed. It adds the number of
+// requests to sent.
+func attackWith(ctx context.Context, f *hostile.Frames, addr string, sent *atomic.Int64) {
 	for ctx.Err() == nil {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 		if err != nil {
-			return sent
+			return
 		}
 		for range 20 {
 			if _, err := conn.Write(f.Next()); err != nil {
 				break
 			}
-			sent++
+			sent.Add(1)
 			_ = conn.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
 			if _, err := readFrame(conn); err != nil {
 				break // The node has closed the connection, or has not responded within the read deadline.
@@ -114,7 +115,6 @@ func attackWith(ctx context.Context, f *hostile.Frames, addr string) (sent int) 
 		}
 		_ = conn.Close()
 	}
-	return sent
 }
 
 // TestMalformedRequestsDoNotAffectOtherClients sends random requests of every API, both intact and corrupted, to both
@@ -126,15 +126,22 @@ func TestMalformedRequestsDoNotAffectOtherClients(t *testing.T) {
 	n.createTopic("good", 2, nil)
 	n.createTopic("victim", 2, nil)
 	before, peak := heapInUse(), peakHeap()
-	ctx, cancel := context.WithTimeout(t.Context(), testtier.Pick(time.Second, 3*time.Second))
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var sent atomic.Int64
 	var wg sync.WaitGroup
 	for i, listener := range []string{"PLAINTEXT", "PLAINTEXT", "PLAINTEXT", "CONTROLLER"} {
 		f := hostile.NewFrames(seed + uint64(i))
-		wg.Go(func() { sent.Add(int64(attackWith(ctx, f, n.Addr(listener).String()))) })
+		wg.Go(func() { attackWith(ctx, f, n.Addr(listener).String(), &sent) })
 	}
-	good := n.runWellBehavedClient(ctx)
+	began := time.Now()
+	good := n.runWellBehavedClient(func(records int) bool {
+		// A slow machine needs more time for enough frames and records.
+		isEnough := sent.Load() >= 100 && records >= 10
+		elapsed := time.Since(began)
+		return isEnough && elapsed > testtier.Pick(time.Second, 3*time.Second) || elapsed > must.Timeout
+	})
+	cancel()
 	wg.Wait()
 	top := peak()
 	t.Logf("%d hostile frames, %d records of the good client; heap %d MiB before, %d at its peak, %d after",
@@ -148,15 +155,15 @@ func TestMalformedRequestsDoNotAffectOtherClients(t *testing.T) {
 	n.produce("good", 1_000_000, 10)
 }
 
-// runWellBehavedClient produces and fetches until ctx is canceled, and fails the test if a round trip fails or takes
-// over 10 seconds. It returns the number of round trips.
-func (n *testNode) runWellBehavedClient(ctx context.Context) (records int) {
+// runWellBehavedClient produces and fetches until isDone returns true, and fails the test if a round trip fails or
+// times out. It returns the number of round trips.
+func (n *testNode) runWellBehavedClient(isDone func(records int) bool) (records int) {
 	n.t.Helper()
 	cl := n.client(kgo.DefaultProduceTopic("good"), kgo.ConsumeTopics("good"), kgo.ProducerLinger(0),
 		kgo.FetchMaxWait(100*time.Millisecond))
 	defer cl.Close()
-	for ; ctx.Err() == nil; records++ {
-		round, cancel := context.WithTimeout(n.t.Context(), 10*time.Second)
+	for ; !isDone(records); records++ {
+		round, cancel := context.WithTimeout(n.t.Context(), must.Timeout)
 		err := cl.ProduceSync(round, kgo.StringRecord("x")).FirstErr()
 		if err == nil {
 			err = cl.PollFetches(round).Err()
@@ -177,7 +184,7 @@ func TestRequestSizePrefixDoesNotPreallocateMemory(t *testing.T) {
 	for _, size := range []uint32{math.MaxInt32, 1 << 31, math.MaxUint32, 100*mib + 1, 0} {
 		conn := n.dial("PLAINTEXT")
 		_, _ = conn.Write(binary.BigEndian.AppendUint32(nil, size))
-		_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+		_ = conn.SetReadDeadline(time.Now().Add(must.Timeout))
 		if _, err := readFrame(conn); !errors.Is(err, io.EOF) && !isReset(err) {
 			t.Errorf("size %d: %v, want the connection closed", size, err)
 		}
@@ -239,9 +246,8 @@ func TestNodeStopsReadingFromClientsThatIgnoreResponses(t *testing.T) {
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	n.runWellBehavedClient(ctx)
+	began := time.Now()
+	n.runWellBehavedClient(func(records int) bool { return records > 0 && time.Since(began) > 300*time.Millisecond })
 	if top := peak(); top > before+200*mib {
 		t.Errorf("clients that do not read: the heap grew from %d to %d MiB", before/mib, top/mib)
 	}

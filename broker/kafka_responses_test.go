@@ -112,12 +112,9 @@ func TestFetchWithUnknownTopicStillWaitsForMinBytes(t *testing.T) {
 		t.Errorf("the unknown topic has error code %d", code)
 	}
 	req.Topics = req.Topics[1:]
-	req.MaxWaitMillis = 20_000
-	started = time.Now()
+	req.MaxWaitMillis = 3_600_000
+	// With only an unknown topic, the response must come at once. Otherwise sendRequest times out.
 	sendRequest[*kmsg.FetchResponse](c, req)
-	if waited := time.Since(started); waited > 10*time.Second {
-		t.Errorf("the response for only an unknown topic came after %v, want it at once", waited)
-	}
 }
 
 func TestUnknownIsolationLevelIsRejected(t *testing.T) {

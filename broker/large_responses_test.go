@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/race"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -73,7 +74,7 @@ func (n *testNode) checkMemory(what string, frame []byte) {
 	conn := n.dial("PLAINTEXT")
 	defer func() { _ = conn.Close() }()
 	before, peak := heapInUse(), peakHeap()
-	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(must.Timeout))
 	if _, err := conn.Write(frame); err != nil {
 		n.t.Errorf("%s: %v", what, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -12,7 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -137,52 +140,56 @@ func TestNodeStopsWithoutWorkingLogDir(t *testing.T) {
 		"the metadata directory": {"/a/__cluster_metadata-0/*.log"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			faulty := faultfs.New(memfs.New())
-			n := prepareNodeOn(t, faulty, syncEveryWrite)
-			node, err := Start(t.Context(), n.cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
-			n.Node = node
-			n.createTopic("t", 2, nil)
-			if err := n.raw().produce("t", 0); err != nil {
-				t.Fatal(err)
-			}
-			admin := n.admin()
-			for _, path := range paths {
-				faulty.Inject(faultfs.Fault{
-					Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync},
-					Path:  path,
-					Err:   syscall.EIO,
-				})
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-			defer cancel()
-			go func() {
-				for p := int32(0); ctx.Err() == nil; p = 1 - p {
-					_, _ = admin.CreateTopic(ctx, 1, 1, nil, fmt.Sprintf("other-%d", sequence.Add(1)))
-					cl, err := kgo.NewClient(kgo.SeedBrokers(n.Addr("PLAINTEXT").String()),
-						kgo.DefaultProduceTopic("t"), kgo.RecordRetries(0))
-					if err == nil {
-						cl.ProduceSync(ctx, kgo.StringRecord("x"))
-						cl.Close()
-					}
-				}
-			}()
-			select {
-			case <-n.Done():
-			case <-ctx.Done():
-				t.Fatal("the node keeps running without its log directories")
-			}
-			cancel()
-			began := time.Now()
-			err = n.Shutdown(context.Background())
-			if !errors.Is(err, syscall.EIO) {
-				t.Errorf("shutdown: got %v, want EIO", err)
-			}
-			if took := time.Since(began); took > 10*time.Second {
-				t.Errorf("shutdown took %v", took)
-			}
+			bubble.Test(t, func(t *testing.T) { checkNodeStopsAfterFailureOf(t, paths) })
 		})
+	}
+}
+
+func checkNodeStopsAfterFailureOf(t *testing.T, paths []string) {
+	faulty := faultfs.New(memfs.New())
+	n := prepareNodeOn(t, faulty, syncEveryWrite)
+	n.useVirtualNetwork()
+	node, err := Start(t.Context(), n.cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.Node = node
+	n.createTopic("t", 2, nil)
+	if err := n.raw().produce("t", 0); err != nil {
+		t.Fatal(err)
+	}
+	admin := n.admin()
+	for _, path := range paths {
+		faulty.Inject(faultfs.Fault{
+			Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync},
+			Path:  path,
+			Err:   syscall.EIO,
+		})
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	var writing sync.WaitGroup
+	writing.Go(func() {
+		for pause.For(ctx, time.Millisecond) == nil {
+			_, _ = admin.CreateTopic(ctx, 1, 1, nil, fmt.Sprintf("other-%d", sequence.Add(1)))
+			cl := n.client(kgo.DefaultProduceTopic("t"), kgo.RecordRetries(0))
+			cl.ProduceSync(ctx, kgo.StringRecord("x"))
+			cl.Close()
+		}
+	})
+	defer writing.Wait()
+	defer cancel()
+	select {
+	case <-n.Done():
+	case <-ctx.Done():
+		t.Fatal("the node keeps running without its log directories")
+	}
+	cancel()
+	began := time.Now()
+	err = n.Shutdown(context.Background())
+	if !errors.Is(err, syscall.EIO) {
+		t.Errorf("shutdown: got %v, want EIO", err)
+	}
+	if took := time.Since(began); took > 10*time.Second {
+		t.Errorf("shutdown took %v", took)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -28,6 +31,8 @@ type testNode struct {
 	t   *testing.T
 	dir string
 	cfg Config
+	// dialOptions connect clients to the node. They are set only on a simulated network.
+	dialOptions []kgo.Opt
 }
 
 // startNode starts a node on free ports of localhost, with its data in memory.
@@ -48,6 +53,17 @@ func startNodeOnDisk(t *testing.T, overrides ...string) *testNode {
 	return n
 }
 
+// useVirtualNetwork moves the node and its clients to a simulated host, so that they can run in virtual time. The
+// caller must not have started the node.
+func (n *testNode) useVirtualNetwork() {
+	network := simnet.New()
+	network.SetLatency(time.Millisecond)
+	host := network.Host("node")
+	n.cfg.Listen, n.cfg.Dial = host.Listen, host.DialContext
+	// The idempotent producer holds a mutex while it waits for its ID, which would stop the virtual time.
+	n.dialOptions = []kgo.Opt{kgo.Dialer(host.DialContext), kgo.DisableClientMetrics(), kgo.DisableIdempotentWrite()}
+}
+
 func (n *testNode) start() {
 	n.t.Helper()
 	node, err := Start(n.t.Context(), n.cfg)
@@ -60,7 +76,7 @@ func (n *testNode) start() {
 
 func (n *testNode) stop() {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), must.Timeout)
 	defer cancel()
 	if err := n.Shutdown(ctx); err != nil {
 		n.t.Errorf("shutdown: %v", err)
@@ -87,7 +103,7 @@ func clientOptions(seeds ...string) []kgo.Opt {
 
 func (n *testNode) client(opts ...kgo.Opt) *kgo.Client {
 	n.t.Helper()
-	cl, err := kgo.NewClient(append(clientOptions(n.Addr("PLAINTEXT").String()), opts...)...)
+	cl, err := kgo.NewClient(slices.Concat(clientOptions(n.Addr("PLAINTEXT").String()), n.dialOptions, opts)...)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -112,7 +128,7 @@ func (n *testNode) produce(topic string, from, count int, opts ...kgo.Opt) {
 	for i := range records {
 		records[i] = &kgo.Record{Key: fmt.Append(nil, i+from), Value: fmt.Appendf(nil, "%s/%d", topic, i+from)}
 	}
-	ctx, cancel := context.WithTimeout(n.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(n.t.Context(), must.Timeout)
 	defer cancel()
 	if err := cl.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		n.t.Fatalf("produce %d records to %s: %v", count, topic, err)
@@ -126,7 +142,7 @@ func (n *testNode) consume(topic string, count int, opts ...kgo.Opt) map[int32][
 	cl := n.client(append([]kgo.Opt{kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())},
 		opts...)...)
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(n.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(n.t.Context(), must.Timeout)
 	defer cancel()
 	byPartition, got := map[int32][]*kgo.Record{}, 0
 	for got < count {
@@ -230,7 +246,7 @@ func TestConsumerGroupKeepsItsOffsetsAcrossRestart(t *testing.T) {
 		cl := n.client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 		defer cl.Close()
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 		defer cancel()
 		for got := 0; got < want; {
 			fetches := cl.PollFetches(ctx)
@@ -262,7 +278,7 @@ func TestGroupMembersSharePartitionsEvenly(t *testing.T) {
 		members = append(members, n.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("shared"),
 			kgo.Balancers(kgo.CooperativeStickyBalancer())))
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	for _, m := range members {
 		go func() {
@@ -421,7 +437,7 @@ func TestPartitionLeaderCrashLosesNoAcknowledgedRecords(t *testing.T) {
 	n.produce("t", 0, 30)
 	crashed := startNodeOnDisk(t, "log.dirs="+copyDir(t, n.dir))
 	checkContiguous(t, "t", crashed.consume("t", 30), 30)
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(must.Timeout)
 	for p := range int32(3) {
 		for crashed.broker.replicas.Image().Topic("t").Partition(p).LeaderRecoveryState != metadata.LeaderRecovered {
 			if time.Now().After(deadline) {
@@ -465,7 +481,7 @@ func TestControllerLearnsWhichDirectoryAPartitionIsIn(t *testing.T) {
 				used[dir]++
 				break
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 			err := n.meta.metadata.WaitOffset(ctx, n.meta.metadata.PublishedOffset()+1)
 			cancel()
 			if err != nil {
@@ -549,7 +565,7 @@ func TestUnreachableAdvertisedListenerIsLoggedWithHint(t *testing.T) {
 		if !strings.Contains(line, "hint=\"set advertised.listeners") || !strings.Contains(line, address) {
 			t.Fatalf("unexpected warning: %s", line)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(must.Timeout):
 		t.Fatal("no warning about the advertised address")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -36,7 +37,7 @@ func (n *testNode) raw() *rawClient {
 // sendRequest sends a request to broker 1 and returns the response.
 func sendRequest[Resp kmsg.Response](c *rawClient, req kmsg.Request) Resp {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(c.t.Context(), must.Timeout)
 	defer cancel()
 	resp, err := c.cl.Broker(1).RetriableRequest(ctx, req)
 	if err != nil {

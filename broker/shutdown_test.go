@@ -23,10 +23,10 @@ import (
 // Shutdown must not wait for long-running requests, such as a Fetch with a maximum wait of one minute, and must not
 // leave their goroutines running. A graceful shutdown sends responses to these requests.
 func TestShutdownCompletesBlockedRequests(t *testing.T) {
-	for name, timeout := range map[string]time.Duration{"graceful": time.Minute, "immediate": 0} {
+	for name, timeout := range map[string]time.Duration{"graceful": must.Timeout, "immediate": 0} {
 		t.Run(name, func(t *testing.T) {
 			before := goleak.IgnoreCurrent()
-			n := startNode(t, "group.initial.rebalance.delay.ms=60000")
+			n := startNode(t, "group.initial.rebalance.delay.ms=3600000")
 			// Old versions of JoinGroup block on the first request, without a MEMBER_ID_REQUIRED round trip.
 			old := kgo.MaxVersions(kversion.V2_0_0())
 			admin := &rawClient{t: t, cl: n.client(old)}
@@ -40,12 +40,12 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 				return n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0
 			})
 			fetch := fetchRequest("t", 0)
-			fetch.MinBytes, fetch.MaxWaitMillis = 1, 60_000
+			fetch.MinBytes, fetch.MaxWaitMillis = 1, 3_600_000
 			join := kmsg.NewPtrJoinGroupRequest()
 			join.Group = "g"
 			join.ProtocolType = "consumer"
-			join.SessionTimeoutMillis = 30_000
-			join.RebalanceTimeoutMillis = 60_000
+			join.SessionTimeoutMillis = 1_800_000
+			join.RebalanceTimeoutMillis = 3_600_000
 			join.Protocols = append(join.Protocols, kmsg.JoinGroupRequestProtocol{Name: "range", Metadata: []byte{}})
 
 			results := make(chan error, 2)
@@ -66,7 +66,7 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 			defer cancel()
 			began := time.Now()
 			err := n.Shutdown(ctx)
-			if took := time.Since(began); took > 20*time.Second {
+			if took := time.Since(began); took > must.Timeout {
 				t.Errorf("shutdown took %v", took)
 			}
 			if timeout > 0 && err != nil {

@@ -15,40 +15,36 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestFailedStartReleasesResources makes the start fail at various steps. It must leave no goroutine, lock or port
-// behind, so that the next start succeeds.
-func TestFailedStartReleasesResources(t *testing.T) {
-	occupied, err := net.Listen("tcp", "localhost:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = occupied.Close() }()
-	canceled, cancel := context.WithCancel(t.Context())
-	cancel()
-	for name, c := range map[string]struct {
-		ctx      context.Context
-		override string
-		fault    faultfs.Fault
-		want     string
-	}{
-		"canceled": {ctx: canceled, override: "node.id=1", want: "canceled"},
+// startFailure describes one way to make the start of a node fail.
+type startFailure struct {
+	isCanceled bool
+	override   string
+	fault      faultfs.Fault
+	want       string // want is a part of the error message.
+}
+
+// startFailures returns failures at various steps of the start. occupied is an address that has a listener.
+func startFailures(occupied string) map[string]startFailure {
+	return map[string]startFailure{
+		"canceled": {isCanceled: true, override: "node.id=1", want: "canceled"},
 		"broker port in use": {
-			override: "listeners=PLAINTEXT://" + occupied.Addr().String() + ",CONTROLLER://localhost:0",
-			want: "cannot listen on " + occupied.Addr().String() +
+			override: "listeners=PLAINTEXT://" + occupied + ",CONTROLLER://localhost:0",
+			want: "cannot listen on " + occupied +
 				": bind: address already in use; " +
 				"is another broker running? Stop it, or choose another address with listeners",
 		},
 		"second port in use": {
-			override: "listeners=PLAINTEXT://localhost:0,CONTROLLER://" + occupied.Addr().String(),
+			override: "listeners=PLAINTEXT://localhost:0,CONTROLLER://" + occupied,
 			want:     "another address with listeners",
 		},
 		"http port in use": {
-			override: "moldau.http.listener=" + occupied.Addr().String(),
+			override: "moldau.http.listener=" + occupied,
 			want:     "moldau.http.listener",
 		},
 		"unusable directory": {
@@ -67,38 +63,66 @@ func TestFailedStartReleasesResources(t *testing.T) {
 			override: "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
 			want:     "set ssl.keystore.location",
 		},
-	} {
+	}
+}
+
+// check starts a node with the failure, and checks the error. It leaves the node's configuration unchanged.
+func (f startFailure) check(n *testNode, disk *faultfs.FS) {
+	ctx := n.t.Context()
+	if f.isCanceled {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		cancel()
+	}
+	if f.fault.Err != nil {
+		disk.Inject(f.fault)
+		defer disk.Clear()
+	}
+	cfg := n.cfg
+	cfg.Overrides = append(cfg.Overrides, f.override)
+	node, err := Start(ctx, cfg)
+	if err == nil {
+		_ = node.Shutdown(context.Background())
+		n.t.Fatal("started")
+	}
+	if !strings.Contains(err.Error(), f.want) {
+		n.t.Errorf("%v, want %q in it", err, f.want)
+	}
+}
+
+// A failed start must leave no goroutine, lock or port behind, so that the next start succeeds.
+func TestFailedStartReleasesResources(t *testing.T) {
+	occupied := must.Get(net.Listen("tcp", "localhost:0"))
+	defer occupied.Close()
+	for name, failure := range startFailures(occupied.Addr().String()) {
 		t.Run(name, func(t *testing.T) {
 			before := goleak.IgnoreCurrent()
-			faulty := faultfs.New(memfs.New())
-			n := prepareNodeOn(t, faulty)
-			good := n.cfg
-			n.cfg.Overrides = append(n.cfg.Overrides, c.override)
-			if c.fault.Err != nil {
-				faulty.Inject(c.fault)
-			}
-			ctx := c.ctx
-			if ctx == nil {
-				ctx = t.Context()
-			}
-			began := time.Now()
-			node, err := Start(ctx, n.cfg)
-			if err == nil {
-				_ = node.Shutdown(context.Background())
-				t.Fatal("started")
-			}
-			if !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%v, want %q in it", err, c.want)
-			}
-			if took := time.Since(began); took > 5*time.Second {
-				t.Errorf("took %v", took)
-			}
+			disk := faultfs.New(memfs.New())
+			n := prepareNodeOn(t, disk)
+			failure.check(n, disk)
 			goleak.VerifyNone(t, before)
-			faulty.Clear()
-			n.cfg = good
 			n.start()
 			n.stop()
 			goleak.VerifyNone(t, before)
+		})
+	}
+}
+
+func TestFailedStartEndsPromptly(t *testing.T) {
+	const occupied = "localhost:7000"
+	for name, failure := range startFailures(occupied) {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				disk := faultfs.New(memfs.New())
+				n := prepareNodeOn(t, disk)
+				n.useVirtualNetwork()
+				defer must.Get(n.cfg.Listen(t.Context(), "tcp", occupied)).Close()
+				began := time.Now()
+				failure.check(n, disk)
+				if took := time.Since(began); took > 5*time.Second {
+					t.Errorf("took %v", took)
+				}
+			})
 		})
 	}
 }
@@ -140,7 +164,13 @@ func TestConcurrentShutdownCallsAllSucceed(t *testing.T) {
 // TestShutdownIsNotDelayedByBlockedRequests stops a node while one client waits in a rebalance and another waits for
 // records.
 func TestShutdownIsNotDelayedByBlockedRequests(t *testing.T) {
-	n := startNodeOn(t, memfs.New(), "group.initial.rebalance.delay.ms=60000")
+	bubble.Test(t, shutDownWithBlockedRequests)
+}
+
+func shutDownWithBlockedRequests(t *testing.T) {
+	n := prepareNodeOn(t, memfs.New(), "group.initial.rebalance.delay.ms=60000")
+	n.useVirtualNetwork()
+	n.start()
 	n.createTopic("t", 1, nil)
 	c := n.raw()
 	id := c.topicID("t")
@@ -161,7 +191,7 @@ func TestShutdownIsNotDelayedByBlockedRequests(t *testing.T) {
 		TopicID:    id,
 		Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20, CurrentLeaderEpoch: -1}},
 	}}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, req := range []kmsg.Request{join, fetch} {

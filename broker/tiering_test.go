@@ -246,7 +246,7 @@ func TestAbortedRecordsInTheTierAreHidden(t *testing.T) {
 	n.alterGroup("workers", "share.auto.offset.reset", "earliest", "share.isolation.level", "read_committed")
 	n.restart() // Empty the cache.
 	worker := n.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("payments"))
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	for seen := map[int64]bool{}; len(seen) < 4000; {
 		fetches := worker.PollFetches(ctx)
@@ -267,7 +267,7 @@ func TestShareGroupStartsAtATimestampInTheTier(t *testing.T) {
 	n.produce("events", 0, 20_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	n.alterGroup("workers", "share.auto.offset.reset", "by_duration:PT1H")
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	fetches := n.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("events")).PollFetches(ctx)
 	if err := fetches.Err(); err != nil {
@@ -455,7 +455,7 @@ func TestDamagedObjectsAreReportedAndNotServed(t *testing.T) {
 	store.Put("2"+orphan, []byte("not an orphan"))
 
 	consumer, next := n.client(kgo.ConsumeTopics("events")), int64(0)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	for err := error(nil); err == nil; {
 		fetches := consumer.PollFetches(ctx)

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -62,16 +62,16 @@ func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 
 func TestBrokerStartTimesOutWithoutControllers(t *testing.T) {
 	t.Parallel()
-	controllerAddress := testport.Address(t)
-	cfg := Config{Environ: []string{"CLUSTER_ID=abc"}, Overrides: []string{
-		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0",
-		"controller.quorum.bootstrap.servers=" + controllerAddress,
-		"log.dirs=" + t.TempDir(), "moldau.http.listener=", "initial.broker.registration.timeout.ms=300",
-	}}
-	began := time.Now()
-	_, err := Start(t.Context(), cfg)
-	if err == nil || !strings.Contains(err.Error(), "cannot reach any controller") ||
-		!strings.Contains(err.Error(), controllerAddress) {
-		t.Errorf("after %v: %v", time.Since(began), err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		const controller = "127.0.0.1:9093"
+		n := prepareNodeOn(t, memfs.New(), "process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0",
+			"controller.quorum.bootstrap.servers="+controller, "initial.broker.registration.timeout.ms=300")
+		n.cfg.Environ = []string{"CLUSTER_ID=abc"}
+		n.useVirtualNetwork()
+		_, err := Start(t.Context(), n.cfg)
+		if err == nil || !strings.Contains(err.Error(), "cannot reach any controller") ||
+			!strings.Contains(err.Error(), controller) {
+			t.Errorf("got %v, want an error that names the unreachable controller", err)
+		}
+	})
 }

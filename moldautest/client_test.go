@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -28,7 +28,7 @@ func produce(t *testing.T, b *moldautest.Broker, topic string, values ...string)
 // poll reads at least count records and returns their values.
 func poll(t *testing.T, cl *kgo.Client, count int) []string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	var values []string
 	for len(values) < count {

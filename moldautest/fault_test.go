@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/moldautest"
 )
@@ -176,7 +177,7 @@ func rawRequest(t *testing.T, b *moldautest.Broker, req kmsg.Request) kmsg.Respo
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(must.Timeout))
 	_, err = conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("raw")).AppendRequest(nil, req, 1))
 	if err != nil {
 		t.Fatal(err)
@@ -250,7 +251,7 @@ func TestFullDiskRejectsProduceUntilFreed(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	produce(t, b, "t", "a")
 	b.FillDisk()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	cl := b.Client(kgo.DefaultProduceTopic("t"), kgo.RecordRetries(1), kgo.DisableIdempotentWrite(),
 		kgo.ProducerBatchCompression(kgo.NoCompression()))

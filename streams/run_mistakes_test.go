@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/streams"
 )
@@ -49,6 +51,8 @@ func TestRunStopsWhileAServerDoesNotRespond(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	config := streams.Config{Brokers: []string{listener.Addr().String()}, StateDir: t.TempDir()}
+	// By default, the client would end the handshake by itself after 10 seconds.
+	config.ClientOptions = []kgo.Opt{kgo.RequestTimeoutOverhead(15 * time.Minute)}
 	stopped := make(chan error, 1)
 	go func() { stopped <- newCounter("counts").Run(ctx, config) }()
 	conn, err := listener.Accept()
@@ -65,7 +69,7 @@ func TestRunStopsWhileAServerDoesNotRespond(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(8 * time.Second): // The client would end the handshake after 10 seconds.
+	case <-time.After(must.Timeout):
 		t.Fatal("Run has ignored the end of its context")
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"net"
 	"net/http"
 	"testing"
-	"time"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 // The messages of net/http must go to the server's logger, so that they have the same format as other log lines.
@@ -22,7 +23,7 @@ func TestHTTPServerUsesConfiguredLogger(t *testing.T) {
 	s := Server{MaxConnections: 1, Logger: logger}
 	s.Serve(l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("handler failed") }))
 	defer s.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.URL(l.Addr()), nil)
 	if err != nil {

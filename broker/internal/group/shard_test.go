@@ -7,6 +7,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/internal/base/must"
 )
 
 func testConfig() Config {
@@ -36,12 +37,13 @@ func TestListGroupsFilterMatchesInConstantTime(t *testing.T) {
 	f := newFilter(append(names, " empty "), nil)
 	g := classicGroup{classic.NewGroup(time.Now(), "g", &classic.Env{})}
 	start := time.Now()
-	for range 1000 { // These 1000 matches would take seconds if each one scanned the filter's whole list of states.
+	// These matches would take ten minutes or more if each one scanned the filter's whole list of states.
+	for i := range 300_000 {
 		if !f.matches(g) {
 			t.Fatal("the filter does not match the group")
 		}
-	}
-	if took := time.Since(start); took > time.Second {
-		t.Errorf("matching 1000 groups took %v, want at most 1s", took)
+		if time.Since(start) > must.Timeout {
+			t.Fatalf("only %d groups were matched in %v", i, must.Timeout)
+		}
 	}
 }

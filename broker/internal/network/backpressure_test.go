@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
@@ -58,7 +59,7 @@ func TestNextRequestWaitsWhileClientDoesNotReadResponse(t *testing.T) {
 			other.expect(id, "other")
 		}
 		// A goroutine that has handed off the epoll loop exits only after it has finished its write.
-		for deadline := time.Now().Add(10 * time.Second); w.pollers != nil; runtime.Gosched() {
+		for deadline := time.Now().Add(must.Timeout); w.pollers != nil; runtime.Gosched() {
 			n := runtime.NumGoroutine() - begin
 			if n <= clients/2 {
 				break

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
@@ -77,7 +78,7 @@ func TestBusyClientsDoNotStarveOthers(t *testing.T) {
 		}
 		for id := range testtier.Pick[int32](3, 20) {
 			c := w.dial(t, address)
-			_ = c.SetDeadline(time.Now().Add(30 * time.Second))
+			_ = c.SetDeadline(time.Now().Add(must.Timeout))
 			if _, err := c.Write(frame(id, "one")); err != nil {
 				t.Fatal(err)
 			}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 func TestBlockedHandlerDoesNotStallEpollLoop(t *testing.T) {
@@ -203,7 +205,7 @@ func TestPollersStopDuringConcurrentWakeUps(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-		case <-time.After(30 * time.Second):
+		case <-time.After(must.Timeout):
 			t.Fatal("a wake-up was lost")
 		}
 	}

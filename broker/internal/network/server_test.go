@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -190,7 +191,7 @@ func serveOn(t testing.TB, o Options, l net.Listener) *Server {
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l, "PLAINTEXT") }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), must.Timeout)
 		defer cancel()
 		if err := s.Shutdown(ctx); err != nil {
 			t.Errorf("shutdown: %v", err)

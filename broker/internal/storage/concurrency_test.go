@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/race"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
@@ -509,7 +510,7 @@ func TestWholeDiskSyncAndCheckpointDoNotDeadlock(t *testing.T) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(20 * time.Second):
+	case <-time.After(must.Timeout):
 		t.Fatal("the sync and the checkpoint are deadlocked")
 	}
 	mustClose(t, m)
@@ -599,7 +600,7 @@ func TestFlushOfTruncatedRecordsFails(t *testing.T) {
 	if err := l.TruncateTo(0); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	if err := l.Flush(ctx, info.LastOffset+1); !errors.Is(err, kerr.NotLeaderForPartition) {
 		t.Errorf("Flush of truncated records: got %v, want NOT_LEADER_OR_FOLLOWER", err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/cli"
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -152,7 +153,7 @@ func TestConsoleConsumerCommitsThePositionAtWhichItStarted(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Produce("t", "0", "1")
-	ctx, interrupt := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, interrupt := context.WithTimeout(t.Context(), must.Timeout)
 	defer interrupt()
 	b.Inject(moldautest.Fault{Delay: time.Millisecond, Match: func(kmsg.Request) bool {
 		interrupt() // The consumer fetches only after it has found its position.

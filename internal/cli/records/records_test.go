@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -237,7 +238,9 @@ func TestProduceIsIdempotentWhenResponsesAreLost(t *testing.T) {
 	if lost.Hits() == 0 {
 		t.Error("no response was dropped")
 	}
-	if got := c.err.String(); got != "1000 records to t, 2.8 KiB\n" {
+	// The summary of a slow run also has the duration and the rates.
+	summary := regexp.MustCompile(`^1000 records to t, 2\.8 KiB( in .*)?\n$`)
+	if got := c.err.String(); !summary.MatchString(got) {
 		t.Errorf("the summary is %q", got)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -170,14 +171,17 @@ func TestDecodeRejectsInvalidLengthsAndCounts(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
+			// With these repetitions, a loop over a declared count of billions would take about an hour.
 			start := time.Now()
-			_, err := Decode(test.h, test.body)
-			var malformed *MalformedError
-			if !errors.As(err, &malformed) || !strings.Contains(err.Error(), test.reason) {
-				t.Errorf("got %v, want a MalformedError with %q", err, test.reason)
-			}
-			if d := time.Since(start); d > time.Second {
-				t.Errorf("took %v", d)
+			for i := range 1000 {
+				_, err := Decode(test.h, test.body)
+				var malformed *MalformedError
+				if !errors.As(err, &malformed) || !strings.Contains(err.Error(), test.reason) {
+					t.Fatalf("got %v, want a MalformedError with %q", err, test.reason)
+				}
+				if time.Since(start) > must.Timeout {
+					t.Fatalf("only %d frames were rejected in %v", i, must.Timeout)
+				}
 			}
 		})
 	}
