@@ -23,6 +23,7 @@ import (
 	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -47,18 +48,11 @@ var backupSettings = slices.Concat(tierSettings, []string{
 	"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "group.initial.rebalance.delay.ms=0",
 })
 
-func checkErr(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // newBackupNode configures a single node with empty disks and a store, but does not start it.
 func newBackupNode(t *testing.T, store *memstore.Store, overrides ...string) *testNode {
-	ports := reservePorts(t, 2)
+	ports := testport.Addresses(t, 2)
 	return &testNode{t: t, cfg: nodehooks.With(Config{
-		Logger: testLogger(t), Listen: testport.Listen,
+		Logger: testLogger(t),
 		Overrides: slices.Concat([]string{
 			"listeners=PLAINTEXT://" + ports[0] + ",CONTROLLER://" + ports[1], "moldau.http.listener=",
 			"controller.quorum.bootstrap.servers=" + ports[1], "log.dirs=/data",
@@ -98,21 +92,23 @@ func startBackupCluster(t *testing.T, store *memstore.Store, overrides ...string
 func awaitStoreOwnership(t *testing.T, c *testCluster) {
 	t.Helper()
 	for _, n := range c.nodes {
-		eventually(t, "the broker may write to the store", func() bool { return n.broker.tier.CheckWritable() == nil })
+		must.Eventually(t, "the broker may write to the store", func() bool {
+			return n.broker.tier.CheckWritable() == nil
+		})
 	}
 }
 
 func createBackup(t *testing.T, client *kgo.Client) storetag.RestorePoint {
 	t.Helper()
 	point, err := admin.New(client, admin.Options{}).CreateBackup(t.Context())
-	checkErr(t, err)
+	must.OK(t, err)
 	return point
 }
 
 func backupStatus(t *testing.T, client *kgo.Client) storetag.BackupStatus {
 	t.Helper()
 	status, err := admin.New(client, admin.Options{}).BackupStatus(t.Context())
-	checkErr(t, err)
+	must.OK(t, err)
 	return status
 }
 
@@ -126,15 +122,15 @@ func readCommitted(t *testing.T, newClient func(...kgo.Opt) *kgo.Client, topic s
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.FetchMaxWait(100*time.Millisecond))
 	defer client.Close()
 	topics, err := kadm.NewClient(client).ListTopics(ctx, topic)
-	checkErr(t, errors.Join(err, topics.Error()))
+	must.OK(t, errors.Join(err, topics.Error()))
 	open, end := len(topics[topic].Partitions), kafka.NewUUID().String()
 	for p := range int32(open) {
 		last := &kgo.Record{Topic: topic, Partition: p, Key: []byte(end), Value: []byte(end)}
-		checkErr(t, client.ProduceSync(ctx, last).FirstErr())
+		must.OK(t, client.ProduceSync(ctx, last).FirstErr())
 	}
 	for open > 0 {
 		fetches := client.PollFetches(ctx)
-		checkErr(t, fetches.Err())
+		must.OK(t, fetches.Err())
 		for _, r := range fetches.Records() {
 			if string(r.Key) == end {
 				open--
@@ -150,7 +146,7 @@ func committedOffset(t *testing.T, client *kgo.Client, group, topic string) (off
 	t.Helper()
 	offsets, err := kadm.NewClient(client).FetchOffsets(t.Context(), group)
 	if !errors.Is(err, kerr.GroupIDNotFound) {
-		checkErr(t, err)
+		must.OK(t, err)
 	}
 	o, ok := offsets.Lookup(topic, 0)
 	return o.At, ok
@@ -160,7 +156,7 @@ func commitOffset(t *testing.T, client *kgo.Client, group, topic string, offset 
 	t.Helper()
 	var offsets kadm.Offsets
 	offsets.AddOffset(topic, 0, offset, -1)
-	checkErr(t, kadm.NewClient(client).CommitAllOffsets(t.Context(), group, offsets))
+	must.OK(t, kadm.NewClient(client).CommitAllOffsets(t.Context(), group, offsets))
 }
 
 // copyWithTransactions copies each record of the topic in-NAME to all three partitions of the topics a and b, in one
@@ -251,7 +247,7 @@ func TestRestorePointsHaveNoPartialTransactions(t *testing.T) {
 	for range 4 {
 		for i := range commits {
 			before := commits[i].Load()
-			eventually(t, "more transactions commit", func() bool { return commits[i].Load() > before })
+			must.Eventually(t, "more transactions commit", func() bool { return commits[i].Load() > before })
 		}
 		points = append(points, createBackup(t, client))
 	}
@@ -280,7 +276,7 @@ func TestHoldOfCommitsExpires(t *testing.T) {
 	producer := n.client(kgo.TransactionalID("shop"))
 	transact(t, producer, "orders", "tea", 1)
 	hold, err := n.broker.transactions.HoldCommits(t.Context(), 200*time.Millisecond)
-	checkErr(t, err)
+	must.OK(t, err)
 	endTransaction(t, producer, kgo.TryCommit)
 	if hold.Release() {
 		t.Error("the transaction has committed during the hold")
@@ -351,7 +347,7 @@ func TestRestoreBringsBackMetadataSchemasAndOffsets(t *testing.T) {
 	_, configErr := old.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{
 		{Name: "log.cleaner.threads", Value: new("2")},
 	})
-	checkErr(t, errors.Join(shareErr, aclErr, userErr, quotaErr, configErr))
+	must.OK(t, errors.Join(shareErr, aclErr, userErr, quotaErr, configErr))
 	point := createBackup(t, client)
 	if want := []string{kafka.SchemasTopic, "empty", "orders"}; !slices.Equal(point.Covered, want) ||
 		len(point.Uncovered) != 1 || point.Uncovered[0].Topic != "local" || point.Groups != 3 {
@@ -423,15 +419,15 @@ func TestRestorePointKeepsDeletedRecords(t *testing.T) {
 	all.AddOffset("truncated", 0, 10, -1)
 	_, truncateErr := old.admin().DeleteRecords(ctx, all)
 	_, deleteErr := old.admin().DeleteTopic(ctx, "deleted")
-	checkErr(t, errors.Join(truncateErr, deleteErr))
-	eventually(t, "the tier has dropped the first version of all records", func() bool {
+	must.OK(t, errors.Join(truncateErr, deleteErr))
+	must.Eventually(t, "the tier has dropped the first version of all records", func() bool {
 		old.produce("compacted", 0, 10)
 		consumer := old.client(kgo.ConsumeTopics("compacted"))
 		defer consumer.Close()
 		oldest := consumer.PollRecords(ctx, 1).Records()[0].Offset
 		return oldest >= 10 && old.firstLog("compacted").LocalLogStartOffset() >= 10
 	})
-	eventually(t, "no deletion is pending", func() bool {
+	must.Eventually(t, "no deletion is pending", func() bool {
 		return !slices.ContainsFunc(old.storeStatus().Partitions, func(p storetag.PartitionStatus) bool {
 			return p.DeleteLagSegments > 0
 		})
@@ -474,7 +470,7 @@ func TestBackupSucceedsWhileTopicsComeAndGo(t *testing.T) {
 	admins.Store(kadm.NewClient(client))
 	for _, topic := range []string{"deleted", "orders"} {
 		c.createTopic(client, topic, 1, nil)
-		checkErr(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr())
+		must.OK(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr())
 		commitOffset(t, client, "readers-of-"+topic, topic, 1)
 	}
 	store.SetHook(func(ctx context.Context, op memstore.Op, phase memstore.Phase) {
@@ -551,8 +547,8 @@ func TestPeriodicBackupsReplaceExpiredOnes(t *testing.T) {
 	_, err := n.admin().AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{
 		{Name: "moldau.backup.interval.ms", Value: new("50")},
 	})
-	checkErr(t, err)
-	eventually(t, "a periodic backup has replaced the first one", func() bool {
+	must.OK(t, err)
+	must.Eventually(t, "a periodic backup has replaced the first one", func() bool {
 		points := backupStatus(t, client).Points
 		if len(points) == 0 {
 			t.Fatal("the newest point was deleted")
@@ -660,14 +656,14 @@ func TestClientsAreKeptOutDuringARestore(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()
 	createBackup(t, startBackupNode(t, store).client())
-	ports := reservePorts(t, 3)
+	ports := testport.Addresses(t, 3)
 	n := newBackupNode(t, store, append([]string{
 		"moldau.restore.brokers=2", "controller.quorum.bootstrap.servers=" + ports[1],
 		"listeners=PLAINTEXT://" + ports[0] + ",CONTROLLER://" + ports[1] + ",PUBLIC://" + ports[2],
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,PUBLIC:PLAINTEXT",
 	}, drillSettings...)...)
 	resolved, err := n.cfg.resolve()
-	checkErr(t, err)
+	must.OK(t, err)
 	node := &Node{shared: newSharedServer(resolved)}
 	ctx, stop := context.WithCancel(t.Context())
 	var starting sync.WaitGroup
@@ -679,7 +675,7 @@ func TestClientsAreKeptOutDuringARestore(t *testing.T) {
 		}
 		_ = node.Shutdown(ctx)
 	})
-	eventually(t, "/readyz explains the wait", func() bool {
+	must.Eventually(t, "/readyz explains the wait", func() bool {
 		return strings.Contains(fmt.Sprint(node.shared.health.Readiness()), "only 1 of 2 brokers")
 	})
 	for _, test := range []struct {
@@ -761,7 +757,7 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 	n := startBackupNode(t, memstore.New(), securedSettings()...)
 	root, alice := n.client(loginAs("root")), n.client(loginAs("alice"))
 	_, err := kadm.NewClient(root).CreateTopic(t.Context(), 1, 1, nil, "secret")
-	checkErr(t, err)
+	must.OK(t, err)
 	createBackup(t, root)
 	requests := map[string]*kmsg.DescribeClusterRequest{
 		"describe": storetag.DescribeBackups.NewRequest(struct{}{}),
@@ -773,7 +769,7 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 	allowed := func() (names []string) {
 		for name, req := range requests {
 			resp, err := req.RequestWith(t.Context(), alice)
-			checkErr(t, err)
+			must.OK(t, err)
 			if resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code {
 				names = append(names, name)
 			}
@@ -789,7 +785,7 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 	}{{kmsg.ACLOperationDescribe, []string{"describe"}}, {kmsg.ACLOperationAlter, []string{"describe", "start"}}} {
 		_, err := kadm.NewClient(root).CreateACLs(t.Context(),
 			kadm.NewACLs().Allow("User:alice").Clusters().Operations(test.operation))
-		checkErr(t, err)
+		must.OK(t, err)
 		if got := allowed(); !slices.Equal(got, test.want) {
 			t.Errorf("a user with %v may call %v, want %v", test.operation, got, test.want)
 		}
@@ -806,8 +802,8 @@ func TestEachRestoreUsesNewLeaderEpochs(t *testing.T) {
 	store := memstore.New()
 	n := startBackupNode(t, store)
 	_, err := n.admin().CreateTopic(t.Context(), 1, 1, nil, "orders")
-	checkErr(t, err)
-	checkErr(t, n.client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	must.OK(t, err)
+	must.OK(t, n.client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
 	createBackup(t, n.client())
 	var previous kafka.LeaderEpoch
 	for range 2 {
@@ -844,7 +840,7 @@ func TestRestoreDoesNotExpireTheOtherPoints(t *testing.T) {
 	catalog := restorepoint.NewCatalog(store)
 	aged := &restorepoint.Manifest{}
 	aged.ID = restorepoint.NewID(time.Now().Add(-72 * time.Hour))
-	checkErr(t, catalog.Complete(t.Context(), aged))
+	must.OK(t, catalog.Complete(t.Context(), aged))
 
 	client := startBackupNode(t, store, restoreSettings...).client()
 	createBackup(t, client)
@@ -895,7 +891,7 @@ func TestClientsCannotChangeTheRemoteLogMetadata(t *testing.T) {
 	ctx, n := t.Context(), startBackupNode(t, memstore.New(), securedSettings()...)
 	_, err := kadm.NewClient(n.client(loginAs("root"))).CreateACLs(ctx,
 		kadm.NewACLs().Allow("User:alice").Topics("*").Operations(kmsg.ACLOperationAll))
-	checkErr(t, err)
+	must.OK(t, err)
 	client := n.client(loginAs("alice"), kgo.DisableIdempotentWrite())
 	alice := kadm.NewClient(client)
 	err = client.ProduceSync(ctx, &kgo.Record{Topic: topic}).FirstErr()
@@ -913,7 +909,7 @@ func TestClientsCannotChangeTheRemoteLogMetadata(t *testing.T) {
 		t.Errorf("CreatePartitions: %v", err)
 	}
 	_, err = alice.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("1")}}, topic)
-	checkErr(t, err)
+	must.OK(t, err)
 	if got := n.shared.settings.Topic(topic).RetentionMs; got != -1 {
 		t.Errorf("got retention.ms=%d", got)
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -50,12 +52,11 @@ func newTestCluster(
 	t *testing.T, size int, quorum func(controllers []string) string, overrides ...string,
 ) *testCluster {
 	t.Helper()
-	ports := reservePorts(t, 2*size)
+	ports := testport.Addresses(t, 2*size)
 	c := &testCluster{t: t, nodes: make([]*testNode, size), addresses: ports[:size:size], controllers: ports[size:]}
 	for i := range size {
 		c.configs = append(c.configs, nodehooks.With(Config{
 			Logger: testLogger(t).With("node", i+1), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-			Listen: testport.Listen,
 			Overrides: append([]string{
 				fmt.Sprint("node.id=", i+1),
 				"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.controllers[i],
@@ -65,21 +66,6 @@ func newTestCluster(
 		}, nodehooks.Hooks{FS: memfs.New()}))
 	}
 	return c
-}
-
-// reservePorts returns n loopback addresses that are reserved until the test ends. A node can listen on them only if
-// its Config.Listen is testport.Listen.
-func reservePorts(t *testing.T, n int) (addresses []string) {
-	t.Helper()
-	for range n {
-		address, release, err := testport.Reserve()
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(release)
-		addresses = append(addresses, address)
-	}
-	return addresses
 }
 
 // useDisk stores the data of all nodes in temporary directories instead of in memory.
@@ -146,7 +132,7 @@ func (c *testCluster) startWithoutQuorum(index int) {
 			_ = node.Shutdown(ctx)
 		}
 	})
-	eventually(c.t, "the controller responds", func() bool {
+	must.Eventually(c.t, "the controller responds", func() bool {
 		_, err := peer.DoOnce(ctx, peer.Options{}, c.controllers[index], kmsg.NewPtrDescribeClusterRequest())
 		return err == nil
 	})
@@ -162,7 +148,7 @@ func (n *testNode) stopAbruptly() {
 // awaitActiveController waits until a node is the active controller, and returns its index.
 func (c *testCluster) awaitActiveController() (index int) {
 	c.t.Helper()
-	eventually(c.t, "a controller is active", func() bool {
+	must.Eventually(c.t, "a controller is active", func() bool {
 		for i, n := range c.nodes {
 			if n != nil && n.controller.quorum.IsActive() {
 				index = i
@@ -188,7 +174,7 @@ func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 // guarantees that the controller has committed the topic. All nodes must be running.
 func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions int32, configs map[string]*string) {
 	c.t.Helper()
-	eventually(c.t, "the topic is created", func() bool {
+	must.Eventually(c.t, "the topic is created", func() bool {
 		_, err := kadm.NewClient(client).CreateTopic(c.t.Context(), partitions, 3, configs, topic)
 		if errors.Is(err, kerr.InvalidReplicationFactor) {
 			return false // Retry, because fewer than three brokers are available for the three replicas yet.
@@ -201,7 +187,7 @@ func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions i
 		return true
 	})
 	for _, n := range c.nodes {
-		eventually(c.t, "the node knows the topic", func() bool {
+		must.Eventually(c.t, "the node knows the topic", func() bool {
 			return n.meta.metadata.Image().Topic(topic) != nil && n.broker.replicas.Image().Topic(topic) != nil
 		})
 	}
@@ -224,13 +210,13 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 	if second := c.awaitActiveController(); second == first {
 		t.Fatal("no other node became the active controller")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	if _, err := admin.CreateTopic(ctx, 3, 1, nil, "after"); err != nil {
 		t.Fatal(err)
 	}
 	c.start(first)
-	eventually(t, "the restarted node knows the new topic", func() bool {
+	must.Eventually(t, "the restarted node knows the new topic", func() bool {
 		return c.nodes[first].meta.metadata.Image().Topic("after") != nil
 	})
 	for _, n := range c.nodes {
@@ -244,16 +230,21 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 // When the nodes stop one at a time, the last ones no longer have a KRaft majority. They must still shut down promptly.
 func TestLastNodesShutDownPromptlyWithoutQuorum(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, staticVoters)
-	c.start(0, 1, 2)
-	for i, n := range c.nodes {
-		began := time.Now()
-		n.stop()
-		c.nodes[i] = nil
-		if took := time.Since(began); took > 15*time.Second {
-			t.Errorf("node %d stopped after %v", i+1, took)
+	bubble.Test(t, func(t *testing.T) {
+		nodes := newVirtualNodes(t, 3, map[string]string{
+			"controller.quorum.voters":           "1@node1:9093,2@node2:9093,3@node3:9093",
+			"controller.quorum.auto.join.enable": "false",
+		})
+		startNodes(nodes...)
+		wantState("serving", nodes...)
+		for i, v := range nodes {
+			began := time.Now()
+			must.OK(t, v.node.Shutdown(t.Context()))
+			if took := time.Since(began); took > 15*time.Second {
+				t.Errorf("node %d stopped after %v", i+1, took)
+			}
 		}
-	}
+	})
 }
 
 // Two controllers join a standalone controller automatically. The cluster then survives the loss of the first
@@ -268,7 +259,7 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 	}
 	c.start(0)
 	c.start(1, 2)
-	eventually(t, "the quorum has three voters", func() bool {
+	must.Eventually(t, "the quorum has three voters", func() bool {
 		return len(c.nodes[0].controller.quorum.Voters()) == 3 && c.nodes[0].controller.quorum.IsActive()
 	})
 	first := c.nodes[0]

@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/logdirs"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -102,7 +103,7 @@ func intactDisks(t *testing.T) map[string]*memfs.FS {
 	}
 	// Produce one more record, because syncing it also writes the leader epoch checkpoint to disk.
 	produce(damagedRecords-1, damagedRecords)
-	eventually(t, "the recovery points and epochs are on disk", func() bool {
+	must.Eventually(t, "the recovery points and epochs are on disk", func() bool {
 		points, err := checkpoint.ReadOffsets(mem, "/a/"+checkpoint.RecoveryPointFile)
 		epochs, epochsErr := vfs.ReadFile(mem, "/a/events-0/leader-epoch-checkpoint")
 		return err == nil && epochsErr == nil && string(epochs) == fmt.Sprintf("0\n1\n0 %d\n", deletedRecords) &&
@@ -239,7 +240,13 @@ func TestStartSuggestsMetadataLogDirIfLogIsElsewhere(t *testing.T) {
 func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 	before := storedRecords(readFileTree(t, fs, "/a"))
 	n := startDamageTestNode(t, fs)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	mustStart := strings.HasPrefix(damaged, "/a/events-0") ||
+		strings.Contains(damaged, "checkpoint") && !strings.Contains(damaged, damagedMetadata)
+	limit := 10 * time.Second // With other damage, the start may also fail or never end.
+	if mustStart {
+		limit = must.Timeout
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	node, err := Start(ctx, n.cfg)
 	if err == nil {
@@ -250,8 +257,7 @@ func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 		checkPartition(t, n, 1)
 		checkPartition(t, n, 0)
 		n.stop()
-	} else if strings.HasPrefix(damaged, "/a/events-0") ||
-		strings.Contains(damaged, "checkpoint") && !strings.Contains(damaged, damagedMetadata) {
+	} else if mustStart {
 		t.Errorf("the node does not start: %v", err)
 	}
 	after := storedRecords(readFileTree(t, fs, "/a"))
@@ -342,7 +348,7 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	if _, err := n.admin().DeleteTopics(t.Context(), damagedTopic); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the damaged log is gone", func() bool { return len(n.broker.logs.DamagedLogs()) == 0 })
+	must.Eventually(t, "the damaged log is gone", func() bool { return len(n.broker.logs.DamagedLogs()) == 0 })
 	n.createTopic(damagedTopic, 2, nil)
 	if err := n.raw().produce(damagedTopic, 0); err != nil {
 		t.Errorf("produce to the new topic: %v", err)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -39,7 +40,9 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
+			// No timeout can end a stall of the producer, so the cluster must react to the disk error itself.
+			c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b", "replica.lag.time.max.ms=3600000",
+				"log.dir.failure.timeout.ms=3600000")
 			faulty := faultfs.New(memfs.New())
 			c.configs[1] = nodehooks.With(c.configs[1], nodehooks.Hooks{FS: faulty})
 			c.start(0, 1, 2)
@@ -59,7 +62,8 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 			defer producing.Wait()
 			defer cancel()
 			rounds, slowest := make(chan struct{}), time.Duration(0)
-			producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(time.Minute))
+			producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+				kgo.RecordDeliveryTimeout(must.Timeout), kgo.ProduceRequestTimeout(must.Timeout))
 			producing.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
 					var records []*kgo.Record
@@ -78,11 +82,11 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 					}
 				}
 			})
-			eventually(t, "node 2 is in every ISR", func() bool { return inSync(2) == partitions })
+			must.Eventually(t, "node 2 is in every ISR", func() bool { return inSync(2) == partitions })
 			<-rounds
 
 			faulty.Inject(test.fault)
-			eventually(t, "node 2 has left an ISR", func() bool { return inSync(2) < partitions })
+			must.Eventually(t, "node 2 has left an ISR", func() bool { return inSync(2) < partitions })
 			for range 20 {
 				<-rounds
 			}
@@ -96,13 +100,13 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 			}
 			faulty.Clear()
 			if test.recovers {
-				eventually(t, "node 2 is back in every ISR", func() bool { return inSync(2) == partitions })
+				must.Eventually(t, "node 2 is back in every ISR", func() bool { return inSync(2) == partitions })
 			}
 			<-rounds
 			cancel()
 			producing.Wait()
 			t.Logf("the slowest round took %v", slowest)
-			if slowest > 10*time.Second {
+			if slowest >= must.Timeout {
 				t.Errorf("producers waited for %v", slowest)
 			}
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/nodehooks"
 )
@@ -165,7 +166,7 @@ func (h *history) topicLoad(ctx context.Context, admin *kadm.Client) error {
 // unacknowledged writes.
 func (h *history) check(t *testing.T, n *testNode) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	admin := n.admin()
 	topics, err := admin.ListTopics(ctx)
@@ -228,7 +229,7 @@ func (h *history) checkRecords(t *testing.T, byPartition map[int32][]*kgo.Record
 // readAll reads a topic from its start to its current end.
 func readAll(t *testing.T, n *testNode, topic string) map[int32][]*kgo.Record {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
 	admin := n.admin()
 	starts, err := admin.ListStartOffsets(ctx, topic)
@@ -236,7 +237,7 @@ func readAll(t *testing.T, n *testNode, topic string) map[int32][]*kgo.Record {
 		t.Fatal(err, starts.Error())
 	}
 	var ends kadm.ListedOffsets
-	eventually(t, "a new leader knows its high watermark (KIP-207)", func() bool {
+	must.Eventually(t, "a new leader knows its high watermark (KIP-207)", func() bool {
 		ends, err = admin.ListEndOffsets(ctx, topic)
 		return !errors.Is(ends.Error(), kerr.OffsetNotAvailable)
 	})

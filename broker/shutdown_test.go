@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 	"go.uber.org/goleak"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -22,10 +23,10 @@ import (
 // Shutdown must not wait for long-running requests, such as a Fetch with a maximum wait of one minute, and must not
 // leave their goroutines running. A graceful shutdown sends responses to these requests.
 func TestShutdownCompletesBlockedRequests(t *testing.T) {
-	for name, timeout := range map[string]time.Duration{"graceful": time.Minute, "immediate": 0} {
+	for name, timeout := range map[string]time.Duration{"graceful": must.Timeout, "immediate": 0} {
 		t.Run(name, func(t *testing.T) {
 			before := goleak.IgnoreCurrent()
-			n := startNode(t, "group.initial.rebalance.delay.ms=60000")
+			n := startNode(t, "group.initial.rebalance.delay.ms=3600000")
 			// Old versions of JoinGroup block on the first request, without a MEMBER_ID_REQUIRED round trip.
 			old := kgo.MaxVersions(kversion.V2_0_0())
 			admin := &rawClient{t: t, cl: n.client(old)}
@@ -35,16 +36,16 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 			sendRequest[*kmsg.FindCoordinatorResponse](admin, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
 			// Wait for the group coordinator to load __consumer_offsets, which the FindCoordinator request has created.
 			// Until then, JoinGroup would fail, but the test needs it to block.
-			eventually(t, "the group coordinator has loaded", func() bool {
+			must.Eventually(t, "the group coordinator has loaded", func() bool {
 				return n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0
 			})
 			fetch := fetchRequest("t", 0)
-			fetch.MinBytes, fetch.MaxWaitMillis = 1, 60_000
+			fetch.MinBytes, fetch.MaxWaitMillis = 1, 3_600_000
 			join := kmsg.NewPtrJoinGroupRequest()
 			join.Group = "g"
 			join.ProtocolType = "consumer"
-			join.SessionTimeoutMillis = 30_000
-			join.RebalanceTimeoutMillis = 60_000
+			join.SessionTimeoutMillis = 1_800_000
+			join.RebalanceTimeoutMillis = 3_600_000
 			join.Protocols = append(join.Protocols, kmsg.JoinGroupRequestProtocol{Name: "range", Metadata: []byte{}})
 
 			results := make(chan error, 2)
@@ -57,7 +58,7 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 					results <- err
 				}()
 			}
-			eventually(t, "the fetch and the join are waiting", func() bool {
+			must.Eventually(t, "the fetch and the join are waiting", func() bool {
 				groups := n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)
 				return n.broker.replicas.PurgatorySizes()["Fetch"] == 1 && groups[0].State == "PreparingRebalance"
 			})
@@ -65,7 +66,7 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 			defer cancel()
 			began := time.Now()
 			err := n.Shutdown(ctx)
-			if took := time.Since(began); took > 20*time.Second {
+			if took := time.Since(began); took > must.Timeout {
 				t.Errorf("shutdown took %v", took)
 			}
 			if timeout > 0 && err != nil {
@@ -116,7 +117,7 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 	for i := range int32(inFlight) {
 		send(i)
 	}
-	eventually(t, "all produce requests are waiting", func() bool {
+	must.Eventually(t, "all produce requests are waiting", func() bool {
 		return n.broker.replicas.PurgatorySizes()["Produce"] == inFlight
 	})
 	stopped := make(chan struct{})
@@ -124,7 +125,7 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 		defer close(stopped)
 		n.stop()
 	}()
-	eventually(t, "the node has given up leadership", func() bool {
+	must.Eventually(t, "the node has given up leadership", func() bool {
 		return n.broker.replicas.Image().Partition(tp).Leader != n.shared.nodeID()
 	})
 	send(inFlight) // Send one more Produce request during the shutdown. Whether the node reads it depends on timing.

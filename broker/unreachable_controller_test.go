@@ -7,8 +7,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
@@ -17,7 +18,7 @@ import (
 // up.
 func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 	t.Parallel()
-	controllerAddress := reservePorts(t, 1)[0]
+	controllerAddress := testport.Address(t)
 	lines, logged := io.Pipe()
 	defer logged.Close()
 	address := make(chan string, 1)
@@ -42,14 +43,13 @@ func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 	url := "http://" + <-address + "/readyz"
 	const want = "not ok\nstart: formatting the log directories: cannot reach any controller: " +
 		"start them, or correct controller.quorum.bootstrap.servers ("
-	eventually(t, "/readyz reports the unreachable controller", func() bool {
+	must.Eventually(t, "/readyz reports the unreachable controller", func() bool {
 		status, body, _ := get(t, url, "")
 		return status == http.StatusServiceUnavailable &&
 			strings.HasPrefix(body, want+controllerAddress+": connect: connection refused)")
 	})
 	controller := prepareNodeOn(t, memfs.New(), "process.roles=controller", "listeners=CONTROLLER://"+controllerAddress,
 		"controller.quorum.bootstrap.servers="+controllerAddress)
-	controller.cfg.Listen = testport.Listen
 	controller.start()
 	if err := <-started; err != nil {
 		t.Fatal(err)
@@ -62,16 +62,16 @@ func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 
 func TestBrokerStartTimesOutWithoutControllers(t *testing.T) {
 	t.Parallel()
-	controllerAddress := reservePorts(t, 1)[0]
-	cfg := Config{Environ: []string{"CLUSTER_ID=abc"}, Overrides: []string{
-		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0",
-		"controller.quorum.bootstrap.servers=" + controllerAddress,
-		"log.dirs=" + t.TempDir(), "moldau.http.listener=", "initial.broker.registration.timeout.ms=300",
-	}}
-	began := time.Now()
-	_, err := Start(t.Context(), cfg)
-	if err == nil || !strings.Contains(err.Error(), "cannot reach any controller") ||
-		!strings.Contains(err.Error(), controllerAddress) {
-		t.Errorf("after %v: %v", time.Since(began), err)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		const controller = "127.0.0.1:9093"
+		n := prepareNodeOn(t, memfs.New(), "process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0",
+			"controller.quorum.bootstrap.servers="+controller, "initial.broker.registration.timeout.ms=300")
+		n.cfg.Environ = []string{"CLUSTER_ID=abc"}
+		n.useVirtualNetwork()
+		_, err := Start(t.Context(), n.cfg)
+		if err == nil || !strings.Contains(err.Error(), "cannot reach any controller") ||
+			!strings.Contains(err.Error(), controller) {
+			t.Errorf("got %v, want an error that names the unreachable controller", err)
+		}
+	})
 }

@@ -8,6 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/streams"
 )
 
@@ -35,7 +38,7 @@ func TestStateWithoutOffsetsIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	r = start(t, b, c.Topology, streams.Config{})
-	eventually(t, "the missing offsets are reported", func() bool { return r.hasLogged(warning) })
+	must.Eventually(t, "the missing offsets are reported", func() bool { return r.hasLogged(warning) })
 }
 
 // An HTTP server behaves like this, because it waits for the end of the request line.
@@ -48,6 +51,8 @@ func TestRunStopsWhileAServerDoesNotRespond(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	config := streams.Config{Brokers: []string{listener.Addr().String()}, StateDir: t.TempDir()}
+	// By default, the client would end the handshake by itself after 10 seconds.
+	config.ClientOptions = []kgo.Opt{kgo.RequestTimeoutOverhead(15 * time.Minute)}
 	stopped := make(chan error, 1)
 	go func() { stopped <- newCounter("counts").Run(ctx, config) }()
 	conn, err := listener.Accept()
@@ -64,7 +69,7 @@ func TestRunStopsWhileAServerDoesNotRespond(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(8 * time.Second): // The client would end the handshake after 10 seconds.
+	case <-time.After(must.Timeout):
 		t.Fatal("Run has ignored the end of its context")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/table"
 	"moldau.dev/moldau/internal/objstore/memstore"
@@ -21,7 +22,7 @@ func (f *fixture) newMaintainer(n int) *maintainer {
 		f.mustIngest()
 	}
 	m := &maintainer{task: f.newTask()}
-	must(m.load(f.t.Context()))
+	must.Get(m.load(f.t.Context()))
 	return m
 }
 
@@ -30,7 +31,7 @@ func TestLostFileDoesNotStopMerges(t *testing.T) {
 	m := f.newMaintainer(5)
 	lost := f.keys(".parquet")[2]
 	data, _ := f.store.Get(lost)
-	must(0, f.store.Delete(t.Context(), lost))
+	must.Get(0, f.store.Delete(t.Context(), lost))
 	for range 3 {
 		if _, err := m.maintain(t.Context()); err == nil || !strings.Contains(err.Error(), lost) {
 			t.Errorf("got %v, want an error about %s", err, lost)
@@ -41,7 +42,7 @@ func TestLostFileDoesNotStopMerges(t *testing.T) {
 			current.Current().Summary)
 	}
 	f.store.Put(lost, data)
-	must(m.maintain(t.Context()))
+	must.Get(m.maintain(t.Context()))
 	f.expectRows(slices.Repeat([]testRow{{"value": "v"}}, 5)...)
 }
 
@@ -52,7 +53,7 @@ func TestMetadataFilesAreRemovedBeforeSnapshotsExpire(t *testing.T) {
 		f.settings.SnapshotRetention = 24 * time.Hour
 		m := f.newMaintainer(15)
 		time.Sleep(2 * time.Minute)
-		must(m.maintain(t.Context()))
+		must.Get(m.maintain(t.Context()))
 		if files := f.keys(".metadata.json"); len(files) != 10 {
 			t.Errorf("got %d metadata files, want 10", len(files))
 		}
@@ -70,7 +71,7 @@ func TestRoundWithoutMergesReadsEachManifestOnce(t *testing.T) {
 	})
 	meter := m.budget.newMeter()
 	defer meter.close(t.Context())
-	must(m.mergeFiles(t.Context(), meter, time.Hour))
+	must.Get(m.mergeFiles(t.Context(), meter, time.Hour))
 	if counts := slices.Collect(maps.Values(reads)); !slices.Equal(counts, []int{1, 1}) {
 		t.Errorf("got the reads %v, want one of the manifest list and one of the manifest", reads)
 	}

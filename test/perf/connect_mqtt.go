@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client"
 	process "moldau.dev/moldau/test/harness/moldau"
 )
@@ -64,7 +66,7 @@ func (r *connectRun) measureDevices(ctx context.Context) error {
 // startEndpoint creates the connector, and returns the address for the devices and the process of the task.
 func (r *connectRun) startEndpoint(ctx context.Context) (addr string, task int, _ error) {
 	const name = "devices"
-	addrs, err := process.FreeAddresses(1)
+	addrs, _, err := testport.Reserve(1)
 	if err != nil {
 		return "", 0, err
 	}
@@ -138,7 +140,7 @@ func (d *device) exchange(request packets.ControlPacket) (packets.ControlPacket,
 // publish sends count messages with QoS 1, one in each second from the given time.
 func (d *device) publish(ctx context.Context, due time.Time, count int) error {
 	for i := range count {
-		if err := wait(ctx, time.Until(due)); err != nil {
+		if err := pause.For(ctx, time.Until(due)); err != nil {
 			return err
 		}
 		id := uint16(i%math.MaxUint16 + 1)

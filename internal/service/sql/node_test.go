@@ -8,15 +8,15 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/servicetest"
 	"moldau.dev/moldau/internal/sql/process"
-	"moldau.dev/moldau/test/harness/moldau"
 )
 
 func TestMain(m *testing.M) {
@@ -61,12 +61,12 @@ func expect(t *testing.T, url, statements, want string) {
 // await repeats statements until their response contains want.
 func await(t *testing.T, url, statements, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
-		if strings.Contains(post(t, url, statements), want) {
-			return
+	must.Eventually(t, want, func() error {
+		if got := post(t, url, statements); !strings.Contains(got, want) {
+			return fmt.Errorf("%s: got %s", statements, got)
 		}
-	}
-	expect(t, url, statements, want)
+		return nil
+	})
 }
 
 const createCards = `CREATE STREAM cards (id INT KEY, card STRING)
@@ -125,11 +125,7 @@ func TestReadOnlyNodeRejectsChanges(t *testing.T) {
 }
 
 func TestLoginsPermissionsAndMasksApplyToBothProtocols(t *testing.T) {
-	addresses, err := moldau.FreeAddresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	postgres := addresses[0]
+	postgres := testport.Address(t)
 	node := startNodes(t, 1,
 		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:SASL_PLAINTEXT",

@@ -18,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -33,18 +35,7 @@ type operator struct {
 func newOperator(t *testing.T, addresses int) *operator {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	o := &operator{t: t, ctx: ctx}
-	var err error
-	o.addresses, err = moldau.FreeAddresses(addresses)
-	o.must(err)
-	return o
-}
-
-func (o *operator) must(err error) {
-	o.t.Helper()
-	if err != nil {
-		o.t.Fatal(err)
-	}
+	return &operator{t: t, ctx: ctx, addresses: testport.Addresses(t, addresses)}
 }
 
 func (o *operator) command(dir, line string) *exec.Cmd {
@@ -55,7 +46,7 @@ func (o *operator) command(dir, line string) *exec.Cmd {
 
 func (o *operator) launch(dir, flags string) *moldau.Process {
 	p, err := moldau.Run(o.command(dir, "start "+flags), nil)
-	o.must(err)
+	must.OK(o.t, err)
 	o.t.Cleanup(p.Kill)
 	return p
 }
@@ -63,28 +54,14 @@ func (o *operator) launch(dir, flags string) *moldau.Process {
 func (o *operator) start(dir, flags string) *moldau.Process {
 	o.t.Helper()
 	p := o.launch(dir, flags)
-	o.must(p.Await(o.ctx))
+	must.OK(o.t, p.Await(o.ctx))
 	return p
-}
-
-func (o *operator) eventually(try func() error) {
-	o.t.Helper()
-	for err := try(); err != nil; {
-		select {
-		case <-o.ctx.Done():
-			o.t.Fatal(err)
-		case <-time.After(50 * time.Millisecond):
-		}
-		if next := try(); o.ctx.Err() == nil {
-			err = next
-		}
-	}
 }
 
 // awaitOutput repeats a CLI command until its output contains want.
 func (o *operator) awaitOutput(at *moldau.Process, line, want string) {
 	o.t.Helper()
-	o.eventually(func() error {
+	must.Eventually(o.t, want, func() error {
 		if out, _ := o.command("", line+" -b "+at.Addr()).CombinedOutput(); !strings.Contains(string(out), want) {
 			return fmt.Errorf("the output of moldau %s does not contain %q:\n%s", line, want, out)
 		}
@@ -94,7 +71,7 @@ func (o *operator) awaitOutput(at *moldau.Process, line, want string) {
 
 func (o *operator) client(at *moldau.Process) *kgo.Client {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(at.Addr()), kgo.MetadataMinAge(50*time.Millisecond))
-	o.must(err)
+	must.OK(o.t, err)
 	o.t.Cleanup(cl.Close)
 	return cl
 }
@@ -108,22 +85,24 @@ func TestNodesJoinWithoutConfigFile(t *testing.T) {
 	dir := t.TempDir()
 	bootstrap := "-o controller.quorum.bootstrap.servers=" + o.addresses[0]
 	cl := o.client(first)
-	o.eventually(func() error { return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error() })
+	must.Eventually(o.t, "the group coordinator", func() error {
+		return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error()
+	})
 	second := o.start(dir, bootstrap)
 	// Creating the cluster's first topic with more than one replica also raises the replication factor of internal
 	// topics such as __consumer_offsets.
 	_, err := kadm.NewClient(cl).CreateTopic(o.ctx, 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "both")
-	o.must(err)
-	o.eventually(func() error {
+	must.OK(o.t, err)
+	must.Eventually(o.t, "the second replica", func() error {
 		topics, err := kadm.NewClient(cl).ListTopicsWithInternal(o.ctx, kafka.ConsumerOffsetsTopic)
 		if isr := topics[kafka.ConsumerOffsetsTopic].Partitions[0].ISR; len(isr) != 2 {
 			return errors.Join(err, fmt.Errorf("committed offsets are on %v, not on both brokers", isr))
 		}
 		return nil
 	})
-	o.must(second.Stop(o.ctx))
+	must.OK(o.t, second.Stop(o.ctx))
 	second = o.start(dir, bootstrap) // Restart the second broker with the same directory. It must keep its node ID.
-	o.must(cl.ProduceSync(o.ctx, &kgo.Record{Topic: "both"}).FirstErr())
+	must.OK(o.t, cl.ProduceSync(o.ctx, &kgo.Record{Topic: "both"}).FirstErr())
 
 	o.start(t.TempDir(), bootstrap+" -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[1])
 	o.awaitOutput(second, "quorum describe", o.addresses[1])
@@ -163,13 +142,13 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	o.setFeature(lagging, "eligible.leader.replicas.version", 1, moldau.Upgrade)
 	o.awaitOutput(broker, "cluster unregister 9", "stop it first")
 
-	o.must(lagging.Stop(o.ctx))
+	must.OK(o.t, lagging.Stop(o.ctx))
 	controllers[3].Kill()
 	controllers[4].Kill()
 	// The snapshot file names are sorted from oldest to newest. The metadata log starts at the oldest snapshot.
 	snapshots := func(dir string) []string {
 		names, err := fs.Glob(os.DirFS(dir), "moldau-data/__cluster_metadata-0/*.checkpoint")
-		o.must(err)
+		must.OK(o.t, err)
 		return names
 	}
 	admin, topics := kadm.NewClient(o.client(broker)), 0
@@ -182,7 +161,7 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 			return slices.ContainsFunc(snapshots(dir), func(name string) bool { return name <= newest })
 		}) {
 			topics++
-			o.eventually(func() error {
+			must.Eventually(o.t, "a new topic", func() error {
 				_, err := admin.CreateTopic(o.ctx, 1, 1, nil, fmt.Sprint("t", topics))
 				if !errors.Is(err, kerr.TopicAlreadyExists) {
 					return err
@@ -200,7 +179,7 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	lagging = o.start(laggingDir, common)
 	o.awaitOutput(lagging, "quorum describe", o.addresses[size])
 	for _, p := range []*moldau.Process{controllers[3], controllers[4], lagging} {
-		o.eventually(func() error {
+		must.Eventually(o.t, "the snapshot", func() error {
 			if !strings.Contains(p.Output(), "Installed a metadata snapshot") {
 				return fmt.Errorf("the node has not installed a snapshot:\n%s", p.Output())
 			}
@@ -223,5 +202,5 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 func (o *operator) setFeature(at *moldau.Process, name string, level int16, upgradeType int8) {
 	o.t.Helper()
 	broker := o.client(at).SeedBrokers()[0]
-	o.eventually(func() error { return moldau.SetFeature(o.ctx, broker, name, level, upgradeType) })
+	must.Eventually(o.t, name, func() error { return moldau.SetFeature(o.ctx, broker, name, level, upgradeType) })
 }

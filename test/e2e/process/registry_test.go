@@ -19,6 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/test/harness/apachekafka"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -130,16 +131,6 @@ func (r *registrars) record(v schemaVersion) {
 	r.acknowledged++
 }
 
-func (o *operator) awaitThat(what string, holds func() bool) {
-	o.t.Helper()
-	for !holds() {
-		time.Sleep(20 * time.Millisecond)
-		if o.ctx.Err() != nil {
-			o.t.Fatal("timed out waiting for", what)
-		}
-	}
-}
-
 // awaitMore waits until the schema registry has assigned IDs to n more schemas.
 func (r *registrars) awaitMore(n int) {
 	r.t.Helper()
@@ -149,7 +140,7 @@ func (r *registrars) awaitMore(n int) {
 		return len(r.ids)
 	}
 	n += count()
-	r.awaitThat("new ids", func() bool { return count() >= n })
+	must.Eventually(r.t, "new ids", func() bool { return count() >= n })
 }
 
 // verify stops the clients and checks that all schema registry instances list the same schema versions, including
@@ -159,7 +150,7 @@ func (r *registrars) verify() {
 	r.running.Wait()
 	r.t.Logf("%d registrations were acknowledged, with %d ids", r.acknowledged, len(r.ids))
 	for _, address := range r.addresses {
-		r.awaitThat("all versions at "+address, func() bool {
+		must.Eventually(r.t, "all versions at "+address, func() bool {
 			listed := map[string]bool{}
 			for offset := 0; ; offset += 1000 {
 				var page []schemaVersion
@@ -177,24 +168,17 @@ func (r *registrars) verify() {
 }
 
 func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
-	o := newOperator(t, 3*clusterSize)
-	c := &cluster{t: t, binary: binary, addresses: o.addresses[clusterSize:]}
-	c.nodes = make([]*moldau.Process, clusterSize)
-	o.addresses = o.addresses[:clusterSize]
-	launch := func(i int) {
-		c.overrides = []string{"moldau.registry.listener=" + o.addresses[i]}
-		c.launch(i)
-		t.Cleanup(c.nodes[i].Kill)
-	}
-	for i := range clusterSize {
-		c.dirs = append(c.dirs, t.TempDir())
-		launch(i)
+	o := newOperator(t, clusterSize)
+	c := newCluster(t, binary)
+	for i, n := range c.Nodes {
+		n.Overrides = append(n.Overrides, "moldau.registry.listener="+o.addresses[i])
+		n.Launch()
 	}
 	client := c.client()
 	// Wait until every node sees all brokers, because the replication factor of _schemas depends on the number of known
 	// brokers.
 	for _, seed := range client.SeedBrokers() {
-		o.awaitThat("all brokers", func() bool {
+		must.Eventually(o.t, "all brokers", func() bool {
 			resp, err := new(kmsg.MetadataRequest).RequestWith(o.ctx, seed)
 			return err == nil && len(resp.Brokers) == clusterSize
 		})
@@ -203,7 +187,7 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 	for fault := 1; fault <= *registryFaults; fault++ {
 		r.awaitMore(20)
 		var leader int
-		r.awaitThat("three replicas in sync", func() bool {
+		must.Eventually(r.t, "three replicas in sync", func() bool {
 			resp, err := (&kmsg.MetadataRequest{
 				Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.SchemasTopic)}},
 			}).RequestWith(o.ctx, client)
@@ -215,16 +199,16 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 			return leader >= 0 && len(p.ISR) == clusterSize
 		})
 		if fault%3 == 0 {
-			c.nodes[leader].Signal(syscall.SIGSTOP)
+			c.Nodes[leader].Signal(syscall.SIGSTOP)
 			// Wait for nine more schemas to be registered. At most eight requests are in flight at a time, so at least
 			// one of the nine was sent after the partition leader was paused.
 			r.awaitMore(9)
-			c.nodes[leader].Signal(syscall.SIGCONT)
+			c.Nodes[leader].Signal(syscall.SIGCONT)
 			continue
 		}
-		c.nodes[leader].Kill()
+		c.Nodes[leader].Kill()
 		r.awaitMore(20)
-		launch(leader)
+		c.Nodes[leader].Launch()
 	}
 	r.awaitMore(20)
 	r.verify()
@@ -236,18 +220,18 @@ func TestRegistriesShareSchemasTopicOnApacheKafka(t *testing.T) {
 		t.Skip(err)
 	}
 	o := &operator{t: t}
-	o.must(err)
+	must.OK(o.t, err)
 	node, err := install.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir()})
-	o.must(err)
-	o.must(node.Format(t.Context(), "4L6g3nShT-eMCtK--X86sw", ""))
+	must.OK(o.t, err)
+	must.OK(o.t, node.Format(t.Context(), "4L6g3nShT-eMCtK--X86sw", ""))
 	running, err := node.Start(t.Context())
-	o.must(err)
+	must.OK(o.t, err)
 	t.Cleanup(func() { running.Kill() })
 	// Create a new test harness with a new timeout, so that the time that Apache Kafka took to start is not counted.
 	o = newOperator(t, 2)
 	for _, address := range o.addresses {
 		p, err := moldau.Run(exec.Command(binary, "registry", "-b", node.Addr(), "--listen", address), t.Output())
-		o.must(err)
+		must.OK(o.t, err)
 		t.Cleanup(p.Kill)
 	}
 	r := startRegistrars(o)

@@ -9,16 +9,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
 func TestStandaloneRESTProxyWorksIfDefaultPortIsInUse(t *testing.T) {
-	addresses, err := moldau.FreeAddresses(2)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addresses := testport.Addresses(t, 2)
 	taken, listenErr := net.Listen("tcp", "127.0.0.1:8082")
 	node, err := moldau.Start(t.Context(), moldau.Options{
 		Binary:    binary,
@@ -42,12 +39,7 @@ func TestStandaloneRESTProxyWorksIfDefaultPortIsInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer proxy.Kill()
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(proxy.Output(),
-		"Service is ready"); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal(proxy.Output())
-		}
-	}
+	awaitLog(t, proxy, "Service is ready")
 	const path = "/v3/clusters/-/topics/t/records"
 	text := func(resp *http.Response, err error) string {
 		if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -55,17 +56,17 @@ func TestNoLiveBrokerIsFencedWhileTheCPUsAreSaturated(t *testing.T) {
 		t.Skip("runs for a long time; run it with make overload")
 	}
 	var c counters
-	processes := startCluster(t, &c)
+	cluster := startCluster(t, &c)
 	ctx, cancel := context.WithTimeout(t.Context(), *duration)
 	defer cancel()
-	startLoad(ctx, t, processes, &c)
+	startLoad(ctx, t, cluster.Brokers, &c)
 	startBurners(ctx, t)
 
 	began, first := time.Now(), readCPU(t)
 	for last := first; pause.For(ctx, reportInterval) == nil; {
 		current := readCPU(t)
 		load, err := os.ReadFile("/proc/loadavg")
-		must(t, err)
+		must.OK(t, err)
 		t.Logf("%v: CPU %.1f%%, load average %s, highest latency %v; %v", time.Since(began).Round(time.Second),
 			current.utilizationSince(last), strings.Fields(string(load))[0],
 			time.Duration(c.longestLatency.Swap(0)).Round(time.Millisecond), &c)
@@ -73,7 +74,7 @@ func TestNoLiveBrokerIsFencedWhileTheCPUsAreSaturated(t *testing.T) {
 	}
 	t.Logf("RESULT after %v with %.1f%% of %d CPUs in use: %v", time.Since(began).Round(time.Second),
 		readCPU(t).utilizationSince(first), runtime.NumCPU(), &c)
-	for i, p := range processes {
+	for i, p := range cluster.Nodes {
 		select {
 		case <-p.Exited():
 			t.Errorf("node %d has exited:\n%s", i+1, p.Output())
@@ -107,48 +108,23 @@ func (w logWatcher) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func startCluster(t *testing.T, c *counters) []*moldau.Process {
-	addresses, err := moldau.FreeAddresses(2 * nodes)
-	must(t, err)
-	var voters []string
-	for i := range nodes {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addresses[nodes+i]))
+func startCluster(t *testing.T, c *counters) *moldau.Cluster {
+	cluster := moldau.NewCluster(t, nodes, moldau.Options{Binary: *binary})
+	for _, n := range cluster.Nodes {
+		n.Log = logWatcher{t: t, node: n.ID, counters: c}
 	}
-	var processes []*moldau.Process
-	for i := range nodes {
-		p, err := moldau.Launch(moldau.Options{
-			Binary:  *binary,
-			Dir:     t.TempDir(),
-			Log:     logWatcher{t: t, node: i + 1, counters: c},
-			Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-			Overrides: []string{
-				fmt.Sprint("node.id=", i+1),
-				"listeners=PLAINTEXT://" + addresses[i] + ",CONTROLLER://" + addresses[nodes+i],
-				"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
-			},
-		})
-		must(t, err)
-		t.Cleanup(p.Kill)
-		processes = append(processes, p)
-	}
-	for _, p := range processes {
-		must(t, p.Await(t.Context()))
-	}
-	return processes
+	cluster.Start()
+	return cluster
 }
 
 // startLoad creates the topic, and writes to it until ctx is done.
-func startLoad(ctx context.Context, t *testing.T, processes []*moldau.Process, c *counters) {
-	var seeds []string
-	for _, p := range processes {
-		seeds = append(seeds, p.Addr())
-	}
+func startLoad(ctx context.Context, t *testing.T, seeds []string, c *counters) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(client.Close)
 	_, err = kadm.NewClient(client).CreateTopic(ctx, partitions, nodes,
 		map[string]*string{"min.insync.replicas": new("2")}, topic)
-	must(t, err)
+	must.OK(t, err)
 	go func() {
 		for pause.For(ctx, produceInterval) == nil {
 			sent := time.Now()
@@ -169,7 +145,7 @@ func startBurners(ctx context.Context, t *testing.T) {
 	for range *burners {
 		cmd := exec.CommandContext(ctx, "nice", "-n", strconv.Itoa(*niceness),
 			"sh", "-c", "while kill -0 $PPID; do :; done")
-		must(t, cmd.Start())
+		must.OK(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Wait() })
 	}
 }
@@ -179,22 +155,15 @@ type cpuTime struct{ idle, total int64 }
 
 func readCPU(t *testing.T) cpuTime {
 	stat, err := os.ReadFile("/proc/stat")
-	must(t, err)
+	must.OK(t, err)
 	var user, nice, system, idle, ioWait, irq, softIRQ, steal int64
 	_, err = fmt.Sscanf(string(stat), "cpu %d %d %d %d %d %d %d %d",
 		&user, &nice, &system, &idle, &ioWait, &irq, &softIRQ, &steal)
-	must(t, err)
+	must.OK(t, err)
 	return cpuTime{idle: idle + ioWait, total: user + nice + system + idle + ioWait + irq + softIRQ + steal}
 }
 
 // utilizationSince returns the percentage of time in which the CPUs were busy.
 func (c cpuTime) utilizationSince(earlier cpuTime) float64 {
 	return 100 - 100*float64(c.idle-earlier.idle)/float64(c.total-earlier.total)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

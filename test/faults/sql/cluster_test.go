@@ -7,14 +7,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/test/harness/moldau"
 )
@@ -26,58 +27,39 @@ const (
 
 // cluster is a cluster of moldau processes. Only the test's goroutine may use it.
 type cluster struct {
-	t           *testing.T
-	controllers []string
-	nodes       []*node
+	*moldau.Cluster
+	t     *testing.T
+	nodes []*node // nodes includes the brokers that were added later.
 }
 
 type node struct {
-	id      int
-	address string
-	options moldau.Options
-	process *moldau.Process
-	sql     *moldau.SQL
+	*moldau.Node
+	sql *moldau.SQL
 }
 
 func startCluster(t *testing.T) *cluster {
-	controllers, err := moldau.FreeAddresses(voters)
-	must(t, err)
-	c := &cluster{t: t, controllers: controllers}
-	for range voters {
-		c.add()
+	c := &cluster{t: t, Cluster: moldau.NewCluster(t, voters, moldau.Options{Binary: binary, Overrides: []string{
+		"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=6",
+		"transaction.state.log.replication.factor=3", "transaction.state.log.num.partitions=6",
+		"moldau.sql.listener=", "moldau.connect.listener=", "moldau.rest.listener=", "moldau.registry.listener=",
+		"moldau.sql.nice=0", // All nodes share the CPUs of one machine.
+	}})}
+	for _, n := range c.Nodes {
+		c.add(n)
 	}
 	c.awaitReady()
 	return c
 }
 
 // add launches a new node. "go test -artifacts" keeps its log.
-func (c *cluster) add() *node {
-	addresses, err := moldau.FreeAddresses(2)
-	must(c.t, err)
-	n := &node{id: len(c.nodes) + 1, address: addresses[0], sql: moldau.NewSQL(addresses[1])}
-	log, err := os.Create(filepath.Join(c.t.ArtifactDir(), fmt.Sprintf("node-%d.log", n.id)))
-	must(c.t, err)
-	var quorum []string
-	for i, address := range c.controllers {
-		quorum = append(quorum, fmt.Sprint(i+1, "@", address))
-	}
-	roles, listeners := "broker", "PLAINTEXT://"+n.address
-	if n.id <= voters {
-		roles, listeners = "broker,controller", listeners+",CONTROLLER://"+c.controllers[n.id-1]
-	}
-	n.options = moldau.Options{
-		Binary: binary, Dir: c.t.TempDir(), Log: log, Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-		Overrides: []string{
-			fmt.Sprint("node.id=", n.id), "process.roles=" + roles, "listeners=" + listeners,
-			"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(quorum, ","),
-			"moldau.http.listener=" + addresses[1], "min.insync.replicas=2",
-			"offsets.topic.replication.factor=3", "offsets.topic.num.partitions=6",
-			"transaction.state.log.replication.factor=3", "transaction.state.log.num.partitions=6",
-			"moldau.sql.listener=", "moldau.connect.listener=", "moldau.rest.listener=", "moldau.registry.listener=",
-			"moldau.sql.nice=0", // All nodes share the CPUs of one machine.
-		},
-	}
-	c.launch(n)
+func (c *cluster) add(member *moldau.Node) *node {
+	address := testport.Address(c.t)
+	log, err := os.Create(filepath.Join(c.t.ArtifactDir(), fmt.Sprintf("node-%d.log", member.ID)))
+	must.OK(c.t, err)
+	n := &node{Node: member, sql: moldau.NewSQL(address)}
+	n.Log = log
+	n.Overrides = append(n.Overrides, "moldau.http.listener="+address)
+	n.Launch()
 	c.nodes = append(c.nodes, n)
 	c.t.Cleanup(func() {
 		c.kill(n)
@@ -86,24 +68,16 @@ func (c *cluster) add() *node {
 	return n
 }
 
-func (c *cluster) launch(n *node) {
-	var err error
-	n.process, err = moldau.Launch(n.options)
-	must(c.t, err)
-}
-
 func (c *cluster) awaitReady() {
-	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
-	defer cancel()
 	for _, n := range c.nodes {
-		must(c.t, n.process.Await(ctx))
+		n.AwaitReady()
 	}
 }
 
 // signalSQL sends a signal only to the node's SQL process, and reports whether there is one.
 func (c *cluster) signalSQL(n *node, signal syscall.Signal) bool {
-	children, err := moldau.Children(context.Background(), n.process.PID())
-	must(c.t, err)
+	children, err := moldau.Children(context.Background(), n.PID())
+	must.OK(c.t, err)
 	for pid := range children {
 		syscall.Kill(pid, signal)
 	}
@@ -112,22 +86,18 @@ func (c *cluster) signalSQL(n *node, signal syscall.Signal) bool {
 
 func (c *cluster) signal(n *node, signal syscall.Signal) {
 	c.signalSQL(n, signal)
-	n.process.Signal(signal)
+	n.Signal(signal)
 }
 
 func (c *cluster) kill(n *node) {
 	c.signal(n, syscall.SIGKILL)
-	<-n.process.Exited()
+	<-n.Exited()
 }
 
 func (c *cluster) connect(options ...kgo.Opt) *kgo.Client {
-	var seeds []string
-	for _, n := range c.nodes {
-		seeds = append(seeds, n.address)
-	}
-	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(seeds...), client.WatchBrokers(),
+	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.Brokers...), client.WatchBrokers(),
 		kgo.MetadataMinAge(250*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
-	must(c.t, err)
+	must.OK(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl
 }
@@ -144,11 +114,4 @@ func (c *cluster) eventually(what string, check func(context.Context) error) {
 		}
 	}
 	c.t.Logf("waited %v for %s", time.Since(began).Round(100*time.Millisecond), what)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

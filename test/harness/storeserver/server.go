@@ -15,6 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
 )
 
@@ -53,7 +54,7 @@ func (s *Server) Setenv(t testing.TB) {
 // StartMinIO starts an S3 server in the region us-east-1.
 func StartMinIO(t testing.TB) *Server {
 	t.Helper()
-	address := freeAddress(t)
+	address := testport.Address(t)
 	s := &Server{
 		Endpoint: "http://" + address, root: "s3://" + Bucket,
 		Env: []string{"AWS_ACCESS_KEY_ID=" + User, "AWS_SECRET_ACCESS_KEY=" + Secret, "AWS_REGION=us-east-1"},
@@ -68,16 +69,14 @@ func StartMinIO(t testing.TB) *Server {
 	if err == nil {
 		err = client.MakeBucket(t.Context(), Bucket, minio.MakeBucketOptions{})
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	return s
 }
 
 // StartAzurite starts a server for Azure Blob Storage.
 func StartAzurite(t testing.TB) *Server {
 	t.Helper()
-	address := freeAddress(t)
+	address := testport.Address(t)
 	host, port, _ := net.SplitHostPort(address)
 	s := &Server{
 		Endpoint: "http://" + address + "/" + User, root: "azure://" + User + "/" + Bucket,
@@ -87,36 +86,20 @@ func StartAzurite(t testing.TB) *Server {
 		"--blobHost", host, "--blobPort", port, "--location", t.TempDir(), "--skipApiVersionCheck",
 		"--disableTelemetry")
 	key, err := container.NewSharedKeyCredential(User, Secret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	client, err := container.NewClientWithSharedKeyCredential(s.Endpoint+"/"+Bucket, key, nil)
 	if err == nil {
 		_, err = client.Create(t.Context(), nil)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	return s
-}
-
-func freeAddress(t testing.TB) string {
-	t.Helper()
-	address, release, err := testport.Reserve()
-	if err != nil {
-		t.Fatal(err)
-	}
-	release() // The servers cannot share a reserved port.
-	return address
 }
 
 // start runs a server, and waits until it responds to readyURL with a status below 500.
 func start(t testing.TB, readyURL string, env []string, command string, args ...string) {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	defer func() { _ = log.Close() }() // Only the server writes to the file.
 	cmd := exec.CommandContext(t.Context(), command, args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), env...), log, log
@@ -144,9 +127,7 @@ func start(t testing.TB, readyURL string, env []string, command string, args ...
 func responds(t testing.TB, url string) bool {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	response, err := (&http.Client{Timeout: 5 * time.Second}).Do(request)
 	if err != nil {
 		return false

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/cli/clitest"
 	"moldau.dev/moldau/test/harness/apachekafka"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -49,14 +50,7 @@ type kafkaCluster struct {
 func newKafkaCluster(t *testing.T, install *apachekafka.Install) *kafkaCluster {
 	t.Helper()
 	const size = 3
-	ports, err := moldau.FreeAddresses(2 * size)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var voters []string
-	for i := range size {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, ports[size+i]))
-	}
+	ports := testport.Addresses(t, 2*size)
 	c := &kafkaCluster{t: t, address: strings.Join(ports[:size], ","), processes: make([]*apachekafka.Process, size)}
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
@@ -68,7 +62,7 @@ func newKafkaCluster(t *testing.T, install *apachekafka.Install) *kafkaCluster {
 			Properties: map[string]string{
 				"node.id":                               fmt.Sprint(i + 1),
 				"broker.rack":                           string(rune('a' + i)),
-				"controller.quorum.voters":              strings.Join(voters, ","),
+				"controller.quorum.voters":              moldau.Voters(ports[size:]),
 				"listeners":                             "PLAINTEXT://" + ports[i] + ",CONTROLLER://" + ports[size+i],
 				"offsets.topic.replication.factor":      "3",
 				"broker.session.timeout.ms":             "3000",

@@ -13,6 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 )
 
 // testStreamsWordCount runs a Kafka Streams word count through a crash while input keeps arriving. Each instance starts
@@ -38,12 +41,12 @@ func testStreamsFailover(s fixture) {
 			{Name: "streams.num.warmup.replicas", Value: new("1")},
 		},
 	}}}).RequestWith(s.Context(), cl)
-	s.must(err)
-	s.must(kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+	must.OK(s.T, err)
+	must.OK(s.T, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 	warmedUp := false
 	// await waits until the group is stable and each member has the given numbers of active, standby and warm-up tasks.
 	await := func(want ...[3]int) {
-		s.eventually(func(ctx context.Context) error {
+		s.eventually("the group", func(ctx context.Context) error {
 			coordinator := kadm.NewClient(cl).FindGroupCoordinators(ctx, name)[name].NodeID
 			resp, err := (&kmsg.StreamsGroupDescribeRequest{
 				Groups: []string{name},
@@ -95,14 +98,15 @@ func testStreamsJoins(s fixture) {
 	cl := s.client()
 	admin := kadm.NewClient(cl)
 	_, err := admin.CreateTopic(s.Context(), 3, 1, nil, "joins-wide")
-	s.must(err)
+	must.OK(s.T, err)
 	for _, topic := range []string{"joins-global", "joins-wide", "joins-left"} {
-		s.must(cl.ProduceSync(s.Context(), &kgo.Record{Topic: topic, Key: []byte("k"), Value: []byte("k")}).FirstErr())
+		must.OK(s.T, cl.ProduceSync(s.Context(),
+			&kgo.Record{Topic: topic, Key: []byte("k"), Value: []byte("k")}).FirstErr())
 	}
 	s.java("Joins", s.Addr(), s.TempDir())
 	s.newCounter("joins-out").await(4)
 	topics, err := admin.ListTopics(s.Context())
-	s.must(err)
+	must.OK(s.T, err)
 	for name, want := range map[string]int{
 		"rekeyed-repartition":                     3,
 		"fixed-repartition":                       1,
@@ -153,7 +157,7 @@ func countWords(s fixture, name string, meanwhile func(counts *counter)) {
 func crashAndRecover(output *counter, state string, start func() (kill func())) {
 	kill := start()
 	output.await(200)
-	output.eventually(func(ctx context.Context) error { return output.checkCompacted(ctx, state) })
+	output.eventually("compaction", func(ctx context.Context) error { return output.checkCompacted(ctx, state) })
 	written := output.awaitOpen()
 	kill()
 	output.restartBroker()
@@ -165,7 +169,7 @@ func crashAndRecover(output *counter, state string, start func() (kill func())) 
 func testConnect(s fixture) {
 	s.createTopics("numbers")
 	const converter = "org.apache.kafka.connect.storage.StringConverter"
-	address := s.freeAddress()
+	address := testport.Address(s)
 	numbers := s.newCounter("numbers")
 	created := false
 	properties := s.file("bootstrap.servers="+s.Addr(), "group.id=connect", "listeners=http://"+address,
@@ -190,7 +194,7 @@ func testConnect(s fixture) {
 
 // testSchemaRegistry checks that a restarted registry restores the same state from its compacted topic.
 func testSchemaRegistry(s fixture) {
-	address := s.freeAddress()
+	address := testport.Address(s)
 	launch := func() (kill func()) {
 		if *registry == "" {
 			return s.launch(*binary, "registry", "--brokers", s.Addr(), "--listen", address)
@@ -210,7 +214,7 @@ func testSchemaRegistry(s fixture) {
 	for _, path := range []string{"gone", "gone?permanent=true", "hidden", "kept/versions/2"} {
 		s.call("DELETE", address+"/subjects/"+path, "")
 	}
-	s.eventually(func(ctx context.Context) error {
+	s.eventually("compaction", func(ctx context.Context) error {
 		// Keep writing to _schemas while waiting for compaction, so that the active segment rolls and can be compacted.
 		s.call("PUT", address+"/config/kept", `{"compatibility": "FULL"}`)
 		return s.checkCompacted(ctx, "_schemas")

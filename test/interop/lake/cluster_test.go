@@ -21,6 +21,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -29,21 +31,12 @@ const waitTimeout = 3 * time.Minute
 
 // cluster consists of nodes that are brokers and controllers, and that share a store.
 type cluster struct {
-	t       *testing.T
-	options []moldau.Options
-	nodes   []*moldau.Process
-	brokers []string
-	client  *kgo.Client
-	store   string
+	*moldau.Cluster
+	t      *testing.T
+	client *kgo.Client
+	store  string
 	// catalog and registry are URLs. They belong to the first node, unless a test changes them.
 	catalog, registry string
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func startCluster(t *testing.T, size int, overrides ...string) *cluster {
@@ -54,72 +47,26 @@ func startCluster(t *testing.T, size int, overrides ...string) *cluster {
 // startClusterWith is like startCluster, and also sets environment variables.
 func startClusterWith(t *testing.T, size int, environ []string, overrides ...string) *cluster {
 	t.Helper()
-	addresses, err := moldau.FreeAddresses(4 * size)
-	must(t, err)
-	brokers, controllers, web, registries := addresses[:size], addresses[size:], addresses[2*size:], addresses[3*size:]
+	web, registries := testport.Addresses(t, size), testport.Addresses(t, size)
 	c := &cluster{
-		t: t, brokers: brokers, nodes: make([]*moldau.Process, size), store: t.TempDir(),
-		catalog: "http://" + web[0] + "/iceberg", registry: "http://" + registries[0],
+		t: t, store: t.TempDir(), catalog: "http://" + web[0] + "/iceberg", registry: "http://" + registries[0],
 	}
-	var voters []string
-	for i := range size {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, controllers[i]))
+	c.Cluster = moldau.NewCluster(t, size, moldau.Options{Binary: binary, Environ: environ, Overrides: append([]string{
+		"moldau.rest.listener=", "moldau.store.url=file://" + c.store, "moldau.iceberg.cpu.percent=100",
+		"transaction.state.log.num.partitions=3",
+	}, overrides...)})
+	for i, n := range c.Nodes {
+		n.Overrides = append(n.Overrides, "moldau.http.listener="+web[i], "moldau.registry.listener="+registries[i])
 	}
-	for i := range size {
-		c.options = append(c.options, moldau.Options{
-			Binary:  binary,
-			Dir:     t.TempDir(),
-			Environ: append([]string{"CLUSTER_ID=MoldauTestCluster00001"}, environ...),
-			Overrides: append([]string{
-				fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + strings.Join(voters, ","),
-				"listeners=PLAINTEXT://" + brokers[i] + ",CONTROLLER://" + controllers[i],
-				"moldau.http.listener=" + web[i], "moldau.registry.listener=" + registries[i], "moldau.rest.listener=",
-				"moldau.store.url=file://" + c.store, "moldau.iceberg.cpu.percent=100",
-				"transaction.state.log.num.partitions=3",
-			}, overrides...),
-		})
-	}
-	t.Cleanup(c.stop)
-	for i := range size {
-		c.launch(i)
-	}
-	for i := range size {
-		c.awaitReady(i)
-	}
+	c.Start()
 	c.client = c.newClient()
 	t.Cleanup(c.client.Close)
 	return c
 }
 
-func (c *cluster) launch(i int) {
-	c.t.Helper()
-	p, err := moldau.Launch(c.options[i])
-	must(c.t, err)
-	c.nodes[i] = p
-}
-
-func (c *cluster) awaitReady(i int) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
-	defer cancel()
-	must(c.t, c.nodes[i].Await(ctx))
-}
-
-func (c *cluster) stop() {
-	for i, p := range c.nodes {
-		if p == nil {
-			continue
-		}
-		p.Kill()
-		if log := p.Output(); c.t.Failed() {
-			c.t.Logf("The log of node %d ends with:\n%s", i+1, log[max(0, len(log)-3000):])
-		}
-	}
-}
-
 // newClient returns a client that leaves the choice of partitions to the caller. The caller must close it.
 func (c *cluster) newClient(options ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.brokers...), kgo.RetryTimeout(waitTimeout),
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.Brokers...), kgo.RetryTimeout(waitTimeout),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
 		kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))...)
@@ -127,22 +74,6 @@ func (c *cluster) newClient(options ...kgo.Opt) *kgo.Client {
 		panic(err) // The options are invalid.
 	}
 	return client
-}
-
-// eventually calls try until it succeeds.
-func (c *cluster) eventually(goal string, try func() error) {
-	c.t.Helper()
-	ticker := time.NewTicker(100 * time.Millisecond)
-	defer ticker.Stop()
-	for began := time.Now(); ; <-ticker.C {
-		err := try()
-		if err == nil {
-			return
-		}
-		if time.Since(began) > waitTimeout {
-			c.t.Fatalf("timed out waiting for %s: %v", goal, err)
-		}
-	}
 }
 
 // call sends an HTTP request, and decodes the JSON response into out.
@@ -182,8 +113,8 @@ func (c *cluster) createTopic(name string, partitions int32, settings ...string)
 		key, value, _ := strings.Cut(setting, "=")
 		configs[key] = &value
 	}
-	c.eventually("the creation of "+name, func() error {
-		_, err := kadm.NewClient(c.client).CreateTopic(c.t.Context(), partitions, int16(len(c.nodes)), configs, name)
+	must.Eventually(c.t, "the creation of "+name, func() error {
+		_, err := kadm.NewClient(c.client).CreateTopic(c.t.Context(), partitions, int16(len(c.Nodes)), configs, name)
 		return err
 	})
 	return &topic{c, name, map[int32]int64{}}
@@ -191,7 +122,7 @@ func (c *cluster) createTopic(name string, partitions int32, settings ...string)
 
 func (p *topic) set(key, value string) {
 	p.t.Helper()
-	p.eventually("the change of "+key, func() error {
+	must.Eventually(p.t, "the change of "+key, func() error {
 		results, err := kadm.NewClient(p.client).AlterTopicConfigs(p.t.Context(),
 			[]kadm.AlterConfig{{Name: key, Value: &value}}, p.name)
 		if err != nil {
@@ -205,7 +136,7 @@ func (p *topic) set(key, value string) {
 func (p *topic) register(schemaType, schema string) []byte {
 	p.t.Helper()
 	var result struct{ ID int }
-	p.eventually("the registration of a schema", func() error {
+	must.Eventually(p.t, "the registration of a schema", func() error {
 		return p.call(http.MethodPost, p.registry+"/subjects/"+p.name+"-value/versions",
 			toJSON(object{"schemaType": schemaType, "schema": schema}), &result)
 	})
@@ -223,7 +154,7 @@ func (p *topic) produce(records ...*kgo.Record) {
 	for _, r := range records {
 		client.Produce(ctx, r, promise.Promise())
 	}
-	must(p.t, errors.Join(client.Flush(ctx), promise.Err()))
+	must.OK(p.t, errors.Join(client.Flush(ctx), promise.Err()))
 	for _, r := range records {
 		p.ends[r.Partition] = r.Offset + 1
 	}
@@ -259,7 +190,7 @@ func (s snapshot) covers(ends map[int32]int64) bool {
 // awaitSnapshot returns the oldest retained snapshot that is accepted, as soon as there is one.
 func (p *topic) awaitSnapshot(goal string, accept func(snapshot) bool) (found snapshot) {
 	p.t.Helper()
-	p.eventually(goal, func() error {
+	must.Eventually(p.t, goal, func() error {
 		all, err := p.snapshots()
 		if err != nil {
 			return err
@@ -317,7 +248,7 @@ func (p *topic) dataFiles() (paths []string) {
 // store has no other data files. It then raises the retention, so that a slow reader cannot lose its snapshot.
 func (p *topic) awaitCleanup(maxFiles int) (current snapshot) {
 	p.t.Helper()
-	p.eventually("the removal of unused files", func() error {
+	must.Eventually(p.t, "the removal of unused files", func() error {
 		all, err := p.snapshots()
 		if err != nil {
 			return err

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 var kills = flag.Int("kills", 8, "the number of times that a broker is killed")
@@ -179,7 +181,7 @@ func consumeEvents(p *topic) (facts []string) {
 	defer cancel()
 	for complete := 0; complete < len(p.ends); {
 		fetches := client.PollFetches(ctx)
-		must(p.t, ctx.Err())
+		must.OK(p.t, ctx.Err())
 		for r := range fetches.RecordsAll() {
 			facts = append(facts, describeEvent(r))
 			if r.Offset+1 == p.ends[r.Partition] {
@@ -197,7 +199,7 @@ func plantOrphan(p *topic) {
 	dir, existing := filepath.Split(p.dataFiles()[0])
 	tag, _, _ := strings.Cut(existing, "-")
 	name := tag + "-0-schema0-" + strings.Repeat("A", 26) + ".parquet"
-	must(p.t, os.WriteFile(filepath.Join(dir, name), []byte("orphan"), 0o600))
+	must.OK(p.t, os.WriteFile(filepath.Join(dir, name), []byte("orphan"), 0o600))
 }
 
 // Every broker leads partitions and commits their rows, and one of them also maintains the table.
@@ -217,7 +219,7 @@ func TestEachRecordHasOneRowAfterKills(t *testing.T) {
 	merges := map[int64]bool{}
 	awaitCommit := func(goal string, accept func(snapshot) bool) {
 		var all []snapshot
-		c.eventually(goal, func() (err error) {
+		must.Eventually(c.t, goal, func() (err error) {
 			if all, err = p.snapshots(); err == nil && !slices.ContainsFunc(all, accept) {
 				return fmt.Errorf("the current snapshot is %v", all[len(all)-1])
 			}
@@ -238,23 +240,22 @@ func TestEachRecordHasOneRowAfterKills(t *testing.T) {
 		if kill%3 == 2 {
 			awaitCommit("a merge", func(s snapshot) bool { return s.Sequence >= next && s.isMerge() })
 		}
-		victim := rand.N(len(c.nodes))
+		victim := rand.N(len(c.Nodes))
 		select {
-		case <-c.nodes[victim].Exited():
+		case <-c.Nodes[victim].Exited():
 			t.Fatalf("node %d has exited by itself", victim+1)
 		default:
 		}
-		c.nodes[victim].Kill()
-		c.launch(victim)
-		c.awaitReady(victim)
+		c.Nodes[victim].Kill()
+		c.Nodes[victim].Start()
 	}
 	elapsed := time.Since(began)
 	stopLoad()
 
 	// These transactions end any open one, and the second marks the end of each partition.
 	e.version.Store(int64(len(eventFields) - 1))
-	c.eventually("an aborted transaction", func() error { return w.write(e.next(), kgo.TryAbort) })
-	c.eventually("the last transaction", func() error {
+	must.Eventually(c.t, "an aborted transaction", func() error { return w.write(e.next(), kgo.TryAbort) })
+	must.Eventually(c.t, "the last transaction", func() error {
 		records := e.next()
 		err := w.write(records, kgo.TryCommit)
 		for _, r := range records {

@@ -20,6 +20,8 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connectworker"
 	"moldau.dev/moldau/connectworker/all"
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/process"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -38,26 +40,6 @@ func TestMain(m *testing.M) {
 }
 
 const timeout = 90 * time.Second
-
-// must fails the test through a panic, which keeps the setup code short.
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
-// await polls until check returns nil.
-func await(t *testing.T, check func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(timeout); ; time.Sleep(50 * time.Millisecond) {
-		if err := check(); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
-}
 
 func contains(text, want string) error {
 	if !strings.Contains(text, want) {
@@ -89,10 +71,10 @@ func (s *server) metrics() string {
 }
 
 func startNode(t *testing.T, dir string, settings ...string) *server {
-	ports := must(moldau.FreeAddresses(2))
+	ports := testport.Addresses(t, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	node := must(moldau.Start(ctx, moldau.Options{Binary: binary, Dir: dir, Overrides: append([]string{
+	node := must.Get(moldau.Start(ctx, moldau.Options{Binary: binary, Dir: dir, Overrides: append([]string{
 		"moldau.http.listener=" + ports[0], "moldau.connect.listener=" + ports[1], "moldau.registry.listener=",
 		"moldau.sql.listener=",
 		"moldau.rest.listener=", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
@@ -104,7 +86,7 @@ func startNode(t *testing.T, dir string, settings ...string) *server {
 
 // startWorker starts a standalone worker with a command, to which it appends the properties file.
 func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string) *server {
-	url := "http://" + must(moldau.FreeAddresses(1))[0]
+	url := "http://" + testport.Address(t)
 	if strings.Contains(fmt.Sprint(settings), "listeners.https.") {
 		url = strings.Replace(url, "http", "https", 1)
 	}
@@ -115,9 +97,9 @@ func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string
 	lines = append(lines, "offset.storage.partitions=1", "status.storage.partitions=1",
 		"key.converter=StringConverter", "value.converter=StringConverter")
 	cmd.Args = append(cmd.Args, writeFile(t, t.TempDir(), "worker.properties", append(lines, settings...)...))
-	s := &server{must(moldau.Run(cmd, nil)), client{url: url}, url}
+	s := &server{must.Get(moldau.Run(cmd, nil)), client{url: url}, url}
 	s.stopWith(t)
-	await(t, func() error {
+	must.Eventually(t, "a healthy worker", func() error {
 		_, text := s.do("GET", "/health", nil)
 		return contains(text, `"healthy"`)
 	})
@@ -127,7 +109,7 @@ func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string
 func builtinWorker() *exec.Cmd { return exec.Command(binary, "connect") }
 
 func probeWorker() *exec.Cmd {
-	cmd := exec.Command(must(os.Executable()))
+	cmd := exec.Command(must.Get(os.Executable()))
 	cmd.Env = append(os.Environ(), workerVariable+"=1")
 	return cmd
 }
@@ -135,9 +117,9 @@ func probeWorker() *exec.Cmd {
 func writeFile(t *testing.T, dir, name string, lines ...string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
-	file := must(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
+	file := must.Get(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
 	defer file.Close()
-	must(file.WriteString(strings.Join(lines, "\n") + "\n"))
+	must.Get(file.WriteString(strings.Join(lines, "\n") + "\n"))
 	return path
 }
 
@@ -146,7 +128,7 @@ type client struct{ url, user, password string }
 
 // do returns the status and the body of the response, or 0 and the error.
 func (c client) do(method, path string, body any) (int, string) {
-	req := must(http.NewRequest(method, c.url+path, bytes.NewReader(must(json.Marshal(body)))))
+	req := must.Get(http.NewRequest(method, c.url+path, bytes.NewReader(must.Get(json.Marshal(body)))))
 	req.Header.Set("Content-Type", "application/json")
 	if c.user != "" {
 		req.SetBasicAuth(c.user, c.password)
@@ -157,7 +139,7 @@ func (c client) do(method, path string, body any) (int, string) {
 		return 0, err.Error()
 	}
 	defer resp.Body.Close()
-	return resp.StatusCode, string(must(io.ReadAll(resp.Body)))
+	return resp.StatusCode, string(must.Get(io.ReadAll(resp.Body)))
 }
 
 func (c client) expect(t *testing.T, method, path string, body any, status int, text string) {
@@ -175,7 +157,7 @@ func (c client) create(t *testing.T, name string, config api.Config) {
 // awaitText waits until the response to a GET request contains a text.
 func (c client) awaitText(t *testing.T, path, want string) {
 	t.Helper()
-	await(t, func() error {
+	must.Eventually(t, path, func() error {
 		_, text := c.do("GET", path, nil)
 		return contains(text, want)
 	})
@@ -212,11 +194,13 @@ func (p *pipeline) checkFlow(t *testing.T) {
 	p.lines++
 	line := fmt.Sprintf("line %d.", p.lines)
 	writeFile(t, p.dir, "in", line)
-	await(t, func() error {
+	must.Eventually(t, "the output file", func() error {
 		text, _ := os.ReadFile(filepath.Join(p.dir, "out"))
 		return contains(string(text), line)
 	})
 }
 
 // tasksOf returns the command lines of the children of a process by their IDs.
-func tasksOf(parent int) map[int]string { return must(moldau.Children(context.Background(), parent)) }
+func tasksOf(parent int) map[int]string {
+	return must.Get(moldau.Children(context.Background(), parent))
+}

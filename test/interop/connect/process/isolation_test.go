@@ -15,8 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/connect/api"
-	"moldau.dev/moldau/test/harness/moldau"
 )
 
 const secret = "correct-horse-battery"
@@ -41,7 +42,7 @@ func TestMisbehavingTasksHarmNoOtherTask(t *testing.T) {
 		}
 		worker.expect(t, "DELETE", "/connectors/"+action, nil, http.StatusNoContent, "")
 	}
-	await(t, func() error {
+	must.Eventually(t, "the healthy tasks", func() error {
 		if now := tasksOf(worker.PID()); fmt.Sprint(now) != fmt.Sprint(healthy) {
 			return fmt.Errorf("the tasks are %v, want %v", now, healthy)
 		}
@@ -82,7 +83,7 @@ func TestNodeOutlivesItsTasksButNotTheReverse(t *testing.T) {
 	tasks := tasksOf(node.PID())
 	node.Kill()
 	for pid := range tasks {
-		await(t, func() error {
+		must.Eventually(t, "the end of the tasks", func() error {
 			// An orphan remains as a zombie if the init process of a container does not wait for it.
 			if state, err := exec.Command("ps", "-o", "stat=", "-p", fmt.Sprint(pid)).Output(); err == nil &&
 				!strings.Contains(string(state), "Z") {
@@ -105,12 +106,12 @@ func checkMetricsAreKnown(t *testing.T, exported string) {
 	t.Helper()
 	const root = "../../../../"
 	names := regexp.MustCompile(`\b(kafka|moldau)_connect_\w+`)
-	for _, name := range names.FindAllString(string(must(os.ReadFile(root+"deploy/prometheus/alerts.yml"))), -1) {
+	for _, name := range names.FindAllString(string(must.Get(os.ReadFile(root+"deploy/prometheus/alerts.yml"))), -1) {
 		if !strings.Contains(exported, "# TYPE "+name+" ") {
 			t.Errorf("an alert uses %s, which is not exported", name)
 		}
 	}
-	page := string(must(os.ReadFile(root + "docs/operations/connect.md")))
+	page := string(must.Get(os.ReadFile(root + "docs/operations/connect.md")))
 	states := regexp.MustCompile(`connector_[a-z]+_task_count`)
 	for _, name := range names.FindAllString(exported, -1) {
 		name = states.ReplaceAllString(name, "connector_STATE_task_count")
@@ -128,10 +129,12 @@ func TestTasksOfKilledWorkerMove(t *testing.T) {
 	survivor := startWorker(t, builtinWorker(), brokers, settings...)
 	p.create(t, victim.client)
 	p.checkFlow(t)
-	await(t, func() error { return contains(victim.metrics(), "metrics_task_count 1\n") })
+	must.Eventually(t, "a task on the victim", func() error {
+		return contains(victim.metrics(), "metrics_task_count 1\n")
+	})
 	victim.Kill()
 	killed := time.Now()
-	await(t, func() error {
+	must.Eventually(t, "both tasks on the survivor", func() error {
 		if n := strings.Count(survivor.metrics(), `status="running"`); n != 2 {
 			return fmt.Errorf("the survivor runs %d tasks", n)
 		}
@@ -144,12 +147,14 @@ func TestTasksOfKilledWorkerMove(t *testing.T) {
 
 func TestOtherNodesWakeAndTakeTasks(t *testing.T) {
 	t.Parallel()
-	p, ports := pipeline{dir: t.TempDir()}, must(moldau.FreeAddresses(3))
+	p, ports := pipeline{dir: t.TempDir()}, testport.Addresses(t, 3)
 	shared := []string{"moldau.connect.allowed.paths=" + p.dir, "controller.quorum.bootstrap.servers=" + ports[0]}
 	first := startNode(t, t.TempDir(), append(shared, "listeners=PLAINTEXT://"+ports[1]+",CONTROLLER://"+ports[0])...)
 	second := startNode(t, t.TempDir(),
 		append(shared, "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://"+ports[2])...)
 	p.create(t, first.client)
 	p.checkFlow(t)
-	await(t, func() error { return contains(second.metrics(), `status="running"`) })
+	must.Eventually(t, "the task on the second node", func() error {
+		return contains(second.metrics(), `status="running"`)
+	})
 }

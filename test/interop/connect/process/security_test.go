@@ -15,8 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/connect/api"
-	"moldau.dev/moldau/test/harness/moldau"
 )
 
 // secureCluster is a node with SASL and ACLs. The user admin is a super user and logs in with PLAIN.
@@ -30,7 +31,7 @@ type secureCluster struct {
 func startSecureCluster(t *testing.T, settings ...string) *secureCluster {
 	const plain = `org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="` +
 		secret + `"`
-	ports := must(moldau.FreeAddresses(2))
+	ports := testport.Addresses(t, 2)
 	node := startNode(t, t.TempDir(), append(
 		settings,
 		"listeners=SASL_PLAINTEXT://"+ports[0]+",CONTROLLER://"+ports[1],
@@ -92,7 +93,7 @@ func checkPermissions(t *testing.T, cluster *secureCluster, worker *server, dir,
 	cluster.run("acls allow User:alice alter --cluster")
 	cluster.run("acls allow User:alice all --topic lines")
 	cluster.run("acls allow User:alice read --group connect- --prefixed")
-	await(t, func() error {
+	must.Eventually(t, "the rejection of the connector", func() error {
 		_, text := alice.do("PUT", "/connectors/spy/config", fileSink(filepath.Join(dir, "spy"), configTopic))
 		return contains(text, "User:alice does not have the ACL READ on topic "+configTopic)
 	})
@@ -106,7 +107,7 @@ func checkPermissions(t *testing.T, cluster *secureCluster, worker *server, dir,
 	}
 
 	cluster.run("acls deny User:alice write --topic lines")
-	await(t, func() error {
+	must.Eventually(t, "the denied write", func() error {
 		writeFile(t, dir, "in", "denied")
 		_, text := alice.do("GET", "/connectors/in/explain", nil)
 		return contains(text, "User:alice does not have the ACL WRITE on topic lines")
@@ -161,7 +162,7 @@ func TestConnectorCannotForgeTheMetadataOfTieredStorage(t *testing.T) {
 
 func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 	t.Parallel()
-	cluster, address := startSecureCluster(t), must(moldau.FreeAddresses(1))[0]
+	cluster, address := startSecureCluster(t), testport.Address(t)
 	cluster.run("users create device")
 	cluster.run("topics create sensors")
 	cluster.run("acls allow User:device write --topic sensors")
@@ -170,7 +171,7 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 		"listen.port": strings.TrimPrefix(address, "127.0.0.1:"),
 	})
 	var conn net.Conn
-	await(t, func() (err error) {
+	must.Eventually(t, "the MQTT listener", func() (err error) {
 		conn, err = net.Dial("tcp", address)
 		return err
 	})
@@ -192,7 +193,7 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster.run("users delete device --yes")
-	await(t, func() error {
+	must.Eventually(t, "the rejection of the device", func() error {
 		if publish() == nil {
 			return errors.New("the deleted user can still publish")
 		}
@@ -202,9 +203,9 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 
 func TestWorkersWithCertificates(t *testing.T) {
 	t.Parallel()
-	certs, ports := t.TempDir(), must(moldau.FreeAddresses(3))
-	must(exec.Command(binary, "certs", "node", "localhost", "127.0.0.1", "--dir", certs).Output())
-	stores := strings.Fields(string(must(os.ReadFile(filepath.Join(certs, "localhost.properties")))))
+	certs, ports := t.TempDir(), testport.Addresses(t, 3)
+	must.Get(exec.Command(binary, "certs", "node", "localhost", "127.0.0.1", "--dir", certs).Output())
+	stores := strings.Fields(string(must.Get(os.ReadFile(filepath.Join(certs, "localhost.properties")))))
 	inNode, standalone := pipeline{dir: t.TempDir()}, pipeline{dir: t.TempDir()}
 	node := startNode(t, t.TempDir(), append(stores, "moldau.connect.allowed.paths="+inNode.dir,
 		"listeners=SSL://"+ports[0]+",PLAINTEXT://"+ports[1]+",CONTROLLER://"+ports[2],

@@ -18,7 +18,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
-	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -65,11 +65,9 @@ func CommitDuring(t testing.TB, run *connecttest.SourceRun, do func()) {
 		defer isDone.Store(true)
 		do()
 	}()
-	Await(t, "the client", func() bool {
+	must.Eventually(t, "the client", func() bool {
 		batch, err := run.Poll()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.OK(t, err)
 		run.Commit(batch)
 		return isDone.Load()
 	})
@@ -84,24 +82,10 @@ func Address(activity string) string {
 func Dial(t testing.TB, network, address string) net.Conn {
 	t.Helper()
 	conn, err := new(net.Dialer).DialContext(t.Context(), network, address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(time.Minute)) // SetDeadline fails only if the connection is closed.
 	return conn
-}
-
-// Await fails the test unless the condition becomes true within a minute.
-func Await(t testing.TB, description string, condition func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for !condition() {
-		if pause.For(ctx, time.Millisecond) != nil {
-			t.Fatalf("timed out while waiting for %s", description)
-		}
-	}
 }
 
 // TLS returns the settings of a server with a new certificate, and the configuration of a client that trusts it. The
@@ -109,13 +93,9 @@ func Await(t testing.TB, description string, condition func() bool) {
 func TLS(t testing.TB) (settings map[string]string, client *tls.Config) {
 	t.Helper()
 	ca, err := ssl.NewCA("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	server, err := ca.Issue(ssl.Subject{Name: "server", Hosts: []string{"127.0.0.1"}}, time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, err)
 	client = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
 	client.RootCAs.AddCert(ca.Certificate)
 	return map[string]string{
