@@ -61,7 +61,7 @@ func TestMetadataFilesAreRemovedBeforeSnapshotsExpire(t *testing.T) {
 }
 
 func TestRoundWithoutMergesReadsEachManifestOnce(t *testing.T) {
-	f := newFixture(t, config.TableAppend, 1)
+	f := newFixture(t, tableconfig.Append, 1)
 	m := f.newMaintainer(1)
 	reads := map[string]int{}
 	f.store.SetHook(func(_ context.Context, op memstore.Op, phase memstore.Phase) {
