@@ -1,16 +1,16 @@
 package lake
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/lake/source"
@@ -18,9 +18,8 @@ import (
 )
 
 const (
-	fetchBytes     = 1 << 20
-	fetchMaxWaitMs = 100
-	readCommitted  = 1
+	fetchBytes   = 1 << 20
+	fetchMaxWait = 100 * time.Millisecond
 )
 
 // input is a committed record of the topic.
@@ -84,47 +83,45 @@ func (c *cursor) skipTo(offset kafka.Offset) {
 // the records are still being loaded from the object store.
 func (c *cursor) fetch(
 	ctx context.Context, broker kmsg.Requestor, topic source.Topic, logger *slog.Logger,
-) (*kmsg.FetchResponseTopicPartition, error) {
-	req, p := kmsg.NewFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.CurrentLeaderEpoch, p.PartitionMaxBytes = c.Index, int32(c.LeaderEpoch), fetchBytes
-	p.FetchOffset, p.LastFetchedEpoch = int64(c.next), int32(c.epoch)
-	req.Topics = []kmsg.FetchRequestTopic{{
-		Topic: topic.Name, TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{p},
-	}}
-	req.IsolationLevel, req.SessionEpoch = readCommitted, -1
+) (fetch.Result, error) {
+	var request fetch.Request
 	if c.next < c.Stable {
-		req.MinBytes, req.MaxWaitMillis = 1, fetchMaxWaitMs
+		request.MaxWait = fetchMaxWait
 	}
-	resp, err := req.RequestWith(ctx, broker)
+	results, err := request.Send(ctx, broker, fetch.Cursor{
+		Topic: topic.Name, TopicID: topic.ID, Partition: c.Index, LeaderEpoch: int32(c.LeaderEpoch),
+		Position: fetch.NewPosition(int64(c.next), int32(c.epoch)), MaxBytes: fetchBytes,
+	})
 	if err != nil {
-		return nil, err
+		return fetch.Result{}, err
 	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 { // A quota has throttled the request.
-		return new(kmsg.FetchResponseTopicPartition), kerr.ErrorForCode(resp.ErrorCode)
-	}
-	result := &resp.Topics[0].Partitions[0]
-	switch err = kerr.ErrorForCode(result.ErrorCode); {
-	case err == nil && result.DivergingEpoch.EndOffset >= 0:
-		if end := kafka.Offset(result.DivergingEpoch.EndOffset); end < c.next {
+	result := results[0]
+	truncated, isTruncated := errors.AsType[*fetch.TruncatedError](result.Err)
+	switch err := result.Err; {
+	case err == nil:
+		c.isDone = c.next >= c.Stable
+		return result, nil
+	case isTruncated:
+		if end := kafka.Offset(truncated.End); end < c.next {
 			logger.Warn("A partition has lost records that are in its Iceberg table. Their rows stay, and their "+
 				"offsets will appear again with new records.",
 				"partition", c.Index, "from", int64(end), "to", int64(c.next))
 			c.next, c.hasMoved = end, true
 		}
 		c.epoch = kafka.NoLeaderEpoch
-	case errors.Is(err, kerr.OffsetOutOfRange) && c.next < kafka.Offset(result.LogStartOffset):
-		c.skipDeleted(kafka.Offset(result.LogStartOffset))
+	case errors.Is(err, kerr.ThrottlingQuotaExceeded): // The client delays the next fetch.
+	case errors.Is(err, kerr.OffsetOutOfRange) && c.next < kafka.Offset(result.Data.LogStartOffset):
+		c.skipDeleted(kafka.Offset(result.Data.LogStartOffset))
 	case errors.Is(err, kerr.NotLeaderForPartition), errors.Is(err, kerr.FencedLeaderEpoch),
 		errors.Is(err, kerr.UnknownLeaderEpoch), errors.Is(err, kerr.OffsetNotAvailable):
 		c.isDone = true // The leader has just changed, so the next round continues.
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return nil, fmt.Errorf("%w Add the inter-broker principal to super.users, or allow it to read the topic", err)
-	case err != nil:
-		return nil, err
+		return fetch.Result{},
+			fmt.Errorf("%w Add the inter-broker principal to super.users, or allow it to read the topic", err)
 	default:
-		c.isDone = c.next >= c.Stable
+		return fetch.Result{}, err
 	}
-	return result, nil
+	return fetch.Result{}, nil
 }
 
 // errFull is the result of a function that does not accept a record, because the round has done enough.
@@ -132,29 +129,18 @@ var errFull = errors.New("the round is full")
 
 // consume calls accept with each committed record of a fetch result, and moves the cursor past the records that it has
 // accepted. The record is valid only during the call. consume returns the errors of accept unchanged.
-func (c *cursor) consume(result *kmsg.FetchResponseTopicPartition, accept func(*input) error) error {
-	pending := result.AbortedTransactions
-	slices.SortFunc(pending, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset)
-	})
-	// aborted holds the producers that are inside an aborted transaction at the current batch.
-	aborted := map[kafka.ProducerID]bool{}
-	for rest := result.RecordBatches; len(rest) > 0; {
-		batch, after, err := record.Read(rest)
-		if err != nil && len(rest) < len(result.RecordBatches) {
-			break // The last batch of a response may be cut off. The next fetch begins with it.
-		}
-		if err != nil || !batch.HasValidChecksum() {
+func (c *cursor) consume(result fetch.Result, accept func(*input) error) error {
+	if !result.HasBatches() {
+		return nil
+	}
+	hasWholeBatch := false
+	for batch, err := range result.Batches() {
+		if err != nil || batch.IsLegacy {
 			return &damageError{c.Index, c.next}
 		}
-		rest = after
-		for len(pending) > 0 && kafka.Offset(pending[0].FirstOffset) <= batch.LastOffset() {
-			aborted[kafka.ProducerID(pending[0].ProducerID)], pending = true, pending[1:]
-		}
-		if batch.IsControl() {
-			delete(aborted, batch.ProducerID())
-		} else if !batch.IsTransactional() || !aborted[batch.ProducerID()] {
-			if err := c.consumeBatch(batch, accept); err != nil {
+		hasWholeBatch = true
+		if !batch.IsHidden {
+			if err := c.consumeBatch(batch.Batch, accept); err != nil {
 				return err
 			}
 		}
@@ -163,7 +149,10 @@ func (c *cursor) consume(result *kmsg.FetchResponseTopicPartition, accept func(*
 			c.epoch = batch.LeaderEpoch()
 		}
 	}
-	c.isDone = c.isDone || c.next >= c.Stable && len(result.RecordBatches) > 0
+	if !hasWholeBatch { // A broker never cuts off the first batch of a response.
+		return &damageError{c.Index, c.next}
+	}
+	c.isDone = c.isDone || c.next >= c.Stable
 	return nil
 }
 

@@ -96,6 +96,7 @@ func (f *fixture) Request(_ context.Context, req kmsg.Request) (kmsg.Response, e
 	wanted := req.(*kmsg.FetchRequest).Topics[0].Partitions[0]
 	l, from := &f.logs[wanted.Partition], kafka.Offset(wanted.FetchOffset)
 	result := kmsg.NewFetchResponseTopicPartition()
+	result.Partition = wanted.Partition
 	result.LogStartOffset = int64(l.start)
 	epochEnd := l.end
 	if i := slices.IndexFunc(l.batches, func(b record.Batch) bool {
@@ -124,7 +125,7 @@ func (f *fixture) Request(_ context.Context, req kmsg.Request) (kmsg.Response, e
 		}
 	}
 	return &kmsg.FetchResponse{
-		Topics: []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{result}}},
+		Topics: []kmsg.FetchResponseTopic{{Topic: "t", Partitions: []kmsg.FetchResponseTopicPartition{result}}},
 	}, nil
 }
 

@@ -2,11 +2,12 @@ package records
 
 import (
 	"context"
+	"math"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client/fetch"
 )
 
 // probeAfter is how long a consumer with end offsets waits for records before it checks whether any are left. The check
@@ -34,49 +35,19 @@ func (p *prober) advance(ctx context.Context, cursors *cursors, cur *cursor) {
 		if err != nil || leader < 0 {
 			return
 		}
-		resp, err := p.client.Broker(int(leader)).RetriableRequest(ctx, p.request(cur))
+		request := fetch.Request{Uncommitted: p.isolation == 0}
+		results, err := request.Send(ctx, p.client.Broker(int(leader)), fetch.Cursor{
+			Topic: cur.id.Topic, TopicID: p.topicIDs[cur.id.Topic], Partition: cur.id.Partition, LeaderEpoch: -1,
+			Position: fetch.Position{Offset: cur.next}, MaxBytes: probeBytes,
+		})
 		if err != nil {
 			return
 		}
-		partition, ok := partitionResponse(resp)
-		if !ok {
+		decoder := fetch.Decoder{MaxBatchSize: math.MaxInt32}
+		chunk, err := decoder.Decode(results[0], fetch.NoEnd)
+		if err != nil || len(chunk.Records) > 0 || chunk.Next.Offset <= cur.next {
 			return
 		}
-		level := kgo.ReadUncommitted()
-		if p.isolation == 1 {
-			level = kgo.ReadCommitted()
-		}
-		fetched, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
-			Offset: cur.next, IsolationLevel: level, Topic: cur.id.Topic, Partition: cur.id.Partition,
-		}, partition, decompressor{kgo.DefaultDecompressor()}, nil)
-		if fetched.Err != nil || len(fetched.Records) > 0 || next <= cur.next {
-			return
-		}
-		cursors.advance(cur, next)
+		cursors.advance(cur, chunk.Next.Offset)
 	}
-}
-
-func (p *prober) request(cur *cursor) *kmsg.FetchRequest {
-	req := kmsg.NewPtrFetchRequest()
-	req.MinBytes, req.MaxBytes = 1, probeBytes
-	req.IsolationLevel = p.isolation
-	req.SessionEpoch = -1 // Epoch -1 requests a fetch without a fetch session.
-	topic := kmsg.NewFetchRequestTopic()
-	topic.Topic, topic.TopicID = cur.id.Topic, p.topicIDs[cur.id.Topic]
-	partition := kmsg.NewFetchRequestTopicPartition()
-	partition.Partition = cur.id.Partition
-	partition.FetchOffset = cur.next
-	partition.PartitionMaxBytes = probeBytes
-	topic.Partitions = append(topic.Partitions, partition)
-	req.Topics = append(req.Topics, topic)
-	return req
-}
-
-func partitionResponse(resp kmsg.Response) (*kmsg.FetchResponseTopicPartition, bool) {
-	fetch, ok := resp.(*kmsg.FetchResponse)
-	if !ok || kerr.ErrorForCode(fetch.ErrorCode) != nil || len(fetch.Topics) != 1 ||
-		len(fetch.Topics[0].Partitions) != 1 {
-		return nil, false
-	}
-	return &fetch.Topics[0].Partitions[0], true
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/client/lag"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
-	"moldau.dev/moldau/internal/kafka/record"
 )
 
 const (
@@ -244,26 +244,20 @@ func (o *observation) add(
 
 // sampleKeys counts the keys of the newest records of a partition. The sample is optional, so errors are ignored.
 func (cl *Client) sampleKeys(ctx context.Context, topic kadm.TopicDetail, p *lag.Partition) {
-	wanted := kmsg.NewFetchRequestTopicPartition()
-	wanted.Partition = p.Index
-	wanted.FetchOffset = max(p.Unread, p.HighWatermark-sampleRecords)
-	wanted.PartitionMaxBytes = sampleBytes
-	req := kmsg.NewPtrFetchRequest()
-	req.Topics = []kmsg.FetchRequestTopic{{
-		Topic:      topic.Topic,
-		TopicID:    topic.ID,
-		Partitions: []kmsg.FetchRequestTopicPartition{wanted},
-	}}
-	resp, err := req.RequestWith(ctx, cl.kgo.Broker(int(topic.Partitions[p.Index].Leader)))
-	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+	leader := cl.kgo.Broker(int(topic.Partitions[p.Index].Leader))
+	results, err := fetch.Request{Uncommitted: true}.Send(ctx, leader, fetch.Cursor{
+		Topic: topic.Topic, TopicID: topic.ID, Partition: p.Index, LeaderEpoch: -1,
+		Position: fetch.Position{Offset: max(p.Unread, p.HighWatermark-sampleRecords)}, MaxBytes: sampleBytes,
+	})
+	if err != nil || results[0].Err != nil {
 		return
 	}
 	p.Keys = map[string]int{}
-	for batch, err := range record.Batches(resp.Topics[0].Partitions[0].RecordBatches) {
-		if err != nil {
+	for batch, err := range results[0].Batches() {
+		if err != nil || batch.IsLegacy {
 			return
 		}
-		if batch.IsControl() {
+		if batch.IsHidden {
 			continue
 		}
 		for r, err := range batch.Records(16 * sampleBytes) {

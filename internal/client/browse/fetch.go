@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 )
@@ -25,10 +25,10 @@ const firstFetchSize, fetchSize = 32 << 10, 1 << 20
 type fetchResult struct {
 	broker int32
 	large  bool
-	// offsets maps each partition in the Fetch request to the offset that was requested.
-	offsets map[*partition]int64
-	resp    *kmsg.FetchResponse
-	err     error
+	// partitions and results have the same indexes. results is empty if the request has failed.
+	partitions []*partition
+	results    []fetch.Result
+	err        error
 }
 
 // advance sends Fetch requests for the partitions that need more records, and then waits for at most one response and
@@ -70,10 +70,10 @@ func (r *Reader) sendFetches(wait time.Duration) {
 	for _, p := range r.partitions {
 		switch {
 		case len(p.queue) > 0:
-			merging[p.leader] = true
+			merging[p.leader.Broker] = true
 		case p.next < p.end || r.query.Follow:
-			wanted[p.leader] = append(wanted[p.leader], p)
-			behind[p.leader] = behind[p.leader] || p.next < p.end
+			wanted[p.leader.Broker] = append(wanted[p.leader.Broker], p)
+			behind[p.leader.Broker] = behind[p.leader.Broker] || p.next < p.end
 		}
 	}
 	for broker, partitions := range wanted {
@@ -97,25 +97,15 @@ func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Dura
 	slices.SortStableFunc(partitions, func(a, b *partition) int {
 		return cmp.Compare(a.lastTimestamp, b.lastTimestamp)
 	})
-	req := kmsg.NewPtrFetchRequest()
-	req.MinBytes = 1
-	req.MaxBytes = fetchSize
-	req.MaxWaitMillis = int32(max(0, wait.Milliseconds()))
-	req.SessionEpoch = -1
-	req.IsolationLevel = r.resolver().Isolation
-	a := fetchResult{broker: broker, large: r.wantsLarge[broker], offsets: map[*partition]int64{}}
-	for _, p := range partitions {
-		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != p.id.Topic {
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.id.Topic, TopicID: p.topicID})
+	request := fetch.Request{Uncommitted: r.query.Uncommitted, MaxWait: wait, MaxBytes: fetchSize}
+	cursors := make([]fetch.Cursor, len(partitions))
+	for i, p := range partitions {
+		cursors[i] = fetch.Cursor{
+			Topic: p.id.Topic, TopicID: p.topicID, Partition: p.id.Partition, LeaderEpoch: p.leader.Epoch,
+			Position: fetch.Position{Offset: p.next}, MaxBytes: p.fetchSize,
 		}
-		part := kmsg.NewFetchRequestTopicPartition()
-		topic := &req.Topics[len(req.Topics)-1]
-		part.Partition = p.id.Partition
-		part.CurrentLeaderEpoch = p.leaderEpoch
-		part.FetchOffset = p.next
-		part.PartitionMaxBytes = p.fetchSize
-		topic.Partitions, a.offsets[p] = append(topic.Partitions, part), p.next
 	}
+	a := fetchResult{broker: broker, large: r.wantsLarge[broker], partitions: partitions}
 	client, delay := r.conn.Client, time.Until(r.notBefore)
 	if a.large {
 		client = r.conn.largeClient
@@ -129,7 +119,7 @@ func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Dura
 		}
 		a.err = kerr.LeaderNotAvailable
 		if broker >= 0 {
-			a.resp, a.err = req.RequestWith(r.ctx, client.Broker(int(broker)))
+			a.results, a.err = request.Send(r.ctx, client.Broker(int(broker)), cursors...)
 		}
 		select {
 		case r.results <- a:
@@ -140,12 +130,9 @@ func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Dura
 
 func (r *Reader) handleResult(a fetchResult) error {
 	delete(r.wantsLarge, a.broker)
-	if a.err == nil {
-		a.err = kerr.ErrorForCode(a.resp.ErrorCode)
-	}
 	failures := map[*partition]error{}
 	if a.err != nil {
-		for p := range a.offsets {
+		for _, p := range a.partitions {
 			failures[p] = a.err
 		}
 	} else if err := r.conn.browser.compute(r.ctx, func() error { return r.scanAll(a, failures) }); err != nil {
@@ -165,37 +152,24 @@ func (r *Reader) handleResult(a fetchResult) error {
 // scanAll scans the records in a Fetch response. It stops early if the reader has used up its CPU time slice. It stores
 // per-partition errors in the failures map.
 func (r *Reader) scanAll(a fetchResult, failures map[*partition]error) error {
-	// Old Fetch versions identify a topic by name, and new versions by ID.
-	type name struct {
-		topic     string
-		topicID   [16]byte
-		partition int32
-	}
-	requested := make(map[name]*partition, 2*len(a.offsets))
-	for p, offset := range a.offsets {
-		if p.next == offset { // Ignore the data of a partition whose position has changed since the request was sent.
-			requested[name{topic: p.id.Topic, partition: p.id.Partition}] = p
-			requested[name{topicID: p.topicID, partition: p.id.Partition}] = p
-		}
-	}
 	s, fetched := scan{Reader: r, maxDecompressed: normalSize}, 0
 	if a.large {
 		s.maxDecompressed = largeSize
 	}
 	defer func() { r.notBefore = r.conn.browser.charge(max(fetched, s.size)) }()
-	for _, topic := range a.resp.Topics {
-		for i := range topic.Partitions {
-			got := &topic.Partitions[i]
-			fetched += len(got.RecordBatches)
-			switch p := requested[name{topic.Topic, topic.TopicID, got.Partition}]; {
-			case p == nil:
-			case got.ErrorCode != 0:
-				failures[p] = kerr.ErrorForCode(got.ErrorCode)
-			default:
-				p.failingSince = time.Time{}
-				if err := s.scanPartition(p, got); err != nil {
-					return &PartitionError{p.id, err}
-				}
+	for i, got := range a.results {
+		if got.HasBatches() {
+			fetched += len(got.Data.RecordBatches)
+		}
+		switch p := a.partitions[i]; {
+		case p.next != got.Cursor.Position.Offset: // The position has changed since the request was sent.
+		case errors.Is(got.Err, kerr.ThrottlingQuotaExceeded): // The client delays the next fetch.
+		case got.Err != nil:
+			failures[p] = got.Err
+		default:
+			p.failingSince = time.Time{}
+			if err := s.scanPartition(p, got); err != nil {
+				return &PartitionError{p.id, err}
 			}
 		}
 	}

@@ -12,9 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -82,9 +82,9 @@ type Reader struct {
 
 // partition is a reader's state for one partition.
 type partition struct {
-	id                  kafka.TopicPartition
-	topicID             [16]byte
-	leader, leaderEpoch int32
+	id      kafka.TopicPartition
+	topicID [16]byte
+	leader  fetch.Leader
 	// next is the first offset that has not been scanned, and lastTimestamp is the timestamp of the last scanned
 	// record.
 	start, next, end, lastTimestamp int64
@@ -182,11 +182,7 @@ func (r *Reader) refreshMetadata() error {
 	if r.query.Offsets == nil {
 		topics[r.query.Topic] = true
 	}
-	req := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
-	for topic := range topics {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
-	}
-	resp, err := req.RequestWith(r.ctx, r.conn.Client)
+	described, err := fetch.Describe(r.ctx, r.conn.Client, slices.Collect(maps.Keys(topics))...)
 	if err != nil {
 		return err
 	}
@@ -195,24 +191,24 @@ func (r *Reader) refreshMetadata() error {
 	for _, p := range r.partitions {
 		known[p.id] = p
 	}
-	for _, t := range resp.Topics {
-		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
-			return &PartitionError{kafka.TopicPartition{Topic: *t.Topic, Partition: -1}, err}
+	for _, t := range described {
+		if t.Err != nil {
+			return &PartitionError{kafka.TopicPartition{Topic: t.Name, Partition: -1}, t.Err}
 		}
-		for _, meta := range t.Partitions {
-			id := kafka.TopicPartition{Topic: *t.Topic, Partition: meta.Partition}
+		for number, leader := range t.Leaders {
+			id := kafka.TopicPartition{Topic: t.Name, Partition: int32(number)}
 			if !r.query.includes(id) {
 				continue
 			}
 			p := known[id]
 			if p == nil {
-				p = &partition{id: id, topicID: t.TopicID, lastTimestamp: math.MinInt64, fetchSize: firstFetchSize}
+				p = &partition{id: id, topicID: t.ID, lastTimestamp: math.MinInt64, fetchSize: firstFetchSize}
 				r.partitions = append(r.partitions, p)
 			}
-			if p.topicID != t.TopicID {
+			if p.topicID != t.ID {
 				return &PartitionError{id, kerr.UnknownTopicID}
 			}
-			p.leader, p.leaderEpoch = meta.Leader, meta.LeaderEpoch
+			p.leader = leader
 		}
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/moldautest"
 )
@@ -136,7 +137,7 @@ func TestScanSkipsOffsetsRemovedByCompaction(t *testing.T) {
 	builder.SetLastOffset(19)
 	p := &partition{next: 13, end: 20}
 	s := scan{Reader: &Reader{partitions: []*partition{p}}}
-	err := s.scanPartition(p, &kmsg.FetchResponseTopicPartition{RecordBatches: builder.Build()})
+	err := s.scanPartition(p, fetch.Result{Data: &kmsg.FetchResponseTopicPartition{RecordBatches: builder.Build()}})
 	if err != nil || p.next != 20 {
 		t.Errorf("at %d: %v", p.next, err)
 	}

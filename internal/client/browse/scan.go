@@ -2,14 +2,12 @@ package browse
 
 import (
 	"bytes"
-	"cmp"
-	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -29,33 +27,26 @@ type scan struct {
 	record            kgo.Record
 }
 
-func (s *scan) scanPartition(p *partition, got *kmsg.FetchResponseTopicPartition) error {
-	if s.query.Follow && s.query.Uncommitted {
-		p.end = got.HighWatermark
-	} else if s.query.Follow {
-		p.end = got.LastStableOffset
+func (s *scan) scanPartition(p *partition, got fetch.Result) error {
+	if s.query.Follow {
+		p.end = got.End
 	}
 	s.queueBudget = max(1, queueSize/len(s.partitions))
-	aborts := newAborts(got.AbortedTransactions)
-	for remaining := got.RecordBatches; len(remaining) >= record.PeekLen; {
-		if !s.shouldContinue(p) {
+	for batch, err := range got.Batches() {
+		switch {
+		case !s.shouldContinue(p):
 			return nil
-		}
-		head, err := record.Peek(remaining)
-		if err == nil && head.Size > len(remaining) {
-			break // A fetch response may end with a partial batch.
-		}
-		if err == nil && head.Magic == record.Magic {
-			err = s.scanBatch(p, remaining[:head.Size], &aborts)
-		} else if err == nil {
-			err = s.scanMessageSet(p, remaining[:head.Size])
+		case err != nil:
+		case batch.IsLegacy:
+			err = s.scanMessageSet(p, batch.Batch)
+		default:
+			err = s.scanBatch(p, batch)
 		}
 		if err != nil {
 			return err
 		}
-		remaining = remaining[head.Size:]
 	}
-	if len(got.RecordBatches) > 0 && s.shouldContinue(p) {
+	if got.HasBatches() && s.shouldContinue(p) {
 		p.fetchSize = min(4*p.fetchSize, fetchSize)
 	}
 	return nil
@@ -65,12 +56,7 @@ func (s *scan) shouldContinue(p *partition) bool {
 	return !s.done && s.queueBudget > 0 && p.next < p.end && s.size < 8*normalSize
 }
 
-func (s *scan) scanBatch(p *partition, data []byte, aborts *aborts) error {
-	batch, _, err := record.Read(data)
-	if err != nil || !batch.HasValidChecksum() {
-		return kerr.CorruptMessage
-	}
-	hidden := aborts.isAborted(batch) || batch.IsControl()
+func (s *scan) scanBatch(p *partition, batch fetch.Batch) error {
 	for r, err := range batch.Records(s.maxDecompressed) {
 		if err != nil {
 			return err
@@ -82,7 +68,7 @@ func (s *scan) scanBatch(p *partition, data []byte, aborts *aborts) error {
 		if !s.shouldContinue(p) {
 			return nil
 		}
-		if s.advancePast(p, offset, batch.Timestamp(&r), r.Key, len(r.Value)) && !hidden {
+		if s.advancePast(p, offset, batch.Timestamp(&r), r.Key, len(r.Value)) && !batch.IsHidden {
 			s.record = kgo.Record{
 				Key:         r.Key,
 				Value:       r.Value,
@@ -154,29 +140,4 @@ func (s *scan) render(p *partition, r *kgo.Record) {
 		}
 	}
 	s.done = s.queued >= 2*queueSize || time.Since(s.started) > timeSlice
-}
-
-// aborts tracks aborted transactions while a Fetch response is scanned, so that their records can be recognized.
-type aborts struct {
-	ahead []kmsg.FetchResponseTopicPartitionAbortedTransaction
-	// open holds the IDs of the producers that are inside an aborted transaction at the current scan position.
-	open map[int64]bool
-}
-
-func newAborts(all []kmsg.FetchResponseTopicPartitionAbortedTransaction) aborts {
-	slices.SortFunc(all, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset)
-	})
-	return aborts{all, map[int64]bool{}}
-}
-
-// isAborted reports whether b belongs to an aborted transaction. It must be called for each batch in order.
-func (a *aborts) isAborted(b record.Batch) bool {
-	for ; len(a.ahead) > 0 && a.ahead[0].FirstOffset <= int64(b.LastOffset()); a.ahead = a.ahead[1:] {
-		a.open[a.ahead[0].ProducerID] = true
-	}
-	if b.IsControl() {
-		delete(a.open, int64(b.ProducerID()))
-	}
-	return b.IsTransactional() && a.open[int64(b.ProducerID())]
 }

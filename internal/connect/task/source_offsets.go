@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 )
 
 // offsetStore reads and writes the offsets of a source connector in Kafka Connect's format. The key of a record is
@@ -131,7 +132,9 @@ func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[str
 		}
 		return nil
 	})
-	if err != nil {
+	if _, isTruncated := errors.AsType[*fetch.TruncatedError](err); isTruncated {
+		return connect.Retriable(err) // The next scan finds the offsets that have survived.
+	} else if err != nil {
 		return err
 	}
 	byAge := func(a, b string) int { return latest[a].Timestamp.Compare(latest[b].Timestamp) }

@@ -5,21 +5,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 )
 
 // metadataMinAge lets a client find a new partition leader quickly. franz-go's default is 5 seconds.
 const metadataMinAge = 100 * time.Millisecond
 
-// listRetries lets a request wait about 7 seconds for a partition that has no leader.
-const listRetries = 8
+const (
+	// listRetries lets a request wait about 7 seconds for a partition that has no leader.
+	listRetries = 8
+	// followRetries lets the reading goroutine wait about 20 seconds for a leader before it reports an error.
+	followRetries = 25
+)
 
 // topicLog applies the committed records of a compacted topic to the state of a herder.
 //
@@ -43,11 +47,7 @@ func (h *herder) openLog(ctx context.Context, t topicSettings, apply func(*kgo.R
 	if err := h.prepareTopic(ctx, t); err != nil {
 		return nil, err
 	}
-	consumer, err := h.worker.opts.Host.NewClient(nil,
-		kgo.ConsumeTopics(t.name), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), client.WatchBrokers(),
-		// The last offset of a partition can be a transaction marker, which readToEnd must see.
-		kgo.KeepControlRecords(),
+	cl, err := h.worker.opts.Host.NewClient(nil, client.WatchBrokers(),
 		kgo.DefaultProduceTopic(t.name), kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerLinger(0),
 		kgo.MetadataMinAge(metadataMinAge))
 	if err != nil {
@@ -55,13 +55,13 @@ func (h *herder) openLog(ctx context.Context, t topicSettings, apply func(*kgo.R
 	}
 	reading, stop := context.WithCancel(context.WithoutCancel(ctx))
 	l := &topicLog{
-		herder: h, topic: t.name, client: consumer, stop: stop, done: make(chan struct{}), next: map[int32]int64{},
+		herder: h, topic: t.name, client: cl, stop: stop, done: make(chan struct{}), next: map[int32]int64{},
 	}
 	go l.follow(reading, apply)
 	err = h.retry(ctx, "read its topics", func() error {
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		return h.noteObstacle(l.catchUp(ctx))
+		return h.noteObstacle(l.readToEnd(ctx))
 	})
 	if err != nil {
 		l.close()
@@ -77,85 +77,79 @@ func (l *topicLog) close() {
 	l.herder.update(func() { l.isClosed = true })
 }
 
+// follow applies the records of the topic until ctx ends. If the topic loses records, it abandons the herder.
 func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 	defer close(l.done)
-	logger := l.herder.logger
-	for failures := 0; ; {
-		fetches := l.client.PollFetches(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		if i := slices.IndexFunc(fetches.Errors(), isLoss); i >= 0 {
-			logger.Error("A topic of the Connect worker was deleted or has lost records, so the worker restarts",
-				"topic", l.topic, "error", fetches.Errors()[i].Err)
-			l.herder.abandon()
-			return
-		}
-		l.herder.update(func() {
-			for r := range fetches.RecordsAll() {
-				l.next[r.Partition] = r.Offset + 1
-				if !r.Attrs.IsControl() && apply(r) != nil {
-					// The decoder's error could quote a secret.
-					logger.Warn("Skipped a malformed record",
-						"topic", l.topic, "key", string(r.Key), "offset", r.Offset)
-				}
+	var follower fetch.Follower
+	var topic *fetch.Topic
+	hasCaughtUp := false
+	read := func() (err error) {
+		if !hasCaughtUp {
+			topic, err = fetch.Lookup(ctx, l.client, l.topic, fetch.Options{Retries: followRetries})
+			if err != nil {
+				return err
 			}
-		})
-		if err := fetches.Err(); err == nil {
-			failures = 0
-		} else {
-			logger.Warn("The Connect worker cannot read a topic, and tries again", "topic", l.topic, "error", err)
-			failures++
-			_ = retryPolicy.Wait(ctx, failures) // The next poll notices the end of ctx.
+			err = follower.CatchUp(ctx, topic, func(chunk fetch.Chunk) error {
+				l.applyChunk(chunk, apply)
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+			hasCaughtUp = true
 		}
+		return follower.Follow(ctx, topic, func(chunk fetch.Chunk) { l.applyChunk(chunk, apply) })
 	}
-}
-
-// isLoss reports whether an error means that records which the worker has applied no longer exist.
-func isLoss(e kgo.FetchError) bool {
-	_, isTruncated := errors.AsType[*kgo.ErrDataLoss](e.Err)
-	return isTruncated || errors.Is(e.Err, kerr.UnknownTopicID) || errors.Is(e.Err, kerr.UnknownTopicOrPartition)
-}
-
-// catchUp is the first readToEnd. It skips to the start of each partition, because a partition whose records have all
-// been deleted has an end above zero, but nothing to consume.
-func (l *topicLog) catchUp(ctx context.Context) error {
-	starts, err := l.list(ctx, (*kadm.Client).ListStartOffsets)
-	if err != nil {
+	err := l.herder.retry(ctx, "follow the topic "+l.topic, func() error {
+		err := read()
+		_, isTruncated := errors.AsType[*fetch.TruncatedError](err)
+		// At first, a broker may not know the topic because the worker has only just created it.
+		if isTruncated || errors.Is(err, fetch.ErrRecreated) || hasCaughtUp && errors.Is(err, fetch.ErrNoTopic) {
+			return fatalError{err}
+		}
 		return err
-	}
-	l.herder.locked(func() {
-		for partition, start := range starts {
-			l.next[partition] = max(l.next[partition], start)
-		}
 	})
-	return l.readToEnd(ctx)
+	if ctx.Err() == nil {
+		l.herder.logger.Error("A topic of the Connect worker was deleted or has lost records, so the worker restarts",
+			"topic", l.topic, "error", err)
+		l.herder.abandon()
+	}
 }
 
-// readToEnd returns when all records that were committed before the call have been applied.
+func (l *topicLog) applyChunk(chunk fetch.Chunk, apply func(*kgo.Record) error) {
+	l.herder.update(func() {
+		for _, r := range chunk.Records {
+			if apply(r) != nil {
+				// The decoder's error could quote a secret.
+				l.herder.logger.Warn("Skipped a malformed record",
+					"topic", l.topic, "key", string(r.Key), "offset", r.Offset)
+			}
+		}
+		l.next[chunk.Partition] = chunk.Next.Offset
+	})
+}
+
+// readToEnd returns when all records that were committed before the call have been applied. It waits for the election
+// of a leader.
 func (l *topicLog) readToEnd(ctx context.Context) error {
-	ends, err := l.list(ctx, (*kadm.Client).ListCommittedOffsets)
+	ends := map[int32]int64{}
+	err := backoff.Policy{Min: 50 * time.Millisecond, Max: 2 * time.Second}.Retry(ctx, func() error {
+		topic, err := fetch.Lookup(ctx, l.client, l.topic, fetch.Options{})
+		if err != nil {
+			return err
+		}
+		listed, err := topic.EndOffsets(ctx)
+		for partition, end := range listed {
+			ends[int32(partition)] = end
+		}
+		return err
+	}, func(err error, retry int) bool {
+		return retry < listRetries && (kerr.IsRetriable(err) || errors.Is(err, fetch.ErrNoTopic))
+	})
 	if err != nil {
 		return err
 	}
 	return l.readTo(ctx, ends)
-}
-
-// list returns one offset for each partition. It waits for the election of a leader.
-func (l *topicLog) list(
-	ctx context.Context, method func(*kadm.Client, context.Context, ...string) (kadm.ListedOffsets, error),
-) (map[int32]int64, error) {
-	for retry := 0; ; retry++ {
-		listed, err := method(kadm.NewClient(l.client), ctx, l.topic)
-		if err = cmp.Or(err, listed.Error()); err == nil {
-			offsets := map[int32]int64{}
-			listed.Each(func(o kadm.ListedOffset) { offsets[o.Partition] = o.Offset })
-			return offsets, nil
-		}
-		if !kerr.IsRetriable(err) || retry == listRetries || retryPolicy.Wait(ctx, retry) != nil {
-			return nil, fmt.Errorf("cannot list the offsets of the topic %s: %w", l.topic, err)
-		}
-	}
 }
 
 // readTo returns when the records before the given offsets have been applied.
@@ -194,15 +188,14 @@ func (l *topicLog) append(ctx context.Context, records ...*kgo.Record) error {
 
 // prepareTopic creates an internal topic if it is missing, and checks it.
 func (h *herder) prepareTopic(ctx context.Context, t topicSettings) error {
-	admin := kadm.NewClient(h.client)
 	return h.retry(ctx, "prepare its topics", func() error {
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		partitions, err := h.ensureTopic(ctx, admin, t)
+		partitions, err := h.ensureTopic(ctx, t)
 		if err == nil && t.name == h.settings.ConfigTopic && partitions != 1 {
 			err = fatalf("it has %d partitions, but must have one. Choose another config.storage.topic", partitions)
 		} else if err == nil {
-			err = checkCompaction(ctx, admin, t.name)
+			err = checkCompaction(ctx, h.client, t.name)
 		}
 		if err != nil {
 			err = fmt.Errorf("cannot use the topic %s: %w", t.name, err)
@@ -211,21 +204,14 @@ func (h *herder) prepareTopic(ctx context.Context, t topicSettings) error {
 	})
 }
 
-func (h *herder) ensureTopic(ctx context.Context, admin *kadm.Client, t topicSettings) (partitions int, _ error) {
-	topics, err := admin.ListTopics(ctx, t.name)
-	if err == nil {
-		err = topics[t.name].Err
-	}
-	if errors.Is(err, kerr.UnknownTopicOrPartition) {
+func (h *herder) ensureTopic(ctx context.Context, t topicSettings) (partitions int, _ error) {
+	spec := client.TopicSpec{Name: t.name, Partitions: t.partitions, Replicas: t.replicationFactor, Configs: t.configs}
+	partitions, err := client.EnsureTopic(ctx, h.client, spec, func() error {
 		if !h.settings.canCreateInternalTopics {
-			return 0, fatalf("it does not exist. Create it, or set internal.topics.automatic.creation.enable to true")
+			return fatalf("it does not exist. Create it, or set internal.topics.automatic.creation.enable to true")
 		}
-		var created kadm.CreateTopicResponse
-		if created, err = admin.CreateTopic(ctx, t.partitions, t.replicationFactor, t.configs, t.name); err == nil {
-			return int(created.NumPartitions), nil
-		}
-		err = client.ExplainError(err, created.ErrMessage)
-	}
+		return nil
+	})
 	for _, fatal := range []error{
 		kerr.TopicAuthorizationFailed, kerr.InvalidTopicException, kerr.InvalidConfig, kerr.InvalidPartitions,
 		kerr.PolicyViolation,
@@ -234,25 +220,18 @@ func (h *herder) ensureTopic(ctx context.Context, admin *kadm.Client, t topicSet
 			return 0, fatalError{err}
 		}
 	}
-	return len(topics[t.name].Partitions), err
+	return partitions, err
 }
 
 // checkCompaction rejects a topic that would lose records because of their age. As in Kafka, it accepts a topic whose
 // settings the worker may not read.
-func checkCompaction(ctx context.Context, admin *kadm.Client, topic string) error {
-	resources, err := admin.DescribeTopicConfigs(ctx, topic)
+func checkCompaction(ctx context.Context, cl *kgo.Client, topic string) error {
+	policy, err := client.CleanupPolicy(ctx, cl, topic)
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
 		return nil
 	}
-	for _, resource := range resources {
-		for _, c := range resource.Configs {
-			if c.Key == "cleanup.policy" && c.MaybeValue() != "compact" {
-				return fatalf(
-					"its cleanup.policy is %s, so it would lose data. Set the policy to compact",
-					c.MaybeValue(),
-				)
-			}
-		}
+	if err == nil && policy != "compact" {
+		return fatalf("its cleanup.policy is %s, so it would lose data. Set the policy to compact", policy)
 	}
 	return err
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/service/registry/catalog"
@@ -32,19 +34,13 @@ type partition struct {
 	witnesses []int32
 }
 
-// These special timestamps make ListOffsets return the latest or the earliest offset.
-const (
-	latest   = -1
-	earliest = -2
-)
-
 var (
 	errMissingPartition = fmt.Errorf("the response does not include the partition: %w", kerr.LeaderNotAvailable)
-	errDiverged         = errors.New("the topic has lost records that the registry had already read")
+	errDeleted          = errors.New("records were deleted before the registry had read them")
 )
 
-func describePartition(ctx context.Context, client *kgo.Client, broker kmsg.Requestor) (partition, error) {
-	p := partition{client: client, leaderEpoch: -1}
+func describePartition(ctx context.Context, cl *kgo.Client, broker kmsg.Requestor) (partition, error) {
+	p := partition{client: cl, leaderEpoch: -1}
 	resp, err := (&kmsg.MetadataRequest{
 		Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.SchemasTopic)}},
 	}).RequestWith(ctx, broker)
@@ -68,7 +64,7 @@ func describePartition(ctx context.Context, client *kgo.Client, broker kmsg.Requ
 		return p, kerr.LeaderNotAvailable
 	}
 	first := t.Partitions[0]
-	return partition{client, true, t.TopicID, first.Leader, first.LeaderEpoch, first.ISR}, nil
+	return partition{cl, true, t.TopicID, first.Leader, first.LeaderEpoch, first.ISR}, nil
 }
 
 // confirmLeader returns an error if one of the brokers in witnesses is unreachable or knows a newer leader epoch. This
@@ -92,36 +88,25 @@ func (p partition) confirmLeader(ctx context.Context) error {
 // node.
 func (p partition) create(ctx context.Context) error {
 	replicas := min(3, len(p.witnesses))
-	_, err := kadm.NewClient(p.client).CreateTopic(ctx, 1, int16(replicas), map[string]*string{
-		"cleanup.policy": new("compact"), "flush.messages": new("1"), "unclean.leader.election.enable": new("false"),
-		"min.insync.replicas": new(strconv.Itoa(max(1, replicas-1))),
-	}, kafka.SchemasTopic)
-	if errors.Is(err, kerr.TopicAlreadyExists) {
-		return nil
-	}
-	return err
+	return client.CreateTopic(ctx, p.client, client.TopicSpec{
+		Name: kafka.SchemasTopic, Partitions: 1, Replicas: int16(replicas),
+		Configs: map[string]*string{
+			"cleanup.policy": new("compact"), "flush.messages": new("1"),
+			"unclean.leader.election.enable": new("false"),
+			"min.insync.replicas":            new(strconv.Itoa(max(1, replicas-1))),
+		},
+	})
 }
 
 // checkCleanupPolicy returns an error if retention could delete schemas from the topic.
 func (p partition) checkCleanupPolicy(ctx context.Context) error {
-	resp, err := (&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
-		{
-			ResourceType: kmsg.ConfigResourceTypeTopic,
-			ResourceName: kafka.SchemasTopic,
-			ConfigNames:  []string{"cleanup.policy"},
-		},
-	}}).RequestWith(ctx, p.broker())
-	if err != nil || len(resp.Resources) != 1 {
-		return cmp.Or(err, errMissingPartition)
+	policy, err := client.CleanupPolicy(ctx, p.broker(), kafka.SchemasTopic)
+	if err == nil && policy != "compact" {
+		return catalog.Errorf(catalog.StoreFailed,
+			"The topic %s has cleanup.policy=%s, so retention would delete schemas: set it to compact",
+			kafka.SchemasTopic, policy)
 	}
-	for _, c := range resp.Resources[0].Configs {
-		if c.Value != nil && *c.Value != "compact" {
-			return catalog.Errorf(catalog.StoreFailed,
-				"The topic %s has cleanup.policy=%s, so retention would delete schemas: set it to compact",
-				kafka.SchemasTopic, *c.Value)
-		}
-	}
-	return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+	return err
 }
 
 // checkNoOtherRegistry returns an error while Confluent's registry or Karapace is running, because their writes cannot
@@ -140,75 +125,14 @@ func (p partition) checkNoOtherRegistry(ctx context.Context) error {
 
 func (p partition) broker() *kgo.Broker { return p.client.Broker(int(p.leader)) }
 
-// listOffset returns the latest or earliest offset of the partition. Unlike the high watermark in a fetch response, the
-// latest offset is never lower than an offset that an earlier leader has acknowledged (KIP-207).
-func (p partition) listOffset(ctx context.Context, timestamp int64) (kafka.Offset, error) {
-	req := kmsg.NewListOffsetsRequest()
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{
-		Topic:      kafka.SchemasTopic,
-		Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: p.leaderEpoch, Timestamp: timestamp}},
-	}}
-	resp, err := req.RequestWith(ctx, p.broker())
-	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return 0, cmp.Or(err, errMissingPartition)
+// reader returns a reader whose fetches have at least one batch, and up to about fetchSize bytes. It does not retry,
+// because the store decides which broker to ask for the leader.
+func (p partition) reader(fetchSize int32) *fetch.Topic {
+	metadata := fetch.Metadata{
+		Name: kafka.SchemasTopic, ID: p.topicID, Leaders: []fetch.Leader{{Broker: p.leader, Epoch: p.leaderEpoch}},
 	}
-	result := resp.Topics[0].Partitions[0]
-	return kafka.Offset(result.Offset), kerr.ErrorForCode(result.ErrorCode)
-}
-
-// position is the offset up to which the topic has been read, together with the leader epoch of the last batch.
-type position struct {
-	end       kafka.Offset
-	lastEpoch kafka.LeaderEpoch
-	// external is true if the last batch in _schemas was written by another registry implementation, such as
-	// Confluent's.
-	external bool
-}
-
-// fetch returns the records of at least one batch, up to about maxBytes. It waits up to 200 ms for data.
-func (p partition) fetch(
-	ctx context.Context, from position, maxBytes int32,
-) (records []catalog.Record, to position, _ error) {
-	req, part := kmsg.NewFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	part.CurrentLeaderEpoch = p.leaderEpoch
-	part.FetchOffset = int64(from.end)
-	part.LastFetchedEpoch = int32(from.lastEpoch)
-	part.PartitionMaxBytes = maxBytes
-	req.Topics = []kmsg.FetchRequestTopic{{
-		Topic:      kafka.SchemasTopic,
-		TopicID:    p.topicID,
-		Partitions: []kmsg.FetchRequestTopicPartition{part},
-	}}
-	req.MinBytes, req.MaxWaitMillis = 1, 200
-	resp, err := req.RequestWith(ctx, p.broker())
-	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, from, cmp.Or(err, errMissingPartition)
-	}
-	result := resp.Topics[0].Partitions[0]
-	if result.DivergingEpoch.EndOffset >= 0 || result.ErrorCode == kerr.OffsetOutOfRange.Code {
-		return nil, from, errDiverged
-	}
-	to = from
-	for batch, err := range record.Batches(result.RecordBatches) {
-		if err != nil || !batch.HasValidChecksum() {
-			break // The last batch of a fetch response may be truncated.
-		}
-		for r, err := range batch.Records(record.DefaultMaxDecompressed) {
-			if err != nil {
-				return nil, from, err
-			}
-			r = r.Clone()
-			if !batch.IsControl() && batch.Offset(&r) >= from.end {
-				records = append(records, catalog.Record{Key: r.Key, Value: r.Value, TimestampMs: batch.Timestamp(&r)})
-			}
-		}
-		to = position{batch.NextOffset(), batch.LeaderEpoch(), batch.ProducerID() < fenceProducerID}
-	}
-	if to == from {
-		return nil, from, cmp.Or(kerr.ErrorForCode(result.ErrorCode),
-			fmt.Errorf("no valid batch at offset %d", from.end))
-	}
-	return records, to, nil
+	return fetch.NewTopic(p.client, metadata,
+		fetch.Options{Uncommitted: true, FetchSize: fetchSize, MaxBatchSize: record.DefaultMaxDecompressed})
 }
 
 // fenceProducerID is the base of the producer IDs that the registry uses: the batch to be written at offset n has the

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
@@ -47,6 +47,14 @@ type snapshot struct {
 	attempt uint64
 }
 
+// position says how much of _schemas has been read.
+type position struct {
+	follower fetch.Follower
+	end      kafka.Offset
+	// external is true if the last record was written by another registry implementation, such as Confluent's.
+	external bool
+}
+
 const (
 	// attemptTimeout is how long the store waits for a broker before it looks up the leader through another broker.
 	attemptTimeout = 5 * time.Second
@@ -59,23 +67,27 @@ func newStore(client *kgo.Client, logger *slog.Logger) *store {
 
 // retry calls try until it succeeds, returns a non-retriable error, or ctx ends. When ctx ends, retry prefers the last
 // error that was not caused by the end of ctx.
-func retry(ctx context.Context, try func(context.Context) error) (last error) {
-	delays := backoff.Policy{Min: time.Millisecond, Max: 200 * time.Millisecond}
-	for retries := 0; ; retries++ {
+func retry(ctx context.Context, try func(context.Context) error) error {
+	var last error
+	err := backoff.Policy{Min: time.Millisecond, Max: 200 * time.Millisecond}.Retry(ctx, func() error {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
+		defer cancel()
 		err := try(attempt)
-		cancel()
-		_, rejected := errors.AsType[*catalog.Error](err)
-		if e, ok := errors.AsType[*kerr.Error](err); err == nil || rejected || ok && !e.Retriable {
-			return err
-		}
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if pause.For(ctx, delays.Delay(retries)) != nil {
-			return last
-		}
+		return err
+	}, backoff.If(isRetriable))
+	if err != nil && isRetriable(err) {
+		return last
 	}
+	return err
+}
+
+func isRetriable(err error) bool {
+	_, isRejected := errors.AsType[*catalog.Error](err)
+	code, hasCode := errors.AsType[*kerr.Error](err)
+	return !isRejected && (!hasCode || code.Retriable)
 }
 
 // catchUp returns a snapshot with all records that the leader had acknowledged when catchUp was called.
@@ -117,7 +129,7 @@ func (s *store) tryCatchUp(ctx context.Context) (*snapshot, error) {
 	if err == nil {
 		err = s.readToEnd(ctx)
 	}
-	if errors.Is(err, errDiverged) {
+	if _, isTruncated := errors.AsType[*fetch.TruncatedError](err); isTruncated || errors.Is(err, errDeleted) {
 		s.logger.Error("The topic of the schema registry has lost records and will be read again from the start",
 			"topic", kafka.SchemasTopic, "readUpTo", s.read.end,
 			"hint", "import the missing schemas before their ids are assigned to new schemas")
@@ -163,32 +175,31 @@ func (s *store) readToEnd(ctx context.Context) error {
 		return nil
 	}
 	if r.State == nil {
-		start, err := r.listOffset(ctx, earliest)
-		if err != nil {
-			return err
-		}
 		r.State = new(catalog.State)
-		r.position = position{end: start, lastEpoch: kafka.NoLeaderEpoch}
+		r.position = position{}
 	}
-	end, err := r.listOffset(ctx, latest)
-	if err != nil {
-		return err
-	}
-	// Fetch at least once even if the end offset of _schemas is below our position, because the fetch detects log
-	// truncation.
-	for behind := r.end != end; behind; behind = r.end < end {
-		records, to, err := r.fetch(ctx, r.position, fetchBytes)
-		if err != nil {
-			return err
+	return r.follower.CatchUp(ctx, r.reader(fetchBytes), func(chunk fetch.Chunk) error {
+		if chunk.SkipsDeleted && r.end > 0 {
+			return errDeleted
+		}
+		records := make([]catalog.Record, len(chunk.Records))
+		for i, stored := range chunk.Records {
+			// The copies keep the response from staying in memory.
+			records[i] = catalog.Record{
+				Key: bytes.Clone(stored.Key), Value: bytes.Clone(stored.Value),
+				TimestampMs: stored.Timestamp.UnixMilli(),
+			}
+			r.external = stored.ProducerID < fenceProducerID
 		}
 		state, skipped := r.Replay(records)
-		r.State, r.position = state, to
+		r.State = state
+		r.end = kafka.Offset(chunk.Next.Offset)
 		if len(skipped) > 0 {
 			s.logger.Warn("The schema registry skipped records that it cannot parse",
 				"topic", kafka.SchemasTopic, "records", len(skipped), "error", skipped[0])
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // append tries to write the records directly after base, and reports whether it succeeded. If it returns false and no
@@ -216,8 +227,12 @@ func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Re
 				return err
 			}
 		}
-		stored, _, err := at.fetch(ctx, base.position, 1)
-		appended = slices.EqualFunc(stored, records, func(a, b catalog.Record) bool {
+		// A fetch of one byte returns exactly one batch.
+		stored, err := at.reader(1).Next(ctx, 0, base.follower.Position(0), fetch.NoEnd)
+		if stored.SkipsDeleted {
+			return errDeleted
+		}
+		appended = slices.EqualFunc(stored.Records, records, func(a *kgo.Record, b catalog.Record) bool {
 			return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value)
 		})
 		return err

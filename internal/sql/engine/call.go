@@ -12,10 +12,10 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
-	"moldau.dev/moldau/internal/sql/engine/scan"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/task"
@@ -110,7 +110,7 @@ func classify(err error) error {
 	switch {
 	case classified.Class != types.ErrInternal:
 		return err
-	case errors.Is(err, scan.ErrNoTopic):
+	case errors.Is(err, fetch.ErrNoTopic):
 		classified.Class = types.ErrNotFound
 	case kerr.IsRetriable(err), errors.Is(err, context.DeadlineExceeded), errors.Is(err, task.ErrUnavailable):
 		classified.Class = types.ErrUnavailable

@@ -18,9 +18,9 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
-	"moldau.dev/moldau/internal/sql/engine/scan"
 	"moldau.dev/moldau/internal/sql/planner"
 )
 
@@ -117,9 +117,9 @@ func (c *cluster) createTopic(ctx context.Context, t planner.Topic) (info topicI
 	for key, value := range t.Configs {
 		configs[key] = &value
 	}
-	resp, err := kadm.NewClient(c.client).CreateTopic(ctx, t.Partitions, t.Replicas, configs, t.Name)
-	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-		return info, fmt.Errorf("create topic %s: %w", t.Name, client.ExplainError(err, resp.ErrMessage))
+	spec := client.TopicSpec{Name: t.Name, Partitions: t.Partitions, Replicas: t.Replicas, Configs: configs}
+	if err := client.CreateTopic(ctx, c.client, spec); err != nil {
+		return info, fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
 	c.awaitMetadata(ctx, t.Name, func(t kmsg.MetadataResponseTopic) bool { return t.ErrorCode == 0 })
 	err = poll(ctx, func() (exists bool, err error) {
@@ -186,7 +186,7 @@ func (c *cluster) awaitMetadata(ctx context.Context, name string, isChanged func
 func (c *cluster) produce(ctx context.Context, topic string, records []*kgo.Record) error {
 	info, exists, err := c.describeTopic(ctx, topic)
 	if err != nil || !exists {
-		return cmp.Or(err, fmt.Errorf("write to topic %s: %w", topic, scan.ErrNoTopic))
+		return cmp.Or(err, fmt.Errorf("write to topic %s: %w", topic, fetch.ErrNoTopic))
 	}
 	c.mu.Lock()
 	earlier, isKnown := c.written[topic]

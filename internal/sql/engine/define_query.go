@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
@@ -63,7 +64,7 @@ func (p *proposal) warnOfOldRows(sink *catalog.Source) error {
 		return nil
 	}
 	topic, err := scan.Open(p.ctx, p.engine.cluster.client, sink.Topic)
-	if err == nil && slices.ContainsFunc(topic.Partitions, func(r scan.Range) bool { return r.Start < r.End }) {
+	if err == nil && slices.ContainsFunc(topic.Partitions, func(r fetch.Range) bool { return r.Start < r.End }) {
 		p.change.Warnings = append(p.change.Warnings, fmt.Sprintf("Topic %s already has records. Scans and other "+
 			"queries see them as rows of the table, but lookups by key do not. To start with an empty table, "+
 			"drop it with DELETE TOPIC and create it again.", sink.Topic))
@@ -235,7 +236,7 @@ func (p *proposal) checkDeletedInput(old, next *definitions.Version, sink *catal
 		if err != nil {
 			return err
 		}
-		isCut := func(r scan.Range) bool { return r.Start > next.Start[name][r.Partition] }
+		isCut := func(r fetch.Range) bool { return r.Start > next.Start[name][r.Partition] }
 		hasLoss := slices.ContainsFunc(topic.Partitions, isCut) || isRecreated(name, old, next)
 		if hasLoss && p.settings.offsetReset != "earliest" {
 			return types.ErrInvalid.Errorf("topic %s no longer has its oldest records, so %s would lose their effect",

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
-	"moldau.dev/moldau/internal/sql/engine/scan"
 	"moldau.dev/moldau/internal/sql/planner"
 	"moldau.dev/moldau/internal/sql/runner"
 	"moldau.dev/moldau/internal/streams/task"
@@ -56,7 +56,7 @@ func (j *jobs) open(ctx context.Context) (*runner.Runner, error) {
 	// The replication factor is part of a group's topology, so it must not depend on the brokers that are up now.
 	topic, exists, err := j.engine.cluster.describeTopic(ctx, api.DefinitionsTopic(config.ServiceID))
 	if err != nil || !exists {
-		return nil, cmp.Or(err, fmt.Errorf("describe the topic of the definitions: %w", scan.ErrNoTopic))
+		return nil, cmp.Or(err, fmt.Errorf("describe the topic of the definitions: %w", fetch.ErrNoTopic))
 	}
 	r, err := runner.Open(runner.Config{
 		ClientOptions: options, StateDir: config.StateDir, Memory: config.Limits.Memory / 2, CPUs: config.Limits.CPUs,

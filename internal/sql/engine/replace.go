@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
@@ -217,7 +218,7 @@ func (e *Engine) remaining(ctx context.Context, job definitions.Job) (n int64, _
 	for _, sub := range built.Topology.Plan.Subtopologies {
 		for _, input := range sub.Topics(plan.Source) {
 			topic, err := scan.OpenToHighWatermark(ctx, e.cluster.client, input.Name)
-			if input.Repartition && errors.Is(err, scan.ErrNoTopic) {
+			if input.Repartition && errors.Is(err, fetch.ErrNoTopic) {
 				n++ // The job has not started yet.
 				continue
 			} else if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -42,7 +43,7 @@ func (p *progressProbe) readCommits(ctx context.Context) (task.Progress, error) 
 	}
 	progress := task.Progress{}
 	for name, topic := range topics {
-		for i := range topic.leaders {
+		for i := range topic.Leaders {
 			tp := topicPartition{name, int32(i)}
 			progress[name] = append(progress[name], task.NewPartitionProgress(committed[tp], ends[tp]))
 		}
@@ -52,7 +53,7 @@ func (p *progressProbe) readCommits(ctx context.Context) (task.Progress, error) 
 
 // listEnds returns the end offsets of all source partitions, or fails.
 func (p *progressProbe) listEnds(
-	ctx context.Context, topics map[string]topicMetadata, partitions []topicPartition,
+	ctx context.Context, topics map[string]fetch.Metadata, partitions []topicPartition,
 ) (map[topicPartition]int64, error) {
 	ends, err := p.cluster.listOffsets(ctx, topics, latestOffset, partitions)
 	if err == nil && (len(topics) < len(p.sources) || !hasAll(ends, partitions)) {

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -18,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -59,44 +59,21 @@ func (c *cluster) forGroup(group string) *cluster {
 	return &cluster{Client: c.Client, admin: c.admin, group: group}
 }
 
-// topicMetadata describes a topic that exists.
-type topicMetadata struct {
-	id uuid.UUID
-	// leaders has an element for each partition.
-	leaders []leader
-}
-
-// leader is the leader of a partition. Its broker is negative if the partition is offline.
-type leader struct{ broker, epoch int32 }
-
 // metadata returns the current metadata of those topics that exist.
-func (c *cluster) metadata(ctx context.Context, topics []string) (map[string]topicMetadata, error) {
+func (c *cluster) metadata(ctx context.Context, topics []string) (map[string]fetch.Metadata, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{} // A nil list would ask for all topics.
-	for _, topic := range topics {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
-	}
-	resp, err := req.RequestWith(ctx, c)
+	described, err := fetch.Describe(ctx, c, topics...)
 	if err != nil {
 		return nil, fmt.Errorf("fetch metadata: %w", err)
 	}
-	found := map[string]topicMetadata{}
-	for _, t := range resp.Topics {
-		if err := responseError(t.ErrorCode, nil); isFatal(err) {
-			return nil, fmt.Errorf("describe topic %s: %w", *t.Topic, err)
-		} else if err != nil {
-			continue
+	found := map[string]fetch.Metadata{}
+	for _, t := range described {
+		if isFatal(t.Err) {
+			return nil, fmt.Errorf("describe topic %s: %w", t.Name, client.ExplainError(t.Err, ""))
+		} else if t.Err == nil {
+			found[t.Name] = t.Metadata
 		}
-		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int {
-			return int(a.Partition - b.Partition)
-		})
-		m := topicMetadata{id: t.TopicID}
-		for _, p := range t.Partitions {
-			m.leaders = append(m.leaders, leader{p.Leader, p.LeaderEpoch})
-		}
-		found[*t.Topic] = m
 	}
 	return found, nil
 }
@@ -111,7 +88,7 @@ const (
 // and returns only a fatal error. topics must describe all the partitions. Its leader epochs keep a former leader from
 // responding with an end offset that is too low.
 func (c *cluster) listOffsets(
-	ctx context.Context, topics map[string]topicMetadata, which int64, partitions []topicPartition,
+	ctx context.Context, topics map[string]fetch.Metadata, which int64, partitions []topicPartition,
 ) (map[topicPartition]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -120,7 +97,7 @@ func (c *cluster) listOffsets(
 		t := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for _, number := range numbers {
 			p := kmsg.NewListOffsetsRequestTopicPartition()
-			p.Partition, p.Timestamp, p.CurrentLeaderEpoch = number, which, topics[topic].leaders[number].epoch
+			p.Partition, p.Timestamp, p.CurrentLeaderEpoch = number, which, topics[topic].Leaders[number].Epoch
 			t.Partitions = append(t.Partitions, p)
 		}
 		req.Topics = append(req.Topics, t)
@@ -150,7 +127,7 @@ type offsetRange struct{ start, end int64 }
 
 // listRanges is like listOffsets, but returns both ends.
 func (c *cluster) listRanges(
-	ctx context.Context, topics map[string]topicMetadata, partitions []topicPartition,
+	ctx context.Context, topics map[string]fetch.Metadata, partitions []topicPartition,
 ) (map[topicPartition]offsetRange, error) {
 	starts, startErr := c.listOffsets(ctx, topics, earliestOffset, partitions)
 	ends, endErr := c.listOffsets(ctx, topics, latestOffset, partitions)
@@ -254,10 +231,10 @@ func topicsOf(partitions []topicPartition) []string {
 }
 
 // partitionsOf returns all partitions of the topics.
-func partitionsOf(topics map[string]topicMetadata) []topicPartition {
+func partitionsOf(topics map[string]fetch.Metadata) []topicPartition {
 	var partitions []topicPartition
 	for topic, m := range topics {
-		for partition := range m.leaders {
+		for partition := range m.Leaders {
 			partitions = append(partitions, topicPartition{topic, int32(partition)})
 		}
 	}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -39,7 +39,7 @@ const (
 // cursor is the position of a reader in a partition.
 type cursor struct {
 	topicPartition
-	next int64
+	next fetch.Position
 	// isFull reports whether the reader has enough records for now. It may be nil.
 	isFull func() bool
 	// deliver receives the result of each fetch, even if it has no records.
@@ -58,8 +58,9 @@ type cursor struct {
 // fetcher reads committed records from a changing set of partitions. One goroutine owns it, and passes each element of
 // results to handle.
 //
-// It sends its own Fetch requests, because franz-go's consumer reports nothing about a partition without new records. A
-// task must know that such a partition is exhausted, and a restore must get past offsets that compaction has removed.
+// It schedules its own Fetch requests, because franz-go's consumer reports nothing about a partition without new
+// records. A task must know that such a partition is exhausted, and a restore must get past offsets that compaction has
+// removed.
 type fetcher struct {
 	cluster   *cluster
 	scheduler *scheduler
@@ -69,7 +70,7 @@ type fetcher struct {
 	// activeAt is the time at which a cursor was last added or has last moved.
 	activeAt time.Time
 	// topics holds the metadata of the topics of all cursors.
-	topics    map[string]topicMetadata
+	topics    map[string]fetch.Metadata
 	refreshAt time.Time
 	// cursors is ordered so that a partition that has just returned records comes last.
 	cursors []*cursor
@@ -82,14 +83,16 @@ type fetcher struct {
 type fetchResult struct {
 	broker  int32
 	cursors []*cursor
-	// partitions lacks the cursors that the response lacks, which are all of them if the request failed.
-	partitions map[*cursor]partitionResult
+	// partitions has the same indexes as cursors. It is empty if the request has failed.
+	partitions []partitionResult
 	// size is the input memory that the records have taken.
 	size int64
 }
 
 type partitionResult struct {
-	task.Fetched
+	fetch.Chunk
+	// end is the last stable offset.
+	end  int64
 	size int64
 	err  error
 }
@@ -97,7 +100,7 @@ type partitionResult struct {
 func newFetcher(c *cluster, s *scheduler) *fetcher {
 	return &fetcher{
 		cluster: c, scheduler: s, size: maxFetchSize,
-		topics: map[string]topicMetadata{}, busy: map[int32]func(){}, results: make(chan fetchResult),
+		topics: map[string]fetch.Metadata{}, busy: map[int32]func(){}, results: make(chan fetchResult),
 	}
 }
 
@@ -133,7 +136,7 @@ func (f *fetcher) loadTopics(ctx context.Context, topics ...string) error {
 		return nil // Keep the known leaders. The cluster may be reachable again at the next attempt.
 	}
 	for topic, m := range found {
-		if old, known := f.topics[topic]; known && (old.id != m.id || len(old.leaders) != len(m.leaders)) {
+		if old, known := f.topics[topic]; known && (old.ID != m.ID || len(old.Leaders) != len(m.Leaders)) {
 			return fmt.Errorf("topic %s was re-created, or its number of partitions has changed", topic)
 		}
 		f.topics[topic] = m
@@ -160,7 +163,7 @@ func (f *fetcher) send(ctx context.Context) error {
 	}
 	wanted, withheld := map[int32][]*cursor{}, map[int32]bool{}
 	for _, c := range f.cursors {
-		switch broker := f.topics[c.topic].leaders[c.partition].broker; {
+		switch broker := f.topics[c.topic].Leaders[c.partition].Broker; {
 		case c.fetching:
 		case broker < 0:
 			f.retryLater(c)
@@ -190,28 +193,13 @@ func (f *fetcher) retryLater(c *cursor) {
 	}
 }
 
-// fetchedPartition identifies a partition in a response.
-type fetchedPartition struct {
-	topicID   [16]byte
-	partition int32
-}
-
 func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wait time.Duration) {
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, int32(f.size)
-	req.IsolationLevel = 1 // read_committed
-	requested := make(map[fetchedPartition]*cursor, len(cursors))
-	for _, c := range cursors {
-		topic := f.topics[c.topic]
-		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != c.topic {
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: c.topic, TopicID: topic.id})
-		}
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.CurrentLeaderEpoch = c.partition, c.next, topic.leaders[c.partition].epoch
-		p.PartitionMaxBytes = int32(min(max(f.size/len(f.cursors), minPartitionSize), maxPartitionSize))
-		last := &req.Topics[len(req.Topics)-1]
-		last.Partitions = append(last.Partitions, p)
-		requested[fetchedPartition{topic.id, c.partition}], c.fetching = c, true
+	request := fetch.Request{MaxWait: wait, MaxBytes: int32(f.size)}
+	partitionSize := int32(min(max(f.size/len(f.cursors), minPartitionSize), maxPartitionSize))
+	requested := make([]fetch.Cursor, len(cursors))
+	for i, c := range cursors {
+		requested[i] = f.topics[c.topic].Cursor(c.partition, c.next, partitionSize)
+		c.fetching = true
 	}
 	requestCtx, cancel := context.WithTimeout(ctx, wait+2*requestTimeout)
 	f.busy[broker] = func() {
@@ -222,12 +210,12 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 	f.requests.Go(func() {
 		defer cancel()
 		result := fetchResult{broker: broker, cursors: cursors}
-		if resp, err := req.RequestWith(requestCtx, f.cluster.Broker(int(broker))); err == nil {
+		if fetched, err := request.Send(requestCtx, f.cluster.Broker(int(broker)), requested...); err == nil {
 			decode := func() int64 {
-				result.partitions, result.size = decodeResponse(resp, requested)
+				result.partitions, result.size = decodeResults(fetched)
 				return result.size
 			}
-			if hasBatches(resp) {
+			if slices.ContainsFunc(fetched, fetch.Result.HasBatches) {
 				f.scheduler.admitInput(ctx, decode)
 			} else {
 				decode()
@@ -241,17 +229,6 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 	})
 }
 
-func hasBatches(resp *kmsg.FetchResponse) bool {
-	for _, t := range resp.Topics {
-		for i := range t.Partitions {
-			if len(t.Partitions[i].RecordBatches) > 0 {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // memoryOf estimates the memory of decoded records in bytes.
 func memoryOf(records []*kgo.Record) (size int64) {
 	for _, r := range records {
@@ -263,29 +240,14 @@ func memoryOf(records []*kgo.Record) (size int64) {
 	return size
 }
 
-// decodeResponse runs outside the owner's goroutine. It reads only those fields of the cursors that do not change while
-// a request is in flight.
-func decodeResponse(
-	resp *kmsg.FetchResponse, requested map[fetchedPartition]*cursor,
-) (results map[*cursor]partitionResult, size int64) {
-	results = make(map[*cursor]partitionResult, len(requested))
-	decoder := client.FetchDecoder{MaxBatchSize: record.MaxStoredDecompressed}
-	for _, t := range resp.Topics {
-		for i := range t.Partitions {
-			p := &t.Partitions[i]
-			c := requested[fetchedPartition{t.TopicID, p.Partition}]
-			if c == nil {
-				continue
-			}
-			decoded, next := decoder.Decode(kgo.ProcessFetchPartitionOpts{
-				Topic: c.topic, Partition: c.partition, Offset: c.next, IsolationLevel: kgo.ReadCommitted(),
-			}, p)
-			results[c] = partitionResult{
-				task.Fetched{Records: decoded.Records, Next: next, End: p.LastStableOffset},
-				memoryOf(decoded.Records), decoded.Err,
-			}
-			size += results[c].size
-		}
+// decodeResults runs outside the owner's goroutine.
+func decodeResults(fetched []fetch.Result) (results []partitionResult, size int64) {
+	results = make([]partitionResult, len(fetched))
+	decoder := fetch.Decoder{MaxBatchSize: record.MaxStoredDecompressed}
+	for i, r := range fetched {
+		chunk, err := decoder.Decode(r, fetch.NoEnd)
+		results[i] = partitionResult{chunk, r.End, memoryOf(chunk.Records), err}
+		size += results[i].size
 	}
 	return results, size
 }
@@ -295,24 +257,28 @@ func (f *fetcher) handle(result fetchResult) error {
 	delete(f.busy, result.broker)
 	f.held += result.size
 	var served []*cursor
-	for _, c := range result.cursors {
+	for i, c := range result.cursors {
 		c.fetching = false
-		p, ok := result.partitions[c]
+		p := partitionResult{err: kerr.NetworkException}
+		if len(result.partitions) > 0 {
+			p = result.partitions[i]
+		}
 		switch {
 		case c.closed:
-		case !ok || kerr.IsRetriable(p.err) && !errors.Is(p.err, kerr.CorruptMessage):
+		case kerr.IsRetriable(p.err) && !errors.Is(p.err, kerr.CorruptMessage):
 			f.retryLater(c)
 		case p.err != nil:
-			return fmt.Errorf("fetch %s at offset %d: %w", c.topicPartition, c.next, client.ExplainError(p.err, ""))
+			return fmt.Errorf("fetch %s at offset %d: %w",
+				c.topicPartition, c.next.Offset, client.ExplainError(p.err, ""))
 		default:
-			if p.Next > c.next {
+			if p.Next.Offset > c.next.Offset {
 				served, f.activeAt = append(served, c), time.Now()
 			}
 			if len(p.Records) > 0 {
 				c.recordSize = p.size / int64(len(p.Records))
 			}
 			c.next, c.hasResult = p.Next, true
-			if err := c.deliver(p.Fetched); err != nil {
+			if err := c.deliver(task.Fetched{Records: p.Records, Next: p.Next.Offset, End: p.end}); err != nil {
 				return err
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -96,7 +97,7 @@ func (g *globals) startFollowing(ctx context.Context, f *fetcher, s *localStore)
 		return err
 	}
 	metadata, exists := f.topics[topic]
-	s.changelog = partitionsOf(map[string]topicMetadata{topic: metadata})
+	s.changelog = partitionsOf(map[string]fetch.Metadata{topic: metadata})
 	ranges, err := in.cluster.listRanges(ctx, f.topics, s.changelog)
 	if err != nil {
 		return err
@@ -104,14 +105,14 @@ func (g *globals) startFollowing(ctx context.Context, f *fetcher, s *localStore)
 	if !exists || !hasAll(ranges, s.changelog) {
 		return fmt.Errorf("topic %s of a global table does not exist or is unavailable", topic)
 	}
-	if reason := s.staleReason(ctx, in.cluster, metadata.id, ranges); reason != "" {
+	if reason := s.staleReason(ctx, in.cluster, metadata.ID, ranges); reason != "" {
 		if g.isLoaded() {
 			// Joins would miss rows while the store is filled again.
 			return fatal(client.WithHint(
 				fmt.Errorf("global table %s must be loaded again, because %s", s.definition.Name, reason),
 				"start the application again"))
 		}
-		if err := s.clear(in.logger, reason, metadata.id, ranges); err != nil {
+		if err := s.clear(in.logger, reason, metadata.ID, ranges); err != nil {
 			return in.shared.explainStateError(err)
 		}
 	}

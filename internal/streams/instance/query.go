@@ -209,7 +209,7 @@ func (q *queryService) locate(
 	q.mu.RUnlock()
 	if partitions == 0 {
 		found, err := q.instance.cluster.metadata(ctx, []string{topic})
-		partitions = int32(len(found[topic].leaders))
+		partitions = int32(len(found[topic].Leaders))
 		if partitions == 0 {
 			return topicPartition{}, cmp.Or(err, fmt.Errorf("topic %s does not exist yet", topic))
 		}

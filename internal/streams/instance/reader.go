@@ -70,7 +70,8 @@ func (r *Reader) Ranges(topics ...string) ([]Range, error) {
 // Follow makes Poll pass the result of each fetch from a partition to deliver, until stop is called. Ranges must have
 // returned the partition. No fetch starts while isFull is true. The results end at from.End.
 func (r *Reader) Follow(from Range, isFull func() bool, deliver func(task.Fetched) error) (stop func()) {
-	c := &cursor{topicPartition: topicPartition{from.Topic, from.Partition}, next: from.Start, isFull: isFull}
+	c := &cursor{topicPartition: topicPartition{from.Topic, from.Partition}, isFull: isFull}
+	c.next.Offset = from.Start
 	c.deliver = func(f task.Fetched) error { return deliver(f.Before(from.End)) }
 	r.fetcher.add(c)
 	return func() { c.closed = true }

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -74,7 +75,7 @@ func (s *localStore) clear(
 func (s *localStore) follow(f *fetcher, ranges map[topicPartition]offsetRange, restored prometheus.Counter) {
 	s.ends = nil
 	for i, tp := range s.changelog {
-		c := &cursor{topicPartition: tp, next: s.Checkpoint().Offsets[i]}
+		c := &cursor{topicPartition: tp, next: fetch.Position{Offset: s.Checkpoint().Offsets[i]}}
 		c.deliver = func(fetched task.Fetched) error {
 			restored.Add(float64(len(fetched.Records)))
 			s.ends[i] = max(s.ends[i], fetched.End)

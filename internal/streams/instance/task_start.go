@@ -72,8 +72,8 @@ func (t *ownedTask) openStores() bool {
 // later than the coordinator.
 func (t *ownedTask) hasMetadata() bool {
 	topics := t.session.fetcher.topics
-	lacksTopic := func(name string) bool { return topics[name].leaders == nil }
-	lacksPartition := func(tp topicPartition) bool { return int(tp.partition) >= len(topics[tp.topic].leaders) }
+	lacksTopic := func(name string) bool { return topics[name].Leaders == nil }
+	lacksPartition := func(tp topicPartition) bool { return int(tp.partition) >= len(topics[tp.topic].Leaders) }
 	return !slices.ContainsFunc(topicNames(t.sources), lacksTopic) &&
 		!slices.ContainsFunc(t.changelogs(), lacksPartition) && (t.role != active || len(t.inputs()) > 0)
 }
@@ -82,7 +82,7 @@ func (t *ownedTask) hasMetadata() bool {
 func (t *ownedTask) inputs() []topicPartition {
 	var inputs []topicPartition
 	for _, topic := range t.sources {
-		if t.role == active && int(t.id.partition) < len(t.session.fetcher.topics[topic.Name].leaders) {
+		if t.role == active && int(t.id.partition) < len(t.session.fetcher.topics[topic.Name].Leaders) {
 			inputs = append(inputs, topicPartition{topic.Name, t.id.partition})
 		}
 	}
@@ -104,11 +104,11 @@ func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[t
 		t.committed[tp.topic], t.inputEnds[tp.topic] = committed[tp], ranges[tp].end
 		t.starts[tp.topic] = task.Start{
 			Offset:     t.startOffset(tp, committed[tp], ranges[tp]),
-			Partitions: int32(len(s.fetcher.topics[tp.topic].leaders)),
+			Partitions: int32(len(s.fetcher.topics[tp.topic].Leaders)),
 		}
 	}
 	for _, store := range t.stores {
-		topicID := s.fetcher.topics[store.definition.Changelog].id
+		topicID := s.fetcher.topics[store.definition.Changelog].ID
 		if reason := store.staleReason(s.ctx, s.cluster, topicID, ranges); reason != "" {
 			if err := store.clear(s.logger, reason, topicID, ranges); err != nil {
 				return s.shared.explainStateError(err)
@@ -122,7 +122,7 @@ func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[t
 
 func (t *ownedTask) startOffset(tp topicPartition, committed task.Offset, available offsetRange) task.Offset {
 	if choose := t.session.config.StartOffset; choose != nil && committed.Next < 0 {
-		if start, ok := choose(tp.topic, t.session.fetcher.topics[tp.topic].id, tp.partition); ok {
+		if start, ok := choose(tp.topic, t.session.fetcher.topics[tp.topic].ID, tp.partition); ok {
 			committed = start
 		}
 	}
@@ -182,7 +182,8 @@ func (t *ownedTask) runIfRestored() (err error) {
 }
 
 func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
-	c := &cursor{topicPartition: topicPartition{in.Topic, t.id.partition}, next: in.Position(), queued: in.Len}
+	c := &cursor{topicPartition: topicPartition{in.Topic, t.id.partition}, queued: in.Len}
+	c.next.Offset = in.Position()
 	consumed, lag := t.session.metrics.inputMetrics(t.metrics, c.topicPartition)
 	ends, isBounded := t.session.config.EndOffsets[in.Topic]
 	end := max(ends[t.id.partition], in.Position())

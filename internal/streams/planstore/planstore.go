@@ -12,8 +12,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/client"
@@ -75,7 +73,11 @@ func Write(ctx context.Context, cl *kgo.Client, p *plan.Plan, replicationFactor 
 		return err
 	}
 	topic := Topic(p.Application)
-	if err := createIfMissing(ctx, cl, topic, replicationFactor); err != nil {
+	spec := client.TopicSpec{
+		Name: topic, Partitions: 1, Replicas: replicationFactor,
+		Configs: map[string]*string{"cleanup.policy": new("compact")},
+	}
+	if _, err := client.EnsureTopic(ctx, cl, spec, nil); err != nil {
 		return fmt.Errorf("create topic %s for the plan: %w", topic, err)
 	}
 	record := &kgo.Record{Topic: topic, Partition: 0, Key: []byte(recordKey), Value: data}
@@ -83,22 +85,4 @@ func Write(ctx context.Context, cl *kgo.Client, p *plan.Plan, replicationFactor 
 		return fmt.Errorf("write the plan to topic %s: %w", topic, err)
 	}
 	return nil
-}
-
-// createIfMissing looks the topic up first, so that an application needs no permission to create a topic that exists.
-func createIfMissing(ctx context.Context, cl *kgo.Client, topic string, replicationFactor int16) error {
-	if _, err := client.DescribeTopic(ctx, cl, topic, false); !errors.Is(err, kerr.UnknownTopicOrPartition) {
-		// The producer retries or reports any other error.
-		return nil
-	}
-	configs := map[string]*string{"cleanup.policy": new("compact")}
-	created, err := kadm.NewClient(cl).CreateTopic(ctx, 1, replicationFactor, configs, topic)
-	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-		return client.ExplainError(err, created.ErrMessage)
-	}
-	// The producer waits for seconds before it asks again for a topic that a broker does not know yet.
-	return retry(ctx, func() error {
-		_, err := client.DescribeTopic(ctx, cl, topic, false)
-		return err
-	})
 }

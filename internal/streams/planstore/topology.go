@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 )
 
 // ErrActive indicates that the group of an application has members.
@@ -35,7 +35,7 @@ const joinTimeoutMs = 45_000
 //   - The classic group is always empty. If the caller crashes, no member remains that would block the application.
 //   - The classic group has no protocol type, so each offset still expires offsets.retention.minutes after its commit.
 func ClearTopology(ctx context.Context, cl *kgo.Client, application string) error {
-	err := retry(ctx, func() error {
+	err := backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Retry(ctx, func() error {
 		// Apache Kafka responds to JoinGroup before the conversion is replicated, so check the result.
 		for {
 			isStreams, err := isEmptyStreamsGroup(ctx, cl, application)
@@ -46,7 +46,7 @@ func ClearTopology(ctx context.Context, cl *kgo.Client, application string) erro
 				return err
 			}
 		}
-	})
+	}, backoff.If(fetch.IsTransient))
 	if err != nil {
 		return fmt.Errorf("clear the topology of group %s: %w", application, err)
 	}
@@ -90,16 +90,4 @@ func convertToClassic(ctx context.Context, cl *kgo.Client, group string) error {
 	leave.Group, leave.Members = group, []kmsg.LeaveGroupRequestMember{{MemberID: joined.MemberID}}
 	_, err = leave.RequestWith(ctx, cl)
 	return err
-}
-
-// retry calls attempt until it succeeds, its error is permanent, or ctx ends. It returns the last error.
-func retry(ctx context.Context, attempt func() error) error {
-	policy := backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}
-	for n := 0; ; n++ {
-		err := attempt()
-		isTemporary := kerr.IsRetriable(err) || kgo.IsRetryableBrokerErr(err)
-		if !isTemporary || pause.For(ctx, policy.Delay(n)) != nil {
-			return err
-		}
-	}
 }

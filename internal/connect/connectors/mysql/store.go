@@ -14,11 +14,12 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/client/properties"
 )
 
@@ -125,8 +126,11 @@ func (h fileHistory) append(_ context.Context, records [][]byte) error {
 
 func (fileHistory) close() {}
 
-// historyTimeout limits each wait for the cluster of a topicHistory.
-const historyTimeout = time.Minute
+// historyTimeout and historyRetries each limit a wait for the cluster of a topicHistory to about a minute.
+const (
+	historyTimeout = time.Minute
+	historyRetries = 65
+)
 
 // topicHistory uses partition 0 of a topic.
 type topicHistory struct {
@@ -182,15 +186,15 @@ func otherCluster(
 	if err != nil {
 		return nil, err
 	}
-	client, err := kgo.NewClient(append(connection, options...)...)
+	cl, err := kgo.NewClient(append(connection, options...)...)
 	if err != nil {
 		return nil, err
 	}
-	other, err := kadm.NewClient(client).BrokerMetadata(ctx)
+	other, err := kadm.NewClient(cl).BrokerMetadata(ctx)
 	if err == nil && other.Cluster != own.Cluster {
-		return client, nil
+		return cl, nil
 	}
-	client.Close()
+	cl.Close()
 	if err != nil {
 		return nil, connect.Invalidf(historyServersKey, "%w. Remove this setting to use the worker's cluster", err)
 	}
@@ -201,51 +205,38 @@ func (h *topicHistory) prepare(ctx context.Context, authorize func(kmsg.ACLOpera
 	if err := errors.Join(authorize(kmsg.ACLOperationRead), authorize(kmsg.ACLOperationWrite)); err != nil {
 		return err
 	}
-	admin := kadm.NewClient(h.client)
-	topics, err := admin.ListTopics(ctx, h.topic)
-	if err != nil || topics.Has(h.topic) {
-		return err
-	}
-	if err := authorize(kmsg.ACLOperationCreate); err != nil {
-		return err
-	}
-	_, err = admin.CreateTopic(ctx, 1, -1, map[string]*string{
-		"cleanup.policy": new("delete"), "retention.ms": new("-1"), "retention.bytes": new("-1"),
-	}, h.topic)
-	if errors.Is(err, kerr.TopicAlreadyExists) {
-		return nil
-	}
+	_, err := client.EnsureTopic(ctx, h.client, client.TopicSpec{
+		Name: h.topic, Partitions: 1, Replicas: -1,
+		Configs: map[string]*string{
+			"cleanup.policy": new("delete"), "retention.ms": new("-1"), "retention.bytes": new("-1"),
+		},
+	}, func() error { return authorize(kmsg.ACLOperationCreate) })
 	return err
 }
 
 func (h *topicHistory) read(ctx context.Context, use func([]byte) error) error {
-	admin := kadm.NewClient(h.client)
-	starts, startErr := admin.ListStartOffsets(ctx, h.topic)
-	ends, endErr := admin.ListEndOffsets(ctx, h.topic)
-	if err := errors.Join(startErr, endErr, starts.Error(), ends.Error()); err != nil {
+	topic, err := fetch.Lookup(ctx, h.client, h.topic, fetch.Options{Uncommitted: true, Retries: historyRetries})
+	if err != nil {
 		return connect.Retriable(err)
 	}
-	next, end := starts[h.topic][0].Offset, ends[h.topic][0].Offset
-	h.client.AddConsumePartitions(map[string]map[int32]kgo.Offset{h.topic: {0: kgo.NewOffset().At(next)}})
-	defer h.client.RemoveConsumePartitions(map[string][]int32{h.topic: {0}})
-	for next < end {
-		pollCtx, cancel := context.WithTimeout(ctx, historyTimeout)
-		fetches := h.client.PollFetches(pollCtx)
-		cancel()
-		if err := fetches.Err(); err != nil {
-			return connect.Retriable(err)
-		}
-		for record := range fetches.RecordsAll() {
-			next = record.Offset + 1
-			if record.Value == nil {
-				continue
-			}
-			if err := use(record.Value); err != nil {
-				return fmt.Errorf("offset %d of the topic %s: %w", record.Offset, h.topic, err)
-			}
-		}
+	ranges, err := topic.Ranges(ctx)
+	if err != nil {
+		return connect.Retriable(err)
 	}
-	return nil
+	var useErr error
+	err = topic.Read(ctx, ranges[:1], func(r *kgo.Record) error {
+		if r.Value == nil {
+			return nil
+		}
+		if err := use(r.Value); err != nil {
+			useErr = fmt.Errorf("offset %d of the topic %s: %w", r.Offset, h.topic, err)
+		}
+		return useErr
+	})
+	if err != nil && useErr == nil {
+		return connect.Retriable(err)
+	}
+	return err
 }
 
 func (h *topicHistory) append(ctx context.Context, values [][]byte) error {

@@ -8,6 +8,8 @@ import (
 	"math"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/client/fetch"
 )
 
 // KeyMemory is the memory in bytes that Latest and Diff need for each key that they hold.
@@ -112,7 +114,7 @@ func (p *pass) digest(data []byte) digest {
 func (p *pass) covers(key digest) bool { return p.first <= key[0] && key[0] <= p.last }
 
 // index returns the rows that the pass covers. It narrows the pass until their keys fit.
-func (p *pass) index(ctx context.Context, t *Topic, ranges []Range) (map[digest]row, error) {
+func (p *pass) index(ctx context.Context, t *Topic, ranges []fetch.Range) (map[digest]row, error) {
 	rows := map[digest]row{}
 	err := t.Read(ctx, ranges, func(r *kgo.Record) error {
 		key, timestamp := p.digest(r.Key), r.Timestamp.UnixMilli()
@@ -135,9 +137,9 @@ func (p *pass) index(ctx context.Context, t *Topic, ranges []Range) (map[digest]
 // visit reads the records of those rows that the pass still covers.
 func (p *pass) visit(ctx context.Context, t *Topic, rows map[digest]row, visit func(*kgo.Record) error) error {
 	maps.DeleteFunc(rows, func(key digest, _ row) bool { return !p.covers(key) })
-	ranges := make([]Range, len(t.Partitions))
+	ranges := make([]fetch.Range, len(t.Partitions))
 	for i := range ranges {
-		ranges[i] = Range{Partition: int32(i), Start: math.MaxInt64}
+		ranges[i] = fetch.Range{Partition: int32(i), Start: math.MaxInt64}
 	}
 	for _, r := range rows {
 		needed := &ranges[r.partition]

@@ -9,13 +9,13 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
 	"moldau.dev/moldau/internal/sql/engine/scan"
 	"moldau.dev/moldau/internal/sql/types"
@@ -71,7 +71,7 @@ func (s *Store) ChangeWith(ctx context.Context, others []*kgo.Record, decide Dec
 		if err == nil {
 			return c.rejection
 		}
-		isTemporary := client.IsFencingError(err) || kerr.IsRetriable(err) || kgo.IsRetryableBrokerErr(err)
+		isTemporary := client.IsFencingError(err) || fetch.IsTransient(err)
 		if !isTemporary || pause.For(ctx, rand.N(policy.Delay(retry))) != nil {
 			return fmt.Errorf("write to topic %s: %w", s.config.Topic, client.ExplainError(err, ""))
 		}
@@ -162,8 +162,8 @@ func (c *change) resolveDoubt(ctx context.Context) (isCommitted bool, _ error) {
 	if err != nil {
 		return false, err
 	}
-	written := scan.Range{Partition: r.Partition, Start: r.Offset, End: r.Offset + 1}
-	err = topic.Read(ctx, []scan.Range{written}, func(*kgo.Record) error {
+	written := fetch.Range{Partition: r.Partition, Start: r.Offset, End: r.Offset + 1}
+	err = topic.Read(ctx, []fetch.Range{written}, func(*kgo.Record) error {
 		isCommitted = true
 		return nil
 	})
@@ -180,7 +180,7 @@ func (s *Store) awaitVisible(ctx context.Context, r *kgo.Record) error {
 		if state, err := s.Sync(ctx); err != nil || state.Offset > r.Offset {
 			return err
 		}
-		if err := pause.For(ctx, policy.Delay(retry)); err != nil {
+		if err := policy.Wait(ctx, retry); err != nil {
 			return err
 		}
 	}

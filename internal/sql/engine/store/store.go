@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
 	"moldau.dev/moldau/internal/sql/engine/scan"
 )
@@ -62,9 +63,10 @@ type snapshot struct {
 	// outdated is closed when there is a newer state.
 	outdated chan struct{}
 	// topicID is zero if the topic does not exist.
-	topicID [16]byte
-	read    int64
-	readAt  time.Time
+	topicID  [16]byte
+	follower fetch.Follower
+	read     int64
+	readAt   time.Time
 }
 
 // New returns a Store without definitions. It does not use the network.
@@ -81,14 +83,15 @@ func (s *Store) Run(ctx context.Context) error {
 		return err
 	}
 	defer waiter.Close()
-	var failures backoff.Counter
 	for ctx.Err() == nil {
-		if err := s.poll(ctx, waiter); err == nil {
-			failures.Reset()
-		} else if ctx.Err() == nil {
-			s.config.Logger.Warn("The SQL engine cannot read its definitions, and tries again", "error", err)
-			_ = pause.For(ctx, failures.Next(backoff.Policy{Min: 100 * time.Millisecond, Max: pollInterval}))
-		}
+		// Only the end of ctx ends the retries.
+		_ = backoff.Policy{Min: 100 * time.Millisecond, Max: pollInterval}.Retry(ctx, func() error {
+			err := s.poll(ctx, waiter)
+			if err != nil && ctx.Err() == nil {
+				s.config.Logger.Warn("The SQL engine cannot read its definitions, and tries again", "error", err)
+			}
+			return err
+		}, backoff.Always)
 	}
 	return nil
 }
@@ -98,12 +101,12 @@ func (s *Store) poll(ctx context.Context, waiter *kgo.Client) error {
 	switch _, err := s.Sync(ctx); {
 	case err != nil:
 		return err
-	case errors.Is(openErr, scan.ErrNoTopic):
+	case errors.Is(openErr, fetch.ErrNoTopic):
 		return pause.For(ctx, time.Second)
 	case openErr != nil:
 		return openErr
 	}
-	return topic.Await(ctx, 0, pollInterval)
+	return topic.Await(ctx, 0, topic.Partitions[0].End, pollInterval)
 }
 
 // Current returns the latest state that this node has read, and a channel that is closed when there is a newer one.
@@ -159,36 +162,47 @@ func (s *Store) Sync(ctx context.Context) (*definitions.State, error) {
 
 // read advances a snapshot to the last stable offset. Transactions do not overlap, so it never sees a part of one.
 func (s *Store) read(ctx context.Context, into *snapshot) error {
-	topic, err := scan.Open(ctx, s.config.Client, s.config.Topic)
-	switch isMissing := errors.Is(err, scan.ErrNoTopic); {
+	topic, err := fetch.Lookup(ctx, s.config.Client, s.config.Topic, scan.Options())
+	switch isMissing := errors.Is(err, fetch.ErrNoTopic); {
 	case isMissing && into.topicID == [16]byte{}:
 		return nil
 	case isMissing && time.Since(into.readAt) > deletionDelay:
-		into.state, into.topicID = definitions.NewState(), [16]byte{}
+		into.reset([16]byte{})
 		return nil
 	case err != nil:
 		return err
 	}
-	rest := topic.Partitions[0]
 	// Round(0) selects the wall clock, which also counts the time for which the machine was suspended.
 	if topic.ID != into.topicID || time.Since(into.readAt.Round(0)) > compactionLag {
-		into.state, into.topicID = definitions.NewState(), topic.ID
+		into.reset(topic.ID)
 	}
-	if rest.End < into.state.Offset {
-		// The state must never go back, because the engine deletes the queries that disappear from it.
-		return fmt.Errorf("topic %s ends at offset %d, but this node has read it up to %d; "+
-			"if the topic has lost records, restart the node", topic.Name, rest.End, into.state.Offset)
-	}
-	if rest.End == into.state.Offset {
-		return nil
-	}
-	into.state = into.state.Clone()
-	rest.Start, into.state.Offset = max(rest.Start, into.state.Offset), rest.End
-	return topic.Read(ctx, []scan.Range{rest}, func(r *kgo.Record) error {
-		if err := into.state.Apply(r.Offset, string(r.Key), r.Value); err != nil {
-			s.config.Logger.Warn("Skipped a malformed record",
-				"topic", r.Topic, "key", string(r.Key), "offset", r.Offset, "error", err)
+	published := into.state
+	err = into.follower.CatchUp(ctx, topic, func(chunk fetch.Chunk) error {
+		if chunk.Partition != 0 {
+			return nil
+		}
+		if into.state == published {
+			into.state = published.Clone()
+		}
+		into.state.Offset = chunk.Next.Offset
+		for _, r := range chunk.Records {
+			if err := into.state.Apply(r.Offset, string(r.Key), r.Value); err != nil {
+				s.config.Logger.Warn("Skipped a malformed record",
+					"topic", r.Topic, "key", string(r.Key), "offset", r.Offset, "error", err)
+			}
 		}
 		return nil
 	})
+	if _, isTruncated := errors.AsType[*fetch.TruncatedError](err); isTruncated {
+		// The state must never go back, because the engine deletes the queries that disappear from it.
+		return fmt.Errorf("%w; to accept the loss, restart the node", err)
+	}
+	return err
+}
+
+// reset makes the next read start at the beginning of a topic.
+func (s *snapshot) reset(topicID [16]byte) {
+	s.state = definitions.NewState()
+	s.topicID = topicID
+	s.follower = fetch.Follower{}
 }

@@ -1,0 +1,162 @@
+package fetch
+
+import (
+	"cmp"
+	"errors"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// NoEnd is the end offset of a read without an upper bound.
+const NoEnd = math.MaxInt64
+
+// responseBudget is the decompressed size in bytes after which a Decoder starts no further batch.
+const responseBudget = 32 << 20
+
+var errBudgetSpent = errors.New("the response is too large to be decompressed at once")
+
+// Decoder decodes the results of one response with bounded memory. The size of a response is no bound by itself,
+// because a batch of 4 KiB can decompress to 128 MiB. It uses the broker's decompressors, which accept the same batches
+// as Java does.
+type Decoder struct {
+	// MaxBatchSize limits the decompressed size of one batch, in bytes. The error for a larger batch wraps
+	// compress.ErrTooLarge.
+	MaxBatchSize int
+	// KeepMarkers includes the control records that end transactions.
+	KeepMarkers bool
+	spent       int
+}
+
+// Chunk holds the records that one fetch has returned for one partition.
+type Chunk struct {
+	Partition int32
+	// Records are in offset order. They may share memory with the whole response.
+	Records []*kgo.Record
+	// Next is the position for the next fetch. It is also past markers, aborted records and compacted batches.
+	Next Position
+	// SkipsDeleted is true if Next has jumped to the log start offset, because retention or DeleteRecords has removed
+	// the offsets before it. Only a Topic sets it.
+	SkipsDeleted bool
+}
+
+// Decode returns the records of a result that are before the offset end, or the error of the result. After the budget
+// for the response is spent, it stops before the next compressed batch, so the caller fetches that batch again.
+func (d *Decoder) Decode(r Result, end int64) (Chunk, error) {
+	from := r.Cursor.Position
+	chunk := Chunk{Partition: r.Cursor.Partition, Next: from}
+	if r.Err != nil || from.Offset >= end {
+		return chunk, r.Err
+	}
+	// The isolation level suits every result, because a broker lists aborted transactions only for read_committed.
+	decoded, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
+		Topic: r.Cursor.Topic, Partition: r.Cursor.Partition, Offset: from.Offset,
+		IsolationLevel: kgo.ReadCommitted(), KeepControlRecords: d.KeepMarkers,
+	}, r.Data, d, nil)
+	if decoded.Err != nil && !errors.Is(decoded.Err, errBudgetSpent) {
+		return chunk, decoded.Err
+	}
+	chunk.Records = decoded.Records
+	if next > end {
+		next = end
+		chunk.Records = slices.DeleteFunc(chunk.Records, func(r *kgo.Record) bool { return r.Offset >= end })
+	}
+	if next > from.Offset {
+		chunk.Next = NewPosition(next, epochAt(r.Data.RecordBatches, next-1))
+	}
+	return chunk, nil
+}
+
+// Decompress implements kgo.Decompressor.
+func (d *Decoder) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if d.spent >= min(responseBudget, d.MaxBatchSize) {
+		return nil, errBudgetSpent
+	}
+	data, err := compress.Decompress(nil, compress.Codec(codec), src, d.MaxBatchSize)
+	d.spent += len(data)
+	return data, err
+}
+
+// epochAt returns the leader epoch of the batch that covers an offset, or -1 if there is none.
+func epochAt(batches []byte, offset int64) int32 {
+	for b, err := range record.Batches(batches) {
+		if err == nil && int64(b.BaseOffset()) <= offset && offset < int64(b.NextOffset()) {
+			return int32(b.LeaderEpoch())
+		}
+	}
+	return -1
+}
+
+// Batch is a batch of a Result. It aliases the response.
+type Batch struct {
+	record.Batch
+	// IsHidden is true for a control batch, and for a batch of an aborted transaction.
+	IsHidden bool
+	// IsLegacy is true for a message in a format before Kafka 0.11. The methods of record.Batch do not apply to it.
+	IsLegacy bool
+}
+
+// Batches iterates over the batches of a result without an error, for callers that cannot afford a kgo.Record for each
+// record. The first batch may begin before the cursor. The incomplete batch at the end of a response is left out. The
+// iteration ends with an error at a damaged batch.
+func (r Result) Batches() iter.Seq2[Batch, error] {
+	return func(yield func(Batch, error) bool) {
+		aborts := newAborts(r.Data.AbortedTransactions)
+		for rest := r.Data.RecordBatches; len(rest) >= record.PeekLen; {
+			head, err := record.Peek(rest)
+			if err != nil {
+				yield(Batch{}, err)
+				return
+			}
+			if head.Size > len(rest) {
+				return
+			}
+			batch := Batch{Batch: rest[:head.Size:head.Size], IsLegacy: head.Magic != record.Magic}
+			rest = rest[head.Size:]
+			if !batch.IsLegacy {
+				if _, _, err := record.Read(batch.Batch); err != nil || !batch.HasValidChecksum() {
+					yield(Batch{}, kerr.CorruptMessage)
+					return
+				}
+				batch.IsHidden = aborts.hides(batch.Batch)
+			}
+			if !yield(batch, nil) {
+				return
+			}
+		}
+	}
+}
+
+// aborts tracks the aborted transactions while the batches of a result are read.
+type aborts struct {
+	ahead []kmsg.FetchResponseTopicPartitionAbortedTransaction
+	// open holds the IDs of the producers that are inside an aborted transaction at the current batch.
+	open map[int64]bool
+}
+
+func newAborts(all []kmsg.FetchResponseTopicPartitionAbortedTransaction) aborts {
+	slices.SortFunc(all, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+		return cmp.Compare(a.FirstOffset, b.FirstOffset)
+	})
+	return aborts{all, map[int64]bool{}}
+}
+
+// hides reports whether b is a control batch or is aborted. It must be called for each batch in order.
+func (a *aborts) hides(b record.Batch) bool {
+	for len(a.ahead) > 0 && a.ahead[0].FirstOffset <= int64(b.LastOffset()) {
+		a.open[a.ahead[0].ProducerID] = true
+		a.ahead = a.ahead[1:]
+	}
+	if b.IsControl() {
+		delete(a.open, int64(b.ProducerID()))
+		return true
+	}
+	return b.IsTransactional() && a.open[int64(b.ProducerID())]
+}
