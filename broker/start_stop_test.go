@@ -109,8 +109,12 @@ func TestFailedStartReleasesResources(t *testing.T) {
 }
 
 func TestFailedStartEndsPromptly(t *testing.T) {
-	const occupied = "localhost:7000"
+	// The HTTP listener always uses a real socket, so the address is occupied on both networks.
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))
+	defer l.Close()
+	occupied := l.Addr().String()
 	for name, failure := range startFailures(occupied) {
+		failure.want = "" // The simulated network has other error messages.
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				disk := faultfs.New(memfs.New())

@@ -47,7 +47,8 @@ func (s *suite) measureRegistry(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, b.remove()) }()
 	n := &schemaNode{
-		b, "http://" + properties[listener], http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: schemaReaders}},
+		b, "http://" + properties[listener],
+		http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: schemaReaders}},
 	}
 	if err := n.fill(ctx); err != nil {
 		return err
