@@ -5,7 +5,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"path"
 	"regexp"
 	"strings"
 	"testing"
@@ -131,7 +130,11 @@ func asMarkdown(text string) string {
 // ends with its paragraph, so notes for maintainers can follow in another paragraph.
 func differences(t *testing.T, file, marker string) []difference {
 	t.Helper()
-	parsed, err := parser.ParseFile(token.NewFileSet(), path.Join(root, file), nil, parser.ParseComments)
+	source := readFile(t, file)
+	if !strings.Contains(source, "Differs") {
+		return nil // Most files have no marker, and parsing them all takes seconds.
+	}
+	parsed, err := parser.ParseFile(token.NewFileSet(), file, source, parser.ParseComments)
 	if err != nil {
 		t.Fatal(err)
 	}

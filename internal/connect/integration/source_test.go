@@ -26,6 +26,7 @@ type listSource struct {
 	values    chan string
 	list      []string
 	next      int
+	task      *connect.SourceTask
 	opened    chan struct{}
 	committed chan connect.Position
 }
@@ -41,6 +42,7 @@ func newListSource(list ...string) *listSource {
 func (s *listSource) Open(_ context.Context, task *connect.SourceTask) error {
 	next, _ := task.Offset(inputPartition)["next"].(int64)
 	s.next = int(next)
+	s.task = task
 	close(s.opened)
 	return nil
 }

@@ -1,4 +1,4 @@
-package task
+package integration
 
 import (
 	"errors"
@@ -26,11 +26,10 @@ func TestClientOfAConnectorHasThePermissionsOfItsCreator(t *testing.T) {
 	start := func(topic string) connect.Position {
 		return connect.Position{TopicPartition: connect.TopicPartition{Topic: topic}}
 	}
-	local, spec := f.prepare(newListSource())
-	j, err := local.newJob(spec, false)
-	check("build the job", err, nil)
-	task := j.connectorTask()
-	client, err := task.NewClient()
+	source := newListSource()
+	f.start(source)
+	receive(t, source.opened)
+	client, err := source.task.NewClient()
 	check("create the client", err, nil)
 	defer client.Close()
 
