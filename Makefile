@@ -44,7 +44,7 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
-  ci-downloads database-test connect-test connect-java-test streams-test sql-test
+  quick ci-downloads database-test connect-test connect-java-test streams-test sql-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -59,6 +59,31 @@ build-flags: ## print the compiler flags of the binary; put them in GOFLAGS to s
 test: ## run go vet and the quick tier of tests (needs only Go)
 	$(GO) vet -tags $(TAGS) ./...
 	$(GO) test ./...
+
+# The directories whose tests `make quick-NAME` runs.
+QUICK_storage  := broker/internal/storage broker/internal/logdirs broker/internal/scrub broker/offline
+QUICK_replica  := broker/internal/replica
+QUICK_kraft    := broker/internal/kraft broker/internal/metadata
+QUICK_groups   := $(addprefix broker/internal/,coordinator group share txn)
+QUICK_network  := $(addprefix broker/internal/,api network peer quota)
+QUICK_security := broker/internal/security internal/security
+QUICK_tiering  := broker/internal/tiering broker/internal/backup internal/objstore
+QUICK_client   := internal/client
+QUICK_cli      := internal/cli
+QUICK_schema   := internal/schema internal/service/registry
+QUICK_http     := internal/service/console internal/service/rest
+QUICK_connect  := connect internal/connect
+QUICK_streams  := streams internal/streams
+QUICK_sql      := internal/sql internal/service/sql
+QUICK_lake     := internal/lake internal/service/iceberg
+SUBSYSTEMS      = $(sort $(patsubst QUICK_%,%,$(filter QUICK_%,$(.VARIABLES))))
+
+quick: ## list the subsystems; quick-sql, for example, runs the quick tier of one (needs only Go)
+	@printf 'make quick-%s\n' $(SUBSYSTEMS)
+
+quick-%:
+	$(if $(QUICK_$*),,$(error '$*' is not a subsystem. Choose one of: $(SUBSYSTEMS)))
+	$(GO) test -vet off $(QUICK_$*:%=./%/...)
 
 # The flags equal those of the quick tier, so Go reuses the results of packages that never read MOLDAU_TESTS.
 test-full: ## run the full tier, which adds slow tests and more seeds (needs only Go)

@@ -38,6 +38,11 @@ var importRules = []importRule{
 		reason:    "services and clients use only the Kafka protocol, so that they also work with Apache Kafka",
 	},
 	{
+		in:        []string{"internal/sql", "internal/service/sql", "internal/streams", "internal/lake"},
+		forbidden: []string{"internal/connect"},
+		reason:    "code that is shared with Connect belongs in internal/schema or internal/client",
+	},
+	{
 		in:        []string{"internal/base"},
 		forbidden: []string{"internal/kafka", "internal/security", "internal/schema", "internal/client"},
 		reason:    "the base packages know nothing about Kafka",
