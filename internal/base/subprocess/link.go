@@ -24,10 +24,14 @@ type Link struct {
 	outbox chan frame
 	closed chan struct{}
 	lastID atomic.Uint64
+	// maxHeld limits the field held. It is zero in a child, which trusts its parent. It must be set before Run.
+	maxHeld int64
 
 	mu       sync.Mutex // mu guards the fields below.
 	outgoing map[uint64]chan frame
 	incoming map[uint64]*Request
+	// held is the memory of the incoming calls that have not ended, in bytes as itemCost counts them.
+	held int64
 }
 
 // Method selects the function that a call runs. The user of a Link defines the values below 254.
@@ -64,9 +68,13 @@ type ErrorCodec struct {
 // ErrDisconnected is the error of a call whose link has closed. The handler may or may not have run.
 var ErrDisconnected = errors.New("the other process has disconnected")
 
+var errUnexpectedItem = errors.New("the other process has sent output for a call that has none")
+
 const (
 	// MaxFrameBytes limits the memory that one frame can make the other side allocate.
 	MaxFrameBytes = 32 << 20
+	// maxHeldByParent limits the memory that the unfinished calls of a child can occupy in its parent.
+	maxHeldByParent = 512 << 20
 	// windowBytes limits the items of a call that the caller has not consumed. The last item may exceed it.
 	windowBytes = 128 << 10
 	// MinItemCost is the part of the window that a small item uses, in bytes. It limits the number of items.
@@ -172,13 +180,17 @@ func (l *Link) writeFrames() {
 	}
 }
 
-// dispatch handles a frame without blocking. It reports false if the other side has exceeded a window. Frames of calls
+// dispatch handles a frame without blocking. It reports false if the other side has exceeded a limit. Frames of calls
 // that have ended are dropped.
 func (l *Link) dispatch(ctx context.Context, f frame, workers *sync.WaitGroup) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch in, replies := l.incoming[f.id], l.outgoing[f.id]; {
 	case f.kind == frameCall:
+		l.held += itemCost(f.data)
+		if l.maxHeld > 0 && l.held > l.maxHeld {
+			return false
+		}
 		in = &Request{Method: Method(f.tag), link: l, call: f, credited: make(chan struct{}, 1)}
 		in.ctx, in.cancel = context.WithCancel(ctx)
 		l.incoming[f.id] = in
@@ -221,6 +233,7 @@ func (l *Link) serve(r *Request, done func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.incoming, r.call.id)
+	l.held -= itemCost(r.call.data)
 }
 
 func (l *Link) send(ctx context.Context, f frame) error {
@@ -343,6 +356,9 @@ func (l *Link) consume(ctx context.Context, replies <-chan frame, onItem ItemFun
 		}
 		if f.kind != frameItem {
 			return f, nil
+		}
+		if onItem == nil {
+			return f, errUnexpectedItem
 		}
 		if err := onItem(f.tag, f.data); err != nil {
 			return f, err

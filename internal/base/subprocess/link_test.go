@@ -211,6 +211,41 @@ func TestPeerThatViolatesALimitIsDisconnected(t *testing.T) {
 	}
 }
 
+func TestUnexpectedItemFailsTheCall(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		caller := connect(t, func(_ context.Context, r *Request) ([]byte, error) { return nil, r.Emit(0, nil) })
+		if _, err := Call[None](t.Context(), caller, methodEcho, None{}, nil); !errors.Is(err, errUnexpectedItem) {
+			t.Errorf("got %v, want %v", err, errUnexpectedItem)
+		}
+	})
+}
+
+func TestPeerWithTooManyUnfinishedCallsIsDisconnected(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const limit = 3
+		ours, theirs := net.Pipe()
+		caller := startLink(t, ours, nil)
+		callee := NewLink(theirs, caller.errors, func(ctx context.Context, r *Request) ([]byte, error) {
+			if r.Method == methodStream {
+				<-ctx.Done()
+			}
+			return nil, nil
+		})
+		callee.maxHeld = limit * MinItemCost
+		go callee.Run()
+		for range limit {
+			if _, err := caller.call(t.Context(), methodEcho, nil, nil); err != nil {
+				t.Fatalf("a call within the limit has failed: %v", err)
+			}
+			go caller.call(t.Context(), methodStream, nil, nil)
+			synctest.Wait()
+		}
+		if _, err := caller.call(t.Context(), methodEcho, nil, nil); !errors.Is(err, ErrDisconnected) {
+			t.Errorf("got %v, want ErrDisconnected", err)
+		}
+	})
+}
+
 func TestChildRejectsParentOfAnotherVersion(t *testing.T) {
 	kind := Kind{Name: "test", Variable: "TEST_PARENT_VERSION"}
 	t.Setenv(kind.Variable, "0.0.1+")

@@ -69,7 +69,9 @@ func (k Kind) Start(handle Handler, niceness int, args ...string) (*Child, error
 		return nil, err
 	}
 	defer theirs.Close() //nolint:errcheck // The child has its own descriptor.
-	c := &Child{Link: NewLink(ours, k.Errors, handle), cmd: &exec.Cmd{
+	link := NewLink(ours, k.Errors, handle)
+	link.maxHeld = maxHeldByParent
+	c := &Child{Link: link, cmd: &exec.Cmd{
 		Path:        path,
 		Args:        append([]string{k.Name}, args...),
 		Env:         k.environment(),

@@ -197,8 +197,7 @@ func (in *Instance) run(ctx context.Context) error {
 
 // retry calls attempt until it succeeds, fails with a fatal error, or ctx ends. It returns only a fatal error.
 func (in *Instance) retry(ctx context.Context, logger *slog.Logger, attempt func() error) error {
-	var failures backoff.Counter
-	for {
+	for retry := 0; ; retry++ {
 		began := time.Now()
 		err := catchPanic(logger, attempt)
 		if err == nil || isFatal(err) {
@@ -208,10 +207,10 @@ func (in *Instance) retry(ctx context.Context, logger *slog.Logger, attempt func
 			return nil
 		}
 		if time.Since(began) > retryPolicy.Max {
-			failures.Reset()
+			retry = 0
 		}
-		delay := backoff.Jitter(failures.Next(retryPolicy))
-		logger.Warn("The application will retry from its last commit", "error", err, "delay", delay)
+		delay := backoff.Jitter(retryPolicy.Delay(retry)).Round(time.Millisecond)
+		logger.Warn("The application will retry from its last commit", "error", err, "failures", retry+1, "delay", delay)
 		if pause.For(ctx, delay) != nil {
 			return nil
 		}
