@@ -76,7 +76,7 @@ func TestInstanceThatWaitsToRetryLeavesTheGroupWhenItStops(t *testing.T) {
 	injectByEpoch(b, moldautest.Fault{Error: "UNKNOWN_MEMBER_ID"}, func(epoch int32) bool { return epoch > 0 })
 	leaves := injectByEpoch(b, moldautest.Fault{}, func(epoch int32) bool { return epoch < 0 })
 	r := start(t, b, copying(func() {}), streams.Config{})
-	must.Eventually(t, "the instance waits to retry", func() bool { return r.hasLogged("failures=3") })
+	must.Eventually(t, "the instance waits to retry", func() bool { return r.hasLogged("failures=4") })
 	r.stop()
 	if leaves.Hits() == 0 {
 		t.Error("the instance has not left the group")
