@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/filter"
 )
 
 // viewOf returns a View whose registry returns the given schema for every ID, and the parsed schema.
@@ -277,7 +278,7 @@ func TestFilterExpressionsEvaluateCorrectlyWithinWorkLimit(t *testing.T) {
 			if err == nil {
 				matches, err := f.Matches(t.Context(), shown)
 				got = fmt.Sprint(matches)
-				if errors.Is(err, ErrBudget) {
+				if errors.Is(err, filter.ErrBudget) {
 					got = "budget"
 				}
 			}

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/base/saferegexp"
 	"moldau.dev/moldau/internal/client/browse"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/schema/filter"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/service"
 )
@@ -214,7 +215,7 @@ func (k *consumer) subscribe(c *call) (any, error) {
 	if body.Pattern != "" {
 		whole, err := saferegexp.CompileJavaFullMatch(body.Pattern)
 		if err == nil {
-			err = serde.CheckPattern(whole.String())
+			err = filter.CheckPattern(whole.String())
 		}
 		if err != nil {
 			return nil, service.Errorf(http.StatusUnprocessableEntity, "topic_pattern is invalid: %v", err)

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/client/browse"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/schema/filter"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/service"
 )
@@ -179,7 +180,7 @@ func (c *call) compute(work func()) error {
 // adds a hint.
 func (c *call) explain(err error) *service.Error {
 	switch read, isRead := errors.AsType[*browse.PartitionError](err); {
-	case errors.Is(err, browse.ErrCursor), errors.Is(err, serde.ErrBudget):
+	case errors.Is(err, browse.ErrCursor), errors.Is(err, filter.ErrBudget):
 		err = service.Errorf(http.StatusBadRequest, "%v", err)
 	case isRead:
 		err = c.explainTopicError(err, read.Topic, kmsg.ACLOperationRead)

@@ -1,4 +1,4 @@
-package serde
+package filter
 
 import (
 	"context"
@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/testtier"
 )
@@ -22,7 +20,7 @@ func TestCompilingNestedFiltersIsBounded(t *testing.T) {
 		"(%s)[:]", "[%s]", "!%s", "-(%s)", "(%s+1)", "(%s**1)", "(%s not in key)", "(%s matches 'a')", "(%s|abs())",
 		"{a:%s}", "(let a=%s;a)", "if %s{1}else{1}", "f(%s)", "key.f(%s)", "map(key,%s)", "(%s;1)",
 	}
-	for function := range strings.FieldsSeq(functions) {
+	for function := range strings.FieldsSeq(functionNames()) {
 		forms = append(forms, function+"(%s)", function+"(%s,true)", function+"(key,%s)")
 	}
 	for _, form := range forms {
@@ -30,7 +28,7 @@ func TestCompilingNestedFiltersIsBounded(t *testing.T) {
 		for depth := 1; len(text) <= maxFilterSize; depth++ {
 			deeper := fmt.Sprintf(form, text)
 			if depth == 8 || depth == 16 || len(deeper) > maxFilterSize {
-				if n := testing.AllocsPerRun(1, func() { NewFilter(text) }); n > maxAllocations {
+				if n := testing.AllocsPerRun(1, func() { Compile(text, "key") }); n > maxAllocations {
 					t.Fatalf("%s nested %d deep needs %.0f allocations", form, depth, n)
 				}
 			}
@@ -45,20 +43,20 @@ func TestExponentiallyExpandingFilterIsRejected(t *testing.T) {
 		strings.Repeat("(1<", 20) + "1" + strings.Repeat("<1)", 20),
 		`((key matches "` + strings.Repeat("a", 1500) + `")?:true)?:true`,
 	} {
-		if _, err := NewFilter(text); err == nil || !strings.Contains(err.Error(), "too complex") {
+		if _, err := Compile(text, "key"); err == nil || !strings.Contains(err.Error(), "too complex") {
 			t.Errorf("%.100s: %v", text, err)
 		}
 	}
 }
 
 func TestFilterStopsWhenItsContextEnds(t *testing.T) {
-	f, err := NewFilter("all(value, all(value, all(value, true)))")
+	f, err := Compile("all(value, all(value, all(value, true)))", "value")
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err = f.Matches(ctx, new(View).Decode(kgo.StringRecord("[0"+strings.Repeat(",0", 999)+"]")))
+	_, err = f.Matches(ctx, map[string]any{"value": make([]any, 1000)}, 0)
 	if !errors.Is(err, context.Canceled) || f.remaining < budget {
 		t.Errorf("got %v after spending %d of the budget", err, budget-f.remaining)
 	}
