@@ -3,10 +3,10 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -151,7 +151,6 @@ The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cmdline.Args(0, 0),
-		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.SetIn(env.In)
 	root.SetOut(env.Out)
@@ -159,13 +158,17 @@ The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 	env.AddFlags(root.PersistentFlags())
 	_ = root.RegisterFlagCompletionFunc("color",
 		cobra.FixedCompletions([]string{"auto", "always", "never"}, cobra.ShellCompDirectiveNoFileComp))
-	// Wrap the descriptions of flags at 100 columns, like the rest of the help.
-	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped 100 "))
+	root.SetUsageFunc(printUsage)
 	root.SetFlagErrorFunc(cmdline.FlagError)
-	// Cobra's default version flag would claim the shorthand -v.
-	root.Flags().Bool("version", false, "print the version")
-	root.Version = newVersions().String()
-	root.SetVersionTemplate("{{.Version}}\n")
+	// Cobra's own version flag would claim the shorthand -v, and would need a template for this output.
+	showVersion := root.Flags().Bool("version", false, "print the version")
+	root.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !*showVersion {
+			return cmd.Help()
+		}
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), newVersions())
+		return err
+	}
 	root.AddGroup(
 		&cobra.Group{ID: groupNode, Title: "Run:"},
 		&cobra.Group{ID: groupData, Title: "Records:"},
