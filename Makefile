@@ -3,17 +3,7 @@ GO        ?= go
 LINT      := bin/golangci-lint
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 COMMIT    := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=12 --exclude '*'))
-LINKFLAGS := -s -w -funcalign=16 -X moldau.dev/moldau/internal/base/version.linkedCommit=$(COMMIT)
-# These packages are compiled without inlining. Together with -funcalign, that saves 5 MB and keeps the binary within
-# its limit of 90 MB. Do not add the packages of the log, the Kafka protocol, the stream operators or the registry.
-COMPACT   := go.mongodb.org go.yaml.in \
-  $(addprefix github.com/,andybalholm apache Azure AzureAD bufbuild cockroachdb/errors cockroachdb/redact geoarrow \
-    getsentry go-jose goccy gogo jcmturner minio/minio-go pingcap spf13 tinylib twmb/franz-go/pkg/kadm) \
-  $(addprefix moldau.dev/moldau/,broker/offline broker/internal/backup broker/internal/httpgateway) \
-  $(addprefix moldau.dev/moldau/internal/,cli client/admin client/doctor client/lag client/manifest connect/restapi \
-    connect/worker lake/table sql/engine sql/pgcatalog sql/sandbox sql/sqltest streams/admin) \
-  $(addprefix moldau.dev/moldau/internal/service/,connect console iceberg rest sql)
-GCFLAGS   := $(COMPACT:%=-gcflags=%/...=-l)
+LINKFLAGS := -s -w -X moldau.dev/moldau/internal/base/version.linkedCommit=$(COMMIT)
 # All build tags that hide tests. Keep .golangci.yml in step.
 TAGS      := e2e,planted,synctests
 # The directories with tests that need the tag synctests. The tag changes franz-go, so most packages are compiled again.
@@ -40,7 +30,7 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) | \
   xargs sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd '|' -))$$'
 
-.PHONY: help build build-flags test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
+.PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
@@ -51,10 +41,7 @@ help: ## list the targets
 
 build: ## build the static binary bin/moldau
 	@echo build bin/moldau
-	@CGO_ENABLED=0 $(GO) build -trimpath $(GCFLAGS) -ldflags '$(LINKFLAGS)' -o bin/moldau ./cmd/moldau
-
-build-flags: ## print the compiler flags of the binary; put them in GOFLAGS to share compiled packages with the tests
-	@echo -trimpath $(GCFLAGS)
+	@CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LINKFLAGS)' -o bin/moldau ./cmd/moldau
 
 test: ## run go vet and the quick tier of tests (needs only Go)
 	$(GO) vet -tags $(TAGS) ./...
@@ -198,7 +185,7 @@ FORMATS ?= archive deb rpm $(if $(shell command -v apt-get),image)
 
 dist: ## write the release files for PLATFORMS to dist/; FORMATS selects from archive, deb, rpm and image
 	cd tools && $(GO) build -trimpath -o ../bin/dist ./dist
-	bin/dist -platforms '$(PLATFORMS)' -formats '$(FORMATS)' -- $(GCFLAGS) -ldflags '$(LINKFLAGS)'
+	bin/dist -platforms '$(PLATFORMS)' -formats '$(FORMATS)' -- -ldflags '$(LINKFLAGS)'
 
 dist-test: ## install the packages under systemd, and run the image and compose.yaml (root on Debian; see CONTRIBUTING.md)
 	cd tools && $(GO) test -trimpath ./dist

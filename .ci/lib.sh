@@ -6,7 +6,7 @@
 # time. The tests keep the default.
 share_compiled_packages() {
   need make make
-  GOFLAGS="$(go env GOFLAGS) $(make -s --no-print-directory build-flags) '-toolexec=env GOGC=400'"
+  GOFLAGS="$(go env GOFLAGS) -trimpath '-toolexec=env GOGC=400'"
   export GOFLAGS CGO_ENABLED=0
 }
 

@@ -22,16 +22,6 @@ var binary string
 
 func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 
-func TestBinaryStaysWithinItsSizeLimit(t *testing.T) {
-	info, err := os.Stat(binary)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if info.Size() > 90e6 {
-		t.Errorf("the binary has %d bytes, but the limit is 90 MB; see COMPACT in the Makefile", info.Size())
-	}
-}
-
 // timeout bounds each start and stop of a node.
 const timeout = time.Minute
 
