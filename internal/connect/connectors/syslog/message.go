@@ -7,7 +7,6 @@ import (
 	"time"
 
 	gosyslog "github.com/leodido/go-syslog/v4"
-	"github.com/leodido/go-syslog/v4/rfc3164"
 	"github.com/leodido/go-syslog/v4/rfc5424"
 
 	"moldau.dev/moldau/connect"
@@ -27,18 +26,12 @@ type message struct {
 
 // parser is not safe for concurrent use.
 type parser struct {
-	modern, bsd gosyslog.Machine
-	zone        *time.Location
+	modern gosyslog.Machine
+	zone   *time.Location
 }
 
 func newParser(zone *time.Location) *parser {
-	return &parser{
-		modern: rfc5424.NewMachine(),
-		bsd: rfc3164.NewMachine(
-			rfc3164.WithRFC3339(), rfc3164.WithLenientDay(), rfc3164.WithSecondFractions(),
-			rfc3164.WithEmbeddedNewlines()),
-		zone: zone,
-	}
+	return &parser{modern: rfc5424.NewMachine(), zone: zone}
 }
 
 func (p *parser) parse(text []byte, now time.Time) *message {
@@ -49,7 +42,8 @@ func (p *parser) parse(text []byte, now time.Time) *message {
 	// Many devices send a priority, but no valid header after it.
 	if rest, ok := bytes.CutPrefix(text, []byte("<")); ok {
 		digits, _, isClosed := bytes.Cut(rest[:min(len(rest), len("191>"))], []byte(">"))
-		if priority, err := strconv.ParseUint(string(digits), 10, 8); isClosed && err == nil && priority <= 191 {
+		priority, err := strconv.ParseUint(string(digits), 10, 8)
+		if isClosed && err == nil && priority <= maxPriority {
 			m.ComputeFromPriority(uint8(priority))
 		}
 	}
@@ -58,7 +52,7 @@ func (p *parser) parse(text []byte, now time.Time) *message {
 
 // parseStandard returns nil for a message that follows neither RFC.
 func (p *parser) parseStandard(text []byte, now time.Time) *message {
-	// The machines return neither a message nor an error for some incomplete texts, so only the message is checked.
+	// The machine returns neither a message nor an error for some incomplete texts, so only the message is checked.
 	parsed, _ := p.modern.Parse(text)
 	if modern, ok := parsed.(*rfc5424.SyslogMessage); ok {
 		m := &message{Base: modern.Base, format: "rfc5424"}
@@ -70,13 +64,8 @@ func (p *parser) parseStandard(text []byte, now time.Time) *message {
 		}
 		return m
 	}
-	parsed, _ = p.bsd.Parse(text)
-	bsd, ok := parsed.(*rfc3164.SyslogMessage)
-	if !ok {
-		return nil
-	}
-	m := &message{Base: bsd.Base, format: "rfc3164"}
-	if m.Timestamp != nil && m.Timestamp.Year() == 0 {
+	m := parseRFC3164(string(text))
+	if m != nil && m.Timestamp.Year() == 0 {
 		*m.Timestamp = p.complete(*m.Timestamp, now)
 	}
 	return m
