@@ -25,6 +25,13 @@ import (
 	"github.com/jcmturner/gokrb5/v8/types"
 )
 
+// maxTokenSize limits the bytes that gokrb5 parses for an unauthenticated client. Active Directory issues the largest
+// tickets, and Windows limits its tokens to 65,535 bytes.
+//
+// Differs from Kafka: Moldau rejects a Kerberos token of more than 64 KiB, to limit what it parses before the login.
+// Kafka applies only sasl.server.max.receive.size.
+const maxTokenSize = 64 << 10
+
 // kerberosServer verifies Kerberos tickets with a keytab. It never contacts the KDC.
 type kerberosServer struct {
 	// keytab is the path of the keytab. The file is read for each login, so keys can be rotated without a restart.
@@ -89,7 +96,7 @@ func (s *kerberosServer) Begin(client netip.Addr) Exchange {
 			accepted.responses = accepted.responses[1:]
 			return Step{Response: resp}
 		}
-		if err := accepted.verify(initiator, message); err != nil {
+		if err := catchPanic(func() error { return accepted.verify(initiator, message) }); err != nil {
 			return Step{
 				Rejection: &Rejection{
 					User:   accepted.user,
@@ -111,6 +118,12 @@ type acceptedTicket struct {
 }
 
 func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicket, *Rejection) {
+	if len(token) > maxTokenSize {
+		return nil, &Rejection{
+			Reason: fmt.Sprintf("the Kerberos token has %d bytes, but the limit is %d", len(token), maxTokenSize),
+			Hint:   "reduce the authorization data in the ticket, such as the user's groups in Active Directory",
+		}
+	}
 	var req messages.APReq
 	message, ok := openGSSToken(gssRequest, token)
 	if !ok || catchPanic(func() error { return req.Unmarshal(message) }) != nil {

@@ -62,6 +62,7 @@ func TestKerberosServerRejectsInvalidTickets(t *testing.T) {
 	renamed.client = types.NewPrincipalName(1, "admin")
 	short := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour)
 	short.EncPart.Cipher = []byte{1}
+	large := r.ticket(strings.Repeat("a", maxTokenSize)+"@EXAMPLE", "kafka/node", time.Hour)
 	for want, ticket := range map[string]*ticket{
 		"User:alice":                     r.ticket("alice/laptop@EXAMPLE", "kafka/node", time.Hour),
 		"has expired":                    r.ticket("alice@EXAMPLE", "kafka/node", -time.Hour),
@@ -70,6 +71,7 @@ func TestKerberosServerRejectsInvalidTickets(t *testing.T) {
 		"no rule":                        otherRealm,
 		"does not match":                 renamed,
 		"malformed":                      short,
+		"but the limit is":               large,
 	} {
 		got, sent := ticket.logIn(server)
 		if !strings.Contains(got, want) {
