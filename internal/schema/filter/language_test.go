@@ -29,7 +29,7 @@ func matches(t *testing.T, text string) bool {
 	return isTrue
 }
 
-// Expr 1.18 gives the same results for trueConditions and undefinedExpressions.
+// Expr 1.18 returns the same results for trueConditions and undefinedExpressions.
 var trueConditions = []string{
 	// Literals and precedence.
 	`0x1e == 30`, `0b11 + 0o7 == 010`, `1_000 == 1e3`, `.5 == 0.5`, "'a\\n' == \"a\\n\" && `\\` == '\\\\'",
