@@ -38,8 +38,9 @@ type Row struct {
 	// Values has the order of Query.Columns. In a deletion, only the key columns are set.
 	Values []any
 	// Key identifies a row of a table. It has all key columns, selected or not, and then the bounds of any window.
-	Key     []any
-	Deleted bool
+	Key       []any
+	Deleted   bool
+	Timestamp int64
 }
 
 // Query is a continuous query that is ready to run. It is immutable.

@@ -81,7 +81,7 @@ func (o *output) emit(r task.Record) (err error) {
 	if b.isTable && r.Key == nil || !b.isTable && r.Value == nil {
 		return nil
 	}
-	row := Row{Key: appendKey([]any{}, r.Key), Deleted: r.Value == nil}
+	row := Row{Key: appendKey([]any{}, r.Key), Deleted: r.Value == nil, Timestamp: r.Timestamp}
 	if row.Deleted {
 		row.Values = make([]any, len(b.output.columns))
 		for i, part := range b.output.keyParts {
