@@ -55,7 +55,7 @@ func (d *Decoder) Decode(r Result, end int64) (Chunk, error) {
 	if r.Err != nil || from.Offset >= end {
 		return chunk, r.Err
 	}
-	// The isolation level suits every result, because a broker lists aborted transactions only for read_committed.
+	// ReadCommitted hides nothing in an uncommitted read, because that response lists no aborted transactions.
 	decoded, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
 		Topic: r.Cursor.Topic, Partition: r.Cursor.Partition, Offset: from.Offset,
 		IsolationLevel: kgo.ReadCommitted(), KeepControlRecords: d.KeepMarkers,

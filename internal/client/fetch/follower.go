@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/internal/base/pause"
@@ -127,6 +128,7 @@ func (f *Follower) poll(ctx context.Context, t *Topic, partitions []int32, apply
 	}
 	results, firstErr := t.fetch(ctx, followWait, cursors...)
 	decoder := t.newDecoder()
+	hasAdvanced := false
 	for _, r := range results {
 		switch chunk, err := t.decode(ctx, decoder, r, NoEnd); {
 		case IsTransient(err):
@@ -136,7 +138,11 @@ func (f *Follower) poll(ctx context.Context, t *Topic, partitions []int32, apply
 		case chunk.Next != r.Cursor.Position:
 			apply(chunk)
 			f.partitions[chunk.Partition].next = chunk.Next
+			hasAdvanced = true
 		}
+	}
+	if !hasAdvanced && firstErr == nil && slices.ContainsFunc(results, Result.HasBatches) {
+		return kerr.CorruptMessage // A response always has one whole batch, and the next one would be the same.
 	}
 	return firstErr
 }

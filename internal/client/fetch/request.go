@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -65,7 +66,7 @@ type TruncatedError struct {
 	Partition int32
 	// Offset is an offset that the log had reached.
 	Offset int64
-	// End is an upper bound for the offsets that have survived, or -1 if the broker has not reported one.
+	// End is the offset from which all records are lost, or -1 if it is unknown. Earlier ones may be lost too.
 	End int64
 }
 
@@ -95,12 +96,13 @@ func (r Request) Send(ctx context.Context, broker kmsg.Requestor, cursors ...Cur
 		}
 	}
 	results := make([]Result, len(cursors))
-	for i, c := range cursors {
+	for i, c := range slices.Backward(cursors) {
 		k := key{topic: c.Topic, partition: c.Partition}
 		if resp.Version >= firstVersionWithTopicIDs {
 			k = key{topicID: c.TopicID, partition: c.Partition}
 		}
 		results[i] = r.interpret(c, found[k])
+		delete(found, k) // If a partition has several cursors, the broker serves only the last one.
 	}
 	return results, nil
 }

@@ -131,8 +131,8 @@ func (t *Topic) Read(ctx context.Context, ranges []Range, visit func(*kgo.Record
 	return nil
 }
 
-// Next returns the records of one fetch. end is NoEnd, or an offset that the high watermark has reached before. If from
-// is before end, the chunk advances the position. Otherwise Next only checks that the log has not been truncated.
+// Next returns the records of one fetch. end must be NoEnd, or at most a high watermark that a leader has reported. If
+// from is below end, the chunk advances the position. Otherwise Next only checks that the log has not been truncated.
 func (t *Topic) Next(ctx context.Context, partition int32, from Position, end int64) (chunk Chunk, _ error) {
 	err := t.retry(ctx, func() error {
 		results, err := t.fetch(ctx, 0, t.Cursor(partition, from, t.options.FetchSize))
@@ -185,6 +185,10 @@ func (t *Topic) refresh(ctx context.Context) error {
 		return cmp.Or(err, error(kerr.UnknownServerError))
 	}
 	switch found := described[0]; {
+	case errors.Is(found.Err, kerr.UnknownTopicOrPartition) && t.Leaders != nil && t.outdated < maxOutdated:
+		// This broker may not yet know a new topic. The second error makes the result transient.
+		t.outdated++
+		return fmt.Errorf("%w (%w)", ErrNoTopic, found.Err)
 	case errors.Is(found.Err, kerr.UnknownTopicOrPartition):
 		return ErrNoTopic
 	case found.Err != nil || len(found.Leaders) == 0:
@@ -230,7 +234,7 @@ func (t *Topic) decode(ctx context.Context, d *Decoder, r Result, end int64) (Ch
 }
 
 // skipGap returns the position after a result that has not advanced its cursor. It moves to end only if compaction has
-// removed everything before it, because every other cause means that records are still to come or were lost.
+// removed all records between the cursor and end. In every other case, records are still to come or were lost.
 func (t *Topic) skipGap(ctx context.Context, r Result, end int64) (Position, error) {
 	partition, from := r.Cursor.Partition, r.Cursor.Position
 	switch {

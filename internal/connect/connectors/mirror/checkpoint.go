@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/fetch"
 )
 
 // checkpointer is a task of MirrorCheckpointConnector. It handles the groups that it owns.
@@ -58,12 +59,17 @@ func (c *checkpointer) Open(ctx context.Context, task *connect.SourceTask) error
 	if err := c.to.ensureInternalTopic(ctx, topic, "checkpoints.topic.replication.factor"); err != nil {
 		return err
 	}
-	return client.ScanTopic(ctx, c.to.client, topic, func(r *kgo.Record) error {
+	err := client.ScanTopic(ctx, c.to.client, topic, func(r *kgo.Record) error {
 		if key, stored, ok := decodeCheckpoint(r.Key, r.Value); ok && c.handles(key.group) {
 			c.latest[key] = stored
 		}
 		return nil
 	})
+	if _, isTruncated := errors.AsType[*fetch.TruncatedError](err); isTruncated {
+		clear(c.latest)
+		return connect.Retriable(err) // The next scan finds the checkpoints that have survived.
+	}
+	return err
 }
 
 func (c *checkpointer) handles(group string) bool {
