@@ -23,9 +23,16 @@ func TestLogCommandScripts(t *testing.T) {
 			return copyDir("../../broker/offline/testdata/kafka", filepath.Join(env.WorkDir, "data"))
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"flip": edit("flip FILE POSITION", flip), "cut": edit("cut FILE N", cut),
+			"moldau": runMoldau, "flip": edit("flip FILE POSITION", flip), "cut": edit("cut FILE N", cut),
 		},
 	})
+}
+
+// runMoldau runs the moldau command that TestMain has put into PATH, in a child process.
+func runMoldau(ts *testscript.TestScript, mustFail bool, args []string) {
+	if err := ts.Exec("moldau", args...); (err != nil) != mustFail {
+		ts.Fatalf("moldau has ended with the error %v, and a failure was expected: %t", err, mustFail)
+	}
 }
 
 func copyDir(from, to string) error {

@@ -23,7 +23,8 @@ func TestFlushWaitsForTheResultOfARecordThatWasNeverBuffered(t *testing.T) {
 		producer := client.NewProducer(kafkaClient)
 		var result error
 		resume := make(chan struct{})
-		producer.Produce(t.Context(), &kgo.Record{Topic: "events", Value: []byte("large")}, func(_ *kgo.Record, err error) {
+		record := &kgo.Record{Topic: "events", Value: []byte("large")}
+		producer.Produce(t.Context(), record, func(_ *kgo.Record, err error) {
 			<-resume
 			result = err
 		})

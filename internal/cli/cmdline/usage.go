@@ -103,7 +103,8 @@ func FlagError(cmd *cobra.Command, err error) error {
 				names = append(names, f.Name)
 			}
 		})
-		if near, ok := spelling.Nearest(unknown.GetSpecifiedName(), names); ok && unknown.GetSpecifiedShortnames() == "" {
+		near, ok := spelling.Nearest(unknown.GetSpecifiedName(), names)
+		if ok && unknown.GetSpecifiedShortnames() == "" {
 			return WithHint(AsUsage(err), "did you mean --%s?", near)
 		}
 	case errors.As(err, &invalid):

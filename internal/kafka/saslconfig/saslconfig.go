@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Settings holds the values of the sasl.* keys for inbound and outbound authentication. Each field is named after its key.
-// The struct contains secrets and must not be logged.
+// Settings holds the values of the sasl.* keys for inbound and outbound authentication. Each field is named after its
+// key. The struct contains secrets and must not be logged.
 type Settings struct {
 	EnabledMechanisms                         []string
 	InterBrokerMechanism, ControllerMechanism string

@@ -210,7 +210,8 @@ func (in *Instance) retry(ctx context.Context, logger *slog.Logger, attempt func
 			retry = 0
 		}
 		delay := backoff.Jitter(retryPolicy.Delay(retry)).Round(time.Millisecond)
-		logger.Warn("The application will retry from its last commit", "error", err, "failures", retry+1, "delay", delay)
+		logger.Warn("The application will retry from its last commit",
+			"error", err, "failures", retry+1, "delay", delay)
 		if pause.For(ctx, delay) != nil {
 			return nil
 		}
