@@ -200,6 +200,17 @@ func binary(operator string, left, right expression) expression {
 	}}
 }
 
+// search is like strings.Index, but first charges for the worst case, in which part is compared at every position.
+func (e *evaluation) search(s, part string) int {
+	const bytesPerUnit = 64
+	e.remaining -= max(len(s)-len(part), 0) * (len(part) / bytesPerUnit)
+	e.charge(nil, 0)
+	if e.err != nil {
+		return -1
+	}
+	return strings.Index(s, part)
+}
+
 // apply returns the result of a binary operator whose left operand does not decide the result alone.
 func (e *evaluation) apply(operator string, a, b any) any {
 	switch operator {
@@ -212,7 +223,7 @@ func (e *evaluation) apply(operator string, a, b any) any {
 	case "in":
 		return e.contains(b, a)
 	case "contains":
-		return a != nil && b != nil && strings.Contains(as[string](e, a), as[string](e, b))
+		return a != nil && b != nil && e.search(as[string](e, a), as[string](e, b)) >= 0
 	case "startsWith":
 		return a != nil && b != nil && strings.HasPrefix(as[string](e, a), as[string](e, b))
 	case "endsWith":

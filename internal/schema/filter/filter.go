@@ -115,7 +115,7 @@ func (e *evaluation) charge(value any, byteCost int) {
 	}
 	switch value := value.(type) {
 	case string:
-		e.remaining -= len(value) * byteCost
+		e.remaining -= (len(value) + 1) * byteCost // A regular expression does its work even on an empty string.
 	case []any:
 		for _, element := range value {
 			e.charge(element, byteCost)

@@ -33,7 +33,7 @@ var functions = map[string]function{
 	"upper":      ofValue(func(e *evaluation, v any) any { return strings.ToUpper(as[string](e, v)) }),
 	"hasPrefix":  ofStrings(2, strings.HasPrefix),
 	"hasSuffix":  ofStrings(2, strings.HasSuffix),
-	"indexOf":    ofStrings(2, strings.Index),
+	"indexOf":    {2, 2, indexOf},
 	"trimPrefix": ofStrings(1, strings.TrimPrefix),
 	"trimSuffix": ofStrings(1, strings.TrimSuffix),
 	"first":      elementAt(0),
@@ -108,6 +108,7 @@ func loop(reduce reducer, collection expression, predicate *expression) expressi
 				var result any
 				if predicate == nil {
 					result = e.element()
+					e.charge(nil, 0)
 				} else {
 					result = e.operand(*predicate, 1)
 				}
@@ -158,6 +159,10 @@ func ofStrings[T any](minArguments int, f func(a, b string) T) function {
 		arguments = append(arguments, " ")
 		return f(as[string](e, arguments[0]), as[string](e, arguments[1]))
 	}}
+}
+
+func indexOf(e *evaluation, arguments []any) any {
+	return e.search(as[string](e, arguments[0]), as[string](e, arguments[1]))
 }
 
 func abs(e *evaluation, value any) any {

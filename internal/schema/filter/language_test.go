@@ -138,6 +138,24 @@ func TestConcatenationIsLimited(t *testing.T) {
 	}
 }
 
+func TestWorkThatExceedsTheSizeOfItsOperandsIsCharged(t *testing.T) {
+	for text, size := range map[string]int{
+		`key contains key[:200000] + "x"`:              400_000,
+		`indexOf(key, key[:200000] + "x") > 0`:         400_000,
+		`all(key, all(key, "" matches "(?:a?){660}"))`: 200,
+		`none(key, sum(key) < 0)`:                      2000,
+	} {
+		f, err := Compile(text, "key")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = f.Matches(t.Context(), map[string]any{"key": strings.Repeat("b", size)}, 0)
+		if !errors.Is(err, ErrBudget) {
+			t.Errorf("%s: got %v, want ErrBudget", text, err)
+		}
+	}
+}
+
 func FuzzFilter(f *testing.F) {
 	f.Add(`any(value.items, .sku[:1] in ["A"] && .n % 2 == 0) ?: value.x?.y matches "a" | get(-1.5)`)
 	f.Fuzz(func(t *testing.T, text string) {
