@@ -276,8 +276,8 @@ func TestReadersIgnoreABrokerThatDoesNotKnowTheTopicYet(t *testing.T) {
 		f.write("abz")
 		var stale *moldautest.Injected
 		f.want("abz", f.Client(), map[string]func(){"a": func() {
-			f.Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER", Times: 1}, "Fetch")
-			stale = f.Inject(moldautest.Fault{Error: "UNKNOWN_TOPIC_OR_PARTITION", Times: 2}, "Metadata")
+			f.Brokers()[0].Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER", Times: 1}, "Fetch")
+			stale = f.Brokers()[0].Inject(moldautest.Fault{Error: "UNKNOWN_TOPIC_OR_PARTITION", Times: 2}, "Metadata")
 		}})
 		if stale.Hits() == 0 {
 			f.t.Error("the reader has not requested the metadata again")
