@@ -50,12 +50,12 @@ type Config struct {
 	// after ctx ends. It is meant for testing clients, and adds a small cost to every request.
 	Intercept func(ctx context.Context, r *ClientRequest) Interception
 
-	hooksHolder
+	hooksHolder //nolint:unused // Package nodehooks reaches it through a promoted method.
 }
 
 // hooksHolder hides the name of the embedded field, through which this module injects a file system and the HTTP
 // services.
-type hooksHolder = nodehooks.Holder
+type hooksHolder = nodehooks.Holder //nolint:unused // Config embeds it.
 
 // resolvedConfig is a Config with its defaults applied and its settings loaded.
 type resolvedConfig struct {

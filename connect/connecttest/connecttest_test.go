@@ -28,9 +28,10 @@ type queue struct {
 func (q *queue) Open(_ context.Context, task *connect.SourceTask) error {
 	stored, _ := task.Offset(nil)["next"].(int64)
 	q.next = max(int(stored), *q.acknowledged)
-	if q.bug == "ignores its offset" {
+	switch q.bug {
+	case "ignores its offset":
 		q.next = *q.acknowledged
-	} else if q.bug == "repeats its last record" {
+	case "repeats its last record":
 		q.next = max(q.next-1, 0)
 	}
 	return nil

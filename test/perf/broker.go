@@ -244,7 +244,7 @@ func (b *broker) awaitReady(ctx context.Context) error {
 		return err
 	}
 	defer client.Close()
-	err = b.retry(ctx, awaitTimeout, pollInterval, "readiness", func(ctx context.Context) error {
+	err = b.retry(ctx, pollInterval, "readiness", func(ctx context.Context) error {
 		return probe(ctx, kadm.NewClient(client), fmt.Sprint("probe-", time.Now().UnixNano()))
 	})
 	if err != nil {
@@ -253,12 +253,12 @@ func (b *broker) awaitReady(ctx context.Context) error {
 	return pause.For(ctx, settleDelay)
 }
 
-// retry calls try until it succeeds, the timeout expires or the node exits. The interval is constant, because it is the
-// resolution of several measurements.
+// retry calls try until it succeeds, awaitTimeout expires or the node exits. The interval is constant, because it is
+// the resolution of several measurements.
 func (b *broker) retry(
-	ctx context.Context, timeout, interval time.Duration, goal string, try func(context.Context) error,
+	ctx context.Context, interval time.Duration, goal string, try func(context.Context) error,
 ) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
 	for err := try(ctx); err != nil; err = try(ctx) {
 		select {

@@ -94,7 +94,7 @@ func (s *suite) measureGroupRestartOf(ctx context.Context, kind string, round in
 // awaitListening waits until the broker accepts connections. The members stay idle until then, because 500 reconnecting
 // members would take CPU time from the starting broker.
 func awaitListening(ctx context.Context, b *broker) error {
-	return b.retry(ctx, startTimeout, retryDelay, "a connection", func(ctx context.Context) error {
+	return b.retry(ctx, retryDelay, "a connection", func(ctx context.Context) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		_, err := loadgen.Dial(ctx, b.addr)

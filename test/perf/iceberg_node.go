@@ -115,7 +115,7 @@ func (n *tableNode) createTopics(ctx context.Context, partitions int32, hasTable
 	if err := errors.Join(err, created.Error()); err != nil {
 		return err
 	}
-	return n.retry(ctx, awaitTimeout, pollInterval, "the leaders", func(ctx context.Context) error {
+	return n.retry(ctx, pollInterval, "the leaders", func(ctx context.Context) error {
 		ends, err := n.admin.ListEndOffsets(ctx, topics...)
 		return errors.Join(err, ends.Error())
 	})

@@ -92,7 +92,7 @@ func createTopic(ctx context.Context, b *broker, topic string, partitions int32)
 	if _, err := admin.CreateTopic(ctx, partitions, 1, nil, topic); err != nil {
 		return fmt.Errorf("create topic %s: %w", topic, err)
 	}
-	return b.retry(ctx, awaitTimeout, pollInterval, "the leaders", func(ctx context.Context) error {
+	return b.retry(ctx, pollInterval, "the leaders", func(ctx context.Context) error {
 		offsets, err := admin.ListEndOffsets(ctx, topic)
 		return errors.Join(err, offsets.Error())
 	})
@@ -100,7 +100,7 @@ func createTopic(ctx context.Context, b *broker, topic string, partitions int32)
 
 // awaitFirstAck tries to produce one record until the broker acknowledges it.
 func awaitFirstAck(ctx context.Context, b *broker) error {
-	return b.retry(ctx, startTimeout, retryDelay, "an acknowledgement", func(ctx context.Context) error {
+	return b.retry(ctx, retryDelay, "an acknowledgement", func(ctx context.Context) error {
 		return tryProduce(ctx, b)
 	})
 }

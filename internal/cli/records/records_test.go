@@ -25,9 +25,6 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// testTimeout limits waits for the broker. It expires only if a test hangs.
-const testTimeout = 2 * time.Minute
-
 // output is a buffer that a test can read while a command writes to it.
 type output struct {
 	mu   sync.Mutex // mu guards text.

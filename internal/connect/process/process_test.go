@@ -193,7 +193,7 @@ func TestStoppingTaskFollowsTheLogLevel(t *testing.T) {
 	t.Parallel()
 	var level slog.LevelVar
 	runner := newTestRunner(func(o *Options) {
-		o.Logger = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: &level}))
+		o.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: &level}))
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	supervisor := &recorder{onOpen: func() {

@@ -29,7 +29,7 @@ type storedOffsets interface {
 }
 
 // withOffsets calls use with the offsets of a connector.
-func (l *Local) withOffsets(ctx context.Context, spec Spec, use func(*job, storedOffsets) error) (err error) {
+func (l *Local) withOffsets(spec Spec, use func(*job, storedOffsets) error) (err error) {
 	defer spec.redactError(&err)
 	j, err := l.newJob(spec, true)
 	if err != nil {
@@ -58,7 +58,7 @@ func (l *Local) withOffsets(ctx context.Context, spec Spec, use func(*job, store
 
 // Offsets implements Runner.
 func (l *Local) Offsets(ctx context.Context, spec Spec) (offsets []connect.Offset, _ error) {
-	err := l.withOffsets(ctx, spec, func(_ *job, stored storedOffsets) (err error) {
+	err := l.withOffsets(spec, func(_ *job, stored storedOffsets) (err error) {
 		offsets, err = stored.load(ctx)
 		return err
 	})
@@ -67,7 +67,7 @@ func (l *Local) Offsets(ctx context.Context, spec Spec) (offsets []connect.Offse
 
 // EditOffsets implements Runner.
 func (l *Local) EditOffsets(ctx context.Context, spec Spec, offsets []connect.Offset) error {
-	return l.withOffsets(ctx, spec, func(j *job, stored storedOffsets) (err error) {
+	return l.withOffsets(spec, func(j *job, stored storedOffsets) (err error) {
 		if offsets == nil {
 			if offsets, err = stored.resetList(ctx); err != nil {
 				return err
