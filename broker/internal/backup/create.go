@@ -24,7 +24,7 @@ const (
 	cleanUpTimeout = 3 * time.Second
 )
 
-// retryBackoff sets the delays between the attempts of a backup or a restore.
+// retryBackoff sets the delays between the attempts of a backup.
 var retryBackoff = backoff.Policy{Min: 250 * time.Millisecond, Max: 10 * time.Second}
 
 // create leads a backup. After a failure it removes the incomplete point, which would delay deletions.

@@ -14,8 +14,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/tiering"
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/human"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension"
@@ -24,6 +24,9 @@ import (
 
 // waitTimeout is the time after which a restore logs what it is waiting for.
 const waitTimeout = 15 * time.Second
+
+// restoreBackoff sets the delays between the attempts of a restore.
+var restoreBackoff = backoff.Policy{Min: 250 * time.Millisecond, Max: time.Second}
 
 // IsRestoring reports whether a restore is in progress, or the settings ask for one that has not begun.
 func IsRestoring(image *metadata.Image, settings *config.Broker) bool {
@@ -104,7 +107,7 @@ func (s *Service) Restore(ctx context.Context, setPhase func(string)) (*restorep
 		}
 		s.opts.Logger.Warn("The restore is not complete yet; it continues", "reason", err)
 		r.setPhase(err.Error())
-		if err := pause.For(ctx, min(retryBackoff.Delay(retry), time.Second)); err != nil {
+		if err := restoreBackoff.Wait(ctx, retry); err != nil {
 			return nil, err
 		}
 		retry++

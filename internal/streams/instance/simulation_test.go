@@ -359,6 +359,7 @@ func (s *simulation) stop() {
 		m.stop()
 	}
 	s.background.Wait()
+	time.Sleep(time.Second) // A closed client does not wait for its last dials and writes, which take virtual time.
 }
 
 func (m *machine) kill() {
@@ -394,7 +395,7 @@ func (m *machine) checkTrap(frame []byte) {
 
 var errKilled = errors.New("the process was killed")
 
-// waitFor blocks until a time that set has stored.
+// waitFor blocks until a time that set has stored, or until the instance has ended.
 func (m *machine) waitFor(until *time.Time) error {
 	m.mu.Lock()
 	remaining := time.Until(*until)
@@ -403,6 +404,7 @@ func (m *machine) waitFor(until *time.Time) error {
 		select {
 		case <-time.After(remaining):
 		case <-m.killed:
+		case <-m.done:
 		}
 	}
 	select {
