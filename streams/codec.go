@@ -68,10 +68,10 @@ func (a *adapter[T]) Decode(field task.Field, data []byte) (any, error) {
 
 // defaultCodec returns the codec that follows from the type T. The error says why there is none.
 func defaultCodec[T any]() (Codec[T], error) {
-	if codec := primitiveCodec[T](); codec != nil {
-		return codec, nil
-	}
 	t, message := reflect.TypeFor[T](), reflect.TypeFor[proto.Message]()
+	if p := newPrimitive(t); p != nil {
+		return primitiveCodec[T]{p}, nil
+	}
 	switch {
 	case t.Kind() == reflect.Pointer && t.Implements(message):
 		var zero T

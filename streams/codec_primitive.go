@@ -6,156 +6,127 @@ import (
 	"unsafe"
 )
 
-// primitiveCodec returns the codec of a string, a byte slice, a number or a boolean, or of a pointer to one. It returns
-// nil for other types. The encodings are those of Kafka's Serdes class.
-func primitiveCodec[T any]() Codec[T] {
-	t := reflect.TypeFor[T]()
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	if isBytes(t) {
-		return retype[T](bytesCodec{})
-	}
-	switch kind := t.Kind(); kind {
-	case reflect.String:
-		return retype[T](stringCodec{})
-	case reflect.Bool:
-		return retype[T](boolCodec{})
-	case reflect.Int8, reflect.Uint8:
-		return retype[T](numberCodec[uint8]{kind.String(), 1})
-	case reflect.Int16, reflect.Uint16:
-		return retype[T](numberCodec[uint16]{kind.String(), 2})
-	case reflect.Int32, reflect.Uint32, reflect.Float32:
-		return retype[T](numberCodec[uint32]{kind.String(), 4})
-	case reflect.Int64, reflect.Uint64, reflect.Float64:
-		return retype[T](numberCodec[uint64]{kind.String(), 8})
-	case reflect.Int:
-		return retype[T](numberCodec[int]{"int64", 8})
-	case reflect.Uint:
-		return retype[T](numberCodec[uint]{"uint64", 8})
-	default:
-		return nil
-	}
-}
-
-// retype returns a codec for T, which must have the same memory layout as U or as *U.
-func retype[T, U any](codec Codec[U]) Codec[T] {
-	if reflect.TypeFor[T]().Kind() == reflect.Pointer {
-		return retyped[T, *U]{pointerCodec[U]{codec}}
-	}
-	return retyped[T, U]{codec}
-}
-
-// reinterpret returns the memory of value as a To. The two types must have the same layout. Generic code has no other
-// way to convert a named type such as "type UserID string" without reflection or an allocation.
-func reinterpret[To, From any](value From) To { return *(*To)(unsafe.Pointer(&value)) }
-
-// retyped encodes a T with the codec of a type that has the same memory layout.
-type retyped[T, U any] struct{ Codec[U] }
-
-// Encode implements Codec.
-func (c retyped[T, U]) Encode(dst []byte, field Field, value T) ([]byte, error) {
-	return c.Codec.Encode(dst, field, reinterpret[U](value))
-}
-
-// Decode implements Codec.
-func (c retyped[T, U]) Decode(field Field, data []byte) (T, error) {
-	value, err := c.Codec.Decode(field, data)
-	return reinterpret[T](value), err
-}
-
-// pointerCodec encodes the target of a pointer. It never sees nil, because nil is null.
-type pointerCodec[T any] struct{ Codec[T] }
-
-// Encode implements Codec.
-func (c pointerCodec[T]) Encode(dst []byte, field Field, value *T) ([]byte, error) {
-	return c.Codec.Encode(dst, field, *value)
-}
-
-// Decode implements Codec.
-func (c pointerCodec[T]) Decode(field Field, data []byte) (*T, error) {
-	value, err := c.Codec.Decode(field, data)
-	return &value, err
-}
-
-type stringCodec struct{}
-
-// Format implements Codec.
-func (stringCodec) Format() string { return "string" }
-
-// Encode implements Codec.
-func (stringCodec) Encode(dst []byte, _ Field, value string) ([]byte, error) {
-	return append(dst, value...), nil
-}
-
-// Decode implements Codec.
-func (stringCodec) Decode(_ Field, data []byte) (string, error) { return string(data), nil }
-
-type bytesCodec struct{}
-
-// Format implements Codec.
-func (bytesCodec) Format() string { return "bytes" }
-
-// Encode implements Codec.
-func (bytesCodec) Encode(dst []byte, _ Field, value []byte) ([]byte, error) {
-	return append(dst, value...), nil
-}
-
-// Decode implements Codec. An empty value is not nil, because nil means null.
-func (bytesCodec) Decode(_ Field, data []byte) ([]byte, error) { return append([]byte{}, data...), nil }
-
-type boolCodec struct{}
-
-// Format implements Codec.
-func (boolCodec) Format() string { return "bool" }
-
-// Encode implements Codec.
-func (boolCodec) Encode(dst []byte, _ Field, value bool) ([]byte, error) {
-	if value {
-		return append(dst, 1), nil
-	}
-	return append(dst, 0), nil
-}
-
-// Decode implements Codec.
-func (boolCodec) Decode(_ Field, data []byte) (bool, error) {
-	if len(data) != 1 || data[0] > 1 {
-		return false, fmt.Errorf("the data is not a single byte with the value 0 or 1; %s", wrongTypeHint)
-	}
-	return data[0] == 1, nil
-}
-
 const wrongTypeHint = "use the type that the producer writes, or string if it writes text"
 
-// numberCodec encodes the bits of a number in big-endian order.
-type numberCodec[Bits uint8 | uint16 | uint32 | uint64 | int | uint] struct {
+// primitive encodes a string, a byte slice, a number or a boolean, or a pointer to one. The encodings are those of
+// Kafka's Serdes class.
+//
+// It works on the memory of a value, so that a named type such as "type UserID string" needs no allocation. It is not
+// generic, because the compiler would otherwise build every encoding for every type of every application.
+type primitive struct {
 	format string
-	// size is the length of the encoding in bytes.
-	size int
+	// base is the type of the value, or of its target if isPointer is true. A pointer is never nil, because nil is null.
+	base      reflect.Type
+	isPointer bool
+	kind      reflect.Kind
+	// memorySize and encodedSize are the sizes of a number in bytes. They differ for int on a 32-bit platform.
+	memorySize, encodedSize int
+}
+
+// newPrimitive returns the encoding of t, or nil if t is not primitive.
+func newPrimitive(t reflect.Type) *primitive {
+	isPointer := t.Kind() == reflect.Pointer
+	if isPointer {
+		t = t.Elem()
+	}
+	size := int(t.Size())
+	p := &primitive{t.Kind().String(), t, isPointer, t.Kind(), size, size}
+	switch zero := reflect.Zero(t); {
+	case isBytes(t):
+		p.format = "bytes"
+	case p.kind == reflect.Int, p.kind == reflect.Uint:
+		p.format += "64"
+		p.encodedSize = 8
+	case p.kind == reflect.String, p.kind == reflect.Bool, zero.CanInt(), zero.CanFloat():
+	case !zero.CanUint(), p.kind == reflect.Uintptr:
+		return nil
+	}
+	return p
 }
 
 // Format implements Codec.
-func (c numberCodec[Bits]) Format() string { return c.format }
+func (p *primitive) Format() string { return p.format }
 
-// Encode implements Codec.
-func (c numberCodec[Bits]) Encode(dst []byte, _ Field, value Bits) ([]byte, error) {
-	for shift := 8 * (c.size - 1); shift >= 0; shift -= 8 {
-		dst = append(dst, byte(uint64(value)>>shift))
+// encode appends the encoding of the variable at address to dst. Numbers are big-endian.
+func (p *primitive) encode(dst []byte, address unsafe.Pointer) []byte {
+	if p.isPointer {
+		address = *(*unsafe.Pointer)(address)
 	}
-	return dst, nil
+	var bits uint64
+	switch {
+	case p.kind == reflect.String:
+		return append(dst, *(*string)(address)...)
+	case p.kind == reflect.Slice:
+		return append(dst, *(*[]byte)(address)...)
+	case p.kind == reflect.Int:
+		bits = uint64(*(*int)(address))
+	case p.memorySize == 1:
+		bits = uint64(*(*uint8)(address))
+	case p.memorySize == 2:
+		bits = uint64(*(*uint16)(address))
+	case p.memorySize == 4:
+		bits = uint64(*(*uint32)(address))
+	default:
+		bits = *(*uint64)(address)
+	}
+	for shift := 8 * (p.encodedSize - 1); shift >= 0; shift -= 8 {
+		dst = append(dst, byte(bits>>shift))
+	}
+	return dst
 }
 
-// Decode implements Codec.
-func (c numberCodec[Bits]) Decode(_ Field, data []byte) (Bits, error) {
-	if len(data) != c.size {
-		return 0, fmt.Errorf("the data has %d bytes instead of %d; %s", len(data), c.size, wrongTypeHint)
+// decode stores the value that data encodes in the variable at address.
+func (p *primitive) decode(address unsafe.Pointer, data []byte) error {
+	if p.isPointer {
+		target := reflect.New(p.base).UnsafePointer()
+		*(*unsafe.Pointer)(address) = target
+		address = target
 	}
+	switch {
+	case p.kind == reflect.String:
+		*(*string)(address) = string(data)
+	case p.kind == reflect.Slice:
+		*(*[]byte)(address) = append([]byte{}, data...) // An empty value is not nil, because nil means null.
+	case p.kind == reflect.Bool && (len(data) != 1 || data[0] > 1):
+		return fmt.Errorf("the data is not a single byte with the value 0 or 1; %s", wrongTypeHint)
+	case len(data) != p.encodedSize:
+		return fmt.Errorf("the data has %d bytes instead of %d; %s", len(data), p.encodedSize, wrongTypeHint)
+	default:
+		return p.decodeNumber(address, data)
+	}
+	return nil
+}
+
+func (p *primitive) decodeNumber(address unsafe.Pointer, data []byte) error {
 	var bits uint64
 	for _, b := range data {
 		bits = bits<<8 | uint64(b)
 	}
-	if uint64(Bits(bits)) != bits {
-		return 0, fmt.Errorf("the number does not fit into %T on this platform; use a type with 64 bits", Bits(0))
+	switch {
+	case p.kind == reflect.Int && uint64(int(bits)) != bits, p.kind == reflect.Uint && uint64(uint(bits)) != bits:
+		return fmt.Errorf("the number does not fit into %v on this platform; use a type with 64 bits", p.kind)
+	case p.memorySize == 1:
+		*(*uint8)(address) = uint8(bits)
+	case p.memorySize == 2:
+		*(*uint16)(address) = uint16(bits)
+	case p.memorySize == 4:
+		*(*uint32)(address) = uint32(bits)
+	default:
+		*(*uint64)(address) = bits
 	}
-	return Bits(bits), nil
+	return nil
+}
+
+// primitiveCodec is the Codec of the type T for which newPrimitive has returned the encoding.
+type primitiveCodec[T any] struct{ *primitive }
+
+// Encode implements Codec.
+func (c primitiveCodec[T]) Encode(dst []byte, _ Field, value T) ([]byte, error) {
+	return c.encode(dst, unsafe.Pointer(&value)), nil
+}
+
+// Decode implements Codec.
+func (c primitiveCodec[T]) Decode(_ Field, data []byte) (value T, _ error) {
+	err := c.decode(unsafe.Pointer(&value), data)
+	return value, err
 }

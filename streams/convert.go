@@ -3,6 +3,7 @@ package streams
 import (
 	"reflect"
 	"time"
+	"unsafe"
 
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -32,7 +33,7 @@ func boxer[T any]() func(T) any {
 	switch t := reflect.TypeFor[T](); {
 	case isBytes(t):
 		return func(value T) any {
-			if reinterpret[[]byte](value) == nil {
+			if *(*[]byte)(unsafe.Pointer(&value)) == nil { // Generic code cannot convert a named slice type.
 				return nil
 			}
 			return value
