@@ -2,11 +2,8 @@ package arch
 
 import (
 	"go/ast"
-	"go/parser"
-	"go/token"
 	"maps"
 	"path"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -191,10 +188,7 @@ func fieldsRead(t *testing.T) map[string]bool {
 		if !strings.HasPrefix(name, "broker/") {
 			continue
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
+		file := moduleSyntax(t).files[name]
 		if slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool {
 			// Treat a package that imports group/common as if it imported the config package, because group/common
 			// gives access to the configuration.

@@ -3,8 +3,6 @@ package arch
 import (
 	"fmt"
 	"go/ast"
-	"go/parser"
-	"go/token"
 	"regexp"
 	"strings"
 	"testing"
@@ -130,17 +128,13 @@ func asMarkdown(text string) string {
 // ends with its paragraph, so notes for maintainers can follow in another paragraph.
 func differences(t *testing.T, file, marker string) []difference {
 	t.Helper()
-	source := readFile(t, file)
-	if !strings.Contains(source, "Differs") {
-		return nil // Most files have no marker, and parsing them all takes seconds.
-	}
-	parsed, err := parser.ParseFile(token.NewFileSet(), file, source, parser.ParseComments)
-	if err != nil {
-		t.Fatal(err)
-	}
+	parsed := moduleSyntax(t).files[file]
 	var found []difference
 	for _, group := range parsed.Comments {
 		for paragraph := range strings.SplitSeq(group.Text(), "\n\n") {
+			if !strings.Contains(paragraph, "Differs") {
+				continue // Joining the lines of every comment would take long.
+			}
 			for _, text := range strings.Split(strings.Join(strings.Fields(paragraph), " "), marker)[1:] {
 				found = append(found, difference{location: file + ":" + symbolAt(parsed, group), text: text})
 			}

@@ -2,9 +2,6 @@ package arch
 
 import (
 	"go/ast"
-	"go/parser"
-	"go/token"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,10 +63,7 @@ func TestFilesAreAccessedThroughVFS(t *testing.T) {
 // diskFunctions returns the standard library's file system functions, such as os.Open, that a source file uses.
 func diskFunctions(t *testing.T, file string) (found []string) {
 	t.Helper()
-	parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	parsed := moduleSyntax(t).files[file]
 	local := map[string]string{} // local maps each imported package's name in this file to its import path.
 	for _, spec := range parsed.Imports {
 		imported, err := strconv.Unquote(spec.Path.Value)

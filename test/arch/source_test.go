@@ -5,6 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -28,6 +30,40 @@ type pkg struct {
 	docs []string
 }
 
+// syntax holds the syntax trees of all Go files in the module. The tests share them, and must not modify them.
+type syntax struct {
+	positions *token.FileSet
+	// files is keyed by the path relative to the module's root.
+	files map[string]*ast.File
+}
+
+// parseModule parses each file only once, because that takes most of the time of these tests.
+var parseModule = sync.OnceValues(func() (syntax, error) {
+	s := syntax{token.NewFileSet(), map[string]*ast.File{}}
+	return s, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && path != root && isIgnoredDir(path):
+			return filepath.SkipDir
+		case d.IsDir() || !strings.HasSuffix(path, ".go"):
+			return nil
+		}
+		name := strings.TrimPrefix(filepath.ToSlash(path), root+"/")
+		s.files[name], err = parser.ParseFile(s.positions, path, nil, parser.ParseComments|parser.SkipObjectResolution)
+		return err
+	})
+})
+
+func moduleSyntax(t *testing.T) syntax {
+	t.Helper()
+	s, err := parseModule()
+	if err != nil || len(s.files) == 0 {
+		t.Fatalf("found %d Go files; error: %v", len(s.files), err)
+	}
+	return s
+}
+
 // sourceFiles is like goFiles, but leaves out test files.
 func sourceFiles(t *testing.T) []string {
 	t.Helper()
@@ -37,33 +73,7 @@ func sourceFiles(t *testing.T) []string {
 // goFiles returns the sorted paths of all Go files in the module, relative to its root.
 func goFiles(t *testing.T) []string {
 	t.Helper()
-	var files []string
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if d.IsDir() {
-			if path != root && isIgnoredDir(path) {
-				return filepath.SkipDir
-			}
-			return nil
-		}
-		if strings.HasSuffix(path, ".go") {
-			rel, err := filepath.Rel(root, path)
-			if err != nil {
-				return err
-			}
-			files = append(files, filepath.ToSlash(rel))
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(files) == 0 {
-		t.Fatal("no Go files found")
-	}
-	return files
+	return slices.Sorted(maps.Keys(moduleSyntax(t).files))
 }
 
 // isIgnoredDir reports whether a directory is hidden, holds test data or build output, or is another module.
@@ -76,24 +86,19 @@ func isIgnoredDir(dir string) bool {
 	return err == nil
 }
 
-// readPackages parses the imports and package comments of every Go file.
+// readPackages returns the imports and package comments of every package.
 func readPackages(t *testing.T) map[string]*pkg {
 	t.Helper()
 	packages := map[string]*pkg{}
 	for _, file := range goFiles(t) {
-		if err := addFile(packages, file); err != nil {
+		if err := addFile(packages, file, moduleSyntax(t).files[file]); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return packages
 }
 
-func addFile(packages map[string]*pkg, name string) error {
-	parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil,
-		parser.ImportsOnly|parser.ParseComments)
-	if err != nil {
-		return err
-	}
+func addFile(packages map[string]*pkg, name string, parsed *ast.File) error {
 	dir := path.Dir(name)
 	if packages[dir] == nil {
 		packages[dir] = &pkg{imports: map[string]string{}}

@@ -2,25 +2,18 @@ package arch
 
 import (
 	"go/ast"
-	"go/parser"
 	"go/token"
-	"path/filepath"
 	"testing"
 )
 
 // A reader takes "if n++; n > limit" for a condition, and misses that it changes n in both branches.
 func TestNoStatementHidesInTheHeadOfIfOrSwitch(t *testing.T) {
-	t.Parallel()
-	for _, name := range goFiles(t) {
-		positions := token.NewFileSet()
-		file, err := parser.ParseFile(positions, filepath.Join(root, name), nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
+	s := moduleSyntax(t)
+	for name, file := range s.files {
 		for node := range ast.Preorder(file) {
 			if init := initStatement(node); init != nil && !isIdiomaticInit(init) {
 				t.Errorf("%s:%d: move the statement before the semicolon to a line of its own",
-					name, positions.Position(init.Pos()).Line)
+					name, s.positions.Position(init.Pos()).Line)
 			}
 		}
 	}
