@@ -29,6 +29,9 @@ const (
 )
 
 // table is the Parquet form of a Connect schema. It is immutable.
+//
+// Package lake/datafile also splits rows into columns, but it reads the row model. One splitter for both models made
+// this connector three times slower, and saved no code.
 type table struct {
 	root   *column
 	schema *parquet.Schema
