@@ -47,7 +47,7 @@ test: ## run go vet and the quick tier of tests (needs only Go)
 	$(GO) vet -tags $(TAGS) ./...
 	$(GO) test ./...
 
-# The directories whose tests `make quick-NAME` runs.
+# The directories whose tests `make quick-NAME` runs. The tests of whole nodes and clusters are in `go test ./broker`.
 QUICK_storage  := broker/internal/storage broker/internal/logdirs broker/internal/scrub broker/offline
 QUICK_replica  := broker/internal/replica
 QUICK_kraft    := broker/internal/kraft broker/internal/metadata
@@ -55,6 +55,7 @@ QUICK_groups   := $(addprefix broker/internal/,coordinator group share txn)
 QUICK_network  := $(addprefix broker/internal/,api network peer quota)
 QUICK_security := broker/internal/security internal/security
 QUICK_tiering  := broker/internal/tiering broker/internal/backup internal/objstore
+QUICK_kafka    := internal/kafka
 QUICK_client   := internal/client
 QUICK_cli      := internal/cli
 QUICK_schema   := internal/schema internal/service/registry
@@ -79,7 +80,7 @@ test-full: ## run the full tier, which adds slow tests and more seeds (needs onl
 # Without GORACE, every command that a test script runs would sleep for a second when it exits. The examples call
 # synctest.Test as users do, so they must run on one CPU: see internal/base/bubble.
 race: ## run all tests, or those in PACKAGES, with the race detector; add MOLDAU_TESTS=full for the full tier (needs a C compiler)
-	GORACE=atexit_sleep_ms=0 $(RACETEST) -timeout 30m $(or $(PACKAGES),$$($(GO) list ./... | grep -v '/moldau/examples/'))
+	GORACE=atexit_sleep_ms=0 $(RACETEST) -timeout 30m $(or $(PACKAGES),$$($(GO) list ./... | grep -v '/moldau/examples'))
 	$(if $(PACKAGES),,$(RACETEST) -cpu 1 ./examples/...)
 
 e2e: build ## test the binary as a process, with short runs of the crash, hostile and soak tests (needs only Go)

@@ -2,9 +2,12 @@ package connect
 
 import (
 	"context"
+	"math"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client/fetch"
 )
 
 // Client reads and writes topics in the worker's cluster with the permissions of the connector's creator. A connector
@@ -19,7 +22,7 @@ type Client struct {
 
 // NewClient returns a Client, which the caller must close.
 func (t *Task) NewClient() (*Client, error) {
-	client, err := t.Cluster.NewPrivilegedClient(kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	client, err := t.Cluster.NewPrivilegedClient()
 	if err != nil {
 		return nil, err
 	}
@@ -38,31 +41,22 @@ func (c *Client) Produce(ctx context.Context, records ...*kgo.Record) error {
 	return c.client.ProduceSync(ctx, records...).FirstErr()
 }
 
-// Consume adds a partition to those that Poll reads, starting at the given offset. It needs Read on the topic.
-func (c *Client) Consume(ctx context.Context, from Position) error {
-	if err := c.authorize(ctx, kmsg.ACLOperationRead, from.Topic); err != nil {
+// Scan calls visit for each committed record that a topic has now, one partition after the other, and returns the first
+// error of visit. It needs Read on the topic. It waits for open transactions, and retries temporary errors until ctx
+// ends. It fails if the topic does not exist, or if it is deleted or truncated during the scan.
+func (c *Client) Scan(ctx context.Context, topic string, visit func(*kgo.Record) error) error {
+	if err := c.authorize(ctx, kmsg.ACLOperationRead, topic); err != nil {
 		return err
 	}
-	partitions := map[int32]kgo.Offset{from.Partition: kgo.NewOffset().At(from.Offset)}
-	c.client.AddConsumePartitions(map[string]map[int32]kgo.Offset{from.Topic: partitions})
-	return nil
-}
-
-// Poll waits for the next committed records of the consumed partitions, or until ctx ends. An error can discard
-// records, so the caller must then close the Client and continue with a new one.
-func (c *Client) Poll(ctx context.Context) (kgo.Fetches, error) {
-	fetches := c.client.PollFetches(ctx)
-	if err := fetches.Err(); err != nil {
-		return nil, err
+	t, err := fetch.Lookup(ctx, c.client, topic, fetch.Options{AwaitTransactions: true, Retries: math.MaxInt})
+	if err != nil {
+		return err
 	}
-	for _, fetch := range fetches {
-		for _, topic := range fetch.Topics {
-			if err := c.authorize(ctx, kmsg.ACLOperationRead, topic.Topic); err != nil {
-				return nil, err
-			}
-		}
+	ranges, err := t.Ranges(ctx)
+	if err != nil {
+		return err
 	}
-	return fetches, nil
+	return t.Read(ctx, ranges, visit)
 }
 
 // Close releases the connections, and ends the calls in progress.

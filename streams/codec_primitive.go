@@ -15,7 +15,7 @@ const wrongTypeHint = "use the type that the producer writes, or string if it wr
 // generic, because the compiler would otherwise build every encoding for every type of every application.
 type primitive struct {
 	format string
-	// base is the type of the value, or of its target if isPointer is true. A pointer is never nil, because nil is null.
+	// base is the type of the value, or of its target if isPointer is true.
 	base      reflect.Type
 	isPointer bool
 	kind      reflect.Kind
@@ -47,7 +47,8 @@ func newPrimitive(t reflect.Type) *primitive {
 // Format implements Codec.
 func (p *primitive) Format() string { return p.format }
 
-// encode appends the encoding of the variable at address to dst. Numbers are big-endian.
+// encode appends the encoding of the variable at address to dst. Numbers are big-endian. The variable is never a
+// nil pointer, because the caller writes null instead.
 func (p *primitive) encode(dst []byte, address unsafe.Pointer) []byte {
 	if p.isPointer {
 		address = *(*unsafe.Pointer)(address)

@@ -37,7 +37,7 @@ type Link struct {
 // Method selects the function that a call runs. The user of a Link defines the values below 254.
 type Method byte
 
-// Handler serves a call in its own goroutine. ctx ends when the caller has left or the link has closed.
+// Handler serves a call in its own goroutine. ctx ends when the caller cancels the call or the link closes.
 type Handler func(ctx context.Context, r *Request) ([]byte, error)
 
 // Request is a call that a Handler serves.
@@ -255,7 +255,7 @@ func (r *Request) Emit(tag byte, data []byte) error {
 	if err := r.link.send(r.ctx, frame{kind: frameItem, tag: tag, id: r.call.id, data: data}); err != nil {
 		return err
 	}
-	// Wait after sending, so that the handler's limits cover a large item until the caller has consumed it.
+	// Block after sending, so that a large item counts against the handler's memory limit until it is consumed.
 	r.unconsumed.Add(itemCost(data))
 	for r.unconsumed.Load() >= windowBytes {
 		select {

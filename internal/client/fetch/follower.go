@@ -142,7 +142,7 @@ func (f *Follower) poll(ctx context.Context, t *Topic, partitions []int32, apply
 		}
 	}
 	if !hasAdvanced && firstErr == nil && slices.ContainsFunc(results, Result.HasBatches) {
-		return kerr.CorruptMessage // A response always has one whole batch, and the next one would be the same.
+		return kerr.CorruptMessage // A response has at least one complete batch, so this batch is damaged.
 	}
 	return firstErr
 }

@@ -186,7 +186,7 @@ func (t *Topic) refresh(ctx context.Context) error {
 	}
 	switch found := described[0]; {
 	case errors.Is(found.Err, kerr.UnknownTopicOrPartition) && t.Leaders != nil && t.outdated < maxOutdated:
-		// This broker may not yet know a new topic. The second error makes the result transient.
+		// This broker may not yet know a new topic. Wrapping found.Err makes IsTransient report true.
 		t.outdated++
 		return fmt.Errorf("%w (%w)", ErrNoTopic, found.Err)
 	case errors.Is(found.Err, kerr.UnknownTopicOrPartition):

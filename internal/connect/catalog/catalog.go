@@ -93,7 +93,8 @@ func unknownClass(class string, known []string) error {
 		suggestion = "Did you mean " + byShortName[nearest] + "? "
 	}
 	return fmt.Errorf("this worker does not have the class %q. %s'moldau connectors plugins --all' lists its classes. "+
-		"If you need another one, run the connector on a Java worker, which can use the same Kafka cluster",
+		"If you have built this worker yourself, pass the connector's package to connectworker.Main. "+
+		"Otherwise, run the connector on a Java worker, which can use the same Kafka cluster",
 		class, suggestion)
 }
 

@@ -2,12 +2,14 @@ package integration
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -23,9 +25,6 @@ func TestClientOfAConnectorHasThePermissionsOfItsCreator(t *testing.T) {
 		}
 	}
 	record := func(topic, value string) *kgo.Record { return &kgo.Record{Topic: topic, Value: []byte(value)} }
-	start := func(topic string) connect.Position {
-		return connect.Position{TopicPartition: connect.TopicPartition{Topic: topic}}
-	}
 	source := newListSource()
 	f.start(source)
 	receive(t, source.opened)
@@ -33,21 +32,28 @@ func TestClientOfAConnectorHasThePermissionsOfItsCreator(t *testing.T) {
 	check("create the client", err, nil)
 	defer client.Close()
 
+	var values []string
+	scan := func(topic string) error {
+		values = nil
+		return client.Scan(ctx, topic, func(r *kgo.Record) error {
+			values = append(values, string(r.Value))
+			return nil
+		})
+	}
 	deny(kmsg.ACLOperationRead, "secret")
 	deny(kmsg.ACLOperationWrite, "secret")
 	check("write without the ACL", client.Produce(ctx, record("state", "a"), record("secret", "a")), connect.ErrDenied)
-	check("read without the ACL", client.Consume(ctx, start("secret")), connect.ErrDenied)
+	check("read without the ACL", scan("secret"), connect.ErrDenied)
+	check("read a missing topic", scan("missing"), fetch.ErrNoTopic)
+	check("read an empty topic", scan("state"), nil)
 
 	check("write", client.Produce(ctx, record("state", "b")), nil)
-	check("read", client.Consume(ctx, start("state")), nil)
-	fetches, err := client.Poll(ctx)
-	check("poll", err, nil)
-	if records := fetches.Records(); len(records) != 1 || string(records[0].Value) != "b" {
-		t.Errorf("got the records %v, want only b", records)
+	check("read", scan("state"), nil)
+	if !slices.Equal(values, []string{"b"}) {
+		t.Errorf("got the records %v, want only b", values)
 	}
 
 	deny(kmsg.ACLOperationRead, "state")
 	check("write again", client.Produce(ctx, record("state", "c")), nil)
-	_, err = client.Poll(ctx)
-	check("poll after the ACL was revoked", err, connect.ErrDenied)
+	check("read after the ACL was revoked", scan("state"), connect.ErrDenied)
 }
