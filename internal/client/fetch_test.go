@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/moldautest"
@@ -274,12 +275,19 @@ func TestReadersReportADeletedOrRecreatedTopic(t *testing.T) {
 func TestReadersIgnoreABrokerThatDoesNotKnowTheTopicYet(t *testing.T) {
 	forEachReader(t, 1, func(f *fixture) {
 		f.write("abz")
-		var stale *moldautest.Injected
-		f.want("abz", f.Client(), map[string]func(){"a": func() {
-			f.Brokers()[0].Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER", Times: 1}, "Fetch")
-			stale = f.Brokers()[0].Inject(moldautest.Fault{Error: "UNKNOWN_TOPIC_OR_PARTITION", Times: 2}, "Metadata")
+		var stale atomic.Int32 // stale is the number of Metadata responses that are still to lack the topic.
+		cl := f.editingClient(func(resp kmsg.Response) {
+			if metadata, ok := resp.(*kmsg.MetadataResponse); ok && len(metadata.Topics) > 0 && stale.Add(-1) >= 0 {
+				metadata.Topics[0] = kmsg.MetadataResponseTopic{
+					Topic: new("t"), ErrorCode: kerr.UnknownTopicOrPartition.Code,
+				}
+			}
+		})
+		f.want("abz", cl, map[string]func(){"a": func() {
+			f.Broker(1).Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER", Times: 1}, "Fetch")
+			stale.Store(2)
 		}})
-		if stale.Hits() == 0 {
+		if stale.Load() > 0 {
 			f.t.Error("the reader has not requested the metadata again")
 		}
 	})
@@ -397,6 +405,48 @@ func TestScanFailsAtADamagedBatch(t *testing.T) {
 	}
 }
 
+func TestFollowFailsAtAResponseWithoutAWholeBatch(t *testing.T) {
+	followWithoutRetries := func(ctx context.Context, cl *kgo.Client, visit func(*kgo.Record)) error {
+		topic, err := fetch.Lookup(ctx, cl, "t", fetch.Options{})
+		if err != nil {
+			return err
+		}
+		return new(fetch.Follower).Follow(ctx, topic, func(chunk fetch.Chunk) { visit(chunk.Records[0]) })
+	}
+	withFixture(t, 1, followWithoutRetries, func(f *fixture) {
+		f.write("abz")
+		var fetches atomic.Int32
+		got, err := f.read(f.editingClient(func(resp kmsg.Response) {
+			// Only one response is cut. Otherwise a follower that ignores it would spin and stop virtual time.
+			if fetched, ok := resp.(*kmsg.FetchResponse); ok && fetches.Add(1) == 2 {
+				p := &fetched.Topics[0].Partitions[0]
+				p.RecordBatches = p.RecordBatches[:100]
+			}
+		}), nil)
+		if got != "a" || !errors.Is(err, kerr.CorruptMessage) {
+			f.t.Errorf("got the keys %q and the error %v, want a and CORRUPT_MESSAGE", got, err)
+		}
+	})
+}
+
+// An earlier cursor would skip records if it took the data of the last one.
+func TestSendServesOnlyTheLastCursorOfAPartition(t *testing.T) {
+	withFixture(t, 1, nil, func(f *fixture) {
+		f.write("abz")
+		cl := f.Client()
+		topic := must.Get(fetch.Lookup(f.t.Context(), cl, "t", retryForever))
+		results := must.Get(fetch.Request{}.Send(f.t.Context(), cl.Broker(1),
+			topic.Cursor(0, fetch.Position{Offset: 0}, 1<<20), topic.Cursor(0, fetch.Position{Offset: 2}, 1<<20)))
+		if first := results[0]; first.HasBatches() || !fetch.IsTransient(first.Err) {
+			f.t.Errorf("the first cursor got the error %v, want a transient error and no data", first.Err)
+		}
+		chunk, err := new(fetch.Decoder).Decode(results[1], fetch.NoEnd)
+		if err != nil || len(chunk.Records) != 1 || string(chunk.Records[0].Key) != "z" {
+			f.t.Errorf("the last cursor got %d records and the error %v, want only z", len(chunk.Records), err)
+		}
+	})
+}
+
 func TestCatchUpContinuesAndNoticesALossAtTheSameOffset(t *testing.T) {
 	var follower fetch.Follower
 	resume := func(ctx context.Context, cl *kgo.Client, visit func(*kgo.Record)) error {
@@ -441,7 +491,7 @@ func TestFollowReadsNewPartitionsOnAllBrokers(t *testing.T) {
 	})
 }
 
-// editingClient returns a client whose Fetch and ListOffsets responses pass through edit.
+// editingClient returns a client whose Fetch, ListOffsets and Metadata responses pass through edit.
 func (f *fixture) editingClient(edit func(kmsg.Response)) *kgo.Client {
 	return f.Client(kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 		broker, err := f.DialContext(ctx, network, address)
@@ -472,7 +522,8 @@ func relay(from, to net.Conn, edit func(kmsg.Response)) error {
 	if err != nil {
 		return err
 	}
-	if key := kmsg.Key(binary.BigEndian.Uint16(request)); key == kmsg.Fetch || key == kmsg.ListOffsets {
+	switch key := kmsg.Key(binary.BigEndian.Uint16(request)); key {
+	case kmsg.Fetch, kmsg.ListOffsets, kmsg.Metadata:
 		const headerSize = 5 // The header has a correlation ID and no tagged fields.
 		resp := key.Response()
 		resp.SetVersion(int16(binary.BigEndian.Uint16(request[2:])))
