@@ -136,6 +136,7 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 		{`"string"`, huge, "f: the data ends unexpectedly"},
 		{`"string"`, "\x02\xff", "f: the value is not valid UTF-8"},
 		{`"int"`, huge, "f: the number is out of range"},
+		{`{"type":"int","logicalType":"date"}`, huge, "f: the number is out of range"},
 		{`"int"`, "\x00\x00", "trailing bytes"},
 		{`["null","int"]`, "\x04", "f: the data refers to a union branch"},
 		{`{"type":"array","items":"int"}`, huge + "\x02", "f[1]: the data ends unexpectedly"},
