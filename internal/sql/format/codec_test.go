@@ -88,6 +88,16 @@ func TestEncodedBytes(t *testing.T) {
 	}
 }
 
+func TestDelimiterCanBeNamed(t *testing.T) {
+	for name, want := range map[string]string{"TAB": "a\tb", "SPACE": "a b"} {
+		p := part(Delimited, "A", types.String, "B", types.String)
+		p.Format.Delimiter = name
+		if got := must.Get(must.Get(NewCodec(p, nil)).Encode(nil, []any{"a", "b"})); string(got) != want {
+			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
+	}
+}
+
 func TestSingleKeyIsUnwrapped(t *testing.T) {
 	for name, want := range map[string]string{JSON: `""`, Kafka: "", Avro: "\x00\x00\x00\x00\x01\x00"} {
 		p := part(name, "K", types.String)
@@ -128,6 +138,7 @@ func TestCoercions(t *testing.T) {
 		{Delimited, types.String, `"a`, rejected},
 		{Delimited, types.String, `a,`, rejected},
 		{Kafka, types.Integer, "\x00\x00\x01\x00", "256"},
+		{Kafka, types.Double, "\x3f\xf8\x00\x00\x00\x00\x00\x00", "1.5"},
 		{Kafka, types.Bigint, "\x00\x00\x01\x00", rejected},
 	} {
 		values, err := must.Get(NewCodec(part(c.format, "V", c.typ), nil)).Decode([]byte(c.data))

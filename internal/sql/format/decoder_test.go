@@ -61,6 +61,30 @@ func TestRecordWithWindowHeadersAndEventTime(t *testing.T) {
 	}
 }
 
+func TestRecordWithoutAValidEventTimeIsRejected(t *testing.T) {
+	source := sourceOf(part(JSON, "AT", types.Bigint))
+	source.TimestampColumn = "AT"
+	decoder := must.Get(NewDecoder(source, nil, nil))
+	for _, value := range []string{`{}`, `{"at":-1}`} {
+		if got := observe(decoder, &kgo.Record{Value: []byte(value)}); !strings.Contains(got, "NULL or before 1970") {
+			t.Errorf("%s: got %s", value, got)
+		}
+	}
+}
+
+func TestHeadersColumnHasAllHeadersInOrderAndMasked(t *testing.T) {
+	header := types.Struct(fields("KEY", types.String, "VALUE", types.Bytes)...)
+	source := sourceOf(part(JSON, "N", types.Integer, "H", types.Array(header)))
+	source.Columns[1].Role = catalog.Header
+	decoder := must.Get(NewDecoder(source, nil, serde.Mask{"headers": {{"token"}}}))
+	got := observe(decoder, &kgo.Record{Value: []byte(`{"n":1}`), Headers: []kgo.RecordHeader{
+		{Key: "a", Value: []byte{1}}, {Key: "token", Value: []byte{2}}, {Key: "a"},
+	}})
+	if want := "[1 [[a [1]] [token [42 42 42]] [a <nil>]]] 0 0"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 // FuzzMask writes two records that differ only in masked fields, and checks that no declaration can tell them apart.
 func FuzzMask(f *testing.F) {
 	card := types.Struct(fields("NUMBER", types.String, "PIN", types.Bigint)...)
@@ -113,6 +137,7 @@ func TestMaskFollowsTheWritersSchema(t *testing.T) {
 		{Avro, `{"name":"a","type":["int",` + inner + `]}`, `{"pin":1}`, "a.pin", "[y [<nil> [<nil>]]]"},
 		{Avro, `{"name":"a","type":{"type":"array","items":` + inner + `}}`, `[{"pin":1}]`, "a.pin", "[y [[<nil>]]]"},
 		{Avro, `{"name":"a","type":"string"}`, `"{\"pin\":1}"`, "**.pin", "[y ***]"},
+		{Avro, `{"name":"a","type":"bytes"}`, `"{\"pin\":1}"`, "**.pin", "[y <nil>]"},
 		{Protobuf, `string a = 2 [json_name="pin"];`, `"x"`, "pin", "[y ***]"},
 		{Protobuf, `oneof choice { string a = 2; }`, `"x"`, "a", "[[***] y]"},
 		{Protobuf, `map<string,int32> a = 2;`, `{"n":1,"pin":2}`, "a.pin", "[y [{n 1} {pin <nil>}]]"},

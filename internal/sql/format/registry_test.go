@@ -107,3 +107,22 @@ func TestSchemaIDSelectsTheSchema(t *testing.T) {
 		t.Errorf("got %v, want an error about the extra column", err)
 	}
 }
+
+func TestRowThatDoesNotFitTheSchemaIsRejected(t *testing.T) {
+	r := new(faultyRegistry)
+	r.addOrder()
+	for _, c := range []struct {
+		columns []types.Field
+		row     []any
+		want    string
+	}{
+		{fields("id", types.Bigint), []any{int64(1 << 31)}, "range"},
+		{fields("id", types.String), []any{"7"}, "cannot be written as"},
+	} {
+		p := Part{Topic: "t", Format: catalog.Format{Name: Avro, SchemaID: 1}, Columns: c.columns}
+		data, err := must.Get(NewCodec(p, NewRegistry(t.Context(), r.send))).Encode(nil, c.row)
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%v: got %q and %v, want an error with %q", c.row, data, err, c.want)
+		}
+	}
+}
