@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema/serde"
@@ -21,7 +23,7 @@ func TestStatementsNeedPermissions(t *testing.T) {
 		for rule, statements := range map[string][]string{
 			"READ orders": {
 				createTotals, "SELECT * FROM orders", "SELECT (SELECT MAX(n) FROM orders)", "PRINT orders",
-				"SELECT * FROM orders EMIT CHANGES",
+				"SELECT * FROM orders EMIT CHANGES", "EXPLAIN SELECT * FROM orders",
 			},
 			"WRITE orders":    {"INSERT INTO orders (n) VALUES (1)"},
 			"DELETE orders":   {"DROP STREAM orders DELETE TOPIC"},
@@ -39,6 +41,10 @@ func TestStatementsNeedPermissions(t *testing.T) {
 		f.deny("alice WRITE orders")
 		f.check(fmt.Sprint(a.engine.Insert(t.Context(), a.request.User, "orders", nil)), "denied: *")
 		a.want("SHOW TOPICS", "orders 2 1")
+		const declare = "CREATE STREAM %s (n INT) WITH (KAFKA_TOPIC='orders', FORMAT='JSON')"
+		a.exec(fmt.Sprintf(declare, "readable"))
+		f.deny("alice WRITE orders", "alice READ orders")
+		a.want(fmt.Sprintf(declare, "unusable"), "permission denied: *READ orders")
 		for _, statement := range []string{
 			"PRINT '%s'", "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='%s', FORMAT='JSON')",
 			"CREATE STREAM s WITH (KAFKA_TOPIC='%s') AS SELECT * FROM orders",
@@ -63,7 +69,7 @@ func TestOthersCannotChangeOrDiscoverDefinitions(t *testing.T) {
 		f.deny("bob DESCRIBE orders")
 		for _, statement := range []string{
 			"SHOW STREAMS", "SHOW TOPICS", "SHOW QUERIES EXTENDED", "DESCRIBE totals EXTENDED", "EXPLAIN " + id,
-			"SELECT * FROM orderz", "PRINT orderz", "SELECT relname FROM pg_catalog.pg_class",
+			"SELECT * FROM orderz", "PRINT orderz", "SELECT relname FROM pg_catalog.pg_class", "DESCRIBE STREAMS",
 		} {
 			if text := bob.send(statement).text(); strings.Contains(strings.ToLower(text), "orders") {
 				t.Errorf("%s reveals the stream: %s", statement, text)
@@ -71,6 +77,23 @@ func TestOthersCannotChangeOrDiscoverDefinitions(t *testing.T) {
 		}
 		bob.want("CREATE STREAM orders (n INT) WITH (KAFKA_TOPIC='TOTALS', FORMAT='JSON')", "conflict: *is taken*")
 		a.as("admin").exec("DROP TABLE totals")
+	})
+}
+
+func TestHiddenQueryProtectsItsInputWithoutBeingNamed(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		const copied = "CREATE OR REPLACE STREAM copy AS SELECT id, %s FROM orders"
+		a.exec(createOrders, fmt.Sprintf(copied, "n"))
+		id := a.as("bob").exec("CREATE STREAM secret AS SELECT * FROM copy").QueryID
+		f.deny("alice DESCRIBE SECRET")
+		a.want("DROP STREAM copy", "conflict: *used by queries of other users*")
+		for _, column := range []string{"item", "CAST(n AS STRING) AS n"} {
+			a.want(fmt.Sprintf(copied, column), "invalid statement: *column N would change for queries of other users*")
+		}
+		if text := a.exec("DESCRIBE copy EXTENDED").text(); strings.Contains(text, id) {
+			t.Errorf("DESCRIBE reveals the query: %s", text)
+		}
 	})
 }
 
@@ -114,6 +137,17 @@ func TestMasksApplyOnEveryPath(t *testing.T) {
 			}
 		}
 		a.want("SELECT item FROM of_bob WHERE id = '42'", "secret")
+	})
+}
+
+func TestTopicListCountsOnlyGroupsThatTheUserMayDescribe(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		f.CreateTopic("t", 1)
+		f.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"))
+		a := f.start("a")
+		a.awaitRows("SHOW TOPICS EXTENDED", "t 1 1 1 1")
+		f.deny("alice DESCRIBE g")
+		a.want("SHOW TOPICS EXTENDED", "t 1 1 0 0")
 	})
 }
 

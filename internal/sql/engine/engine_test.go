@@ -173,18 +173,24 @@ func TestWriterRecognizesItsCommitAfterBeingFenced(t *testing.T) {
 	})
 }
 
+// createTypedTopic creates the topic "typed", and adds its Avro schema with the ID 1 and the field n to the responses.
+func (f *fixture) createTypedTopic() {
+	const schema = `{"id":1,"version":1,"schema":"{\"type\":\"record\",\"name\":\"R\",` +
+		`\"fields\":[{\"name\":\"n\",\"type\":\"int\"}]}"}`
+	f.responses["GET /subjects/typed-value/versions/latest"] = schema
+	f.responses["GET /subjects/typed-value/versions/-1"] = schema
+	f.responses["GET /schemas/ids/1"] = schema
+	f.CreateTopic("typed", 1)
+}
+
 func TestStatements(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
-		const schema = `{"id":1,"version":1,"schema":"{\"type\":\"record\",\"name\":\"R\",` +
-			`\"fields\":[{\"name\":\"n\",\"type\":\"int\"}]}"}`
 		f.responses = map[string]string{
-			"GET /subjects/typed-value/versions/latest": schema, "GET /schemas/ids/1": schema,
-			"GET /subjects/typed-value/versions/-1": schema,
-
 			"GET /connectors":  `{"C":{"status":{"type":"sink","tasks":[{"id":0,"state":"FAILED","trace":"why"}]}}}`,
 			"POST /connectors": `{}`, "GET /connector-plugins": `[{"class":"P","type":"sink","version":"1"}]`,
+			"GET /connectors/C": `{}`,
 		}
-		f.CreateTopic("typed", 1)
+		f.createTypedTopic()
 		f.write("typed", "k", "\x00\x00\x00\x00\x01\x0e")
 		a := f.start("a")
 		a.request.Variables = a.exec("DEFINE source = 'orders'").Session.Variables
@@ -212,6 +218,14 @@ func TestStatements(t *testing.T) {
 			{"SHOW STREAMS", "COPY COPY KAFKA JSON false|ORDERS orders KAFKA JSON false"},
 			{"CREATE STREAM twin (n INT) WITH (KAFKA_TOPIC='orders', FORMAT='JSON')", "Stream created"},
 			{"DROP STREAM twin DELETE TOPIC", "conflict: *also uses topic orders*"},
+			{"CREATE STREAM checked WITH (DEAD_LETTER_TOPIC='bad') AS SELECT * FROM orders", "Created query *"},
+			{"CREATE STREAM letters (n INT) WITH (KAFKA_TOPIC='bad', FORMAT='JSON')", "Stream created"},
+			{"DROP STREAM letters DELETE TOPIC", "conflict: *also uses topic bad*"},
+			{"DESCRIBE copy EXTENDED", "*Query: *CSAS_COPY_*Query: *MORE*"},
+			{"DESCRIBE orders EXTENDED", "*Read by: *CSAS_CHECKED_*, CSAS_COPY_*, MORE*"},
+			{"ASSERT TOPIC missing", "invalid statement: *missing does not exist"},
+			{"ASSERT NOT EXISTS TOPIC missing", "Topic missing does not exist"},
+			{"CREATE SINK CONNECTOR IF NOT EXISTS c WITH ('tasks.max'=1)", "Connector C already exists"},
 			{"SET 'ksql.streams.auto.offset.reset' = 'first'", "invalid statement: *'earliest' or 'latest'"},
 			{"DESCRIBE FUNCTION ucase", "UCASE(*) STRING|Description*"},
 			{"ASSERT TOPIC orders WITH (PARTITIONS=2)", "Topic orders exists"},
@@ -229,6 +243,90 @@ func TestStatements(t *testing.T) {
 		}
 		a.request.IsReadOnly = true
 		a.want("TERMINATE ALL", "read-only access: *")
+	})
+}
+
+func TestSessionHasOneValueForAllSpellingsOfAProperty(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		a := f.start("a").with("ksql.streams.auto.offset.reset", "latest").with("auto.offset.reset", "earliest")
+		a.want("SHOW PROPERTIES", "auto.offset.reset earliest SESSION|commit.interval.ms 100 SERVER|*")
+		a.request.Properties = a.exec("UNSET 'ksql.streams.auto.offset.reset'").Session.Properties
+		a.want("SHOW PROPERTIES", "auto.offset.reset  SERVER|*")
+		f.check(fmt.Sprint(a.exec("SET 'auto.ofset.reset' = 'earliest'").warnings), "*no effect*auto.offset.reset*")
+	})
+}
+
+func TestPrepareDescribesAStatementWithoutRunningIt(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec(createOrders)
+		for statement, want := range map[string]string{
+			"SELECT item FROM orders WHERE n = $1": "ITEM STRING [INTEGER]",
+			"SELECT n FROM orders EMIT CHANGES":    "N INTEGER []",
+			"SHOW TYPES":                           "* STRING * STRING []",
+			"DROP STREAM orders DELETE TOPIC":      "[]",
+		} {
+			a.request.Statement = statement
+			header, err := a.engine.Prepare(t.Context(), a.request)
+			must.OK(t, err)
+			var columns string
+			for _, c := range header.Columns {
+				columns += fmt.Sprint(c.Name, " ", c.Type, " ")
+			}
+			f.check(fmt.Sprint(columns, header.Parameters), want)
+		}
+		a.want("SHOW STREAMS", "ORDERS *")
+	})
+}
+
+func TestLookupScansTheTopicWhileTheStateIsUnavailable(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		a := f.start("a")
+		id := a.exec(createOrders, createTotals).QueryID
+		f.order("tea", 2)
+		f.order("jam", 1)
+		a.awaitRows(selectTotals, "jam 1|tea 2")
+		a.engine.jobs.runner.Load().Stop(a.state().Queries[id].Current.Group)
+		const lookup = "SELECT * FROM totals WHERE item IN ('tea', 'jam') ORDER BY item"
+		a.want(lookup, "jam 1|tea 2")
+		a.with(tableScanProperty, "false").want(lookup, "*state of table TOTALS is unavailable*")
+	})
+}
+
+func TestQueriesSkipNoRowsWhileTheRegistryIsUnavailable(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		f.responses = map[string]string{"GET /schemas/ids/2": "This response is not JSON."}
+		f.createTypedTopic()
+		f.write("typed", "k", "\x00\x00\x00\x00\x02\x0e")
+		a := f.start("a").with(offsetResetProperty, "earliest")
+		a.want("SELECT n FROM typed", "temporarily unavailable: *")
+		a.want("SELECT n FROM typed EMIT CHANGES", "temporarily unavailable: *run the query again*")
+	})
+}
+
+func TestDropDeletesTheSubjectsOnlyWithTheTopic(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		// The malformed response causes a warning, which shows that the request was sent.
+		f.responses = map[string]string{"DELETE /subjects/typed-value": "This response is not JSON."}
+		f.createTypedTopic()
+		const create = "CREATE STREAM typed WITH (KAFKA_TOPIC='typed', VALUE_FORMAT='AVRO')"
+		a := f.start("a")
+		f.check(fmt.Sprint(a.exec(create, "DROP STREAM typed").warnings), "[]")
+		f.check(fmt.Sprint(a.exec(create, "DROP STREAM typed DELETE TOPIC").warnings), "[Subject typed-value *]")
+	})
+}
+
+func TestDefinitionsDoNotGoBackWhenTheirTopicLosesRecords(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec("CREATE TYPE kept AS INT")
+		f.Restart()
+		a.exec("CREATE TYPE lost AS INT")
+		f.PowerFailure()
+		f.Start()
+		a.want("SHOW TYPES", "*has lost records*restart the node*")
+		a.stop()
+		f.start("a").want("SHOW TYPES", "KEPT INTEGER")
 	})
 }
 

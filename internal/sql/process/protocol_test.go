@@ -1,9 +1,15 @@
 package process
 
 import (
+	"context"
 	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/types"
@@ -16,6 +22,29 @@ func TestLargeRequestExceedsALimit(t *testing.T) {
 	if !errors.Is(err, types.ErrLimit) {
 		t.Errorf("got %v, want ErrLimit", err)
 	}
+}
+
+func TestCachedPermissionExpiresEvenIfItIsInUse(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var isRevoked atomic.Bool
+		childConn, nodeConn := net.Pipe()
+		child := subprocess.NewLink(childConn, kind().Errors, nil)
+		node := subprocess.NewLink(nodeConn, kind().Errors, func(context.Context, *subprocess.Request) ([]byte, error) {
+			if isRevoked.Load() {
+				return nil, types.ErrDenied.Errorf("revoked")
+			}
+			return []byte("{}"), nil
+		})
+		go child.Run()
+		go node.Run()
+		defer child.Close()
+
+		host := newRemoteHost(child, runArgs{})
+		authorize := func() error { return host.Authorize(t.Context(), api.User{}, api.Permission{}) }
+		must.OK(t, authorize())
+		isRevoked.Store(true)
+		must.Within(t, 2*time.Second, "the denial", func() bool { return errors.Is(authorize(), types.ErrDenied) })
+	})
 }
 
 func FuzzDecodeRows(f *testing.F) {

@@ -58,6 +58,15 @@ func (scriptedEngine) Execute(ctx context.Context, r api.Request, out api.Output
 				Command: api.Command{Verb: "SHOW", Object: "QUERIES"},
 				Queries: []api.Query{{ID: "q", Kind: api.Push}},
 			}, nil
+		case "table":
+			return &api.Result{Table: &api.Table{
+				Columns: []string{"ID", "Lag"}, IsInteger: map[string]bool{"Lag": true},
+				Rows: [][]string{{"1", "5"}, {"2", ""}},
+			}}, nil
+		case "unavailable":
+			err = types.ErrUnavailable.Errorf("Try again.")
+		case "crash":
+			err = types.ErrInternal.Errorf("A bug.")
 		case "connectors":
 			return &api.Result{Command: api.Command{Verb: "SHOW", Object: "CONNECTORS"}, Connect: []byte(`{"c": {
 				"info": {"config": {"connector.class": "File"}},
@@ -136,6 +145,12 @@ func TestPushQueryIsListedWithoutCounters(t *testing.T) {
 	got := send(newHandler(), "POST", "/ksql", "", `{"ksql": "queries;"}`)
 	if !strings.Contains(got, `"queryType":"PUSH"`) || strings.Contains(got, `"processed"`) {
 		t.Errorf("got %s, want a push query without counters", got)
+	}
+}
+
+func TestInfoReportsAnUnhealthyEngine(t *testing.T) {
+	if got := send(newHandler(), "GET", "/info", "", ""); !strings.Contains(got, `"serverStatus":"ERROR"`) {
+		t.Errorf("got %s", got)
 	}
 }
 
