@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/client/fetch"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 // TopicSpec describes a topic to create. A number of partitions or replicas of -1 selects the broker's default.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/client/fetch"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 // probeAfter is how long a consumer with end offsets waits for records before it checks whether any are left. The check

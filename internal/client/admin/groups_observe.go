@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client"
-	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/client/lag"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/client"
-	"moldau.dev/moldau/internal/client/fetch"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 // offsetStore reads and writes the offsets of a source connector in Kafka Connect's format. The key of a record is

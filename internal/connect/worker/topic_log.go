@@ -12,7 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/client"
-	"moldau.dev/moldau/internal/client/fetch"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 // metadataMinAge lets a client find a new partition leader quickly. franz-go's default is 5 seconds.

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/internal/base/backoff"
-	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 

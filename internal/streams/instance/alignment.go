@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/client/fetch"
+	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/streams/task"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/client"
-	"moldau.dev/moldau/internal/client/fetch"
+	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
 )

@@ -12,7 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/client"
-	"moldau.dev/moldau/internal/client/fetch"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 // ErrActive indicates that the group of an application has members.

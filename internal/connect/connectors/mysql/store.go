@@ -19,8 +19,8 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/client"
-	"moldau.dev/moldau/internal/client/fetch"
 	"moldau.dev/moldau/internal/client/properties"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 // historyStore holds the encoded records of a schema history.
