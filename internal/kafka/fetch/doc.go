@@ -13,5 +13,7 @@
 // No layer hides a loss of records that were already read. A log that was truncated causes a [TruncatedError], and a
 // deleted or recreated topic causes [ErrNoTopic] or [ErrRecreated]. The caller decides whether to start over.
 //
+// The conformance test needs a cluster, so it is in internal/client.
+//
 // In Apache Kafka: Fetcher, CompletedFetch and KafkaBasedLog.
 package fetch

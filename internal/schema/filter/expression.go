@@ -72,6 +72,7 @@ func chain(previous func(*evaluation) any, get accessor, isOptional bool) expres
 	link := func(e *evaluation) any {
 		value := previous(e)
 		if value == (skipped{}) || isOptional && value == nil {
+			e.charge(nil, 0)
 			return skipped{}
 		}
 		return get(e, value)
@@ -200,15 +201,23 @@ func binary(operator string, left, right expression) expression {
 	}}
 }
 
-// search is like strings.Index, but first charges for the worst case, in which part is compared at every position.
+// search is like strings.Index. A search for a long part can take quadratic time, so it looks for the start of part,
+// and charges for each place at which the rest does not follow.
 func (e *evaluation) search(s, part string) int {
-	const bytesPerUnit = 64
-	e.remaining -= max(len(s)-len(part), 0) * (len(part) / bytesPerUnit)
-	e.charge(nil, 0)
-	if e.err != nil {
-		return -1
+	const startSize, bytesPerUnit = 32, 32
+	for at := 0; e.err == nil; at++ {
+		i := strings.Index(s[at:], part[:min(len(part), startSize)])
+		if i < 0 {
+			break
+		}
+		at += i
+		if strings.HasPrefix(s[at:], part) {
+			return at
+		}
+		e.remaining -= len(part) / bytesPerUnit
+		e.charge(nil, 0)
 	}
-	return strings.Index(s, part)
+	return -1
 }
 
 // apply returns the result of a binary operator whose left operand does not decide the result alone.

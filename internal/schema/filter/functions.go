@@ -13,6 +13,10 @@ import (
 // argumentCost is the cost of each byte of a function's argument.
 const argumentCost = 2
 
+// slowFloatCost is the cost of parsing a number that has an exponent or more than maxShortFloat bytes. Such a number
+// can need arithmetic with hundreds of digits.
+const slowFloatCost, maxShortFloat = 15_000, 32
+
 // function is a function whose arguments are evaluated before the call. Its running time and the size of its result
 // must be bounded by the size of its arguments.
 type function struct {
@@ -100,17 +104,20 @@ func call(f function, arguments []expression) expression {
 func loop(reduce reducer, collection expression, predicate *expression) expression {
 	return expression{eval: func(e *evaluation) any {
 		elements := e.operand(collection, argumentCost)
+		_, isString := elements.(string)
 		outer, outerIndex := e.collection, e.index
 		defer func() { e.collection, e.index = outer, outerIndex }()
 		return reduce(e, func(yield func(any) bool) {
 			for i := range e.length(elements) {
 				e.collection, e.index = elements, i
 				var result any
-				if predicate == nil {
-					result = e.element()
-					e.charge(nil, 0)
-				} else {
+				if predicate != nil {
 					result = e.operand(*predicate, 1)
+				} else {
+					result = e.element()
+				}
+				if isString {
+					e.charge(nil, 0) // The charge for a string has no step for each byte.
 				}
 				if e.err != nil || !yield(result) {
 					return
@@ -183,6 +190,9 @@ func toInt(e *evaluation, value any) any {
 
 func toFloat(e *evaluation, value any) any {
 	if s, ok := value.(string); ok {
+		if len(s) > maxShortFloat || strings.ContainsAny(s, "eE") {
+			e.remaining -= slowFloatCost
+		}
 		if f, err := strconv.ParseFloat(s, 64); err == nil {
 			return f
 		}

@@ -2,6 +2,7 @@ package filter
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -144,6 +145,9 @@ func TestWorkThatExceedsTheSizeOfItsOperandsIsCharged(t *testing.T) {
 		`indexOf(key, key[:200000] + "x") > 0`:         400_000,
 		`all(key, all(key, "" matches "(?:a?){660}"))`: 200,
 		`none(key, sum(key) < 0)`:                      2000,
+
+		`all(key, all(key, float("5e-324") > 0))`:                              100,
+		`all(key, all(key, (nil)?.a` + strings.Repeat(".a", 100) + ` == nil))`: 100,
 	} {
 		f, err := Compile(text, "key")
 		if err != nil {
@@ -152,6 +156,25 @@ func TestWorkThatExceedsTheSizeOfItsOperandsIsCharged(t *testing.T) {
 		_, err = f.Matches(t.Context(), map[string]any{"key": strings.Repeat("b", size)}, 0)
 		if !errors.Is(err, ErrBudget) {
 			t.Errorf("%s: got %v, want ErrBudget", text, err)
+		}
+	}
+}
+
+func TestOnePassOverALargeRecordIsWithinTheBudget(t *testing.T) {
+	part := strings.Repeat("b", 16_000)
+	large := map[string]any{
+		"numbers": slices.Repeat([]any{1}, 300_000), "digits": slices.Repeat([]any{"1.5"}, 30_000),
+		"text": strings.Repeat("a", 300_000) + part, "part": part,
+	}
+	for _, text := range []string{
+		`sum(value.numbers) > 0`, `all(value.digits, float(#) > 1)`, `indexOf(value.text, value.part) == 300000`,
+	} {
+		f, err := Compile(text, "value")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if isTrue, err := f.Matches(t.Context(), map[string]any{"value": large}, 0); !isTrue {
+			t.Errorf("%s: got false and %v", text, err)
 		}
 	}
 }

@@ -44,7 +44,9 @@ func parseRFC3164(text string) *message {
 	m.ComputeFromPriority(uint8(priority))
 	m.Timestamp = &timestamp
 	rest = skipSpaces(rest)
-	if hostname, after := cutWord(rest, ":"); len(hostname) <= maxHostname && strings.HasPrefix(after, " ") {
+	hostname, after := cutWord(rest, ":")
+	isTag := strings.Index(hostname, "[") > 0
+	if !isTag && len(hostname) <= maxHostname && strings.HasPrefix(after, " ") {
 		m.Hostname = optionalField(hostname)
 		if len(after) > 1 {
 			rest = skipSpaces(after[1:])

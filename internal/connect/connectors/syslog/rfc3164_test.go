@@ -43,6 +43,7 @@ func TestRFC3164Fields(t *testing.T) {
 		"db su[12]: failed":      "db|su|12|failed",
 		"  db  su: failed":       "db|su||failed",
 		"su[12]: no hostname":    "|su|12|no hostname",
+		"su[12] no hostname":     "|su|12|su[12] no hostname",
 		"db no tag: here":        "db|||no tag: here",
 		"- -[-]: placeholders":   "|||placeholders",
 		"word":                   "|||word",
