@@ -1,0 +1,123 @@
+package mongodb
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/connect/connecttest"
+	"moldau.dev/moldau/internal/base/must"
+)
+
+// recordOfEvent returns the topic, the key and the value of an event's record without quotes, or the error.
+func recordOfEvent(t *testing.T, settings, event string) string {
+	t.Helper()
+	m, err := newRecordMaker(connecttest.Config(t, sourcePlugin(), parseSettings(sourcePlugin(), settings)))
+	must.OK(t, err)
+	m.logger = slog.New(slog.DiscardHandler)
+	records, err := m.append(nil, raw(t, event))
+	if err != nil {
+		return "error: " + err.Error()
+	} else if len(records) == 0 {
+		return "skip"
+	}
+	r := records[0]
+	must.OK(t, r.Value.Schema.Validate(r.Value.Value))
+	text := fmt.Sprint(r.Topic, " ", connecttest.Text(r.Key.Value), " ", connecttest.Text(r.Value.Value))
+	return strings.ReplaceAll(text, `"`, "")
+}
+
+// changeEvent returns an event for the document 1 of shop.orders, with further fields.
+func changeEvent(fields string) string {
+	return `{_id: {_data: "token"}, ns: {db: "shop", coll: "orders"}, documentKey: {_id: 1}, ` + fields + `}`
+}
+
+// avroRecord returns the schema of a record with the field a. properties follows "type": in the field.
+func avroRecord(properties string) string {
+	return `{"type":"record","name":"r","fields":[{"name":"a","type":` + properties + `}]}`
+}
+
+const (
+	documentOnly = " publish.full.document.only=true"
+	tombstones   = documentOnly + " publish.full.document.only.tombstone.on.delete=true"
+	valueSchema  = documentOnly + " output.format.value=schema output.schema.value="
+)
+
+func TestRecordsOfEvents(t *testing.T) {
+	const deadLetters = " mongo.errors.tolerance=all mongo.errors.deadletterqueue.topic.name=dead"
+	inserted, deleted := changeEvent(`fullDocument: {a: "x"}`), changeEvent(`operationType: "delete"`)
+	needsNumber := valueSchema + avroRecord(`"int"`)
+	for name, test := range map[string]struct{ settings, event, want string }{
+		"whole event":                                {"", deleted, "shop.orders {_id: 1} {_id: {_data: token}, *operationType: delete}"},
+		"token as key":                               {"change.stream.document.key.as.key=false", deleted, "shop.orders {_id: {_data: token}} *"},
+		"event without a namespace":                  {"", `{_id: {_data: "token"}, operationType: "invalidate"}`, "skip"},
+		"document only":                              {documentOnly, inserted, "shop.orders {_id: 1} {a: x}"},
+		"delete without tombstones":                  {documentOnly, deleted, "skip"},
+		"delete with tombstones":                     {tombstones, deleted, "shop.orders {_id: 1} null"},
+		"update of a document that is deleted later": {tombstones, changeEvent(`fullDocument: null`), "skip"},
+		"mismatch fails":                             {needsNumber, inserted, "error: an event of shop.orders does not match*"},
+		"mismatch is skipped":                        {needsNumber + " mongo.errors.tolerance=all", inserted, "skip"},
+		"mismatch is a dead letter":                  {needsNumber + deadLetters, inserted, "dead {_id: {$numberInt: 1}} {a: x}"},
+		"tombstone is a dead letter": {
+			tombstones + deadLetters + " output.format.key=schema output.schema.key=" + avroRecord(`"int"`), deleted,
+			"dead {*operationType: delete} *",
+		},
+	} {
+		if got := recordOfEvent(t, test.settings, test.event); !matchesGlob(test.want, got) {
+			t.Errorf("%s:\n got %s\nwant %s", name, got, test.want)
+		}
+	}
+}
+
+func TestDocumentIsConvertedToItsSchema(t *testing.T) {
+	for _, test := range []struct{ properties, document, want string }{
+		{`"long"`, `{a: NumberLong(9007199254740993)}`, "* {a:9007199254740993}"},
+		{`"long"`, `{a: ISODate("1970-01-02")}`, "* {a:86400000}"},
+		{`"long"`, `{a: {"$timestamp": {t: 2, i: 1}}}`, "* {a:2000}"},
+		{`"double"`, `{a: 1.5}`, "* {a:1.5}"},
+		{`"boolean"`, `{a: true}`, "* {a:true}"},
+		{`"string"`, `{a: {b: [1]}}`, `* {a:{\b\: [1]}}`},
+		{`{"type":"map","values":"int"}`, `{a: {b: 1}}`, "* {a:{b:1}}"},
+		{`["null","int"]`, `{a: null}`, "* {a:null}"},
+		{`["null","int"]`, `{}`, "* {a:null}"},
+		{`"int","default":7`, `{}`, "* {a:7}"},
+		{`"int"`, `{}`, "error: *field a: it is missing*"},
+		{`"int"`, `{a: null}`, "error: *field a: *cannot become*"},
+		{`{"type":"array","items":"int"}`, `{a: [1, "x"]}`, "error: *field a: *cannot become*"},
+	} {
+		got := recordOfEvent(t, valueSchema+avroRecord(test.properties), changeEvent("fullDocument: "+test.document))
+		if !matchesGlob(test.want, got) {
+			t.Errorf("%s as %s:\n got %s\nwant %s", test.document, test.properties, got, test.want)
+		}
+	}
+}
+
+func TestInferredSchemaLosesNoValue(t *testing.T) {
+	const infers = documentOnly + " output.format.value=schema output.schema.infer.value=true"
+	for document, want := range map[string]string{
+		`{a: NumberLong(9007199254740993), b: 1.5, c: true}`: "{a:9007199254740993,b:1.5,c:true}",
+		`{a: [null, 1, null]}`:                               "{a:[null,1,null]}",
+		`{a: [1, 2.5]}`:                                      "{a:[1,2.5]}",
+		`{a: [[], [1]]}`:                                     "{a:[[],[1]]}",
+		`{a: [{b: 1}, {c: 2}, {b: "x"}]}`:                    "{a:[{b:1,c:null},{b:null,c:2},{b:x,c:null}]}",
+	} {
+		wantEqual(t, "shop.orders {_id: 1} "+want, recordOfEvent(t, infers, changeEvent("fullDocument: "+document)))
+	}
+}
+
+func TestInferredDecimalKeepsItsScale(t *testing.T) {
+	document := raw(t, `{a: NumberDecimal("-1.50")}`)
+	schema := newInferrer().schemaOf(document)
+	value := must.Get(legacyJSON.convert(schema, documentValue(document))).(*connect.Struct)
+	wantEqual(t, "-150 2", fmt.Sprint(connect.UnscaledDecimal(value.Get("a").([]byte)), schema.Fields[0].Schema.Scale()))
+}
+
+// A schema registry would otherwise get a new version for each order of the fields.
+func TestInferredSchemaIgnoresTheOrderOfFields(t *testing.T) {
+	in := newInferrer()
+	if in.schemaOf(raw(t, `{a: 1, _id: 2, B: 3}`)) != in.schemaOf(raw(t, `{B: 4, a: 5, _id: 6}`)) {
+		t.Error("the documents have different schemas")
+	}
+}
