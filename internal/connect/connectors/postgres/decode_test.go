@@ -181,6 +181,55 @@ func TestOffsetsOfAllVersionsAreUnderstood(t *testing.T) {
 	}
 }
 
+func TestRestartSkipsExactlyTheMessagesBeforeItsOffset(t *testing.T) {
+	// COPY writes several rows at one LSN, and a logical message has the LSN of the change after it.
+	transaction := []position{
+		{kind: kindBegin, lsn: 10},
+		{kind: kindInsert, lsn: 10, changes: 1},
+		{kind: kindInsert, lsn: 10, changes: 2},
+		{kind: kindMessage, lsn: 20},
+		{kind: kindUpdate, lsn: 20, changes: 1},
+		{kind: kindDelete, lsn: 30, changes: 1},
+		{kind: kindMessage, lsn: 30, changes: 1},
+		{kind: kindCommit, lsn: 30},
+	}
+	for i, last := range transaction[:len(transaction)-1] {
+		last.committed, last.xid = 5, 7
+		stored, err := decodeOffset(last.encode())
+		if err != nil || stored.committed != 5 || !stored.isInTransaction() {
+			t.Fatalf("the offset %v is decoded as %+v, with the error %v", last.encode(), stored, err)
+		}
+		for j, message := range transaction {
+			if got := stored.includes(message); got != (j <= i) {
+				t.Errorf("after message %d, message %d is skipped: %t", i, j, got)
+			}
+		}
+	}
+}
+
+// The task would ignore an offset of another partition, and start with a snapshot.
+func TestEditedOffsetsAreChecked(t *testing.T) {
+	created, err := newSource(connecttest.Config(t, Plugins()[0], minimalConfig(nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	own, other := map[string]any{"server": "shop"}, map[string]any{"server": "other"}
+	for _, test := range []struct {
+		partition, offset map[string]any
+		isValid           bool
+	}{
+		{own, map[string]any{"lsn": int64(5)}, true},
+		{own, map[string]any{"lsn": "0/5"}, false},
+		{other, map[string]any{"lsn": int64(5)}, false},
+		{other, nil, true},
+	} {
+		offsets := []connect.Offset{{Partition: test.partition, Offset: test.offset}}
+		if err := created.(connect.OffsetEditor).EditOffsets(t.Context(), "c", offsets); (err == nil) != test.isValid {
+			t.Errorf("%v: the error is %v", offsets, err)
+		}
+	}
+}
+
 // The server may send keepalive messages before it reaches the transaction in which the previous task stopped.
 func TestKeepaliveRetainsThePositionInATransaction(t *testing.T) {
 	d := decoder{position: position{committed: 10, kind: kindInsert, lsn: 5, xid: 7, changes: 3}}
