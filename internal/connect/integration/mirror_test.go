@@ -229,6 +229,40 @@ func TestGroupContinuesInTheTarget(t *testing.T) {
 	}
 }
 
+// After a failover, the group has consumed further in the target than its last checkpoint says.
+func TestGroupIsNotRewoundInTheTarget(t *testing.T) {
+	c := startClusters(t)
+	c.source.CreateTopic("orders", 2)
+	c.produce("orders", 0, 0, 10)
+	c.produce("orders", 1, 0, 10)
+	source, target := kadm.NewClient(c.source.Client()), kadm.NewClient(c.target.Client())
+	commit := func(admin *kadm.Client, topic string, partition int32, at int64) {
+		var offsets kadm.Offsets
+		offsets.AddOffset(topic, partition, at, -1)
+		must.OK(t, admin.CommitAllOffsets(t.Context(), "billing", offsets))
+	}
+	c.run("MirrorSource", 0, 1)
+	c.awaitTopic("east.orders")
+	c.target.Records("east.orders", 20)
+	commit(source, "orders", 0, 5)
+	commit(target, "east.orders", 0, 9)
+	c.run("MirrorCheckpoint", 0, 1, "sync.group.offsets.enabled=true", "emit.checkpoints.interval.seconds=1",
+		"sync.group.offsets.interval.seconds=1")
+	c.awaitTopic("east.checkpoints.internal")
+	c.target.Records("east.checkpoints.internal", 1)
+
+	// The commit that sets the other partition has also considered the first checkpoint.
+	commit(source, "orders", 1, 5)
+	var committed kadm.OffsetResponses
+	await(t, true, func() bool {
+		committed, _ = target.FetchOffsets(t.Context(), "billing")
+		return committed["east.orders"][1].At > 0
+	})
+	if got := committed["east.orders"][0].At; got != 9 {
+		t.Errorf("the group has moved from the offset 9 to %d", got)
+	}
+}
+
 func TestSettingsAndACLsAreCopied(t *testing.T) {
 	c := startClusters(t, moldautest.WithConfig(
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"))

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/moldautest"
 )
@@ -467,4 +468,17 @@ func TestSinkDoesNotRetryAfterItHasLostItsPartitions(t *testing.T) {
 	successor.want(t, "old", "new")
 	close(stalled.resume)
 	first.wantFailure("no longer a member of the group connect-c")
+}
+
+// A sink that stores offsets in its target may have one for a partition that the group has never committed.
+func TestResetNamesEveryPartitionToTheSink(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 2))
+	editor := new(offsetEditor)
+	local, spec := f.prepare(editingSink{newChannelSink(), editor}, "topics", "in")
+	must.OK(t, local.EditOffsets(t.Context(), spec, []connect.Offset{inputOffset(1)}))
+	must.OK(t, local.EditOffsets(t.Context(), spec, nil))
+	if diff := cmp.Diff([]connect.Offset{sinkOffset("in", 0), sinkOffset("in", 1)}, editor.asked); diff != "" {
+		t.Error(diff)
+	}
+	f.wantOffsets(local, spec)
 }

@@ -409,3 +409,67 @@ func TestSourceThatHangsInOpenIsReported(t *testing.T) {
 		})
 	})
 }
+
+// rejectingHost creates clients that reject a record of more than 100 bytes without buffering it. They report the
+// rejection only after a delay, in which kgo.Client.Flush has nothing to wait for.
+type rejectingHost struct{ *fixture }
+
+func (h rejectingHost) NewClient(overrides map[string]string, opts ...kgo.Opt) (*kgo.Client, error) {
+	return h.fixture.NewClient(overrides, append(opts, kgo.MaxBufferedBytes(100), kgo.WithHooks(h))...)
+}
+
+// OnProduceRecordUnbuffered runs before the callback of the record. In virtual time, its delay ends only after the task
+// has done everything that it can do without the result.
+func (rejectingHost) OnProduceRecordUnbuffered(_ *kgo.Record, err error) {
+	if err != nil {
+		time.Sleep(10 * time.Second)
+	}
+}
+
+func TestRecordThatTheClientRejectsStoresNoOffset(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		f := &fixture{t: t, Broker: moldautest.Start(t, moldautest.WithVirtualNetwork(),
+			moldautest.WithTopic("offsets", 2), moldautest.WithTopic("out", 1))}
+		local, spec := f.prepare(newListSource(strings.Repeat("x", 200)))
+		local.Host = rejectingHost{f}
+		f.run(local, spec, nil).wantFailure("cannot write to the topic out")
+		f.wantOffsets(local, spec)
+	})
+}
+
+// offsetEditor records the offsets that the connector is asked to approve.
+type offsetEditor struct {
+	asked   []connect.Offset
+	refusal error
+}
+
+func (e *offsetEditor) EditOffsets(_ context.Context, _ string, offsets []connect.Offset) error {
+	e.asked = offsets
+	return e.refusal
+}
+
+type editingSource struct {
+	connect.Source
+	*offsetEditor
+}
+
+type editingSink struct {
+	connect.Sink
+	*offsetEditor
+}
+
+func TestOffsetsThatTheConnectorRefusesAreNotStored(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 1))
+	editor := &offsetEditor{refusal: errors.New("the position does not exist")}
+	check := func(offset connect.Offset, connector any, config ...string) {
+		local, spec := f.prepare(connector, config...)
+		err := local.EditOffsets(t.Context(), spec, []connect.Offset{offset})
+		if !errors.Is(err, task.ErrInvalidOffsets) || !strings.Contains(err.Error(), editor.refusal.Error()) {
+			t.Errorf("%T: the error is %v", connector, err)
+		}
+		f.wantOffsets(local, spec)
+	}
+	check(listOffset(1), editingSource{newListSource(), editor})
+	check(inputOffset(1), editingSink{newChannelSink(), editor}, "topics", "in")
+}

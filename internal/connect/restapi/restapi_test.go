@@ -101,6 +101,12 @@ func TestResponses(t *testing.T) {
 		{`PUT /connectors/c/config null`, 400, "connector.class"},
 		{`PUT /connectors/c/config {"connector.class":"Source","tasks.max":0}`, 400, "at least 1"},
 		{`PUT /connectors/c/config {"a":"` + strings.Repeat("x", maxBodyBytes), 413, "4 MiB"},
+		// For the worker, an edit without offsets is a reset.
+		{`PATCH /connectors/c/offsets {}`, 400, "offsets need to be provided"},
+		{`PATCH /connectors/c/offsets {"offsets":[]}`, 400, "offsets need to be provided"},
+		{"POST /connectors/c/restart", 404, "Unknown connector: c"},
+		{"GET /connectors/c/tasks/0/status", 404, "No status found for task c-0"},
+		{`PUT /admin/loggers/other {"level":"ERROR"}`, 404, "Logger other not found"},
 		{"GET /connector-plugins?connectorsOnly=false", 200, `"type":"header_converter"`},
 		{`PUT /admin/loggers/root {"level":"DEBUG"}`, 200, `["root"]`},
 		{"GET /admin/loggers", 200, `{"root":{"level":"DEBUG","last_modified":1`},

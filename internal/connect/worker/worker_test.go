@@ -334,6 +334,59 @@ func TestSecretsReachOnlyTheTask(t *testing.T) {
 		"moldau.connect.allowed.paths="+filepath.Dir(file))
 }
 
+func TestCompareFindsChangedSecrets(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("c", source("pin=first-secret", "port=1"))
+		all, err := a.Connectors(t.Context(), Expansions{Info: true})
+		must.OK(t, err)
+		masked := all["c"].Info.Config["pin"]
+		if strings.Contains(masked, "secret") {
+			t.Errorf("the list of connectors shows the secret %s", masked)
+		}
+		for change, want := range map[string]string{
+			"pin=first-secret": "", "pin=" + masked: "", "pin=second-secret": "pin", "port=2": "port", "url=": "url",
+		} {
+			comparison, err := a.Compare(t.Context(), "c", source(change))
+			must.OK(t, err)
+			if got := strings.Join(comparison.Different, " "); got != want {
+				t.Errorf("%s: the different keys are %q, want %q", change, got, want)
+			}
+		}
+	})
+}
+
+func TestRestartAffectsOnlyTheSelectedTasks(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("c", source("tasks.max=2"))
+		a.awaitStates("c", "RUNNING RUNNING RUNNING")
+		for _, test := range []struct {
+			includeTasks, onlyFailed bool
+			connector, tasks         api.State
+			starts                   int
+		}{
+			{false, false, api.Restarting, api.Running, 2},
+			{true, true, api.Running, api.Running, 2},
+			{true, false, api.Restarting, api.Restarting, 4},
+		} {
+			status, err := a.Restart(t.Context(), "c", test.includeTasks, test.onlyFailed)
+			must.OK(t, err)
+			time.Sleep(10 * time.Second)
+			if starts := c.startsOf("c"); status.Connector.State != test.connector ||
+				status.Tasks[1].State != test.tasks || starts != test.starts {
+				t.Errorf("%+v: the status is %s, and tasks were started %d times", test, encode(status), starts)
+			}
+		}
+		status, err := a.TaskStatus(t.Context(), api.TaskID{Connector: "c", Task: 1})
+		if err != nil || status.ID != 1 || status.State != api.Running {
+			t.Errorf("TaskStatus() = %+v, %v", status, err)
+		}
+		missing := api.TaskID{Connector: "c", Task: 2}
+		wantError(t, a.RestartTask(t.Context(), missing), http.StatusNotFound, "Unknown task: c-2")
+	})
+}
+
 func TestLimits(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		a := c.start("a")
