@@ -431,10 +431,12 @@ func TestRecordThatTheClientRejectsStoresNoOffset(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := &fixture{t: t, Broker: moldautest.Start(t, moldautest.WithVirtualNetwork(),
 			moldautest.WithTopic("offsets", 2), moldautest.WithTopic("out", 1))}
-		local, spec := f.prepare(newListSource(strings.Repeat("x", 200)))
+		local, spec := f.prepare(newListSource(strings.Repeat("x", 200), "fail"))
 		local.Host = rejectingHost{f}
-		f.run(local, spec, nil).wantFailure("cannot write to the topic out")
+		job := f.run(local, spec, nil)
+		job.result() // The second value ends the task even if the task misses the rejection.
 		f.wantOffsets(local, spec)
+		job.wantFailure("cannot write to the topic out")
 	})
 }
 

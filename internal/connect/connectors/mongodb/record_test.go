@@ -50,16 +50,20 @@ func TestRecordsOfEvents(t *testing.T) {
 	inserted, deleted := changeEvent(`fullDocument: {a: "x"}`), changeEvent(`operationType: "delete"`)
 	needsNumber := valueSchema + avroRecord(`"int"`)
 	for name, test := range map[string]struct{ settings, event, want string }{
-		"whole event":                                {"", deleted, "shop.orders {_id: 1} {_id: {_data: token}, *operationType: delete}"},
-		"token as key":                               {"change.stream.document.key.as.key=false", deleted, "shop.orders {_id: {_data: token}} *"},
-		"event without a namespace":                  {"", `{_id: {_data: "token"}, operationType: "invalidate"}`, "skip"},
-		"document only":                              {documentOnly, inserted, "shop.orders {_id: 1} {a: x}"},
-		"delete without tombstones":                  {documentOnly, deleted, "skip"},
-		"delete with tombstones":                     {tombstones, deleted, "shop.orders {_id: 1} null"},
-		"update of a document that is deleted later": {tombstones, changeEvent(`fullDocument: null`), "skip"},
-		"mismatch fails":                             {needsNumber, inserted, "error: an event of shop.orders does not match*"},
-		"mismatch is skipped":                        {needsNumber + " mongo.errors.tolerance=all", inserted, "skip"},
-		"mismatch is a dead letter":                  {needsNumber + deadLetters, inserted, "dead {_id: {$numberInt: 1}} {a: x}"},
+		"whole event": {"", deleted, "shop.orders {_id: 1} {_id: {_data: token}, *operationType: delete}"},
+		"token as key": {
+			"change.stream.document.key.as.key=false", deleted, "shop.orders {_id: {_data: token}} *",
+		},
+		"event without a namespace": {"", `{_id: {_data: "token"}, operationType: "invalidate"}`, "skip"},
+		"document only":             {documentOnly, inserted, "shop.orders {_id: 1} {a: x}"},
+		"delete without tombstones": {documentOnly, deleted, "skip"},
+		"delete with tombstones":    {tombstones, deleted, "shop.orders {_id: 1} null"},
+		"update of a document that is deleted later": {
+			tombstones, changeEvent(`fullDocument: null`), "skip",
+		},
+		"mismatch fails":            {needsNumber, inserted, "error: an event of shop.orders does not match*"},
+		"mismatch is skipped":       {needsNumber + " mongo.errors.tolerance=all", inserted, "skip"},
+		"mismatch is a dead letter": {needsNumber + deadLetters, inserted, "dead {_id: {$numberInt: 1}} {a: x}"},
 		"tombstone is a dead letter": {
 			tombstones + deadLetters + " output.format.key=schema output.schema.key=" + avroRecord(`"int"`), deleted,
 			"dead {*operationType: delete} *",
@@ -111,7 +115,8 @@ func TestInferredDecimalKeepsItsScale(t *testing.T) {
 	document := raw(t, `{a: NumberDecimal("-1.50")}`)
 	schema := newInferrer().schemaOf(document)
 	value := must.Get(legacyJSON.convert(schema, documentValue(document))).(*connect.Struct)
-	wantEqual(t, "-150 2", fmt.Sprint(connect.UnscaledDecimal(value.Get("a").([]byte)), schema.Fields[0].Schema.Scale()))
+	wantEqual(t, "-150", connect.UnscaledDecimal(value.Get("a").([]byte)).String())
+	wantEqual(t, 2, schema.Fields[0].Schema.Scale())
 }
 
 // A schema registry would otherwise get a new version for each order of the fields.

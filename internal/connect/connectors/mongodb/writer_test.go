@@ -101,10 +101,12 @@ func TestIDStrategies(t *testing.T) {
 		"an existing ID is overwritten": {
 			idStrategy + "ProvidedInKeyStrategy" + overwritesID, `{_id: 1}`, `{_id: 2}`, "insert {_id:1}",
 		},
-		"an unused key need not be a document": {"", "text", `{a: 1}`, "insert {a:1,_id:*}"},
-		"position":                             {idStrategy + "KafkaMetaDataStrategy", "", `{}`, "insert {_id:t#2#7}"},
-		"whole key":                            {idStrategy + "FullKeyStrategy", `{b: 1, a: 2}`, `{}`, "insert {_id:{b:1,a:2}}"},
-		"part of the key":                      {partialKey, `{k: {a: 1, b: 2}, c: 3}`, `{}`, "insert {_id:{k:{a:1}}}"},
+		"an unused key need not be a document": {
+			"", "text", `{a: 1}`, "insert {a:1,_id:*}",
+		},
+		"position":        {idStrategy + "KafkaMetaDataStrategy", "", `{}`, "insert {_id:t#2#7}"},
+		"whole key":       {idStrategy + "FullKeyStrategy", `{b: 1, a: 2}`, `{}`, "insert {_id:{b:1,a:2}}"},
+		"part of the key": {partialKey, `{k: {a: 1, b: 2}, c: 3}`, `{}`, "insert {_id:{k:{a:1}}}"},
 		"the projection of the strategy takes precedence": {
 			partialKey + " document.id.strategy.partial.key.projection.list=c", `{k: {a: 1}, c: 3}`, `{}`,
 			"insert {_id:{c:3}}",
@@ -147,7 +149,9 @@ func TestWriteStrategies(t *testing.T) {
 		"an empty business key does not match every document": {
 			writeStrategy + "DeleteOneBusinessKeyStrategy" + partialKey, `{other: 1}`, `{}`, "error: *is empty*",
 		},
-		"delete by key":        {writeStrategy + "DeleteOneDefaultStrategy", `{a: 1}`, `{}`, "delete {_id:{$eq:{a:1}}}"},
+		"delete by key": {
+			writeStrategy + "DeleteOneDefaultStrategy", `{a: 1}`, `{}`, "delete {_id:{$eq:{a:1}}}",
+		},
 		"delete without a key": {writeStrategy + "DeleteOneDefaultStrategy", "", value, "error: *needs a key"},
 		"an operator in a business key is rejected": {
 			writeStrategy + "DeleteOneBusinessKeyStrategy", "", `{_id: {"$where": "true"}}`, "error: *starts with $",
@@ -159,10 +163,12 @@ func TestWriteStrategies(t *testing.T) {
 func TestTombstones(t *testing.T) {
 	const byID = "delete.on.null.values=true" + idStrategy + "ProvidedInKeyStrategy"
 	checkOperations(t, "", map[string]operationTest{
-		"nothing is deleted by default":     {idStrategy + "ProvidedInKeyStrategy", `{_id: 1}`, "", "error: *is null*"},
-		"by ID":                             {byID, `{_id: 1}`, "", "delete {_id:{$eq:1}}"},
-		"an operator is compared literally": {byID, `{_id: {"$ne": null}}`, "", "delete {_id:{$eq:{$ne:null}}}"},
-		"without a key":                     {"delete.on.null.values=true" + idStrategy + "FullKeyStrategy", "", "", "error: *is null*"},
+		"nothing is deleted by default": {idStrategy + "ProvidedInKeyStrategy", `{_id: 1}`, "", "error: *is null*"},
+		"by ID":                         {byID, `{_id: 1}`, "", "delete {_id:{$eq:1}}"},
+		"an operator is compared literally": {
+			byID, `{_id: {"$ne": null}}`, "", "delete {_id:{$eq:{$ne:null}}}",
+		},
+		"without a key": {"delete.on.null.values=true" + idStrategy + "FullKeyStrategy", "", "", "error: *is null*"},
 		"by business key": {
 			"delete.on.null.values=true delete.writemodel.strategy=DeleteOneTombstoneBusinessKeyStrategy" + partialKey,
 			`{k: {a: 1, b: 2}}`, "", "delete {k.a:{$eq:1}}",
@@ -177,7 +183,8 @@ func TestPostProcessors(t *testing.T) {
 	}
 	checkOperations(t, idStrategy+"KafkaMetaDataStrategy", map[string]operationTest{
 		"the ID is added although the chain omits it": {
-			chain + "NullFieldValueRemover", "", `{a: null, b: {c: null, d: 0}}`, "replace * {b:{d:0},_id:t#2#7} upsert",
+			chain + "NullFieldValueRemover", "", `{a: null, b: {c: null, d: 0}}`,
+			"replace * {b:{d:0},_id:t#2#7} upsert",
 		},
 		"a blocked field is removed": {
 			chain + "BlockListValueProjector value.projection.list=pin", "", `{_id: 1, pin: 2}`,
@@ -206,8 +213,8 @@ func TestChangeStreamHandler(t *testing.T) {
 	}
 	const full, updated = `, fullDocument: {_id: 1, a: 2}`, `, updateDescription: {updatedFields: {"a.b": 2}`
 	checkOperations(t, "change.data.capture.handler=ChangeStreamHandler", map[string]operationTest{
-		"an insert can be repeated":                     event("insert", full, "replace {_id:{$eq:1}} {_id:1,a:2} upsert"),
-		"an update does not restore a deleted document": event("update", full, "replace {_id:{$eq:1}} {_id:1,a:2}"),
+		"an insert can be repeated": event("insert", full, "replace {_id:{$eq:1}} {_id:1,a:2} upsert"),
+		"an update does not upsert": event("update", full, "replace {_id:{$eq:1}} {_id:1,a:2}"),
 		"an update sets and removes fields": event("update", updated+`, removedFields: ["c"]}`,
 			"update {_id:{$eq:1}} {$set:{a.b:2},$unset:{c:}}"),
 		"a truncated array needs the document": event("update",
@@ -243,11 +250,13 @@ func TestNamespaceOfARecord(t *testing.T) {
 	const byField = "namespace.mapper=FieldPathNamespaceMapper namespace.mapper.key.database.field=d " +
 		"namespace.mapper.value.collection.field=to.name"
 	for name, test := range map[string]operationTest{
-		"topic":              {"", "", `{}`, "db.t"},
-		"override":           {"collection=all topic.override.t.collection=own", "", `{}`, "db.own"},
-		"fields":             {byField, `{d: "x"}`, `{to: {name: "y"}}`, "x.y"},
-		"missing fields":     {byField, "", `{to: {name: 1}}`, "db.t"},
-		"required fields":    {byField + " namespace.mapper.error.if.invalid=true", `{d: "x"}`, `{}`, "error: *to.name*"},
+		"topic":          {"", "", `{}`, "db.t"},
+		"override":       {"collection=all topic.override.t.collection=own", "", `{}`, "db.own"},
+		"fields":         {byField, `{d: "x"}`, `{to: {name: "y"}}`, "x.y"},
+		"missing fields": {byField, "", `{to: {name: 1}}`, "db.t"},
+		"required fields": {
+			byField + " namespace.mapper.error.if.invalid=true", `{d: "x"}`, `{}`, "error: *to.name*",
+		},
 		"dot in a database":  {byField, `{d: "x.y"}`, `{}`, "error: *does not allow"},
 		"command collection": {byField, "", `{to: {name: "$cmd"}}`, "error: *does not allow"},
 	} {
