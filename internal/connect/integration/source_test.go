@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/moldautest"
 )
@@ -420,9 +421,9 @@ func (h rejectingHost) NewClient(overrides map[string]string, opts ...kgo.Opt) (
 
 // OnProduceRecordUnbuffered runs before the callback of the record. In virtual time, its delay ends only after the task
 // has done everything that it can do without the result.
-func (rejectingHost) OnProduceRecordUnbuffered(_ *kgo.Record, err error) {
+func (h rejectingHost) OnProduceRecordUnbuffered(_ *kgo.Record, err error) {
 	if err != nil {
-		time.Sleep(10 * time.Second)
+		pause.For(h.t.Context(), 10*time.Second)
 	}
 }
 
