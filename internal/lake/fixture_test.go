@@ -37,6 +37,8 @@ type fixture struct {
 	store *memstore.Store
 	// registryDelay is the duration of each request to the registry.
 	registryDelay time.Duration
+	// fetchDelay is the time that each fetch takes.
+	fetchDelay time.Duration
 
 	mu          sync.Mutex
 	settings    tableconfig.Topic
@@ -92,6 +94,7 @@ func (f *fixture) Publish(_ kafka.UUID, p source.Progress) {
 
 // Request responds to a Fetch request with at most three batches.
 func (f *fixture) Request(_ context.Context, req kmsg.Request) (kmsg.Response, error) {
+	time.Sleep(f.fetchDelay)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	wanted := req.(*kmsg.FetchRequest).Topics[0].Partitions[0]

@@ -116,6 +116,8 @@ type round struct {
 	upserts        upserts
 	began          time.Time
 	records, bytes int64
+	// lastFetch is the duration of the last fetch.
+	lastFetch time.Duration
 	// maxTime and maxFiles are the limits of this round.
 	maxTime  time.Duration
 	maxFiles int
@@ -187,7 +189,9 @@ func (r *round) read(ctx context.Context) (more bool, _ error) {
 		}
 		c := queue[0]
 		queue = queue[1:]
+		sent := time.Now()
 		result, err := c.fetch(ctx, r.worker.broker, r.topic, r.logger)
+		r.lastFetch = time.Since(sent)
 		if err != nil {
 			r.partitionErr = cmp.Or(r.partitionErr, fmt.Errorf("read partition %d: %w", c.Index, err))
 			continue
@@ -208,8 +212,9 @@ func (r *round) read(ctx context.Context) (more bool, _ error) {
 }
 
 func (r *round) accept(ctx context.Context, in *input) error {
-	// The time matters here because a small compressed batch can hold minutes of work.
-	isLate := time.Since(r.began) > r.maxTime
+	// The time matters here because a small compressed batch can hold minutes of work. The last fetch does not count,
+	// because a quota can delay it for longer than a round, and its records would then be discarded every time.
+	isLate := time.Since(r.began)-r.lastFetch > r.maxTime
 	if r.records > 0 && (isLate || r.upserts.size >= r.upsertSize || r.rows.fileCount() >= r.maxFiles) {
 		return errFull
 	}

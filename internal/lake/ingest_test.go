@@ -276,6 +276,17 @@ func TestSlowBatchDoesNotHoldWorker(t *testing.T) {
 	}
 }
 
+// The records of a throttled fetch have used up the quota, so fetching them again would take just as long.
+func TestRoundKeepsTheRecordsOfASlowFetch(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFixture(t, tableconfig.Append, 1)
+		f.fetchDelay = 2 * maxRoundTime
+		f.produceValues("a", "b")
+		must.Get(f.newTask().ingest(t.Context()))
+		f.expectRows(testRow{"value": "a"}, testRow{"value": "b"})
+	})
+}
+
 func TestRejectedCommitsDoNotFillStore(t *testing.T) {
 	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues("a")

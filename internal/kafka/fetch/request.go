@@ -59,6 +59,9 @@ type Result struct {
 	// Data may have no batches although the position is below End. The response may have been full, or the broker may
 	// still be loading the records from an object store. It is nil if the response lacks the partition.
 	Data *kmsg.FetchResponseTopicPartition
+	// Throttle is the time for which the broker accepts no further fetch (KIP-219). If the caller sends one earlier, the
+	// client delays it, and also all its other requests to that broker.
+	Throttle time.Duration
 }
 
 // TruncatedError means that a partition has lost records, for example in an unclean election or a power failure.
@@ -102,6 +105,7 @@ func (r Request) Send(ctx context.Context, broker kmsg.Requestor, cursors ...Cur
 			k = key{topicID: c.TopicID, partition: c.Partition}
 		}
 		results[i] = r.interpret(c, found[k])
+		results[i].Throttle = time.Duration(resp.ThrottleMillis) * time.Millisecond
 		delete(found, k) // If a partition has several cursors, the broker serves only the last one.
 	}
 	return results, nil

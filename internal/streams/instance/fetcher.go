@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -220,6 +221,7 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 			} else {
 				decode()
 			}
+			_ = pause.For(ctx, fetched[0].Throttle) // An earlier fetch would hold up the heartbeats.
 		}
 		select {
 		case f.results <- result:

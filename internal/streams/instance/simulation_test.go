@@ -5,6 +5,7 @@ package instance_test
 import (
 	"cmp"
 	"context"
+	cryptorand "crypto/rand"
 	"encoding/binary"
 	"errors"
 	"flag"
@@ -16,6 +17,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,6 +27,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/streams/bridge"
 	"moldau.dev/moldau/internal/streams/instance"
@@ -105,6 +108,32 @@ func TestIdleTasksWaitForAStalledUpstreamTask(t *testing.T) {
 	})
 }
 
+// The client delays all requests to a broker while a fetch waits for the end of a throttle, also the heartbeats.
+func TestFetchQuotaOnlySlowsAnInstanceDown(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newSimulation(t, 0)
+		defer s.stop()
+		s.threads = 1
+		must.Get(kadm.NewClient(s.client).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+			Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("app")}},
+			Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1000}},
+		}}))
+		for range 12 {
+			key := make([]byte, 15_000)
+			cryptorand.Read(key) // The quota counts compressed bytes.
+			r := &kgo.Record{Topic: "words", Key: key, Value: []byte("tea")}
+			must.OK(t, s.client.ProduceSync(t.Context(), r).FirstErr())
+			s.words["tea"]++
+		}
+		s.machines = []*machine{s.start("m0", vfs.NewCrashableMem())}
+		began := time.Now()
+		s.check()
+		if n := s.warnings.Load(); n > 0 || time.Since(began) < 2*sessionTimeout {
+			t.Errorf("got %d warnings in %v, want none in a throttled run", n, time.Since(began))
+		}
+	})
+}
+
 type simulation struct {
 	t *testing.T
 	*rand.Rand
@@ -119,6 +148,8 @@ type simulation struct {
 	stopLoad   func()
 	// words and clicks count the acknowledged input. The keys of clicks have the form page@start.
 	words, clicks map[string]int64
+	// warnings counts the warnings that the instances have logged.
+	warnings atomic.Int32
 }
 
 // machine is one life of an instance, from its start until it is stopped or killed.
@@ -221,7 +252,8 @@ func (s *simulation) start(name string, disk *vfs.MemFS) *machine {
 	shared := instance.ProcessConfig{
 		ClientOptions: []kgo.Opt{kgo.SeedBrokers(s.brokers.Addrs()...), kgo.Dialer(m.dialer(s.brokers))},
 		StateDir:      "state", StateMemory: 8 << 20, FS: disk,
-		Logger: slog.New(slog.NewTextHandler(s.t.Output(), nil)).With("machine", name),
+		Logger: slog.New(slog.NewTextHandler(s.t.Output(), &slog.HandlerOptions{ReplaceAttr: s.countWarning})).
+			With("machine", name),
 	}
 	if s.IntN(2) == 0 {
 		shared.Budget = instance.Budget{CPUs: 1, InputMemory: 1000, OutputMemory: 1000, CommitsPerSecond: 5}
@@ -245,6 +277,13 @@ func (s *simulation) start(name string, disk *vfs.MemFS) *machine {
 		}
 	})
 	return m
+}
+
+func (s *simulation) countWarning(_ []string, a slog.Attr) slog.Attr {
+	if a.Key == slog.LevelKey && a.Value.Any() == slog.LevelWarn {
+		s.warnings.Add(1)
+	}
+	return a
 }
 
 func (s *simulation) duration(limit time.Duration) time.Duration {
