@@ -59,8 +59,8 @@ type Result struct {
 	// Data may have no batches although the position is below End. The response may have been full, or the broker may
 	// still be loading the records from an object store. It is nil if the response lacks the partition.
 	Data *kmsg.FetchResponseTopicPartition
-	// Throttle is the time for which the broker accepts no further fetch (KIP-219). If the caller sends one earlier, the
-	// client delays it, and also all its other requests to that broker.
+	// Throttle is the time for which the broker accepts no further fetch (KIP-219). If the caller sends one earlier,
+	// the client delays it, and also all its other requests to that broker.
 	Throttle time.Duration
 }
 
