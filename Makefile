@@ -78,9 +78,11 @@ test-full: ## run the full tier, which adds slow tests and more seeds (needs onl
 	MOLDAU_TESTS=full $(GO) test ./...
 
 # Without GORACE, every command that a test script runs would sleep for a second when it exits. The examples call
-# synctest.Test as users do, so they must run on one CPU: see internal/base/bubble.
+# synctest.Test as users do, so they must run on one CPU: see internal/base/bubble. test/arch is left out, because it
+# only reads source files.
 race: ## run all tests, or those in PACKAGES, with the race detector; add MOLDAU_TESTS=full for the full tier (needs a C compiler)
-	GORACE=atexit_sleep_ms=0 $(RACETEST) -timeout 30m $(or $(PACKAGES),$$($(GO) list ./... | grep -v '/moldau/examples'))
+	GORACE=atexit_sleep_ms=0 $(RACETEST) -timeout 30m \
+	  $(or $(PACKAGES),$$($(GO) list ./... | grep -v -e /moldau/examples -e /test/arch))
 	$(if $(PACKAGES),,$(RACETEST) -cpu 1 ./examples/...)
 
 e2e: build ## test the binary as a process, with short runs of the crash, hostile and soak tests (needs only Go)

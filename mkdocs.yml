@@ -169,6 +169,7 @@ nav:
           - reference/apis.md
           - reference/differences.md
           - reference/unsupported.md
+          - reference/known-limits.md
           - reference/clients.md
           - reference/client-suites.md
       - reference/stability.md

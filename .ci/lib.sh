@@ -1,12 +1,12 @@
 # Functions that .ci/run and .ci/nightly share. A fresh machine needs only Go: the scripts install everything else,
 # provided that they run as root on a system with apt-get.
 
-# share_compiled_packages makes all go commands use the settings of 'make build'. The tests, the binary and the linters
-# then share one compilation. The compiler and the linker also collect garbage less often, which saves a fifth of their
-# time. The tests keep the default.
+# share_compiled_packages makes all go commands use the same settings, so that the tests, the binary and the linters
+# share one compilation. The compiler writes no debug information, because no check reads it. The compiler and the
+# linker also collect garbage less often, which saves a fifth of their time. The tests keep the default.
 share_compiled_packages() {
   need make make
-  GOFLAGS="$(go env GOFLAGS) -trimpath '-toolexec=env GOGC=400'"
+  GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'"
   export GOFLAGS CGO_ENABLED=0
 }
 

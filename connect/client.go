@@ -41,9 +41,13 @@ func (c *Client) Produce(ctx context.Context, records ...*kgo.Record) error {
 	return c.client.ProduceSync(ctx, records...).FirstErr()
 }
 
+// ErrNoTopic is matched by the error of Client.Scan if the topic does not exist.
+var ErrNoTopic = fetch.ErrNoTopic
+
 // Scan calls visit for each committed record that a topic has now, one partition after the other, and returns the first
 // error of visit. It needs Read on the topic. It waits for open transactions, and retries temporary errors until ctx
-// ends. It fails if the topic does not exist, or if it is deleted or truncated during the scan.
+// ends. The error matches ErrNoTopic if the topic does not exist, or is deleted during the scan. Scan also fails if a
+// partition loses its newest records meanwhile, for example in an unclean leader election.
 func (c *Client) Scan(ctx context.Context, topic string, visit func(*kgo.Record) error) error {
 	if err := c.authorize(ctx, kmsg.ACLOperationRead, topic); err != nil {
 		return err

@@ -118,7 +118,7 @@ func (p *primitive) decodeNumber(address unsafe.Pointer, data []byte) error {
 	return nil
 }
 
-// primitiveCodec is the Codec of the type T for which newPrimitive has returned the encoding.
+// primitiveCodec adapts an encoding from newPrimitive to Codec[T].
 type primitiveCodec[T any] struct{ *primitive }
 
 // Encode implements Codec.

@@ -212,8 +212,8 @@ func (r *round) read(ctx context.Context) (more bool, _ error) {
 }
 
 func (r *round) accept(ctx context.Context, in *input) error {
-	// The time matters here because a small compressed batch can hold minutes of work. The last fetch does not count,
-	// because a quota can delay it for longer than a round, and its records would then be discarded every time.
+	// The time matters here because a small compressed batch can hold minutes of work. The duration of the last fetch
+	// does not count. A quota can make it longer than a round, and its records would then be discarded every time.
 	isLate := time.Since(r.began)-r.lastFetch > r.maxTime
 	if r.records > 0 && (isLate || r.upserts.size >= r.upsertSize || r.rows.fileCount() >= r.maxFiles) {
 		return errFull

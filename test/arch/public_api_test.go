@@ -2,7 +2,6 @@ package arch
 
 import (
 	"go/ast"
-	"go/parser"
 	"go/token"
 	"path"
 	"slices"
@@ -23,9 +22,8 @@ func isPublic(dir string) bool {
 
 // A program cannot name an internal type, and its documentation is not shown with that of the public package.
 func TestPublicPackagesExposeNoInternalType(t *testing.T) {
-	fset := token.NewFileSet()
-	for _, files := range parsePackages(t, fset, isPublic) {
-		s := &surface{t: t, fset: fset, parts: map[string][]declaration{}}
+	for _, files := range packageFiles(t, isPublic) {
+		s := &surface{t: t, fset: moduleSyntax(t).positions, parts: map[string][]declaration{}}
 		for _, file := range files {
 			s.add(file)
 		}
@@ -140,23 +138,14 @@ func qualifiedName(file *ast.File, selector *ast.SelectorExpr) string {
 	return ""
 }
 
-// parsePackages returns the files of the packages that match, by directory. Test files are left out.
-func parsePackages(t *testing.T, fset *token.FileSet, matches func(dir string) bool) map[string][]*ast.File {
+// packageFiles returns the files of the packages that match, by directory. Test files are left out.
+func packageFiles(t *testing.T, matches func(dir string) bool) map[string][]*ast.File {
 	t.Helper()
 	packages := map[string][]*ast.File{}
 	for _, name := range sourceFiles(t) {
 		if dir := path.Dir(name); matches(dir) {
-			packages[dir] = append(packages[dir], parseSource(t, fset, name, readFile(t, name)))
+			packages[dir] = append(packages[dir], moduleSyntax(t).files[name])
 		}
 	}
 	return packages
-}
-
-func parseSource(t *testing.T, fset *token.FileSet, name, source string) *ast.File {
-	t.Helper()
-	file, err := parser.ParseFile(fset, name, source, parser.SkipObjectResolution)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return file
 }

@@ -3,6 +3,7 @@ package arch
 import (
 	"fmt"
 	"go/ast"
+	"go/parser"
 	"go/token"
 	"go/types"
 	"strings"
@@ -36,11 +37,11 @@ func main() { %s }
 
 func TestCompilerChecksTheOptionsOfStreams(t *testing.T) {
 	// Only the signatures of package streams matter, so its imports other than time are left unresolved.
-	fset, imports := token.NewFileSet(), packageSet{}
+	fset, imports := moduleSyntax(t).positions, packageSet{}
 	lenient := types.Config{Importer: imports, IgnoreFuncBodies: true, Error: func(error) {}}
 	timeStub := parseSource(t, fset, "time.go", "package time; type Time struct{}")
 	imports["time"], _ = lenient.Check("time", fset, []*ast.File{timeStub}, nil)
-	files := parsePackages(t, fset, func(dir string) bool { return dir == "streams" })["streams"]
+	files := packageFiles(t, func(dir string) bool { return dir == "streams" })["streams"]
 	imports["streams"], _ = lenient.Check("streams", fset, files, nil)
 	check := func(statement string) error {
 		file := parseSource(t, fset, "main.go", fmt.Sprintf(streamsProgram, statement))
@@ -79,4 +80,13 @@ func (s packageSet) Import(path string) (*types.Package, error) {
 		return nil, fmt.Errorf("package %s is not loaded", path)
 	}
 	return s[path], nil
+}
+
+func parseSource(t *testing.T, fset *token.FileSet, name, source string) *ast.File {
+	t.Helper()
+	file, err := parser.ParseFile(fset, name, source, parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
-	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -44,7 +43,7 @@ func TestClientOfAConnectorHasThePermissionsOfItsCreator(t *testing.T) {
 	deny(kmsg.ACLOperationWrite, "secret")
 	check("write without the ACL", client.Produce(ctx, record("state", "a"), record("secret", "a")), connect.ErrDenied)
 	check("read without the ACL", scan("secret"), connect.ErrDenied)
-	check("read a missing topic", scan("missing"), fetch.ErrNoTopic)
+	check("read a missing topic", scan("missing"), connect.ErrNoTopic)
 	check("read an empty topic", scan("state"), nil)
 
 	check("write", client.Produce(ctx, record("state", "b")), nil)

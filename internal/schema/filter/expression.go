@@ -201,11 +201,11 @@ func binary(operator string, left, right expression) expression {
 	}}
 }
 
-// search is like strings.Index. A search for a long part can take quadratic time, so it looks for the start of part,
-// and charges for each place at which the rest does not follow.
+// search is like strings.Index. A search for a long part can take quadratic time. It therefore looks only for the
+// first bytes of part, and charges for each comparison of the whole part that fails.
 func (e *evaluation) search(s, part string) int {
-	const startSize, bytesPerUnit = 32, 32
-	for at := 0; e.err == nil; at++ {
+	const startSize, bytesPerUnit = 64, 32
+	for at := 0; e.err == nil && at+len(part) <= len(s); at++ {
 		i := strings.Index(s[at:], part[:min(len(part), startSize)])
 		if i < 0 {
 			break

@@ -13,8 +13,8 @@ import (
 // argumentCost is the cost of each byte of a function's argument.
 const argumentCost = 2
 
-// slowFloatCost is the cost of parsing a number that has an exponent or more than maxShortFloat bytes. Such a number
-// can need arithmetic with hundreds of digits.
+// slowFloatCost is the cost of parsing a number that has more than maxShortFloat bytes, or more than two digits in its
+// exponent. Such a number can need arithmetic with hundreds of digits.
 const slowFloatCost, maxShortFloat = 15_000, 32
 
 // function is a function whose arguments are evaluated before the call. Its running time and the size of its result
@@ -115,9 +115,9 @@ func loop(reduce reducer, collection expression, predicate *expression) expressi
 					result = e.operand(*predicate, 1)
 				} else {
 					result = e.element()
-				}
-				if isString {
-					e.charge(nil, 0) // The charge for a string has no step for each byte.
+					if isString {
+						e.charge(nil, 0) // Only the elements of an array have been charged a step each.
+					}
 				}
 				if e.err != nil || !yield(result) {
 					return
@@ -190,7 +190,8 @@ func toInt(e *evaluation, value any) any {
 
 func toFloat(e *evaluation, value any) any {
 	if s, ok := value.(string); ok {
-		if len(s) > maxShortFloat || strings.ContainsAny(s, "eE") {
+		exponent := strings.IndexAny(s, "eE")
+		if len(s) > maxShortFloat || exponent >= 0 && len(strings.TrimLeft(s[exponent+1:], "+-")) > 2 {
 			e.remaining -= slowFloatCost
 		}
 		if f, err := strconv.ParseFloat(s, 64); err == nil {

@@ -163,11 +163,13 @@ func TestWorkThatExceedsTheSizeOfItsOperandsIsCharged(t *testing.T) {
 func TestOnePassOverALargeRecordIsWithinTheBudget(t *testing.T) {
 	part := strings.Repeat("b", 16_000)
 	large := map[string]any{
-		"numbers": slices.Repeat([]any{1}, 300_000), "digits": slices.Repeat([]any{"1.5"}, 30_000),
-		"text": strings.Repeat("a", 300_000) + part, "part": part,
+		"numbers": slices.Repeat([]any{1}, 300_000), "digits": slices.Repeat([]any{"1.5E1"}, 30_000),
+		"text": strings.Repeat("a", 300_000) + part, "part": part, "zeros": strings.Repeat("0", 600_000),
 	}
 	for _, text := range []string{
 		`sum(value.numbers) > 0`, `all(value.digits, float(#) > 1)`, `indexOf(value.text, value.part) == 300000`,
+		`all(value.text, true)`, `not (value.zeros contains "` + strings.Repeat("0", 40) + `1")`,
+		`not (value.zeros[:30000] contains value.zeros)`,
 	} {
 		f, err := Compile(text, "value")
 		if err != nil {

@@ -76,9 +76,11 @@ type fetcher struct {
 	// cursors is ordered so that a partition that has just returned records comes last.
 	cursors []*cursor
 	// busy holds the brokers with a request in flight. The function interrupts the request if its wait is long.
-	busy     map[int32]func()
-	results  chan fetchResult
-	requests sync.WaitGroup
+	busy map[int32]func()
+	// throttledUntil holds the time at which each broker accepts fetches again.
+	throttledUntil map[int32]time.Time
+	results        chan fetchResult
+	requests       sync.WaitGroup
 }
 
 type fetchResult struct {
@@ -87,7 +89,8 @@ type fetchResult struct {
 	// partitions has the same indexes as cursors. It is empty if the request has failed.
 	partitions []partitionResult
 	// size is the input memory that the records have taken.
-	size int64
+	size           int64
+	throttledUntil time.Time
 }
 
 type partitionResult struct {
@@ -100,8 +103,8 @@ type partitionResult struct {
 
 func newFetcher(c *cluster, s *scheduler) *fetcher {
 	return &fetcher{
-		cluster: c, scheduler: s, size: maxFetchSize,
-		topics: map[string]fetch.Metadata{}, busy: map[int32]func(){}, results: make(chan fetchResult),
+		cluster: c, scheduler: s, size: maxFetchSize, results: make(chan fetchResult),
+		topics: map[string]fetch.Metadata{}, busy: map[int32]func(){}, throttledUntil: map[int32]time.Time{},
 	}
 }
 
@@ -202,7 +205,8 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 		requested[i] = f.topics[c.topic].Cursor(c.partition, c.next, partitionSize)
 		c.fetching = true
 	}
-	requestCtx, cancel := context.WithTimeout(ctx, wait+2*requestTimeout)
+	throttle := max(time.Until(f.throttledUntil[broker]), 0)
+	requestCtx, cancel := context.WithTimeout(ctx, throttle+wait+2*requestTimeout)
 	f.busy[broker] = func() {
 		if wait > idleFetchWait { // An interruption costs the connection.
 			cancel()
@@ -210,8 +214,10 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 	}
 	f.requests.Go(func() {
 		defer cancel()
+		_ = pause.For(ctx, throttle) // If the fetch waited in the client, the heartbeats would wait behind it.
 		result := fetchResult{broker: broker, cursors: cursors}
 		if fetched, err := request.Send(requestCtx, f.cluster.Broker(int(broker)), requested...); err == nil {
+			result.throttledUntil = time.Now().Add(fetched[0].Throttle)
 			decode := func() int64 {
 				result.partitions, result.size = decodeResults(fetched)
 				return result.size
@@ -221,7 +227,6 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 			} else {
 				decode()
 			}
-			_ = pause.For(ctx, fetched[0].Throttle) // An earlier fetch would hold up the heartbeats.
 		}
 		select {
 		case f.results <- result:
@@ -257,6 +262,7 @@ func decodeResults(fetched []fetch.Result) (results []partitionResult, size int6
 // handle delivers the records of a response. After an error, the fetcher must not be used any more.
 func (f *fetcher) handle(result fetchResult) error {
 	delete(f.busy, result.broker)
+	f.throttledUntil[result.broker] = result.throttledUntil
 	f.held += result.size
 	var served []*cursor
 	for i, c := range result.cursors {

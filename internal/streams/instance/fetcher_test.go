@@ -2,9 +2,13 @@ package instance
 
 import (
 	"testing"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/streams/task"
 	"moldau.dev/moldau/moldautest"
 )
@@ -42,4 +46,25 @@ func TestOneResponseIsNotDecompressedWithoutALimit(t *testing.T) {
 			t.Fatalf("one response delivered %d of %d batches, and the error %v", received-before, batches, err)
 		}
 	}
+}
+
+// A broker returns a batch that exceeds the quota at once, and throttles the client afterwards.
+func TestRecordsDoNotWaitForTheEndOfAThrottle(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
+		cl := b.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+		must.OK(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 200_000)}).FirstErr())
+		must.Get(kadm.NewClient(cl).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+			Entity: kadm.ClientQuotaEntity{{Type: "client-id"}},
+			Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1000}},
+		}}))
+		f := newFetcher(&cluster{Client: cl}, newScheduler(Budget{}))
+		must.OK(t, f.loadTopics(t.Context(), "t"))
+		f.add(&cursor{topicPartition: partitionsOf(f.topics)[0]})
+		must.OK(t, f.send(t.Context()))
+		result := <-f.results
+		if left := time.Until(result.throttledUntil); result.size == 0 || left < time.Minute {
+			t.Errorf("got %d bytes %v before the end of the throttle, want the record at once", result.size, left)
+		}
+	})
 }
