@@ -6,7 +6,7 @@
 # linker also collect garbage less often, which saves a fifth of their time. The tests keep the default.
 share_compiled_packages() {
   need make make
-  GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'"
+  GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=1000 GOMEMLIMIT=2GiB'"
   export GOFLAGS CGO_ENABLED=0
 }
 
