@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/lag"
+	"moldau.dev/moldau/internal/kafka/fetch/fetchtest"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -128,11 +129,7 @@ var groupScenarios = scenarios{
 		members.Wait()
 	}},
 	lag.Quota: {"A quota slows limited", func(s groupFixture) {
-		_, err := kadm.NewClient(s.cluster.Client()).AlterClientQuotas(s.ctx, []kadm.AlterClientQuotaEntry{{
-			Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("limited")}},
-			Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 150}},
-		}})
-		s.must(err)
+		s.must(fetchtest.SetQuota(s.ctx, s.cluster.Client(), "limited", 150))
 		s.consume(s.join("limited"), unlimited, unlimited)
 	}},
 	lag.TooFewMembers: {"20 records/s come in, and with 1 member it reads", func(s groupFixture) {

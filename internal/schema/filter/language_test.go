@@ -163,7 +163,7 @@ func TestWorkThatExceedsTheSizeOfItsOperandsIsCharged(t *testing.T) {
 func TestOnePassOverALargeRecordIsWithinTheBudget(t *testing.T) {
 	part := strings.Repeat("b", 16_000)
 	large := map[string]any{
-		"numbers": slices.Repeat([]any{1}, 300_000), "digits": slices.Repeat([]any{"1.5E1"}, 30_000),
+		"numbers": slices.Repeat([]any{1}, 300_000), "digits": slices.Repeat([]any{"1.5", "1.5E1"}, 15_000),
 		"text": strings.Repeat("a", 300_000) + part, "part": part, "zeros": strings.Repeat("0", 600_000),
 	}
 	for _, text := range []string{

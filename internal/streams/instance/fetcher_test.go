@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka/fetch/fetchtest"
 	"moldau.dev/moldau/internal/streams/task"
 	"moldau.dev/moldau/moldautest"
 )
@@ -54,10 +54,7 @@ func TestRecordsDoNotWaitForTheEndOfAThrottle(t *testing.T) {
 		b := moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
 		cl := b.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
 		must.OK(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 200_000)}).FirstErr())
-		must.Get(kadm.NewClient(cl).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
-			Entity: kadm.ClientQuotaEntity{{Type: "client-id"}},
-			Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1000}},
-		}}))
+		must.OK(t, fetchtest.SetQuota(t.Context(), cl, "", 1000))
 		f := newFetcher(&cluster{Client: cl}, newScheduler(Budget{}))
 		must.OK(t, f.loadTopics(t.Context(), "t"))
 		f.add(&cursor{topicPartition: partitionsOf(f.topics)[0]})

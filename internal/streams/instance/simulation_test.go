@@ -29,6 +29,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka/fetch/fetchtest"
 	"moldau.dev/moldau/internal/streams/bridge"
 	"moldau.dev/moldau/internal/streams/instance"
 	"moldau.dev/moldau/moldautest"
@@ -114,10 +115,7 @@ func TestFetchQuotaOnlySlowsAnInstanceDown(t *testing.T) {
 		s := newSimulation(t, 0)
 		defer s.stop()
 		s.threads = 1
-		must.Get(kadm.NewClient(s.client).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
-			Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("app")}},
-			Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1000}},
-		}}))
+		must.OK(t, fetchtest.SetQuota(t.Context(), s.client, "app", 1000))
 		for range 12 {
 			key := make([]byte, 15_000)
 			cryptorand.Read(key) // The quota counts compressed bytes.
