@@ -80,7 +80,7 @@ test-full: ## run the full tier, which adds slow tests and more seeds (needs onl
 # Without GORACE, every command that a test script runs would sleep for a second when it exits. The examples call
 # synctest.Test as users do, so they must run on one CPU: see internal/base/bubble. test/arch is left out, because it
 # only reads source files.
-race: ## run all tests, or those in PACKAGES, with the race detector; add MOLDAU_TESTS=full for the full tier (needs a C compiler)
+race: ## run the quick tier, or the tests in PACKAGES, with the race detector; add MOLDAU_TESTS=full for the full tier (needs a C compiler)
 	GORACE=atexit_sleep_ms=0 $(RACETEST) -timeout 30m \
 	  $(or $(PACKAGES),$$($(GO) list ./... | grep -v -e /moldau/examples -e /test/arch))
 	$(if $(PACKAGES),,$(RACETEST) -cpu 1 ./examples/...)

@@ -201,8 +201,8 @@ func binary(operator string, left, right expression) expression {
 	}}
 }
 
-// search is like strings.Index. A search for a long part can take quadratic time. It therefore looks only for the
-// first bytes of part, and charges for each comparison of the whole part that fails.
+// search is like strings.Index. A search for a long part can take quadratic time. It finds candidates by the first
+// bytes of part, compares each of them with the whole part, and charges for each mismatch.
 func (e *evaluation) search(s, part string) int {
 	const startSize, bytesPerUnit = 64, 32
 	for at := 0; e.err == nil && at+len(part) <= len(s); at++ {

@@ -116,7 +116,7 @@ func loop(reduce reducer, collection expression, predicate *expression) expressi
 				} else {
 					result = e.element()
 					if isString {
-						e.charge(nil, 0) // Only the elements of an array have been charged a step each.
+						e.charge(nil, 0) // operand has charged a step for each element of an array, but not of a string.
 					}
 				}
 				if e.err != nil || !yield(result) {

@@ -214,7 +214,7 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 	}
 	f.requests.Go(func() {
 		defer cancel()
-		_ = pause.For(ctx, throttle) // If the fetch waited in the client, the heartbeats would wait behind it.
+		_ = pause.For(ctx, throttle) // A fetch that waited inside kgo.Client would block the heartbeats.
 		result := fetchResult{broker: broker, cursors: cursors}
 		if fetched, err := request.Send(requestCtx, f.cluster.Broker(int(broker)), requested...); err == nil {
 			result.throttledUntil = time.Now().Add(fetched[0].Throttle)
