@@ -13,9 +13,8 @@ import (
 // argumentCost is the cost of each byte of a function's argument.
 const argumentCost = 2
 
-// slowFloatCost is the cost of parsing a number that has more than maxShortFloat bytes, or more than two digits in its
-// exponent. Such a number can need arithmetic with hundreds of digits.
-const slowFloatCost, maxShortFloat = 15_000, 32
+// slowFloatCost is the cost of parsing a number for which isSlowFloat is true.
+const slowFloatCost = 15_000
 
 // function is a function whose arguments are evaluated before the call. Its running time and the size of its result
 // must be bounded by the size of its arguments.
@@ -188,10 +187,19 @@ func toInt(e *evaluation, value any) any {
 	return e.integer(value)
 }
 
+// isSlowFloat reports whether parsing s can need arithmetic with hundreds of digits. strconv avoids that for up to 19
+// digits, unless the exponent is extreme.
+func isSlowFloat(s string) bool {
+	i := strings.IndexAny(s, "eE")
+	if i < 0 {
+		return len(s) > 32
+	}
+	return i > 19 || len(strings.TrimLeft(s[i+1:], "+-")) > 2
+}
+
 func toFloat(e *evaluation, value any) any {
 	if s, ok := value.(string); ok {
-		exponent := strings.IndexAny(s, "eE")
-		if len(s) > maxShortFloat || exponent >= 0 && len(strings.TrimLeft(s[exponent+1:], "+-")) > 2 {
+		if isSlowFloat(s) {
 			e.remaining -= slowFloatCost
 		}
 		if f, err := strconv.ParseFloat(s, 64); err == nil {

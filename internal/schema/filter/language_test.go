@@ -147,6 +147,7 @@ func TestWorkThatExceedsTheSizeOfItsOperandsIsCharged(t *testing.T) {
 		`none(key, sum(key) < 0)`:                      2000,
 
 		`all(key, all(key, float("5e-324") > 0))`:                              100,
+		`all(key, all(key, float("9.000000000000000700000001e99") > 0))`:       100,
 		`all(key, all(key, (nil)?.a` + strings.Repeat(".a", 100) + ` == nil))`: 100,
 	} {
 		f, err := Compile(text, "key")

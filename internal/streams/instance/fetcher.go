@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -11,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -77,7 +77,8 @@ type fetcher struct {
 	cursors []*cursor
 	// busy holds the brokers with a request in flight. The function interrupts the request if its wait is long.
 	busy map[int32]func()
-	// throttledUntil holds the time at which each broker accepts fetches again.
+	// throttledUntil holds the time at which a broker accepts fetches again. An earlier fetch would wait inside
+	// kgo.Client, and would block the heartbeats.
 	throttledUntil map[int32]time.Time
 	results        chan fetchResult
 	requests       sync.WaitGroup
@@ -89,7 +90,8 @@ type fetchResult struct {
 	// partitions has the same indexes as cursors. It is empty if the request has failed.
 	partitions []partitionResult
 	// size is the input memory that the records have taken.
-	size           int64
+	size int64
+	// throttledUntil is zero if the broker has not throttled the client.
 	throttledUntil time.Time
 }
 
@@ -156,7 +158,7 @@ func (f *fetcher) loadTopics(ctx context.Context, topics ...string) error {
 func (f *fetcher) add(c *cursor) { f.cursors, f.activeAt = append(f.cursors, c), time.Now() }
 
 // send starts a request to each broker that has none in flight and leads a partition whose reader needs records. The
-// caller must call it again at refreshAt. The requests end with ctx, after which the caller calls close.
+// caller must call it again within untilNextSend. The requests end with ctx, after which the caller calls close.
 func (f *fetcher) send(ctx context.Context) error {
 	f.cursors = slices.DeleteFunc(f.cursors, func(c *cursor) bool { return c.closed })
 	f.releaseMemory()
@@ -165,10 +167,11 @@ func (f *fetcher) send(ctx context.Context) error {
 			return err
 		}
 	}
+	maps.DeleteFunc(f.throttledUntil, func(_ int32, end time.Time) bool { return !time.Now().Before(end) })
 	wanted, withheld := map[int32][]*cursor{}, map[int32]bool{}
 	for _, c := range f.cursors {
 		switch broker := f.topics[c.topic].Leaders[c.partition].Broker; {
-		case c.fetching:
+		case c.fetching || !f.throttledUntil[broker].IsZero():
 		case broker < 0:
 			f.retryLater(c)
 		case c.failed || c.isFull != nil && c.isFull():
@@ -190,6 +193,15 @@ func (f *fetcher) send(ctx context.Context) error {
 	return nil
 }
 
+// untilNextSend returns the time until the metadata is due or a throttle ends.
+func (f *fetcher) untilNextSend() time.Duration {
+	wait := time.Until(f.refreshAt)
+	for _, end := range f.throttledUntil {
+		wait = min(wait, time.Until(end))
+	}
+	return wait
+}
+
 func (f *fetcher) retryLater(c *cursor) {
 	c.failed = true
 	if soon := time.Now().Add(retryDelay); soon.Before(f.refreshAt) {
@@ -205,8 +217,7 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 		requested[i] = f.topics[c.topic].Cursor(c.partition, c.next, partitionSize)
 		c.fetching = true
 	}
-	throttle := max(time.Until(f.throttledUntil[broker]), 0)
-	requestCtx, cancel := context.WithTimeout(ctx, throttle+wait+2*requestTimeout)
+	requestCtx, cancel := context.WithTimeout(ctx, wait+2*requestTimeout)
 	f.busy[broker] = func() {
 		if wait > idleFetchWait { // An interruption costs the connection.
 			cancel()
@@ -214,10 +225,11 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 	}
 	f.requests.Go(func() {
 		defer cancel()
-		_ = pause.For(ctx, throttle) // A fetch that waited inside kgo.Client would block the heartbeats.
 		result := fetchResult{broker: broker, cursors: cursors}
 		if fetched, err := request.Send(requestCtx, f.cluster.Broker(int(broker)), requested...); err == nil {
-			result.throttledUntil = time.Now().Add(fetched[0].Throttle)
+			if throttle := fetched[0].Throttle; throttle > 0 {
+				result.throttledUntil = time.Now().Add(throttle)
+			}
 			decode := func() int64 {
 				result.partitions, result.size = decodeResults(fetched)
 				return result.size
@@ -262,7 +274,10 @@ func decodeResults(fetched []fetch.Result) (results []partitionResult, size int6
 // handle delivers the records of a response. After an error, the fetcher must not be used any more.
 func (f *fetcher) handle(result fetchResult) error {
 	delete(f.busy, result.broker)
-	f.throttledUntil[result.broker] = result.throttledUntil
+	isThrottled := !result.throttledUntil.IsZero()
+	if isThrottled {
+		f.throttledUntil[result.broker] = result.throttledUntil
+	}
 	f.held += result.size
 	var served []*cursor
 	for i, c := range result.cursors {
@@ -273,6 +288,8 @@ func (f *fetcher) handle(result fetchResult) error {
 		}
 		switch {
 		case c.closed:
+		case isThrottled && errors.Is(p.err, kerr.ThrottlingQuotaExceeded):
+			// The partition keeps its place in the next request. Otherwise it could miss every turn that has records.
 		case kerr.IsRetriable(p.err) && !errors.Is(p.err, kerr.CorruptMessage):
 			f.retryLater(c)
 		case p.err != nil:

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -48,20 +49,88 @@ func TestOneResponseIsNotDecompressedWithoutALimit(t *testing.T) {
 	}
 }
 
-// A broker returns a batch that exceeds the quota at once, and throttles the client afterwards.
-func TestRecordsDoNotWaitForTheEndOfAThrottle(t *testing.T) {
+// quotaFixture drives a fetcher in virtual time. Its topic has two partitions, and each response has one record.
+type quotaFixture struct {
+	t        *testing.T
+	ctx      context.Context
+	fetcher  *fetcher
+	received [2]int
+	// isFull is true for one call of send after a partition has received a record.
+	isFull [2]bool
+}
+
+func withQuota(t *testing.T, bytesPerSecond float64, records, recordSize int, test func(*quotaFixture)) {
 	bubble.Test(t, func(t *testing.T) {
-		b := moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
-		cl := b.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
-		must.OK(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 200_000)}).FirstErr())
-		must.OK(t, fetchtest.SetQuota(t.Context(), cl, "", 1000))
+		b := moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 2))
+		cl := b.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		for i := range records {
+			r := &kgo.Record{Topic: "t", Partition: int32(i % 2), Value: make([]byte, recordSize)}
+			must.OK(t, cl.ProduceSync(t.Context(), r).FirstErr())
+		}
+		must.OK(t, fetchtest.SetQuota(t.Context(), cl, "", bytesPerSecond))
 		f := newFetcher(&cluster{Client: cl}, newScheduler(Budget{}))
-		must.OK(t, f.loadTopics(t.Context(), "t"))
-		f.add(&cursor{topicPartition: partitionsOf(f.topics)[0]})
-		must.OK(t, f.send(t.Context()))
-		result := <-f.results
-		if left := time.Until(result.throttledUntil); result.size == 0 || left < time.Minute {
-			t.Errorf("got %d bytes %v before the end of the throttle, want the record at once", result.size, left)
+		f.size = minPartitionSize
+		defer f.close()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		must.OK(t, f.loadTopics(ctx, "t"))
+		test(&quotaFixture{t: t, ctx: ctx, fetcher: f})
+	})
+}
+
+func (q *quotaFixture) follow(partition int32) *cursor {
+	c := &cursor{topicPartition: topicPartition{"t", partition}}
+	c.isFull = func() bool { return q.isFull[partition] }
+	c.deliver = func(fetched task.Fetched) error {
+		q.received[partition] += len(fetched.Records)
+		q.isFull[partition] = len(fetched.Records) > 0
+		return nil
+	}
+	q.fetcher.add(c)
+	return c
+}
+
+// run fetches for the given time.
+func (q *quotaFixture) run(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		must.OK(q.t, q.fetcher.send(q.ctx))
+		if q.isFull != [2]bool{} {
+			q.isFull = [2]bool{}
+			continue
+		}
+		select {
+		case result := <-q.fetcher.results:
+			must.OK(q.t, q.fetcher.handle(result))
+		case <-time.After(min(q.fetcher.untilNextSend(), time.Until(end))):
+		}
+	}
+}
+
+// A broker returns a batch that exceeds the quota at once, and then throttles the client, here for about 190 s.
+func TestThrottleDelaysOnlyTheNextFetch(t *testing.T) {
+	withQuota(t, 1000, 4, 200_000, func(q *quotaFixture) {
+		revoked := q.follow(0)
+		q.run(time.Second)
+		if q.received != [2]int{1, 0} {
+			q.t.Fatalf("the partitions have %v records after a second, want one of partition 0", q.received)
+		}
+		revoked.closed = true
+		q.follow(1)
+		q.run(192 * time.Second)
+		if q.received != [2]int{1, 1} {
+			q.t.Errorf("the partitions have %v records after the throttle, want one each", q.received)
+		}
+	})
+}
+
+// With these sizes, the broker answers every second fetch without records.
+func TestPartitionsShareAQuota(t *testing.T) {
+	withQuota(t, 10_000, 80, 74_000, func(q *quotaFixture) {
+		q.follow(0)
+		q.follow(1)
+		q.run(5 * time.Minute)
+		if a, b := q.received[0], q.received[1]; a < 10 || max(a-b, b-a) > 1 {
+			q.t.Errorf("the partitions have %v records, want equal shares", q.received)
 		}
 	})
 }

@@ -84,7 +84,7 @@ func (g *globals) follow(ctx context.Context) error {
 			if err := f.handle(result); err != nil {
 				return err
 			}
-		case <-time.After(time.Until(f.refreshAt)):
+		case <-time.After(f.untilNextSend()):
 		case <-ctx.Done():
 			return nil
 		}

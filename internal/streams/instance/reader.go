@@ -85,7 +85,7 @@ func (r *Reader) Poll() error {
 	select {
 	case result := <-r.fetcher.results:
 		return r.fetcher.handle(result)
-	case <-time.After(min(time.Second, time.Until(r.fetcher.refreshAt))):
+	case <-time.After(min(time.Second, r.fetcher.untilNextSend())):
 		return nil
 	case <-r.ctx.Done():
 		return context.Cause(r.ctx)

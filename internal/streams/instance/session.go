@@ -129,7 +129,7 @@ func (s *session) loop(stop context.Context) error {
 		}
 		var timeout <-chan time.Time = immediately
 		if !busy {
-			wakeUp.Reset(min(time.Until(s.housekeepingAt), time.Until(s.fetcher.refreshAt)))
+			wakeUp.Reset(min(time.Until(s.housekeepingAt), s.fetcher.untilNextSend()))
 			timeout = wakeUp.C
 		}
 		select {
