@@ -201,10 +201,10 @@ func binary(operator string, left, right expression) expression {
 	}}
 }
 
-// search is like strings.Index. A search for a long part can take quadratic time. It finds candidates by the first
-// bytes of part, compares each of them with the whole part, and charges for each mismatch.
+// search is like strings.Index. A search for a long part can take quadratic time. search therefore finds candidates by
+// the first bytes of part, compares each of them with the whole part, and charges for each mismatch.
 func (e *evaluation) search(s, part string) int {
-	const startSize, bytesPerUnit = 63, 32 // For more than 63 bytes, strings.Index uses a hash that can be attacked.
+	const startSize, bytesPerUnit = 63, 32 // strings.Index has a vector routine for up to 63 bytes on amd64.
 	for at := 0; e.err == nil && at+len(part) <= len(s); at++ {
 		i := strings.Index(s[at:], part[:min(len(part), startSize)])
 		if i < 0 {

@@ -115,7 +115,7 @@ func loop(reduce reducer, collection expression, predicate *expression) expressi
 				} else {
 					result = e.element()
 					if isString {
-						e.charge(nil, 0) // operand has charged a step for each element of an array, but not of a string.
+						e.charge(nil, 0) // operand charges a step for each element, except in a string.
 					}
 				}
 				if e.err != nil || !yield(result) {
@@ -188,13 +188,14 @@ func toInt(e *evaluation, value any) any {
 }
 
 // isSlowFloat reports whether parsing s can need arithmetic with hundreds of digits. strconv avoids that for up to 19
-// digits, unless the exponent is extreme.
+// digits, unless the exponent is extreme. A short number without an exponent needs only a few dozen digits.
 func isSlowFloat(s string) bool {
 	i := strings.IndexAny(s, "eE")
 	if i < 0 {
 		return len(s) > 32
 	}
-	return i > 19 || len(strings.TrimLeft(s[i+1:], "+-")) > 2
+	digits := len(strings.TrimLeft(s[:i], "+-")) - strings.Count(s[:i], ".")
+	return digits > 19 || len(strings.TrimLeft(s[i+1:], "+-")) > 2
 }
 
 func toFloat(e *evaluation, value any) any {

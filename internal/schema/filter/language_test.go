@@ -163,8 +163,9 @@ func TestWorkThatExceedsTheSizeOfItsOperandsIsCharged(t *testing.T) {
 
 func TestOnePassOverALargeRecordIsWithinTheBudget(t *testing.T) {
 	part := strings.Repeat("b", 16_000)
+	decimals := []any{"1.5", "1.5E1", "1.234567890123456789e+00"}
 	large := map[string]any{
-		"numbers": slices.Repeat([]any{1}, 300_000), "digits": slices.Repeat([]any{"1.5", "1.5E1"}, 15_000),
+		"numbers": slices.Repeat([]any{1}, 300_000), "digits": slices.Repeat(decimals, 10_000),
 		"text": strings.Repeat("a", 300_000) + part, "part": part, "zeros": strings.Repeat("0", 600_000),
 	}
 	for _, text := range []string{

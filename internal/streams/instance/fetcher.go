@@ -77,8 +77,8 @@ type fetcher struct {
 	cursors []*cursor
 	// busy holds the brokers with a request in flight. The function interrupts the request if its wait is long.
 	busy map[int32]func()
-	// throttledUntil holds the time at which a broker accepts fetches again. An earlier fetch would wait inside
-	// kgo.Client, and would block the heartbeats.
+	// throttledUntil holds the time at which a broker accepts fetches again. A fetch sent before that time would wait
+	// inside kgo.Client, and would block the heartbeats.
 	throttledUntil map[int32]time.Time
 	results        chan fetchResult
 	requests       sync.WaitGroup
@@ -289,7 +289,7 @@ func (f *fetcher) handle(result fetchResult) error {
 		switch {
 		case c.closed:
 		case isThrottled && errors.Is(p.err, kerr.ThrottlingQuotaExceeded):
-			// The partition keeps its place in the next request. Otherwise it could miss every turn that has records.
+			// retryLater would leave the partition out of the next request, and could thereby starve it.
 		case kerr.IsRetriable(p.err) && !errors.Is(p.err, kerr.CorruptMessage):
 			f.retryLater(c)
 		case p.err != nil:

@@ -62,7 +62,8 @@ type quotaFixture struct {
 func withQuota(t *testing.T, bytesPerSecond float64, records, recordSize int, test func(*quotaFixture)) {
 	bubble.Test(t, func(t *testing.T) {
 		b := moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 2))
-		cl := b.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		cl := b.Client(kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		for i := range records {
 			r := &kgo.Record{Topic: "t", Partition: int32(i % 2), Value: make([]byte, recordSize)}
 			must.OK(t, cl.ProduceSync(t.Context(), r).FirstErr())
@@ -123,7 +124,7 @@ func TestThrottleDelaysOnlyTheNextFetch(t *testing.T) {
 	})
 }
 
-// With these sizes, the broker answers every second fetch without records.
+// With these sizes, every second response has no records.
 func TestPartitionsShareAQuota(t *testing.T) {
 	withQuota(t, 10_000, 80, 74_000, func(q *quotaFixture) {
 		q.follow(0)
