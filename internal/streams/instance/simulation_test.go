@@ -10,6 +10,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -75,13 +76,13 @@ func TestRestartDoesNotWaitForTheOpenTransaction(t *testing.T) {
 		s := newSimulation(t, 0)
 		defer s.stop()
 		s.threads = 1
-		m := s.start("m0", vfs.NewCrashableMem())
+		m := s.start("m0", newDisk())
 		time.Sleep(20 * time.Second)
 		m.setTrap(kmsg.EndTxn, time.Hour)
 		s.brokers.Produce("words", "tea")
 		time.Sleep(3 * time.Second)
 		m.kill()
-		s.machines = []*machine{s.start(m.name, m.disk.CrashClone(vfs.CrashCloneCfg{}))}
+		s.machines = []*machine{s.start(m.name, m.disk.crash(vfs.CrashCloneCfg{}))}
 
 		consumer := s.brokers.Client(kgo.ConsumeTopics("counts"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
@@ -123,7 +124,7 @@ func TestFetchQuotaOnlySlowsAnInstanceDown(t *testing.T) {
 			must.OK(t, s.client.ProduceSync(t.Context(), r).FirstErr())
 			s.words["tea"]++
 		}
-		s.machines = []*machine{s.start("m0", vfs.NewCrashableMem())}
+		s.machines = []*machine{s.start("m0", newDisk())}
 		began := time.Now()
 		s.check()
 		if n := s.warnings.Load(); n > 0 || time.Since(began) < 2*sessionTimeout {
@@ -153,7 +154,7 @@ type simulation struct {
 // machine is one life of an instance, from its start until it is stopped or killed.
 type machine struct {
 	name string
-	disk *vfs.MemFS
+	disk *crashableDisk
 	stop context.CancelFunc
 	done chan struct{}
 	// killed is closed when the process is dead. The goroutines of the instance then have no effect any more.
@@ -189,7 +190,7 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 // startAll starts three instances and the load.
 func (s *simulation) startAll() {
 	for i := range 3 {
-		s.machines = append(s.machines, s.start(fmt.Sprint("m", i), vfs.NewCrashableMem()))
+		s.machines = append(s.machines, s.start(fmt.Sprint("m", i), newDisk()))
 	}
 	ctx, cancel := context.WithCancel(s.t.Context())
 	random := rand.New(rand.NewPCG(s.Uint64(), 1))
@@ -238,7 +239,29 @@ func (s *simulation) load(ctx context.Context, random *rand.Rand) {
 	}
 }
 
-func (s *simulation) start(name string, disk *vfs.MemFS) *machine {
+// crashableDisk keeps Lock and CrashClone apart. MemFS.Lock takes a read lock twice, so it deadlocks if CrashClone asks
+// for the write lock in between.
+type crashableDisk struct {
+	*vfs.MemFS
+	mu sync.Mutex
+}
+
+func newDisk() *crashableDisk { return &crashableDisk{MemFS: vfs.NewCrashableMem()} }
+
+func (d *crashableDisk) Lock(name string) (io.Closer, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.MemFS.Lock(name)
+}
+
+// crash returns a copy of the disk as it could be after a power failure.
+func (d *crashableDisk) crash(config vfs.CrashCloneCfg) *crashableDisk {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return &crashableDisk{MemFS: d.CrashClone(config)}
+}
+
+func (s *simulation) start(name string, disk *crashableDisk) *machine {
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &machine{name: name, disk: disk, stop: cancel, done: make(chan struct{}), killed: make(chan struct{})}
 	definition := bridge.Open(m.topology())
@@ -296,13 +319,13 @@ func (s *simulation) disturb() {
 	case 0, 1:
 		note("kill")
 		m.kill()
-		disk := m.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: s.IntN(101), RNG: s.Rand})
+		disk := m.disk.crash(vfs.CrashCloneCfg{UnsyncedDataPercent: s.IntN(101), RNG: s.Rand})
 		time.Sleep(s.duration([]time.Duration{time.Millisecond, 2 * sessionTimeout}[s.IntN(2)]))
 		s.machines[i] = s.start(m.name, disk)
 	case 2:
 		note("lose the disk of")
 		m.kill()
-		s.machines[i] = s.start(m.name, vfs.NewCrashableMem())
+		s.machines[i] = s.start(m.name, newDisk())
 	case 3:
 		note("restart")
 		m.stop()
