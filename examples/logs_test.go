@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/connectors/elasticsearch"
 	"moldau.dev/moldau/internal/connect/connectors/files"
+	"moldau.dev/moldau/internal/connect/connectors/listener/listenertest"
 	"moldau.dev/moldau/internal/connect/connectors/otlp"
 	"moldau.dev/moldau/internal/connect/connectors/syslog"
 )
@@ -47,7 +48,7 @@ func listen(t *testing.T, file string) (_ *connecttest.SourceRun, addr string) {
 	addr = testport.Address(t)
 	plugin, config := load(t, file)
 	_, config["listen.port"], _ = net.SplitHostPort(addr)
-	return connecttest.StartSource(t, plugin, config), addr
+	return connecttest.StartSource(t, listenertest.NonBlocking(plugin), config), addr
 }
 
 func TestEachSourceReceivesItsEvent(t *testing.T) {
@@ -58,18 +59,21 @@ func TestEachSourceReceivesItsEvent(t *testing.T) {
 	syslogSource, syslogAddr := listen(t, "syslog.json")
 	otlpSource, otlpAddr := listen(t, "otlp.json")
 
-	sent := make(chan error, 1)
-	go func() { sent <- events.Run(t.Context(), dir, syslogAddr, otlpAddr) }()
+	// The OTLP source may respond only after the commit of a batch that follows the record.
+	var err error
+	listenertest.CommitDuring(t, otlpSource, func() { err = events.Run(t.Context(), dir, syslogAddr, otlpAddr) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	fileSource.Next(1)
+	syslogSource.Next(1)
 	for want, source := range map[string]*connecttest.SourceRun{
 		"payment failed\n  at Checkout.pay": fileSource, `"hostname":"web-1"`: syslogSource,
 		`"body":"payment retried"`: otlpSource,
 	} {
-		if got := connecttest.Text(source.Next(1)[0].Value.Value); !strings.Contains(got, want) {
+		if got := connecttest.Text(source.Records[0].Value.Value); !strings.Contains(got, want) {
 			t.Errorf("the record is %s, want it to contain %s", got, want)
 		}
-	}
-	if err := <-sent; err != nil {
-		t.Error(err)
 	}
 }
 
