@@ -32,6 +32,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/quotatest"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/objstore/memstore"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
@@ -340,10 +341,7 @@ func TestRestoreBringsBackMetadataSchemasAndOffsets(t *testing.T) {
 	_, userErr := old.admin().AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{
 		{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "hush"},
 	})
-	_, quotaErr := old.admin().AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{
-		Entity: kadm.ClientQuotaEntity{{Type: "user", Name: new("alice")}},
-		Ops:    []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1e6}},
-	}})
+	quotaErr := quotatest.Set(ctx, old.admin(), "user=alice", "producer_byte_rate", 1e6)
 	_, configErr := old.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{
 		{Name: "log.cleaner.threads", Value: new("2")},
 	})

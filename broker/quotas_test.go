@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/kafka/quotatest"
 )
 
 // longWindows sets the quota windows to 1000 seconds, so that no window expires during a test. A quota of 1 per second
@@ -25,13 +26,7 @@ var longWindows = []string{"quota.window.size.seconds=1000", "controller.quota.w
 // setDefaultQuota sets the default quota of an entity type, or removes it if the value is 0.
 func setDefaultQuota(t *testing.T, admin *kadm.Client, entityType, key string, value float64) {
 	t.Helper()
-	results, err := admin.AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
-		Entity: kadm.ClientQuotaEntity{{Type: entityType}},
-		Ops:    []kadm.AlterClientQuotaOp{{Key: key, Value: value, Remove: value == 0}},
-	}})
-	if err != nil || results[0].Err != nil {
-		t.Fatal(results, err)
-	}
+	must.OK(t, quotatest.Set(t.Context(), admin, entityType, key, value))
 }
 
 // requestOnNewConn sends a request on a new connection, so that quota throttling of earlier requests does not delay it.

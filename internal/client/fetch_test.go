@@ -22,7 +22,7 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/fetch"
-	"moldau.dev/moldau/internal/kafka/fetch/fetchtest"
+	"moldau.dev/moldau/internal/kafka/quotatest"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -187,7 +187,7 @@ func TestReadersWaitWhenTheyAreThrottled(t *testing.T) {
 	forEachReader(t, 1, func(f *fixture) {
 		const keys = "abcdefghijklmnopqrstuvwxyz"
 		f.write(keys)
-		must.OK(f.t, fetchtest.SetQuota(f.t.Context(), f.Client(), "", 1000))
+		must.OK(f.t, quotatest.LimitFetches(f.t.Context(), f.Client(), "", 1000))
 		var throttled atomic.Int32
 		f.want(keys, f.editingClient(func(resp kmsg.Response) {
 			if fetched, ok := resp.(*kmsg.FetchResponse); ok && len(fetched.Topics) == 0 {

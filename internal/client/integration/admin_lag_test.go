@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/lag"
-	"moldau.dev/moldau/internal/kafka/fetch/fetchtest"
+	"moldau.dev/moldau/internal/kafka/quotatest"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -129,7 +129,7 @@ var groupScenarios = scenarios{
 		members.Wait()
 	}},
 	lag.Quota: {"A quota slows limited", func(s groupFixture) {
-		s.must(fetchtest.SetQuota(s.ctx, s.cluster.Client(), "limited", 150))
+		s.must(quotatest.LimitFetches(s.ctx, s.cluster.Client(), "limited", 150))
 		s.consume(s.join("limited"), unlimited, unlimited)
 	}},
 	lag.TooFewMembers: {"20 records/s come in, and with 1 member it reads", func(s groupFixture) {

@@ -3,8 +3,6 @@
 // A Layout is the Parquet form of one Iceberg schema. An Encoder splits rows into the values of its columns, as in the
 // Dremel paper. A FanOut sorts these rows into one file for each partition of the table, and a Writer streams one file
 // to the object store. A Reader copies rows from an existing file to a Writer.
-//
-// The files use only data pages of version 1 with plain and dictionary encoding, which every engine can read.
 package datafile
 
 import (

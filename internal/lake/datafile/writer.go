@@ -7,23 +7,17 @@ import (
 	"io"
 
 	"github.com/apache/iceberg-go"
-	"github.com/klauspost/compress/s2"
 	"github.com/parquet-go/parquet-go"
-	"github.com/parquet-go/parquet-go/compress/snappy"
 	"github.com/parquet-go/parquet-go/format"
 
-	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/lake/table"
 	"moldau.dev/moldau/internal/objstore"
+	"moldau.dev/moldau/internal/schema/parquetfile"
 )
 
 const (
 	// TargetSize is the size in bytes at which a Writer begins the next file.
 	TargetSize = 128 << 20
-	// rowGroupSize is the size in bytes of a row group, which is in memory while it is written or copied.
-	rowGroupSize = 16 << 20
-	// pageMemory is the memory in bytes for the unfinished pages of all columns of one file.
-	pageMemory = 2 << 20
 	// smallUpload is the size in bytes up to which a file is uploaded only when it is complete.
 	smallUpload = 1 << 20
 	// maxStatisticsID is the highest field ID for which manifests have statistics. It keeps them small for wide tables.
@@ -36,11 +30,6 @@ const (
 // compress. A reader holds a page and a dictionary of each column, so only the row group limits its memory. Tests lower
 // the value.
 var maxGroupData = 64 << 20
-
-// fastSnappy is Snappy with the usual effort. The library's encoder takes twice the time for slightly smaller pages.
-type fastSnappy struct{ snappy.Codec }
-
-func (*fastSnappy) Encode(dst, src []byte) ([]byte, error) { return s2.EncodeSnappy(dst, src), nil }
 
 // Target describes the files that a Writer creates.
 type Target struct {
@@ -113,7 +102,7 @@ func (w *Writer) write(chunk *Row) error {
 	switch size := w.group.Size(); {
 	case w.file.Size()+size >= TargetSize:
 		return w.endFile()
-	case size >= rowGroupSize || w.groupData >= maxGroupData:
+	case size >= parquetfile.RowGroupSize || w.groupData >= maxGroupData:
 		return w.endGroup()
 	}
 	return nil
@@ -152,19 +141,13 @@ func (w *Writer) beginFile() error {
 	if err != nil {
 		return err
 	}
-	pageSize := min(max(pageMemory/len(layout.leaves), 2<<10), 128<<10)
-	options := []parquet.WriterOption{
-		layout.parquet, parquet.Compression(new(fastSnappy)), parquet.DataPageVersion(1),
-		parquet.DataPageStatistics(false), parquet.PageBufferSize(pageSize),
-		parquet.DictionaryMaxBytes(int64(pageSize)), parquet.CreatedBy("moldau", version.Number, "lake"),
-	}
+	var byteColumns [][]string
 	for _, c := range layout.leaves {
-		// The library would keep the whole bounds of every page in memory until the file ends, and would not truncate
-		// those in the footer.
 		if c.hasBytes() {
-			options = append(options, parquet.SkipPageBounds(c.path...))
+			byteColumns = append(byteColumns, c.path)
 		}
 	}
+	options := parquetfile.WriterOptions(layout.parquet, new(parquetfile.FastSnappy), "lake", byteColumns)
 	w.upload = &upload{ctx: w.ctx, store: w.target.Dir.Store, key: key}
 	w.file, w.ranges = parquet.NewGenericWriter[any](w.upload, options...), make([]stringRange, len(layout.leaves))
 	return nil

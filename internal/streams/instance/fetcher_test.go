@@ -9,7 +9,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
-	"moldau.dev/moldau/internal/kafka/fetch/fetchtest"
+	"moldau.dev/moldau/internal/kafka/quotatest"
 	"moldau.dev/moldau/internal/streams/task"
 	"moldau.dev/moldau/moldautest"
 )
@@ -68,7 +68,7 @@ func withQuota(t *testing.T, bytesPerSecond float64, records, recordSize int, te
 			r := &kgo.Record{Topic: "t", Partition: int32(i % 2), Value: make([]byte, recordSize)}
 			must.OK(t, cl.ProduceSync(t.Context(), r).FirstErr())
 		}
-		must.OK(t, fetchtest.SetQuota(t.Context(), cl, "", bytesPerSecond))
+		must.OK(t, quotatest.LimitFetches(t.Context(), cl, "", bytesPerSecond))
 		f := newFetcher(&cluster{Client: cl}, newScheduler(Budget{}))
 		f.size = minPartitionSize
 		defer f.close()

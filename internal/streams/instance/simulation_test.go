@@ -30,7 +30,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/kafka/fetch/fetchtest"
+	"moldau.dev/moldau/internal/kafka/quotatest"
 	"moldau.dev/moldau/internal/streams/bridge"
 	"moldau.dev/moldau/internal/streams/instance"
 	"moldau.dev/moldau/moldautest"
@@ -116,7 +116,7 @@ func TestFetchQuotaOnlySlowsAnInstanceDown(t *testing.T) {
 		s := newSimulation(t, 0)
 		defer s.stop()
 		s.threads = 1
-		must.OK(t, fetchtest.SetQuota(t.Context(), s.client, "app", 1000))
+		must.OK(t, quotatest.LimitFetches(t.Context(), s.client, "app", 1000))
 		for range 12 {
 			key := make([]byte, 15_000)
 			cryptorand.Read(key) // The quota counts compressed bytes.
