@@ -465,7 +465,8 @@ func TestDamagedObjectsAreReportedAndNotServed(t *testing.T) {
 			}
 			next++
 		})
-		if err = fetches.Err(); len(n.storeStatus().Damaged) > 0 && next > 3000 {
+		err = fetches.Err()
+		if len(n.storeStatus().Damaged) > 0 && next > 3000 {
 			break
 		}
 	}

@@ -59,7 +59,7 @@ func TestEachSourceReceivesItsEvent(t *testing.T) {
 	syslogSource, syslogAddr := listen(t, "syslog.json")
 	otlpSource, otlpAddr := listen(t, "otlp.json")
 
-	// The OTLP source may respond only after the commit of a batch that follows the record.
+	// The OTLP source sometimes responds only after a later batch is committed, so keep polling until Run returns.
 	var err error
 	listenertest.CommitDuring(t, otlpSource, func() { err = events.Run(t.Context(), dir, syslogAddr, otlpAddr) })
 	if err != nil {

@@ -95,9 +95,12 @@ func TestACLsAreRemovedOnlyAfterConfirmation(t *testing.T) {
 	})
 }
 
+// longSession keeps a busy machine from fencing a broker, which would change the leaders.
+const longSession = "broker.session.timeout.ms=600000"
+
 func TestPartitionAndClusterScripts(t *testing.T) {
 	t.Parallel()
-	c := moldautest.StartCluster(t, 2, moldautest.WithConfig("auto.leader.rebalance.enable=false"))
+	c := moldautest.StartCluster(t, 2, moldautest.WithConfig("auto.leader.rebalance.enable=false", longSession))
 	const reassign = "kafka-reassign-partitions $B "
 	topics := " --topics-to-move-json-file " + writeFile(t, `{"topics": [{"topic": "a"}]}`)
 	plan := " --reassignment-json-file " +

@@ -188,7 +188,7 @@ func (l *localCluster) loadNodes() error {
 		if len(b.AdvertisedListeners) == 0 {
 			return fmt.Errorf("%s is not the configuration of a broker", n.configFile())
 		}
-		n.kafkaAddr = fmt.Sprintf("%s:%d", b.AdvertisedListeners[0].Host, b.AdvertisedListeners[0].Port)
+		n.kafkaAddr = b.AdvertisedListeners[0].Address()
 		n.httpAddr = b.HTTPListener
 		n.dataDir = b.MetadataDir
 		l.nodes = append(l.nodes, n)

@@ -126,6 +126,7 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 	t.Parallel()
 	cluster := moldautest.StartCluster(t, 2, moldautest.WithConfig(
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+		longSession,
 	))
 	sh := shell{cmdline.BrokersVariable: cluster.Addr()}
 	dir := t.TempDir()

@@ -228,7 +228,8 @@ func (d *groupDescriber) dropUnknownPartitions(ctx context.Context, groups []*Gr
 
 func (d *groupDescriber) describeConsumer(ctx context.Context, names []string) (err error) {
 	for _, shard := range d.cl.RequestSharded(ctx, &kmsg.ConsumerGroupDescribeRequest{Groups: names}) {
-		if err = cmp.Or(err, shard.Err); shard.Err != nil {
+		err = cmp.Or(err, shard.Err)
+		if shard.Err != nil {
 			continue
 		}
 		for _, result := range shard.Resp.(*kmsg.ConsumerGroupDescribeResponse).Groups {
@@ -256,7 +257,8 @@ func (d *groupDescriber) describeConsumer(ctx context.Context, names []string) (
 
 func (d *groupDescriber) describeShare(ctx context.Context, names []string) (err error) {
 	for _, shard := range d.cl.RequestSharded(ctx, &kmsg.ShareGroupDescribeRequest{GroupIDs: names}) {
-		if err = cmp.Or(err, shard.Err); shard.Err != nil {
+		err = cmp.Or(err, shard.Err)
+		if shard.Err != nil {
 			continue
 		}
 		for _, result := range shard.Resp.(*kmsg.ShareGroupDescribeResponse).Groups {

@@ -26,6 +26,12 @@ func (e *KafkaError) Error() string { return e.text }
 // Unwrap returns the original error.
 func (e *KafkaError) Unwrap() error { return e.err }
 
+// ExplainCode is like ExplainError for the error code and the optional message of a response. It returns nil if the
+// code is 0.
+func ExplainCode(code int16, brokerMessage *string) error {
+	return ExplainError(kerr.ErrorForCode(code), *cmp.Or(brokerMessage, new(string)))
+}
+
 // ExplainError makes a Kafka protocol error readable. The result wraps a *KafkaError. Its text has the broker's
 // message, or a description of the code if brokerMessage is empty, followed by the name of the code. Common codes
 // also get a hint. Other errors, including nil, are returned unchanged.

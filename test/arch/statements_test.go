@@ -11,7 +11,7 @@ func TestNoStatementHidesInTheHeadOfIfOrSwitch(t *testing.T) {
 	s := moduleSyntax(t)
 	for name, file := range s.files {
 		for node := range ast.Preorder(file) {
-			if init := initStatement(node); init != nil && !isIdiomaticInit(init) {
+			if init := initStatement(node); init != nil && !isIdiomaticInit(node, init) {
 				t.Errorf("%s:%d: move the statement before the semicolon to a line of its own",
 					name, s.positions.Position(init.Pos()).Line)
 			}
@@ -32,12 +32,29 @@ func initStatement(node ast.Node) ast.Stmt {
 	return nil
 }
 
-// isIdiomaticInit reports whether a statement declares variables, or assigns results that end with err or ok.
-func isIdiomaticInit(statement ast.Stmt) bool {
+// isIdiomaticInit reports whether the statement in the head of node declares variables, or assigns results that end
+// with err or ok. The condition of an if statement must then use that last result.
+func isIdiomaticInit(node ast.Node, statement ast.Stmt) bool {
 	assignment, ok := statement.(*ast.AssignStmt)
 	if !ok {
 		return false
 	}
+	if assignment.Tok == token.DEFINE {
+		return true
+	}
 	last, ok := assignment.Lhs[len(assignment.Lhs)-1].(*ast.Ident)
-	return assignment.Tok == token.DEFINE || ok && (last.Name == "err" || last.Name == "ok")
+	if !ok || last.Name != "err" && last.Name != "ok" {
+		return false
+	}
+	branch, isIf := node.(*ast.IfStmt)
+	return !isIf || usesName(branch.Cond, last.Name)
+}
+
+func usesName(expression ast.Expr, name string) bool {
+	for node := range ast.Preorder(expression) {
+		if identifier, ok := node.(*ast.Ident); ok && identifier.Name == name {
+			return true
+		}
+	}
+	return false
 }

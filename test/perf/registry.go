@@ -123,7 +123,8 @@ func (n *schemaNode) read(ctx context.Context, id int) error {
 		return err
 	}
 	defer resp.Body.Close()
-	if _, err = io.Copy(io.Discard, resp.Body); resp.StatusCode != http.StatusOK {
+	_, err = io.Copy(io.Discard, resp.Body)
+	if resp.StatusCode != http.StatusOK {
 		return errors.New(resp.Status)
 	}
 	return err

@@ -231,7 +231,8 @@ func (s *Service) TxnOffsetCommit(
 	if errors.Is(err, producerstate.ErrMayBeLate) {
 		// Return an error that makes the client retry with the same coordinator. KafkaJS, which sends version 0 or 1 of
 		// TxnOffsetCommit, retries only on UNKNOWN_TOPIC_OR_PARTITION.
-		if err = kerr.CoordinatorLoadInProgress; req.Version < 2 {
+		err = kerr.CoordinatorLoadInProgress
+		if req.Version < 2 {
 			err = kerr.UnknownTopicOrPartition
 		}
 		return protocol.ErrorResponse(req, err).(*kmsg.TxnOffsetCommitResponse)

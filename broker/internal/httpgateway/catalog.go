@@ -1,21 +1,20 @@
 package httpgateway
 
 import (
-	"net"
 	"net/netip"
 	"net/url"
 	"slices"
-	"strconv"
 
 	"moldau.dev/moldau/broker/internal/network/listeners"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/service"
 )
 
-// DescribeCatalog returns the Iceberg catalog through which query engines find the tables. kafka holds the node's Kafka
+// DescribeCatalog returns the Iceberg catalog through which query engines find the tables. bound holds the node's Kafka
 // listeners. Call it after Listen.
-func (g *Gateway) DescribeCatalog(kafka listeners.Set) storetag.Catalog {
+func (g *Gateway) DescribeCatalog(bound listeners.Set) storetag.Catalog {
 	if c := g.config.Iceberg.Catalog; c.URL != "" {
 		return storetag.Catalog{
 			URL:      c.URL, // The validator of the setting rejects a URL with credentials.
@@ -28,7 +27,7 @@ func (g *Gateway) DescribeCatalog(kafka listeners.Set) storetag.Catalog {
 	if i < 0 || !g.config.HTTP.ConsoleEnable || g.Addr() == nil {
 		return builtIn
 	}
-	users, err := userListener(g.config, kafka.Resolve(g.config.AdvertisedListeners))
+	users, err := userListener(g.config, bound.Resolve(g.config.AdvertisedListeners))
 	if err != nil {
 		return builtIn // StartServices fails with the same error.
 	}
@@ -37,7 +36,7 @@ func (g *Gateway) DescribeCatalog(kafka listeners.Set) storetag.Catalog {
 		u.Scheme = "https"
 	}
 	if local, err := netip.ParseAddrPort(u.Host); err == nil && local.Addr().IsUnspecified() {
-		u.Host = net.JoinHostPort(users.Host, strconv.Itoa(int(local.Port())))
+		u.Host = kafka.HostPort(users.Host, local.Port())
 	}
 	builtIn.URL, builtIn.RequiresLogin = u.String(), users.SecurityProtocol.SASL()
 	return builtIn

@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -132,25 +133,13 @@ func (d *Dirs) CheckStart(outcome membership.Outcome, sources config.Sources) er
 func adoptCommand(sources config.Sources) string {
 	words := []string{"moldau format --adopt"}
 	if sources.File != "" {
-		words = append(words, shellQuote(sources.File))
+		words = append(words, human.ShellQuote(sources.File))
 	}
 	for _, o := range sources.Overrides {
 		name, _, _ := strings.Cut(o, "=")
 		if key, ok := config.BrokerKeys().Lookup(name); ok && !key.Sensitive() {
-			words = append(words, "-o "+shellQuote(o))
+			words = append(words, "-o "+human.ShellQuote(o))
 		}
 	}
 	return strings.Join(words, " ")
-}
-
-// shellQuote quotes s for a POSIX shell if it is empty or contains special characters.
-func shellQuote(s string) string {
-	special := func(r rune) bool {
-		return !strings.ContainsRune("_./:=,@%+-", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') &&
-			(r < 'A' || r > 'Z')
-	}
-	if s != "" && !strings.ContainsFunc(s, special) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

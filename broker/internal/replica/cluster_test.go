@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"net"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -409,7 +407,7 @@ func (b *broker) serve(m *replica.Manager, logger *slog.Logger) {
 func (b *broker) addressOf(id kafka.NodeID) (string, bool) {
 	if other := b.manager().Image().Broker(id); other != nil {
 		if e, ok := other.Endpoint("PLAINTEXT"); ok {
-			return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))), true
+			return kafka.HostPort(e.Host, e.Port), true
 		}
 	}
 	return "", false

@@ -230,7 +230,8 @@ func (i *inspection) fetchFromAny(sources []Source, low, from, end kafka.Offset)
 		data, err := source(i.ctx, from)
 		if err == nil {
 			var batches []record.Batch
-			if batches, err = i.splitVerified(data, low, from, end); len(batches) > 0 {
+			batches, err = i.splitVerified(data, low, from, end)
+			if len(batches) > 0 {
 				return batches, nil
 			}
 			err = fmt.Errorf("%w of offset %d: %w", ErrNoCopy, from, err)

@@ -98,7 +98,8 @@ func TestReadAtAndWriteAtUseGivenOffset(t *testing.T) {
 		}
 		must.OK(t, f.Truncate(3))
 		must.OK(t, f.Truncate(6))
-		if n, err = f.ReadAt(p, 0); n != 6 || !bytes.Equal(p[:6], []byte("hel\x00\x00\x00")) {
+		n, err = f.ReadAt(p, 0)
+		if n != 6 || !bytes.Equal(p[:6], []byte("hel\x00\x00\x00")) {
 			t.Fatalf("after truncations %d, %v, %q", n, err, p[:n])
 		}
 		must.OK(t, f.Preallocate(0, 1<<16))

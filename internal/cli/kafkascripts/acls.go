@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
@@ -247,7 +248,7 @@ func describeACLs(ctx context.Context, c *cluster, filter acl.Filter) ([]acl.Bin
 	}
 	all := acl.FromDescribeResponse(resp)
 	slices.SortFunc(all, acl.Binding.Compare)
-	return all, responseError(resp.ErrorCode, resp.ErrorMessage)
+	return all, client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
 // patternFilter returns the filter for all ACLs of a pattern, whose type may also be ANY or MATCH.

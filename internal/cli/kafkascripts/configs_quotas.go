@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/jdk"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/security/scram"
 )
@@ -63,7 +64,7 @@ func describeQuotas(ctx context.Context, c *cluster, e configEntity) ([]kmsg.Des
 	if err != nil {
 		return nil, err
 	}
-	return resp.Entries, responseError(resp.ErrorCode, resp.ErrorMessage)
+	return resp.Entries, client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
 func formatQuota(entry kmsg.DescribeClientQuotasResponseEntry) string {
@@ -109,10 +110,10 @@ func describeCredentials(ctx context.Context, in *invocation, c *cluster, users 
 				result.User, strings.Join(credentials, ", "))
 		default:
 			in.printf("Error retrieving SCRAM credential configs for user-principal '%s': ExecutionException: %s\n",
-				result.User, javaString(responseError(result.ErrorCode, result.ErrorMessage)))
+				result.User, javaString(client.ExplainCode(result.ErrorCode, result.ErrorMessage)))
 		}
 	}
-	return responseError(resp.ErrorCode, resp.ErrorMessage)
+	return client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
 func alterQuotasOrCredentials(ctx context.Context, c *cluster, e configEntity, changes configChanges) error {

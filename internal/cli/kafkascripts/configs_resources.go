@@ -113,7 +113,7 @@ func listResources(ctx context.Context, c *cluster, entityType string) ([]string
 	if err != nil {
 		return nil, err
 	}
-	err = responseError(resp.ErrorCode, nil)
+	err = client.ExplainCode(resp.ErrorCode, nil)
 	// Version 0 lists the client metrics, whatever the requested type is.
 	if entityType == entityGroups && (resp.Version == 0 || errors.Is(err, kerr.ClusterAuthorizationFailed)) {
 		return sortedSet(names), nil

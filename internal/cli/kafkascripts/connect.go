@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -146,7 +147,7 @@ func (in *invocation) findActiveController(ctx context.Context, address string) 
 	if err != nil {
 		return "", err
 	}
-	if err := responseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := client.ExplainCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return "", err
 	}
 	for _, node := range resp.Brokers {

@@ -250,7 +250,7 @@ func (p *consoleProducer) awaitTopic(ctx context.Context) error {
 	for attempt := 0; err == nil; attempt++ {
 		var resp *kmsg.MetadataResponse
 		if resp, err = req.RequestWith(ctx, p.client); err == nil && len(resp.Topics) == 1 {
-			err = responseError(resp.Topics[0].ErrorCode, nil)
+			err = client.ExplainCode(resp.Topics[0].ErrorCode, nil)
 		}
 		if err == nil {
 			p.producer = client.NewProducer(p.client)

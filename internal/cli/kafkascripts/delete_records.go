@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -92,7 +93,7 @@ func deleteRecords(
 		for _, t := range shard.Resp.(*kmsg.DeleteRecordsResponse).Topics {
 			for _, p := range t.Partitions {
 				tp := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-				results[tp] = deletionResult{p.LowWatermark, responseError(p.ErrorCode, nil)}
+				results[tp] = deletionResult{p.LowWatermark, client.ExplainCode(p.ErrorCode, nil)}
 			}
 		}
 	}

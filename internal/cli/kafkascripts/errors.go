@@ -59,14 +59,6 @@ func timeoutf(cause error, format string, args ...any) error {
 	return &exception{class: exceptionClass(kerr.RequestTimedOut), message: fmt.Sprintf(format, args...), cause: cause}
 }
 
-// responseError returns the error for the code and message of a response, or nil if the code is 0.
-func responseError(code int16, message *string) error {
-	if message == nil {
-		message = new(string)
-	}
-	return client.ExplainError(kerr.ErrorForCode(code), *message)
-}
-
 // firstError returns the first error of a response, either at the top level or in an element of a list.
 func firstError(resp kmsg.Response) error { return firstErrorIn(reflect.ValueOf(resp).Elem()) }
 
@@ -78,7 +70,7 @@ func firstErrorIn(v reflect.Value) error {
 		if field := v.FieldByName("ErrorMessage"); field.IsValid() {
 			message, _ = field.Interface().(*string)
 		}
-		return responseError(int16(code.Int()), message)
+		return client.ExplainCode(int16(code.Int()), message)
 	}
 	for _, field := range v.Fields() {
 		if field.Kind() != reflect.Slice || field.Type().Elem().Kind() != reflect.Struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -307,7 +308,7 @@ func removeController(ctx context.Context, in *invocation) error {
 		if err != nil {
 			return err
 		}
-		if err := responseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		if err := client.ExplainCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -211,12 +212,12 @@ func reassign(ctx context.Context, in *invocation, c *cluster, targets assignmen
 	c.awaitMetadata(ctx)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			if err := responseError(p.ErrorCode, p.ErrorMessage); err != nil {
+			if err := client.ExplainCode(p.ErrorCode, p.ErrorMessage); err != nil {
 				failures = append(failures, fmt.Sprintf("%s-%d: %s", t.Topic, p.Partition, javaMessage(err)))
 			}
 		}
 	}
-	return failures, responseError(resp.ErrorCode, resp.ErrorMessage)
+	return failures, client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
 func verifyReassignment(ctx context.Context, in *invocation, c *cluster) error {

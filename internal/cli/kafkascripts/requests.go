@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -44,7 +45,7 @@ func (c *cluster) describe(ctx context.Context, includeFenced bool) (id string, 
 		nodes = append(nodes, clusterNode(n))
 	}
 	slices.SortFunc(nodes, func(a, b clusterNode) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	return resp.ClusterID, nodes, responseError(resp.ErrorCode, resp.ErrorMessage)
+	return resp.ClusterID, nodes, client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
 // nodes returns the running brokers, or the controllers with --bootstrap-controller, sorted by ID.
@@ -103,7 +104,7 @@ func (c *cluster) describePartitions(
 	failed = map[string]error{}
 	for _, t := range resp.Topics {
 		topic := *cmp.Or(t.Topic, new(""))
-		if err := responseError(t.ErrorCode, nil); err != nil {
+		if err := client.ExplainCode(t.ErrorCode, nil); err != nil {
 			failed[topic] = err
 		}
 		for _, p := range t.Partitions {
@@ -147,7 +148,7 @@ func listOffsets(
 		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
 				tp := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-				if err := responseError(p.ErrorCode, nil); err != nil {
+				if err := client.ExplainCode(p.ErrorCode, nil); err != nil {
 					failed[tp] = err
 				} else if p.Offset >= 0 {
 					offsets[tp] = p.Offset

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/jdk"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -141,7 +142,7 @@ func (topics describedTopics) readELR(ctx context.Context, c *cluster, pageSize 
 			return err
 		}
 		for _, t := range resp.Topics {
-			if err := responseError(t.ErrorCode, nil); err != nil || t.Topic == nil {
+			if err := client.ExplainCode(t.ErrorCode, nil); err != nil || t.Topic == nil {
 				return err
 			}
 			for _, p := range t.Partitions {
@@ -175,7 +176,7 @@ func (topics describedTopics) readConfigs(ctx context.Context, c *cluster) error
 	for _, r := range resp.Resources {
 		if t := topics[r.ResourceName]; t != nil {
 			t.configs = r.Configs
-			t.configsErr = responseError(r.ErrorCode, r.ErrorMessage)
+			t.configsErr = client.ExplainCode(r.ErrorCode, r.ErrorMessage)
 			jdk.SortByBucket(t.configs, jdk.DefaultCapacity, func(c kmsg.DescribeConfigsResponseResourceConfig) int32 {
 				return jdk.HashCode(c.Name)
 			})

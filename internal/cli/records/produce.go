@@ -53,8 +53,10 @@ type produceCommand struct {
 	quiet          bool
 
 	deliveryTimeout time.Duration
-	linger          time.Duration
-	notIdempotent   bool
+	// afterSignal replaces a longer deliveryTimeout after a signal such as SIGINT.
+	afterSignal   time.Duration
+	linger        time.Duration
+	notIdempotent bool
 
 	transactionalID    string
 	transactionTimeout time.Duration
@@ -62,9 +64,9 @@ type produceCommand struct {
 	flags interface{ Changed(string) bool }
 }
 
-func newProduce(env *cmdline.Env) *cobra.Command {
+func newProduce(env *cmdline.Env, afterSignal time.Duration) *cobra.Command {
 	c := &produceCommand{
-		env: env, format: inputLines, keyAs: encodingText, valueAs: encodingText,
+		env: env, format: inputLines, keyAs: encodingText, valueAs: encodingText, afterSignal: afterSignal,
 		deliveryTimeout: defaultDeliveryTimeout, linger: -1, transactionTimeout: defaultTransactionTimeout,
 	}
 	cmd := &cobra.Command{
@@ -259,7 +261,7 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
-		s.watch(writing, cmd.Context(), c.deliveryTimeout, cancelWrites)
+		s.watch(writing, cmd.Context(), c.deliveryTimeout, c.afterSignal, cancelWrites)
 	}()
 	err = c.pump(cmd.Context(), s, in)
 	cancelWrites(nil)

@@ -8,5 +8,7 @@ import (
 
 // New returns the commands of this package.
 func New(env *cmdline.Env) []*cobra.Command {
-	return []*cobra.Command{newProduce(env), newConsume(env, watchInterval), newFind(env), newCompare(env)}
+	return []*cobra.Command{
+		newProduce(env, interruptedTimeout), newConsume(env, watchInterval), newFind(env), newCompare(env),
+	}
 }

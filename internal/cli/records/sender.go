@@ -163,12 +163,12 @@ func (s *sender) send(r *kgo.Record) error {
 }
 
 // watch enforces the delivery timeout until ctx is canceled. It calls stalled if records are in flight and none
-// completes within timeout. After a signal such as SIGINT, the limit is interruptedTimeout instead. While no record
+// completes within timeout. After a signal such as SIGINT, the limit is afterSignal instead. While no record
 // completes, watch prints the error that causes the retries.
 //
 // The delivery timeout of franz-go is unsuitable, because it does not apply to records that an idempotent producer has
 // already sent.
-func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stalled func(error)) {
+func (s *sender) watch(ctx, command context.Context, timeout, afterSignal time.Duration, stalled func(error)) {
 	last := int64(-1)
 	since := time.Now()
 	reported := ""
@@ -187,7 +187,7 @@ func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stal
 			continue
 		}
 		if command.Err() != nil {
-			timeout = min(timeout, interruptedTimeout)
+			timeout = min(timeout, afterSignal)
 		}
 		waited := time.Since(since)
 		if waited >= timeout {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client"
@@ -218,7 +217,7 @@ func (cl *Client) finishACLs(
 	var failed failures
 	for i, b := range requested {
 		code, message := result(i)
-		failed.add(client.ExplainError(kerr.ErrorForCode(code), orEmpty(message)), "%s %v", verb, b)
+		failed.add(client.ExplainCode(code, message), "%s %v", verb, b)
 		if code == 0 {
 			done = append(done, b)
 		}

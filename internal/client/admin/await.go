@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 )
@@ -167,16 +168,20 @@ func readMetadataOffset(ctx context.Context, broker kmsg.Requestor) (int64, erro
 // creates the offsets topic, and while a coordinator loads after a restart. It also retries while a transaction is
 // being completed. It stops retrying after the request timeout.
 func (cl *Client) retryCoordinator(ctx context.Context, f func() error) error {
-	timeout := cl.opts.RequestTimeout
 	defer cl.progressDone()
-	for deadline := cl.opts.Now().Add(timeout); ; {
-		err := f()
-		if !isCoordinatorError(err) && !errors.Is(err, kerr.ConcurrentTransactions) || cl.opts.Now().After(deadline) {
-			return err
+	isTransient := func(err error) bool {
+		return isCoordinatorError(err) || errors.Is(err, kerr.ConcurrentTransactions)
+	}
+	deadline := cl.opts.Now().Add(cl.opts.RequestTimeout)
+	err := backoff.Policy{Min: 2 * pollInterval, Max: 2 * pollInterval}.Retry(ctx, f, func(err error, _ int) bool {
+		if !isTransient(err) || cl.opts.Now().After(deadline) {
+			return false
 		}
 		cl.progressf("waiting for the coordinator: %v", err)
-		if err := pause.For(ctx, 2*pollInterval); err != nil {
-			return err
-		}
+		return true
+	})
+	if isTransient(err) && ctx.Err() != nil {
+		return ctx.Err()
 	}
+	return err
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client"
@@ -48,7 +47,7 @@ func (u FeatureUpdate) Send(ctx context.Context, to kmsg.Requestor, timeoutMilli
 		return nil, err
 	}
 	explain := func(code int16, message *string) error {
-		return client.ExplainError(kerr.ErrorForCode(code), *cmp.Or(message, new(string)))
+		return client.ExplainCode(code, message)
 	}
 	errs := map[string]error{}
 	for name := range u.Levels {

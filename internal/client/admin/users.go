@@ -135,7 +135,7 @@ func (cl *Client) alterCredential(ctx context.Context, req kmsg.AlterUserSCRAMCr
 	if len(resp.Results) != 1 {
 		return fmt.Errorf("the cluster responded with %d results for one user", len(resp.Results))
 	}
-	return client.ExplainError(kerr.ErrorForCode(resp.Results[0].ErrorCode), orEmpty(resp.Results[0].ErrorMessage))
+	return client.ExplainCode(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage)
 }
 
 // DeleteUsersRequest selects SCRAM credentials.

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/moldautest"
@@ -389,19 +390,23 @@ func TestSinkEvictsAKilledTaskThatNoLongerExists(t *testing.T) {
 }
 
 func TestSinkLeavesItsGroupDuringARebalance(t *testing.T) {
-	f := newFixture(t, moldautest.WithTopic("in", 1))
-	f.joinAndDie("other")
-	admin := kadm.NewClient(f.Client())
-	members := func() int {
-		groups, _ := admin.DescribeGroups(t.Context(), "connect-c")
-		return len(groups["connect-c"].Members)
-	}
-	job := f.start(newChannelSink(), "topics", "in")
-	job.await(func(task.Report) bool { return members() == 2 })
-	job.stop()
-	if count := members(); count != 1 {
-		t.Errorf("the group has %d members", count)
-	}
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) { // The task has only half a second to leave, so the test uses virtual time.
+		f := &fixture{t: t, Broker: moldautest.Start(t, moldautest.WithVirtualNetwork(),
+			moldautest.WithTopic("offsets", 2), moldautest.WithTopic("in", 1))}
+		f.joinAndDie("other")
+		admin := kadm.NewClient(f.Client())
+		members := func() int {
+			groups, _ := admin.DescribeGroups(t.Context(), "connect-c")
+			return len(groups["connect-c"].Members)
+		}
+		job := f.start(newChannelSink(), "topics", "in")
+		job.await(func(task.Report) bool { return members() == 2 })
+		job.stop()
+		if count := members(); count != 1 {
+			t.Errorf("the group has %d members", count)
+		}
+	})
 }
 
 func TestSinkSurvivesAnOutageOfTheBroker(t *testing.T) {

@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/moldautest"
@@ -103,11 +105,15 @@ func TestSourceContinuesAtItsOffsets(t *testing.T) {
 				t.Errorf("the report is %+v", r)
 			}
 			f.WantRecords("out", "a", "b")
-			records := f.Records("offsets", 2)
-			last := records[len(records)-1]
-			if got := string(last.Key) + string(last.Value); got != `["c",{"input":"list"}]{"next":4}` {
-				t.Errorf("the stored offset is %s", got)
-			}
+			// The broker responds to EndTxn before it writes the markers that make the last offset visible.
+			must.Eventually(t, "the last offset is stored", func() error {
+				records := f.Records("offsets", 2)
+				last := records[len(records)-1]
+				if got := string(last.Key) + string(last.Value); got != `["c",{"input":"list"}]{"next":4}` {
+					return fmt.Errorf("the stored offset is %s", got)
+				}
+				return nil
+			})
 		})
 	}
 }

@@ -3,12 +3,13 @@ package config
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // SecurityProtocol is the security protocol of a listener. The constants match the wire protocol.
@@ -63,7 +64,7 @@ func (l Listener) HostFor(local netip.Addr) string {
 }
 
 // Address returns host:port for net.Listen and net.Dial.
-func (l Listener) Address() string { return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)) }
+func (l Listener) Address() string { return kafka.HostPort(l.Host, l.Port) }
 
 // String returns the listener in the format of the listeners key, NAME://host:port.
 func (l Listener) String() string { return l.Name + "://" + l.Address() }

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"net"
 	"regexp"
 	"strconv"
 	"strings"
@@ -18,7 +17,7 @@ type Voter struct {
 }
 
 // Address returns host:port for net.Dial.
-func (v Voter) Address() string { return net.JoinHostPort(v.Host, strconv.Itoa(v.Port)) }
+func (v Voter) Address() string { return kafka.HostPort(v.Host, v.Port) }
 
 var hostCharacters = regexp.MustCompile(`^[0-9a-zA-Z\-%._:]*$`)
 

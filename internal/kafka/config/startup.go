@@ -1,8 +1,6 @@
 package config
 
 import (
-	"net"
-	"strconv"
 	"strings"
 
 	"moldau.dev/moldau/internal/kafka"
@@ -60,14 +58,14 @@ func (l *loader) addWarnings(b *Broker) {
 		if isWildcard(v.Host) {
 			l.warn(
 				"controller.quorum.voters=%d@%s is a wildcard address, which other nodes cannot connect to: set %d@%s",
-				v.ID, v.Address(), v.ID, net.JoinHostPort(l.hostOf(b, v.ID), strconv.Itoa(v.Port)))
+				v.ID, v.Address(), v.ID, kafka.HostPort(l.hostOf(b, v.ID), v.Port))
 		}
 	}
 	for _, server := range b.BootstrapServers {
 		if host, port, _ := ParseHostPort(server); isWildcard(host) {
 			l.warn("controller.quorum.bootstrap.servers=%s is a wildcard address, which other nodes cannot connect "+
 				"to: set %s",
-				server, net.JoinHostPort(l.src.Hostname(), strconv.Itoa(port)))
+				server, kafka.HostPort(l.src.Hostname(), port))
 		}
 	}
 	if !b.IsController {

@@ -132,7 +132,8 @@ func (s *store) putParts(
 		case <-ctx.Done():
 			return 0, cmp.Or(group.Wait(), s.wrap(Write, key, context.Cause(ctx)))
 		}
-		if part, ended, err = fill(part, r); ended && len(part) == 0 {
+		part, ended, err = fill(part, r)
+		if ended && len(part) == 0 {
 			break
 		}
 		if err == nil && parts == limit {

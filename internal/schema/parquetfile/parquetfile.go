@@ -20,7 +20,8 @@ const (
 	pageMemory = 2 << 20
 )
 
-// FastSnappy is Snappy with the usual effort. The library's encoder takes twice the time for slightly smaller pages.
+// FastSnappy compresses at Snappy's default level. The library's encoder takes twice the time for slightly smaller
+// pages.
 type FastSnappy struct{ snappy.Codec }
 
 // Encode returns the compressed form of src. It uses the memory of dst if that is large enough.
@@ -29,8 +30,9 @@ func (*FastSnappy) Encode(dst, src []byte) ([]byte, error) { return s2.EncodeSna
 // WriterOptions returns the options for a file whose schema has at least one column. The file's footer names component
 // as the part of Moldau that wrote it.
 //
-// byteColumns holds the paths of the columns that contain strings or bytes. They get no bounds, because the library
-// would keep the whole bounds of every page in memory until the file ends, and would not truncate those in the footer.
+// byteColumns holds the paths of the columns that contain strings or bytes. They get no minimum and maximum in their
+// statistics. The library would keep these values of every page in memory until the file ends, and would not truncate
+// those in the footer.
 func WriterOptions(
 	schema *parquet.Schema, codec compress.Codec, component string, byteColumns [][]string,
 ) []parquet.WriterOption {

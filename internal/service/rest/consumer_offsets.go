@@ -146,7 +146,8 @@ func (k *consumer) fetchCommitted(ctx context.Context, ids []kafka.TopicPartitio
 	}
 	for _, id := range ids {
 		o, ok := all.Lookup(id.Topic, id.Partition)
-		if err = cmp.Or(err, o.Err); ok && o.At >= 0 {
+		err = cmp.Or(err, o.Err)
+		if ok && o.At >= 0 {
 			found = append(found, offsetJSON{partitionJSON(id), o.At, o.Metadata})
 		}
 	}

@@ -65,7 +65,8 @@ func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([
 		if name == "" {
 			return resp.Topics, nil
 		}
-		if err = kerr.UnknownTopicOrPartition; len(resp.Topics) == 1 {
+		err = kerr.UnknownTopicOrPartition
+		if len(resp.Topics) == 1 {
 			err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 		}
 		if kerr.IsRetriable(err) && (attempt < 4 || req.AllowAutoTopicCreation && attempt < 40) &&

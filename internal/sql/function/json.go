@@ -285,7 +285,8 @@ func jsonRecords(n jsontree.Node) any {
 func concatJSON(b *Budget, a Args) (_ any, err error) {
 	nodes := make([]jsontree.Node, len(a))
 	for i := range a {
-		if nodes[i], err = new(jsonReader).parse(b, a.text(i)); nodes[i] == nil {
+		nodes[i], err = new(jsonReader).parse(b, a.text(i))
+		if nodes[i] == nil {
 			return nil, err
 		}
 		if err := b.Allocate(treeSize(a.text(i))); err != nil {

@@ -27,7 +27,8 @@ func (s *server) serveStatements(w *response, r *http.Request) error {
 		}
 		out := &eventOutput{w: w, statement: statement}
 		if err := out.execute(r.Context(), s.Engine, script); err != nil {
-			if err = (&statementError{error: err, statement: statement}); !w.settle() {
+			err = &statementError{error: err, statement: statement}
+			if !w.settle() {
 				return err
 			}
 			_ = out.send(wire.Event{Error: new(toErrorBody(r.Context(), err).Error)}) // The client may be gone.

@@ -111,7 +111,7 @@ func (c *cluster) listOffsets(
 		}
 		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
-				if err := responseError(p.ErrorCode, nil); isFatal(err) {
+				if err := client.ExplainCode(p.ErrorCode, nil); isFatal(err) {
 					return nil, fmt.Errorf("list the offsets of %s: %w", t.Topic, err)
 				} else if err == nil {
 					offsets[topicPartition{t.Topic, p.Partition}] = p.Offset
@@ -172,12 +172,12 @@ func (c *cluster) fetchOffsets(
 		return nil, fmt.Errorf("fetch the committed offsets: %w", err)
 	}
 	for _, g := range resp.Groups {
-		if err := responseError(g.ErrorCode, nil); err != nil {
+		if err := client.ExplainCode(g.ErrorCode, nil); err != nil {
 			return nil, fmt.Errorf("fetch the committed offsets: %w", err)
 		}
 		for _, t := range g.Topics {
 			for _, p := range t.Partitions {
-				if err := responseError(p.ErrorCode, nil); isFatal(err) {
+				if err := client.ExplainCode(p.ErrorCode, nil); isFatal(err) {
 					return nil, fmt.Errorf("fetch the committed offsets of %s: %w", t.Topic, err)
 				} else if err != nil {
 					continue

@@ -119,7 +119,7 @@ func describeGroup(ctx context.Context, c *cluster) (described kmsg.StreamsGroup
 			return err
 		}
 		for _, group := range resp.Groups {
-			described, err = group, responseError(group.ErrorCode, group.ErrorMessage)
+			described, err = group, client.ExplainCode(group.ErrorCode, group.ErrorMessage)
 		}
 		return err
 	})

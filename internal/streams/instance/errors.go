@@ -47,14 +47,6 @@ func isFatal(err error) bool {
 	return ok && slices.Contains(fatalCodes, code)
 }
 
-// responseError returns the error of a response with the broker's message, or nil for code 0.
-func responseError(code int16, message *string) error {
-	if message == nil {
-		message = new(string)
-	}
-	return client.ExplainError(kerr.ErrorForCode(code), *message)
-}
-
 // ErrStateDirInUse means that another instance has locked the state directory.
 var ErrStateDirInUse = errors.New("another instance is using the state directory")
 

@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client"
 )
 
 // These are the keys of the group configuration that an instance may set.
@@ -63,7 +65,7 @@ func (c *cluster) configureGroup(ctx context.Context, value *string, keys ...str
 	req.Resources = append(req.Resources, resource)
 	resp, err := req.RequestWith(ctx, c)
 	if err == nil && len(resp.Resources) > 0 {
-		err = responseError(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
+		err = client.ExplainCode(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
 	}
 	if err != nil {
 		return fmt.Errorf("set %s of group %s: %w", strings.Join(keys, ", "), c.group, err)

@@ -290,7 +290,7 @@ func (m *member) send(
 		}
 	}
 	if resp, err = req.RequestWith(ctx, m.coordinator); err == nil {
-		err = responseError(resp.ErrorCode, resp.ErrorMessage)
+		err = client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
 	}
 	if err != nil {
 		m.coordinator = nil

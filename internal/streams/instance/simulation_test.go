@@ -239,8 +239,9 @@ func (s *simulation) load(ctx context.Context, random *rand.Rand) {
 	}
 }
 
-// crashableDisk keeps Lock and CrashClone apart. MemFS.Lock takes a read lock twice, so it deadlocks if CrashClone asks
-// for the write lock in between.
+// crashableDisk prevents Lock and CrashClone from running concurrently. MemFS.Lock takes a read lock twice, and
+// deadlocks if CrashClone requests the write lock in between. Link and ReuseForWrite do the same, but the state store
+// does not use them.
 type crashableDisk struct {
 	*vfs.MemFS
 	mu sync.Mutex

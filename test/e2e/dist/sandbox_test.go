@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/version"
 )
 
@@ -94,15 +95,12 @@ func (s *shell) run(script string, want ...string) {
 // await repeats a script until it succeeds.
 func (s *shell) await(script string) {
 	s.t.Helper()
-	for deadline := time.Now().Add(timeout); ; time.Sleep(200 * time.Millisecond) {
-		out, err := s.try(script)
-		if err == nil {
-			return
+	must.Within(s.t, timeout, script, func() error {
+		if out, err := s.try(script); err != nil {
+			return fmt.Errorf("%w\n%s", err, out)
 		}
-		if time.Now().After(deadline) {
-			s.t.Fatalf("%s\nstill fails after %s: %v\n%s", script, timeout, err, out)
-		}
-	}
+		return nil
+	})
 }
 
 // logOnFailure logs the output of a script at the end of a failed test.

@@ -170,16 +170,14 @@ func (w *writer) listOffset(ctx context.Context, timestamp int64) listedOffset {
 // it has loaded the metadata of the tier.
 func (w *writer) awaitResponses(ctx context.Context, want map[int64]listedOffset) {
 	w.t.Helper()
-	for deadline := time.Now().Add(40 * time.Second); ; time.Sleep(200 * time.Millisecond) {
+	must.Within(w.t, 40*time.Second, "ListOffsets by timestamp responds as before", func() error {
 		got := map[int64]listedOffset{}
 		for timestamp := range want {
 			got[timestamp] = w.listOffset(ctx, timestamp)
 		}
-		if maps.Equal(want, got) {
-			return
+		if !maps.Equal(want, got) {
+			return fmt.Errorf("the responses differ (-before +after):\n%s", cmp.Diff(want, got))
 		}
-		if time.Now().After(deadline) {
-			w.t.Fatalf("ListOffsets by timestamp (-before +after):\n%s", cmp.Diff(want, got))
-		}
-	}
+		return nil
+	})
 }

@@ -259,7 +259,8 @@ func (f *fixture) reconfigure(topic string) {
 	large := &kgo.Record{Topic: topic, Value: make([]byte, 1000)}
 	deadline := time.Now().Add(10 * time.Second)
 	for err := error(nil); !errors.Is(err, kerr.MessageTooLarge); {
-		if err = cl.ProduceSync(f.ctx, large).FirstErr(); time.Now().After(deadline) {
+		err = cl.ProduceSync(f.ctx, large).FirstErr()
+		if time.Now().After(deadline) {
 			f.t.Fatalf("the broker does not enforce max.message.bytes: %v", err)
 		}
 	}

@@ -141,11 +141,10 @@ func (d *deployment) kill(p *moldau.Process) {
 // await polls until condition returns nil. It fails at once if a process exits by itself.
 func (d *deployment) await(what string, condition func() error) {
 	d.t.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(pollInterval) {
+	must.Within(d.t, waitTimeout, what, func() error {
 		err := condition()
 		if err == nil {
-			d.t.Logf("%4.1f s: %s", time.Since(d.began).Seconds(), what)
-			return
+			return nil
 		}
 		d.mu.Lock()
 		failure := d.failure
@@ -158,10 +157,9 @@ func (d *deployment) await(what string, condition func() error) {
 			default:
 			}
 		}
-		if time.Now().After(deadline) {
-			d.t.Fatalf("wait until %s: %v", what, err)
-		}
-	}
+		return err
+	})
+	d.t.Logf("%4.1f s: %s", time.Since(d.began).Seconds(), what)
 }
 
 // awaitProgress waits until every partition of the outputs has a result of an input record that is not yet written.

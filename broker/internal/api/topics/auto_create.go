@@ -126,7 +126,8 @@ func (c *Creator) EnqueueWithSettings(caller channel.Caller, topics []kmsg.Creat
 	w := creation{caller: caller}
 	for _, t := range topics {
 		last := c.failed[t.Topic]
-		if err = cmp.Or(err, last.err); time.Since(last.at) >= failureBackoff && c.reserveLocked(t.Topic) {
+		err = cmp.Or(err, last.err)
+		if time.Since(last.at) >= failureBackoff && c.reserveLocked(t.Topic) {
 			w.topics = append(w.topics, t)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -172,15 +172,15 @@ func callAPI[Req kmsg.Request, Resp kmsg.Response](
 // REQUEST_TIMED_OUT.
 func retryUntilActive[Resp any](ctx context.Context, timeout time.Duration, call func() (Resp, error)) (Resp, error) {
 	until := time.Now().Add(timeout)
-	for {
-		resp, err := call()
-		if !errors.Is(err, errNoActiveController) {
-			return resp, err
-		}
-		if time.Now().After(until) || pause.For(ctx, controllerBackoff) != nil {
-			return resp, kafka.Errorf(kerr.RequestTimedOut, "No active controller was found in time.")
-		}
+	var resp Resp
+	err := backoff.Policy{Min: controllerBackoff, Max: controllerBackoff}.Retry(ctx, func() (err error) {
+		resp, err = call()
+		return err
+	}, backoff.If(func(err error) bool { return errors.Is(err, errNoActiveController) && !time.Now().After(until) }))
+	if errors.Is(err, errNoActiveController) {
+		err = kafka.Errorf(kerr.RequestTimedOut, "No active controller was found in time.")
 	}
+	return resp, err
 }
 
 // Forward implements Controller. During a controller failover it waits for the new controller, up to the request's

@@ -43,7 +43,8 @@ func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 			resp, err := client.Do(ctx, id, probe.NewRequest())
 			if err == nil {
 				var state probe.State
-				if state, err = probe.StateOf(resp.(*kmsg.DescribeClusterResponse)); state.IsRunning() {
+				state, err = probe.StateOf(resp.(*kmsg.DescribeClusterResponse))
+				if state.IsRunning() {
 					return state.ClusterID, nil
 				}
 				err = cmp.Or(err, errNoLeader)

@@ -44,7 +44,8 @@ func TestCrashLosesUnsyncedChanges(t *testing.T) {
 		t.Errorf("unsynced name: %v", err)
 	}
 	clone = fsys.CrashClone(CrashOptions{KeepPercent: 100})
-	if data, err = vfs.ReadFile(clone, "/f"); string(data) != "syncedmore" {
+	data, err = vfs.ReadFile(clone, "/f")
+	if string(data) != "syncedmore" {
 		t.Errorf("everything kept: %q, %v", data, err)
 	}
 	if _, err := clone.Stat("/g"); err != nil {

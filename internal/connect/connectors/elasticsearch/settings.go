@@ -304,7 +304,8 @@ func parseConfluent(config *connect.Config, o *options, client *httpclient.Optio
 	kind, dataset := strings.ToLower(config.String("data.stream.type")), config.String("data.stream.dataset")
 	switch usage, hasKind := config.String("external.resource.usage"), kind != "none" && kind != ""; {
 	case usage != "DISABLED":
-		if err = o.useExisting(config, "topic.to.external.resource.mapping"); strings.HasSuffix(usage, "DATASTREAM") {
+		err = o.useExisting(config, "topic.to.external.resource.mapping")
+		if strings.HasSuffix(usage, "DATASTREAM") {
 			o.stream = stream
 		}
 	case hasKind != (dataset != ""):

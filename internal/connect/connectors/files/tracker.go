@@ -103,7 +103,8 @@ func (t *tracker) forget(cursors ...cursor) {
 func (t *tracker) detachTruncated() (err error) {
 	t.files = slices.DeleteFunc(t.files, func(f *logFile) bool {
 		fits, readErr := f.fits(f.file)
-		if err = cmp.Or(err, readErr); fits {
+		err = cmp.Or(err, readErr)
+		if fits {
 			return false
 		}
 		t.detached = append(t.detached, f.cursor)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/url"
 	"regexp"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -34,7 +34,7 @@ type hostPort struct {
 	port uint16
 }
 
-func (h hostPort) String() string { return net.JoinHostPort(h.host, strconv.Itoa(int(h.port))) }
+func (h hostPort) String() string { return kafka.HostPort(h.host, h.port) }
 
 func parseURL(text string) (*jdbcURL, error) {
 	malformed := errors.New("the URL must have the form jdbc:postgresql://host:port/database?name=value")

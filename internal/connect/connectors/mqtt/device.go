@@ -90,7 +90,7 @@ func (d *device) accept() bool {
 	}
 	if r, ok := errors.AsType[refusal](err); ok {
 		d.endpoint.Reject(d.conn.From, err)
-		d.outbox.finish(encodeConnack(h.version, r.code, nil))
+		d.outbox.finish(encodeConnack(h.version, r.code, nil), d.endpoint.closeTimeout)
 	}
 	if err != nil {
 		return false
@@ -181,7 +181,7 @@ func (d *device) serverProperties(h *hello) []byte {
 // evict closes the connection, because a new one has the same identity. Any goroutine may call it.
 func (d *device) evict() {
 	defer d.conn.Abort()
-	defer time.AfterFunc(closeTimeout, d.conn.Abort).Stop()
+	defer time.AfterFunc(d.endpoint.closeTimeout, d.conn.Abort).Stop()
 	// The connection is probably dead, so errors are expected.
 	_ = d.conn.SetWriteDeadline(time.Time{})
 	_, _ = d.conn.Write(encodeDisconnect(d.version, codeTakenOver))
@@ -196,7 +196,7 @@ func (d *device) end(cause error) {
 	}
 	if r, ok := errors.AsType[refusal](cause); ok {
 		d.reject(r)
-		d.outbox.finish(encodeDisconnect(d.version, r.code))
+		d.outbox.finish(encodeDisconnect(d.version, r.code), d.endpoint.closeTimeout)
 	}
 }
 

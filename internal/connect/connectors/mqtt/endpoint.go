@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"time"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/listener"
@@ -43,6 +44,7 @@ type endpoint struct {
 	*listener.Server
 	mappings       []mapping
 	maxPacketBytes int
+	closeTimeout   time.Duration
 
 	// running ends when the task stops.
 	running context.Context
@@ -54,7 +56,10 @@ type endpoint struct {
 
 func newEndpoint(config *connect.Config) (connect.Source, error) {
 	server, err := listener.New(config, "MQTT")
-	e := &endpoint{Server: server, maxPacketBytes: config.Int("max.packet.bytes"), devices: map[identity]*device{}}
+	e := &endpoint{
+		Server: server, maxPacketBytes: config.Int("max.packet.bytes"), closeTimeout: defaultCloseTimeout,
+		devices: map[identity]*device{},
+	}
 	for _, pair := range config.List("topic.mappings") {
 		colon := strings.LastIndexByte(pair, ':')
 		if colon < 0 {

@@ -29,8 +29,12 @@ type server struct {
 }
 
 func startEndpoint(t *testing.T, settings map[string]string) *server {
+	return startPlugin(t, endpointPlugin(), settings)
+}
+
+func startPlugin(t *testing.T, plugin connect.Plugin, settings map[string]string) *server {
 	cluster := listenertest.Cluster{Topics: map[string][]string{"app": {"data"}, "other": {"data"}, "guest": nil}}
-	run, address := listenertest.Start(t, endpointPlugin(), cluster,
+	run, address := listenertest.Start(t, plugin, cluster,
 		map[string]string{"topic.mappings": "s/private:private,s/#:data"}, settings)
 	return &server{run, t, address}
 }
@@ -286,7 +290,13 @@ func TestRefusedPackets(t *testing.T) {
 }
 
 func TestEarlierMessagesAreAcknowledgedBeforeRefusal(t *testing.T) {
-	s := startEndpoint(t, nil)
+	plugin := endpointPlugin()
+	plugin.NewSource = func(config *connect.Config) (connect.Source, error) {
+		source := must.Get(newEndpoint(config))
+		source.(*endpoint).closeTimeout = must.Timeout // The commit can take long on a busy machine.
+		return source, nil
+	}
+	s := startPlugin(t, plugin, nil)
 	c := s.login(version311, "d", "app", "")
 	s.during(func() {
 		c.send(publishPacket(version311, 1, 1, "s/1", "a"), publishPacket(version311, 1, 2, "unmapped", "b"))

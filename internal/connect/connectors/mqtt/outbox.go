@@ -15,8 +15,8 @@ const (
 	receiveMaximum = 256
 	// writeTimeout is how long a device may leave its responses unread.
 	writeTimeout = 30 * time.Second
-	// closeTimeout is how long the server tries to tell a device why it closes the connection.
-	closeTimeout = 2 * time.Second
+	// defaultCloseTimeout is how long the server tries to tell a device why it closes the connection.
+	defaultCloseTimeout = 2 * time.Second
 )
 
 // outbox sends the responses to one device.
@@ -87,10 +87,10 @@ func (o *outbox) take() (packets []byte, count int) {
 	return packets, count
 }
 
-// finish sends the outstanding responses and then a last packet, which may be nil. It stops after closeTimeout. Only
+// finish sends the outstanding responses and then a last packet, which may be nil. It stops after the timeout. Only
 // the reader may call it.
-func (o *outbox) finish(packet []byte) {
-	defer time.AfterFunc(closeTimeout, o.conn.Abort).Stop()
+func (o *outbox) finish(packet []byte, timeout time.Duration) {
+	defer time.AfterFunc(timeout, o.conn.Abort).Stop()
 	for range receiveMaximum {
 		if o.reserve() != nil {
 			return

@@ -122,7 +122,8 @@ func (j *journal) list(ctx context.Context) (lowest, highest int64, _ error) {
 
 // load returns the latest plan, or nil if there is none.
 func (j *journal) load(ctx context.Context) (_ *plan, err error) {
-	if _, j.latest, err = j.list(ctx); j.latest == 0 {
+	_, j.latest, err = j.list(ctx)
+	if j.latest == 0 {
 		return nil, err
 	}
 	data, err := objstore.ReadAll(ctx, j.store, j.key(j.latest), maxPlanSize)

@@ -167,7 +167,8 @@ func (s *source) openWithSlot(ctx context.Context, stored *storedOffset) error {
 func (s *source) Poll(ctx context.Context) (batch connect.Batch, err error) {
 	defer func() { s.hasFailed = err != nil && ctx.Err() == nil }()
 	if s.snapshot != nil {
-		if batch, err = s.snapshot.poll(ctx); s.snapshot.isDone() {
+		batch, err = s.snapshot.poll(ctx)
+		if s.snapshot.isDone() {
 			s.snapshot.close()
 			s.snapshot = nil
 		}
