@@ -31,7 +31,7 @@ func simulate(addr, name string) error {
 	if err := wait(client.Connect()); err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}
-	defer client.Disconnect(30_000) // The limit is in milliseconds.
+	defer client.Disconnect(30_000) // Wait up to 30 s to send DISCONNECT.
 
 	// With QoS 1, the acknowledgement comes after Kafka has stored the message.
 	publish := func(topic, payload string) error { return wait(client.Publish(topic, 1, false, payload)) }

@@ -53,7 +53,7 @@ type produceCommand struct {
 	quiet          bool
 
 	deliveryTimeout time.Duration
-	// afterSignal replaces a longer deliveryTimeout after a signal such as SIGINT.
+	// afterSignal caps deliveryTimeout after a signal such as SIGINT.
 	afterSignal   time.Duration
 	linger        time.Duration
 	notIdempotent bool

@@ -81,7 +81,8 @@ func (c *command) run(ctx context.Context, args ...string) error {
 	root := &cobra.Command{Use: "moldau", SilenceErrors: true, SilenceUsage: true}
 	root.SetOut(out)
 	root.SetErr(&c.err)
-	root.AddCommand(newProduce(env, must.Timeout), newConsume(env, 20*time.Millisecond))
+	// The limit after a signal must be shorter than the linger time of TestProduceFlushesBufferedRecordsOnInterrupt.
+	root.AddCommand(newProduce(env, 30*time.Second), newConsume(env, 20*time.Millisecond))
 	root.SetArgs(args)
 	return root.ExecuteContext(ctx)
 }

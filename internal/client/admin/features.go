@@ -46,15 +46,12 @@ func (u FeatureUpdate) Send(ctx context.Context, to kmsg.Requestor, timeoutMilli
 	if err != nil {
 		return nil, err
 	}
-	explain := func(code int16, message *string) error {
-		return client.ExplainCode(code, message)
-	}
 	errs := map[string]error{}
 	for name := range u.Levels {
-		errs[name] = explain(resp.ErrorCode, resp.ErrorMessage)
+		errs[name] = client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
 	}
 	for _, result := range resp.Results {
-		errs[result.Feature] = cmp.Or(errs[result.Feature], explain(result.ErrorCode, result.ErrorMessage))
+		errs[result.Feature] = cmp.Or(errs[result.Feature], client.ExplainCode(result.ErrorCode, result.ErrorMessage))
 	}
 	return errs, nil
 }

@@ -128,7 +128,7 @@ func (cl *Client) observeGroup(ctx context.Context, g *client.Group) (observed.G
 			return seen, nil
 		}
 		if d.ErrorCode != 0 && g.Type == client.ClassicGroup {
-			return observed.Group{}, client.ExplainError(kerr.ErrorForCode(d.ErrorCode), "")
+			return observed.Group{}, client.ExplainCode(d.ErrorCode, nil)
 		}
 	}
 	return observed.Group{}, errNoObservations(g.Coordinator)

@@ -391,7 +391,8 @@ func TestSinkEvictsAKilledTaskThatNoLongerExists(t *testing.T) {
 
 func TestSinkLeavesItsGroupDuringARebalance(t *testing.T) {
 	t.Parallel()
-	bubble.Test(t, func(t *testing.T) { // The task has only half a second to leave, so the test uses virtual time.
+	// Use virtual time, because a busy machine could exceed the short leaveTimeout in which the task leaves its group.
+	bubble.Test(t, func(t *testing.T) {
 		f := &fixture{t: t, Broker: moldautest.Start(t, moldautest.WithVirtualNetwork(),
 			moldautest.WithTopic("offsets", 2), moldautest.WithTopic("in", 1))}
 		f.joinAndDie("other")
