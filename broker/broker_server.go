@@ -138,7 +138,7 @@ func (b *brokerServer) register(ctx context.Context) error {
 		StallError:          b.meta.role.stallReason,
 		HeartbeatInterval:   c.BrokerHeartbeatInterval,
 		SessionTimeout:      c.BrokerSessionTimeout,
-		RegistrationTimeout: c.InitialBrokerRegistrationTimeout,
+		RegistrationTimeout: s.registrationTimeout(),
 		Logger:              s.logger,
 	}
 	if c.Rack != "" {

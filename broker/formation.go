@@ -66,7 +66,7 @@ func (s *sharedServer) formatLogDirs(ctx context.Context) error {
 	switch {
 	case s.dirs.ClusterID != "":
 	case !b.IsController:
-		ctx, cancel := context.WithTimeout(ctx, b.InitialBrokerRegistrationTimeout)
+		ctx, cancel := s.withRegistrationTimeout(ctx)
 		defer cancel()
 		search := observer.NewClusterIDLookup(s.observerOptions())
 		s.health.SetBlocker(search.LastError)

@@ -43,8 +43,8 @@ type Node struct {
 // Start starts a node and returns when the node serves clients. Canceling ctx aborts a start that is in progress, but
 // has no effect after Start has returned. The caller must call [Node.Shutdown] on the result.
 //
-// A controller waits without a time limit for a majority of the controllers, because the nodes of a cluster may start
-// in any order. A broker fails if it cannot register within initial.broker.registration.timeout.ms.
+// A node waits without a time limit for a majority of the controllers, because the nodes of a cluster may start in any
+// order. Only if initial.broker.registration.timeout.ms is set does a broker fail after that time.
 //
 // After an error, everything that Start has opened is closed again. The error matches [ErrInvalidConfig] if the
 // settings are invalid, [ErrLogDirLocked] if a log directory is in use, and syscall.EADDRINUSE if a configured port is

@@ -27,7 +27,7 @@ func startObserver(ctx context.Context, s *sharedServer) (*metadataLayer, error)
 	})
 	s.tasks.Go("metadata observer", o.Run)
 	s.health.SetBlocker(o.LeaderError)
-	catchingUp, cancel := context.WithTimeout(ctx, s.static.Broker.InitialBrokerRegistrationTimeout)
+	catchingUp, cancel := s.withRegistrationTimeout(ctx)
 	defer cancel()
 	if err := o.WaitCaughtUp(catchingUp); err != nil {
 		return nil, fmt.Errorf("fetch the metadata from the controllers: %w", err)

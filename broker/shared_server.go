@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/base/supervisor"
@@ -134,6 +135,26 @@ func (s *sharedServer) nodeID() kafka.NodeID { return s.static.Broker.NodeID }
 type startupStep struct {
 	phase string
 	run   func(context.Context) error
+}
+
+// registrationTimeout returns how long a starting broker waits for the controllers, or 0 if there is no limit.
+//
+// Differs from Kafka: a starting broker waits for the controllers for as long as it takes, unless
+// initial.broker.registration.timeout.ms is set. Kafka's broker exits after 60 seconds by default, although the
+// recovery of a large cluster can take longer.
+func (s *sharedServer) registrationTimeout() time.Duration {
+	if s.static.Origin("initial.broker.registration.timeout.ms") == "" {
+		return 0
+	}
+	return max(s.static.Broker.InitialBrokerRegistrationTimeout, time.Millisecond)
+}
+
+// withRegistrationTimeout returns a context that ends after registrationTimeout, if there is a limit.
+func (s *sharedServer) withRegistrationTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if timeout := s.registrationTimeout(); timeout > 0 {
+		return context.WithTimeout(ctx, timeout)
+	}
+	return context.WithCancel(ctx)
 }
 
 // runSteps runs the steps in order, and stops at the first error.

@@ -2,11 +2,14 @@ package broker
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
@@ -57,6 +60,25 @@ func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 	t.Cleanup(n.stop)
 	if status, body, _ := get(t, url, ""); status != http.StatusOK || body != "ok\n" {
 		t.Errorf("/readyz of a ready node: got %d %q", status, body)
+	}
+}
+
+func TestBrokerWaitsForControllersWithoutLimitByDefault(t *testing.T) {
+	t.Parallel()
+	for name, environ := range map[string][]string{"formatted": {"CLUSTER_ID=abc"}, "without a cluster ID": nil} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				n := prepareNodeOn(t, memfs.New(), "process.roles=broker", "node.id=2",
+					"listeners=PLAINTEXT://localhost:0", "controller.quorum.bootstrap.servers=127.0.0.1:9093")
+				n.cfg.Environ = environ
+				n.useVirtualNetwork()
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+				defer cancel()
+				if _, err := Start(ctx, n.cfg); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() == nil {
+					t.Errorf("the broker has given up before its caller: %v", err)
+				}
+			})
+		})
 	}
 }
 

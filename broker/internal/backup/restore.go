@@ -36,7 +36,7 @@ func IsRestoring(image *metadata.Image, settings *config.Broker) bool {
 
 // CheckRestore returns an error if a broker's settings for a restore do not fit the state of its cluster.
 func CheckRestore(image *metadata.Image, settings *config.Broker) error {
-	const hint = "start all nodes with empty log directories"
+	const hint = "start all nodes with new directories in log.dirs"
 	state, wanted := image.Restore(), settings.Backup.RestorePoint
 	if state.Stage != 0 && wanted != "" && wanted != config.LatestRestorePoint && wanted != state.Point {
 		return fmt.Errorf("cannot restore the point %s, because this cluster was created from the point %s: %s",
@@ -216,7 +216,7 @@ func (r restorer) choose(ctx context.Context) (*content, error) {
 		return nil, err
 	case c.ClusterID == r.opts.ClusterID:
 		return nil, fmt.Errorf("the new cluster has the ID %s of the old one, so the store could not tell them apart: "+
-			"start with empty log directories and another cluster ID", c.ClusterID)
+			"start with new directories in log.dirs and another cluster ID", c.ClusterID)
 	case c.hasACLs() && !settings.HasAuthorizer && !r.opts.IgnoresACLs:
 		return nil, errors.New("the restore point has ACLs, but this broker has no authorizer: " +
 			"set authorizer.class.name=" + config.StandardAuthorizer + " and super.users; or, only if every client " +

@@ -148,8 +148,7 @@ func (d *Dirs) readIdentities(configuredClusterID string) error {
 				dir.path, meta.NodeID, d.config.NodeID, meta.NodeID)
 		case configuredClusterID != "" && meta.ClusterID != configuredClusterID:
 			return fmt.Errorf("log directory %s belongs to cluster %s, not to cluster %s: if the directory is right, "+
-				"correct CLUSTER_ID or --cluster-id; otherwise choose another directory with log.dirs, or empty this "+
-				"one if it was formatted by mistake",
+				"correct CLUSTER_ID or --cluster-id; otherwise choose another directory with log.dirs",
 				dir.path, meta.ClusterID, configuredClusterID)
 		case d.ClusterID != "" && meta.ClusterID != d.ClusterID:
 			return fmt.Errorf("log directory %s belongs to cluster %s, and the one before it to cluster %s: "+

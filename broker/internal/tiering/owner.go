@@ -202,10 +202,10 @@ func (m *Manager) ownerError(o *ownership, self owner) error {
 			o.current.ClusterID, m.opts.Store)
 	case o.current.ClusterID == self.ClusterID:
 		return fmt.Errorf("%w: %v was written by a cluster that had the same ID, but other disks: use another prefix, "+
-			"or run 'moldau restore' with empty log directories", ErrForeignStore, m.opts.Store)
+			"or run 'moldau restore' with new log directories", ErrForeignStore, m.opts.Store)
 	default:
 		return fmt.Errorf("%w: %v is used by cluster %s, and this is cluster %s: use another prefix, or run "+
-			"'moldau restore' with empty log directories", ErrForeignStore, m.opts.Store, o.current.ClusterID,
+			"'moldau restore' with new log directories", ErrForeignStore, m.opts.Store, o.current.ClusterID,
 			self.ClusterID)
 	}
 }

@@ -48,10 +48,15 @@ func inISR(id kafka.NodeID) func(*metadata.Partition) bool {
 	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) }
 }
 
-// inISROrLeaderless returns a predicate for partitions that have the broker in their ISR or have no leader. The
-// election for a leaderless partition may be waiting for this broker to report its log end offset.
+// isLeaderlessOn reports whether a partition has no leader, and has a replica on the broker. Its election may be
+// waiting for that broker. The state of other brokers has no influence on the election.
+func isLeaderlessOn(p *metadata.Partition, id kafka.NodeID) bool {
+	return p.Leader == kafka.NoNode && p.HasReplica(id)
+}
+
+// inISROrLeaderless returns a predicate for the broker's partitions that have it in their ISR or have no leader.
 func inISROrLeaderless(id kafka.NodeID) func(*metadata.Partition) bool {
-	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) || p.Leader == kafka.NoNode }
+	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) || isLeaderlessOn(p, id) }
 }
 
 func inISROrELR(id kafka.NodeID) func(*metadata.Partition) bool {
@@ -77,7 +82,7 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 	}
 	records = append(records, c.partitionChanges(
 		leadershipChange{remove: kafka.NoNode, add: b.ID, unclean: kafka.NoNode},
-		func(p *metadata.Partition) bool { return p.Leader == kafka.NoNode },
+		func(p *metadata.Partition) bool { return isLeaderlessOn(p, b.ID) },
 	)...)
 	if c.image.AcceptsReplicas(b) && !c.brokersWithReplicas()[b.ID] && c.reliesOnSeveralBrokers() {
 		// The unfenced broker hosts no replicas yet, so add replicas on it for the internal topics that have fewer than

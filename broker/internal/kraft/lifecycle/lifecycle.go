@@ -67,7 +67,7 @@ type Options struct {
 	// none.
 	StallError func() error
 	// HeartbeatInterval is broker.heartbeat.interval.ms, SessionTimeout is broker.session.timeout.ms, and
-	// RegistrationTimeout is initial.broker.registration.timeout.ms.
+	// RegistrationTimeout is initial.broker.registration.timeout.ms. A RegistrationTimeout of 0 means no limit.
 	HeartbeatInterval, SessionTimeout, RegistrationTimeout time.Duration
 	Logger                                                 *slog.Logger
 }
@@ -150,8 +150,12 @@ func (l *Lifecycle) LostError() error {
 // It retries until RegistrationTimeout, but returns non-retriable errors immediately. It returns ErrDecommissioned if
 // the controller refuses the broker for that reason.
 func (l *Lifecycle) Register(parent context.Context) error {
-	ctx, cancel := context.WithTimeout(parent, l.o.RegistrationTimeout)
-	defer cancel()
+	ctx := parent
+	if l.o.RegistrationTimeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(parent, l.o.RegistrationTimeout)
+		defer cancel()
+	}
 	var retries backoff.Counter
 	began := time.Now()
 	var warnOnce, informOnce sync.Once
@@ -196,8 +200,9 @@ func (l *Lifecycle) Register(parent context.Context) error {
 func (l *Lifecycle) logDuplicateID(address string) {
 	l.o.Logger.Warn("Another broker is registered with this node.id, so this node cannot join the cluster",
 		"brokerId", int32(l.o.NodeID), "address", address,
-		"hint", "to add a node, give it another node.id and empty its log.dirs; to replace that broker, stop it, "+
-			"and this node joins within broker.session.timeout.ms")
+		"hint", "if this node replaces that broker or has moved from that address, make sure that the old process has "+
+			"stopped, and this node joins within broker.session.timeout.ms; "+
+			"an additional node needs another node.id and a new directory in log.dirs")
 }
 
 func (l *Lifecycle) logPreviousSession(err error) {
@@ -212,13 +217,11 @@ func (l *Lifecycle) registrationFailure(parent context.Context, lastErr error) e
 	if err := parent.Err(); err != nil {
 		return fmt.Errorf("register broker %d: %w: %w", l.o.NodeID, err, lastErr)
 	}
-	b := l.o.Metadata.Image().Broker(l.o.NodeID)
-	if b != nil && len(b.Endpoints) > 0 && errors.Is(lastErr, kerr.DuplicateBrokerRegistration) {
-		lastErr = fmt.Errorf(
-			"%w The broker at %s, port %d, has this ID: give this node another node.id, and empty its log.dirs",
-			lastErr, b.Endpoints[0].Host, b.Endpoints[0].Port)
+	if other := l.otherNodeAddress(); other != "" && errors.Is(lastErr, kerr.DuplicateBrokerRegistration) {
+		lastErr = fmt.Errorf("%w The broker at %s is registered with this ID", lastErr, other)
 	}
-	return fmt.Errorf("register broker %d: no success within %v: %w", l.o.NodeID, l.o.RegistrationTimeout, lastErr)
+	return fmt.Errorf("register broker %d: no success within %v (initial.broker.registration.timeout.ms): %w",
+		l.o.NodeID, l.o.RegistrationTimeout, lastErr)
 }
 
 func (l *Lifecycle) setRegistrationErr(err error) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -31,6 +32,7 @@ var directory = kafka.UUID{0: 9, 15: 200}
 type node struct {
 	*loader.Loader
 	controller channel.Controller
+	quorum     *quorum.Quorum
 	stop       func()
 }
 
@@ -55,7 +57,7 @@ func startNode(t *testing.T, fsys *memfs.FS) *node {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- q.Run(ctx) }()
-	return &node{q.Metadata, channel.NewLocal(q), func() {
+	return &node{q.Metadata, channel.NewLocal(q), q, func() {
 		cancel()
 		if err := errors.Join(<-done, q.Close()); err != nil {
 			t.Error(err)
@@ -359,6 +361,80 @@ func TestRegisterReportsWhichDeadlineExpired(t *testing.T) {
 			t.Errorf("Register after RegistrationTimeout = %v, want %q and the last error", err, timedOut)
 		}
 	})
+}
+
+// recoveringController rejects registrations as duplicates until a given time, as the controller of a large cluster
+// does while it works through the old sessions after an outage.
+type recoveringController struct {
+	channel.Controller
+	until time.Time
+}
+
+func (c recoveringController) RegisterBroker(
+	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
+) (*kmsg.BrokerRegistrationResponse, error) {
+	if time.Now().Before(c.until) {
+		return nil, kerr.DuplicateBrokerRegistration
+	}
+	return c.Controller.RegisterBroker(ctx, req)
+}
+
+func TestRestartedBrokerWaitsForRecoveryAndDoesNotBlameAnotherBroker(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := startNode(t, newFormattedFS(t))
+		defer n.stop()
+		o := options(n)
+		if err := New(o).Register(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		o.Controller = recoveringController{n.controller, time.Now().Add(time.Hour)}
+		err := New(o).Register(t.Context())
+		if err == nil || strings.Contains(err.Error(), "localhost") || strings.Contains(err.Error(), "log.dirs") {
+			t.Errorf("Register with a timeout = %v, want an error that blames no other broker", err)
+		}
+		o.RegistrationTimeout = 0
+		if err := New(o).Register(t.Context()); err != nil {
+			t.Errorf("Register without a timeout = %v", err)
+		}
+	})
+}
+
+// The heartbeats time out in the controller's queue. Fencing the broker for that would add to the controller's work.
+func TestOverloadedControllerFencesOnlySilentBroker(t *testing.T) {
+	for _, isAlive := range []bool{true, false} {
+		bubble.Test(t, func(t *testing.T) {
+			n := startNode(t, newFormattedFS(t))
+			defer n.stop()
+			l := New(options(n))
+			if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+			var group sync.WaitGroup
+			defer group.Wait()
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			defer cancel()
+			if isAlive {
+				// A remote broker sends another heartbeat after half of the session timeout.
+				l.o.SessionTimeout /= 2
+				group.Go(func() { _ = l.Run(ctx) })
+			}
+			for range 100 {
+				group.Go(func() {
+					for ctx.Err() == nil {
+						_, _ = n.quorum.Do(ctx, 0, func(*controller.Core, time.Time) controller.Result {
+							time.Sleep(200 * time.Millisecond)
+							return controller.Result{}
+						})
+					}
+				})
+			}
+			_, err := n.Await(ctx, func(image *metadata.Image) bool { return image.Broker(1).Fenced })
+			cancel()
+			if isFenced := err == nil; isFenced == isAlive {
+				t.Errorf("the broker is alive: %v, and fenced: %v", isAlive, isFenced)
+			}
+		})
+	}
 }
 
 func TestControlledShutdownCompletesWithoutDelay(t *testing.T) {

@@ -191,7 +191,7 @@ func (v *view) checkServer(a response, earlier []response) *waitReason {
 			a.NodeID, strings.Join(a.Candidate.Servers, ","))
 	case !a.Candidate.Empty && len(v.self.Candidate.Servers) > 1:
 		// With a single controller, package logdirs reports this case instead. Its error explains how to keep the data.
-		return waitFor("restore the metadata log of a controller, or empty all log directories to create a new cluster",
+		return waitFor("restore the metadata log of a controller; a new cluster needs new directories in log.dirs",
 			"no controller has a metadata log, but node %d has log directories of cluster %s", a.NodeID, a.ClusterID)
 	}
 	for _, other := range earlier {

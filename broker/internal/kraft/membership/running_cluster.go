@@ -64,7 +64,7 @@ func CheckNoRunningCluster(ctx context.Context, peers peer.Options, addresses []
 func WarnUncheckedCluster(logger *slog.Logger, err error) {
 	logger.Warn("Cannot check whether the other controllers already form a cluster; formatting continues",
 		"error", err,
-		"hint", "if they do, do not start this node: empty its log directories, "+
+		"hint", "if they do, do not start this node: choose a new directory with log.dirs, "+
 			"and format it with the cluster's ID and --no-initial-controllers")
 }
 

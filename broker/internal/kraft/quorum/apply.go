@@ -1,21 +1,21 @@
 package quorum
 
 import (
+	"errors"
 	"fmt"
+	"time"
 
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
 
+	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
-	"moldau.dev/moldau/internal/kafka"
 )
 
-// apply applies committed batches to the image, and only then completes the operations that wait for them.
-func (q *Quorum) apply(entries []*raftpb.Entry) error {
-	if len(entries) == 0 {
-		return nil
-	}
-	for end := kafka.Offset(entries[len(entries)-1].GetIndex()); q.applied.offset < end; {
+// apply applies the committed batches to the image, and only then completes the operations that wait for them.
+func (q *Quorum) apply() error {
+	q.hasNewCommits = false
+	defer q.updateGauges()
+	for end := q.committed; q.applied.offset < end; {
 		// Read the batches from the log, because raft's in-memory entries may differ from the stored batches.
 		batches, err := q.log.read(q.applied.offset, end, maxApplyBytes)
 		if err != nil {
@@ -26,8 +26,9 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 			end = last.BaseOffset()
 			continue
 		}
-		if err := q.Metadata.Commit(batches); err != nil {
-			return err
+		var commitErr error
+		if err := q.offload(func() { commitErr = q.Metadata.Commit(batches) }); err != nil || commitErr != nil {
+			return errors.Join(commitErr, err)
 		}
 		b, size := batches[len(batches)-1], int64(0)
 		for _, b := range batches {
@@ -74,18 +75,20 @@ func (q *Quorum) activate() error {
 		// leadership while a full disk blocked its writes.
 		return nil
 	}
-	q.core().Load(q.Metadata.Image())
 	q.proposedEnd = q.log.end.offset
 	if err := q.announceVoters(); err != nil {
 		return err
 	}
-	q.core().SetNextOffset(q.proposedEnd)
 	now := q.o.Now()
 	q.active, q.idleSince = true, now
 	q.scheduleTick(now, now.Add(maxCoreTick))
-	result := q.core().Activate(now, q.bootstrap)
-	if result.Err != nil {
-		return fmt.Errorf("activate the controller: %w", result.Err)
+	image, bootstrap := q.Metadata.Image(), q.bootstrap
+	result, err := q.runOnCore(func(c *controller.Core, now time.Time) controller.Result {
+		c.Load(image)
+		return c.Activate(now, bootstrap)
+	})
+	if err == nil && result.Err != nil && q.isStillActive() {
+		err = fmt.Errorf("activate the controller: %w", result.Err)
 	}
-	return q.propose(result)
+	return err
 }

@@ -230,7 +230,7 @@ func (q *Quorum) advanceJoin() {
 	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		caughtUp = caughtUp || id == raftIDOf(j.voter) && p.State == tracker.StateReplicate && p.Match >= j.target
 	})
-	if !caughtUp || !q.canExecute() || !j.op.claimed.CompareAndSwap(false, true) {
+	if !caughtUp || !q.canExecute() || q.isOffloading || !j.op.claimed.CompareAndSwap(false, true) {
 		return
 	}
 	q.joining = nil

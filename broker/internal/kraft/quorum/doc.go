@@ -8,6 +8,9 @@
 // rest of the node, and periodically into a snapshot (package snapshot). A node that is only a broker has no Quorum,
 // and uses package observer instead.
 //
+// The loop offloads the operations and the application of committed records to another goroutine, and serves raft while
+// it waits for them. No amount of controller work can therefore cause an election (see offload.go).
+//
 // The log is a storage.Log in Kafka's file format. A raft index is an offset plus one, and the raft term is the leader
 // epoch. The empty entry that raft appends after an election is stored as a LeaderChange control batch. The files
 // therefore hold all the state that raft needs, even if Apache Kafka wrote them.

@@ -36,10 +36,10 @@ func (q *Quorum) Shutdown(ctx context.Context) {
 const resignInterval = time.Minute
 
 // resign logs reason and starts to transfer the quorum leadership to another voter. It does nothing if this node is the
-// only voter or has resigned within resignInterval.
+// only voter, has resigned within resignInterval, or is in the middle of offloaded work.
 func (q *Quorum) resign(reason string) {
 	now := q.o.Now()
-	if !q.canExecute() || q.isOnlyVoter() || now.Before(q.nextResign) {
+	if !q.canExecute() || q.isOffloading || q.isOnlyVoter() || now.Before(q.nextResign) {
 		return
 	}
 	q.logger.Warn("Transferring the leadership of the metadata quorum", "reason", reason)

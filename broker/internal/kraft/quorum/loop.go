@@ -2,11 +2,9 @@ package quorum
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -21,6 +19,9 @@ const (
 	// maxGroupBytes is the maximum size of a group commit: the records that one iteration of the quorum loop writes
 	// with a single fsync.
 	maxGroupBytes = maxBatchBytes
+	// maxGroupTime is the time after which no further operation joins a group commit. The first operation of a long
+	// queue therefore gets its response before its caller times out.
+	maxGroupTime = 100 * time.Millisecond
 	// maxCoreTick is the maximum delay between a controller operation and the next call of Core.Tick. It is needed
 	// because the operation may have created a deadline that is earlier than the next scheduled Tick.
 	maxCoreTick = time.Second
@@ -82,6 +83,7 @@ func (q *Quorum) loop(ctx context.Context) (err error) {
 	}
 	clock := newRaftClock(q.o.ElectionTimeout)
 	defer clock.timer.Stop()
+	q.serveRaft = func(done <-chan struct{}) error { return q.serveRaftUntil(ctx, clock, done) }
 	timer := newDeadlineTimer()
 	defer timer.Stop()
 	for {
@@ -132,22 +134,12 @@ func (q *Quorum) handleNextEvent(ctx context.Context, clock *raftClock, timer *d
 		// sessions.
 		return q.runTimers()
 	case m := <-q.inbound:
-		q.inboundBytes.Add(-entryBytes(m))
-		if q.heardLeader {
-			// Deliver the postponed ticks first, because they must not count as time since this message.
-			if err := q.deliverTicks(clock); err != nil {
-				return err
-			}
-		}
-		q.heardLeader = m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp
-		q.step(m)
-		return nil
+		return q.receive(m, clock)
 	case f := <-q.calls:
 		f()
 		return nil
 	case <-clock.after(time.Now(), q.tickBatch()):
-		clock.timer.at, q.heardLeader = time.Time{}, false
-		return q.deliverTicks(clock)
+		return q.onClock(clock)
 	case <-timer.C:
 		timer.at = time.Time{}
 		select {
@@ -161,6 +153,26 @@ func (q *Quorum) handleNextEvent(ctx context.Context, clock *raftClock, timer *d
 		}
 		return q.runTimers()
 	}
+}
+
+// receive handles a message from the queue of inbound messages.
+func (q *Quorum) receive(m *raftpb.Message, clock *raftClock) error {
+	q.inboundBytes.Add(-entryBytes(m))
+	if q.heardLeader {
+		// Deliver the postponed ticks first, because they must not count as time since this message.
+		if err := q.deliverTicks(clock); err != nil {
+			return err
+		}
+	}
+	q.heardLeader = m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp
+	q.step(m)
+	return nil
+}
+
+// onClock handles the expiry of the clock's timer.
+func (q *Quorum) onClock(clock *raftClock) error {
+	clock.timer.at, q.heardLeader = time.Time{}, false
+	return q.deliverTicks(clock)
 }
 
 // tick advances raft's logical clock by one tick.
@@ -238,58 +250,80 @@ func (q *Quorum) runTimers() error {
 		return nil
 	}
 	now := q.o.Now()
-	q.extendSessionsAfterStall(now)
-	q.core().SetNextOffset(q.proposedEnd)
 	if q.core().HasDecommissionStep(now) {
 		q.core().SetMetadataDirectories(q.metadataDirectories())
 		// Change the voters last, because no record can be proposed once a leadership transfer has begun.
 		defer q.removeDecommissionedVoter(now)
 	}
-	result, next := q.core().Tick(now)
-	q.scheduleTick(now, next)
-	q.recordBalancer()
-	if result.Err != nil {
-		q.stats.errors.Add(1)
-		q.logger.Error("The controller's periodic work failed", "err", result.Err)
-	} else if err := q.propose(result); errors.Is(err, kerr.KafkaStorageError) {
-		// The disk is full. Back off, because the controller's periodic work would otherwise be retried immediately.
-		q.nextTick = now.Add(maxCoreTick)
-		q.idleSince = now
-		return nil
-	} else if err != nil {
+	var next time.Time
+	result, err := q.runOnCore(func(c *controller.Core, now time.Time) (result controller.Result) {
+		result, next = c.Tick(now)
+		return result
+	})
+	if err != nil || !q.isStillActive() {
 		return err
 	}
-	if q.writesNoOps() && now.Sub(q.idleSince) >= q.o.MaxIdleInterval {
+	q.scheduleTick(now, next)
+	q.recordBalancer()
+	switch {
+	case isDiskFull(result.Err):
+		// Back off, because the controller's periodic work would otherwise be retried immediately.
+		q.nextTick = now.Add(maxCoreTick)
 		q.idleSince = now
-		err := q.propose(controller.Result{Records: []metadata.Record{&metadata.NoOpRecord{}}})
-		if !errors.Is(err, kerr.KafkaStorageError) {
-			return err
-		}
+	case result.Err != nil:
+		q.stats.errors.Add(1)
+		q.logger.Error("The controller's periodic work failed", "err", result.Err)
 	}
-	return nil
+	if !q.canExecute() || !q.writesNoOps() || now.Sub(q.idleSince) < q.o.MaxIdleInterval {
+		return nil
+	}
+	q.idleSince = now
+	_, err = q.runOnCore(func(*controller.Core, time.Time) controller.Result {
+		return controller.Result{Records: []metadata.Record{&metadata.NoOpRecord{}}}
+	})
+	return err
 }
 
-// runQueuedOperations runs the given operation and all other queued operations, so that they share one fsync.
+// runQueuedOperations runs the given operation and other queued operations as one group commit.
 func (q *Quorum) runQueuedOperations(first *operation) error {
-	start := q.proposedEnd
-	if soon := q.o.Now().Add(maxCoreTick); soon.Before(q.nextTick) {
-		q.nextTick = soon
-	}
-	for op := first; ; {
-		if err := q.admit(op); err != nil {
-			return err
-		}
-		// Limit the size of the group commit. Estimate its size from the number of proposed records, at 64 bytes per
-		// record.
-		if int64(q.proposedEnd-start)*64 > maxGroupBytes {
-			return nil
-		}
+	return q.runGroup(first, func() *operation {
 		select {
-		case op = <-q.ops:
+		case op := <-q.ops:
+			return op
 		default:
 			return nil
 		}
+	})
+}
+
+// nextWaiting removes and returns the oldest operation that has waited for an active controller. It returns nil if
+// there is none, or if it cannot run yet.
+func (q *Quorum) nextWaiting() *operation {
+	if len(q.waiting) == 0 || !q.canExecute() {
+		return nil
 	}
+	op := q.waiting[0]
+	q.waiting = slices.Delete(q.waiting, 0, 1)
+	return op
+}
+
+// runGroup runs first, and then the operations that next returns, so that they share one fsync. It stops when next
+// returns nil, or when the group has reached maxGroupBytes or maxGroupTime.
+func (q *Quorum) runGroup(first *operation, next func() *operation) error {
+	start, began := q.proposedEnd, q.o.Now()
+	if soon := began.Add(maxCoreTick); soon.Before(q.nextTick) {
+		q.nextTick = soon
+	}
+	for op := first; op != nil; op = next() {
+		if err := q.admit(op); err != nil {
+			return err
+		}
+		// Estimate the size from the number of proposed records, at 64 bytes per record.
+		if int64(q.proposedEnd-start)*64 > maxGroupBytes || q.o.Now().Sub(began) > maxGroupTime {
+			break
+		}
+	}
+	return nil
 }
 
 // admit runs an operation if this node is the active controller, and fails it with NOT_CONTROLLER if another node is
@@ -366,39 +400,45 @@ func (q *Quorum) stepTranslated(m *raftpb.Message) {
 	q.advanceJoin()
 }
 
-// processReady processes raft's Ready values until there are none left, and then runs the operations that waited for an
-// active controller. If the disk is full, it returns and retries the write in the next call. This node sends no raft
-// messages until the write succeeds.
+// processReady processes raft's Ready values and applies the committed records, until there are none left. It then
+// runs the operations that waited for an active controller. If the disk is full, it returns and retries the write in
+// the next call. This node sends no raft messages until the write succeeds.
 func (q *Quorum) processReady(ctx context.Context) error {
 	for ctx.Err() == nil {
+		if err := q.handleNextReady(ctx); err != nil || q.blockedWrite != nil {
+			return err
+		}
+		var err error
 		switch {
-		case q.blockedWrite == nil && q.node.HasReady():
-			rd := q.node.Ready()
-			if err := q.handleReady(ctx, rd); err != nil {
-				return err
-			}
-		case q.blockedWrite != nil:
-			if err := q.handleReady(ctx, q.blockedWrite.ready); err != nil || q.blockedWrite != nil {
-				return err
-			}
+		case q.hasNewCommits:
+			err = q.apply()
+		case q.node.HasReady():
 		case len(q.waiting) > 0 && q.canExecute():
-			waiting := q.waiting
-			q.waiting = nil
-			for _, op := range waiting {
-				if err := q.admit(op); err != nil {
-					return err
-				}
-			}
+			err = q.runGroup(q.nextWaiting(), q.nextWaiting)
 		default:
 			return nil
 		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// handleNextReady retries the Ready that a full disk has blocked, or handles raft's next Ready if there is one.
+func (q *Quorum) handleNextReady(ctx context.Context) error {
+	switch {
+	case q.blockedWrite != nil:
+		return q.handleReady(ctx, q.blockedWrite.ready)
+	case q.node.HasReady():
+		return q.handleReady(ctx, q.node.Ready())
 	}
 	return nil
 }
 
 // isTransient reports whether an error of the metadata log is temporary, such as a full disk.
 func (q *Quorum) isTransient(err error) bool {
-	return vfs.IsTransient(err) || errors.Is(err, kerr.KafkaStorageError) && q.log.records.Failure() == nil
+	return vfs.IsTransient(err) || isDiskFull(err) && q.log.records.Failure() == nil
 }
 
 // failAll fails all outstanding operations when the loop ends.

@@ -104,23 +104,16 @@ func (q *Quorum) execute(op *operation) error {
 	if !op.claimed.CompareAndSwap(false, true) {
 		return nil // Skip the operation, because its caller has already stopped waiting for it.
 	}
-	now := q.o.Now()
-	q.extendSessionsAfterStall(now)
-	q.core().SetNextOffset(q.proposedEnd)
-	result := op.decide(q.core(), now)
-	if result.Err != nil {
+	result, err := q.runOnCore(op.decide)
+	switch {
+	case err != nil:
+		op.finish(nil, errNotController(kafka.NoNode))
+		return err
+	case result.Err != nil:
 		op.finish(nil, result.Err)
 		return nil
 	}
 	op.response = result.Response
-	err := q.propose(result)
-	switch {
-	case errors.Is(err, errTooLarge), errors.Is(err, kerr.KafkaStorageError):
-		op.finish(nil, err)
-		return nil
-	case err != nil:
-		return err
-	}
 	op.commitOffset = q.proposedEnd
 	if op.commitOffset <= q.applied.offset {
 		op.finish(op.response, nil)
@@ -133,33 +126,8 @@ func (q *Quorum) execute(op *operation) error {
 var errTooLarge = kafka.Errorf(kerr.InvalidRequest,
 	"A metadata record of the operation exceeds the maximum batch size of %d bytes.", maxBatchBytes)
 
-// propose replays a result's records on the core and passes them to raft. After errTooLarge or KAFKA_STORAGE_ERROR,
-// nothing has changed.
-func (q *Quorum) propose(result controller.Result) error {
-	if len(result.Records) == 0 {
-		return nil
-	}
-	batches, err := encodeResult(result, q.proposedEnd, q.leadership.epoch, q.o.Now().UnixMilli())
-	if err != nil {
-		return err
-	}
-	size := q.unwrittenBytes
-	for _, b := range batches {
-		size += int64(len(b))
-	}
-	if err := q.checkDiskSpace(size, priorityOf(result)); err != nil {
-		return err
-	}
-	if err := q.core().Replay(result.Records...); err != nil {
-		return fmt.Errorf("the controller cannot replay its own records: %w", err)
-	}
-	for _, b := range batches {
-		if err := q.proposeBatch(b); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// isDiskFull reports whether err rejects records because a disk of the metadata log is full.
+func isDiskFull(err error) bool { return errors.Is(err, kerr.KafkaStorageError) }
 
 // proposeBatch passes a batch to raft. Raft accepts it only on a leader that is not transferring leadership.
 func (q *Quorum) proposeBatch(b record.Batch) error {

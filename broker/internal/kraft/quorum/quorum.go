@@ -42,7 +42,8 @@ const (
 	// is detected by its closed connections instead.
 	raftTicksPerHeartbeat = 4
 	maxRaftMessageBytes   = 1 << 20
-	maxApplyBytes         = 16 << 20
+	// maxApplyBytes limits the committed records of one raft.Ready. Raft creates an entry for each of them on the loop.
+	maxApplyBytes = 1 << 20
 )
 
 // Quorum is this node's member of the controller quorum. Its exported methods are safe for concurrent use.
@@ -72,14 +73,20 @@ type Quorum struct {
 	leaderNotifier notifier // Notified when the leader or the epoch has changed.
 	observers      observers
 	fullDisks      fullDisks
+	arrivals       heartbeatArrivals
 
 	// Only the quorum loop uses the fields below.
-	storage      *raftStorage
-	node         *raft.RawNode
-	state        quorumState // The content of the quorum-state file.
-	conf         voterSet    // The voter set that raft currently uses.
-	bootstrap    []metadata.Record
-	applied      logPosition
+	storage   *raftStorage
+	node      *raft.RawNode
+	state     quorumState // The content of the quorum-state file.
+	conf      voterSet    // The voter set that raft currently uses.
+	bootstrap []metadata.Record
+	// committed is the end offset of the committed records, and may lie within a batch. applied is the end of the
+	// records in the image. hasNewCommits is true if apply has not seen the current value of committed yet.
+	committed     kafka.Offset
+	applied       logPosition
+	hasNewCommits bool
+
 	blockedWrite *blockedWrite    // The metadata log write that is waiting for disk space, or nil.
 	offer        *fetchedSnapshot // The last snapshot fetched from the leader and passed to raft.
 	emptyStart   *emptyStart      // Set while this voter has not caught up after starting with an empty disk.
@@ -90,6 +97,7 @@ type Quorum struct {
 	// dynamicPeers holds the raft IDs of the nodes that already use kraft.version 1, while this node does not.
 	dynamicPeers map[kafka.NodeID]uint64
 	leadership
+	offloading
 }
 
 // gauges holds the state that metrics and getters read without going through the loop.
@@ -124,6 +132,7 @@ func Open(o Options) (*Quorum, error) {
 
 		Metadata: loader.New(),
 	}
+	q.serveRaft = func(<-chan struct{}) error { return nil }
 	if err := q.open(); err != nil {
 		if q.log != nil {
 			err = errors.Join(err, q.log.records.Close())
@@ -370,7 +379,7 @@ func (q *Quorum) Voters() []Voter { return q.gauges.voters.Load().voters }
 func (q *Quorum) setConf(voters voterSet) {
 	q.conf = voters
 	q.raftIDsChanged = q.raftIDsChanged || q.ownRaftID() != q.id
-	q.core().SetQuorum(voters.kraftVersion, voters.nodes())
+	q.updateCore(func(c *controller.Core) { c.SetQuorum(voters.kraftVersion, voters.nodes()) })
 	q.gauges.voters.Store(&voters)
 }
 
@@ -382,13 +391,13 @@ func (q *Quorum) LeaderError() error {
 	if q.gauges.emptyStart.Load() {
 		return errors.New("this controller began with an empty disk, and waits for all voters because " +
 			"any of them may have the metadata of an existing cluster: start them; " +
-			"to found a cluster with only a majority, run moldau format on empty log directories")
+			"to found a cluster with only a majority, run moldau format on new log directories")
 	}
 	if len(q.Voters()) == 0 {
 		return errors.New("this controller knows no voters, and waits to join an existing quorum: start the other " +
 			"controllers; if the quorum is static (kraft.version 0), set controller.quorum.voters; " +
 			"if most of them have lost their disks, see docs/operations/replace-disk.md; " +
-			"to create a new cluster instead, empty the log directories")
+			"to create a new cluster instead, choose new directories with log.dirs")
 	}
 	return errors.New("a majority of the quorum's voters is down, or the voters cannot reach each other")
 }
@@ -502,5 +511,5 @@ func (q *Quorum) runOnLoop(ctx context.Context, f func()) bool {
 }
 
 // Operation computes a result from the state of the active controller. See controller.Core for the available
-// operations. An Operation runs on the quorum loop, so it must not block or perform I/O.
+// operations. Operations run one at a time, so an Operation must not block or perform I/O.
 type Operation func(c *controller.Core, now time.Time) controller.Result

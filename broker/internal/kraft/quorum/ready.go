@@ -10,14 +10,15 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// handleReady processes a raft.Ready. It syncs the hard state and the entries to disk before it sends messages or
-// applies records. If the disk is full, it saves rd in q.blockedWrite and returns nil, so that the caller can retry
-// with the same rd.
+// handleReady processes a raft.Ready. It syncs the hard state and the entries to disk before it sends messages. It
+// only notes which records are committed, because it also runs during offloaded work. If the disk is full, it saves rd
+// in q.blockedWrite and returns nil, so that the caller can retry with the same rd.
 //
 // Differs from Kafka: a controller whose disk is full retries the write until there is space. A Kafka controller exits.
 func (q *Quorum) handleReady(ctx context.Context, rd raft.Ready) error {
@@ -45,8 +46,9 @@ func (q *Quorum) handleReady(ctx context.Context, rd raft.Ready) error {
 	if rd.SoftState != nil {
 		q.onLeaderChange(*rd.SoftState)
 	}
-	if err := q.apply(rd.CommittedEntries); err != nil {
-		return err
+	if n := len(rd.CommittedEntries); n > 0 {
+		q.committed = max(q.committed, kafka.Offset(rd.CommittedEntries[n-1].GetIndex()))
+		q.hasNewCommits = true
 	}
 	q.node.Advance(rd)
 	q.updateGauges()
@@ -294,7 +296,7 @@ func (q *Quorum) deactivate(leader kafka.NodeID) {
 		return
 	}
 	q.active = false
-	q.core().Deactivate()
+	q.updateCore((*controller.Core).Deactivate)
 	for _, op := range q.uncommitted {
 		op.finish(nil, errNotController(leader))
 	}

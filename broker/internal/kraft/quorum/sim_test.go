@@ -189,15 +189,43 @@ func (s *simulation) open(n *simNode) {
 		s.t.Fatalf("the log of node %d ends at %+v, and ended at %+v when it went down", n.id, q.log.end, n.end)
 	}
 	n.q, n.applied = q, 0
+	q.serveRaft = s.interleave
 	if err := q.start(); err != nil {
 		s.t.Fatal(err)
 	}
 	s.runPendingWork(n)
 }
 
+// interleave sometimes lets raft run on all nodes before a node continues after its offloaded work. The node may lose
+// its leadership meanwhile.
+func (s *simulation) interleave(done <-chan struct{}) error {
+	<-done
+	if !s.unreliable || s.rng.IntN(20) != 0 {
+		return nil
+	}
+	for range s.rng.IntN(60) {
+		n := s.nodes[s.ids[s.rng.IntN(len(s.ids))]]
+		if n.q == nil || s.rng.IntN(2) == 0 {
+			s.deliver()
+			continue
+		}
+		if err := n.q.tick(); err != nil {
+			return err
+		}
+		s.runPendingWork(n)
+	}
+	return nil
+}
+
 // runPendingWork lets a node finish its pending work, and then checks the invariants.
 func (s *simulation) runPendingWork(n *simNode) {
 	s.t.Helper()
+	if n.q.isOffloading {
+		if err := n.q.handleNextReady(context.Background()); err != nil {
+			s.t.Fatalf("node %d: %v", n.id, err)
+		}
+		return
+	}
 	if err := n.q.processReady(context.Background()); err != nil {
 		s.t.Fatalf("node %d: %v", n.id, err)
 	}

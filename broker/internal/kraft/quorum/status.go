@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
+	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -102,9 +103,10 @@ func (q *Quorum) updateCaughtUp(from uint64) {
 	}
 	q.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		if id == from && p.Match >= q.applied.index() {
-			q.caughtUp[id] = q.o.Now()
+			now := q.o.Now()
+			q.caughtUp[id] = now
 			if kind == raft.ProgressTypePeer {
-				q.core().RecordVoterCaughtUp(q.caughtUp[id], nodeOf(id))
+				q.updateCore(func(c *controller.Core) { c.RecordVoterCaughtUp(now, nodeOf(id)) })
 			}
 		}
 	})
