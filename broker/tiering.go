@@ -65,6 +65,8 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 			_, err := b.meta.metadata.Await(ctx, hasTier)
 			return err
 		},
+		EnableTier:   b.enableTier,
+		Image:        b.meta.metadata.Image,
 		CurrentImage: b.currentImage,
 		Kept: func(ctx context.Context) (func(remotemeta.Partition, *remotemeta.Segment) bool, error) {
 			return backup.Kept(ctx, b.restorePoints), nil
@@ -80,6 +82,44 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 		s.metrics.Attach(func(m *metrics.Sources) { m.Tier = b.tier })
 	}
 	return err
+}
+
+// enableTier sets remote.storage.enable=true on a topic, and returns when this broker has applied the change.
+func (b *brokerServer) enableTier(ctx context.Context, topic string) error {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Version = req.MaxVersion()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "remote.storage.enable", Value: new("true")},
+		},
+	}}
+	resp, err := b.meta.controller.Forward(ctx, channel.Caller{}, req)
+	if err != nil {
+		return err
+	}
+	for _, r := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+			return err
+		}
+	}
+	_, err = b.currentImage(ctx)
+	return err
+}
+
+// mayIgnoreTier returns a function that reports whether a topic may have remote segments although this broker does not
+// treat it as tiered. That is the case until the tiering manager has checked the topics. It is also the case on a
+// broker without a store while other brokers are being restarted with one. The cleaner must keep the topic's tombstones
+// then, or deleted keys would return from the store.
+func (b *brokerServer) mayIgnoreTier() func(topic string) bool {
+	hadTier := hasTier(b.meta.metadata.Image())
+	return func(topic string) bool {
+		image := b.meta.metadata.Image()
+		if b.tier != nil && b.tier.HasKeptTopicsTiered() || b.tier == nil && (hadTier || !hasTier(image)) {
+			return false
+		}
+		return tiering.IsUntieredByDefault(image.TopicConfig(topic), b.shared.settings.Topic(topic).Tier)
+	}
 }
 
 // checkNoTier returns an error if a broker without a store has logs that need one. Such a broker would otherwise

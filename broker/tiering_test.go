@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/tiering"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -516,6 +517,94 @@ func TestBrokerWithOffloadedRecordsNeedsItsStore(t *testing.T) {
 	}
 	n.start()
 	checkContiguous(t, "events", n.consume("events", 20_000), 20_000)
+}
+
+// startVirtualTieredNode is like startTieredNode for a test in virtual time.
+func startVirtualTieredNode(t *testing.T, overrides ...string) *testNode {
+	t.Helper()
+	n := &testNode{t: t, cfg: tieredConfig(t, memstore.New(), overrides...)}
+	n.useVirtualNetwork()
+	n.start()
+	return n
+}
+
+func TestTopicWithRemoteSegmentsStaysTieredWhenTheDefaultChanges(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		n := startVirtualTieredNode(t)
+		n.createTopic("uploaded", 1, map[string]*string{
+			"cleanup.policy": new("compact"), "internal.segment.bytes": new("20000"),
+		})
+		n.createTopic("empty", 1, nil)
+		n.writeKeys("uploaded", 1000)
+		must.Eventually(t, "a segment is uploaded", func() bool {
+			status, _ := n.broker.tier.PartitionStatus(kafka.TopicPartition{Topic: "uploaded"})
+			return status.RemoteSegments > 0
+		})
+		n.cfg.Overrides = append(n.cfg.Overrides, "moldau.store.all.topics=false")
+		n.restart()
+		mayIgnoreTier := n.broker.mayIgnoreTier()
+		must.Eventually(t, "the cleaner may remove tombstones", func() bool { return !mayIgnoreTier("uploaded") })
+		if !n.firstLog("uploaded").IsTiered() || n.firstLog("empty").IsTiered() {
+			t.Error("exactly the topic with remote segments must stay tiered")
+		}
+	})
+}
+
+func TestBrokerWithoutStoreKeepsTombstonesOnceOthersUseOne(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		n := startVirtualTieredNode(t, "moldau.store.url=")
+		n.createTopic("default", 1, nil)
+		n.createTopic("local", 1, map[string]*string{"remote.storage.enable": new("false")})
+		mayIgnoreTier := n.broker.mayIgnoreTier()
+		if mayIgnoreTier("default") {
+			t.Error("tombstones are kept although no broker has a store")
+		}
+		n.createTopic(kafka.RemoteLogMetadataTopic, 1, nil) // The first broker with a store does this.
+		if !mayIgnoreTier("default") || mayIgnoreTier("local") {
+			t.Error("exactly the topic that other brokers tier must keep its tombstones")
+		}
+	})
+}
+
+// writeKeys writes records of 100 bytes for ten keys.
+func (n *testNode) writeKeys(topic string, count int) {
+	n.t.Helper()
+	var records []*kgo.Record
+	for i := range count {
+		records = append(records, &kgo.Record{Topic: topic, Key: fmt.Append(nil, i%10), Value: make([]byte, 100)})
+	}
+	must.OK(n.t, n.client(smallBatches()...).ProduceSync(n.t.Context(), records...).FirstErr())
+}
+
+func TestCopyLagDoesNotStopCompaction(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		n := startVirtualTieredNode(t)
+		n.createTopic("profiles", 1, map[string]*string{
+			"cleanup.policy": new("compact"), "internal.segment.bytes": new("20000"), "remote.copy.lag.ms": new("-1"),
+		})
+		n.writeKeys("profiles", 2000)
+		must.Eventually(t, "the log is compacted", func() bool { return n.firstLog("profiles").Size() < 100_000 })
+	})
+}
+
+func TestFutureTimestampDoesNotKeepALogOnDisk(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		n := startVirtualTieredNode(t)
+		n.createTopic("events", 1, map[string]*string{
+			"internal.segment.bytes": new("20000"), "local.retention.ms": new("2000"),
+		})
+		early := &kgo.Record{Topic: "events", Timestamp: time.Now().Add(50 * time.Minute)}
+		must.OK(t, n.client().ProduceSync(t.Context(), early).FirstErr())
+		n.writeKeys("events", 1000)
+		must.Within(t, time.Minute, "the first segment leaves the disk", n.firstLog("events").HasOffloaded)
+		if start := n.firstLog("events").LogStartOffset(); start != 0 {
+			t.Errorf("the log starts at %d", start)
+		}
+	})
 }
 
 func TestTieredTopicIsCompacted(t *testing.T) {

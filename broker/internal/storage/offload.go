@@ -57,21 +57,40 @@ func (l *Log) tierLimit(limit int64) kafka.Offset {
 	return kafka.Offset(limit)
 }
 
-// EachSegment calls visit for the segments in offset order, with their offset range, their size in bytes, and the time
-// by which they expire in Unix milliseconds.
-func (l *Log) EachSegment(visit func(start, end kafka.Offset, size, timestampMs int64)) (err error) {
-	list := l.segmentList()
+// SegmentExtent describes a segment on disk.
+type SegmentExtent struct {
+	// Start and End are the offset range, and Size is in bytes.
+	Start, End kafka.Offset
+	Size       int64
+	// TimestampMs is the time from which retention.ms counts, in Unix milliseconds. LocalTimestampMs is the same for
+	// local.retention.ms. It is the time of the last write if TimestampMs lies in the future, so that the clock of a
+	// producer cannot keep a log on disk (KAFKA-20609).
+	TimestampMs, LocalTimestampMs int64
+}
+
+// EachSegment calls visit for the segments in offset order. An error says nothing about the disk, because the log has
+// probably changed.
+func (l *Log) EachSegment(visit func(SegmentExtent)) (err error) {
+	list, nowMs := l.segmentList(), l.dir.env.nowMs()
 	for i, s := range list {
-		end, timestampMs := s.NextOffset(), int64(0)
+		e := SegmentExtent{Start: s.BaseOffset(), End: s.NextOffset(), Size: s.Size()}
 		if i+1 < len(list) {
-			end = list[i+1].BaseOffset()
+			e.End = list[i+1].BaseOffset()
 		}
-		if s.Size() > 0 {
-			if timestampMs, err = retentionTimestamp(s); err != nil {
-				return err // The log has probably changed, so the error says nothing about the disk.
+		if e.Size > 0 {
+			if e.TimestampMs, err = retentionTimestamp(s); err != nil {
+				return err
 			}
 		}
-		visit(s.BaseOffset(), end, s.Size(), timestampMs)
+		e.LocalTimestampMs = e.TimestampMs
+		if e.TimestampMs > nowMs {
+			modified, err := s.ModTime()
+			if err != nil {
+				return err
+			}
+			e.LocalTimestampMs = modified.UnixMilli()
+		}
+		visit(e)
 	}
 	return nil
 }

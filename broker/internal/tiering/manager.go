@@ -50,6 +50,10 @@ type Options struct {
 	Config func() *config.Broker
 	// CreateTopic creates __remote_log_metadata unless it exists, and returns when this node's metadata has it.
 	CreateTopic func(context.Context) error
+	// EnableTier sets remote.storage.enable=true on a topic, and returns when this node has applied the change.
+	EnableTier func(ctx context.Context, topic string) error
+	// Image returns this node's latest metadata.
+	Image func() *metadata.Image
 	// CurrentImage returns an image with all metadata that was committed before the call.
 	CurrentImage func(context.Context) (*metadata.Image, error)
 	// Kept, if not nil, returns a function that reports whether a restore point needs a segment in the state
@@ -81,6 +85,8 @@ type Manager struct {
 	owner  atomic.Pointer[ownership]
 	// busyUploaders is the number of uploads that hold a slot.
 	busyUploaders atomic.Int64
+	// hasKeptTopics is the value of HasKeptTopicsTiered.
+	hasKeptTopics atomic.Bool
 
 	mu         sync.Mutex // mu guards the fields below. It is acquired before partition.mu.
 	partitions map[remotemeta.Partition]*partition
@@ -148,6 +154,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	m.tasks.Go(func() { _ = m.meta.Run(m.ctx) }) // It always returns nil.
 	m.tasks.Go(m.runOwnership)
 	m.tasks.Go(m.runDeletedTopics)
+	m.tasks.Go(m.runKeepTopicsTiered)
 	ticker := time.NewTicker(min(m.settings().TaskInterval, maxScanInterval))
 	defer ticker.Stop()
 	for ctx.Err() == nil {

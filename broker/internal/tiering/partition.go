@@ -63,8 +63,8 @@ func (p *partition) state() (*logState, error) {
 		tableLimit: log.TableLimit(),
 	}
 	s.local = make([]extent, 0, log.NumSegments())
-	err := log.EachSegment(func(start, end kafka.Offset, size, timestampMs int64) {
-		s.local = append(s.local, extent{start, end, size, timestampMs})
+	err := log.EachSegment(func(e storage.SegmentExtent) {
+		s.local = append(s.local, extent{e.Start, e.End, e.Size, e.TimestampMs, e.LocalTimestampMs})
 	})
 	if err != nil {
 		return nil, err

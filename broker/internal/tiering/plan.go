@@ -15,6 +15,8 @@ type extent struct {
 	size       int64
 	// timestampMs is the time by which the extent expires, in Unix milliseconds.
 	timestampMs int64
+	// localTimestampMs is the time by which a local segment leaves the disk (see storage.SegmentExtent).
+	localTimestampMs int64
 }
 
 // logState is a snapshot of a replica, from which all decisions about its tier are made.
@@ -195,7 +197,11 @@ func (s *logState) planOffload(urgent kafka.Offset) (end kafka.Offset, roll bool
 	if !tier.Enabled || tier.CopyDisabled {
 		return 0, false
 	}
-	due := expiredEnd(slices.Values(s.local), tier.LocalRetentionMs, tier.LocalRetentionBytes, s.nowMs, s.stable)
+	onDisk := slices.Clone(s.local)
+	for i := range onDisk {
+		onDisk[i].timestampMs = onDisk[i].localTimestampMs
+	}
+	due := expiredEnd(slices.Values(onDisk), tier.LocalRetentionMs, tier.LocalRetentionBytes, s.nowMs, s.stable)
 	uploaded, active := min(s.tierEnd(), s.stable), s.active()
 	// Do not roll while uploads are behind, because that would only create small segments.
 	roll = active.size > 0 && due == active.end && uploaded >= active.start

@@ -33,7 +33,9 @@ func stateOf(localStart kafka.Offset, change func(*config.Topic), segments ...*r
 		localStart: localStart, stable: 400, highWatermark: 400, tableLimit: math.MaxInt64,
 	}
 	for start := localStart; start < 400; start += 100 {
-		s.local = append(s.local, extent{start: start, end: start + 100, size: 100, timestampMs: int64(start + 100)})
+		end := start + 100
+		s.local = append(s.local,
+			extent{start: start, end: end, size: 100, timestampMs: int64(end), localTimestampMs: int64(end)})
 	}
 	return s
 }

@@ -18,7 +18,7 @@ var kraftKeys = []Key{
 	{
 		Name: "initial.broker.registration.timeout.ms", Type: Int, Default: int32(60000), Importance: Medium,
 		Doc: "The maximum time in milliseconds that a starting broker tries to register with the controller quorum " +
-			"before it fails.",
+			"before it fails. If this key is not set, the broker ignores the default and waits without a limit.",
 	},
 	{
 		Name: "broker.heartbeat.interval.ms", Type: Int, Default: int32(2000), Importance: Medium,

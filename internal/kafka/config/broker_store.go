@@ -19,7 +19,8 @@ var objectStoreKeys = []Key{
 	},
 	{
 		Name: "moldau.store.all.topics", Type: Boolean, Default: true, Importance: Medium, MoldauOnly: true,
-		Doc: "Whether remote.storage.enable is true by default. It applies only if moldau.store.url is set.",
+		Doc: "Whether remote.storage.enable is true by default. It applies only if moldau.store.url is set. " +
+			"Topics that already have records in the store stay tiered when this setting becomes false.",
 	},
 	{
 		Name: "moldau.store.read.only", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
@@ -153,7 +154,10 @@ func topicTier(v values, cleanup Cleanup) TopicTier {
 			// A topic that is only compacted ignores retention.ms and retention.bytes, so it stays local by default.
 			local = v.int64("retention." + unit)
 		}
-		if lag == -1 {
+		switch {
+		case cleanup.Compact:
+			lag = 0 // Only uploaded records are compacted, so a delay of the uploads would stop the compaction.
+		case lag == -1:
 			lag = local
 		}
 		return local, lag

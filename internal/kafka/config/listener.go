@@ -198,10 +198,7 @@ func parseProtocolMap(raw string) (map[string]SecurityProtocol, error) {
 // keys may be IPv6 addresses.
 func parseCSVMap(name, raw string) (map[string]string, error) {
 	m := map[string]string{}
-	if raw == "" {
-		return m, nil
-	}
-	for _, pair := range splitList(raw) {
+	for _, pair := range splitCSV(raw) {
 		i := strings.LastIndexByte(pair, ':')
 		if i < 0 {
 			return nil, messageError("Error parsing configuration property '%s': %q has no colon", name, pair)

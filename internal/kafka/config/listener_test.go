@@ -114,6 +114,17 @@ func TestControllerListenerDefaultsToPlaintextWithoutTLS(t *testing.T) {
 	}
 }
 
+func TestMapSettingsAcceptTrailingCommas(t *testing.T) {
+	for raw, want := range map[string]int{"": 0, ",": 0, "a:1,": 1, "a:1, b:2 , ,": 2} {
+		if m, err := parseCSVMap("key", raw); err != nil || len(m) != want {
+			t.Errorf("parseCSVMap(%q) = %v, %v, want %d entries", raw, m, err, want)
+		}
+	}
+	if _, err := parseCSVMap("key", "a:1,,b:2"); err == nil {
+		t.Error("an empty entry in the middle is accepted, but Kafka rejects it")
+	}
+}
+
 func FuzzParseListeners(f *testing.F) {
 	f.Add("PLAINTEXT://:9092,SSL://[::1]:9093")
 	f.Add("x://,://:,")

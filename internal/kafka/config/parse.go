@@ -166,6 +166,16 @@ func splitList(s string) []string {
 	return items
 }
 
+// splitCSV is like splitList, but drops the empty items at the end. Kafka splits maps and some lists with Java's
+// String.split, which does the same.
+func splitCSV(s string) []string {
+	items := splitList(s)
+	for len(items) > 0 && items[len(items)-1] == "" {
+		items = items[:len(items)-1]
+	}
+	return items
+}
+
 func distinct(l []string) []string {
 	seen := make(map[string]bool, len(l))
 	out := make([]string, 0, len(l))

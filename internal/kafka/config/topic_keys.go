@@ -315,7 +315,8 @@ var topicKeys = []Key{
 		Importance: Medium,
 		Synonyms:   []string{"log.remote.copy.lag.ms"},
 		Doc: "The minimum age in milliseconds of a closed segment before it is copied to remote storage. " +
-			"-1 delays the copy until the segment reaches the local retention limit.",
+			"-1 delays the copy until the segment reaches the local retention limit. " +
+			"A compacted topic ignores this setting.",
 	},
 	{
 		Name:       "remote.copy.lag.bytes",
@@ -325,7 +326,8 @@ var topicKeys = []Key{
 		Importance: Medium,
 		Synonyms:   []string{"log.remote.copy.lag.bytes"},
 		Doc: "The minimum number of newer bytes in the log before a closed segment is copied to remote storage. " +
-			"-1 delays the copy until the segment reaches the local retention limit.",
+			"-1 delays the copy until the segment reaches the local retention limit. " +
+			"A compacted topic ignores this setting.",
 	},
 	{
 		Name: "remote.log.delete.on.disable", Type: Boolean, Default: false, Importance: Medium,

@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Options configures a Cleaner. All fields are required.
+// Options configures a Cleaner. All fields are required unless they say otherwise.
 type Options struct {
 	Logs *storage.Manager
 	// Config returns the current settings. Call Cleaner.Reconfigure when they change.
@@ -30,7 +30,9 @@ type Options struct {
 	// a replica that is offline for longer than delete.retention.ms misses them. It then keeps deleted values forever
 	// and treats aborted records as committed or undecided.
 	InSync func(kafka.TopicPartition) bool
-	Logger *slog.Logger
+	// KeepsDeletes, if not nil, reports whether the tombstones and transaction markers of a topic must be kept for now.
+	KeepsDeletes func(topic string) bool
+	Logger       *slog.Logger
 }
 
 // Cleaner compacts the logs of a node. It is safe for concurrent use.
@@ -257,7 +259,7 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 		Memory:      memory,
 		LoadFactor:  loadFactor,
 		BufferSize:  settings.LogCleanerIOBufferSize / threads / 2,
-		KeepDeletes: !inSync,
+		KeepDeletes: !inSync || c.options.KeepsDeletes != nil && c.options.KeepsDeletes(tp.Topic),
 		Throttle:    func(size int) { c.throttle.Wait(ctx, size, rate) },
 	})
 	if err != nil {

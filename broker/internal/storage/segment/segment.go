@@ -442,6 +442,8 @@ func (s *Segment) Seal() error {
 			return err
 		}
 	}
+	// Forget the header of the last batch. Reads then take it from the file, and so notice if it gets damaged there.
+	s.tail.store(s.tail.load())
 	s.sealed = true
 	return nil
 }

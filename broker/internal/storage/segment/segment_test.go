@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -142,6 +143,19 @@ func TestLastAppendedBatchIsLocatedWithoutDiskRead(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestDamagedFirstHeaderOfASealedSegmentIsNotServed(t *testing.T) {
+	fs := memfs.New()
+	s := newTestSegment(t, fs, 0, 1)
+	must.OK(t, s.Seal())
+	f := must.Get(fs.OpenFile(s.Path(), os.O_RDWR, 0))
+	must.Get(f.WriteAt(make([]byte, 12), 0))
+	must.OK(t, f.Close())
+	_, _, err := s.Read(0, 1<<20, 1, true)
+	if _, isCorrupt := errors.AsType[*CorruptError](err); !isCorrupt {
+		t.Errorf("Read = %v, want a *CorruptError", err)
 	}
 }
 
