@@ -19,6 +19,9 @@
 //	struct, list      an object, an array
 //	map               an object, in which boolean and integer keys are quoted
 //
+// A UUID may lack its hyphens. A timestamp may have a space instead of the T, and a leap second becomes the next
+// second. The offset of a timestamptz may also have the form +0100 or +01, and defaults to UTC.
+//
 // Dates and timestamps must be in the years 0 to 9999. When an object is decoded as a struct, unknown members are
 // ignored. A missing member becomes the default of its field, or else null.
 //

@@ -107,6 +107,12 @@ func TestDecodeAcceptsNonCanonicalJSONValues(t *testing.T) {
 		{"float64", `"NaN"`, math.NaN()},
 		{"timestamptz(ms)", `"1970-01-01T01:00:00+01:00"`, time.Unix(0, 0).UTC()},
 		{"timestamptz(ms)", `"1970-01-01t00:00:00z"`, time.Unix(0, 0).UTC()},
+		{"timestamptz(ms)", `"1970-01-01T01:00:00+0100"`, time.Unix(0, 0).UTC()},
+		{"timestamptz(ms)", `"1970-01-01 01:00:00.5+01"`, time.UnixMilli(500).UTC()},
+		{"timestamptz(ms)", `"1970-01-01T00:00:00"`, time.Unix(0, 0).UTC()},
+		{"timestamptz(ms)", `"2016-12-31T23:59:60Z"`, time.Date(2017, 1, 1, 0, 0, 0, 0, time.UTC)},
+		{"timestamp(ms)", `"1970-01-01 00:00:01"`, time.Unix(1, 0).UTC()},
+		{"uuid", `"AB000000000000000000000000000001"`, [16]byte{0: 0xAB, 15: 1}},
 		{"json", `{ "a": 1.10 }`, `{"a":1.10}`},
 	} {
 		c := rowtest.Must(NewCodec(codec.ParseScalar(test.typ)))
@@ -124,6 +130,9 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 		{"int64", `{"other":[{}]}`, "f0: the field is missing"},
 		{"int64", `{"f0":[]} 1`, "after top-level value"},
 		{"decimal(9,2)", `{"f0":[1e999999999]}`, "f0[0]: the number has more than 7 digits"},
+		{"timestamptz(ms)", `{"f0":["2020-01-01T00:00:61Z"]}`, "f0[0]: the JSON value is not a valid"},
+		{"timestamp(ms)", `{"f0":["2020-01-01T00:00:00+01"]}`, "f0[0]: the JSON value is not a valid"},
+		{"uuid", `{"f0":["AB00000000000000000000000000000x"]}`, "f0[0]: the value is not a UUID"},
 		{"time(ms)", `{"f0":["00:00:00.0001"]}`, "f0[0]: the value is not a time of day"},
 		{"time(ns)", `{"f0":["00:00:00.0000000001"]}`, "f0[0]: the JSON value is not a valid time(ns)"},
 		{"json", `{"f0":` + strings.Repeat("[", 20_000), "exceeded max depth"},

@@ -220,7 +220,7 @@ func parseTime(t *row.Type, text string) (any, error) {
 	_, fraction, _ := strings.Cut(strings.ReplaceAll(text, ",", "."), ".")
 	fraction = fraction[:len(fraction)-len(strings.TrimLeft(fraction, "0123456789"))]
 	// RFC 3339 allows the letters T and Z in lower case.
-	parsed, err := time.ParseInLocation(layout(t.Kind), strings.ToUpper(text), time.UTC)
+	parsed, err := parseLeniently(t.Kind, strings.ToUpper(text))
 	parsed = parsed.UTC()
 	switch {
 	case err != nil || len(strings.TrimRight(fraction, "0")) > maxFractionDigits || !hasFourDigitYear(parsed):
@@ -229,6 +229,32 @@ func parseTime(t *row.Type, text string) (any, error) {
 		return parsed.Sub(midnight()), nil
 	}
 	return parsed, nil
+}
+
+// parseLeniently also accepts the common variants of a timestamp, because few producers validate the format.
+func parseLeniently(kind row.Kind, text string) (time.Time, error) {
+	const separator, seconds = len(time.DateOnly), len("2006-01-02T15:04:")
+	parsed, err := time.ParseInLocation(layout(kind), text, time.UTC)
+	if err == nil || kind != row.Timestamp && kind != row.TimestampTZ || len(text) < seconds {
+		return parsed, err
+	}
+	if text[separator] == ' ' {
+		text = text[:separator] + "T" + text[separator+1:]
+	}
+	var leap time.Duration
+	if rest, ok := strings.CutPrefix(text[seconds:], "60"); ok {
+		text, leap = text[:seconds]+"59"+rest, time.Second
+	}
+	zones := []string{""}
+	if kind == row.TimestampTZ {
+		zones = append(zones, "Z07:00", "Z0700", "Z07")
+	}
+	for _, zone := range zones {
+		if parsed, err = time.ParseInLocation(layout(row.Timestamp)+zone, text, time.UTC); err == nil {
+			break
+		}
+	}
+	return parsed.Add(leap), err
 }
 
 // layout returns the format of a date, time or timestamp for package time.

@@ -129,12 +129,12 @@ func ToInt64(value any) int64 {
 	return value.(int64)
 }
 
-// ParseUUID parses a UUID in its standard form of 36 characters.
+// ParseUUID parses a UUID in its standard form of 36 characters, or without the hyphens.
 func ParseUUID(text string) (id [16]byte, _ error) {
-	if len(text) == 36 {
+	if len(text) == 36 || len(text) == 32 {
 		b, _ := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
 		copy(id[:], b)
-		if strings.EqualFold(FormatUUID(id), text) {
+		if strings.EqualFold(FormatUUID(id), text) || len(text) == 32 && len(b) == len(id) {
 			return id, nil
 		}
 	}
