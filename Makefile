@@ -318,7 +318,7 @@ bin/connect/%/complete: $(CONNECT)/%/pom.xml
 	@touch $@
 
 database-test: $(DATABASES) ## test the database connectors against PostgreSQL and MariaDB (needs micromamba and APT)
-	$(E2E) -count 1 $(call tagged,e2e,$(addprefix ./internal/connect/connectors/,postgres mysql jdbc)) -skip '^TestMySQL'
+	$(E2E) -count 1 $(call tagged,e2e,$(addprefix ./internal/connect/connectors/,postgres mysql jdbc) ./$(CONNECT)/values) -skip '^TestMySQL'
 
 connect-test: build $(ALL_SERVERS) ## test connectors against real servers, with faults (needs micromamba, APT, Java 17 and minio)
 	$(E2E) -count 1 -timeout 20m ./internal/connect/connectors/...

@@ -77,7 +77,7 @@ type Schema struct {
 	Type Type
 	// Optional is true if the value may be null.
 	Optional bool
-	// Default replaces a null or missing value. It is nil if there is no default.
+	// Default replaces a missing value, and a null value unless Optional is true. It is nil if there is no default.
 	Default any
 	// Name is the name of a struct, or of a logical type such as DecimalName. It may be empty.
 	Name string

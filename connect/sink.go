@@ -50,6 +50,8 @@ type SinkTask struct {
 	// topic, if there is one, and returns nil. The sink must then skip the record. Otherwise Reject returns an error,
 	// which Write must return.
 	Reject func(r *SinkRecord, reason error) error
+	// PartitionCount asks Kafka how many partitions a topic has. It may be called only during Write.
+	PartitionCount func(ctx context.Context, topic string) (int, error)
 	// TopicID returns the ID of a topic (KIP-516). It may be called only during Assign, for a topic of that call. A
 	// topic that was created again has another ID. A sink that stores offsets must store the ID with them, because they
 	// would otherwise skip the records of the new topic.

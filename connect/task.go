@@ -83,6 +83,14 @@ type Checker interface {
 	Check(ctx context.Context) error
 }
 
+// Warner is implemented by a Source, a Sink or a Converter whose settings can be valid but harmful. The worker shows
+// the warnings to the user who submits the configuration, and in 'moldau connectors explain'. It shows those of a
+// Converter only for the values of a source. Each warning says in at most 250 bytes what happens and what to do.
+// Warnings must not connect to anything.
+type Warner interface {
+	Warnings() []string
+}
+
 // OffsetEditor is implemented by a Source or Sink that must check or apply the offsets that a user sets (KIP-875).
 // The worker calls EditOffsets instead of Open, on a separate value, while the connector is stopped. An error rejects
 // the change.

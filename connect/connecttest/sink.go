@@ -73,7 +73,18 @@ func (r *SinkRun) Open() error {
 	defer time.AfterFunc(timeout, r.cancel).Stop()
 	return sink.Open(r.ctx, &connect.SinkTask{
 		Task: r.task, Reject: r.reject, TopicID: func(string) string { return r.TopicID },
+		PartitionCount: r.partitionCount,
 	})
+}
+
+// partitionCount assumes that the topic's last partition has a record.
+func (r *SinkRun) partitionCount(_ context.Context, topic string) (count int, _ error) {
+	for partition := range r.end {
+		if partition.Topic == topic {
+			count = max(count, int(partition.Partition)+1)
+		}
+	}
+	return count, nil
 }
 
 func (r *SinkRun) reject(record *connect.SinkRecord, reason error) error {

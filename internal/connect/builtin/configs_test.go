@@ -5,6 +5,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"moldau.dev/moldau/connect"
@@ -66,6 +67,40 @@ func TestKeysOfTheOriginalsAreDeclared(t *testing.T) {
 			if connect.Lookup(plugin.Settings, key) == nil {
 				t.Errorf("%s does not declare %s", class, key)
 			}
+		}
+	}
+}
+
+func TestHarmfulSettingsCauseWarnings(t *testing.T) {
+	const source = "connector.class=Datagen kafka.topic=t quickstart=users "
+	const url = "connection.url=jdbc:postgresql://db/d?user=u "
+	const defaultSink = "connector.class=io.debezium.connector.jdbc.JdbcSinkConnector topics=t " + url
+	const sink = defaultSink + "delete.enabled=false "
+	const poller = "connector.class=io.confluent.connect.jdbc.JdbcSourceConnector mode=bulk topic.prefix=p " + url
+	const protobuf = "value.converter=Protobuf value.converter.schema.registry.url=http://registry "
+	env := catalog.Environment{Converters: map[string]string{
+		"key.converter": "Json", "value.converter": "Json", "header.converter": "SimpleHeader",
+	}}
+	for settings, want := range map[string]string{
+		source:            "",
+		source + protobuf: "optional.for.nullables",
+		source + protobuf + "value.converter.optional.for.nullables=true": "",
+		source + protobuf + "value.converter.wrapper.for.nullables=true":  "",
+		sink + protobuf:                "",
+		sink + "truncate.enabled=true": "one partition",
+		defaultSink:                    "delete.enabled",
+		poller:                         "timestamp.granularity",
+		poller + "timestamp.granularity=micros_long": "",
+	} {
+		values := map[string]string{"name": "c"}
+		for setting := range strings.FieldsSeq(settings) {
+			key, value, _ := strings.Cut(setting, "=")
+			values[key] = value
+		}
+		pipeline, err := Catalog().Build(values, env, connect.ConverterOptions{})
+		got := strings.Join(pipeline.Warnings, "\n")
+		if err != nil || !strings.Contains(got, want) || (got == "") != (want == "") || len(got) > 250 {
+			t.Errorf("%s: got the error %v and the warnings %q, want %q", settings, err, got, want)
 		}
 	}
 }

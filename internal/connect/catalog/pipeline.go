@@ -34,7 +34,7 @@ type Pipeline struct {
 	Config *connect.Config
 	// Settings declares all keys of this configuration, including those of its transforms, with their full names.
 	Settings []connect.Setting
-	// Warnings describes the keys that nothing declares.
+	// Warnings describes the harmful settings (see connect.Warner), and the keys that have no effect.
 	Warnings []string
 
 	// Source or Sink is set, depending on Kind.
@@ -115,6 +115,9 @@ func (c Catalog) Build(
 	b.Value, b.Header = b.converter("value.converter", converters), b.converter("header.converter", converters)
 	converters.IsKey = true
 	b.Key = b.converter("key.converter", converters)
+	if len(b.errs) == 0 {
+		b.warnOfHarm()
+	}
 	b.warnOfUnknownKeys()
 	return b.Pipeline, errors.Join(b.errs...)
 }
@@ -351,6 +354,15 @@ func (b *builder) checkSink() {
 			"the connector would read its own dead-letter topic %s. Choose another name",
 			deadLetters,
 		)
+	}
+}
+
+func (b *builder) warnOfHarm() {
+	if warner, ok := b.Connector().(connect.Warner); ok {
+		b.Warnings = append(b.Warnings, warner.Warnings()...)
+	}
+	if warner, ok := b.Value.Converter.(connect.Warner); ok && b.Kind == Source {
+		b.Warnings = append(b.Warnings, warner.Warnings()...)
 	}
 }
 

@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -211,6 +212,28 @@ func TestSinkLearnsTheIDsOfItsTopics(t *testing.T) {
 	sink := identifyingSink{newChannelSink()}
 	f.start(sink, "topics", "in")
 	sink.want(t, topics["in"].ID.String(), "a")
+}
+
+// countingSink sends the number of partitions of its first record's topic.
+type countingSink struct{ *channelSink }
+
+func (s countingSink) Write(ctx context.Context, records []connect.SinkRecord) error {
+	count, err := s.task.PartitionCount(ctx, records[0].Origin.Topic)
+	s.values <- fmt.Sprint(count)
+	return err
+}
+
+func (countingSink) Warnings() []string { return []string{"hunter2 is weak"} }
+
+func TestSinkCountsPartitionsAndReportsItsWarnings(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("in", 3))
+	f.Produce("in", "a")
+	sink := countingSink{newChannelSink()}
+	job := f.start(sink, "topics", "in")
+	sink.want(t, "3")
+	if got := job.stop().Warnings; len(got) != 1 || !strings.HasSuffix(got[0], " is weak") || got[0][0] == 'h' {
+		t.Errorf("the warnings are %q, want one without the secret", got)
+	}
 }
 
 func TestSinkSkipsAbortedRecordsAndCommitsPastMarkers(t *testing.T) {

@@ -117,6 +117,8 @@ type Report struct {
 	// Alerts and Gauges hold the values that the connector has passed to connect.Monitor.
 	Alerts map[string]string  `json:"alerts,omitempty"`
 	Gauges map[string]float64 `json:"gauges,omitempty"`
+	// Warnings holds the first warnings about the connector's configuration.
+	Warnings []string `json:"warnings,omitempty"`
 	// Topics lists the topics that the task has used, in sorted order (KIP-558).
 	Topics []string `json:"topics,omitempty"`
 	// Partitions is the number of partitions that a sink owns. Lag is the number of their records that it has not read.

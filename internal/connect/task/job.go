@@ -61,6 +61,7 @@ func (l *Local) Run(ctx context.Context, spec Spec, supervisor Supervisor) (err 
 	if err != nil {
 		return fmt.Errorf("the configuration is invalid: %w", err)
 	}
+	j.monitor.setWarnings(&spec, j.Warnings)
 	opened, done := make(chan struct{}), make(chan error, 1)
 	run := lifecycle{job: j, stopping: ctx, end: end, supervisor: supervisor, opened: opened}
 	go func() {

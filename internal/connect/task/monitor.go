@@ -16,6 +16,8 @@ const (
 	maxTextSize = 2048
 	// maxNames limits the alerts of a task, and also its gauges.
 	maxNames = 64
+	// maxWarnings limits the warnings in a Report.
+	maxWarnings = 12
 	// slowWait is the duration after which a wait is reported as a problem.
 	slowWait = 10 * time.Second
 )
@@ -78,6 +80,15 @@ func (m *monitor) setProblem(err error) {
 		r.Problem = ""
 		if err != nil {
 			r.Problem = err.Error()
+		}
+	})
+}
+
+// setWarnings reports the warnings about the configuration, without the secrets of spec.
+func (m *monitor) setWarnings(spec *Spec, warnings []string) {
+	m.update(func(r *Report) {
+		for _, warning := range warnings[:min(len(warnings), maxWarnings)] {
+			r.Warnings = append(r.Warnings, human.Truncate(spec.Redact(warning), maxTextSize))
 		}
 	})
 }

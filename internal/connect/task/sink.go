@@ -79,6 +79,8 @@ func runSink(ctx context.Context, l lifecycle) (err error) {
 		Task:    s.connectorTask(),
 		Reject:  func(r *connect.SinkRecord, reason error) error { return s.reject(ctx, r, reason) },
 		TopicID: func(topic string) string { return s.topicIDs[topic].String() },
+
+		PartitionCount: s.partitionCount,
 	}
 	if err := s.call("open", func() error { return s.Sink.Open(ctx, task) }); err != nil {
 		return err
@@ -360,6 +362,18 @@ func (s *sink) hasOffset(ctx context.Context, partition connect.TopicPartition, 
 	ends, _ := kadm.NewClient(s.consumer).ListEndOffsets(ctx, partition.Topic)
 	end, ok := ends.Lookup(partition.Topic, partition.Partition)
 	return ok && end.Offset >= offset
+}
+
+// partitionCount implements connect.SinkTask.PartitionCount.
+func (s *sink) partitionCount(ctx context.Context, topic string) (int, error) {
+	topics, err := kadm.NewClient(s.consumer).ListTopics(ctx, topic)
+	if err == nil {
+		err = topics.Error()
+	}
+	if err != nil {
+		return 0, fmt.Errorf("cannot count the partitions of %s: %w", topic, err)
+	}
+	return len(topics[topic].Partitions), nil
 }
 
 // convert returns the polled records that are new and pass the converters and transforms.

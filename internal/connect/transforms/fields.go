@@ -41,13 +41,13 @@ func editMap(data *connect.Data, change func(map[string]any) error) error {
 	return err
 }
 
-// field returns the named field of a struct. Its default replaces null.
+// field returns the named field of a struct.
 func field(s *connect.Struct, name string) (connect.Data, error) {
 	i := s.Schema.FieldIndex(name)
 	if i < 0 {
 		return connect.Data{}, errNoField(name)
 	}
-	return values.Field(s, i, true), nil
+	return values.Field(s, i, false), nil
 }
 
 // basics returns a new schema that has the type and the metadata of s, but is not optional, and has no default and no
@@ -97,7 +97,7 @@ func (l *layout) add(name string, schema *connect.Schema, source int) {
 	l.columns = append(l.columns, column{source: source})
 }
 
-// build returns the new struct. If orDefault is true, the defaults of the input's fields replace null.
+// build returns the new struct. If orDefault is true, defaults also replace null in optional fields.
 func (l *layout) build(input *connect.Struct, orDefault bool) (_ *connect.Struct, err error) {
 	output := &connect.Struct{Schema: l.schema, Values: make([]any, len(l.columns))}
 	for i, c := range l.columns {

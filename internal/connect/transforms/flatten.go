@@ -92,7 +92,7 @@ func appendLeaves(leaves []any, schema *connect.Schema, s *connect.Struct) []any
 	for i, child := range schema.Fields {
 		var value any
 		if s != nil {
-			value = values.Field(s, i, child.Schema.Type != connect.TypeStruct).Value
+			value = values.Field(s, i, false).Value
 		}
 		if nested, _ := value.(*connect.Struct); child.Schema.Type == connect.TypeStruct {
 			leaves = appendLeaves(leaves, child.Schema, nested)

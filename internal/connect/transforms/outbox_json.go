@@ -8,6 +8,7 @@ import (
 	"moldau.dev/moldau/internal/base/memo"
 	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/jsontree"
+	"moldau.dev/moldau/internal/schema/values"
 )
 
 // expander infers the schema of the JSON in an outbox table.
@@ -15,23 +16,23 @@ type expander struct {
 	keepsNull, keepsEmptyArrays bool
 
 	parser jsontree.Parser
-	// isMixed is set if an array of the current payload has no common schema.
-	isMixed bool
+	// lacksSchema is set if no schema can hold the current payload.
+	lacksSchema bool
 	// schemas maps equal schemas to one address. The keys are their JSON.
 	schemas memo.Cache[string, *connect.Schema]
 }
 
 // expand returns the value of a JSON object or array. name is the name of its schema. The result is false if the text
-// is anything else, or has an array without a common schema. Debezium then keeps the text too.
+// is anything else, has an array without a common schema, or has a number that a float64 would round.
 func (e *expander) expand(name, text string) (connect.Data, bool) {
 	node, _, err := e.parser.Cut([]byte(text))
 	if err != nil || node.Kind() < jsontree.Array || text[0] != node.Source()[0] {
 		return connect.Data{}, false
 	}
-	e.isMixed = false
+	e.lacksSchema = false
 	inferred := e.infer(name, node)
 	key, err := converters.JSONFormat{}.AppendSchema(nil, inferred)
-	if err != nil || inferred == nil || e.isMixed {
+	if err != nil || inferred == nil || e.lacksSchema {
 		return connect.Data{}, false
 	}
 	schema, ok := e.schemas.Get(string(key))
@@ -61,6 +62,9 @@ func (e *expander) infer(name string, node jsontree.Node) *connect.Schema {
 		s.Type = connect.TypeInt64
 	case node.IsNumber():
 		s.Type = connect.TypeFloat64
+		if number, err := values.ParseDecimal(string(node.Source())); err != nil || !number.FitsFloat(64) {
+			e.lacksSchema = true
+		}
 	case e.keepsNull:
 		s.Type = connect.TypeBytes
 	default:
@@ -102,7 +106,7 @@ func (e *expander) inferArray(name string, node jsontree.Node) *connect.Schema {
 	if s.Elem == nil && e.keepsNull {
 		s.Elem = connect.Bytes(nil).Schema
 	}
-	e.isMixed = e.isMixed || s.Elem == nil
+	e.lacksSchema = e.lacksSchema || s.Elem == nil
 	return s
 }
 
@@ -115,7 +119,7 @@ func (e *expander) merge(a, b *connect.Schema) *connect.Schema {
 	case b == nil, b.Type == connect.TypeBytes, a.Equal(b):
 		return a
 	case a.Type != b.Type:
-		e.isMixed = true
+		e.lacksSchema = true
 		return a
 	}
 	merged := *a

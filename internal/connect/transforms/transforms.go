@@ -54,8 +54,8 @@ const orDefaultKey = "replace.null.with.default"
 
 func orDefaultSetting() connect.Setting {
 	return connect.Setting{
-		Name: orDefaultKey, Type: connect.SettingBool, Default: "true",
-		Doc: "Replace a null field with the default of its schema, if there is one.",
+		Name: orDefaultKey, Type: connect.SettingBool, Default: "false",
+		Doc: "Replace null in an optional field with the field's default. In Java, the default is true.",
 	}
 }
 

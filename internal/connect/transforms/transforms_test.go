@@ -65,12 +65,20 @@ func TestTransforms(t *testing.T) {
 		return structOf("t.Envelope", "after",
 			structOf("Value", "id", "1", "aggregatetype", "a", "aggregateid", "2", "payload", payload))
 	}
+	withNull := structOf("Value", "v",
+		connect.Data{Schema: &connect.Schema{Type: connect.TypeString, Optional: true, Default: "new"}})
 	const expand = "table.expand.json.payload=true"
 	for _, c := range []struct {
 		class, settings string
 		value           connect.Data
 		want            string
 	}{
+		{"EventRouter", expand, outbox(`{"a":0.1,"b":1e2}`), `outbox.event.a {"a":0.1,"b":100.0}`},
+		{"EventRouter", expand, outbox(`[12345678901234567.89]`), `outbox.event.a "[12345678901234567.89]"`},
+		{"EventRouter", expand, outbox(`[12345678901234567890123]`), `outbox.event.a "[12345678901234567890123]"`},
+		{"Flatten$Value", "", withNull, `t {"v":null}`},
+		{"ReplaceField$Value", "renames=v:w", withNull, `t {"w":null}`},
+		{"ReplaceField$Value", "renames=v:w replace.null.with.default=true", withNull, `t {"w":"new"}`},
 		{"ExtractTopic$Value", "field=city", row, "Brno {"},
 		{"ExtractTopic$Value", "", connect.String("x"), `x "x"`},
 		{"ExtractTopic$Value", "field=zip", row, `the record has no field "zip"`},

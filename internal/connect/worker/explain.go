@@ -46,7 +46,20 @@ func diagnose(e *api.Explanation, now time.Time) (findings []api.Finding) {
 		d.run()
 		problems, findings = append(problems, d.problems...), append(findings, d.notes...)
 	}
-	return append(problems, findings...)
+	return slices.Concat(problems, findings, configWarnings(e.Tasks))
+}
+
+// configWarnings returns the findings about the configuration. All tasks report the same warnings.
+func configWarnings(tasks []api.TaskDetail) (findings []api.Finding) {
+	if i := slices.IndexFunc(tasks, func(t api.TaskDetail) bool { return t.Report != nil }); i >= 0 {
+		for _, warning := range tasks[i].Report.Warnings {
+			if !strings.HasSuffix(warning, "?") {
+				warning = sentence(warning)
+			}
+			findings = append(findings, api.Finding{Message: "The configuration has a warning: " + warning})
+		}
+	}
+	return findings
 }
 
 const leaderHint = "If this lasts longer than a few seconds, read the logs of the workers."

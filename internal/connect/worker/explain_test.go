@@ -50,6 +50,19 @@ func TestTaskWithAlertIsNotSaidToHaveCaughtUp(t *testing.T) {
 	}
 }
 
+func TestWarningsOfTheConfigurationAreShownOnce(t *testing.T) {
+	running := api.InstanceStatus{State: api.Running}
+	detail := api.TaskDetail{
+		TaskStatus: api.TaskStatus{InstanceStatus: running},
+		Progress:   api.Progress{Report: &task.Report{Warnings: []string{"null is lost"}}},
+	}
+	got := diagnose(&api.Explanation{Type: "source", Connector: running, Tasks: []api.TaskDetail{detail, detail}},
+		time.Now())
+	if len(got) != 3 || got[2].Message != "The configuration has a warning: null is lost." {
+		t.Errorf("got %+v, want a finding for each task and one warning", got)
+	}
+}
+
 func TestTaskThatCannotStartIsAProblem(t *testing.T) {
 	report := &task.Report{Problem: "the task has waited 1m for the connector to open", Activity: "Creating the slot"}
 	got := diagnose(&api.Explanation{

@@ -17,7 +17,7 @@ type Stored struct {
 	// Connector has the new configuration. As in Kafka, its tasks are those before the change.
 	Connector *api.Connector
 	IsCreated bool
-	// Warnings describes the keys that have no effect.
+	// Warnings describes the settings that are harmful or have no effect.
 	Warnings []string
 }
 

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/connect"
 )
 
-// Options holds the settings of Confluent's AvroData. The zero Options has its defaults.
+// Options holds the settings of Confluent's AvroData. The zero Options has the defaults of AvroConverter.
 type Options struct {
 	// OmitsMetadata corresponds to connect.meta.data=false.
 	OmitsMetadata bool
@@ -20,8 +20,8 @@ type Options struct {
 	IsEnhanced bool
 	// ScrubsNames corresponds to scrub.invalid.names.
 	ScrubsNames bool
-	// KeepsNull corresponds to ignore.default.for.nullables.
-	KeepsNull bool
+	// ReplacesNull corresponds to ignore.default.for.nullables=false.
+	ReplacesNull bool
 }
 
 // These names appear in the generated schemas.

@@ -41,7 +41,7 @@ func (o Options) compile(s *connect.Schema, t *schema.AvroType) (Encoder, error)
 	}
 	null := nullBranch(t)
 	return func(dst []byte, value any) ([]byte, error) {
-		if value == nil && (!o.KeepsNull || null < 0) {
+		if value == nil && (o.ReplacesNull || null < 0) {
 			value = s.Default
 		}
 		switch {
@@ -295,6 +295,6 @@ func (o Options) compileDefault(field *schema.AvroField) (Encoder, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Default, o.KeepsNull = parseDefault(s, field.DefaultJSON()), false
+	s.Default, o.ReplacesNull = parseDefault(s, field.DefaultJSON()), true
 	return o.compile(s, field.Type)
 }

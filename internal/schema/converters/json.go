@@ -29,8 +29,8 @@ func jsonPlugin() connect.Plugin {
 				Doc: "Write a decimal as the Base64 text of its bytes, or as a number. Both forms can always be read.",
 			},
 			{
-				Name: "replace.null.with.default", Type: connect.SettingBool, Default: "true",
-				Doc: "Replace null with the default of its schema, if there is one.",
+				Name: "replace.null.with.default", Type: connect.SettingBool, Default: "false",
+				Doc: "Replace null in an optional field with the field's default. Kafka's default is true.",
 			},
 			{Name: "schemas.cache.size", Type: connect.SettingInt, Default: "1000", Support: connect.Ignored},
 			{Name: "converter.type", Support: connect.Ignored},
@@ -42,7 +42,7 @@ func jsonPlugin() connect.Plugin {
 func newJSON(config *connect.Config, _ connect.ConverterOptions) (connect.Converter, error) {
 	c := &jsonConverter{hasEnvelope: config.Bool("schemas.enable"), format: JSONFormat{
 		HasNumericDecimals: config.String("decimal.format") == "NUMERIC",
-		KeepsNull:          !config.Bool("replace.null.with.default"),
+		ReplacesNull:       config.Bool("replace.null.with.default"),
 	}}
 	if content := config.String("schema.content"); content != "" {
 		node, err := jsontree.Parse([]byte(content))

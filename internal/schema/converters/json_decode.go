@@ -5,7 +5,9 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/schema/jsontree"
@@ -22,13 +24,15 @@ func ParseJSON(text []byte) (any, error) {
 	return JSONFormat{}.Value(nil, node)
 }
 
-// Value converts JSON to a value of a schema, which may be nil. It is as lenient as Kafka: if the schema has a number
-// or a boolean and the JSON has another type, the result is 0 or false, and an integer that is too large loses its high
-// bits.
+// Value converts JSON to a value of a schema, which may be nil. A missing value becomes the default.
+//
+// Differs from Kafka: JsonConverter rejects a value that does not fit its schema, and reads the strings NaN, Infinity
+// and -Infinity as floating-point numbers. Kafka turns a value of another type into 0, false or null, drops the
+// fraction of a number in an integer field, and drops the high bits of an integer that is too large.
 func (f JSONFormat) Value(schema *connect.Schema, node jsontree.Node) (any, error) {
 	switch {
 	case node.IsNull():
-		return f.null(schema)
+		return f.null(schema, node)
 	case schema == nil:
 		return f.physical(inferType(node.Kind()), nil, node)
 	case schema.Name == connect.DecimalName && schema.Type == connect.TypeBytes:
@@ -37,17 +41,13 @@ func (f JSONFormat) Value(schema *connect.Schema, node jsontree.Node) (any, erro
 	if err := checkTemporal(schema.Name, node); err != nil {
 		return nil, err
 	}
-	value, err := f.physical(schema.Type, schema, node)
-	if err == nil && value == nil && !schema.Optional {
-		return nil, mismatch(schema.Type, node)
-	}
-	return value, err
+	return f.physical(schema.Type, schema, node)
 }
 
-func (f JSONFormat) null(schema *connect.Schema) (any, error) {
+func (f JSONFormat) null(schema *connect.Schema, node jsontree.Node) (any, error) {
 	switch {
 	case schema == nil:
-	case schema.Default != nil && !f.KeepsNull:
+	case schema.Default != nil && (f.ReplacesNull || !schema.Optional || node.Kind() == jsontree.Missing):
 		return schema.Default, nil
 	case !schema.Optional:
 		return nil, errRequired
@@ -83,14 +83,17 @@ func checkTemporal(name string, node jsontree.Node) error {
 func (f JSONFormat) physical(t connect.Type, schema *connect.Schema, node jsontree.Node) (any, error) {
 	switch t {
 	case connect.TypeBoolean:
+		if node.Kind() != jsontree.Boolean {
+			return nil, mismatch(t, node)
+		}
 		return node.IsTrue(), nil
 	case connect.TypeFloat32:
-		return float32(withoutNegativeZero(node.Float(32))), nil
+		return decodeFloat(t, node, 32)
 	case connect.TypeFloat64:
-		return withoutNegativeZero(node.Float(64)), nil
+		return decodeFloat(t, node, 64)
 	case connect.TypeString, connect.TypeBytes:
 		if node.Kind() != jsontree.String {
-			return nil, nil
+			return nil, mismatch(t, node)
 		}
 		if t == connect.TypeBytes {
 			return decodeBase64(node)
@@ -103,22 +106,46 @@ func (f JSONFormat) physical(t connect.Type, schema *connect.Schema, node jsontr
 	case connect.TypeStruct:
 		return f.decodeStruct(schema, node)
 	}
-	if n, ok := node.Int(); ok || !node.IsNumber() {
-		return values.FromInt64(t, n), nil
-	}
-	decimal, err := values.ParseDecimal(string(node.Source()))
-	if err != nil {
-		return nil, err
-	}
-	return decimal.Convert(t), nil
+	return decodeInteger(t, node)
 }
 
-// withoutNegativeZero returns 0 for -0, because Kafka reads numbers as BigDecimal, which has only one zero.
-func withoutNegativeZero(f float64) float64 {
-	if f == 0 {
-		return 0
+func decodeInteger(t connect.Type, node jsontree.Node) (any, error) {
+	if !node.IsNumber() {
+		return nil, mismatch(t, node)
 	}
-	return f
+	n, fits := node.Int()
+	if !fits { // The number may still be an integer, such as 1.0 or 1e3.
+		decimal, err := values.ParseDecimal(string(node.Source()))
+		if err != nil {
+			return nil, err
+		}
+		whole, isExact := decimal.Rescale(0)
+		n, fits = whole.Int64(), isExact && whole.IsInt64()
+	}
+	value := values.FromInt64(t, n)
+	if stored, _ := values.Int64(value); !fits || stored != n {
+		return nil, errDoesNotFit(t)
+	}
+	return value, nil
+}
+
+func decodeFloat(t connect.Type, node jsontree.Node, bitSize int) (any, error) {
+	f := node.Float(bitSize)
+	switch text := node.Text(); {
+	case text == "NaN", text == "Infinity", text == "-Infinity":
+		f, _ = strconv.ParseFloat(text, bitSize) // It accepts these words.
+	case !node.IsNumber():
+		return nil, mismatch(t, node)
+	case math.IsInf(f, 0):
+		return nil, errDoesNotFit(t)
+	case f == 0:
+		f = 0 // Kafka reads numbers as BigDecimal, which has no -0.
+	}
+	return values.FromFloat64(t, f), nil
+}
+
+func errDoesNotFit(t connect.Type) error {
+	return fmt.Errorf("the number does not fit the type %s. Use a schema with a wider type", t)
 }
 
 func decodeBase64(node jsontree.Node) ([]byte, error) {

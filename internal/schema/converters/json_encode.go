@@ -14,12 +14,16 @@ import (
 	"moldau.dev/moldau/internal/schema/values"
 )
 
-// JSONFormat holds the options of JsonConverter. The zero JSONFormat has Kafka's defaults.
+// JSONFormat holds the options of JsonConverter. The zero JSONFormat has its defaults.
 type JSONFormat struct {
 	// HasNumericDecimals corresponds to decimal.format=NUMERIC.
 	HasNumericDecimals bool
-	// KeepsNull corresponds to replace.null.with.default=false.
-	KeepsNull bool
+	// ReplacesNull corresponds to replace.null.with.default=true.
+	//
+	// Differs from Kafka: converters and transforms keep a null in an optional field, unless replace.null.with.default
+	// is true. By default, Kafka replaces it with the field's default, so a copy of a table gets values that the table
+	// never had.
+	ReplacesNull bool
 }
 
 // AppendJSON appends data as JsonConverter writes it with schemas.enable=false. A tombstone becomes null.
@@ -77,7 +81,7 @@ func (f JSONFormat) appendValue(dst []byte, schema *connect.Schema, value any) (
 func (f JSONFormat) appendNull(dst []byte, schema *connect.Schema) ([]byte, error) {
 	switch {
 	case schema == nil:
-	case schema.Default != nil && !f.KeepsNull:
+	case schema.Default != nil && (f.ReplacesNull || !schema.Optional):
 		return f.appendValue(dst, schema, schema.Default)
 	case !schema.Optional:
 		return nil, errRequired

@@ -61,6 +61,16 @@ func TestAppendJSON(t *testing.T) {
 	}
 }
 
+func TestOnlyMissingAndRequiredFieldsGetTheirDefaults(t *testing.T) {
+	const field = `{"type":"int8","default":7,"field":`
+	data, err := NewJSON(JSONFormat{}, true).Decode(t.Context(), "t", []byte(`{"schema":{"type":"struct","fields":[`+
+		field+`"null","optional":true},`+field+`"missing","optional":true},`+field+`"required"}]},`+
+		`"payload":{"null":null,"required":null}}`))
+	if err != nil || !connect.Equal(data.Value.(*connect.Struct).Values, []any{nil, int8(7), int8(7)}) {
+		t.Errorf("got %v, %v", data.Value, err)
+	}
+}
+
 // FuzzDecodeJSON checks that a decoded value matches its schema, and can be encoded and decoded again.
 func FuzzDecodeJSON(f *testing.F) {
 	seed, _ := NewJSON(JSONFormat{}, true).Encode(f.Context(), "t", changeEvent())

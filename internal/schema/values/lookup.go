@@ -6,8 +6,8 @@ import (
 	"moldau.dev/moldau/connect"
 )
 
-// Lookup returns a field of a struct or an entry of a map. Dots in the path select nested fields. A field's default
-// replaces null. The result is false if the field does not exist.
+// Lookup returns a field of a struct or an entry of a map. Dots in the path select nested fields. The result is
+// false if the field does not exist.
 func Lookup(data connect.Data, path string) (connect.Data, bool) {
 	for name := range strings.SplitSeq(path, ".") {
 		switch value := data.Value.(type) {
@@ -16,7 +16,7 @@ func Lookup(data connect.Data, path string) (connect.Data, bool) {
 			if i < 0 {
 				return connect.Data{}, false
 			}
-			data = Field(value, i, true)
+			data = Field(value, i, false)
 		case map[string]any:
 			entry, ok := value[name]
 			if !ok {

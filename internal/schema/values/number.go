@@ -141,6 +141,18 @@ func (d Decimal) Bytes(scale int) ([]byte, error) {
 	return connect.DecimalBytes(unscaled), nil
 }
 
+// FitsFloat reports whether the number is unchanged if it is converted to a floating-point number of the given size,
+// and then printed with as few digits as possible. For example, 0.1 fits.
+func (d Decimal) FitsFloat(bitSize int) bool {
+	f, err := strconv.ParseFloat(d.String(), bitSize)
+	if err != nil {
+		return false
+	}
+	printed, _ := ParseDecimal(strconv.FormatFloat(f, 'e', -1, bitSize)) // f is finite.
+	unscaled, isExact := d.Rescale(printed.Scale)
+	return isExact && unscaled.Cmp(printed.Unscaled) == 0
+}
+
 // Convert returns the number as a value of a numeric type. An integer gets the low bits of the whole part.
 func (d Decimal) Convert(t connect.Type) any {
 	switch t {

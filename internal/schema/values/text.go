@@ -36,10 +36,11 @@ func Children(schema *connect.Schema) (key, elem *connect.Schema) {
 	return schema.Key, schema.Elem
 }
 
-// Field returns the i-th field of a struct. If orDefault is true, the field's default replaces null.
+// Field returns the i-th field of a struct. Its default replaces null if the field is not optional, or if orDefault is
+// true.
 func Field(s *connect.Struct, i int, orDefault bool) connect.Data {
 	field := connect.Data{Schema: s.Schema.Fields[i].Schema, Value: s.Values[i]}
-	if field.Value == nil && orDefault {
+	if field.Value == nil && (orDefault || !field.Schema.Optional) {
 		field.Value = field.Schema.Default
 	}
 	return field

@@ -102,6 +102,10 @@ func (c *fromConnect) convertBytes(data []byte) (any, error) {
 	return parseDecimal(c.to, fmt.Sprintf("%de%d", connect.UnscaledDecimal(data), -c.from.Scale()))
 }
 
+// convertStruct converts the fields that the SQL type has.
+//
+// Differs from ksqlDB: a null in an optional field stays NULL, also if the field's schema has a default. ksqlDB reads
+// the default, so a query on captured changes shows values that the source table never had.
 func (c *fromConnect) convertStruct(b *budget, s *connect.Struct) (any, error) {
 	fields, err := b.newStruct(len(c.fields))
 	if err != nil {
@@ -111,7 +115,7 @@ func (c *fromConnect) convertStruct(b *budget, s *connect.Struct) (any, error) {
 		if field == nil {
 			continue
 		}
-		if fields[i], err = field.convert(b, values.Field(s, c.sources[i], true).Value); err != nil {
+		if fields[i], err = field.convert(b, values.Field(s, c.sources[i], false).Value); err != nil {
 			return nil, row.InField(c.to.Fields[i].Name, err)
 		}
 	}

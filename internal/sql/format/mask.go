@@ -64,7 +64,7 @@ func maskStruct(mask serde.Selection, s *connect.Struct) any {
 		if !confluent.IsUnion(s.Schema) && !confluent.IsOneof(f.Schema) {
 			inner = mask.Field(f.Name)
 		}
-		result.Values[i] = maskValue(inner, values.Field(s, i, true).Value)
+		result.Values[i] = maskValue(inner, values.Field(s, i, false).Value)
 	}
 	return result
 }

@@ -93,6 +93,18 @@ func TestExistingSchemaIsKept(t *testing.T) {
 	}
 }
 
+func TestNullIsNotReplacedByTheDefault(t *testing.T) {
+	r := new(faultyRegistry)
+	r.Register(memregistry.Version{
+		Subject: "t-value", Type: Avro,
+		Text: `{"type":"record","name":"R","fields":[{"name":"n","type":["int","null"],"default":7}]}`,
+	})
+	codec := must.Get(NewCodec(part(Avro, "N", types.Integer), NewRegistry(t.Context(), r.send)))
+	if got := must.Get(codec.Decode([]byte("\x00\x00\x00\x00\x01\x02"))); got[0] != nil {
+		t.Errorf("got %v, want null", got)
+	}
+}
+
 func TestSchemaIDSelectsTheSchema(t *testing.T) {
 	r := new(faultyRegistry)
 	r.addOrder()

@@ -111,7 +111,7 @@ func ISOTime(sinceMidnight time.Duration) string {
 const isoTimestamp = "2006-01-02T15:04:05.999999999Z"
 
 // Timestamp returns the schema and the conversion of a timestamp column without a time zone. The conversion takes the
-// column's date and time in UTC. It returns nil for a year that does not fit into 64 bits of nanoseconds.
+// column's date and time in UTC. It returns nil if the count of its units does not fit into 64 bits.
 func (c *Config) Timestamp(precision int) (*connect.Schema, func(time.Time) any) {
 	millis := func(t time.Time) any { return t.UnixMilli() }
 	switch mode := c.settings.String("time.precision.mode"); {
@@ -131,7 +131,12 @@ func (c *Config) Timestamp(precision int) (*connect.Schema, func(time.Time) any)
 	case mode != "microseconds" && precision <= 3:
 		return LogicalSchema(connect.TypeInt64, "time.Timestamp"), millis
 	}
-	return LogicalSchema(connect.TypeInt64, "time.MicroTimestamp"), func(t time.Time) any { return t.UnixMicro() }
+	return LogicalSchema(connect.TypeInt64, "time.MicroTimestamp"), func(t time.Time) any {
+		if !time.UnixMicro(t.UnixMicro()).Equal(t) {
+			return nil
+		}
+		return t.UnixMicro()
+	}
 }
 
 // ZonedTimestamp returns the schema and the conversion of a column of instants. Its values have precision digits after

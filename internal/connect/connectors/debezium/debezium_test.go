@@ -32,7 +32,9 @@ func newConfig(t *testing.T, settings ...string) *Config {
 
 func newPeople(t *testing.T, settings ...string) (*Emitter, *Table) {
 	t.Helper()
-	e := newConfig(t, settings...).NewEmitter(&connect.Task{Logger: slog.New(slog.DiscardHandler)})
+	e := newConfig(t, settings...).NewEmitter(&connect.Task{
+		Logger: slog.New(slog.DiscardHandler), Monitor: new(connecttest.Monitor),
+	})
 	table, err := e.NewTable(TableID{"public", "people"}, []Column{
 		{Name: "id", Schema: &connect.Schema{Type: connect.TypeInt32}, Length: 10},
 		{Name: "name", Schema: connect.String("").Schema, IsText: true, Length: 8},

@@ -2,6 +2,7 @@ package debezium
 
 import (
 	"cmp"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strconv"
@@ -23,17 +24,20 @@ type Emitter struct {
 
 	config                      *Config
 	logger                      *slog.Logger
+	monitor                     connect.Monitor
 	records                     []connect.Record
 	connector, prefix           any
 	hasTombstones, skipsNoOps   bool
 	heartbeatKey, heartbeatTime *connect.Schema
 	transaction                 transaction
+	// changedColumns describes the latest columns whose values the events could not hold.
+	changedColumns []string
 }
 
 // NewEmitter returns the Emitter of a task.
 func (c *Config) NewEmitter(task *connect.Task) *Emitter {
 	e := &Emitter{
-		config: c, logger: task.Logger, connector: c.dialect.Connector, prefix: c.Prefix,
+		config: c, logger: task.Logger, monitor: task.Monitor, connector: c.dialect.Connector, prefix: c.Prefix,
 		hasTombstones: c.settings.Bool("tombstones.on.delete"),
 		skipsNoOps:    c.settings.Bool("skip.messages.without.change"),
 		SourceSchema:  sourceSchema(c.dialect), BlockSchema: blockSchema(), transaction: newTransaction(c),
@@ -83,6 +87,9 @@ type Source struct {
 
 // Source returns the field source of an event. rest holds the values of Dialect.SourceFields.
 func (e *Emitter) Source(s Source, rest ...any) *connect.Struct {
+	if s.Snapshot == nil {
+		s.Snapshot = "false" // Debezium leaves it to the converter to replace null with this default.
+	}
 	values := append(make([]any, 0, len(e.SourceSchema.Fields)), Version, e.connector, e.prefix, s.Time.UnixMilli(),
 		s.Snapshot, s.Database, s.Sequence, s.Time.UnixMicro(), s.Time.UnixNano())
 	return connect.NewStruct(e.SourceSchema, append(values, rest...)...)
@@ -164,6 +171,11 @@ func (e *Emitter) Delete(t *Table, row []any, source *connect.Struct) {
 
 // Truncate reports that all rows have been removed.
 func (e *Emitter) Truncate(t *Table, source *connect.Struct) {
+	if e.config.Skips("t") && !e.config.settings.IsSet("skipped.operations") {
+		e.monitor.SetAlert("truncate_skipped", fmt.Sprintf("The table %s was truncated, but its topic has no event "+
+			"for that, so copies keep the rows. Delete them there. Set skipped.operations to none to get such events, "+
+			"or to t to skip them without this alert.", t.ID))
+	}
 	e.emit(t, event{op: "t", source: source})
 }
 

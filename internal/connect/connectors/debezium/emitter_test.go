@@ -105,13 +105,27 @@ func TestFailuresAreToleratedOnlyAsConfigured(t *testing.T) {
 			{Name: "required", Schema: &connect.Schema{Type: connect.TypeInt32}},
 			{Name: "optional", Schema: &connect.Schema{Type: connect.TypeInt32, Optional: true}},
 		}, nil))
-		got := []bool{
-			e.ConversionFailed(table, 0, cause) != nil, e.ConversionFailed(table, 1, cause) != nil,
-			e.ProcessingFailed(cause) != nil,
-		}
+		_, requiredErr := e.ConversionFailed(table, 0, nil, cause)
+		_, optionalErr := e.ConversionFailed(table, 1, nil, cause)
+		got := []bool{requiredErr != nil, optionalErr != nil, e.ProcessingFailed(cause) != nil}
 		if want := []bool{true, mode == "fail", mode == "fail"}; !slices.Equal(got, want) {
 			t.Errorf("%s: a required column, an optional column and a change fail: %v, want %v", mode, got, want)
 		}
+		if value, err := e.ConversionFailed(table, 0, int32(1), Inexact("it is rounded")); value != int32(1) {
+			t.Errorf("%s: an inexact result became %v, %v", mode, value, err)
+		}
+		alert := e.monitor.(*connecttest.Monitor).Alert("values_changed")
+		got = []bool{strings.Contains(alert, "public.t.required"), strings.Contains(alert, "public.t.optional")}
+		if want := []bool{mode != "skip", mode == "warn"}; !slices.Equal(got, want) {
+			t.Errorf("%s: the alert is %q", mode, alert)
+		}
+	}
+}
+
+func TestChangeFromTheLogIsMarkedAsNoSnapshot(t *testing.T) {
+	e, _ := newPeople(t)
+	if got := e.Source(Source{}).Get("snapshot"); got != "false" {
+		t.Errorf("source.snapshot is %v", got)
 	}
 }
 

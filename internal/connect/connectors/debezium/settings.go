@@ -164,8 +164,9 @@ func eventSettings() []connect.Setting {
 			Doc: "The number of records at which a batch ends.",
 		},
 		{
-			Name: "event.converting.failure.handling.mode", Default: "warn", Values: []string{"fail", "warn", "skip"},
-			Doc: "What happens if a value does not fit its schema. With warn and skip, the field is null.",
+			Name: failureModeKey, Default: "warn", Values: []string{"fail", "warn", "skip"},
+			Doc: "What happens if a value does not fit its schema. With warn and skip, the field is null. Only skip " +
+				"turns off the alert values_changed.",
 		},
 		{
 			Name: "event.processing.failure.handling.mode", Default: "fail",

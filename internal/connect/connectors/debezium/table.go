@@ -1,7 +1,6 @@
 package debezium
 
 import (
-	"fmt"
 	"slices"
 
 	"moldau.dev/moldau/connect"
@@ -35,7 +34,7 @@ type Table struct {
 	topic      string
 	envelope   *connect.Schema
 	key, value projection
-	// hasWarned marks the columns for which a failed conversion has been logged.
+	// hasWarned marks the columns that have been passed to reportChange.
 	hasWarned []bool
 }
 
@@ -68,7 +67,7 @@ func (e *Emitter) NewTable(id TableID, columns []Column, key []string) (*Table, 
 	}
 	t.value.schema = &connect.Schema{Type: connect.TypeStruct, Optional: true, Name: c.SchemaName(topic + ".Value")}
 	for i := range columns {
-		if err := c.addValueField(t, i); err != nil {
+		if err := e.addValueField(t, i); err != nil {
 			return nil, err
 		}
 	}
@@ -113,10 +112,13 @@ func (c *Config) keyOf(t *Table, primaryKey []string) (positions []int, _ error)
 }
 
 // addValueField adds a column to the table's value, unless the column lists exclude it.
-func (c *Config) addValueField(t *Table, i int) error {
-	column := t.Columns[i]
+func (e *Emitter) addValueField(t *Table, i int) error {
+	c, column := e.config, t.Columns[i]
 	if selected, err := c.columns.Selects(t.ID.String() + "." + column.Name); !selected {
 		return err
+	}
+	if column.Schema == nil {
+		e.reportChange(t, i, "events omit the column, because its type "+column.TypeName+" is not supported")
 	}
 	for _, rule := range c.rules {
 		name := column.Name
@@ -184,21 +186,6 @@ func (t *Table) IsKey(position int) bool { return t.key.has(position) }
 
 func (p *projection) has(position int) bool {
 	return slices.ContainsFunc(p.fields, func(f projectedField) bool { return f.column == position })
-}
-
-// ConversionFailed applies event.converting.failure.handling.mode to a value that does not fit its column's schema. If
-// it returns nil, the caller uses null. cause must not contain the value.
-func (e *Emitter) ConversionFailed(t *Table, position int, cause error) error {
-	column, mode := t.Columns[position], e.config.settings.String("event.converting.failure.handling.mode")
-	if mode == "fail" || !column.Schema.Optional {
-		return fmt.Errorf("cannot convert a value of the column %s.%s: %w", t.ID, column.Name, cause)
-	}
-	if mode == "warn" && !t.hasWarned[position] {
-		t.hasWarned[position] = true
-		e.logger.Warn("Values that cannot be converted are replaced by null",
-			"table", t.ID.String(), "column", column.Name, "error", cause)
-	}
-	return nil
 }
 
 // ProcessingFailed applies event.processing.failure.handling.mode to a change that cannot become an event. If it

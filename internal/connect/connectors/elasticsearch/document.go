@@ -167,7 +167,7 @@ func (o *options) appendSource(dst []byte, r *connect.SinkRecord) (_ []byte, err
 // are lists of keys and values.
 func (o *options) appendMapped(dst []byte, data connect.Data) (_ []byte, err error) {
 	schema := data.Schema
-	if schema != nil && data.Value == nil {
+	if schema != nil && !schema.Optional && data.Value == nil {
 		data.Value = schema.Default
 	}
 	switch kind := connect.TypeOf(data.Value); {

@@ -173,7 +173,7 @@ func scalarMapping(schema *connect.Schema) object {
 			nullValue = decimal.Convert(connect.TypeFloat64)
 		}
 	}
-	if nullValue == nil || kind == "binary" {
+	if nullValue == nil || schema.Optional || kind == "binary" {
 		return object{"type": kind}
 	}
 	return object{"type": kind, "null_value": nullValue}

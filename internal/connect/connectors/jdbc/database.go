@@ -25,8 +25,8 @@ type database interface {
 	// onConflict returns the clause that makes an INSERT update the other columns of a row whose keys exist. The names
 	// are quoted.
 	onConflict(keys, others []string) string
-	// columnsQuery returns a query with one row for each column of a table: its name, whether it may be null, and
-	// whether the database increments it. True is 1.
+	// columnsQuery returns a query with one row for each column of a table: its name, whether it may be null,
+	// whether the database increments it, and its type. True is 1.
 	columnsQuery(table tableName) (sql string, args []any)
 	// tablesQuery returns a query with one row for each table: its schema, its name and its type in JDBC. The arguments
 	// are patterns for LIKE, or empty.
@@ -115,7 +115,7 @@ func databaseAt(v vendor, config *connect.Config) (database, error) {
 	if u.scheme == "postgresql" {
 		return newPostgres(u, config.Files)
 	}
-	return newMySQL(u, config.Files)
+	return newMySQL(v, u, config.Files)
 }
 
 // choose returns the alternative for the dialect of db.
@@ -230,7 +230,7 @@ func (t tableName) sql(db database) string {
 
 // tableColumn is a column that exists in the database.
 type tableColumn struct {
-	name                        string
+	name, sqlType               string
 	isNullable, isAutoIncrement bool
 }
 
@@ -242,7 +242,7 @@ func (l *link) describe(ctx context.Context, table tableName) (columns []tableCo
 		return nil, fmt.Errorf("cannot read the columns of the table %s: %w", table, err)
 	}
 	for _, row := range rows {
-		columns = append(columns, tableColumn{row[0], row[1] == "1", row[2] == "1"})
+		columns = append(columns, tableColumn{row[0], row[3], row[1] == "1", row[2] == "1"})
 	}
 	return columns, nil
 }

@@ -21,6 +21,8 @@ type mySQL struct {
 	config *mysql.Config
 	// sessionVariables holds assignments for a SET statement.
 	sessionVariables string
+	// addedModes lists what each session adds to its sql_mode.
+	addedModes string
 	// isZeroDateNull is true if the date 0000-00-00 is read as null instead of being an error.
 	isZeroDateNull bool
 	// seesOneDatabase is true if a source looks for tables only in the database of the URL.
@@ -36,7 +38,7 @@ const harmlessMySQLParameters = `autoReconnect autoReconnectForPools maxReconnec
 	tinyInt1isBit nullNamePatternMatchesAll useInformationSchema useAffectedRows
 	permitMysqlScheme trustCertificateKeyStoreType clientCertificateKeyStoreType trustStoreType keyStoreType`
 
-func newMySQL(u *jdbcURL, files connect.Files) (_ database, err error) {
+func newMySQL(v vendor, u *jdbcURL, files connect.Files) (_ database, err error) {
 	if len(u.hosts) > 1 {
 		return nil, errors.New("a MySQL URL must have only one host. Use a proxy or a DNS name for failover")
 	}
@@ -64,6 +66,11 @@ func newMySQL(u *jdbcURL, files connect.Files) (_ database, err error) {
 			u.takeBool("nullDatabaseMeansCurrent"),
 			u.takeBool("nullCatalogMeansCurrent"),
 		) == "true",
+	}
+	// Strict mode rejects a value instead of truncating it, also in a table without transactions.
+	db.addedModes = "STRICT_ALL_TABLES"
+	if v == debezium {
+		db.addedModes += ",NO_AUTO_VALUE_ON_ZERO" // In a change event, the ID 0 is not a request for a new ID.
 	}
 	u.take("characterEncoding", "UTF-8", "UTF8", "utf8mb4")
 	u.take("characterSetResults", "UTF-8", "UTF8", "utf8mb4")
@@ -124,16 +131,20 @@ func (m *mySQL) connect(ctx context.Context) (session, error) {
 	if s.conn, err = s.pool.Conn(handshake); err != nil {
 		return nil, errors.Join(err, s.pool.Close())
 	}
-	// Strict mode rejects a value instead of truncating it. The long net_write_timeout lets a source wait for Kafka in
-	// the middle of a result. The character set comes last, because the escaping of arguments depends on it.
-	settings := fmt.Sprintf("SET sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES'), "+
-		"autocommit = 1, net_write_timeout = 3600, wait_timeout = %.0f", 2*maxSourceIdle.Seconds())
+	// The long net_write_timeout lets a source wait for Kafka in the middle of a result.
+	settings := fmt.Sprintf("SET autocommit = 1, net_write_timeout = 3600, wait_timeout = %.0f",
+		2*maxSourceIdle.Seconds())
 	if m.sessionVariables != "" {
 		settings += ", " + m.sessionVariables
 	}
-	if err := s.exec(ctx, settings+", NAMES utf8mb4"); err != nil {
-		s.close()
-		return nil, err
+	// The URL must not override these. The escaping of arguments depends on the character set.
+	fixed := "SET NAMES utf8mb4, sql_mode = TRIM(LEADING ',' FROM CONCAT(" +
+		"REPLACE(@@sql_mode, 'EMPTY_STRING_IS_NULL', 'STRICT_ALL_TABLES'), '," + m.addedModes + "'))"
+	for _, statement := range []string{settings, fixed} {
+		if err := s.exec(ctx, statement); err != nil {
+			s.close()
+			return nil, err
+		}
 	}
 	return s, nil
 }
@@ -170,7 +181,8 @@ func (*mySQL) onConflict(keys, others []string) string {
 }
 
 func (*mySQL) columnsQuery(table tableName) (string, []any) {
-	return `SELECT column_name, is_nullable = 'YES', extra LIKE '%auto_increment%' FROM information_schema.columns
+	return `SELECT column_name, is_nullable = 'YES', extra LIKE '%auto_increment%', column_type
+		FROM information_schema.columns
 		WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ? ORDER BY ordinal_position`,
 		[]any{table.schema, table.name}
 }

@@ -18,6 +18,8 @@ type planKey struct {
 	action       action
 	topic, table string
 	key, row     *connect.Schema
+	// unavailable is the result of unavailableFields.
+	unavailable string
 }
 
 // plan says how to write records with the same schemas to a table.
@@ -40,6 +42,9 @@ type column struct {
 	name   string
 	schema *connect.Schema
 	isKey  bool
+	// isUnavailable is true if the record has a placeholder for the value, so an existing row must keep its own.
+	isUnavailable bool
+	capacity      capacity
 	// value returns the column's value, given the record and the row in its value.
 	value func(record *connect.SinkRecord, row any) any
 }
@@ -74,6 +79,9 @@ func (s *sink) columnsOf(key planKey) ([]column, error) {
 		return nil, nil
 	}
 	fields := s.rowColumns(key.row)
+	for i, mark := range key.unavailable {
+		fields[i].isUnavailable = mark == unavailableMark
+	}
 	columns, err := s.keyColumns(key.key, fields)
 	if err != nil {
 		return nil, err
@@ -196,8 +204,8 @@ func kafkaColumns(names []string) []column {
 	}
 }
 
-// prepareTable creates the table or adds columns to it, as far as the settings allow. It changes the names of the
-// columns to their spelling in the table. It runs outside a transaction, because MySQL commits before such statements.
+// prepareTable creates the table or adds columns to it, as far as the settings allow. It sets the names and capacities
+// of the columns from the table. It runs outside a transaction, because MySQL commits before such statements.
 func (s *sink) prepareTable(ctx context.Context, table tableName, columns []column, a action) (exists bool, _ error) {
 	if err := s.open(ctx); err != nil {
 		return false, err
@@ -234,7 +242,7 @@ func (s *sink) ddlFor(table tableName, columns []column, existing []tableColumn)
 	for i, c := range columns {
 		switch found := findColumn(existing, c.name); {
 		case found >= 0:
-			columns[i].name = existing[found].name
+			columns[i].name, columns[i].capacity = existing[found].name, capacityOf(s.db, existing[found])
 			continue
 		case existing != nil && !s.canAlter:
 			return "", dataErrorf(
@@ -302,7 +310,7 @@ func (s *sink) definition(c column) (string, error) {
 func (s *sink) newPlan(table string, columns []column, a action) *plan {
 	p := &plan{}
 	keys := slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return !c.isKey })
-	others := slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c.isKey })
+	others := slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c.isKey || c.isUnavailable })
 	name := func(c column) string { return s.db.quote(c.name) }
 	argument := func(c column) string {
 		p.columns = append(p.columns, c)
@@ -315,6 +323,9 @@ func (s *sink) newPlan(table string, columns []column, a action) *plan {
 	case a == deleteRow:
 		p.head = "DELETE FROM " + table + " WHERE " + joinEach(keys, " AND ", equation)
 	case s.insertMode == modeUpdate:
+		if len(others) == 0 {
+			others = keys
+		}
 		p.head = "UPDATE " + table + " SET " + joinEach(
 			others,
 			", ",

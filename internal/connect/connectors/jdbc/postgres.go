@@ -214,7 +214,10 @@ func (*postgres) onConflict(keys, others []string) string {
 
 func (p *postgres) columnsQuery(table tableName) (string, []any) {
 	return `SELECT attname, (NOT attnotnull)::int,
-			(attidentity <> '' OR COALESCE(pg_get_expr(adbin, adrelid), '') LIKE 'nextval(%')::int
+			(attidentity <> '' OR COALESCE(pg_get_expr(adbin, adrelid), '') LIKE 'nextval(%')::int,
+			(WITH RECURSIVE base (id, modifier) AS (SELECT atttypid, atttypmod UNION ALL
+					SELECT typbasetype, typtypmod FROM base JOIN pg_type ON pg_type.oid = id AND typtype = 'd')
+				SELECT format_type(id, modifier) FROM base JOIN pg_type ON pg_type.oid = id AND typtype <> 'd')
 		FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
 		WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum`, []any{table.sql(p)}
 }

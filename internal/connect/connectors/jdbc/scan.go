@@ -114,12 +114,15 @@ func (s *source) queryFor(ctx context.Context, in *input) (string, error) {
 // mapColumns derives the fields and the schema of the scan.
 func (s *source) mapColumns() {
 	schema := &connect.Schema{Type: connect.TypeStruct, Name: s.scan.table.name}
-	var skipped []string
+	var losses []string
 	for i, column := range s.scan.columns {
 		field := s.fieldReader(column)
 		if field.schema == nil {
-			skipped = append(skipped, column.name)
+			losses = append(losses, "omit the column "+column.name)
 			continue
+		}
+		if column.kind == kindFloat32 && choose(s.db, false, true) {
+			losses = append(losses, "have only six digits of the FLOAT column "+column.name)
 		}
 		field.index, field.schema.Optional = i, column.isNullable
 		s.scan.fields = append(s.scan.fields, field)
@@ -129,9 +132,11 @@ func (s *source) mapColumns() {
 		return
 	}
 	s.scan.schema = schema
-	if skipped != nil {
-		s.task.Logger.Warn("Skipping columns with unsupported types", "input", s.scan.String(),
-			"columns", strings.Join(skipped, ","))
+	if losses != nil {
+		message := fmt.Sprintf("The records of %s %s. Use a query or a view that casts these columns to text or to "+
+			"DOUBLE, or that leaves them out.", s.scan, strings.Join(losses, ", and "))
+		s.task.Logger.Warn("Records do not have the values of some columns", "hint", message)
+		s.task.Monitor.SetAlert("values_changed", message)
 	}
 }
 

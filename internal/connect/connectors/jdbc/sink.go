@@ -70,6 +70,19 @@ func newSink(v vendor, config *connect.Config) (connect.Sink, error) {
 	return s, nil
 }
 
+// Warnings implements connect.Warner.
+func (s *sink) Warnings() (warnings []string) {
+	if s.skipsDeletesByDefault {
+		warnings = append(warnings, "the sink skips delete events, so its tables keep deleted rows. Set "+
+			"delete.enabled to true to apply them, or to false to accept this")
+	}
+	if s.canTruncate {
+		warnings = append(warnings, "truncate.enabled works only for topics with one partition. In other topics, a "+
+			"truncate event is an error, because its order among the other changes is unknown")
+	}
+	return warnings
+}
+
 // Open implements connect.Sink.
 func (s *sink) Open(ctx context.Context, task *connect.SinkTask) error {
 	s.task = task

@@ -36,6 +36,12 @@ func sinkTests() map[string]func(*fixture) {
 		"SinkWritesDebeziumTypes":      testSinkWritesDebeziumTypes,
 		"SinkAppliesChangeEvents":      testSinkAppliesChangeEvents,
 		"SinkWritesKafkaKeysAndString": testSinkWritesKafkaKeysAndString,
+		"SinkNeverRounds":              testSinkNeverRounds,
+		"SinkNoticesWidenedColumn":     testSinkNoticesWidenedColumn,
+		"SinkKeepsNull":                testSinkKeepsNull,
+		"SinkOverridesSQLMode":         testSinkOverridesSQLMode,
+		"SinkKeepsUnavailableValues":   testSinkKeepsUnavailableValues,
+		"SinkRejectsUnorderedTruncate": testSinkRejectsUnorderedTruncate,
 	}
 }
 
@@ -362,7 +368,8 @@ func testSinkWritesDebeziumTypes(f *fixture) {
 		logical("data.Uuid", uuid, uuid, uuid),
 		logical("data.Bits", []byte{3, 1}, "0100000011", "\x01\x03"),
 		logical("data.VariableScaleDecimal",
-			structOf("", field{"scale", int32(1), nil}, field{"value", []byte{15}, nil}).Value, "1.5", "1.5"),
+			structOf("", field{"scale", int32(1), nil}, field{"value", []byte{15}, nil}).Value, "1.5",
+			"1.500000000000000000000000000000"),
 		{
 			&connect.Schema{Type: connect.TypeArray, Elem: &connect.Schema{Type: connect.TypeInt32}},
 			[]any{int32(1)},
@@ -413,4 +420,137 @@ func testSinkAppliesChangeEvents(f *fixture) {
 		"shop.public.items:name",
 	)...).Write(records...)
 	f.wantRows("SELECT * FROM copy_items", "1")
+}
+
+func decimal(unscaled int64, scale int) field {
+	return field{"v", connect.DecimalBytes(big.NewInt(unscaled)), connect.DecimalSchema(scale)}
+}
+
+func testSinkNeverRounds(f *fixture) {
+	plain := func(value any) field { return field{"v", value, nil} }
+	logical := func(name string, value any) field {
+		return field{"v", value, &connect.Schema{Type: connect.TypeOf(value), Name: "io.debezium.time." + name}}
+	}
+	decimals := func(unscaled int64) field {
+		element := decimal(unscaled, 2)
+		return field{"v", []any{element.value}, &connect.Schema{Type: connect.TypeArray, Elem: element.schema}}
+	}
+	timestamp := choose(f.db, "TIMESTAMP", "DATETIME")
+	if f.scheme == "postgresql" {
+		f.exec("CREATE DOMAIN price AS NUMERIC(10,2)")
+	}
+	for i, c := range []struct {
+		sqlType     string
+		fits, unfit field
+	}{
+		{"NUMERIC(10,2)", decimal(12500, 4), decimal(49, 4)},
+		{"NUMERIC(10,2)", plain(0.25), plain(1e-9)},
+		{"NUMERIC(10,2)", plain("0.25"), plain("0.255")},
+		{choose(f.db, "price", "DOUBLE(10,2)"), plain(0.25), plain(0.255)},
+		{choose(f.db, "NUMERIC(5,1)[]", ""), decimals(10), decimals(11)},
+		{"INT", decimal(40, 1), decimal(4, 1)},
+		{"SMALLINT", plain(true), plain(0.5)},
+		{"DOUBLE PRECISION", decimal(1, 1), decimal(1234567890123456789, 2)},
+		{"DOUBLE PRECISION", plain(int64(1) << 53), plain(int64(1)<<53 + 1)},
+		{choose(f.db, "REAL", "FLOAT"), plain(float32(0.1)), plain(0.123456789)},
+		{"VARCHAR(2)", plain("é "), plain("ab ")},
+		{timestamp + "(3)", logical("MicroTimestamp", int64(1000)), logical("MicroTimestamp", int64(1001))},
+		{timestamp + "(6)", logical("NanoTimestamp", int64(1000)), logical("NanoTimestamp", int64(1001))},
+		{"TIME(0)", logical("Time", int32(1000)), logical("Time", int32(1500))},
+		{"TIME(6)", logical("NanoTime", int64(1000)), logical("NanoTime", int64(1))},
+		{"TIME(6)", logical("Time", int32(0)), logical("Timestamp", int64(1000))},
+		{"DATE", logical("Timestamp", int64(0)), logical("Timestamp", int64(1000))},
+		{choose(f.db, "", "TIMESTAMP NOT NULL"), plain("2020-01-01"), field{"v", nil, connect.String("").Schema}},
+	} {
+		if c.sqlType == "" {
+			continue
+		}
+		table := fmt.Sprint("t", i)
+		f.exec("CREATE TABLE " + table + " (v " + c.sqlType + ")")
+		run := f.startSink(debezium)
+		run.IsTolerant = true
+		run.Write(connect.Record{Topic: table, Value: structOf("", c.fits)},
+			connect.Record{Topic: table, Value: structOf("", c.unfit)})
+		run.Crash()
+		if len(run.Rejected) != 1 || run.Rejected[0].Origin.Offset != 1 {
+			f.Errorf("%s: the sink has stored %q of %v and %v, want only the first", c.sqlType,
+				f.exec("SELECT v FROM "+table), c.fits.value, c.unfit.value)
+		}
+	}
+}
+
+func testSinkNoticesWidenedColumn(f *fixture) {
+	f.exec("CREATE TABLE t (v NUMERIC(10,2))")
+	record := connect.Record{Topic: "t", Value: structOf("", decimal(49, 4))}
+	run := f.startSink(debezium, "schema.evolution", "basic")
+	run.Append(record)
+	_, err := run.Deliver(1)
+	wantError(f.T, err, "Widen the column")
+	f.exec("ALTER TABLE t " + choose(f.db, "ALTER v TYPE", "MODIFY v") + " NUMERIC(12,4)")
+	run.Write()
+	f.wantRows("SELECT v FROM t", "0.0049")
+}
+
+func testSinkKeepsNull(f *fixture) {
+	schema := &connect.Schema{Type: connect.TypeInt32, Optional: true, Default: int32(7)}
+	write := func(topic string, v vendor, pairs ...string) {
+		f.startSink(v, append(pairs, "auto.create", "true")...).
+			Write(connect.Record{Topic: topic, Value: structOf("", field{"v", nil, schema})})
+	}
+	write("a", confluent)
+	write("b", aiven)
+	write("c", confluent, "replace.null.with.default", "true")
+	f.wantRows("SELECT a.v, b.v, c.v FROM a, b, c", "||7")
+}
+
+func testSinkOverridesSQLMode(f *fixture) {
+	if f.scheme == "postgresql" {
+		return
+	}
+	f.exec("CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, n TINYINT, s TEXT) ENGINE MyISAM")
+	mode := map[string]string{"mariadb": "EMPTY_STRING_IS_NULL"}[f.scheme]
+	run := f.startSink(debezium, urlSetting, f.url(f.addr)+"&sessionVariables=sql_mode='"+mode+"'",
+		"insert.mode", "upsert", "primary.key.mode", "record_value", "primary.key.fields", "id")
+	run.IsTolerant = true
+	row := structOf("", field{"id", int32(0), nil}, field{"n", int32(1), nil}, field{"s", "", nil})
+	tooLarge := connect.Data{Schema: row.Schema, Value: connect.NewStruct(row.Schema, int32(5), int32(300), "")}
+	run.Write(connect.Record{Topic: "t", Value: row}, connect.Record{Topic: "t", Value: tooLarge})
+	f.wantRows("SELECT id, n, s IS NULL FROM t", "0|1|0")
+}
+
+func testSinkKeepsUnavailableValues(f *fixture) {
+	const placeholder = "__debezium_unavailable_value"
+	event := func(op string, id, n int32, text, document string) connect.Record {
+		row := structOf("", field{"id", id, nil}, field{"n", n, nil}, field{"t", text, nil},
+			field{"b", []byte(text), nil},
+			field{"j", document, &connect.Schema{Type: connect.TypeString, Name: "io.debezium.data.Json"}})
+		return connect.Record{
+			Topic: "t", Key: item(id, "").Key,
+			Value: structOf("t.Envelope", field{"op", op, nil}, field{"after", row.Value, row.Schema}),
+		}
+	}
+	run := f.startSink(debezium, "schema.evolution", "basic", "insert.mode", "upsert", "primary.key.mode", "record_key")
+	run.Write(event("c", 1, 1, "large", "[1]"), event("u", 1, 2, placeholder, placeholder))
+	f.wantRows("SELECT n, t, LENGTH(b), j FROM t", "2|large|5|[1]")
+	f.wantEqual("", run.Alert("placeholder_stored"))
+	run.Write(event("c", 2, 2, placeholder, "[1]")) // The key has changed.
+	if run.Alert("placeholder_stored") == "" {
+		f.Error("the alert is not raised")
+	}
+}
+
+func testSinkRejectsUnorderedTruncate(f *fixture) {
+	truncate := connect.Record{Topic: "items", Value: structOf("t.Envelope", field{"op", "t", nil})}
+	run := f.startSink(debezium, "schema.evolution", "basic", "truncate.enabled", "true")
+	run.Append(append(items(1, 2), truncate)...)
+	_, err := run.Deliver(3)
+	wantError(f.T, err, "has 2 partitions")
+	f.wantItems(2)
+
+	f.topicID = "second"
+	run = f.startSink(debezium)
+	run.Write(truncate)
+	if run.Alert("truncate_skipped") == "" {
+		f.Error("the sink has skipped the event without an alert")
+	}
 }

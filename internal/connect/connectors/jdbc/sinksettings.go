@@ -75,7 +75,8 @@ func confluentSinkSettings() []connect.Setting {
 	return slices.Concat(forkSettings(confluent), sharedSinkSettings(confluent, "3000"), forkSinkSettings(),
 		ignored("mssql.use.merge.holdlock", "table.types"),
 		[]connect.Setting{
-			boolSetting("replace.null.with.default", "true", "Write the default of a field instead of null."),
+			boolSetting("replace.null.with.default", "false",
+				"Write the default of an optional field instead of null. Confluent's default is true."),
 			{
 				Name: "string.output.value.column.name", Default: "record_value", Required: true,
 				Doc: "The column for a value that is a string instead of a struct.",
@@ -122,7 +123,8 @@ func debeziumSinkSettings() []connect.Setting {
 				Name: "use.time.zone", Aliases: []string{"database.time_zone"}, Default: "UTC",
 				Doc: "The time zone in which timestamps with a time zone are written.",
 			},
-			boolSetting("truncate.enabled", "false", "Delete all rows of a table for a truncate event."),
+			boolSetting("truncate.enabled", "false",
+				"Delete all rows of a table for a truncate event. The topic must have one partition."),
 			boolSetting("quote.identifiers", "false", "Whether names keep their case in PostgreSQL."),
 			listSetting("field.include.list", "The fields that are written, each as field or topic:field."),
 			listSetting("field.exclude.list", "The fields that are not written, each as field or topic:field."),
@@ -144,8 +146,10 @@ type sinkConfig struct {
 	keyFields                                     []string
 	canDelete, canTruncate, canCreate, canAlter   bool
 	keepsCase, replacesNull, requiresOffsetsTable bool
-	batchSize                                     int
-	offsetsTable                                  string
+	// These are true if the sink skips such change events, although the user has not asked for that.
+	skipsDeletesByDefault, skipsTruncatesByDefault bool
+	batchSize                                      int
+	offsetsTable                                   string
 	// tableFor returns the unparsed name of a topic's table, or "" if the topic has no table.
 	tableFor func(topic string) string
 	// includes reports whether a field of a topic's values is written.
@@ -192,7 +196,7 @@ func (c *sinkConfig) readFork(config *connect.Config) (err error) {
 	c.tableFor = func(topic string) string { return strings.ReplaceAll(format, "${topic}", topic) }
 	c.includes = func(_, field string) bool { return fields == nil || slices.Contains(fields, field) }
 	c.zone, err = timeZone(config, "db.timezone")
-	c.dateZone, c.replacesNull = c.zone, true
+	c.dateZone = c.zone
 	if c.vendor == aiven {
 		return errors.Join(err, c.readAiven(config))
 	}
@@ -227,6 +231,8 @@ func (c *sinkConfig) readAiven(config *connect.Config) error {
 func (c *sinkConfig) readDebezium(config *connect.Config) (err error) {
 	c.canCreate = config.String("schema.evolution") == "basic"
 	c.canAlter, c.canTruncate = c.canCreate, config.Bool("truncate.enabled")
+	c.skipsDeletesByDefault = !config.IsSet("delete.enabled")
+	c.skipsTruncatesByDefault = !config.IsSet("truncate.enabled")
 	c.postgisSchema = config.String("dialect.postgres.postgis.schema")
 	format := config.String("collection.name.format")
 	c.tableFor = func(topic string) string {

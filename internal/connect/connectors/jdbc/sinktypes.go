@@ -56,11 +56,16 @@ func integerType[T int8 | int16 | int32](sqlType string) columnType {
 }
 
 const (
-	dateLayout, timeLayout = time.DateOnly, "15:04:05.999999"
+	dateLayout, timeLayout = time.DateOnly, "15:04:05.999999999"
 	timestampLayout        = dateLayout + " " + timeLayout
 	secondsPerDay          = 24 * 60 * 60
-	// These numbers stand for PostgreSQL's infinite timestamps, in its Java driver and in Debezium.
+	// These numbers stand for PostgreSQL's infinite timestamps, in its Java driver and in Debezium. For units below a
+	// millisecond, Debezium uses the limits of int64.
 	infinity, negativeInfinity = 9223372036825200000, -9223372036832400000
+	// These days stand for PostgreSQL's infinite dates in Debezium. They are in the years 5877611 and -5877611.
+	infiniteDay, negativeInfiniteDay = 2146033979, -2147472691
+	// maxMySQLDigits and maxMySQLScale are the limits of MySQL's DECIMAL.
+	maxMySQLDigits, maxMySQLScale = 65, 30
 	// maxScale limits the digits that a record can request. It is the limit of PostgreSQL.
 	maxScale = 16383
 )
@@ -154,27 +159,52 @@ func formatTime(t time.Time, layout string) string {
 
 func (s *sink) dateType() columnType {
 	return formatted("DATE", func(days int32) string {
+		switch days {
+		case infiniteDay:
+			return "infinity"
+		case negativeInfiniteDay:
+			return "-infinity"
+		}
 		return formatTime(time.Unix(int64(days)*secondsPerDay, 0).In(s.dateZone), dateLayout)
 	})
 }
 
 func (s *sink) decimalType(schema *connect.Schema) columnType {
 	scale := schema.Scale()
-	digits := min(max(scale, 0), 30) // This is the range of MySQL.
-	sqlType := choose(s.db, "DECIMAL", fmt.Sprintf("DECIMAL(65,%d)", digits))
+	digits := min(max(scale, 0), maxMySQLScale)
+	t := decimalOf(s.db, digits, func(value []byte) ([]byte, int) { return value, scale })
 	precision, _ := strconv.Atoi(schema.Parameter("connect.decimal.precision"))
-	if s.vendor == debezium && scale == digits && precision > 0 && precision >= scale && precision <= 65 {
-		sqlType = fmt.Sprintf("DECIMAL(%d,%d)", precision, scale)
+	if s.vendor == debezium && scale == digits && precision > 0 && precision >= scale && precision <= maxMySQLDigits {
+		t.sqlType = fmt.Sprintf("DECIMAL(%d,%d)", precision, scale)
 	}
-	t := converted(sqlType, func(value []byte) (any, error) { return formatDecimal(value, scale) })
-	// Without the cast, MySQL would compare a key as a floating-point number.
-	t.before, t.after = "CAST(", choose(s.db, " AS DECIMAL)", fmt.Sprintf(" AS DECIMAL(65,%d))", digits))
 	return t
 }
 
-func formatDecimal(value []byte, scale int) (any, error) {
+// decimalOf returns the widest decimal type. In MySQL, it has the given number of digits after the decimal point. split
+// returns the unscaled bytes and the scale of a value.
+func decimalOf[T any](db database, digits int, split func(T) ([]byte, int)) columnType {
+	sqlType := choose(db, "DECIMAL", fmt.Sprintf("DECIMAL(%d,%d)", maxMySQLDigits, digits))
+	t := converted(sqlType, func(value T) (any, error) {
+		text, err := formatDecimal(split(value))
+		if err != nil || choose(db, true, false) {
+			return text, err
+		}
+		whole, fraction, _ := strings.Cut(text, ".")
+		fraction = strings.TrimRight(fraction, "0")
+		if len(strings.TrimPrefix(whole, "-")) > maxMySQLDigits-digits || len(fraction) > digits {
+			return nil, fmt.Errorf("the number does not fit MySQL's %s. Set the source's decimal.handling.mode to "+
+				"string", sqlType)
+		}
+		return strings.TrimSuffix(whole+"."+fraction, "."), nil
+	})
+	// Without the cast, MySQL would compare a key as a floating-point number.
+	t.before, t.after = "CAST(", " AS "+sqlType+")"
+	return t
+}
+
+func formatDecimal(value []byte, scale int) (string, error) {
 	if scale < -maxScale || scale > maxScale {
-		return nil, fmt.Errorf("the scale %d is out of range", scale)
+		return "", fmt.Errorf("the scale %d is out of range", scale)
 	}
 	digits, isNegative := strings.CutPrefix(connect.UnscaledDecimal(value).String(), "-")
 	if scale <= 0 {
@@ -234,9 +264,9 @@ func (s *sink) debeziumType(schema *connect.Schema) columnType {
 	case "time.NanoTimestamp":
 		return s.localTimestampType(func(nanos int64) time.Time { return time.Unix(0, nanos) })
 	case "time.ZonedTimestamp":
-		return s.zonedType(choose(s.db, "TIMESTAMPTZ(6)", "DATETIME(6)"), time.RFC3339, timestampLayout)
+		return s.zonedTimestampType()
 	case "time.ZonedTime":
-		return s.zonedType(choose(s.db, "TIMETZ", "TIME(6)"), "15:04:05Z07:00", timeLayout)
+		return s.zonedTimeType()
 	case "time.MicroDuration":
 		return choose(s.db, durationType[int64]("INTERVAL", time.Microsecond), columnType{})
 	case "time.Year":
@@ -252,10 +282,10 @@ func (s *sink) debeziumType(schema *connect.Schema) columnType {
 	case "data.Bits":
 		return s.bitsType(schema)
 	case "data.VariableScaleDecimal":
-		return converted(choose(s.db, "DECIMAL", "DOUBLE"), func(decimal *connect.Struct) (any, error) {
+		return decimalOf(s.db, maxMySQLScale, func(decimal *connect.Struct) ([]byte, int) {
 			value, _ := decimal.Get("value").([]byte)
 			scale, _ := decimal.Get("scale").(int32)
-			return formatDecimal(value, int(scale))
+			return value, int(scale)
 		})
 	case "data.geometry.Point":
 		return choose(s.db, formatted("POINT", func(point *connect.Struct) string {
@@ -303,14 +333,8 @@ func durationType[T int32 | int64](sqlType string, unit time.Duration) columnTyp
 		if count < 0 {
 			sign, seconds, fraction = "-", -seconds, -fraction
 		}
-		return fmt.Sprintf(
-			"%s%02d:%02d:%02d.%06d",
-			sign,
-			seconds/3600,
-			seconds/60%60,
-			seconds%60,
-			fraction.Microseconds(),
-		)
+		text := fmt.Sprintf("%s%02d:%02d:%02d.%09d", sign, seconds/3600, seconds/60%60, seconds%60, fraction)
+		return strings.TrimSuffix(text, "000")
 	})
 }
 
@@ -318,23 +342,45 @@ func durationType[T int32 | int64](sqlType string, unit time.Duration) columnTyp
 func (s *sink) localTimestampType(instant func(int64) time.Time) columnType {
 	return formatted(choose(s.db, "TIMESTAMP(6)", "DATETIME(6)"), func(count int64) string {
 		switch count {
-		case infinity:
+		case infinity, math.MaxInt64:
 			return "infinity"
-		case negativeInfinity:
+		case negativeInfinity, math.MinInt64:
 			return "-infinity"
 		}
 		return formatTime(instant(count).UTC(), timestampLayout)
 	})
 }
 
-// zonedType is for ISO 8601 text with an offset, which PostgreSQL understands and MySQL does not.
-func (s *sink) zonedType(sqlType, from, to string) columnType {
-	return choose(s.db, columnType{sqlType: sqlType}, converted(sqlType, func(text string) (any, error) {
-		t, err := time.Parse(from, text)
-		if to == timeLayout {
-			t = t.AddDate(1970, 0, 0) // Time zones had other offsets in the year 0.
+// zonedTimestampType is for ISO 8601 text with an offset. MySQL does not understand the offset, and PostgreSQL does not
+// understand the years outside 1 to 9999.
+func (s *sink) zonedTimestampType() columnType {
+	return converted(choose(s.db, "TIMESTAMPTZ(6)", "DATETIME(6)"), func(text string) (any, error) {
+		t, err := parseISOTimestamp(text)
+		if choose(s.db, true, false) && (err != nil || t.Year() >= 1 && text[0] != '+') {
+			return text, nil // This includes infinity.
 		}
-		return t.In(s.zone).Format(to), err
+		return formatInstant(s.db, t.In(s.zone)), err
+	})
+}
+
+// parseISOTimestamp is like time.Parse for RFC 3339, but accepts years with a sign or with more than four digits.
+func parseISOTimestamp(text string) (time.Time, error) {
+	const calendarCycle, baseYear = 400, 2000
+	end := 1 + strings.Index(text[min(1, len(text)):], "-")
+	year, err := strconv.Atoi(text[:min(end, len(text))])
+	if err != nil {
+		return time.Time{}, errors.New("the value is not a finite timestamp in ISO 8601 format")
+	}
+	similar := baseYear + year%calendarCycle
+	t, err := time.ParseInLocation(time.RFC3339, strconv.Itoa(similar)+text[end:], time.UTC)
+	return t.AddDate(year-similar, 0, 0), err
+}
+
+// zonedTimeType is for an ISO 8601 time with an offset, which PostgreSQL understands and MySQL does not.
+func (s *sink) zonedTimeType() columnType {
+	return choose(s.db, columnType{sqlType: "TIMETZ"}, converted("TIME(6)", func(text string) (any, error) {
+		t, err := time.Parse("15:04:05Z07:00", text)
+		return t.AddDate(1970, 0, 0).In(s.zone).Format(timeLayout), err // Time zones had other offsets in the year 0.
 	}))
 }
 

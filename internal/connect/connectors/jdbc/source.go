@@ -69,6 +69,18 @@ func newSource(v vendor, config *connect.Config) (connect.Source, error) {
 	return &source{link: link{db: db, maxIdle: maxSourceIdle}, sourceConfig: c, inputs: map[tableName]*input{}}, nil
 }
 
+// Warnings implements connect.Warner. The harmful default stays, because another one would change the schemas.
+func (s *source) Warnings() []string {
+	if s.hasChosenGranularity {
+		return nil
+	}
+	hint := "cast the columns to text in a query or a view"
+	if s.vendor == confluent {
+		hint = "set timestamp.granularity to micros_long. To accept it, set that to connect_logical"
+	}
+	return []string{"timestamps are cut off after the milliseconds. To keep their microseconds, " + hint}
+}
+
 // Open implements connect.Source.
 func (s *source) Open(ctx context.Context, task *connect.SourceTask) error {
 	s.task = task

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
@@ -247,6 +248,9 @@ func testSourceReadsTypes(f *fixture) {
 		f.sourceSettings("bulk", "numeric.mapping", "best_fit", "db.timezone", "Asia/Tokyo"))
 	records := run.Next(2)
 	f.wantEqual(want, records[0].Value.Value.(*connect.Struct).Values)
+	if alert := run.Alert("values_changed"); !strings.Contains(alert, choose(f.db, "column skipped", "column c10")) {
+		f.Errorf("the alert is %q", alert)
+	}
 	schema := records[0].Value.Schema
 	f.wantEqual([]any{"t", false, true, "30", true}, []any{
 		schema.Name, schema.Fields[0].Schema.Optional, schema.Fields[1].Schema.Optional,

@@ -153,6 +153,7 @@ type sourceConfig struct {
 	pollInterval, listInterval, timestampWait time.Duration
 	batchRows                                 int
 	numericMapping, granularity               string
+	hasChosenGranularity                      bool
 	zone                                      *time.Location
 	// initial is the position in a table without an offset. If startsNow is true, its timestamp is the current time.
 	initial   position
@@ -208,6 +209,7 @@ func newSourceConfig(v vendor, config *connect.Config) (*sourceConfig, error) {
 func (c *sourceConfig) readConfluent(config *connect.Config) error {
 	c.query, c.suffix = cmp.Or(config.String("query.masked"), c.query), config.String("query.suffix")
 	c.granularity = config.String("timestamp.granularity")
+	c.hasChosenGranularity = c.vendor == confluent && config.IsSet("timestamp.granularity")
 	initial := config.Long("timestamp.initial")
 	c.initial, c.startsNow = position{time.UnixMilli(initial), -1}, initial == -1
 	var errs []error

@@ -2,6 +2,10 @@ package jdbc
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	"moldau.dev/moldau/connect"
@@ -24,6 +28,8 @@ type change struct {
 	row connect.Data
 	// source is the field of that name in a change event.
 	source *connect.Struct
+	// isNewRow is true for the change event of an insert.
+	isNewRow bool
 }
 
 // translate returns the write for a record. It creates or alters the table if necessary.
@@ -45,6 +51,12 @@ func (s *sink) translate(ctx context.Context, record *connect.SinkRecord) (write
 		}
 		key.key = record.Key.Schema
 	}
+	if c.action == truncateTable {
+		if err := s.checkTruncation(ctx, record.Origin.Topic); err != nil {
+			return w, err
+		}
+	}
+	key.unavailable = s.unavailableFields(c, key.table)
 	p, err := s.planFor(ctx, key)
 	if err != nil || p == nil {
 		return w, err
@@ -55,11 +67,83 @@ func (s *sink) translate(ctx context.Context, record *connect.SinkRecord) (write
 		if value == nil && (s.replacesNull || !column.schema.Optional) {
 			value = column.schema.Default
 		}
-		if w.args[i], err = column.argument(value); err != nil {
-			return w, dataErrorf("cannot convert the field %s: %w", column.name, err)
+		if w.args[i], err = column.exactArgument(value); err != nil {
+			delete(s.plans, key) // The operator may widen the column.
+			return w, dataErrorf("cannot write the field %s to the table %s: %w", column.name, key.table, err)
 		}
 	}
 	return w, nil
+}
+
+// exactArgument returns the argument for a value, or an error if the database would store another value.
+func (c *column) exactArgument(value any) (any, error) {
+	arg, err := c.argument(value)
+	isTrue, isBoolean := arg.(bool)
+	switch {
+	case err != nil:
+		return nil, err
+	case isBoolean && c.capacity.kind == limitedNumber:
+		// MySQL's BOOLEAN is a number in a snapshot, and a boolean in the binlog.
+		return map[bool]int64{true: 1}[isTrue], nil
+	case c.isUnavailable && c.sqlType == "JSON":
+		return strconv.Quote(placeholder), nil // The database parses the value even if the row exists.
+	case arg == nil && c.capacity.replacesNull:
+		return nil, errors.New("it is null, but the column is NOT NULL")
+	case !c.capacity.holds(arg):
+		return nil, fmt.Errorf("the column's type %s would round or shorten the value. Widen the column",
+			c.capacity.sqlType)
+	}
+	return arg, nil
+}
+
+// checkTruncation returns an error unless a topic has one partition. A truncate event is in only one partition, so it
+// could delete later rows of the others, and keep earlier ones.
+func (s *sink) checkTruncation(ctx context.Context, topic string) error {
+	count, err := s.task.PartitionCount(ctx, topic)
+	if err == nil && count > 1 {
+		return dataErrorf("the record is a truncate event, but its topic has %d partitions, so its order among the "+
+			"other changes is unknown. Set truncate.enabled=false to continue, and delete the truncated rows yourself",
+			count)
+	}
+	return err
+}
+
+// placeholder is the default of Debezium's unavailable.value.placeholder. It replaces a large value that an update has
+// not changed, and that the source's log therefore lacks.
+const (
+	placeholder     = "__debezium_unavailable_value"
+	unavailableMark = 'x'
+)
+
+// unavailableFields returns one character for each field of the new row, which is unavailableMark for a placeholder. It
+// returns "" if there is none. It raises an alert if the placeholder will be stored, because the row is new.
+func (s *sink) unavailableFields(c change, table string) string {
+	row, ok := c.row.Value.(*connect.Struct)
+	if !ok || c.action != writeRow || !slices.ContainsFunc(row.Values, isPlaceholder) {
+		return ""
+	}
+	if c.isNewRow || s.insertMode == modeInsert {
+		s.task.Monitor.SetAlert("placeholder_stored", fmt.Sprintf("A new row of the table %s has %s instead of a "+
+			"large value. Set REPLICA IDENTITY FULL on the source table, and correct the row.", table, placeholder))
+	}
+	return joinEach(row.Values, "", func(value any) string {
+		if isPlaceholder(value) {
+			return string(unavailableMark)
+		}
+		return "-"
+	})
+}
+
+func isPlaceholder(value any) bool {
+	switch value := value.(type) {
+	case string:
+		return value == placeholder
+	case []byte:
+		return string(value) == placeholder
+	case []any:
+		return len(value) == 1 && isPlaceholder(value[0])
+	}
+	return false
 }
 
 func (s *sink) changeOf(value connect.Data) (change, error) {
@@ -105,6 +189,11 @@ func (s *sink) unwrap(event *connect.Struct) (c change, _ error) {
 	case op == "t" && s.canTruncate:
 		c.action = truncateTable
 		return c, nil
+	case op == "t" && s.skipsTruncatesByDefault:
+		s.task.Monitor.SetAlert("truncate_skipped", "The sink has skipped a truncate event, so its table keeps the "+
+			"rows. Delete them. Set truncate.enabled to true to apply such events, or to false to skip them without "+
+			"this alert.")
+		return c, nil
 	case op == "t", op == "d" && !s.canDelete:
 		return c, nil
 	case op == "d" && s.keyMode == keyRecordKey:
@@ -113,7 +202,7 @@ func (s *sink) unwrap(event *connect.Struct) (c change, _ error) {
 	case op == "d":
 		c.action, image = deleteRow, "before"
 	default:
-		c.action = writeRow
+		c.action, c.isNewRow = writeRow, op == "c"
 	}
 	row, ok := event.Get(image).(*connect.Struct)
 	if !ok {

@@ -115,7 +115,7 @@ func toBSON(data connect.Data) (_ any, err error) {
 		document := make(bson.D, len(value.Values))
 		for i := 0; i < len(document) && err == nil; i++ {
 			document[i].Key = value.Schema.Fields[i].Name
-			document[i].Value, err = toBSON(values.Field(value, i, true))
+			document[i].Value, err = toBSON(values.Field(value, i, false))
 		}
 		return document, err
 	case []any:

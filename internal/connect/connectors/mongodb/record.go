@@ -105,6 +105,9 @@ func (m *recordMaker) append(records []connect.Record, event bson.Raw) ([]connec
 		return records, nil
 	}
 	text := func(document bson.Raw) connect.Data {
+		if document == nil {
+			return connect.Data{}
+		}
 		return values.Primitive(canonicalJSON.text(documentValue(document)))
 	}
 	return append(records, connect.Record{Topic: m.deadLetterTopic, Key: text(key), Value: text(value)}), nil

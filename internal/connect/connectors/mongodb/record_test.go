@@ -66,7 +66,7 @@ func TestRecordsOfEvents(t *testing.T) {
 		"mismatch is a dead letter": {needsNumber + deadLetters, inserted, "dead {_id: {$numberInt: 1}} {a: x}"},
 		"tombstone is a dead letter": {
 			tombstones + deadLetters + " output.format.key=schema output.schema.key=" + avroRecord(`"int"`), deleted,
-			"dead {*operationType: delete} *",
+			"dead {*operationType: delete} null",
 		},
 	} {
 		if got := recordOfEvent(t, test.settings, test.event); !matchesGlob(test.want, got) {

@@ -271,13 +271,14 @@ func TestStructKeepsItsTypesInBSON(t *testing.T) {
 	dates := &connect.Schema{Type: connect.TypeArray, Elem: connect.DateSchema()}
 	prices := &connect.Schema{Type: connect.TypeMap, Key: optional(connect.TypeString), Elem: connect.DecimalSchema(2)}
 	schema := structSchema("s", field("at", connect.TimestampSchema()), field("dates", dates), field("prices", prices),
-		field("count", &connect.Schema{Type: connect.TypeInt64, Optional: true, Default: int64(7)}))
+		field("count", &connect.Schema{Type: connect.TypeInt64, Default: int64(7)}),
+		field("limit", &connect.Schema{Type: connect.TypeInt64, Optional: true, Default: int64(7)}))
 	value := connect.NewStruct(schema, int64(1500), []any{int32(1)},
 		map[string]any{"a": connect.DecimalBytes(big.NewInt(-150))}, nil)
 	document, err := toDocument(connect.Data{Schema: schema, Value: value})
 	must.OK(t, err)
 	want := raw(t, `{at: {"$date": 1500}, dates: [ISODate("1970-01-02")], prices: {a: NumberDecimal("-1.50")},
-		count: NumberLong(7)}`)
+		count: NumberLong(7), limit: null}`)
 	wantEqual(t, want.String(), must.Get(encode(document)).String())
 }
 

@@ -43,6 +43,8 @@ func TestMariaDB(t *testing.T) {
 	runAll(t, server, commonTests())
 	runAll(t, server, map[string]func(*fixture){
 		"OwnTypes": testMariaDBTypes, "UnknownDDL": testUnknownDDL, "Failover": testFailover,
+		"TwoPhaseAlter": testTwoPhaseAlter, "ConditionalDDL": testConditionalDDL, "ShadowTable": testShadowTable,
+		"LostValues": testLostValues,
 	})
 }
 
@@ -269,6 +271,76 @@ func testUnknownDDL(f *fixture) {
 	f.exec("ALTER TABLE other ADD SYSTEM VERSIONING; INSERT INTO t VALUES (1); ALTER TABLE t ADD SYSTEM VERSIONING")
 	f.wantFailure(run, "for the captured table "+f.database+".t: system versioning")
 	f.wantEvents(run.Records, `c {"id":1}`)
+}
+
+func testTwoPhaseAlter(f *fixture) {
+	f.exec("CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT); INSERT INTO t VALUES (1, 2, 2), (9, 2, 2)")
+	run := f.startStreaming()
+	const twoPhases = "SET binlog_alter_two_phase = ON; "
+	f.wantError(f.try(twoPhases+"ALTER TABLE t MODIFY b INT AFTER id, ADD UNIQUE (a)"), "Duplicate")
+	f.exec("INSERT INTO t VALUES (2, 10, 20)")
+	f.wantEvents(run.Next(1), `c {"a":10,"b":20,"id":2}`)
+	f.exec(twoPhases + "ALTER TABLE t ADD c INT FIRST; INSERT INTO t VALUES (30, 3, 10, 20)")
+	f.wantEvents(run.Next(1), `c {"a":10,"b":20,"c":30,"id":3}`)
+	run.Restart()
+	f.exec("INSERT INTO t (id) VALUES (4)")
+	f.wantEvents(run.Next(1), `c {"a":null,"b":null,"c":null,"id":4}`)
+}
+
+func testConditionalDDL(f *fixture) {
+	m := newMirror(f)
+	for _, statement := range []string{
+		"CREATE TABLE t (id INT PRIMARY KEY, a INT, b TEXT)",
+		"CREATE TABLE keyless (a INT NOT NULL, b INT NOT NULL, KEY k (a))",
+		"CREATE DATABASE IF NOT EXISTS " + f.database,
+		"CREATE TABLE IF NOT EXISTS t (other INT)",
+		"CREATE TABLE IF NOT EXISTS t LIKE keyless",
+		"ALTER TABLE t ADD PRIMARY KEY IF NOT EXISTS (a)",
+		"ALTER TABLE t ADD IF NOT EXISTS a INT PRIMARY KEY",
+		"ALTER TABLE t ADD IF NOT EXISTS a TEXT FIRST, ADD IF NOT EXISTS (b INT, c INT)",
+		"ALTER TABLE t MODIFY IF EXISTS x INT FIRST, CHANGE IF EXISTS y a TEXT, DROP IF EXISTS z",
+		"ALTER TABLE t RENAME COLUMN IF EXISTS x TO y, ALTER IF EXISTS z SET DEFAULT 1",
+		"ALTER TABLE t DROP IF EXISTS c, ADD IF NOT EXISTS c TEXT",
+		"ALTER TABLE t DROP IF EXISTS x, ADD IF NOT EXISTS x TEXT",
+		"ALTER TABLE IF EXISTS missing RENAME TO t",
+		"RENAME TABLE IF EXISTS missing TO t",
+		"ALTER TABLE keyless ADD UNIQUE IF NOT EXISTS k (b)",
+		"CREATE UNIQUE INDEX IF NOT EXISTS k ON keyless (b)",
+		"ALTER TABLE keyless ADD PRIMARY KEY IF NOT EXISTS (b)",
+		"ALTER TABLE keyless DROP PRIMARY KEY, ADD PRIMARY KEY IF NOT EXISTS (a)",
+	} {
+		before := m.applied
+		m.apply(statement)
+		if m.applied == before {
+			f.Fatalf("the server rejected %s: %v", statement, f.try(statement))
+		}
+	}
+}
+
+// testShadowTable runs the statements of gh-ost and of pt-online-schema-change.
+func testShadowTable(f *fixture) {
+	f.exec("CREATE TABLE t (id INT PRIMARY KEY)")
+	run := f.startStreaming(`table.include.list=.*\.t`, historyKey+".store.only.captured.tables.ddl=true")
+	for i, shadow := range []string{"_t_gho", "__t_new"} {
+		f.exec(fmt.Sprintf("CREATE TABLE %s LIKE t; ALTER TABLE %[1]s ADD c%d INT; INSERT INTO t (id) VALUES (1)",
+			shadow, i))
+		run.Next(1)
+		run.Restart()
+		f.exec("RENAME TABLE t TO _t_del, " + shadow + " TO t; DROP TABLE _t_del; INSERT INTO t (id) VALUES (2)")
+		f.wantEvents(run.Next(1), []string{`c {"c0":null,"id":2}`, `c {"c0":null,"c1":null,"id":2}`}[i])
+	}
+}
+
+// testLostValues covers what only the binlog can lose. test/interop/connect/values covers the other values.
+func testLostValues(f *fixture) {
+	run := f.startStreaming()
+	f.exec("CREATE TABLE t (b BOOLEAN); TRUNCATE t; INSERT INTO t VALUES (2)")
+	run.Next(1)
+	for name, want := range map[string]string{"values_changed": ".t.b", "truncate_skipped": f.database + ".t"} {
+		if got := run.Alert(name); !strings.Contains(got, want) {
+			f.Errorf("the alert %s is %q, want one about %s", name, got, want)
+		}
+	}
 }
 
 func testSessionState(f *fixture) {

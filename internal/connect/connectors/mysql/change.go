@@ -107,7 +107,7 @@ func (s *stream) handleQuery(event *replication.QueryEvent) error {
 	// describes the statement as the second event of a transaction.
 	isDelivered := s.file == s.resumed.File && s.end == s.resumed.Position || s.resumed.Event > 0
 	after, err := s.afterTransaction()
-	if err == nil && !isDelivered {
+	if err == nil && !isDelivered && !s.tx.isUncommittedAlter {
 		err = s.handleStatement(event, after)
 	}
 	if err == nil {
@@ -155,7 +155,7 @@ func (s *stream) handleStatement(event *replication.QueryEvent, after offset) er
 }
 
 func (s *stream) truncate(name ddl.Name) error {
-	if s.Skips("t") {
+	if s.Skips("t") && s.catalog.Tables[name] == nil {
 		return nil
 	}
 	t, err := s.lookUp(name)

@@ -20,7 +20,7 @@ import (
 )
 
 // columnType converts the values of a column. The conversions return nil for a zero date. Their errors never contain
-// the value.
+// the value, and come with a result if they are debezium.Inexact.
 type columnType struct {
 	// schema is nil if events omit the column.
 	schema *connect.Schema
@@ -94,13 +94,13 @@ func (t columnType) describe(c *ddl.Column) debezium.Column {
 	if c.Comment != nil {
 		schema.Doc, column.Comment = *c.Comment, *c.Comment
 	}
-	if fallback, err := t.fromText(t.zero); err == nil {
+	if fallback, err := t.fromText(t.zero); debezium.HasResult(err) {
 		column.Fallback = fallback
 	}
 	if c.Default == nil || t.fromLiteral == nil {
 		return column
 	}
-	if value, err := t.fromLiteral(*c.Default); err == nil {
+	if value, err := t.fromLiteral(*c.Default); debezium.HasResult(err) {
 		schema.Default = value
 		if value == nil && !c.IsOptional {
 			schema.Default = column.Fallback
@@ -192,13 +192,34 @@ func viaInteger(schema *connect.Schema, convert func(int64) any, logType byte) c
 	}
 }
 
+// inexactIf returns t with conversions that report the integers for which isChanged is true.
+func (t columnType) inexactIf(isChanged func(int64) bool, reason debezium.Inexact) columnType {
+	fromText, fromLog := t.fromText, t.fromLog
+	t.fromText = func(text string) (any, error) {
+		value, err := fromText(text)
+		if n, _ := parseInteger(text); err == nil && isChanged(n) {
+			err = reason
+		}
+		return value, err
+	}
+	t.fromLog = func(logged any) (any, error) {
+		value, err := fromLog(logged)
+		if err == nil && isChanged(asInteger(logged)) {
+			err = reason
+		}
+		return value, err
+	}
+	return t
+}
+
 func (c *config) integerType(kind ddl.Kind, isUnsigned bool) columnType {
 	of := func(t connect.Type, logType byte, convert func(int64) any) columnType {
 		return viaInteger(&connect.Schema{Type: t}, convert, logType)
 	}
 	switch {
 	case kind == ddl.Boolean:
-		return of(connect.TypeBoolean, protocol.MYSQL_TYPE_TINY, func(n int64) any { return n != 0 })
+		return of(connect.TypeBoolean, protocol.MYSQL_TYPE_TINY, func(n int64) any { return n != 0 }).
+			inexactIf(func(n int64) bool { return n != 0 && n != 1 }, "a number other than 0 and 1 became true")
 	case kind == ddl.TinyInt && isUnsigned:
 		return of(connect.TypeInt16, protocol.MYSQL_TYPE_TINY, func(n int64) any { return int16(uint8(n)) })
 	case kind == ddl.TinyInt:
@@ -221,7 +242,12 @@ func (c *config) integerType(kind ddl.Kind, isUnsigned bool) columnType {
 		return viaInteger(schema, func(n int64) any { return connect.DecimalBytes(new(big.Int).SetUint64(uint64(n))) },
 			protocol.MYSQL_TYPE_LONGLONG)
 	}
-	return of(connect.TypeInt64, protocol.MYSQL_TYPE_LONGLONG, func(n int64) any { return n })
+	t := of(connect.TypeInt64, protocol.MYSQL_TYPE_LONGLONG, func(n int64) any { return n })
+	if isUnsigned {
+		return t.inexactIf(func(n int64) bool { return n < 0 },
+			"a large number became negative. Set bigint.unsigned.handling.mode to precise")
+	}
+	return t
 }
 
 func floatType(isSingle bool) columnType {

@@ -136,7 +136,7 @@ func (c *copier) showProgress(index, rows int) {
 		c.tables[index], rows))
 }
 
-func (c *copier) readRow(row *copiedRow, fields []protocol.FieldValue, positions, key []int) (err error) {
+func (c *copier) readRow(row *copiedRow, fields []protocol.FieldValue, positions, key []int) error {
 	t := row.table
 	row.values, row.key = make([]any, len(t.types)), make([]string, len(key))
 	for i, position := range positions {
@@ -151,12 +151,13 @@ func (c *copier) readRow(row *copiedRow, fields []protocol.FieldValue, positions
 		if !t.isUsed[position] {
 			continue
 		}
-		if row.values[position], err = t.types[position].fromText(value); err != nil {
-			row.values[position] = nil
-			if err := c.emitter.ConversionFailed(t.Table, position, err); err != nil {
+		converted, err := t.types[position].fromText(value)
+		if err != nil {
+			if converted, err = c.emitter.ConversionFailed(t.Table, position, converted, err); err != nil {
 				return err
 			}
 		}
+		row.values[position] = converted
 	}
 	return nil
 }
@@ -232,7 +233,11 @@ func (t *table) selectStatement(key []int, after string) string {
 	var columns, order []string
 	for i, c := range t.definition.Columns {
 		if t.isUsed[i] || slices.Contains(key, i) {
-			columns = append(columns, ddl.Quote(c.Name))
+			column := ddl.Quote(c.Name)
+			if c.Kind() == ddl.Float && c.Scale == nil {
+				column += " + 0e0 AS " + column // The server prints a FLOAT with only six digits, but not a DOUBLE.
+			}
+			columns = append(columns, column)
 		}
 	}
 	if len(columns) == 0 {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -128,12 +129,21 @@ func (s *session) isRecorded(change ddl.Change) (bool, error) {
 	case !onlyTables, change.Kind == ddl.DatabaseChanged:
 		return s.CapturesNamespace(change.Name.Database)
 	}
-	isCaptured, err := s.captures(change.Name)
-	if !isCaptured && err == nil {
-		return s.captures(change.Previous)
+	names := []ddl.Name{change.Name, change.Previous}
+	if match := shadowTable.FindStringSubmatch(change.Name.Table); match != nil {
+		names = append(names, ddl.Name{Database: change.Name.Database, Table: match[1]})
 	}
-	return isCaptured, err
+	for _, name := range names {
+		if isCaptured, err := s.captures(name); isCaptured || err != nil {
+			return isCaptured, err
+		}
+	}
+	return false, nil
 }
+
+// shadowTable matches the name of the copy that gh-ost or pt-online-schema-change alters, and then renames to the name
+// in the group. The history needs the copy's definition, because the task can restart in between.
+var shadowTable = regexp.MustCompile(`^_+(.+)_(?:gho|new)$`)
 
 // changeSchemas holds the schemas of schema change events.
 type changeSchemas struct{ key, value, change, table, column *connect.Schema }

@@ -32,6 +32,8 @@ type stream struct {
 	resumed offset
 	// hasStarted is true if the server has accepted the offset.
 	hasStarted bool
+	// hasChecksums is true if each event of the current file ends with a checksum.
+	hasChecksums bool
 	// gtids holds the complete transactions. It is nil if they are not known.
 	gtids protocol.GTIDSet
 
@@ -57,6 +59,8 @@ type transaction struct {
 	event int64
 	// isReported is true if the emitter knows the transaction.
 	isReported bool
+	// isUncommittedAlter is true if the statement has no effect. See the function of that name.
+	isUncommittedAlter bool
 }
 
 // stream reads the binlog from the session's offset. It returns only with an error.
@@ -170,7 +174,7 @@ func (s *stream) handle(event *replication.BinlogEvent) (err error) {
 	case *replication.RotateEvent:
 		s.rotate(string(e.NextLogName), int64(e.Position))
 	case *replication.FormatDescriptionEvent:
-		s.hasStarted = true
+		s.hasStarted, s.hasChecksums = true, e.ChecksumAlgorithm == replication.BINLOG_CHECKSUM_ALG_CRC32
 	case *replication.PreviousGTIDsEvent:
 		err = s.learnGTIDs(e.GTIDSets)
 	case *replication.MariadbGTIDListEvent:
@@ -180,7 +184,7 @@ func (s *stream) handle(event *replication.BinlogEvent) (err error) {
 	case *replication.GtidTaggedLogEvent:
 		err = s.setGTID(&e.GTIDEvent)
 	case *replication.MariadbGTIDEvent:
-		s.tx = (transaction{gtid: e.GTID.String()})
+		s.tx = transaction{gtid: e.GTID.String(), isUncommittedAlter: s.isUncommittedAlter(e, event.RawData)}
 		if !e.IsStandalone() {
 			s.begin()
 		}
@@ -203,6 +207,22 @@ func (s *stream) handle(event *replication.BinlogEvent) (err error) {
 		err = s.handleOther(event.Header.EventType)
 	}
 	return err
+}
+
+// isUncommittedAlter reports whether a GTID event of MariaDB precedes the start or the rollback of an ALTER TABLE. With
+// binlog_alter_two_phase, the binlog has the statement once when it starts, and again when it commits or rolls back.
+// The flags for that follow the fields that the replication package decodes.
+func (s *stream) isUncommittedAlter(event *replication.MariadbGTIDEvent, encoded []byte) bool {
+	const fixedFieldsSize, commitIDSize, startsAlter, rollsBackAlter = 13, 8, 1 << 1, 1 << 3
+	position, end := replication.EventHeaderSize+fixedFieldsSize, len(encoded)
+	if event.IsGroupCommit() {
+		position += commitIDSize
+	}
+	if s.hasChecksums {
+		end -= replication.BinlogChecksumLength
+	}
+	// The event of an XA transaction has its ID at this position, but is not marked as DDL.
+	return event.IsDDL() && position < end && encoded[position]&(startsAlter|rollsBackAlter) != 0
 }
 
 func (s *stream) handleOther(eventType replication.EventType) error {

@@ -86,7 +86,7 @@ func (s *session) convertRow(t *table, event *replication.RowsEvent, index int) 
 			row[i], err = t.types[i].fromText(string(s.Placeholder))
 		}
 		if err != nil {
-			if row[i], err = nil, s.emitter.ConversionFailed(t.Table, i, err); err != nil {
+			if row[i], err = s.emitter.ConversionFailed(t.Table, i, row[i], err); err != nil {
 				return nil, err
 			}
 		}

@@ -22,7 +22,7 @@ func (c *config) temporalType(kind ddl.Kind, precision int) columnType {
 			func(year int64) any { return int32(adjust(int(year))) }, protocol.MYSQL_TYPE_YEAR)
 		// The binlog counts from 1900, and Debezium makes no exception for the year 0000.
 		t.fromLog = func(year any) (any, error) { return int32(max(asInteger(year), 1900)), nil }
-		return t
+		return t.inexactIf(func(year int64) bool { return year <= 1900 }, "the year 0000 may have become 1900 or 2000")
 	case ddl.Date:
 		schema, convert := c.Date()
 		return viaTime(schema, convert, adjust, protocol.MYSQL_TYPE_DATE)
@@ -76,13 +76,21 @@ func viaTime(schema *connect.Schema, convert func(time.Time) any, adjust func(in
 		text, fraction, _ := strings.Cut(strings.TrimSpace(text), ".")
 		switch count := splitNumbers(text, n[:]); {
 		case text == "0", count >= 3 && (n[1] == 0 || n[2] == 0):
-			return nil, nil
+			return nil, debezium.Inexact("a zero date became null, the column's default or 1970-01-01")
 		case count < 3:
 			return nil, errInvalidValue
 		}
-		return convert(
-			time.Date(adjust(n[0]), time.Month(n[1]), n[2], n[3], n[4], n[5], nanos(fraction), time.UTC),
-		), nil
+		instant := time.Date(adjust(n[0]), time.Month(n[1]), n[2], n[3], n[4], n[5], nanos(fraction), time.UTC)
+		switch value := convert(instant); {
+		case value == nil:
+			return nil, debezium.Inexact("a timestamp is out of range. Choose another time.precision.mode")
+		case instant.Day() != n[2]:
+			return value, debezium.Inexact("an invalid date became a day of the next month")
+		case instant.Year() != n[0]:
+			return value, debezium.Inexact("a year before 100 got a century. Set enable.time.adjuster to false")
+		default:
+			return value, nil
+		}
 	}, logType)
 	t.zero = "1970-01-01 00:00:00"
 	return t

@@ -199,7 +199,7 @@ type rowEncoder struct {
 
 // add appends a value of the column c. parent is the definition level of the value's parent.
 func (e *rowEncoder) add(c *column, value any, repetition, parent byte) error {
-	if value == nil {
+	if value == nil && !c.schema.Optional {
 		value = c.schema.Default
 	}
 	switch {

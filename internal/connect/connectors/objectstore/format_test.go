@@ -64,6 +64,15 @@ func richRecords() []connect.Record {
 	return records
 }
 
+func TestProjectionDoesNotRound(t *testing.T) {
+	from, to := &connect.Schema{Type: connect.TypeInt64}, &connect.Schema{Type: connect.TypeFloat64}
+	for n, want := range map[int64]bool{1 << 53: true, 1<<53 + 1: false} {
+		if _, got := project(n, from, to); got != want {
+			t.Errorf("%d can be projected to a float64: %t", n, got)
+		}
+	}
+}
+
 // onlyObject writes records, and returns the key and the content of the resulting object.
 func onlyObject(t *testing.T, vendor int, settings map[string]string, records []connect.Record) (string, []byte) {
 	t.Helper()

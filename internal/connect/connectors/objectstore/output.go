@@ -2,6 +2,7 @@ package objectstore
 
 import (
 	"io"
+	"math/big"
 	"slices"
 
 	"moldau.dev/moldau/connect"
@@ -120,7 +121,7 @@ func projectStruct(s *connect.Struct, from, to *connect.Schema) (*connect.Struct
 	return connect.NewStruct(to, fields...), true
 }
 
-// widen converts a number to a type that comes later in the order of connect.Type.
+// widen converts a number to a type that comes later in the order of connect.Type, unless that would round it.
 func widen(value any, to connect.Type) (any, bool) {
 	if f, ok := value.(float32); ok {
 		return float64(f), to == connect.TypeFloat64
@@ -137,8 +138,8 @@ func widen(value any, to connect.Type) (any, bool) {
 	case connect.TypeInt64:
 		return n, true
 	case connect.TypeFloat32:
-		return float32(n), true
+		return float32(n), values.Decimal{Unscaled: big.NewInt(n)}.FitsFloat(32)
 	default:
-		return float64(n), to == connect.TypeFloat64
+		return float64(n), to == connect.TypeFloat64 && values.Decimal{Unscaled: big.NewInt(n)}.FitsFloat(64)
 	}
 }

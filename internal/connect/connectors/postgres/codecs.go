@@ -284,6 +284,10 @@ func bitsCodec(length int) codec {
 		}
 		value := number.Bytes()
 		slices.Reverse(value)
+		// A reader pads the number to the length of the column, if that has one.
+		if len(text) != length && (length != math.MaxInt32 || !strings.HasPrefix(text, "1")) {
+			return value, debezium.Inexact("the length of a bit string is lost")
+		}
 		return value, nil
 	}}
 }

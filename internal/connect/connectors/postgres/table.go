@@ -51,7 +51,7 @@ func (t *table) convert(e *debezium.Emitter, column int, text string) (any, erro
 	}
 	value, err := parse(text)
 	if err != nil {
-		return nil, e.ConversionFailed(t.Table, column, err)
+		return e.ConversionFailed(t.Table, column, value, err)
 	}
 	return value, nil
 }
@@ -113,7 +113,7 @@ func defaultValue(expression string, t typeInfo, c codec) any {
 		text = strings.ReplaceAll(literal[1], "''", "'")
 	}
 	value, err := c.parse(text)
-	if err != nil {
+	if !debezium.HasResult(err) {
 		return nil
 	}
 	return value

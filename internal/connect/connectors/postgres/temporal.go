@@ -161,7 +161,7 @@ func (s *timeScanner) instant() time.Time {
 // interval holds the fields of an interval. Each may be negative.
 type interval struct{ years, months, days, hours, minutes, seconds float64 }
 
-func intervalCodec(schema *connect.Schema, convert func(interval) any) codec {
+func intervalCodec(schema *connect.Schema, convert func(interval) (any, error)) codec {
 	return codec{schema: schema, zero: "PT0S", parse: func(text string) (any, error) {
 		var v interval
 		text, isISO := strings.CutPrefix(text, "P")
@@ -171,7 +171,7 @@ func intervalCodec(schema *connect.Schema, convert func(interval) any) codec {
 		if !isISO || err != nil {
 			return nil, errFormat
 		}
-		return convert(v), nil
+		return convert(v)
 	}}
 }
 
@@ -191,18 +191,30 @@ func parseUnits(text, units string, fields ...*float64) (err error) {
 	return nil
 }
 
-func (v interval) text() any {
+func (v interval) text() (any, error) {
 	return fmt.Sprintf("P%.0fY%.0fM%.0fDT%.0fH%.0fM%sS", v.years, v.months, v.days, v.hours, v.minutes,
-		strconv.FormatFloat(v.seconds, 'f', -1, 64))
+		strconv.FormatFloat(v.seconds, 'f', -1, 64)), nil
 }
 
-// micros rounds as Debezium does. The conversions to float64 prevent fused multiplications, which round differently.
-func (v interval) micros() any {
+// micros is exact unless the interval has months or is too long. A day has 24 hours.
+func (v interval) micros() (any, error) {
+	const maxSeconds = math.MaxInt64/1_000_000 - 60
+	minutes := (v.days*24+v.hours)*60 + v.minutes
+	if v.years != 0 || v.months != 0 || math.Abs(minutes*60) > maxSeconds {
+		return v.approximateMicros(), debezium.Inexact("an interval has no exact number of microseconds. Set " +
+			"interval.handling.mode to string")
+	}
+	return int64(minutes)*60e6 + int64(math.Round(v.seconds*1e6)), nil
+}
+
+// approximateMicros rounds as Debezium does. The conversions to float64 prevent fused multiplications, which round
+// differently.
+func (v interval) approximateMicros() int64 {
 	const daysPerMonth = 365.25 / 12
 	days := float64((v.years*12+v.months)*daysPerMonth) + v.days
 	micros := (float64((float64((float64(days*24)+v.hours)*60)+v.minutes)*60) + v.seconds) * 1e6
 	if micros >= math.MaxInt64 {
-		return int64(math.MaxInt64)
+		return math.MaxInt64
 	}
 	return int64(max(micros, math.MinInt64))
 }

@@ -31,7 +31,7 @@ type avroFormat struct{ avrodata.Options }
 func newAvro(config *connect.Config) format {
 	return avroFormat{avrodata.Options{
 		OmitsMetadata: !config.Bool("connect.meta.data"), IsEnhanced: config.Bool("enhanced.avro.schema.support"),
-		ScrubsNames: config.Bool("scrub.invalid.names"), KeepsNull: config.Bool("ignore.default.for.nullables"),
+		ScrubsNames: config.Bool("scrub.invalid.names"), ReplacesNull: !config.Bool(keepNullKey),
 	}}
 }
 

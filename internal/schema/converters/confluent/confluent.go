@@ -104,6 +104,14 @@ func newConverter(config *connect.Config, use connect.ConverterOptions, f format
 	return c, err
 }
 
+// Warnings implements connect.Warner.
+func (c *converter) Warnings() []string {
+	if warner, ok := c.format.(connect.Warner); ok {
+		return warner.Warnings()
+	}
+	return nil
+}
+
 func (c *converter) subject(topic, recordName string) (string, error) {
 	switch {
 	case c.strategy != "RecordNameStrategy" && c.strategy != "TopicRecordNameStrategy":

@@ -46,7 +46,7 @@ func newJSON(config *connect.Config) format {
 	return jsonFormat{
 		JSONFormat: converters.JSONFormat{
 			HasNumericDecimals: config.String("decimal.format") == "NUMERIC",
-			KeepsNull:          config.Bool("ignore.default.for.nullables"),
+			ReplacesNull:       !config.Bool(keepNullKey),
 		},
 		isClosed:     !config.Bool("object.additional.properties"),
 		usesOptional: config.Bool("use.optional.for.nonrequired"), validates: config.Bool("json.fail.invalid.schema"),
@@ -55,14 +55,12 @@ func newJSON(config *connect.Config) format {
 
 func (jsonFormat) schemaType() schema.Type { return schema.JSON }
 
-func (f jsonFormat) isTombstone(data connect.Data) bool {
-	return data.Value == nil && (data.Schema == nil || f.isOmitted(data.Schema))
+func (jsonFormat) isTombstone(data connect.Data) bool {
+	return data.Value == nil && (data.Schema == nil || isOmitted(data.Schema))
 }
 
 // isOmitted reports whether a null value of s has no JSON.
-func (f jsonFormat) isOmitted(s *connect.Schema) bool {
-	return !s.Optional && (s.Default == nil || f.KeepsNull)
-}
+func isOmitted(s *connect.Schema) bool { return !s.Optional && s.Default == nil }
 
 // isObject reports whether the values of a map schema are objects. Other maps are arrays of objects with the members
 // key and value.
@@ -110,7 +108,7 @@ func (f jsonFormat) appendValue(dst []byte, s *connect.Schema, value any) (_ []b
 func (f jsonFormat) appendStruct(dst []byte, s *connect.Struct) (_ []byte, err error) {
 	dst = append(dst, '{')
 	for i, field := range s.Schema.Fields {
-		if s.Values[i] == nil && f.isOmitted(field.Schema) {
+		if s.Values[i] == nil && isOmitted(field.Schema) {
 			continue
 		}
 		if dst, err = f.appendValue(jsontree.AppendName(dst, field.Name), field.Schema, s.Values[i]); err != nil {

@@ -51,20 +51,32 @@ func protobufSettings() []connect.Setting {
 }
 
 type protobufFormat struct {
-	isEnhanced, usesOptional, usesWrappers, indexesUnions, scrubsNames, keepsNull bool
+	isEnhanced, usesOptional, usesWrappers, indexesUnions, scrubsNames, replacesNull bool
 }
 
 func newProtobuf(config *connect.Config) format {
-	return protobufFormat{
-		isEnhanced: config.Bool(
-			"enhanced.protobuf.schema.support",
-		),
+	f := protobufFormat{
+		isEnhanced:    config.Bool("enhanced.protobuf.schema.support"),
 		usesOptional:  config.Bool("optional.for.nullables"),
 		usesWrappers:  config.Bool("wrapper.for.nullables"),
 		indexesUnions: config.Bool("generate.index.for.unions"),
 		scrubsNames:   config.Bool("scrub.invalid.names"),
-		keepsNull:     config.Bool("ignore.default.for.nullables"),
 	}
+	// A schema without null cannot keep it, so Confluent's default applies.
+	f.replacesNull = !config.Bool(keepNullKey) || !config.IsSet(keepNullKey) && !f.hasNull()
+	return f
+}
+
+// hasNull reports whether the generated schemas can tell null from zero.
+func (f protobufFormat) hasNull() bool { return f.usesOptional || f.usesWrappers }
+
+// Warnings implements connect.Warner. The harmful default stays, because another one would change the schemas.
+func (f protobufFormat) Warnings() []string {
+	if f.hasNull() {
+		return nil
+	}
+	return []string{"ProtobufConverter writes a null field as its default, as 0 or as an empty string. To keep " +
+		"null, set value.converter.optional.for.nullables to true. This registers new versions of the schemas"}
 }
 
 func (protobufFormat) schemaType() schema.Type { return schema.Protobuf }
@@ -122,6 +134,9 @@ func (f protobufFormat) toRow(t *row.Type, data connect.Data) (_ any, err error)
 		}
 		return fields, f.setFields(fields, t, value)
 	case []any:
+		if slices.Contains(value, nil) {
+			return nil, errors.New("a list in Protobuf cannot contain null. Use Avro or JSON for such values")
+		}
 		elements := make([]any, len(value))
 		for i := 0; i < len(value) && err == nil && t.Kind == row.List; i++ {
 			elements[i], err = f.toRow(t.Elem, connect.Data{Schema: data.Schema.Elem, Value: value[i]})
@@ -174,7 +189,7 @@ func absentValue(t *row.Type) any {
 // setFields copies the fields of a struct that the message has. The members of a oneof are fields of the message.
 func (f protobufFormat) setFields(fields []any, t *row.Type, s *connect.Struct) (err error) {
 	for i, field := range s.Schema.Fields {
-		data, name, target := values.Field(s, i, !f.keepsNull), f.scrub(field.Name), i
+		data, name, target := values.Field(s, i, f.replacesNull), f.scrub(field.Name), i
 		if i >= len(t.Fields) || t.Fields[i].Name != name {
 			target = slices.IndexFunc(t.Fields, func(candidate row.Field) bool { return candidate.Name == name })
 		}

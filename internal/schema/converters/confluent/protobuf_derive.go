@@ -120,7 +120,7 @@ func (f protobufFormat) deriveField(field protoreflect.FieldDescriptor, t *row.T
 		d = f.deriveSingle(field, t)
 	}
 	isAlwaysOptional := field.Message() != nil || field.Enum() != nil || field.IsList()
-	d.schema.Optional = isAlwaysOptional || t.Nullable || !f.usesOptional && !f.usesWrappers
+	d.schema.Optional = isAlwaysOptional || t.Nullable || !f.hasNull()
 	values.SetParameter(d.schema, protoTagParameter, strconv.Itoa(int(field.Number())))
 	return d
 }

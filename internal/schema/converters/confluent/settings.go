@@ -7,7 +7,10 @@ import (
 	"moldau.dev/moldau/internal/security/tlsconfig"
 )
 
-const strategyPackage = "io.confluent.kafka.serializers.subject."
+const (
+	strategyPackage = "io.confluent.kafka.serializers.subject."
+	keepNullKey     = "ignore.default.for.nullables"
+)
 
 func flag(name, fallback, doc string) connect.Setting {
 	return connect.Setting{Name: name, Type: connect.SettingBool, Default: fallback, Doc: doc}
@@ -53,7 +56,8 @@ func commonSettings() []connect.Setting {
 				"Check that the latest version is compatible with the record's.",
 			),
 			flag("normalize.schemas", "false", "Let the registry normalize schemas."),
-			flag("ignore.default.for.nullables", "false", "Write null instead of the default of an optional field."),
+			flag(keepNullKey, "true",
+				"Keep null in an optional field that has a default. Confluent's default is false."),
 			strategy("key"),
 			strategy("value"),
 		},

@@ -9,12 +9,31 @@ import (
 
 // knownDifferences returns the cases in which Moldau differs on purpose, with the reasons.
 func knownDifferences() map[string]string {
-	return map[string]string{
+	differences := map[string]string{
 		"SetSchemaMetadata$Value(schema.name=New;schema.version=2) word": "Kafka fails unless the value is a struct",
 
 		"JsonSchemaConverter() logical":  "Confluent declares a Base64 decimal as a number in 8.0.0",
 		"JsonSchemaConverter() metadata": "Confluent reorders the parameters of a schema when it reads them",
+
+		"Flatten$Value() row":             "Kafka replaces null with the default",
+		"Flatten$Key(delimiter=_) update": "Kafka replaces null with the default",
+
+		"JsonSchemaConverter(ignore.default.for.nullables=true;value.subject.name.strategy=" +
+			"io.confluent.kafka.serializers.subject.RecordNameStrategy) defaults": "Confluent reads null as default",
 	}
+	for _, c := range [][2]string{
+		{"schemas.enable=false", "1E400"},
+		{"schemas.enable=false", "18446744073709551617"},
+		{`schema.content={"type":"struct","fields":[{"field":"a","type":"int8"}]}`, `{"a":300,"b":1}`},
+		{"", `{"schema":{"type":"int32"},"payload":"1"}`},
+		{"", `{"schema":{"type":"int32"},"payload":1.9}`},
+		{"", `{"schema":{"type":"int64"},"payload":1e30}`},
+		{"", `{"schema":{"type":"boolean"},"payload":1}`},
+		{"", `{"schema":{"type":"string","optional":true},"payload":1}`},
+	} {
+		differences[fmt.Sprintf("JsonConverter(%s) %q", c[0], c[1])] = "Kafka changes a value that does not fit"
+	}
+	return differences
 }
 
 const (

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -115,6 +116,12 @@ func (c testCase) run(t *testing.T, plugins catalog.Catalog, values map[string]s
 	if err != nil {
 		t.Fatal(err)
 	}
+	// These are Java's defaults. Moldau's defaults keep null.
+	for name, value := range map[string]string{
+		"replace.null.with.default": "true", "ignore.default.for.nullables": "false",
+	} {
+		values[name] = cmp.Or(values[name], value)
+	}
 	config, err := connect.NewConfig(plugin.Settings, values)
 	if err != nil {
 		return nil, err
@@ -215,7 +222,7 @@ func describe(r connect.Record) ([]string, error) {
 }
 
 func envelope(data connect.Data) ([]byte, error) {
-	return converters.NewJSON(converters.JSONFormat{KeepsNull: true}, true).Encode(context.Background(), "t", data)
+	return converters.NewJSON(converters.JSONFormat{}, true).Encode(context.Background(), "t", data)
 }
 
 func show(data connect.Data) (string, error) {

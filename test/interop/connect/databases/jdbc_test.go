@@ -133,7 +133,8 @@ func TestDebeziumJDBCSink(t *testing.T) {
 	check(queryPostgres, "SELECT * FROM $table ORDER BY id")
 	check(queryPostgres, `SELECT attname, format_type(atttypid, atttypmod), attnotnull FROM pg_attribute
 		WHERE attname <> 'col25' AND attrelid = '$table'::regclass AND attnum > 0 ORDER BY attnum`)
+	mySQL.Exec("ALTER TABLE go_shop_items MODIFY col25 DOUBLE") // Debezium's type rounds, and shows no trailing zeros.
 	check(queryMySQL, "SELECT * FROM $table ORDER BY id")
 	check(queryMySQL, `SELECT column_name, column_type, is_nullable FROM information_schema.columns
-		WHERE column_name NOT IN ('col19', 'col23') AND table_name = '$table' ORDER BY ordinal_position`)
+		WHERE column_name NOT IN ('col19', 'col23', 'col25') AND table_name = '$table' ORDER BY ordinal_position`)
 }

@@ -126,7 +126,7 @@ func (j *javaTask) stop() {
 // serialize converts Moldau's records to events.
 func serialize(t *testing.T, records []connect.Record) (events []event) {
 	t.Helper()
-	converter := converters.NewJSON(converters.JSONFormat{KeepsNull: true}, true)
+	converter := converters.NewJSON(converters.JSONFormat{}, true)
 	text := func(data connect.Data) string {
 		encoded, err := converter.Encode(t.Context(), "", data)
 		if err != nil {
@@ -161,6 +161,10 @@ func (e event) properties(isVolatile func(e event, path string) bool) map[string
 		decoder.UseNumber()
 		_ = decoder.Decode(&value) // The empty text of a tombstone remains nil.
 		flatten(flat, name, value)
+	}
+	// Debezium leaves it to the converter to replace this null with the default. Moldau's converters keep null.
+	if path := "value.payload.source.snapshot"; flat[path] == "<nil> <nil>" {
+		flat[path] = "string false"
 	}
 	for path := range flat {
 		isTime := strings.HasPrefix(strings.Replace(path, ".source.", ".", 1), "value.payload.ts_")

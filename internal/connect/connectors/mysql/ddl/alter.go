@@ -17,7 +17,9 @@ type alteration struct {
 	defaults   []Column // Only Name and Default are set.
 	dropsKey   bool
 	primaryKey []string
-	uniqueKeys []uniqueKey
+	// keepsOldKey is true if primaryKey applies only if the table had no key before the statement.
+	keepsOldKey bool
+	uniqueKeys  []uniqueKey
 	// conversion holds the character set that all columns get, if there is one.
 	conversion options
 }
@@ -58,7 +60,11 @@ func (p *parser) constraint(a *alteration) bool {
 	}
 	switch {
 	case p.accept("PRIMARY KEY"):
+		a.keepsOldKey = p.accept("IF NOT EXISTS")
 		a.primaryKey = p.keyColumns()
+	case p.accept("UNIQUE IF NOT EXISTS", "UNIQUE KEY IF NOT EXISTS", "UNIQUE INDEX IF NOT EXISTS"):
+		// The catalog does not know the names of the indexes, so it cannot tell whether the columns are now unique.
+		p.keyColumns()
 	case p.accept("UNIQUE"):
 		a.uniqueKeys = append(a.uniqueKeys, uniqueKey{columns: p.keyColumns()})
 	case p.accept("KEY", "INDEX", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PERIOD FOR",
@@ -99,7 +105,7 @@ func (p *parser) columnClause(a *alteration, clause columnClause) {
 	}
 	a.columns = append(a.columns, clause)
 	if d.isPrimary {
-		a.primaryKey = []string{d.Name}
+		a.primaryKey, a.keepsOldKey = []string{d.Name}, clause.isConditional
 	} else if d.isUnique {
 		a.uniqueKeys = append(a.uniqueKeys, uniqueKey{[]string{d.Name}, true})
 	}
@@ -216,7 +222,7 @@ func (a *alteration) apply(old *Table, databaseCharset string) (*Table, error) {
 			t.Key = append(t.Key, newName)
 		}
 	}
-	if err := a.addKeys(t); err != nil {
+	if err := a.addKeys(old, t); err != nil {
 		return nil, err
 	}
 	for _, d := range a.defaults {
@@ -290,7 +296,10 @@ func (c *columnClause) place(old, t *Table, newNames map[string]string) error {
 	return nil
 }
 
-func (a *alteration) addKeys(t *Table) error {
+func (a *alteration) addKeys(old, t *Table) error {
+	if a.keepsOldKey && len(old.Key) > 0 {
+		return nil
+	}
 	if a.primaryKey != nil {
 		t.Key = t.Key[:0]
 	}

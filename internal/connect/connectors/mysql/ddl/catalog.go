@@ -110,6 +110,7 @@ func (c *Catalog) Restore(change Change) {
 	// Debezium does not record the former name for ALTER TABLE ... RENAME.
 	p := c.newParser(change.SQL, Session{Database: change.Name.Database})
 	if change.Previous == (Name{}) && p.acceptAlterTable() {
+		p.accept("IF EXISTS")
 		change.Previous = p.tableName()
 	}
 	delete(c.Tables, c.Fold(change.Previous))
@@ -141,6 +142,8 @@ func (p *parser) statement() []Change {
 		return p.createTable()
 	case isCreate && p.accept("DATABASE", "SCHEMA"):
 		return p.createDatabase()
+	case isCreate && p.accept("UNIQUE INDEX IF NOT EXISTS"):
+		return nil // See the same case in constraint.
 	case isCreate && p.accept("UNIQUE INDEX"):
 		return p.createUniqueIndex()
 	case p.acceptAlterTable():
@@ -171,12 +174,8 @@ func (p *parser) statement() []Change {
 }
 
 func (p *parser) acceptAlterTable() bool {
-	if !p.accept("ALTER TABLE", "ALTER IGNORE TABLE", "ALTER ONLINE TABLE", "ALTER ONLINE IGNORE TABLE",
-		"ALTER IGNORE ONLINE TABLE") {
-		return false
-	}
-	p.accept("IF EXISTS")
-	return true
+	return p.accept("ALTER TABLE", "ALTER IGNORE TABLE", "ALTER ONLINE TABLE", "ALTER ONLINE IGNORE TABLE",
+		"ALTER IGNORE ONLINE TABLE")
 }
 
 func (p *parser) createTable() []Change {
@@ -206,7 +205,11 @@ func (p *parser) createTable() []Change {
 }
 
 func (p *parser) alterTable() []Change {
+	isConditional := p.accept("IF EXISTS")
 	p.subject = p.tableName()
+	if isConditional && p.catalog.Tables[p.subject] == nil {
+		return nil
+	}
 	p.skipLockTimeout()
 	a := alteration{name: p.subject}
 	for !p.atEnd() {
@@ -305,8 +308,10 @@ func (p *parser) databaseName() string {
 func (p *parser) createDatabase() []Change {
 	isConditional := p.accept("IF NOT EXISTS")
 	name := p.databaseName()
-	if _, exists := p.catalog.charsets[name]; !exists || !isConditional {
+	if !isConditional {
 		p.catalog.dropDatabase(name)
+	}
+	if _, exists := p.catalog.charsets[name]; !exists {
 		p.databaseOptions(name, p.catalog.ServerCharset)
 	}
 	return p.databaseChanged(name)

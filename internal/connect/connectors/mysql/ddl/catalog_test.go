@@ -56,6 +56,13 @@ func TestUnknownTableReplacesNoDefinition(t *testing.T) {
 	}
 }
 
+// A history from Debezium, or one with only the captured tables, can lack the statement that created the database.
+func TestConditionalCreateDatabaseKeepsItsTables(t *testing.T) {
+	if c := newTestCatalog(t, "CREATE TABLE t (a INT)", "CREATE DATABASE IF NOT EXISTS db"); len(c.Tables) != 1 {
+		t.Error("the table is gone")
+	}
+}
+
 func TestKeyWithoutPrimaryKey(t *testing.T) {
 	for definition, want := range map[string]string{
 		"a INT, b INT NOT NULL, UNIQUE (a), UNIQUE KEY k (B)": "[b]",

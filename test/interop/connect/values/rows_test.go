@@ -1,0 +1,71 @@
+//go:build e2e
+
+package values
+
+import (
+	"cmp"
+	"math/big"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/converters/confluent/registrytest"
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/row/rowavro"
+	"moldau.dev/moldau/internal/schema/row/rowjson"
+	"moldau.dev/moldau/internal/schema/row/rowproto"
+)
+
+// checkRow decodes an event as the writer of Iceberg tables does. An error there becomes an error row, which is allowed
+// only for the values that MariaDB cannot store either.
+func checkRow(t *testing.T, table *table, r connect.Record, registry *registrytest.Registry, encoded []byte) {
+	codec, payload := rowCodecOf(registry, encoded)
+	got, err := codec.Decode(payload)
+	if err != nil {
+		if !slices.Contains(table.notInMariaDB, table.literalOf(r)) {
+			t.Errorf("%s: a table would get an error row: %v", table.describe(r), err)
+		}
+		return
+	}
+	rowType, want := codec.Type(), fieldOf(r)
+	for _, name := range []string{"after", "v"} {
+		i := slices.IndexFunc(rowType.Fields, func(f row.Field) bool { return f.Name == name })
+		got, rowType = got.([]any)[i], rowType.Fields[i].Type
+	}
+	switch value := got.(type) {
+	case *big.Int:
+		got = connect.DecimalBytes(value)
+	case time.Time:
+		got = map[string]any{
+			"Date": connect.Days(value), "Timestamp": value.UnixMilli(), "MicroTimestamp": value.UnixMicro(),
+		}[strings.TrimPrefix(want.Schema.Name, "io.debezium.time.")]
+	}
+	if (got == nil) != (want.Value == nil) || !slices.Equal(sortedLeaves(got), sortedLeaves(want.Value)) {
+		t.Errorf("%s: a table would get %v instead of %v", table.describe(r), got, want.Value)
+	}
+}
+
+type rowCodec interface {
+	Type() *row.Type
+	Decode([]byte) (any, error)
+}
+
+func rowCodecOf(registry *registrytest.Registry, encoded []byte) (_ rowCodec, payload []byte) {
+	id, payload, _ := schema.ReadID(encoded)
+	registered := registry.Schemas()[id.Number-1]
+	s := must.Get(schema.Parse(schema.Source{
+		Type: cmp.Or(schema.Type(registered.Type), schema.Avro), Text: registered.Text,
+	}))
+	switch s.Type() {
+	case schema.Avro:
+		return must.Get(rowavro.NewCodec(s)), payload
+	case schema.Protobuf:
+		indexes, payload, _ := schema.ReadIndexes(payload)
+		return must.Get(rowproto.NewCodec(must.Get(s.Message(indexes)))), payload
+	}
+	return must.Get(rowjson.NewCodec(must.Get(rowjson.TypeOf(s)))), payload
+}
