@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -362,7 +363,7 @@ func TestRestoreBringsBackMetadataSchemasAndOffsets(t *testing.T) {
 	n := startBackupNode(t, store, append(slices.Concat(restoreSettings, secured), "moldau.store.all.topics=false")...)
 	n.restart() // The same settings restart the restored node.
 	checkContiguous(t, "orders", n.consume("orders", 10), 10)
-	checkContiguous(t, kafka.SchemasTopic, n.consume(kafka.SchemasTopic, 10), 10)
+	checkContiguous(t, kafka.SchemasTopic, n.consume(kafka.SchemasTopic, 11), 10) // The last one is the gap.
 	if records := readCommitted(t, n.client, "local"); len(records) != 0 {
 		t.Errorf("the topic that is not covered has %d records", len(records))
 	}
@@ -640,8 +641,8 @@ func TestInterruptedRestoreIsResumed(t *testing.T) {
 			t.Fatalf("interrupted at request %d: %v", limit, err)
 		}
 		checkContiguous(t, "orders", n.consume("orders", 10), 10)
-		if got := n.firstLog(kafka.SchemasTopic).LogEndOffset(); got != 10 {
-			t.Errorf("interrupted at request %d: got %d schemas, want 10", limit, got)
+		if got := n.firstLog(kafka.SchemasTopic).LogEndOffset(); got != 11 { // The last record is the gap in the IDs.
+			t.Errorf("interrupted at request %d: got %d schemas, want 11", limit, got)
 		}
 		if got, _ := committedOffset(t, n.client(), "billing", "orders"); got != 7 {
 			t.Errorf("interrupted at request %d: got the offset %d, want 7", limit, got)
@@ -910,5 +911,34 @@ func TestClientsCannotChangeTheRemoteLogMetadata(t *testing.T) {
 	must.OK(t, err)
 	if got := n.shared.settings.Topic(topic).RetentionMs; got != -1 {
 		t.Errorf("got retention.ms=%d", got)
+	}
+}
+
+// The first point has no topic _schemas, and the third one is from a restored cluster.
+func TestEachRestoreUsesNewSchemaAndProducerIDs(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	n := startBackupNode(t, store)
+	points := []string{createBackup(t, n.client()).ID}
+	n.createTopic(kafka.SchemasTopic, 1, map[string]*string{"cleanup.policy": new("compact")})
+	schema := &kgo.Record{Topic: kafka.SchemasTopic, Key: []byte(`{"keytype":"SCHEMA"}`), Value: []byte(`{"id":7}`)}
+	must.OK(t, n.client().ProduceSync(t.Context(), schema).FirstErr())
+	points = append(points, createBackup(t, n.client()).ID)
+	previous := struct{ schemaID, producerID int64 }{schemaID: 7}
+	for _, point := range []int{1, 2, 0, 1} {
+		n.stop()
+		n = startBackupNode(t, store, "moldau.restore.point="+points[point], "moldau.restore.force=true")
+		var gap struct{ UsedIDs int64 }
+		for _, r := range readCommitted(t, n.client, kafka.SchemasTopic) {
+			_ = json.Unmarshal(r.Value, &gap)
+		}
+		producerID := int64(n.meta.metadata.Image().NextProducerID())
+		if gap.UsedIDs < previous.schemaID+900_000 || producerID < previous.producerID+1<<31 {
+			t.Errorf("got the schema ID %d and the producer ID %d after %+v", gap.UsedIDs, producerID, previous)
+		}
+		previous.schemaID, previous.producerID = gap.UsedIDs, producerID
+		if len(points) == 2 {
+			points = append(points, createBackup(t, n.client()).ID)
+		}
 	}
 }

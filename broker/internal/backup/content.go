@@ -129,11 +129,11 @@ func decodeMetadata(data []byte) (*metadata.Image, error) {
 
 // topicRecords returns the records that import the topics, the configs and the producer IDs into a cluster with the
 // given settings. The controller replaces the replicas. formerOwners is the number of clusters that have owned the
-// store. One of them may have been restored from the same point, so each one adds a gap to the leader epochs.
+// store.
 func (c *content) topicRecords(settings *config.Broker, formerOwners int) []metadata.Record {
-	minEpoch := kafka.LeaderEpoch(formerOwners * leaderEpochGap)
 	records := []metadata.Record{&metadata.ProducerIDsRecord{
-		BrokerID: kafka.NoNode, BrokerEpoch: -1, NextProducerID: c.image.NextProducerID() + producerIDGap,
+		BrokerID: kafka.NoNode, BrokerEpoch: -1,
+		NextProducerID: firstProducerID(c.image.NextProducerID(), formerOwners),
 	}}
 	cuts := indexPartitions(c.partitions)
 	var stayTiered []metadata.Record
@@ -144,7 +144,7 @@ func (c *content) topicRecords(settings *config.Broker, formerOwners int) []meta
 		records = append(records, &metadata.TopicRecord{Name: t.Name, TopicID: t.ID})
 		for index, p := range t.Partitions() {
 			r := &metadata.PartitionRecord{
-				TopicID: t.ID, PartitionID: index, LeaderEpoch: max(p.LeaderEpoch+leaderEpochGap, minEpoch),
+				TopicID: t.ID, PartitionID: index, LeaderEpoch: firstLeaderEpoch(p.LeaderEpoch, formerOwners),
 				Replicas: p.Replicas[:max(p.ReplicationFactor(), 0)],
 			}
 			if cuts[partitionID{t.ID, index}].End > 0 {
@@ -160,6 +160,7 @@ func (c *content) topicRecords(settings *config.Broker, formerOwners int) []meta
 			})
 		}
 	}
+	records = append(records, c.schemasTopicRecords(formerOwners)...)
 	records = append(records, c.retentionRecords(retentionOf(settings))...)
 	for record := range c.image.Records() {
 		if r, ok := record.(*metadata.ConfigRecord); ok && isImported(r) {

@@ -126,9 +126,9 @@ func (s *Service) load(ctx context.Context, args LoadArgs) error {
 	if err := s.opts.Tier.TakeOver(ctx); err != nil {
 		return err
 	}
-	for _, copied := range c.schemas {
-		if tp := (kafka.TopicPartition{Topic: kafka.SchemasTopic, Partition: copied.partition}); s.leads(image, tp) {
-			if err := s.loadRecords(ctx, tp, image.Partition(tp).LeaderEpoch, copied.records); err != nil {
+	for partition, records := range c.schemasToLoad(s.opts.Tier.FormerOwners()) {
+		if tp := (kafka.TopicPartition{Topic: kafka.SchemasTopic, Partition: partition}); s.leads(image, tp) {
+			if err := s.loadRecords(ctx, tp, image.Partition(tp).LeaderEpoch, records); err != nil {
 				return fmt.Errorf("import %v: %w", tp, err)
 			}
 		}

@@ -84,6 +84,8 @@ type value struct {
 	Context string  `json:"context,omitempty"`
 	Config
 	HighestIDs map[string]int32 `json:"highestIds,omitempty"`
+	// UsedIDs is in the NOOP record that a restore appends. See State.usedIDs.
+	UsedIDs int32 `json:"usedIds,omitempty"`
 }
 
 func marshal(v any) []byte {

@@ -286,7 +286,7 @@ func (v *View) assignNext(version *Version, p Proposal, c *candidate) error {
 		version.Metadata = version.Metadata.withVersion(fmt.Sprint(version.Version))
 	}
 	context := version.Subject.Context()
-	version.ID = v.highestIDs[context] + 1
+	version.ID = max(v.highestIDs[context], v.usedIDs) + 1
 	for other := range v.VersionsWithID(schema.ID{GUID: version.guid()}, "") {
 		if other.Subject.Context() == context && other.equal(version.Content) {
 			version.ID = other.ID

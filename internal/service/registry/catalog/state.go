@@ -23,9 +23,12 @@ type State struct {
 	guids    map[schema.GUID][]key
 	// highestIDs holds the highest ID that was ever assigned in each context. Its values never decrease.
 	highestIDs map[string]int32
-	contexts   map[string]bool
-	configs    map[Subject]Config
-	modes      map[Subject]Mode
+	// usedIDs is the highest ID that a cluster may have assigned in any context before this one was restored. Records
+	// and caches outside the cluster may still have such IDs, so they are not assigned again.
+	usedIDs  int32
+	contexts map[string]bool
+	configs  map[Subject]Config
+	modes    map[Subject]Mode
 	// keyEncodings lists the JSON serializations of each record key that still have a value in _schemas. A key that
 	// exists only in its standard serialization has no entry.
 	//
@@ -54,6 +57,7 @@ func (s *State) Replay(records []Record) (_ *State, skipped []error) {
 		ids:          clone(s.ids),
 		guids:        clone(s.guids),
 		highestIDs:   clone(s.highestIDs),
+		usedIDs:      s.usedIDs,
 		contexts:     clone(s.contexts),
 		configs:      clone(s.configs),
 		modes:        clone(s.modes),
@@ -106,6 +110,7 @@ func (s *State) replay(r Record) error {
 			}
 		}
 	case noopKey:
+		s.usedIDs = max(s.usedIDs, v.UsedIDs)
 		for context, id := range v.HighestIDs {
 			s.highestIDs[context] = max(s.highestIDs[context], id)
 		}

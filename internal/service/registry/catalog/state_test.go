@@ -180,6 +180,20 @@ func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
 	}
 }
 
+func TestIDsContinueAfterTheGapOfARestore(t *testing.T) {
+	state, _ := new(State).Replay([]Record{{
+		Key:   []byte(`{"magic":0,"keytype":"NOOP","subject":"moldau-restore"}`),
+		Value: []byte(`{"usedIds":1000007,"formerOwners":1}`),
+	}})
+	state, _ = state.Replay(nil)
+	for _, subject := range []Subject{"a", ":.new:a"} {
+		view := &View{State: state, Parse: schema.Parse}
+		if version, err := view.Register(subject, fixed(1)); err != nil || version.ID != 1000008 {
+			t.Errorf("%s: got %+v, %v", subject, version, err)
+		}
+	}
+}
+
 func TestSubjectMapsToTopicName(t *testing.T) {
 	for subject, want := range map[Subject]string{
 		"orders-value":      "orders",
