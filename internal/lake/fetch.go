@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/fetch"
+	"moldau.dev/moldau/internal/kafka/history"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/lake/table"
@@ -44,8 +45,11 @@ type cursor struct {
 	// next is the first offset that has not been read, and epoch is the leader epoch of the batch before it.
 	next  kafka.Offset
 	epoch kafka.LeaderEpoch
-	// skipped counts the offsets without a committed record. missing counts those that the log no longer had.
-	skipped, missing int64
+	// history has the records of the table and of the round. After two losses, it can have records from next on.
+	history history.History
+	// skipped counts the offsets without a committed record, and missing those that the log no longer had. lost counts
+	// the offsets that the table has and the log has lost.
+	skipped, missing, lost int64
 	// hasMoved is true if next was ever changed. isDone is true if the round reads no more from the partition.
 	hasMoved, isDone bool
 }
@@ -53,7 +57,11 @@ type cursor struct {
 // newCursor returns the position at which a partition continues.
 func newCursor(p source.Partition, checkpoint table.Checkpoint) *cursor {
 	c := &cursor{Partition: p, from: checkpoint.Offsets[p.Index], fromEpoch: checkpoint.LeaderEpoch(p.Index)}
-	c.next, c.epoch = c.from, c.fromEpoch
+	c.next, c.epoch, c.history = c.from, c.fromEpoch, checkpoint.History(p.Index)
+	if last := c.history.Last(); c.epoch == kafka.NoLeaderEpoch && c.next > max(p.Start, kafka.Offset(last.Offset)) {
+		// The table has skipped deleted records, and a restore or an unclean election has brought them back.
+		c.moveTo(last)
+	}
 	c.skipDeleted(p.Start)
 	// After a leader change, the log may have lost records and have grown to the same offset. Only a fetch shows that.
 	mayHaveDiverged := c.epoch != kafka.NoLeaderEpoch && c.epoch < p.LeaderEpoch
@@ -69,14 +77,33 @@ func (c *cursor) skipDeleted(logStart kafka.Offset) {
 		if c.next > 0 { // A table that begins after offset 0 has missed nothing.
 			c.missing += int64(logStart - c.next)
 		}
-		c.skipTo(logStart)
-		c.epoch = kafka.NoLeaderEpoch
+		c.skipped += int64(logStart - c.next)
+		c.moveTo(history.Position{Epoch: history.NoEpoch, Offset: int64(logStart)})
 	}
 }
 
-func (c *cursor) skipTo(offset kafka.Offset) {
-	c.skipped += int64(offset - c.next)
-	c.next, c.hasMoved = offset, true
+func (c *cursor) moveTo(p history.Position) {
+	c.next, c.epoch, c.hasMoved = kafka.Offset(p.Offset), kafka.LeaderEpoch(p.Epoch), true
+}
+
+// pass moves the cursor to the end of a record or a batch.
+func (c *cursor) pass(end kafka.Offset, epoch kafka.LeaderEpoch) {
+	c.history.Add(int32(epoch), int64(c.next), int64(end))
+	c.moveTo(history.Position{Epoch: int32(epoch), Offset: int64(end)})
+}
+
+// retreat handles a log that has diverged from the table. end is the log's response for the cursor's leader epoch.
+func (c *cursor) retreat(end history.Position, logger *slog.Logger) {
+	to, lost := c.history.Retreat(history.Position{Epoch: int32(c.epoch), Offset: int64(c.next)}, end)
+	if lost > 0 {
+		logger.Warn("A partition has lost records that are in its Iceberg table. Their rows stay, and their "+
+			"offsets will appear again with new records.", "partition", c.Index, "offsets", lost, "next", to.Offset)
+	}
+	if c.history.Last().Epoch == history.NoEpoch {
+		c.history = history.At(to) // It would otherwise claim the new records at the lost offsets.
+	}
+	c.lost += lost
+	c.moveTo(to)
 }
 
 // fetch reads the next batches of the partition. It returns no batches if the cursor had to be corrected first, or if
@@ -102,16 +129,13 @@ func (c *cursor) fetch(
 		c.isDone = c.next >= c.Stable
 		return result, nil
 	case isTruncated:
-		if end := kafka.Offset(truncated.End); end < c.next {
-			logger.Warn("A partition has lost records that are in its Iceberg table. Their rows stay, and their "+
-				"offsets will appear again with new records.",
-				"partition", c.Index, "from", int64(end), "to", int64(c.next))
-			c.next, c.hasMoved = end, true
-		}
-		c.epoch = kafka.NoLeaderEpoch
+		c.retreat(history.Position{Epoch: result.Data.DivergingEpoch.Epoch, Offset: truncated.End}, logger)
 	case errors.Is(err, kerr.ThrottlingQuotaExceeded): // The client delays the next fetch.
 	case errors.Is(err, kerr.OffsetOutOfRange) && c.next < kafka.Offset(result.Data.LogStartOffset):
 		c.skipDeleted(kafka.Offset(result.Data.LogStartOffset))
+	case errors.Is(err, kerr.OffsetOutOfRange) && c.epoch == kafka.NoLeaderEpoch && c.LeaderEpoch > 0:
+		// The log ends before a position without an epoch. The next fetch shows where the current leader has begun.
+		c.epoch = c.LeaderEpoch - 1
 	case errors.Is(err, kerr.NotLeaderForPartition), errors.Is(err, kerr.FencedLeaderEpoch),
 		errors.Is(err, kerr.UnknownLeaderEpoch), errors.Is(err, kerr.OffsetNotAvailable):
 		c.isDone = true // The leader has just changed, so the next round continues.
@@ -145,8 +169,8 @@ func (c *cursor) consume(result fetch.Result, accept func(*input) error) error {
 			}
 		}
 		if batch.NextOffset() > c.next {
-			c.skipTo(batch.NextOffset())
-			c.epoch = batch.LeaderEpoch()
+			c.skipped += int64(batch.NextOffset() - c.next)
+			c.pass(batch.NextOffset(), batch.LeaderEpoch())
 		}
 	}
 	if !hasWholeBatch { // A broker never cuts off the first batch of a response.
@@ -167,11 +191,13 @@ func (c *cursor) consumeBatch(batch record.Batch, accept func(*input) error) err
 		if in.offset < c.next {
 			continue
 		}
-		if err := accept(&in); err != nil {
-			return err
+		if !c.history.Has(int32(batch.LeaderEpoch()), int64(in.offset)) {
+			if err := accept(&in); err != nil {
+				return err
+			}
 		}
-		c.skipTo(in.offset)
-		c.next, c.epoch = in.offset+1, batch.LeaderEpoch()
+		c.skipped += int64(in.offset - c.next)
+		c.pass(in.offset+1, batch.LeaderEpoch())
 	}
 	return nil
 }

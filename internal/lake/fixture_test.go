@@ -108,8 +108,15 @@ func (f *fixture) Request(_ context.Context, req kmsg.Request) (kmsg.Response, e
 	}); i >= 0 {
 		epochEnd = l.batches[i].BaseOffset()
 	}
+	epoch := wanted.LastFetchedEpoch
+	for _, b := range l.batches {
+		if b.BaseOffset() < epochEnd && wanted.LastFetchedEpoch < int32(f.leaderEpoch) {
+			epoch = int32(b.LeaderEpoch())
+		}
+	}
 	switch {
-	case wanted.LastFetchedEpoch >= 0 && epochEnd < from:
+	case wanted.LastFetchedEpoch >= 0 && (epochEnd < from || epoch < wanted.LastFetchedEpoch):
+		result.DivergingEpoch.Epoch = epoch
 		result.DivergingEpoch.EndOffset = int64(epochEnd)
 	case from < l.start || from > l.end:
 		result.ErrorCode = kerr.OffsetOutOfRange.Code
@@ -199,6 +206,13 @@ func (f *fixture) produceValues(values ...string) {
 	for _, v := range values {
 		f.produce(0, plain, record.Record{Value: []byte(v)})
 	}
+}
+
+// elect starts a new leader epoch in partition 0. The new leader's log is an earlier value of f.logs[0].
+func (f *fixture) elect(l fakeLog) {
+	l.batches = slices.Clone(l.batches)
+	f.logs[0] = l
+	f.leaderEpoch++
 }
 
 func (f *fixture) newWriter() *Writer {

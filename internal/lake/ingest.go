@@ -77,9 +77,10 @@ func (t *task) open(ctx context.Context, topic source.Topic) (*table.Table, erro
 	if err := t.Broker.CheckWritable(); err != nil {
 		return nil, fmt.Errorf("cannot write to the store: %w", err)
 	}
-	if errors.Is(err, table.ErrNotFound) && t.hasSeenTable {
-		return nil, fmt.Errorf("the table at %s has disappeared: bring it back, or set iceberg.enable to false and "+
-			"then to true to build a new one from the records that the topic still has", t.dir.URL)
+	if errors.Is(err, table.ErrNotFound) {
+		if err := t.checkNeverCreated(ctx); err != nil {
+			return nil, err
+		}
 	}
 	mode := string(topic.Config.Mode)
 	if errors.Is(err, table.ErrNotFound) {
@@ -93,6 +94,9 @@ func (t *task) open(ctx context.Context, topic source.Topic) (*table.Table, erro
 		}
 		current, err = t.load(ctx)
 		t.hasSeenTable = current != nil
+	}
+	if err == nil {
+		err = t.markCreated(ctx)
 	}
 	if err == nil && current.Properties[modeProperty] != mode {
 		err = fmt.Errorf("iceberg.mode is %s, but the table was created with %q: set iceberg.enable=false, then "+
@@ -242,7 +246,10 @@ func (r *round) advance(checkpoint *table.Checkpoint, moved []*cursor) error {
 		if c.epoch == kafka.NoLeaderEpoch {
 			delete(checkpoint.LeaderEpochs, c.Index)
 		}
+		checkpoint.Histories[c.Index] = c.history
 		checkpoint.SkippedOffsets += c.skipped
+		checkpoint.MissingOffsets += c.missing
+		checkpoint.LostOffsets += c.lost
 	}
 	checkpoint.ErrorRows += r.rows.errorRows
 	checkpoint.LastError = cmp.Or(r.rows.lastError, checkpoint.LastError)
@@ -250,9 +257,10 @@ func (r *round) advance(checkpoint *table.Checkpoint, moved []*cursor) error {
 }
 
 func (r *round) countCommitted(moved []*cursor) {
-	var missing int64
+	var missing, lost int64
 	for _, c := range moved {
 		missing += c.missing
+		lost += c.lost
 	}
 	if missing > 0 {
 		r.logger.Warn("Records were deleted before they reached the Iceberg table", "offsets", missing)
@@ -262,5 +270,6 @@ func (r *round) countCommitted(moved []*cursor) {
 		c.Bytes += r.bytes
 		c.ErrorRows += r.rows.errorRows
 		c.MissingOffsets += missing
+		c.LostOffsets += lost
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/kafka/tableconfig"
+	"moldau.dev/moldau/internal/lake/table"
 	"moldau.dev/moldau/internal/objstore/memstore"
 	"moldau.dev/moldau/internal/schema"
 )
@@ -163,6 +165,125 @@ func TestDivergenceIsFoundAlthoughOffsetsAreEqual(t *testing.T) {
 	if got := f.progress.LeaderEpochs[0]; got != 1 {
 		t.Errorf("the broker was told the leader epoch %d, want 1", got)
 	}
+}
+
+func (f *fixture) expectValues(values string) {
+	f.t.Helper()
+	var got []string
+	for _, r := range f.rows(f.load()) {
+		got = append(got, r["value"])
+	}
+	slices.Sort(got)
+	if strings.Join(got, "") != values {
+		f.t.Errorf("the table has the values %q, want %q", got, values)
+	}
+}
+
+// The logs a and b are restore points, or the logs of two replicas.
+func TestTableHasEachRecordOnceAfterTwoLosses(t *testing.T) {
+	for _, order := range []string{"ab", "ba"} {
+		for _, between := range []string{"", "g", "ghijkl"} {
+			t.Run(order+between, func(t *testing.T) {
+				f := newFixture(t, tableconfig.Append, 1)
+				logs := map[byte]fakeLog{}
+				f.produceValues("a", "b")
+				logs['a'] = f.logs[0]
+				f.produceValues("c", "d")
+				logs['b'] = f.logs[0]
+				f.produceValues("e", "f")
+				f.mustIngest()
+				for i, values := range []string{between, "stuvwxyz"} {
+					f.elect(logs[order[i]])
+					f.produceValues(strings.Split(values, "")...)
+					f.mustIngest()
+				}
+				f.expectValues("abcdef" + between + "stuvwxyz")
+			})
+		}
+	}
+}
+
+func TestTableGetsRecordsThatASecondElectionBringsBack(t *testing.T) {
+	f := newFixture(t, tableconfig.Append, 1)
+	f.produceValues("a")
+	short := f.logs[0]
+	f.produceValues("b")
+	f.mustIngest()
+	f.produceValues("c", "d", "e")
+	long := f.logs[0]
+	f.elect(short)
+	f.produceValues("f", "g", "h")
+	f.mustIngest()
+	f.elect(long)
+	f.mustIngest()
+	f.expectValues("abcdefgh")
+	if got := f.progress.Table.LostOffsets; got != 4 {
+		t.Errorf("got %d lost offsets, want 4", got)
+	}
+}
+
+func TestLossIsFoundAfterDeletedRecordsWereSkipped(t *testing.T) {
+	f := newFixture(t, tableconfig.Append, 1)
+	f.produceValues("a")
+	f.mustIngest()
+	f.produceValues("b")
+	point := f.logs[0]
+	f.produceValues("x", "y")
+	f.logs[0].start = 4
+	f.mustIngest()
+	f.elect(point)
+	f.produceValues("c", "d", "e")
+	f.mustIngest()
+	f.expectValues("abcde")
+	if got := f.progress.Table.MissingOffsets; got != 3 {
+		t.Errorf("got %d missing offsets, want 3", got)
+	}
+}
+
+// Moldau 0.2 has stored no history, and after a loss no leader epoch either.
+func TestTableContinuesAtCheckpointWithoutHistory(t *testing.T) {
+	for _, hasEpoch := range []bool{false, true} {
+		f := newFixture(t, tableconfig.Append, 1)
+		f.produceValues("a")
+		point := f.logs[0]
+		f.produceValues("b", "c")
+		f.mustIngest()
+		must.OK(t, f.newTask().commit(t.Context(), f.load().NewDraft(), time.Hour, func(c *table.Checkpoint) error {
+			clear(c.Histories)
+			if !hasEpoch {
+				clear(c.LeaderEpochs)
+			}
+			return nil
+		}))
+		f.elect(point)
+		f.produceValues("d")
+		f.mustIngest()
+		f.produceValues("e", "f")
+		f.mustIngest()
+		f.expectValues("abcdef")
+	}
+}
+
+func TestRestartedBrokerDoesNotReplaceVanishedTable(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFixture(t, tableconfig.Append, 1)
+		f.produceValues("a")
+		f.mustIngest()
+		for _, key := range f.keys("") {
+			if strings.HasPrefix(key, "iceberg/") {
+				must.OK(t, f.store.Delete(t.Context(), key))
+			}
+		}
+		if err := f.ingest(); err == nil || !strings.Contains(err.Error(), "disappeared") {
+			t.Fatalf("got the error %v", err)
+		}
+		var running sync.WaitGroup
+		disable := f.newTask().start(t.Context(), &running)
+		disable()
+		running.Wait()
+		f.mustIngest()
+		f.expectValues("a")
+	})
 }
 
 func TestVanishedTableIsNotReplaced(t *testing.T) {

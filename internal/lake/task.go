@@ -45,10 +45,10 @@ type task struct {
 	// table is the result of the latest load, or nil.
 	table atomic.Pointer[table.Table]
 
-	// Only the goroutine that ingests records uses these three fields.
+	// Only the goroutine that ingests records uses these four fields.
 
-	// hasSeenTable is true if the table has existed since the task was started.
-	hasSeenTable bool
+	// hasSeenTable is true if the table has existed since the task was started, and hasMarked after markCreated.
+	hasSeenTable, hasMarked bool
 	// upsertSize is the memory in bytes for the records of the next round of upserts.
 	upsertSize int
 	// rounds describes the latest commits of records.
@@ -72,8 +72,8 @@ func (w *Writer) newTask(topic source.Topic) *task {
 }
 
 // start starts the task's goroutines in running, and returns a function that makes them stop.
-func (t *task) start(ctx context.Context, running *sync.WaitGroup) (stop context.CancelFunc) {
-	ctx, stop = context.WithCancel(ctx)
+func (t *task) start(writing context.Context, running *sync.WaitGroup) (stop context.CancelFunc) {
+	ctx, stop := context.WithCancel(writing)
 	running.Go(func() {
 		t.repeat(ctx, activity{
 			round:    t.ingest,
@@ -81,6 +81,9 @@ func (t *task) start(ctx context.Context, running *sync.WaitGroup) (stop context
 			result:   &t.ingestErr,
 			name:     "ingestion",
 		}, time.Time{})
+		if writing.Err() == nil { // The table was disabled, or its topic was deleted.
+			t.unmark(writing)
+		}
 	})
 	running.Go(func() {
 		t.repeat(ctx, activity{
@@ -175,6 +178,7 @@ func (t *task) report(a activity, err error) {
 	if current := t.table.Load(); current != nil {
 		progress.Table, progress.Warnings = describe(current), t.warningsAbout(current)
 		progress.Offsets, progress.LeaderEpochs = current.Checkpoint.Offsets, current.Checkpoint.LeaderEpochs
+		progress.Histories = current.Checkpoint.Histories
 		for _, warning := range progress.Warnings {
 			if !slices.Contains(t.warnings, warning) {
 				t.logger.Warn("An Iceberg table does not follow its settings", "reason", warning)
@@ -209,6 +213,7 @@ func describe(t *table.Table) storetag.Table {
 		Rows: s.Count(table.TotalRecords), ErrorRows: t.Checkpoint.ErrorRows, LastRowError: t.Checkpoint.LastError,
 		SizeBytes: s.Count(table.TotalSize),
 		DataFiles: s.Count(table.TotalDataFiles), DeleteFiles: s.Count(table.TotalDeleteFiles),
+		MissingOffsets: t.Checkpoint.MissingOffsets, LostOffsets: t.Checkpoint.LostOffsets,
 		PartitionedBy: columns.DescribeSpec(t.Spec(), t.Schema()),
 	}
 	if s != nil {

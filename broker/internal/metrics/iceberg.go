@@ -17,6 +17,8 @@ var icebergMetrics = []struct {
 	{icebergBytes, func(s *tables.Status) float64 { return float64(s.Counters.Bytes) }},
 	{icebergErrorRows, func(s *tables.Status) float64 { return float64(s.Counters.ErrorRows) }},
 	{icebergMissingOffsets, func(s *tables.Status) float64 { return float64(s.Counters.MissingOffsets) }},
+	{icebergLostOffsets, func(s *tables.Status) float64 { return float64(s.Counters.LostOffsets) }},
+	{icebergDiverged, func(s *tables.Status) float64 { return boolToFloat(s.KeepsLostChanges()) }},
 	{icebergCommits, func(s *tables.Status) float64 { return float64(s.Counters.Commits) }},
 	{icebergConflicts, func(s *tables.Status) float64 { return float64(s.Counters.Conflicts) }},
 	{icebergFailures, func(s *tables.Status) float64 { return float64(s.Counters.Failures) }},

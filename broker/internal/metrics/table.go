@@ -181,6 +181,8 @@ const (
 	icebergBytes
 	icebergErrorRows
 	icebergMissingOffsets
+	icebergLostOffsets
+	icebergDiverged
 	icebergCommits
 	icebergConflicts
 	icebergFailures
@@ -773,6 +775,10 @@ var metrics = [numMetrics]metric{
 		"Records that the broker could not decode, and has stored as raw bytes."),
 	icebergMissingOffsets: icebergCounter("missing_offsets_total",
 		"Offsets that were deleted from the log before they reached the table."),
+	icebergLostOffsets: icebergCounter("lost_offsets_total",
+		"Offsets that the log has lost after they reached the table, in a restore or an unclean election."),
+	icebergDiverged: icebergGauge("diverged",
+		"1 if a table of upserts has applied changes that its topic has lost, until it is rebuilt."),
 	icebergCommits: icebergCounter("commits_total",
 		"Snapshots that the broker has added to the table."),
 	icebergConflicts: icebergCounter("conflicts_total",

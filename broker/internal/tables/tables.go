@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/history"
 	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/objstore"
@@ -214,12 +215,16 @@ func (m *Manager) Publish(topicID kafka.UUID, p source.Progress) {
 }
 
 // tableEnd returns the first offset of a replica that is not in the table. After an unclean election or a restore, that
-// is below the table's own offset, because the replica has other records from the end of the table's leader epoch on.
+// is not the table's own offset, because the replica has other records from the end of the table's leader epoch on.
 func tableEnd(p *source.Progress, index int32, r *replica.Replica) kafka.Offset {
-	if epoch, ok := p.LeaderEpochs[index]; ok {
-		if found, end := r.Log().EndOffsetForEpoch(epoch); found != kafka.NoLeaderEpoch {
-			return min(end, p.Offsets[index])
-		}
+	epoch, ok := p.LeaderEpochs[index]
+	if !ok {
+		return p.Offsets[index]
 	}
-	return p.Offsets[index]
+	h, from := p.Histories[index], history.Position{Epoch: int32(epoch), Offset: int64(p.Offsets[index])}
+	at, _, _ := h.Locate(from, func(epoch int32) (history.Position, error) {
+		found, end := r.Log().EndOffsetForEpoch(kafka.LeaderEpoch(epoch))
+		return history.Position{Epoch: int32(found), Offset: int64(end)}, nil
+	})
+	return kafka.Offset(at.Offset)
 }

@@ -38,7 +38,8 @@ were stored as raw bytes. In a table of upserts, ROWS includes replaced and dele
 until maintenance removes them, and is marked with <= until then.
 
 STATE is ok, pending until the table is created, failing if a broker cannot write to the
-table, or 'holds retention' if expired records are kept because the table lacks them.`,
+table, diverged if a table of upserts has applied changes that its topic has lost, or
+'holds retention' if expired records are kept because the table lacks them.`,
 		Example: `  moldau tables list
   moldau tables list -o json | jq '.[] | select(.state != "ok")'`,
 		Args: cmdline.Args(0, 0),
@@ -182,6 +183,12 @@ func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
 	facts.Add("Error rows", t.ErrorRows)
 	if t.LastRowError != "" {
 		facts.Add("Last row error", cmdline.Printable(t.LastRowError))
+	}
+	if t.MissingOffsets > 0 {
+		facts.Add("Missing offsets", fmt.Sprint(t.MissingOffsets, " (deleted before they reached the table)"))
+	}
+	if t.LostOffsets > 0 {
+		facts.Add("Lost offsets", fmt.Sprint(t.LostOffsets, " (in the table, but lost from the topic)"))
 	}
 	facts.Add("Size", human.Bytes(t.SizeBytes))
 	facts.Add("Files", fmt.Sprintf("%d data, %d delete", t.DataFiles, t.DeleteFiles))

@@ -26,6 +26,8 @@ type TableState string
 const (
 	// TableFailing means that at least one broker cannot write to the table.
 	TableFailing TableState = "failing"
+	// TableDiverged means that a table of upserts has applied changes that its topic has lost.
+	TableDiverged TableState = "diverged"
 	// TableHoldsRetention means that expired records stay in the topic because they are not yet in the table.
 	TableHoldsRetention TableState = "holds retention"
 	// TablePending means that the brokers have not created the table yet.
@@ -152,6 +154,11 @@ func (d *TableDescription) add(broker int32, s *storetag.TableStatus) {
 	d.RetentionHeld = d.RetentionHeld || s.RetentionHeld
 	d.Partitions = append(d.Partitions, s.Partitions...)
 	d.Warnings = append(d.Warnings, s.Warnings...)
+	if s.KeepsLostChanges() {
+		d.State = TableDiverged
+		d.Warnings = append(d.Warnings, "The table has applied changes that the topic has lost in a restore or an "+
+			"unclean election, so its rows can differ from the topic. Rebuild the table.")
+	}
 	if s.Error != "" {
 		d.Errors = append(d.Errors, TableError{broker, s.Error})
 	}
@@ -169,6 +176,7 @@ func (d *TableDescription) normalize() {
 	switch {
 	case len(d.Errors) > 0:
 		d.State = TableFailing
+	case d.State == TableDiverged:
 	case d.RetentionHeld:
 		d.State = TableHoldsRetention
 	case d.MetadataLocation == "":

@@ -39,6 +39,16 @@ func TestMergeTables(t *testing.T) {
 	}
 }
 
+func TestTableOfUpsertsWithLostChangesIsDiverged(t *testing.T) {
+	for mode, want := range map[string]TableState{"append": TableOK, "upsert": TableDiverged} {
+		status := storetag.TableStatus{Mode: mode, Table: storetag.Table{MetadataLocation: "m", LostOffsets: 1}}
+		got := mergeTables([]int32{1}, []storetag.BrokerTables{{Tables: []storetag.TableStatus{status}}})[0]
+		if got.State != want || (len(got.Warnings) == 0) != (want == TableOK) {
+			t.Errorf("%s: got %+v", mode, got.Table)
+		}
+	}
+}
+
 func TestTableSnippets(t *testing.T) {
 	const spark = "spark-sql --packages " + sparkRuntime + ` \
   --conf spark.sql.catalog.lake=org.apache.iceberg.spark.SparkCatalog \

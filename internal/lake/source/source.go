@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/history"
 	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/objstore"
 )
@@ -62,6 +63,8 @@ type Progress struct {
 	Offsets map[int32]kafka.Offset
 	// LeaderEpochs maps a partition to the leader epoch of its last record in the table, if that is known.
 	LeaderEpochs map[int32]kafka.LeaderEpoch
+	// Histories maps a partition to the records that the table has, if they are known.
+	Histories map[int32]history.History
 	// CompleteAt is the last time at which the table is known to have had all stable records of the partitions that
 	// this broker leads. Until that happens, it is the time at which the writer began to work on the table.
 	CompleteAt time.Time
@@ -87,6 +90,8 @@ type Counters struct {
 	// MissingOffsets counts the offsets that were deleted from the log, for example by DeleteRecords, before they
 	// reached the table.
 	MissingOffsets int64
+	// LostOffsets counts the offsets that the log has lost after they reached the table.
+	LostOffsets int64
 	// CPUTime is the time that was charged to moldau.iceberg.cpu.percent.
 	CPUTime time.Duration
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/history"
 )
 
 // These keys are in the summary of each snapshot, so that they follow a rollback. They are also in the table's
@@ -15,11 +16,14 @@ const (
 	offsetsKey        = "moldau.offsets"
 	errorRowsKey      = "moldau.error-rows"
 	skippedOffsetsKey = "moldau.skipped-offsets"
+	missingOffsetsKey = "moldau.missing-offsets"
+	lostOffsetsKey    = "moldau.lost-offsets"
 )
 
 // These keys are only in the table's properties.
 const (
 	leaderEpochsKey = "moldau.leader-epochs"
+	historiesKey    = "moldau.histories"
 	lastErrorKey    = "moldau.last-error"
 	fenceKey        = "moldau.fence"
 )
@@ -30,11 +34,33 @@ type Checkpoint struct {
 	Offsets map[int32]kafka.Offset
 	// LeaderEpochs maps a partition to the leader epoch of the batch before that offset, if it is known.
 	LeaderEpochs map[int32]kafka.LeaderEpoch
+	// Histories maps a partition to the records that the table has, including those that the log has lost. Use the
+	// method History to read it.
+	Histories map[int32]history.History
 	// ErrorRows counts the records that could not be decoded, and LastError describes the newest of them.
 	ErrorRows int64
 	LastError string
 	// SkippedOffsets counts the offsets below Offsets that had no committed record, such as transaction markers.
 	SkippedOffsets int64
+	// MissingOffsets counts the offsets that were deleted from the log before they reached the table. LostOffsets
+	// counts those that the log has lost afterwards, in a restore or an unclean election.
+	MissingOffsets, LostOffsets int64
+}
+
+// storedHistory is an entry of Checkpoint.Histories in the table's properties. It is valid only while the partition is
+// at Offset. A rollback by another engine, or a commit of Moldau 0.2, changes the offset but not the entry.
+type storedHistory struct {
+	Offset  kafka.Offset    `json:"offset"`
+	History history.History `json:"history"`
+}
+
+// History returns the records that the table has of a partition. If they are not stored, it knows only the last one.
+func (c Checkpoint) History(partition int32) history.History {
+	h, ok := c.Histories[partition]
+	if offset := int64(c.Offsets[partition]); !ok && offset > 0 {
+		h.Add(int32(c.LeaderEpoch(partition)), offset-1, offset)
+	}
+	return h
 }
 
 // LeaderEpoch returns a partition's entry in LeaderEpochs, or kafka.NoLeaderEpoch.
@@ -50,18 +76,20 @@ func (c Checkpoint) Clone() Checkpoint {
 	offsets, epochs := map[int32]kafka.Offset{}, map[int32]kafka.LeaderEpoch{}
 	maps.Copy(offsets, c.Offsets)
 	maps.Copy(epochs, c.LeaderEpochs)
-	c.Offsets, c.LeaderEpochs = offsets, epochs
+	histories := map[int32]history.History{}
+	maps.Copy(histories, c.Histories)
+	c.Offsets, c.LeaderEpochs, c.Histories = offsets, epochs, histories
 	return c
 }
 
 // readCheckpoint returns the checkpoint of the current snapshot.
 func (m *Metadata) readCheckpoint() (c Checkpoint, _ error) {
-	history := m.history()
-	if len(history) == 0 {
+	snapshots := m.history()
+	if len(snapshots) == 0 {
 		return c, nil
 	}
 	from := m.Properties
-	for _, s := range history {
+	for _, s := range snapshots {
 		if s.Summary[offsetsKey] != "" {
 			from = s.Summary
 			break
@@ -76,7 +104,17 @@ func (m *Metadata) readCheckpoint() (c Checkpoint, _ error) {
 	// Without the epochs, a truncation of the log is detected only while the log is shorter than the table.
 	_ = json.Unmarshal([]byte(m.Properties[leaderEpochsKey]), &c.LeaderEpochs)
 	c.ErrorRows, c.SkippedOffsets = parseCount(from[errorRowsKey]), parseCount(from[skippedOffsetsKey])
+	c.MissingOffsets, c.LostOffsets = parseCount(from[missingOffsetsKey]), parseCount(from[lostOffsetsKey])
 	c.LastError = m.Properties[lastErrorKey]
+	var stored map[int32]storedHistory
+	if json.Unmarshal([]byte(m.Properties[historiesKey]), &stored) == nil && len(stored) > 0 {
+		c.Histories = map[int32]history.History{}
+		for partition, s := range stored {
+			if s.Offset == c.Offsets[partition] {
+				c.Histories[partition] = s.History
+			}
+		}
+	}
 	return c, nil
 }
 
@@ -90,7 +128,18 @@ func (c Checkpoint) encode() (summary, properties map[string]string) {
 		errorRowsKey:      strconv.FormatInt(c.ErrorRows, 10),
 		skippedOffsetsKey: strconv.FormatInt(c.SkippedOffsets, 10),
 	}
+	for key, count := range map[string]int64{missingOffsetsKey: c.MissingOffsets, lostOffsetsKey: c.LostOffsets} {
+		if count > 0 { // Each snapshot adds its summary to the metadata file.
+			summary[key] = strconv.FormatInt(count, 10)
+		}
+	}
+	stored := map[int32]storedHistory{}
+	for partition, h := range c.Histories {
+		stored[partition] = storedHistory{c.Offsets[partition], h}
+	}
+	histories, _ := json.Marshal(stored) // A History can always be encoded.
 	properties = maps.Clone(summary)
+	properties[historiesKey] = string(histories)
 	properties[leaderEpochsKey] = string(epochs)
 	if c.LastError != "" {
 		properties[lastErrorKey] = c.LastError

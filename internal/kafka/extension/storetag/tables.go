@@ -44,6 +44,10 @@ type TableStatus struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
+// KeepsLostChanges reports whether a table of upserts has applied changes that its topic has lost. Its rows can then
+// differ from the topic's latest values until it is rebuilt.
+func (s *TableStatus) KeepsLostChanges() bool { return s.Mode != "append" && s.LostOffsets > 0 }
+
 // TableLag shows how far a table is behind its topic.
 type TableLag struct {
 	// LagRecords is the sum of TablePartition.LagRecords.
@@ -86,6 +90,11 @@ type Table struct {
 	ErrorRows int64 `json:"errorRows"`
 	// LastRowError describes the newest of these records. It may quote record data, so it requires READ on the topic.
 	LastRowError string `json:"lastRowError,omitempty"`
+	// MissingOffsets counts the offsets that were deleted from the topic before they reached the table.
+	MissingOffsets int64 `json:"missingOffsets"`
+	// LostOffsets counts the offsets that the topic has lost after they reached the table, in a restore or an unclean
+	// election. The table keeps their effects.
+	LostOffsets int64 `json:"lostOffsets"`
 	// SizeBytes is the size of the data files and delete files of the current snapshot.
 	SizeBytes   int64 `json:"sizeBytes"`
 	DataFiles   int64 `json:"dataFiles"`
