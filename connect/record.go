@@ -75,6 +75,8 @@ type SinkRecord struct {
 	Record
 	// Origin is the place of the record in Kafka. Unlike Record.Topic, it is never changed by a transform.
 	Origin Position
+	// LeaderEpoch is the epoch of the leader that has appended the record, or -1 for the formats before Kafka 0.11.
+	LeaderEpoch int32
 }
 
 // Converter serializes keys, values or header values. It is used by one goroutine at a time. The context of a call

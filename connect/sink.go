@@ -4,8 +4,8 @@ import "context"
 
 // Sink is one task of a sink connector.
 //
-// A plain Sink receives every record at least once. To write it exactly once, make Write idempotent, for example by
-// deriving the ID of a document from SinkRecord.Origin, or implement PartitionedSink.
+// A plain Sink receives every record at least once. To write it exactly once, implement PartitionedSink, or make Write
+// idempotent. A sink that derives the ID of a document from SinkRecord.Origin must implement OffsetKeyedSink.
 //
 // In Apache Kafka: SinkTask.
 type Sink interface {
@@ -22,12 +22,15 @@ type Sink interface {
 // PartitionedSink is a Sink that keeps state for each Kafka partition, or stores its offsets in the other system.
 type PartitionedSink interface {
 	Sink
-	// Assign is called before the first record of each of the partitions. It returns the offset of the next record to
-	// write, for those partitions whose offset the other system stores. The worker skips the records before it.
+	// Assign is called when the task gets partitions, and before their first records. A sink that stores checkpoints in
+	// the other system returns one for each partition, even if it is still empty. The worker compares each checkpoint
+	// with the topic, and continues at the first record that the other system lacks. That record can have a lower
+	// offset than earlier ones, if the topic has lost records. Unless the sink is a BufferedSink, the worker also goes
+	// back if the other system has lost records that Write had accepted.
 	//
 	// The previous owner of a partition may have been paused and may still write. A sink that must be exactly-once has
 	// to detect this in the other system, for example by comparing the stored offset in the same transaction.
-	Assign(ctx context.Context, partitions []TopicPartition) (map[TopicPartition]int64, error)
+	Assign(ctx context.Context, partitions []TopicPartition) (map[TopicPartition]Checkpoint, error)
 	// Revoke is called when the task loses partitions. The sink must discard their buffered records. It is not called
 	// before Close.
 	Revoke(partitions []TopicPartition)
@@ -42,6 +45,39 @@ type BufferedSink interface {
 	Flush(ctx context.Context) (pending map[TopicPartition]int64, err error)
 }
 
+// OffsetKeyedSink is a Sink whose IDs, names or versions may be derived from offsets.
+//
+// After a restore, an unclean leader election or the recreation of a topic, new records reuse offsets. They would then
+// replace other records in the other system, or be refused as outdated. The worker therefore fails the task until an
+// operator has set its offsets.
+type OffsetKeyedSink interface {
+	Sink
+	// IsKeyedByOffset reports whether this applies with the sink's settings. It may be called before Open.
+	IsKeyedByOffset() bool
+}
+
+// SkipReason says why a record has not reached the other system. The worker counts the records for each reason.
+type SkipReason string
+
+// These are the reasons that a sink can pass to SinkTask.Skip.
+const (
+	// SkipTombstone is for a tombstone that the settings ignore.
+	SkipTombstone SkipReason = "tombstone"
+	// SkipEvent is for a change event that has no effect with the settings, such as a change of a schema.
+	SkipEvent SkipReason = "ignored_event"
+	// SkipRepeated is for a record that the other system already has, for example after a crash.
+	SkipRepeated SkipReason = "repeated"
+	// SkipOutdated is for a new record that the other system has refused, because it has a later version.
+	SkipOutdated SkipReason = "outdated"
+	// SkipRejected is for a record that the other system cannot accept.
+	SkipRejected SkipReason = "rejected"
+)
+
+// IsExpected reports whether a correct pipeline skips records for this reason, so that no operator has to act.
+func (r SkipReason) IsExpected() bool {
+	return r == SkipTombstone || r == SkipEvent || r == SkipRepeated
+}
+
 // SinkTask is the context of a Sink.
 type SinkTask struct {
 	Task
@@ -50,6 +86,9 @@ type SinkTask struct {
 	// topic, if there is one, and returns nil. The sink must then skip the record. Otherwise Reject returns an error,
 	// which Write must return.
 	Reject func(r *SinkRecord, reason error) error
+	// Skip reports a record that the sink leaves out because of its own settings. It may be called only during Write,
+	// for a record of that call. The worker counts the record once, also if Write is repeated.
+	Skip func(r *SinkRecord, reason SkipReason)
 	// TopicID returns the ID of a topic (KIP-516). It may be called only during Assign, for a topic of that call. A
 	// topic that was created again has another ID. A sink that stores offsets must store the ID with them, because they
 	// would otherwise skip the records of the new topic.

@@ -106,11 +106,14 @@ func (s *table) Open(context.Context, *connect.SinkTask) error { return nil }
 func (s *table) Revoke([]connect.TopicPartition)               {}
 func (s *table) Close() error                                  { return nil }
 
-func (s *table) Assign(_ context.Context, added []connect.TopicPartition) (map[connect.TopicPartition]int64, error) {
+func (s *table) Assign(
+	_ context.Context, added []connect.TopicPartition,
+) (map[connect.TopicPartition]connect.Checkpoint, error) {
 	if s.bug == "ignores its offset" {
 		return nil, nil
 	}
-	return map[connect.TopicPartition]int64{added[0]: int64(len(*s.rows))}, nil
+	stored := connect.Checkpoint{History: connect.HistoryBefore(int64(len(*s.rows)))}
+	return map[connect.TopicPartition]connect.Checkpoint{added[0]: stored}, nil
 }
 
 func (s *table) Write(_ context.Context, records []connect.SinkRecord) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka/history"
 )
 
 // SinkRun runs one task of a sink connector, and stands in for Kafka. The task owns every partition. The methods must
@@ -23,6 +25,8 @@ type SinkRun struct {
 	IsTolerant bool
 	// Rejected lists the records that the sink has rejected while IsTolerant was set.
 	Rejected []connect.SinkRecord
+	// Skipped holds the reason of each record that the sink has passed to SinkTask.Skip.
+	Skipped map[connect.Position]connect.SkipReason
 	// TopicID is the ID of every topic. A run with another ID simulates topics that were created again.
 	TopicID string
 
@@ -34,6 +38,8 @@ type SinkRun struct {
 	cancel  context.CancelFunc
 
 	log []connect.SinkRecord
+	// leaderEpoch is that of the next record to append.
+	leaderEpoch int32
 	// end, committed and next hold offsets for each partition: that of the next record to append, the one that survives
 	// a crash, and that of the next record to deliver. next has only the partitions that the task has been assigned.
 	end, committed, next map[connect.TopicPartition]int64
@@ -46,6 +52,7 @@ func NewSinkRun(t testing.TB, plugin connect.Plugin, config map[string]string, o
 	r := &SinkRun{
 		t: t, newSink: func() (connect.Sink, error) { return plugin.NewSink(parsed) },
 		end: map[connect.TopicPartition]int64{}, committed: map[connect.TopicPartition]int64{},
+		Skipped: map[connect.Position]connect.SkipReason{}, TopicID: "original",
 	}
 	r.task = newTask(t, &r.Monitor, opts).Task
 	t.Cleanup(r.Crash)
@@ -73,6 +80,7 @@ func (r *SinkRun) Open() error {
 	defer time.AfterFunc(timeout, r.cancel).Stop()
 	return sink.Open(r.ctx, &connect.SinkTask{
 		Task: r.task, Reject: r.reject, TopicID: func(string) string { return r.TopicID },
+		Skip: func(record *connect.SinkRecord, reason connect.SkipReason) { r.Skipped[record.Origin] = reason },
 	})
 }
 
@@ -110,9 +118,20 @@ func (r *SinkRun) Append(records ...connect.Record) {
 		partition := connect.TopicPartition{Topic: record.Topic, Partition: *record.Partition}
 		origin := connect.Position{TopicPartition: partition, Offset: r.end[partition]}
 		record.Offset = &origin.Offset
-		r.log = append(r.log, connect.SinkRecord{Record: record, Origin: origin})
+		r.log = append(r.log, connect.SinkRecord{Record: record, Origin: origin, LeaderEpoch: r.leaderEpoch})
 		r.end[partition]++
 	}
+}
+
+// Truncate removes the records from an offset on from all partitions, as a restore or an unclean leader election does.
+// Later records reuse their offsets. It also crashes the task, so call Restart afterwards.
+func (r *SinkRun) Truncate(offset int64) {
+	r.Crash()
+	r.log = slices.DeleteFunc(r.log, func(record connect.SinkRecord) bool { return record.Origin.Offset >= offset })
+	for partition, end := range r.end {
+		r.end[partition], r.committed[partition] = min(end, offset), min(r.committed[partition], offset)
+	}
+	r.leaderEpoch++
 }
 
 // Deliver passes at most limit appended records to one call of Write, and returns how many it passed. It repeats the
@@ -153,10 +172,43 @@ func (r *SinkRun) assign() error {
 		return nil
 	}
 	stored, err := sink.Assign(r.ctx, added)
-	for partition, offset := range stored {
-		r.next[partition] = max(r.next[partition], offset)
+	keyed, _ := sink.(connect.OffsetKeyedSink)
+	isKeyed := keyed != nil && keyed.IsKeyedByOffset()
+	for partition, checkpoint := range stored {
+		offset, lost := r.locate(partition, checkpoint)
+		switch isRecreated := checkpoint.TopicID != "" && checkpoint.TopicID != r.TopicID; {
+		case isKeyed && isRecreated:
+			return fmt.Errorf("the topic of %s was created again", partition)
+		case isKeyed && lost > 0:
+			return fmt.Errorf("%s has lost records that the sink has written", partition)
+		case !isRecreated:
+			r.next[partition] = max(r.next[partition], offset)
+		}
 	}
 	return err
+}
+
+// locate returns the offset at which a checkpoint continues, and the number of its offsets that Truncate has removed.
+func (r *SinkRun) locate(partition connect.TopicPartition, checkpoint connect.Checkpoint) (offset, lost int64) {
+	var h history.History
+	_ = h.UnmarshalText([]byte(checkpoint.History.String())) // The text is valid.
+	at, lost, _ := h.Locate(h.Last(), func(epoch int32) (history.Position, error) {
+		// Another run may have appended more records to its copy of the log.
+		if epoch >= r.leaderEpoch || epoch == history.NoEpoch {
+			return history.Position{Epoch: epoch, Offset: math.MaxInt64}, nil
+		}
+		end := history.Position{Epoch: epoch}
+		for _, record := range r.log {
+			if record.Origin.TopicPartition == partition && record.LeaderEpoch <= epoch {
+				end = history.Position{Epoch: record.LeaderEpoch, Offset: record.Origin.Offset + 1}
+			}
+		}
+		return end, nil
+	})
+	if checkpoint.Unfinished > 0 {
+		return min(at.Offset, checkpoint.History.End()-checkpoint.Unfinished), lost
+	}
+	return at.Offset, lost
 }
 
 // Commit flushes a BufferedSink once, and commits the offsets of the durable records. It reports whether all appended

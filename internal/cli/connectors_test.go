@@ -75,6 +75,18 @@ func TestCommandsOperateConnector(t *testing.T) {
 		{line: "offsets in --reset -y", want: `^PARTITION +OFFSET\n$`},
 		{line: "create -", in: sink, want: `(?s)Created the connector out.\nfailed: a task has failed: .*directory`},
 		{line: "explain out", want: `(?s)Problem: Task 0 has failed.*failed: the connector has a problem`},
+		{line: "stop out", want: "Stopped"},
+		{line: "alter out -c topics=lines -c file=" + filepath.Join(dir, "output"), want: "Changed"},
+		{
+			line: "offsets out --set -", want: `{"kafka_offset":9}`,
+			in: `{"offsets": [{"partition": {"kafka_topic": "lines", "kafka_partition": 0}, ` +
+				`"offset": {"kafka_offset": 9}}]}`,
+		},
+		{line: "offsets out --accept", want: "No offset of out is marked"},
+		{line: "resume out"}, // The task fails before or after the command ends, because its topic is shorter.
+		{line: "offsets out", want: `{"diverged":true,"kafka_offset":\d}`, isEventual: true},
+		{line: "stop out", want: "Stopped"},
+		{line: "offsets out --accept -y", want: `{"kafka_offset":[0-8]}`},
 		{line: "delete in", want: "failed"},
 		{line: "delete in -y", want: "Deleted the connector in"},
 		{line: "describe in", want: "failed: Connector in not found"},

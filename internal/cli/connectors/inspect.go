@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/connect/api"
+	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
@@ -194,8 +195,9 @@ func (g *commandGroup) explain(e *api.Explanation) error {
 	)
 	for _, t := range e.Tasks {
 		if r := t.Report; r != nil {
+			skipped := r.Skipped + r.Ignored + r.Skips[task.SkipDeleted]
 			table.Row(t.ID, g.paint(t.State), t.WorkerID, human.Number(r.Read), human.Number(r.Written),
-				human.Number(r.Filtered), human.Number(r.Skipped), human.Bytes(r.MemoryBytes))
+				human.Number(r.Filtered), human.Number(skipped), human.Bytes(r.MemoryBytes))
 		} else {
 			table.Row(t.ID, g.paint(t.State), t.WorkerID, "", "", "", "", "")
 		}

@@ -7,14 +7,17 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/connect/api"
+	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
@@ -170,14 +173,16 @@ func (g *commandGroup) newDelete() *cobra.Command {
 
 func (g *commandGroup) newOffsets() *cobra.Command {
 	var file string
-	var reset bool
+	var reset, accept bool
 	var confirm *cmdline.Confirmation
 	cmd := g.newAction("offsets", "Show or change the offsets of a connector",
 		"Show the offsets of a connector, or change those of a stopped connector.\n\n"+
 			"The file for --set has the format of the output with -o json. Partitions that\n"+
-			"it leaves out keep their offsets. The offset null deletes that of a partition.",
+			"it leaves out keep their offsets. The offset null deletes that of a partition.\n\n"+
+			"A sink that cannot continue safely after a restore or another loss of records\n"+
+			"fails, and marks the offsets that it proposes as diverged. --accept sets these.",
 		func(ctx context.Context, name string) error {
-			if err := g.editOffsets(ctx, name, file, reset, confirm); err != nil {
+			if err := g.editOffsets(ctx, name, file, reset, accept, confirm); err != nil {
 				return err
 			}
 			var offsets api.Offsets
@@ -199,15 +204,17 @@ func (g *commandGroup) newOffsets() *cobra.Command {
   moldau connectors resume orders`
 	cmd.Flags().StringVar(&file, "set", "", "set the offsets in this `file`; - reads standard input")
 	cmd.Flags().BoolVar(&reset, "reset", false, "delete all offsets, so that the connector starts over")
+	cmd.Flags().BoolVar(&accept, "accept", false, "let a sink continue at the offsets that are marked as diverged")
 	cmdline.Excludes(cmd, "set", "reset")
+	cmdline.Excludes(cmd, "accept", "set", "reset")
 	confirm = cmdline.NewConfirmation(g.env, cmd)
 	return cmd
 }
 
 func (g *commandGroup) editOffsets(
-	ctx context.Context, name, file string, reset bool, confirm *cmdline.Confirmation,
+	ctx context.Context, name, file string, reset, accept bool, confirm *cmdline.Confirmation,
 ) error {
-	if file == "" && !reset {
+	if file == "" && !reset && !accept {
 		return nil
 	}
 	var status api.Status
@@ -224,9 +231,33 @@ func (g *commandGroup) editOffsets(
 		}
 		return g.send(ctx, http.MethodDelete, pathOf(name)+"/offsets", nil, nil)
 	}
+	if accept {
+		return g.acceptOffsets(ctx, name, confirm)
+	}
 	text, err := g.readFile(file)
 	if err != nil {
 		return err
 	}
 	return g.worker.Send(ctx, http.MethodPatch, pathOf(name)+"/offsets", text, nil)
+}
+
+// acceptOffsets sets the offsets that a sink has marked as diverged to their current values, which removes the marks.
+func (g *commandGroup) acceptOffsets(ctx context.Context, name string, confirm *cmdline.Confirmation) error {
+	var offsets api.Offsets
+	if err := g.get(ctx, pathOf(name)+"/offsets", &offsets); err != nil {
+		return err
+	}
+	offsets.Offsets = slices.DeleteFunc(offsets.Offsets, func(o connect.Offset) bool {
+		return o.Offset[task.DivergedField] != true
+	})
+	if len(offsets.Offsets) == 0 {
+		g.env.Notef("No offset of %s is marked as diverged.", name)
+		return nil
+	}
+	err := confirm.Ask(ctx, "Let %s continue in %s? New records may replace or conflict with those in its target.",
+		name, human.Count(len(offsets.Offsets), "diverged partition"))
+	if err != nil {
+		return err
+	}
+	return g.send(ctx, http.MethodPatch, pathOf(name)+"/offsets", offsets, nil)
 }

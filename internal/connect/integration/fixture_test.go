@@ -98,6 +98,8 @@ type running struct {
 	result  func() error
 	reports chan task.Report
 	refusal error
+	// done has the result of the task from its end until the first call of result.
+	done chan error
 }
 
 func (f *fixture) start(connector any, config ...string) *running {
@@ -108,9 +110,9 @@ func (f *fixture) start(connector any, config ...string) *running {
 func (f *fixture) run(local *task.Local, spec task.Spec, refusal error) *running {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &running{t: f.t, cancel: cancel, reports: make(chan task.Report, 1000), refusal: refusal}
-	done := make(chan error, 1)
-	go func() { done <- local.Run(ctx, spec, r) }()
-	r.result = sync.OnceValue(func() error { return receive(f.t, done) })
+	r.done = make(chan error, 1)
+	go func() { r.done <- local.Run(ctx, spec, r) }()
+	r.result = sync.OnceValue(func() error { return receive(f.t, r.done) })
 	f.t.Cleanup(func() { cancel(); r.result() })
 	return r
 }

@@ -42,6 +42,8 @@ func (s *channelSink) Write(ctx context.Context, records []connect.SinkRecord) e
 			if err := s.task.Reject(&records[i], errors.New("the row violates a constraint")); err != nil {
 				return err
 			}
+		case value == "ignore":
+			s.task.Skip(&records[i], connect.SkipEvent)
 		case value == "flaky" && !s.isRetried:
 			s.isRetried = true
 			return connect.Retriable(errors.New("the connection was lost"))
@@ -77,8 +79,8 @@ type bufferedSink struct {
 
 var inputTopic = connect.TopicPartition{Topic: "in"}
 
-func (s bufferedSink) Assign(context.Context, []connect.TopicPartition) (map[connect.TopicPartition]int64, error) {
-	return map[connect.TopicPartition]int64{inputTopic: s.stored}, nil
+func (s bufferedSink) Assign(context.Context, []connect.TopicPartition) (checkpoints, error) {
+	return checkpoints{inputTopic: {History: connect.HistoryBefore(s.stored)}}, nil
 }
 
 func (s bufferedSink) Revoke([]connect.TopicPartition) {}
@@ -186,15 +188,13 @@ func TestSinkSkipsStoredRecordsAndCommitsNoBufferedOnes(t *testing.T) {
 	local, spec := f.prepare(sink, "topics", "in")
 	f.wantOffsets(local, spec, inputOffset(3))
 	sink.stored = 5
-	f.start(sink, "topics", "in").wantFailure("that partition ends at 4")
+	f.start(sink, "topics", "in").wantFailure("differs from offset 4 on")
 }
 
 // identifyingSink sends the ID of its first topic before the values.
 type identifyingSink struct{ *channelSink }
 
-func (s identifyingSink) Assign(
-	_ context.Context, partitions []connect.TopicPartition,
-) (map[connect.TopicPartition]int64, error) {
+func (s identifyingSink) Assign(_ context.Context, partitions []connect.TopicPartition) (checkpoints, error) {
 	s.values <- s.task.TopicID(partitions[0].Topic)
 	return nil, nil
 }
@@ -360,9 +360,11 @@ func TestSinkReadsTheRecordsThatReplaceLostOnes(t *testing.T) {
 	f.Start()
 	f.Produce("in", "b", "c")
 	f.WantRecords("in", "a", "b", "c")
-	f.start(sink, "topics", "in").wantFailure("has lost the records of in-0 from offset 1 on")
-	f.start(sink, "topics", "in")
+	job = f.start(sink, "topics", "in")
 	sink.want(t, "b", "c")
+	if r := job.stop(); r.Skips[task.SkipDiverged] != 1 || !strings.Contains(r.Alerts["topic_diverged"], "offset 1") {
+		t.Errorf("the report is %+v", r)
+	}
 }
 
 func TestEditingOffsetsDoesNotEvictAnotherConnector(t *testing.T) {

@@ -124,11 +124,14 @@ type Report struct {
 	Lag        int64 `json:"lag"`
 
 	// Read counts the records from the source connector or from Kafka. Each of them is eventually counted as Written,
-	// as Filtered by a transform, or as Skipped because of errors.tolerance.
+	// as Filtered by a transform, as Skipped because of errors.tolerance, or as Ignored by the settings of a sink.
 	Read     int64 `json:"read"`
 	Written  int64 `json:"written"`
 	Filtered int64 `json:"filtered"`
 	Skipped  int64 `json:"skipped"`
+	Ignored  int64 `json:"ignored"`
+	// Skips divides Skipped and Ignored by reason. It also has SkipDeleted and SkipDiverged, which Read lacks.
+	Skips map[connect.SkipReason]int64 `json:"skips,omitempty"`
 	// DeadLetters counts the records written to the dead-letter topic, and Retries the repeated operations.
 	DeadLetters int64 `json:"deadLetters"`
 	Retries     int64 `json:"retries"`
@@ -139,6 +142,20 @@ type Report struct {
 	// MemoryBytes is the memory of the task's process, or 0 if it has no process of its own.
 	MemoryBytes int64 `json:"memoryBytes"`
 }
+
+// Pending returns the number of records that the task has read and has not finished.
+func (r *Report) Pending() int64 { return max(r.Read-r.Written-r.Filtered-r.Skipped-r.Ignored, 0) }
+
+// These are the reasons in Report.Skips that the worker adds to those of package connect.
+const (
+	// SkipConversion and SkipTransform count the failures of converters and transforms under errors.tolerance=all.
+	SkipConversion connect.SkipReason = "conversion_failed"
+	SkipTransform  connect.SkipReason = "transform_failed"
+	// SkipDeleted counts the offsets that were deleted, usually by retention, before a sink had read them.
+	SkipDeleted connect.SkipReason = "deleted"
+	// SkipDiverged counts the offsets that a sink had handled before its topic lost them.
+	SkipDiverged connect.SkipReason = "diverged"
+)
 
 // Verdict is the result of Runner.Check.
 type Verdict struct {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
 )
 
@@ -63,9 +64,9 @@ func (m *monitor) SetGauge(name string, value float64) {
 	}
 }
 
-func setBounded[V any](m *map[string]V, name string, value V) {
+func setBounded[K ~string, V any](m *map[K]V, name K, value V) {
 	if *m == nil {
-		*m = map[string]V{}
+		*m = map[K]V{}
 	}
 	if _, exists := (*m)[name]; exists || len(*m) < maxNames {
 		(*m)[name] = value
@@ -88,6 +89,12 @@ func (m *monitor) addTopic(topic string) {
 			r.Topics = slices.Insert(r.Topics, i, topic)
 		}
 	})
+}
+
+func (m *monitor) addSkips(reason connect.SkipReason, count int64) {
+	if count > 0 {
+		m.update(func(r *Report) { setBounded(&r.Skips, reason, r.Skips[reason]+count) })
+	}
 }
 
 func (m *monitor) addWritten(count int) {
@@ -127,6 +134,7 @@ func (m *monitor) snapshot(spec *Spec) Report {
 	clean := func(text string) string { return human.Truncate(spec.Redact(text), maxTextSize) }
 	r.Activity, r.Problem, r.LastSkip = clean(r.Activity), clean(r.Problem), clean(r.LastSkip)
 	r.Alerts, r.Gauges, r.Topics = maps.Clone(r.Alerts), maps.Clone(r.Gauges), slices.Clone(r.Topics)
+	r.Skips = maps.Clone(r.Skips)
 	for name, message := range r.Alerts {
 		r.Alerts[name] = clean(message)
 	}

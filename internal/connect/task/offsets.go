@@ -115,6 +115,9 @@ func (s *offsetStore) edit(ctx context.Context, offsets []connect.Offset, approv
 	return s.primary.write(ctx, records)
 }
 
+// DivergedField is true in the offset of a sink's partition while the sink waits for an operator to set that offset.
+const DivergedField = "diverged"
+
 // groupOffsets is the offsets of a sink, which its consumer group stores.
 type groupOffsets struct {
 	*job
@@ -137,6 +140,9 @@ func (g *groupOffsets) load(ctx context.Context) ([]connect.Offset, error) {
 	for _, c := range committed.Sorted() {
 		offset := sinkOffset(c.Topic, c.Partition)
 		offset.Offset = map[string]any{"kafka_offset": c.At}
+		if parseCommit(c.At, c.LeaderEpoch, c.Metadata).Stopped != "" {
+			offset.Offset[DivergedField] = true
+		}
 		offsets = append(offsets, offset)
 	}
 	return offsets, nil
@@ -194,6 +200,9 @@ func (g *groupOffsets) edit(ctx context.Context, offsets []connect.Offset, appro
 		return err
 	}
 	if err := approve(); err != nil {
+		return err
+	}
+	if err := g.forgetOrigins(ctx, offsets); err != nil {
 		return err
 	}
 	admin := kadm.NewClient(g.client)

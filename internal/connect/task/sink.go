@@ -3,17 +3,18 @@ package task
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/kafka/history"
 )
 
 // commitInterval is the time between two commits of a sink's offsets, and between two calls of BufferedSink.Flush.
@@ -35,29 +36,38 @@ type sink struct {
 	turn       chan struct{}
 	partitions map[connect.TopicPartition]*sinkPartition
 	// topicIDs holds the IDs of the topics in the current call of Assign.
-	topicIDs map[string]kadm.TopicID
+	topicIDs map[string]string
+	// fetched holds the commits of the partitions that the consumer is adding. Only its group's goroutine uses it.
+	fetched map[connect.TopicPartition]commit
 	// failure is the error that ends the task.
 	failure error
 	// polled holds the originals of the records in the current call of Write.
 	polled []*kgo.Record
 
-	// rejecting serializes the calls of reject, which a connector may make from several goroutines during Write.
+	// rejecting serializes the calls of reject and ignore, which a connector may make from several goroutines.
 	rejecting sync.Mutex
-	// batch indexes polled, from the first rejection on. A value is nil once the connector has rejected its record.
+	// batch indexes polled, from the first rejection on. A value is nil once the connector has left out its record.
 	batch    map[connect.Position]*kgo.Record
 	rejected int
 }
 
-// sinkPartition is a partition from which the task has received a record.
+// sinkPartition is a partition that the task owns.
 type sinkPartition struct {
-	// next is the offset after the last record that the task has handled. The task skips the records before it.
-	next int64
-	// committed is the latest offset that the task has committed, and end the latest known end of the partition.
-	committed, end int64
-	// epoch is the leader epoch of the last handled record, or -1. It is committed, so that the next consumer notices
-	// if the partition has lost its last records (KIP-320).
-	epoch int32
+	// isAssigned is true once the task has chosen its start. That waits for the first record if the leader is offline.
+	isAssigned bool
+	log        logID
+	// handled has the records that the task has handled, along a single branch of the log. The task skips the records
+	// before its end. It is the zero value until the task knows at which offset it starts.
+	handled history.History
+	// isConfirmed is true if each call of Write stores a checkpoint. stored is then the offset at which it must end.
+	isConfirmed bool
+	stored      int64
+	// committed is the group's latest commit, and end the latest known end of the partition.
+	committed commit
+	end       int64
 }
+
+func (p *sinkPartition) next() int64 { return p.handled.Last().Offset }
 
 func runSink(ctx context.Context, l lifecycle) (err error) {
 	s := &sink{lifecycle: l, turn: make(chan struct{}, 1), partitions: map[connect.TopicPartition]*sinkPartition{}}
@@ -78,7 +88,8 @@ func runSink(ctx context.Context, l lifecycle) (err error) {
 	task := &connect.SinkTask{
 		Task:    s.connectorTask(),
 		Reject:  func(r *connect.SinkRecord, reason error) error { return s.reject(ctx, r, reason) },
-		TopicID: func(topic string) string { return s.topicIDs[topic].String() },
+		TopicID: func(topic string) string { return s.topicIDs[topic] },
+		Skip:    s.ignore,
 	}
 	if err := s.call("open", func() error { return s.Sink.Open(ctx, task) }); err != nil {
 		return err
@@ -143,7 +154,10 @@ func (s *sink) groupOptions(ctx context.Context) []kgo.Opt {
 		kgo.BlockRebalanceOnPoll(), kgo.SessionTimeout(session), kgo.HeartbeatInterval(min(session/3, time.Second)),
 		kgo.RebalanceTimeout(s.config.Millis("max.poll.interval.ms")),
 		kgo.KeepControlRecords(), // The committed offset must pass the markers of transactions, or a lag would remain.
-		kgo.AdjustFetchOffsetsFn(s.commitStartOffsets),
+		kgo.OnOffsetsFetched(s.noteCommits),
+		kgo.AdjustFetchOffsetsFn(func(session context.Context, starts startOffsets) (startOffsets, error) {
+			return s.chooseStarts(ctx, session, starts)
+		}),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, added map[string][]int32) {
 			s.countPartitions(added, 1)
 			s.monitor.setProblem(nil)
@@ -174,17 +188,23 @@ func (s *sink) revoke(ctx context.Context, revoked map[string][]int32, mayCommit
 			}
 		}
 	}
-	if used == nil {
-		return
-	}
-	if mayCommit {
+	if used != nil && mayCommit {
 		s.commit(ctx)
 	}
-	for _, p := range used {
-		delete(s.partitions, p)
+	s.release(used)
+}
+
+// release forgets partitions, and revokes those that the connector has been assigned. The caller must hold the lock.
+func (s *sink) release(partitions []connect.TopicPartition) {
+	var assigned []connect.TopicPartition
+	for _, partition := range partitions {
+		if p := s.partitions[partition]; p != nil && p.isAssigned {
+			assigned = append(assigned, partition)
+		}
+		delete(s.partitions, partition)
 	}
-	if sink, ok := s.Sink.(connect.PartitionedSink); ok {
-		sink.Revoke(used)
+	if sink, ok := s.Sink.(connect.PartitionedSink); ok && assigned != nil {
+		sink.Revoke(assigned)
 	}
 }
 
@@ -222,7 +242,7 @@ func (s *sink) locked(do func()) bool {
 // handle writes the records of one poll.
 func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
 	member, _ := s.consumer.GroupMetadata()
-	if err := s.checkFetches(ctx, fetches); err != nil {
+	if err := s.checkFetches(fetches); err != nil {
 		return err
 	}
 	if err := s.admit(ctx, fetches); err != nil {
@@ -238,19 +258,32 @@ func (s *sink) handle(ctx context.Context, fetches kgo.Fetches) error {
 		if err := s.write(ctx, member, records); err != nil {
 			return err
 		}
+		for i := range records {
+			if p := s.partitions[records[i].Origin.TopicPartition]; p.isConfirmed {
+				p.stored = records[i].Origin.Offset + 1
+			}
+		}
 		s.monitor.addWritten(len(records) - s.rejected)
 	}
 	fetches.EachPartition(func(fetched kgo.FetchTopicPartition) {
-		if count := len(fetched.Records); count > 0 {
-			p := s.partitions[connect.TopicPartition{Topic: fetched.Topic, Partition: fetched.Partition}]
-			last := fetched.Records[count-1]
-			p.end = fetched.HighWatermark
-			if last.Offset >= p.next {
-				p.next, p.epoch = last.Offset+1, last.LeaderEpoch
-			}
+		if len(fetched.Records) > 0 {
+			s.advance(s.partitions[positionOf(fetched.Records[0]).TopicPartition], fetched.FetchPartition)
 		}
 	})
 	return nil
+}
+
+// advance moves a partition past the records of a poll.
+func (s *sink) advance(p *sinkPartition, fetched kgo.FetchPartition) {
+	if !p.handled.IsZero() && p.next() < fetched.LogStartOffset {
+		s.monitor.addSkips(SkipDeleted, fetched.Records[0].Offset-p.next())
+	}
+	p.end = fetched.HighWatermark
+	for _, r := range fetched.Records {
+		if r.Offset >= p.next() {
+			p.handled.Add(r.LeaderEpoch, r.Offset, r.Offset+1)
+		}
+	}
 }
 
 // write passes records to the connector until it accepts them. member is the ID with which the task has polled them.
@@ -271,13 +304,13 @@ func (s *sink) write(ctx context.Context, member string, records []connect.SinkR
 }
 
 // checkFetches returns the first error of a poll from which the client does not recover.
-func (s *sink) checkFetches(ctx context.Context, fetches kgo.Fetches) error {
+func (s *sink) checkFetches(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
 		_, isGroupError := errors.AsType[*kgo.ErrGroupSession](e.Err)
 		loss, isLoss := errors.AsType[*kgo.ErrDataLoss](e.Err)
 		switch {
 		case isLoss:
-			return s.rewind(ctx, loss)
+			return errLost(connect.TopicPartition{Topic: loss.Topic, Partition: loss.Partition}, loss.ResetTo)
 		case errors.Is(e.Err, context.Canceled), errors.Is(e.Err, context.DeadlineExceeded):
 		case isGroupError && (errors.Is(e.Err, kerr.UnknownMemberID) || errors.Is(e.Err, kerr.IllegalGeneration)):
 			s.logger.Warn("Joining the consumer group again", "group", s.group(), "error", e.Err)
@@ -295,71 +328,43 @@ func (s *sink) checkFetches(ctx context.Context, fetches kgo.Fetches) error {
 	return nil
 }
 
-// rewind handles a partition that has lost records, for example in an unclean election. It moves the committed offset
-// back, so that the next task reads the records that have replaced them. The result is the error that ends this task,
-// whose connector may still hold the lost records.
-func (s *sink) rewind(ctx context.Context, loss *kgo.ErrDataLoss) error {
-	partition, offset := connect.TopicPartition{Topic: loss.Topic, Partition: loss.Partition}, loss.ResetTo
-	if p := s.partitions[partition]; p != nil {
-		offset = min(offset, p.committed)
-		delete(s.partitions, partition)
-	}
-	offsets := map[string]map[int32]kgo.EpochOffset{loss.Topic: {loss.Partition: {Epoch: -1, Offset: offset}}}
-	err := fmt.Errorf("the cluster has lost the records of %s from offset %d on, which the target may have received. "+
-		"Compare the target with the topic", partition, loss.ResetTo)
-	return errors.Join(err, s.commitOffsets(ctx, offsets))
+// errLost ends a task whose partition has lost records, because its connector may still hold them. The next task finds
+// out where to continue.
+func errLost(partition connect.TopicPartition, offset int64) error {
+	return fmt.Errorf("the cluster has lost the records of %s from offset %d on, which the target may have received. "+
+		"Compare the target with the topic", partition, offset)
 }
 
-// admit authorizes the group and the topics of a poll, and assigns the new partitions in it to the connector.
-func (s *sink) admit(ctx context.Context, fetches kgo.Fetches) (err error) {
-	var added []connect.TopicPartition
+// admit authorizes the group and the topics of a poll, and checks that its records follow those that were handled.
+func (s *sink) admit(ctx context.Context, fetches kgo.Fetches) error {
 	authorized := map[string]bool{}
-	fetches.EachPartition(func(fetched kgo.FetchTopicPartition) {
-		if len(fetched.Records) == 0 || err != nil {
-			return
+	for _, fetch := range fetches {
+		for _, topic := range fetch.Topics {
+			for _, fetched := range topic.Partitions {
+				if len(fetched.Records) == 0 {
+					continue
+				}
+				if !authorized[topic.Topic] {
+					if err := s.authorizeRead(ctx, topic.Topic); err != nil {
+						return err
+					}
+					authorized[topic.Topic] = true
+					s.monitor.addTopic(topic.Topic)
+				}
+				if err := s.checkContinuity(ctx, topic.TopicID, fetched.Records[0]); err != nil {
+					return err
+				}
+			}
 		}
-		if !authorized[fetched.Topic] {
-			authorized[fetched.Topic], err = true, s.authorizeTopic(ctx, kmsg.ACLOperationRead, fetched.Topic)
-		}
-		if p := (connect.TopicPartition{Topic: fetched.Topic, Partition: fetched.Partition}); s.partitions[p] == nil {
-			first := fetched.Records[0].Offset
-			s.partitions[p] = &sinkPartition{next: first, committed: first, end: fetched.HighWatermark, epoch: -1}
-			added = append(added, p)
-			s.monitor.addTopic(p.Topic)
-		}
-	})
-	if err == nil && len(authorized) > 0 {
-		err = s.authorizeGroup(ctx)
-	}
-	sink, ok := s.Sink.(connect.PartitionedSink)
-	if err != nil || !ok || added == nil {
-		return err
-	}
-	s.topicIDs = map[string]kadm.TopicID{}
-	fetches.EachTopic(func(fetched kgo.FetchTopic) { s.topicIDs[fetched.Topic] = fetched.TopicID })
-	var stored map[connect.TopicPartition]int64
-	err = s.retry(s.stopping, func() error {
-		return s.call("take over partitions", func() (err error) { stored, err = sink.Assign(ctx, added); return err })
-	})
-	if err != nil {
-		return err
-	}
-	for _, partition := range added {
-		p := s.partitions[partition]
-		if offset := stored[partition]; offset > p.end && !s.hasOffset(ctx, partition, offset) {
-			return fmt.Errorf("the target has stored the offset %d for %s, but that partition ends at %d. If the "+
-				"topic was created again, stop the connector and reset its offsets", offset, partition, p.end)
-		}
-		p.next = max(p.next, stored[partition])
 	}
 	return nil
 }
 
-// hasOffset reports whether a partition now ends at or after an offset.
-func (s *sink) hasOffset(ctx context.Context, partition connect.TopicPartition, offset int64) bool {
-	ends, _ := kadm.NewClient(s.consumer).ListEndOffsets(ctx, partition.Topic)
-	end, ok := ends.Lookup(partition.Topic, partition.Partition)
-	return ok && end.Offset >= offset
+func (s *sink) authorizeRead(ctx context.Context, topic string) error {
+	if err := s.authorizeTopic(ctx, kmsg.ACLOperationRead, topic); err != nil {
+		return err
+	}
+	return s.authorizeGroup(ctx)
 }
 
 // convert returns the polled records that are new and pass the converters and transforms.
@@ -367,7 +372,7 @@ func (s *sink) convert(ctx context.Context) ([]connect.SinkRecord, error) {
 	records, read := make([]connect.SinkRecord, 0, len(s.polled)), 0
 	defer s.monitor.update(func(r *Report) { r.Read += int64(read) }) // The closure sees the final count.
 	for _, r := range s.polled {
-		if r.Attrs.IsControl() || r.Offset < s.partitions[positionOf(r).TopicPartition].next {
+		if r.Attrs.IsControl() || r.Offset < s.partitions[positionOf(r).TopicPartition].next() {
 			continue
 		}
 		read++
@@ -403,13 +408,7 @@ func (s *sink) skip(r *kgo.Record, failure *recordError) error {
 func (s *sink) reject(ctx context.Context, r *connect.SinkRecord, reason error) error {
 	s.rejecting.Lock()
 	defer s.rejecting.Unlock()
-	if s.batch == nil {
-		s.batch = make(map[connect.Position]*kgo.Record, len(s.polled))
-		for _, polled := range s.polled {
-			s.batch[positionOf(polled)] = polled
-		}
-	}
-	original, ok := s.batch[r.Origin]
+	original, ok := s.original(r)
 	if !ok {
 		return fmt.Errorf("the connector has rejected a record outside the current call of Write: %w", reason)
 	}
@@ -427,6 +426,30 @@ func (s *sink) reject(ctx context.Context, r *connect.SinkRecord, reason error) 
 	return nil
 }
 
+// ignore implements SinkTask.Skip.
+func (s *sink) ignore(r *connect.SinkRecord, reason connect.SkipReason) {
+	s.rejecting.Lock()
+	defer s.rejecting.Unlock()
+	if original, _ := s.original(r); original != nil {
+		s.batch[r.Origin] = nil
+		s.rejected++
+		s.monitor.update(func(r *Report) { r.Ignored++ })
+		s.monitor.addSkips(reason, 1)
+	}
+}
+
+// original returns the entry of batch for a record. The caller must hold the lock rejecting.
+func (s *sink) original(r *connect.SinkRecord) (_ *kgo.Record, ok bool) {
+	if s.batch == nil {
+		s.batch = make(map[connect.Position]*kgo.Record, len(s.polled))
+		for _, polled := range s.polled {
+			s.batch[positionOf(polled)] = polled
+		}
+	}
+	original, ok := s.batch[r.Origin]
+	return original, ok
+}
+
 // commit flushes the connector, and commits the offsets of the durable records. The caller must hold the lock. A commit
 // that Kafka rejects does not fail the task, because the next one repeats it.
 func (s *sink) commit(ctx context.Context) {
@@ -441,32 +464,32 @@ func (s *sink) commit(ctx context.Context) {
 			return // It is unknown which records are durable.
 		}
 	}
-	offsets, lag := map[string]map[int32]kgo.EpochOffset{}, int64(0)
+	commits, lag := map[connect.TopicPartition]commit{}, int64(0)
 	for partition, p := range s.partitions {
-		lag += max(p.end-p.next, 0)
-		offset, isPending := pending[partition]
-		if !isPending || offset > p.next {
-			offset = p.next
+		if p.handled.IsZero() {
+			continue
 		}
-		if offset > p.committed {
-			if offsets[partition.Topic] == nil {
-				offsets[partition.Topic] = map[int32]kgo.EpochOffset{}
-			}
-			offsets[partition.Topic][partition.Partition] = kgo.EpochOffset{Epoch: p.epoch, Offset: offset}
+		lag += max(p.end-p.next(), 0)
+		offset, isPending := pending[partition]
+		if !isPending || offset > p.next() {
+			offset = p.next()
+		}
+		if c := (commit{logID: p.log, History: p.handled.Until(offset), Stored: p.stored}); c != p.committed {
+			commits[partition] = c
 		}
 	}
 	s.monitor.update(func(r *Report) { r.Lag = lag })
-	if len(offsets) == 0 {
+	if len(commits) == 0 {
 		return
 	}
-	err := s.commitOffsets(ctx, offsets)
+	err := s.commitOffsets(ctx, commits)
 	if errors.Is(err, kerr.RebalanceInProgress) {
 		return
 	}
 	s.monitor.setProblem(err)
 	if err == nil {
-		for partition, p := range s.partitions {
-			p.committed = max(p.committed, offsets[partition.Topic][partition.Partition].Offset)
+		for partition, c := range commits {
+			s.partitions[partition].committed = c
 		}
 	}
 }
@@ -474,9 +497,26 @@ func (s *sink) commit(ctx context.Context) {
 // commitTimeout is the default of Kafka's offset.flush.timeout.ms.
 const commitTimeout = 5 * time.Second
 
-func (s *sink) commitOffsets(ctx context.Context, offsets map[string]map[int32]kgo.EpochOffset) (err error) {
+func (s *sink) commitOffsets(ctx context.Context, commits map[connect.TopicPartition]commit) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
+	offsets := map[string]map[int32]kgo.EpochOffset{}
+	for partition, c := range commits {
+		if offsets[partition.Topic] == nil {
+			offsets[partition.Topic] = map[int32]kgo.EpochOffset{}
+		}
+		offsets[partition.Topic][partition.Partition] = kgo.EpochOffset(c.History.Last())
+	}
+	ctx = kgo.PreCommitFnContext(ctx, func(req *kmsg.OffsetCommitRequest) error {
+		for _, topic := range req.Topics {
+			for i, p := range topic.Partitions {
+				// A commit can always be encoded.
+				text, _ := json.Marshal(commits[connect.TopicPartition{Topic: topic.Topic, Partition: p.Partition}])
+				topic.Partitions[i].Metadata = new(string(text))
+			}
+		}
+		return nil
+	})
 	s.consumer.CommitOffsetsSync(ctx, offsets,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, requestErr error) {
 			if err = requestErr; err != nil {

@@ -49,14 +49,12 @@ type offsetTopic struct {
 // newOffsetStore returns a store that writes through p whenever the offsets must be in the cluster or in the
 // transaction of the records. The caller must close it.
 func (j *job) newOffsetStore(p *producer) (*offsetStore, error) {
-	worker, err := j.host.NewClient(nil, kgo.ClientID(j.clientID("offsets")), kgo.ProducerLinger(0),
-		client.WatchBrokers(),
-		kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	s, err := j.newWorkerOffsetStore()
 	if err != nil {
 		return nil, err
 	}
-	shared := offsetTopic{j.spec.Worker.OffsetsTopic, worker}
-	s := &offsetStore{job: j, producer: p, primary: shared, worker: worker, keys: map[string][]string{}}
+	s.producer = p
+	shared := s.primary
 	own := cmp.Or(j.Config.String("offsets.storage.topic"), shared.name)
 	isElsewhere := j.overrides("producer")["bootstrap.servers"] != ""
 	if own != shared.name || isElsewhere && j.spec.Worker.IsExactlyOnce {
@@ -65,6 +63,18 @@ func (j *job) newOffsetStore(p *producer) (*offsetStore, error) {
 		s.primary.client = p.client
 	}
 	return s, nil
+}
+
+// newWorkerOffsetStore returns a store that uses only the worker's offsets topic. The caller must close it.
+func (j *job) newWorkerOffsetStore() (*offsetStore, error) {
+	worker, err := j.host.NewClient(nil, kgo.ClientID(j.clientID("offsets")), kgo.ProducerLinger(0),
+		client.WatchBrokers(),
+		kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err != nil {
+		return nil, err
+	}
+	shared := offsetTopic{j.spec.Worker.OffsetsTopic, worker}
+	return &offsetStore{job: j, primary: shared, worker: worker, keys: map[string][]string{}}, nil
 }
 
 func (s *offsetStore) close() {

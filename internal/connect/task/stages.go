@@ -45,6 +45,16 @@ func (e *recordError) Error() string {
 
 func (e *recordError) Unwrap() error { return e.err }
 
+func (e *recordError) reason() connect.SkipReason {
+	switch e.stage {
+	case stageTransform:
+		return SkipTransform
+	case stagePut, stageProduce:
+		return connect.SkipRejected
+	}
+	return SkipConversion
+}
+
 // attempt calls a converter or a transform, and retries temporary errors for errors.retry.timeout. This is the hot
 // path, so it reads that setting only after an error.
 func (j *job) attempt(ctx context.Context, do func() error) error {
@@ -117,6 +127,7 @@ func (j *job) decode(ctx context.Context, r *kgo.Record, out *connect.SinkRecord
 	}
 	*out = connect.SinkRecord{
 		Record: connect.Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset}, Origin: positionOf(r),
+		LeaderEpoch: r.LeaderEpoch,
 	}
 	if !r.Timestamp.Before(time.Unix(0, 0)) { // Kafka uses -1 for a record without a timestamp.
 		out.Timestamp = r.Timestamp
@@ -158,5 +169,6 @@ func (j *job) tolerate(subject string, failure *recordError, contents func() (ke
 		return fmt.Errorf("%w. To skip such records, set errors.tolerance=all", err)
 	}
 	j.monitor.update(func(r *Report) { r.Skipped, r.LastSkip = r.Skipped+1, err.Error() })
+	j.monitor.addSkips(failure.reason(), 1)
 	return nil
 }

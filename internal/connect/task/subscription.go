@@ -184,19 +184,18 @@ func (s *sink) commitStartOffsets(
 	if err != nil {
 		return nil, cmp.Or(ctx.Err(), err)
 	}
-	offsets := map[string]map[int32]kgo.EpochOffset{}
+	commits := map[connect.TopicPartition]commit{}
 	for topic, partitions := range atEnd {
-		offsets[topic] = map[int32]kgo.EpochOffset{}
 		for partition := range partitions {
 			end, ok := ends.Lookup(topic, partition)
 			if !ok || end.Err != nil {
 				return nil, cmp.Or(end.Err, error(kerr.LeaderNotAvailable))
 			}
 			starts[topic][partition] = kgo.NewOffset().At(end.Offset)
-			offsets[topic][partition] = kgo.EpochOffset{Epoch: -1, Offset: end.Offset}
+			commits[connect.TopicPartition{Topic: topic, Partition: partition}] = parseCommit(end.Offset, -1, "")
 		}
 	}
-	return starts, s.commitOffsets(ctx, offsets)
+	return starts, s.commitOffsets(ctx, commits)
 }
 
 // checkMembership returns an error unless the coordinator confirms that a member is still in the sink's group.

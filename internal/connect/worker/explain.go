@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -128,8 +129,29 @@ func (d *diagnosis) warnings(r *task.Report) {
 		d.problem(hint, "has skipped %s because of errors. The latest error is: %s",
 			human.Count(r.Skipped, "record"), r.LastSkip)
 	}
+	d.skips(r)
 	if d.Restarts > 0 {
 		d.note("", "runs again after %s. The latest failure was: %s", human.Count(d.Restarts, "restart"), d.LastFailure)
+	}
+}
+
+// skips adds a finding for each reason for which the task has skipped records.
+func (d *diagnosis) skips(r *task.Report) {
+	for _, reason := range slices.Sorted(maps.Keys(r.Skips)) {
+		add, hint := d.problem, ""
+		switch reason {
+		case task.SkipDeleted:
+			hint = "The records were deleted before the task had read them. Raise the retention of the topic."
+		case task.SkipDiverged:
+			hint = "The target has these records, but the topic has lost them. Compare the target with the topic."
+		case connect.SkipOutdated:
+			hint = "The target has later versions. Check that all records with the same key are in one partition."
+		case connect.SkipRejected:
+			hint = "The target cannot accept these records. Check the connector's settings for errors."
+		default:
+			add = d.note // The reason is expected, or the finding about errors.tolerance covers it.
+		}
+		add(hint, "has skipped %s for the reason %s", human.Count(r.Skips[reason], "record"), reason)
 	}
 }
 
@@ -144,7 +166,7 @@ func activitySuffix(r *task.Report) string {
 // flow adds the one finding that says whether the task writes records, and why not.
 func (d *diagnosis) flow(r *task.Report) {
 	activity := activitySuffix(r)
-	switch pending := r.Read - r.Written - r.Filtered - r.Skipped; {
+	switch pending := r.Pending(); {
 	case r.Problem != "":
 		d.problem(
 			"The task continues by itself when the cause is gone.",
@@ -166,7 +188,7 @@ func (d *diagnosis) flow(r *task.Report) {
 			"has read %s, and the transforms have dropped all of them", human.Count(r.Read, "record"))
 	case pending > 0 || r.Lag > 0:
 		d.note("The target may be slow, or the connector may collect records for a larger write.",
-			"has %s that it has not written yet%s", human.Count(max(pending, 0)+r.Lag, "record"), activity)
+			"has %s that it has not written yet%s", human.Count(pending+r.Lag, "record"), activity)
 	case len(r.Alerts) > 0:
 		// The cause of an alert may keep the task from reading, so it may not have caught up.
 		d.note("", "is not writing%s", activity)

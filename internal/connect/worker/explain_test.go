@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
 )
@@ -26,6 +27,10 @@ func TestDiagnoseSaysWhyNothingFlows(t *testing.T) {
 		{"sink", task.Report{}, true, "has no partitions"},
 		{"sink", task.Report{Partitions: 1, Read: 2, Lag: 5}, false, "has 7 records that it has not written"},
 		{"sink", task.Report{Partitions: 1, Read: 1, Skipped: 1, LastSkip: "not JSON"}, true, "skipped 1 record"},
+		{
+			"sink", task.Report{Partitions: 1, Skips: map[connect.SkipReason]int64{task.SkipDeleted: 2}},
+			true, "skipped 2 records for the reason deleted",
+		},
 	} {
 		running := api.InstanceStatus{State: api.Running}
 		e := &api.Explanation{Name: "c", Type: tc.kind, Connector: running, Tasks: []api.TaskDetail{{

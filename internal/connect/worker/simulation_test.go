@@ -338,7 +338,7 @@ func (a *archive) Open(context.Context, *connect.SinkTask) error {
 
 func (a *archive) Assign(
 	ctx context.Context, partitions []connect.TopicPartition,
-) (map[connect.TopicPartition]int64, error) {
+) (map[connect.TopicPartition]connect.Checkpoint, error) {
 	if err := misbehave(ctx); err != nil {
 		return nil, err
 	}

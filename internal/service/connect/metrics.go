@@ -34,7 +34,7 @@ func reportMetrics() []reportMetric {
 	)
 	read := func(r *task.Report) int64 { return r.Read }
 	written := func(r *task.Report) int64 { return r.Written }
-	active := func(r *task.Report) int64 { return max(0, r.Read-r.Written-r.Filtered-r.Skipped) }
+	active := (*task.Report).Pending
 	return []reportMetric{
 		{source + "source_record_poll_total", "Records that the source has produced.", catalog.Source, read},
 		{source + "source_record_write_total", "Records written to Kafka.", catalog.Source, written},
@@ -126,6 +126,13 @@ func (e *exposition) writeReports(tasks []worker.LocalTask) {
 			if m.kind == "" || m.kind == t.Kind {
 				e.taskSample(t, float64(m.value(t.Report)))
 			}
+		}
+	}
+	e.begin("moldau_connect_task_skipped_records_total", "Records that the task has skipped, by reason.")
+	for _, t := range tasks {
+		for _, reason := range slices.Sorted(maps.Keys(t.Report.Skips)) {
+			e.taskSample(t, float64(t.Report.Skips[reason]),
+				"reason", string(reason), "expected", strconv.FormatBool(reason.IsExpected()))
 		}
 	}
 	e.begin("moldau_connect_task_alert", "1 for each alert that the connector has raised.")

@@ -62,6 +62,8 @@ type options struct {
 
 	// ignoresKey and ignoresSchema report whether a topic has these settings.
 	ignoresKey, ignoresSchema func(topic string) bool
+	// ignoresAllKeys and ignoresAnyKey report whether ignoresKey is true for every topic, and for at least one.
+	ignoresAllKeys, ignoresAnyKey bool
 	// idWithoutKey is the source of the ID if the key is ignored. generatesIDs overrides it and the key for inserts.
 	idWithoutKey string
 	generatesIDs bool
@@ -157,6 +159,8 @@ func commonOptions(config *connect.Config) options {
 	o := options{
 		indexOf:    func(topic string) (string, error) { return indexName(topic), nil },
 		ignoresKey: forTopics("key.ignore"), ignoresSchema: forTopics("schema.ignore"), idWithoutKey: idFromPosition,
+		ignoresAllKeys: config.Bool("key.ignore"),
+		ignoresAnyKey:  config.Bool("key.ignore") || len(config.List("topic.key.ignore")) > 0,
 		hasCompactMaps: config.Bool("compact.map.entries"), isTolerant: config.IsTolerant(),
 		onNull: config.String("behavior.on.null.values"), onMalformed: config.String("behavior.on.malformed.documents"),
 		onInvalid: "fail", onConflict: "ignore", maxOperations: config.Int("batch.size"), maxBytes: defaultBulkSize,

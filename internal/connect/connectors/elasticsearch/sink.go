@@ -68,10 +68,21 @@ func (s *sink) Open(_ context.Context, task *connect.SinkTask) error {
 
 func (s *sink) Close() error { return s.cluster.client.Close() }
 
+// IsKeyedByOffset implements connect.OffsetKeyedSink. The offset is a part of the ID or is the version, unless the
+// server generates the IDs, or all topics use their keys without such versions.
+func (s *sink) IsKeyedByOffset() bool {
+	if s.generatesIDs && !s.isUpsert {
+		return false
+	}
+	usesPositions := s.ignoresAnyKey && s.idWithoutKey == idFromPosition
+	usesKeys := !s.ignoresAllKeys || s.idWithoutKey == idFromKey
+	return usesPositions || usesKeys && !s.isUpsert && s.stream == nil && s.versionHeader == ""
+}
+
 func (s *sink) Assign(
 	_ context.Context,
 	partitions []connect.TopicPartition,
-) (map[connect.TopicPartition]int64, error) {
+) (map[connect.TopicPartition]connect.Checkpoint, error) {
 	for _, p := range partitions {
 		s.repeating[p] = true
 	}
@@ -111,7 +122,8 @@ func (s *sink) report() {
 	alert := ""
 	if s.conflictsInARow >= maxRepetitions {
 		alert = "The server skips all records, because their documents exist or have higher versions. That is " +
-			"expected after a reset of the offsets. If the topic was created again, write to a new index."
+			"expected after a reset of the offsets. If the topic has lost records or was created again, write to " +
+			"a new index."
 	}
 	s.task.Monitor.SetAlert(conflictAlert, alert)
 	s.task.Monitor.SetGauge("skipped_records", float64(s.skipped))
@@ -128,6 +140,7 @@ func (s *sink) convert(ctx context.Context, r *connect.SinkRecord) error {
 				errors.New("the record is a tombstone. Set behavior.on.null.values to ignore or delete"),
 			)
 		case s.onNull == "ignore", r.Key.Value == nil, s.idSource(r.Topic) != idFromKey:
+			s.task.Skip(r, connect.SkipTombstone)
 			return nil
 		}
 	}
@@ -160,6 +173,7 @@ func (s *sink) skip(r *connect.SinkRecord, behavior string, reason error) error 
 	if s.isTolerant || behavior == "fail" || behavior == "report" {
 		return s.task.Reject(r, reason)
 	}
+	s.task.Skip(r, connect.SkipRejected)
 	return nil
 }
 
@@ -278,9 +292,14 @@ func (s *sink) resolveConflict(op *operation, r result) error {
 	p := op.record.Origin.TopicPartition
 	s.conflicted[p] = true
 	s.conflictsInARow++
-	if op.isSent || s.repeating[p] || s.onConflict == "ignore" {
-		s.skipped++
-		return nil
+	switch {
+	case op.isSent || s.repeating[p]:
+		s.task.Skip(op.record, connect.SkipRepeated)
+	case s.onConflict == "ignore":
+		s.task.Skip(op.record, connect.SkipOutdated)
+	default:
+		return s.skip(op.record, s.onConflict, r.describe(op))
 	}
-	return s.skip(op.record, s.onConflict, r.describe(op))
+	s.skipped++
+	return nil
 }

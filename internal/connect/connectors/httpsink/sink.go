@@ -113,6 +113,7 @@ func (s *sink) requestsFor(records []connect.SinkRecord) (requests []*request, _
 		r := &records[i]
 		if r.Value.Value == nil && (s.onNull == "ignore" || s.onNull == "log") {
 			s.logSkipped(r, s.onNull, errTombstone)
+			s.task.Skip(r, connect.SkipTombstone)
 			continue
 		}
 		url, value, err := s.convert(r)
@@ -228,6 +229,7 @@ func (s *sink) skip(r *connect.SinkRecord, reason error) error {
 	if s.isTolerant || s.onError == "fail" {
 		return s.task.Reject(r, reason)
 	}
+	s.task.Skip(r, connect.SkipRejected)
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package jdbc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,13 +13,13 @@ import (
 )
 
 // offsetTable makes a sink exactly-once. It has one row for each connector and Kafka partition, with the offset of the
-// next record to write.
+// next record to write, and with the history that identifies the written records.
 //
 // Each transaction of the sink first locks the rows of its partitions, and compares them with what the task knows:
-//   - If a stored offset is larger, the transaction leaves out the records before it. They were written by a COMMIT
-//     whose response was lost, or by another task. Two tasks that both believe that they own a partition therefore
-//     write each record once, and in order.
-//   - If it is smaller or missing, a user has reset the offsets or the database has lost transactions. The task fails
+//   - If a stored history has more records, the transaction leaves them out. They were written by a COMMIT whose
+//     response was lost, or by another task. Two tasks that both believe that they own a partition therefore write
+//     each record once, and in order.
+//   - If it has fewer or is missing, a user has reset the offsets or the database has lost transactions. The task fails
 //     with errFenced, because its records may no longer be the next ones.
 //
 // The key of a row includes the topic's ID. A topic that was created again, or a topic with the same name in another
@@ -27,6 +28,8 @@ type offsetTable struct {
 	*link
 	name      tableName
 	connector string
+	// hasHistory is false if the table is from Moldau 0.2, and the user may not add the column history.
+	hasHistory bool
 }
 
 var errFenced = errors.New(
@@ -38,7 +41,7 @@ var errFenced = errors.New(
 func (t *offsetTable) definition() string {
 	// MySQL's text types ignore case.
 	return fmt.Sprintf("CREATE TABLE %s (connector %[2]s NOT NULL, topic %[2]s NOT NULL, topic_id %[2]s NOT NULL, "+
-		"kafka_partition INT NOT NULL, next_offset BIGINT NOT NULL, "+
+		"kafka_partition INT NOT NULL, next_offset BIGINT NOT NULL, history TEXT, "+
 		"PRIMARY KEY (connector, topic, topic_id, kafka_partition))",
 		t.name.sql(t.db), choose(t.db, "TEXT", "VARBINARY(512)"))
 }
@@ -64,6 +67,22 @@ func (t *offsetTable) prepare(ctx context.Context) error {
 	return nil
 }
 
+const addHistoryColumn = "ALTER TABLE $table ADD COLUMN history TEXT"
+
+// upgrade adds the column history if it is missing.
+func (t *offsetTable) upgrade(ctx context.Context) error {
+	probe := func() error { return t.exec(ctx, t.sql("SELECT history FROM $table WHERE 1 = 0")) }
+	err := probe()
+	if err != nil && t.db.classify(err) != transient {
+		alterErr := t.exec(ctx, t.sql(addHistoryColumn))
+		if err = probe(); err != nil { // Another task may have added the column at the same time.
+			err = cmp.Or(alterErr, err)
+		}
+	}
+	t.hasHistory = err == nil
+	return err
+}
+
 func (t *offsetTable) probe(ctx context.Context) error {
 	if err := t.exec(ctx, t.sql("INSERT INTO $table SELECT * FROM $table WHERE 1 = 0")); err != nil {
 		return err
@@ -77,18 +96,32 @@ func (t *offsetTable) key(tp connect.TopicPartition, topicID string) []any {
 	return []any{t.connector, tp.Topic, topicID, int64(tp.Partition)}
 }
 
-// register creates the row of a partition if it is missing, and returns its offset.
-func (t *offsetTable) register(ctx context.Context, tp connect.TopicPartition, topicID string) (int64, error) {
+// register creates the row of a partition if it is missing, and returns its history.
+func (t *offsetTable) register(
+	ctx context.Context, tp connect.TopicPartition, topicID string,
+) (h connect.History, _ error) {
 	if err := t.open(ctx); err != nil {
-		return 0, err
+		return h, err
 	}
 	t.evictOwner(ctx, tp, topicID)
 	insert := "INSERT INTO $table (connector, topic, topic_id, kafka_partition, next_offset) VALUES (?, ?, ?, ?, 0)" +
 		t.db.onConflict([]string{"connector", "topic", "topic_id", "kafka_partition"}, nil)
 	if err := t.exec(ctx, t.sql(insert), t.key(tp, topicID)...); err != nil {
-		return 0, fmt.Errorf("cannot add %s to the table %s: %w", tp, t.name, err)
+		return h, fmt.Errorf("cannot add %s to the table %s: %w", tp, t.name, err)
 	}
 	return t.lock(ctx, tp, topicID)
+}
+
+// earlierTopicID returns the ID of another topic with the same name whose records were written, or "".
+func (t *offsetTable) earlierTopicID(ctx context.Context, tp connect.TopicPartition, topicID string) (string, error) {
+	rows, err := t.queryAll(ctx, t.sql("SELECT topic_id FROM $table WHERE connector = ? AND topic = ? AND "+
+		"topic_id <> ? AND kafka_partition = ? AND next_offset > 0 LIMIT 1"), t.key(tp, topicID)...)
+	if err != nil {
+		return "", fmt.Errorf("cannot read the offsets of %s from the table %s: %w", tp, t.name, err)
+	} else if rows == nil {
+		return "", nil
+	}
+	return rows[0][0], nil
 }
 
 // evictOwner ends the PostgreSQL session of an earlier task that still locks the row of a partition.
@@ -105,57 +138,87 @@ func (t *offsetTable) evictOwner(ctx context.Context, tp connect.TopicPartition,
 	}
 }
 
-// lock locks the row of a partition until the end of the transaction, and returns its offset.
-func (t *offsetTable) lock(ctx context.Context, tp connect.TopicPartition, topicID string) (int64, error) {
-	rows, err := t.queryAll(ctx, t.sql("SELECT next_offset FROM $table"+whereRow+" FOR UPDATE"), t.key(tp, topicID)...)
+// lock locks the row of a partition until the end of the transaction, and returns its history.
+func (t *offsetTable) lock(
+	ctx context.Context, tp connect.TopicPartition, topicID string,
+) (h connect.History, _ error) {
+	query := "SELECT next_offset, NULL FROM $table"
+	if t.hasHistory {
+		query = "SELECT next_offset, history FROM $table"
+	}
+	rows, err := t.queryAll(ctx, t.sql(query+whereRow+" FOR UPDATE"), t.key(tp, topicID)...)
 	if err != nil {
-		return 0, fmt.Errorf("cannot read the offset of %s from the table %s: %w", tp, t.name, err)
+		return h, fmt.Errorf("cannot read the offset of %s from the table %s: %w", tp, t.name, err)
 	}
 	if rows == nil {
-		return 0, fmt.Errorf("%s: %w", tp, errFenced)
+		return h, fmt.Errorf("%s: %w", tp, errFenced)
 	}
-	return strconv.ParseInt(rows[0][0], 10, 64)
+	next, err := strconv.ParseInt(rows[0][0], 10, 64)
+	switch {
+	case err != nil || next == 0:
+		return h, err
+	case h.UnmarshalText([]byte(rows[0][1])) != nil || h.End() != next: // Moldau 0.2 changes only next_offset.
+		return connect.HistoryBefore(next), nil
+	}
+	return h, nil
 }
 
-// advance moves the offsets forward to ends, as part of the open transaction. It sets the field written of these
-// partitions to the offset that was stored before.
+// advance adds the records of writes to the stored histories, as part of the open transaction. It sets the field
+// written of their partitions to the history that was stored before.
 func (t *offsetTable) advance(
-	ctx context.Context, partitions map[connect.TopicPartition]*partition, ends map[connect.TopicPartition]int64,
+	ctx context.Context, partitions map[connect.TopicPartition]*partition, writes []write,
 ) error {
+	histories := map[connect.TopicPartition]*connect.History{}
+	for _, w := range writes {
+		tp := w.record.Origin.TopicPartition
+		if histories[tp] == nil {
+			p := partitions[tp]
+			stored, err := t.lock(ctx, tp, p.topicID)
+			if err != nil {
+				return err
+			}
+			if !stored.Contains(&p.written) {
+				return t.describeLoss(ctx, partitions)
+			}
+			p.written, histories[tp] = stored, &stored
+		}
+		add(histories[tp], w.record)
+	}
 	update := &statement{head: t.sql("UPDATE $table SET next_offset = ?" + whereRow)}
+	if t.hasHistory {
+		update.head = t.sql("UPDATE $table SET next_offset = ?, history = ?" + whereRow)
+	}
 	var updates []write
-	for tp, end := range ends {
-		p := partitions[tp]
-		stored, err := t.lock(ctx, tp, p.topicID)
-		if err != nil {
-			return err
+	for tp, h := range histories {
+		args := []any{h.End()}
+		if t.hasHistory {
+			args = append(args, h.String())
 		}
-		if stored < p.written {
-			return t.describeLoss(ctx, partitions)
-		}
-		p.written = stored
-		updates = append(
-			updates,
-			write{statement: update, args: append([]any{max(stored, end)}, t.key(tp, p.topicID)...)},
-		)
+		updates = append(updates, write{statement: update, args: append(args, t.key(tp, partitions[tp].topicID)...)})
 	}
 	return t.apply(ctx, updates)
 }
 
-// describeLoss returns errFenced with the offsets of all partitions that have gone back. The next task overwrites them,
-// so only this error tells an operator which records the database lacks.
+// add adds a record to a history that lacks it. Otherwise a history without epochs could move backwards.
+func add(h *connect.History, record *connect.SinkRecord) {
+	if !h.Has(record) {
+		h.Add(record)
+	}
+}
+
+// describeLoss returns errFenced with the offsets of all partitions that have gone back.
 func (t *offsetTable) describeLoss(ctx context.Context, partitions map[connect.TopicPartition]*partition) error {
 	var losses []string
 	for tp, p := range partitions {
 		switch stored, err := t.lock(ctx, tp, p.topicID); {
 		case err != nil && !errors.Is(err, errFenced):
 			return err
-		case stored < p.written:
-			losses = append(losses, fmt.Sprintf("%s is at offset %d instead of %d", tp, stored, p.written))
+		case !stored.Contains(&p.written):
+			losses = append(losses, fmt.Sprintf("%s is at offset %d instead of %d", tp, stored.End(), p.written.End()))
 		}
 	}
 	slices.Sort(losses)
-	return fmt.Errorf("%w, and does not write the missing records again: %s", errFenced, strings.Join(losses, ", "))
+	return fmt.Errorf("%w: %s", errFenced, strings.Join(losses, ", "))
 }
 
 // forget deletes the rows of the given partitions. No partitions mean all rows of the connector, because that is how a

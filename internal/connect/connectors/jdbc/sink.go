@@ -21,12 +21,11 @@ type sink struct {
 	partitions map[connect.TopicPartition]*partition
 }
 
-// partition is the progress in a Kafka partition. Each offset is that of the next record.
+// partition is the progress in a Kafka partition.
 type partition struct {
 	topicID string
-	// accepted is where the last successful call of Write ended. written is where the last known transaction ended,
-	// which is further if Write has failed halfway, or if another task has written the same records.
-	accepted, written int64
+	// written has the records up to the last known transaction, which may be that of another task.
+	written connect.History
 }
 
 // write is the effect of one record.
@@ -78,7 +77,10 @@ func (s *sink) Open(ctx context.Context, task *connect.SinkTask) error {
 	}
 	s.offsets.connector = task.Connector
 	err := s.offsets.prepare(ctx)
-	if err == nil || s.requiresOffsetsTable || s.db.classify(err) == transient {
+	if err == nil {
+		return s.upgradeOffsets(ctx)
+	}
+	if s.requiresOffsetsTable || s.db.classify(err) == transient {
 		return err
 	}
 	// A configuration from a Java worker must still run if its user may not create tables.
@@ -92,27 +94,42 @@ func (s *sink) Open(ctx context.Context, task *connect.SinkTask) error {
 	return nil
 }
 
+func (s *sink) upgradeOffsets(ctx context.Context) error {
+	err := s.offsets.upgrade(ctx)
+	if err == nil || s.db.classify(err) == transient {
+		return err
+	}
+	s.task.Monitor.SetAlert("offsets_table_outdated", fmt.Sprintf("The sink cannot continue by itself after a restore "+
+		"or an unclean election: %v. Run %q, and restart the connector.", err, s.offsets.sql(addHistoryColumn)))
+	return nil
+}
+
+// IsKeyedByOffset implements connect.OffsetKeyedSink.
+func (s *sink) IsKeyedByOffset() bool { return s.keyMode == keyKafka }
+
 // Assign implements connect.PartitionedSink.
 func (s *sink) Assign(
 	ctx context.Context, partitions []connect.TopicPartition,
-) (map[connect.TopicPartition]int64, error) {
-	stored := map[connect.TopicPartition]int64{}
+) (map[connect.TopicPartition]connect.Checkpoint, error) {
+	checkpoints := map[connect.TopicPartition]connect.Checkpoint{}
 	for _, tp := range partitions {
 		p := &partition{topicID: s.task.TopicID(tp.Topic)}
 		s.partitions[tp] = p
 		if s.offsets == nil {
 			continue
 		}
+		var checkpoint connect.Checkpoint
 		var err error
-		if p.written, err = s.offsets.register(ctx, tp, p.topicID); err != nil {
+		checkpoint.History, err = s.offsets.register(ctx, tp, p.topicID)
+		if err == nil && s.IsKeyedByOffset() && checkpoint.History.End() == 0 {
+			checkpoint.TopicID, err = s.offsets.earlierTopicID(ctx, tp, p.topicID)
+		}
+		if err != nil {
 			return nil, s.fail(err)
 		}
-		p.accepted = p.written
-		if p.written > 0 {
-			stored[tp] = p.written
-		}
+		p.written, checkpoints[tp] = checkpoint.History, checkpoint
 	}
-	return stored, nil
+	return checkpoints, nil
 }
 
 // Revoke implements connect.PartitionedSink.
@@ -124,24 +141,11 @@ func (s *sink) Revoke(partitions []connect.TopicPartition) {
 
 // Write implements connect.Sink.
 func (s *sink) Write(ctx context.Context, records []connect.SinkRecord) error {
-	for i := range records {
-		if origin := records[i].Origin; origin.Offset < s.partitions[origin.TopicPartition].accepted {
-			return fmt.Errorf(
-				"%s went back to offset %d, so its topic was created again or has lost records. The task "+
-					"must restart to find out",
-				origin.TopicPartition,
-				origin.Offset,
-			)
-		}
-	}
 	s.task.Monitor.SetActivity("Waiting for the database to store records")
 	for batch := range slices.Chunk(records, s.batchSize) {
 		if err := s.writeBatch(ctx, batch); err != nil {
 			return err
 		}
-	}
-	for i := range records {
-		s.partitions[records[i].Origin.TopicPartition].accepted = records[i].Origin.Offset + 1
 	}
 	s.task.Monitor.SetActivity("Waiting for records")
 	return nil
@@ -151,7 +155,7 @@ func (s *sink) writeBatch(ctx context.Context, records []connect.SinkRecord) err
 	writes := make([]write, 0, len(records))
 	for i := range records {
 		record := &records[i]
-		if record.Origin.Offset < s.partitions[record.Origin.TopicPartition].written {
+		if s.isWritten(record) {
 			continue
 		}
 		w, err := s.translate(ctx, record)
@@ -169,9 +173,18 @@ func (s *sink) writeBatch(ctx context.Context, records []connect.SinkRecord) err
 		if err != nil {
 			return s.fail(err)
 		}
+		if w.statement == nil && record.Value.Value == nil {
+			s.task.Skip(record, connect.SkipTombstone)
+		} else if w.statement == nil {
+			s.task.Skip(record, connect.SkipEvent)
+		}
 		writes = append(writes, w)
 	}
 	return s.store(ctx, writes)
+}
+
+func (s *sink) isWritten(record *connect.SinkRecord) bool {
+	return s.partitions[record.Origin.TopicPartition].written.Has(record)
 }
 
 // store commits writes in one transaction. If the database rejects a row, store finds it by bisection. Unlike
@@ -212,10 +225,6 @@ func (s *sink) reject(ctx context.Context, record *connect.SinkRecord, reason er
 
 // commit runs one transaction. After an error, the caller must roll it back.
 func (s *sink) commit(ctx context.Context, writes []write) error {
-	ends := map[connect.TopicPartition]int64{}
-	for _, w := range writes {
-		ends[w.record.Origin.TopicPartition] = w.record.Origin.Offset + 1
-	}
 	if err := s.open(ctx); err != nil {
 		return err
 	}
@@ -223,12 +232,12 @@ func (s *sink) commit(ctx context.Context, writes []write) error {
 		return err
 	}
 	if s.offsets != nil {
-		if err := s.offsets.advance(ctx, s.partitions, ends); err != nil {
+		if err := s.offsets.advance(ctx, s.partitions, writes); err != nil {
 			return err
 		}
 	}
 	missing := slices.DeleteFunc(slices.Clone(writes), func(w write) bool {
-		return w.statement == nil || w.record.Origin.Offset < s.partitions[w.record.Origin.TopicPartition].written
+		return w.statement == nil || s.isWritten(w.record)
 	})
 	if err := s.apply(ctx, missing); err != nil {
 		return err
@@ -236,8 +245,8 @@ func (s *sink) commit(ctx context.Context, writes []write) error {
 	if err := s.exec(ctx, "COMMIT"); err != nil {
 		return err
 	}
-	for tp, end := range ends {
-		s.partitions[tp].written = max(s.partitions[tp].written, end)
+	for _, w := range writes {
+		add(&s.partitions[w.record.Origin.TopicPartition].written, w.record)
 	}
 	return nil
 }

@@ -25,6 +25,9 @@ func sinkTests() map[string]func(*fixture) {
 		"SinkLocksExpireSoon":          testSinkLocksExpireSoon,
 		"SinkReplacesSilentOwner":      testSinkReplacesSilentOwner,
 		"SinkNamesLostRecords":         testSinkNamesLostRecords,
+		"SinkContinuesAfterLosses":     testSinkContinuesAfterLosses,
+		"SinkUpgradesOffsetTable":      testSinkUpgradesOffsetTable,
+		"SinkWithKafkaKeysStops":       testSinkWithKafkaKeysStops,
 		"SinkWithTwoOwners":            testSinkWithTwoOwners,
 		"SinkWithRecreatedTopic":       testSinkWithRecreatedTopic,
 		"SinkWithoutCreatePrivilege":   testSinkWithoutCreatePrivilege,
@@ -203,6 +206,47 @@ func testSinkNamesLostRecords(f *fixture) {
 	run.Append(item(4, "d"))
 	_, err := run.Deliver(1)
 	wantError(f.T, err, "items-0 is at offset 1 instead of 3")
+}
+
+func testSinkContinuesAfterLosses(f *fixture) {
+	run := f.startSink(confluent, "auto.create", "true")
+	run.Write(items(1, 10)...)
+	run.Truncate(3)
+	run.Restart()
+	run.Write(items(11, 12)...)
+	run.Truncate(1)
+	run.Restart()
+	run.WriteWithCrashes(items(13, 40)...)
+	f.wantItems(40)
+}
+
+// The table has the definition of Moldau 0.2. Only its owner may add a column.
+func testSinkUpgradesOffsetTable(f *fixture) {
+	text := choose(f.db, "TEXT", "VARBINARY(512)")
+	f.exec("CREATE TABLE items (id INT, name TEXT)", fmt.Sprintf("CREATE TABLE moldau_connect_offsets "+
+		"(connector %[1]s NOT NULL, topic %[1]s NOT NULL, topic_id %[1]s NOT NULL, kafka_partition INT NOT NULL, "+
+		"next_offset BIGINT NOT NULL, PRIMARY KEY (connector, topic, topic_id, kafka_partition))", text),
+		"CREATE USER limited "+choose(f.db, "PASSWORD", "IDENTIFIED BY")+" 'pw'", "GRANT INSERT ON items TO limited",
+		"GRANT SELECT, INSERT, UPDATE, DELETE ON moldau_connect_offsets TO limited")
+	limited := f.startSink(confluent, urlSetting, f.url(f.addr)+"&user=limited&password=pw")
+	limited.WriteWithCrashes(items(1, 20)...)
+	if limited.Alert("offsets_table_outdated") == "" {
+		f.Error("the alert is not raised")
+	}
+	f.startSink(confluent).Write(items(1, 24)...)
+	f.wantRows("SELECT history FROM moldau_connect_offsets", "0:10-12", "0:10-12")
+	limited.Write(items(21, 28)...)
+	f.startSink(confluent).Write(items(1, 30)...)
+	f.wantItems(30)
+}
+
+func testSinkWithKafkaKeysStops(f *fixture) {
+	f.startSink(confluent, "auto.create", "true", "pk.mode", "kafka").Write(items(1, 4)...)
+	f.topicID = "second"
+	run := f.startSink(confluent, "pk.mode", "kafka", "insert.mode", "upsert")
+	run.Append(items(5, 8)...)
+	_, err := run.Deliver(100)
+	wantError(f.T, err, "created again")
 }
 
 func testSinkWithRecreatedTopic(f *fixture) {

@@ -19,6 +19,7 @@ type sink struct {
 	writerFor func(topic string) (*topicWriter, error)
 	// isTolerant and isWorkerTolerant differ if mongo.errors.tolerance is set.
 	isTolerant, isWorkerTolerant bool
+	isKeyedByOffset              bool
 }
 
 // bulk holds operations for one collection, and the record of each.
@@ -37,8 +38,12 @@ func newSink(config *connect.Config) (connect.Sink, error) {
 	return &sink{
 		connection: c, writerFor: memo.Func(topics.writerFor), isTolerant: isTolerant(config),
 		isWorkerTolerant: strings.EqualFold(workerSetting(config, "errors.tolerance"), "all"),
+		isKeyedByOffset:  topics.usesOffsetsAsIDs(),
 	}, nil
 }
+
+// IsKeyedByOffset implements connect.OffsetKeyedSink.
+func (s *sink) IsKeyedByOffset() bool { return s.isKeyedByOffset }
 
 // Open implements connect.Sink.
 func (s *sink) Open(ctx context.Context, task *connect.SinkTask) error {
@@ -69,6 +74,10 @@ func (s *sink) Write(ctx context.Context, records []connect.SinkRecord) error {
 			}
 		} else if model != nil {
 			pending.models, pending.records = append(pending.models, model), append(pending.records, record)
+		} else if record.Value.Value == nil {
+			s.task.Skip(record, connect.SkipTombstone)
+		} else {
+			s.task.Skip(record, connect.SkipEvent)
 		}
 	}
 	if err := s.send(ctx, pending); err != nil {
@@ -110,6 +119,7 @@ func (s *sink) reject(record *connect.SinkRecord, reason error) error {
 		return s.task.Reject(record, reason)
 	case s.isTolerant:
 		s.task.Logger.Warn("Skipping a record", "partition", partition, "offset", offset, "error", reason)
+		s.task.Skip(record, connect.SkipRejected)
 		return nil
 	}
 	return fmt.Errorf("cannot write offset %d of %s, and mongo.errors.tolerance is none: %w", offset, partition, reason)

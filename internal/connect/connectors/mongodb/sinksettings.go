@@ -149,6 +149,14 @@ func newTopicConfigs(config *connect.Config) (*topicConfigs, error) {
 	return c, nil
 }
 
+// usesOffsetsAsIDs reports whether the documents of any topic have IDs that are derived from offsets.
+func (c *topicConfigs) usesOffsetsAsIDs() bool {
+	all := slices.AppendSeq([]map[string]string{c.common}, maps.Values(c.overrides))
+	return slices.ContainsFunc(all, func(values map[string]string) bool {
+		return simpleName(values["document.id.strategy"]) == "KafkaMetaDataStrategy"
+	})
+}
+
 // splitOverride finds the longest setting at the end of a key, because the name of a topic may also contain dots.
 func splitOverride(key string, settings []connect.Setting) (topic, name string) {
 	for i, c := range key {

@@ -82,6 +82,7 @@ func (s *sink) tryCommit(ctx context.Context, p *partition) (err error) {
 		b.stage = uploading
 	}
 	if b.stage == planning {
+		b.plan.History = p.history
 		if b.plan.Replaced, err = s.existingKeys(ctx, uploads); err != nil {
 			return err
 		}

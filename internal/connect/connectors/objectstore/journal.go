@@ -34,6 +34,8 @@ type plan struct {
 	TopicID string `json:"topicId"`
 	Start   int64  `json:"start"`
 	End     int64  `json:"end"`
+	// History has the records up to End. The plans of Moldau 0.2 lack it.
+	History connect.History `json:"history,omitzero"`
 	// Names holds the name of each group.
 	Names []string `json:"names"`
 	// Routes holds the changes from one group to another, as appendRoute encodes them. The first group is 0.
@@ -71,6 +73,9 @@ func decodePlan(data []byte) (*plan, error) {
 	}
 	if p.Start < 0 || p.End <= p.Start || len(p.Names) == 0 {
 		return nil, errors.New("it has no records")
+	}
+	if p.History.End() != p.End {
+		p.History = connect.HistoryBefore(p.End)
 	}
 	for at, rest := (route{offset: p.Start}), p.Routes; len(rest) > 0; {
 		next, unread, ok := readRoute(rest, at)

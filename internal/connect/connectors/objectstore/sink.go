@@ -23,7 +23,8 @@ type layout struct {
 	// timeOf returns the time that appendName receives.
 	timeOf  timeSource
 	outputs []output
-	// admit reports whether a record is written. An error rejects the record. It may be nil.
+	// admit reports whether a record is written, which is false only for tombstones. An error rejects the record. It
+	// may be nil.
 	admit    func(*connect.SinkRecord) (bool, error)
 	rotation rotation
 }
@@ -60,6 +61,8 @@ type partition struct {
 	// next is the offset after the last record that was processed.
 	next    int64
 	topicID string
+	// history has the records of the latest plan and of batch, and those before them.
+	history connect.History
 	// journal is nil if the connector is not exactly-once.
 	journal *journal
 	// batch is nil if no records are waiting.
@@ -84,9 +87,12 @@ func (s *sink) Close() error {
 	return nil
 }
 
+// IsKeyedByOffset implements connect.OffsetKeyedSink. Every key contains the offset of the object's first record.
+func (s *sink) IsKeyedByOffset() bool { return true }
+
 func (s *sink) Assign(
 	ctx context.Context, assigned []connect.TopicPartition,
-) (map[connect.TopicPartition]int64, error) {
+) (map[connect.TopicPartition]connect.Checkpoint, error) {
 	s.Revoke(assigned)
 	for _, id := range assigned {
 		s.partitions[id] = &partition{topicID: s.task.TopicID(id.Topic)}
@@ -99,22 +105,21 @@ func (s *sink) Assign(
 		p.journal = &journal{store: s.bucket.store, dir: s.journalDir(s.task.Connector, id), monitor: s.task.Monitor}
 		latest, err := p.journal.load(ctx)
 		if latest != nil {
-			p.next, p.batch = latest.Start, newReplay(latest, len(s.outputs))
+			p.next, p.history, p.batch = latest.Start, latest.History, newReplay(latest, len(s.outputs))
 		}
 		return err
 	})
-	offsets := map[connect.TopicPartition]int64{}
+	checkpoints := map[connect.TopicPartition]connect.Checkpoint{}
 	for _, id := range assigned {
-		switch p := s.partitions[id]; {
-		case p.batch == nil:
-		case p.batch.plan.TopicID != p.topicID:
-			return nil, fmt.Errorf("the topic %s was created again, so its objects would replace the old ones. "+
-				"Write to another directory, or stop the connector and reset its offsets to replace them", id.Topic)
-		default:
-			offsets[id] = p.next
+		var checkpoint connect.Checkpoint
+		if b := s.partitions[id].batch; b != nil {
+			checkpoint = connect.Checkpoint{
+				TopicID: b.plan.TopicID, History: b.plan.History, Unfinished: b.plan.End - b.plan.Start,
+			}
 		}
+		checkpoints[id] = checkpoint
 	}
-	return offsets, connect.Retriable(err)
+	return checkpoints, connect.Retriable(err)
 }
 
 func (s *sink) Revoke(revoked []connect.TopicPartition) {
@@ -177,6 +182,9 @@ var errNeedsNewBatch = errors.New("the record needs a new batch")
 func (s *sink) add(p *partition, r *connect.SinkRecord, now time.Time) error {
 	if s.admit != nil {
 		if ok, err := s.admit(r); !ok {
+			if err == nil {
+				s.task.Skip(r, connect.SkipTombstone)
+			}
 			return err
 		}
 	}
@@ -204,6 +212,9 @@ func (s *sink) add(p *partition, r *connect.SinkRecord, now time.Time) error {
 		}
 	}
 	p.batch = b
+	if !b.isReplay {
+		p.history.Add(r)
+	}
 	s.growth += b.add(g, r.Origin.Offset, s.entries)
 	return nil
 }

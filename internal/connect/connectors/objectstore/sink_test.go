@@ -261,6 +261,33 @@ func TestPlanOfDeletedTopicSkipsNoRecords(t *testing.T) {
 	checkEachOnce(t, f.objects(), jsonRecords("5", "6", "7", "8"))
 }
 
+func TestPlanOfLostRecordsSkipsNoRecords(t *testing.T) {
+	f := newFixture(t, confluent, map[string]string{"flush.size": "2"})
+	run := f.start()
+	f.deliver(run, jsonRecords("1", "2", "3", "4", "0")...)
+	run.Truncate(4) // The store does not have the last record.
+	run.Restart()
+	f.deliver(run, jsonRecords("5", "6")...)
+	checkEachOnce(t, f.objects(), jsonRecords("1", "2", "3", "4", "5", "6"))
+
+	run.Truncate(2)
+	run.Restart()
+	run.Append(jsonRecords("7", "8", "9", "10", "11", "12")...)
+	if _, err := run.Deliver(math.MaxInt); err == nil || !strings.Contains(err.Error(), "has lost records") {
+		t.Fatalf("got the error %v, want one about the lost records", err)
+	}
+	must.OK(t, f.sink.EditOffsets(t.Context(), "test", nil))
+	run.Restart()
+	f.deliver(run)
+	checkEachOnce(t, f.objects(), jsonRecords("1", "2", "7", "8", "9", "10", "11", "12"))
+}
+
+func TestPlanWithoutHistoryIsAccepted(t *testing.T) {
+	if p := must.Get(decodePlan([]byte(`{"start":5,"end":9,"names":["a"]}`))); p.History != connect.HistoryBefore(9) {
+		t.Errorf("got the history %v", p.History)
+	}
+}
+
 func TestLinkInABucketCannotLeaveTheAllowedDirectories(t *testing.T) {
 	allowed, outside := t.TempDir(), t.TempDir()
 	b := &bucket{

@@ -110,7 +110,8 @@ func (s *source) reconcile(ctx context.Context, stored *storedOffset, slot *slot
 		stored.committed = slot.Confirmed
 		return stored, nil
 	default:
-		problem = fmt.Sprintf("is already at %s. Another client has advanced it, or it has been created again. If no "+
+		problem = fmt.Sprintf("is already at %s. Kafka has been restored from a backup, another client has "+
+			"advanced the slot, or it has been created again. If no "+
 			"captured table has changed in between, set offset.mismatch.strategy=trust_slot", slot.Confirmed)
 	}
 	err = fmt.Errorf("cannot continue at the offset %s, because the replication slot %s %s", stored.committed,
