@@ -95,13 +95,14 @@
 // Windows, joins and timers use event time. That is the timestamp of a record, or the result of
 // [StreamOptions.EventTime]. The stream time of an operator is the highest event time that it has seen in its task. A
 // window closes when stream time passes the end of the window plus its grace period. A record for a closed window is
-// late, and is dropped.
+// late, and is dropped. [LateRecordsTopic] keeps such records.
 //
-// While the application works through a backlog, its tasks are at different points in time. Records that have passed
-// through [GroupBy] or [Repartition] are then far out of order, and most of them can be late. To process old input with
-// windows, group it by its own key, or choose a grace period that covers the backlog.
+// Stream time never passes a record that is still on its way. It waits for the other partitions of a repartition topic,
+// for the other input of a join, for results that an earlier operator holds back, and for the Go applications and SQL
+// queries that write the input. If the producers write in the order of time, no record is late, however long the
+// backlog is. This delays a final result by about a second. [KafkaStreamsSemantics] turns it off.
 //
-// If no records arrive and the application has no backlog, stream time advances with the wall clock after the
+// If no records arrive, the stream time of an operator that holds back a result advances with the wall clock after the
 // [IdleTimeout]. The last window therefore closes without a later record.
 //
 // # Errors
@@ -115,7 +116,7 @@
 // another service, return [ErrUnavailable].
 //
 // As in Kafka Streams, some operators drop records by design, for example late records and records with a null key.
-// They are not failures, but they are counted in the metrics.
+// They are not failures, but they are counted in the metrics with their reason.
 //
 // # Exactly-once processing
 //

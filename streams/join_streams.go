@@ -68,8 +68,9 @@ func joinStreams[V, K, L, R any](
 	node := left.builder().JoinStreams(left.node, right.node, task.StreamJoin{
 		Name: name, Kind: j.kind, Join: j.join,
 		Before: window.before, After: window.after, Grace: window.grace,
-		Left:  chooseCodecs[K, L](left.flow, "Join "+name),
-		Right: chooseCodecs[K, R](right.flow, "Join "+name),
+		HasStrictGrace: left.topology.definition.Config.AlignTime,
+		Left:           chooseCodecs[K, L](left.flow, "Join "+name),
+		Right:          chooseCodecs[K, R](right.flow, "Join "+name),
 	})
 	return &Stream[K, V]{then[K, V](left.flow, node)}
 }

@@ -83,5 +83,6 @@ func (s State[S]) SetTimer(at time.Time) { s.state.SetTimer(at.UnixMilli()) }
 // CancelTimer removes the key's timer for the given time, if there is one.
 func (s State[S]) CancelTimer(at time.Time) { s.state.CancelTimer(at.UnixMilli()) }
 
-// StreamTime returns the stream time of the operator. It is later than the time of a record that is out of order.
+// StreamTime returns the stream time of the operator, or the time of the current record if that is later. It can go
+// back if the [IdleTimeout] has advanced it, and the producer then sends the records that it had buffered.
 func (s State[S]) StreamTime() time.Time { return timeOf(s.state.Now()) }

@@ -38,7 +38,7 @@ type handle = bridge.Handle
 func New(applicationID string, options ...TopologyOption) *Topology {
 	d := &bridge.Definition{
 		Builder: task.NewBuilder(applicationID),
-		Config:  task.Config{IdleTimeout: defaultIdleTimeout},
+		Config:  task.Config{IdleTimeout: defaultIdleTimeout, AlignTime: true},
 		Inputs:  map[string]task.Codecs{},
 		Outputs: map[string]task.Codecs{},
 	}
@@ -90,18 +90,23 @@ func (t *Topology) build() (*task.Topology, task.Config, error) {
 	return built, t.definition.Config, err
 }
 
-// checkReservedTopics returns an error if the plan or the dead letters would be written to a topic with another use.
+// checkReservedTopics returns an error if the plan, the dead letters or the late records would be written to a topic
+// with another use.
 func (t *Topology) checkReservedTopics(application string) error {
-	planTopic, deadLetters := planstore.Topic(application), t.definition.Config.OnError.DeadLetterTopic
+	planTopic, policy := planstore.Topic(application), t.definition.Config.OnError
 	_, readsPlan := t.definition.Inputs[planTopic]
 	_, writesPlan := t.definition.Outputs[planTopic]
-	if readsPlan || writesPlan || deadLetters == planTopic {
+	if readsPlan || writesPlan || policy.DeadLetterTopic == planTopic || policy.LateTopic == planTopic {
 		return fmt.Errorf("topology %s is invalid: the application stores its plan in topic %s, "+
 			"so it cannot use that topic for records; choose another application ID", application, planTopic)
 	}
-	if _, isInput := t.definition.Inputs[deadLetters]; isInput {
+	if _, isInput := t.definition.Inputs[policy.DeadLetterTopic]; isInput {
 		return fmt.Errorf("topology %s is invalid: the dead-letter topic %s is also an input, "+
-			"so a record that fails would be read again; choose another topic", application, deadLetters)
+			"so a record that fails would be read again; choose another topic", application, policy.DeadLetterTopic)
+	}
+	if _, isInput := t.definition.Inputs[policy.LateTopic]; isInput {
+		return fmt.Errorf("topology %s is invalid: the topic %s for late records is also an input, "+
+			"so a late record would be read again; choose another topic", application, policy.LateTopic)
 	}
 	return nil
 }
@@ -131,12 +136,43 @@ func DeadLetterTopic(topic string) TopologyOption {
 		if err := kafka.ValidateTopicName(topic); err != nil {
 			t.builder().Errorf("dead-letter topic: %w", err)
 		}
-		t.definition.Config.OnError = task.ErrorPolicy{Continue: true, DeadLetterTopic: topic}
+		t.definition.Config.OnError.Continue, t.definition.Config.OnError.DeadLetterTopic = true, topic
 	}
 }
 
-// IdleTimeout sets how long an operator must be without input before its stream time advances with the wall clock, so
-// that windows close and timers fire without a later record. This happens only while the application has no backlog.
+// LateRecordsTopic writes each input record that is too late for a window or a join to a topic, in the same transaction
+// as the other output. The records have the headers that [DeadLetterTopic] describes, and the two options may name the
+// same topic. After [GroupBy] or [Repartition], the input record is that of the repartition topic.
+//
+// A record is written even if only some of its windows are closed, or if a join still finds partners for it.
+func LateRecordsTopic(topic string) TopologyOption {
+	return func(t *Topology) {
+		if err := kafka.ValidateTopicName(topic); err != nil {
+			t.builder().Errorf("topic for late records: %w", err)
+		}
+		t.definition.Config.OnError.LateTopic = topic
+	}
+}
+
+// KafkaStreamsSemantics makes the application treat time as Kafka Streams does. Use it to compare the results with
+// those of a Java application. They then depend on the speed of the tasks, and a backlog can lose records:
+//
+//   - Each record advances stream time at once, even if older records are still on their way.
+//   - A stream that is joined with a table does not wait for the rows that are on their way.
+//   - A left or outer join emits an out-of-order record without a partner at once if its window has ended, although
+//     the grace period has not.
+//   - The idle timeout is 0, unless a later [IdleTimeout] sets it.
+func KafkaStreamsSemantics() TopologyOption {
+	return func(t *Topology) { t.definition.Config.AlignTime, t.definition.Config.IdleTimeout = false, 0 }
+}
+
+// IdleTimeout sets how long an operator must be without input before its stream time advances with the wall clock. It
+// applies only to an operator that holds back a result: a final window, a record without a partner in a left or outer
+// join, or a timer. Stream time never passes a record that this application or an earlier one has yet to process.
+//
+// The application cannot know about records that a producer has not sent yet. If such a record belongs to a final
+// result that has been emitted, it is dropped with a warning, and is counted with the reason late_after_idle. The
+// timeout should therefore be longer than the longest time for which a producer buffers records.
 //
 // The default is 5 seconds. A timeout of 0 turns this off: only records advance stream time, as in Kafka Streams.
 func IdleTimeout(timeout time.Duration) TopologyOption {

@@ -132,8 +132,9 @@ func (d *Driver) Failures() []*streams.RecordError {
 	return failures
 }
 
-// Dropped describes each record that an operator ignored by design, such as a late record. An example of a description
-// is "Count counts: the key is null".
+// Dropped describes each record that an operator ignored by design, such as a late record or one without a partner in
+// an inner join. An example of a description is "Count counts: the key is null". A join of two streams reports a record
+// without a partner only when later records have made it expire.
 func (d *Driver) Dropped() []string {
 	d.t.Helper()
 	d.followBubble()

@@ -120,7 +120,7 @@ func (d *Driver) outputCodecs(topic string) task.Codecs {
 	}
 	routed := d.definition.Routed
 	switch {
-	case topic == d.definition.Config.OnError.DeadLetterTopic:
+	case topic == d.definition.Config.OnError.DeadLetterTopic || topic == d.definition.Config.OnError.LateTopic:
 	case len(routed) == 0:
 		d.t.Fatalf("the topology does not write the topic %q; it writes %q", topic, sortedKeys(d.definition.Outputs))
 	case !slices.ContainsFunc(routed, func(c task.Codecs) bool { return !sameTypes(c, routed[0]) }):

@@ -117,8 +117,21 @@ type Query struct {
 	Late      int64 `json:"late"`
 	Failed    int64 `json:"failed"`
 	Dropped   int64 `json:"dropped"`
+	// Skipped has an entry for each reason for which the query has skipped rows, sorted by reason.
+	Skipped []Skipped `json:"skipped,omitempty"`
 	// LastRowError is the reason for a recent row that counts as Failed.
 	LastRowError string `json:"lastRowError,omitempty"`
+	// WaitingFor says which earlier query or application holds the query back and makes no progress.
+	WaitingFor string `json:"waitingFor,omitempty"`
+}
+
+// Skipped counts the rows that a query has skipped for one reason.
+type Skipped struct {
+	// Reason is a stable name, such as "late" or "no_partner".
+	Reason string `json:"reason"`
+	Count  int64  `json:"count"`
+	// IsExpected indicates a reason that occurs with correct input, such as a row without a partner in an inner join.
+	IsExpected bool `json:"expected"`
 }
 
 // Topic describes a topic.

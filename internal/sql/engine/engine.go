@@ -32,6 +32,7 @@ import (
 	"moldau.dev/moldau/internal/sql/engine/store"
 	"moldau.dev/moldau/internal/sql/runner"
 	"moldau.dev/moldau/internal/sql/types"
+	"moldau.dev/moldau/internal/streams/instance"
 )
 
 // Engine is the SQL engine of one process. It is safe for concurrent use.
@@ -40,8 +41,10 @@ type Engine struct {
 	cluster     *cluster
 	definitions *store.Store
 	jobs        *jobs
-	transients  *transients
-	metrics     *metrics
+	// directory finds the queries and applications that write a topic.
+	directory  *instance.Directory
+	transients *transients
+	metrics    *metrics
 	// memory is the budget of push and pull queries, in bytes.
 	memory *fair.Pool
 	// rewriting admits one replacement at a time to the rewrite of a table, which bounds its memory.
@@ -86,6 +89,7 @@ func New(config Config) (*Engine, error) {
 		},
 	})
 	e.jobs, e.metrics = newJobs(e), newMetrics(e)
+	e.directory = instance.NewDirectory(&queryFlows{engine: e})
 	e.lifetime, e.stop = context.WithCancel(context.Background())
 	return e, nil
 }

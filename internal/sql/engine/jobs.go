@@ -129,7 +129,8 @@ func (j *jobs) describe(job definitions.Job, built *planner.Query) runner.Job {
 			next, ok := saved.Offsets[partition]
 			return task.Offset{Next: next, Metadata: saved.Metadata[partition]}, ok && saved.ID == id
 		},
-		EndOffsets: job.End, Redirect: job.Redirect,
+		EndOffsets: job.End, EndTime: job.EndTime, Redirect: job.Redirect,
+		Upstream:       j.engine.upstreamOf(j.engine.accessOf(api.User{Principal: job.Creator})),
 		CommitInterval: job.CommitInterval, StandbyReplicas: j.engine.config.StandbyReplicas,
 		// See definitions.Replacement for why a node must check this after each join.
 		Admit: func(ctx context.Context) error {

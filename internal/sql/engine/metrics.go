@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/expfmt"
@@ -21,7 +22,7 @@ type metrics struct {
 	scans       prometheus.Counter
 	pullSeconds prometheus.Histogram
 
-	pushes, state, lag, rows, restarts *prometheus.Desc
+	pushes, state, lag, rows, skipped, waiting, restarts *prometheus.Desc
 }
 
 func newMetrics(e *Engine) *metrics {
@@ -44,6 +45,10 @@ func newMetrics(e *Engine) *metrics {
 		state:  describe("moldau_sql_query_state", "1 for the state of a persistent query.", "query", "state"),
 		lag:    describe("moldau_sql_query_lag", "Offsets that a persistent query has yet to read.", "query"),
 		rows:   describe("moldau_sql_query_rows_total", "Rows of a persistent query, by outcome.", "query", "outcome"),
+		skipped: describe("moldau_sql_query_skipped_rows_total",
+			"Rows that a persistent query has skipped, by reason.", "query", "reason", "expected"),
+		waiting: describe("moldau_sql_query_waiting",
+			"1 if a persistent query waits for an earlier query or application that makes no progress.", "query"),
 		restarts: describe("moldau_sql_query_restarts_total",
 			"Failures that have stopped a persistent query.", "query"),
 	}
@@ -63,7 +68,7 @@ func (m *metrics) countStatement(err error) {
 
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.pushes, m.state, m.lag, m.rows, m.restarts} {
+	for _, d := range []*prometheus.Desc{m.pushes, m.state, m.lag, m.rows, m.skipped, m.waiting, m.restarts} {
 		out <- d
 	}
 }
@@ -88,6 +93,10 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 			send(m.lag, prometheus.GaugeValue, s.Lag, q.ID)
 		}
 		send(m.restarts, prometheus.CounterValue, int64(s.Restarts), q.ID)
+		send(m.waiting, prometheus.GaugeValue, int64(min(len(s.WaitingFor), 1)), q.ID)
+		for _, skip := range describeSkipped(s.Skipped) {
+			send(m.skipped, prometheus.CounterValue, skip.Count, q.ID, skip.Reason, strconv.FormatBool(skip.IsExpected))
+		}
 		for outcome, n := range map[string]int64{
 			"processed": s.Processed, "produced": s.Produced, "late": s.Late, "failed": s.Failed, "dropped": s.Dropped,
 		} {

@@ -118,7 +118,7 @@ func (r *replacer) takeOver(ctx context.Context) error {
 
 func (r *replacer) prepare(ctx context.Context) (err error) {
 	r.Phase = definitions.Building
-	if r.End, err = r.target(ctx); err != nil {
+	if r.End, r.EndTime, err = r.target(ctx); err != nil {
 		return err
 	}
 	if staging := r.StagingTopic(); staging != "" {
@@ -149,11 +149,12 @@ func hasJoinStore(p *plan.Plan) bool {
 	})
 }
 
-// target returns the offsets up to which the new version may read now without writing to the sink.
-func (r *replacer) target(ctx context.Context) (definitions.Offsets, error) {
+// target returns the offsets up to which the new version may read now without writing to the sink, and the
+// event time at these offsets.
+func (r *replacer) target(ctx context.Context) (_ definitions.Offsets, eventTime int64, _ error) {
 	position, err := r.engine.cluster.position(ctx, &r.query.Current)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	target := definitions.Offsets{}
 	for _, name := range r.query.Current.Inputs() {
@@ -167,27 +168,50 @@ func (r *replacer) target(ctx context.Context) (definitions.Offsets, error) {
 		default:
 			topic, err := scan.Open(ctx, r.engine.cluster.client, name)
 			if err != nil {
-				return nil, err
+				return nil, 0, err
 			}
 			target[name] = topic.Ends()
 		}
 	}
-	return target, nil
+	return target, eventTimeAt(position), nil
+}
+
+// eventTimeAt returns the event time before which a version has processed all rows, or 0 if that is unknown.
+//
+// A query with several tasks has a repartition topic before each window and join. The time limit of any partition of
+// that topic reflects all partitions of the sources, so the highest one is valid.
+func eventTimeAt(position definitions.Position) int64 {
+	var ofTopics []int64
+	for _, topic := range position {
+		var limits []int64
+		for partition, next := range topic.Offsets {
+			if limit, ok := (task.Offset{Next: next, Metadata: topic.Metadata[partition]}).TimeLimit(); ok {
+				limits = append(limits, limit)
+			}
+		}
+		if len(limits) > 0 {
+			ofTopics = append(ofTopics, slices.Max(limits))
+		}
+	}
+	if len(ofTopics) == 0 {
+		return 0
+	}
+	return max(slices.Min(ofTopics), 0)
 }
 
 func (r *replacer) build(ctx context.Context) error {
 	if err := poll(ctx, func() (bool, error) { return r.isDrained(ctx, r.query.NextJob()) }); err != nil {
 		return err
 	}
-	target, err := r.target(ctx)
-	r.CatchUp(target)
+	target, eventTime, err := r.target(ctx)
+	r.CatchUp(target, eventTime)
 	return err
 }
 
 func (r *replacer) findCut(ctx context.Context) (err error) {
 	if err = r.engine.cluster.awaitEmptyGroup(ctx, r.query.Current.Group); err == nil {
 		r.Phase = definitions.Draining
-		r.End, err = r.target(ctx)
+		r.End, r.EndTime, err = r.target(ctx)
 	}
 	return err
 }
@@ -228,8 +252,9 @@ func (e *Engine) remaining(ctx context.Context, job definitions.Job) (n int64, _
 				if !input.Repartition {
 					p.End = min(p.End, job.End[input.Name][p.Partition])
 				}
-				n += max(0, p.End-max(p.Start, position[input.Name].Offsets[p.Partition]))
-				last := task.Offset{Metadata: position[input.Name].Metadata[p.Partition]}
+				at := position[input.Name]
+				last := task.Offset{Next: at.Offsets[p.Partition], Metadata: at.Metadata[p.Partition]}
+				n += max(0, p.End-max(p.Start, last.Next))
 				if built.IsTable && last.AwaitsAlignment() {
 					n++ // The staging topic may still lack closed windows, which the switch would delete from the sink.
 				}

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -138,7 +137,7 @@ func (c *call) showQueries(state *definitions.State, s *syntax.Show) *api.Result
 			return n
 		}
 		addRow(result, q.ID, q.Kind, q.State, q.Sink, count(q.Lag), count(q.Processed), count(q.Late), count(q.Failed),
-			oneLine(cmp.Or(q.Error, q.Replacement, q.LastRowError)),
+			oneLine(noteOf(q)),
 			count(q.Produced), count(q.Dropped), q.Owner, oneLine(q.Statement))
 	}
 	return result

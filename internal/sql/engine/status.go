@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"moldau.dev/moldau/internal/sql/engine/definitions"
 	"moldau.dev/moldau/internal/sql/engine/scan"
 	"moldau.dev/moldau/internal/sql/runner"
+	"moldau.dev/moldau/internal/streams/task"
 )
 
 // hiddenReason replaces the text of an error that could quote a value.
@@ -36,6 +38,7 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 		d.Error, d.LastRowError = c.failureOf(&q.Current, status), c.redact(&q.Current, status.LastRowError)
 		d.Lag, d.Processed, d.Produced = status.Lag, status.Processed, status.Produced
 		d.Late, d.Failed, d.Dropped = status.Late, status.Failed, status.Dropped
+		d.Skipped, d.WaitingFor = describeSkipped(status.Skipped), c.nameUpstream(status.WaitingFor)
 		if d.State == api.Paused || d.State == api.Failing {
 			// Only running tasks report their lag. If the brokers do not respond, that partial number is shown.
 			if lag, err := c.engine.cluster.inputLag(lagCtx, &q.Current); err == nil {
@@ -52,6 +55,37 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 		described = append(described, d)
 	}
 	return described
+}
+
+func describeSkipped(counts map[string]int64) (skipped []api.Skipped) {
+	for _, code := range slices.Sorted(maps.Keys(counts)) {
+		isExpected := task.ReasonOf(code).IsExpected()
+		skipped = append(skipped, api.Skipped{Reason: code, Count: counts[code], IsExpected: isExpected})
+	}
+	return skipped
+}
+
+// skippedText lists the expected or the unexpected skips, as in "3 late, 1 null_key".
+func skippedText(q api.Query, isExpected bool) string {
+	var parts []string
+	for _, s := range q.Skipped {
+		if s.IsExpected == isExpected {
+			parts = append(parts, fmt.Sprintf("%d %s", s.Count, s.Reason))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// noteOf returns the most important remark about a query. It may be empty.
+func noteOf(q api.Query) string {
+	withPrefix := func(prefix, text string) string {
+		if text == "" {
+			return ""
+		}
+		return prefix + text
+	}
+	return cmp.Or(q.Error, q.Replacement, withPrefix("waiting for ", q.WaitingFor), q.LastRowError,
+		withPrefix("skipped: ", skippedText(q, false)))
 }
 
 // inputLag returns the number of offsets in the source topics that a version has not committed.
@@ -131,10 +165,10 @@ func (c *call) describeReplacement(q *definitions.Query, status runner.Status) s
 // statusText renders the status of a persistent query as lines.
 func statusText(q api.Query) string {
 	return fields("Query", q.ID, "State", string(q.State), "Error", q.Error, "Progress", q.Replacement,
-		"Group", q.Group, "Lag", human.Number(q.Lag),
+		"Waiting for", q.WaitingFor, "Group", q.Group, "Lag", human.Number(q.Lag),
 		"Rows", fmt.Sprintf("%d processed, %d produced, %d late, %d failed, %d dropped",
 			q.Processed, q.Produced, q.Late, q.Failed, q.Dropped),
-		"Failed row", q.LastRowError)
+		"Skipped", skippedText(q, false), "Ignored", skippedText(q, true), "Failed row", q.LastRowError)
 }
 
 // fields renders pairs of a label and a value as lines. It leaves out empty values.

@@ -34,25 +34,43 @@ func basicAggregates() []*Function {
 }
 
 func statisticalAggregates() []*Function {
-	variance := func(m moments) float64 {
-		if m.n < 2 {
-			return 0
-		}
-		return max(m.xx, 0) / (m.n - 1)
-	}
 	return []*Function{
 		define("AVG", "Returns the mean. Without values, it is 0 in a continuous query and NULL in a query that ends.",
 			`AVG(qty)`, `4.0`, aggregating("x DOUBLE -> DOUBLE", bindAverage)),
-		define("STDDEV_SAMPLE STDDEV", "Returns the sample standard deviation, or 0 for fewer than two values.",
-			`STDDEV_SAMPLE(qty)`, `2.0`,
-			momentsVariant("x DOUBLE", func(m moments) float64 { return math.Sqrt(variance(m)) })),
-		define("STDDEV_SAMP VAR_SAMP VARIANCE", "Returns the sample variance, or 0 for fewer than two values. "+
-			"The misleading name is ksqlDB's. Use STDDEV_SAMPLE for the standard deviation.", `STDDEV_SAMP(qty)`, `4.0`,
-			momentsVariant("x DOUBLE", variance)),
+		define("STDDEV_SAMPLE STDDEV", "Returns the sample standard deviation. For fewer than two values, "+
+			"it is 0 in a continuous query and NULL in a query that ends.",
+			`STDDEV_SAMPLE(qty)`, `2.0`, momentsVariant("x DOUBLE", sampleDeviation)),
+		define("VAR_SAMP VARIANCE", "Returns the sample variance. For fewer than two values, it is like STDDEV_SAMPLE.",
+			`VAR_SAMP(qty)`, `4.0`, momentsVariant("x DOUBLE", sampleVariance)),
+		define("STDDEV_SAMP", "In a continuous query, it is VAR_SAMP, as in ksqlDB. "+
+			"In a query that ends, it is STDDEV_SAMPLE, as in PostgreSQL.", `STDDEV_SAMP(qty)`, `4.0`,
+			momentsVariant("x DOUBLE", func(m moments, isStandard bool) any {
+				if isStandard {
+					return sampleDeviation(m, isStandard)
+				}
+				return sampleVariance(m, isStandard)
+			})),
 		define("CORRELATION CORR", "Returns Pearson's correlation coefficient, or NaN if a column does not vary.",
 			`CORRELATION(qty, 10 - qty)`, `-1.0`,
-			momentsVariant("x DOUBLE, y DOUBLE", func(m moments) float64 { return m.xy / math.Sqrt(m.xx*m.yy) })),
+			momentsVariant("x DOUBLE, y DOUBLE", func(m moments, _ bool) any { return m.xy / math.Sqrt(m.xx*m.yy) })),
 	}
+}
+
+func sampleVariance(m moments, isStandard bool) any {
+	switch {
+	case m.n >= 2:
+		return max(m.xx, 0) / (m.n - 1)
+	case isStandard:
+		return nil
+	}
+	return 0.0
+}
+
+func sampleDeviation(m moments, isStandard bool) any {
+	if variance, ok := sampleVariance(m, isStandard).(float64); ok {
+		return math.Sqrt(variance)
+	}
+	return nil
 }
 
 type number interface{ int32 | int64 | float64 }
@@ -202,7 +220,7 @@ func (m moments) plus(o moments) any {
 	return []any{r.n, r.x, r.y, r.xx, r.yy, r.xy}
 }
 
-func momentsVariant(parameters string, result func(moments) float64) Variant {
+func momentsVariant(parameters string, result func(m moments, isStandard bool) any) Variant {
 	weighted := func(n float64) step {
 		return func(state any, a Args) (any, error) {
 			return momentsOf(state).plus(moments{n: n, x: n * a.float(0), y: n * optional(a, 1, 0.0)}), nil
@@ -211,7 +229,7 @@ func momentsVariant(parameters string, result func(moments) float64) Variant {
 	return aggregating(parameters+" -> DOUBLE", func(g *Aggregator) error {
 		g.StateType, g.add, g.subtract = types.Array(types.Double), weighted(1), weighted(-1)
 		g.merge = func(x, y any) (any, error) { return momentsOf(x).plus(momentsOf(y)), nil }
-		g.result = func(state any) (any, error) { return result(momentsOf(state)), nil }
+		g.result = func(state any) (any, error) { return result(momentsOf(state), g.call.IsStandard), nil }
 		return nil
 	})
 }

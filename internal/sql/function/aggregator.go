@@ -26,7 +26,7 @@ type AggregateCall struct {
 	Constants Args
 	// IsDistinct is true if each value of the first argument counts once.
 	IsDistinct bool
-	// IsStandard selects the results of standard SQL for SUM and AVG, instead of ksqlDB's.
+	// IsStandard selects the results of standard SQL for SUM, AVG and the variances, instead of ksqlDB's.
 	IsStandard bool
 	// Settings may have the keys ksql.functions.collect_list.limit and ksql.functions.collect_set.limit.
 	Settings map[string]string

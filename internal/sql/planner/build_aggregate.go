@@ -3,7 +3,6 @@ package planner
 import (
 	"moldau.dev/moldau/internal/sql/expr"
 	"moldau.dev/moldau/internal/sql/syntax"
-	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -74,12 +73,10 @@ func (b *builder) groupRows(f *flow) {
 		f.node = b.graph.GroupBy(f.node, name, keyOf, partitions, b.codecs(f))
 		return
 	}
-	// GroupTable also maps the old row, and leaves out a row without a key silently.
+	// GroupTable also maps the old row, whose errors have been reported before.
 	b.graph.ForEach(f.node, func(r task.Record) error {
-		if group, _ := quiet().keyOf(key.values, r.Value); group == nil && r.Value != nil {
-			return b.tolerate(types.ErrData.Errorf("a row belongs to no group, because a value of GROUP BY is NULL"))
-		}
-		return nil
+		_, err := keyOf(r)
+		return err
 	})
 	f.node = b.graph.GroupTable(f.node, name, func(r task.Record) (any, any, error) {
 		group, err := quiet().keyOf(key.values, r.Value)

@@ -17,7 +17,7 @@ import (
 // A row with an invalid timestamp is always handled this way, and ksql.timestamp.throw.on.invalid has no effect.
 func (b *builder) errorPolicy() task.ErrorPolicy {
 	return task.ErrorPolicy{
-		Continue: true, DeadLetterTopic: b.definition.DeadLetterTopic, KeepLate: b.definition.DeadLetterTopic != "",
+		Continue: true, DeadLetterTopic: b.definition.DeadLetterTopic, LateTopic: b.definition.DeadLetterTopic,
 		Rewrite: b.deadLetters.rewrite,
 		IsFatal: func(err error) bool { return errors.Is(err, types.ErrLimit) || errors.Is(err, types.ErrDenied) },
 	}

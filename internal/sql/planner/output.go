@@ -47,6 +47,9 @@ func (o *output) write(in *task.Node) {
 		}
 		return r, true, err
 	})
+	if o.readTime != nil {
+		projected.ChangesTime()
+	}
 	b.graph.Sink(projected, sink.Topic, task.Codecs{
 		Key:   windowedCodec(b.formatCodec(format.KeyOf(sink)), sink.Window),
 		Value: b.formatCodec(format.ValueOf(sink)),

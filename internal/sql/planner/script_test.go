@@ -228,7 +228,9 @@ func (s *script) printOutput() {
 		s.printf("failed in %s", failure.Operator)
 	}
 	for _, drop := range s.driver.Drops {
-		s.printf("dropped: %s", drop.Reason)
+		if drop.Reason != task.NoPartner { // The output of each join shows these.
+			s.printf("dropped: %s", drop.Reason)
+		}
 	}
 	s.driver.Failures, s.driver.Drops = nil, nil
 }

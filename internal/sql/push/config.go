@@ -5,9 +5,12 @@
 package push
 
 import (
+	"log/slog"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/streams/instance"
 )
 
 // Config configures one query. All functions are required. Run calls them in its own goroutine, and ends with the first
@@ -19,6 +22,9 @@ type Config struct {
 	StartAtEnd bool
 	// IdleTimeout is as in task.Config.
 	IdleTimeout time.Duration
+	// Upstream finds the queries and applications that write the input.
+	Upstream instance.Upstream
+	Logger   *slog.Logger
 
 	// OnStart is called once, when the start offsets are fixed and before any record is processed.
 	OnStart func() error

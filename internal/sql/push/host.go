@@ -50,7 +50,7 @@ func (h *host) Failed(failure *task.RecordError) { h.warnOnce(failure.Operator, 
 
 // Dropped implements task.Host.
 func (h *host) Dropped(_ *plan.Node, reason task.DropReason, _ *kgo.Record) {
-	if reason != task.Overtaken {
+	if reason != task.Overtaken && reason != task.NoPartner {
 		h.warnOnce(string(reason), reason)
 	}
 }

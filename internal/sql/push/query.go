@@ -6,7 +6,6 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"time"
 
 	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/instance"
@@ -21,8 +20,6 @@ const (
 	reservationStep = 256 << 10
 	// recordOverhead and headerOverhead are the memory of a fetched record and of a header without their data.
 	recordOverhead, headerOverhead = 200, 40
-	// outageThreshold is the pause between two responses after which producers may have been unable to write too.
-	outageThreshold = 10 * time.Second
 )
 
 // query is a running push query. One goroutine owns it.
@@ -42,8 +39,8 @@ type partition struct {
 	isTable bool
 	// size is the memory of the last fetched records.
 	size int64
-	// exhaustedAt is when a fetch last reached the end of the partition.
-	exhaustedAt time.Time
+	// isExhausted indicates that a fetch has reached the end of the partition.
+	isExhausted bool
 }
 
 // Run runs a topology until ctx ends or an error occurs, so its result is never nil. The topology must have a single
@@ -52,7 +49,7 @@ func Run(ctx context.Context, topology *task.Topology, config Config) error {
 	if len(topology.Subtopologies) != 1 {
 		return errors.New("the topology of a push query must not have repartition topics")
 	}
-	reader, err := instance.NewReader(ctx, topology.Plan.Application, config.ClientOptions)
+	reader, err := instance.NewReader(ctx, topology, config.ClientOptions, config.Upstream, config.Logger)
 	if err != nil {
 		return err
 	}
@@ -81,7 +78,7 @@ func (q *query) open(ctx context.Context, topology *task.Topology) error {
 	}
 	sub := topology.Subtopologies[0]
 	policy := task.ErrorPolicy{Continue: true, IsFatal: func(err error) bool { return errors.Is(err, types.ErrLimit) }}
-	config := task.Config{OnError: policy, IdleTimeout: q.IdleTimeout}
+	config := task.Config{OnError: policy, IdleTimeout: q.IdleTimeout, AlignTime: true}
 	config.Interrupt = func() error { return cmp.Or(ctx.Err(), q.reserve()) }
 	if q.task, err = task.New(sub, 0, starts, config, q); err != nil {
 		return err
@@ -121,7 +118,10 @@ func (q *query) run(ctx context.Context) error {
 		if err := q.step(ctx); err != nil {
 			return err
 		}
-		if err := q.tick(); err != nil {
+		if err := q.reader.Align(q.task); err != nil {
+			return err
+		}
+		if err := q.process(ctx); err != nil {
 			return err
 		}
 	}
@@ -137,7 +137,7 @@ func (q *query) loadTables(ctx context.Context) error {
 			loading = append(loading, p)
 		}
 	}
-	for slices.ContainsFunc(loading, func(p *partition) bool { return p.exhaustedAt.IsZero() || p.input.Len() > 0 }) {
+	for slices.ContainsFunc(loading, func(p *partition) bool { return !p.isExhausted || p.input.Len() > 0 }) {
 		if err := q.step(ctx); err != nil {
 			return err
 		}
@@ -150,12 +150,7 @@ func (q *query) follow(p *partition, end int64) (stop func()) {
 	from := instance.Range{Topic: p.Topic, Partition: p.Partition, Start: p.input.Position(), End: end}
 	isFull := func() bool { return p.input.Len() > 0 || p.input.Position() >= end }
 	return q.reader.Follow(from, isFull, func(fetched task.Fetched) error {
-		if fetched.Next >= fetched.End {
-			if time.Since(p.exhaustedAt) > outageThreshold {
-				q.task.ResetIdleTime()
-			}
-			p.exhaustedAt = time.Now()
-		}
+		p.isExhausted = p.isExhausted || fetched.Next >= fetched.End
 		size := sizeOf(fetched)
 		q.inputSize, p.size = q.inputSize+size-p.size, size
 		p.input.Add(fetched)
@@ -179,6 +174,10 @@ func (q *query) step(ctx context.Context) error {
 	if err := q.reader.Poll(); err != nil {
 		return err
 	}
+	return q.process(ctx)
+}
+
+func (q *query) process(ctx context.Context) error {
 	for count := 1; ; count++ {
 		n, err := q.task.Process(1)
 		if err := cmp.Or(context.Cause(ctx), err, q.err, q.reserve()); err != nil {
@@ -190,18 +189,6 @@ func (q *query) step(ctx context.Context) error {
 			}
 		}
 	}
-}
-
-// tick closes the windows of a query that has read all its input and receives no more.
-func (q *query) tick() error {
-	if !q.task.NeedsTicks() {
-		return nil
-	}
-	stalest := slices.MinFunc(q.partitions, func(a, b *partition) int { return a.exhaustedAt.Compare(b.exhaustedAt) })
-	if err := q.task.Tick(time.Now(), stalest.exhaustedAt); err != nil {
-		return err
-	}
-	return q.Flush()
 }
 
 func (q *query) reserve() error {

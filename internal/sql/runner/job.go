@@ -100,6 +100,7 @@ func (j *job) instanceConfig() instance.Config {
 		Task: d.Task, Threads: 1, Managed: true, Counters: &j.counters,
 		CommitInterval: interval, TransactionTimeout: interval + failoverTimeout, SessionTimeout: failoverTimeout,
 		StartOffset: d.StartOffset, EndOffsets: d.EndOffsets, Redirect: d.Redirect, Admit: d.Admit,
+		EndTime: d.EndTime, Upstream: d.Upstream,
 		StandbyReplicas: d.StandbyReplicas, ReplicationFactor: cmp.Or(r.config.ReplicationFactor, -1),
 		Peers: instance.Peers{Self: r.config.Self, Query: r.lookupOnPeer},
 	}
@@ -119,7 +120,7 @@ func (j *job) status() Status {
 	problem := j.failure
 	if j.instance != nil {
 		current := j.instance.Status()
-		status.Tasks, status.Lag = current.Tasks, current.Lag
+		status.Tasks, status.Lag, status.WaitingFor = current.Tasks, current.Lag, current.WaitingFor
 		if current.Ready {
 			status.State = Running
 		}

@@ -61,6 +61,10 @@ type Job struct {
 	// EndOffsets limits the input of the topics that it has to the offsets below these. A partition that it lacks is
 	// not read.
 	EndOffsets map[string]map[int32]int64
+	// EndTime applies with EndOffsets. It is the lowest event time that a record after those offsets can have.
+	EndTime int64
+	// Upstream finds the jobs and applications that write the input.
+	Upstream instance.Upstream
 	// Redirect replaces the topics of output records. An empty replacement discards the records.
 	Redirect map[string]string
 	// Admit, if set, is called after each join of the group and before any task starts. After an error, the job joins

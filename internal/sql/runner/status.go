@@ -35,7 +35,9 @@ type Status struct {
 	Tasks int `json:"tasks"`
 	// Lag is the number of input and changelog offsets that the active tasks have yet to read.
 	Lag int64 `json:"lag"`
-	// Counts has the fields Processed, Produced, Late, Failed, Dropped and LastRowError. They begin at Start.
+	// WaitingFor is the ID of an earlier job or application that holds this job back and makes no progress.
+	WaitingFor string `json:"waitingFor,omitempty"`
+	// Counts begins at Start.
 	instance.Counts
 	// Nodes has the status on each node that has responded, by Config.Self. Only ClusterStatuses sets it.
 	Nodes map[string]Status `json:"nodes,omitempty"`
@@ -110,7 +112,7 @@ func (r *Runner) nodes() []string {
 // add adds the status of a node to a total. The worst state wins.
 func (s *Status) add(node string, other Status) {
 	if s.Nodes == nil {
-		s.Nodes = map[string]Status{}
+		s.Nodes, s.Skipped = map[string]Status{}, map[string]int64{}
 	}
 	s.Nodes[node] = other
 	if order := []State{Running, Starting, Failing}; slices.Index(order, other.State) > slices.Index(order, s.State) {
@@ -125,4 +127,8 @@ func (s *Status) add(node string, other Status) {
 	s.Failed += other.Failed
 	s.Dropped += other.Dropped
 	s.LastRowError = cmp.Or(s.LastRowError, other.LastRowError)
+	s.WaitingFor = cmp.Or(s.WaitingFor, other.WaitingFor)
+	for code, n := range other.Skipped {
+		s.Skipped[code] += n
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -165,6 +166,10 @@ func (s *Sandbox) feed(q *query) error {
 			input = append(input, new(*r)) // The driver sets the offset.
 		}
 	}
+	upstream := s.upstreamOf(q)
+	if len(upstream) > 0 {
+		q.driver.SetTimeLimit(0) // The driver does not see the later batches.
+	}
 	batchSize := 1
 	if s.config.Random != nil {
 		batchSize = max(1, len(input))
@@ -174,7 +179,40 @@ func (s *Sandbox) feed(q *query) error {
 			return q.failed(err)
 		}
 	}
+	if len(upstream) > 0 {
+		q.driver.SetTimeLimit(s.oldestOnItsWay(upstream))
+		if err := q.driver.Send(); err != nil {
+			return q.failed(err)
+		}
+	}
 	return s.ctx.Err()
+}
+
+// upstreamOf returns the other queries whose results reach the input of a query, directly or indirectly.
+func (s *Sandbox) upstreamOf(q *query) []*query {
+	found := []*query{q}
+	for i := 0; i < len(found); i++ {
+		for _, other := range s.queries {
+			if _, isRead := found[i].starts[other.Sink.Topic]; isRead && !slices.Contains(found, other) {
+				found = append(found, other)
+			}
+		}
+	}
+	return found[1:]
+}
+
+// oldestOnItsWay returns a lower bound for the timestamps that queries have yet to write because of the current log.
+func (s *Sandbox) oldestOnItsWay(queries []*query) int64 {
+	oldest := int64(math.MaxInt64)
+	for _, q := range queries {
+		for _, r := range s.state.log[q.next:] {
+			if _, isRead := q.starts[r.Topic]; isRead {
+				return 0
+			}
+		}
+		oldest = min(oldest, q.driver.OldestHeld())
+	}
+	return oldest
 }
 
 // collect moves the new output and problems of a query from its driver to the sandbox.
@@ -183,7 +221,9 @@ func (s *Sandbox) collect(q *query) error {
 		s.report(q, failure)
 	}
 	for _, drop := range q.driver.Drops {
-		s.report(q, fmt.Errorf("a record was dropped: %s", drop.Reason))
+		if drop.Reason != task.NoPartner {
+			s.report(q, fmt.Errorf("a record was dropped: %s", drop.Reason))
+		}
 	}
 	q.driver.Failures, q.driver.Drops = nil, nil
 	for _, topic := range q.outputs() {

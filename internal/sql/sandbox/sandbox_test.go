@@ -53,6 +53,20 @@ func TestIdleWindowWaitsForTheRowsOfAnOuterJoin(t *testing.T) {
 	expectRows(t, s, "COUNTS", "[a 2]")
 }
 
+func TestWindowWaitsForTheRowsThatAnEarlierQueryHoldsBack(t *testing.T) {
+	s := start(t, Config{AlignsTime: true}, `
+		CREATE STREAM payments (id INT) WITH (KAFKA_TOPIC='payments', VALUE_FORMAT='JSON');
+		CREATE STREAM joined AS SELECT n, shop
+			FROM sales LEFT JOIN payments WITHIN 1 MINUTE GRACE PERIOD 0 SECONDS ON n = id;
+		CREATE TABLE counts AS SELECT shop, COUNT(*) FROM joined
+			WINDOW TUMBLING (SIZE 15 SECONDS) GROUP BY shop EMIT FINAL;
+		INSERT INTO sales VALUES ('a', 1);`)
+	must.OK(t, s.Advance(20*time.Second))
+	must.OK(t, s.Run(`INSERT INTO sales VALUES ('b', 2); INSERT INTO payments VALUES (2);`))
+	must.OK(t, s.Advance(3*time.Minute))
+	expectRows(t, s, "COUNTS", "[a 1][b 1]")
+}
+
 func TestChainedQueriesSurviveRestartsWithAnyPartitioning(t *testing.T) {
 	for _, config := range []Config{
 		{},

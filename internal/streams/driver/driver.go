@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -24,8 +25,12 @@ const tickInterval = time.Second
 // Driver holds the topics, stores and tasks of one topology. Every topic has the same number of partitions, unless the
 // topology or NewWithTopics sets its count. A Driver is not safe for concurrent use.
 type Driver struct {
-	topology   *task.Topology
-	config     task.Config
+	// flows holds the flows of all applications.
+	flows []task.Flow
+	// paused holds the applications whose tasks do not run.
+	paused map[string]bool
+	// limit is the argument of SetTimeLimit, or nil.
+	limit      *int64
 	partitions int32
 	now        time.Time
 	// random is nil unless Shuffle has been called.
@@ -68,29 +73,55 @@ func NewWithTopics(
 	topology *task.Topology, config task.Config, partitions int32, counts map[string]int32, now time.Time,
 ) (*Driver, error) {
 	d := &Driver{
-		topology: topology, config: config, partitions: partitions, now: now,
+		partitions: partitions, now: now, paused: map[string]bool{},
 		globals: map[*task.Store]*memoryStore{}, topics: map[string]*topic{},
 	}
 	for name, count := range counts {
 		d.topics[name] = &topic{ends: make([]int64, count)}
 	}
+	return d, d.Add(topology, config)
+}
+
+// Add starts a further application, which shares the topics of the others and reads them from their beginning.
+func (d *Driver) Add(topology *task.Topology, config task.Config) error {
+	d.flows = append(d.flows, topology.Flows()...)
 	for _, global := range topology.Globals {
 		d.globals[global] = newMemoryStore()
 	}
 	for id, sub := range topology.Subtopologies {
 		described := &topology.Plan.Subtopologies[id]
 		if err := d.createRepartitionTopics(described); err != nil {
-			return nil, err
+			return err
 		}
 		var count int32
 		for _, t := range described.Topics(plan.Source) {
 			count = max(count, d.Partitions(t.Name))
 		}
 		for partition := range count {
-			d.tasks = append(d.tasks, &host{driver: d, sub: sub, partition: partition})
+			h := &host{driver: d, plan: topology.Plan, config: config, sub: sub, partition: partition}
+			if err := h.restart(); err != nil {
+				return err
+			}
+			d.tasks = append(d.tasks, h)
 		}
 	}
-	return d, d.Restart()
+	return d.run()
+}
+
+// SetPaused stops or continues the tasks of an application. It takes effect with the next call that runs tasks.
+func (d *Driver) SetPaused(application string, isPaused bool) { d.paused[application] = isPaused }
+
+// SetTimeLimit tells the tasks the lowest timestamp of the records that the caller has yet to send because of earlier
+// input. It takes effect with the next call that runs tasks.
+func (d *Driver) SetTimeLimit(limit int64) { d.limit = &limit }
+
+// OldestHeld returns the lowest result of task.Task.OldestHeld.
+func (d *Driver) OldestHeld() int64 {
+	oldest := int64(math.MaxInt64)
+	for _, h := range d.tasks {
+		oldest = min(oldest, h.task.OldestHeld())
+	}
+	return oldest
 }
 
 // createRepartitionTopics creates the source topics of a subtopology whose partition count follows from the topology.
@@ -241,23 +272,6 @@ func (d *Driver) append(r *kgo.Record) error {
 	for store, bytes := range d.globals {
 		if store.Changelog == r.Topic && r.Key != nil {
 			return store.Layout.Restore(bytes, task.ChangeOf(r))
-		}
-	}
-	return nil
-}
-
-// run processes all queued records, and then tells each task the time. Earlier subtopologies come first, so that later
-// ones see the results of closed windows before their own time advances.
-func (d *Driver) run() error {
-	if err := d.drain(); err != nil {
-		return err
-	}
-	for _, h := range d.tasks {
-		if err := h.task.Tick(d.now, d.now); err != nil {
-			return err
-		}
-		if err := d.drain(); err != nil {
-			return err
 		}
 	}
 	return nil

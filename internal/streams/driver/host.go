@@ -13,6 +13,8 @@ import (
 // host implements task.Host for one task.
 type host struct {
 	driver    *Driver
+	plan      *plan.Plan
+	config    task.Config
 	sub       *task.Subtopology
 	partition int32
 	task      *task.Task
@@ -22,7 +24,7 @@ type host struct {
 func (h *host) restart() (err error) {
 	d := h.driver
 	starts := map[string]task.Start{}
-	for _, t := range d.topology.Plan.Subtopologies[h.sub.ID].Topics(plan.Source) {
+	for _, t := range h.plan.Subtopologies[h.sub.ID].Topics(plan.Source) {
 		if count := d.Partitions(t.Name); h.partition < count {
 			starts[t.Name] = task.Start{Partitions: count}
 		}
@@ -47,7 +49,7 @@ func (h *host) restart() (err error) {
 		restored.layout = store.Layout
 		h.stores[store] = restored
 	}
-	if h.task, err = task.New(h.sub, h.partition, starts, d.config, h); err != nil {
+	if h.task, err = task.New(h.sub, h.partition, starts, h.config, h); err != nil {
 		return err
 	}
 	for _, in := range h.task.Inputs() {
@@ -70,6 +72,7 @@ func (h *host) Store(store *task.Store) task.Bytes {
 
 // Produce implements task.Host.
 func (h *host) Produce(r *kgo.Record, partitionKey []byte) {
+	r.Attrs = kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: true})
 	if partitionKey != nil {
 		r.Partition = task.PartitionOf(partitionKey, h.driver.Partitions(r.Topic))
 	}

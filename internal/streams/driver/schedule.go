@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 
@@ -11,29 +12,41 @@ import (
 // the oldest record runs next.
 func (d *Driver) Shuffle(random *rand.Rand) { d.random = random }
 
-// drain processes the queued records of all tasks, and the records that follow from them.
-func (d *Driver) drain() error {
-	// Each alignment without new records can move the time limits on by one subtopology.
-	for idle := 0; idle <= len(d.topology.Subtopologies); idle++ {
-		for {
-			if err := d.flush(); err != nil {
+// run processes the queued records of all tasks and the records that follow from them, and tells the tasks the time.
+// It ends when that no longer changes anything.
+func (d *Driver) run() error {
+	var previous map[task.Subscription][]task.Offset
+	for {
+		for busy := true; busy; {
+			err := d.flush()
+			if err == nil {
+				busy, err = d.step()
+			}
+			if err != nil {
 				return err
 			}
-			if busy, err := d.step(); err != nil {
-				return err
-			} else if !busy {
-				break
+			if busy {
+				previous = nil
 			}
-			idle = 0
 		}
-		if !slices.ContainsFunc(d.tasks, func(h *host) bool { return h.task.NeedsProgress() }) {
+		if !slices.ContainsFunc(d.tasks, (*host).needsAlignment) {
 			return nil
 		}
-		if err := d.align(); err != nil {
+		snapshot := d.Snapshot()
+		if maps.EqualFunc(snapshot.Committed, previous, slices.Equal) {
+			return nil
+		}
+		previous = snapshot.Committed
+		if err := d.align(snapshot); err != nil {
 			return err
 		}
 	}
-	return d.flush()
+}
+
+func (h *host) isPaused() bool { return h.driver.paused[h.plan.Application] }
+
+func (h *host) needsAlignment() bool {
+	return !h.isPaused() && (h.task.NeedsProgress() || h.task.NeedsTicks())
 }
 
 // flush appends the output of the tasks to its topics.
@@ -54,6 +67,7 @@ func (d *Driver) step() (busy bool, err error) {
 	var lowest int64
 	for _, h := range d.tasks {
 		rank, ok := h.task.NextTimestamp()
+		ok = ok && !h.isPaused()
 		if ok && d.random != nil {
 			rank = d.random.Int64()
 		}
@@ -69,27 +83,37 @@ func (d *Driver) step() (busy bool, err error) {
 	case d.random.IntN(10) == 0:
 		err = next.restart()
 	case d.random.IntN(3) == 0:
-		err = d.align()
+		err = d.align(d.Snapshot())
 	default:
 		_, err = next.task.Process(1 << d.random.IntN(5))
 	}
 	return true, err
 }
 
-// align tells the tasks about each other's progress. All output must be in its topics.
-func (d *Driver) align() error {
-	progress := task.Progress{}
+// Snapshot returns the progress of all tasks.
+func (d *Driver) Snapshot() task.Snapshot {
+	s := task.Snapshot{
+		Time: d.now, Flows: d.flows, Limit: d.limit,
+		Committed: map[task.Subscription][]task.Offset{}, Ends: map[string][]int64{},
+	}
 	for _, h := range d.tasks { // The tasks of a subtopology are in the order of their partitions.
 		for _, in := range h.task.Inputs() {
-			end := d.topic(in.Topic).ends[h.partition]
-			progress[in.Topic] = append(progress[in.Topic], task.NewPartitionProgress(in.Offset(), end))
+			subscription := task.Subscription{Application: h.plan.Application, Topic: in.Topic}
+			s.Committed[subscription] = append(s.Committed[subscription], in.Offset())
+			s.Ends[in.Topic] = slices.Clone(d.topic(in.Topic).ends)
 		}
 	}
+	return s
+}
+
+// align tells the tasks about each other's progress.
+func (d *Driver) align(snapshot task.Snapshot) error {
+	progress := task.NewProgress(snapshot)
 	for _, h := range d.tasks {
-		if !h.task.NeedsProgress() {
+		if !h.needsAlignment() {
 			continue
 		}
-		if err := h.task.Align(progress); err != nil {
+		if err := h.task.Align(d.now, progress); err != nil {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -48,6 +49,10 @@ type Config struct {
 	StartOffset func(topic string, topicID [16]byte, partition int32) (task.Offset, bool)
 	// EndOffsets limits the input of the topics that it has. A partition that it lacks is not read.
 	EndOffsets map[string]map[int32]int64
+	// EndTime applies with EndOffsets. It is the lowest event time that a record after those offsets can have.
+	EndTime int64
+	// Upstream finds the applications that write the input.
+	Upstream Upstream
 	// Redirect replaces the topics of output records. An empty replacement discards the records.
 	Redirect map[string]string
 	// Admit, if set, is called after each join of the group and before any task starts. An error ends the session.
@@ -118,6 +123,7 @@ func (p *Process) newInstance(
 	connected context.Context, disconnect context.CancelFunc, topology *task.Topology, config Config,
 ) *Instance {
 	config.Counters = cmp.Or(config.Counters, new(Counters))
+	config.Task.DivertedOutputs = slices.Collect(maps.Keys(config.Redirect))
 	return &Instance{
 		topology: topology, config: config, shared: p, db: p.db, scheduler: p.scheduler,
 		logger:        p.config.Logger.With("application", topology.Plan.Application),
@@ -144,7 +150,8 @@ func (in *Instance) open(ctx context.Context) (err error) {
 		in.threads = append(in.threads, newThread(in, number))
 	}
 	in.metrics = newMetrics(in.application(), in.db.DiskUsage)
-	in.progress = newProgressProbe(in.topology.Plan, in.cluster, in.config.EndOffsets)
+	in.progress = newProgressProbe(in.topology, in.cluster, in.config.Upstream, in.logger)
+	in.progress.hasGroup, in.progress.endOffsets, in.progress.endTime = true, in.config.EndOffsets, in.config.EndTime
 	in.globals = newGlobals(in)
 	if in.queries, err = newQueryService(ctx, in); err != nil {
 		return err
@@ -178,12 +185,15 @@ func (in *Instance) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	context.AfterFunc(ctx, func() { time.AfterFunc(disconnectDelay, in.disconnect) })
 	group.Go(func() error { return in.retry(ctx, in.logger, func() error { return in.globals.follow(ctx) }) })
-	group.Go(func() error { return in.progress.run(ctx) })
-	group.Go(func() error { return in.progress.followCommits(ctx) })
+	group.Go(func() error {
+		in.progress.run(ctx)
+		return nil
+	})
 	group.Go(func() error { return in.queries.serve(ctx) })
 	group.Go(func() error { return in.shared.awaitFailure(ctx) })
 	for _, t := range in.threads {
 		group.Go(func() error {
+			<-in.progress.tried // A task should know the writers of its input before its first record.
 			select {
 			case <-in.globals.loaded:
 				return t.run(ctx)

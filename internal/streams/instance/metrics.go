@@ -8,6 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"moldau.dev/moldau/internal/streams/task"
 )
 
 // metrics holds the metrics of an instance. Those that begin with kafka_ have the names of Kafka Streams, in the form
@@ -21,6 +23,8 @@ type metrics struct {
 	commitLatency                                       *prometheus.SummaryVec
 
 	taskProcessed, taskDropped, taskFailed, taskRestored *prometheus.CounterVec
+	skipped                                              *prometheus.CounterVec
+	waiting                                              *prometheus.GaugeVec
 	consumed, produced                                   *prometheus.CounterVec
 	restoreRemaining, lag                                *prometheus.GaugeVec
 
@@ -66,6 +70,10 @@ func newMetrics(application string, diskUsage func() uint64) *metrics {
 		"Offsets of an input partition that have not been processed.", thread, task, "topic", "partition")
 	m.taskFailed = counter("moldau_streams_failed_records_total",
 		"Records that were skipped or sent to the dead-letter topic.", thread, task)
+	m.skipped = counter("moldau_streams_skipped_records_total",
+		"Records that were skipped, by reason.", thread, task, "reason", "expected")
+	m.waiting = gauge("moldau_streams_task_waiting",
+		"1 if a task waits for an earlier application that makes no progress.", thread, task)
 	m.sessionFailures = counter("moldau_streams_thread_restarts_total",
 		"Times that a thread discarded its uncommitted work after an error.", thread)
 	factory.NewGaugeFunc(prometheus.GaugeOpts{
@@ -99,13 +107,17 @@ type taskMetrics struct {
 	threadProcessed, processed, dropped, failed, restored prometheus.Counter
 	restoreRemaining                                      prometheus.Gauge
 	produced                                              prometheus.Counter
+	waiting                                               prometheus.Gauge
+	skipped                                               map[task.DropReason]prometheus.Counter
 }
 
 func (m *metrics) openTask(thread string, id taskID) *taskMetrics {
+	skipped := map[task.DropReason]prometheus.Counter{}
 	task := id.String()
 	m.tasksCreated.WithLabelValues(thread).Inc()
 	return &taskMetrics{
-		thread: thread, task: task,
+		thread: thread, task: task, skipped: skipped,
+		waiting:          m.waiting.WithLabelValues(thread, task),
 		threadProcessed:  m.threadProcessed.WithLabelValues(thread),
 		processed:        m.taskProcessed.WithLabelValues(thread, task),
 		dropped:          m.taskDropped.WithLabelValues(thread, task),
@@ -121,16 +133,33 @@ func (m *metrics) inputMetrics(t *taskMetrics, tp topicPartition) (consumed prom
 		m.lag.WithLabelValues(t.thread, t.task, tp.topic, strconv.Itoa(int(tp.partition)))
 }
 
+func (m *metrics) skippedOf(t *taskMetrics, reason task.DropReason) prometheus.Counter {
+	if t.skipped[reason] == nil {
+		isExpected := strconv.FormatBool(reason.IsExpected())
+		t.skipped[reason] = m.skipped.WithLabelValues(t.thread, t.task, reason.Code(), isExpected)
+	}
+	return t.skipped[reason]
+}
+
 // closeTask removes the gauges of a task. Its counters stay, so that a scrape after a rebalance still sees a record
 // that was dropped just before it.
 func (m *metrics) closeTask(t *taskMetrics) {
 	m.tasksClosed.WithLabelValues(t.thread).Inc()
 	labels := prometheus.Labels{"thread_id": t.thread, "task_id": t.task}
 	m.restoreRemaining.Delete(labels)
+	m.waiting.Delete(labels)
 	m.lag.DeletePartialMatch(labels)
 }
 
 func (t *taskMetrics) countProcessed(n int) {
 	t.threadProcessed.Add(float64(n))
 	t.processed.Add(float64(n))
+}
+
+func (t *taskMetrics) setWaiting(isWaiting bool) {
+	if isWaiting {
+		t.waiting.Set(1)
+	} else {
+		t.waiting.Set(0)
+	}
 }

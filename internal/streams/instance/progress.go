@@ -1,67 +1,77 @@
 package instance
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"log/slog"
+	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
-	"moldau.dev/moldau/internal/base/backoff"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/time/rate"
+
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
-// probeInterval is the pause between two probes, and so the precision of the idle timeout.
-const probeInterval = 500 * time.Millisecond
+const (
+	// probeInterval is the pause between two probes while a task is waiting for them.
+	probeInterval = 500 * time.Millisecond
+	// quietProbeInterval applies otherwise. These probes find the writers that do not use transactions.
+	quietProbeInterval = time.Minute
+	// failuresBeforeWarning is the number of failed probes in a row after which the probe logs the reason.
+	failuresBeforeWarning = 10
+	// maxKnownProducers limits the memory for producer IDs. Forgetting one only costs a request.
+	maxKnownProducers = 1024
+)
 
-// watermark tells a task how far it must read to have seen the effects of all input from before a wall time.
-type watermark struct {
-	time time.Time
-	ends map[topicPartition]int64
+// progressProbe reads how far an application and the applications before it are, and passes that to its tasks.
+type progressProbe struct {
+	cluster  *cluster
+	logger   *slog.Logger
+	upstream Upstream
+	// sources holds the application's source topics, and own holds its flows. hasGroup is false for a Reader.
+	sources  []string
+	own      []task.Flow
+	hasGroup bool
+	// endOffsets and endTime are those of the Config.
+	endOffsets map[string]map[int32]int64
+	endTime    int64
+	// isUsed indicates that the topology can wait for other tasks. Otherwise the probe sends no requests.
+	isUsed bool
+
+	// wanted is signaled by the tasks, and updated after each successful probe. tried is closed after the first probe.
+	wanted, updated, tried chan struct{}
+	latest                 atomic.Pointer[probeResult]
+
+	mu sync.Mutex
+	// producers holds the IDs of the transactional producers of the input, and newProducerAt is when the last was added.
+	producers     map[int64]bool
+	newProducerAt time.Time
+}
+
+type probeResult struct {
+	*task.Progress
 	// outages counts the probes that have failed before this one.
 	outages int
 }
 
-// progressProbe computes watermarks, which allow idle tasks to advance their stream time.
-//
-// A task with an empty input is not necessarily idle. If it reads a repartition topic, the task that writes the topic
-// may be restoring, or its instance may have crashed. Advancing stream time would then make that task's records late.
-// The probe therefore follows the input through the topology. It lists the end offsets, waits until the group has
-// committed them, and lists them again to include the records that this has produced. It repeats that once for each
-// topic that connects two subtopologies, which is enough for the longest chain.
-type progressProbe struct {
-	cluster *cluster
-	// sources holds all source topics, and upstream those of the subtopologies that write to another source topic.
-	sources, upstream []string
-	rounds            int
-	// limits is Config.EndOffsets.
-	limits map[string]map[int32]int64
-	// wanted is signaled by threads that have windows or timers. Without them, the probe sends no requests.
-	wanted chan struct{}
-	latest atomic.Pointer[watermark]
-	// commitsWanted and commits are the request and the result of followCommits.
-	commitsWanted chan struct{}
-	commits       atomic.Pointer[task.Progress]
-}
-
-func newProgressProbe(p *plan.Plan, c *cluster, limits map[string]map[int32]int64) *progressProbe {
-	probe := &progressProbe{
-		cluster: c, limits: limits, wanted: make(chan struct{}, 1), commitsWanted: make(chan struct{}, 1),
+func newProgressProbe(topology *task.Topology, c *cluster, upstream Upstream, logger *slog.Logger) *progressProbe {
+	upstream.Directory = cmp.Or(upstream.Directory, NewDirectory(nil))
+	p := &progressProbe{
+		cluster: c, logger: logger, upstream: upstream, own: topology.Flows(), isUsed: topology.UsesProgress(),
+		wanted: make(chan struct{}, 1), updated: make(chan struct{}, 1), tried: make(chan struct{}),
+		producers: map[int64]bool{},
 	}
-	for _, sub := range p.Subtopologies {
-		probe.sources = append(probe.sources, topicNames(sub.Topics(plan.Source))...)
+	for _, sub := range topology.Plan.Subtopologies {
+		p.sources = append(p.sources, topicNames(sub.Topics(plan.Source))...)
 	}
-	for _, sub := range p.Subtopologies {
-		links := slices.DeleteFunc(topicNames(sub.Topics(plan.Sink)), func(topic string) bool {
-			return !slices.Contains(probe.sources, topic)
-		})
-		if len(links) > 0 {
-			probe.upstream = append(probe.upstream, topicNames(sub.Topics(plan.Source))...)
-			probe.rounds += len(links)
-		}
-	}
-	return probe
+	return p
 }
 
 func topicNames(topics []plan.Topic) []string {
@@ -72,71 +82,136 @@ func topicNames(topics []plan.Topic) []string {
 	return names
 }
 
-// run probes until ctx ends. It returns only a fatal error.
-func (p *progressProbe) run(ctx context.Context) error {
-	outages := 0
-	for pause.For(ctx, probeInterval) == nil {
+// run probes until ctx ends. While the probes fail, the clocks that depend on them stand still.
+func (p *progressProbe) run(ctx context.Context) {
+	markTried := sync.OnceFunc(func() { close(p.tried) })
+	defer markTried()
+	warnings := rate.Sometimes{Interval: time.Minute}
+	for outages, failures := 0, 0; p.isUsed && ctx.Err() == nil; {
+		if snapshot, err := p.probe(ctx); err == nil {
+			failures = 0
+			p.latest.Store(&probeResult{task.NewProgress(snapshot), outages})
+			signal(p.updated)
+		} else {
+			outages++
+			failures++
+			if failures >= failuresBeforeWarning {
+				warnings.Do(func() {
+					p.logger.Warn("Windows and joins are waiting, because the progress of their input is unknown",
+						"error", err, "hint", "check that the input topics of this and of earlier applications are online")
+				})
+			}
+		}
+		markTried()
+		_ = pause.For(ctx, probeInterval)
 		select {
 		case <-p.wanted:
+		case <-time.After(quietProbeInterval):
 		case <-ctx.Done():
-			return nil
-		}
-		began := time.Now()
-		switch ends, err := p.probe(ctx); {
-		case isFatal(err):
-			return err
-		case err != nil:
-			outages++ // The threads log the problem if it lasts.
-		default:
-			p.latest.Store(&watermark{time: began, ends: ends, outages: outages})
 		}
 	}
-	return nil
 }
 
-func (p *progressProbe) probe(ctx context.Context) (map[topicPartition]int64, error) {
-	topics, err := p.cluster.metadata(ctx, p.sources)
-	if err != nil {
-		return nil, err
+// noteProducers makes the next probe look for new applications if the records have a new transactional producer. An
+// application announces its flows before it writes a record, so that probe finds it.
+func (p *progressProbe) noteProducers(records []*kgo.Record) {
+	if !p.isUsed {
+		return
 	}
-	partitions := partitionsOf(topics)
-	upstream := slices.DeleteFunc(slices.Clone(partitions), func(tp topicPartition) bool {
-		return !slices.Contains(p.upstream, tp.topic)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	previous := int64(-1)
+	for _, r := range records {
+		if r.ProducerID != previous && r.Attrs.IsTransactional() && !p.producers[r.ProducerID] {
+			if len(p.producers) == maxKnownProducers {
+				clear(p.producers)
+			}
+			p.producers[r.ProducerID], p.newProducerAt = true, time.Now()
+		}
+		previous = r.ProducerID
+	}
+}
+
+// findFlows returns the flows that lead to the application's source topics.
+func (p *progressProbe) findFlows(ctx context.Context) ([]task.Flow, error) {
+	p.mu.Lock()
+	notBefore := p.newProducerAt
+	p.mu.Unlock()
+	directory := p.upstream.Directory
+	others, err := directory.flows(ctx, p.cluster, notBefore)
+	others = slices.DeleteFunc(slices.Clone(others), func(f task.Flow) bool {
+		return f.Application == p.cluster.group
 	})
-	for round := 0; ; round++ {
-		ends, err := p.listEnds(ctx, topics, partitions)
-		if err != nil {
-			return nil, err
+	return task.Upstream(slices.Concat(p.own, others), p.sources, func(f task.Flow) bool {
+		for topic := range p.endOffsets {
+			if f.Writes(topic) {
+				return false // endTime covers everything after the end offsets.
+			}
 		}
-		if round == p.rounds {
-			return ends, nil
-		}
-		if err := p.awaitCommits(ctx, upstream, ends); err != nil {
-			return nil, err
-		}
-	}
+		return f.Application == p.cluster.group || p.upstream.Trusts == nil || directory.manages(f.Application) ||
+			p.upstream.Trusts(ctx, f.Application)
+	}), err
 }
 
-// maxProbeWait limits the wait for one round. The offsets may never be reached if a topic has been re-created.
-const maxProbeWait = 5 * time.Minute
-
-func (p *progressProbe) awaitCommits(
-	ctx context.Context, partitions []topicPartition, ends map[topicPartition]int64,
-) error {
-	ctx, cancel := context.WithTimeout(ctx, maxProbeWait)
-	defer cancel()
-	policy := backoff.Policy{Min: retryPolicy.Min, Max: min(retryPolicy.Max, probeInterval)}
-	for attempt := 0; ; attempt++ {
-		committed, err := p.cluster.fetchOffsets(ctx, allowPending, partitions)
+func (p *progressProbe) probe(ctx context.Context) (s task.Snapshot, err error) {
+	s = task.Snapshot{Time: time.Now(), Committed: map[task.Subscription][]task.Offset{}, Ends: map[string][]int64{}}
+	if p.endOffsets != nil {
+		s.Limit = &p.endTime
+	}
+	if s.Flows, err = p.findFlows(ctx); err != nil {
+		return s, err
+	}
+	names, inputs := slices.Clone(p.sources), map[string][]string{}
+	if p.hasGroup {
+		inputs[p.cluster.group] = slices.Clone(p.sources)
+	}
+	for _, flow := range s.Flows {
+		names, inputs[flow.Application] = append(names, flow.Input), append(inputs[flow.Application], flow.Input)
+	}
+	topics, err := p.cluster.metadata(ctx, slices.Compact(slices.Sorted(slices.Values(names))))
+	if err != nil {
+		return s, err
+	}
+	partitions := partitionsOf(topics) // The partitions of each topic are in ascending order.
+	for _, application := range slices.Sorted(maps.Keys(inputs)) {
+		read := slices.DeleteFunc(slices.Clone(partitions), func(tp topicPartition) bool {
+			return !slices.Contains(inputs[application], tp.topic)
+		})
+		committed, err := p.cluster.forGroup(application).fetchOffsets(ctx, allowPending, read)
 		if err != nil {
-			return err
+			return s, err
 		}
-		isBehind := func(tp topicPartition) bool { return max(committed[tp].Next, 0) < ends[tp] }
-		if !slices.ContainsFunc(partitions, isBehind) {
-			return nil
-		}
-		if err := policy.Wait(ctx, attempt); err != nil {
-			return err
+		for _, tp := range read {
+			subscription := task.Subscription{Application: application, Topic: tp.topic}
+			s.Committed[subscription] = append(s.Committed[subscription], committed[tp])
 		}
 	}
+	ends, err := p.cluster.listOffsets(ctx, topics, latestOffset, partitions)
+	if err != nil || !hasAll(ends, partitions) {
+		return s, cmp.Or(err, errors.New("an input partition is unavailable"))
+	}
+	for _, tp := range partitions {
+		end := ends[tp]
+		if limits, ok := p.endOffsets[tp.topic]; ok {
+			end = min(end, limits[tp.partition])
+		}
+		s.Ends[tp.topic] = append(s.Ends[tp.topic], end)
+	}
+	return s, nil
+}
+
+// align passes the latest result to a task that waits for it or has not seen it. It returns the result that the task
+// has now, and reports whether it has called the task. previous may be nil.
+func (p *progressProbe) align(t *task.Task, previous *probeResult) (_ *probeResult, isCalled bool, _ error) {
+	isWaiting, latest := t.NeedsProgress() || t.NeedsTicks(), p.latest.Load()
+	if isWaiting {
+		signal(p.wanted)
+	}
+	if latest == nil || latest == previous && !isWaiting {
+		return previous, false, nil
+	}
+	if previous != nil && previous.outages != latest.outages {
+		t.ResetIdleTime()
+	}
+	return latest, true, t.Align(time.Now(), latest.Progress)
 }

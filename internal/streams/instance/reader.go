@@ -3,8 +3,10 @@ package instance
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -19,6 +21,10 @@ type Reader struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	fetcher *fetcher
+	probe   *progressProbe
+	probing sync.WaitGroup
+	// progress is the last result of the probe that the task has received. It may be nil.
+	progress *probeResult
 }
 
 // Range is the offsets from Start up to End in one partition.
@@ -28,15 +34,30 @@ type Range struct {
 	Start, End int64
 }
 
-// NewReader returns a Reader that works until ctx ends. The caller must close it.
-func NewReader(ctx context.Context, clientID string, options []kgo.Opt) (*Reader, error) {
+// NewReader returns a Reader for the sources of a topology. It works until ctx ends. The caller must close it.
+func NewReader(
+	ctx context.Context, topology *task.Topology, options []kgo.Opt, upstream Upstream, logger *slog.Logger,
+) (*Reader, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	c, err := newCluster(clientID, append(slices.Clip(options), kgo.WithContext(ctx), client.WatchBrokers()))
+	options = append(slices.Clip(options), kgo.WithContext(ctx), client.WatchBrokers())
+	c, err := newCluster(topology.Plan.Application, options)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
-	return &Reader{ctx: ctx, cancel: cancel, fetcher: newFetcher(c, newScheduler(Budget{}))}, nil
+	r := &Reader{
+		ctx: ctx, cancel: cancel, fetcher: newFetcher(c, newScheduler(Budget{})),
+		probe: newProgressProbe(topology, c, upstream, logger),
+	}
+	r.probing.Go(func() { r.probe.run(ctx) })
+	return r, nil
+}
+
+// Align passes the time and the progress of the applications that write the input to the task. The caller must call it
+// after each Poll.
+func (r *Reader) Align(t *task.Task) (err error) {
+	r.progress, _, err = r.probe.align(t, r.progress)
+	return err
 }
 
 // Ranges returns the offsets that each partition of the topics has, up to the high watermark. It retries for a few
@@ -72,7 +93,10 @@ func (r *Reader) Ranges(topics ...string) ([]Range, error) {
 func (r *Reader) Follow(from Range, isFull func() bool, deliver func(task.Fetched) error) (stop func()) {
 	c := &cursor{topicPartition: topicPartition{from.Topic, from.Partition}, isFull: isFull}
 	c.next.Offset = from.Start
-	c.deliver = func(f task.Fetched) error { return deliver(f.Before(from.End)) }
+	c.deliver = func(f task.Fetched) error {
+		r.probe.noteProducers(f.Records)
+		return deliver(f.Before(from.End))
+	}
 	r.fetcher.add(c)
 	return func() { c.closed = true }
 }
@@ -85,6 +109,8 @@ func (r *Reader) Poll() error {
 	select {
 	case result := <-r.fetcher.results:
 		return r.fetcher.handle(result)
+	case <-r.probe.updated:
+		return nil
 	case <-time.After(min(time.Second, r.fetcher.untilNextSend())):
 		return nil
 	case <-r.ctx.Done():
@@ -95,6 +121,7 @@ func (r *Reader) Poll() error {
 // Close ends all requests and closes the connections.
 func (r *Reader) Close() {
 	r.cancel()
+	r.probing.Wait()
 	r.fetcher.close()
 	r.fetcher.cluster.Close()
 }

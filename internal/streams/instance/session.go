@@ -56,6 +56,8 @@ type session struct {
 	busyAt time.Time
 	// isAssigned and hasCommitted indicate that the session has had its first assignment and its first commit.
 	isAssigned, hasCommitted bool
+	// mustAnnounce indicates that a new task must commit before it processes records. See ownedTask.mustAnnounce.
+	mustAnnounce bool
 }
 
 // runSession joins the group and processes records. When stop ends, it commits and leaves the group.
@@ -167,6 +169,10 @@ func (s *session) step() (busy bool, err error) {
 	}
 	if err := s.fetcher.send(s.ctx); err != nil {
 		return false, err
+	}
+	if s.mustAnnounce {
+		s.mustAnnounce = false
+		return true, s.commit()
 	}
 	if busy, err = s.process(); err != nil {
 		return false, err
@@ -293,8 +299,8 @@ func (s *session) keepHouse(now time.Time) error {
 		return err
 	}
 	for _, owned := range s.tasks {
-		if err := owned.tick(now); err != nil {
-			return cmp.Or(s.err(), explainRecordError(err))
+		if err := owned.align(); err != nil {
+			return err
 		}
 		owned.renewOffsets(now)
 		owned.showProgress(now)

@@ -39,7 +39,8 @@ func (s *session) processUntil(deadline time.Time) (progressed bool, err error) 
 		if owned.task == nil {
 			continue
 		}
-		n, isOver, before := 0, false, owned.task.ExternalRecords()
+		n, isOver := 0, false
+		allBefore, externalBefore := owned.task.Records()
 		for n < recordsPerTask && !isOver {
 			if processed, err := owned.task.Process(1); err != nil {
 				return false, explainRecordError(err)
@@ -51,8 +52,9 @@ func (s *session) processUntil(deadline time.Time) (progressed bool, err error) 
 		}
 		if n > 0 {
 			progressed, owned.changed = true, true
-			owned.metrics.countProcessed(n)
-			s.config.Counters.processed.Add(owned.task.ExternalRecords() - before)
+			all, external := owned.task.Records()
+			owned.metrics.countProcessed(int(all - allBefore))
+			s.config.Counters.processed.Add(external - externalBefore)
 		}
 		if isOver {
 			s.tasks = slices.Concat(s.tasks[i+1:], s.tasks[:i+1])

@@ -2,9 +2,12 @@ package instance
 
 import (
 	"cmp"
+	"maps"
+	"sync"
 	"sync/atomic"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/streams/task"
 )
 
 // Status describes what the threads of an instance are doing.
@@ -17,6 +20,8 @@ type Status struct {
 	Lag int64
 	// Problem is the reason why a thread is retrying, or why the coordinator assigns no tasks. It may be nil.
 	Problem error
+	// WaitingFor names an earlier application that holds a task back and makes no progress. It may be empty.
+	WaitingFor string
 }
 
 // Status returns the current status. It does not block.
@@ -27,6 +32,7 @@ func (in *Instance) Status() Status {
 		total.Ready = total.Ready && status.Ready && group.Ready
 		total.Tasks += status.Tasks
 		total.Lag += status.Lag
+		total.WaitingFor = cmp.Or(total.WaitingFor, status.WaitingFor)
 		total.Problem = cmp.Or(total.Problem, group.Problem, status.Problem)
 	}
 	return total
@@ -41,6 +47,7 @@ func (s *session) publishStatus() {
 			status.Tasks++
 			status.Ready = status.Ready && owned.task != nil
 			status.Lag += owned.restoreLag() + owned.inputLag()
+			status.WaitingFor = cmp.Or(status.WaitingFor, owned.waitingFor)
 		}
 	}
 	if !s.hasCommitted && (!status.Ready || status.Lag > 0 || s.isBusy()) {
@@ -53,6 +60,9 @@ func (s *session) publishStatus() {
 type Counters struct {
 	processed, produced, late, failed, dropped atomic.Int64
 	lastError                                  atomic.Pointer[error]
+
+	mu      sync.Mutex
+	skipped map[string]int64
 }
 
 // Counts holds the values of Counters. A record counts again if it is processed again after a failure.
@@ -65,6 +75,8 @@ type Counts struct {
 	Late    int64 `json:"late"`
 	Failed  int64 `json:"failed"`
 	Dropped int64 `json:"dropped"`
+	// Skipped counts all skipped records by task.DropReason.Code, including those without a partner in a join.
+	Skipped map[string]int64 `json:"skipped,omitempty"`
 	// LastRowError describes the last failed record.
 	LastRowError string `json:"lastRowError,omitempty"`
 }
@@ -78,11 +90,22 @@ func (c *Counters) CountFailure(err error) {
 	c.lastError.Store(&err)
 }
 
+func (c *Counters) countSkipped(reason task.DropReason, n int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.skipped == nil {
+		c.skipped = map[string]int64{}
+	}
+	c.skipped[reason.Code()] += n
+}
+
 // Load returns the current values.
 func (c *Counters) Load() Counts {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	counts := Counts{
 		Processed: c.processed.Load(), Produced: c.produced.Load(),
-		Late: c.late.Load(), Failed: c.failed.Load(), Dropped: c.dropped.Load(),
+		Late: c.late.Load(), Failed: c.failed.Load(), Dropped: c.dropped.Load(), Skipped: maps.Clone(c.skipped),
 	}
 	if err := c.lastError.Load(); err != nil {
 		text := (*err).Error()

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -43,8 +44,10 @@ type ownedTask struct {
 	changed bool
 	// lastChanges has the last changelog record of each store that the current commit includes.
 	lastChanges map[*localStore]*kgo.Record
-	// watermark is the one that the task must reach for its next tick, and ticked is the one of its last tick.
-	watermark, ticked *watermark
+	// progress is the last result of the probe that the task has received. It may be nil.
+	progress *probeResult
+	// waitingFor is the last result of task.Task.WaitingFor.
+	waitingFor string
 
 	assignedAt, progressAt, renewAt time.Time
 	progressLogged                  bool
@@ -78,33 +81,46 @@ func (t *ownedTask) renewOffsets(now time.Time) {
 	}
 }
 
-// tick lets the task advance its stream time, once it has read up to a watermark.
-func (t *ownedTask) tick(now time.Time) error {
-	if err := t.align(); err != nil || t.task == nil || !t.task.NeedsTicks() {
-		return err
-	}
-	probe := t.session.progress
-	signal(probe.wanted)
-	// A task that lags keeps its watermark. It might never reach one if it always took the latest.
-	if t.watermark == t.ticked {
-		t.watermark = probe.latest.Load()
-	}
-	if t.watermark == t.ticked || slices.ContainsFunc(t.task.Inputs(), func(in *task.Input) bool {
-		return in.Position() < t.watermark.ends[topicPartition{in.Topic, t.id.partition}]
-	}) {
+// align passes the time and the progress of the other tasks to a running task.
+func (t *ownedTask) align() (err error) {
+	if t.task == nil {
 		return nil
 	}
-	if t.ticked != nil && t.ticked.outages != t.watermark.outages {
-		t.task.ResetIdleTime()
+	var isCalled bool
+	t.progress, isCalled, err = t.session.progress.align(t.task, t.progress)
+	if isCalled && !t.changed {
+		// A clock that has moved shows in the metadata.
+		t.changed = slices.ContainsFunc(t.task.Inputs(), func(in *task.Input) bool {
+			return in.Offset() != t.committed[in.Topic]
+		})
 	}
-	t.ticked = t.watermark
-	defer t.noteClockChanges()
-	return t.task.Tick(now, t.watermark.time)
+	if application := t.task.WaitingFor(); application != t.waitingFor {
+		t.waitingFor = application
+		t.metrics.setWaiting(application != "")
+		if application != "" {
+			t.session.warn("A task is waiting for an earlier application that makes no progress",
+				"task", t.id.String(), "waitingFor", application,
+				"hint", "start or repair that application, or delete its group if it is no longer needed")
+		}
+	}
+	if err != nil {
+		return cmp.Or(t.session.err(), explainRecordError(err))
+	}
+	return nil
 }
 
-// hasInput reports whether the task has queued records.
+// mustAnnounce reports whether the committed offsets lack a flow of the task. Later applications must be able to find
+// a flow before they see its first record.
+func (t *ownedTask) mustAnnounce() bool {
+	return slices.ContainsFunc(t.task.Inputs(), func(in *task.Input) bool {
+		return !slices.EqualFunc(in.Offset().Flows("", ""), t.committed[in.Topic].Flows("", ""), task.Flow.Equal)
+	})
+}
+
+// hasInput reports whether the task has queued records or overdue work.
 func (t *ownedTask) hasInput() bool {
-	return t.task != nil && slices.ContainsFunc(t.task.Inputs(), func(in *task.Input) bool { return in.Len() > 0 })
+	return t.task != nil && (t.task.HasOverdueWork() ||
+		slices.ContainsFunc(t.task.Inputs(), func(in *task.Input) bool { return in.Len() > 0 }))
 }
 
 // inputLag returns the number of input offsets that a running task is known to lack.
@@ -232,36 +248,6 @@ func (s *session) createIfAllowed(topic string) {
 	ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
 	defer cancel()
 	_, _ = client.DescribeTopic(ctx, s.cluster.Client, topic, true) // The producer reports a missing topic.
-}
-
-// Failed implements task.Host.
-func (t *ownedTask) Failed(failure *task.RecordError) {
-	t.metrics.dropped.Inc()
-	t.metrics.failed.Inc()
-	t.session.config.Counters.CountFailure(failure)
-	if topic := t.session.config.Task.OnError.DeadLetterTopic; topic != "" {
-		t.session.warn("A record failed and was sent to the dead-letter topic", "error", failure, "topic", topic)
-	} else {
-		t.session.warn("A record failed and was skipped", "error", failure)
-	}
-}
-
-// Dropped implements task.Host.
-func (t *ownedTask) Dropped(operator *plan.Node, reason task.DropReason, input *kgo.Record) {
-	if reason == task.Overtaken {
-		return // A newer result replaces this one, so nothing is lost.
-	}
-	t.metrics.dropped.Inc()
-	if counters := t.session.config.Counters; reason == task.Late {
-		counters.late.Add(1)
-	} else {
-		counters.dropped.Add(1)
-	}
-	args := []any{"operator", operator.Label(), "reason", string(reason), "task", t.id.String()}
-	if input != nil {
-		args = append(args, "topic", input.Topic, "offset", input.Offset)
-	}
-	t.session.warn("An operator ignored a record", args...)
 }
 
 // Misplaced implements task.Host.

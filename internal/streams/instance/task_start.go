@@ -173,12 +173,16 @@ func (t *ownedTask) runIfRestored() (err error) {
 		t.cursors = append(t.cursors, c)
 		s.fetcher.add(c)
 	}
+	t.countDeleted()
+	if t.mustAnnounce() {
+		t.changed, s.mustAnnounce = true, true
+	}
 	s.queries.addStores(t.id.partition, t.stores)
 	s.publishStatus()
 	if t.progressLogged {
 		s.logger.Info("A task is running", "task", t.id.String(), "after", time.Since(t.assignedAt).Round(time.Second))
 	}
-	return nil
+	return t.align()
 }
 
 func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
@@ -187,6 +191,7 @@ func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
 	consumed, lag := t.session.metrics.inputMetrics(t.metrics, c.topicPartition)
 	ends, isBounded := t.session.config.EndOffsets[in.Topic]
 	end := max(ends[t.id.partition], in.Position())
+	isInternal := slices.Contains(t.session.topology.Plan.InternalTopics(), in.Topic)
 	// The queue holds at most two responses, which limits its memory if the records are large.
 	lastResponse := 0
 	c.isFull = func() bool { return in.Len() >= maxQueuedRecords || in.Len() > lastResponse }
@@ -196,6 +201,9 @@ func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
 			c.closed = fetched.Next == end
 		}
 		lastResponse = cmp.Or(len(fetched.Records), lastResponse)
+		if !isInternal {
+			t.session.progress.noteProducers(fetched.Records)
+		}
 		in.Add(fetched)
 		t.inputEnds[in.Topic] = fetched.End
 		consumed.Add(float64(len(fetched.Records)))

@@ -1,199 +1,211 @@
 package task
 
 import (
+	"cmp"
 	"slices"
-	"strings"
+	"time"
 )
 
-// alignment keeps the results of a topology independent of how fast its tasks run.
+// alignment keeps the event time of one input behind the records that are still on their way to it.
 //
-// Several tasks write to each partition of a repartition topic. While they work through a backlog, one of them can be
-// hours of event time ahead of another. Without alignment, its records would close the windows that the other one has
-// yet to fill.
+// Several tasks write to each partition of a repartition topic, and of the output topic of an application. One of them
+// can be hours of event time ahead of another, which may be slow, restoring, paused or failing. Without alignment, its
+// records would close the windows that the other one has yet to fill.
 //
-// Tasks learn about each other through the committed offsets, whose metadata has the time of each partition. The shell
-// reads them into a Progress. From it, a task derives its time limit: the lowest time of all input partitions that have
-// unprocessed records. Everything that was produced before that time is below the end offsets of the Progress. The task
-// therefore first reads up to these offsets, and then lets its clocks advance to the limit. Records are not held back,
-// only the clocks are.
+// Records are not held back, only the clocks are. The time limit of an input rises in these steps:
 //
-// The time limit corresponds to a watermark in Apache Flink. Kafka Streams has no counterpart.
+//  1. The task notes the highest timestamp that its operators have seen. If the producers write in the order of time,
+//     all older records exist at that moment.
+//  2. A round follows the existing records through all earlier tasks and applications, up to a target offset.
+//  3. When the task has read up to the target, the limit rises to the noted timestamp or to the bound of the round,
+//     whichever is lower.
+//
+// The same rounds tell an idle operator how far it may follow the wall clock. The time limit corresponds to a watermark
+// in Apache Flink. Kafka Streams has no counterpart. ADR 22 has the reasons for this design.
 type alignment struct {
-	topology *Topology
-	// timeLimit is the stream time beyond which no record moves a clock. It is nil if the task needs no limit.
-	timeLimit *int64
-	// pending is the Progress up to which the task is reading. It might never reach one if it always took the latest.
-	pending Progress
-	// upstream holds the repartition topics that earlier subtopologies read.
-	upstream []string
+	// isTimed indicates that the records of the input reach a clock. Other inputs need no rounds.
+	isTimed bool
+	// isUnordered indicates that other tasks write the topic, so that its order says nothing about time. The flag is
+	// also set by any transactional record, because the application that wrote the record may no longer exist.
+	isUnordered bool
+	// timeLimit is the event time before which all records have arrived. It never goes back.
+	timeLimit int64
+
+	// round is nil between two rounds. mark is the task's mark at its start.
+	round *round
+	mark  mark
+	stall stall
+
+	// caughtUpAt is the start of the last complete round, and idleLimit is how far it lets an idle clock advance.
+	caughtUpAt time.Time
+	idleLimit  int64
+	// alignedWork is the value of Task.work that the time limit fully reflects.
+	alignedWork int64
+	// originEnds is that of the last complete round, and originsGrewAt is the start of the first round that had it.
+	originEnds    int64
+	originsGrewAt time.Time
 }
 
-// limitCounter is the name under which a task commits its time limit.
-const limitCounter = privateCounter + "/limit"
-
-// seenSuffix ends the name under which an aligned clock commits the highest timestamp of its records.
-const seenSuffix = "/seen"
-
-// AwaitsAlignment reports whether the time limit held back a clock of the task that committed the offset. That task may
-// close more windows without further input.
-func (o Offset) AwaitsAlignment() bool {
-	m, _ := parseMetadata(o.Metadata) // The task that owns the partition reports malformed metadata.
-	for name, seen := range m.counters {
-		if strings.HasSuffix(name, seenSuffix) && seen > m.counters[limitCounter] {
-			return true
-		}
-	}
-	return false
+// mark is the state of a task at one wall time.
+type mark struct {
+	at time.Time
+	// highest is the highest timestamp that a clock has seen, and work is Task.work.
+	highest, work int64
 }
 
-// Progress maps each source topic of a topology, including the repartition topics, to the state of all its partitions.
-// The shell must read all committed offsets before it reads any end offset. A Progress is immutable.
-type Progress map[string][]PartitionProgress
-
-// PartitionProgress says how much of a partition the application has processed.
-type PartitionProgress struct {
-	next, end, time, timeLimit int64
-}
-
-// NewPartitionProgress describes a partition with the given end offset. committed.Next is negative if nothing has been
-// committed.
-func NewPartitionProgress(committed Offset, end int64) PartitionProgress {
-	m, _ := parseMetadata(committed.Metadata) // The task that owns the partition reports malformed metadata.
-	limit, ok := m.counters[limitCounter]
-	if !ok {
-		limit = noTime
-	}
-	return PartitionProgress{next: max(committed.Next, 0), end: end, time: m.time, timeLimit: limit}
-}
-
-func (t *Task) startAlignment(sub *Subtopology) {
-	a := &t.alignment
-	a.topology, a.upstream = sub.topology, sub.upstreamTopics()
-	for _, in := range t.inputs {
-		switch {
-		case !in.step.node.Topic.Repartition:
-		case in.isTable():
-			t.barrier.tables = append(t.barrier.tables, in)
-		case sub.topology.hasWindows():
-			a.timeLimit = t.counter(limitCounter, noTime)
-		}
-	}
-}
-
-// NeedsProgress reports whether the task is waiting for other tasks, so that the shell must call Align.
-func (t *Task) NeedsProgress() bool {
-	limit := t.alignment.timeLimit
-	return slices.ContainsFunc(t.inputs, func(in *Input) bool {
-		return t.barrier.holds(in) || limit != nil && !in.isTable() && in.time > *limit
+// UsesProgress reports whether the tasks of the topology can wait for other tasks.
+func (t *Topology) UsesProgress() bool {
+	return slices.ContainsFunc(t.Subtopologies, func(sub *Subtopology) bool {
+		return len(sub.lookupSources()) > 0 || slices.ContainsFunc(sub.nodes, func(n *Node) bool { return n.hasClock })
 	})
 }
 
-// Align tells the task how far the other tasks are. It may close windows, and it may change the offsets' metadata. The
-// error is like that of Process.
+// NeedsProgress reports whether the task is waiting for other tasks, so that the shell must call Align soon.
+func (t *Task) NeedsProgress() bool {
+	return slices.ContainsFunc(t.barriers, (*tableBarrier).needsProgress) ||
+		slices.ContainsFunc(t.clocks, (*clock).awaitsInputs)
+}
+
+// Align tells the task the wall time, and how far the other tasks are. The shell must call it regularly while
+// NeedsProgress or NeedsTicks is true, with a Progress that is not older than the previous one. Align may close
+// windows, and it may change the offsets' metadata. The error is like that of Process.
 //
-// Differs from ksqlDB: a window or a join that follows a repartition closes only when all input partitions have reached
-// its end, or have no more records. In ksqlDB, the fastest partition closes it. A query that works through a backlog
-// then drops many rows as late.
-func (t *Task) Align(latest Progress) error {
-	a := &t.alignment
-	if slices.ContainsFunc(t.inputs, func(in *Input) bool { return len(latest[in.Topic]) != int(in.partitions) }) {
-		return t.err // A topic has got more partitions. Either the task or the Progress will be replaced.
+// Differs from ksqlDB: a window or a join closes only when all rows before its end have arrived, also through
+// repartitions and earlier queries. It waits while an earlier query is behind, paused or failing. In ksqlDB, the
+// fastest partition closes it. A query that works through a backlog then drops many rows as late.
+func (t *Task) Align(now time.Time, latest *Progress) error {
+	t.moveMark(now, latest)
+	for _, in := range t.inputs {
+		if len(latest.writersOf(in.Topic)) > 0 {
+			in.markUnordered()
+		}
+		// The end of an old round makes room for a new one, which the same Progress may complete.
+		if wasRunning := in.round != nil; in.isTimed && in.continueRound(latest) && wasRunning {
+			in.continueRound(latest)
+		}
 	}
-	t.moveBarrier(latest)
-	if a.timeLimit == nil {
-		return t.err
+	for _, b := range t.barriers {
+		if wasRunning := b.round != nil; b.continueRound(now, latest) && wasRunning {
+			b.continueRound(now, latest)
+		}
 	}
-	if a.pending != nil && t.hasReached(a.pending) {
-		t.raiseTimeLimit(a.limitAt(a.pending))
-		a.pending = nil
-	}
-	if t.hasReached(latest) {
-		t.raiseTimeLimit(a.limitAt(latest))
-	} else if a.pending == nil {
-		a.pending = latest
+	t.allowance = maxDueWork
+	for _, c := range t.clocks {
+		c.followLimit()
+		c.tick(now)
 	}
 	return t.err
 }
 
-func (t *Task) hasReached(p Progress) bool {
-	return !slices.ContainsFunc(t.inputs, func(in *Input) bool {
-		return in.step.node.Topic.Repartition && in.Position() < p[in.Topic][t.partition].end
-	})
-}
-
-// limitAt returns the time limit for a task that has read its repartition topics up to the end offsets of progress.
-func (a *alignment) limitAt(progress Progress) int64 {
-	highest, limit := int64(noTime), int64(maxTimestamp)
-	for _, n := range a.topology.sources {
-		if n.source.IsTable {
-			continue
-		}
-		isUpstream := slices.Contains(a.upstream, n.Topic.Name)
-		for _, p := range progress[n.Topic.Name] {
-			highest = max(highest, p.time)
-			switch hasBacklog := p.next < p.end; {
-			case !n.Topic.Repartition && hasBacklog:
-				limit = min(limit, p.time)
-			case isUpstream && (hasBacklog || p.time > p.timeLimit):
-				// The input of that task is out of order, so only its own limit says what it has emitted.
-				limit = min(limit, p.timeLimit)
-			}
-		}
-	}
-	return min(limit, highest)
-}
-
-func (t *Task) raiseTimeLimit(limit int64) {
-	*t.alignment.timeLimit = max(*t.alignment.timeLimit, limit)
+// moveMark makes t.mark the latest known state that the task had before the Progress was read.
+func (t *Task) moveMark(now time.Time, latest *Progress) {
+	current := mark{at: now, highest: noTime, work: t.work}
 	for _, c := range t.clocks {
-		if now := min(*c.seen, limit); now > *c.now {
-			*c.now, c.base = now, max(c.base, now)
-			c.owner.advance()
-		}
+		current.highest = max(current.highest, *c.seen)
+	}
+	if t.nextMark == nil && (current.highest != t.mark.highest || current.work != t.mark.work) {
+		t.nextMark = &current
+	}
+	if t.nextMark != nil && !latest.time.Before(t.nextMark.at) {
+		t.mark, t.nextMark = *t.nextMark, nil
 	}
 }
 
-// hasWindows reports whether the topology has a windowed aggregation or a join of streams.
-func (t *Topology) hasWindows() bool {
-	return slices.ContainsFunc(t.Subtopologies, func(sub *Subtopology) bool {
-		return slices.ContainsFunc(sub.Stores, func(s *Store) bool {
-			_, ok := s.Layout.(windowLayout)
-			return ok
+// continueRound starts a round if necessary, and reports whether the round is complete.
+func (in *Input) continueRound(p *Progress) bool {
+	t, writers := in.step.task, p.writersOf(in.Topic)
+	if in.round == nil {
+		in.round, in.mark = newRound(p), t.mark
+		in.round.skipsBacklog = !slices.ContainsFunc(writers, func(w writer) bool {
+			return w.isRetimed || in.step.node.source.Timestamp != nil
 		})
-	})
-}
-
-// upstreamTopics returns the repartition topics of the subtopologies whose output reaches s. It leaves out those that s
-// reaches too, because tasks in a cycle would wait for each other.
-func (s *Subtopology) upstreamTopics() (topics []string) {
-	for _, other := range s.topology.Subtopologies {
-		if !other.reaches(s) || s.reaches(other) {
-			continue
-		}
-		for _, n := range other.nodes {
-			if n.source != nil && n.Topic.Repartition {
-				topics = append(topics, n.Topic.Name)
-			}
+	}
+	r := in.round
+	target, ok := r.step(p, in)
+	in.stall.update(r.lagging, p.time)
+	isBehind := in.Position() < target
+	if !ok || isBehind && in.isUnordered {
+		return false
+	}
+	if isBehind {
+		r.bound, r.hasSkipped = min(r.bound, in.time), true
+	}
+	if len(writers) == 0 {
+		r.originTime = max(r.originTime, t.StreamTime())
+		for _, sibling := range p.committed[Subscription{in.step.node.builder.application, in.Topic}] {
+			r.originTime = max(r.originTime, sibling.time)
 		}
 	}
-	return topics
+	in.finishRound(r)
+	return true
 }
 
-// reaches reports whether target is s, or whether a chain of topics leads from s to it.
-func (s *Subtopology) reaches(target *Subtopology) bool {
-	reached := []*Subtopology{s}
-	for i := 0; i < len(reached); i++ {
-		for _, next := range s.topology.Subtopologies {
-			if !slices.Contains(reached, next) && slices.ContainsFunc(reached[i].nodes, next.readsOutputOf) {
-				reached = append(reached, next)
-			}
+func (in *Input) finishRound(r *round) {
+	in.round, in.caughtUpAt, in.idleLimit = nil, r.began, r.bound
+	in.timeLimit = max(in.timeLimit, min(r.bound, in.mark.highest))
+	if !r.hasSkipped {
+		in.alignedWork = in.mark.work
+	}
+	if r.originEnds != in.originEnds {
+		in.originEnds, in.originsGrewAt = r.originEnds, r.began
+	}
+	// An operator can be idle because its records are filtered out, or go to other partitions. While the producers are
+	// active, their records show the event time better than the wall clock does.
+	if r.skipsBacklog && r.began.Sub(in.originsGrewAt) < in.step.task.config.IdleTimeout {
+		in.idleLimit = min(in.idleLimit, r.originTime)
+	}
+}
+
+func (in *Input) markUnordered() {
+	if in.isUnordered {
+		return
+	}
+	in.isUnordered = true
+	t := in.step.task
+	t.updateLimits()
+	for _, b := range t.barriers {
+		if b.table == in {
+			b.checkAgain()
 		}
 	}
-	return slices.Contains(reached, target)
 }
 
-func (s *Subtopology) readsOutputOf(sink *Node) bool {
-	return sink.source == nil && sink.Topic != nil && slices.ContainsFunc(s.nodes, func(n *Node) bool {
-		return n.source != nil && n.Topic.Name == sink.Topic.Name
-	})
+// WaitingFor returns the name of another application that holds the task back, and that has made no progress for some
+// seconds. It returns "" if there is none.
+func (t *Task) WaitingFor() (application string) {
+	for _, b := range t.barriers {
+		if b.needsProgress() {
+			application = cmp.Or(application, b.stall.application)
+		}
+	}
+	if t.NeedsProgress() || t.NeedsTicks() {
+		for _, in := range t.inputs {
+			application = cmp.Or(application, in.stall.application)
+		}
+	}
+	return application
+}
+
+// describeAlignment adds the state of the input's alignment to the facts of its offset.
+func (in *Input) describeAlignment(facts map[string]int64) {
+	t := in.step.task
+	setFlag(facts, unorderedFact, in.isUnordered)
+	if in.isTimed && t.config.AlignTime {
+		facts[limitFact] = in.timeLimit
+		setFlag(facts, awaitsFact, in.alignedWork < t.work && slices.ContainsFunc(t.clocks, (*clock).awaitsInputs))
+	}
+}
+
+// AwaitsAlignment reports whether the task that committed the offset may close more windows, even if its input and its
+// Snapshot.Limit stay as they are.
+func (o Offset) AwaitsAlignment() bool {
+	facts := o.facts()
+	return facts[awaitsFact] != 0 || facts[taskFact+overdueFact] != 0
+}
+
+// TimeLimit returns the event time before which the task that committed the offset has received all records of the
+// partition. It reports whether the task keeps such a limit.
+func (o Offset) TimeLimit() (int64, bool) {
+	limit, ok := o.facts()[limitFact]
+	return limit, ok
 }

@@ -102,7 +102,7 @@ func runBacklog(
 }
 
 func TestLateRecordIsKeptAfterAlignment(t *testing.T) {
-	policy := task.ErrorPolicy{Continue: true, DeadLetterTopic: "dead", KeepLate: true}
+	policy := task.ErrorPolicy{Continue: true, LateTopic: "dead"}
 	f := newFixture(t, 3, task.Config{AlignTime: true, OnError: policy}, func(b *task.Builder) *task.Node {
 		return finalTally(b, byInitial(b, streamOf(b, "l"), "g"), task.Windows{Size: time.Second, Advance: time.Second})
 	})
@@ -113,4 +113,43 @@ func TestLateRecordIsKeptAfterAlignment(t *testing.T) {
 	if got := formatOutput(f.Records("dead")); got != "a=again@2" {
 		t.Errorf("dead letters: %s", got)
 	}
+}
+
+func TestTimersOfAKeyFireBeforeItsLaterRecords(t *testing.T) {
+	f := newFixture(t, 1, task.Config{AlignTime: true}, func(b *task.Builder) *task.Node {
+		return b.Process(b.Repartition(streamOf(b, "in"), "r", 0, plain), task.Processor{
+			Store: "s", Codecs: plain,
+			OnRecord: func(state *task.KeyState, r task.Record, emit func(any)) error {
+				return runCommands(state, r.Value.(string), emit)
+			},
+			OnTimer: func(_ *task.KeyState, _ task.Record, emit func(any)) error {
+				emit("fired")
+				return nil
+			},
+		})
+	})
+	f.play("in:j=set/10@1 in:k=put/a,expire/15,set/10@1 ->")
+	// The record of k must not fire the timer of j, whose cancellation is still on its way.
+	f.play("in:k=cancel/10,get@20 in:j=cancel/10@5 -> k=fired@10 k=null@20")
+}
+
+func TestTableThatDependsOnItsStreamDoesNotBlockIt(t *testing.T) {
+	f := newFixture(t, 3, task.Config{AlignTime: true}, func(b *task.Builder) *task.Node {
+		in := streamOf(b, "in")
+		return b.JoinTable(in, b.Aggregate(byInitial(b, in, "g"), history("s")), task.LeftJoin, joinWithPlus)
+	})
+	f.play(`
+		in:a=a1@1 -> a=a1+null@1
+		in:a=a2@2 -> a=a2++a1@2`)
+}
+
+func TestStreamWaitsForTheFirstMisplacedRowOfATable(t *testing.T) {
+	f := newFixture(t, 3, task.Config{AlignTime: true}, func(b *task.Builder) *task.Node {
+		rows := b.Relocate(b.Source(task.Source{Topic: "t", Codecs: plain, IsTable: true}), "moved", plain)
+		return b.JoinTable(streamOf(b, "l"), b.ToTable(rows, "t", plain), task.InnerJoin, joinWithPlus)
+	})
+	records := parseInput("t:k=x@2 l:k=a@1")
+	records[0].Partition = (task.PartitionOf([]byte("k"), 3) + 1) % 3
+	f.check(f.Send(records...))
+	f.play("-> k=a+x@1")
 }

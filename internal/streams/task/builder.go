@@ -50,8 +50,10 @@ type Node struct {
 	isRelocated, isRelocation bool
 	// isGroupedTable indicates that the node is the result of GroupTable.
 	isGroupedTable bool
-	// delaysOutput indicates an outer join whose idle timeout the nodes that were added after it must wait for.
-	delaysOutput bool
+	// hasClock indicates that the node's processor implements timed.
+	hasClock bool
+	// changesTime is set by ChangesTime.
+	changesTime bool
 }
 
 // NewBuilder returns an empty Builder for the given application.id.
@@ -171,17 +173,14 @@ type Topology struct {
 	Subtopologies []*Subtopology
 	// Globals holds the stores of the global tables.
 	Globals []*Store
-	// sources holds the source nodes of all subtopologies.
-	sources []*Node
 }
 
 // Subtopology is the runnable form of a plan.Subtopology.
 type Subtopology struct {
 	// ID is the index in Topology.Subtopologies.
-	ID       int
-	Stores   []*Store
-	topology *Topology
-	nodes    []*Node
+	ID     int
+	Stores []*Store
+	nodes  []*Node
 	// placements says, for each source, how much the partition of a key matters.
 	placements map[*Node]placement
 }
@@ -199,13 +198,10 @@ func (b *Builder) Build() (*Topology, error) {
 		t.Plan.Globals = append(t.Plan.Globals, global.Store)
 	}
 	for id, nodes := range connectedGroups(b.nodes, func(n *Node) []*Node { return n.inputs }) {
-		sub := &Subtopology{ID: id, topology: t, nodes: nodes}
+		sub := &Subtopology{ID: id, nodes: nodes}
 		described := plan.Subtopology{Copartitioned: sub.findPlacements()}
 		for _, n := range nodes {
 			described.Nodes = append(described.Nodes, n.Node)
-			if n.source != nil {
-				t.sources = append(t.sources, n)
-			}
 			for _, s := range n.stores {
 				sub.Stores = append(sub.Stores, s)
 				described.Stores = append(described.Stores, s.Store)

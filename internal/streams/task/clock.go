@@ -8,111 +8,192 @@ import (
 // noTime is the stream time before the first record.
 const noTime = -1
 
+// maxDueWork limits the windows, timers and expired entries that a task handles in one piece. The shell can commit
+// between two pieces, so millions of windows that close together need not fit into one transaction.
+const maxDueWork = 1000
+
 // timed is a processor with work that becomes due as stream time passes, such as windows to close or timers to fire.
 type timed interface {
-	// advance does all work that is due at the current time of the processor's clock.
+	// advance does the work that is due at the current time of the processor's clock, as far as Task.spend allows.
 	advance()
-	// hasPending reports whether any work will become due later.
-	hasPending() bool
+	// oldestHeld returns a lower bound for the timestamps of the results that wait for stream time to pass. It reports
+	// whether there are any.
+	oldestHeld() (int64, bool)
 }
 
-// clock is the stream time of one operator: the highest timestamp that the operator has seen. It never goes back. It is
-// committed with the offsets, so the same records are late before and after a restart.
+// clock is the stream time of one operator. It is committed with the offsets, so the same records are late before and
+// after a restart.
 type clock struct {
-	now *int64
-	// seen is the highest timestamp of the operator's records, and limit is the task's time limit. Both are nil unless
-	// the task is aligned. The clock then shows the lower of the two.
-	seen, limit *int64
-	owner       timed
-	// active indicates that the operator has received a record since the last call of Tick.
+	task  *Task
+	node  *Node
+	owner timed
+	// inputs holds the partitions whose records can reach the operator, and earlier holds the clocks along the way.
+	inputs  []*Input
+	earlier []*clock
+
+	// seen is the highest timestamp of the operator's records. now follows it up to limit, and never goes back.
+	// Without Config.AlignTime, the two are the same number.
+	seen, now *int64
+	limit     int64
+
+	// idle is the time that the operator has reached by following the wall clock, or noTime. It is only an estimate, so
+	// the next record that raises seen cancels it.
+	idle *int64
+	// active indicates that the operator has received a record since the last call of tick.
 	active bool
-	// idleSince is the wall time at which Tick first saw the operator's latest record, and base was the stream time.
+	// idleSince is the wall time at which tick first saw the operator's latest record, and base was the stream time.
 	idleSince time.Time
 	base      int64
-	// lag is how far the clock stays behind while it is idle. Each earlier outer join can hold a record for its own
-	// idle timeout, and that record must not be late when it arrives.
-	lag time.Duration
 }
 
 // newClock returns the clock of a processor. The name must be stable between versions, so it is the name of a store.
 func (s *step) newClock(name string, owner timed) *clock {
-	t := s.task
-	c := &clock{now: t.counter(privateCounter+name, noTime), owner: owner, active: true}
-	if t.handedOver {
-		*c.now = max(*c.now, s.sourceTime())
+	t, senders := s.task, s.node.senders()
+	c := &clock{
+		task: t, node: s.node, owner: owner, earlier: t.clocksOf(senders), active: true,
+		now: t.counter(privateCounter+name, noTime), idle: t.fact(name + "/idle"),
 	}
-	if limit := t.alignment.timeLimit; limit != nil {
-		c.seen, c.limit = t.counter(privateCounter+name+seenSuffix, noTime), limit
-	}
-	for _, earlier := range s.node.builder.nodes[:s.node.ID] {
-		if earlier.delaysOutput {
-			c.lag += t.config.IdleTimeout
+	for _, in := range t.inputs {
+		if !slices.Contains(senders, in.step.node) {
+			continue
+		}
+		in.isTimed, c.inputs = true, append(c.inputs, in)
+		if t.handedOver {
+			*c.now = max(*c.now, in.time) // Kafka Streams does not commit the stream time of an operator.
 		}
 	}
+	c.seen = c.now
+	if t.config.AlignTime {
+		c.seen = t.counter(privateCounter+name+"/seen", noTime)
+		*c.seen = max(*c.seen, *c.now)
+	}
 	t.clocks = append(t.clocks, c)
+	t.hasChainedClocks = t.hasChainedClocks || t.config.AlignTime && len(c.earlier) > 0
 	return c
 }
 
-// sourceTime returns the highest time of the input partitions whose records can reach the step. It estimates the
-// operator's stream time, which Kafka Streams does not commit. The task's other partitions may be far ahead.
-func (s *step) sourceTime() int64 {
-	highest, senders := int64(noTime), reachable(s, (*step).sendingInputs)
-	for _, in := range s.task.inputs {
-		if slices.Contains(senders, in.step) {
-			highest = max(highest, in.time)
-		}
-	}
-	return highest
+func (t *Task) clocksOf(nodes []*Node) []*clock {
+	return slices.DeleteFunc(slices.Clone(t.clocks), func(c *clock) bool { return !slices.Contains(nodes, c.node) })
 }
 
-// observe moves the clock to the timestamp of a record if that is later, and returns the stream time.
+// observe moves the clock towards the timestamp of a record, and returns the stream time.
 func (c *clock) observe(timestamp int64) int64 {
 	c.active = true
-	if c.limit != nil {
-		*c.seen = max(*c.seen, timestamp)
-		timestamp = min(timestamp, *c.limit)
+	if timestamp > *c.seen {
+		*c.seen, *c.idle = timestamp, noTime
 	}
-	*c.now = max(*c.now, timestamp)
-	return *c.now
+	*c.now = max(*c.now, min(timestamp, c.limit))
+	return c.time()
 }
 
 // time returns the stream time in milliseconds since 1970, or noTime.
-func (c *clock) time() int64 { return *c.now }
+func (c *clock) time() int64 { return max(*c.now, *c.idle) }
 
-// NeedsTicks reports whether Tick could close a window or fire a timer.
-func (t *Task) NeedsTicks() bool {
-	for _, c := range t.clocks {
-		if t.config.IdleTimeout > 0 && c.owner.hasPending() {
-			return true
-		}
+// eventTime is like time, but ignores the time that has passed while the operator was idle.
+func (c *clock) eventTime() int64 { return *c.now }
+
+// lateReason returns the reason for dropping a record that would have been accepted up to the stream time deadline.
+func (c *clock) lateReason(deadline int64) DropReason {
+	if c.task.config.IdleTimeout > 0 && deadline >= c.eventTime() {
+		return LateAfterIdle
 	}
-	return false
+	return Late
 }
 
-// Tick advances the stream time of idle operators. The caller guarantees that the task has processed every record that
-// was written to the application's source topics before the wall time caughtUp, which is not after now. The error is
-// like that of Process.
+// isAligned reports whether the clock observes the time limits of its inputs. A single ordered partition needs none.
+func (c *clock) isAligned() bool {
+	return c.task.config.AlignTime && (len(c.inputs) > 1 || len(c.inputs) == 1 && c.inputs[0].isUnordered)
+}
+
+// inputLimit returns the event time before which the task has received all records for the operator.
+func (c *clock) inputLimit() int64 {
+	limit := int64(maxTimestamp)
+	if c.isAligned() {
+		for _, in := range c.inputs {
+			limit = min(limit, in.timeLimit)
+		}
+	}
+	return limit
+}
+
+// awaitsInputs reports whether the time limit of an input holds the clock back.
+func (c *clock) awaitsInputs() bool { return *c.seen > max(*c.now, c.inputLimit()) }
+
+// updateLimit must not be called while an operator is emitting, because that operator no longer counts the record that
+// it is passing on.
 //
-// An operator is idle when it has had no record for the idle timeout. Its stream time then advances as fast as the wall
-// clock, but never beyond it. It does not jump to the wall clock, because a pause in an import of old records would
-// then make all remaining records late.
-//
-// Differs from Kafka: in package streams, stream time advances with the wall clock while an operator has no input and
-// the application has no backlog, so the last window closes without a later record. In Kafka Streams, only a record
-// advances stream time, so a final result can be withheld forever.
-func (t *Task) Tick(now, caughtUp time.Time) error {
+// Differs from Kafka: in package streams, the stream time of an operator never passes a record that is still on its
+// way. It waits for the other input partitions, for earlier tasks and applications, and for the results that earlier
+// windows, joins and timers hold back. In Kafka Streams, the fastest record advances stream time, so a window after a
+// repartition drops most of a backlog as late. The option KafkaStreamsSemantics selects that behavior.
+func (c *clock) updateLimit() {
+	c.limit = c.inputLimit()
+	if c.task.config.AlignTime {
+		c.limit = min(c.limit, oldestHeld(c.earlier))
+	}
+}
+
+func (t *Task) updateLimits() {
 	for _, c := range t.clocks {
-		if c.active {
-			c.active, c.idleSince, c.base = false, now, *c.now
-		}
-		idle := caughtUp.Sub(c.idleSince)
-		if t.config.IdleTimeout <= 0 || idle < t.config.IdleTimeout || !c.owner.hasPending() {
-			continue
-		}
-		*c.now = max(*c.now, min(c.base+idle.Milliseconds(), caughtUp.UnixMilli())-c.lag.Milliseconds())
+		c.updateLimit()
+	}
+}
+
+// followLimit moves the clock as far as its current limit allows.
+func (c *clock) followLimit() {
+	c.updateLimit()
+	if now := min(*c.seen, c.limit); now > *c.now {
+		*c.now = now
 		c.owner.advance()
 	}
-	return t.err
+}
+
+// oldestHeld returns the lowest timestamp of the results that the owners of the clocks hold back, or maxTimestamp.
+func oldestHeld(clocks []*clock) int64 {
+	oldest := int64(maxTimestamp)
+	for _, c := range clocks {
+		if at, ok := c.owner.oldestHeld(); ok {
+			oldest = min(oldest, at)
+		}
+	}
+	return oldest
+}
+
+// OldestHeld returns a lower bound for the timestamps of the results that wait for stream time to pass.
+func (t *Task) OldestHeld() int64 { return oldestHeld(t.clocks) }
+
+// NeedsTicks reports whether a result waits for the idle timeout.
+func (t *Task) NeedsTicks() bool { return t.config.IdleTimeout > 0 && t.OldestHeld() < maxTimestamp }
+
+// tick advances the stream time of an idle operator that waits to emit a result. Any other operator would gain nothing
+// from that, and could lose records.
+//
+// An operator is idle when it has had no record for the idle timeout. Its stream time then advances as fast as the wall
+// clock, but never beyond it, and never beyond a record that is known to be on its way. It does not jump to the wall
+// clock, because a pause in an import of old records would then make all remaining records late.
+//
+// Differs from Kafka: in package streams, stream time advances with the wall clock while an operator has no input and
+// holds back a result, so the last window closes without a later record. In Kafka Streams, only a record advances
+// stream time, so a final result can be withheld forever.
+func (c *clock) tick(now time.Time) {
+	if c.active {
+		c.active, c.idleSince, c.base = false, now, c.time()
+	}
+	timeout := c.task.config.IdleTimeout
+	if _, isWaiting := c.owner.oldestHeld(); timeout <= 0 || !isWaiting {
+		return
+	}
+	caughtUp, limit := now, oldestHeld(c.earlier)
+	for _, in := range c.inputs {
+		limit = min(limit, in.idleLimit)
+		if in.caughtUpAt.Before(caughtUp) {
+			caughtUp = in.caughtUpAt
+		}
+	}
+	if idle := caughtUp.Sub(c.idleSince); idle >= timeout {
+		*c.idle = max(*c.idle, min(max(c.base, *c.now)+idle.Milliseconds(), caughtUp.UnixMilli(), limit))
+		c.owner.advance()
+	}
 }
 
 // ResetIdleTime makes all operators wait for a whole idle timeout again. The shell calls it after it has lost contact
@@ -120,5 +201,26 @@ func (t *Task) Tick(now, caughtUp time.Time) error {
 func (t *Task) ResetIdleTime() {
 	for _, c := range t.clocks {
 		c.active = true
+	}
+}
+
+// spend reports whether an operator may handle one more window, timer or expired entry now. Otherwise Process calls
+// the operator's method advance again before the next record.
+func (t *Task) spend() bool {
+	if t.allowance == 0 {
+		*t.overdue = 1
+		return false
+	}
+	t.allowance--
+	return true
+}
+
+// HasOverdueWork reports whether Process has work that needs no input.
+func (t *Task) HasOverdueWork() bool { return *t.overdue != noTime }
+
+func (t *Task) continueOverdueWork() {
+	*t.overdue = noTime
+	for _, c := range t.clocks {
+		c.owner.advance()
 	}
 }

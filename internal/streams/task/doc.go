@@ -13,6 +13,7 @@
 //     commits all three atomically processes each record exactly once.
 //   - A task that is rebuilt from its changelogs and its committed offsets behaves like the task that wrote them.
 //   - A record that is dropped or that fails is always reported to the Host.
+//   - With Config.AlignTime, no clock passes a record that is known to be on its way to its operator.
 //
 // In Apache Kafka: StreamTask, PartitionGroup, InternalTopologyBuilder, and the processors in kstream.internals.
 package task

@@ -20,8 +20,8 @@ type ErrorPolicy struct {
 	Continue bool
 	// DeadLetterTopic, if set together with Continue, receives the input record that led to the failure.
 	DeadLetterTopic string
-	// KeepLate also writes the input records that are dropped as late to DeadLetterTopic.
-	KeepLate bool
+	// LateTopic, if set, receives the input records that are late, in the format of dead letters.
+	LateTopic string
 	// Rewrite, if not nil, returns what a dead letter holds in place of an input record, which it must not modify. It
 	// can hide confidential fields, or convert a record of a repartition topic to a readable format.
 	Rewrite func(input *kgo.Record) *kgo.Record
@@ -61,9 +61,9 @@ func (e *RecordError) Unwrap() error { return e.Err }
 type origin struct {
 	record *kgo.Record
 	key    []byte
-	// hasDeadLetter indicates that an earlier failure has written the dead letter. One record can fail many times, for
-	// example after a flat map.
-	hasDeadLetter bool
+	// letterTopics holds the topics that have received a letter. One record can fail or be late many times, for example
+	// after a flat map.
+	letterTopics []string
 }
 
 // fail applies the error policy to the current record.
@@ -76,7 +76,8 @@ func (t *Task) fail(n *Node, err error) {
 		t.err = failure
 		return
 	}
-	t.writeDeadLetter(failure)
+	t.writeLetter(policy.DeadLetterTopic, failure)
+	t.CountSkipped(FailureReason(failure), 1)
 	t.host.Failed(failure)
 }
 
@@ -91,9 +92,10 @@ func (t *Task) newFailure(n *Node, err error) *RecordError {
 	return failure
 }
 
-func (t *Task) writeDeadLetter(failure *RecordError) {
-	if topic := t.config.OnError.DeadLetterTopic; topic != "" && !t.origin.hasDeadLetter {
-		t.origin.hasDeadLetter = true
+// writeLetter writes the current record to a topic, unless the name is empty.
+func (t *Task) writeLetter(topic string, failure *RecordError) {
+	if topic != "" && !slices.Contains(t.origin.letterTopics, topic) {
+		t.origin.letterTopics = append(t.origin.letterTopics, topic)
 		t.host.Produce(t.deadLetter(topic, failure), nil)
 	}
 }

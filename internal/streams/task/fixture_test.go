@@ -158,11 +158,14 @@ func (f *fixture) rows(topic string) map[string]string {
 	return rows
 }
 
+// wantDrops checks the reasons other than NoPartner, which TestSkippedRecordsAreCounted covers.
 func (f *fixture) wantDrops(want ...task.DropReason) {
 	f.t.Helper()
 	var got []task.DropReason
 	for _, drop := range f.Drops {
-		got = append(got, drop.Reason)
+		if drop.Reason != task.NoPartner {
+			got = append(got, drop.Reason)
+		}
 	}
 	if !slices.Equal(got, want) {
 		f.t.Fatalf("dropped records: got %q, want %q", got, want)

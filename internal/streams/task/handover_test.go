@@ -30,8 +30,12 @@ func (s *loggedStore) Get(key []byte) []byte { return s.entries[string(key)] }
 func (s *loggedStore) Scan(start, end []byte) iter.Seq2[[]byte, []byte] {
 	s.scans++
 	return func(yield func(key, value []byte) bool) {
-		for _, key := range slices.Sorted(maps.Keys(s.entries)) {
-			if key >= string(start) && key < string(end) && !yield([]byte(key), s.entries[key]) {
+		keys := slices.DeleteFunc(slices.Collect(maps.Keys(s.entries)), func(key string) bool {
+			return key < string(start) || key >= string(end)
+		})
+		slices.Sort(keys)
+		for _, key := range keys {
+			if !yield([]byte(key), s.entries[key]) {
 				return
 			}
 		}
@@ -53,7 +57,7 @@ func (s *loggedStore) Set(key, value []byte) {
 	}
 }
 
-// restoredHost runs one task from changelogs and an offset that the test provides. Only the test calls Tick.
+// restoredHost runs one task from changelogs and an offset that the test provides. Only the test calls Align.
 type restoredHost struct {
 	*manualHost
 	stores map[string]*loggedStore
@@ -96,6 +100,13 @@ func tryStartTask(
 func (h *restoredHost) Store(store *task.Store) task.Bytes { return h.stores[store.Name] }
 
 func (h *restoredHost) offset() task.Offset { return h.task.Inputs()[0].Offset() }
+
+func (h *restoredHost) offsets() (offsets []task.Offset) {
+	for _, in := range h.task.Inputs() {
+		offsets = append(offsets, in.Offset())
+	}
+	return offsets
+}
 
 func (h *restoredHost) changelogs() changelogs {
 	logs := changelogs{}

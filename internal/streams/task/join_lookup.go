@@ -6,14 +6,16 @@ import (
 	"moldau.dev/moldau/internal/streams/plan"
 )
 
+const joinTableKind = "JoinTable"
+
 // JoinTable adds a stream that joins each record of a stream with the current row of its key in a table. A change of
 // the table causes no output. The kind is InnerJoin or LeftJoin. Records with a null value are dropped, and an inner
 // join also drops records with a null key.
 //
 // In Apache Kafka: KStreamKTableJoinProcessor.
 func (b *Builder) JoinTable(stream, table *Node, kind JoinKind, join Joiner) *Node {
-	b.requireTables("JoinTable", table)
-	n := b.addKeyed("JoinTable", "", []*Node{stream, table})
+	b.requireTables(joinTableKind, table)
+	n := b.addKeyed(joinTableKind, "", []*Node{stream, table})
 	b.describeOneSidedJoin(n, kind)
 	n.onlyReadsLast = true
 	ownKey := func(r Record) (any, error) { return r.Key, nil }
@@ -96,7 +98,7 @@ func (j *lookupJoin) process(port int, r Record) error {
 		return j.step.drop(j.nullKey)
 	}
 	if row.value == nil && j.kind == InnerJoin {
-		return nil
+		return j.step.drop(NoPartner)
 	}
 	value, err := j.join(r.Key, r.Value, row.value)
 	if err == nil {

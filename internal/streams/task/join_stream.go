@@ -25,6 +25,10 @@ type StreamJoin struct {
 	//
 	// Differs from ksqlDB: in an outer join of streams with a grace period, a row that arrives out of order waits for
 	// its partner like any other row. ksqlDB emits it at once with NULLs, and again when the partner arrives.
+	//
+	// Differs from Kafka: in package streams, a record that arrives out of order at a left or outer join waits for its
+	// partner until the grace period has passed. Kafka Streams emits it at once without a partner, and again when the
+	// partner arrives (KAFKA-19536). The option KafkaStreamsSemantics selects that behavior.
 	HasStrictGrace bool
 	// Left and Right encode the records of the two inputs. They must encode the keys alike.
 	Left, Right Codecs
@@ -82,7 +86,7 @@ func (b *Builder) JoinStreams(left, right *Node, j StreamJoin) *Node {
 		unmatched[1] = addStore("-right-unmatched", plan.InternalStore, j.Right)
 	}
 	n := b.addKeyed(kind, j.Name, []*Node{left, right}, stores...)
-	n.delaysOutput = j.HasStrictGrace && unmatched[0] != nil
+	n.hasClock = true
 	n.Detail = fmt.Sprintf("%v before, %v after, grace %v", j.Before, j.After, j.Grace)
 	n.open = func(s *step) processor { return newStreamJoiner(s, j, records, unmatched) }
 	return n
@@ -131,6 +135,11 @@ type streamSide struct {
 	retention int64
 	// unmatched holds a copy of each record that has no partner yet. It is nil if such records do not wait.
 	unmatched *windowStore
+	// idleEmitted is the highest timestamp of a record that the idle timeout has emitted without a partner, or noTime.
+	idleEmitted *int64
+	// onUnjoined counts a record that expires without having had a result. Such records have the flag in records. It
+	// is nil if the side emits them.
+	onUnjoined func()
 }
 
 func newStreamJoiner(s *step, spec StreamJoin, records, unmatched [2]*Store) *streamJoiner {
@@ -141,7 +150,8 @@ func newStreamJoiner(s *step, spec StreamJoin, records, unmatched [2]*Store) *st
 	for port, store := range records {
 		side := &streamSide{
 			isLeft: port == 0, before: before, after: after, records: s.windowStore(store),
-			newest: s.task.counter(privateCounter+store.Name+"/newest", noTime),
+			idleEmitted: s.task.fact(store.Name + "/alone"),
+			newest:      s.task.counter(privateCounter+store.Name+"/newest", noTime),
 			// Differs from Kafka: in package streams, a join of streams keeps each record until its window and the
 			// grace period have passed. If JoinWindows.before or after is not positive, Kafka Streams expires records
 			// earlier than that, and loses their results.
@@ -150,6 +160,9 @@ func newStreamJoiner(s *step, spec StreamJoin, records, unmatched [2]*Store) *st
 		side.emitsAlone = spec.Kind == OuterJoin || spec.Kind == LeftJoin && side.isLeft
 		if unmatched[port] != nil {
 			side.unmatched = s.windowStore(unmatched[port])
+		}
+		if !side.emitsAlone {
+			side.onUnjoined = func() { s.attempt(nil, func() error { return s.drop(NoPartner) }) }
 		}
 		j.sides[port] = side
 		before, after = after, before
@@ -167,16 +180,15 @@ func (j *streamJoiner) process(port int, r Record) error {
 		return j.step.drop(NullKey)
 	case r.Value == nil:
 		return j.step.drop(NullValue)
-	case r.Timestamp == now:
+	case r.Timestamp >= now:
 		j.emitClosed()
-	case j.spec.HasStrictGrace && r.Timestamp+this.after+j.grace < now:
-		_ = j.step.drop(Late)
 	}
-	return j.joinAndStore(this, other, r)
+	deadline := r.Timestamp + this.after + j.grace
+	return j.joinAndStore(this, other, r, j.spec.HasStrictGrace && deadline < now)
 }
 
 // joinAndStore computes all results before it changes a store, so a record that fails leaves no trace.
-func (j *streamJoiner) joinAndStore(this, other *streamSide, r Record) (err error) {
+func (j *streamJoiner) joinAndStore(this, other *streamSide, r Record, isLate bool) (err error) {
 	if j.key, err = this.records.EncodeKey(j.key[:0], r.Key); err != nil {
 		return err
 	}
@@ -211,12 +223,24 @@ func (j *streamJoiner) joinAndStore(this, other *streamSide, r Record) (err erro
 		}
 		results[i].Timestamp = max(r.Timestamp, partner.time)
 	}
-	j.store(this, r.Timestamp, data, waits)
+	at, followsIdleResult := j.store(this, r.Timestamp, data, waits), false
+	if len(partners) == 0 && !this.emitsAlone {
+		this.records.setFlag(j.key, at)
+	}
+	this.expire(min(r.Timestamp, j.clock.eventTime()))
 	for i, partner := range partners {
-		if at := unmatchedSlot(partner.slot); other.unmatched != nil && other.unmatched.get(j.key, at) != nil {
+		switch at := unmatchedSlot(partner.slot); {
+		case !other.emitsAlone:
+			other.records.clearFlag(j.key, partner.slot)
+		case other.unmatched != nil && other.unmatched.get(j.key, at) != nil:
 			other.unmatched.remove(j.key, at)
+		case partner.time <= *other.idleEmitted:
+			followsIdleResult = true
 		}
 		j.step.forward(results[i])
+	}
+	if isLate || followsIdleResult {
+		return j.step.drop(j.clock.lateReason(r.Timestamp + this.after + j.grace))
 	}
 	return nil
 }
@@ -233,8 +257,8 @@ func (j *streamJoiner) findPartners(records *windowStore, first, last int64) (pa
 	return partners, nil
 }
 
-// store adds the current record to its side, and deletes the records that this makes expire.
-func (j *streamJoiner) store(side *streamSide, timestamp int64, data []byte, waits bool) {
+// store adds the current record to its side, and returns its slot.
+func (j *streamJoiner) store(side *streamSide, timestamp int64, data []byte, waits bool) slot {
 	at := slot{time: timestamp}
 	for at.second == 0 || side.records.get(j.key, at) != nil {
 		at.second = firstSequence + *j.sequence%firstSequence
@@ -244,7 +268,7 @@ func (j *streamJoiner) store(side *streamSide, timestamp int64, data []byte, wai
 	if waits {
 		side.unmatched.insert(j.key, unmatchedSlot(at), data)
 	}
-	side.expire(min(timestamp, j.clock.time()))
+	return at
 }
 
 // unmatchedSlot returns the slot of the copy of a record. Its sequence number is low, so that a key comes before the
@@ -253,7 +277,7 @@ func unmatchedSlot(at slot) slot { return slot{at.time, at.second % firstSequenc
 
 func (s *streamSide) expire(now int64) {
 	*s.newest = max(*s.newest, now)
-	s.records.expire(*s.newest - s.retention - 1)
+	s.records.expire(*s.newest-s.retention-1, s.onUnjoined)
 }
 
 // result joins a record of the given side with a value of the other side.
@@ -276,9 +300,12 @@ func (j *streamJoiner) emitAlone(side *streamSide, r Record) error {
 
 // emitClosed emits the records whose window has closed without a partner.
 func (j *streamJoiner) emitClosed() {
-	for side := j.nextClosed(); side != nil; side = j.nextClosed() {
+	for side := j.nextClosed(); side != nil && j.step.task.spend(); side = j.nextClosed() {
 		store := side.unmatched
 		key, at := store.layout.splitIndexKey(store.oldest.next(maxTimestamp))
+		if at.time+side.after+j.grace >= j.clock.eventTime() {
+			*side.idleEmitted = max(*side.idleEmitted, at.time)
+		}
 		j.step.attempt(key, func() error {
 			r, err := store.read(key, at)
 			if err != nil {
@@ -305,20 +332,28 @@ func (j *streamJoiner) nextClosed() (next *streamSide) {
 	return next
 }
 
-// advance implements timed. Only Tick and Align call it, so neither side lags behind.
+// advance implements timed. Idle time expires no record, because its partner may still arrive.
 func (j *streamJoiner) advance() {
 	j.emitClosed()
+	now := int64(noTime)
+	if j.clock.isAligned() {
+		now = j.clock.eventTime() // Neither side lags behind this time.
+	}
 	for _, side := range j.sides {
-		side.expire(j.clock.time())
+		side.expire(now)
 	}
 }
 
-// hasPending implements timed.
-func (j *streamJoiner) hasPending() bool {
+// oldestHeld implements timed.
+func (j *streamJoiner) oldestHeld() (oldest int64, isHeld bool) {
+	oldest = maxTimestamp
 	for _, side := range j.sides {
-		if !side.records.oldest.isEmpty() || side.unmatched != nil && !side.unmatched.oldest.isEmpty() {
-			return true
+		if side.unmatched == nil {
+			continue
+		}
+		if at, ok := side.unmatched.oldest.due(oldest); ok {
+			oldest, isHeld = at, true
 		}
 	}
-	return false
+	return oldest, isHeld
 }

@@ -1,7 +1,10 @@
 package task_test
 
 import (
+	"bytes"
 	"encoding/base64"
+	"fmt"
+	"strings"
 	"testing"
 
 	"moldau.dev/moldau/internal/streams/task"
@@ -27,9 +30,59 @@ func TestCommittedMetadataRestoresStreamTime(t *testing.T) {
 func TestMetadataKeepsUnknownCounters(t *testing.T) {
 	h := startTask(t, passThrough, nil, task.Offset{Next: 7, Metadata: javaMetadataWithCounter})
 	h.send("in:k=a@32", "k=a@32")
-	data := unhex("02" + "0000000000000020" + "00000002" + "00000001400000000000000008" + "0000000173000000000000000a")
-	if got, want := h.offset(), (task.Offset{Next: 8, Metadata: base64.StdEncoding.EncodeToString(data)}); got != want {
-		t.Errorf("got %v, want %v", got, want)
+	data, _ := base64.StdEncoding.DecodeString(h.offset().Metadata)
+	// The two facts follow the counters.
+	want := unhex("02" + "0000000000000020" + "00000004" + "00000001400000000000000008" + "0000000173000000000000000a")
+	if got := h.offset(); got.Next != 8 || !bytes.HasPrefix(data, want) {
+		t.Errorf("got offset %d with the metadata %x, want 8 with the prefix %x", got.Next, data, want)
+	}
+}
+
+func TestFlowsAreIgnoredAfterAnotherProgramHasCommitted(t *testing.T) {
+	offset := startTask(t, passThrough, nil, task.Offset{}).offset()
+	if flows := offset.Flows("app", "in"); len(flows) != 1 || !flows[0].Writes("out") {
+		t.Errorf("got the flows %v, want one to the topic out", flows)
+	}
+	offset.Next++
+	if flows := offset.Flows("app", "in"); len(flows) != 0 {
+		t.Errorf("got the flows %v from outdated metadata", flows)
+	}
+}
+
+func TestSkippedRecordsAreCounted(t *testing.T) {
+	lookUp := func(b *task.Builder) *task.Node {
+		return b.JoinTable(streamOf(b, "l"), tableOf(b, "r"), task.InnerJoin, joinWithPlus)
+	}
+	regroup := func(b *task.Builder) *task.Node {
+		return b.AggregateTable(b.GroupTable(tableOf(b, "r"), "g", groupByInitial, 0, plain), history("s"))
+	}
+	for _, c := range []struct {
+		build       func(*task.Builder) *task.Node
+		input, want string
+	}{
+		{lookUp, "r:k=x l:k=a l:j=b l:null=c l:k=null", "map[no_partner:1 null_key:1 null_value:1]"},
+		{regroup, "r:k=_ r:k=a r:k=null", "map[null_key:1]"},
+		{finalsOf(tumbling(10, 0)), "in:k=a@10 in:k=b@9 in:k=undecodable", "map[late:1 undecodable:1]"},
+		{
+			joinOf(task.InnerJoin, 5, 5, 0), "l:k=a@1 l:j=b@1 r:k=x@2 r:i=y@2 r:k=!@3 l:h=c@99 r:h=z@99",
+			"map[failed:1 no_partner:2]",
+		},
+		{joinOf(task.LeftJoin, 5, 5, 0), "l:j=b@1 r:i=y@2 l:h=c@99 r:h=z@99", "map[no_partner:1]"},
+	} {
+		f := newFixture(t, 1, task.Config{OnError: task.ErrorPolicy{Continue: true}}, c.build)
+		for record := range strings.FieldsSeq(c.input) {
+			f.send(record)
+		}
+		f.check(f.Restart())
+		counts := map[string]int64{}
+		for _, offsets := range f.Snapshot().Committed {
+			for code, n := range offsets[0].Skipped() {
+				counts[code] += n
+			}
+		}
+		if got := fmt.Sprint(counts); got != c.want {
+			t.Errorf("%s: got %s, want %s", c.input, got, c.want)
+		}
 	}
 }
 

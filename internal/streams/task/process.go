@@ -43,7 +43,7 @@ type timerChange struct {
 	isSet bool
 }
 
-// Now returns the operator's stream time.
+// Now returns the operator's stream time, or the time of the current record if that is later.
 func (s *KeyState) Now() int64 { return s.now }
 
 // SetTimer makes OnTimer run for the key when stream time reaches at. A key can have one timer for each millisecond.
@@ -74,11 +74,12 @@ func (b *Builder) Process(in *Node, p Processor) *Node {
 	timers := b.newStore(p.Store+"-timers", plan.InternalStore, timerLayout{}, p.Codecs)
 	timers.Value = "timer" // The format of the state may change without affecting this store.
 	n := b.addKeyed("Process", store.Name, []*Node{in}, store, timers)
+	n.hasClock = true
 	n.open = func(s *step) processor {
 		k := &keyProcessor{
 			Processor: p, step: s, store: store, states: s.task.host.Store(store), timers: s.timerStore(timers),
 		}
-		k.clock = s.newClock(store.Name, k)
+		k.clock, k.keyTime = s.newClock(store.Name, k), noTime
 		return k
 	}
 	return n
@@ -92,6 +93,8 @@ type keyProcessor struct {
 	states Bytes
 	timers *timerStore
 	clock  *clock
+	// keyTime is the timestamp of the current record, or noTime. It can be ahead of an aligned clock.
+	keyTime int64
 	// key, before and after are buffers for the record's key, and for the stored state before and after a call.
 	key, before, after []byte
 }
@@ -107,11 +110,28 @@ func (k *keyProcessor) process(_ int, r Record) (err error) {
 	if k.key, err = k.store.EncodeKey(k.key[:0], r.Key); err != nil || k.step.task.err != nil {
 		return err
 	}
+	k.keyTime = r.Timestamp
+	defer func() { k.keyTime = noTime }()
+	k.advanceKey()
 	if err := k.call(k.OnRecord, k.key, r, noTime); err != nil {
 		return err
 	}
-	k.advance()
+	k.advanceKey()
 	return nil
+}
+
+func (k *keyProcessor) now() int64 { return max(k.clock.time(), k.keyTime) }
+
+// advanceKey fires the timers of the current record's key up to the time of that record. The clock may be waiting for
+// the records of other keys, but the function must see the timers and the records of one key in the order of time.
+func (k *keyProcessor) advanceKey() {
+	for k.timers.cursor.isDue(k.now()) {
+		t, ok := k.timers.takeDueOfKey(k.key, k.now(), k.OnTimer != nil)
+		if !ok {
+			return
+		}
+		k.handle(t)
+	}
 }
 
 // call runs one of the user's functions, and stores its changes if it succeeds.
@@ -122,7 +142,7 @@ func (k *keyProcessor) call(f func(*KeyState, Record, func(any)) error, key []by
 	if err != nil {
 		return err
 	}
-	state := &KeyState{Value: old.value, now: k.clock.time(), firing: firing, expiry: noTime}
+	state := &KeyState{Value: old.value, now: k.now(), firing: firing, expiry: noTime}
 	if err := f(state, r, func(value any) { k.step.forward(r.withValue(value)) }); err != nil {
 		return err
 	}
@@ -181,16 +201,17 @@ func (k *keyProcessor) deleteState(key []byte) {
 
 // advance implements timed.
 func (k *keyProcessor) advance() {
-	for {
-		t, ok := k.timers.takeDue(k.clock.time())
-		switch {
-		case !ok:
-			return
-		case t.kind == expiryTimer:
-			k.deleteState(t.key)
-		case k.OnTimer != nil: // Otherwise an earlier version has set the timer.
-			k.step.attempt(t.key, func() error { return k.fire(t) })
-		}
+	for k.timers.cursor.isDue(k.clock.time()) && k.step.task.spend() {
+		k.handle(k.timers.takeFirst())
+	}
+}
+
+func (k *keyProcessor) handle(t timer) {
+	switch {
+	case t.kind == expiryTimer:
+		k.deleteState(t.key)
+	case k.OnTimer != nil: // Otherwise an earlier version has set the timer.
+		k.step.attempt(t.key, func() error { return k.fire(t) })
 	}
 }
 
@@ -202,5 +223,10 @@ func (k *keyProcessor) fire(t timer) error {
 	return k.call(k.OnTimer, t.key, Record{Key: key, Timestamp: t.at}, t.at)
 }
 
-// hasPending implements timed.
-func (k *keyProcessor) hasPending() bool { return !k.timers.cursor.isEmpty() }
+// oldestHeld implements timed. An expiry emits nothing.
+func (k *keyProcessor) oldestHeld() (int64, bool) {
+	if k.OnTimer == nil {
+		return 0, false
+	}
+	return k.timers.cursor.due(maxTimestamp)
+}

@@ -54,7 +54,3 @@ func (l *relocator) process(_ int, r Record) (err error) {
 	next.to.receive(next.port, r)
 	return nil
 }
-
-// isInUse reports whether records are expected in a repartition topic. The topic of Relocate usually stays empty, so
-// streams wait for it only after this task has written or read a record.
-func (in *Input) isInUse() bool { return !in.step.node.isRelocation || in.hasRelocated || in.end > 0 }

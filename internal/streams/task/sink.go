@@ -69,8 +69,7 @@ func (b *Builder) Repartition(in *Node, name string, partitions int32, codecs Co
 	return b.addSource(Source{Topic: topic.Name, Codecs: codecs}, topic)
 }
 
-// RepartitionTable is like Repartition for the records that fill a table. With Config.AlignTime, a stream that is
-// joined with the table waits for the table's earlier records.
+// RepartitionTable is like Repartition for the records that fill a table. See Source.IsTable.
 func (b *Builder) RepartitionTable(in *Node, name string, partitions int32, codecs Codecs) *Node {
 	n := b.Repartition(in, name, partitions, codecs)
 	if n.source != nil {

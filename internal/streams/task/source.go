@@ -44,10 +44,11 @@ func (b *Builder) addSource(source Source, topic *plan.Topic) *Node {
 //
 // In Apache Kafka: RecordQueue.
 type Input struct {
-	Topic      string
-	step       *step
-	partitions int32
-	placement  placement
+	Topic string
+	step  *step
+	// partition is the number of the partition, and partitions is the count of the topic.
+	partition, partitions int32
+	placement             placement
 
 	queue []*kgo.Record
 	// end is the offset after the fetched records, including transaction markers and aborted records.
@@ -58,8 +59,12 @@ type Input struct {
 	hasRelocated bool
 	// time is the highest timestamp that was processed from this partition.
 	time int64
-	// barrier is the offset up to which a stream may be read, or a table must be read first. See tableBarrier.
-	barrier int64
+	// isLookedUp indicates that the input has a tableBarrier. minEnd is an offset that the partition is known to have
+	// reached, whatever the last fetch has shown.
+	isLookedUp bool
+	minEnd     int64
+	alignment
+	flows []announcedFlow
 
 	// head is the decoded form of queue[0], and headErr is its error. They are valid if headDecoded is true.
 	head        Record
@@ -72,7 +77,8 @@ func newInput(s *step, start Start, p placement) *Input {
 		p = anyPlacement
 	}
 	return &Input{
-		Topic: s.node.Topic.Name, step: s, partitions: start.Partitions, placement: p, end: start.Next, time: noTime,
+		Topic: s.node.Topic.Name, step: s, partition: s.task.partition, partitions: start.Partitions, placement: p,
+		end: start.Next, time: noTime, alignment: alignment{isUnordered: s.node.Topic.Repartition, timeLimit: noTime},
 	}
 }
 
@@ -100,7 +106,12 @@ func (in *Input) Add(fetched Fetched) {
 		in.queue = slices.Concat(in.queue, fetched.Records)
 	}
 	in.end, in.caughtUp = fetched.Next, fetched.Next >= fetched.End
+	if !in.isUnordered && slices.ContainsFunc(fetched.Records, isTransactional) {
+		in.markUnordered()
+	}
 }
+
+func isTransactional(r *kgo.Record) bool { return r.Attrs.IsTransactional() }
 
 // Len returns the number of queued records.
 func (in *Input) Len() int { return len(in.queue) }
@@ -113,7 +124,7 @@ func (in *Input) Position() int64 {
 	return in.end
 }
 
-func (in *Input) isTable() bool { return in.step.node.source.IsTable }
+func (in *Input) isTable() bool { return in.isLookedUp || in.step.node.source.IsTable }
 
 func (in *Input) rank() int {
 	if in.isTable() {

@@ -1,7 +1,6 @@
 package task
 
 import (
-	"errors"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -92,28 +91,6 @@ func (s *step) recoverPanic() {
 		s.task.fail(s.node, newPanicError(value))
 	}
 }
-
-// drop reports that the operator ignores the current record by design. It returns nil, as the result of process.
-func (s *step) drop(reason DropReason) error {
-	if reason == Late && s.task.config.OnError.KeepLate {
-		s.task.writeDeadLetter(s.task.newFailure(s.node, errors.New(string(Late))))
-	}
-	s.task.host.Dropped(&s.node.Node, reason, s.task.origin.record)
-	return nil
-}
-
-// DropReason says why an operator ignored a record. Kafka Streams ignores the same records.
-type DropReason string
-
-// These are the reasons for ignoring a record.
-const (
-	NullKey   DropReason = "the key is null"
-	NullValue DropReason = "the value is null"
-	Late      DropReason = "the record arrived after the grace period"
-	// NullForeignKey and Overtaken occur in joins that look up another key than the record's own.
-	NullForeignKey DropReason = "the key to look up is null"
-	Overtaken      DropReason = "the row changed again before the response of the foreign-key join arrived"
-)
 
 // panicError is a recovered panic with the stack of its goroutine.
 type panicError struct {

@@ -23,7 +23,7 @@ type slot struct{ time, second int64 }
 //
 //	changelog  key | time | second                           -> value, with the timestamp in the record
 //	entry      'k' | key length int32 | key | time | second  -> timestamp | value
-//	index      't' | time | key | second                     -> empty
+//	index      't' | time | key | second                     -> empty, or a flag
 //	           't' | time | second | key                     -> empty, in a session store
 //
 // The length keeps the entries of a key together, even if it is a prefix of another key. The index is not logged. It
@@ -266,10 +266,28 @@ func (w *windowStore) remove(key []byte, at slot) {
 	}
 }
 
-// expire deletes the entries of all keys with a time up to limit.
-func (w *windowStore) expire(limit int64) {
-	for indexKey := w.oldest.next(limit); indexKey != nil; indexKey = w.oldest.next(limit) {
+// expire deletes the entries of all keys with a time up to limit, as far as Task.spend allows. If onFlagged is not nil,
+// it is called for each of them that has the flag.
+func (w *windowStore) expire(limit int64, onFlagged func()) {
+	for w.oldest.isDue(limit) && w.task.spend() {
+		indexKey := w.oldest.next(limit)
+		if onFlagged != nil && len(w.bytes.Get(indexKey)) > 0 {
+			onFlagged()
+		}
 		w.remove(w.layout.splitIndexKey(indexKey))
+	}
+}
+
+// setFlag marks an entry that exists. The flag is part of the index, so a restore from the changelog clears it.
+func (w *windowStore) setFlag(key []byte, at slot) {
+	w.buffer = w.layout.appendIndexKey(w.buffer[:0], key, at)
+	w.bytes.Set(w.buffer, []byte{1})
+}
+
+func (w *windowStore) clearFlag(key []byte, at slot) {
+	w.buffer = w.layout.appendIndexKey(w.buffer[:0], key, at)
+	if len(w.bytes.Get(w.buffer)) > 0 {
+		w.bytes.Set(w.buffer, []byte{})
 	}
 }
 

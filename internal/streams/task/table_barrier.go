@@ -1,66 +1,140 @@
 package task
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
-// tableBarrier keeps a stream from overtaking a table whose rows pass through a repartition topic. A record of the
-// stream is joined with all rows that were written before it, and possibly with later ones.
+// tableBarrier keeps the streams of a task from overtaking the rows that other tasks write to a table.
 //
-// The barrier moves in rounds. A round starts with a Progress, whose end offsets are its target. It ends when a later
-// Progress shows that the tables' source topics are committed up to the target. Their rows are then below the end
-// offsets of that later Progress. The task reads the repartition topics up to there, and the streams up to the target.
+// The barrier moves in rounds. When a round is complete, the rows that were on their way at its start are below its
+// target. The streams may then be read up to the end offsets that they had at the start.
+//
+// A table that passes through a repartition topic is read up to the target first. A record of a stream is then joined
+// with all rows that were written before it, and possibly with later ones. A table that another application writes is
+// merged with the streams by time, like any other table.
 //
 // Differs from ksqlDB: if the table of a stream-table join has to be repartitioned, each row of the stream waits until
 // the earlier changes of the table have arrived, which takes about a second. A backlog of the stream is therefore
 // joined with the current rows of the table. ksqlDB rejects most such joins, and otherwise misses the rows that are on
 // their way.
+//
+// Differs from ksqlDB: if another query writes the table of a stream-table join, each row of the stream waits until
+// that query has processed its earlier input. ksqlDB misses the rows that are on their way.
 type tableBarrier struct {
-	// tables holds the repartitioned tables that the streams wait for. Without any, the barrier has no effect.
-	tables []*Input
-	// target is nil between two rounds.
-	target Progress
+	table *Input
+	// isOpen indicates that the streams need not wait, because no other task is known to write the table. Only a
+	// Progress from checkedAt or later can open the barrier. checkedAt is zero until the next call of Align.
+	isOpen    bool
+	checkedAt time.Time
+
+	// round is nil between two rounds, and start is its first Progress.
+	round *round
+	start *Progress
+	stall stall
+	// passes has the offset up to which each stream may be read.
+	passes map[*Input]int64
+}
+
+// minRowsForTrust is the number of rows without a misplaced one after which a table's producer counts as using murmur2.
+const minRowsForTrust = 20
+
+// lookupSources returns the sources that fill the tables of stream-table joins, and that send no records to such a join
+// as a stream.
+func (s *Subtopology) lookupSources() []*Node {
+	var tables, streams []*Node
+	for _, n := range s.nodes {
+		if n.Kind == joinTableKind {
+			tables, streams = append(tables, n.inputs[1].sources()...), append(streams, n.senders()...)
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *Node) bool {
+		return !slices.Contains(tables, n) || slices.Contains(streams, n)
+	})
+}
+
+func (t *Task) addBarrier(table *Input) {
+	table.isLookedUp = true
+	t.barriers = append(t.barriers, &tableBarrier{table: table, passes: map[*Input]int64{}})
+}
+
+func (b *tableBarrier) checkAgain() { b.isOpen, b.checkedAt = false, time.Time{} }
+
+// readsTableFirst reports whether the tables are read without regard to time while a stream waits. The topic of
+// Relocate usually stays empty, so that is necessary only after this task has written or read a record of it.
+func (b *tableBarrier) readsTableFirst() bool {
+	in, n := b.table, b.table.step.node
+	if n.isRelocation {
+		return in.hasRelocated || in.end > 0
+	}
+	return n.Topic.Repartition && !b.isOpen
+}
+
+// isClosed reports whether the streams need a pass.
+func (b *tableBarrier) isClosed() bool {
+	switch {
+	case b.readsTableFirst():
+		return true
+	case b.isOpen:
+		return false
+	case b.table.step.node.isRelocation:
+		// The round waits until all tasks have read their tables. A task with unread rows must therefore go on.
+		return !slices.ContainsFunc(b.table.step.task.inputs, func(in *Input) bool {
+			return in.isTable() && len(in.queue) > 0
+		})
+	}
+	return true
+}
+
+// lacksPass reports whether the next record of an input must wait for a round.
+func (b *tableBarrier) lacksPass(in *Input) bool {
+	return !in.isTable() && len(in.queue) > 0 && b.isClosed() && in.Position() >= b.passes[in]
 }
 
 // holds reports whether the next record of an input must wait.
 func (b *tableBarrier) holds(in *Input) bool {
-	if in.isTable() || len(in.queue) == 0 || !slices.ContainsFunc(b.tables, (*Input).isInUse) {
+	return b.lacksPass(in) ||
+		!in.isTable() && len(in.queue) > 0 && b.table.Position() < b.table.minEnd && b.readsTableFirst()
+}
+
+func (b *tableBarrier) needsProgress() bool {
+	isUnchecked := !b.isOpen && (b.checkedAt.IsZero() || b.start == nil || b.start.time.Before(b.checkedAt))
+	return isUnchecked || slices.ContainsFunc(b.table.step.task.inputs, b.lacksPass)
+}
+
+// continueRound starts a round if necessary, and reports whether it has completed one.
+func (b *tableBarrier) continueRound(now time.Time, p *Progress) bool {
+	if b.checkedAt.IsZero() {
+		b.checkedAt = now
+	}
+	if b.round == nil {
+		if !b.needsProgress() || p.time.Before(b.checkedAt) {
+			return false
+		}
+		b.round, b.start = newRound(p), p
+		b.round.isForTable = true
+	}
+	r, in := b.round, b.table
+	target, ok := r.step(p, in)
+	b.stall.update(r.lagging, p.time)
+	if !ok {
 		return false
 	}
-	return in.Position() >= in.barrier ||
-		slices.ContainsFunc(b.tables, func(table *Input) bool { return table.Position() < table.barrier })
-}
-
-// moveBarrier starts a round if necessary, and ends it if possible.
-func (t *Task) moveBarrier(latest Progress) {
-	b := &t.barrier
-	isWaiting := func(in *Input) bool { return b.holds(in) && in.Position() >= in.barrier }
-	if b.target == nil && slices.ContainsFunc(t.inputs, isWaiting) {
-		b.target = latest
-	}
-	if b.target == nil || !t.alignment.topology.hasCommittedTables(latest, b.target) {
-		return
-	}
-	for _, in := range t.inputs {
-		if in.isTable() {
-			in.barrier = latest[in.Topic][t.partition].end
-		} else {
-			in.barrier = b.target[in.Topic][t.partition].end
+	b.round, in.minEnd = nil, target
+	for _, stream := range in.step.task.inputs {
+		if ends := b.start.ends[stream.Topic]; int(stream.partition) < len(ends) {
+			b.passes[stream] = ends[stream.partition]
 		}
 	}
-	b.target = nil
-}
-
-// hasCommittedTables reports whether the source topics of all tables are committed up to the end offsets of target.
-func (t *Topology) hasCommittedTables(latest, target Progress) bool {
-	for _, n := range t.sources {
-		if !n.source.IsTable || n.Topic.Repartition {
-			continue
-		}
-		wanted := target[n.Topic.Name]
-		for i, p := range latest[n.Topic.Name] {
-			if i < len(wanted) && p.next < min(wanted[i].end, p.end) {
-				return false
-			}
-		}
-	}
+	b.isOpen = !b.start.time.Before(b.checkedAt) && !b.expectsRows(p, r)
 	return true
+}
+
+// expectsRows reports whether other tasks may write to the table's topic.
+func (b *tableBarrier) expectsRows(p *Progress, r *round) bool {
+	in := b.table
+	if in.step.node.isRelocation && r.originEnds >= minRowsForTrust {
+		return slices.Max(r.targets[in.Topic]) > 0
+	}
+	return slices.ContainsFunc(p.writersOf(in.Topic), func(w writer) bool { return !w.waitsForItself })
 }

@@ -37,10 +37,11 @@ type tableGrouper struct {
 	keyField Field
 }
 
-// groupMember is a row in its group. All fields are nil if the row belongs to no group.
+// groupMember is a row in its group. If the row belongs to no group, only dropReason is set.
 type groupMember struct {
 	key, value any
 	encodedKey []byte
+	dropReason DropReason
 }
 
 func (g *tableGrouper) process(_ int, r Record) error {
@@ -51,6 +52,9 @@ func (g *tableGrouper) process(_ int, r Record) error {
 	removed, err := g.member(r.withValue(r.Old))
 	if err != nil {
 		return err
+	}
+	if r.Value != nil && added.key == nil {
+		_ = g.step.drop(added.dropReason)
 	}
 	send := func(key any, change groupChange) {
 		if key != nil {
@@ -72,11 +76,16 @@ func (g *tableGrouper) member(r Record) (groupMember, error) {
 		return groupMember{}, nil
 	}
 	key, value, err := g.mapper(r)
-	if key == nil || value == nil || err != nil {
+	switch {
+	case err != nil:
 		return groupMember{}, err
+	case key == nil:
+		return groupMember{dropReason: NullKey}, nil
+	case value == nil:
+		return groupMember{dropReason: NullValue}, nil
 	}
 	encodedKey, err := encode(nil, g.keyCodec, g.keyField, key)
-	return groupMember{key, value, encodedKey}, err
+	return groupMember{key: key, value: value, encodedKey: encodedKey}, err
 }
 
 // AggregateTable adds a table that holds the aggregate of each group of GroupTable. When a row changes, its old value

@@ -49,6 +49,7 @@ func TestTableOperators(t *testing.T) {
 			t:k=null@8 ->
 			t:k=c1@9   -> c=+c1@9
 			t:k=null@9 -> c=+c1-c1@9`,
+		drops: []task.DropReason{task.NullKey},
 	}})
 }
 

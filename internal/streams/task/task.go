@@ -19,7 +19,8 @@ type Host interface {
 	Produce(record *kgo.Record, partitionKey []byte)
 	// Failed reports a failure after which the task continues, as the ErrorPolicy says.
 	Failed(failure *RecordError)
-	// Dropped reports a record that an operator ignores by design. The input is nil if a timer produced the record.
+	// Dropped reports a record that an operator ignores by design. The input is nil if the record was stored, or if a
+	// timer produced it.
 	Dropped(operator *plan.Node, reason DropReason, input *kgo.Record)
 	// Misplaced reports an input record whose key is in an unexpected partition, if that affects only queries.
 	Misplaced(reason error, input *kgo.Record)
@@ -34,9 +35,11 @@ type Config struct {
 	// IdleTimeout is how long an operator must be without input before its stream time follows the wall clock. If it is
 	// not positive, only records advance stream time, as in Kafka Streams.
 	IdleTimeout time.Duration
-	// AlignTime makes the tasks after a repartition topic wait for the tasks before it. The shell must then call
-	// Task.Align while Task.NeedsProgress is true. See alignment.go.
+	// AlignTime keeps stream time and stream-table joins behind the records that are still on their way. The shell must
+	// then call Task.Align while Task.NeedsProgress is true. See alignment.go.
 	AlignTime bool
+	// DivertedOutputs holds the output topics that the shell does not really write. The task announces no Flow to them.
+	DivertedOutputs []string
 	// MaxRecordSize limits the key, value and headers of an output or changelog record, in bytes. 0 means no limit.
 	MaxRecordSize int
 	// LatestTime returns the latest event time that an input record may have now. If it is nil, there is no limit.
@@ -53,19 +56,31 @@ type Task struct {
 	partition int32
 	// inputs has the sources of tables first, so that a table is updated before a stream record of the same time.
 	inputs []*Input
-	clocks []*clock
-	// counters holds the numbers that are committed with the offsets. See metadata.go.
-	counters  map[string]*int64
-	alignment alignment
-	barrier   tableBarrier
+	// clocks has the order of the nodes. hasChainedClocks indicates that one of them can hold back another.
+	clocks           []*clock
+	hasChainedClocks bool
+	barriers         []*tableBarrier
+	// mark is the state of the task before the last Progress was read. nextMark, if not nil, waits for a later one.
+	mark     mark
+	nextMark *mark
+	// work rises with each call of Process that does something.
+	work int64
+	// allowance is what remains of maxDueWork. overdue is noTime unless an operator has exceeded it.
+	allowance int
+	overdue   *int64
+
+	// counters and facts hold the numbers that are committed with the offsets, and skipped holds the counts of skipped
+	// records. loadedFacts holds the facts from the start of the task. See metadata.go.
+	counters, facts      map[string]*int64
+	loadedFacts, skipped map[string]int64
 	// handedOver indicates that another program, such as Kafka Streams, committed the offsets at which the task starts.
 	handedOver bool
 	// latestTime caches the result of Config.LatestTime, in milliseconds since 1970.
 	latestTime int64
 	origin     origin
 	output     outputBuffer
-	// external counts the processed records, without those of repartition topics.
-	external int64
+	// records counts the processed records, and external counts those that are not from a repartition topic.
+	records, external int64
 	// err is the failure that stopped the task.
 	err error
 }
@@ -80,7 +95,11 @@ type Start struct {
 // New returns a task whose stores are already restored. starts has an entry for each source topic that has the
 // partition. The error says which committed metadata is malformed.
 func New(sub *Subtopology, partition int32, starts map[string]Start, config Config, host Host) (*Task, error) {
-	t := &Task{config: config, host: host, partition: partition, counters: map[string]*int64{}}
+	t := &Task{
+		config: config, host: host, partition: partition, mark: mark{highest: noTime}, work: 1,
+		counters: map[string]*int64{}, facts: map[string]*int64{},
+		loadedFacts: map[string]int64{}, skipped: map[string]int64{},
+	}
 	steps := map[*Node]*step{}
 	for _, n := range sub.nodes {
 		s := &step{task: t, node: n}
@@ -100,55 +119,86 @@ func New(sub *Subtopology, partition int32, starts map[string]Start, config Conf
 			t.inputs = append(t.inputs, in)
 		}
 	}
-	slices.SortStableFunc(t.inputs, func(a, b *Input) int { return a.rank() - b.rank() })
 	if config.AlignTime {
-		t.startAlignment(sub)
+		tables := sub.lookupSources()
+		for _, in := range t.inputs {
+			if slices.Contains(tables, in.step.node) {
+				t.addBarrier(in)
+			}
+		}
 	}
+	slices.SortStableFunc(t.inputs, func(a, b *Input) int { return a.rank() - b.rank() })
+	t.overdue = t.fact(overdueFact)
 	for _, n := range sub.nodes {
 		if n.open != nil {
 			steps[n].processor = n.open(steps[n])
 		}
 	}
+	t.announceFlows(sub)
+	t.updateLimits()
 	return t, nil
 }
 
 // Inputs returns the task's input partitions. The caller must not modify the slice.
 func (t *Task) Inputs() []*Input { return t.inputs }
 
-// AddInput adds a queue for a further partition of the topic of an input, so that a single task can read whole topics
+// AddInput adds a queue for the next partition of the topic of an input, so that a single task can read whole topics
 // in the order of event time. The task must have been started with Start.Partitions set to 1.
 func (t *Task) AddInput(sibling *Input) *Input {
 	in := newInput(sibling.step, Start{Partitions: 1}, anyPlacement)
 	t.inputs = slices.Insert(t.inputs, slices.Index(t.inputs, sibling)+1, in)
+	in.partition, in.isTimed = sibling.partition+1, sibling.isTimed
+	if sibling.isLookedUp {
+		t.addBarrier(in)
+	}
+	for _, c := range t.clocks {
+		if slices.Contains(c.inputs, sibling) {
+			c.inputs = append(c.inputs, in)
+		}
+	}
+	t.updateLimits()
 	return in
 }
 
 // Process handles up to limit queued records, and returns their number. It takes the record with the lowest timestamp
 // among the heads of the queues. It stops early if a queue is empty although its partition has more records, because
-// one of those might be older. That is max.task.idle.ms=0 in Kafka Streams.
+// one of those might be older. That is max.task.idle.ms=0 in Kafka Streams. A piece of overdue work counts as a record.
 //
 // An error is a *RecordError. The task is then unusable, and its uncommitted work must be discarded.
 func (t *Task) Process(limit int) (n int, err error) {
 	for n < limit && t.err == nil {
-		in := t.nextInput()
-		if in == nil {
+		t.allowance = maxDueWork
+		if t.HasOverdueWork() {
+			t.continueOverdueWork()
+		} else if in := t.nextInput(); in != nil {
+			in.processHead()
+			t.records++
+			if !in.step.node.Topic.Repartition {
+				t.external++
+			}
+		} else {
 			break
 		}
-		in.processHead()
 		n++
-		if !in.step.node.Topic.Repartition {
-			t.external++
+		t.work++
+		t.origin = origin{}
+		if t.hasChainedClocks {
+			for _, c := range t.clocks {
+				c.followLimit()
+			}
 		}
 	}
-	t.origin = origin{}
 	return n, t.err
 }
 
-// ExternalRecords returns the number of records that the task has processed, without those of repartition topics.
-func (t *Task) ExternalRecords() int64 { return t.external }
+// Records returns the number of records that the task has processed, with and without those of repartition topics.
+func (t *Task) Records() (all, external int64) { return t.records, t.external }
 
 // NextTimestamp returns the timestamp of the record that Process would handle next, and reports whether there is one.
 func (t *Task) NextTimestamp() (int64, bool) {
+	if t.HasOverdueWork() {
+		return noTime, true
+	}
 	if in := t.nextInput(); in != nil {
 		return in.head.Timestamp, true
 	}
@@ -157,13 +207,15 @@ func (t *Task) NextTimestamp() (int64, bool) {
 
 func (t *Task) nextInput() *Input {
 	var oldest *Input
-	isHeld := len(t.barrier.tables) > 0 && slices.ContainsFunc(t.inputs, t.barrier.holds)
+	readsOnlyTables := slices.ContainsFunc(t.barriers, func(b *tableBarrier) bool {
+		return b.readsTableFirst() && slices.ContainsFunc(t.inputs, b.holds)
+	})
 	for _, in := range t.inputs {
-		if isHeld && !in.isTable() {
+		if readsOnlyTables && !in.isTable() {
 			break
 		}
 		if len(in.queue) == 0 {
-			if !in.caughtUp {
+			if !in.caughtUp || in.end < in.minEnd {
 				return nil
 			}
 			continue
@@ -172,6 +224,9 @@ func (t *Task) nextInput() *Input {
 		if oldest == nil || in.head.Timestamp < oldest.head.Timestamp {
 			oldest = in
 		}
+	}
+	if oldest != nil && slices.ContainsFunc(t.barriers, func(b *tableBarrier) bool { return b.holds(oldest) }) {
+		return nil
 	}
 	return oldest
 }

@@ -59,9 +59,15 @@ func (c *indexCursor) due(limit int64) (at int64, ok bool) {
 	return at, at <= limit
 }
 
+// isDue reports whether the next key has a time up to limit.
+func (c *indexCursor) isDue(limit int64) bool {
+	_, ok := c.due(limit)
+	return ok
+}
+
 // next passes the next key and returns it. It returns nil if no key has a time up to limit.
 func (c *indexCursor) next(limit int64) []byte {
-	if _, ok := c.due(limit); !ok {
+	if !c.isDue(limit) {
 		return nil
 	}
 	key := c.head[0]

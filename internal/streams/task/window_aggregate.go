@@ -1,5 +1,7 @@
 package task
 
+import "slices"
+
 // windowAggregator is the processor of AggregateWindows.
 //
 // A record is handled in three steps. First its timestamp closes windows. Then the code for the kind of windows stages
@@ -17,10 +19,13 @@ type windowAggregator struct {
 	// The close time is behind the stream time by delay. retention is Windows.Retention.
 	delay, retention int64
 
-	// closeTime is the close time up to which final results have been emitted. It is also kept without a Final node, so
-	// that a version that adds one starts with the open windows. Kafka Streams calls this counter
-	// lastEmitWindowCloseTime and commits it under the same name, so a handover neither repeats nor skips a result.
-	closeTime *int64
+	// closeTime is the current close time, and emittedTime is the one up to which all final results have been emitted.
+	// Without a Final node, the two are the same number, so that a version that adds one starts with the open windows.
+	// Kafka Streams calls the second counter lastEmitWindowCloseTime and commits it under the same name, so a handover
+	// neither repeats nor skips a result.
+	closeTime, emittedTime *int64
+	// emitted is the number of windows after emittedTime that have been emitted, or noTime.
+	emitted *int64
 	// finals holds the Final nodes. If there are any, unemitted is at the first window that they have not received.
 	finals    []*step
 	unemitted *indexCursor
@@ -44,7 +49,7 @@ func newWindowAggregator(s *step, store *Store, w Windows, aggregation Aggregati
 	a := &windowAggregator{
 		Aggregation: aggregation, step: s, store: s.windowStore(store), kind: w.Kind,
 		windowGrid: w.grid(), retention: w.Retention.Milliseconds(), delay: w.Grace.Milliseconds(),
-		closeTime: s.task.counter(store.Name, noTime),
+		emittedTime: s.task.counter(store.Name, noTime), emitted: s.task.fact(store.Name + "/emitted"),
 	}
 	if w.Kind == SessionWindows {
 		a.delay += a.size
@@ -52,9 +57,16 @@ func newWindowAggregator(s *step, store *Store, w Windows, aggregation Aggregati
 	// Without onWindowClose, Kafka Streams leaves the counter absent, or as this runtime last committed it. It then has
 	// emitted the closed windows through suppress, or not at all, and they are still in the changelog.
 	ownCloseTime := *s.task.counter(privateCounter+store.Name, noTime) - a.delay
+	a.closeTime = a.emittedTime
+	if slices.ContainsFunc(s.children, func(e edge) bool { return e.to.node.Kind == finalKind }) {
+		a.closeTime = s.task.counter(privateCounter+store.Name+"/closed", noTime)
+		ownCloseTime = max(ownCloseTime, *a.closeTime)
+		*a.closeTime = max(*a.closeTime, *a.emittedTime)
+	}
 	a.clock = s.newClock(store.Name, a)
-	if s.task.handedOver && (*a.closeTime == noTime || *a.closeTime == ownCloseTime) {
+	if s.task.handedOver && (*a.emittedTime == noTime || *a.emittedTime == ownCloseTime) {
 		a.moveCloseTime()
+		*a.emittedTime = *a.closeTime
 	}
 	return a
 }
@@ -62,7 +74,11 @@ func newWindowAggregator(s *step, store *Store, w Windows, aggregation Aggregati
 func (a *windowAggregator) addFinal(s *step) {
 	a.finals = append(a.finals, s)
 	if a.unemitted == nil {
-		a.unemitted = a.store.newCursor(a.lastClosed(*a.closeTime) + 1)
+		a.unemitted = a.store.newCursor(a.lastClosed(*a.emittedTime) + 1)
+		// Closed windows do not change, so the same ones come first as before the restart.
+		for skipped := int64(0); skipped < *a.emitted && a.unemitted.next(maxTimestamp) != nil; {
+			skipped++
+		}
 	}
 }
 
@@ -92,7 +108,7 @@ func (a *windowAggregator) process(_ int, r Record) (err error) {
 	}
 	a.applyStaged(r)
 	if a.isLate {
-		return a.step.drop(Late)
+		return a.step.drop(a.clock.lateReason(r.Timestamp + a.delay))
 	}
 	return nil
 }
@@ -195,19 +211,28 @@ func (a *windowAggregator) applyStaged(r Record) {
 func (a *windowAggregator) advance() {
 	a.moveCloseTime()
 	limit := a.lastClosed(*a.closeTime)
-	if a.unemitted != nil {
-		for indexKey := a.unemitted.next(limit); indexKey != nil; indexKey = a.unemitted.next(limit) {
-			a.emitFinal(a.store.layout.splitIndexKey(indexKey))
+	for a.unemitted != nil && a.unemitted.isDue(limit) {
+		if !a.step.task.spend() {
+			return
 		}
+		*a.emitted = max(*a.emitted, 0) + 1
+		a.emitFinal(a.store.layout.splitIndexKey(a.unemitted.next(limit)))
 	}
+	*a.emittedTime, *a.emitted = *a.closeTime, noTime
 	if a.kind == SlidingWindows {
 		limit -= a.size + 1 // See stageSlidingWindows.
 	}
-	a.store.expire(min(limit, a.clock.time()-a.retention))
+	a.store.expire(min(limit, a.clock.time()-a.retention), nil)
 }
 
-// hasPending implements timed.
-func (a *windowAggregator) hasPending() bool { return !a.store.oldest.isEmpty() }
+// oldestHeld implements timed. The timestamp of a result is not before the start of its window, or the end of its
+// session.
+func (a *windowAggregator) oldestHeld() (int64, bool) {
+	if a.unemitted == nil {
+		return 0, false
+	}
+	return a.unemitted.due(maxTimestamp)
+}
 
 func (a *windowAggregator) emitFinal(key []byte, at slot) {
 	a.step.attempt(key, func() error {

@@ -115,10 +115,12 @@ func (b *Builder) AggregateWindows(in *Node, w Windows, a Aggregation) *Node {
 	}
 	store.RetentionMs = max(store.RetentionMs, w.Retention.Milliseconds())
 	n := b.addKeyed(a.Kind, store.Name, []*Node{in}, store)
-	n.Detail = fmt.Sprintf("%s, grace %v", w.shape(), w.Grace)
+	n.Detail, n.hasClock = fmt.Sprintf("%s, grace %v", w.shape(), w.Grace), true
 	n.open = func(s *step) processor { return newWindowAggregator(s, store, w, a) }
 	return n
 }
+
+const finalKind = "Final"
 
 // Final adds a node that emits the result of each window once, when the window closes. Its input must be a node that
 // AggregateWindows returned. The keys have the type Windowed.
@@ -132,7 +134,7 @@ func (b *Builder) AggregateWindows(in *Node, w Windows, a Aggregation) *Node {
 //
 // In Apache Kafka: EmitStrategy.onWindowClose (KIP-825).
 func (b *Builder) Final(windowed *Node) *Node {
-	n := b.add("Final", "", windowed)
+	n := b.add(finalKind, "", windowed)
 	if store := windowed.Store(); store == nil || store.Kind != plan.WindowStore && store.Kind != plan.SessionStore {
 		b.Errorf("Final must directly follow a windowed aggregation, but its input is %s", windowed.Label())
 	}

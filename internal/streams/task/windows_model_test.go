@@ -56,7 +56,7 @@ func drawWindows(t *rapid.T, grace time.Duration) task.Windows {
 }
 
 // runToEnd sends the events, waits until everything has closed, and returns the output. It restarts the tasks before
-// the events whose bit is set in restarts, and checks that no windows remain.
+// the events whose bit is set in restarts, and checks that no window remains after its final result.
 func runToEnd(t *rapid.T, build func(*task.Builder) *task.Node, events []event, restarts uint32) string {
 	f := newFixture(t, 1, closeWhenIdle, build)
 	for i, e := range events {
@@ -66,9 +66,12 @@ func runToEnd(t *rapid.T, build func(*task.Builder) *task.Node, events []event, 
 		f.send(e.String())
 	}
 	f.check(f.Advance(2 * time.Second))
+	sub := f.topology.Plan.Subtopologies[0]
+	isFinal := slices.ContainsFunc(sub.Nodes, func(n plan.Node) bool { return n.Kind == "Final" })
 	for _, store := range f.topology.Subtopologies[0].Stores {
 		for _, key := range drawnKeys {
-			if entries := f.Query(store, []byte(key)); len(entries) > 0 && store.Kind != plan.KeyValueStore {
+			holdsResults := isFinal || strings.HasSuffix(store.Name, "-unmatched")
+			if entries := f.Query(store, []byte(key)); len(entries) > 0 && holdsResults {
 				t.Fatalf("store %s still has %v", store.Name, entries)
 			}
 		}

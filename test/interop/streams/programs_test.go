@@ -93,8 +93,7 @@ const (
 // page, and the value of an order is its ID.
 func shop(id string) *streams.Topology {
 	const grace = 200 * time.Millisecond
-	// A stalled load generator must not make its next records late.
-	t := streams.New(id, streams.IdleTimeout(0))
+	t := streams.New(id, streams.KafkaStreamsSemantics())
 	views := streams.From[string, string](t, topicName(id, "views"))
 	orders := streams.From[string, string](t, topicName(id, "orders"))
 

@@ -63,6 +63,8 @@ type Job struct {
 	Version
 	// End, if not nil, holds the offsets at which the job stops reading its sources.
 	End Offsets
+	// EndTime is that of the Replacement. It applies with End.
+	EndTime int64
 	// Redirect maps an output topic to the topic that receives its records instead. An empty name discards them.
 	Redirect map[string]string
 }

@@ -34,6 +34,9 @@ type Replacement struct {
 	Source Source  `json:"source"`
 	Phase  Phase   `json:"phase"`
 	End    Offsets `json:"end,omitempty"`
+	// EndTime is the event time that the old version had reached at End. No row after End is older, so the new version
+	// may close its windows up to that time, and no further.
+	EndTime int64 `json:"endTime,omitempty"`
 	// Rounds counts how often End has moved during Building.
 	Rounds int `json:"rounds,omitempty"`
 	// Driver is the address of the node that advances the phases. It only avoids duplicate work.
@@ -72,13 +75,13 @@ func (r *Replacement) IsRewritingSink() bool {
 	return r != nil && r.Phase == Switching && r.StagingTopic() != ""
 }
 
-// CatchUp ends a round of Building. The old version has reached the given position in the meantime.
-func (r *Replacement) CatchUp(position Offsets) {
+// CatchUp ends a round of Building. The old version has reached the given position and time in the meantime.
+func (r *Replacement) CatchUp(position Offsets, eventTime int64) {
 	if Distance(r.End, position) <= maxSwitchLag || r.Rounds == maxRounds {
 		r.Phase = Stopping
 		return
 	}
-	r.End = position
+	r.End, r.EndTime = position, eventTime
 	r.Rounds++
 }
 
@@ -113,7 +116,7 @@ func (q *Query) DrainingJobs() []Job {
 
 func (q *Query) jobUpToEnd(v Version) Job {
 	v.IdleTimeout = 0 // The job is not idle at End. Advancing its time would make the remaining input late.
-	job := Job{QueryID: q.ID, Version: v, End: Offsets{}}
+	job := Job{QueryID: q.ID, Version: v, End: Offsets{}, EndTime: q.Replacement.EndTime}
 	for _, topic := range v.Inputs() {
 		job.End[topic] = q.Replacement.End[topic]
 	}

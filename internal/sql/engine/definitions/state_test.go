@@ -80,7 +80,7 @@ func TestOldVersionIsNotAdmittedAfterItHasStopped(t *testing.T) {
 func TestBuildingEndsAlthoughInputIsFaster(t *testing.T) {
 	r := Replacement{Phase: Building}
 	for round := range int64(maxRounds + 1) {
-		r.CatchUp(Offsets{"in": {0: (round + 1) * 2 * maxSwitchLag}})
+		r.CatchUp(Offsets{"in": {0: (round + 1) * 2 * maxSwitchLag}}, 0)
 		if (r.Phase == Stopping) != (round == maxRounds) {
 			t.Fatalf("the phase after round %d is %s", round, r.Phase)
 		}

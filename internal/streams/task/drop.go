@@ -1,0 +1,101 @@
+package task
+
+import (
+	"errors"
+	"strings"
+
+	"moldau.dev/moldau/internal/streams/plan"
+)
+
+// DropReason says why a record was skipped.
+type DropReason string
+
+// These are the reasons for which an operator ignores a record by design.
+const (
+	NullKey   DropReason = "the key is null"
+	NullValue DropReason = "the value is null"
+	Late      DropReason = "the record arrived after the grace period"
+	// LateAfterIdle means that the record would have been in time without the idle timeout.
+	LateAfterIdle DropReason = "the record arrived after the idle timeout had closed its window"
+	NoPartner     DropReason = "the record has no partner in the join"
+	// NullForeignKey and Overtaken occur in joins that look up another key than the record's own.
+	NullForeignKey DropReason = "the key to look up is null"
+	Overtaken      DropReason = "the row changed again before the response of the foreign-key join arrived"
+)
+
+// These reasons are only counted. Host.Dropped does not receive them.
+const (
+	Undecodable DropReason = "the record or its timestamp is invalid"
+	Failed      DropReason = "an operator failed on the record"
+	Deleted     DropReason = "the record was deleted before it was read"
+)
+
+// skipCodes has the name under which each reason is counted. Overtaken has none, because a newer result replaces the
+// one that is ignored.
+var skipCodes = map[DropReason]string{
+	NullKey: "null_key", NullValue: "null_value", Late: "late", LateAfterIdle: "late_after_idle",
+	NoPartner: "no_partner", NullForeignKey: "null_foreign_key",
+	Undecodable: "undecodable", Failed: "failed", Deleted: "deleted",
+}
+
+// Code returns the stable name of the reason in metrics and APIs, or "" if the reason is not counted.
+func (r DropReason) Code() string { return skipCodes[r] }
+
+// IsExpected reports whether the reason occurs with correct input and loses nothing that the topology asks for.
+func (r DropReason) IsExpected() bool {
+	return r == NoPartner || r == NullForeignKey || r == NullValue || r == Overtaken
+}
+
+// IsLate reports whether the reason is Late or LateAfterIdle.
+func (r DropReason) IsLate() bool { return r == Late || r == LateAfterIdle }
+
+// ReasonOf returns the reason that has a code. For the code of a later version, it returns the code itself.
+func ReasonOf(code string) DropReason {
+	for reason, candidate := range skipCodes {
+		if candidate == code {
+			return reason
+		}
+	}
+	return DropReason(code)
+}
+
+// FailureReason returns the reason under which a failure is counted if its record is skipped.
+func FailureReason(failure *RecordError) DropReason {
+	if strings.HasPrefix(failure.Operator, plan.Source+" ") && !errors.Is(failure.Err, ErrMispartitioned) {
+		return Undecodable
+	}
+	return Failed
+}
+
+// drop reports that the operator ignores the current record by design. It returns nil, as the result of process.
+func (s *step) drop(reason DropReason) error {
+	t := s.task
+	if reason.IsLate() {
+		t.writeLetter(t.config.OnError.LateTopic, t.newFailure(s.node, errors.New(string(reason))))
+	}
+	t.CountSkipped(reason, 1)
+	t.host.Dropped(&s.node.Node, reason, t.origin.record)
+	return nil
+}
+
+// CountSkipped adds to the counts that the task commits with its offsets.
+func (t *Task) CountSkipped(reason DropReason, n int64) {
+	if code := reason.Code(); code != "" {
+		t.skipped[code] += n
+	}
+}
+
+// Skipped returns the number of records that a task has skipped, by DropReason.Code. Only one input of each task has
+// the counts, so the sum over all offsets of a group is that of the application. They are committed with the output, so
+// no record counts twice. They start again at 0 if anything else changes the offset.
+func (o Offset) Skipped() map[string]int64 { return skippedIn(o.facts()) }
+
+func skippedIn(facts map[string]int64) map[string]int64 {
+	counts := map[string]int64{}
+	for name, n := range facts {
+		if code, ok := strings.CutPrefix(name, skippedFact); ok {
+			counts[code] = n
+		}
+	}
+	return counts
+}

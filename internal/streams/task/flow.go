@@ -1,0 +1,193 @@
+package task
+
+import (
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Flow says that the records of one topic cause an application to write records to another topic. The flows of all
+// applications form the graph along which a task looks for records that are still on their way to it.
+//
+// Each task announces the flows of an input in the metadata of its committed offset.
+type Flow struct {
+	Application string
+	Input       string
+	// output identifies the topic that the application writes.
+	output topicHash
+	// tables identifies the topics for which the records of Input may wait. See tableBarrier.
+	tables []topicHash
+	// extractsTime indicates that the application does not use the timestamps of Input as its event time. changesTime
+	// indicates that the timestamps of the output are not that event time.
+	extractsTime, changesTime bool
+}
+
+// topicHash stands for the name of a topic, because brokers limit the metadata of an offset to 4,096 bytes.
+type topicHash string
+
+func hashOf(topic string) topicHash {
+	h := fnv.New64a()
+	h.Write([]byte(topic))
+	return topicHash(strconv.FormatUint(h.Sum64(), 36))
+}
+
+// maxAnnouncedOutputs limits the flows in the metadata of one offset.
+const maxAnnouncedOutputs = 48
+
+// ChangesTime declares that the node gives its output other timestamps than its input has.
+func (n *Node) ChangesTime() { n.changesTime = true }
+
+// Flows returns the flows of the topology. A sink that chooses a topic for each record has none.
+func (t *Topology) Flows() (flows []Flow) {
+	for _, sub := range t.Subtopologies {
+		for _, n := range sub.nodes {
+			if n.source != nil {
+				flows = append(flows, sub.flowsOf(n)...)
+			}
+		}
+	}
+	return flows
+}
+
+func (s *Subtopology) flowsOf(source *Node) (flows []Flow) {
+	flow := Flow{
+		Application: source.builder.application, Input: source.Topic.Name, extractsTime: source.source.Timestamp != nil,
+	}
+	if tables := s.lookupSources(); !source.source.IsTable && !slices.Contains(tables, source) {
+		for _, table := range tables {
+			flow.tables = append(flow.tables, hashOf(table.Topic.Name))
+		}
+	}
+	var outputs []topicHash
+	for _, sink := range s.sinks() {
+		if senders := sink.senders(); slices.Contains(senders, source) {
+			outputs = append(outputs, hashOf(sink.Topic.Name))
+			flow.changesTime = flow.changesTime || slices.ContainsFunc(senders, func(n *Node) bool {
+				return n.changesTime
+			})
+		}
+	}
+	slices.Sort(outputs)
+	for _, flow.output = range slices.Compact(outputs) {
+		flows = append(flows, flow)
+	}
+	return flows
+}
+
+// sinks returns the nodes that write to a fixed topic.
+func (s *Subtopology) sinks() []*Node {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *Node) bool { return n.source != nil || n.Topic == nil })
+}
+
+// senders returns n and all nodes whose records can cause output of n.
+func (n *Node) senders() []*Node {
+	found := []*Node{n}
+	for i := 0; i < len(found); i++ {
+		inputs := found[i].inputs
+		if found[i].onlyReadsLast {
+			inputs = inputs[:len(inputs)-1]
+		}
+		for _, in := range inputs {
+			if !slices.Contains(found, in) {
+				found = append(found, in)
+			}
+		}
+	}
+	return found
+}
+
+// announcedFlow is a flow of one input of a task.
+type announcedFlow struct {
+	Flow
+	// holders has the clocks of the operators that can delay the output.
+	holders []*clock
+}
+
+// announceFlows must be called after the operators have been opened.
+func (t *Task) announceFlows(sub *Subtopology) {
+	holders := map[topicHash][]*clock{}
+	for _, sink := range sub.sinks() {
+		if !slices.Contains(t.config.DivertedOutputs, sink.Topic.Name) {
+			output := hashOf(sink.Topic.Name)
+			holders[output] = append(holders[output], t.clocksOf(sink.senders())...)
+		}
+	}
+	for _, in := range t.inputs {
+		for _, flow := range sub.flowsOf(in.step.node) {
+			if clocks, ok := holders[flow.output]; ok && len(in.flows) < maxAnnouncedOutputs {
+				in.flows = append(in.flows, announcedFlow{flow, clocks})
+			}
+		}
+	}
+}
+
+// describeFlows adds the input's flows to the facts of its offset.
+func (in *Input) describeFlows(facts map[string]int64) {
+	for _, flow := range in.flows {
+		facts[outputFact+string(flow.output)] = oldestHeld(flow.holders)
+		for _, table := range flow.tables {
+			facts[tableFact+string(table)] = 1
+		}
+		setFlag(facts, extractsTimeFact, flow.extractsTime)
+		setFlag(facts, changesTimeFact, flow.changesTime)
+	}
+}
+
+// Flows returns the flows that a task of an application has announced with its offset in a topic.
+func (o Offset) Flows(application, topic string) (flows []Flow) {
+	facts := o.facts()
+	flow := Flow{
+		Application: application, Input: topic,
+		extractsTime: facts[extractsTimeFact] != 0, changesTime: facts[changesTimeFact] != 0,
+	}
+	var outputs []topicHash
+	for _, name := range slices.Sorted(maps.Keys(facts)) {
+		if output, ok := strings.CutPrefix(name, outputFact); ok {
+			outputs = append(outputs, topicHash(output))
+		} else if table, ok := strings.CutPrefix(name, tableFact); ok {
+			flow.tables = append(flow.tables, topicHash(table))
+		}
+	}
+	for _, flow.output = range outputs {
+		flows = append(flows, flow)
+	}
+	return flows
+}
+
+// Equal reports whether two flows connect the same topics in the same application.
+func (f Flow) Equal(other Flow) bool {
+	return f.Application == other.Application && f.Input == other.Input && f.output == other.output
+}
+
+// Writes reports whether the flow leads to a topic.
+func (f Flow) Writes(topic string) bool { return f.output == hashOf(topic) }
+
+// Upstream returns the flows that lead to the topics, directly or through other flows. It ignores each flow that
+// accept rejects.
+func Upstream(flows []Flow, topics []string, accept func(Flow) bool) (upstream []Flow) {
+	writers := map[topicHash][]Flow{}
+	for _, flow := range flows {
+		writers[flow.output] = append(writers[flow.output], flow)
+	}
+	var pending []topicHash
+	for _, topic := range topics {
+		pending = append(pending, hashOf(topic))
+	}
+	for ; len(pending) > 0; pending = pending[1:] {
+		for _, flow := range writers[pending[0]] {
+			if accept(flow) {
+				upstream, pending = append(upstream, flow), append(pending, flow.dependencies()...)
+			}
+		}
+		delete(writers, pending[0])
+	}
+	return upstream
+}
+
+// input returns the topic that causes the flow's output.
+func (f Flow) input() []topicHash { return []topicHash{hashOf(f.Input)} }
+
+// dependencies returns all topics for which the flow's output may wait.
+func (f Flow) dependencies() []topicHash { return append(f.input(), f.tables...) }

@@ -1,0 +1,250 @@
+package task
+
+import (
+	"slices"
+	"time"
+)
+
+// Snapshot says how far an application and the applications before it have processed their input. The shell must read
+// all committed offsets before it reads any end offset, so that the output of all committed work is below the ends.
+type Snapshot struct {
+	// Time is the wall time before the first of these requests.
+	Time time.Time
+	// Flows holds the flows that lead to the application's source topics.
+	Flows []Flow
+	// Committed has the offset of each partition of the inputs of these flows, and of the application's source topics.
+	Committed map[Subscription][]Offset
+	// Ends has the high watermark of each partition of the same topics. It lacks a topic that does not exist.
+	Ends map[string][]int64
+	// Limit, if not nil, is the lowest event time of the records on their way that the other fields do not show.
+	Limit *int64
+}
+
+// Subscription identifies a source topic of an application.
+type Subscription struct{ Application, Topic string }
+
+// Progress is the decoded form of a Snapshot. It is immutable.
+type Progress struct {
+	time      time.Time
+	ends      map[string][]int64
+	committed map[Subscription][]partitionProgress
+	limit     int64
+	// writers has the flows into each topic. They have no cycles.
+	writers map[topicHash][]writer
+}
+
+// partitionProgress is the decoded form of a committed offset.
+type partitionProgress struct {
+	next, time int64
+	facts      map[string]int64
+}
+
+// writer is a flow with its place in the graph.
+type writer struct {
+	Flow
+	// waitsForItself indicates that the flow is joined with a table that depends on the flow's own output.
+	waitsForItself bool
+	// isRetimed indicates that the event time at the start of the graph says nothing about the time of the output.
+	isRetimed bool
+}
+
+// NewProgress decodes a snapshot. It leaves out the flows in a cycle, whose tasks would wait for each other.
+func NewProgress(s Snapshot) *Progress {
+	p := &Progress{
+		time: s.Time, ends: s.Ends, limit: maxTimestamp,
+		committed: map[Subscription][]partitionProgress{}, writers: map[topicHash][]writer{},
+	}
+	if s.Limit != nil {
+		p.limit = *s.Limit
+	}
+	for subscription, offsets := range s.Committed {
+		for _, o := range offsets {
+			m, _ := parseMetadata(o) // The task that owns the partition reports malformed metadata.
+			p.committed[subscription] = append(p.committed[subscription], partitionProgress{o.Next, m.time, m.facts})
+		}
+	}
+	all := flowGraph{}
+	for _, flow := range s.Flows {
+		all[flow.output] = append(all[flow.output], flow)
+	}
+	for _, flow := range s.Flows {
+		earlier := all.before(flow, Flow.input)
+		if slices.ContainsFunc(earlier, flow.Equal) {
+			continue
+		}
+		p.writers[flow.output] = append(p.writers[flow.output], writer{
+			Flow:           flow,
+			waitsForItself: slices.ContainsFunc(all.before(flow, Flow.dependencies), flow.Equal),
+			isRetimed: slices.ContainsFunc(append(earlier, flow), func(f Flow) bool {
+				return f.changesTime || f.extractsTime && len(all[hashOf(f.Input)]) > 0
+			}),
+		})
+	}
+	return p
+}
+
+// flowGraph has the flows into each topic.
+type flowGraph map[topicHash][]Flow
+
+// before returns the flows that a flow depends on, directly or indirectly.
+func (g flowGraph) before(flow Flow, topicsOf func(Flow) []topicHash) (earlier []Flow) {
+	visited := map[topicHash]bool{}
+	for pending := topicsOf(flow); len(pending) > 0; pending = pending[1:] {
+		if visited[pending[0]] {
+			continue
+		}
+		visited[pending[0]] = true
+		for _, f := range g[pending[0]] {
+			earlier, pending = append(earlier, f), append(pending, topicsOf(f)...)
+		}
+	}
+	return earlier
+}
+
+func (p *Progress) writersOf(topic string) []writer { return p.writers[hashOf(topic)] }
+
+// partition returns what an application has committed for a partition.
+func (p *Progress) partition(s Subscription, partition int) partitionProgress {
+	if committed := p.committed[s]; partition < len(committed) && committed[partition].next >= 0 {
+		return committed[partition]
+	}
+	return partitionProgress{time: noTime}
+}
+
+// round follows the records that existed at one moment along the flows, until their effects have reached a topic.
+//
+// An origin is a topic that no flow writes. Its target is its end offsets at the start of the round. The target of any
+// other topic is its end offsets in the first Progress in which all its writers have committed their own targets. A
+// round therefore needs one Progress if there is no backlog, and otherwise up to one for each topic along the way.
+//
+// When the round is complete, each effect of those records is below the target, or has a timestamp of at least bound.
+// Two things lower the bound: results that an operator holds back, and the backlog of an origin that the round skips.
+type round struct {
+	began time.Time
+	// skipsBacklog makes the round take the committed time of an ordered origin as a bound, instead of waiting for its
+	// backlog. That keeps the windows of a long backlog closing.
+	skipsBacklog bool
+	// isForTable makes the round ignore the flows that wait for themselves.
+	isForTable bool
+
+	targets map[string][]int64
+	bound   int64
+	// hasSkipped indicates that an origin had a backlog.
+	hasSkipped bool
+	// originEnds is the sum of the targets of the origins, and originTime is their highest committed time.
+	originEnds, originTime int64
+
+	// blocked holds the topics that got no target in the current step, and lagging is a partition that is behind.
+	blocked map[string]bool
+	lagging laggard
+}
+
+// laggard identifies the committed offset of a partition that has a backlog.
+type laggard struct {
+	Subscription
+	partition int
+	next      int64
+}
+
+func newRound(p *Progress) *round {
+	return &round{began: p.time, targets: map[string][]int64{}, bound: p.limit, originTime: noTime}
+}
+
+// step continues the round. It returns the target of the input's partition, and reports whether that is known.
+func (r *round) step(p *Progress, in *Input) (target int64, ok bool) {
+	r.blocked, r.lagging = map[string]bool{}, laggard{}
+	if !r.findTarget(p, in.Topic, in.step.node.builder.application) {
+		return 0, false
+	}
+	targets, ends := r.targets[in.Topic], p.ends[in.Topic]
+	if int(in.partition) >= min(len(targets), len(ends)) {
+		delete(r.targets, in.Topic) // The partition is newer than the target.
+		return 0, false
+	}
+	return min(targets[in.partition], ends[in.partition]), true // The log may have been truncated.
+}
+
+// findTarget reports whether the target of a topic is known. self is the application of the task.
+func (r *round) findTarget(p *Progress, topic, self string) bool {
+	if r.targets[topic] != nil || r.blocked[topic] {
+		return !r.blocked[topic]
+	}
+	writers, bound, isKnown := p.writersOf(topic), int64(maxTimestamp), p.ends[topic] != nil
+	for _, w := range writers {
+		if r.isForTable && w.waitsForItself {
+			continue
+		}
+		if p.ends[w.Input] == nil {
+			r.noteLag(laggard{Subscription: Subscription{w.Application, w.Input}}, self)
+		}
+		if !r.findTarget(p, w.Input, self) {
+			isKnown = false
+			continue
+		}
+		writerBound, isDone := r.check(p, w, self)
+		bound, isKnown = min(bound, writerBound), isKnown && isDone
+	}
+	if !isKnown {
+		r.blocked[topic] = true
+		return false
+	}
+	r.targets[topic], r.bound = p.ends[topic], min(r.bound, bound)
+	if len(writers) == 0 {
+		for _, end := range p.ends[topic] {
+			r.originEnds += end
+		}
+	}
+	return true
+}
+
+// check reports whether a writer has done its part of the round, and returns the lowest timestamp that it has yet to
+// write for the records of the round.
+func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone bool) {
+	subscription, isOrigin := Subscription{w.Application, w.Input}, len(p.writersOf(w.Input)) == 0
+	targets, ends := r.targets[w.Input], p.ends[w.Input]
+	bound, isDone = maxTimestamp, true
+	for i := range min(len(targets), len(ends)) {
+		committed := p.partition(subscription, i)
+		if held, ok := committed.facts[outputFact+string(w.output)]; ok {
+			bound = min(bound, held)
+		}
+		if isOrigin {
+			r.originTime = max(r.originTime, committed.time)
+		}
+		if committed.next >= min(targets[i], ends[i]) {
+			continue
+		}
+		r.noteLag(laggard{subscription, i, committed.next}, self)
+		if r.skipsBacklog && isOrigin && committed.facts[unorderedFact] == 0 {
+			bound, r.hasSkipped = min(bound, committed.time), true
+		} else {
+			isDone = false
+		}
+	}
+	return bound, isDone
+}
+
+func (r *round) noteLag(l laggard, self string) {
+	if r.lagging == (laggard{}) && l.Application != self {
+		r.lagging = l
+	}
+}
+
+// stallTimeout is how long another application must stay at one offset before a task reports that it waits for it.
+const stallTimeout = 10 * time.Second
+
+// stall notices an application that has a backlog and makes no progress.
+type stall struct {
+	laggard
+	since time.Time
+	// application is the name of that application once stallTimeout has passed.
+	application string
+}
+
+func (s *stall) update(lagging laggard, now time.Time) {
+	if lagging != s.laggard {
+		*s = stall{laggard: lagging, since: now}
+	} else if now.Sub(s.since) >= stallTimeout {
+		s.application = lagging.Application
+	}
+}

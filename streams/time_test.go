@@ -1,0 +1,162 @@
+package streams_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/streams"
+	"moldau.dev/moldau/streams/streamstest"
+)
+
+func countPerMinute(topology *streams.Topology) *streams.WindowedTable[string, int64] {
+	return streams.From[string, string](topology, "in").GroupByKey().
+		WindowedBy(streams.Tumbling(time.Minute).Grace(10 * time.Second)).Count("counts")
+}
+
+// sendBuffered sends one record for each of the past seconds, as a producer does that has buffered them.
+func sendBuffered(app *streamstest.Driver, seconds int) {
+	app.Advance(time.Duration(seconds) * time.Second)
+	for ago := seconds; ago > 0; ago-- {
+		app.Send("in", "k", "x", streamstest.At(app.Now().Add(-time.Duration(ago)*time.Second)))
+	}
+}
+
+func TestIdleTimeoutDropsNoRecordOfABufferingProducer(t *testing.T) {
+	for name, batches := range map[string][]int{
+		"a batch every 30 seconds": slices.Repeat([]int{30}, 20),
+		"cut off for 100 seconds":  append(slices.Repeat([]int{1}, 30), 100),
+	} {
+		topology := streams.New("app")
+		countPerMinute(topology).To("out")
+		app := streamstest.Start(t, topology, 1)
+		app.Advance(15 * time.Second)
+		for _, seconds := range batches {
+			sendBuffered(app, seconds)
+		}
+		if n := len(app.Dropped()); n > 0 {
+			t.Errorf("%s: %d ordered records were dropped", name, n)
+		}
+	}
+}
+
+func TestRollUpOfFinalResultsIsExact(t *testing.T) {
+	topology := streams.New("app")
+	small := streams.From[string, string](topology, "in").GroupByKey().
+		WindowedBy(streams.Tumbling(time.Minute)).Count("small").Final()
+	streams.MapWindows(small, func(_ string, _ streams.Window, n int64) int64 { return n }).GroupByKey().
+		WindowedBy(streams.Tumbling(5*time.Minute)).Reduce("large", func(a, b int64) int64 { return a + b }).
+		Final().To("out")
+	app := streamstest.Start(t, topology, 1)
+	random, sent := rand.New(rand.NewPCG(1, 2)), int64(0)
+	for end := app.Now().Add(61 * time.Minute); app.Now().Before(end); sent++ {
+		app.Send("in", "k", "x")
+		app.Advance(time.Duration(200+random.IntN(1800)) * time.Millisecond)
+	}
+	app.Advance(10 * time.Minute)
+	var counted int64
+	for _, r := range app.Read("out") {
+		counted += r.Value.(int64)
+	}
+	if counted != sent {
+		t.Errorf("the sums have %d of %d records; dropped: %q", counted, sent, app.Dropped())
+	}
+}
+
+func TestLeftJoinWaitsForThePartnerOfAnOutOfOrderRecord(t *testing.T) {
+	for want, options := range map[string][]streams.TopologyOption{
+		"[L+R]": nil, "[L+null L+R]": {streams.KafkaStreamsSemantics()},
+	} {
+		topology := streams.New("app", options...)
+		left, right := streams.From[string, string](topology, "left"), streams.From[string, string](topology, "right")
+		window := streams.Within(10 * time.Second).Grace(time.Minute)
+		streams.LeftJoin(left, right, "join", window, func(l string, r *string) string {
+			if r == nil {
+				return l + "+null"
+			}
+			return l + "+" + *r
+		}).To("out")
+		app := streamstest.Start(t, topology, 1)
+		start := app.Now()
+		app.Send("right", "other", "X", streamstest.At(start.Add(30*time.Second)))
+		app.Send("left", "k", "L", streamstest.At(start))
+		app.Send("right", "k", "R", streamstest.At(start.Add(time.Second)))
+		var got []any
+		for _, r := range app.Read("out") {
+			got = append(got, r.Value)
+		}
+		if fmt.Sprint(got) != want {
+			t.Errorf("got %v, want %s", got, want)
+		}
+	}
+}
+
+func TestRecordThatTheIdleTimeoutMadeLateIsKept(t *testing.T) {
+	topology := streams.New("app", streams.LateRecordsTopic("late"), streams.DeadLetterTopic("failed"))
+	countPerMinute(topology).Final().To("out")
+	app := streamstest.Start(t, topology, 1)
+	sendBuffered(app, 30)
+	sendBuffered(app, 100)
+	dropped := slices.Compact(app.Dropped())
+	want := "Count counts: the record arrived after the idle timeout had closed its window"
+	if n := len(app.Read("late")); n != 30 || len(dropped) != 1 || dropped[0] != want {
+		t.Errorf("got %d late records with the reasons %q", n, dropped)
+	}
+	app.WantNone("failed")
+}
+
+func TestRecordWithoutARowInTheTableIsReported(t *testing.T) {
+	topology := streams.New("app")
+	streams.JoinTable(streams.From[string, string](topology, "in"), streams.TableFrom[string, string](topology, "rows"),
+		func(value, row string) string { return value + row }).To("out")
+	app := streamstest.Start(t, topology, 1)
+	app.Send("in", "k", "x")
+	if got := app.Dropped(); !slices.Equal(got, []string{"JoinTable: the record has no partner in the join"}) {
+		t.Errorf("got %q", got)
+	}
+}
+
+// The first application has processed one partition, and stopped. The others have older records.
+func TestWindowWaitsForTheApplicationThatWritesItsInput(t *testing.T) {
+	for name, config := range map[string]streams.Config{"exactly once": {}, "at least once": {AtLeastOnce: true}} {
+		t.Run(name, func(t *testing.T) {
+			b := startBroker(t, "events", "pages", "windows")
+			at := func(key string, seconds int64) *kgo.Record {
+				r := record("events", key, "/tea")
+				r.Timestamp = time.Unix(seconds, 0)
+				return r
+			}
+			first := streams.New("first")
+			byPage := func(_, page string) string { return page }
+			streams.Repartition(streams.From[string, string](first, "events"), "by-page", byPage).To("pages")
+			produce(t, b, at("a", 1), at("a", 100))
+			writer := start(t, b, first, config)
+			b.Records("pages", 2)
+			writer.stop()
+			produce(t, b, at("d", 2), at("d", 3), at("d", 101))
+
+			second := streams.New("second", streams.IdleTimeout(0))
+			streams.From[string, string](second, "pages").GroupByKey().
+				WindowedBy(streams.Tumbling(time.Minute)).Count("views").Final().To("windows")
+			reader := start(t, b, second, streams.Config{})
+			must.Eventually(t, "the reader has processed the first records", func() bool {
+				return reader.metric(processedMetric) == 2
+			})
+			start(t, b, first, config)
+			if count := binary.BigEndian.Uint64(b.Records("windows", 1)[0].Value); count != 3 {
+				t.Errorf("the first window has the count %d, want 3", count)
+			}
+
+			produce(t, b, at("d", 4))
+			must.Eventually(t, "the late record is counted", func() bool {
+				return reader.metric("moldau_streams_skipped_records_total") == 1
+			})
+		})
+	}
+}
