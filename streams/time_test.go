@@ -160,3 +160,31 @@ func TestWindowWaitsForTheApplicationThatWritesItsInput(t *testing.T) {
 		})
 	}
 }
+
+func TestWindowDoesNotWaitForATopicThatTheWriterNoLongerReads(t *testing.T) {
+	b := startBroker(t, "events", "old", "pages", "windows")
+	copying := func(topics ...string) *streams.Topology {
+		topology := streams.New("first")
+		for _, topic := range topics {
+			streams.From[string, string](topology, topic).To("pages")
+		}
+		return topology
+	}
+	at := func(topic string, seconds int64) *kgo.Record {
+		r := record(topic, "k", "x")
+		r.Timestamp = time.Unix(seconds, 0)
+		return r
+	}
+	produce(t, b, at("old", 1))
+	earlier := start(t, b, copying("events", "old"), streams.Config{})
+	b.Records("pages", 1)
+	earlier.stop()
+	produce(t, b, at("old", 2), at("events", 100))
+	start(t, b, copying("events"), streams.Config{})
+
+	second := streams.New("second", streams.IdleTimeout(0))
+	streams.From[string, string](second, "pages").GroupByKey().
+		WindowedBy(streams.Tumbling(time.Minute)).Count("views").Final().To("windows")
+	start(t, b, second, streams.Config{})
+	b.Records("windows", 1)
+}

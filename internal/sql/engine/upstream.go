@@ -19,7 +19,8 @@ func (e *Engine) upstreamOf(user access) instance.Upstream {
 }
 
 func (a access) mayDescribeGroup(ctx context.Context, group string) bool {
-	return a.has(ctx, api.Permission{Operation: kmsg.ACLOperationDescribe, Kind: kmsg.ACLResourceTypeGroup, Name: group})
+	p := api.Permission{Operation: kmsg.ACLOperationDescribe, Kind: kmsg.ACLResourceTypeGroup, Name: group}
+	return a.has(ctx, p)
 }
 
 // nameUpstream describes the query or the application with a group, as far as the user may know about it. It returns ""

@@ -49,8 +49,12 @@ type progressProbe struct {
 	wanted, updated, tried chan struct{}
 	latest                 atomic.Pointer[probeResult]
 
+	// topologies caches the source topics of other applications since topologiesAt. Only the method run uses the two.
+	topologies   map[string][]string
+	topologiesAt time.Time
+
 	mu sync.Mutex
-	// producers holds the IDs of the transactional producers of the input, and newProducerAt is when the last was added.
+	// producers holds the IDs of the transactional producers of the input. The last one was added at newProducerAt.
 	producers     map[int64]bool
 	newProducerAt time.Time
 }
@@ -98,7 +102,7 @@ func (p *progressProbe) run(ctx context.Context) {
 			if failures >= failuresBeforeWarning {
 				warnings.Do(func() {
 					p.logger.Warn("Windows and joins are waiting, because the progress of their input is unknown",
-						"error", err, "hint", "check that the input topics of this and of earlier applications are online")
+						"error", err, "hint", "check that all input topics are online, also those of earlier queries")
 				})
 			}
 		}
@@ -137,6 +141,9 @@ func (p *progressProbe) findFlows(ctx context.Context) ([]task.Flow, error) {
 	p.mu.Lock()
 	notBefore := p.newProducerAt
 	p.mu.Unlock()
+	if !p.topologiesAt.After(notBefore) || time.Since(p.topologiesAt) >= directoryMaxAge {
+		p.topologies, p.topologiesAt = map[string][]string{}, time.Now()
+	}
 	directory := p.upstream.Directory
 	others, err := directory.flows(ctx, p.cluster, notBefore)
 	others = slices.DeleteFunc(slices.Clone(others), func(f task.Flow) bool {
@@ -148,9 +155,29 @@ func (p *progressProbe) findFlows(ctx context.Context) ([]task.Flow, error) {
 				return false // endTime covers everything after the end offsets.
 			}
 		}
-		return f.Application == p.cluster.group || p.upstream.Trusts == nil || directory.manages(f.Application) ||
-			p.upstream.Trusts(ctx, f.Application)
+		if f.Application == p.cluster.group || directory.manages(f.Application) {
+			return true
+		}
+		return (p.upstream.Trusts == nil || p.upstream.Trusts(ctx, f.Application)) && p.isCurrent(ctx, f)
 	}), err
+}
+
+// isCurrent reports whether another application may still read the input of a flow. An offset outlasts the version of
+// the topology that has committed it.
+func (p *progressProbe) isCurrent(ctx context.Context, f task.Flow) bool {
+	sources, isCached := p.topologies[f.Application]
+	if !isCached {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		if group, err := describeGroup(ctx, p.cluster.forGroup(f.Application)); err == nil && group.Topology != nil {
+			for _, sub := range group.Topology.Subtopologies {
+				sources = append(sources, sub.SourceTopics...)
+			}
+			sources = append(sources, internalTopics(group.Topology)...)
+		}
+		p.topologies[f.Application] = sources
+	}
+	return sources == nil || slices.Contains(sources, f.Input)
 }
 
 func (p *progressProbe) probe(ctx context.Context) (s task.Snapshot, err error) {

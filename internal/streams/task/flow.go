@@ -36,7 +36,7 @@ func hashOf(topic string) topicHash {
 // maxAnnouncedOutputs limits the flows in the metadata of one offset.
 const maxAnnouncedOutputs = 48
 
-// ChangesTime declares that the node gives its output other timestamps than its input has.
+// ChangesTime declares that the node replaces the timestamps of its records.
 func (n *Node) ChangesTime() { n.changesTime = true }
 
 // Flows returns the flows of the topology. A sink that chooses a topic for each record has none.
