@@ -73,7 +73,8 @@ func (s State[S]) Set(value S) { s.state.Value = s.box(value) }
 func (s State[S]) Delete() { s.state.Value = nil }
 
 // ExpireAt deletes the value of the key when stream time reaches the given time. It replaces an earlier expiry. Without
-// an expiry, a value is kept until it is deleted.
+// an expiry, a value is kept until it is deleted. In [Process], only a later record makes a value expire, and the
+// [IdleTimeout] does not.
 func (s State[S]) ExpireAt(at time.Time) { s.state.ExpireAt(at.UnixMilli()) }
 
 // SetTimer makes [ProcessWithTimers] call onTimer for the key when stream time reaches the given time. A key can have

@@ -25,10 +25,11 @@ func TestOnlyRecentDeclinesCauseAnAlert(t *testing.T) {
 }
 
 func TestStateOfAnUnusedCardExpires(t *testing.T) {
-	app := streamstest.Start(t, topology(), 3)
+	app := streamstest.Start(t, topology(), 1)
 	app.Send("payments", "p1", payment{Card: "visa", Declined: true})
 	app.WantValue("declines", "visa", []time.Time{app.Now()})
 	app.Advance(period)
+	app.Send("payments", "p2", payment{Card: "other"}) // Only records make state expire.
 	app.WantValue("declines", "visa", nil)
 }
 

@@ -68,7 +68,7 @@ func TestWindowsOverOtherQueriesCountAWholeBacklog(t *testing.T) {
 		a.exec("TERMINATE "+rekeying, countPerMinute("later", "by_region", "EMIT FINAL"))
 		a.awaitRows("SELECT SUM(c) FROM later", "600")
 		a.want("SELECT COUNT(*) FROM by_region WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY region EMIT FINAL LIMIT 20",
-			strings.Repeat("30|", 20)+"*")
+			strings.Repeat("30|", 19)+"30")
 	})
 }
 
@@ -113,13 +113,14 @@ func TestGoApplicationWaitsForAPausedQuery(t *testing.T) {
 		defer app.Wait()
 		defer stop()
 
-		must.OK(t, pause.For(ctx, time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))))
+		must.OK(t, pause.For(ctx, time.Until(time.Now().Truncate(time.Minute).Add(50*time.Second))))
 		f.write("ev", "u", `{"region":"r"}`)
 		a.awaitRows("SELECT COUNT(*) FROM by_region", "1")
 		a.exec("PAUSE " + id)
 		f.write("ev", "u", `{"region":"r"}`)
 		must.OK(t, pause.For(ctx, 70*time.Second))
 		a.exec("RESUME " + id)
+		must.OK(t, pause.For(ctx, 15*time.Second)) // The idle time reaches the end of the window.
 		if count := binary.BigEndian.Uint64(f.Records("counts", 1)[0].Value); count != 2 {
 			t.Errorf("the window has the count %d, want 2", count)
 		}
