@@ -73,7 +73,8 @@ func (s State[S]) Set(value S) { s.state.Value = s.box(value) }
 func (s State[S]) Delete() { s.state.Value = nil }
 
 // ExpireAt deletes the value of the key when stream time reaches the given time. It replaces an earlier expiry. Without
-// an expiry, a value is kept until it is deleted.
+// an expiry, a value is kept until it is deleted. In [Process], only a later record makes a value expire, and the
+// [IdleTimeout] does not.
 func (s State[S]) ExpireAt(at time.Time) { s.state.ExpireAt(at.UnixMilli()) }
 
 // SetTimer makes [ProcessWithTimers] call onTimer for the key when stream time reaches the given time. A key can have
@@ -83,5 +84,6 @@ func (s State[S]) SetTimer(at time.Time) { s.state.SetTimer(at.UnixMilli()) }
 // CancelTimer removes the key's timer for the given time, if there is one.
 func (s State[S]) CancelTimer(at time.Time) { s.state.CancelTimer(at.UnixMilli()) }
 
-// StreamTime returns the stream time of the operator. It is later than the time of a record that is out of order.
+// StreamTime returns the stream time of the operator, or the time of the current record if that is later. It can go
+// back if the [IdleTimeout] has advanced it, and the producer then sends the records that it had buffered.
 func (s State[S]) StreamTime() time.Time { return timeOf(s.state.Now()) }
