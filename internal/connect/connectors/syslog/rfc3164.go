@@ -1,6 +1,7 @@
 package syslog
 
 import (
+	"net/netip"
 	"regexp"
 	"strconv"
 	"strings"
@@ -44,9 +45,8 @@ func parseRFC3164(text string) *message {
 	m.ComputeFromPriority(uint8(priority))
 	m.Timestamp = &timestamp
 	rest = skipSpaces(rest)
-	hostname, after := cutWord(rest, ":")
-	isTag := strings.Index(hostname, "[") > 0
-	if !isTag && len(hostname) <= maxHostname && strings.HasPrefix(after, " ") {
+	hostname, after, ok := cutHostname(rest)
+	if ok && len(hostname) <= maxHostname && strings.HasPrefix(after, " ") {
 		m.Hostname = optionalField(hostname)
 		if len(after) > 1 {
 			rest = skipSpaces(after[1:])
@@ -54,6 +54,20 @@ func parseRFC3164(text string) *message {
 	}
 	m.Message = new(m.cutTag(rest))
 	return m
+}
+
+// cutHostname splits s after its first word, and reports whether that word can be a hostname. A name with brackets is a
+// tag, as in "su[7]", unless the brackets hold an IP address, as in "gw[10.0.0.1]".
+func cutHostname(s string) (hostname, rest string, ok bool) {
+	word, rest := cutWord(s, "")
+	_, bracketed, _ := strings.Cut(word, "[")
+	if address, isClosed := strings.CutSuffix(bracketed, "]"); isClosed {
+		if _, err := netip.ParseAddr(address); err == nil {
+			return word, rest, true
+		}
+	}
+	word, rest = cutWord(s, ":")
+	return word, rest, strings.Index(word, "[") <= 0
 }
 
 // cutTag sets the application and the process ID from a prefix of content such as "su[7]: ", and returns the text after

@@ -46,6 +46,8 @@ func TestRFC3164Fields(t *testing.T) {
 		"su[12] no hostname":     "|su|12|su[12] no hostname",
 		"db no tag: here":        "db|||no tag: here",
 		"- -[-]: placeholders":   "|||placeholders",
+		"gw[10.0.0.1] su[7]: a":  "gw[10.0.0.1]|su|7|a",
+		"gw[fe80::1] su: a":      "gw[fe80::1]|su||a",
 		"word":                   "|||word",
 		"db su:  two\n\tlines\n": "db|su|| two\n\tlines\n",
 		"db su: \xff":            "db|su||\xff",
