@@ -69,20 +69,29 @@ func (f Files) OpenFile(path string, flag int, perm fs.FileMode) (*os.File, erro
 // Stat is like os.Stat.
 func (f Files) Stat(path string) (fs.FileInfo, error) { return access(f, path, (*os.Root).Stat) }
 
-// access calls do with an allowed directory and the name of the file in it. It resolves symbolic links first, because
-// os.Root follows no absolute link, and no link into another allowed directory. os.Root then ensures that a link that
-// changes in the meantime cannot lead outside.
-func access[T any](f Files, path string, do func(*os.Root, string) (T, error)) (zero T, _ error) {
+// Resolve returns an allowed directory, and the name of a file in it. It resolves symbolic links, because os.Root
+// follows no absolute link, and no link into another allowed directory. The caller must access the file through an
+// os.Root for the directory, so that a link that changes in the meantime cannot lead outside.
+func (f Files) Resolve(path string) (dir, name string, _ error) {
 	if err := f.Check(path); err != nil {
-		return zero, err
+		return "", "", err
 	}
 	resolved := make(Files, len(f))
-	for i, dir := range f {
-		resolved[i] = resolveLinks(dir)
+	for i, allowed := range f {
+		resolved[i] = resolveLinks(allowed)
 	}
 	dir, name, err := resolved.locate(resolveLinks(path))
 	if err != nil {
-		return zero, f.denied("the target of the link " + path)
+		return "", "", f.denied("the target of the link " + path)
+	}
+	return dir, name, nil
+}
+
+// access calls do with an allowed directory and the name of the file in it.
+func access[T any](f Files, path string, do func(*os.Root, string) (T, error)) (zero T, _ error) {
+	dir, name, err := f.Resolve(path)
+	if err != nil {
+		return zero, err
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {

@@ -46,18 +46,36 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	return f, nil
 }
 
-// RenameNoReplace uses a hard link, because that is atomic also between the clients of an NFS server. On a file system
-// without hard links it checks first and then renames, so it can replace a file that was created in between.
 func (f osFS) RenameNoReplace(oldName, newName string) error {
-	err := os.Link(oldName, newName)
+	return renameNoReplace(f, oldName, newName)
+}
+
+func (osFS) Link(oldName, newName string) error     { return os.Link(oldName, newName) }
+func (osFS) Lstat(name string) (fs.FileInfo, error) { return os.Lstat(name) }
+
+// linker has the methods that osFS and os.Root share for renaming a file.
+type linker interface {
+	Link(oldName, newName string) error
+	Lstat(name string) (fs.FileInfo, error)
+	Rename(oldName, newName string) error
+	Remove(name string) error
+}
+
+// renameNoReplace uses a hard link, because that is atomic also between the clients of an NFS server. On a file system
+// without hard links it checks first and then renames, so it can replace a file that was created in between.
+func renameNoReplace(l linker, oldName, newName string) error {
+	err := l.Link(oldName, newName)
 	if err == nil {
-		return RemoveIfExists(f, oldName)
+		if err := l.Remove(oldName); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
 	}
 	if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	if _, err = os.Lstat(newName); errors.Is(err, fs.ErrNotExist) {
-		return os.Rename(oldName, newName)
+	if _, err = l.Lstat(newName); errors.Is(err, fs.ErrNotExist) {
+		return l.Rename(oldName, newName)
 	}
 	return &os.LinkError{Op: "rename", Old: oldName, New: newName, Err: cmp.Or(err, fs.ErrExist)}
 }

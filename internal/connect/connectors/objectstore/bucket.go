@@ -62,7 +62,7 @@ func newBucket(
 	}
 	return &bucket{
 		location: l, files: config.Files, nameSetting: nameSetting, hasJournal: config.Bool(exactlyOnceSetting),
-		openStore: openStore,
+		openStore: storeOpener(config.Files),
 	}, nil
 }
 
@@ -118,18 +118,18 @@ func (b *bucket) open() (err error) {
 	overwriting := b.location
 	overwriting.CanOverwrite = true
 	b.overwriting, err = b.openStore(overwriting)
-	if err == nil && b.location.Scheme == objstore.File {
-		b.store, b.overwriting = confinedStore{b.store, b}, confinedStore{b.overwriting, b}
-	}
 	return err
 }
 
-func openStore(l objstore.Location) (objstore.Store, error) {
-	store, err := objstore.Open(l, vfs.Default, s3.Open)
-	if err != nil {
-		return nil, err
+// storeOpener returns a function that opens a bucket, or a directory that it confines to the allowed ones.
+func storeOpener(allowed connect.Files) objstore.Opener {
+	return func(l objstore.Location) (objstore.Store, error) {
+		store, err := objstore.Open(l, vfs.Confined(allowed.Resolve), s3.Open)
+		if err != nil {
+			return nil, err
+		}
+		return objstore.WithTimeout(store, stallTimeout), nil
 	}
-	return objstore.WithTimeout(store, stallTimeout), nil
 }
 
 // Check lists the plans. Without them, the connector needs only the permission to write, which cannot be tested.

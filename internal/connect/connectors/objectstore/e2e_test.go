@@ -33,7 +33,7 @@ func TestMinIO(t *testing.T) {
 	}
 	server.Setenv(t)
 	store := func(dir string) objstore.Store {
-		return must.Get(openStore(must.Get(objstore.ParseURL(server.URL(dir)))))
+		return must.Get(storeOpener(nil)(must.Get(objstore.ParseURL(server.URL(dir)))))
 	}
 	objects := func(t *testing.T, dir string) map[string]string {
 		s, contents := store(dir), map[string]string{}

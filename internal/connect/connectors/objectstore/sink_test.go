@@ -3,6 +3,7 @@ package objectstore
 import (
 	"context"
 	"errors"
+	"io"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -261,11 +262,15 @@ func TestPlanOfDeletedTopicSkipsNoRecords(t *testing.T) {
 	checkEachOnce(t, f.objects(), jsonRecords("5", "6", "7", "8"))
 }
 
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
 func TestLinkInABucketCannotLeaveTheAllowedDirectories(t *testing.T) {
 	allowed, outside := t.TempDir(), t.TempDir()
 	b := &bucket{
 		location: objstore.Location{Scheme: objstore.File, Dir: allowed}, files: connect.Files{allowed},
-		openStore: openStore,
+		openStore: storeOpener(connect.Files{allowed}),
 	}
 	if err := errors.Join(os.Symlink(outside, filepath.Join(allowed, "link")), b.open()); err != nil {
 		t.Fatal(err)
@@ -279,6 +284,12 @@ func TestLinkInABucketCannotLeaveTheAllowedDirectories(t *testing.T) {
 		"Delete":  b.store.Delete(t.Context(), "link/new"),
 		"List":    nil,
 	}
+	// The link appears while the object is being written.
+	racing := readerFunc(func([]byte) (int, error) {
+		_ = os.Symlink(outside, filepath.Join(allowed, "late"))
+		return 0, io.EOF
+	})
+	errs["Create with a race"] = b.store.Create(t.Context(), "late/new", racing, objstore.UnknownSize)
 	_, errs["Open"] = b.store.Open(t.Context(), "link/new", 0, 1)
 	for _, err := range b.store.List(t.Context(), "link/") {
 		errs["List"] = err
