@@ -750,6 +750,40 @@ func TestDrillDoesNotWriteToTheStore(t *testing.T) {
 	}
 }
 
+func TestDrillStartsNothingThatTheOldClusterRuns(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	old := startBackupNode(t, store)
+	topics := []string{kafka.ConnectConfigTopic, kafka.SQLDefinitionsTopic("default")}
+	for _, topic := range topics {
+		old.createTopic(topic, 1, nil)
+	}
+	// write appends a record that names its cluster, and one as a Java worker writes it.
+	write := func(n *testNode) client.Origin {
+		cl := n.client()
+		origin, err := client.LookupOrigin(t.Context(), cl, topics[0])
+		must.OK(t, err)
+		records := []*kgo.Record{{Topic: topics[0]}, {Topic: topics[0]}}
+		origin.Mark(records[:1])
+		must.OK(t, cl.ProduceSync(t.Context(), records...).FirstErr())
+		return origin
+	}
+	write(old)
+	createBackup(t, old.client())
+	n := startBackupNode(t, store, drillSettings...)
+	if report := n.shared.restored; report == nil || !report.HasConnectors || !report.HasQueries {
+		t.Errorf("got the report %+v", report)
+	}
+	origin := write(n)
+	var isCopied []bool
+	for _, r := range readCommitted(t, n.client, topics[0]) {
+		isCopied = append(isCopied, origin.IsCopied(r))
+	}
+	if want := []bool{true, true, false, false}; !slices.Equal(isCopied, want) {
+		t.Errorf("got %v, want %v", isCopied, want)
+	}
+}
+
 func TestBackupCallsNeedPermissions(t *testing.T) {
 	t.Parallel()
 	n := startBackupNode(t, memstore.New(), securedSettings()...)

@@ -111,7 +111,8 @@ func (m *metadataLayer) followTelemetrySubscriptions() {
 		MaxSeries: b.MetricsMaxClientSeries,
 		Logger:    s.logger,
 	}
-	if b.TelemetryURL != "" && b.IsBroker {
+	// A drill has the subscriptions of the original cluster, and usually its configuration file too.
+	if b.TelemetryURL != "" && b.IsBroker && !b.Store.ReadOnly {
 		options.Forwarder = clientmetrics.NewForwarder(clientmetrics.Receiver{
 			URL:       b.TelemetryURL,
 			Headers:   b.TelemetryHeaders,

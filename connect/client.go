@@ -38,6 +38,10 @@ func (c *Client) Produce(ctx context.Context, records ...*kgo.Record) error {
 			return err
 		}
 	}
+	// With buffered records, the client would request its producer ID again and again without a back-off.
+	if _, _, err := c.client.ProducerID(ctx); err != nil {
+		return err
+	}
 	return c.client.ProduceSync(ctx, records...).FirstErr()
 }
 

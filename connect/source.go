@@ -31,11 +31,15 @@ type Batch struct {
 	Offsets []Offset
 	// Committed, if not nil, is called when the records and the offsets are durable in Kafka. A source uses it to
 	// acknowledge data to the other system. positions has one element for each record. Its Offset is -1 if the record
-	// was dropped by a transform, or skipped because of errors.tolerance.
+	// was dropped by a transform, refused, or skipped because of errors.tolerance.
 	//
 	// The calls are made in the order of the batches, by a goroutine that runs concurrently with Poll. They must not
 	// block. If the task stops or fails first, Committed is not called, although the records may have been written.
 	Committed func(positions []Position)
+	// Refuse, if not nil, is called before Committed for each record that is too large for its topic. The worker then
+	// skips and counts the record, instead of failing the task. A server sets it, so that the message of one client
+	// does not interrupt the others. index refers to Records.
+	Refuse func(index int, reason error)
 }
 
 // Offset is the position of a source in one part of its input, such as a file or a table.

@@ -50,6 +50,7 @@ type Cluster interface {
 	// the client.
 	NewPrivilegedClient(opts ...kgo.Opt) (*kgo.Client, error)
 	// Authorize returns an error that names the missing ACL, unless the creator of the connector has the permission.
+	// It never allows writing to the topics in which the cluster, Connect and SQL store their state.
 	Authorize(ctx context.Context, p Permission) error
 	// Login checks the password of a client that has connected to the task from the given address. If the cluster
 	// requires no login, it accepts all credentials. If they are wrong, the error matches ErrDenied.

@@ -266,7 +266,7 @@ func (t *AdoptedTopic) summarize() error {
 // any other topic.
 func (a *Adoption) configsFor(name string) map[string]string {
 	configs := maps.Clone(keepAllRecords)
-	if kafka.IsInternalTopic(name) || name == kafka.RemoteLogMetadataTopic {
+	if kafka.IsCoordinatorTopic(name) || name == kafka.RemoteLogMetadataTopic {
 		clear(configs)
 		for _, c := range topics.DefaultSettings(a.static, name).Configs {
 			configs[c.Name] = *c.Value

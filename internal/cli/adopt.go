@@ -76,7 +76,7 @@ func (a *adoption) printPlan(found *offline.Adoption) error {
 			configs = append(configs, name+"="+t.Configs[name])
 		}
 		table.Row(t.Name, t.Partitions, t.Offsets, human.Bytes(t.Bytes), t.TopicID, strings.Join(configs, " "))
-		if !kafka.IsInternalTopic(t.Name) && t.Name != kafka.RemoteLogMetadataTopic {
+		if !kafka.IsCoordinatorTopic(t.Name) && t.Name != kafka.RemoteLogMetadataTopic {
 			ordinary = append(ordinary, t.Name)
 			if t.Compacted {
 				compacted = append(compacted, t.Name)

@@ -32,7 +32,10 @@ interrupted restore, and simply starts the node after a complete one.
 
 The new cluster takes over the store. The restore therefore first checks for up to 12
 seconds that the old cluster has stopped. To test a backup while the old cluster is
-running, use --read-only.`,
+running, use --read-only.
+
+Restored connectors are stopped, and restored SQL queries are paused, until you resume
+them. The new cluster therefore does not write to the systems that the old one uses.`,
 		Example: `  moldau restore s3://acme-kafka/prod server.properties
   moldau restore s3://acme-kafka/prod --point 20260314T091500.000Z
   moldau restore s3://acme-kafka/prod --read-only --port 9192   # a drill`,
@@ -84,6 +87,12 @@ func printRestored(env *cmdline.Env, r *restorepoint.Report) error {
 	facts := admin.RestorePointFacts(env, &r.Point)
 	if len(r.FewerReplicas) > 0 {
 		facts.Add("Fewer replicas", env.Warn(strings.Join(r.FewerReplicas, ", ")))
+	}
+	if r.HasConnectors {
+		facts.Add("Connectors", env.Warn("stopped")+"; start one with 'moldau connectors resume NAME'")
+	}
+	if r.HasQueries {
+		facts.Add("SQL queries", env.Warn("paused")+"; start them with the statement RESUME ALL")
 	}
 	if err := facts.Write(); err != nil {
 		return err

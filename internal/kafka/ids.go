@@ -117,3 +117,6 @@ func ParseUUID(s string) (UUID, error) {
 	}
 	return UUID(b), nil
 }
+
+// RestoreEpochGap is the least amount by which a restore from a backup raises the leader epoch of each partition.
+const RestoreEpochGap = 10_000

@@ -50,3 +50,15 @@ func TestValidateTopicName(t *testing.T) {
 		}
 	}
 }
+
+func TestInternalTopics(t *testing.T) {
+	for topic, want := range map[string]struct{ isInternal, isControl bool }{
+		"__consumer_offsets": {true, true}, "__remote_log_metadata": {true, true}, "_schemas": {true, true},
+		"_connect-configs": {true, true}, "_moldau-sql-default-definitions": {true, true}, "configured": {true, true},
+		"__debezium-heartbeat.shop": {true, false}, "_confluent-metrics": {true, false}, "_orders": {}, "orders": {},
+	} {
+		if IsInternal(topic, "configured") != want.isInternal || IsControlTopic(topic, "configured") != want.isControl {
+			t.Errorf("%s: want %+v", topic, want)
+		}
+	}
+}

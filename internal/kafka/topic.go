@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -41,9 +42,26 @@ const (
 // even with its longest suffix.
 const maxTopicNameLength = 249
 
-// IsInternalTopic reports whether clients see the topic marked as internal.
-func IsInternalTopic(topic string) bool {
+// IsCoordinatorTopic reports whether a topic holds the state of a broker's coordinators. The protocol marks only these
+// topics as internal.
+func IsCoordinatorTopic(topic string) bool {
 	return topic == ConsumerOffsetsTopic || topic == TransactionStateTopic || topic == ShareGroupStateTopic
+}
+
+// IsControlTopic reports whether a topic holds the state of a cluster or of one of its services. Such a topic can have
+// secrets, and a record in it can start work with the permissions of another user. Connectors do not write to it, and
+// SQL does not use it. configured lists the control topics to which a setting has given other names.
+func IsControlTopic(topic string, configured ...string) bool {
+	return IsCoordinatorTopic(topic) || topic == ClusterMetadataTopic || topic == RemoteLogMetadataTopic ||
+		topic == SchemasTopic || strings.HasPrefix(topic, ConnectTopicPrefix) || strings.HasPrefix(topic, SQLPrefix) ||
+		slices.Contains(configured, topic)
+}
+
+// IsInternal reports whether a topic is left out of lists, patterns, exports and mirrors. That applies to the control
+// topics, and to the names that other products use for their own topics.
+func IsInternal(topic string, configured ...string) bool {
+	return IsControlTopic(topic, configured...) || strings.HasPrefix(topic, "__") ||
+		strings.HasPrefix(topic, "_confluent")
 }
 
 // ValidateTopicName returns INVALID_TOPIC_EXCEPTION with the reason for a name

@@ -22,7 +22,7 @@ import (
 // these gaps, so that the IDs and epochs that those clients know are not used again.
 const (
 	producerIDGap  = 1 << 32
-	leaderEpochGap = 10_000
+	leaderEpochGap = kafka.RestoreEpochGap
 )
 
 // content is the decoded content of a restore point. Its part is the union of the brokers' parts.
@@ -240,6 +240,7 @@ func replicationFactor(image *metadata.Image, topic string) int {
 func (c *content) report(restored *metadata.Image) *restorepoint.Report {
 	r := &restorepoint.Report{Point: c.RestorePoint}
 	for t := range c.image.Topics() {
+		r.HasQueries = r.HasQueries || strings.HasPrefix(t.Name, kafka.SQLPrefix)
 		if !isRebuilt(t.Name) && replicationFactor(restored, t.Name) < replicationFactor(c.image, t.Name) {
 			r.FewerReplicas = append(r.FewerReplicas, t.Name)
 		}

@@ -14,7 +14,7 @@ import (
 
 // isRebuilt reports whether a restored cluster creates its own version of a topic, instead of importing it.
 func isRebuilt(topic string) bool {
-	return kafka.IsInternalTopic(topic) || topic == kafka.RemoteLogMetadataTopic
+	return kafka.IsCoordinatorTopic(topic) || topic == kafka.RemoteLogMetadataTopic
 }
 
 // coverage says which topics a restore point of one metadata image has.

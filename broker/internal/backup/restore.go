@@ -407,11 +407,16 @@ func (r restorer) finish(ctx context.Context, image *metadata.Image) *restorepoi
 	}
 	r.restoring.content.Store(nil)
 	report := c.report(image)
+	report.HasConnectors = image.Topic(r.opts.Config().HTTP.Connect.Topics["config"]) != nil
 	log.Info("The restore is complete", "point", id, "time", human.Time(c.Time),
 		"age", human.Duration(time.Since(c.Time)), "topics", abbreviate(c.Covered), "groups", c.Groups)
 	if len(c.Uncovered) > 0 {
 		log.Warn("The restore point does not cover some topics, so they are empty",
 			"topics", abbreviate(uncoveredNames(&c.RestorePoint)))
+	}
+	if report.HasConnectors || report.HasQueries {
+		log.Warn("The restored connectors are stopped, and the restored SQL queries are paused",
+			"hint", "when they no longer run in the old cluster, use 'moldau connectors resume NAME' and RESUME ALL")
 	}
 	if len(report.FewerReplicas) > 0 {
 		log.Warn("Some topics have fewer replicas than before, because the cluster has too few brokers",

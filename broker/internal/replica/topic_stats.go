@@ -80,7 +80,7 @@ func (t *topicStats) acquire(topic string) *TopicStats {
 	s := t.byName[topic]
 	if s == nil {
 		s = new(TopicStats)
-		if !kafka.IsInternalTopic(topic) {
+		if !kafka.IsCoordinatorTopic(topic) {
 			s.traffic = &t.traffic
 		}
 		t.byName[topic] = s

@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 func (t *commandGroup) newClusterStatus() *cobra.Command {
@@ -91,7 +91,7 @@ func (s *session) writeUnhealthy(unhealthy []admin.UnhealthyPartition) error {
 	// would otherwise fill the table.
 	rank := func(p admin.UnhealthyPartition) int {
 		r := 2 * slices.Index([]string{admin.StateOffline, admin.StateUnderMinISR, admin.StateUnderReplicated}, p.State)
-		if strings.HasPrefix(p.Topic, "__") {
+		if kafka.IsInternal(p.Topic) {
 			r++
 		}
 		return r

@@ -2,14 +2,11 @@ package admin
 
 import (
 	"context"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/kafka"
 )
 
 func (t *commandGroup) newTopicsList() *cobra.Command {
@@ -42,16 +39,10 @@ type topicsList struct{ internal, quiet, unhealthy bool }
 
 func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 	topics, err := s.admin.ListTopics(ctx, admin.ListTopicsRequest{
-		Patterns: args, Internal: l.internal, UnhealthyOnly: l.unhealthy, MetadataOnly: l.quiet,
+		Patterns: args, Internal: l.internal || l.unhealthy, UnhealthyOnly: l.unhealthy, MetadataOnly: l.quiet,
 	})
 	if err != nil {
 		return err
-	}
-	if !l.internal && !l.unhealthy && len(args) == 0 {
-		// Each SQL query has several topics with long names, which brokers do not mark as internal.
-		topics = slices.DeleteFunc(topics, func(t admin.TopicSummary) bool {
-			return strings.HasPrefix(t.Topic, kafka.SQLPrefix)
-		})
 	}
 	if l.quiet {
 		var names []string

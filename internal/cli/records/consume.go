@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // consumeCommand holds the flags of 'moldau consume'.
@@ -321,9 +322,9 @@ func (s selector) list(ctx context.Context, admin *kadm.Client) (kadm.TopicDetai
 	if err != nil {
 		return nil, err
 	}
-	topics.FilterInternal()
 	for name := range topics {
-		if !slices.ContainsFunc(s.patterns, func(p *regexp.Regexp) bool { return p.MatchString(name) }) {
+		matches := slices.ContainsFunc(s.patterns, func(p *regexp.Regexp) bool { return p.MatchString(name) })
+		if !matches || kafka.IsInternal(name) {
 			delete(topics, name)
 		}
 	}

@@ -6,15 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/broker/offline"
-	"moldau.dev/moldau/internal/kafka"
 )
-
-// isInternal reports whether topic is one of the internal topics whose records are decoded for printing.
-func isInternal(topic string) bool {
-	return topic == kafka.ConsumerOffsetsTopic ||
-		topic == kafka.TransactionStateTopic ||
-		topic == kafka.ShareGroupStateTopic
-}
 
 // decodeInternal returns a copy of a record of an internal topic with its key and value as JSON. The record type and
 // the fields have Kafka's names, as in 'moldau log dump'. A value that cannot be decoded is left unchanged. If the key

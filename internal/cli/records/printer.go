@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // These are the output formats of 'moldau consume', in addition to JSON.
@@ -86,7 +87,7 @@ func newPrinter(w io.Writer, c printerConfig) *printer {
 
 // displayForm returns the form of r that is filtered and printed. Records of internal topics are decoded.
 func (p *printer) displayForm(r *kgo.Record) *kgo.Record {
-	if p.decode && isInternal(r.Topic) {
+	if p.decode && kafka.IsCoordinatorTopic(r.Topic) {
 		return decodeInternal(r)
 	}
 	return r
@@ -112,7 +113,7 @@ func jsonAppender(c printerConfig, indented bool) func([]byte, *kgo.Record, int6
 	var document []byte
 	return func(dst []byte, r *kgo.Record, _ int64) []byte {
 		writer := plain
-		if isInternal(r.Topic) {
+		if kafka.IsCoordinatorTopic(r.Topic) {
 			writer = decoded
 		}
 		document = writer.append(document[:0], r)

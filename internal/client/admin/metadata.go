@@ -11,11 +11,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // uncachedClient is a kadm client that bypasses franz-go's metadata cache. The cache may be stale, and it lists topics
 // that were once requested but do not exist. Responses still update the cache, so that later requests find the current
-// partition leaders.
+// partition leaders. It marks all topics for which kafka.IsInternal is true as internal.
 type uncachedClient struct {
 	*kadm.Client
 	cluster kmsg.Requestor
@@ -51,7 +53,7 @@ func (u uncachedClient) requestMetadata(ctx context.Context, req *kmsg.MetadataR
 		d := kadm.TopicDetail{
 			Topic:      orEmpty(t.Topic),
 			ID:         t.TopicID,
-			IsInternal: t.IsInternal,
+			IsInternal: t.IsInternal || kafka.IsInternal(orEmpty(t.Topic)),
 			Partitions: kadm.PartitionDetails{},
 			Err:        kerr.ErrorForCode(t.ErrorCode),
 		}

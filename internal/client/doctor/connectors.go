@@ -65,10 +65,13 @@ func checkConnectors(e *examination) {
 	if err := e.Connectors.Err; err != nil {
 		e.omitAll(explain(err, describeCluster))
 	}
-	var failed, alerted groups[string]
+	var failed, alerted, copied groups[string]
 	for _, name := range slices.Sorted(maps.Keys(e.Connectors.Value)) {
 		for _, failure := range e.Connectors.Value[name].failures(name) {
 			failed.add(name, failure)
+		}
+		if s := e.Connectors.Value[name].Status.Connector; s.State == "STOPPED" && s.Trace != "" {
+			copied.add(name, name+": "+s.Trace)
 		}
 		for _, alert := range e.Connectors.Value[name].alerts(name) {
 			alerted.add(name, alert)
@@ -77,6 +80,10 @@ func checkConnectors(e *examination) {
 	e.reportConnectors(failed, "failed", Finding{
 		Risk: "No records flow. Records that expire in the source in the meantime are lost.",
 		Hint: "Remove the cause that the error names. Moldau's workers restart a failed task by themselves.",
+	})
+	e.reportConnectors(copied, "not been started in this cluster", Finding{
+		Risk: "No records flow. Records that expire in the source in the meantime are lost.",
+		Hint: "Resume each connector that no longer runs in the other cluster. Stop or delete the others.",
 	})
 	e.reportConnectors(alerted, "raised an alert", Finding{
 		Risk: "The connector or the system that it connects to may stop working.",

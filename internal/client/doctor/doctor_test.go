@@ -355,6 +355,11 @@ func storeScenarios() []scenario {
 		},
 		{"a paused connector", withConnectors(`{"a": {"status": {"connector": {"state": "PAUSED"}}}}`), "", ""},
 		{
+			"a connector from another cluster",
+			withConnectors(`{"a": {"status": {"connector": {"state": "STOPPED", "trace": "copied"}}}}`),
+			"connectors warning", "a: copied",
+		},
+		{
 			"a failed task of a Java worker",
 			withConnectors(`{"a": {"status": {"name": "a", "tasks": [{"id": 2, "state": "FAILED", "trace": "x"}]}}}`),
 			"connectors warning", "a, task 2: x",

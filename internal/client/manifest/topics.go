@@ -32,7 +32,7 @@ func (p *parser) topic(e entry) Topic {
 		}
 	case err != nil:
 		p.add(e.at, plainMessage(err))
-	case kafka.IsInternalTopic(t.Name) || t.Name == kafka.SchemasTopic || t.Name == kafka.RemoteLogMetadataTopic:
+	case kafka.IsControlTopic(t.Name):
 		p.addf(e.at, "%s is an internal topic, which the cluster creates itself", t.Name)
 	default:
 		p.declare("topic "+t.Name, e.at)
@@ -60,12 +60,9 @@ type topicState struct {
 	settings settingsState
 }
 
-// isInternal reports whether a topic belongs to the cluster or its services. Such a topic is neither exported nor
-// pruned.
+// isInternal reports whether a topic is neither exported nor pruned.
 func (s *state) isInternal(topic string) bool {
-	return strings.HasPrefix(topic, "__") || strings.HasPrefix(topic, "_confluent") ||
-		strings.HasPrefix(topic, kafka.ConnectTopicPrefix) || strings.HasPrefix(topic, kafka.SQLPrefix) ||
-		topic == kafka.SchemasTopic || topic == s.auditTopic
+	return kafka.IsInternal(topic, s.auditTopic)
 }
 
 // readTopics reads all topics, and the settings of the declared ones. If declared is nil, it reads the settings of all

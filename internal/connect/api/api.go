@@ -174,7 +174,7 @@ type InstanceStatus struct {
 	State    State  `json:"state"`
 	WorkerID string `json:"worker_id"`
 	Version  string `json:"version"`
-	// Trace is the reason of a failure.
+	// Trace is the reason of a failure, or the reason why a connector is stopped although no user has stopped it.
 	Trace string `json:"trace,omitempty"`
 }
 

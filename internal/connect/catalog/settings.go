@@ -3,8 +3,10 @@ package catalog
 import (
 	"math"
 	"slices"
+	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // CommonSettings returns the settings that the worker defines for every connector of a kind, which is Source or Sink.
@@ -95,7 +97,22 @@ func sourceSettings() []connect.Setting {
 			Doc: "The duration of a transaction. The default is the worker's offset.flush.interval.ms.",
 		},
 		{Name: "offsets.storage.topic", Doc: "A topic for the offsets of only this connector."},
+		{
+			Name: PollTimeoutKey, Type: connect.SettingLong, Default: "0",
+			Doc: "How long the source may deliver nothing before its task fails and restarts. 0 means no limit.",
+		},
 	}
+}
+
+// PollTimeoutKey is the setting that limits one call of connect.Source.Poll.
+const PollTimeoutKey = "moldau.poll.timeout.ms"
+
+// NamesSchemas reports whether a list of topics or patterns, separated by commas, has the exact name of the schema
+// registry's topic. That is how a user asks a mirror to copy this topic.
+func NamesSchemas(list string) bool {
+	return slices.ContainsFunc(strings.Split(list, ","), func(item string) bool {
+		return strings.TrimSpace(item) == kafka.SchemasTopic
+	})
 }
 
 func sinkSettings() []connect.Setting {

@@ -29,6 +29,8 @@ type message struct {
 	records   []connect.Record
 	size      int64
 	committed func()
+	// refused is nil if a record that is too large must fail the task.
+	refused func(reason error)
 }
 
 // New returns an empty inbox.
@@ -40,7 +42,22 @@ func New() *Inbox {
 // if ctx ends. committed, if not nil, is called when the records are durable in Kafka, in the order of the messages. It
 // must not block. It is never called if the task stops first.
 func (in *Inbox) Add(ctx context.Context, records []connect.Record, size int, committed func()) error {
-	m := message{records, min(int64(size+len(records)*recordOverhead), Capacity), committed}
+	return in.add(ctx, message{records: records, size: int64(size), committed: committed})
+}
+
+// Offer is like Add for a record that the worker may refuse, as in connect.Batch.Refuse. done, if not nil, is called
+// like the function of Add. Its argument is nil unless the record was refused.
+func (in *Inbox) Offer(ctx context.Context, record connect.Record, size int, done func(refusal error)) error {
+	var refusal error
+	m := message{records: []connect.Record{record}, size: int64(size), refused: func(err error) { refusal = err }}
+	if done != nil {
+		m.committed = func() { done(refusal) }
+	}
+	return in.add(ctx, m)
+}
+
+func (in *Inbox) add(ctx context.Context, m message) error {
+	m.size = min(m.size+int64(len(m.records)*recordOverhead), Capacity)
 	if err := in.space.Acquire(ctx, m.size); err != nil {
 		return err
 	}
@@ -58,7 +75,12 @@ func (in *Inbox) Add(ctx context.Context, records []connect.Record, size int, co
 func (in *Inbox) Poll(ctx context.Context) (connect.Batch, error) {
 	var taken []message
 	var batch connect.Batch
+	// refused has an element for each record that may be refused.
+	var refused []func(error)
 	take := func(m message) {
+		if m.refused != nil {
+			refused = append(refused, m.refused)
+		}
 		batch.Records = append(batch.Records, m.records...)
 		taken = append(taken, message{size: m.size, committed: m.committed})
 	}
@@ -70,6 +92,9 @@ func (in *Inbox) Poll(ctx context.Context) (connect.Batch, error) {
 	}
 	for len(in.messages) > 0 && len(batch.Records) < maxBatch && len(taken) < maxBatch {
 		take(<-in.messages)
+	}
+	if len(refused) == len(batch.Records) {
+		batch.Refuse = func(index int, reason error) { refused[index](reason) }
 	}
 	batch.Committed = func([]connect.Position) {
 		for _, m := range taken {

@@ -78,7 +78,7 @@ func (f *fixture) prepare(connector any, config ...string) (*task.Local, task.Sp
 			"name": "c", "connector.class": "Test", "transforms": "judge", "transforms.judge.type": "Judge",
 		},
 		Worker: task.Settings{
-			GroupID: "cluster", OffsetsTopic: "offsets", CanCreateTopics: true,
+			GroupID: "cluster", OffsetsTopic: "offsets", CanCreateTopics: true, ControlTopics: []string{"offsets"},
 			Environment: catalog.Environment{IsExactlyOnce: f.isExactlyOnce, Converters: map[string]string{
 				"key.converter": "String", "value.converter": "String", "header.converter": "SimpleHeader",
 			}},

@@ -82,7 +82,8 @@ func (c *clusters) run(class string, index, count int, settings ...string) *runn
 		Catalog: append(mirror.Plugins(), converters.Plugins()...), Host: c, Logger: slog.New(slog.DiscardHandler),
 	}
 	spec := task.Spec{Connector: class, Index: index, Count: count, Config: config, Worker: task.Settings{
-		GroupID: "cluster", OffsetsTopic: "offsets", Environment: catalog.Environment{IsExactlyOnce: true},
+		GroupID: "cluster", OffsetsTopic: "offsets", ControlTopics: []string{"offsets"},
+		Environment: catalog.Environment{IsExactlyOnce: true},
 	}}
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
@@ -171,32 +172,203 @@ func TestRecordsAreCopiedExactlyOnceThroughFaults(t *testing.T) {
 	await(t, describe(c.source, "orders"), func() string { return describe(c.target, "east.orders") })
 }
 
-func TestRecreatedTopicIsCopiedFromItsStart(t *testing.T) {
-	c := startClusters(t)
-	c.source.CreateTopic("orders", 1)
-	want := c.produce("orders", 0, 0, 3)
-	copied := func() string {
+func (c *clusters) awaitCopy(want string) {
+	c.t.Helper()
+	c.awaitTopic("east.orders")
+	await(c.t, want, func() string {
 		var values []string
 		for _, r := range c.target.Records("east.orders", 0) {
 			values = append(values, string(r.Value))
 		}
 		return strings.Join(values, " ")
-	}
-	first := c.run("MirrorSource", 0, 1)
-	c.awaitTopic("east.orders")
-	await(t, strings.Join(want, " "), copied)
-	first.stop()
+	})
+}
 
-	if _, err := kadm.NewClient(c.source.Client()).DeleteTopic(t.Context(), "orders"); err != nil {
-		t.Fatal(err)
+func (c *clusters) awaitAlert(r *runningTask, name, text string) {
+	c.t.Helper()
+	must.Eventually(c.t, "the alert "+name, func() error {
+		if alerts := r.report.Load().Alerts; !strings.Contains(alerts[name], text) {
+			return fmt.Errorf("got %v", alerts)
+		}
+		return nil
+	})
+}
+
+// awaitOffset waits until the latest stored offset contains a text.
+func (c *clusters) awaitOffset(text string) {
+	c.t.Helper()
+	await(c.t, true, func() bool {
+		records := c.target.Records("offsets", 1)
+		return strings.Contains(string(records[len(records)-1].Value), text)
+	})
+}
+
+func deleteTopic(t *testing.T, b *moldautest.Broker, topic string) {
+	_, err := kadm.NewClient(b.Client()).DeleteTopic(t.Context(), topic)
+	must.OK(t, err)
+}
+
+// runningOrNot runs a test twice. interrupt stops the task in one of the runs, and starts it again after the fault.
+func runningOrNot(t *testing.T, test func(t *testing.T, interrupt interruption)) {
+	t.Parallel()
+	t.Run("running", func(t *testing.T) {
+		test(t, func(r *runningTask, fault func(), _ func() *runningTask) *runningTask {
+			fault()
+			return r
+		})
+	})
+	t.Run("stopped", func(t *testing.T) {
+		test(t, func(r *runningTask, fault func(), start func() *runningTask) *runningTask {
+			r.stop()
+			fault()
+			return start()
+		})
+	})
+}
+
+type interruption func(r *runningTask, fault func(), start func() *runningTask) *runningTask
+
+// After a failback, the new source topic holds the records of the copy.
+func TestRecreatedTopicIsNotAppendedToItsCopy(t *testing.T) {
+	runningOrNot(t, func(t *testing.T, interrupt interruption) {
+		c := startClusters(t)
+		c.source.CreateTopic("orders", 1)
+		c.produce("orders", 0, 0, 3)
+		start := func() *runningTask { return c.run("MirrorSource", 0, 1, "refresh.topics.interval.seconds=3600") }
+		r := start()
+		c.awaitCopy("0 1 2")
+		r = interrupt(r, func() {
+			deleteTopic(t, c.source, "orders")
+			c.source.CreateTopic("orders", 1)
+			c.produce("orders", 0, 0, 5)
+		}, start)
+		c.awaitAlert(r, "partitions_stopped", "orders-0, because the source topic was created again")
+		c.awaitCopy("0 1 2")
+		r.stop()
+		deleteTopic(t, c.target, "east.orders")
+		start()
+		c.awaitCopy("0 1 2 3 4")
+	})
+}
+
+func TestMirrorAndCheckpointsFollowTwoTruncationsOfTheSource(t *testing.T) {
+	runningOrNot(t, func(t *testing.T, interrupt interruption) {
+		c := startClusters(t)
+		c.source.CreateTopic("orders", 1)
+		c.produce("orders", 0, 0, 2)
+		c.source.Restart() // Only these records reach the disk.
+		c.produce("orders", 0, 2, 4)
+		settings := append(syncEverySecond(), "offset-syncs.topic.location=target", "offset.lag.max=0")
+		start := func() *runningTask { return c.run("MirrorSource", 0, 1, settings...) }
+		r := start()
+		c.run("MirrorCheckpoint", 0, 1, settings...)
+		want := "0 1 2 3"
+		c.awaitCopy(want)
+		for _, first := range []int{10, 20} {
+			r = interrupt(r, func() {
+				c.source.PowerFailure()
+				c.source.Start()
+				want += " " + strings.Join(c.produce("orders", 0, first, first+3), " ")
+			}, start)
+			c.awaitCopy(want)
+			c.awaitAlert(r, "source_truncated", "orders-0 from offset 2 on")
+			// The offset 3 is that of the second new record now.
+			c.commit(3)
+			copies := c.target.Records("east.orders", 0)
+			c.awaitCommitted(copies[len(copies)-2].Offset)
+		}
+	})
+}
+
+func TestMirrorStopsIfTheCopyLosesRecords(t *testing.T) {
+	runningOrNot(t, func(t *testing.T, interrupt interruption) {
+		c := startClusters(t, moldautest.WithConfig("log.flush.interval.messages=1"))
+		c.source.CreateTopic("orders", 1)
+		c.target.CreateTopic("east.orders", 1, "flush.messages=1000000")
+		c.produce("orders", 0, 0, 3)
+		start := func() *runningTask { return c.run("MirrorSource", 0, 1, "sync.topic.configs.enabled=false") }
+		r := start()
+		c.awaitOffset(`"copy_end":3`)
+		r = interrupt(r, func() {
+			c.target.PowerFailure()
+			c.target.Start()
+			c.produce("orders", 0, 3, 9)
+		}, start)
+		c.awaitAlert(r, "partitions_stopped", "the copy has lost records")
+		c.awaitOffset(`"stopped"`)
+		r.stop()
+		c.awaitAlert(start(), "partitions_stopped", "the copy has lost records")
+	})
+}
+
+func syncEverySecond() []string {
+	return []string{
+		"sync.group.offsets.enabled=true", "emit.checkpoints.interval.seconds=1",
+		"sync.group.offsets.interval.seconds=1",
 	}
+}
+
+// commit sets the offset of the group billing in the source.
+func (c *clusters) commit(at int64) {
+	var offsets kadm.Offsets
+	offsets.AddOffset("orders", 0, at, -1)
+	admin := kadm.NewClient(c.source.Client())
+	must.Eventually(c.t, "the commit", func() error {
+		return admin.CommitAllOffsets(c.t.Context(), "billing", offsets)
+	})
+}
+
+func (c *clusters) awaitCommitted(want int64) {
+	c.t.Helper()
+	admin := kadm.NewClient(c.target.Client())
+	await(c.t, want, func() int64 {
+		committed, _ := admin.FetchOffsets(c.t.Context(), "billing")
+		return committed["east.orders"][0].At
+	})
+}
+
+func TestGroupThatIsResetGoesBackInTheTargetOnce(t *testing.T) {
+	c := startClusters(t)
 	c.source.CreateTopic("orders", 1)
-	want = append(want, c.produce("orders", 0, 3, 10)...)
-	c.run("MirrorSource", 0, 1)
-	await(t, true, func() bool { return strings.HasSuffix(copied(), "9") })
-	if got, want := copied(), strings.Join(want, " "); got != want {
-		t.Errorf("the copy has %s, want %s", got, want)
+	c.produce("orders", 0, 0, 10)
+	c.run("MirrorSource", 0, 1, "offset.lag.max=0")
+	c.awaitTopic("east.orders")
+	copies := c.target.Records("east.orders", 10)
+	c.run("MirrorCheckpoint", 0, 1, syncEverySecond()...)
+	for _, at := range []int64{8, 2} {
+		c.commit(at)
+		c.awaitCommitted(copies[at].Offset)
 	}
+	// A later task must not move the group back again after it has failed over.
+	await(t, false, func() bool {
+		checkpoints := c.target.Records("east.checkpoints.internal", 2)
+		return strings.Contains(string(checkpoints[len(checkpoints)-1].Headers[0].Value), "rewindFrom")
+	})
+}
+
+func TestMirrorOfAllTopicsLeavesOutControlTopics(t *testing.T) {
+	c := startClusters(t)
+	for _, topic := range []string{"_connect-configs", "_moldau-sql-default-definitions", "_schemas", "offsets", "z"} {
+		c.source.CreateTopic(topic, 1)
+		c.produce(topic, 0, 0, 1)
+	}
+	const identity = "replication.policy.class=org.apache.kafka.connect.mirror.IdentityReplicationPolicy"
+	r := c.run("MirrorSource", 0, 1, identity)
+	c.awaitAlert(r, "topics_not_mirrored", "the topic offsets is internal")
+	c.awaitAlert(r, "schemas_not_mirrored", "add _schemas")
+	c.target.WantRecords("z", "0")
+	topics, err := kadm.NewClient(c.target.Client()).ListTopics(t.Context())
+	if got := fmt.Sprint(topics.Names()); err != nil || got != "[offsets z]" {
+		t.Errorf("the target has the topics %s, %v", got, err)
+	}
+	r.stop()
+
+	r = c.run("MirrorSource", 0, 1, identity, "topics=.*, _schemas")
+	c.awaitTopic("_schemas")
+	c.target.WantRecords("_schemas", "0")
+	r.stop()
+	c.awaitAlert(c.run("MirrorSource", 0, 1, identity, "topics=_schemas", "source.cluster.alias=north"),
+		"partitions_stopped", "the target has schemas of its own")
 }
 
 func TestGroupContinuesInTheTarget(t *testing.T) {
@@ -308,7 +480,7 @@ func TestForbiddenTopicRaisesAnAlertAndOthersAreCopied(t *testing.T) {
 		c.produce(topic, 0, 0, 1)
 	}
 	r := c.run("MirrorSource", 0, 1)
-	await(t, "cannot create the topic east.audit in the target cluster: permission denied",
+	await(t, "cannot write to the topic east.audit in the target cluster: permission denied",
 		func() string { return r.report.Load().Alerts["topics_not_mirrored"] })
 	c.awaitTopic("east.orders")
 	c.target.WantRecords("east.orders", "0")
@@ -329,6 +501,14 @@ func TestDeletedRecordsRaiseAnAlert(t *testing.T) {
 	second := c.run("MirrorSource", 0, 1)
 	await(t, true, func() bool { return second.report.Load().Alerts["records_missed"] != "" })
 	c.target.WantRecords("east.orders", "0", "2")
+	second.stop()
+
+	// The count survives a restart, and does not grow.
+	third := c.run("MirrorSource", 0, 1)
+	await(t, 1, func() float64 { return third.report.Load().Gauges["records_deleted_before_copy_total"] })
+	if alerts := third.report.Load().Alerts; len(alerts) > 0 {
+		t.Errorf("got the alerts %v", alerts)
+	}
 }
 
 func TestHeartbeatHasTheFormatOfMirrorMaker(t *testing.T) {

@@ -482,3 +482,89 @@ func TestOffsetsThatTheConnectorRefusesAreNotStored(t *testing.T) {
 	check(listOffset(1), editingSource{newListSource(), editor})
 	check(inputOffset(1), editingSink{newChannelSink(), editor}, "topics", "in")
 }
+
+// batchSource returns one batch, and then blocks.
+type batchSource struct{ batches chan connect.Batch }
+
+func newBatchSource(batch connect.Batch) batchSource {
+	s := batchSource{make(chan connect.Batch, 1)}
+	s.batches <- batch
+	return s
+}
+
+func (batchSource) Open(context.Context, *connect.SourceTask) error { return nil }
+func (batchSource) Close() error                                    { return nil }
+
+func (s batchSource) Poll(ctx context.Context) (connect.Batch, error) {
+	select {
+	case batch := <-s.batches:
+		return batch, nil
+	case <-ctx.Done():
+		return connect.Batch{}, ctx.Err()
+	}
+}
+
+func TestConnectorCannotWriteToControlTopics(t *testing.T) {
+	f := newFixture(t)
+	for _, topic := range []string{"offsets", "_connect-configs", "_moldau-sql-default-definitions", "_schemas"} {
+		want := "the topic " + topic + " is internal"
+		f.start(newBatchSource(connect.Batch{Records: []connect.Record{{Topic: topic}}})).wantFailure(want)
+		f.start(newChannelSink(), "topics", "in", "errors.deadletterqueue.topic.name", topic).wantFailure(want)
+	}
+	f.start(newListSource("a"), "offsets.storage.topic", "_connect-configs").wantFailure("is internal")
+
+	// Debezium's heartbeats have a name that looks internal.
+	const heartbeats = "__debezium-heartbeat.shop"
+	f.CreateTopic(heartbeats, 1)
+	f.start(newBatchSource(connect.Batch{Records: []connect.Record{{Topic: heartbeats, Value: connect.String("a")}}}))
+	f.WantRecords(heartbeats, "a")
+}
+
+func TestPatternOfASinkMatchesNoInternalTopic(t *testing.T) {
+	f := newFixture(t)
+	for _, topic := range []string{"_connect-configs", "_schemas", "in"} {
+		f.CreateTopic(topic, 1)
+		f.Produce(topic, topic)
+	}
+	sink := newChannelSink()
+	r := f.start(sink, "topics.regex", ".*")
+	sink.want(t, "in")
+	r.await(func(r task.Report) bool { return r.Partitions == 1 })
+}
+
+func TestRefusedRecordDoesNotFailTheTask(t *testing.T) {
+	f := newFixture(t, moldautest.WithTopic("out", 1, "max.message.bytes=1000"))
+	refused := make(chan int, 1)
+	r := f.start(newBatchSource(connect.Batch{
+		Records: []connect.Record{
+			{Topic: "out", Value: connect.String(strings.Repeat("x", 2000))},
+			{Topic: "out", Value: connect.String("a")},
+		},
+		Refuse: func(index int, _ error) { refused <- index },
+	}))
+	f.WantRecords("out", "a")
+	if report := r.stop(); receive(t, refused) != 0 || report.Skipped != 1 {
+		t.Errorf("got the report %+v", report)
+	}
+}
+
+func TestSourceThatHangsInPollIsReportedAndFails(t *testing.T) {
+	f := newFixture(t)
+	f.start(newListSource()).await(func(r task.Report) bool { return !r.PollingSince.IsZero() })
+	f.start(newListSource(), "moldau.poll.timeout.ms", "1").wantFailure("it may hang")
+}
+
+func TestProducerIDIsRequestedWithBackOff(t *testing.T) {
+	for _, clientID := range []string{"connector-producer-c-0", "connector-offsets-c-0"} {
+		t.Run(clientID, func(t *testing.T) {
+			f := newFixture(t, moldautest.WithTopic("out", 1))
+			fault := f.Inject(moldautest.Fault{Error: "NOT_ENOUGH_REPLICAS", ClientID: clientID, Times: 3},
+				"InitProducerId")
+			r := f.start(newListSource("a"))
+			r.await(func(r task.Report) bool { return r.Written == 1 })
+			if report := r.stop(); fault.Hits() != 3 || report.Retries != 3 {
+				t.Errorf("%d requests have failed, and the task has waited after %d", fault.Hits(), report.Retries)
+			}
+		})
+	}
+}

@@ -85,6 +85,8 @@ type Settings struct {
 	catalog.Environment
 	// GroupID is group.id, and OffsetsTopic is offset.storage.topic.
 	GroupID, OffsetsTopic string
+	// ControlTopics lists the worker's config, offset and status topics.
+	ControlTopics []string
 	// OffsetFlushInterval is offset.flush.interval.ms.
 	OffsetFlushInterval time.Duration
 	// CanCreateTopics is topic.creation.enable.
@@ -124,7 +126,7 @@ type Report struct {
 	Lag        int64 `json:"lag"`
 
 	// Read counts the records from the source connector or from Kafka. Each of them is eventually counted as Written,
-	// as Filtered by a transform, or as Skipped because of errors.tolerance.
+	// as Filtered by a transform, or as Skipped because of errors.tolerance or connect.Batch.Refuse.
 	Read     int64 `json:"read"`
 	Written  int64 `json:"written"`
 	Filtered int64 `json:"filtered"`
@@ -136,6 +138,8 @@ type Report struct {
 	LastSkip string `json:"lastSkip,omitempty"`
 	// LastWrite is the time at which Written last increased.
 	LastWrite time.Time `json:"lastWrite,omitzero"`
+	// PollingSince is the start of a source's current call of Poll. It is zero between two calls.
+	PollingSince time.Time `json:"pollingSince,omitzero"`
 	// MemoryBytes is the memory of the task's process, or 0 if it has no process of its own.
 	MemoryBytes int64 `json:"memoryBytes"`
 }

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,9 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 const (
@@ -86,12 +89,26 @@ func (l *Local) Run(ctx context.Context, spec Spec, supervisor Supervisor) (err 
 			opened = nil
 			j.monitor.update(func(r *Report) { r.IsOpen = true })
 		case <-ticker.C:
-			if err := j.monitor.checkDeadline(); err != nil {
+			if err := cmp.Or(j.monitor.checkDeadline(), j.checkPoll()); err != nil {
 				return err
 			}
 		}
 		supervisor.Report(j.monitor.snapshot(&spec))
 	}
+}
+
+// checkPoll returns an error if a source has spent more than its limit in one call of Poll.
+func (j *job) checkPoll() error {
+	var since time.Time
+	j.monitor.update(func(r *Report) { since = r.PollingSince })
+	if since.IsZero() {
+		return nil
+	}
+	if limit := j.Config.Millis(catalog.PollTimeoutKey); limit > 0 && time.Since(since) >= limit {
+		return fmt.Errorf("the source has returned nothing for %s, so it may hang. If it only has no new data, "+
+			"raise %s", human.Duration(limit), catalog.PollTimeoutKey)
+	}
+	return nil
 }
 
 // lifecycle connects a running task to Local.Run.
@@ -143,7 +160,18 @@ func (j *job) NewPrivilegedClient(opts ...kgo.Opt) (*kgo.Client, error) {
 }
 
 // Authorize implements connect.Cluster.
+//
+// Differs from Kafka: a connector cannot write to the topics in which the cluster, Connect and SQL store their state,
+// whatever its ACLs allow. It can write to _schemas only if its setting topics names that topic. In Kafka, a mirror of
+// all topics can copy the connectors of another cluster into the worker's config topic, and so start them again.
 func (j *job) Authorize(ctx context.Context, p connect.Permission) error {
+	isWrite := p.Resource == kmsg.ACLResourceTypeTopic && p.Operation == kmsg.ACLOperationWrite
+	copiesSchemas := p.Name == kafka.SchemasTopic && j.Kind == catalog.Source &&
+		catalog.NamesSchemas(j.spec.Config["topics"])
+	if isWrite && kafka.IsControlTopic(p.Name, j.spec.Worker.ControlTopics...) && !copiesSchemas {
+		return fmt.Errorf("%w: the topic %s is internal, so no connector may write to it. Choose another topic",
+			connect.ErrDenied, p.Name)
+	}
 	return j.host.Authorize(ctx, j.spec.Creator, p)
 }
 

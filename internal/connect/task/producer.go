@@ -81,6 +81,11 @@ func (p *producer) prepare(ctx context.Context, topic string, spec func(topic st
 	if err := p.authorizeTopic(ctx, kmsg.ACLOperationWrite, topic); err != nil {
 		return err
 	}
+	return p.prepareAuthorized(ctx, topic, spec)
+}
+
+// prepareAuthorized is like prepare, for a caller that has checked the permission to write.
+func (p *producer) prepareAuthorized(ctx context.Context, topic string, spec func(topic string) *topicSpec) error {
 	if _, ok := p.limits.Load(topic); ok {
 		return nil
 	}
@@ -97,7 +102,19 @@ func (p *producer) prepare(ctx context.Context, topic string, spec func(topic st
 		return err
 	}
 	p.limits.Store(topic, int32(min(max(maxMessageBytes(ctx, admin, topic), minBatchBytes), p.maxRequestSize)))
-	return nil
+	return p.awaitProducerID(ctx, p.client)
+}
+
+// awaitProducerID must precede the first record of a client. A client with buffered records requests its ID again and
+// again without a back-off. Once it has an ID, this function sends no request.
+func (j *job) awaitProducerID(ctx context.Context, cl *kgo.Client) error {
+	if cl.OptValue(kgo.TransactionalID) != "" {
+		return nil // A transaction cannot begin without an ID.
+	}
+	return j.retry(ctx, func() error {
+		_, _, err := cl.ProducerID(ctx)
+		return explainKafka(err, "cannot start a producer")
+	})
 }
 
 // ensure returns nil if the topic exists. Otherwise it tries to create the topic.

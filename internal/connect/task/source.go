@@ -3,6 +3,7 @@ package task
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -125,6 +126,8 @@ func (s *source) poll(ctx, polling context.Context) error {
 	for polling.Err() == nil {
 		var batch connect.Batch
 		err := s.retry(polling, func() (err error) {
+			s.monitor.update(func(r *Report) { r.PollingSince = time.Now() })
+			defer s.monitor.update(func(r *Report) { r.PollingSince = time.Time{} })
 			batch, err = s.Source.Poll(polling)
 			return err
 		})
@@ -166,7 +169,12 @@ func (s *source) serialize(ctx context.Context, batch connect.Batch) (*sourceBat
 			failure = s.encode(ctx, r, serialized)
 		}
 		if keep && failure == nil {
-			if err := s.producer.checkSize(serialized); err != nil {
+			if err := s.producer.checkSize(serialized); err != nil && batch.Refuse != nil {
+				*serialized = kgo.Record{}
+				reason := fmt.Sprintf("a record for the topic %s was refused, because %v", r.Topic, err)
+				s.monitor.update(func(r *Report) { r.Skipped, r.LastSkip = r.Skipped+1, reason })
+				batch.Refuse(i, err)
+			} else if err != nil {
 				failure = &recordError{stage: stageProduce, err: err}
 			}
 		}

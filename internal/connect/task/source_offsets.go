@@ -77,6 +77,11 @@ func (s *offsetStore) close() {
 // prepare creates the connector's own topic if necessary. It waits for the worker's topic, because a source would
 // otherwise start from its beginning, fail to store an offset, and repeat the same records after each restart.
 func (s *offsetStore) prepare(ctx context.Context) error {
+	if s.backup != nil || s.primary.client == s.worker {
+		if err := s.awaitProducerID(ctx, s.worker); err != nil {
+			return err
+		}
+	}
 	if s.backup == nil {
 		return s.retry(ctx, func() error {
 			_, err := client.DescribeTopic(ctx, s.primary.client, s.primary.name, false)
@@ -87,11 +92,26 @@ func (s *offsetStore) prepare(ctx context.Context) error {
 			return explainKafka(err, "cannot look up the offsets topic %s", s.primary.name)
 		})
 	}
-	return s.producer.prepare(ctx, s.primary.name, func(string) *topicSpec {
+	if err := s.authorizeWrite(ctx); err != nil {
+		return err
+	}
+	return s.producer.prepareAuthorized(ctx, s.primary.name, func(string) *topicSpec {
 		return &topicSpec{partitions: 1, replicas: -1, configs: map[string]*string{
 			"cleanup.policy": new("compact"), "segment.bytes": new(strconv.Itoa(16 << 20)),
 		}}
 	})
+}
+
+// authorizeWrite checks that the connector may write to its own offsets topic. If its records go to another cluster,
+// that topic has the name of the worker's topic by default, although that is a control topic.
+func (s *offsetStore) authorizeWrite(ctx context.Context) error {
+	p := connect.Permission{
+		Operation: kmsg.ACLOperationWrite, Resource: kmsg.ACLResourceTypeTopic, Name: s.primary.name,
+	}
+	if s.primary.name == s.spec.Worker.OffsetsTopic {
+		return s.host.Authorize(ctx, s.spec.Creator, p)
+	}
+	return s.Authorize(ctx, p)
 }
 
 // load returns the committed offsets of the connector, sorted by partition.
@@ -171,7 +191,7 @@ func isOlder(a, b *kgo.Record) bool {
 func (s *offsetStore) store(ctx context.Context, offsets []connect.Offset, commit func() error) error {
 	records, err := s.records(offsets)
 	if err == nil && s.backup != nil {
-		err = s.authorizeTopic(ctx, kmsg.ACLOperationWrite, s.primary.name)
+		err = s.authorizeWrite(ctx)
 	}
 	if err != nil {
 		return err

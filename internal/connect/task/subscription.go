@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 const (
@@ -96,7 +97,7 @@ func (j *job) findTopics(ctx context.Context, cl *kgo.Client) (found kadm.TopicD
 	pattern, _ := saferegexp.CompileJavaFullMatch(j.Config.String("topics.regex")) // Catalog.Build has checked it.
 	for _, topic := range found.Sorted() {
 		switch {
-		case named == nil && (topic.IsInternal || !pattern.MatchString(topic.Topic)):
+		case named == nil && (j.isInternal(topic) || !pattern.MatchString(topic.Topic)):
 			delete(found, topic.Topic)
 		case named == nil:
 			if err := j.authorizeTopic(ctx, kmsg.ACLOperationRead, topic.Topic); errors.Is(err, connect.ErrDenied) {
@@ -112,6 +113,10 @@ func (j *job) findTopics(ctx context.Context, cl *kgo.Client) (found kadm.TopicD
 		}
 	}
 	return found, missing, nil
+}
+
+func (j *job) isInternal(topic kadm.TopicDetail) bool {
+	return topic.IsInternal || kafka.IsInternal(topic.Topic, j.spec.Worker.ControlTopics...)
 }
 
 // subscribe adds a sink's topics to a consumer as they appear. It returns when ctx ends, or with an error after which

@@ -107,6 +107,9 @@ type connector struct {
 	config  api.Config
 	creator string
 	target  target
+	// isCopied is true if a restore or a mirror has brought the configuration from another cluster. target is then
+	// targetStopped, whatever the topic says, until a user has made this cluster store the configuration itself.
+	isCopied bool
 	// plugin is nil if this worker lacks the class. classError then says what to do.
 	plugin     *connect.Plugin
 	classError error
@@ -170,6 +173,7 @@ func (c *connector) needsNewTasks() bool {
 // In Apache Kafka: ClusterConfigState.
 type configState struct {
 	plugins    catalog.Catalog
+	origin     client.Origin
 	connectors map[string]*connector
 	// targets also holds the states of connectors whose configuration comes later in the topic.
 	targets map[string]target
@@ -211,7 +215,7 @@ func (s *configState) apply(r *kgo.Record) error {
 	} else if name, ok := strings.CutPrefix(key, commitPrefix); ok {
 		return s.applyCommit(name, r)
 	} else if name, ok := strings.CutPrefix(key, targetPrefix); ok {
-		return s.applyTarget(name, r.Value)
+		return s.applyTarget(name, r)
 	} else if name, ok := strings.CutPrefix(key, fencingPrefix); ok {
 		return s.applyFencing(name, r.Value)
 	}
@@ -246,6 +250,9 @@ func (s *configState) applyConnector(name string, r *kgo.Record) error {
 	}
 	c := newConnector(s.plugins, name, value.Properties)
 	c.creator, c.configOffset, c.target = value.Creator, r.Offset, cmp.Or(s.targets[name], targetStarted)
+	if s.origin.IsCopied(r) {
+		c.isCopied, c.target = true, targetStopped
+	}
 	if old := s.connectors[name]; old != nil {
 		c.tasks, c.generation, c.isFenced = old.tasks, old.generation, old.isFenced
 	}
@@ -298,13 +305,17 @@ func (s *configState) applyCommit(name string, r *kgo.Record) error {
 	return nil
 }
 
-func (s *configState) applyTarget(name string, data []byte) error {
+func (s *configState) applyTarget(name string, r *kgo.Record) error {
 	t := targetStarted
-	if data == nil {
+	if s.origin.IsCopied(r) {
+		// Ignoring the record would not be safe, because compaction removes this cluster's own state before it.
+		t = targetStopped
+		s.targets[name] = t
+	} else if r.Value == nil {
 		delete(s.targets, name)
 	} else {
 		var value targetValue
-		if err := json.Unmarshal(data, &value); err != nil {
+		if err := json.Unmarshal(r.Value, &value); err != nil {
 			return err
 		}
 		t = cmp.Or(value.StateV2, value.State)
@@ -313,7 +324,11 @@ func (s *configState) applyTarget(name string, data []byte) error {
 		}
 		s.targets[name] = t
 	}
-	s.edit(name, func(c *connector) { c.target = t })
+	s.edit(name, func(c *connector) {
+		if !c.isCopied {
+			c.target = t
+		}
+	})
 	return nil
 }
 

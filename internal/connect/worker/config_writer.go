@@ -81,6 +81,7 @@ func (h *herder) transact(ctx context.Context, decide decision) error {
 	if err != nil || len(records) == 0 {
 		return err
 	}
+	h.locked(func() { h.configs.origin.Mark(records) })
 	if err = client.ProduceAll(ctx, producer, records); err == nil {
 		err = client.CommitTransaction(ctx, producer)
 	}
@@ -109,16 +110,29 @@ func (s *Settings) taskRecords(state *configState, c *connector) (records []*kgo
 	return records
 }
 
+// lookupOrigin must be called before the config topic is read.
+func (h *herder) lookupOrigin(ctx context.Context) error {
+	if err := h.prepareTopic(ctx, h.settings.configs); err != nil {
+		return err
+	}
+	return h.retry(ctx, "look up its cluster", func() error {
+		origin, err := client.LookupOrigin(ctx, h.client, h.settings.ConfigTopic)
+		h.locked(func() { h.configs.origin = origin })
+		return h.noteObstacle(err)
+	})
+}
+
 // applyConfig applies a record of the config topic. As in Kafka, requests to restart or to change the log level count
-// only if they were written while this worker was running.
+// only if they were written while this worker was running. Requests to another cluster do not count.
 func (h *herder) applyConfig(r *kgo.Record) error {
-	if name, ok := strings.CutPrefix(string(r.Key), restartPrefix); ok && h.hasStarted {
+	isNew := h.hasStarted && !h.configs.origin.IsCopied(r)
+	if name, ok := strings.CutPrefix(string(r.Key), restartPrefix); ok && isNew {
 		var request restartValue
 		if err := json.Unmarshal(r.Value, &request); err != nil {
 			return err
 		}
 		h.restartTasks(name, request)
-	} else if string(r.Key) == loggerPrefix+RootLogger && h.hasStarted {
+	} else if string(r.Key) == loggerPrefix+RootLogger && isNew {
 		var request loggerValue
 		if err := json.Unmarshal(r.Value, &request); err != nil {
 			return err

@@ -29,6 +29,11 @@ func diagnose(e *api.Explanation, now time.Time) (findings []api.Finding) {
 	switch state := e.Connector.State; {
 	case state == api.Failed:
 		return []api.Finding{{IsProblem: true, Message: "The connector cannot run: " + sentence(e.Connector.Trace)}}
+	case state == api.Stopped && e.Connector.Trace != "":
+		return []api.Finding{{
+			IsProblem: true, Message: "The connector is stopped: " + sentence(e.Connector.Trace),
+			Hint: "If it no longer runs there, or uses other systems now, start it with: " + command("resume"),
+		}}
 	case state == api.Paused || state == api.Stopped:
 		return []api.Finding{{
 			Message: fmt.Sprintf("The connector is %s.", strings.ToLower(string(state))),
@@ -121,7 +126,8 @@ func (d *diagnosis) warnings(r *task.Report) {
 		d.problem("", "has raised the alert %s: %s", name, r.Alerts[name])
 	}
 	if r.Skipped > 0 {
-		hint := "The records are not stored anywhere. To stop at such a record, set errors.tolerance to none."
+		hint := "The records are not stored anywhere. With errors.tolerance=none, the task stops at such a record, " +
+			"unless the connector can refuse it to the client that has sent it."
 		if r.DeadLetters > 0 {
 			hint = "The records are in the dead-letter topic."
 		}
@@ -170,6 +176,10 @@ func (d *diagnosis) flow(r *task.Report) {
 	case len(r.Alerts) > 0:
 		// The cause of an alert may keep the task from reading, so it may not have caught up.
 		d.note("", "is not writing%s", activity)
+	case !r.PollingSince.IsZero() && d.now.Sub(r.PollingSince) >= idleTime:
+		d.note("If the other system has new data, the source hangs: run "+d.restart+". To do that automatically, "+
+			"set "+catalog.PollTimeoutKey+".",
+			"has received nothing from its source for %s%s", d.since(r.PollingSince), activity)
 	case r.Written > 0:
 		d.note("", "has caught up. Its latest write was %s ago%s", d.since(r.LastWrite), activity)
 	default:

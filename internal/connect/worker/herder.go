@@ -158,6 +158,9 @@ func (h *herder) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer h.client.Close()
+	if err = h.lookupOrigin(ctx); err != nil {
+		return err
+	}
 	if h.configLog, err = h.openLog(ctx, h.settings.configs, h.applyConfig); err != nil {
 		return err
 	}

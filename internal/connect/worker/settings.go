@@ -244,6 +244,9 @@ func parseTaskSettings(c *connect.Config, properties map[string]string) task.Set
 		OffsetFlushInterval: c.Millis("offset.flush.interval.ms"),
 		CanCreateTopics:     c.Bool("topic.creation.enable"),
 		Clients:             clients,
+		ControlTopics: []string{
+			c.String("config.storage.topic"), c.String("offset.storage.topic"), c.String("status.storage.topic"),
+		},
 	}
 }
 

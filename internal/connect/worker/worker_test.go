@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
+	"moldau.dev/moldau/moldautest"
 )
 
 const exactlyOnce = "exactly.once.source.support=enabled"
@@ -444,6 +445,58 @@ func TestRequestsOfOneUserDoNotDelayAnother(t *testing.T) {
 		request(alice)
 		if time.Since(start) > 2*time.Second {
 			t.Errorf("a request of one second took %v", time.Since(start))
+		}
+	})
+}
+
+// copyConfigsTo copies the committed records of the config topic to another cluster, as a mirror or a restore does.
+func (c *cluster) copyConfigsTo(other *cluster) {
+	producer := other.Client()
+	for _, r := range c.Records("configs", 0) {
+		copied := &kgo.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers}
+		must.OK(c.t, producer.ProduceSync(c.t.Context(), copied).FirstErr())
+	}
+}
+
+func TestCopiedConnectorsAreStoppedUntilTheyAreResumed(t *testing.T) {
+	withCluster(t, func(t *testing.T, original *cluster) {
+		a := original.start("a")
+		for _, name := range []string{"edited", "resumed"} {
+			a.put(name, source())
+			must.OK(t, a.Pause(t.Context(), name))
+			must.OK(t, a.Resume(t.Context(), name))
+		}
+		c := &cluster{
+			Broker: moldautest.Start(t, moldautest.WithVirtualNetwork()), t: t,
+			running: map[*attempt]bool{}, starts: map[api.TaskID]int{},
+		}
+		b := c.start("b")
+		original.copyConfigsTo(c)
+		for range 2 {
+			b.awaitStates("edited", "STOPPED")
+			b.awaitStates("resumed", "STOPPED")
+			must.OK(t, b.stop())
+			b = c.start("b")
+		}
+		explanation, err := b.Explain(t.Context(), "resumed")
+		must.OK(t, err)
+		if f := explanation.Findings[0]; !f.IsProblem || !strings.Contains(f.Message, "from another cluster") {
+			t.Errorf("got the finding %+v", f)
+		}
+		if starts := c.startsOf("resumed"); starts > 0 {
+			t.Errorf("the copy has been started %d times", starts)
+		}
+
+		b.put("edited", source("url=test"))
+		must.OK(t, b.Resume(t.Context(), "resumed"))
+		for range 2 {
+			b.awaitStates("resumed", "RUNNING RUNNING")
+			b.awaitStates("edited", "STOPPED")
+			must.OK(t, b.stop())
+			b = c.start("b")
+		}
+		if starts := c.startsOf("edited"); starts > 0 {
+			t.Errorf("the edited copy has been started %d times", starts)
 		}
 	})
 }

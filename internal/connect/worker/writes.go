@@ -150,7 +150,9 @@ func (s *Settings) connectorRecords(state *configState, next *connector) (record
 		return nil, err
 	}
 	// The target state comes first, so that a Java worker that reads record by record does not start the connector.
-	if _, isLeftOver := state.targets[next.name]; current == nil && (next.target != targetStarted || isLeftOver) {
+	// A copied connector needs one too, or it would get the state that it has in the other cluster.
+	_, isLeftOver := state.targets[next.name]
+	if current == nil && (next.target != targetStarted || isLeftOver) || current != nil && current.isCopied {
 		records = append(records, targetRecord(next.name, next.target))
 	}
 	records = append(records, newRecord(connectorPrefix+next.name, configValue{next.config, next.creator}))
@@ -211,6 +213,9 @@ func (w *Worker) Pause(ctx context.Context, name string) error {
 }
 
 // Resume starts the tasks of a paused or stopped connector.
+//
+// Differs from Kafka: a connector that a restore or a mirror has copied from another cluster is stopped until a user
+// resumes it. Kafka starts it, so that it writes to the same systems as the original.
 func (w *Worker) Resume(ctx context.Context, name string) error {
 	return w.setTarget(ctx, name, targetStarted)
 }
@@ -222,12 +227,17 @@ func (w *Worker) Stop(ctx context.Context, name string) error {
 
 func (w *Worker) setTarget(ctx context.Context, name string, t target) error {
 	return w.changeConnector(ctx, name, unknownForTarget, func(s *configState, c *connector) ([]*kgo.Record, error) {
-		if c.target == t {
+		if c.target == t && !c.isCopied {
 			return nil, nil
 		}
 		next := *c
 		next.target = t
-		return append([]*kgo.Record{targetRecord(name, t)}, w.opts.Settings.taskRecords(s, &next)...), nil
+		records := []*kgo.Record{targetRecord(name, t)}
+		if c.isCopied {
+			records = append(records, newRecord(connectorPrefix+name, configValue{c.config, c.creator}))
+			next.areTasksCurrent = false
+		}
+		return append(records, w.opts.Settings.taskRecords(s, &next)...), nil
 	})
 }
 

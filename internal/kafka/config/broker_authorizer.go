@@ -133,7 +133,7 @@ func checkAuthorizer(b *Broker) (errs []error) {
 		keyNames{"authorizer.class.name"},
 		"Write super.users=User:alice;User:bob.", "super.users contains a principal without a type")
 	require(&errs,
-		b.AuditTopic == "" || kafka.ValidateTopicName(b.AuditTopic) == nil && !kafka.IsInternalTopic(b.AuditTopic),
+		b.AuditTopic == "" || kafka.ValidateTopicName(b.AuditTopic) == nil && !kafka.IsCoordinatorTopic(b.AuditTopic),
 		keyNames{"moldau.audit.topic"},
 		"Choose a name such as _audit.", "The audit topic must have a valid name and must not be an internal topic")
 	return errs

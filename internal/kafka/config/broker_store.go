@@ -24,7 +24,8 @@ var objectStoreKeys = []Key{
 	{
 		Name: "moldau.store.read.only", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
 		Doc: "Whether the cluster only reads the store. " +
-			"Use it to test a restore while the original cluster is running.",
+			"Use it to test a restore while the original cluster is running. " +
+			"The cluster then changes no Iceberg table, and forwards no client metrics.",
 	},
 	{
 		Name:       "moldau.store.cache.bytes",
@@ -194,5 +195,5 @@ func (b *Broker) OverridesOf(topic string, own map[string]string) map[string]str
 
 // isSystemTopic reports whether a topic holds state of the cluster itself.
 func isSystemTopic(topic string) bool {
-	return kafka.IsInternalTopic(topic) || topic == kafka.RemoteLogMetadataTopic || topic == kafka.SchemasTopic
+	return kafka.IsCoordinatorTopic(topic) || topic == kafka.RemoteLogMetadataTopic || topic == kafka.SchemasTopic
 }

@@ -3,7 +3,6 @@ package connect
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -11,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/client/access"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/security/scram"
 	"moldau.dev/moldau/internal/service"
@@ -34,11 +34,7 @@ func newRemotePermissions(s *settings, client *kgo.Client, requiresLogin bool) *
 	return &remotePermissions{
 		cluster:       access.NewRemote(client, policy),
 		requiresLogin: requiresLogin,
-		workerTopics: []string{
-			s.worker.ConfigTopic,
-			s.worker.OffsetsTopic,
-			s.worker.Properties["status.storage.topic"],
-		},
+		workerTopics:  s.worker.ControlTopics,
 	}
 }
 
@@ -60,8 +56,8 @@ func (r *remotePermissions) authorize(ctx context.Context, s access.Subject, p c
 // authorizeAsWorker allows what the cluster allows the worker, except access to internal topics. The config topic has
 // the secrets of all connectors, and its writer can name any creator.
 func (r *remotePermissions) authorizeAsWorker(p connect.Permission) error {
-	isInternal := slices.Contains(r.workerTopics, p.Name) || strings.HasPrefix(p.Name, "__") ||
-		p.Name == "_schemas" && p.Operation != kmsg.ACLOperationRead
+	isInternal := kafka.IsControlTopic(p.Name, r.workerTopics...) &&
+		(p.Name != kafka.SchemasTopic || p.Operation != kmsg.ACLOperationRead)
 	if p.Resource == kmsg.ACLResourceTypeTopic && p.Operation != kmsg.ACLOperationDescribe && isInternal {
 		return fmt.Errorf("%w: the topic %s is internal. Only a connector whose creator has logged in may use it",
 			connect.ErrDenied, p.Name)

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -38,18 +37,10 @@ func clusterPermission(operation kmsg.ACLOperation) api.Permission {
 	return api.Permission{Operation: operation, Kind: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster"}
 }
 
-// isProtected reports whether a topic holds the state of a service. Such a topic can have secrets and unmasked data,
-// and a forged record in it would run with the permissions of another user.
-func (a access) isProtected(topic string) bool {
-	return kafka.IsInternalTopic(topic) || topic == kafka.SchemasTopic || topic == kafka.RemoteLogMetadataTopic ||
-		topic == kafka.ClusterMetadataTopic || strings.HasPrefix(topic, kafka.ConnectTopicPrefix) ||
-		strings.HasPrefix(topic, api.InternalPrefix) || slices.Contains(a.config.ProtectedTopics, topic)
-}
-
 // require returns an error unless the user may apply an operation to all topics.
 func (a access) require(ctx context.Context, operation kmsg.ACLOperation, topics ...string) error {
 	for _, topic := range topics {
-		if a.isProtected(topic) {
+		if kafka.IsControlTopic(topic, a.config.ProtectedTopics...) {
 			return types.ErrDenied.Errorf("topic %s is internal, so SQL statements cannot use it", topic)
 		}
 		if operation == kmsg.ACLOperationCreate && a.has(ctx, clusterPermission(operation)) {

@@ -18,8 +18,8 @@ type Config struct {
 	ReplicationFactor int16
 	// StandbyReplicas is the number of other engines that keep a copy of each task's state.
 	StandbyReplicas int
-	// ProtectedTopics holds the internal topics of other services, such as those of Connect. No statement may use them.
-	// The internal topics of Kafka and of SQL are always protected.
+	// ProtectedTopics holds the control topics that have other names than kafka.IsControlTopic knows. No statement may
+	// use a control topic.
 	ProtectedTopics []string
 	// Properties holds the defaults for the properties of sessions.
 	Properties map[string]string

@@ -402,3 +402,26 @@ func TestScansWithMoreKeysThanFitInMemory(t *testing.T) {
 		f.check(fmt.Sprint(got), fmt.Sprint(rows))
 	})
 }
+
+func TestCopiedQueryIsPausedUntilItIsResumed(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		id := a.exec(createOrders, createTotals).QueryID
+		a.stop()
+		// A restored cluster has the same records, but another ID.
+		for _, r := range f.Records(api.DefinitionsTopic(api.DefaultServiceID), 1) {
+			if len(r.Headers) != 1 || r.Headers[0].Key != client.OriginHeader {
+				t.Fatalf("the definition %s does not name its cluster", r.Key)
+			}
+			r.Headers[0].Value = []byte("other")
+			copied := &kgo.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers}
+			must.OK(t, f.client.ProduceSync(t.Context(), copied).FirstErr())
+		}
+		f.order("tea", 2)
+		a = f.start("a")
+		a.awaitState(api.Paused)
+		a.exec("RESUME " + id)
+		a.stop()
+		f.start("a").awaitRows(selectTotals, "tea 2")
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
@@ -160,7 +161,8 @@ func (c *call) showTopics(s *syntax.Show) (*api.Result, error) {
 		return nil, err
 	}
 	for _, t := range topics {
-		if len(t.Replicas) > 0 && (s.Kind == syntax.ShowAllTopics || !c.isProtected(t.Name)) {
+		isInternal := kafka.IsInternal(t.Name, c.access.config.ProtectedTopics...)
+		if len(t.Replicas) > 0 && (s.Kind == syntax.ShowAllTopics || !isInternal) {
 			addRow(result, t.Name, len(t.Replicas), slices.Min(t.Replicas), t.Consumers, t.Groups)
 			result.Topics = append(result.Topics, t)
 		}

@@ -62,7 +62,7 @@ func (a *application) plan() *plan.Plan {
 type topicSet map[string]bool
 
 func (c *Client) listTopics(ctx context.Context) (topicSet, error) {
-	summaries, err := c.Cluster.ListTopics(ctx, cluster.ListTopicsRequest{MetadataOnly: true})
+	summaries, err := c.Cluster.ListTopics(ctx, cluster.ListTopicsRequest{MetadataOnly: true, Internal: true})
 	topics := topicSet{}
 	for _, t := range summaries {
 		topics[t.Topic] = true

@@ -21,7 +21,7 @@ func (h *Handlers) DeleteRecords(
 	var deletions []replica.Deletion
 	for _, t := range req.Topics {
 		authErr := rc.Authorize(kmsg.ACLOperationDelete, request.Topic(t.Topic))
-		isInternal := kafka.IsInternalTopic(t.Topic) || t.Topic == kafka.RemoteLogMetadataTopic
+		isInternal := kafka.IsCoordinatorTopic(t.Topic) || t.Topic == kafka.RemoteLogMetadataTopic
 		for _, p := range t.Partitions {
 			d := replica.Deletion{
 				TopicPartition: kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition},

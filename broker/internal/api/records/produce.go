@@ -184,7 +184,7 @@ func (p *produceRequest) collectTransactionalBatches() error {
 
 // isProtectedTopic reports whether topic is an internal topic that this client must not write to.
 func (p *produceRequest) isProtectedTopic(topic string) bool {
-	return kafka.IsInternalTopic(topic) && p.rc.ClientID != adminClientID
+	return kafka.IsCoordinatorTopic(topic) && p.rc.ClientID != adminClientID
 }
 
 // appendVerified appends the batches, and arranges for the response to be sent when they are acknowledged.

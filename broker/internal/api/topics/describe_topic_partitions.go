@@ -93,7 +93,7 @@ func describeTopic(
 		t.ErrorCode = protocol.Code(err)
 		return t, -1
 	}
-	t.IsInternal = kafka.IsInternalTopic(name)
+	t.IsInternal = kafka.IsCoordinatorTopic(name)
 	t.AuthorizedOperations = rc.AuthorizedOperations(request.Topic(name))
 	topic := image.Topic(name)
 	if topic == nil {

@@ -183,7 +183,7 @@ func (d *describer) requestedTopic(key topicKey, byID bool) kmsg.MetadataRespons
 		return d.topic(topic)
 	}
 	t.Topic = &key.name
-	t.IsInternal = kafka.IsInternalTopic(key.name)
+	t.IsInternal = kafka.IsCoordinatorTopic(key.name)
 	t.ErrorCode = kerr.UnknownTopicOrPartition.Code
 	if kafka.ValidateTopicName(key.name) != nil {
 		t.ErrorCode = kerr.InvalidTopicException.Code
@@ -202,7 +202,7 @@ func (d *describer) topic(topic *metadata.Topic) kmsg.MetadataResponseTopic {
 	t := kmsg.NewMetadataResponseTopic()
 	t.Topic = &topic.Name
 	t.TopicID = topic.ID
-	t.IsInternal = kafka.IsInternalTopic(topic.Name)
+	t.IsInternal = kafka.IsCoordinatorTopic(topic.Name)
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, topic.NumPartitions())
 	for id, partition := range topic.Partitions() {
 		t.Partitions = append(t.Partitions, d.partition(id, partition))

@@ -29,7 +29,7 @@ func (h *Handlers) AddPartitionsToTxn(
 	denied := map[string]bool{}
 	for _, t := range req.Topics {
 		partitions = txnstate.AppendTopic(partitions, t.Topic, t.Partitions)
-		if kafka.IsInternalTopic(t.Topic) || rc.Authorize(kmsg.ACLOperationWrite, request.Topic(t.Topic)) != nil {
+		if kafka.IsCoordinatorTopic(t.Topic) || rc.Authorize(kmsg.ACLOperationWrite, request.Topic(t.Topic)) != nil {
 			denied[t.Topic] = true
 		}
 	}

@@ -78,7 +78,7 @@ func invalidTopology(format string, args ...any) error {
 
 func validateNames(topics []string) error {
 	for _, topic := range topics {
-		if kafka.IsInternalTopic(topic) {
+		if kafka.IsCoordinatorTopic(topic) {
 			return invalidTopology("Topic %s is internal to the cluster; remove it from the topology.", topic)
 		}
 		if err := kafka.ValidateTopicName(topic); err != nil {

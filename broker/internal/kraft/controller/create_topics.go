@@ -193,7 +193,7 @@ func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment
 	if replicationFactor == -1 {
 		replicationFactor = c.options.Config.Broker.DefaultReplicationFactor
 	}
-	if kafka.IsInternalTopic(t.Topic) || t.Topic == kafka.RemoteLogMetadataTopic ||
+	if kafka.IsCoordinatorTopic(t.Topic) || t.Topic == kafka.RemoteLogMetadataTopic ||
 		t.Topic == c.options.Config.Broker.AuditTopic || c.options.Config.Broker.HTTP.Connect.Owns(t.Topic) {
 		replicationFactor = c.internalReplicationFactor(t.Topic, replicationFactor)
 	}

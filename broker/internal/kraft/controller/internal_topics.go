@@ -105,7 +105,7 @@ func (c *Core) reliesOnSeveralBrokers() bool {
 }
 
 func (c *Core) isInternalTopic(topic string) bool {
-	return kafka.IsInternalTopic(topic) || topic == kafka.SchemasTopic || topic == kafka.RemoteLogMetadataTopic ||
+	return kafka.IsCoordinatorTopic(topic) || topic == kafka.SchemasTopic || topic == kafka.RemoteLogMetadataTopic ||
 		topic == c.options.Config.Broker.AuditTopic
 }
 

@@ -89,7 +89,7 @@ func (c *Core) WithMutationQuota(admit func(partitions int) bool, op func() Resu
 // checkMutationQuota charges partitions to the caller's quota, so it must be the last check of a change. Internal
 // topics are shared by all clients and are exempt.
 func (c *Core) checkMutationQuota(topic string, partitions int) error {
-	if c.admit == nil || kafka.IsInternalTopic(topic) || c.admit(partitions) {
+	if c.admit == nil || kafka.IsCoordinatorTopic(topic) || c.admit(partitions) {
 		return nil
 	}
 	return kerr.ThrottlingQuotaExceeded

@@ -83,9 +83,8 @@ type Conn struct {
 	socket net.Conn
 	cancel context.CancelFunc
 
-	mu         sync.Mutex
-	pending    *fair.Lease
-	isAdmitted bool
+	mu                sync.Mutex
+	pending, admitted *fair.Lease
 }
 
 func (s *Server) newConn(ctx context.Context, socket net.Conn) *Conn {
@@ -126,33 +125,32 @@ func (c *Conn) Handshake() bool {
 	return err == nil
 }
 
-// Admit ends the pending state. It fails if the server has max.connections clients already. The caller must set new
-// deadlines. Admit does nothing for a connection that has been admitted.
-func (c *Conn) Admit() error {
+// Admit ends the pending state. If the server has max.connections clients already, it closes a connection of the
+// principal or the address that has the most, and fails if the caller has its share. The caller must set new deadlines.
+// Admit does nothing for a connection that has been admitted.
+func (c *Conn) Admit(principal string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.Context.Err(); err != nil || c.isAdmitted {
+	if err := c.Context.Err(); err != nil || c.admitted != nil {
 		return err
 	}
-	if !c.server.count(+1) {
+	lease, err := c.server.connections.TryAcquire(c.client(principal), 1)
+	if err != nil {
 		return fmt.Errorf("the task has %d clients already. Raise max.connections", c.server.maxConnections)
 	}
-	c.isAdmitted = true
+	c.admitted = lease
+	c.server.count(+1)
 	c.pending.Release()
 	c.pending = nil
 	return nil
 }
 
-// count changes the number of admitted connections, unless the result would exceed the limit.
-func (s *Server) count(change int) bool {
+// count changes the gauge of the admitted connections.
+func (s *Server) count(change int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.admitted+change > s.maxConnections {
-		return false
-	}
 	s.admitted += change
 	s.task.Monitor.SetGauge("connections", float64(s.admitted))
-	return true
 }
 
 // Reserve waits for the memory to receive a message of the given size. The caller must release the lease, which may be
@@ -179,8 +177,9 @@ func (c *Conn) Abort() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pending.Release()
-	if c.isAdmitted {
-		c.isAdmitted = false
+	if c.admitted != nil {
+		c.admitted.Release()
+		c.admitted = nil
 		c.server.count(-1)
 	}
 	_ = c.socket.Close()

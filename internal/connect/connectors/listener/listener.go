@@ -76,8 +76,9 @@ type Server struct {
 
 	task       *connect.SourceTask
 	goroutines sync.WaitGroup
-	// pending limits the connections that have not been admitted, and buffers the memory of large messages.
-	pending, buffers *fair.Pool
+	// pending limits the connections that have not been admitted, connections the others, and buffers the memory of
+	// large messages.
+	pending, connections, buffers *fair.Pool
 	// grace is how long a pending connection is safe from newer ones from the same address.
 	grace        time.Duration
 	rejections   atomic.Int64
@@ -103,6 +104,9 @@ func New(config *connect.Config, protocol string) (s *Server, err error) {
 		maxConnections: config.Int("max.connections"),
 		pending: fair.NewPool(
 			fair.Limit{Name: "connections without a login", Size: maxPending, Revocable: true},
+		),
+		connections: fair.NewPool(
+			fair.Limit{Name: "connections", Size: int64(config.Int("max.connections")), Revocable: true},
 		),
 		buffers: fair.NewPool(fair.Limit{
 			Name: "bytes of large messages", Size: bufferBytes, Revocable: true, TimeSlice: LoginTimeout,

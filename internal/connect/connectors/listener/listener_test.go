@@ -19,7 +19,7 @@ type echo struct{ *Server }
 
 func (e echo) Open(ctx context.Context, task *connect.SourceTask) error {
 	return e.ServeTCP(ctx, task, func(conn *Conn) {
-		if _, err := io.ReadFull(conn, []byte{0}); err == nil && conn.Admit() == nil {
+		if _, err := io.ReadFull(conn, []byte{0}); err == nil && conn.Admit("") == nil {
 			conn.Write([]byte{0})
 			io.Copy(conn, conn)
 		}

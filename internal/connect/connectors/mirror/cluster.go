@@ -28,12 +28,14 @@ type cluster struct {
 	client  *kgo.Client
 	admin   *kadm.Client
 	clients []*kgo.Client
+	// outdatedSince holds the partitions whose leader lacks a known epoch. Only trace uses it.
+	outdatedSince map[connect.TopicPartition]time.Time
 }
 
 // openCluster returns a cluster, which the caller must close, also after an error. worker may be nil if only the
 // source is used.
 func openCluster(config *connect.Config, side string, worker connect.Cluster) (_ *cluster, err error) {
-	c := &cluster{config: config, side: side}
+	c := &cluster{config: config, side: side, outdatedSince: map[connect.TopicPartition]time.Time{}}
 	if !c.hasBrokers() {
 		c.worker = worker
 	}

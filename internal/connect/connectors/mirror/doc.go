@@ -5,5 +5,8 @@
 // offset syncs, which say at which offset of the target a record of the source was written. MirrorCheckpointConnector
 // uses these to translate the offsets of groups (KIP-545). MirrorHeartbeatConnector writes a record every second.
 //
+// Every stored position names the history of its log (lineage.go). After a restore, an unclean election or the
+// recreation of a topic, a partition continues without a gap or a repetition, or it stops with an alert (progress.go).
+//
 // A translated offset is never too high: a consumer that moves to the target may read records again, but misses none.
 package mirror

@@ -1,7 +1,12 @@
 package mirror
 
 import (
+	"encoding/json"
+	"fmt"
+	"math"
+
 	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
 )
@@ -9,7 +14,48 @@ import (
 // This file has the records of MirrorMaker's internal topics. Their fields have the encoding of Kafka's protocol.
 
 // offsetSync says that the record at the offset upstream of the source was written to the offset downstream.
-type offsetSync struct{ upstream, downstream int64 }
+type offsetSync struct {
+	upstream, downstream int64
+	basis
+}
+
+// basis names the histories of the source and of the copy to which an offset sync or a checkpoint applies. It is stored
+// as JSON in a header, which MirrorMaker 2 ignores. The records of MirrorMaker 2 have the zero value.
+type basis struct {
+	Source mark `json:"source"`
+	Copy   mark `json:"copy"`
+	// RewindFrom is set in a checkpoint that has gone back, until the group has followed it in the target. It is the
+	// highest offset that the mirror may have committed there.
+	RewindFrom int64 `json:"rewindFrom,omitempty"`
+}
+
+const basisHeader = "moldau.basis"
+
+func (b basis) marshal() []byte {
+	text, _ := json.Marshal(b) // It cannot fail for strings and integers.
+	return text
+}
+
+func basisOf(r *kgo.Record) (b basis, ok bool) {
+	for _, h := range r.Headers {
+		if h.Key == basisHeader {
+			err := json.Unmarshal(h.Value, &b)
+			return b, err == nil
+		}
+	}
+	return b, true
+}
+
+// checkLengths returns an error if a text does not fit into a string of these records, which has a 16-bit length.
+func checkLengths(texts ...string) error {
+	for _, text := range texts {
+		if len(text) > math.MaxInt16 {
+			return fmt.Errorf("the text %.40q has %d bytes, but MirrorMaker's records allow only %d", text, len(text),
+				math.MaxInt16)
+		}
+	}
+	return nil
+}
 
 func appendPartition(dst []byte, p connect.TopicPartition) []byte {
 	return kbin.AppendInt32(kbin.AppendString(dst, p.Topic), p.Partition)
@@ -19,14 +65,20 @@ func readPartition(r *kbin.Reader) connect.TopicPartition {
 	return connect.TopicPartition{Topic: r.String(), Partition: r.Int32()}
 }
 
-func (s offsetSync) encode(source connect.TopicPartition) (key, value []byte) {
-	return appendPartition(nil, source), kbin.AppendInt64(kbin.AppendInt64(nil, s.upstream), s.downstream)
+// record returns the record of a sync. MirrorMaker 2 ignores the bytes of keySuffix.
+func (s offsetSync) record(source connect.TopicPartition, keySuffix []byte) *kgo.Record {
+	return &kgo.Record{
+		Key:     append(appendPartition(nil, source), keySuffix...),
+		Value:   kbin.AppendInt64(kbin.AppendInt64(nil, s.upstream), s.downstream),
+		Headers: []kgo.RecordHeader{{Key: basisHeader, Value: s.marshal()}},
+	}
 }
 
-func decodeOffsetSync(key, value []byte) (source connect.TopicPartition, s offsetSync, ok bool) {
-	k, v := kbin.Reader{Src: key}, kbin.Reader{Src: value}
-	source, s = readPartition(&k), offsetSync{v.Int64(), v.Int64()}
-	return source, s, k.Ok() && v.Ok()
+func decodeOffsetSync(r *kgo.Record) (source connect.TopicPartition, s offsetSync, ok bool) {
+	k, v := kbin.Reader{Src: r.Key}, kbin.Reader{Src: r.Value}
+	b, ok := basisOf(r)
+	source, s = readPartition(&k), offsetSync{v.Int64(), v.Int64(), b}
+	return source, s, ok && k.Ok() && v.Ok()
 }
 
 // checkpointKey identifies a group's offset in a partition of the target.
@@ -39,21 +91,27 @@ type checkpointKey struct {
 type checkpoint struct {
 	upstream, downstream int64
 	metadata             string
+	basis
 }
 
 // formatVersion is the first field of the values of checkpoints and heartbeats.
 const formatVersion = 0
 
-func (c checkpoint) encode(k checkpointKey) (key, value []byte) {
-	value = kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt16(nil, formatVersion), c.upstream), c.downstream)
-	return appendPartition(kbin.AppendString(nil, k.group), k.TopicPartition), kbin.AppendString(value, c.metadata)
+// record returns the record of a checkpoint. The caller must have checked the lengths of the group and the metadata.
+func (c checkpoint) record(topic string, k checkpointKey) connect.Record {
+	value := kbin.AppendInt64(kbin.AppendInt64(kbin.AppendInt16(nil, formatVersion), c.upstream), c.downstream)
+	r := internalRecord(topic, appendPartition(kbin.AppendString(nil, k.group), k.TopicPartition),
+		kbin.AppendString(value, c.metadata))
+	r.Headers = []connect.Header{{Key: basisHeader, Data: connect.Bytes(c.marshal())}}
+	return r
 }
 
-func decodeCheckpoint(key, value []byte) (_ checkpointKey, _ checkpoint, ok bool) {
-	k, v := kbin.Reader{Src: key}, kbin.Reader{Src: value}
+func decodeCheckpoint(r *kgo.Record) (_ checkpointKey, _ checkpoint, ok bool) {
+	k, v := kbin.Reader{Src: r.Key}, kbin.Reader{Src: r.Value}
+	b, ok := basisOf(r)
 	version := v.Int16()
-	decodedKey, c := checkpointKey{k.String(), readPartition(&k)}, checkpoint{v.Int64(), v.Int64(), v.String()}
-	return decodedKey, c, version == formatVersion && k.Ok() && v.Ok()
+	key, c := checkpointKey{k.String(), readPartition(&k)}, checkpoint{v.Int64(), v.Int64(), v.String(), b}
+	return key, c, ok && version == formatVersion && k.Ok() && v.Ok()
 }
 
 func encodeHeartbeat(source, target string, millis int64) (key, value []byte) {

@@ -15,6 +15,11 @@ type heartbeater struct {
 }
 
 func newHeartbeater(config *connect.Config) (connect.Source, error) {
+	for _, key := range []string{"source.cluster.alias", "target.cluster.alias"} {
+		if err := checkLengths(config.String(key)); err != nil {
+			return nil, &connect.SettingError{Name: key, Err: err}
+		}
+	}
 	return &heartbeater{config: config, emit: newSchedule(config, "emit.heartbeats")}, nil
 }
 

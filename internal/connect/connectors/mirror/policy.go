@@ -7,6 +7,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 const heartbeatsTopic = "heartbeats"
@@ -20,13 +21,16 @@ type policy struct {
 	separator, internalSeparator string
 	isIdentity                   bool
 	isSelected                   func(topic string) bool
+	// copiesSchemas is true if the setting topics has the exact name of the schema registry's topic.
+	copiesSchemas bool
 }
 
 func newPolicy(config *connect.Config) (*policy, error) {
 	p := &policy{
 		source: config.String("source.cluster.alias"), target: config.String("target.cluster.alias"),
 		separator: config.String("replication.policy.separator"), internalSeparator: ".",
-		isIdentity: config.String("replication.policy.class") == identityPolicy,
+		isIdentity:    config.String("replication.policy.class") == identityPolicy,
+		copiesSchemas: catalog.NamesSchemas(config.String("topics")),
 	}
 	if config.Bool("replication.policy.internal.topic.separator.enabled") {
 		p.internalSeparator = p.separator
@@ -75,11 +79,14 @@ func (p *policy) path(topic string) (aliases []string, original string) {
 
 // copies reports whether a topic of the source is copied. Internal topics are not, and neither are those that have
 // already passed through the source or the target.
+//
+// Differs from Kafka: a mirror never copies the topics of the nodes' Connect workers and SQL engines, and it copies
+// _schemas only if the setting topics has that exact name. MirrorMaker 2 copies them like any other topic.
 func (p *policy) copies(topic string, withHeartbeats bool) bool {
 	aliases, original := p.path(topic)
 	suffix := p.internalSeparator + "internal"
 	switch {
-	case strings.HasPrefix(topic, "__"), strings.HasPrefix(topic, "."),
+	case kafka.IsInternal(topic) && (topic != kafka.SchemasTopic || !p.copiesSchemas), strings.HasPrefix(topic, "."),
 		strings.HasPrefix(topic, "mm2") && strings.HasSuffix(topic, suffix),
 		strings.HasSuffix(topic, p.internalSeparator+"checkpoints"+suffix),
 		slices.Contains(aliases, p.target), slices.Contains(aliases, p.source) && !p.isIdentity:

@@ -1,15 +1,12 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -24,10 +21,13 @@ const (
 	batchRecords, fetchBytes, concurrentFetches = 2000, 8 << 20, 3
 	// probeInterval is how often a task checks that the source is reachable. Its consumer retries silently.
 	probeInterval = 10 * time.Second
+	// checkInterval is how often a task starts the waiting partitions, checks the copies that have grown, and stores a
+	// progress that has changed without new records.
+	checkInterval = time.Second
 )
 
-// source is a task of MirrorSourceConnector. Poll reads the partitions that the task owns. A background goroutine adds
-// new partitions to its consumer, and keeps the remote topics up to date.
+// source is a task of MirrorSourceConnector. Poll reads the partitions that the task owns. One background goroutine
+// finds new partitions and keeps the remote topics up to date. Another one compares the partitions with their progress.
 type source struct {
 	flow
 	consumerConfig   *connect.Config
@@ -36,28 +36,35 @@ type source struct {
 	// syncs is nil if the task writes no offset syncs.
 	syncs      *syncWriter
 	background sync.WaitGroup
+	// wake tells supervise that a partition waits.
+	wake chan struct{}
+	// stored holds the progress of each partition when the task started.
+	stored map[connect.TopicPartition]progress
+	// topics holds the source topics that have a copy. Only maintain uses it.
+	topics []string
 
-	// stored holds the progress of each partition when the task started. assigned holds the partitions that the
-	// consumer has, and topics the source topics that have a copy. Only maintain uses them.
-	stored   map[connect.TopicPartition]progress
-	assigned map[connect.TopicPartition]bool
-	topics   []string
+	mu         sync.Mutex // mu guards the fields below. It is not held during requests.
+	partitions map[connect.TopicPartition]*partition
+	// unstored holds the partitions whose progress has changed since Poll last returned it.
+	unstored map[connect.TopicPartition]bool
+	// failure is the error with which Poll must end the task.
+	failure error
 }
 
-// progress says how far a partition has been copied.
-type progress struct {
-	// next is the offset after the last copied record.
-	next int64
-	// topicID is empty if MirrorMaker 2 has stored the offset, or if the source is older than Kafka 3.1.
-	topicID string
+// origin is the place of a copied record in the source.
+type origin struct {
+	partition connect.TopicPartition
+	// after is the position after the record.
+	after  mark
+	copyID string
 }
-
-// topicIDKey is the field of an offset that holds progress.topicID. MirrorMaker 2 ignores it.
-const topicIDKey = "topic_id"
 
 func newSource(config *connect.Config) (connect.Source, error) {
 	f, flowErr := newFlow(config)
-	s := &source{flow: f, stored: map[connect.TopicPartition]progress{}, assigned: map[connect.TopicPartition]bool{}}
+	s := &source{
+		flow: f, wake: make(chan struct{}, 1), stored: map[connect.TopicPartition]progress{},
+		partitions: map[connect.TopicPartition]*partition{}, unstored: map[connect.TopicPartition]bool{},
+	}
 	var filterErr, consumerErr error
 	s.isExcludedConfig, filterErr = compile(config, "config.properties.exclude")
 	s.consumerConfig, consumerErr = connect.NewConfig([]connect.Setting{
@@ -81,16 +88,16 @@ func (s *source) Open(ctx context.Context, task *connect.SourceTask) (err error)
 		return err
 	}
 	for _, o := range task.Offsets {
-		if partition, next, err := parseOffset(o); err == nil && o.Partition["cluster"] == s.policy.source {
-			topicID, _ := o.Offset[topicIDKey].(string)
-			s.stored[partition] = progress{next, topicID}
+		if partition, stored, err := parseOffset(o); err == nil && o.Partition["cluster"] == s.policy.source {
+			s.stored[partition] = stored
 		}
 	}
 	isolation := kgo.ReadCommitted()
 	if s.consumerConfig.String("isolation.level") == "read_uncommitted" {
 		isolation = kgo.ReadUncommitted()
 	}
-	s.consumer, err = s.from.newClient("consumer", kgo.FetchIsolationLevel(isolation),
+	// The progress also passes the markers of transactions. Otherwise a deleted marker would count as a missed record.
+	s.consumer, err = s.from.newClient("consumer", kgo.FetchIsolationLevel(isolation), kgo.KeepControlRecords(),
 		kgo.Rack(s.consumerConfig.String("client.rack")), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.FetchMaxBytes(fetchBytes), kgo.MaxConcurrentFetches(concurrentFetches), kgo.FetchMaxWait(time.Second/2))
 	if err != nil || !s.config.Bool("enabled") {
@@ -102,7 +109,14 @@ func (s *source) Open(ctx context.Context, task *connect.SourceTask) (err error)
 		}
 	}
 	s.background.Go(func() { s.maintain(ctx) })
+	s.background.Go(func() { s.supervise(ctx) })
 	return nil
+}
+
+func (s *source) locked(do func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	do()
 }
 
 // maintain runs the periodic activities until ctx ends.
@@ -128,87 +142,122 @@ func (s *source) maintain(ctx context.Context) {
 	}
 }
 
-func (s *source) Poll(ctx context.Context) (connect.Batch, error) {
-	fetches := s.consumer.PollRecords(ctx, batchRecords)
+// supervise starts the waiting partitions and checks the copies, until ctx ends.
+func (s *source) supervise(ctx context.Context) {
+	start, check := schedule{interval: checkInterval}, schedule{interval: checkInterval}
+	checkAll := schedule{interval: probeInterval}
+	for ctx.Err() == nil {
+		s.periodically(ctx, &start, "partitions_not_started", s.startPartitions)
+		s.periodically(ctx, &check, "copies_not_checked", func(ctx context.Context) error {
+			isAll := checkAll.take(time.Now())
+			return s.checkCopies(ctx, func(p *partition) bool { return isAll || p.landed > p.copied.End })
+		})
+		select {
+		case <-s.wake:
+			start.next = time.Time{}
+			_ = pause.For(ctx, wakeDelay) // The loop condition handles the end of ctx.
+		case <-time.After(start.wait(time.Now())):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// wakeDelay collects the partitions that wait for the same reason, and limits the rate of the attempts to start them.
+const wakeDelay = 50 * time.Millisecond
+
+func (s *source) Poll(ctx context.Context) (batch connect.Batch, err error) {
+	for err == nil && len(batch.Offsets) == 0 {
+		limited, cancel := context.WithTimeout(ctx, checkInterval)
+		fetches := s.consumer.PollRecords(limited, batchRecords)
+		cancel()
+		if ctx.Err() != nil {
+			return batch, ctx.Err()
+		}
+		s.locked(func() { batch, err = s.convertLocked(fetches) })
+	}
+	return batch, err
+}
+
+// convertLocked returns the fetched records, and the offsets that have changed.
+func (s *source) convertLocked(fetches kgo.Fetches) (connect.Batch, error) {
 	for _, e := range fetches.Errors() {
-		if err := s.handleError(ctx, e); err != nil {
-			return connect.Batch{}, err
+		name := connect.TopicPartition{Topic: e.Topic, Partition: e.Partition}
+		_, isLost := errors.AsType[*kgo.ErrDataLoss](e.Err)
+		if p := s.partitions[name]; p != nil && (isLost || errors.Is(e.Err, kerr.OffsetOutOfRange)) {
+			s.suspendLocked(name, p)
+		} else if e.Topic != "" || !errors.Is(e.Err, context.DeadlineExceeded) {
+			return connect.Batch{}, s.from.failed(e.Err, "read %s", name)
 		}
 	}
 	batch := connect.Batch{Records: make([]connect.Record, 0, fetches.NumRecords())}
-	origins := make([]connect.Position, 0, cap(batch.Records))
-	topicIDs := map[string]kadm.TopicID{}
-	fetches.EachTopic(func(t kgo.FetchTopic) { topicIDs[t.Topic] = t.TopicID })
-	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
-		if len(p.Records) == 0 {
-			return
-		}
-		partition, remote := connect.TopicPartition{Topic: p.Topic, Partition: p.Partition}, s.remote(p.Topic)
-		for _, r := range p.Records {
-			copied := connect.Record{
-				Topic: remote, Partition: &partition.Partition, Key: connect.Bytes(r.Key),
-				Value: connect.Bytes(r.Value),
+	origins := make([]origin, 0, cap(batch.Records))
+	for _, fetched := range fetches {
+		for _, topic := range fetched.Topics {
+			for _, p := range topic.Partitions {
+				name := connect.TopicPartition{Topic: topic.Topic, Partition: p.Partition}
+				if len(p.Records) > 0 {
+					origins = s.acceptLocked(&batch, origins, name, formatID(topic.TopicID), p.Records)
+				}
 			}
-			if r.Timestamp.UnixMilli() >= 0 {
-				copied.Timestamp = r.Timestamp
-			}
-			for _, h := range r.Headers {
-				copied.Headers = append(copied.Headers, connect.Header{Key: h.Key, Data: connect.Bytes(h.Value)})
-			}
-			batch.Records = append(batch.Records, copied)
-			origins = append(origins, connect.Position{TopicPartition: partition, Offset: r.Offset})
 		}
-		last := p.Records[len(p.Records)-1]
-		offset := map[string]any{"offset": last.Offset}
-		if id := topicIDs[p.Topic]; id != (kadm.TopicID{}) {
-			offset[topicIDKey] = id.String()
-		}
+	}
+	for name := range s.unstored {
 		batch.Offsets = append(batch.Offsets, connect.Offset{
-			Partition: map[string]any{"cluster": s.policy.source, "topic": p.Topic, "partition": p.Partition},
-			Offset:    offset,
+			Partition: map[string]any{"cluster": s.policy.source, "topic": name.Topic, "partition": name.Partition},
+			Offset:    s.partitions[name].offset(),
 		})
-		s.task.Monitor.SetGauge("record_age_seconds", time.Since(last.Timestamp).Seconds())
-	})
-	if s.syncs != nil {
-		batch.Committed = func(positions []connect.Position) { s.syncs.add(origins, positions) }
 	}
-	return batch, nil
+	clear(s.unstored)
+	batch.Committed = func(positions []connect.Position) {
+		s.land(origins, positions)
+		if s.syncs != nil {
+			s.syncs.add(origins, positions)
+		}
+	}
+	return batch, s.failure
 }
 
-// handleError returns nil if the task can continue after an error of its consumer.
-func (s *source) handleError(ctx context.Context, e kgo.FetchError) error {
-	partition := connect.TopicPartition{Topic: e.Topic, Partition: e.Partition}
-	if lost, ok := errors.AsType[*kgo.ErrDataLoss](e.Err); ok {
-		s.task.Monitor.SetAlert("source_truncated", fmt.Sprintf("The source has lost the records of %s from offset %d "+
-			"on, which the target has. Compare the clusters, and then restart the connector", partition, lost.ResetTo))
-		return nil
+// acceptLocked adds the records of one partition to a batch, and appends their origins. It suspends the partition at
+// the first record that may belong to another history than the progress.
+func (s *source) acceptLocked(
+	batch *connect.Batch, origins []origin, name connect.TopicPartition, topicID string, records []*kgo.Record,
+) []origin {
+	p, remote := s.partitions[name], s.remotePartition(name)
+	if isOtherTopic(p.topicID, topicID) {
+		s.failure = recreatedError(name)
 	}
-	if errors.Is(e.Err, kerr.OffsetOutOfRange) {
-		s.task.Monitor.SetAlert("records_missed",
-			fmt.Sprintf("The next record of %s no longer exists in the source, so "+
-				"the mirror continues at the first one. Raise the retention there, and then restart the connector",
-				partition))
-		s.consumer.RemoveConsumePartitions(map[string][]int32{e.Topic: {e.Partition}})
-		start := kgo.NewOffset().AtStart()
-		s.consumer.AddConsumePartitions(map[string]map[int32]kgo.Offset{e.Topic: {e.Partition: start}})
-		return nil
+	for _, r := range records {
+		if !p.isReading {
+			break
+		}
+		if r.LeaderEpoch != noEpoch && (r.LeaderEpoch < p.minEpoch || r.LeaderEpoch > p.maxEpoch) {
+			p.maxEpoch = max(p.maxEpoch, r.LeaderEpoch)
+			s.suspendLocked(name, p)
+			break
+		}
+		p.advance(r.Offset, r.LeaderEpoch)
+		p.minEpoch = r.LeaderEpoch
+		if !r.Attrs.IsControl() {
+			batch.Records = append(batch.Records, copyRecord(r, &remote))
+			origins = append(origins, origin{name, mark{p.topicID, epochEnd{r.LeaderEpoch, p.next}}, p.copied.TopicID})
+		}
 	}
-	return cmp.Or(ctx.Err(), s.from.failed(e.Err, "read %s", partition))
+	s.unstored[name] = true
+	s.task.Monitor.SetGauge("record_age_seconds", time.Since(records[len(records)-1].Timestamp).Seconds())
+	return origins
 }
 
-// parseOffset returns the partition of an offset, and the offset of the next record to copy.
-func parseOffset(o connect.Offset) (_ connect.TopicPartition, next int64, _ error) {
-	topic, hasTopic := o.Partition["topic"].(string)
-	partition, hasPartition := o.Partition["partition"].(int64)
-	_, hasCluster := o.Partition["cluster"].(string)
-	last, hasOffset := o.Offset["offset"].(int64)
-	if !hasTopic || !hasPartition || !hasCluster || !hasOffset || last < -1 {
-		return connect.TopicPartition{}, 0,
-			errors.New(`an offset must have the form {"partition": {"cluster": "source", ` +
-				`"topic": "orders", "partition": 0}, "offset": {"offset": 99}}, with the offset of the last copied ` +
-				`record`)
+func copyRecord(r *kgo.Record, to *connect.TopicPartition) connect.Record {
+	copied := connect.Record{
+		Topic: to.Topic, Partition: &to.Partition, Key: connect.Bytes(r.Key), Value: connect.Bytes(r.Value),
 	}
-	return connect.TopicPartition{Topic: topic, Partition: int32(partition)}, last + 1, nil
+	if r.Timestamp.UnixMilli() >= 0 {
+		copied.Timestamp = r.Timestamp
+	}
+	for _, h := range r.Headers {
+		copied.Headers = append(copied.Headers, connect.Header{Key: h.Key, Data: connect.Bytes(h.Value)})
+	}
+	return copied
 }
 
 // EditOffsets implements connect.OffsetEditor.

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"math/bits"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
 )
 
 const (
@@ -28,10 +30,10 @@ type syncWriter struct {
 
 	mu sync.Mutex
 	// queued holds the syncs that offset.lag.max requires. latest holds the newest sync of each partition, if that one
-	// has not been queued. written holds the upstream offset of each partition's newest sync that has been queued.
+	// has not been queued. written holds each partition's newest sync that offset.lag.max has required.
 	queued  []*kgo.Record
 	latest  map[connect.TopicPartition]offsetSync
-	written map[connect.TopicPartition]int64
+	written map[connect.TopicPartition]offsetSync
 }
 
 func (s *source) newSyncWriter(ctx context.Context) (*syncWriter, error) {
@@ -43,7 +45,7 @@ func (s *source) newSyncWriter(ctx context.Context) (*syncWriter, error) {
 	}
 	w := &syncWriter{
 		maxLag: s.config.Long("offset.lag.max"),
-		latest: map[connect.TopicPartition]offsetSync{}, written: map[connect.TopicPartition]int64{},
+		latest: map[connect.TopicPartition]offsetSync{}, written: map[connect.TopicPartition]offsetSync{},
 	}
 	var unsent []*kgo.Record
 	exists := false
@@ -59,9 +61,12 @@ func (s *source) newSyncWriter(ctx context.Context) (*syncWriter, error) {
 			unsent = w.take()
 		}
 		for i, r := range unsent {
-			unsent[i] = &kgo.Record{Key: r.Key, Value: r.Value} // A record can be produced only once.
+			unsent[i] = &kgo.Record{Key: r.Key, Value: r.Value, Headers: r.Headers} // It can be produced only once.
 		}
-		if err := producer.ProduceSync(ctx, unsent...).FirstErr(); err != nil {
+		if len(unsent) == 0 {
+			return nil
+		}
+		if err := client.ProduceAll(ctx, producer, slices.Clone(unsent)); err != nil {
 			return cluster.failed(err, "write to the topic %s", topic)
 		}
 		unsent = nil
@@ -80,37 +85,49 @@ func (s *source) newSyncWriter(ctx context.Context) (*syncWriter, error) {
 }
 
 // add notes where the records at origins were written.
-func (w *syncWriter) add(origins, positions []connect.Position) {
+func (w *syncWriter) add(origins []origin, positions []connect.Position) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for i, origin := range origins {
-		if positions[i].Offset < 0 {
+	for i, o := range origins {
+		downstream := positions[i].Offset
+		if downstream < 0 {
 			continue
 		}
-		partition := origin.TopicPartition
-		w.latest[partition] = offsetSync{origin.Offset, positions[i].Offset}
-		previous, ok := w.written[partition]
-		isDue := !ok || origin.Offset < previous || origin.Offset-previous >= w.maxLag
+		s := offsetSync{o.after.End - 1, downstream, basis{
+			Source: o.after, Copy: mark{o.copyID, epochEnd{noEpoch, downstream + 1}},
+		}}
+		previous, ok := w.written[o.partition]
+		isDue := !ok || s.upstream-previous.upstream >= w.maxLag || s.Source.Epoch != previous.Source.Epoch ||
+			s.upstream <= previous.upstream || s.downstream <= previous.downstream
 		if isDue && len(w.queued) < maxQueuedSyncs {
-			w.queue(partition)
+			w.queued = append(w.queued, s.record(o.partition, slotOf(s.upstream/max(w.maxLag, 1))))
+			w.written[o.partition] = s
+			delete(w.latest, o.partition)
+		} else {
+			w.latest[o.partition] = s
 		}
 	}
 }
 
-func (w *syncWriter) queue(partition connect.TopicPartition) {
-	key, value := w.latest[partition].encode(partition)
-	w.queued, w.written[partition] = append(w.queued, &kgo.Record{Key: key, Value: value}), w.latest[partition].upstream
-	delete(w.latest, partition)
+// slotOf returns the suffix of the key for the sync with a given number. If all syncs of a partition had the same key,
+// compaction would leave only the latest one, and no group that is behind could be translated.
+//
+// Every second sync belongs to level 0, every fourth to level 1, and so on. Each level has 256 keys, which it uses in
+// turn. Compaction therefore keeps the latest 512 syncs, every second one of the 512 before them, and so on.
+func slotOf(number int64) []byte {
+	level := bits.TrailingZeros64(uint64(number))
+	return []byte{byte(level), byte(number >> (level + 1))}
 }
 
 // take returns all syncs that have not been returned yet.
 func (w *syncWriter) take() (records []*kgo.Record) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for partition := range w.latest {
-		w.queue(partition)
-	}
 	records, w.queued = w.queued, nil
+	for partition, s := range w.latest {
+		records = append(records, s.record(partition, nil))
+	}
+	clear(w.latest)
 	return records
 }
 
@@ -129,11 +146,14 @@ func (h history) search(offset int64) (int, bool) {
 	})
 }
 
-// add returns the history with a newer sync. If the mirror has gone back, the syncs after it are obsolete. If the
-// history is full, every second sync of its older half is dropped, so precision decreases with the distance from the
-// end.
+// add returns the history with a newer sync. If the mirror has gone back in the source or in the copy, the syncs after
+// it are obsolete. If the history is full, every second sync of its older half is dropped, so precision decreases with
+// the distance from the end.
 func (h history) add(s offsetSync) history {
 	i, _ := h.search(s.upstream)
+	for i > 0 && h[i-1].downstream >= s.downstream {
+		i--
+	}
 	h = h[:i]
 	if len(h) == maxHistory {
 		for i := range maxHistory / 4 {
@@ -144,16 +164,24 @@ func (h history) add(s offsetSync) history {
 	return append(h, s)
 }
 
+// prune returns the history without the syncs whose records the source or the copy has lost.
+func (h history) prune(source, target lineage) history {
+	return slices.DeleteFunc(h, func(s offsetSync) bool {
+		return !source.has(s.Source) || !target.reaches(s.Copy) || s.downstream >= target.end
+	})
+}
+
 // translate returns the highest offset of the target that is known to precede the copies of all records from the
-// upstream offset on. It returns false if the offset is older than all syncs.
-func (h history) translate(upstream int64) (int64, bool) {
+// upstream offset on, and the position in the source that this relies on. It returns false if the offset is older than
+// all syncs.
+func (h history) translate(upstream int64) (downstream int64, source mark, ok bool) {
 	switch i, isExact := h.search(upstream); {
 	case isExact:
-		return h[i].downstream, true
+		return h[i].downstream, h[i].Source, true
 	case i == 0:
-		return 0, false
+		return 0, mark{}, false
 	default:
 		// Either topic may have gaps, so nothing is known about the distance to the sync.
-		return h[i-1].downstream + 1, true
+		return h[i-1].downstream + 1, h[i-1].Source, true
 	}
 }

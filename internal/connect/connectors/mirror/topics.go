@@ -9,18 +9,18 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // refreshTopics creates the missing remote topics and partitions, and starts to read the task's new partitions. A topic
 // that fails does not hold up the others. The result is the first such error.
 func (s *source) refreshTopics(ctx context.Context) (failure error) {
-	if len(s.assigned) == 0 {
+	if len(s.topics) == 0 {
 		s.task.Monitor.SetActivity("Listing the topics of the source cluster")
 	}
 	sources, err := s.from.admin.ListTopics(ctx)
@@ -32,11 +32,15 @@ func (s *source) refreshTopics(ctx context.Context) (failure error) {
 		return s.to.failed(err, "list the topics")
 	}
 	s.topics = nil
+	s.task.Monitor.SetAlert("schemas_not_mirrored", s.warnOfSchemas(sources))
 	for _, topic := range sources.Sorted() {
 		if !s.copies(topic.Topic, s.config.Bool("heartbeats.replication.enabled")) {
 			continue
 		}
 		err := s.from.failed(topic.Err, "look up the topic %s", topic.Topic)
+		if err == nil {
+			err = s.authorizeCopy(ctx, s.remote(topic.Topic))
+		}
 		if err == nil && !s.task.IsDryRun {
 			err = s.ensureRemote(ctx, topic, len(targets[s.remote(topic.Topic)].Partitions))
 		}
@@ -46,12 +50,30 @@ func (s *source) refreshTopics(ctx context.Context) (failure error) {
 			s.assign(topic)
 		}
 	}
-	activity := "Copying " + human.Count(len(s.assigned), "partition")
+	var activity string
+	s.locked(func() { activity = "Copying " + human.Count(len(s.partitions), "partition") })
 	if len(s.topics) == 0 && failure == nil {
 		activity = "No topic of the source cluster matches the setting topics"
 	}
 	s.task.Monitor.SetActivity(activity)
 	return failure
+}
+
+// warnOfSchemas returns the text of an alert if only its being internal keeps the registry's topic from being copied.
+func (s *source) warnOfSchemas(sources kadm.TopicDetails) string {
+	if !sources.Has(kafka.SchemasTopic) || !s.isSelected(kafka.SchemasTopic) || s.copiesSchemas || s.task.Index > 0 {
+		return ""
+	}
+	return "The source has a schema registry, and the copied records may need its schemas. To copy them, add " +
+		"_schemas to the setting topics. If the consumers get them elsewhere, add _schemas to topics.exclude"
+}
+
+// authorizeCopy returns an error unless the worker will accept records for a topic. The first rejected record would
+// end the task for all topics.
+func (s *source) authorizeCopy(ctx context.Context, remote string) error {
+	return s.to.failed(s.task.Cluster.Authorize(ctx, connect.Permission{
+		Operation: kmsg.ACLOperationWrite, Resource: kmsg.ACLResourceTypeTopic, Name: remote,
+	}), "write to the topic %s", remote)
 }
 
 // ensureRemote creates the copy of a topic, or adds its missing partitions. Several tasks may do so at once.
@@ -79,34 +101,16 @@ func (s *source) ensureRemote(ctx context.Context, topic kadm.TopicDetail, exist
 	return s.to.failed(err, "add partitions to the topic %s", remote)
 }
 
-// assign adds the new partitions of a topic that this task owns to the consumer.
+// assign adds the new partitions of a topic that this task owns. They wait for startPartitions.
 func (s *source) assign(topic kadm.TopicDetail) {
-	added := map[int32]kgo.Offset{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for number := range topic.Partitions {
-		partition := connect.TopicPartition{Topic: topic.Topic, Partition: number}
-		if s.assigned[partition] || !s.task.Owns(partition.String()) {
-			continue
+		name := connect.TopicPartition{Topic: topic.Topic, Partition: number}
+		if s.partitions[name] == nil && s.task.Owns(name.String()) {
+			s.partitions[name] = &partition{progress: s.stored[name]}
+			s.wakeUp()
 		}
-		s.assigned[partition], added[number] = true, s.startOffset(partition, topic.ID)
-	}
-	if len(added) > 0 {
-		s.consumer.AddConsumePartitions(map[string]map[int32]kgo.Offset{topic.Topic: added})
-	}
-}
-
-// startOffset returns where the consumer starts to read a partition, whose topic now has the given ID.
-func (s *source) startOffset(partition connect.TopicPartition, id kadm.TopicID) kgo.Offset {
-	switch stored, ok := s.stored[partition]; {
-	case !ok && s.consumerConfig.String("auto.offset.reset") == "latest":
-		return kgo.NewOffset().AtEnd()
-	case !ok:
-		return kgo.NewOffset().AtStart()
-	case stored.topicID != "" && stored.topicID != id.String():
-		s.task.Logger.Warn("A source topic was created again. Its records are appended to the existing copy.",
-			"partition", partition)
-		return kgo.NewOffset().AtStart()
-	default:
-		return kgo.NewOffset().At(stored.next)
 	}
 }
 

@@ -143,7 +143,7 @@ func (d *device) login(h *hello) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := d.conn.Admit(); err != nil {
+	if err := d.conn.Admit(d.user.Principal()); err != nil {
 		return refusal{codeQuotaExceeded, err}
 	}
 	d.identity, d.version, d.will = identity{d.user.Principal(), h.clientID}, h.version, h.will
@@ -307,11 +307,20 @@ func (d *device) publish(first byte, body []byte) error {
 	if m.qos == 2 {
 		ack[0] = typePubrec
 	}
-	acknowledge := func() { d.outbox.send(ack) }
 	if code != codeSuccess || m.qos == 2 && d.isRepeated(m.id) {
-		return d.endpoint.Add(ctx, nil, 0, acknowledge)
+		return d.endpoint.Add(ctx, nil, 0, func() { d.outbox.send(ack) })
 	}
-	return d.add(ctx, topic, &m, len(body), acknowledge)
+	id := m.id
+	return d.add(ctx, topic, &m, len(body), func(refusal error) {
+		switch {
+		case refusal == nil:
+			d.outbox.send(ack)
+		case d.version == version5:
+			d.outbox.send(encodeAck(typePuback, id, codeNotImplemented))
+		default:
+			d.conn.Abort() // MQTT 3.1.1 has no other way to refuse a message.
+		}
+	})
 }
 
 // isRepeated notes the identifier of a QoS 2 message, and reports whether it was noted before. The note is lost with
@@ -328,7 +337,7 @@ func (d *device) isRepeated(id uint16) bool {
 }
 
 // add puts the record of a message into the inbox. size is the size of its packet.
-func (d *device) add(ctx context.Context, topic string, m *message, size int, committed func()) error {
+func (d *device) add(ctx context.Context, topic string, m *message, size int, done func(refusal error)) error {
 	headers := make([]connect.Header, 0, len(d.origin)+1+len(m.properties))
 	headers = append(append(headers, d.origin[:]...), intHeader(headerQoS, int32(m.qos)))
 	if m.isRetained {
@@ -340,6 +349,6 @@ func (d *device) add(ctx context.Context, topic string, m *message, size int, co
 	if m.isWill {
 		headers = append(headers, boolHeader(headerPrefix+"will", true))
 	}
-	records := []connect.Record{newRecord(topic, m.topic, m.payload, append(headers, m.properties...))}
-	return d.endpoint.Add(ctx, records, max(size, len(m.payload))+len(m.properties)*headerBytes, committed)
+	record := newRecord(topic, m.topic, m.payload, append(headers, m.properties...))
+	return d.endpoint.Offer(ctx, record, max(size, len(m.payload))+len(m.properties)*headerBytes, done)
 }

@@ -25,7 +25,7 @@ func endpointPlugin() connect.Plugin {
 			},
 			{
 				Name: "max.packet.bytes", Type: connect.SettingInt, Default: "262144", Min: 128, Max: 16 << 20,
-				Doc: "The largest size of an MQTT packet. Its record must fit into the topic's max.message.bytes.",
+				Doc: "The largest size of an MQTT packet. A record above the topic's max.message.bytes is refused.",
 			},
 		}, listener.Settings(1883, 20000)...),
 		NewSource: newEndpoint,

@@ -360,3 +360,30 @@ func TestDeviceThatDoesNotReadStopsOnlyItself(t *testing.T) {
 		c.expect("40 0001")
 	})
 }
+
+func TestOneUserCannotHoldAllConnections(t *testing.T) {
+	s := startEndpoint(t, map[string]string{"max.connections": "2"})
+	oldest := s.login(version5, "a", "app", "")
+	s.login(version5, "b", "app", "")
+	s.login(version5, "a", "other", "")
+	oldest.expect("EOF")
+	// Both users have their share now.
+	for _, user := range []string{"app", "other"} {
+		s.dial(connectPacket(version5, "c", user, 0, "")).expect("20 009700", "EOF")
+	}
+}
+
+func TestOversizedMessageIsRefusedToItsDevice(t *testing.T) {
+	s := startEndpoint(t, nil)
+	for version, want := range map[byte]string{version5: "40 000183", version311: "EOF"} {
+		c := s.login(version, "d", "app", "")
+		c.send(publishPacket(version, 1, 1, "s/1", "large"))
+		batch, err := s.Poll()
+		if err != nil || batch.Refuse == nil {
+			t.Fatalf("the worker cannot refuse the record: %v", err)
+		}
+		batch.Refuse(0, io.ErrShortBuffer)
+		batch.Committed(nil)
+		c.expect(want)
+	}
+}

@@ -127,7 +127,7 @@ func (s *source) authorize(c *client, r *http.Request, topic string) error {
 	} else if err != nil {
 		return err
 	}
-	return c.Admit()
+	return c.Admit(c.user.Principal())
 }
 
 // receive reads and decodes a request, and adds its records to the inbox.

@@ -80,7 +80,7 @@ func (s *source) serve(ctx context.Context, conn *listener.Conn) {
 	if !conn.Handshake() {
 		return
 	}
-	if err := conn.Admit(); err != nil {
+	if err := conn.Admit(""); err != nil {
 		s.Reject(conn.From, err)
 		return
 	}
@@ -104,5 +104,5 @@ func (s *source) receive(ctx context.Context, p *parser, text []byte, isTruncate
 	m := p.parse(text, time.Now())
 	m.sender, m.isTruncated = from.String(), isTruncated
 	record := connect.Record{Topic: s.topic, Key: connect.String(m.host()), Value: m.data(s.schema)}
-	return s.Add(ctx, []connect.Record{record}, len(text)+m.elements()*elementBytes, nil)
+	return s.Offer(ctx, record, len(text)+m.elements()*elementBytes, nil)
 }

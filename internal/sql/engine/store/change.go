@@ -138,6 +138,11 @@ func (c *change) attempt(ctx context.Context) error {
 	if err := c.decideAtEnd(ctx); err != nil || c.isEmpty() {
 		return err
 	}
+	origin, err := client.LookupOrigin(ctx, producer, c.config.Topic)
+	if err != nil {
+		return err
+	}
+	origin.Mark(c.records)
 	records := slices.Concat(c.records, c.others)
 	for i, r := range records {
 		records[i] = new(*r) // The client modifies the records that it sends.

@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
 	"moldau.dev/moldau/internal/sql/engine/scan"
@@ -64,6 +65,7 @@ type snapshot struct {
 	outdated chan struct{}
 	// topicID is zero if the topic does not exist.
 	topicID  [16]byte
+	origin   client.Origin
 	follower fetch.Follower
 	read     int64
 	readAt   time.Time
@@ -175,6 +177,9 @@ func (s *Store) read(ctx context.Context, into *snapshot) error {
 	// Round(0) selects the wall clock, which also counts the time for which the machine was suspended.
 	if topic.ID != into.topicID || time.Since(into.readAt.Round(0)) > compactionLag {
 		into.reset(topic.ID)
+		if into.origin, err = client.LookupOrigin(ctx, s.config.Client, s.config.Topic); err != nil {
+			return err
+		}
 	}
 	published := into.state
 	err = into.follower.CatchUp(ctx, topic, func(chunk fetch.Chunk) error {
@@ -189,6 +194,8 @@ func (s *Store) read(ctx context.Context, into *snapshot) error {
 			if err := into.state.Apply(r.Offset, string(r.Key), r.Value); err != nil {
 				s.config.Logger.Warn("Skipped a malformed record",
 					"topic", r.Topic, "key", string(r.Key), "offset", r.Offset, "error", err)
+			} else if into.origin.IsCopied(r) {
+				into.state.PauseCopy(string(r.Key))
 			}
 		}
 		return nil

@@ -1,0 +1,237 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// partition is the state of a source partition that a task owns. The task's mutex guards it.
+//
+// A partition waits until startPartitions has compared its progress with both logs, and is then read. Poll makes it
+// wait again whenever the source may have another history: after a change of the leader epoch, and after an error about
+// the offset. A partition whose progress is stopped is neither read nor compared again.
+type partition struct {
+	// progress includes the records that Poll has returned. hasProgress is false before the first start.
+	progress
+	hasProgress bool
+	isReading   bool
+	// minEpoch and maxEpoch are the leader epochs that the next record may have without another comparison.
+	minEpoch, maxEpoch int32
+	// landed is the offset in the copy after the latest committed record, or 0.
+	landed int64
+	// copyEpoch is the latest known leader epoch of the copy. Only a later leader can have lost records.
+	copyEpoch int32
+}
+
+// remotePartition returns the partition that holds the copy of a source partition.
+func (p *policy) remotePartition(source connect.TopicPartition) connect.TopicPartition {
+	return connect.TopicPartition{Topic: p.remote(source.Topic), Partition: source.Partition}
+}
+
+// startPartitions adds the waiting partitions to the consumer. One that has no leader does not hold up the others.
+func (s *source) startPartitions(ctx context.Context) error {
+	inSource, inTarget := inquiry{}, inquiry{}
+	s.locked(func() {
+		for name, p := range s.partitions {
+			if !p.isReading && (p.stopped == "" || !p.hasProgress) {
+				inSource.add(name, mark{})
+				for _, e := range p.epochs {
+					inSource.add(name, mark{p.topicID, e})
+				}
+				inTarget.add(s.remotePartition(name), p.copied)
+			}
+		}
+	})
+	if len(inSource) == 0 {
+		return nil
+	}
+	sources, sourceErr := s.from.trace(ctx, inSource)
+	targets, targetErr := s.to.trace(ctx, inTarget)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	added := map[string]map[int32]kgo.Offset{}
+	var waiting []string
+	for name := range inSource {
+		source, hasSource := sources[name]
+		target, hasTarget := targets[s.remotePartition(name)]
+		if !hasSource || !hasTarget && !s.task.IsDryRun {
+			waiting = append(waiting, name.String())
+		} else if p := s.partitions[name]; s.startLocked(name, p, source, target) {
+			if added[name.Topic] == nil {
+				added[name.Topic] = map[int32]kgo.Offset{}
+			}
+			added[name.Topic][name.Partition] = kgo.NewOffset().At(p.next)
+		}
+	}
+	s.consumer.AddConsumePartitions(added)
+	s.reportLocked()
+	if waiting == nil {
+		return nil
+	}
+	return cmp.Or(sourceErr, targetErr,
+		fmt.Errorf("these partitions or their copies have no leader: %s", abbreviate(waiting)))
+}
+
+// startLocked decides where a partition continues, and reports whether it can be read.
+func (s *source) startLocked(name connect.TopicPartition, p *partition, source, target lineage) bool {
+	before := p.offset()
+	_, isStored := s.stored[name]
+	switch {
+	case p.hasProgress || isStored:
+	case s.remote(name.Topic) == kafka.SchemasTopic && target.end > 0:
+		p.progress = progress{stopped: hasOwnSchemas, copied: mark{TopicID: target.topicID}}
+	case s.consumerConfig.String("auto.offset.reset") == "latest":
+		p.next = source.end
+	default:
+		p.next = source.start
+	}
+	isRunning := p.hasProgress
+	if isRunning && (isOtherTopic(p.topicID, source.topicID) || isOtherTopic(p.copied.TopicID, target.topicID)) {
+		s.failure = recreatedError(name)
+		return false
+	}
+	r := p.resume(source, target)
+	p.hasProgress, p.isReading = true, p.stopped == ""
+	if !isRunning {
+		p.copyEpoch = target.leaderEpoch
+	}
+	p.minEpoch, p.maxEpoch = r.epoch, max(p.maxEpoch, source.leaderEpoch)
+	if !isStored && !isRunning || !maps.Equal(before, p.offset()) {
+		s.unstored[name] = true
+	}
+	if r.isTruncated {
+		s.task.Logger.Warn("The source has lost records that the copy has", "partition", name, "offset", p.next)
+		s.task.Monitor.SetAlert("source_truncated", fmt.Sprintf("The source has lost the records of %s from offset %d "+
+			"on. The copy keeps them, and the mirror continues with the records that replace them. To clear this "+
+			"alert, restart the connector", name, p.next))
+	}
+	if r.missed > 0 {
+		s.task.Logger.Warn("The source has deleted records before they were copied", "partition", name,
+			"from", p.next-r.missed, "to", p.next)
+		s.task.Monitor.SetAlert("records_missed", fmt.Sprintf("The source has deleted up to %s of %s before they "+
+			"were copied, so the mirror continues at offset %d. Raise the retention there, and then restart the "+
+			"connector", human.Count(r.missed, "record"), name, p.next))
+	}
+	return p.isReading
+}
+
+// recreatedError ends a task, because its clients know a topic by its former ID. The next task decides what to do.
+func recreatedError(name connect.TopicPartition) error {
+	return fmt.Errorf("the topic %s or its copy was deleted and created again, so the task restarts", name.Topic)
+}
+
+// suspendLocked takes a partition from the consumer. Unless it is stopped, startPartitions starts it again.
+func (s *source) suspendLocked(name connect.TopicPartition, p *partition) {
+	p.isReading = false
+	s.consumer.RemoveConsumePartitions(map[string][]int32{name.Topic: {name.Partition}})
+	s.wakeUp()
+}
+
+func (s *source) wakeUp() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (s *source) stopLocked(name connect.TopicPartition, p *partition, reason string) {
+	p.stopped, s.unstored[name] = reason, true
+	s.suspendLocked(name, p)
+	s.reportLocked()
+}
+
+// reportLocked shows the partitions that are stopped, and the number of missed records.
+func (s *source) reportLocked() {
+	var missed int64
+	stopped := map[string][]string{}
+	for name, p := range s.partitions {
+		missed += p.missed
+		if p.stopped != "" {
+			stopped[p.stopped] = append(stopped[p.stopped], name.String())
+		}
+	}
+	var message string
+	for _, reason := range slices.Sorted(maps.Keys(stopped)) {
+		message += fmt.Sprintf("The mirror does not copy %s, because %s. ", abbreviate(stopped[reason]), reason)
+	}
+	if message != "" {
+		message += "To copy a topic again from its start, delete its copy and restart the connector. To append to " +
+			"the copy instead, stop the connector and set or reset its offsets"
+	}
+	s.task.Monitor.SetAlert("partitions_stopped", message)
+	s.task.Monitor.SetGauge("records_deleted_before_copy_total", float64(missed))
+}
+
+// abbreviate sorts names, and lists the first few.
+func abbreviate(names []string) string {
+	const limit = 5
+	slices.Sort(names)
+	if len(names) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+	}
+	return strings.Join(names, ", ")
+}
+
+// land notes where the worker has written records. If a record has not landed after its predecessor, the copy has lost
+// that predecessor.
+func (s *source) land(origins []origin, positions []connect.Position) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var p *partition
+	var remote connect.TopicPartition
+	for i, o := range origins {
+		if i == 0 || o.partition != origins[i-1].partition {
+			p, remote = s.partitions[o.partition], s.remotePartition(o.partition)
+		}
+		switch position := positions[i]; {
+		case position.Offset < 0 || position.TopicPartition != remote || p.stopped != "":
+			// A transform has dropped or redirected the record, or the partition is stopped already.
+		case position.Offset < max(p.landed, p.copied.End):
+			s.stopLocked(o.partition, p, copyTruncated)
+		default:
+			p.landed = position.Offset + 1
+		}
+	}
+}
+
+// checkCopies stops the partitions whose copies have lost records, and advances progress.copied of the others. The
+// response to a write has no leader epoch, so this is how the progress gets one. The connector's offsets are in another
+// partition than the records, and can survive them.
+func (s *source) checkCopies(ctx context.Context, isWanted func(*partition) bool) error {
+	q, landed := inquiry{}, map[connect.TopicPartition]int64{}
+	s.locked(func() {
+		for name, p := range s.partitions {
+			if p.hasProgress && p.stopped == "" && isWanted(p) {
+				q.add(s.remotePartition(name), p.copied)
+				landed[name] = p.landed
+			}
+		}
+	})
+	targets, err := s.to.trace(ctx, q)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, end := range landed {
+		p := s.partitions[name]
+		switch target, ok := targets[s.remotePartition(name)]; {
+		case !ok || p.stopped != "":
+		case isOtherTopic(p.copied.TopicID, target.topicID):
+			s.failure = recreatedError(name)
+		case !target.reaches(p.copied) || target.end < end && target.leaderEpoch > p.copyEpoch:
+			s.stopLocked(name, p, copyTruncated)
+		case end > p.copied.End && target.end >= end:
+			p.copied.epochEnd, s.unstored[name] = epochEnd{target.leaderEpoch, end}, true
+			p.copyEpoch = max(p.copyEpoch, target.leaderEpoch)
+		}
+	}
+	return err
+}
