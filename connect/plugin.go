@@ -25,6 +25,14 @@ type Plugin struct {
 	// DefaultConverter, if not empty, is the class of the key, value and header converters that a configuration does
 	// not name. It replaces the worker's defaults, for a connector whose data makes sense in only one format.
 	DefaultConverter string
+	// TakesSnapshots reports whether a source with this configuration handles SourceTask.SnapshotRequests. Claims names
+	// a resource that only one connector may use, such as "the queue jobs on example.com", or returns "". The worker
+	// rejects a second connector with the same claim.
+	//
+	// Both may be nil. The worker calls them in its own process, and does not resolve references to config providers
+	// for them. They must only read the configuration, and a claim must not contain a secret.
+	TakesSnapshots func(*Config) bool
+	Claims         func(*Config) string
 
 	NewSource    func(*Config) (Source, error)
 	NewSink      func(*Config) (Sink, error)

@@ -57,6 +57,10 @@ type SourceTask struct {
 	// IsDryRun is true if the records are only shown to a user, as by 'moldau connectors try'. The source must then
 	// leave no trace: it must not acknowledge, consume or create anything in the other system.
 	IsDryRun bool
+	// SnapshotRequests returns the latest requests of users, oldest first, also those that a task has handled. A source
+	// with Plugin.TakesSnapshots calls it about once a second, and stores the ID of the last handled request in an
+	// offset. It is safe for concurrent use, and is nil in a dry run.
+	SnapshotRequests func(ctx context.Context) ([]SnapshotRequest, error)
 }
 
 // Offset returns the stored offset of a part of the input, or nil if there is none.

@@ -2,10 +2,12 @@ package connecttest
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,7 +22,7 @@ type SourceRun struct {
 	Monitor
 	// Records lists the committed records.
 	Records []connect.Record
-	// Offsets lists the committed offsets. The next task starts from them.
+	// Offsets lists the committed offsets, in the order of their first commits. The next task starts from them.
 	Offsets []connect.Offset
 
 	t         testing.TB
@@ -29,6 +31,9 @@ type SourceRun struct {
 	source    connect.Source
 	ctx       context.Context
 	cancel    context.CancelFunc
+
+	mu       sync.Mutex
+	requests []connect.SnapshotRequest
 }
 
 // NewSourceRun returns a run whose task has not been opened yet. The task is closed when the test ends.
@@ -38,6 +43,9 @@ func NewSourceRun(t testing.TB, plugin connect.Plugin, config map[string]string,
 	r := &SourceRun{t: t, newSource: func() (connect.Source, error) { return plugin.NewSource(parsed) }}
 	r.task = newTask(t, &r.Monitor, opts)
 	r.Offsets = slices.Clone(r.task.Offsets)
+	if !r.task.IsDryRun {
+		r.task.SnapshotRequests = r.snapshotRequests
+	}
 	t.Cleanup(r.Crash)
 	return r
 }
@@ -83,6 +91,23 @@ func (r *SourceRun) Crash() {
 	}
 }
 
+// RequestSnapshot adds a request to SourceTask.SnapshotRequests. It sets the fields ID and PreviousID.
+func (r *SourceRun) RequestSnapshot(request connect.SnapshotRequest) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	request.ID, request.PreviousID = rand.Text(), ""
+	if len(r.requests) > 0 {
+		request.PreviousID = r.requests[len(r.requests)-1].ID
+	}
+	r.requests = append(r.requests, request)
+}
+
+func (r *SourceRun) snapshotRequests(context.Context) ([]connect.SnapshotRequest, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.requests), nil
+}
+
 // Poll returns the task's next batch without committing it. It repeats the call after a retriable error.
 func (r *SourceRun) Poll() (batch connect.Batch, err error) {
 	defer time.AfterFunc(timeout, r.cancel).Stop()
@@ -109,11 +134,13 @@ func (r *SourceRun) Commit(batch connect.Batch) {
 		r.Records = append(r.Records, record)
 	}
 	for _, offset := range r.throughJSON(batch.Offsets) {
-		r.Offsets = slices.DeleteFunc(r.Offsets, func(o connect.Offset) bool { return o.Key() == offset.Key() })
-		if offset.Offset != nil {
+		if i := slices.IndexFunc(r.Offsets, func(o connect.Offset) bool { return o.Key() == offset.Key() }); i >= 0 {
+			r.Offsets[i] = offset
+		} else {
 			r.Offsets = append(r.Offsets, offset)
 		}
 	}
+	r.Offsets = slices.DeleteFunc(r.Offsets, func(o connect.Offset) bool { return o.Offset == nil })
 	if batch.Committed != nil {
 		batch.Committed(positions)
 	}

@@ -1,5 +1,5 @@
 // Package connectors implements the command "moldau connectors", a client of Kafka Connect's REST API. Its subcommands
-// also work with a Java worker, except for try and explain.
+// also work with a Java worker, except for try, explain and snapshot.
 package connectors
 
 import (
@@ -39,7 +39,7 @@ func New(env *cmdline.Env) *cobra.Command {
 	g := &commandGroup{env: env, out: cmdline.NewOutput(env, cmd)}
 	g.worker = cmdline.NewConnect(cmdline.NewConnection(env, cmd), cmd)
 	cmd.AddCommand(g.newList(), g.newDescribe(), g.newExplain(), g.newCreate(), g.newAlter(), g.newTry(), g.newPause(),
-		g.newResume(), g.newStop(), g.newRestart(), g.newDelete(), g.newOffsets(), g.newPlugins())
+		g.newResume(), g.newStop(), g.newRestart(), g.newDelete(), g.newOffsets(), g.newSnapshot(), g.newPlugins())
 	return cmd
 }
 

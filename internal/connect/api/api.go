@@ -201,6 +201,15 @@ type Offsets struct {
 	Offsets []connect.Offset `json:"offsets"`
 }
 
+// SnapshotRequest is the body of POST /connectors/C/snapshot. The response is the stored connect.SnapshotRequest, which
+// describes the fields.
+type SnapshotRequest struct {
+	// Action is connect.SnapshotStart by default.
+	Action    connect.SnapshotAction `json:"action,omitempty"`
+	Tables    []string               `json:"tables,omitempty"`
+	Condition string                 `json:"condition,omitempty"`
+}
+
 // Message is the response to a change of offsets.
 type Message struct {
 	Message string `json:"message"`

@@ -66,7 +66,11 @@ type runningTask struct {
 }
 
 func (r *runningTask) Confirm(context.Context) error { return nil }
-func (r *runningTask) Report(report task.Report)     { r.report.Store(&report) }
+
+func (*runningTask) SnapshotRequests(context.Context) ([]connect.SnapshotRequest, error) {
+	return nil, nil
+}
+func (r *runningTask) Report(report task.Report) { r.report.Store(&report) }
 
 // run runs one of count tasks of a connector. settings have the form key=value.
 func (c *clusters) run(class string, index, count int, settings ...string) *runningTask {

@@ -204,6 +204,11 @@ func (c *child) Confirm(ctx context.Context) error {
 	return err
 }
 
+// SnapshotRequests implements task.Supervisor.
+func (c *child) SnapshotRequests(ctx context.Context) ([]connect.SnapshotRequest, error) {
+	return call[[]connect.SnapshotRequest](ctx, c, callSnapshotRequests, none{})
+}
+
 // Authorize implements access.Authority.
 func (c *child) Authorize(ctx context.Context, s access.Subject, p connect.Permission) error {
 	_, err := call[none](ctx, c, callAuthorize, authorizeArgs{s, p})

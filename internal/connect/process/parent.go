@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/client/access"
@@ -127,6 +128,10 @@ func (p *parent) handleCall(ctx context.Context, request *subprocess.Request) ([
 		})
 	case m == callConfirm && p.supervisor != nil:
 		return subprocess.Apply(request, func(none) (none, error) { return none{}, p.supervisor.Confirm(ctx) })
+	case m == callSnapshotRequests && p.supervisor != nil:
+		return subprocess.Apply(request, func(none) ([]connect.SnapshotRequest, error) {
+			return p.supervisor.SnapshotRequests(ctx)
+		})
 	case m == callRegistry && p.registry != nil:
 		return subprocess.Apply(request, func(a registryArgs) (response json.RawMessage, err error) {
 			err = p.registry(ctx, a.Method, a.Target, a.Body, &response)

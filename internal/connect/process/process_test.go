@@ -67,6 +67,9 @@ func (s *scripted) Run(ctx context.Context, spec task.Spec, supervisor task.Supe
 		_ = syscall.Kill(os.Getpid(), syscall.SIGINT)
 		_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
 		return supervisor.Confirm(ctx)
+	case "snapshots":
+		requests, err := supervisor.SnapshotRequests(ctx)
+		return errors.Join(err, fmt.Errorf("got %v", requests))
 	case "log":
 		fmt.Println("output", secret)
 		for range 10 * subprocess.LogBurst {
@@ -114,6 +117,10 @@ type recorder struct {
 }
 
 func (*recorder) Confirm(context.Context) error { return nil }
+
+func (*recorder) SnapshotRequests(context.Context) ([]connect.SnapshotRequest, error) {
+	return []connect.SnapshotRequest{{ID: "first", Tables: []string{"orders"}}}, nil
+}
 
 func (r *recorder) Report(report task.Report) {
 	r.last = report
@@ -173,6 +180,14 @@ func TestLogEntryBeforeACrashIsDelivered(t *testing.T) {
 	err := runner.Run(t.Context(), specOf("panic"), &recorder{})
 	if err == nil || !strings.Contains(log.String(), "Last words") {
 		t.Errorf("got the error %v and the log %q", err, log.String())
+	}
+}
+
+func TestTaskGetsItsSnapshotRequests(t *testing.T) {
+	t.Parallel()
+	err := newTestRunner(nil).Run(t.Context(), specOf("snapshots"), &recorder{})
+	if err == nil || !strings.Contains(err.Error(), "[orders]") {
+		t.Errorf("the task has ended with %v, want its requests", err)
 	}
 }
 

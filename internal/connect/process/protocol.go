@@ -24,6 +24,7 @@ const (
 	callAuthorize
 	callLogin
 	callRegistry
+	callSnapshotRequests
 )
 
 // These are the tags of items.

@@ -104,6 +104,7 @@ func TestResponses(t *testing.T) {
 		// For the worker, an edit without offsets is a reset.
 		{`PATCH /connectors/c/offsets {}`, 400, "offsets need to be provided"},
 		{`PATCH /connectors/c/offsets {"offsets":[]}`, 400, "offsets need to be provided"},
+		{`POST /connectors/c/snapshot {"action":"stop","condition":"a"}`, 400, "Only the action start"},
 		{"POST /connectors/c/restart", 404, "Unknown connector: c"},
 		{"GET /connectors/c/tasks/0/status", 404, "No status found for task c-0"},
 		{`PUT /admin/loggers/other {"level":"ERROR"}`, 404, "Logger other not found"},

@@ -42,6 +42,7 @@ func (s *server) routes() map[string]map[string]endpoint {
 		connector + "/resume":               {"PUT": {Write, act(w.Resume), accepted}},
 		connector + "/stop":                 {"PUT": {Write, act(w.Stop), noContent}},
 		connector + "/restart":              {"POST": {Write, s.restart, accepted}},
+		connector + "/snapshot":             {"POST": {Write, s.snapshot, accepted}},
 		connector + "/tasks":                {"GET": {ReadConfig, show(w.Tasks), ok}},
 		connector + "/tasks/{task}/status":  {"GET": {Read, s.taskStatus, ok}},
 		connector + "/tasks/{task}/restart": {"POST": {Write, s.restartTask, noContent}},
@@ -148,6 +149,14 @@ func (s *server) restart(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	return status, err
+}
+
+func (s *server) snapshot(ctx context.Context, c *call) (any, error) {
+	var request api.SnapshotRequest
+	if err := c.decode(&request); err != nil {
+		return nil, err
+	}
+	return s.worker.RequestSnapshot(ctx, c.connector(), request, c.principal)
 }
 
 func (c *call) task() (api.TaskID, error) {

@@ -105,6 +105,8 @@ type Supervisor interface {
 	Confirm(ctx context.Context) error
 	// Report receives the state of the task when it has opened, and then about once a second. It must not block.
 	Report(Report)
+	// SnapshotRequests implements the field of connect.SourceTask. The caller must not modify the result.
+	SnapshotRequests(ctx context.Context) ([]connect.SnapshotRequest, error)
 }
 
 // Report is the state of a running task. Its counters start at zero when the task starts.

@@ -77,6 +77,7 @@ func runSource(ctx context.Context, l lifecycle) (err error) {
 	}
 	defer s.closeConnector(s.Source)
 	task := &connect.SourceTask{Task: s.connectorTask(), Offsets: stored}
+	task.SnapshotRequests = s.supervisor.SnapshotRequests
 	err = s.monitor.await("the connector to open", 0, func() error { return s.Source.Open(ctx, task) })
 	if err != nil {
 		return err

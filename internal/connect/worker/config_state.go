@@ -142,6 +142,20 @@ func (c *connector) kind() catalog.Kind {
 	return catalog.KindOf(c.plugin)
 }
 
+// settings returns the configuration for the functions of c.plugin, which must not be nil. Invalid values are empty.
+func (c *connector) settings() *connect.Config {
+	settings, _ := connect.NewConfig(c.plugin.Settings, c.config)
+	return settings
+}
+
+// claim returns the resource that no other connector may use, or "". The receiver may be nil.
+func (c *connector) claim() string {
+	if c == nil || c.plugin == nil || c.plugin.Claims == nil {
+		return ""
+	}
+	return c.plugin.Claims(c.settings())
+}
+
 // taskConfig returns the configuration of each of the connector's tasks.
 func (c *connector) taskConfig() api.Config {
 	config := maps.Clone(c.config)
@@ -178,6 +192,8 @@ type configState struct {
 	// producers holds the number of tasks in the latest generation that was allowed to start. It outlives a connector,
 	// because a zombie task can do so too.
 	producers map[string]int
+	// snapshots holds the latest snapshot requests of each connector. The slices are never modified.
+	snapshots map[string][]connect.SnapshotRequest
 	// taskSetOffset is the offset of the latest record that may have changed the result of runnableTasks, or -1.
 	taskSetOffset int64
 }
@@ -186,6 +202,7 @@ func newConfigState(plugins catalog.Catalog) *configState {
 	return &configState{
 		plugins: plugins, connectors: map[string]*connector{}, targets: map[string]target{},
 		uncommitted: map[string]map[int]api.Config{}, producers: map[string]int{}, taskSetOffset: -1,
+		snapshots: map[string][]connect.SnapshotRequest{},
 	}
 }
 
@@ -214,6 +231,8 @@ func (s *configState) apply(r *kgo.Record) error {
 		return s.applyTarget(name, r.Value)
 	} else if name, ok := strings.CutPrefix(key, fencingPrefix); ok {
 		return s.applyFencing(name, r.Value)
+	} else if name, ok := strings.CutPrefix(key, snapshotsPrefix); ok {
+		return s.applySnapshots(name, r.Value)
 	}
 	return nil
 }

@@ -39,7 +39,9 @@ func testCatalog() catalog.Catalog {
 	return catalog.Catalog{
 		{
 			Class: "test.Source", TaskClass: "test.SourceTask", Settings: settings,
-			NewSource: func(*connect.Config) (connect.Source, error) { return nil, nil },
+			NewSource:      func(*connect.Config) (connect.Source, error) { return nil, nil },
+			TakesSnapshots: func(c *connect.Config) bool { return c.WithPrefix("label.")["snapshots"] != "no" },
+			Claims:         func(c *connect.Config) string { return c.WithPrefix("label.")["claim"] },
 		},
 		{
 			Class: "test.Converter",

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
@@ -57,8 +59,11 @@ func (w *Worker) EditOffsets(ctx context.Context, name string, offsets []connect
 	_, err = callRunner(ctx, w, func(r task.Runner) (any, error) { return nil, r.EditOffsets(ctx, spec, offsets) })
 	if errors.Is(err, task.ErrInvalidOffsets) {
 		return api.Errorf(http.StatusBadRequest, "%v", err)
+	} else if err != nil || offsets != nil {
+		return err
 	}
-	return err
+	// The offsets said which snapshot requests have been handled.
+	return h.change(ctx, func(s *configState) ([]*kgo.Record, error) { return s.forgetSnapshots(name), nil })
 }
 
 // Try returns the first records of a connector after its transforms, and the warnings. It stores nothing, and does not

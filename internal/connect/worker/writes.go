@@ -149,6 +149,9 @@ func (s *Settings) connectorRecords(state *configState, next *connector) (record
 	if err := s.checkLimits(state, next); err != nil {
 		return nil, err
 	}
+	if err := state.checkClaim(next); err != nil {
+		return nil, err
+	}
 	// The target state comes first, so that a Java worker that reads record by record does not start the connector.
 	if _, isLeftOver := state.targets[next.name]; current == nil && (next.target != targetStarted || isLeftOver) {
 		records = append(records, targetRecord(next.name, next.target))
@@ -178,6 +181,21 @@ func (s *Settings) checkLimits(state *configState, next *connector) error {
 	return nil
 }
 
+// checkClaim rejects a change after which a connector newly claims the resource of another one.
+func (s *configState) checkClaim(next *connector) error {
+	claim := next.claim()
+	if claim == "" || claim == s.connectors[next.name].claim() {
+		return nil
+	}
+	for name, other := range s.connectors {
+		if other.claim() == claim {
+			return api.Errorf(http.StatusBadRequest, "The connector %s already uses %s, which two connectors cannot "+
+				"share. Choose another one, or delete that connector", name, claim)
+		}
+	}
+	return nil
+}
+
 // changeConnector writes the records that decide returns for an existing connector. If the connector does not exist,
 // the error has the status 404, and format is its message.
 func (w *Worker) changeConnector(
@@ -193,8 +211,9 @@ func (w *Worker) changeConnector(
 
 // Delete removes a connector. As in Kafka, its offsets remain.
 func (w *Worker) Delete(ctx context.Context, name string) error {
-	err := w.changeConnector(ctx, name, notFound, func(*configState, *connector) ([]*kgo.Record, error) {
-		return []*kgo.Record{newRecord(connectorPrefix+name, nil), newRecord(targetPrefix+name, nil)}, nil
+	err := w.changeConnector(ctx, name, notFound, func(s *configState, _ *connector) ([]*kgo.Record, error) {
+		records := []*kgo.Record{newRecord(connectorPrefix+name, nil), newRecord(targetPrefix+name, nil)}
+		return append(records, s.forgetSnapshots(name)...), nil
 	})
 	if err != nil {
 		return err
