@@ -59,7 +59,7 @@ func TestWithServer(t *testing.T) {
 		"SourceWithLostHistory": testSourceWithLostHistory, "SourceWritesDeadLetters": testSourceWritesDeadLetters,
 		"SinkSurvivesFailures": testSinkSurvivesFailures, "SinkRejectsDocuments": testSinkRejectsDocuments,
 		"SinkAllowsNoOperators": testSinkAllowsNoOperators, "Replication": testReplication,
-		"SinkStrategies": testSinkStrategies,
+		"SinkStrategies": testSinkStrategies, "SourceReportsAddedCollections": testSourceReportsAddedCollections,
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := server.Client.Database(name)
@@ -145,6 +145,20 @@ func testSourceCopies(f *fixture) {
 	tombstone := run.Next(1)[0]
 	wantEqual(f.T, slices.Concat(existing[:4], existing[1:], []string{"null"}), valuesOf(run.Records))
 	wantEqual(f.T, []any{"SourceCopies.c", `{"_id": 1}`}, []any{tombstone.Topic, tombstone.Key.Value})
+}
+
+func testSourceReportsAddedCollections(f *fixture) {
+	f.insert(1, 1)
+	pairs := []string{"startup.mode", "copy_existing", "collection", "", "copy.existing.namespace.regex"}
+	run := f.startSource(append(pairs, `\.c$`)...)
+	run.Next(1)
+	run.Restart()
+	wantEqual(f.T, "", run.Alert("documents_not_copied"))
+	run = connecttest.StartSource(f, sourcePlugin(), f.settings(append(pairs, ".*")...),
+		connecttest.WithOffsets(run.Offsets...))
+	if run.Alert("documents_not_copied") == "" {
+		f.Error("a wider selection raises no alert")
+	}
 }
 
 func testSourceSurvivesDrop(f *fixture) {

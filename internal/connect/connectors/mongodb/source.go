@@ -53,6 +53,8 @@ type source struct {
 	stream     *mongo.ChangeStream
 	// copy is nil if there is nothing left to copy.
 	copy *initialCopy
+	// scope is the result of checkScope, until a batch has stored it.
+	scope []connect.Offset
 }
 
 func newSource(config *connect.Config) (connect.Source, error) {
@@ -89,7 +91,11 @@ func compileSearch(expression string) (*regexp.Regexp, error) {
 func (s *source) Open(ctx context.Context, task *connect.SourceTask) error {
 	s.task, s.records.logger = task, task.Logger
 	s.partition = map[string]any{"ns": s.partitionName()}
-	if stored := task.Offset(s.partition); stored != nil {
+	stored := task.Offset(s.partition)
+	if s.copy != nil {
+		s.scope = s.checkScope(stored == nil || stored["copy"] != nil)
+	}
+	if stored != nil {
 		var err error
 		if s.token, err = parseToken(stored); err != nil {
 			return err
@@ -134,7 +140,7 @@ func parseToken(offset map[string]any) (bson.Raw, error) {
 // EditOffsets implements connect.OffsetEditor.
 func (s *source) EditOffsets(_ context.Context, _ string, offsets []connect.Offset) error {
 	for _, o := range offsets {
-		if _, err := parseToken(o.Offset); err != nil && o.Offset != nil {
+		if _, err := parseToken(o.Offset); err != nil && o.Offset != nil && o.Partition["scope"] == nil {
 			return err
 		}
 	}
@@ -148,7 +154,9 @@ func (s *source) offsets() []connect.Offset {
 	if s.copy != nil {
 		offset["copy"] = "true"
 	}
-	return []connect.Offset{{Partition: s.partition, Offset: offset}}
+	offsets := append([]connect.Offset{{Partition: s.partition, Offset: offset}}, s.scope...)
+	s.scope = nil
+	return offsets
 }
 
 func (s *source) tokenText() string { return canonicalJSON.text(documentValue(s.token)) }
