@@ -30,6 +30,7 @@ linters:
           # The pure cores decide; waiting, locking and I/O belong to their shells.
           files:
             - "**/internal/service/registry/catalog/*.go"
+            - "**/internal/connect/connectors/debezium/incremental/*.go"
             - "**/internal/streams/plan/*.go"
             - "**/internal/streams/task/*.go"
             - "**/broker/internal/replica/partition/*.go"

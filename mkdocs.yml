@@ -151,6 +151,7 @@ nav:
       - Connectors:
           - reference/connectors/postgres.md
           - reference/connectors/mysql.md
+          - Incremental snapshots: reference/connectors/snapshots.md
           - reference/connectors/jdbc.md
           - reference/connectors/s3.md
           - reference/connectors/files.md

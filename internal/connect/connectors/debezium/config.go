@@ -2,8 +2,10 @@ package debezium
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,7 +13,7 @@ import (
 	"moldau.dev/moldau/connect"
 )
 
-const overridesKey = "snapshot.select.statement.overrides"
+const overridesKey, addedTablesKey = "snapshot.select.statement.overrides", "moldau.snapshot.added.tables"
 
 // Config holds the parsed common settings.
 type Config struct {
@@ -24,6 +26,8 @@ type Config struct {
 	MaxBatchSize   int
 	// Placeholder stands for a value that the log does not contain.
 	Placeholder []byte
+	// SignalTable is the name of the signal table, or "" if that channel is not used.
+	SignalTable string
 
 	settings                    *connect.Config
 	dialect                     Dialect
@@ -32,6 +36,9 @@ type Config struct {
 	keyColumns                  patterns
 	rules                       []columnRule
 	skipped                     []string
+	chunkSize                   int
+	// signalTopic is empty if that channel is not used.
+	signalTopic string
 }
 
 // NewConfig parses a configuration that matches Settings.
@@ -41,7 +48,8 @@ func NewConfig(d Dialect, settings *connect.Config) (*Config, error) {
 		HeartbeatQuery: settings.String("heartbeat.action.query"), MaxBatchSize: settings.Int("max.batch.size"),
 		settings: settings, dialect: d, skipped: settings.List("skipped.operations"),
 	}
-	var errs [8]error
+	var errs [9]error
+	errs[8] = c.parseSignalSettings()
 	c.namespaces, errs[0] = NewFilter(settings, d.Namespace)
 	c.tables, errs[1] = NewFilter(settings, "table")
 	c.columns, errs[2] = NewFilter(settings, "column")
@@ -53,6 +61,25 @@ func NewConfig(d Dialect, settings *connect.Config) (*Config, error) {
 		errs[7] = connect.Invalidf("topic.prefix", "use only letters, digits, dots, hyphens and underscores")
 	}
 	return c, errors.Join(errs[:]...)
+}
+
+func (c *Config) parseSignalSettings() error {
+	const maxChunkRows = 1 << 16 // The limit in bytes does not bound the memory for many small rows.
+	c.chunkSize = min(c.settings.Int("incremental.snapshot.chunk.size"), maxChunkRows)
+	channels := c.settings.List("signal.enabled.channels")
+	if slices.Contains(channels, "kafka") {
+		c.signalTopic = cmp.Or(c.settings.String("signal.kafka.topic"), c.Prefix+"-signal")
+	}
+	if slices.Contains(channels, "source") {
+		c.SignalTable = strings.ReplaceAll(c.settings.String("signal.data.collection"), `"`, "")
+	}
+	switch {
+	case sanitizeTopic(c.signalTopic) != c.signalTopic && c.settings.IsSet("signal.kafka.topic"):
+		return connect.Invalidf("signal.kafka.topic", "use only letters, digits, dots, hyphens and underscores")
+	case c.SignalTable != "" && !strings.Contains(c.SignalTable, "."):
+		return connect.Invalidf("signal.data.collection", "the name must have the form %s.table", c.dialect.Namespace)
+	}
+	return nil
 }
 
 func parsePlaceholder(text string) ([]byte, error) {
@@ -86,7 +113,10 @@ func parseKeyColumns(text string) (patterns, error) {
 	return compilePatterns(key, expressions)
 }
 
-// Partition returns the partition of the connector's only offset.
+// HasSignals reports whether the settings name a signal table or topic.
+func (c *Config) HasSignals() bool { return c.SignalTable != "" || c.signalTopic != "" }
+
+// Partition returns the partition of the offset that holds the position of the stream.
 func (c *Config) Partition() map[string]any { return map[string]any{"server": c.Prefix} }
 
 // Skips reports whether skipped.operations contains an operation: c, u, d or t.
@@ -113,13 +143,28 @@ func (c *Config) Captures(id TableID) (bool, error) {
 	return c.tables.Selects(id.String())
 }
 
+// CapturesColumn reports whether the include and exclude lists select a column. It is true if a match fails, because
+// Emitter.NewTable reports that error.
+func (c *Config) CapturesColumn(id TableID, column string) bool {
+	selected, err := c.columns.Selects(id.String() + "." + column)
+	return selected || err != nil
+}
+
+// HasKeyColumns reports whether message.key.columns selects one of the columns of a table.
+func (c *Config) HasKeyColumns(id TableID, columns []string) bool {
+	return slices.ContainsFunc(columns, func(column string) bool {
+		matches, _ := c.keyColumns.matches(id.String() + "." + column) // Emitter.NewTable reports the error.
+		return matches
+	})
+}
+
 // SnapshotOrder returns those of the captured tables that a snapshot reads. They are sorted by their position in
 // table.include.list, and then by name.
 func (c *Config) SnapshotOrder(captured []TableID) ([]TableID, error) {
 	var ids []TableID
 	ranks := map[TableID]int{}
 	for _, id := range captured {
-		selected, err := Filter{include: c.snapshotTables}.Selects(id.String())
+		selected, err := c.snapshotIncludes(id)
 		if selected {
 			ids = append(ids, id)
 			ranks[id], err = c.tables.include.index(id.String())
@@ -134,10 +179,53 @@ func (c *Config) SnapshotOrder(captured []TableID) ([]TableID, error) {
 	return ids, nil
 }
 
+// SnapshotsWhenAdded reports whether a table gets a snapshot when it joins the stream. The caller must also check that
+// snapshot.mode reads rows.
+func (c *Config) SnapshotsWhenAdded(id TableID) (bool, error) {
+	selected, err := c.snapshotIncludes(id)
+	return selected && c.settings.Bool(addedTablesKey), err
+}
+
+func (c *Config) snapshotIncludes(id TableID) (bool, error) {
+	return Filter{include: c.snapshotTables}.Selects(id.String())
+}
+
+// Selection returns a value for incremental.Survey.Selection. It is a hash of the lists that select tables, and of
+// further values that do so in the database.
+func (c *Config) Selection(further ...any) string {
+	hash := sha256.New()
+	for _, kind := range []string{c.dialect.Namespace, "table"} {
+		include, exclude := c.settings.String(kind+".include.list"), c.settings.String(kind+".exclude.list")
+		_, _ = fmt.Fprintf(hash, "%q%q", include, exclude)
+	}
+	_, _ = fmt.Fprintln(hash, further...)
+	return hex.EncodeToString(hash.Sum(nil)[:8])
+}
+
+// SharedTopicAlert is the name of the alert for the error of CheckTopics.
+const SharedTopicAlert = "shared_topic"
+
+// CheckTopics returns an error if two of the tables have the same topic.
+func (c *Config) CheckTopics(tables []TableID) error {
+	owners := map[string]TableID{}
+	byName := func(a, b TableID) int { return cmp.Compare(a.String(), b.String()) }
+	for _, id := range slices.SortedFunc(slices.Values(tables), byName) {
+		topic := c.topicOf(id)
+		if other, ok := owners[topic]; ok {
+			return connect.Invalidf("table.include.list", "the tables %s and %s have the same topic %s, so their rows "+
+				"would overwrite each other. Rename one, or capture it with another connector", other, id, topic)
+		}
+		owners[topic] = id
+	}
+	return nil
+}
+
 // SnapshotQuery returns the statement that the user has configured for the snapshot of a table, or "".
-func (c *Config) SnapshotQuery(id TableID) string {
+func (c *Config) SnapshotQuery(id TableID) string { return c.snapshotQuery(id.String()) }
+
+func (c *Config) snapshotQuery(table string) string {
 	for _, name := range c.settings.List(overridesKey) {
-		if strings.ReplaceAll(name, `"`, "") == id.String() {
+		if strings.ReplaceAll(name, `"`, "") == table {
 			return strings.TrimRight(c.settings.WithPrefix(overridesKey + ".")[name], "; \t\r\n")
 		}
 	}

@@ -5,7 +5,9 @@
 // Emitter.NewTable, reports changes to the Emitter, and returns Emitter.Take from Poll. The methods of Config that are
 // named after column types give the schema and the conversion that the configuration selects.
 //
-// No type in this package is safe for concurrent use.
+// Snapshots adds incremental snapshots and signals to the stream of a connector that implements Database.
+//
+// Only Config and Filter are safe for concurrent use.
 package debezium
 
 // Version is the release of Debezium whose format the events have. It is the value of their field source.version.

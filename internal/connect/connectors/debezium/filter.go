@@ -3,6 +3,7 @@ package debezium
 import (
 	"errors"
 	"strings"
+	"sync"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/saferegexp"
@@ -14,8 +15,18 @@ const maxMatchSteps = 1_000_000
 // pattern is a Java regular expression that must match a whole name, without regard to case.
 type pattern struct {
 	setting, expression string
-	compiled            *saferegexp.Java
-	steps               int
+
+	// mu is held during a match, so that a Config is safe for concurrent use.
+	mu       sync.Mutex
+	compiled *saferegexp.Java
+	steps    int
+}
+
+func (p *pattern) find(name string) (bool, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.steps = 0
+	return p.compiled.Find(name)
 }
 
 func (p *pattern) spend(steps int) bool {
@@ -55,8 +66,7 @@ func compilePatterns(setting string, expressions []string) (compiled patterns, e
 // index returns the position of the first pattern that matches the name, or -1.
 func (list patterns) index(name string) (int, error) {
 	for i, p := range list {
-		p.steps = 0
-		switch found, err := p.compiled.Find(name); {
+		switch found, err := p.find(name); {
 		case err != nil:
 			return -1, connect.Invalidf(p.setting, "cannot match %s against %s: %w", p.expression, name, err)
 		case found:

@@ -19,6 +19,10 @@ func (c *Config) topic(parts ...string) string {
 	return strings.Join(parts, c.settings.String("topic.delimiter"))
 }
 
+func (c *Config) topicOf(id TableID) string {
+	return sanitizeTopic(c.topic(c.Prefix, id.Namespace, id.Name))
+}
+
 // sanitizeTopic replaces the characters that Kafka does not allow in a topic name by underscores.
 func sanitizeTopic(name string) string {
 	var valid []byte

@@ -25,14 +25,15 @@ type Dialect struct {
 // Settings returns the settings that all connectors have. They do not include the connection, snapshot.mode,
 // snapshot.locking.mode and include.schema.changes, whose values depend on the database.
 func Settings(d Dialect) []connect.Setting {
-	return slices.Concat(selectionSettings(d), eventSettings(), typeSettings(d), unsupportedSettings(d), Ignored(
+	declared := slices.Concat(selectionSettings(d), eventSettings(), typeSettings(d), signalSettings(d))
+	return slices.Concat(declared, unsupportedSettings(d), Ignored(
 		"topic.cache.size", "max.queue.size", "max.queue.size.in.bytes", "poll.interval.ms",
 		"poll.dispatch.interval.ms", "queue.provider.type", "query.fetch.size", "snapshot.fetch.size",
 		"snapshot.max.threads", "snapshot.max.threads.multiplier", "legacy.snapshot.max.threads",
 		"snapshot.delay.ms", "streaming.delay.ms", "retriable.restart.connector.wait.ms", "errors.max.retries",
 		"connection.validation.timeout.ms", "executor.shutdown.timeout.ms", "custom.metric.tags",
 		"custom.sanitize.pattern", "statistics.metrics.enabled", "memory.management.*", "openlineage.integration.*",
-		"incremental.snapshot.*", "signal.poll.interval.ms", "signal.emit.*", "signal.kafka.*", "signal.consumer.*",
+		"incremental.snapshot.*", "signal.emit.*", "signal.kafka.*", "signal.consumer.*",
 		"notification.sink.topic.name", "notification.http.*", "snapshot.mode.custom.name",
 		"snapshot.query.mode.custom.name", "snapshot.locking.mode.custom.name", "internal.advanced.metrics.enable",
 		"internal.offset.activity.monitor.interval.ms", "internal.signal.*", "internal.legacy.snapshot.max.threads",
@@ -202,16 +203,47 @@ func typeSettings(d Dialect) []connect.Setting {
 	}
 }
 
+func signalSettings(d Dialect) []connect.Setting {
+	return []connect.Setting{
+		{
+			Name: addedTablesKey, Type: connect.SettingBool, Default: "true",
+			Doc: "Take an incremental snapshot of each table that is added or replaced, if snapshot.mode reads rows.",
+		},
+		{
+			Name: "incremental.snapshot.chunk.size", Type: connect.SettingInt, Default: "1024", Min: 1,
+			Doc: "The number of rows that an incremental snapshot reads at a time. A chunk also ends at 4 MiB.",
+		},
+		{
+			Name: "signal.enabled.channels", Type: connect.SettingList, Default: "source",
+			Values: []string{"source", "kafka"},
+			Doc:    "Where signals come from. 'moldau connectors snapshot' works without a channel.",
+		},
+		{
+			Name: "signal.data.collection",
+			Doc:  "The signal table of the channel source, as " + d.Namespace + ".table. The connector only reads it.",
+		},
+		{
+			Name: "signal.kafka.topic",
+			Doc:  "The topic of the channel kafka, in the worker's cluster. The default is PREFIX-signal.",
+		},
+		{
+			Name: "signal.poll.interval.ms", Type: connect.SettingLong, Default: "5000", Min: 1,
+			Doc: "How often to look for new signals in the topic.",
+		},
+		{
+			Name: "read.only", Type: connect.SettingBool, Default: "false",
+			Doc: "Both values have the same effect, because an incremental snapshot never writes to the database.",
+		},
+	}
+}
+
 func unsupportedSettings(d Dialect) []connect.Setting {
-	const noSignals = "Signals and incremental snapshots need a Java worker."
 	return []connect.Setting{
 		Unsupported("topic.naming.strategy", "io.debezium.schema."+d.TopicNaming, "Use the transform RegexRouter."),
 		Unsupported("transaction.metadata.factory",
 			"io.debezium.pipeline.txmetadata.DefaultTransactionMetadataFactory", ""),
 		Unsupported("converters", "", ""),
 		Unsupported("post.processors", "", ""),
-		Unsupported("signal.data.collection", "", noSignals),
-		Unsupported("signal.enabled.channels", "source", noSignals),
 		Unsupported("notification.enabled.channels", "", "'moldau connectors explain' shows a snapshot's progress."),
 		Unsupported("table.ignore.builtin", "true", ""),
 		Unsupported("snapshot.query.mode", "select_all", "Use "+overridesKey+"."),

@@ -54,7 +54,7 @@ type projectedField struct {
 // NewTable describes a table. key names the columns of its primary key, and may be empty.
 func (e *Emitter) NewTable(id TableID, columns []Column, key []string) (*Table, error) {
 	c := e.config
-	topic := sanitizeTopic(c.topic(c.Prefix, id.Namespace, id.Name))
+	topic := c.topicOf(id)
 	t := &Table{ID: id, Columns: columns, topic: topic, hasWarned: make([]bool, len(columns))}
 	keyColumns, err := c.keyOf(t, key)
 	if err != nil {

@@ -99,6 +99,7 @@ func testMariaDBTypes(f *fixture) {
 func testStreamCrashes(f *fixture) {
 	f.exec("CREATE TABLE a (id INT PRIMARY KEY, v INT); CREATE TABLE ignored (id INT); CREATE TABLE plain (v INT)")
 	settings := []string{"include.schema.changes=true", "provide.transaction.metadata=true", "table.exclude.list=.*ed"}
+	f.config["moldau.snapshot.added.tables"] = "false" // The place of a snapshot's rows depends on the time.
 	steady := f.startStreaming(append(settings, "database.server.id=99")...)
 	crashing := f.startStreaming(append(settings, "max.batch.size=1")...)
 	f.exec(`INSERT INTO a VALUES (1, 1), (2, 2), (3, 3);

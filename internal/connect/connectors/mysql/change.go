@@ -33,13 +33,18 @@ func (s *stream) lookUp(name ddl.Name) (t *table, err error) {
 }
 
 func (s *stream) handleRows(event *replication.RowsEvent) error {
-	t, err := s.lookUp(s.catalog.Fold(ddl.Name{Database: string(event.Table.Schema), Table: string(event.Table.Table)}))
-	if t == nil {
+	name := s.catalog.Fold(ddl.Name{Database: string(event.Table.Schema), Table: string(event.Table.Table)})
+	hasSignals := event.Type() == replication.EnumRowsEventTypeInsert && s.isSignalTable(name, s.server)
+	t, err := s.lookUp(name)
+	if err != nil || t == nil && !hasSignals {
 		return err
 	}
-	if err := t.checkLayout(event.Table); err != nil {
+	if t != nil {
+		err = t.checkLayout(event.Table)
+	}
+	if err != nil {
 		return fmt.Errorf("the table %s does not match its definition: %w. It has hidden columns, or was altered "+
-			"without a binlog entry. Exclude the table, or reset the offsets to take a new snapshot", t.name, err)
+			"without a binlog entry. Exclude the table, or reset the offsets to take a new snapshot", name, err)
 	}
 	step := 1
 	switch event.Type() {
@@ -52,7 +57,13 @@ func (s *stream) handleRows(event *replication.RowsEvent) error {
 		return s.emitter.ProcessingFailed(err)
 	}
 	for row := int64(0); int(row)*step < len(event.Rows); row++ {
-		if err := s.emitRow(t, event, row, step); err != nil {
+		if hasSignals && !s.isDelivered(row) {
+			err = s.signal(event.Rows[row])
+		}
+		if t != nil && err == nil {
+			err = s.emitRow(t, event, row, step)
+		}
+		if err != nil {
 			return err
 		}
 		// Delivered rows are emitted again, so that the emitter counts them for the transaction's metadata.
@@ -66,6 +77,15 @@ func (s *stream) handleRows(event *replication.RowsEvent) error {
 		}
 	}
 	return nil
+}
+
+// signal handles a new row of the signal table, whose columns are the ID, the type and the data.
+func (s *stream) signal(row []any) error {
+	var texts [3]string
+	for i := range min(len(row), len(texts)) {
+		texts[i] = asString(row[i])
+	}
+	return s.snapshots.Signal(s.ctx, texts[0], texts[1], texts[2])
 }
 
 func (s *stream) emitRow(t *table, event *replication.RowsEvent, row int64, step int) (err error) {
@@ -151,7 +171,7 @@ func (s *stream) handleStatement(event *replication.QueryEvent, after offset) er
 		s.announce(change, s.source(change.Name.Database, affectedTables(changes, change.Name.Database)))
 	}
 	s.offset = after
-	return nil
+	return s.observe(changes)
 }
 
 func (s *stream) truncate(name ddl.Name) error {

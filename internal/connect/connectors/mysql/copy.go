@@ -88,22 +88,30 @@ func (c *copier) copyTable(index int, after string) error {
 	statement, key := c.SnapshotQuery(t.ID), []int(nil)
 	if statement == "" {
 		key = t.resumableKey()
-		statement = t.selectStatement(key, after)
+		statement = t.selectStatement(key, t.afterKey(key, after))
 	}
-	var positions []int // the position in the table of each column of the result, or -1
 	const progressInterval = 10_000
 	count := 0
 	c.showProgress(index, count)
-	return c.db.ExecuteSelectStreaming(statement, new(protocol.Result), func(fields []protocol.FieldValue) error {
-		row := &copiedRow{table: t, index: index, isFirst: count == 0 && after == ""}
-		if err := c.readRow(row, fields, positions, key); err != nil {
-			return err
-		}
+	return c.scan(c.db, t, key, statement, func(row *copiedRow) error {
+		row.index, row.isFirst = index, count == 0 && after == ""
 		count++
 		if count%progressInterval == 0 {
 			c.showProgress(index, count)
 		}
 		return c.add(row)
+	})
+}
+
+// scan calls visit for each row that a statement selects from a table. key holds the positions of its key columns.
+func (s *session) scan(db *conn, t *table, key []int, statement string, visit func(*copiedRow) error) error {
+	var positions []int // the position in the table of each column of the result, or -1
+	return db.ExecuteSelectStreaming(statement, new(protocol.Result), func(fields []protocol.FieldValue) error {
+		row := &copiedRow{table: t}
+		if err := s.readRow(row, fields, positions, key); err != nil {
+			return err
+		}
+		return visit(row)
 	}, func(result *protocol.Result) error {
 		for _, field := range result.Fields {
 			positions = append(positions, t.definition.Index(string(field.Name)))
@@ -112,22 +120,26 @@ func (c *copier) copyTable(index int, after string) error {
 	})
 }
 
+func (c *copier) planOf(index int) (string, error) {
+	return c.db.planOf(c.tables[index], c.definitions[c.tables[index]], c.tables[:index])
+}
+
 // planOf returns a hash of what decides which rows precede a place in a table: the tables before it, and the names,
 // types and collations of its key's columns. A copy can continue at that place only if the hash is unchanged.
-func (c *copier) planOf(index int) (string, error) {
-	name, hash := c.tables[index], sha256.New()
-	columns, err := c.db.query("SHOW FULL COLUMNS FROM " + name.Quoted())
+func (db *conn) planOf(name ddl.Name, definition *ddl.Table, before []ddl.Name) (string, error) {
+	hash := sha256.New()
+	columns, err := db.query("SHOW FULL COLUMNS FROM " + name.Quoted())
 	if err != nil {
 		return "", err
 	}
-	for _, key := range c.definitions[name].Key {
+	for _, key := range definition.Key {
 		for _, column := range columns {
 			if strings.EqualFold(column[0], key) {
 				_, _ = fmt.Fprintf(hash, "%q", column[:3])
 			}
 		}
 	}
-	_, _ = fmt.Fprintf(hash, "%q", c.tables[:index])
+	_, _ = fmt.Fprintf(hash, "%q", before)
 	return hex.EncodeToString(hash.Sum(nil)[:8]), nil
 }
 
@@ -136,7 +148,7 @@ func (c *copier) showProgress(index, rows int) {
 		c.tables[index], rows))
 }
 
-func (c *copier) readRow(row *copiedRow, fields []protocol.FieldValue, positions, key []int) (err error) {
+func (s *session) readRow(row *copiedRow, fields []protocol.FieldValue, positions, key []int) (err error) {
 	t := row.table
 	row.values, row.key = make([]any, len(t.types)), make([]string, len(key))
 	for i, position := range positions {
@@ -153,7 +165,7 @@ func (c *copier) readRow(row *copiedRow, fields []protocol.FieldValue, positions
 		}
 		if row.values[position], err = t.types[position].fromText(value); err != nil {
 			row.values[position] = nil
-			if err := c.emitter.ConversionFailed(t.Table, position, err); err != nil {
+			if err := s.emitter.ConversionFailed(t.Table, position, err); err != nil {
 				return err
 			}
 		}
@@ -227,9 +239,9 @@ func keyLiteral(c *ddl.Column, value string) string {
 	return ""
 }
 
-// selectStatement returns a query for the rows after an encoded key, in the order of the key.
-func (t *table) selectStatement(key []int, after string) string {
-	var columns, order []string
+// selectStatement returns a query for the rows that match all conditions that are not empty, in the order of the key.
+func (t *table) selectStatement(key []int, conditions ...string) string {
+	var columns []string
 	for i, c := range t.definition.Columns {
 		if t.isUsed[i] || slices.Contains(key, i) {
 			columns = append(columns, ddl.Quote(c.Name))
@@ -239,18 +251,28 @@ func (t *table) selectStatement(key []int, after string) string {
 		columns = []string{"1"}
 	}
 	statement := "SELECT " + strings.Join(columns, ", ") + " FROM " + t.name.Quoted()
+	keyword := " WHERE "
+	for _, condition := range conditions {
+		if condition != "" {
+			statement, keyword = statement+keyword+"("+condition+")", " AND "
+		}
+	}
 	if len(key) == 0 {
 		return statement
 	}
-	for _, i := range key {
-		order = append(order, ddl.Quote(t.definition.Columns[i].Name))
-	}
-	return statement + t.afterClause(key, after) + " ORDER BY " + strings.Join(order, ", ")
+	return statement + " ORDER BY " + strings.Join(t.quotedColumns(key), ", ")
 }
 
-// afterClause returns a WHERE clause for the rows after an encoded key, or "" if that does not fit the columns. The
-// server would not use the index for a comparison of tuples, so the clause has one alternative for each column.
-func (t *table) afterClause(key []int, after string) string {
+func (t *table) quotedColumns(positions []int) (names []string) {
+	for _, i := range positions {
+		names = append(names, ddl.Quote(t.definition.Columns[i].Name))
+	}
+	return names
+}
+
+// afterKey returns a condition for the rows after an encoded key, or "" if that does not fit the columns. The server
+// would not use the index for a comparison of tuples, so the condition has one alternative for each column.
+func (t *table) afterKey(key []int, after string) string {
 	parts := strings.Split(after, "x")[1:]
 	if len(parts) != len(key) {
 		return ""
@@ -266,5 +288,5 @@ func (t *table) afterClause(key []int, after string) string {
 		alternatives[i] = equalities + ddl.Quote(c.Name) + " > " + literal
 		equalities += ddl.Quote(c.Name) + " = " + literal + " AND "
 	}
-	return " WHERE " + strings.Join(alternatives, " OR ")
+	return strings.Join(alternatives, " OR ")
 }

@@ -41,6 +41,9 @@ type offset struct {
 
 const initialSnapshot = "INITIAL"
 
+// firstTable is a value of SnapshotTable that names no table, so that the snapshot continues at its start.
+const firstTable = "*"
+
 // parseOffset returns the zero offset for nil.
 func parseOffset(fields map[string]any) (o offset, _ error) {
 	if fields == nil {
@@ -125,8 +128,11 @@ func (o offset) compare(other offset) int {
 func (s *source) EditOffsets(_ context.Context, _ string, offsets []connect.Offset) error {
 	partition := connect.Offset{Partition: s.config.Partition()}.Key()
 	for _, o := range offsets {
+		if s.config.IsPlanOffset(o) {
+			continue
+		}
 		if o.Offset != nil && o.Key() != partition {
-			return fmt.Errorf("the connector's only partition is %s", partition)
+			return fmt.Errorf("the partition of the offset must be %s", partition)
 		}
 		if _, err := parseOffset(o.Offset); err != nil {
 			return err

@@ -11,6 +11,8 @@ import (
 	protocol "github.com/go-mysql-org/go-mysql/mysql"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/connect/connectors/debezium"
+	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
 )
 
 // server holds the global variables that the connector needs.
@@ -101,7 +103,33 @@ func (s *source) Check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(variables.check(s.config), db.checkPrivileges(variables, s.config.snapshotMode))
+	return errors.Join(variables.check(s.config), db.checkPrivileges(variables, s.config.snapshotMode),
+		db.checkTables(variables, s.config))
+}
+
+// checkTables checks that each captured table has its own topic, and that signals can work.
+func (db *conn) checkTables(s server, c *config) error {
+	names, err := db.tableNames()
+	if err != nil {
+		return err
+	}
+	var captured []debezium.TableID
+	for _, name := range names {
+		if isCaptured, err := c.captures(name); err != nil {
+			return err
+		} else if isCaptured {
+			captured = append(captured, idOf(name))
+		}
+	}
+	isSignalTable := func(name ddl.Name) bool { return c.isSignalTable(name, s) }
+	switch {
+	case c.HasSignals() && !s.hasGTIDs():
+		err = &connect.SettingError{Name: "signal.enabled.channels", Err: errNoGTIDs}
+	case c.SignalTable != "" && !slices.ContainsFunc(names, isSignalTable):
+		err = connect.Invalidf("signal.data.collection", "the table does not exist, or the user may not read it. "+
+			"Create it with the text columns id, type and data")
+	}
+	return errors.Join(err, c.CheckTopics(captured))
 }
 
 func (db *conn) checkPrivileges(s server, snapshotMode string) error {

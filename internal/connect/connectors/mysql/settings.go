@@ -36,6 +36,7 @@ func plugin(name, classPrefix, product, sslMode string) connect.Plugin {
 		Class: javaPackage + classPrefix + "Connector", TaskClass: javaPackage + classPrefix + "ConnectorTask",
 		Doc:        "Captures the changes of " + product + " tables from the binlog.",
 		HasOneTask: true, IsExactlyOnce: true,
+		TakesSnapshots: func(c *connect.Config) bool { return c.String("snapshot.mode") != "initial_only" },
 		Settings: slices.Concat(debezium.Settings(dialect), captureSettings(), historySettings(),
 			connectionSettings(sslMode), []connect.Setting{
 				debezium.Unsupported("sourceinfo.struct.maker", javaPackage+classPrefix+"SourceInfoStructMaker", ""),
@@ -148,7 +149,7 @@ func captureSettings() []connect.Setting {
 		debezium.Unsupported("gtid.source.excludes", "", ""),
 		debezium.Unsupported("resolve.create.table.like.schema", "false", ""),
 		debezium.Unsupported("snapshot.new.tables", "off", ""),
-	}, debezium.Ignored("gtid.source.filter.dml.events", "gtid.new.channel.position", "read.only", "ddl.parser.type",
+	}, debezium.Ignored("gtid.source.filter.dml.events", "gtid.new.channel.position", "ddl.parser.type",
 		"ddl.parser.mode", "min.row.count.to.stream.results", "snapshot.mode.configuration.based.*"))
 }
 

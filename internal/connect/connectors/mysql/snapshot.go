@@ -46,6 +46,9 @@ func (s *session) snapshot() error {
 	if err := s.record(definitions.all(), s.offset); err != nil {
 		return err
 	}
+	if err := s.startOver(); err != nil {
+		return err
+	}
 	if err := s.announceDefinitions(definitions.ofTables, len(c.tables) == 0); err != nil {
 		return err
 	}

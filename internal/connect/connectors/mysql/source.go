@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -19,8 +20,8 @@ type source struct {
 	ctx     context.Context
 	task    *connect.SourceTask
 	history historyStore
-	// offset is the offset of the last batch that Poll has returned. While a session runs, only the session uses it.
-	offset offset
+	// While a session runs, only the session uses delivered.
+	delivered delivered
 
 	batches chan connect.Batch
 	// result receives the error of the running session. It is nil if no session runs.
@@ -28,14 +29,42 @@ type source struct {
 	running sync.WaitGroup
 }
 
+// delivered is the state after the last batch that Poll has returned.
+type delivered struct {
+	offset offset
+	// plan holds the offsets of the incremental snapshots by their keys.
+	plan map[string]connect.Offset
+	// hasGap is true if an earlier offset has been given up, and the plan does not say so yet.
+	hasGap bool
+}
+
+func (d *delivered) addToPlan(offsets []connect.Offset) {
+	for _, o := range offsets {
+		d.plan[o.Key()] = o
+		if o.Offset == nil {
+			delete(d.plan, o.Key())
+		}
+	}
+}
+
 // Open implements connect.Source.
 func (s *source) Open(ctx context.Context, task *connect.SourceTask) (err error) {
 	s.ctx, s.task, s.batches = ctx, task, make(chan connect.Batch)
-	if s.offset, err = parseOffset(task.Offset(s.config.Partition())); err != nil {
+	d := &s.delivered
+	if d.offset, err = parseOffset(task.Offset(s.config.Partition())); err != nil {
 		return err
 	}
-	if task.IsDryRun || s.config.snapshotMode == "always" && !s.offset.isInSnapshot() {
-		s.offset = offset{}
+	d.plan = map[string]connect.Offset{}
+	d.addToPlan(task.Offsets)
+	switch {
+	case task.IsDryRun:
+		d.offset = offset{}
+	case s.config.snapshotMode != "always" || d.offset.File == "" || d.offset.isInSnapshot():
+	case s.config.hasPartialHistory(): // The history may lack the tables that have been added to the settings.
+		d.offset, d.hasGap = offset{}, true
+	default:
+		// Only the changes since the offset include the deletes. They follow the rows, as in resumeSnapshot.
+		d.offset.Snapshot, d.offset.IsSnapshotComplete, d.offset.SnapshotTable = initialSnapshot, false, firstTable
 	}
 	if s.history, err = openHistory(ctx, s.config.settings, task); err != nil {
 		return err
@@ -86,9 +115,12 @@ type session struct {
 	emitter       *debezium.Emitter
 	changeSchemas changeSchemas
 	catalog       *ddl.Catalog
-	// offset is the position after the emitter's records, and delivered that after the last batch.
+	surveyed      map[ddl.Name]surveyed
+	snapshots     *debezium.Snapshots[offset]
+	chunks        *chunkReader
+	// offset is the position after the emitter's records.
 	offset    offset
-	delivered *offset
+	delivered *delivered
 	// batchBytes estimates the size of the emitter's records.
 	batchBytes int
 }
@@ -97,7 +129,7 @@ func (s *source) startSession() error {
 	ctx, cancel := context.WithCancel(s.ctx)
 	n := &session{
 		config: s.config, ctx: ctx, task: s.task, history: s.history, batches: s.batches,
-		emitter: s.config.NewEmitter(&s.task.Task), offset: s.offset, delivered: &s.offset,
+		emitter: s.config.NewEmitter(&s.task.Task), offset: s.delivered.offset, delivered: &s.delivered,
 	}
 	n.changeSchemas = newChangeSchemas(s.config, n.emitter.SourceSchema)
 	if err := n.open(); err != nil {
@@ -107,13 +139,20 @@ func (s *source) startSession() error {
 	result := make(chan error, 1)
 	s.result = result
 	s.running.Go(func() {
-		defer cancel()
-		result <- n.run()
+		err := n.run()
+		cancel()
+		n.snapshots.Wait()
+		result <- err
 	})
 	return nil
 }
 
 func (s *session) open() (err error) {
+	s.chunks = new(chunkReader)
+	plan := slices.Collect(maps.Values(s.delivered.plan))
+	if s.snapshots, err = debezium.NewSnapshots(s.Config, s.task, plan, s.chunks, chunkRetryDelay); err != nil {
+		return err
+	}
 	if s.db, err = s.connect(s.ctx, 0); err != nil {
 		return err
 	}
@@ -150,11 +189,11 @@ func (s *session) run() error {
 	if !errors.Is(err, errPositionLost) {
 		return err
 	}
-	if s.snapshotMode != "when_needed" {
+	if s.snapshotMode != "when_needed" && s.snapshotMode != "always" {
 		return fmt.Errorf("%w. The changes since then are lost. To take a new snapshot, reset the offsets or set "+
 			"snapshot.mode=when_needed. To prevent this, raise binlog_expire_logs_seconds on the server", err)
 	}
-	*s.delivered = offset{}
+	s.delivered.offset, s.delivered.hasGap = offset{}, true
 	return connect.Retriable(fmt.Errorf("%w. Taking a new snapshot", err))
 }
 
@@ -180,6 +219,7 @@ func (s *session) catchUp() (err error) {
 	case hasHistory, s.snapshotMode == "never":
 		return nil
 	case s.offset.isInSnapshot():
+		s.delivered.hasGap = true
 		return s.snapshot()
 	case s.snapshotMode == "recovery":
 		return s.recoverHistory()
@@ -189,16 +229,18 @@ func (s *session) catchUp() (err error) {
 }
 
 func (s *session) startWithoutSnapshot() (err error) {
-	s.offset, err = s.db.startOfBinlog()
-	return err
+	if s.offset, err = s.db.startOfBinlog(); err != nil {
+		return err
+	}
+	return s.startOver()
 }
 
 // captures reports whether the changes of a table become events.
-func (s *session) captures(name ddl.Name) (bool, error) {
+func (c *config) captures(name ddl.Name) (bool, error) {
 	if name.Table == "" || isSystemDatabase(name.Database) {
 		return false, nil
 	}
-	return s.Captures(debezium.TableID{Namespace: name.Database, Name: name.Table})
+	return c.Captures(idOf(name))
 }
 
 func isSystemDatabase(name string) bool {
@@ -224,12 +266,12 @@ func (s *session) isFull() bool {
 func (s *session) flush() error {
 	fields := s.offset.fields()
 	s.emitter.AddTransactionTo(fields)
-	batch := connect.Batch{
-		Records: s.emitter.Take(), Offsets: []connect.Offset{{Partition: s.Partition(), Offset: fields}},
-	}
+	plan := s.snapshots.TakeOffsets()
+	offsets := append([]connect.Offset{{Partition: s.Partition(), Offset: fields}}, plan...)
 	select {
-	case s.batches <- batch:
-		*s.delivered, s.batchBytes = s.offset, 0
+	case s.batches <- connect.Batch{Records: s.emitter.Take(), Offsets: offsets}:
+		s.delivered.offset, s.delivered.hasGap, s.batchBytes = s.offset, false, 0
+		s.delivered.addToPlan(plan)
 		return nil
 	case <-s.ctx.Done():
 		return s.ctx.Err()

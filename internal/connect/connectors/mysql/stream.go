@@ -18,6 +18,9 @@ import (
 // the stored position.
 const idleOffsetInterval = 5 * time.Second
 
+// signalInterval is how often an idle stream looks for signals and for snapshots that are due.
+const signalInterval = 250 * time.Millisecond
+
 var errPositionLost = errors.New("the server's binlog no longer contains the connector's offset")
 
 // stream turns the events of the binlog into records.
@@ -28,6 +31,8 @@ type stream struct {
 	charsets map[string]string
 	// tables caches the result of lookUp.
 	tables map[ddl.Name]*table
+	// undefined is the result of findUndefined, without the tables that the stream has defined since.
+	undefined map[ddl.Name]string
 	// resumed is the offset at which the stream started, until the end of the first transaction.
 	resumed offset
 	// hasStarted is true if the server has accepted the offset.
@@ -66,6 +71,12 @@ func (s *session) stream() (err error) {
 	if st.charsets, err = s.db.pairs("SELECT id, character_set_name FROM information_schema.collations"); err != nil {
 		return err
 	}
+	if st.undefined, err = s.findUndefined(); err != nil {
+		return err
+	}
+	if err := st.observe(nil); err != nil {
+		return err
+	}
 	if s.HeartbeatQuery == "" {
 		s.db.close()
 	}
@@ -80,6 +91,8 @@ func (s *session) stream() (err error) {
 	if st.reader, err = s.readBinlog(st.gtids); err != nil {
 		return err
 	}
+	s.chunks.stream = st
+	s.snapshots.Listen(s.ctx)
 	return st.run()
 }
 
@@ -89,8 +102,20 @@ func (s *stream) usesGTIDs() bool {
 
 func (s *stream) run() (err error) {
 	idle, heartbeat := time.Tick(idleOffsetInterval), time.Tick(s.HeartbeatInterval)
+	signals, ready := time.Tick(signalInterval), make(chan struct{})
+	close(ready)
 	for err == nil {
+		var step chan struct{}
+		if s.isBetweenTransactions() && s.snapshots.HasWork(time.Now()) {
+			step = ready
+		}
 		select {
+		case <-step:
+			if err = s.snapshots.Step(s.ctx, time.Now()); err == nil {
+				err = s.flushRecords()
+			}
+		case <-signals:
+			err = s.flushRecords()
 		case encoded, ok := <-s.reader.events:
 			if !ok {
 				return s.explain(s.reader.err)
@@ -103,7 +128,7 @@ func (s *stream) run() (err error) {
 				err = s.flushRecords()
 			}
 		case <-idle:
-			if s.offset != *s.delivered {
+			if s.offset != s.delivered.offset {
 				err = s.flush()
 			}
 		case <-heartbeat:
@@ -113,8 +138,13 @@ func (s *stream) run() (err error) {
 	return err
 }
 
+// isBetweenTransactions reports whether all transactions that this or an earlier session has begun are complete.
+func (s *stream) isBetweenTransactions() bool {
+	return s.hasStarted && s.tx.gtid == nil && s.tx.start == 0 && s.resumed.Event == 0
+}
+
 func (s *stream) flushRecords() error {
-	if s.emitter.Len() == 0 {
+	if s.emitter.Len() == 0 && !s.snapshots.HasOffsets() {
 		return nil
 	}
 	return s.flush()
@@ -181,6 +211,7 @@ func (s *stream) handle(event *replication.BinlogEvent) (err error) {
 		err = s.setGTID(&e.GTIDEvent)
 	case *replication.MariadbGTIDEvent:
 		s.tx = (transaction{gtid: e.GTID.String()})
+		s.snapshots.Begin(offset{File: s.file, Position: s.end})
 		if !e.IsStandalone() {
 			s.begin()
 		}
@@ -217,8 +248,8 @@ func (s *stream) handleOther(eventType replication.EventType) error {
 }
 
 func (s *stream) rotate(file string, position int64) {
-	s.file, s.row = file, 0
-	s.task.Monitor.SetActivity("Reading the changes in " + file)
+	s.file, s.end, s.row = file, position, 0
+	s.snapshots.SetActivity("Reading the changes in " + file)
 	// With GTIDs, the position changes only together with them. offset.includes relies on that.
 	if s.offset.GTIDs == "" && s.offset.Event == 0 {
 		s.offset.File, s.offset.Position = file, position
@@ -249,6 +280,7 @@ func (s *stream) setGTID(event *replication.GTIDEvent) error {
 	gtid, err := event.GTIDNext()
 	if err == nil {
 		s.tx.gtid, s.tx.committedAt = gtid.String(), event.OriginalCommitTime()
+		s.snapshots.Begin(offset{GTIDs: gtid.String()})
 	}
 	return err
 }

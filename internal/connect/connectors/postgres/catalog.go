@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -13,7 +14,8 @@ import (
 // tableInfo is a table in the server's catalog.
 type tableInfo struct {
 	debezium.TableID
-	OID uint32
+	// Schema is the OID of the table's schema, and Parent that of the table whose partition it is, or 0.
+	OID, Schema, Parent uint32
 	// Rows is the planner's estimate. It is not positive if the table has not been analyzed.
 	Rows float64
 	// PrimaryIndex is the OID of the primary key's index, or 0. It changes with the key's columns and their types.
@@ -26,40 +28,85 @@ type tableInfo struct {
 	// HasIdentity is true if the WAL identifies the old row of an update or a delete.
 	HasIdentity bool
 	// HasChildren is true if other tables inherit from this one. Partitions do not count.
-	HasChildren, IsPartitioned, IsPartition bool
-	IsLogged, IsReadable                    bool
+	HasChildren, IsPartitioned bool
+	IsLogged, IsReadable       bool
+	// HidesRows is true if row-level security applies to the user.
+	HidesRows bool
+	// HasDeferrableKey is true if the index that keyQuery selects is deferrable. OtherKeyColumns then lists the columns
+	// outside that index.
+	HasDeferrableKey bool
+	OtherKeyColumns  []string
+	// Generated lists the generated columns.
+	Generated []string
+	// IsOriginal is true if the table has not been renamed, moved, attached or rewritten since its creation.
+	IsOriginal bool
+
+	isCaptured bool
+	// shown is the part of the table that the publication has.
+	shown restriction
 }
 
+// tablesQuery selects all tables except the server's own.
+//
+// The catalog has no history, but its rows know the command that wrote them. The dependency of a table's row type is
+// never updated. A new name, schema or owner updates the type, and ATTACH PARTITION updates all columns.
 const tablesQuery = `
-SELECT n.nspname AS namespace, c.relname AS name, c.oid::int8, c.reltuples AS rows,
+SELECT n.nspname AS namespace, c.relname AS name, c.oid::int8, n.oid::int8 AS schema, h.inhparent::int8 AS parent,
 	CASE c.relreplident WHEN 'd' THEN 'DEFAULT' WHEN 'f' THEN 'FULL' WHEN 'n' THEN 'NOTHING'
 		ELSE 'USING INDEX ' || coalesce(ic.relname, '') END AS identity,
 	c.relreplident = 'f' OR i.indrelid IS NOT NULL OR c.relreplident = 'd' AND p.indimmediate IS TRUE AS hasIdentity,
 	p.indexrelid::int8 AS primaryIndex, c.relkind = 'r' AND c.relhassubclass AS hasChildren,
 	(SELECT bool_and(pg_opclass_is_visible(class)) FROM unnest(p.indclass) class) AS hasComparableKey,
-	c.relkind = 'p' AS isPartitioned, c.relispartition AS isPartition, c.relpersistence = 'p' AS isLogged,
-	has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT') AS isReadable
+	c.relkind = 'p' AS isPartitioned, c.relpersistence = 'p' AS isLogged, c.reltuples AS rows,
+	has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT') AS isReadable,
+	c.relrowsecurity AND row_security_active(c.oid) AS hidesRows, NOT k.indimmediate AS hasDeferrableKey,
+	CASE WHEN NOT k.indimmediate THEN ARRAY(
+		SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND attnum <> ALL(k.indkey)
+	) END AS otherKeyColumns,
+	ARRAY(SELECT attname FROM pg_attribute a
+		WHERE attrelid = c.oid AND CASE WHEN atthasdef THEN to_json(a) ->> 'attgenerated' <> '' END) AS generated,
+	c.relfilenode IN (0, c.oid) AND (
+		SELECT bool_and(t.xmin = d.xmin AND t.cmin = d.cmin AND (NOT c.relispartition OR EXISTS (
+			SELECT FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND a.xmin = d.xmin AND a.cmin = d.cmin)))
+		FROM pg_type t JOIN pg_depend d ON d.classid = 'pg_type'::regclass AND d.objid = t.oid AND d.deptype = 'i'
+		WHERE t.oid = c.reltype) AS isOriginal
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+	LEFT JOIN pg_inherits h ON h.inhrelid = c.oid AND c.relispartition
 	LEFT JOIN pg_index p ON p.indrelid = c.oid AND p.indisprimary
 	LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisreplident
 	LEFT JOIN pg_class ic ON ic.oid = i.indexrelid
+	LEFT JOIN LATERAL (` + keyIndexStart + `c.oid` + keyIndexEnd + `) k ON true
 WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND n.nspname NOT IN ('pg_catalog', 'information_schema')
 ORDER BY 1, 2`
 
-// listTables returns all tables except the server's own, and those of them that the connector captures.
-func (s *source) listTables(ctx context.Context, q querier) (all, captured []tableInfo, err error) {
-	if all, err = query[tableInfo](ctx, q, tablesQuery); err != nil {
-		return nil, nil, fmt.Errorf("cannot list the tables: %w", err)
+// familyQuery starts a query with the relation family, which has the table $1 and all tables below it.
+const familyQuery = `
+WITH RECURSIVE family(oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = oid)`
+
+// lockUnchanged locks a table for the rest of a transaction. It fails if the transaction's snapshot cannot read the
+// table, which would otherwise look empty.
+func lockUnchanged(ctx context.Context, q querier, t tableInfo) error {
+	if _, err := query[struct{}](ctx, q, "SELECT FROM "+quoteTable(t.TableID)+" LIMIT 0"); err != nil {
+		return err
 	}
-	for _, table := range all {
-		switch isCaptured, err := s.captures(table.TableID); {
-		case err != nil:
-			return nil, nil, err
-		case isCaptured:
-			captured = append(captured, table)
-		}
+	// The functions see the present catalog.
+	changed, err := query[struct{}](ctx, q, familyQuery+`
+SELECT FROM family LEFT JOIN pg_class USING (oid)
+WHERE nullif(relfilenode, 0) IS DISTINCT FROM pg_relation_filenode(oid) OR to_regclass($2) <> $1::oid`,
+		t.OID, quoteTable(t.TableID))
+	if len(changed) > 0 {
+		return fmt.Errorf("the table %s has been truncated, rewritten or replaced since the snapshot began. The next "+
+			"attempt reads its new rows", t)
 	}
-	return all, captured, nil
+	return err
+}
+
+func idsOf(tables []tableInfo) []debezium.TableID {
+	ids := make([]debezium.TableID, len(tables))
+	for i, t := range tables {
+		ids[i] = t.TableID
+	}
+	return ids
 }
 
 func (s *source) captures(id debezium.TableID) (bool, error) {
@@ -89,15 +136,18 @@ FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
 WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped
 ORDER BY a.attnum`
 
-// keyQuery selects the columns of the primary key, or else those of the replica identity's index, or else those of the
-// first unique index without expressions.
+// keyIndexStart and keyIndexEnd surround the OID of a table. They select the index of its primary key, or else that of
+// its replica identity, or else its first unique index without expressions.
+const keyIndexStart, keyIndexEnd = `
+	SELECT x.* FROM pg_index x JOIN pg_class xc ON xc.oid = x.indexrelid
+	WHERE x.indisunique AND x.indexprs IS NULL AND x.indrelid = `, `
+	ORDER BY x.indisprimary DESC, x.indisreplident DESC, x.indisclustered DESC, xc.relname LIMIT 1`
+
+// keyQuery selects the columns of the key's index.
 const keyQuery = `
 SELECT a.attname AS name
-FROM (
-	SELECT i.* FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
-	WHERE i.indrelid = $1 AND i.indisunique AND i.indexprs IS NULL
-	ORDER BY i.indisprimary DESC, i.indisreplident DESC, i.indisclustered DESC, c.relname LIMIT 1
-) i, unnest(i.indkey) WITH ORDINALITY k(attnum, position), pg_attribute a
+FROM (` + keyIndexStart + `$1` + keyIndexEnd + `) i,
+	unnest(i.indkey) WITH ORDINALITY k(attnum, position), pg_attribute a
 WHERE a.attrelid = i.indrelid AND a.attnum = k.attnum AND k.position <= i.indnkeyatts
 ORDER BY k.position`
 
@@ -111,6 +161,21 @@ func readColumns(ctx context.Context, q querier, table uint32) (columns []column
 		key = append(key, column.Name)
 	}
 	return columns, key, err
+}
+
+// readShownColumns is like readColumns for a snapshot. It leaves out the columns that the publication withholds.
+func readShownColumns(ctx context.Context, q querier, t tableInfo) (columns []columnInfo, key []string, err error) {
+	if columns, key, err = readColumns(ctx, q, t.OID); err != nil {
+		return nil, nil, err
+	}
+	columns = slices.DeleteFunc(columns, func(c columnInfo) bool { return !t.shown.shows(c.Name) })
+	if len(columns) < len(t.shown.Columns) {
+		return nil, nil, fmt.Errorf("a column of %s has just been renamed. The next attempt uses its new name", t)
+	}
+	for i := range columns {
+		columns[i].isInSnapshot = true
+	}
+	return columns, key, nil
 }
 
 // awaitVisible waits until the catalog shows the changes of a transaction. The server streams a transaction as soon as

@@ -3,7 +3,6 @@ package postgres
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 
 	"moldau.dev/moldau/connect"
@@ -23,18 +22,18 @@ func (s *source) Check(ctx context.Context) (err error) {
 	if err := s.checkServer(); err != nil {
 		return err
 	}
-	all, captured, err := s.listTables(ctx, s.db)
+	inv, err := s.readInventory(ctx, s.db)
 	if err != nil {
 		return err
 	}
+	tablesErr := errors.Join(s.checkReadable(inv.readable()), s.config.CheckTopics(idsOf(inv.captured)))
 	if !s.mode.streams {
-		return s.checkReadable(captured)
+		return tablesErr
 	}
 	conn, replicationErr := s.db.connectForReplication(ctx)
 	closeSession(conn)
 	slot, slotErr := s.readSlot(ctx)
-	return errors.Join(replicationErr, slotErr, s.checkSlot(slot), s.checkReadable(captured),
-		s.checkPublication(ctx, all, captured))
+	return errors.Join(replicationErr, slotErr, s.checkSlot(slot), tablesErr, s.checkPublication(ctx, inv))
 }
 
 func (s *source) checkServer() error {
@@ -55,25 +54,44 @@ func (s *source) checkServer() error {
 
 func (s *source) checkReadable(captured []tableInfo) error {
 	tables, err := s.snapshotOrder(captured)
-	tables = slices.DeleteFunc(tables, func(t tableInfo) bool {
-		return t.IsReadable || s.config.SnapshotQuery(t.TableID) != ""
-	})
-	if err != nil || len(tables) == 0 || !s.mode.atFirstStart {
+	if err != nil || !s.mode.atFirstStart {
 		return err
 	}
-	return connect.Invalidf("database.user", "the snapshot cannot read %s. Grant the user SELECT on the tables and "+
-		"USAGE on their schemas, or exclude them", tableNames(tables))
+	var denied, hidden []tableInfo
+	for _, t := range tables {
+		switch {
+		case s.config.SnapshotQuery(t.TableID) != "":
+		case !t.IsReadable:
+			denied = append(denied, t)
+		case t.HidesRows:
+			hidden = append(hidden, t)
+		}
+	}
+	if len(denied) > 0 {
+		err = connect.Invalidf("database.user", "the snapshot cannot read %s. Grant the user SELECT on the tables and "+
+			"USAGE on their schemas, or exclude them", tableNames(denied))
+	}
+	if len(hidden) > 0 {
+		err = errors.Join(err, connect.Invalidf("database.user", "row-level security would hide rows of %s from the "+
+			"snapshot, although the stream has all rows. Run ALTER ROLE %s BYPASSRLS, or exclude the tables",
+			tableNames(hidden), quote(s.db.config.User)))
+	}
+	return err
 }
 
-func (s *source) checkPublication(ctx context.Context, all, captured []tableInfo) error {
-	const setting = "publication.autocreate.mode"
-	plan, err := s.planPublication(ctx, all, captured)
-	if err != nil || len(plan.statements) == 0 {
+// checkPublication checks that the task can prepare the publication, and that it then matches the settings.
+func (s *source) checkPublication(ctx context.Context, inv *inventory) error {
+	surplus, err := s.surplus(ctx, inv)
+	if err != nil {
+		return err
+	}
+	plan, err := s.planPublication(inv, surplus, nil)
+	if err != nil {
 		return err
 	}
 	if len(plan.unidentified) > 0 {
 		return connect.Invalidf(
-			setting,
+			modeSetting,
 			"the publication would make every UPDATE and DELETE of these tables fail, because "+
 				"they have no replica identity: %s. Add a primary key, "+
 				"or run ALTER TABLE name REPLICA IDENTITY FULL. To leave a table out, "+
@@ -81,15 +99,29 @@ func (s *source) checkPublication(ctx context.Context, all, captured []tableInfo
 			tableNames(plan.unidentified),
 		)
 	}
-	last := plan.statements[len(plan.statements)-1]
-	if !strings.HasPrefix(last, "CREATE") {
+	if plan.changesPublication {
+		err = s.checkMayChange(ctx, inv.publication, plan.statements)
+	}
+	if s.settings.String(modeSetting) == "no_tables" {
+		return err // The user adds the tables later. Until then, the task has an alert.
+	}
+	return errors.Join(append(s.mismatches(plan.after), err)...)
+}
+
+// checkMayChange checks the permission for the statements of a plan. existing may be nil.
+func (s *source) checkMayChange(ctx context.Context, existing *publication, statements []string) error {
+	list := strings.Join(statements, "; ")
+	if existing != nil && !existing.IsOwned {
+		return connect.Invalidf(modeSetting, "the user does not own the publication. Run this as its owner: %s", list)
+	} else if existing != nil {
 		return nil
 	}
 	// Managed services let other roles than superusers publish all tables, so only this privilege is certain.
 	user, err := queryRow[struct{ MayCreate bool }](ctx, s.db,
 		`SELECT has_database_privilege(current_database(), 'CREATE') AS mayCreate`)
 	if err == nil && !user.MayCreate {
-		err = connect.Invalidf(setting, "the user may not create the publication. Run this as a superuser: %s", last)
+		return connect.Invalidf(modeSetting, "the user may not create the publication. Run this as a superuser: %s",
+			list)
 	}
 	return err
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -26,12 +25,13 @@ func TestCheck(t *testing.T) {
 		f.wantError(check(), "the snapshot cannot read public.items")
 		f.wantError(check(), `Run this as a superuser: CREATE PUBLICATION "dbz_publication" FOR ALL TABLES`)
 		f.exec("ALTER ROLE capture REPLICATION; GRANT SELECT ON items TO capture; CREATE PUBLICATION dbz_publication")
+		f.wantError(check(), `ALTER PUBLICATION "dbz_publication" ADD TABLE "public"."items"`)
+		user := []string{"database.user=capture", "database.password=capture"}
+		f.wantError(f.check(append(user, filtered)...), "the user does not own the publication")
+		f.awaitAlert(f.start(append(user, noData)...), mismatchAlert, "dbz_publication lacks public.items")
+		f.exec("ALTER PUBLICATION dbz_publication ADD TABLE items")
 		if err := check(); err != nil {
 			t.Error(err)
-		}
-		run := f.start("database.user=capture", "database.password=capture", "snapshot.mode=no_data")
-		if activity := run.Activity(); !strings.HasSuffix(activity, "dbz_publication lacked public.items") {
-			t.Errorf("the activity is %q, want the table that is not published", activity)
 		}
 	})
 	t.Run("replica_identity", func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestCheck(t *testing.T) {
 		)
 		run.Restart()
 		f.exec("INSERT INTO items VALUES (1); INSERT INTO more VALUES (2)")
-		f.wantEvents(run.Next(1), "c more 2")
+		f.wantEvents(run.Next(2), "c more 2", "r more 2")
 		if tables := f.value("SELECT string_agg(tablename, ' ') FROM pg_publication_tables"); tables != "more" {
 			t.Errorf("the publication has the tables %s, want more", tables)
 		}

@@ -21,9 +21,9 @@ func minimalConfig(extra map[string]string) map[string]string {
 func TestSettingsAreChecked(t *testing.T) {
 	for name, value := range map[string]string{
 		"slot.name": "Upper", "topic.prefix": "a b", "table.include.list": "(", identitySetting: "public.a:ALL",
-		"message.key.columns": "public.a", "signal.data.collection": "public.signals", "snapshot.mode": "custom",
+		"message.key.columns": "public.a", "signal.data.collection": "signals", "snapshot.mode": "custom",
 		"slot.stream.params": "binary=true", "column.mask.hash.MD2.with.salt.x": "a",
-		"time.precision.mode": "structured",
+		"time.precision.mode": "structured", "signal.enabled.channels": "jmx",
 	} {
 		config, err := connect.NewConfig(Plugins()[0].Settings, minimalConfig(map[string]string{name: value}))
 		if err == nil {
@@ -247,5 +247,18 @@ func TestSlotNearItsLimitRaisesTheAlert(t *testing.T) {
 		if alert := slot.alert("a", 0); (alert != "") != want {
 			t.Errorf("with %d%% remaining, the alert is %q", remaining, alert)
 		}
+	}
+}
+
+func TestStreamingConnectorsClaimTheirSlots(t *testing.T) {
+	claim := func(name, value string) string {
+		return Plugins()[0].Claims(connecttest.Config(t, Plugins()[0], minimalConfig(map[string]string{name: value})))
+	}
+	const want = "the slot.name debezium on localhost:5432"
+	if got := claim("database.dbname", "other"); got != want {
+		t.Errorf("got the claim %q, want %q", got, want)
+	}
+	if got := claim("snapshot.mode", "initial_only"); got != "" {
+		t.Errorf("a connector without a slot claims %q", got)
 	}
 }

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -28,7 +29,11 @@ type decoder struct {
 
 	// relations holds the tables that the server has described. The value is nil if a table is not captured.
 	relations map[uint32]*relation
-	messages  messageSchemas
+	// wrongKeys holds the names of the relations that have unlogged columns.
+	wrongKeys map[string]bool
+	// signalTable is the OID of the signal table, or 0 if the server has not described it.
+	signalTable uint32
+	messages    messageSchemas
 	// These fields of source are equal for all events of a transaction.
 	database, xid, origin, originLSN any
 	// These fields are reused for each change.
@@ -47,7 +52,7 @@ type relation struct {
 func newDecoder(s *source) *decoder {
 	d := &decoder{
 		source: s, position: s.start, relations: map[uint32]*relation{}, messages: newMessageSchemas(s),
-		database: s.db.config.Database,
+		database: s.db.config.Database, wrongKeys: map[string]bool{},
 	}
 	if s.start.kind == "" {
 		d.position = position{committed: s.start.committed, kind: kindCommit, lsn: s.start.committed, time: time.Now()}
@@ -149,6 +154,7 @@ func (d *decoder) emit(add func()) {
 }
 
 func (d *decoder) begin(at lsn, m *pglogrepl.BeginMessage) {
+	d.snapshots.Begin(transaction{m.Xid, m.FinalLSN})
 	d.position = position{committed: d.position.committed, xid: int64(m.Xid), time: m.CommitTime}
 	d.isInTransaction, d.xid, d.origin, d.originLSN = true, d.position.xid, nil, nil
 	d.advance(kindBegin, at)
@@ -183,6 +189,11 @@ func (d *decoder) sourceOf(namespace, name any) *connect.Struct {
 func (d *decoder) describe(ctx context.Context, m *pglogrepl.RelationMessage) error {
 	id := debezium.TableID{Namespace: m.Namespace, Name: m.RelationName}
 	d.relations[m.RelationID] = nil
+	if id.String() == d.config.SignalTable {
+		d.signalTable = m.RelationID
+	} else if d.signalTable == m.RelationID {
+		d.signalTable = 0
+	}
 	if isCaptured, err := d.captures(id); !isCaptured {
 		return err
 	}
@@ -217,12 +228,26 @@ func (d *decoder) describe(ctx context.Context, m *pglogrepl.RelationMessage) er
 	for i, column := range columns {
 		if len(identity) > 0 && t.IsKey(i) && !slices.Contains(identity, column.Name) {
 			r.unlogged = append(r.unlogged, i)
-			d.task.Logger.Warn("Delete events have wrong keys until the table has REPLICA IDENTITY FULL",
-				"table", id.String(), "missing_column", column.Name)
 		}
 	}
 	d.relations[m.RelationID] = r
+	d.checkDeleteKeys(r)
 	return nil
+}
+
+// checkDeleteKeys updates the alert for the tables whose delete events lack a part of the key.
+func (d *decoder) checkDeleteKeys(r *relation) {
+	delete(d.wrongKeys, r.ID.String())
+	if len(r.unlogged) > 0 && !d.config.Skips("d") {
+		d.wrongKeys[r.ID.String()] = true
+	}
+	var alert string
+	if len(d.wrongKeys) > 0 {
+		alert = fmt.Sprintf("The delete events of %s have wrong keys, because the replica identity lacks a column of "+
+			"the key. Run ALTER TABLE name REPLICA IDENTITY FULL. The next change of the table clears this alert.",
+			debezium.ListNames(slices.Sorted(maps.Keys(d.wrongKeys))))
+	}
+	d.task.Monitor.SetAlert("wrong_delete_keys", alert)
 }
 
 func (d *decoder) row(ctx context.Context, kind string, m walMessage) error {
@@ -230,6 +255,11 @@ func (d *decoder) row(ctx context.Context, kind string, m walMessage) error {
 	c := &d.change
 	if err := c.decode(string(m.data[1:])); err != nil {
 		return err
+	}
+	if c.relation == d.signalTable && kind == kindInsert && !d.isRepeating() {
+		if err := d.signal(ctx); err != nil {
+			return err
+		}
 	}
 	r, isKnown := d.relations[c.relation]
 	switch {
@@ -258,6 +288,17 @@ func (d *decoder) row(ctx context.Context, kind string, m walMessage) error {
 		}
 	})
 	return nil
+}
+
+// signal handles a new row of the signal table, whose columns are the ID, the type and the data.
+func (d *decoder) signal(ctx context.Context) error {
+	// The transaction may also have created or published the tables that the signal names.
+	if err := awaitVisible(ctx, d.db, d.position.xid); err != nil {
+		return err
+	}
+	var fields [3]field
+	copy(fields[:], d.change.new)
+	return d.snapshots.Signal(ctx, fields[0].text, fields[1].text, fields[2].text)
 }
 
 // learnLabels updates the schemas of a table if the new row has a new value of an enumeration. The server does not

@@ -5,4 +5,7 @@
 // then streams the transactions that commit after this position from a replication slot. Poll reads from the database
 // directly, so there is no queue, and a slow Kafka cluster slows down the server's WAL sender. The slot is only ever
 // confirmed up to an offset that is durable in Kafka.
+//
+// An auditor keeps comparing the publication with the settings. A table that joins the stream later gets an incremental
+// snapshot, which a chunkReader reads between the transactions of the stream.
 package postgres

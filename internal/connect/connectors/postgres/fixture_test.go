@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -153,7 +155,21 @@ func after(r connect.Record) *connect.Struct {
 // wantCopy applies the records of a table with the columns id and v, and compares the result with the table.
 func (f *fixture) wantCopy(records []connect.Record, table string) {
 	f.Helper()
-	got, want := map[string]string{}, map[string]string{}
+	if diff := cmp.Diff(f.rows(table), replay(records, table)); diff != "" {
+		f.Errorf("the events do not add up to the table %s (-want +got):\n%s", table, diff)
+	}
+}
+
+func (f *fixture) rows(table string) map[string]string {
+	rows := map[string]string{}
+	for _, row := range f.exec("SELECT id, v FROM " + table) {
+		rows[row[0]] = row[1]
+	}
+	return rows
+}
+
+func replay(records []connect.Record, table string) map[string]string {
+	got := map[string]string{}
 	for _, r := range records {
 		if r.Topic == "shop.public."+table && r.Value.Value != nil {
 			got[fmt.Sprint(r.Key.Value.(*connect.Struct).Get("id"))] = "deleted"
@@ -163,10 +179,39 @@ func (f *fixture) wantCopy(records []connect.Record, table string) {
 		}
 	}
 	maps.DeleteFunc(got, func(_, v string) bool { return v == "deleted" })
-	for _, row := range f.exec("SELECT id, v FROM " + table) {
-		want[row[0]] = row[1]
+	return got
+}
+
+// heartbeats keeps Poll from blocking while a test waits for something other than a record.
+const heartbeats = "heartbeat.interval.ms=20"
+
+// await commits batches until a condition holds.
+func (f *fixture) await(run *connecttest.SourceRun, description string, isTrue func() bool) {
+	f.Helper()
+	for deadline := time.Now().Add(must.Timeout); !isTrue(); f.commitNext(run) {
+		if time.Now().After(deadline) {
+			f.Fatalf("wait for %q: timed out. The activity is %q, and snapshot_failed %q", description, run.Activity(),
+				run.Alert("snapshot_failed"))
+		}
 	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		f.Errorf("the events do not add up to the table %s (-want +got):\n%s", table, diff)
-	}
+}
+
+// awaitAlert waits until an alert contains a text, or is cleared if the text is empty.
+func (f *fixture) awaitAlert(run *connecttest.SourceRun, name, part string) {
+	f.Helper()
+	f.await(run, name+" has "+part, func() bool {
+		alert := run.Alert(name)
+		return strings.Contains(alert, part) && (alert == "") == (part == "")
+	})
+}
+
+func (f *fixture) awaitEvent(run *connecttest.SourceRun, event string) {
+	f.Helper()
+	f.await(run, event, func() bool { return slices.Contains(summaries(run.Records), event) })
+}
+
+func (f *fixture) awaitCopy(run *connecttest.SourceRun, table string) {
+	f.Helper()
+	want := f.rows(table)
+	f.await(run, "the events add up to "+table, func() bool { return maps.Equal(want, replay(run.Records, table)) })
 }

@@ -162,6 +162,9 @@ func decodeOffset(offset map[string]any) (*storedOffset, error) {
 func (s *source) EditOffsets(_ context.Context, _ string, offsets []connect.Offset) error {
 	own := connect.Offset{Partition: s.config.Partition()}.Key()
 	for _, o := range offsets {
+		if s.config.IsPlanOffset(o) {
+			continue
+		}
 		if o.Offset != nil && o.Key() != own {
 			return fmt.Errorf("the partition of the offset must be %s", own)
 		}

@@ -3,6 +3,8 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"maps"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -47,18 +49,27 @@ func parseIdentityRules(entries []string) (rules []identityRule, _ error) {
 
 // publicationPlan holds the changes that the settings require in the database.
 type publicationPlan struct {
-	statements []string
-	// unidentified lists the tables that the statements newly publish although they have no replica identity. The
-	// server would reject their updates and deletes.
+	// If changesPublication is true, statements ends with those for the publication.
+	statements         []string
+	changesPublication bool
+	// after is the inventory with the publication that results.
+	after *inventory
+	// unidentified lists the tables whose updates or deletes the statements newly publish, although they have no
+	// replica identity. The server would reject these statements of the application.
 	unidentified []tableInfo
 }
 
+// preparePublication creates or updates the publication when the task starts.
 func (s *source) preparePublication(ctx context.Context) error {
-	all, captured, err := s.listTables(ctx, s.db)
+	inv, err := s.readInventory(ctx, s.db)
 	if err != nil {
 		return err
 	}
-	plan, err := s.planPublication(ctx, all, captured)
+	surplus, err := s.surplus(ctx, inv)
+	if err != nil {
+		return err
+	}
+	plan, err := s.planSafely(inv, surplus)
 	if err != nil {
 		return err
 	}
@@ -75,9 +86,41 @@ func (s *source) preparePublication(ctx context.Context) error {
 	return nil
 }
 
-func (s *source) planPublication(ctx context.Context, all, captured []tableInfo) (plan publicationPlan, _ error) {
+// surplus returns the tables to remove from a filtered publication. Any other slot of the database may belong to a
+// connector that needs them. A connector without a slot removes nothing, so two new ones do not disturb each other.
+func (s *source) surplus(ctx context.Context, inv *inventory) (tables []tableInfo, _ error) {
+	needed := inv.needed()
+	if inv.publication == nil || !inv.publication.IsOwned || len(needed) == 0 {
+		return nil, nil
+	}
+	slots, err := query[struct{ Name string }](ctx, s.db,
+		`SELECT slot_name AS name FROM pg_replication_slots WHERE database = current_database()`)
+	if len(slots) != 1 || slots[0].Name != s.slotName {
+		return nil, err
+	}
+	isUsed := inv.above(func(t tableInfo) bool { return t.isCaptured || t.String() == s.config.SignalTable })
+	for _, t := range inv.all {
+		if inv.publication.Tables[t.OID].OID != 0 && !isUsed[t.OID] {
+			tables = append(tables, t)
+		}
+	}
+	return tables, nil
+}
+
+// planSafely is like planPublication, but leaves out the changes of an existing publication that would make statements
+// of the application fail. The audit then reports what the publication lacks.
+func (s *source) planSafely(inv *inventory, surplus []tableInfo) (publicationPlan, error) {
+	plan, err := s.planPublication(inv, surplus, nil)
+	if err != nil || inv.publication == nil || len(plan.unidentified) == 0 {
+		return plan, err
+	}
+	return s.planPublication(inv, surplus, plan.unidentified)
+}
+
+// planPublication returns a plan that removes the tables in surplus, and publishes nothing new of those in avoided.
+func (s *source) planPublication(inv *inventory, surplus, avoided []tableInfo) (plan publicationPlan, err error) {
 	hasIdentity := map[uint32]bool{}
-	for _, table := range captured {
+	for _, table := range inv.captured {
 		identity, err := s.identityFor(table)
 		if err != nil {
 			return plan, err
@@ -93,21 +136,34 @@ func (s *source) planPublication(ctx context.Context, all, captured []tableInfo)
 			plan.statements, "ALTER TABLE "+quoteTable(table.TableID)+" REPLICA IDENTITY "+identity,
 		)
 	}
-	statement, added, err := s.publicationStatement(ctx, all, captured)
-	if statement == "" || err != nil {
-		return plan, err
+	var statements []string
+	plan.after = new(*inv)
+	if inv.publication == nil {
+		plan.after.publication, statements, err = s.planCreation(inv)
+	} else if s.settings.String(modeSetting) == "filtered" && !s.server.IsStandby {
+		plan.after.publication, statements, err = s.planAlteration(inv, surplus, avoided)
 	}
-	plan.statements = append(plan.statements, statement)
-	for _, table := range added {
+	plan.statements, plan.changesPublication = append(plan.statements, statements...), len(statements) > 0
+	for _, table := range inv.all {
 		isIdentified, isChanged := hasIdentity[table.OID]
 		if !isChanged {
 			isIdentified = table.HasIdentity
 		}
-		if !isIdentified && table.IsLogged && !table.IsPartitioned && (!s.config.Skips("u") || !s.config.Skips("d")) {
+		if !isIdentified && !table.IsPartitioned && plan.after.publishedChanges(table) > inv.publishedChanges(table) {
 			plan.unidentified = append(plan.unidentified, table)
 		}
 	}
-	return plan, nil
+	return plan, err
+}
+
+// publishedChanges counts the published operations of a table that need a replica identity.
+func (inv *inventory) publishedChanges(t tableInfo) (count int) {
+	for _, operation := range []string{"update", "delete"} {
+		if inv.route(t).entry != 0 && slices.Contains(inv.publication.Operations, operation) {
+			count++
+		}
+	}
+	return count
 }
 
 // identityFor returns the replica identity that a table should have.
@@ -120,96 +176,119 @@ func (s *source) identityFor(table tableInfo) (string, error) {
 	return table.Identity, nil
 }
 
-// publicationStatement returns the statement that creates or updates the publication, and the tables that it adds. The
-// statement is empty if there is nothing to do.
-func (s *source) publicationStatement(ctx context.Context, all, captured []tableInfo) (string, []tableInfo, error) {
-	const modeSetting = "publication.autocreate.mode"
-	name, mode := s.settings.String("publication.name"), s.settings.String(modeSetting)
-	existing, err := queryRow[struct {
-		HasAllTables bool
-		Tables       []uint32
-	}](ctx, s.db, `
-SELECT puballtables AS hasAllTables, ARRAY(SELECT prrelid::int8 FROM pg_publication_rel WHERE prpubid = p.oid) AS tables
-FROM pg_publication p WHERE pubname = $1`, name)
-	wanted := slices.DeleteFunc(slices.Clone(captured), func(t tableInfo) bool { return !t.IsLogged })
-	list := join(wanted, func(t tableInfo) string { return quoteTable(t.TableID) })
-	create := "CREATE PUBLICATION " + quote(name)
-	switch {
-	case err != nil, existing != nil && (mode != "filtered" || s.server.IsStandby):
-		return "", nil, err
-	case existing != nil && existing.HasAllTables:
-		return "", nil, connect.Invalidf(
-			modeSetting,
-			"the publication %s is FOR ALL TABLES, so it cannot be filtered. "+
-				"Use the mode all_tables, or another publication.name and slot.name",
-			name,
-		)
-	case existing != nil:
-		added := slices.DeleteFunc(slices.Clone(wanted), func(t tableInfo) bool {
-			return slices.Contains(existing.Tables, t.OID)
-		})
-		if len(wanted) == 0 || len(added) == 0 && len(wanted) == len(existing.Tables) {
-			return "", nil, nil
-		}
-		return "ALTER PUBLICATION " + quote(name) + " SET TABLE " + list, added, nil
+const modeSetting = "publication.autocreate.mode"
+
+// plannedOID stands for the OID of a publication or a member that does not exist yet.
+const plannedOID = math.MaxUint32
+
+// planCreation returns a new publication, and the statement that creates it.
+func (s *source) planCreation(inv *inventory) (*publication, []string, error) {
+	name, needed := s.settings.String("publication.name"), inv.needed()
+	p := &publication{
+		OID: plannedOID, IsViaRoot: s.settings.Bool("publish.via.partition.root"), Tables: map[uint32]member{},
+		Operations: []string{"insert", "update", "delete", "truncate"},
+	}
+	statement := "CREATE PUBLICATION " + quote(name)
+	switch mode := s.settings.String(modeSetting); {
 	case mode == "disabled":
-		return "", nil, connect.Invalidf("publication.name", "the publication %s does not exist, and %s is disabled. "+
+		return nil, nil, connect.Invalidf("publication.name", "the publication %s does not exist, and %s is disabled. "+
 			"Create it with CREATE PUBLICATION", name, modeSetting)
 	case mode == "all_tables":
-		return create + " FOR ALL TABLES" + s.publicationOptions(), all, nil
+		statement, p.HasAllTables = statement+" FOR ALL TABLES", true
 	case mode == "no_tables":
-		return create + s.publicationOptions(), nil, nil
-	case len(wanted) == 0:
-		return "", nil, connect.Invalidf("table.include.list", "no table matches, so a filtered publication would be "+
+	case len(needed) == 0:
+		return nil, nil, connect.Invalidf("table.include.list", "no table matches, so a filtered publication would be "+
 			"empty. The expressions must match names such as public.orders")
+	default:
+		statement += " FOR TABLE " + p.add(needed)
 	}
-	return create + " FOR TABLE " + list + s.publicationOptions(), wanted, nil
-}
-
-func (s *source) publicationOptions() string {
-	var options, operations []string
-	if s.settings.Bool("publish.via.partition.root") {
+	var options []string
+	if p.IsViaRoot {
 		options = append(options, "publish_via_partition_root = true")
 	}
 	if s.settings.IsSet("skipped.operations") {
-		for _, operation := range [][2]string{{"c", "insert"}, {"u", "update"}, {"d", "delete"}, {"t", "truncate"}} {
-			if !s.config.Skips(operation[0]) {
-				operations = append(operations, operation[1])
-			}
-		}
-		options = append(options, "publish = "+quoteLiteral(strings.Join(operations, ",")))
+		p.Operations = s.missingOperations(new(publication))
+		options = append(options, "publish = "+quoteLiteral(strings.Join(p.Operations, ",")))
 	}
-	if len(options) == 0 {
-		return ""
+	if len(options) > 0 {
+		statement += " WITH (" + strings.Join(options, ", ") + ")"
 	}
-	return " WITH (" + strings.Join(options, ", ") + ")"
+	return p, []string{statement}, nil
 }
 
-// describeStream returns the task's activity while it streams. It names the usual reasons for missing events.
-func (s *source) describeStream(ctx context.Context) (string, error) {
-	activity, name := "Streaming changes from the replication slot "+s.slotName, s.settings.String("publication.name")
-	_, captured, err := s.listTables(ctx, s.db)
-	if err != nil || len(captured) == 0 {
-		return activity + ". At the start, no table matched the include and exclude lists", err
+// planAlteration returns a filtered publication that matches the settings, and the statements that lead to it. It does
+// not use SET TABLE, which would remove the tables of other connectors, and all column lists and row filters.
+func (s *source) planAlteration(
+	inv *inventory, surplus, avoided []tableInfo,
+) (_ *publication, statements []string, _ error) {
+	name, p := s.settings.String("publication.name"), new(*inv.publication)
+	if p.HasAllTables {
+		return nil, nil, connect.Invalidf(modeSetting, "the publication %s is FOR ALL TABLES, so it cannot be "+
+			"filtered. Use the mode all_tables, or another publication.name and slot.name", name)
 	}
-	published, err := query[debezium.TableID](ctx, s.db,
-		`SELECT schemaname AS namespace, tablename AS name FROM pg_publication_tables WHERE pubname = $1`, name)
-	// Of a partitioned table, the view lists either the root or the partitions.
-	missing := slices.DeleteFunc(captured, func(t tableInfo) bool {
-		return t.IsPartitioned || t.IsPartition || slices.Contains(published, t.TableID)
+	alter := "ALTER PUBLICATION " + quote(name)
+	p.Tables = map[uint32]member{}
+	maps.Copy(p.Tables, inv.publication.Tables)
+	if len(surplus) > 0 {
+		statements = append(statements, alter+" DROP TABLE "+join(surplus, onlyTable))
+	}
+	for _, t := range surplus {
+		delete(p.Tables, t.OID)
+	}
+	isAvoided := inv.above(func(t tableInfo) bool {
+		return slices.ContainsFunc(avoided, func(other tableInfo) bool { return other.OID == t.OID })
 	})
-	if len(missing) > 0 {
-		activity += fmt.Sprintf(". At the start, the publication %s lacked %s", name, tableNames(missing))
+	added := slices.DeleteFunc(inv.needed(), func(t tableInfo) bool {
+		return inv.route(t).entry != 0 || isAvoided[t.OID]
+	})
+	if len(added) > 0 {
+		statements = append(statements, alter+" ADD TABLE "+p.add(added))
 	}
-	return activity, err
+	isBlocked := slices.ContainsFunc(avoided, func(t tableInfo) bool { return inv.route(t).entry != 0 })
+	if missing := s.missingOperations(p); len(missing) > 0 && !isBlocked {
+		statements = append(statements, s.publishStatement(p))
+		p.Operations = slices.Concat(p.Operations, missing)
+	}
+	if s.settings.Bool("publish.via.partition.root") && !p.IsViaRoot &&
+		slices.ContainsFunc(inv.captured, func(t tableInfo) bool { return t.IsPartitioned }) {
+		statements, p.IsViaRoot = append(statements, alter+" SET (publish_via_partition_root = true)"), true
+	}
+	return p, statements, nil
+}
+
+// add makes tables members of a planned publication, and returns their list for a statement.
+func (p *publication) add(tables []tableInfo) string {
+	for _, t := range tables {
+		p.Tables[t.OID] = member{OID: plannedOID}
+	}
+	return join(tables, onlyTable)
+}
+
+// onlyTable names a table without the tables that inherit from it. A publication always includes partitions.
+func onlyTable(t tableInfo) string { return "ONLY " + quoteTable(t.TableID) }
+
+// missingOperations returns the operations that the settings need, and that a publication lacks.
+func (s *source) missingOperations(p *publication) (missing []string) {
+	for _, operation := range [][2]string{{"c", "insert"}, {"u", "update"}, {"d", "delete"}, {"t", "truncate"}} {
+		isNeeded := !s.config.Skips(operation[0]) || operation[0] == "c" && s.config.SignalTable != ""
+		if isNeeded && !slices.Contains(p.Operations, operation[1]) {
+			missing = append(missing, operation[1])
+		}
+	}
+	return missing
+}
+
+// publishStatement returns the statement that adds the missing operations to a publication.
+func (s *source) publishStatement(p *publication) string {
+	operations := strings.Join(slices.Concat(p.Operations, s.missingOperations(p)), ",")
+	return "ALTER PUBLICATION " + quote(s.settings.String("publication.name")) + " SET (publish = '" + operations + "')"
 }
 
 // tableNames lists tables for a message.
 func tableNames(tables []tableInfo) string {
-	const limit = 10
-	names := join(tables[:min(len(tables), limit)], tableInfo.String)
-	if len(tables) > limit {
-		names += fmt.Sprintf(" and %d more", len(tables)-limit)
+	names := make([]string, len(tables))
+	for i, t := range tables {
+		names[i] = t.String()
 	}
-	return names
+	return debezium.ListNames(names)
 }

@@ -1,7 +1,9 @@
 package postgres
 
 import (
+	"net"
 	"slices"
+	"strings"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
@@ -15,8 +17,18 @@ func Plugins() []connect.Plugin {
 		Doc:       "Captures the inserts, updates and deletes of a PostgreSQL database.",
 		Settings: slices.Concat(connectionSettings(), replicationSettings(), snapshotSettings(), typeSettings(),
 			debezium.Settings(dialect()), unusedSettings(), driverSettings()),
-		HasOneTask: true, IsExactlyOnce: true, NewSource: newSource,
+		HasOneTask: true, IsExactlyOnce: true, NewSource: newSource, Claims: claimedSlot,
+		TakesSnapshots: func(settings *connect.Config) bool { return parseSnapshotMode(settings).streams },
 	}}
+}
+
+// claimedSlot keeps a second connector from taking the slot over while the first one is not connected.
+func claimedSlot(settings *connect.Config) string {
+	if !parseSnapshotMode(settings).streams {
+		return ""
+	}
+	server := net.JoinHostPort(strings.ToLower(settings.String("database.hostname")), settings.String("database.port"))
+	return "the slot.name " + settings.String("slot.name") + " on " + server
 }
 
 func dialect() debezium.Dialect {
@@ -113,7 +125,7 @@ func replicationSettings() []connect.Setting {
 		},
 		{
 			Name: "status.update.interval.ms", Type: connect.SettingInt, Default: "10000", Min: 1,
-			Doc: "How often to check the slot, and to advance it while the captured tables do not change.",
+			Doc: "How often to check the slot and the publication, and to advance the slot while the tables are idle.",
 		},
 		{
 			Name: "lsn.flush.mode", Values: []string{"connector", "connector_and_driver", "manual"},
@@ -132,11 +144,11 @@ func replicationSettings() []connect.Setting {
 		{
 			Name: "publication.autocreate.mode", Default: "all_tables",
 			Values: []string{"all_tables", "filtered", "no_tables", "disabled"},
-			Doc:    "Which tables a new publication has. filtered also keeps it equal to the captured tables.",
+			Doc:    "Which tables a new publication has. filtered also keeps adding the captured tables to it.",
 		},
 		{
 			Name: "publish.via.partition.root", Type: connect.SettingBool, Default: "false",
-			Doc: "A new publication reports the changes of partitions under the name of the partitioned table.",
+			Doc: "The changes of partitions have the name of the partitioned table. The publication must match.",
 		},
 		{
 			Name: identitySetting, Type: connect.SettingList,
@@ -214,7 +226,7 @@ func driverSettings() []connect.Setting {
 func unusedSettings() []connect.Setting {
 	return append(
 		debezium.Ignored(
-			"database.tcpKeepAlive", "schema.refresh.mode", "snapshot.isolation.mode", "read.only",
+			"database.tcpKeepAlive", "schema.refresh.mode", "snapshot.isolation.mode",
 			"lsn.flush.timeout.ms", "lsn.flush.timeout.action", "internal.create.slot.command.timeout",
 			configurationBased+"snapshot.schema", configurationBased+"snapshot.on.schema.error",
 			// Many configurations contain these settings of the MySQL connector. Debezium does not use them either.

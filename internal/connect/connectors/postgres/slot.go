@@ -123,11 +123,12 @@ func (s *source) reconcile(ctx context.Context, stored *storedOffset, slot *slot
 		"connector and run 'moldau connectors offsets %s --reset'", err, s.task.Connector)
 }
 
-// startAtNewSlot sets s.start to the present, and opens a snapshot of that moment if readsRows is true.
+// startAtNewSlot opens a snapshot of the present if readsRows is true, and sets s.start to that moment. If there is a
+// stored offset, the stream starts there instead, because only the changes since then include the deletes.
 //
 // The server provides a snapshot that matches a position in the WAL only when it creates a slot. If the connector's
 // slot exists already, a temporary one provides them.
-func (s *source) startAtNewSlot(ctx context.Context, existing *slotInfo, readsRows bool) error {
+func (s *source) startAtNewSlot(ctx context.Context, existing *slotInfo, stored *storedOffset, readsRows bool) error {
 	if existing != nil && !existing.isUsable() {
 		if err := s.dropSlot(ctx); err != nil {
 			return err
@@ -149,7 +150,11 @@ func (s *source) startAtNewSlot(ctx context.Context, existing *slotInfo, readsRo
 	if err != nil {
 		return fmt.Errorf("cannot create the replication slot %s: %w", name, err)
 	}
-	if s.start.committed, err = pglogrepl.ParseLSN(created.ConsistentPoint); err == nil && readsRows {
+	s.start.committed, err = pglogrepl.ParseLSN(created.ConsistentPoint)
+	if stored != nil {
+		s.start = stored.position
+	}
+	if err == nil && readsRows {
 		s.snapshot, err = s.openSnapshot(ctx, created.SnapshotName, nil)
 	}
 	return err

@@ -15,7 +15,6 @@ import (
 
 func TestSlot(t *testing.T) {
 	server := dataserver.StartPostgres(t)
-	const oneItem = itemsTable + "INSERT INTO items VALUES (1);"
 	t.Run("dropped", func(t *testing.T) {
 		f := newFixture(t, server, oneItem)
 		run := f.start()

@@ -5,8 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -31,6 +29,17 @@ type snapshot struct {
 	scan   *tableScan
 }
 
+// beginSnapshot starts the transaction of a snapshot. With row_security off, a query fails instead of hiding rows.
+const beginSnapshot = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY; SET LOCAL row_security = off"
+
+// explainDenied adds a hint to the error of a snapshot that lacks a permission.
+func explainDenied(err error) error {
+	if hasCode(err, insufficientPrivilege) {
+		return fmt.Errorf("%w. The user needs SELECT on the table, and BYPASSRLS if it has row-level security", err)
+	}
+	return err
+}
+
 // openSnapshot starts a transaction. exported is the name of the server's snapshot to use, or "" for the present. If
 // reached is not nil, the snapshot continues there.
 func (s *source) openSnapshot(ctx context.Context, exported string, reached *progress) (*snapshot, error) {
@@ -46,7 +55,7 @@ func (s *source) openSnapshot(ctx context.Context, exported string, reached *pro
 	}
 	if err != nil {
 		sn.close()
-		return nil, fmt.Errorf("cannot start the snapshot: %w", err)
+		return nil, fmt.Errorf("cannot start the snapshot: %w", explainDenied(err))
 	}
 	sn.database, sn.sequence, sn.lsn = s.db.config.Database, sequence(0, sn.at.committed), int64(sn.at.committed)
 	return sn, nil
@@ -61,18 +70,18 @@ func (sn *snapshot) begin(exported string) error {
 		return err
 	}
 	sn.at.xid, sn.xid = own.XID, own.XID
-	statements := "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY"
+	statements := beginSnapshot
 	if exported != "" {
 		statements += "; SET TRANSACTION SNAPSHOT " + quoteLiteral(exported)
 	}
 	if err := sn.conn.Exec(sn.ctx, statements).Close(); err != nil {
 		return err
 	}
-	_, captured, err := sn.listTables(sn.ctx, session{sn.conn})
+	inv, err := sn.readInventory(sn.ctx, session{sn.conn})
 	if err != nil {
 		return err
 	}
-	if sn.tables, err = sn.snapshotOrder(captured); err != nil {
+	if sn.tables, err = sn.snapshotOrder(inv.readable()); err != nil {
 		return err
 	}
 	if err := sn.lockTables(); err != nil {
@@ -106,13 +115,14 @@ func (sn *snapshot) lockTables() error {
 // dropEmptyTail removes the empty tables at the end, so that the last row of the snapshot can be marked as such.
 func (sn *snapshot) dropEmptyTail() error {
 	for ; len(sn.tables) > 0; sn.tables = sn.tables[:len(sn.tables)-1] {
-		id := sn.tables[len(sn.tables)-1].TableID
-		from := quoteTable(id)
-		if override := sn.config.SnapshotQuery(id); override != "" {
-			from = "(" + override + "\n) override"
+		t, q := sn.tables[len(sn.tables)-1], session{sn.conn}
+		from, filter := quoteTable(t.TableID), t.shown.Filter
+		if override := sn.config.SnapshotQuery(t.TableID); override != "" {
+			from, filter = "("+override+"\n) override", ""
+		} else if err := lockUnchanged(sn.ctx, q, t); err != nil {
+			return err
 		}
-		rows, err := query[struct{}](sn.ctx, session{sn.conn}, "SELECT FROM "+from+" LIMIT 1")
-		if len(rows) > 0 || err != nil {
+		if isFilled, err := hasRows(sn.ctx, q, from, filter); isFilled || err != nil {
 			return err
 		}
 	}
@@ -155,7 +165,8 @@ func (sn *snapshot) poll(ctx context.Context) (connect.Batch, error) {
 		}
 		n, err := sn.step()
 		if err != nil {
-			return connect.Batch{}, fmt.Errorf("cannot read the table %s for the snapshot: %w", sn.tables[sn.next], err)
+			return connect.Batch{}, fmt.Errorf("cannot read the table %s for the snapshot: %w", sn.tables[sn.next],
+				explainDenied(err))
 		}
 		size += n
 	}
@@ -178,10 +189,7 @@ func (sn *snapshot) partialBatch() connect.Batch {
 		activity += fmt.Sprintf(" of about %.0f", table.Rows)
 	}
 	sn.task.Monitor.SetActivity(activity + " rows")
-	reached := &progress{Table: table.String(), Plan: scan.plan}
-	for _, i := range scan.key {
-		reached.Key = append(reached.Key, scan.current[i].text)
-	}
+	reached := &progress{Table: table.String(), Plan: scan.plan, Key: scan.currentKey()}
 	return sn.batch(sn.at.encodeSnapshot(reached))
 }
 
@@ -208,18 +216,9 @@ func (sn *snapshot) step() (size int, err error) {
 
 func (sn *snapshot) emitRow(scan *tableScan) (size int, err error) {
 	isFirst := scan.count == 0 && scan.after == nil
-	if err := scan.advance(); err != nil {
-		return 0, err
-	}
-	scan.count++
-	for i, field := range scan.current {
-		scan.row[i], size = nil, size+len(field.text)
-		if field.kind != textField {
-			continue
-		}
-		if scan.row[i], err = scan.table.convert(sn.emitter, i, field.text); err != nil {
-			return size, sn.emitter.ProcessingFailed(err)
-		}
+	size, isValid, err := scan.next(sn.emitter)
+	if !isValid {
+		return size, err
 	}
 	marker := debezium.SnapshotMarker(sn.next == 0, sn.next == len(sn.tables)-1, isFirst, !scan.hasNext)
 	sn.emitter.Read(scan.table.Table, scan.row, sn.emitter.Source(
@@ -228,110 +227,32 @@ func (sn *snapshot) emitRow(scan *tableScan) (size int, err error) {
 	return size, nil
 }
 
-// tableScan reads the rows of a table. It is one row ahead, in order to recognize the last one.
-type tableScan struct {
-	table *table
-	// override is the user's statement, or "".
-	override string
-	// key holds the positions of the columns by which the rows are sorted. If it is empty, the scan cannot continue
-	// after a crash. after holds their values in the last row that an earlier task has read, or is nil.
-	key   []int
-	after []string
-	plan  string
-
-	reader *pgconn.ResultReader
-	// columns holds the position in the table of each column of the result, or -1.
-	columns       []int
-	current, peek tuple
-	hasNext       bool
-	row           []any
-	count         int64
-}
-
 func (sn *snapshot) newScan(index int) (*tableScan, error) {
-	info := sn.tables[index]
+	info, q := sn.tables[index], session{sn.conn}
 	sn.task.Monitor.SetActivity(
 		fmt.Sprintf("Reading table %d of %d for the snapshot: %s", index+1, len(sn.tables), info),
 	)
-	columns, key, err := readColumns(sn.ctx, session{sn.conn}, info.OID)
+	override := sn.config.SnapshotQuery(info.TableID)
+	if override == "" {
+		if err := lockUnchanged(sn.ctx, q, info); err != nil {
+			return nil, err
+		}
+	}
+	columns, key, err := readShownColumns(sn.ctx, q, info)
 	if err != nil {
 		return nil, err
 	}
-	for i := range columns {
-		columns[i].isInSnapshot = true
-	}
-	scan := &tableScan{
-		override: sn.config.SnapshotQuery(info.TableID), row: make([]any, len(columns)),
-		current: make(tuple, len(columns)), peek: make(tuple, len(columns)),
-	}
-	if scan.table, err = sn.newTable(sn.ctx, session{sn.conn}, info.TableID, columns, key); err != nil {
+	t, err := sn.newTable(sn.ctx, q, info.TableID, columns, key)
+	if err != nil {
 		return nil, err
 	}
-	if !info.HasComparableKey || info.HasChildren || scan.override != "" {
+	scan := newTableScan(t, info)
+	scan.override = override
+	if !info.HasComparableKey || info.HasChildren || override != "" || !scan.orderBy(key) {
 		key = nil
-	}
-	for _, name := range key {
-		scan.key = append(scan.key, scan.columnIndex(name))
 	}
 	hash := sha256.Sum256(fmt.Appendf(nil, "%s %d %q", join(sn.tables[:index+1], tableInfo.String), info.PrimaryIndex,
 		key))
 	scan.plan = fmt.Sprintf("%x", hash[:8])
 	return scan, nil
-}
-
-func (scan *tableScan) columnIndex(name string) int {
-	return slices.IndexFunc(scan.table.Columns, func(c debezium.Column) bool { return c.Name == name })
-}
-
-func (scan *tableScan) statement() string {
-	if scan.override != "" {
-		return scan.override
-	}
-	var selected []int
-	for i := range scan.table.Columns {
-		if scan.table.Uses(i) || slices.Contains(scan.key, i) {
-			selected = append(selected, i)
-		}
-	}
-	name := func(i int) string { return quote(scan.table.Columns[i].Name) }
-	sql := "SELECT " + join(selected, name) + " FROM " + quoteTable(scan.table.ID)
-	if scan.after != nil {
-		placeholders := make([]string, len(scan.after))
-		for i := range placeholders {
-			placeholders[i] = "$" + strconv.Itoa(i+1)
-		}
-		sql += " WHERE (" + join(scan.key, name) + ") > (" + strings.Join(placeholders, ", ") + ")"
-	}
-	if len(scan.key) > 0 {
-		sql += " ORDER BY " + join(scan.key, name)
-	}
-	return sql
-}
-
-func (scan *tableScan) start(ctx context.Context, conn *pgconn.PgConn) error {
-	scan.reader = conn.ExecParams(ctx, scan.statement(), parameters(scan.after), nil, nil, nil)
-	for _, field := range scan.reader.FieldDescriptions() {
-		scan.columns = append(scan.columns, scan.columnIndex(field.Name))
-	}
-	return scan.advance()
-}
-
-// advance makes the next row the current one, and reads the row after it.
-func (scan *tableScan) advance() error {
-	scan.current, scan.peek = scan.peek, scan.current
-	scan.hasNext = scan.reader.NextRow()
-	if !scan.hasNext {
-		_, err := scan.reader.Close()
-		return err
-	}
-	for i, value := range scan.reader.Values() {
-		switch column := scan.columns[i]; {
-		case column < 0:
-		case value == nil:
-			scan.peek[column] = field{kind: nullField}
-		default:
-			scan.peek[column] = field{textField, string(value)}
-		}
-	}
-	return nil
 }

@@ -24,6 +24,8 @@ type source struct {
 	slotName   string
 	prefixes   debezium.Filter
 	identities []identityRule
+	// usesPublication is true if snapshot.mode streams. A dry run does not, but shows the same part of the tables.
+	usesPublication bool
 
 	task    *connect.SourceTask
 	emitter *debezium.Emitter
@@ -33,6 +35,10 @@ type source struct {
 	// snapshot is not nil while the task reads one. stream is not nil after that.
 	snapshot *snapshot
 	stream   *stream
+	// These fields are nil unless the task streams.
+	auditor   *auditor
+	snapshots *debezium.Snapshots[transaction]
+	chunks    *chunkReader
 	// usesSlot is true once the task has created the replication slot, or has found an existing one that it can use.
 	usesSlot bool
 	// hasFailed is true if Open or the latest Poll has failed. Close then keeps the slot despite slot.drop.on.stop.
@@ -73,6 +79,7 @@ func parseSnapshotMode(settings *connect.Config) snapshotMode {
 
 func newSource(settings *connect.Config) (connect.Source, error) {
 	s := &source{settings: settings, mode: parseSnapshotMode(settings), slotName: settings.String("slot.name")}
+	s.usesPublication = s.mode.streams
 	var errs [5]error
 	s.config, errs[0] = debezium.NewConfig(dialect(), settings)
 	s.db, errs[1] = newDatabase(settings)
@@ -105,11 +112,18 @@ func (s *source) Open(ctx context.Context, task *connect.SourceTask) (err error)
 	if !s.mode.streams {
 		return s.openWithoutSlot(ctx, stored)
 	}
+	s.auditor, s.chunks = newAuditor(s), &chunkReader{source: s}
+	interval := s.settings.Millis("status.update.interval.ms")
+	if s.snapshots, err = debezium.NewSnapshots(s.config, task, task.Offsets, s.chunks, interval); err != nil {
+		return err
+	}
 	if err := s.openWithSlot(ctx, stored); err != nil {
 		return err
 	}
 	s.usesSlot = true
 	s.monitor.Go(func() { s.watchSlot(ctx) })
+	s.monitor.Go(func() { s.auditor.watch(ctx) })
+	s.snapshots.Listen(ctx)
 	if s.snapshot == nil {
 		s.stream, err = s.openStream(ctx)
 	}
@@ -140,12 +154,16 @@ func (s *source) openWithSlot(ctx context.Context, stored *storedOffset) error {
 	if err != nil {
 		return err
 	}
+	hadOffset := stored != nil
 	if stored, err = s.reconcile(ctx, stored, slot); err != nil {
 		return err
 	}
 	// The server looks the publication up as of each change, so it must be older than the slot.
-	if err := s.preparePublication(ctx); err != nil {
+	if err := s.prepareTables(ctx, stored); err != nil {
 		return err
+	}
+	if hadOffset && stored == nil {
+		s.snapshots.MarkGaps()
 	}
 	switch readsRows := s.mode.readsRows(stored); {
 	case stored != nil && stored.snapshot != nil && readsRows:
@@ -154,13 +172,36 @@ func (s *source) openWithSlot(ctx context.Context, stored *storedOffset) error {
 		s.start = position{committed: stored.committed}
 		s.snapshot, err = s.openSnapshot(ctx, "", stored.snapshot)
 	case readsRows || !slot.isUsable():
-		err = s.startAtNewSlot(ctx, slot, readsRows)
+		err = s.startAtNewSlot(ctx, slot, stored, readsRows)
 	case stored == nil:
 		s.start = position{committed: slot.Confirmed}
 	default:
 		s.start = stored.position
 	}
 	return err
+}
+
+// prepareTables prepares the publication, and schedules the incremental snapshots of the tables that are new to the
+// stream. stored is nil if the task starts over.
+func (s *source) prepareTables(ctx context.Context, stored *storedOffset) error {
+	if stored != nil { // The repair would hide what the publication has lacked while the task was stopped.
+		if err := s.auditor.audit(ctx); err != nil {
+			return err
+		}
+	}
+	if err := s.preparePublication(ctx); err != nil {
+		return err
+	}
+	if err := s.auditor.audit(ctx); err != nil {
+		return err
+	}
+	if stored == nil {
+		first := <-s.auditor.results
+		s.chunks.streamed = first.streamed
+		s.snapshots.StartOver(first.survey)
+	}
+	s.chunks.observe()
+	return nil
 }
 
 // Poll implements connect.Source.
@@ -189,9 +230,11 @@ func (s *source) Poll(ctx context.Context) (batch connect.Batch, err error) {
 
 // batch returns the collected records with an offset.
 func (s *source) batch(offset map[string]any) connect.Batch {
-	return connect.Batch{
-		Records: s.emitter.Take(), Offsets: []connect.Offset{{Partition: s.config.Partition(), Offset: offset}},
+	offsets := []connect.Offset{{Partition: s.config.Partition(), Offset: offset}}
+	if s.snapshots != nil {
+		offsets = append(offsets, s.snapshots.TakeOffsets()...)
 	}
+	return connect.Batch{Records: s.emitter.Take(), Offsets: offsets}
 }
 
 // isFull reports whether the batch should end. size is the size of its rows in bytes.
@@ -208,6 +251,10 @@ func (s *source) Close() error {
 	}
 	if s.stream != nil {
 		s.stream.conn.close()
+	}
+	if s.snapshots != nil {
+		s.snapshots.Wait()
+		s.chunks.close()
 	}
 	if !s.usesSlot || s.hasFailed || !s.settings.Bool("slot.drop.on.stop") {
 		return nil

@@ -25,18 +25,16 @@ type stream struct {
 	lingerUntil, storeAt, heartbeatAt time.Time
 	storeInterval                     time.Duration
 	confirms                          bool
+	// isSilent is true if the latest wait for a message has lasted maxLinger, and has ended without one.
+	isSilent bool
 }
 
 func (s *source) openStream(ctx context.Context) (*stream, error) {
-	activity, err := s.describeStream(ctx)
-	if err != nil {
-		return nil, err
-	}
 	conn, err := s.startReplication(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s.task.Monitor.SetActivity(activity)
+	s.snapshots.SetActivity("Streaming changes from the replication slot " + s.slotName)
 	mode := s.settings.String("lsn.flush.mode")
 	return &stream{
 		source: s, conn: conn, decoder: newDecoder(s), heartbeatAt: time.Now().Add(s.config.HeartbeatInterval),
@@ -50,11 +48,12 @@ func (s *source) openStream(ctx context.Context) (*stream, error) {
 func (st *stream) poll(ctx context.Context) (connect.Batch, error) {
 	defer context.AfterFunc(ctx, st.conn.interrupt)()
 	for now := time.Now(); ; {
-		m, isReceived, err := st.conn.receive(ctx, st.timeout(now))
+		timeout := st.timeout(now)
+		m, isReceived, err := st.conn.receive(ctx, timeout)
 		if err != nil {
 			return connect.Batch{}, err
 		}
-		now = time.Now()
+		now, st.isSilent = time.Now(), !isReceived && timeout >= maxLinger
 		if st.emitter.Len() == 0 {
 			st.size, st.lingerUntil = 0, now.Add(maxLinger)
 		}
@@ -62,6 +61,12 @@ func (st *stream) poll(ctx context.Context) (connect.Batch, error) {
 			st.size += len(m.data)
 			if err := st.decoder.apply(ctx, m); err != nil {
 				return connect.Batch{}, fmt.Errorf("cannot process the change at %s: %w", m.lsn, err)
+			}
+		}
+		if !st.decoder.isInTransaction {
+			st.chunks.observe()
+			if err := st.snapshots.Step(ctx, now); err != nil {
+				return connect.Batch{}, err
 			}
 		}
 		if !st.decoder.isRepeating() && st.isDue(ctx, now) {
@@ -73,12 +78,23 @@ func (st *stream) poll(ctx context.Context) (connect.Batch, error) {
 // timeout returns how long to wait for a message.
 func (st *stream) timeout(now time.Time) time.Duration {
 	switch {
-	case st.emitter.Len() > 0 || st.decoder.isRepeating():
+	case st.snapshots.HasOffsets(), !st.decoder.isInTransaction && st.snapshots.HasWork(now):
+		return time.Millisecond
+	case st.emitter.Len() > 0 || st.decoder.isRepeating() || st.snapshots.IsHolding():
 		return maxLinger
 	case st.config.HeartbeatInterval > 0:
 		return min(max(st.heartbeatAt.Sub(now), time.Millisecond), time.Second)
 	}
 	return time.Second
+}
+
+// hasReached reports whether the stream has delivered all transactions that commit before a flushed position.
+func (st *stream) hasReached(flushed lsn) bool {
+	// A flush that ends with a page can split a record. The server does not stream that record until the next flush,
+	// which an idle server delays for 15 seconds.
+	const pageSize, maxRecordSize = 8 << 10, 64 << 10
+	at := st.decoder.position.committed
+	return at >= flushed || st.isSilent && flushed%pageSize == 0 && flushed-at < maxRecordSize
 }
 
 // isDue adds a heartbeat if it is time for one, and reports whether the batch should end.
@@ -91,7 +107,7 @@ func (st *stream) isDue(ctx context.Context, now time.Time) bool {
 		return !st.decoder.isInTransaction && !st.conn.hasBuffered() || st.isFull(st.size) || now.After(st.lingerUntil)
 	}
 	// Storing the position lets the slot advance while only other tables or databases change.
-	return now.After(st.storeAt) && st.decoder.position != st.stored
+	return now.After(st.storeAt) && st.decoder.position != st.stored || st.snapshots.HasOffsets()
 }
 
 func (st *stream) heartbeat(ctx context.Context) {

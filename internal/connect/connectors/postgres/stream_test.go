@@ -92,6 +92,9 @@ func TestStream(t *testing.T) {
 		run := f.start("snapshot.mode=no_data")
 		f.exec("INSERT INTO items VALUES (1, 2); UPDATE items SET b = 3")
 		f.wantEvents(run.Next(2), "c items 1", "u items 1")
+		if run.Alert("wrong_delete_keys") == "" {
+			t.Error("no alert says that deletes will have wrong keys")
+		}
 	})
 	t.Run("slot_advances_only_after_a_commit", func(t *testing.T) {
 		f := newFixture(t, server, itemsTable)

@@ -62,6 +62,7 @@ func (s binlogServer) config(database, replicaID string, extra map[string]string
 		"database.user":                                   "root",
 		"database.server.id":                              replicaID,
 		"database.include.list":                           database,
+		"moldau.snapshot.added.tables":                    "false", // Debezium takes no snapshot of a renamed table.
 		"topic.prefix":                                    "shop",
 		"schema.history.internal.kafka.topic":             database + replicaID,
 		"schema.history.internal.kafka.bootstrap.servers": s.broker.Addrs()[0],

@@ -27,7 +27,8 @@ func postgresConfig(server *dataserver.Postgres, database, slot string, extra ma
 		"database.hostname": server.Host, "database.port": server.Port, "database.user": "postgres",
 		"database.password": dataserver.PostgresPassword, "database.dbname": database, "topic.prefix": "shop",
 		"plugin.name": "pgoutput", "slot.name": database + "_" + slot, "slot.retry.delay.ms": "100",
-		"slot.max.retries": "600",
+		"slot.max.retries":             "600",
+		"moldau.snapshot.added.tables": "false", // Debezium takes no snapshot of a renamed table.
 	}
 	maps.Copy(config, extra)
 	return config

@@ -1,0 +1,104 @@
+package incremental
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/base/must"
+)
+
+// survey returns a survey of the table t.
+func survey(selection, identity string, isOriginal bool) Survey {
+	return Survey{selection, []Fact{{Name: "t", Identity: identity, IsOriginal: isOriginal, WantsRows: true}}}
+}
+
+func TestSurveysDecideAboutSnapshotsAndGaps(t *testing.T) {
+	empty, known := Survey{Selection: "a"}, survey("a", "1", true)
+	for name, test := range map[string]struct {
+		surveys       []Survey
+		pending, gaps int
+	}{
+		"offset without a plan":  {[]Survey{known}, 0, 0},
+		"other table is added":   {[]Survey{known, survey("b", "1", true)}, 0, 0},
+		"created in the stream":  {[]Survey{empty, known}, 0, 0},
+		"renamed into the list":  {[]Survey{empty, survey("a", "1", false)}, 1, 0},
+		"added to the list":      {[]Survey{empty, survey("b", "1", true)}, 1, 0},
+		"published later":        {[]Survey{survey("a", "", true), survey("b", "1", true)}, 1, 0},
+		"swapped":                {[]Survey{known, survey("a", "2", false)}, 1, 1},
+		"swapped slowly":         {[]Survey{known, empty, survey("a", "2", false)}, 1, 1},
+		"dropped and created":    {[]Survey{known, survey("a", "2", true)}, 0, 1},
+		"not streamed for a bit": {[]Survey{known, survey("b", "", true), known}, 1, 1},
+		"swapped and dropped":    {[]Survey{known, survey("a", "2", false), empty}, 0, 0},
+		"rows are not wanted":    {[]Survey{known, {"a", []Fact{{Name: "t", Identity: "2"}}}}, 0, 1},
+	} {
+		p := NewPlan(Header{}, nil)
+		for _, s := range test.surveys {
+			p.Observe(s)
+		}
+		if p.Pending() != test.pending || len(p.Gaps()) != test.gaps {
+			t.Errorf("%s: %d snapshots are pending, and the gaps are %v", name, p.Pending(), p.Gaps())
+		}
+	}
+}
+
+func TestOnlyAnOperatorClearsAGap(t *testing.T) {
+	for name, test := range map[string]struct {
+		act  func(*Plan)
+		gaps int
+	}{
+		"starting over":       {func(p *Plan) { p.StartOver(survey("a", "1", true)) }, 1},
+		"stopping all tables": {(*Plan).StopAll, 1},
+		"a partial snapshot":  {func(p *Plan) { must.OK(t, p.Request("t", "id = 1")) }, 1},
+		"a whole snapshot":    {func(p *Plan) { must.OK(t, p.Request("t", "")) }, 0},
+		"stopping the table":  {func(p *Plan) { p.Stop("t") }, 0},
+	} {
+		p := NewPlan(Header{Selection: "a"}, map[string]Table{"t": {Identity: "1", HasGap: true, Turn: 1}})
+		test.act(p)
+		if len(p.Gaps()) != test.gaps {
+			t.Errorf("after %s, the gaps are %v", name, p.Gaps())
+		}
+	}
+}
+
+func TestSecondRequestKeepsTheRowsOfTheFirst(t *testing.T) {
+	s := Scheduler[int]{Plan: NewPlan(Header{}, map[string]Table{"t": {Identity: "1"}})}
+	request := func(condition, want string) {
+		t.Helper()
+		must.OK(t, s.Request("t", condition))
+		if job, _ := s.Next(time.Time{}); job.Condition != want || !job.IsFirst {
+			t.Errorf("after %q, the job is %+v, want the condition %q", condition, job, want)
+		}
+	}
+	request("typo", "typo")
+	s.Fail("no such column", time.Time{})
+	request("a", "a")
+	request("b", "(a) OR (b)")
+	if s.Request("t", strings.Repeat("x", MaxConditionBytes)) == nil {
+		t.Error("the condition grows without a limit")
+	}
+	request("", "")
+	request("a", "")
+}
+
+func TestFailingTableDoesNotHoldUpOthers(t *testing.T) {
+	s := Scheduler[int]{Plan: NewPlan(Header{}, map[string]Table{"a": {Turn: 2}, "b": {Turn: 1}})}
+	now := time.Unix(0, 0)
+	first, _ := s.Next(now)
+	s.Fail("no key", now.Add(time.Second))
+	second, _ := s.Next(now)
+	if failed, message := s.Failures(); fmt.Sprint(first.Name, second.Name, failed, message) != "ba[b]no key" {
+		t.Errorf("the jobs are %v and %v, and the failures %v", first, second, failed)
+	}
+}
+
+func TestPlanForgetsTheOldestAbsentTables(t *testing.T) {
+	p := NewPlan(Header{}, nil)
+	for i := range maxAbsent + 5 {
+		p.Observe(Survey{"a", []Fact{{Name: fmt.Sprint(i), Identity: "1"}}})
+	}
+	if _, changes := p.TakeChanges(); len(p.tables) != maxAbsent+1 || changes["3"] != nil || changes["4"] == nil {
+		t.Errorf("the plan has %d tables, among them %v and %v", len(p.tables), changes["3"], changes["4"])
+	}
+}
