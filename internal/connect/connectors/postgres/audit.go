@@ -71,7 +71,8 @@ func (a *auditor) auditAndRepair(ctx context.Context) error {
 	if plan, err := a.planSafely(inv, nil); err == nil && inv.publication != nil && plan.changesPublication {
 		// A statement that waits for a lock would block the application's statements behind it.
 		statements := strings.Join(plan.statements, "; ")
-		if repairErr = a.db.exec(ctx, "SET LOCAL lock_timeout = 1000; "+statements); repairErr == nil {
+		repairErr = a.db.exec(ctx, "SET LOCAL lock_timeout = 1000; "+statements)
+		if repairErr == nil {
 			a.task.Logger.Info("Repaired the publication", "statements", statements)
 		}
 		if inv, err = a.inspectLocked(ctx); err != nil {

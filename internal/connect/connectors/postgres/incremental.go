@@ -202,7 +202,7 @@ func (r *chunkReader) read(ctx context.Context, q session, job debezium.ChunkJob
 	var cursor chunkCursor
 	if json.Unmarshal([]byte(job.Cursor), &cursor) != nil || cursor.Index != key.Index {
 		cursor = chunkCursor{Index: key.Index}
-		if cursor.Last, err = lastKey(ctx, q, scan.from, key.Columns); cursor.Last == nil {
+		if cursor.Last, err = lastKey(ctx, q, scan.from, key.Columns); err != nil || cursor.Last == nil {
 			return &chunk{Emit: func() {}}, err
 		}
 	}
