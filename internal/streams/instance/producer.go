@@ -88,6 +88,7 @@ func (p *producer) connect(ctx context.Context) error {
 		kgo.ConcurrentTransactionsBackoff(commitRetryPolicy.Min),
 	}
 	required := []kgo.Opt{kgo.RecordPartitioner(partitioner{}), kgo.RequiredAcks(kgo.AllISRAcks())}
+	required = append(required, kgo.WithHooks(&t.pace))
 	if !t.config.AtLeastOnce {
 		required = append(required, kgo.TransactionalID(t.name), kgo.TransactionTimeout(t.config.TransactionTimeout))
 	}

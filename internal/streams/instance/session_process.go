@@ -47,6 +47,7 @@ func (s *session) processUntil(deadline time.Time) (progressed bool, err error) 
 				break
 			}
 			n++
+			s.pace.countRecord()
 			isOver = s.mustCommit() || n%recordsPerClockCheck == 1 && time.Until(deadline) < 0
 		}
 		if n > 0 {
@@ -91,7 +92,9 @@ func (s *session) cancelCommit() {
 	s.commitDue.Store(false)
 }
 
-func (s *session) mustCommit() bool { return s.commitDue.Load() || s.buffer.IsFull() }
+func (s *session) mustCommit() bool {
+	return s.commitDue.Load() || s.buffer.IsFull() || s.pace.isFull()
+}
 
 func (s *session) isBusy() bool { return !s.busyAt.IsZero() }
 

@@ -22,6 +22,8 @@ type thread struct {
 	// keepsMembership indicates that the last session failed without leaving the group, so that the next session gets
 	// the same tasks.
 	keepsMembership bool
+	// pace outlasts the sessions, because a transaction that is too large ends its session.
+	pace pace
 
 	// The session publishes status, and its member publishes groupStatus.
 	status, groupStatus atomic.Pointer[Status]
