@@ -236,7 +236,7 @@ func TestSASLLoginCannotImpersonateNodePrincipal(t *testing.T) {
 		"sasl.oauthbearer.expected.audience=" + sasltest.Audience,
 		"listeners=PLAINTEXT://localhost:0,OUT://localhost:0,CONTROLLER://localhost:0",
 		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL,OUT:SASL_SSL",
-		"super.users=User:CN=peer;User:admin",
+		"super.users=User:CN=peer;User:admin", "authorizer.class.name=",
 	}
 	for name, test := range map[string]struct {
 		setting  string

@@ -23,7 +23,8 @@ func TestCommandsAuthenticateWithSASL(t *testing.T) {
 				"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
 				"delegation.token.secret.key=key",
 				listener + "plain" + module + "plain.PlainLoginModule required user_admin=secret;",
-				listener + "oauthbearer" + module + "oauthbearer.OAuthBearerLoginModule required;",
+				listener + "oauthbearer" + module + "oauthbearer.OAuthBearerLoginModule required " +
+					"unsecuredLoginStringClaim_sub=node;",
 			}})
 			if err != nil {
 				t.Fatal(err)

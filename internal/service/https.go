@@ -34,6 +34,8 @@ func (s *Server) UseKeyStore(keys map[string]string) error {
 		c, err := ssl.Load(func(key string) string { return keys[key] })
 		if err == nil && len(c.KeyStoreCertificates()) == 0 {
 			err = errors.New("there is no key store: set ssl.keystore.location; 'moldau certs' creates one")
+		} else if err == nil {
+			err = c.CheckClientAuth()
 		}
 		return c, err
 	}

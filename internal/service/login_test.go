@@ -61,7 +61,8 @@ func startSecured(t *testing.T, protocol string, settings ...string) (*servicete
 		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
 		"connection.failed.authentication.delay.ms=0",
 		"listener.name.out.oauthbearer.sasl.jaas.config=" +
-			"org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+			"org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required " +
+			"unsecuredLoginStringClaim_sub=node;",
 		"moldau.http.ssl.enable=true", "ssl.keystore.type=PEM", "ssl.keystore.key=" + string(nodeCert.PEM()),
 		"ssl.keystore.certificate.chain=" + string(nodeCert.CertificatePEM()),
 	}, settings...)...)[0]

@@ -33,6 +33,15 @@ func isStartupOnly(name string) bool {
 	return own && k.Dynamic == ReadOnly || name == SuperUsersKey || name == AllowIfNoACLKey
 }
 
+// isSASLKey reports whether name is a sasl.* key, with or without the prefixes of a listener and a mechanism.
+//
+// Differs from Kafka: a dynamic change of a sasl.* key is rejected, because the listeners read them only at startup.
+// Kafka accepts some of them for listeners that are added later.
+func isSASLKey(name string) bool {
+	base, isOverride := cutListenerPrefix(name)
+	return strings.HasPrefix(base, "sasl.") || isOverride && strings.Contains(base, ".sasl.")
+}
+
 // isReadOnly reports whether name is a known key that requires a restart. Unknown keys may be set dynamically, because
 // they may belong to plug-ins.
 func isReadOnly(name string) bool {

@@ -99,12 +99,16 @@ func (l *loader) warnUnknown(name string) {
 // warnUnusedOverrides warns about listener overrides that apply to no listener. Such a mistake can leave a listener
 // less secure than the operator intended.
 func (l *loader) warnUnusedOverrides(b *Broker) {
-	listeners := append(slices.Collect(maps.Keys(b.ListenerProtocols)), "HTTP")
 	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
-		if reason := unusedOverrideReason(name, listeners); reason != "" {
+		if reason := unusedOverrideReason(name, prefixNames(b)); reason != "" {
 			l.warn("%s (%s) has no effect: %s", name, l.origins[name], reason)
 		}
 	}
+}
+
+// prefixNames returns the names that may follow the prefix listener.name.
+func prefixNames(b *Broker) []string {
+	return append(slices.Collect(maps.Keys(b.ListenerProtocols)), "HTTP")
 }
 
 // unusedOverrideReason explains why a per-listener setting (listener.name.<listener>.<key>) has no effect. It returns

@@ -255,6 +255,7 @@ func (l *loader) build() *Static {
 		}
 	}
 	if len(l.errs) == 0 {
+		l.checkProtections(b)
 		l.addWarnings(b)
 	}
 	return &Static{

@@ -435,32 +435,32 @@ func TestLoadWarnsAboutUnknownAndIneffectiveKeys(t *testing.T) {
 		},
 		{"listener.name.http.ssl.client.auth=required\nlistener.name.controller.scram-sha-512.sasl.jaas.config=x", ""},
 		{
-			"listener.name.CONTROLLER.ssl.client.auth=required",
-			"listener.name.CONTROLLER.ssl.client.auth (f:7) has no effect: write the key in lower case",
+			"listener.name.CONTROLLER.ssl.cipher.suites=required",
+			"listener.name.CONTROLLER.ssl.cipher.suites (f:7) has no effect: write the key in lower case",
 		},
 		{"listener.name.controller.PLAIN.sasl.jaas.config=x", "write the key in lower case"},
 		{
-			"listener.name.controler.ssl.client.auth=required",
+			"listener.name.controler.ssl.cipher.suites=required",
 			"has no effect: it does not name a listener in listener.security.protocol.map",
 		},
 		{
-			"listener.name.controller.ssl.client.auht=required",
-			"has no effect: ssl.client.auht is not a known configuration; did you mean ssl.client.auth?",
+			"listener.name.controller.ssl.cipher.suties=required",
+			"has no effect: ssl.cipher.suties is not a known configuration; did you mean ssl.cipher.suites?",
 		},
 		{
 			"listener.name.controller.scram.sha.512.sasl.jaas.config=x",
 			"scram.sha.512.sasl.jaas.config is not a known configuration",
 		},
 		{
-			"listener.name.controller.plain.ssl.client.auth=required",
-			"plain.ssl.client.auth is not a known configuration",
+			"listener.name.controller.plain.ssl.cipher.suites=required",
+			"plain.ssl.cipher.suites is not a known configuration",
 		},
 		{
 			"listener.name.controller.sasl.jaas.config=x",
 			"has no effect: it must be set as listener.name.<listener>.<mechanism>.sasl.jaas.config",
 		},
 		{"sasl.jaas.config=x", "sasl.jaas.config (f:7) has no effect: it must be set as"},
-		{"super.users=User:a", ""},
+		{"super.users=User:a\nauthorizer.class.name=", ""},
 		{"num.io.threads=8\nnum.network.threads=3", ""},
 		{
 			"num.io.threads=16\nremote.log.manager.thread.pool.size=5\nnum.network.threads=8",
@@ -690,7 +690,7 @@ func TestCommaSeparatedSuperUsersCauseWarning(t *testing.T) {
 		"User:a, User:b;User:c": 1,
 		"User:CN=a,OU=b;User:c": 0,
 	} {
-		_, warnings, err := Load(Sources{Overrides: []string{"super.users=" + users}})
+		_, warnings, err := Load(Sources{Overrides: []string{"super.users=" + users, "authorizer.class.name="}})
 		if err != nil || len(warnings) != want {
 			t.Error(users, warnings, err)
 		}
@@ -711,6 +711,28 @@ func TestMalformedOverrideErrorHidesValue(t *testing.T) {
 		_, warnings, err := Load(Sources{Overrides: []string{override}})
 		if output := fmt.Sprint(warnings, err); err == nil || strings.Contains(output, "hush") {
 			t.Errorf("%s: %s", override, output)
+		}
+	}
+}
+
+func TestLoadRejectsProtectionsThatHaveNoEffect(t *testing.T) {
+	for add, want := range map[string]string{
+		"authorizer.class.nam=" + StandardAuthorizer:              "did you mean authorizer.class.name?",
+		"ssl.client.auht=required":                                "did you mean ssl.client.auth?",
+		"moldau.http.masked.field=a:value.b":                      "did you mean moldau.http.masked.fields?",
+		"moldau.http.readonly=true":                               "did you mean moldau.http.read.only?",
+		"listener.controller.ssl.client.auth=required":            "would protect nothing",
+		"listener.name.CONTROLLER.ssl.client.auth=required":       "write the key in lower case",
+		"listener.name.controler.ssl.client.auth=required":        "it does not name a listener",
+		"listener.name.controller.ssl.client.auht=required":       "did you mean ssl.client.auth?",
+		"listener.name.controller.plain.ssl.client.auth=required": "is not a known configuration",
+		"super.users=User:a":                                      "no ACLs would be enforced",
+		"listener.name.controler.ssl.client.auth=none":            "<nil>",
+		"listener.name.controller.ssl.client.auth=required":       "<nil>",
+	} {
+		_, _, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": combined + add}), Hostname: host})
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", add, err, want)
 		}
 	}
 }

@@ -361,7 +361,7 @@ func ValidateBroker(
 func checkTakesEffect(name string, perBroker bool) error {
 	_, known := staticKey(name)
 	switch {
-	case isStartupOnly(name):
+	case isStartupOnly(name), isSASLKey(name):
 		return messageError(restartRequiredMessage, name)
 	case !known && strings.HasPrefix(name, "moldau."):
 		return messageError("%s is not a known configuration%s", name, suggestion(name))

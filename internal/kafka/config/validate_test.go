@@ -88,8 +88,8 @@ func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 		}
 		got := formatResult(alter(static, state, resource, next))
 		want = expectedResult(want)
-		if want == "OK" && changes[0] == "listeners" {
-			want = "INVALID_REQUEST|Invalid dynamic configuration: listeners is only read at startup: " +
+		if want == "OK" && (changes[0] == "listeners" || isSASLKey(changes[0])) {
+			want = "INVALID_REQUEST|Invalid dynamic configuration: " + changes[0] + " is only read at startup: " +
 				"change it in server.properties and restart the node"
 		}
 		if got != want {
@@ -131,7 +131,7 @@ func TestIgnoredMoldauKeysRejectDynamicUpdates(t *testing.T) {
 // Keys such as super.users take effect only at startup. A dynamic update must be rejected, because the operator would
 // otherwise assume that the new value is in use.
 func TestStartupOnlyKeysRejectDynamicUpdates(t *testing.T) {
-	static, _, err := Load(Sources{Overrides: []string{"super.users=User:a"}})
+	static, _, err := Load(Sources{Overrides: []string{"super.users=User:a", "authorizer.class.name="}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,4 +201,20 @@ func expectedResult(want string) string {
 		return message
 	}
 	return code + "|" + message
+}
+
+func TestSASLKeysRejectDynamicUpdates(t *testing.T) {
+	static, _, err := Load(Sources{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, value := range map[string]string{
+		"listener.name.plaintext.plain.sasl.jaas.config":  "com.sun.security.auth.module.JndiLoginModule required;",
+		"listener.name.plaintext.sasl.enabled.mechanisms": "PLAIN",
+	} {
+		got := formatResult(ValidateBroker(static, nil, nil, true, map[string]string{name: value}))
+		if !strings.Contains(got, name+" is only read at startup") {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
 }

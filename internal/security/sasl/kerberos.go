@@ -13,6 +13,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/security/lettercase"
 )
 
 func readKeytab(file string, readFile func(string) ([]byte, error)) (*keytab.Keytab, error) {
@@ -182,11 +183,5 @@ func (r *nameRule) apply(components []string, realm string) (string, bool) {
 			name = name[:at[0]] + string(r.from.ExpandString(nil, r.to, name, at)) + name[at[1]:]
 		}
 	}
-	switch r.letterCase {
-	case "L":
-		name = strings.ToLower(name)
-	case "U":
-		name = strings.ToUpper(name)
-	}
-	return name, true
+	return lettercase.Apply(r.letterCase, name), true
 }

@@ -140,6 +140,14 @@ func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicke
 	// Take the principal from the ticket, because the client can put any realm into the authenticator.
 	ticket := &req.Ticket.DecryptedEncPart
 	principal := ticket.CName.PrincipalNameString() + "@" + ticket.CRealm
+	created := req.Authenticator.CTime.Add(time.Duration(req.Authenticator.Cusec) * time.Microsecond)
+	if created.Before(s.seen.NotBefore) {
+		return nil, &Rejection{
+			User:   principal,
+			Reason: "the login began before this node started, so it could be a replay of an earlier one",
+			Hint:   "synchronize the clocks of the client and the node, or use SASL_SSL on all listeners",
+		}
+	}
 	if !s.seen.add(req.EncryptedAuthenticator.Cipher, 2*s.skew) {
 		return nil, &Rejection{
 			User:   principal,
@@ -215,6 +223,10 @@ const maxReplays = 1 << 18
 // ReplayCache remembers Kerberos authenticators for as long as they are valid, in order to detect replays (RFC 4120,
 // section 3.2.3). The zero value is an empty cache. It is safe for concurrent use.
 type ReplayCache struct {
+	// NotBefore, if set before the first login, rejects all older authenticators. Set it to the start of the process,
+	// because the cache does not know the authenticators that an earlier process has accepted.
+	NotBefore time.Time
+
 	mu           sync.Mutex // mu guards the fields below.
 	newer, older map[[16]byte]bool
 	since        time.Time // since is when the replay cache last rotated its two maps of authenticators.

@@ -15,6 +15,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
 
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 )
 
@@ -99,6 +100,25 @@ func TestKerberosReplayAtAnotherListenerIsRejected(t *testing.T) {
 	}
 }
 
+func TestKerberosReplayAfterRestartIsRejected(t *testing.T) {
+	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
+	o := options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(t, must.Get(r.keys.Marshal()))+`"`)
+	bubble.Test(t, func(t *testing.T) {
+		start := func() Server {
+			time.Sleep(time.Millisecond)
+			o.ReplayCache = &ReplayCache{NotBefore: time.Now()}
+			return must.Get(OpenServer(o, nil))
+		}
+		got, sent := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(start())
+		if got != "User:alice" {
+			t.Fatal(got)
+		}
+		if start().Begin(netip.Addr{})(t.Context(), sent[0]).Rejection == nil {
+			t.Error("a login was accepted again after a restart")
+		}
+	})
+}
+
 func TestGSSAPIServerRejectsInvalidSecurityLayerReply(t *testing.T) {
 	r := newRealm(t, etypeID.AES128_CTS_HMAC_SHA1_96)
 	for want, change := range map[string]func(offer, choice []byte) []byte{
@@ -128,13 +148,14 @@ func TestKerberosRulesConvertPrincipalToLocalName(t *testing.T) {
 		"RULE:[1:$1@$0](.*@RAW)", "DEFAULT",
 	}))
 	for principal, want := range map[string]string{
-		"Bob@AD":       "bob",
-		"Bob@AD.EVIL":  "",
-		"App.pay/h@X":  "pay_x",
-		"x/aa@X":       "BA",
-		"a@RAW":        "",
-		"kafka/h@HOME": "kafka",
-		"a/b/c@HOME":   "",
+		"Bob@AD":        "bob",
+		"ADM\u0130N@AD": "admi\u0307n",
+		"Bob@AD.EVIL":   "",
+		"App.pay/h@X":   "pay_x",
+		"x/aa@X":        "BA",
+		"a@RAW":         "",
+		"kafka/h@HOME":  "kafka",
+		"a/b/c@HOME":    "",
 	} {
 		name, realm := types.ParseSPNString(principal)
 		if got, ok := localName(rules, name.NameString, realm, "HOME"); ok != (want != "") || ok && got != want {

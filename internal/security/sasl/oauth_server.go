@@ -24,18 +24,23 @@ type oauthServer struct {
 	scopeClaim string
 }
 
-// openOAuthServer creates the OAUTHBEARER server. The server requires signed tokens if any setting relates to signed
-// tokens.
+// openOAuthServer creates the OAUTHBEARER server.
 //
 // Differs from Kafka: setting sasl.oauthbearer.jwks.endpoint.url is enough to enable signature checks. Kafka ignores it
 // without sasl.server.callback.handler.class, and any client can then log in as any user.
+//
+// Differs from Kafka: unsigned tokens are accepted only if the configuration asks for them, with the unsecured callback
+// handler or with a JAAS option that starts with "unsecured". Kafka accepts them whenever no handler is set.
 func openOAuthServer(o *Options, entry map[string]string) (Server, error) {
 	s := &oauthServer{OAuth: o.OAuth}
 	const jwks = "sasl.oauthbearer.jwks.endpoint.url"
 	handler := o.Classes["sasl.server.callback.handler.class"]
+	validator := o.Classes["sasl.oauthbearer.jwt.validator.class"]
+	wantsSignatures := handler+s.JWKSURL+s.Issuer != "" || len(s.Audiences) > 0 || s.AnyAudience || s.AnyIssuer ||
+		validator != "" && !strings.HasSuffix(validator, ".DefaultJwtValidator")
 	switch {
 	case strings.HasSuffix(handler, ".OAuthBearerUnsecuredValidatorCallbackHandler"),
-		entry != nil && entry["username"] == "" && handler+s.JWKSURL+s.Issuer == "" && len(s.Audiences) == 0:
+		!wantsSignatures && len(optionsWithPrefix(entry, "unsecured")) > 0:
 		return newUnsecuredServer(optionsWithPrefix(entry, "unsecuredValidator"))
 	case s.JWKSURL == "":
 		return nil, fmt.Errorf("OAUTHBEARER needs the keys of the identity provider: set %s to its jwks_uri",

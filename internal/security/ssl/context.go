@@ -99,6 +99,17 @@ func (c *Context) Anonymous() *Context {
 	return &a
 }
 
+// CheckClientAuth returns an error if a server with this context would accept the client certificates of any public CA.
+//
+// Differs from Kafka: ssl.client.auth needs a trust store. Without one, Kafka trusts all CAs of the Java runtime.
+func (c *Context) CheckClientAuth() error {
+	if len(c.trusted) == 0 && c.server.ClientAuth != tls.NoClientCert {
+		return errors.New("ssl.client.auth is set without a trust store, so a certificate of any public CA would be " +
+			"accepted: set ssl.truststore.location to the CA certificates of your clients")
+	}
+	return nil
+}
+
 // Server returns a configuration for accepting connections, which the caller may change.
 func (c *Context) Server() *tls.Config { return c.server.Clone() }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/security/lettercase"
 )
 
 var errNoRule = errors.New("no rule of ssl.principal.mapping.rules applies")
@@ -84,12 +85,5 @@ func (r rule) replace(name string) string {
 			user += r.pattern.ReplaceAllString("", r.template)
 		}
 	}
-	switch r.letterCase {
-	case "L":
-		return strings.ToLower(user)
-	case "U":
-		return strings.ToUpper(user)
-	default:
-		return user
-	}
+	return lettercase.Apply(r.letterCase, user)
 }

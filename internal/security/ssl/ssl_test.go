@@ -241,3 +241,12 @@ func TestErrorsForUnsupportedStoresAndCertificatesIncludeHint(t *testing.T) {
 		}
 	}
 }
+
+func TestRulesConvertCaseAsJavaDoes(t *testing.T) {
+	all := must.Get(parseRules("RULE:^CN=(.*)$/$1/L,RULE:^OU=(.*)$/$1/U"))
+	for name, want := range map[string]string{"CN=ADM\u0130N": "admi\u0307n", "OU=stra\u00dfe": "STRASSE"} {
+		if got, err := all.apply(name); got != want {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
+		}
+	}
+}

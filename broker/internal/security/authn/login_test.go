@@ -42,7 +42,7 @@ var settings = sync.OnceValues(func() (*config.Static, error) {
 			prefix+`plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required `+
 				`user_bob="pw" user_carol="pw";`,
 			prefix+`oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule `+
-				`required;`)
+				`required unsecuredLoginStringClaim_sub=node;`)
 	}
 	static, _, err := config.Load(config.Sources{Overrides: overrides})
 	return static, err

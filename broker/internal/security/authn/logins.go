@@ -144,6 +144,10 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 			"listener", l.Name,
 			"hint", "unless this is a test, set sasl.oauthbearer.jwks.endpoint.url")
 	}
+	if name == sasl.GSSAPI && !l.SecurityProtocol.TLS() {
+		// Only a login without TLS can be recorded. The limit has a cost for a client whose clock is slow.
+		all.replays.NotBefore = time.Now()
+	}
 	l.mechanisms[name] = &mechanism{name, server, settings.MaxReauth}
 	return nil
 }

@@ -94,11 +94,6 @@ func (k *Keyring) warnAboutConfig(l *listener, b *config.Broker) {
 			"hint", "set ssl.truststore.location to the CA certificate; "+
 				"the node's certificate must be currently valid and allow serverAuth and clientAuth")
 	}
-	if l.served && len(now.Trusted()) == 0 && now.Server().ClientAuth != tls.NoClientCert {
-		k.logger.Warn("The listener accepts client certificates from any CA in the system trust store",
-			"listener", l.name,
-			"hint", "set ssl.truststore.location to the CA certificates of your clients")
-	}
 	for _, a := range slices.Concat(b.AdvertisedListeners, b.AdvertisedControllerListeners) {
 		if a.Name != l.name || !l.served || l.static[identification] == "" {
 			continue
@@ -305,6 +300,9 @@ func (l *listener) load(keys map[string]string) (*loadedStores, error) {
 	if l.served && len(c.KeyStoreCertificates()) == 0 {
 		return nil, errors.New("it uses SSL but has no key store: set ssl.keystore.location " +
 			"(moldau certs can create a key store), or moldau.ssl.key.file and moldau.ssl.certificate.file")
+	}
+	if err := c.CheckClientAuth(); l.served && err != nil {
+		return nil, err
 	}
 	return &loadedStores{c, keys}, nil
 }
