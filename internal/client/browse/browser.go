@@ -29,6 +29,9 @@ const (
 	// comparison does not block another client. With a limit of 1, fairness would require letting one client cancel
 	// another client's comparison.
 	maxComparisons = 2
+	// comparisonLeaseTime is how long a comparison is safe from being canceled for a client that has none. Without this
+	// limit, two clients could keep all others from comparing topics.
+	comparisonLeaseTime = time.Minute
 )
 
 // Browser enforces process-wide limits on reading topics: throughput, CPU use and the number of open readers. It is
@@ -48,7 +51,9 @@ func New(bytesPerSecond int64) *Browser {
 		admissionQueue: fair.NewPool(fair.Limit{Name: "new reads", Size: 1}),
 		readers:        fair.NewPool(fair.Limit{Name: "reads", Size: MaxReaders, Revocable: true}),
 		cpus:           fair.NewPool(fair.Limit{Name: "record scans", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))}),
-		comparisons:    fair.NewPool(fair.Limit{Name: "topic comparisons", Size: maxComparisons, Revocable: true}),
+		comparisons: fair.NewPool(fair.Limit{
+			Name: "topic comparisons", Size: maxComparisons, Revocable: true, TimeSlice: comparisonLeaseTime,
+		}),
 		largeBatches: fair.NewPool(fair.Limit{
 			Name: "reads of large batches", Size: 1, Revocable: true, TimeSlice: largeLeaseTime,
 		}),

@@ -55,6 +55,22 @@ func TestTopicComparisonSlotsAreSharedFairlyBetweenClients(t *testing.T) {
 	})
 }
 
+func TestTwoClientsCannotKeepAllComparisonSlots(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := New(0)
+		for _, name := range []string{"eve", "mallory"} {
+			_, _ = acquireLease(requestContext(t, name), b.comparisons)
+		}
+		if _, err := acquireLease(requestContext(t, "alice"), b.comparisons); err == nil {
+			t.Error("a comparison was canceled soon after its start")
+		}
+		time.Sleep(comparisonLeaseTime)
+		if _, err := acquireLease(requestContext(t, "alice"), b.comparisons); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestOneClientCannotExhaustSharedByteQuota(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := New(fetchSize) // Set the bytes-per-second quota so that it allows one fetch per second.
