@@ -59,8 +59,12 @@ func (b *brokerServer) describeTables(
 		if !ok {
 			continue
 		}
-		if isList || !rc.Allows(kmsg.ACLOperationRead, request.Topic(name)) {
+		mayRead := rc.Allows(kmsg.ACLOperationRead, request.Topic(name))
+		if isList || !mayRead {
 			status.Columns, status.LastRowError = nil, ""
+		}
+		if !mayRead && !rc.Allows(kmsg.ACLOperationDescribeConfigs, request.Topic(name)) {
+			hidePartitionColumns(&status.TableStatus)
 		}
 		if isList {
 			status.Partitions = nil
@@ -70,4 +74,12 @@ func (b *brokerServer) describeTables(
 		result.Tables = append(result.Tables, status.TableStatus)
 	}
 	return result, nil
+}
+
+// hidePartitionColumns removes the texts that can quote the columns in the topic's setting iceberg.partition.by.
+func hidePartitionColumns(s *storetag.TableStatus) {
+	s.PartitionedBy = ""
+	if len(s.Warnings) > 0 {
+		s.Warnings = []string{"The table has warnings. To see them, you need READ or DESCRIBE_CONFIGS on the topic."}
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -63,7 +64,9 @@ func TestTableStatusNeedsPermissionsOnTheTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Publish(awaitTable(t, b, "t").ID,
-		source.Progress{Table: storetag.Table{LastRowError: "secret", Columns: []storetag.Column{{Name: "id"}}}})
+		source.Progress{Warnings: []string{"no column secret"}, Table: storetag.Table{
+			LastRowError: "secret", PartitionedBy: "secret", Columns: []storetag.Column{{Name: "id"}},
+		}})
 	alice := n.client(loginAs("alice"))
 	call := func(topic string) storetag.BrokerTables {
 		resp, err := alice.Request(t.Context(), storetag.Tables.NewRequest(storetag.TablesArgs{Topic: topic}))
@@ -87,7 +90,7 @@ func TestTableStatusNeedsPermissionsOnTheTopic(t *testing.T) {
 	}
 	allow(kmsg.ACLOperationDescribe)
 	must.Eventually(t, "the table is listed", func() bool { return len(call("").Tables) == 1 })
-	if got := call("t").Tables[0]; got.Columns != nil || got.LastRowError != "" {
+	if got := call("t").Tables[0]; got.Columns != nil || strings.Contains(fmt.Sprint(got), "secret") {
 		t.Errorf("with DESCRIBE: %+v", got)
 	}
 	allow(kmsg.ACLOperationRead)

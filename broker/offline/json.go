@@ -148,7 +148,7 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 // isUnsetExtension reports whether a field is a Moldau extension to Kafka's schema and is not set. Such a field is
 // omitted from the output.
 func isUnsetExtension(f reflect.StructField, v reflect.Value) bool {
-	return (f.Name == "FormerISR" || f.Name == "MoveReason") && v.IsZero()
+	return (f.Name == "FormerISR" || f.Name == "MoveReason" || f.Name == "UserCreatedMs") && v.IsZero()
 }
 
 // kafkaName returns Kafka's name for a field, and reports whether that name differs from the Go name by more than

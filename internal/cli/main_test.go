@@ -11,6 +11,8 @@ import (
 	"moldau.dev/moldau/internal/cli"
 	"moldau.dev/moldau/internal/cli/clitest"
 	"moldau.dev/moldau/internal/connect/process"
+	sqlservice "moldau.dev/moldau/internal/service/sql"
+	sqlprocess "moldau.dev/moldau/internal/sql/process"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -25,6 +27,9 @@ func TestMain(m *testing.M) {
 	}
 	if process.IsChild() {
 		os.Exit(process.Main(filePlugins()))
+	}
+	if sqlprocess.IsChild() {
+		os.Exit(sqlprocess.Main(sqlservice.NewEngine))
 	}
 	clitest.MainInProcess(m)
 }

@@ -398,7 +398,10 @@ func requestInfoOf(ctx context.Context) requestInfo {
 
 // IdentityOf returns the identity that has sent a request. The result is nil only in the console, for a GET request
 // from a user who has not logged in yet.
-func IdentityOf(r *http.Request) *Identity { return requestInfoOf(r.Context()).id }
+func IdentityOf(r *http.Request) *Identity { return IdentityFrom(r.Context()) }
+
+// IdentityFrom is like IdentityOf, for the context of a request.
+func IdentityFrom(ctx context.Context) *Identity { return requestInfoOf(ctx).id }
 
 func (h *Host) dispatch(service Name, id *Identity, w http.ResponseWriter, r *http.Request) error {
 	s := h.find(service)

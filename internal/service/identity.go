@@ -53,6 +53,8 @@ type Identity struct {
 
 	// mechanism is the SASL mechanism that the login succeeded with.
 	mechanism string
+	// loginTime is when the login began. It is zero for a Forwarded identity.
+	loginTime time.Time
 	// expires is when a bearer token expires. It is zero for other credentials.
 	expires time.Time
 	// verifiedVersion is the Cluster.PasswordVersion at the time when the cluster last accepted the credentials.

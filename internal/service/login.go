@@ -169,6 +169,7 @@ func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr)
 func (p *identityCache) newIdentity(c credentials, addr netip.Addr) *Identity {
 	cluster := p.host.cluster
 	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, wake: make(chan struct{}, 1)}
+	id.loginTime = time.Now()
 	if len(cluster.Mechanisms) > 0 {
 		id.Principal = c.principal(cluster.SubjectClaim)
 		_, id.expires = moldausasl.PeekToken(c.token, "")

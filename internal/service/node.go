@@ -28,6 +28,9 @@ type Node struct {
 	Brokers func() []int32
 	// Authorize reports whether the broker's authorizer allows an action.
 	Authorize func(Action) bool
+	// UserCreated returns the time at which a SCRAM user was created, in milliseconds since 1970, and reports whether
+	// the user exists. The time is 0 if it is unknown.
+	UserCreated func(name string) (createdMs int64, exists bool)
 	// Relay passes a message to Host.HandleRelayed on another broker, and returns the response. It uses the
 	// inter-broker listener, so it needs no HTTP port and is as secure as other requests between brokers.
 	Relay func(ctx context.Context, to int32, message []byte) ([]byte, error)
@@ -39,14 +42,6 @@ type Node struct {
 	AwaitTopic func(ctx context.Context, name string) error
 	// IsLocalOnly is true if no other machine can reach a port of the node.
 	IsLocalOnly bool
-}
-
-// Recheck is like Authorize for a check that is repeated every few seconds. Only a denial goes to the log and the audit
-// trail.
-func (n *Node) Recheck(a Action) bool {
-	quiet := a
-	quiet.SkipLogging = true
-	return n.Authorize(quiet) || n.Authorize(a)
 }
 
 // Action is an operation that a user wants to perform on a resource.

@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 )
 
 // apiVersions serves ApiVersions requests from the table of APIs.
@@ -30,7 +31,9 @@ func (v *apiVersions) ApiVersions(
 		return nil, err
 	}
 	if req.Version >= 3 && rc.Conn != nil {
-		rc.Conn.SetSoftware(req.ClientSoftwareName, req.ClientSoftwareVersion)
+		version, user := usertag.Cut(req.ClientSoftwareVersion)
+		rc.Conn.SetSoftware(req.ClientSoftwareName, version)
+		rc.Conn.ClaimedUser = user
 	}
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
 	listener := Broker

@@ -11,8 +11,13 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
+
+// maxUserBytes limits the payload of extension.UserTag.
+const maxUserBytes = 8 << 10
 
 // envelopeHandler serves Envelope requests by dispatching the wrapped request through the table of APIs.
 type envelopeHandler struct {
@@ -60,6 +65,7 @@ func (e *envelopeHandler) Envelope(
 	client.Principal = principal
 	client.TokenAuthenticated = byToken
 	client.ClientHost = network.ClientHost(host)
+	client.User, _ = extension.GetJSON[usertag.User](&req.UnknownTags, extension.UserTag, maxUserBytes)
 	client.Forwarded = true
 	innerResp := api.dispatch(ctx, &client, wrapped)
 	if errors.Is(client.Rejected, kerr.NotController) {

@@ -84,7 +84,7 @@ func (a *API) dispatch(ctx context.Context, rc *request.Context, req kmsg.Reques
 }
 
 func (s *Server) context(r *network.Request) request.Context {
-	return request.Context{
+	rc := request.Context{
 		Key:                  r.Header.Key,
 		Version:              r.Header.Version,
 		ClientID:             r.Header.ClientID,
@@ -96,4 +96,8 @@ func (s *Server) context(r *network.Request) request.Context {
 		Conn:                 r.Conn,
 		Node:                 s.options.Node,
 	}
+	if r.Conn.ClaimedUser.Principal != "" {
+		return rc.WithUser(r.Conn.ClaimedUser)
+	}
+	return rc
 }

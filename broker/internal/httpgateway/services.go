@@ -69,6 +69,7 @@ func (g *Gateway) StartServices(backend Backend) error {
 			ClusterID:   backend.ClusterID,
 			Brokers:     backend.unfencedBrokers,
 			Authorize:   backend.authorize,
+			UserCreated: func(name string) (int64, bool) { return backend.Image().UserCreatedMs(name) },
 			Relay:       g.relay.send,
 			Tables:      backend.Tables,
 			Clients:     backend.clientSettings,

@@ -7,6 +7,7 @@ import (
 	"reflect"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/security/scram"
 )
 
 // Image is the metadata of the whole cluster at one offset of the metadata
@@ -212,6 +213,17 @@ func (im *Image) ACLs() iter.Seq[*AccessControlEntryRecord] { return values(tree
 func (im *Image) ScramCredential(mechanism int8, user string) *UserScramCredentialRecord {
 	s, _ := treeGet(im.scram, scramKey{mechanism, user})
 	return s
+}
+
+// UserCreatedMs returns UserScramCredentialRecord.UserCreatedMs of a user, and reports whether the user has a SCRAM
+// credential for any mechanism.
+func (im *Image) UserCreatedMs(user string) (createdMs int64, exists bool) {
+	for _, m := range scram.Mechanisms() {
+		if c := im.ScramCredential(int8(m), user); c != nil {
+			return c.UserCreatedMs, true
+		}
+	}
+	return 0, false
 }
 
 // FirstScramCredential returns the credential of the first user, in name order, who has one for mechanism. It returns

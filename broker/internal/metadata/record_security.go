@@ -3,6 +3,7 @@ package metadata
 import (
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // AccessControlEntryRecord adds one ACL. Its numeric fields use the values of the Kafka protocol.
@@ -59,6 +60,9 @@ type UserScramCredentialRecord struct {
 	StoredKey  []byte
 	ServerKey  []byte
 	Iterations int32
+	// UserCreatedMs is the time at which the user got its first credential, in milliseconds since 1970. It is 0 if
+	// that happened when the cluster was formatted, or if the controller did not record the time.
+	UserCreatedMs int64
 }
 
 // Key returns KeyUserScramCredential.
@@ -74,7 +78,7 @@ func (r *UserScramCredentialRecord) code(c *codec) {
 	c.Bytes(&r.StoredKey)
 	c.Bytes(&r.ServerKey)
 	c.Int32(&r.Iterations)
-	c.Tags()
+	c.Tags(flex.Tagged(extension.UserCreatedTag, r.UserCreatedMs != 0, func() { c.Int64(&r.UserCreatedMs) }))
 }
 
 // RemoveUserScramCredentialRecord removes a user's SCRAM credential.

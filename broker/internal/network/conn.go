@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -41,6 +42,8 @@ type Conn struct {
 	// It is used when the HTTP gateway connects on behalf of an HTTP client and passes that client's address in a
 	// signed token. Other users must not be able to send requests that appear to come from that address.
 	RequiredPrincipal string
+	// ClaimedUser is the user for whom the client says that it works. Only the connection's handlers may access it.
+	ClaimedUser usertag.User
 
 	server              *Server
 	link                link

@@ -138,6 +138,7 @@ type usersDelete struct {
 	mechanisms mechanismsFlag
 	confirm    *cmdline.Confirmation
 	dryRun     bool
+	work       storedWork
 }
 
 func (t *commandGroup) newUsersDelete() *cobra.Command {
@@ -149,6 +150,9 @@ func (t *commandGroup) newUsersDelete() *cobra.Command {
 		Long: `Delete the passwords of users. Their ACLs and quotas stay. Moldau closes their open connections, and
 removes a user's delegation tokens with the last password. Apache Kafka keeps both.
 
+The persistent SQL queries and the connectors that a user has created stop with the last
+password. The command first lists those that you may see.
+
 At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 		Example: `  moldau users delete alice
   moldau users delete -r '.*' --mechanism SCRAM-SHA-256 --dry-run`,
@@ -158,6 +162,7 @@ At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 	cmd.Flags().BoolVar(&remove.dryRun, "dry-run", false, "show what would be deleted, and delete nothing")
 	remove.mechanisms.addTo(cmd)
 	remove.addFlags(cmd, "users")
+	remove.work = storedWork{sql: cmdline.NewSQL(t.conn, cmd), connect: cmdline.NewConnect(t.conn, cmd)}
 	remove.confirm = cmdline.NewConfirmation(t.env, cmd)
 	return cmd
 }
@@ -168,6 +173,9 @@ func (d *usersDelete) run(ctx context.Context, s *session, args []string) error 
 		return err
 	}
 	rows := plan.Items
+	if len(rows) > 0 {
+		d.work.report(ctx, s, rows)
+	}
 	if !d.dryRun && len(rows) > 0 {
 		var users []string
 		for _, r := range rows {

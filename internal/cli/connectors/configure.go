@@ -130,6 +130,7 @@ func (g *commandGroup) newCreate() *cobra.Command {
 
 func (g *commandGroup) newAlter() *cobra.Command {
 	var settings, deleted []string
+	var takesOver bool
 	cmd := &cobra.Command{
 		Use:               "alter NAME",
 		Short:             "Change settings of a connector",
@@ -145,7 +146,7 @@ func (g *commandGroup) newAlter() *cobra.Command {
 			for _, key := range deleted {
 				patch[key] = nil
 			}
-			if len(patch) == 0 {
+			if len(patch) == 0 && !takesOver {
 				return cmdline.Usagef("specify -c or --delete-config")
 			}
 			return g.change(cmd.Context(), http.MethodPatch, args[0], patch)
@@ -153,6 +154,7 @@ func (g *commandGroup) newAlter() *cobra.Command {
 	}
 	addSettingsFlag(cmd, &settings)
 	cmd.Flags().StringSliceVar(&deleted, "delete-config", nil, "remove the setting with this `key` (repeatable)")
+	cmd.Flags().BoolVar(&takesOver, "take-over", false, "become the connector's creator, even without a change")
 	return cmd
 }
 

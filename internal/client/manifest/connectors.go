@@ -81,7 +81,7 @@ type classSetting struct{ class, key string }
 // classes declares the key as a password.
 func (s *state) mask(key, value string, classes ...string) string {
 	isPassword := slices.ContainsFunc(classes, func(c string) bool { return s.passwordKeys[classSetting{c, key}] })
-	return masking.Value(value, isPassword || masking.IsSecretName(key))
+	return masking.Value(key, value, isPassword || masking.IsSecretName(key))
 }
 
 func (d *differ) connectors() {
@@ -173,7 +173,7 @@ func (d *differ) keepUnsetSecrets(c *Connector, have *connectorState) bool {
 func (d *differ) connectorConfig(c Connector, have *connectorState) (details []Detail) {
 	show := func(key, value string) string {
 		if _, isSecret := c.SecretEnv[key]; isSecret || have.config[key] == masking.Mask {
-			return masking.Value(value, true)
+			return masking.Value(key, value, true)
 		}
 		return d.have.mask(key, value, have.config[classKey], c.values[classKey])
 	}
@@ -183,7 +183,7 @@ func (d *differ) connectorConfig(c Connector, have *connectorState) (details []D
 		case !exists:
 			details = append(details, added(key, show(key, value)))
 		case old == value || have.secrets[key] == samePassword:
-		case have.secrets[key] == notCompared && isMasked(old) && old == masking.Value(value, old == masking.Mask):
+		case have.secrets[key] == notCompared && isMasked(old) && old == masking.Value(key, value, old == masking.Mask):
 			d.warnf("%s of connector %s cannot be compared, because you may not change it", key, c.Name)
 		case show(key, old) == show(key, value):
 			details = append(details, changed(key, show(key, old), "(new)"))

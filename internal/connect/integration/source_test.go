@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/connect/task"
+	"moldau.dev/moldau/internal/kafka/quotatest"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -308,6 +310,43 @@ func TestTryShowsTransformedRecordsAndWritesNothing(t *testing.T) {
 	if samples, err := local.Try(t.Context(), spec, 2, time.Millisecond); err != nil || len(samples) > 0 {
 		t.Errorf("an idle source returns %v, %v", samples, err)
 	}
+}
+
+func TestTryHidesTheRecordsOfMaskedTopics(t *testing.T) {
+	local, spec := newFixture(t).prepare(newListSource("a", "bad"))
+	spec.MaskedTopics = []string{"o*"}
+	samples, err := local.Try(t.Context(), spec, 2, timeout)
+	hidden := task.Sample{Topic: "out", Key: []byte(`"***"`), Value: []byte(`"***"`)}
+	want := []task.Sample{hidden, hidden}
+	want[1].Error = "the reason is hidden, because the topic has masked fields"
+	if diff := cmp.Diff(want, samples); err != nil || diff != "" {
+		t.Error(err, diff)
+	}
+}
+
+func TestQuotaOfCreatorAppliesToConnector(t *testing.T) {
+	f := newFixture(t)
+	must.OK(t, quotatest.Set(t.Context(), kadm.NewClient(f.Client()), "user=ana", "producer_byte_rate", 1))
+	var isThrottled atomic.Bool
+	local, spec := f.prepare(newListSource(strings.Repeat("x", 100)))
+	local.Host, spec.Creator = hostWithHook{f, throttleHook{&isThrottled}}, "User:ana"
+	f.run(local, spec, nil)
+	must.Eventually(t, "the task is throttled", isThrottled.Load)
+}
+
+type hostWithHook struct {
+	*fixture
+	hook kgo.Hook
+}
+
+func (h hostWithHook) NewClient(overrides map[string]string, opts ...kgo.Opt) (*kgo.Client, error) {
+	return h.fixture.NewClient(overrides, append(opts, kgo.WithHooks(h.hook))...)
+}
+
+type throttleHook struct{ isThrottled *atomic.Bool }
+
+func (h throttleHook) OnBrokerThrottle(kgo.BrokerMetadata, time.Duration, bool) {
+	h.isThrottled.Store(true)
 }
 
 func TestLatestSpellingOfAnOffsetsKeyWins(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 )
 
 // producerSettings declares the settings of Kafka's producer that can affect the results of a task. The settings for
@@ -74,13 +75,18 @@ func (j *job) overrides(role string) map[string]string {
 			values[name] = value
 		}
 	}
-	own := j.Config.WithPrefix(role + ".override.")
-	if slices.ContainsFunc(slices.Collect(maps.Keys(own)), properties.IsConnectionKey) {
+	if j.hasOwnConnection(role) {
 		// The connector could otherwise send the worker's credentials to a server of its choice.
 		maps.DeleteFunc(values, func(key, _ string) bool { return properties.IsConnectionKey(key) })
 	}
-	maps.Copy(values, own)
+	maps.Copy(values, j.Config.WithPrefix(role+".override."))
 	return values
+}
+
+// hasOwnConnection reports whether the connector overrides the brokers or the credentials of one of its clients.
+func (j *job) hasOwnConnection(role string) bool {
+	own := j.Config.WithPrefix(role + ".override.")
+	return slices.ContainsFunc(slices.Collect(maps.Keys(own)), properties.IsConnectionKey)
 }
 
 // clientConfig checks the settings of a client. Its errors name the connector's keys.
@@ -107,6 +113,9 @@ func (j *job) newClient(role string, opts ...kgo.Opt) (*kgo.Client, error) {
 	defaults := []kgo.Opt{
 		kgo.ClientID(cmp.Or(overrides["client.id"], j.clientID(role))), kgo.MetadataMinAge(100 * time.Millisecond),
 		client.WatchBrokers(),
+	}
+	if j.spec.Creator != "" && !j.hasOwnConnection(role) {
+		defaults = append(defaults, client.WorkFor("moldau-connect", usertag.User{Principal: j.spec.Creator}))
 	}
 	cl, err := j.host.NewClient(overrides, append(defaults, opts...)...)
 	if err != nil {

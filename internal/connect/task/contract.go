@@ -50,7 +50,9 @@ type Spec struct {
 	// Creator is the principal whose permissions the connector has. It is empty for a connector that a Java worker has
 	// stored.
 	Creator string
-	Worker  Settings
+	// MaskedTopics holds the patterns of the topics whose records Runner.Try must hide, in the syntax of path.Match.
+	MaskedTopics []string
+	Worker       Settings
 }
 
 // Redact replaces the secrets in a text. Secrets may contain or overlap each other. It searches only the original text,

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,11 +67,12 @@ func (t *trial) trySource(ctx context.Context) error {
 			return err
 		}
 		for _, r := range batch.Records {
+			origin := r.Topic
 			keep, failure := t.transform(ctx, &r)
 			if keep {
 				failure = t.encode(ctx, &r, new(kgo.Record))
 			}
-			if err := t.add(&r, keep, failure); err != nil {
+			if err := t.add(origin, &r, keep, failure); err != nil {
 				return err
 			}
 		}
@@ -105,7 +108,7 @@ func (t *trial) trySink(ctx context.Context) error {
 			if failure == nil {
 				keep, failure = t.transform(ctx, &r.Record)
 			}
-			if err := t.add(&r.Record, keep, failure); err != nil {
+			if err := t.add(fetched.Topic, &r.Record, keep, failure); err != nil {
 				return err
 			}
 		}
@@ -113,7 +116,8 @@ func (t *trial) trySink(ctx context.Context) error {
 }
 
 // add appends a sample for a record that is kept or has failed. It returns errEnoughSamples after the last one.
-func (t *trial) add(r *connect.Record, keep bool, failure *recordError) error {
+// origin is the topic of the record before the transforms.
+func (t *trial) add(origin string, r *connect.Record, keep bool, failure *recordError) error {
 	if !keep && failure == nil {
 		return nil
 	}
@@ -129,11 +133,32 @@ func (t *trial) add(r *connect.Record, keep bool, failure *recordError) error {
 	if failure != nil {
 		sample.Error = t.spec.Redact(failure.Error())
 	}
+	if t.isMasked(origin) || t.isMasked(r.Topic) {
+		sample = hide(origin, sample)
+	}
 	t.samples = append(t.samples, sample)
 	if len(t.samples) >= t.limit || t.size >= maxSampleBytes {
 		return errEnoughSamples
 	}
 	return nil
+}
+
+func (t *trial) isMasked(topic string) bool {
+	return slices.ContainsFunc(t.spec.MaskedTopics, func(pattern string) bool {
+		matches, _ := path.Match(pattern, topic) // The patterns were validated with the worker's settings.
+		return matches
+	})
+}
+
+// hide returns a sample without any content of its record. A transform can move a masked field anywhere, even into the
+// name of the topic, so masking single fields would not be enough.
+func hide(origin string, s Sample) Sample {
+	placeholder := json.RawMessage(`"***"`)
+	hidden := Sample{Topic: origin, Key: placeholder, Value: placeholder}
+	if s.Error != "" {
+		hidden.Error = "the reason is hidden, because the topic has masked fields"
+	}
+	return hidden
 }
 
 // asJSON returns data as JSON without a schema, as Kafka's JsonConverter writes it. If the value does not match its

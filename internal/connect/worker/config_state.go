@@ -32,6 +32,8 @@ type (
 	configValue struct {
 		Properties api.Config `json:"properties"`
 		Creator    string     `json:"moldau.creator,omitempty"`
+		// CreatorKnownAtMs is the result of Users.KnownAtMs.
+		CreatorKnownAtMs int64 `json:"moldau.creator.known.at.ms,omitempty"`
 	}
 	commitValue struct {
 		Tasks int `json:"tasks"`
@@ -107,6 +109,8 @@ type connector struct {
 	config  api.Config
 	creator string
 	target  target
+	// creatorKnownAtMs tells the creator from a later user with the same name.
+	creatorKnownAtMs int64
 	// plugin is nil if this worker lacks the class. classError then says what to do.
 	plugin     *connect.Plugin
 	classError error
@@ -245,6 +249,7 @@ func (s *configState) applyConnector(name string, r *kgo.Record) error {
 		return err
 	}
 	c := newConnector(s.plugins, name, value.Properties)
+	c.creatorKnownAtMs = value.CreatorKnownAtMs
 	c.creator, c.configOffset, c.target = value.Creator, r.Offset, cmp.Or(s.targets[name], targetStarted)
 	if old := s.connectors[name]; old != nil {
 		c.tasks, c.generation, c.isFenced = old.tasks, old.generation, old.isFenced

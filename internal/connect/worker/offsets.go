@@ -80,6 +80,9 @@ func (w *Worker) Try(
 	if err != nil {
 		return nil, nil, err
 	}
+	if w.opts.Users != nil {
+		v.spec.MaskedTopics = w.opts.Users.MaskedTopics(principal)
+	}
 	samples, err := callRunner(ctx, w, func(r task.Runner) ([]task.Sample, error) {
 		return r.Try(ctx, v.spec, limit, wait)
 	})

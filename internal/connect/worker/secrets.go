@@ -50,7 +50,7 @@ func matchesWithAnyPrefix(s *connect.Setting, key string) bool {
 
 // maskValue returns the value of a key as responses show it.
 func maskValue(plugins catalog.Catalog, config api.Config, key string) string {
-	return masking.Value(config[key], isSecretKey(plugins, config, key))
+	return masking.Value(key, config[key], isSecretKey(plugins, config, key))
 }
 
 // mask returns a configuration as responses show it.

@@ -16,15 +16,18 @@ func TestMask(t *testing.T) {
 		{"transforms.t.code=s3cret", "[hidden]"},
 		{"value.converter.header.X-Tenant=s3cret", "[hidden]"},
 		{"url=jdbc:mysql://h/db?password=a;'b s3cret&a=b", "jdbc:mysql://h/db?password=[hidden]&a=b"},
-		{"headers=Cookie: id=s3cret|X-Auth-Key:s3cret", "Cookie: [hidden]|X-Auth-Key:[hidden]"},
-		{"headers=X-Api-Key:/s3cret|X-Token:@s3cret", "X-Api-Key:[hidden]|X-Token:[hidden]"},
+		{"extra=Cookie: id=s3cret|X-Auth-Key:s3cret", "Cookie: [hidden]|X-Auth-Key:[hidden]"},
+		{"extra=X-Api-Key:/s3cret|X-Token:@s3cret", "X-Api-Key:[hidden]|X-Token:[hidden]"},
 		{"url=http://shop-auth:8080/", "http://shop-auth:8080/"},
+		{"headers=Ocp-Apim-Subscription-Key: s3cret", "[hidden]"},
+		{"http.headers.additional=Tenant:s3cret", "[hidden]"},
+		{"transforms.drop.headers=trace", "trace"},
 		{"database.password=s3cret", "[hidden]"},
 		{"aws.secret.access.key=s3cret", "[hidden]"},
 		{`consumer.override.sasl.jaas.config=Module required username="u" password="s3cret";`, "[hidden]"},
 		{"url=mongodb://u:s3cret@a:1,b:2/db", "mongodb://u:[hidden]@a:1,b:2/db"},
 		{"url=jdbc:postgresql://h:1/db?password=s3cret&a=b", "jdbc:postgresql://h:1/db?password=[hidden]&a=b"},
-		{"headers=Authorization: Bearer s3cret|Accept: */*", "Authorization: Bearer [hidden]|Accept: */*"},
+		{"extra=Authorization: Bearer s3cret|Accept: */*", "Authorization: Bearer [hidden]|Accept: */*"},
 		{"pin=${env:A}s3cret", "[hidden]"},
 		{"pin=${file:/run/secrets:pin}", "${file:/run/secrets:pin}"},
 		{"url=db://u:${env:PIN}@h", "db://u:${env:PIN}@h"},
@@ -44,6 +47,25 @@ func TestMask(t *testing.T) {
 		secrets := findSecrets(testCatalog(), config)
 		if strings.Contains(strings.Join(secrets, " "), "s3cret") != strings.Contains(value, "s3cret") {
 			t.Errorf("%s has the secrets %q", tc.setting, secrets)
+		}
+	}
+}
+
+func TestMaskHidesQueriesAndThePathsOfWebhooks(t *testing.T) {
+	for setting, want := range map[string]string{
+		"http.api.url=https://h/api?key=s3cret":        "https://h/[hidden]",
+		"http.api.url=https://h?code=s3cret":           "https://h?[hidden]",
+		"http.url=https://u:pin@h:1/services/s3cret":   "https://u:[hidden]@h:1/[hidden]",
+		"http.url=${env:BASE}/s3cret":                  "${env:BASE}/[hidden]",
+		"http.url=https://h/${env:PATH_OF_HOOK}":       "https://h/${env:PATH_OF_HOOK}",
+		"http.url=https://h/":                          "https://h/",
+		"oauth2.token.url=https://h/token?code=s3cret": "https://h/token?[hidden]",
+	} {
+		key, value, _ := strings.Cut(setting, "=")
+		config := api.Config{key: value}
+		masked := mask(testCatalog(), config)
+		if restored := unmask(testCatalog(), masked, config); masked[key] != want || restored[key] != value {
+			t.Errorf("%s is shown as %q and restored as %q, want %q", setting, masked[key], restored[key], want)
 		}
 	}
 }

@@ -132,10 +132,10 @@ func (h *herder) runTask(ctx context.Context, id api.TaskID, t *localTask, c *co
 	spec, err := h.worker.storedSpec(c)
 	spec.Index, spec.Count = id.Task, len(c.tasks)
 	if err == nil {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		s := &supervisor{herder: h, id: id, task: t, generation: c.generation, ended: ctx.Done()}
-		err = h.worker.opts.Runner.Run(ctx, spec, s)
+		err = h.worker.whileCreatorExists(ctx, c, func(ctx context.Context) error {
+			s := &supervisor{herder: h, id: id, task: t, generation: c.generation, ended: ctx.Done()}
+			return h.worker.opts.Runner.Run(ctx, spec, s)
+		})
 	}
 	if err == nil {
 		return "the task has ended without an error"

@@ -41,6 +41,8 @@ type Options struct {
 	// Host provides the worker's own clients. The worker calls only NewClient.
 	Host   task.Host
 	Logger *slog.Logger
+	// Users knows the creators of connectors. If it is nil, all creators exist and see all fields.
+	Users Users
 	// Level is the level of the logs of the worker and its tasks. If it is nil, the REST API cannot change the level.
 	Level *slog.LevelVar
 	// IsDormant makes Run wait for Wake, or for the creation of a connector. Until then, the worker has no clients,

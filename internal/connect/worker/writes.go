@@ -136,14 +136,15 @@ func (w *Worker) prepare(
 		return nil, nil, err
 	}
 	next := newConnector(w.opts.Catalog, name, config)
-	next.creator = principal
+	next.creator, next.creatorKnownAtMs = principal, w.knownAtMs(ctx, old, principal)
 	return next, v.Warnings, v.err()
 }
 
 // connectorRecords returns the records that store a connector and its tasks, or nil if they would change nothing.
 func (s *Settings) connectorRecords(state *configState, next *connector) (records []*kgo.Record, _ error) {
 	current := state.connectors[next.name]
-	if current != nil && current.creator == next.creator && maps.Equal(current.config, next.config) {
+	if current != nil && current.creator == next.creator && current.creatorKnownAtMs == next.creatorKnownAtMs &&
+		maps.Equal(current.config, next.config) {
 		return nil, nil
 	}
 	if err := s.checkLimits(state, next); err != nil {
@@ -153,7 +154,8 @@ func (s *Settings) connectorRecords(state *configState, next *connector) (record
 	if _, isLeftOver := state.targets[next.name]; current == nil && (next.target != targetStarted || isLeftOver) {
 		records = append(records, targetRecord(next.name, next.target))
 	}
-	records = append(records, newRecord(connectorPrefix+next.name, configValue{next.config, next.creator}))
+	value := configValue{Properties: next.config, Creator: next.creator, CreatorKnownAtMs: next.creatorKnownAtMs}
+	records = append(records, newRecord(connectorPrefix+next.name, value))
 	return append(records, s.taskRecords(state, next)...), nil
 }
 

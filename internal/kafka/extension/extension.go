@@ -83,6 +83,10 @@ const (
 	// RestoreTag is a tagged field of AllocateProducerIds, which only brokers may send. It turns the request into a
 	// step of a restore, and holds metadata records. The response has the same tag, which is empty.
 	RestoreTag = 20_090
+
+	// UserTag is a tagged field of Envelope. It holds the user for whom a service has sent the forwarded request.
+	// Package usertag defines the payload.
+	UserTag = 20_110
 )
 
 // FormerISRTag is a tagged field of PartitionRecord and PartitionChangeRecord. It lists the replicas that have left
@@ -94,6 +98,10 @@ const FormerISRTag = 0x4d46
 // balancer started, and tells why (ADR 11).
 const MoveReasonTag = 20_030
 
+// UserCreatedTag is a tagged field of UserScramCredentialRecord. It holds the time at which the user got its first
+// credential, so that a user who was deleted and created again can be told from the earlier one.
+const UserCreatedTag = 20_111
+
 // RemoteSegmentTag is a tagged field of the records in __remote_log_metadata. Package remotemeta defines the payloads.
 const RemoteSegmentTag = 20_081
 
@@ -101,6 +109,10 @@ const RemoteSegmentTag = 20_081
 // holds a token that identifies an end user's IP address. Moldau's HTTP services send this token when they connect on
 // behalf of a user, so that ACLs and the audit log use the user's address.
 const AddressTokenPrefix = "for-"
+
+// UserSeparator divides the client software version in ApiVersions into the version itself and the user for whom a
+// service has opened the connection. Package usertag defines the encoding.
+const UserSeparator = "-for-user-"
 
 // WarmupClientTag is a client tag in StreamsGroupHeartbeat (KIP-1071). With the value "true", a member states that it
 // reports its task offsets and task end offsets. If all members of a group have the tag, the coordinator assigns

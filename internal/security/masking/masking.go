@@ -17,7 +17,9 @@ const Mask = "[hidden]"
 var secretName = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(?i)(password|passwd|passphrase|pwd|secret|token|credentials?(\.json)?|authorization|` +
 		`jaas\.config|user\.info|connection[._-]?string|keyfile|` +
-		`(api|access|secret|account|private|license|keystore|ssl)[._-]?key)$`)
+		`(api|access|secret|account|private|license|keystore|ssl)[._-]?key|` +
+		// Any header of an HTTP sink can be a credential, and the connector chooses the separator between them.
+		`^headers|^http\.headers\.additional|^oauth2\.client\.headers)$`)
 })
 
 // embeddedSecret matches a secret within a value, in the only group that takes part in the match. It finds the password
@@ -29,6 +31,9 @@ var embeddedSecret = sync.OnceValue(func() *regexp.Regexp {
 		`|(?:authorization|api[_-]?key|token|cookie|\bx-[\w-]*(?:auth|key|password|secret))\s*:\s*` +
 		`(?:(?:basic|bearer)\s+)?(/?[^|,\r\n/][^|,\r\n]*)`)
 })
+
+// urlQuery matches an HTTP URL up to the start of its query.
+var urlQuery = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?i)https?://[^?]*\?`) })
 
 // reference matches ${provider:key} and ${provider:path:key}.
 var reference = sync.OnceValue(func() *regexp.Regexp {
@@ -59,13 +64,38 @@ func ReplaceEmbedded(value string, replace func(secret string) string) string {
 	return result.String() + value[end:]
 }
 
-// Value replaces the secrets in a value with Mask. isSecret says that the whole value is a secret.
-func Value(value string, isSecret bool) string {
+// Value replaces the secrets in the value of a key with Mask. isSecret says that the whole value is a secret.
+//
+// Any parameter of an HTTP URL can be a credential, so its whole query is hidden. The URL of a webhook has its secret
+// in the path, so the path of an HTTP sink's URL is hidden too.
+func Value(key, value string, isSecret bool) string {
 	switch {
 	case value == "" || IsReference(value):
 		return value
 	case isSecret:
 		return Mask
 	}
-	return ReplaceEmbedded(value, func(string) string { return Mask })
+	value = ReplaceEmbedded(value, func(string) string { return Mask })
+	start := 0
+	if key == "http.api.url" || key == "http.url" {
+		start = endOfHost(value)
+	} else if match := urlQuery().FindStringIndex(value); match != nil {
+		start = match[1]
+	}
+	if start == 0 || start == len(value) || IsReference(value[start:]) {
+		return value
+	}
+	return value[:start] + Mask
+}
+
+// endOfHost returns the index after the first / or ? that follows the host of a URL, or 0 if there is none.
+func endOfHost(url string) int {
+	host := 0
+	if scheme, _, ok := strings.Cut(url, "://"); ok && !strings.ContainsAny(scheme, "/?") {
+		host = len(scheme) + len("://")
+	}
+	if end := strings.IndexAny(url[host:], "/?"); end >= 0 {
+		return host + end + 1
+	}
+	return 0
 }

@@ -29,6 +29,8 @@ type authority struct {
 	permissions
 	// defaultCreator replaces an empty principal. It is empty if such connectors have the worker's permissions.
 	defaultCreator string
+	// rejectsAnonymous is as in blueprint.
+	rejectsAnonymous bool
 }
 
 func (a *authority) Authorize(ctx context.Context, s access.Subject, p connect.Permission) error {
@@ -49,7 +51,11 @@ func (a *authority) Authorize(ctx context.Context, s access.Subject, p connect.P
 }
 
 func (a *authority) Login(ctx context.Context, user, password string, from netip.Addr) (access.Subject, error) {
-	if !a.devices.RequiresLogin() {
+	if !a.devices.RequiresLogin() && a.rejectsAnonymous {
+		return access.Subject{}, fmt.Errorf("%w: the worker cannot check passwords, because it does not use SASL. "+
+			"Change its security.protocol, or set %s=true and require certificates in the connector",
+			connect.ErrDenied, anonymousDevicesKey)
+	} else if !a.devices.RequiresLogin() {
 		return access.Subject{Principal: service.Anonymous}, nil
 	}
 	// Read the versions first. If the password changes during the login, the subject is then stale.

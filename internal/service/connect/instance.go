@@ -36,6 +36,10 @@ type blueprint struct {
 	devices *service.Host
 	// permissions decides for the subjects that are logged in.
 	permissions permissions
+	// remote knows the users of a standalone worker. It is nil in a node.
+	remote *access.Remote
+	// rejectsAnonymous is true if devices must not connect without a login, even if the worker cannot check one.
+	rejectsAnonymous bool
 	// memoryPercent is the default share of the container's memory for all tasks.
 	memoryPercent uint64
 	level         *slog.LevelVar
@@ -50,12 +54,12 @@ func (b blueprint) build() *instance {
 	}
 	authority := &authority{
 		host: b.host, devices: cmp.Or(b.devices, b.host), permissions: b.permissions,
-		defaultCreator: s.String(defaultCreatorKey),
+		defaultCreator: s.String(defaultCreatorKey), rejectsAnonymous: b.rejectsAnonymous,
 	}
 	w := worker.New(worker.Options{
 		Settings: s.worker, ID: b.id, Catalog: b.plugins, Logger: b.host.Logger, Level: b.level,
-		IsDormant: b.host.Node != nil,
-		Host:      &access.Host{Clients: clients, Authority: authority},
+		IsDormant: b.host.Node != nil, Users: users{b.host, b.remote},
+		Host: &access.Host{Clients: clients, Authority: authority},
 		Runner: process.NewRunner(process.Options{
 			Clients: clients, Authority: authority, Logger: b.host.Logger, Environment: s.taskEnvironment(),
 			MemoryBytes: s.Long(taskMemoryKey), TotalMemoryBytes: s.totalMemory(b.memoryPercent),

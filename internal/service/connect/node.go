@@ -144,7 +144,7 @@ func (n nodePermissions) authorize(_ context.Context, s access.Subject, p connec
 		Principal: s.Principal, Addr: s.Addr, Operation: p.Operation, Kind: p.Resource, Name: p.Name,
 		HTTPRequest: "connector",
 	}
-	if n.host.Node.Recheck(action) {
+	if n.host.Node.Authorize(action) {
 		return nil
 	}
 	if s.Principal == unknownCreator {

@@ -26,9 +26,10 @@ import (
 
 // These are the keys that only a standalone worker has.
 const (
-	requireLoginKey = "moldau.connect.require.login"
-	superUsersKey   = "moldau.connect.super.users"
-	allowIfNoACLKey = "moldau.connect.allow.everyone.if.no.acl.found"
+	requireLoginKey     = "moldau.connect.require.login"
+	anonymousDevicesKey = "moldau.connect.allow.anonymous.devices"
+	superUsersKey       = "moldau.connect.super.users"
+	allowIfNoACLKey     = "moldau.connect.allow.everyone.if.no.acl.found"
 )
 
 func standaloneSettings() []connect.Setting {
@@ -45,6 +46,10 @@ func standaloneSettings() []connect.Setting {
 			Doc: "Clients log in as Kafka users if security.protocol uses SASL.",
 		},
 		{Name: requireLoginKey, Type: connect.SettingBool, Doc: "Whether clients of the REST API must log in."},
+		{
+			Name: anonymousDevicesKey, Type: connect.SettingBool, Default: "false",
+			Doc: "Whether a worker that has a certificate but no SASL accepts devices without a login.",
+		},
 		{Name: superUsersKey, Doc: "The brokers' super.users."},
 		{Name: allowIfNoACLKey, Type: connect.SettingBool, Default: "false", Doc: "The brokers' setting of that name."},
 	}
@@ -85,7 +90,11 @@ func (o Standalone) Run(ctx context.Context) error {
 	for _, name := range []string{"KAFKA_OPTS", "KRB5_CONFIG", "KRB5CCNAME"} {
 		clients.Environment[name] = os.Getenv(name)
 	}
-	cluster, err := clusterOf(s)
+	security, err := properties.ParseSecurity(s.worker.Properties, properties.Access{Getenv: os.Getenv})
+	if err != nil {
+		return err
+	}
+	cluster, err := clusterOf(s, security)
 	if err != nil {
 		return err
 	}
@@ -117,10 +126,13 @@ func (o Standalone) Run(ctx context.Context) error {
 	})
 	defer host.Close()
 	id := ports.workerID(s)
+	permissions := newRemotePermissions(s, client, host.RequiresLogin())
 	i = blueprint{
 		id: id, settings: s, plugins: o.Plugins, host: host, devices: devices, memoryPercent: 85, level: o.Level,
 		clients:     func() access.Clients { return clients },
-		permissions: newRemotePermissions(s, client, host.RequiresLogin()),
+		permissions: permissions, remote: permissions.cluster,
+		// Without a certificate, the worker can do no more than a device that connects to the brokers itself.
+		rejectsAnonymous: security.HasCertificate() && !s.Bool(anonymousDevicesKey),
 	}.build()
 	ports.serve(host, i)
 	o.Logger.Info("The Connect worker is starting", "worker", id, "url", ports.url(), "login", host.RequiresLogin())
@@ -165,12 +177,8 @@ func (s *settings) hasOpenAPI() bool { return s.IsSet(requireLoginKey) && !s.Boo
 //
 // Differs from Kafka: if a worker logs in to Kafka, clients of its REST API must log in as Kafka users, unless
 // moldau.connect.require.login is false. In Kafka, every client that reaches the port has the worker's permissions.
-func clusterOf(s *settings) (service.Cluster, error) {
+func clusterOf(s *settings, security *properties.Security) (service.Cluster, error) {
 	values := s.worker.Properties
-	security, err := properties.ParseSecurity(values, properties.Access{Getenv: os.Getenv})
-	if err != nil {
-		return service.Cluster{}, err
-	}
 	seeds := properties.Seeds(values["bootstrap.servers"])
 	cluster := service.Cluster{
 		Brokers: strings.Join(seeds, ","), SubjectClaim: values["sasl.oauthbearer.sub.claim.name"],

@@ -2,6 +2,7 @@ package sql
 
 import (
 	"context"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -21,6 +22,8 @@ type engineHost struct {
 	host      *service.Host
 	address   string
 	isAllowed service.Decider
+	// remote is nil in a node.
+	remote *access.Remote
 	// sendToPeer returns the peer's result of encodePeerResult.
 	sendToPeer func(ctx context.Context, address string, message []byte) ([]byte, error)
 }
@@ -28,6 +31,9 @@ type engineHost struct {
 func (h *engineHost) ClientOptions() ([]kgo.Opt, error) { return h.host.ServiceOptions(), nil }
 
 func (h *engineHost) Authorize(ctx context.Context, user api.User, p api.Permission) error {
+	if err := h.checkCreator(ctx, user); err != nil {
+		return err
+	}
 	if p.Kind == kmsg.ACLResourceTypeCluster {
 		p.Name = service.ClusterName
 	}
@@ -45,6 +51,20 @@ func (h *engineHost) Authorize(ctx context.Context, user api.User, p api.Permiss
 		}
 	}
 	return nil
+}
+
+// checkCreator returns an error if the user is the creator of a persistent query, and has been deleted. Any other user
+// has a session, which ends with the deletion.
+func (h *engineHost) checkCreator(ctx context.Context, user api.User) error {
+	if user.Addr.IsValid() {
+		return nil
+	}
+	err := h.host.CheckCreator(ctx, h.remote, user.Principal, user.KnownAtMs)
+	if errors.Is(err, service.ErrUserDeleted) {
+		return types.ErrDenied.Errorf("the query has stopped, because its creator %v", err).
+			WithHint("an administrator can take it over with ALTER QUERY id OWNER TO CURRENT_USER, or terminate it")
+	}
+	return err
 }
 
 func (h *engineHost) Registry(principal string) registryclient.Transport {

@@ -86,7 +86,9 @@ func start(h *engineHost, e process.Runnable) (*instance, error) {
 	return i, nil
 }
 
-func userOf(id *service.Identity) api.User { return api.User{Principal: id.Principal, Addr: id.Addr} }
+func userOf(id *service.Identity) api.User {
+	return api.User{Principal: id.Principal, Addr: id.Addr, KnownAtMs: id.KnownAtMs()}
+}
 
 func (i *instance) isHealthy() bool {
 	if child, ok := i.engine.(*process.Engine); ok {

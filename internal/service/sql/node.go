@@ -46,7 +46,7 @@ const nodeAddress = "node-%d:8088"
 func newNodeHost(h *service.Host) *engineHost {
 	return &engineHost{
 		host: h, address: fmt.Sprintf(nodeAddress, h.Node.ID),
-		isAllowed: func(_ context.Context, a service.Action) (bool, error) { return h.Node.Recheck(a), nil },
+		isAllowed: func(_ context.Context, a service.Action) (bool, error) { return h.Node.Authorize(a), nil },
 		sendToPeer: func(ctx context.Context, address string, message []byte) ([]byte, error) {
 			return relay(ctx, h, address, message)
 		},

@@ -2,14 +2,17 @@ package sql
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
@@ -151,5 +154,36 @@ func TestLoginsPermissionsAndMasksApplyToBothProtocols(t *testing.T) {
 		if got := fmt.Sprintf("%s %v", rows, err); !strings.Contains(got, want) {
 			t.Errorf("%s got %s, want %s", login, got, want)
 		}
+	}
+}
+
+func TestStatementsAreAuditedForTheirUser(t *testing.T) {
+	node := startNodes(t, 1,
+		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:SASL_PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN", "listener.name.out.plain.sasl.jaas.config="+
+			`org.apache.kafka.common.security.plain.PlainLoginModule required user_ana="a";`,
+		"moldau.audit.topic=_audit")[0]
+	url := strings.Replace(node.SQL, "//", "//ana:a@", 1) + "/statements"
+	expect(t, url, createCards+"SELECT card FROM cards; DROP STREAM cards DELETE TOPIC", `{"row":["4111"]}`)
+	missing := map[string]bool{
+		"allowed SQL statement cards": true, "allowed Produce cards": true, "allowed Fetch cards": true,
+		"change CreateTopics": true, "change DeleteTopics": true,
+	}
+	reader := must.Get(kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.ConsumeTopics("_audit"),
+		kgo.MetadataMinAge(100*time.Millisecond)))
+	defer reader.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
+	defer cancel()
+	for len(missing) > 0 && ctx.Err() == nil {
+		for r := range reader.PollFetches(ctx).RecordsAll() {
+			var l struct{ Event, Principal, Host, Request, Resource string }
+			if json.Unmarshal(r.Value, &l) == nil && l.Principal == "User:ana" && l.Host == "127.0.0.1" {
+				delete(missing, strings.TrimSpace(l.Event+" "+l.Request+" "+l.Resource))
+			}
+		}
+	}
+	if len(missing) > 0 {
+		t.Errorf("the audit log lacks %v", missing)
 	}
 }

@@ -46,10 +46,13 @@ func (s *Standalone) Start(h *service.Host, bound net.Addr, mux *http.ServeMux, 
 	}
 	peers := newPeers(s.PeerSecret, cmp.Or(s.Advertise, reachableAddress(bound)), scheme)
 	host := &engineHost{host: h, address: peers.address, sendToPeer: peers.send}
-	var err error
-	if host.isAllowed, err = s.newDecider(h); err != nil {
+	client, err := h.NewClient()
+	if err != nil {
 		return err
 	}
+	context.AfterFunc(h.Context(), client.Close)
+	host.remote = access.NewRemote(client, s.Policy)
+	host.isAllowed = newDecider(h, host.remote)
 	c := withMemoryLimit(h.Config.SQL, 1)
 	process.LimitRuntime(c)
 	e, err := NewEngine(c, host, h.Logger)
@@ -81,13 +84,7 @@ func reachableAddress(bound net.Addr) string {
 }
 
 // newDecider applies the cluster's ACLs. Without logins, all clients have the permissions of the service's credentials.
-func (s *Standalone) newDecider(h *service.Host) (service.Decider, error) {
-	client, err := h.NewClient()
-	if err != nil {
-		return nil, err
-	}
-	context.AfterFunc(h.Context(), client.Close)
-	cluster := access.NewRemote(client, s.Policy)
+func newDecider(h *service.Host, cluster *access.Remote) service.Decider {
 	return func(ctx context.Context, a service.Action) (bool, error) {
 		if a.Principal == service.Anonymous && !h.RequiresLogin() {
 			return true, nil
@@ -98,5 +95,5 @@ func (s *Standalone) newDecider(h *service.Host) (service.Decider, error) {
 				WithHint("the user of 'moldau sql serve' needs DESCRIBE on the cluster")
 		}
 		return isAllowed, nil
-	}, nil
+	}
 }

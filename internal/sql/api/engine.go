@@ -15,6 +15,7 @@ import (
 type Engine interface {
 	// Execute runs one statement, and blocks until it has ended. A query or PRINT passes its rows to out and returns a
 	// nil Result. A push query runs until it reaches its LIMIT, ctx ends, or a method of out returns an error.
+	// A large Result counts against the user's share of a memory budget until ctx ends.
 	Execute(ctx context.Context, request Request, out Output) (*Result, error)
 	// Prepare checks a query and describes its result, without running it.
 	Prepare(ctx context.Context, request Request) (*Header, error)
@@ -33,6 +34,8 @@ type User struct {
 	Principal string `json:"principal"`
 	// Addr is the client's address. It is zero for the creator of a persistent query.
 	Addr netip.Addr `json:"addr,omitzero"`
+	// KnownAtMs lets the Host tell the user from a later one with the same name. The engine only stores it.
+	KnownAtMs int64 `json:"knownAtMs,omitempty"`
 }
 
 // Request is one statement with the state of the client's session. The engine keeps no sessions.

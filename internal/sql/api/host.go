@@ -15,7 +15,7 @@ type Host interface {
 	// ClientOptions returns the addresses of the brokers and the credentials of the SQL service itself.
 	ClientOptions() ([]kgo.Opt, error)
 	// Authorize returns nil if a user has a permission. A denial matches types.ErrDenied and names the missing ACL.
-	// The decision may be up to a second old.
+	// The decision may be up to a second old. The deleted creator of a persistent query has no permission.
 	Authorize(ctx context.Context, user User, permission Permission) error
 	// Registry returns the schema registry with the permissions of a principal.
 	Registry(principal string) registryclient.Transport

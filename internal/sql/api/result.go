@@ -53,6 +53,19 @@ type Session struct {
 	Variables  map[string]string `json:"variables"`
 }
 
+// MaxSessionBytes limits Session.Size.
+const MaxSessionBytes = 64 << 10
+
+// Size returns the bytes of all names and values.
+func (s Session) Size() (size int) {
+	for _, values := range []map[string]string{s.Properties, s.Variables} {
+		for name, value := range values {
+			size += len(name) + len(value)
+		}
+	}
+	return size
+}
+
 // Source describes a stream or a table.
 type Source struct {
 	catalog.Source
@@ -92,6 +105,8 @@ type Query struct {
 	Kind      QueryKind `json:"kind"`
 	Statement string    `json:"statement"`
 	Owner     string    `json:"owner"`
+	// Creator is the principal whose permissions a persistent query has.
+	Creator string `json:"creator,omitempty"`
 	// Sources and Sink are names of streams and tables. Sink and SinkTopic may be empty.
 	Sources   []string `json:"sources"`
 	Sink      string   `json:"sink,omitempty"`

@@ -30,6 +30,11 @@ type access struct {
 
 func (e *Engine) accessOf(user api.User) access { return access{&e.config, user} }
 
+// creatorOf returns the user for whom a version of a query runs.
+func creatorOf(v *definitions.Version) api.User {
+	return api.User{Principal: v.Creator, KnownAtMs: v.CreatorKnownAtMs}
+}
+
 func topicPermission(operation kmsg.ACLOperation, topic string) api.Permission {
 	return api.Permission{Operation: operation, Kind: kmsg.ACLResourceTypeTopic, Name: topic}
 }

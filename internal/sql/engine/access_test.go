@@ -1,15 +1,19 @@
 package engine
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka/quotatest"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/types"
@@ -177,5 +181,134 @@ func TestLimitsApplyToEachPrincipal(t *testing.T) {
 		a.want("SELECT COUNT(*) FROM orders", "100")
 		_, err := a.engine.memory.TryAcquire(fair.Client{Principal: "alice"}, f.limits.Memory/2)
 		must.OK(f.t, err) // All memory has been returned.
+	})
+}
+
+func TestClaimedNameCannotRedirectAnotherUsersScript(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		f.CreateTopic("shop", 1)
+		f.CreateTopic("ledger", 1)
+		admin := f.start("a").as("admin")
+		bob := admin.as("bob")
+		const declare = "CREATE STREAM %s (id STRING KEY, item STRING, n INT) " +
+			"WITH (KAFKA_TOPIC='%s', VALUE_FORMAT='JSON')"
+		admin.exec(createOrders)
+		bob.exec(fmt.Sprintf(declare, "copy", "shop"), "CREATE TYPE t AS INT", "CREATE TYPE IF NOT EXISTS t AS INT",
+			fmt.Sprintf(declare, "IF NOT EXISTS copy", "shop"))
+		f.deny("bob DELETE shop", "bob WRITE ledger")
+		for _, statement := range []string{
+			fmt.Sprintf(declare, "IF NOT EXISTS copy", "copy"),
+			"CREATE STREAM IF NOT EXISTS copy AS SELECT * FROM orders",
+			"CREATE OR REPLACE STREAM copy AS SELECT * FROM orders", "DROP STREAM IF EXISTS copy DELETE TOPIC",
+			"CREATE TYPE IF NOT EXISTS t AS STRING",
+		} {
+			admin.want(statement, "conflict: *belongs to bob*")
+		}
+		bob.want(fmt.Sprintf(declare, "IF NOT EXISTS copy", "other"), "conflict: *another topic*")
+		bob.want(fmt.Sprintf(declare, "ledger", "shop"), "conflict: *is taken*")
+		admin.exec(fmt.Sprintf(declare, "ledger", "shop"), "DROP STREAM copy")
+	})
+}
+
+func TestQueryIsTakenOverWithItsState(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		a := f.start("a")
+		admin := a.as("admin")
+		id := a.exec(createOrders, createTotals).QueryID
+		f.order("tea", 1)
+		a.awaitRows(selectTotals, "tea 1")
+		f.deny("alice READ orders")
+		a.awaitState(api.Failing)
+		f.order("tea", 2)
+
+		takeOver := "ALTER QUERY " + id + " OWNER TO CURRENT_USER"
+		a.as("bob").want(takeOver, "permission denied: *belongs to alice*")
+		a.want(takeOver, "permission denied: *READ orders")
+		f.update(func() { f.masks["alice orders"] = serde.Mask{"value": {{"item"}}} })
+		admin.want(takeOver, "conflict: *other field masks*")
+		f.update(func() { clear(f.masks) })
+		admin.want(takeOver, "The query now runs as admin")
+		admin.awaitRows(selectTotals, "tea 3")
+		a.want("DROP TABLE totals", "permission denied: *belongs to admin*")
+	})
+}
+
+func TestQuotasOfTheUserApply(t *testing.T) {
+	const rows, rowSize, rate = 20, 10_000, 5000
+	fill := func(s session) {
+		for n := range rows {
+			s.exec(fmt.Sprintf("INSERT INTO orders VALUES ('%d', '%s', 1)", n, incompressible(rowSize)))
+		}
+	}
+	copyAll := func(s session, name string) {
+		s.exec("CREATE STREAM " + name + " AS SELECT * FROM orders")
+		s.as("User:other").awaitRows("SELECT COUNT(*) FROM "+name, fmt.Sprint(rows))
+	}
+	for _, c := range []struct {
+		name, quota string
+		work        func(s session, name string)
+	}{
+		{"insert", "producer_byte_rate", func(s session, _ string) { fill(s) }},
+		{"scan", "consumer_byte_rate", func(s session, _ string) { s.exec("SELECT COUNT(*) FROM orders") }},
+		{"push", "consumer_byte_rate", func(s session, _ string) {
+			s.exec(fmt.Sprint("SELECT n FROM orders EMIT CHANGES LIMIT ", rows))
+		}},
+		{"persistent fetch", "consumer_byte_rate", copyAll},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withFixture(t, func(t *testing.T, f *fixture) {
+				free := f.start("a").as("User:free").with(offsetResetProperty, "earliest")
+				free.exec(createOrders)
+				fill(free)
+				must.OK(t, quotatest.Set(t.Context(), kadm.NewClient(f.client), "user=slow", c.quota, rate))
+				for _, user := range []string{"slow", "free"} {
+					start := time.Now()
+					c.work(free.as("User:"+user), user+"_copy")
+					if took := time.Since(start); (took > 15*time.Second) != (user == "slow") {
+						t.Errorf("the work of the user %s took %v", user, took)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The backlog is far more than the quota allows within the timeout of one transaction.
+func TestPersistentQueryMakesProgressUnderProduceQuota(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		const rows, rowSize, rate = 400, 10_000, 50_000
+		slow := f.start("a").as("User:slow").with(offsetResetProperty, "earliest")
+		slow.exec(createOrders)
+		for n := range rows {
+			f.order(strings.Repeat("x", rowSize), n)
+		}
+		must.OK(t, quotatest.Set(t.Context(), kadm.NewClient(f.client), "user=slow", "producer_byte_rate", rate))
+		start := time.Now()
+		slow.exec("CREATE STREAM copy AS SELECT * FROM orders")
+		slow.await(fmt.Sprint(rows), func() string {
+			time.Sleep(5 * time.Second)
+			return slow.send("SELECT COUNT(*) FROM copy").text()
+		})
+		if took := time.Since(start); took < rows*rowSize/rate*time.Second/2 {
+			t.Errorf("the query has exceeded its quota: it took %v", took)
+		}
+	})
+}
+
+func incompressible(size int) (text string) {
+	for len(text) < size {
+		text += rand.Text()
+	}
+	return text
+}
+
+func TestSessionIsBounded(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		a := f.start("a")
+		a.request.Variables = map[string]string{"A": strings.Repeat("x", api.MaxSessionBytes/3)}
+		a.want("DEFINE a = '${a}${a}${a}${a}'", "limit exceeded: *variables exceed*")
+		a.want("SET 'x' = '${a}${a}${a}'", "limit exceeded: *variables exceed*")
+		a.request.Variables["B"] = strings.Repeat("x", api.MaxSessionBytes)
+		a.want("SHOW VARIABLES", "limit exceeded: *variables exceed*")
 	})
 }

@@ -40,6 +40,9 @@ type call struct {
 	slot *slot
 	// planMemory covers the syntax tree and the plan of a long statement.
 	planMemory *budget
+	// ownCluster and releaseCluster are set by the first call of userCluster.
+	ownCluster     *cluster
+	releaseCluster func()
 	// parameterTypes is set when a query is planned.
 	parameterTypes []*types.Type
 }
@@ -86,6 +89,14 @@ func (e *Engine) withCall(ctx context.Context, request api.Request, run func(*ca
 		return err
 	}
 	defer c.slot.release()
+	defer func() {
+		if c.releaseCluster != nil {
+			c.releaseCluster()
+		}
+	}()
+	if err := checkSessionSize(api.Session{Properties: request.Properties, Variables: request.Variables}); err != nil {
+		return err
+	}
 	if c.settings, err = parseSettings(e.config.Properties, request.Properties); err != nil {
 		return err
 	}
@@ -188,6 +199,8 @@ func (c *call) execute(statement syntax.Statement) (*api.Result, error) {
 		return c.insertValues(s)
 	case *syntax.ControlQuery:
 		return c.control(s)
+	case *syntax.AlterQueryOwner:
+		return c.takeOver(s)
 	case *syntax.CreateConnector:
 		return c.createConnector(s)
 	case *syntax.DropConnector:

@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
@@ -40,9 +41,13 @@ type topicInfo struct {
 	replicas   int16
 }
 
-func newCluster(config Config) (c *cluster, err error) {
+// clientID is the client ID and the software name of the engine's clients.
+const clientID = "moldau-sql"
+
+func newCluster(config Config, extra ...kgo.Opt) (c *cluster, err error) {
 	c = &cluster{config: config, written: map[string]topicInfo{}}
-	c.client, err = c.newClient(kgo.RecordPartitioner(client.NewPartitioner()), kgo.MaxBufferedBytes(16<<20))
+	c.client, err = c.newClient(
+		append(extra, kgo.RecordPartitioner(client.NewPartitioner()), kgo.MaxBufferedBytes(16<<20))...)
 	return c, err
 }
 
@@ -52,11 +57,25 @@ func (c *cluster) newClient(extra ...kgo.Opt) (*kgo.Client, error) {
 		return nil, err
 	}
 	own := []kgo.Opt{
-		kgo.ClientID("moldau-sql"), client.WatchBrokers(), kgo.ProducerLinger(0),
+		kgo.ClientID(clientID), client.WatchBrokers(), kgo.ProducerLinger(0),
 		kgo.MetadataMinAge(100 * time.Millisecond),
 		kgo.RetryBackoffFn(backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Delay),
 	}
 	return kgo.NewClient(slices.Concat(options, own, extra)...)
+}
+
+// sendFor calls send with a client that works for a user, or with the engine's own client if the user is zero. The
+// user's client is new, because the caller may hold up other users, and must not wait for an earlier throttle.
+func (c *cluster) sendFor(user usertag.User, send func(*kgo.Client) error) error {
+	if user.Principal == "" {
+		return send(c.client)
+	}
+	own, err := c.newClient(workFor(user))
+	if err != nil {
+		return err
+	}
+	defer own.Close()
+	return send(own)
 }
 
 // describeTopic describes a topic, and reports whether it exists.
@@ -104,7 +123,7 @@ func (c *cluster) createInternalTopic(
 ) error {
 	replicas, err := c.replicationFactor(ctx)
 	if err == nil {
-		_, err = c.createTopic(ctx, planner.Topic{
+		_, err = c.createTopic(ctx, usertag.User{}, planner.Topic{
 			Name: name, Partitions: partitions, Replicas: replicas, Configs: configs,
 		})
 	}
@@ -112,13 +131,13 @@ func (c *cluster) createInternalTopic(
 }
 
 // createTopic creates a topic unless it exists, and waits until the brokers describe it.
-func (c *cluster) createTopic(ctx context.Context, t planner.Topic) (info topicInfo, err error) {
+func (c *cluster) createTopic(ctx context.Context, user usertag.User, t planner.Topic) (info topicInfo, err error) {
 	configs := map[string]*string{}
 	for key, value := range t.Configs {
 		configs[key] = &value
 	}
 	spec := client.TopicSpec{Name: t.Name, Partitions: t.Partitions, Replicas: t.Replicas, Configs: configs}
-	if err := client.CreateTopic(ctx, c.client, spec); err != nil {
+	if err := c.sendFor(user, func(cl *kgo.Client) error { return client.CreateTopic(ctx, cl, spec) }); err != nil {
 		return info, fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
 	c.awaitMetadata(ctx, t.Name, func(t kmsg.MetadataResponseTopic) bool { return t.ErrorCode == 0 })
@@ -131,15 +150,23 @@ func (c *cluster) createTopic(ctx context.Context, t planner.Topic) (info topicI
 
 // deleteTopic deletes a topic by ID, or by name if the ID is zero. The topic need not exist.
 func (c *cluster) deleteTopic(ctx context.Context, name string, id [16]byte) error {
+	return c.deleteTopicFor(ctx, usertag.User{}, name, id)
+}
+
+// deleteTopicFor is like deleteTopic, for a topic whose deletion a user has asked for.
+func (c *cluster) deleteTopicFor(ctx context.Context, user usertag.User, name string, id [16]byte) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: id}}
 	if id == [16]byte{} {
 		req.Topics[0].Topic = &name
 	}
-	resp, err := req.RequestWith(ctx, c.client)
-	if err == nil && len(resp.Topics) == 1 {
-		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-	}
+	err := c.sendFor(user, func(cl *kgo.Client) error {
+		resp, err := req.RequestWith(ctx, cl)
+		if err == nil && len(resp.Topics) == 1 {
+			return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+		}
+		return err
+	})
 	if errors.Is(err, kerr.TopicDeletionDisabled) {
 		c.config.Logger.Warn("A topic of a SQL query cannot be deleted", "topic", name, "error", err,
 			"hint", "set delete.topic.enable to true, and then delete the topic yourself")

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -61,7 +62,7 @@ func (c *call) propose(state *definitions.State, statement syntax.Statement) (*p
 		return nil, err
 	}
 	p := &proposal{call: c, state: state, change: change, result: api.Result{Message: change.Message}}
-	if err := p.checkStoredSize(); err != nil {
+	if err := cmp.Or(p.checkStoredSize(), p.checkClaimedName(statement)); err != nil {
 		return nil, err
 	}
 	if change.CreateTopic != nil {
@@ -91,7 +92,7 @@ func (c *call) propose(state *definitions.State, statement syntax.Statement) (*p
 // afterwards, because a concurrent statement may be using them.
 func (p *proposal) prepareCluster() error {
 	for _, topic := range p.topics {
-		info, err := p.engine.cluster.createTopic(p.ctx, topic)
+		info, err := p.engine.cluster.createTopic(p.ctx, tagOf(p.user), topic)
 		if err != nil {
 			return err
 		}
@@ -111,7 +112,7 @@ func (p *proposal) newSource() (*definitions.Source, error) {
 	source := &definitions.Source{Source: p.change.Source, Owner: p.user.Principal, Statement: p.text}
 	switch old := p.state.Sources[source.Name]; {
 	case old == nil:
-		return source, p.checkDefinitionLimit()
+		return source, cmp.Or(p.checkDefinitionLimit(), p.checkHiddenTopic(source.Source))
 	case !p.maySeeSource(old):
 		return nil, types.ErrConflict.Errorf("the name %s is taken", source.Name).WithHint("choose another name")
 	default:
@@ -179,6 +180,9 @@ func (p *proposal) dropSource(source *definitions.Source) error {
 		if err := p.require(p.ctx, kmsg.ACLOperationDelete, source.Topic); err != nil {
 			return err
 		}
+		if err := p.checkDeletionOfForeignTopic(source); err != nil {
+			return err
+		}
 		if p.state.IsTopicShared(source) {
 			return types.ErrConflict.Errorf("another stream, table or query also uses topic %s", source.Topic).
 				WithHint("drop it first, or leave out DELETE TOPIC")
@@ -191,7 +195,7 @@ func (p *proposal) dropSource(source *definitions.Source) error {
 			topicID = &info.id
 		}
 	}
-	p.records = p.state.Drop(source, topicID)
+	p.records = p.state.Drop(source, topicID, tagOf(p.user))
 	return nil
 }
 

@@ -50,9 +50,8 @@ func (p *proposal) defineQuery() (err error) {
 	if p.state.Queries[q.ID] != nil {
 		return types.ErrConflict.Errorf("the query ID %s is taken", q.ID).WithHint("choose another QUERY_ID")
 	}
-	if _, n := p.state.Owned(q.Owner); n >= p.config.Limits.PersistentQueries {
-		return types.ErrLimit.Errorf("%s has reached the limit of %d persistent queries",
-			q.Owner, p.config.Limits.PersistentQueries).WithHint("terminate those that are no longer needed")
+	if err := p.checkQueryLimit(p.state, q.Owner); err != nil {
+		return err
 	}
 	p.records = append(p.records, q.Record())
 	return p.warnOfOldRows(d.Sink)
@@ -89,7 +88,7 @@ func identifier(name string) string {
 func (p *proposal) newVersion(queryID string) (definitions.Version, error) {
 	group := fmt.Sprintf("%s%s-%s-%08x", api.InternalPrefix, p.config.ServiceID, identifier(queryID), rand.Uint32())
 	v := definitions.Version{
-		Group:   group,
+		Group: group, CreatorKnownAtMs: p.user.KnownAtMs,
 		Creator: p.user.Principal, Statement: p.text, Plan: p.change.Query, Start: definitions.Offsets{},
 		IdleTimeout: p.settings.idleTimeout, CommitInterval: p.settings.commitInterval,
 		TopicIDs: map[string][16]byte{},

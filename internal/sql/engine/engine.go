@@ -8,6 +8,7 @@
 //
 //   - The engine has the credentials of the service. It checks the permissions of the user before it touches a topic,
 //     and again every few seconds while a query runs.
+//   - A connection that reads or writes records for a user names that user, so that the user's quotas apply.
 //   - No result or error shows a source whose topic the user may not describe, except that its name is taken.
 //   - Work that outlasts a statement is recorded in the definitions, and any engine can repeat it after a crash.
 //
@@ -27,6 +28,7 @@ import (
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/engine/store"
@@ -42,6 +44,8 @@ type Engine struct {
 	jobs        *jobs
 	transients  *transients
 	metrics     *metrics
+	// userClusters has the connections that work for the users of statements.
+	userClusters *userClusters
 	// memory is the budget of push and pull queries, in bytes.
 	memory *fair.Pool
 	// rewriting admits one replacement at a time to the rewrite of a table, which bounds its memory.
@@ -76,7 +80,8 @@ func New(config Config) (*Engine, error) {
 		config: config, cluster: c, transients: newTransients(config.Limits.ConcurrentQueries),
 		memory: fair.NewPool(fair.Limit{Name: "bytes for queries", Size: config.Limits.Memory / 2, Revocable: true}),
 
-		rewriting: semaphore.NewWeighted(1),
+		rewriting:    semaphore.NewWeighted(1),
+		userClusters: &userClusters{config: config, all: map[usertag.User]*userCluster{}},
 	}
 	topic := api.DefinitionsTopic(config.ServiceID)
 	e.definitions = store.New(store.Config{
@@ -94,6 +99,7 @@ func New(config Config) (*Engine, error) {
 // Statements may arrive before Run has started.
 func (e *Engine) Run(ctx context.Context) error {
 	defer e.cluster.client.Close()
+	defer e.userClusters.close()
 	defer context.AfterFunc(ctx, e.stop)()
 	var reconciling sync.WaitGroup
 	reconciling.Go(func() { e.reconcile(e.lifetime) })

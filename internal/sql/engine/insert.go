@@ -41,7 +41,7 @@ func (c *call) insertValues(s *syntax.InsertValues) (*api.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.engine.cluster.produce(c.ctx, topic, []*kgo.Record{record}); err != nil {
+	if err := c.produce(topic, []*kgo.Record{record}); err != nil {
 		return nil, err
 	}
 	return &api.Result{Message: change.Message}, c.warn(change.Warnings...)
@@ -70,7 +70,7 @@ func (e *Engine) Insert(ctx context.Context, user api.User, target string, rows 
 				return types.ErrData.Errorf("%s", errorText(err))
 			}
 		}
-		return e.cluster.produce(c.ctx, insert.Target.Topic, records)
+		return c.produce(insert.Target.Topic, records)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/internal/kafka/fetch"
@@ -86,7 +87,7 @@ func (j *jobs) run(ctx context.Context, job definitions.Job) {
 }
 
 func (j *jobs) runWhileGranted(ctx context.Context, job definitions.Job) error {
-	g, err := j.engine.accessOf(api.User{Principal: job.Creator}).grantVersion(ctx, &job.Version)
+	g, err := j.engine.accessOf(creatorOf(&job.Version)).grantVersion(ctx, &job.Version)
 	if err != nil {
 		return err
 	}
@@ -130,6 +131,7 @@ func (j *jobs) describe(job definitions.Job, built *planner.Query) runner.Job {
 			return task.Offset{Next: next, Metadata: saved.Metadata[partition]}, ok && saved.ID == id
 		},
 		EndOffsets: job.End, Redirect: job.Redirect,
+		ClientOptions:  []kgo.Opt{workFor(tagOf(creatorOf(&job.Version)))},
 		CommitInterval: job.CommitInterval, StandbyReplicas: j.engine.config.StandbyReplicas,
 		// See definitions.Replacement for why a node must check this after each join.
 		Admit: func(ctx context.Context) error {
@@ -192,6 +194,6 @@ func (j *jobs) setFailure(id, reason string) {
 
 // buildForInspection builds a version for its plan and its columns. The result has no masks, and must not run.
 func (e *Engine) buildForInspection(ctx context.Context, v *definitions.Version) (*planner.Query, error) {
-	registry := e.accessOf(api.User{Principal: v.Creator}).registry(ctx)
+	registry := e.accessOf(creatorOf(v)).registry(ctx)
 	return planner.Build(v.Plan, planner.Options{Application: v.Group, Registry: registry})
 }

@@ -78,7 +78,7 @@ func (e *Engine) clean(ctx context.Context, c *definitions.Cleanup) error {
 		}
 	}
 	for name, id := range c.Topics {
-		if err := e.cluster.deleteTopic(ctx, name, id); err != nil {
+		if err := e.cluster.deleteTopicFor(ctx, c.User, name, id); err != nil {
 			return err
 		}
 	}

@@ -98,7 +98,11 @@ func (r *topicRelation) Scan(ctx context.Context, yield func([]any) error) error
 		return err
 	}
 	if r.topic == nil {
-		if r.topic, err = scan.Open(ctx, q.engine.cluster.client, r.source.Topic); err != nil {
+		own, err := q.userCluster()
+		if err != nil {
+			return err
+		}
+		if r.topic, err = scan.Open(ctx, own.client, r.source.Topic); err != nil {
 			return err
 		}
 	}

@@ -12,7 +12,6 @@ import (
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka/fetch"
-	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
 	"moldau.dev/moldau/internal/sql/engine/scan"
@@ -270,7 +269,7 @@ func (r *replacer) rewriteSink(ctx context.Context) error {
 	var chunk []*kgo.Record
 	var size int
 	flush := func() error {
-		_, err := e.accessOf(api.User{Principal: r.Next.Creator}).grantVersion(ctx, &r.Next)
+		_, err := e.accessOf(creatorOf(&r.Next)).grantVersion(ctx, &r.Next)
 		if err == nil {
 			err = e.definitions.ChangeWith(ctx, chunk, ifUnchanged(r.query, nil))
 		}

@@ -100,7 +100,9 @@ func (c *call) changeSession(statement syntax.Statement) (*api.Result, error) {
 		remove(session.Properties, s.Name)
 		session.Properties[s.Name] = s.Value
 		result.Message = fmt.Sprintf("Property '%s' set to '%s'", s.Name, s.Value)
-		return result, c.checkProperty(s)
+		if err := c.checkProperty(s); err != nil {
+			return nil, err
+		}
 	case *syntax.Unset:
 		remove(session.Properties, s.Name)
 		result.Message = fmt.Sprintf("Property '%s' unset", s.Name)
@@ -112,7 +114,15 @@ func (c *call) changeSession(statement syntax.Statement) (*api.Result, error) {
 		remove(session.Variables, s.Name)
 		result.Message = fmt.Sprintf("Variable %s undefined", s.Name)
 	}
-	return result, nil
+	return result, checkSessionSize(*session)
+}
+
+func checkSessionSize(s api.Session) error {
+	if s.Size() <= api.MaxSessionBytes {
+		return nil
+	}
+	return types.ErrLimit.Errorf("the properties and variables exceed %d bytes", api.MaxSessionBytes).
+		WithHint("remove some with UNSET or UNDEFINE")
 }
 
 // checkProperty rejects an invalid value, and warns about an unknown name.

@@ -73,7 +73,7 @@ func (c *cluster) inputLag(ctx context.Context, v *definitions.Version) (lag int
 }
 
 func describeVersion(v *definitions.Version) api.Query {
-	d := api.Query{Kind: api.Persistent, Statement: v.Statement, Group: v.Group}
+	d := api.Query{Kind: api.Persistent, Statement: v.Statement, Group: v.Group, Creator: v.Creator}
 	for _, source := range v.Plan.Sources {
 		d.Sources = append(d.Sources, source.Name)
 	}

@@ -30,6 +30,8 @@ func commandOf(statement syntax.Statement) api.Command {
 		return api.Command{Verb: "DROP", Object: "CONNECTOR", Name: s.Name.Name}
 	case *syntax.ControlQuery:
 		return api.Command{Verb: string(s.Action), Name: cmp.Or(s.QueryID.Name, "ALL")}
+	case *syntax.AlterQueryOwner:
+		return api.Command{Verb: "ALTER", Object: "QUERY", Name: s.QueryID.Name}
 	case *syntax.Show:
 		return api.Command{Verb: "SHOW", Object: string(s.Kind), IsExtended: s.Extended}
 	case *syntax.Describe:

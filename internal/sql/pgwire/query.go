@@ -3,6 +3,7 @@ package pgwire
 import (
 	"context"
 
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/sql/api"
 )
 
@@ -28,7 +29,9 @@ type event struct {
 
 func (s *session) startQuery(request api.Request) *query {
 	q := &query{events: make(chan event), done: make(chan struct{})}
-	q.ctx, q.cancel = context.WithCancel(s.ctx)
+	// A portal keeps rows and results in memory, so the engine may end the session of a user who holds too many.
+	client := fair.Client{Principal: request.User.Principal, Addr: request.User.Addr, Revoke: func(error) { s.stop() }}
+	q.ctx, q.cancel = context.WithCancel(fair.NewContext(s.ctx, client))
 	s.goroutines.Go(func() {
 		defer close(q.done)
 		result, err := s.server.config.Engine.Execute(q.ctx, request, q)

@@ -129,7 +129,7 @@ func TestLimitsAfterLogin(t *testing.T) {
 		must.OK(f.T, f.exec(c, "DEALLOCATE ALL"))
 		must.OK(f.T, prepare(8))
 
-		f.requireCode(programLimitExceeded, f.exec(c, "SET a.b = "+strings.Repeat("x", maxEngineSessionSize)))
+		f.requireCode(programLimitExceeded, f.exec(c, "SET a.b = "+strings.Repeat("x", api.MaxSessionBytes)))
 		for i := range maxPortals {
 			must.OK(f.T, f.exec(c, fmt.Sprintf("BEGIN; DECLARE c%d CURSOR FOR SELECT 1", i)))
 		}

@@ -17,9 +17,6 @@ const (
 	statementTimeout = "statement_timeout"
 )
 
-// maxEngineSessionSize bounds the properties and variables of a session, in bytes.
-const maxEngineSessionSize = 64 << 10
-
 // settings holds the results of SET and DEFINE. Its maps are replaced and never modified.
 type settings struct {
 	applicationName  string
@@ -164,14 +161,8 @@ func (s *session) changeEngineSession(text string) action {
 }
 
 func (s *settings) setEngineSession(next api.Session) error {
-	size := 0
-	for _, values := range []map[string]string{next.Properties, next.Variables} {
-		for name, value := range values {
-			size += len(name) + len(value)
-		}
-	}
-	if size > maxEngineSessionSize {
-		return errorf(programLimitExceeded, "the properties and variables exceed %d bytes", maxEngineSessionSize).
+	if next.Size() > api.MaxSessionBytes {
+		return errorf(programLimitExceeded, "the properties and variables exceed %d bytes", api.MaxSessionBytes).
 			withHint("remove some with UNSET or UNDEFINE")
 	}
 	s.engine = next

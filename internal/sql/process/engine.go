@@ -2,6 +2,7 @@ package process
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -37,6 +38,9 @@ const (
 	// rowMemory limits the node's memory for rows that clients are receiving. rowExpansion is an estimate of that
 	// memory for each encoded byte.
 	rowMemory, rowExpansion = 256 << 20, 8
+	// resultMemory and resultExpansion are the same for the results of statements such as SHOW. The REST API converts a
+	// result to nested maps, which are much larger than its JSON.
+	resultMemory, resultExpansion = 128 << 20, 32
 )
 
 // Engine implements api.Engine by calling a child process. It is safe for concurrent use.
@@ -46,7 +50,7 @@ type Engine struct {
 	needed                chan struct{}
 	waking                sync.Once
 	state                 atomic.Pointer[state]
-	rows                  *fair.Pool
+	rows, results         *fair.Pool
 	restarts, memoryBytes atomic.Int64
 }
 
@@ -64,7 +68,8 @@ type state struct {
 func New(opts Options) *Engine {
 	e := &Engine{
 		opts: opts, needed: make(chan struct{}),
-		rows: fair.NewPool(fair.Limit{Name: "unsent SQL rows", Size: rowMemory, Revocable: true}),
+		rows:    fair.NewPool(fair.Limit{Name: "unsent SQL rows", Size: rowMemory, Revocable: true}),
+		results: fair.NewPool(fair.Limit{Name: "SQL results", Size: resultMemory, Revocable: true}),
 	}
 	e.state.Store(&state{replaced: make(chan struct{})})
 	return e
@@ -107,14 +112,28 @@ func (e *Engine) setState(l *subprocess.Link, failure error) {
 func (e *Engine) IsHealthy() bool { return e.state.Load().failure == nil }
 
 // Execute implements api.Engine.
-func (e *Engine) Execute(ctx context.Context, request api.Request, out api.Output) (*api.Result, error) {
+func (e *Engine) Execute(ctx context.Context, request api.Request, out api.Output) (result *api.Result, _ error) {
 	client := fair.FromContext(ctx)
-	return call[*api.Result](ctx, e, methodExecute, request, func(tag byte, data []byte) error {
+	encoded, err := call[json.RawMessage](ctx, e, methodExecute, request, func(tag byte, data []byte) error {
 		if len(data) > subprocess.MinItemCost {
 			defer e.rows.Seize(client, rowExpansion*int64(len(data))).Release()
 		}
 		return deliver(out, tag, data)
 	})
+	if err != nil {
+		return nil, err
+	}
+	if len(encoded) > subprocess.MinItemCost {
+		// Do not wait for memory, because nothing limits the encoded results that would be waiting.
+		lease, err := e.results.TryAcquire(client, resultExpansion*int64(len(encoded)))
+		if err != nil {
+			return nil, types.ErrLimit.Errorf("this node has no memory left for the result").
+				WithHint("the statement itself has succeeded. Run fewer statements with large results at once")
+		}
+		context.AfterFunc(ctx, lease.Release)
+	}
+	err = json.Unmarshal(encoded, &result)
+	return result, err
 }
 
 // Prepare implements api.Engine.

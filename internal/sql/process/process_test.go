@@ -20,7 +20,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/sql/api"
@@ -79,6 +81,8 @@ func (e *scriptedEngine) Execute(ctx context.Context, r api.Request, out api.Out
 		err := e.host.Registry("User:a")(ctx, "GET", "/", nil, nil)
 		return &api.Result{Message: fmt.Sprint(registryclient.StatusOf(err), e.host.Mask("User:a", "t"),
 			e.host.Mask("User:auditor", "t"), runtime.GOMAXPROCS(0))}, nil
+	case "large":
+		return &api.Result{Message: strings.Repeat("x", resultMemory/resultExpansion/3)}, nil
 	case "panic":
 		panic("secret")
 	case "allocate":
@@ -198,6 +202,24 @@ func TestChildUsesHostAndSettingsOfNode(t *testing.T) {
 		if stat, err := os.ReadFile(path); err == nil && strings.Fields(string(stat))[niceField] == "0" {
 			t.Errorf("a thread has the normal priority: %s", stat)
 		}
+	}
+}
+
+func TestLargeResultsShareABudget(t *testing.T) {
+	e, _ := startEngine(t)
+	request := func(principal string) (context.Context, error) {
+		ctx, revoke := context.WithCancelCause(t.Context())
+		ctx = fair.NewContext(ctx, fair.Client{Principal: principal, Revoke: revoke})
+		_, err := e.Execute(ctx, api.Request{Statement: "large"}, nil)
+		return ctx, err
+	}
+	oldest := must.Get(request("eve"))
+	must.Get(request("eve"))
+	if _, err := request("eve"); !errors.Is(err, types.ErrLimit) {
+		t.Errorf("a result beyond the budget: got %v, want ErrLimit", err)
+	}
+	if _, err := request("alice"); err != nil || oldest.Err() == nil {
+		t.Errorf("another user did not get a share: %v", err)
 	}
 }
 

@@ -99,7 +99,7 @@ func queryDetails(q api.Query) object {
 	return object{
 		"owner": q.Owner, "state": q.State, "error": q.Error, "replacement": q.Replacement, "lag": q.Lag,
 		"processed": q.Processed, "produced": q.Produced, "late": q.Late, "failed": q.Failed, "dropped": q.Dropped,
-		"lastRowError": q.LastRowError,
+		"lastRowError": q.LastRowError, "creator": q.Creator,
 	}
 }
 

@@ -1,6 +1,7 @@
 package restapi
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/syntax"
 )
 
 // maxEntityBytes is the size of the results after which /ksql executes no further statement.
@@ -29,21 +31,35 @@ func (s *server) serveKSQL(w *response, r *http.Request) error {
 			err := errorf(codeBadRequest, "The results are too large. Send the remaining statements in a new request.")
 			return &statementError{err, statement, entities}
 		}
-		var warnings warningOutput
-		request := script.request(statement)
-		result, err := s.Engine.Execute(r.Context(), request, &warnings)
+		encoded, err := s.executeForEntity(r.Context(), script, statement)
 		if err != nil {
 			return &statementError{err, statement, entities}
 		}
-		script.apply(result)
-		if e := s.entity(request, result); e != nil {
-			e["statementText"] = statement.Text
-			e["warnings"] = convert(warnings, func(message string) object { return object{"message": message} })
-			encoded := marshal(e)
+		if encoded != nil {
 			entities, size = append(entities, encoded), size+len(encoded)
 		}
 	}
 	return w.reply(http.StatusOK, entities)
+}
+
+// executeForEntity executes a statement, and returns the JSON of its entity, or nil if it has none.
+func (s *server) executeForEntity(ctx context.Context, script *script, statement syntax.Piece) ([]byte, error) {
+	ctx, releaseResult := context.WithCancel(ctx)
+	defer releaseResult()
+	var warnings warningOutput
+	request := script.request(statement)
+	result, err := s.Engine.Execute(ctx, request, &warnings)
+	if err != nil {
+		return nil, err
+	}
+	script.apply(result)
+	e := s.entity(request, result)
+	if e == nil {
+		return nil, nil
+	}
+	e["statementText"] = statement.Text
+	e["warnings"] = convert(warnings, func(message string) object { return object{"message": message} })
+	return marshal(e), nil
 }
 
 // warningOutput is an api.Output that collects warnings and rejects queries.

@@ -49,6 +49,8 @@ type eventOutput struct {
 }
 
 func (o *eventOutput) execute(ctx context.Context, engine api.Engine, script *script) error {
+	ctx, releaseResult := context.WithCancel(ctx)
+	defer releaseResult()
 	result, err := engine.Execute(ctx, script.request(o.statement), o)
 	if err != nil {
 		return err

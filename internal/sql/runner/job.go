@@ -102,6 +102,8 @@ func (j *job) instanceConfig() instance.Config {
 		StartOffset: d.StartOffset, EndOffsets: d.EndOffsets, Redirect: d.Redirect, Admit: d.Admit,
 		StandbyReplicas: d.StandbyReplicas, ReplicationFactor: cmp.Or(r.config.ReplicationFactor, -1),
 		Peers: instance.Peers{Self: r.config.Self, Query: r.lookupOnPeer},
+
+		ClientOptions: d.ClientOptions,
 	}
 }
 

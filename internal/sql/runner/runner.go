@@ -53,6 +53,8 @@ type Config struct {
 // ID, and an ID must not be used again after Delete.
 type Job struct {
 	Topology *task.Topology
+	// ClientOptions is added to Config.ClientOptions, for the clients that read and write the job's records.
+	ClientOptions []kgo.Opt
 	// Task gets defaults for MaxRecordSize and LatestTime that fit the defaults of a topic.
 	Task task.Config
 	// StartOffset, if set, may choose the first offset of a partition for which the job has committed none. Any other

@@ -213,6 +213,12 @@ type ControlQuery struct {
 	QueryID Ident
 }
 
+// AlterQueryOwner is ALTER QUERY id OWNER TO CURRENT_USER.
+type AlterQueryOwner struct {
+	Pos
+	QueryID Ident
+}
+
 // Set is SET 'name' = 'value'.
 type Set struct {
 	Pos
@@ -303,6 +309,7 @@ func (*PrintTopic) statement()      {}
 func (*ControlQuery) statement()    {}
 func (*Set) statement()             {}
 func (*Unset) statement()           {}
+func (*AlterQueryOwner) statement() {}
 func (*AlterSystem) statement()     {}
 func (*Define) statement()          {}
 func (*Undefine) statement()        {}

@@ -34,6 +34,8 @@ func (p *printer) statement(s Statement) {
 		p.printIf(s.Limit != nil, " LIMIT ", s.Limit)
 	case *ControlQuery:
 		p.print(s.Action, " ", either(s.All, "ALL", QuoteName(s.QueryID.Name)))
+	case *AlterQueryOwner:
+		p.print("ALTER QUERY ", QuoteName(s.QueryID.Name), " OWNER TO CURRENT_USER")
 	case *Set:
 		p.print("SET ", QuoteString(s.Name), " = ", QuoteString(s.Value))
 	case *Unset:

@@ -159,6 +159,7 @@ type alterRule struct {
 	Alter    terminal     `parser:"@'ALTER'"`
 	Property terminal     `parser:"( 'SYSTEM' @String"`
 	Value    terminal     `parser:"  '=' @String"`
+	QueryID  terminal     `parser:"| 'QUERY' @Name 'OWNER' 'TO' 'CURRENT_USER'"`
 	Kind     SourceKind   `parser:"| @('STREAM' | 'TABLE')"`
 	Name     terminal     `parser:"  @Name"`
 	Add      []*fieldRule `parser:"  'ADD' 'COLUMN'? @@ (',' 'ADD' 'COLUMN'? @@)* )"`
@@ -167,6 +168,9 @@ type alterRule struct {
 func (r *alterRule) build(b *builder) Statement {
 	if present(r.Property) {
 		return &AlterSystem{Pos: posOf(r.Alter), Name: textOf(r.Property), Value: textOf(r.Value)}
+	}
+	if present(r.QueryID) {
+		return &AlterQueryOwner{Pos: posOf(r.Alter), QueryID: identOf(r.QueryID)}
 	}
 	alter := &AlterSource{Pos: posOf(r.Alter), Kind: r.Kind, Name: identOf(r.Name)}
 	for _, f := range buildAll(b, r.Add) {

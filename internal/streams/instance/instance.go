@@ -52,6 +52,8 @@ type Config struct {
 	Redirect map[string]string
 	// Admit, if set, is called after each join of the group and before any task starts. An error ends the session.
 	Admit func(context.Context) error
+	// ClientOptions is added to those of the Process, for the clients that read and write the application's records.
+	ClientOptions []kgo.Opt
 	// Counters, if set, counts the records. It can outlast the instance.
 	Counters *Counters
 }
@@ -118,11 +120,12 @@ func (p *Process) newInstance(
 	connected context.Context, disconnect context.CancelFunc, topology *task.Topology, config Config,
 ) *Instance {
 	config.Counters = cmp.Or(config.Counters, new(Counters))
+	options := slices.Concat(p.config.ClientOptions, config.ClientOptions)
 	return &Instance{
 		topology: topology, config: config, shared: p, db: p.db, scheduler: p.scheduler,
 		logger:        p.config.Logger.With("application", topology.Plan.Application),
 		cluster:       p.cluster.forGroup(topology.Plan.Application),
-		clientOptions: append(slices.Clip(p.config.ClientOptions), kgo.WithContext(connected), p.watcher.Option()),
+		clientOptions: append(options, kgo.WithContext(connected), p.watcher.Option()),
 		disconnect:    disconnect,
 		done:          make(chan struct{}),
 	}

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -54,6 +55,8 @@ func (h *Handlers) FindCoordinator(
 		}
 		return resp, nil
 	}
+	resp.Coordinators = make([]kmsg.FindCoordinatorResponseCoordinator, 0, len(req.CoordinatorKeys))
+	noMessage := new("")
 	for _, key := range req.CoordinatorKeys {
 		n, err := f.coordinator(ctx, key)
 		c := kmsg.NewFindCoordinatorResponseCoordinator()
@@ -61,10 +64,7 @@ func (h *Handlers) FindCoordinator(
 		c.NodeID = n.id
 		c.Host = n.host
 		c.Port = n.port
-		c.ErrorCode, c.ErrorMessage = protocol.Code(err), protocol.Message(err)
-		if c.ErrorMessage == nil {
-			c.ErrorMessage = new(string)
-		}
+		c.ErrorCode, c.ErrorMessage = protocol.Code(err), cmp.Or(protocol.Message(err), noMessage)
 		resp.Coordinators = append(resp.Coordinators, c)
 	}
 	return resp, nil

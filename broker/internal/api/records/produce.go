@@ -371,7 +371,7 @@ func (p *produceRequest) partitionResponse(
 		for _, bad := range a.RecordErrors {
 			entry := kmsg.NewProduceResponseTopicPartitionErrorRecord()
 			entry.RelativeOffset = bad.Index
-			entry.ErrorMessage = kmsg.StringPtr(bad.Message)
+			entry.ErrorMessage = protocol.Message(&kafka.Error{Message: bad.Message})
 			resp.ErrorRecords = append(resp.ErrorRecords, entry)
 		}
 		return resp

@@ -41,7 +41,8 @@ const (
 	// Optional marks an authorization check whose denial does not fail the request, because another permission may
 	// suffice or because the check only filters a list.
 	Optional
-	// Informational marks an authorization check that only fills the AuthorizedOperations field of a response.
+	// Informational marks an authorization check that is never logged, such as one for the AuthorizedOperations field
+	// of a response.
 	Informational
 )
 

@@ -19,6 +19,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -36,6 +37,7 @@ import (
 	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -53,6 +55,9 @@ type Context struct {
 	ClientHost string
 	// Principal is the authenticated user, such as User:alice.
 	Principal string
+	// User is set if the client is a service that works for a user. Quotas and the audit log then apply to User, and
+	// ACLs still apply to Principal.
+	User usertag.User
 	// TokenAuthenticated indicates that the client authenticated with a delegation token owned by Principal.
 	TokenAuthenticated bool
 	// Listener is the name of the listener that received the request, such as PLAINTEXT.
@@ -69,6 +74,8 @@ type Context struct {
 	Waited time.Duration
 	// Rejected is the error that failed the whole request. Reject sets it.
 	Rejected error
+	// Denials counts the denials that the Authorizer has logged for this request.
+	Denials int
 }
 
 // Node holds the state that all request handlers of a node share, such as the node ID and the authorizer.
@@ -98,7 +105,18 @@ func (rc *Context) Endpoint(b *metadata.Broker) (endpoint metadata.Endpoint, ok 
 }
 
 // QuotaClient returns the user and client ID that determine the client's quotas.
-func (rc *Context) QuotaClient() rate.Client { return quota.ClientOf(rc.Principal, rc.ClientID) }
+func (rc *Context) QuotaClient() rate.Client {
+	return quota.ClientOf(cmp.Or(rc.User.Principal, rc.Principal), rc.ClientID)
+}
+
+// WithUser returns the context with User set, if the client may work for other users. That needs CLUSTER_ACTION, as a
+// forwarded request does (KIP-590). Any other client could evade its own quotas, or use up those of another user.
+func (rc Context) WithUser(user usertag.User) Context {
+	if rc.isAuthorized(kmsg.ACLOperationClusterAction, Cluster, Informational) {
+		rc.User = user
+	}
+	return rc
+}
 
 // Wait calls a blocking function and excludes its duration from the client's request time quota.
 func (rc *Context) Wait(wait func()) {
@@ -161,5 +179,7 @@ func Forward(controller channel.Controller) Handler {
 func (rc *Context) Caller() channel.Caller {
 	// Ignore the error. The address stays zero if the client has no IP address, as on an in-memory connection.
 	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/"))
-	return channel.Caller{Principal: rc.Principal, ByToken: rc.TokenAuthenticated, ClientID: rc.ClientID, Addr: addr}
+	return channel.Caller{
+		Principal: rc.Principal, ByToken: rc.TokenAuthenticated, ClientID: rc.ClientID, Addr: addr, User: rc.User,
+	}
 }

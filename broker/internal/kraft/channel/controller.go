@@ -5,6 +5,8 @@ import (
 	"net/netip"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 )
 
 // Controller is a broker's view of the active controller. Its methods are safe for concurrent use, and block until the
@@ -36,4 +38,6 @@ type Caller struct {
 	Principal, ClientID string
 	Addr                netip.Addr // The client's IP address, or zero if its network has no IP addresses.
 	ByToken             bool       // Whether the client authenticated with a delegation token.
+	// User is set if the client is a service that works for a user. The user's quotas then apply.
+	User usertag.User
 }

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -263,5 +264,8 @@ func newEnvelopeRequest(caller Caller, req kmsg.Request) *kmsg.EnvelopeRequest {
 		AppendRequest(nil, req, 0)[4:]
 	wrapped.RequestPrincipal = principal.AppendTo(nil)
 	wrapped.ClientHostAddress = cmp.Or(caller.Addr, netip.IPv4Unspecified()).AsSlice()
+	if caller.User.Principal != "" {
+		extension.PutJSON(&wrapped.UnknownTags, extension.UserTag, caller.User)
+	}
 	return wrapped
 }

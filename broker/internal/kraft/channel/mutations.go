@@ -1,6 +1,7 @@
 package channel
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,7 +21,7 @@ func (l *Local) withMutationQuota(op quorum.Operation, caller Caller, req kmsg.R
 	if !mutates || !l.Quotas.Has(quota.Mutation) {
 		return op
 	}
-	client := quota.ClientOf(caller.Principal, caller.ClientID)
+	client := quota.ClientOf(cmp.Or(caller.User.Principal, caller.Principal), caller.ClientID)
 	return func(c *controller.Core, now time.Time) controller.Result {
 		var wait time.Duration
 		admit := func(partitions int) bool {

@@ -143,7 +143,8 @@ func TestAlterScramCredentialsReturnsResultPerUser(t *testing.T) {
 }
 
 func TestSuperUserCanShortenButNotExtendTokenLifetime(t *testing.T) {
-	b := activeHarness(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k", "super.users=User:root")
+	b := activeHarness(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k", "super.users=User:root",
+		"authorizer.class.name=")
 	token := b.createToken("User:owner", "renewer")
 	expire := func(periodMs int64) *metadata.DelegationTokenRecord {
 		req := &kmsg.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryPeriodMillis: periodMs}
@@ -205,5 +206,33 @@ func TestDeletingAUserRevokesItsTokens(t *testing.T) {
 	b.now = b.now.Add(deletedUserBlockTime)
 	if create("alice", "alice") == "" {
 		t.Error("the name stays blocked for other mechanisms")
+	}
+}
+
+func TestUserKeepsItsCreationTimeUntilItIsDeleted(t *testing.T) {
+	b := activeHarness(t, metadata.NewestMetadataVersion)
+	alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) int64 {
+		b.now = b.now.Add(time.Second)
+		b.do(func() Result { return b.core.AlterUserScramCredentials(b.now, &req) })
+		createdMs, _ := b.image.UserCreatedMs("ana")
+		return createdMs
+	}
+	set := func(mechanism int8) int64 {
+		return alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			{Name: "ana", Mechanism: mechanism, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")},
+		}})
+	}
+	remove := func(mechanism int8) int64 {
+		return alter(kmsg.AlterUserSCRAMCredentialsRequest{
+			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ana", Mechanism: mechanism}},
+		})
+	}
+	first := set(1)
+	if first == 0 || set(1) != first || set(2) != first || remove(1) != first {
+		t.Error("a change of the passwords has changed the creation time")
+	}
+	remove(2)
+	if set(1) <= first {
+		t.Error("a user who was created again has the old creation time")
 	}
 }

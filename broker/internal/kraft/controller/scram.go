@@ -46,6 +46,12 @@ func (c *Core) AlterUserScramCredentials(now time.Time, req *kmsg.AlterUserSCRAM
 	}
 	for _, u := range req.Upsertions {
 		record, err := ScramRecord(&u)
+		if err == nil {
+			record.UserCreatedMs = now.UnixMilli()
+			if createdMs, exists := c.image.UserCreatedMs(u.Name); exists {
+				record.UserCreatedMs = createdMs
+			}
+		}
 		addResult(u.Name, record, err)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
@@ -85,7 +91,7 @@ func (c *Core) countScram(user string) (n int) {
 //
 // Differs from Kafka: a SCRAM credential with an empty salted password fails with UNACCEPTABLE_CREDENTIAL instead of
 // UNKNOWN_SERVER_ERROR. A user name and salt that together exceed 4 KiB also fail with UNACCEPTABLE_CREDENTIAL.
-func ScramRecord(u *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) (metadata.Record, error) {
+func ScramRecord(u *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) (*metadata.UserScramCredentialRecord, error) {
 	switch err := checkScramUser(u.Name, u.Mechanism); {
 	case err != nil:
 		return nil, err

@@ -27,6 +27,8 @@ const (
 // Origin identifies the client and the request that caused an event.
 type Origin struct {
 	Principal, Host, Listener, ClientID string
+	// Service is the principal of the connection, if a service has sent the request for the user in Principal.
+	Service string
 	// Via is the SASL mechanism of a login, or the name of a request that has no API key. If it is empty, Key
 	// identifies the request.
 	Via string
@@ -37,7 +39,7 @@ type Origin struct {
 
 // OriginOf returns the origin of a request.
 func OriginOf(rc *request.Context) Origin {
-	return Origin{
+	o := Origin{
 		Principal: rc.Principal,
 		Host:      strings.TrimPrefix(rc.ClientHost, "/"),
 		Listener:  rc.Listener,
@@ -45,6 +47,13 @@ func OriginOf(rc *request.Context) Origin {
 		Key:       rc.Key,
 		Forwarded: rc.Forwarded,
 	}
+	if rc.User.Principal != "" {
+		o.Principal, o.Service = rc.User.Principal, rc.Principal
+	}
+	if rc.User.Addr.IsValid() {
+		o.Host = rc.User.Addr.String()
+	}
+	return o
 }
 
 // OriginOfLogin returns the origin of a login on the given connection.
@@ -108,6 +117,7 @@ type Line struct {
 	Event        string       `json:"event"`
 	Allowed      *bool        `json:"allowed,omitempty"`
 	Principal    string       `json:"principal,omitempty"`
+	Service      string       `json:"service,omitempty"`
 	Host         string       `json:"host,omitempty"`
 	Listener     string       `json:"listener,omitempty"`
 	ClientID     string       `json:"clientId,omitempty"`
@@ -127,6 +137,7 @@ func (o Origin) line(kind string) Line {
 	return Line{
 		Event:     kind,
 		Principal: o.Principal,
+		Service:   o.Service,
 		Host:      o.Host,
 		Listener:  o.Listener,
 		ClientID:  Clip(o.ClientID),

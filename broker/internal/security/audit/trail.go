@@ -106,7 +106,10 @@ func (t *Trail) shouldRecordAllowed(origin Origin, action acl.Action, d acl.Deci
 	// Do not audit this node's own writes to the audit topic, because that would cause an endless loop.
 	own := origin.ClientID == ClientID && name == s.AuditTopic && action.Operation == kmsg.ACLOperationWrite &&
 		(d.Reason == acl.SuperUser || d.Reason == acl.NoAuthorizer)
-	return !own && !slices.Contains(s.AuditExcludePrincipals, origin.Principal) &&
+	// A service must not escape the audit by naming an excluded user.
+	isExcluded := slices.Contains(s.AuditExcludePrincipals, origin.Principal) &&
+		(origin.Service == "" || slices.Contains(s.AuditExcludePrincipals, origin.Service))
+	return !own && !isExcluded &&
 		(len(s.AuditResourcePrefixes) == 0 ||
 			slices.ContainsFunc(s.AuditResourcePrefixes, func(p string) bool { return strings.HasPrefix(name, p) }))
 }

@@ -84,10 +84,37 @@ func (a *Authorizer) Authorize(
 		Resource:  resource,
 	}
 	d := a.Decide(action)
-	if purpose == request.Required || purpose == request.Optional && d.Allowed {
+	switch {
+	case purpose == request.Informational:
+	case d.Allowed:
+		a.record(audit.OriginOf(rc), action, a.decisionToAudit(rc, action, d))
+	case purpose == request.Optional:
+	case rc.Denials < maxReportedDenials:
+		rc.Denials++
 		a.record(audit.OriginOf(rc), action, d)
+	default:
+		a.denied.Add(1)
 	}
 	return d.Allowed
+}
+
+// maxReportedDenials limits the denials of one request that reach the log and the audit trail. A request can name a
+// million resources, and reporting a denial costs far more than deciding it.
+//
+// Differs from Kafka: only the first 128 denials of a request are logged. The metrics count all of them.
+const maxReportedDenials = 128
+
+// decisionToAudit returns the user's own decision for an allowed action of a service, so that the audit trail names the
+// user's ACL. If the user has none, as for an internal topic, it returns the service's decision d.
+func (a *Authorizer) decisionToAudit(rc *request.Context, action acl.Action, d acl.Decision) acl.Decision {
+	if a.trail == nil || rc.User.Principal == "" {
+		return d
+	}
+	action.Principal, action.Host = rc.User.Principal, rc.User.Addr.String()
+	if own := a.Decide(action); own.Allowed {
+		return own
+	}
+	return d
 }
 
 // AuthorizeAction authorizes an action for a request that does not use the Kafka protocol. via names the request, for

@@ -43,8 +43,11 @@ type Query struct {
 type Version struct {
 	// Group is the ID of the streams group. It is never used again.
 	Group string `json:"group"`
-	// Creator is the principal whose permissions and masks apply.
-	Creator   string              `json:"creator"`
+	// Creator is the principal whose permissions, masks and quotas apply.
+	Creator string `json:"creator"`
+	// CreatorKnownAtMs is the creator's api.User.KnownAtMs.
+	CreatorKnownAtMs int64 `json:"creatorKnownAtMs,omitempty"`
+
 	Statement string              `json:"statement"`
 	Plan      *planner.Definition `json:"plan"`
 	// Start holds the first offsets to read. Any other partition is read from its beginning.

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -57,6 +58,8 @@ type Cleanup struct {
 	// Topics holds the IDs of the topics to delete afterwards, by name. The ID protects a later topic of the same name
 	// from a node that is slow. It is zero for an internal topic, whose name is never used again.
 	Topics map[string][16]byte `json:"topics,omitempty"`
+	// User is the user who has asked for the deletion of a topic, if any.
+	User usertag.User `json:"user,omitzero"`
 }
 
 // Record sets the object with a key, or deletes it if Value is nil.
@@ -266,16 +269,36 @@ func (s *State) Terminate(q *Query) []Record {
 	return records
 }
 
+// Transfer returns the records that make a user the owner of a query and of the source that it maintains, and the
+// creator of all its versions. The query keeps its groups, and so its offsets and its state.
+func (s *State) Transfer(q Query, principal string, knownAtMs int64) []Record {
+	if q.Replacement != nil {
+		q.Replacement = new(*q.Replacement)
+		q.Replacement.Source.Owner = principal
+	}
+	q.Owner = principal
+	for _, v := range q.Versions() {
+		v.Creator, v.CreatorKnownAtMs = principal, knownAtMs
+	}
+	records := []Record{q.Record()}
+	if source := s.Sources[q.Target]; source != nil && source.QueryID == q.ID {
+		transferred := *source
+		transferred.Owner = principal
+		records = append(records, transferred.Record())
+	}
+	return records
+}
+
 // Drop returns the records that remove a source and the query that maintains it. If topicID is not nil, they also
-// schedule the deletion of its topic.
-func (s *State) Drop(source *Source, topicID *[16]byte) []Record {
+// schedule the deletion of its topic for the user.
+func (s *State) Drop(source *Source, topicID *[16]byte, user usertag.User) []Record {
 	records := []Record{source.Record().Tombstone()}
 	cleanup := &Cleanup{ID: source.Topic, Topics: map[string][16]byte{}}
 	if q := s.Queries[source.QueryID]; q != nil {
 		records, cleanup = append(records, q.Record().Tombstone()), q.cleanup()
 	}
 	if topicID != nil {
-		cleanup.Topics[source.Topic] = *topicID
+		cleanup.Topics[source.Topic], cleanup.User = *topicID, user
 	}
 	if len(cleanup.Groups)+len(cleanup.Topics) > 0 {
 		records = append(records, cleanup.Record())

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/planner"
 )
@@ -27,7 +28,9 @@ func randomDecision(random *rand.Rand, s *State, v Version) []Record {
 	}
 	replace, _ := q.Replace(&Replacement{Next: v, Source: source, Phase: Building})
 	cancel, _ := q.Replace(nil)
-	choices := [][]Record{replace, replace, cancel, q.Pause(), q.Resume(), s.Terminate(q), s.Drop(s.Sources[name], nil)}
+	choices := [][]Record{
+		replace, replace, cancel, q.Pause(), q.Resume(), s.Terminate(q), s.Drop(s.Sources[name], nil, usertag.User{}),
+	}
 	if q.Replacement != nil {
 		choices = append(choices, q.Switch())
 	}
