@@ -65,6 +65,7 @@ func startSecured(t *testing.T, protocol string, settings ...string) (*servicete
 			"unsecuredLoginStringClaim_sub=node;",
 		"moldau.http.ssl.enable=true", "ssl.keystore.type=PEM", "ssl.keystore.key=" + string(nodeCert.PEM()),
 		"ssl.keystore.certificate.chain=" + string(nodeCert.CertificatePEM()),
+		"ssl.truststore.type=PEM", "ssl.truststore.certificates=" + string(ca.CertificatePEM()),
 	}, settings...)...)[0]
 	trust, err := ssl.Load(func(key string) string {
 		return map[string]string{
