@@ -74,7 +74,7 @@ func TestOnlyNodesAndServicesCanWorkForAUser(t *testing.T) {
 	}
 }
 
-// fillList gives one list of a request the given number of elements with distinct names.
+// fillList fills one list of a request with elements that have distinct names.
 func fillList(list reflect.Value, size int) {
 	list.Set(reflect.MakeSlice(list.Type(), size, size))
 	for i := range size {
