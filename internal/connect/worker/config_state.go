@@ -32,6 +32,8 @@ type (
 	configValue struct {
 		Properties api.Config `json:"properties"`
 		Creator    string     `json:"moldau.creator,omitempty"`
+		// CreatorKnownAtMs is the result of Users.KnownAtMs.
+		CreatorKnownAtMs int64 `json:"moldau.creator.known.at.ms,omitempty"`
 	}
 	commitValue struct {
 		Tasks int `json:"tasks"`
@@ -110,6 +112,8 @@ type connector struct {
 	// isCopied is true if a restore or a mirror has brought the configuration from another cluster. target is then
 	// targetStopped, whatever the topic says, until a user has made this cluster store the configuration itself.
 	isCopied bool
+	// creatorKnownAtMs tells the creator from a later user with the same name.
+	creatorKnownAtMs int64
 	// plugin is nil if this worker lacks the class. classError then says what to do.
 	plugin     *connect.Plugin
 	classError error
@@ -268,6 +272,7 @@ func (s *configState) applyConnector(name string, r *kgo.Record) error {
 		return err
 	}
 	c := newConnector(s.plugins, name, value.Properties)
+	c.creatorKnownAtMs = value.CreatorKnownAtMs
 	c.creator, c.configOffset, c.target = value.Creator, r.Offset, cmp.Or(s.targets[name], targetStarted)
 	if s.origin.IsCopied(r) {
 		c.isCopied, c.target = true, targetStopped

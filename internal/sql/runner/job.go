@@ -103,6 +103,8 @@ func (j *job) instanceConfig() instance.Config {
 		EndTime: d.EndTime, Upstream: d.Upstream,
 		StandbyReplicas: d.StandbyReplicas, ReplicationFactor: cmp.Or(r.config.ReplicationFactor, -1),
 		Peers: instance.Peers{Self: r.config.Self, Query: r.lookupOnPeer},
+
+		ClientOptions: d.ClientOptions,
 	}
 }
 
