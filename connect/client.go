@@ -47,7 +47,7 @@ var ErrNoTopic = fetch.ErrNoTopic
 // Scan calls visit for each committed record that a topic has now, one partition after the other, and returns the first
 // error of visit. It needs Read on the topic. It waits for open transactions, and retries temporary errors until ctx
 // ends. The error matches ErrNoTopic if the topic does not exist, or is deleted during the scan. Scan also fails if a
-// partition loses its newest records meanwhile, for example in an unclean leader election.
+// partition loses records meanwhile, for example through retention or in an unclean leader election.
 func (c *Client) Scan(ctx context.Context, topic string, visit func(*kgo.Record) error) error {
 	if err := c.authorize(ctx, kmsg.ACLOperationRead, topic); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,6 +22,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/kafka/quotatest"
 	"moldau.dev/moldau/moldautest"
@@ -291,14 +293,40 @@ func TestReadersIgnoreABrokerThatDoesNotKnowTheTopicYet(t *testing.T) {
 	})
 }
 
-func TestReadersSkipDeletedRecords(t *testing.T) {
+func TestReadersReportRecordsThatAreDeletedDuringTheRead(t *testing.T) {
 	forEachReader(t, 1, func(f *fixture) {
 		f.write("abcdz")
-		f.want("adz", f.Client(), map[string]func(){"a": func() {
+		got, err := f.read(f.Client(), map[string]func(){"a": func() {
 			var before kadm.Offsets
 			before.AddOffset("t", 0, 3, -1)
 			f.check(f.admin.DeleteRecords(f.t.Context(), before))
 		}})
+		if got != "a" || err == nil || !strings.Contains(err.Error(), "offsets 1 to 2 of partition 0 were deleted") {
+			f.t.Errorf("got the keys %q and the error %v, want a and the deleted offsets", got, err)
+		}
+		f.want("dz", f.Client(), nil)
+	})
+}
+
+// An empty header has 2 bytes in a batch, and 40 bytes in a kgo.Record.
+func TestDecoderCountsTheMemoryOfHeaders(t *testing.T) {
+	withFixture(t, 1, nil, func(f *fixture) {
+		cl := f.Client(kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+		for range 3 {
+			r := &kgo.Record{Topic: "t", Headers: make([]kgo.RecordHeader, 20_000)}
+			f.check(cl.ProduceSync(f.t.Context(), r).First())
+		}
+		topic := must.Get(fetch.Lookup(f.t.Context(), cl, "t", retryForever))
+		cursor := topic.Cursor(0, fetch.Position{}, 1<<20)
+		result := must.Get(fetch.Request{}.Send(f.t.Context(), cl.Broker(1), cursor))[0]
+		chunk, err := (&fetch.Decoder{MaxBatchSize: 1_000_000}).Decode(result, fetch.NoEnd)
+		if err != nil || len(chunk.Records) != 2 {
+			f.t.Errorf("got %d records and the error %v, want the 2 that spend the budget", len(chunk.Records), err)
+		}
+		_, err = (&fetch.Decoder{MaxBatchSize: 100_000}).Decode(result, fetch.NoEnd)
+		if !errors.Is(err, compress.ErrTooLarge) {
+			f.t.Errorf("got %v, want ErrTooLarge", err)
+		}
 	})
 }
 

@@ -15,7 +15,7 @@ const scanFetchBytes = 4 << 20
 
 // ScanTopic calls visit for every committed record that a topic has now, and returns the first error of visit. A topic
 // that does not exist has no records. ScanTopic retries temporary errors until ctx ends. It fails if the topic is
-// deleted or truncated during the scan; see package fetch.
+// deleted or loses records during the scan; see package fetch.
 //
 // Unlike a consumer with the isolation level read_committed, ScanTopic does not stop at an open transaction. It skips
 // the records of that transaction. It holds the records of each transaction in memory, and visits them when it reaches

@@ -132,7 +132,7 @@ func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[str
 		}
 		return nil
 	})
-	if _, isTruncated := errors.AsType[*fetch.TruncatedError](err); isTruncated {
+	if fetch.IsLoss(err) {
 		return connect.Retriable(err) // The next scan finds the offsets that have survived.
 	} else if err != nil {
 		return err

@@ -102,9 +102,8 @@ func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 	}
 	err := l.herder.retry(ctx, "follow the topic "+l.topic, func() error {
 		err := read()
-		_, isTruncated := errors.AsType[*fetch.TruncatedError](err)
 		// At first, a broker may not know the topic because the worker has only just created it.
-		if isTruncated || errors.Is(err, fetch.ErrRecreated) || hasCaughtUp && errors.Is(err, fetch.ErrNoTopic) {
+		if fetch.IsLoss(err) || errors.Is(err, fetch.ErrRecreated) || hasCaughtUp && errors.Is(err, fetch.ErrNoTopic) {
 			return fatalError{err}
 		}
 		return err

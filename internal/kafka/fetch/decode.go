@@ -2,11 +2,14 @@ package fetch
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"iter"
 	"math"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,8 +21,16 @@ import (
 // NoEnd is the end offset of a read without an upper bound.
 const NoEnd = math.MaxInt64
 
-// responseBudget is the decompressed size in bytes after which a Decoder starts no further batch.
-const responseBudget = 32 << 20
+const (
+	// responseBudget is the decoded size in bytes after which a Decoder starts no further compressed batch.
+	responseBudget = 32 << 20
+	// RecordOverhead and HeaderOverhead are the sizes of a kgo.Record with its pointer, and of a kgo.RecordHeader.
+	RecordOverhead = 192
+	HeaderOverhead = 40
+	// The overhead of one batch may be overheadFactor times Decoder.MaxBatchSize, and at most maxOverhead bytes.
+	overheadFactor = 8
+	maxOverhead    = 256 << 20
+)
 
 var errBudgetSpent = errors.New("the response is too large to be decompressed at once")
 
@@ -28,7 +39,7 @@ var errBudgetSpent = errors.New("the response is too large to be decompressed at
 // as Java does.
 type Decoder struct {
 	// MaxBatchSize limits the decompressed size of one batch, in bytes. The error for a larger batch wraps
-	// compress.ErrTooLarge.
+	// compress.ErrTooLarge. So does the error for a batch with too many records or headers.
 	MaxBatchSize int
 	// KeepMarkers includes the control records that end transactions.
 	KeepMarkers bool
@@ -80,8 +91,41 @@ func (d *Decoder) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte
 		return nil, errBudgetSpent
 	}
 	data, err := compress.Decompress(nil, compress.Codec(codec), src, d.MaxBatchSize)
-	d.spent += len(data)
-	return data, err
+	if err != nil {
+		return nil, err
+	}
+	overhead := overheadOf(data)
+	if limit := overheadFactor * min(d.MaxBatchSize, maxOverhead/overheadFactor); overhead > limit {
+		return nil, fmt.Errorf("%w: the records and headers of a batch need %d bytes of memory, and the limit is %d",
+			compress.ErrTooLarge, overhead, limit)
+	}
+	d.spent += len(data) + overhead
+	return data, nil
+}
+
+// overheadOf returns the memory that the encoded records of a batch need after decoding, besides their data. It can be
+// 20 times their size. It stops at a malformed record, which franz-go then rejects.
+func overheadOf(records []byte) (size int) {
+	for len(records) > 0 {
+		length, n := binary.Varint(records)
+		if n <= 0 || length <= 0 || length > int64(len(records)-n) {
+			break
+		}
+		size += RecordOverhead + HeaderOverhead*countHeaders(records[n:][:length])
+		records = records[n:][length:]
+	}
+	return size
+}
+
+// countHeaders returns the number of headers of an encoded record without its length.
+func countHeaders(encoded []byte) int {
+	fields := kbin.Reader{Src: encoded}
+	fields.Int8()        // attributes
+	fields.Varlong()     // timestamp delta
+	fields.Varint()      // offset delta
+	fields.VarintBytes() // key
+	fields.VarintBytes() // value
+	return min(max(int(fields.Varint()), 0), len(encoded))
 }
 
 // epochAt returns the leader epoch of the batch that covers an offset, or -1 if there is none.

@@ -10,8 +10,9 @@
 //   - [Topic] finds the leaders, retries, and reads ranges of offsets. It holds one response at a time.
 //   - [Follower] keeps a copy of a topic's state up to date.
 //
-// No layer hides a loss of records that were already read. A log that was truncated causes a [TruncatedError], and a
-// deleted or recreated topic causes [ErrNoTopic] or [ErrRecreated]. The caller decides whether to start over.
+// No layer hides a loss of records. A log that was truncated causes a [TruncatedError], records that are removed before
+// the reader reaches them cause a [DeletedError], and a deleted or recreated topic causes [ErrNoTopic] or
+// [ErrRecreated]. The caller decides whether to start over.
 //
 // The conformance test needs a cluster, so it is in internal/client.
 //

@@ -23,8 +23,8 @@ var errLeadersChanged = errors.New("the leaders have changed")
 // first topic that it is given. It is not safe for concurrent use, but a copy is independent, so it can be stored in a
 // snapshot of the state.
 //
-// After an error, a Follower continues where it has stopped. If the error wraps ErrNoTopic or a *TruncatedError, the
-// state has records that the topic has lost. The caller must then stop, or start over with a new state and Follower.
+// After an error, a Follower continues where it has stopped. If the error wraps ErrNoTopic or satisfies IsLoss, the
+// state no longer matches the topic. The caller must then stop, or start over with a new state and Follower.
 type Follower struct {
 	topicID    [16]byte
 	partitions []progress
@@ -34,6 +34,14 @@ type progress struct {
 	next Position
 	// leaderEpoch belongs to the last leader that has confirmed that its log has the records before next.
 	leaderEpoch int32
+}
+
+// checkGap returns a *DeletedError if a chunk skips offsets after applied records. They may have had tombstones.
+func (p progress) checkGap(chunk Chunk) error {
+	if chunk.SkipsDeleted && p.next.Offset > 0 {
+		return &DeletedError{Range{chunk.Partition, p.next.Offset, chunk.Next.Offset}}
+	}
+	return nil
 }
 
 // Position returns the position after the applied records of a partition that the Follower has read.
@@ -55,6 +63,9 @@ func (f *Follower) CatchUp(ctx context.Context, t *Topic, apply func(Chunk) erro
 		isConfirmed := p.next.Offset == end && p.leaderEpoch == t.Leaders[partition].Epoch
 		for !isConfirmed || p.next.Offset < end {
 			chunk, err := t.Next(ctx, int32(partition), p.next, end)
+			if gap := p.checkGap(chunk); gap != nil {
+				return fmt.Errorf("read topic %s: %w", t.Name, gap)
+			}
 			if err == nil && chunk.Next != p.next {
 				err = apply(chunk)
 			}
@@ -130,7 +141,8 @@ func (f *Follower) poll(ctx context.Context, t *Topic, partitions []int32, apply
 	decoder := t.newDecoder()
 	hasAdvanced := false
 	for _, r := range results {
-		switch chunk, err := t.decode(ctx, decoder, r, NoEnd); {
+		chunk, err := t.decode(ctx, decoder, r, NoEnd)
+		switch err := cmp.Or(err, f.partitions[r.Cursor.Partition].checkGap(chunk)); {
 		case IsTransient(err):
 			firstErr = cmp.Or(firstErr, err)
 		case err != nil:

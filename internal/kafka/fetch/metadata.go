@@ -13,6 +13,8 @@ import (
 type Metadata struct {
 	Name string
 	ID   [16]byte
+	// Cluster is the ID of the cluster. A restore changes it, but keeps the IDs of the topics.
+	Cluster string
 	// Leaders is indexed by partition number. It must not be modified.
 	Leaders []Leader
 }
@@ -44,6 +46,9 @@ func Describe(ctx context.Context, broker kmsg.Requestor, topics ...string) ([]D
 			return cmp.Compare(a.Partition, b.Partition)
 		})
 		described[i] = Described{Metadata{Name: *t.Topic, ID: t.TopicID}, kerr.ErrorForCode(t.ErrorCode)}
+		if resp.ClusterID != nil {
+			described[i].Cluster = *resp.ClusterID
+		}
 		for _, p := range t.Partitions {
 			described[i].Leaders = append(described[i].Leaders, Leader{p.Leader, p.LeaderEpoch})
 		}

@@ -48,6 +48,9 @@ type Position struct {
 // NewPosition returns a position that follows a record of the given leader epoch, which is -1 if it is unknown.
 func NewPosition(offset int64, epoch int32) Position { return Position{offset, max(epoch, -1) + 1} }
 
+// Epoch returns the leader epoch of the position, or -1 if it is unknown.
+func (p Position) Epoch() int32 { return p.epochPlusOne - 1 }
+
 // Result is the part of a response that belongs to one cursor.
 type Result struct {
 	Cursor Cursor
@@ -127,7 +130,7 @@ func (r Request) build(cursors []Cursor) *kmsg.FetchRequest {
 		p.Partition = c.Partition
 		p.CurrentLeaderEpoch = c.LeaderEpoch
 		p.FetchOffset = c.Position.Offset
-		p.LastFetchedEpoch = c.Position.epochPlusOne - 1
+		p.LastFetchedEpoch = c.Position.Epoch()
 		p.PartitionMaxBytes = c.MaxBytes
 		topic := &req.Topics[len(req.Topics)-1]
 		topic.Partitions = append(topic.Partitions, p)

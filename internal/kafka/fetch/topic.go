@@ -35,6 +35,20 @@ var (
 	ErrRecreated = fmt.Errorf("%w any more, and a new topic has its name", ErrNoTopic)
 )
 
+// DeletedError means that retention or DeleteRecords has removed offsets before the reader reached them.
+type DeletedError struct{ Range }
+
+func (e *DeletedError) Error() string {
+	return fmt.Sprintf("offsets %d to %d of partition %d were deleted before they were read",
+		e.Start, e.End-1, e.Partition)
+}
+
+// IsLoss reports whether err wraps a *TruncatedError or a *DeletedError. The records that were read before such an
+// error differ from those that a new reader would get.
+func IsLoss(err error) bool {
+	return errors.As(err, new(*TruncatedError)) || errors.As(err, new(*DeletedError))
+}
+
 // IsTransient reports whether a request that has failed with err may succeed when it is repeated.
 func IsTransient(err error) bool { return kerr.IsRetriable(err) || kgo.IsRetryableBrokerErr(err) }
 
@@ -59,6 +73,9 @@ type Options struct {
 // use, but its copies are independent. Its methods block, and their errors name the topic.
 type Topic struct {
 	Metadata
+	// OnDeleted, if set, receives the offsets for which Read would return a *DeletedError. Read then continues.
+	OnDeleted func(Range)
+
 	client  *kgo.Client
 	options Options
 	// needsRefresh makes the next attempt look up the leaders. outdated counts toward maxOutdated.
@@ -112,13 +129,20 @@ func (t *Topic) EndOffsets(ctx context.Context) (ends []int64, _ error) {
 }
 
 // Read calls visit for each record of the ranges in turn, and returns the first error of visit unchanged. It skips the
-// records that retention or compaction removes in the meantime.
+// records that compaction removes in the meantime. If records are deleted instead, the error wraps a *DeletedError.
 func (t *Topic) Read(ctx context.Context, ranges []Range, visit func(*kgo.Record) error) error {
 	for _, r := range ranges {
 		for at := (Position{Offset: r.Start}); at.Offset < r.End; {
 			chunk, err := t.Next(ctx, r.Partition, at, r.End)
 			if err != nil {
 				return err
+			}
+			if chunk.SkipsDeleted {
+				deleted := Range{r.Partition, at.Offset, min(chunk.Next.Offset, r.End)}
+				if t.OnDeleted == nil {
+					return fmt.Errorf("read topic %s: %w", t.Name, &DeletedError{deleted})
+				}
+				t.OnDeleted(deleted)
 			}
 			for _, record := range chunk.Records {
 				if err := visit(record); err != nil {

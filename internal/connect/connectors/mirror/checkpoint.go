@@ -65,7 +65,7 @@ func (c *checkpointer) Open(ctx context.Context, task *connect.SourceTask) error
 		}
 		return nil
 	})
-	if _, isTruncated := errors.AsType[*fetch.TruncatedError](err); isTruncated {
+	if fetch.IsLoss(err) {
 		clear(c.latest)
 		return connect.Retriable(err) // The next scan finds the checkpoints that have survived.
 	}
