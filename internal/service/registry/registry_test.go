@@ -28,6 +28,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 	"moldau.dev/moldau/internal/service/servicetest"
+	"moldau.dev/moldau/moldautest"
 )
 
 func start(t *testing.T, n int, settings ...string) []*servicetest.Node {
@@ -110,6 +111,30 @@ func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
 	}
 	if at := must.Get(s.catchUp(ctx)); at.end != 11 || at.Mode("") != catalog.ReadWrite {
 		t.Errorf("got end offset %d and mode %s, want 11 and READWRITE", at.end, at.Mode(""))
+	}
+}
+
+func TestWriteIsNotBasedOnRecordsThatTheTopicHasLost(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("_schemas", 1, "cleanup.policy=compact"))
+	logger, ctx := slog.New(slog.DiscardHandler), t.Context()
+	s, other := newStore(b.Client(), logger), newStore(b.Client(), logger)
+	write := func(s *store, base *snapshot, mode string) bool {
+		r := catalog.Record{Key: []byte(`{"keytype":"MODE","magic":0}`), Value: []byte(`{"mode":"` + mode + `"}`)}
+		return must.Get(s.append(ctx, base, []catalog.Record{r}))
+	}
+	write(s, must.Get(s.catchUp(ctx)), "IMPORT")
+	for _, mode := range []catalog.Mode{"READONLY", "READWRITE"} {
+		lost := must.Get(s.catchUp(ctx))
+		b.PowerFailure()
+		b.Start()
+		write(other, must.Get(other.catchUp(ctx)), string(mode))
+		if at := must.Get(s.catchUp(ctx)); at.end != lost.end || at.Mode("") != mode {
+			t.Fatalf("got the end offset %d and the mode %s, want %d and %s", at.end, at.Mode(""), lost.end, mode)
+		}
+		if write(s, lost, "IMPORT") {
+			t.Fatal("a write that is based on a lost record was appended")
+		}
 	}
 }
 

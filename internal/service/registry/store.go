@@ -129,7 +129,7 @@ func (s *store) tryCatchUp(ctx context.Context) (*snapshot, error) {
 	if err == nil {
 		err = s.readToEnd(ctx)
 	}
-	if _, isTruncated := errors.AsType[*fetch.TruncatedError](err); isTruncated || errors.Is(err, errDeleted) {
+	if fetch.IsLoss(err) {
 		s.logger.Error("The topic of the schema registry has lost records and will be read again from the start",
 			"topic", kafka.SchemasTopic, "readUpTo", s.read.end,
 			"hint", "import the missing schemas before their ids are assigned to new schemas")
@@ -179,9 +179,6 @@ func (s *store) readToEnd(ctx context.Context) error {
 		r.position = position{}
 	}
 	return r.follower.CatchUp(ctx, r.reader(fetchBytes), func(chunk fetch.Chunk) error {
-		if chunk.SkipsDeleted && r.end > 0 {
-			return errDeleted
-		}
 		records := make([]catalog.Record, len(chunk.Records))
 		for i, stored := range chunk.Records {
 			// The copies keep the response from staying in memory.
@@ -215,6 +212,8 @@ func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Re
 			return at.create(ctx)
 		case !base.exists || at.topicID != base.topicID || at.end < base.end:
 			return nil
+		case at.end == base.end && at.follower.Position(0) != base.follower.Position(0):
+			return nil // The topic has lost records of base, and has grown to the same offset again.
 		case at.end == base.end:
 			if err = at.checkCleanupPolicy(ctx); err == nil && at.external {
 				err = at.checkNoOtherRegistry(ctx)
