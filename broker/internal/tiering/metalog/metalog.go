@@ -50,10 +50,10 @@ type Log struct {
 
 	mu    sync.RWMutex // mu guards the fields below. It is a leaf lock.
 	index remotemeta.Index
-	// topicID identifies the topic from which the index was built, and next holds the next offset to read from each of
-	// its partitions.
+	// topicID identifies the topic from which the index was built, and next holds the position in each of its
+	// partitions.
 	topicID kafka.UUID
-	next    []kafka.Offset
+	next    []position
 	// advanced is closed and replaced when next changes.
 	advanced chan struct{}
 	// unsaved is the number of records that the snapshot file lacks.
@@ -63,6 +63,13 @@ type Log struct {
 
 	// lookingUp is held during a lookup of the end offsets.
 	lookingUp chan struct{}
+}
+
+// position is the next offset to read, with the leader epoch of the record before it. With the epoch, the leader
+// detects that it has lost that record, even if its log has grown again.
+type position struct {
+	offset kafka.Offset
+	epoch  kafka.LeaderEpoch
 }
 
 // retries sets the delays after failed requests.
@@ -142,7 +149,7 @@ func retry(ctx context.Context, try func() error) error {
 func (l *Log) await(ctx context.Context, partition int32, end kafka.Offset) error {
 	for {
 		l.mu.RLock()
-		done, advanced := int(partition) < len(l.next) && l.next[partition] >= end, l.advanced
+		done, advanced := int(partition) < len(l.next) && l.next[partition].offset >= end, l.advanced
 		l.mu.RUnlock()
 		if done || end == 0 {
 			return nil
@@ -341,7 +348,9 @@ func (l *Log) startFetches(ctx context.Context) (stop func()) {
 			l.index.Clear()
 			l.topicID, l.next = topic.ID, nil
 		}
-		l.next = append(l.next, make([]kafka.Offset, max(topic.NumPartitions()-len(l.next), 0))...)
+		for len(l.next) < topic.NumPartitions() {
+			l.next = append(l.next, position{epoch: kafka.NoLeaderEpoch})
+		}
 		l.mu.Unlock()
 		for leader, partitions := range byLeader(topic) {
 			wg.Go(func() {
@@ -373,25 +382,38 @@ func (l *Log) fetch(ctx context.Context, topic *metadata.Topic, leader kafka.Nod
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic.Name, TopicID: topic.ID}}
 	l.mu.RLock()
 	for _, id := range partitions {
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = id, int64(l.next[id]), fetchMaxBytes
+		p := l.next[id].request(id)
 		p.CurrentLeaderEpoch = int32(topic.Partition(id).LeaderEpoch)
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
 	l.mu.RUnlock()
-	response, err := l.fetches.Do(ctx, leader, req)
+	resp, err := l.fetches.Do(ctx, leader, req)
 	if err != nil {
 		return err
 	}
-	resp := response.(*kmsg.FetchResponse)
+	return l.handle(ctx, resp.(*kmsg.FetchResponse), partitions)
+}
+
+// request returns the part of a Fetch request that reads a partition from the position.
+func (at position) request(partition int32) kmsg.FetchRequestTopicPartition {
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition, p.PartitionMaxBytes = partition, fetchMaxBytes
+	p.FetchOffset, p.LastFetchedEpoch = int64(at.offset), int32(at.epoch)
+	return p
+}
+
+// handle applies the response to a fetch of the given partitions.
+func (l *Log) handle(ctx context.Context, resp *kmsg.FetchResponse, partitions []int32) error {
 	failure, size := kerr.ErrorForCode(resp.ErrorCode), 0
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			err := kerr.ErrorForCode(p.ErrorCode)
-			switch {
+			switch end := p.DivergingEpoch; {
 			case !slices.Contains(partitions, p.Partition):
 			case errors.Is(err, kerr.OffsetOutOfRange):
 				l.rewind(ctx, p.Partition)
+			case err == nil && end.EndOffset >= 0:
+				l.goBack(p.Partition, position{kafka.Offset(end.EndOffset), kafka.LeaderEpoch(end.Epoch)})
 			case err == nil:
 				if err = l.replay(p.Partition, p.RecordBatches); err == nil {
 					size += len(p.RecordBatches)
@@ -409,15 +431,24 @@ func (l *Log) fetch(ctx context.Context, topic *metadata.Topic, leader kafka.Nod
 // rewind reads a partition again from its start, after it has lost records.
 func (l *Log) rewind(ctx context.Context, partition int32) {
 	starts, err := l.listOffsets(ctx, earliestTimestamp)
-	if err != nil || starts[partition].err != nil {
-		return
+	if err == nil && starts[partition].err == nil {
+		l.goBack(partition, position{starts[partition].offset, kafka.NoLeaderEpoch})
 	}
+}
+
+// goBack continues a partition that has lost records at a position that its log has. The Index keeps the effect of the
+// lost records, because it may hold the only reference to a segment.
+func (l *Log) goBack(partition int32, to position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	from := l.next[partition]
+	if to.epoch != kafka.NoLeaderEpoch {
+		to.offset = min(to.offset, from.offset) // That epoch can be longer in the new log than in the old one.
+	}
 	l.opts.Logger.Error("A partition of the remote log metadata has lost records, so remote segments may be missing",
-		"partition", partition, "offset", int64(l.next[partition]), "logStartOffset", int64(starts[partition].offset),
+		"partition", partition, "offset", int64(from.offset), "nextOffset", int64(to.offset),
 		"hint", "run 'moldau store check', and keep retention.ms=-1 on "+kafka.RemoteLogMetadataTopic)
-	l.next[partition] = starts[partition].offset
+	l.next[partition] = to
 }
 
 // replay applies the complete batches of a fetch response.
@@ -439,7 +470,7 @@ func (l *Log) replay(partition int32, batches []byte) error {
 			return err
 		}
 		for r, err := range b.Records(record.MaxStoredDecompressed) {
-			if b.IsControl() || err == nil && b.Offset(&r) < l.next[partition] {
+			if b.IsControl() || err == nil && b.Offset(&r) < l.next[partition].offset {
 				continue
 			}
 			var decoded remotemeta.Record
@@ -454,7 +485,9 @@ func (l *Log) replay(partition int32, batches []byte) error {
 			}
 			l.unsaved++
 		}
-		l.next[partition] = max(l.next[partition], b.NextOffset())
+		if b.NextOffset() > l.next[partition].offset {
+			l.next[partition] = position{b.NextOffset(), b.LeaderEpoch()}
+		}
 	}
 	return nil
 }

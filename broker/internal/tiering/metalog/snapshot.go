@@ -27,7 +27,8 @@ import (
 // file is only a cache, so a damaged or missing one costs time but loses nothing.
 
 const (
-	snapshotVersion  = 1
+	// Version 1 had no leader epochs.
+	snapshotVersion  = 2
 	snapshotInterval = 10 * time.Second
 	// blockSize is the size in bytes at which a block is ended, and maxBlockSize is the limit for reading one.
 	blockSize    = 64 << 10
@@ -40,17 +41,24 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 type snapshotHeader struct {
 	topicID kafka.UUID
-	next    []kafka.Offset
+	next    []position
 }
 
 func (h *snapshotHeader) code(c *flex.Codec) {
 	version := int16(snapshotVersion)
 	c.Int16(&version)
-	if version != snapshotVersion {
+	if version < 1 || version > snapshotVersion {
 		c.Fail(fmt.Errorf("unknown version %d", version))
 	}
 	c.UUID(&h.topicID)
-	flex.Array(c, &h.next, 8, func(offset *kafka.Offset) { c.Int64((*int64)(offset)) })
+	flex.Array(c, &h.next, 8, func(at *position) {
+		c.Int64((*int64)(&at.offset))
+		if version == 1 {
+			at.epoch = kafka.NoLeaderEpoch
+		} else {
+			c.Int32((*int32)(&at.epoch))
+		}
+	})
 }
 
 // saveSnapshot writes the snapshot file if enough records have been replayed since the last one. On the last call, one

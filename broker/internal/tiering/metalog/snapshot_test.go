@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"testing"
 
+	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -12,7 +13,7 @@ import (
 var events = remotemeta.Partition{Topic: "events", TopicID: kafka.UUID{1}}
 
 func snapshotOf(t testing.TB, count int) (snapshotHeader, []*remotemeta.Segment, []byte) {
-	header := snapshotHeader{topicID: kafka.UUID{2}, next: []kafka.Offset{3, 0, 4}}
+	header := snapshotHeader{topicID: kafka.UUID{2}, next: []position{{3, 7}, {0, -1}, {4, 0}}}
 	var segments []*remotemeta.Segment
 	for i := range kafka.Offset(count) {
 		s := &remotemeta.Segment{ID: kafka.NewUUID(), Start: i, End: i + 1, State: remotemeta.State(i % 3)}
@@ -35,6 +36,15 @@ func TestSnapshotRestoresTheIndex(t *testing.T) {
 	got, err := readSnapshot(bytes.NewReader(file), &index)
 	if err != nil || !reflect.DeepEqual(got, header) || !reflect.DeepEqual(index.Segments(events), segments) {
 		t.Errorf("got %+v and %d segments: %v", got, index.Len(), err)
+	}
+}
+
+func TestHeaderOfVersion1HasNoLeaderEpochs(t *testing.T) {
+	c := flex.Decoder([]byte("\x00\x01" + "0123456789abcdef" + "\x02" + "\x00\x00\x00\x00\x00\x00\x00\x05"))
+	var header snapshotHeader
+	header.code(&c)
+	if want := []position{{5, kafka.NoLeaderEpoch}}; c.Err() != nil || !reflect.DeepEqual(header.next, want) {
+		t.Errorf("got %v and the error %v, want %v", header.next, c.Err(), want)
 	}
 }
 
