@@ -55,11 +55,13 @@ func changesTable(change ddl.Change) bool {
 // record.
 func (s *session) restoreCatalog() (hasRecords bool, _ error) {
 	var latest offset
+	chain := historyChain{has: map[string]bool{}}
 	err := s.history.read(s.ctx, func(encoded []byte) error {
 		var r historyRecord
 		if err := json.Unmarshal(encoded, &r); err != nil || r.Source.Server != s.Prefix {
 			return err
 		}
+		chain.has[r.Position.String()] = true
 		if isIncluded, err := s.offset.includes(r.Position); !isIncluded {
 			return err
 		}
@@ -69,13 +71,44 @@ func (s *session) restoreCatalog() (hasRecords bool, _ error) {
 			return err
 		}
 		r.applyTo(s.catalog)
+		chain.add(r.Position)
 		latest, hasRecords = r.Position, true
 		return nil
 	})
 	if err != nil {
 		return false, fmt.Errorf("cannot read the schema history: %w", err)
 	}
+	// The caller handles an empty history. A recovery replaces the statement that the offset names.
+	if isRecovered := latest.Snapshot != nil && latest.compare(s.offset) == 0; hasRecords && !isRecovered {
+		s.lastRecorded = s.offset.History
+		chain.require(s.lastRecorded)
+	}
+	if chain.missing != "" {
+		return false, fmt.Errorf("the schema history has lost the statement at %s, for example in an unclean leader "+
+			"election. If no table has been altered since the offset %s, delete the history and set "+
+			"snapshot.mode=recovery. Otherwise reset the offsets", chain.missing, s.offset)
+	}
 	return hasRecords, nil
+}
+
+// historyChain finds the statements that a history has lost. Each record and each offset names the statement that was
+// recorded before it.
+type historyChain struct {
+	has     map[string]bool
+	missing string
+}
+
+func (c *historyChain) add(position offset) {
+	if position.Snapshot != nil {
+		c.missing = "" // A snapshot replaces everything before it.
+	}
+	c.require(position.History)
+}
+
+func (c *historyChain) require(statement string) {
+	if statement != "" && !c.has[statement] {
+		c.missing = statement
+	}
 }
 
 func (r *historyRecord) applyTo(catalog *ddl.Catalog) {
@@ -96,6 +129,10 @@ func (r *historyRecord) applyTo(catalog *ddl.Catalog) {
 func (s *session) record(changes []ddl.Change, position offset) error {
 	if len(changes) == 0 {
 		return nil
+	}
+	position.History, s.lastRecorded = s.lastRecorded, position.String()
+	if position.Snapshot != nil {
+		position.History, s.lastRecorded = "", ""
 	}
 	encoded := make([][]byte, len(changes))
 	for i, change := range changes {

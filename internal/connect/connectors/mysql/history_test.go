@@ -2,8 +2,11 @@ package mysql
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
 )
@@ -26,4 +29,35 @@ func TestRepeatedHistoryRecordsDoNotUndoLaterOnes(t *testing.T) {
 	if got := s.catalog.Tables[name]; got == nil || got.Charset != "version3" {
 		t.Errorf("got the table %+v, want version3", got)
 	}
+}
+
+func TestHistoryThatHasLostAStatementIsRejected(t *testing.T) {
+	history := &memoryHistory{}
+	newSession := func(at offset) *session {
+		return &session{
+			config: &config{Config: &debezium.Config{Prefix: "p"}}, ctx: t.Context(), history: history,
+			catalog: ddl.NewCatalog(ddl.Dialect{}), offset: at,
+		}
+	}
+	changes := []ddl.Change{{Kind: ddl.Altered, Name: ddl.Name{Database: "d", Table: "t"}, Table: &ddl.Table{}}}
+	writer := newSession(offset{})
+	for position := range int64(3) {
+		must.OK(t, writer.record(changes, offset{File: "b.000001", Position: position + 1}))
+	}
+	complete, stored := history.records, offset{File: "b.000001", Position: 9, History: writer.lastRecorded}
+	must.Get(newSession(stored).restoreCatalog())
+	for lost := range complete {
+		history.records = slices.Delete(slices.Clone(complete), lost, lost+1)
+		want := fmt.Sprint("has lost the statement at b.000001:", lost+1)
+		if _, err := newSession(stored).restoreCatalog(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got the error %v, want one with %q", err, want)
+		}
+	}
+
+	history.records = nil
+	recovering, position := newSession(stored), stored
+	position.Snapshot = initialSnapshot
+	must.Get(recovering.restoreCatalog())
+	must.OK(t, recovering.record(changes, position))
+	must.Get(newSession(stored).restoreCatalog())
 }

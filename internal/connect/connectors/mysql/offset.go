@@ -28,6 +28,8 @@ type offset struct {
 	Row      int64  `json:"row,omitempty"`
 	ServerID int64  `json:"server_id,omitempty"`
 	Seconds  int64  `json:"ts_sec,omitempty"`
+	// History is the position of the latest statement that the schema history must have. Debezium ignores it.
+	History string `json:"history,omitempty"`
 
 	// Snapshot is "INITIAL" while a snapshot runs. Earlier versions of Debezium wrote true.
 	Snapshot           any  `json:"snapshot,omitempty"`

@@ -82,6 +82,8 @@ type session struct {
 	batches chan<- connect.Batch
 	db      *conn
 	server  server
+	// lastRecorded is the value of offset.History for the next offset or history record.
+	lastRecorded string
 
 	emitter       *debezium.Emitter
 	changeSchemas changeSchemas
@@ -222,6 +224,7 @@ func (s *session) isFull() bool {
 
 // flush hands the emitter's records and the offset to Poll.
 func (s *session) flush() error {
+	s.offset.History = s.lastRecorded
 	fields := s.offset.fields()
 	s.emitter.AddTransactionTo(fields)
 	batch := connect.Batch{

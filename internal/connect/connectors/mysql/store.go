@@ -209,6 +209,7 @@ func (h *topicHistory) prepare(ctx context.Context, authorize func(kmsg.ACLOpera
 		Name: h.topic, Partitions: 1, Replicas: -1,
 		Configs: map[string]*string{
 			"cleanup.policy": new("delete"), "retention.ms": new("-1"), "retention.bytes": new("-1"),
+			"flush.messages": new("1"),
 		},
 	}, func() error { return authorize(kmsg.ACLOperationCreate) })
 	return err
