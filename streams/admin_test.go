@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/planstore"
 	"moldau.dev/moldau/moldautest"
+	"moldau.dev/moldau/streams"
 )
 
 type adminFixture struct {
@@ -109,6 +110,18 @@ func TestResetWorksWhenOnlyThePlanIsLeft(t *testing.T) {
 	_, err = f.reset("app")
 	must.OK(f.T, err)
 	f.wantTopics("lines")
+}
+
+func TestResetDeletesTheChangelogsOfEarlierVersions(t *testing.T) {
+	f := newAdminFixture(t)
+	b := lossyBroker{f.broker, t}
+	b.CreateTopic("events", 1)
+	for _, store := range []string{"first", "second", "third"} {
+		newCounter(store).countAndStop(b, streams.Config{AllowStateLoss: true}, "a", 1)
+	}
+	_, err := f.reset("app")
+	must.OK(f.T, err)
+	f.wantTopics("counts", "events", "lines")
 }
 
 func TestResetKeepsTopicsThatAreNotTheApplicationsOwn(t *testing.T) {

@@ -69,7 +69,9 @@ type Config struct {
 	StandbyReplicas int
 	// ReplicationFactor applies to new internal topics (replication.factor). The default is that of the broker.
 	ReplicationFactor int
-	// AllowStateLoss lets a version start although it has removed or renamed a store or a repartition topic.
+	// AllowStateLoss lets a version start although it has removed or renamed a store or a repartition topic. It
+	// also lets a task continue although its state does not match its committed offsets, for example because the
+	// offsets have expired or a changelog has lost records. Set it for one deployment only.
 	AllowStateLoss bool
 
 	// Queries lets [Table.Get] reach the other instances.

@@ -79,6 +79,9 @@ func defaultStateDir(application string, number int) string {
 // The instance recovers by itself from failed brokers, network errors and being fenced. It stops only for an error that
 // needs a person, such as a [RecordError], a missing permission or a failed disk. Wait then returns that error, and the
 // other instances take over the tasks.
+//
+// If a function does not return or the state directory's disk is full, Wait returns an error a minute after the
+// instance has begun to stop. The directory then stays locked until the program ends.
 func (in *Instance) Wait() error { return withRecordError(in.running.Wait()) }
 
 // Metrics returns a handler that serves the instance's metrics in the Prometheus format, with the names of Kafka

@@ -36,7 +36,7 @@ func TestStateWithoutOffsetsIsReported(t *testing.T) {
 	if _, err := kadm.NewClient(b.Client()).DeleteGroup(t.Context(), "app"); err != nil {
 		t.Fatal(err)
 	}
-	r = start(t, b, c.Topology, streams.Config{})
+	r = start(t, b, c.Topology, streams.Config{AllowStateLoss: true})
 	must.Eventually(t, "the missing offsets are reported", func() bool { return r.hasLogged(warning) })
 }
 

@@ -1,6 +1,7 @@
 package streams_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -26,13 +27,17 @@ import (
 	"moldau.dev/moldau/streams"
 )
 
+// fastGroups makes streams groups rebalance without delays.
+var fastGroups = []string{
+	"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
+	"group.streams.min.heartbeat.interval.ms=20", "group.streams.heartbeat.interval.ms=20",
+	"transaction.state.log.num.partitions=1",
+}
+
 // startBroker starts a broker whose streams groups rebalance without delays. Each topic gets four partitions.
 func startBroker(t *testing.T, topics ...string) *moldautest.Broker {
 	t.Parallel()
-	b := moldautest.Start(t, moldautest.WithLogger(slog.New(slog.DiscardHandler)), moldautest.WithConfig(
-		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
-		"group.streams.min.heartbeat.interval.ms=20", "group.streams.heartbeat.interval.ms=20",
-		"transaction.state.log.num.partitions=1"))
+	b := moldautest.Start(t, moldautest.WithLogger(slog.New(slog.DiscardHandler)), moldautest.WithConfig(fastGroups...))
 	for _, topic := range topics {
 		b.CreateTopic(topic, 4)
 	}
@@ -61,7 +66,7 @@ func start(t *testing.T, b *moldautest.Broker, topology *streams.Topology, confi
 func tryStart(t *testing.T, b *moldautest.Broker, topology *streams.Topology, config streams.Config) (*running, error) {
 	ctx, cancel := context.WithCancel(t.Context())
 	r := &running{t: t, cancel: cancel}
-	config.Brokers, config.CommitInterval = b.Addrs(), 10*time.Millisecond
+	config.Brokers, config.CommitInterval = b.Addrs(), cmp.Or(config.CommitInterval, 10*time.Millisecond)
 	config.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(r, t.Output()), nil))
 	if config.StateDir == "" {
 		config.StateDir = t.TempDir()

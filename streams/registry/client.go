@@ -115,11 +115,22 @@ func (c *Client) fetch(id schema.ID, field streams.Field) (registryclient.Schema
 	if err == nil {
 		return fetched, nil
 	}
-	// A plain 404 is not enough, because a wrong URL would then make the application skip every record.
-	if rejection, ok := errors.AsType[*httperror.Error](err); ok && rejection.Code == schemaNotFound {
+	switch rejection, ok := errors.AsType[*httperror.Error](err); {
+	case ok && rejection.Code == schemaNotFound:
+		// A plain 404 is not enough, because a wrong URL would then make the application skip every record.
 		return fetched, fmt.Errorf("the registry has no schema %v; check that the producer uses the same registry", id)
+	case ok && rejection.Status() == http.StatusForbidden && c.mayRead(ctx, subjectOf(field)):
+		// The permissions for this topic are right. Otherwise one record could block the application for good.
+		return fetched, fmt.Errorf("schema %v is not in the subject %s, and the application may not read it: %w",
+			id, subjectOf(field), err)
 	}
 	return fetched, fmt.Errorf("%w: fetch schema %v from the registry: %w", streams.ErrUnavailable, id, err)
+}
+
+// mayRead reports whether a subject exists, and whether the client may read it.
+func (c *Client) mayRead(ctx context.Context, subject string) bool {
+	var versions []int
+	return c.api.Do(ctx, http.MethodGet, registryclient.SubjectPath(subject)+"/versions", nil, &versions) == nil
 }
 
 func subjectOf(field streams.Field) string {

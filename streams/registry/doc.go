@@ -20,9 +20,10 @@
 // # Errors
 //
 // A record fails if it is malformed, if the registry does not know its schema ID, or if its schema is incompatible with
-// the codec's. Any other problem with the registry is not the record's fault. Examples are a timeout, the statuses 401,
-// 403 and 5xx, and a rejected registration. Such an error wraps streams.ErrUnavailable, so the application tries again
-// instead of skipping the record.
+// the codec's. It also fails if the application may read the topic's subject, but not the record's schema. Any other
+// problem with the registry is not the record's fault. Examples are a timeout, the statuses 401, 403 and 5xx, and a
+// rejected registration. Such an error wraps streams.ErrUnavailable, so the application tries again instead of skipping
+// the record.
 //
 // A record also fails if its Avro schema lets a few bytes stand for very many values, as an array of nulls does.
 //

@@ -180,6 +180,19 @@ func TestRegistryFailuresAreNotBlamedOnTheRecord(t *testing.T) {
 	}
 }
 
+func TestForbiddenSchemaOfAnotherSubjectIsBlamedOnTheRecord(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/subjects/orders-value/versions" {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		io.WriteString(w, "[1]")
+	}))
+	defer server.Close()
+	codec := must.Get(Avro[order](must.Get(New(Config{URL: server.URL})), ""))
+	_, err := codec.Decode(orders, schema.AppendID(nil, 7))
+	wantRecordFailure(t, err, "schema 7 is not in the subject orders-value")
+}
+
 func TestEachSchemaIsRequestedOnceWithCredentials(t *testing.T) {
 	var requests atomic.Int64
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/instance"
 	"moldau.dev/moldau/internal/streams/plan"
@@ -61,7 +62,7 @@ func Run(ctx context.Context, topology *task.Topology, config Config) error {
 	if err = q.open(ctx, topology); err == nil {
 		err = q.run(ctx)
 	}
-	if errors.Is(err, task.ErrUnavailable) {
+	if errors.Is(err, task.ErrUnavailable) || fetch.IsLoss(err) {
 		return types.ErrUnavailable.Errorf("%v", err).WithHint("run the query again")
 	}
 	return err
@@ -147,7 +148,8 @@ func (q *query) loadTables(ctx context.Context) error {
 
 // follow reads a partition from its current position up to end. It holds one response at a time.
 func (q *query) follow(p *partition, end int64) (stop func()) {
-	from := instance.Range{Topic: p.Topic, Partition: p.Partition, Start: p.input.Position(), End: end}
+	from := p.Range
+	from.Start, from.End = p.input.Position(), end
 	isFull := func() bool { return p.input.Len() > 0 || p.input.Position() >= end }
 	return q.reader.Follow(from, isFull, func(fetched task.Fetched) error {
 		if fetched.Next >= fetched.End {

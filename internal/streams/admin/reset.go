@@ -90,7 +90,7 @@ func checkStopped(g *client.Group) error {
 		human.ShellQuote(g.Group)))
 }
 
-// planTopics sets r.Topics to the existing internal topics of both the topology and the stored plan.
+// planTopics sets r.Topics to the existing internal topics of the topology, the stored plan and earlier plans.
 //
 // Differs from Kafka: 'moldau streams reset' deletes only the internal topics that the application's topology or plan
 // names. kafka-streams-application-reset deletes the topics whose names start with the application ID and look
@@ -99,7 +99,7 @@ func (c *Client) planTopics(ctx context.Context, r *Reset, a *application, topic
 	var candidates []string
 	for _, p := range []*plan.Plan{a.derived, a.stored} {
 		if p != nil {
-			candidates = append(candidates, p.InternalTopics()...)
+			candidates = slices.Concat(candidates, p.InternalTopics(), p.Retired)
 		}
 	}
 	foreign, err := c.foreignTopics(ctx, a, topics)

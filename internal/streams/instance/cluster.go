@@ -59,6 +59,15 @@ func (c *cluster) forGroup(group string) *cluster {
 	return &cluster{Client: c.Client, admin: c.admin, group: group}
 }
 
+// id returns the ID of the cluster.
+func (c *cluster) id(ctx context.Context) (string, error) {
+	metadata, err := c.admin.BrokerMetadata(ctx)
+	if err != nil {
+		return "", fmt.Errorf("fetch metadata: %w", err)
+	}
+	return metadata.Cluster, nil
+}
+
 // metadata returns the current metadata of those topics that exist.
 func (c *cluster) metadata(ctx context.Context, topics []string) (map[string]fetch.Metadata, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

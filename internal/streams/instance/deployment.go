@@ -27,13 +27,23 @@ type deployment struct {
 	instance *Instance
 	// heartbeatVersion is the highest version of StreamsGroupHeartbeat that the cluster supports.
 	heartbeatVersion int16
-	// isNewPlan indicates that the plan differs from the stored one, and changes lists the differences.
+
+	// joining holds a value during a join, so that only one thread negotiates the topology epoch. It guards the
+	// proposal.
+	joining chan struct{}
+	proposal
+}
+
+// proposal is the result of comparing this version with the one that runs in a cluster.
+type proposal struct {
+	// clusterID is empty for a Managed application.
+	clusterID string
+	// plan is the plan to store. isNewPlan indicates that it differs from the stored one, and changes lists the
+	// differences.
+	plan      *plan.Plan
 	isNewPlan bool
 	changes   []plan.Change
 
-	// joining holds a value during a join, so that only one thread negotiates the topology epoch. It guards the fields
-	// below.
-	joining  chan struct{}
 	topology *kmsg.StreamsGroupHeartbeatRequestTopology
 	// accepted indicates that the coordinator has accepted the topology. Its epoch never changes afterwards, so an old
 	// instance that rejoins does not replace a newer version.
@@ -48,8 +58,12 @@ func prepareDeployment(ctx context.Context, in *Instance) (*deployment, error) {
 	if err != nil {
 		return nil, err
 	}
+	var clusterID string
 	var running *plan.Plan
 	if !in.config.Managed {
+		if clusterID, err = in.cluster.id(ctx); err != nil {
+			return nil, err
+		}
 		running, err = planstore.Read(ctx, in.cluster.Client, in.application())
 	}
 	if errors.Is(err, plan.ErrInvalid) {
@@ -61,10 +75,10 @@ func prepareDeployment(ctx context.Context, in *Instance) (*deployment, error) {
 	if err != nil {
 		return nil, err
 	}
-	group, next := described.Topology, in.topology.Plan
+	group, next := described.Topology, in.topology.Plan.After(running)
 	d := &deployment{
 		instance: in, heartbeatVersion: heartbeatVersion, joining: make(chan struct{}, 1),
-		topology: wireTopology(next, in.config.ReplicationFactor),
+		proposal: proposal{clusterID: clusterID, plan: next, topology: wireTopology(next, in.config.ReplicationFactor)},
 	}
 	if group != nil {
 		d.topology.Epoch = group.Epoch
@@ -189,6 +203,9 @@ func (d *deployment) checkHandover(ctx context.Context, group *kmsg.StreamsGroup
 func (d *deployment) join(ctx context.Context, m *member) error {
 	d.joining <- struct{}{}
 	defer func() { <-d.joining }()
+	if err := d.renewAfterRestore(ctx, m.cluster); err != nil {
+		return err
+	}
 	err := m.join(ctx, d.topology)
 	if !d.accepted {
 		switch {
@@ -208,7 +225,7 @@ func (d *deployment) join(ctx context.Context, m *member) error {
 		return err
 	}
 	in := d.instance
-	if err := planstore.Write(ctx, in.cluster.Client, in.topology.Plan, in.config.ReplicationFactor); err != nil {
+	if err := planstore.Write(ctx, in.cluster.Client, d.plan, in.config.ReplicationFactor); err != nil {
 		return err
 	}
 	d.isNewPlan = false
@@ -216,6 +233,24 @@ func (d *deployment) join(ctx context.Context, m *member) error {
 		in.logger.Info("The topology differs from the previous version", "change", change.Text)
 	}
 	return nil
+}
+
+// renewAfterRestore compares the versions again if the cluster has been replaced. Its plan and its state may then
+// belong to an earlier version.
+func (d *deployment) renewAfterRestore(ctx context.Context, c *cluster) error {
+	if d.instance.config.Managed {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	if id, err := c.id(ctx); err != nil || id == d.clusterID {
+		return err
+	}
+	renewed, err := prepareDeployment(ctx, d.instance)
+	if err == nil {
+		d.proposal = renewed.proposal
+	}
+	return err
 }
 
 // joinWithNextEpoch starts a rolling upgrade on Moldau.

@@ -15,7 +15,7 @@
 //  4. Then list the end offsets of the task's changelogs, and restore each store from its checkpoint to that end.
 //
 // The order of steps 3 and 4 makes the state match the offsets. After step 3, no earlier owner can commit any more,
-// because the coordinator rejects its offsets.
+// because the coordinator rejects its offsets. history.go explains how a task notices that a log has lost records.
 //
 // In Apache Kafka: KafkaStreams, StreamThread, TaskManager, StoreChangelogReader.
 package instance

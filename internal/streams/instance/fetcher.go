@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/streams/task"
@@ -29,9 +30,6 @@ const (
 	busyFetchWait = 5 * time.Millisecond
 	// maxFetchWait is the limit up to which the wait grows while no records arrive.
 	maxFetchWait = 5 * time.Second
-	// recordOverhead and headerOverhead are the sizes of a kgo.Record with its pointer, and of a kgo.RecordHeader.
-	recordOverhead = 192
-	headerOverhead = 40
 	// The metadata is refreshed after retryDelay if a fetch has failed, and otherwise after metadataMaxAge.
 	retryDelay     = 100 * time.Millisecond
 	metadataMaxAge = 15 * time.Second
@@ -41,6 +39,8 @@ const (
 type cursor struct {
 	topicPartition
 	next fetch.Position
+	// hasLeaderEpoch indicates that next has the epoch of a leader, in which the log may never get a record.
+	hasLeaderEpoch bool
 	// isFull reports whether the reader has enough records for now. It may be nil.
 	isFull func() bool
 	// deliver receives the result of each fetch, even if it has no records.
@@ -54,6 +54,17 @@ type cursor struct {
 	hasResult bool
 	// fetching indicates that a request is in flight, and failed that the cursor waits for new metadata.
 	fetching, failed, closed bool
+}
+
+// startAt moves the cursor to an offset that the log has had while its leader had the given epoch.
+func (c *cursor) startAt(offset int64, leaderEpoch int32) {
+	c.next, c.hasLeaderEpoch = fetch.NewPosition(offset, leaderEpoch), true
+}
+
+// lacksOnlyEpoch reports whether err means only that the log has forgotten the cursor's epoch, which had no records.
+func (c *cursor) lacksOnlyEpoch(err error) bool {
+	truncated, ok := errors.AsType[*fetch.TruncatedError](err)
+	return ok && c.hasLeaderEpoch && truncated.End >= c.next.Offset
 }
 
 // fetcher reads committed records from a changing set of partitions. One goroutine owns it, and passes each element of
@@ -98,9 +109,10 @@ type fetchResult struct {
 type partitionResult struct {
 	fetch.Chunk
 	// end is the last stable offset.
-	end  int64
-	size int64
-	err  error
+	end         int64
+	leaderEpoch int32
+	size        int64
+	err         error
 }
 
 func newFetcher(c *cluster, s *scheduler) *fetcher {
@@ -142,8 +154,9 @@ func (f *fetcher) loadTopics(ctx context.Context, topics ...string) error {
 		return nil // Keep the known leaders. The cluster may be reachable again at the next attempt.
 	}
 	for topic, m := range found {
-		if old, known := f.topics[topic]; known && (old.ID != m.ID || len(old.Leaders) != len(m.Leaders)) {
-			return fmt.Errorf("topic %s was re-created, or its number of partitions has changed", topic)
+		old, known := f.topics[topic]
+		if known && (old.ID != m.ID || old.Cluster != m.Cluster || len(old.Leaders) != len(m.Leaders)) {
+			return fmt.Errorf("topic %s was re-created or restored, or its number of partitions has changed", topic)
 		}
 		f.topics[topic] = m
 	}
@@ -152,6 +165,11 @@ func (f *fetcher) loadTopics(ctx context.Context, topics ...string) error {
 		c.failed = false
 	}
 	return nil
+}
+
+// leaderEpoch returns the last known leader epoch of a partition whose topic is loaded.
+func (f *fetcher) leaderEpoch(tp topicPartition) int32 {
+	return f.topics[tp.topic].Leaders[tp.partition].Epoch
 }
 
 // add starts to read a partition whose topic is loaded. To stop, set the cursor's field closed.
@@ -251,9 +269,9 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 // memoryOf estimates the memory of decoded records in bytes.
 func memoryOf(records []*kgo.Record) (size int64) {
 	for _, r := range records {
-		size += int64(recordOverhead + len(r.Key) + len(r.Value))
+		size += int64(fetch.RecordOverhead + len(r.Key) + len(r.Value))
 		for _, h := range r.Headers {
-			size += int64(headerOverhead + len(h.Key) + len(h.Value))
+			size += int64(fetch.HeaderOverhead + len(h.Key) + len(h.Value))
 		}
 	}
 	return size
@@ -265,7 +283,7 @@ func decodeResults(fetched []fetch.Result) (results []partitionResult, size int6
 	decoder := fetch.Decoder{MaxBatchSize: record.MaxStoredDecompressed}
 	for i, r := range fetched {
 		chunk, err := decoder.Decode(r, fetch.NoEnd)
-		results[i] = partitionResult{chunk, r.End, memoryOf(chunk.Records), err}
+		results[i] = partitionResult{chunk, r.End, r.Cursor.LeaderEpoch, memoryOf(chunk.Records), err}
 		size += results[i].size
 	}
 	return results, size
@@ -292,12 +310,19 @@ func (f *fetcher) handle(result fetchResult) error {
 			// retryLater would leave the partition out of the next request, and could thereby starve it.
 		case kerr.IsRetriable(p.err) && !errors.Is(p.err, kerr.CorruptMessage):
 			f.retryLater(c)
+		case c.lacksOnlyEpoch(p.err):
+			c.startAt(c.next.Offset, p.leaderEpoch)
+		case errors.Is(p.err, compress.ErrTooLarge):
+			return fatal(client.WithHint(
+				fmt.Errorf("fetch %s at offset %d: %w", c.topicPartition, c.next.Offset, p.err),
+				"skip the batch with 'moldau groups reset', and lower max.decompressed.message.bytes of the topic"))
 		case p.err != nil:
 			return fmt.Errorf("fetch %s at offset %d: %w",
 				c.topicPartition, c.next.Offset, client.ExplainError(p.err, ""))
 		default:
 			if p.Next.Offset > c.next.Offset {
 				served, f.activeAt = append(served, c), time.Now()
+				c.hasLeaderEpoch = false
 			}
 			if len(p.Records) > 0 {
 				c.recordSize = p.size / int64(len(p.Records))

@@ -76,6 +76,11 @@ func (g *globals) follow(ctx context.Context) error {
 		if !g.isLoaded() && g.lag() == 0 {
 			close(g.loaded)
 		}
+		for _, s := range g.stores {
+			if !g.isLoaded() && s.hasNewLeader(f) {
+				return fmt.Errorf("topic %s of a global table has a new leader", s.definition.Changelog)
+			}
+		}
 		if err := f.send(ctx); err != nil {
 			return err
 		}
@@ -105,16 +110,19 @@ func (g *globals) startFollowing(ctx context.Context, f *fetcher, s *localStore)
 	if !exists || !hasAll(ranges, s.changelog) {
 		return fmt.Errorf("topic %s of a global table does not exist or is unavailable", topic)
 	}
-	if reason := s.staleReason(ctx, in.cluster, metadata.ID, ranges); reason != "" {
-		if g.isLoaded() {
-			// Joins would miss rows while the store is filled again.
-			return fatal(client.WithHint(
-				fmt.Errorf("global table %s must be loaded again, because %s", s.definition.Name, reason),
-				"start the application again"))
-		}
-		if err := s.clear(in.logger, reason, metadata.ID, ranges); err != nil {
-			return in.shared.explainStateError(err)
-		}
+	l := logs{in.cluster, f.topics, ranges}
+	reason, err := s.staleReason(ctx, l)
+	if err != nil {
+		return err
+	}
+	if reason != "" && g.isLoaded() {
+		// Joins would miss rows while the store is filled again.
+		return fatal(client.WithHint(
+			fmt.Errorf("global table %s must be loaded again, because %s", s.definition.Name, reason),
+			"start the application again"))
+	}
+	if err := s.prepare(in.logger, reason, l); err != nil {
+		return in.shared.explainStateError(err)
 	}
 	s.follow(f, ranges, in.metrics.taskRestored.WithLabelValues("global", "global"))
 	if lag := s.lag(); lag > 0 && !g.isLoaded() {

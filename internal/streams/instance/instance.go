@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -63,6 +64,8 @@ const (
 	shutdownTimeout = 10 * time.Second
 	// disconnectDelay limits a whole shutdown: the last commit, an abort, and leaving the group.
 	disconnectDelay = shutdownTimeout + 2*abortTimeout
+	// abandonDelay is how long Wait waits for a blocked thread. It leaves time for the last flush of the state.
+	abandonDelay = time.Minute
 )
 
 var retryPolicy = backoff.Policy{Min: 50 * time.Millisecond, Max: 5 * time.Second}
@@ -91,8 +94,12 @@ type Instance struct {
 	// it during the handshake with a broker that accepts connections but does not respond.
 	disconnect context.CancelFunc
 
-	done chan struct{}
-	err  error
+	// firstEnds belongs to the method firstEnd.
+	firstEnds sync.Map
+
+	finishing sync.Once
+	done      chan struct{}
+	err       error
 }
 
 // Start runs an application in a Process of its own. The texts of its errors include the hints for package streams.
@@ -132,11 +139,27 @@ func (in *Instance) start(ctx context.Context) (*Instance, error) {
 	if err := in.open(ctx); err != nil {
 		return nil, in.closeAfter(err)
 	}
-	go func() {
-		defer close(in.done)
-		in.err = in.closeAfter(in.run(ctx))
-	}()
+	go func() { in.finish(in.closeAfter(in.run(ctx))) }()
 	return in, nil
+}
+
+// finish makes Wait return. Only the first call has an effect.
+func (in *Instance) finish(err error) {
+	in.finishing.Do(func() {
+		in.err = err
+		close(in.done)
+	})
+}
+
+// abandon makes Wait return although the instance has not released its state. Nothing can interrupt a user's function,
+// or a write to the state database while its disk is full. An instance that shares its Process is never abandoned,
+// because its owner would close the database under it.
+func (in *Instance) abandon(cause error) {
+	if in.ownsProcess {
+		in.finish(fmt.Errorf("the instance has not stopped within %v (the reason to stop was: %s); look for a "+
+			"function that does not return, check that the state directory's disk has space, and end the process",
+			abandonDelay, cause.Error()))
+	}
 }
 
 func (in *Instance) open(ctx context.Context) (err error) {
@@ -176,7 +199,14 @@ func (in *Instance) connect(ctx context.Context) error {
 
 func (in *Instance) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	context.AfterFunc(ctx, func() { time.AfterFunc(disconnectDelay, in.disconnect) })
+	context.AfterFunc(ctx, func() {
+		time.AfterFunc(disconnectDelay, in.disconnect)
+		select {
+		case <-in.done:
+		case <-time.After(abandonDelay):
+			in.abandon(context.Cause(ctx))
+		}
+	})
 	group.Go(func() error { return in.retry(ctx, in.logger, func() error { return in.globals.follow(ctx) }) })
 	group.Go(func() error { return in.progress.run(ctx) })
 	group.Go(func() error { return in.progress.followCommits(ctx) })

@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -182,7 +183,7 @@ func (p *producer) bufferedSize() int64 {
 	if !p.hasRecords {
 		return 0
 	}
-	return p.client.BufferedProduceBytes() + p.client.BufferedProduceRecords()*recordOverhead
+	return p.client.BufferedProduceBytes() + p.client.BufferedProduceRecords()*fetch.RecordOverhead
 }
 
 // flush waits until all records are acknowledged.

@@ -18,11 +18,12 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/net/netutil"
 
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
@@ -36,8 +37,8 @@ type QueryConfig struct {
 const (
 	// maxQueryKeySize limits the body of a request.
 	maxQueryKeySize = 1 << 20
-	// maxQueryConnections limits the connections that the server accepts, including those without a handshake.
-	maxQueryConnections = 1024
+	// maxHandshakes limits the connections that have not authenticated yet.
+	maxHandshakes = 256
 )
 
 // queryTransport carries queries between instances over HTTPS with mutual authentication.
@@ -152,14 +153,36 @@ func (t *queryTransport) serve(
 	server := &http.Server{
 		Handler:     mux,
 		ReadTimeout: requestTimeout, WriteTimeout: requestTimeout, IdleTimeout: 2 * time.Minute,
-		ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
+		ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug), ConnState: new(handshakes).track,
 	}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	err := server.Serve(tls.NewListener(netutil.LimitListener(t.listener, maxQueryConnections), t.tls))
+	err := server.Serve(tls.NewListener(t.listener, t.tls))
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
 	return fmt.Errorf("serve interactive queries: %w", err)
+}
+
+// handshakes holds the connections that have not authenticated yet, from the oldest to the newest. A new connection
+// replaces the oldest one, so that idle connections of an attacker cannot keep the other instances out.
+type handshakes struct {
+	mu    sync.Mutex
+	conns []net.Conn
+}
+
+// track is an http.Server.ConnState function. A connection leaves StateNew only after its handshake, or by closing.
+func (h *handshakes) track(conn net.Conn, status http.ConnState) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if status != http.StateNew {
+		h.conns = slices.DeleteFunc(h.conns, func(other net.Conn) bool { return other == conn })
+		return
+	}
+	if len(h.conns) == maxHandshakes {
+		_ = h.conns[0].(*tls.Conn).NetConn().Close() // Unlike tls.Conn.Close, this never blocks.
+		h.conns = slices.Delete(h.conns, 0, 1)
+	}
+	h.conns = append(h.conns, conn)
 }
 
 // query asks the instance at an address for the entries of a key.

@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
+	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
@@ -58,5 +60,26 @@ func TestServerRejectsClientsWithoutTheSecret(t *testing.T) {
 			t.Errorf("a client with %s caused %d reads and got the error %v", test.name, reads.Load(), err)
 		}
 		attacker.client.CloseIdleConnections()
+	}
+}
+
+func TestOnlyTheOldestUnauthenticatedConnectionsAreClosed(t *testing.T) {
+	var h handshakes
+	var peers []net.Conn
+	open := func() net.Conn {
+		near, far := net.Pipe()
+		peers = append(peers, far)
+		conn := tls.Server(near, nil)
+		h.track(conn, http.StateNew)
+		return conn
+	}
+	h.track(open(), http.StateActive)
+	for range maxHandshakes + 1 {
+		open()
+	}
+	for i, peer := range peers {
+		if isClosed := peer.SetDeadline(time.Time{}) != nil; isClosed != (i == 1) {
+			t.Errorf("connection %d is closed: %v", i, isClosed)
+		}
 	}
 }

@@ -26,6 +26,8 @@ type Range struct {
 	Topic      string
 	Partition  int32
 	Start, End int64
+	// LeaderEpoch belongs to the leader that has reported the offsets.
+	LeaderEpoch int32
 }
 
 // NewReader returns a Reader that works until ctx ends. The caller must close it.
@@ -55,7 +57,7 @@ func (r *Reader) Ranges(topics ...string) ([]Range, error) {
 		if len(f.topics) >= len(topics) && hasAll(listed, partitions) {
 			ranges := make([]Range, len(partitions))
 			for i, tp := range partitions {
-				ranges[i] = Range{tp.topic, tp.partition, listed[tp].start, listed[tp].end}
+				ranges[i] = Range{tp.topic, tp.partition, listed[tp].start, listed[tp].end, f.leaderEpoch(tp)}
 			}
 			return ranges, nil
 		}
@@ -71,7 +73,7 @@ func (r *Reader) Ranges(topics ...string) ([]Range, error) {
 // returned the partition. No fetch starts while isFull is true. The results end at from.End.
 func (r *Reader) Follow(from Range, isFull func() bool, deliver func(task.Fetched) error) (stop func()) {
 	c := &cursor{topicPartition: topicPartition{from.Topic, from.Partition}, isFull: isFull}
-	c.next.Offset = from.Start
+	c.startAt(from.Start, from.LeaderEpoch)
 	c.deliver = func(f task.Fetched) error { return deliver(f.Before(from.End)) }
 	r.fetcher.add(c)
 	return func() { c.closed = true }

@@ -208,7 +208,11 @@ func (s *session) commit() error {
 	if len(changed) == 0 {
 		return nil
 	}
-	if err := s.producer.commit(s.ctx, offsets); err != nil {
+	marked, err := s.withMarks(changed, offsets)
+	if err != nil {
+		return err
+	}
+	if err := s.producer.commit(s.ctx, marked); err != nil {
 		return err
 	}
 	for _, owned := range changed {

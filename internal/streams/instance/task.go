@@ -33,6 +33,10 @@ type ownedTask struct {
 	starts    map[string]task.Start
 	committed map[string]task.Offset
 	purged    map[string]int64
+	// saved describes the offsets with which the task has started, and startEpochs has the leader epoch of each source
+	// topic at that time.
+	saved       savedOffsets
+	startEpochs map[string]int32
 	// inputEnds has the last known end offset of each source topic.
 	inputEnds map[string]int64
 
@@ -160,7 +164,7 @@ func (t *ownedTask) prepareCommit(offsets map[topicPartition]task.Offset) {
 func (t *ownedTask) finishCommit(offsets map[topicPartition]task.Offset) error {
 	for _, store := range t.stores {
 		if last := t.lastChanges[store]; last != nil {
-			if err := store.commitAt(0, last.Offset+1); err != nil {
+			if err := store.commitAt(0, t.positionAfterCommit(store), last.Offset+1); err != nil {
 				return err
 			}
 		}

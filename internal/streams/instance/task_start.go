@@ -19,6 +19,7 @@ func (s *session) startWaitingTasks() error {
 	var waiting []*ownedTask
 	var topics []string
 	for _, owned := range s.tasks {
+		owned.startOverAfterElection()
 		if !owned.started && owned.openStores() {
 			waiting = append(waiting, owned)
 			topics = slices.Concat(topics, topicNames(owned.sources), topicsOf(owned.changelogs()))
@@ -53,6 +54,17 @@ func (s *session) startWaitingTasks() error {
 		}
 	}
 	return nil
+}
+
+// startOverAfterElection makes an active task wait again if a changelog that it is restoring has a new leader.
+func (t *ownedTask) startOverAfterElection() {
+	hasNewLeader := func(store *localStore) bool { return store.hasNewLeader(t.session.fetcher) }
+	if t.role == active && t.started && t.task == nil && slices.ContainsFunc(t.stores, hasNewLeader) {
+		for _, store := range t.stores {
+			store.stopFollowing()
+		}
+		t.started = false
+	}
 }
 
 // openStores reports whether all stores are open. A thread that has been fenced may still have one open for a moment.
@@ -100,19 +112,29 @@ func (t *ownedTask) changelogs() []topicPartition {
 // start chooses the input offsets, and begins to restore the stores.
 func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[topicPartition]offsetRange) error {
 	s := t.session
+	l := logs{s.cluster, s.fetcher.topics, ranges}
+	t.saved, t.startEpochs = savedOffsets{}, map[string]int32{}
 	for _, tp := range t.inputs() {
-		t.committed[tp.topic], t.inputEnds[tp.topic] = committed[tp], ranges[tp].end
+		resumed, err := t.resumeInput(l, tp, committed[tp])
+		if err != nil {
+			return err
+		}
+		t.startEpochs[tp.topic], t.inputEnds[tp.topic] = l.leader(tp).Epoch, ranges[tp].end
 		t.starts[tp.topic] = task.Start{
-			Offset:     t.startOffset(tp, committed[tp], ranges[tp]),
+			Offset:     t.startOffset(tp, resumed, ranges[tp]),
 			Partitions: int32(len(s.fetcher.topics[tp.topic].Leaders)),
 		}
 	}
+	if err := t.checkStateLogs(l); err != nil {
+		return err
+	}
 	for _, store := range t.stores {
-		topicID := s.fetcher.topics[store.definition.Changelog].ID
-		if reason := store.staleReason(s.ctx, s.cluster, topicID, ranges); reason != "" {
-			if err := store.clear(s.logger, reason, topicID, ranges); err != nil {
-				return s.shared.explainStateError(err)
-			}
+		reason, err := store.staleReason(s.ctx, l)
+		if err != nil {
+			return err
+		}
+		if err := store.prepare(s.logger, reason, l); err != nil {
+			return s.shared.explainStateError(err)
 		}
 		store.follow(s.fetcher, ranges, t.metrics.restored)
 	}
@@ -121,14 +143,10 @@ func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[t
 }
 
 func (t *ownedTask) startOffset(tp topicPartition, committed task.Offset, available offsetRange) task.Offset {
-	if choose := t.session.config.StartOffset; choose != nil && committed.Next < 0 {
-		if start, ok := choose(tp.topic, t.session.fetcher.topics[tp.topic].ID, tp.partition); ok {
-			committed = start
-		}
+	if s := t.session; committed.Next < 0 && s.config.StartAtEnd && t.subtopology.ReadsAsStream(tp.topic) {
+		committed = task.Offset{Next: s.firstEnd(s.fetcher.topics[tp.topic], tp.partition, available.end)}
 	}
 	switch {
-	case committed.Next < 0 && t.session.config.StartAtEnd && t.subtopology.ReadsAsStream(tp.topic):
-		return task.Offset{Next: available.end}
 	case committed.Next < 0:
 		return task.Offset{Next: available.start}
 	case committed.Next < available.start:
@@ -140,11 +158,6 @@ func (t *ownedTask) startOffset(tp topicPartition, committed task.Offset, availa
 			"offsets %d to %d of %s were deleted before they were processed", committed.Next, available.start-1, tp)))
 		t.metrics.dropped.Add(float64(available.start - committed.Next))
 		committed.Next = available.start
-	case committed.Next > available.end:
-		t.session.logger.Error("The committed offset is beyond the end of the partition, which is read from its start",
-			"partition", tp.String(), "offset", committed.Next, "end", available.end,
-			"hint", "the cluster has lost records, for example in an unclean election; results may be duplicated")
-		committed.Next = available.start
 	}
 	return committed
 }
@@ -155,11 +168,8 @@ func (t *ownedTask) runIfRestored() (err error) {
 		return nil
 	}
 	s := t.session
-	if !t.hasOffsets() && slices.ContainsFunc(t.stores, (*localStore).hasEntries) {
-		s.logger.Error("A task has state but no committed offsets, so it may process its input a second time",
-			"task", t.id.String(),
-			"hint", "offsets expire if the application is stopped for offsets.retention.minutes; "+
-				"to rebuild the state from the input, run 'moldau streams reset "+s.application()+"'")
+	if err := t.checkRestoredStores(); err != nil {
+		return err
 	}
 	for _, store := range t.stores {
 		store.stopFollowing()
@@ -172,6 +182,10 @@ func (t *ownedTask) runIfRestored() (err error) {
 		c := t.newInputCursor(in)
 		t.cursors = append(t.cursors, c)
 		s.fetcher.add(c)
+		if t.committed[in.Topic].Next < 0 {
+			// Commit before the first record. A later start then reads from here, and no state lacks offsets.
+			s.commitDue.Store(true)
+		}
 	}
 	s.queries.addStores(t.id.partition, t.stores)
 	s.publishStatus()
@@ -183,7 +197,7 @@ func (t *ownedTask) runIfRestored() (err error) {
 
 func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
 	c := &cursor{topicPartition: topicPartition{in.Topic, t.id.partition}, queued: in.Len}
-	c.next.Offset = in.Position()
+	c.startAt(in.Position(), t.startEpochs[in.Topic])
 	consumed, lag := t.session.metrics.inputMetrics(t.metrics, c.topicPartition)
 	ends, isBounded := t.session.config.EndOffsets[in.Topic]
 	end := max(ends[t.id.partition], in.Position())
@@ -203,13 +217,6 @@ func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
 		return nil
 	}
 	return c
-}
-
-// hasOffsets reports whether any input of the task has a committed offset, or a saved copy of one.
-func (t *ownedTask) hasOffsets() bool {
-	return slices.ContainsFunc(t.inputs(), func(tp topicPartition) bool {
-		return t.committed[tp.topic].Next >= 0 || t.starts[tp.topic].Metadata != ""
-	})
 }
 
 func (t *ownedTask) restoreLag() (lag int64) {

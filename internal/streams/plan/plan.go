@@ -8,6 +8,7 @@ package plan
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 )
 
@@ -19,6 +20,19 @@ type Plan struct {
 	Subtopologies []Subtopology `json:"subtopologies"`
 	// Globals are the stores of global tables. The changelog of each is the topic that the table reads.
 	Globals []Store `json:"globals,omitempty"`
+	// Retired holds the internal topics of earlier versions that this one does not use. A reset deletes them too.
+	Retired []string `json:"retired,omitempty"`
+}
+
+// After returns a copy of the plan that remembers the internal topics of its predecessor, which may be nil.
+func (p *Plan) After(previous *Plan) *Plan {
+	next := *p
+	if previous != nil {
+		own, all := p.InternalTopics(), slices.Concat(previous.Retired, previous.InternalTopics())
+		slices.Sort(all)
+		next.Retired = slices.DeleteFunc(slices.Compact(all), func(t string) bool { return slices.Contains(own, t) })
+	}
+	return &next
 }
 
 // Subtopology is a connected graph of operators. One task runs it for each partition of its source topics.

@@ -54,8 +54,14 @@ type ID struct {
 type Checkpoint struct {
 	// TopicID is the ID of the changelog. It changes when the application is reset.
 	TopicID uuid.UUID `json:"topicId"`
+	// Cluster is the ID of the cluster, which a restore changes. Release 0.2 stored neither Cluster nor Epochs.
+	Cluster string `json:"cluster,omitempty"`
 	// Offsets holds the next offset to restore. A global store has one for each partition, and any other store has one.
 	Offsets []int64 `json:"offsets"`
+	// Epochs holds the leader epoch of the record before each offset, or -1 if it is unknown.
+	Epochs []int32 `json:"epochs,omitempty"`
+	// RecordsEnd is the offset after the last record that was applied. Only markers and aborted records follow it.
+	RecordsEnd int64 `json:"recordsEnd,omitempty"`
 	// Time is the wall time at which the store reached the offsets.
 	Time time.Time `json:"time"`
 }

@@ -1,0 +1,321 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/fetch"
+	"moldau.dev/moldau/internal/streams/plan"
+	"moldau.dev/moldau/internal/streams/task"
+)
+
+// This file keeps a task from using an offset in a log that has changed its history. A restore or an unclean election
+// removes the newest records, and later records get the same offsets. Every stored position therefore has the topic's
+// ID and a leader epoch, and the leader says where that epoch ends now (KIP-320).
+//
+// Each committed offset has a task.Mark for its own partition, and one for each log that the task's state depends on:
+// the changelogs, and the topics of tables. A task that starts compares the marks with the logs:
+//
+//	Finding                                           Reaction
+//	An input stream has lost processed records        The task continues at the first offset that was written again.
+//	A log of the state has lost records or is new     The task stops with ErrStateMismatch.
+//	A changelog has committed records after its mark  The task stops, because the offsets have gone back.
+//	The task has state, but no offsets                The task stops.
+//
+// A restore takes the offsets and all logs back to one point, so it causes none of these findings. It only invalidates
+// the local copies of the stores, which localStore.staleReason detects.
+
+// ErrStateMismatch means that a task would lose input or process it twice, and that an operator must decide.
+var ErrStateMismatch = errors.New("the state and the committed offsets do not match")
+
+// maxStateMarks keeps the metadata of an offset below the default of offset.metadata.max.bytes. The further logs of a
+// task's state are not checked.
+const maxStateMarks = 32
+
+// logs describes partitions as their leaders have just reported them.
+type logs struct {
+	cluster *cluster
+	topics  map[string]fetch.Metadata
+	ranges  map[topicPartition]offsetRange
+}
+
+func (l logs) leader(tp topicPartition) fetch.Leader { return l.topics[tp.topic].Leaders[tp.partition] }
+
+// epochEnd returns the partition's highest leader epoch that is not above the given one, and the offset at which it
+// ends. The end is -1 if the leader knows only earlier epochs. The unknown epoch -1 ends at the end of the log.
+func (l logs) epochEnd(ctx context.Context, tp topicPartition, epoch int32) (found int32, end int64, _ error) {
+	leader := l.leader(tp)
+	if epoch < 0 || epoch == leader.Epoch {
+		return epoch, l.ranges[tp].end, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
+	req.ReplicaID = -1
+	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
+		Topic: tp.topic,
+		Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{
+			{Partition: tp.partition, CurrentLeaderEpoch: leader.Epoch, LeaderEpoch: epoch},
+		},
+	}}
+	resp, err := req.RequestWith(ctx, l.cluster.Broker(int(leader.Broker)))
+	if err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 {
+		p := resp.Topics[0].Partitions[0]
+		err = client.ExplainCode(p.ErrorCode, nil)
+		if err == nil {
+			return p.LeaderEpoch, min(p.EndOffset, l.ranges[tp].end), nil
+		}
+	}
+	return 0, 0, fmt.Errorf("find the end of leader epoch %d of %s: %w",
+		epoch, tp, cmp.Or(err, error(kerr.LeaderNotAvailable)))
+}
+
+// savedOffsets summarizes the committed offsets of a task at its start.
+type savedOffsets struct {
+	// marks holds the marks of all inputs.
+	marks []task.Mark
+	// exist indicates that an input has a committed offset or a saved copy of one, or is known to be a new topic.
+	exist bool
+	// hasOutdatedMarks indicates that another program has moved an offset. It may have changed the stores too.
+	hasOutdatedMarks bool
+}
+
+// markOf returns the highest mark in a topic, and reports whether there is one.
+func (s *savedOffsets) markOf(topic string) (highest task.Mark, ok bool) {
+	for _, m := range s.marks {
+		if m.HasName(topic) && (!ok || m.Offset > highest.Offset) {
+			highest, ok = m, true
+		}
+	}
+	return highest, ok
+}
+
+// resumeInput returns the offset that continues the committed one in the log as it is now. The result has no marks,
+// and its Next is negative if there is no such offset. resumeInput also sets t.committed, and updates t.saved.
+func (t *ownedTask) resumeInput(l logs, tp topicPartition, committed task.Offset) (task.Offset, error) {
+	s, topicID, saved := t.session, l.topics[tp.topic].ID, committed
+	if choose := s.config.StartOffset; choose != nil && committed.Next < 0 {
+		if start, ok := choose(tp.topic, topicID, tp.partition); ok {
+			saved = start
+		}
+	}
+	offset, marks := saved.CutMarks()
+	t.committed[tp.topic] = task.Offset{Next: -1}
+	if offset.Next < 0 {
+		return offset, nil
+	}
+	t.saved.marks = append(t.saved.marks, marks...)
+	t.saved.exist = t.saved.exist || committed.Next >= 0 || offset.Metadata != ""
+	epoch := int32(-1)
+	isOwn := func(m task.Mark) bool { return m.HasName(tp.topic) && m.Offset == offset.Next }
+	switch i := slices.IndexFunc(marks, isOwn); {
+	case i < 0:
+		t.saved.hasOutdatedMarks = true
+	case !marks[i].HasID(topicID):
+		t.saved.exist = true
+		return task.Offset{}, nil
+	default:
+		epoch = marks[i].Epoch
+	}
+	_, end, err := l.epochEnd(s.ctx, tp, epoch)
+	switch {
+	case err != nil:
+		return offset, err
+	case offset.Next <= max(end, 0):
+		t.committed[tp.topic] = task.Offset{Next: committed.Next, Metadata: offset.Metadata}
+		return offset, nil
+	case epoch < 0 || end < 0:
+		// Nothing shows at which offset the new records begin.
+		problem := fmt.Sprintf("%s has lost records before the committed offset %d", tp, offset.Next)
+		return offset, fatal(client.WithHint(t.mismatch(problem),
+			"choose the offset at which to continue with 'moldau groups reset %s'", s.application()))
+	}
+	s.logger.Error("An input partition has lost records, and is read again from the first offset that it has reused",
+		"partition", tp.String(), "offset", end, "records", offset.Next-end,
+		"hint", "the cause is an unclean election or a restore; the results keep the effect of the lost records")
+	s.config.Counters.lastError.Store(new(fmt.Errorf("%s has lost its offsets %d to %d", tp, end, offset.Next-1)))
+	offset.Next = end
+	return offset, nil
+}
+
+// stateLogs returns the partitions whose records the stores hold.
+func (t *ownedTask) stateLogs() []topicPartition {
+	partitions := t.changelogs()
+	for _, tp := range t.inputs() {
+		isExternal := func(s plan.Topic) bool { return s.Name == tp.topic && !s.Repartition }
+		if len(t.stores) > 0 && slices.ContainsFunc(t.sources, isExternal) && !t.subtopology.ReadsAsStream(tp.topic) {
+			partitions = append(partitions, tp)
+		}
+	}
+	return partitions[:min(len(partitions), maxStateMarks)]
+}
+
+// checkStateLogs fails if a log lacks records whose effect the committed offsets include.
+func (t *ownedTask) checkStateLogs(l logs) error {
+	for _, tp := range t.stateLogs() {
+		mark, _ := t.saved.markOf(tp.topic)
+		if mark.Offset == 0 {
+			continue
+		}
+		if !mark.HasID(l.topics[tp.topic].ID) {
+			return t.rejectState(fmt.Sprintf("topic %s was re-created", tp.topic))
+		}
+		if _, end, err := l.epochEnd(t.session.ctx, tp, mark.Epoch); err != nil {
+			return err
+		} else if end < mark.Offset {
+			return t.rejectState(fmt.Sprintf("%s has lost records before offset %d", tp, mark.Offset))
+		}
+	}
+	return nil
+}
+
+// checkRestoredStores fails if a store has the effect of input that the task would process again.
+func (t *ownedTask) checkRestoredStores() error {
+	if !t.saved.exist && slices.ContainsFunc(t.stores, (*localStore).hasEntries) {
+		return t.rejectState("the task has state but no committed offsets, " +
+			"because they were deleted or have expired, or because its input topics are new")
+	}
+	if t.saved.hasOutdatedMarks || t.session.config.AtLeastOnce {
+		return nil
+	}
+	for _, store := range t.stores {
+		mark, ok := t.saved.markOf(store.definition.Changelog)
+		checkpoint := store.Checkpoint()
+		if ok && mark.HasID(checkpoint.TopicID) && checkpoint.RecordsEnd > mark.Offset {
+			return t.rejectState(fmt.Sprintf("the offsets are older than the records of %s", store.changelog[0]))
+		}
+	}
+	return nil
+}
+
+func (t *ownedTask) mismatch(problem string) error {
+	return fmt.Errorf("task %s: %w: %s", t.id, ErrStateMismatch, problem)
+}
+
+// rejectState returns the error for state that does not match the offsets, unless the user has accepted that.
+func (t *ownedTask) rejectState(problem string) error {
+	s, err := t.session, t.mismatch(problem)
+	if s.config.AllowStateLoss {
+		s.logger.Error("A task continues with its state as it is, because AllowStateLoss is set", "error", err)
+		t.changed = true // The next commit replaces the marks.
+		return nil
+	}
+	return fatal(client.WithHint(err, "to compute the state again from the input, run 'moldau streams reset %[1]s'; "+
+		"to keep it as it is, set all offsets with 'moldau groups reset %[1]s', or start once with AllowStateLoss",
+		s.application()))
+}
+
+// withMarks returns a copy of the offsets that the tasks have prepared for a commit, with their marks.
+func (s *session) withMarks(
+	tasks []*ownedTask, offsets map[topicPartition]task.Offset,
+) (map[topicPartition]task.Offset, error) {
+	if err := s.confirmChangelogs(tasks); err != nil {
+		return nil, err
+	}
+	marked := maps.Clone(offsets)
+	for _, t := range tasks {
+		marks := map[topicPartition]task.Mark{}
+		mark := func(tp topicPartition, offset int64, epoch int32) {
+			marks[tp] = task.NewMark(tp.topic, s.fetcher.topics[tp.topic].ID, offset, epoch)
+		}
+		for _, c := range t.cursors {
+			// The cursor may be in a later epoch than the offset. The leader of that epoch had the earlier records too.
+			mark(c.topicPartition, offsets[c.topicPartition].Next, c.next.Epoch())
+		}
+		for _, store := range t.stores {
+			next := t.positionAfterCommit(store)
+			mark(store.changelog[0], next.Offset, next.Epoch())
+		}
+		stateLogs := t.stateLogs()
+		for _, c := range t.cursors {
+			selected := []task.Mark{marks[c.topicPartition]}
+			for _, tp := range stateLogs {
+				if tp != c.topicPartition {
+					selected = append(selected, marks[tp])
+				}
+			}
+			marked[c.topicPartition] = offsets[c.topicPartition].WithMarks(selected...)
+		}
+	}
+	return marked, nil
+}
+
+// positionAfterCommit returns the position in its changelog that a store has after the current commit.
+// confirmChangelogs must have succeeded.
+func (t *ownedTask) positionAfterCommit(store *localStore) fetch.Position {
+	if last := t.lastChanges[store]; last != nil {
+		return fetch.NewPosition(last.Offset+1, t.session.fetcher.leaderEpoch(store.changelog[0]))
+	}
+	return store.position(0)
+}
+
+// confirmChangelogs waits until the changelog records of a commit are acknowledged, and until the leaders that the
+// fetcher knows have confirmed that they have these records. That is needed because a Produce response has no leader
+// epoch. It fails if a changelog has lost records of an earlier commit, which the new marks would otherwise hide.
+func (s *session) confirmChangelogs(tasks []*ownedTask) error {
+	if !slices.ContainsFunc(tasks, func(t *ownedTask) bool { return len(t.lastChanges) > 0 }) {
+		return nil
+	}
+	if err := s.producer.flush(s.ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, s.config.TransactionTimeout)
+	defer cancel()
+	return commitRetryPolicy.Retry(ctx, func() error {
+		err := s.askChangelogLeaders(ctx, tasks)
+		if isTransient(err) {
+			return cmp.Or(s.fetcher.loadTopics(ctx), err)
+		}
+		return err
+	}, backoff.If(isTransient))
+}
+
+func (s *session) askChangelogLeaders(ctx context.Context, tasks []*ownedTask) error {
+	var partitions []topicPartition
+	for _, t := range tasks {
+		for store := range t.lastChanges {
+			partitions = append(partitions, store.changelog[0])
+		}
+	}
+	ends, err := s.cluster.listOffsets(ctx, s.fetcher.topics, latestOffset, partitions)
+	if err != nil {
+		return err
+	}
+	l := logs{s.cluster, s.fetcher.topics, map[topicPartition]offsetRange{}}
+	for _, t := range tasks {
+		for store, last := range t.lastChanges {
+			tp, before := store.changelog[0], store.position(0)
+			if ends[tp] <= last.Offset {
+				return fmt.Errorf("confirm offset %d of %s: %w", last.Offset, tp, kerr.OffsetNotAvailable)
+			}
+			l.ranges[tp] = offsetRange{end: ends[tp]}
+			if _, end, err := l.epochEnd(ctx, tp, before.Epoch()); err != nil {
+				return err
+			} else if end < before.Offset {
+				return fmt.Errorf("changelog %s has lost records before offset %d", tp, before.Offset)
+			}
+		}
+	}
+	return nil
+}
+
+// firstEnd returns the end that a partition had when this instance first started to read it. With StartAtEnd, a
+// session that follows a failed first commit must not choose a later offset.
+func (in *Instance) firstEnd(topic fetch.Metadata, partition int32, end int64) int64 {
+	type key struct {
+		cluster   string
+		topicID   [16]byte
+		partition int32
+	}
+	first, _ := in.firstEnds.LoadOrStore(key{topic.Cluster, topic.ID, partition}, end)
+	return min(first.(int64), end)
+}
