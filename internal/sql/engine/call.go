@@ -112,6 +112,8 @@ func classify(err error) error {
 		return err
 	case errors.Is(err, fetch.ErrNoTopic):
 		classified.Class = types.ErrNotFound
+	case fetch.IsLoss(err):
+		return types.ErrUnavailable.Errorf("%v", err).WithHint("run the statement again")
 	case kerr.IsRetriable(err), errors.Is(err, context.DeadlineExceeded), errors.Is(err, task.ErrUnavailable):
 		classified.Class = types.ErrUnavailable
 	case isKafkaError:

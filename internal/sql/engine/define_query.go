@@ -92,7 +92,7 @@ func (p *proposal) newVersion(queryID string) (definitions.Version, error) {
 		Group:   group,
 		Creator: p.user.Principal, Statement: p.text, Plan: p.change.Query, Start: definitions.Offsets{},
 		IdleTimeout: p.settings.idleTimeout, CommitInterval: p.settings.commitInterval,
-		TopicIDs: map[string][16]byte{},
+		TopicIDs: map[string][16]byte{}, StartEpochs: map[string][]int32{},
 	}
 	if _, err := p.grantVersion(p.ctx, &v); err != nil {
 		return v, err
@@ -111,7 +111,7 @@ func (p *proposal) newVersion(queryID string) (definitions.Version, error) {
 		}
 		v.TopicIDs[name] = topic.ID
 		if p.settings.offsetReset != "earliest" {
-			v.Start[name] = topic.Ends()
+			v.Start[name], v.StartEpochs[name] = topic.Ends(), topic.LeaderEpochs()
 		}
 	}
 	return v, p.addDeadLetterTopic(v.Plan.DeadLetterTopic)
@@ -152,7 +152,7 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 	if sink.Kind == catalog.Stream || p.settings.offsetReset != "earliest" {
 		for _, topic := range q.Current.Inputs() {
 			if slices.Contains(next.Inputs(), topic) && !next.ReadsAsTable(topic) {
-				next.Start[topic] = q.Current.Start[topic]
+				next.Start[topic], next.StartEpochs[topic] = q.Current.Start[topic], q.Current.StartEpochs[topic]
 			}
 			if isRecreated(topic, &q.Current, &next) {
 				delete(next.Start, topic)

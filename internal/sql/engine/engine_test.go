@@ -316,20 +316,6 @@ func TestDropDeletesTheSubjectsOnlyWithTheTopic(t *testing.T) {
 	})
 }
 
-func TestDefinitionsDoNotGoBackWhenTheirTopicLosesRecords(t *testing.T) {
-	withFixture(t, func(_ *testing.T, f *fixture) {
-		a := f.start("a")
-		a.exec("CREATE TYPE kept AS INT")
-		f.Restart()
-		a.exec("CREATE TYPE lost AS INT")
-		f.PowerFailure()
-		f.Start()
-		a.want("SHOW TYPES", "*has lost records*restart the node*")
-		a.stop()
-		f.start("a").want("SHOW TYPES", "KEPT INTEGER")
-	})
-}
-
 func TestInsertWritesNoRowIfOneIsInvalid(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a")

@@ -124,12 +124,7 @@ func (j *jobs) describe(job definitions.Job, built *planner.Query) runner.Job {
 	}
 	return runner.Job{
 		Topology: built.Topology, Task: config,
-		StartOffset: func(topic string, id [16]byte, partition int32) (task.Offset, bool) {
-			saved := job.ResetPosition()[topic]
-			next, ok := saved.Offsets[partition]
-			return task.Offset{Next: next, Metadata: saved.Metadata[partition]}, ok && saved.ID == id
-		},
-		EndOffsets: job.End, Redirect: job.Redirect,
+		StartOffset: job.StartOffset, EndOffsets: job.End, Redirect: job.Redirect,
 		CommitInterval: job.CommitInterval, StandbyReplicas: j.engine.config.StandbyReplicas,
 		// See definitions.Replacement for why a node must check this after each join.
 		Admit: func(ctx context.Context) error {

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/engine/scan"
 	"moldau.dev/moldau/internal/sql/format"
@@ -117,7 +120,20 @@ func (r *topicRelation) Scan(ctx context.Context, yield func([]any) error) error
 	if isTable {
 		return r.topic.Latest(ctx, int(maxKeys), visit)
 	}
-	return r.topic.Read(ctx, r.topic.Partitions, visit)
+	return r.scanStream(ctx, visit)
+}
+
+// scanStream warns of the records that are deleted before it reaches them. It does not fail, because retention may
+// delete the oldest records during every scan of a large topic.
+func (r *topicRelation) scanStream(ctx context.Context, visit func(*kgo.Record) error) error {
+	var deleted int64
+	r.topic.OnDeleted = func(gap fetch.Range) { deleted += gap.End - gap.Start }
+	err := r.topic.Read(ctx, r.topic.Partitions, visit)
+	if deleted == 0 {
+		return err
+	}
+	return cmp.Or(r.query.warn(fmt.Sprintf("The result lacks %s of topic %s, which were deleted during the scan.",
+		human.Count(deleted, "offset"), r.source.Topic)), err)
 }
 
 // decodeTo returns a function that passes the row of a record to yield. It skips a record that cannot be decoded.

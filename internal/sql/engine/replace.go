@@ -134,11 +134,16 @@ func (r *replacer) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	// Only a join of streams keeps state about earlier rows of a stream. Any other query can skip them.
-	r.Next.Start = definitions.Offsets{}
-	for _, topic := range r.Next.Inputs() {
-		if !r.Next.ReadsAsTable(topic) {
-			r.Next.Start[topic] = r.End[topic]
+	r.Next.Start, r.Next.StartEpochs = definitions.Offsets{}, map[string][]int32{}
+	for _, name := range r.Next.Inputs() {
+		if r.Next.ReadsAsTable(name) {
+			continue
 		}
+		topic, err := scan.Open(ctx, r.engine.cluster.client, name)
+		if err != nil {
+			return err
+		}
+		r.Next.Start[name], r.Next.StartEpochs[name] = r.End[name], topic.LeaderEpochs()
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/planner"
+	"moldau.dev/moldau/internal/streams/task"
 )
 
 // Offsets holds offsets by topic and partition.
@@ -49,6 +50,8 @@ type Version struct {
 	Plan      *planner.Definition `json:"plan"`
 	// Start holds the first offsets to read. Any other partition is read from its beginning.
 	Start Offsets `json:"start,omitempty"`
+	// StartEpochs holds the leader epochs of the partitions at the time at which Start was chosen, by topic.
+	StartEpochs map[string][]int32 `json:"startEpochs,omitempty"`
 	// TopicIDs holds the IDs that the topics of the source streams had when the version was created.
 	TopicIDs map[string][16]byte `json:"topicIds,omitempty"`
 	// Checkpoint holds the offsets at the last PAUSE, because brokers expire the offsets of a group without members.
@@ -181,9 +184,28 @@ func (v *Version) ResetPosition() Position {
 	}
 	position := Position{}
 	for topic, offsets := range v.Start {
-		position[topic] = TopicPosition{ID: v.TopicIDs[topic], Offsets: offsets}
+		p := TopicPosition{ID: v.TopicIDs[topic], Offsets: offsets, Metadata: map[int32]string{}}
+		for partition, epoch := range v.StartEpochs[topic] {
+			if next, ok := offsets[int32(partition)]; ok {
+				p.Metadata[int32(partition)] = task.Offset{}.WithMarks(task.NewMark(topic, p.ID, next, epoch)).Metadata
+			}
+		}
+		position[topic] = p
 	}
 	return position
+}
+
+// StartOffset returns the offset in ResetPosition for a partition, and reports whether there is one. If a source stream
+// has a new topic, the result is an offset in the old topic. The runtime then reads the new one from its beginning.
+func (v *Version) StartOffset(topic string, topicID [16]byte, partition int32) (task.Offset, bool) {
+	saved := v.ResetPosition()[topic]
+	if next, ok := saved.Offsets[partition]; ok && saved.ID == topicID {
+		return task.Offset{Next: next, Metadata: saved.Metadata[partition]}, true
+	}
+	if original, isStream := v.TopicIDs[topic]; isStream && original != topicID {
+		return task.Offset{}.WithMarks(task.NewMark(topic, original, 0, -1)), true
+	}
+	return task.Offset{}, false
 }
 
 // IsEquivalent reports whether two versions compute the same result from the same input in the same way.

@@ -63,3 +63,12 @@ func (t *Topic) Ends() map[int32]int64 {
 	}
 	return ends
 }
+
+// LeaderEpochs returns the epochs of the leaders that have reported the bounds, indexed by partition number.
+func (t *Topic) LeaderEpochs() []int32 {
+	epochs := make([]int32, len(t.Leaders))
+	for partition, leader := range t.Leaders {
+		epochs[partition] = leader.Epoch
+	}
+	return epochs
+}

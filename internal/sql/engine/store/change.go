@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -60,6 +61,7 @@ func (s *Store) ChangeWith(ctx context.Context, others []*kgo.Record, decide Dec
 		err := s.config.CreateTopic(ctx, map[string]string{
 			"cleanup.policy": "compact", "segment.bytes": "16777216", "unclean.leader.election.enable": "false",
 			"min.compaction.lag.ms": strconv.FormatInt(compactionLag.Milliseconds(), 10),
+			"flush.messages":        "1",
 		})
 		if err != nil {
 			return err
@@ -163,8 +165,9 @@ func (c *change) resolveDoubt(ctx context.Context) (isCommitted bool, _ error) {
 		return false, err
 	}
 	written := fetch.Range{Partition: r.Partition, Start: r.Offset, End: r.Offset + 1}
-	err = topic.Read(ctx, []fetch.Range{written}, func(*kgo.Record) error {
-		isCommitted = true
+	err = topic.Read(ctx, []fetch.Range{written}, func(stored *kgo.Record) error {
+		// If the topic has lost the record, another one may have its offset.
+		isCommitted = bytes.Equal(stored.Key, r.Key) && bytes.Equal(stored.Value, r.Value)
 		return nil
 	})
 	if err == nil && isCommitted {

@@ -65,8 +65,10 @@ type snapshot struct {
 	// topicID is zero if the topic does not exist.
 	topicID  [16]byte
 	follower fetch.Follower
-	read     int64
-	readAt   time.Time
+	// leaderEpoch belongs to the leader from which the state was read.
+	leaderEpoch int32
+	read        int64
+	readAt      time.Time
 }
 
 // New returns a Store without definitions. It does not use the network.
@@ -176,8 +178,26 @@ func (s *Store) read(ctx context.Context, into *snapshot) error {
 	if topic.ID != into.topicID || time.Since(into.readAt.Round(0)) > compactionLag {
 		into.reset(topic.ID)
 	}
+	err = s.catchUp(ctx, topic, into)
+	// The engine deletes the queries that disappear from the state. A leader that has been replaced without knowing it
+	// also lacks records, so only a later leader can make the state go back.
+	_, isTruncated := errors.AsType[*fetch.TruncatedError](err)
+	if isTruncated && topic.Leaders[0].Epoch > into.leaderEpoch {
+		s.config.Logger.Error("The topic of the SQL definitions has lost records, and is read again from its start",
+			"error", err, "hint", "the cause is a restore or an unclean election; repeat the latest statements")
+		into.reset(topic.ID)
+		err = s.catchUp(ctx, topic, into)
+	} else if fetch.IsLoss(err) {
+		return fmt.Errorf("%w; to accept the loss, restart the node", err)
+	}
+	into.leaderEpoch = topic.Leaders[0].Epoch
+	return err
+}
+
+// catchUp applies the records after the snapshot's position to a copy of its state.
+func (s *Store) catchUp(ctx context.Context, topic *fetch.Topic, into *snapshot) error {
 	published := into.state
-	err = into.follower.CatchUp(ctx, topic, func(chunk fetch.Chunk) error {
+	return into.follower.CatchUp(ctx, topic, func(chunk fetch.Chunk) error {
 		if chunk.Partition != 0 {
 			return nil
 		}
@@ -193,11 +213,6 @@ func (s *Store) read(ctx context.Context, into *snapshot) error {
 		}
 		return nil
 	})
-	if _, isTruncated := errors.AsType[*fetch.TruncatedError](err); isTruncated {
-		// The state must never go back, because the engine deletes the queries that disappear from it.
-		return fmt.Errorf("%w; to accept the loss, restart the node", err)
-	}
-	return err
 }
 
 // reset makes the next read start at the beginning of a topic.
