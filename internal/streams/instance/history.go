@@ -35,6 +35,9 @@ import (
 // the local copies of the stores, which localStore.staleReason detects.
 
 // ErrStateMismatch means that a task would lose input or process it twice, and that an operator must decide.
+//
+// Differs from Kafka: an application of package streams stops if a changelog or the topic of a table has lost committed
+// records, or if its state has outlived its offsets. Kafka Streams continues, and its results are then wrong.
 var ErrStateMismatch = errors.New("the state and the committed offsets do not match")
 
 // maxStateMarks keeps the metadata of an offset below the default of offset.metadata.max.bytes. The further logs of a
