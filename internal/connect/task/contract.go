@@ -162,6 +162,8 @@ const (
 	// SkipConversion and SkipTransform count the failures of converters and transforms under errors.tolerance=all.
 	SkipConversion connect.SkipReason = "conversion_failed"
 	SkipTransform  connect.SkipReason = "transform_failed"
+	// SkipRefused counts the records that were too large for their topic, and were refused to their sender.
+	SkipRefused connect.SkipReason = "refused"
 	// SkipDeleted counts the offsets that were deleted, usually by retention, before a sink had read them.
 	SkipDeleted connect.SkipReason = "deleted"
 	// SkipDiverged counts the offsets that a sink had handled before its topic lost them.

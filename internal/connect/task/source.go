@@ -174,6 +174,7 @@ func (s *source) serialize(ctx context.Context, batch connect.Batch) (*sourceBat
 				*serialized = kgo.Record{}
 				reason := fmt.Sprintf("a record for the topic %s was refused, because %v", r.Topic, err)
 				s.monitor.update(func(r *Report) { r.Skipped, r.LastSkip = r.Skipped+1, reason })
+				s.monitor.addSkips(SkipRefused, 1)
 				batch.Refuse(i, err)
 			} else if err != nil {
 				failure = &recordError{stage: stageProduce, err: err}
