@@ -19,6 +19,7 @@ type Proxy struct {
 	conns        sync.Map // The keys are the open connections, to both clients and the server.
 	delay        atomic.Int64
 	loseResponse atomic.Bool
+	isDown       atomic.Bool
 }
 
 // StartProxy starts a proxy for the server at the given address.
@@ -53,7 +54,7 @@ func (p *Proxy) forward(t testing.TB, to, from net.Conn, isResponse bool) {
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
-		if err != nil || isResponse && p.loseResponse.CompareAndSwap(true, false) {
+		if err != nil || p.isDown.Load() || isResponse && p.loseResponse.CompareAndSwap(true, false) {
 			return
 		}
 		if delay := time.Duration(p.delay.Load()); delay > 0 && pause.For(t.Context(), delay) != nil {
@@ -70,6 +71,12 @@ func (p *Proxy) Cut() {
 	for conn := range p.conns.Range {
 		_ = conn.(net.Conn).Close()
 	}
+}
+
+// Interrupt simulates an outage of the server. Until resume is called, each connection is closed when it carries data.
+func (p *Proxy) Interrupt() (resume func()) {
+	p.isDown.Store(true)
+	return func() { p.isDown.Store(false) }
 }
 
 // LoseNextResponse closes the connection on which the server next sends data, and discards that data. The client

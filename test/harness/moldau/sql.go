@@ -19,8 +19,11 @@ type SQL struct {
 
 // NewSQL returns a client for the node with the given moldau.http.listener.
 func NewSQL(address string) *SQL {
-	return &SQL{"http://" + address + "/sql", &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100}}}
+	return NewSQLAt("http://"+address, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100}})
 }
+
+// NewSQLAt is like NewSQL for the URL of the listener, which may contain a user and a password.
+func NewSQLAt(url string, httpClient *http.Client) *SQL { return &SQL{url + "/sql", httpClient} }
 
 // Execute runs statements that end, and returns their rows as text by column name. New queries read their input from
 // the beginning.

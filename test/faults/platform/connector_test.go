@@ -1,0 +1,100 @@
+//go:build e2e
+
+package platform
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"moldau.dev/moldau/internal/connect/api"
+)
+
+// settings is the configuration of a connector. In a change, nil removes a setting.
+type settings map[string]any
+
+// connector is a connector in one of the clusters.
+type connector struct {
+	cluster *cluster
+	name    string
+}
+
+// avroRecords returns the settings for the format of the captured topics, together with more settings.
+func avroRecords(more settings) settings {
+	all := settings{
+		"key.converter":   "org.apache.kafka.connect.converters.LongConverter",
+		"value.converter": "io.confluent.connect.avro.AvroConverter",
+	}
+	maps.Copy(all, more)
+	return all
+}
+
+// sinkSettings is like avroRecords, and lets the group of a sink notice a dead task within seconds.
+func sinkSettings(more settings) settings {
+	more["consumer.override.session.timeout.ms"] = "6000"
+	more["consumer.override.heartbeat.interval.ms"] = "1000"
+	return avroRecords(more)
+}
+
+// createConnector creates a connector, and adds its status to the platform.
+func (c *cluster) createConnector(name string, config settings) connector {
+	created := connector{c, name}
+	c.p.await("the creation of "+name, func(ctx context.Context) error {
+		header, err := c.request(ctx, http.MethodPut, created.path("/config"), config, nil)
+		if c.p.reviewCreation(created, config, header.Values("Moldau-Warning"), err) {
+			return errors.Join(err, errors.New("the operator has made a correction"))
+		}
+		return err
+	})
+	c.p.connectors = append(c.p.connectors, created)
+	c.p.addStatus("connector "+name, created.checkStatus)
+	return created
+}
+
+// connectorNamed returns a connector that a part has created.
+func (p *platform) connectorNamed(name string) connector {
+	return p.connectors[slices.IndexFunc(p.connectors, func(c connector) bool { return c.name == name })]
+}
+
+func (c connector) path(suffix string) string { return "/connect/connectors/" + c.name + suffix }
+
+func (c connector) alter(changes settings) {
+	c.cluster.send(http.MethodPatch, c.path("/config"), changes, nil)
+}
+
+func (c connector) explain(ctx context.Context) (e api.Explanation, err error) {
+	err = c.cluster.get(ctx, c.path("/explain"), &e)
+	return e, err
+}
+
+// checkStatus returns an error unless all tasks are running, and have neither skipped a record nor raised an alert.
+func (c connector) checkStatus(ctx context.Context) error {
+	e, err := c.explain(ctx)
+	if err != nil {
+		return err
+	}
+	var problems []error
+	if e.Connector.State != api.Running || len(e.Tasks) == 0 {
+		problems = append(problems, fmt.Errorf("it is %s with %d tasks", e.Connector.State, len(e.Tasks)))
+	}
+	for _, task := range e.Tasks {
+		switch r := task.Report; {
+		case task.State != api.Running || r == nil:
+			problems = append(problems, fmt.Errorf("task %d is %s: %s", task.ID, task.State, task.Trace))
+		case r.Skipped > 0:
+			problems = append(problems, fmt.Errorf("task %d has skipped %d records: %s", task.ID, r.Skipped, r.LastSkip))
+		case r.Problem != "":
+			problems = append(problems, fmt.Errorf("task %d is retrying: %s", task.ID, r.Problem))
+		default:
+			for name, message := range r.Alerts {
+				if !c.cluster.p.acceptsAlert(name) {
+					problems = append(problems, fmt.Errorf("task %d has the alert %s: %s", task.ID, name, message))
+				}
+			}
+		}
+	}
+	return errors.Join(problems...)
+}

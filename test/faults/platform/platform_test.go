@@ -1,0 +1,200 @@
+//go:build e2e
+
+package platform
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+var (
+	binary        string
+	seedRange     = flag.String("seeds", "1", "one seed, or a `range` such as 1-100")
+	faultsPerSeed = flag.Int("faults-per-seed", 4, "the `number` of faults in each seed")
+	faultNames    = flag.String("faults", "", "use only these `faults`, or all except those with a leading minus")
+	partNames     = flag.String("parts", "", "use only these `parts`, or all except those with a leading minus")
+	partitions    = flag.Int("partitions", 3, "the `number` of partitions of each topic")
+	patience      = flag.Duration("patience", must.Timeout, "the time limit of each wait for a condition")
+	logRoot       = flag.String("logs", os.TempDir(), "the `directory` that keeps the logs of failed seeds")
+)
+
+func TestMain(m *testing.M) {
+	if config := os.Getenv(applicationVariable); config != "" {
+		os.Exit(runApplication(config))
+	}
+	os.Exit(moldau.Main(m, &binary))
+}
+
+func TestOutputsEqualBatchResultsDespiteFaults(t *testing.T) {
+	first, last, err := parseSeeds(*seedRange)
+	must.OK(t, err)
+	parts, err := selectParts(*partNames)
+	must.OK(t, err)
+	faults, err := selectFaults(*faultNames, parts)
+	must.OK(t, err)
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			planned := schedule(faults, seed, *faultsPerSeed)
+			p := newPlatform(t, seed, planned)
+			p.setUp(parts)
+			for i, f := range planned {
+				p.inject(i, f)
+			}
+			p.check()
+		})
+	}
+}
+
+// platform holds the servers of one seed, and what its parts have registered. Only the test's goroutine may use it.
+type platform struct {
+	t     *testing.T
+	seed  int
+	began time.Time
+	// random makes the choices of the current fault.
+	random *rand.Rand
+	// logs is the directory for the logs of all processes, and certs is the one for the certificates.
+	logs, certs string
+
+	store  *store
+	source *source
+	// cluster is the production cluster. It stays the same object when it is restored.
+	cluster     *cluster
+	application application
+	operator    operator
+	schemas     schemaCache
+
+	// processes has every process that was started, including those that have ended.
+	processes  []*process
+	connectors []connector
+	// queries has the names of the streams and tables that SQL queries write.
+	queries  []string
+	outputs  []output
+	statuses []status
+	// The hooks of a restore run when the cluster is about to be lost, when it is lost, and when the new one is ready.
+	beforeLoss, afterLoss, afterRestore []func()
+	// losses are the changes that restores have reported as lost.
+	losses []span
+}
+
+func newPlatform(t *testing.T, seed int, planned []fault) *platform {
+	must.OK(t, os.MkdirAll(*logRoot, 0o750))
+	p := &platform{
+		t: t, seed: seed, began: time.Now(), random: newRandom(seed, 0), certs: t.TempDir(), schemas: schemaCache{},
+		logs: must.Get(os.MkdirTemp(*logRoot, fmt.Sprintf("platform-seed-%d-", seed))),
+	}
+	t.Cleanup(func() {
+		if !t.Failed() {
+			must.OK(t, os.RemoveAll(p.logs))
+			return
+		}
+		t.Logf("Seed %d has failed.\nSchedule: %s\nLogs: %s\nRepeat it with: "+
+			"-seeds %d -faults-per-seed %d -faults=%s -parts=%s -partitions %d",
+			seed, strings.Join(namesOf(planned), ", "), p.logs, seed, *faultsPerSeed, *faultNames, *partNames, *partitions)
+	})
+	return p
+}
+
+// newRandom returns one of the independent random sequences of a seed.
+func newRandom(seed, sequence int) *rand.Rand {
+	return rand.New(rand.NewPCG(uint64(seed), uint64(sequence)))
+}
+
+func pick[T any](p *platform, choices ...T) T { return choices[p.random.IntN(len(choices))] }
+
+// setUp starts the servers, the parts and the load.
+func (p *platform) setUp(parts []part) {
+	p.store = startStore(p.t)
+	p.cluster = p.newCluster("production", 3, p.store.settings()...)
+	p.cluster.launch("start")
+	p.source = startSource(p.t, newRandom(p.seed, -1))
+	p.cluster.awaitReady()
+	p.cluster.addOperator()
+	for _, part := range parts {
+		if part.prepare != nil {
+			part.prepare(p)
+		}
+	}
+	for _, part := range parts {
+		if part.start != nil {
+			p.logf("starting %s", part.name)
+			part.start(p)
+		}
+	}
+	p.source.startLoad()
+	p.awaitFlow()
+}
+
+// inject applies the fault with the given index in the schedule. Half of the faults hit the recovery from the previous
+// one.
+func (p *platform) inject(index int, f fault) {
+	p.random = newRandom(p.seed, 1+index)
+	p.logf("fault %d: %s", 1+index, f.name)
+	f.inject(p)
+	if p.random.IntN(2) == 0 {
+		p.awaitFlow()
+	}
+}
+
+// logf writes a line to the test's log, with the time of day as in the logs of the nodes.
+func (p *platform) logf(format string, args ...any) {
+	p.t.Helper()
+	p.t.Logf("%s (%3.0f s) %s", time.Now().Format("15:04:05.000"), time.Since(p.began).Seconds(),
+		fmt.Sprintf(format, args...))
+}
+
+// openLog opens a file in p.logs for appending.
+func (p *platform) openLog(name string) *os.File {
+	file := must.Get(os.OpenFile(filepath.Join(p.logs, name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
+	p.t.Cleanup(func() { file.Close() })
+	return file
+}
+
+// hold lets a fault last for a random time. No result may depend on that time.
+func (p *platform) hold(shortest, longest time.Duration) {
+	time.Sleep(shortest + time.Duration(p.random.Int64N(int64(longest-shortest)+1)))
+}
+
+// attempt calls try with a time limit, so that a lost response does not use up the patience.
+func (p *platform) attempt(try func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
+	defer cancel()
+	return try(ctx)
+}
+
+// poll repeats an attempt until it succeeds, and returns its last error if the patience runs out. The operator looks
+// after the platform meanwhile.
+func (p *platform) poll(try func(context.Context) error) error {
+	p.t.Helper()
+	for began := time.Now(); ; {
+		err := p.attempt(try)
+		p.checkProcesses()
+		waited := time.Since(began)
+		if err == nil || waited > *patience {
+			return err
+		}
+		p.operate()
+		time.Sleep(min(100*time.Millisecond+waited/8, 3*time.Second))
+	}
+}
+
+// await is like poll, but ends the test if the patience runs out.
+func (p *platform) await(what string, try func(context.Context) error) {
+	p.t.Helper()
+	if err := p.poll(try); err != nil {
+		p.t.Errorf("timed out waiting for %s: %v", what, err)
+		p.source.stopLoad()
+		_, err = p.failing(p.statuses)
+		p.t.Fatalf("These statuses were wrong at that time:\n%v", err)
+	}
+}

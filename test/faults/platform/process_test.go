@@ -1,0 +1,71 @@
+//go:build e2e
+
+package platform
+
+import (
+	"context"
+	"os/exec"
+	"syscall"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+// process is a node or an application. The test fails if it exits without being told to.
+type process struct {
+	*moldau.Process
+	name       string
+	shouldExit bool
+}
+
+// run starts a command, and appends its output to the log with the given name.
+func (p *platform) run(name string, cmd *exec.Cmd) *process {
+	log := p.openLog(name + ".log")
+	cmd.Stdout = log
+	// The processes have small heaps, so they would spend much of their time collecting garbage.
+	cmd.Env = append(cmd.Env, "GOGC=400")
+	started := &process{Process: must.Get(moldau.Run(cmd, log)), name: name}
+	p.processes = append(p.processes, started)
+	p.t.Cleanup(started.kill)
+	return started
+}
+
+// checkProcesses ends the test if a process has exited by itself.
+func (p *platform) checkProcesses() {
+	for _, pr := range p.processes {
+		if pr.hasExited() && !pr.shouldExit {
+			log := pr.Output()
+			p.t.Fatalf("%s has exited with the code %d:\n%s", pr.name, pr.ExitCode(), log[max(0, len(log)-2000):])
+		}
+	}
+}
+
+func (pr *process) hasExited() bool {
+	select {
+	case <-pr.Exited():
+		return true
+	default:
+		return false
+	}
+}
+
+// kill ends the process. Its children then exit by themselves.
+func (pr *process) kill() {
+	pr.shouldExit = true
+	pr.Kill()
+}
+
+// stop shuts the process down cleanly.
+func (pr *process) stop() error {
+	pr.shouldExit = true
+	ctx, cancel := context.WithTimeout(context.Background(), must.Timeout)
+	defer cancel()
+	return pr.Stop(ctx)
+}
+
+// signalChildren sends a signal to the tasks and the SQL process of a node.
+func (pr *process) signalChildren(signal syscall.Signal) {
+	for pid := range must.Get(moldau.Children(context.Background(), pr.PID())) {
+		syscall.Kill(pid, signal) // The child may have exited already.
+	}
+}
