@@ -34,7 +34,7 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
-  quick ci-downloads database-test connect-test connect-java-test streams-test sql-test
+  quick ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -382,6 +382,15 @@ hostile: build ## run hostile clients for DURATION; writes docs/internals/reliab
 
 sql-faults: build ## kill, pause and add nodes under 50 SQL queries, with each fault ROUNDS times, and check the results
 	$(E2E) -v -timeout 1h ./test/faults/sql $(BINARY) -rounds $(or $(ROUNDS),2)
+
+# PLATFORM holds further flags of the test. The two seeds of the short run together have every kind of fault.
+PLATFORM_TEST = $(E2E) -v -timeout 0 -parallel 2 ./test/faults/platform $(BINARY)
+
+platform: build $(CONNECT_SERVERS)/postgresql/complete ## check a pipeline of all features under every kind of fault (needs micromamba)
+	$(PLATFORM_TEST) -seeds $(or $(SEEDS),1-2) -faults-per-seed 11 $(PLATFORM)
+
+platform-long: build $(CONNECT_SERVERS)/postgresql/complete ## run the platform test with many SEEDS, such as 1-100 (needs micromamba and minio)
+	$(PLATFORM_TEST) -seeds $(or $(SEEDS),1-50) -s3 $(PLATFORM)
 
 overload: build ## check for DURATION that saturated CPUs cause no broker to be fenced (Linux)
 	$(E2E) -v -timeout 0 ./test/faults/overload $(BINARY) -duration $(or $(DURATION),1h)

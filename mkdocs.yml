@@ -223,6 +223,7 @@ nav:
           - internals/reliability/simulation.md
           - internals/reliability/crash.md
           - internals/reliability/cluster.md
+          - internals/reliability/platform.md
           - internals/reliability/hostile.md
           - internals/reliability/soak.md
       - internals/kafka-comparison.md

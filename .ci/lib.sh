@@ -58,9 +58,14 @@ need_helm() {
   need_conda helm kubernetes-helm=4.2.0
 }
 
+# need_minio installs an S3 server.
+need_minio() {
+  need_conda minio minio-server=2025.01.20.14.49.07
+}
+
 # need_store_servers installs MinIO and Azurite, which 'make store-test' runs.
 need_store_servers() {
-  need_conda minio minio-server=2025.01.20.14.49.07 || return
+  need_minio || return
   PATH=$PATH:$PWD/bin/azurite/node_modules/.bin
   command -v azurite-blob >/dev/null && return
   need npm nodejs npm && mkdir -p bin/azurite && echo '{}' >bin/azurite/package.json &&

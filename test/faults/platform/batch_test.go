@@ -69,10 +69,6 @@ func (b *batch) copyOf(table string) expectation {
 	return want
 }
 
-func copyOf(table string) func(*batch) expectation {
-	return func(b *batch) expectation { return b.copyOf(table) }
-}
-
 // orders returns the orders that results inside the cluster must reflect: all except those that a restore has lost.
 func (b *batch) orders() (orders []record) {
 	for id, changes := range b.history["orders"] {

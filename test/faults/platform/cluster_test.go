@@ -52,9 +52,10 @@ transaction.state.log.num.partitions=3
 rlmm.config.remote.log.metadata.topic.num.partitions=3
 moldau.connect.offset.storage.partitions=1
 log.retention.ms=-1
-log.retention.check.interval.ms=1000
-log.cleaner.backoff.ms=1000
-remote.log.manager.task.interval.ms=1000
+log.retention.check.interval.ms=2000
+log.cleaner.backoff.ms=3000
+log.cleaner.dedupe.buffer.size=4194304
+remote.log.manager.task.interval.ms=2000
 transaction.abort.timed.out.transaction.cleanup.interval.ms=1000
 group.min.session.timeout.ms=1000
 group.initial.rebalance.delay.ms=0
@@ -93,7 +94,8 @@ type node struct {
 
 // newCluster configures a cluster, but does not start it.
 func (p *platform) newCluster(name string, size int, settings ...string) *cluster {
-	c := &cluster{p: p, name: name, settings: append(settings, fmt.Sprint("min.insync.replicas=", min(size, 2)))}
+	c := &cluster{p: p, name: name, settings: slices.Concat(settings, p.store.settings)}
+	c.settings = append(c.settings, fmt.Sprint("min.insync.replicas=", min(size, 2)))
 	for _, key := range []string{"default", "offsets.topic", "transaction.state.log"} {
 		c.settings = append(c.settings, fmt.Sprint(key, ".replication.factor=", size))
 	}
@@ -149,7 +151,7 @@ func (c *cluster) launchNode(n *node, command ...string) {
 		fmt.Sprint("num.partitions=", *partitions),
 	}, c.settings...), "\n")), 0o600))
 	cmd := exec.Command(binary, append(slices.Clone(command), file)...)
-	cmd.Dir, cmd.Env = n.dir, append([]string{"TMPDIR=" + n.dir}, c.p.store.Env...)
+	cmd.Dir, cmd.Env = n.dir, append([]string{"TMPDIR=" + n.dir}, c.p.store.environment...)
 	n.process = c.p.run(name, cmd)
 }
 

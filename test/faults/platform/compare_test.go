@@ -74,17 +74,17 @@ func (p *platform) awaitFlow() {
 func (p *platform) awaitOrder(id string, outputs ...output) {
 	p.t.Helper()
 	for _, o := range outputs {
-		if !o.listsOrders {
+		if o.recentOrders == nil {
 			continue
 		}
 		p.await(fmt.Sprintf("order %s in %s", id, o.name), func(ctx context.Context) error {
-			got, err := o.read(ctx)
+			got, err := o.recentOrders(ctx)
 			for key := range got {
 				if cmp.Or(len(key)-len(id), strings.Compare(key, id)) >= 0 {
 					return nil
 				}
 			}
-			return cmp.Or(err, fmt.Errorf("it has %d other orders", len(got)))
+			return cmp.Or(err, fmt.Errorf("its newest rows are %d earlier orders", len(got)))
 		})
 	}
 }

@@ -1,5 +1,5 @@
 // Package platform tests all parts of Moldau together, as real processes in a secured cluster, under a seeded schedule
-// of faults. Its tests need the build tag e2e, the flag -binary, the variable CONNECT_SERVERS, and minio in the PATH.
+// of faults. Its tests need the build tag e2e, the flag -binary and the variable CONNECT_SERVERS.
 //
 // A load changes tables in PostgreSQL, and change capture writes them to topics. SQL queries, a streams application,
 // Iceberg tables, sinks and a mirror read these topics. At the end, each of their outputs must equal the result of a

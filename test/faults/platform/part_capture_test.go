@@ -49,14 +49,12 @@ func (p *platform) addCapturedTopic(table string) output {
 
 // capturedTopic describes the topic of a table in any cluster. Each order must be in its topic exactly once.
 func (c *cluster) capturedTopic(table string) output {
-	read := c.readLatest
+	topic := topicOf(table)
+	o := tableCopy(c.name+" topic "+topic, table, c.readLatest(topic, c.p.decodeChange))
 	if table == "orders" {
-		read = c.readLog
+		o.read, o.recentOrders = c.readLog(topic, c.p.decodeChange), c.readRecent(topic, c.p.decodeChange)
 	}
-	return output{
-		name: c.name + " topic " + topicOf(table), read: read(topicOf(table), c.p.decodeChange), want: copyOf(table),
-		listsOrders: table == "orders",
-	}
+	return o
 }
 
 func (p *platform) capturedOrders() output { return p.cluster.capturedTopic("orders") }

@@ -16,13 +16,11 @@ import (
 // startTables copies the orders to an Iceberg table that only grows, and the stock to a table of upserts.
 func startTables(p *platform) {
 	for _, t := range []struct{ table, mode string }{{"orders", "append"}, {"stock", "upsert"}} {
-		p.cluster.command("topics alter %s -c iceberg.enable=true -c iceberg.mode=%s -c iceberg.commit.interval.ms=2000",
+		p.cluster.command("topics alter %s -c iceberg.enable=true -c iceberg.mode=%s -c iceberg.commit.interval.ms=3000",
 			topicOf(t.table), t.mode)
-		reader := &tableReader{p: p, topic: topicOf(t.table), manifests: map[string][]tableFile{}}
-		p.outputs = append(p.outputs, output{
-			name: "Iceberg table " + t.table, read: reader.read, want: copyOf(t.table), listsOrders: t.table == "orders",
-		})
-		p.addStatus("Iceberg table "+t.table, reader.checkStatus)
+		r := &tableReader{p: p, topic: topicOf(t.table), manifests: map[string][]tableFile{}}
+		p.outputs = append(p.outputs, tableCopy("Iceberg table "+t.table, t.table, r.read))
+		p.addStatus("Iceberg table "+t.table, r.checkStatus)
 	}
 }
 

@@ -25,6 +25,5 @@ func (p *platform) startJDBCSink(table string, config settings) {
 		records, err := p.source.query(ctx, "reports", "SELECT to_jsonb(t) FROM "+table+" t")
 		return byID(records), err
 	}
-	p.outputs = append(p.outputs,
-		output{name: "JDBC table " + table, read: read, want: copyOf(table), listsOrders: table == "orders"})
+	p.outputs = append(p.outputs, tableCopy("JDBC table "+table, table, read))
 }

@@ -25,8 +25,9 @@ func startMirror(p *platform) {
 		"connector.class":          "org.apache.kafka.connect.mirror.MirrorSourceConnector",
 		"replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
 		"topics":                   `shop\..*`, "offset-syncs.topic.location": "target",
-		// The standby has no store for the settings of tiered storage and tables, and it has its own users.
-		"sync.topic.configs.enabled": "false", "sync.topic.acls.enabled": "false",
+		// The standby has no store for tiered storage and tables, and it has its own users and replication.
+		"config.properties.exclude": `iceberg\..*,local\.retention\..*,remote\..*,min\.insync\.replicas`,
+		"sync.topic.acls.enabled":   "false",
 
 		"source.cluster.alias":                       "production",
 		"source.cluster.bootstrap.servers":           strings.Join(p.cluster.addresses(clientListener), ","),

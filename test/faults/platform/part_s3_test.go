@@ -5,8 +5,6 @@ package platform
 import (
 	"context"
 
-	"github.com/minio/minio-go/v7"
-
 	"moldau.dev/moldau/test/harness/storeserver"
 )
 
@@ -14,28 +12,25 @@ import (
 func startS3Sink(p *platform) {
 	p.cluster.createConnector("s3", sinkSettings(settings{
 		"connector.class": "io.confluent.connect.s3.S3SinkConnector", "topics": topicOf("orders"),
-		"store.url": p.store.Endpoint, "s3.bucket.name": storeserver.Bucket, "s3.region": "us-east-1",
+		"store.url": p.store.endpoint, "s3.bucket.name": storeserver.Bucket, "s3.region": "us-east-1",
 		"aws.access.key.id": storeserver.User, "aws.secret.access.key": storeserver.Secret,
 		"format.class": "io.confluent.connect.s3.format.parquet.ParquetFormat", "topics.dir": "archive",
-		"flush.size": "1000", "rotate.schedule.interval.ms": "2000",
+		"flush.size": "1000", "rotate.schedule.interval.ms": "3000",
 	}))
-	files := map[[2]string][]record{} // The cache is keyed by the key and the ETag, because a sink can replace a file.
-	read := func(ctx context.Context) (_ rows, err error) {
+	files := map[[2]string][]record{} // The key of the cache includes the version, because a sink can replace a file.
+	read := func(ctx context.Context) (rows, error) {
+		objects, err := p.store.list(ctx, "archive/"+topicOf("orders"))
 		var records []record
-		for object := range p.store.client.ListObjectsIter(ctx, storeserver.Bucket,
-			minio.ListObjectsOptions{Prefix: "archive/" + topicOf("orders") + "/", Recursive: true}) {
-			if object.Err != nil {
-				return nil, object.Err
-			}
-			version := [2]string{object.Key, object.ETag}
-			if files[version] == nil {
-				if files[version], err = p.store.readParquet(ctx, object.Key); err != nil {
+		for url, version := range objects {
+			key := [2]string{url, version}
+			if files[key] == nil {
+				if files[key], err = p.store.readParquet(ctx, url); err != nil {
 					return nil, err
 				}
 			}
-			records = append(records, files[version]...)
+			records = append(records, files[key]...)
 		}
-		return byID(records), nil
+		return byID(records), err
 	}
-	p.outputs = append(p.outputs, output{name: "S3 archive", read: read, want: copyOf("orders"), listsOrders: true})
+	p.outputs = append(p.outputs, tableCopy("S3 archive", "orders", read))
 }

@@ -42,8 +42,10 @@ func startJoin(p *platform) {
 		}
 		return expectation(byID(sales))
 	}
-	p.outputs = append(p.outputs,
-		output{name: "SQL join", read: p.cluster.readLog(salesTopic, decode), want: want, listsOrders: true})
+	p.outputs = append(p.outputs, output{
+		name: "SQL join", want: want,
+		read: p.cluster.readLog(salesTopic, decode), recentOrders: p.cluster.readRecent(salesTopic, decode),
+	})
 	p.watchQuery("SALES")
 }
 

@@ -13,7 +13,7 @@ import (
 // startTiering moves the records of orders and stock to the store within seconds, and compacts those of stock. Readers
 // that fall behind then read from the store.
 func startTiering(p *platform) {
-	const offload = "-c segment.ms=4000 -c local.retention.ms=1000"
+	const offload = "-c segment.ms=8000 -c local.retention.ms=1000"
 	p.cluster.command("topics alter %s %s", topicOf("orders"), offload)
 	p.cluster.command("topics alter %s %s -c cleanup.policy=compact -c min.cleanable.dirty.ratio=0.01",
 		topicOf("stock"), offload)

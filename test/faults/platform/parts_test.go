@@ -61,11 +61,23 @@ func selectParts(names string) ([]part, error) {
 type output struct {
 	name string
 	// read returns what the output has now.
-	read func(context.Context) (rows, error)
+	read reader
 	// want computes what the output must have at the end.
 	want func(*batch) expectation
-	// listsOrders indicates that the keys of the rows are the IDs of all orders. Faults can then wait for an order.
-	listsOrders bool
+	// recentOrders lets faults wait for an order. It returns at least the newest rows, and their keys are the IDs of
+	// orders. It is nil for an output with other keys.
+	recentOrders reader
+}
+
+type reader func(context.Context) (rows, error)
+
+// tableCopy describes an output that must equal a table of the source.
+func tableCopy(name, table string, read reader) output {
+	o := output{name: name, read: read, want: func(b *batch) expectation { return b.copyOf(table) }}
+	if table == "orders" {
+		o.recentOrders = read
+	}
+	return o
 }
 
 // status is something that the platform says about itself. check must return nil at the end.

@@ -24,6 +24,7 @@ var (
 	faultNames    = flag.String("faults", "", "use only these `faults`, or all except those with a leading minus")
 	partNames     = flag.String("parts", "", "use only these `parts`, or all except those with a leading minus")
 	partitions    = flag.Int("partitions", 3, "the `number` of partitions of each topic")
+	usesS3        = flag.Bool("s3", false, "keep the objects in MinIO instead of a directory")
 	patience      = flag.Duration("patience", must.Timeout, "the time limit of each wait for a condition")
 	logRoot       = flag.String("logs", os.TempDir(), "the `directory` that keeps the logs of failed seeds")
 )
@@ -99,8 +100,9 @@ func newPlatform(t *testing.T, seed int, planned []fault) *platform {
 			return
 		}
 		t.Logf("Seed %d has failed.\nSchedule: %s\nLogs: %s\nRepeat it with: "+
-			"-seeds %d -faults-per-seed %d -faults=%s -parts=%s -partitions %d",
-			seed, strings.Join(namesOf(planned), ", "), p.logs, seed, *faultsPerSeed, *faultNames, *partNames, *partitions)
+			"-seeds %d -faults-per-seed %d -faults=%s -parts=%s -partitions %d -s3=%t",
+			seed, strings.Join(namesOf(planned), ", "), p.logs,
+			seed, *faultsPerSeed, *faultNames, *partNames, *partitions, *usesS3)
 	})
 	return p
 }
@@ -114,8 +116,12 @@ func pick[T any](p *platform, choices ...T) T { return choices[p.random.IntN(len
 
 // setUp starts the servers, the parts and the load.
 func (p *platform) setUp(parts []part) {
-	p.store = startStore(p.t)
-	p.cluster = p.newCluster("production", 3, p.store.settings()...)
+	if *usesS3 {
+		p.store = startS3Store(p.t)
+	} else {
+		p.store = newDirectoryStore(p.t)
+	}
+	p.cluster = p.newCluster("production", 3, "moldau.store.url="+p.store.clusterURL)
 	p.cluster.launch("start")
 	p.source = startSource(p.t, newRandom(p.seed, -1))
 	p.cluster.awaitReady()
@@ -165,9 +171,12 @@ func (p *platform) hold(shortest, longest time.Duration) {
 	time.Sleep(shortest + time.Duration(p.random.Int64N(int64(longest-shortest)+1)))
 }
 
-// attempt calls try with a time limit, so that a lost response does not use up the patience.
+// attemptTimeout keeps a lost response from using up the patience.
+const attemptTimeout = time.Minute
+
+// attempt calls try once, with a time limit.
 func (p *platform) attempt(try func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(p.t.Context(), attemptTimeout)
 	defer cancel()
 	return try(ctx)
 }
@@ -182,6 +191,10 @@ func (p *platform) poll(try func(context.Context) error) error {
 		waited := time.Since(began)
 		if err == nil || waited > *patience {
 			return err
+		}
+		// The panic at the timeout of go test would leave all processes running.
+		if deadline, ok := p.t.Deadline(); ok && time.Until(deadline) < 2*attemptTimeout {
+			p.t.Fatalf("the timeout of the test is near, and the latest wait has not ended: %v", err)
 		}
 		p.operate()
 		time.Sleep(min(100*time.Millisecond+waited/8, 3*time.Second))

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"math/big"
 	"slices"
 	"strconv"
@@ -139,11 +140,20 @@ func (p *platform) decodeAvro(ctx context.Context, data []byte) (record, error) 
 // decoder returns the key and the content of a record in a topic. The content is nil for a tombstone.
 type decoder func(context.Context, *kgo.Record) (key string, _ record, _ error)
 
-// readLog returns a function that reads all committed records of a topic, so that a key must not be repeated.
-func (c *cluster) readLog(topic string, decode decoder) func(context.Context) (rows, error) {
+// readLog returns a reader for all committed records of a topic, so a key must not be repeated.
+func (c *cluster) readLog(topic string, decode decoder) reader {
+	return c.readTail(topic, math.MaxInt64, decode)
+}
+
+// readRecent is like readLog, but skips the older records, most of which would come from the store.
+func (c *cluster) readRecent(topic string, decode decoder) reader {
+	return c.readTail(topic, 40, decode)
+}
+
+func (c *cluster) readTail(topic string, offsets int64, decode decoder) reader {
 	return func(ctx context.Context) (rows, error) {
 		got := rows{}
-		return got, client.ScanTopic(ctx, c.admin, topic, func(r *kgo.Record) error {
+		return got, client.ScanTopicTail(ctx, c.admin, topic, offsets, math.MaxInt32, func(r *kgo.Record) error {
 			key, content, err := decode(ctx, r)
 			got[key] = append(got[key], content.String())
 			return err
@@ -152,7 +162,7 @@ func (c *cluster) readLog(topic string, decode decoder) func(context.Context) (r
 }
 
 // readLatest is like readLog, but keeps only the latest record of each key.
-func (c *cluster) readLatest(topic string, decode decoder) func(context.Context) (rows, error) {
+func (c *cluster) readLatest(topic string, decode decoder) reader {
 	return func(ctx context.Context) (rows, error) {
 		got, err := c.readLog(topic, decode)(ctx)
 		for key, versions := range got {

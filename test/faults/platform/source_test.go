@@ -135,12 +135,12 @@ func (s *source) skipToEndOf(size time.Duration) {
 	s.clock = s.clock.Truncate(commonMultiple).Add(commonMultiple + size - time.Second)
 }
 
-// startLoad commits a few transactions per second until stopLoad is called.
+// startLoad commits one transaction per second until stopLoad is called.
 func (s *source) startLoad() {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		for pause.For(ctx, 400*time.Millisecond) == nil {
+		for pause.For(ctx, time.Second) == nil {
 			if err := s.commitRandomChanges(); err != nil {
 				s.t.Errorf("the load has failed: %v", err)
 				return
@@ -156,7 +156,7 @@ func (s *source) startLoad() {
 func (s *source) commitRandomChanges() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	statements := s.insertOrders(1+s.random.IntN(16), orderGap) + s.changeStock(4)
+	statements := s.insertOrders(1+s.random.IntN(30), orderGap) + s.changeStock(8)
 	if s.random.IntN(10) == 0 {
 		statements = "BEGIN;" + statements + "ROLLBACK"
 	}

@@ -4,7 +4,11 @@ package platform
 
 import (
 	"context"
+	"errors"
 	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -16,32 +20,51 @@ import (
 	"moldau.dev/moldau/test/harness/storeserver"
 )
 
-// store is the S3 server. The platform reaches it through the proxy, and the test directly.
+// store is the bucket for the cluster's store and for the S3 sink.
 type store struct {
-	*storeserver.Server
-	proxy  *dataserver.Proxy
+	bucket
+	// clusterURL is the store URL of the production cluster, and endpoint is the store.url of the S3 sink.
+	clusterURL, endpoint string
+	// environment and settings give the nodes access.
+	environment, settings []string
+}
+
+type bucket interface {
+	// read returns the object with the given URL.
+	read(ctx context.Context, url string) ([]byte, error)
+	// list returns the URL and the version of each object in a directory and below it.
+	list(ctx context.Context, directory string) (map[string]string, error)
+	// Interrupt makes all requests of the platform fail until resume is called.
+	Interrupt() (resume func())
+}
+
+func (s *store) readParquet(ctx context.Context, url string) ([]record, error) {
+	data, err := s.read(ctx, url)
+	if err != nil {
+		return nil, err
+	}
+	return decodeParquet(data)
+}
+
+// s3Bucket is in MinIO. The platform reaches it through the proxy, and the test directly.
+type s3Bucket struct {
+	*dataserver.Proxy
 	client *minio.Client
 }
 
-func startStore(t *testing.T) *store {
+const s3Root = "s3://" + storeserver.Bucket + "/"
+
+func startS3Store(t *testing.T) *store {
 	server := storeserver.StartMinIO(t)
 	address := strings.TrimPrefix(server.Endpoint, "http://")
-	s := &store{Server: server, proxy: dataserver.StartProxy(t, address)}
-	s.client = must.Get(minio.New(address,
-		&minio.Options{Creds: credentials.NewStaticV4(storeserver.User, storeserver.Secret, "")}))
-	s.Endpoint = "http://" + s.proxy.Addr
-	return s
+	b := s3Bucket{dataserver.StartProxy(t, address), must.Get(minio.New(address,
+		&minio.Options{Creds: credentials.NewStaticV4(storeserver.User, storeserver.Secret, "")}))}
+	server.Endpoint = "http://" + b.Addr
+	return &store{bucket: b, clusterURL: server.URL("production"), endpoint: server.Endpoint, environment: server.Env}
 }
 
-// clusterURL returns the store URL of the production cluster.
-func (s *store) clusterURL() string { return s.URL("production") }
-
-func (s *store) settings() []string { return []string{"moldau.store.url=" + s.clusterURL()} }
-
-// read returns the object with the given key or s3 URL.
-func (s *store) read(ctx context.Context, location string) ([]byte, error) {
-	key := strings.TrimPrefix(location, "s3://"+storeserver.Bucket+"/")
-	object, err := s.client.GetObject(ctx, storeserver.Bucket, key, minio.GetObjectOptions{})
+func (b s3Bucket) read(ctx context.Context, url string) ([]byte, error) {
+	object, err := b.client.GetObject(ctx, storeserver.Bucket, strings.TrimPrefix(url, s3Root), minio.GetObjectOptions{})
 	if err != nil {
 		return nil, err
 	}
@@ -49,11 +72,52 @@ func (s *store) read(ctx context.Context, location string) ([]byte, error) {
 	return io.ReadAll(object)
 }
 
-// readParquet is like read, but returns the rows of a Parquet file.
-func (s *store) readParquet(ctx context.Context, location string) ([]record, error) {
-	data, err := s.read(ctx, location)
-	if err != nil {
-		return nil, err
+func (b s3Bucket) list(ctx context.Context, directory string) (map[string]string, error) {
+	versions := map[string]string{}
+	options := minio.ListObjectsOptions{Prefix: directory + "/", Recursive: true}
+	for object := range b.client.ListObjectsIter(ctx, storeserver.Bucket, options) {
+		if object.Err != nil {
+			return nil, object.Err
+		}
+		versions[s3Root+object.Key] = object.ETag
 	}
-	return decodeParquet(data)
+	return versions, nil
+}
+
+// directoryBucket is a symbolic link to a directory.
+type directoryBucket struct{ link, target string }
+
+func newDirectoryStore(t *testing.T) *store {
+	root := dataserver.Dir(t) // Unlike t.TempDir, its name needs no escaping in a URL.
+	b := directoryBucket{filepath.Join(root, storeserver.Bucket), filepath.Join(root, "objects")}
+	must.OK(t, os.Mkdir(b.target, 0o750))
+	b.pointTo(b.target)
+	return &store{
+		bucket: b, clusterURL: "file://" + b.link + "/production", endpoint: "file://" + root,
+		settings: []string{"moldau.connect.allowed.paths=" + root},
+	}
+}
+
+func (directoryBucket) read(_ context.Context, url string) ([]byte, error) {
+	return os.ReadFile(strings.TrimPrefix(url, "file://"))
+}
+
+func (b directoryBucket) list(_ context.Context, directory string) (map[string]string, error) {
+	versions := map[string]string{}
+	return versions, filepath.Walk(filepath.Join(b.target, directory), func(path string, f fs.FileInfo, err error) error {
+		if err == nil && !f.IsDir() {
+			versions["file://"+path] = f.ModTime().String()
+		}
+		return err
+	})
+}
+
+// Interrupt turns the link into a loop. Unlike a missing directory, that does not look like an empty store.
+func (b directoryBucket) Interrupt() (resume func()) {
+	b.pointTo(b.link)
+	return func() { b.pointTo(b.target) }
+}
+
+func (b directoryBucket) pointTo(target string) {
+	must.Get(0, errors.Join(os.Symlink(target, b.link+".next"), os.Rename(b.link+".next", b.link)))
 }
