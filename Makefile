@@ -387,7 +387,7 @@ sql-faults: build ## kill, pause and add nodes under 50 SQL queries, with each f
 PLATFORM_TEST = $(E2E) -v -timeout 0 -parallel 2 ./test/faults/platform $(BINARY)
 
 platform: build $(CONNECT_SERVERS)/postgresql/complete ## check a pipeline of all features under every kind of fault (needs micromamba)
-	$(PLATFORM_TEST) -seeds $(or $(SEEDS),1-2) -faults-per-seed 11 $(PLATFORM)
+	$(PLATFORM_TEST) -seeds $(or $(SEEDS),1-2) -all-faults $(PLATFORM)
 
 platform-long: build $(CONNECT_SERVERS)/postgresql/complete ## run the platform test with many SEEDS, such as 1-100 (needs micromamba and minio)
 	$(PLATFORM_TEST) -seeds $(or $(SEEDS),1-50) -s3 $(PLATFORM)

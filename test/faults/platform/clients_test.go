@@ -127,7 +127,7 @@ func (c *cluster) httpClient(user string) (_ *http.Client, url string) {
 }
 
 // request sends a request to an HTTP service as the operator. The body and the result are JSON, and may be nil.
-func (c *cluster) request(ctx context.Context, method, path string, body, result any) (http.Header, error) {
+func (c *cluster) request(ctx context.Context, method, path string, body, result any) error {
 	var content io.Reader
 	if body != nil {
 		content = bytes.NewReader(must.Get(json.Marshal(body)))
@@ -137,30 +137,25 @@ func (c *cluster) request(ctx context.Context, method, path string, body, result
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := httpClient.Do(req)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode >= http.StatusMultipleChoices {
-		return nil, errors.Join(err, fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, text))
+		return errors.Join(err, fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, text))
 	}
 	if result != nil {
 		err = json.Unmarshal(text, result)
 	}
-	return resp.Header, err
-}
-
-func (c *cluster) get(ctx context.Context, path string, result any) error {
-	_, err := c.request(ctx, http.MethodGet, path, nil, result)
 	return err
 }
 
-// send repeats an idempotent request until it succeeds, and returns the header of the response.
-func (c *cluster) send(method, path string, body, result any) (header http.Header) {
+func (c *cluster) get(ctx context.Context, path string, result any) error {
+	return c.request(ctx, http.MethodGet, path, nil, result)
+}
+
+// send repeats an idempotent request until it succeeds.
+func (c *cluster) send(method, path string, body, result any) {
 	c.p.t.Helper()
-	c.p.await(method+" "+path, func(ctx context.Context) (err error) {
-		header, err = c.request(ctx, method, path, body, result)
-		return err
-	})
-	return header
+	c.p.await(method+" "+path, func(ctx context.Context) error { return c.request(ctx, method, path, body, result) })
 }

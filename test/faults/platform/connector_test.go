@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"moldau.dev/moldau/internal/connect/api"
 )
@@ -43,9 +44,9 @@ func sinkSettings(more settings) settings {
 func (c *cluster) createConnector(name string, config settings) connector {
 	created := connector{c, name}
 	c.p.await("the creation of "+name, func(ctx context.Context) error {
-		header, err := c.request(ctx, http.MethodPut, created.path("/config"), config, nil)
-		if c.p.reviewCreation(created, config, header.Values("Moldau-Warning"), err) {
-			return errors.Join(err, errors.New("the operator has made a correction"))
+		err := created.try(ctx, http.MethodPut, "/config", config)
+		if err != nil {
+			c.p.bypassRowSecurity(err.Error())
 		}
 		return err
 	})
@@ -63,6 +64,11 @@ func (c connector) path(suffix string) string { return "/connect/connectors/" + 
 
 func (c connector) alter(changes settings) {
 	c.cluster.send(http.MethodPatch, c.path("/config"), changes, nil)
+}
+
+// try sends one request about the connector.
+func (c connector) try(ctx context.Context, method, suffix string, body any) error {
+	return c.cluster.request(ctx, method, c.path(suffix), body, nil)
 }
 
 func (c connector) explain(ctx context.Context) (e api.Explanation, err error) {
@@ -85,15 +91,20 @@ func (c connector) checkStatus(ctx context.Context) error {
 		case task.State != api.Running || r == nil:
 			problems = append(problems, fmt.Errorf("task %d is %s: %s", task.ID, task.State, task.Trace))
 		case r.Skipped > 0:
-			problems = append(problems, fmt.Errorf("task %d has skipped %d records: %s", task.ID, r.Skipped, r.LastSkip))
+			problems = append(problems, fmt.Errorf("task %d has skipped records: %s", task.ID, r.LastSkip))
 		case r.Problem != "":
 			problems = append(problems, fmt.Errorf("task %d is retrying: %s", task.ID, r.Problem))
 		default:
 			for name, message := range r.Alerts {
-				if !c.cluster.p.acceptsAlert(name) {
+				if !c.cluster.p.isAboutRestore(name) {
 					problems = append(problems, fmt.Errorf("task %d has the alert %s: %s", task.ID, name, message))
 				}
 			}
+		}
+	}
+	for _, f := range e.Findings {
+		if f.IsProblem && strings.Contains(f.Message, "skipped") && !c.cluster.p.isAboutRestore(f.Message) {
+			problems = append(problems, errors.New(f.Message))
 		}
 	}
 	return errors.Join(problems...)

@@ -24,20 +24,22 @@ func runDrill(p *platform) {
 	p.awaitOrder(point.lastOrder, drill.capturedTopic("orders"))
 	p.await("the test order", drill.writeTestOrder)
 	p.hold(3*time.Second, 4*time.Second)
-	p.await("the connectors of the drill", func(ctx context.Context) error {
-		var connectors map[string]api.Expanded
-		err := drill.get(ctx, "/connect/connectors?expand=status", &connectors)
-		for name, c := range connectors {
-			for _, task := range c.Status.Tasks {
-				if task.State == api.Running || task.State == api.Failed {
-					p.t.Errorf("the drill has started a task of %s, which is %s", name, task.State)
-				}
-			}
-		}
-		return err
-	})
+	if err := p.poll(drill.checkConnectorsStopped); err != nil {
+		p.t.Errorf("the drill runs the production connectors: %v", err)
+	}
 	drill.kill()
 	drill.disconnect()
+}
+
+func (c *cluster) checkConnectorsStopped(ctx context.Context) error {
+	var connectors map[string]api.Expanded
+	err := c.get(ctx, "/connect/connectors?expand=status", &connectors)
+	for name, expanded := range connectors {
+		if status := expanded.Status; status.Connector.State != api.Stopped || len(status.Tasks) > 0 {
+			return fmt.Errorf("%s is %s with %d tasks", name, status.Connector.State, len(status.Tasks))
+		}
+	}
+	return err
 }
 
 // writeTestOrder writes an order that the source does not have.

@@ -8,7 +8,8 @@ import "time"
 func throttleUsers(p *platform) {
 	users := []string{operatorUser, analystUser, applicationID, mirrorUser}
 	for _, user := range users {
-		p.cluster.command("quotas set --user %s producer_byte_rate=%d consumer_byte_rate=%[2]d", user, pick(p, 2000, 4000))
+		rate := pick(p, 2000, 4000)
+		p.cluster.command("quotas set --user %s producer_byte_rate=%d consumer_byte_rate=%d", user, rate, rate)
 	}
 	p.hold(3*time.Second, 6*time.Second)
 	for _, user := range users {

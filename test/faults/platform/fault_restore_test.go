@@ -40,6 +40,7 @@ func restoreTwice(p *platform) {
 	if pick(p, true, false) {
 		p.recoverPipeline()
 		lostThrough = p.loseCluster()
+		p.operator.hasRegainedRecords = second.position > first.position
 	} else {
 		p.hold(4*time.Second, 6*time.Second) // The parts notice the first restore, but get no new records.
 		p.destroyCluster()
@@ -96,7 +97,6 @@ func (p *platform) destroyCluster() {
 
 func (p *platform) restoreCluster(from point) {
 	p.logf("restoring %s", from.ID)
-	p.operator.restores++
 	p.cluster.restore(from, "--force") // The flag only saves the wait for signs of the old cluster.
 	for _, hook := range p.afterRestore {
 		hook()

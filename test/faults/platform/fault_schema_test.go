@@ -17,8 +17,9 @@ func addColumn(p *platform) {
 // widenColumn gives the prices another digit, and uses it in each row.
 func widenColumn(p *platform) {
 	p.source.priceScale++
-	p.source.exec("ALTER TABLE stock ALTER price TYPE numeric(%d, %d); UPDATE stock SET price = price + 1e-%[2]d",
-		8+p.source.priceScale, p.source.priceScale)
+	p.source.exec("ALTER TABLE stock ALTER price TYPE %s; UPDATE stock SET price = price + 1e-%d",
+		p.source.priceType(), p.source.priceScale)
+	p.operator.hasNarrowCopy = true
 }
 
 // addTable adds a table that has rows to the running connector. Its topic must get these rows.

@@ -8,8 +8,11 @@ import "context"
 // its lack of automatic backups.
 func watchDoctor(p *platform) {
 	p.addStatus("doctor", func(ctx context.Context) error {
-		_, err := p.cluster.tryCommand(ctx,
-			"doctor --skip temporary-data,disk-space,skew,backups "+p.cluster.connectFlags(), "")
+		skipped := "temporary-data,disk-space,skew,backups"
+		if p.operator.hasRestored {
+			skipped += ",connectors,tables" // They report the loss. Their own statuses cover all other problems.
+		}
+		_, err := p.cluster.tryCommand(ctx, "doctor --skip "+skipped+" "+p.cluster.connectFlags(), "")
 		return err
 	})
 }

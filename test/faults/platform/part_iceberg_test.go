@@ -16,8 +16,8 @@ import (
 // startTables copies the orders to an Iceberg table that only grows, and the stock to a table of upserts.
 func startTables(p *platform) {
 	for _, t := range []struct{ table, mode string }{{"orders", "append"}, {"stock", "upsert"}} {
-		p.cluster.command("topics alter %s -c iceberg.enable=true -c iceberg.mode=%s -c iceberg.commit.interval.ms=3000",
-			topicOf(t.table), t.mode)
+		const enable = "-c iceberg.enable=true -c iceberg.commit.interval.ms=3000"
+		p.cluster.command("topics alter %s %s -c iceberg.mode=%s", topicOf(t.table), enable, t.mode)
 		r := &tableReader{p: p, topic: topicOf(t.table), manifests: map[string][]tableFile{}}
 		p.outputs = append(p.outputs, tableCopy("Iceberg table "+t.table, t.table, r.read))
 		p.addStatus("Iceberg table "+t.table, r.checkStatus)
@@ -142,7 +142,7 @@ func (r *tableReader) checkStatus(ctx context.Context) error {
 	if err := json.Unmarshal(output, &table); err != nil {
 		return err
 	}
-	if table.State != "ok" || table.ErrorRows > 0 || table.LagRecords > 0 {
+	if table.State != "ok" && !r.p.isAboutRestore(table.State) || table.ErrorRows > 0 || table.LagRecords > 0 {
 		return fmt.Errorf("it reports %+v", table)
 	}
 	return nil

@@ -58,7 +58,8 @@ func (p *platform) launchApplication() {
 var skippedRecords = regexp.MustCompile(`(?m)^\w+_(dropped|failed|skipped)_records_total\S* [1-9].*$`)
 
 func (a *application) checkMetrics(ctx context.Context) error {
-	resp, err := http.DefaultClient.Do(must.Get(http.NewRequestWithContext(ctx, "GET", "http://"+a.config.Metrics, nil)))
+	req := must.Get(http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.config.Metrics, nil))
+	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
 	}

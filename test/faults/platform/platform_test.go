@@ -21,6 +21,7 @@ var (
 	binary        string
 	seedRange     = flag.String("seeds", "1", "one seed, or a `range` such as 1-100")
 	faultsPerSeed = flag.Int("faults-per-seed", 4, "the `number` of faults in each seed")
+	coversAll     = flag.Bool("all-faults", false, "set -faults-per-seed so that the first seeds have every fault")
 	faultNames    = flag.String("faults", "", "use only these `faults`, or all except those with a leading minus")
 	partNames     = flag.String("parts", "", "use only these `parts`, or all except those with a leading minus")
 	partitions    = flag.Int("partitions", 3, "the `number` of partitions of each topic")
@@ -43,6 +44,9 @@ func TestOutputsEqualBatchResultsDespiteFaults(t *testing.T) {
 	must.OK(t, err)
 	faults, err := selectFaults(*faultNames, parts)
 	must.OK(t, err)
+	if *coversAll {
+		*faultsPerSeed = faultsToCover(faults, last-first+1)
+	}
 	for seed := first; seed <= last; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
@@ -72,8 +76,10 @@ type platform struct {
 	// cluster is the production cluster. It stays the same object when it is restored.
 	cluster     *cluster
 	application application
-	operator    operator
-	schemas     schemaCache
+	// archive is the directory of the S3 sink.
+	archive  string
+	operator operator
+	schemas  schemaCache
 
 	// processes has every process that was started, including those that have ended.
 	processes  []*process

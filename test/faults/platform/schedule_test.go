@@ -67,6 +67,9 @@ func schedule(kinds []fault, seed, count int) (planned []fault) {
 	return planned
 }
 
+// faultsToCover returns the number of faults in each seed with which the first seeds have every kind.
+func faultsToCover(kinds []fault, seeds int) int { return (len(kinds) + seeds - 1) / seeds }
+
 // parseSeeds parses a seed, or an inclusive range of seeds.
 func parseSeeds(text string) (first, last int, _ error) {
 	from, to, isRange := strings.Cut(text, "-")

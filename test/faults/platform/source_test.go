@@ -75,7 +75,7 @@ func startSource(t *testing.T, random *rand.Rand) *source {
 	s.exec(sourceSchema)
 	s.createTable("customers", "region text NOT NULL, since bigint NOT NULL")
 	s.createTable("orders", "customer bigint NOT NULL, cents bigint NOT NULL, placed bigint NOT NULL")
-	s.createTable("stock", "quantity int NOT NULL, price numeric(10, 2) NOT NULL, note text")
+	s.createTable("stock", "quantity int NOT NULL, price "+s.priceType()+" NOT NULL, note text")
 	s.exec("INSERT INTO customers SELECT i, 'region-' || i %% 5, 1 FROM generate_series(1, %d) i", customerCount)
 	s.exec("%s", s.changeStock(stockCount))
 	s.placeOrders(backlog, orderGap)
@@ -107,6 +107,10 @@ func (s *source) execLocked(statements string) string {
 		return string(rows[0][0])
 	}
 	return ""
+}
+
+func (s *source) priceType() string {
+	return fmt.Sprintf("numeric(%d, %d)", 8+s.priceScale, s.priceScale)
 }
 
 // position returns the position of the latest change in the journal.

@@ -64,7 +64,8 @@ func startS3Store(t *testing.T) *store {
 }
 
 func (b s3Bucket) read(ctx context.Context, url string) ([]byte, error) {
-	object, err := b.client.GetObject(ctx, storeserver.Bucket, strings.TrimPrefix(url, s3Root), minio.GetObjectOptions{})
+	key := strings.TrimPrefix(url, s3Root)
+	object, err := b.client.GetObject(ctx, storeserver.Bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +105,8 @@ func (directoryBucket) read(_ context.Context, url string) ([]byte, error) {
 
 func (b directoryBucket) list(_ context.Context, directory string) (map[string]string, error) {
 	versions := map[string]string{}
-	return versions, filepath.Walk(filepath.Join(b.target, directory), func(path string, f fs.FileInfo, err error) error {
+	root := filepath.Join(b.target, directory)
+	return versions, filepath.Walk(root, func(path string, f fs.FileInfo, err error) error {
 		if err == nil && !f.IsDir() {
 			versions["file://"+path] = f.ModTime().String()
 		}
