@@ -180,7 +180,7 @@ func (c *cluster) kill() {
 	}
 }
 
-// replaceDisk gives a node that has exited an empty disk.
+// replaceDisk empties the disk of a node that has exited.
 func (c *cluster) replaceDisk(n *node) { n.dir = c.p.t.TempDir() }
 
 // addresses returns the address of one listener for all servers.

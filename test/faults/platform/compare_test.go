@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 )
 
 // rows is the content of an output. It maps each key to the text of its rows. More than one row is a duplicate.
@@ -95,7 +96,7 @@ func (p *platform) check() {
 	p.source.stopLoad()
 	// These orders close all earlier windows, and are the last records of each partition. An output that is equal to
 	// the batch result has processed them, so no duplicate can follow.
-	p.source.skipToEndOf(queryWindow / 2)
+	p.source.skipToEndOf(time.Hour)
 	p.awaitOrder(p.source.placeFullRound(), p.capturedOrders())
 	b := p.readBatch()
 

@@ -32,14 +32,23 @@ func killChildren(p *platform) {
 	}
 }
 
-// killApplication restarts the application, with or without its state directory.
 func killApplication(p *platform) {
 	p.application.kill()
-	if pick(p, true, false) {
-		p.logf("the application loses its state directory")
-		p.application.config.StateDir = p.t.TempDir()
-	}
 	p.hold(0, 2*time.Second)
+	p.launchApplication()
+}
+
+// loseApplicationState kills the application in the middle of a window, and starts it with an empty state directory.
+// The brokers first have time to apply compaction and retention to the changelogs.
+func loseApplicationState(p *platform) {
+	p.source.stopLoad()
+	p.source.skipToEndOf(time.Hour)
+	p.awaitOrder(p.source.placeFullRound(), p.capturedOrders())
+	p.hold(5*time.Second, 6*time.Second)
+	p.application.kill()
+	p.application.config.StateDir = p.t.TempDir()
+	p.source.placeFullRound()
+	p.source.startLoad()
 	p.launchApplication()
 }
 

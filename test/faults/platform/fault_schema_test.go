@@ -14,7 +14,7 @@ func addColumn(p *platform) {
 	s.addedColumns = append(s.addedColumns, name)
 }
 
-// widenColumn gives the prices another digit, and uses it in each row.
+// widenColumn adds a digit to the prices, and uses it in each row.
 func widenColumn(p *platform) {
 	p.source.priceScale++
 	p.source.exec("ALTER TABLE stock ALTER price TYPE %s; UPDATE stock SET price = price + 1e-%d",
@@ -34,5 +34,7 @@ func addTable(p *platform) {
 	p.source.exec("UPDATE %s SET name = 'changed' WHERE id %% 7 = 0; DELETE FROM %[1]s WHERE id %% 11 = 0", table)
 
 	// The journal cannot tell which rows of a snapshot a later restore may lose, so the snapshot must end first.
-	p.await("the snapshot in "+topic.name, topic.comparison(p.readBatch()).check)
+	if err := p.poll(topic.comparison(p.readBatch()).check); err != nil {
+		p.t.Errorf("the output %s has no complete snapshot: %v", topic.name, err)
+	}
 }

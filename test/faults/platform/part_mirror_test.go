@@ -50,5 +50,5 @@ func startMirror(p *platform) {
 	})
 }
 
-// mirrorAllTopics gives the mirror its default list of topics. The standby must not start the production connectors.
+// mirrorAllTopics removes the mirror's list of topics. The standby must not start the production connectors.
 func mirrorAllTopics(p *platform) { p.connectorNamed(mirrorConnector).alter(settings{"topics": nil}) }

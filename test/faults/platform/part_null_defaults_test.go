@@ -2,5 +2,5 @@
 
 package platform
 
-// addColumnDefault gives a default to a column into which the load writes NULL. The copies must keep the NULL.
+// addColumnDefault sets a default for a column into which the load writes NULL. The copies must keep the NULL.
 func addColumnDefault(p *platform) { p.source.exec("ALTER TABLE stock ALTER note SET DEFAULT 'none'") }

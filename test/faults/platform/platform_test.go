@@ -26,7 +26,7 @@ var (
 	partNames     = flag.String("parts", "", "use only these `parts`, or all except those with a leading minus")
 	partitions    = flag.Int("partitions", 3, "the `number` of partitions of each topic")
 	usesS3        = flag.Bool("s3", false, "keep the objects in MinIO instead of a directory")
-	patience      = flag.Duration("patience", must.Timeout, "the time limit of each wait for a condition")
+	waitTimeout   = flag.Duration("wait-timeout", must.Timeout, "the time limit of each wait for a condition")
 	logRoot       = flag.String("logs", os.TempDir(), "the `directory` that keeps the logs of failed seeds")
 )
 
@@ -177,7 +177,7 @@ func (p *platform) hold(shortest, longest time.Duration) {
 	time.Sleep(shortest + time.Duration(p.random.Int64N(int64(longest-shortest)+1)))
 }
 
-// attemptTimeout keeps a lost response from using up the patience.
+// attemptTimeout keeps a lost response from using up the time of a whole wait.
 const attemptTimeout = time.Minute
 
 // attempt calls try once, with a time limit.
@@ -187,15 +187,15 @@ func (p *platform) attempt(try func(context.Context) error) error {
 	return try(ctx)
 }
 
-// poll repeats an attempt until it succeeds, and returns its last error if the patience runs out. The operator looks
-// after the platform meanwhile.
+// poll repeats an attempt until it succeeds, and returns its last error after -wait-timeout. The operator looks after
+// the platform meanwhile.
 func (p *platform) poll(try func(context.Context) error) error {
 	p.t.Helper()
 	for began := time.Now(); ; {
 		err := p.attempt(try)
 		p.checkProcesses()
 		waited := time.Since(began)
-		if err == nil || waited > *patience {
+		if err == nil || waited > *waitTimeout {
 			return err
 		}
 		// The panic at the timeout of go test would leave all processes running.
@@ -207,7 +207,7 @@ func (p *platform) poll(try func(context.Context) error) error {
 	}
 }
 
-// await is like poll, but ends the test if the patience runs out.
+// await is like poll, but ends the test after -wait-timeout.
 func (p *platform) await(what string, try func(context.Context) error) {
 	p.t.Helper()
 	if err := p.poll(try); err != nil {

@@ -26,6 +26,7 @@ func allFaults() []fault {
 		{name: "kill-cluster", inject: killCluster},
 		{name: "kill-children", inject: killChildren},
 		{name: "kill-application", inject: killApplication, needs: []string{"streams"}},
+		{name: "lose-state", inject: loseApplicationState, needs: []string{"streams"}},
 		{name: "kill-database", inject: killDatabase},
 		{name: "freeze-node", inject: freezeNode},
 		{name: "freeze-application", inject: freezeApplication, needs: []string{"streams"}},

@@ -132,8 +132,8 @@ func (s *source) placeFullRound() (lastID string) {
 	return s.placeOrders(3*customerCount, time.Millisecond)
 }
 
-// skipToEndOf advances the event time to one second before the end of a window of the given size. The windows of the
-// other size do not end there. The load must be stopped.
+// skipToEndOf advances the event time to one second before the end of a window of the given size. The size is
+// that of one of the pipeline's windows, or an hour. No other of these windows ends there. The load must be stopped.
 func (s *source) skipToEndOf(size time.Duration) {
 	const commonMultiple = 6 * time.Hour
 	s.clock = s.clock.Truncate(commonMultiple).Add(commonMultiple + size - time.Second)
