@@ -52,7 +52,7 @@ func restoreTwice(p *platform) {
 // createPoint creates a restore point under load. The source then has further orders that the point lacks.
 func (p *platform) createPoint() (created point) {
 	created.position = p.source.position()
-	created.lastOrder = p.source.placeFullRound()
+	created.lastOrder = p.source.placeOrders(1, orderGap)
 	p.awaitOrder(created.lastOrder, p.capturedOrders())
 	must.OK(p.t, json.Unmarshal(p.cluster.command("backup create -o json"), &created))
 	p.logf("the restore point %s has at least the orders through %s", created.ID, created.lastOrder)
@@ -71,7 +71,7 @@ func (p *platform) loseCluster() (position int) {
 	position, lsn := p.source.position(), p.source.exec("SELECT pg_current_wal_lsn()")
 	p.awaitOrder(lastOrder, p.outputs...)
 	p.await("the confirmation of all changes", func(context.Context) error {
-		const isConfirmed = "SELECT bool_and(confirmed_flush_lsn >= '%s') FROM pg_replication_slots"
+		const isConfirmed = "SELECT confirmed_flush_lsn >= '%s' FROM pg_replication_slots WHERE NOT temporary"
 		if p.source.exec(isConfirmed, lsn) != "t" {
 			return errors.New("the slot is behind")
 		}

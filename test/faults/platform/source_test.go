@@ -127,7 +127,7 @@ func (s *source) placeOrders(count int, gap time.Duration) (lastID string) {
 }
 
 // placeFullRound commits enough orders to reach every customer and every partition, within less than a second of event
-// time.
+// time. It must follow skipToEndOf, because the idle timeout of the window query could otherwise make them late.
 func (s *source) placeFullRound() (lastID string) {
 	return s.placeOrders(3*customerCount, time.Millisecond)
 }
