@@ -213,7 +213,9 @@ func (p *platform) await(what string, try func(context.Context) error) {
 	if err := p.poll(try); err != nil {
 		p.t.Errorf("timed out waiting for %s: %v", what, err)
 		p.source.stopLoad()
-		_, err = p.failing(p.statuses)
-		p.t.Fatalf("These statuses were wrong at that time:\n%v", err)
+		if _, err := p.failing(p.statuses); err != nil {
+			p.t.Errorf("These statuses were wrong at that time:\n%v", err)
+		}
+		p.t.FailNow()
 	}
 }
