@@ -4,6 +4,7 @@ package platform
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -52,7 +53,7 @@ func (p *platform) changeQueryState(sink, statement, state string) {
 			_, err = p.trySQL(ctx, statement+" "+query["ID"]+";")
 			isSent = err == nil
 		}
-		return fmt.Errorf("the query is %v, and the result of the statement is %w", query, err)
+		return errors.Join(err, fmt.Errorf("the query is %v", query))
 	})
 }
 
