@@ -74,6 +74,26 @@ func TestOnlyNodesAndServicesCanWorkForAUser(t *testing.T) {
 	}
 }
 
+func TestWithoutACLsOnlyNodesCanWorkForAUser(t *testing.T) {
+	t.Parallel()
+	for name, settings := range map[string][]string{
+		"no authorizer": {"authorizer.class.name=", "super.users="},
+		"no ACL":        {"allow.everyone.if.no.acl.found=true"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := filepath.Join(t.TempDir(), "audit")
+			n := startNodeOnDisk(t, securedSettings(append(settings, "moldau.audit.file="+file)...)...)
+			forBob := client.WorkFor("test", usertag.User{Principal: "User:bob", Addr: netip.MustParseAddr("10.0.0.9")})
+			for user, origin := range map[string]string{
+				"alice": "User:alice 127.0.0.1", "root": "User:bob User:root 10.0.0.9",
+			} {
+				must.Get(kadm.NewClient(n.client(loginAs(user), forBob)).CreateTopic(t.Context(), 1, 1, nil, user))
+				awaitAuditLine(t, file, "change "+origin+" CreateTopics topic "+user)
+			}
+		})
+	}
+}
+
 // fillList fills one list of a request with elements that have distinct names.
 func fillList(list reflect.Value, size int) {
 	list.Set(reflect.MakeSlice(list.Type(), size, size))

@@ -9,7 +9,10 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/request"
@@ -26,7 +29,9 @@ import (
 	"moldau.dev/moldau/broker/internal/security/authn"
 	"moldau.dev/moldau/broker/internal/security/certs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/scram"
 )
 
 // controllerPeers returns the options for connections to controllers. address resolves a node ID to its host:port. It
@@ -61,7 +66,9 @@ func (s *sharedServer) startServer(
 	for i := range table {
 		table[i].Handle = s.audit.RecordChanges(table[i].Handle)
 	}
-	node := request.Node{ID: s.nodeID(), SelfHost: s.selfHost, Quotas: quotas, Logger: s.logger}
+	node := request.Node{
+		ID: s.nodeID(), SelfHost: s.selfHost, IsService: s.isService, Quotas: quotas, Logger: s.logger,
+	}
 	if s.authorizer != nil {
 		// Avoid storing a nil pointer in the interface, which must be nil if there is no authorizer.
 		node.Authorizer = s.authorizer
@@ -223,4 +230,26 @@ func (s *sharedServer) registrationListeners(advertised []config.Listener) []lif
 		})
 	}
 	return all
+}
+
+// isService reports whether a client may work for other users. That needs CLUSTER_ACTION, as a forwarded request does
+// (KIP-590). If every client has that permission, the client must also connect and log in as this node would.
+func (s *sharedServer) isService(c *network.Conn) bool {
+	d := s.authorizer.Decide(acl.Action{
+		Principal: c.Principal(), Host: strings.TrimPrefix(c.ClientHost, "/"),
+		Operation: kmsg.ACLOperationClusterAction, Resource: request.Cluster,
+	})
+	if !d.Allowed || d.Reason == acl.SuperUser || d.Reason == acl.ByACL {
+		return d.Allowed
+	}
+	if c.Listener != s.static.Broker.InterBrokerListener {
+		return false
+	}
+	own := s.logins.BrokerClient
+	if own == nil {
+		return true
+	}
+	// The other mechanisms derive the principal from a ticket or a token, which differ between nodes.
+	_, isSCRAM := scram.Parse(own.Name())
+	return !isSCRAM && own.Name() != "PLAIN" || c.Principal() == "User:"+own.Username()
 }

@@ -80,3 +80,12 @@ func isSCRAM(mechanism string) bool {
 	_, ok := scram.Parse(mechanism)
 	return ok
 }
+
+// OwnPrincipal returns the principal of the clients that act as the service itself, or "" if there are none. These are
+// the clients of a service outside a node that requires no login.
+func (h *Host) OwnPrincipal() string {
+	if h.Node != nil || h.RequiresLogin() {
+		return ""
+	}
+	return Anonymous
+}

@@ -33,11 +33,16 @@ func TestOverridesNeverGetTheWorkersCredentials(t *testing.T) {
 		{"ssl.endpoint.identification.algorithm", "", "needs its own credentials"},
 	} {
 		var got string
-		if client, err := clients.NewClient(map[string]string{test.key: test.value}); err != nil {
+		forBob := kgo.SoftwareNameAndVersion(software, "for-bob")
+		if client, err := clients.NewClient(map[string]string{test.key: test.value}, forBob); err != nil {
 			got = err.Error()
 		} else {
 			_, login, _ := client.OptValue(kgo.SASL).([]franz.Mechanism)[0].Authenticate(t.Context(), "")
 			got = string(login)
+			isForBob := client.OptValues(kgo.SoftwareNameAndVersion)[1] == "for-bob"
+			if isForBob == (test.want == "alice") {
+				t.Errorf("%s=%s: the client works for the creator: %v", test.key, test.value, isForBob)
+			}
 			client.Close()
 		}
 		if !strings.Contains(got, test.want) {

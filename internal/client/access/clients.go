@@ -35,14 +35,17 @@ const software = "moldau-connect"
 
 // NewClient implements task.Host.
 func (c *Clients) NewClient(overrides map[string]string, opts ...kgo.Opt) (*kgo.Client, error) {
-	connection, err := c.options(connectionProperties(overrides, ""))
+	overrides = connectionProperties(overrides, "")
+	connection, err := c.options(overrides)
 	if err != nil {
 		return nil, err
 	}
-	defaults := []kgo.Opt{
-		kgo.ClientID(software), kgo.SoftwareNameAndVersion(software, version.Number), kgo.DisableClientMetrics(),
+	forNobody := kgo.SoftwareNameAndVersion(software, version.Number)
+	all := slices.Concat([]kgo.Opt{kgo.ClientID(software), forNobody, kgo.DisableClientMetrics()}, connection, opts)
+	if _, isOwn := c.ownProperties(overrides); !isOwn {
+		all = append(all, forNobody) // It replaces client.WorkFor, because the connector logs in as its own user.
 	}
-	return kgo.NewClient(slices.Concat(defaults, connection, opts)...)
+	return kgo.NewClient(all...)
 }
 
 // Options returns the options with which a client connects and logs in as the worker.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -328,10 +329,41 @@ func TestQuotaOfCreatorAppliesToConnector(t *testing.T) {
 	f := newFixture(t)
 	must.OK(t, quotatest.Set(t.Context(), kadm.NewClient(f.Client()), "user=ana", "producer_byte_rate", 1))
 	var isThrottled atomic.Bool
-	local, spec := f.prepare(newListSource(strings.Repeat("x", 100)))
+	source := newListSource(strings.Repeat("x", 100))
+	local, spec := f.prepare(source, "producer.override.security.protocol", "PLAINTEXT")
 	local.Host, spec.Creator = hostWithHook{f, throttleHook{&isThrottled}}, "User:ana"
 	f.run(local, spec, nil)
 	must.Eventually(t, "the task is throttled", isThrottled.Load)
+}
+
+func TestConnectorOfCreatorWithLongPrincipalRuns(t *testing.T) {
+	f, source := newFixture(t), newListSource("a")
+	local, spec := f.prepare(source)
+	spec.Creator = "User:" + strings.Repeat("ж", 60)
+	f.run(local, spec, nil)
+	receive(t, source.committed)
+}
+
+// The backlog is far more than the quota allows within the timeout of one transaction.
+func TestExactlyOnceSourceMakesProgressUnderProduceQuota(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const records, recordSize, rate = 400, 10_000, 20_000
+		f := &fixture{t: t, isExactlyOnce: true, Broker: moldautest.Start(t, moldautest.WithVirtualNetwork(),
+			moldautest.WithTopic("offsets", 2), moldautest.WithTopic("out", 1))}
+		must.OK(t, quotatest.Set(t.Context(), kadm.NewClient(f.Client()), "user=ana", "producer_byte_rate", rate))
+		source := newListSource(slices.Repeat([]string{strings.Repeat("x", recordSize)}, records)...)
+		local, spec := f.prepare(source)
+		spec.Creator = "User:ana"
+		job := f.run(local, spec, nil)
+		for range records {
+			select {
+			case <-source.committed:
+			case <-time.After(timeout):
+				t.Fatal("no transaction has been committed")
+			}
+		}
+		job.stop()
+	})
 }
 
 type hostWithHook struct {

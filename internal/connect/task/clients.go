@@ -114,8 +114,10 @@ func (j *job) newClient(role string, opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.ClientID(cmp.Or(overrides["client.id"], j.clientID(role))), kgo.MetadataMinAge(100 * time.Millisecond),
 		client.WatchBrokers(),
 	}
-	if j.spec.Creator != "" && !j.hasOwnConnection(role) {
-		defaults = append(defaults, client.WorkFor("moldau-connect", usertag.User{Principal: j.spec.Creator}))
+	// If the principal is too long for the option, the connector works under the worker's name.
+	forCreator := client.WorkFor("moldau-connect", usertag.User{Principal: j.spec.Creator})
+	if j.spec.Creator != "" && j.spec.Creator != j.spec.Worker.OwnPrincipal && kgo.ValidateOpts(forCreator) == nil {
+		defaults = append(defaults, forCreator)
 	}
 	cl, err := j.host.NewClient(overrides, append(defaults, opts...)...)
 	if err != nil {

@@ -84,6 +84,8 @@ func (s *Spec) Redact(text string) string {
 
 // Settings holds the settings of a worker that its tasks need.
 type Settings struct {
+	// OwnPrincipal, if set, is a Spec.Creator that stands for the worker itself, and so has the quotas of the worker.
+	OwnPrincipal string
 	catalog.Environment
 	// GroupID is group.id, and OffsetsTopic is offset.storage.topic.
 	GroupID, OffsetsTopic string

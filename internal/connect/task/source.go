@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/pace"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -47,6 +48,8 @@ type source struct {
 	queue    chan *sourceBatch
 	// space counts the bytes in queue.
 	space *semaphore.Weighted
+	// pace limits the rounds of an exactly-once task.
+	pace *pace.Pace
 }
 
 // sourceBatch is a serialized connect.Batch.
@@ -60,7 +63,8 @@ type sourceBatch struct {
 
 func runSource(ctx context.Context, l lifecycle) (err error) {
 	s := &source{lifecycle: l, queue: make(chan *sourceBatch, queueBatches), space: semaphore.NewWeighted(queueBytes)}
-	var opts []kgo.Opt
+	s.pace = pace.SlowStart()
+	opts := []kgo.Opt{kgo.WithHooks(s.pace)}
 	if s.spec.Worker.IsExactlyOnce {
 		opts = append(opts, kgo.TransactionalID(TransactionalID(s.spec.Worker.GroupID, s.spec.Connector, s.spec.Index)))
 	}
@@ -227,9 +231,13 @@ func (r *round) run(ctx context.Context, batch *sourceBatch) error {
 		if err := producer.BeginTransaction(); err != nil {
 			return explainKafka(err, "cannot begin a transaction")
 		}
+		defer r.pace.EndTransaction(r.transactionTimeout())
 	}
 	r.latest = map[string]connect.Offset{}
 	for start := time.Now(); batch != nil; batch = r.next(ctx, start) {
+		if isTransaction {
+			r.pace.Count(len(batch.records))
+		}
 		_ = r.monitor.await(waitForKafka, 0, func() error { r.produce(ctx, batch); return nil })
 	}
 	err := r.monitor.await(waitForKafka, 0, func() error {
@@ -256,6 +264,10 @@ func (r *round) run(ctx context.Context, batch *sourceBatch) error {
 	return nil
 }
 
+func (r *round) transactionTimeout() time.Duration {
+	return r.producer.client.OptValue(kgo.TransactionTimeout).(time.Duration)
+}
+
 const waitForKafka = "Kafka to acknowledge records. Check the health of the cluster"
 
 // next returns the next batch of a round that began at start, or nil if the round must end.
@@ -269,14 +281,14 @@ func (r *round) next(ctx context.Context, start time.Time) *sourceBatch {
 			interval = r.Config.Millis("transaction.boundary.interval.ms")
 		}
 		// Leave half of the transaction's timeout for committing it.
-		interval = min(interval, r.producer.client.OptValue(kgo.TransactionTimeout).(time.Duration)/2)
+		interval = min(interval, r.transactionTimeout()/2)
 		select {
 		case batch := <-r.queue:
 			return batch
 		case <-time.After(interval - time.Since(start)):
 		case <-ctx.Done():
 		}
-	} else if len(r.queue) > 0 && time.Since(start) < maxRound {
+	} else if len(r.queue) > 0 && time.Since(start) < maxRound && !r.pace.IsFull() {
 		return <-r.queue
 	}
 	return nil

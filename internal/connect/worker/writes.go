@@ -159,9 +159,12 @@ func (s *Settings) connectorRecords(state *configState, next *connector) (record
 	if current == nil && (next.target != targetStarted || isLeftOver) || current != nil && current.isCopied {
 		records = append(records, targetRecord(next.name, next.target))
 	}
-	value := configValue{Properties: next.config, Creator: next.creator, CreatorKnownAtMs: next.creatorKnownAtMs}
-	records = append(records, newRecord(connectorPrefix+next.name, value))
+	records = append(records, newRecord(connectorPrefix+next.name, next.storedValue()))
 	return append(records, s.taskRecords(state, next)...), nil
+}
+
+func (c *connector) storedValue() configValue {
+	return configValue{Properties: c.config, Creator: c.creator, CreatorKnownAtMs: c.creatorKnownAtMs}
 }
 
 // checkLimits rejects a change that adds a connector or tasks beyond the limits. Stopped connectors count, so that they
@@ -255,7 +258,7 @@ func (w *Worker) setTarget(ctx context.Context, name string, t target) error {
 		next.target = t
 		records := []*kgo.Record{targetRecord(name, t)}
 		if c.isCopied {
-			records = append(records, newRecord(connectorPrefix+name, configValue{c.config, c.creator}))
+			records = append(records, newRecord(connectorPrefix+name, c.storedValue()))
 			next.areTasksCurrent = false
 		}
 		return append(records, w.opts.Settings.taskRecords(s, &next)...), nil

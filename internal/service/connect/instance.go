@@ -47,6 +47,7 @@ type blueprint struct {
 
 func (b blueprint) build() *instance {
 	s := b.settings
+	s.worker.OwnPrincipal = b.host.OwnPrincipal()
 	clients := func() access.Clients {
 		c := b.clients()
 		c.Files = s.worker.Files

@@ -210,6 +210,64 @@ func TestClaimedNameCannotRedirectAnotherUsersScript(t *testing.T) {
 	})
 }
 
+func TestNameOfHiddenTopicNeitherRevealsNorReplacesIt(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		f.CreateTopic("shop", 1)
+		f.CreateTopic("payroll", 1)
+		admin := f.start("a").as("admin")
+		f.deny("bob DESCRIBE payroll", "bob WRITE payroll")
+		const declare = "CREATE STREAM %s (id STRING KEY, item STRING, n INT) " +
+			"WITH (KAFKA_TOPIC='shop', VALUE_FORMAT='JSON')"
+		admin.as("bob").exec(fmt.Sprintf(declare, "payroll"), fmt.Sprintf(declare, "other"), "SELECT * FROM payroll")
+		admin.exec("SELECT * FROM other")
+		for _, statement := range []string{
+			"SELECT * FROM payroll", "SELECT * FROM payroll EMIT CHANGES", "CREATE STREAM s AS SELECT * FROM payroll",
+		} {
+			admin.want(statement, "conflict: *ambiguous*")
+		}
+	})
+}
+
+func TestReplacementDoesNotAdoptTopicThatDiffersInCase(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		f.CreateTopic("copy", 1)
+		admin := f.start("a").as("admin")
+		admin.exec(createOrders)
+		admin.as("bob").exec("CREATE STREAM copy (id STRING KEY, item STRING, n INT) " +
+			"WITH (KAFKA_TOPIC='copy', VALUE_FORMAT='JSON')")
+		admin.want("CREATE OR REPLACE STREAM copy AS SELECT * FROM orders", "conflict: *belongs to bob*")
+	})
+}
+
+func TestRecreatedUserLearnsThatQueryHasStopped(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		const create = "CREATE OR REPLACE STREAM copy AS SELECT * FROM orders"
+		a := f.start("a")
+		a.request.User.KnownAtMs = 1
+		a.exec(createOrders, create)
+		f.deny("alice known at 1")
+		a.request.User.KnownAtMs = 2
+		a.want(create, "permission denied: *")
+	})
+}
+
+func TestEngineKeepsItsOwnQuotaForClientsWithoutLogin(t *testing.T) {
+	config := &Config{OwnPrincipal: "User:ANONYMOUS"}
+	for principal, want := range map[string]string{"User:ANONYMOUS": "", "User:alice": "User:alice"} {
+		if got := (access{config, api.User{Principal: principal}}).tag().Principal; got != want {
+			t.Errorf("the work of %s counts for %q", principal, got)
+		}
+	}
+}
+
+func TestUserWithLongPrincipalCanWork(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		a := f.start("a").as("User:" + strings.Repeat("ж", 60))
+		a.exec(createOrders, createTotals, "INSERT INTO orders VALUES ('1', 'tea', 1)")
+		a.awaitRows(selectTotals, "tea 1")
+	})
+}
+
 func TestQueryIsTakenOverWithItsState(t *testing.T) {
 	withFixture(t, func(_ *testing.T, f *fixture) {
 		a := f.start("a")
@@ -227,7 +285,7 @@ func TestQueryIsTakenOverWithItsState(t *testing.T) {
 		f.update(func() { f.masks["alice orders"] = serde.Mask{"value": {{"item"}}} })
 		admin.want(takeOver, "conflict: *other field masks*")
 		f.update(func() { clear(f.masks) })
-		admin.want(takeOver, "The query now runs as admin")
+		admin.want(takeOver, "The query now runs as admin, who now also owns *")
 		admin.awaitRows(selectTotals, "tea 3")
 		a.want("DROP TABLE totals", "permission denied: *belongs to admin*")
 	})

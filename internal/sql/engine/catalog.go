@@ -22,7 +22,11 @@ type userCatalog struct {
 }
 
 func (c *call) planner(state *definitions.State) *planner.Planner {
-	return &planner.Planner{Catalog: userCatalog{c, state}, Registry: c.registry(c.ctx), Settings: c.settings.values}
+	visible := userCatalog{c, state}
+	return &planner.Planner{
+		Catalog: visible, CheckResolved: visible.checkResolved,
+		Registry: c.registry(c.ctx), Settings: c.settings.values,
+	}
 }
 
 // Source implements planner.Catalog.

@@ -92,7 +92,7 @@ func (c *call) propose(state *definitions.State, statement syntax.Statement) (*p
 // afterwards, because a concurrent statement may be using them.
 func (p *proposal) prepareCluster() error {
 	for _, topic := range p.topics {
-		info, err := p.engine.cluster.createTopic(p.ctx, tagOf(p.user), topic)
+		info, err := p.engine.cluster.createTopic(p.ctx, p.tag(), topic)
 		if err != nil {
 			return err
 		}
@@ -195,7 +195,7 @@ func (p *proposal) dropSource(source *definitions.Source) error {
 			topicID = &info.id
 		}
 	}
-	p.records = p.state.Drop(source, topicID, tagOf(p.user))
+	p.records = p.state.Drop(source, topicID, p.tag())
 	return nil
 }
 

@@ -160,6 +160,10 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 	}
 	switch {
 	case next.IsEquivalent(&q.Current):
+		// The version keeps its creator, who may be a deleted user with the same name.
+		if _, err := p.engine.accessOf(creatorOf(&q.Current)).grantVersion(p.ctx, &q.Current); err != nil {
+			return err
+		}
 		p.result.Message = fmt.Sprintf("Query %s keeps its current version", q.ID)
 		p.records, err = q.Replace(nil)
 		return err

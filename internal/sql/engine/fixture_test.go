@@ -159,7 +159,8 @@ func (n *node) ClientOptions() ([]kgo.Opt, error) {
 func (n *node) Authorize(_ context.Context, user api.User, p api.Permission) (err error) {
 	rule := fmt.Sprintf("%s %s %s", user.Principal, p.Operation, p.Name)
 	n.update(func() {
-		if n.denied[rule] || p.Kind == kmsg.ACLResourceTypeCluster && user.Principal != "admin" {
+		isDeleted := n.denied[fmt.Sprint(user.Principal, " known at ", user.KnownAtMs)]
+		if isDeleted || n.denied[rule] || p.Kind == kmsg.ACLResourceTypeCluster && user.Principal != "admin" {
 			err = types.ErrDenied.Errorf("denied: %s", rule)
 		}
 	})

@@ -54,7 +54,7 @@ func (p *proposal) checkExistingSource(name string, with []syntax.Property) erro
 	case isSkipped && topic != "" && topic != old.Topic:
 		return types.ErrConflict.Errorf("%s already exists with another topic, which is %s", name, old.Topic).
 			WithHint("choose another name, or drop it first")
-	case isForeign && topic == "" && !isNamedAfterTopic(old.Source) && p.mayManage(p.ctx, old.Owner):
+	case isForeign && topic == "" && old.Topic != name && p.mayManage(p.ctx, old.Owner):
 		return types.ErrConflict.Errorf("%s belongs to %s, who has chosen its topic %s", name, old.Owner, old.Topic).
 			WithHint("to write to that topic, name it in WITH (KAFKA_TOPIC='...')")
 	}
@@ -71,21 +71,46 @@ func isNamedAfterTopic(s *catalog.Source) bool { return strings.EqualFold(s.Name
 // checkHiddenTopic rejects a new source whose name is that of another topic, unless the user may write to that topic.
 // Queries that name the topic would get the rows of the source instead; see planner.Planner.Resolve.
 func (p *proposal) checkHiddenTopic(s *catalog.Source) error {
+	topic, err := p.findHiddenTopic(s, p.access)
+	if topic == "" {
+		return err
+	}
+	return types.ErrConflict.Errorf("the name %s is taken", s.Name).
+		WithHint("choose another name. The name of a topic needs the permission Write on that topic")
+}
+
+// checkResolved rejects the use of another user's source that hides a topic. checkHiddenTopic lets such a source pass
+// if its owner may not know about the topic, or if the topic is created later.
+func (c userCatalog) checkResolved(s *catalog.Source) error {
+	owner := c.state.Sources[s.Name].Owner
+	if owner == c.user.Principal || isNamedAfterTopic(s) {
+		return nil
+	}
+	topic, err := c.findHiddenTopic(s, c.engine.accessOf(api.User{Principal: owner}))
+	if topic == "" {
+		return err
+	}
+	return types.ErrConflict.Errorf("%s is ambiguous: there is a topic %s, but %s has declared the name for topic %s",
+		s.Name, topic, owner, s.Topic).WithHint("declare the topic that you mean under another name")
+}
+
+// findHiddenTopic returns another topic with the name of a source, which the user may describe and the source's owner
+// may not write. It returns "" if there is none.
+func (c *call) findHiddenTopic(s *catalog.Source, owner access) (string, error) {
 	for _, topic := range slices.Compact([]string{s.Name, strings.ToLower(s.Name)}) {
-		if topic == s.Topic || kafka.ValidateTopicName(topic) != nil ||
-			p.has(p.ctx, topicPermission(kmsg.ACLOperationWrite, topic)) {
+		if topic == s.Topic || kafka.ValidateTopicName(topic) != nil || !c.mayDescribe(c.ctx, topic) ||
+			owner.has(c.ctx, topicPermission(kmsg.ACLOperationWrite, topic)) {
 			continue
 		}
-		_, exists, err := p.engine.cluster.describeTopic(p.ctx, topic)
+		_, exists, err := c.engine.cluster.describeTopic(c.ctx, topic)
 		if err != nil {
-			return err
+			return "", err
 		}
 		if exists {
-			return types.ErrConflict.Errorf("the name %s is taken", s.Name).
-				WithHint("choose another name. The name of a topic needs the permission Write on that topic")
+			return topic, nil
 		}
 	}
-	return nil
+	return "", nil
 }
 
 // checkDeletionOfForeignTopic rejects DELETE TOPIC if the source's owner has chosen a topic that the owner may not
@@ -118,6 +143,9 @@ func (c *call) takeOver(s *syntax.AlterQueryOwner) (*api.Result, error) {
 		return nil, err
 	}
 	result := &api.Result{Message: "The query now runs as " + c.user.Principal}
+	if len(records) > 1 {
+		result.Message += ", who now also owns its stream or table"
+	}
 	c.settle(records, result)
 	return result, nil
 }

@@ -92,7 +92,7 @@ func (q *pushQuery) run() error {
 	if err != nil {
 		return err
 	}
-	options = append(slices.Clip(options), workFor(tagOf(q.user)))
+	options = append(slices.Clip(options), workFor(q.tag()))
 	description := api.Query{
 		ID: q.header.QueryID, Kind: api.Push, Statement: q.text, Owner: q.user.Principal, Sources: q.sources,
 		State: api.Running, Nodes: map[string]api.QueryState{q.config.Host.Address(): api.Running},

@@ -8,7 +8,6 @@ import (
 
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
-	"moldau.dev/moldau/internal/sql/api"
 )
 
 const (
@@ -18,8 +17,16 @@ const (
 	maxIdleClusters = 64
 )
 
-func tagOf(user api.User) usertag.User {
-	return usertag.User{Principal: user.Principal, Addr: user.Addr}
+// tag returns the user as the brokers are to see it. It is zero if the work counts as the engine's own. A tag has a
+// limited length, so the address or the whole tag is left out for a very long principal.
+func (a access) tag() usertag.User {
+	principal := a.user.Principal
+	for _, tag := range []usertag.User{{Principal: principal, Addr: a.user.Addr}, {Principal: principal}} {
+		if principal != a.config.OwnPrincipal && kgo.ValidateOpts(workFor(tag)) == nil {
+			return tag
+		}
+	}
+	return usertag.User{}
 }
 
 // workFor returns the option with which the brokers charge and audit the requests of a client as those of a user.
@@ -119,7 +126,7 @@ func (p *userClusters) close() {
 // userCluster returns the cluster through which the statement reads and writes records.
 func (c *call) userCluster() (_ *cluster, err error) {
 	if c.ownCluster == nil {
-		c.ownCluster, c.releaseCluster, err = c.engine.userClusters.acquire(tagOf(c.user))
+		c.ownCluster, c.releaseCluster, err = c.engine.userClusters.acquire(c.tag())
 	}
 	return c.ownCluster, err
 }

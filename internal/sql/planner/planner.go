@@ -36,6 +36,8 @@ type Planner struct {
 	Registry *format.Registry
 	// Settings holds the ksql.* properties of the server and the session.
 	Settings map[string]string
+	// CheckResolved, if not nil, can reject a source of the Catalog that Resolve has found.
+	CheckResolved func(*catalog.Source) error
 }
 
 // Catalog holds the definitions and the topics that statements refer to.
@@ -127,6 +129,9 @@ func (p *Planner) RegisterSchemas(ctx context.Context, s *catalog.Source) error 
 func (p *Planner) Resolve(ctx context.Context, name syntax.Ident) (*catalog.Source, error) {
 	source, notFound := p.declared(name)
 	if notFound == nil {
+		if p.CheckResolved != nil {
+			return source, locate(p.CheckResolved(source), name)
+		}
 		return source, nil
 	}
 	for _, candidate := range slices.Compact([]string{name.Name, strings.ToLower(name.Name)}) {

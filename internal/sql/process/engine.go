@@ -128,7 +128,8 @@ func (e *Engine) Execute(ctx context.Context, request api.Request, out api.Outpu
 		lease, err := e.results.TryAcquire(client, resultExpansion*int64(len(encoded)))
 		if err != nil {
 			return nil, types.ErrLimit.Errorf("this node has no memory left for the result").
-				WithHint("the statement itself has succeeded. Run fewer statements with large results at once")
+				WithHint("the statement has run, but it has not changed the session. " +
+					"Run fewer statements with large results at once")
 		}
 		context.AfterFunc(ctx, lease.Release)
 	}

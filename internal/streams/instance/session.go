@@ -77,7 +77,7 @@ func runSession(stop context.Context, t *thread) (err error) {
 	t.scheduler.sessions.Add(1)
 	defer t.scheduler.sessions.Add(-1)
 	defer s.markIdle()
-	defer t.pace.endTransaction(t.config.TransactionTimeout)
+	defer t.pace.EndTransaction(t.config.TransactionTimeout)
 	s.background.Go(func() {
 		select {
 		case <-stop.Done():
@@ -198,7 +198,7 @@ func (s *session) err() error {
 // commit makes the work of all tasks durable. The changelog records, the output and the offsets go into one
 // transaction. Only after that has committed do the changes enter the state directory.
 func (s *session) commit() error {
-	defer s.pace.endTransaction(s.config.TransactionTimeout)
+	defer s.pace.EndTransaction(s.config.TransactionTimeout)
 	began := time.Now()
 	s.cancelCommit()
 	defer func() { s.committedAt = time.Now() }()

@@ -48,7 +48,7 @@ func (s *session) processUntil(deadline time.Time) (progressed bool, err error) 
 				break
 			}
 			n++
-			s.pace.countRecord()
+			s.pace.Count(1)
 			isOver = s.mustCommit() || n%recordsPerClockCheck == 1 && time.Until(deadline) < 0
 		}
 		if n > 0 {
@@ -95,7 +95,7 @@ func (s *session) cancelCommit() {
 }
 
 func (s *session) mustCommit() bool {
-	return s.commitDue.Load() || s.buffer.IsFull() || s.pace.isFull()
+	return s.commitDue.Load() || s.buffer.IsFull() || s.pace.IsFull()
 }
 
 func (s *session) isBusy() bool { return !s.busyAt.IsZero() }

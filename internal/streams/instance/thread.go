@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"moldau.dev/moldau/internal/client/pace"
 )
 
 // thread runs one session after another.
@@ -23,7 +25,7 @@ type thread struct {
 	// the same tasks.
 	keepsMembership bool
 	// pace outlasts the sessions, because a transaction that is too large ends its session.
-	pace pace
+	pace pace.Pace
 
 	// The session publishes status, and its member publishes groupStatus.
 	status, groupStatus atomic.Pointer[Status]

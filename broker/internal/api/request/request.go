@@ -86,6 +86,8 @@ type Node struct {
 	SelfHost func(listener string, local net.Addr) string
 	// Authorizer checks the permissions of clients. If it is nil, everything is allowed.
 	Authorizer Authorizer
+	// IsService reports whether a client may work for other users. If it is nil, none may.
+	IsService func(*network.Conn) bool
 	// Quotas enforces client quotas. If it is nil, there are no quotas.
 	Quotas *quota.Manager
 	// Logger, if not nil, logs failed requests.
@@ -109,10 +111,10 @@ func (rc *Context) QuotaClient() rate.Client {
 	return quota.ClientOf(cmp.Or(rc.User.Principal, rc.Principal), rc.ClientID)
 }
 
-// WithUser returns the context with User set, if the client may work for other users. That needs CLUSTER_ACTION, as a
-// forwarded request does (KIP-590). Any other client could evade its own quotas, or use up those of another user.
+// WithUser returns the context with User set, if the client may work for other users. Any other client could evade its
+// own quotas, use up those of another user, or forge the audit log.
 func (rc Context) WithUser(user usertag.User) Context {
-	if rc.isAuthorized(kmsg.ACLOperationClusterAction, Cluster, Informational) {
+	if rc.Node.IsService != nil && rc.Node.IsService(rc.Conn) {
 		rc.User = user
 	}
 	return rc
