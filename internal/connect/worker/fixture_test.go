@@ -78,7 +78,8 @@ func source(changes ...string) api.Config {
 // cluster is a broker in virtual time, with workers whose tasks only record that they run.
 type cluster struct {
 	*moldautest.Broker
-	t *testing.T
+	users Users
+	t     *testing.T
 	// settings holds the changes to the properties of each worker.
 	settings []string
 	// plugins, if not nil, replaces testCatalog. The workers then run real tasks.
@@ -135,6 +136,7 @@ func (c *cluster) startDormant(id string) *node {
 	opts := Options{
 		Settings: settings, ID: id, Catalog: testCatalog(), Runner: runner{node: n}, Host: n, Level: new(slog.LevelVar),
 		Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil)).With("worker", id), IsDormant: true,
+		Users: c.users,
 	}
 	if c.plugins != nil {
 		opts.Catalog, opts.Runner = c.plugins, &task.Local{Catalog: c.plugins, Host: n, Logger: opts.Logger}

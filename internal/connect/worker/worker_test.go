@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/must"
@@ -458,8 +460,22 @@ func (c *cluster) copyConfigsTo(other *cluster) {
 	}
 }
 
+// lastingUsers rejects a creator whose stored time has been lost.
+type lastingUsers struct{}
+
+func (lastingUsers) KnownAtMs(context.Context) int64 { return 7 }
+func (lastingUsers) MaskedTopics(string) []string    { return nil }
+
+func (lastingUsers) CheckCreator(_ context.Context, _ string, knownAtMs int64) error {
+	if knownAtMs != 7 {
+		return connect.ErrDenied
+	}
+	return nil
+}
+
 func TestCopiedConnectorsAreStoppedUntilTheyAreResumed(t *testing.T) {
 	withCluster(t, func(t *testing.T, original *cluster) {
+		original.users = lastingUsers{}
 		a := original.start("a")
 		for _, name := range []string{"edited", "resumed"} {
 			a.put(name, source())
@@ -467,7 +483,7 @@ func TestCopiedConnectorsAreStoppedUntilTheyAreResumed(t *testing.T) {
 			must.OK(t, a.Resume(t.Context(), name))
 		}
 		c := &cluster{
-			Broker: moldautest.Start(t, moldautest.WithVirtualNetwork()), t: t,
+			Broker: moldautest.Start(t, moldautest.WithVirtualNetwork()), t: t, users: original.users,
 			running: map[*attempt]bool{}, starts: map[api.TaskID]int{},
 		}
 		b := c.start("b")

@@ -94,6 +94,8 @@ func (h *engineHost) Mask(principal, topic string) serde.Mask {
 	return h.host.Config.MaskFor(principal, topic)
 }
 
+func (h *engineHost) OwnPrincipal() string { return h.host.OwnPrincipal() }
+
 func (h *engineHost) Address() string { return h.address }
 
 func (h *engineHost) CallPeer(ctx context.Context, address string, message []byte) ([]byte, error) {

@@ -23,6 +23,8 @@ type Host interface {
 	Connect(user User) registryclient.Transport
 	// Mask returns the fields of a topic that a principal must not see.
 	Mask(principal, topic string) serde.Mask
+	// OwnPrincipal returns the user who stands for the engine itself, and so has the engine's quotas, or "".
+	OwnPrincipal() string
 	// Address returns the host:port under which other engines pass this engine to CallPeer. It need not be a network
 	// address.
 	Address() string

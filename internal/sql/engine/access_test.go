@@ -252,7 +252,7 @@ func TestRecreatedUserLearnsThatQueryHasStopped(t *testing.T) {
 }
 
 func TestEngineKeepsItsOwnQuotaForClientsWithoutLogin(t *testing.T) {
-	config := &Config{OwnPrincipal: "User:ANONYMOUS"}
+	config := &Config{Host: new(node)}
 	for principal, want := range map[string]string{"User:ANONYMOUS": "", "User:alice": "User:alice"} {
 		if got := (access{config, api.User{Principal: principal}}).tag().Principal; got != want {
 			t.Errorf("the work of %s counts for %q", principal, got)

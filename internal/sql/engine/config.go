@@ -21,8 +21,6 @@ type Config struct {
 	// ProtectedTopics holds the control topics that have other names than kafka.IsControlTopic knows. No statement may
 	// use a control topic.
 	ProtectedTopics []string
-	// OwnPrincipal, if set, is a user that stands for the engine itself, and so has the quotas of the engine.
-	OwnPrincipal string
 	// Properties holds the defaults for the properties of sessions.
 	Properties map[string]string
 	Limits     Limits

@@ -174,6 +174,7 @@ func (n *node) Mask(principal, topic string) (mask serde.Mask) {
 
 func (n *node) Registry(string) registryclient.Transport  { return n.respond }
 func (n *node) Connect(api.User) registryclient.Transport { return n.respond }
+func (n *node) OwnPrincipal() string                      { return "User:ANONYMOUS" }
 func (n *node) Address() string                           { return n.name }
 
 func (n *node) respond(_ context.Context, method, target string, _ []byte, out any) error {

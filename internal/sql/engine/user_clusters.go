@@ -22,7 +22,7 @@ const (
 func (a access) tag() usertag.User {
 	principal := a.user.Principal
 	for _, tag := range []usertag.User{{Principal: principal, Addr: a.user.Addr}, {Principal: principal}} {
-		if principal != a.config.OwnPrincipal && kgo.ValidateOpts(workFor(tag)) == nil {
+		if principal != a.config.Host.OwnPrincipal() && kgo.ValidateOpts(workFor(tag)) == nil {
 			return tag
 		}
 	}

@@ -28,16 +28,18 @@ const (
 
 // remoteHost implements api.Host in the child.
 type remoteHost struct {
-	link    *subprocess.Link
-	address string
-	masks   config.HTTP
+	link         *subprocess.Link
+	address      string
+	ownPrincipal string
+	masks        config.HTTP
 	// grants has the times at which the node has allowed something. Denials are not cached.
 	grants *lru.Cache[authorizeArgs, time.Time]
 }
 
 func newRemoteHost(l *subprocess.Link, a runArgs) *remoteHost {
 	grants, _ := lru.New[authorizeArgs, time.Time](maxGrants) // It fails only for a size below 1.
-	return &remoteHost{l, a.Address, config.HTTP{MaskedFields: a.MaskedFields, UnmaskedUsers: a.UnmaskedUsers}, grants}
+	masks := config.HTTP{MaskedFields: a.MaskedFields, UnmaskedUsers: a.UnmaskedUsers}
+	return &remoteHost{l, a.Address, a.OwnPrincipal, masks, grants}
 }
 
 func (h *remoteHost) ClientOptions() ([]kgo.Opt, error) {
@@ -81,6 +83,8 @@ func (h *remoteHost) transport(m subprocess.Method, user api.User) registryclien
 func (h *remoteHost) Mask(principal, topic string) serde.Mask {
 	return h.masks.MaskFor(principal, topic)
 }
+
+func (h *remoteHost) OwnPrincipal() string { return h.ownPrincipal }
 
 func (h *remoteHost) Address() string { return h.address }
 

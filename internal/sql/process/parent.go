@@ -44,7 +44,7 @@ func (p *parent) runEngine() error {
 	o := &p.opts
 	args := runArgs{
 		Config: o.Config.SQL, MaskedFields: o.Config.MaskedFields, UnmaskedUsers: o.Config.UnmaskedUsers,
-		Address: o.Host.Address(), Level: subprocess.LevelOf(o.Logger),
+		Address: o.Host.Address(), OwnPrincipal: o.Host.OwnPrincipal(), Level: subprocess.LevelOf(o.Logger),
 	}
 	onItem := func(tag byte, data []byte) error {
 		if tag == itemReady {

@@ -100,6 +100,8 @@ type testHost struct{ api.Host }
 
 var errDenied = types.ErrDenied.Errorf("No.").WithHint("Ask.").At(types.Position{Line: 2, Column: 3})
 
+func (testHost) OwnPrincipal() string { return "" }
+
 func (testHost) Address() string { return "node:1" }
 
 func (testHost) Authorize(_ context.Context, user api.User, p api.Permission) error {

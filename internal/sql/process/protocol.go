@@ -48,6 +48,7 @@ type runArgs struct {
 	MaskedFields  []config.MaskedField
 	UnmaskedUsers []string
 	Address       string
+	OwnPrincipal  string
 	Level         slog.Level
 }
 
