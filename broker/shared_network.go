@@ -31,7 +31,6 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
-	"moldau.dev/moldau/internal/security/scram"
 )
 
 // controllerPeers returns the options for connections to controllers. address resolves a node ID to its host:port. It
@@ -242,14 +241,6 @@ func (s *sharedServer) isService(c *network.Conn) bool {
 	if !d.Allowed || d.Reason == acl.SuperUser || d.Reason == acl.ByACL {
 		return d.Allowed
 	}
-	if c.Listener != s.static.Broker.InterBrokerListener {
-		return false
-	}
-	own := s.logins.BrokerClient
-	if own == nil {
-		return true
-	}
-	// The other mechanisms derive the principal from a ticket or a token, which differ between nodes.
-	_, isSCRAM := scram.Parse(own.Name())
-	return !isSCRAM && own.Name() != "PLAIN" || c.Principal() == "User:"+own.Username()
+	own := s.logins.BrokerUser
+	return c.Listener == s.static.Broker.InterBrokerListener && (own == "" || c.Principal() == "User:"+own)
 }

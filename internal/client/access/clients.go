@@ -40,10 +40,10 @@ func (c *Clients) NewClient(overrides map[string]string, opts ...kgo.Opt) (*kgo.
 	if err != nil {
 		return nil, err
 	}
-	forNobody := kgo.SoftwareNameAndVersion(software, version.Number)
-	all := slices.Concat([]kgo.Opt{kgo.ClientID(software), forNobody, kgo.DisableClientMetrics()}, connection, opts)
+	untagged := kgo.SoftwareNameAndVersion(software, version.Number)
+	all := slices.Concat([]kgo.Opt{kgo.ClientID(software), untagged, kgo.DisableClientMetrics()}, connection, opts)
 	if _, isOwn := c.ownProperties(overrides); !isOwn {
-		all = append(all, forNobody) // It replaces client.WorkFor, because the connector logs in as its own user.
+		all = append(all, untagged) // It replaces client.WorkFor, because the connector logs in as its own user.
 	}
 	return kgo.NewClient(all...)
 }

@@ -67,6 +67,8 @@ type Logins struct {
 	// BrokerClient and ControllerClient are the SASL clients for connections to brokers and to controllers. Each is nil
 	// if that listener does not use SASL.
 	BrokerClient, ControllerClient sasl.Client
+	// BrokerUser is the user of BrokerClient. It is empty if the mechanism takes no user name.
+	BrokerUser string
 }
 
 type listener struct {
@@ -96,10 +98,10 @@ func Open(o Options) (*Logins, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	all.ControllerClient = all.openClient(b.ControllerListenerNames[0], b.SASL.ControllerMechanism,
+	all.ControllerClient, _ = all.openClient(b.ControllerListenerNames[0], b.SASL.ControllerMechanism,
 		"sasl.mechanism.controller.protocol")
 	if b.IsBroker {
-		all.BrokerClient = all.openClient(b.InterBrokerListener, b.SASL.InterBrokerMechanism,
+		all.BrokerClient, all.BrokerUser = all.openClient(b.InterBrokerListener, b.SASL.InterBrokerMechanism,
 			"sasl.mechanism.inter.broker.protocol")
 	}
 	return all, nil
@@ -152,25 +154,26 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 	return nil
 }
 
-// openClient returns the SASL client for a listener of other nodes, or nil if that listener does not use SASL. A
-// configuration error is only logged, because a single-node cluster never needs the client.
-func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Client) {
+// openClient returns the SASL client for a listener of other nodes and its user name, or nil if that listener does not
+// use SASL. A configuration error is only logged, because a single-node cluster never needs the client.
+func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Client, username string) {
 	if !all.o.Config.ListenerProtocols[strings.ToUpper(listener)].SASL() {
 		all.nodeLogins = append(all.nodeLogins, nodeLogin{listener: strings.ToUpper(listener)})
-		return nil
+		return nil, ""
 	}
 	settings, err := all.o.Config.SASLOf(listener, mechanism)
 	if err == nil {
 		options := sasl.Options{Settings: settings, Mechanism: mechanism, Listener: listener}
-		all.nodeLogins = append(all.nodeLogins, nodeLogin{mechanism: mechanism, username: options.Username()})
+		username = options.Username()
+		all.nodeLogins = append(all.nodeLogins, nodeLogin{mechanism: mechanism, username: username})
 		client, err = sasl.OpenClient(options)
 	}
 	if err != nil {
 		all.o.Logger.Warn("This node cannot authenticate to other nodes",
 			"listener", listener, key, mechanism, "error", err)
-		return sasl.FailingClient(mechanism, err)
+		return sasl.FailingClient(mechanism, err), username
 	}
-	return client
+	return client, username
 }
 
 func (all *Logins) listener(name string) *listener {
