@@ -240,8 +240,8 @@ func (o *outbox) value(row *connect.Struct, route string) (connect.Data, error) 
 	case err != nil, o.writesTombstone && (payload.Value == nil || isText && strings.TrimSpace(text) == ""):
 		return connect.Data{}, err
 	case o.expander != nil && isText:
-		if expanded, ok := o.expander.expand(o.payload, text); ok {
-			payload = expanded
+		if payload, err = o.expander.expand(o.payload, payload); err != nil {
+			return connect.Data{}, err
 		}
 	}
 	if !o.hasEnvelope {

@@ -1,6 +1,7 @@
 package transforms
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
@@ -18,22 +19,31 @@ type expander struct {
 	parser jsontree.Parser
 	// lacksSchema is set if no schema can hold the current payload.
 	lacksSchema bool
+	// isRounded is set if the current payload has a number that a float64 would round.
+	isRounded bool
 	// schemas maps equal schemas to one address. The keys are their JSON.
 	schemas memo.Cache[string, *connect.Schema]
 }
 
-// expand returns the value of a JSON object or array. name is the name of its schema. The result is false if the text
-// is anything else, has an array without a common schema, or has a number that a float64 would round.
-func (e *expander) expand(name, text string) (connect.Data, bool) {
+var errRoundedPayload = errors.New("the payload has a number with more digits than a float64 keeps. Round the " +
+	"number or write it as a string, or set table.expand.json.payload to false")
+
+// expand returns the value of the JSON object or array in payload. name is the name of its schema. Like Debezium, it
+// returns payload itself if the text is anything else, or has an array without a common schema.
+func (e *expander) expand(name string, payload connect.Data) (connect.Data, error) {
+	text, _ := payload.Value.(string)
 	node, _, err := e.parser.Cut([]byte(text))
 	if err != nil || node.Kind() < jsontree.Array || text[0] != node.Source()[0] {
-		return connect.Data{}, false
+		return payload, nil
 	}
-	e.lacksSchema = false
+	e.lacksSchema, e.isRounded = false, false
 	inferred := e.infer(name, node)
 	key, err := converters.JSONFormat{}.AppendSchema(nil, inferred)
 	if err != nil || inferred == nil || e.lacksSchema {
-		return connect.Data{}, false
+		return payload, nil
+	}
+	if e.isRounded {
+		return connect.Data{}, errRoundedPayload
 	}
 	schema, ok := e.schemas.Get(string(key))
 	if !ok {
@@ -41,7 +51,10 @@ func (e *expander) expand(name, text string) (connect.Data, bool) {
 		e.schemas.Put(string(key), schema, len(key))
 	}
 	value, err := converters.JSONFormat{}.Value(schema, node)
-	return connect.Data{Schema: schema, Value: value}, err == nil
+	if err != nil {
+		return payload, nil
+	}
+	return connect.Data{Schema: schema, Value: value}, nil
 }
 
 // infer returns nil for a value that is left out.
@@ -63,7 +76,7 @@ func (e *expander) infer(name string, node jsontree.Node) *connect.Schema {
 	case node.IsNumber():
 		s.Type = connect.TypeFloat64
 		if number, err := values.ParseDecimal(string(node.Source())); err != nil || !number.FitsFloat(64) {
-			e.lacksSchema = true
+			e.isRounded = true
 		}
 	case e.keepsNull:
 		s.Type = connect.TypeBytes

@@ -74,8 +74,9 @@ func TestTransforms(t *testing.T) {
 		want            string
 	}{
 		{"EventRouter", expand, outbox(`{"a":0.1,"b":1e2}`), `outbox.event.a {"a":0.1,"b":100.0}`},
-		{"EventRouter", expand, outbox(`[12345678901234567.89]`), `outbox.event.a "[12345678901234567.89]"`},
-		{"EventRouter", expand, outbox(`[12345678901234567890123]`), `outbox.event.a "[12345678901234567890123]"`},
+		{"EventRouter", expand, outbox(`[12345678901234567.89]`), "the payload has a number"},
+		{"EventRouter", expand, outbox(`[12345678901234567890123]`), "the payload has a number"},
+		{"EventRouter", expand, outbox(`["a",1e999]`), `outbox.event.a "[\"a\",1e999]"`},
 		{"Flatten$Value", "", withNull, `t {"v":null}`},
 		{"ReplaceField$Value", "renames=v:w", withNull, `t {"w":null}`},
 		{"ReplaceField$Value", "renames=v:w replace.null.with.default=true", withNull, `t {"w":"new"}`},

@@ -16,8 +16,8 @@ const maxValues = row.MaxValueSize / 32
 
 // Decode reads a value of the Avro type t. s must be the result of ConnectSchema for t. The value may refer to b. As
 // in Java, bytes after the value are ignored.
-func Decode(s *connect.Schema, t *schema.AvroType, b []byte) (value any, _ error) {
-	d := decoder{Reader: avrowire.NewReader(b)}
+func (o Options) Decode(s *connect.Schema, t *schema.AvroType, b []byte) (value any, _ error) {
+	d := decoder{Reader: avrowire.NewReader(b), replacesNull: o.ReplacesNull}
 	if s == nil {
 		value = d.anything(0)
 	} else {
@@ -31,7 +31,8 @@ func Decode(s *connect.Schema, t *schema.AvroType, b []byte) (value any, _ error
 
 type decoder struct {
 	avrowire.Reader
-	count int
+	count        int
+	replacesNull bool
 }
 
 func (d *decoder) spend() {
@@ -53,6 +54,9 @@ func (d *decoder) value(s *connect.Schema, t *schema.AvroType) any {
 		record := &connect.Struct{Schema: s, Values: make([]any, len(t.Fields))}
 		for i, field := range t.Fields {
 			record.Values[i] = d.value(s.Fields[i].Schema, field.Type)
+			if record.Values[i] == nil && d.replacesNull {
+				record.Values[i] = s.Fields[i].Schema.Default
+			}
 		}
 		return record
 	case s.Type == connect.TypeMap:

@@ -145,7 +145,7 @@ func decodeFloat(t connect.Type, node jsontree.Node, bitSize int) (any, error) {
 }
 
 func errDoesNotFit(t connect.Type) error {
-	return fmt.Errorf("the number does not fit the type %s. Use a schema with a wider type", t)
+	return fmt.Errorf("the number does not fit the type %s. Write it as a string, or as a decimal with a schema", t)
 }
 
 func decodeBase64(node jsontree.Node) ([]byte, error) {
@@ -172,6 +172,9 @@ func decodeDecimal(schema *connect.Schema, node jsontree.Node) ([]byte, error) {
 }
 
 func (f JSONFormat) decodeArray(schema *connect.Schema, node jsontree.Node) ([]any, error) {
+	if node.Kind() != jsontree.Array {
+		return nil, mismatch(connect.TypeArray, node)
+	}
 	_, elem := values.Children(schema)
 	elements := make([]any, 0, node.Len())
 	for item := range node.Elements() {

@@ -71,6 +71,15 @@ func TestOnlyMissingAndRequiredFieldsGetTheirDefaults(t *testing.T) {
 	}
 }
 
+func TestArraySchemaRejectsOtherValues(t *testing.T) {
+	for _, payload := range []string{`"a,b"`, `7`, `{"x":1}`} {
+		text := `{"schema":{"type":"array","items":{"type":"int8"}},"payload":` + payload + `}`
+		if data, err := NewJSON(JSONFormat{}, true).Decode(t.Context(), "t", []byte(text)); err == nil {
+			t.Errorf("%s became %v", payload, data.Value)
+		}
+	}
+}
+
 // FuzzDecodeJSON checks that a decoded value matches its schema, and can be encoded and decoded again.
 func FuzzDecodeJSON(f *testing.F) {
 	seed, _ := NewJSON(JSONFormat{}, true).Encode(f.Context(), "t", changeEvent())

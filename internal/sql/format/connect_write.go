@@ -97,6 +97,9 @@ func (c *toConnect) convert(value any) (any, error) {
 
 func (c *toConnect) convertStruct(fields types.StructValue) (_ any, err error) {
 	s := connect.NewStruct(c.to)
+	for i, field := range c.to.Fields {
+		s.Values[i] = field.Schema.Default // It remains only in the fields that the SQL type lacks.
+	}
 	for i, target := range c.targets {
 		if s.Values[target], err = c.fields[i].convert(fields[i]); err != nil {
 			return nil, row.InField(c.to.Fields[target].Name, err)

@@ -93,15 +93,32 @@ func TestExistingSchemaIsKept(t *testing.T) {
 	}
 }
 
+// optionalSeven describes an optional field with the default 7. In a union, only connect.default has an effect.
+const optionalSeven = `"type":[{"type":"int","connect.default":7},"null"],"default":7`
+
 func TestNullIsNotReplacedByTheDefault(t *testing.T) {
 	r := new(faultyRegistry)
 	r.Register(memregistry.Version{
 		Subject: "t-value", Type: Avro,
-		Text: `{"type":"record","name":"R","fields":[{"name":"n","type":["int","null"],"default":7}]}`,
+		Text: `{"type":"record","name":"R","fields":[{"name":"n",` + optionalSeven + `}]}`,
 	})
 	codec := must.Get(NewCodec(part(Avro, "N", types.Integer), NewRegistry(t.Context(), r.send)))
 	if got := must.Get(codec.Decode([]byte("\x00\x00\x00\x00\x01\x02"))); got[0] != nil {
 		t.Errorf("got %v, want null", got)
+	}
+}
+
+func TestFieldWithoutColumnGetsItsDefault(t *testing.T) {
+	r := new(faultyRegistry)
+	r.Register(memregistry.Version{
+		Subject: "t-value", Type: Avro,
+		Text: `{"type":"record","name":"R","fields":[{"name":"a",` + optionalSeven + `},` +
+			`{"name":"b",` + optionalSeven + `}]}`,
+	})
+	p := Part{Topic: "t", Format: catalog.Format{Name: Avro, SchemaID: 1}, Columns: fields("a", types.Integer)}
+	got := must.Get(must.Get(NewCodec(p, NewRegistry(t.Context(), r.send))).Encode(nil, []any{nil}))
+	if want := "\x00\x00\x00\x00\x01\x02\x00\x0e"; string(got) != want {
+		t.Errorf("got %q, want %q, which is null and 7", got, want)
 	}
 }
 

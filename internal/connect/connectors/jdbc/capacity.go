@@ -2,6 +2,7 @@ package jdbc
 
 import (
 	"fmt"
+	"math"
 	"regexp"
 	"strconv"
 	"strings"
@@ -90,8 +91,18 @@ func (c capacity) holds(arg any) bool {
 	if arg == nil || c.kind == unlimited || isInteger && c.kind == limitedNumber && c.digits >= 0 && c.floatBits == 0 {
 		return true
 	}
-	text, ok := arg.(string)
-	if !ok {
+	var text string
+	switch arg := arg.(type) {
+	case bool:
+		return true
+	case string:
+		text = arg
+	case []byte:
+		text = string(arg)
+	default:
+		if f, ok := arg.(float64); ok && c.floatBits > 0 && c.storedFloat(f) == f {
+			return true
+		}
 		text = fmt.Sprint(arg)
 	}
 	if !c.isArray {
@@ -103,6 +114,19 @@ func (c capacity) holds(arg any) bool {
 		}
 	}
 	return true
+}
+
+// storedFloat returns the number that a floating-point column stores for f. MySQL rounds the fraction separately, so
+// a DOUBLE(7,2) stores 1.14 as 1.1400000000000001. Change events have such numbers.
+func (c capacity) storedFloat(f float64) float64 {
+	if c.digits < maxScale {
+		whole, power := math.Floor(f), math.Pow10(c.digits)
+		f = whole + math.RoundToEven((f-whole)*power)/power
+	}
+	if c.floatBits == 32 {
+		return float64(float32(f))
+	}
+	return f
 }
 
 func (c capacity) holdsText(text string) bool {

@@ -44,8 +44,10 @@ func (c *config) typeOf(column *ddl.Column) columnType {
 	switch kind := column.Kind(); kind {
 	case ddl.Boolean, ddl.TinyInt, ddl.SmallInt, ddl.MediumInt, ddl.Int, ddl.BigInt:
 		return c.integerType(kind, column.IsUnsigned())
-	case ddl.Float, ddl.Double, ddl.Real:
-		return floatType(kind == ddl.Real || kind == ddl.Float && column.Scale == nil && column.Size() <= 24)
+	case ddl.Real:
+		return realType()
+	case ddl.Float, ddl.Double:
+		return floatType(kind == ddl.Float && column.Scale == nil && column.Size() <= 24)
 	case ddl.Decimal:
 		return c.decimalType(column)
 	case ddl.Bit:
@@ -273,6 +275,25 @@ func floatType(isSingle bool) columnType {
 			return convert(f), nil
 		},
 	}
+}
+
+// realType has Debezium's float32, although the server stores REAL as DOUBLE unless sql_mode has REAL_AS_FLOAT.
+func realType() columnType {
+	narrow := func(value any, err error) (any, error) {
+		if err != nil {
+			return nil, err
+		}
+		f := value.(float64)
+		single := float32(f)
+		if float64(single) != f && strconv.FormatFloat(f, 'e', -1, 32) != strconv.FormatFloat(f, 'e', -1, 64) {
+			return single, debezium.Inexact("a REAL was rounded to a float32. Change the column's type to DOUBLE")
+		}
+		return single, nil
+	}
+	t, double := floatType(true), floatType(false)
+	t.fromText = func(text string) (any, error) { return narrow(double.fromText(text)) }
+	t.fromLog = func(value any) (any, error) { return narrow(double.fromLog(value)) }
+	return t
 }
 
 func (c *config) decimalType(column *ddl.Column) columnType {

@@ -3,6 +3,7 @@ package mysql
 import (
 	"maps"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -86,4 +87,15 @@ func FuzzValues(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestRoundedRealIsReported(t *testing.T) {
+	realType := new(config).typeOf(&ddl.Column{TypeName: "REAL"})
+	for value, isRounded := range map[float64]bool{0.1: false, 12.34000015258789: false, 1234567.89: true, 1e39: true} {
+		_, logErr := realType.fromLog(value)
+		_, textErr := realType.fromText(strconv.FormatFloat(value, 'g', -1, 64))
+		if (logErr != nil) != isRounded || (textErr != nil) != isRounded {
+			t.Errorf("%v: got the errors %v and %v", value, logErr, textErr)
+		}
+	}
 }

@@ -74,7 +74,7 @@ func BenchmarkSink(b *testing.B) {
 		options.ConnectSchema(avroSchema.AvroType()),
 	)
 	decodeAvro := func(_ string, value []byte) (connect.Data, error) {
-		row, err := avrodata.Decode(decoded, avroSchema.AvroType(), value)
+		row, err := avrodata.Options{}.Decode(decoded, avroSchema.AvroType(), value)
 		return connect.Data{Schema: decoded, Value: row}, err
 	}
 	json := converters.NewJSON(converters.JSONFormat{}, false)

@@ -71,7 +71,7 @@ func (f avroFormat) newReader(source *schema.Schema, version int) (reader, error
 		if isRaw(source) {
 			return connect.Data{Schema: s, Value: payload}, nil
 		}
-		value, err := avrodata.Decode(s, t, payload)
+		value, err := f.Decode(s, t, payload)
 		if value == nil {
 			return connect.Data{}, err
 		}

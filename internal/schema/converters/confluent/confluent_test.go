@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/converters/confluent/registrytest"
@@ -261,6 +262,51 @@ func rewrite(to format, data connect.Data) {
 	if generated, _, err := to.generate(data.Schema); err == nil && !to.isTombstone(data) {
 		if write, err := to.newWriter(data.Schema, generated); err == nil {
 			_, _ = write(nil, data.Value)
+		}
+	}
+}
+
+// withField returns a struct whose only field is named f.
+func withField(field *connect.Schema, value any) connect.Data {
+	s := &connect.Schema{Type: connect.TypeStruct, Name: "R", Fields: []connect.Field{{Name: "f", Schema: field}}}
+	return connect.Data{Schema: s, Value: connect.NewStruct(s, value)}
+}
+
+func TestReaderReplacesNullOnlyOnRequest(t *testing.T) {
+	data := withField(&connect.Schema{Type: connect.TypeString, Optional: true, Default: "new"}, nil)
+	for _, plugin := range []int{avro, jsonSchema} {
+		use := workerRegistry(new(registrytest.Registry))
+		keeper := mustConfigure(t, plugin, use)
+		b := must.Get(keeper.Encode(t.Context(), "t", data))
+		checkDecode(t, keeper, b, `{"f":null}`)
+		checkDecode(t, mustConfigure(t, plugin, use, keepNullKey+"=false"), b, `{"f":"new"}`)
+	}
+}
+
+func TestOnlyTheProtobufConverterRejectsNullElements(t *testing.T) {
+	element := &connect.Schema{Type: connect.TypeInt32, Optional: true}
+	data := withField(&connect.Schema{Type: connect.TypeArray, Elem: element}, []any{nil})
+	converter := mustConfigure(t, protobuf, workerRegistry(new(registrytest.Registry)))
+	if _, err := converter.Encode(t.Context(), "t", data); err == nil {
+		t.Error("the converter has accepted null")
+	}
+	language := Language{Type: schema.Protobuf}
+	write := must.Get(language.NewWriter(data.Schema, must.Get(language.Generate(data.Schema))))
+	if _, err := write(nil, data.Value); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestProtobufKeepsNullInAMap(t *testing.T) {
+	data := withField(&connect.Schema{
+		Type: connect.TypeMap, Key: &connect.Schema{Type: connect.TypeString},
+		Elem: &connect.Schema{Type: connect.TypeInt32, Optional: true},
+	}, map[string]any{"k": nil})
+	for _, setting := range []string{"optional.for.nullables=true", "wrapper.for.nullables=true"} {
+		c := mustConfigure(t, protobuf, workerRegistry(new(registrytest.Registry)), setting)
+		decoded := must.Get(c.Decode(t.Context(), "t", must.Get(c.Encode(t.Context(), "t", data))))
+		if got := string(must.Get(converters.AppendJSON(nil, decoded))); !strings.Contains(got, "null") {
+			t.Errorf("%s: got %s", setting, got)
 		}
 	}
 }

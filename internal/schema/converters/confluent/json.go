@@ -158,27 +158,27 @@ func (f jsonFormat) newReader(source *schema.Schema, version int) (reader, error
 		if err != nil {
 			return connect.Data{}, err
 		}
-		value, err := jsonValue(s, node)
+		value, err := f.readValue(s, node)
 		return connect.Data{Schema: s, Value: value}, err
 	}, err
 }
 
-// jsonValue is the inverse of appendValue. As in Confluent's converter, a missing member is null even if its field is
+// readValue is the inverse of appendValue. As in Confluent's converter, a missing member is null even if its field is
 // required, because most JSON Schemas do not list all their properties as required.
-func jsonValue(s *connect.Schema, node jsontree.Node) (_ any, err error) {
+func (f jsonFormat) readValue(s *connect.Schema, node jsontree.Node) (_ any, err error) {
 	switch {
 	case node == nil:
 		return s.Default, nil
 	case node.IsNull() || s.Type < connect.TypeArray:
-		return converters.JSONFormat{}.Value(s, node)
+		return f.Value(s, node)
 	case s.Name == jsonUnionName:
-		return jsonUnion(s, node)
+		return f.readUnion(s, node)
 	case s.Type == connect.TypeMap:
-		return jsonMap(s, node)
+		return f.readMap(s, node)
 	case s.Type == connect.TypeArray && node.Kind() == jsontree.Array:
 		elements := make([]any, 0, node.Len())
 		for item := range node.Elements() {
-			element, err := jsonValue(s.Elem, item)
+			element, err := f.readValue(s.Elem, item)
 			if err != nil {
 				return nil, row.AtIndex(len(elements), err)
 			}
@@ -188,7 +188,7 @@ func jsonValue(s *connect.Schema, node jsontree.Node) (_ any, err error) {
 	case s.Type == connect.TypeStruct && node.Kind() == jsontree.Object:
 		result := connect.NewStruct(s)
 		for i, field := range s.Fields {
-			if result.Values[i], err = jsonValue(field.Schema, node.Get(field.Name)); err != nil {
+			if result.Values[i], err = f.readValue(field.Schema, node.Get(field.Name)); err != nil {
 				return nil, row.InField(field.Name, err)
 			}
 		}
@@ -197,10 +197,10 @@ func jsonValue(s *connect.Schema, node jsontree.Node) (_ any, err error) {
 	return nil, fmt.Errorf("the schema has the type %s, but the JSON has %s", s.Type, node.Kind())
 }
 
-func jsonMap(s *connect.Schema, node jsontree.Node) (any, error) {
+func (f jsonFormat) readMap(s *connect.Schema, node jsontree.Node) (any, error) {
 	entries := []connect.MapEntry{}
 	if !isObject(s) || node.Kind() != jsontree.Object {
-		pairs, err := jsonValue(&connect.Schema{Type: connect.TypeArray, Elem: entrySchema(s)}, node)
+		pairs, err := f.readValue(&connect.Schema{Type: connect.TypeArray, Elem: entrySchema(s)}, node)
 		if err != nil || isObject(s) {
 			return nil, errors.Join(err, errors.New("the JSON does not have the form of the map in the schema"))
 		}
@@ -211,7 +211,7 @@ func jsonMap(s *connect.Schema, node jsontree.Node) (any, error) {
 		return entries, nil
 	}
 	for name, item := range node.Members() {
-		value, err := jsonValue(s.Elem, item)
+		value, err := f.readValue(s.Elem, item)
 		if err != nil {
 			return nil, row.AtIndex(len(entries), err)
 		}
@@ -220,8 +220,8 @@ func jsonMap(s *connect.Schema, node jsontree.Node) (any, error) {
 	return values.NewMap(entries), nil
 }
 
-// jsonUnion chooses the first branch with the type of the JSON, or else the struct that has most of its members.
-func jsonUnion(s *connect.Schema, node jsontree.Node) (_ any, err error) {
+// readUnion chooses the first branch with the type of the JSON, or else the struct that has most of its members.
+func (f jsonFormat) readUnion(s *connect.Schema, node jsontree.Node) (_ any, err error) {
 	best, bestScore := -1, 0
 	for i, branch := range s.Fields {
 		if hasKind(branch.Schema.Type, node.Kind()) {
@@ -236,7 +236,7 @@ func jsonUnion(s *connect.Schema, node jsontree.Node) (_ any, err error) {
 		return nil, fmt.Errorf("no branch of the union accepts %s", node.Kind())
 	}
 	union := connect.NewStruct(s)
-	union.Values[best], err = jsonValue(s.Fields[best].Schema, node)
+	union.Values[best], err = f.readValue(s.Fields[best].Schema, node)
 	return union, err
 }
 

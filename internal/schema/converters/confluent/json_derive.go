@@ -108,7 +108,7 @@ func (d *jsonDeriver) typed(node schema.JSONNode, typeName string) (*connect.Sch
 	}
 	if text := node.Get("default").JSON(); text != "" {
 		value, _ := jsontree.Parse([]byte(text))
-		if fallback, err := jsonValue(s, value); err == nil && s.Validate(fallback) == nil {
+		if fallback, err := new(jsonFormat).readValue(s, value); err == nil && s.Validate(fallback) == nil {
 			s.Default = fallback
 		}
 	}

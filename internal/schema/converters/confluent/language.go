@@ -13,7 +13,8 @@ import (
 )
 
 // Language converts between Connect's data model and one schema language, for a caller that accesses the registry
-// itself. It has the default settings of the converters, except that decimals in JSON are numbers.
+// itself. It has the default settings of the converters, except that decimals in JSON are numbers, and that null in a
+// Protobuf list is written as 0 or as an empty string.
 type Language struct {
 	Type schema.Type
 	// UsesOptional and UsesWrappers are the Protobuf settings optional.for.nullables and wrapper.for.nullables.

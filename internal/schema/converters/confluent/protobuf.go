@@ -52,6 +52,8 @@ func protobufSettings() []connect.Setting {
 
 type protobufFormat struct {
 	isEnhanced, usesOptional, usesWrappers, indexesUnions, scrubsNames, replacesNull bool
+	// rejectsNullElements is false if null in a list is written as 0 or as an empty string.
+	rejectsNullElements bool
 }
 
 func newProtobuf(config *connect.Config) format {
@@ -61,6 +63,8 @@ func newProtobuf(config *connect.Config) format {
 		usesWrappers:  config.Bool("wrapper.for.nullables"),
 		indexesUnions: config.Bool("generate.index.for.unions"),
 		scrubsNames:   config.Bool("scrub.invalid.names"),
+
+		rejectsNullElements: true,
 	}
 	// A schema without null cannot keep it, so Confluent's default applies.
 	f.replacesNull = !config.Bool(keepNullKey) || !config.IsSet(keepNullKey) && !f.hasNull()
@@ -134,7 +138,7 @@ func (f protobufFormat) toRow(t *row.Type, data connect.Data) (_ any, err error)
 		}
 		return fields, f.setFields(fields, t, value)
 	case []any:
-		if slices.Contains(value, nil) {
+		if f.rejectsNullElements && slices.Contains(value, nil) {
 			return nil, errors.New("a list in Protobuf cannot contain null. Use Avro or JSON for such values")
 		}
 		elements := make([]any, len(value))

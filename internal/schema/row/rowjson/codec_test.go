@@ -131,6 +131,7 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 		{"int64", `{"f0":[]} 1`, "after top-level value"},
 		{"decimal(9,2)", `{"f0":[1e999999999]}`, "f0[0]: the number has more than 7 digits"},
 		{"timestamptz(ms)", `{"f0":["2020-01-01T00:00:61Z"]}`, "f0[0]: the JSON value is not a valid"},
+		{"timestamptz(ms)", `{"f0":["2020-01-01T12:00:60Z"]}`, "f0[0]: the JSON value is not a valid"},
 		{"timestamp(ms)", `{"f0":["2020-01-01T00:00:00+01"]}`, "f0[0]: the JSON value is not a valid"},
 		{"uuid", `{"f0":["AB00000000000000000000000000000x"]}`, "f0[0]: the value is not a UUID"},
 		{"time(ms)", `{"f0":["00:00:00.0001"]}`, "f0[0]: the value is not a time of day"},

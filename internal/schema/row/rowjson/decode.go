@@ -254,7 +254,11 @@ func parseLeniently(kind row.Kind, text string) (time.Time, error) {
 			break
 		}
 	}
-	return parsed.Add(leap), err
+	parsed = parsed.Add(leap)
+	if hour, minute, _ := parsed.UTC().Clock(); leap > 0 && (hour != 0 || minute != 0) {
+		return time.Time{}, errors.New("a leap second must be the last second of a day in UTC")
+	}
+	return parsed, err
 }
 
 // layout returns the format of a date, time or timestamp for package time.

@@ -29,6 +29,7 @@ func knownDifferences() map[string]string {
 		{"", `{"schema":{"type":"int32"},"payload":1.9}`},
 		{"", `{"schema":{"type":"int64"},"payload":1e30}`},
 		{"", `{"schema":{"type":"boolean"},"payload":1}`},
+		{"", `{"schema":{"type":"array","items":{"type":"int8"}},"payload":{"a":1}}`},
 		{"", `{"schema":{"type":"string","optional":true},"payload":1}`},
 	} {
 		differences[fmt.Sprintf("JsonConverter(%s) %q", c[0], c[1])] = "Kafka changes a value that does not fit"

@@ -91,7 +91,7 @@ func readAvro(_ *testing.T, object []byte, schema *connect.Schema) []string {
 	block := avrowire.NewReader(bytes.Split(object, object[len(object)-markerSize:])[1])
 	block.Long() // This is the number of records.
 	avroType := must.Get(avrodata.Options{}.Schema(schema)).AvroType()
-	return leaves(must.Get(avrodata.Decode(schema, avroType, block.Bytes())))
+	return leaves(must.Get(avrodata.Options{}.Decode(schema, avroType, block.Bytes())))
 }
 
 func readParquet(t *testing.T, object []byte, _ *connect.Schema) []string {

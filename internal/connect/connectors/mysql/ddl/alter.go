@@ -17,7 +17,7 @@ type alteration struct {
 	defaults   []Column // Only Name and Default are set.
 	dropsKey   bool
 	primaryKey []string
-	// keepsOldKey is true if primaryKey applies only if the table had no key before the statement.
+	// keepsOldKey is true if primaryKey applies only if the table had no primary key before the statement.
 	keepsOldKey bool
 	uniqueKeys  []uniqueKey
 	// conversion holds the character set that all columns get, if there is one.
@@ -297,11 +297,12 @@ func (c *columnClause) place(old, t *Table, newNames map[string]string) error {
 }
 
 func (a *alteration) addKeys(old, t *Table) error {
-	if a.keepsOldKey && len(old.Key) > 0 {
+	t.LacksPrimaryKey = old.LacksPrimaryKey && len(t.Key) > 0
+	if a.keepsOldKey && len(old.Key) > 0 && !old.LacksPrimaryKey {
 		return nil
 	}
 	if a.primaryKey != nil {
-		t.Key = t.Key[:0]
+		t.Key, t.LacksPrimaryKey = t.Key[:0], false
 	}
 	for _, name := range a.primaryKey {
 		i := t.Index(name)
@@ -316,6 +317,7 @@ func (a *alteration) addKeys(old, t *Table) error {
 			return i < 0 || t.Columns[i].IsOptional && !key.allowsNull
 		}
 		if len(t.Key) == 0 && !slices.ContainsFunc(key.columns, isUnsuitable) {
+			t.LacksPrimaryKey = len(key.columns) > 0
 			for _, name := range key.columns {
 				t.Key = append(t.Key, t.Columns[t.Index(name)].Name)
 			}

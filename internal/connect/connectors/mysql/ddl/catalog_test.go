@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -73,6 +74,27 @@ func TestKeyWithoutPrimaryKey(t *testing.T) {
 		key := newTestCatalog(t, "CREATE TABLE t ("+definition+")").Tables[Name{"db", "t"}].Key
 		if got := fmt.Sprint(key); got != want {
 			t.Errorf("%s: got the key %s, want %s", definition, got, want)
+		}
+	}
+}
+
+func TestConditionalPrimaryKeyReplacesOnlyAUniqueKey(t *testing.T) {
+	name := Name{"db", "t"}
+	for key, want := range map[string]string{"UNIQUE": "[id]", "PRIMARY KEY": "[email]"} {
+		c := newTestCatalog(t, "CREATE TABLE t (id INT, email CHAR(9) "+key+")", "ALTER TABLE t ADD n INT")
+		history, _ := json.Marshal(c.Tables[name])
+		c.Tables[name] = new(Table)
+		if err := json.Unmarshal(history, c.Tables[name]); err != nil {
+			t.Fatal(err)
+		}
+		for _, column := range []string{"id", "n"} {
+			_, err := c.Apply("ALTER TABLE t ADD PRIMARY KEY IF NOT EXISTS ("+column+")", Session{Database: "db"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := fmt.Sprint(c.Tables[name].Key); got != want {
+				t.Errorf("%s, then %s: got the key %s, want %s", key, column, got, want)
+			}
 		}
 	}
 }

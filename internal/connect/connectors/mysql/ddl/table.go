@@ -19,7 +19,10 @@ func (n Name) Quoted() string { return Quote(n.Database) + "." + Quote(n.Table) 
 type Table struct {
 	Charset string `json:"defaultCharsetName,omitempty"`
 	// Key lists the columns of the primary key. If there is none, it lists those of the first suitable unique key.
-	Key     []string `json:"primaryKeyColumnNames"`
+	Key []string `json:"primaryKeyColumnNames"`
+	// LacksPrimaryKey is true if Key lists a unique key. Debezium's history does not have this member.
+	LacksPrimaryKey bool `json:"lacksPrimaryKey,omitempty"`
+
 	Columns []Column `json:"columns"`
 	Comment *string  `json:"-"`
 }
