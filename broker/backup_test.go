@@ -724,7 +724,7 @@ func TestRestoreIsRefused(t *testing.T) {
 	createBackup(t, old.client()) // The old cluster still owns the store.
 	old.stop()
 	old.cfg.Overrides = append(old.cfg.Overrides, restoreSettings...)
-	refused(old.cfg, "empty log directories")
+	refused(old.cfg, "new directories in log.dirs")
 }
 
 func TestDrillDoesNotWriteToTheStore(t *testing.T) {

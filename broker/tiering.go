@@ -47,6 +47,12 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 		_, failed := b.failedDirs.Load(id)
 		return !failed
 	})
+	cleanedEnds := map[kafka.TopicPartition]kafka.Offset{}
+	for _, l := range b.logs.Logs() {
+		if l.Damage() == nil && l.Config().Cleanup.Compact && !l.IsTiered() {
+			cleanedEnds[l.TopicPartition()] = l.FirstDirtyOffset()
+		}
+	}
 	b.restorePoints = restorepoint.NewCatalog(s.store)
 	b.tier, err = tiering.New(tiering.Options{
 		NodeID:    s.nodeID(),
@@ -65,6 +71,7 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 			_, err := b.meta.metadata.Await(ctx, hasTier)
 			return err
 		},
+		CleanedEnds:  cleanedEnds,
 		EnableTier:   b.enableTier,
 		Image:        b.meta.metadata.Image,
 		CurrentImage: b.currentImage,

@@ -551,6 +551,33 @@ func TestTopicWithRemoteSegmentsStaysTieredWhenTheDefaultChanges(t *testing.T) {
 	})
 }
 
+// Moldau 0.2 compacted a topic that had left the tier by default. Its remote segments may hold deleted keys.
+func TestTopicThatWasCompactedBeyondItsTierIsNotTieredAgain(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		n := startVirtualTieredNode(t)
+		n.createTopic("stale", 1, map[string]*string{
+			"cleanup.policy": new("compact"), "internal.segment.bytes": new("20000"),
+			"min.cleanable.dirty.ratio": new("0.01"),
+		})
+		n.writeKeys("stale", 1000)
+		must.Eventually(t, "the log is compacted", func() bool { return n.firstLog("stale").FirstDirtyOffset() > 0 })
+		withStore := n.cfg.Overrides
+		n.cfg.Overrides = slices.Concat(withStore, []string{"moldau.store.url="})
+		n.restart()
+		n.writeKeys("stale", 1000)
+		must.Eventually(t, "the log is compacted beyond the tier", func() bool {
+			return n.firstLog("stale").FirstDirtyOffset() > 1000
+		})
+		n.cfg.Overrides = slices.Concat(withStore, []string{"moldau.store.all.topics=false"})
+		n.restart()
+		must.Eventually(t, "the topics are checked", n.broker.tier.HasKeptTopicsTiered)
+		if n.firstLog("stale").IsTiered() {
+			t.Error("the topic is tiered again")
+		}
+	})
+}
+
 func TestBrokerWithoutStoreKeepsTombstonesOnceOthersUseOne(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

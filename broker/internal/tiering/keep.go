@@ -2,12 +2,14 @@ package tiering
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
-	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -16,7 +18,7 @@ import (
 // A topic with remote segments must not leave the tier in that way. Its disk would be compacted without regard to the
 // tier, so deleted keys would return when the default changes back. Later restore points would lack the topic too.
 //
-// A starting broker therefore sets remote.storage.enable=true on such topics. Only the setting of the topic itself,
+// The broker therefore sets remote.storage.enable=true on such topics. Only the setting of the topic itself,
 // which the controller validates, takes a topic out of the tier.
 
 // IsUntieredByDefault reports whether a topic is not tiered, but has no setting of its own that says so.
@@ -25,58 +27,90 @@ func IsUntieredByDefault(own map[string]string, resolved config.TopicTier) bool 
 	return !isExplicit && !resolved.Enabled && !resolved.DeleteOnDisable
 }
 
-// HasKeptTopicsTiered reports whether all topics that had remote segments when this broker started are tiered. Until
+// HasKeptTopicsTiered reports whether this broker has dealt with all its topics that have remote segments. Until
 // then, the cleaner must keep the tombstones of topics that are untiered by default.
 func (m *Manager) HasKeptTopicsTiered() bool { return m.hasKeptTopics.Load() }
 
-// runKeepTopicsTiered runs keepTopicsTiered until it succeeds.
+// runKeepTopicsTiered runs keepTopicsTiered periodically, because a broker that still has the old default may upload
+// the first segment of a topic at any time.
 func (m *Manager) runKeepTopicsTiered() {
-	settings := m.settings()
-	policy := backoff.Policy{Min: settings.RetryBackoff, Max: settings.RetryBackoffMax}
-	err := policy.Retry(m.ctx, func() error { return m.keepTopicsTiered(m.ctx) }, func(err error, _ int) bool {
-		if m.ctx.Err() == nil {
+	stale := map[string]bool{}
+	for {
+		err := m.keepTopicsTiered(m.ctx, stale)
+		m.hasKeptTopics.Store(err == nil)
+		if err != nil && m.ctx.Err() == nil {
 			m.opts.Logger.Warn("Cannot make sure that topics with remote segments stay tiered, retrying", "error", err,
 				"hint", "if this persists, set remote.storage.enable on the topics that have used the store")
 		}
-		return true
-	})
-	m.hasKeptTopics.Store(err == nil)
+		if pause.For(m.ctx, m.settings().TaskInterval) != nil {
+			return
+		}
+	}
 }
 
 // keepTopicsTiered sets remote.storage.enable=true on the topics that are untiered by default and have remote segments.
-func (m *Manager) keepTopicsTiered(ctx context.Context) error {
+// It leaves out the topics whose tier is stale, and adds them to stale.
+func (m *Manager) keepTopicsTiered(ctx context.Context, stale map[string]bool) (err error) {
 	image, settings := m.opts.Image(), m.opts.Config()
 	if settings.TopicDefaults.Tier.Enabled || image.Topic(kafka.RemoteLogMetadataTopic) == nil {
 		return nil
 	}
-	if err := m.meta.SyncAll(ctx); err != nil {
-		return err
+	if !m.HasKeptTopicsTiered() {
+		if err := m.meta.SyncAll(ctx); err != nil {
+			return err
+		}
 	}
-	for _, topic := range m.topicsWithRemoteSegments(image) {
+	isStale := m.localTopicsWithRemoteSegments(image)
+	for _, topic := range slices.Sorted(maps.Keys(isStale)) {
 		own := image.TopicConfig(topic)
-		if !IsUntieredByDefault(own, settings.ResolveTopic(own).Tier) {
-			continue
+		switch {
+		case stale[topic] || !IsUntieredByDefault(own, settings.ResolveTopic(own).Tier):
+		case isStale[topic]:
+			stale[topic] = true
+			m.opts.Logger.Error("A topic has left tiered storage, and its remote segments may hold deleted keys",
+				"topic", topic, "hint", "delete them before you tier the topic again: "+deleteTierHint)
+		default:
+			err = errors.Join(err, m.enableTier(ctx, topic))
 		}
-		if err := m.opts.EnableTier(ctx, topic); err != nil {
-			return fmt.Errorf("set remote.storage.enable=true on the topic %s: %w", topic, err)
-		}
-		m.opts.Logger.Info("A topic stays tiered although the default has changed, because it has remote segments",
-			"topic", topic,
-			"hint", "to delete them, set remote.storage.enable=false and remote.log.delete.on.disable=true")
 	}
+	return err
+}
+
+const deleteTierHint = "set remote.storage.enable=false and remote.log.delete.on.disable=true on the topic"
+
+func (m *Manager) enableTier(ctx context.Context, topic string) error {
+	if err := m.opts.EnableTier(ctx, topic); err != nil {
+		return fmt.Errorf("set remote.storage.enable=true on the topic %s: %w", topic, err)
+	}
+	m.opts.Logger.Info("A topic stays tiered although the default has changed, because it has remote segments",
+		"topic", topic, "hint", "to delete them, "+deleteTierHint)
 	return nil
 }
 
-// topicsWithRemoteSegments returns the sorted names of the topics in image that have finished remote segments.
-func (m *Manager) topicsWithRemoteSegments(image *metadata.Image) (topics []string) {
-	isFinished := func(s *remotemeta.Segment) bool { return s.State == remotemeta.CopyFinished }
+// localTopicsWithRemoteSegments returns the topics for which a replica of this broker has finished remote segments. The
+// value is true if the tier is stale, because the replica has been compacted beyond its end. Moldau 0.2 allowed that.
+func (m *Manager) localTopicsWithRemoteSegments(image *metadata.Image) map[string]bool {
+	isStale := map[string]bool{}
 	m.meta.Read(func(x *remotemeta.Index) {
 		for id, segments := range x.All() {
-			if image.TopicByID(id.TopicID) != nil && slices.ContainsFunc(segments, isFinished) {
-				topics = append(topics, id.Topic)
+			topic := image.TopicByID(id.TopicID)
+			if topic == nil {
+				continue
+			}
+			if p := topic.Partition(id.Partition); p == nil || !p.HasReplica(m.opts.NodeID) {
+				continue
+			}
+			end := kafka.UnknownOffset
+			for _, s := range segments {
+				if s.State == remotemeta.CopyFinished {
+					end = max(end, s.End)
+				}
+			}
+			if end != kafka.UnknownOffset {
+				cleanedEnd := m.opts.CleanedEnds[kafka.TopicPartition{Topic: id.Topic, Partition: id.Partition}]
+				isStale[id.Topic] = isStale[id.Topic] || cleanedEnd > end
 			}
 		}
 	})
-	slices.Sort(topics)
-	return slices.Compact(topics)
+	return isStale
 }

@@ -52,6 +52,8 @@ type Options struct {
 	CreateTopic func(context.Context) error
 	// EnableTier sets remote.storage.enable=true on a topic, and returns when this node has applied the change.
 	EnableTier func(ctx context.Context, topic string) error
+	// CleanedEnds holds the offsets up to which the untiered logs had been compacted when the broker started.
+	CleanedEnds map[kafka.TopicPartition]kafka.Offset
 	// Image returns this node's latest metadata.
 	Image func() *metadata.Image
 	// CurrentImage returns an image with all metadata that was committed before the call.

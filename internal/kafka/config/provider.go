@@ -113,9 +113,9 @@ func (l *loader) newProvider(name string) (provider, error) {
 	case "EnvVarConfigProvider":
 		return l.environmentProvider(l.explicit[prefix+".param.allowlist.pattern"])
 	case "FileConfigProvider":
-		return l.fileProvider(splitCSV(l.explicit[prefix+".param.allowed.paths"])), nil
+		return l.fileProvider(splitList(l.explicit[prefix+".param.allowed.paths"])), nil
 	case "DirectoryConfigProvider":
-		return l.directoryProvider(splitCSV(l.explicit[prefix+".param.allowed.paths"])), nil
+		return l.directoryProvider(splitList(l.explicit[prefix+".param.allowed.paths"])), nil
 	}
 	return nil, fmt.Errorf("config.providers names %q, but %s.class is %q. Set it to one of Kafka's providers: "+
 		"org.apache.kafka.common.config.provider.EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider",

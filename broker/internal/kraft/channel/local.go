@@ -202,7 +202,9 @@ const maxSessionTimeout = 365 * 24 * time.Hour
 func (l *Local) BrokerHeartbeat(
 	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
 ) (*kmsg.BrokerHeartbeatResponse, error) {
-	l.quorum.RecordHeartbeat(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
+	if endsSession := req.WantFence && req.WantShutdown; !endsSession {
+		l.quorum.RecordHeartbeat(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
+	}
 	return runOperation[*kmsg.BrokerHeartbeatResponse](ctx, l.quorum, 0, bind((*controller.Core).BrokerHeartbeat, req))
 }
 

@@ -411,7 +411,9 @@ func (q *Quorum) processReady(ctx context.Context) error {
 		var err error
 		switch {
 		case q.hasNewCommits:
-			err = q.apply()
+			if err = q.apply(); err == nil && q.hasNewCommits {
+				q.runWaitingCall()
+			}
 		case q.node.HasReady():
 		case len(q.waiting) > 0 && q.canExecute():
 			err = q.runGroup(q.nextWaiting(), q.nextWaiting)
@@ -423,6 +425,16 @@ func (q *Quorum) processReady(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// runWaitingCall runs one call if any is waiting. A follower that is slower than its leader always has records to
+// apply, and would otherwise never get to the calls.
+func (q *Quorum) runWaitingCall() {
+	select {
+	case f := <-q.calls:
+		f()
+	default:
+	}
 }
 
 // handleNextReady retries the Ready that a full disk has blocked, or handles raft's next Ready if there is one.

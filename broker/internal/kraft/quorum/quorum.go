@@ -217,15 +217,15 @@ func (q *Quorum) openRaft() error {
 	return q.newRaftNode()
 }
 
-// newRaftNode creates the raft node as a follower that has applied the log up to q.applied.
+// newRaftNode creates the raft node as a follower that has already reported the committed records.
 func (q *Quorum) newRaftNode() error {
-	end := q.log.end
+	end, committed := q.log.end, uint64(max(q.applied.offset, q.committed))
 	q.id = q.ownRaftID()
 	q.raftIDsChanged = false
 	hard := &raftpb.HardState{
 		Term:   new(uint64(max(q.state.epoch, end.epoch))),
 		Vote:   new(q.votedRaftID(end.epoch)),
-		Commit: new(q.applied.index()),
+		Commit: new(committed),
 	}
 	q.storage = &raftStorage{log: q.log, snapshots: q.Snapshots, hard: hard, conf: q.conf.confState()}
 	var err error
@@ -234,7 +234,7 @@ func (q *Quorum) newRaftNode() error {
 		ElectionTick:             raftTicksPerElection,
 		HeartbeatTick:            raftTicksPerHeartbeat,
 		Storage:                  q.storage,
-		Applied:                  q.applied.index(),
+		Applied:                  committed,
 		MaxSizePerMsg:            cmp.Or(q.o.entryBytes, maxRaftMessageBytes),
 		MaxCommittedSizePerReady: cmp.Or(q.o.entryBytes, maxApplyBytes),
 		MaxInflightMsgs:          256,
