@@ -47,7 +47,7 @@ func checkTables(e *examination) {
 		e.report(Finding{
 			Severity: Warning,
 			Summary:  "Iceberg tables have " + human.Count(len(warnings), "warning"),
-			Risk:     "The tables get all records, but queries may become slow.",
+			Risk:     "Queries may become slow. A table that has diverged from its topic may return wrong rows.",
 			Affected: warnings,
 			Hint:     "Remove the cause that each warning names.",
 			Command:  "moldau tables list",
