@@ -970,6 +970,9 @@ func TestEachRestoreUsesNewSchemaAndProducerIDs(t *testing.T) {
 		if gap.UsedIDs < previous.schemaID+900_000 || producerID < previous.producerID+1<<31 {
 			t.Errorf("got the schema ID %d and the producer ID %d after %+v", gap.UsedIDs, producerID, previous)
 		}
+		if minISR := n.meta.metadata.Image().TopicConfig(kafka.SchemasTopic)["min.insync.replicas"]; minISR == "2" {
+			t.Error("a restore into one broker has set min.insync.replicas=2 for the schemas")
+		}
 		previous.schemaID, previous.producerID = gap.UsedIDs, producerID
 		if len(points) == 2 {
 			points = append(points, createBackup(t, n.client()).ID)

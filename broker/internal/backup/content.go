@@ -128,9 +128,9 @@ func decodeMetadata(data []byte) (*metadata.Image, error) {
 }
 
 // topicRecords returns the records that import the topics, the configs and the producer IDs into a cluster with the
-// given settings. The controller replaces the replicas. formerOwners is the number of clusters that have owned the
-// store.
-func (c *content) topicRecords(settings *config.Broker, formerOwners int) []metadata.Record {
+// given settings and number of brokers. The controller replaces the replicas. formerOwners is the number of clusters
+// that have owned the store.
+func (c *content) topicRecords(settings *config.Broker, brokers, formerOwners int) []metadata.Record {
 	records := []metadata.Record{&metadata.ProducerIDsRecord{
 		BrokerID: kafka.NoNode, BrokerEpoch: -1,
 		NextProducerID: firstProducerID(c.image.NextProducerID(), formerOwners),
@@ -160,7 +160,7 @@ func (c *content) topicRecords(settings *config.Broker, formerOwners int) []meta
 			})
 		}
 	}
-	records = append(records, c.schemasTopicRecords(formerOwners)...)
+	records = append(records, c.schemasTopicRecords(brokers, formerOwners)...)
 	records = append(records, c.retentionRecords(retentionOf(settings))...)
 	for record := range c.image.Records() {
 		if r, ok := record.(*metadata.ConfigRecord); ok && isImported(r) {

@@ -3,6 +3,7 @@ package backup
 import (
 	"encoding/json"
 	"math"
+	"strconv"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
@@ -70,21 +71,21 @@ func withSchemaGap(records []copiedRecord, formerOwners int, timestampMs int64) 
 
 // schemasTopicRecords returns the records that create _schemas if the point lacks it, so that it can hold a schemaGap.
 // The old cluster may have created it after the point. The settings are those with which the registry creates it.
-func (c *content) schemasTopicRecords(formerOwners int) []metadata.Record {
+func (c *content) schemasTopicRecords(brokers, formerOwners int) []metadata.Record {
 	if c.image.Topic(kafka.SchemasTopic) != nil {
 		return nil
 	}
-	id := kafka.NewUUID()
+	id, replicas := kafka.NewUUID(), min(3, brokers)
 	records := []metadata.Record{
 		&metadata.TopicRecord{Name: kafka.SchemasTopic, TopicID: id},
-		// The controller chooses the replicas, and no more than there are brokers.
+		// The controller chooses the replicas.
 		&metadata.PartitionRecord{
-			TopicID: id, LeaderEpoch: firstLeaderEpoch(0, formerOwners), Replicas: make([]kafka.NodeID, 3),
+			TopicID: id, LeaderEpoch: firstLeaderEpoch(0, formerOwners), Replicas: make([]kafka.NodeID, replicas),
 		},
 	}
 	for _, setting := range [][2]string{
 		{"cleanup.policy", "compact"}, {"flush.messages", "1"}, {"unclean.leader.election.enable", "false"},
-		{"min.insync.replicas", "2"},
+		{"min.insync.replicas", strconv.Itoa(max(1, replicas-1))},
 	} {
 		records = append(records, &metadata.ConfigRecord{
 			ResourceType: metadata.ResourceTopic, ResourceName: kafka.SchemasTopic,

@@ -154,7 +154,8 @@ func (r restorer) advance(ctx context.Context, state metadata.Restore) error {
 		if err := r.importSegments(ctx, c); err != nil {
 			return err
 		}
-		return r.commit(ctx, state, c.topicRecords(r.opts.Config(), r.opts.Tier.FormerOwners()))
+		brokers := r.opts.Metadata.Image().NumBrokers()
+		return r.commit(ctx, state, c.topicRecords(r.opts.Config(), brokers, r.opts.Tier.FormerOwners()))
 	}
 	if err := r.loadEverywhere(ctx, c); err != nil {
 		return err

@@ -76,8 +76,8 @@ func (c *Checker) CheckLeader(l LeaderState) error {
 			t.highWatermark, l.HighWatermark, l.LeaderEpoch, l.TopicPartition)
 	}
 	t.highWatermark = l.HighWatermark
-	for epoch := l.LeaderEpoch; epoch >= 0 && !l.Unclean; epoch-- {
-		if before := terms[epoch]; before != nil && before.highWatermark > l.LogEndOffset {
+	for epoch, before := range terms {
+		if !l.Unclean && epoch <= l.LeaderEpoch && before.highWatermark > l.LogEndOffset {
 			return fmt.Errorf("committed records are lost: node %d leads %v in leader epoch %d with a log that ends "+
 				"at %d, and node %d had committed up to %d in leader epoch %d",
 				l.Node, l.TopicPartition, l.LeaderEpoch, l.LogEndOffset, before.leader, before.highWatermark, epoch)

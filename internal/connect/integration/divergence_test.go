@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net"
 	"slices"
@@ -21,6 +22,7 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/connect/task"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -176,6 +178,62 @@ func TestSinkWritesEachRecordOnceAfterTwoRestores(t *testing.T) {
 				t.Errorf("the report is %+v", report)
 			}
 		})
+	}
+}
+
+func TestRestartClearsTheDivergenceOfAnIdlePartition(t *testing.T) {
+	r, sink := newRestorable(t), newDatabase()
+	r.copyTo(sink, sink.channelSink, "a")
+	point := r.backUp()
+	r.copyTo(sink, sink.channelSink, "lost")
+	checkpoint := sink.history
+	r.restore(point)
+	wantDivergence(t, r.copyTo(sink, sink.channelSink, "b"), 1)
+	// Without b, the checkpoint and the commit are those of a task that has only reported the loss.
+	groups := kadm.NewClient(r.Client())
+	offsets := must.Get(groups.FetchOffsets(t.Context(), "connect-c")).Offsets()
+	offset := offsets["in"][0]
+	var metadata map[string]any
+	must.OK(t, json.Unmarshal([]byte(offset.Metadata), &metadata))
+	metadata["history"], metadata["stored"] = "0:0-1", 1
+	offset.At, offset.LeaderEpoch, offset.Metadata = 1, 0, string(must.Get(json.Marshal(metadata)))
+	offsets["in"][0], sink.history = offset, checkpoint
+	must.OK(t, groups.CommitAllOffsets(t.Context(), "connect-c", offsets))
+	job := r.startSink(sink)
+	sink.want(t, "b")
+	if report := job.stop(); len(report.Alerts) > 0 || len(report.Skips) > 0 {
+		t.Errorf("the report is %+v", report)
+	}
+}
+
+func TestKeyedSinkStopsAfterARestoreOfAnOffsetWithoutMetadata(t *testing.T) {
+	r, sink := newRestorable(t), searchIndex{newChannelSink()}
+	r.Produce("in", "a")
+	var committed kadm.Offsets
+	committed.AddOffset("in", 0, 1, 0)
+	must.OK(t, kadm.NewClient(r.Client()).CommitAllOffsets(t.Context(), "connect-c", committed))
+	r.restore(r.backUp())
+	r.startSink(sink).wantFailure("the cluster was restored")
+	r.accept(sink, 1)
+	r.copyTo(sink, sink.channelSink, "b")
+}
+
+func TestPartitionThatIsAddedAgainAfterARestoreHasNewLeaderEpochs(t *testing.T) {
+	r := newRestorable(t)
+	addPartition := func() (epoch int32) {
+		must.OK(t, must.Get(kadm.NewClient(r.Client()).CreatePartitions(t.Context(), 1, "in")).Error())
+		r.awaitInput(1, func(p kmsg.MetadataResponseTopicPartition) bool { epoch = p.LeaderEpoch; return true })
+		r.produceTo(1, "a")
+		return epoch
+	}
+	point := r.backUp()
+	epochs := []int32{addPartition()}
+	for range 2 {
+		r.restore(point)
+		epochs = append(epochs, addPartition())
+	}
+	if epochs[0] != 0 || epochs[1] < kafka.RestoreEpochGap || epochs[2] < epochs[1]+kafka.RestoreEpochGap {
+		t.Errorf("the partition has started in the leader epochs %v", epochs)
 	}
 }
 
@@ -376,6 +434,8 @@ func TestSinkWritesAgainWhatItsTargetHasLost(t *testing.T) {
 	}
 	sink.history = connect.History{}
 	f.start(sink, "topics", "in").wantFailure("the target has lost its stored offset")
+	f.accept(sink, 0)
+	run("a", "b", "c")
 }
 
 func TestSinkCountsSkippedRecordsByReason(t *testing.T) {

@@ -62,6 +62,8 @@ type sinkPartition struct {
 	// isConfirmed is true if each call of Write stores a checkpoint. stored is then the offset at which it must end.
 	isConfirmed bool
 	stored      int64
+	// reported is the loss that the task has found when it took over the partition.
+	reported loss
 	// committed is the group's latest commit, and end the latest known end of the partition.
 	committed commit
 	end       int64
@@ -488,7 +490,8 @@ func (s *sink) commit(ctx context.Context) {
 		if !isPending || offset > p.next() {
 			offset = p.next()
 		}
-		if c := (commit{logID: p.log, History: p.handled.Until(offset), Stored: p.stored}); c != p.committed {
+		c := commit{logID: p.log, History: p.handled.Until(offset), Stored: p.stored, Reported: p.reported}
+		if c != p.committed {
 			commits[partition] = c
 		}
 	}

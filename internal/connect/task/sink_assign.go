@@ -111,6 +111,7 @@ func (s *sink) takeOver(ctx, waiting context.Context, partitions []connect.Topic
 	for i, partition := range partitions {
 		p := s.partitions[partition]
 		p.handled, p.isConfirmed = starts[i].handled, known[partition].checkpoint != nil && !known[partition].isBuffered
+		p.reported = starts[i].loss
 		if p.isConfirmed {
 			p.stored = starts[i].stored
 		}

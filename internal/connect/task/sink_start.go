@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/history"
 )
 
@@ -36,6 +37,15 @@ type commit struct {
 	Stored int64 `json:"stored,omitempty"`
 	// Stopped is the reason why the sink must not continue. Setting the offset replaces the metadata, and so clears it.
 	Stopped string `json:"stopped,omitempty"`
+	// Reported is the loss that a task has already reported. A checkpoint shows it until the next record is written.
+	Reported loss `json:"reported,omitzero"`
+}
+
+// loss identifies the last offsets of a history, which the log has lost.
+type loss struct {
+	Epoch   int32 `json:"epoch"`
+	End     int64 `json:"end"`
+	Offsets int64 `json:"offsets"`
 }
 
 // parseCommit decodes a committed offset. It ignores metadata that does not belong to the offset, because other tools
@@ -89,7 +99,9 @@ type start struct {
 	handled history.History
 	// stored is the offset at which the checkpoint ends in the log.
 	stored int64
-	// lost is the number of offsets that the sink has handled and the log has lost.
+	// loss has the offsets that the sink has handled and the log has lost. lost is their number, or 0 if an earlier
+	// task has reported them.
+	loss loss
 	lost int64
 	// divergence says how the target may differ from the log, or is empty. If mustStop is true, the task must not
 	// start, and handled ends at the offset that it proposes to the operator.
@@ -117,7 +129,7 @@ func (p positions) decide(log *partitionLog) (s start, err error) {
 	case differs(c.TopicID, log.TopicID): // A task has committed before it noticed the new topic.
 		c = parseCommit(0, history.NoEpoch, "")
 	}
-	isRestored := differs(c.ClusterID, log.ClusterID) || differs(p.origin.ClusterID, log.ClusterID)
+	isRestored := c.isFromBackup(log) || differs(p.origin.ClusterID, log.ClusterID)
 	if !c.History.IsZero() {
 		if err := s.follow(c.History, log); err != nil {
 			return s, err
@@ -132,7 +144,7 @@ func (p positions) decide(log *partitionLog) (s start, err error) {
 		}
 	case checkpoint != nil && c.Stored > 0:
 		s.divergence = "the target has lost its stored offset, and so perhaps all records"
-		s.mustStop = true
+		s.handled, s.mustStop = history.History{}, true
 	case isRestored && (checkpoint == nil || !c.History.IsZero()):
 		s.divergence = causeRestored
 	}
@@ -146,7 +158,20 @@ func (p positions) decide(log *partitionLog) (s start, err error) {
 	if s.mustStop && s.handled.IsZero() {
 		s.handled = history.At(history.Position{Epoch: history.NoEpoch})
 	}
+	if !s.mustStop && s.lost > 0 && s.loss == c.Reported && c.logID == log.logID {
+		s.divergence, s.lost = "", 0
+	}
 	return s, nil
+}
+
+// isFromBackup reports whether a restore has brought the commit into the cluster of the log. The commits of Moldau 0.2
+// name no cluster, so only the gap in the leader epochs shows it.
+func (c *commit) isFromBackup(log *partitionLog) bool {
+	if c.ClusterID != "" {
+		return c.ClusterID != log.ClusterID
+	}
+	epoch := c.History.Last().Epoch
+	return epoch != history.NoEpoch && log.leaderEpoch-epoch >= kafka.RestoreEpochGap
 }
 
 // follow starts where the log stops following a history.
@@ -157,6 +182,7 @@ func (s *start) follow(h history.History, log *partitionLog) error {
 		s.handled = history.At(at)
 	}
 	if lost > 0 {
+		s.loss = loss{h.Last().Epoch, h.Last().Offset, lost}
 		s.divergence = fmt.Sprintf("the topic has lost records that the target has received, and differs from "+
 			"offset %d on", at.Offset)
 		// Without an epoch, only the end of the log is known. The loss may begin at any earlier offset.

@@ -86,10 +86,23 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 		return nil, err
 	}
 	records := make([]metadata.Record, len(assignments))
+	epoch := c.firstLeaderEpoch(topic)
 	for i, a := range assignments {
-		records[i] = c.newPartitionRecord(topic.ID, int32(have+i), a)
+		r := c.newPartitionRecord(topic.ID, int32(have+i), a)
+		r.LeaderEpoch, records[i] = epoch, r
 	}
 	return records, nil
+}
+
+// firstLeaderEpoch returns the leader epoch of a partition that is added to a topic.
+//
+// In a restored cluster, the old cluster may have added the same partition after the restore point, and sinks may have
+// its records. The new partition must not reuse their epochs, so it starts where the restore has put the others.
+func (c *Core) firstLeaderEpoch(topic *metadata.Topic) kafka.LeaderEpoch {
+	if c.image.Restore().Stage == 0 {
+		return 0
+	}
+	return topic.Partition(0).LeaderEpoch
 }
 
 func (c *Core) assignNewPartitions(

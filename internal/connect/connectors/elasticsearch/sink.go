@@ -37,6 +37,9 @@ type sink struct {
 	// repeating holds the partitions that may still deliver records that an earlier task has written. A partition
 	// is removed when one call of Write has stored some of its records and has had no version conflict for it.
 	repeating map[connect.TopicPartition]bool
+	// advanced holds the partitions of which an earlier call of Write has stored a record. Repetitions come first, so a
+	// later conflict more likely means that the topic has lost records and reuses their offsets.
+	advanced map[connect.TopicPartition]bool
 	// conflicted and succeeded hold the partitions that have had a conflict or a stored record in the current Write.
 	conflicted, succeeded map[connect.TopicPartition]bool
 	// conflictsInARow counts the conflicts since the last success, and skipped all records that were skipped.
@@ -46,6 +49,7 @@ type sink struct {
 func newSink(config *connect.Config, parse vendor) (_ connect.Sink, err error) {
 	s := &sink{
 		options: commonOptions(config), repeating: map[connect.TopicPartition]bool{},
+		advanced:   map[connect.TopicPartition]bool{},
 		conflicted: map[connect.TopicPartition]bool{}, succeeded: map[connect.TopicPartition]bool{},
 	}
 	var client httpclient.Options
@@ -92,6 +96,7 @@ func (s *sink) Assign(
 func (s *sink) Revoke(partitions []connect.TopicPartition) {
 	for _, p := range partitions {
 		delete(s.repeating, p)
+		delete(s.advanced, p)
 	}
 }
 
@@ -107,6 +112,7 @@ func (s *sink) Write(ctx context.Context, records []connect.SinkRecord) error {
 		}
 	}
 	for p := range s.succeeded {
+		s.advanced[p] = true
 		if !s.conflicted[p] {
 			delete(s.repeating, p)
 		}
@@ -293,9 +299,9 @@ func (s *sink) resolveConflict(op *operation, r result) error {
 	s.conflicted[p] = true
 	s.conflictsInARow++
 	switch {
-	case op.isSent || s.repeating[p]:
+	case op.isSent, s.repeating[p] && !s.advanced[p]:
 		s.task.Skip(op.record, connect.SkipRepeated)
-	case s.onConflict == "ignore":
+	case s.repeating[p], s.onConflict == "ignore":
 		s.task.Skip(op.record, connect.SkipOutdated)
 	default:
 		return s.skip(op.record, s.onConflict, r.describe(op))

@@ -247,6 +247,19 @@ func TestConflictsFailOnlyIfTheyCannotBeRepetitions(t *testing.T) {
 	}
 }
 
+func TestConflictsAfterAStoredRecordCountAsOutdated(t *testing.T) {
+	run, _ := startScripted(t, aiven, nil, []int{409, 200}, []int{409})
+	run.Write(record("t", "a", "{}"), record("t", "b", "{}"))
+	run.Write(record("t", "a", "{}"))
+	got := map[int64]connect.SkipReason{}
+	for position, reason := range run.Skipped {
+		got[position.Offset] = reason
+	}
+	if len(got) != 2 || got[0] != connect.SkipRepeated || got[2] != connect.SkipOutdated {
+		t.Errorf("the skipped offsets are %v", got)
+	}
+}
+
 func TestSinkIsKeyedByOffsetIfIDsOrVersionsUseIt(t *testing.T) {
 	for _, test := range []struct {
 		extra settings
