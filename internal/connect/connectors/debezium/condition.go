@@ -96,7 +96,9 @@ func (t *Table) SafeCondition(condition string, quoteName, quoteString func(stri
 		case isShown:
 			parts[i] = quoteName(column)
 		default:
-			return "", fmt.Errorf("%.64q in the condition is not a column that the events show unchanged", next.text)
+			return "", &incremental.ConditionError{
+				Err: fmt.Errorf("%.64q in the condition is not a column that the events show unchanged", next.text),
+			}
 		}
 	}
 	return "(" + strings.Join(parts, " ") + ")", nil

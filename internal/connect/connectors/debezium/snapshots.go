@@ -173,13 +173,14 @@ func (s *Snapshots[T]) Step(ctx context.Context, now time.Time) error {
 	if !ok {
 		return nil
 	}
+	start := time.Now()
 	chunk, err := s.readChunk(ctx, job)
 	s.isWaiting = chunk == nil && err == nil
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil:
-		s.scheduler.Fail(err.Error(), time.Now().Add(s.retryDelay))
+		s.scheduler.Fail(err, start, time.Now(), s.retryDelay)
 	case chunk == nil:
 		s.scheduler.Postpone(time.Now().Add(postponement))
 	default:

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
 )
 
-// chunk identifies a transaction by an offset. That has the end of its first event, and its GTID.
+// chunk holds rows of an incremental snapshot. The offset after the first event of a transaction identifies it.
 type chunk = incremental.Chunk[offset]
 
 // chunkRetryDelay is the time after which a failed incremental snapshot continues.

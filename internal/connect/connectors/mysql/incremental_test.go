@@ -35,7 +35,7 @@ func incrementalTests() map[string]func(*fixture) {
 	return map[string]func(*fixture){
 		"AddedTable": testAddedTable, "ConcurrentWrites": testConcurrentWrites, "Swap": testSwap,
 		"SignalTable": testSignalTable, "Always": testAlwaysDeliversDeletes, "PartialHistory": testPartialHistory,
-		"SharedTopic": testSharedTopic,
+		"SharedTopic": testSharedTopic, "UndefinedTable": testUndefinedTable,
 	}
 }
 
@@ -203,6 +203,13 @@ func testPartialHistory(f *fixture) {
 	run := f.startStreaming(heartbeats, "snapshot.mode=always", "database.server.id=98")
 	run.Restart()
 	f.awaitAlert(run, "changes_missed", f.database+".t")
+}
+
+func testUndefinedTable(f *fixture) {
+	run := f.startStreaming(heartbeats, historyKey+".store.only.captured.databases.ddl=false")
+	f.exec("SET sql_log_bin = 0; CREATE TABLE t (id INT PRIMARY KEY); SET sql_log_bin = 1")
+	run.Restart()
+	f.awaitAlert(run, "tables_undefined", f.database+".t")
 }
 
 func testSharedTopic(f *fixture) {

@@ -116,9 +116,6 @@ func (s *stream) observe(changes []ddl.Change) error {
 
 // findUndefined returns the captured tables of the server that the catalog lacks, with their names as text.
 func (s *session) findUndefined() (map[ddl.Name]string, error) {
-	if !s.hasPartialHistory() {
-		return nil, nil
-	}
 	names, err := s.db.tableNames()
 	undefined := map[ddl.Name]string{}
 	for _, name := range names {

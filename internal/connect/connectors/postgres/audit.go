@@ -68,7 +68,7 @@ func (a *auditor) auditAndRepair(ctx context.Context) error {
 		return err
 	}
 	var repairErr error
-	if plan, err := a.planSafely(inv, nil); err == nil && inv.publication != nil && plan.changesPublication {
+	if plan, err := a.planSafely(inv, nil); err == nil && inv.publication != nil && plan.changesPublication() {
 		// A statement that waits for a lock would block the application's statements behind it.
 		statements := strings.Join(plan.statements, "; ")
 		repairErr = a.db.exec(ctx, "SET LOCAL lock_timeout = 1000; "+statements)

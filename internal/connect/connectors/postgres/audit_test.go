@@ -39,6 +39,9 @@ func TestAudit(t *testing.T) {
 		"shared_topic":        {`CREATE TABLE "注文" (id int PRIMARY KEY)`, testSharedTopic},
 		"always_has_deletes":  {oneItem, testAlwaysDeliversDeletes},
 		"lost_slot":           {oneItem, testLostSlotIsAGap},
+		"renamed_schema":      {oneItem, testRenamedSchema},
+		"foreign_owner":       {oneItem, testForeignPublication},
+		"shared_root":         {partitionedItems, testSharedPublicationKeepsNames},
 		"rewritten":           {oneItem, testRewriteDuringSnapshot},
 	} {
 		t.Run(name, func(t *testing.T) { test.run(newFixture(t, server, test.schema)) })
@@ -80,6 +83,36 @@ func testPartitionRepair(f *fixture) {
 	run := f.start(ownItems, filtered, "publish.via.partition.root=true")
 	f.exec("INSERT INTO items VALUES (2)")
 	f.wantEvents(run.Next(2), "r items 1", "c items 2")
+}
+
+func testSharedPublicationKeepsNames(f *fixture) {
+	first := f.start(filtered, "table.include.list=public.rest")
+	first.Next(1)
+	second := []string{ownItems, filtered, "publish.via.partition.root=true", "slot.name=second_root", heartbeats}
+	f.wantError(f.check(second...), "SET (publish_via_partition_root = true)")
+	f.awaitAlert(f.start(second...), mismatchAlert, "SET (publish_via_partition_root = true)")
+	f.exec("INSERT INTO items VALUES (2)")
+	f.wantEvents(first.Next(1), "c rest 2")
+}
+
+func testForeignPublication(f *fixture) {
+	f.exec(`CREATE ROLE reader LOGIN REPLICATION PASSWORD 'a'; CREATE TABLE more (id int PRIMARY KEY);
+		GRANT SELECT ON items, more TO reader;
+		CREATE PUBLICATION dbz_publication FOR TABLE items WITH (publish = 'insert')`)
+	const user, password = "database.user=reader", "database.password=a"
+	must.OK(f, f.check(user, password))
+	must.OK(f, f.check(user, password, "publication.autocreate.mode=disabled"))
+	run := f.start(user, password, filtered, ownItems, heartbeats)
+	f.exec("INSERT INTO items VALUES (2)")
+	f.awaitEvent(run, "c items 2")
+	f.awaitAlert(run, mismatchAlert, "does not publish update, delete")
+}
+
+func testRenamedSchema(f *fixture) {
+	f.exec("CREATE SCHEMA staging; CREATE TABLE staging.more (id int PRIMARY KEY); INSERT INTO staging.more VALUES (7)")
+	run := f.start("schema.include.list=tenant", heartbeats)
+	f.exec("ALTER SCHEMA staging RENAME TO tenant")
+	f.awaitEvent(run, "r shop.tenant.more 7")
 }
 
 func testSwap(f *fixture) {

@@ -38,7 +38,8 @@ type tableInfo struct {
 	OtherKeyColumns  []string
 	// Generated lists the generated columns.
 	Generated []string
-	// IsOriginal is true if the table has not been renamed, moved, attached or rewritten since its creation.
+	// IsOriginal is true if the table has not been renamed, moved, attached or rewritten since its creation, and its
+	// schema has not been altered.
 	IsOriginal bool
 
 	isCaptured bool
@@ -49,7 +50,8 @@ type tableInfo struct {
 // tablesQuery selects all tables except the server's own.
 //
 // The catalog has no history, but its rows know the command that wrote them. The dependency of a table's row type is
-// never updated. A new name, schema or owner updates the type, and ATTACH PARTITION updates all columns.
+// never updated. A new name, schema or owner updates the type, and ATTACH PARTITION updates all columns. A new
+// name of the schema updates only the schema's row.
 const tablesQuery = `
 SELECT n.nspname AS namespace, c.relname AS name, c.oid::int8, n.oid::int8 AS schema, h.inhparent::int8 AS parent,
 	CASE c.relreplident WHEN 'd' THEN 'DEFAULT' WHEN 'f' THEN 'FULL' WHEN 'n' THEN 'NOTHING'
@@ -66,7 +68,9 @@ SELECT n.nspname AS namespace, c.relname AS name, c.oid::int8, n.oid::int8 AS sc
 	ARRAY(SELECT attname FROM pg_attribute a
 		WHERE attrelid = c.oid AND CASE WHEN atthasdef THEN to_json(a) ->> 'attgenerated' <> '' END) AS generated,
 	c.relfilenode IN (0, c.oid) AND (
-		SELECT bool_and(t.xmin = d.xmin AND t.cmin = d.cmin AND (NOT c.relispartition OR EXISTS (
+		SELECT bool_and(t.xmin = d.xmin AND t.cmin = d.cmin
+			AND (age(n.xmin), d.cmin::text::int8) >= (age(d.xmin), n.cmin::text::int8)
+			AND (NOT c.relispartition OR EXISTS (
 			SELECT FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND a.xmin = d.xmin AND a.cmin = d.cmin)))
 		FROM pg_type t JOIN pg_depend d ON d.classid = 'pg_type'::regclass AND d.objid = t.oid AND d.deptype = 'i'
 		WHERE t.oid = c.reltype) AS isOriginal

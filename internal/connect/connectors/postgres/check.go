@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"moldau.dev/moldau/connect"
@@ -99,13 +100,30 @@ func (s *source) checkPublication(ctx context.Context, inv *inventory) error {
 			tableNames(plan.unidentified),
 		)
 	}
-	if plan.changesPublication {
+	if plan.changesPublication() {
 		err = s.checkMayChange(ctx, inv.publication, plan.statements)
 	}
-	if s.settings.String(modeSetting) == "no_tables" {
+	switch mode := s.settings.String(modeSetting); {
+	case mode == "no_tables":
 		return err // The user adds the tables later. Until then, the task has an alert.
+	case mode != "filtered" && inv.publication != nil && s.settings.String("table.include.list") == "":
+		plan.after = s.selectedByPublication(inv)
 	}
 	return errors.Join(append(s.mismatches(plan.after), err)...)
+}
+
+// selectedByPublication returns an inventory in which nothing is missing that the publication's owner has left out and
+// that the settings do not name. Such a publication is valid, and the task only raises an alert for it.
+func (s *source) selectedByPublication(inv *inventory) *inventory {
+	selected := new(*inv)
+	selected.captured = slices.DeleteFunc(slices.Clone(inv.captured), func(t tableInfo) bool {
+		return inv.route(t).entry == 0 && t.String() != s.config.SignalTable
+	})
+	if !s.settings.IsSet("skipped.operations") {
+		selected.publication = new(*inv.publication)
+		selected.publication.Operations = s.missingOperations(new(publication))
+	}
+	return selected
 }
 
 // checkMayChange checks the permission for the statements of a plan. existing may be nil.

@@ -25,7 +25,7 @@ func TestCheck(t *testing.T) {
 		f.wantError(check(), "the snapshot cannot read public.items")
 		f.wantError(check(), `Run this as a superuser: CREATE PUBLICATION "dbz_publication" FOR ALL TABLES`)
 		f.exec("ALTER ROLE capture REPLICATION; GRANT SELECT ON items TO capture; CREATE PUBLICATION dbz_publication")
-		f.wantError(check(), `ALTER PUBLICATION "dbz_publication" ADD TABLE "public"."items"`)
+		f.wantError(f.check(ownItems), `ALTER PUBLICATION "dbz_publication" ADD TABLE "public"."items"`)
 		user := []string{"database.user=capture", "database.password=capture"}
 		f.wantError(f.check(append(user, filtered)...), "the user does not own the publication")
 		f.awaitAlert(f.start(append(user, noData)...), mismatchAlert, "dbz_publication lacks public.items")

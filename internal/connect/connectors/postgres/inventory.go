@@ -25,6 +25,8 @@ type publication struct {
 	HasAllTables, IsViaRoot, HasGeneratedColumns bool
 	// IsOwned is true if the user may alter the publication.
 	IsOwned bool
+	// MayBeShared is true if the database has another slot, whose connector may use the publication.
+	MayBeShared bool
 	// Operations has the names of the option publish, such as insert.
 	Operations []string
 	// Tables and Schemas hold the members by their OIDs.
@@ -51,6 +53,13 @@ func (r restriction) shows(column string) bool {
 
 func (s *source) readInventory(ctx context.Context, q querier) (_ *inventory, err error) {
 	inv := &inventory{byOID: map[uint32]tableInfo{}}
+	// The publication is read first. Otherwise a survey could have the selection with a new table but not the table,
+	// and the next one would conclude that the stream has all its rows.
+	if s.usesPublication {
+		if inv.publication, err = s.readPublication(ctx, q); err != nil {
+			return nil, fmt.Errorf("cannot read the publication: %w", err)
+		}
+	}
 	if inv.all, err = query[tableInfo](ctx, q, tablesQuery); err != nil {
 		return nil, fmt.Errorf("cannot list the tables: %w", err)
 	}
@@ -67,11 +76,6 @@ func (s *source) readInventory(ctx context.Context, q querier) (_ *inventory, er
 		}
 		inv.byOID[t.OID] = *t
 	}
-	if s.usesPublication {
-		if inv.publication, err = s.readPublication(ctx, q); err != nil {
-			return nil, fmt.Errorf("cannot read the publication: %w", err)
-		}
-	}
 	return inv, nil
 }
 
@@ -87,12 +91,13 @@ func (s *source) readPublication(ctx context.Context, q querier) (*publication, 
 	return queryRow[publication](ctx, q, `
 SELECT oid::int8, puballtables AS hasAllTables, to_json(p) -> 'pubviaroot' AS isViaRoot,
 	to_json(p) ->> 'pubgencols' = 's' AS hasGeneratedColumns, pg_has_role(pubowner, 'USAGE') AS isOwned,
+	EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND slot_name <> $2) AS mayBeShared,
 	array_remove(ARRAY[CASE WHEN pubinsert THEN 'insert' END, CASE WHEN pubupdate THEN 'update' END,
 		CASE WHEN pubdelete THEN 'delete' END, CASE WHEN pubtruncate THEN 'truncate' END], NULL) AS operations,
 	(SELECT json_object_agg(prrelid, json_build_object('oid', oid::int8`+restrictions+`))
 		FROM pg_publication_rel WHERE prpubid = p.oid) AS tables,
 	`+schemas+` AS schemas
-FROM pg_publication p WHERE pubname = $1`, s.settings.String("publication.name"))
+FROM pg_publication p WHERE pubname = $1`, s.settings.String("publication.name"), s.slotName)
 }
 
 // lineage yields a table, and then the partitioned tables above it.

@@ -49,15 +49,17 @@ func parseIdentityRules(entries []string) (rules []identityRule, _ error) {
 
 // publicationPlan holds the changes that the settings require in the database.
 type publicationPlan struct {
-	// If changesPublication is true, statements ends with those for the publication.
-	statements         []string
-	changesPublication bool
+	// statements starts with identityChanges statements for replica identities. The others change the publication.
+	statements      []string
+	identityChanges int
 	// after is the inventory with the publication that results.
 	after *inventory
 	// unidentified lists the tables whose updates or deletes the statements newly publish, although they have no
 	// replica identity. The server would reject these statements of the application.
 	unidentified []tableInfo
 }
+
+func (p publicationPlan) changesPublication() bool { return len(p.statements) > p.identityChanges }
 
 // preparePublication creates or updates the publication when the task starts.
 func (s *source) preparePublication(ctx context.Context) error {
@@ -107,12 +109,18 @@ func (s *source) surplus(ctx context.Context, inv *inventory) (tables []tableInf
 	return tables, nil
 }
 
-// planSafely is like planPublication, but leaves out the changes of an existing publication that would make statements
-// of the application fail. The audit then reports what the publication lacks.
+// planSafely is like planPublication, but leaves out the changes of an existing publication that the user may not make,
+// or that would make statements of the application fail. The audit then reports what the publication lacks.
 func (s *source) planSafely(inv *inventory, surplus []tableInfo) (publicationPlan, error) {
 	plan, err := s.planPublication(inv, surplus, nil)
-	if err != nil || inv.publication == nil || len(plan.unidentified) == 0 {
+	switch {
+	case err != nil || inv.publication == nil:
 		return plan, err
+	case !inv.publication.IsOwned:
+		count := plan.identityChanges
+		return publicationPlan{statements: plan.statements[:count], identityChanges: count, after: inv}, nil
+	case len(plan.unidentified) == 0:
+		return plan, nil
 	}
 	return s.planPublication(inv, surplus, plan.unidentified)
 }
@@ -143,7 +151,8 @@ func (s *source) planPublication(inv *inventory, surplus, avoided []tableInfo) (
 	} else if s.settings.String(modeSetting) == "filtered" && !s.server.IsStandby {
 		plan.after.publication, statements, err = s.planAlteration(inv, surplus, avoided)
 	}
-	plan.statements, plan.changesPublication = append(plan.statements, statements...), len(statements) > 0
+	plan.identityChanges = len(plan.statements)
+	plan.statements = append(plan.statements, statements...)
 	for _, table := range inv.all {
 		isIdentified, isChanged := hasIdentity[table.OID]
 		if !isChanged {
@@ -249,7 +258,7 @@ func (s *source) planAlteration(
 		statements = append(statements, s.publishStatement(p))
 		p.Operations = slices.Concat(p.Operations, missing)
 	}
-	if s.settings.Bool("publish.via.partition.root") && !p.IsViaRoot &&
+	if s.settings.Bool("publish.via.partition.root") && !p.IsViaRoot && !p.MayBeShared &&
 		slices.ContainsFunc(inv.captured, func(t tableInfo) bool { return t.IsPartitioned }) {
 		statements, p.IsViaRoot = append(statements, alter+" SET (publish_via_partition_root = true)"), true
 	}

@@ -1,6 +1,7 @@
 package incremental
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -102,7 +103,7 @@ func (m *model) step() {
 	includes := func(id int) bool { return id < len(view) && view[id].isVisible }
 	switch {
 	case m.IntN(10) == 0:
-		m.scheduler.Fail("the connection has failed", time.Time{})
+		m.scheduler.Fail(errors.New("the connection has failed"), time.Time{}, time.Time{}, 0)
 	case m.scheduler.Accepts(includes):
 		chunk := m.read(job.Cursor)
 		chunk.Includes, chunk.IsReached = includes, func() bool { return m.position >= len(view) }

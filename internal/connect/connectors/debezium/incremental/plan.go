@@ -2,6 +2,7 @@ package incremental
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -19,7 +20,7 @@ const (
 type Plan struct {
 	header Header
 	tables map[string]*entry
-	// queue lists the tables with a pending snapshot, in the order of their turns.
+	// queue lists the tables with a pending snapshot, in the order of their turns. A failure moves a table to the end.
 	queue []string
 	// counter is at least the highest Turn and AbsentSince.
 	counter int64
@@ -50,6 +51,8 @@ type Table struct {
 	IsAutomatic bool `json:"automatic,omitempty"`
 	// Condition selects the rows. It is empty for all rows.
 	Condition string `json:"condition,omitempty"`
+	// Earlier is the part of Condition that precedes the latest request.
+	Earlier string `json:"earlier_condition,omitempty"`
 	// Cursor is that of the latest emitted Chunk, and Rows counts the emitted rows.
 	Cursor string `json:"cursor,omitempty"`
 	Rows   int64  `json:"rows,omitempty"`
@@ -57,10 +60,16 @@ type Table struct {
 
 type entry struct {
 	Table
-	// failure is the error of the latest attempt to read a chunk, or "".
-	failure string
+	// failure is the error of the latest attempt to read a chunk, or nil.
+	failure error
 	retryAt time.Time
 }
+
+// ConditionError says that a condition is invalid, so that a retry cannot succeed.
+type ConditionError struct{ Err error }
+
+// Error implements error.
+func (e *ConditionError) Error() string { return e.Err.Error() }
 
 // Survey describes the captured tables at one time.
 type Survey struct {
@@ -130,6 +139,9 @@ func (p *Plan) Observe(s Survey) {
 	for _, f := range s.Tables {
 		old := p.tables[f.Name]
 		isStreamed[f.Name] = f.Identity != ""
+		if isFirst && f.Identity == "" && f.WantsRows {
+			p.put(f.Name, Table{AbsentSince: p.next()})
+		}
 		if f.Identity == "" || old != nil && old.Identity == f.Identity {
 			continue
 		}
@@ -159,16 +171,21 @@ func (p *Plan) forgetAbsent() {
 }
 
 // Request schedules a snapshot of the rows of a streamed table that match an SQL condition. If one is pending, it
-// starts again and reads the rows of both. An empty condition selects all rows, and acknowledges a gap.
+// starts again and reads the rows of both. An empty condition selects all rows, and acknowledges a gap. After a
+// ConditionError, the request replaces the previous one.
 func (p *Plan) Request(name, condition string) error {
 	old := p.tables[name]
 	t := Table{Identity: old.Identity, HasGap: old.HasGap && condition != "", Condition: condition}
+	kept := old.Condition
+	if _, ok := errors.AsType[*ConditionError](old.failure); ok {
+		kept = old.Earlier
+	}
 	switch {
-	case old.Turn == 0 || condition == "" || condition == old.Condition:
+	case old.Turn == 0 || condition == "":
 	case old.Condition == "":
 		t.Condition, t.IsAutomatic = "", old.IsAutomatic
-	case old.failure == "" || old.Rows > 0: // A condition that has never worked is replaced.
-		t.Condition = "(" + old.Condition + ") OR (" + condition + ")"
+	case kept != "" && kept != condition:
+		t.Condition, t.Earlier = "("+kept+") OR ("+condition+")", kept
 	}
 	if len(t.Condition) > MaxConditionBytes {
 		return fmt.Errorf("the pending conditions for %s have more than %d bytes. Wait until its snapshot has ended",
@@ -219,14 +236,18 @@ func (p *Plan) Gaps() []string { return p.names(func(e *entry) bool { return e.H
 // Pending returns the number of pending snapshots.
 func (p *Plan) Pending() int { return len(p.queue) }
 
-// Failures returns the tables whose latest chunk has failed in the order of their turns, and the error of the first.
+// Failures returns the tables whose latest chunk has failed in sorted order, and the error of the first.
 func (p *Plan) Failures() (names []string, first string) {
 	for _, name := range p.queue {
-		if failure := p.tables[name].failure; failure != "" {
-			names, first = append(names, name), cmp.Or(first, failure)
+		if p.tables[name].failure != nil {
+			names = append(names, name)
 		}
 	}
-	return names, first
+	if len(names) == 0 {
+		return nil, ""
+	}
+	slices.Sort(names)
+	return names, p.tables[names[0]].failure.Error()
 }
 
 // HasChanges reports whether the plan has changed since TakeChanges.

@@ -1,6 +1,7 @@
 package incremental
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -25,7 +26,8 @@ func TestSurveysDecideAboutSnapshotsAndGaps(t *testing.T) {
 		"created in the stream":  {[]Survey{empty, known}, 0, 0},
 		"renamed into the list":  {[]Survey{empty, survey("a", "1", false)}, 1, 0},
 		"added to the list":      {[]Survey{empty, survey("b", "1", true)}, 1, 0},
-		"published later":        {[]Survey{survey("a", "", true), survey("b", "1", true)}, 1, 0},
+		"published later":        {[]Survey{empty, survey("a", "", true), survey("b", "1", true)}, 1, 0},
+		"unpublished at upgrade": {[]Survey{survey("a", "", true), survey("b", "1", true)}, 1, 1},
 		"swapped":                {[]Survey{known, survey("a", "2", false)}, 1, 1},
 		"swapped slowly":         {[]Survey{known, empty, survey("a", "2", false)}, 1, 1},
 		"dropped and created":    {[]Survey{known, survey("a", "2", true)}, 0, 1},
@@ -72,8 +74,12 @@ func TestSecondRequestKeepsTheRowsOfTheFirst(t *testing.T) {
 		}
 	}
 	request("typo", "typo")
-	s.Fail("no such column", time.Time{})
+	invalid := &ConditionError{errors.New("no such column")}
+	s.Fail(invalid, time.Time{}, time.Time{}, 0)
 	request("a", "a")
+	s.Fail(errors.New("lock timeout"), time.Time{}, time.Time{}, 0)
+	request("typo", "(a) OR (typo)")
+	s.Fail(invalid, time.Time{}, time.Time{}, 0)
 	request("b", "(a) OR (b)")
 	if s.Request("t", strings.Repeat("x", MaxConditionBytes)) == nil {
 		t.Error("the condition grows without a limit")
@@ -86,10 +92,25 @@ func TestFailingTableDoesNotHoldUpOthers(t *testing.T) {
 	s := Scheduler[int]{Plan: NewPlan(Header{}, map[string]Table{"a": {Turn: 2}, "b": {Turn: 1}})}
 	now := time.Unix(0, 0)
 	first, _ := s.Next(now)
-	s.Fail("no key", now.Add(time.Second))
+	s.Fail(errors.New("no key"), now, now, time.Second)
 	second, _ := s.Next(now)
 	if failed, message := s.Failures(); fmt.Sprint(first.Name, second.Name, failed, message) != "ba[b]no key" {
 		t.Errorf("the jobs are %v and %v, and the failures %v", first, second, failed)
+	}
+}
+
+func TestSlowFailuresLeaveTimeForTheStream(t *testing.T) {
+	s := Scheduler[int]{Plan: NewPlan(Header{}, map[string]Table{"a": {Turn: 1}, "b": {Turn: 2}, "c": {Turn: 3}})}
+	var order string
+	for now := time.Unix(0, 0); now.Unix() < 1200; now = now.Add(time.Second) {
+		if job, ok := s.Next(now); ok {
+			start := now
+			order, now = order+job.Name, now.Add(30*time.Second)
+			s.Fail(errors.New("statement timeout"), start, now, 10*time.Second)
+		}
+	}
+	if order != "abca" {
+		t.Errorf("the attempts in 20 minutes are %s, want abca", order)
 	}
 }
 

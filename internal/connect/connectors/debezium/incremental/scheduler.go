@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// restFactor is the time for which no job runs after a failure, as a multiple of the time that the failure took. The
+// stream does not advance during a job, so failing snapshots would otherwise stop it.
+const restFactor = 9
+
 // Scheduler runs the snapshots of a Plan one at a time, and places their chunks in the stream. T identifies a
 // transaction.
 //
@@ -18,6 +22,8 @@ type Scheduler[T any] struct {
 	// awaited holds the transactions that the next view must include.
 	awaited []T
 	held    *Chunk[T]
+	// No job is due before restUntil.
+	restUntil time.Time
 }
 
 // Job asks for the next chunk of a table.
@@ -105,19 +111,21 @@ func (s *Scheduler[T]) Accepts(includes func(T) bool) bool {
 }
 
 // Hold completes a job with a chunk from an accepted view.
-func (s *Scheduler[T]) Hold(chunk *Chunk[T]) { s.held, s.tables[s.name].failure = chunk, "" }
+func (s *Scheduler[T]) Hold(chunk *Chunk[T]) { s.held, s.tables[s.name].failure = chunk, nil }
 
 // Postpone ends a job for which no view was new enough.
 func (s *Scheduler[T]) Postpone(until time.Time) { s.tables[s.name].retryAt = until }
 
-// Fail ends a job after an error. Other tables take their turns until the retry.
-func (s *Scheduler[T]) Fail(message string, retryAt time.Time) {
-	s.tables[s.name].failure, s.tables[s.name].retryAt = message, retryAt
+// Fail ends a job that has run from start to end. The other tables take their turns before the retry.
+func (s *Scheduler[T]) Fail(err error, start, end time.Time, retryDelay time.Duration) {
+	s.tables[s.name].failure, s.tables[s.name].retryAt = err, end.Add(retryDelay)
+	s.restUntil = end.Add(restFactor * end.Sub(start))
+	s.queue = append(slices.DeleteFunc(s.queue, func(name string) bool { return name == s.name }), s.name)
 	s.deactivate()
 }
 
 func (s *Scheduler[T]) due(now time.Time) (name string, ok bool) {
-	isDue := func(name string) bool { return !now.Before(s.tables[name].retryAt) }
+	isDue := func(name string) bool { return !now.Before(s.tables[name].retryAt) && !now.Before(s.restUntil) }
 	if s.turn != 0 {
 		return s.name, isDue(s.name)
 	}
