@@ -724,7 +724,7 @@ func TestRestoreIsRefused(t *testing.T) {
 	createBackup(t, old.client()) // The old cluster still owns the store.
 	old.stop()
 	old.cfg.Overrides = append(old.cfg.Overrides, restoreSettings...)
-	refused(old.cfg, "empty log directories")
+	refused(old.cfg, "new directories in log.dirs")
 }
 
 func TestDrillDoesNotWriteToTheStore(t *testing.T) {
@@ -969,6 +969,9 @@ func TestEachRestoreUsesNewSchemaAndProducerIDs(t *testing.T) {
 		producerID := int64(n.meta.metadata.Image().NextProducerID())
 		if gap.UsedIDs < previous.schemaID+900_000 || producerID < previous.producerID+1<<31 {
 			t.Errorf("got the schema ID %d and the producer ID %d after %+v", gap.UsedIDs, producerID, previous)
+		}
+		if minISR := n.meta.metadata.Image().TopicConfig(kafka.SchemasTopic)["min.insync.replicas"]; minISR == "2" {
+			t.Error("a restore into one broker has set min.insync.replicas=2 for the schemas")
 		}
 		previous.schemaID, previous.producerID = gap.UsedIDs, producerID
 		if len(points) == 2 {
