@@ -549,3 +549,13 @@ func TestValidationRejectsUnsupportedSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestAppendingToACopyWithRecordsRaisesAnAlert(t *testing.T) {
+	t.Parallel()
+	c := startClusters(t)
+	c.source.CreateTopic("orders", 1)
+	c.target.CreateTopic("east.orders", 1)
+	c.target.Produce("east.orders", "0")
+	c.produce("orders", 0, 0, 1)
+	c.awaitAlert(c.run("MirrorSource", 0, 1), "copy_not_empty", "no offset for orders-0")
+}

@@ -561,13 +561,13 @@ func TestConnectorCannotWriteToControlTopics(t *testing.T) {
 
 func TestPatternOfASinkMatchesNoInternalTopic(t *testing.T) {
 	f := newFixture(t)
-	for _, topic := range []string{"_connect-configs", "_schemas", "in"} {
+	for _, topic := range []string{"_connect-configs", "_schemas", "__heartbeat"} {
 		f.CreateTopic(topic, 1)
 		f.Produce(topic, topic)
 	}
 	sink := newChannelSink()
 	r := f.start(sink, "topics.regex", ".*")
-	sink.want(t, "in")
+	sink.want(t, "__heartbeat")
 	r.await(func(r task.Report) bool { return r.Partitions == 1 })
 }
 

@@ -115,8 +115,11 @@ func (j *job) findTopics(ctx context.Context, cl *kgo.Client) (found kadm.TopicD
 	return found, missing, nil
 }
 
+// isInternal reports whether patterns leave out a topic.
+//
+// Differs from Kafka: the pattern of a sink does not match _schemas or the topics of Connect workers and SQL engines.
 func (j *job) isInternal(topic kadm.TopicDetail) bool {
-	return topic.IsInternal || kafka.IsInternal(topic.Topic, j.spec.Worker.ControlTopics...)
+	return topic.IsInternal || kafka.IsControlTopic(topic.Topic, j.spec.Worker.ControlTopics...)
 }
 
 // subscribe adds a sink's topics to a consumer as they appear. It returns when ctx ends, or with an error after which

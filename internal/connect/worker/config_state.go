@@ -112,6 +112,8 @@ type connector struct {
 	// isCopied is true if a restore or a mirror has brought the configuration from another cluster. target is then
 	// targetStopped, whatever the topic says, until a user has made this cluster store the configuration itself.
 	isCopied bool
+	// copiedTarget is the state in the other cluster, if the latest record of the target state is a copy.
+	copiedTarget target
 	// creatorKnownAtMs tells the creator from a later user with the same name.
 	creatorKnownAtMs int64
 	// plugin is nil if this worker lacks the class. classError then says what to do.
@@ -195,6 +197,8 @@ type configState struct {
 	connectors map[string]*connector
 	// targets also holds the states of connectors whose configuration comes later in the topic.
 	targets map[string]target
+	// copiedTargets holds the values of connector.copiedTarget, in the same way.
+	copiedTargets map[string]target
 	// uncommitted holds the task configurations that wait for a commit record.
 	uncommitted map[string]map[int]api.Config
 	// producers holds the number of tasks in the latest generation that was allowed to start. It outlives a connector,
@@ -210,7 +214,7 @@ func newConfigState(plugins catalog.Catalog) *configState {
 	return &configState{
 		plugins: plugins, connectors: map[string]*connector{}, targets: map[string]target{},
 		uncommitted: map[string]map[int]api.Config{}, producers: map[string]int{}, taskSetOffset: -1,
-		snapshots: map[string][]connect.SnapshotRequest{},
+		snapshots: map[string][]connect.SnapshotRequest{}, copiedTargets: map[string]target{},
 	}
 }
 
@@ -274,6 +278,7 @@ func (s *configState) applyConnector(name string, r *kgo.Record) error {
 	c := newConnector(s.plugins, name, value.Properties)
 	c.creatorKnownAtMs = value.CreatorKnownAtMs
 	c.creator, c.configOffset, c.target = value.Creator, r.Offset, cmp.Or(s.targets[name], targetStarted)
+	c.copiedTarget = s.copiedTargets[name]
 	if s.origin.IsCopied(r) {
 		c.isCopied, c.target = true, targetStopped
 	}
@@ -331,11 +336,7 @@ func (s *configState) applyCommit(name string, r *kgo.Record) error {
 
 func (s *configState) applyTarget(name string, r *kgo.Record) error {
 	t := targetStarted
-	if s.origin.IsCopied(r) {
-		// Ignoring the record would not be safe, because compaction removes this cluster's own state before it.
-		t = targetStopped
-		s.targets[name] = t
-	} else if r.Value == nil {
+	if r.Value == nil {
 		delete(s.targets, name)
 	} else {
 		var value targetValue
@@ -348,7 +349,13 @@ func (s *configState) applyTarget(name string, r *kgo.Record) error {
 		}
 		s.targets[name] = t
 	}
+	delete(s.copiedTargets, name)
+	if s.origin.IsCopied(r) {
+		// Ignoring the record would not be safe, because compaction removes this cluster's own state before it.
+		s.copiedTargets[name], s.targets[name], t = t, targetStopped, targetStopped
+	}
 	s.edit(name, func(c *connector) {
+		c.copiedTarget = s.copiedTargets[name]
 		if !c.isCopied {
 			c.target = t
 		}

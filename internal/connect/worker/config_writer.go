@@ -3,11 +3,13 @@ package worker
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
@@ -77,6 +79,9 @@ func (h *herder) transact(ctx context.Context, decide decision) error {
 		return fmt.Errorf("cannot begin a transaction on the config topic. The worker needs the permission Write "+
 			"on the transactional ID %s, and the brokers must be able to create __transaction_state: %w", id, err)
 	}
+	if err = h.checkOrigin(ctx); err != nil {
+		return err
+	}
 	records, err := h.decideAtEnd(ctx, decide)
 	if err != nil || len(records) == 0 {
 		return err
@@ -120,6 +125,25 @@ func (h *herder) lookupOrigin(ctx context.Context) error {
 		h.locked(func() { h.configs.origin = origin })
 		return h.noteObstacle(err)
 	})
+}
+
+// checkOrigin abandons the herder if the cluster has got another ID. A standalone worker can outlive a restore, and its
+// topics do not show one if they have not changed since the backup.
+func (h *herder) checkOrigin(ctx context.Context) error {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	resp, err := req.RequestWith(ctx, h.client)
+	if err != nil || resp.ClusterID == nil {
+		return err
+	}
+	current := &kgo.Record{Headers: []kgo.RecordHeader{{Key: client.OriginHeader, Value: []byte(*resp.ClusterID)}}}
+	var isOther bool
+	h.locked(func() { isOther = h.configs.origin.IsCopied(current) })
+	if !isOther {
+		return nil
+	}
+	h.abandon()
+	return errors.New("the cluster has a new ID, as after a restore, so the worker starts again. Try again")
 }
 
 // applyConfig applies a record of the config topic. As in Kafka, requests to restart or to change the log level count

@@ -87,6 +87,9 @@ func (h *herder) needsRebalance() bool {
 
 // join takes part in rebalances until one of them completes.
 func (h *herder) join(ctx context.Context) error {
+	if err := h.checkOrigin(ctx); err != nil {
+		return err
+	}
 	for {
 		switch err := h.rebalance(ctx); {
 		case errors.Is(err, kerr.MemberIDRequired), errors.Is(err, kerr.RebalanceInProgress),

@@ -259,7 +259,10 @@ func (h *herder) connectorStatus(c *connector) api.InstanceStatus {
 	status := api.InstanceStatus{State: api.State(c.target), WorkerID: h.member.Leader, Version: version.Number}
 	if c.plugin == nil {
 		status.State, status.Trace = api.Failed, c.classError.Error()
-	} else if c.isCopied {
+	} else if c.copiedTarget == targetPaused || c.copiedTarget == targetStopped {
+		status.Trace = "a restore or a mirror has copied it from another cluster, in which it was " +
+			string(c.copiedTarget)
+	} else if c.isCopied || c.copiedTarget != "" {
 		status.Trace = "a restore or a mirror has copied it from another cluster, in which it may still run"
 	} else if c.target == targetStarted {
 		status.State = api.Running

@@ -500,3 +500,33 @@ func TestCopiedConnectorsAreStoppedUntilTheyAreResumed(t *testing.T) {
 		}
 	})
 }
+
+func TestCopiedStateIsShownAsTheReasonOfAStop(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("own", source())
+		must.OK(t, c.Client().ProduceSync(t.Context(), &kgo.Record{
+			Topic: "configs", Key: []byte("target-state-own"), Value: []byte(`{"state":"PAUSED"}`),
+			Headers: []kgo.RecordHeader{{Key: "moldau.cluster.id", Value: []byte("other")}},
+		}).FirstErr())
+		a.awaitStates("own", "STOPPED")
+		explanation, err := a.Explain(t.Context(), "own")
+		must.OK(t, err)
+		if f := explanation.Findings[0]; !f.IsProblem || !strings.Contains(f.Message, "in which it was PAUSED") {
+			t.Errorf("got the finding %+v", f)
+		}
+		must.OK(t, a.Resume(t.Context(), "own"))
+		a.awaitStates("own", "RUNNING RUNNING")
+	})
+}
+
+func TestWorkerStartsAgainIfItsClusterHasANewID(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("own", source())
+		a.awaitStates("own", "RUNNING RUNNING")
+		h := a.herder.Load()
+		h.update(func() { h.configs.origin, h.member.mustRejoin = client.Origin{}, true })
+		c.eventually("a has a new herder", func() bool { return a.herder.Load() != h })
+	})
+}

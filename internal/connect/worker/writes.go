@@ -248,7 +248,7 @@ func (w *Worker) Stop(ctx context.Context, name string) error {
 
 func (w *Worker) setTarget(ctx context.Context, name string, t target) error {
 	return w.changeConnector(ctx, name, unknownForTarget, func(s *configState, c *connector) ([]*kgo.Record, error) {
-		if c.target == t && !c.isCopied {
+		if c.target == t && !c.isCopied && c.copiedTarget == "" {
 			return nil, nil
 		}
 		next := *c

@@ -134,7 +134,13 @@ func (c *Conn) Admit(principal string) error {
 	if err := c.Context.Err(); err != nil || c.admitted != nil {
 		return err
 	}
-	lease, err := c.server.connections.TryAcquire(c.client(principal), 1)
+	client := c.client(principal)
+	client.Revoke = func(error) {
+		c.server.Reject(c.From, fmt.Errorf("the task has %d clients, and has closed this one to admit another. "+
+			"Raise max.connections", c.server.maxConnections))
+		c.cancel()
+	}
+	lease, err := c.server.connections.TryAcquire(client, 1)
 	if err != nil {
 		return fmt.Errorf("the task has %d clients already. Raise max.connections", c.server.maxConnections)
 	}

@@ -200,7 +200,7 @@ func (c *checkpointer) translateOffsets(ctx context.Context, offsets []groupOffs
 	for _, o := range offsets {
 		if _, isAsked := inSource[o.partition]; !isAsked {
 			for _, s := range c.histories[o.partition] {
-				inSource.add(o.partition, s.Source)
+				inSource.add(o.partition, s.basis().Source)
 			}
 		}
 		inSource.add(o.partition, c.latest[o.key].Source)

@@ -94,6 +94,13 @@ func (s *source) startLocked(name connect.TopicPartition, p *partition, source, 
 		p.next = source.end
 	default:
 		p.next = source.start
+		// This does not stop the partition, because a task that ends before its first commit leaves the same state.
+		if target.end > target.start && source.end > source.start {
+			s.task.Logger.Warn("The mirror appends a partition to a copy that has records", "partition", name)
+			s.task.Monitor.SetAlert("copy_not_empty", fmt.Sprintf("The mirror has no offset for %s, and appends all "+
+				"its records to a copy that was not empty, so the copy may have them twice. To get an exact copy, "+
+				"delete it. To clear this alert, restart the connector", name))
+		}
 	}
 	isRunning := p.hasProgress
 	if isRunning && (isOtherTopic(p.topicID, source.topicID) || isOtherTopic(p.copied.TopicID, target.topicID)) {
@@ -166,7 +173,7 @@ func (s *source) reportLocked() {
 	}
 	if message != "" {
 		message += "To copy a topic again from its start, delete its copy and restart the connector. To append to " +
-			"the copy instead, stop the connector and set or reset its offsets"
+			"the copy instead, stop the connector and set its offsets"
 	}
 	s.task.Monitor.SetAlert("partitions_stopped", message)
 	s.task.Monitor.SetGauge("records_deleted_before_copy_total", float64(missed))
@@ -194,8 +201,12 @@ func (s *source) land(origins []origin, positions []connect.Position) {
 			p, remote = s.partitions[o.partition], s.remotePartition(o.partition)
 		}
 		switch position := positions[i]; {
-		case position.Offset < 0 || position.TopicPartition != remote || p.stopped != "":
-			// A transform has dropped or redirected the record, or the partition is stopped already.
+		case position.Offset < 0 || p.stopped != "":
+			// A transform has dropped the record, or the partition is stopped already.
+		case position.TopicPartition != remote:
+			if !p.isRedirected {
+				p.isRedirected, s.unstored[o.partition] = true, true
+			}
 		case position.Offset < max(p.landed, p.copied.End):
 			s.stopLocked(o.partition, p, copyTruncated)
 		default:

@@ -21,16 +21,18 @@ type policy struct {
 	separator, internalSeparator string
 	isIdentity                   bool
 	isSelected                   func(topic string) bool
-	// copiesSchemas is true if the setting topics has the exact name of the schema registry's topic.
-	copiesSchemas bool
+	// named holds the entries of the setting topics.
+	named []string
 }
 
 func newPolicy(config *connect.Config) (*policy, error) {
 	p := &policy{
 		source: config.String("source.cluster.alias"), target: config.String("target.cluster.alias"),
 		separator: config.String("replication.policy.separator"), internalSeparator: ".",
-		isIdentity:    config.String("replication.policy.class") == identityPolicy,
-		copiesSchemas: catalog.NamesSchemas(config.String("topics")),
+		isIdentity: config.String("replication.policy.class") == identityPolicy,
+	}
+	for entry := range strings.SplitSeq(config.String("topics"), ",") {
+		p.named = append(p.named, strings.TrimSpace(entry))
 	}
 	if config.Bool("replication.policy.internal.topic.separator.enabled") {
 		p.internalSeparator = p.separator
@@ -81,12 +83,13 @@ func (p *policy) path(topic string) (aliases []string, original string) {
 // already passed through the source or the target.
 //
 // Differs from Kafka: a mirror never copies the topics of the nodes' Connect workers and SQL engines, and it copies
-// _schemas only if the setting topics has that exact name. MirrorMaker 2 copies them like any other topic.
+// _schemas and _confluent* only if the setting topics has the exact name. MirrorMaker 2 copies them like other topics.
 func (p *policy) copies(topic string, withHeartbeats bool) bool {
 	aliases, original := p.path(topic)
 	suffix := p.internalSeparator + "internal"
+	isWanted := slices.Contains(p.named, topic) && (topic == kafka.SchemasTopic || !kafka.IsControlTopic(topic))
 	switch {
-	case kafka.IsInternal(topic) && (topic != kafka.SchemasTopic || !p.copiesSchemas), strings.HasPrefix(topic, "."),
+	case kafka.IsInternal(topic) && !isWanted, strings.HasPrefix(topic, "."),
 		strings.HasPrefix(topic, "mm2") && strings.HasSuffix(topic, suffix),
 		strings.HasSuffix(topic, p.internalSeparator+"checkpoints"+suffix),
 		slices.Contains(aliases, p.target), slices.Contains(aliases, p.source) && !p.isIdentity:

@@ -9,7 +9,7 @@ import (
 func TestPolicyAvoidsCyclesAndInternalTopics(t *testing.T) {
 	p, err := newPolicy(connecttest.Config(t, Plugins()[0], map[string]string{
 		"source.cluster.bootstrap.servers": "localhost:1", "source.cluster.alias": "east",
-		"target.cluster.alias": "west", "topics": ".*orders, .*internal, _.*",
+		"target.cluster.alias": "west", "topics": ".*orders, .*internal, _.*, _confluent-a, _connect-configs",
 	}))
 	if err != nil {
 		t.Fatal(err)
@@ -18,10 +18,19 @@ func TestPolicyAvoidsCyclesAndInternalTopics(t *testing.T) {
 		"orders": true, "north.orders": true, "west.orders": false, "north.west.orders": false, "east.orders": false,
 		"north.heartbeats": true, "west.heartbeats": false, "other": false, "north.checkpoints.internal": false,
 		"mm2-offset-syncs.north.internal": false, "_connect-configs": false, "_moldau-sql-default-definitions": false,
-		"_schemas": false, "_other": true,
+		"_schemas": false, "_other": true, "_confluent-a": true, "_confluent-b": false,
 	} {
 		if got := p.copies(topic, true); got != want {
 			t.Errorf("copies(%s) = %v", topic, got)
 		}
+	}
+}
+
+func TestSettingsOfTablesAreNotCopiedByDefault(t *testing.T) {
+	isExcluded, err := compile(connecttest.Config(t, Plugins()[0], map[string]string{
+		"source.cluster.bootstrap.servers": "localhost:1", "source.cluster.alias": "east",
+	}), "config.properties.exclude")
+	if err != nil || !isExcluded("iceberg.enable") || isExcluded("retention.ms") {
+		t.Errorf("the default excludes the wrong settings, or is invalid: %v", err)
 	}
 }

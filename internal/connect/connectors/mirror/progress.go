@@ -26,6 +26,8 @@ type progress struct {
 	copied mark
 	// missed counts the offsets that the source has deleted before they were copied.
 	missed int64
+	// isRedirected is true if a transform has sent records elsewhere, so that an empty copy proves nothing.
+	isRedirected bool
 	// stopped is the reason why the partition is not copied until an operator acts, or empty.
 	stopped string
 }
@@ -67,7 +69,7 @@ func (p *progress) resume(source, target lineage) resumption {
 	r := resumption{epoch: noEpoch}
 	isNewSource, isNewCopy := isOtherTopic(p.topicID, source.topicID), isOtherTopic(p.copied.TopicID, target.topicID)
 	switch {
-	case (isNewSource || isNewCopy) && target.start == target.end:
+	case (isNewSource && !p.isRedirected || isNewCopy) && target.start == target.end:
 		*p = progress{next: source.start, missed: p.missed} // Nothing can be repeated in an empty copy.
 	case p.stopped != "":
 	case isNewSource:
@@ -131,6 +133,9 @@ func (p *progress) offset() map[string]any {
 	if p.copied.End > 0 {
 		fields["copy_epoch"], fields["copy_end"] = int64(p.copied.Epoch), p.copied.End
 	}
+	if p.isRedirected {
+		fields["redirected"] = true
+	}
 	if p.missed > 0 {
 		fields["deleted_before_copy"] = p.missed
 	}
@@ -151,6 +156,7 @@ func parseOffset(o connect.Offset) (_ connect.TopicPartition, p progress, _ erro
 	p.next = last + 1
 	p.topicID, _ = o.Offset["topic_id"].(string)
 	p.stopped, _ = o.Offset["stopped"].(string)
+	p.isRedirected, _ = o.Offset["redirected"].(bool)
 	p.missed, _ = o.Offset["deleted_before_copy"].(int64)
 	p.copied.TopicID, _ = o.Offset["copy_id"].(string)
 	p.copied.End, _ = o.Offset["copy_end"].(int64)

@@ -105,3 +105,22 @@ func TestMirrorStopsIfItCannotContinueExactly(t *testing.T) {
 		}
 	}
 }
+
+func TestRecreatedSourceOfRedirectedRecordsIsNotCopiedAgain(t *testing.T) {
+	name := connect.TopicPartition{Topic: "orders"}
+	s := &source{
+		flow:       flow{policy: &policy{source: "east", separator: "."}},
+		partitions: map[connect.TopicPartition]*partition{name: {progress: progress{next: 1, topicID: "old"}}},
+		unstored:   map[connect.TopicPartition]bool{},
+	}
+	s.land([]origin{{partition: name}}, []connect.Position{{TopicPartition: name}})
+	_, p, err := parseOffset(connect.Offset{
+		Partition: map[string]any{"cluster": "east", "topic": "orders", "partition": int64(0)},
+		Offset:    s.partitions[name].offset(),
+	})
+	must.OK(t, err)
+	p.resume(lineage{topicID: "new", end: 5}, lineage{topicID: "copy"})
+	if p.stopped != sourceRecreated || !s.unstored[name] {
+		t.Errorf("got the progress %+v", p)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"unique"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -137,11 +138,29 @@ const maxHistory = 1024
 // history holds offset syncs of one partition, in the order of their upstream offsets.
 //
 // In Apache Kafka: OffsetSyncStore.
-type history []offsetSync
+type history []heldSync
+
+// heldSync is an offsetSync in a history. A task can hold millions, so those of one leader epoch share their basis.
+type heldSync struct {
+	upstream, downstream int64
+	// relative is the basis with ends that are relative to the offsets, or the zero basis.
+	relative unique.Handle[basis]
+}
+
+func (s heldSync) basis() basis { return s.relative.Value().shift(s.upstream, s.downstream) }
+
+// shift returns the basis with its ends moved. The zero value has no ends.
+func (b basis) shift(upstream, downstream int64) basis {
+	if b != (basis{}) {
+		b.Source.End += upstream
+		b.Copy.End += downstream
+	}
+	return b
+}
 
 // search returns the position of the first sync whose upstream offset is at least offset.
 func (h history) search(offset int64) (int, bool) {
-	return slices.BinarySearchFunc(h, offset, func(s offsetSync, offset int64) int {
+	return slices.BinarySearchFunc(h, offset, func(s heldSync, offset int64) int {
 		return cmp.Compare(s.upstream, offset)
 	})
 }
@@ -161,13 +180,14 @@ func (h history) add(s offsetSync) history {
 		}
 		h = slices.Delete(h, maxHistory/4, maxHistory/2)
 	}
-	return append(h, s)
+	return append(h, heldSync{s.upstream, s.downstream, unique.Make(s.shift(-s.upstream, -s.downstream))})
 }
 
 // prune returns the history without the syncs whose records the source or the copy has lost.
 func (h history) prune(source, target lineage) history {
-	return slices.DeleteFunc(h, func(s offsetSync) bool {
-		return !source.has(s.Source) || !target.reaches(s.Copy) || s.downstream >= target.end
+	return slices.DeleteFunc(h, func(s heldSync) bool {
+		b := s.basis()
+		return !source.has(b.Source) || !target.reaches(b.Copy) || s.downstream >= target.end
 	})
 }
 
@@ -177,11 +197,11 @@ func (h history) prune(source, target lineage) history {
 func (h history) translate(upstream int64) (downstream int64, source mark, ok bool) {
 	switch i, isExact := h.search(upstream); {
 	case isExact:
-		return h[i].downstream, h[i].Source, true
+		return h[i].downstream, h[i].basis().Source, true
 	case i == 0:
 		return 0, mark{}, false
 	default:
 		// Either topic may have gaps, so nothing is known about the distance to the sync.
-		return h[i-1].downstream + 1, h[i-1].Source, true
+		return h[i-1].downstream + 1, h[i-1].basis().Source, true
 	}
 }

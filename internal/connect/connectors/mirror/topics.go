@@ -61,7 +61,8 @@ func (s *source) refreshTopics(ctx context.Context) (failure error) {
 
 // warnOfSchemas returns the text of an alert if only its being internal keeps the registry's topic from being copied.
 func (s *source) warnOfSchemas(sources kadm.TopicDetails) string {
-	if !sources.Has(kafka.SchemasTopic) || !s.isSelected(kafka.SchemasTopic) || s.copiesSchemas || s.task.Index > 0 {
+	isNamed := slices.Contains(s.named, kafka.SchemasTopic)
+	if !sources.Has(kafka.SchemasTopic) || !s.isSelected(kafka.SchemasTopic) || isNamed || s.task.Index > 0 {
 		return ""
 	}
 	return "The source has a schema registry, and the copied records may need its schemas. To copy them, add " +

@@ -86,7 +86,10 @@ func TestCheckpointFollowsTheHistoriesOfBothLogs(t *testing.T) {
 	}
 	source := lineage{topicID: "s", ends: map[int32]epochEnd{0: {0, 200}, 1: {1, 400}}}
 	target := lineage{topicID: "c", leaderEpoch: 3, start: 5, end: 500, ends: map[int32]epochEnd{3: {3, 500}}}
-	all := history{syncAt(100, 110, 0), syncAt(199, 210, 0), syncAt(300, 310, 1)}
+	all := history{}.add(syncAt(100, 110, 0)).add(syncAt(199, 210, 0)).add(syncAt(300, 310, 1))
+	if all[0].relative != all[1].relative || all[1].basis() != syncAt(199, 210, 0).basis {
+		t.Errorf("the syncs of one epoch do not share their basis: %+v", all)
+	}
 	previous, _ := all.checkpoint(groupOffset{at: 350}, checkpoint{}, source, target)
 	for name, test := range map[string]struct {
 		change         func(source, target *lineage)

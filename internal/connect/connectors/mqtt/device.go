@@ -312,14 +312,12 @@ func (d *device) publish(first byte, body []byte) error {
 	}
 	id := m.id
 	return d.add(ctx, topic, &m, len(body), func(refusal error) {
-		switch {
-		case refusal == nil:
-			d.outbox.send(ack)
-		case d.version == version5:
-			d.outbox.send(encodeAck(typePuback, id, codeNotImplemented))
-		default:
-			d.conn.Abort() // MQTT 3.1.1 has no other way to refuse a message.
+		// MQTT 3.1.1 cannot refuse a message. Without an acknowledgement, the device would send this message again
+		// forever, together with the later ones that have been written.
+		if refusal != nil && d.version == version5 {
+			ack = encodeAck(typePuback, id, codeNotImplemented)
 		}
+		d.outbox.send(ack)
 	})
 }
 

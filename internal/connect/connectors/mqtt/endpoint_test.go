@@ -375,7 +375,7 @@ func TestOneUserCannotHoldAllConnections(t *testing.T) {
 
 func TestOversizedMessageIsRefusedToItsDevice(t *testing.T) {
 	s := startEndpoint(t, nil)
-	for version, want := range map[byte]string{version5: "40 000183", version311: "EOF"} {
+	for version, want := range map[byte]string{version5: "40 000183", version311: "40 0001"} {
 		c := s.login(version, "d", "app", "")
 		c.send(publishPacket(version, 1, 1, "s/1", "large"))
 		batch, err := s.Poll()

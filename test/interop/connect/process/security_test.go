@@ -157,7 +157,7 @@ func TestConnectorCannotForgeTheMetadataOfTieredStorage(t *testing.T) {
 	alice := client{cluster.url, "alice", secret}
 	alice.awaitText(t, "/connectors", "[]")
 	alice.create(t, "forger", fileSource(writeFile(t, dir, "in", "forged"), "__remote_log_metadata"))
-	alice.awaitText(t, "/connectors/forger/explain", "User:alice does not have the ACL CLUSTER_ACTION")
+	alice.awaitText(t, "/connectors/forger/explain", "the topic __remote_log_metadata is internal")
 }
 
 func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
