@@ -255,7 +255,8 @@ func (w *Worker) setTarget(ctx context.Context, name string, t target) error {
 		next.target = t
 		records := []*kgo.Record{targetRecord(name, t)}
 		if c.isCopied {
-			records = append(records, newRecord(connectorPrefix+name, configValue{c.config, c.creator}))
+			value := configValue{Properties: c.config, Creator: c.creator, CreatorKnownAtMs: c.creatorKnownAtMs}
+			records = append(records, newRecord(connectorPrefix+name, value))
 			next.areTasksCurrent = false
 		}
 		return append(records, w.opts.Settings.taskRecords(s, &next)...), nil

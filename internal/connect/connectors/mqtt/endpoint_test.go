@@ -367,6 +367,9 @@ func TestOneUserCannotHoldAllConnections(t *testing.T) {
 	s.login(version5, "b", "app", "")
 	s.login(version5, "a", "other", "")
 	oldest.expect("EOF")
+	if got := s.Monitor.Gauge("rejections_total"); got != 1 {
+		t.Errorf("%v displaced connections were counted", got)
+	}
 	// Both users have their share now.
 	for _, user := range []string{"app", "other"} {
 		s.dial(connectPacket(version5, "c", user, 0, "")).expect("20 009700", "EOF")
