@@ -520,7 +520,7 @@ func TestCopiedStateIsShownAsTheReasonOfAStop(t *testing.T) {
 	})
 }
 
-func TestWorkerStartsAgainIfItsClusterHasANewID(t *testing.T) {
+func TestWorkerStartsAgainIfItsClusterHasAnotherID(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		a := c.start("a")
 		a.put("own", source())

@@ -117,8 +117,8 @@ func sourceSettings() []connect.Setting {
 		enabled("sync.topic.acls", "true", "Copy the ACLs of topics, except for permissions to write."),
 		interval("sync.topic.acls", "600"),
 		{
-			// Differs from Kafka: by default, a mirror does not copy the settings of Iceberg tables. The target may have
-			// no object store, and a copy must not start to write a table unless a user asks for it.
+			// Differs from Kafka: by default, a mirror does not copy the settings of Iceberg tables. The target may
+			// have no object store, and a copy must not start to write a table unless a user asks for it.
 			Name: "config.properties.exclude", Aliases: []string{"config.properties.blacklist"},
 			Default: `(follower|leader)\.replication\.throttled\.replicas, ` +
 				`message\.timestamp\.(difference\.max\.ms|type), ` +
