@@ -551,7 +551,6 @@ func TestValidationRejectsUnsupportedSettings(t *testing.T) {
 }
 
 func TestAppendingToACopyWithRecordsRaisesAnAlert(t *testing.T) {
-	t.Parallel()
 	c := startClusters(t)
 	c.source.CreateTopic("orders", 1)
 	c.target.CreateTopic("east.orders", 1)
