@@ -100,7 +100,8 @@
 // Stream time never passes a record that is still on its way. It waits for the other partitions of a repartition topic,
 // for the other input of a join, for results that an earlier operator holds back, and for the Go applications and SQL
 // queries that write the input. If the producers write in the order of time, no record is late, however long the
-// backlog is. This delays a final result by about a second. [KafkaStreamsSemantics] turns it off.
+// backlog is. This delays a final result by about a second. [KafkaStreamsSemantics] turns it off. The timers and
+// the expiry of a single key in [Process] do not wait: they run before any record of that key with a later timestamp.
 //
 // If no records arrive, the stream time of an operator that holds back a result advances with the wall clock after the
 // [IdleTimeout]. The last window therefore closes without a later record.

@@ -33,7 +33,7 @@ type Config struct {
 	OnLoaded func()
 	// Flush is called after each batch of records, and at least once a second.
 	Flush func() error
-	// Warn receives a message about the first row that is skipped for each reason.
+	// Warn receives a message about the first row that is skipped for each reason, and about the first long wait.
 	Warn func(message string) error
 	// Reserve is called when the query needs size more bytes for state or input. It keeps them until Run returns.
 	Reserve func(size int64) error

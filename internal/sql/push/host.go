@@ -59,8 +59,20 @@ func (h *host) Dropped(_ *plan.Node, reason task.DropReason, _ *kgo.Record) {
 func (h *host) Misplaced(error, *kgo.Record) {}
 
 func (h *host) warnOnce(kind string, reason any) {
+	if !h.warned[kind] {
+		h.warn(kind, fmt.Sprintf("A row was skipped: %v. Further rows of this kind are not reported.", reason))
+	}
+}
+
+// warnOfWaiting does not name the writer, because the user may not be allowed to know it.
+func (h *host) warnOfWaiting() {
+	h.warn("waiting", "The query is waiting for a query or an application that writes its input and makes no "+
+		"progress. Look for a paused or failing query with SHOW QUERIES.")
+}
+
+func (h *host) warn(kind, message string) {
 	if h.err == nil && !h.warned[kind] {
 		h.warned[kind] = true
-		h.err = h.Warn(fmt.Sprintf("A row was skipped: %v. Further rows of this kind are not reported.", reason))
+		h.err = h.Warn(message)
 	}
 }

@@ -122,6 +122,9 @@ func (q *query) run(ctx context.Context) error {
 		if err := q.reader.Align(q.task); err != nil {
 			return err
 		}
+		if q.task.WaitingFor() != "" {
+			q.warnOfWaiting()
+		}
 		if err := q.process(ctx); err != nil {
 			return err
 		}

@@ -146,8 +146,7 @@ func (t *ownedTask) resumeInput(l logs, tp topicPartition, committed task.Offset
 		"partition", tp.String(), "offset", end, "records", offset.Next-end,
 		"hint", "the cause is an unclean election or a restore; the results keep the effect of the lost records")
 	s.config.Counters.lastError.Store(new(fmt.Errorf("%s has lost its offsets %d to %d", tp, end, offset.Next-1)))
-	offset.Next = end
-	return offset, nil
+	return offset.MovedTo(end), nil
 }
 
 // stateLogs returns the partitions whose records the stores hold.

@@ -131,6 +131,7 @@ func (p *progressProbe) noteProducers(records []*kgo.Record) {
 				clear(p.producers)
 			}
 			p.producers[r.ProducerID], p.newProducerAt = true, time.Now()
+			signal(p.wanted)
 		}
 		previous = r.ProducerID
 	}
@@ -149,13 +150,17 @@ func (p *progressProbe) findFlows(ctx context.Context) ([]task.Flow, error) {
 	others = slices.DeleteFunc(slices.Clone(others), func(f task.Flow) bool {
 		return f.Application == p.cluster.group
 	})
-	return task.Upstream(slices.Concat(p.own, others), p.sources, func(f task.Flow) bool {
+	flows := slices.Concat(p.own, others)
+	for i := range flows {
+		flows[i].IsManaged = directory.manages(flows[i].Application)
+	}
+	return task.Upstream(flows, p.sources, func(f task.Flow) bool {
 		for topic := range p.endOffsets {
 			if f.Writes(topic) {
 				return false // endTime covers everything after the end offsets.
 			}
 		}
-		if f.Application == p.cluster.group || directory.manages(f.Application) {
+		if f.Application == p.cluster.group || f.IsManaged {
 			return true
 		}
 		return (p.upstream.Trusts == nil || p.upstream.Trusts(ctx, f.Application)) && p.isCurrent(ctx, f)

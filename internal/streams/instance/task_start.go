@@ -157,7 +157,7 @@ func (t *ownedTask) startOffset(tp topicPartition, committed task.Offset, availa
 		t.session.config.Counters.lastError.Store(new(fmt.Errorf(
 			"offsets %d to %d of %s were deleted before they were processed", committed.Next, available.start-1, tp)))
 		t.metrics.dropped.Add(float64(available.start - committed.Next))
-		committed.Next = available.start
+		return committed.MovedTo(available.start)
 	}
 	return committed
 }

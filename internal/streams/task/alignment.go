@@ -116,6 +116,7 @@ func (in *Input) continueRound(p *Progress) bool {
 	t, writers := in.step.task, p.writersOf(in.Topic)
 	if in.round == nil {
 		in.round, in.mark = newRound(p), t.mark
+		in.round.wanted = t.mark.highest
 		in.round.skipsBacklog = !slices.ContainsFunc(writers, func(w writer) bool {
 			return w.isRetimed || in.step.node.source.Timestamp != nil
 		})

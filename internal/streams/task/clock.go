@@ -35,6 +35,8 @@ type clock struct {
 	// Without Config.AlignTime, the two are the same number.
 	seen, now *int64
 	limit     int64
+	// isNewlyAligned indicates that the operator has not been committed with Config.AlignTime before.
+	isNewlyAligned bool
 
 	// idle is the time that the operator has reached by following the wall clock, or noTime. It is only an estimate, so
 	// the next record that raises seen cancels it.
@@ -64,7 +66,9 @@ func (s *step) newClock(name string, owner timed) *clock {
 	}
 	c.seen = c.now
 	if t.config.AlignTime {
-		c.seen = t.counter(privateCounter+name+"/seen", noTime)
+		seen := privateCounter + name + "/seen"
+		c.isNewlyAligned = t.counters[seen] == nil
+		c.seen = t.counter(seen, noTime)
 		*c.seen = max(*c.seen, *c.now)
 	}
 	t.clocks = append(t.clocks, c)

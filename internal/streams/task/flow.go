@@ -15,6 +15,8 @@ import (
 type Flow struct {
 	Application string
 	Input       string
+	// IsManaged indicates that a service has authorized the flow. Any other flow is only what a group has announced.
+	IsManaged bool
 	// output identifies the topic that the application writes.
 	output topicHash
 	// tables identifies the topics for which the records of Input may wait. See tableBarrier.
@@ -55,8 +57,11 @@ func (s *Subtopology) flowsOf(source *Node) (flows []Flow) {
 	flow := Flow{
 		Application: source.builder.application, Input: source.Topic.Name, extractsTime: source.source.Timestamp != nil,
 	}
-	if tables := s.lookupSources(); !source.source.IsTable && !slices.Contains(tables, source) {
-		for _, table := range tables {
+	// The rows of a table wait behind an older record of a stream, unless the barrier reads the tables first.
+	tables := s.lookupSources()
+	isStream := !source.source.IsTable && !slices.Contains(tables, source)
+	for _, table := range tables {
+		if isStream || table != source && !table.Topic.Repartition {
 			flow.tables = append(flow.tables, hashOf(table.Topic.Name))
 		}
 	}

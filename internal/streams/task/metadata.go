@@ -104,16 +104,39 @@ func (t *Task) counter(name string, initial int64) *int64 {
 
 // Offset returns what the shell must commit for the input, together with the task's stores and output.
 func (in *Input) Offset() Offset {
-	next, counters, facts := in.Position(), in.step.task.counters, in.describe()
+	m := metadata{time: in.time, counters: map[string]int64{}, facts: in.describe()}
+	for name, value := range in.step.task.counters {
+		m.counters[name] = *value
+	}
+	return m.encode(in.Position())
+}
+
+// MovedTo returns the offset from which a task continues if its log no longer has o.Next. Changing only that field
+// would make the metadata look as if another program had committed it. The offset must have no marks.
+func (o Offset) MovedTo(next int64) Offset {
+	m, err := parseMetadata(o)
+	if own, ok := m.counters[offsetCounter]; err != nil || !ok || own != o.Next {
+		return Offset{Next: next, Metadata: o.Metadata}
+	}
+	delete(m.counters, offsetCounter)
+	if m.facts != nil {
+		m.facts[""] = next
+	}
+	return m.encode(next)
+}
+
+// encode adds offsetCounter, which m must not have.
+func (m metadata) encode(next int64) Offset {
+	counters, facts := m.counters, m.facts
 	appendCounter := func(data []byte, name string, value int64) []byte {
 		data = binary.BigEndian.AppendUint32(data, uint32(len(name)))
 		return appendInt64(append(data, name...), value)
 	}
-	data := appendInt64([]byte{metadataVersion}, in.time)
+	data := appendInt64([]byte{metadataVersion}, m.time)
 	data = binary.BigEndian.AppendUint32(data, uint32(1+len(counters)+len(facts)))
 	data = appendCounter(data, offsetCounter, next)
 	for _, name := range slices.Sorted(maps.Keys(counters)) {
-		data = appendCounter(data, name, *counters[name])
+		data = appendCounter(data, name, counters[name])
 	}
 	for _, name := range slices.Sorted(maps.Keys(facts)) {
 		data = appendCounter(data, factPrefix+name, facts[name])

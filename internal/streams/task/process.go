@@ -80,6 +80,9 @@ func (b *Builder) Process(in *Node, p Processor) *Node {
 			Processor: p, step: s, store: store, states: s.task.host.Store(store), timers: s.timerStore(timers),
 		}
 		k.clock, k.keyTime = s.newClock(store.Name, k), noTime
+		if k.clock.isNewlyAligned {
+			k.timers.indexAll()
+		}
 		return k
 	}
 	return n

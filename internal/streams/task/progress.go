@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -35,8 +36,9 @@ type Progress struct {
 
 // partitionProgress is the decoded form of a committed offset.
 type partitionProgress struct {
-	next, time int64
-	facts      map[string]int64
+	Offset
+	time  int64
+	facts map[string]int64
 }
 
 // writer is a flow with its place in the graph.
@@ -48,7 +50,8 @@ type writer struct {
 	isRetimed bool
 }
 
-// NewProgress decodes a snapshot. It leaves out the flows in a cycle, whose tasks would wait for each other.
+// NewProgress decodes a snapshot. It leaves out the flows in a cycle, whose tasks would wait for each other. A
+// cycle ends at its unmanaged flows if it has any, so no group can remove a managed flow by announcing a way back.
 func NewProgress(s Snapshot) *Progress {
 	p := &Progress{
 		time: s.Time, ends: s.Ends, limit: maxTimestamp,
@@ -60,22 +63,31 @@ func NewProgress(s Snapshot) *Progress {
 	for subscription, offsets := range s.Committed {
 		for _, o := range offsets {
 			m, _ := parseMetadata(o) // The task that owns the partition reports malformed metadata.
-			p.committed[subscription] = append(p.committed[subscription], partitionProgress{o.Next, m.time, m.facts})
+			p.committed[subscription] = append(p.committed[subscription], partitionProgress{o, m.time, m.facts})
 		}
 	}
 	all := flowGraph{}
 	for _, flow := range s.Flows {
 		all[flow.output] = append(all[flow.output], flow)
 	}
+	trusted := flowGraph{}
 	for _, flow := range s.Flows {
-		earlier := all.before(flow, Flow.input)
-		if slices.ContainsFunc(earlier, flow.Equal) {
+		if flow.IsManaged || !all.isInCycle(flow, Flow.dependencies) {
+			trusted[flow.output] = append(trusted[flow.output], flow)
+		}
+	}
+	for _, flow := range s.Flows {
+		graph := all
+		if flow.IsManaged {
+			graph = trusted
+		}
+		if graph.isInCycle(flow, Flow.input) {
 			continue
 		}
 		p.writers[flow.output] = append(p.writers[flow.output], writer{
 			Flow:           flow,
-			waitsForItself: slices.ContainsFunc(all.before(flow, Flow.dependencies), flow.Equal),
-			isRetimed: slices.ContainsFunc(append(earlier, flow), func(f Flow) bool {
+			waitsForItself: graph.isInCycle(flow, Flow.dependencies),
+			isRetimed: slices.ContainsFunc(append(all.before(flow, Flow.input), flow), func(f Flow) bool {
 				return f.changesTime || f.extractsTime && len(all[hashOf(f.Input)]) > 0
 			}),
 		})
@@ -101,11 +113,15 @@ func (g flowGraph) before(flow Flow, topicsOf func(Flow) []topicHash) (earlier [
 	return earlier
 }
 
+func (g flowGraph) isInCycle(flow Flow, topicsOf func(Flow) []topicHash) bool {
+	return slices.ContainsFunc(g.before(flow, topicsOf), flow.Equal)
+}
+
 func (p *Progress) writersOf(topic string) []writer { return p.writers[hashOf(topic)] }
 
 // partition returns what an application has committed for a partition.
 func (p *Progress) partition(s Subscription, partition int) partitionProgress {
-	if committed := p.committed[s]; partition < len(committed) && committed[partition].next >= 0 {
+	if committed := p.committed[s]; partition < len(committed) && committed[partition].Next >= 0 {
 		return committed[partition]
 	}
 	return partitionProgress{time: noTime}
@@ -126,6 +142,8 @@ type round struct {
 	skipsBacklog bool
 	// isForTable makes the round ignore the flows that wait for themselves.
 	isForTable bool
+	// wanted is the bound that the task needs. It is noTime in the round of a table.
+	wanted int64
 
 	targets map[string][]int64
 	bound   int64
@@ -134,25 +152,26 @@ type round struct {
 	// originEnds is the sum of the targets of the origins, and originTime is their highest committed time.
 	originEnds, originTime int64
 
-	// blocked holds the topics that got no target in the current step, and lagging is a partition that is behind.
+	// blocked holds the topics that got no target in the current step. lagging has at most one entry for each flow.
 	blocked map[string]bool
-	lagging laggard
+	lagging []laggard
 }
 
-// laggard identifies the committed offset of a partition that has a backlog.
+// laggard identifies the committed offset of a partition that has a backlog, or that holds back a wanted result.
 type laggard struct {
 	Subscription
 	partition int
-	next      int64
+	// offset has metadata only if there is no backlog. The metadata changes while the stream time of a writer advances.
+	offset Offset
 }
 
 func newRound(p *Progress) *round {
-	return &round{began: p.time, targets: map[string][]int64{}, bound: p.limit, originTime: noTime}
+	return &round{began: p.time, targets: map[string][]int64{}, bound: p.limit, wanted: noTime, originTime: noTime}
 }
 
 // step continues the round. It returns the target of the input's partition, and reports whether that is known.
 func (r *round) step(p *Progress, in *Input) (target int64, ok bool) {
-	r.blocked, r.lagging = map[string]bool{}, laggard{}
+	r.blocked, r.lagging = map[string]bool{}, nil
 	if !r.findTarget(p, in.Topic, in.step.node.builder.application) {
 		return 0, false
 	}
@@ -203,48 +222,68 @@ func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone b
 	subscription, isOrigin := Subscription{w.Application, w.Input}, len(p.writersOf(w.Input)) == 0
 	targets, ends := r.targets[w.Input], p.ends[w.Input]
 	bound, isDone = maxTimestamp, true
+	var behind, holding laggard
 	for i := range min(len(targets), len(ends)) {
 		committed := p.partition(subscription, i)
 		if held, ok := committed.facts[outputFact+string(w.output)]; ok {
 			bound = min(bound, held)
+			if held < r.wanted {
+				holding = cmp.Or(holding, laggard{subscription, i, committed.Offset})
+			}
 		}
 		if isOrigin {
 			r.originTime = max(r.originTime, committed.time)
 		}
-		if committed.next >= min(targets[i], ends[i]) {
+		if committed.Next >= min(targets[i], ends[i]) {
 			continue
 		}
-		r.noteLag(laggard{subscription, i, committed.next}, self)
+		behind = cmp.Or(behind, laggard{subscription, i, Offset{Next: committed.Next}})
 		if r.skipsBacklog && isOrigin && committed.facts[unorderedFact] == 0 {
 			bound, r.hasSkipped = min(bound, committed.time), true
 		} else {
 			isDone = false
 		}
 	}
+	r.noteLag(cmp.Or(behind, holding), self)
 	return bound, isDone
 }
 
 func (r *round) noteLag(l laggard, self string) {
-	if r.lagging == (laggard{}) && l.Application != self {
-		r.lagging = l
+	if l != (laggard{}) && l.Application != self {
+		r.lagging = append(r.lagging, l)
 	}
 }
 
-// stallTimeout is how long another application must stay at one offset before a task reports that it waits for it.
-const stallTimeout = 10 * time.Second
+const (
+	// stallTimeout is how long another application must stay at one offset of a backlog before a task reports that it
+	// waits for it.
+	stallTimeout = 10 * time.Second
+	// holdTimeout applies if the application has no backlog. It may be healthy, and waiting for its idle timeout.
+	holdTimeout = 5 * time.Minute
+)
 
-// stall notices an application that has a backlog and makes no progress.
+// stall notices an application that holds a task back and makes no progress.
 type stall struct {
-	laggard
-	since time.Time
-	// application is the name of that application once stallTimeout has passed.
+	since map[laggard]time.Time
+	// application is the name of that application once its timeout has passed.
 	application string
 }
 
-func (s *stall) update(lagging laggard, now time.Time) {
-	if lagging != s.laggard {
-		*s = stall{laggard: lagging, since: now}
-	} else if now.Sub(s.since) >= stallTimeout {
-		s.application = lagging.Application
+func (s *stall) update(lagging []laggard, now time.Time) {
+	earlier := s.since
+	*s = stall{since: map[laggard]time.Time{}}
+	for _, l := range lagging {
+		since, ok := earlier[l]
+		if !ok {
+			since = now
+		}
+		s.since[l] = since
+		timeout := stallTimeout
+		if l.offset.Metadata != "" {
+			timeout = holdTimeout
+		}
+		if now.Sub(since) >= timeout {
+			s.application = cmp.Or(s.application, l.Application)
+		}
 	}
 }

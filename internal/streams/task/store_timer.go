@@ -90,6 +90,13 @@ func (s *step) timerStore(store *Store) *timerStore {
 	return &timerStore{bytes: bytes, cursor: newIndexCursor(bytes, 0)}
 }
 
+// indexAll builds the index by key, which a state directory of version 0.2 lacks.
+func (s *timerStore) indexAll() {
+	for all := newIndexCursor(s.bytes, 0); !all.isEmpty(); {
+		indexByKey(s.bytes, parseTimer(all.next(math.MaxInt64)), true)
+	}
+}
+
 // set adds a timer unless it exists. The timestamp is for the changelog.
 func (s *timerStore) set(t timer, timestamp int64) {
 	if key := s.timerKey(t); s.bytes.Get(key) == nil {

@@ -104,6 +104,9 @@ func (b *tableBarrier) needsProgress() bool {
 
 // continueRound starts a round if necessary, and reports whether it has completed one.
 func (b *tableBarrier) continueRound(now time.Time, p *Progress) bool {
+	if b.isOpen && !b.table.step.node.isRelocation && b.hasWriter(p) {
+		b.checkAgain()
+	}
 	if b.checkedAt.IsZero() {
 		b.checkedAt = now
 	}
@@ -136,5 +139,9 @@ func (b *tableBarrier) expectsRows(p *Progress, r *round) bool {
 	if in.step.node.isRelocation && r.originEnds >= minRowsForTrust {
 		return slices.Max(r.targets[in.Topic]) > 0
 	}
-	return slices.ContainsFunc(p.writersOf(in.Topic), func(w writer) bool { return !w.waitsForItself })
+	return b.hasWriter(p)
+}
+
+func (b *tableBarrier) hasWriter(p *Progress) bool {
+	return slices.ContainsFunc(p.writersOf(b.table.Topic), func(w writer) bool { return !w.waitsForItself })
 }
