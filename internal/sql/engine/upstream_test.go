@@ -94,6 +94,22 @@ func TestWindowsWaitForAPausedQuery(t *testing.T) {
 	})
 }
 
+func TestPushQueryWarnsThatItWaitsForAPausedQuery(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a").with(offsetResetProperty, "earliest")
+		a.exec(fmt.Sprintf(createEvents, "ev"), fmt.Sprintf(createEvents, "more"))
+		id := a.exec("CREATE TABLE users AS SELECT u, COUNT(*) AS n FROM more GROUP BY u").QueryID
+		a.exec("PAUSE " + id)
+		f.write("more", "u", `{"region":"r"}`)
+		f.write("ev", "u", `{"region":"r"}`)
+		r := a.subscribe("SELECT region FROM ev LEFT JOIN users ON ev.u = users.u EMIT CHANGES LIMIT 1")
+		must.OK(t, pause.For(t.Context(), 20*time.Second))
+		a.exec("RESUME " + id)
+		f.check(r.text(), "r")
+		f.check(strings.Join(r.warnings, "|"), "The query is waiting for a query *")
+	})
+}
+
 func TestGoApplicationWaitsForAPausedQuery(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a").with(offsetResetProperty, "earliest")
