@@ -97,7 +97,7 @@ func startWaitingWindow(t *testing.T, flows []task.Flow) *restoredHost {
 }
 
 func TestAnnouncedCycleDoesNotRemoveAManagedFlow(t *testing.T) {
-	flows := []task.Flow{copyingFlow(t, "query", "events", "in"), copyingFlow(t, "stranger", "in", "events")}
+	flows := []task.Flow{copyingFlow(t, "query", "events", "in"), copyingFlow(t, "reader", "in", "events")}
 	flows[0].IsManaged = true
 	h := startWaitingWindow(t, flows)
 	for seconds := range int64(20) {
