@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	createEvents = "CREATE STREAM %[1]s (u STRING KEY, region STRING) " +
+	createVisits = "CREATE STREAM %[1]s (u STRING KEY, region STRING) " +
 		"WITH (KAFKA_TOPIC='%[1]s', VALUE_FORMAT='JSON', PARTITIONS=3)"
 	createByRegion = "CREATE STREAM by_region AS SELECT * FROM ev PARTITION BY region"
 	// backlogRows is the number of rows that writeBacklog writes, in ten minutes of event time.
@@ -52,7 +52,7 @@ func (s session) query(id string) api.Query { return s.exec("EXPLAIN " + id).Que
 func TestWindowsOverOtherQueriesCountAWholeBacklog(t *testing.T) {
 	withFixture(t, func(_ *testing.T, f *fixture) {
 		a := f.start("a").with(offsetResetProperty, "earliest")
-		a.exec(fmt.Sprintf(createEvents, "ev"), fmt.Sprintf(createEvents, "more"))
+		a.exec(fmt.Sprintf(createVisits, "ev"), fmt.Sprintf(createVisits, "more"))
 		f.writeBacklog("ev")
 		f.writeBacklog("more")
 		rekeying := a.exec(createByRegion).QueryID
@@ -75,7 +75,7 @@ func TestWindowsOverOtherQueriesCountAWholeBacklog(t *testing.T) {
 func TestWindowsWaitForAPausedQuery(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a").with(offsetResetProperty, "earliest")
-		a.exec(fmt.Sprintf(createEvents, "ev"), fmt.Sprintf(createEvents, "more"), createByRegion)
+		a.exec(fmt.Sprintf(createVisits, "ev"), fmt.Sprintf(createVisits, "more"), createByRegion)
 		second := a.exec("INSERT INTO by_region SELECT * FROM more PARTITION BY region").QueryID
 		a.exec("PAUSE " + second)
 		f.writeBacklog("more")
@@ -97,7 +97,7 @@ func TestWindowsWaitForAPausedQuery(t *testing.T) {
 func TestPushQueryWarnsThatItWaitsForAPausedQuery(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a").with(offsetResetProperty, "earliest")
-		a.exec(fmt.Sprintf(createEvents, "ev"), fmt.Sprintf(createEvents, "more"))
+		a.exec(fmt.Sprintf(createVisits, "ev"), fmt.Sprintf(createVisits, "more"))
 		id := a.exec("CREATE TABLE users AS SELECT u, COUNT(*) AS n FROM more GROUP BY u").QueryID
 		a.exec("PAUSE " + id)
 		f.write("more", "u", `{"region":"r"}`)
@@ -113,7 +113,7 @@ func TestPushQueryWarnsThatItWaitsForAPausedQuery(t *testing.T) {
 func TestGoApplicationWaitsForAPausedQuery(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a").with(offsetResetProperty, "earliest")
-		a.exec(fmt.Sprintf(createEvents, "ev"))
+		a.exec(fmt.Sprintf(createVisits, "ev"))
 		id := a.exec(createByRegion).QueryID
 		f.CreateTopic("counts", 1)
 		topology := streams.New("app")
@@ -147,7 +147,7 @@ func TestGoApplicationWaitsForAPausedQuery(t *testing.T) {
 func TestReplacementDoesNotCloseWindowsAheadOfTheOldVersion(t *testing.T) {
 	withFixture(t, func(_ *testing.T, f *fixture) {
 		a := f.start("a").with(offsetResetProperty, "earliest")
-		a.exec(fmt.Sprintf(createEvents, "ev"), fmt.Sprintf(createEvents, "more"), createByRegion)
+		a.exec(fmt.Sprintf(createVisits, "ev"), fmt.Sprintf(createVisits, "more"), createByRegion)
 		second := a.exec("INSERT INTO by_region SELECT * FROM more PARTITION BY region").QueryID
 		a.exec("PAUSE " + second)
 		f.writeBacklog("more")
