@@ -2,6 +2,7 @@ package streams_test
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"log/slog"
 	"net"
@@ -216,7 +217,13 @@ func TestCheckpointWithoutLeaderEpochsIsContinued(t *testing.T) {
 	store.Close()
 	must.OK(t, db.Close())
 	b.Restart()
+	// This run adds no record, so the next election removes the changelog's current epoch.
 	r := start(t, b.Broker, c.Topology, config)
+	_, _, err := c.counts.Get(t.Context(), r.Instance, "a")
+	must.OK(t, err)
+	r.stop()
+	b.Restart()
+	r = start(t, b.Broker, c.Topology, config)
 	c.count(b, r, "a", 2)
 	if got := r.metric(restoredMetric); got != 0 {
 		t.Errorf("%v records were restored, want none", got)
@@ -343,6 +350,35 @@ func TestOffsetsOfADeletedTopicDoNotApplyToItsSuccessor(t *testing.T) {
 	must.OK(t, kadm.NewClient(b.Client()).CommitAllOffsets(t.Context(), "app", outdated))
 	start(t, b.Broker, incrementing(strconv.Atoi), streams.Config{StartAtEnd: true})
 	b.WantRecords("out", "2", "11", "12")
+}
+
+func TestMirroredOffsetsApplyToTheCopyOfTheirTopic(t *testing.T) {
+	primary, standby := withLossyBroker(t, "events", "out"), startLossyBroker(t)
+	primary.Produce("events", "1")
+	r := start(t, primary.Broker, incrementing(strconv.Atoi), streams.Config{})
+	primary.WantRecords("out", "2")
+	r.stop()
+	standby.CreateTopic("events", 1)
+	standby.CreateTopic("out", 1)
+	standby.Produce("events", "1", "10")
+	must.OK(t, kadm.NewClient(standby.Client()).CommitAllOffsets(t.Context(), "app", primary.committed()))
+	start(t, standby.Broker, incrementing(strconv.Atoi), streams.Config{})
+	standby.WantRecords("out", "11")
+}
+
+// Release 0.2 and Kafka Streams commit the marks unchanged, even if a timer has changed a store.
+func TestMarksInMetadataThatAnotherProgramHasRewrittenAreOutdated(t *testing.T) {
+	b, c := withLossyBroker(t, "events"), newCounter("counts")
+	c.countAndStop(b, streams.Config{}, "a", 1)
+	offsets := b.committed()
+	offset := offsets["events"][0]
+	metadata := must.Get(base64.StdEncoding.DecodeString(offset.Metadata))
+	metadata[8]++ // This is the last byte of the partition time.
+	offset.Metadata = base64.StdEncoding.EncodeToString(metadata)
+	offsets["events"][0] = offset
+	b.growChangelog()
+	must.OK(t, kadm.NewClient(b.Client()).CommitAllOffsets(t.Context(), "app", offsets))
+	c.countAndStop(b, streams.Config{}, "a", 2)
 }
 
 func TestOffsetBeyondTheEndOfItsPartitionStopsTheTask(t *testing.T) {

@@ -116,6 +116,8 @@ func (c *Client) fetch(id schema.ID, field streams.Field) (registryclient.Schema
 		return fetched, nil
 	}
 	switch rejection, ok := errors.AsType[*httperror.Error](err); {
+	case fetched.Text != "":
+		// The schema was found, but one of its imports was not. That affects valid records too.
 	case ok && rejection.Code == schemaNotFound:
 		// A plain 404 is not enough, because a wrong URL would then make the application skip every record.
 		return fetched, fmt.Errorf("the registry has no schema %v; check that the producer uses the same registry", id)

@@ -193,6 +193,24 @@ func TestForbiddenSchemaOfAnotherSubjectIsBlamedOnTheRecord(t *testing.T) {
 	wantRecordFailure(t, err, "schema 7 is not in the subject orders-value")
 }
 
+func TestForbiddenImportIsNotBlamedOnTheRecord(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/subjects/orders-value/versions":
+			io.WriteString(w, "[1]")
+		case "/schemas/ids/7":
+			io.WriteString(w, `{"schema": "\"C\"", "references": [{"name": "C", "subject": "c", "version": 1}]}`)
+		default:
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+	codec := must.Get(Avro[order](must.Get(New(Config{URL: server.URL})), ""))
+	if _, err := codec.Decode(orders, schema.AppendID(nil, 7)); !errors.Is(err, streams.ErrUnavailable) {
+		t.Errorf("got %v, want ErrUnavailable", err)
+	}
+}
+
 func TestEachSchemaIsRequestedOnceWithCredentials(t *testing.T) {
 	var requests atomic.Int64
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

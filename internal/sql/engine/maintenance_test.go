@@ -125,6 +125,33 @@ func TestDropAfterLongPauseLeavesOnlyTheSink(t *testing.T) {
 	})
 }
 
+func TestRowsDeletedAfterASavedOffsetAreCounted(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a, admin := f.start("a"), kadm.NewClient(f.client)
+		id := a.exec(createOrders, createTotals).QueryID
+		f.order("tea", 1)
+		a.awaitRows(selectTotals, "tea 1")
+		a.exec("PAUSE " + id)
+		f.order("tea", 10)
+		must.Get(admin.DeleteRecords(t.Context(), must.Get(admin.ListEndOffsets(t.Context(), "orders")).Offsets()))
+		must.Eventually(t, "the group is deleted", func() error {
+			groups, err := admin.ListGroups(t.Context())
+			for _, group := range groups.Groups() {
+				if err == nil && strings.Contains(group, id) {
+					_, err = admin.DeleteGroup(t.Context(), group)
+				}
+			}
+			return err
+		})
+		a.exec("RESUME " + id)
+		f.order("tea", 100)
+		a.awaitRows(selectTotals, "tea 101")
+		if skipped := a.query(id).Skipped; len(skipped) != 1 || skipped[0].Count != 1 {
+			t.Errorf("the query has skipped %v, want one deleted row", skipped)
+		}
+	})
+}
+
 func TestAggregationContinuesAfterSourceGrowsAndLosesRecords(t *testing.T) {
 	testtier.RequireFull(t)
 	withFixture(t, func(t *testing.T, f *fixture) {

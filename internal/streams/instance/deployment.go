@@ -82,6 +82,7 @@ func prepareDeployment(ctx context.Context, in *Instance) (*deployment, error) {
 	}
 	if group != nil {
 		d.topology.Epoch = group.Epoch
+		keepEarlierConfigs(d.topology, group)
 	}
 	switch {
 	case running != nil:

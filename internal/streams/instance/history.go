@@ -31,8 +31,8 @@ import (
 //	A changelog has committed records after its mark  The task stops, because the offsets have gone back.
 //	The task has state, but no offsets                The task stops.
 //
-// A restore takes the offsets and all logs back to one point, so it causes none of these findings. It only invalidates
-// the local copies of the stores, which localStore.staleReason detects.
+// A restore takes the offsets and all logs back to one point, so it causes none of these findings for the topics that
+// the point covers. It only invalidates the local copies of the stores, which localStore.staleReason detects.
 
 // ErrStateMismatch means that a task would lose input or process it twice, and that an operator must decide.
 //
@@ -40,8 +40,7 @@ import (
 // records, or if its state has outlived its offsets. Kafka Streams continues, and its results are then wrong.
 var ErrStateMismatch = errors.New("the state and the committed offsets do not match")
 
-// maxStateMarks keeps the metadata of an offset below the default of offset.metadata.max.bytes. The further logs of a
-// task's state are not checked.
+// maxStateMarks limits the metadata of an offset. The further logs of a task's state are not checked.
 const maxStateMarks = 32
 
 // logs describes partitions as their leaders have just reported them.
@@ -88,7 +87,7 @@ type savedOffsets struct {
 	marks []task.Mark
 	// exist indicates that an input has a committed offset or a saved copy of one, or is known to be a new topic.
 	exist bool
-	// hasOutdatedMarks indicates that another program has moved an offset. It may have changed the stores too.
+	// hasOutdatedMarks indicates that another program has committed an offset. It may have changed the stores too.
 	hasOutdatedMarks bool
 }
 
@@ -118,12 +117,16 @@ func (t *ownedTask) resumeInput(l logs, tp topicPartition, committed task.Offset
 	}
 	t.saved.marks = append(t.saved.marks, marks...)
 	t.saved.exist = t.saved.exist || committed.Next >= 0 || offset.Metadata != ""
+	t.saved.hasOutdatedMarks = t.saved.hasOutdatedMarks || !slices.Contains(marks, offset.Seal())
 	epoch := int32(-1)
 	isOwn := func(m task.Mark) bool { return m.HasName(tp.topic) && m.Offset == offset.Next }
 	switch i := slices.IndexFunc(marks, isOwn); {
 	case i < 0:
 		t.saved.hasOutdatedMarks = true
+	case !marks[i].HasID(topicID) && marks[i].IsForeignTo(l.topics[tp.topic].Cluster):
+		t.saved.hasOutdatedMarks = true // A mirror has translated the offset, and has copied its metadata.
 	case !marks[i].HasID(topicID):
+		s.logger.Warn("An input topic was re-created, and is read from its beginning", "partition", tp.String())
 		t.saved.exist = true
 		return task.Offset{}, nil
 	default:
@@ -170,7 +173,7 @@ func (t *ownedTask) checkStateLogs(l logs) error {
 			continue
 		}
 		if !mark.HasID(l.topics[tp.topic].ID) {
-			return t.rejectState(fmt.Sprintf("topic %s was re-created", tp.topic))
+			return t.rejectState(fmt.Sprintf("topic %s was re-created, or is a copy from another cluster", tp.topic))
 		}
 		if _, end, err := l.epochEnd(t.session.ctx, tp, mark.Epoch); err != nil {
 			return err
@@ -228,7 +231,8 @@ func (s *session) withMarks(
 	for _, t := range tasks {
 		marks := map[topicPartition]task.Mark{}
 		mark := func(tp topicPartition, offset int64, epoch int32) {
-			marks[tp] = task.NewMark(tp.topic, s.fetcher.topics[tp.topic].ID, offset, epoch)
+			topic := s.fetcher.topics[tp.topic]
+			marks[tp] = task.NewMark(tp.topic, topic.ID, offset, epoch).InCluster(topic.Cluster)
 		}
 		for _, c := range t.cursors {
 			// The cursor may be in a later epoch than the offset. The leader of that epoch had the earlier records too.
@@ -240,7 +244,7 @@ func (s *session) withMarks(
 		}
 		stateLogs := t.stateLogs()
 		for _, c := range t.cursors {
-			selected := []task.Mark{marks[c.topicPartition]}
+			selected := []task.Mark{marks[c.topicPartition], offsets[c.topicPartition].Seal()}
 			for _, tp := range stateLogs {
 				if tp != c.topicPartition {
 					selected = append(selected, marks[tp])

@@ -103,6 +103,8 @@ type Instance struct {
 
 	// firstEnds belongs to the method firstEnd.
 	firstEnds sync.Map
+	// compacted has the IDs of the topics that ownedTask.stopExpiry has handled.
+	compacted sync.Map
 
 	finishing sync.Once
 	done      chan struct{}

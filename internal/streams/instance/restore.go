@@ -81,11 +81,9 @@ func (s *localStore) prepare(logger *slog.Logger, staleReason string, l logs) er
 	case staleReason == "" && checkpoint.Epochs != nil:
 		return nil
 	case staleReason == "":
-		// The checkpoint is from release 0.2. It is trusted once, and then belongs to the current history.
-		checkpoint.Cluster = topic.Cluster
-		for _, tp := range s.changelog {
-			checkpoint.Epochs = append(checkpoint.Epochs, l.leader(tp).Epoch)
-		}
+		// The checkpoint is from release 0.2. Its epochs stay unknown until the next record, because the log
+		// forgets the leader's epoch if that gets no record.
+		checkpoint.Cluster, checkpoint.Epochs = topic.Cluster, slices.Repeat([]int32{-1}, len(s.changelog))
 		return s.Commit(checkpoint)
 	case checkpoint.Offsets != nil:
 		logger.Info("Discarding the local copy of a store", "changelog", s.changelog[0].String(), "reason", staleReason)

@@ -1,6 +1,8 @@
 package instance
 
 import (
+	"fmt"
+
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/streams/plan"
@@ -50,12 +52,18 @@ func (t *ownedTask) countSkipped(reason task.DropReason, n int64) {
 	t.session.config.Counters.countSkipped(reason, n)
 }
 
-// countDeleted counts the offsets between the committed ones and those at which the task starts.
+// countDeleted reports the input that startOffset has skipped.
 func (t *ownedTask) countDeleted() {
-	for topic, start := range t.starts {
-		if next := t.committed[topic].Next; next >= 0 && next < start.Next {
-			t.task.CountSkipped(task.Deleted, start.Next-next)
-			t.countSkipped(task.Deleted, start.Next-next)
-		}
+	for topic, n := range t.deleted {
+		tp, next, counters := topicPartition{topic, t.id.partition}, t.starts[topic].Next, t.session.config.Counters
+		t.session.logger.Error("Input records were deleted before the application could process them",
+			"partition", tp.String(), "records", n,
+			"hint", "give the topic a retention time that is longer than the application's downtime and lag")
+		counters.dropped.Add(n)
+		counters.lastError.Store(new(fmt.Errorf(
+			"offsets %d to %d of %s were deleted before they were processed", next-n, next-1, tp)))
+		t.metrics.dropped.Add(float64(n))
+		t.task.CountSkipped(task.Deleted, n)
+		t.countSkipped(task.Deleted, n)
 	}
 }

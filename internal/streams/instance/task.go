@@ -38,6 +38,8 @@ type ownedTask struct {
 	// topic at that time.
 	saved       savedOffsets
 	startEpochs map[string]int32
+	// deleted has the number of offsets of each source topic that were deleted before the task could start at them.
+	deleted map[string]int64
 	// inputEnds has the last known end offset of each source topic.
 	inputEnds map[string]int64
 
@@ -113,11 +115,14 @@ func (t *ownedTask) align() (err error) {
 	return nil
 }
 
-// mustAnnounce reports whether the committed offsets lack a flow of the task. Later applications must be able to find
-// a flow before they see its first record.
+// mustAnnounce reports whether an input has no committed offset, or whether that lacks a flow of the task. A commit
+// before the first record fixes where a later start reads, and keeps state from existing without offsets. Later
+// applications must also be able to find a flow before they see its first record.
 func (t *ownedTask) mustAnnounce() bool {
 	return slices.ContainsFunc(t.task.Inputs(), func(in *task.Input) bool {
-		return !slices.EqualFunc(in.Offset().Flows("", ""), t.committed[in.Topic].Flows("", ""), task.Flow.Equal)
+		committed := t.committed[in.Topic]
+		return committed.Next < 0 ||
+			!slices.EqualFunc(in.Offset().Flows("", ""), committed.Flows("", ""), task.Flow.Equal)
 	})
 }
 

@@ -2,7 +2,6 @@ package instance
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -113,7 +112,7 @@ func (t *ownedTask) changelogs() []topicPartition {
 func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[topicPartition]offsetRange) error {
 	s := t.session
 	l := logs{s.cluster, s.fetcher.topics, ranges}
-	t.saved, t.startEpochs = savedOffsets{}, map[string]int32{}
+	t.saved, t.startEpochs, t.deleted = savedOffsets{}, map[string]int32{}, map[string]int64{}
 	for _, tp := range t.inputs() {
 		resumed, err := t.resumeInput(l, tp, committed[tp])
 		if err != nil {
@@ -129,6 +128,9 @@ func (t *ownedTask) start(committed map[topicPartition]task.Offset, ranges map[t
 		return err
 	}
 	for _, store := range t.stores {
+		if err := t.stopExpiry(store, l); err != nil {
+			return err
+		}
 		reason, err := store.staleReason(s.ctx, l)
 		if err != nil {
 			return err
@@ -150,13 +152,7 @@ func (t *ownedTask) startOffset(tp topicPartition, committed task.Offset, availa
 	case committed.Next < 0:
 		return task.Offset{Next: available.start}
 	case committed.Next < available.start:
-		t.session.logger.Error("Input records were deleted before the application could process them",
-			"partition", tp.String(), "records", available.start-committed.Next,
-			"hint", "give the topic a retention time that is longer than the application's downtime and lag")
-		t.session.config.Counters.dropped.Add(available.start - committed.Next)
-		t.session.config.Counters.lastError.Store(new(fmt.Errorf(
-			"offsets %d to %d of %s were deleted before they were processed", committed.Next, available.start-1, tp)))
-		t.metrics.dropped.Add(float64(available.start - committed.Next))
+		t.deleted[tp.topic] = available.start - committed.Next
 		committed.Next = available.start
 	}
 	return committed
@@ -182,10 +178,6 @@ func (t *ownedTask) runIfRestored() (err error) {
 		c := t.newInputCursor(in)
 		t.cursors = append(t.cursors, c)
 		s.fetcher.add(c)
-		if t.committed[in.Topic].Next < 0 {
-			// Commit before the first record. A later start then reads from here, and no state lacks offsets.
-			s.commitDue.Store(true)
-		}
 	}
 	t.countDeleted()
 	if t.mustAnnounce() {

@@ -3,19 +3,15 @@ package instance
 import (
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/streams/plan"
 )
 
-// extraRetention is how much longer a changelog keeps a window than its store does, to allow for clock drift
-// (windowstore.changelog.additional.retention.ms).
-const extraRetention = 24 * time.Hour
-
 // wireTopology returns the topics of a plan as a member sends them to the coordinator. The internal topics get the
-// configuration that they have in Kafka Streams. A replicationFactor of -1 stands for the broker's default.
+// configuration that they have in Kafka Streams, except as changelogConfigs says. A replicationFactor of -1 stands for
+// the broker's default.
 func wireTopology(p *plan.Plan, replicationFactor int16) *kmsg.StreamsGroupHeartbeatRequestTopology {
 	topicInfo := func(name string, partitions int32, configs ...string) kmsg.TopicInfo {
 		info := kmsg.TopicInfo{Topic: name, NumPartitions: partitions, ReplicationFactor: max(replicationFactor, 0)}
@@ -50,18 +46,6 @@ func wireTopology(p *plan.Plan, replicationFactor int16) *kmsg.StreamsGroupHeart
 		topology.Subtopologies = append(topology.Subtopologies, s)
 	}
 	return topology
-}
-
-// changelogConfigs returns alternating keys and values.
-func changelogConfigs(store plan.Store) []string {
-	retention := strconv.FormatInt(store.RetentionMs+extraRetention.Milliseconds(), 10)
-	switch store.Kind {
-	case plan.WindowStore, plan.SessionStore:
-		return []string{"cleanup.policy", "compact,delete", "retention.ms", retention}
-	case plan.JoinStore:
-		return []string{"cleanup.policy", "delete", "retention.ms", retention}
-	}
-	return []string{"cleanup.policy", "compact"}
 }
 
 func copartitionGroup(
