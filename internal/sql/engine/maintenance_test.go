@@ -131,18 +131,9 @@ func TestRowsDeletedAfterASavedOffsetAreCounted(t *testing.T) {
 		id := a.exec(createOrders, createTotals).QueryID
 		f.order("tea", 1)
 		a.awaitRows(selectTotals, "tea 1")
-		a.exec("PAUSE " + id)
+		a.pauseAndExpire(id)
 		f.order("tea", 10)
 		must.Get(admin.DeleteRecords(t.Context(), must.Get(admin.ListEndOffsets(t.Context(), "orders")).Offsets()))
-		must.Eventually(t, "the group is deleted", func() error {
-			groups, err := admin.ListGroups(t.Context())
-			for _, group := range groups.Groups() {
-				if err == nil && strings.Contains(group, id) {
-					_, err = admin.DeleteGroup(t.Context(), group)
-				}
-			}
-			return err
-		})
 		a.exec("RESUME " + id)
 		f.order("tea", 100)
 		a.awaitRows(selectTotals, "tea 101")
