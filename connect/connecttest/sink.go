@@ -81,7 +81,9 @@ func (r *SinkRun) Open() error {
 	return sink.Open(r.ctx, &connect.SinkTask{
 		Task: r.task, Reject: r.reject, TopicID: func(string) string { return r.TopicID },
 		PartitionCount: r.partitionCount,
-		Skip:           func(record *connect.SinkRecord, reason connect.SkipReason) { r.Skipped[record.Origin] = reason },
+		Skip: func(record *connect.SinkRecord, reason connect.SkipReason) {
+			r.Skipped[record.Origin] = reason
+		},
 	})
 }
 
