@@ -84,7 +84,9 @@ func (c *content) schemasTopicRecords(brokers, formerOwners int) []metadata.Reco
 		},
 	}
 	for _, setting := range [][2]string{
-		{"cleanup.policy", "compact"}, {"flush.messages", "1"}, {"unclean.leader.election.enable", "false"},
+		{"cleanup.policy", "compact"},
+		{"flush.messages", "1"},
+		{"unclean.leader.election.enable", "false"},
 		{"min.insync.replicas", strconv.Itoa(max(1, replicas-1))},
 	} {
 		records = append(records, &metadata.ConfigRecord{

@@ -120,7 +120,8 @@ func (f *fixture) run(local *task.Local, spec task.Spec, refusal error) *running
 func (r *running) Confirm(context.Context) error { return r.refusal }
 
 func (*running) SnapshotRequests(context.Context) ([]connect.SnapshotRequest, error) { return nil, nil }
-func (r *running) Report(report task.Report)                                         { r.reports <- report }
+
+func (r *running) Report(report task.Report) { r.reports <- report }
 
 // stop stops the task, and returns its last report.
 func (r *running) stop() (last task.Report) {

@@ -29,7 +29,8 @@ func TestDiagnoseSaysWhyNothingFlows(t *testing.T) {
 		{"sink", task.Report{Partitions: 1, Read: 2, Lag: 5}, false, "has 7 records that it has not written"},
 		{"sink", task.Report{Partitions: 1, Read: 1, Skipped: 1, LastSkip: "not JSON"}, true, "skipped 1 record"},
 		{
-			"sink", task.Report{Partitions: 1, Skips: map[connect.SkipReason]int64{task.SkipDeleted: 2}},
+			"sink",
+			task.Report{Partitions: 1, Skips: map[connect.SkipReason]int64{task.SkipDeleted: 2}},
 			true, "skipped 2 records for the reason deleted",
 		},
 	} {

@@ -21,12 +21,12 @@ import (
 // NoEnd is the end offset of a read without an upper bound.
 const NoEnd = math.MaxInt64
 
+// These constants bound the memory of decoded records.
 const (
 	// responseBudget is the decoded size in bytes after which a Decoder starts no further compressed batch.
 	responseBudget = 32 << 20
-	// RecordOverhead and HeaderOverhead are the sizes of a kgo.Record with its pointer, and of a kgo.RecordHeader.
-	RecordOverhead = 192
-	HeaderOverhead = 40
+	RecordOverhead = 192 // The size in bytes of a kgo.Record and its pointer.
+	HeaderOverhead = 40  // The size in bytes of a kgo.RecordHeader.
 	// The overhead of one batch may be overheadFactor times Decoder.MaxBatchSize, and at most maxOverhead bytes.
 	overheadFactor = 8
 	maxOverhead    = 256 << 20

@@ -20,9 +20,10 @@ import (
 const (
 	// IncrementalMarker is the value of source.snapshot for a row of an incremental snapshot.
 	IncrementalMarker = "incremental"
-	// ChunkTimeout limits the statement that reads a chunk, and ChunkLockTimeout its wait for a lock. The stream does
-	// not advance during this time.
-	ChunkTimeout, ChunkLockTimeout = 30 * time.Second, time.Second
+	// ChunkTimeout limits the statement that reads a chunk. The stream does not advance during this time.
+	ChunkTimeout = 30 * time.Second
+	// ChunkLockTimeout limits the wait of that statement for a lock.
+	ChunkLockTimeout = time.Second
 	// maxChunkBytes is the size of the values at which a chunk ends.
 	maxChunkBytes = 4 << 20
 	// maxViewDelay is the longest delay for which the stream waits between two views that are too old. After that, the
