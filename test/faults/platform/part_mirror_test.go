@@ -51,7 +51,8 @@ func startMirror(p *platform) {
 }
 
 // mirrorAllTopics removes the mirror's list of topics. The standby must not start the production connectors.
-// The test decodes the copies with the schemas of the production cluster, so the standby needs none.
+// The test decodes the copies with the schemas of the production cluster, so the standby needs none. The application
+// deletes the records of its repartition topics at once, which the mirror would report.
 func mirrorAllTopics(p *platform) {
-	p.connectorNamed(mirrorConnector).alter(settings{"topics": nil, "topics.exclude": "_schemas"})
+	p.connectorNamed(mirrorConnector).alter(settings{"topics": nil, "topics.exclude": "_schemas,.*-repartition"})
 }
