@@ -3,6 +3,7 @@
 package scripts
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -73,8 +74,12 @@ func TestClusterAndAPIVersions(t *testing.T) {
 	// The Java tools may be older than the brokers, so they know fewer versions and APIs.
 	apiMasks := []string{`usable: \d+`, `\w+\(9[3-9]\): .*`}
 	dropAPI93 := strings.NewReplacer("\tStreamsGroupTopologyDescriptionUpdate(93): UNSUPPORTED,\n", "").Replace
+	// Java lists the brokers in the order of a hash table. If their random ports collide there, that order varies.
+	sortBrokers := func(stdout string) string {
+		return strings.Join(slices.Sorted(strings.SplitAfterSeq(dropAPI93(stdout), "\n)\n")), "")
+	}
 	startCluster(t).compare(t, []testCase{
-		{line: "kafka-broker-api-versions $B", masks: apiMasks, normalize: dropAPI93},
+		{line: "kafka-broker-api-versions $B", masks: apiMasks, normalize: sortBrokers},
 		{line: "kafka-broker-api-versions --bootstrap-server 127.0.0.1:1", fails: true},
 		{line: "kafka-cluster cluster-id $B"},
 		{line: "kafka-cluster cluster-id -C $CONTROLLER"},
