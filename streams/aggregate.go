@@ -31,7 +31,7 @@ func (g *GroupedStream[K, V]) Count(name string, codecs ...Codecs[K, int64]) *Ta
 func (g *GroupedStream[K, V]) Reduce(
 	name string, reduce func(aggregate, value V) V, codecs ...Codecs[K, V],
 ) *Table[K, V] {
-	return &Table[K, V]{g.aggregate(g.builder().Aggregate, reducing(g.flow, name, reduce, codecs))}
+	return &Table[K, V]{g.sorted().aggregate(g.builder().Aggregate, reducing(g.flow, name, reduce, codecs))}
 }
 
 // Aggregate computes a value of another type for each key, in a store with the given name. For each record, add returns
@@ -40,7 +40,7 @@ func (g *GroupedStream[K, V]) Reduce(
 func Aggregate[K, V, A any](
 	g *GroupedStream[K, V], name string, add func(key K, value V, aggregate A) A, codecs ...Codecs[K, A],
 ) *Table[K, A] {
-	return &Table[K, A]{g.aggregate(g.builder().Aggregate, aggregating(g.flow, name, add, codecs))}
+	return &Table[K, A]{g.sorted().aggregate(g.builder().Aggregate, aggregating(g.flow, name, add, codecs))}
 }
 
 // aggregate adds an aggregation with one of the builder's methods, and returns its output.

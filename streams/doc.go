@@ -106,6 +106,18 @@
 // If no records arrive, the stream time of an operator that holds back a result advances with the wall clock after the
 // [IdleTimeout]. The last window therefore closes without a later record.
 //
+// # Order
+//
+// The results of Reduce, [Aggregate], [Process] and [Stream.ToTable] depend on the order of their records, with and
+// without windows. After a repartition, the records of a key come from several tasks. These operators therefore receive
+// them in the order of their times, which delays them by about a second. The records of one source partition keep their
+// order, and none is dropped. The same applies to a table that [JoinTable] reads.
+//
+// The output of another Go application or SQL query is sorted too if that has changed the keys or the number of
+// partitions. Only the timestamps decide in that case. Other topics are processed at once, in the order of their
+// offsets. Each stream that leads to one of these operators has a store for the waiting records, whose name ends with
+// "-sort-buffer".
+//
 // # Errors
 //
 // A record fails if it cannot be decoded or encoded, if a function panics, or if a function returns an error. [TryMap],

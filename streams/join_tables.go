@@ -23,7 +23,7 @@ func LeftJoinTable[K, L, R, V any](s *Stream[K, L], table *Table[K, R], join fun
 }
 
 func joinTable[V, K, L, R any](s *Stream[K, L], table *Table[K, R], j joiner) *Stream[K, V] {
-	return &Stream[K, V]{then[K, V](s.flow, s.builder().JoinTable(s.node, table.node, j.kind, j.join))}
+	return &Stream[K, V]{then[K, V](s.flow, s.builder().JoinTable(s.node, table.sorted().node, j.kind, j.join))}
 }
 
 // JoinTables returns a table with the result of join for each key that is in both tables. A change of either table

@@ -53,7 +53,7 @@ func ProcessWithTimers[K, V, S, R any](
 			return onTimer(State[S]{state, boxState}, key, at, func(result R) { emit(boxResult(result)) })
 		}
 	}
-	return &Stream[K, R]{then[K, R](s.flow, s.builder().Process(s.node, p))}
+	return &Stream[K, R]{then[K, R](s.flow, s.builder().Process(s.sorted().node, p))}
 }
 
 // State holds the value and the timers of one key for [Process]. Both are committed together with the output, and

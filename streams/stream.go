@@ -22,6 +22,14 @@ type flow struct {
 
 func (f flow) builder() *task.Builder { return f.topology.builder() }
 
+// sorted returns f for an operator that depends on the order of its records.
+func (f flow) sorted() flow {
+	if f.topology.definition.Config.AlignTime {
+		f.builder().SortInput(f.node)
+	}
+	return f
+}
+
 // then returns the output of a later operator, which has keys of type K and values of type V.
 func then[K, V any](in flow, node *task.Node) flow {
 	out := flow{topology: in.topology, node: node}

@@ -30,7 +30,7 @@ func TableFrom[K, V any](t *Topology, topic string, options ...TableOptions[K, V
 // key. Records with a null key are dropped.
 func (s *Stream[K, V]) ToTable(name string, codecs ...Codecs[K, V]) *Table[K, V] {
 	chosen := chooseCodecs(s.flow, "ToTable "+name, codecs...)
-	return &Table[K, V]{flow{s.topology, s.builder().ToTable(s.node, name, chosen), chosen}}
+	return &Table[K, V]{flow{s.topology, s.builder().ToTable(s.sorted().node, name, chosen), chosen}}
 }
 
 // Filter returns the table of the rows for which keep returns true. A row that stops matching is deleted from the

@@ -161,6 +161,7 @@ func LateRecordsTopic(topic string) TopologyOption {
 // those of a Java application. They then depend on the speed of the tasks, and a backlog can lose records:
 //
 //   - Each record advances stream time at once, even if older records are still on their way.
+//   - The records of a repartition are processed in the order of their arrival, and no store is added to sort them.
 //   - A stream that is joined with a table does not wait for the rows that are on their way.
 //   - A left or outer join emits an out-of-order record without a partner at once if its window has ended, although
 //     the grace period has not.

@@ -89,6 +89,7 @@ func TestCodecFollowsTheStreamWhileItsTypeIsUnchanged(t *testing.T) {
 	want := map[string]string{
 		"app-grouped-repartition": "string given", "latest": "string given", "reduced": "string given",
 		"counts": "key global", "counted": "key global", "lengths": "string global",
+		"in-sort-buffer": "time record", "grouped-repartition-sort-buffer": "time record",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

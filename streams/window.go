@@ -69,14 +69,14 @@ func (g *GroupedStream[K, V]) WindowedBy(windows Windows) *WindowedStream[K, V] 
 
 // Count returns the number of records of each key and window, in a store with the given name.
 func (w *WindowedStream[K, V]) Count(name string, codecs ...Codecs[K, int64]) *WindowedTable[K, int64] {
-	return aggregateWindows[int64](w, counting(w.flow, name, codecs))
+	return aggregateWindows[K, int64](w.flow, w.windows, counting(w.flow, name, codecs))
 }
 
 // Reduce is like [GroupedStream.Reduce], for each key and window. It also calls reduce to merge two sessions.
 func (w *WindowedStream[K, V]) Reduce(
 	name string, reduce func(aggregate, value V) V, codecs ...Codecs[K, V],
 ) *WindowedTable[K, V] {
-	return aggregateWindows[V](w, reducing(w.flow, name, reduce, codecs))
+	return aggregateWindows[K, V](w.sorted(), w.windows, reducing(w.flow, name, reduce, codecs))
 }
 
 // AggregateWindows is like [Aggregate], for each key and window. Sessions need [AggregateSessions] instead.
@@ -86,7 +86,7 @@ func AggregateWindows[K, V, A any](
 	if w.windows.Kind == task.SessionWindows {
 		w.builder().Errorf("AggregateWindows %s cannot merge sessions; use AggregateSessions", name)
 	}
-	return aggregateWindows[A](w, aggregating(w.flow, name, add, codecs))
+	return aggregateWindows[K, A](w.sorted(), w.windows, aggregating(w.flow, name, add, codecs))
 }
 
 // AggregateSessions is like [Aggregate], for each key and session. When a record extends or connects sessions, merge
@@ -102,12 +102,12 @@ func AggregateSessions[K, V, A any](
 	a.Merge = func(key, first, second any) (any, error) {
 		return box(merge(fromAny[K](key), fromAny[A](first), fromAny[A](second))), nil
 	}
-	return aggregateWindows[A](w, a)
+	return aggregateWindows[K, A](w.sorted(), w.windows, a)
 }
 
-func aggregateWindows[A, K, V any](w *WindowedStream[K, V], a task.Aggregation) *WindowedTable[K, A] {
-	node := w.builder().AggregateWindows(w.node, w.windows, a)
-	return &WindowedTable[K, A]{flow{w.topology, node, a.Codecs}, w.windows, node}
+func aggregateWindows[K, A any](in flow, windows task.Windows, a task.Aggregation) *WindowedTable[K, A] {
+	node := in.builder().AggregateWindows(in.node, windows, a)
+	return &WindowedTable[K, A]{flow{in.topology, node, a.Codecs}, windows, node}
 }
 
 // A WindowedTable holds an aggregate for each key and window. It emits every change of an aggregate, unless it is the

@@ -90,6 +90,15 @@ func (f *Function) BindAggregate(call AggregateCall) (*Aggregator, error) {
 // Add returns the state after one more row.
 func (g *Aggregator) Add(state any, args Args) (any, error) { return g.apply(g.add, state, args) }
 
+// DependsOnOrder reports whether the result shows the order in which the rows were added.
+func (g *Aggregator) DependsOnOrder() bool {
+	switch g.name {
+	case "COLLECT_LIST", "COLLECT_SET", "STRING_AGG", "EARLIEST_BY_OFFSET", "LATEST_BY_OFFSET":
+		return true
+	}
+	return g.name == "TOPK" && len(g.Parameters) > 2 // The other columns show which of two equal values came first.
+}
+
 // CanSubtract reports whether Subtract may be called, which an aggregation of a table needs.
 func (g *Aggregator) CanSubtract() bool { return g.subtract != nil }
 

@@ -2,7 +2,6 @@ package planner
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/sql/catalog"
@@ -67,24 +66,22 @@ func (a *analysis) analyzeGroupBy() (err error) {
 	return a.analyzeWindow(q.Window)
 }
 
-// orderWarnings returns a warning if a function depends on the order of rows that several tasks can write to a group.
+// dependsOnOrder reports whether the result of an aggregate function shows the order of the rows.
+func (a *analysis) dependsOnOrder() bool {
+	return a.aggregation != nil && slices.ContainsFunc(a.aggregation.functions, (*expr.Aggregate).DependsOnOrder)
+}
+
+// orderWarnings returns a warning if a push query depends on the order of rows that several tasks may have written.
+// Such a query has no store in which it could sort a backlog.
 func (a *analysis) orderWarnings() []string {
-	d, g := a.definition, a.aggregation
-	if g == nil {
+	d := a.definition
+	isDerived := func(s *catalog.Source) bool { return s.IsDerived }
+	if d.Kind != Push || !a.dependsOnOrder() || !slices.ContainsFunc(d.Sources, isDerived) {
 		return nil
 	}
-	keepsKey := g.key.isUnchanged && !slices.ContainsFunc(a.joins, func(j *join) bool { return !j.left.isKey })
-	isMixed := slices.ContainsFunc(d.Sources, func(s *catalog.Source) bool {
-		return d.Partitions[s.Topic] > 1 && (s.IsDerived || !keepsKey && d.Kind != Push)
-	})
-	for _, e := range g.calls {
-		if call, ok := e.(*syntax.Call); ok && isMixed && strings.HasSuffix(call.Name, "_BY_OFFSET") {
-			return []string{call.Name + " follows the order in which rows arrive. If the rows of a group come from " +
-				"several partitions, that is not the order of their times, especially in a backlog. " +
-				"Partition the original topic by the columns of GROUP BY."}
-		}
-	}
-	return nil
+	return []string{"In a push query, functions such as LATEST_BY_OFFSET follow the order in which rows arrive. " +
+		"If an earlier query has repartitioned the rows, that is not the order of their times. " +
+		"Use CREATE TABLE AS SELECT, which sorts them."}
 }
 
 // findAggregate returns the first call of an aggregate function in SELECT or HAVING, or nil.

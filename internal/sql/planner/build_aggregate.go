@@ -17,6 +17,10 @@ func (b *builder) aggregate(f *flow) *task.Store {
 	}
 	b.filter(f)
 	b.groupRows(f)
+	if b.definition.SortsRows {
+		b.explain("Sort the rows by time if they have been repartitioned")
+		b.graph.SortInput(f.node)
+	}
 	b.explain("Aggregate %s for each %s", formatList(g.calls), formatList(b.query.GroupBy))
 	spec := task.Aggregation{
 		Kind: "Aggregate", Store: "aggregate", Add: g.add, Subtract: g.subtract, Merge: g.merge, Limit: limitWindows,

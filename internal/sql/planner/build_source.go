@@ -25,7 +25,7 @@ func (b *builder) read(in *input) *flow {
 	}
 	keys := b.formatCodec(format.KeyOf(in.Source))
 	source := task.Source{
-		Topic: in.Topic, Decode: reader.decode, IsTable: in.Kind == catalog.Table,
+		Topic: in.Topic, Decode: reader.decode, IsTable: in.Kind == catalog.Table, IsConfidential: len(mask) > 0,
 		Codecs: task.Codecs{Key: keys, Value: b.formatCodec(format.ValueOf(in.Source))},
 	}
 	if in.TimestampColumn != "" {

@@ -20,6 +20,25 @@ func TestInternalEncodingIsStableAndHasOnlyNeededColumns(t *testing.T) {
 	require.Equal(t, "0c0207024b 030a01", fmt.Sprintf("%x %x", change.Key, change.Value))
 }
 
+func TestQueryOfAnEarlierReleaseGetsNoSortBuffer(t *testing.T) {
+	s := scriptWithStreams(t, "a")
+	c, err := s.plan("CREATE TABLE t AS SELECT k, LATEST_BY_OFFSET(n) FROM a GROUP BY k")
+	require.NoError(t, err)
+	require.Contains(t, s.build(c.Query).Topology.Plan.InternalTopics(), "q-a-sort-buffer-changelog")
+	c.Query.SortsRows = false
+	require.Equal(t, []string{"q-aggregate-changelog"}, s.build(c.Query).Topology.Plan.InternalTopics())
+}
+
+func TestPushQueryWarnsThatItDoesNotSort(t *testing.T) {
+	s := scriptWithStreams(t, "a")
+	require.NoError(t, s.execute("CREATE STREAM derived AS SELECT * FROM a"))
+	for source, warnings := range map[string]int{"a": 0, "derived": 1} {
+		c, err := s.plan("SELECT k, LATEST_BY_OFFSET(n) FROM " + source + " GROUP BY k EMIT CHANGES")
+		require.NoError(t, err)
+		require.Len(t, c.Query.Warnings, warnings)
+	}
+}
+
 func TestOnlyMisplacedRowsPassThroughATopic(t *testing.T) {
 	s := scriptWithStreams(t, "a")
 	s.topics["a"] = 3

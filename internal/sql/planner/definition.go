@@ -31,8 +31,9 @@ type Definition struct {
 	// Types holds the named types that the query uses.
 	Types    map[string]*types.Type `json:"types,omitempty"`
 	Warnings []string               `json:"warnings,omitempty"`
-	// KeepsTableHistory is false in the definitions of release 0.2. Their topologies must not change.
+	// KeepsTableHistory and SortsRows are false in the definitions of release 0.2. Their topologies must not change.
 	KeepsTableHistory bool `json:"keepsTableHistory,omitempty"`
+	SortsRows         bool `json:"sortsRows,omitempty"`
 }
 
 // Kind names the statement of a continuous query. Its value is the prefix of the query's ID.
@@ -82,6 +83,7 @@ func (p *Planner) define(ctx context.Context, d *Definition, query *syntax.Selec
 	if err == nil {
 		d.Warnings = append(a.warnings, a.orderWarnings()...)
 		d.KeepsTableHistory = slices.ContainsFunc(a.joins, func(j *join) bool { return j.method == streamTable })
+		d.SortsRows = d.Kind != Push && a.dependsOnOrder()
 	}
 	return a, err
 }

@@ -89,6 +89,24 @@ func TestChainedQueriesSurviveRestartsWithAnyPartitioning(t *testing.T) {
 	}
 }
 
+func TestOrderOfABacklogDoesNotDependOnTheSchedule(t *testing.T) {
+	for seed := range uint64(5) {
+		s := start(t, Config{Partitions: 3, AlignsTime: true, Random: rand.New(rand.NewPCG(seed, 0))}, `
+			CREATE TABLE last AS SELECT shop, EARLIEST_BY_OFFSET(n), LATEST_BY_OFFSET(n, 3) FROM sales GROUP BY shop;`)
+		var records []*kgo.Record
+		for n := range 60 {
+			records = append(records, &kgo.Record{
+				Topic: "sales", Partition: int32(n % 3), Timestamp: time.UnixMilli(int64(n)),
+				Value: fmt.Appendf(nil, `{"shop":"a","n":%d}`, n),
+			})
+		}
+		must.OK(t, s.Produce(records...))
+		if got := rowsOf(t, s, "LAST"); !strings.HasSuffix(got, "[a 0 [56 57 58]][a 0 [57 58 59]]") {
+			t.Errorf("seed %d: got %s", seed, got)
+		}
+	}
+}
+
 func TestAdvanceClosesWindows(t *testing.T) {
 	s := start(t, Config{Partitions: 2, AlignsTime: true}, `
 		CREATE TABLE hourly AS SELECT shop, SUM(n) FROM sales WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY shop EMIT FINAL;

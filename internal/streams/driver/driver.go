@@ -29,8 +29,9 @@ type Driver struct {
 	flows []task.Flow
 	// paused holds the applications whose tasks do not run.
 	paused map[string]bool
-	// limit is the argument of SetTimeLimit, or nil.
+	// limit and cutTopics are the arguments of SetTimeLimit, or nil.
 	limit      *int64
+	cutTopics  []string
 	partitions int32
 	now        time.Time
 	// random is nil unless Shuffle has been called.
@@ -112,8 +113,18 @@ func (d *Driver) Add(topology *task.Topology, config task.Config) error {
 func (d *Driver) SetPaused(application string, isPaused bool) { d.paused[application] = isPaused }
 
 // SetTimeLimit tells the tasks the lowest timestamp of the records that the caller has yet to send because of earlier
-// input. It takes effect with the next call that runs tasks.
-func (d *Driver) SetTimeLimit(limit int64) { d.limit = &limit }
+// input. They no longer wait for the writers of cutTopics. It takes effect with the next call that runs tasks.
+func (d *Driver) SetTimeLimit(limit int64, cutTopics ...string) {
+	d.limit, d.cutTopics = &limit, cutTopics
+}
+
+// WaitingFor returns the first result of task.Task.WaitingFor that is not zero.
+func (d *Driver) WaitingFor() (o task.Obstacle) {
+	for _, h := range d.tasks {
+		o = cmp.Or(o, h.task.WaitingFor())
+	}
+	return o
+}
 
 // OldestHeld returns the lowest result of task.Task.OldestHeld.
 func (d *Driver) OldestHeld() int64 {

@@ -93,7 +93,7 @@ func (d *Driver) step() (busy bool, err error) {
 // Snapshot returns the progress of all tasks.
 func (d *Driver) Snapshot() task.Snapshot {
 	s := task.Snapshot{
-		Time: d.now, Flows: d.flows, Limit: d.limit,
+		Time: d.now, Flows: d.flows, Limit: d.limit, CutTopics: d.cutTopics,
 		Committed: map[task.Subscription][]task.Offset{}, Ends: map[string][]int64{},
 	}
 	for _, h := range d.tasks { // The tasks of a subtopology are in the order of their partitions.

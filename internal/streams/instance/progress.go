@@ -153,11 +153,6 @@ func (p *progressProbe) findFlows(ctx context.Context) ([]task.Flow, error) {
 		flows[i].IsManaged = directory.manages(flows[i].Application)
 	}
 	return task.Upstream(flows, p.sources, func(f task.Flow) bool {
-		for topic := range p.endOffsets {
-			if f.Writes(topic) {
-				return false // endTime covers everything after the end offsets.
-			}
-		}
 		if f.Application == p.cluster.group || f.IsManaged {
 			return true
 		}
@@ -191,7 +186,7 @@ func (p *progressProbe) isCurrent(ctx context.Context, f task.Flow) bool {
 func (p *progressProbe) probe(ctx context.Context) (s task.Snapshot, err error) {
 	s = task.Snapshot{Time: time.Now(), Committed: map[task.Subscription][]task.Offset{}, Ends: map[string][]int64{}}
 	if p.endOffsets != nil {
-		s.Limit = &p.endTime
+		s.Limit, s.CutTopics = &p.endTime, slices.Collect(maps.Keys(p.endOffsets))
 	}
 	if s.Flows, err = p.findFlows(ctx); err != nil {
 		return s, err

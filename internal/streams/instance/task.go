@@ -124,7 +124,7 @@ func (t *ownedTask) align() (err error) {
 			hint = "start or repair that application, or delete its group if it is no longer needed"
 		}
 		if obstacle.Exists() {
-			t.session.warn("The windows or joins of a task are waiting",
+			t.session.warn("The windows, joins or sorted records of a task are waiting",
 				"task", t.id.String(), "waitingFor", obstacle.String(), "hint", hint)
 		}
 	}

@@ -135,6 +135,9 @@ const HistorySuffix = "-join-history"
 // a version does not use it.
 func IsHistory(topic string) bool { return strings.HasSuffix(topic, HistorySuffix+"-changelog") }
 
+// SortSuffix ends the name of the store in which the records of a topic wait until they can be processed in order.
+const SortSuffix = "-sort-buffer"
+
 // RepartitionTopic returns the name of the topic of a repartitioning step.
 func RepartitionTopic(application, name string) string {
 	return application + "-" + name + "-repartition"

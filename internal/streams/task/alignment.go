@@ -57,7 +57,7 @@ type mark struct {
 func (t *Topology) UsesProgress() bool {
 	return slices.ContainsFunc(t.Subtopologies, func(sub *Subtopology) bool {
 		return len(sub.lookupSources()) > 0 || slices.ContainsFunc(sub.nodes, func(n *Node) bool {
-			return n.hasClock || n.history != nil
+			return n.hasClock || n.history != nil || n.sortStore != nil
 		})
 	})
 }
@@ -66,6 +66,7 @@ func (t *Topology) UsesProgress() bool {
 func (t *Task) NeedsProgress() bool {
 	return slices.ContainsFunc(t.barriers, (*tableBarrier).needsProgress) ||
 		slices.ContainsFunc(t.clocks, (*clock).awaitsInputs) ||
+		slices.ContainsFunc(t.sorters, (*sorter).needsProgress) ||
 		slices.ContainsFunc(t.histories, (*tableHistory).hasEntries)
 }
 
@@ -78,6 +79,9 @@ func (t *Task) NeedsProgress() bool {
 // fastest partition closes it. A query that works through a backlog then drops many rows as late.
 func (t *Task) Align(now time.Time, latest *Progress) error {
 	t.moveMark(now, latest)
+	for _, s := range t.sorters {
+		s.align(now, latest)
+	}
 	for _, in := range t.inputs {
 		if len(latest.writersOf(in.Topic)) > 0 {
 			in.markUnordered()
@@ -121,9 +125,7 @@ func (in *Input) continueRound(p *Progress) bool {
 	if in.round == nil {
 		in.round, in.mark = newRound(p), t.mark
 		in.round.wanted = t.mark.highest
-		in.round.skipsBacklog = !slices.ContainsFunc(writers, func(w writer) bool {
-			return w.isRetimed || in.step.node.source.Timestamp != nil
-		})
+		in.round.skipsBacklog = !in.isRetimed(p)
 	}
 	r := in.round
 	target, ok := r.step(p, in)
@@ -147,6 +149,13 @@ func (in *Input) continueRound(p *Progress) bool {
 	}
 	in.finishRound(r)
 	return true
+}
+
+// isRetimed reports whether the event time at the start of the graph says nothing about that of the input.
+func (in *Input) isRetimed(p *Progress) bool {
+	return slices.ContainsFunc(p.writersOf(in.Topic), func(w writer) bool {
+		return w.isRetimed || in.step.node.source.Timestamp != nil
+	})
 }
 
 func (in *Input) finishRound(r *round) {
@@ -191,6 +200,9 @@ func (t *Task) WaitingFor() (o Obstacle) {
 			o = cmp.Or(o, in.stall.obstacle)
 		}
 	}
+	for _, s := range t.sorters {
+		o = cmp.Or(o, s.stall.obstacle)
+	}
 	return cmp.Or(o, t.historyStall.obstacle)
 }
 
@@ -198,14 +210,14 @@ func (t *Task) WaitingFor() (o Obstacle) {
 func (in *Input) describeAlignment(facts map[string]int64) {
 	t := in.step.task
 	setFlag(facts, unorderedFact, in.isUnordered)
-	if in.isTimed && t.config.AlignTime {
+	if (in.isTimed || in.buffer != nil && in.timeLimit != noTime) && t.config.AlignTime {
 		facts[limitFact] = in.timeLimit
 		setFlag(facts, awaitsFact, in.alignedWork < t.work && slices.ContainsFunc(t.clocks, (*clock).awaitsInputs))
 	}
 }
 
-// AwaitsAlignment reports whether the task that committed the offset may close more windows, even if its input and its
-// Snapshot.Limit stay as they are.
+// AwaitsAlignment reports whether the task that committed the offset may close more windows or release more sorted
+// records, even if its input and its Snapshot.Limit stay as they are.
 func (o Offset) AwaitsAlignment() bool {
 	facts := o.facts()
 	return facts[awaitsFact] != 0 || facts[overdueFact] != 0

@@ -35,6 +35,10 @@ type Node struct {
 	stores []*Store
 	// history, if not nil, is the one of these stores that holds a tableHistory.
 	history *Store
+	// sortStore, if not nil, is the store of a source that holds a sortBuffer.
+	sortStore *Store
+	// writer is the sink of the repartition topic that a source reads, and reader is the source for such a sink.
+	writer, reader *Node
 	// open returns the operator's processor for one task. It is nil for a source.
 	open func(*step) processor
 	// source is set for a node that reads a topic.

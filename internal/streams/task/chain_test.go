@@ -115,9 +115,8 @@ func TestResultsOfOrderedInputDoNotDependOnTheSchedule(t *testing.T) {
 	}
 }
 
-// run produces a minute of records in real time, and returns the sorted output and the unexpected drops. If schedule is
-// not nil, it pauses applications for longer than the idle timeout, changes the speed of tasks, and restarts them.
-func (c chain) run(t *testing.T, seed uint64, config task.Config, schedule *rand.Rand) (string, []driver.Drop) {
+// start starts the applications app0, app1 and so on.
+func (c chain) start(t *testing.T, config task.Config) *fixture {
 	f := &fixture{t: t}
 	for i, build := range c {
 		b := task.NewBuilder(fmt.Sprint("app", i))
@@ -131,6 +130,13 @@ func (c chain) run(t *testing.T, seed uint64, config task.Config, schedule *rand
 		}
 		f.check(err)
 	}
+	return f
+}
+
+// run produces a minute of records in real time, and returns the sorted output and the unexpected drops. If schedule is
+// not nil, it pauses applications for longer than the idle timeout, changes the speed of tasks, and restarts them.
+func (c chain) run(t *testing.T, seed uint64, config task.Config, schedule *rand.Rand) (string, []driver.Drop) {
+	f := c.start(t, config)
 	f.Shuffle(schedule)
 	pause := func(isPaused func() bool) {
 		for i := range c {
@@ -144,7 +150,7 @@ func (c chain) run(t *testing.T, seed uint64, config task.Config, schedule *rand
 	for f.Now().Before(start.Add(time.Minute)) {
 		f.check(f.Advance(time.Duration(1+random.IntN(1500)) * ms))
 		now := f.Now().UnixMilli()
-		f.send(fmt.Sprintf("%c:%d=%c@%d", "lr"[random.IntN(2)], random.IntN(5), 'a'+random.IntN(4), now))
+		f.send(fmt.Sprintf("%c:%d=%c%d@%[4]d", "lr"[random.IntN(2)], random.IntN(5), 'a'+random.IntN(4), now))
 		if schedule != nil && schedule.IntN(15) == 0 {
 			pause(sometimes)
 		}

@@ -12,13 +12,18 @@ const noTime = -1
 // between two pieces, so millions of windows that close together need not fit into one transaction.
 const maxDueWork = 1000
 
+// holder is an operator or a sortBuffer that holds back results.
+type holder interface {
+	// oldestHeld returns a lower bound for the timestamps of the results that wait for event time to pass. It reports
+	// whether there are any.
+	oldestHeld() (int64, bool)
+}
+
 // timed is a processor with work that becomes due as stream time passes, such as windows to close or timers to fire.
 type timed interface {
 	// advance does the work that is due at the current time of the processor's clock, as far as Task.spend allows.
 	advance()
-	// oldestHeld returns a lower bound for the timestamps of the results that wait for stream time to pass. It reports
-	// whether there are any.
-	oldestHeld() (int64, bool)
+	holder
 }
 
 // clock is the stream time of one operator. It is committed with the offsets, so the same records are late before and
@@ -27,9 +32,9 @@ type clock struct {
 	task  *Task
 	node  *Node
 	owner timed
-	// inputs holds the partitions whose records can reach the operator, and earlier holds the clocks along the way.
+	// inputs holds the partitions whose records can reach the operator, and earlier holds the holders along the way.
 	inputs  []*Input
-	earlier []*clock
+	earlier []holder
 
 	// seen is the highest timestamp of the operator's records. now follows it up to limit, and never goes back.
 	// Without Config.AlignTime, the two are the same number.
@@ -54,7 +59,7 @@ type clock struct {
 func (s *step) newClock(name string, owner timed) *clock {
 	t, senders := s.task, s.node.senders()
 	c := &clock{
-		task: t, node: s.node, owner: owner, earlier: t.clocksOf(senders), active: true,
+		task: t, node: s.node, owner: owner, earlier: t.holdersOf(senders), active: true,
 		now: t.factOf(name, nowFact), idle: t.factOf(name, idleFact), reached: t.counter(privateCounter + name),
 	}
 	if t.lacksFacts {
@@ -80,9 +85,22 @@ func (s *step) newClock(name string, owner timed) *clock {
 	return c
 }
 
-func (t *Task) clocksOf(nodes []*Node) []*clock {
-	return slices.DeleteFunc(slices.Clone(t.clocks), func(c *clock) bool { return !slices.Contains(nodes, c.node) })
+func (t *Task) holdersOf(nodes []*Node) (holders []holder) {
+	for _, in := range t.inputs {
+		if in.buffer != nil && slices.Contains(nodes, in.step.node) {
+			holders = append(holders, in.buffer)
+		}
+	}
+	for _, c := range t.clocks {
+		if slices.Contains(nodes, c.node) {
+			holders = append(holders, c)
+		}
+	}
+	return holders
 }
+
+// oldestHeld implements holder.
+func (c *clock) oldestHeld() (int64, bool) { return c.owner.oldestHeld() }
 
 // observe moves the clock towards the timestamp of a record, and returns the stream time.
 func (c *clock) observe(timestamp int64) int64 {
@@ -159,11 +177,11 @@ func (c *clock) followLimit() {
 	}
 }
 
-// oldestHeld returns the lowest timestamp of the results that the owners of the clocks hold back, or maxTimestamp.
-func oldestHeld(clocks []*clock) int64 {
+// oldestHeld returns the lowest timestamp of the results that the holders hold back, or maxTimestamp.
+func oldestHeld[H holder](holders []H) int64 {
 	oldest := int64(maxTimestamp)
-	for _, c := range clocks {
-		if at, ok := c.owner.oldestHeld(); ok {
+	for _, h := range holders {
+		if at, ok := h.oldestHeld(); ok {
 			oldest = min(oldest, at)
 		}
 	}
@@ -228,7 +246,7 @@ func (t *Task) spend() bool {
 }
 
 // HasOverdueWork reports whether Process has work that needs no input.
-func (t *Task) HasOverdueWork() bool { return *t.overdue != noTime }
+func (t *Task) HasOverdueWork() bool { return *t.overdue != noTime || t.dueBuffer() != nil }
 
 func (t *Task) continueOverdueWork() {
 	*t.overdue = noTime

@@ -17,14 +17,19 @@ const (
 	awaitsFact       = "a" // Flag: the time limit may rise without further input.
 	extractsTimeFact = "x" // Flag: Flow.extractsTime.
 	changesTimeFact  = "c" // Flag: Flow.changesTime.
+	mixingFact       = "m" // The value is mixingCheck.mixing, unless that is notMixed.
+	unsortedFact     = "f" // The value is Input.firstUnprocessed, if a record waits in a sortBuffer.
 )
 
 // These prefixes start the names of the other facts about an input.
 const (
-	outputFact  = ">" // The output of a Flow follows. The value is the oldest timestamp that is held back from it.
 	tableFact   = "<" // A table of a Flow follows.
 	skippedFact = "#" // A DropReason.Code follows. The value is the number of skipped records.
 )
+
+// outputFacts has a further prefix for each Flow.order. The output of the flow follows. The value is the oldest
+// timestamp that is held back from it.
+var outputFacts = [...]string{keepsOrder: ">", definesOrder: "=", mixesOrder: "*"}
 
 // These are the names of the facts about a task.
 const (
@@ -42,9 +47,12 @@ const (
 	closedFact   = "c" // windowAggregator.closeTime
 	emittedFact  = "e" // windowAggregator.emitted
 	sequenceFact = "q" // streamJoiner.sequence
-	newestFact   = "w" // streamSide.newest, tableHistory.newest
+	newestFact   = "w" // streamSide.newest, tableHistory.newest, sortBuffer.highest
 	aloneFact    = "a" // streamSide.idleEmitted
 	expiredFact  = "x" // tableHistory.expired
+	fromFact     = "f" // sortBuffer.from
+	writtenFact  = "h" // sortKeyWriter.highest
+	raisedFact   = "r" // sortKeyWriter.raised
 )
 
 // oldCounters has the ends of the names under which release 0.2 has committed some of these facts as counters.
@@ -102,6 +110,9 @@ func (in *Input) describe() map[string]int64 {
 	facts := map[string]int64{}
 	in.describeFlows(facts)
 	in.describeAlignment(facts)
+	if in.buffer != nil {
+		in.buffer.describe(facts)
+	}
 	if t := in.step.task; in == t.inputs[0] {
 		for code, n := range t.skipped {
 			facts[skippedFact+code] = n

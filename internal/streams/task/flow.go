@@ -17,8 +17,9 @@ type Flow struct {
 	IsManaged bool
 	// output identifies the topic that the application writes.
 	output nameHash
-	// tables identifies the topics for which the records of Input may wait. See tableBarrier.
+	// tables identifies the topics for which the records of Input may wait. See tableBarrier and sorter.
 	tables []nameHash
+	order  flowOrder
 	// extractsTime indicates that the application does not use the timestamps of Input as its event time. changesTime
 	// indicates that the timestamps of the output are not that event time.
 	extractsTime, changesTime bool
@@ -39,7 +40,7 @@ func (t *Topology) Flows() (flows []Flow) {
 	return flows
 }
 
-func (s *Subtopology) flowsOf(source *Node) (flows []Flow) {
+func (s *Subtopology) flowsOf(source *Node) []Flow {
 	flow := Flow{
 		Application: source.builder.application, Input: source.Topic.Name, extractsTime: source.source.Timestamp != nil,
 	}
@@ -51,18 +52,29 @@ func (s *Subtopology) flowsOf(source *Node) (flows []Flow) {
 			flow.tables = append(flow.tables, hashOf(table.Topic.Name))
 		}
 	}
-	var outputs []nameHash
+	for _, other := range s.sortedWith(source) {
+		if other != source {
+			flow.tables = append(flow.tables, hashOf(other.Topic.Name))
+		}
+	}
+	orders := map[nameHash]flowOrder{}
 	for _, sink := range s.sinks() {
 		if senders := sink.senders(); slices.Contains(senders, source) {
-			outputs = append(outputs, hashOf(sink.Topic.Name))
+			output := hashOf(sink.Topic.Name)
+			orders[output] = max(orders[output], s.orderAt(source, sink))
 			flow.changesTime = flow.changesTime || slices.ContainsFunc(senders, func(n *Node) bool {
 				return n.changesTime
 			})
 		}
 	}
-	slices.Sort(outputs)
-	for _, flow.output = range slices.Compact(outputs) {
-		flows = append(flows, flow)
+	return flow.toEach(orders)
+}
+
+// toEach returns a copy of the flow for each output, with the order of that output.
+func (f Flow) toEach(orders map[nameHash]flowOrder) (flows []Flow) {
+	for _, f.output = range slices.Sorted(maps.Keys(orders)) {
+		f.order = orders[f.output]
+		flows = append(flows, f)
 	}
 	return flows
 }
@@ -92,23 +104,23 @@ func (n *Node) senders() []*Node {
 // announcedFlow is a flow of one input of a task.
 type announcedFlow struct {
 	Flow
-	// holders has the clocks of the operators that can delay the output.
-	holders []*clock
+	// holders has everything that can delay the output.
+	holders []holder
 }
 
 // announceFlows must be called after the operators have been opened.
 func (t *Task) announceFlows(sub *Subtopology) {
-	holders := map[nameHash][]*clock{}
+	holders := map[nameHash][]holder{}
 	for _, sink := range sub.sinks() {
 		if !slices.Contains(t.config.DivertedOutputs, sink.Topic.Name) {
 			output := hashOf(sink.Topic.Name)
-			holders[output] = append(holders[output], t.clocksOf(sink.senders())...)
+			holders[output] = append(holders[output], t.holdersOf(sink.senders())...)
 		}
 	}
 	for _, in := range t.inputs {
 		for _, flow := range sub.flowsOf(in.step.node) {
-			if clocks, ok := holders[flow.output]; ok {
-				in.flows = append(in.flows, announcedFlow{flow, clocks})
+			if found, ok := holders[flow.output]; ok {
+				in.flows = append(in.flows, announcedFlow{flow, found})
 			}
 		}
 	}
@@ -117,7 +129,7 @@ func (t *Task) announceFlows(sub *Subtopology) {
 // describeFlows adds the input's flows to the facts of its offset.
 func (in *Input) describeFlows(facts map[string]int64) {
 	for _, flow := range in.flows {
-		facts[outputFact+string(flow.output)] = oldestHeld(flow.holders)
+		facts[outputFacts[flow.order]+string(flow.output)] = oldestHeld(flow.holders)
 		for _, table := range flow.tables {
 			facts[tableFact+string(table)] = 1
 		}
@@ -127,24 +139,21 @@ func (in *Input) describeFlows(facts map[string]int64) {
 }
 
 // Flows returns the flows that a task of an application has announced with its offset in a topic.
-func (o Offset) Flows(application, topic string) (flows []Flow) {
+func (o Offset) Flows(application, topic string) []Flow {
 	facts := o.facts()
 	flow := Flow{
 		Application: application, Input: topic,
 		extractsTime: facts[extractsTimeFact] != 0, changesTime: facts[changesTimeFact] != 0,
 	}
-	var outputs []nameHash
+	orders := map[nameHash]flowOrder{}
 	for _, name := range slices.Sorted(maps.Keys(facts)) {
-		if output, ok := strings.CutPrefix(name, outputFact); ok {
-			outputs = append(outputs, nameHash(output))
+		if order := slices.Index(outputFacts[:], name[:1]); order >= 0 {
+			orders[nameHash(name[1:])] = flowOrder(order)
 		} else if table, ok := strings.CutPrefix(name, tableFact); ok {
 			flow.tables = append(flow.tables, nameHash(table))
 		}
 	}
-	for _, flow.output = range outputs {
-		flows = append(flows, flow)
-	}
-	return flows
+	return flow.toEach(orders)
 }
 
 // FlowID is the same for flows that connect the same topics in the same application.
@@ -156,8 +165,8 @@ type FlowID struct {
 // ID returns the identity of the flow.
 func (f Flow) ID() FlowID { return FlowID{f.Application, f.Input, f.output} }
 
-// Equal reports whether two flows have the same ID.
-func (f Flow) Equal(other Flow) bool { return f.ID() == other.ID() }
+// Equal reports whether two flows have the same ID, and the same effect on the order of their records.
+func (f Flow) Equal(other Flow) bool { return f.ID() == other.ID() && f.order == other.order }
 
 // CountDependencies returns the number of topics for which the flow's output may wait.
 func (f Flow) CountDependencies() int { return 1 + len(f.tables) }

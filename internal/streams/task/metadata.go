@@ -190,6 +190,9 @@ func (in *Input) MaxMetadataSize(marks ...[]Mark) int {
 		}
 	}
 	ofInput[unorderedFact], ofInput[limitFact], ofInput[awaitsFact] = 0, 0, 0
+	if in.buffer != nil {
+		ofInput[mixingFact], ofInput[unsortedFact] = 0, 0
+	}
 	for name := range ofInput {
 		ofInput[name] = maxTimestamp
 	}
@@ -224,6 +227,7 @@ func (t *Task) loadMetadata(in *Input, committed Offset) error {
 	facts := m.facts()
 	in.time = m.time
 	in.isUnordered = in.isUnordered || facts[unorderedFact] != 0
+	in.mixing = min(mixing(facts[mixingFact]), mixed)
 	if limit, ok := facts[limitFact]; ok {
 		in.timeLimit = limit
 	}

@@ -20,6 +20,8 @@ type Snapshot struct {
 	Ends map[string][]int64
 	// Limit, if not nil, is the lowest event time of the records on their way that the other fields do not show.
 	Limit *int64
+	// CutTopics holds the topics whose Ends are fixed. No task waits for their writers, because Limit covers them.
+	CutTopics []string
 }
 
 // Unavailable stands for an end offset that is unknown.
@@ -36,6 +38,7 @@ type Progress struct {
 	limit     int64
 	// writers has the flows into each topic. They have no cycles.
 	writers map[nameHash][]writer
+	mixing  map[nameHash]mixing
 }
 
 // partitionProgress is the decoded form of a committed offset.
@@ -45,10 +48,21 @@ type partitionProgress struct {
 	facts map[string]int64
 }
 
+// oldestHeldFrom returns the oldest timestamp that the task holds back from an output, and reports whether the task has
+// announced that output. An earlier version may have done so with another order.
+func (p partitionProgress) oldestHeldFrom(output nameHash) (int64, bool) {
+	for _, prefix := range outputFacts {
+		if held, ok := p.facts[prefix+string(output)]; ok {
+			return held, true
+		}
+	}
+	return 0, false
+}
+
 // writer is a flow with its place in the graph.
 type writer struct {
 	Flow
-	// waitsForItself indicates that the flow is joined with a table that depends on the flow's own output.
+	// waitsForItself indicates that the flow waits for a table or a sorted stream that depends on the flow's own output.
 	waitsForItself bool
 	// isRetimed indicates that the event time at the start of the graph says nothing about the time of the output.
 	isRetimed bool
@@ -60,7 +74,11 @@ func NewProgress(s Snapshot) *Progress {
 	p := &Progress{
 		time: s.Time, ends: s.Ends, limit: maxTimestamp,
 		committed: map[Subscription][]partitionProgress{}, writers: map[nameHash][]writer{},
+		mixing: findMixed(s.Flows, s.Ends),
 	}
+	s.Flows = slices.DeleteFunc(slices.Clone(s.Flows), func(f Flow) bool {
+		return slices.ContainsFunc(s.CutTopics, f.Writes)
+	})
 	if s.Limit != nil {
 		p.limit = *s.Limit
 	}
@@ -112,14 +130,16 @@ type round struct {
 	// skipsBacklog makes the round take the committed time of an ordered origin as a bound, instead of waiting for its
 	// backlog. That keeps the windows of a long backlog closing.
 	skipsBacklog bool
-	// isForTable makes the round ignore the flows that wait for themselves.
+	// isWaitedFor indicates that records wait for the round, so it must ignore the flows that wait for themselves.
+	isWaitedFor bool
+	// isForTable makes the round wait for the records in sorters, because a tableBarrier has no use for a bound.
 	isForTable bool
 	// wanted is the bound that the task needs. It is noTime in the round of a table.
 	wanted int64
 
 	targets map[string][]int64
 	bound   int64
-	// hasSkipped indicates that an origin had a backlog.
+	// hasSkipped indicates that an origin had a backlog, or that a sorter was about to release records.
 	hasSkipped bool
 	// originEnds is the sum of the targets of the origins, and originTime is their highest committed time.
 	originEnds, originTime int64
@@ -182,7 +202,7 @@ func (r *round) findTarget(p *Progress, topic, self string) bool {
 	}
 	writers, bound, isKnown := p.writersOf(topic), int64(maxTimestamp), p.ends[topic] != nil
 	for _, w := range writers {
-		if r.isForTable && w.waitsForItself {
+		if r.isWaitedFor && w.waitsForItself {
 			continue
 		}
 		if p.ends[w.Input] == nil && w.Application != self {
@@ -216,7 +236,7 @@ func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone b
 	var behind, holding laggard
 	for i := range min(len(r.targets[w.Input]), len(p.ends[w.Input])) {
 		committed := p.partition(subscription, i)
-		if held, ok := committed.facts[outputFact+string(w.output)]; ok {
+		if held, ok := committed.oldestHeldFrom(w.output); ok {
 			bound = min(bound, held)
 			if held < r.wanted {
 				holding = cmp.Or(holding, laggard{subscription, i, committed.Offset})
@@ -224,6 +244,11 @@ func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone b
 		}
 		if isOrigin {
 			r.originTime = max(r.originTime, committed.time)
+		}
+		if first, ok := committed.facts[unsortedFact]; ok && r.isForTable {
+			committed.Next = first
+		} else if ok && committed.facts[awaitsFact] != 0 {
+			r.hasSkipped = true
 		}
 		target, isKnown := r.target(p, w.Input, i)
 		isDone = isDone && isKnown

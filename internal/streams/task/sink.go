@@ -19,12 +19,17 @@ func (b *Builder) Sink(in *Node, topic string, codecs Codecs) {
 	b.addSink(in, &plan.Topic{Name: topic, Formats: codecs.formats()}, codecs)
 }
 
-func (b *Builder) addSink(in *Node, topic *plan.Topic, codecs Codecs) {
+func (b *Builder) addSink(in *Node, topic *plan.Topic, codecs Codecs) *Node {
 	n := b.add(plan.Sink, "", in)
 	n.Topic = topic
 	n.open = func(s *step) processor {
-		return processFunc(func(r Record) error { return s.task.produce(topic.Name, codecs, r) })
+		if n.reader == nil || n.reader.sortStore == nil {
+			return processFunc(func(r Record) error { return s.task.produce(topic.Name, codecs, r) })
+		}
+		keys := s.task.newSortKeyWriter(n.reader.sortStore)
+		return processFunc(func(r Record) error { return s.task.produce(topic.Name, codecs, keys.addKey(r)) })
 	}
+	return n
 }
 
 // SinkEach adds a node that writes each record to the topic that a function chooses.
@@ -65,8 +70,10 @@ func (b *Builder) Repartition(in *Node, name string, partitions int32, codecs Co
 		Formats: codecs.formats(), Repartition: true, Partitions: partitions,
 	}
 	b.claimInternalTopic(topic.Name, "repartition topic", name)
-	b.addSink(in, topic, codecs)
-	return b.addSource(Source{Topic: topic.Name, Codecs: codecs}, topic)
+	sink := b.addSink(in, topic, codecs)
+	source := b.addSource(Source{Topic: topic.Name, Codecs: codecs}, topic)
+	sink.reader, source.writer = source, sink
+	return source
 }
 
 // RepartitionTable is like Repartition for the records that fill a table. See Source.IsTable.

@@ -26,6 +26,8 @@ type Source struct {
 	TrustPartitioning bool
 	// IsTable makes a task prefer this topic to others whose next record has the same timestamp.
 	IsTable bool
+	// IsConfidential keeps the task from copying whole records to a store, so the topic is never sorted.
+	IsConfidential bool
 }
 
 // Source adds a node that reads a topic.
@@ -67,9 +69,13 @@ type Input struct {
 	minEnd     int64
 	alignment
 	flows []announcedFlow
+	// buffer is nil unless the order of the records matters to an operator.
+	buffer *sortBuffer
+	mixingCheck
 
-	// head is the decoded form of queue[0], and headErr is its error. They are valid if headDecoded is true.
+	// head and headKey are the decoded form of queue[0], and headErr is its error. They are valid if headDecoded is true.
 	head        Record
+	headKey     sortKey
 	headErr     error
 	headDecoded bool
 }
@@ -141,18 +147,20 @@ func (in *Input) decodeHead() {
 	if in.headDecoded {
 		return
 	}
-	raw := in.queue[0]
-	in.head = Record{Timestamp: raw.Timestamp.UnixMilli(), Headers: raw.Headers}
-	in.headErr, in.headDecoded = in.decode(raw), true
+	if in.step.node.Topic.Repartition {
+		in.queue[0], in.headKey = cutSortKey(in.queue[0])
+	}
+	in.headErr, in.headDecoded = in.decode(in.queue[0], &in.head), true
 }
 
-func (in *Input) decode(raw *kgo.Record) (err error) {
+func (in *Input) decode(raw *kgo.Record, r *Record) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
 			err = newPanicError(value)
 		}
 	}()
-	source, r := in.step.node.source, &in.head
+	source := in.step.node.source
+	*r = Record{Timestamp: raw.Timestamp.UnixMilli(), Headers: raw.Headers}
 	if r.Key, r.Value, err = source.decode(raw); err != nil {
 		return err
 	}
@@ -217,7 +225,9 @@ func (in *Input) processHead() {
 		}) {
 			_ = in.step.drop(LateTableRow) // The result is always nil.
 		}
-		in.step.forward(in.head)
+		if in.buffer == nil || !in.buffer.hold(raw, in.headKey) {
+			in.step.forward(in.head)
+		}
 	}
 	in.head, in.headDecoded = Record{}, false
 	in.queue = in.queue[1:]

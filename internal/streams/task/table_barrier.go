@@ -109,7 +109,7 @@ func (b *tableBarrier) lacksPass(in *Input) bool {
 // holds reports whether the next record of an input must wait.
 func (b *tableBarrier) holds(in *Input) bool {
 	return b.lacksPass(in) ||
-		!in.isTable() && len(in.queue) > 0 && b.table.Position() < b.table.minEnd && b.readsTableFirst()
+		!in.isTable() && len(in.queue) > 0 && b.table.firstUnprocessed() < b.table.minEnd && b.readsTableFirst()
 }
 
 func (b *tableBarrier) needsProgress() bool {
@@ -130,7 +130,7 @@ func (b *tableBarrier) continueRound(now time.Time, p *Progress) bool {
 			return false
 		}
 		b.round, b.start = newRound(p), p
-		b.round.isForTable = true
+		b.round.isWaitedFor, b.round.isForTable = true, true
 	}
 	r, in := b.round, b.table
 	target, ok := r.step(p, in)

@@ -214,7 +214,7 @@ func (t *Task) continueHistoryRound(now time.Time, p *Progress) {
 		in.staysEmpty = r.showsNoRelocation(in)
 	}
 	for _, h := range t.histories {
-		*h.expired = min(h.noted, r.bound, oldestHeld(t.joinClocks))
+		*h.expired = min(h.noted, r.bound, oldestHeld(t.joinHolders))
 		h.expire()
 	}
 }

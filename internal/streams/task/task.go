@@ -35,8 +35,8 @@ type Config struct {
 	// IdleTimeout is how long an operator must be without input before its stream time follows the wall clock. If it is
 	// not positive, only records advance stream time, as in Kafka Streams.
 	IdleTimeout time.Duration
-	// AlignTime keeps stream time and stream-table joins behind the records that are still on their way. The shell must
-	// then call Task.Align while Task.NeedsProgress is true. See alignment.go.
+	// AlignTime keeps stream time, stream-table joins and sorters behind the records that are still on their way. The
+	// shell must then call Task.Align while Task.NeedsProgress is true. See alignment.go.
 	AlignTime bool
 	// StopsEarly indicates that the shell ends the input at fixed offsets, and does not show the writers of that input.
 	// The records after these offsets may be unordered, so the tables keep their history from Snapshot.Limit on.
@@ -65,14 +65,15 @@ type Task struct {
 	clocks           []*clock
 	hasChainedClocks bool
 	barriers         []*tableBarrier
+	sorters          []*sorter
 	// histories holds the histories of all tables. One round serves them all. It starts with a Progress from
 	// historyNotedAt or later. Both fields are zero between two rounds.
 	histories      []*tableHistory
 	historyRound   *round
 	historyNotedAt time.Time
 	historyStall   stall
-	// joinClocks holds the clocks of the operators that can delay the stream of a stream-table join.
-	joinClocks []*clock
+	// joinHolders holds everything that can delay the stream of a stream-table join.
+	joinHolders []holder
 	// lookupTime is the timestamp of the record for which JoinTable is reading a table, or noTime.
 	lookupTime int64
 	// isLoading is the argument of SetLoading.
@@ -147,6 +148,7 @@ func New(sub *Subtopology, partition int32, starts map[string]Start, config Conf
 				t.addBarrier(in)
 			}
 		}
+		t.openSorters(sub)
 	}
 	slices.SortStableFunc(t.inputs, func(a, b *Input) int { return a.rank() - b.rank() })
 	t.overdue, t.skippedAt = t.fact(overdueFact), t.fact(skippedAtFact)
@@ -155,7 +157,7 @@ func New(sub *Subtopology, partition int32, starts map[string]Start, config Conf
 			steps[n].processor = n.open(steps[n])
 		}
 		if n.Kind == joinTableKind {
-			t.joinClocks = append(t.joinClocks, t.clocksOf(n.senders())...)
+			t.joinHolders = append(t.joinHolders, t.holdersOf(n.senders())...)
 		}
 	}
 	t.announceFlows(sub)
@@ -186,14 +188,17 @@ func (t *Task) AddInput(sibling *Input) *Input {
 
 // Process handles up to limit queued records, and returns their number. It takes the record with the lowest timestamp
 // among the heads of the queues. It stops early if a queue is empty although its partition has more records, because
-// one of those might be older. That is max.task.idle.ms=0 in Kafka Streams. A piece of overdue work counts as a record.
+// one of those might be older. That is max.task.idle.ms=0 in Kafka Streams. A piece of overdue work counts as a record,
+// and so does the release of a record from a sorter.
 //
 // An error is a *RecordError. The task is then unusable, and its uncommitted work must be discarded.
 func (t *Task) Process(limit int) (n int, err error) {
 	for n < limit && t.err == nil {
 		t.allowance = maxDueWork
-		if t.HasOverdueWork() {
+		if *t.overdue != noTime {
 			t.continueOverdueWork()
+		} else if b := t.dueBuffer(); b != nil {
+			b.release()
 		} else if in := t.nextInput(); in != nil {
 			in.processHead()
 			t.records++
@@ -235,6 +240,9 @@ func (t *Task) nextInput() *Input {
 	for _, in := range t.inputs {
 		if readsOnlyTables && !in.isTable() {
 			break
+		}
+		if in.awaitsCheck() {
+			return nil
 		}
 		if len(in.queue) == 0 {
 			if !in.caughtUp || in.end < in.minEnd {

@@ -51,8 +51,8 @@ func TestGeneratorKnowsEveryOperator(t *testing.T) {
 	known := []string{"Build", "Errorf", "Process", "GroupTable", "GlobalTable", "Sink"}
 	// Package streams does not offer these methods. Only SQL uses them, and the tests in internal/sql cover them.
 	known = append(known, "Relocate", "RepartitionTable", "Rewrite", "SingleTask")
-	// Only aligned event time uses the history of a table, and Java has no such mode. Package task tests it.
-	known = append(known, "KeepTableHistory")
+	// Only aligned event time uses these methods, and Java has no such mode. Package task tests them.
+	known = append(known, "KeepTableHistory", "SortInput")
 	for _, fact := range requiredCoverage() {
 		variant, _, _ := strings.Cut(fact, ":")
 		known = append(known, strings.Fields(variant)...)

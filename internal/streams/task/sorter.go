@@ -1,0 +1,212 @@
+package task
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/streams/plan"
+)
+
+// SortInput declares that the operator after a node depends on the order of its records. Each stream that leads to the
+// node, also through repartitions, gets a store whose name ends with "-sort-buffer". The store stays empty without
+// Config.AlignTime, and unless the topic is mixed.
+//
+// The topic of a table is never sorted, because its offsets define which row is the latest. The topic of Relocate has
+// the records of each key from one task.
+func (b *Builder) SortInput(in *Node) {
+	for _, n := range in.senders() {
+		if n.source == nil || n.sortStore != nil || n.builder != b {
+			continue
+		}
+		if !n.source.IsTable && !n.isRelocation {
+			name := n.Topic.Name
+			if n.Topic.Repartition {
+				name = strings.TrimPrefix(name, b.application+"-")
+			}
+			n.sortStore = b.newStore(name+plan.SortSuffix, plan.InternalStore, keyValueLayout{}, n.source.Codecs)
+			// The store has whole records, so the formats of the topic may change without affecting it.
+			n.sortStore.Formats = plan.Formats{Key: "time", Value: "record"}
+			n.stores, n.Stores = append(n.stores, n.sortStore), append(n.Stores, n.sortStore.Name)
+		}
+		if n.writer != nil {
+			b.SortInput(n.writer)
+		}
+	}
+}
+
+// sortedWith returns the sources that share a sorter with a source, including that one. The tables of stream-table
+// joins have a sorter of their own, because the streams wait for them.
+func (s *Subtopology) sortedWith(source *Node) []*Node {
+	tables := s.lookupSources()
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *Node) bool {
+		return source.sortStore == nil || n.sortStore == nil ||
+			slices.Contains(tables, n) != slices.Contains(tables, source)
+	})
+}
+
+// sorter makes a task process the records of mixed topics in the order of their times.
+//
+// A topic is mixed if several tasks write records to one partition whose order matters (see mixing). That order then
+// depends on the speed of these tasks. The sorter keeps such records in the sortBuffer of their input, and releases
+// them in these steps:
+//
+//  1. It notes the highest time in its buffers. If the producers write in the order of time, all older records exist at
+//     that moment.
+//  2. A round follows the existing records to the inputs, as for the time limit of an input.
+//  3. The task processes the waiting records up to the noted time, and before the bound of the round.
+//
+// A release needs neither a later record nor the idle timeout. A record is never too late: if newer ones have been
+// released, it is the first of the next release. Until then it counts as a result that the task holds back.
+//
+// Differs from Kafka: in package streams, Reduce, Aggregate, Process and ToTable receive the records of a repartition
+// in the order of their times, which delays them by about a second. In Kafka Streams, the order depends on the speed of
+// the earlier tasks. The option KafkaStreamsSemantics selects that behavior.
+//
+// Differs from ksqlDB: functions such as LATEST_BY_OFFSET and COLLECT_LIST receive the rows of a repartition in the
+// order of their times, which delays them by about a second. In ksqlDB, the order depends on the speed of the tasks.
+type sorter struct {
+	buffers []*sortBuffer
+	// limit is the time up to which the task is releasing records. It is noTime between two releases.
+	limit int64
+	// arrivals counts the records that have entered the buffers. A round has released all that it can of the first
+	// settled ones.
+	arrivals, settled int64
+
+	// round is nil between two rounds. mark is the state before its start, and nextMark waits for the next round.
+	round    *round
+	mark     mark
+	nextMark *mark
+	stall    stall
+}
+
+// openSorters must be called before the operators are opened.
+func (t *Task) openSorters(sub *Subtopology) {
+	sorters := map[*Node]*sorter{}
+	for _, in := range t.inputs {
+		sources := sub.sortedWith(in.step.node)
+		if len(sources) == 0 {
+			continue
+		}
+		s := sorters[sources[0]]
+		if s == nil {
+			s = &sorter{limit: noTime, arrivals: 1}
+			sorters[sources[0]], t.sorters = s, append(t.sorters, s)
+		}
+		in.buffer = newSortBuffer(in, s)
+		s.buffers = append(s.buffers, in.buffer)
+	}
+}
+
+// hasRecords reports whether any record is waiting.
+func (s *sorter) hasRecords() bool {
+	return slices.ContainsFunc(s.buffers, func(b *sortBuffer) bool { return !b.cursor.isEmpty() })
+}
+
+// holdsAll reports whether even the records of a topic that is not mixed must wait, so that they overtake no others.
+func (s *sorter) holdsAll() bool {
+	return s.hasRecords() || slices.ContainsFunc(s.buffers, func(b *sortBuffer) bool { return b.input.mixing == mixed })
+}
+
+// due returns the buffer whose first record is the next to be released, or nil.
+func (s *sorter) due() (next *sortBuffer) {
+	limit := s.limit
+	for _, b := range s.buffers {
+		if at, ok := b.cursor.due(limit); ok {
+			next, limit = b, at-1
+		}
+	}
+	return next
+}
+
+// dueBuffer is like sorter.due for the whole task.
+func (t *Task) dueBuffer() *sortBuffer {
+	for _, s := range t.sorters {
+		if b := s.due(); b != nil {
+			return b
+		}
+	}
+	return nil
+}
+
+// raiseLimit starts or extends a release, if that releases a record.
+func (s *sorter) raiseLimit(limit int64) {
+	s.limit = max(s.limit, limit)
+	s.endRelease()
+	for _, b := range s.buffers {
+		if in := b.input; !in.isTimed && in.step.node.Topic.Repartition {
+			in.timeLimit = max(in.timeLimit, limit) // See Offset.TimeLimit.
+		}
+	}
+}
+
+// endRelease ends the release if no record is due any more.
+func (s *sorter) endRelease() {
+	if s.due() == nil {
+		s.limit = noTime
+	}
+}
+
+func (s *sorter) needsProgress() bool {
+	return s.hasRecords() || slices.ContainsFunc(s.buffers, func(b *sortBuffer) bool { return b.input.awaitsCheck() })
+}
+
+// awaitsAlignment reports whether the sorter may release records, even if its input and Snapshot.Limit stay the same.
+func (s *sorter) awaitsAlignment() bool {
+	return s.due() != nil || s.hasRecords() && s.settled < s.arrivals
+}
+
+func (s *sorter) align(now time.Time, p *Progress) {
+	for _, b := range s.buffers {
+		b.input.checkMixing(now, p)
+	}
+	if !s.hasRecords() {
+		s.round, s.nextMark, s.stall = nil, nil, stall{}
+		return
+	}
+	// The end of an old round makes room for a new one, which the same Progress may complete.
+	for wasRunning := s.round != nil; s.continueRound(now, p) && (wasRunning || s.mark.work < s.arrivals); {
+		wasRunning = false
+	}
+}
+
+// continueRound starts a round if possible, and reports whether it has completed one.
+func (s *sorter) continueRound(now time.Time, p *Progress) bool {
+	if s.nextMark == nil {
+		s.nextMark = &mark{at: now, highest: noTime, work: s.arrivals}
+		for _, b := range s.buffers {
+			s.nextMark.highest = max(s.nextMark.highest, *b.highest)
+		}
+	}
+	if s.round == nil {
+		if p.time.Before(s.nextMark.at) {
+			return false
+		}
+		s.round, s.mark, s.nextMark = newRound(p), *s.nextMark, nil
+		s.round.wanted, s.round.isWaitedFor = s.mark.highest, true
+		s.round.skipsBacklog = !slices.ContainsFunc(s.buffers, func(b *sortBuffer) bool { return b.input.isRetimed(p) })
+		s.round.bound++ // Snapshot.Limit may be the time of the last record that will ever arrive.
+	}
+	r, isComplete := s.round, true
+	var lagging []laggard
+	for _, b := range s.buffers {
+		in := b.input
+		target, ok := r.step(p, in)
+		isBehind := in.Position() < target
+		if isBehind && !in.isUnordered {
+			r.bound, r.hasSkipped = min(r.bound, in.time), true
+		}
+		isComplete, lagging = isComplete && ok && (!isBehind || !in.isUnordered), append(lagging, r.lagging...)
+	}
+	r.lagging = lagging
+	s.stall.update(r, p.time, isComplete)
+	if !isComplete {
+		return false
+	}
+	// A record with the time of the bound may still be on its way, and may have to go first.
+	s.raiseLimit(min(s.mark.highest, r.bound-1))
+	if s.round = nil; !r.hasSkipped {
+		s.settled = s.mark.work
+	}
+	return true
+}

@@ -1,0 +1,111 @@
+package streams_test
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/streams/bridge"
+	shell "moldau.dev/moldau/internal/streams/driver"
+	"moldau.dev/moldau/streams"
+)
+
+type textStream = streams.Stream[string, string]
+
+func toOneKey(topology *streams.Topology) *textStream {
+	return streams.Repartition(streams.From[string, string](topology, "in"), "all", func(_, _ string) string {
+		return "all"
+	})
+}
+
+func latest(in *textStream) *streams.Table[string, string] {
+	return in.GroupByKey().Reduce("latest", func(_, value string) string { return value })
+}
+
+// numbered returns records with different keys whose values and times count up, and these values.
+func numbered(from, to int) (records []*kgo.Record, values []string) {
+	for n := from; n < to; n++ {
+		r := record("in", strconv.Itoa(n), strconv.Itoa(n))
+		r.Partition, r.Timestamp = -1, time.UnixMilli(int64(n))
+		records, values = append(records, r), append(values, string(r.Value))
+	}
+	return records, values
+}
+
+func TestOperatorsAfterARepartitionReceiveABacklogInOrder(t *testing.T) {
+	last := func(_, value, _ string) string { return value }
+	hour := streams.Tumbling(time.Hour)
+	result := func(_ string, _ streams.Window, value string) string { return value }
+	for name, operator := range map[string]func(*textStream) *textStream{
+		"Reduce":    func(in *textStream) *textStream { return latest(in).ToStream() },
+		"Aggregate": func(in *textStream) *textStream { return streams.Aggregate(in.GroupByKey(), "s", last).ToStream() },
+		"ToTable":   func(in *textStream) *textStream { return in.ToTable("s").ToStream() },
+		"Process": func(in *textStream) *textStream {
+			return streams.Process(in, "s",
+				func(_ streams.State[string], r streams.Record[string, string], emit func(string)) error {
+					emit(r.Value)
+					return nil
+				})
+		},
+		"AggregateWindows": func(in *textStream) *textStream {
+			return streams.MapWindows(streams.AggregateWindows(in.GroupByKey().WindowedBy(hour), "s", last), result)
+		},
+	} {
+		for seed := range uint64(5) {
+			topology := streams.New("app")
+			operator(toOneKey(topology)).To("out")
+			definition := bridge.Open(topology)
+			d := must.Get(shell.New(must.Get(definition.Builder.Build()), definition.Config, 3, time.Unix(1, 0)))
+			d.Shuffle(rand.New(rand.NewPCG(seed, 0)))
+			records, want := numbered(0, 100)
+			must.OK(t, d.Send(records...))
+			if !slices.EqualFunc(d.Records("out"), want, func(r *kgo.Record, v string) bool { return string(r.Value) == v }) {
+				t.Errorf("%s, seed %d: the output is incomplete or out of order", name, seed)
+			}
+		}
+	}
+}
+
+func TestOnlyOperatorsThatDependOnTheOrderGetASortBuffer(t *testing.T) {
+	counting, likeJava := streams.New("app"), streams.New("app", streams.KafkaStreamsSemantics())
+	toOneKey(counting).GroupByKey().Count("counts")
+	streams.TableFrom[string, string](counting, "rows").Materialize("copy")
+	latest(toOneKey(likeJava))
+	for _, topology := range []*streams.Topology{counting, likeJava} {
+		must.OK(t, topology.Validate())
+		if strings.Contains(topology.String(), "sort-buffer") {
+			t.Errorf("got the plan %s", topology)
+		}
+	}
+}
+
+// Without an idle timeout, nothing but the committed offsets can release the last records.
+func TestBacklogAndLiveRecordsAreSortedWithoutALaterRecord(t *testing.T) {
+	b := startBroker(t, "in", "mixed", "direct", "chained")
+	first, second := streams.New("first", streams.IdleTimeout(0)), streams.New("second", streams.IdleTimeout(0))
+	in := streams.From[string, string](first, "in")
+	all := func(_, _ string) string { return "all" }
+	streams.SelectKey(in, all).To("mixed")
+	latest(streams.Repartition(in, "all", all)).To("direct")
+	latest(streams.From[string, string](second, "mixed")).To("chained")
+
+	backlog, want := numbered(0, 5000)
+	produce(t, b, backlog...)
+	start(t, b, first, streams.Config{})
+	start(t, b, second, streams.Config{})
+	b.WantRecords("direct", want...)
+	b.WantRecords("chained", want...)
+
+	live, values := numbered(5000, 5001)
+	sent := time.Now()
+	produce(t, b, live...)
+	b.WantRecords("direct", append(want, values...)...)
+	t.Log("the live record has taken", time.Since(sent))
+	b.WantRecords("chained", append(want, values...)...)
+}
