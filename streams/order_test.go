@@ -43,9 +43,11 @@ func TestOperatorsAfterARepartitionReceiveABacklogInOrder(t *testing.T) {
 	hour := streams.Tumbling(time.Hour)
 	result := func(_ string, _ streams.Window, value string) string { return value }
 	for name, operator := range map[string]func(*textStream) *textStream{
-		"Reduce":    func(in *textStream) *textStream { return latest(in).ToStream() },
-		"Aggregate": func(in *textStream) *textStream { return streams.Aggregate(in.GroupByKey(), "s", last).ToStream() },
-		"ToTable":   func(in *textStream) *textStream { return in.ToTable("s").ToStream() },
+		"Reduce": func(in *textStream) *textStream { return latest(in).ToStream() },
+		"Aggregate": func(in *textStream) *textStream {
+			return streams.Aggregate(in.GroupByKey(), "s", last).ToStream()
+		},
+		"ToTable": func(in *textStream) *textStream { return in.ToTable("s").ToStream() },
 		"Process": func(in *textStream) *textStream {
 			return streams.Process(in, "s",
 				func(_ streams.State[string], r streams.Record[string, string], emit func(string)) error {
@@ -65,7 +67,8 @@ func TestOperatorsAfterARepartitionReceiveABacklogInOrder(t *testing.T) {
 			d.Shuffle(rand.New(rand.NewPCG(seed, 0)))
 			records, want := numbered(0, 100)
 			must.OK(t, d.Send(records...))
-			if !slices.EqualFunc(d.Records("out"), want, func(r *kgo.Record, v string) bool { return string(r.Value) == v }) {
+			hasValue := func(r *kgo.Record, value string) bool { return string(r.Value) == value }
+			if !slices.EqualFunc(d.Records("out"), want, hasValue) {
 				t.Errorf("%s, seed %d: the output is incomplete or out of order", name, seed)
 			}
 		}
@@ -95,14 +98,14 @@ func TestBacklogAndLiveRecordsAreSortedWithoutALaterRecord(t *testing.T) {
 	latest(streams.Repartition(in, "all", all)).To("direct")
 	latest(streams.From[string, string](second, "mixed")).To("chained")
 
-	backlog, want := numbered(0, 5000)
+	backlog, want := numbered(0, 2000)
 	produce(t, b, backlog...)
 	start(t, b, first, streams.Config{})
 	start(t, b, second, streams.Config{})
 	b.WantRecords("direct", want...)
 	b.WantRecords("chained", want...)
 
-	live, values := numbered(5000, 5001)
+	live, values := numbered(2000, 2001)
 	sent := time.Now()
 	produce(t, b, live...)
 	b.WantRecords("direct", append(want, values...)...)

@@ -98,6 +98,25 @@ func TestReplacedTableHasOnlyRowsOfNewVersion(t *testing.T) {
 	})
 }
 
+func TestQueryAndItsReplacementSortTheBacklogThatAnEarlierQueryHasMixed(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a").with(offsetResetProperty, "earliest")
+		a.exec(strings.NewReplacer("n INT", "n BIGINT", "WITH (", "WITH (TIMESTAMP='n', ").Replace(createOrders))
+		for n := range 12 {
+			f.order("tea", n+1)
+		}
+		a.exec("CREATE STREAM by_item AS SELECT * FROM orders PARTITION BY item")
+		const listed = "CREATE OR REPLACE TABLE listed AS " +
+			"SELECT item, STRING_AGG(CAST(n AS STRING), '%s') AS numbers FROM by_item GROUP BY item"
+		id := a.exec(fmt.Sprintf(listed, ",")).QueryID
+		a.awaitRows("SELECT numbers FROM listed", "1,2,3,4,5,6,7,8,9,10,11,12")
+		a.exec(fmt.Sprintf(listed, "-"))
+		f.await("", func() string { return a.query(id).Replacement })
+		f.order("tea", 13)
+		a.awaitRows("SELECT numbers FROM listed", "1-2-3-4-5-6-7-8-9-10-11-12-13")
+	})
+}
+
 func TestReplacedJoinFindsPartnersFromBeforeSwitch(t *testing.T) {
 	testtier.RequireFull(t)
 	withFixture(t, func(t *testing.T, f *fixture) {

@@ -62,7 +62,7 @@ func (p partitionProgress) oldestHeldFrom(output nameHash) (int64, bool) {
 // writer is a flow with its place in the graph.
 type writer struct {
 	Flow
-	// waitsForItself indicates that the flow waits for a table or a sorted stream that depends on the flow's own output.
+	// waitsForItself indicates that the flow waits for a table or a sorter that depends on the flow's own output.
 	waitsForItself bool
 	// isRetimed indicates that the event time at the start of the graph says nothing about the time of the output.
 	isRetimed bool

@@ -21,7 +21,8 @@ type sortBuffer struct {
 	cursor *indexCursor
 	// highest is the highest time of a record since the buffer was empty, or noTime.
 	highest *int64
-	// No waiting record has an offset below from. That moves to noted.offset when no record up to noted.highest is left.
+	// No waiting record has an offset below from. That moves to noted.offset when all records up to the time
+	// noted.highest have been released.
 	from  *int64
 	noted struct{ offset, highest int64 }
 	// key, value and record are buffers for encoding.
@@ -86,7 +87,8 @@ func (b *sortBuffer) store(raw *kgo.Record, at sortKey) {
 		if size > partSize {
 			size, continues = partSize, 1
 		}
-		b.key = binary.BigEndian.AppendUint32(appendInt64(at.appendTo(append(b.key[:0], indexPrefix)), raw.Offset), part)
+		b.key = appendInt64(at.appendTo(append(b.key[:0], indexPrefix)), raw.Offset)
+		b.key = binary.BigEndian.AppendUint32(b.key, part)
 		b.value = append(append(appendInt64(b.value[:0], at.time), continues), rest[:size]...)
 		b.bytes.Set(b.key, b.value)
 		b.cursor.added(b.key)
@@ -188,7 +190,8 @@ func cutSortKey(raw *kgo.Record) (*kgo.Record, sortKey) {
 	}
 	value, cut := raw.Headers[last].Value, *raw
 	cut.Headers = raw.Headers[:last:last]
-	return &cut, sortKey{min(max(readInt64(value), 0), maxTimestamp), int32(binary.BigEndian.Uint32(value[timestampSize:]))}
+	sender := int32(binary.BigEndian.Uint32(value[timestampSize:]))
+	return &cut, sortKey{min(max(readInt64(value), 0), maxTimestamp), sender}
 }
 
 // sortKeyWriter adds the keys to the records that one task writes to a repartition topic.

@@ -73,7 +73,8 @@ type Input struct {
 	buffer *sortBuffer
 	mixingCheck
 
-	// head and headKey are the decoded form of queue[0], and headErr is its error. They are valid if headDecoded is true.
+	// head and headKey are the decoded form of queue[0], and headErr is its error. They are valid if headDecoded
+	// is true.
 	head        Record
 	headKey     sortKey
 	headErr     error
