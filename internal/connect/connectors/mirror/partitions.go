@@ -13,13 +13,15 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 // partition is the state of a source partition that a task owns. The task's mutex guards it.
 //
 // A partition waits until startPartitions has compared its progress with both logs, and is then read. Poll makes it
-// wait again whenever the source may have another history: after a change of the leader epoch, and after an error about
-// the offset. A partition whose progress is stopped is neither read nor compared again.
+// wait again whenever the source may have another history: if a fetch starts in another leader epoch, after an
+// election, and after an error about the offset. A partition whose progress is stopped is neither read nor compared
+// again.
 //
 // The first progress for a copy is stored before any record is read. A copy with records but without a progress is
 // therefore not the work of an aborted transaction of this connector.
@@ -31,12 +33,22 @@ type partition struct {
 	// awaitsCommit is true until the first progress for the copy is stored.
 	awaitsCommit bool
 	topicKind
-	// minEpoch and maxEpoch are the leader epochs that the next record may have without another comparison.
-	minEpoch, maxEpoch int32
+	// upcoming is the position after the record at which Poll has suspended the partition, or the zero value. The
+	// comparison keeps it only if that record is still ahead in the source.
+	upcoming epochEnd
+	// sourceEpoch is the leader epoch of the source at the last comparison.
+	sourceEpoch int32
 	// landed is the offset in the copy after the latest acknowledged record, or 0.
 	landed int64
 	// copyEpoch is the latest known leader epoch of the copy. Only a later leader can have lost records.
 	copyEpoch int32
+}
+
+// continues reports whether the first record of a fetch is known to be from the history of the progress. A record of
+// another epoch may be from a history that has forked before next, even if that epoch is an old one.
+func (p *partition) continues(r *kgo.Record) bool {
+	return len(p.epochs) == 0 || r.LeaderEpoch == noEpoch || r.LeaderEpoch == p.epoch ||
+		p.upcoming == epochEnd{r.LeaderEpoch, r.Offset + 1}
 }
 
 // remotePartition returns the partition that holds the copy of a source partition.
@@ -50,7 +62,7 @@ func (s *source) startPartitions(ctx context.Context) error {
 	s.locked(func() {
 		for name, p := range s.partitions {
 			if !p.isReading && !p.awaitsCommit && (p.stopped == "" || !p.hasProgress) {
-				inSource.add(name, mark{})
+				inSource.add(name, mark{p.topicID, p.upcoming})
 				for _, e := range p.epochs {
 					inSource.add(name, mark{p.topicID, e})
 				}
@@ -140,15 +152,20 @@ func (s *source) startLocked(name connect.TopicPartition, p *partition, source, 
 	}
 	p.awaitsCommit = (isFirst || isOtherTopic(formerCopyID, p.copied.TopicID)) && !s.task.IsDryRun
 	p.hasProgress, p.isReading = true, p.stopped == "" && !p.awaitsCommit
-	p.minEpoch, p.maxEpoch = r.epoch, max(p.maxEpoch, source.leaderEpoch)
+	p.sourceEpoch = source.leaderEpoch
+	// A leader that does not know the epoch of its own record would never confirm it.
+	isUnchecked := source.ends[p.upcoming.Epoch].Epoch == noEpoch
+	if p.upcoming.End <= p.next || !isUnchecked && !source.has(mark{epochEnd: p.upcoming}) {
+		p.upcoming = epochEnd{}
+	}
 	if isFirst || !maps.Equal(before, p.offset()) {
 		s.unstored[name] = true
 	}
 	if r.isTruncated {
 		s.task.Logger.Warn("The source has lost records that the copy has", "partition", name, "offset", p.next)
-		s.task.Monitor.SetAlert("source_truncated", fmt.Sprintf("The source has lost the records of %s from offset %d "+
-			"on. The copy keeps them, and the mirror continues with the records that replace them. Compare the "+
-			"copy with the source, and then restart the connector", name, p.next))
+		s.task.Monitor.SetAlert("source_truncated", fmt.Sprintf("The source has lost records that the copy has. The "+
+			"copy keeps them, and the mirror copies %s from offset %d on. Compare the copy with the source, and "+
+			"then restart the connector", name, p.next))
 	}
 	if r.missed > 0 {
 		s.task.Monitor.CountSkipped(connect.SkipDeleted, r.missed)
@@ -159,6 +176,17 @@ func (s *source) startLocked(name connect.TopicPartition, p *partition, source, 
 			"connector", human.Count(r.missed, "record"), name, p.next))
 	}
 	return p.isReading
+}
+
+// noteLeadersLocked finds the partitions that have had an election since their last comparison. The consumer misses
+// another history that ends exactly at its position, until that history gets a new record.
+func (s *source) noteLeadersLocked(topic fetch.Metadata) {
+	for number, leader := range topic.Leaders {
+		name := connect.TopicPartition{Topic: topic.Name, Partition: int32(number)}
+		if p := s.partitions[name]; p != nil && p.isReading && leader.Epoch > p.sourceEpoch {
+			s.reelected = append(s.reelected, name)
+		}
+	}
 }
 
 // recreatedError ends a task, because its clients know a topic by its former ID. The next task decides what to do.

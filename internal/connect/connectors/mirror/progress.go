@@ -22,6 +22,8 @@ type progress struct {
 	// epochs holds the latest leader epochs of the copied records in ascending order, each with the offset after the
 	// last of these records. It includes epochs that the source has lost, because another restore can bring them back.
 	epochs []epochEnd
+	// epoch is the one of epochs in which next lies. It is meaningless if epochs is empty.
+	epoch int32
 	// copied is a position that the copy is known to have reached. It is about a second behind next.
 	copied mark
 	// written is the offset in the copy at which the records before next end, or 0. Its leader epoch is unknown.
@@ -44,22 +46,27 @@ const (
 	hasOwnSchemas   = "the target has schemas of its own, whose IDs would collide with the copied ones"
 )
 
-// advance notes that the record or the marker at an offset has been copied.
-func (p *progress) advance(offset int64, epoch int32) {
-	p.next = offset + 1
-	if last := len(p.epochs) - 1; last >= 0 && p.epochs[last].Epoch == epoch {
-		p.epochs[last].End = p.next
-	} else if epoch != noEpoch {
-		p.epochs = slices.DeleteFunc(p.epochs, func(e epochEnd) bool { return e.Epoch == epoch })
-		p.epochs = append(p.epochs[max(len(p.epochs)+1-maxEpochs, 0):], epochEnd{epoch, p.next})
-		slices.SortFunc(p.epochs, func(a, b epochEnd) int { return cmp.Compare(a.Epoch, b.Epoch) })
+// advance moves next past a record or a marker, and reports whether the mirror sees it for the first time. A record
+// after next is known if the source has lost it, and a second restore or election has brought it back.
+func (p *progress) advance(offset int64, epoch int32) (isNew bool) {
+	isNew, p.next = offset >= p.next, offset+1 // See firstFetch for a record before next.
+	if epoch == noEpoch {
+		return isNew
 	}
+	p.epoch = epoch
+	for i, e := range slices.Backward(p.epochs) {
+		if e.Epoch == epoch {
+			p.epochs[i].End = max(e.End, p.next)
+			return offset >= e.End
+		}
+	}
+	p.epochs = append(p.epochs[max(len(p.epochs)+1-maxEpochs, 0):], epochEnd{epoch, p.next})
+	slices.SortFunc(p.epochs, func(a, b epochEnd) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	return isNew
 }
 
 // resumption describes what progress.resume has found.
 type resumption struct {
-	// epoch is the leader epoch of the record before progress.next, or noEpoch.
-	epoch int32
 	// isTruncated is true if the source has lost records that the copy has.
 	isTruncated bool
 	// missed is the number of offsets that were added to progress.missed.
@@ -69,7 +76,7 @@ type resumption struct {
 // resume adapts the progress to the histories that the source and the copy have now. If the mirror cannot continue
 // without repeating or missing records, it sets stopped and leaves the rest unchanged.
 func (p *progress) resume(source, target lineage) resumption {
-	r := resumption{epoch: noEpoch}
+	var r resumption
 	isNewSource, isNewCopy := isOtherTopic(p.topicID, source.topicID), isOtherTopic(p.copied.TopicID, target.topicID)
 	switch {
 	case (isNewSource && !p.isRedirected || isNewCopy) && target.start == target.end:
@@ -92,12 +99,12 @@ func (p *progress) resume(source, target lineage) resumption {
 
 // followSource moves next to the first offset of the source that has not been copied. The latest epoch that both the
 // progress and the source have decides, because the mirror has also copied everything that precedes this epoch.
-func (p *progress) followSource(source lineage) resumption {
-	r, next, index := resumption{epoch: noEpoch}, p.next, -1
+func (p *progress) followSource(source lineage) (r resumption) {
+	epoch, next, index := p.epoch, p.next, -1
 	for i, e := range slices.Backward(p.epochs) {
 		found := source.ends[e.Epoch]
 		if found.Epoch == e.Epoch {
-			r.epoch, next, index = e.Epoch, min(found.End, e.End), i
+			epoch, next, index = e.Epoch, min(found.End, e.End), i
 		}
 		// A log without later epochs was copied from files. It will use the lost epochs again, for other records.
 		if found.Epoch == e.Epoch || found.Epoch == noEpoch {
@@ -108,14 +115,14 @@ func (p *progress) followSource(source lineage) resumption {
 		p.stopped = sourceUnknown
 		return r
 	}
-	r.isTruncated = next < p.next
+	r.isTruncated = next < p.next || epoch != p.epoch && source.ends[p.epoch].Epoch != p.epoch
 	if next < source.start {
 		r.missed, next = source.start-next, source.start
 		if index >= 0 {
 			p.epochs[index].End = max(p.epochs[index].End, next)
 		}
 	}
-	p.next, p.missed = next, p.missed+r.missed
+	p.epoch, p.next, p.missed = epoch, next, p.missed+r.missed
 	return r
 }
 
@@ -132,6 +139,9 @@ func (p *progress) offset() map[string]any {
 		if value != "" {
 			fields[key] = value
 		}
+	}
+	if len(p.epochs) > 0 && p.epoch != p.epochs[len(p.epochs)-1].Epoch {
+		fields["epoch"] = int64(p.epoch)
 	}
 	if p.copied.End > 0 {
 		fields["copy_epoch"], fields["copy_end"] = int64(p.copied.Epoch), p.copied.End
@@ -180,7 +190,10 @@ func parseOffset(o connect.Offset) (_ connect.TopicPartition, p progress, _ erro
 		if _, err := fmt.Sscanf(text, "%d:%d", &e.Epoch, &e.End); err != nil {
 			return partition, p, fmt.Errorf("the field epochs of the offset of %s is malformed. Remove it", partition)
 		}
-		p.epochs = append(p.epochs, e)
+		p.epoch, p.epochs = e.Epoch, append(p.epochs, e)
+	}
+	if epoch, ok := o.Offset["epoch"].(int64); ok {
+		p.epoch = int32(epoch)
 	}
 	return partition, p, nil
 }

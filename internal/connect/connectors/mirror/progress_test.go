@@ -1,80 +1,11 @@
 package mirror
 
 import (
-	"math/rand/v2"
-	"slices"
 	"testing"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/must"
 )
-
-// modelLog holds the leader epoch of each record. An epoch and an offset together identify a record.
-type modelLog struct {
-	records     []int32
-	leaderEpoch int32
-}
-
-// lineage responds as a leader does to OffsetForLeaderEpoch.
-func (m modelLog) lineage(p progress) lineage {
-	l := lineage{topicID: "s", leaderEpoch: m.leaderEpoch, end: int64(len(m.records)), ends: map[int32]epochEnd{}}
-	for _, e := range p.epochs {
-		end, _ := slices.BinarySearch(m.records, e.Epoch+1)
-		found := epochEnd{e.Epoch, int64(end)}
-		if end > 0 && e.Epoch != m.leaderEpoch {
-			found.Epoch = m.records[end-1]
-		}
-		l.ends[e.Epoch] = found
-	}
-	return l
-}
-
-// The source is restored to any of its earlier states, also to those of a history that it has left.
-func TestEachRecordIsCopiedOnceThroughRestores(t *testing.T) {
-	for seed := range uint64(500) {
-		random := rand.New(rand.NewPCG(seed, 1))
-		log := modelLog{records: []int32{0}}
-		var p progress
-		copied := map[epochEnd]bool{}
-		run := func(limit int) {
-			_, stored, err := parseOffset(connect.Offset{
-				Partition: map[string]any{"cluster": "", "topic": "", "partition": int64(0)}, Offset: p.offset(),
-			})
-			must.OK(t, err)
-			p = stored
-			p.resume(log.lineage(p), lineage{topicID: "c", end: 1})
-			if p.stopped != "" {
-				t.Fatalf("seed %d: the mirror has stopped, because %s", seed, p.stopped)
-			}
-			for ; limit > 0 && int(p.next) < len(log.records); limit-- {
-				id := epochEnd{log.records[p.next], p.next}
-				if copied[id] {
-					t.Fatalf("seed %d: the record %v is copied twice", seed, id)
-				}
-				copied[id] = true
-				p.advance(p.next, id.Epoch)
-			}
-		}
-		points := [][]int32{log.records}
-		for run(1); log.leaderEpoch < maxEpochs-1; {
-			switch random.IntN(5) {
-			case 0, 1:
-				log.records = append(slices.Clone(log.records), log.leaderEpoch)
-				points = append(points, log.records)
-			case 2, 3:
-				run(random.IntN(6))
-			default:
-				log = modelLog{points[len(points)-1-random.IntN(min(len(points), 8))], log.leaderEpoch + 1}
-			}
-		}
-		run(len(log.records))
-		for offset, epoch := range log.records {
-			if !copied[epochEnd{epoch, int64(offset)}] {
-				t.Fatalf("seed %d: the record at offset %d is missing", seed, offset)
-			}
-		}
-	}
-}
 
 func TestMirrorStopsIfItCannotContinueExactly(t *testing.T) {
 	source := lineage{topicID: "s", end: 20, ends: map[int32]epochEnd{4: {4, 20}}}

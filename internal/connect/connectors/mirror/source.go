@@ -15,13 +15,15 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 const (
 	// batchRecords limits the records of a batch. fetchBytes limits one fetch, and concurrentFetches the fetches that
 	// are in flight or buffered.
 	batchRecords, fetchBytes, concurrentFetches = 2000, 8 << 20, 3
-	// probeInterval is how often a task checks that the source is reachable. Its consumer retries silently.
+	// probeInterval is how often a task checks that the source is reachable, and looks for elections there. Its
+	// consumer retries silently.
 	probeInterval = 10 * time.Second
 	// checkInterval is how often a task starts the waiting partitions, checks the copies that have grown, and stores a
 	// progress that has changed without new records.
@@ -49,6 +51,8 @@ type source struct {
 	partitions map[connect.TopicPartition]*partition
 	// unstored holds the partitions whose progress has changed since Poll last returned it.
 	unstored map[connect.TopicPartition]bool
+	// reelected holds the partitions that Poll must suspend. Another goroutine could not discard its last fetch.
+	reelected []connect.TopicPartition
 	// failure is the error with which Poll must end the task.
 	failure error
 }
@@ -130,9 +134,7 @@ func (s *source) maintain(ctx context.Context) {
 	}
 	probe := schedule{interval: probeInterval}
 	for {
-		s.periodically(ctx, &probe, "source_unreachable", func(ctx context.Context) error {
-			return s.from.failed(s.from.client.Ping(ctx), "reach any broker")
-		})
+		s.periodically(ctx, &probe, "source_unreachable", s.probe)
 		s.periodically(ctx, &refresh, "topics_not_mirrored", s.refreshTopics)
 		if !s.task.IsDryRun && len(s.topics) > 0 {
 			s.periodically(ctx, &configs, "topic_settings_not_mirrored", s.syncConfigs)
@@ -142,6 +144,18 @@ func (s *source) maintain(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// probe checks that the source is reachable, and looks for elections there.
+func (s *source) probe(ctx context.Context) error {
+	if err := s.from.client.Ping(ctx); err != nil {
+		return s.from.failed(err, "reach any broker")
+	}
+	described, _ := fetch.Describe(ctx, s.from.client, s.topics...) // refreshTopics reports the errors of topics.
+	for _, topic := range described {
+		s.locked(func() { s.noteLeadersLocked(topic.Metadata) })
+	}
+	return nil
 }
 
 // supervise starts the waiting partitions and checks the copies, until ctx ends.
@@ -191,6 +205,10 @@ func (s *source) convertLocked(fetches kgo.Fetches) (connect.Batch, error) {
 			return connect.Batch{}, s.from.failed(e.Err, "read %s", name)
 		}
 	}
+	for _, name := range s.reelected {
+		s.suspendLocked(name, s.partitions[name])
+	}
+	s.reelected = nil
 	batch := connect.Batch{Records: make([]connect.Record, 0, fetches.NumRecords())}
 	origins := make([]origin, 0, cap(batch.Records))
 	for _, fetched := range fetches {
@@ -242,8 +260,8 @@ func (s *source) addOffsetsLocked(batch *connect.Batch, origins []origin) {
 	}
 }
 
-// acceptLocked adds the records of one partition to a batch, and appends their origins. It suspends the partition at
-// the first record that may belong to another history than the progress.
+// acceptLocked adds the records of one partition to a batch, and appends their origins. It suspends the partition
+// instead if they may belong to another history than the progress. All records of one fetch are from the same history.
 func (s *source) acceptLocked(
 	batch *connect.Batch, origins []origin, name connect.TopicPartition, topicID string, records []*kgo.Record,
 ) []origin {
@@ -254,19 +272,16 @@ func (s *source) acceptLocked(
 	if last := records[len(records)-1]; last.Offset >= p.next {
 		s.task.Monitor.SetGauge("record_age_seconds", time.Since(last.Timestamp).Seconds())
 	}
+	if first := records[0]; p.isReading && !p.continues(first) {
+		p.upcoming = epochEnd{first.LeaderEpoch, first.Offset + 1}
+		s.suspendLocked(name, p)
+	}
+	if !p.isReading {
+		return origins
+	}
+	p.upcoming = epochEnd{}
 	for _, r := range records {
-		if !p.isReading {
-			break
-		}
-		if r.LeaderEpoch != noEpoch && (r.LeaderEpoch < p.minEpoch || r.LeaderEpoch > p.maxEpoch) {
-			p.maxEpoch = max(p.maxEpoch, r.LeaderEpoch)
-			s.suspendLocked(name, p)
-			break
-		}
-		isNew := r.Offset >= p.next // See firstFetch.
-		p.advance(r.Offset, r.LeaderEpoch)
-		p.minEpoch = r.LeaderEpoch
-		if isNew && !r.Attrs.IsControl() {
+		if isNew := p.advance(r.Offset, r.LeaderEpoch); isNew && !r.Attrs.IsControl() {
 			copied := copyRecord(r, &remote)
 			if p.mayHaveConnectors && isUnmarkedConnector(r) {
 				copied.Headers = []connect.Header{{Key: client.OriginHeader, Data: connect.Bytes([]byte("mirrored"))}}
