@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -59,10 +60,14 @@ func (r *chunkReader) Writers(context.Context, string) ([]offset, error) {
 		return nil, err
 	}
 	end, err := r.db.endOfBinlog(s.server) // The stream's file may be that of another server.
+	var unfinished []offset
+	if err == nil {
+		unfinished, err = r.unfinishedXA()
+	}
 	if err != nil {
 		r.close()
 	}
-	return []offset{end, anyXA()}, err
+	return append(unfinished, end, anyXA()), err
 }
 
 func (r *chunkReader) open() (err error) {
@@ -112,14 +117,21 @@ func (r *chunkReader) ReadChunk(
 	if err := r.guard.exec("START TRANSACTION READ ONLY", "SELECT 1 FROM "+name.Quoted()+" LIMIT 0"); err != nil {
 		return nil, err
 	}
+	unfinished, err := r.unfinishedXA()
+	if err != nil {
+		return nil, err
+	}
 	view, err := r.beginView()
 	if err != nil {
 		return nil, err
 	}
 	includes := view.Includes
 	view.Includes = func(transaction offset) bool {
-		if transaction == anyXA() {
+		switch {
+		case transaction == anyXA():
 			return !r.stream.hasOpenXA(job.Table)
+		case transaction.Prepared != "":
+			return !slices.Contains(unfinished, transaction)
 		}
 		return includes(transaction)
 	}

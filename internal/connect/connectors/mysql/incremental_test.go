@@ -30,7 +30,9 @@ func TestMySQLIncrementalSnapshots(t *testing.T) {
 }
 
 func TestMariaDBIncrementalSnapshots(t *testing.T) {
-	runAll(t, dataserver.StartMariaDB(t), incrementalTests())
+	tests := incrementalTests()
+	tests["InvisibleXACommit"] = testInvisibleXACommit
+	runAll(t, dataserver.StartMariaDB(t), tests)
 }
 
 func incrementalTests() map[string]func(*fixture) {
@@ -318,8 +320,11 @@ func testDroppedPartition(f *fixture) {
 }
 
 // prepareXA prepares a transaction that changes all rows of t, and returns a function that ends it.
-func (f *fixture) prepareXA() (end func(verb string)) {
+func (f *fixture) prepareXA(sessionSettings ...string) (end func(verb string)) {
 	conn := must.Get(f.server.DB.Conn(f.Context()))
+	for _, setting := range sessionSettings {
+		must.Get(conn.ExecContext(f.Context(), "SET "+setting))
+	}
 	must.Get(conn.ExecContext(f.Context(), fmt.Sprintf(
 		"USE %s; XA START '%[1]s'; UPDATE t SET v = v + 1; XA END '%[1]s'; XA PREPARE '%[1]s'", f.database)))
 	return func(verb string) {
@@ -350,6 +355,23 @@ func testPreparedXA(f *fixture) {
 	}
 	f.prepareXA()("ROLLBACK")
 	f.awaitAlert(run, "changes_missed", f.database+".t")
+}
+
+// testInvisibleXACommit imitates the moment at which the binlog has an XA COMMIT, but the storage engine does not. It
+// prepares the transaction again without the binlog.
+func testInvisibleXACommit(f *fixture) {
+	f.createRows(1)
+	run := f.startStreaming(heartbeats, "signal.poll.interval.ms=10")
+	f.prepareXA()("COMMIT")
+	f.exec("SET sql_log_bin = 0; UPDATE t SET v = 0; SET sql_log_bin = 1")
+	end := f.prepareXA("sql_log_bin = 0")
+	run.RequestSnapshot(connect.SnapshotRequest{Action: connect.SnapshotStart, Tables: []string{".*"}})
+	f.await(run, "the snapshot waits or ends", func() bool {
+		return strings.Contains(run.Activity(), "waits for transactions") || len(reads(run)) > 0
+	})
+	end("COMMIT")
+	f.await(run, "the row arrives", func() bool { return len(reads(run)) > 0 })
+	f.wantEvents(reads(run), `r {"id":0,"v":1}`)
 }
 
 // testUnreportedXA commits a transaction that neither the snapshot nor the stream has.

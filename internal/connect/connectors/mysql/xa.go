@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/go-mysql-org/go-mysql/replication"
@@ -33,6 +34,31 @@ type xaBranch struct {
 
 // anyXA returns a transaction for the scheduler that stands for all XA transactions that have not ended.
 func anyXA() offset { return offset{Prepared: "*"} }
+
+// endOfXA returns a transaction for the scheduler that stands for the end of one XA transaction.
+func endOfXA(id string) offset { return offset{Prepared: id} }
+
+// unfinishedXA returns endOfXA for each transaction that is prepared in the server, but not in the stream. A view that
+// is taken afterwards includes every other XA COMMIT that the stream has delivered.
+//
+// MariaDB writes an XA COMMIT to the binlog before the storage engine commits, so the position of a view does not prove
+// that it has the rows. XA RECOVER lists the transaction until the engine has committed. MySQL needs no such check,
+// because it adds a GTID to gtid_executed after the engine has committed.
+func (r *chunkReader) unfinishedXA() (ends []offset, _ error) {
+	if !r.stream.server.isMariaDB() {
+		return nil, nil
+	}
+	rows, err := r.db.query("XA RECOVER")
+	for _, row := range rows {
+		format, data := row[0], row[3]
+		globalLength, _ := strconv.Atoi(row[1]) // The column is an integer.
+		id := fmt.Sprintf("X'%x',X'%x',%s", data[:globalLength], data[globalLength:], format)
+		if _, isPrepared := r.stream.prepared[id]; !isPrepared {
+			ends = append(ends, endOfXA(id))
+		}
+	}
+	return ends, err
+}
 
 func parsePreparedXA(encoded string) (preparedXA, error) {
 	prepared := preparedXA{}
@@ -81,6 +107,7 @@ func (s *stream) followXA(statement string) {
 	case verb == "COMMIT" || verb == "ROLLBACK":
 		tables, isKnown := s.prepared[id]
 		delete(s.prepared, id)
+		s.snapshots.Begin(endOfXA(id))
 		if !isKnown { // It was prepared before the stream began, so its changes and their tables are unknown.
 			s.snapshots.MarkGaps()
 		} else if verb == "ROLLBACK" {
