@@ -197,6 +197,12 @@ func (s *Snapshots[T]) AddDrift(table string, drift incremental.Drift) {
 	s.report()
 }
 
+// ContinueAt repeats the snapshots that began after the position at which the stream continues. It must follow Observe.
+func (s *Snapshots[T]) ContinueAt(position uint64) {
+	s.scheduler.ContinueAt(position)
+	s.report()
+}
+
 // Table returns the state of a table. Its Identity is empty if it is not streamed.
 func (s *Snapshots[T]) Table(name string) incremental.Table { return s.scheduler.Table(name) }
 

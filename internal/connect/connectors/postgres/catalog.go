@@ -68,6 +68,9 @@ type attribute struct {
 	Type             uint32
 	// IsFilled is true if the column has been added with a default, and the table has not been rewritten since.
 	IsFilled bool
+	// MayBeComputed is true if the column has a default, must have had one, or has a domain. The server may then have
+	// computed or checked a value for each row when the column was added.
+	MayBeComputed bool
 	// Labels lists the values of an enumeration in the order of their creation.
 	Labels []string
 }
@@ -107,6 +110,7 @@ SELECT n.nspname AS namespace, c.relname AS name, c.oid::int8, n.oid::int8 AS sc
 		FROM pg_type t JOIN pg_depend d ON d.classid = 'pg_type'::regclass AND d.objid = t.oid AND d.deptype = 'i'
 		WHERE t.oid = c.reltype) AS isOriginal,
 	(SELECT json_agg(json_build_object('name', attname, 'number', attnum, 'type', atttypid::int8, 'modifier', atttypmod,
+			'mayBeComputed', atthasdef OR attnotnull OR (SELECT typtype = 'd' FROM pg_type t WHERE t.oid = atttypid),
 			'isFilled', atthasmissing, 'labels', CASE WHEN atttypid >= 16384 THEN (
 				SELECT json_agg(enumlabel ORDER BY e.oid)
 				FROM pg_type t JOIN pg_enum e ON enumtypid IN (t.oid, t.typelem, t.typbasetype) WHERE t.oid = atttypid

@@ -25,9 +25,10 @@ type tableVersion struct {
 	// AlteredBy and Options are those of the publication.
 	AlteredBy uint32 `json:"altered_by"`
 	Options   int32  `json:"options"`
-	// Captured holds the numbers of the columns in the events by their names. Types is a hash of all columns.
+	// Captured holds the numbers of the columns in the events by their names. Types holds a hash of the type of each
+	// column by its number.
 	Captured    map[string]int `json:"captured"`
-	Types       uint32         `json:"types"`
+	Types       map[int]uint32 `json:"types"`
 	ColumnCount int            `json:"column_count"`
 	// Key lists the columns in the key of the events. KeyIndex is the OID of their index, which changes if their values
 	// are converted. It is 0 if there is no such index.
@@ -40,6 +41,8 @@ type tableVersion struct {
 
 	// filled holds the names of the columns that are attribute.IsFilled in any leaf.
 	filled map[string]bool
+	// lastComputed is the highest number of a column whose addition may have rewritten the table, or 0.
+	lastComputed int
 }
 
 // leafVersion has short names in JSON, because a table can have thousands of partitions.
@@ -90,11 +93,12 @@ func (s *source) versionOf(inv *inventory, t tableInfo, leaves []tableInfo) tabl
 	v := tableVersion{
 		AlteredBy: p.AlteredBy, Options: p.Options, Captured: map[string]int{}, ColumnCount: t.ColumnCount,
 		Leaves: map[uint32]leafVersion{}, filled: map[string]bool{}, Labels: map[string][]string{},
+		Types: map[int]uint32{},
 	}
 	var names []string
 	for _, c := range t.Columns {
 		names = append(names, c.Name)
-		v.Types = crc32.Update(v.Types, crc32.IEEETable, fmt.Appendln(nil, c.Number, c.Type, c.Modifier))
+		v.Types[c.Number] = crc32.ChecksumIEEE(fmt.Appendln(nil, c.Type, c.Modifier))
 		if shown.shows(c.Name) && s.config.CapturesColumn(t.TableID, c.Name) {
 			v.Captured[c.Name] = c.Number
 			if c.Labels != nil {
@@ -117,7 +121,23 @@ func (s *source) versionOf(inv *inventory, t tableInfo, leaves []tableInfo) tabl
 			}
 		}
 	}
+	for _, c := range t.Columns {
+		if c.MayBeComputed && !v.filled[c.Name] {
+			v.lastComputed = c.Number
+		}
+	}
 	return v
+}
+
+// explainsRewrite reports whether the columns have changed in a way that can rewrite the table. Dropping a column never
+// does, and neither does adding one whose value is the same in all rows.
+func (v tableVersion) explainsRewrite(old tableVersion) bool {
+	for number, hash := range v.Types {
+		if was, isOld := old.Types[number]; isOld && hash != was {
+			return true
+		}
+	}
+	return v.lastComputed > old.ColumnCount
 }
 
 // isOriginal reports whether all values of the table have been written by inserts and updates of its present leaves.
@@ -151,17 +171,19 @@ func (v tableVersion) driftSince(old tableVersion) (drift incremental.Drift) {
 		}
 	}
 	for oid, leaf := range v.Leaves {
-		switch was, isOld := old.Leaves[oid]; {
+		was, isOld := old.Leaves[oid]
+		// With the same TOAST table, a statement such as VACUUM FULL or TRUNCATE has rewritten the file. An ALTER TABLE
+		// that rewrites the rows would have replaced the TOAST table.
+		hasSameToast := leaf.Toast != 0 && leaf.Toast == was.Toast
+		switch {
 		case !isOld:
 		case leaf.Path != was.Path:
 			return unknownDrift
 		case leaf.File == was.File || leaf.isTruncated:
-		case v.Types == old.Types && leaf.Toast != 0 && leaf.Toast == was.Toast:
-			// The TOAST table has the same OID, so a statement such as VACUUM FULL or TRUNCATE has rewritten the file.
-			// An ALTER TABLE that rewrites the rows would have replaced the TOAST table.
+		case hasSameToast && maps.Equal(v.Types, old.Types):
 		case v.KeyIndex != old.KeyIndex || v.KeyIndex == 0:
 			return unknownDrift // The keys may have been converted.
-		case v.Types != old.Types || leaf.isMember: // USING can change the values without changing the type.
+		case hasSameToast, v.explainsRewrite(old), leaf.isMember: // USING can change values without changing the type.
 			drift |= incremental.StaleRows
 		default:
 			return unknownDrift // The leaf may have been unlogged.

@@ -37,7 +37,9 @@ func TestChangesWithoutEvents(t *testing.T) {
 		filled   = alter + "ADD a int; UPDATE items SET a = 1;"
 		unlogged = alter + "SET UNLOGGED" + update + alter + "SET LOGGED"
 	)
-	quick := []string{"outbox", "maintenance", "converted_key", "filled_and_renamed", "brief_partition"}
+	quick := []string{
+		"outbox", "maintenance", "converted_key", "filled_and_renamed", "brief_partition", "unlogged_and_added",
+	}
 	plugin := Plugins()[0] // A worker also passes its own settings to it.
 	plugin.Settings = append(plugin.Settings, []connect.Setting{{Name: "transforms"}, {Name: "transforms.*"}}...)
 	server := dataserver.StartPostgres(t)
@@ -58,6 +60,12 @@ func TestChangesWithoutEvents(t *testing.T) {
 		"truncated":           {fixedSize, "", "TRUNCATE items; INSERT INTO items VALUES (1, '1')", ""},
 		"unlogged":            {"", "", unlogged, "snapshot alert"},
 		"unlogged_fixed_size": {fixedSize, "", unlogged, "snapshot alert"},
+		"unlogged_and_added":  {"", "", unlogged + ";" + alter + "ADD n int, ADD m int DEFAULT 1", "snapshot alert"},
+		"dropped_and_unlogged": {
+			oneItem + alter + "ADD n int", "", alter + "DROP n;" + unlogged, "snapshot alert",
+		},
+		"identity_column": {"", "", alter + "ADD n int GENERATED ALWAYS AS IDENTITY", "snapshot"},
+		"checked_domain":  {"", "", "CREATE DOMAIN d int CHECK (VALUE > 0);" + alter + "ADD n d", "snapshot"},
 		"other_name": {
 			"", ownItems, alter + "RENAME TO other; UPDATE other SET v = '2'; ALTER TABLE other RENAME TO items",
 			"snapshot alert",
@@ -139,6 +147,26 @@ func testDefaultWhileRunning(f *fixture) {
 	run := f.start(heartbeats)
 	run.Next(1)
 	f.exec("ALTER TABLE items ADD v text DEFAULT now()")
+	f.awaitCopy(run, "items")
+}
+
+// testCrashBetweenOffsets stores the progress of a snapshot without the position of the stream. The stream then repeats
+// an update that is older than the rewrite.
+func testCrashBetweenOffsets(f *fixture) {
+	run := f.start(heartbeats, "lsn.flush.mode=manual")
+	f.awaitCopy(run, "items")
+	run.Crash()
+	position := run.Offsets[0]
+	f.exec("UPDATE items SET v = 'b'; ALTER TABLE items ALTER v TYPE varchar(9) USING v || 'x'")
+	run.Restart()
+	f.awaitCopy(run, "items")
+	run.Restart()
+	if pending := run.Gauge("snapshot_pending_tables"); pending != 0 {
+		f.Errorf("%v tables are read again, although all offsets were stored", pending)
+	}
+	run.Offsets[0], run.Records = position, nil
+	run.Restart()
+	f.awaitEvent(run, "u items 1")
 	f.awaitCopy(run, "items")
 }
 

@@ -139,6 +139,7 @@ func (r *chunkReader) ReadChunk(
 		}
 		r.stream.isSilent = false
 		c.Includes, c.IsReached = v.includes, func() bool { return r.stream.hasReached(v.End) }
+		c.Position = func() uint64 { return uint64(r.stream.decoder.position.committed) }
 	}
 	return c, q.Exec(ctx, "COMMIT").Close()
 }

@@ -31,6 +31,7 @@ func TestIncrementalSnapshot(t *testing.T) {
 		"open_writer": testOpenWriter, "invisible_commit": testInvisibleCommit, "signal_table": testSignalTable,
 		"requests": testRequests, "keys": testKeys, "large_values": testLargeValues,
 		"hidden_keys": testHiddenKeys, "filtered_keys": testFilteredKeys,
+		"crash_between_offsets": testCrashBetweenOffsets,
 	} {
 		t.Run(name, func(t *testing.T) { test(newFixture(t, server, tenItems)) })
 	}

@@ -202,6 +202,9 @@ func (s *source) prepareTables(ctx context.Context, stored *storedOffset) error 
 		s.snapshots.StartOver(s.chunks.survey)
 	}
 	s.chunks.observe(ctx)
+	if stored != nil {
+		s.snapshots.ContinueAt(uint64(stored.committed))
+	}
 	return nil
 }
 

@@ -48,6 +48,8 @@ type Table struct {
 	// HasGap is true if the stream may have missed changes. A snapshot cannot repair the missed deletes, so only an
 	// operator clears it.
 	HasGap bool `json:"has_gap,omitempty"`
+	// ReadAt is Chunk.Position of the first chunk of the latest snapshot of all rows, or 0.
+	ReadAt uint64 `json:"read_at,omitempty"`
 
 	// Turn is positive while a snapshot is pending. It is unique, and lower turns run first.
 	Turn int64 `json:"turn,omitempty"`
@@ -63,7 +65,9 @@ type Table struct {
 }
 
 // idle returns the table without its pending snapshot.
-func (t Table) idle() Table { return Table{Identity: t.Identity, Version: t.Version, HasGap: t.HasGap} }
+func (t Table) idle() Table {
+	return Table{Identity: t.Identity, Version: t.Version, HasGap: t.HasGap, ReadAt: t.ReadAt}
+}
 
 // Drift says how the rows of a table have changed without events.
 type Drift uint8
@@ -175,6 +179,16 @@ func (p *Plan) StartOver(s Survey) {
 func (p *Plan) MarkGaps() {
 	for _, name := range p.Streamed() {
 		p.AddDrift(name, Gap)
+	}
+}
+
+// ContinueAt repeats the snapshots that began after the position at which the stream continues. It must follow Observe.
+//
+// A crash can store the progress of a snapshot without the position of the stream. The stream then repeats changes that
+// are older than the emitted rows. If a statement has changed these rows without events, no later event corrects them.
+func (p *Plan) ContinueAt(position uint64) {
+	for _, name := range p.names(func(e *entry) bool { return e.ReadAt > position }) {
+		p.AddDrift(name, StaleRows)
 	}
 }
 

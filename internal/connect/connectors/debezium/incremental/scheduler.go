@@ -40,6 +40,9 @@ type Chunk[T any] struct {
 	Includes func(T) bool
 	// IsReached reports whether the stream has caught up with the view.
 	IsReached func() bool
+	// Position returns the position of the stream, for Plan.ContinueAt. It is nil if the stream has the statements that
+	// change rows without events, because repeating such a statement schedules its snapshot again.
+	Position func() uint64
 	// Emit adds the events of the rows to the stream.
 	Emit func()
 	Rows int
@@ -138,6 +141,9 @@ func (s *Scheduler[T]) due(now time.Time) (name string, ok bool) {
 func (s *Scheduler[T]) emit() {
 	chunk, t := s.held, s.tables[s.name]
 	chunk.Emit()
+	if chunk.Position != nil && t.Cursor == "" && t.Condition == "" {
+		t.ReadAt = chunk.Position()
+	}
 	s.held, s.changed[s.name] = nil, true
 	t.Cursor, t.Rows = chunk.Cursor, t.Rows+int64(chunk.Rows)
 	if chunk.Cursor == "" {
