@@ -202,6 +202,10 @@ func TestOffsetsOfAllVersionsAreUnderstood(t *testing.T) {
 			t.Errorf("the offset %v was accepted", invalid)
 		}
 	}
+	_, err := decodeOffset(map[string]any{"moldau_snapshot_key": `["secret"]`})
+	if err == nil || strings.Contains(err.Error(), "secret") {
+		t.Errorf("got the error %v, want one without the key of a row", err)
+	}
 }
 
 func TestRestartSkipsExactlyTheMessagesBeforeItsOffset(t *testing.T) {

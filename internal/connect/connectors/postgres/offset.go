@@ -140,7 +140,7 @@ func decodeOffset(offset map[string]any) (*storedOffset, error) {
 		err = errors.New("it needs the field lsn")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the offset %s is invalid: %w", text, err)
+		return nil, fmt.Errorf("the offset is invalid: %w", err) // The offset may contain the key of a row.
 	}
 	stored := &storedOffset{position: position{
 		committed: cmp.Or(o.Commit, o.Processed, o.LSN), kind: o.Kind, lsn: cmp.Or(o.LSN, o.Processed), xid: o.XID,
