@@ -260,6 +260,9 @@ func (s *sink) commit(ctx context.Context, writes []write) error {
 	if err := s.checkPlans(ctx, missing); err != nil {
 		return err
 	}
+	if err := s.checkPlaceholders(ctx, missing); err != nil {
+		return err
+	}
 	if err := s.exec(ctx, "COMMIT"); err != nil {
 		return err
 	}

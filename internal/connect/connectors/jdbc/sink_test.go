@@ -598,6 +598,15 @@ func testSinkKeepsUnavailableValues(f *fixture) {
 	if run.Alert("placeholder_stored") == "" {
 		f.Error("the alert is not raised")
 	}
+	for i, update := range []connect.Record{
+		event("u", 3, 1, placeholder, "[1]"), event("u", 4, 1, "small", placeholder),
+	} {
+		run.SetAlert("placeholder_stored", "")
+		run.Write(event("u", 1, 3, placeholder, placeholder), update)
+		if run.Alert("placeholder_stored") == "" {
+			f.Errorf("update %d of a row that the table lacks raises no alert", i)
+		}
+	}
 }
 
 func testSinkRejectsUnorderedTruncate(f *fixture) {

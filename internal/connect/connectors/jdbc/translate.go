@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -106,44 +105,6 @@ func (s *sink) checkTruncation(ctx context.Context, topic string) error {
 			count)
 	}
 	return err
-}
-
-// placeholder is the default of Debezium's unavailable.value.placeholder. It replaces a large value that an update has
-// not changed, and that the source's log therefore lacks.
-const (
-	placeholder     = "__debezium_unavailable_value"
-	unavailableMark = 'x'
-)
-
-// unavailableFields returns one character for each field of the new row, which is unavailableMark for a placeholder. It
-// returns "" if there is none. It raises an alert if the placeholder will be stored, because the row is new.
-func (s *sink) unavailableFields(c change, table string) string {
-	row, ok := c.row.Value.(*connect.Struct)
-	if !ok || c.action != writeRow || !slices.ContainsFunc(row.Values, isPlaceholder) {
-		return ""
-	}
-	if c.isNewRow || s.insertMode == modeInsert {
-		s.task.Monitor.SetAlert("placeholder_stored", fmt.Sprintf("A new row of the table %s has %s instead of a "+
-			"large value. Set REPLICA IDENTITY FULL on the source table, and correct the row.", table, placeholder))
-	}
-	return joinEach(row.Values, "", func(value any) string {
-		if isPlaceholder(value) {
-			return string(unavailableMark)
-		}
-		return "-"
-	})
-}
-
-func isPlaceholder(value any) bool {
-	switch value := value.(type) {
-	case string:
-		return value == placeholder
-	case []byte:
-		return string(value) == placeholder
-	case []any:
-		return len(value) == 1 && isPlaceholder(value[0])
-	}
-	return false
 }
 
 func (s *sink) changeOf(value connect.Data) (change, error) {
