@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/client/skips"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -22,27 +23,9 @@ var skipPeriods = []struct {
 	name     string
 	from, to time.Duration
 	severity Severity
-}{{"in the last day", math.MinInt64, day, Warning}, {"more than a day ago", day, 7 * day, Info}}
-
-// skipHints says what to do about each reason for skipping records.
-var skipHints = map[string]string{
-	"late":               "raise the grace period, or keep late records in a topic",
-	"late_after_idle":    "raise the idle timeout above the longest pause of the producers",
-	"null_key":           "give the records a key, or filter them out",
-	"undecodable":        "correct the producer or the declared format",
-	"failed":             "correct the error in the log",
-	"deleted":            "raise the retention of the topic above the longest lag of its reader",
-	"diverged":           "compare the output with its topic, which has lost records in a restore or an election",
-	"lost":               "process the input again, because a topic has lost records in a restore or an election",
-	"late_table_row":     "use the murmur2 partitioner in all producers of the table",
-	"conversion_failed":  "correct the data or the converter",
-	"transform_failed":   "correct the data or the transform",
-	"refused":            "correct the sender, or raise the size limit or the permission that it exceeds",
-	"rejected":           "find out why the target does not accept the records",
-	"outdated":           "write all records with the same key to one partition",
-	"error_row":          "correct the producer or the schema, and read the records from kafka.raw_value",
-	"delivery_limit":     "repair the consumers, or give the group a dead-letter queue",
-	"dead_letter_failed": "correct the error in the broker's log",
+}{
+	{"in the last day", math.MinInt64, skips.Urgency, Warning},
+	{"more than a day ago", skips.Urgency, skips.Retention, Info},
 }
 
 // skipper is a connector, a query, an application, a table or a broker with its unexpected skips.
@@ -102,9 +85,9 @@ func (s *skipper) add(reason string, count int64, last time.Time) {
 	}
 }
 
-func (s *skipper) addAll(skips admin.Skips) {
-	for reason, count := range skips.Skipped {
-		s.add(reason, count, skips.LastSkipped)
+func (s *skipper) addAll(counts admin.Skips) {
+	for reason, count := range counts.Skipped {
+		s.add(reason, count, counts.LastSkipped)
 	}
 }
 
@@ -188,8 +171,8 @@ func (e *examination) reportSkips(noun string, all []skipper, command func(name 
 func skipHint(counts map[string]int64) string {
 	var hint strings.Builder
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
-		if advice := skipHints[reason]; advice != "" && counts[reason] > 0 {
-			fmt.Fprintf(&hint, "For %s, %s. ", reason, advice)
+		if advice := skips.Hint(reason); advice != "" && counts[reason] > 0 {
+			hint.WriteString(advice + " ")
 		}
 	}
 	return hint.String() + "See docs/operations/monitoring.md."

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/client/skips"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
@@ -168,23 +168,9 @@ func (d *diagnosis) skips(r *task.Report) {
 		if reason.IsExpected() || isCovered {
 			add = d.note
 		}
-		add(skipHint(reason), "has skipped %s for the reason %s", human.Count(r.Skips[reason], "record"), reason)
+		add(skips.Hint(string(reason)), "has skipped %s for the reason %s",
+			human.Count(r.Skips[reason], "record"), reason)
 	}
-}
-
-// skipHint says what to do about skipped records. It may return "".
-func skipHint(reason connect.SkipReason) string {
-	switch reason {
-	case task.SkipDeleted:
-		return "The records were deleted before the task had read them. Raise the retention of the topic."
-	case task.SkipDiverged:
-		return "The target has these records, but the topic has lost them. Compare the target with the topic."
-	case connect.SkipOutdated:
-		return "The target has later versions. Check that all records with the same key are in one partition."
-	case connect.SkipRejected:
-		return "The target cannot accept these records. Check the connector's settings for errors."
-	}
-	return ""
 }
 
 // activitySuffix returns the text that appends a task's activity to a finding, or "" if the task reports none.

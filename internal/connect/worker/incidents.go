@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/client/skips"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
 )
@@ -21,8 +22,6 @@ import (
 // their own, because a stopped connector has no task statuses. A Java worker skips that key with a warning.
 
 const (
-	// incidentRetention is how long an incident is kept, and incidentUrgency how long it counts as a problem.
-	incidentRetention, incidentUrgency = 7 * 24 * time.Hour, 24 * time.Hour
 	// incidentInterval is the time between two writes for a running task whose incidents only recur.
 	incidentInterval = time.Minute
 	// maxIncidents limits the incidents of a task. The oldest ones are dropped.
@@ -58,7 +57,7 @@ func (all incidents) with(next api.Incident) incidents {
 	return slices.Concat(all[max(0, len(all)+1-maxIncidents):], incidents{next})
 }
 
-func isExpired(i api.Incident) bool { return time.Since(i.Time) >= incidentRetention }
+func isExpired(i api.Incident) bool { return time.Since(i.Time) >= skips.Retention }
 
 func (s *statusState) applyIncidents(key string, data []byte) error {
 	id, err := parseTaskID(key)
@@ -176,14 +175,14 @@ func withIncidents(findings []api.Finding, e *api.Explanation, now time.Time) []
 	for _, i := range e.Incidents {
 		reason, age := connect.SkipReason(i.Name), now.Sub(i.Time)
 		ago := human.Duration(max(age.Round(time.Second), time.Second))
-		f := api.Finding{IsProblem: age < incidentUrgency}
+		f := api.Finding{IsProblem: age < skips.Urgency}
 		switch {
 		case i.IsAlert():
 			f.Message = sentence(fmt.Sprintf("An earlier run of task %d raised the alert %s %s ago: %s",
 				i.Task, i.Name, ago, i.Message))
 		case i.Count > reportOf(e, i.Task).Skips[reason]:
 			f.Message, f.Hint = fmt.Sprintf("Task %d has skipped %s for the reason %s, including its earlier runs. "+
-				"The latest was %s ago.", i.Task, human.Count(i.Count, "record"), reason, ago), skipHint(reason)
+				"The latest was %s ago.", i.Task, human.Count(i.Count, "record"), reason, ago), skips.Hint(i.Name)
 		default:
 			continue
 		}
