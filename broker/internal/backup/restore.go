@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -40,8 +39,7 @@ func CheckRestore(image *metadata.Image, settings *config.Broker) error {
 	const hint = "start all nodes with new directories in log.dirs"
 	state, wanted := image.Restore(), settings.Backup.RestorePoint
 	// The controller replaces the point of a marked copy, which may still have the settings of a restored cluster.
-	hasPoint := state.Stage != 0 && !strings.HasPrefix(state.Point, "copy-")
-	if hasPoint && wanted != "" && wanted != config.LatestRestorePoint && wanted != state.Point {
+	if state.HasPoint() && wanted != "" && wanted != config.LatestRestorePoint && wanted != state.Point {
 		return fmt.Errorf("cannot restore the point %s, because this cluster was created from the point %s: %s",
 			wanted, state.Point, hint)
 	}

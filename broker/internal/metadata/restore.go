@@ -1,6 +1,10 @@
 package metadata
 
-import "moldau.dev/moldau/internal/kafka"
+import (
+	"strings"
+
+	"moldau.dev/moldau/internal/kafka"
+)
 
 // RestoreStage is the progress of a restore from a backup.
 type RestoreStage int
@@ -25,6 +29,17 @@ type Restore struct {
 	// StartedMs is the time at which the restore began, in Unix milliseconds.
 	StartedMs int64 `json:"startedMs,omitempty"`
 }
+
+// copyPrefix and a cluster ID replace the ID of the restore point if a cluster has started from copied directories.
+const copyPrefix = "copy-"
+
+// RestoreOfCopy returns the state of the cluster with the given ID, which has started from copied directories.
+func RestoreOfCopy(clusterID string, startedMs int64) Restore {
+	return Restore{Point: copyPrefix + clusterID, Stage: RestoreComplete, StartedMs: startedMs}
+}
+
+// HasPoint reports whether a restore has begun from a restore point, and not from copied directories.
+func (r Restore) HasPoint() bool { return r.Stage != 0 && !strings.HasPrefix(r.Point, copyPrefix) }
 
 // Record returns the metadata record that stores the state.
 func (r Restore) Record() *ConfigRecord { return markRecord(restoreMark, r) }

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )
 
 // MoveOptions controls how MovePartitions executes a plan.
@@ -147,17 +148,17 @@ func (cl *Client) startMoves(
 // removed replica may have the last intact copy. Other moves are safe, because new replicas copy only verified records.
 func (cl *Client) keepRepairSources(ctx context.Context, plan *ReassignmentPlan) (failed failures) {
 	mayAsk := sync.OnceValue(func() bool { return cl.mayDescribeCluster(ctx) })
-	checks := map[int32]func(*PlannedMove) error{}
+	reports := map[int32]*damageReport{}
 	for i := range plan.Partitions {
 		p := &plan.Partitions[i]
 		if len(p.Replicas) >= len(p.Previous) || len(p.addedReplicas()) > 0 || !mayAsk() {
 			continue
 		}
 		for _, id := range p.Replicas {
-			if checks[id] == nil {
-				checks[id] = cl.readDamageCheck(ctx, id)
+			if reports[id] == nil {
+				reports[id] = cl.readDamageReport(ctx, id)
 			}
-			if err := checks[id](p); err != nil {
+			if err := reports[id].check(p); err != nil {
 				p.fail(err, &failed)
 				break
 			}
@@ -166,21 +167,30 @@ func (cl *Client) keepRepairSources(ctx context.Context, plan *ReassignmentPlan)
 	return failed
 }
 
-// readDamageCheck asks a broker for its damage. The result returns an error if a partition's replica may be damaged.
-func (cl *Client) readDamageCheck(ctx context.Context, broker int32) func(*PlannedMove) error {
+// damageReport is a broker's response to the request for its damage.
+type damageReport struct {
+	broker        int32
+	isUnreachable bool
+	damaged       []scrubtag.Damage
+}
+
+func (cl *Client) readDamageReport(ctx context.Context, broker int32) *damageReport {
 	statuses, unreachable := cl.askScrubbers(ctx, []int32{broker}, readScrubStatus)
-	return func(p *PlannedMove) error {
-		if len(unreachable) > 0 {
-			return fmt.Errorf("broker %d has a remaining replica, but does not respond: start it first", broker)
-		}
-		for _, d := range statuses[broker].Damaged {
-			if d.Topic == p.Topic && d.Partition == p.Partition && len(d.Offsets) > 0 {
-				return fmt.Errorf("broker %d has damaged records, and their repair may need a replica that the move "+
-					"removes: see 'moldau partitions damaged'", broker)
-			}
-		}
-		return nil
+	return &damageReport{broker: broker, isUnreachable: len(unreachable) > 0, damaged: statuses[broker].Damaged}
+}
+
+// check returns an error if the broker's replica of a partition may be damaged.
+func (r *damageReport) check(p *PlannedMove) error {
+	if r.isUnreachable {
+		return fmt.Errorf("broker %d has a remaining replica, but does not respond: start it first", r.broker)
 	}
+	for _, d := range r.damaged {
+		if d.Topic == p.Topic && d.Partition == p.Partition && len(d.Offsets) > 0 {
+			return fmt.Errorf("broker %d has damaged records, and their repair may need a replica that the move "+
+				"removes: see 'moldau partitions damaged'", r.broker)
+		}
+	}
+	return nil
 }
 
 // awaitMoved waits until none of the given partitions is moving.

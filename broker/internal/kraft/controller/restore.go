@@ -135,9 +135,7 @@ var copyClockStart = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 // The original may have run long after the copy was taken, and so may an earlier cluster from the same copy. Nothing
 // but the clock is shared with them, so the leader epochs and the producer IDs continue from the current time.
 func (c *Core) separateCopy(now time.Time) (records []metadata.Record) {
-	state := metadata.Restore{
-		Point: "copy-" + c.options.ClusterID, Stage: metadata.RestoreComplete, StartedMs: now.UnixMilli(),
-	}
+	state := metadata.RestoreOfCopy(c.options.ClusterID, now.UnixMilli())
 	former := c.image.Restore()
 	if isRestoring := former.Stage != 0 && former.Stage != state.Stage; isRestoring || former.Point == state.Point {
 		return nil

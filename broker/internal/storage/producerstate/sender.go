@@ -80,6 +80,14 @@ type epochSender struct {
 	abortOffset kafka.Offset
 }
 
+// senderOf returns the sender for the producer ID and the producer epoch of b, or nil if there is none.
+func (m *Manager) senderOf(b record.Batch) *epochSender {
+	if s := m.senders[b.ProducerID()]; s != nil && s.epoch == b.ProducerEpoch() {
+		return s
+	}
+	return nil
+}
+
 // Admit is the last check before an append, and runs after CheckAppend has accepted the batch. It returns ErrMayBeLate
 // if the batch may be a delayed request from an earlier transaction. Such a request can arrive on a connection that the
 // producer no longer uses. See Sender.
@@ -87,8 +95,8 @@ func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 	if a.Connection.Number == 0 {
 		return nil
 	}
-	switch s := m.senders[b.ProducerID()]; {
-	case s != nil && s.epoch == b.ProducerEpoch():
+	switch s := m.senderOf(b); {
+	case s != nil:
 		if !s.Admit(a.Connection, nowMs) {
 			return ErrMayBeLate
 		}
@@ -107,8 +115,8 @@ func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 // Differs from Kafka: with transaction version 1, a batch that repeats the sequence numbers of an aborted batch is
 // rejected. Kafka acknowledges it as a duplicate, so the next transaction commits without these records.
 func (m *Manager) checkDuplicate(b record.Batch, original *BatchMeta, c Connection) error {
-	s := m.senders[b.ProducerID()]
-	if c.Number == 0 || s == nil || s.epoch != b.ProducerEpoch() || original.LastOffset >= s.abortOffset {
+	s := m.senderOf(b)
+	if c.Number == 0 || s == nil || original.LastOffset >= s.abortOffset {
 		return nil
 	}
 	return kafka.Errorf(kerr.OutOfOrderSequenceNumber,
@@ -119,8 +127,8 @@ func (m *Manager) checkDuplicate(b record.Batch, original *BatchMeta, c Connecti
 // awaitsRetry reports whether an earlier batch from b's producer was rejected with ErrMayBeLate on connection c, and
 // the producer has not retried it yet.
 func (m *Manager) awaitsRetry(b record.Batch, c Connection) bool {
-	s := m.senders[b.ProducerID()]
-	return s != nil && s.epoch == b.ProducerEpoch() && slices.Contains(s.rejected, c.Number)
+	s := m.senderOf(b)
+	return s != nil && slices.Contains(s.rejected, c.Number)
 }
 
 // resetSender clears the record of which connection the producer of b is using. Afterwards, a request on any connection
