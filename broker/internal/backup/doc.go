@@ -4,9 +4,9 @@
 // One broker leads a backup (create.go), and takes all brokers through these steps (session.go). A step begins only
 // after all brokers have finished the one before it.
 //
-//  1. Begin: learn of the point, so that its segments are kept, and save the offsets of the share groups.
+//  1. Begin: learn of the point, so that its segments are kept, and fix the start of every tiered partition.
 //  2. Hold: delay new transaction commits, and wait for the markers of earlier ones.
-//  3. Save the committed offsets of the groups.
+//  3. Save the offsets of the groups.
 //  4. Cut: fix the high watermark of every tiered partition.
 //  5. Release the hold. The leading broker then checks that no partition has changed its leader since step 1.
 //  6. Upload the records below the cut, and write the broker's part of the point (part.go).
@@ -22,6 +22,8 @@
 //   - A point has either all commit markers of a transaction, including its offsets, or none. Only
 //     moldau.restore.skip.damaged can break this in a restored cluster.
 //   - No saved offset is beyond the cut, because the offsets are saved before it.
+//   - No record from the saved offsets on is deleted before it is in the point, because the starts are fixed before the
+//     offsets are saved (see tiering.Cut).
 //   - Every schema that a record of the point uses is in the point, because the schemas are read after the cut.
 //   - No segment is deleted while a point refers to it.
 //   - A restored cluster serves no client before the restore is complete.

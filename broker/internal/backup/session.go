@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,8 +29,8 @@ const (
 	// drainTimeout limits the wait for the commits that are in flight when the hold begins.
 	drainTimeout = holdLease / 2
 	// sessionTimeout is the time without a step after which a broker assumes that the leading broker has died.
-	// Until then the session blocks other backups, and the uploads beyond its cut. A live leader pauses for at most
-	// holdLease plus stepTimeout.
+	// Until then the session blocks other backups, and holds the partitions of its cut. A live leader pauses for at
+	// most holdLease plus stepTimeout.
 	sessionTimeout = stepTimeout * 3 / 2
 	// uploadPollTime is how long stepUpload waits before it reports the progress of an unfinished upload.
 	uploadPollTime = 500 * time.Millisecond
@@ -188,19 +189,19 @@ func (s *session) take(ctx context.Context, args StepArgs) (_ StepResult, err er
 	switch args.Step {
 	case stepBegin:
 		if err = s.opts.Metadata.WaitOffset(ctx, args.MetadataOffset); err == nil {
-			s.groups, err = s.opts.Groups.SaveShareOffsets(ctx)
+			s.cut, err = s.opts.Tier.BeginCut()
 		}
 	case stepHold:
 		ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 		defer cancel()
 		s.hold, err = s.opts.Transactions.HoldCommits(ctx, holdLease)
 	case stepSaveOffsets:
-		var commits []group.Saved
-		commits, err = s.opts.Groups.SaveCommits(ctx)
-		s.groups = append(s.groups, commits...)
+		commits, commitsErr := s.opts.Groups.SaveCommits(ctx)
+		shares, sharesErr := s.opts.Groups.SaveShareOffsets(ctx)
+		s.groups, err = append(shares, commits...), cmp.Or(commitsErr, sharesErr)
 	case stepCut:
 		s.image = s.opts.Replicas.Image()
-		s.cut, err = s.opts.Tier.BeginCut()
+		err = s.cut.FixEnds()
 	case stepRelease:
 		if !s.hold.Release() {
 			err = fmt.Errorf("the brokers needed more than %v to agree on the offsets", holdLease)

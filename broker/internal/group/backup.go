@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -64,9 +65,16 @@ func (s *Service) SaveShareOffsets(ctx context.Context) (all []Saved, _ error) {
 		}
 		return shareGroup{id, g.Initialized()}, true
 	})
-	for _, g := range groups {
+	// Read the groups concurrently, because a backup delays transaction commits meanwhile.
+	summaries := make([]map[common.Partition]ShareSummary, len(groups))
+	var reads sync.WaitGroup
+	for i, g := range groups {
+		reads.Go(func() { summaries[i] = s.ShareSummaries(ctx, g.id, g.partitions) })
+	}
+	reads.Wait()
+	for i, g := range groups {
 		saved := Saved{Group: g.id, IsShare: true}
-		for p, summary := range s.ShareSummaries(ctx, g.id, g.partitions) {
+		for p, summary := range summaries[i] {
 			switch {
 			case summary.ErrorCode == kerr.UnknownTopicOrPartition.Code: // The topic has been deleted.
 			case summary.ErrorCode != 0:

@@ -185,6 +185,8 @@ type Deletion struct {
 // DeleteRecords advances the log start offsets of the partitions and stores the results in deletions. It blocks until
 // all live replicas have done the same, or until the timeout passes (REQUEST_TIMED_OUT).
 func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, deletions []Deletion) {
+	deadline := m.now().Add(timeout)
+	m.awaitBackup(ctx, min(timeout/2, maxBackupWait), deletions)
 	for i := range deletions {
 		if d := &deletions[i]; d.Err == nil {
 			d.Err = m.deleteRecords(d)
@@ -204,7 +206,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 		}
 		replicas = append(replicas, d.replica)
 	}
-	m.deletes.Wait(ctx, m.now().Add(timeout), func() bool {
+	m.deletes.Wait(ctx, deadline, func() bool {
 		for i := range deletions {
 			if deletions[i].isPending() {
 				return false
@@ -217,6 +219,26 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 			d.Err = kerr.RequestTimedOut
 		}
 	}
+}
+
+// maxBackupWait limits awaitBackup. A client may close its connection long before the timeout in its request.
+const maxBackupWait = 10 * time.Second
+
+// awaitBackup waits until a running backup has uploaded the records of the deletions, because the group offsets that it
+// has saved may need them. After the timeout the records are deleted anyway, and the backup starts again.
+func (m *Manager) awaitBackup(ctx context.Context, timeout time.Duration, deletions []Deletion) {
+	if m.tier == nil {
+		return
+	}
+	var replicas []*Replica
+	for _, d := range deletions {
+		if r, err := m.Replica(d.TopicPartition); err == nil && d.Err == nil {
+			replicas = append(replicas, r)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	m.tier.AwaitBackup(ctx, replicas...)
 }
 
 func (m *Manager) deleteRecords(d *Deletion) error {

@@ -16,8 +16,8 @@ import (
 // ErrRemotePending indicates that an operation must wait for the object store.
 var ErrRemotePending = errors.New("the records are being read from the object store")
 
-// Tier lets replicas reach their records in an object store. Package tiering implements it. Only FindTimestamp and
-// FindLargest block.
+// Tier lets replicas reach their records in an object store. Package tiering implements it. Only the methods with
+// a context block.
 type Tier interface {
 	// Read is like storage.Log.Read for an offset below the local log start offset. If the records are not cached, it
 	// returns ErrRemotePending, and usually calls Replica.WakeReaders when they are.
@@ -36,6 +36,8 @@ type Tier interface {
 	// StartFollower makes the log continue at an offset that the leader has on disk, and then calls done. After a
 	// failure it also calls done, and the next fetch shows that the follower must try again.
 	StartFollower(r *Replica, leader kafka.NodeID, epoch kafka.LeaderEpoch, done func())
+	// AwaitBackup returns when a running backup has the records of the replicas, or when ctx is done.
+	AwaitBackup(ctx context.Context, replicas ...*Replica)
 	// Wake tells the Tier that a replica waits for Replica.EndRecovery.
 	Wake()
 	// FetchMaxWait returns remote.fetch.max.wait.ms.

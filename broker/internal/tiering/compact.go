@@ -230,7 +230,8 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 		}
 	}
 	c.bytesKept += size
-	if err := cmp.Or(w.Flush(), c.checkSettings()); err != nil || !changed {
+	c.m.AwaitBackup(ctx, c.replica)
+	if err := cmp.Or(ctx.Err(), w.Flush(), c.checkSettings()); err != nil || !changed {
 		return err
 	}
 	if size > math.MaxInt32 {

@@ -4,23 +4,44 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Cut holds the end offset that a restore point has in each tiered partition that this broker leads. No record at or
-// after that offset is uploaded until Upload has returned the partition's segments, so they end exactly there.
+// Cut holds the offset range that a restore point has in each tiered partition that this broker leads.
+//
+// BeginCut fixes the start before the backup saves the group offsets, and FixEnds fixes the end afterwards. A partition
+// is held from BeginCut until Upload has listed its segments. While it is held:
+//
+//   - No record at or after the end is uploaded, so the segments end exactly there.
+//   - Retention does not advance the log start offset.
+//   - The compaction of the tier waits. It could otherwise replace a value with that of a transaction that commits
+//     after the cut, and which a restore aborts. The disk is compacted only where the tier has the records.
+//   - DeleteRecords waits for a limited time. Upload fails if the log start offset has advanced nevertheless.
 type Cut struct {
 	m *Manager
-	// ends holds the offsets of the partitions that have not been uploaded yet. It is guarded by Manager.mu.
-	ends map[*term]kafka.Offset
+	// held and queue are guarded by Manager.mu.
+	held map[*replica.Replica]*heldPartition
+	// queue orders the uploads, with the next one last. It can have repeated entries and those that have been started.
+	queue []*heldPartition
+}
+
+// heldPartition is a partition of a Cut whose segments have not been listed yet.
+type heldPartition struct {
+	*term
+	start kafka.Offset
+	// end is noCut before FixEnds. end and isStarted change only under Manager.mu.
+	end       kafka.Offset
+	isStarted bool
+	// released is closed when the partition leaves Cut.held.
+	released chan struct{}
 }
 
 // CutPartition describes one partition of a restore point.
@@ -32,33 +53,48 @@ type CutPartition struct {
 	Segments      []*remotemeta.Segment
 }
 
-// BeginCut cuts the partitions at their high watermarks, without blocking. It skips those with remote.log.copy.disable.
-// It returns OFFSET_NOT_AVAILABLE if a new leader does not know its high watermark yet. The caller must call Close.
+// BeginCut holds the partitions at their log start offsets, without blocking. It skips those with
+// remote.log.copy.disable. The caller must call Close.
 func (m *Manager) BeginCut() (*Cut, error) {
-	var terms []*term
+	c := &Cut{m: m, held: map[*replica.Replica]*heldPartition{}}
 	for _, r := range m.opts.Replicas.Replicas() {
 		if tier := r.Log().Config().Tier; tier.Enabled && !tier.CopyDisabled {
 			if t := m.partitionOf(r).currentTerm(); t.isLeader {
-				terms = append(terms, t)
+				h := &heldPartition{term: t, start: r.Log().LogStartOffset(), end: noCut, released: make(chan struct{})}
+				c.held[r], c.queue = h, append(c.queue, h)
 			}
 		}
 	}
-	// Read the offsets under the lock, so that an upload either sees the cut or was planned before it.
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.cut != nil {
 		return nil, errors.New("another backup is in progress")
 	}
-	c := &Cut{m: m, ends: make(map[*term]kafka.Offset, len(terms))}
-	for _, t := range terms {
-		if end, err := t.replica.CommittedEnd(t.epoch); err == nil {
-			c.ends[t] = end
-		} else if err := c.failure(t, err); err != nil {
-			return nil, err
-		}
-	}
 	m.cut = c
 	return c, nil
+}
+
+// FixEnds cuts the partitions at their high watermarks, without blocking. It returns OFFSET_NOT_AVAILABLE if a new
+// leader does not know its high watermark yet, and fails if a leader has changed since BeginCut.
+func (c *Cut) FixEnds() error {
+	// Read the offsets under the lock, so that an upload either sees the cut or was planned before it.
+	c.m.mu.Lock()
+	defer c.m.mu.Unlock()
+	for r, h := range c.held {
+		if end, err := r.CommittedEnd(h.epoch); err == nil {
+			h.end = end
+		} else if err := c.failure(h.term, err); err != nil {
+			return err
+		} else {
+			c.releaseLocked(h)
+		}
+	}
+	return nil
+}
+
+func (c *Cut) releaseLocked(h *heldPartition) {
+	delete(c.held, h.replica)
+	close(h.released)
 }
 
 // failure returns err with the partition's name, or nil if the topic was deleted. A deletion must not fail a backup.
@@ -69,54 +105,107 @@ func (c *Cut) failure(t *term, err error) error {
 	return fmt.Errorf("partition %v: %w", t.id, err)
 }
 
-// cutOf returns the offset at which a backup has cut the partition, or noCut.
-func (m *Manager) cutOf(t *term) kafka.Offset {
+// cutOf returns the offset at which a backup has cut the partition, or noCut. It also reports whether a backup holds
+// the partition in this term.
+func (m *Manager) cutOf(t *term) (end kafka.Offset, isHeld bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.cut != nil {
-		if end, ok := m.cut.ends[t]; ok {
-			return end
-		}
+	if h := m.heldLocked(t.replica); h != nil && h.term == t {
+		return h.end, true
 	}
-	return noCut
+	return noCut, false
 }
 
-// Close lets the uploads continue. It can be repeated.
+func (m *Manager) heldLocked(r *replica.Replica) *heldPartition {
+	if m.cut == nil {
+		return nil
+	}
+	return m.cut.held[r]
+}
+
+// AwaitBackup implements replica.Tier. The replicas are uploaded next, so that the wait does not depend on the number
+// of other partitions.
+func (m *Manager) AwaitBackup(ctx context.Context, replicas ...*replica.Replica) {
+	var awaited []*heldPartition
+	m.mu.Lock()
+	for _, r := range replicas {
+		if h := m.heldLocked(r); h != nil {
+			awaited, m.cut.queue = append(awaited, h), append(m.cut.queue, h)
+		}
+	}
+	m.mu.Unlock()
+	for _, h := range awaited {
+		select {
+		case <-h.released:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Close releases all partitions. It can be repeated, but must not be called during Upload.
 func (c *Cut) Close() {
 	c.m.mu.Lock()
 	if c.m.cut == c {
 		c.m.cut = nil
+	}
+	for _, h := range c.held {
+		c.releaseLocked(h)
 	}
 	c.m.mu.Unlock()
 	c.m.restartMaintenance()
 }
 
 // Upload extends the tier of each partition exactly to its cut, and returns the segments. It calls progress after each
-// partition, from one goroutine at a time. It fails if the leader of a partition changes, and omits deleted topics.
+// partition, from one goroutine at a time. It fails if the leader or the log start offset of a partition changes, and
+// omits deleted topics.
 func (c *Cut) Upload(ctx context.Context, progress func(done, total int)) (all []CutPartition, _ error) {
 	c.m.mu.Lock()
-	ends := maps.Clone(c.ends)
+	total := len(c.held)
 	c.m.mu.Unlock()
 	var mu sync.Mutex
+	// incomplete does not stop the other uploads, so that the next attempt has little to upload.
+	var incomplete error
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(c.m.settings().Copiers)
-	for t, end := range ends {
+	for range total {
 		group.Go(func() error {
-			p, err := c.upload(ctx, t, end)
+			h := c.next()
+			p, err := c.upload(ctx, h.term, h.end)
+			c.m.mu.Lock()
+			c.releaseLocked(h)
+			c.m.mu.Unlock()
 			if err != nil {
-				return c.failure(t, err)
+				return c.failure(h.term, err)
 			}
 			mu.Lock()
 			defer mu.Unlock()
+			if p.LogStart > h.start && incomplete == nil {
+				incomplete = c.failure(h.term, fmt.Errorf("the offsets %d to %d were deleted before the backup had "+
+					"uploaded them", h.start, p.LogStart-1))
+			}
 			all = append(all, p)
-			progress(len(all), len(ends))
+			progress(len(all), total)
 			return nil
 		})
 	}
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	return all, nil
+	return all, incomplete
+}
+
+// next starts the upload of a held partition. There must be one that has not been started.
+func (c *Cut) next() *heldPartition {
+	c.m.mu.Lock()
+	defer c.m.mu.Unlock()
+	for {
+		h := c.queue[len(c.queue)-1]
+		c.queue = c.queue[:len(c.queue)-1]
+		if c.held[h.replica] == h && !h.isStarted {
+			h.isStarted = true
+			return h
+		}
+	}
 }
 
 // cutRetries is the number of failed uploads per partition that a backup tolerates.
@@ -136,16 +225,25 @@ func (c *Cut) upload(ctx context.Context, t *term, end kafka.Offset) (CutPartiti
 			return CutPartition{}, err
 		}
 	}
+	if err := t.checkLeader(); err != nil {
+		return CutPartition{}, err
+	}
+	return s.listCut(t.id, t.epoch, end)
+}
+
+// listCut returns the remote segments below end, for the leader of the given epoch.
+func (s *logState) listCut(id remotemeta.Partition, epoch kafka.LeaderEpoch, end kafka.Offset) (CutPartition, error) {
 	start := s.firstAvailable()
-	if c.m.cutOf(t) != end || start < end && s.view.End(start) < end {
+	if start < end && s.view.End(start) < end {
 		return CutPartition{}, fmt.Errorf("the object store has the records only up to offset %d of %d",
 			s.view.End(start), end)
 	}
-	c.m.mu.Lock()
-	delete(c.ends, t)
-	c.m.mu.Unlock()
-	p := CutPartition{Partition: t.id, LeaderEpoch: t.epoch, LogStart: min(start, end), End: end}
+	p := CutPartition{Partition: id, LeaderEpoch: epoch, LogStart: min(start, end), End: end}
 	for _, piece := range s.view.Between(start, end) {
+		if piece.UploaderEpoch > epoch {
+			// A new leader does not know the cut, so it may have uploaded or compacted beyond it.
+			return CutPartition{}, errSuperseded
+		}
 		p.Segments = append(p.Segments, piece.Segment)
 	}
 	p.Segments = uniqueSegments(p.Segments)

@@ -276,7 +276,7 @@ func (t *term) maintain(ctx context.Context) error {
 	})
 }
 
-// applyRetention advances the log start offset, and returns the resulting state.
+// applyRetention advances the log start offset unless a backup holds it, and returns the resulting state.
 func (t *term) applyRetention() (*logState, error) {
 	s, err := t.state()
 	if err != nil || !t.replica.Log().IsTiered() {
@@ -285,8 +285,9 @@ func (t *term) applyRetention() (*logState, error) {
 	if s.config.Table.Enabled {
 		t.replica.Log().SetRetentionTarget(s.retentionEnd(s.highWatermark))
 	}
+	_, isHeld := t.m.cutOf(t)
 	switch start := s.planLogStart(); {
-	case start <= s.start:
+	case start <= s.start || isHeld:
 		return s, nil
 	case t.isLeader:
 		if err := t.replica.AdvanceLogStart(t.epoch, start); errors.Is(err, kerr.NotLeaderForPartition) {

@@ -306,3 +306,17 @@ func (s *logState) planDeletions(
 	}
 	return all
 }
+
+// countKeptForks returns the number of forked segments of a compacted topic that planDeletions keeps even if all
+// replicas are in sync.
+func (s *logState) countKeptForks() (count int) {
+	if !s.config.Cleanup.Compact || s.staysOnDisk() {
+		return 0
+	}
+	for _, segment := range s.view.Forked {
+		if segment.End > s.start {
+			count++
+		}
+	}
+	return count
+}

@@ -176,6 +176,20 @@ func TestForkedSegmentIsKeptIfItMayBeTheOnlyCopy(t *testing.T) {
 		if got := s.planDeletions(2, replicaState{allInSync: true}, nil); len(got) > 0 {
 			t.Errorf("%s: the leader deletes %v", name, got)
 		}
+		if got := s.countKeptForks(); got != 1 {
+			t.Errorf("%s: the leader reports %d segments, want 1", name, got)
+		}
+	}
+}
+
+// The leader of epoch 1 has been replaced during a backup, and does not know it yet.
+func TestCutHasNoSegmentOfALaterLeader(t *testing.T) {
+	s := stateOf(0, nil, remote(0, 100, 1, 0), remote(100, 300, 2, 0))
+	if p, err := s.listCut(remotemeta.Partition{}, 1, 100); err != nil || len(p.Segments) != 1 {
+		t.Errorf("a cut below the later segment: got %+v, %v", p, err)
+	}
+	if p, err := s.listCut(remotemeta.Partition{}, 1, 200); err == nil {
+		t.Errorf("a cut within the later segment: got %+v, want an error", p)
 	}
 }
 

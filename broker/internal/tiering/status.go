@@ -106,6 +106,7 @@ func (t *term) status() storetag.PartitionStatus {
 			status.DeleteLagSegments++
 		}
 	}
+	status.DiscardedSegments = s.countKeptForks()
 	status.RetentionPercent = percent(status.SizeBytes, s.config.RetentionBytes)
 	status.LocalRetentionPercent = percent(status.LocalBytes, tier.LocalRetentionBytes)
 	return status

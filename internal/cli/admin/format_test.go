@@ -75,6 +75,15 @@ func TestBackupWarnsOfDamageInCoveredTopics(t *testing.T) {
 	}
 }
 
+func TestStoreStatusNamesTopicsWithDiscardedSegments(t *testing.T) {
+	partition := storetag.PartitionStatus{Topic: "profiles", Usage: storetag.Usage{DiscardedSegments: 1}}
+	topics := storetag.Summarize([]storetag.PartitionStatus{{Topic: "orders"}, partition, partition})
+	notes := storeNotes(&admin.StoreStatus{Topics: topics})
+	if len(notes) != 1 || !strings.HasPrefix(notes[0], "Topic profiles: the store keeps 2 segments") {
+		t.Errorf("got the notes %q", notes)
+	}
+}
+
 func TestStoreStatusNamesTheCommandThatDeletesOrphans(t *testing.T) {
 	check := &storetag.CheckStatus{Orphans: 3, DeletedOrphans: 1}
 	status := &admin.StoreStatus{Brokers: []admin.BrokerStore{{Check: check}}}

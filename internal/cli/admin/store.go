@@ -180,9 +180,17 @@ func (s *session) remoteDamageTable(damaged []storetag.Damage) *cmdline.Table {
 const deleteOrphansHint = "'moldau store check --delete-orphans' deletes the orphans that are older than a day, or " +
 	"than the cluster's restore"
 
-// storeNotes returns the errors in a status, and the orphans of the last check. The first broker runs the checks.
+// storeNotes returns the errors and the discarded segments in a status, and the orphans of the last check. The first
+// broker runs the checks.
 func storeNotes(status *admin.StoreStatus) []string {
 	notes := storeErrors(status)
+	for _, t := range status.Topics {
+		if t.DiscardedSegments > 0 {
+			notes = append(notes, fmt.Sprintf("Topic %s: the store keeps %s that an unclean election has discarded, "+
+				"possibly with values that compaction has erased: to remove them, copy the topic and delete "+
+				"the original", t.Topic, human.Count(t.DiscardedSegments, "segment")))
+		}
+	}
 	if len(status.Brokers) == 0 {
 		return notes
 	}

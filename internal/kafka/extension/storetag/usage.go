@@ -27,6 +27,9 @@ type Usage struct {
 	// that a restore point keeps.
 	DeleteLagBytes    int64 `json:"deleteLagBytes"`
 	DeleteLagSegments int   `json:"deleteLagSegments"`
+	// DiscardedSegments counts the remote segments of a compacted topic whose records an unclean election has
+	// discarded, and that the brokers cannot delete. They may hold values that compaction has erased.
+	DiscardedSegments int `json:"discardedSegments,omitempty"`
 	// ComputationTime is the time that the broker needed to compute the sizes. It is not sent to clients.
 	ComputationTime time.Duration `json:"-"`
 }
@@ -41,6 +44,7 @@ func (u *Usage) Add(other Usage) {
 	u.CopyLagSegments += other.CopyLagSegments
 	u.DeleteLagBytes += other.DeleteLagBytes
 	u.DeleteLagSegments += other.DeleteLagSegments
+	u.DiscardedSegments += other.DiscardedSegments
 	u.ComputationTime += other.ComputationTime
 }
 
