@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
+	cluster "moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/streams"
 )
@@ -107,6 +108,37 @@ func TestTaskStopsIfItMayHaveProcessedTheRecordsOfAReturningLog(t *testing.T) {
 	}
 }
 
+func TestTaskStopsIfLostRecordsReturnBeforeItHasReadOthers(t *testing.T) {
+	t.Parallel()
+	store := t.TempDir()
+	b := startLossyBroker(t, withStore(store)...)
+	b.CreateTopic("events", 1)
+	b.CreateTopic("out", 1)
+	b.Produce("events", "1")
+	short := b.backUp()
+	b.Produce("events", "2", "3")
+	b.increment(streams.Config{}, "2", "3", "4")
+	long := b.backUp()
+	elect := func(point string) {
+		offsets := b.committed()
+		b = b.restorePoint(store, point)
+		must.OK(t, kadm.NewClient(b.Client()).CommitAllOffsets(t.Context(), "app", offsets))
+	}
+
+	elect(short)
+	r := start(t, b.Broker, incrementing(strconv.Atoi), streams.Config{})
+	must.Eventually(t, "the task commits the fork", func() bool { return b.committed()["events"][0].At == 1 })
+	r.stop()
+
+	elect(long)
+	for range 2 {
+		start(t, b.Broker, incrementing(strconv.Atoi), streams.Config{}).wantFailure("lost before offset 3")
+	}
+	b.resetOffsets(cluster.ToLatest{}, "events")
+	b.Produce("events", "10")
+	b.increment(streams.Config{}, "2", "3", "4", "11")
+}
+
 func TestCleanElectionsAreNoLoss(t *testing.T) {
 	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
 		var want []string
@@ -151,6 +183,43 @@ func TestLostOutputIsReported(t *testing.T) {
 		time.Sleep(30 * time.Second) // The instance refreshes its metadata in virtual time.
 		wantReport(r)
 	}, "events", "out")
+}
+
+// inEachPartition returns records for "events" whose keys belong to each partition of a topic, in that order.
+func inEachPartition(partitions int) []*kgo.Record {
+	records := make([]*kgo.Record, partitions)
+	for i := 0; slices.Contains(records, nil); i++ {
+		r := record("events", strconv.Itoa(i), "1")
+		records[kgo.StickyKeyPartitioner(nil).ForTopic("").Partition(r, partitions)] = r
+	}
+	return records
+}
+
+func TestRestartedTaskChecksEachPartitionOfAWideOutput(t *testing.T) {
+	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
+		const partitions = 100
+		b.CreateTopic("out", partitions)
+		run := func(results int) {
+			produce(b.t, b.Broker, inEachPartition(partitions)...)
+			r := start(b.t, b.Broker, incrementing(strconv.Atoi), config)
+			b.Records("out", results)
+			r.stop()
+			if r.hasLogged("lost") {
+				b.t.Fatal("the log reports a loss")
+			}
+		}
+		run(partitions)
+		b.stopSyncing("out") // Each partition has a clean election.
+		run(2 * partitions)
+		b.losePower()
+		r := start(b.t, b.Broker, incrementing(strconv.Atoi), config)
+		time.Sleep(5 * time.Second) // The task starts in virtual time.
+		for i := range partitions {
+			if !r.hasLogged("out-" + strconv.Itoa(i) + " has lost records") {
+				b.t.Fatalf("the log does not name partition %d", i)
+			}
+		}
+	}, "events")
 }
 
 const repartition = "app-moved-repartition"
@@ -207,11 +276,7 @@ func moving(partitions int32) *streams.Topology {
 func TestLossInAWideRepartitionTopicKeepsTheTaskStopped(t *testing.T) {
 	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
 		const partitions = 20
-		records := make([]*kgo.Record, partitions)
-		for i := 0; slices.Contains(records, nil); i++ {
-			r := record("events", strconv.Itoa(i), "x")
-			records[kgo.StickyKeyPartitioner(nil).ForTopic("").Partition(r, partitions)] = r
-		}
+		records := inEachPartition(partitions)
 		r := start(b.t, b.Broker, moving(partitions), config)
 		produce(b.t, b.Broker, record("events", "a", "x"))
 		b.Records("out", 1)
@@ -223,7 +288,7 @@ func TestLossInAWideRepartitionTopicKeepsTheTaskStopped(t *testing.T) {
 		produce(b.t, b.Broker, records[0])
 		b.Records("out", 2)
 
-		// The other partitions displace the first one from the offset metadata, and their records are synced.
+		// The other partitions have newer records, which are synced.
 		var others []*kgo.Record
 		for _, other := range slices.Repeat(records[1:], 3) {
 			others = append(others, new(*other))

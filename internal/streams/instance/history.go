@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/backoff"
@@ -36,6 +37,8 @@ import (
 //	A changelog has committed records after its mark  The task stops, because the offsets have gone back.
 //	The task has state, but no offsets                The task stops.
 //	The task has windows, but no stream time          The task stops.
+//
+// Lost records can also return while the task is still at the fork. rejectReturnedRecords detects that.
 //
 // A restore takes the offsets and all logs back to one point, so it causes none of these findings for the topics that
 // the point covers. It only invalidates the local copies of the stores, which localStore.staleReason detects.
@@ -155,6 +158,9 @@ func (t *ownedTask) resumeInput(l logs, tp topicPartition, committed task.Offset
 		return task.Offset{}, nil
 	default:
 		epoch, isExact = marks[i].Epoch, marks[i].IsExact()
+		if lost, ok := t.saved.markOf(lostMarkName(tp.topic)); ok {
+			t.lostEnds[tp.topic] = fetch.NewPosition(lost.Offset, lost.Epoch)
+		}
 	}
 	t.saved.haveMetadata = t.saved.haveMetadata || saved.Metadata != ""
 	found, end, err := l.epochEnd(s.ctx, tp, epoch)
@@ -173,14 +179,36 @@ func (t *ownedTask) resumeInput(l logs, tp topicPartition, committed task.Offset
 	case epoch < 0 || end < 0:
 		// Nothing shows at which offset the unprocessed records begin.
 		problem := fmt.Sprintf("%s has lost records before the committed offset %d", tp, offset.Next)
-		return offset, fatal(client.WithHint(t.mismatch(problem),
-			"choose the offset at which to continue with 'moldau groups reset %s'", s.application()))
+		return offset, t.rejectOffset(problem)
 	}
 	s.logger.Error("An input partition has lost records, and is read again from the first offset that it has reused",
 		"partition", tp.String(), "offset", end, "records", offset.Next-end,
 		"hint", "the cause is an unclean election or a restore; the results keep the effect of the lost records")
 	t.lost = append(t.lost, inputLoss{tp, end, offset.Next})
+	if earlier, ok := t.lostEnds[tp.topic]; !ok || earlier.Epoch() < epoch {
+		t.lostEnds[tp.topic] = fetch.NewPosition(offset.Next, epoch)
+	}
 	return offset.MovedTo(end), nil
+}
+
+// lostMarkName is the name of the mark for an entry of ownedTask.lostEnds.
+func lostMarkName(topic string) string { return topic + "/lost" }
+
+// rejectReturnedRecords fails if fetched records come from a log that the input had lost. The position at the fork
+// cannot show that, because both logs have it. The records that replace lost ones always have a later leader epoch.
+func (t *ownedTask) rejectReturnedRecords(tp topicPartition, records []*kgo.Record) error {
+	lost, ok := t.lostEnds[tp.topic]
+	if !ok || len(records) == 0 || records[0].LeaderEpoch > lost.Epoch() {
+		return nil
+	}
+	return t.rejectOffset(fmt.Sprintf("%s again has records that it had lost before offset %d, "+
+		"and the task may have processed them", tp, lost.Offset))
+}
+
+// rejectOffset returns the error for an input in which the first unprocessed record is unknown.
+func (t *ownedTask) rejectOffset(problem string) error {
+	return fatal(client.WithHint(t.mismatch(problem),
+		"choose the offset at which to continue with 'moldau groups reset %s'", t.session.application()))
 }
 
 // findFork handles a log that lacks the epoch of an exact position. It returns the offset up to which the log has the
@@ -296,6 +324,9 @@ func (s *session) withMarks(
 			if len(passed) > 1 {
 				forks[tp] = []task.Mark{s.newMark(tp.topic, tp, passed[0])}
 			}
+			if lost, ok := t.lostEnds[tp.topic]; ok && passed.last().Epoch() <= lost.Epoch() {
+				forks[tp] = append(forks[tp], s.newMark(lostMarkName(tp.topic), tp, lost))
+			}
 		}
 		for _, store := range t.stores {
 			tp := store.changelog[0]
@@ -309,7 +340,7 @@ func (s *session) withMarks(
 			tp := topicPartition{in.Topic, t.id.partition}
 			marked[tp] = offsets[tp].WithMarks(append(forks[tp], marks[tp])...).WithMarks(ofState...)
 			if i == 0 {
-				marked[tp] = marked[tp].WithOutputMarks(t.outputMarks()...)
+				marked[tp] = t.withOutputMarks(in.Topic, marked[tp])
 			}
 			if size := t.maxMetadataSizes[in.Topic]; size > defaultMaxMetadataSize {
 				marked[tp] = marked[tp].PaddedTo(size)
@@ -324,9 +355,10 @@ func (s *session) withMarks(
 func (t *ownedTask) measureMetadata() (isLarge bool) {
 	marks := func(n int) []task.Mark { return slices.Repeat([]task.Mark{task.Mark{}.InCluster("any")}, n) }
 	for i, in := range t.task.Inputs() {
-		sections := [][]task.Mark{marks(2), marks(len(t.stateLogs()))} // An input has its position and a fork.
+		// An input has its position, a fork and the end of lost records.
+		sections := [][]task.Mark{marks(3), marks(len(t.stateLogs()))}
 		if i == 0 && len(t.sinks) > 0 {
-			sections = append(sections, marks(maxOutputMarks))
+			sections = append(sections, marks(reservedOutputMarks))
 		}
 		t.maxMetadataSizes[in.Topic] = in.MaxMetadataSize(sections...)
 		isLarge = isLarge || t.maxMetadataSizes[in.Topic] > defaultMaxMetadataSize

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/kafka/extension/resettag"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/task"
@@ -22,9 +22,9 @@ import (
 // records. A task therefore remembers where its committed output ends in each partition, and checks that position
 // whenever the partition has a new leader. It cannot write the records again, because its state has moved on.
 
-// maxOutputMarks limits the metadata of an offset. In a new session, a task checks only the partitions that
-// outputMarks has chosen.
-const maxOutputMarks = 16
+// reservedOutputMarks is the number of marks of full size for which measureMetadata reserves room. Output marks are
+// shorter, and also use all the room that remains below defaultMaxMetadataSize.
+const reservedOutputMarks = 15
 
 // output is the end of the records that a task has written to one partition.
 type output struct {
@@ -36,8 +36,8 @@ type output struct {
 	isLost bool
 }
 
-// markName distinguishes the marks of an output from those of an input. A topic's name cannot have a slash.
-func markName(tp topicPartition) string { return tp.topic + "/" + strconv.Itoa(int(tp.partition)) }
+// outputMarkName distinguishes the marks of an output from those of an input. A topic's name cannot have a slash.
+func outputMarkName(topic string) string { return topic + "/output" }
 
 // sinksOf returns the topics that a subtopology really writes, without those that it chooses for each record.
 func (in *Instance) sinksOf(subtopology int) (sinks []string) {
@@ -57,17 +57,17 @@ func (t *ownedTask) onAcknowledged(r *kgo.Record, err error) {
 	}
 }
 
-// loadOutputs reads the marks that outputMarks has returned. It fails if a repartition topic was re-created, because
+// loadOutputs reads the marks that withOutputMarks has added. It fails if a repartition topic was re-created, because
 // the old one may have had unread records. It ignores any other topic that was re-created.
 func (t *ownedTask) loadOutputs() error {
 	clear(t.outputs)
 	for _, topic := range t.sinks {
 		metadata := t.session.fetcher.topics[topic]
-		for partition := range metadata.Leaders {
-			tp := topicPartition{topic, int32(partition)}
-			switch mark, ok := t.saved.markOf(markName(tp)); {
-			case !ok:
+		for _, mark := range t.saved.marks {
+			switch {
+			case !mark.HasName(outputMarkName(topic)) || int(mark.Partition) >= len(metadata.Leaders):
 			case mark.HasID(metadata.ID):
+				tp := topicPartition{topic, mark.Partition}
 				t.outputs[tp] = output{next: fetch.NewPosition(mark.Offset, mark.Epoch), checkedEpoch: -1}
 			case t.session.isInternal(topic) && !mark.IsForeignTo(metadata.Cluster):
 				if err := t.rejectState(fmt.Sprintf("topic %s was re-created", topic)); err != nil {
@@ -83,10 +83,10 @@ func (in *Instance) isInternal(topic string) bool {
 	return slices.Contains(in.topology.Plan.InternalTopics(), topic)
 }
 
-// outputMarks returns at most maxOutputMarks marks. It prefers the lost ones, then the unchecked ones, and then the
-// newest. The choice among the partitions of one commit is random, so that the tasks of a wide topic cover different
-// ones.
-func (t *ownedTask) outputMarks() (marks []task.Mark) {
+// withOutputMarks adds the marks of the outputs to the offset of an input. A new session checks only those that fit.
+// The lost ones take precedence, then the unchecked ones, and then the newest. The choice among the partitions of one
+// commit is random, so that the tasks of a very wide topic cover different ones.
+func (t *ownedTask) withOutputMarks(input string, offset task.Offset) task.Offset {
 	urgency := func(o output) int {
 		switch {
 		case o.isLost:
@@ -100,10 +100,20 @@ func (t *ownedTask) outputMarks() (marks []task.Mark) {
 		x, y := t.outputs[a], t.outputs[b]
 		return cmp.Or(urgency(y)-urgency(x), y.writtenAt.Compare(x.writtenAt))
 	})
-	for _, tp := range partitions[:min(len(partitions), maxOutputMarks)] {
-		marks = append(marks, t.session.newMark(markName(tp), tp, t.outputs[tp].next))
+	marks := make([]task.Mark, len(partitions))
+	for i, tp := range partitions {
+		marks[i] = t.session.newMark(outputMarkName(tp.topic), tp, t.outputs[tp].next)
+		marks[i].Partition = tp.partition
 	}
-	return marks
+	size := max(t.maxMetadataSizes[input], defaultMaxMetadataSize-resettag.MaxSize)
+	offset, added := offset.WithOutputMarks(size, marks...)
+	if added < len(marks) && !t.omitsOutputMarks {
+		t.omitsOutputMarks = true
+		t.session.logger.Warn("A task writes to more partitions than it can check for lost records after a restart",
+			"task", t.id.String(), "partitions", len(marks), "checked", added,
+			"hint", "keep unclean.leader.election.enable=false for its output and repartition topics")
+	}
+	return offset
 }
 
 // checkOutputs checks the outputs that have a new leader. It tries again later if a leader does not respond.

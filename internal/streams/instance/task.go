@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -40,6 +41,9 @@ type ownedTask struct {
 	saved  savedOffsets
 	trails map[string]trail
 	lost   []inputLoss
+	// lostEnds has the position that the task had reached in a source topic before a loss. It is
+	// committed until the task has read a record of a later leader epoch, whose position then identifies the new log.
+	lostEnds map[string]fetch.Position
 	// deleted has the number of offsets of each source topic that were deleted before the task could start at them.
 	deleted map[string]int64
 	// inputEnds has the last known end offset of each source topic.
@@ -57,6 +61,8 @@ type ownedTask struct {
 	lastOutputs map[topicPartition]int64
 	acknowledge client.Callback
 	outputs     map[topicPartition]output
+	// omitsOutputMarks indicates that a commit had no room for the marks of all outputs.
+	omitsOutputMarks bool
 	// progress is the last result of the probe that the task has received. It may be nil.
 	progress *probeResult
 	// waitingFor is the last result of progressProbe.obstacleOf.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/streams/task"
 )
 
@@ -116,6 +117,7 @@ func (t *ownedTask) changelogs() []topicPartition {
 func (t *ownedTask) start(committed map[topicPartition]task.Offset, l logs) error {
 	s, ranges := t.session, l.ranges
 	t.saved, t.trails, t.lost, t.deleted = savedOffsets{}, map[string]trail{}, nil, map[string]int64{}
+	t.lostEnds = map[string]fetch.Position{}
 	for _, tp := range t.inputs() {
 		resumed, err := t.resumeInput(l, tp, committed[tp])
 		if err != nil {
@@ -217,6 +219,9 @@ func (t *ownedTask) newInputCursor(in *task.Input) *cursor {
 		if isBounded {
 			fetched = fetched.Before(end)
 			c.closed = fetched.Next == end
+		}
+		if err := t.rejectReturnedRecords(c.topicPartition, fetched.Records); err != nil {
+			return err
 		}
 		lastResponse = cmp.Or(len(fetched.Records), lastResponse)
 		if !isInternal {

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"bytes"
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
@@ -17,6 +18,8 @@ const highOffset, highEpoch = 1<<48 - 1, 1<<19 - 1
 type Mark struct {
 	// These are checksums, because the size of the metadata is limited. cluster is 0 if it is unknown.
 	topic, topicID, cluster uint32
+	// Partition is set only in an output mark, which can belong to any partition.
+	Partition int32
 	// Offset is an offset that the log has reached. Epoch is the leader epoch of the record before it if the mark
 	// IsExact, and otherwise that of a leader which had that record. It is -1 if it is unknown.
 	Offset int64
@@ -25,7 +28,9 @@ type Mark struct {
 
 // NewMark returns a position in the topic with the given name and ID.
 func NewMark(topic string, topicID [16]byte, offset int64, epoch int32) Mark {
-	return Mark{crc32.ChecksumIEEE([]byte(topic)), crc32.ChecksumIEEE(topicID[:]), 0, offset, epoch}
+	return Mark{
+		topic: crc32.ChecksumIEEE([]byte(topic)), topicID: crc32.ChecksumIEEE(topicID[:]), Offset: offset, Epoch: epoch,
+	}
 }
 
 // InCluster returns the mark with the ID of its cluster.
@@ -50,18 +55,61 @@ func (m Mark) HasName(topic string) bool { return m.topic == crc32.ChecksumIEEE(
 func (m Mark) HasID(topicID [16]byte) bool { return m.topicID == crc32.ChecksumIEEE(topicID[:]) }
 
 // WithMarks returns the offset with a further section of marks. The metadata must be empty or come from Input.Offset.
-func (o Offset) WithMarks(marks ...Mark) Offset { return o.withSection(marksTag, marks) }
-
-// WithOutputMarks is like WithMarks, for marks that Shortened removes.
-func (o Offset) WithOutputMarks(marks ...Mark) Offset { return o.withSection(outputMarksTag, marks) }
-
-func (o Offset) withSection(tag byte, marks []Mark) Offset {
+func (o Offset) WithMarks(marks ...Mark) Offset {
 	if len(marks) == 0 {
 		return o
 	}
 	m, _ := parseMetadata(o) // Such metadata is well-formed.
-	m.addMarks(tag, marks)
+	m.addMarks(marks)
 	return m.encode(o.Next)
+}
+
+// WithOutputMarks is like WithMarks, for marks that Shortened removes. It adds only as many of the first marks as fit
+// into metadata of the given size, and returns their number. It leaves room for PaddedTo.
+//
+// A task can write to hundreds of partitions, so the section names each topic only once:
+//
+//	topic: 0 | topic int32 | topic ID int32 | cluster int32 | marks
+//	mark:  partition + 1 uvarint | offset varint | epoch varint
+func (o Offset) WithOutputMarks(size int, marks ...Mark) (_ Offset, added int) {
+	room := o.roomIn(size) - 2*sectionOverhead
+	var topics [][]byte
+	for _, mark := range marks {
+		header := append(make([]byte, 0, 1+3*4), 0)
+		for _, checksum := range []uint32{mark.topic, mark.topicID, mark.cluster} {
+			header = binary.BigEndian.AppendUint32(header, checksum)
+		}
+		entry := kbin.AppendUvarint(make([]byte, 0, 32), uint32(mark.Partition)+1)
+		entry = kbin.AppendVarint(kbin.AppendVarlong(entry, mark.Offset), mark.Epoch)
+		i := slices.IndexFunc(topics, func(topic []byte) bool { return bytes.HasPrefix(topic, header) })
+		if i < 0 {
+			i, topics, entry = len(topics), append(topics, nil), slices.Concat(header, entry)
+		}
+		if room -= len(entry); room < 0 {
+			break
+		}
+		topics[i] = append(topics[i], entry...)
+		added++
+	}
+	if added == 0 {
+		return o, 0
+	}
+	m, _ := parseMetadata(o) // Such metadata is well-formed.
+	m.sections = append(m.sections, append([]byte{outputMarksTag}, slices.Concat(topics...)...))
+	return m.encode(o.Next), added
+}
+
+// decodeOutputMarks ignores a malformed end of the content.
+func decodeOutputMarks(content []byte) (marks []Mark) {
+	var mark Mark
+	for r := (kbin.Reader{Src: content}); len(r.Src) > 0; {
+		if mark.Partition = int32(r.Uvarint()) - 1; mark.Partition < 0 {
+			mark.topic, mark.topicID, mark.cluster = r.Uint32(), r.Uint32(), r.Uint32()
+		} else if mark.Offset, mark.Epoch = r.Varlong(), r.Varint(); r.Ok() {
+			marks = append(marks, mark)
+		}
+	}
+	return marks
 }
 
 // Shortened returns the offset without the output marks and the padding. A task can continue without them.
@@ -75,18 +123,16 @@ func (o Offset) Shortened() Offset {
 	return m.encode(o.Next)
 }
 
-func hasMarks(section []byte) bool { return section[0] == marksTag || section[0] == outputMarksTag }
-
 // addMarks appends a section unless there are no marks. Each mark has this form:
 //
 //	topic int32 | topic ID int32 | offset varint | 2 * epoch + flag varint | cluster int32 if the flag is 1
 //
 // Without the flag, the cluster is that of the previous mark.
-func (m *metadata) addMarks(tag byte, marks []Mark) {
+func (m *metadata) addMarks(marks []Mark) {
 	if len(marks) == 0 {
 		return
 	}
-	section, cluster := []byte{tag}, uint32(0)
+	section, cluster := []byte{marksTag}, uint32(0)
 	for _, mark := range marks {
 		section = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(section, mark.topic), mark.topicID)
 		section = binary.AppendVarint(section, mark.Offset)
@@ -100,24 +146,37 @@ func (m *metadata) addMarks(tag byte, marks []Mark) {
 	m.sections = append(m.sections, section)
 }
 
+// decodeMarks ignores a malformed end of the content.
+func decodeMarks(content []byte) (marks []Mark) {
+	var mark Mark
+	for r := (kbin.Reader{Src: content}); len(r.Src) > 0; {
+		mark.topic, mark.topicID, mark.Offset = r.Uint32(), r.Uint32(), r.Varlong()
+		epoch := r.Varlong()
+		mark.Epoch = int32(epoch >> 1)
+		if epoch&1 == 1 {
+			mark.cluster = r.Uint32()
+		}
+		if !r.Ok() {
+			break
+		}
+		marks = append(marks, mark)
+	}
+	return marks
+}
+
 // removeMarks removes the marks and the padding, and returns the marks.
 func (m *metadata) removeMarks() (marks []Mark) {
 	for _, section := range m.sections {
-		var mark Mark
-		for r := (kbin.Reader{Src: section[1:]}); hasMarks(section) && len(r.Src) > 0; {
-			mark.topic, mark.topicID, mark.Offset = r.Uint32(), r.Uint32(), r.Varlong()
-			epoch := r.Varlong()
-			mark.Epoch = int32(epoch >> 1)
-			if epoch&1 == 1 {
-				mark.cluster = r.Uint32()
-			}
-			if !r.Ok() {
-				break
-			}
-			marks = append(marks, mark)
+		switch section[0] {
+		case marksTag:
+			marks = append(marks, decodeMarks(section[1:])...)
+		case outputMarksTag:
+			marks = append(marks, decodeOutputMarks(section[1:])...)
 		}
 	}
-	m.sections = slices.DeleteFunc(m.sections, func(s []byte) bool { return hasMarks(s) || s[0] == paddingTag })
+	m.sections = slices.DeleteFunc(m.sections, func(s []byte) bool {
+		return s[0] == marksTag || s[0] == outputMarksTag || s[0] == paddingTag
+	})
 	return marks
 }
 

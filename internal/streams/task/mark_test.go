@@ -38,3 +38,23 @@ func TestNoMarkIsLeftOut(t *testing.T) {
 		t.Errorf("got %d of %d marks", len(got), len(marks))
 	}
 }
+
+func TestOutputMarksFillTheirRoom(t *testing.T) {
+	var marks []Mark
+	for i := range 1000 {
+		mark := NewMark("out", [16]byte{byte(i % 3)}, 10_000_000_000, 50).InCluster("c")
+		mark.Partition = int32(i / 3)
+		marks = append(marks, mark)
+	}
+	for size, atLeast := range map[int]int{0: 0, 400: 25, 4096: 350, 20_000: len(marks)} {
+		offset, added := (Offset{}).WithMarks(marks[0]).WithOutputMarks(size, marks...)
+		_, got := offset.CutMarks()
+		isMissing := func(m Mark) bool { return !slices.Contains(got[1:], m) }
+		if added < atLeast || len(got) != 1+added || slices.ContainsFunc(marks[:added], isMissing) {
+			t.Errorf("size %d: added %d marks and got %v, want at least %d", size, added, got[1:], atLeast)
+		}
+		if padded := len(offset.PaddedTo(size).Metadata); added > 0 && padded != size {
+			t.Errorf("got %d bytes, want %d", padded, size)
+		}
+	}
+}

@@ -199,7 +199,7 @@ func (in *Input) MaxMetadataSize(marks ...[]Mark) int {
 		for i := range list {
 			list[i].Offset, list[i].Epoch = highOffset, highEpoch
 		}
-		m.addMarks(marksTag, list)
+		m.addMarks(list)
 	}
 	m.sections = append(m.sections, []byte{paddingTag})
 	return len(m.encode(0).Metadata)
@@ -208,11 +208,16 @@ func (in *Input) MaxMetadataSize(marks ...[]Mark) int {
 // PaddedTo returns the offset with metadata of a size that MaxMetadataSize has returned. CutMarks removes the padding.
 func (o Offset) PaddedTo(size int) Offset {
 	m, _ := parseMetadata(o) // Such metadata is well-formed.
-	used := base64.RawStdEncoding.DecodedLen(len(strings.TrimRight(o.Metadata, "=")))
-	padding := make([]byte, 1+max(0, base64.StdEncoding.DecodedLen(size)-used-sectionOverhead))
+	padding := make([]byte, 1+max(0, o.roomIn(size)-sectionOverhead))
 	padding[0] = paddingTag
 	m.sections = append(m.sections, padding)
 	return m.encode(o.Next)
+}
+
+// roomIn returns the number of bytes that sections can add before the metadata exceeds the given size in Base64.
+func (o Offset) roomIn(size int) int {
+	used := base64.RawStdEncoding.DecodedLen(len(strings.TrimRight(o.Metadata, "=")))
+	return base64.StdEncoding.DecodedLen(size) - used
 }
 
 // loadMetadata restores the partition time, the counters and the facts.

@@ -101,11 +101,11 @@ func TestMetadataOfLargeSubtopologiesFitsTheDefaultLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		marks := slices.Repeat([]task.Mark{task.NewMark("t", [16]byte{}, 1e12, 500).InCluster("c")}, 18+stores)
-		ofInput, ofOutputs, ofState := marks[:2], marks[2:18], marks[18:]
-		size := len(h.offset().WithMarks(ofInput...).WithMarks(ofState...).WithOutputMarks(ofOutputs...).Metadata)
+		ofInput, ofOutputs, ofState := marks[:3], marks[3:18], marks[18:]
 		most := h.task.Inputs()[0].MaxMetadataSize(ofInput, ofState, ofOutputs)
-		t.Log(size, most)
-		if size > most || most > 4096 || len(h.offset().Flows("app", "l")) != c.count+1 {
+		offset, added := h.offset().WithMarks(ofInput...).WithMarks(ofState...).WithOutputMarks(most, ofOutputs...)
+		size := len(offset.PaddedTo(most).Metadata)
+		if size > most || most > 4096 || added < len(ofOutputs) || len(h.offset().Flows("app", "l")) != c.count+1 {
 			t.Errorf("%d operators: the metadata has %d bytes, and can reach %d", c.count, size, most)
 		}
 	}
