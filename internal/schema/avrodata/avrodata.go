@@ -22,7 +22,9 @@ type Options struct {
 	ScrubsNames bool
 	// ReplacesNull corresponds to ignore.default.for.nullables=false.
 	ReplacesNull bool
-	// Monitor, if it is not nil, is told about text that is not UTF-8.
+	// KeepsInvalidText makes Decode return text that is not UTF-8 unchanged, instead of replacing the invalid bytes.
+	KeepsInvalidText bool
+	// Monitor, if it is not nil, is told about replaced bytes.
 	Monitor connect.Monitor
 }
 

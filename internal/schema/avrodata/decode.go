@@ -17,7 +17,7 @@ const maxValues = row.MaxValueSize / 32
 // Decode reads a value of the Avro type t. s must be the result of ConnectSchema for t. The value may refer to b. As
 // in Java, bytes after the value are ignored.
 func (o Options) Decode(s *connect.Schema, t *schema.AvroType, b []byte) (value any, _ error) {
-	d := decoder{Reader: avrowire.NewReader(b), replacesNull: o.ReplacesNull, monitor: o.Monitor}
+	d := decoder{Reader: avrowire.NewReader(b), options: o}
 	if s == nil {
 		value = d.anything(0)
 	} else {
@@ -31,9 +31,8 @@ func (o Options) Decode(s *connect.Schema, t *schema.AvroType, b []byte) (value 
 
 type decoder struct {
 	avrowire.Reader
-	count        int
-	replacesNull bool
-	monitor      connect.Monitor // monitor may be nil.
+	count   int
+	options Options
 }
 
 func (d *decoder) spend() {
@@ -55,7 +54,7 @@ func (d *decoder) value(s *connect.Schema, t *schema.AvroType) any {
 		record := &connect.Struct{Schema: s, Values: make([]any, len(t.Fields))}
 		for i, field := range t.Fields {
 			record.Values[i] = d.value(s.Fields[i].Schema, field.Type)
-			if record.Values[i] == nil && d.replacesNull {
+			if record.Values[i] == nil && d.options.ReplacesNull {
 				record.Values[i] = s.Fields[i].Schema.Default
 			}
 		}
@@ -117,10 +116,10 @@ func (d *decoder) primitive(t connect.Type) any {
 		return d.Double()
 	case connect.TypeString:
 		text := d.Bytes()
-		if !utf8.Valid(text) { // This check is much faster than ToValidUTF8.
+		if !d.options.KeepsInvalidText && !utf8.Valid(text) { // This check is much faster than ToValidUTF8.
 			text = bytes.ToValidUTF8(text, []byte("\uFFFD"))
-			if d.monitor != nil {
-				d.monitor.ReportChange(values.InvalidUTF8 + " Give the field the Avro type bytes.")
+			if d.options.Monitor != nil {
+				d.options.Monitor.ReportChange(values.InvalidUTF8 + " Give the field the Avro type bytes.")
 			}
 		}
 		return string(text)

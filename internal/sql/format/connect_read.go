@@ -2,9 +2,11 @@ package format
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
+	"unicode/utf8"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/schema/row"
@@ -71,7 +73,12 @@ func (c *fromConnect) convert(b *budget, value any) (any, error) {
 	case masked:
 		return placeholder(c.to), nil
 	case string:
+		if !utf8.ValidString(v) {
+			return nil, errInvalidText
+		}
 		return value, nil
+	case json.Number:
+		return c.convertLargeInteger(v)
 	case []byte:
 		return c.convertBytes(v)
 	case uint64:
@@ -105,6 +112,17 @@ func (c *fromConnect) convertUnsigned(n uint64) (any, error) {
 		return nil, fmt.Errorf("%w; declare the column as STRING", outOfRange(c.to))
 	}
 	return strconv.FormatUint(n, 10), nil
+}
+
+// convertLargeInteger converts a number of JSON Schema that a float64 would round.
+//
+// Differs from ksqlDB: In the format JSON_SR, a record is counted as undecodable if its DOUBLE column would round an
+// integer, such as an ID above 2^53. A STRING column gets the exact number. ksqlDB rounds it.
+func (c *fromConnect) convertLargeInteger(n json.Number) (any, error) {
+	if c.to.Kind != types.StringKind {
+		return nil, fmt.Errorf("a %s would round the integer; declare the column as STRING", c.to)
+	}
+	return string(n), nil
 }
 
 func (c *fromConnect) convertBytes(data []byte) (any, error) {

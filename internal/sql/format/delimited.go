@@ -65,7 +65,10 @@ func (e *delimitedEncoding) needsQuotes(text []byte, column int) bool {
 }
 
 func (e *delimitedEncoding) decode(data []byte, fields []any) (_ any, err error) {
-	rest := strings.TrimLeft(validText(data), "\r\n")
+	if !utf8.Valid(data) {
+		return nil, errInvalidText
+	}
+	rest := strings.TrimLeft(string(data), "\r\n")
 	n := 0
 	for hasMore := true; hasMore; n++ {
 		var text string

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"unicode/utf8"
 
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -38,8 +39,10 @@ func (e kafkaEncoding) append(dst []byte, value any) ([]byte, error) {
 
 func (e kafkaEncoding) decode(data []byte, _ []any) (any, error) {
 	switch kind := e.typ.Kind; {
+	case kind == types.StringKind && !utf8.Valid(data):
+		return nil, errInvalidText
 	case kind == types.StringKind:
-		return validText(data), nil
+		return string(data), nil
 	case kind == types.BytesKind:
 		return slices.Clone(data), nil
 	case kind == types.IntegerKind && len(data) == 4:

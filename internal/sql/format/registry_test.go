@@ -198,3 +198,33 @@ func TestUint64DoesNotWrapAround(t *testing.T) {
 		}
 	}
 }
+
+func TestValueOfAColumnIsNotChanged(t *testing.T) {
+	const (
+		avro       = `{"type":"record","name":"R","fields":[{"name":"v","type":"string"},{"name":"w","type":"int"}]}`
+		jsonSchema = `{"type":"object","properties":{"v":{"type":"number"},"w":{"type":"integer"}}}`
+	)
+	for _, c := range []struct {
+		format, payload, column string
+		t                       *types.Type
+		want                    any // want is nil for an error.
+	}{
+		{Avro, "\x02\xff\x0e", "V", types.String, nil},
+		{Avro, "\x02\xff\x0e", "W", types.Bigint, int64(7)},
+		{JSONSR, `{"v":9007199254740993}`, "V", types.Double, nil},
+		{JSONSR, `{"v":9007199254740993}`, "V", types.String, "9007199254740993"},
+		{JSONSR, `{"v":9007199254740993,"w":7}`, "W", types.Bigint, int64(7)},
+		{JSONSR, `{"v":9007199254740994}`, "V", types.Double, float64(9007199254740994)},
+	} {
+		r, version := new(faultyRegistry), memregistry.Version{Subject: "t-value", Type: Avro, Text: avro}
+		if c.format == JSONSR {
+			version.Type, version.Text = JSON, jsonSchema
+		}
+		r.Register(version)
+		codec := must.Get(NewCodec(part(c.format, c.column, c.t), NewRegistry(t.Context(), r.send)))
+		got, err := codec.Decode([]byte("\x00\x00\x00\x00\x01" + c.payload))
+		if (err != nil) != (c.want == nil) || err == nil && got[0] != c.want {
+			t.Errorf("%s of %q as %s: got %v and %v, want %v", c.column, c.payload, c.t, got, err, c.want)
+		}
+	}
+}

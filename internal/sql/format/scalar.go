@@ -116,5 +116,11 @@ func toInt64(value any) (int64, bool) {
 	return 0, false
 }
 
+// errInvalidText is the error for the data of a STRING column that is not UTF-8.
+//
+// Differs from ksqlDB: A record with text that is not UTF-8 is counted as undecodable. In the formats KAFKA, DELIMITED
+// and AVRO, ksqlDB replaces the invalid bytes, so that different keys can become equal.
+var errInvalidText = errors.New("the text is not valid UTF-8; read binary data as BYTES")
+
 // validText returns data as a string. As in Java, invalid UTF-8 becomes the replacement character.
 func validText(data []byte) string { return strings.ToValidUTF8(string(data), "\uFFFD") }

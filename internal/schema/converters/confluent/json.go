@@ -1,6 +1,7 @@
 package confluent
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -40,6 +41,8 @@ func jsonSettings() []connect.Setting {
 type jsonFormat struct {
 	converters.JSONFormat
 	isClosed, usesOptional, validates bool
+	// keepsIntegers is true if an integer is never rounded to a float64. See Language.
+	keepsIntegers bool
 }
 
 func newJSON(config *connect.Config) format {
@@ -170,6 +173,8 @@ func (f jsonFormat) readValue(s *connect.Schema, node jsontree.Node) (_ any, err
 	switch {
 	case node == nil:
 		return s.Default, nil
+	case f.keepsIntegers && s.Type == connect.TypeFloat64 && row.IsRoundedInteger(string(node.Source())):
+		return json.Number(node.Source()), nil
 	case node.IsNull() || s.Type < connect.TypeArray:
 		return f.Value(s, node)
 	case s.Name == jsonUnionName:

@@ -17,7 +17,8 @@ import (
 // Protobuf list is written as 0 or as an empty string.
 //
 // A Protobuf uint64 never wraps around. A negative number cannot be written, and a number that exceeds an int64 is read
-// as a Go uint64, although its schema has the type int64.
+// as a Go uint64, although its schema has the type int64. In the same way, an integer in JSON that a float64 would
+// round is read as a json.Number. A string of Avro keeps bytes that are not UTF-8.
 type Language struct {
 	Type schema.Type
 	// UsesOptional and UsesWrappers are the Protobuf settings optional.for.nullables and wrapper.for.nullables.
@@ -31,9 +32,9 @@ func (l Language) format() format {
 			usesOptional: l.UsesOptional, usesWrappers: l.UsesWrappers, indexesUnions: true, keepsUnsigned: true,
 		}
 	case schema.JSON:
-		return jsonFormat{JSONFormat: converters.JSONFormat{HasNumericDecimals: true}}
+		return jsonFormat{JSONFormat: converters.JSONFormat{HasNumericDecimals: true}, keepsIntegers: true}
 	}
-	return avroFormat{}
+	return avroFormat{avrodata.Options{KeepsInvalidText: true}}
 }
 
 // Generate returns the schema that a converter registers for s.

@@ -105,6 +105,9 @@ func TestDecodeAcceptsNonCanonicalJSONValues(t *testing.T) {
 		{"decimal(4,2)", `"-1e-2"`, big.NewInt(-1)},
 		{"float32", `"-Infinity"`, float32(math.Inf(-1))},
 		{"float64", `"NaN"`, math.NaN()},
+		{"float64", `1152921504606846976`, float64(1 << 60)},
+		{"float64", `-1152921504606847000`, float64(-1 << 60)}, // JavaScript and Go write the number in this form.
+		{"float64", `0.12345678901234567890`, 0.12345678901234568},
 		{"timestamptz(ms)", `"1970-01-01T01:00:00+01:00"`, time.Unix(0, 0).UTC()},
 		{"timestamptz(ms)", `"1970-01-01t00:00:00z"`, time.Unix(0, 0).UTC()},
 		{"timestamptz(ms)", `"1970-01-01T01:00:00+0100"`, time.Unix(0, 0).UTC()},
@@ -125,6 +128,8 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 	for _, test := range []struct{ typ, document, want string }{
 		{"int8", `{"f0":[1,128]}`, "f0[1]: the number is out of range for int8"},
 		{"int64", `{"f0":[1.5]}`, "f0[0]: the JSON value is not a valid int64"},
+		{"float64", `{"f0":[9007199254740993]}`, "f0[0]: a float64 would round the integer"},
+		{"float64", `{"f0":[-1234567890123456789012]}`, "f0[0]: a float64 would round the integer"},
 		{"int64", `{"f0":[null]}`, "f0[0]: the value is null"},
 		{"int64", `{"f0":{}}`, "f0: the JSON value is not a list"},
 		{"int64", `{"other":[{}]}`, "f0: the field is missing"},

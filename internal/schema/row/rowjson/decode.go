@@ -185,6 +185,9 @@ func parseNumber(t *row.Type, text string) (any, error) {
 			return float32(f), nil
 		}
 	case row.Float64:
+		if row.IsRoundedInteger(text) {
+			return nil, errors.New("a float64 would round the integer; use the type integer or string in the schema")
+		}
 		if f, err := strconv.ParseFloat(text, 64); err == nil {
 			return f, nil
 		}
