@@ -184,7 +184,7 @@ func (s *source) noteLeadersLocked(topic fetch.Metadata) {
 	for number, leader := range topic.Leaders {
 		name := connect.TopicPartition{Topic: topic.Name, Partition: int32(number)}
 		if p := s.partitions[name]; p != nil && p.isReading && leader.Epoch > p.sourceEpoch {
-			s.reelected = append(s.reelected, name)
+			s.reelected[name] = true
 		}
 	}
 }

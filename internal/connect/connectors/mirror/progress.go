@@ -22,7 +22,7 @@ type progress struct {
 	// epochs holds the latest leader epochs of the copied records in ascending order, each with the offset after the
 	// last of these records. It includes epochs that the source has lost, because another restore can bring them back.
 	epochs []epochEnd
-	// epoch is the one of epochs in which next lies. It is meaningless if epochs is empty.
+	// epoch is the leader epoch of the record before next. It is meaningless if epochs is empty.
 	epoch int32
 	// copied is a position that the copy is known to have reached. It is about a second behind next.
 	copied mark
@@ -116,6 +116,9 @@ func (p *progress) followSource(source lineage) (r resumption) {
 		return r
 	}
 	r.isTruncated = next < p.next || epoch != p.epoch && source.ends[p.epoch].Epoch != p.epoch
+	if index >= 0 && epoch == source.leaderEpoch {
+		p.epochs[index].End = next // This leader gives the lost offsets to other records, in the same epoch.
+	}
 	if next < source.start {
 		r.missed, next = source.start-next, source.start
 		if index >= 0 {

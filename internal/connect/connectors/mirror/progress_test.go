@@ -37,6 +37,15 @@ func TestMirrorStopsIfItCannotContinueExactly(t *testing.T) {
 	}
 }
 
+// A source that was copied from files can have the same leader epoch as before, and then uses the lost offsets again.
+func TestRecordsThatReplaceLostOnesInTheSameEpochAreCopied(t *testing.T) {
+	p := progress{next: 10, epoch: 4, epochs: []epochEnd{{4, 10}}}
+	r := p.resume(lineage{leaderEpoch: 4, end: 6, ends: map[int32]epochEnd{4: {4, 6}}}, lineage{end: 10})
+	if !r.isTruncated || p.next != 6 || !p.advance(6, 4) {
+		t.Errorf("got %+v and the progress %+v", r, p)
+	}
+}
+
 func TestRecreatedSourceOfRedirectedRecordsIsNotCopiedAgain(t *testing.T) {
 	name := connect.TopicPartition{Topic: "orders"}
 	s := &source{

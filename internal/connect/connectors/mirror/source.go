@@ -51,8 +51,9 @@ type source struct {
 	partitions map[connect.TopicPartition]*partition
 	// unstored holds the partitions whose progress has changed since Poll last returned it.
 	unstored map[connect.TopicPartition]bool
-	// reelected holds the partitions that Poll must suspend. Another goroutine could not discard its last fetch.
-	reelected []connect.TopicPartition
+	// reelected holds the partitions that have had an election. Poll suspends them, because only it can also discard
+	// the records that it has just fetched.
+	reelected map[connect.TopicPartition]bool
 	// failure is the error with which Poll must end the task.
 	failure error
 }
@@ -70,6 +71,7 @@ func newSource(config *connect.Config) (connect.Source, error) {
 	s := &source{
 		flow: f, wake: make(chan struct{}, 1), stored: map[connect.TopicPartition]progress{},
 		partitions: map[connect.TopicPartition]*partition{}, unstored: map[connect.TopicPartition]bool{},
+		reelected: map[connect.TopicPartition]bool{},
 	}
 	var filterErr, consumerErr error
 	s.isExcludedConfig, filterErr = compile(config, "config.properties.exclude")
@@ -205,10 +207,10 @@ func (s *source) convertLocked(fetches kgo.Fetches) (connect.Batch, error) {
 			return connect.Batch{}, s.from.failed(e.Err, "read %s", name)
 		}
 	}
-	for _, name := range s.reelected {
+	for name := range s.reelected {
 		s.suspendLocked(name, s.partitions[name])
 	}
-	s.reelected = nil
+	clear(s.reelected)
 	batch := connect.Batch{Records: make([]connect.Record, 0, fetches.NumRecords())}
 	origins := make([]origin, 0, cap(batch.Records))
 	for _, fetched := range fetches {

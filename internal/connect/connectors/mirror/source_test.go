@@ -70,7 +70,7 @@ func newModel(t *testing.T, consumer *kgo.Client) *model {
 		}},
 	}
 	m.source = &source{
-		consumer: consumer, unstored: map[connect.TopicPartition]bool{},
+		consumer: consumer, unstored: map[connect.TopicPartition]bool{}, reelected: map[connect.TopicPartition]bool{},
 		flow: flow{policy: &policy{source: "east", separator: "."}, task: &connect.SourceTask{
 			Task: connect.Task{Logger: slog.New(slog.DiscardHandler), Monitor: m.monitor},
 		}},
@@ -217,6 +217,15 @@ func TestMirrorFollowsASourceThatReturnsToAnEarlierHistory(t *testing.T) {
 				t.Errorf("got the alert %q", alert)
 			}
 		})
+	}
+}
+
+// A paused task is not polled, but keeps probing.
+func TestElectionIsNotedOnce(t *testing.T) {
+	m := newModel(t, idleConsumer(t))
+	m.run(".p0ccc")
+	if count := len(m.source.reelected); count != 1 {
+		t.Errorf("the partition is noted %d times", count)
 	}
 }
 
