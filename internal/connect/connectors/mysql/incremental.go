@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -54,20 +53,16 @@ func (r *chunkReader) Writers(context.Context, string) ([]offset, error) {
 		if s.gtids == nil {
 			return nil, errNoGTIDs
 		}
-		return []offset{{GTIDs: s.gtids.String()}, anyXA()}, nil
+		return []offset{{GTIDs: s.gtids.String()}}, nil
 	}
 	if err := r.open(); err != nil {
 		return nil, err
 	}
 	end, err := r.db.endOfBinlog(s.server) // The stream's file may be that of another server.
-	var unfinished []offset
-	if err == nil {
-		unfinished, err = r.unfinishedXA()
-	}
 	if err != nil {
 		r.close()
 	}
-	return append(unfinished, end, anyXA()), err
+	return []offset{end}, err
 }
 
 func (r *chunkReader) open() (err error) {
@@ -117,7 +112,7 @@ func (r *chunkReader) ReadChunk(
 	if err := r.guard.exec("START TRANSACTION READ ONLY", "SELECT 1 FROM "+name.Quoted()+" LIMIT 0"); err != nil {
 		return nil, err
 	}
-	unfinished, err := r.unfinishedXA()
+	hasInvisibleXA, err := r.hasInvisibleXA()
 	if err != nil {
 		return nil, err
 	}
@@ -127,15 +122,12 @@ func (r *chunkReader) ReadChunk(
 	}
 	includes := view.Includes
 	view.Includes = func(transaction offset) bool {
-		switch {
-		case transaction == anyXA():
-			return !r.stream.hasOpenXA(job.Table)
-		case transaction.Prepared != "":
-			return !slices.Contains(unfinished, transaction)
+		if transaction == anyXA() {
+			return r.stream.tx.xa == nil
 		}
 		return includes(transaction)
 	}
-	if accepts(view.Includes) {
+	if accepts(view.Includes) && !hasInvisibleXA && !r.stream.hasOpenXA(job.Table) {
 		if err := r.read(view, name, job); err != nil {
 			return nil, err
 		}

@@ -325,10 +325,11 @@ func (f *fixture) prepareXA(sessionSettings ...string) (end func(verb string)) {
 	for _, setting := range sessionSettings {
 		must.Get(conn.ExecContext(f.Context(), "SET "+setting))
 	}
+	id := "'" + f.database + "', X'00ff', 7"
 	must.Get(conn.ExecContext(f.Context(), fmt.Sprintf(
-		"USE %s; XA START '%[1]s'; UPDATE t SET v = v + 1; XA END '%[1]s'; XA PREPARE '%[1]s'", f.database)))
+		"USE %s; XA START %s; UPDATE t SET v = v + 1; XA END %[2]s; XA PREPARE %[2]s", f.database, id)))
 	return func(verb string) {
-		must.Get(conn.ExecContext(f.Context(), fmt.Sprintf("XA %s '%s'", verb, f.database)))
+		must.Get(conn.ExecContext(f.Context(), "XA "+verb+" "+id))
 		must.OK(f, conn.Close())
 	}
 }
@@ -361,8 +362,12 @@ func testPreparedXA(f *fixture) {
 // prepares the transaction again without the binlog.
 func testInvisibleXACommit(f *fixture) {
 	f.createRows(1)
-	run := f.startStreaming(heartbeats, "signal.poll.interval.ms=10")
+	f.exec("CREATE USER plain; GRANT SELECT, RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO plain")
+	run := f.startStreaming(heartbeats, "signal.poll.interval.ms=10", "database.user=plain")
 	f.prepareXA()("COMMIT")
+	f.await(run, "the change arrives", func() bool {
+		return slices.Contains(summarize(run.Records), `u {"id":0,"v":0} {"id":0,"v":1}`)
+	})
 	f.exec("SET sql_log_bin = 0; UPDATE t SET v = 0; SET sql_log_bin = 1")
 	end := f.prepareXA("sql_log_bin = 0")
 	run.RequestSnapshot(connect.SnapshotRequest{Action: connect.SnapshotStart, Tables: []string{".*"}})
@@ -374,11 +379,17 @@ func testInvisibleXACommit(f *fixture) {
 	f.wantEvents(reads(run), `r {"id":0,"v":1}`)
 }
 
-// testUnreportedXA commits a transaction that neither the snapshot nor the stream has.
+// testUnreportedXA commits a transaction that neither the snapshot nor the stream has. It may stay prepared
+// forever, and belong to any database, so it must not hold up an incremental snapshot.
 func testUnreportedXA(f *fixture) {
 	f.createRows(1)
 	end := f.prepareXA()
-	run := f.startStreaming(heartbeats)
+	run := f.startStreaming(heartbeats, "signal.poll.interval.ms=10")
+	run.RequestSnapshot(connect.SnapshotRequest{Action: connect.SnapshotStart, Tables: []string{".*"}})
+	f.await(run, "the snapshot waits or ends", func() bool {
+		return strings.Contains(run.Activity(), "waits for transactions") || len(reads(run)) > 0
+	})
+	f.wantEvents(reads(run), `r {"id":0,"v":0}`)
 	end("COMMIT")
 	f.awaitAlert(run, "changes_missed", f.database+".t")
 }

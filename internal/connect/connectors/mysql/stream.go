@@ -42,6 +42,8 @@ type stream struct {
 	hasChecksums bool
 	// gtids holds the complete transactions. It is nil if they are not known.
 	gtids protocol.GTIDSet
+	// committedXA holds the IDs of the latest committed XA transactions, until hasInvisibleXA finds them visible.
+	committedXA []string
 
 	// The remaining fields describe the current event. It extends from start to end in file.
 	file       string

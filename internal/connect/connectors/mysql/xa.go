@@ -18,6 +18,8 @@ const (
 	preparesXA = 1 << 6
 	// maxPreparedXA limits the transactions in an offset. The end of a further one raises an alert.
 	maxPreparedXA = 1000
+	// maxCommittedXA limits the transactions whose commits may not be visible yet. The oldest ones are dropped.
+	maxCommittedXA = 1000
 )
 
 // preparedXA holds the changed tables of each prepared XA transaction, by its ID.
@@ -32,32 +34,35 @@ type xaBranch struct {
 	tables map[string]bool
 }
 
-// anyXA returns a transaction for the scheduler that stands for all XA transactions that have not ended.
+// anyXA returns a transaction for the scheduler that a view includes unless the stream is in the first phase of an XA
+// transaction. A held chunk therefore precedes the rows of that phase, which it may lack.
 func anyXA() offset { return offset{Prepared: "*"} }
 
-// endOfXA returns a transaction for the scheduler that stands for the end of one XA transaction.
-func endOfXA(id string) offset { return offset{Prepared: id} }
-
-// unfinishedXA returns endOfXA for each transaction that is prepared in the server, but not in the stream. A view that
-// is taken afterwards includes every other XA COMMIT that the stream has delivered.
+// hasInvisibleXA reports whether a view that is taken next may lack an XA COMMIT that the stream has delivered.
 //
 // MariaDB writes an XA COMMIT to the binlog before the storage engine commits, so the position of a view does not prove
 // that it has the rows. XA RECOVER lists the transaction until the engine has committed. MySQL needs no such check,
 // because it adds a GTID to gtid_executed after the engine has committed.
-func (r *chunkReader) unfinishedXA() (ends []offset, _ error) {
-	if !r.stream.server.isMariaDB() {
-		return nil, nil
+func (r *chunkReader) hasInvisibleXA() (bool, error) {
+	s := r.stream
+	if !s.server.isMariaDB() || len(s.committedXA) == 0 {
+		return false, nil
 	}
 	rows, err := r.db.query("XA RECOVER")
+	if err != nil {
+		return false, err
+	}
+	var invisible []string
 	for _, row := range rows {
 		format, data := row[0], row[3]
 		globalLength, _ := strconv.Atoi(row[1]) // The column is an integer.
 		id := fmt.Sprintf("X'%x',X'%x',%s", data[:globalLength], data[globalLength:], format)
-		if _, isPrepared := r.stream.prepared[id]; !isPrepared {
-			ends = append(ends, endOfXA(id))
+		if _, isReused := s.prepared[id]; !isReused && slices.Contains(s.committedXA, id) {
+			invisible = append(invisible, id)
 		}
 	}
-	return ends, err
+	s.committedXA = invisible
+	return len(invisible) > 0, nil
 }
 
 func parsePreparedXA(encoded string) (preparedXA, error) {
@@ -79,15 +84,14 @@ func (p preparedXA) encode() string {
 	return string(encoded)
 }
 
-// hasOpenXA reports whether the stream is about to deliver, or has delivered, changes of a table that are not
-// committed.
+// hasOpenXA reports whether the stream has delivered changes of a table that are prepared, but not committed.
 func (s *stream) hasOpenXA(table string) bool {
 	for _, tables := range s.prepared {
 		if slices.Contains(tables, table) {
 			return true
 		}
 	}
-	return s.tx.xa != nil
+	return false
 }
 
 func (s *stream) beginXA() {
@@ -107,13 +111,14 @@ func (s *stream) followXA(statement string) {
 	case verb == "COMMIT" || verb == "ROLLBACK":
 		tables, isKnown := s.prepared[id]
 		delete(s.prepared, id)
-		s.snapshots.Begin(endOfXA(id))
 		if !isKnown { // It was prepared before the stream began, so its changes and their tables are unknown.
 			s.snapshots.MarkGaps()
 		} else if verb == "ROLLBACK" {
 			for _, table := range tables {
 				s.snapshots.AddDrift(table, incremental.Gap)
 			}
+		} else {
+			s.committedXA = append(s.committedXA[max(len(s.committedXA)+1-maxCommittedXA, 0):], id)
 		}
 	}
 }
