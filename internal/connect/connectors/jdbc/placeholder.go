@@ -97,6 +97,8 @@ func (s *sink) placeholderQuery(p *plan, writes []write) (sql string, args []any
 	// These expressions remove the syntax of JSON, bytes and arrays. PostgreSQL shows bytes in hexadecimal.
 	name := s.db.quote(p.columns[slices.IndexFunc(p.columns, isUnavailable)].name)
 	text := choose(s.db, "btrim("+name+"::text, "+s.db.literal(`{}"\x`)+")", `TRIM('"' FROM `+name+")")
-	return fmt.Sprintf("SELECT 1 FROM %s WHERE (%s) AND %s IN ('%s', '%[4]x') LIMIT 1",
-		p.table.sql(s.db), rows, text, placeholder), args
+	// Unlike the update itself, the comparison would make PostgreSQL read and decompress each large value.
+	isSmall := choose(s.db, "pg_column_size("+name+") < 2048", "TRUE")
+	return fmt.Sprintf("SELECT 1 FROM %s WHERE (%s) AND %s AND %s IN ('%s', '%[5]x') LIMIT 1",
+		p.table.sql(s.db), rows, isSmall, text, placeholder), args
 }
