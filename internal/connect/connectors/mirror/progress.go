@@ -117,7 +117,7 @@ func (p *progress) followSource(source lineage) (r resumption) {
 	}
 	r.isTruncated = next < p.next || epoch != p.epoch && source.ends[p.epoch].Epoch != p.epoch
 	if index >= 0 && epoch == source.leaderEpoch {
-		p.epochs[index].End = next // This leader gives the lost offsets to other records, in the same epoch.
+		p.epochs[index].End = next // This leader writes other records at the lost offsets, in the same epoch.
 	}
 	if next < source.start {
 		r.missed, next = source.start-next, source.start
