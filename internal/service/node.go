@@ -24,6 +24,8 @@ import (
 type Node struct {
 	ID        int32
 	ClusterID string
+	// AuditTopic is moldau.audit.topic, which is empty if the node writes no audit topic.
+	AuditTopic string
 	// Brokers returns the IDs of the unfenced brokers, including this one.
 	Brokers func() []int32
 	// Authorize reports whether the broker's authorizer allows an action.

@@ -67,6 +67,7 @@ func (g *Gateway) StartServices(backend Backend) error {
 		Node: &service.Node{
 			ID:          int32(g.config.NodeID),
 			ClusterID:   backend.ClusterID,
+			AuditTopic:  g.config.AuditTopic,
 			Brokers:     backend.unfencedBrokers,
 			Authorize:   backend.authorize,
 			UserCreated: func(name string) (int64, bool) { return backend.Image().UserCreatedMs(name) },

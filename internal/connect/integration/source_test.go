@@ -646,15 +646,15 @@ func TestConnectorCannotWriteToControlTopics(t *testing.T) {
 	f.WantRecords(heartbeats, "a")
 }
 
-func TestPatternOfASinkMatchesNoInternalTopic(t *testing.T) {
+func TestPatternOfASinkMatchesOnlyTheInternalTopicsThatItNames(t *testing.T) {
 	f := newFixture(t)
-	for _, topic := range []string{"_connect-configs", "_schemas", "__heartbeat"} {
+	for _, topic := range []string{"_connect-configs", "_schemas", "_confluent-metrics", "__other", "__heartbeat.a"} {
 		f.CreateTopic(topic, 1)
 		f.Produce(topic, topic)
 	}
 	sink := newChannelSink()
-	r := f.start(sink, "topics.regex", ".*")
-	sink.want(t, "__heartbeat")
+	r := f.start(sink, "topics.regex", `.*|_schemas|__heartbeat\..*`)
+	sink.want(t, "__heartbeat.a")
 	r.await(func(r task.Report) bool { return r.Partitions == 1 })
 }
 

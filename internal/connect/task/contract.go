@@ -114,7 +114,7 @@ type Settings struct {
 	catalog.Environment
 	// GroupID is group.id, and OffsetsTopic is offset.storage.topic.
 	GroupID, OffsetsTopic string
-	// ControlTopics lists the worker's config, offset and status topics.
+	// ControlTopics lists the worker's config, offset and status topics, and the audit topic of its node.
 	ControlTopics []string
 	// OffsetFlushInterval is offset.flush.interval.ms.
 	OffsetFlushInterval time.Duration

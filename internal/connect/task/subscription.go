@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -100,10 +101,11 @@ func (j *job) findTopics(ctx context.Context, cl *kgo.Client) (found kadm.TopicD
 		return nil, nil, explainKafka(err, "cannot list the topics")
 	}
 	found = metadata.Topics
-	pattern, _ := saferegexp.CompileJavaFullMatch(j.Config.String("topics.regex")) // Catalog.Build has checked it.
+	expression := j.Config.String("topics.regex")
+	pattern, _ := saferegexp.CompileJavaFullMatch(expression) // Catalog.Build has checked it.
 	for _, topic := range found.Sorted() {
 		switch {
-		case named == nil && (j.isInternal(topic) || !pattern.MatchString(topic.Topic)):
+		case named == nil && (j.isHidden(topic, expression) || !pattern.MatchString(topic.Topic)):
 			delete(found, topic.Topic)
 		case named == nil:
 			if err := j.authorizeTopic(ctx, kmsg.ACLOperationRead, topic.Topic); errors.Is(err, connect.ErrDenied) {
@@ -121,11 +123,18 @@ func (j *job) findTopics(ctx context.Context, cl *kgo.Client) (found kadm.TopicD
 	return found, missing, nil
 }
 
-// isInternal reports whether patterns leave out a topic.
+// isHidden reports whether a pattern leaves out a topic because it is internal.
 //
-// Differs from Kafka: the pattern of a sink does not match _schemas or the topics of Connect workers and SQL engines.
-func (j *job) isInternal(topic kadm.TopicDetail) bool {
-	return topic.IsInternal || kafka.IsControlTopic(topic.Topic, j.spec.Worker.ControlTopics...)
+// Differs from Kafka: the pattern of a sink does not match _schemas, the audit topic, or the topics of Connect workers
+// and SQL engines. It matches another internal topic only if it contains the start of that topic's name.
+func (j *job) isHidden(topic kadm.TopicDetail, expression string) bool {
+	if topic.IsInternal || kafka.IsControlTopic(topic.Topic, j.spec.Worker.ControlTopics...) {
+		return true
+	}
+	literals := strings.FieldsFunc(expression, func(r rune) bool { return strings.ContainsRune(`\.*+?|^$:()[]{}`, r) })
+	return kafka.IsInternal(topic.Topic) && !slices.ContainsFunc(literals, func(start string) bool {
+		return kafka.IsInternal(start) && strings.HasPrefix(topic.Topic, start)
+	})
 }
 
 // subscribe adds a sink's topics to a consumer as they appear. It returns when ctx ends, or with an error after which

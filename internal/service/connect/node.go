@@ -89,6 +89,10 @@ func open(h *service.Host, plugins func() catalog.Catalog) (service.Handler, err
 	if err != nil {
 		return nil, fmt.Errorf("a setting that starts with %s is wrong: %w", config.ConnectPrefix, err)
 	}
+	if topic := h.Node.AuditTopic; topic != "" {
+		// Otherwise a mirror could copy the events, settings and ACLs of another cluster's audit topic to this one.
+		s.worker.ControlTopics = append(s.worker.ControlTopics, topic)
+	}
 	warnOfUnusedKeys(h.Logger, properties, nil)
 	n := &nodeService{host: h}
 	n.instance = sync.OnceValue(func() *instance {

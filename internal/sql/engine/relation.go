@@ -38,6 +38,9 @@ func (e *Engine) maxScanKeys() int { return int(e.config.Limits.Memory / 16 / sc
 //
 // Differs from ksqlDB: A range of keys needs a scan, so it fails if ksql.query.pull.table.scan.enabled is false. A scan
 // reads the topic, so add ORDER BY if the order matters. ksqlDB reads each partition's state in the order of its keys.
+//
+// Differs from ksqlDB: A pull query can compare an integer key with a quoted number, and can select ROWPARTITION and
+// ROWOFFSET from a stream. ksqlDB rejects both.
 type topicRelation struct {
 	query   *pullQuery
 	source  *catalog.Source

@@ -36,6 +36,9 @@ func outcomesOf(op syntax.Op) *outcomes {
 // Differs from ksqlDB: NULL follows the three-valued logic of standard SQL. A comparison, BETWEEN, IN or LIKE with NULL
 // is NULL, and so is its negation. In ksqlDB a comparison with NULL is false, so NOT (x = 5) selects the rows without
 // x. Write x IS DISTINCT FROM 5 to select them.
+//
+// Differs from ksqlDB: a literal NULL can be compared with a key, and can be an operand of arithmetic. The result is
+// NULL. ksqlDB rejects both.
 func (o *outcomes) test(x, y any) any {
 	if x == nil || y == nil {
 		return nil

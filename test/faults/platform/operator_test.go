@@ -32,6 +32,8 @@ type operator struct {
 
 	// hasAcceptedLoss indicates that the source has reported a gap during this recovery, and was told to skip it.
 	hasAcceptedLoss bool
+	// hasEverAcceptedLoss indicates the same for any recovery. The source then keeps the alert changes_missed.
+	hasEverAcceptedLoss bool
 	// divergedSinks lists the sinks that the operator has stopped in order to change their offsets.
 	divergedSinks []string
 	lastRound     time.Time
@@ -80,7 +82,7 @@ func (p *platform) decide(ctx context.Context, c connector) error {
 		return c.try(ctx, http.MethodPut, "/resume", nil)
 	case c.name == captureConnector && strings.Contains(report, "trust_slot"):
 		act("accepts the loss")
-		o.hasAcceptedLoss = true
+		o.hasAcceptedLoss, o.hasEverAcceptedLoss = true, true
 		return c.try(ctx, http.MethodPatch, "/config", settings{"offset.mismatch.strategy": "trust_slot"})
 	case strings.Contains(report, "--accept"):
 		act("stops the sink")
@@ -153,7 +155,8 @@ func (p *platform) recoverPipeline() (hasAcceptedLoss bool) {
 }
 
 // isAboutRestore reports whether an alert, a state or a finding only says that an output has kept what a restore has
-// lost. The comparison of the output still limits these differences.
+// lost, or that the source has skipped it as told. The comparison of the output still limits these differences.
 func (p *platform) isAboutRestore(text string) bool {
-	return p.operator.hasRestored && (strings.Contains(text, "diverged") || text == "source_truncated")
+	return p.operator.hasRestored && (strings.Contains(text, "diverged") || text == "source_truncated") ||
+		p.operator.hasEverAcceptedLoss && text == "changes_missed"
 }

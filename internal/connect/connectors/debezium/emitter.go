@@ -145,6 +145,7 @@ func (e *Emitter) Update(t *Table, oldRow, newRow []any, source *connect.Struct)
 	oldKey, newKey, before, after := t.key.of(oldRow), t.key.of(newRow), t.value.of(oldRow), t.value.of(newRow)
 	switch {
 	case e.skipsNoOps && connect.Equal(before, after):
+		e.monitor.CountSkipped(connect.SkipEvent, 1)
 	case oldKey == nil || connect.Equal(oldKey, newKey):
 		e.emit(t, event{op: "u", key: newKey, before: before, after: after, source: source})
 	default:

@@ -87,6 +87,9 @@ func TestUpdateIsSkippedOnlyIfNoCapturedColumnHasChanged(t *testing.T) {
 		if e.Len() != test.want {
 			t.Errorf("%s: got %d records, want %d", name, e.Len(), test.want)
 		}
+		if count := e.monitor.(*connecttest.Monitor).SkipCount(connect.SkipEvent); count != int64(1-test.want) {
+			t.Errorf("%s: %d changes count as skipped", name, count)
+		}
 	}
 }
 

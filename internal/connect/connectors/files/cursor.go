@@ -22,6 +22,8 @@ type cursor struct {
 	position int64
 	// head and tail are the fingerprints of the first and of the last window of these bytes.
 	head, tail string
+	// knownSize is the largest size that the file has been seen to have. It is stored only if it exceeds position.
+	knownSize int64
 }
 
 func parseCursor(offset connect.Offset) (c cursor, err error) {
@@ -29,6 +31,7 @@ func parseCursor(offset connect.Offset) (c cursor, err error) {
 	c.id, _ = offset.Partition["id"].(string)
 	c.head, _ = offset.Offset["head"].(string)
 	c.tail, _ = offset.Offset["tail"].(string)
+	c.knownSize, _ = offset.Offset["size"].(int64)
 	if c.path == "" || c.id == "" || c.head == "" || c.tail == "" {
 		return c, errors.New("a partition must have the fields path and id, and an offset the fields head and tail")
 	}
@@ -39,6 +42,9 @@ func parseCursor(offset connect.Offset) (c cursor, err error) {
 func (c *cursor) offset() connect.Offset {
 	offset := c.deletion()
 	offset.Offset = map[string]any{"position": c.position, "head": c.head, "tail": c.tail}
+	if c.knownSize > c.position {
+		offset.Offset["size"] = c.knownSize
+	}
 	return offset
 }
 

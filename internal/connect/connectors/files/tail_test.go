@@ -161,6 +161,27 @@ func TestTailKeepsOffsetOfMissingFileForRetention(t *testing.T) {
 	commitUntilOffsets(t, connecttest.StartSource(t, tailPlugin(), config, connecttest.WithOffsets(run.Offsets...)), 0)
 }
 
+func TestTailReportsUnreadBytesOfLostFile(t *testing.T) {
+	for _, isDown := range []bool{false, true} {
+		for read, want := range map[int]string{1: "at least 8 B of ", 3: ""} {
+			t.Run(fmt.Sprintf("down=%t read=%d", isDown, read), func(t *testing.T) {
+				run, log := startTail(t, "*.log", "batch.size", "1", "missing.file.retention.ms", "0")
+				lines := []string{"one", "two", "six"}
+				appendLines(t, log, lines...)
+				expect(t, run, lines[:read]...)
+				must.OK(t, os.WriteFile(log, []byte("new\n"), 0o600))
+				if isDown {
+					run.Restart()
+				}
+				expect(t, run, "new")
+				if got := run.Alert("records_missed"); !strings.Contains(got, want) || (got == "") != (want == "") {
+					t.Errorf("got the alert %q, want %q", got, want)
+				}
+			})
+		}
+	}
+}
+
 func TestTailStartsAtEndOnlyOnce(t *testing.T) {
 	config, log := tailConfig(t, "*", "start.position", "end")
 	appendText(t, log, "old\nhal")

@@ -94,8 +94,14 @@ func (t *tracker) scan() error {
 	return nil
 }
 
+// forget deletes the offsets of files that are gone, and raises an alert if one is known to have had unread bytes.
 func (t *tracker) forget(cursors ...cursor) {
 	for _, c := range cursors {
+		if unread := c.knownSize - c.position; unread > 0 {
+			t.monitor.SetAlert("records_missed", fmt.Sprintf("The connector has missed at least %s of %s, because the "+
+				"file was deleted, compressed or truncated before it was read to its end. Keep rotated files "+
+				"uncompressed for longer, for example with logrotate's delaycompress.", human.Bytes(unread), c.path))
+		}
 		t.changes = append(t.changes, c.deletion())
 	}
 }
@@ -339,6 +345,7 @@ func attach(f *logFile, cursors *[]cursor, isSuitable func(*cursor) (bool, error
 		if ok, err := isSuitable(&c); err != nil {
 			return false, err
 		} else if ok {
+			c.knownSize = f.info.Size() // A copy can be shorter than its original.
 			f.cursor, *cursors = c, slices.Delete(*cursors, i, i+1)
 			return true, nil
 		}
@@ -366,6 +373,7 @@ func (t *tracker) report() {
 	var unread int64
 	for _, f := range t.files {
 		if info, err := f.file.Stat(); err == nil {
+			f.knownSize = max(f.knownSize, info.Size())
 			unread += max(0, info.Size()-f.position)
 		}
 	}

@@ -44,7 +44,7 @@ func TestMariaDB(t *testing.T) {
 	runAll(t, server, map[string]func(*fixture){
 		"OwnTypes": testMariaDBTypes, "UnknownDDL": testUnknownDDL, "Failover": testFailover,
 		"TwoPhaseAlter": testTwoPhaseAlter, "ConditionalDDL": testConditionalDDL, "ShadowTable": testShadowTable,
-		"LostValues": testLostValues, "IncompleteRows": testIncompleteRows,
+		"LostValues": testLostValues, "IncompleteRows": testIncompleteRows, "SkippedTable": testSkippedTable,
 	})
 }
 
@@ -272,6 +272,19 @@ func testUnknownDDL(f *fixture) {
 	f.exec("ALTER TABLE other ADD SYSTEM VERSIONING; INSERT INTO t VALUES (1); ALTER TABLE t ADD SYSTEM VERSIONING")
 	f.wantFailure(run, "for the captured table "+f.database+".t: system versioning")
 	f.wantEvents(run.Records, `c {"id":1}`)
+}
+
+func testSkippedTable(f *fixture) {
+	f.exec("CREATE TABLE t (id INT); CREATE TABLE other (id INT)")
+	run := f.startStreaming("inconsistent.schema.handling.mode=warn", "table.exclude.list=.*other",
+		"skipped.operations=none")
+	f.exec("SET sql_log_bin = 0; CREATE TABLE unknown (id INT); SET sql_log_bin = 1")
+	f.exec("INSERT INTO unknown VALUES (1), (2); UPDATE unknown SET id = 3 WHERE id = 1; TRUNCATE unknown")
+	f.exec("INSERT INTO other VALUES (4); INSERT INTO t VALUES (5)")
+	f.wantEvents(run.Next(1), `c {"id":5}`)
+	if count := run.SkipCount(connect.SkipConversion); count != 4 {
+		f.Errorf("got %d skipped changes, want 4", count)
+	}
 }
 
 func testTwoPhaseAlter(f *fixture) {

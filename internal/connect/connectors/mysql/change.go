@@ -6,10 +6,12 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
+	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
 )
 
-// lookUp returns the current version of a table, or nil if its changes are skipped.
+// lookUp returns the current version of a table, or nil if it is not captured. The result has no definition if the
+// history lacks one and the settings skip the changes of such a table.
 func (s *stream) lookUp(name ddl.Name) (t *table, err error) {
 	t, ok := s.tables[name]
 	if ok {
@@ -25,6 +27,9 @@ func (s *stream) lookUp(name ddl.Name) (t *table, err error) {
 			"the offsets to take a new snapshot", name)
 	case mode == "warn":
 		s.task.Logger.Warn("Skipping the changes of a table without a definition", "table", name.String())
+		fallthrough
+	default:
+		t = &table{name: name}
 	}
 	if err == nil {
 		s.tables[name] = t
@@ -42,7 +47,7 @@ func (s *stream) handleRows(event *replication.RowsEvent) error {
 	if err != nil || t == nil && !hasSignals {
 		return err
 	}
-	if t != nil {
+	if t != nil && t.definition != nil {
 		err = t.checkLayout(event.Table)
 	}
 	if err != nil {
@@ -92,6 +97,12 @@ func (s *stream) signal(row []any) error {
 }
 
 func (s *stream) emitRow(t *table, event *replication.RowsEvent, row int64, step int) (err error) {
+	if t.definition == nil {
+		if !s.isDelivered(row) {
+			s.task.Monitor.CountSkipped(connect.SkipConversion, 1)
+		}
+		return nil
+	}
 	var images [2][]any
 	for i := range step {
 		if images[i], err = s.convertRow(t, event, int(row)*step+i); err != nil {
@@ -184,7 +195,9 @@ func (s *stream) truncate(name ddl.Name) error {
 		return nil
 	}
 	t, err := s.lookUp(name)
-	if t != nil {
+	if t != nil && t.definition == nil {
+		s.task.Monitor.CountSkipped(connect.SkipConversion, 1)
+	} else if t != nil {
 		s.emitter.Truncate(t.Table, s.source(name.Database, name.Table))
 	}
 	return err

@@ -45,6 +45,22 @@ func TestSlot(t *testing.T) {
 		run.Restart()
 		f.exec("INSERT INTO items VALUES (3)")
 		f.wantEvents(run.Next(1), "c items 3")
+		run = f.replace(run) // The alert is stored with the offset.
+		run.Restart()
+		if alert := run.Alert("changes_missed"); !strings.Contains(alert, "public.items") {
+			t.Errorf("got the alert %q after skipped changes", alert)
+		}
+	})
+	t.Run("trusted_but_not_ahead", func(t *testing.T) {
+		f := newFixture(t, server, oneItem)
+		run := f.start("offset.mismatch.strategy=trust_slot")
+		run.Next(1)
+		f.exec("INSERT INTO items VALUES (2)")
+		run.Next(1)
+		run.Restart()
+		if alert := run.Alert("changes_missed"); alert != "" {
+			t.Errorf("got the alert %q", alert)
+		}
 	})
 	t.Run("offset_of_another_server", func(t *testing.T) {
 		f := newFixture(t, server, oneItem)

@@ -157,6 +157,8 @@ func (s *source) openWithSlot(ctx context.Context, stored *storedOffset) error {
 		return err
 	}
 	hadOffset := stored != nil
+	// The task confirms only stored offsets, so something else has advanced such a slot, or Kafka has lost offsets.
+	isSlotAhead := hadOffset && slot != nil && slot.Confirmed > stored.committed
 	if stored, err = s.reconcile(ctx, stored, slot); err != nil {
 		return err
 	}
@@ -164,7 +166,7 @@ func (s *source) openWithSlot(ctx context.Context, stored *storedOffset) error {
 	if err := s.prepareTables(ctx, stored); err != nil {
 		return err
 	}
-	if hadOffset && stored == nil {
+	if isSlotAhead || hadOffset && stored == nil {
 		s.snapshots.MarkGaps()
 	}
 	switch readsRows := s.mode.readsRows(stored); {

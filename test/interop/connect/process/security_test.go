@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -146,23 +147,27 @@ func TestDevicesLogInEvenIfTheRESTAPIIsOpen(t *testing.T) {
 	worker.awaitText(t, "/connectors/right/explain", "Result: true")
 }
 
-func TestConnectorCannotForgeTheMetadataOfTieredStorage(t *testing.T) {
+func TestConnectorCannotForgeTheMetadataOfTieredStorageOrTheAuditLog(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	cluster := startSecureCluster(t, "moldau.connect.allowed.paths="+dir)
+	cluster := startSecureCluster(t, "moldau.connect.allowed.paths="+dir, "moldau.audit.topic=audit")
 	cluster.run("users create alice")
 	cluster.run("topics create __remote_log_metadata")
 	cluster.run("acls allow User:alice write --topic *")
 	cluster.run("acls allow User:alice alter --cluster")
 	alice := client{cluster.url, "alice", secret}
 	alice.awaitText(t, "/connectors", "[]")
-	alice.create(t, "forger", fileSource(writeFile(t, dir, "in", "forged"), "__remote_log_metadata"))
-	alice.awaitText(t, "/connectors/forger/explain", "the topic __remote_log_metadata is internal")
+	input := writeFile(t, dir, "in", "forged")
+	for _, topic := range []string{"__remote_log_metadata", "audit"} {
+		alice.create(t, topic, fileSource(input, topic))
+		alice.awaitText(t, "/connectors/"+topic+"/explain", "the topic "+topic+" is internal")
+	}
 }
 
 func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 	t.Parallel()
-	cluster, address := startSecureCluster(t), testport.Address(t)
+	auditFile := filepath.Join(t.TempDir(), "audit")
+	cluster, address := startSecureCluster(t, "moldau.audit.file="+auditFile), testport.Address(t)
 	cluster.run("users create device")
 	cluster.run("topics create sensors")
 	cluster.run("acls allow User:device write --topic sensors")
@@ -192,6 +197,8 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 	if err := errors.Join(exchange(0x10, login, "\x20\x02\x00\x00"), publish()); err != nil {
 		t.Fatal(err)
 	}
+	event := regexp.MustCompile(`"event":"allowed".*"principal":"User:device".*"operation":"WRITE".*"sensors"`)
+	must.Eventually(t, "the audit event", func() bool { return event.Match(must.Get(os.ReadFile(auditFile))) })
 	cluster.run("users delete device --yes")
 	must.Eventually(t, "the rejection of the device", func() error {
 		if publish() == nil {
