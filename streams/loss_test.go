@@ -130,6 +130,17 @@ func TestTaskStopsIfLostRecordsReturnBeforeItHasReadOthers(t *testing.T) {
 	must.Eventually(t, "the task commits the fork", func() bool { return b.committed()["events"][0].At == 1 })
 	r.stop()
 
+	// A restore also brings back the offsets, so the records that return with it are not processed again.
+	fork := b.backUp()
+	continueAt := func(point string, want ...string) {
+		b = b.restorePoint(store, point)
+		b.Produce("events", "20")
+		b.increment(streams.Config{}, want...)
+	}
+	continueAt(long, "2", "3", "4", "21")
+	continueAt(fork, "21")
+	b = b.restorePoint(store, fork)
+
 	elect(long)
 	for range 2 {
 		start(t, b.Broker, incrementing(strconv.Atoi), streams.Config{}).wantFailure("lost before offset 3")
@@ -275,7 +286,7 @@ func moving(partitions int32) *streams.Topology {
 
 func TestLossInAWideRepartitionTopicKeepsTheTaskStopped(t *testing.T) {
 	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
-		const partitions = 20
+		const partitions = 20 // If 64 logs need a sync at once, the broker syncs its whole disk.
 		records := inEachPartition(partitions)
 		r := start(b.t, b.Broker, moving(partitions), config)
 		produce(b.t, b.Broker, record("events", "a", "x"))

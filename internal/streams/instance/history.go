@@ -38,7 +38,7 @@ import (
 //	The task has state, but no offsets                The task stops.
 //	The task has windows, but no stream time          The task stops.
 //
-// Lost records can also return while the task is still at the fork. rejectReturnedRecords detects that.
+// Lost records can also return before the task has read any that replace them. rejectReturnedRecords detects that.
 //
 // A restore takes the offsets and all logs back to one point, so it causes none of these findings for the topics that
 // the point covers. It only invalidates the local copies of the stores, which localStore.staleReason detects.
@@ -366,6 +366,14 @@ func (t *ownedTask) measureMetadata() (isLarge bool) {
 	return isLarge
 }
 
+// metadataLimit returns the size up to which output marks may fill the metadata of an input. A reset adds to it.
+func (t *ownedTask) metadataLimit(input string) int {
+	if size := t.maxMetadataSizes[input]; size > defaultMaxMetadataSize {
+		return size // The hint of explainMetadataSize includes the room for a reset.
+	}
+	return defaultMaxMetadataSize - resettag.MaxSize
+}
+
 // explainMetadataSize says which limit the tasks need, if a commit has failed because of the size of its metadata.
 func explainMetadataSize(err error, tasks []*ownedTask) error {
 	if !errors.Is(err, kerr.OffsetMetadataTooLarge) {
@@ -373,9 +381,11 @@ func explainMetadataSize(err error, tasks []*ownedTask) error {
 	}
 	size := 0
 	for _, t := range tasks {
-		size = max(size, slices.Max(slices.Collect(maps.Values(t.maxMetadataSizes))))
+		for input := range t.maxMetadataSizes {
+			size = max(size, t.metadataLimit(input))
+		}
 	}
-	err = fmt.Errorf("the stores and outputs of a task need offset metadata of %d bytes: %w", size, err)
+	err = fmt.Errorf("the stores and outputs of a task need offset metadata of up to %d bytes: %w", size, err)
 	return client.WithHint(err,
 		"raise offset.metadata.max.bytes on the brokers to at least %d, or split the work with a repartition",
 		size+resettag.MaxSize)

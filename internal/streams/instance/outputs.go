@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/kafka/extension/resettag"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/task"
@@ -22,9 +21,14 @@ import (
 // records. A task therefore remembers where its committed output ends in each partition, and checks that position
 // whenever the partition has a new leader. It cannot write the records again, because its state has moved on.
 
-// reservedOutputMarks is the number of marks of full size for which measureMetadata reserves room. Output marks are
-// shorter, and also use all the room that remains below defaultMaxMetadataSize.
-const reservedOutputMarks = 15
+const (
+	// reservedOutputMarks is the number of output marks for which every task has room. A task adds more of them as long
+	// as they fit into its metadataLimit and its share of maxOutputMarks.
+	reservedOutputMarks = 15
+	// maxOutputMarks is shared among the tasks of an application. A reset, or a thread that has all tasks, commits all
+	// offsets at once. They must fit into one batch of __consumer_offsets, whose default limit is 1 MiB.
+	maxOutputMarks = 30_000
+)
 
 // output is the end of the records that a task has written to one partition.
 type output struct {
@@ -96,21 +100,28 @@ func (t *ownedTask) withOutputMarks(input string, offset task.Offset) task.Offse
 		}
 		return 0
 	}
-	partitions := slices.SortedFunc(maps.Keys(t.outputs), func(a, b topicPartition) int {
-		x, y := t.outputs[a], t.outputs[b]
-		return cmp.Or(urgency(y)-urgency(x), y.writtenAt.Compare(x.writtenAt))
-	})
-	marks := make([]task.Mark, len(partitions))
-	for i, tp := range partitions {
-		marks[i] = t.session.newMark(outputMarkName(tp.topic), tp, t.outputs[tp].next)
-		marks[i].Partition = tp.partition
+	type entry struct {
+		topicPartition
+		output
 	}
-	size := max(t.maxMetadataSizes[input], defaultMaxMetadataSize-resettag.MaxSize)
-	offset, added := offset.WithOutputMarks(size, marks...)
-	if added < len(marks) && !t.omitsOutputMarks {
+	entries := make([]entry, 0, len(t.outputs))
+	for tp, o := range t.outputs {
+		entries = append(entries, entry{tp, o})
+	}
+	tasks := len(t.session.topology.Subtopologies) * len(t.session.fetcher.topics[input].Leaders)
+	marks := make([]task.Mark, min(len(entries), max(reservedOutputMarks, maxOutputMarks/tasks)))
+	slices.SortFunc(entries, func(a, b entry) int {
+		return cmp.Or(urgency(b.output)-urgency(a.output), b.writtenAt.Compare(a.writtenAt))
+	})
+	for i, e := range entries[:len(marks)] {
+		marks[i] = t.session.newMark(outputMarkName(e.topic), e.topicPartition, e.next)
+		marks[i].Partition = e.partition
+	}
+	offset, added := offset.WithOutputMarks(t.metadataLimit(input), marks...)
+	if added < len(entries) && !t.omitsOutputMarks {
 		t.omitsOutputMarks = true
 		t.session.logger.Warn("A task writes to more partitions than it can check for lost records after a restart",
-			"task", t.id.String(), "partitions", len(marks), "checked", added,
+			"task", t.id.String(), "partitions", len(entries), "checked", added,
 			"hint", "keep unclean.leader.election.enable=false for its output and repartition topics")
 	}
 	return offset
