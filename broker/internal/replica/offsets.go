@@ -225,14 +225,15 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 const maxBackupWait = 10 * time.Second
 
 // awaitBackup waits until a running backup has uploaded the records of the deletions, because the group offsets that it
-// has saved may need them. After the timeout the records are deleted anyway, and the backup starts again.
+// has saved may need them. deleteRecords rejects the partitions that are still held after the timeout. Deleting their
+// records would fail the backup, so a single client could prevent all backups.
 func (m *Manager) awaitBackup(ctx context.Context, timeout time.Duration, deletions []Deletion) {
 	if m.tier == nil {
 		return
 	}
 	var replicas []*Replica
 	for _, d := range deletions {
-		if r, err := m.Replica(d.TopicPartition); err == nil && d.Err == nil {
+		if r, err := m.Replica(d.TopicPartition); err == nil && d.Err == nil && m.tier.HoldsLogStart(r) {
 			replicas = append(replicas, r)
 		}
 	}
@@ -259,6 +260,9 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 	if d.Offset < 0 || d.Offset > r.Log().HighWatermark() {
 		return kafka.Errorf(kerr.OffsetOutOfRange, "cannot delete the records of %v below %d: the high watermark is %d",
 			d.TopicPartition, d.Offset, r.Log().HighWatermark())
+	}
+	if m.tier != nil && m.tier.HoldsLogStart(r) {
+		return kafka.Errorf(kerr.RequestTimedOut, "a backup has not uploaded the records of %v yet", d.TopicPartition)
 	}
 	if err := r.writeLog(func(l *storage.Log) error { return l.IncrementLogStartOffset(d.Offset) }); err != nil {
 		return err

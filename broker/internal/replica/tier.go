@@ -36,6 +36,8 @@ type Tier interface {
 	// StartFollower makes the log continue at an offset that the leader has on disk, and then calls done. After a
 	// failure it also calls done, and the next fetch shows that the follower must try again.
 	StartFollower(r *Replica, leader kafka.NodeID, epoch kafka.LeaderEpoch, done func())
+	// HoldsLogStart reports whether a running backup needs the replica's log start offset to stay where it is.
+	HoldsLogStart(r *Replica) bool
 	// AwaitBackup returns when a running backup has the records of the replicas, or when ctx is done.
 	AwaitBackup(ctx context.Context, replicas ...*Replica)
 	// Wake tells the Tier that a replica waits for Replica.EndRecovery.

@@ -21,15 +21,15 @@ import (
 // is held from BeginCut until Upload has listed its segments. While it is held:
 //
 //   - No record at or after the end is uploaded, so the segments end exactly there.
-//   - Retention does not advance the log start offset.
+//   - Retention and DeleteRecords do not advance the log start offset, unless the disk is full. Upload fails if the
+//     offset has advanced.
 //   - The compaction of the tier waits. It could otherwise replace a value with that of a transaction that commits
 //     after the cut, and which a restore aborts. The disk is compacted only where the tier has the records.
-//   - DeleteRecords waits for a limited time. Upload fails if the log start offset has advanced nevertheless.
 type Cut struct {
 	m *Manager
 	// held and queue are guarded by Manager.mu.
 	held map[*replica.Replica]*heldPartition
-	// queue orders the uploads, with the next one last. It can have repeated entries and those that have been started.
+	// queue orders the uploads, with the next one last. An awaited partition has a second entry.
 	queue []*heldPartition
 }
 
@@ -37,9 +37,9 @@ type Cut struct {
 type heldPartition struct {
 	*term
 	start kafka.Offset
-	// end is noCut before FixEnds. end and isStarted change only under Manager.mu.
-	end       kafka.Offset
-	isStarted bool
+	// end is noCut before FixEnds. end, isAwaited and isStarted change only under Manager.mu.
+	end                  kafka.Offset
+	isAwaited, isStarted bool
 	// released is closed when the partition leaves Cut.held.
 	released chan struct{}
 }
@@ -60,7 +60,7 @@ func (m *Manager) BeginCut() (*Cut, error) {
 	for _, r := range m.opts.Replicas.Replicas() {
 		if tier := r.Log().Config().Tier; tier.Enabled && !tier.CopyDisabled {
 			if t := m.partitionOf(r).currentTerm(); t.isLeader {
-				h := &heldPartition{term: t, start: r.Log().LogStartOffset(), end: noCut, released: make(chan struct{})}
+				h := &heldPartition{term: t, end: noCut, released: make(chan struct{})}
 				c.held[r], c.queue = h, append(c.queue, h)
 			}
 		}
@@ -69,6 +69,9 @@ func (m *Manager) BeginCut() (*Cut, error) {
 	defer m.mu.Unlock()
 	if m.cut != nil {
 		return nil, errors.New("another backup is in progress")
+	}
+	for r, h := range c.held {
+		h.start = r.Log().LogStartOffset()
 	}
 	m.cut = c
 	return c, nil
@@ -105,15 +108,21 @@ func (c *Cut) failure(t *term, err error) error {
 	return fmt.Errorf("partition %v: %w", t.id, err)
 }
 
-// cutOf returns the offset at which a backup has cut the partition, or noCut. It also reports whether a backup holds
-// the partition in this term.
-func (m *Manager) cutOf(t *term) (end kafka.Offset, isHeld bool) {
+// cutOf returns the offset at which a backup has cut the partition, or noCut.
+func (m *Manager) cutOf(t *term) kafka.Offset {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if h := m.heldLocked(t.replica); h != nil && h.term == t {
-		return h.end, true
+		return h.end
 	}
-	return noCut, false
+	return noCut
+}
+
+// HoldsLogStart implements replica.Tier. A full disk takes precedence, because a backup can take hours.
+func (m *Manager) HoldsLogStart(r *replica.Replica) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.heldLocked(r) != nil && !r.Log().IsDiskFull()
 }
 
 func (m *Manager) heldLocked(r *replica.Replica) *heldPartition {
@@ -130,7 +139,10 @@ func (m *Manager) AwaitBackup(ctx context.Context, replicas ...*replica.Replica)
 	m.mu.Lock()
 	for _, r := range replicas {
 		if h := m.heldLocked(r); h != nil {
-			awaited, m.cut.queue = append(awaited, h), append(m.cut.queue, h)
+			awaited = append(awaited, h)
+			if !h.isAwaited {
+				h.isAwaited, m.cut.queue = true, append(m.cut.queue, h)
+			}
 		}
 	}
 	m.mu.Unlock()

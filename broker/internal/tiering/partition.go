@@ -285,9 +285,8 @@ func (t *term) applyRetention() (*logState, error) {
 	if s.config.Table.Enabled {
 		t.replica.Log().SetRetentionTarget(s.retentionEnd(s.highWatermark))
 	}
-	_, isHeld := t.m.cutOf(t)
 	switch start := s.planLogStart(); {
-	case start <= s.start || isHeld:
+	case start <= s.start || t.m.HoldsLogStart(t.replica):
 		return s, nil
 	case t.isLeader:
 		if err := t.replica.AdvanceLogStart(t.epoch, start); errors.Is(err, kerr.NotLeaderForPartition) {

@@ -60,7 +60,7 @@ func (t *term) uploadNext(ctx context.Context, cut *Cut) (done *logState, err er
 			return err
 		}
 		// Read the cut after the state. If a backup begins later, its cut is not below any offset in s.
-		end, _ := t.m.cutOf(t)
+		end := t.m.cutOf(t)
 		plan := s.planUpload(end)
 		if cut == nil && end != noCut || plan.from >= plan.to {
 			done = s
