@@ -185,6 +185,8 @@ type Deletion struct {
 // DeleteRecords advances the log start offsets of the partitions and stores the results in deletions. It blocks until
 // all live replicas have done the same, or until the timeout passes (REQUEST_TIMED_OUT).
 func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, deletions []Deletion) {
+	deadline := m.now().Add(timeout)
+	m.awaitBackup(ctx, min(timeout/2, maxBackupWait), deletions)
 	for i := range deletions {
 		if d := &deletions[i]; d.Err == nil {
 			d.Err = m.deleteRecords(d)
@@ -204,7 +206,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 		}
 		replicas = append(replicas, d.replica)
 	}
-	m.deletes.Wait(ctx, m.now().Add(timeout), func() bool {
+	m.deletes.Wait(ctx, deadline, func() bool {
 		for i := range deletions {
 			if deletions[i].isPending() {
 				return false
@@ -217,6 +219,27 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 			d.Err = kerr.RequestTimedOut
 		}
 	}
+}
+
+// maxBackupWait limits awaitBackup. A client may close its connection long before the timeout in its request.
+const maxBackupWait = 10 * time.Second
+
+// awaitBackup waits until a running backup has uploaded the records of the deletions, because the group offsets that it
+// has saved may need them. deleteRecords rejects the partitions that are still held after the timeout. Deleting their
+// records would fail the backup, so a single client could prevent all backups.
+func (m *Manager) awaitBackup(ctx context.Context, timeout time.Duration, deletions []Deletion) {
+	if m.tier == nil {
+		return
+	}
+	var replicas []*Replica
+	for _, d := range deletions {
+		if r, err := m.Replica(d.TopicPartition); err == nil && d.Err == nil && m.tier.HoldsLogStart(r) {
+			replicas = append(replicas, r)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	m.tier.AwaitBackup(ctx, replicas...)
 }
 
 func (m *Manager) deleteRecords(d *Deletion) error {
@@ -237,6 +260,9 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 	if d.Offset < 0 || d.Offset > r.Log().HighWatermark() {
 		return kafka.Errorf(kerr.OffsetOutOfRange, "cannot delete the records of %v below %d: the high watermark is %d",
 			d.TopicPartition, d.Offset, r.Log().HighWatermark())
+	}
+	if m.tier != nil && m.tier.HoldsLogStart(r) {
+		return kafka.Errorf(kerr.RequestTimedOut, "a backup has not uploaded the records of %v yet", d.TopicPartition)
 	}
 	if err := r.writeLog(func(l *storage.Log) error { return l.IncrementLogStartOffset(d.Offset) }); err != nil {
 		return err

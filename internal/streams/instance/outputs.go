@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,9 +21,14 @@ import (
 // records. A task therefore remembers where its committed output ends in each partition, and checks that position
 // whenever the partition has a new leader. It cannot write the records again, because its state has moved on.
 
-// maxOutputMarks limits the metadata of an offset. In a new session, a task checks only the partitions that
-// outputMarks has chosen.
-const maxOutputMarks = 16
+const (
+	// reservedOutputMarks is the number of output marks for which every task has room. A task adds more of them as long
+	// as they fit into its metadataLimit and its share of maxOutputMarks.
+	reservedOutputMarks = 15
+	// maxOutputMarks is shared among the tasks of an application. A reset, or a thread that has all tasks, commits all
+	// offsets at once. They must fit into one batch of __consumer_offsets, whose default limit is 1 MiB.
+	maxOutputMarks = 30_000
+)
 
 // output is the end of the records that a task has written to one partition.
 type output struct {
@@ -36,8 +40,8 @@ type output struct {
 	isLost bool
 }
 
-// markName distinguishes the marks of an output from those of an input. A topic's name cannot have a slash.
-func markName(tp topicPartition) string { return tp.topic + "/" + strconv.Itoa(int(tp.partition)) }
+// outputMarkName distinguishes the marks of an output from those of an input. A topic's name cannot have a slash.
+func outputMarkName(topic string) string { return topic + "/output" }
 
 // sinksOf returns the topics that a subtopology really writes, without those that it chooses for each record.
 func (in *Instance) sinksOf(subtopology int) (sinks []string) {
@@ -57,17 +61,17 @@ func (t *ownedTask) onAcknowledged(r *kgo.Record, err error) {
 	}
 }
 
-// loadOutputs reads the marks that outputMarks has returned. It fails if a repartition topic was re-created, because
+// loadOutputs reads the marks that withOutputMarks has added. It fails if a repartition topic was re-created, because
 // the old one may have had unread records. It ignores any other topic that was re-created.
 func (t *ownedTask) loadOutputs() error {
 	clear(t.outputs)
 	for _, topic := range t.sinks {
 		metadata := t.session.fetcher.topics[topic]
-		for partition := range metadata.Leaders {
-			tp := topicPartition{topic, int32(partition)}
-			switch mark, ok := t.saved.markOf(markName(tp)); {
-			case !ok:
+		for _, mark := range t.saved.marks {
+			switch {
+			case !mark.HasName(outputMarkName(topic)) || int(mark.Partition) >= len(metadata.Leaders):
 			case mark.HasID(metadata.ID):
+				tp := topicPartition{topic, mark.Partition}
 				t.outputs[tp] = output{next: fetch.NewPosition(mark.Offset, mark.Epoch), checkedEpoch: -1}
 			case t.session.isInternal(topic) && !mark.IsForeignTo(metadata.Cluster):
 				if err := t.rejectState(fmt.Sprintf("topic %s was re-created", topic)); err != nil {
@@ -83,10 +87,10 @@ func (in *Instance) isInternal(topic string) bool {
 	return slices.Contains(in.topology.Plan.InternalTopics(), topic)
 }
 
-// outputMarks returns at most maxOutputMarks marks. It prefers the lost ones, then the unchecked ones, and then the
-// newest. The choice among the partitions of one commit is random, so that the tasks of a wide topic cover different
-// ones.
-func (t *ownedTask) outputMarks() (marks []task.Mark) {
+// withOutputMarks adds the marks of the outputs to the offset of an input. A new session checks only those that fit.
+// The lost ones take precedence, then the unchecked ones, and then the newest. The choice among the partitions of one
+// commit is random, so that the tasks of a very wide topic cover different ones.
+func (t *ownedTask) withOutputMarks(input string, offset task.Offset) task.Offset {
 	urgency := func(o output) int {
 		switch {
 		case o.isLost:
@@ -96,14 +100,31 @@ func (t *ownedTask) outputMarks() (marks []task.Mark) {
 		}
 		return 0
 	}
-	partitions := slices.SortedFunc(maps.Keys(t.outputs), func(a, b topicPartition) int {
-		x, y := t.outputs[a], t.outputs[b]
-		return cmp.Or(urgency(y)-urgency(x), y.writtenAt.Compare(x.writtenAt))
-	})
-	for _, tp := range partitions[:min(len(partitions), maxOutputMarks)] {
-		marks = append(marks, t.session.newMark(markName(tp), tp, t.outputs[tp].next))
+	type entry struct {
+		topicPartition
+		output
 	}
-	return marks
+	entries := make([]entry, 0, len(t.outputs))
+	for tp, o := range t.outputs {
+		entries = append(entries, entry{tp, o})
+	}
+	tasks := len(t.session.topology.Subtopologies) * len(t.session.fetcher.topics[input].Leaders)
+	marks := make([]task.Mark, min(len(entries), max(reservedOutputMarks, maxOutputMarks/tasks)))
+	slices.SortFunc(entries, func(a, b entry) int {
+		return cmp.Or(urgency(b.output)-urgency(a.output), b.writtenAt.Compare(a.writtenAt))
+	})
+	for i, e := range entries[:len(marks)] {
+		marks[i] = t.session.newMark(outputMarkName(e.topic), e.topicPartition, e.next)
+		marks[i].Partition = e.partition
+	}
+	offset, added := offset.WithOutputMarks(t.metadataLimit(input), marks...)
+	if added < len(entries) && !t.omitsOutputMarks {
+		t.omitsOutputMarks = true
+		t.session.logger.Warn("A task writes to more partitions than it can check for lost records after a restart",
+			"task", t.id.String(), "partitions", len(entries), "checked", added,
+			"hint", "keep unclean.leader.election.enable=false for its output and repartition topics")
+	}
+	return offset
 }
 
 // checkOutputs checks the outputs that have a new leader. It tries again later if a leader does not respond.

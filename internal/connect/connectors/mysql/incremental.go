@@ -53,7 +53,7 @@ func (r *chunkReader) Writers(context.Context, string) ([]offset, error) {
 		if s.gtids == nil {
 			return nil, errNoGTIDs
 		}
-		return []offset{{GTIDs: s.gtids.String()}, anyXA()}, nil
+		return []offset{{GTIDs: s.gtids.String()}}, nil
 	}
 	if err := r.open(); err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (r *chunkReader) Writers(context.Context, string) ([]offset, error) {
 	if err != nil {
 		r.close()
 	}
-	return []offset{end, anyXA()}, err
+	return []offset{end}, err
 }
 
 func (r *chunkReader) open() (err error) {
@@ -112,6 +112,10 @@ func (r *chunkReader) ReadChunk(
 	if err := r.guard.exec("START TRANSACTION READ ONLY", "SELECT 1 FROM "+name.Quoted()+" LIMIT 0"); err != nil {
 		return nil, err
 	}
+	hasInvisibleXA, err := r.hasInvisibleXA()
+	if err != nil {
+		return nil, err
+	}
 	view, err := r.beginView()
 	if err != nil {
 		return nil, err
@@ -119,11 +123,11 @@ func (r *chunkReader) ReadChunk(
 	includes := view.Includes
 	view.Includes = func(transaction offset) bool {
 		if transaction == anyXA() {
-			return !r.stream.hasOpenXA(job.Table)
+			return r.stream.tx.xa == nil
 		}
 		return includes(transaction)
 	}
-	if accepts(view.Includes) {
+	if accepts(view.Includes) && !hasInvisibleXA && !r.stream.hasOpenXA(job.Table) {
 		if err := r.read(view, name, job); err != nil {
 			return nil, err
 		}

@@ -30,7 +30,9 @@ func TestMySQLIncrementalSnapshots(t *testing.T) {
 }
 
 func TestMariaDBIncrementalSnapshots(t *testing.T) {
-	runAll(t, dataserver.StartMariaDB(t), incrementalTests())
+	tests := incrementalTests()
+	tests["InvisibleXACommit"] = testInvisibleXACommit
+	runAll(t, dataserver.StartMariaDB(t), tests)
 }
 
 func incrementalTests() map[string]func(*fixture) {
@@ -318,12 +320,16 @@ func testDroppedPartition(f *fixture) {
 }
 
 // prepareXA prepares a transaction that changes all rows of t, and returns a function that ends it.
-func (f *fixture) prepareXA() (end func(verb string)) {
+func (f *fixture) prepareXA(sessionSettings ...string) (end func(verb string)) {
 	conn := must.Get(f.server.DB.Conn(f.Context()))
+	for _, setting := range sessionSettings {
+		must.Get(conn.ExecContext(f.Context(), "SET "+setting))
+	}
+	id := "'" + f.database + "', X'00ff', 7"
 	must.Get(conn.ExecContext(f.Context(), fmt.Sprintf(
-		"USE %s; XA START '%[1]s'; UPDATE t SET v = v + 1; XA END '%[1]s'; XA PREPARE '%[1]s'", f.database)))
+		"USE %s; XA START %s; UPDATE t SET v = v + 1; XA END %[2]s; XA PREPARE %[2]s", f.database, id)))
 	return func(verb string) {
-		must.Get(conn.ExecContext(f.Context(), fmt.Sprintf("XA %s '%s'", verb, f.database)))
+		must.Get(conn.ExecContext(f.Context(), "XA "+verb+" "+id))
 		must.OK(f, conn.Close())
 	}
 }
@@ -352,11 +358,38 @@ func testPreparedXA(f *fixture) {
 	f.awaitAlert(run, "changes_missed", f.database+".t")
 }
 
-// testUnreportedXA commits a transaction that neither the snapshot nor the stream has.
+// testInvisibleXACommit imitates the moment at which the binlog has an XA COMMIT, but the storage engine does not. It
+// prepares the transaction again without the binlog.
+func testInvisibleXACommit(f *fixture) {
+	f.createRows(1)
+	f.exec("CREATE USER plain; GRANT SELECT, RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO plain")
+	run := f.startStreaming(heartbeats, "signal.poll.interval.ms=10", "database.user=plain")
+	f.prepareXA()("COMMIT")
+	f.await(run, "the change arrives", func() bool {
+		return slices.Contains(summarize(run.Records), `u {"id":0,"v":0} {"id":0,"v":1}`)
+	})
+	f.exec("SET sql_log_bin = 0; UPDATE t SET v = 0; SET sql_log_bin = 1")
+	end := f.prepareXA("sql_log_bin = 0")
+	run.RequestSnapshot(connect.SnapshotRequest{Action: connect.SnapshotStart, Tables: []string{".*"}})
+	f.await(run, "the snapshot waits or ends", func() bool {
+		return strings.Contains(run.Activity(), "waits for transactions") || len(reads(run)) > 0
+	})
+	end("COMMIT")
+	f.await(run, "the row arrives", func() bool { return len(reads(run)) > 0 })
+	f.wantEvents(reads(run), `r {"id":0,"v":1}`)
+}
+
+// testUnreportedXA commits a transaction that neither the snapshot nor the stream has. It may stay prepared
+// forever, and belong to any database, so it must not hold up an incremental snapshot.
 func testUnreportedXA(f *fixture) {
 	f.createRows(1)
 	end := f.prepareXA()
-	run := f.startStreaming(heartbeats)
+	run := f.startStreaming(heartbeats, "signal.poll.interval.ms=10")
+	run.RequestSnapshot(connect.SnapshotRequest{Action: connect.SnapshotStart, Tables: []string{".*"}})
+	f.await(run, "the snapshot waits or ends", func() bool {
+		return strings.Contains(run.Activity(), "waits for transactions") || len(reads(run)) > 0
+	})
+	f.wantEvents(reads(run), `r {"id":0,"v":0}`)
 	end("COMMIT")
 	f.awaitAlert(run, "changes_missed", f.database+".t")
 }
