@@ -8,11 +8,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
+	cluster "moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/streams/admin"
 	"moldau.dev/moldau/internal/streams/bridge"
 	shell "moldau.dev/moldau/internal/streams/driver"
+	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/streams"
 )
 
@@ -111,4 +115,72 @@ func TestBacklogAndLiveRecordsAreSortedWithoutALaterRecord(t *testing.T) {
 	b.WantRecords("direct", append(want, values...)...)
 	t.Log("the live record has taken", time.Since(sent))
 	b.WantRecords("chained", append(want, values...)...)
+}
+
+// latestOfAll returns an application that sorts a repartition topic with a fixed number of partitions.
+func latestOfAll() *streams.Topology {
+	topology := streams.New("app")
+	latest(streams.Repartition(streams.From[string, string](topology, "in"), "all",
+		func(_, _ string) string { return "all" }, streams.RepartitionOptions[string, string]{Partitions: 2})).To("out")
+	return topology
+}
+
+func TestSortBufferGrowsWithItsInput(t *testing.T) {
+	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
+		b.Produce("in", "1")
+		r := start(b.t, b.Broker, latestOfAll(), config)
+		b.WantRecords("out", "1")
+
+		denial := b.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", Skip: 1}, "CreatePartitions")
+		must.Get(kadm.NewClient(b.Client()).UpdatePartitions(b.t.Context(), 2, "in"))
+		r.wantFailure("give topic app-in-sort-buffer-changelog 2 partitions")
+		denial.Remove()
+
+		cl := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		added := &kgo.Record{Topic: "in", Partition: 1, Value: []byte("2")}
+		must.OK(b.t, cl.ProduceSync(b.t.Context(), added).FirstErr())
+		start(b.t, b.Broker, latestOfAll(), config)
+		b.WantRecords("out", "1", "2")
+	}, "in", "out")
+}
+
+func TestWaitingRecordsAreNotAbandonedSilently(t *testing.T) {
+	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
+		// The application "writer" mixes the topic "in", and then stops with unread input.
+		b.CreateTopic("origin", 2)
+		writer := streams.New("writer")
+		origin := streams.From[string, string](writer, "origin")
+		streams.SelectKey(origin, func(_, _ string) string { return "k" }).To("in")
+		w := start(b.t, b.Broker, writer, config)
+		b.Produce("origin", "1")
+		b.WantRecords("in", "1")
+		w.stop()
+		produce(b.t, b.Broker, &kgo.Record{Topic: "origin", Value: []byte("0"), Timestamp: time.UnixMilli(1)})
+
+		reader := func(options ...streams.TopologyOption) *streams.Topology {
+			topology := streams.New("app", options...)
+			latest(streams.From[string, string](topology, "in")).To("out")
+			return topology
+		}
+		cl := b.Client()
+		applications := &admin.Client{Kafka: cl, Cluster: cluster.New(cl, cluster.Options{})}
+		isNoted := func(notes []string) bool { return strings.Contains(strings.Join(notes, ""), "of topic in wait") }
+		r := start(b.t, b.Broker, reader(), config)
+		must.Eventually(b.t, "the description has a note", func() bool {
+			description, err := applications.Describe(b.t.Context(), "app")
+			return err == nil && isNoted(description.Notes)
+		})
+		if r.stop(); !r.hasLogged("Records remain in a sort buffer") {
+			b.t.Error("the instance has stopped without a warning")
+		}
+		if notes := must.Get(applications.PlanReset(b.t.Context(), "app", nil)).Notes; !isNoted(notes) {
+			b.t.Errorf("the reset of the topology has the notes %q", notes)
+		}
+
+		_, err := tryStart(b.t, b.Broker, reader(streams.KafkaStreamsSemantics()), config)
+		wantError(b.t, err, "the records that wait in it are never processed")
+		config.AllowStateLoss = true
+		r = start(b.t, b.Broker, reader(streams.KafkaStreamsSemantics()), config)
+		must.Eventually(b.t, "the loss is counted", func() bool { return r.metric(skippedMetric) == 1 })
+	}, "in", "out")
 }

@@ -127,7 +127,9 @@ func runWithout(t *testing.T, address, application string, missing permission, s
 	streams.GlobalTableFrom(topology, names, streams.GlobalTableOptions[string, string]{StoreName: "names"})
 	numbers := streams.TryMap(streams.From[string, string](topology, in),
 		func(_, text string) (int, error) { return strconv.Atoi(text) })
-	streams.GroupBy(numbers, "by-value", func(_ string, n int) int { return n }).Count("counts").To(out)
+	// Reduce sorts its input, for which it looks for earlier applications.
+	streams.GroupBy(numbers, "by-value", func(_ string, n int) int { return n }).
+		Reduce("sums", func(sum, n int) int { return sum + n }).To(out)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

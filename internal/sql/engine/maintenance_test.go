@@ -164,3 +164,18 @@ func TestAggregationContinuesAfterSourceGrowsAndLosesRecords(t *testing.T) {
 		a.want("SHOW QUERIES", "*deleted before they were processed*")
 	})
 }
+
+func TestQueryThatSortsContinuesAfterSourceGrows(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		const create = "CREATE TABLE newest AS SELECT item, LATEST_BY_OFFSET(n) AS n FROM orders GROUP BY item"
+		id := a.exec(createOrders, create).QueryID
+		f.order("tea", 1)
+		a.awaitRows("SELECT * FROM newest", "tea 1")
+		a.exec("PAUSE " + id)
+		must.Get(kadm.NewClient(f.client).UpdatePartitions(t.Context(), 3, "orders"))
+		a.exec("RESUME " + id)
+		f.order("tea", 2)
+		a.awaitRows("SELECT * FROM newest", "tea 2")
+	})
+}

@@ -15,6 +15,7 @@ import (
 	cluster "moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/planstore"
+	"moldau.dev/moldau/internal/streams/task"
 )
 
 // Summary is one entry in a list of applications.
@@ -42,7 +43,7 @@ type Description struct {
 	Instances     []Instance `json:"instances"`
 	Sources       []Source   `json:"sources"`
 	cluster.Skips
-	// Notes holds sentences about parts of the description that are missing.
+	// Notes holds sentences about parts of the description that are missing, and about records that the lag omits.
 	Notes []string `json:"notes"`
 }
 
@@ -166,7 +167,7 @@ func (c *Client) describe(ctx context.Context, topics topicSet, applications ...
 				return nil, err
 			}
 		}
-		d.Skips = CountSkips(committed)
+		d.Skips, d.Notes = CountSkips(committed), append(d.Notes, waitingNotes(committed)...)
 		if d.Plan != nil {
 			d.addSources(logs, committed)
 		}
@@ -226,12 +227,23 @@ func (a *application) notes() []string {
 	return []string{reason + " Operators, output topics and global tables are not shown."}
 }
 
+// waitingNotes returns a sentence for each topic whose records wait in a sort buffer.
+func waitingNotes(committed kadm.OffsetResponses) (notes []string) {
+	for _, o := range committed.Sorted() {
+		if (task.Offset{Next: o.At, Metadata: o.Metadata}).HasWaitingRecords() {
+			notes = append(notes, fmt.Sprintf("Records of topic %s wait in a sort buffer, and do not count as lag. "+
+				"A Java application or a version without that store would never process them.", o.Topic))
+		}
+	}
+	return slices.Compact(notes)
+}
+
 // addSources sets Sources, Tasks and Lag from Plan and Instances.
 func (d *Description) addSources(logs map[string][]cluster.PartitionOffsets, committed kadm.OffsetResponses) {
 	owners := map[string]*string{}
 	for _, instance := range d.Instances {
-		for _, task := range instance.Active {
-			owners[task] = &instance.ProcessID
+		for _, id := range instance.Active {
+			owners[id] = &instance.ProcessID
 		}
 	}
 	// A forged plan could repeat a topic with many partitions in every subtopology.

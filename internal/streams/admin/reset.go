@@ -26,7 +26,7 @@ type Reset struct {
 	Topics []cluster.DeletedTopic `json:"topics"`
 	// Topology is "would be cleared", "cleared", or "none" if the group has no topology.
 	Topology string `json:"topology"`
-	// Notes holds sentences about topics that the reset leaves alone.
+	// Notes holds sentences about topics and records that the reset leaves alone.
 	Notes []string `json:"notes"`
 
 	// group is the group to which Offsets and repartitionOffsets belong.
@@ -57,8 +57,12 @@ func (c *Client) PlanReset(ctx context.Context, name string, target cluster.Rese
 		r.Topology = "would be cleared"
 	}
 	switch {
-	case target == nil:
+	case target == nil && a.group == nil:
 		return r, nil
+	case target == nil:
+		committed, err := c.Cluster.CommittedOffsets(ctx, a.group)
+		r.Notes = append(r.Notes, waitingNotes(committed)...)
+		return r, err
 	case errors.Is(a.storedErr, plan.ErrInvalid):
 		r.notef("Topic %s is kept, because it holds no valid plan.", planstore.Topic(name))
 	case a.storedErr != nil:

@@ -149,6 +149,7 @@ func (s *session) loop(stop context.Context) error {
 		case <-s.commitSignal:
 		case <-timeout:
 		case <-stop.Done():
+			defer s.warnAboutWaitingRecords()
 			return s.commit()
 		case <-s.ctx.Done():
 			return context.Cause(s.ctx)

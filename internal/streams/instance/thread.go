@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strconv"
@@ -54,6 +55,9 @@ func (t *thread) run(ctx context.Context) error {
 	defer t.leaveAfterFailure(ctx)
 	return t.retry(ctx, t.logger, func() error {
 		err := runSession(ctx, t)
+		if errors.Is(err, ErrTopicsMismatch) {
+			err = t.growSortBuffers(ctx, err)
+		}
 		t.status.Store(&Status{Problem: err})
 		if err != nil {
 			t.metrics.sessionFailures.WithLabelValues(t.number).Inc()

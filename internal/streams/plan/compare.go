@@ -147,6 +147,9 @@ func (c *comparison) compareStore(name string, old, now *placedStore) {
 			"It does not see input that was already processed.", name)
 	case now == nil && IsHistory(old.Changelog):
 		c.add(Safe, "Store %s is removed. It had only temporary entries.", name)
+	case now == nil && IsSortBuffer(name):
+		c.add(LosesState, "Store %s is removed, so the records that wait in it are never processed. "+
+			"'moldau streams describe %s' shows whether there are any.", name, c.application)
 	case now == nil:
 		c.add(LosesState, "Store %s is removed or renamed, so its state is no longer used.", name)
 	case old.shape() != now.shape():

@@ -138,6 +138,9 @@ func IsHistory(topic string) bool { return strings.HasSuffix(topic, HistorySuffi
 // SortSuffix ends the name of the store in which the records of a topic wait until they can be processed in order.
 const SortSuffix = "-sort-buffer"
 
+// IsSortBuffer reports whether a name is that of such a store.
+func IsSortBuffer(store string) bool { return strings.HasSuffix(store, SortSuffix) }
+
 // RepartitionTopic returns the name of the topic of a repartitioning step.
 func RepartitionTopic(application, name string) string {
 	return application + "-" + name + "-repartition"

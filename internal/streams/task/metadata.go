@@ -152,6 +152,12 @@ func (o Offset) Time() int64 {
 	return m.time
 }
 
+// HasWaitingRecords reports whether records before o.Next wait in a sort buffer, so that no operator has seen them.
+func (o Offset) HasWaitingRecords() bool {
+	_, ok := o.facts()[unsortedFact]
+	return ok
+}
+
 // counter returns a number that is committed with the offsets. A counter must never decrease.
 func (t *Task) counter(name string) *int64 {
 	if t.counters[name] == nil {
