@@ -180,7 +180,8 @@ func TestBackupDoesNotDelayDeletionsOnAFullDisk(t *testing.T) {
 	})
 }
 
-// A restore aborts a transaction that has committed after the cut, so the point needs the value that it has replaced.
+// A restore aborts a transaction that has committed after the cut. The restore point must therefore keep the older
+// value that this transaction has replaced.
 func TestRestorePointIsNotCompactedByALaterCommit(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

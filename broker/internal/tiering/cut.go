@@ -118,7 +118,8 @@ func (m *Manager) cutOf(t *term) kafka.Offset {
 	return noCut
 }
 
-// HoldsLogStart implements replica.Tier. A full disk takes precedence, because a backup can take hours.
+// HoldsLogStart implements replica.Tier. It returns false if the disk is full, because freeing space cannot wait for a
+// backup that may take hours.
 func (m *Manager) HoldsLogStart(r *replica.Replica) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -182,7 +182,7 @@ func (cl *Client) readDamageReport(ctx context.Context, broker int32) *damageRep
 // check returns an error if the broker's replica of a partition may be damaged.
 func (r *damageReport) check(p *PlannedMove) error {
 	if r.isUnreachable {
-		return fmt.Errorf("broker %d has a remaining replica, but does not respond: start it first", r.broker)
+		return fmt.Errorf("broker %d keeps a replica after the move, but does not respond: start it first", r.broker)
 	}
 	for _, d := range r.damaged {
 		if d.Topic == p.Topic && d.Partition == p.Partition && len(d.Offsets) > 0 {

@@ -90,7 +90,7 @@ func (f *Function) BindAggregate(call AggregateCall) (*Aggregator, error) {
 // Add returns the state after one more row.
 func (g *Aggregator) Add(state any, args Args) (any, error) { return g.apply(g.add, state, args) }
 
-// DependsOnOrder reports whether the result shows the order in which the rows were added.
+// DependsOnOrder reports whether the result depends on the order in which the rows were added.
 func (g *Aggregator) DependsOnOrder() bool {
 	switch g.name {
 	case "COLLECT_LIST", "COLLECT_SET", "STRING_AGG", "EARLIEST_BY_OFFSET", "LATEST_BY_OFFSET":

@@ -112,8 +112,9 @@ func (d *Driver) Add(topology *task.Topology, config task.Config) error {
 // SetPaused stops or continues the tasks of an application. It takes effect with the next call that runs tasks.
 func (d *Driver) SetPaused(application string, isPaused bool) { d.paused[application] = isPaused }
 
-// SetTimeLimit tells the tasks the lowest timestamp of the records that the caller has yet to send because of earlier
-// input. They no longer wait for the writers of cutTopics. It takes effect with the next call that runs tasks.
+// SetTimeLimit tells the tasks that the caller may still send records that result from earlier input, and that limit is
+// the lowest timestamp of these records. The tasks no longer wait for the writers of cutTopics. It takes effect with
+// the next call that runs tasks.
 func (d *Driver) SetTimeLimit(limit int64, cutTopics ...string) {
 	d.limit, d.cutTopics = &limit, cutTopics
 }

@@ -194,14 +194,15 @@ func (t *ownedTask) resumeInput(l logs, tp topicPartition, committed task.Offset
 // lostMarkName is the name of the mark for an entry of ownedTask.lostEnds.
 func lostMarkName(topic string) string { return topic + "/lost" }
 
-// rejectReturnedRecords fails if fetched records come from a log that the input had lost. The position at the fork
-// cannot show that, because both logs have it. The records that replace lost ones always have a later leader epoch.
+// rejectReturnedRecords returns an error if the input had lost the fetched records, and a later election or restore has
+// brought them back. The task's position cannot show that, because it is the offset at which the old and the new log
+// diverge, and is valid in both. The leader epoch shows it: records that replace lost ones always have a later epoch.
 func (t *ownedTask) rejectReturnedRecords(tp topicPartition, records []*kgo.Record) error {
 	lost, ok := t.lostEnds[tp.topic]
 	if !ok || len(records) == 0 || records[0].LeaderEpoch > lost.Epoch() {
 		return nil
 	}
-	return t.rejectOffset(fmt.Sprintf("%s again has records that it had lost before offset %d, "+
+	return t.rejectOffset(fmt.Sprintf("lost records of %s before offset %d have reappeared, "+
 		"and the task may have processed them", tp, lost.Offset))
 }
 

@@ -87,9 +87,10 @@ func (in *Instance) isInternal(topic string) bool {
 	return slices.Contains(in.topology.Plan.InternalTopics(), topic)
 }
 
-// withOutputMarks adds the marks of the outputs to the offset of an input. A new session checks only those that fit.
-// The lost ones take precedence, then the unchecked ones, and then the newest. The choice among the partitions of one
-// commit is random, so that the tasks of a very wide topic cover different ones.
+// withOutputMarks adds the marks of the outputs to the offset of an input. A new session can check only the outputs
+// whose marks fit into the offset's metadata. Outputs that have lost records come first, then unchecked outputs, and
+// then the most recently written ones. Ties are broken randomly, so that different tasks cover different partitions of
+// a topic with very many partitions.
 func (t *ownedTask) withOutputMarks(input string, offset task.Offset) task.Offset {
 	urgency := func(o output) int {
 		switch {

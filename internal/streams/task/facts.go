@@ -27,8 +27,8 @@ const (
 	skippedFact = "#" // A DropReason.Code follows. The value is the number of skipped records.
 )
 
-// outputFacts has a further prefix for each Flow.order. The output of the flow follows. The value is the oldest
-// timestamp that is held back from it.
+// outputFacts holds the prefixes of the facts about flows, indexed by Flow.order. The name of such a fact is the prefix
+// followed by the flow's output. Its value is the oldest timestamp that the task holds back from that output.
 var outputFacts = [...]string{keepsOrder: ">", definesOrder: "=", mixesOrder: "*"}
 
 // These are the names of the facts about a task.

@@ -132,7 +132,8 @@ type round struct {
 	skipsBacklog bool
 	// isWaitedFor indicates that records wait for the round, so it must ignore the flows that wait for themselves.
 	isWaitedFor bool
-	// isForTable makes the round wait for the records in sorters, because a tableBarrier has no use for a bound.
+	// isForTable makes the round wait until upstream sorters have released their records. A tableBarrier needs the
+	// records themselves, and not only a bound for their times.
 	isForTable bool
 	// wanted is the bound that the task needs. It is noTime in the round of a table.
 	wanted int64

@@ -51,8 +51,8 @@ type source struct {
 	partitions map[connect.TopicPartition]*partition
 	// unstored holds the partitions whose progress has changed since Poll last returned it.
 	unstored map[connect.TopicPartition]bool
-	// reelected holds the partitions that have had an election. Poll suspends them, because only it can also discard
-	// the records that it has just fetched.
+	// reelected holds the partitions that have had a leader election in the source. Poll suspends them, because no
+	// other goroutine can discard the records that Poll has just fetched.
 	reelected map[connect.TopicPartition]bool
 	// failure is the error with which Poll must end the task.
 	failure error

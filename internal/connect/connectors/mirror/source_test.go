@@ -229,7 +229,7 @@ func TestElectionIsNotedOnce(t *testing.T) {
 	}
 }
 
-// The source is restored to any of its earlier states, also to those of a history that it has left.
+// The test restores the source to random earlier states, including states that a previous restore has discarded.
 func TestEachRecordIsCopiedOnceThroughRestores(t *testing.T) {
 	consumer := idleConsumer(t)
 	steps := strings.Fields("w wp wp wp c c c f f f F r . 0 1 2 3 6")

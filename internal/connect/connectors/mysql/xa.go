@@ -38,7 +38,8 @@ type xaBranch struct {
 // transaction. A held chunk therefore precedes the rows of that phase, which it may lack.
 func anyXA() offset { return offset{Prepared: "*"} }
 
-// hasInvisibleXA reports whether a view that is taken next may lack an XA COMMIT that the stream has delivered.
+// hasInvisibleXA reports whether the next read view may lack the rows of an XA transaction whose commit the stream has
+// already delivered.
 //
 // MariaDB writes an XA COMMIT to the binlog before the storage engine commits, so the position of a view does not prove
 // that it has the rows. XA RECOVER lists the transaction until the engine has committed. MySQL needs no such check,
