@@ -91,6 +91,10 @@ func (t *Task) holdersOf(nodes []*Node) (holders []holder) {
 			holders = append(holders, in.buffer)
 		}
 	}
+	return append(holders, t.clocksOf(nodes)...)
+}
+
+func (t *Task) clocksOf(nodes []*Node) (holders []holder) {
 	for _, c := range t.clocks {
 		if slices.Contains(nodes, c.node) {
 			holders = append(holders, c)

@@ -19,6 +19,7 @@ const (
 	changesTimeFact  = "c" // Flag: Flow.changesTime.
 	mixingFact       = "m" // The value is mixingCheck.mixing, unless that is notMixed.
 	unsortedFact     = "f" // The value is Input.firstUnprocessed, if a record waits in a sortBuffer.
+	bufferedFact     = "b" // The value is sortBuffer.oldestHeld, in the same case.
 )
 
 // These prefixes start the names of the other facts about an input.
@@ -28,7 +29,7 @@ const (
 )
 
 // outputFacts has a further prefix for each Flow.order. The output of the flow follows. The value is the oldest
-// timestamp that is held back from it.
+// timestamp that the operators hold back from it.
 var outputFacts = [...]string{keepsOrder: ">", definesOrder: "=", mixesOrder: "*"}
 
 // These are the names of the facts about a task.

@@ -104,7 +104,7 @@ func (n *Node) senders() []*Node {
 // announcedFlow is a flow of one input of a task.
 type announcedFlow struct {
 	Flow
-	// holders has everything that can delay the output.
+	// holders has the operators that can delay the output. A sortBuffer has facts of its own.
 	holders []holder
 }
 
@@ -114,7 +114,7 @@ func (t *Task) announceFlows(sub *Subtopology) {
 	for _, sink := range sub.sinks() {
 		if !slices.Contains(t.config.DivertedOutputs, sink.Topic.Name) {
 			output := hashOf(sink.Topic.Name)
-			holders[output] = append(holders[output], t.holdersOf(sink.senders())...)
+			holders[output] = append(holders[output], t.clocksOf(sink.senders())...)
 		}
 	}
 	for _, in := range t.inputs {

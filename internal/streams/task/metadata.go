@@ -191,7 +191,7 @@ func (in *Input) MaxMetadataSize(marks ...[]Mark) int {
 	}
 	ofInput[unorderedFact], ofInput[limitFact], ofInput[awaitsFact] = 0, 0, 0
 	if in.buffer != nil {
-		ofInput[mixingFact], ofInput[unsortedFact] = 0, 0
+		ofInput[mixingFact], ofInput[unsortedFact], ofInput[bufferedFact] = 0, 0, 0
 	}
 	for name := range ofInput {
 		ofInput[name] = maxTimestamp

@@ -48,15 +48,15 @@ type partitionProgress struct {
 	facts map[string]int64
 }
 
-// oldestHeldFrom returns the oldest timestamp that the task holds back from an output, and reports whether the task has
-// announced that output. An earlier version may have done so with another order.
-func (p partitionProgress) oldestHeldFrom(output nameHash) (int64, bool) {
+// oldestHeldFrom returns the oldest timestamp that the operators of the task hold back from an output, or maxTimestamp.
+// An earlier version may have announced the output with another order.
+func (p partitionProgress) oldestHeldFrom(output nameHash) int64 {
 	for _, prefix := range outputFacts {
 		if held, ok := p.facts[prefix+string(output)]; ok {
-			return held, true
+			return held
 		}
 	}
-	return 0, false
+	return maxTimestamp
 }
 
 // writer is a flow with its place in the graph.
@@ -132,8 +132,8 @@ type round struct {
 	skipsBacklog bool
 	// isWaitedFor indicates that records wait for the round, so it must ignore the flows that wait for themselves.
 	isWaitedFor bool
-	// isForTable makes the round wait for the records in sorters, because a tableBarrier has no use for a bound.
-	isForTable bool
+	// awaitsSorters makes the round wait for the records in sorters, instead of taking their time as a bound.
+	awaitsSorters bool
 	// wanted is the bound that the task needs. It is noTime in the round of a table.
 	wanted int64
 
@@ -236,19 +236,18 @@ func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone b
 	var behind, holding laggard
 	for i := range min(len(r.targets[w.Input]), len(p.ends[w.Input])) {
 		committed := p.partition(subscription, i)
-		if held, ok := committed.oldestHeldFrom(w.output); ok {
-			bound = min(bound, held)
-			if held < r.wanted {
-				holding = cmp.Or(holding, laggard{subscription, i, committed.Offset})
-			}
+		held := committed.oldestHeldFrom(w.output)
+		if first, ok := committed.facts[unsortedFact]; ok && r.awaitsSorters {
+			committed.Next = first
+		} else if ok {
+			held = min(held, committed.facts[bufferedFact])
+			r.hasSkipped = r.hasSkipped || committed.facts[awaitsFact] != 0
+		}
+		if bound = min(bound, held); held < r.wanted {
+			holding = cmp.Or(holding, laggard{subscription, i, committed.Offset})
 		}
 		if isOrigin {
 			r.originTime = max(r.originTime, committed.time)
-		}
-		if first, ok := committed.facts[unsortedFact]; ok && r.isForTable {
-			committed.Next = first
-		} else if ok && committed.facts[awaitsFact] != 0 {
-			r.hasSkipped = true
 		}
 		target, isKnown := r.target(p, w.Input, i)
 		isDone = isDone && isKnown

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -14,11 +15,17 @@ import (
 // need no codec, and so that a failure can name its record. A record that is too large for one entry has several parts:
 //
 //	't' | sortKey | offset int64 | part int32 -> time | 1 if another part follows, or 0 | part of a kmsg.Record
+//
+// The time in the value is below that of the sortKey if the record is out of order. Later clocks must not pass it while
+// the record waits, so such a record also has an entry in a second index:
+//
+//	'o' | time | sortKey | offset int64 -> time
 type sortBuffer struct {
 	input  *Input
 	sorter *sorter
 	bytes  Bytes
-	cursor *indexCursor
+	// cursor reads the records, and outOfOrder reads the second index.
+	cursor, outOfOrder *indexCursor
 	// highest is the highest time of a record since the buffer was empty, or noTime.
 	highest *int64
 	// No waiting record has an offset below from. That moves to noted.offset when all records up to the time
@@ -29,13 +36,19 @@ type sortBuffer struct {
 	key, value, record []byte
 }
 
+const (
+	outOfOrderPrefix = 'o'
+	// sortedIDSize is the size of the key of a part without its number.
+	sortedIDSize = 1 + sortKeySize + 8
+)
+
 func newSortBuffer(in *Input, s *sorter) *sortBuffer {
 	t, store := in.step.task, in.step.node.sortStore
 	b := &sortBuffer{
 		input: in, sorter: s, bytes: t.host.Store(store),
 		highest: t.factOf(store.Name, newestFact), from: t.factOf(store.Name, fromFact),
 	}
-	b.cursor = newIndexCursor(b.bytes, 0)
+	b.cursor, b.outOfOrder = newIndexCursor(b.bytes, 0), newCursorWithPrefix(b.bytes, outOfOrderPrefix)
 	if *b.highest == noTime { // The facts may have been lost.
 		for key := range b.bytes.Scan([]byte{indexPrefix}, []byte(indexEnd)) {
 			*b.highest = readInt64(key[1:])
@@ -45,8 +58,16 @@ func newSortBuffer(in *Input, s *sorter) *sortBuffer {
 	return b
 }
 
-// oldestHeld implements holder.
-func (b *sortBuffer) oldestHeld() (int64, bool) { return b.cursor.due(maxTimestamp) }
+// oldestHeld implements holder. A record that was late when it arrived counts with the time sorter.releasedUpTo.
+// A steady flow of such records would otherwise stop all later clocks.
+func (b *sortBuffer) oldestHeld() (int64, bool) {
+	first, ok := b.cursor.due(maxTimestamp)
+	first = max(first, b.sorter.releasedUpTo)
+	if older, isDue := b.outOfOrder.due(first); isDue {
+		return older, ok
+	}
+	return first, ok
+}
 
 // hold stores the first record of the input's queue if that must wait, and reports whether it has done so.
 func (b *sortBuffer) hold(raw *kgo.Record, at sortKey) bool {
@@ -68,11 +89,19 @@ func (b *sortBuffer) hold(raw *kgo.Record, at sortKey) bool {
 	}
 	*b.highest = max(*b.highest, at.time)
 	b.sorter.arrivals++
-	b.store(raw, at)
+	b.store(raw, at, min(at.time, max(in.head.Timestamp, b.sorter.releasedUpTo)))
 	return true
 }
 
-func (b *sortBuffer) store(raw *kgo.Record, at sortKey) {
+// outOfOrderKey returns the key in the second index for the key of a part. It is nil if the record is in order.
+func outOfOrderKey(key []byte, held int64) []byte {
+	if held >= readInt64(key[1:]) {
+		return nil
+	}
+	return append(appendInt64([]byte{outOfOrderPrefix}, held), key[1:sortedIDSize]...)
+}
+
+func (b *sortBuffer) store(raw *kgo.Record, at sortKey, held int64) {
 	record := kmsg.Record{Key: raw.Key, Value: raw.Value, TimestampDelta64: raw.Timestamp.UnixMilli()}
 	for _, h := range raw.Headers {
 		record.Headers = append(record.Headers, kmsg.Header{Key: h.Key, Value: h.Value})
@@ -89,26 +118,44 @@ func (b *sortBuffer) store(raw *kgo.Record, at sortKey) {
 		}
 		b.key = appendInt64(at.appendTo(append(b.key[:0], indexPrefix)), raw.Offset)
 		b.key = binary.BigEndian.AppendUint32(b.key, part)
-		b.value = append(append(appendInt64(b.value[:0], at.time), continues), rest[:size]...)
+		b.value = append(append(appendInt64(b.value[:0], held), continues), rest[:size]...)
 		b.bytes.Set(b.key, b.value)
 		b.cursor.added(b.key)
 		rest = rest[size:]
 	}
+	if key := outOfOrderKey(b.key, held); key != nil {
+		b.bytes.Set(key, b.value[:timestampSize])
+		b.outOfOrder.added(key)
+	}
 }
 
-// take removes the first record and returns it. The result is not nil even if there is an error.
+// take removes the first record and returns it, even if there is an error.
+//
+// Without transactions, a crash can leave only some entries of a record. The result is then nil, because that record
+// has been processed, or will be fetched again.
 func (b *sortBuffer) take() (*kgo.Record, error) {
-	raw := &kgo.Record{Topic: b.input.Topic, Partition: b.input.partition}
+	id, isComplete := b.cursor.head[0][:sortedIDSize], false
 	var data []byte
-	for continues := true; continues && !b.cursor.isEmpty(); {
+	for part := uint32(0); !b.cursor.isEmpty() && strings.HasPrefix(b.cursor.head[0], id); part++ {
 		key := b.cursor.next(maxTimestamp)
-		value := b.bytes.Get(key)
-		if continues = len(value) > timestampSize; continues {
-			raw.Offset = readInt64(key[1+sortKeySize:])
-			data, continues = append(data, value[timestampSize+1:]...), value[timestampSize] == 1
+		if value := b.bytes.Get(key); len(value) > timestampSize && !isComplete {
+			data = append(data, value[timestampSize+1:]...)
+			isComplete = value[timestampSize] == 0 && binary.BigEndian.Uint32(key[sortedIDSize:]) == part
+			if key := outOfOrderKey(key, readInt64(value)); key != nil {
+				b.bytes.Delete(key)
+				b.outOfOrder.removed(key)
+			}
 		}
 		b.bytes.Delete(key)
 	}
+	for !b.outOfOrder.isEmpty() && b.outOfOrder.head[0][indexHeaderSize:] <= id[1:] {
+		b.bytes.Delete(b.outOfOrder.next(maxTimestamp))
+	}
+	if !isComplete {
+		return nil, nil
+	}
+	offset := readInt64([]byte(id[1+sortKeySize:]))
+	raw := &kgo.Record{Topic: b.input.Topic, Partition: b.input.partition, Offset: offset}
 	var record kmsg.Record
 	if err := record.ReadFrom(data); err != nil {
 		return raw, fmt.Errorf("read store %s: %w", b.input.step.node.sortStore.Name, err)
@@ -129,6 +176,9 @@ func (b *sortBuffer) release() {
 		*b.from, *b.highest = noTime, noTime
 	} else if !b.cursor.isDue(b.noted.highest) {
 		*b.from, b.noted.offset, b.noted.highest = b.noted.offset, in.Position(), *b.highest
+	}
+	if raw == nil {
+		return
 	}
 	t.origin = origin{record: raw}
 	var r Record
@@ -155,8 +205,8 @@ func (b *sortBuffer) describe(facts map[string]int64) {
 	if b.input.mixing != notMixed {
 		facts[mixingFact] = int64(b.input.mixing)
 	}
-	if !b.cursor.isEmpty() {
-		facts[unsortedFact] = b.input.firstUnprocessed()
+	if held, ok := b.oldestHeld(); ok {
+		facts[unsortedFact], facts[bufferedFact] = b.input.firstUnprocessed(), held
 		setFlag(facts, awaitsFact, b.sorter.awaitsAlignment())
 	}
 }

@@ -56,6 +56,10 @@ func (s *Subtopology) sortedWith(source *Node) []*Node {
 //  2. A round follows the existing records to the inputs, as for the time limit of an input.
 //  3. The task processes the waiting records up to the noted time, and before the bound of the round.
 //
+// Two kinds of rounds run at the same time. A quick round takes the time of a backlog as its bound, so the buffers need
+// not hold that backlog. Under continuous load there is always a small backlog, and its time may lag or stand still. A
+// full round therefore waits for the backlog, and then releases the records that were waiting at its start.
+//
 // A release needs neither a later record nor the idle timeout. A record is never too late: if newer ones have been
 // released, it is the first of the next release. Until then it counts as a result that the task holds back.
 //
@@ -72,12 +76,20 @@ type sorter struct {
 	// arrivals counts the records that have entered the buffers. A round has released all that it can of the first
 	// settled ones.
 	arrivals, settled int64
+	// quickLimit is the limit of the last quick round, and releasedUpTo takes that value when the release has ended. A
+	// new record with an earlier timestamp is late. Both are 0 after a pause in the input.
+	quickLimit, releasedUpTo int64
 
+	quick, full sortRound
+	stall       stall
+}
+
+// sortRound is the state of one kind of round.
+type sortRound struct {
 	// round is nil between two rounds. mark is the state before its start, and nextMark waits for the next round.
-	round    *round
+	*round
 	mark     mark
 	nextMark *mark
-	stall    stall
 }
 
 // openSorters must be called before the operators are opened.
@@ -143,7 +155,7 @@ func (s *sorter) raiseLimit(limit int64) {
 // endRelease ends the release if no record is due any more.
 func (s *sorter) endRelease() {
 	if s.due() == nil {
-		s.limit = noTime
+		s.limit, s.releasedUpTo = noTime, s.quickLimit
 	}
 }
 
@@ -161,52 +173,64 @@ func (s *sorter) align(now time.Time, p *Progress) {
 		b.input.checkMixing(now, p)
 	}
 	if !s.hasRecords() {
-		s.round, s.nextMark, s.stall = nil, nil, stall{}
+		s.quick, s.full, s.stall = sortRound{}, sortRound{}, stall{}
+		s.quickLimit, s.releasedUpTo = 0, 0
 		return
 	}
-	// The end of an old round makes room for a new one, which the same Progress may complete.
-	for wasRunning := s.round != nil; s.continueRound(now, p) && (wasRunning || s.mark.work < s.arrivals); {
-		wasRunning = false
+	for _, r := range []*sortRound{&s.quick, &s.full} {
+		// The end of an old round makes room for a new one, which the same Progress may complete.
+		for wasRunning := r.round != nil; s.continueRound(r, now, p) && (wasRunning || r.mark.work < s.arrivals); {
+			wasRunning = false
+		}
 	}
 }
 
 // continueRound starts a round if possible, and reports whether it has completed one.
-func (s *sorter) continueRound(now time.Time, p *Progress) bool {
-	if s.nextMark == nil {
-		s.nextMark = &mark{at: now, highest: noTime, work: s.arrivals}
+func (s *sorter) continueRound(r *sortRound, now time.Time, p *Progress) bool {
+	isQuick := r == &s.quick
+	if r.nextMark == nil {
+		r.nextMark = &mark{at: now, highest: noTime, work: s.arrivals}
 		for _, b := range s.buffers {
-			s.nextMark.highest = max(s.nextMark.highest, *b.highest)
+			r.nextMark.highest = max(r.nextMark.highest, *b.highest)
 		}
 	}
-	if s.round == nil {
-		if p.time.Before(s.nextMark.at) {
+	if r.round == nil {
+		if p.time.Before(r.nextMark.at) {
 			return false
 		}
-		s.round, s.mark, s.nextMark = newRound(p), *s.nextMark, nil
-		s.round.wanted, s.round.isWaitedFor = s.mark.highest, true
-		s.round.skipsBacklog = !slices.ContainsFunc(s.buffers, func(b *sortBuffer) bool { return b.input.isRetimed(p) })
-		s.round.bound++ // Snapshot.Limit may be the time of the last record that will ever arrive.
+		r.round, r.mark, r.nextMark = newRound(p), *r.nextMark, nil
+		r.wanted, r.isWaitedFor, r.awaitsSorters = r.mark.highest, true, !isQuick
+		r.skipsBacklog = isQuick && !slices.ContainsFunc(s.buffers, func(b *sortBuffer) bool {
+			return b.input.isRetimed(p)
+		})
+		r.bound++ // Snapshot.Limit may be the time of the last record that will ever arrive.
 	}
-	r, isComplete := s.round, true
+	isComplete := true
 	var lagging []laggard
 	for _, b := range s.buffers {
 		in := b.input
 		target, ok := r.step(p, in)
 		isBehind := in.Position() < target
-		if isBehind && !in.isUnordered {
-			r.bound, r.hasSkipped = min(r.bound, in.time), true
+		if isBehind && isQuick && !in.isUnordered {
+			r.bound, r.hasSkipped, isBehind = min(r.bound, in.time), true, false
 		}
-		isComplete, lagging = isComplete && ok && (!isBehind || !in.isUnordered), append(lagging, r.lagging...)
+		isComplete, lagging = isComplete && ok && !isBehind, append(lagging, r.lagging...)
 	}
-	r.lagging = lagging
-	s.stall.update(r, p.time, isComplete)
+	if r.lagging = lagging; isQuick {
+		s.stall.update(r.round, p.time, isComplete)
+	}
 	if !isComplete {
 		return false
 	}
 	// A record with the time of the bound may still be on its way, and may have to go first.
-	s.raiseLimit(min(s.mark.highest, r.bound-1))
-	if s.round = nil; !r.hasSkipped {
-		s.settled = s.mark.work
+	limit := min(r.mark.highest, r.bound-1)
+	if isQuick {
+		s.quickLimit = limit
 	}
+	s.raiseLimit(limit)
+	if !r.hasSkipped {
+		s.settled = max(s.settled, r.mark.work)
+	}
+	r.round = nil
 	return true
 }

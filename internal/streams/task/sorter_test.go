@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -268,5 +269,129 @@ func TestSorterAtACutReleasesTheRecordsUpToTheLimit(t *testing.T) {
 	if slices.ContainsFunc(f.Snapshot().Committed[task.Subscription{Application: "app1", Topic: "a"}],
 		task.Offset.AwaitsAlignment) {
 		t.Error("the version never counts as drained")
+	}
+}
+
+// The table is not sorted, so a task writes older records after newer ones. They all get the sort key of the newest.
+func TestWindowWaitsForSortedRecordsThatAreOlderThanTheirSortKey(t *testing.T) {
+	sortedRows := func(b *task.Builder) *task.Node {
+		in := toOneGroup(b, b.Source(task.Source{Topic: "a", Codecs: plain, IsTable: true}))
+		b.SortInput(in)
+		return in
+	}
+	for name, c := range map[string]chain{
+		"same task": {rekey("l", "a"), writing(func(b *task.Builder) *task.Node {
+			return namedTally(b, sortedRows(b), "s", tumbling(10, 0))
+		})},
+		"later application": {
+			rekey("l", "a"), func(b *task.Builder) { b.Sink(sortedRows(b), "b", plain) },
+			tally("b", "out", tumbling(10, 0)),
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range uint64(10) {
+				f := c.start(t, aligned)
+				f.Shuffle(rand.New(rand.NewPCG(seed, 0)))
+				f.play("l:k=a@50 l:k=a@1 l:k=a@2 l:k=a@11 -> all=w0||@2 all=w10|@11")
+				f.wantDrops()
+			}
+		})
+	}
+}
+
+// pipeline has two sorters in a row, after a writer that has one unread record whenever its progress is read.
+type pipeline struct {
+	writer, first, second *restoredHost
+	seconds               int64
+}
+
+func newPipeline(t *testing.T, last func(*task.Builder, *task.Node) *task.Node) *pipeline {
+	rekeyed := func(b *task.Builder, in *task.Node) *task.Node { return b.SelectKey(in, initialOf) }
+	sorting := func(topic string, then func(*task.Builder, *task.Node) *task.Node) *restoredHost {
+		return startAligned(t, func(b *task.Builder) *task.Node {
+			in := streamOf(b, topic)
+			b.SortInput(in)
+			return then(b, in)
+		}, nil, func(*restoredHost) {})
+	}
+	return &pipeline{writer: sorting("l", rekeyed), first: sorting("a", rekeyed), second: sorting("out", last)}
+}
+
+// step passes records of the topic "l" to the writer, and lets each task see one Progress.
+func (p *pipeline) step(input string) {
+	process := func(h *restoredHost) {
+		_, err := h.task.Process(100)
+		must.OK(h.t, err)
+	}
+	forward := func(from, to *restoredHost, topic string) {
+		process(from)
+		for _, r := range from.output {
+			to.fetch(topic, topic+":"+formatOutput([]*kgo.Record{r}), 0)
+		}
+		from.output = nil
+		process(to)
+	}
+	p.writer.fetch("l", input, 0)
+	forward(p.writer, p.first, "a")
+	written, sorted := p.writer.offset(), p.first.offset()
+	s := task.Snapshot{
+		Flows: append(sorted.Flows("first", "a"), copyingFlow(p.first.t, "writer", "l", "a")),
+		Committed: map[task.Subscription][]task.Offset{
+			{Application: "writer", Topic: "l"}: {written}, {Application: "first", Topic: "a"}: {sorted},
+		},
+		Ends: map[string][]int64{
+			"l": {written.Next + 1, 0, 0}, "a": {sorted.Next, 0}, "out": {p.second.offset().Next},
+		},
+	}
+	p.seconds++
+	for _, h := range []*restoredHost{p.writer, p.first, p.second} {
+		h.probe(p.seconds, s)
+	}
+	forward(p.first, p.second, "out")
+}
+
+func TestSteadyFlowOfLateRecordsInASorterDoesNotStopAWindow(t *testing.T) {
+	p := newPipeline(t, func(b *task.Builder, in *task.Node) *task.Node { return finalTally(b, in, tumbling(10, 0)) })
+	for i := range 20 {
+		p.step(fmt.Sprintf("l:k=a@%d l:k=a@0", 10*i))
+	}
+	if len(p.second.output) < 10 {
+		t.Errorf("%d of 20 windows have closed", len(p.second.output))
+	}
+}
+
+// The time stands still if the timestamps are dates, for example.
+func TestSortersReleaseRecordsUnderContinuousLoadWhoseTimeStandsStill(t *testing.T) {
+	p := newPipeline(t, func(_ *task.Builder, in *task.Node) *task.Node { return in })
+	for range 20 {
+		p.step("l:k=a@5")
+	}
+	if len(p.second.output) < 10 {
+		t.Errorf("%d of 20 records have passed", len(p.second.output))
+	}
+}
+
+// Without transactions, a crash can leave any subset of the deletions of a commit in the changelog.
+func TestSorterRemovesTheRemainsOfAReleasedRecord(t *testing.T) {
+	p := newPipeline(t, func(_ *task.Builder, in *task.Node) *task.Node { return in })
+	zeros := func(n int) string { return string(make([]byte, n)) }
+	p.first = startAligned(t, func(b *task.Builder) *task.Node {
+		in := streamOf(b, "a")
+		b.SortInput(in)
+		return in
+	}, changelogs{"a-sort-buffer": {
+		{Key: []byte("t" + zeros(24)), Value: []byte("\x01the first of two parts")},
+		{Key: []byte("o" + zeros(27) + "\x01"), Value: []byte{}},
+	}}, func(*restoredHost) {})
+	for range 6 {
+		p.step("l:k=a@5")
+	}
+	if got := formatOutput(p.second.output); !strings.HasPrefix(got, "a=a@5") {
+		t.Errorf("got the output %q", got)
+	}
+	for key := range p.first.stores["a-sort-buffer"].entries {
+		if key[0] == 'o' {
+			t.Error("the entry of the second index is still there")
+		}
 	}
 }

@@ -130,7 +130,7 @@ func (b *tableBarrier) continueRound(now time.Time, p *Progress) bool {
 			return false
 		}
 		b.round, b.start = newRound(p), p
-		b.round.isWaitedFor, b.round.isForTable = true, true
+		b.round.isWaitedFor, b.round.awaitsSorters = true, true
 	}
 	r, in := b.round, b.table
 	target, ok := r.step(p, in)

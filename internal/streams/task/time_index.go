@@ -23,16 +23,23 @@ type indexCursor struct {
 	store Reader
 	head  []string
 	end   string
+	// limit is the first key after the index.
+	limit string
 }
 
 // newIndexCursor returns a cursor that ignores the stored keys with a time before from.
 func newIndexCursor(store Reader, from int64) *indexCursor {
-	return &indexCursor{store: store, end: string(appendIndexHeader(nil, max(from, 0)))}
+	return &indexCursor{store: store, end: string(appendIndexHeader(nil, max(from, 0))), limit: indexEnd}
+}
+
+// newCursorWithPrefix returns a cursor for a further index in a store, whose keys start with another prefix.
+func newCursorWithPrefix(store Reader, prefix byte) *indexCursor {
+	return &indexCursor{store: store, end: string([]byte{prefix}), limit: string([]byte{prefix + 1})}
 }
 
 // isEmpty reports whether the cursor has passed all keys.
 func (c *indexCursor) isEmpty() bool {
-	if len(c.head) == 0 && c.end != indexEnd {
+	if len(c.head) == 0 && c.end != c.limit {
 		c.readBatch()
 	}
 	return len(c.head) == 0
@@ -40,8 +47,8 @@ func (c *indexCursor) isEmpty() bool {
 
 func (c *indexCursor) readBatch() {
 	start := []byte(c.end)
-	c.end = indexEnd
-	for key := range c.store.Scan(start, []byte(indexEnd)) {
+	c.end = c.limit
+	for key := range c.store.Scan(start, []byte(c.limit)) {
 		if len(c.head) == indexBatchSize {
 			c.end = string(key)
 			break
