@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
@@ -111,4 +112,34 @@ func TestBacklogAndLiveRecordsAreSortedWithoutALaterRecord(t *testing.T) {
 	b.WantRecords("direct", append(want, values...)...)
 	t.Log("the live record has taken", time.Since(sent))
 	b.WantRecords("chained", append(want, values...)...)
+}
+
+// The record has left the committed input, so only the changelog of the sort buffer has it.
+func TestSortedRecordSurvivesAFailedCommitWithoutTransactions(t *testing.T) {
+	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
+		b.CreateTopic("in", 2)
+		config.AtLeastOnce = true
+		run := func() *running {
+			topology := streams.New("app")
+			concatenate := func(text, next string) string { return text + next }
+			toOneKey(topology).GroupByKey().Reduce("text", concatenate).To("out")
+			return start(b.t, b.Broker, topology, config)
+		}
+		limitChangelog := func(size string) {
+			limit := []kadm.AlterConfig{{Name: "max.message.bytes", Value: &size}}
+			must.Get(kadm.NewClient(b.Client()).AlterTopicConfigs(b.t.Context(), limit, "app-text-changelog"))
+		}
+		r := run()
+		produce(b.t, b.Broker, record("in", "k", "a"))
+		b.WantRecords("out", "a")
+		r.stop()
+
+		limitChangelog("1")
+		produce(b.t, b.Broker, record("in", "k", "b"))
+		run().wantFailure("app-text-changelog")
+		limitChangelog("1000000")
+		produce(b.t, b.Broker, record("in", "k", "c"))
+		run()
+		b.WantRecords("out", "a", "ab", "ab", "abc")
+	}, "out")
 }

@@ -212,12 +212,17 @@ func (s *session) commit() error {
 	offsets := map[topicPartition]task.Offset{}
 	for _, owned := range s.tasks {
 		if owned.needsCommit() {
-			owned.prepareCommit(offsets)
 			changed = append(changed, owned)
+			for _, in := range owned.task.Inputs() {
+				offsets[topicPartition{in.Topic, owned.id.partition}] = in.Offset()
+			}
 		}
 	}
 	if len(changed) == 0 {
 		return nil
+	}
+	if err := s.logChanges(changed); err != nil {
+		return err
 	}
 	marked, err := s.withMarks(changed, offsets)
 	if err != nil {
@@ -236,6 +241,25 @@ func (s *session) commit() error {
 	s.metrics.commitLatency.WithLabelValues(s.number).Observe(float64(time.Since(began)) / float64(time.Millisecond))
 	s.metrics.commits.WithLabelValues(s.number).Inc()
 	return s.outputLoss
+}
+
+// logChanges produces the changelog records of a commit.
+//
+// A timer, an open window or a sorted record outlives the offset of its input, so only a changelog has it. Without
+// transactions, its deletion must therefore wait until its effects are durable. The output is written first, then the
+// state of the operators, and then the sort buffers.
+func (s *session) logChanges(tasks []*ownedTask) error {
+	for _, ofSortBuffers := range []bool{false, true} {
+		if s.config.AtLeastOnce {
+			if err := s.producer.flush(s.ctx); err != nil {
+				return err
+			}
+		}
+		for _, owned := range tasks {
+			owned.logChanges(ofSortBuffers)
+		}
+	}
+	return nil
 }
 
 // reassign closes the tasks that the member has lost, and adds the new ones. A task whose role changes is closed and

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -174,11 +175,14 @@ func (t *ownedTask) needsCommit() bool {
 	}))
 }
 
-// prepareCommit produces the changelog records, and adds the task's offsets to offsets. Each changed key gets one
+// logChanges produces the changelog records of either the sort buffers or the other stores. Each changed key gets one
 // record, however often it has changed.
-func (t *ownedTask) prepareCommit(offsets map[topicPartition]task.Offset) {
+func (t *ownedTask) logChanges(ofSortBuffers bool) {
 	s := t.session
 	for _, store := range t.stores {
+		if strings.HasSuffix(store.definition.Name, plan.SortSuffix) != ofSortBuffers {
+			continue
+		}
 		var block []kgo.Record
 		for key, value := range store.Changes() {
 			change, logged := store.definition.Layout.Changelog(key, value)
@@ -200,9 +204,6 @@ func (t *ownedTask) prepareCommit(offsets map[topicPartition]task.Offset) {
 		if len(block) > 0 {
 			t.lastChanges[store] = &block[len(block)-1]
 		}
-	}
-	for _, in := range t.task.Inputs() {
-		offsets[topicPartition{in.Topic, t.id.partition}] = in.Offset()
 	}
 }
 
