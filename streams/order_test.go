@@ -184,3 +184,33 @@ func TestWaitingRecordsAreNotAbandonedSilently(t *testing.T) {
 		must.Eventually(b.t, "the loss is counted", func() bool { return r.metric(skippedMetric) == 1 })
 	}, "in", "out")
 }
+
+// The record has left the committed input, so only the changelog of the sort buffer has it.
+func TestSortedRecordSurvivesAFailedCommitWithoutTransactions(t *testing.T) {
+	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
+		b.CreateTopic("in", 2)
+		config.AtLeastOnce = true
+		run := func() *running {
+			topology := streams.New("app")
+			concatenate := func(text, next string) string { return text + next }
+			toOneKey(topology).GroupByKey().Reduce("text", concatenate).To("out")
+			return start(b.t, b.Broker, topology, config)
+		}
+		limitChangelog := func(size string) {
+			limit := []kadm.AlterConfig{{Name: "max.message.bytes", Value: &size}}
+			must.Get(kadm.NewClient(b.Client()).AlterTopicConfigs(b.t.Context(), limit, "app-text-changelog"))
+		}
+		r := run()
+		produce(b.t, b.Broker, record("in", "k", "a"))
+		b.WantRecords("out", "a")
+		r.stop()
+
+		limitChangelog("1")
+		produce(b.t, b.Broker, record("in", "k", "b"))
+		run().wantFailure("app-text-changelog")
+		limitChangelog("1000000")
+		produce(b.t, b.Broker, record("in", "k", "c"))
+		run()
+		b.WantRecords("out", "a", "ab", "ab", "abc")
+	}, "out")
+}

@@ -19,6 +19,7 @@ const (
 	changesTimeFact  = "c" // Flag: Flow.changesTime.
 	mixingFact       = "m" // The value is mixingCheck.mixing, unless that is notMixed.
 	unsortedFact     = "f" // The value is Input.firstUnprocessed, if a record waits in a sortBuffer.
+	bufferedFact     = "b" // The value is sortBuffer.oldestHeld, in the same case.
 )
 
 // These prefixes start the names of the other facts about an input.
@@ -28,7 +29,7 @@ const (
 )
 
 // outputFacts holds the prefixes of the facts about flows, indexed by Flow.order. The name of such a fact is the prefix
-// followed by the flow's output. Its value is the oldest timestamp that the task holds back from that output.
+// followed by the flow's output. Its value is the oldest timestamp that the operators hold back from it.
 var outputFacts = [...]string{keepsOrder: ">", definesOrder: "=", mixesOrder: "*"}
 
 // These are the names of the facts about a task.

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// mixing says for which records of a topic the order in a partition depends on the speed of the tasks that write it.
-// Only such records are sorted. In any other topic, the offsets are a better order than the timestamps.
+// mixing says whether the order in a partition of a topic depends on the speed of the tasks that write to it. Only the
+// records of such a topic are sorted. In any other topic, the offsets are a better order than the timestamps.
 type mixing int64
 
 const (
 	notMixed mixing = iota
-	// mixedWithoutKey applies if each task has its own partition, but spreads the records with a null key over all.
+	// mixedWithoutKey means that only records with a null key are mixed. Each task writes the others to one partition.
 	mixedWithoutKey
 	mixed
 )
 
-// flowOrder says what a Flow does to the order of its records.
+// flowOrder says whether the output of a Flow can be mixed.
 type flowOrder int64
 
 const (
