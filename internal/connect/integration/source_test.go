@@ -658,6 +658,27 @@ func TestPatternOfASinkMatchesOnlyTheInternalTopicsThatItNames(t *testing.T) {
 	r.await(func(r task.Report) bool { return r.Partitions == 1 })
 }
 
+func TestSinkReadsTheAuditTopicOnlyIfItNamesIt(t *testing.T) {
+	const audit = "site.audit"
+	f := newFixture(t)
+	for _, topic := range []string{audit, "in"} {
+		f.CreateTopic(topic, 1)
+	}
+	for i, test := range []struct {
+		key, value string
+		partitions int
+	}{{"topics", "in," + audit, 2}, {"topics.regex", `in|site\.audit`, 2}, {"topics.regex", "in|site.*", 1}} {
+		local, spec := f.prepare(newChannelSink(), test.key, test.value)
+		spec.Connector = fmt.Sprint("sink", i)
+		spec.Worker.ControlTopics, spec.Worker.AuditTopic = []string{audit}, audit
+		var got int
+		f.run(local, spec, nil).await(func(r task.Report) bool { got = r.Partitions; return got > 0 })
+		if got != test.partitions {
+			t.Errorf("%s=%s: got %d partitions, want %d", test.key, test.value, got, test.partitions)
+		}
+	}
+}
+
 func TestRefusedRecordDoesNotFailTheTask(t *testing.T) {
 	f := newFixture(t, moldautest.WithTopic("out", 1, "max.message.bytes=1000"))
 	refused := make(chan int, 1)

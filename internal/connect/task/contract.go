@@ -116,6 +116,8 @@ type Settings struct {
 	GroupID, OffsetsTopic string
 	// ControlTopics lists the worker's config, offset and status topics, and the audit topic of its node.
 	ControlTopics []string
+	// AuditTopic is the audit topic of the worker's node, or empty.
+	AuditTopic string
 	// OffsetFlushInterval is offset.flush.interval.ms.
 	OffsetFlushInterval time.Duration
 	// CanCreateTopics is topic.creation.enable.

@@ -125,9 +125,13 @@ func (j *job) findTopics(ctx context.Context, cl *kgo.Client) (found kadm.TopicD
 
 // isHidden reports whether a pattern leaves out a topic because it is internal.
 //
-// Differs from Kafka: the pattern of a sink does not match _schemas, the audit topic, or the topics of Connect workers
-// and SQL engines. It matches another internal topic only if it contains the start of that topic's name.
+// Differs from Kafka: the pattern of a sink does not match _schemas or the topics of Connect workers and SQL engines.
+// It matches the audit topic only if it contains its name, and another internal topic only if it contains the start of
+// that topic's name.
 func (j *job) isHidden(topic kadm.TopicDetail, expression string) bool {
+	if topic.Topic == j.spec.Worker.AuditTopic {
+		return !strings.Contains(strings.ReplaceAll(expression, `\`, ""), topic.Topic)
+	}
 	if topic.IsInternal || kafka.IsControlTopic(topic.Topic, j.spec.Worker.ControlTopics...) {
 		return true
 	}

@@ -91,7 +91,7 @@ func open(h *service.Host, plugins func() catalog.Catalog) (service.Handler, err
 	}
 	if topic := h.Node.AuditTopic; topic != "" {
 		// Otherwise a mirror could copy the events, settings and ACLs of another cluster's audit topic to this one.
-		s.worker.ControlTopics = append(s.worker.ControlTopics, topic)
+		s.worker.ControlTopics, s.worker.AuditTopic = append(s.worker.ControlTopics, topic), topic
 	}
 	warnOfUnusedKeys(h.Logger, properties, nil)
 	n := &nodeService{host: h}

@@ -182,6 +182,23 @@ func TestTailReportsUnreadBytesOfLostFile(t *testing.T) {
 	}
 }
 
+func TestTailDoesNotReportFileThatPatternsNoLongerSelect(t *testing.T) {
+	for _, setting := range []string{"files", "files.exclude"} {
+		t.Run(setting, func(t *testing.T) {
+			config, log := tailConfig(t, "*.log", "missing.file.retention.ms", "0")
+			appendText(t, log, "one\nunterminated")
+			run := connecttest.StartSource(t, tailPlugin(), config)
+			expect(t, run, "one")
+			config[setting] = map[string]string{"files": log + "2", "files.exclude": "app.*"}[setting]
+			run = connecttest.StartSource(t, tailPlugin(), config, connecttest.WithOffsets(run.Offsets...))
+			commitUntilOffsets(t, run, 0)
+			if alert := run.Alert("records_missed"); alert != "" {
+				t.Errorf("got the alert %q", alert)
+			}
+		})
+	}
+}
+
 func TestTailStartsAtEndOnlyOnce(t *testing.T) {
 	config, log := tailConfig(t, "*", "start.position", "end")
 	appendText(t, log, "old\nhal")

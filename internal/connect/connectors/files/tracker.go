@@ -95,9 +95,10 @@ func (t *tracker) scan() error {
 }
 
 // forget deletes the offsets of files that are gone, and raises an alert if one is known to have had unread bytes.
+// It raises none for a file that the user has removed from the patterns.
 func (t *tracker) forget(cursors ...cursor) {
 	for _, c := range cursors {
-		if unread := c.knownSize - c.position; unread > 0 {
+		if unread := c.knownSize - c.position; unread > 0 && t.isSelected(c.path) {
 			t.monitor.SetAlert("records_missed", fmt.Sprintf("The connector has missed at least %s of %s, because the "+
 				"file was deleted, compressed or truncated before it was read to its end. Keep rotated files "+
 				"uncompressed for longer, for example with logrotate's delaycompress.", human.Bytes(unread), c.path))
@@ -151,6 +152,14 @@ func (t *tracker) list(patterns ...string) (entries []entry, _ error) {
 	}
 	slices.SortStableFunc(entries, func(a, b entry) int { return a.info.ModTime().Compare(b.info.ModTime()) })
 	return entries, nil
+}
+
+// isSelected reports whether the patterns select a file of this name.
+func (t *tracker) isSelected(name string) bool {
+	return !t.isExcluded(name) && slices.ContainsFunc(t.include, func(pattern string) bool {
+		matches, _ := filepath.Match(filepath.Clean(pattern), filepath.Clean(name)) // The patterns have been checked.
+		return matches
+	})
 }
 
 func (t *tracker) isExcluded(name string) bool {
