@@ -182,6 +182,19 @@ func TestTailReportsUnreadBytesOfLostFile(t *testing.T) {
 	}
 }
 
+func TestTailReportsFileThatIsTruncatedBeforeItsFirstEvent(t *testing.T) {
+	config, log := tailConfig(t, "*.log")
+	appendText(t, log, "unterminated")
+	run := connecttest.StartSource(t, tailPlugin(), config)
+	must.OK(t, os.WriteFile(log, []byte("new\n"), 0o600))
+	expect(t, run, "new")
+	appendLines(t, filepath.Join(filepath.Dir(log), "other.log"), "scanned")
+	expect(t, run, "scanned")
+	if got := run.Alert("records_missed"); !strings.Contains(got, "at least 8 B of ") {
+		t.Errorf("got the alert %q", got)
+	}
+}
+
 func TestTailDoesNotReportFileThatPatternsNoLongerSelect(t *testing.T) {
 	for _, setting := range []string{"files", "files.exclude"} {
 		t.Run(setting, func(t *testing.T) {

@@ -99,12 +99,16 @@ func (t *tracker) scan() error {
 func (t *tracker) forget(cursors ...cursor) {
 	for _, c := range cursors {
 		if unread := c.knownSize - c.position; unread > 0 && t.isSelected(c.path) {
-			t.monitor.SetAlert("records_missed", fmt.Sprintf("The connector has missed at least %s of %s, because the "+
-				"file was deleted, compressed or truncated before it was read to its end. Keep rotated files "+
-				"uncompressed for longer, for example with logrotate's delaycompress.", human.Bytes(unread), c.path))
+			t.reportMissed(c.path, unread)
 		}
 		t.changes = append(t.changes, c.deletion())
 	}
+}
+
+func (t *tracker) reportMissed(path string, size int64) {
+	t.monitor.SetAlert("records_missed", fmt.Sprintf("The connector has missed at least %s of %s, because the file "+
+		"was deleted, compressed or truncated before it was read to its end. Keep rotated files uncompressed for "+
+		"longer, for example with logrotate's delaycompress.", human.Bytes(size), path))
 }
 
 func (t *tracker) detachTruncated() (err error) {
@@ -382,6 +386,11 @@ func (t *tracker) report() {
 	var unread int64
 	for _, f := range t.files {
 		if info, err := f.file.Stat(); err == nil {
+			// A cursor notices only a truncation before its position, so one at position 0 never does.
+			if lost := f.knownSize - info.Size(); lost > 0 && info.Size() >= f.position {
+				t.reportMissed(f.path, lost)
+				f.knownSize = 0
+			}
 			f.knownSize = max(f.knownSize, info.Size())
 			unread += max(0, info.Size()-f.position)
 		}
