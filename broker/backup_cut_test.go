@@ -133,7 +133,8 @@ func TestBackupSucceedsDespiteFrequentDeleteRecords(t *testing.T) {
 		for offset := 1; len(done) == 0; offset++ {
 			n.produce("orders", offset, 1)
 			if err := deleteBelow(client, "orders", int64(offset), time.Second); err != nil {
-				if rejected++; !errors.Is(err, kerr.RequestTimedOut) {
+				rejected++
+				if !errors.Is(err, kerr.RequestTimedOut) {
 					t.Fatalf("got %v, want REQUEST_TIMED_OUT", err)
 				}
 			}

@@ -143,7 +143,7 @@ func TestTaskStopsIfLostRecordsReturnBeforeItHasReadOthers(t *testing.T) {
 
 	elect(long)
 	for range 2 {
-		start(t, b.Broker, incrementing(strconv.Atoi), streams.Config{}).wantFailure("lost before offset 3")
+		start(t, b.Broker, incrementing(strconv.Atoi), streams.Config{}).wantFailure("3 have reappeared")
 	}
 	b.resetOffsets(cluster.ToLatest{}, "events")
 	b.Produce("events", "10")

@@ -170,7 +170,8 @@ func TestWaitingRecordsAreNotAbandonedSilently(t *testing.T) {
 			description, err := applications.Describe(b.t.Context(), "app")
 			return err == nil && isNoted(description.Notes)
 		})
-		if r.stop(); !r.hasLogged("Records remain in a sort buffer") {
+		r.stop()
+		if !r.hasLogged("Records remain in a sort buffer") {
 			b.t.Error("the instance has stopped without a warning")
 		}
 		if notes := must.Get(applications.PlanReset(b.t.Context(), "app", nil)).Notes; !isNoted(notes) {

@@ -85,7 +85,8 @@ func (o Offset) WithOutputMarks(size int, marks ...Mark) (_ Offset, added int) {
 		if i < 0 {
 			i, topics, entry = len(topics), append(topics, nil), slices.Concat(header, entry)
 		}
-		if room -= len(entry); room < 0 {
+		room -= len(entry)
+		if room < 0 {
 			break
 		}
 		topics[i] = append(topics[i], entry...)
@@ -103,9 +104,13 @@ func (o Offset) WithOutputMarks(size int, marks ...Mark) (_ Offset, added int) {
 func decodeOutputMarks(content []byte) (marks []Mark) {
 	var mark Mark
 	for r := (kbin.Reader{Src: content}); len(r.Src) > 0; {
-		if mark.Partition = int32(r.Uvarint()) - 1; mark.Partition < 0 {
+		mark.Partition = int32(r.Uvarint()) - 1
+		if mark.Partition < 0 {
 			mark.topic, mark.topicID, mark.cluster = r.Uint32(), r.Uint32(), r.Uint32()
-		} else if mark.Offset, mark.Epoch = r.Varlong(), r.Varint(); r.Ok() {
+			continue
+		}
+		mark.Offset, mark.Epoch = r.Varlong(), r.Varint()
+		if r.Ok() {
 			marks = append(marks, mark)
 		}
 	}

@@ -60,7 +60,8 @@ func findMixed(flows []Flow, ends map[string][]int64) map[nameHash]mixing {
 		}
 	}
 	for _, f := range flows {
-		if writers[f.output] = f.Application; f.order == keepsOrder {
+		writers[f.output] = f.Application
+		if f.order == keepsOrder {
 			readers[hashOf(f.Input)] = append(readers[hashOf(f.Input)], f.output)
 		}
 	}

@@ -244,7 +244,8 @@ func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone b
 			held = min(held, committed.facts[bufferedFact])
 			r.hasSkipped = r.hasSkipped || committed.facts[awaitsFact] != 0
 		}
-		if bound = min(bound, held); held < r.wanted {
+		bound = min(bound, held)
+		if held < r.wanted {
 			holding = cmp.Or(holding, laggard{subscription, i, committed.Offset})
 		}
 		if isOrigin {

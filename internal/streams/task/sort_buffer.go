@@ -264,7 +264,8 @@ func (w sortKeyWriter) addKey(r Record) Record {
 	if w.task.origin.record == nil {
 		key.time = max(r.Timestamp, *w.raised)
 	}
-	if *w.highest = max(*w.highest, key.time); key.time > r.Timestamp {
+	*w.highest = max(*w.highest, key.time)
+	if key.time > r.Timestamp {
 		*w.raised = key.time
 	}
 	header := kgo.RecordHeader{Key: sortHeader, Value: key.appendTo(make([]byte, 0, sortKeySize))}

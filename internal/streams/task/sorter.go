@@ -216,7 +216,8 @@ func (s *sorter) continueRound(r *sortRound, now time.Time, p *Progress) bool {
 		}
 		isComplete, lagging = isComplete && ok && !isBehind, append(lagging, r.lagging...)
 	}
-	if r.lagging = lagging; isQuick {
+	r.lagging = lagging
+	if isQuick {
 		s.stall.update(r.round, p.time, isComplete)
 	}
 	if !isComplete {
