@@ -57,7 +57,7 @@ func (c *cluster) growTopic(ctx context.Context, topic string, partitions int) e
 	if err == nil || errors.Is(err, kerr.InvalidPartitions) {
 		return nil
 	}
-	// The cause is not wrapped, because the general hint about permissions does not apply.
+	//nolint:errorlint // A wrapped cause would add the general hint about permissions, which does not apply.
 	failure := fmt.Errorf("an input has more partitions than its sort buffer, and adding them has failed: %v", err)
 	if isFatal(err) {
 		return fatal(client.WithHint(failure, "give topic %s %d partitions, or allow Alter on it", topic, partitions))
