@@ -118,6 +118,23 @@ func parquetValue(value parquet.Value, columnType parquet.Type) any {
 // schemaCache holds Avro schemas by ID. Like the cache of any consumer, it outlives a restore.
 type schemaCache map[uint32]*avro.Schema
 
+// cacheSchemas loads all Avro schemas of the production cluster, so that they outlive a restore.
+func (p *platform) cacheSchemas() {
+	p.await("the list of schemas", func(ctx context.Context) error {
+		var listed []struct {
+			ID                 uint32
+			Schema, SchemaType string
+		}
+		err := p.cluster.get(ctx, "/registry/schemas", &listed)
+		for _, s := range listed {
+			if s.SchemaType == "" || s.SchemaType == "AVRO" {
+				p.schemas[s.ID] = must.Get(avro.Parse(s.Schema))
+			}
+		}
+		return err
+	})
+}
+
 // decodeAvro decodes a value that has the ID of a schema in the registry of the production cluster.
 func (p *platform) decodeAvro(ctx context.Context, data []byte) (record, error) {
 	const headerSize = 5
