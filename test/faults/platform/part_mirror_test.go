@@ -40,7 +40,8 @@ func startMirror(p *platform) {
 			mirrorUser, passwordOf(mirrorUser)),
 	})
 	p.outputs = append(p.outputs, standby.capturedTopic("orders"), standby.capturedTopic("stock"))
-	p.beforeLoss = append(p.beforeLoss, p.cacheSchemas) // The standby keeps lost records, whose schemas may be lost too.
+	// The standby keeps lost records, whose schemas may be lost too.
+	p.beforeLoss = append(p.beforeLoss, p.cacheSchemas)
 	p.addStatus("connectors of the standby", func(ctx context.Context) error {
 		var names []string
 		err := standby.get(ctx, "/connect/connectors", &names)

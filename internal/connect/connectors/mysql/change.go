@@ -135,9 +135,16 @@ func (s *stream) handleQuery(event *replication.QueryEvent) error {
 	case statement == "COMMIT", statement == "ROLLBACK": // The binlog has a ROLLBACK only if the changes remain.
 		return s.commit()
 	case s.isDelivered(-1):
+		if s.tx.event == s.resumed.Event { // The last batch ended with this statement, so it had the BEGIN event too.
+			s.report()
+			s.emitter.Take()
+		}
 		return nil
 	case s.tx.start != 0: // CREATE TABLE ... SELECT has its definition and its rows in one transaction.
-		return s.handleStatement(event, s.inTransaction(0))
+		if err := s.handleStatement(event, s.inTransaction(0)); err != nil {
+			return err
+		}
+		return s.flushIfFull()
 	}
 	// After DDL, Debezium's offset has the position after the statement, but the GTIDs before it. In MariaDB, it
 	// describes the statement as the second event of a transaction.
