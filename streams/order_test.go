@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testtier"
 	cluster "moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/streams/admin"
 	"moldau.dev/moldau/internal/streams/bridge"
@@ -102,14 +103,15 @@ func TestBacklogAndLiveRecordsAreSortedWithoutALaterRecord(t *testing.T) {
 	latest(streams.Repartition(in, "all", all)).To("direct")
 	latest(streams.From[string, string](second, "mixed")).To("chained")
 
-	backlog, want := numbered(0, 2000)
+	count := testtier.Pick(200, 2000)
+	backlog, want := numbered(0, count)
 	produce(t, b, backlog...)
 	start(t, b, first, streams.Config{})
 	start(t, b, second, streams.Config{})
 	b.WantRecords("direct", want...)
 	b.WantRecords("chained", want...)
 
-	live, values := numbered(2000, 2001)
+	live, values := numbered(count, count+1)
 	sent := time.Now()
 	produce(t, b, live...)
 	b.WantRecords("direct", append(want, values...)...)
