@@ -473,8 +473,12 @@ const steps = {
   },
 };
 
+// STEPS selects some steps by name, as in STEPS=records,live. The login always runs.
+const selected = process.env.STEPS?.split(",").concat("login");
+
 try {
   for (const [name, step] of Object.entries(steps)) {
+    if (selected && !selected.includes(name)) continue;
     await step();
     console.log("ok", name);
   }
