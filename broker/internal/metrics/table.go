@@ -325,7 +325,7 @@ var metrics = [numMetrics]metric{
 		"Bytes that the process has written to disks. Linux only.",
 	},
 
-	messagesIn:    topicMeter("MessagesIn", "Records appended."),
+	messagesIn:    topicMeter("MessagesIn", "Records and transaction markers appended."),
 	bytesIn:       topicMeter("BytesIn", "Bytes appended, as producers sent them."),
 	bytesRejected: topicMeter("BytesRejected", "Bytes of batches that were too large."),
 	bytesOut:      topicMeter("BytesOut", "Bytes of records sent to consumers."),

@@ -133,11 +133,11 @@ func (m *Manager) StatsFor(topic string) *TopicStats {
 }
 
 // recordAppend counts an appended batch. It derives the message count from the offset range, because a client's batch
-// has one offset per record.
-func (s *TopicStats) recordAppend(size int, first, last kafka.Offset) {
+// has one offset per record. A transaction marker counts in Kafka's metrics, but not in the console's history.
+func (s *TopicStats) recordAppend(size int, first, last kafka.Offset, isMarker bool) {
 	s.BytesIn.Add(int64(size))
 	s.MessagesIn.Add(int64(last - first + 1))
-	if s.traffic != nil {
+	if s.traffic != nil && !isMarker {
 		s.traffic.bytesIn.Add(int64(size))
 		s.traffic.recordsIn.Add(int64(last - first + 1))
 	}

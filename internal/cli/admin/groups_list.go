@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +22,7 @@ of the regular expressions.
 
 LAG is the number of offsets between the committed offset and the end of the log,
 summed over all partitions of the group's topics. In a partition without a committed
-offset, all records count as lag.`,
+offset, all offsets count as lag.`,
 		Example: `  moldau groups list
   moldau groups list 'billing-.*' --state Stable,Empty
   moldau groups list -q --type classic`,
@@ -29,6 +30,7 @@ offset, all records count as lag.`,
 		RunE:              t.run(list.run),
 	}
 	cmd.Flags().StringSliceVar(&list.states, "state", nil, "only groups in one of these comma-separated `states`")
+	cmd.Flags().BoolVar(&list.internal, "internal", false, "include the groups of SQL queries")
 	t.addQuiet(cmd, &list.quiet)
 	complete := func(values ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
@@ -43,8 +45,8 @@ offset, all records count as lag.`,
 }
 
 type groupsList struct {
-	states, types []string
-	quiet         bool
+	states, types   []string
+	internal, quiet bool
 }
 
 func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
@@ -57,6 +59,9 @@ func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	})
 	if isFatal(err) {
 		return err
+	}
+	if !l.internal {
+		rows = slices.DeleteFunc(rows, func(g admin.GroupSummary) bool { return admin.IsInternalGroup(g.Group) })
 	}
 	if l.quiet {
 		var names []string

@@ -51,14 +51,15 @@ topics and repartition topics.`,
 		ValidArgsFunction: t.conn.CompleteApplications,
 		RunE:              t.run(list.run),
 	}
+	cmd.Flags().BoolVar(&list.internal, "internal", false, "include the applications that run SQL queries")
 	t.addQuiet(cmd, &list.quiet)
 	return cmd
 }
 
-type streamsList struct{ quiet bool }
+type streamsList struct{ internal, quiet bool }
 
 func (l *streamsList) run(ctx context.Context, s *session, args []string) error {
-	rows, err := s.streams().List(ctx, args)
+	rows, err := s.streams().List(ctx, args, l.internal)
 	if err != nil {
 		return err
 	}

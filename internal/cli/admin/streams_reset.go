@@ -107,9 +107,9 @@ func (s *session) writeReset(changes *streamsadmin.Reset) error {
 		return err
 	}
 	if len(changes.Topics) > 0 {
-		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">RECORDS", "STATUS")
+		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">OFFSETS", "STATUS")
 		for _, t := range changes.Topics {
-			table.Row(t.Topic, t.Partitions, formatOptional(t.Records), s.paintStatus(t.Status))
+			table.Row(t.Topic, t.Partitions, formatOptional(t.OffsetCount), s.paintStatus(t.Status))
 		}
 		if err := s.writeSection(table); err != nil {
 			return err

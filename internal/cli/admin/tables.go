@@ -174,7 +174,7 @@ func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
 		facts.Add("Warning", cmdline.Printable(warning))
 	}
 	facts.Add("Mode", t.Mode)
-	facts.Add("Lag", fmt.Sprintf("%s (%s)", human.Count(t.LagRecords, "record"), wholeSeconds(t.LagMs)))
+	facts.Add("Lag", fmt.Sprintf("%s (%s)", human.Count(t.LagRecords, "offset"), wholeSeconds(t.LagMs)))
 	facts.Add("Retention", s.heldOrOK(t.RetentionHeld))
 	if t.MetadataLocation == "" {
 		return facts

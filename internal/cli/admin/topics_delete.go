@@ -61,20 +61,20 @@ func (d *topicsDelete) run(ctx context.Context, s *session, args []string) error
 func (d *topicsDelete) confirmDeletion(ctx context.Context, s *session, topics []admin.DeletedTopic) error {
 	prompt := "Delete " + human.Count(len(topics), "topic") + " with all records?"
 	if len(topics) == 1 {
-		prompt = "Delete topic " + topics[0].Topic + " with " +
-			human.Count(max(0, orUnknown(topics[0].Records)), "record") + "?"
+		prompt = "Delete topic " + topics[0].Topic + " with up to " +
+			human.Count(max(0, orUnknown(topics[0].OffsetCount)), "record") + "?"
 	} else if s.env.ErrIsTerminal() {
 		for _, t := range topics {
-			s.env.Notef("  %s  %s", t.Topic, human.Count(max(0, orUnknown(t.Records)), "record"))
+			s.env.Notef("  %s  up to %s", t.Topic, human.Count(max(0, orUnknown(t.OffsetCount)), "record"))
 		}
 	}
 	return d.confirm.Ask(ctx, "%s", prompt)
 }
 
 func (s *session) deletedTable(topics []admin.DeletedTopic) *cmdline.Table {
-	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">RECORDS", ">SIZE", "STATUS")
+	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE", "STATUS")
 	for _, t := range topics {
-		table.Row(t.Topic, t.Partitions, formatKnown(orUnknown(t.Records)), formatKnownSize(orUnknown(t.SizeBytes)),
+		table.Row(t.Topic, t.Partitions, formatKnown(orUnknown(t.OffsetCount)), formatKnownSize(orUnknown(t.SizeBytes)),
 			s.paintStatus(t.Status))
 	}
 	return table

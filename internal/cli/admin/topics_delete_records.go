@@ -78,10 +78,10 @@ func (d *topicsDeleteRecords) run(ctx context.Context, s *session, args []string
 		total := int64(0)
 		var names []string
 		for _, r := range rows {
-			total += r.Records
+			total += r.OffsetCount
 			names = append(names, r.Topic)
 		}
-		err := d.confirm.Ask(ctx, "Delete %s of %s?",
+		err := d.confirm.Ask(ctx, "Delete up to %s of %s?",
 			human.Count(total, "record"), strings.Join(slices.Compact(names), ", "))
 		if err != nil {
 			return err
@@ -91,9 +91,9 @@ func (d *topicsDeleteRecords) run(ctx context.Context, s *session, args []string
 		}
 	}
 	return cmp.Or(s.out.Write(rows, func() error {
-		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START", ">NEW-START", ">RECORDS", "STATUS")
+		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START", ">NEW-START", ">OFFSETS", "STATUS")
 		for _, r := range rows {
-			table.Row(r.Topic, r.Partition, r.Before, r.After, r.Records, s.paintStatus(r.Status))
+			table.Row(r.Topic, r.Partition, r.Before, r.After, r.OffsetCount, s.paintStatus(r.Status))
 		}
 		return table.WriteUnlessEmpty()
 	}), plan.Err())

@@ -74,7 +74,7 @@ func (s *session) writeTopic(t admin.TopicDescription) error {
 	}
 	facts.Add("Partitions", len(t.Partitions))
 	facts.Add("Replicas", t.Replicas)
-	facts.Add("Records", formatKnown(orUnknown(t.Records)))
+	facts.Add("Offsets", formatKnown(orUnknown(t.OffsetCount)))
 	facts.Add("Size", formatKnownSize(orUnknown(t.SizeBytes)))
 	if t.Tier != nil {
 		facts.Add("Tiered", fmt.Sprintf("%s local, %s remote",

@@ -18,9 +18,10 @@ func (t *commandGroup) newTopicsList() *cobra.Command {
 		Long: `List the topics of the cluster, all of them or those whose whole names match one
 of the regular expressions.
 
-RECORDS counts offsets, so a compacted topic holds fewer records. SIZE is the size
-of one replica, including the records that are only in tiered storage. HEALTH reports
-offline and under-replicated partitions.`,
+OFFSETS is the end offset minus the start offset, summed over the partitions. A topic
+has fewer records than that if it is compacted or written in transactions. SIZE is the
+size of one replica, including the records that are only in tiered storage. HEALTH
+reports offline and under-replicated partitions.`,
 		Example: `  moldau topics list
   moldau topics list 'orders-.*' -o json
   moldau topics list --unhealthy
@@ -52,9 +53,9 @@ func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 		return writeNames(s.env, names)
 	}
 	return s.out.Write(topics, func() error {
-		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", ">RECORDS", ">SIZE", "HEALTH")
+		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", ">OFFSETS", ">SIZE", "HEALTH")
 		for _, topic := range topics {
-			table.Row(topic.Topic, topic.Partitions, topic.Replicas, formatKnown(orUnknown(topic.Records)),
+			table.Row(topic.Topic, topic.Partitions, topic.Replicas, formatKnown(orUnknown(topic.OffsetCount)),
 				formatKnownSize(orUnknown(topic.SizeBytes)), paintTopicHealth(s.env, topic.Health))
 		}
 		return table.Write()

@@ -65,7 +65,7 @@ func (o *topicsOffsets) run(ctx context.Context, s *session, args []string) erro
 }
 
 func (o *topicsOffsets) table(s *session, rows []admin.PartitionOffsets) *cmdline.Table {
-	columns := []string{"~TOPIC", ">PARTITION", ">START", ">END", ">RECORDS"}
+	columns := []string{"~TOPIC", ">PARTITION", ">START", ">END", ">OFFSETS"}
 	if o.at != "" {
 		columns = append(columns, ">AT", "TIMESTAMP")
 	}
@@ -75,7 +75,7 @@ func (o *topicsOffsets) table(s *session, rows []admin.PartitionOffsets) *cmdlin
 	table := cmdline.NewTable(s.env, columns...)
 	for _, r := range rows {
 		cells := []any{
-			r.Topic, r.Partition, formatOptional(r.StartOffset), formatOptional(r.EndOffset), formatOptional(r.Records),
+			r.Topic, r.Partition, formatOptional(r.StartOffset), formatOptional(r.EndOffset), formatOptional(r.OffsetCount),
 		}
 		if o.at != "" {
 			cells = append(cells, timestampCells(r.At)...)

@@ -137,7 +137,7 @@ func describeTransaction(ctx context.Context, s *session, args []string) error {
 		}
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START OFFSET", ">HELD BACK")
 		for _, h := range t.Partitions {
-			table.Row(h.Topic, h.Partition, formatOptional(h.StartOffset), formatOptional(h.BlockedRecords))
+			table.Row(h.Topic, h.Partition, formatOptional(h.StartOffset), formatOptional(h.BlockedOffsets))
 		}
 		return errors.Join(s.env.Printf(""), table.Write())
 	}), err)

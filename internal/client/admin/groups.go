@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -277,3 +278,7 @@ func totalLag(rows []GroupPartition) int64 {
 	}
 	return total
 }
+
+// IsInternalGroup reports whether a group belongs to a SQL query. Lists of groups and of applications leave such groups
+// out by default, because users know the query under its own name.
+func IsInternalGroup(group string) bool { return strings.HasPrefix(group, kafka.SQLPrefix) }

@@ -162,9 +162,9 @@ func (l *partitionLogs) size(topic string, partition int32) int64 {
 	}
 }
 
-// records estimates the number of records in a partition as its end offset minus its start offset, or returns -1 if
-// they are unknown. The estimate is too high for compacted topics and for topics with transaction markers.
-func (l *partitionLogs) records(topic string, partition int32) int64 {
+// offsetCount returns a partition's end offset minus its start offset, or -1 if they are unknown. It is not a number of
+// records: it includes transaction markers, aborted records and the records that compaction has removed.
+func (l *partitionLogs) offsetCount(topic string, partition int32) int64 {
 	start := listedOffset(l.starts, topic, partition)
 	end := listedOffset(l.ends, topic, partition)
 	if start < 0 || end < 0 {

@@ -14,11 +14,11 @@ type DeleteTopicsRequest struct {
 	IfExists bool
 }
 
-// DeletedTopic is the planned or actual outcome of deleting a topic. Records and SizeBytes are nil if they are unknown.
+// DeletedTopic is the planned or actual outcome of deleting a topic. OffsetCount and SizeBytes are nil if unknown.
 type DeletedTopic struct {
 	Topic      string  `json:"topic"`
 	Partitions int     `json:"partitions"`
-	Records    *int64  `json:"records"`
+	OffsetCount    *int64  `json:"offsetCount"`
 	SizeBytes  *int64  `json:"sizeBytes"`
 	Status     string  `json:"status"`
 	Error      *string `json:"error,omitempty"`
@@ -45,7 +45,7 @@ func (cl *Client) PlanDeleteTopics(ctx context.Context, req DeleteTopicsRequest)
 			Topic:      name,
 			Partitions: len(details[name].Partitions),
 			Status:     "would be deleted",
-			Records:    knownOrNil(sumPartitions(details[name], logs.records)),
+			OffsetCount:    knownOrNil(sumPartitions(details[name], logs.offsetCount)),
 			SizeBytes:  knownOrNil(sumPartitions(details[name], logs.size)),
 		})
 	}

@@ -32,7 +32,7 @@ type DeletedRecords struct {
 	Partition int32   `json:"partition"`
 	Before    int64   `json:"startOffsetBefore"`
 	After     int64   `json:"startOffset"`
-	Records   int64   `json:"recordsDeleted"`
+	OffsetCount   int64   `json:"offsetsDeleted"`
 	Status    string  `json:"status"`
 	Error     *string `json:"error,omitempty"`
 }
@@ -42,7 +42,7 @@ func (r *DeletedRecords) fail(err error, failed *failures) {
 	r.Status = StatusFailed
 	r.Error = errorText(err)
 	r.After = r.Before
-	r.Records = 0
+	r.OffsetCount = 0
 	failed.add(err, "delete records of %s-%d", r.Topic, r.Partition)
 }
 
@@ -107,7 +107,7 @@ func (cl *Client) planStartOffsets(
 				After:     max(target, start),
 				Status:    "would be deleted",
 			}
-			row.Records = min(row.After, end) - start
+			row.OffsetCount = min(row.After, end) - start
 			if start < 0 || end < 0 || target < 0 {
 				row.fail(errNoLeader(), failed)
 			}
@@ -148,7 +148,7 @@ func (cl *Client) DeleteRecords(ctx context.Context, plan *Plan[DeletedRecords])
 		default:
 			r.Status = "deleted"
 			r.After = response.LowWatermark
-			r.Records = response.LowWatermark - r.Before
+			r.OffsetCount = response.LowWatermark - r.Before
 		}
 	}
 	return plan.Err()

@@ -14,13 +14,13 @@ import (
 )
 
 // TopicDescription describes a topic with its partitions. Configs holds only the entries that override Kafka's
-// defaults. Records and SizeBytes are nil if they are unknown.
+// defaults. OffsetCount and SizeBytes are nil if they are unknown.
 type TopicDescription struct {
 	Topic      string                 `json:"topic"`
 	TopicID    string                 `json:"topicId"`
 	Internal   bool                   `json:"internal"`
 	Replicas   int                    `json:"replicas"`
-	Records    *int64                 `json:"records"`
+	OffsetCount    *int64                 `json:"offsetCount"`
 	SizeBytes  *int64                 `json:"sizeBytes"`
 	Health     TopicHealth            `json:"health"`
 	Partitions []PartitionDescription `json:"partitions"`
@@ -99,7 +99,7 @@ func describeTopic(d kadm.TopicDetail, logs *partitionLogs, configs []ConfigEntr
 		Internal:  d.IsInternal,
 		Replicas:  d.Partitions.NumReplicas(),
 		Health:    healthOf(d),
-		Records:   knownOrNil(sumPartitions(d, logs.records)),
+		OffsetCount:   knownOrNil(sumPartitions(d, logs.offsetCount)),
 		SizeBytes: knownOrNil(sumPartitions(d, logs.size)),
 		Configs:   []ConfigEntry{},
 	}

@@ -19,7 +19,7 @@ type ListTopicsRequest struct {
 	MetadataOnly bool
 }
 
-// TopicSummary is one entry in a list of topics. Records is the sum over all partitions of the end offset minus the
+// TopicSummary is one entry in a list of topics. OffsetCount is the sum over all partitions of the end offset minus the
 // start offset. SizeBytes is the topic's size without replication, including the records in tiered storage.
 // Both are nil if unknown.
 type TopicSummary struct {
@@ -28,7 +28,7 @@ type TopicSummary struct {
 	Internal   bool        `json:"internal"`
 	Partitions int         `json:"partitions"`
 	Replicas   int         `json:"replicas"`
-	Records    *int64      `json:"records"`
+	OffsetCount    *int64      `json:"offsetCount"`
 	SizeBytes  *int64      `json:"sizeBytes"`
 	Health     TopicHealth `json:"health"`
 }
@@ -68,7 +68,7 @@ func (l *partitionLogs) summary(d kadm.TopicDetail) TopicSummary {
 		Internal:   d.IsInternal,
 		Partitions: len(d.Partitions),
 		Replicas:   d.Partitions.NumReplicas(),
-		Records:    knownOrNil(sumPartitions(d, l.records)),
+		OffsetCount:    knownOrNil(sumPartitions(d, l.offsetCount)),
 		SizeBytes:  knownOrNil(sumPartitions(d, l.size)),
 		Health:     healthOf(d),
 	}

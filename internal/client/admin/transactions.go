@@ -79,13 +79,13 @@ type TransactionDescription struct {
 }
 
 // TransactionPartition is a partition that takes part in an open transaction. StartOffset is the offset of the
-// transaction's first record in the partition. BlockedRecords is the number of offsets that the transaction blocks for
+// transaction's first record in the partition. BlockedOffsets is the number of offsets that the transaction blocks for
 // read_committed consumers. Both are nil until the transaction has written to the partition.
 type TransactionPartition struct {
 	Topic          string `json:"topic"`
 	Partition      int32  `json:"partition"`
 	StartOffset    *int64 `json:"startOffset"`
-	BlockedRecords *int64 `json:"blockedRecords"`
+	BlockedOffsets *int64 `json:"blockedOffsets"`
 }
 
 // DescribeTransaction describes the latest transaction of a transactional ID. A partition whose producers or end
@@ -108,7 +108,7 @@ func (cl *Client) DescribeTransaction(ctx context.Context, id string) (_ *Transa
 			h := TransactionPartition{Topic: topic.Topic, Partition: partition}
 			if p, ok := open[producerKey{h.Topic, partition, t.ProducerID}]; ok {
 				h.StartOffset = &p.CurrentTxnStartOffset
-				h.BlockedRecords = knownOrNil(listedOffset(ends, h.Topic, partition) - p.CurrentTxnStartOffset)
+				h.BlockedOffsets = knownOrNil(listedOffset(ends, h.Topic, partition) - p.CurrentTxnStartOffset)
 			}
 			held = append(held, h)
 		}

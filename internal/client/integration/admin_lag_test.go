@@ -132,7 +132,7 @@ var groupScenarios = scenarios{
 		s.must(quotatest.LimitFetches(s.ctx, s.cluster.Client(), "limited", 150))
 		s.consume(s.join("limited"), unlimited, unlimited)
 	}},
-	lag.TooFewMembers: {"20 records/s come in, and with 1 member it reads", func(s groupFixture) {
+	lag.TooFewMembers: {"20 offsets/s come in, and with 1 member it reads", func(s groupFixture) {
 		s.consume(s.join("worker", kgo.FetchMaxPartitionBytes(1)), 7, unlimited)
 	}},
 	lag.Retention: {"Retention may delete unread records of retention-", func(s groupFixture) {

@@ -161,7 +161,7 @@ func TestPlansAndDryRunsChangeNothing(t *testing.T) {
 		must.OK(t, err)
 		var got []int64
 		for _, topic := range listed {
-			got = append(got, *topic.Records)
+			got = append(got, *topic.OffsetCount)
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("got topics with %v records, want %v", got, want)

@@ -28,7 +28,7 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 	switch left := p.Retention.Time - p.UnreadAge; {
 	case p.lostOffsets() > 0:
 		f.Summary = fmt.Sprintf("%s of %s were deleted before the group had committed them.",
-			human.Count(p.lostOffsets(), "record"), p)
+			human.Count(p.lostOffsets(), "offset"), p)
 		f.Evidence = []string{
 			fmt.Sprintf("%s starts at offset %d; the group has committed %d", p, p.LogStartOffset, p.Committed),
 		}
@@ -372,12 +372,12 @@ func (q *analysis) rateEvidence(p *Partition) string {
 // lagEvidence states the lag of ps. If other partitions lag too, it also states the lag of the whole group, which
 // users see next to the finding.
 func (q *analysis) lagEvidence(ps []*Partition) string {
-	records := human.Count(totalLag(ps), "record")
+	waiting := human.Count(totalLag(ps), "offset")
 	if all := totalLag(q.Partitions); all > totalLag(ps) {
-		records = fmt.Sprintf("%d of the group's %s,", totalLag(ps), human.Count(all, "record"))
+		waiting = fmt.Sprintf("%d of the group's %s,", totalLag(ps), human.Count(all, "offset"))
 	}
 	return fmt.Sprintf("waiting: %s in %s, the oldest for %s",
-		records, human.Count(len(ps), "partition"), formatDuration(longestWait(ps)))
+		waiting, human.Count(len(ps), "partition"), formatDuration(longestWait(ps)))
 }
 
 func partitionEvidence(ps []*Partition, line func(*Partition) string) (lines []string) {
@@ -433,9 +433,9 @@ func formatDuration(d time.Duration) string {
 	return human.Duration(d.Round(time.Second))
 }
 
-func formatRate(records float64) string {
-	if records < 10 {
-		return fmt.Sprintf("%.2g records/s", records)
+func formatRate(offsets float64) string {
+	if offsets < 10 {
+		return fmt.Sprintf("%.2g offsets/s", offsets)
 	}
-	return fmt.Sprintf("%.0f records/s", records)
+	return fmt.Sprintf("%.0f offsets/s", offsets)
 }

@@ -165,7 +165,7 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 		e.Summary = "The group keeps up: there is nothing to read."
 	default:
 		e.Summary = fmt.Sprintf("The group keeps up: %s to %s, none older than %s.",
-			human.Count(e.Lag, "record"), verb, formatDuration(longestWait(open)))
+			human.Count(e.Lag, "offset"), verb, formatDuration(longestWait(open)))
 	}
 	return e
 }

@@ -163,7 +163,7 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 		}, "quota", []Cause{Quota}},
 		{
 			"member is slower than producers", func(g *Group, p *Partition) { addCommits(g, p, 30) },
-			"with 1 member it reads 0.5 records/s",
+			"with 1 member it reads 0.5 offsets/s",
 			[]Cause{TooFewMembers},
 		},
 		{"other partition is idle", func(g *Group, p *Partition) {
@@ -223,8 +223,8 @@ func TestEvidenceAccountsForTotalLag(t *testing.T) {
 		perMinute int64
 		want      string
 	}{
-		{"catching up includes partitions within the tolerance", 90, "waiting: 150 records in 2 partitions,"},
-		{"other finding states the total", 30, "waiting: 120 of the group's 150 records, in 1 partition,"},
+		{"catching up includes partitions within the tolerance", 90, "waiting: 150 offsets in 2 partitions,"},
+		{"other finding states the total", 30, "waiting: 120 of the group's 150 offsets, in 1 partition,"},
 	} {
 		g, p := stuckGroup()
 		addCommits(g, p, c.perMinute)

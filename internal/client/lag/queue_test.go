@@ -11,7 +11,7 @@ import (
 func TestExplainIdentifiesCauseOfShareGroupLag(t *testing.T) {
 	for summary, change := range map[string]func(*Group, *Partition){
 		"With 1 member, the group is processing":        func(*Group, *Partition) {},
-		"The group keeps up: 90 records to acknowledge": func(_ *Group, p *Partition) { p.UnreadAge = time.Second },
+		"The group keeps up: 90 offsets to acknowledge": func(_ *Group, p *Partition) { p.UnreadAge = time.Second },
 		"The group keeps up: there is nothing":          func(_ *Group, p *Partition) { p.Queue.Lag = 0 },
 		"No consumer is reading": func(g *Group, p *Partition) {
 			g.Members = nil

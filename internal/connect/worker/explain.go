@@ -192,7 +192,7 @@ func (d *diagnosis) flow(r *task.Report) {
 			r.Problem,
 		)
 	case r.Written > 0 && d.now.Sub(r.LastWrite) < idleTime && r.Lag > 0:
-		d.note("", "is writing, and is %s behind%s", human.Count(r.Lag, "record"), activity)
+		d.note("", "is writing, and is %s behind%s", human.Count(r.Lag, "offset"), activity)
 	case r.Written > 0 && d.now.Sub(r.LastWrite) < idleTime:
 		d.note("", "is writing, and has written %s%s", human.Count(r.Written, "record"), activity)
 	case d.isSink && r.Partitions == 0 && d.hasBusySibling:
@@ -206,7 +206,7 @@ func (d *diagnosis) flow(r *task.Report) {
 			"has read %s, and the transforms have dropped all of them", human.Count(r.Read, "record"))
 	case pending > 0 || r.Lag > 0:
 		d.note("The target may be slow, or the connector may collect records for a larger write.",
-			"has %s that it has not written yet%s", human.Count(pending+r.Lag, "record"), activity)
+			"has up to %s that it has not written yet%s", human.Count(pending+r.Lag, "record"), activity)
 	case len(r.Alerts) > 0:
 		// The cause of an alert may keep the task from reading, so it may not have caught up.
 		d.note("", "is not writing%s", activity)

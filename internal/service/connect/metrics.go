@@ -56,7 +56,7 @@ func reportMetrics() []reportMetric {
 			func(r *task.Report) int64 { return r.DeadLetters },
 		},
 		{
-			own + "lag_records", "Records that the task has not read.", catalog.Sink,
+			own + "lag_records", "Offsets that the task has not read.", catalog.Sink,
 			func(r *task.Report) int64 { return r.Lag },
 		},
 		{

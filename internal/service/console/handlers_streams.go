@@ -19,7 +19,7 @@ func (c *call) streams() *streamsadmin.Client {
 }
 
 func listApplications(ctx context.Context, c *call) (any, error) {
-	return listResult(c.streams().List(ctx, nil))
+	return listResult(c.streams().List(ctx, nil, false))
 }
 
 func describeApplication(ctx context.Context, c *call) (any, error) {

@@ -86,7 +86,7 @@ func TestGroupAndTransactionOperations(t *testing.T) {
 	want("POST groups/delete?arg=g", 200, `"status":"deleted"`)
 
 	want("GET transactions/list", 200, `"state":"Ongoing"`)
-	want("GET transactions/describe?arg=billing", 200, `"blockedRecords":1`)
+	want("GET transactions/describe?arg=billing", 200, `"blockedOffsets":1`)
 	want("GET transactions/find-hanging", 200, `"result":[]`, "!problem")
 	want("POST transactions/abort?topic=a&partition=0&start-offset=0", 422, "does not hang")
 	want("POST transactions/abort?arg=billing", 200, `"transactionalId":"billing"`)

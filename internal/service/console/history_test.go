@@ -15,11 +15,15 @@ import (
 )
 
 // startWithTraffic starts two brokers. It writes five records to each of two partitions, which have different leaders,
-// fetches some of them, and commits offset 1 in both for the group "billing". It sends no request to the console.
+// in one transaction. It fetches some of them, and commits offset 1 in both for the group "billing" and for the group
+// of a SQL query. It sends no request to the console.
 func startWithTraffic(t *testing.T) *servicetest.Node {
-	node := servicetest.Start(t, service.Services{Definition()}, 2, "offsets.topic.replication.factor=1")[1]
+	node := servicetest.Start(t, service.Services{Definition()}, 2, "offsets.topic.replication.factor=1",
+		"transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
+		"transaction.state.log.num.partitions=1")[1]
 	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.MetadataMinAge(10*time.Millisecond))
+		kgo.MetadataMinAge(10*time.Millisecond), kgo.TransactionalID("shop"),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,15 +37,15 @@ func startWithTraffic(t *testing.T) *servicetest.Node {
 		records = append(records, &kgo.Record{Topic: "orders", Partition: i % 2})
 		offsets.AddOffset("orders", i%2, 1, -1)
 	}
-	if err := client.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, client.BeginTransaction())
+	must.OK(t, client.ProduceSync(t.Context(), records...).FirstErr())
+	must.OK(t, client.EndTransaction(t.Context(), kgo.TryCommit))
 	client.AddConsumeTopics("orders")
 	if err := client.PollFetches(t.Context()).Err(); err != nil {
 		t.Fatal(err)
 	}
-	if err := kadm.NewClient(client).CommitAllOffsets(t.Context(), "billing", offsets); err != nil {
-		t.Fatal(err)
+	for _, group := range []string{"billing", "_moldau-sql-default-Q"} {
+		must.OK(t, kadm.NewClient(client).CommitAllOffsets(t.Context(), group, offsets))
 	}
 	return node
 }
@@ -65,8 +69,11 @@ func TestFirstOverviewHasEarlierTrafficOfAllBrokers(t *testing.T) {
 	if o.History == nil || len(o.History.Points) < 2 {
 		t.Fatalf("history: %v, want at least two points", o.History)
 	}
-	// Ten records in ten seconds are one per second. Replication and the commit must not count. On a slow machine, the
-	// records can be spread over two points.
+	if o.Groups != 1 || len(o.Behind) != 1 {
+		t.Errorf("the overview has %d groups, of which %d are behind; want only billing", o.Groups, len(o.Behind))
+	}
+	// Ten records in ten seconds are one per second. Replication, the transaction markers and the commits must not
+	// count. On a slow machine, the records can be spread over two points.
 	var highest, bytesIn, bytesOut float64
 	for _, p := range o.History.Points {
 		highest = max(highest, p[1])
@@ -90,8 +97,8 @@ func TestLagIsRecordedAcrossBrokers(t *testing.T) {
 		getJSON(t, node.Console+"/api/v1/lag-history?group=billing", &points)
 		return len(points) > 0
 	})
-	if points[0][1] != 8 {
-		t.Errorf("points: %v, want a lag of 8", points)
+	if points[0][1] != 10 {
+		t.Errorf("points: %v, want a lag of 8 records and 2 markers", points)
 	}
 }
 

@@ -48,7 +48,7 @@ func topicOrders() sortOrders[*topicRow] {
 	return sortOrders[*topicRow]{
 		"name":       func(*topicRow) float64 { return 0 },
 		"partitions": func(t *topicRow) float64 { return float64(t.Partitions) },
-		"records":    func(t *topicRow) float64 { return float64(orZero(t.Records)) },
+		"offsets":    func(t *topicRow) float64 { return float64(orZero(t.OffsetCount)) },
 		"size":       func(t *topicRow) float64 { return float64(orZero(t.SizeBytes)) },
 		"in":         func(t *topicRow) float64 { return orZero(t.In) },
 		"out":        func(t *topicRow) float64 { return orZero(t.Out) },
@@ -83,11 +83,12 @@ func (c *console) fromSnapshot(respond func(*view, url.Values) (any, error)) htt
 
 func (v *view) overviewPage(url.Values) (any, error) {
 	topics := filterAndSort(v.topics, topicOrders()["size"], func(t *topicRow) bool { return !t.Internal })
-	behind := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return orZero(g.Lag) > 0 })
+	groups := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return !g.isInternal() })
+	behind := filterAndSort(groups, groupOrders()["lag"], func(g *groupRow) bool { return orZero(g.Lag) > 0 })
 	o := overview{
 		ClusterID: v.snapshot.Status.ClusterID, HealthError: v.healthError, Problem: v.groupsProblem,
 		Brokers: len(v.snapshot.Status.Health.Brokers),
-		Topics:  len(topics), Groups: len(v.groups), Traffic: v.traffic, History: v.history,
+		Topics:  len(topics), Groups: len(groups), Traffic: v.traffic, History: v.history,
 		Behind: behind[:min(topRows, len(behind))], Largest: topics[:min(topRows, len(topics))],
 	}
 	for _, t := range v.topics {
@@ -114,7 +115,7 @@ func (v *view) topicsPage(query url.Values) (any, error) {
 func (v *view) groupsPage(query url.Values) (any, error) {
 	p, err := pageOf(v.groups, query, groupOrders(), func(g *groupRow) bool {
 		_, reads := g.Topics[query.Get("topic")]
-		return reads || !query.Has("topic")
+		return (reads || !query.Has("topic")) && (!g.isInternal() || query.Get("internal") == "true")
 	})
 	p.Problem = v.groupsProblem
 	return p, err

@@ -32,14 +32,14 @@ type view struct {
 	// topics and groups are sorted by name.
 	topics []*topicRow
 	groups []*groupRow
-	// traffic holds the chart's points: Unix milliseconds, records written per second, and records committed per
+	// traffic holds the chart's points: Unix milliseconds, offsets written per second, and offsets committed per
 	// second.
 	traffic [][3]float64
 	// history is the traffic that the brokers have recorded. The overview prefers it to the field traffic.
 	history *trafficHistory
 }
 
-// topicRow is the JSON for a topic in a list. In and Out are records written and committed per second. They are null
+// topicRow is the JSON for a topic in a list. In and Out are offsets written and committed per second. They are null
 // until two snapshots exist.
 type topicRow struct {
 	*admin.TopicSnapshot
@@ -50,7 +50,7 @@ type topicRow struct {
 	Lag    *int64 `json:"lag"`
 }
 
-// groupRow is the JSON for a group in a list. Out is records committed per second, and Trend is the growth of the lag
+// groupRow is the JSON for a group in a list. Out is offsets committed per second, and Trend is the growth of the lag
 // per second.
 type groupRow struct {
 	*admin.GroupSnapshot
@@ -60,6 +60,8 @@ type groupRow struct {
 
 func (t *topicRow) name() string { return t.Topic }
 func (g *groupRow) name() string { return g.Group }
+
+func (g *groupRow) isInternal() bool { return admin.IsInternalGroup(g.Group) }
 
 type named interface{ name() string }
 

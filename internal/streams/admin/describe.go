@@ -80,8 +80,8 @@ type Partition struct {
 }
 
 // List returns the applications whose groups the user may describe, sorted by name. If patterns is not empty, one of
-// these regular expressions must match the whole name.
-func (c *Client) List(ctx context.Context, patterns []string) ([]Summary, error) {
+// these regular expressions must match the whole name. If internal is true, the result includes SQL queries.
+func (c *Client) List(ctx context.Context, patterns []string, internal bool) ([]Summary, error) {
 	topics, err := c.listTopics(ctx)
 	if err != nil {
 		return nil, err
@@ -90,6 +90,9 @@ func (c *Client) List(ctx context.Context, patterns []string) ([]Summary, error)
 	if err != nil {
 		return nil, err
 	}
+	applications = slices.DeleteFunc(applications, func(a *application) bool {
+		return !internal && cluster.IsInternalGroup(a.name)
+	})
 	descriptions, err := c.describe(ctx, topics, applications...)
 	if err != nil {
 		return nil, err

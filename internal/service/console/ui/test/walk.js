@@ -233,9 +233,9 @@ const steps = {
     await expectText("Record 12 of orders-1", "order-37");
     await checkPage("lagging");
     await activate("Skip this record");
-    await expectText("0 records will be read again, 1 skipped", "order-37");
+    await expectText("0 offsets will be read again, 1 skipped", "order-37");
     await submit({ "Reset to": "a specific offset", Value: "15", "Topic or partitions": "" }, "Preview");
-    await expectText("10 records will be read again, 3 skipped", "order-45");
+    await expectText("10 offsets will be read again, 3 skipped", "order-45");
     await checkPage("reset");
     const lag = () => JSON.parse(shell("moldau groups describe billing -o json"))[0].lag;
     assert.equal(lag(), 8);
@@ -255,7 +255,7 @@ const steps = {
     await expectText("No consumer is reading");
     await activate("Reset offsets");
     await activate("Preview");
-    await expectText("45 records will be read again");
+    await expectText("45 offsets will be read again");
     await activate("Apply the reset");
     await expectHeading("packers");
     assert.equal(JSON.parse(shell("moldau share describe packers -o json"))[0].lag, 59);

@@ -6,7 +6,7 @@ import { Action, ActionLink } from "../form";
 import { duration, none, number, rate, time } from "../format";
 import { List } from "../list";
 import { RecordPreview, recordLink } from "../record";
-import { href, route } from "../route";
+import { href, hrefWith, route } from "../route";
 import { Badge, Bar, Facts, Link, Page, ShellCommand, Show, Table } from "../ui";
 
 export interface GroupRow {
@@ -83,11 +83,13 @@ export const Groups = () => (
 );
 
 export function GroupList({ topic }: { topic?: string }) {
+  // A topic's page lists all its groups, because the list of topics counts all of them.
+  const internal = topic ? "true" : route().query.internal;
   return (
     <>
       <List<GroupRow>
         of="groups"
-        where={{ topic }}
+        where={{ topic, internal }}
         id={(g) => g.group}
         empty={
           topic
@@ -103,8 +105,14 @@ export function GroupList({ topic }: { topic?: string }) {
           [">Lag", (g) => number(g.lag), "lag"],
           [">Trend", trend, "trend"],
         ]}
-      />
-      <ShellCommand of={command("groups list")} />
+      >
+        {!topic && (
+          <a class="button quiet" href={hrefWith({ internal: internal ? "" : "true", page: "" })}>
+            {internal ? "Hide" : "Show"} the groups of SQL queries
+          </a>
+        )}
+      </List>
+      <ShellCommand of={command("groups list", [], { internal: !!internal })} />
     </>
   );
 }
@@ -168,7 +176,7 @@ export function Group({ name }: { name: string }) {
             ) : (
               <Show of={explained}>{([explanation]) => <LagExplanation group={name} explanation={explanation} />}</Show>
             )}
-            <Chart title="Lag" lines={["records"]} points={lagPoints} />
+            <Chart title="Lag" lines={["offsets"]} points={lagPoints} />
             <Offsets of={g} />
             <h2>Members</h2>
             <Table

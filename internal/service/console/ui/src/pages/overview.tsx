@@ -45,7 +45,7 @@ export function Overview() {
                 Topics: <a href={href(["topics"])}>{number(c.topics)}</a>,
                 Partitions: number(c.partitions),
                 Groups: <a href={href(["groups"])}>{number(c.groups)}</a>,
-                "Records in": rate((c.history?.points ?? c.traffic).at(-1)?.[1]),
+                [c.history ? "Records in" : "Offsets in"]: rate((c.history?.points ?? c.traffic).at(-1)?.[1]),
                 "Total size": bytes(c.sizeBytes),
               }}
             />
@@ -95,7 +95,7 @@ function Traffic({ of: { history, traffic } }: { of: Cluster }) {
   if (!history)
     return (
       <>
-        <Chart title="Records per second" lines={["produced", "committed by groups"]} points={traffic} />
+        <Chart title="Offsets per second" lines={["produced", "committed by groups"]} points={traffic} />
         <p class="muted">
           This chart starts when you open the console. Earlier traffic requires Moldau brokers and the Describe
           permission on the cluster.

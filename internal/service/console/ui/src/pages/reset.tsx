@@ -39,7 +39,7 @@ function affectedRange(m: OffsetChange) {
 
 function effect(m: OffsetChange) {
   const { skips, first, end } = affectedRange(m);
-  if (m.committedOffsetBefore == null) return `first commit, ${count(m.lag, "record")} to read`;
+  if (m.committedOffsetBefore == null) return `first commit, ${count(m.lag, "offset")} to read`;
   if (first === end) return "unchanged";
   return (
     <>
@@ -102,7 +102,7 @@ export function Reset({ group }: { group: string }) {
 function summary(changes: OffsetChange[]): string {
   const sum = (skips: boolean) =>
     String(changes.map(affectedRange).reduce((sum, p) => (p.skips === skips ? sum + p.end - p.first : sum), 0n));
-  return `${count(sum(false), "record")} will be read again, ${number(sum(true))} skipped`;
+  return `${count(sum(false), "offset")} will be read again, ${number(sum(true))} skipped`;
 }
 
 function Plan({ changes }: { changes: OffsetChange[] }) {

@@ -16,7 +16,7 @@ import { TopicTable } from "./tables";
 interface Summary {
   topic: string;
   replicas: number;
-  records: Long | null;
+  offsetCount: Long | null;
   sizeBytes: Long | null;
   health: { offline: number; underReplicated: number };
 }
@@ -88,7 +88,7 @@ export function Topics() {
         columns={[
           ["Topic", (t) => <Link to="topics" name={t.topic} />, "name"],
           [">Partitions", (t) => number(t.partitions), "partitions"],
-          [">Records", (t) => number(t.records), "records"],
+          [">Offsets", (t) => number(t.offsetCount), "offsets"],
           [">Size", (t) => bytes(t.sizeBytes), "size"],
           [">In", (t) => rate(t.in), "in"],
           [">Out", (t) => rate(t.out), "out"],
@@ -126,7 +126,7 @@ export function Topic({ name, part = "records" }: { name: string; part?: string 
             <TopicActions of={t} />
             <Facts
               of={{
-                Records: number(t.records),
+                Offsets: number(t.offsetCount),
                 Size: bytes(t.sizeBytes),
                 ...(t.tier && { Local: bytes(t.tier.localBytes), Remote: bytes(t.tier.remoteBytes) }),
                 Partitions: number(t.partitions.length),
@@ -151,11 +151,11 @@ export function Topic({ name, part = "records" }: { name: string; part?: string 
   );
 }
 
-function TopicActions({ of: { topic, records, partitions } }: { of: TopicDescription }) {
+function TopicActions({ of: { topic, offsetCount, partitions } }: { of: TopicDescription }) {
   const warning = (
     <p>
       This cannot be undone. The topic contains{" "}
-      {records == null ? "an unknown number of records" : count(records, "record")}.{" "}
+      {offsetCount == null ? "an unknown number of records" : `up to ${count(offsetCount, "record")}`}.{" "}
       <a href={href(["topics", topic, "groups"])}>See which groups consume it</a>.
     </p>
   );
@@ -192,8 +192,8 @@ function TopicActions({ of: { topic, records, partitions } }: { of: TopicDescrip
 }
 
 function Partitions({ of: t }: { of: TopicDescription }) {
-  const records = (p: Partition) => Number(p.endOffset) - Number(p.startOffset);
-  const maxRecords = t.partitions.reduce((max, p) => Math.max(max, records(p)), 0);
+  const offsets = (p: Partition) => Number(p.endOffset) - Number(p.startOffset);
+  const maxOffsets = t.partitions.reduce((max, p) => Math.max(max, offsets(p)), 0);
   return (
     <>
       <Table
@@ -211,10 +211,10 @@ function Partitions({ of: t }: { of: TopicDescription }) {
           [">End offset", (p) => number(p.endOffset)],
           [">Size", (p) => bytes(p.sizeBytes)],
           [
-            ">Records",
+            ">Offsets",
             (p) => (
-              <Bar part={records(p)} whole={maxRecords}>
-                {number(records(p))}
+              <Bar part={offsets(p)} whole={maxOffsets}>
+                {number(offsets(p))}
               </Bar>
             ),
           ],

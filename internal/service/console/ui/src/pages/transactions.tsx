@@ -115,7 +115,7 @@ function Hanging() {
 export function Transaction({ id }: { id: string }) {
   const describe = command("transactions describe", [id]);
   const described = useCommand<
-    TransactionSummary & { partitions: (TransactionPartition & { blockedRecords: Long | null })[] }
+    TransactionSummary & { partitions: (TransactionPartition & { blockedOffsets: Long | null })[] }
   >(describe);
   return (
     <Page
@@ -153,7 +153,7 @@ export function Transaction({ id }: { id: string }) {
               columns={[
                 ["Partition", partitionName],
                 [">Start offset", start],
-                [">Blocked records", (p) => number(p.blockedRecords)],
+                [">Blocked offsets", (p) => number(p.blockedOffsets)],
               ]}
             />
           </>
