@@ -23,8 +23,8 @@ func newApply(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE",
 		Short: "Make topics, users, ACLs, schemas, connectors and more match a file",
-		Long: `Make topics, settings, users, ACLs, quotas, schemas and connectors match a YAML
-file. 'moldau export' writes such a file. This is a small one:
+		Long: `Make topics, settings, users, ACLs, quotas, schemas, connectors and SQL match a
+YAML file. 'moldau export' writes such a file. This is a small one:
 
   topics:
     - name: orders
@@ -44,8 +44,7 @@ The exit code is 2 if the file has mistakes, in which case nothing is changed.`,
 		Args: cmdline.Args(0, 0),
 	}
 	t := &commandGroup{env: env, conn: cmdline.NewConnection(env, cmd), out: cmdline.NewOutput(env, cmd)}
-	a.registry = cmdline.NewRegistry(t.conn, cmd)
-	a.worker = cmdline.NewConnect(t.conn, cmd)
+	a.services = newManifestServices(t.conn, cmd)
 	a.confirm = cmdline.NewConfirmation(env, cmd)
 	flags := cmd.Flags()
 	flags.StringArrayVarP(&a.files, "file", "f", nil, "YAML `file` to apply, or - for standard input (repeatable)")
@@ -75,8 +74,7 @@ type applyCommand struct {
 	throttle     human.Size
 	options      manifest.Options
 	confirm      *cmdline.Confirmation
-	registry     *cmdline.Service
-	worker       *cmdline.Service
+	services     manifestServices
 	manifest     *manifest.Manifest
 }
 
@@ -113,7 +111,7 @@ func (a *applyCommand) load(env *cmdline.Env) (err error) {
 }
 
 func (a *applyCommand) run(ctx context.Context, s *session, _ []string) error {
-	cluster := s.manifestCluster(a.registry, a.worker)
+	cluster := a.services.cluster(s)
 	a.options.Caller = s.conn.Principal()
 	a.options.Throttle = int64(a.throttle)
 	plan, err := cluster.Plan(ctx, a.manifest, a.options)
@@ -209,11 +207,20 @@ func reportProblems(env *cmdline.Env, err error) error {
 	return cmdline.Usagef("found %s, and changed nothing", human.Count(len(problems), "problem"))
 }
 
-func (s *session) manifestCluster(registry, worker *cmdline.Service) *manifest.Cluster {
+// manifestServices holds the services whose state a manifest describes.
+type manifestServices struct{ registry, worker, sql *cmdline.Service }
+
+func newManifestServices(conn *cmdline.Connection, cmd *cobra.Command) manifestServices {
+	return manifestServices{cmdline.NewRegistry(conn, cmd), cmdline.NewConnect(conn, cmd), cmdline.NewSQL(conn, cmd)}
+}
+
+func (m manifestServices) cluster(s *session) *manifest.Cluster {
 	return &manifest.Cluster{
 		Admin:      s.admin,
-		Registry:   registryclient.Client{Transport: registry.Send},
-		Worker:     registryclient.Client{Transport: worker.Send},
+		Registry:   registryclient.Client{Transport: m.registry.Send},
+		Worker:     registryclient.Client{Transport: m.worker.Send},
+		SQL:        m.sql.Post,
+		OnWarning:  func(warning string) { s.env.Notef("moldau: %s", warning) },
 		OnProgress: progressLine(s.env),
 	}
 }

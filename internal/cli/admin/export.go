@@ -13,8 +13,8 @@ func newExport(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Write topics, users, ACLs, schemas, connectors and more as a file",
-		Long: `Write topics, settings, users, ACLs, quotas, schemas and connectors to standard
-output, in the format that 'moldau apply' reads.
+		Long: `Write topics, settings, users, ACLs, quotas, schemas, connectors and SQL to
+standard output, in the format that 'moldau apply' reads.
 
 The output contains no records and no secrets. For each password it names an
 environment variable, from which 'moldau apply' reads it. It omits internal
@@ -28,14 +28,14 @@ topics and temporary settings, such as the throttles of moves.`,
 		conn: cmdline.NewConnection(env, cmd),
 		out:  cmdline.NewOutput(env, cmd, "yaml", cmdline.FormatJSON),
 	}
-	registry, worker := cmdline.NewRegistry(t.conn, cmd), cmdline.NewConnect(t.conn, cmd)
+	services := newManifestServices(t.conn, cmd)
 	only := cmd.Flags().StringSlice("only", nil, "write only these `sections`: "+joinKinds(manifest.Sections()))
 	cmd.RunE = t.run(func(ctx context.Context, s *session, _ []string) error {
 		sections, err := manifest.ParseKinds(*only, manifest.Sections())
 		if err != nil {
 			return cmdline.Usagef("--only: %w", err)
 		}
-		m, warnings, err := s.manifestCluster(registry, worker).Export(ctx, sections)
+		m, warnings, err := services.cluster(s).Export(ctx, sections)
 		if err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,13 +15,17 @@ import (
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
-// Cluster is a Kafka cluster with its schema registry and its Connect worker.
+// Cluster is a Kafka cluster with its schema registry, its Connect worker and its SQL service.
 type Cluster struct {
 	Admin *admin.Client
 	// Registry is used only for the section schemas.
 	Registry registryclient.Client
 	// Worker sends requests to Kafka Connect's REST API. It is used only for the section connectors.
 	Worker registryclient.Client
+	// SQL posts a body to a path of the SQL service. It is used only for the section sql.
+	SQL func(ctx context.Context, path string, body []byte) (*http.Response, error)
+	// OnWarning, if not nil, receives the warnings that come up while a plan is applied.
+	OnWarning func(warning string)
 	// OnProgress, if not nil, receives a one-line status for each step of a long operation, and then an empty status.
 	OnProgress func(status string)
 }
@@ -47,6 +52,7 @@ type state struct {
 	connectors map[string]*connectorState
 	// passwordKeys holds the keys that the class of any existing or declared connector defines as a password.
 	passwordKeys map[classSetting]bool
+	sql          sqlState
 }
 
 // Plan returns the changes that make the cluster match m, and changes nothing. The error is of type [Problems] if a
@@ -103,6 +109,7 @@ func (c *Cluster) readFor(ctx context.Context, m *Manifest, opts Options) (*stat
 			len(m.Connectors) > 0 || m.Connectors != nil && prunes(Connectors),
 			func(ctx context.Context, s *state) error { return c.readConnectors(ctx, s, m.Connectors) },
 		},
+		{len(m.SQL) > 0 || m.SQL != nil && prunes(SQL), c.readSQL},
 	} {
 		if step.needed {
 			if err := step.read(ctx, have); err != nil {
@@ -165,8 +172,10 @@ func (c *Cluster) Export(ctx context.Context, sections []Kind) (*Manifest, []str
 		{Quotas, c.readQuotas, e.quotas},
 		{Schemas, func(ctx context.Context, s *state) error { return c.readSchemas(ctx, s, nil) }, e.schemas},
 		{Connectors, func(ctx context.Context, s *state) error { return c.readConnectors(ctx, s, nil) }, e.connectors},
+		{SQL, c.readSQL, e.sql},
 	} {
-		if !selected(section.kind) {
+		// A request to an unused SQL service would start its process.
+		if !selected(section.kind) || section.kind == SQL && len(sections) == 0 && !have.hasSQL() {
 			continue
 		}
 		// A cluster need not have the service of a section, unless it has that service's topic.

@@ -98,7 +98,7 @@ func (d *differ) connectors() {
 			d.plan(Change{
 				Action: Delete, Kind: Connectors, Resource: "connector " + name,
 				Details: []Detail{removed(classKey, d.have.connectors[name].config[classKey])},
-				phase:   deleteConnectorPhase, op: deleteConnector(name),
+				phase:   deleteWorkPhase, op: deleteConnector(name),
 			})
 		}
 	}

@@ -21,6 +21,7 @@ type Manifest struct {
 	Schemas  List[Schema]     `json:"schemas,omitzero"  yaml:"schemas,omitempty"`
 
 	Connectors List[Connector] `json:"connectors,omitzero" yaml:"connectors,omitempty"`
+	SQL        List[Statement] `json:"sql,omitzero"        yaml:"sql,omitempty"`
 }
 
 // Only returns a manifest that has only the given sections of m.
@@ -42,6 +43,8 @@ func (m *Manifest) Only(sections []Kind) *Manifest {
 			only.Schemas = m.Schemas
 		case Connectors:
 			only.Connectors = m.Connectors
+		case SQL:
+			only.SQL = m.SQL
 		}
 	}
 	return only
@@ -180,6 +183,16 @@ type Connector struct {
 	at     Position
 }
 
+// Statement describes streams, tables, types and INSERT queries of the SQL service.
+type Statement struct {
+	// Text holds one or more SQL statements.
+	Text string `json:"statement" yaml:"statement"`
+	// Properties holds the session's properties, such as auto.offset.reset.
+	Properties Settings `json:"properties,omitempty" yaml:"properties,omitempty"`
+
+	definitions []*definition
+}
+
 // WriteYAML writes the manifest in the format that Parse reads. It never writes passwords.
 func (m *Manifest) WriteYAML(w io.Writer) error {
 	encoder := yaml.NewEncoder(w)
@@ -204,11 +217,12 @@ const (
 	Quotas         Kind = "quotas"
 	Schemas        Kind = "schemas"
 	Connectors     Kind = "connectors"
+	SQL            Kind = "sql"
 )
 
 // Sections returns the kinds that are sections of a manifest.
 func Sections() []Kind {
-	return []Kind{Topics, BrokerSettings, Users, ACLs, Quotas, Schemas, Connectors}
+	return []Kind{Topics, BrokerSettings, Users, ACLs, Quotas, Schemas, Connectors, SQL}
 }
 
 // PrunableKinds returns the kinds that a plan can prune.
@@ -248,6 +262,7 @@ func (m *Manifest) sections() []Kind {
 		Quotas:         m.Quotas != nil,
 		Schemas:        m.Schemas != nil,
 		Connectors:     m.Connectors != nil,
+		SQL:            m.SQL != nil,
 	}
 	return slices.DeleteFunc(Sections(), func(k Kind) bool { return !has[k] })
 }

@@ -64,6 +64,7 @@ func (p *parser) parseFile(file File) {
 				string(Quotas):         parseList(p, &m.Quotas, p.quota),
 				string(Schemas):        parseList(p, &m.Schemas, p.schema),
 				string(Connectors):     parseList(p, &m.Connectors, p.connector),
+				string(SQL):            parseList(p, &m.SQL, p.sql),
 			})
 		}
 	}
@@ -95,9 +96,14 @@ func (p *parser) declare(description string, at Position) bool {
 
 // readFile reads a file that the manifest names.
 func (p *parser) readFile(path string) (string, error) {
-	if !filepath.IsAbs(path) {
-		path = filepath.Join(filepath.Dir(p.file), path)
-	}
-	text, err := p.env.ReadFile(path)
+	text, err := p.env.ReadFile(p.pathOf(path))
 	return string(text), err
+}
+
+// pathOf resolves a path that is relative to the current file.
+func (p *parser) pathOf(path string) string {
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(filepath.Dir(p.file), path)
 }

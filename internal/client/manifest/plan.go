@@ -90,9 +90,8 @@ const (
 	topicPhase
 	userPhase
 	quotaPhase
-	// Connectors are deleted before the topics that they would create again, and before their successors need their
-	// ports.
-	deleteConnectorPhase
+	// Connectors and SQL definitions are deleted before the topics that they use, and before their successors start.
+	deleteWorkPhase
 	// Resources are deleted only after those of the earlier phases have been created and updated.
 	deletePhase
 	// ACLs can take permissions from the caller, so they change late. New ACLs precede the deletion of old ones, so
@@ -101,6 +100,8 @@ const (
 	deleteACLPhase
 	// Connectors start at once, so they follow the topics, schemas and ACLs that they need.
 	connectorPhase
+	// SQL follows the connectors, because it may read their topics.
+	sqlPhase
 	// The caller cannot open new connections after its own password has changed.
 	ownPasswordPhase
 )
@@ -183,6 +184,8 @@ func diff(want *Manifest, have *state, opts Options) (*Plan, Problems) {
 			d.schemas()
 		case Connectors:
 			d.connectors()
+		case SQL:
+			d.sql()
 		}
 	}
 	slices.SortStableFunc(d.Changes, func(a, b Change) int { return cmp.Compare(a.phase, b.phase) })

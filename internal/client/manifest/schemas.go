@@ -359,6 +359,10 @@ func (s *schemaDiffer) prune() {
 			walk(qualify(r.Subject, entry.Subject))
 		}
 	}
+	for topic := range s.sqlTopics() {
+		walk(topic + "-key")
+		walk(topic + "-value")
+	}
 	order = nil
 	for _, subject := range slices.Backward(sortedKeys(s.have.subjects)) {
 		walk(subject)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -108,6 +109,7 @@ func (d *differ) topics() {
 		return
 	}
 	declared := topicNames(d.want.Topics)
+	maps.Copy(declared, d.sqlTopics())
 	for _, name := range sortedKeys(d.have.topics) {
 		if !declared[name] && !d.have.isInternal(name) {
 			d.plan(Change{

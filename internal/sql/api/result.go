@@ -98,6 +98,8 @@ const (
 	Running  QueryState = "RUNNING"
 	Paused   QueryState = "PAUSED"
 	Failing  QueryState = "ERROR"
+	// Terminated appears only in SHOW DEFINITIONS, for a stream or a table whose query no longer exists.
+	Terminated QueryState = "TERMINATED"
 )
 
 // Query describes a query. After EXPLAIN of a statement, it has no ID and no State.

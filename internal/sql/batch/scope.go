@@ -134,7 +134,12 @@ func (s *scope) compileColumn(ref *syntax.ColumnRef) (expr.Compiled, error) {
 	for i, c := range s.columns {
 		names[i] = c.Name
 	}
-	return expr.Compiled{}, syntax.Errorf(ref, "column %s does not exist", syntax.Format(ref)).Suggest(ref.Name, names)
+	err := syntax.Errorf(ref, "column %s does not exist", syntax.Format(ref))
+	// Only a quoted name can have lower-case letters.
+	if ref.Table == "" && ref.Name != strings.ToUpper(ref.Name) {
+		err = err.WithHint("if this is a string, write it in single quotes")
+	}
+	return expr.Compiled{}, err.Suggest(ref.Name, names)
 }
 
 // searchOutwards compiles a reference to a column of the innermost query that has it, and reports whether one has.

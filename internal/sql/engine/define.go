@@ -109,7 +109,9 @@ func (p *proposal) prepareCluster() error {
 
 // newSource returns the definition of the statement's source, if the user may create or change it.
 func (p *proposal) newSource() (*definitions.Source, error) {
-	source := &definitions.Source{Source: p.change.Source, Owner: p.user.Principal, Statement: p.text}
+	source := &definitions.Source{
+		Source: p.change.Source, Owner: p.user.Principal, Statement: p.text, Settings: p.settings.values,
+	}
 	switch old := p.state.Sources[source.Name]; {
 	case old == nil:
 		return source, cmp.Or(p.checkDefinitionLimit(), p.checkHiddenTopic(source.Source))
@@ -132,7 +134,7 @@ func (p *proposal) defineSource(statement syntax.Statement) error {
 	}
 	if _, isAlter := statement.(*syntax.AlterSource); isAlter {
 		old := p.state.Sources[source.Name]
-		source.Statement, source.Inputs = old.Statement+"\n"+p.text, old.Inputs
+		source.Statement, source.Inputs, source.Settings = old.Statement+"\n"+p.text, old.Inputs, old.Settings
 	}
 	p.records = append(p.records, source.Record())
 	if p.has(p.ctx, topicPermission(kmsg.ACLOperationWrite, source.Topic)) {

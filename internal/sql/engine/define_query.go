@@ -166,6 +166,9 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 		}
 		p.result.Message = fmt.Sprintf("Query %s keeps its current version", q.ID)
 		p.records, err = q.Replace(nil)
+		if sink.Statement != p.state.Sources[sink.Name].Statement {
+			p.records = append(p.records, sink.Record()) // Otherwise `moldau apply` would report a change forever.
+		}
 		return err
 	case q.Replacement != nil && next.IsEquivalent(&q.Replacement.Next):
 		p.records, p.result.Message = nil, fmt.Sprintf("Query %s is already building this version", q.ID)

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -82,16 +83,23 @@ func (c *call) addSourceDetails(s *api.Source, queries []api.Query) error {
 	return err
 }
 
-func roleText(source *catalog.Source, column catalog.Column) string {
-	text := string(column.Role)
+// constraintOf returns the words after the type in the declaration of a column. They are empty for a value column.
+func constraintOf(source *catalog.Source, column catalog.Column) string {
 	switch {
 	case column.Role == catalog.Key && source.Kind == catalog.Table:
-		text = "PRIMARY KEY"
+		return "PRIMARY KEY"
+	case column.Role == catalog.Key:
+		return "KEY"
 	case column.HeaderKey != "":
-		text = "HEADER(" + syntax.QuoteString(column.HeaderKey) + ")"
+		return "HEADER(" + syntax.QuoteString(column.HeaderKey) + ")"
 	case column.Role == catalog.Header:
-		text = "HEADERS"
+		return "HEADERS"
 	}
+	return ""
+}
+
+func roleText(source *catalog.Source, column catalog.Column) string {
+	text := cmp.Or(constraintOf(source, column), string(column.Role))
 	if column.Role == catalog.Key && source.Window != nil {
 		text += fmt.Sprintf(", %s window", source.Window.Kind)
 	}

@@ -55,7 +55,7 @@ func (e *Engine) Insert(ctx context.Context, user api.User, target string, rows 
 		if err != nil {
 			return err
 		}
-		insert, err := c.planner(state).InsertInto(syntax.Ident{Name: c.matchName(state, unquote(target))})
+		insert, err := c.planner(state).InsertInto(c.ctx, syntax.Ident{Name: c.matchName(state, unquote(target))})
 		if err != nil {
 			return err
 		}

@@ -59,6 +59,8 @@ func (c *call) show(s *syntax.Show) (*api.Result, error) {
 		return c.showQueries(state, s), nil
 	case s.Kind == syntax.ShowTypes:
 		return showTypes(state), nil
+	case s.Kind == syntax.ShowDefinitions:
+		return c.showDefinitions(state)
 	}
 	return c.showSources(state, s)
 }

@@ -63,6 +63,12 @@ func (r *Registry) Infer(ctx context.Context, p Part) (Part, error) {
 	return p, nil
 }
 
+// LatestID returns the ID of the latest schema of p's subject. The error matches ErrNoSchema if there is none.
+func (r *Registry) LatestID(ctx context.Context, p Part) (int, error) {
+	id, err := r.session(ctx).latestID(p)
+	return int(id), err
+}
+
 func formatOf(t schema.Type) string {
 	if t == schema.JSON {
 		return JSONSR

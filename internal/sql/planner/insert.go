@@ -29,8 +29,8 @@ type Insert struct {
 //
 // Differs from ksqlDB: Rows cannot be inserted into a table that CREATE TABLE AS has made. ksqlDB writes such a row to
 // the table's topic but not to its state, so push queries see the row and pull queries do not.
-func (p *Planner) InsertInto(name syntax.Ident) (*Insert, error) {
-	target, err := p.declared(name)
+func (p *Planner) InsertInto(ctx context.Context, name syntax.Ident) (*Insert, error) {
+	target, err := p.target(ctx, name)
 	switch {
 	case err != nil:
 		return nil, err
@@ -48,8 +48,8 @@ func (p *Planner) InsertInto(name syntax.Ident) (*Insert, error) {
 	return in, nil
 }
 
-func (p *Planner) insertValues(s *syntax.InsertValues) (*Change, error) {
-	in, err := p.InsertInto(s.Target)
+func (p *Planner) insertValues(ctx context.Context, s *syntax.InsertValues) (*Change, error) {
+	in, err := p.InsertInto(ctx, s.Target)
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func (p *Planner) Evaluate(e syntax.Expr, t *types.Type, now time.Time) (any, er
 }
 
 func (p *Planner) insertSelect(ctx context.Context, s *syntax.InsertSelect) (*Change, error) {
-	target, err := p.declared(s.Target)
+	target, err := p.target(ctx, s.Target)
 	switch {
 	case err != nil:
 		return nil, err

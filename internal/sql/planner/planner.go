@@ -95,7 +95,7 @@ func (p *Planner) Plan(ctx context.Context, statement syntax.Statement) (*Change
 	case *syntax.InsertSelect:
 		return p.insertSelect(ctx, s)
 	case *syntax.InsertValues:
-		return p.insertValues(s)
+		return p.insertValues(ctx, s)
 	case *syntax.AlterSource:
 		return p.alterSource(s)
 	case *syntax.DropSource:
@@ -147,6 +147,33 @@ func (p *Planner) Resolve(ctx context.Context, name syntax.Ident) (*catalog.Sour
 		}
 	}
 	return nil, notFound
+}
+
+// target returns the source that a name after INSERT INTO refers to.
+//
+// Differs from ksqlDB: INSERT INTO can write to a topic that has a registered value schema, without CREATE STREAM. It
+// writes with the topic's latest schemas and never registers another one.
+func (p *Planner) target(ctx context.Context, name syntax.Ident) (*catalog.Source, error) {
+	if source := p.Catalog.Source(name.Name); source != nil {
+		return source, nil
+	}
+	s, err := p.Resolve(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	s.IsReadOnly = false
+	if s.ValueFormat.SchemaID, err = p.Registry.LatestID(ctx, format.ValueOf(s)); err != nil {
+		return nil, locate(err, name)
+	}
+	s.KeyFormat.SchemaID, err = p.Registry.LatestID(ctx, format.KeyOf(s))
+	switch hasKey := len(s.Fields(catalog.Key)) > 0; {
+	case errors.Is(err, format.ErrNoSchema) && !hasKey:
+		return s, nil
+	case err == nil && !hasKey:
+		return nil, syntax.Errorf(name, "the key and the value of topic %s have a field of the same name", s.Topic).
+			WithHint("declare the topic with CREATE STREAM, or use 'moldau produce'")
+	}
+	return s, locate(err, name)
 }
 
 func (p *Planner) declared(name syntax.Ident) (*catalog.Source, error) {

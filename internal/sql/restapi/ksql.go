@@ -138,6 +138,8 @@ func listEntity(request api.Request, r *api.Result) object {
 		return propertyList(r.Properties)
 	case "FUNCTIONS":
 		return functionList()
+	case "DEFINITIONS":
+		return object{"@type": "definitions", "columns": r.Table.Columns, "rows": r.Table.Rows}
 	case "TYPES":
 		named := object{}
 		for _, t := range r.Types {

@@ -1,6 +1,9 @@
 package syntax
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // Statement is a *Select or one of the statements in this file.
 type Statement interface {
@@ -23,6 +26,9 @@ type Property struct {
 	Name  string // as written if it is quoted or a string, otherwise in upper case
 	Value *Literal
 }
+
+// IsQueryID reports whether the property names the query of an INSERT statement.
+func (p Property) IsQueryID() bool { return strings.EqualFold(p.Name, "QUERY_ID") }
 
 // Constraint determines the part of a record that holds a column.
 type Constraint string
@@ -146,6 +152,7 @@ const (
 	ShowFunctions        ShowKind = "FUNCTIONS"
 	ShowTypes            ShowKind = "TYPES"
 	ShowVariables        ShowKind = "VARIABLES"
+	ShowDefinitions      ShowKind = "DEFINITIONS"
 	ShowConnectors       ShowKind = "CONNECTORS"
 	ShowSourceConnectors ShowKind = "SOURCE CONNECTORS"
 	ShowSinkConnectors   ShowKind = "SINK CONNECTORS"

@@ -183,7 +183,7 @@ type showRule struct {
 	Show     terminal `parser:"@('SHOW' | 'LIST')"`
 	Detailed []string `parser:"( @('STREAMS' | 'TABLES' | 'QUERIES' | 'ALL'? 'TOPICS')"`
 	Extended bool     `parser:"  @'EXTENDED'?"`
-	Plain    []string `parser:"| @('PROPERTIES' | 'FUNCTIONS' | 'TYPES' | 'VARIABLES')"`
+	Plain    []string `parser:"| @('PROPERTIES' | 'FUNCTIONS' | 'TYPES' | 'VARIABLES' | 'DEFINITIONS')"`
 	Connect  []string `parser:"| @(('SOURCE' | 'SINK')? 'CONNECTORS' | 'CONNECTOR' 'PLUGINS') )"`
 }
 

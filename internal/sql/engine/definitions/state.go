@@ -37,6 +37,8 @@ type Source struct {
 	*catalog.Source
 	Owner     string `json:"owner"`
 	Statement string `json:"statement"`
+	// Settings holds the properties with which Statement ran. It is nil for a source from release 0.2.
+	Settings map[string]string `json:"settings,omitempty"`
 	// Inputs holds the topics of the sources that Statement names.
 	Inputs []string `json:"inputs,omitempty"`
 	// QueryID identifies the query that maintains the source. It is empty if there is none.
