@@ -39,6 +39,9 @@ func (b *brokerServer) serve(context.Context) error {
 	}
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
 	handlers.Cluster.HandleRelayed = s.gateway.HandleRelayed
+	if len(s.cfg.hooks.Services) > 0 {
+		handlers.Cluster.Services = s.gateway
+	}
 	if s.cfg.hooks.Services.Has(service.Console) {
 		// Record even if the console is disabled on this node, because it may run on another node or on its own.
 		recorder := timeseries.NewRecorder(timeseries.Sources{

@@ -465,9 +465,8 @@ func (b *brokerServer) startHTTPServices(context.Context) error {
 		Image:      b.meta.metadata.Image,
 		Await:      b.meta.metadata.Await,
 		Listeners:  s.listeners,
-		Keyring:    s.keyring,
-		Logins:     s.logins,
 		Authorizer: s.authorizer,
+		Audit:      s.audit,
 		Dial:       s.cfg.Dial,
 		Tables:     b.tableSource(),
 	})

@@ -136,8 +136,8 @@ func (m *metadataLayer) followTelemetrySubscriptions() {
 // whose credentials were revoked.
 func (m *metadataLayer) followCredentials(delta *metadata.Delta, _ *metadata.Image) {
 	m.shared.logins.Follow(delta)
-	if delta.ScramChanged() {
-		m.shared.gateway.PasswordsChanged()
+	if delta.ScramChanged() || delta.DelegationTokensChanged() {
+		m.shared.gateway.CredentialsChanged()
 	}
 }
 

@@ -31,6 +31,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 // controllerPeers returns the options for connections to controllers. address resolves a node ID to its host:port. It
@@ -157,6 +158,9 @@ func (s *sharedServer) gateUntilACLsLoaded(next network.Handler) network.Handler
 // tlsListeners returns the TLS settings of the encrypted listeners by name.
 func (s *sharedServer) tlsListeners() map[string]network.TLS {
 	handshakeDone := func(c *network.Conn, err error) {
+		if ssl.IsDisconnect(err) {
+			return // The client has not tried to log in.
+		}
 		s.metrics.Authenticated(c.Listener, err)
 		s.audit.RecordLogin(audit.OriginOfLogin(c, "SSL", c.Principal(), ""), err)
 	}
@@ -181,6 +185,7 @@ func (s *sharedServer) evictUntrusted(listener string) {
 	for _, server := range servers {
 		server.EvictUntrusted(listener)
 	}
+	s.gateway.CredentialsChanged()
 }
 
 // limits returns the current network limits, such as the maximum number of connections, for the broker listeners or the

@@ -212,7 +212,13 @@ func (s *sharedServer) openLogins(context.Context) (err error) {
 	s.logins, err = authn.Open(authn.Options{
 		Config: s.static.Broker,
 		Logger: s.logger,
-		TLS:    func(listener string) *ssl.Context { return s.keyring.Context(listener)() },
+		TLS: func(listener string) *ssl.Context {
+			if current := s.keyring.Context(listener); current != nil {
+				return current()
+			}
+			return nil
+		},
+		RedeemTicket: s.gateway.RedeemTicket,
 		Image: func() *metadata.Image {
 			if l := s.loader.Load(); l != nil {
 				return l.Image()
@@ -292,7 +298,7 @@ func (s *sharedServer) openListeners(ctx context.Context) (err error) {
 // their progress.
 func (s *sharedServer) openHTTPPorts(ctx context.Context) error {
 	s.tasks.OnClose(s.gateway.Close)
-	return s.gateway.Listen(ctx)
+	return s.gateway.Listen(ctx, httpgateway.Security{Keyring: s.keyring, Logins: s.logins})
 }
 
 // probe returns accessors for the node's internal state, which are passed to the hook nodehooks.Hooks.OnReady.

@@ -187,6 +187,7 @@ func addAllCommands(root *cobra.Command, env *cmdline.Env) {
 	addServices(root, env)
 	addToGroup(root, groupData, records.New(env)...)
 	addToGroup(root, groupCluster, withExtraSubcommands(env, admin.New(env))...)
+	addToGroup(root, groupCluster, newLogin(env))
 	addToGroup(root, groupCluster, bench.New(env)...)
 	addToGroup(root, groupCluster, kafkascripts.NewCommand(env))
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 const (
@@ -186,7 +187,9 @@ func (c *conn) shakeHands() {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 			_, _ = io.WriteString(plain.Conn, "HTTP/1.0 400 Bad Request\r\n\r\nThis port expects HTTPS.\n")
 		}
-		c.server.Logger.Warn("TLS handshake of an HTTP client failed", "address", c.RemoteAddr(), "error", err)
+		if !ssl.IsDisconnect(err) {
+			c.server.Logger.Warn("TLS handshake of an HTTP client failed", "address", c.RemoteAddr(), "error", err)
+		}
 		_ = secure.NetConn().Close()
 	}
 }

@@ -19,9 +19,12 @@ var ErrUserDeleted = errors.New("has been deleted")
 // knownFromConfiguration is the Identity.KnownAtMs of a user of PLAIN, who has no time of creation.
 const knownFromConfiguration = -1
 
+// knownFromVoucher is the Identity.KnownAtMs of a user whom only a Voucher knows, such as the owner of a certificate.
+const knownFromVoucher = -2
+
 // KnownAtMs returns a time at which the user had a SCRAM credential, in milliseconds since 1970. It returns
-// knownFromConfiguration for a node's user of PLAIN, and 0 for a user whom the cluster does not store, such as one of
-// OAuth. A service stores the value with work that outlasts the request, and passes it to Host.CheckCreator.
+// knownFromConfiguration for a node's user of PLAIN, and knownFromVoucher or 0 for a user whom the cluster does not
+// store. A service stores the value with work that outlasts the request, and passes it to Host.CheckCreator.
 func (id *Identity) KnownAtMs() int64 {
 	var createdMs int64
 	var isStored bool
@@ -29,12 +32,16 @@ func (id *Identity) KnownAtMs() int64 {
 	if isUser && id.host.Node != nil {
 		createdMs, isStored = id.host.Node.UserCreated(name)
 	}
+	grant := id.credentials.grant
 	switch {
-	case isStored || isSCRAM(id.mechanism):
+	case isStored || isSCRAM(id.mechanism) || grant != nil && grant.IsSCRAMUser:
 		// The clock of the controller that has created the user may be ahead of this one.
 		return max(cmp.Or(id.loginTime, time.Now()).UnixMilli(), createdMs)
 	case isUser && id.host.isPlainUser(name):
 		return knownFromConfiguration
+	case grant != nil || id.Forwarded && id.host.cluster.Voucher != nil:
+		// A relayed request does not tell how its user has logged in.
+		return knownFromVoucher
 	}
 	return 0
 }
@@ -49,7 +56,7 @@ func (id *Identity) KnownAtMs() int64 {
 func (h *Host) CheckCreator(ctx context.Context, remote *access.Remote, principal string, knownAtMs int64) error {
 	name, isUser := strings.CutPrefix(principal, "User:")
 	switch {
-	case !isUser || principal == Anonymous,
+	case !isUser || principal == Anonymous || knownAtMs == knownFromVoucher,
 		knownAtMs == 0 && !h.knowsAllUsers(),
 		knownAtMs == knownFromConfiguration && h.Node == nil,
 		knownAtMs <= 0 && h.isPlainUser(name):
@@ -86,7 +93,7 @@ func (h *Host) lookUpUser(
 
 // knowsAllUsers reports whether the host can look up every user who logs in to it.
 func (h *Host) knowsAllUsers() bool {
-	return h.RequiresLogin() && !slices.ContainsFunc(h.cluster.Mechanisms, func(m string) bool {
+	return h.UsesSASL() && !slices.ContainsFunc(h.cluster.Mechanisms, func(m string) bool {
 		return !isSCRAM(m) && (m != "PLAIN" || h.Node == nil)
 	})
 }

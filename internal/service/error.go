@@ -21,7 +21,7 @@ type Error = httperror.Error
 var (
 	// ErrLogin is returned for a request without credentials when a login is required.
 	ErrLogin = Errorf(40101, "Log in as a user of the cluster, either with a user name and password (Authorization: "+
-		"Basic) or with a token (Authorization: Bearer)")
+		"Basic) or with a token (Authorization: Bearer). 'moldau login token' gets a token for any Kafka login")
 	// ErrNotReady is returned while the node is starting or stopping.
 	ErrNotReady = Errorf(50301, "This node is starting or stopping: try again later, or use another node")
 )

@@ -34,10 +34,13 @@ type Cluster struct {
 	// options are valid until ctx ends.
 	UserOpts func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt
 	// PasswordVersion, if not nil, returns a value that changes whenever the user's password for a SASL mechanism is
-	// set or deleted. It is called for each request and must not block. See also Host.PasswordsChanged.
+	// set or deleted. It is called for each request and must not block. See Host.CredentialsChanged.
 	PasswordVersion func(mechanism, user string) string
-	// Mechanisms are the SASL mechanisms with which users may log in. If it is empty, all users are anonymous.
+	// Mechanisms are the SASL mechanisms with which users may log in. If it is empty, users are anonymous unless
+	// Voucher knows them.
 	Mechanisms []string
+	// Voucher is nil outside a broker.
+	Voucher Voucher
 	// SubjectClaim is the claim of a bearer token that holds the user name. The default is "sub".
 	SubjectClaim string
 	// Admit is an optional check of an HTTP client's IP address. It returns an *Error if a Kafka client at that address

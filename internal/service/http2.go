@@ -61,7 +61,7 @@ type hiddenTLSConn struct {
 
 func newHiddenTLSConn(c *conn) *hiddenTLSConn {
 	c.Conn = tls.Server(c.Conn, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		config := c.server.stores().Server()
+		config := c.server.connectionConfig()
 		config.NextProtos = []string{"h2", "http/1.1"}
 		return config, nil
 	}})

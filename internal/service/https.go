@@ -2,6 +2,7 @@ package service
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"sync"
@@ -16,8 +17,8 @@ import (
 const keyStoreCheckInterval = 5 * time.Second
 
 // EnableTLS enables HTTPS if moldau.http.ssl.enable is set. Call it before Serve. As on a SASL_SSL listener, only
-// listener.name.http.ssl.client.auth makes the server request a client certificate, and the certificate does not
-// determine the principal. New connections use a replaced key store or trust store without a restart.
+// listener.name.http.ssl.client.auth makes the server verify client certificates, and not ssl.client.auth.
+// New connections use a replaced key store or trust store without a restart.
 func (s *Server) EnableTLS(b *config.Broker) error {
 	if !b.HTTP.SSLEnable {
 		return nil
@@ -63,9 +64,25 @@ func (s *Server) UseKeyStore(keys map[string]string) error {
 		return current
 	}
 	s.tls = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		return s.stores().Server(), nil
+		return s.connectionConfig(), nil
 	}}
 	return nil
+}
+
+// connectionConfig returns the configuration of one TLS connection.
+func (s *Server) connectionConfig() *tls.Config {
+	c := s.stores().Server()
+	if s.ClientCAs == nil || c.ClientAuth != tls.NoClientCert {
+		return c
+	}
+	if authorities := s.ClientCAs(); len(authorities) > 0 {
+		// Naming the CAs keeps a browser from offering its user unrelated certificates.
+		c.ClientAuth, c.ClientCAs = tls.RequestClientCert, x509.NewCertPool()
+		for _, ca := range authorities {
+			c.ClientCAs.AddCert(ca)
+		}
+	}
+	return c
 }
 
 // TLSContext returns the stores that a new connection would use, or nil if the server does not use TLS.

@@ -55,7 +55,7 @@ type Identity struct {
 	mechanism string
 	// loginTime is when the login began. It is zero for a Forwarded identity.
 	loginTime time.Time
-	// expires is when a bearer token expires. It is zero for other credentials.
+	// expires is when an OAuth token or a Grant expires. It is zero for other credentials.
 	expires time.Time
 	// verifiedVersion is the Cluster.PasswordVersion at the time when the cluster last accepted the credentials.
 	verifiedVersion atomic.Pointer[string]

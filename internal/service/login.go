@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/kafka/extension/servicetag"
 	moldausasl "moldau.dev/moldau/internal/security/sasl"
 )
 
@@ -37,8 +38,24 @@ var errCredentials = Errorf(40101,
 
 var errTokenExpired = Errorf(40101, "The bearer token has expired: get a new one from the identity provider")
 
-// credentials holds a user name with a password, or a bearer token. It is empty for an anonymous user.
-type credentials struct{ user, password, token string }
+// credentials holds a user name with a password, an OAuth token, a login token or a client certificate. It is empty for
+// an anonymous user.
+type credentials struct {
+	user, password, token string
+	// loginToken is a token of package servicetag, and chain holds certificates in DER format. grant is set once the
+	// Voucher has accepted one of them.
+	loginToken, chain string
+	grant             *Grant
+}
+
+// passwordCredentials returns the credentials for a user name and a password. A login token can take the place of the
+// password, for clients that cannot send a bearer token. The user name is then ignored.
+func passwordCredentials(user, password string) credentials {
+	if servicetag.IsToken(password) {
+		return credentials{loginToken: password}
+	}
+	return credentials{user: user, password: password}
+}
 
 // mechanisms returns the enabled SASL mechanisms that can use the credentials, with the most secure one first.
 func (c credentials) mechanisms(enabled []string) []sasl.Mechanism {
@@ -61,6 +78,11 @@ func (c credentials) isWellFormed() bool {
 		!strings.ContainsFunc(c.user+c.password+c.token, unicode.IsControl)
 }
 
+// hash identifies the credentials, with or without their grant.
+func (c credentials) hash() [sha256.Size]byte {
+	return sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q %s", c.user, c.password, c.token, c.loginToken, c.chain))
+}
+
 // principal returns the user that the credentials claim to be. It can be trusted once the cluster has accepted them.
 func (c credentials) principal(claim string) string {
 	if c.token == "" {
@@ -73,25 +95,44 @@ func (c credentials) principal(claim string) string {
 }
 
 // headerCredentials returns the credentials of the Authorization header. If it reports false, only a session cookie
-// can authenticate the request.
+// or a client certificate can authenticate the request.
 func headerCredentials(r *http.Request) (c credentials, found bool) {
 	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+		if servicetag.IsToken(token) {
+			return credentials{loginToken: token}, true
+		}
 		return credentials{token: token}, true
 	}
-	c.user, c.password, found = r.BasicAuth()
-	return c, found
+	user, password, found := r.BasicAuth()
+	return passwordCredentials(user, password), found
 }
 
 // identify authenticates a request and returns its identity. The caller must release the identity.
 func (h *Host) identify(service Name, r *http.Request) (*Identity, error) {
-	var c credentials
-	if len(h.cluster.Mechanisms) > 0 {
-		if s, needed := h.sessions.of(service, r); needed {
-			return h.identifySession(s, r)
-		}
-		c, _ = headerCredentials(r)
+	s, needsSession := h.sessions.of(service, r)
+	c, _ := headerCredentials(r)
+	if s == nil && needsSession && h.cluster.Voucher != nil {
+		var found bool
+		c, found = certificateOf(r)
+		needsSession = !found
 	}
-	return h.identities.get(r.Context(), c, remoteAddr(r))
+	if s != nil || needsSession && h.RequiresLogin() {
+		return h.identifySession(s, r)
+	}
+	id, err := h.identities.get(r.Context(), h.relevant(c), remoteAddr(r))
+	if errors.Is(err, ErrLogin) && !h.RequiresLogin() {
+		// The certificate only admits the client to the port.
+		return h.identities.get(r.Context(), credentials{}, remoteAddr(r))
+	}
+	return id, err
+}
+
+// relevant returns c, or empty credentials if the host needs no login and cannot check c.
+func (h *Host) relevant(c credentials) credentials {
+	if h.RequiresLogin() || c.needsVoucher() && h.cluster.Voucher != nil {
+		return c
+	}
+	return credentials{}
 }
 
 // identifySession is like identify for a request of the session s, which may be nil. It ends the session if the cluster
@@ -129,11 +170,13 @@ type identityKey struct {
 // get returns the identity for credentials and an address, and logs in if it is not cached. The caller must release the
 // identity.
 func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr) (*Identity, error) {
-	cluster := p.host.cluster
-	if len(cluster.Mechanisms) > 0 && !c.isWellFormed() {
+	usesSASL := p.host.RequiresLogin() && !c.needsVoucher()
+	if usesSASL && !p.host.UsesSASL() {
+		return nil, errNoPasswords
+	} else if usesSASL && !c.isWellFormed() {
 		return nil, errCredentials
 	}
-	key := identityKey{sha256.Sum256([]byte(c.user + "\x00" + c.password + "\x00" + c.token)), addr}
+	key := identityKey{c.hash(), addr}
 	if id := p.acquire(key, nil); id != nil {
 		err := p.confirm(ctx, key, id)
 		if err == nil {
@@ -146,8 +189,14 @@ func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr)
 			return nil, err
 		}
 	}
+	if c.needsVoucher() {
+		var err error
+		if c, err = p.withGrant(ctx, c, addr); err != nil {
+			return nil, err
+		}
+	}
 	fresh := p.newIdentity(c, addr)
-	if len(cluster.Mechanisms) > 0 {
+	if usesSASL {
 		if err := p.login(ctx, fresh); err != nil {
 			fresh.end()
 			return nil, err
@@ -170,11 +219,16 @@ func (p *identityCache) newIdentity(c credentials, addr netip.Addr) *Identity {
 	cluster := p.host.cluster
 	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, wake: make(chan struct{}, 1)}
 	id.loginTime = time.Now()
+	id.ctx, id.end = context.WithCancel(p.host.ctx)
+	if g := c.grant; g != nil {
+		id.Principal, id.expires = g.Principal, g.Expires
+		id.options = slices.Concat(userDefaults(), cluster.Voucher.UserOpts(id.Principal, addr))
+		return id
+	}
 	if len(cluster.Mechanisms) > 0 {
 		id.Principal = c.principal(cluster.SubjectClaim)
 		_, id.expires = moldausasl.PeekToken(c.token, "")
 	}
-	id.ctx, id.end = context.WithCancel(p.host.ctx)
 	id.options = slices.Concat(userDefaults(), cluster.UserOpts(id.ctx, id.Principal, addr))
 	return id
 }
@@ -289,7 +343,9 @@ func (p *identityCache) watch(key identityKey, id *Identity) {
 			// Ignore the error. If the cluster does not respond, the next periodic check verifies the credentials.
 			_ = p.confirm(id.ctx, key, id)
 		case <-ticks:
-			if id.credentials != (credentials{}) && errors.Is(p.tryLogin(id.ctx, id), errCredentials) {
+			if id.credentials.grant != nil {
+				_ = p.confirm(id.ctx, key, id) // It has revoked the identity if it fails.
+			} else if id.credentials != (credentials{}) && errors.Is(p.tryLogin(id.ctx, id), errCredentials) {
 				p.revoke(key, id)
 			}
 			p.mu.Lock()

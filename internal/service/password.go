@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net/netip"
 	"slices"
@@ -12,8 +13,15 @@ import (
 	"moldau.dev/moldau/internal/base/fair"
 )
 
-// RequiresLogin reports whether users must log in. Otherwise all of them are Anonymous.
-func (h *Host) RequiresLogin() bool { return len(h.cluster.Mechanisms) > 0 }
+// RequiresLogin reports whether users must log in. Otherwise they are Anonymous, unless a Voucher knows them.
+func (h *Host) RequiresLogin() bool { return len(h.cluster.Mechanisms) > 0 || h.requiresVoucher() }
+
+// UsesSASL reports whether the host checks passwords and OAuth tokens by logging in to the cluster with them.
+func (h *Host) UsesSASL() bool { return len(h.cluster.Mechanisms) > 0 && !h.requiresVoucher() }
+
+func (h *Host) requiresVoucher() bool {
+	return h.cluster.Voucher != nil && h.cluster.Voucher.IsRequired()
+}
 
 // PasswordVersion is Cluster.PasswordVersion, which must not be nil.
 func (h *Host) PasswordVersion(mechanism, user string) string {
@@ -44,9 +52,12 @@ func (h *Host) VerifyPassword(
 	return "", errCredentials
 }
 
-// Login admits and authenticates a client of another protocol exactly like an HTTP client. The user and the password
-// are ignored unless the host RequiresLogin. The caller must release the identity.
-func (h *Host) Login(ctx context.Context, user, password string, from netip.Addr) (*Identity, error) {
+// Login admits and authenticates a client of another protocol exactly like an HTTP client. The password may be a login
+// token. Without a password, the client's certificate logs in if its principal is the given user. state is nil without
+// TLS. The caller must release the identity.
+func (h *Host) Login(
+	ctx context.Context, user, password string, state *tls.ConnectionState, from netip.Addr,
+) (*Identity, error) {
 	if err := h.enter(); err != nil {
 		return nil, err
 	}
@@ -56,9 +67,14 @@ func (h *Host) Login(ctx context.Context, user, password string, from netip.Addr
 			return nil, err
 		}
 	}
-	var c credentials
-	if h.RequiresLogin() {
-		c = credentials{user: user, password: password}
+	ctx = fair.NewContext(ctx, fair.Client{Addr: from, Stats: h.stats})
+	if c := certificateCredentials(state); c.needsVoucher() && password == "" {
+		// Some clients present a certificate from a default location, although the user has asked for another login.
+		if id, err := h.identities.get(ctx, c, from); err == nil && id.Principal == "User:"+user {
+			return id, nil
+		} else if err == nil {
+			id.Release()
+		}
 	}
-	return h.identities.get(fair.NewContext(ctx, fair.Client{Addr: from, Stats: h.stats}), c, from)
+	return h.identities.get(ctx, h.relevant(passwordCredentials(user, password)), from)
 }

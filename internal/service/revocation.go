@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// PasswordsChanged makes the host verify the cached logins whose Cluster.PasswordVersion has changed. If the cluster
-// rejects a login, its requests, clients and consumer instances end. PasswordsChanged does not block.
-func (h *Host) PasswordsChanged() {
+// CredentialsChanged makes the host check each Grant, and the cached logins whose Cluster.PasswordVersion has changed.
+// If a login is no longer valid, its requests, clients and consumer instances end. CredentialsChanged does not block.
+func (h *Host) CredentialsChanged() {
 	h.identities.mu.Lock()
 	defer h.identities.mu.Unlock()
 	for _, id := range h.identities.all {
@@ -26,6 +26,10 @@ func (h *Host) PasswordsChanged() {
 func (p *identityCache) confirm(ctx context.Context, key identityKey, id *Identity) error {
 	if err := id.invalidReason(); err != nil {
 		return err
+	}
+	if g := id.credentials.grant; g != nil && g.Check() != nil {
+		p.revoke(key, id)
+		return errGrantEnded
 	}
 	if verified := id.verifiedVersion.Load(); verified == nil || *verified == id.passwordVersion() {
 		return nil
@@ -68,6 +72,8 @@ func (id *Identity) isExpired() bool { return !id.expires.IsZero() && !time.Now(
 // invalidReason returns the 401 error of an identity that is known to be invalid, and nil otherwise.
 func (id *Identity) invalidReason() error {
 	switch {
+	case id.credentials.grant != nil && (id.isExpired() || id.revoked.Load()):
+		return errGrantEnded
 	case id.isExpired():
 		return errTokenExpired
 	case id.revoked.Load():
@@ -82,7 +88,7 @@ func (h *Host) bindToLogin(service Name, id *Identity, w *response, r *http.Requ
 	w.id = id
 	stopIdentity := context.AfterFunc(id.ctx, cancel)
 	stopSession := func() bool { return false }
-	if s, needed := h.sessions.of(service, r); needed && len(h.cluster.Mechanisms) > 0 {
+	if s, needed := h.sessions.of(service, r); s != nil || needed && id.credentials.chain == "" && h.RequiresLogin() {
 		w.session = s
 		if w.session != nil {
 			stopSession = context.AfterFunc(w.session.ctx, cancel)

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"log/slog"
 	"net"
 	"net/http"
@@ -41,6 +42,9 @@ type Server struct {
 	Logger *slog.Logger
 	// Stats, if not nil, counts the connections that were closed at a limit.
 	Stats *fair.Stats
+	// ClientCAs, if not nil, returns the CAs whose certificates HTTPS clients are asked for. The handshake does not
+	// verify such a certificate, because a Voucher does.
+	ClientCAs func() []*x509.Certificate
 
 	// tls and stores are nil for plain HTTP. The function stores reloads the key store if it has changed.
 	tls     *tls.Config

@@ -157,8 +157,9 @@ func (s *sessions) endLocked(old *session) {
 type Session struct {
 	// Principal is empty if the user has not logged in.
 	Principal string `json:"principal"`
-	// Password and OIDC indicate which login methods are available.
+	// Password, Code and OIDC indicate which login methods are available. A code is a login token.
 	Password bool `json:"password"`
+	Code     bool `json:"code"`
 	OIDC     bool `json:"oidc"`
 	ReadOnly bool `json:"readOnly"`
 }
@@ -166,8 +167,9 @@ type Session struct {
 // Session returns the response to GET /session for an identity, which may be nil.
 func (h *Host) Session(id *Identity) Session {
 	s := Session{
-		Password: len(credentials{}.mechanisms(h.cluster.Mechanisms)) > 0, ReadOnly: h.Config.ReadOnly,
-		OIDC: h.Config.OIDCIssuer != "" && slices.Contains(h.cluster.Mechanisms, "OAUTHBEARER"),
+		Password: h.UsesSASL() && len(credentials{}.mechanisms(h.cluster.Mechanisms)) > 0, ReadOnly: h.Config.ReadOnly,
+		Code: h.RequiresLogin() && h.cluster.Voucher != nil,
+		OIDC: h.UsesSASL() && h.Config.OIDCIssuer != "" && slices.Contains(h.cluster.Mechanisms, "OAUTHBEARER"),
 	}
 	if id != nil {
 		s.Principal = id.Principal
@@ -184,16 +186,15 @@ func (h *Host) serveSession(w http.ResponseWriter, r *http.Request) error {
 		if id, err = h.identify(Console, r); err != nil && AsError(err).Status() != http.StatusUnauthorized {
 			return err
 		}
-	case route == "POST /session" && methods.Password:
+	case route == "POST /session" && (methods.Password || methods.Code):
 		var form struct{ User, Password string }
 		if err := ReadJSON(r, &form); err != nil {
 			return err
 		}
-		c := credentials{user: form.User, password: form.Password}
-		if id, err = h.identities.get(r.Context(), c, remoteAddr(r)); err != nil {
+		if id, err = h.loginForSession(r, passwordCredentials(form.User, form.Password)); err != nil {
 			return err
 		}
-		h.sessions.begin(w, r, &session{principal: id.Principal, password: c})
+		h.sessions.begin(w, r, &session{principal: id.Principal, password: id.credentials})
 	case route == "DELETE /session":
 		h.sessions.end(h.sessions.find("", cookieValue(r, "session")))
 		dropCookie(w, r, "session")

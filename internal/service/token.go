@@ -45,22 +45,23 @@ func (h *Host) serveToken(service Name, w http.ResponseWriter, r *http.Request) 
 
 // issueToken verifies the credentials of a token request, whose form has been parsed, and starts a session.
 func (h *Host) issueToken(service Name, r *http.Request) (string, error) {
-	if len(h.cluster.Mechanisms) == 0 {
-		return rand.Text(), nil // The cluster has no login, so the host ignores the token.
+	user, password := r.PostForm.Get("client_id"), r.PostForm.Get("client_secret")
+	if password == "" {
+		user, password, _ = r.BasicAuth()
 	}
-	c := credentials{user: r.PostForm.Get("client_id"), password: r.PostForm.Get("client_secret")}
-	if c.password == "" {
-		c.user, c.password, _ = r.BasicAuth()
-	}
-	if c.password == "" && r.PostForm.Get("grant_type") == grantTokenExchange {
+	c := passwordCredentials(user, password)
+	if password == "" && r.PostForm.Get("grant_type") == grantTokenExchange {
 		c, _ = h.sessions.find(service, r.PostForm.Get("subject_token")).credentials()
 	}
-	id, err := h.identities.get(r.Context(), c, remoteAddr(r))
+	if !h.RequiresLogin() && !h.relevant(c).needsVoucher() {
+		return rand.Text(), nil // The cluster has no login, so the host ignores the token.
+	}
+	id, err := h.loginForSession(r, c)
 	if err != nil {
 		return "", err
 	}
 	defer id.Release()
-	return h.sessions.add(&session{service: service, principal: id.Principal, password: c}), nil
+	return h.sessions.add(&session{service: service, principal: id.Principal, password: id.credentials}), nil
 }
 
 // writeOAuthError writes an error in the format of RFC 6749, section 5.2.

@@ -45,6 +45,8 @@ var (
 type httpUser struct {
 	Principal string     `json:"principal"`
 	Addr      netip.Addr `json:"addr"`
+	// IsTicket is true for a token that logs in as Principal, and is valid once (ticket.go).
+	IsTicket bool `json:"ticket,omitempty"`
 }
 
 // addressTokens holds the valid tokens that this node has issued. A token tells a broker the IP address of the HTTP
@@ -57,17 +59,22 @@ type addressTokens struct {
 // IssueAddressToken returns a new token for an HTTP user and its IP address. An HTTP service presents the token to
 // brokers to prove that it connects on behalf of that user. The token expires when ctx ends.
 func (g *Gateway) IssueAddressToken(ctx context.Context, principal string, addr netip.Addr) string {
+	token := g.issue(httpUser{Principal: principal, Addr: addr})
+	context.AfterFunc(ctx, func() { g.tokens.valid.Delete(token) })
+	return token
+}
+
+func (g *Gateway) issue(user httpUser) string {
 	random := make([]byte, addressTokenRandomBytes)
 	_, _ = rand.Read(random) // crypto/rand.Read never fails.
 	token := fmt.Sprintf(addressTokenFormat, int32(g.config.NodeID), random)
-	g.tokens.valid.Store(token, httpUser{Principal: principal, Addr: addr})
-	context.AfterFunc(ctx, func() { g.tokens.valid.Delete(token) })
+	g.tokens.valid.Store(token, user)
 	return token
 }
 
 func (v *addressTokens) lookUp(token string) (httpUser, error) {
 	user, ok := v.valid.Load(token)
-	if !ok {
+	if !ok || user.(httpUser).IsTicket && !v.valid.CompareAndDelete(token, user) {
 		return httpUser{}, errUnknownAddressToken
 	}
 	return user.(httpUser), nil
@@ -86,6 +93,13 @@ func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string
 	if issuer == int32(g.config.NodeID) {
 		return g.tokens.lookUp(token)
 	}
+	err = g.askIssuer(ctx, from, issuer, token, &user)
+	return user, err
+}
+
+// askIssuer sends a query about a token to the broker that has issued it, and decodes the response into result. from is
+// the address of the client that has presented the token.
+func (g *Gateway) askIssuer(ctx context.Context, from netip.Addr, issuer int32, query string, result any) error {
 	// Limit the number of concurrent token verification requests to other brokers, because any client can trigger one.
 	// A pending request may be canceled to make room for another client's request. Otherwise tokens issued by an
 	// unresponsive broker could use up the whole limit.
@@ -94,15 +108,14 @@ func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string
 	client := fair.Client{Addr: from, Revoke: revoke, Stats: &g.rejections}
 	slot, err := g.relay.tokenChecks.Acquire(fair.NewContext(ctx, client), 1)
 	if err != nil {
-		return user, err
+		return err
 	}
 	defer slot.Release()
-	response, err := g.relay.send(ctx, issuer, []byte(token))
+	response, err := g.relay.send(ctx, issuer, []byte(query))
 	if err != nil {
-		return user, service.Cause(ctx, err)
+		return service.Cause(ctx, err)
 	}
-	err = json.Unmarshal(response, &user)
-	return user, err
+	return json.Unmarshal(response, result)
 }
 
 // WithAddressTokens wraps the ApiVersions handler in table so that it verifies address tokens. An HTTP service sends

@@ -53,15 +53,17 @@ func requiresClientCertificate(b *config.Broker, l config.Listener) bool {
 		strings.EqualFold(b.SSL.ForListener(l.Name, l.SecurityProtocol)["ssl.client.auth"], "required")
 }
 
+// requiresLogin reports whether a listener rejects anonymous clients.
+func requiresLogin(b *config.Broker, l config.Listener) bool {
+	return l.SecurityProtocol.SASL() || requiresClientCertificate(b, l)
+}
+
 // admit returns an error if serving an HTTP client would bypass a restriction of the Kafka listener l. The restrictions
-// are required client certificates, encryption, and a loopback-only address. from is the HTTP client's address, and
-// bound is the listener's local address.
+// are encryption and a loopback-only address. from is the HTTP client's address, and bound is the listener's local
+// address. See also service.Voucher.IsRequired.
 func admit(b *config.Broker, l config.Listener, bound, from netip.Addr) error {
 	const code = 40305
 	switch {
-	case requiresClientCertificate(b, l):
-		return service.Errorf(code, "The listener %s requires a client certificate, which cannot be forwarded from "+
-			"HTTP: add a listener with SASL, and name it in moldau.http.kafka.listener", l.Name)
 	case b.HTTP.KafkaListener != "" || from.IsLoopback():
 		return nil
 	case bound.IsLoopback():

@@ -21,9 +21,7 @@ func (g *Gateway) DescribeListeners(b *config.Broker, kafka listeners.Set) (all 
 	if err != nil {
 		return nil // StartServices fails with the same error.
 	}
-	// Ignore the errors. An address stays zero if it is not an IP address, as on an in-memory network.
-	bound, _ := netip.ParseAddrPort(kafka.Addr(users.Name).String())
-	admitsRemote := admit(b, users, bound.Addr(), netip.IPv4Unspecified()) == nil
+	admitsRemote := admit(b, users, boundAddr(kafka, users.Name), netip.IPv4Unspecified()) == nil
 	clientAuth := g.config.SSL.ForListener("HTTP", config.SASLSSL)["ssl.client.auth"]
 	encrypted := g.config.HTTP.SSLEnable
 	add := func(name service.Name, key string) {
@@ -31,13 +29,13 @@ func (g *Gateway) DescribeListeners(b *config.Broker, kafka listeners.Set) (all 
 		if addr == nil {
 			return
 		}
-		local, _ := netip.ParseAddrPort(addr.String())
+		local, _ := netip.ParseAddrPort(addr.String()) // It stays zero on an in-memory network.
 		all = append(all, nodetag.Listener{
 			Name:          key,
 			Address:       addr.String(),
 			HTTP:          true,
 			Remote:        admitsRemote && !local.Addr().IsLoopback(),
-			Authenticated: users.SecurityProtocol.SASL() || encrypted && strings.EqualFold(clientAuth, "required"),
+			Authenticated: requiresLogin(b, users) || encrypted && strings.EqualFold(clientAuth, "required"),
 			Encrypted:     encrypted,
 		})
 	}

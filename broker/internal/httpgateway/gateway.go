@@ -20,6 +20,8 @@ import (
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/metrics/health"
 	"moldau.dev/moldau/broker/internal/network/listeners"
+	"moldau.dev/moldau/broker/internal/security/authn"
+	"moldau.dev/moldau/broker/internal/security/certs"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
@@ -63,21 +65,30 @@ type Options struct {
 	Logger         *slog.Logger
 }
 
+// Security holds the node's certificates and its authentication of Kafka clients.
+type Security struct {
+	Keyring *certs.Keyring
+	Logins  *authn.Logins
+}
+
 // Gateway serves a node's HTTP ports. The node calls Listen, OpenRelay and StartServices in this order, and the
 // corresponding Close, CloseRelay and StopServices in reverse order. The other methods are safe for concurrent use.
 type Gateway struct {
 	options Options
 	config  *config.Broker
 	server  service.Server
+	// security is set by Listen.
+	security Security
 	// addrs maps each HTTP service to the address of its open port. The main port, which serves health checks, metrics
 	// and the console, is stored under service.Console.
 	addrs map[service.Name]net.Addr
 	// rejections counts the HTTP connections and requests that were rejected because a resource limit was reached.
 	rejections fair.Stats
 	// host runs the HTTP services. It is nil until StartServices is called.
-	host   atomic.Pointer[service.Host]
-	relay  *relay
-	tokens addressTokens
+	host        atomic.Pointer[service.Host]
+	relay       *relay
+	tokens      addressTokens
+	loginTokens loginTokens
 }
 
 // New returns a gateway that does not listen yet.
@@ -92,7 +103,8 @@ func New(o Options) *Gateway {
 
 // Listen opens the main port and the services' own ports. The services respond with 503 until StartServices. The caller
 // must call Close even if Listen fails.
-func (g *Gateway) Listen(ctx context.Context) error {
+func (g *Gateway) Listen(ctx context.Context, security Security) error {
+	g.security, g.server.ClientCAs = security, g.clientCAs
 	g.options.Metrics.Attach(func(s *metrics.Sources) { s.HTTP = &g.rejections })
 	if err := g.server.EnableTLS(g.config); err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -73,8 +74,8 @@ func (r *relay) send(ctx context.Context, to int32, message []byte) ([]byte, err
 	return cluster.RelayReply(resp.(*kmsg.DescribeClusterResponse))
 }
 
-// HandleRelayed responds to a message from the gateway of another broker. The message is either an address token to
-// verify, or an HTTP request for a service. The caller must have authorized the sender as a broker.
+// HandleRelayed responds to a message from another broker's gateway. The message is a query about an address token
+// or a login token, or an HTTP request for a service. The caller must have authorized the sender as a broker.
 func (g *Gateway) HandleRelayed(ctx context.Context, rc *request.Context, message []byte) ([]byte, error) {
 	host := g.host.Load()
 	switch {
@@ -86,6 +87,8 @@ func (g *Gateway) HandleRelayed(ctx context.Context, rc *request.Context, messag
 			return nil, err
 		}
 		return json.Marshal(user)
+	case bytes.HasPrefix(message, []byte(loginQueryPrefix)):
+		return json.Marshal(g.loginTokens.redeem(string(message[len(loginQueryPrefix):]), time.Now()))
 	case host == nil:
 		return nil, service.ErrNotReady
 	}

@@ -11,7 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network/listeners"
-	"moldau.dev/moldau/broker/internal/security/authn"
+	"moldau.dev/moldau/broker/internal/security/audit"
 	"moldau.dev/moldau/broker/internal/security/authorizer"
 	"moldau.dev/moldau/broker/internal/security/certs"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -32,10 +32,10 @@ type Backend struct {
 	// Await returns the first metadata that satisfies a condition.
 	Await     func(context.Context, func(*metadata.Image) bool) (*metadata.Image, error)
 	Listeners listeners.Set
-	Keyring   *certs.Keyring
-	Logins    *authn.Logins
 	// Authorizer is nil if the node has neither ACLs nor an audit trail.
 	Authorizer *authorizer.Authorizer
+	// Audit is nil if the node has no audit trail.
+	Audit *audit.Trail
 	// Dial opens connections to brokers. If it is nil, TCP is used.
 	Dial certs.Dial
 	// Tables is nil if the broker has no object store.
@@ -71,7 +71,7 @@ func (g *Gateway) StartServices(backend Backend) error {
 			Brokers:     backend.unfencedBrokers,
 			Authorize:   backend.authorize,
 			UserCreated: func(name string) (int64, bool) { return backend.Image().UserCreatedMs(name) },
-			IsPlainUser: backend.Logins.HasPlainUser,
+			IsPlainUser: g.security.Logins.HasPlainUser,
 			Relay:       g.relay.send,
 			Tables:      backend.Tables,
 			Clients:     backend.clientSettings,
@@ -113,10 +113,11 @@ func (g *Gateway) Inspector() (validation.Inspector, error) {
 	return nil, service.ErrNotReady
 }
 
-// PasswordsChanged invalidates the cached HTTP logins of users whose SCRAM credentials have changed. It does not block.
-func (g *Gateway) PasswordsChanged() {
+// CredentialsChanged ends the cached HTTP logins whose password, delegation token or CA has been revoked. It does not
+// block.
+func (g *Gateway) CredentialsChanged() {
 	if host := g.host.Load(); host != nil {
-		host.PasswordsChanged()
+		host.CredentialsChanged()
 	}
 }
 
@@ -129,15 +130,15 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 	if err != nil {
 		return service.Cluster{}, err
 	}
-	// Ignore the error. The address stays zero if the listener has no IP address, as on an in-memory network.
-	bound, _ := netip.ParseAddrPort(backend.Listeners.Addr(users.Name).String())
+	bound, brokers := boundAddr(backend.Listeners, users.Name), interBrokerListener(b, advertised)
 	cluster := service.Cluster{
 		Brokers:         users.Address(),
-		ServiceOpts:     backend.connectOptions(b, interBrokerListener(b, advertised), backend.Keyring.Dialer),
+		ServiceOpts:     backend.connectOptions(b, brokers, g.security.Keyring.Dialer),
 		PasswordVersion: backend.passwordVersion,
-		Admit:           func(from netip.Addr) error { return admit(backend.Config(), users, bound.Addr(), from) },
+		Admit:           func(from netip.Addr) error { return admit(backend.Config(), users, bound, from) },
+		Voucher:         voucher{Gateway: g, backend: backend, users: users, brokers: brokers},
 		UserOpts: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
-			opts := backend.connectOptions(b, users, backend.Keyring.AnonymousDialer)
+			opts := backend.connectOptions(b, users, g.security.Keyring.AnonymousDialer)
 			if from.IsValid() {
 				token := g.IssueAddressToken(ctx, principal, from)
 				opts = append(opts, kgo.SoftwareNameAndVersion(service.Software, token))
@@ -145,8 +146,8 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 			return opts
 		},
 	}
-	if backend.Logins.BrokerClient != nil {
-		cluster.ServiceOpts = append(cluster.ServiceOpts, kgo.SASL(backend.Logins.BrokerClient))
+	if login := g.security.Logins.BrokerClient; login != nil {
+		cluster.ServiceOpts = append(cluster.ServiceOpts, kgo.SASL(login))
 	}
 	if users.SecurityProtocol.SASL() {
 		enabled, _ := b.ListenerValue(users.Name, "sasl.enabled.mechanisms")
@@ -158,6 +159,13 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 		}
 	}
 	return cluster, nil
+}
+
+// boundAddr returns the local address of a listener. It is zero if the listener has no IP address, as on an in-memory
+// network.
+func boundAddr(all listeners.Set, name string) netip.Addr {
+	bound, _ := netip.ParseAddrPort(all.Addr(name).String())
+	return bound.Addr()
 }
 
 // connectOptions returns the options for a Kafka client that bootstraps from the advertised listener l of this broker.

@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"crypto/x509"
 	"net/netip"
 	"time"
 )
@@ -21,6 +22,17 @@ func (c *Conn) SetFraming(f Framing) { c.framing = f }
 
 // IP returns the client's IP address, or the zero Addr if the network has no IP addresses.
 func (c *Conn) IP() netip.Addr { return c.ip }
+
+// Handler returns the connection's handler, which is the result of Options.WrapHandler if that is set.
+func (c *Conn) Handler() Handler { return c.handler }
+
+// Certificates returns the chain that the client has presented in the TLS handshake, or nil.
+func (c *Conn) Certificates() []*x509.Certificate {
+	if chain := c.certificates.Load(); chain != nil {
+		return *chain
+	}
+	return nil
+}
 
 // UsesDelegationToken reports whether the client authenticated with a delegation token.
 func (c *Conn) UsesDelegationToken() bool { return c.usesDelegationToken.Load() }

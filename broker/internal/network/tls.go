@@ -181,8 +181,13 @@ func (s *tlsLink) reject() {
 		// the listener requires TLS.
 		_, _ = s.records.Write([]byte{21, 3, 3, 0, 2, 2, 80})
 	}
-	c.LogClientError("Failed authentication: SSL handshake failed",
-		"", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Hint(s.err)))
+	if ssl.IsDisconnect(s.err) {
+		c.server.options.Logger.Debug("The client closed the connection during the SSL handshake",
+			"error", s.err, "listener", c.Listener, "connection", c.ID)
+	} else {
+		c.LogClientError("Failed authentication: SSL handshake failed",
+			"", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Hint(s.err)))
+	}
 	s.err = errWouldBlock
 	c.setTimer(rejectDelay, func() { c.close(ClosedAuthentication) })
 }

@@ -12,10 +12,10 @@ import (
 
 // ConnectHelp is the help text that explains how a command finds a Connect worker and authenticates to it.
 const ConnectHelp = `Name the worker with --connect, -X connect.url or $MOLDAU_CONNECT. By default the
-command tries port 8083 of the brokers and the ports in their configuration, and
-uses only a worker that reports the ID of the cluster.
+command asks the brokers, or tries port 8083 with Apache Kafka. It uses only a
+worker that reports the ID of the cluster.
 
-A worker on a broker's host receives the cluster's credentials (sasl.*) if it
+The command logs in to a worker on a broker's host as it does to Kafka, if it
 uses HTTPS or runs on this machine. For any other worker, set
 -X connect.basic.auth.user.info=USER:PASSWORD, preferably in the
 --command-config file.`

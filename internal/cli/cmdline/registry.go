@@ -13,8 +13,8 @@ const RegistryVariable = "MOLDAU_REGISTRY"
 
 // RegistryHelp is the help text that explains how a command finds the registry and authenticates to it.
 const RegistryHelp = "Name the registry with --registry, -X schema.registry.url or $MOLDAU_REGISTRY.\nBy default the " +
-	"command tries port 8081 of the brokers and the ports in their\nconfiguration, and uses only a registry that " +
-	"reports the ID of the cluster.\n\nA registry on a broker's host receives the cluster's credentials (sasl.*) if " +
+	"command asks the brokers, or tries port 8081 with Apache Kafka.\nIt uses only a registry that " +
+	"reports the ID of the cluster.\n\nThe command logs in to a registry on a broker's host as it does to Kafka, if " +
 	"it\nuses HTTPS or runs on this machine. For any other registry, set\n" +
 	"-X basic.auth.user.info=USER:PASSWORD or -X bearer.auth.token, preferably in the\n--command-config file."
 

@@ -6,16 +6,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/internal/client/properties"
+	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
@@ -23,8 +23,7 @@ import (
 // credentials from a flag and from the properties of its Connection. It is not safe for concurrent use.
 type Service struct {
 	conn *Connection
-	// title names the service in messages. name is its path on a node's main port, and the middle part of the
-	// node's setting moldau.NAME.listener.
+	// title names the service in messages. name is its key in a broker's servicetag.Directory.
 	title, name string
 	// flagName is the flag for the URL. It defaults to name.
 	flagName string
@@ -32,23 +31,30 @@ type Service struct {
 	prefix, loginPrefix string
 	// variable is the environment variable with the URL. The one with a bearer token has the suffix _TOKEN.
 	variable string
-	// port is tried first when looking for a service without a configured URL.
+	// port is tried on the bootstrap servers if a broker does not say where the service is.
 	port string
 	// listCommand is the hint for the status 404.
 	listCommand string
 	// contentType, if not empty, replaces that of the registry. warningHeader names a response header to print.
 	contentType, warningHeader string
+	// isPublic is true if the command's requests need no login.
+	isPublic bool
 	// clusterID asks the service for the ID of its Kafka cluster.
 	clusterID func(context.Context, registryclient.Transport) (string, error)
 
-	// flag is the value of the flag. base is the URL of the service, which is empty until the first request.
-	flag, base string
+	// flag is the value of the flag.
+	flag string
+	// endpoint is nil until a request has located the service.
+	endpoint *endpoint
 	// warnings lists the warnings that have been printed. A validation and the change after it have the same ones.
 	warnings []string
 }
 
 // maxServiceResponse limits a response in bytes. It is enough for a page of 500 schemas of 2 MiB.
 const maxServiceResponse = 1 << 30
+
+// maxErrorResponse limits the body of an error response in bytes.
+const maxErrorResponse = 64 << 10
 
 func newService(conn *Connection, cmd *cobra.Command, r Service) *Service {
 	r.conn, conn.services = conn, append(conn.services, &r)
@@ -65,7 +71,20 @@ func (r *Service) Send(ctx context.Context, method, target string, body []byte, 
 	if err != nil {
 		return err
 	}
-	return r.explain(r.transport(s, r.base)(ctx, method, target, body, out))
+	err = r.transport(s, r.endpoint)(ctx, method, target, body, out)
+	if r.endpoint.broker != "" && isDialError(err) && ctx.Err() == nil {
+		// The node has failed since the last request, and has not received this one.
+		if e, failure := r.find(ctx, s); failure == nil {
+			r.endpoint = e
+			err = r.transport(s, e)(ctx, method, target, body, out)
+		}
+	}
+	return r.explain(err)
+}
+
+func isDialError(err error) bool {
+	cause, ok := errors.AsType[*net.OpError](err)
+	return ok && cause.Op == "dial"
 }
 
 // Post is like Send for a response that may last for any time. The caller must check its status and close its body.
@@ -74,18 +93,20 @@ func (r *Service) Post(ctx context.Context, target string, body []byte) (*http.R
 	if err != nil {
 		return nil, err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, r.base+target, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, r.endpoint.base+target, bytes.NewReader(body))
 	if err != nil {
 		// The error would quote the URL, which may contain a password.
 		return nil, Usagef("the address of the %s is not a valid URL", r.title)
 	}
-	resp, err := r.do(s, req, 0)
+	resp, err := r.do(s, r.endpoint, req, 0)
 	if err != nil && ctx.Err() == nil {
-		r.base = "" // The node may have failed, so the next request locates the service again.
+		r.endpoint = nil // The node may have failed, so the next request locates the service again.
 	}
 	if err == nil && resp.StatusCode == http.StatusUnauthorized {
-		_ = resp.Body.Close()
-		return nil, r.withLoginHint(fmt.Errorf("the %s needs valid credentials", r.title))
+		defer resp.Body.Close()
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorResponse)) // The status suffices after an error.
+		return nil, r.withLoginHint(s, r.endpoint, fmt.Errorf("the %s needs valid credentials: %w", r.title,
+			httperror.DecodeResponse(resp.StatusCode, text, nil)))
 	}
 	if err == nil && resp.StatusCode == http.StatusNotFound {
 		_ = resp.Body.Close()
@@ -97,13 +118,17 @@ func (r *Service) Post(ctx context.Context, target string, body []byte) (*http.R
 // locate finds the URL of the service if it is not known yet, and returns the settings of the connection.
 func (r *Service) locate(ctx context.Context) (*settings, error) {
 	s, err := r.conn.settings()
-	if err == nil && r.base == "" {
-		r.base, err = r.find(ctx, s)
+	if err == nil && r.endpoint == nil {
+		r.endpoint, err = r.find(ctx, s)
 	}
 	return s, err
 }
 
-func (r *Service) withLoginHint(err error) error {
+func (r *Service) withLoginHint(s *settings, e *endpoint, err error) error {
+	if u, _ := url.Parse(e.base); e.broker != "" && s.hasLogin() && u != nil && !isConfidential(u) {
+		return WithHint(err, "the command sends your login only over HTTPS: set moldau.http.ssl.enable=true on the "+
+			"brokers, or accept the risk with -X %sbasic.auth.credentials.source=SASL_INHERIT", r.loginPrefix)
+	}
 	return WithHint(err, "set %sbasic.auth.user.info=USER:PASSWORD, or "+
 		"%[1]sbasic.auth.credentials.source=SASL_INHERIT, with -X or --command-config", r.loginPrefix)
 }
@@ -128,18 +153,21 @@ func (r *Service) IsNamed() bool {
 
 // Address returns the URL of the service without its password. It is empty until a request has located the service.
 func (r *Service) Address() string {
-	u, err := url.Parse(r.base)
+	if r.endpoint == nil {
+		return ""
+	}
+	u, err := url.Parse(r.endpoint.base)
 	if err != nil {
 		return ""
 	}
 	return u.Redacted()
 }
 
-// transport returns the transport for the service at the URL base.
-func (r *Service) transport(s *settings, base string) registryclient.Transport {
+// transport returns the transport for the service at an endpoint.
+func (r *Service) transport(s *settings, e *endpoint) registryclient.Transport {
 	transport := registryclient.HTTP{
-		URL:             base,
-		Do:              func(req *http.Request) (*http.Response, error) { return r.do(s, req, s.apiTimeout) },
+		URL:             e.base,
+		Do:              func(req *http.Request) (*http.Response, error) { return r.do(s, e, req, s.apiTimeout) },
 		MaxResponseSize: maxServiceResponse,
 	}
 	return func(ctx context.Context, method, target string, body []byte, out any) error {
@@ -148,81 +176,53 @@ func (r *Service) transport(s *settings, base string) registryclient.Transport {
 		case errors.Is(err, registryclient.ErrInvalidURL):
 			return Usagef("%v", err)
 		case registryclient.StatusOf(err) == http.StatusUnauthorized:
-			return r.withLoginHint(err)
+			return r.withLoginHint(s, e, err)
 		}
 		return err
 	}
 }
 
-// do sends an HTTP request with the TLS settings and the credentials for its host. A timeout of 0 means no limit.
-func (r *Service) do(s *settings, req *http.Request, timeout time.Duration) (*http.Response, error) {
-	client, err := s.httpClient(r.prefix, req.URL.Hostname())
-	if err := errors.Join(err, r.authenticate(s, req)); err != nil {
+// do sends an HTTP request with the TLS settings and the credentials for its endpoint. A timeout of 0 means no limit.
+//
+// If the service rejects the login, do repeats the request once with a new login token. A service checks the login
+// before it acts, and a node forgets its logins when it restarts.
+func (r *Service) do(s *settings, e *endpoint, req *http.Request, timeout time.Duration) (*http.Response, error) {
+	client, err := s.httpClient(r.prefix, e, req.URL.Hostname())
+	if err != nil {
 		return nil, err
 	}
-	if r.conn.verbosity > 0 {
-		r.conn.env.Notef("%s %s", req.Method, req.URL.Redacted())
-	}
+	client.Timeout = timeout
 	if r.contentType != "" {
 		req.Header.Set("Content-Type", r.contentType)
 	}
-	client.Timeout = timeout
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, fmt.Errorf("cannot reach the %s: %w", r.title, err)
+	for isRetry := false; ; isRetry = true {
+		mayRetry, err := r.authenticate(s, e, req)
+		if err != nil {
+			return nil, err
+		}
+		if r.conn.verbosity > 0 {
+			r.conn.env.Notef("%s %s", req.Method, req.URL.Redacted())
+		}
+		resp, err := client.Do(req)
+		if err != nil {
+			return nil, fmt.Errorf("cannot reach the %s: %w", r.title, err)
+		}
+		if resp.StatusCode != http.StatusUnauthorized || !mayRetry || isRetry {
+			r.printWarnings(resp)
+			return resp, nil
+		}
+		_ = resp.Body.Close()
+		e.requireNewToken()
+		req = req.Clone(req.Context())
+		req.Body, _ = req.GetBody() // The body is in memory, so this cannot fail.
 	}
+}
+
+func (r *Service) printWarnings(resp *http.Response) {
 	for _, warning := range resp.Header.Values(r.warningHeader) {
 		if !slices.Contains(r.warnings, warning) {
 			r.warnings = append(r.warnings, warning)
 			r.conn.env.Warning(warning)
 		}
 	}
-	return resp, nil
 }
-
-// authenticate adds credentials to a request. By default, the Kafka cluster's credentials are sent only
-// to a broker's host, and only over HTTPS or the loopback interface. The user can lift this restriction with
-// SASL_INHERIT.
-func (r *Service) authenticate(s *settings, req *http.Request) error {
-	host := req.URL.Hostname()
-	// Ignore the parse error for a host name, because the resulting zero address does not count as loopback.
-	addr, _ := netip.ParseAddr(host)
-	safe := s.hasBrokerAt(host) && (req.URL.Scheme == "https" || host == "localhost" || addr.IsLoopback())
-	user, password, given := strings.Cut(s.values[r.loginPrefix+"basic.auth.user.info"], ":")
-	token := cmp.Or(s.values[r.loginPrefix+"bearer.auth.token"], r.conn.env.Getenv(r.variable+"_TOKEN"))
-	switch {
-	case req.URL.User != nil:
-	case given:
-		req.SetBasicAuth(user, password)
-	case token != "":
-		req.Header.Set("Authorization", "Bearer "+token)
-	case s.security.SASL != nil && (safe || s.values[r.loginPrefix+"basic.auth.credentials.source"] == "SASL_INHERIT"):
-		header, err := s.security.Authorization(req.Context())
-		req.Header.Set("Authorization", header)
-		return err
-	}
-	return nil
-}
-
-func (s *settings) httpClient(prefix, host string) (_ *http.Client, err error) {
-	secure := s.security.TLS
-	if file := s.values[prefix+"ssl.truststore.location"]; file != "" {
-		secure, err = properties.LoadTLS(map[string]string{
-			"ssl.truststore.location": file,
-			"ssl.truststore.password": s.values[prefix+"ssl.truststore.password"],
-		}, nil)
-	} else if !s.hasBrokerAt(host) {
-		secure = nil
-	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
-	if secure != nil {
-		transport.TLSClientConfig = secure(host)
-	}
-	return &http.Client{Transport: transport}, err
-}
-
-func (s *settings) hasBrokerAt(host string) bool {
-	return slices.ContainsFunc(s.seeds, func(seed string) bool { return strings.EqualFold(hostOf(seed), host) })
-}
-
-func hostOf(address string) string { return (&url.URL{Host: address}).Hostname() }

@@ -11,10 +11,10 @@ import (
 
 // SQLHelp is the help text that explains how a command finds the SQL service and authenticates to it.
 const SQLHelp = `Name the SQL service with --server, -X sql.url or $MOLDAU_SQL. By default the
-command tries port 8088 of the brokers and the ports in their configuration, and
-uses only a service that reports the ID of the cluster.
+command asks the brokers, or tries port 8088 with Apache Kafka. It uses only a
+service that reports the ID of the cluster.
 
-A service on a broker's host receives the cluster's credentials (sasl.*) if it
+The command logs in to a service on a broker's host as it does to Kafka, if it
 uses HTTPS or runs on this machine. For any other service, set
 -X sql.basic.auth.user.info=USER:PASSWORD, preferably in the --command-config
 file.`

@@ -30,6 +30,11 @@ const (
 	// AlterPartitionReassignments. Package operations defines the calls.
 	OperationTag = 20_002
 
+	// ServicesTag carries the URLs of a broker's HTTP services in DescribeCluster, and LoginTokenTag a token with which
+	// the client logs in to them. Package servicetag defines the payloads.
+	ServicesTag   = 20_150
+	LoginTokenTag = 20_151
+
 	// NodeReportTag carries the facts about a node that 'moldau doctor' checks in DescribeCluster. Package nodetag
 	// defines the payloads.
 	NodeReportTag = 20_050
@@ -109,6 +114,10 @@ const RemoteSegmentTag = 20_081
 // holds a token that identifies an end user's IP address. Moldau's HTTP services send this token when they connect on
 // behalf of a user, so that ACLs and the audit log use the user's address.
 const AddressTokenPrefix = "for-"
+
+// TicketMechanism is the SASL mechanism with which the HTTP services of a broker log in as a user for whom that broker
+// vouches (ADR 22). Brokers do not list it among their mechanisms.
+const TicketMechanism = "MOLDAU-TICKET"
 
 // UserSeparator divides the client software version in ApiVersions into the version itself and the user for whom a
 // service has opened the connection. Package usertag defines the encoding.

@@ -7,11 +7,11 @@ import (
 )
 
 // Authorization returns a client's credentials as the value of an HTTP Authorization header. The value is empty for
-// Kerberos, which has no such form. The call may block while an OAuth token is fetched.
+// Kerberos and delegation tokens, which have no such form. The call may block while an OAuth token is fetched.
 func Authorization(ctx context.Context, o Options) (string, error) {
 	entry, err := o.entry()
 	switch {
-	case err != nil || o.Mechanism == GSSAPI:
+	case err != nil || o.Mechanism == GSSAPI || strings.EqualFold(entry["tokenauth"], "true"):
 		return "", err
 	case o.Mechanism != OAuthBearer:
 		return "Basic " + base64.StdEncoding.EncodeToString([]byte(entry["username"]+":"+entry["password"])), nil

@@ -110,6 +110,9 @@ func (c *Context) CheckClientAuth() error {
 	return nil
 }
 
+// ClientAuth returns the value of ssl.client.auth.
+func (c *Context) ClientAuth() tls.ClientAuthType { return c.server.ClientAuth }
+
 // Server returns a configuration for accepting connections, which the caller may change.
 func (c *Context) Server() *tls.Config { return c.server.Clone() }
 

@@ -5,11 +5,30 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"os"
 	"strings"
+	"syscall"
 )
 
 // ErrHandshake is wrapped by the error of a dial that connected but failed the TLS handshake.
 var ErrHandshake = errors.New("SSL handshake")
+
+// IsDisconnect reports whether a TLS handshake has failed only because the connection was closed, canceled or stalled.
+// Such an error says nothing about certificates: a peer that rejects one sends an alert.
+func IsDisconnect(err error) bool {
+	for _, cause := range []error{
+		io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, net.ErrClosed, os.ErrDeadlineExceeded,
+		syscall.ECONNRESET, syscall.ECONNABORTED, syscall.EPIPE,
+	} {
+		if errors.Is(err, cause) {
+			return true
+		}
+	}
+	// Java sends this alert when it closes a connection during the handshake. crypto/tls has no type for it.
+	return err != nil && strings.HasSuffix(err.Error(), "remote error: tls: user canceled")
+}
 
 // Hint returns advice for fixing a TLS handshake that failed with err, on the client or on the server.
 func Hint(err error) string {
@@ -39,14 +58,16 @@ func Hint(err error) string {
 	case contains("cipher suite"), contains("handshake failure"):
 		return "compare ssl.cipher.suites on both sides, and check that the suites match the node's key type; " +
 			"or the node requires a client certificate (ssl.client.auth)"
+	case IsDisconnect(err):
+		return "the peer closed the connection without a TLS alert: " +
+			"it is stopping or overloaded, or does not use TLS on this port"
 	case contains("remote error"), contains("bad record MAC"):
 		// OpenSSL sends its alert unencrypted, which Go reports as a bad record MAC.
 		return "the peer does not accept this side's certificate: " +
 			"the peer needs the CA in its ssl.truststore.location, " +
 			"and the certificate must not have expired, and must name the host that clients connect to"
 	default:
-		return "the peer closed the connection, so check its log: " +
-			"usually it does not accept the certificate, or does not use TLS on this port"
+		return "check the peer's log: it may not accept the certificate, or may not use TLS on this port"
 	}
 }
 

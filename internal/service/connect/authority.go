@@ -51,11 +51,11 @@ func (a *authority) Authorize(ctx context.Context, s access.Subject, p connect.P
 }
 
 func (a *authority) Login(ctx context.Context, user, password string, from netip.Addr) (access.Subject, error) {
-	if !a.devices.RequiresLogin() && a.rejectsAnonymous {
+	if !a.devices.UsesSASL() && a.rejectsAnonymous {
 		return access.Subject{}, fmt.Errorf("%w: the worker cannot check passwords, because it does not use SASL. "+
 			"Change its security.protocol, or set %s=true and require certificates in the connector",
 			connect.ErrDenied, anonymousDevicesKey)
-	} else if !a.devices.RequiresLogin() {
+	} else if !a.devices.UsesSASL() {
 		return access.Subject{Principal: service.Anonymous}, nil
 	}
 	// Read the versions first. If the password changes during the login, the subject is then stale.

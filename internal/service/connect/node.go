@@ -98,8 +98,9 @@ func open(h *service.Host, plugins func() catalog.Catalog) (service.Handler, err
 	n.instance = sync.OnceValue(func() *instance {
 		i := blueprint{
 			id: fmt.Sprint("node-", h.Node.ID), settings: s, plugins: plugins(), host: h, memoryPercent: 50,
-			clients:     h.Node.Clients,
-			permissions: nodePermissions{h},
+			clients:          h.Node.Clients,
+			permissions:      nodePermissions{h},
+			rejectsAnonymous: h.RequiresLogin() && !s.Bool(anonymousDevicesKey),
 		}.build()
 		n.built.Store(i)
 		n.running.Go(func() { n.run(i) })

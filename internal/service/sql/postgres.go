@@ -33,7 +33,7 @@ func (i *instance) startPostgres() error {
 }
 
 func (i *instance) login(ctx context.Context, c pgwire.Credentials) (api.User, error) {
-	id, err := i.host.Login(ctx, c.User, c.Password, c.Addr.Addr().Unmap().WithZone(""))
+	id, err := i.host.Login(ctx, c.User, c.Password, c.TLS, c.Addr.Addr().Unmap().WithZone(""))
 	if err != nil {
 		return api.User{}, err
 	}

@@ -75,6 +75,9 @@ func (h *Handlers) DescribeCluster(
 		// Report a random broker as the controller, because every broker forwards requests to the active controller.
 		resp.ControllerID = live[rand.IntN(len(live))]
 	}
+	if err := h.addServices(rc, req, resp); err != nil {
+		return nil, err
+	}
 	return resp, nil
 }
 

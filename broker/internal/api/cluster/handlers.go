@@ -45,6 +45,8 @@ type Handlers struct {
 	History History
 	// Reports is nil on a node that has not opened its metadata log.
 	Reports NodeReports
+	// Services is nil on a controller listener, and on a broker without HTTP services.
+	Services Services
 	// HandleRelayed handles the message in a RelayRequest and returns the reply. It is nil on a controller listener.
 	HandleRelayed func(ctx context.Context, rc *request.Context, message []byte) ([]byte, error)
 }

@@ -24,6 +24,8 @@ const (
 	awaitingHandshake
 	authenticating
 	authenticated
+	// optional is the state on an inter-broker listener without SASL, until the client offers a ticket.
+	optional
 )
 
 // conversation is the SASL state of one connection. Only the goroutine that serves the connection may use it.
@@ -51,6 +53,8 @@ type conversation struct {
 // Handle implements network.Handler.
 func (c *conversation) Handle(ctx context.Context, r *network.Request) {
 	switch key := kmsg.Key(r.Header.Key); {
+	case c.state == optional && !offersTicket(r):
+		c.apis.Handle(ctx, r)
 	case c.state == authenticated:
 		c.serve(ctx, r)
 	case c.state == authenticating && key == kmsg.SASLAuthenticate:
@@ -117,7 +121,7 @@ func (c *conversation) handshake(r *network.Request) {
 			Hint:   "open a new connection to use another mechanism",
 		})
 	default:
-		c.mechanism, c.exchange = chosen, chosen.server.Begin(r.Conn.IP())
+		c.mechanism, c.exchange = chosen, c.logins.begin(chosen, r.Conn)
 	}
 	c.state, c.raw = authenticating, req.Version == 0
 	r.Conn.SetFraming(network.Framing{MaxBytes: c.listener.settings.MaxReceiveSize, Raw: c.raw})
@@ -187,6 +191,10 @@ func (c *conversation) accept(ctx context.Context, conn *network.Conn, identity 
 			Hint:   "open a new connection to use another principal",
 		}
 	}
+	if c.mechanism.isTicket() {
+		// The user's own login has passed these checks, and the HTTP service ends its connections at a revocation.
+		return nil
+	}
 	if rejection := c.logins.checkNodePrincipal(c.mechanism.name, identity); rejection != nil {
 		return rejection
 	}
@@ -211,7 +219,8 @@ func (c *conversation) startSession(r *network.Request, identity *sasl.Identity)
 		c.expires = now.Add(limit)
 	}
 	r.Conn.SetPrincipal(identity.Principal)
-	if identity.TokenID != "" {
+	if identity.TokenID != "" || c.mechanism.isTicket() {
+		// A ticket must not be traded for a delegation token, which could outlive the user's credential.
 		r.Conn.MarkDelegationTokenUsed()
 	}
 	r.Conn.SetFraming(network.Framing{})

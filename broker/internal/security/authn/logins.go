@@ -1,6 +1,7 @@
 package authn
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -22,11 +23,13 @@ type Options struct {
 	// Image returns the current metadata, which holds the SCRAM credentials and delegation tokens. It is called for
 	// each login.
 	Image func() *metadata.Image
-	// TLS returns the current certificates of a listener that uses TLS.
+	// TLS returns the current certificates of a listener, or nil if it does not use TLS.
 	TLS    func(listener string) *ssl.Context
 	Logger *slog.Logger
 	// Observe is called with each Event, on the goroutine of the connection. It must not block.
 	Observe func(Event)
+	// RedeemTicket returns the principal of a ticket (ticket.go). It may block. If it is nil, tickets are rejected.
+	RedeemTicket func(ctx context.Context, conn *network.Conn, ticket string) (principal string, err error)
 }
 
 // Event describes a successful login, a failed login or an expired session.
@@ -62,6 +65,8 @@ type Logins struct {
 	listeners []*listener
 	replays   sasl.ReplayCache
 	sessions  sessions
+	// ticketsOnly is the inter-broker listener if it accepts tickets and does not use SASL, and nil otherwise.
+	ticketsOnly *listener
 	// nodeLogins describes how this node authenticates to other nodes, for each listener that it connects to.
 	nodeLogins []nodeLogin
 	// BrokerClient and ControllerClient are the SASL clients for connections to brokers and to controllers. Each is nil
@@ -97,6 +102,9 @@ func Open(o Options) (*Logins, error) {
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
+	}
+	if b.IsBroker && o.RedeemTicket != nil {
+		all.acceptTickets()
 	}
 	all.ControllerClient, _ = all.openClient(b.ControllerListenerNames[0], b.SASL.ControllerMechanism,
 		"sasl.mechanism.controller.protocol")
@@ -198,6 +206,9 @@ func (all *Logins) HasPlainUser(user string) bool {
 // WrapHandler returns the handler for a new connection, which requires SASL authentication if the listener uses SASL.
 // It is used as network.Options.WrapHandler.
 func (all *Logins) WrapHandler(conn *network.Conn, apis network.Handler) network.Handler {
+	if l := all.ticketsOnly; l != nil && l.Name == conn.Listener {
+		return &conversation{logins: all, listener: l, apis: apis, state: optional}
+	}
 	l := all.listener(conn.Listener)
 	if l == nil {
 		return apis

@@ -162,7 +162,12 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 		conn := tls.Client(readAhead{raw, bufio.NewReaderSize(raw, readAheadBytes)}, of(as(now.Context), host))
 		if err := conn.HandshakeContext(ctx); err != nil {
 			_ = raw.Close()
-			if ctx.Err() == nil {
+			switch {
+			case ctx.Err() != nil:
+			case ssl.IsDisconnect(err):
+				k.logger.Info("Another node closed the connection during the SSL handshake",
+					"listener", name, "address", loglimit.Source(address), "error", err, "hint", ssl.Hint(err))
+			default:
 				k.logger.Warn("SSL handshake with another node failed",
 					"listener", name, "address", loglimit.Source(address), "error", err, "hint", ssl.Hint(err))
 			}
