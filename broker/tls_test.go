@@ -196,3 +196,22 @@ func TestCertificateIsRenewedByDynamicConfiguration(t *testing.T) {
 		n.restart()
 	}
 }
+
+func TestDisconnectDuringTLSHandshakeIsNotAFailedAuthentication(t *testing.T) {
+	t.Parallel()
+	n := prepareNodeOn(t, memfs.New(), newTestCA(t).settings()...)
+	lines := make(chan string, 1)
+	n.cfg.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line []byte) {
+		if strings.Contains(string(line), "SSL handshake") {
+			lines <- string(line)
+		}
+	}), &slog.HandlerOptions{Level: slog.LevelDebug}))
+	n.start()
+	conn := n.dial("PLAINTEXT")
+	_, _ = conn.Write([]byte{22, 3, 1}) // This is the start of a ClientHello.
+	conn.Close()
+	if line := <-lines; !strings.Contains(line, "level=DEBUG") {
+		t.Errorf("the log has %s", line)
+	}
+	n.scrape().want(0, "kafka_server_socket_server_metrics_failed_authentication_total", "listener", "PLAINTEXT")
+}

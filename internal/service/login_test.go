@@ -151,7 +151,7 @@ func TestPasswordSessionLoginAndLogout(t *testing.T) {
 func TestHTTPCannotBypassRequiredClientCertificates(t *testing.T) {
 	t.Parallel()
 	node, b := startSecured(t, "SSL", "ssl.client.auth=required")
-	b.want("GET", node.REST+"/t", "", "40305")
+	b.want("GET", node.REST+"/t", "", "40101")
 	b.want("GET", node.Console+"/metrics", "", "go_goroutines")
 }
 

@@ -187,11 +187,15 @@ func (h *Host) serveSession(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	case route == "POST /session" && (methods.Password || methods.Code):
-		var form struct{ User, Password string }
+		var form struct{ User, Password, Code string }
 		if err := ReadJSON(r, &form); err != nil {
 			return err
 		}
-		if id, err = h.loginForSession(r, passwordCredentials(form.User, form.Password)); err != nil {
+		c := passwordCredentials(form.User, form.Password)
+		if form.Code != "" {
+			c = credentials{loginToken: strings.TrimSpace(form.Code)}
+		}
+		if id, err = h.loginForSession(r, c); err != nil {
 			return err
 		}
 		h.sessions.begin(w, r, &session{principal: id.Principal, password: id.credentials})

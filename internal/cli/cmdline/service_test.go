@@ -40,14 +40,14 @@ func TestClusterCredentialsAreSentOnlyToTrustedRegistries(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		base, err := r.find(t.Context(), s)
+		e, err := r.find(t.Context(), s)
 		if err != nil {
 			t.Fatal(err)
 		}
-		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, base, nil)
-		err = r.authenticate(s, req)
-		if user, password, _ := req.BasicAuth(); err != nil || base+" "+user+":"+password != want {
-			t.Errorf("%s: %s %s:%s (%v), want %s", flags, base, user, password, err, want)
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, e.base, nil)
+		_, err = r.authenticate(s, e, req)
+		if user, password, _ := req.BasicAuth(); err != nil || e.base+" "+user+":"+password != want {
+			t.Errorf("%s: %s %s:%s (%v), want %s", flags, e.base, user, password, err, want)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestServiceIsLocatedAgainAfterItsNodeFails(t *testing.T) {
 	if err := cmd.ParseFlags([]string{"--registry", node.URL}); err != nil {
 		t.Fatal(err)
 	}
-	r.base = "http://127.0.0.1:0"
+	r.endpoint = &endpoint{base: "http://127.0.0.1:0"}
 	for _, wantsError := range []bool{true, false} {
 		resp, err := r.Post(t.Context(), "/", nil)
 		if err == nil {
@@ -74,7 +74,8 @@ func TestServiceIsLocatedAgainAfterItsNodeFails(t *testing.T) {
 
 func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 	a := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
-	b := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
+	// Like Apache Kafka, this broker does not say where its registry is.
+	b := servicetest.Start(t, nil, 1)[0]
 	// This server acts as a registry that reports no cluster ID.
 	anonymous := httptest.NewServer(http.NotFoundHandler())
 	defer anonymous.Close()
@@ -88,7 +89,7 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 		atDefaultPort, flags, variable, value string
 		want, wantErr                         string
 	}{
-		"default port, own cluster":   {atDefaultPort: a.Registry, flags: "-b " + a.Kafka, want: a.Registry},
+		"named by the broker":         {flags: "-b " + a.Kafka, want: a.Console + "/registry"},
 		"default port, other cluster": {atDefaultPort: a.Registry, flags: "-b " + b.Kafka, wantErr: other},
 		"default port, other cluster in the environment": {
 			atDefaultPort: a.Registry, variable: BrokersVariable, value: b.Kafka, wantErr: other,
@@ -120,8 +121,8 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 			err := r.Send(t.Context(), http.MethodGet, "/schemas/types", nil, new(any))
-			if r.base != test.want || !strings.Contains(fmt.Sprint(err), test.wantErr) {
-				t.Errorf("registry %q, error %v; want %q, error %q", r.base, err, test.want, test.wantErr)
+			if r.Address() != test.want || !strings.Contains(fmt.Sprint(err), test.wantErr) {
+				t.Errorf("registry %q, error %v; want %q, error %q", r.Address(), err, test.want, test.wantErr)
 			}
 		})
 	}

@@ -21,6 +21,7 @@ const (
 	totalMemoryKey      = "moldau.connect.memory.bytes"
 	heartbeatTimeoutKey = "moldau.connect.task.heartbeat.timeout.ms"
 	environmentKey      = "moldau.connect.task.environment"
+	anonymousDevicesKey = "moldau.connect.allow.anonymous.devices"
 	defaultCreatorKey   = "moldau.connect.default.creator"
 )
 
@@ -41,6 +42,10 @@ func hostSettings() []connect.Setting {
 		{
 			Name: environmentKey, Type: connect.SettingList,
 			Doc: "The environment variables of the worker that tasks may use. * matches any text.",
+		},
+		{
+			Name: anonymousDevicesKey, Type: connect.SettingBool, Default: "false",
+			Doc: "Whether a worker that has a certificate but no SASL accepts devices without a login.",
 		},
 		{Name: defaultCreatorKey, Doc: "The principal of connectors that a Java worker has stored."},
 	}

@@ -26,10 +26,9 @@ import (
 
 // These are the keys that only a standalone worker has.
 const (
-	requireLoginKey     = "moldau.connect.require.login"
-	anonymousDevicesKey = "moldau.connect.allow.anonymous.devices"
-	superUsersKey       = "moldau.connect.super.users"
-	allowIfNoACLKey     = "moldau.connect.allow.everyone.if.no.acl.found"
+	requireLoginKey = "moldau.connect.require.login"
+	superUsersKey   = "moldau.connect.super.users"
+	allowIfNoACLKey = "moldau.connect.allow.everyone.if.no.acl.found"
 )
 
 func standaloneSettings() []connect.Setting {
@@ -46,10 +45,6 @@ func standaloneSettings() []connect.Setting {
 			Doc: "Clients log in as Kafka users if security.protocol uses SASL.",
 		},
 		{Name: requireLoginKey, Type: connect.SettingBool, Doc: "Whether clients of the REST API must log in."},
-		{
-			Name: anonymousDevicesKey, Type: connect.SettingBool, Default: "false",
-			Doc: "Whether a worker that has a certificate but no SASL accepts devices without a login.",
-		},
 		{Name: superUsersKey, Doc: "The brokers' super.users."},
 		{Name: allowIfNoACLKey, Type: connect.SettingBool, Default: "false", Doc: "The brokers' setting of that name."},
 	}

@@ -3,6 +3,7 @@
 package docs
 
 import (
+	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -33,13 +34,31 @@ func TestMain(m *testing.M) {
 func TestPages(t *testing.T) {
 	files := markdownFiles(t)
 	maps.Copy(files, readFiles(t, glob(t, "testdata/*.md")))
+	continued := continuedPages(files)
 	for name, text := range files {
-		if !isTested(text) {
+		if !isTested(text) || continued[name] {
 			continue
 		}
 		t.Run(strings.TrimSuffix(strings.ReplaceAll(strings.TrimPrefix(name, root+"/"), "/", "_"), ".md"),
 			func(t *testing.T) { testPage(t, name) })
 	}
+}
+
+// continuedPages returns the pages that need no test of their own, because another page runs all their steps first. It
+// returns none if the flag -run selects pages.
+func continuedPages(files map[string]string) map[string]bool {
+	continued := map[string]bool{}
+	if strings.Contains(flag.Lookup("test.run").Value.String(), "/") {
+		return continued
+	}
+	for name, text := range files {
+		for line := range strings.Lines(text) {
+			if m := directiveLine.FindStringSubmatch(line); m != nil && m[1] == "continues" {
+				continued[filepath.Join(filepath.Dir(name), m[2])] = true
+			}
+		}
+	}
+	return continued
 }
 
 func testPage(t *testing.T, name string) {

@@ -4,8 +4,14 @@ import { useLayoutEffect, useState } from "preact/hooks";
 export type Long = number | string;
 
 /** The current user and the console's settings, which the server embeds in the HTML page. */
-export const session: { principal: string; password: boolean; oidc: boolean; readOnly: boolean; brokers: string } =
-  JSON.parse(document.body.dataset.session!);
+export const session: {
+  principal: string;
+  password: boolean;
+  code: boolean;
+  oidc: boolean;
+  readOnly: boolean;
+  brokers: string;
+} = JSON.parse(document.body.dataset.session!);
 
 /**
  * Sends an HTTP request. Throws an Error with the server's message if the request fails; its cause is the HTTP status.

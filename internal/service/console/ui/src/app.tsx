@@ -122,7 +122,7 @@ function App() {
                 Shortcuts
               </a>
               <span title="The permissions of this principal apply">{session.principal}</span>
-              {(session.password || session.oidc) && (
+              {(session.password || session.code || session.oidc) && (
                 <button class="quiet" onClick={() => call("session", "DELETE").then(() => location.reload())}>
                   Log out
                 </button>

@@ -37,7 +37,16 @@ export function Login() {
             Log in with your identity provider
           </a>
         )}
-        {!session.password && !session.oidc && (
+        {session.code && (
+          <Form title="Login with a code" submit="Log in with the code" perform={logIn}>
+            <p class="muted">
+              To use a certificate, Kerberos or any other login of the command line, run{" "}
+              <code>moldau login console</code> and paste the code that it prints.
+            </p>
+            <Field label="Code" name="code" wide required />
+          </Form>
+        )}
+        {!session.password && !session.code && !session.oidc && (
           <p class="note warn">
             No login method for browsers is configured. Enable SCRAM or PLAIN, or set moldau.http.oidc.issuer.
           </p>

@@ -1,0 +1,58 @@
+package servicetest
+
+import (
+	"crypto/tls"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/security/ssl"
+)
+
+// CA issues the certificates of a test cluster and of its clients. All of them are valid for 127.0.0.1.
+type CA struct {
+	t  testing.TB
+	ca *ssl.CA
+}
+
+// NewCA returns a new CA. All such CAs have the same name.
+func NewCA(t testing.TB) *CA { return &CA{t, must.Get(ssl.NewCA("test", time.Hour))} }
+
+func (c *CA) write(text []byte) string {
+	path := filepath.Join(c.t.TempDir(), "store.pem")
+	must.OK(c.t, os.WriteFile(path, text, 0o600))
+	return path
+}
+
+// Stores returns the ssl.* properties of a client with the given common name. Without a name, it has no certificate.
+func (c *CA) Stores(name string) map[string]string {
+	stores := map[string]string{"ssl.truststore.location": c.write(c.ca.CertificatePEM())}
+	if name != "" {
+		identity := must.Get(c.ca.Issue(ssl.Subject{Name: name, Hosts: []string{"127.0.0.1"}}, time.Hour))
+		stores["ssl.keystore.location"] = c.write(identity.PEM())
+	}
+	return stores
+}
+
+// Client returns the TLS configuration of a client with the given Stores.
+func (c *CA) Client(name string) *tls.Config {
+	stores := c.Stores(name)
+	return must.Get(ssl.Load(func(key string) string { return stores[key] })).Client()
+}
+
+// MutualTLS returns settings for Start with which the only client listener requires certificates, and the services use
+// HTTPS. The nodes are User:CN=node, and User:CN=admin is a super user.
+func (c *CA) MutualTLS() []string {
+	settings := []string{
+		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
+		"ssl.client.auth=required", "moldau.http.ssl.enable=true",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:CN=node;User:CN=admin;User:ANONYMOUS", // The controller listener is anonymous.
+	}
+	for key, value := range c.Stores("node") {
+		settings = append(settings, key+"="+value)
+	}
+	return settings
+}
