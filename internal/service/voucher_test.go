@@ -161,12 +161,12 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 }
 
 func status(b browser, url, token string) int {
-	resp := get(b, url, token)
+	resp := getWithToken(b, url, token)
 	resp.Body.Close()
 	return resp.StatusCode
 }
 
-func get(b browser, url, token string) *http.Response {
+func getWithToken(b browser, url, token string) *http.Response {
 	req := must.Get(http.NewRequestWithContext(b.t.Context(), http.MethodGet, url, nil))
 	req.Header.Set("Authorization", "Bearer "+token)
 	return must.Get(b.Do(req))
@@ -198,7 +198,7 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 		used, unused := tokenOf(t, client, reusable), tokenOf(t, client, reusable)
 		web.want("GET", node.REST+"/t", "", "User:bob User:bob does not have", bearer(used)...)
 		web.want("GET", node.REST+"/delegation-token", "", "NOT_ALLOWED", bearer(used)...)
-		stream := get(web, node.REST+"/wait", used)
+		stream := getWithToken(web, node.REST+"/wait", used)
 		defer stream.Body.Close()
 		revoke()
 		_, _ = io.Copy(io.Discard, stream.Body)
