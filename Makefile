@@ -34,7 +34,8 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
-  quick ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long
+  quick ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
+  arm64-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -213,6 +214,15 @@ cross: ## compile for every platform in PLATFORMS
 	  echo "build $$p"; \
 	  CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} $(GO) build -trimpath -o /dev/null ./cmd/moldau || exit 1; done
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath -tags $(TAGS) ./...
+
+# These guides cover storage, replication, TLS, groups, transactions, schemas, Iceberg, and the child processes of
+# Connect and SQL.
+ARM64_PAGES ?= operations_production|guides_(cli|groups|queues|transactions|schemas|tables|connectors|sql)
+
+arm64-test: ## run the commands of several guides with the arm64 binary (needs Linux 6.7, QEMU, iproute2, curl, jq, psql)
+	CGO_ENABLED=0 GOARCH=arm64 $(GO) build -trimpath -ldflags '$(LINKFLAGS)' -o bin/arm64/moldau ./cmd/moldau
+	$(E2E) -timeout 30m -parallel 2 -v ./test/e2e/docs -run 'TestPages/docs_($(ARM64_PAGES))$$' \
+	  -binary $(CURDIR)/bin/arm64/moldau
 
 fuzz: ## run every fuzz target, or those below the directories in FUZZED, for FUZZTIME
 	@for t in $$(grep -roE '^func Fuzz[A-Za-z0-9]+' --include='*_test.go' $(or $(FUZZED),broker internal) | \

@@ -92,8 +92,8 @@ func TestDefinitionsFollowTheManifest(t *testing.T) {
       CREATE TYPE label AS VARCHAR;
       CREATE STREAM known AS SELECT CAST(item AS label) AS item FROM orders WHERE ` + condition
 	}
-	n.apply(pipeline("item <> '$${x}'"), "create subject orders-value; create topic orders; create type LABEL; "+
-		"create stream KNOWN; create table SOLD; "+
+	n.apply(pipeline("item <> '$${x}'"), "create first version of subject orders-value; create topic orders; "+
+		"create type LABEL; create stream KNOWN; create table SOLD; "+
 		"the SQL service can check stream KNOWN, table SOLD only after the earlier changes")
 
 	// The topic needs no declaration for INSERT, which must not register another schema.

@@ -3,11 +3,13 @@
 package docs
 
 import (
+	"debug/elf"
 	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -86,6 +88,7 @@ func prepareSandbox(t *testing.T, p page) {
 	}
 	must.OK(t, syscall.Mount(tmp, "/tmp", "", syscall.MS_BIND|syscall.MS_REC, ""))
 	must.OK(t, syscall.Mount("proc", "/proc", "proc", syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC, ""))
+	emulateIfForeign(t, binaryDir+"/moldau")
 
 	os.Clearenv()
 	delete(goEnv, "GOROOT")
@@ -104,6 +107,25 @@ func prepareSandbox(t *testing.T, p page) {
 	t.Setenv("TERMINALS", terminalsDir)
 	t.Chdir(workDir)
 	command(t, "ip", "link", "set", "lo", "up")
+}
+
+// emulateIfForeign makes the kernel start arm64 programs with QEMU, if program is one and this machine has another CPU.
+// That includes the processes that the program starts. Since Linux 6.7, the rule applies only to this user namespace.
+func emulateIfForeign(t *testing.T, program string) {
+	file, err := elf.Open(program)
+	must.OK(t, err)
+	defer file.Close()
+	if file.Machine != elf.EM_AARCH64 || runtime.GOARCH == "arm64" {
+		return
+	}
+	qemu, err := exec.LookPath("qemu-aarch64-static")
+	must.OK(t, err)
+	const dir = "/proc/sys/fs/binfmt_misc"
+	must.OK(t, syscall.Mount("none", dir, "binfmt_misc", 0, ""))
+	// The ELF header of a 64-bit executable for arm64 starts with these bytes. The flag P keeps the program's name, by
+	// which the binary recognizes Kafka's scripts.
+	const magic = `\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\xb7\x00`
+	must.OK(t, os.WriteFile(dir+"/register", []byte(":arm64:M::"+magic+"::"+qemu+":PF"), 0))
 }
 
 // copyCheckout copies the files of the repository that Git does not ignore.
