@@ -16,12 +16,12 @@ type DeleteTopicsRequest struct {
 
 // DeletedTopic is the planned or actual outcome of deleting a topic. OffsetCount and SizeBytes are nil if unknown.
 type DeletedTopic struct {
-	Topic      string  `json:"topic"`
-	Partitions int     `json:"partitions"`
-	OffsetCount    *int64  `json:"offsetCount"`
-	SizeBytes  *int64  `json:"sizeBytes"`
-	Status     string  `json:"status"`
-	Error      *string `json:"error,omitempty"`
+	Topic       string  `json:"topic"`
+	Partitions  int     `json:"partitions"`
+	OffsetCount *int64  `json:"offsetCount"`
+	SizeBytes   *int64  `json:"sizeBytes"`
+	Status      string  `json:"status"`
+	Error       *string `json:"error,omitempty"`
 }
 
 // PlanDeleteTopics returns the selected topics with the amount of data that deleting them would destroy.
@@ -42,11 +42,11 @@ func (cl *Client) PlanDeleteTopics(ctx context.Context, req DeleteTopicsRequest)
 	topics := []DeletedTopic{}
 	for _, name := range names {
 		topics = append(topics, DeletedTopic{
-			Topic:      name,
-			Partitions: len(details[name].Partitions),
-			Status:     "would be deleted",
-			OffsetCount:    knownOrNil(sumPartitions(details[name], logs.offsetCount)),
-			SizeBytes:  knownOrNil(sumPartitions(details[name], logs.size)),
+			Topic:       name,
+			Partitions:  len(details[name].Partitions),
+			Status:      "would be deleted",
+			OffsetCount: knownOrNil(sumPartitions(details[name], logs.offsetCount)),
+			SizeBytes:   knownOrNil(sumPartitions(details[name], logs.size)),
 		})
 	}
 	return &Plan[DeletedTopic]{Items: topics, failed: failed}, nil

@@ -28,13 +28,13 @@ type DeleteRecordsRequest struct {
 // DeletedRecords is the planned or actual outcome of deleting records from one partition. Before and After are its
 // start offsets.
 type DeletedRecords struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Before    int64   `json:"startOffsetBefore"`
-	After     int64   `json:"startOffset"`
-	OffsetCount   int64   `json:"offsetsDeleted"`
-	Status    string  `json:"status"`
-	Error     *string `json:"error,omitempty"`
+	Topic       string  `json:"topic"`
+	Partition   int32   `json:"partition"`
+	Before      int64   `json:"startOffsetBefore"`
+	After       int64   `json:"startOffset"`
+	OffsetCount int64   `json:"offsetsDeleted"`
+	Status      string  `json:"status"`
+	Error       *string `json:"error,omitempty"`
 }
 
 // fail marks the record deletion for this partition as failed, and appends err to the list of failures.

@@ -16,15 +16,15 @@ import (
 // TopicDescription describes a topic with its partitions. Configs holds only the entries that override Kafka's
 // defaults. OffsetCount and SizeBytes are nil if they are unknown.
 type TopicDescription struct {
-	Topic      string                 `json:"topic"`
-	TopicID    string                 `json:"topicId"`
-	Internal   bool                   `json:"internal"`
-	Replicas   int                    `json:"replicas"`
-	OffsetCount    *int64                 `json:"offsetCount"`
-	SizeBytes  *int64                 `json:"sizeBytes"`
-	Health     TopicHealth            `json:"health"`
-	Partitions []PartitionDescription `json:"partitions"`
-	Configs    []ConfigEntry          `json:"configs"`
+	Topic       string                 `json:"topic"`
+	TopicID     string                 `json:"topicId"`
+	Internal    bool                   `json:"internal"`
+	Replicas    int                    `json:"replicas"`
+	OffsetCount *int64                 `json:"offsetCount"`
+	SizeBytes   *int64                 `json:"sizeBytes"`
+	Health      TopicHealth            `json:"health"`
+	Partitions  []PartitionDescription `json:"partitions"`
+	Configs     []ConfigEntry          `json:"configs"`
 	// Tier sums up the partitions that have a Tier. It is nil if there are none.
 	Tier *storetag.Usage `json:"tier,omitempty"`
 }
@@ -94,14 +94,14 @@ func (cl *Client) findTopics(ctx context.Context, sel Selection) ([]string, fail
 
 func describeTopic(d kadm.TopicDetail, logs *partitionLogs, configs []ConfigEntry) TopicDescription {
 	topic := TopicDescription{
-		Topic:     d.Topic,
-		TopicID:   uuid(d.ID),
-		Internal:  d.IsInternal,
-		Replicas:  d.Partitions.NumReplicas(),
-		Health:    healthOf(d),
-		OffsetCount:   knownOrNil(sumPartitions(d, logs.offsetCount)),
-		SizeBytes: knownOrNil(sumPartitions(d, logs.size)),
-		Configs:   []ConfigEntry{},
+		Topic:       d.Topic,
+		TopicID:     uuid(d.ID),
+		Internal:    d.IsInternal,
+		Replicas:    d.Partitions.NumReplicas(),
+		Health:      healthOf(d),
+		OffsetCount: knownOrNil(sumPartitions(d, logs.offsetCount)),
+		SizeBytes:   knownOrNil(sumPartitions(d, logs.size)),
+		Configs:     []ConfigEntry{},
 	}
 	for _, p := range d.Partitions.Sorted() {
 		leader := logs.leaders[kafka.TopicPartition{Topic: d.Topic, Partition: p.Partition}]

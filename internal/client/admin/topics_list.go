@@ -23,14 +23,14 @@ type ListTopicsRequest struct {
 // start offset. SizeBytes is the topic's size without replication, including the records in tiered storage.
 // Both are nil if unknown.
 type TopicSummary struct {
-	Topic      string      `json:"topic"`
-	TopicID    string      `json:"topicId"`
-	Internal   bool        `json:"internal"`
-	Partitions int         `json:"partitions"`
-	Replicas   int         `json:"replicas"`
-	OffsetCount    *int64      `json:"offsetCount"`
-	SizeBytes  *int64      `json:"sizeBytes"`
-	Health     TopicHealth `json:"health"`
+	Topic       string      `json:"topic"`
+	TopicID     string      `json:"topicId"`
+	Internal    bool        `json:"internal"`
+	Partitions  int         `json:"partitions"`
+	Replicas    int         `json:"replicas"`
+	OffsetCount *int64      `json:"offsetCount"`
+	SizeBytes   *int64      `json:"sizeBytes"`
+	Health      TopicHealth `json:"health"`
 }
 
 // ListTopics returns the topics that the user may describe, sorted by name.
@@ -63,13 +63,13 @@ func (cl *Client) ListTopics(ctx context.Context, req ListTopicsRequest) (_ []To
 
 func (l *partitionLogs) summary(d kadm.TopicDetail) TopicSummary {
 	return TopicSummary{
-		Topic:      d.Topic,
-		TopicID:    uuid(d.ID),
-		Internal:   d.IsInternal,
-		Partitions: len(d.Partitions),
-		Replicas:   d.Partitions.NumReplicas(),
-		OffsetCount:    knownOrNil(sumPartitions(d, l.offsetCount)),
-		SizeBytes:  knownOrNil(sumPartitions(d, l.size)),
-		Health:     healthOf(d),
+		Topic:       d.Topic,
+		TopicID:     uuid(d.ID),
+		Internal:    d.IsInternal,
+		Partitions:  len(d.Partitions),
+		Replicas:    d.Partitions.NumReplicas(),
+		OffsetCount: knownOrNil(sumPartitions(d, l.offsetCount)),
+		SizeBytes:   knownOrNil(sumPartitions(d, l.size)),
+		Health:      healthOf(d),
 	}
 }

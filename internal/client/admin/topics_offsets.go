@@ -26,7 +26,7 @@ type PartitionOffsets struct {
 	Partition   int32            `json:"partition"`
 	StartOffset *int64           `json:"startOffset"`
 	EndOffset   *int64           `json:"endOffset"`
-	OffsetCount     *int64           `json:"offsetCount"`
+	OffsetCount *int64           `json:"offsetCount"`
 	At          *TimestampOffset `json:"at,omitempty"`
 	Max         *TimestampOffset `json:"maxTimestamp,omitempty"`
 	Error       *string          `json:"error,omitempty"`
@@ -70,7 +70,7 @@ func (cl *Client) ListOffsets(ctx context.Context, req ListOffsetsRequest) (_ []
 			row := PartitionOffsets{
 				Topic:       d.Topic,
 				Partition:   p.Partition,
-				OffsetCount:     knownOrNil(logs.offsetCount(d.Topic, p.Partition)),
+				OffsetCount: knownOrNil(logs.offsetCount(d.Topic, p.Partition)),
 				StartOffset: knownOrNil(listedOffset(logs.starts, d.Topic, p.Partition)),
 				EndOffset:   knownOrNil(listedOffset(logs.ends, d.Topic, p.Partition)),
 				At:          timestampOffset(atTime, d.Topic, p.Partition),

@@ -189,7 +189,7 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 		{"retention deleted unread records", func(_ *Group, p *Partition) {
 			p.LogStartOffset = 220
 			p.Unread = 220
-		}, "120 records of t-0 were deleted", []Cause{Retention}},
+		}, "120 offsets of t-0 were deleted", []Cause{Retention}},
 		{
 			"there is no leader", func(_ *Group, p *Partition) { *p = Partition{Topic: "t", Problem: "none"} },
 			"No leader",
