@@ -157,10 +157,10 @@ func (s *sessions) endLocked(old *session) {
 type Session struct {
 	// Principal is empty if the user has not logged in.
 	Principal string `json:"principal"`
-	// Password, Code and OIDC indicate which login methods are available. A code is a login token.
+	// Password, OIDC and Code indicate which login methods are available. A code is a login token.
 	Password bool `json:"password"`
-	Code     bool `json:"code"`
 	OIDC     bool `json:"oidc"`
+	Code     bool `json:"code"`
 	ReadOnly bool `json:"readOnly"`
 }
 

@@ -80,11 +80,11 @@ const steps = {
   },
 
   async loginWithCode() {
+    const brokers = await page.evaluate(() => JSON.parse(document.body.dataset.session).brokers);
     await activate("Log out");
     await expectHeading("Log in");
     await submit({ Code: "moldau-login-1-WRONG" }, "Log in with the code");
     await expectText("The login token is not valid");
-    const brokers = await page.evaluate(() => JSON.parse(document.body.dataset.session).brokers);
     const { code } = JSON.parse(shell(`moldau login console -o json -b ${brokers}`, { MOLDAU_CONFIG: adminConfig }));
     await submit({ Code: code }, "Log in with the code");
     await expectText("User:admin");
