@@ -201,7 +201,7 @@ nav:
           - internals/adr/0019-streams-runtime.md
           - internals/adr/0020-streaming-sql.md
           - internals/adr/0021-event-time-alignment.md
-          - internals/adr/0022-a-node-vouches-for-a-login.md
+          - internals/adr/0022-login-tokens.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -19,11 +19,11 @@ var ErrUserDeleted = errors.New("has been deleted")
 // knownFromConfiguration is the Identity.KnownAtMs of a user of PLAIN, who has no time of creation.
 const knownFromConfiguration = -1
 
-// knownFromVoucher is the Identity.KnownAtMs of a user whom only a Voucher knows, such as the owner of a certificate.
-const knownFromVoucher = -2
+// knownFromGrant is the Identity.KnownAtMs of a user whom only an Authenticator knows, such as the owner of a certificate.
+const knownFromGrant = -2
 
 // KnownAtMs returns a time at which the user had a SCRAM credential, in milliseconds since 1970. It returns
-// knownFromConfiguration for a node's user of PLAIN, and knownFromVoucher or 0 for a user whom the cluster does not
+// knownFromConfiguration for a node's user of PLAIN, and knownFromGrant or 0 for a user whom the cluster does not
 // store. A service stores the value with work that outlasts the request, and passes it to Host.CheckCreator.
 func (id *Identity) KnownAtMs() int64 {
 	var createdMs int64
@@ -39,9 +39,9 @@ func (id *Identity) KnownAtMs() int64 {
 		return max(cmp.Or(id.loginTime, time.Now()).UnixMilli(), createdMs)
 	case isUser && id.host.isPlainUser(name):
 		return knownFromConfiguration
-	case grant != nil || id.Forwarded && id.host.cluster.Voucher != nil:
+	case grant != nil || id.Forwarded && id.host.cluster.Authenticator != nil:
 		// A relayed request does not tell how its user has logged in.
-		return knownFromVoucher
+		return knownFromGrant
 	}
 	return 0
 }
@@ -56,7 +56,7 @@ func (id *Identity) KnownAtMs() int64 {
 func (h *Host) CheckCreator(ctx context.Context, remote *access.Remote, principal string, knownAtMs int64) error {
 	name, isUser := strings.CutPrefix(principal, "User:")
 	switch {
-	case !isUser || principal == Anonymous || knownAtMs == knownFromVoucher,
+	case !isUser || principal == Anonymous || knownAtMs == knownFromGrant,
 		knownAtMs == 0 && !h.knowsAllUsers(),
 		knownAtMs == knownFromConfiguration && h.Node == nil,
 		knownAtMs <= 0 && h.isPlainUser(name):

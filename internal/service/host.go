@@ -37,10 +37,10 @@ type Cluster struct {
 	// set or deleted. It is called for each request and must not block. See Host.CredentialsChanged.
 	PasswordVersion func(mechanism, user string) string
 	// Mechanisms are the SASL mechanisms with which users may log in. If it is empty, users are anonymous unless
-	// Voucher knows them.
+	// Authenticator knows them.
 	Mechanisms []string
-	// Voucher is nil outside a broker.
-	Voucher Voucher
+	// Authenticator is nil outside a broker.
+	Authenticator Authenticator
 	// SubjectClaim is the claim of a bearer token that holds the user name. The default is "sub".
 	SubjectClaim string
 	// Admit is an optional check of an HTTP client's IP address. It returns an *Error if a Kafka client at that address

@@ -43,7 +43,7 @@ var errTokenExpired = Errorf(40101, "The bearer token has expired: get a new one
 type credentials struct {
 	user, password, token string
 	// loginToken is a token of package servicetag, and chain holds certificates in DER format. grant is set once the
-	// Voucher has accepted one of them.
+	// Authenticator has accepted one of them.
 	loginToken, chain string
 	grant             *Grant
 }
@@ -111,7 +111,7 @@ func headerCredentials(r *http.Request) (c credentials, found bool) {
 func (h *Host) identify(service Name, r *http.Request) (*Identity, error) {
 	s, needsSession := h.sessions.of(service, r)
 	c, _ := headerCredentials(r)
-	if s == nil && needsSession && h.cluster.Voucher != nil {
+	if s == nil && needsSession && h.cluster.Authenticator != nil {
 		var found bool
 		c, found = certificateOf(r)
 		needsSession = !found
@@ -129,7 +129,7 @@ func (h *Host) identify(service Name, r *http.Request) (*Identity, error) {
 
 // relevant returns c, or empty credentials if the host needs no login and cannot check c.
 func (h *Host) relevant(c credentials) credentials {
-	if h.RequiresLogin() || c.needsVoucher() && h.cluster.Voucher != nil {
+	if h.RequiresLogin() || c.needsAuthenticator() && h.cluster.Authenticator != nil {
 		return c
 	}
 	return credentials{}
@@ -170,7 +170,7 @@ type identityKey struct {
 // get returns the identity for credentials and an address, and logs in if it is not cached. The caller must release the
 // identity.
 func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr) (*Identity, error) {
-	usesSASL := p.host.RequiresLogin() && !c.needsVoucher()
+	usesSASL := p.host.RequiresLogin() && !c.needsAuthenticator()
 	if usesSASL && !p.host.UsesSASL() {
 		return nil, errNoPasswords
 	} else if usesSASL && !c.isWellFormed() {
@@ -189,7 +189,7 @@ func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr)
 			return nil, err
 		}
 	}
-	if c.needsVoucher() {
+	if c.needsAuthenticator() {
 		var err error
 		if c, err = p.withGrant(ctx, c, addr); err != nil {
 			return nil, err
@@ -222,7 +222,7 @@ func (p *identityCache) newIdentity(c credentials, addr netip.Addr) *Identity {
 	id.ctx, id.end = context.WithCancel(p.host.ctx)
 	if g := c.grant; g != nil {
 		id.Principal, id.expires = g.Principal, g.Expires
-		id.options = slices.Concat(userDefaults(), cluster.Voucher.UserOpts(id.Principal, addr))
+		id.options = slices.Concat(userDefaults(), cluster.Authenticator.UserOpts(id.Principal, addr))
 		return id
 	}
 	if len(cluster.Mechanisms) > 0 {

@@ -13,14 +13,16 @@ import (
 	"moldau.dev/moldau/internal/base/fair"
 )
 
-// RequiresLogin reports whether users must log in. Otherwise they are Anonymous, unless a Voucher knows them.
-func (h *Host) RequiresLogin() bool { return len(h.cluster.Mechanisms) > 0 || h.requiresVoucher() }
+// RequiresLogin reports whether users must log in. Otherwise they are Anonymous, unless an Authenticator knows them.
+func (h *Host) RequiresLogin() bool {
+	return len(h.cluster.Mechanisms) > 0 || h.requiresAuthenticator()
+}
 
 // UsesSASL reports whether the host checks passwords and OAuth tokens by logging in to the cluster with them.
-func (h *Host) UsesSASL() bool { return len(h.cluster.Mechanisms) > 0 && !h.requiresVoucher() }
+func (h *Host) UsesSASL() bool { return len(h.cluster.Mechanisms) > 0 && !h.requiresAuthenticator() }
 
-func (h *Host) requiresVoucher() bool {
-	return h.cluster.Voucher != nil && h.cluster.Voucher.IsRequired()
+func (h *Host) requiresAuthenticator() bool {
+	return h.cluster.Authenticator != nil && h.cluster.Authenticator.IsRequired()
 }
 
 // PasswordVersion is Cluster.PasswordVersion, which must not be nil.
@@ -68,7 +70,7 @@ func (h *Host) Login(
 		}
 	}
 	ctx = fair.NewContext(ctx, fair.Client{Addr: from, Stats: h.stats})
-	if c := certificateCredentials(state); c.needsVoucher() && password == "" {
+	if c := certificateCredentials(state); c.needsAuthenticator() && password == "" {
 		// Some clients present a certificate from a default location, although the user has asked for another login.
 		if id, err := h.identities.get(ctx, c, from); err == nil && id.Principal == "User:"+user {
 			return id, nil

@@ -43,7 +43,7 @@ type Server struct {
 	// Stats, if not nil, counts the connections that were closed at a limit.
 	Stats *fair.Stats
 	// ClientCAs, if not nil, returns the CAs whose certificates HTTPS clients are asked for. The handshake does not
-	// verify such a certificate, because a Voucher does.
+	// verify such a certificate, because an Authenticator does.
 	ClientCAs func() []*x509.Certificate
 
 	// tls and stores are nil for plain HTTP. The function stores reloads the key store if it has changed.

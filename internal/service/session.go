@@ -168,7 +168,7 @@ type Session struct {
 func (h *Host) Session(id *Identity) Session {
 	s := Session{
 		Password: h.UsesSASL() && len(credentials{}.mechanisms(h.cluster.Mechanisms)) > 0, ReadOnly: h.Config.ReadOnly,
-		Code: h.RequiresLogin() && h.cluster.Voucher != nil,
+		Code: h.RequiresLogin() && h.cluster.Authenticator != nil,
 		OIDC: h.UsesSASL() && h.Config.OIDCIssuer != "" && slices.Contains(h.cluster.Mechanisms, "OAUTHBEARER"),
 	}
 	if id != nil {

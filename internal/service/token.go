@@ -53,7 +53,7 @@ func (h *Host) issueToken(service Name, r *http.Request) (string, error) {
 	if password == "" && r.PostForm.Get("grant_type") == grantTokenExchange {
 		c, _ = h.sessions.find(service, r.PostForm.Get("subject_token")).credentials()
 	}
-	if !h.RequiresLogin() && !h.relevant(c).needsVoucher() {
+	if !h.RequiresLogin() && !h.relevant(c).needsAuthenticator() {
 		return rand.Text(), nil // The cluster has no login, so the host ignores the token.
 	}
 	id, err := h.loginForSession(r, c)

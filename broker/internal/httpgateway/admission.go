@@ -60,7 +60,7 @@ func requiresLogin(b *config.Broker, l config.Listener) bool {
 
 // admit returns an error if serving an HTTP client would bypass a restriction of the Kafka listener l. The restrictions
 // are encryption and a loopback-only address. from is the HTTP client's address, and bound is the listener's local
-// address. See also service.Voucher.IsRequired.
+// address. See also service.Authenticator.IsRequired.
 func admit(b *config.Broker, l config.Listener, bound, from netip.Addr) error {
 	const code = 40305
 	switch {

@@ -6,7 +6,7 @@
 //
 //   - The broker's authorizer, and a relay to the services of other brokers.
 //   - Address tokens, which let the brokers see the address of an HTTP user.
-//   - A voucher, which logs in users by a login token or a client certificate (ADR 22).
+//   - An authenticator, which logs in users by a login token or a client certificate (ADR 22).
 //
 // HTTP never admits a client that could not log in to Kafka (see admit and certificateListeners). This is the only
 // package in broker/internal that imports package service. Apache Kafka has no counterpart.

@@ -136,7 +136,7 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 		ServiceOpts:     backend.connectOptions(b, brokers, g.security.Keyring.Dialer),
 		PasswordVersion: backend.passwordVersion,
 		Admit:           func(from netip.Addr) error { return admit(backend.Config(), users, bound, from) },
-		Voucher:         voucher{Gateway: g, backend: backend, users: users, brokers: brokers},
+		Authenticator:   authenticator{Gateway: g, backend: backend, users: users, brokers: brokers},
 		UserOpts: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
 			opts := backend.connectOptions(b, users, g.security.Keyring.AnonymousDialer)
 			if from.IsValid() {

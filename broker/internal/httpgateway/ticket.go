@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// ticketClient logs in a Kafka connection of the HTTP services as a user for whom this node vouches. Each login has its
+// ticketClient logs in a Kafka connection of the HTTP services as the user of a service.Grant. Each login has its
 // own ticket, which is an address token that is valid once. A recorded connection therefore reveals no usable secret.
 type ticketClient struct {
 	gateway *Gateway
@@ -29,7 +29,7 @@ func (c ticketClient) Authenticate(context.Context, string) (sasl.Session, []byt
 
 func (ticketClient) Challenge([]byte) (done bool, response []byte, err error) { return true, nil, nil }
 
-// RedeemTicket returns the principal of a ticket, and gives the connection the address of that user. It implements
+// RedeemTicket returns the principal of a ticket, and sets the connection's address to that user's. It implements
 // authn.Options.RedeemTicket.
 func (g *Gateway) RedeemTicket(ctx context.Context, conn *network.Conn, ticket string) (string, error) {
 	user, err := g.verifyToken(ctx, conn.IP(), ticket)

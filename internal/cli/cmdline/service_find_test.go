@@ -124,3 +124,18 @@ func TestLoginTokenIsNotSentOverPlainHTTPOrToOtherHosts(t *testing.T) {
 		}
 	}
 }
+
+func TestDelegationTokenIsNotSentAsPassword(t *testing.T) {
+	r := workerFor(t, "localhost:9092", nil)
+	r.conn.pairs = []string{
+		"security.protocol=SASL_PLAINTEXT", "sasl.mechanism=SCRAM-SHA-256",
+		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required " +
+			`username="id" password="hmac" tokenauth=true;`,
+	}
+	e := &endpoint{base: "http://localhost", broker: "localhost:9092", token: "secret", tokenUsed: time.Now()}
+	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, e.base, nil))
+	must.Get(r.authenticate(must.Get(r.conn.settings()), e, req))
+	if got := req.Header.Get("Authorization"); got != "Bearer secret" {
+		t.Errorf("the service has received %q", got)
+	}
+}

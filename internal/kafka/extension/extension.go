@@ -115,8 +115,8 @@ const RemoteSegmentTag = 20_081
 // behalf of a user, so that ACLs and the audit log use the user's address.
 const AddressTokenPrefix = "for-"
 
-// TicketMechanism is the SASL mechanism with which the HTTP services of a broker log in as a user for whom that broker
-// vouches (ADR 22). Brokers do not list it among their mechanisms.
+// TicketMechanism is the SASL mechanism with which the HTTP services of a broker log in as a user who has presented a
+// login token or a certificate (ADR 22). Brokers do not list it among their mechanisms.
 const TicketMechanism = "MOLDAU-TICKET"
 
 // UserSeparator divides the client software version in ApiVersions into the version itself and the user for whom a

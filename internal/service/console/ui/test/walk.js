@@ -87,7 +87,7 @@ const steps = {
     await expectText("The login token is not valid");
     const { code } = JSON.parse(shell(`moldau login console -o json -b ${brokers}`, { MOLDAU_CONFIG: adminConfig }));
     await submit({ Code: code }, "Log in with the code");
-    await expectText("User:admin");
+    await expectText("orders");
   },
 
   async topics() {

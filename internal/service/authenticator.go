@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Voucher is a broker that vouches for users whose credentials cannot be passed on to Kafka, such as a client
-// certificate or a Kerberos ticket (ADR 22). Its errors for invalid credentials have the status 401.
-type Voucher interface {
+// Authenticator logs in the users whose credentials cannot be passed on to Kafka, such as a client certificate or a
+// Kerberos ticket. Only a broker has one (ADR 22). Its errors for invalid credentials have the status 401.
+type Authenticator interface {
 	// IsRequired reports whether the Kafka listener for HTTP users requires a client certificate. The host then accepts
 	// neither passwords nor anonymous users, which would bypass that requirement.
 	IsRequired() bool
@@ -27,7 +27,7 @@ type Voucher interface {
 	UserOpts(principal string, from netip.Addr) []kgo.Opt
 }
 
-// Grant is a login that a Voucher has accepted. It does not change.
+// Grant is a login that an Authenticator has accepted. It does not change.
 type Grant struct {
 	Principal string
 	Expires   time.Time
@@ -38,7 +38,7 @@ type Grant struct {
 }
 
 var (
-	errNoVoucher = Errorf(40101, "This service runs outside a broker, so it cannot check a login token: send the name "+
+	errNoAuthenticator = Errorf(40101, "This service runs outside a broker, so it cannot check a login token: send the name "+
 		"and password of a SCRAM or PLAIN user or an OAuth token, or use the service of a Moldau broker")
 	errNoPasswords = Errorf(40101, "This cluster does not accept passwords over HTTP: present a client certificate, "+
 		"or send the output of 'moldau login token' as a bearer token")
@@ -69,21 +69,21 @@ func certificateCredentials(state *tls.ConnectionState) credentials {
 	return credentials{chain: string(chain)}
 }
 
-// needsVoucher reports whether the credentials are a login token or a certificate.
-func (c credentials) needsVoucher() bool { return c.loginToken != "" || c.chain != "" }
+// needsAuthenticator reports whether the credentials are a login token or a certificate.
+func (c credentials) needsAuthenticator() bool { return c.loginToken != "" || c.chain != "" }
 
-// withGrant returns credentials for which needsVoucher is true, with a valid grant.
+// withGrant returns credentials for which needsAuthenticator is true, with a valid grant.
 func (p *identityCache) withGrant(ctx context.Context, c credentials, from netip.Addr) (_ credentials, err error) {
-	voucher := p.host.cluster.Voucher
+	authenticator := p.host.cluster.Authenticator
 	switch {
-	case voucher == nil:
-		err = errNoVoucher
+	case authenticator == nil:
+		err = errNoAuthenticator
 	case c.grant != nil:
 		if c.grant.Check() != nil {
 			err = errGrantEnded
 		}
 	case c.loginToken != "":
-		c.grant, err = voucher.RedeemToken(ctx, c.loginToken, from)
+		c.grant, err = authenticator.RedeemToken(ctx, c.loginToken, from)
 	default:
 		c.grant, err = p.verifyCertificate(ctx, c.chain, from)
 	}
@@ -100,7 +100,7 @@ func (p *identityCache) verifyCertificate(ctx context.Context, der string, from 
 	if err != nil {
 		return nil, err
 	}
-	return p.host.cluster.Voucher.VerifyCertificate(chain, from)
+	return p.host.cluster.Authenticator.VerifyCertificate(chain, from)
 }
 
 // loginForSession returns the identity whose credentials a new session stores. The caller must release it.

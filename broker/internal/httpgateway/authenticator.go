@@ -17,8 +17,8 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// voucher implements service.Voucher.
-type voucher struct {
+// authenticator implements service.Authenticator.
+type authenticator struct {
 	*Gateway
 	backend Backend
 	// users and brokers are the advertised listeners for HTTP users and for other brokers.
@@ -66,10 +66,12 @@ func (g *Gateway) clientCAs() (all []*x509.Certificate) {
 	return all
 }
 
-func (v voucher) IsRequired() bool { return v.clientAuth(v.users) == tls.RequireAndVerifyClientCert }
+func (a authenticator) IsRequired() bool {
+	return a.clientAuth(a.users) == tls.RequireAndVerifyClientCert
+}
 
-func (v voucher) RedeemToken(ctx context.Context, token string, from netip.Addr) (*service.Grant, error) {
-	proof, err := v.redeemLoginToken(ctx, v.backend, from, token)
+func (a authenticator) RedeemToken(ctx context.Context, token string, from netip.Addr) (*service.Grant, error) {
+	proof, err := a.redeemLoginToken(ctx, a.backend, from, token)
 	if err != nil {
 		return nil, service.Errorf(http.StatusServiceUnavailable, "The broker that has issued this login token does "+
 			"not respond; try again, or get a new token: %v", err)
@@ -77,22 +79,22 @@ func (v voucher) RedeemToken(ctx context.Context, token string, from netip.Addr)
 	if proof.Principal == "" {
 		err = errors.New("it has expired or has been used, or the broker that issued it has stopped")
 	}
-	grant, err := v.grant(proof, err, "LOGIN_TOKEN", from)
+	grant, err := a.grant(proof, err, "LOGIN_TOKEN", from)
 	if err != nil {
 		return nil, service.Errorf(40101, "The login token is not valid: %v. 'moldau login' gets a new one", err)
 	}
 	return grant, nil
 }
 
-func (v voucher) VerifyCertificate(chain []*x509.Certificate, from netip.Addr) (*service.Grant, error) {
+func (a authenticator) VerifyCertificate(chain []*x509.Certificate, from netip.Addr) (*service.Grant, error) {
 	var proof authn.Proof
 	var errs []error
-	for _, name := range v.certificateListeners() {
-		if boundAddr(v.backend.Listeners, name).IsLoopback() && !from.IsLoopback() {
+	for _, name := range a.certificateListeners() {
+		if boundAddr(a.backend.Listeners, name).IsLoopback() && !from.IsLoopback() {
 			continue
 		}
 		var err error
-		if proof, err = v.security.Logins.ProofOfCertificate(name, chain); err == nil {
+		if proof, err = a.security.Logins.ProofOfCertificate(name, chain); err == nil {
 			errs = nil
 			break
 		}
@@ -101,7 +103,7 @@ func (v voucher) VerifyCertificate(chain []*x509.Certificate, from netip.Addr) (
 	if proof.Principal == "" && errs == nil {
 		return nil, service.ErrLogin
 	}
-	grant, err := v.grant(proof, errors.Join(errs...), "SSL", from)
+	grant, err := a.grant(proof, errors.Join(errs...), "SSL", from)
 	if err != nil {
 		return nil, service.Errorf(40101, "The client certificate is not accepted: %v", err)
 	}
@@ -109,13 +111,13 @@ func (v voucher) VerifyCertificate(chain []*x509.Certificate, from netip.Addr) (
 }
 
 // grant completes a login that has either a proof or an error, and records it in the audit trail.
-func (v voucher) grant(proof authn.Proof, err error, via string, from netip.Addr) (*service.Grant, error) {
-	check := v.security.Logins.Checker(proof)
+func (a authenticator) grant(proof authn.Proof, err error, via string, from netip.Addr) (*service.Grant, error) {
+	check := a.security.Logins.Checker(proof)
 	if err == nil {
 		err = check()
 	}
 	origin := audit.Origin{Principal: proof.Principal, Host: from.String(), Listener: "HTTP", Via: via}
-	v.backend.Audit.RecordLogin(origin, err)
+	a.backend.Audit.RecordLogin(origin, err)
 	if err != nil {
 		return nil, err
 	}
@@ -126,11 +128,11 @@ func (v voucher) grant(proof authn.Proof, err error, via string, from netip.Addr
 
 // UserOpts uses the listener of the other HTTP users if a ticket is all that it needs. Otherwise it uses the
 // inter-broker listener, whose TLS handshake this node can pass.
-func (v voucher) UserOpts(principal string, from netip.Addr) []kgo.Opt {
-	l, dialer := v.users, v.security.Keyring.AnonymousDialer
-	if !l.SecurityProtocol.SASL() || v.IsRequired() {
-		l, dialer = v.brokers, v.security.Keyring.Dialer
+func (a authenticator) UserOpts(principal string, from netip.Addr) []kgo.Opt {
+	l, dialer := a.users, a.security.Keyring.AnonymousDialer
+	if !l.SecurityProtocol.SASL() || a.IsRequired() {
+		l, dialer = a.brokers, a.security.Keyring.Dialer
 	}
 	user := httpUser{Principal: principal, Addr: from, IsTicket: true}
-	return append(v.backend.connectOptions(v.config, l, dialer), kgo.SASL(ticketClient{v.Gateway, user}))
+	return append(a.backend.connectOptions(a.config, l, dialer), kgo.SASL(ticketClient{a.Gateway, user}))
 }

@@ -3,6 +3,7 @@ package service_test
 import (
 	"crypto/tls"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+	"golang.org/x/oauth2"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/extension/servicetag"
@@ -66,7 +68,9 @@ func (p probe) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func probes() service.Services {
 	open := func(h *service.Host) (service.Handler, error) { return probe{host: h}, nil }
-	return service.Services{servicetest.Stub(service.REST, open), servicetest.Stub(service.Console, open)}
+	rest := servicetest.Stub(service.REST, open)
+	rest.TokenPath = "/token"
+	return service.Services{rest, servicetest.Stub(service.Console, open)}
 }
 
 func browserWith(t *testing.T, c *tls.Config) browser {
@@ -133,6 +137,15 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 		anonymous.want("GET", url+"/postgres?password="+token, "", "User:CN=ana", bearer(token)...)
 		anonymous.want("GET", url+"/t", "", "not valid", bearer(token+"A")...)
 	})
+	t.Run("a token works as an OAuth client secret", func(t *testing.T) {
+		resp := must.Get(anonymous.PostForm(url+"/token", map[string][]string{
+			"grant_type": {"client_credentials"}, "client_secret": {tokenOf(t, atOtherNode, singleUse)},
+		}))
+		defer resp.Body.Close()
+		var token oauth2.Token
+		must.OK(t, json.NewDecoder(resp.Body).Decode(&token))
+		anonymous.want("GET", url+"/t", "", "User:CN=ana", bearer(token.AccessToken)...)
+	})
 	t.Run("a login cannot be traded for another token", func(*testing.T) {
 		ana.want("GET", url+"/login-token", "", "belongs to an HTTP service")
 	})
@@ -178,6 +191,7 @@ func startWithPasswords(t *testing.T, ca *servicetest.CA, settings ...string) *s
 		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,OPEN://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT,OUT:SASL_SSL,OPEN:PLAINTEXT",
 		"sasl.enabled.mechanisms=SCRAM-SHA-512", "delegation.token.secret.key=key",
+		"connections.max.reauth.ms=1800000",
 	), settings...)...)[0]
 }
 
@@ -208,6 +222,12 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 	setPassword("first")
 	bob := logIn(scram.Auth{User: "bob", Pass: "first"})
 
+	t.Run("SASL session", func(t *testing.T) {
+		token := must.Get(servicetag.RequestToken(t.Context(), bob, reusable))
+		if time.Until(token.Expires) > time.Hour/2 {
+			t.Errorf("the token expires at %v", token.Expires)
+		}
+	})
 	t.Run("delegation token", func(t *testing.T) {
 		token := must.Get(kadm.NewClient(bob).CreateDelegationToken(t.Context(), kadm.CreateDelegationToken{}))
 		password := base64.StdEncoding.EncodeToString(token.HMAC)
