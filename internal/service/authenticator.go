@@ -38,8 +38,8 @@ type Grant struct {
 }
 
 var (
-	errNoAuthenticator = Errorf(40101, "This service runs outside a broker, so it cannot check a login token: send the name "+
-		"and password of a SCRAM or PLAIN user or an OAuth token, or use the service of a Moldau broker")
+	errNoAuthenticator = Errorf(40101, "This service runs outside a broker, so it cannot check a login token: "+
+		"send the name and password of a SCRAM or PLAIN user or an OAuth token, or use the service of a Moldau broker")
 	errNoPasswords = Errorf(40101, "This cluster does not accept passwords over HTTP: present a client certificate, "+
 		"or send the output of 'moldau login token' as a bearer token")
 	errGrantEnded = Errorf(40101, "The login has expired, or its credential has been revoked: log in again")

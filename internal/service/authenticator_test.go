@@ -101,7 +101,7 @@ func bearer(token string) []string { return []string{"Authorization", "Bearer " 
 
 func TestClusterWithOnlyMutualTLS(t *testing.T) {
 	t.Parallel()
-	ca := servicetest.NewCA(t)
+	ca := servicetest.NewCA()
 	nodes := servicetest.Start(t, probes(), 2, ca.MutualTLS()...)
 	url, denied := nodes[0].REST, fmt.Sprintf("[%d][%[1]d]", kerr.ClusterAuthorizationFailed.Code)
 	anonymous, ana := browserWith(t, ca.Client("")), browserWith(t, ca.Client("ana"))
@@ -121,7 +121,7 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 		ana.want("GET", url+"/t", "", "40101", "X-Forwarded-For", "10.1.2.3")
 		browserWith(t, ca.Client("node")).want("GET", url+"/t", "", "the principal of the nodes")
 		forged := ca.Client("")
-		forged.Certificates = servicetest.NewCA(t).Client("admin").Certificates
+		forged.Certificates = servicetest.NewCA().Client("admin").Certificates
 		browserWith(t, forged).want("GET", url+"/t", "", "is not trusted")
 	})
 	t.Run("a certificate logs in to another protocol only as the named user", func(*testing.T) {
@@ -197,7 +197,7 @@ func startWithPasswords(t *testing.T, ca *servicetest.CA, settings ...string) *s
 
 func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 	t.Parallel()
-	ca := servicetest.NewCA(t)
+	ca := servicetest.NewCA()
 	node, web := startWithPasswords(t, ca), browserWith(t, ca.Client(""))
 	admin := kadm.NewClient(kafkaClient(t, node.Kafka, kgo.DialTLSConfig(ca.Client("admin"))))
 	setPassword := func(password string) {
@@ -254,7 +254,7 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 
 func TestCertificateOfAnotherListenerDoesNotAlwaysLogIn(t *testing.T) {
 	t.Parallel()
-	ca := servicetest.NewCA(t)
+	ca := servicetest.NewCA()
 	for _, setting := range []string{
 		"authorizer.class.name=", "allow.everyone.if.no.acl.found=true", "listener.name.http.ssl.client.auth=required",
 	} {

@@ -19,7 +19,7 @@ var ErrUserDeleted = errors.New("has been deleted")
 // knownFromConfiguration is the Identity.KnownAtMs of a user of PLAIN, who has no time of creation.
 const knownFromConfiguration = -1
 
-// knownFromGrant is the Identity.KnownAtMs of a user whom only an Authenticator knows, such as the owner of a certificate.
+// knownFromGrant is the Identity.KnownAtMs of a user whom only a Grant names, such as the owner of a certificate.
 const knownFromGrant = -2
 
 // KnownAtMs returns a time at which the user had a SCRAM credential, in milliseconds since 1970. It returns

@@ -5,8 +5,8 @@
 // service is eager. Before a service sees a request, the host has rejected cross-origin requests, read the body within
 // its size limit, and determined the user's Identity. An identity has Kafka clients that log in with the user's own
 // credentials, so the cluster applies ACLs, quotas and auditing as for any other client. Inside a broker the host also
-// has a Node, which relays requests to other brokers, and an Authenticator for users without a password. Server serves the
-// ports.
+// has a Node, which relays requests to other brokers, and an Authenticator for users without a password.
+// Server serves the ports.
 //
 // Invariants:
 //

@@ -52,11 +52,12 @@ func workerFor(t *testing.T, broker string, stores map[string]string) *Service {
 
 func TestOwnerOfCertificateFindsServiceAndStaysLoggedIn(t *testing.T) {
 	t.Parallel()
-	ca := servicetest.NewCA(t)
+	ca, web := servicetest.NewCA(), servicetest.NewCA().Stores("web")
 	// Only the main port is open. Its certificate is from another CA, and it asks for no client certificate.
 	nodes := servicetest.Start(t, whoAmIServices(), 3, append(ca.MutualTLS(), "moldau.connect.listener=",
 		"listener.name.http.ssl.client.auth=none",
-		"listener.name.http.ssl.keystore.location="+servicetest.NewCA(t).Stores("web")["ssl.keystore.location"])...)
+		"listener.name.http.ssl.keystore.key="+web["ssl.keystore.key"],
+		"listener.name.http.ssl.keystore.certificate.chain="+web["ssl.keystore.certificate.chain"])...)
 	r := workerFor(t, nodes[0].Kafka, ca.Stores("ana"))
 	wantNode := func(n *servicetest.Node) {
 		t.Helper()
@@ -107,7 +108,7 @@ func TestUnresponsiveCandidateDoesNotBlockTheNext(t *testing.T) {
 }
 
 func TestLoginTokenIsNotSentOverPlainHTTPOrToOtherHosts(t *testing.T) {
-	r := workerFor(t, "k:9092", servicetest.NewCA(t).Stores("ana"))
+	r := workerFor(t, "k:9092", servicetest.NewCA().Stores("ana"))
 	s := must.Get(r.conn.settings())
 	for _, test := range []struct {
 		base, broker string

@@ -2,9 +2,6 @@ package servicetest
 
 import (
 	"crypto/tls"
-	"os"
-	"path/filepath"
-	"testing"
 	"time"
 
 	"moldau.dev/moldau/internal/base/must"
@@ -12,26 +9,20 @@ import (
 )
 
 // CA issues the certificates of a test cluster and of its clients. All of them are valid for 127.0.0.1.
-type CA struct {
-	t  testing.TB
-	ca *ssl.CA
-}
+type CA struct{ ca *ssl.CA }
 
 // NewCA returns a new CA. All such CAs have the same name.
-func NewCA(t testing.TB) *CA { return &CA{t, must.Get(ssl.NewCA("test", time.Hour))} }
-
-func (c *CA) write(text []byte) string {
-	path := filepath.Join(c.t.TempDir(), "store.pem")
-	must.OK(c.t, os.WriteFile(path, text, 0o600))
-	return path
-}
+func NewCA() *CA { return &CA{must.Get(ssl.NewCA("test", time.Hour))} }
 
 // Stores returns the ssl.* properties of a client with the given common name. Without a name, it has no certificate.
 func (c *CA) Stores(name string) map[string]string {
-	stores := map[string]string{"ssl.truststore.location": c.write(c.ca.CertificatePEM())}
+	stores := map[string]string{
+		"ssl.truststore.type": "PEM", "ssl.truststore.certificates": string(c.ca.CertificatePEM()),
+	}
 	if name != "" {
 		identity := must.Get(c.ca.Issue(ssl.Subject{Name: name, Hosts: []string{"127.0.0.1"}}, time.Hour))
-		stores["ssl.keystore.location"] = c.write(identity.PEM())
+		stores["ssl.keystore.type"], stores["ssl.keystore.key"] = "PEM", string(identity.PEM())
+		stores["ssl.keystore.certificate.chain"] = string(identity.CertificatePEM())
 	}
 	return stores
 }

@@ -125,7 +125,8 @@ export function Form(p: FormProps & { cancel?: string }) {
     const opener = document.activeElement as HTMLElement | null;
     const element = form.current!;
     readValues();
-    element.querySelector<HTMLElement>("input, select, textarea")?.focus();
+    // If a page starts with several forms, the first one keeps the focus.
+    if (p.cancel || !opener?.closest("form")) element.querySelector<HTMLElement>("input, select, textarea")?.focus();
     if (p.cancel && document.activeElement === opener) element.focus();
     return () => {
       // The form can close long after it was submitted. Leave the focus alone if the user has moved on.
