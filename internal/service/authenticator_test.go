@@ -106,17 +106,23 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 	url, denied := nodes[0].REST, fmt.Sprintf("[%d][%[1]d]", kerr.ClusterAuthorizationFailed.Code)
 	anonymous, ana := browserWith(t, ca.Client("")), browserWith(t, ca.Client("ana"))
 	atOtherNode := kafkaClient(t, nodes[1].Kafka, kgo.DialTLSConfig(ca.Client("ana")))
+	run := func(name string, test func(*testing.T)) {
+		t.Run(name, func(t *testing.T) {
+			anonymous.t, ana.t = t, t
+			test(t)
+		})
+	}
 
-	t.Run("neither anonymous users nor passwords bypass the certificate", func(*testing.T) {
+	run("neither anonymous users nor passwords bypass the certificate", func(t *testing.T) {
 		anonymous.want("GET", url+"/t", "", "40101")
 		anonymous.want("GET", url+"/t", "", "does not accept passwords", "Authorization", "Basic YTpi")
 	})
-	t.Run("a certificate logs in, and no broker takes the user for a node", func(*testing.T) {
+	run("a certificate logs in, and no broker takes the user for a node", func(t *testing.T) {
 		ana.want("GET", url+"/t", "", "User:CN=ana User:CN=ana does not have the ACL")
 		ana.want("GET", url+"/brokers", "", denied)
 		browserWith(t, ca.Client("admin")).want("GET", url+"/brokers", "", "[0][0]")
 	})
-	t.Run("the certificate of a browser, a proxy, a node or another CA does not log in", func(*testing.T) {
+	run("the certificate of a browser, a proxy, a node or another CA does not log in", func(t *testing.T) {
 		ana.want("GET", url+"/t", "", "40101", "Sec-Fetch-Site", "same-origin")
 		ana.want("GET", url+"/t", "", "40101", "X-Forwarded-For", "10.1.2.3")
 		browserWith(t, ca.Client("node")).want("GET", url+"/t", "", "the principal of the nodes")
@@ -124,11 +130,11 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 		forged.Certificates = servicetest.NewCA().Client("admin").Certificates
 		browserWith(t, forged).want("GET", url+"/t", "", "is not trusted")
 	})
-	t.Run("a certificate logs in to another protocol only as the named user", func(*testing.T) {
+	run("a certificate logs in to another protocol only as the named user", func(t *testing.T) {
 		ana.want("GET", url+"/postgres?user=CN%3Dana", "", "User:CN=ana")
 		ana.want("GET", url+"/postgres?user=bob", "", "denied")
 	})
-	t.Run("a token works at every node, as a bearer token and as a password", func(t *testing.T) {
+	run("a token works at every node, as a bearer token and as a password", func(t *testing.T) {
 		token := tokenOf(t, atOtherNode, reusable)
 		for _, n := range nodes {
 			anonymous.want("GET", n.REST+"/brokers", "", denied, bearer(token)...)
@@ -137,7 +143,7 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 		anonymous.want("GET", url+"/postgres?password="+token, "", "User:CN=ana", bearer(token)...)
 		anonymous.want("GET", url+"/t", "", "not valid", bearer(token+"A")...)
 	})
-	t.Run("a token works as an OAuth client secret", func(t *testing.T) {
+	run("a token works as an OAuth client secret", func(t *testing.T) {
 		resp := must.Get(anonymous.PostForm(url+"/token", map[string][]string{
 			"grant_type": {"client_credentials"}, "client_secret": {tokenOf(t, atOtherNode, singleUse)},
 		}))
@@ -146,10 +152,10 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 		must.OK(t, json.NewDecoder(resp.Body).Decode(&token))
 		anonymous.want("GET", url+"/t", "", "User:CN=ana", bearer(token.AccessToken)...)
 	})
-	t.Run("a login cannot be traded for another token", func(*testing.T) {
+	run("a login cannot be traded for another token", func(t *testing.T) {
 		ana.want("GET", url+"/login-token", "", "belongs to an HTTP service")
 	})
-	t.Run("a token expires", func(t *testing.T) {
+	run("a token expires", func(t *testing.T) {
 		token := tokenOf(t, atOtherNode, servicetag.TokenRequest{LifetimeMs: 1})
 		must.Eventually(t, "the token is rejected", func() bool { return status(anonymous, url+"/t", token) == 401 })
 		_, err := servicetag.RequestToken(t.Context(), atOtherNode,
@@ -158,7 +164,7 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 			t.Errorf("a longer lifetime than the maximum: %v", err)
 		}
 	})
-	t.Run("a code starts one console session, which outlives the issuer", func(t *testing.T) {
+	run("a code starts one console session, which outlives the issuer", func(t *testing.T) {
 		console, code := nodes[0].Console, tokenOf(t, atOtherNode, singleUse)
 		form := `{"code":"` + code + `"}`
 		anonymous.want("POST", console+"/session", form, "40304", "Sec-Fetch-Site", "cross-site")
@@ -198,7 +204,7 @@ func startWithPasswords(t *testing.T, ca *servicetest.CA, settings ...string) *s
 func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 	t.Parallel()
 	ca := servicetest.NewCA()
-	node, web := startWithPasswords(t, ca), browserWith(t, ca.Client(""))
+	node := startWithPasswords(t, ca)
 	admin := kadm.NewClient(kafkaClient(t, node.Kafka, kgo.DialTLSConfig(ca.Client("admin"))))
 	setPassword := func(password string) {
 		must.Get(admin.AlterUserSCRAMs(t.Context(), nil,
@@ -209,6 +215,7 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 			kgo.SASL(auth.AsSha512Mechanism()))
 	}
 	endsWith := func(t *testing.T, client *kgo.Client, revoke func()) {
+		web := browserWith(t, ca.Client(""))
 		used, unused := tokenOf(t, client, reusable), tokenOf(t, client, reusable)
 		web.want("GET", node.REST+"/t", "", "User:bob User:bob does not have", bearer(used)...)
 		web.want("GET", node.REST+"/delegation-token", "", "NOT_ALLOWED", bearer(used)...)
