@@ -19,6 +19,9 @@ WITHJARS  := KAFKA_LIBS=$(or $(KAFKA_LIBS),$(CURDIR)/$(dir $(JARS)))
 export CONNECT_SERVERS ?= /var/tmp/moldau-test-servers
 DATABASES   := $(patsubst %,$(CONNECT_SERVERS)/%/complete,postgresql mariadb)
 ALL_SERVERS := $(DATABASES) $(patsubst %,$(CONNECT_SERVERS)/%/complete,mysql mongodb mosquitto opensearch)
+# Tests must not use the contexts of the user who runs them.
+export MOLDAU_CONTEXT_DIR := $(CURDIR)/bin/contexts
+unexport MOLDAU_CONTEXT
 # The following commands leave go vet to `make lint`, because it would check all dependencies again.
 # Tests of the binary have the build tag e2e and receive the binary through a flag, so their results are never cached.
 E2E       := $(GO) test -vet off -tags e2e

@@ -31,7 +31,7 @@ For an introduction, see the [command-line guide](../guides/cli.md). The binary 
 `
 
 // connectionFlags names the flags of all commands that connect to a cluster. The page describes them only once.
-var connectionFlags = []string{"brokers", "command-config", "property", "verbose"}
+var connectionFlags = []string{"brokers", "command-config", "context", "property", "verbose"}
 
 func TestCommandsPageIsCurrent(t *testing.T) {
 	root := cli.NewRoot(cmdline.NewEnv(strings.NewReader(""), io.Discard, io.Discard))

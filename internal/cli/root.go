@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -142,6 +143,7 @@ cluster, including Apache Kafka.
 
 The tools connect to localhost:9092 unless -b or $MOLDAU_BROKERS is set. Set
 $MOLDAU_CONFIG to a properties file for other settings, such as TLS and SASL.
+'moldau context' stores these settings under a name.
 
 The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 (nothing was changed), and 130 if the command was interrupted.`,
@@ -186,9 +188,24 @@ func addAllCommands(root *cobra.Command, env *cmdline.Env) {
 		newStart(env), newRestore(env), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	addServices(root, env)
 	addToGroup(root, groupData, records.New(env)...)
+	addToGroup(root, groupCluster, newContext(env))
 	addToGroup(root, groupCluster, withExtraSubcommands(env, admin.New(env))...)
 	addToGroup(root, groupCluster, bench.New(env)...)
 	addToGroup(root, groupCluster, kafkascripts.NewCommand(env))
+	markDestructive(root, env)
+}
+
+// markDestructive makes the destructive commands that ask for no confirmation show their cluster. They can remove
+// records or access, or cannot be undone.
+func markDestructive(root *cobra.Command, env *cmdline.Env) {
+	for _, path := range []string{
+		"acls deny", "cluster features downgrade", "cluster features upgrade", "cluster unregister", "configs set",
+		"configs unset", "partitions cancel", "quotas delete", "tokens expire", "topics add-partitions", "topics alter",
+		"users set",
+	} {
+		cmd, _, _ := root.Find(strings.Fields(path)) // A test checks that these commands exist and are marked.
+		cmdline.MarkDestructive(env, cmd)
+	}
 }
 
 // withExtraSubcommands adds the subcommands that are implemented outside package admin to the admin commands.

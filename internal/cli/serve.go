@@ -59,6 +59,10 @@ type standaloneService struct {
 	defaults []string
 	// sql is nil unless the service is SQL.
 	sql *sqlservice.Standalone
+	// labels names the cluster in the console.
+	labels console.Labels
+	// runService is what the command runs. It defaults to the method run.
+	runService func(context.Context, *slog.Logger) error
 }
 
 // maxStandaloneConnections limits the HTTP connections of a service that runs outside a node.
@@ -71,13 +75,16 @@ func addServices(root *cobra.Command, env *cmdline.Env) {
 	sql.AddCommand(newSQLServe(env))
 	addToGroup(root, groupData, sql)
 	addToGroup(root, groupNode, newConnect())
+	addToGroup(root, groupNode, newConsole(env))
 	for _, d := range standaloneServices() {
-		addToGroup(root, groupNode, new(standaloneService).newCommand(env, d))
+		if d.Name != service.Console {
+			addToGroup(root, groupNode, new(standaloneService).newCommand(env, d))
+		}
 	}
 }
 
 func (s *standaloneService) newCommand(env *cmdline.Env, d service.Definition) *cobra.Command {
-	s.service = d.Name
+	s.service, s.runService = d.Name, s.run
 	title := "the " + d.Title
 	address := "localhost:0"
 	if key, ok := config.MoldauKeys().Lookup(d.ListenerKey); ok {
@@ -91,9 +98,9 @@ func (s *standaloneService) newCommand(env *cmdline.Env, d service.Definition) *
 'moldau start' already includes this service.
 
 If the connection to the cluster uses SASL, each HTTP client logs in as a Kafka
-user and has that user's permissions. The credentials from -X are used only for
-the topic _schemas. If another schema registry writes to that topic, set
-moldau.registry.url to its URL.
+user and has that user's permissions. The credentials from -X or a context are used
+only for the topic _schemas and the cluster ID. If another schema registry writes
+to that topic, set moldau.registry.url to its URL.
 
 --override accepts the keys moldau.http.*, moldau.registry.* and moldau.rest.*,
 except for the listener keys. It also accepts ssl.* and moldau.ssl.* for HTTPS.`,
@@ -106,13 +113,13 @@ except for the listener keys. It also accepts ssl.* and moldau.ssl.* for HTTPS.`
 			if err != nil {
 				return err
 			}
-			return s.run(cmd.Context(), logger)
+			return s.runService(cmd.Context(), logger)
 		},
 	}
 	s.conn = cmdline.NewConnection(env, cmd)
 	cmd.Flags().StringVar(&s.listen, "listen", address, "`host:port` to listen on")
 	cmd.Flags().BoolVar(&s.noLogin, "no-login", false,
-		"require no login: every HTTP client acts with the credentials from -X")
+		"require no login: every HTTP client acts with the credentials from -X or the context")
 	log.addFlags(cmd)
 	addOverrides(cmd, &s.overrides)
 	cmdline.Check(cmd, func([]string) error { return s.checkOverrides() })
@@ -149,29 +156,58 @@ func (s *standaloneService) checkOverrides() error {
 }
 
 func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error {
+	static, server, err := s.configure(logger)
+	if err != nil {
+		return err
+	}
+	// Test the connection first, so that a configuration mistake is reported at startup.
+	client, err := s.conn.Client(ctx)
+	if err != nil {
+		return err
+	}
+	client.Close()
+	options, err := s.hostOptions(static, server)
+	if err != nil {
+		return err
+	}
+	listener, err := s.openPort(ctx)
+	if err != nil {
+		return err
+	}
+	return s.serve(ctx, server, listener, service.NewHost(options))
+}
+
+// configure loads the settings of --override, and returns them with a server that has no port yet.
+func (s *standaloneService) configure(logger *slog.Logger) (*config.Static, *service.Server, error) {
 	static, warnings, err := config.Load(config.Sources{Overrides: slices.Concat(s.defaults, s.overrides)})
 	for _, w := range warnings {
 		logger.Warn(string(w)) //nolint:sloglint // The warning is the message.
 	}
 	if err != nil {
-		return cmdline.AsUsage(err)
+		return nil, nil, cmdline.AsUsage(err)
 	}
-	cluster, err := s.clusterSettings(ctx)
+	server := &service.Server{MaxConnections: maxStandaloneConnections, Logger: logger}
+	return static, server, server.EnableTLS(static.Broker)
+}
+
+func (s *standaloneService) openPort(ctx context.Context) (net.Listener, error) {
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", s.listen)
+	return listener, cmdline.WithHint(err, "choose another address with --listen")
+}
+
+// hostOptions returns the options of the host for the cluster of s.conn. It does not connect.
+func (s *standaloneService) hostOptions(static *config.Static, server *service.Server) (service.Options, error) {
+	cluster, err := s.clusterSettings()
 	if err != nil {
-		return err
+		return service.Options{}, err
 	}
 	cluster.SubjectClaim, _ = static.Get("sasl.oauthbearer.sub.claim.name")
-	server := service.Server{MaxConnections: maxStandaloneConnections, Logger: logger}
-	if err := server.EnableTLS(static.Broker); err != nil {
-		return err
-	}
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", s.listen)
-	if err != nil {
-		return cmdline.WithHint(err, "choose another address with --listen")
-	}
 	name, _, _ := config.ParseHostPort(s.listen)
 	hosted := standaloneServices()
 	for i := range hosted {
+		if hosted[i].Name == service.Console {
+			hosted[i] = console.LabeledDefinition(s.labels)
+		}
 		// Only the HTTP service that the user asked for may start immediately. The services that it depends on start on
 		// their first request.
 		hosted[i].Eager = hosted[i].Eager && hosted[i].Name == s.service
@@ -179,15 +215,14 @@ func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error 
 	if s.sql != nil {
 		hosted = append(hosted, s.sql.Definition())
 	}
-	host := service.NewHost(service.Options{
+	return service.Options{
 		Config:    static.Broker.HTTP,
 		Services:  hosted,
 		Cluster:   cluster,
 		TLS:       server.TLSConfig(),
 		HostNames: []string{name},
-		Logger:    logger,
-	})
-	return s.serve(ctx, &server, listener, host)
+		Logger:    server.Logger,
+	}, nil
 }
 
 // serve serves the port until ctx ends or the service fails, and then closes its arguments.
@@ -221,14 +256,8 @@ func (s *standaloneService) serve(ctx context.Context, server *service.Server, l
 	return nil
 }
 
-// clusterSettings returns the service's settings for connecting to the cluster. It tests the connection first, so that
-// a configuration mistake is reported at startup.
-func (s *standaloneService) clusterSettings(ctx context.Context) (service.Cluster, error) {
-	client, err := s.conn.Client(ctx)
-	if err != nil {
-		return service.Cluster{}, err
-	}
-	client.Close()
+// clusterSettings returns the service's settings for connecting to the cluster.
+func (s *standaloneService) clusterSettings() (service.Cluster, error) {
 	own, err := s.conn.Options()
 	if err != nil {
 		return service.Cluster{}, err

@@ -96,8 +96,7 @@ func (s startSummary) commands() []string {
 	}
 	flags := ""
 	address := s.node.Listeners[i].Address()
-	redirected := s.env.Getenv(cmdline.BrokersVariable) != "" || s.env.Getenv(cmdline.ConfigVariable) != ""
-	if redirected || address != fmt.Sprint("localhost:", defaultPort) {
+	if s.env.SelectsCluster() || address != fmt.Sprint("localhost:", defaultPort) {
 		flags = " -b " + human.ShellQuote(address)
 	}
 	return []string{

@@ -99,9 +99,9 @@ func TestEveryCommandConnectsToTheSpecifiedCluster(t *testing.T) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	const closed = "127.0.0.1:1"
-	varying := regexp.MustCompile(` (-b|--wait) \S+`)
+	varying := regexp.MustCompile(` (-b|--context|--wait) \S+`)
 	for _, cmd := range leaves(newTree()) {
-		if cmd.Flag("brokers") == nil {
+		if cmd.Flag("context") == nil {
 			continue
 		}
 		examples := regexp.MustCompile(cmd.CommandPath()+`\b([^)\n]*)`).FindAllStringSubmatch(cmd.Example, -1)

@@ -186,5 +186,5 @@ func BaseURL(r *http.Request) string {
 		mount, _ = r.Context().Value(mountKey{}).(string)
 	}
 	return cmp.Or(forwarded("Proto"), scheme) + "://" + cmp.Or(forwarded("Host"), r.Host) +
-		strings.TrimSuffix(forwarded("Prefix"), "/") + mount
+		strings.TrimSuffix(forwarded("Prefix"), "/") + prefixOf(r) + mount
 }

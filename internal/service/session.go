@@ -56,10 +56,11 @@ type session struct {
 }
 
 // newCookie returns a cookie whose name includes a hash of the host and port, because browsers share cookies between
-// all ports of a host.
+// all ports of a host. The hash also covers the prefix of BelowPrefix.
 func newCookie(r *http.Request, purpose, value string) *http.Cookie {
 	return &http.Cookie{
-		Name: fmt.Sprintf("moldau-%s-%08x", purpose, crc32.ChecksumIEEE([]byte(r.Host))), Value: value, Path: "/",
+		Name:  fmt.Sprintf("moldau-%s-%08x", purpose, crc32.ChecksumIEEE([]byte(r.Host+prefixOf(r)))),
+		Value: value, Path: "/",
 		HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: strings.HasPrefix(BaseURL(r), "https:"),
 	}
 }

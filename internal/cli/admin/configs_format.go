@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -85,21 +84,12 @@ func configDefaultText(e *admin.ConfigEntry) string {
 	}
 }
 
-// readableSuffix returns a readable form of a large number of milliseconds or bytes, such as " (7d)". It returns "" for
-// other values.
+// readableSuffix is like admin.ReadableSuffix, for a value that may not be a number.
 func readableSuffix(key, value string) string {
-	n, err := strconv.ParseInt(value, 10, 64)
-	const never = 1<<63 - 1
-	switch {
-	case err != nil || n < 1000 || n == never || n == 1<<31-1:
-		return ""
-	case strings.HasSuffix(key, ".ms"):
-		return " (" + human.Duration(time.Duration(min(n, never/1000000))*time.Millisecond) + ")"
-	case strings.HasSuffix(key, ".bytes") && n >= 1024:
-		return " (" + human.Bytes(n) + ")"
-	default:
-		return ""
+	if n, err := strconv.ParseInt(value, 10, 64); err == nil {
+		return admin.ReadableSuffix(key, n)
 	}
+	return ""
 }
 
 // htmlTag matches the HTML tags that occur in Apache Kafka's documentation of configuration keys.

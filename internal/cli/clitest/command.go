@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/cli"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/contexts"
 )
 
 // Main is the body of TestMain for a package with scripts. It runs the tests, or acts as the command moldau if a script
@@ -70,6 +71,11 @@ func runWithMoldauInPath(m *testing.M) (exitCode int, err error) {
 		if err := os.WriteFile(link, content, 0o700); err != nil {
 			return 0, err
 		}
+	}
+	// Hide the user's contexts from the tests that run commands with the environment of this process.
+	err = os.Setenv(contexts.DirVariable, filepath.Join(dir, "contexts"))
+	if err := errors.Join(err, os.Unsetenv(cmdline.ContextVariable)); err != nil {
+		return 0, err
 	}
 	if err := os.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH")); err != nil {
 		return 0, err

@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/contexts"
 )
 
 // waitTimeout limits how long a script command waits for the cluster, so that a test fails instead of hanging.
@@ -110,6 +111,7 @@ func Run(t *testing.T, p Params) {
 			env.Values[quickKey{}] = quick
 			env.Setenv("BROKER", cluster.Address)
 			env.Setenv(cmdline.BrokersVariable, cluster.Address)
+			env.Setenv(contexts.DirVariable, filepath.Join(env.WorkDir, ".contexts"))
 			env.Setenv("TZ", "UTC")
 			env.Values[membersKey{}] = members{}
 			return nil

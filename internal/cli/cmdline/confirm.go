@@ -11,17 +11,28 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Confirmation implements the prompt and the flag -y, --yes of a destructive command.
+// Confirmation implements the prompt and the flag -y, --yes of a destructive command. It also shows the cluster that
+// the command is about to change.
 type Confirmation struct {
 	env *Env
 	cmd *cobra.Command
 	yes bool
+	// service is nil if the command changes the cluster through the Kafka protocol.
+	service *Service
 }
 
 // NewConfirmation adds -y, --yes to a command.
 func NewConfirmation(env *Env, cmd *cobra.Command) *Confirmation {
 	c := &Confirmation{env: env, cmd: cmd}
 	cmd.Flags().BoolVarP(&c.yes, "yes", "y", false, "do not ask for confirmation")
+	annotateDestructive(cmd)
+	return c
+}
+
+// NewConfirmation is like the function NewConfirmation, for a command that changes the cluster through the service.
+func (r *Service) NewConfirmation(cmd *cobra.Command) *Confirmation {
+	c := NewConfirmation(r.conn.env, cmd)
+	c.service = r
 	return c
 }
 
@@ -35,9 +46,11 @@ var errDeclined = errors.New("nothing done")
 
 // Ask prompts the user for confirmation and returns nil if the user agrees or -y was given. Without a terminal and
 // without -y, it returns a usage error. If ctx is canceled first, it returns the context's error.
+//
+// Ask first shows the cluster, also with -y, if standard error is a terminal or the command uses a context.
 func (c *Confirmation) Ask(ctx context.Context, format string, args ...any) error {
-	if c.yes {
-		return nil
+	if err := c.announce(ctx); err != nil || c.yes {
+		return err
 	}
 	prompt := fmt.Sprintf(format, args...)
 	if !c.WillPrompt() {
@@ -61,6 +74,16 @@ func (c *Confirmation) Ask(ctx context.Context, format string, args ...any) erro
 		c.env.Notef("")
 		return ctx.Err()
 	}
+}
+
+func (c *Confirmation) announce(ctx context.Context) error {
+	switch {
+	case c.service != nil:
+		return c.service.Announce(ctx)
+	case c.env.conn != nil:
+		return c.env.conn.announce(ctx)
+	}
+	return nil // The command changes only local files.
 }
 
 func readConfirmation(r io.Reader) error {

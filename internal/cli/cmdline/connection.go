@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/version"
+	"moldau.dev/moldau/internal/cli/contexts"
 	"moldau.dev/moldau/internal/client/properties"
 )
 
@@ -41,8 +42,15 @@ type Connection struct {
 	services   []*Service // services lists the HTTP services that the command may use.
 	verbosity  int
 	properties func() []Property
-	// fileValues holds all properties of the client properties file, once that file has been read.
+	// fileValues holds all properties of the client properties file or the context, once they have been read.
 	fileValues map[string]string
+
+	// contextNames holds the values of --context.
+	contextNames    []string
+	ignoresContexts bool
+	// context is the context in use, or nil. contextSource names the flag or variable that has selected it.
+	context       *contexts.Context
+	contextSource string
 
 	// resolved caches the parsed client properties.
 	resolved *settings
@@ -65,7 +73,25 @@ type settings struct {
 // only this command accepts, such as those of a producer.
 func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection {
 	c := newConnection(env, extra)
-	flags := cmd.PersistentFlags()
+	c.addFlags(cmd)
+	cmd.PersistentFlags().StringArrayVar(&c.contextNames, "context", nil,
+		"`name` of a stored cluster (default $"+ContextVariable+", or the current context)")
+	env.CompleteFlag(cmd, "context", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+		return env.CompleteContexts(cmd, c.contextNames, "")
+	})
+	return c
+}
+
+// NewConnectionWithoutContext is like NewConnection, for a command that defines a context instead of using one.
+func NewConnectionWithoutContext(env *Env, cmd *cobra.Command) *Connection {
+	c := newConnection(env, nil)
+	c.ignoresContexts = true
+	c.addFlags(cmd)
+	return c
+}
+
+func (c *Connection) addFlags(cmd *cobra.Command) {
+	env, flags := c.env, cmd.PersistentFlags()
 	flags.StringSliceVarP(&c.brokers, "brokers", "b", nil,
 		"bootstrap servers, as comma-separated `host:port` (default $"+BrokersVariable+", or "+defaultBrokers+")")
 	flags.StringArrayVarP(&c.pairs, "property", "X", nil,
@@ -88,12 +114,11 @@ func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection 
 		}
 		return names, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	})
-	return c
 }
 
 // NewConnectionTo returns a Connection without flags, for a command that parses its own. It connects to the
 // comma-separated brokers, or to bootstrap.servers if brokers is empty. It treats properties like the contents of a
-// client properties file, and ignores the environment variables $MOLDAU_BROKERS and $MOLDAU_CONFIG.
+// client properties file, and ignores contexts and the environment variables $MOLDAU_BROKERS and $MOLDAU_CONFIG.
 func NewConnectionTo(env *Env, brokers string, properties map[string]string) *Connection {
 	isolated := *env
 	isolated.Getenv = func(name string) string {
@@ -103,7 +128,7 @@ func NewConnectionTo(env *Env, brokers string, properties map[string]string) *Co
 		return env.Getenv(name)
 	}
 	c := newConnection(&isolated, nil)
-	c.brokers = []string{brokers}
+	c.brokers, c.ignoresContexts = []string{brokers}, true
 	c.fileValues = properties
 	return c
 }
@@ -229,8 +254,8 @@ func (c *Connection) Logger() kgo.Logger {
 	}
 }
 
-// Client creates a client and sends a Metadata request, so that connection errors are reported here with a hint. The
-// caller must close the client.
+// Client creates a client and sends a Metadata request, so that connection errors are reported here with a hint. It
+// fails if the brokers belong to another cluster than the connection's context. The caller must close the client.
 func (c *Connection) Client(ctx context.Context, more ...kgo.Opt) (*kgo.Client, error) {
 	opts, err := c.Options()
 	if err != nil {
@@ -241,6 +266,9 @@ func (c *Connection) Client(ctx context.Context, more ...kgo.Opt) (*kgo.Client, 
 		return nil, AsUsage(err)
 	}
 	err = c.ping(ctx, client)
+	if err == nil && c.context != nil {
+		_, err = c.checkClusterID(ctx, client)
+	}
 	if err == nil {
 		err = checkAdvertisedReachable(ctx, client)
 	}
@@ -405,6 +433,7 @@ func (c *Connection) settings() (*settings, error) {
 	list, _ := c.brokerList()
 	if c.verbosity > 0 {
 		c.env.Notef("bootstrap servers: %s", list)
+		c.env.Notef("selected by: %s", c.selection().Source)
 	}
 	s.seeds = properties.Seeds(list)
 	for _, seed := range s.seeds {

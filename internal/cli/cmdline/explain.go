@@ -87,6 +87,9 @@ func (c *Connection) explainDial(err error) error {
 			"Make the name resolve and the port reachable from here, or advertise another address",
 			strings.Join(seeds, ","))
 	}
+	if c.context != nil {
+		return WithHint(e, "check that a broker is running there. The address is from the context %s", c.context.Name)
+	}
 	return WithHint(e, "check that a broker is running there. "+
 		"Start one with 'moldau start', or choose another with -b host:port or $%s", BrokersVariable)
 }

@@ -46,14 +46,24 @@ func (c *Connection) flagProperty(key string) string {
 	return ""
 }
 
+// hasProperty reports whether -X sets a key, even to an empty value.
+func (c *Connection) hasProperty(key string) bool {
+	return slices.ContainsFunc(c.pairs, func(pair string) bool {
+		k, _, _ := config.CutSetting(pair)
+		return k == key
+	})
+}
+
 // brokerList returns the comma-separated bootstrap servers and their source. The order of precedence is -b, -X, the
-// --command-config file, $MOLDAU_BROKERS, the $MOLDAU_CONFIG file, and the default. Call readFile first, or the
-// properties file is ignored.
+// --command-config file, $MOLDAU_BROKERS, the $MOLDAU_CONFIG file, and the default. A context counts as a file. Call
+// readSources first, or the context and the properties file are ignored.
 func (c *Connection) brokerList() (string, origin) {
 	given := cmp.Or(cleanList(strings.Join(c.brokers, ",")), cleanList(c.flagProperty(bootstrapServers)))
 	inFile := cleanList(c.fileValues[bootstrapServers])
 	variable := cleanList(c.env.Getenv(BrokersVariable))
 	switch {
+	case c.context != nil:
+		return cleanList(c.context.Brokers()), fromFile
 	case given != "":
 		return given, fromCommandLine
 	case inFile != "" && (c.file != "" || variable == ""):
@@ -89,9 +99,9 @@ func (r *Service) namedURL() (string, origin) {
 	return "", fromDefault
 }
 
-// readProperties returns the client properties of the file and of -X, which takes precedence.
+// readProperties returns the client properties of the file or the context, and of -X, which takes precedence.
 func (c *Connection) readProperties() (map[string]string, error) {
-	if err := c.readFile(); err != nil {
+	if err := c.readSources(); err != nil {
 		return nil, err
 	}
 	values, ignored := map[string]string{}, []string{}
@@ -136,15 +146,21 @@ func ReadClientProperties(file string) (map[string]string, error) {
 	}
 	values, err := propfile.ParseMap(text)
 	if err == nil {
-		err = config.ResolveProviders(values, config.Sources{Environ: os.Environ(), ReadFile: os.ReadFile})
+		err = resolveProperties(values)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
+	return values, nil
+}
+
+// resolveProperties resolves the configuration providers in values, and trims the values.
+func resolveProperties(values map[string]string) error {
+	err := config.ResolveProviders(values, config.Sources{Environ: os.Environ(), ReadFile: os.ReadFile})
 	for key, value := range values {
 		values[key] = strings.TrimSpace(value)
 	}
-	return values, nil
+	return err
 }
 
 // securityProtocol returns the value of security.protocol in upper case.
@@ -217,10 +233,7 @@ func (c *Connection) correctionHint(key string) (hint string, ok bool) {
 func (c *Connection) checkBrokers() error {
 	const hint = "set " + bootstrapServers + ", or name the brokers with -b"
 	list, origin := c.brokerList()
-	inPairs := slices.ContainsFunc(c.pairs, func(pair string) bool {
-		key, _, _ := config.CutSetting(pair)
-		return key == bootstrapServers
-	})
+	inPairs := c.hasProperty(bootstrapServers)
 	switch {
 	case origin == fromCommandLine:
 		return nil

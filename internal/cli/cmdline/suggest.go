@@ -12,16 +12,17 @@ import (
 
 // Suggest appends the connection flags of the running command to a command line that a hint suggests, such as "moldau
 // groups delete billing". The suggested command then connects to the same cluster. Suggest returns the line unchanged
-// if it already has -b or needs no cluster.
+// if it already has -b or --context, or needs no cluster.
 func (e *Env) Suggest(line string) string {
 	words := strings.Fields(line)
-	if e.conn == nil || len(words) < 2 || slices.Contains(words, "-b") || slices.Contains(words, "--help") {
+	isFinal := func(word string) bool { return word == "-b" || word == "--context" || word == "--help" }
+	if e.conn == nil || len(words) < 2 || slices.ContainsFunc(words, isFinal) {
 		return line
 	}
 	cmd, args, err := e.root.Find(words[1:])
 	// A command that has subcommands is complete if a flag follows it, as in "moldau sql -e STATEMENT".
 	hasFlag := len(args) > 0 && strings.HasPrefix(args[0], "-")
-	if err != nil || !cmd.Runnable() || cmd.HasSubCommands() && !hasFlag || cmd.Flag("brokers") == nil {
+	if err != nil || !cmd.Runnable() || cmd.HasSubCommands() && !hasFlag || cmd.Flag("context") == nil {
 		return line
 	}
 	return strings.Join(append([]string{line}, e.conn.clusterFlags(cmd)...), " ")
@@ -34,10 +35,15 @@ func (e *Env) SuggestIn(message string) string {
 }
 
 // clusterFlags returns the flags that make cmd connect to the same cluster as c. They include settings from environment
-// variables, which the user may have set for one command only. Other -X properties are omitted, because they may
-// contain secrets.
+// variables, which the user may have set for one command only, and the current context, which may change. Other -X
+// properties are omitted, because they may contain secrets.
 func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
-	if list, origin := c.brokerList(); origin == fromCommandLine || origin == fromEnvironment {
+	switch list, origin := c.brokerList(); {
+	case c.context != nil:
+		flags = append(flags, "--context", c.context.Name)
+	case len(c.contextNames) > 0: // The command has failed before it has read the context.
+		return []string{"--context", human.ShellQuote(c.contextNames[0])}
+	case origin == fromCommandLine || origin == fromEnvironment:
 		flags = append(flags, "-b", human.ShellQuote(list))
 	}
 	if file, _ := c.configFile(); file != "" {

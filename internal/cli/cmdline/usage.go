@@ -43,7 +43,7 @@ func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 		case n >= minArgs && (maxArgs == Many || n <= maxArgs):
 			return nil
 		case cmd.HasAvailableSubCommands():
-			return unknownCommand(cmd, args[0])
+			return unknownCommand(cmd, args)
 		case maxArgs == 0 && strings.Contains(strings.Join(args, ""), "="):
 			// Do not print the arguments, because they may be part of a JAAS entry with a password.
 			return WithHint(Usagef("%s takes no arguments, but got %d", commandName(cmd), n),
@@ -70,27 +70,13 @@ func commandName(cmd *cobra.Command) string {
 	return strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()))
 }
 
-func unknownCommand(cmd *cobra.Command, name string) error {
-	var names []string
-	for _, child := range cmd.Commands() {
-		if child.IsAvailableCommand() {
-			names = append(append(names, child.Name()), child.Aliases...)
-		}
-	}
-	err := Usagef("there is no command %q", strings.TrimSpace(commandName(cmd)+" "+name))
-	if near, ok := spelling.Nearest(name, names); ok {
-		return WithHint(err, "did you mean '%s %s'?", cmd.CommandPath(), near)
-	}
-	return WithHint(err, "'%s --help' lists the commands", cmd.CommandPath())
-}
-
 // FlagError converts a flag error from cobra to a usage error that describes the valid values or suggests a similar
 // flag.
 func FlagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); cmd.HasAvailableSubCommands() && len(args) > 0 {
 		// Report an unknown subcommand instead of the flag error, because the flag probably belongs to a subcommand
 		// that was misspelled.
-		return unknownCommand(cmd, args[0])
+		return unknownCommand(cmd, args)
 	}
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError

@@ -167,7 +167,7 @@ func (g *commandGroup) newDelete() *cobra.Command {
 			}
 			return g.out.Write(status, func() error { return g.env.Printf("Deleted the connector %s.", name) })
 		})
-	cmd.Aliases, confirm = []string{"rm", "remove"}, cmdline.NewConfirmation(g.env, cmd)
+	cmd.Aliases, confirm = []string{"rm", "remove"}, g.worker.NewConfirmation(cmd)
 	return cmd
 }
 
@@ -207,7 +207,7 @@ func (g *commandGroup) newOffsets() *cobra.Command {
 	cmd.Flags().BoolVar(&accept, "accept", false, "let a sink continue at the offsets that are marked as diverged")
 	cmdline.Excludes(cmd, "set", "reset")
 	cmdline.Excludes(cmd, "accept", "set", "reset")
-	confirm = cmdline.NewConfirmation(g.env, cmd)
+	confirm = g.worker.NewConfirmation(cmd)
 	return cmd
 }
 
@@ -235,6 +235,9 @@ func (g *commandGroup) editOffsets(
 		return g.acceptOffsets(ctx, name, confirm)
 	}
 	text, err := g.readFile(file)
+	if err == nil {
+		err = g.worker.Announce(ctx)
+	}
 	if err != nil {
 		return err
 	}

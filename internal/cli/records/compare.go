@@ -19,6 +19,7 @@ type compareCommand struct {
 	env          *cmdline.Env
 	conn         *cmdline.Connection
 	output       *cmdline.Output
+	rightContext string
 	rightBrokers []string
 	keyAs        encoding
 	limit        int
@@ -41,6 +42,9 @@ without a key are only counted. The exit code is 1 if any key differs.`,
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
 	cmd.Flags().StringSliceVar(&c.rightBrokers, "right-brokers", nil,
 		"`host:port` of another cluster that has the topic RIGHT; the same properties apply")
+	cmd.Flags().StringVar(&c.rightContext, "right-context", "", "`name` of the context that has the topic RIGHT")
+	env.CompleteFlag(cmd, "right-context", env.CompleteContexts)
+	cmdline.Excludes(cmd, "right-brokers", "right-context")
 	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
 	cmd.Flags().IntVarP(&c.limit, "number", "n", 20, "list at most this `number` of keys")
 	cmdline.OnlyIf(cmd, func([]string) bool { return !c.output.JSON() }, "on JSON output", "key-as")
@@ -55,17 +59,7 @@ func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) 
 		return err
 	}
 	defer left.Conn.Close()
-	var rightOpts []kgo.Opt
-	if len(c.rightBrokers) > 0 {
-		rightOpts = append(rightOpts, kgo.SeedBrokers(c.rightBrokers...))
-	}
-	right, err := connectTo(ctx, browser, c.conn, rightTopic, rightOpts...)
-	if len(rightOpts) > 0 && errors.As(err, new(*unknownTopicError)) {
-		// The default hint for an unknown topic refers to the first of the two compared clusters. Replace it with a
-		// hint for the second.
-		brokers := human.ShellQuote(strings.Join(c.rightBrokers, ","))
-		return cmdline.WithHint(err, "'moldau topics list -b %s' lists the topics of that cluster", brokers)
-	}
+	right, err := c.connectRight(ctx, browser, rightTopic)
 	if err != nil {
 		return err
 	}
@@ -79,6 +73,33 @@ func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) 
 		return err
 	}
 	return cmdline.ErrReported
+}
+
+// connectRight connects to the cluster of the topic RIGHT.
+func (c *compareCommand) connectRight(ctx context.Context, b *browse.Browser, topic string) (browse.Side, error) {
+	conn, flag := c.conn, ""
+	var opts []kgo.Opt
+	switch left, _ := conn.Context(); { // The connection to the left cluster has already succeeded.
+	case c.rightContext != "":
+		stored, err := c.env.LoadContext(c.rightContext)
+		if err != nil {
+			return browse.Side{}, err
+		}
+		conn, flag = conn.ForContext(stored), "--context "+stored.Name
+	case len(c.rightBrokers) > 0 && left != nil:
+		err := cmdline.Usagef("--right-brokers would receive the credentials of the context %s", left.Name)
+		return browse.Side{}, cmdline.WithHint(err, "name the other cluster with --right-context")
+	case len(c.rightBrokers) > 0:
+		opts = append(opts, kgo.SeedBrokers(c.rightBrokers...))
+		flag = "-b " + human.ShellQuote(strings.Join(c.rightBrokers, ","))
+	}
+	right, err := connectTo(ctx, b, conn, topic, opts...)
+	if flag != "" && errors.As(err, new(*unknownTopicError)) {
+		// The default hint for an unknown topic refers to the first of the two compared clusters. Replace it with a
+		// hint for the second.
+		err = cmdline.WithHint(err, "'moldau topics list %s' lists the topics of that cluster", flag)
+	}
+	return right, err
 }
 
 func (c *compareCommand) print(found *browse.Comparison) error {

@@ -30,7 +30,7 @@ func (t *commandGroup) newDelete() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&version, "version", "", "delete only the version with this `number`")
 	cmd.Flags().BoolVar(&permanent, "permanent", false, "permanently remove a soft-deleted subject or version")
-	confirm := cmdline.NewConfirmation(t.env, cmd)
+	confirm := t.registry.NewConfirmation(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		target := registryclient.SubjectPath(args[0])
 		description := args[0]
@@ -41,14 +41,17 @@ func (t *commandGroup) newDelete() *cobra.Command {
 			description = "version " + version + " of " + description
 			resp = &versions[0]
 		}
+		var err error
 		if permanent {
 			description += " permanently"
-			err := confirm.Ask(cmd.Context(), "Delete %s? Its records may become unreadable.", description)
-			if err != nil {
-				return err
-			}
+			err = confirm.Ask(cmd.Context(), "Delete %s? Its records may become unreadable.", description)
+		} else {
+			err = t.registry.Announce(cmd.Context())
 		}
-		err := t.client.Do(cmd.Context(), http.MethodDelete, fmt.Sprint(target, "?permanent=", permanent), nil, resp)
+		if err != nil {
+			return err
+		}
+		err = t.client.Do(cmd.Context(), http.MethodDelete, fmt.Sprint(target, "?permanent=", permanent), nil, resp)
 		if err != nil {
 			return err
 		}

@@ -9,9 +9,10 @@ import (
 
 // commandGroup holds the state that the subcommands share.
 type commandGroup struct {
-	env    *cmdline.Env
-	out    *cmdline.Output
-	client registryclient.Client
+	registry *cmdline.Service
+	env      *cmdline.Env
+	out      *cmdline.Output
+	client   registryclient.Client
 }
 
 // New returns the command "moldau schemas".
@@ -29,7 +30,8 @@ func New(env *cmdline.Env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	t := &commandGroup{env: env, out: cmdline.NewOutput(env, cmd)}
-	t.client.Transport = cmdline.NewRegistry(cmdline.NewConnection(env, cmd), cmd).Send
+	t.registry = cmdline.NewRegistry(cmdline.NewConnection(env, cmd), cmd)
+	t.client.Transport = t.registry.Send
 	cmd.AddCommand(t.newList(), t.newVersions(), t.newShow(), t.newRegister(), t.newCheck(), t.newDelete(),
 		t.newConfig())
 	return cmd

@@ -29,6 +29,9 @@ type session struct {
 	client *client.Client
 	isJSON bool
 	depth  int // the number of files that are running
+	// announce shows the cluster. isAnnounced is true once it has done so for the running input.
+	announce    func(context.Context) error
+	isAnnounced bool
 }
 
 // script is a text with any number of statements.
@@ -66,7 +69,10 @@ func (s *session) runFile(ctx context.Context, path string) error {
 // runScript runs statements until one fails.
 func (s *session) runScript(ctx context.Context, script script) error {
 	for _, piece := range syntax.Split(script.text) {
-		var err error
+		err := s.announceIfDestructive(ctx, piece)
+		if err != nil {
+			return err
+		}
 		if path, ok := s.includedFile(piece); ok {
 			err = s.runFile(ctx, path)
 		} else {
@@ -80,6 +86,15 @@ func (s *session) runScript(ctx context.Context, script script) error {
 		}
 	}
 	return nil
+}
+
+// announceIfDestructive shows the cluster before the first DROP or TERMINATE statement.
+func (s *session) announceIfDestructive(ctx context.Context, piece syntax.Piece) error {
+	if s.isAnnounced || !hasPrefixFold(piece.Text, "DROP") && !hasPrefixFold(piece.Text, "TERMINATE") {
+		return nil
+	}
+	s.isAnnounced = true
+	return s.announce(ctx)
 }
 
 // includedFile returns the path of a valid RUN SCRIPT statement. The service reports the error of an invalid one.

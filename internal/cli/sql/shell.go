@@ -53,6 +53,7 @@ func runShell(ctx context.Context, s *session) error {
 		if err := history.record(input); err != nil {
 			s.env.Warning("the history will not be saved: " + err.Error())
 		}
+		s.isAnnounced = false
 		s.runInterruptibly(ctx, input)
 		if ctx.Err() != nil {
 			return ctx.Err()

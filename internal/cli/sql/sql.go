@@ -67,6 +67,7 @@ one line of JSON.
 
 func (c *command) run(ctx context.Context) (err error) {
 	s := &session{env: c.env, isJSON: c.out.JSON(), client: &client.Client{Post: c.service.Post}}
+	s.announce = c.service.Announce
 	if s.client.Session.Properties, err = parseAssignments("--set", c.properties); err != nil {
 		return err
 	}
@@ -91,6 +92,9 @@ func (c *command) run(ctx context.Context) (err error) {
 	}
 	// Report a wrong address or a missing login before the user types a statement.
 	if err := c.service.Send(ctx, http.MethodGet, "/info", nil, nil); err != nil {
+		return err
+	}
+	if err := s.announce(ctx); err != nil {
 		return err
 	}
 	return runShell(ctx, s)

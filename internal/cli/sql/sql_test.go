@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/contexts"
 	"moldau.dev/moldau/internal/sql/restapi/wire"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
@@ -89,6 +90,23 @@ func run(t *testing.T, env *cmdline.Env, variables map[string]string, args ...st
 		env.Report(err)
 	}
 	return cmdline.ExitCode(err)
+}
+
+func TestDropAndTerminateShowTheClusterOnce(t *testing.T) {
+	url := startService(t, nil)
+	variables := map[string]string{contexts.DirVariable: t.TempDir(), cmdline.ContextVariable: "prod"}
+	contexts.NewStore(func(name string) string { return variables[name] }).Save(&contexts.Context{
+		Name: "prod", Properties: map[string]string{contexts.BrokersKey: "unused:1", "sql.url": url},
+	})
+	for script, want := range map[string]int{
+		"show streams": 0, "/* old */ drop stream a; drop table b": 1, "show streams; TERMINATE q": 1,
+	} {
+		var out strings.Builder
+		run(t, cmdline.NewEnv(nil, &out, &out), variables, "-e", script)
+		if strings.Count(out.String(), "Cluster: prod at the SQL service "+url) != want {
+			t.Errorf("%s:\n%s", script, &out)
+		}
+	}
 }
 
 func TestScriptsPrintResultsAndStopAtTheFirstError(t *testing.T) {

@@ -20,7 +20,8 @@ type Config struct {
 	Value *string
 }
 
-// ParseConfigs parses key=value pairs, and returns them sorted by key. Each key may occur once.
+// ParseConfigs parses key=value pairs, and returns them sorted by key. Each key may occur once. Values may have
+// the units of ExpandUnits.
 func ParseConfigs(pairs []string) ([]Config, error) {
 	var configs []Config
 	seen := map[string]bool{}
@@ -34,6 +35,7 @@ func ParseConfigs(pairs []string) ([]Config, error) {
 			return nil, invalidf("%s is given twice", key)
 		}
 		seen[key] = true
+		value = ExpandUnits(key, value)
 		configs = append(configs, Config{Key: key, Value: &value})
 	}
 	slices.SortFunc(configs, func(a, b Config) int { return strings.Compare(a.Key, b.Key) })
@@ -70,6 +72,7 @@ func (c ConfigChange) String() string {
 }
 
 // ParseConfigChanges parses KEY=VALUE (set), KEY+=VALUE (append) and KEY-=VALUE (subtract). Each key may occur once.
+// Values may have the units of ExpandUnits.
 func ParseConfigChanges(args []string) ([]ConfigChange, error) {
 	var changes []ConfigChange
 	seen := map[string]bool{}
@@ -89,6 +92,7 @@ func ParseConfigChanges(args []string) ([]ConfigChange, error) {
 			return nil, invalidf("%s is given twice", key)
 		}
 		seen[key] = true
+		value = ExpandUnits(key, value)
 		changes = append(changes, ConfigChange{key, op, &value})
 	}
 	return changes, nil

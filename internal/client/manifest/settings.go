@@ -61,6 +61,7 @@ func (p *parser) clusterSettings(e entry) {
 // brokerSettings adds the settings of a broker to into. The empty ID stands for the defaults of all brokers.
 func (p *parser) brokerSettings(e entry, id string, into Settings) {
 	settings := p.settings(e, func(key, value string) (string, error) {
+		value = admin.ExpandUnits(key, value)
 		return config.Canonical(brokerType, key, value), checkBrokerSetting(id, key, value)
 	})
 	for _, key := range sortedKeys(settings) {

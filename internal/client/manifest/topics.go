@@ -43,6 +43,7 @@ func (p *parser) topic(e entry) Topic {
 // checkTopicSetting returns the canonical form of a value. It leaves an unknown key that resembles no known one to the
 // cluster's validation, because another version or distribution of Kafka may have it.
 func checkTopicSetting(key, value string) (string, error) {
+	value = admin.ExpandUnits(key, value)
 	if k, known := config.TopicKeys().Lookup(key); known {
 		_, err := k.Parse(value)
 		return config.Canonical(topicType, key, value), err

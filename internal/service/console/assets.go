@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"crypto/sha256"
 	"embed"
 	"encoding/json"
@@ -12,6 +13,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"time"
 
 	"moldau.dev/moldau/internal/service"
 )
@@ -60,10 +62,19 @@ func (c *console) servePage(w http.ResponseWriter, r *http.Request) {
 	if id != nil {
 		brokers = id.Brokers()
 	}
+	clusterID := ""
+	if id != nil && c.labels.Own.Name == "" {
+		// The ID is cached after the first response. The page must also load if the cluster does not respond.
+		ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+		defer cancel()
+		clusterID, _ = c.host.ClusterID(ctx)
+	}
 	session, _ := json.Marshal(struct { // Marshalling strings and booleans cannot fail.
 		service.Session
-		Brokers string `json:"brokers"`
-	}{c.host.Session(id), brokers})
+		Brokers   string `json:"brokers"`
+		ClusterID string `json:"clusterId"`
+		Labels    Labels `json:"labels"`
+	}{c.host.Session(id), brokers, clusterID, c.labels})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
 	w.Header().Set("Cache-Control", "no-store")

@@ -33,6 +33,7 @@ const maxOperations = 16
 type console struct {
 	http.ServeMux
 	host           *service.Host
+	labels         Labels
 	assets         map[string]asset
 	operations     map[string]operation
 	operationSlots *fair.Pool
@@ -41,13 +42,13 @@ type console struct {
 	moves          *snapshotCache[movesView]
 }
 
-// Open returns the HTTP handler of the console for a host.
-func Open(h *service.Host) (service.Handler, error) {
+// open returns the HTTP handler of the console for a host.
+func open(h *service.Host, labels Labels) (service.Handler, error) {
 	assets, err := readAssets()
 	if err != nil {
 		return nil, err
 	}
-	c := &console{host: h, assets: assets, operations: operations()}
+	c := &console{host: h, labels: labels, assets: assets, operations: operations()}
 	c.operationSlots = fair.NewPool(fair.Limit{Name: "console commands", Size: maxOperations, Revocable: true})
 	c.views = newSnapshotCache("console snapshots", minRefreshInterval, maxSnapshotAge, readView)
 	c.diagnoses = newSnapshotCache("console diagnoses", minDiagnosisInterval, maxDiagnosisAge, c.readDiagnosis)

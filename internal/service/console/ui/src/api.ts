@@ -3,9 +3,20 @@ import { useLayoutEffect, useState } from "preact/hooks";
 /** A 64-bit integer. Values that a JavaScript number might round are represented as strings. */
 export type Long = number | string;
 
+/** The name and the color of a cluster. Both are empty for a cluster that does not come from a context. */
+type Label = { name: string; color: string };
+
 /** The current user and the console's settings, which the server embeds in the HTML page. */
-export const session: { principal: string; password: boolean; oidc: boolean; readOnly: boolean; brokers: string } =
-  JSON.parse(document.body.dataset.session!);
+export const session: {
+  principal: string;
+  password: boolean;
+  oidc: boolean;
+  readOnly: boolean;
+  brokers: string;
+  /** Empty before the login, and if the cluster has a name. */
+  clusterId: string;
+  labels: { own: Label; all: Label[] | null };
+} = JSON.parse(document.body.dataset.session!);
 
 /**
  * Sends an HTTP request. Throws an Error with the server's message if the request fails; its cause is the HTTP status.

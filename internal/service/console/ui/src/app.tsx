@@ -1,6 +1,7 @@
 import { render } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { call, session, useLoad } from "./api";
+import { Cluster } from "./cluster";
 import { toggleTimeZone, utc } from "./format";
 import { Shortcuts, onKey, sectionLink, sections } from "./shortcuts";
 import { Access } from "./pages/access";
@@ -104,6 +105,7 @@ function App() {
         <a class="brand" href={href([])}>
           Moldau
         </a>
+        <Cluster />
         {session.principal && (
           <>
             <div class="row account">

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren as Children } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { Loaded, Long } from "./api";
+import { type Loaded, type Long, session } from "./api";
 import { type Command, commandLine } from "./command";
 import { number, time } from "./format";
 import { hrefWith, href, route } from "./route";
@@ -11,7 +11,7 @@ export type { Children };
 export type Tone = "good" | "warn" | "bad" | "plain";
 
 export function Page(p: { title: string; up?: [string, string]; actions?: Children; children: Children }) {
-  useLayoutEffect(() => void (document.title = `${p.title} · Moldau`), [p.title]);
+  useLayoutEffect(() => void (document.title = `${p.title} · ${session.labels.own.name || "Moldau"}`), [p.title]);
   return (
     <>
       <div class="heading">

@@ -18,7 +18,7 @@ export function Login() {
   };
   return (
     <div class="login">
-      <Page title="Log in">
+      <Page title={session.labels.own.name ? `Log in to ${session.labels.own.name}` : "Log in"}>
         <p class="muted">
           Log in as a user of the cluster. That user's ACLs and quotas apply in the console, as they do for any client.
         </p>
