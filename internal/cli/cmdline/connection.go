@@ -44,6 +44,8 @@ type Connection struct {
 	properties func() []Property
 	// fileValues holds all properties of the client properties file or the context, once they have been read.
 	fileValues map[string]string
+	// unresolved holds the properties of the file with their references to config providers.
+	unresolved map[string]string
 
 	// contextNames holds the values of --context.
 	contextNames    []string

@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/cli/contexts"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -222,9 +221,13 @@ func (c *Connection) CopyTo(stored *contexts.Context) error {
 	if err != nil {
 		return err
 	}
-	if file, _ := c.configFile(); file != "" {
-		if err := copyFile(stored, file, values, dir); err != nil {
-			return err
+	if c.unresolved != nil {
+		clear(stored.Properties)
+	}
+	// Keep the references to config providers, so that a secret from another file or a variable is not copied.
+	for key, value := range c.unresolved {
+		if _, isUsed := values[key]; isUsed || strings.HasPrefix(key, "config.providers") {
+			stored.Set(key, strings.TrimSpace(value), dir)
 		}
 	}
 	for _, pair := range c.pairs {
@@ -239,23 +242,6 @@ func (c *Connection) CopyTo(stored *contexts.Context) error {
 	}
 	stored.Set(bootstrapServers, brokers, dir)
 	return nil
-}
-
-// copyFile replaces the properties of a context with those of a file whose keys are in used. It keeps the references to
-// config providers, so that a secret from another file or a variable is not copied.
-func copyFile(stored *contexts.Context, file string, used map[string]string, dir string) error {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	values, err := propfile.ParseMap(text)
-	clear(stored.Properties)
-	for key, value := range values {
-		if _, ok := used[key]; ok || strings.HasPrefix(key, "config.providers") {
-			stored.Set(key, strings.TrimSpace(value), dir)
-		}
-	}
-	return err
 }
 
 // Selection describes the cluster that a command connects to.

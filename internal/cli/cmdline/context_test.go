@@ -82,3 +82,15 @@ func TestContextIsUsedCompletelyOrNotAtAll(t *testing.T) {
 		t.Errorf("a connection without flags has the settings %+v, %v", s, err)
 	}
 }
+
+func TestPropertiesFileMayBeAPipe(t *testing.T) {
+	r, w, err := os.Pipe()
+	must.OK(t, err)
+	defer r.Close()
+	io.WriteString(w, "bootstrap.servers=piped:1")
+	w.Close()
+	brokers, err := connect(t, "--command-config", fmt.Sprint("/dev/fd/", r.Fd())).Brokers()
+	if err != nil || brokers[0] != "piped:1" {
+		t.Errorf("got %v, %v", brokers, err)
+	}
+}

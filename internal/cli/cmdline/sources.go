@@ -3,6 +3,7 @@ package cmdline
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -123,35 +124,43 @@ func (c *Connection) readProperties() (map[string]string, error) {
 	return values, c.checkBrokers()
 }
 
-// readFile reads the properties file, if there is one, into fileValues.
+// readFile reads the properties file, if there is one, into fileValues. It reads the file only once, because it may be
+// a pipe.
 func (c *Connection) readFile() error {
 	file, namedBy := c.configFile()
-	if file == "" {
+	if file == "" || c.unresolved != nil {
 		return nil
 	}
-	values, err := ReadClientProperties(file)
+	values, unresolved, err := readPropertiesFile(file)
 	if err != nil {
 		return Usagef("%s: %w", namedBy, err)
 	}
-	c.fileValues = values
+	c.fileValues, c.unresolved = values, unresolved
 	return nil
 }
 
 // ReadClientProperties reads a properties file of a Kafka client and resolves its configuration providers. It trims the
 // values, as Kafka's ConfigDef does.
 func ReadClientProperties(file string) (map[string]string, error) {
+	values, _, err := readPropertiesFile(file)
+	return values, err
+}
+
+// readPropertiesFile is like ReadClientProperties, but also returns the properties as they are in the file.
+func readPropertiesFile(file string) (values, unresolved map[string]string, _ error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	values, err := propfile.ParseMap(text)
+	unresolved, err = propfile.ParseMap(text)
 	if err == nil {
+		values = maps.Clone(unresolved)
 		err = resolveProperties(values)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+		return nil, nil, fmt.Errorf("%s: %w", file, err)
 	}
-	return values, nil
+	return values, unresolved, nil
 }
 
 // resolveProperties resolves the configuration providers in values, and trims the values.
