@@ -56,8 +56,9 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	case last < maxSuggestions:
 		return WithHint(err, "did you mean %s or %s?", strings.Join(quoted[:last], ", "), quoted[last])
 	}
+	example := max(0, slices.IndexFunc(quoted, func(path string) bool { return strings.Contains(path, " topics ") }))
 	return WithHint(err, "name the kind of resource first, as in %s. '%s --help' lists the kinds",
-		quoted[0], cmd.CommandPath())
+		quoted[example], cmd.CommandPath())
 }
 
 // intendedCommands returns the commands that the user may have meant. It looks for a misspelling last, because a real

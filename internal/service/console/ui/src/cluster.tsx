@@ -16,7 +16,7 @@ export function Cluster() {
   if (!all || all.length < 2)
     return (
       <span class="cluster" data-color={color} title={own.name ? "The cluster's name" : "The cluster's ID"}>
-        <span class="dot" />
+        <span class="swatch" />
         {own.name || <code>{session.clusterId}</code>}
       </span>
     );
@@ -32,7 +32,7 @@ export function Cluster() {
   return (
     <div class="cluster" data-color={color} tabIndex={-1} onKeyDown={onKeyDown} onFocusOut={onFocusOut}>
       <button ref={button} aria-label={`Cluster ${own.name}`} aria-expanded={open} onClick={() => setOpen(!open)}>
-        <span class="dot" />
+        <span class="swatch" />
         {own.name}
       </button>
       {open && (
@@ -45,7 +45,7 @@ export function Cluster() {
               aria-current={c.name === own.name}
               onClick={() => setOpen(false)}
             >
-              <span class="dot" />
+              <span class="swatch" />
               {c.name}
             </a>
           ))}
