@@ -111,7 +111,7 @@ func (c *Connection) announce(ctx context.Context) error {
 		return err
 	}
 	s := c.selection()
-	if s.Context == "" {
+	if _, origin := c.brokerList(); s.Context == "" && (origin == fromFile || origin == fromEnvironment) {
 		s.Brokers += " from " + s.Source
 	}
 	c.printTarget(s.Brokers, id)

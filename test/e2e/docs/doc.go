@@ -23,6 +23,7 @@
 //   - Colors and blank lines are ignored, and all runs of spaces are equal.
 //   - A line "..." matches any number of lines. Within a line, "..." matches any text.
 //   - Text that matches a "varies" pattern is ignored, both on the page and in the output.
+//   - The line "Cluster: ..." of a destructive command is ignored, unless it names a context.
 //
 // # Directives for the page
 //

@@ -9,6 +9,10 @@ import (
 
 const ellipsis = "..."
 
+// unnamedCluster matches the line in which a destructive command shows a cluster that has no context. The pages may
+// leave it out.
+var unnamedCluster = regexp.MustCompile(`^Cluster: (\S+( from .+)?|the .+) \(ID \S+\)$`)
+
 // An expectation is the output that a page shows for a step. Without text, it matches every output.
 type expectation struct {
 	text      string
@@ -40,7 +44,7 @@ func (e expectation) normalize(text string) []string {
 	var lines []string
 	for line := range strings.Lines(text) {
 		line = strings.Join(strings.Fields(line), " ")
-		if line == "" {
+		if line == "" || unnamedCluster.MatchString(line) {
 			continue
 		}
 		for _, pattern := range e.varies {
@@ -109,6 +113,8 @@ func TestOutputMatching(t *testing.T) {
 	}{
 		{"spaces and blank lines", expectation{text: "a  b\n\nc\n"}, " a b\nc", true},
 		{"extra line", expectation{text: "a\n"}, "a\nb\n", false},
+		{"cluster without a context", expectation{text: "a\n"}, "Cluster: k:1 from $V (ID x)\na\n", true},
+		{"cluster of a context", expectation{text: "a\n"}, "Cluster: prod at k:1 (ID x)\na\n", false},
 		{"missing line", expectation{text: "a\nb\n"}, "a\n", false},
 		{"longer line", expectation{text: "a\n"}, "ab\n", false},
 		{"skipped lines", expectation{text: "a\n...\nd\n...\n"}, "a\nb\nc\nd\n", true},
