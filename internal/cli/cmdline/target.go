@@ -17,8 +17,7 @@ import (
 // ErrClusterChanged indicates that the address of a context leads to another cluster than when the context was saved.
 var ErrClusterChanged = errors.New("belongs to another cluster")
 
-// nextSeedDelay is how long the question for the cluster ID waits for one bootstrap server before it also asks the next
-// one.
+// nextSeedDelay is how long requestClusterID waits for one bootstrap server before it also asks the next one.
 const nextSeedDelay = time.Second
 
 // ClusterID asks the cluster for its ID on a new connection. If the connection's context has another ID, it returns the
