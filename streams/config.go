@@ -75,7 +75,7 @@ type Config struct {
 	// even if it has no state. Set it for one deployment only.
 	AllowStateLoss bool
 
-	// Queries lets [Table.Get] reach the other instances.
+	// Queries lets [Table.Get] and [Table.Scan] reach the other instances.
 	Queries QueryConfig
 	// Logger receives the instance's log. The default is [slog.Default].
 	Logger *slog.Logger

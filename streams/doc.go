@@ -20,6 +20,7 @@
 //
 //   - Read: [From], [TableFrom], [GlobalTableFrom].
 //   - Transform a stream: [Stream.Filter], [Map], [FlatMap], [Stream.Merge], [Stream.ToTable].
+//   - Read and set headers and times: [MapRecords], [Stream.FilterRecords], [Stream.SetHeaders], [Stream.SetTime].
 //   - Change the key: [Repartition], [SelectKey].
 //   - Aggregate a stream: [Stream.GroupByKey] or [GroupBy], and then [GroupedStream.Count], [GroupedStream.Reduce] or
 //     [Aggregate].
@@ -28,6 +29,7 @@
 //   - Transform a table: [Table.Filter], [MapTable], [GroupTable], [Table.Materialize], [Table.ToStream].
 //   - Join: [Join] for two streams, [JoinTable] and [JoinGlobal] for a stream and a table, and [JoinTables] and
 //     [JoinForeignKey] for two tables. In the left and outer variants, a side that can be missing is a pointer.
+//   - Receive late records: [WindowedStream.Late], [Stream.Late].
 //   - Keep your own state and timers for each key: [Process], [ProcessWithTimers].
 //   - Write: [Stream.To], [Stream.ToEach], [Stream.ForEach].
 //
@@ -53,7 +55,14 @@
 // creates these internal topics itself. Create the input, output and dead-letter topics before you start it.
 //
 // Before a new version starts, its topology is compared with the running one. A change that would lose state is
-// refused, unless [Config] allows it. To read state from a running application, use [Topology.Start] and [Table.Get].
+// refused, unless [Config] allows it.
+//
+// # Queries
+//
+// [Topology.Start] returns an [Instance], through which a program reads the committed state of the whole application.
+// [Table.Get] reads one key, and [Table.Scan] reads all keys, a range or a prefix. Windowed and global tables have the
+// same methods. [Windows.Retention] keeps closed windows for them. A handler that takes a [Queryable] can be tested
+// without a broker. [Instance.Readiness] tells a load balancer when the instance has restored its state.
 //
 // # Codecs
 //
@@ -95,7 +104,8 @@
 // Windows, joins and timers use event time. That is the timestamp of a record, or the result of
 // [StreamOptions.EventTime]. The stream time of an operator is the highest event time that it has seen in its task. A
 // window closes when stream time passes the end of the window plus its grace period. A record for a closed window is
-// late, and is dropped. [LateRecordsTopic] keeps such records.
+// late, and is dropped. [WindowedStream.Late] and [Stream.Late] return such records as a stream, and
+// [LateRecordsTopic] writes those of all operators to one topic.
 //
 // Stream time never passes a record that is still on its way. It waits for the other partitions of a repartition topic,
 // for the other input of a join, for results that an earlier operator holds back, and for the Go applications and SQL
@@ -108,10 +118,10 @@
 //
 // # Order
 //
-// The results of Reduce, [Aggregate], [Process] and [Stream.ToTable] depend on the order of their records, with and
-// without windows. After a repartition, the records of a key come from several tasks. These operators therefore receive
-// them in the order of their times, which delays them by about a second. The records of one source partition keep their
-// order, and none is dropped. The same applies to a table that [JoinTable] reads.
+// The results of [GroupedStream.Reduce], [Aggregate], [Process] and [Stream.ToTable] depend on the order of their
+// records, with and without windows. After a repartition, the records of a key come from several tasks. These operators
+// therefore receive them in the order of their times, which delays them by about a second. The records of one source
+// partition keep their order, and none is dropped. The same applies to a table that [JoinTable] reads.
 //
 // The output of another Go application or SQL query is sorted too if that has changed the keys or the number of
 // partitions. Only the timestamps decide in that case. Other topics are processed at once, in the order of their
@@ -121,15 +131,17 @@
 // # Errors
 //
 // A record fails if it cannot be decoded or encoded, if a function panics, or if a function returns an error. [TryMap],
-// [TryFlatMap], [Stream.TryFilter], [Process] and [Stream.ForEach] take functions that return errors.
+// [TryFlatMap], [Stream.TryFilter], [MapRecords], [Stream.SetTime], [Process] and [Stream.ForEach] take functions that
+// return errors.
 //
 // By default, a failure stops the application with a [RecordError], and the record is processed again at the next
 // start. The alternatives are [SkipFailures] and [DeadLetterTopic]. With these, the record only goes no further than
 // the operator that failed: the effects of earlier operators and other branches stay. For a temporary failure of
 // another service, return [ErrUnavailable].
 //
-// As in Kafka Streams, some operators drop records by design, for example late records and records with a null key.
-// They are not failures, but they are counted in the metrics with their reason.
+// As in Kafka Streams, some operators drop records by design, for example late records, records with a null key, and
+// records without a partner in an inner join. They are not failures, but they are counted in the metrics with their
+// reason.
 //
 // # Exactly-once processing
 //

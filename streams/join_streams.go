@@ -62,6 +62,14 @@ func OuterJoin[K, L, R, V any](
 	return joinStreams[V](left, right, name, window, fullOuter(join))
 }
 
+// Late returns the records of s that are too late for the [Join], [LeftJoin] or [OuterJoin] that has the given name.
+// Add that join first, with s as one of its sides. The stream is like that of [WindowedStream.Late].
+//
+// A record is late if its window and the grace period have passed, so that it may have missed partners. It is still
+// joined with those that are stored, and a left or outer join still emits it if there are none. With
+// [KafkaStreamsSemantics], a join finds no record late.
+func (s *Stream[K, V]) Late(name string) *Stream[K, V] { return late[K, V](s.flow, name) }
+
 func joinStreams[V, K, L, R any](
 	left *Stream[K, L], right *Stream[K, R], name string, window JoinWindow, j joiner,
 ) *Stream[K, V] {

@@ -11,6 +11,12 @@ import (
 // store for that, whose name ends with "-join-history". A change of the table emits nothing. Records with a null key or
 // value are dropped.
 //
+// If the table is made from repartitioned records, these are sorted by time first, which delays them by about a second.
+// See "Order" in the package documentation.
+//
+// A record whose key is not in the table has no result. It is counted with the reason no_partner, which the metrics and
+// 'moldau streams describe' show, but which raises no alert. To receive such records, use [LeftJoinTable].
+//
 // In Apache Kafka: KStream.join with a KTable.
 func JoinTable[K, L, R, V any](s *Stream[K, L], table *Table[K, R], join func(left L, right R) V) *Stream[K, V] {
 	return joinTable[V](s, table, inner(join))
@@ -28,6 +34,8 @@ func joinTable[V, K, L, R any](s *Stream[K, L], table *Table[K, R], j joiner) *S
 
 // JoinTables returns a table with the result of join for each key that is in both tables. A change of either table
 // updates the result. The result has no store of its own, so join must be deterministic as for [MapTable].
+//
+// A row that changes without having a partner is counted as in [JoinTable]. It is still joined if one arrives later.
 //
 // In Apache Kafka: KTable.join.
 func JoinTables[K, L, R, V any](left *Table[K, L], right *Table[K, R], join func(left L, right R) V) *Table[K, V] {
@@ -52,7 +60,7 @@ func joinTables[V, K, L, R any](left *Table[K, L], right *Table[K, R], j joiner)
 
 // JoinForeignKey joins each row of the left table with the row of the right table whose key foreignKey returns. The
 // result has the keys of the left table, and a change of either table updates it. The two tables need not have the same
-// number of partitions.
+// number of partitions. A left row without a partner is counted as in [JoinTables].
 //
 // The result is kept in a store with the given name, to which the codecs apply. The names of the join's internal
 // topics start with that name too. If you add the join to a running application, an existing left row gets its result

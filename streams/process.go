@@ -3,20 +3,8 @@ package streams
 import (
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"moldau.dev/moldau/internal/streams/task"
 )
-
-// A Record is the input of [Process].
-type Record[K, V any] struct {
-	Key   K
-	Value V
-	// Time is the event time of the record, in UTC.
-	Time time.Time
-	// Headers must not be modified.
-	Headers []kgo.RecordHeader
-}
 
 // Process calls f for each record, with the state of the record's key. The state is kept in a store with the given
 // name, to which the codecs apply. Records with a null key are dropped.
@@ -44,8 +32,7 @@ func ProcessWithTimers[K, V, S, R any](
 	boxState, boxResult := boxer[S](), boxer[R]()
 	p := task.Processor{Store: name, Codecs: chooseCodecs(s.flow, "Process "+name, codecs...)}
 	p.OnRecord = func(state *task.KeyState, r task.Record, emit func(any)) error {
-		record := Record[K, V]{fromAny[K](r.Key), fromAny[V](r.Value), timeOf(r.Timestamp), r.Headers}
-		return onRecord(State[S]{state, boxState}, record, func(result R) { emit(boxResult(result)) })
+		return onRecord(State[S]{state, boxState}, recordOf[K, V](r), func(result R) { emit(boxResult(result)) })
 	}
 	if onTimer != nil {
 		p.OnTimer = func(state *task.KeyState, r task.Record, emit func(any)) error {

@@ -5,7 +5,18 @@ import (
 	"errors"
 	"fmt"
 
+	"moldau.dev/moldau/internal/streams/bridge"
 	"moldau.dev/moldau/internal/streams/task"
+)
+
+// A Queryable is a running topology whose tables can be read with [Table.Get] and [Table.Scan]. It is an [*Instance],
+// or a *streamstest.Driver in a test. A handler that takes a Queryable therefore works with both.
+type Queryable interface{ storesOwner }
+
+// These aliases hide the names of embedded types.
+type (
+	storesOwner  = bridge.StoresOwner
+	storesHandle = bridge.StoresHandle
 )
 
 // Get returns the committed value of a key, and reports whether the table has the key. This is an interactive query. It
@@ -17,13 +28,13 @@ import (
 // The table must have a store. The result of a filter, a map or a join has one only after [Table.Materialize].
 //
 // In Apache Kafka: ReadOnlyKeyValueStore.get and KafkaStreams.queryMetadataForKey.
-func (t *Table[K, V]) Get(ctx context.Context, in *Instance, key K) (V, bool, error) {
+func (t *Table[K, V]) Get(ctx context.Context, in Queryable, key K) (V, bool, error) {
 	return getValue[V](ctx, in, t.store(), toAny(key))
 }
 
 // Get returns the value of a key in this instance's copy of the table, and reports whether the table has the key. It
 // waits like [Table.Get] until the table is loaded.
-func (t *GlobalTable[K, V]) Get(ctx context.Context, in *Instance, key K) (V, bool, error) {
+func (t *GlobalTable[K, V]) Get(ctx context.Context, in Queryable, key K) (V, bool, error) {
 	return getValue[V](ctx, in, t.store(), toAny(key))
 }
 
@@ -33,15 +44,16 @@ type WindowValue[V any] struct {
 	Value  V      `json:"value"`
 }
 
-// Get returns the aggregates of the open windows of a key, the oldest first. Closed windows are deleted from the store.
-// It finds the key's instance like [Table.Get].
+// Get returns the aggregates of all windows of a key, the oldest first. These are the open windows, and the closed ones
+// that [Windows.Retention] keeps. To select a period, use [WindowedTable.Scan]. Get finds the key's instance like
+// [Table.Get].
 //
 // In Apache Kafka: ReadOnlyWindowStore.fetch and ReadOnlySessionStore.fetch.
-func (t *WindowedTable[K, V]) Get(ctx context.Context, in *Instance, key K) ([]WindowValue[V], error) {
+func (t *WindowedTable[K, V]) Get(ctx context.Context, in Queryable, key K) ([]WindowValue[V], error) {
 	return query[V](ctx, in, t.store(), toAny(key))
 }
 
-func getValue[V any](ctx context.Context, in *Instance, store *task.Store, key any) (value V, found bool, err error) {
+func getValue[V any](ctx context.Context, in Queryable, store *task.Store, key any) (value V, found bool, err error) {
 	values, err := query[V](ctx, in, store, key)
 	if len(values) == 0 {
 		return value, false, err
@@ -49,12 +61,22 @@ func getValue[V any](ctx context.Context, in *Instance, store *task.Store, key a
 	return values[0].Value, true, nil
 }
 
-func query[V any](ctx context.Context, in *Instance, store *task.Store, key any) ([]WindowValue[V], error) {
+// openStores returns the stores of in, after it has checked that the given one is among them.
+func openStores(in Queryable, store *task.Store) (bridge.Stores, error) {
 	if store == nil {
 		return nil, errors.New("the table has no store that could be queried; query the result of Materialize")
 	}
-	if running, _ := in.topology.FindStore(store.Name); running == nil || running.Store != store.Store {
+	topology, stores := bridge.OpenStores(in)
+	if running, _ := topology.FindStore(store.Name); running == nil || running.Store != store.Store {
 		return nil, fmt.Errorf("the instance does not run the topology that has store %s", store.Name)
+	}
+	return stores, nil
+}
+
+func query[V any](ctx context.Context, in Queryable, store *task.Store, key any) ([]WindowValue[V], error) {
+	stores, err := openStores(in, store)
+	if err != nil {
+		return nil, err
 	}
 	if key == nil {
 		return nil, nil // No table has a null key.
@@ -63,7 +85,7 @@ func query[V any](ctx context.Context, in *Instance, store *task.Store, key any)
 	if err != nil {
 		return nil, fmt.Errorf("query store %s: %w", store.Name, err)
 	}
-	entries, err := in.running.Query(ctx, store.Name, encoded)
+	entries, err := stores.Query(ctx, store.Name, encoded)
 	if err != nil {
 		return nil, err
 	}

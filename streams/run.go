@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"moldau.dev/moldau/internal/streams/bridge"
 	"moldau.dev/moldau/internal/streams/instance"
-	"moldau.dev/moldau/internal/streams/task"
 )
 
 // Run processes records until ctx ends, and then commits, leaves the group and returns nil. It returns early with the
@@ -31,8 +31,8 @@ func (t *Topology) Run(ctx context.Context, config Config) error {
 //
 // In Apache Kafka: KafkaStreams.
 type Instance struct {
-	topology *task.Topology
-	running  *instance.Instance
+	storesHandle
+	running *instance.Instance
 }
 
 // Start is like [Topology.Run], but processes the records in the background. Use it if the program also serves queries
@@ -40,7 +40,7 @@ type Instance struct {
 //
 // Start fails if the topology or the configuration is invalid, if the state directory is in use, if no broker responds
 // within 30 seconds, or if the topology would lose or misread the state of the version that ran before. It does not
-// wait until the instance has received its tasks.
+// wait until the instance has received its tasks. [Instance.Status] reports that.
 func (t *Topology) Start(ctx context.Context, config Config) (*Instance, error) {
 	topology, taskConfig, err := t.build()
 	if err != nil {
@@ -57,7 +57,7 @@ func (t *Topology) Start(ctx context.Context, config Config) (*Instance, error) 
 		}
 		running, err := instance.Start(ctx, topology, process, resolved)
 		if err == nil {
-			return &Instance{topology, running}, nil
+			return &Instance{bridge.NewStoresHandle(topology, running), running}, nil
 		}
 		if config.StateDir != "" || !errors.Is(err, instance.ErrStateDirInUse) {
 			return nil, err

@@ -46,6 +46,7 @@ func New(applicationID string, options ...TopologyOption) *Topology {
 	for _, apply := range options {
 		apply(t)
 	}
+	d.Builder.ReportUnjoinedRows()
 	if d.Config.AlignTime {
 		d.Builder.KeepTableHistory()
 	}
@@ -147,7 +148,9 @@ func DeadLetterTopic(topic string) TopologyOption {
 // as the other output. The records have the headers that [DeadLetterTopic] describes, and the two options may name the
 // same topic. After [GroupBy] or [Repartition], the input record is that of the repartition topic.
 //
-// A record is written even if only some of its windows are closed, or if a join still finds partners for it.
+// A record is written even if only some of its windows are closed, or if a join still finds partners for it. The result
+// of a timer or of a closing window has no input record, so only its key is written if it is late. To get a record
+// as the operator has received it, use [WindowedStream.Late] or [Stream.Late].
 func LateRecordsTopic(topic string) TopologyOption {
 	return func(t *Topology) {
 		if err := kafka.ValidateTopicName(topic); err != nil {

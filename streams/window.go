@@ -8,7 +8,11 @@ import (
 
 // Windows says how records are divided by their time. Create it with [Tumbling], [Hopping], [Sliding] or [Sessions].
 // All durations must be whole milliseconds.
-type Windows struct{ windows task.Windows }
+type Windows struct {
+	windows task.Windows
+	// retention is the argument of Retention.
+	retention time.Duration
+}
 
 // Tumbling returns windows of a fixed size that do not overlap. They are aligned to the start of 1970 in UTC.
 //
@@ -20,7 +24,7 @@ func Tumbling(size time.Duration) Windows { return Hopping(size, size) }
 //
 // In Apache Kafka: TimeWindows.advanceBy.
 func Hopping(size, advance time.Duration) Windows {
-	return Windows{task.Windows{Kind: task.TimeWindows, Size: size, Advance: advance}}
+	return Windows{windows: task.Windows{Kind: task.TimeWindows, Size: size, Advance: advance}}
 }
 
 // Sliding returns one window for each distinct set of records of a key whose times differ by at most the given
@@ -28,7 +32,7 @@ func Hopping(size, advance time.Duration) Windows {
 //
 // In Apache Kafka: SlidingWindows (KIP-450).
 func Sliding(difference time.Duration) Windows {
-	return Windows{task.Windows{Kind: task.SlidingWindows, Size: difference}}
+	return Windows{windows: task.Windows{Kind: task.SlidingWindows, Size: difference}}
 }
 
 // Sessions returns windows that grow while the records of a key are at most gap apart. A record between two sessions
@@ -36,15 +40,28 @@ func Sliding(difference time.Duration) Windows {
 //
 // In Apache Kafka: SessionWindows.
 func Sessions(gap time.Duration) Windows {
-	return Windows{task.Windows{Kind: task.SessionWindows, Size: gap}}
+	return Windows{windows: task.Windows{Kind: task.SessionWindows, Size: gap}}
 }
 
 // Grace returns windows that stay open for the given time after their end, to accept records that are out of order.
-// A record that arrives later is dropped and counted. The default is 0.
+// A record that arrives later is dropped and counted, and goes to [WindowedStream.Late]. The default is 0.
 func (w Windows) Grace(grace time.Duration) Windows {
 	w.windows.Grace = grace
 	return w
 }
+
+// Retention returns windows that stay in the store for the given stream time after their end, so that
+// [WindowedTable.Get] and [WindowedTable.Scan] also find closed windows. It does not keep them open. By default, a
+// window is deleted when it closes. A new version may change the retention without losing state.
+//
+// In Apache Kafka: Materialized.withRetention, which counts from the start of a window.
+func (w Windows) Retention(retention time.Duration) Windows {
+	w.retention = retention
+	return w
+}
+
+// maxRetention keeps the sum of a retention and the size of a window from overflowing.
+const maxRetention = 100 * 366 * 24 * time.Hour
 
 // A Window is the period of one aggregate. The times are in UTC. As in Kafka Streams, End is exclusive for tumbling and
 // hopping windows, and inclusive for sliding windows and sessions.
@@ -64,7 +81,26 @@ type WindowedStream[K, V any] struct {
 
 // WindowedBy divides the records of each key into windows.
 func (g *GroupedStream[K, V]) WindowedBy(windows Windows) *WindowedStream[K, V] {
-	return &WindowedStream[K, V]{g.flow, windows.windows}
+	w := windows.windows
+	w.Retention = windows.retention
+	if w.Retention < 0 || w.Retention > maxRetention {
+		g.builder().Errorf("the retention of windows is %v, but it must be between 0 and 100 years", w.Retention)
+	}
+	if w.Retention > 0 && w.Kind != task.SessionWindows {
+		w.Retention += w.Size // Package task counts from the start of a window.
+	}
+	return &WindowedStream[K, V]{g.flow, w}
+}
+
+// Late returns the records that are too late for the aggregation of w that has the given name. Add that aggregation
+// first. The records keep their key, value, time and headers, and are processed exactly once like any other stream.
+//
+// A record is late even if only some of its hopping or sliding windows are closed. The open ones still include it. Late
+// records are counted as skipped in the metrics, whether or not the topology uses this stream.
+func (w *WindowedStream[K, V]) Late(name string) *Stream[K, V] { return late[K, V](w.flow, name) }
+
+func late[K, V any](in flow, name string) *Stream[K, V] {
+	return &Stream[K, V]{then[K, V](in, in.builder().Late(in.node, name))}
 }
 
 // Count returns the number of records of each key and window, in a store with the given name.

@@ -1,13 +1,17 @@
 // Command fraud reports a card payment that is accepted after three were declined within ten minutes. That is the
-// pattern of a thief who guesses a card's security code. It shows how to keep your own state for each key.
+// pattern of a thief who guesses a card's security code. It shows how to keep your own state for each key, and how to
+// serve state over HTTP.
 //
-//	moldau topics create payments fraud-alerts fraud-dead-letters --partitions 3
+//	moldau topics create payments fraud-alerts fraud-late-declines fraud-dead-letters --partitions 3
 //	go run ./examples/fraud [host:port]
+//	curl localhost:7080/ready localhost:7080/cards/visa/declines
 package main
 
 import (
 	"context"
+	"encoding/json"
 	"log"
+	"net/http"
 	"os"
 	"os/signal"
 	"slices"
@@ -34,26 +38,67 @@ type alert struct {
 	Declines int   `json:"declines"`
 }
 
+// hourlyCounts holds the number of declined payments of each card in each hour.
+type hourlyCounts = streams.WindowedTable[string, int64]
+
 func main() {
 	addr := "localhost:9092"
 	if len(os.Args) > 1 {
 		addr = os.Args[1]
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	err := topology().Run(ctx, streams.Config{Brokers: []string{addr}})
-	stop()
-	if err != nil {
+	if err := run(addr); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func topology() *streams.Topology {
+func run(addr string) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	t, declines := topology()
+	instance, err := t.Start(ctx, streams.Config{Brokers: []string{addr}})
+	if err != nil {
+		return err
+	}
+	mux := newAPI(instance, declines)
+	mux.Handle("GET /ready", instance.Readiness())
+	server := &http.Server{Addr: "localhost:7080", Handler: mux, ReadHeaderTimeout: time.Minute}
+	go func() { log.Fatal(server.ListenAndServe()) }()
+	return instance.Wait()
+}
+
+func topology() (*streams.Topology, *hourlyCounts) {
 	// A malformed payment must not stop the detection, so it goes to a dead-letter topic.
 	t := streams.New("fraud", streams.DeadLetterTopic("fraud-dead-letters"))
 	payments := streams.From[string, payment](t, "payments")
 	byCard := streams.Repartition(payments, "by-card", func(_ string, p payment) string { return p.Card })
-	streams.Process(byCard, "declines", detect).To("fraud-alerts")
-	return t
+	streams.Process(byCard, "declines", detect).
+		SetHeaders(func(r streams.Record[string, alert]) streams.Headers { return r.Headers.With("rule", "guessing") }).
+		To("fraud-alerts")
+
+	hourly := byCard.Filter(func(_ string, p payment) bool { return p.Declined }).GroupByKey().
+		WindowedBy(streams.Tumbling(time.Hour).Grace(time.Minute).Retention(24 * time.Hour))
+	declines := hourly.Count("hourly-declines")
+	hourly.Late("hourly-declines").To("fraud-late-declines") // These payments are missing from the counts.
+	return t, declines
+}
+
+// newAPI serves the declined payments of a card in each hour of the last day. A test passes its driver as app.
+func newAPI(app streams.Queryable, declines *hourlyCounts) *http.ServeMux {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /cards/{card}/declines", func(w http.ResponseWriter, r *http.Request) {
+		hours, err := declines.Get(r.Context(), app, r.PathValue("card"))
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		counts := map[time.Time]int64{}
+		for _, hour := range hours {
+			counts[hour.Window.Start] = hour.Value
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(counts) // The client notices an incomplete response.
+	})
+	return mux
 }
 
 // detect handles one payment. The state holds the times of the card's recent declined payments.

@@ -23,6 +23,16 @@
 // The clock starts at midnight UTC on 1 January 2000. It moves with [Driver.Advance] and [At]. In a bubble of package
 // testing/synctest it also follows the bubble's clock, so [time.Sleep] has the same effect as Advance.
 //
+// # Queries
+//
+// Write a query handler against [streams.Queryable], and pass it the Driver in a test:
+//
+//	topology, counts := wordCount()
+//	app := streamstest.Start(t, topology, 3)
+//	app.Send("lines", "1", "tea or tea")
+//	response := httptest.NewRecorder()
+//	newHandler(app, counts).ServeHTTP(response, httptest.NewRequest("GET", "/counts/tea", nil))
+//
 // # What it does not test
 //
 // There are no transactions, rebalances or standby replicas. To test those, run the topology against a broker of

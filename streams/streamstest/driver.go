@@ -14,7 +14,11 @@ import (
 )
 
 // A Driver runs one topology. Its methods fail the test with t.Fatal, so call them from the test's goroutine.
+//
+// A Driver is a [streams.Queryable], so the Get and Scan methods of tables accept it in place of an instance. These
+// queries may run on any goroutine, such as that of an HTTP server, but not during a call of the Driver's own methods.
 type Driver struct {
+	storesHandle
 	t          testing.TB
 	definition *bridge.Definition
 	topology   *task.Topology
@@ -36,6 +40,7 @@ func Start(t testing.TB, topology *streams.Topology, partitions int) *Driver {
 	var err error
 	d.topology, err = d.definition.Builder.Build()
 	d.must(err)
+	d.storesHandle = bridge.NewStoresHandle(d.topology, &stores{driver: d})
 	start := time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 	// Package synctest cannot report whether it is active, but only the clock of a bubble is this far in the past.
 	if now := time.Now(); now.Before(start.AddDate(20, 0, 0)) {
@@ -134,7 +139,8 @@ func (d *Driver) Failures() []*streams.RecordError {
 
 // Dropped describes each record that an operator ignored by design, such as a late record or one without a partner in
 // an inner join. An example of a description is "Count counts: the key is null". A join of two streams reports a record
-// without a partner only when later records have made it expire.
+// without a partner only when later records have made it expire. A join of two tables reports a row whenever it changes
+// without having a partner, even if one arrives later.
 func (d *Driver) Dropped() []string {
 	d.t.Helper()
 	d.followBubble()
@@ -148,12 +154,16 @@ func (d *Driver) Dropped() []string {
 // followBubble advances the virtual clock by the time that has passed in the synctest bubble, if there is one.
 func (d *Driver) followBubble() {
 	d.t.Helper()
+	d.must(d.tryFollowBubble())
+}
+
+func (d *Driver) tryFollowBubble() error {
 	if d.bubbleTime.IsZero() {
-		return
+		return nil
 	}
 	elapsed := time.Since(d.bubbleTime)
 	d.bubbleTime = d.bubbleTime.Add(elapsed)
-	d.must(d.driver.Advance(elapsed))
+	return d.driver.Advance(elapsed)
 }
 
 func (d *Driver) must(err error) {

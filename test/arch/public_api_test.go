@@ -12,7 +12,10 @@ import (
 
 // opaqueTypes lists the internal types that a public type may embed under an unexported name. They have no exported
 // field or method.
-var opaqueTypes = []string{"internal/streams/bridge.Handle", "internal/nodehooks.Holder"}
+var opaqueTypes = []string{
+	"internal/streams/bridge.Handle", "internal/streams/bridge.StoresHandle", "internal/streams/bridge.StoresOwner",
+	"internal/nodehooks.Holder",
+}
 
 // isPublic reports whether a package is part of the Go API. docs/reference/stability.md excludes broker/offline.
 func isPublic(dir string) bool {

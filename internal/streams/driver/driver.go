@@ -244,14 +244,24 @@ func (d *Driver) Changelog(store *task.Store) []task.Change {
 
 // Query returns the entries of an encoded key in a store, from the task that owns the key.
 func (d *Driver) Query(store *task.Store, key []byte) []task.Entry {
-	if global := d.globals[store]; global != nil {
-		return store.Layout.Query(global, key)
-	}
-	owners := slices.DeleteFunc(slices.Clone(d.tasks), func(h *host) bool { return h.stores[store] == nil })
-	if len(owners) == 0 {
+	partitions := d.StorePartitions(store)
+	if len(partitions) == 0 {
 		return nil
 	}
-	return store.Layout.Query(owners[task.PartitionOf(key, int32(len(owners)))].stores[store], key)
+	return store.Layout.Query(partitions[task.PartitionOf(key, int32(len(partitions)))], key)
+}
+
+// StorePartitions returns the partitions of a store in their order. A global store has one.
+func (d *Driver) StorePartitions(store *task.Store) (partitions []task.Scanner) {
+	if global := d.globals[store]; global != nil {
+		return []task.Scanner{global}
+	}
+	for _, h := range d.tasks {
+		if partition := h.stores[store]; partition != nil {
+			partitions = append(partitions, partition)
+		}
+	}
+	return partitions
 }
 
 func (d *Driver) topic(name string) *topic {

@@ -112,6 +112,8 @@ type Instance struct {
 	// compacted has the IDs of the topics that ownedTask.stopExpiry has handled.
 	compacted sync.Map
 
+	// stopping is closed when the instance begins to stop, and done when it has stopped.
+	stopping  <-chan struct{}
 	finishing sync.Once
 	done      chan struct{}
 	err       error
@@ -157,7 +159,9 @@ func (in *Instance) start(ctx context.Context) (*Instance, error) {
 	if err := in.open(ctx); err != nil {
 		return nil, in.closeAfter(err)
 	}
-	go func() { in.finish(in.closeAfter(in.run(ctx))) }()
+	group, ctx := errgroup.WithContext(ctx)
+	in.stopping = ctx.Done()
+	go func() { in.finish(in.closeAfter(in.run(ctx, group))) }()
 	return in, nil
 }
 
@@ -214,8 +218,8 @@ func (in *Instance) connect(ctx context.Context) error {
 		"check that the brokers are running, and that the addresses and the TLS settings are correct")
 }
 
-func (in *Instance) run(ctx context.Context) error {
-	group, ctx := errgroup.WithContext(ctx)
+// run starts all goroutines in group, and waits for them. ctx is the context of the group.
+func (in *Instance) run(ctx context.Context, group *errgroup.Group) error {
 	context.AfterFunc(ctx, func() {
 		time.AfterFunc(disconnectDelay, in.disconnect)
 		select {

@@ -375,6 +375,8 @@ func (m *member) handleStatuses(statuses []kmsg.StreamsGroupHeartbeatResponseSta
 		current[s.StatusCode] = since
 	}
 	m.statusSince = current
-	m.thread.groupStatus.Store(&Status{Ready: len(statuses) == 0, Problem: problem})
+	m.thread.groupStatus.Store(&Status{
+		Ready: len(statuses) == 0, Problem: problem, isOnlyStale: len(statuses) == 1 && m.isStale(),
+	})
 	return nil
 }

@@ -80,7 +80,7 @@ func (q *queryService) serve(ctx context.Context) error {
 	if q.transport == nil {
 		return nil
 	}
-	return q.transport.serve(ctx, q.instance.logger, q.instance.QueryLocal)
+	return q.transport.serve(ctx, q.instance.logger, q.instance.QueryLocal, q.instance.readLocalPage)
 }
 
 func (q *queryService) close() {
@@ -136,16 +136,80 @@ func (in *Instance) Peers() []string {
 }
 
 // QueryLocal responds to the query of another instance. It fails if this instance is not running the store's task.
-func (in *Instance) QueryLocal(store state.ID, key []byte) ([]task.Entry, error) {
-	return in.queries.readLocal(in.storeID(store.Name, store.Partition), key)
+func (in *Instance) QueryLocal(store state.ID, key []byte) (entries []task.Entry, err error) {
+	err = in.queries.readLocal(store, func(definition *task.Store, reader *state.Reader) error {
+		entries = definition.Layout.Query(reader, key)
+		return nil
+	})
+	return entries, err
+}
+
+// readLocalPage is like QueryLocal for a page of a scan.
+func (in *Instance) readLocalPage(store state.ID, request task.PageRequest) (page task.Page, err error) {
+	err = in.queries.readLocal(store, func(definition *task.Store, reader *state.Reader) (err error) {
+		page, err = definition.ReadPage(reader, request)
+		return err
+	})
+	return page, err
 }
 
 // Query returns the committed entries of an encoded key in a store. It retries while the key's task is moving or
 // restoring, until ctx ends or, if ctx has no deadline, for a minute.
 func (in *Instance) Query(ctx context.Context, store string, key []byte) ([]task.Entry, error) {
-	definition, sub := in.topology.FindStore(store)
-	if definition == nil {
-		return nil, fmt.Errorf("application %s has no store %s", in.application(), store)
+	q := in.queries
+	return retryQuery(ctx, in, store, func(ctx context.Context) ([]task.Entry, error) {
+		partitions, err := q.countPartitions(ctx, store)
+		if err != nil {
+			return nil, err
+		}
+		id := in.storeID(store, task.PartitionOf(key, partitions))
+		entries, err := in.QueryLocal(id, key)
+		if !errors.Is(err, errNotHere) {
+			return entries, err
+		}
+		owner, err := q.findOwner(id)
+		if err != nil {
+			return nil, err
+		}
+		return q.peers.Query(ctx, owner, id, key)
+	})
+}
+
+// Partitions returns the number of partitions of a store. A global store has one. It retries like Query.
+func (in *Instance) Partitions(ctx context.Context, store string) (int32, error) {
+	return retryQuery(ctx, in, store, func(ctx context.Context) (int32, error) {
+		return in.queries.countPartitions(ctx, store)
+	})
+}
+
+// ReadPage returns committed rows of one partition of a store. It retries like Query. It reaches other instances only
+// through Config.Queries.
+func (in *Instance) ReadPage(
+	ctx context.Context, store string, partition int32, request task.PageRequest,
+) (task.Page, error) {
+	q, id := in.queries, in.storeID(store, partition)
+	return retryQuery(ctx, in, store, func(ctx context.Context) (task.Page, error) {
+		page, err := in.readLocalPage(id, request)
+		if !errors.Is(err, errNotHere) {
+			return page, err
+		}
+		owner, err := q.findOwner(id)
+		switch {
+		case err != nil:
+			return task.Page{}, err
+		case q.transport == nil:
+			return task.Page{}, fmt.Errorf("scan through Config.Peers: %w", errors.ErrUnsupported)
+		}
+		return q.transport.readPage(ctx, owner, id, request)
+	})
+}
+
+// retryQuery calls attempt until it succeeds, fails for good, or the time of the query has passed.
+func retryQuery[T any](
+	ctx context.Context, in *Instance, store string, attempt func(context.Context) (T, error),
+) (zero T, _ error) {
+	if definition, _ := in.topology.FindStore(store); definition == nil {
+		return zero, fmt.Errorf("application %s has no store %s", in.application(), store)
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -153,54 +217,46 @@ func (in *Instance) Query(ctx context.Context, store string, key []byte) ([]task
 		defer cancel()
 	}
 	for retry := 0; ; retry++ {
-		entries, err := in.queries.attempt(ctx, store, sub, key)
+		result, err := attempt(ctx)
 		if err == nil {
-			return entries, nil
+			return result, nil
 		}
 		if isFatal(err) || errors.Is(err, errors.ErrUnsupported) {
-			return nil, withHintInText(fmt.Errorf("query store %s: %w", store, err))
+			return zero, withHintInText(fmt.Errorf("query store %s: %w", store, err))
 		}
 		if timeout := commitRetryPolicy.Wait(ctx, retry); timeout != nil {
-			return nil, fmt.Errorf("query store %s: %w: %w", store, timeout, err)
+			return zero, fmt.Errorf("query store %s: %w: %w", store, timeout, err)
 		}
 	}
 }
 
-// attempt queries the instance that has the key now. sub is nil for a global store.
-func (q *queryService) attempt(
-	ctx context.Context, store string, sub *task.Subtopology, key []byte,
-) ([]task.Entry, error) {
+// findOwner returns the other instance that has a partition of a store now.
+func (q *queryService) findOwner(id state.ID) (string, error) {
+	_, sub := q.instance.topology.FindStore(id.Name)
 	if sub == nil {
-		return q.readLocal(q.instance.storeID(store, globalPartition), key)
-	}
-	input, err := q.locate(ctx, store, sub, key)
-	if err != nil {
-		return nil, err
-	}
-	id := q.instance.storeID(store, input.partition)
-	entries, err := q.readLocal(id, key)
-	if !errors.Is(err, errNotHere) {
-		return entries, err
+		return "", errors.New("the global table is still loading")
 	}
 	q.mu.RLock()
-	owner := q.owners[input]
+	owner := q.owners[topicPartition{sub.InputOf(id.Name), id.Partition}]
 	q.mu.RUnlock()
 	if self := q.peers.Self; self != "" && (owner == "" || owner == self) {
-		return nil, fmt.Errorf("task %s is starting or moving", taskID{sub.ID, input.partition})
+		return "", fmt.Errorf("task %s is starting or moving", taskID{sub.ID, id.Partition})
 	}
 	if q.peers.Query == nil || owner == "" {
-		return nil, fmt.Errorf("no instance that serves queries is running task %s; wait until the task has started, "+
-			"and set Queries.Listen on all instances if there are several", taskID{sub.ID, input.partition})
+		return "", fmt.Errorf("no instance that serves queries is running task %s; wait until the task has started, "+
+			"and set Queries.Listen on all instances if there are several", taskID{sub.ID, id.Partition})
 	}
-	return q.peers.Query(ctx, owner, id, key)
+	return owner, nil
 }
 
-// locate returns the input partition through which a key reaches a store.
-func (q *queryService) locate(
-	ctx context.Context, store string, sub *task.Subtopology, key []byte,
-) (topicPartition, error) {
+// countPartitions returns the number of input partitions through which the keys reach a store.
+func (q *queryService) countPartitions(ctx context.Context, store string) (int32, error) {
 	if q.isClosed() {
-		return topicPartition{}, fatal(ErrStopped)
+		return 0, fatal(ErrStopped)
+	}
+	_, sub := q.instance.topology.FindStore(store)
+	if sub == nil {
+		return 1, nil
 	}
 	topic := sub.InputOf(store)
 	q.mu.RLock()
@@ -210,13 +266,13 @@ func (q *queryService) locate(
 		found, err := q.instance.cluster.metadata(ctx, []string{topic})
 		partitions = int32(len(found[topic].Leaders))
 		if partitions == 0 {
-			return topicPartition{}, cmp.Or(err, fmt.Errorf("topic %s does not exist yet", topic))
+			return 0, cmp.Or(err, fmt.Errorf("topic %s does not exist yet", topic))
 		}
 		q.mu.Lock()
 		q.partitions[topic] = partitions
 		q.mu.Unlock()
 	}
-	return topicPartition{topic, task.PartitionOf(key, partitions)}, nil
+	return partitions, nil
 }
 
 func (q *queryService) isClosed() bool {
@@ -225,26 +281,29 @@ func (q *queryService) isClosed() bool {
 	return q.closed
 }
 
-// readLocal reads a store of this instance. It returns errNotHere if the store's task is not running.
-func (q *queryService) readLocal(id state.ID, key []byte) ([]task.Entry, error) {
+// readLocal calls read with the committed entries of a store of this instance. It returns errNotHere if the store's
+// task is not running. The partition of a global store is ignored.
+func (q *queryService) readLocal(id state.ID, read func(*task.Store, *state.Reader) error) error {
 	q.mu.RLock()
 	defer q.mu.RUnlock()
 	if q.closed {
-		return nil, fatal(ErrStopped)
+		return fatal(ErrStopped)
 	}
 	in := q.instance
 	definition, _ := in.topology.FindStore(id.Name)
-	store := q.running[id]
+	store := q.running[in.storeID(id.Name, id.Partition)]
 	if global := in.globals.stores[definition]; global != nil && in.globals.isLoaded() {
 		store = global.Store
 	}
 	if store == nil {
-		return nil, errNotHere
+		return errNotHere
 	}
 	reader := store.NewReader()
-	entries := definition.Layout.Query(reader, key)
-	if err := reader.Err(); err != nil {
-		return nil, in.shared.explainStateError(err)
+	if err := read(definition, reader); err != nil {
+		return fatal(err)
 	}
-	return entries, nil
+	if err := reader.Err(); err != nil {
+		return in.shared.explainStateError(err)
+	}
+	return nil
 }

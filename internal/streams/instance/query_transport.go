@@ -35,8 +35,8 @@ type QueryConfig struct {
 }
 
 const (
-	// maxQueryKeySize limits the body of a request.
-	maxQueryKeySize = 1 << 20
+	// maxQuerySize limits the body of a request. It fits the two keys of a page request, of 1 MiB each, in Base64.
+	maxQuerySize = 3 << 20
 	// maxHandshakes limits the connections that have not authenticated yet.
 	maxHandshakes = 256
 )
@@ -130,26 +130,24 @@ func sharedSecretTLS(application, secret string) (*tls.Config, error) {
 	}, nil
 }
 
-// serve responds to POST /v1/stores/NAME/PARTITION until ctx ends. The body of a request is the encoded key, and the
-// body of a response is a JSON list of entries.
+// serve responds to these requests until ctx ends. The responses are JSON.
+//
+//	POST /v1/stores/NAME/PARTITION       the encoded key             -> a list of task.Entry
+//	POST /v1/stores/NAME/PARTITION/page  a task.PageRequest as JSON  -> a task.Page
 func (t *queryTransport) serve(
-	ctx context.Context, logger *slog.Logger, read func(state.ID, []byte) ([]task.Entry, error),
+	ctx context.Context, logger *slog.Logger,
+	query func(state.ID, []byte) ([]task.Entry, error), readPage func(state.ID, task.PageRequest) (task.Page, error),
 ) error {
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /v1/stores/{store}/{partition}", func(w http.ResponseWriter, r *http.Request) {
-		partition, partitionErr := strconv.ParseInt(r.PathValue("partition"), 10, 32)
-		key, keyErr := io.ReadAll(http.MaxBytesReader(w, r.Body, maxQueryKeySize))
-		if err := errors.Join(partitionErr, keyErr); err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
+	mux.Handle("POST /v1/stores/{store}/{partition}", storeHandler(query))
+	page := func(id state.ID, body []byte) (task.Page, error) {
+		var request task.PageRequest
+		if err := json.Unmarshal(body, &request); err != nil {
+			return task.Page{}, err
 		}
-		entries, err := read(state.ID{Name: r.PathValue("store"), Partition: int32(partition)}, key)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		_ = json.NewEncoder(w).Encode(entries) // The client notices an incomplete response.
-	})
+		return readPage(id, request)
+	}
+	mux.Handle("POST /v1/stores/{store}/{partition}/page", storeHandler(page))
 	server := &http.Server{
 		Handler:     mux,
 		ReadTimeout: requestTimeout, WriteTimeout: requestTimeout, IdleTimeout: 2 * time.Minute,
@@ -161,6 +159,24 @@ func (t *queryTransport) serve(
 		return nil
 	}
 	return fmt.Errorf("serve interactive queries: %w", err)
+}
+
+// storeHandler returns a handler that passes the body of a request to read, and responds with the result.
+func storeHandler[T any](read func(state.ID, []byte) (T, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		partition, partitionErr := strconv.ParseInt(r.PathValue("partition"), 10, 32)
+		body, bodyErr := io.ReadAll(http.MaxBytesReader(w, r.Body, maxQuerySize))
+		if err := errors.Join(partitionErr, bodyErr); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		result, err := read(state.ID{Name: r.PathValue("store"), Partition: int32(partition)}, body)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(result) // The client notices an incomplete response.
+	}
 }
 
 // handshakes holds the connections that have not authenticated yet, from the oldest to the newest. A new connection
@@ -187,27 +203,47 @@ func (h *handshakes) track(conn net.Conn, status http.ConnState) {
 
 // query asks the instance at an address for the entries of a key.
 func (t *queryTransport) query(ctx context.Context, address string, id state.ID, key []byte) ([]task.Entry, error) {
-	url := fmt.Sprintf("https://%s/v1/stores/%s/%d", address, id.Name, id.Partition)
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(key))
+	var entries []task.Entry
+	err := t.post(ctx, address, fmt.Sprintf("%s/%d", id.Name, id.Partition), key, &entries)
+	return entries, err
+}
+
+// readPage asks the instance at an address for a page of a scan.
+func (t *queryTransport) readPage(
+	ctx context.Context, address string, id state.ID, request task.PageRequest,
+) (page task.Page, err error) {
+	body, err := json.Marshal(request)
+	if err == nil {
+		err = t.post(ctx, address, fmt.Sprintf("%s/%d/page", id.Name, id.Partition), body, &page)
+	}
+	return page, err
+}
+
+// post sends a request for a path below /v1/stores, and decodes the response into result.
+func (t *queryTransport) post(ctx context.Context, address, path string, body []byte, result any) error {
+	url := fmt.Sprintf("https://%s/v1/stores/%s", address, path)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	resp, err := t.client.Do(req)
 	if errors.Is(err, errWrongSecret) {
-		return nil, fatal(err)
+		return fatal(err)
 	} else if err != nil {
-		return nil, err
+		return err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusNotFound {
+		return fatal(fmt.Errorf("instance %s does not know this kind of query; upgrade all instances", address))
+	}
 	if resp.StatusCode != http.StatusOK {
 		reason, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
-		return nil, fmt.Errorf("instance %s: %s", address, bytes.TrimSpace(reason))
+		return fmt.Errorf("instance %s: %s", address, bytes.TrimSpace(reason))
 	}
-	var entries []task.Entry
-	if err := json.NewDecoder(resp.Body).Decode(&entries); err != nil {
-		return nil, fmt.Errorf("read the response of instance %s: %w", address, err)
+	if err := json.NewDecoder(resp.Body).Decode(result); err != nil {
+		return fmt.Errorf("read the response of instance %s: %w", address, err)
 	}
-	return entries, nil
+	return nil
 }
 
 func (t *queryTransport) close() {

@@ -31,7 +31,7 @@ func TestServerRejectsClientsWithoutTheSecret(t *testing.T) {
 		server.serve(ctx, slog.New(slog.DiscardHandler), func(state.ID, []byte) ([]task.Entry, error) {
 			reads.Add(1)
 			return nil, nil
-		})
+		}, nil)
 	})
 	certificates := func(application, secret string) []tls.Certificate {
 		config, err := sharedSecretTLS(application, secret)

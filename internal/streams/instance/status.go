@@ -23,6 +23,8 @@ type Status struct {
 	Problem error
 	// WaitingFor is what holds the windows or joins of a task back. It may be zero.
 	WaitingFor task.Obstacle
+	// isOnlyStale indicates that the coordinator reports nothing but a later version of the topology.
+	isOnlyStale bool
 }
 
 // Status returns the current status. It does not block.
@@ -37,6 +39,53 @@ func (in *Instance) Status() Status {
 		total.Problem = cmp.Or(total.Problem, group.Problem, status.Problem)
 	}
 	return total
+}
+
+// Phase is the stage of an instance's life. Package streams documents the values.
+type Phase string
+
+// These are all phases.
+const (
+	Starting  Phase = "starting"
+	Restoring Phase = "restoring"
+	Running   Phase = "running"
+	Retrying  Phase = "retrying"
+	Stopping  Phase = "stopping"
+	Stopped   Phase = "stopped"
+)
+
+// Phase returns the current phase. The error is the reason for Retrying, or the result of Wait for Stopped. It does not
+// block.
+//
+// Unlike Status, it does not count a later version of the topology as a problem. Otherwise the first new instance of a
+// rolling upgrade would make all old ones fail their readiness probes, although they still run their tasks.
+func (in *Instance) Phase() (Phase, error) {
+	select {
+	case <-in.done:
+		return Stopped, in.err
+	default:
+	}
+	select {
+	case <-in.stopping:
+		return Stopping, nil
+	default:
+	}
+	phase := Running
+	for _, t := range in.threads {
+		status, group := t.status.Load(), t.groupStatus.Load()
+		if group.isOnlyStale {
+			group = &Status{Ready: true}
+		}
+		switch problem := cmp.Or(group.Problem, status.Problem); {
+		case problem != nil:
+			return Retrying, withHintInText(problem)
+		case !group.Ready || !status.Ready && status.Tasks == 0:
+			phase = Starting
+		case !status.Ready && phase == Running:
+			phase = Restoring
+		}
+	}
+	return phase, nil
 }
 
 // publishStatus updates the thread's status. The error of the previous session stays until this one has committed or

@@ -33,8 +33,17 @@ func (s *Store) Get(key []byte) []byte {
 
 // Scan implements task.Reader.
 func (s *Store) Scan(start, end []byte) iter.Seq2[[]byte, []byte] {
+	return s.scan(start, btreemap.LT(string(end)))
+}
+
+// ScanFrom implements task.Scanner.
+func (s *Store) ScanFrom(start []byte) iter.Seq2[[]byte, []byte] {
+	return s.scan(start, btreemap.Max[string]())
+}
+
+func (s *Store) scan(start []byte, end btreemap.UpperBound[string]) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
-		for key, value := range s.entries.Ascend(btreemap.GE(string(start)), btreemap.LT(string(end))) {
+		for key, value := range s.entries.Ascend(btreemap.GE(string(start)), end) {
 			if !yield([]byte(key), value) {
 				return
 			}

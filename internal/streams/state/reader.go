@@ -1,6 +1,7 @@
 package state
 
 import (
+	"encoding/binary"
 	"errors"
 	"iter"
 	"slices"
@@ -8,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Reader reads the committed entries of a store. It implements task.Reader. One Reader must be used by one goroutine,
+// Reader reads the committed entries of a store. It implements task.Scanner. One Reader must be used by one goroutine,
 // but any number of Readers can be used while the store changes.
 type Reader struct {
 	db     *pebble.DB
@@ -45,13 +46,22 @@ func (r *Reader) Get(key []byte) []byte {
 
 // Scan yields the entries with start <= key < end in ascending order. The slices are valid until the next iteration.
 func (r *Reader) Scan(start, end []byte) iter.Seq2[[]byte, []byte] {
+	return r.scan(slices.Concat(r.prefix, start), slices.Concat(r.prefix, end))
+}
+
+// ScanFrom is like Scan without an upper bound.
+func (r *Reader) ScanFrom(start []byte) iter.Seq2[[]byte, []byte] {
+	nextStore := binary.BigEndian.AppendUint32(nil, binary.BigEndian.Uint32(r.prefix)+1)
+	return r.scan(slices.Concat(r.prefix, start), nextStore)
+}
+
+// scan takes keys of the database, which include the prefix of the store.
+func (r *Reader) scan(start, end []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		if slices.Compare(start, end) >= 0 {
 			return
 		}
-		it, err := r.db.NewIter(&pebble.IterOptions{
-			LowerBound: slices.Concat(r.prefix, start), UpperBound: slices.Concat(r.prefix, end),
-		})
+		it, err := r.db.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})
 		if err != nil {
 			r.fail(err)
 			return

@@ -24,6 +24,8 @@ type Builder struct {
 	isSingleTask bool
 	// keepsHistory is set by KeepTableHistory.
 	keepsHistory bool
+	// reportsUnjoinedRows is set by ReportUnjoinedRows.
+	reportsUnjoinedRows bool
 }
 
 // Node is an operator in a topology. It holds no state: each task opens its own processor for it.
@@ -60,8 +62,10 @@ type Node struct {
 	isGroupedTable bool
 	// hasClock indicates that the node's processor implements timed.
 	hasClock bool
-	// changesTime is set by ChangesTime.
-	changesTime bool
+	// dropsLate indicates that the node's processor calls step.dropLate.
+	dropsLate bool
+	// changesTime is set by ChangesTime. timeChanged indicates that an earlier node of the subtopology has that flag.
+	changesTime, timeChanged bool
 }
 
 // NewBuilder returns an empty Builder for the given application.id.
@@ -93,6 +97,7 @@ func (b *Builder) add(kind, name string, inputs ...*Node) *Node {
 		n.inputs = append(n.inputs, in)
 		n.Inputs = append(n.Inputs, in.ID)
 		n.keyChanged = n.keyChanged || in.keyChanged
+		n.timeChanged = n.timeChanged || in.timeChanged || in.changesTime
 	}
 	b.nodes = append(b.nodes, n)
 	return n
@@ -105,7 +110,12 @@ func (b *Builder) addKeyed(kind, name string, inputs []*Node, stores ...*Store) 
 		b.Errorf("%s needs all records of a key in one partition, but an earlier operator changed the key; "+
 			"change the key with Repartition or GroupBy instead", n.Label())
 	}
-	n.keyed, n.keyChanged, n.stores = true, false, stores
+	// Clocks, sorters and table barriers compare the times with which the records have entered the task.
+	if n.timeChanged {
+		b.Errorf("%s cannot follow SetTime in the same task, because the task orders its records by their earlier "+
+			"times; put Repartition or GroupBy in between, or use the option EventTime of the source", n.Label())
+	}
+	n.keyed, n.keyChanged, n.timeChanged, n.stores = true, false, false, stores
 	for _, s := range stores {
 		n.Stores = append(n.Stores, s.Name)
 	}

@@ -83,6 +83,16 @@ func (s *step) drop(reason DropReason) error {
 	return nil
 }
 
+// ReportUnjoinedRows makes the joins of two tables report a changed row as NoPartner if it has no result for that
+// reason. The row stays in its table, and is joined when a partner arrives.
+func (b *Builder) ReportUnjoinedRows() { b.reportsUnjoinedRows = true }
+
+func (s *step) reportUnjoinedRow() {
+	if s.node.builder.reportsUnjoinedRows {
+		_ = s.drop(NoPartner) // The result is always nil.
+	}
+}
+
 // CountSkipped adds to the counts that the task commits with its offsets.
 func (t *Task) CountSkipped(reason DropReason, n int64) {
 	if code := reason.Code(); code != "" {

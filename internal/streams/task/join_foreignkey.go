@@ -321,6 +321,9 @@ func (j *responseJoin) process(port int, r Record) error {
 	if r.Key, err = decode(j.Left.Key, Field{j.responseTopic, true}, key); err != nil {
 		return err
 	}
+	if j.Kind == InnerJoin && response.hash != (rowHash{}) && response.payload == nil {
+		j.step.reportUnjoinedRow()
+	}
 	if response.action == subscribeQuietly && response.payload == nil {
 		if result, err := j.get(r.Key); result.value == nil || err != nil {
 			return err

@@ -87,7 +87,7 @@ func (b *Builder) JoinStreams(left, right *Node, j StreamJoin) *Node {
 		unmatched[1] = addStore("-right-unmatched", plan.InternalStore, j.Right)
 	}
 	n := b.addKeyed(kind, j.Name, []*Node{left, right}, stores...)
-	n.hasClock = true
+	n.hasClock, n.dropsLate = true, true
 	n.Detail = fmt.Sprintf("%v before, %v after, grace %v", j.Before, j.After, j.Grace)
 	n.open = func(s *step) processor { return newStreamJoiner(s, j, records, unmatched) }
 	return n
@@ -173,7 +173,7 @@ func newStreamJoiner(s *step, spec StreamJoin, records, unmatched [2]*Store) *st
 }
 
 func (j *streamJoiner) process(port int, r Record) error {
-	this, other := j.sides[port], j.sides[1-port]
+	this := j.sides[port]
 	now := j.clock.observe(r.Timestamp)
 	switch {
 	case r.Key == nil && r.Value != nil && this.emitsAlone:
@@ -186,11 +186,12 @@ func (j *streamJoiner) process(port int, r Record) error {
 		j.emitClosed()
 	}
 	deadline := r.Timestamp + this.after + j.grace
-	return j.joinAndStore(this, other, r, j.spec.HasStrictGrace && deadline < now)
+	return j.joinAndStore(port, r, j.spec.HasStrictGrace && deadline < now)
 }
 
 // joinAndStore computes all results before it changes a store, so a record that fails leaves no trace.
-func (j *streamJoiner) joinAndStore(this, other *streamSide, r Record, isLate bool) (err error) {
+func (j *streamJoiner) joinAndStore(port int, r Record, isLate bool) (err error) {
+	this, other := j.sides[port], j.sides[1-port]
 	if j.key, err = this.records.EncodeKey(j.key[:0], r.Key); err != nil {
 		return err
 	}
@@ -243,7 +244,7 @@ func (j *streamJoiner) joinAndStore(this, other *streamSide, r Record, isLate bo
 		j.step.forward(results[i])
 	}
 	if isLate || followsIdleResult {
-		return j.step.drop(j.clock.lateReason(r.Timestamp + this.after + j.grace))
+		return j.step.dropLate(port, r, j.clock.lateReason(r.Timestamp+this.after+j.grace))
 	}
 	return nil
 }

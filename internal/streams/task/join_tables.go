@@ -58,6 +58,9 @@ func (j *tableJoin) process(port int, r Record) error {
 	after, before := [2]any{other.value, other.value}, [2]any{other.value, other.value}
 	after[port], before[port] = r.Value, r.Old
 	if other.value == nil && !j.kind.hasResult(after[0], after[1]) && !j.kind.hasResult(before[0], before[1]) {
+		if r.Value != nil {
+			j.step.reportUnjoinedRow()
+		}
 		return nil
 	}
 	r.Old, r.Timestamp = nil, max(r.Timestamp, other.timestamp)

@@ -219,7 +219,7 @@ func (k *keyProcessor) handle(t timer) {
 }
 
 func (k *keyProcessor) fire(t timer) error {
-	key, err := k.store.decodeKey(t.key)
+	key, err := k.store.DecodeKey(t.key)
 	if err != nil {
 		return err
 	}

@@ -174,11 +174,17 @@ func (in *Input) decode(raw *kgo.Record, r *Record) (err error) {
 		return fmt.Errorf("the timestamp %d is not between the years 1970 and 9999; "+
 			"fix the producer, or take the time from the record's value", r.Timestamp)
 	}
-	// The records of a repartition topic have passed this check before.
-	if !in.step.node.Topic.Repartition && in.step.task.isFromFuture(r.Timestamp) {
+	if in.step.node.Topic.Repartition {
+		return nil // The record has passed the next check before.
+	}
+	return in.step.task.checkNotFromFuture(r.Timestamp)
+}
+
+func (t *Task) checkNotFromFuture(timestamp int64) error {
+	if t.isFromFuture(timestamp) {
 		return fmt.Errorf("the time %s is too far in the future; check the clocks of the producer and of this "+
 			"machine, or raise MaxTimeAhead and the topics' message.timestamp.after.max.ms",
-			time.UnixMilli(r.Timestamp).UTC().Format(time.RFC3339))
+			time.UnixMilli(timestamp).UTC().Format(time.RFC3339))
 	}
 	return nil
 }

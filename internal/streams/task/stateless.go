@@ -1,5 +1,10 @@
 package task
 
+import (
+	"fmt"
+	"time"
+)
+
 // Mapper computes a value or a key from a record. A nil result is null.
 type Mapper func(Record) (any, error)
 
@@ -71,6 +76,29 @@ func (b *Builder) Rewrite(in *Node, kind string, rewrite func(Record) (Record, b
 		}
 		return err
 	}, in)
+}
+
+// SetTime adds a node that replaces the timestamp of each record of a stream. Its output must pass Repartition before
+// it reaches an operator that has state or joins. A record fails if a source would reject its new time.
+func (b *Builder) SetTime(in *Node, timeOf func(Record) (time.Time, error)) *Node {
+	n := b.addStateless("SetTime", func(s *step, r Record) error {
+		at, err := timeOf(r)
+		if err != nil {
+			return err
+		}
+		if at.Before(time.UnixMilli(0)) || at.After(time.UnixMilli(maxTimestamp)) {
+			return fmt.Errorf("the time %s is not between the years 1970 and 9999; "+
+				"return the record's own time if it has no other", at.UTC().Format(time.RFC3339))
+		}
+		r.Timestamp = at.UnixMilli()
+		if err := s.task.checkNotFromFuture(r.Timestamp); err != nil {
+			return err
+		}
+		s.forward(r)
+		return nil
+	}, in)
+	n.ChangesTime()
+	return n
 }
 
 // Merge adds a node that passes the records of all its input streams.

@@ -27,6 +27,8 @@ type step struct {
 	// inputs has the same order as the node's inputs. They are opened before this step.
 	inputs   []*step
 	children []edge
+	// lateOutputs holds the Late nodes of the operator. The port is that of the operator's own input.
+	lateOutputs []edge
 	// selfJoins holds the joins whose two sides both depend on this step's store, in the order of their nodes.
 	selfJoins []*selfJoin
 }

@@ -76,7 +76,8 @@ func (s *Store) EncodeKey(dst []byte, key any) ([]byte, error) {
 	return encode(dst, s.Codecs.Key, Field{s.Changelog, true}, key)
 }
 
-func (s *Store) decodeKey(data []byte) (any, error) {
+// DecodeKey reverses EncodeKey.
+func (s *Store) DecodeKey(data []byte) (any, error) {
 	return decode(s.Codecs.Key, Field{s.Changelog, true}, data)
 }
 

@@ -33,7 +33,17 @@ func (keyValueLayout) Query(store Reader, key []byte) []Entry {
 	if value == nil {
 		return nil
 	}
-	return []Entry{{Value: slices.Clone(value[timestampSize:]), Timestamp: readInt64(value)}}
+	return []Entry{entryOf(value)}
+}
+
+// row returns the row of a stored entry.
+func (keyValueLayout) row(_ Reader, position, data []byte) (Row, bool) {
+	return Row{Position: position, Key: position, Entry: entryOf(data)}, true
+}
+
+// entryOf returns a copy of a stored timestamp and value.
+func entryOf(data []byte) Entry {
+	return Entry{Value: slices.Clone(data[timestampSize:]), Timestamp: readInt64(data)}
 }
 
 // keyValues is one partition of a store with keyValueLayout, as an operator uses it.

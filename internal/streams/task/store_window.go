@@ -101,6 +101,25 @@ func (l windowLayout) Query(store Reader, key []byte) []Entry {
 	return entries
 }
 
+// row returns the row of an entry or of an index key. It reports false if a commit has deleted the entry since the
+// index was read.
+func (l windowLayout) row(store Reader, position, data []byte) (Row, bool) {
+	row := Row{Position: position}
+	var at slot
+	if position[0] == entryPrefix {
+		row.Key, at = l.splitKey(position[entryHeaderSize:])
+	} else {
+		row.Key, at = l.splitIndexKey(position)
+		data = store.Get(l.appendEntryKey(nil, row.Key, at))
+	}
+	if data == nil {
+		return Row{}, false
+	}
+	row.Entry = entryOf(data)
+	row.Start, row.End = l.bounds(at)
+	return row, true
+}
+
 // windowEntry is a copy of a stored entry. The data is a timestamp followed by a value, or nil if the slot is empty.
 type windowEntry struct {
 	slot
@@ -222,7 +241,7 @@ func (w *windowStore) scan(key []byte, first, last int64) []windowEntry {
 
 // read returns the decoded key and value of an entry.
 func (w *windowStore) read(key []byte, at slot) (Record, error) {
-	decoded, err := w.decodeKey(key)
+	decoded, err := w.DecodeKey(key)
 	if err != nil {
 		return Record{}, err
 	}

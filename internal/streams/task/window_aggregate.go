@@ -122,7 +122,7 @@ func (a *windowAggregator) process(_ int, r Record) (err error) {
 	}
 	a.applyStaged(r)
 	if a.isLate {
-		return a.step.drop(a.clock.lateReason(r.Timestamp + a.delay))
+		return a.step.dropLate(0, r, a.clock.lateReason(r.Timestamp+a.delay))
 	}
 	return nil
 }
