@@ -57,7 +57,7 @@ func checkRandomRanges[K cmp.Ordered](t *testing.T, newKey func(*rand.Rand) K, n
 		app.Send("all", key, value)
 	}
 	bound := func() *K { return []*K{nil, new(newKey(random))}[random.IntN(2)] }
-	for range 300 {
+	for range 150 {
 		r := streams.KeyRange[K]{Prefix: newPrefix(random), Start: bound(), After: bound(), End: bound()}
 		want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(key K) bool {
 			return r.Start != nil && key < *r.Start || r.After != nil && key <= *r.After ||

@@ -38,8 +38,8 @@ func TestInstanceIsReadyOnlyWhileItsTasksRun(t *testing.T) {
 	}
 
 	noGroup := b.Inject(moldautest.Fault{Error: "COORDINATOR_LOAD_IN_PROGRESS"}, "StreamsGroupHeartbeat")
-	noRecords := b.Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER"}, "Fetch")
 	r = start(t, b, c.Topology, streams.Config{})
+	noRecords := b.Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER"}, "Fetch")
 	r.awaitPhase(streams.Starting)
 	noGroup.Remove()
 	r.awaitPhase(streams.Restoring)

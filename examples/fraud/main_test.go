@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/streams"
 	"moldau.dev/moldau/streams/streamstest"
 )
 
@@ -30,6 +31,14 @@ func TestOnlyRecentDeclinesCauseAnAlert(t *testing.T) {
 	payAfterDeclines(app, "forgotten", 4*time.Minute)
 	app.Want("fraud-alerts", "stolen", alert{Cents: 99_00, Declines: 3})
 	app.WantNone("fraud-alerts")
+}
+
+func TestAlertNamesItsRule(t *testing.T) {
+	app, _ := start(t, 1)
+	payAfterDeclines(app, "stolen", time.Second)
+	if got := streams.Headers(app.Read("fraud-alerts")[0].Headers).Get("rule"); got != "guessing" {
+		t.Errorf("the alert has the rule %q", got)
+	}
 }
 
 func TestStateOfAnUnusedCardExpires(t *testing.T) {
