@@ -155,11 +155,20 @@ func TestSkippedRecordsAreCounted(t *testing.T) {
 	regroup := func(b *task.Builder) *task.Node {
 		return b.AggregateTable(b.GroupTable(tableOf(b, "r"), "g", groupByInitial, 0, plain), history("s"))
 	}
+	joinTables := func(b *task.Builder) *task.Node {
+		return b.JoinTables(tableOf(b, "l"), tableOf(b, "r"), task.InnerJoin, joinWithPlus)
+	}
+	reportRows := func(b *task.Builder) *task.Node {
+		b.ReportUnjoinedRows()
+		return joinTables(b)
+	}
 	for _, c := range []struct {
 		build       func(*task.Builder) *task.Node
 		input, want string
 	}{
 		{lookUp, "r:k=x l:k=a l:j=b l:null=c l:k=null", "map[no_partner:1 null_key:1 null_value:1]"},
+		{joinTables, "l:k=a", "map[]"},
+		{reportRows, "l:k=a r:k=x r:j=y r:j=null", "map[no_partner:2]"},
 		{regroup, "r:k=_ r:k=a r:k=null", "map[null_key:1]"},
 		{finalsOf(tumbling(10, 0)), "in:k=a@10 in:k=b@9 in:k=undecodable", "map[late:1 undecodable:1]"},
 		{
