@@ -53,6 +53,9 @@ func TestRecordWithAnInvalidNewTimeFails(t *testing.T) {
 	app := streamstest.Start(t, topology, 1)
 	for i, test := range [][2]string{{"soon", "invalid syntax"}, {"-1", "1970"}, {"300000000000", "9999"}} {
 		app.Send("in", "k", "v", streamstest.Header("second", test[0]))
+		if len(app.Failures()) != i+1 {
+			t.Fatalf("the time %s was accepted", test[0])
+		}
 		wantError(t, app.Failures()[i], test[1])
 	}
 	app.WantNone("out")
