@@ -67,7 +67,8 @@ func OuterJoin[K, L, R, V any](
 //
 // A record is late if its window and the grace period have passed, so that it may have missed partners. It is still
 // joined with those that are stored, and a left or outer join still emits it if there are none. With
-// [KafkaStreamsSemantics], a join finds no record late.
+// [KafkaStreamsSemantics], a join finds no record late. If s is both sides, a record appears once for each side on
+// which it is late.
 func (s *Stream[K, V]) Late(name string) *Stream[K, V] { return late[K, V](s.flow, name) }
 
 func joinStreams[V, K, L, R any](

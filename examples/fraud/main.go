@@ -55,6 +55,7 @@ func run(addr string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	t, declines := topology()
+	// To run several instances, set Queries too, so that each of them can read the cards of the others.
 	instance, err := t.Start(ctx, streams.Config{Brokers: []string{addr}})
 	if err != nil {
 		return err
