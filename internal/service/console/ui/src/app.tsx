@@ -2,7 +2,8 @@ import { render } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { call, session, useLoad } from "./api";
 import { toggleTimeZone, utc } from "./format";
-import { Shortcuts, onKey, sectionLink, sections } from "./shortcuts";
+import { Navigation } from "./navigation";
+import { Shortcuts, onKey } from "./shortcuts";
 import { Access } from "./pages/access";
 import { Broker, Brokers } from "./pages/brokers";
 import { Doctor } from "./pages/doctor";
@@ -105,39 +106,31 @@ function App() {
           Moldau
         </a>
         {session.principal && (
-          <>
-            <div class="row account">
-              {session.readOnly && <Badge tone="warn">Read-only</Badge>}
-              <button
-                class="quiet"
-                title="Switch between UTC and local time"
-                onClick={() => {
-                  toggleTimeZone();
-                  renderApp();
-                }}
-              >
-                {utc ? "UTC" : "Local time"}
+          <div class="row account">
+            {session.readOnly && <Badge tone="warn">Read-only</Badge>}
+            <button
+              class="quiet"
+              title="Switch between UTC and local time"
+              onClick={() => {
+                toggleTimeZone();
+                renderApp();
+              }}
+            >
+              {utc ? "UTC" : "Local time"}
+            </button>
+            <a class="button quiet" href={href(["keys"])}>
+              Shortcuts
+            </a>
+            <span title="The permissions of this principal apply">{session.principal}</span>
+            {(session.password || session.oidc) && (
+              <button class="quiet" onClick={() => call("session", "DELETE").then(() => location.reload())}>
+                Log out
               </button>
-              <a class="button quiet" href={href(["keys"])}>
-                Shortcuts
-              </a>
-              <span title="The permissions of this principal apply">{session.principal}</span>
-              {(session.password || session.oidc) && (
-                <button class="quiet" onClick={() => call("session", "DELETE").then(() => location.reload())}>
-                  Log out
-                </button>
-              )}
-            </div>
-            <nav class="tabs" aria-label="Console">
-              {Object.values(sections).map((name) => (
-                <a href={sectionLink(name)} aria-current={sectionLink(name) === href(path.slice(0, 1)) && "page"}>
-                  {name}
-                </a>
-              ))}
-            </nav>
-          </>
+            )}
+          </div>
         )}
       </header>
+      {session.principal && <Navigation current={path[0]} />}
       <main>
         <View key={view} path={path} />
       </main>

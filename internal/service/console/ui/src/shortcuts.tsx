@@ -1,26 +1,7 @@
 import { Form, closeActionLink } from "./form";
 import { navigate, href, route } from "./route";
+import { sectionLink, sections } from "./sections";
 import { Page, Table } from "./ui";
-
-/** The sections of the console, indexed by the shortcut key that follows "g". */
-export const sections = {
-  o: "Overview",
-  t: "Topics",
-  g: "Groups",
-  p: "Streams",
-  q: "SQL",
-  s: "Schemas",
-  c: "Connectors",
-  b: "Brokers",
-  r: "Store",
-  i: "Tables",
-  m: "Moves",
-  d: "Doctor",
-  a: "Access",
-  x: "Transactions",
-};
-
-export const sectionLink = (name: string) => href(name === sections.o ? [] : [name.toLowerCase()]);
 
 const enabled = () => localStorage.getItem("moldau.keys") !== "off";
 
@@ -29,7 +10,7 @@ let afterG = false;
 export function onKey(e: KeyboardEvent) {
   const target = e.target as HTMLElement;
   const typing = target.matches("input, select, textarea");
-  const section = afterG && sections[e.key as keyof typeof sections];
+  const section = afterG && sections.find((s) => s.key === e.key);
   afterG = false;
   if (e.key === "Escape" && route().query.do) navigate(closeActionLink());
   else if (e.key === "Escape" && typing) target.blur();
@@ -51,7 +32,7 @@ export function Shortcuts() {
     ["j k", "Next and previous row"],
     ["Enter", "Open the row"],
     ["Esc", "Leave a field or close a form"],
-    ...Object.entries(sections).map(([key, name]) => [`g ${key}`, `Go to ${name}`]),
+    ...sections.map((s) => [`g ${s.key}`, `Go to ${s.title}`]),
     ["?", "Show keyboard shortcuts"],
   ];
   const toggle = async () => {

@@ -42,7 +42,9 @@ const expectHeading = (title) => page.getByRole("heading", { level: 1, name: tit
 const expectFormClosed = () => page.locator("form.action").waitFor({ state: "detached" });
 
 async function open(section, name) {
-  await activate(section, "header");
+  const menu = page.getByRole("button", { name: /^Menu/, expanded: false });
+  if (await menu.isVisible()) await activate(/^Menu/, "nav.sections");
+  await activate(section, "nav.sections");
   await expectHeading(section);
   if (name) {
     await activate(name);
@@ -224,12 +226,12 @@ const steps = {
   },
 
   async groups() {
-    await open("Groups");
+    await open("Consumer groups");
     await checkPage("groups");
     await activate("analytics");
     await expectText("The group keeps up", "counter", /^consumer$/);
     await checkPage("healthy");
-    await open("Groups", "billing");
+    await open("Consumer groups", "billing");
     await expectText("Record 12 of orders-1", "order-37");
     await checkPage("lagging");
     await activate("Skip this record");
@@ -243,15 +245,15 @@ const steps = {
     await expectHeading("billing");
     assert.equal(lag(), 15);
     await runAction("Delete", { "Type billing to confirm": "billing" }, "Delete the group");
-    await expectHeading("Groups");
+    await expectHeading("Consumer groups");
     await expectNoText("billing");
   },
 
   async shareGroups() {
-    await open("Groups", "archive");
+    await open("Consumer groups", "archive");
     await expectText(/^share$/, /^Start offset$/, "The group keeps up", "archiver", "clicks: 0");
     await checkPage("queue");
-    await open("Groups", "packers");
+    await open("Consumer groups", "packers");
     await expectText("No consumer is reading");
     await activate("Reset offsets");
     await activate("Preview");
@@ -260,12 +262,12 @@ const steps = {
     await expectHeading("packers");
     assert.equal(JSON.parse(shell("moldau share describe packers -o json"))[0].lag, 59);
     await runAction("Delete", { "Type packers to confirm": "packers" }, "Delete the group");
-    await expectHeading("Groups");
+    await expectHeading("Consumer groups");
     await expectNoText("packers");
   },
 
   async streams() {
-    await open("Streams");
+    await open("Applications");
     assert.match(await runShownCommand(), /order-stats +Stable +1 +6 +59/);
     await checkPage("streams");
     await activate("order-stats");
@@ -374,19 +376,19 @@ const steps = {
   },
 
   async store() {
-    await open("Store");
+    await open("Object store");
     await expectText("no object store", "moldau store status");
     await checkPage("store");
   },
 
   async tables() {
-    await open("Tables");
+    await open("Iceberg tables");
     await expectText("iceberg.enable=true", "moldau tables list");
     await checkPage("tables");
   },
 
   async moves() {
-    await open("Moves");
+    await open("Partition moves");
     await expectText("Balancer", "No partitions are moving");
     await checkPage("moves");
   },
@@ -465,7 +467,7 @@ const steps = {
     await runAction("Send a record", { Value: "x" }, "Send");
     await expectText(/User:alice does not have the ACL WRITE on topic orders/i);
     await checkPage("denied");
-    await open("Moves");
+    await open("Partition moves");
     await expectText(/User:alice does not have the ACL DESCRIBE on cluster/i);
     await open("Doctor");
     await expectText(/the user lacks the Describe permission on the cluster/);

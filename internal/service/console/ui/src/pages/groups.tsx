@@ -77,7 +77,7 @@ export const trend = ({ trend }: GroupRow) =>
       : `${trend > 0 ? "growing" : "shrinking"} ${rate(Math.abs(trend))}`;
 
 export const Groups = () => (
-  <Page title="Groups">
+  <Page title="Consumer groups">
     <GroupList />
   </Page>
 );
@@ -137,7 +137,7 @@ export function Group({ name }: { name: string }) {
     </>
   );
   return (
-    <Page title={name} up={["Groups", href(["groups"])]} actions={actions}>
+    <Page title={name} up={["Consumer groups", href(["groups"])]} actions={actions}>
       <Action
         name="delete"
         title="Delete the group"

@@ -61,7 +61,7 @@ const stateTones: Record<string, Tone> = { idle: "good", moving: "good", stalled
 
 export function Moves() {
   return (
-    <Page title="Moves">
+    <Page title="Partition moves">
       <Show of={useLoad<Activity>("api/v1/moves")}>
         {({ moves, total, balancer, decommissions }) => (
           <>

@@ -82,7 +82,7 @@ const usageColumns: Column<Tiered>[] = [
 export function Store() {
   const status = command("store status");
   return (
-    <Page title="Store">
+    <Page title="Object store">
       <Show of={useCommand<Status>(status, refreshMs)}>
         {(s) =>
           s.url ? (

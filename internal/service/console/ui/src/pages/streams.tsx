@@ -39,13 +39,13 @@ interface Description extends Omit<Summary, "instances"> {
 export function Applications() {
   const list = command("streams list");
   return (
-    <Page title="Streams">
+    <Page title="Applications">
       <Show of={useCommand<Summary[]>(list)}>
         {(rows) => (
           <Table
             label="Applications"
             rows={rows}
-            empty="There are no streams applications."
+            empty="There are no applications of Kafka Streams or of the Go streams API. The page SQL lists SQL queries."
             columns={[
               ["Application", (a) => <Link to="streams" name={a.application} />],
               ["State", state],
@@ -76,7 +76,7 @@ const tasks = (ids: string[]) => (ids.length ? <span class="long">{ids.join(" ")
 export function Application({ name }: { name: string }) {
   const describe = command("streams describe", [name]);
   return (
-    <Page title={name} up={["Streams", href(["streams"])]}>
+    <Page title={name} up={["Applications", href(["streams"])]}>
       <Show of={useCommand<Description>(describe)}>
         {(a) => (
           <>

@@ -47,7 +47,7 @@ const lag = (t: Summary) => (Number(t.lagRecords) ? `${count(t.lagRecords, "reco
 export function Tables() {
   const list = command("tables list");
   return (
-    <Page title="Tables">
+    <Page title="Iceberg tables">
       <Show of={useCommand<Summary[]>(list)}>
         {(rows) => (
           <Table

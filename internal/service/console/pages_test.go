@@ -1,0 +1,35 @@
+package console
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
+)
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	must.OK(t, err)
+	return string(text)
+}
+
+// findAll returns the first group of each match of a regular expression.
+func findAll(expression, text string) (found []string) {
+	for _, match := range regexp.MustCompile(expression).FindAllStringSubmatch(text, -1) {
+		found = append(found, match[1])
+	}
+	return found
+}
+
+func TestGuideListsEveryPage(t *testing.T) {
+	pages := findAll(`title: "(.+?)"`, readText(t, "ui/src/sections.ts"))
+	_, table, _ := strings.Cut(readText(t, "../../../docs/guides/console.md"), "| Page | What it shows |")
+	table, _, _ = strings.Cut(table, "\n\n")
+	if listed := findAll(`\n\| (.+?) \|`, table); len(pages) == 0 || !slices.Equal(listed, pages) {
+		t.Errorf("the table in docs/guides/console.md lists\n%q\nbut the navigation has\n%q", listed, pages)
+	}
+}

@@ -1,0 +1,39 @@
+import { href } from "./route";
+
+export interface Section {
+  /** The first part of the section's URLs. It is empty for the overview. */
+  path: string;
+  title: string;
+  /** The shortcut key that follows "g". */
+  key: string;
+}
+
+/** The sections of the console by task. A test compares the titles with the table in docs/guides/console.md. */
+export const sectionGroups: Record<string, Section[]> = {
+  "": [
+    { path: "", title: "Overview", key: "o" },
+  ],
+  Data: [
+    { path: "topics", title: "Topics", key: "t" },
+    { path: "schemas", title: "Schemas", key: "s" },
+    { path: "tables", title: "Iceberg tables", key: "i" },
+  ],
+  Processing: [
+    { path: "groups", title: "Consumer groups", key: "g" },
+    { path: "connectors", title: "Connectors", key: "c" },
+    { path: "sql", title: "SQL", key: "q" },
+    { path: "streams", title: "Applications", key: "p" },
+    { path: "transactions", title: "Transactions", key: "x" },
+  ],
+  Cluster: [
+    { path: "doctor", title: "Doctor", key: "d" },
+    { path: "brokers", title: "Brokers", key: "b" },
+    { path: "moves", title: "Partition moves", key: "m" },
+    { path: "store", title: "Object store", key: "r" },
+    { path: "access", title: "Access", key: "a" },
+  ],
+};
+
+export const sections = Object.values(sectionGroups).flat();
+
+export const sectionLink = (s: Section) => href(s.path ? [s.path] : []);
