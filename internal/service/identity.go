@@ -204,7 +204,12 @@ func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
 	if id.decider != nil {
 		return id.decider(ctx, a)
 	}
-	key := resource{a.Kind, a.Name}
+	operations, err := id.authorizedOperations(ctx, resource{a.Kind, a.Name})
+	return operations&(1<<a.Operation) != 0, err
+}
+
+// authorizedOperations returns the result of fetchOperations, which it caches for up to a second.
+func (id *Identity) authorizedOperations(ctx context.Context, key resource) (int32, error) {
 	id.mu.Lock()
 	if time.Since(id.operationsSince) > time.Second {
 		id.operations, id.operationsSince = map[resource]int32{}, time.Now()
@@ -214,13 +219,13 @@ func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
 	if !known {
 		var err error
 		if operations, err = id.fetchOperations(ctx, key); err != nil {
-			return false, err
+			return 0, err
 		}
 		id.mu.Lock()
 		id.operations[key] = operations
 		id.mu.Unlock()
 	}
-	return operations&(1<<a.Operation) != 0, nil
+	return operations, nil
 }
 
 // fetchOperations requests the authorized operations of a resource (KIP-430). Kafka also returns them for topics that

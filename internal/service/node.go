@@ -55,6 +55,8 @@ type Action struct {
 	Operation kmsg.ACLOperation
 	Kind      kmsg.ACLResourceType
 	Name      string
+	// IsAnyName asks for the operation on at least one resource of the kind. Name is then ignored.
+	IsAnyName bool
 	// HTTPRequest is the method and path of the HTTP request that caused the action.
 	HTTPRequest string
 	// SkipLogging is true if a denial should not be logged.
@@ -67,7 +69,7 @@ func (a Action) ACL() acl.Action {
 		Principal: a.Principal,
 		Host:      a.Addr.Unmap().String(),
 		Operation: a.Operation,
-		Resource:  acl.Resource{Type: a.Kind, Name: a.Name},
+		Resource:  acl.Resource{Type: a.Kind, Name: a.Name, Any: a.IsAnyName},
 	}
 }
 

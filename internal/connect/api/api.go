@@ -144,6 +144,8 @@ type Connector struct {
 	Tasks  []TaskID `json:"tasks"`
 	// Type is source, sink or unknown.
 	Type string `json:"type"`
+	// Version changes whenever the configuration is stored. GET /connectors/C/config returns it as the ETag.
+	Version string `json:"-"`
 }
 
 // TaskID identifies a task.
@@ -220,6 +222,8 @@ type Plugin struct {
 	Class   string `json:"class"`
 	Type    string `json:"type"`
 	Version string `json:"version"`
+	// Description is set only for the query expand=description, because Kafka's response has no such field.
+	Description string `json:"description,omitempty"`
 }
 
 // Definition is an element of the response of GET /connector-plugins/P/config.

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
@@ -61,12 +62,26 @@ func testCatalog(construct func()) catalog.Catalog {
 			construct()
 			return nil, nil
 		}},
+		{
+			Class: "test.Database", Doc: "Reads tables.",
+			Settings: []connect.Setting{
+				{Name: "table.include.list", Aliases: []string{"table.whitelist"}}, {Name: "database.sslmode"},
+			},
+			NewSource: func(*connect.Config) (connect.Source, error) {
+				construct()
+				return unreachableSource{}, nil
+			},
+		},
 		{Class: "test.Plain", NewConverter: func(*connect.Config, connect.ConverterOptions) (connect.Converter, error) {
 			construct()
 			return nil, nil
 		}},
 	}
 }
+
+type unreachableSource struct{ connect.Source }
+
+func (unreachableSource) Check(context.Context) error { return errors.New("cannot connect") }
 
 // send serves a request that has the form "METHOD PATH" or "METHOD PATH BODY".
 func send(t *testing.T, handler http.Handler, request string) *httptest.ResponseRecorder {
@@ -81,6 +96,7 @@ func send(t *testing.T, handler http.Handler, request string) *httptest.Response
 }
 
 func TestResponses(t *testing.T) {
+	const validate = "PUT /connector-plugins/Database/config/validate"
 	handler := New(newWorker(t), Options{})
 	for _, tc := range []struct {
 		request string
@@ -109,6 +125,16 @@ func TestResponses(t *testing.T) {
 		{"GET /connectors/c/tasks/0/status", 404, "No status found for task c-0"},
 		{`PUT /admin/loggers/other {"level":"ERROR"}`, 404, "Logger other not found"},
 		{"GET /connector-plugins?connectorsOnly=false", 200, `"type":"header_converter"`},
+		{"GET /connector-plugins?expand=description", 200, `"description":"Reads tables."`},
+		{"GET /connector-plugins", 200, `"version":"` + version.Number + `"},{"class":"test.Source"`},
+		{validate + ` {"name":"c","connector.class":"Database"}`, 200, "cannot connect"},
+		{validate + `?offline=true {"name":"c","connector.class":"Database"}`, 200, `"error_count":0`},
+		{validate + ` {"connector.class":"Database"}`, 200, `"groups":["Common",`},
+		{validate + ` {"connector.class":"Database"}`, 200, `"Security","width":"NONE","display_name":"database.ssl`},
+		{
+			validate + ` {"connector.class":"Database","table.whitelist":"a"}`, 200,
+			`"Common","width":"NONE","display_name":"table.whitelist"`,
+		},
 		{`PUT /admin/loggers/root {"level":"DEBUG"}`, 200, `["root"]`},
 		{"GET /admin/loggers", 200, `{"root":{"level":"DEBUG","last_modified":1`},
 		{`POST /moldau/try?wait=30s {}`, 400, "at most 25s"},

@@ -114,6 +114,7 @@ func (s *server) config(ctx context.Context, c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.response.Header().Set("ETag", `"`+info.Version+`"`)
 	return info.Config, nil
 }
 
@@ -138,7 +139,9 @@ func (s *server) patch(ctx context.Context, c *call) (any, error) {
 	if err := c.decode(&patch); err != nil {
 		return nil, err
 	}
-	return c.stored(s.worker.Patch(ctx, c.connector(), patch, c.principal))
+	// A proxy that compresses responses may have marked the tag as weak.
+	version := strings.Trim(strings.TrimPrefix(c.Header.Get("If-Match"), "W/"), `"*`)
+	return c.stored(s.worker.Patch(ctx, c.connector(), version, patch, c.principal))
 }
 
 func (s *server) restart(ctx context.Context, c *call) (any, error) {
@@ -214,7 +217,13 @@ func (s *server) resetOffsets(ctx context.Context, c *call) (any, error) {
 }
 
 func (s *server) plugins(_ context.Context, c *call) (any, error) {
-	return s.worker.Plugins(!c.URL.Query().Has("connectorsOnly") || c.flag("connectorsOnly")), nil
+	plugins := s.worker.Plugins(!c.URL.Query().Has("connectorsOnly") || c.flag("connectorsOnly"))
+	if !slices.Contains(c.URL.Query()["expand"], "description") {
+		for i := range plugins {
+			plugins[i].Description = ""
+		}
+	}
+	return plugins, nil
 }
 
 func (s *server) pluginSettings(_ context.Context, c *call) (any, error) {
@@ -226,7 +235,11 @@ func (s *server) validate(ctx context.Context, c *call) (any, error) {
 	if err := c.decode(&config); err != nil {
 		return nil, err
 	}
-	result, warnings, err := s.worker.Validate(ctx, c.PathValue("plugin"), config, c.principal)
+	scope := worker.Online
+	if c.flag("offline") {
+		scope = worker.Offline
+	}
+	result, warnings, err := s.worker.Validate(ctx, c.PathValue("plugin"), config, c.principal, scope)
 	c.warn(warnings)
 	return result, err
 }

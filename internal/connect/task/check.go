@@ -11,10 +11,10 @@ import (
 // Check implements Runner.
 func (l *Local) Check(ctx context.Context, spec Spec) (Verdict, error) {
 	j, err := l.newJob(spec, true)
-	if err == nil {
+	if err == nil && !spec.IsOffline {
 		err = j.checkWithoutConnector(ctx)
 	}
-	if checker, ok := j.Connector().(connect.Checker); ok && err == nil {
+	if checker, ok := j.Connector().(connect.Checker); ok && err == nil && !spec.IsOffline {
 		err = checker.Check(ctx)
 	}
 	v := Verdict{Settings: j.Settings, Warnings: j.Warnings}

@@ -57,7 +57,9 @@ type Spec struct {
 	Creator string
 	// MaskedTopics holds the patterns of the topics whose records Runner.Try must hide, in the syntax of path.Match.
 	MaskedTopics []string
-	Worker       Settings
+	// IsOffline limits Runner.Check to the configuration itself. It then contacts no system and checks no permission.
+	IsOffline bool
+	Worker    Settings
 }
 
 // passwordLabel matches the end of a text such as `password=` or `"pwd": "`.

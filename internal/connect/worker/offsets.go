@@ -78,7 +78,7 @@ func (w *Worker) Try(
 	if err != nil {
 		return nil, nil, err
 	}
-	v, err := w.validate(ctx, config, principal)
+	v, err := w.validate(ctx, config, principal, Online)
 	if err == nil {
 		err = v.err()
 	}

@@ -22,15 +22,17 @@ func (w *Worker) Plugins(connectorsOnly bool) []api.Plugin {
 		if connectorsOnly && kind != catalog.Source && kind != catalog.Sink {
 			continue
 		}
-		plugins = append(plugins, api.Plugin{Class: p.Class, Type: string(kind), Version: version.Number})
+		plugin := api.Plugin{Class: p.Class, Type: string(kind), Version: version.Number, Description: p.Doc}
+		plugins = append(plugins, plugin)
 		if kind == catalog.Converter {
-			plugins = append(plugins, api.Plugin{Class: p.Class, Type: "header_converter", Version: version.Number})
+			plugin.Type = "header_converter"
+			plugins = append(plugins, plugin)
 		}
 	}
-	slices.SortFunc(plugins, func(a, b api.Plugin) int {
+	slices.SortStableFunc(plugins, func(a, b api.Plugin) int {
 		return cmp.Or(strings.Compare(a.Type, b.Type), strings.Compare(a.Class, b.Class))
 	})
-	return slices.Compact(plugins)
+	return slices.CompactFunc(plugins, func(a, b api.Plugin) bool { return a.Type == b.Type && a.Class == b.Class })
 }
 
 // PluginSettings describes the supported settings of a plug-in. For a connector, they include the common ones.
@@ -62,13 +64,13 @@ func listed(settings []connect.Setting) (result []*connect.Setting) {
 	return result
 }
 
-// define describes a key. Plug-ins declare no layout for forms, so those fields have the defaults of Kafka's ConfigDef.
+// define describes a key. Except for the group, the fields for the layout have the defaults of Kafka's ConfigDef.
 func define(key string, s *connect.Setting) api.Definition {
 	d := api.Definition{
 		Name: key, Type: s.Type.String(), Required: s.Required, Importance: "MEDIUM", Documentation: s.Doc,
-		Width: "NONE", DisplayName: key, Dependents: []string{}, Order: -1,
+		Group: new(catalog.GroupOf(s)), Width: "NONE", DisplayName: key, Dependents: []string{}, Order: -1,
 	}
-	if s.Required {
+	if s.Required || *d.Group == catalog.CommonGroup {
 		d.Importance = "HIGH"
 	}
 	if s.Default != "" {
@@ -78,7 +80,7 @@ func define(key string, s *connect.Setting) api.Definition {
 }
 
 // Validate checks a configuration as Put does, and stores nothing. It also returns the warnings.
-func (w *Worker) Validate(ctx context.Context, class string, config api.Config, principal string) (
+func (w *Worker) Validate(ctx context.Context, class string, config api.Config, principal string, scope Scope) (
 	*api.Validation, []string, error,
 ) {
 	if config["connector.class"] == "" {
@@ -95,7 +97,7 @@ func (w *Worker) Validate(ctx context.Context, class string, config api.Config, 
 	if config, err = w.unmaskStored(ctx, config); err != nil {
 		return nil, nil, err
 	}
-	v, err := w.validate(ctx, config, principal)
+	v, err := w.validate(ctx, config, principal, scope)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -117,7 +119,8 @@ func (w *Worker) unmaskStored(ctx context.Context, config api.Config) (api.Confi
 	return unmask(w.opts.Catalog, config, c.config), nil
 }
 
-// describe returns one entry for each supported setting, and for each other key with a mistake.
+// describe returns one entry for each supported setting, and for each other key with a mistake. A setting has the name
+// that the configuration uses for it. Otherwise a form would offer an empty field whose value overrides the alias.
 func (v *validation) describe(masked api.Config) *api.Validation {
 	result := &api.Validation{Name: masked["connector.class"], ErrorCount: len(v.Mistakes), Groups: []string{}}
 	positions := map[string]int{}
@@ -131,9 +134,13 @@ func (v *validation) describe(masked api.Config) *api.Validation {
 			entry.Value.Value = &value
 		}
 		positions[key], result.Configs = len(result.Configs), append(result.Configs, entry)
+		if group := *entry.Definition.Group; !slices.Contains(result.Groups, group) {
+			result.Groups = append(result.Groups, group)
+		}
 	}
-	for _, s := range listed(v.Settings) {
-		add(s.Name, s)
+	for i, s := range listed(v.Settings) {
+		add(keyIn(masked, s), s)
+		positions[s.Name], result.Configs[i].Definition.Order = i, i
 	}
 	for _, m := range v.Mistakes {
 		if _, ok := positions[m.Name]; !ok {
@@ -143,4 +150,14 @@ func (v *validation) describe(masked api.Config) *api.Validation {
 		value.Errors = append(value.Errors, m.Message)
 	}
 	return result
+}
+
+// keyIn returns the name or alias of a setting that takes effect in a configuration, or the name if there is none.
+func keyIn(config api.Config, s *connect.Setting) string {
+	for _, key := range append([]string{s.Name}, s.Aliases...) {
+		if _, ok := config[key]; ok {
+			return key
+		}
+	}
+	return s.Name
 }

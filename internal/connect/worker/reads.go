@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 
 	"moldau.dev/moldau/internal/connect/api"
 )
@@ -68,12 +69,16 @@ func (w *Worker) Connectors(ctx context.Context, expand Expansions) (map[string]
 func (w *Worker) info(c *connector) *api.Connector {
 	info := &api.Connector{
 		Name: c.name, Config: mask(w.opts.Catalog, c.config), Tasks: []api.TaskID{}, Type: string(c.kind()),
+		Version: c.version(),
 	}
 	for index := range c.tasks {
 		info.Tasks = append(info.Tasks, api.TaskID{Connector: c.name, Task: index})
 	}
 	return info
 }
+
+// version identifies the stored configuration. A connector that is deleted and created again gets a new version.
+func (c *connector) version() string { return strconv.FormatInt(c.configOffset, 10) }
 
 // Connector returns the configuration of a connector, and the IDs of its tasks.
 func (w *Worker) Connector(ctx context.Context, name string) (*api.Connector, error) {

@@ -22,6 +22,17 @@ const (
 	maxConfigKeys                      = 2000
 )
 
+// Scope says how far a validation goes.
+type Scope uint8
+
+const (
+	// Online also checks the creator's permissions, and lets the connector contact its external system.
+	Online Scope = iota
+	// Offline checks only the configuration. It is safe for an incomplete one: a half-typed host name receives no
+	// password, and a half-typed password locks no account.
+	Offline
+)
+
 // validation is the result of checking a configuration. Its texts contain no secrets.
 type validation struct {
 	spec task.Spec
@@ -113,7 +124,7 @@ func (v *validation) checkNew(config api.Config) (warnings []string) {
 }
 
 // validate checks a configuration that a request has supplied. If the worker finds no mistake, the runner continues.
-func (w *Worker) validate(ctx context.Context, config api.Config, creator string) (*validation, error) {
+func (w *Worker) validate(ctx context.Context, config api.Config, creator string, scope Scope) (*validation, error) {
 	size := len(encode(config))
 	if size > maxConfigBytes || len(config) > maxConfigKeys {
 		return nil, api.Errorf(http.StatusRequestEntityTooLarge, "The configuration is larger than %d KiB or has more "+
@@ -121,6 +132,7 @@ func (w *Worker) validate(ctx context.Context, config api.Config, creator string
 			maxConfigBytes>>10, maxConfigKeys)
 	}
 	v, c := w.resolve(config, creator), newConnector(w.opts.Catalog, config["name"], config)
+	v.spec.IsOffline = scope == Offline
 	warnings := v.checkNew(config)
 	if size*c.parallelism > maxGenerationBytes {
 		v.add("tasks.max", "the configurations of all tasks together are larger than %d MiB. Use fewer tasks",

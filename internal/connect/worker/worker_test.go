@@ -87,12 +87,8 @@ func TestConcurrentWritesOnSeveralWorkersAreSerialized(t *testing.T) {
 				} else {
 					wantError(t, err, http.StatusConflict, "already exists")
 				}
-				if _, err := n.Patch(
-					t.Context(),
-					"c",
-					api.Patch{fmt.Sprint("label.", i): new("v")},
-					alice,
-				); err != nil {
+				patch := api.Patch{fmt.Sprint("label.", i): new("v")}
+				if _, err := n.Patch(t.Context(), "c", "", patch, alice); err != nil {
 					t.Error(err)
 				}
 			})
@@ -322,7 +318,7 @@ func TestSecretsReachOnlyTheTask(t *testing.T) {
 
 		tasks, err := a.Tasks(t.Context(), "c")
 		must.OK(t, err)
-		validation, _, err := a.Validate(t.Context(), "Source", pairs(info.Config, "port="+provided), alice)
+		validation, _, err := a.Validate(t.Context(), "Source", pairs(info.Config, "port="+provided), alice, Online)
 		must.OK(t, err)
 		responses := string(encode([]any{stored, tasks, validation}))
 		if validation.ErrorCount != 1 || strings.Contains(responses, "-secret") ||
@@ -559,5 +555,29 @@ func TestWorkerStartsAgainIfItsClusterHasAnotherID(t *testing.T) {
 		h := a.herder.Load()
 		h.update(func() { h.configs.origin, h.member.mustRejoin = client.Origin{}, true })
 		c.eventually("a has a new herder", func() bool { return a.herder.Load() != h })
+	})
+}
+
+func TestOnlyOneOfTheConcurrentPatchesOfAVersionSucceeds(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		nodes := []*node{c.start("a"), c.start("b")}
+		nodes[0].put("c", source())
+		read, err := nodes[0].Connector(t.Context(), "c")
+		must.OK(t, err)
+		var requests sync.WaitGroup
+		for i := range 4 {
+			requests.Go(func() {
+				patch := api.Patch{fmt.Sprint("label.", i): new("v")}
+				if _, err := nodes[i%2].Patch(t.Context(), "c", read.Version, patch, alice); err != nil {
+					wantError(t, err, http.StatusPreconditionFailed, "has changed")
+				}
+			})
+		}
+		requests.Wait()
+		stored, err := nodes[0].Connector(t.Context(), "c")
+		must.OK(t, err)
+		if len(stored.Config) != len(read.Config)+1 {
+			t.Errorf("the configuration is %v, want exactly one label", stored.Config)
+		}
 	})
 }

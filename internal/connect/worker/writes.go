@@ -58,11 +58,15 @@ func (w *Worker) Put(ctx context.Context, name string, config api.Config, princi
 }
 
 // Patch changes some keys of a connector's configuration (KIP-477). The connector then has the permissions of
-// principal.
-func (w *Worker) Patch(ctx context.Context, name string, patch api.Patch, principal string) (*Stored, error) {
+// principal. If version is not empty, Patch fails with the status 412 unless it equals api.Connector.Version.
+func (w *Worker) Patch(ctx context.Context, name, version string, patch api.Patch, principal string) (*Stored, error) {
 	return w.store(ctx, name, principal, targetStarted, func(old *connector) (api.Config, error) {
 		if old == nil {
 			return nil, api.Errorf(http.StatusNotFound, notFound, name)
+		}
+		if version != "" && version != old.version() {
+			return nil, api.Errorf(http.StatusPreconditionFailed,
+				"The configuration of %s has changed since you read it. Read it again, and repeat the change", name)
 		}
 		return patch.Apply(old.config), nil
 	})
@@ -131,7 +135,7 @@ func (w *Worker) prepare(
 	if old != nil {
 		config = unmask(w.opts.Catalog, config, old.config)
 	}
-	v, err := w.validate(ctx, config, principal)
+	v, err := w.validate(ctx, config, principal, Online)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -19,7 +19,7 @@ import (
 func TestStalledClientCannotStarveOtherClientsOnAnyRoute(t *testing.T) {
 	routes := []string{
 		"GET /", "GET /app.js", "GET /session", "POST /session", "DELETE /session", "GET /session/oidc",
-		"GET /api/v1/doctor", "GET /api/v1/moves",
+		"GET /api/v1/doctor", "GET /api/v1/moves", "POST /api/v1/denials",
 		"GET /api/v1/overview", "GET /api/v1/brokers", "GET /api/v1/topics", "GET /api/v1/groups",
 		"GET /api/v1/lag-history",
 	}

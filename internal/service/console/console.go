@@ -61,6 +61,7 @@ func Open(h *service.Host) (service.Handler, error) {
 	c.HandleFunc("GET /api/v1/doctor", apiHandler(c.serveDiagnosis))
 	c.HandleFunc("GET /api/v1/moves", apiHandler(c.serveMoves))
 	c.HandleFunc("GET /api/v1/lag-history", apiHandler(c.serveLagHistory))
+	c.HandleFunc("POST /api/v1/denials", apiHandler(c.serveDenials))
 	c.HandleFunc("GET /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
 	c.HandleFunc("POST /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
 	return c, nil

@@ -209,7 +209,7 @@ func TestEmbeddedUIFilesMatchSourcesAndSizeLimit(t *testing.T) {
 		t.Errorf("dist is outdated relative to internal/service/console/ui: run make console (%v)", err)
 	}
 	// Only the pages of a streams application, of SQL and of connectors load these files.
-	for name, limit := range map[string]int{"diagram.js": 2_500, "editors.js": 5_000} {
+	for name, limit := range map[string]int{"diagram.js": 2_500, "editors.js": 12_000} {
 		if size := len(assets[name].gzipped()); size > limit {
 			t.Errorf("the compressed %s has %d bytes, want at most %d", name, size, limit)
 		}
@@ -219,7 +219,7 @@ func TestEmbeddedUIFilesMatchSourcesAndSizeLimit(t *testing.T) {
 	for _, a := range assets {
 		size += len(a.gzipped())
 	}
-	if size > 60_000 {
-		t.Errorf("the compressed assets have %d bytes, want at most 60000 so that a page loads quickly", size)
+	if size > 63_000 {
+		t.Errorf("the compressed assets have %d bytes, want at most 63000 so that a page loads quickly", size)
 	}
 }

@@ -11,8 +11,14 @@ export const session: { principal: string; password: boolean; oidc: boolean; rea
  * Sends an HTTP request. Throws an Error with the server's message if the request fails; its cause is the HTTP status.
  * Its property `body` has the JSON of the response.
  */
-export async function call(url: string, method = "GET", body?: unknown, signal?: AbortSignal): Promise<Response> {
-  const headers = { "Content-Type": "application/json", "Confluent-Accept-Unknown-Properties": "true" };
+export async function call(
+  url: string,
+  method = "GET",
+  body?: unknown,
+  signal?: AbortSignal,
+  moreHeaders?: Record<string, string>,
+): Promise<Response> {
+  const headers = { "Content-Type": "application/json", "Confluent-Accept-Unknown-Properties": "true", ...moreHeaders };
   const response = await fetch(url, { method, signal, headers, body: JSON.stringify(body) }).catch(() => {
     throw new Error("Cannot reach the server. Check that the node is running.");
   });

@@ -50,10 +50,12 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
     case "streams":
       return name ? <Application name={name} /> : <Applications />;
     case "sql":
-      return <Editors show={({ SQL }) => <SQL />} />;
+      return <Editors show={({ Query, SQL }) => (name ? <Query id={name} /> : <SQL />)} />;
     case "schemas":
       return name ? <Subject name={name} /> : <Subjects />;
     case "connectors":
+      if (name && part === "edit") return <Editors show={({ EditConnector }) => <EditConnector name={name} />} />;
+      if (route().query.view === "new") return <Editors show={({ NewConnector }) => <NewConnector />} />;
       return <Editors show={({ Connector, Connectors }) => (name ? <Connector name={name} /> : <Connectors />)} />;
     case "brokers":
       return name ? <Broker id={name} /> : <Brokers />;
@@ -83,10 +85,12 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
 const focusHeading = () => document.querySelector("h1")?.focus();
 
 function App() {
-  const { path } = route();
-  // All tabs of a page count as one view, so switching tabs does not move the focus.
+  const { path, query } = route();
+  // All tabs of a page count as one view, so switching tabs does not move the focus. Each step of creating a connector
+  // is a view of its own.
   const view = href(
     path[0] === "access" ? ["access"] : path[0] === "topics" && path.length === 3 ? path.slice(0, 2) : path,
+    path[0] === "connectors" ? { view: query.view, class: query.class, json: query.json } : {},
   );
   const previous = useRef(view);
   useLayoutEffect(() => {

@@ -41,6 +41,7 @@ function clusterFlags(c: Command): string[] {
   const flags = [`-b ${shellQuote(session.brokers)}`];
   if (schemas || c.name.startsWith("schemas ")) flags.push(service("registry"));
   if (c.name.startsWith("connectors ")) flags.push(service("connect"));
+  if (c.name === "sql") flags.push(`--server ${shellQuote(new URL("sql", document.baseURI).href)}`);
   return flags;
 }
 
@@ -66,6 +67,13 @@ function commandURL(c: Command): string {
 export async function run(c: Command, input?: string): Promise<void> {
   const { problem } = await request<Output<unknown>>(commandURL(c), "POST", { input });
   if (problem) throw new Error(problem);
+}
+
+/** Runs a read-only command once. */
+export async function read<T>(c: Command): Promise<T | undefined> {
+  const { result, problem } = await request<Output<T>>(commandURL(c));
+  if (problem) throw new Error(problem);
+  return result;
 }
 
 /** Runs a read-only command and polls its result in the same way as useLoad. */

@@ -8,7 +8,7 @@ const maxPairs = 4_000_000;
 
 /** Returns a line-by-line diff of two texts, based on their longest common subsequence. */
 export function diff(before: string, after: string): Line[] {
-  const [a, b] = [before.split("\n"), after.split("\n")];
+  const [a, b] = [before, after].map((text) => (text ? text.split("\n") : []));
   const head: Line[] = [];
   const tail: Line[] = [];
   const same = (x?: string, y?: string) => x !== undefined && x.replace(/,$/, "") === y?.replace(/,$/, "");

@@ -1,6 +1,7 @@
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { reloadData, session } from "./api";
+import { reloadData } from "./api";
 import { type Command, run } from "./command";
+import { useActionDenial } from "./permissions";
 import { type Query, navigate, href, hrefWith, route } from "./route";
 import { type Children, Problem, ShellCommand } from "./ui";
 
@@ -69,15 +70,42 @@ export function QueryForm(p: { submit: string; also?: Query; children: Children 
   );
 }
 
-/**
- * A link that opens the Action named `action`. If the page lists several items, `on` selects one of them. The link is
- * hidden in a read-only console.
- */
-export function ActionLink(p: { action: string; on?: string; class?: string; label?: string; children: Children }) {
-  return session.readOnly ? null : (
-    <a class={p.class ?? "button"} aria-label={p.label} href={hrefWith({ do: p.action, on: p.on })}>
-      {p.children}
-    </a>
+/** Identifies an action, whose permissions are listed in permissions.ts. */
+interface ActionProps {
+  action: string;
+  /** The item that the action applies to, if the page lists several. */
+  on?: string;
+  /** The path of the page that has the action. The default is the current page. */
+  path?: string[];
+  /** A principal that needs no permission. */
+  owner?: string;
+  children: Children;
+}
+
+const pending = <span hidden aria-busy="true" />;
+
+/** Shows its children if the user may take the action, and nothing otherwise. */
+export function IfPermitted(p: ActionProps) {
+  const denial = useActionDenial(p.action, p.path ?? route().path, p.on, p.owner);
+  return denial === undefined ? pending : denial ? null : <>{p.children}</>;
+}
+
+/** Shows its children if the user may take the action, and the reason otherwise. */
+export function Permitted(p: ActionProps) {
+  const denial = useActionDenial(p.action, p.path ?? route().path, p.on, p.owner);
+  return denial === undefined ? pending : denial ? <Problem text={denial} /> : <>{p.children}</>;
+}
+
+/** A link that opens the Action named `action`. It is hidden unless the user may take the action. */
+export function ActionLink(p: ActionProps & { class?: string; label?: string }) {
+  const query = { do: p.action, on: p.on };
+  const isHere = !p.path || href(p.path) === href(route().path);
+  return (
+    <IfPermitted {...p}>
+      <a class={p.class ?? "button"} aria-label={p.label} href={isHere ? hrefWith(query) : href(p.path!, query)}>
+        {p.children}
+      </a>
+    </IfPermitted>
   );
 }
 
@@ -109,11 +137,15 @@ interface FormProps {
 
 /**
  * A form that modifies the cluster. It is shown while the URL query contains `do=name`. Following a link only opens the
- * form and never submits it.
+ * form and never submits it. If the user may not take the action, the reason appears in place of the form.
  */
-export function Action(p: FormProps & { name: string }) {
+export function Action(p: FormProps & { name: string; owner?: string }) {
   const { query } = route();
-  return query.do === p.name && !session.readOnly ? <Form key={query.on} {...p} cancel={closeActionLink()} /> : null;
+  return query.do === p.name ? (
+    <Permitted action={p.name} on={query.on} owner={p.owner}>
+      <Form key={query.on} {...p} cancel={closeActionLink()} />
+    </Permitted>
+  ) : null;
 }
 
 export function Form(p: FormProps & { cancel?: string }) {

@@ -1,4 +1,5 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useDenial } from "./permissions";
 import { type Section, sectionGroups, sectionLink, sections } from "./sections";
 
 /** Links to all sections. It is a sidebar on a wide screen, and a menu that a button opens on a narrow one. */
@@ -16,11 +17,6 @@ export function Navigation({ current = "" }: { current?: string }) {
     e.stopPropagation();
     close();
   };
-  const link = (s: Section) => (
-    <a key={s.path} href={sectionLink(s)} aria-current={s.path === current && "page"} onClick={close}>
-      {s.title}
-    </a>
-  );
   return (
     <nav class="sections" aria-label="Console" onKeyDown={onKeyDown}>
       <button ref={button} aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
@@ -30,10 +26,21 @@ export function Navigation({ current = "" }: { current?: string }) {
         {Object.entries(sectionGroups).map(([group, members]) => (
           <div role={group ? "group" : undefined} aria-label={group || undefined}>
             {group && <small aria-hidden="true">{group}</small>}
-            {members.map(link)}
+            {members.map((s) => (
+              <SectionLink to={s} isCurrent={s.path === current} onClick={close} />
+            ))}
           </div>
         ))}
       </div>
     </nav>
+  );
+}
+
+function SectionLink(p: { to: Section; isCurrent: boolean; onClick(): void }) {
+  if (useDenial(p.to.needs ?? []) && !p.isCurrent) return null;
+  return (
+    <a href={sectionLink(p.to)} aria-current={p.isCurrent && "page"} onClick={p.onClick}>
+      {p.to.title}
+    </a>
   );
 }

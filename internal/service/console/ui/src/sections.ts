@@ -1,3 +1,4 @@
+import type { AnyOf } from "./permissions";
 import { href } from "./route";
 
 export interface Section {
@@ -6,6 +7,8 @@ export interface Section {
   title: string;
   /** The shortcut key that follows "g". */
   key: string;
+  /** The navigation hides the section from a user who has none of these permissions. */
+  needs?: AnyOf;
 }
 
 /** The sections of the console by task. A test compares the titles with the table in docs/guides/console.md. */
@@ -20,7 +23,7 @@ export const sectionGroups: Record<string, Section[]> = {
   ],
   Processing: [
     { path: "groups", title: "Consumer groups", key: "g" },
-    { path: "connectors", title: "Connectors", key: "c" },
+    { path: "connectors", title: "Connectors", key: "c", needs: ["describe cluster"] },
     { path: "sql", title: "SQL", key: "q" },
     { path: "streams", title: "Applications", key: "p" },
     { path: "transactions", title: "Transactions", key: "x" },
@@ -28,9 +31,9 @@ export const sectionGroups: Record<string, Section[]> = {
   Cluster: [
     { path: "doctor", title: "Doctor", key: "d" },
     { path: "brokers", title: "Brokers", key: "b" },
-    { path: "moves", title: "Partition moves", key: "m" },
-    { path: "store", title: "Object store", key: "r" },
-    { path: "access", title: "Access", key: "a" },
+    { path: "moves", title: "Partition moves", key: "m", needs: ["describe cluster"] },
+    { path: "store", title: "Object store", key: "r", needs: ["describe cluster"] },
+    { path: "access", title: "Access", key: "a", needs: ["describe cluster", "describe-configs cluster"] },
   ],
 };
 

@@ -84,3 +84,12 @@ export async function fetchRows(sql: string, signal: AbortSignal): Promise<Recor
   const [{ columns, rows }] = execution.results;
   return [...rows.values()].map((row) => Object.fromEntries(columns!.map(({ name }, i) => [name, row[i] ?? ""])));
 }
+
+/** A test compares this list with the grammar. */
+const reservedWords = `ALL AND AS BETWEEN BY CASE CAST CREATE DISTINCT ELSE END EXISTS FALSE FROM FULL GROUP HAVING IN
+  INNER INSERT INTO IS JOIN LEFT LIKE LIMIT NOT NULL ON OR OUTER RIGHT SELECT THEN TRUE VALUES WHEN WHERE WINDOW WITH
+  WITHIN`.split(/\s+/);
+
+/** Adds backquotes to a name if SQL would otherwise change its case or reject it. */
+export const quoteName = (name: string) =>
+  /^[A-Z][A-Z\d_]*$/.test(name) && !reservedWords.includes(name) ? name : `\`${name.replaceAll("`", "``")}\``;

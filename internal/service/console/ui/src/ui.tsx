@@ -1,9 +1,10 @@
 // Components that are shared by the console's pages.
 
 import type { ComponentChildren as Children } from "preact";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Loaded, Long } from "./api";
 import { type Command, commandLine } from "./command";
+import { diff } from "./diff";
 import { number, time } from "./format";
 import { hrefWith, href, route } from "./route";
 
@@ -166,6 +167,18 @@ export function Table<T>(p: {
         </button>
       )}
     </div>
+  );
+}
+
+/** Shows the lines that were added to a text or removed from it. */
+export function Diff(p: { before: string; after: string; class?: string }) {
+  const lines = useMemo(() => diff(p.before, p.after), [p.before, p.after]);
+  return (
+    <pre class={p.class}>
+      {lines.map(([change, text]) =>
+        change === "+" ? <ins>+ {text}</ins> : change === "-" ? <del>- {text}</del> : `  ${text}\n`,
+      )}
+    </pre>
   );
 }
 

@@ -41,9 +41,13 @@ const runShownCommand = async () =>
 const expectHeading = (title) => page.getByRole("heading", { level: 1, name: title, exact: true }).waitFor();
 const expectFormClosed = () => page.locator("form.action").waitFor({ state: "detached" });
 
-async function open(section, name) {
+async function openMenu() {
   const menu = page.getByRole("button", { name: /^Menu/, expanded: false });
   if (await menu.isVisible()) await activate(/^Menu/, "nav.sections");
+}
+
+async function open(section, name) {
+  await openMenu();
   await activate(section, "nav.sections");
   await expectHeading(section);
   if (name) {
@@ -68,6 +72,28 @@ async function downloadContents() {
   return readFileSync(await download.path(), "utf8");
 }
 
+/** Sends a request with the session of the page, as a user in another tab would. */
+const send = (method, path, body) =>
+  page.evaluate(
+    async ([url, init]) => (await fetch(url, init)).json(),
+    [base + path, { method, body: JSON.stringify(body), headers: { "Content-Type": "application/json" } }],
+  );
+
+/** Checks that the page offers none of these links, once it has loaded the user's permissions. */
+async function expectNoLinks(...names) {
+  await expectNoText("Loading…");
+  for (const name of names) assert.equal(await page.getByRole("link", { name, exact: true }).count(), 0, name);
+}
+
+async function logInAs(User, Password) {
+  await activate("Log out");
+  await expectHeading("Log in");
+  await submit({ User, Password }, "Log in");
+  await page.getByText(`User:${User}`, { exact: true }).first().waitFor();
+}
+
+const valueOf = (label) => page.getByLabel(label, { exact: true }).inputValue();
+
 const avro = (more = "") => `{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}${more}]}`;
 
 const steps = {
@@ -79,6 +105,16 @@ const steps = {
     await submit({ Password: "secret" }, "Log in");
     await expectText("orders");
     await expectNoText("clicks");
+  },
+
+  async navigation() {
+    await open("Iceberg tables");
+    assert.equal(page.url(), base + "#/tables");
+    await openMenu();
+    await page.getByRole("group", { name: "Processing" }).getByRole("link", { name: "SQL" }).waitFor();
+    await checkPage("navigation");
+    await page.keyboard.press("Escape");
+    assert.equal(await page.getByRole("link", { name: "SQL", exact: true }).isVisible(), +width > 960);
   },
 
   async topics() {
@@ -321,8 +357,36 @@ const steps = {
   async connectors() {
     await open("Connectors");
     await expectText("There are no connectors");
-    await runAction("New connector", {}, "Try");
-    await expectText('"viewtime"');
+    await activate("New connector");
+    await expectText("Captures the inserts, updates and deletes of a PostgreSQL database.");
+    await checkPage("connector-classes");
+    await fill({ "Search connector classes": "random" });
+    await activate(/^Datagen/);
+    await fill({ name: "pageviews", quickstart: "pageviews" });
+    await expectNoText("a value is required");
+    await activate("Create");
+    await page.locator(".error", { hasText: "a value is required" }).waitFor();
+    await fill({ "kafka.topic": "pageviews", "Search settings": "tasks.max" });
+    await fill({ "tasks.max": "many" });
+    await page.locator(".error", { hasText: '"many" is not an integer' }).waitFor();
+    await checkPage("connector-error");
+    await fill({ "tasks.max": "", "Search settings": "" });
+    await activate("Converters");
+    await fill({ "value.converter": "JsonConverter" });
+    await fill({ "value.converter.schemas.enable": "false" });
+    await activate("Transforms");
+    for (const type of ["RegexRouter", "InsertField$Value"])
+      await submit({ "New transform": type }, "Add the transform");
+    await activate("Move up InsertField");
+    assert.match(await valueOf("Configuration as JSON"), /"transforms": "InsertField,RegexRouter"/);
+    await activate("Remove RegexRouter");
+    await fill({ "transforms.InsertField.static.field": "site", "transforms.InsertField.static.value": "shop" });
+    const json = await valueOf("Configuration as JSON");
+    assert.doesNotMatch(json, /RegexRouter|tasks.max/);
+    await fill({ "Configuration as JSON": json.replace('"shop"', '"blog"') });
+    assert.equal(await valueOf("transforms.InsertField.static.value"), "blog");
+    await activate("Try");
+    await expectText(/"viewtime".*"site":"blog"/);
     await checkPage("connector-try");
     await activate("Create");
     await expectHeading("pageviews");
@@ -340,6 +404,60 @@ const steps = {
     await checkPage("connectors");
     await activate("pageviews");
     await runAction("Delete", { "Type pageviews to confirm": "pageviews" }, "Delete the connector");
+    await expectText("There are no connectors");
+  },
+
+  async editConnector() {
+    const config = {
+      "connector.class": "io.confluent.connect.http.HttpSinkConnector",
+      topics: "orders",
+      "http.api.url": "http://127.0.0.1:1",
+      "connection.user": "hook",
+      "connection.password": "first secret",
+      "team.owner": "payments",
+    };
+    const path = "connect/connectors/hook/config";
+    const expectStored = async (changes) =>
+      assert.deepEqual(await send("POST", `${path}/compare`, { ...config, ...changes }), { different: [] });
+    await open("Connectors");
+    await activate("New connector");
+    await activate("Paste JSON");
+    await submit({ "Configuration as JSON": "{" }, "Create");
+    await expectText("The JSON is invalid");
+    await fill({ "Configuration as JSON": JSON.stringify({ name: "hook", config, initial_state: "PAUSED" }) });
+    await activate("Create");
+    await expectText("The connector is paused");
+
+    await activate("Edit");
+    assert.equal(await valueOf("connection.password"), "");
+    assert.equal(await valueOf("team.owner"), "payments");
+    await fill({ "http.api.url": "http://example.com" });
+    await expectText("will use the stored connection.password");
+    await checkPage("connector-edit");
+    await fill({ "http.api.url": config["http.api.url"], "connection.password": "mistake" });
+    await submit({ "connection.password": "", topics: "orders,clicks" }, "Review changes");
+    await page.locator("ins", { hasText: "clicks" }).waitFor();
+    await expectNoText("connection.password");
+    await send("PATCH", path, { "batch.max.size": "7" });
+    await activate("Save");
+    await expectText(/Another edit was saved.*batch.max.size/);
+    await checkPage("connector-review");
+    await activate("Save");
+    await expectHeading("hook");
+    await expectStored({ topics: "orders,clicks", "batch.max.size": "7" });
+
+    await activate("Edit");
+    await activate("Remove team.owner");
+    await submit({ "connection.password": "second secret" }, "Review changes");
+    await expectText("NEW_SECRET");
+    await expectNoText("second secret");
+    await activate("Save");
+    await expectHeading("hook");
+    await expectText("batch.max.size");
+    await expectNoText("team.owner");
+    delete config["team.owner"];
+    await expectStored({ topics: "orders,clicks", "connection.password": "second secret" });
+    await runAction("Delete", { "Type hook to confirm": "hook" }, "Delete the connector");
     await expectText("There are no connectors");
   },
 
@@ -361,8 +479,43 @@ const steps = {
     await expectNoText("1.25");
     await checkPage("sql");
     await activate("Stop");
-    await submit({ Statements: "DROP STREAM copy DELETE TOPIC; DROP STREAM sales DELETE TOPIC;" }, "Run");
+
+    await activate("SALES");
+    await expectText("DECIMAL(5, 2)");
+    await fill({ Statements: "SELECT " });
+    await activate("PRICE");
+    assert.equal(await valueOf("Statements"), "SELECT PRICE");
+    await send("POST", "registry/subjects/mirror-value/versions", { schema: avro() });
+    await submit({ Statements: "SHOW TYPES;" }, "Run");
+    await activate("mirror");
+    await expectText("BIGINT");
+    await activate("Query mirror");
+    assert.equal(await valueOf("Statements"), "SELECT * FROM `mirror` LIMIT 100;");
+    await activate("Query SALES");
+    await activate("Run");
+    await expectText("1.25", "Rows received: 2");
+    await checkPage("sql-catalog");
+    await fill({ "Search the catalog": "cop" });
+    await expectNoText(/^mirror$/);
+    await send("DELETE", "registry/subjects/mirror-value");
+
+    await activate(/^Topology of CSAS_COPY/);
+    await page.getByRole("img", { name: /^Subtopology 0/ }).waitFor();
+    await open("SQL");
+    await activate(/^Explain lag of CSAS_COPY/);
+    await expectText("The group keeps up");
+    await open("SQL");
+    await runAction(/^Pause CSAS_COPY/, {}, "Pause the query");
+    await expectText(/^paused$/, "CREATE STREAM copy", "Plan");
+    assert.match(await runShownCommand(), /PAUSED/);
+    await checkPage("query");
+    await runAction(/^Resume/, {}, "Resume the query");
+    await expectText(/^running$/);
+    const id = await page.locator("h1").textContent();
+    await runAction(/^Terminate/, { [`Type ${id} to confirm`]: id }, "Terminate the query");
     await expectText("There are no queries");
+    await submit({ Statements: "DROP STREAM copy DELETE TOPIC; DROP STREAM sales DELETE TOPIC;" }, "Run");
+    await expectNoText(/^SALES$/);
   },
 
   async brokers() {
@@ -441,6 +594,40 @@ const steps = {
     await expectText("No quotas are set");
   },
 
+  async readAccess() {
+    await open("Access");
+    await runAction("Give read access", { User: "admin", Password: "other", Topics: "*" }, "Give access");
+    await expectText("include internal topics");
+    await submit({ Topics: "orders, mir*" }, "Give access");
+    await expectText("The user admin exists");
+    await submit({ User: "carol", "Lag of other groups": "visible" }, "Give access");
+    await expectText("carol can now read orders, mir*");
+    await checkPage("read-access");
+    await activate("Close");
+    await send("POST", "registry/subjects/orders-value/versions", { schema: avro() });
+    await open("Topics");
+    await logInAs("carol", "other");
+    await expectText("mirror");
+    await expectNoText("payments");
+    await activate("orders");
+    await expectText("order-59");
+    await activate("Settings");
+    await expectText("retention.ms");
+    await expectNoLinks("Change retention.ms");
+    await open("Schemas", "orders-value");
+    await expectText('"Order"');
+    await expectNoLinks("New version", "Set compatibility", "Delete");
+    await open("Consumer groups", "analytics");
+    await expectNoLinks("Reset offsets", "Delete");
+    await open("SQL");
+    await activate("orders");
+    await expectText("BIGINT");
+    const reset = await send("POST", "api/v1/groups/reset?arg=carol-test&topic=orders&to-earliest=true");
+    assert.equal(reset.result.length, 3);
+    await logInAs("admin", "secret");
+    await send("DELETE", "registry/subjects/orders-value");
+  },
+
   async shortcuts() {
     await page.keyboard.type("?");
     await expectHeading("Keyboard shortcuts");
@@ -455,23 +642,42 @@ const steps = {
 
   async permissions() {
     await open("Topics");
-    await activate("Log out");
-    await expectHeading("Log in");
-    await submit({ User: "alice", Password: "wonder land" }, "Log in");
+    await logInAs("alice", "wonder land");
     await expectText("orders");
     await expectNoText("payments");
+    await openMenu();
+    await expectNoLinks("New topic", "Connectors", "Partition moves", "Object store", "Access");
     await activate("orders");
     await expectText("order-59");
+    await expectNoLinks("Send a record", "Add partitions", "Delete records", "Delete");
     await activate("Settings");
     await expectText(/User:alice does not have the ACL DESCRIBE_CONFIGS on topic orders/i);
-    await runAction("Send a record", { Value: "x" }, "Send");
+    await page.goto(base + "#/topics/orders?do=send");
     await expectText(/User:alice does not have the ACL WRITE on topic orders/i);
     await checkPage("denied");
-    await open("Partition moves");
+    await page.goto(base + "#/moves");
     await expectText(/User:alice does not have the ACL DESCRIBE on cluster/i);
     await open("Doctor");
     await expectText(/the user lacks the Describe permission on the cluster/);
     await expectNoText("payments");
+  },
+
+  // The server's side of moldau.http.read.only has its own tests, so this step only changes the session of the page.
+  async readOnly() {
+    await logInAs("admin", "secret");
+    await page.route(base, async (route) => {
+      const response = await route.fetch();
+      await route.fulfill({ response, body: (await response.text()).replace(/(readOnly&#34;:)false/, "$1true") });
+    });
+    await page.reload();
+    await open("Consumer groups", "analytics");
+    await expectNoLinks("Reset offsets", "Delete");
+    await open("Connectors");
+    await expectNoLinks("New connector");
+    await page.goto(base + "#/topics/orders?do=delete");
+    await expectText("This console is read-only");
+    await expectNoLinks("Send a record", "Delete");
+    await page.unroute(base);
   },
 };
 

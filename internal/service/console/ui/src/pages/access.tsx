@@ -3,6 +3,7 @@ import { Action, QueryForm, Field, ActionLink } from "../form";
 import { bytes } from "../format";
 import { href, route } from "../route";
 import { Badge, type Column, Page, Search, ShellCommand, Show, Table, Tabs, filterBySearch } from "../ui";
+import { GrantReadAccess } from "./read-access";
 
 interface ACL {
   permission: string;
@@ -52,13 +53,15 @@ export function Access({ part = "acls" }: { part?: string }) {
     <Page
       title="Access"
       actions={
-        add && (
-          <ActionLink action="add" class="button primary">
-            {add}
+        <>
+          <ActionLink action="grant" class="button primary">
+            Give read access
           </ActionLink>
-        )
+          {add && <ActionLink action="add">{add}</ActionLink>}
+        </>
       }
     >
+      <GrantReadAccess />
       <Tabs base={["access"]} names={["ACLs", "Explain", "Users", "Quotas"]} />
       {part === "acls" && <ACLs />}
       {part === "explain" && <Explain />}

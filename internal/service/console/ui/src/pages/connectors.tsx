@@ -1,10 +1,10 @@
-import { useState } from "preact/hooks";
-import { type Long, call, parse, useLoad } from "../api";
+import { type Long, call, useLoad } from "../api";
 import { command } from "../command";
-import { Action, ActionLink, Field } from "../form";
+import { shortName, worker } from "../connect";
+import { Action, ActionLink, IfPermitted } from "../form";
 import { bytes, none, number } from "../format";
-import { type Query, href, url } from "../route";
-import { Badge, Facts, Link, Page, Problem, Search, ShellCommand, Show, Table, type Tone, filterBySearch } from "../ui";
+import { type Query, href } from "../route";
+import { Badge, Facts, Link, Page, Search, ShellCommand, Show, Table, type Tone, filterBySearch } from "../ui";
 
 interface Instance {
   state: string;
@@ -33,30 +33,9 @@ interface Explanation extends Status {
   findings: { isProblem: boolean; message: string; hint?: string }[];
 }
 
-interface Sample {
-  topic: string;
-  key: unknown;
-  value: unknown;
-  error?: string;
-}
-
 /** Each explanation makes all workers write a report to the status topic, so it is loaded less often. */
 const explainMs = 10_000;
 
-const example = JSON.stringify(
-  {
-    name: "pageviews",
-    config: {
-      "connector.class": "io.confluent.kafka.connect.datagen.DatagenConnector",
-      "kafka.topic": "pageviews",
-      quickstart: "pageviews",
-    },
-  },
-  null,
-  2,
-);
-
-const worker = (path: string[], query?: Query) => url(["connect", ...path], query);
 const tones: Record<string, Tone> = { RUNNING: "good", FAILED: "bad", PAUSED: "plain", STOPPED: "plain" };
 const badge = (state: string) => <Badge tone={tones[state] ?? "warn"}>{state.toLowerCase()}</Badge>;
 const failure = (s: Status) => [s.connector, ...s.tasks].find((instance) => instance.state === "FAILED");
@@ -65,7 +44,6 @@ const runningTasks = (s: Status) => `${s.tasks.filter((t) => t.state === "RUNNIN
 const long = (text?: string) => <code class="long">{text}</code>;
 const json = (value: unknown) => long(JSON.stringify(value));
 const sum = (total: number, n: Long) => total + Number(n);
-const warningsOf = (response: Response) => response.headers.get("Moldau-Warning") ?? undefined;
 
 export function Connectors() {
   const list = useLoad<Record<string, { status: Status }>>(worker(["connectors"], { expand: "status" }));
@@ -75,12 +53,15 @@ export function Connectors() {
     <Page
       title="Connectors"
       actions={
-        <ActionLink action="create" class="button primary">
-          New connector
-        </ActionLink>
+        list.data && (
+          <IfPermitted action="create">
+            <a class="button primary" href={href(["connectors"], { view: "new" })}>
+              New connector
+            </a>
+          </IfPermitted>
+        )
       }
     >
-      <Create />
       <Search label="Search connectors" />
       <Show of={list.problem?.startsWith("404") ? { notice } : list}>
         {(all) => (
@@ -104,80 +85,6 @@ export function Connectors() {
   );
 }
 
-/** Parses the JSON of the REST API, or a bare configuration that has the name among its settings. */
-function parseConnector(text: string): { name: string } {
-  const value = parse(text);
-  const connector = value?.config ? value : { config: value };
-  const name = connector.name ?? connector.config?.name;
-  if (!name) throw new Error("The connector has no name.");
-  return { ...connector, name };
-}
-
-interface Trial {
-  busy?: boolean;
-  records?: Sample[];
-  warnings?: string;
-  problem?: string;
-}
-
-function Create() {
-  const [trial, setTrial] = useState<Trial>({});
-  const tryOut = async (form: HTMLFormElement) => {
-    if (trial.busy) return;
-    setTrial({ busy: true });
-    try {
-      const connector = parseConnector(new FormData(form).get("json") as string);
-      const response = await call(worker(["moldau", "try"], { limit: 5, wait: "5s" }), "POST", connector);
-      setTrial({ records: parse(await response.text()).records, warnings: warningsOf(response) });
-    } catch (e) {
-      setTrial({ problem: (e as Error).message });
-    }
-  };
-  const create = async (text: string) => {
-    setTrial({});
-    const warnings = warningsOf(await call(worker(["connectors"]), "POST", parseConnector(text)));
-    return warnings && `Created the connector, with warnings: ${warnings}`;
-  };
-  return (
-    <Action
-      name="create"
-      title="Create a connector"
-      submit="Create"
-      command={() => command("connectors create", ["FILE"])}
-      perform={(v) => create(v.json)}
-      then={(v) => href(["connectors", parseConnector(v.json).name])}
-      buttons={
-        <button type="button" aria-busy={trial.busy} onClick={(e) => tryOut(e.currentTarget.form!)}>
-          {trial.busy ? "Trying…" : "Try"}
-        </button>
-      }
-      result={<TrialResult of={trial} />}
-    >
-      <Field label="Connector as JSON" name="json" rows={10} value={example} required />
-      <p>Try shows the first records after the transforms, and writes nothing.</p>
-    </Action>
-  );
-}
-
-const TrialResult = ({ of: trial }: { of: Trial }) => (
-  <>
-    <Problem text={trial.problem} />
-    {trial.warnings && <p class="note warn">{trial.warnings}</p>}
-    {trial.records && (
-      <Table
-        label="First records"
-        rows={trial.records}
-        empty="The connector has started, but has found no record within 5 seconds."
-        columns={[
-          ["Topic", (r) => r.topic],
-          ["Key", (r) => json(r.key)],
-          ["Value", (r) => (r.error ? <Problem text={r.error} /> : json(r.value))],
-        ]}
-      />
-    )}
-  </>
-);
-
 export function Connector({ name }: { name: string }) {
   const at = (path: string[], query?: Query) => worker(["connectors", name, ...path], query);
   const explanation = useLoad<Explanation>(at(["explain"]), explainMs);
@@ -190,6 +97,11 @@ export function Connector({ name }: { name: string }) {
   });
   const actions = state && (
     <>
+      <IfPermitted action="edit">
+        <a class="button primary" href={href(["connectors", name, "edit"])}>
+          Edit
+        </a>
+      </IfPermitted>
       {state === "PAUSED" || state === "STOPPED" ? (
         <ActionLink action="resume">Resume</ActionLink>
       ) : (
@@ -242,7 +154,7 @@ const Overview = ({ of: e }: { of: Explanation }) => (
       of={{
         State: overallState(e),
         Type: e.type,
-        Class: <span title={e.class}>{e.class.split(".").pop()!.replace(/Connector$/, "")}</span>,
+        Class: <span title={e.class}>{shortName(e.class)}</span>,
         "Running tasks": runningTasks(e),
         "Runs as": e.creator ?? none,
       }}

@@ -2,7 +2,7 @@ import { useMemo, useRef } from "preact/hooks";
 import { type Long, useLoad } from "../api";
 import { Chart, type Point, chartPeriodMs } from "../chart";
 import { command, useCommand } from "../command";
-import { Action, ActionLink } from "../form";
+import { Action, ActionLink, IfPermitted } from "../form";
 import { duration, none, number, rate, time } from "../format";
 import { List } from "../list";
 import { RecordPreview, recordLink } from "../record";
@@ -130,9 +130,11 @@ export function Group({ name }: { name: string }) {
   const lagPoints = useLagHistory(name, described.data?.[0]);
   const actions = (
     <>
-      <a class="button" href={href(["groups", name, "reset"])}>
-        Reset offsets
-      </a>
+      <IfPermitted action="reset">
+        <a class="button" href={href(["groups", name, "reset"])}>
+          Reset offsets
+        </a>
+      </IfPermitted>
       <ActionLink action="delete">Delete</ActionLink>
     </>
   );
@@ -262,16 +264,18 @@ function LagExplanation({ group, explanation }: { group: string; explanation: Ex
           {f.cause === "poison-record" && f.command && (
             <div class="row">
               <RecordPreview topic={f.topic} partition={f.partition} offset={f.offset} />
-              <a
-                class="button"
-                href={href(["groups", group, "reset"], {
-                  topic: `${f.topic}:${f.partition}`,
-                  to: "to-offset",
-                  value: String(BigInt(f.offset) + 1n),
-                })}
-              >
-                Skip this record
-              </a>
+              <IfPermitted action="reset">
+                <a
+                  class="button"
+                  href={href(["groups", group, "reset"], {
+                    topic: `${f.topic}:${f.partition}`,
+                    to: "to-offset",
+                    value: String(BigInt(f.offset) + 1n),
+                  })}
+                >
+                  Skip this record
+                </a>
+              </IfPermitted>
             </div>
           )}
           {f.cause === "released" && (

@@ -1,6 +1,7 @@
 import { type Long, useLoad } from "../api";
 import { Chart, type Point } from "../chart";
 import { command } from "../command";
+import { ActionLink } from "../form";
 import { bytes, number, rate } from "../format";
 import { href } from "../route";
 import { Facts, Link, Page, Problem, ShellCommand, Show, Table } from "../ui";
@@ -72,7 +73,10 @@ export function Overview() {
                   rows={c.largest}
                   empty={
                     <>
-                      No topics yet. <a href={href(["topics"], { do: "create" })}>Create a topic</a>
+                      No topics yet.{" "}
+                      <ActionLink action="create" path={["topics"]} class="">
+                        Create a topic
+                      </ActionLink>
                     </>
                   }
                   columns={[

@@ -1,11 +1,11 @@
 import { useMemo } from "preact/hooks";
-import { type Long, session } from "../api";
+import type { Long } from "../api";
 import { command, run, useCommand } from "../command";
-import { QueryForm, Field, Form } from "../form";
+import { QueryForm, Field, Form, Permitted } from "../form";
 import { count, parseTime, number } from "../format";
 import { RecordPreview, recordLink } from "../record";
 import { href, route } from "../route";
-import { Badge, Page, ShellCommand, Show, Table } from "../ui";
+import { Badge, Page, Show, Table } from "../ui";
 
 interface OffsetChange {
   topic: string;
@@ -80,9 +80,7 @@ export function Reset({ group }: { group: string }) {
           {(changes) => (
             <>
               <Plan changes={changes} />
-              {session.readOnly ? (
-                <ShellCommand of={preview} />
-              ) : (
+              <Permitted action="reset">
                 <Form
                   title={summary(changes)}
                   submit="Apply the reset"
@@ -90,7 +88,7 @@ export function Reset({ group }: { group: string }) {
                   perform={() => commit(changes)}
                   then={() => href(["groups", group])}
                 />
-              )}
+              </Permitted>
             </>
           )}
         </Show>

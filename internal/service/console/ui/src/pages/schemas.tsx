@@ -1,11 +1,9 @@
-import { useMemo } from "preact/hooks";
 import { request, useLoad } from "../api";
 import { command } from "../command";
-import { diff } from "../diff";
 import { Action, QueryForm, Field, Form, ActionLink, type Values, closeActionLink } from "../form";
 import { indent } from "../format";
 import { type Query, hrefWith, href, route, url } from "../route";
-import { Facts, Link, Page, Problem, Search, ShellCommand, Show, Table, filterBySearch } from "../ui";
+import { Diff, Facts, Link, Page, Problem, Search, ShellCommand, Show, Table, filterBySearch } from "../ui";
 
 interface Reference {
   subject: string;
@@ -139,16 +137,20 @@ export function Subject({ name }: { name: string }) {
   const older = useLoad<Version>(against === "none" ? undefined : registry(["subjects", name, "versions", against]), 0);
   const level = useLoad<{ compatibilityLevel: string }>(registry(["config", name], { defaultToGlobal: "true" }), 0).data
     ?.compatibilityLevel;
+  // The ACLs of an alias are those of the subject that it refers to.
+  const aliased = shown.data?.subject === name ? undefined : shown.data?.subject;
   const actions = (
     <>
-      <ActionLink action="register" class="button primary">
+      <ActionLink action="register" on={aliased} class="button primary">
         New version
       </ActionLink>
       <a class="button" href={hrefWith({ do: "check" })}>
         Check compatibility
       </a>
       <ActionLink action="level">Set compatibility</ActionLink>
-      <ActionLink action="delete">Delete</ActionLink>
+      <ActionLink action="delete" on={aliased}>
+        Delete
+      </ActionLink>
     </>
   );
   return (
@@ -188,23 +190,12 @@ export function Subject({ name }: { name: string }) {
               </QueryForm>
             )}
             <Problem text={older.problem} />
-            <SchemaDiff of={v} against={older.data} />
+            <Diff class="card" before={textOf(older.data ?? v)} after={textOf(v)} />
             {!!v.references?.length && <References label="References" of={v.references} />}
             <ShellCommand of={command("schemas show", [name], { version: v.version })} />
           </>
         )}
       </Show>
     </Page>
-  );
-}
-
-function SchemaDiff({ of, against = of }: { of: Version; against?: Version }) {
-  const lines = useMemo(() => diff(textOf(against), textOf(of)), [of, against]);
-  return (
-    <pre class="card">
-      {lines.map(([change, text]) =>
-        change === "+" ? <ins>+ {text}</ins> : change === "-" ? <del>- {text}</del> : `  ${text}\n`,
-      )}
-    </pre>
   );
 }

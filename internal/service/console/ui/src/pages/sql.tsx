@@ -1,14 +1,18 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { reloadData, useLoad } from "../api";
+import { reloadData } from "../api";
 import { Field } from "../form";
 import { number } from "../format";
-import { type Execution, type Failure, type Result, execute, fetchRows, maxRows } from "../statements";
-import { Badge, type Column, Page, Problem, Show, Table, type Tone } from "../ui";
+import { type Execution, type Failure, type Result, execute, maxRows } from "../statements";
+import { type Column, Page, Problem, Table } from "../ui";
+import { Catalog } from "./catalog";
 import { FindingsFor } from "./doctor";
+import { Queries } from "./queries";
 
 // The text and the settings survive a visit to another page. They are not stored, because they may contain secrets.
 let draft = "SHOW STREAMS;";
 let settings: object | undefined;
+/** The text that was last run or generated. A query from the catalog replaces it, but is added to other text. */
+let disposable = draft;
 
 export function SQL() {
   const form = useRef<HTMLFormElement>(null);
@@ -18,32 +22,50 @@ export function SQL() {
   useLayoutEffect(() => selectWord(editor(), execution.failure), [execution.failure]);
   const submit = (e: Event) => {
     e.preventDefault();
-    run(editor().value);
+    disposable = editor().value;
+    run(disposable);
+  };
+  const insertName = (text: string) => {
+    editor().focus();
+    // Unlike an assignment, this command can be undone.
+    document.execCommand("insertText", false, text);
+  };
+  const insertStatement = (statement: string) => {
+    const { value } = editor();
+    const replaces = value === disposable || !value.trim();
+    editor().setSelectionRange(replaces ? 0 : value.length, value.length);
+    insertName(replaces ? statement : `\n${statement}`);
+    if (replaces) disposable = statement;
   };
   return (
     <Page title="SQL">
-      <form
-        ref={form}
-        class="fields"
-        onSubmit={submit}
-        onInput={() => (draft = editor().value)}
-        onKeyDown={(e) => e.key === "Enter" && (e.ctrlKey || e.metaKey) && submit(e)}
-      >
-        <Field label="Statements" name="sql" rows={6} value={initialText} required />
-        <div class="row">
-          <button class="primary">Run</button>
-          <button type="button" disabled={!running} onClick={stop}>
-            Stop
-          </button>
-          <span class="muted" role="status">
-            {running ? "Running…" : "Ctrl+Enter runs the statements."}
-          </span>
-        </div>
-      </form>
-      {execution.results.map((result, i) => (
-        <ResultView result={result} label={`Result ${i + 1}`} live={running && i === execution.results.length - 1} />
-      ))}
-      <Problem text={execution.failure && describe(execution.failure)} />
+      <div class="workbench">
+        <section>
+          <form
+            ref={form}
+            class="fields"
+            onSubmit={submit}
+            onInput={() => (draft = editor().value)}
+            onKeyDown={(e) => e.key === "Enter" && (e.ctrlKey || e.metaKey) && submit(e)}
+          >
+            <Field label="Statements" name="sql" rows={6} value={initialText} required />
+            <div class="row">
+              <button class="primary">Run</button>
+              <button type="button" disabled={!running} onClick={stop}>
+                Stop
+              </button>
+              <span class="muted" role="status">
+                {running ? "Running…" : "Ctrl+Enter runs the statements."}
+              </span>
+            </div>
+          </form>
+          {execution.results.map((result, i, all) => (
+            <ResultView result={result} label={`Result ${i + 1}`} live={running && i === all.length - 1} />
+          ))}
+          <Problem text={execution.failure && describe(execution.failure)} />
+        </section>
+        <Catalog editor={{ insertName, insertStatement }} />
+      </div>
       <Queries />
       <FindingsFor command="moldau sql " />
     </Page>
@@ -112,40 +134,6 @@ function ResultView({ result, label, live }: { result: Result; label: string; li
         </p>
       )}
       {result.message && <pre class="note plain problem">{result.message}</pre>}
-    </section>
-  );
-}
-
-const tones: Record<string, Tone> = { RUNNING: "good", PAUSED: "plain", ERROR: "bad" };
-
-function Queries() {
-  const queries = useLoad("SHOW QUERIES EXTENDED;", undefined, fetchRows);
-  // Only persistent queries have counters.
-  const counter = (name: string): Column<Record<string, string>> => [
-    `>${name}`,
-    (q) => number(q.Sink ? q[name] : null),
-  ];
-  return (
-    <section>
-      <h2>Queries</h2>
-      <Show of={queries}>
-        {(rows) => (
-          <Table
-            label="Queries"
-            rows={rows}
-            id={(q) => q.ID}
-            empty="There are no queries. CREATE STREAM … AS SELECT and CREATE TABLE … AS SELECT start one."
-            columns={[
-              ["ID", (q) => <span title={q.Statement}>{q.ID}</span>],
-              ["State", (q) => <Badge tone={tones[q.State] ?? "warn"}>{q.State.toLowerCase()}</Badge>],
-              ["Writes to", (q) => q.Sink || "a client"],
-              ["Owner", (q) => q.Owner],
-              ...["Lag", "Processed", "Late", "Failed", "Dropped"].map(counter),
-              ["Note", (q) => <span class="long">{q.Note}</span>],
-            ]}
-          />
-        )}
-      </Show>
     </section>
   );
 }

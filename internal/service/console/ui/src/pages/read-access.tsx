@@ -1,0 +1,62 @@
+import { type Command, command, commandLine, read, run } from "../command";
+import { Action, Field, type Values } from "../form";
+
+const names = (list = "") => list.split(/[\s,]+/).filter(Boolean);
+const userOf = (v: Values) => v.user.trim().replace(/^User:/, "");
+const groupsOf = (v: Values) => (v.groups.trim() ? names(v.groups) : [`${userOf(v)}-*`]);
+
+/** Returns the commands that allow operations on resources. A name that ends with * is a prefix. */
+function allow(user: string, operations: string, type: string, patterns: string[]): Command[] {
+  const isPrefix = (name: string) => /.\*$/.test(name);
+  return [false, true].flatMap((prefixed) => {
+    const selected = patterns.filter((name) => isPrefix(name) === prefixed);
+    const flags = { [type]: selected.map((name) => (prefixed ? name.slice(0, -1) : name)), prefixed };
+    return selected.length ? [command("acls allow", [`User:${user}`, operations], flags)] : [];
+  });
+}
+
+const aclCommands = (v: Values) => [
+  ...allow(userOf(v), "read,describe-configs", "topic", names(v.topics)),
+  ...allow(userOf(v), "read", "group", groupsOf(v)),
+  ...allow(userOf(v), "describe", "group", v.lag ? ["*"] : []),
+];
+
+const userCommands = (v: Values) => (v.password ? [command("users set", [userOf(v)])] : []);
+
+async function grant(v: Values): Promise<string> {
+  const user = userOf(v);
+  if (!user || !names(v.topics).length) throw new Error("Enter a user and at least one topic.");
+  if (names(v.topics).some((name) => /^[*_]/.test(name)))
+    throw new Error(
+      "Names that start with * or _ include internal topics, which hold the passwords of connectors and the data of " +
+        "all queries. Enter other names or prefixes, or use New ACL if you want to grant that.",
+    );
+  if (v.password && (await read<{ user: string }[]>(command("users list")))?.some((u) => u.user === user))
+    throw new Error(`The user ${user} exists. Leave the password empty to keep it.`);
+  // The user comes last. If a step fails, the form can then be submitted again.
+  for (const c of aclCommands(v)) await run(c);
+  for (const c of userCommands(v)) await run(c, v.password);
+  return `${user} can now read ${names(v.topics).join(", ")}. The console is at ${location.href.split("#")[0]}`;
+}
+
+/** Creates a user and all the ACLs with which that user can consume, browse and query some topics. */
+export const GrantReadAccess = () => (
+  <Action
+    name="grant"
+    title="Give read access"
+    submit="Give access"
+    command={(v) => [...aclCommands(v), ...userCommands(v)].map(commandLine).join(" &&\n")}
+    perform={grant}
+  >
+    <p>
+      The user can consume the topics, see their schemas and settings, browse them here, and query them with SQL. The
+      password creates a new user. Leave it empty for an existing user, a certificate or single sign-on.
+    </p>
+    <Field label="User" name="user" hint="alice" required />
+    <Field label="Password" name="password" type="password" complete="new-password" />
+    <Field label="Topics" name="topics" hint="orders, shop.*" wide required />
+    <Field label="Own consumer groups" name="groups" hint="USER-*" />
+    <Field label="Lag of other groups" name="lag" options={{ "": "hidden", true: "visible" }} />
+    <p class="muted">A name that ends with * is a prefix. Users can join and reset their own consumer groups.</p>
+  </Action>
+);
