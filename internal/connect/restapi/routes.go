@@ -139,8 +139,8 @@ func (s *server) patch(ctx context.Context, c *call) (any, error) {
 	if err := c.decode(&patch); err != nil {
 		return nil, err
 	}
-	// A proxy that compresses responses may have marked the tag as weak.
-	version := strings.Trim(strings.TrimPrefix(c.Header.Get("If-Match"), "W/"), `"*`)
+	// A proxy that compresses responses may have marked the tag as weak, or added a suffix such as -gzip.
+	version, _, _ := strings.Cut(strings.Trim(strings.TrimPrefix(c.Header.Get("If-Match"), "W/"), `"*`), "-")
 	return c.stored(s.worker.Patch(ctx, c.connector(), version, patch, c.principal))
 }
 

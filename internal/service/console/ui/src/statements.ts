@@ -1,6 +1,6 @@
 // A client for POST /statements of the SQL service. The Go package internal/sql/restapi/wire describes its JSON.
 
-import { call, parse, split } from "./api";
+import { type Loaded, call, parse, split } from "./api";
 
 /** The result of one statement. */
 export interface Result {
@@ -84,6 +84,12 @@ export async function fetchRows(sql: string, signal: AbortSignal): Promise<Recor
   const [{ columns, rows }] = execution.results;
   return [...rows.values()].map((row) => Object.fromEntries(columns!.map(({ name }, i) => [name, row[i] ?? ""])));
 }
+
+/** Replaces the error of a console that does not serve the path of the SQL service. */
+export const withServiceNotice = <T>(loaded: Loaded<T>): Loaded<T> =>
+  loaded.problem?.startsWith("404")
+    ? { notice: "This console has no SQL service. Open the console of a broker, or use the command line." }
+    : loaded;
 
 /** A test compares this list with the grammar. */
 const reservedWords = `ALL AND AS BETWEEN BY CASE CAST CREATE DISTINCT ELSE END EXISTS FALSE FROM FULL GROUP HAVING IN

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { request, useLoad } from "../api";
 import { number } from "../format";
 import { href } from "../route";
-import { fetchRows, quoteName } from "../statements";
+import { fetchRows, quoteName, withServiceNotice } from "../statements";
 import { Search, Show, filterBySearch } from "../ui";
 
 /** The actions of the SQL editor. */
@@ -46,7 +46,7 @@ export function Catalog({ editor }: { editor: Editor }) {
   return (
     <section class="card catalog" aria-label="Catalog">
       <Search label="Search the catalog" />
-      <Show of={useLoad("catalog", 0, loadCatalog)}>
+      <Show of={withServiceNotice(useLoad("catalog", 0, loadCatalog))}>
         {(kinds) => (
           <div>
             {Object.entries(kinds).map(([kind, all]) => (

@@ -130,7 +130,9 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
   const form = useRef<HTMLFormElement>(null);
   const name = base?.config.name;
   const patch = changesBetween(base?.config ?? {}, config);
-  const liveErrors = Object.entries(validation.data?.errors ?? {});
+  const liveErrors = Object.entries(validation.data?.errors ?? {}).filter(
+    ([key]) => validation.data!.config[key] === config[key],
+  );
   const errors = {
     ...Object.fromEntries(liveErrors.filter(([key]) => touched === "all" || key in touched || key in config)),
     ...errorsIn(attempt.problem),
@@ -140,7 +142,7 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
     setConfig((old) => applyPatch(old, changes));
     setJSON(({ initialState }) => ({ initialState }));
     setTouched((old) => (old === "all" ? old : { ...old, ...changes }));
-    if (attempt.problem) setAttempt({});
+    if (!attempt.busy) setAttempt({});
   };
   const editJSON = (text: string) => {
     try {
@@ -148,7 +150,7 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
       if (name && (parsed.config.name ??= name) !== name) throw new Error("The name of a connector cannot change.");
       setConfig(parsed.config);
       setJSON({ text, initialState: parsed.initialState });
-      if (attempt.problem) setAttempt({});
+      if (!attempt.busy) setAttempt({});
     } catch (e) {
       setJSON({ text, problem: (e as Error).message });
     }
@@ -177,7 +179,8 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
       readConfig(name!),
       request<{ creator?: string }>(worker(["connectors", name!, "explain"])),
     ]);
-    const concurrent = current.etag === base!.etag ? undefined : changesBetween(base!.config, current.config);
+    const theirs = changesBetween(base!.config, current.config);
+    const concurrent = current.etag !== base!.etag || Object.keys(theirs).length ? theirs : undefined;
     setBase(current);
     setConfig(applyPatch(current.config, patch));
     setJSON({});
@@ -271,6 +274,7 @@ const JSONField = (p: { text: string; problem?: string; onInput(text: string): v
     <textarea
       id="json"
       rows={Math.min(18, Math.max(8, p.text.split("\n").length + 2))}
+      wrap="off"
       spellcheck={false}
       value={p.text}
       aria-invalid={!!p.problem}
@@ -294,17 +298,23 @@ function RedirectWarning({ config, patch }: { config: Config; patch: Patch }) {
   );
 }
 
-const cell = (value: unknown) => <code class="long">{JSON.stringify(value)}</code>;
-
 const Samples = ({ of }: { of: Sample[] }) => (
   <Table
     label="First records"
     rows={of}
     empty="The connector has started, but has found no record within 5 seconds."
     columns={[
-      ["Topic", (r) => r.topic],
-      ["Key", (r) => cell(r.key)],
-      ["Value", (r) => (r.error ? <Problem text={r.error} /> : cell(r.value))],
+      [
+        "First records",
+        (r) => (
+          <>
+            <small class="long">
+              Topic {r.topic}, key {JSON.stringify(r.key ?? null)}
+            </small>
+            {r.error ? <Problem text={r.error} /> : <code class="long">{JSON.stringify(r.value)}</code>}
+          </>
+        ),
+      ],
     ]}
   />
 );

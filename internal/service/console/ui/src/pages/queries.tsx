@@ -4,7 +4,7 @@ import { Action, ActionLink } from "../form";
 import { none, number } from "../format";
 import { useDenial } from "../permissions";
 import { href } from "../route";
-import { quoteName } from "../statements";
+import { quoteName, withServiceNotice } from "../statements";
 import { Badge, type Column, Facts, Link, Page, Problem, ShellCommand, Show, Skips, Table, type Tone } from "../ui";
 
 /** A query as ksqlDB's API describes it. Only persistent queries have a group and counters. */
@@ -129,7 +129,7 @@ const columns: Column<Description>[] = [
 export const Queries = () => (
   <section>
     <h2>Queries</h2>
-    <Show of={useQueries()}>
+    <Show of={withServiceNotice(useQueries())}>
       {(rows) => (
         <Table
           label="Queries"
