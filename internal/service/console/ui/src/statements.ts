@@ -28,6 +28,8 @@ export interface Execution {
   results: Result[];
   session?: object;
   failure?: Failure;
+  /** Keeps more than `maxRows` rows. It is for lists such as SHOW TOPICS. */
+  keepsAllRows?: boolean;
 }
 
 export const maxRows = 1000;
@@ -42,13 +44,13 @@ function cellsOf(line: string): (string | null)[] {
 }
 
 /** Applies a row. If there are too many, a push query keeps the latest ones, and any other query the first ones. */
-function addRow(result: Result, event: { key?: string; deleted?: boolean }, line: string) {
+function addRow(result: Result, event: { key?: string; deleted?: boolean }, line: string, limit: number) {
   const { rows } = result;
   const key = result.table ? (event.key ?? "") : result.received;
   result.received++;
   if (event.deleted) rows.delete(key);
   else rows.set(key, cellsOf(line));
-  if (rows.size > maxRows) {
+  if (rows.size > limit) {
     rows.delete(result.push ? rows.keys().next().value! : key);
     result.truncated = true;
   }
@@ -62,7 +64,7 @@ export async function execute(sql: string, execution: Execution, signal: AbortSi
       const event = JSON.parse(line);
       if (event.header) execution.results.push({ warnings: [], ...event.header, rows: new Map(), received: 0 });
       const result = execution.results.at(-1)!;
-      if (event.row) addRow(result, event, line);
+      if (event.row) addRow(result, event, line, execution.keepsAllRows ? Infinity : maxRows);
       if (event.warning) result.warnings.push(event.warning);
       if (event.end) result.message = event.end.message;
       execution.session = event.end?.session ?? execution.session;
@@ -77,7 +79,7 @@ export async function execute(sql: string, execution: Execution, signal: AbortSi
 
 /** Returns the rows of a statement such as SHOW QUERIES, as objects whose keys are the column names. */
 export async function fetchRows(sql: string, signal: AbortSignal): Promise<Record<string, string>[]> {
-  const execution: Execution = { results: [] };
+  const execution: Execution = { results: [], keepsAllRows: true };
   await execute(sql, execution, signal);
   signal.throwIfAborted();
   if (execution.failure) throw new Error(execution.failure.message);

@@ -448,7 +448,10 @@ const steps = {
 
     await activate("Edit");
     await activate("Remove team.owner");
-    await submit({ "connection.password": "second secret" }, "Review changes");
+    await fill({ "connection.password": "second secret" });
+    const json = await valueOf("Configuration as JSON");
+    assert.doesNotMatch(json, /second secret/);
+    await submit({ "Configuration as JSON": json.replace('"7"', '"8"') }, "Review changes");
     await expectText("NEW_SECRET");
     await expectNoText("second secret");
     await activate("Save");
@@ -486,7 +489,7 @@ const steps = {
     await activate("PRICE");
     assert.equal(await valueOf("Statements"), "SELECT PRICE");
     await send("POST", "registry/subjects/mirror-value/versions", { schema: avro() });
-    await submit({ Statements: "SHOW TYPES;" }, "Run");
+    await submit({ Statements: "SET 'auto.offset.reset'='earliest';" }, "Run");
     await activate("mirror");
     await expectText("BIGINT");
     await activate("Query mirror");
@@ -516,6 +519,24 @@ const steps = {
     await expectText("There are no queries");
     await submit({ Statements: "DROP STREAM copy DELETE TOPIC; DROP STREAM sales DELETE TOPIC;" }, "Run");
     await expectNoText(/^SALES$/);
+  },
+
+  // The catalog must not be cut off at the number of rows that a result shows.
+  async largeCatalog() {
+    const names = Array.from({ length: 2000 }, (_, i) => `topic-${i}`);
+    const events = [{ header: { columns: [{ name: "Name" }] } }, ...names.map((name) => ({ row: [name] }))];
+    const body = events.map((event) => JSON.stringify(event) + "\n").join("");
+    await page.route(/sql\/statements/, (route) =>
+      route.request().postData().includes("SHOW TOPICS") ? route.fulfill({ body }) : route.fallback(),
+    );
+    await page.route(/registry\/subjects$/, (route) => route.fulfill({ json: names.map((name) => `${name}-value`) }));
+    await open("Topics");
+    await open("SQL");
+    await expectText("2,000", "Show more");
+    await fill({ "Search the catalog": "1999" });
+    await expectText("topic-1999");
+    await page.unroute(/sql\/statements/);
+    await page.unroute(/registry\/subjects$/);
   },
 
   async brokers() {

@@ -15,6 +15,9 @@ const validationDelayMs = 400;
 /** Matches the keys that usually say where a connector sends its credentials. */
 const addressKeys = /host|\bport\b|\bur[il]s?\b|servers|endpoint$|proxy|^connector\.class$/;
 
+/** The JSON shows this text for a secret from the form. It contains the mask, so the worker would never store it. */
+const newSecret = `${hidden} (new)`;
+
 /** Lists the connector classes, and then shows the editor for the selected one. */
 export function NewConnector() {
   const { class: selected, json } = route().query;
@@ -120,8 +123,8 @@ interface Attempt {
 function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
   const [config, setConfig] = useState(p.initial);
   const [base, setBase] = useState(p.stored);
-  // `text` is set while the JSON is the last thing that the user has edited.
-  const [json, setJSON] = useState<{ text?: string; problem?: string; initialState?: string }>({});
+  // `text` is set while the JSON is the last thing that the user has edited. `before` is the configuration until then.
+  const [json, setJSON] = useState<{ text?: string; before?: Config; problem?: string; initialState?: string }>({});
   const [attempt, setAttempt] = useState<Attempt>({});
   const [review, setReview] = useState<{ creator?: string; concurrent?: Patch }>();
   // A missing value is an error only after the user has edited its field or pressed a button.
@@ -137,6 +140,9 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
     ...Object.fromEntries(liveErrors.filter(([key]) => touched === "all" || key in touched || key in config)),
     ...errorsIn(attempt.problem),
   };
+  const isSecret = (key: string) =>
+    base?.config[key] === hidden || validation.data?.settings.find((s) => s.name === key)?.type === "PASSWORD";
+  const maskNewSecret = (key: string, value: unknown) => (patch[key] && isSecret(key) ? newSecret : value);
 
   const change = (changes: Patch) => {
     setConfig((old) => applyPatch(old, changes));
@@ -145,14 +151,16 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
     if (!attempt.busy) setAttempt({});
   };
   const editJSON = (text: string) => {
+    const { before = config } = json;
     try {
       const parsed = parseConnector(text);
+      for (const key in before) if (parsed.config[key] === newSecret) parsed.config[key] = before[key];
       if (name && (parsed.config.name ??= name) !== name) throw new Error("The name of a connector cannot change.");
       setConfig(parsed.config);
-      setJSON({ text, initialState: parsed.initialState });
+      setJSON({ text, before, initialState: parsed.initialState });
       if (!attempt.busy) setAttempt({});
     } catch (e) {
-      setJSON({ text, problem: (e as Error).message });
+      setJSON({ text, before, problem: (e as Error).message });
     }
   };
   const perform = async (action: () => Promise<Attempt | void>) => {
@@ -210,8 +218,6 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
     </>
   );
   if (review) {
-    const isSecret = (key: string) =>
-      base!.config[key] === hidden || validation.data?.settings.find((s) => s.name === key)?.type === "PASSWORD";
     return (
       <form ref={form} class="card action" aria-label="Review the changes" tabIndex={-1} onSubmit={submit}>
         <Review {...review} before={base!.config} patch={patch} isSecret={isSecret} validation={validation.data} />
@@ -224,6 +230,7 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
       </form>
     );
   }
+  const text = json.text ?? JSON.stringify(config, maskNewSecret, 2);
   const draft = { config, stored: base?.config ?? {}, plugins: p.plugins, errors, change };
   return (
     <form ref={form} class="editor" aria-label="Configuration" tabIndex={-1} onSubmit={submit}>
@@ -236,7 +243,7 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
         )}
       </div>
       <div>
-        <JSONField text={json.text ?? JSON.stringify(config, null, 2)} problem={json.problem} onInput={editJSON} />
+        <JSONField text={text} problem={json.problem} onInput={editJSON} />
         {validation.data?.warnings && <p class="note warn">{validation.data.warnings}</p>}
         {status}
         <Buttons submit={base ? "Review changes" : "Create"} busy={attempt.busy}>

@@ -93,7 +93,8 @@ function useExecution(): [Execution, running: boolean, run: (sql: string) => voi
     publish(true);
     await execute(sql, started, request.signal, () => (frame ||= requestAnimationFrame(() => publish(true))));
     publish(false);
-    reloadData();
+    // Only a statement with a message can have changed the catalog, which is slow to load on a large cluster.
+    if (started.results.some((result) => result.message)) reloadData();
   };
   return [execution, running, run, stop];
 }
