@@ -129,8 +129,7 @@ interface FormProps {
   confirm?: string;
   /** Returns the link to open after the action succeeds. */
   then?: (values: Values) => string;
-  /** Further buttons beside the one that submits, and the output of those buttons. */
-  buttons?: Children;
+  /** Output that appears above the buttons. */
   result?: Children;
   children?: Children;
 }
@@ -197,7 +196,6 @@ export function Form(p: FormProps & { cancel?: string }) {
         >
           {p.submit ?? p.title}
         </button>
-        {p.buttons}
         {p.cancel && (
           <a class="button" href={p.cancel}>
             {state.message ? "Close" : "Cancel"}
