@@ -13,6 +13,8 @@
 //   - Only the operations and parameters listed in operations.go are accepted. None of them can reach a file, the
 //     environment or another cluster.
 //   - A GET request never changes the cluster.
+//   - The pages hide only the actions that the cluster is known to deny (see permissions.go). Hiding is not access
+//     control.
 //   - The console sends no requests to the cluster unless a user's request causes them.
 package console
 

@@ -87,12 +87,12 @@ function permissionsOf(action: string, path: string[], on?: string): AnyOf {
   return page?.[action] ?? [];
 }
 
-/** An answer is used for this time, unless a change in the console discards it. */
+/** A result is used for this time, unless a change in the console discards it. */
 const maxAgeMs = 60_000;
 /** The server's limit for one request. */
 const maxBatch = 128;
 
-/** The latest answer for each permission. It is empty unless the permission is denied. */
+/** The latest result for each permission. It is empty unless the permission is denied. */
 const denials = new Map<string, string>();
 const lookups = new Map<string, { began: number; done: Promise<void> }>();
 let batch: { permissions: string[]; done: Promise<void> } | undefined;
@@ -107,9 +107,9 @@ function lookUp(permission: string): Promise<void> {
     const permissions: string[] = [];
     const send = async () => {
       batch = undefined;
-      // If the server cannot answer, nothing is hidden.
-      const answers = await request<string[]>("api/v1/denials", "POST", permissions).catch(() => []);
-      permissions.forEach((p, i) => denials.set(p, answers[i] ?? ""));
+      // If the server does not respond, nothing is hidden.
+      const results = await request<string[]>("api/v1/denials", "POST", permissions).catch(() => []);
+      permissions.forEach((p, i) => denials.set(p, results[i] ?? ""));
     };
     batch = { permissions, done: Promise.resolve().then(send) };
   }
@@ -120,7 +120,7 @@ function lookUp(permission: string): Promise<void> {
 
 /**
  * Returns a text that names the missing ACL if the user has none of the permissions. Otherwise it returns "". It
- * returns undefined until the server has answered.
+ * returns undefined until the server has responded.
  */
 export function useDenial(anyOf: AnyOf): string | undefined {
   const [, setUpdates] = useState(0);
@@ -130,9 +130,9 @@ export function useDenial(anyOf: AnyOf): string | undefined {
     update();
     return onReload(update);
   }, [JSON.stringify(anyOf)]);
-  const answers = anyOf.map((permission) => denials.get(permission));
-  if (!answers.length || answers.includes("")) return "";
-  return answers.includes(undefined) ? undefined : answers[0];
+  const results = anyOf.map((permission) => denials.get(permission));
+  if (!results.length || results.includes("")) return "";
+  return results.includes(undefined) ? undefined : results[0];
 }
 
 /** Like useDenial, for an action that changes the cluster. The principal `owner` needs no permission. */
