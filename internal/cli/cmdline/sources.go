@@ -3,6 +3,7 @@ package cmdline
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -46,14 +47,24 @@ func (c *Connection) flagProperty(key string) string {
 	return ""
 }
 
+// hasProperty reports whether -X sets a key, even to an empty value.
+func (c *Connection) hasProperty(key string) bool {
+	return slices.ContainsFunc(c.pairs, func(pair string) bool {
+		k, _, _ := config.CutSetting(pair)
+		return k == key
+	})
+}
+
 // brokerList returns the comma-separated bootstrap servers and their source. The order of precedence is -b, -X, the
-// --command-config file, $MOLDAU_BROKERS, the $MOLDAU_CONFIG file, and the default. Call readFile first, or the
-// properties file is ignored.
+// --command-config file, $MOLDAU_BROKERS, the $MOLDAU_CONFIG file, and the default. A context counts as a file. Call
+// readSources first, or the context and the properties file are ignored.
 func (c *Connection) brokerList() (string, origin) {
 	given := cmp.Or(cleanList(strings.Join(c.brokers, ",")), cleanList(c.flagProperty(bootstrapServers)))
 	inFile := cleanList(c.fileValues[bootstrapServers])
 	variable := cleanList(c.env.Getenv(BrokersVariable))
 	switch {
+	case c.context != nil:
+		return cleanList(c.context.Brokers()), fromFile
 	case given != "":
 		return given, fromCommandLine
 	case inFile != "" && (c.file != "" || variable == ""):
@@ -89,9 +100,9 @@ func (r *Service) namedURL() (string, origin) {
 	return "", fromDefault
 }
 
-// readProperties returns the client properties of the file and of -X, which takes precedence.
+// readProperties returns the client properties of the file or the context, and of -X, which takes precedence.
 func (c *Connection) readProperties() (map[string]string, error) {
-	if err := c.readFile(); err != nil {
+	if err := c.readSources(); err != nil {
 		return nil, err
 	}
 	values, ignored := map[string]string{}, []string{}
@@ -113,38 +124,52 @@ func (c *Connection) readProperties() (map[string]string, error) {
 	return values, c.checkBrokers()
 }
 
-// readFile reads the properties file, if there is one, into fileValues.
+// readFile reads the properties file, if there is one, into fileValues. It reads the file only once, because it may be
+// a pipe.
 func (c *Connection) readFile() error {
 	file, namedBy := c.configFile()
-	if file == "" {
+	if file == "" || c.unresolved != nil {
 		return nil
 	}
-	values, err := ReadClientProperties(file)
+	values, unresolved, err := readPropertiesFile(file)
 	if err != nil {
 		return Usagef("%s: %w", namedBy, err)
 	}
-	c.fileValues = values
+	c.fileValues, c.unresolved = values, unresolved
 	return nil
 }
 
 // ReadClientProperties reads a properties file of a Kafka client and resolves its configuration providers. It trims the
 // values, as Kafka's ConfigDef does.
 func ReadClientProperties(file string) (map[string]string, error) {
+	values, _, err := readPropertiesFile(file)
+	return values, err
+}
+
+// readPropertiesFile is like ReadClientProperties, but also returns the properties as they are in the file.
+func readPropertiesFile(file string) (values, unresolved map[string]string, _ error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	values, err := propfile.ParseMap(text)
+	unresolved, err = propfile.ParseMap(text)
 	if err == nil {
-		err = config.ResolveProviders(values, config.Sources{Environ: os.Environ(), ReadFile: os.ReadFile})
+		values = maps.Clone(unresolved)
+		err = resolveProperties(values)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+		return nil, nil, fmt.Errorf("%s: %w", file, err)
 	}
+	return values, unresolved, nil
+}
+
+// resolveProperties resolves the configuration providers in values, and trims the values.
+func resolveProperties(values map[string]string) error {
+	err := config.ResolveProviders(values, config.Sources{Environ: os.Environ(), ReadFile: os.ReadFile})
 	for key, value := range values {
 		values[key] = strings.TrimSpace(value)
 	}
-	return values, nil
+	return err
 }
 
 // securityProtocol returns the value of security.protocol in upper case.
@@ -217,10 +242,7 @@ func (c *Connection) correctionHint(key string) (hint string, ok bool) {
 func (c *Connection) checkBrokers() error {
 	const hint = "set " + bootstrapServers + ", or name the brokers with -b"
 	list, origin := c.brokerList()
-	inPairs := slices.ContainsFunc(c.pairs, func(pair string) bool {
-		key, _, _ := config.CutSetting(pair)
-		return key == bootstrapServers
-	})
+	inPairs := c.hasProperty(bootstrapServers)
 	switch {
 	case origin == fromCommandLine:
 		return nil

@@ -1,6 +1,7 @@
 import { render } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { call, session, useLoad } from "./api";
+import { Cluster } from "./cluster";
 import { toggleTimeZone, utc } from "./format";
 import { Navigation } from "./navigation";
 import { Shortcuts, onKey } from "./shortcuts";
@@ -109,6 +110,7 @@ function App() {
         <a class="brand" href={href([])}>
           Moldau
         </a>
+        <Cluster />
         {session.principal && (
           <div class="row account">
             {session.readOnly && <Badge tone="warn">Read-only</Badge>}
