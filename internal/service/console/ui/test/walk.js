@@ -535,6 +535,7 @@ const steps = {
     await expectText("2,000", "Show more");
     await fill({ "Search the catalog": "1999" });
     await expectText("topic-1999");
+    await page.keyboard.press("Escape");
     await page.unroute(/sql\/statements/);
     await page.unroute(/registry\/subjects$/);
   },
