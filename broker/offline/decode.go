@@ -16,6 +16,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
+// ErrUnknownType is wrapped in the error for a coordinator record of a type that a later version has added.
+var ErrUnknownType = errors.New("not supported by this version of Moldau")
+
 // Decode decodes a record of an internal topic, such as __consumer_offsets, and redacts credentials. It returns nil for
 // other topics. If it returns an error, the caller should show the raw record.
 func Decode(topic string, key, value []byte) (*Decoded, error) {
@@ -31,10 +34,31 @@ func decodeRecord(topic string, key, value []byte, secrets bool) (*Decoded, erro
 		return nil, err
 	}
 	types, ok := topics[topic]
-	if !ok {
+	if !ok || topic == kafka.RemoteLogMetadataTopic {
 		return nil, nil
 	}
 	return decodeCoordinator(types, key, value)
+}
+
+// DecodeRemoteLogMetadata decodes the value of a record of __remote_log_metadata. These records have no key, so the
+// result has none either. The fields that Moldau adds to Kafka's are omitted.
+func DecodeRemoteLogMetadata(value []byte) (*Decoded, error) {
+	topics, err := loadSchema()
+	if err != nil {
+		return nil, err
+	}
+	r := kbin.Reader{Src: value}
+	frame, kind, version := r.Uvarint(), r.Uvarint(), r.Uvarint()
+	m := topics[kafka.RemoteLogMetadataTopic][int16(kind)].value
+	if !r.Ok() || frame != 1 || m == nil || version != 0 {
+		return nil, fmt.Errorf("record type %d with version %d is not supported by this version of Moldau",
+			kind, version)
+	}
+	data, err := m.decode(0, r.Src)
+	if err != nil {
+		return nil, fmt.Errorf("value of %s: %w", m.name, err)
+	}
+	return &Decoded{Name: m.name, Version: new(int16), Data: data}, nil
 }
 
 func decodeMetadata(value []byte, secrets bool) (*Decoded, error) {
@@ -55,7 +79,7 @@ func decodeCoordinator(types map[int16]recordType, key, value []byte) (*Decoded,
 	kind := int16(binary.BigEndian.Uint16(key))
 	t, ok := types[kind]
 	if !ok || t.key == nil || t.value == nil {
-		return nil, fmt.Errorf("record type %d is not supported by this version of Moldau", kind)
+		return nil, fmt.Errorf("record type %d is %w", kind, ErrUnknownType)
 	}
 	d := &Decoded{Name: t.key.name, Data: json.RawMessage("null")}
 	var err error
@@ -104,44 +128,53 @@ type schemaDecoder struct {
 	out      bytes.Buffer
 }
 
+// decodeObject writes the fields in the order of the schema, as Kafka's JSON converters do. That is not the order in
+// the data, where tagged fields come last.
 func (d *schemaDecoder) decodeObject(fields []*schemaField) {
-	d.out.WriteByte('{')
-	first := true
-	name := func(f *schemaField) {
-		if !first {
-			d.out.WriteByte(',')
-		}
-		first = false
-		d.writeString(f.name)
-		d.out.WriteByte(':')
+	start, values := d.out.Len(), make([][]byte, len(fields))
+	decode := func(i int) {
+		d.decodeField(fields[i])
+		values[i] = bytes.Clone(d.out.Bytes()[start:])
+		d.out.Truncate(start)
 	}
-	for _, f := range fields {
+	for i, f := range fields {
 		if d.Ok() && f.tag < 0 && f.versions.has(d.version) {
-			name(f)
-			d.decodeField(f)
+			decode(i)
 		}
 	}
 	if d.flexible {
-		d.decodeTags(fields, name)
+		d.decodeTags(fields, decode)
+	}
+	d.out.WriteByte('{')
+	for i, value := range values {
+		if value == nil {
+			continue
+		}
+		if d.out.Len() > start+len("{") {
+			d.out.WriteByte(',')
+		}
+		d.writeString(fields[i].name)
+		d.out.WriteByte(':')
+		d.out.Write(value)
 	}
 	d.out.WriteByte('}')
 }
 
-func (d *schemaDecoder) decodeTags(fields []*schemaField, name func(*schemaField)) {
+// decodeTags calls decode with the index of each tagged field that is present.
+func (d *schemaDecoder) decodeTags(fields []*schemaField, decode func(int)) {
 	for n := d.Uvarint(); n > 0 && d.Ok(); n-- {
 		tag := d.Uvarint()
 		body := d.Span(int(d.Uvarint()))
 		if !d.Ok() {
 			return
 		}
-		for _, f := range fields {
+		for i, f := range fields {
 			if f.tag != int(tag) {
 				continue
 			}
 			rest := d.Src
 			d.Src = body
-			name(f)
-			d.decodeField(f)
+			decode(i)
 			if d.Ok() {
 				d.Src = rest
 			}
@@ -200,6 +233,8 @@ func (d *schemaDecoder) decodeArray(f *schemaField) {
 
 func (d *schemaDecoder) decodePrimitive(kind string) {
 	switch kind {
+	case "bool":
+		d.out.WriteString(strconv.FormatBool(d.Bool()))
 	case "int8":
 		d.writeNumber(int64(d.Int8()))
 	case "int16":

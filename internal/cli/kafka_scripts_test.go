@@ -75,6 +75,10 @@ func TestCommandLinesAreParsedAsInKafka(t *testing.T) {
 		{line: "kafka-storage random-uuid x", code: 1, stderr: "unrecognized arguments"},
 		{line: "kafka-server-start -daemon", code: 1, stderr: "USAGE"},
 		{line: "kafka-console-consumer $B --topic a --formatter my.Class", code: 1, stderr: "moldau consume"},
+		{line: "kafka-run-class -name n -Dx=y kafka.admin.TopicCommand --version", stdout: `4\.\d+\.\d+\n`},
+		{line: "kafka-run-class kafka.tools.DumpLogSegments --files x", code: 1, stderr: "hint: use 'moldau log dump'"},
+		{line: "kafka-run-class my.TopicCommand", code: 1, stderr: "does not include the class my.TopicCommand"},
+		{line: "kafka-run-class", code: 1, stderr: "usage: kafka-run-class"},
 		{line: "kafka-connect", code: 2, stderr: "there is no script"},
 	})
 }
@@ -332,13 +336,23 @@ func TestServerStartRunsMoldauStart(t *testing.T) {
 	}
 }
 
+// Each script either prints its help, or fails and names its replacement. All commands that they name must exist.
 func TestBinaryActsAsTheScriptWhoseNameItHas(t *testing.T) {
 	t.Parallel()
-	for _, name := range kafkascripts.LinkNames() {
-		var help bytes.Buffer
-		cli.MainAs("/usr/bin/"+name, []string{"--help"}, nil, &help, &help)
-		if want := "usage: " + strings.TrimSuffix(name, ".sh") + " "; !strings.HasPrefix(help.String(), want) {
-			t.Errorf("%s --help printed %q", name, &help)
+	root, quoted := newTree(), regexp.MustCompile(`'moldau ([^']*?)( --help)?'`)
+	for _, link := range kafkascripts.LinkNames() {
+		var out bytes.Buffer
+		code := cli.MainAs("/usr/bin/"+link, []string{"--help"}, nil, &out, &out)
+		name, text := strings.TrimSuffix(link, ".sh"), out.String()
+		isReplaced := code == 1 && strings.HasPrefix(text, "Moldau does not include "+name+".\n  hint: ")
+		commands := quoted.FindAllStringSubmatch(text, -1)
+		if !isReplaced && !strings.HasPrefix(text, "usage: "+name+" ") || len(commands) == 0 {
+			t.Errorf("%s --help printed %q with exit code %d", link, text, code)
+		}
+		for _, command := range commands {
+			if _, rest, err := root.Find(strings.Fields(command[1])); err != nil || len(rest) > 0 {
+				t.Errorf("%s names the command %s, which does not exist", link, command[0])
+			}
 		}
 	}
 }

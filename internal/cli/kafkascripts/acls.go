@@ -24,6 +24,7 @@ func aclsScript() script {
 		name:       "kafka-acls",
 		summary:    "Add, remove and list ACLs.",
 		equivalent: "moldau acls",
+		classes:    []string{"AclCommand"},
 		run:        runACLs,
 		flags: connectionFlags(
 			bootstrapControllerFlag(),

@@ -25,6 +25,7 @@ func brokerAPIVersionsScript() script {
 		name:       "kafka-broker-api-versions",
 		summary:    "Print the API versions that each broker supports.",
 		equivalent: "moldau cluster api-versions",
+		classes:    []string{"BrokerApiVersionsCommand"},
 		flags:      connectionFlags(),
 		run:        runBrokerAPIVersions,
 	}

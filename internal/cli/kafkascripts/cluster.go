@@ -15,6 +15,7 @@ func clusterScript() script {
 		name:       "kafka-cluster",
 		summary:    "Print the cluster's ID and nodes, or unregister a node.",
 		equivalent: "moldau cluster",
+		classes:    []string{"ClusterTool"},
 		syntax:     argparse,
 		flags:      []flag{bootstrapServerFlag("b"), bootstrapControllerFlag("C"), commandConfigFlag("c", "config")},
 		commands: []subcommand{

@@ -32,7 +32,10 @@ func newInstall(env *cmdline.Env) *cobra.Command {
 		Short: "Create the scripts in a directory, as links to this binary",
 		Long: `Create a symbolic link to this binary for each script, with and without ".sh".
 The directory is created if necessary. If it already has another file with one of
-the names, the command changes nothing, unless you pass --force.`,
+the names, the command changes nothing, unless you pass --force.
+
+Kafka's other scripts are linked too, and print their replacement. These links
+never replace a file.`,
 		Example: `  moldau scripts install ~/.local/bin`,
 		Args:    cmdline.Args(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -29,6 +29,7 @@ func configsScript() script {
 		name:       "kafka-configs",
 		summary:    "Describe and change the configuration of topics, brokers and groups, quotas, and SCRAM users.",
 		equivalent: "moldau configs",
+		classes:    []string{"ConfigCommand"},
 		run:        runConfigs,
 		flags: connectionFlags(
 			bootstrapControllerFlag(),

@@ -24,6 +24,7 @@ func consoleConsumerScript() script {
 		name:       "kafka-console-consumer",
 		summary:    "Print the records of topics.",
 		equivalent: "moldau consume",
+		classes:    []string{"ConsoleConsumer"},
 		flags: []flag{
 			bootstrapServerFlag(),
 			commandConfigFlag("consumer.config"),
@@ -42,11 +43,11 @@ func consoleConsumerScript() script {
 				help: "What to print: print.key, print.headers, print.timestamp, key.separator and others.",
 			},
 			{name: "formatter-config", arg: "file", help: "A file with formatter properties."},
-			{name: "formatter", arg: "class", help: "Either DefaultMessageFormatter or NoOpMessageFormatter."},
+			{name: "formatter", arg: "class", help: "One of the formatters of Kafka and Confluent."},
 			{name: "key-deserializer", arg: "class", help: "One of Kafka's deserializers for strings and numbers."},
 			{name: "value-deserializer", arg: "class", help: "One of Kafka's deserializers for strings and numbers."},
 			{name: "skip-message-on-error", help: "Skip records that cannot be deserialized."},
-			{name: "new-consumer", help: "Accepted for compatibility. It has no effect."},
+			{name: "new-consumer", help: noEffect},
 			{name: "enable-systest-events", unsupported: "omit it; only Kafka's own system tests need it"},
 		},
 		run: runConsoleConsumer,
@@ -55,9 +56,9 @@ func consoleConsumerScript() script {
 
 // consoleConsumer prints the records of kafka-console-consumer.
 type consoleConsumer struct {
-	in        *invocation
-	formatter *formatter
-	opts      []kgo.Opt
+	in     *invocation
+	format formatFunc
+	opts   []kgo.Opt
 	// reset is the value of auto.offset.reset.
 	reset kgo.Offset
 	// timeout limits the wait for the next record.
@@ -80,7 +81,7 @@ func runConsoleConsumer(ctx context.Context, in *invocation) error {
 		return err
 	}
 	var err error
-	if c.formatter, err = newFormatter(in); err != nil {
+	if c.format, err = newFormatter(ctx, in); err != nil {
 		return err
 	}
 	// Turn SIGPIPE into a write error, so that the consumer can commit its offsets when 'head' closes the pipe.
@@ -115,6 +116,9 @@ func (c *consoleConsumer) configure() error {
 	if err != nil {
 		return err
 	}
+	if err := in.require("bootstrap-server"); err != nil {
+		return err
+	}
 	if in.has("from-beginning") {
 		if reset := props.take("auto.offset.reset", "earliest"); reset != "earliest" {
 			return failf("Can't simultaneously specify --from-beginning and 'auto.offset.reset=%s', "+
@@ -125,21 +129,8 @@ func (c *consoleConsumer) configure() error {
 	c.reset = takeChoice(props, "auto.offset.reset", "latest", map[string]kgo.Offset{
 		"earliest": kgo.NewOffset().AtStart(), "latest": kgo.NewOffset().AtEnd(),
 	})
-	c.opts = []kgo.Opt{
-		kgo.ConsumeStartOffset(c.reset),
-		kgo.ConsumeResetOffset(c.reset),
-		kgo.FetchIsolationLevel(takeChoice(props, "isolation.level", "read_uncommitted", map[string]kgo.IsolationLevel{
-			"read_uncommitted": kgo.ReadUncommitted(), "read_committed": kgo.ReadCommitted(),
-		})),
-		kgo.FetchMaxWait(props.takeMillis("fetch.max.wait.ms", 500*time.Millisecond)),
-		// Refresh the metadata often, because the topic may not exist yet.
-		kgo.MetadataMaxAge(props.takeMillis("metadata.max.age.ms", 2*time.Second)),
-		// Receive transaction markers, so that the committed offset can pass them.
-		kgo.KeepControlRecords(),
-	}
-	if props.takeBool("allow.auto.create.topics", "true") {
-		c.opts = append(c.opts, kgo.AllowAutoTopicCreation())
-	}
+	// Receive transaction markers, so that the committed offset can pass them.
+	c.opts = append(takeFetchOptions(props, c.reset), kgo.KeepControlRecords())
 	if err := c.subscribe(); err != nil {
 		return err
 	}
@@ -152,34 +143,72 @@ func (c *consoleConsumer) configure() error {
 	return in.configureWith("bootstrap-server", props.values, c.opts...)
 }
 
+// takeFetchOptions takes the properties that all consumers have. reset applies to partitions without a valid offset.
+func takeFetchOptions(props *consoleProperties, reset kgo.Offset) []kgo.Opt {
+	opts := []kgo.Opt{
+		kgo.ConsumeStartOffset(reset),
+		kgo.ConsumeResetOffset(reset),
+		kgo.FetchIsolationLevel(takeChoice(props, "isolation.level", "read_uncommitted", map[string]kgo.IsolationLevel{
+			"read_uncommitted": kgo.ReadUncommitted(), "read_committed": kgo.ReadCommitted(),
+		})),
+		kgo.FetchMaxWait(props.takeMillis("fetch.max.wait.ms", 500*time.Millisecond)),
+		// Refresh the metadata often, because the topic may not exist yet.
+		kgo.MetadataMaxAge(props.takeMillis("metadata.max.age.ms", 2*time.Second)),
+	}
+	if props.takeBool("allow.auto.create.topics", "true") {
+		opts = append(opts, kgo.AllowAutoTopicCreation())
+	}
+	return opts
+}
+
+// takeMemberOptions takes the properties of a member of a consumer group, except for those of offset commits.
+func takeMemberOptions(props *consoleProperties) []kgo.Opt {
+	opts := []kgo.Opt{
+		kgo.SessionTimeout(props.takeMillis("session.timeout.ms", 45*time.Second)),
+		takeChoice(props, "group.protocol", "classic", map[string]kgo.Opt{
+			"classic": kgo.Balancers(kgo.RangeBalancer()), "consumer": kgo.ServerSideBalancer(),
+		}),
+	}
+	if instanceID := props.take("group.instance.id", ""); instanceID != "" {
+		opts = append(opts, kgo.InstanceID(instanceID))
+	}
+	return opts
+}
+
+// subscription returns the options for --topic or --include.
+func subscription(in *invocation) ([]kgo.Opt, error) {
+	if !in.has("include") {
+		return []kgo.Opt{kgo.ConsumeTopics(in.value("topic"))}, nil
+	}
+	pattern, err := client.CompileNamePattern(in.value("include"))
+	if err != nil {
+		return nil, err
+	}
+	return []kgo.Opt{kgo.ConsumeRegex(), kgo.ConsumeTopics(pattern.String())}, nil
+}
+
 // subscribe adds the options that select the topics or the partition.
 func (c *consoleConsumer) subscribe() error {
 	in := c.in
-	switch {
-	case in.has("include"):
-		pattern, err := client.CompileNamePattern(in.value("include"))
-		if err != nil {
-			return err
-		}
-		c.opts = append(c.opts, kgo.ConsumeRegex(), kgo.ConsumeTopics(pattern.String()))
-	case in.has("partition"):
-		start := kgo.NewOffset().AtEnd()
-		text := strings.ToLower(in.value("offset"))
-		switch offset, err := strconv.ParseInt(text, 10, 64); {
-		case text == "earliest", in.has("from-beginning"):
-			start = start.AtStart()
-		case err == nil && offset >= 0:
-			start = start.At(offset)
-		case text != "latest" && in.has("offset"):
-			return usagef("The provided offset value '%s' is incorrect. "+
-				"Valid values are 'earliest', 'latest', or a non-negative long.", in.value("offset"))
-		}
-		c.opts = append(c.opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
-			in.value("topic"): {in.int32("partition"): start},
-		}))
-	default:
-		c.opts = append(c.opts, kgo.ConsumeTopics(in.value("topic")))
+	if !in.has("partition") {
+		opts, err := subscription(in)
+		c.opts = append(c.opts, opts...)
+		return err
 	}
+	start := kgo.NewOffset().AtEnd()
+	text := strings.ToLower(in.value("offset"))
+	switch offset, err := strconv.ParseInt(text, 10, 64); {
+	case text == "earliest", in.has("from-beginning"):
+		start = start.AtStart()
+	case err == nil && offset >= 0:
+		start = start.At(offset)
+	case text != "latest" && in.has("offset"):
+		return usagef("The provided offset value '%s' is incorrect. "+
+			"Valid values are 'earliest', 'latest', or a non-negative long.", in.value("offset"))
+	}
+	c.opts = append(c.opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
+		in.value("topic"): {in.int32("partition"): start},
+	}))
 	return nil
 }
 
@@ -189,12 +218,7 @@ func (c *consoleConsumer) joinGroup(props *consoleProperties) error {
 	group := props.take("group.id", c.in.value("group"))
 	commits := props.takeBool("enable.auto.commit", "true")
 	interval := props.takeMillis("auto.commit.interval.ms", 5*time.Second)
-	instanceID := props.take("group.instance.id", "")
-	sessionTimeout := props.takeMillis("session.timeout.ms", 45*time.Second)
-	protocol := takeChoice(props, "group.protocol", "classic", map[string][]kgo.Opt{
-		"classic":  {kgo.Balancers(kgo.RangeBalancer())},
-		"consumer": {kgo.ServerSideBalancer()},
-	})
+	member := takeMemberOptions(props)
 	switch {
 	case group == "":
 		return nil
@@ -204,12 +228,8 @@ func (c *consoleConsumer) joinGroup(props *consoleProperties) error {
 	case c.in.has("partition"):
 		return usagef("Options group and partition cannot be specified together.")
 	}
-	c.opts = append(c.opts, protocol...)
-	c.opts = append(c.opts, kgo.ConsumerGroup(group), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
-		kgo.SessionTimeout(sessionTimeout))
-	if instanceID != "" {
-		c.opts = append(c.opts, kgo.InstanceID(instanceID))
-	}
+	c.opts = append(c.opts, member...)
+	c.opts = append(c.opts, kgo.ConsumerGroup(group), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll())
 	if commits {
 		c.positions = newGroupPositions(c.in, interval)
 		c.opts = append(c.opts, c.positions.options()...)
@@ -318,7 +338,7 @@ func (c *consoleConsumer) print(fetches kgo.Fetches) error {
 				return nil
 			}
 			c.processed++
-			text, err := c.formatter.format(r)
+			text, err := c.format(r)
 			if err != nil && !c.in.has("skip-message-on-error") {
 				return err
 			} else if err != nil {

@@ -16,11 +16,11 @@ import (
 
 // consoleProducerScript corresponds to ConsoleProducer.
 func consoleProducerScript() script {
-	const noEffect = "Accepted for compatibility. It has no effect."
 	return script{
 		name:       "kafka-console-producer",
 		summary:    "Write each line of standard input to a topic.",
 		equivalent: "moldau produce",
+		classes:    []string{"ConsoleProducer"},
 		flags: []flag{
 			bootstrapServerFlag(),
 			commandConfigFlag("producer.config"),
@@ -32,7 +32,7 @@ func consoleProducerScript() script {
 				help: "How to parse lines: parse.key, key.separator, parse.headers, null.marker and others.",
 			},
 			{name: "reader-config", arg: "file", help: "A file with reader properties."},
-			{name: "line-reader", arg: "class", help: "Only LineMessageReader is available."},
+			{name: "line-reader", arg: "class", help: "LineMessageReader, or one of Confluent's readers."},
 			{
 				name: "compression-codec", arg: "codec", optionalArg: true,
 				help: "The codec: none, gzip, snappy, lz4 or zstd. Without a value, it is gzip.",
@@ -58,7 +58,7 @@ func consoleProducerScript() script {
 // largestRequest is the highest limit for the size of a request that franz-go accepts.
 const largestRequest = 1 << 30
 
-// consoleProducer sends the records of kafka-console-producer.
+// consoleProducer sends the records of kafka-console-producer. kafka-producer-perf-test uses its connection.
 type consoleProducer struct {
 	in    *invocation
 	topic string
@@ -67,6 +67,8 @@ type consoleProducer struct {
 	maxBlock time.Duration
 	// batchSize limits unflushed, which is the number of bytes that were produced since the last flush.
 	batchSize, unflushed int
+	maxRequestSize       int
+	isIdempotent         bool
 	// client is nil until the cluster has responded, and producer is nil until the topic has been found.
 	client   *kgo.Client
 	producer *client.Producer
@@ -77,7 +79,7 @@ func runConsoleProducer(ctx context.Context, in *invocation) error {
 	if err != nil {
 		return err
 	}
-	reader, err := newLineReader(in)
+	reader, err := newLineReader(ctx, in)
 	if err != nil {
 		return err
 	}
@@ -97,9 +99,22 @@ func newConsoleProducer(in *invocation) (*consoleProducer, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := in.require("bootstrap-server"); err != nil {
+		return nil, err
+	}
 	if in.has("compression-codec") {
 		props.values["compression.type"] = cmp.Or(in.value("compression-codec"), "gzip")
 	}
+	p := newProducer(in, props, "")
+	if props.err != nil {
+		return nil, props.err
+	}
+	return p, in.configureWith("bootstrap-server", props.values, p.opts...)
+}
+
+// newProducer takes the properties of a producer from props. The caller must check props.err. transactionalID may
+// be empty.
+func newProducer(in *invocation, props *consoleProperties, transactionalID string) *consoleProducer {
 	acks := takeChoice(props, "acks", "all", map[string]kgo.Acks{
 		"all": kgo.AllISRAcks(), "-1": kgo.AllISRAcks(), "1": kgo.LeaderAck(), "0": kgo.NoAck(),
 	})
@@ -107,33 +122,37 @@ func newConsoleProducer(in *invocation) (*consoleProducer, error) {
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	})
+	maxRequestSize := min(props.takeInt("max.request.size", 1<<20), largestRequest)
 	p := &consoleProducer{
-		in:        in,
-		topic:     in.value("topic"),
-		maxBlock:  props.takeMillis("max.block.ms", time.Minute),
-		batchSize: int(props.takeInt("batch.size", 16<<10)),
+		in:             in,
+		topic:          in.value("topic"),
+		maxBlock:       props.takeMillis("max.block.ms", time.Minute),
+		batchSize:      int(props.takeInt("batch.size", 16<<10)),
+		maxRequestSize: int(maxRequestSize),
 		opts: []kgo.Opt{
 			kgo.RequiredAcks(acks),
 			kgo.ProducerBatchCompression(codec),
 			kgo.ProducerLinger(props.takeMillis("linger.ms", 5*time.Millisecond)),
-			kgo.ProducerBatchMaxBytes(min(props.takeInt("max.request.size", 1<<20), largestRequest)),
+			kgo.ProducerBatchMaxBytes(maxRequestSize),
 			kgo.BrokerMaxWriteBytes(largestRequest),
 			kgo.RecordDeliveryTimeout(props.takeMillis("delivery.timeout.ms", 2*time.Minute)),
-			// Without this option, the timeout would not apply to records whose request got no response.
-			kgo.AllowIdempotentProduceCancellation(),
 			kgo.RecordPartitioner(client.NewPartitioner()),
 			// If the topic is deleted, its records wait for a new topic until the delivery timeout expires.
 			kgo.AllowAutoTopicCreation(),
 			kgo.UnknownTopicRetries(-1),
 		},
 	}
-	if idempotent := props.takeBool("enable.idempotence", "true"); !idempotent || acks != kgo.AllISRAcks() {
+	p.isIdempotent = props.takeBool("enable.idempotence", "true") && acks == kgo.AllISRAcks()
+	if !p.isIdempotent {
 		p.opts = append(p.opts, kgo.DisableIdempotentWrite())
 	}
-	if props.err != nil {
-		return nil, props.err
+	if transactionalID != "" {
+		p.opts = append(p.opts, kgo.TransactionalID(transactionalID))
+	} else {
+		// Without this option, delivery.timeout.ms would not apply to records whose request got no response.
+		p.opts = append(p.opts, kgo.AllowIdempotentProduceCancellation())
 	}
-	return p, in.configureWith("bootstrap-server", props.values, p.opts...)
+	return p
 }
 
 // sendAll sends the lines of standard input until it ends or ctx is canceled.

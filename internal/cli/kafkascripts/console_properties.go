@@ -44,7 +44,7 @@ func readConsoleProperties(in *invocation, defaults, flagKeys map[string]string)
 	for _, key := range []string{"key.serializer", "value.serializer", "key.deserializer", "value.deserializer"} {
 		delete(values, key)
 	}
-	return &consoleProperties{values: values}, in.require("bootstrap-server")
+	return &consoleProperties{values: values}, nil
 }
 
 // take removes a property and returns its value. The remaining properties configure the connection.
@@ -61,6 +61,16 @@ func (p *consoleProperties) takeInt(key string, fallback int32) int32 {
 		p.reject(key, value)
 	}
 	return int32(n)
+}
+
+// takeSize is like takeInt for a number of bytes that may exceed 32 bits.
+func (p *consoleProperties) takeSize(key string, fallback int64) int64 {
+	value := p.take(key, strconv.FormatInt(fallback, 10))
+	n, err := strconv.ParseInt(value, 10, 64)
+	if err != nil || n <= 0 {
+		p.reject(key, value)
+	}
+	return n
 }
 
 func (p *consoleProperties) takeMillis(key string, fallback time.Duration) time.Duration {

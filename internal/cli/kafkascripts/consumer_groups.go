@@ -25,6 +25,7 @@ func consumerGroupsScript() script {
 		name:       "kafka-consumer-groups",
 		summary:    "List, describe and delete consumer groups, and reset or delete their offsets.",
 		equivalent: "moldau groups",
+		classes:    []string{"ConsumerGroupCommand"},
 		run:        runConsumerGroups,
 		flags: connectionFlags(
 			flag{name: "list", help: "List the consumer groups."},

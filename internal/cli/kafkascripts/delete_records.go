@@ -17,6 +17,7 @@ func deleteRecordsScript() script {
 		name:       "kafka-delete-records",
 		summary:    "Delete the records of partitions before the given offsets.",
 		equivalent: "moldau topics delete-records",
+		classes:    []string{"DeleteRecordsCommand"},
 		run:        runDeleteRecords,
 		flags: connectionFlags(flag{
 			name: "offset-json-file", arg: "file",

@@ -9,5 +9,8 @@
 // flags, connects to the cluster and prints. A script calls package admin where that behaves like Kafka's tool, and
 // sends requests itself where package admin would validate, wait or correct more than the tool does.
 //
-// The corresponding classes of Apache Kafka are in org.apache.kafka.tools. Each script names its class.
+// The scripts that are not implemented are in [replacedScripts]. They print what to use instead, and fail.
+//
+// The corresponding classes of Apache Kafka are in org.apache.kafka.tools. Each script names its class. The console
+// tools for records with a schema correspond to Confluent's package io.confluent.kafka.formatter.
 package kafkascripts

@@ -25,6 +25,7 @@ func featuresScript() script {
 		name:       "kafka-features",
 		summary:    "Describe, upgrade and downgrade the feature levels of the cluster.",
 		equivalent: "moldau cluster",
+		classes:    []string{"FeatureCommand"},
 		syntax:     argparse,
 		flags:      connectionFlags(bootstrapControllerFlag()),
 		commands: append([]subcommand{

@@ -36,6 +36,8 @@ type flag struct {
 	optionalArg bool
 	// repeated means that the flag may occur several times, each with its own value.
 	repeated bool
+	// variadic means that the flag takes all arguments up to the next flag, each as a value of its own.
+	variadic bool
 	// required means that the command line must have the flag.
 	required bool
 	// bits is 32 or 64 if the argument must be an integer of that size, and 0 otherwise.
@@ -46,6 +48,9 @@ type flag struct {
 	// unsupported, if not empty, makes the flag an error. It is a hint that names the alternative.
 	unsupported string
 }
+
+// noEffect is the help of a flag that a script ignores.
+const noEffect = "Accepted for compatibility. It has no effect."
 
 // commonFlags returns the flags of every script.
 func commonFlags() []flag {
@@ -128,6 +133,9 @@ func (o *options) parseFlag(arg string, rest []string) ([]string, error) {
 	}
 	if err := o.add(f, value); err != nil {
 		return nil, err
+	}
+	for ; f.variadic && len(rest) > 0 && !isFlag(rest[0]); rest = rest[1:] {
+		o.given = append(o.given, givenFlag{f.name, rest[0]})
 	}
 	return rest, nil
 }
@@ -333,6 +341,8 @@ func (f flag) usage() string {
 	switch {
 	case f.optionalArg:
 		heading += " [" + f.arg + "]"
+	case f.variadic:
+		heading += " <" + f.arg + ">..."
 	case f.arg != "":
 		heading += " <" + f.arg + ">"
 	}

@@ -1,6 +1,8 @@
 package kafkascripts
 
 import (
+	"cmp"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -13,48 +15,67 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// formatter converts records to the output of kafka-console-consumer. It corresponds to DefaultMessageFormatter.
-type formatter struct {
-	// columns holds a function for each column to print, in order.
-	columns                                                    []func(*kgo.Record) (string, error)
-	keySeparator, lineSeparator, headersSeparator, nullLiteral string
-	key, value, header                                         deserializer
-}
+// formatFunc returns the text that kafka-console-consumer prints for a record. It corresponds to MessageFormatter.
+type formatFunc func(*kgo.Record) (string, error)
 
-func newFormatter(in *invocation) (*formatter, error) {
-	switch class := in.value("formatter"); simpleName(class) {
-	case "", "DefaultMessageFormatter":
-	case "NoOpMessageFormatter":
-		return new(formatter), nil
-	default:
-		return nil, cmdline.WithHint(failf("the formatter %s is not available, because it is a Java class", class),
-			"'moldau consume' decodes internal topics, and records with Avro, Protobuf and JSON schemas")
-	}
+// newFormatter returns the formatter that --formatter names.
+func newFormatter(ctx context.Context, in *invocation) (formatFunc, error) {
 	p, err := toolProperties(in, "formatter-config", "formatter-property")
 	if err != nil {
 		return nil, err
 	}
+	p["key.deserializer"] = p.get("key.deserializer", in.value("key-deserializer"))
+	p["value.deserializer"] = p.get("value.deserializer", in.value("value-deserializer"))
+	class := in.value("formatter")
+	if format := internalTopicFormatter(simpleName(class), in.env.OutIsTerminal()); format != nil {
+		return format, nil
+	}
+	if language, ok := findLanguage(class, "MessageFormatter"); ok {
+		return newSchemaFormatter(ctx, in, language, p)
+	}
+	hint := "'moldau consume' decodes internal topics, and records with Avro, Protobuf and JSON schemas"
+	switch simpleName(class) {
+	case "", "DefaultMessageFormatter", "LoggingMessageFormatter":
+		f, err := newColumnFormatter(p)
+		return f.format, err
+	case "NoOpMessageFormatter":
+		return new(formatter).format, nil
+	case "GroupMetadataManager", "TransactionLog", "RemoteLogMetadataSerde":
+		hint = "put the class in single quotes, because the shell has removed the part that starts with $"
+	}
+	return nil, cmdline.WithHint(failf("the formatter %s is not available, because it is a Java class", class),
+		"%s", hint)
+}
+
+// formatter prints parts of a record as columns. It corresponds to DefaultMessageFormatter.
+type formatter struct {
+	// columns holds a function for each column to print, in order.
+	columns                                                    []formatFunc
+	keySeparator, lineSeparator, headersSeparator, nullLiteral string
+	// key and value return the text of these columns.
+	key, value formatFunc
+	header     deserializer
+}
+
+func newColumnFormatter(p stringProperties) (*formatter, error) {
 	f := &formatter{
 		keySeparator:     p.get("key.separator", "\t"),
 		lineSeparator:    p.get("line.separator", "\n"),
 		headersSeparator: p.get("headers.separator", ","),
 		nullLiteral:      p.get("null.literal", "null"),
 	}
-	if f.key, err = findDeserializer(p.get("key.deserializer", in.value("key-deserializer"))); err != nil {
-		return nil, err
-	}
-	if f.value, err = findDeserializer(p.get("value.deserializer", in.value("value-deserializer"))); err != nil {
-		return nil, err
-	}
-	if f.header, err = findDeserializer(p["headers.deserializer"]); err != nil {
-		return nil, err
-	}
+	key, keyErr := findDeserializer(p["key.deserializer"])
+	value, valueErr := findDeserializer(p["value.deserializer"])
+	header, headerErr := findDeserializer(p["headers.deserializer"])
+	f.key = func(r *kgo.Record) (string, error) { return f.decode(key, r.Key) }
+	f.value = func(r *kgo.Record) (string, error) { return f.decode(value, r.Value) }
+	f.header = header
 	f.selectColumns(p)
-	return f, nil
+	return f, cmp.Or(keyErr, valueErr, headerErr)
 }
 
 func (f *formatter) selectColumns(p stringProperties) {
-	add := func(property, fallback string, column func(*kgo.Record) (string, error)) {
+	add := func(property, fallback string, column formatFunc) {
 		if p.isTrue(property, fallback) {
 			f.columns = append(f.columns, column)
 		}
@@ -68,8 +89,8 @@ func (f *formatter) selectColumns(p stringProperties) {
 	add("print.delivery", "false", func(*kgo.Record) (string, error) { return "Delivery:NOT_PRESENT", nil })
 	add("print.epoch", "false", func(*kgo.Record) (string, error) { return "Epoch:NOT_PRESENT", nil })
 	add("print.headers", "false", f.formatHeaders)
-	add("print.key", "false", func(r *kgo.Record) (string, error) { return f.decode(f.key, r.Key) })
-	add("print.value", "true", func(r *kgo.Record) (string, error) { return f.decode(f.value, r.Value) })
+	add("print.key", "false", func(r *kgo.Record) (string, error) { return f.key(r) })
+	add("print.value", "true", func(r *kgo.Record) (string, error) { return f.value(r) })
 }
 
 // format returns the text for a record, including the line separator.
@@ -164,7 +185,8 @@ func findDeserializer(class string) (deserializer, error) {
 		d.text = func(b []byte) string { return jdk.FormatFloat(math.Float64frombits(order.Uint64(b)), 64) }
 	default:
 		return d, cmdline.WithHint(failf("the deserializer %s is not available, because it is a Java class", class),
-			"'moldau consume' decodes records with Avro, Protobuf and JSON schemas")
+			"for records with a schema, use kafka-avro-console-consumer, its counterparts for Protobuf and JSON "+
+				"Schema, or 'moldau consume'")
 	}
 	return d, nil
 }

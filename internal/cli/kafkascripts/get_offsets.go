@@ -18,6 +18,7 @@ func getOffsetsScript() script {
 		name:       "kafka-get-offsets",
 		summary:    "Print the offsets of partitions.",
 		equivalent: "moldau topics offsets",
+		classes:    []string{"GetOffsetShell"},
 		flags: connectionFlags([]flag{
 			{name: "topic", arg: "regex", help: "The topics. The default is all topics."},
 			{name: "partitions", arg: "0,1,...", help: "The partitions. The default is all partitions."},
@@ -30,6 +31,8 @@ func getOffsetsScript() script {
 				help: "A timestamp in milliseconds, or earliest, latest or max-timestamp.",
 			},
 			{name: "exclude-internal-topics", help: "Omit internal topics."},
+			{name: "offsets", arg: "count", bits: 32, help: noEffect},
+			{name: "max-wait-ms", arg: "ms", bits: 32, help: noEffect},
 		}...),
 		run: runGetOffsets,
 	}

@@ -20,7 +20,8 @@ type InstallOptions struct {
 // created or updated. The links are relative if binary is in dir, so that the directory can be moved.
 //
 // Install replaces links to another moldau binary. If any other file is in the way, such as a script of Apache Kafka,
-// it returns an error before it changes anything.
+// it returns an error before it changes anything. A script that only prints its replacement is skipped in that case,
+// even with Force, because the existing file can do more.
 func Install(binary, dir string, opts InstallOptions) (int, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return 0, err
@@ -33,9 +34,12 @@ func Install(binary, dir string, opts InstallOptions) (int, error) {
 	for _, name := range LinkNames() {
 		path := filepath.Join(dir, name)
 		current, err := os.Readlink(path)
-		switch {
+		switch s, _ := findScript(name); {
 		case current == target:
-		case errors.Is(err, fs.ErrNotExist), opts.Force, filepath.Base(current) == filepath.Base(target):
+		case errors.Is(err, fs.ErrNotExist), filepath.Base(current) == filepath.Base(target):
+			paths = append(paths, path)
+		case s.replacement != "":
+		case opts.Force:
 			paths = append(paths, path)
 		default:
 			return 0, cmdline.WithHint(fmt.Errorf("%s exists and is not a link to moldau", path),

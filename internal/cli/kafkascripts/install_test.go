@@ -45,3 +45,15 @@ func TestInstallReplacesOtherFilesOnlyIfForced(t *testing.T) {
 	}
 	checkInstall(t, binary, dir, InstallOptions{Force: true}, len(LinkNames()), "moldau")
 }
+
+func TestInstallKeepsAScriptThatMoldauLacks(t *testing.T) {
+	dir := t.TempDir()
+	binary := createFile(t, dir, "moldau")
+	kafkas := createFile(t, dir, "kafka-dump-log.sh")
+	for _, opts := range []InstallOptions{{}, {Force: true}} {
+		_, err := Install(binary, dir, opts)
+		if _, linkErr := os.Readlink(kafkas); err != nil || linkErr == nil {
+			t.Errorf("with %+v, Install returned %v, or replaced Kafka's script", opts, err)
+		}
+	}
+}

@@ -29,6 +29,14 @@ type invocation struct {
 // run parses the command line, handles --help and --version, and runs the script.
 func (in *invocation) run(ctx context.Context, args []string) error {
 	var err error
+	if in.script.name == runClassName {
+		if in.script, args, err = selectClass(args); err != nil {
+			return err
+		}
+	}
+	if in.script.replacement != "" {
+		return cmdline.WithHint(failf("Moldau does not include %s.", in.script.name), "%s", in.script.replacement)
+	}
 	in.options, err = parse(in.script, args)
 	switch {
 	case err != nil:

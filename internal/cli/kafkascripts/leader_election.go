@@ -19,6 +19,7 @@ func leaderElectionScript() script {
 		name:       "kafka-leader-election",
 		summary:    "Elect the preferred leaders of partitions, or hold unclean elections.",
 		equivalent: "moldau partitions elect",
+		classes:    []string{"LeaderElectionCommand"},
 		run:        runLeaderElection,
 		flags: []flag{
 			bootstrapServerFlag(),

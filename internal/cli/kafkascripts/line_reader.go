@@ -24,10 +24,14 @@ type lineReader struct {
 	// nullMarker is the text that stands for null, or nil.
 	nullMarker *string
 	lineNumber int
+	// encode, if not nil, replaces the text of a record's key and value with their serialized form.
+	encode func(*kgo.Record) error
 }
 
-func newLineReader(in *invocation) (*lineReader, error) {
-	if class := in.value("line-reader"); class != "" && simpleName(class) != "LineMessageReader" {
+func newLineReader(ctx context.Context, in *invocation) (*lineReader, error) {
+	class := in.value("line-reader")
+	language, hasSchema := findLanguage(class, "MessageReader")
+	if !hasSchema && class != "" && simpleName(class) != "LineMessageReader" {
 		return nil, cmdline.WithHint(failf("the line reader %s is not available, because it is a Java class", class),
 			"'moldau produce' reads JSON and encodes records with Avro, Protobuf and JSON schemas")
 	}
@@ -60,7 +64,10 @@ func newLineReader(in *invocation) (*lineReader, error) {
 	case r.isNull(r.keySeparator), r.isNull(separator), r.isNull(r.headersDelimiter), r.isNull(r.headerKeySeparator):
 		return nil, failf("null.marker may not be equal to a separator or to headers.delimiter")
 	}
-	return r, nil
+	if hasSchema {
+		r.encode, err = newSchemaReader(ctx, in, language, p)
+	}
+	return r, err
 }
 
 // parse returns the record for the next line.
@@ -87,6 +94,11 @@ func (r *lineReader) parse(line string) (*kgo.Record, error) {
 		}
 	}
 	record.Value = r.field(rest)
+	if r.encode != nil {
+		if err := r.encode(record); err != nil {
+			return nil, fmt.Errorf("line %d: %w", r.lineNumber, err)
+		}
+	}
 	return record, nil
 }
 

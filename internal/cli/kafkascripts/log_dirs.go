@@ -20,6 +20,7 @@ func logDirsScript() script {
 		name:       "kafka-log-dirs",
 		summary:    "Print the log directories of brokers and the sizes of their replicas as JSON.",
 		equivalent: "moldau cluster log-dirs",
+		classes:    []string{"LogDirsCommand"},
 		run:        runLogDirs,
 		flags: connectionFlags(
 			flag{name: "describe", help: "Describe the log directories."},

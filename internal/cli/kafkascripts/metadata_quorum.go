@@ -25,6 +25,7 @@ func metadataQuorumScript() script {
 		name:       "kafka-metadata-quorum",
 		summary:    "Describe the controller quorum, and add or remove controllers.",
 		equivalent: "moldau quorum",
+		classes:    []string{"MetadataQuorumCommand"},
 		syntax:     argparse,
 		flags:      connectionFlags(bootstrapControllerFlag()),
 		commands: []subcommand{

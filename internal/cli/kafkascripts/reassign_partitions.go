@@ -22,6 +22,7 @@ func reassignPartitionsScript() script {
 		name:       "kafka-reassign-partitions",
 		summary:    "Move replicas between brokers and between log directories.",
 		equivalent: "moldau partitions",
+		classes:    []string{"ReassignPartitionsCommand"},
 		run:        runReassignPartitions,
 		flags: connectionFlags(
 			bootstrapControllerFlag(),

@@ -20,6 +20,11 @@ type script struct {
 	summary string
 	// equivalent is the moldau command for the same task.
 	equivalent string
+	// classes holds the names of the main class of Kafka's tool without the package, for kafka-run-class.
+	classes []string
+	// replacement is set if the script is not implemented. It says what to use instead, and is all that the script
+	// prints.
+	replacement string
 	// syntax is the Java library with which Kafka's tool parses its flags.
 	syntax syntax
 	flags  []flag
@@ -38,9 +43,9 @@ type subcommand struct {
 	run     func(ctx context.Context, in *invocation) error
 }
 
-// allScripts returns the scripts in the order of their names.
+// allScripts returns the implemented scripts in the order of their names.
 func allScripts() []script {
-	return []script{
+	scripts := append(schemaScripts(),
 		aclsScript(),
 		brokerAPIVersionsScript(),
 		clusterScript(),
@@ -48,24 +53,30 @@ func allScripts() []script {
 		consoleConsumerScript(),
 		consoleProducerScript(),
 		consumerGroupsScript(),
+		consumerPerfTestScript(),
 		deleteRecordsScript(),
 		featuresScript(),
 		getOffsetsScript(),
 		leaderElectionScript(),
 		logDirsScript(),
 		metadataQuorumScript(),
+		producerPerfTestScript(),
 		reassignPartitionsScript(),
+		runClassScript(),
 		serverStartScript(),
 		storageScript(),
 		topicsScript(),
-	}
+	)
+	slices.SortFunc(scripts, func(a, b script) int { return strings.Compare(a.name, b.name) })
+	return scripts
 }
 
 // LinkNames returns the file names under which the binary acts as a script: each script with ".sh", as in Apache
-// Kafka's archive, and without it, as in Confluent's packages.
+// Kafka's archive, and without it, as in Confluent's packages. It includes the scripts that only print their
+// replacement.
 func LinkNames() []string {
 	var names []string
-	for _, s := range allScripts() {
+	for _, s := range slices.Concat(allScripts(), replacedScripts()) {
 		names = append(names, s.name, s.name+".sh")
 	}
 	return names
@@ -79,10 +90,10 @@ func IsScript(program string) bool {
 
 func findScript(program string) (script, bool) {
 	name := strings.TrimSuffix(filepath.Base(program), ".sh")
-	if !strings.HasPrefix(name, "kafka-") {
-		return script{}, false // Do not build the table at every start of the binary.
+	scripts := replacedScripts()
+	if strings.HasPrefix(name, "kafka-") { // Do not build the larger table at every start of the binary.
+		scripts = append(scripts, allScripts()...)
 	}
-	scripts := allScripts()
 	i := slices.IndexFunc(scripts, func(s script) bool { return s.name == name })
 	if i < 0 {
 		return script{}, false

@@ -17,6 +17,7 @@ func serverStartScript() script {
 		name:       "kafka-server-start",
 		summary:    "Run a node with the properties file that is given as the argument.",
 		equivalent: "moldau start",
+		classes:    []string{"Kafka"},
 		flags: []flag{
 			{name: "daemon", help: "Run in the background, and write the log to $LOG_DIR/kafkaServer.out."},
 			{name: "override", arg: "key=value", repeated: true, help: "A setting that replaces the one in the file."},

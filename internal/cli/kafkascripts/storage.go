@@ -28,6 +28,7 @@ func storageScript() script {
 		name:       "kafka-storage",
 		summary:    "Format or inspect the log directories of a node.",
 		equivalent: "moldau format",
+		classes:    []string{"StorageTool"},
 		syntax:     argparse,
 		commands: append([]subcommand{
 			{name: "random-uuid", summary: "Print a new cluster ID.", run: runRandomUUID},

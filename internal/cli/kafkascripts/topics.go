@@ -21,6 +21,7 @@ func topicsScript() script {
 		name:       "kafka-topics",
 		summary:    "Create, list, describe, alter or delete topics.",
 		equivalent: "moldau topics",
+		classes:    []string{"TopicCommand"},
 		flags: connectionFlags([]flag{
 			{name: "list", help: "List the topics."},
 			{name: "create", help: "Create a topic."},

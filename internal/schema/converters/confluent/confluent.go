@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/memo"
@@ -56,13 +55,7 @@ type (
 type converter struct {
 	format   format
 	registry *registry
-	// strategy is the simple name of the subject name strategy, and suffix is -key or -value.
-	strategy, suffix string
-	// At most one of registers, usesLatest and fixedID >= 0 applies. Without any, the schema must be registered.
-	registers, usesLatest bool
-	fixedID               int32
-	// isStrict is true if a schema from the registry must be backward compatible with the generated one.
-	isStrict    bool
+	Policy
 	readsLatest bool
 	isDryRun    bool
 
@@ -88,17 +81,8 @@ func newConverter(config *connect.Config, use connect.ConverterOptions, f format
 		part = "key"
 	}
 	c := &converter{
-		format: f, suffix: "-" + part, isDryRun: use.IsDryRun, fixedID: -1,
-		strategy:    strings.TrimPrefix(config.String(part+".subject.name.strategy"), strategyPackage),
+		format: f, Policy: newPolicy(config, part), isDryRun: use.IsDryRun,
 		readsLatest: config.Bool("use.latest.version"),
-	}
-	switch id := config.Int("use.schema.id"); {
-	case config.Bool("auto.register.schemas"):
-		c.registers = true
-	case id >= 0:
-		c.fixedID, c.isStrict = int32(id), config.Bool("id.compatibility.strict")
-	case c.readsLatest:
-		c.usesLatest, c.isStrict = true, config.Bool("latest.compatibility.strict")
 	}
 	c.registry, err = newRegistry(config, use)
 	return c, err
@@ -110,18 +94,6 @@ func (c *converter) Warnings() []string {
 		return warner.Warnings()
 	}
 	return nil
-}
-
-func (c *converter) subject(topic, recordName string) (string, error) {
-	switch {
-	case c.strategy != "RecordNameStrategy" && c.strategy != "TopicRecordNameStrategy":
-		return topic + c.suffix, nil
-	case recordName == "":
-		return "", fmt.Errorf("%s needs a record with a name. Use TopicNameStrategy instead", c.strategy)
-	case c.strategy == "RecordNameStrategy":
-		return recordName, nil
-	}
-	return topic + "-" + recordName, nil
 }
 
 func (c *converter) Encode(ctx context.Context, topic string, data connect.Data) ([]byte, error) {
@@ -156,38 +128,28 @@ func (c *converter) newWriter(ctx context.Context, key topicAndSchema) (writer, 
 // target returns the schema with which the values of a Connect schema are written.
 func (c *converter) target(ctx context.Context, key topicAndSchema) (target registered, _ error) {
 	generated, recordName, err := c.format.generate(key.schema)
-	isChosen := c.usesLatest || c.fixedID >= 0
+	isChosen := c.UsesLatest || c.FixedID >= 0
 	if err != nil && (!isChosen || c.isStrict) {
 		return target, err
 	}
-	subject, err := c.subject(key.topic, recordName)
+	subject, err := c.Subject(key.topic, recordName)
 	switch {
 	case err != nil:
 		return target, err
-	case c.usesLatest:
+	case c.UsesLatest:
 		target, err = c.registry.latestOf(ctx, subject, c.format.schemaType())
 	case isChosen:
-		target, err = c.registry.byID(ctx, schema.ID{Number: c.fixedID}, subject, c.format.schemaType())
-	case c.registers && c.isDryRun:
+		target, err = c.registry.byID(ctx, schema.ID{Number: c.FixedID}, subject, c.format.schemaType())
+	case c.Registers && c.isDryRun:
 		return registered{Schema: generated}, nil
 	default:
-		id, err := c.registry.idOf(ctx, subject, generated, c.registers)
+		id, err := c.registry.idOf(ctx, subject, generated, c.Registers)
 		return registered{generated, id}, err
 	}
-	if err == nil && c.isStrict {
-		err = checkCompatible(target, generated)
+	if err == nil {
+		err = c.CheckCompatible(target.id, target.Schema, generated)
 	}
 	return target, err
-}
-
-func checkCompatible(target registered, generated *schema.Schema) error {
-	differences := schema.Check(target.Schema, generated, schema.Strict)
-	if len(differences) == 0 {
-		return nil
-	}
-	return fmt.Errorf("the schema with the ID %s is not backward compatible with the record's schema: %s %s. To write "+
-		"the record anyway, set latest.compatibility.strict or id.compatibility.strict to false",
-		target.id, differences[0].Path, differences[0].Cause)
 }
 
 func (c *converter) Decode(ctx context.Context, topic string, b []byte) (connect.Data, error) {
@@ -211,7 +173,7 @@ func (c *converter) newReader(ctx context.Context, key topicAndID) (reader, erro
 	if err != nil {
 		return nil, err
 	}
-	subject, _ := c.subject(key.topic, source.Name()) // A schema without a subject can still be read.
+	subject, _ := c.Subject(key.topic, source.Name()) // A schema without a subject can still be read.
 	read, err := c.versionedReader(ctx, subject, source)
 	if err != nil || !c.readsLatest {
 		return read, err
