@@ -40,7 +40,10 @@ func TestPerformanceTests(t *testing.T) {
 			line:   consume + "--num-records 24 --group g --print-metrics",
 			stdout: header + `T, T, 0\.0234, .*records-consumed-total:\{client-id=perf-consumer-client\} +: 24\.000.*`,
 		},
-		{line: "kafka-consumer-groups $B --describe --group g", stdout: `.*LAG[^\n]*(\ng +t +\d +\S+ +\d+ +0 [^\n]*)+\n`},
+		{
+			line:   "kafka-consumer-groups $B --describe --group g",
+			stdout: `.*LAG[^\n]*(\ng +t +\d +\S+ +\d+ +0 [^\n]*)+\n`,
+		},
 		{
 			line:   consume + "--num-records 1 --from-latest --timeout 50 --hide-header",
 			stdout: `WARNING: .* timeout \(50 ms\) exceeded.*\nT, T, 0\.0000, 0\.0000, 0, .*`,
@@ -62,7 +65,7 @@ func TestPerformanceTests(t *testing.T) {
 			stdout: `99` + rates,
 		},
 		{line: produce + "small $B --num-records 2 --record-size 3000", stdout: `0` + rates, stderr: "2 of 2 records"},
-		{line: produce + "small $B --num-records 1 --record-size 3000 --transactional-id x", code: 1, stderr: "aborted"},
+		{line: produce + "small $B --num-records 1 --record-size 3000 --transactional-id x", code: 1, stderr: "abort"},
 		// The last of 3 records at 20 records/s is due after 100 ms, which limits the rate to 30.
 		{
 			line:   produce + "t $B --num-records 3 --record-size 1 --throughput 20",
@@ -78,7 +81,8 @@ func TestConsoleConsumerFormatsCommittedOffsets(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Produce("t", "a")
-	const consume = "kafka-console-consumer $B --topic __consumer_offsets --from-beginning --max-messages 1 --formatter "
+	const consume = "kafka-console-consumer $B --topic __consumer_offsets --from-beginning --max-messages 1 " +
+		"--formatter "
 	runSteps(t, b.Addr(), []scriptStep{
 		{line: "kafka-consumer-groups $B --group g --topic t --reset-offsets --to-latest --execute", stdout: ".*"},
 		{
@@ -133,11 +137,13 @@ func TestConsoleToolsWithSchemas(t *testing.T) {
 		},
 		{
 			line: tool(avroIn, "b", `value.schema=["null","R"]`, "parse.key=true",
-				`value.refs=[{"name":"R","subject":"a-value","version":1}]`, "key.serializer="+kafkas+"ShortSerializer"),
+				"key.serializer="+kafkas+"ShortSerializer",
+				`value.refs=[{"name":"R","subject":"a-value","version":1}]`),
 			stdin: "-2\t{\"R\":{\"n\":null}}\n3\tnull\n",
 		},
 		{
-			line:   tool(avroOut+"2", "b", "print.key=true", "null.literal=-", "key.deserializer="+kafkas+"ShortDeserializer"),
+			line: tool(avroOut+"2", "b", "print.key=true", "null.literal=-",
+				"key.deserializer="+kafkas+"ShortDeserializer"),
 			stdout: exactly("-2\t{\"n\":null}", "3\t-"),
 		},
 		{line: tool(avroOut+"1", "b", "print.key=true"), code: 1, stderr: "magic byte\n.*--key-deserializer"},

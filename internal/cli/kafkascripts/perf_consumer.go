@@ -5,12 +5,14 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/schema/javatime"
 )
 
@@ -67,6 +69,7 @@ type consumerProgress struct {
 }
 
 func runConsumerPerfTest(ctx context.Context, in *invocation) error {
+	defer runtime.KeepAlive(cmdline.NewBallast(perfBallast))
 	t := &consumerPerfTest{in: in}
 	if err := t.configure(); err != nil {
 		return err

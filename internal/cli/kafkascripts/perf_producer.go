@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -79,6 +81,7 @@ type producerPerfTest struct {
 }
 
 func runProducerPerfTest(ctx context.Context, in *invocation) error {
+	defer runtime.KeepAlive(cmdline.NewBallast(perfBallast))
 	t := new(producerPerfTest)
 	if err := t.configure(in); err != nil {
 		return err

@@ -15,6 +15,10 @@ import (
 // megabyte is the unit that Kafka's performance tests call MB.
 const megabyte = 1 << 20
 
+// perfBallast is the size of the heap ballast in bytes. With a small heap, garbage collection would take a third of a
+// producer's CPU time.
+const perfBallast = 64 << 20
+
 // ratio returns a/b, or 0 if b is 0.
 func ratio(a, b float64) float64 {
 	if b == 0 {
