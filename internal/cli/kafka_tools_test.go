@@ -28,6 +28,7 @@ func TestPerformanceTests(t *testing.T) {
 	)
 	b := moldautest.Start(t, moldautest.WithTopic("t", 2), moldautest.WithTopic("txn", 1),
 		moldautest.WithTopic("file", 1), moldautest.WithTopic("small", 1, "max.message.bytes=2000"))
+	payloads := writeFile(t, ";a b;a b;")
 	runSteps(t, b.Addr(), []scriptStep{
 		{
 			line: produce + "t --producer-props acks=1 bootstrap.servers=$ADDRESS buffer.memory=8589934592 " +
@@ -55,7 +56,7 @@ func TestPerformanceTests(t *testing.T) {
 		},
 		{line: read + "txn --isolation-level read_committed --max-messages 3", stdout: "0\t0\n1\t1\n0\t2\n"},
 		{
-			line:   produce + "file $B --num-records 1 --payload-delimiter ; --payload-file " + writeFile(t, ";a b;a b;"),
+			line:   produce + "file $B --num-records 1 --payload-delimiter ; --payload-file " + payloads,
 			stdout: `Reading payloads from: \S+\nNumber of records read: 2\n1` + rates,
 		},
 		{line: read + "file --max-messages 1", stdout: "null\ta b\n"},

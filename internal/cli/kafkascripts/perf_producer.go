@@ -279,7 +279,8 @@ func (t *producerPerfTest) count(r *kgo.Record, err error, sent time.Time, stead
 	}
 	if steady != nil {
 		isFirst := steady.all.records == steady.window.records
-		if progress = steady.add(now.Sub(sent), len(r.Value), now); progress != "" && isFirst {
+		progress = steady.add(now.Sub(sent), len(r.Value), now)
+		if progress != "" && isFirst {
 			t.in.println("In steady state.")
 		}
 	}
