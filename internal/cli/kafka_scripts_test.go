@@ -42,7 +42,9 @@ func runSteps(t *testing.T, address string, steps []scriptStep) {
 	variables := strings.NewReplacer("$B", "--bootstrap-server "+address, "$ADDRESS", address)
 	for _, s := range steps {
 		var stdout, stderr bytes.Buffer
-		code := executeScript(t.Context(), variables.Replace(s.line), strings.NewReader(s.stdin), &stdout, &stderr)
+		ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
+		code := executeScript(ctx, variables.Replace(s.line), strings.NewReader(s.stdin), &stdout, &stderr)
+		cancel()
 		if code != s.code || !regexp.MustCompile(`^(?s:`+s.stdout+`)$`).Match(stdout.Bytes()) ||
 			!regexp.MustCompile(s.stderr).Match(stderr.Bytes()) {
 			t.Errorf("%s\ngot exit code %d, stdout %q, stderr %q\nwant exit code %d, stdout %q, stderr %q",
