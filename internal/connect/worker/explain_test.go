@@ -26,7 +26,7 @@ func TestDiagnoseSaysWhyNothingFlows(t *testing.T) {
 		{"source", task.Report{Problem: "connection refused"}, true, "retrying after an error: connection refused."},
 		{"source", task.Report{Alerts: map[string]string{"slot": "Drop it."}}, true, "the alert slot: Drop it."},
 		{"sink", task.Report{}, true, "has no partitions"},
-		{"sink", task.Report{Partitions: 1, Read: 2, Lag: 5}, false, "has 7 records that it has not written"},
+		{"sink", task.Report{Partitions: 1, Read: 2, Lag: 5}, false, "has up to 7 records that it has not written"},
 		{"sink", task.Report{Partitions: 1, Read: 1, Skipped: 1, LastSkip: "not JSON"}, true, "skipped 1 record"},
 		{
 			"sink",
