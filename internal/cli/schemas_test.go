@@ -2,12 +2,15 @@ package cli_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/records"
@@ -21,7 +24,7 @@ func TestProduceAndConsumeUseRegistrySchemas(t *testing.T) {
 	t.Parallel()
 	node := servicetest.Start(t, service.Services{registry.Definition()}, 1, "group.share.assignment.interval.ms=0",
 		"share.coordinator.state.topic.num.partitions=1")[0]
-	for _, step := range []struct{ line, in, want string }{
+	runSteps(t, node, []commandStep{
 		{"topics create t -c confluent.value.schema.validation=true", "", "created"},
 		{"produce t x", "", "failed.*its value has no schema id.*INVALID_RECORD"},
 		{"produce t {} --value-as schema", "", "failed.*t-value"},
@@ -47,7 +50,7 @@ func TestProduceAndConsumeUseRegistrySchemas(t *testing.T) {
 			`(?m)^"a"={"n":9007199254740993}\nb={"n":2}\nnull={"n":3}\nnull=null\n`,
 		},
 		{"consume t --to end --value-as schema --filter value.n==3 -o jsonl", "", `"value":{"n":3}}\n1 record`},
-		{"consume t --from 1 -n 1", "", `(?m)^\x00{4}\x01\x02\x04\n`},
+		{"consume t --from 1 -n 1 --value-as raw", "", `(?m)^\x00{4}\x01\x02\x04\n`},
 		{
 			`find t "a" --no-cache --key-as schema --value-as schema`, "",
 			`(?m)^t-0@0 .* key="a" {"n":9007199254740993}\n$`,
@@ -62,11 +65,111 @@ func TestProduceAndConsumeUseRegistrySchemas(t *testing.T) {
 			"failed: t-0@0: value: .*schema 1",
 		},
 		{"share consume q t -n 1 --value-as schema -o full", "", `delivery=2 .* {"n":9007199254740993}\n`},
-	} {
+	})
+}
+
+// commandStep is a command line, its input, and a regular expression for its output.
+type commandStep struct{ line, in, want string }
+
+func runSteps(t *testing.T, node *servicetest.Node, steps []commandStep) {
+	t.Helper()
+	for _, step := range steps {
 		if out := runCommand(t, node, step.line, step.in); !regexp.MustCompile(step.want).MatchString(out) {
 			t.Errorf("%s:\n%s\nwant %s", step.line, out, step.want)
 		}
 	}
+}
+
+const schemaOfN = `{"type":"record","name":"R","fields":[{"name":"n","type":"long"}]}`
+
+func TestTopicSchemaIsTheDefault(t *testing.T) {
+	t.Parallel()
+	node := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
+	withDefault := strings.Replace(schemaOfN, "}]", `},{"name":"d","type":"int","default":0}]`, 1)
+	runSteps(t, node, []commandStep{
+		{"topics create t copy numbers", "", "created"},
+		{"schemas register t-value -", schemaOfN, "ID 1"},
+		{"schemas register t-key -", `"string"`, "ID 2"},
+		{"schemas sample t-value", "", `^{"n":1}\n$`},
+		{`produce t -k a {"n":1}`, "", "^1 record"},
+		{`produce t {"m":1}`, "", "^failed: .*field m: .*\nhint: .*--value-as raw"},
+		{`produce t text --value-as json`, "", "^failed"},
+		{`produce t {"n":2} --value-as raw`, "", "^1 record"},
+		{"schemas register t-value -", withDefault, "ID 3"},
+		{"schemas register t-key -", `["null","string"]`, "ID 4"},
+		{"produce t -i json", `{"key":"a","value":{"n":3}} {"key":"a","value":null}`, "^2 records"},
+		{
+			"consume t --to end -q -K =", "",
+			`^warning: t-0@1: the value is not in the format of t-value.*\n` +
+				`"a"={"n":1}\nnull={"n":2}\n"a"={"n":3,"d":0}\n"a"=null\n$`,
+		},
+		{"consume t -n 1 -q -f %V:%v{hex}:%v", "", `^6:000000000102:{"n":1}$`},
+		{"consume t --to end -q --key a --filter value.n>1", "", `\n{"n":3,"d":0}\n$`},
+		{"find t a -o jsonl", "", `^(.*"key":"a".*\n){3}$`},
+
+		// The first number begins like the ID of schema 1, and the rest of it is valid for that schema.
+		{"produce numbers --value-as hex 0000000001828001", "", "^1 record"},
+		{"consume numbers -n 1 -q", "", `^warning: .*schema 1, which is not a version.*\n\x00{4}\x01`},
+		{"schemas register numbers-value -", `"boolean"`, "ID 5"},
+		{"consume numbers -n 1 -q", "", `^warning: .*schema 1, which is not a version.*\n\x00{4}\x01`},
+	})
+	lines := runCommand(t, node, "consume t --to end -q -o jsonl", "")
+	lines = regexp.MustCompile("warning: .*\n").ReplaceAllString(lines, "")
+	const dump = " --to end -q --key-as raw --value-as raw -f %K:%k{hex}:%V:%v{hex}:%T,"
+	runSteps(t, node, []commandStep{
+		{"produce copy -i json", lines, "^4 records"},
+		{"consume copy" + dump, "", "^" + runCommand(t, node, "consume t"+dump, "") + "$"},
+		{"produce copy -i json", strings.Replace(lines, `{"n":1}`, `{"n":9}`, 1), "^failed: .*value has been changed"},
+	})
+}
+
+// The node has no HTTP services, so it behaves like Apache Kafka with or without a registry on another host.
+func TestProduceWithoutAnAnswerFromARegistry(t *testing.T) {
+	t.Parallel()
+	node := &servicetest.Node{Kafka: startNode(t).Address}
+	const unknown = `(?s)^failed: .*cannot tell whether the schema .*-value exists.*--value-as raw`
+	runSteps(t, node, []commandStep{
+		{"topics create plain avro empty", "", "created"},
+		{"produce plain x", "", "^1 record"},
+		{"produce avro --value-as hex 000000000102", "", "^1 record"},
+		{"consume avro -n 1 -q", "", `^\x00{4}\x01\x02\n$`},
+		{"produce empty x --registry localhost:1", "", unknown},
+		{"topics create _schemas", "", "created"},
+		{"produce empty x", "", unknown},
+		{"produce avro x", "", unknown},
+		{"produce plain x", "", "^warning: no schema registry has said.*\n1 record"},
+		{"produce avro x --value-as raw", "", "^1 record"},
+		{"consume avro -n 1 -q", "", `(?s)^warning: avro-0@0: .*\x00{4}\x01\x02\n$`},
+	})
+}
+
+func TestProduceWithOnlyTheWritePermission(t *testing.T) {
+	t.Parallel()
+	node := servicetest.Start(t, service.Services{registry.Definition()}, 1,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:root;User:ANONYMOUS", "moldau.http.kafka.listener=PLAINTEXT",
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
+		"sasl.mechanism.inter.broker.protocol=PLAIN",
+		"listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule "+
+			`required username="root" password="secret" user_root="secret" user_shop="secret";`)[0]
+	as := func(user string) string {
+		file := filepath.Join(t.TempDir(), "client.properties")
+		must.OK(t, os.WriteFile(file, fmt.Appendf(nil, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
+			"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required "+
+			`username=%q password="secret";`, user), 0o600))
+		return " --command-config " + file
+	}
+	root, shop := as("root"), as("shop")
+	runSteps(t, node, []commandStep{
+		{"topics create plain avro" + root, "", "created"},
+		{"schemas register avro-value -" + root, schemaOfN, "ID 1"},
+		{"acls allow shop write --topic plain --topic avro" + root, "", "allow"},
+		{"produce plain x" + shop, "", "^1 record"},
+		{`produce avro {"n":1}` + shop, "", "^1 record"},
+		{`produce avro {"n":1} -X basic.auth.user.info=shop:wrong` + shop, "", "^failed: .*cannot tell"},
+		{"consume avro --to end -q --value-as hex" + root, "", "^000000000102\n$"},
+	})
 }
 
 // runCommand runs a command line against a node, and returns all its output, followed by its error if it fails.
@@ -83,6 +186,9 @@ func runCommand(t *testing.T, node *servicetest.Node, line, input string) string
 	root.SetArgs(strings.Fields(line))
 	if err := root.ExecuteContext(t.Context()); err != nil {
 		fmt.Fprint(&out, "failed: ", err)
+		if hint, ok := cmdline.Hint(err); ok {
+			fmt.Fprint(&out, "\nhint: ", hint)
+		}
 	}
 	return out.String()
 }

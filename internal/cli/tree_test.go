@@ -301,7 +301,7 @@ func TestFlagsWithoutEffectAreRejected(t *testing.T) {
 		"certs ca --days 0":                             "--days 0: want 1",
 		"log dump a.log --secrets":                      "--secrets has no effect without --records",
 		"log dump a.log --topic t":                      "--topic has no effect without --records",
-		"produce t v --registry r":                      "--registry has no effect",
+		"consume t --to end --proto a.proto":            "--proto has no effect",
 		"produce t v --repartition":                     "--repartition has no effect without -i json",
 		"produce t v -d ,":                              "--delimiter has no effect",
 		"produce t -i whole -d ,":                       "--delimiter has no effect",
@@ -314,6 +314,8 @@ func TestFlagsWithoutEffectAreRejected(t *testing.T) {
 		"find t k --value-as schema:7":                  "the ID has no effect",
 		"compare a b -o json --key-as hex":              "--key-as has no effect",
 		"bench produce -d 1ms --warmup 0s --replicas 0": "--replicas 0: want at least 1",
+
+		"find t k --key-as raw --value-as raw --registry r": "--registry has no effect",
 	} {
 		if out, _ := sh.run(t, line); !strings.Contains(out, want) {
 			t.Errorf("moldau %s:\n%swant %s", line, out, want)

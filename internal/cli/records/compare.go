@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 type compareCommand struct {
@@ -20,12 +21,12 @@ type compareCommand struct {
 	conn         *cmdline.Connection
 	output       *cmdline.Output
 	rightBrokers []string
-	keyAs        encoding
+	keyAs        serde.Encoding
 	limit        int
 }
 
 func newCompare(env *cmdline.Env) *cobra.Command {
-	c := &compareCommand{env: env, keyAs: encodingText}
+	c := &compareCommand{env: env, keyAs: serde.EncodingText}
 	cmd := &cobra.Command{
 		Use:   "compare LEFT RIGHT",
 		Short: "Compare two topics: settings, missing and changed keys",
@@ -41,10 +42,10 @@ without a key are only counted. The exit code is 1 if any key differs.`,
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
 	cmd.Flags().StringSliceVar(&c.rightBrokers, "right-brokers", nil,
 		"`host:port` of another cluster that has the topic RIGHT; the same properties apply")
-	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
+	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+serde.EncodingNames())
 	cmd.Flags().IntVarP(&c.limit, "number", "n", 20, "list at most this `number` of keys")
 	cmdline.OnlyIf(cmd, func([]string) bool { return !c.output.JSON() }, "on JSON output", "key-as")
-	completeEncodings(cmd, encodingNames(), "key-as")
+	completeEncodings(cmd, serde.EncodingNames(), "key-as")
 	return cmd
 }
 

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 // consumeCommand holds the flags of 'moldau consume'.
@@ -79,6 +80,7 @@ Output (-o):
 Format (-f):
 ` + formatHelp + `
 
+JSON output has a decoded value in "value", and its bytes in "valueBase64".
 On a terminal, control characters are escaped, as in \x1b. Otherwise bytes are
 written unchanged. Records of __consumer_offsets, __transaction_state and
 __share_group_state are decoded to JSON, unless you pass --value-as raw.`,
@@ -89,7 +91,8 @@ __share_group_state are decoded to JSON, unless you pass --value-as raw.`,
   moldau consume events -f '%p@%o %d %k: %v\n'     # a custom format
   moldau consume --regex 'logs\..*' --grep ERROR   # search several topics
   moldau consume events -g billing -n 100          # 100 records as a group member
-  moldau consume orders --value-as schema          # Avro or Protobuf, as JSON
+  moldau consume orders --filter 'ada tea'         # the records with both words
+  moldau consume orders --value-as raw             # without the topic's schema
   moldau consume events -o json | jq .value        # JSON for other programs`,
 		Args: cmdline.Args(1, cmdline.Many),
 		RunE: c.run,
@@ -110,7 +113,7 @@ __share_group_state are decoded to JSON, unless you pass --value-as raw.`,
 		"`level`: read_uncommitted, or read_committed to skip open and aborted transactions")
 	flags.StringVar(&c.key, "key", "", "print only records with this key")
 	flags.StringVar(&c.expression, "filter", "",
-		"print only text, JSON or schema records that match an `expression`, such as value.amount > 100")
+		"print only records that contain these words, or match an `expression` such as value.amount > 100")
 	flags.StringVar(&c.grep, "grep", "", "print only records whose value matches this regular `expression`")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print notes or the summary")
 	cmdline.AllowEmpty(flags, "key")
@@ -159,12 +162,14 @@ func (c *consumeCommand) run(cmd *cobra.Command, args []string) error {
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
-	c.codec.open(ctx)
 	client, err := c.conn.Client(ctx, c.directOptions(want)...)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
+	if err := c.codec.open(ctx, client); err != nil {
+		return err
+	}
 	s := &session{command: c, options: want, client: client, admin: kadm.NewClient(client)}
 	if err := s.prepare(ctx); err != nil {
 		return c.conn.Explain(err)
@@ -251,12 +256,15 @@ func (c *consumeCommand) parseRange(want *consumeOptions) (err error) {
 }
 
 func (c *consumeCommand) parseFilter() (f filter, err error) {
-	f.anyKey = !c.flags.Changed("key")
-	if f.key, err = c.keyAs.parse([]byte(c.key)); err != nil && !f.anyKey {
-		return f, cmdline.Usagef("--key: %w", err)
+	if c.flags.Changed("key") {
+		f.key = new(serde.KeyMatcher)
+		if f.key.Text, err = c.keyAs.Parse([]byte(c.key)); err != nil {
+			return f, cmdline.Usagef("--key: %w", err)
+		}
 	}
 	if c.expression != "" {
-		if f.expression, err = parseExpression(c.expression); err != nil {
+		f.view = serde.View{KeyDecoder: filterDecoder(c.keyAs), ValueDecoder: filterDecoder(c.valueAs)}
+		if f.expression, err = serde.NewFilter(c.expression); err != nil {
 			return f, cmdline.Usagef("--filter: %w", err)
 		}
 	}

@@ -3,12 +3,14 @@
 //
 // The produce command is a pipeline. An input parses lines, JSON documents or arguments into records, and a sender
 // passes them to the client and waits for the acknowledgements. The consume command resolves --from and --to to offsets
-// and tracks its position in each partition with a cursor. A printer writes the records that pass the filters.
+// and tracks its position in each partition with a cursor. A printer writes the records that pass the filters. In both
+// directions, a codec converts between JSON and the topic's schema.
 //
 // The commands maintain these invariants:
 //
 //   - Within a partition, records are written in input order and printed in offset order.
 //   - "produce -i json" reads the output of "consume -o json" back to the same bytes.
+//   - Without a flag, produce never silently writes plain data to a topic that has a schema.
 //   - Null is never confused with an empty value.
 //   - "consume -g" commits a record's offset only after writing the record to standard output.
 //   - The summary of produce counts only acknowledged records.

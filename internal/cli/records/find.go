@@ -12,6 +12,8 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/internal/client/recordjson"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 type findCommand struct {
@@ -19,12 +21,12 @@ type findCommand struct {
 	conn           *cmdline.Connection
 	output         *cmdline.Output
 	from           string
-	keyAs, valueAs encoding
+	keyAs, valueAs serde.Encoding
 	codec          *codec
 }
 
 func newFind(env *cmdline.Env) *cobra.Command {
-	c := &findCommand{env: env, keyAs: encodingText, valueAs: encodingText}
+	c := &findCommand{env: env}
 	cmd := &cobra.Command{
 		Use:   "find TOPIC KEY",
 		Short: "Print the history of a key",
@@ -46,7 +48,8 @@ search only part of a large topic. The exit code is 1 if no record has the key.`
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
 	flags := cmd.Flags()
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at, as for consume")
-	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "of the key", "to print values in")
+	c.codec = newCodec(env, cmd, c.conn, &c.keyAs, &c.valueAs, "of the key", "to print values in")
+	c.codec.addDecoders(cmd)
 	// --no-cache disabled a key cache that no longer exists. The flag remains so that existing scripts keep working.
 	flags.Bool("no-cache", false, "deprecated; has no effect")
 	// Hide the flag instead of calling MarkDeprecated, whose warning would be printed among the records.
@@ -56,21 +59,25 @@ search only part of a large topic. The exit code is 1 if no record has the key.`
 }
 
 func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
-	key, keyErr := c.keyAs.parse([]byte(keyText))
+	key, keyErr := c.keyAs.Parse([]byte(keyText))
 	from, fromErr := browse.ParsePosition(c.from, c.env.Now())
 	if err := errors.Join(keyErr, fromErr); err != nil {
 		return cmdline.AsUsage(err)
-	}
-	c.codec.open(ctx)
-	wanted := kgo.Record{Topic: topic, Key: append([]byte{}, key...)}
-	if err := c.codec.encode(&wanted); err != nil {
-		return err
 	}
 	side, err := connectTo(ctx, browse.New(0), c.conn, topic)
 	if err != nil {
 		return err
 	}
 	defer side.Conn.Close()
+	if err := c.codec.open(ctx, side.Conn.Client); err != nil {
+		return err
+	}
+	wanted := kgo.Record{Topic: topic, Key: append([]byte{}, key...)}
+	if c.codec.key.id != 0 {
+		if err := c.codec.encodePart(&wanted, &c.codec.key); err != nil {
+			return err
+		}
+	}
 	p := newPrinter(c.env.Out, printerConfig{
 		output:   c.output.Format(),
 		keyAs:    c.keyAs,
@@ -79,13 +86,19 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 		terminal: c.env.OutIsTerminal(),
 		colored:  c.env.Colored(),
 	})
+	// Compare the decoded keys, because the bytes of a key differ between the versions of its schema.
+	selected := filter{key: &serde.KeyMatcher{Text: wanted.Key}}
 	reader, err := side.Conn.Open(ctx,
-		browse.Query{Topic: topic, From: from, Key: wanted.Key, Render: func(r *kgo.Record) ([]byte, error) {
-			if err := c.codec.decode(r); err != nil {
+		browse.Query{Topic: topic, From: from, Render: func(r *kgo.Record) ([]byte, error) {
+			key, err := c.codec.decodePart(r, &c.codec.key)
+			if err != nil || !selected.matchesKey(recordjson.Decoded{Record: r, DecodedKey: key}) {
 				return nil, err
 			}
-			p.printed++
-			return p.append(nil, p.displayForm(r), p.printed), nil
+			shown, err := c.codec.decode(p.displayForm(r))
+			if err != nil {
+				return nil, err
+			}
+			return p.format(nil, shown), nil
 		}})
 	if err != nil {
 		return explainRead(err)
@@ -96,8 +109,8 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 		return err
 	})
 	if err == nil && p.printed == 0 {
-		return cmdline.WithHint(fmt.Errorf("%s has no record with the key %s", topic, quoteShort([]byte(keyText))),
-			"if the key is not text, set --key-as")
+		err = fmt.Errorf("%s has no record with the key %s", topic, serde.QuoteShort([]byte(keyText)))
+		return cmdline.WithHint(err, "if the key is not text, set --key-as")
 	}
 	return explainRead(err)
 }

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/client/recordjson"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 // format is a parsed -f format string. The verbs are listed in formatHelp, and those that kcat also has mean the same
@@ -19,7 +22,7 @@ type format struct {
 type piece struct {
 	verb    byte
 	literal []byte
-	as      encoding
+	as      serde.Encoding
 	time    timeStyle
 }
 
@@ -41,7 +44,7 @@ const formatHelp = `  %t topic   %p partition   %o offset   %e leader epoch   %i
   \0 a NUL, \xHH any byte. Write \x7b for a literal brace after a verb.`
 
 // parseFormat parses a format string. keyAs and valueAs are the default encodings for %k and %v.
-func parseFormat(s string, keyAs, valueAs encoding) (*format, error) {
+func parseFormat(s string, keyAs, valueAs serde.Encoding) (*format, error) {
 	f := &format{}
 	var literal []byte
 	for i := 0; i < len(s); i++ {
@@ -84,7 +87,7 @@ func parseFormat(s string, keyAs, valueAs encoding) (*format, error) {
 
 // parseVerb parses the verb at the start of s, which follows a percent sign. It also returns the number of bytes
 // consumed.
-func parseVerb(s string, keyAs, valueAs encoding) (piece, int, error) {
+func parseVerb(s string, keyAs, valueAs serde.Encoding) (piece, int, error) {
 	p := piece{verb: s[0]}
 	switch p.verb {
 	case 't', 'p', 'o', 'e', 'i', 'h', 'K', 'V', 'T':
@@ -136,19 +139,19 @@ type textOptions struct {
 
 // append appends the record key or value b to dst in the given encoding. If b is nil, it appends the text that is
 // configured for null.
-func (t textOptions) append(dst, b []byte, as encoding) []byte {
+func (t textOptions) append(dst, b []byte, as serde.Encoding) []byte {
 	switch {
 	case b == nil:
 		return append(dst, t.null...)
-	case t.terminal && (as == encodingText || as == encodingJSON || as == encodingSchema):
-		return appendPrintable(dst, as.append(nil, b))
+	case t.terminal && as.IsVerbatim() && as != serde.EncodingRaw:
+		return appendPrintable(dst, as.Append(nil, b))
 	default:
-		return as.append(dst, b)
+		return as.Append(dst, b)
 	}
 }
 
 // append appends the formatted record. number is the record's position in the output, starting at 1.
-func (f *format) append(dst []byte, r *kgo.Record, number int64, text textOptions) []byte {
+func (f *format) append(dst []byte, r recordjson.Decoded, number int64, text textOptions) []byte {
 	for i := range f.pieces {
 		p := &f.pieces[i]
 		switch p.verb {
@@ -165,9 +168,9 @@ func (f *format) append(dst []byte, r *kgo.Record, number int64, text textOption
 		case 'i':
 			dst = strconv.AppendInt(dst, number, 10)
 		case 'k':
-			dst = text.append(dst, r.Key, p.as)
+			dst = text.append(dst, shownBytes(r.Key, r.DecodedKey, p.as), p.as)
 		case 'v':
-			dst = text.append(dst, r.Value, p.as)
+			dst = text.append(dst, shownBytes(r.Value, r.DecodedValue, p.as), p.as)
 		case 'K':
 			dst = appendSize(dst, r.Key)
 		case 'V':
@@ -195,9 +198,9 @@ func appendHeaders(dst []byte, headers []kgo.RecordHeader, text textOptions) []b
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = text.append(dst, []byte(h.Key), encodingText)
+		dst = text.append(dst, []byte(h.Key), serde.EncodingText)
 		dst = append(dst, '=')
-		dst = text.append(dst, h.Value, encodingText)
+		dst = text.append(dst, h.Value, serde.EncodingText)
 	}
 	return dst
 }

@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/client/recordjson"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 func sampleRecord() *kgo.Record {
@@ -15,6 +18,8 @@ func sampleRecord() *kgo.Record {
 		Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("1")}, {Key: "none"}},
 	}
 }
+
+func undecoded(r *kgo.Record) recordjson.Decoded { return recordjson.Decoded{Record: r} }
 
 func TestFormatExpandsVerbs(t *testing.T) {
 	for format, want := range map[string]string{
@@ -31,34 +36,34 @@ func TestFormatExpandsVerbs(t *testing.T) {
 		`{"o":%o,"k":"%k\x7b"}`: "{\"o\":42,\"k\":\"k\x01{\"}",
 		``:                      "",
 	} {
-		f, err := parseFormat(format, encodingText, encodingText)
+		f, err := parseFormat(format, serde.EncodingText, serde.EncodingText)
 		if err != nil {
 			t.Errorf("%q: %v", format, err)
 			continue
 		}
-		if got := string(f.append(nil, sampleRecord(), 5, textOptions{null: "null"})); got != want {
+		if got := string(f.append(nil, undecoded(sampleRecord()), 5, textOptions{null: "null"})); got != want {
 			t.Errorf("%q: got %q, want %q", format, got, want)
 		}
 	}
 }
 
 func TestFormatDistinguishesNullFromEmpty(t *testing.T) {
-	f, err := parseFormat("[%k] %K [%v] %V", encodingHex, encodingText)
+	f, err := parseFormat("[%k] %K [%v] %V", serde.EncodingHex, serde.EncodingText)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := string(f.append(nil, &kgo.Record{Key: []byte{}, Value: nil}, 1, textOptions{null: "NULL"}))
+	got := string(f.append(nil, undecoded(&kgo.Record{Key: []byte{}, Value: nil}), 1, textOptions{null: "NULL"}))
 	if want := "[] 0 [NULL] -1"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
 func TestFormatEscapesUnprintableBytesOnTerminal(t *testing.T) {
-	f, err := parseFormat("%k %v %v{raw}", encodingText, encodingText)
+	f, err := parseFormat("%k %v %v{raw}", serde.EncodingText, serde.EncodingText)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := string(f.append(nil, &kgo.Record{Key: []byte("\x1b"), Value: []byte("\xff")}, 1,
+	got := string(f.append(nil, undecoded(&kgo.Record{Key: []byte("\x1b"), Value: []byte("\xff")}), 1,
 		textOptions{terminal: true}))
 	if want := "\\x1b \\xff \xff"; got != want {
 		t.Errorf("got %q, want %q", got, want)
@@ -77,7 +82,7 @@ func TestParseFormatRejectsInvalidFormats(t *testing.T) {
 		`\`:          "lone backslash",
 		`%v\y`:       `\y is not an escape`,
 	} {
-		_, err := parseFormat(format, encodingText, encodingText)
+		_, err := parseFormat(format, serde.EncodingText, serde.EncodingText)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want %q", format, err, want)
 		}
@@ -89,7 +94,7 @@ func FuzzFormat(f *testing.F) {
 	f.Add(`%t %p %o %e %i %k %v %s %h %K %V %S %T %d{local} %%\n`, []byte("k"), []byte("v"))
 	f.Add(`%k{uuid}%v{json}\x00\xzz%d{`, []byte{}, []byte("\xff{"))
 	f.Fuzz(func(t *testing.T, format string, key, value []byte) {
-		parsed, err := parseFormat(format, encodingText, encodingText)
+		parsed, err := parseFormat(format, serde.EncodingText, serde.EncodingText)
 		if err != nil {
 			return
 		}
@@ -100,6 +105,6 @@ func FuzzFormat(f *testing.F) {
 			Timestamp: time.UnixMilli(0),
 			Headers:   []kgo.RecordHeader{{Key: "h", Value: value}},
 		}
-		parsed.append(nil, r, 1, textOptions{null: "null", terminal: true})
+		parsed.append(nil, undecoded(r), 1, textOptions{null: "null", terminal: true})
 	})
 }

@@ -9,11 +9,18 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/recordjson"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 // maxRecordSize limits the size of one input record in bytes. It is the default of socket.request.max.bytes, above
 // which brokers reject a request.
 const maxRecordSize = 100 << 20
+
+// anyPartition indicates that the partitioner chooses the partition.
+const anyPartition = client.AnyPartition
 
 // inputBatch is the maximum number of records that one read of an input returns.
 const inputBatch = 1024
@@ -56,7 +63,7 @@ type template struct {
 	hasKey bool
 	// keySeparator separates the key from the value in the input text. If it is empty, the whole text is the value.
 	keySeparator   []byte
-	keyAs, valueAs encoding
+	keyAs, valueAs serde.Encoding
 	null           string // null is the input text that stands for a null key or value, if hasNull is set.
 	hasNull        bool
 	tombstone      bool // If tombstone is set, each input text is used as the record's key, and the value is null.
@@ -73,7 +80,7 @@ func (t *template) fill(r *kgo.Record, text []byte) error {
 	if len(t.keySeparator) > 0 {
 		key, value, ok := bytes.Cut(text, t.keySeparator)
 		if !ok {
-			return fmt.Errorf("there is no key separator %q in %s", t.keySeparator, quoteShort(text))
+			return fmt.Errorf("there is no key separator %q in %s", t.keySeparator, serde.QuoteShort(text))
 		}
 		var err error
 		// Limit the key's capacity, so that an append to the key cannot overwrite the value.
@@ -89,11 +96,11 @@ func (t *template) fill(r *kgo.Record, text []byte) error {
 	return err
 }
 
-func (t *template) field(name string, text []byte, as encoding) ([]byte, error) {
+func (t *template) field(name string, text []byte, as serde.Encoding) ([]byte, error) {
 	if t.hasNull && string(text) == t.null {
 		return nil, nil
 	}
-	b, err := as.parse(text)
+	b, err := as.Parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
@@ -162,7 +169,7 @@ func (l *lineInput) read() ([]*kgo.Record, error) {
 
 // jsonInput is an input that reads JSON documents.
 type jsonInput struct {
-	reader *jsonReader
+	reader *recordjson.Reader
 	n      int64
 }
 
@@ -170,7 +177,7 @@ type jsonInput struct {
 func (d *jsonInput) read() ([]*kgo.Record, error) {
 	var records []*kgo.Record
 	for {
-		r, err := d.reader.read()
+		r, err := d.reader.Read()
 		if errors.Is(err, io.EOF) {
 			return records, io.EOF
 		}
@@ -178,8 +185,8 @@ func (d *jsonInput) read() ([]*kgo.Record, error) {
 		if err != nil {
 			return records, fmt.Errorf("record %d: %w", d.n, err)
 		}
-		records = append(records, r)
-		if len(records) == inputBatch || !d.reader.more() {
+		records = append(records, withBinaryParts(r))
+		if len(records) == inputBatch || !d.reader.More() {
 			return records, nil
 		}
 	}
@@ -265,7 +272,7 @@ func newInput(format inputFormat, delimiter []byte, t *template, now func() time
 	return func(r io.Reader) input {
 		switch format {
 		case inputJSON:
-			return &jsonInput{reader: newJSONReader(r, t.keyAs, t.valueAs, now)}
+			return &jsonInput{reader: recordjson.NewReader(r, t.keyAs, t.valueAs, now)}
 		case inputWhole:
 			return &wholeInput{template: t, r: r}
 		default:

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 func readAll(in input) (all []*kgo.Record, err error) {
@@ -80,18 +81,18 @@ func TestInputTextIsParsedIntoKeyAndValue(t *testing.T) {
 		},
 		"tombstones": {template: template{tombstone: true}, in: "a\nb", want: `"a"=null "b"=null`},
 		"values in an encoding": {
-			template: template{valueAs: encodingShort},
+			template: template{valueAs: serde.EncodingShort},
 			in:       "1",
 			want:     `null="\x00\x01"`,
 		},
 		"value invalid for its encoding": {
-			template: template{valueAs: encodingShort},
+			template: template{valueAs: serde.EncodingShort},
 			in:       "1\nx",
 			want:     `null="\x00\x01"`,
 			err:      `record 2: value: "x" is not a valid short: want a whole number of 16 bits`,
 		},
 		"keys and tombstones in hex": {
-			template: template{tombstone: true, keyAs: encodingHex},
+			template: template{tombstone: true, keyAs: serde.EncodingHex},
 			in:       "ff",
 			want:     `"\xff"=null`,
 		},

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 func split(r io.Reader, delimiter string) (pieces []string, err error) {
@@ -133,7 +135,7 @@ func BenchmarkLines(b *testing.B) {
 	b.SetBytes(int64(len(in)))
 	for b.Loop() {
 		l := lineInput{
-			template: &template{keyAs: encodingText, valueAs: encodingText},
+			template: &template{keyAs: serde.EncodingText, valueAs: serde.EncodingText},
 			splitter: newSplitter(strings.NewReader(in), []byte("\n")),
 		}
 		for {

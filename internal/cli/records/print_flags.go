@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 // printFlags holds the flags that control how records are printed.
@@ -17,7 +18,7 @@ type printFlags struct {
 	format         string
 	keySeparator   string
 	delimiter      string
-	keyAs, valueAs encoding
+	keyAs, valueAs serde.Encoding
 	null           string
 	codec          *codec
 }
@@ -26,15 +27,14 @@ func (c *printFlags) addFlags(env *cmdline.Env, cmd *cobra.Command, conn *cmdlin
 	flags := cmd.Flags()
 	c.env = env
 	c.flags = flags
-	c.keyAs = encodingText
-	c.valueAs = encodingText
 	c.output = cmdline.NewOutput(env, cmd, formatText, formatFull, cmdline.FormatJSON, cmdline.FormatJSONL)
 	flags.StringVarP(&c.format, "format", "f", "", "print each record in this `format`")
 	flags.StringVarP(&c.keySeparator, "key-separator", "K", "",
 		"print the key before the value, and this `text` between them")
 	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` to print after each record (default \\n)")
 	cmdline.HideDefault(flags, "delimiter")
-	c.codec = newCodec(cmd, conn, &c.keyAs, &c.valueAs, "to print keys in", "to print values in")
+	c.codec = newCodec(env, cmd, conn, &c.keyAs, &c.valueAs, "to print keys in", "to print values in")
+	c.codec.addDecoders(cmd)
 	flags.StringVar(&c.null, "null", "null", "the `text` to print for a null key or value")
 	cmdline.AllowEmpty(flags, "format", "key-separator", "delimiter", "null")
 	rejectSchemaID(cmd, &c.codec.key, &c.codec.value)
@@ -50,9 +50,10 @@ func (c *printFlags) usesKeys([]string) bool {
 }
 
 func (c *printFlags) parsePrinter() (*printer, error) {
+	c.codec.key.isUnused = !c.usesKeys(nil)
 	config := printerConfig{
 		output: c.output.Format(), keyAs: c.keyAs, valueAs: c.valueAs, null: c.null,
-		terminal: c.env.OutIsTerminal(), colored: c.env.Colored(), raw: c.valueAs == encodingRaw,
+		terminal: c.env.OutIsTerminal(), colored: c.env.Colored(), raw: c.valueAs == serde.EncodingRaw,
 	}
 	if config.output != formatText {
 		for _, flag := range []string{"format", "key-separator", "delimiter"} {

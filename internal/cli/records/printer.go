@@ -5,13 +5,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
-	"regexp"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/recordjson"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 // These are the output formats of 'moldau consume', in addition to JSON.
@@ -22,36 +23,11 @@ const (
 	formatFull cmdline.Format = "full"
 )
 
-// filter selects the records to print.
-type filter struct {
-	key    []byte // key selects the records with exactly this key. It is ignored if anyKey is set.
-	anyKey bool
-	value  *regexp.Regexp // value is the filter on record values. If it is nil, every value matches.
-
-	// expression is the user's filter expression for records, or nil if there is none.
-	expression func(*kgo.Record) (bool, error)
-}
-
-// matches reports whether r passes all conditions of the filter. It returns an error if the expression exceeds its
-// evaluation budget.
-func (f *filter) matches(r *kgo.Record) (bool, error) {
-	if wanted := f.matchesKeyAndValue(r); !wanted || f.expression == nil {
-		return wanted, nil
-	}
-	return f.expression(r)
-}
-
-func (f *filter) matchesKeyAndValue(r *kgo.Record) bool {
-	if !f.anyKey && (r.Key == nil || !bytes.Equal(r.Key, f.key)) {
-		return false
-	}
-	return f.value == nil || r.Value != nil && f.value.Match(r.Value)
-}
-
 // printer writes records to standard output.
 type printer struct {
 	w       *bufio.Writer
-	append  func(dst []byte, r *kgo.Record, number int64) []byte
+	append  func(dst []byte, r recordjson.Decoded, number int64) []byte
+	config  printerConfig
 	decode  bool // decode enables the decoding of records of internal topics.
 	buf     []byte
 	printed int64
@@ -61,7 +37,7 @@ type printer struct {
 type printerConfig struct {
 	output         cmdline.Format
 	format         *format // format is the parsed -f format string. It is used only if the output format is formatText.
-	keyAs, valueAs encoding
+	keyAs, valueAs serde.Encoding
 	null           string
 	terminal       bool
 	colored        bool
@@ -69,7 +45,7 @@ type printerConfig struct {
 }
 
 func newPrinter(w io.Writer, c printerConfig) *printer {
-	p := &printer{w: bufio.NewWriterSize(w, 64<<10), decode: !c.raw}
+	p := &printer{w: bufio.NewWriterSize(w, 64<<10), config: c, decode: !c.raw}
 	text := textOptions{null: c.null, terminal: c.terminal}
 	switch c.output {
 	case cmdline.FormatJSON:
@@ -78,9 +54,11 @@ func newPrinter(w io.Writer, c printerConfig) *printer {
 		p.append = jsonAppender(c, false)
 	case formatFull:
 		full := fullLine{text: text, keyAs: c.keyAs, valueAs: c.valueAs, colored: c.colored}
-		p.append = func(dst []byte, r *kgo.Record, _ int64) []byte { return full.append(dst, r) }
+		p.append = func(dst []byte, r recordjson.Decoded, _ int64) []byte { return full.append(dst, r) }
 	default:
-		p.append = func(dst []byte, r *kgo.Record, number int64) []byte { return c.format.append(dst, r, number, text) }
+		p.append = func(dst []byte, r recordjson.Decoded, number int64) []byte {
+			return c.format.append(dst, r, number, text)
+		}
 	}
 	return p
 }
@@ -94,29 +72,60 @@ func (p *printer) displayForm(r *kgo.Record) *kgo.Record {
 }
 
 // print writes a record to the output buffer. Call flush to write the buffer out.
-func (p *printer) print(r *kgo.Record) error {
-	p.printed++
-	p.buf = p.append(p.buf[:0], r, p.printed)
+func (p *printer) print(r recordjson.Decoded) error {
+	p.buf = p.format(p.buf[:0], r)
 	_, err := p.w.Write(p.buf)
 	return err
+}
+
+// format appends the output for a record to dst, and counts the record as printed.
+func (p *printer) format(dst []byte, r recordjson.Decoded) []byte {
+	if p.config.keyAs == serde.EncodingSchema {
+		r.Record, r.DecodedKey = replacePart(r.Record, "key", r.DecodedKey), nil
+	}
+	if p.config.valueAs == serde.EncodingSchema {
+		r.Record, r.DecodedValue = replacePart(r.Record, "value", r.DecodedValue), nil
+	}
+	p.printed++
+	return p.append(dst, r, p.printed)
+}
+
+// replacePart returns r with only the decoded form of its key or value, if there is one. The encoding schema prints no
+// original bytes. The result also lacks a header with the schema ID, which does not describe the decoded form.
+func replacePart(r *kgo.Record, part string, d *serde.Data) *kgo.Record {
+	if d == nil {
+		return r
+	}
+	replaced := *r
+	*serde.Part(&replaced, part) = d.Bytes
+	serde.RemoveIDHeader(&replaced, part)
+	return &replaced
+}
+
+// shownBytes returns the bytes of a key or value that an encoding prints: the original b, or the decoded form d.
+func shownBytes(b []byte, d *serde.Data, as serde.Encoding) []byte {
+	if d != nil && showsDecoded(as) {
+		return d.Bytes
+	}
+	return b
 }
 
 func (p *printer) flush() error { return p.w.Flush() }
 
 // jsonAppender returns a function that appends a record as a JSON document, either indented or on one line.
-func jsonAppender(c printerConfig, indented bool) func([]byte, *kgo.Record, int64) []byte {
-	plain := jsonWriter{keyAs: c.keyAs, valueAs: c.valueAs}
+func jsonAppender(c printerConfig, indented bool) func([]byte, recordjson.Decoded, int64) []byte {
+	plain := recordjson.Writer{KeyAs: c.keyAs, ValueAs: c.valueAs}
 	decoded := plain
 	if !c.raw {
-		decoded = jsonWriter{keyAs: encodingJSON, valueAs: encodingJSON}
+		decoded = recordjson.Writer{KeyAs: serde.EncodingJSON, ValueAs: serde.EncodingJSON}
 	}
 	var document []byte
-	return func(dst []byte, r *kgo.Record, _ int64) []byte {
+	return func(dst []byte, r recordjson.Decoded, _ int64) []byte {
 		writer := plain
 		if kafka.IsCoordinatorTopic(r.Topic) {
 			writer = decoded
 		}
-		document = writer.append(document[:0], r)
+		document = writer.Append(document[:0], r)
 		if indented {
 			var buf bytes.Buffer
 			if err := json.Indent(&buf, document, "", "  "); err == nil {
@@ -135,12 +144,12 @@ func jsonAppender(c printerConfig, indented bool) func([]byte, *kgo.Record, int6
 // fullLine formats a record on one line with its position, timestamp, key, headers and value.
 type fullLine struct {
 	text           textOptions
-	keyAs, valueAs encoding
+	keyAs, valueAs serde.Encoding
 	colored        bool
 }
 
-func (f fullLine) append(dst []byte, r *kgo.Record) []byte {
-	dst = f.paint(dst, "\x1b[36m", func(dst []byte) []byte { return appendPosition(dst, r) })
+func (f fullLine) append(dst []byte, r recordjson.Decoded) []byte {
+	dst = f.paint(dst, "\x1b[36m", func(dst []byte) []byte { return appendPosition(dst, r.Record) })
 	dst = append(dst, ' ')
 	dst = f.paint(dst, "\x1b[2m", func(dst []byte) []byte { return appendTime(dst, r.Timestamp, timeUTC) })
 	if n := r.DeliveryCount(); n > 0 {
@@ -148,7 +157,8 @@ func (f fullLine) append(dst []byte, r *kgo.Record) []byte {
 	}
 	if r.Key != nil {
 		dst = append(dst, " key="...)
-		dst = f.paint(dst, "\x1b[1m", func(dst []byte) []byte { return f.text.append(dst, r.Key, f.keyAs) })
+		key := shownBytes(r.Key, r.DecodedKey, f.keyAs)
+		dst = f.paint(dst, "\x1b[1m", func(dst []byte) []byte { return f.text.append(dst, key, f.keyAs) })
 	}
 	if len(r.Headers) > 0 {
 		dst = append(dst, ' ', '[')
@@ -156,7 +166,7 @@ func (f fullLine) append(dst []byte, r *kgo.Record) []byte {
 		dst = append(dst, ']')
 	}
 	dst = append(dst, ' ')
-	dst = f.text.append(dst, r.Value, f.valueAs)
+	dst = f.text.append(dst, shownBytes(r.Value, r.DecodedValue, f.valueAs), f.valueAs)
 	return append(dst, '\n')
 }
 

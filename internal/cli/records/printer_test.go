@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 func TestPrinterWritesEachOutputFormat(t *testing.T) {
@@ -20,7 +21,7 @@ func TestPrinterWritesEachOutputFormat(t *testing.T) {
 		Value:     []byte("\xff"),
 		Headers:   []kgo.RecordHeader{{Key: "h", Value: []byte("1")}},
 	}
-	value := &format{pieces: []piece{{verb: 'v', as: encodingText}, {literal: []byte("\n")}}}
+	value := &format{pieces: []piece{{verb: 'v', as: serde.EncodingText}, {literal: []byte("\n")}}}
 	for name, c := range map[string]struct {
 		config printerConfig
 		want   string
@@ -66,9 +67,9 @@ func TestPrinterWritesEachOutputFormat(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
-			c.config.keyAs, c.config.valueAs = encodingText, encodingText
+			c.config.keyAs, c.config.valueAs = serde.EncodingText, serde.EncodingText
 			p := newPrinter(&out, c.config)
-			if err := p.print(record); err != nil {
+			if err := p.print(undecoded(record)); err != nil {
 				t.Fatal(err)
 			}
 			if err := p.flush(); err != nil {

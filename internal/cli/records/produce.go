@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 // These are the output formats of 'moldau produce', in addition to JSON.
@@ -39,7 +40,7 @@ type produceCommand struct {
 	delimiter      string
 	keySeparator   string
 	key            string
-	keyAs, valueAs encoding
+	keyAs, valueAs serde.Encoding
 	codec          *codec
 	headers        []string
 	partition      int32
@@ -66,7 +67,7 @@ type produceCommand struct {
 
 func newProduce(env *cmdline.Env, afterSignal time.Duration) *cobra.Command {
 	c := &produceCommand{
-		env: env, format: inputLines, keyAs: encodingText, valueAs: encodingText, afterSignal: afterSignal,
+		env: env, format: inputLines, afterSignal: afterSignal,
 		deliveryTimeout: defaultDeliveryTimeout, linger: -1, transactionTimeout: defaultTransactionTimeout,
 	}
 	cmd := &cobra.Command{
@@ -83,7 +84,8 @@ Input formats (-i):
            "timestamp": "2026-01-31T18:00:00Z", "topic": "t"}
           Only value is required; null writes a tombstone. A key or value that
           is an object or array is written as JSON text. Use keyBase64 and
-          valueBase64 for binary data. Without TOPIC, each record needs a topic.
+          valueBase64 for bytes that are written unchanged. Without TOPIC, each
+          record needs a topic.
   whole   Each file is one record.
 
 Records are partitioned as by Kafka's Java producer: by the hash of the key, or
@@ -114,7 +116,8 @@ read_committed see all records, or none after a failure or an interrupt.`,
 		"the `text` that ends each record with -i lines (default \\n)")
 	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "the `text` between key and value")
 	flags.StringVarP(&c.key, "key", "k", "", "the key of all records")
-	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "that keys are given in", "that values are given in")
+	c.codec = newCodec(env, cmd, c.conn, &c.keyAs, &c.valueAs, "that keys are given in", "that values are given in")
+	c.codec.rejectDecoders(cmd)
 	flags.StringArrayVarP(&c.headers, "header", "H", nil, "add a header to all records, as `name=value` (repeatable)")
 	flags.Int32VarP(&c.partition, "partition", "p", anyPartition, "the `partition` of all records (default by key)")
 	cmdline.HideDefault(flags, "partition", "delimiter")
@@ -235,7 +238,6 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	s := newSender(c.env, c.conn, stamp, newAckWriter(out, c.output.Format()))
 	s.create, s.codec = c.create, c.codec
-	c.codec.open(cmd.Context())
 	opts, err := c.options()
 	if err != nil {
 		return err
@@ -248,6 +250,9 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 	writing, cancelWrites := context.WithCancelCause(context.WithoutCancel(cmd.Context()))
 	defer cancelWrites(nil)
 	s.connect(writing, client)
+	if err := c.codec.open(cmd.Context(), client); err != nil {
+		return err
+	}
 	if stamp.topic != "" { // Check now that the topic exists, because the first record may arrive late or never.
 		if _, err := s.prepareTopic(cmd.Context(), stamp.topic); err != nil {
 			return c.conn.Explain(err)

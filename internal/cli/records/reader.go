@@ -170,10 +170,10 @@ func (r *reader) processPartition(p kgo.FetchTopicPartition) error {
 		r.cursors.advance(cur, record.Offset+1)
 		if !record.Attrs.IsControl() {
 			r.seen++
-			if err := r.codec.decode(record); err != nil {
+			shown, err := r.codec.decode(r.printer.displayForm(record))
+			if err != nil {
 				return err
 			}
-			shown := r.printer.displayForm(record)
 			wanted, err := r.filter.matches(shown)
 			if wanted {
 				err = r.printer.print(shown)

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/recordjson"
 )
 
 // defaultMaxBatch is the maximum batch size in bytes if the topic's max.message.bytes cannot be read.
@@ -157,6 +158,9 @@ func (s *sender) send(r *kgo.Record) error {
 		return cmdline.WithHint(err, "add partitions with 'moldau topics add-partitions', or pass --repartition to "+
 			"ignore the partitions of JSON records")
 	}
+	if err := s.codec.encode(r); err != nil {
+		return fmt.Errorf("record %d: %w", s.sent, err)
+	}
 	number := s.sent
 	s.producer.Produce(s.writeCtx, r, func(r *kgo.Record, err error) { s.onResult(number, r, err) })
 	return nil
@@ -240,7 +244,7 @@ func (s *sender) applyOverrides(r *kgo.Record) error {
 	if len(s.overrides.headers) > 0 {
 		r.Headers = append(r.Headers[:len(r.Headers):len(r.Headers)], s.overrides.headers...)
 	}
-	return s.codec.encode(r)
+	return nil
 }
 
 // prepareTopic loads the partition count, ID and size limit of a topic before its first record is sent. With --create,
@@ -398,7 +402,8 @@ func withRejectionHint(err error, reason string) error {
 	case strings.Contains(reason, "without key"):
 		return cmdline.WithHint(err, "a compacted topic requires a key: set it with -k or -K")
 	case strings.Contains(reason, "has no schema id"):
-		return cmdline.WithHint(err, "encode the data with --value-as schema or --key-as schema")
+		return cmdline.WithHint(err, "register the topic's schema with 'moldau schemas register', and do not "+
+			"choose an encoding such as raw")
 	default:
 		return err
 	}
@@ -433,7 +438,7 @@ func (a *ackWriter) write(r *kgo.Record) {
 		a.buf = appendPosition(a.buf[:0], r)
 	case cmdline.FormatJSON:
 		a.buf = append(a.buf[:0], `{"topic":`...)
-		a.buf = appendJSONString(a.buf, r.Topic)
+		a.buf = recordjson.AppendString(a.buf, r.Topic)
 		a.buf = append(a.buf, `,"partition":`...)
 		a.buf = strconv.AppendInt(a.buf, int64(r.Partition), 10)
 		a.buf = append(a.buf, `,"offset":`...)

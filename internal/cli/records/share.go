@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/recordjson"
 )
 
 const (
@@ -114,7 +115,6 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 	}
 	// Turn a closed pipe into a write error, so that the printed records are still acknowledged.
 	signal.Ignore(syscall.SIGPIPE)
-	c.codec.open(ctx)
 	quiet := &idleTracker{last: time.Now()}
 	var ackErr atomic.Pointer[error]
 	// The broker increments the delivery count of every record that the client acquires. So disable prefetching, and
@@ -133,6 +133,9 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 		return err
 	}
 	defer member.Close()
+	if err := c.codec.open(ctx, member); err != nil {
+		return err
+	}
 	err = c.consume(ctx, &reader{env: c.env, client: member, codec: c.codec, printer: printer, retryTimeout: timeout},
 		ack, quiet)
 	exitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
@@ -209,8 +212,9 @@ func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus
 // the unacknowledged records when it is closed.
 func (r *reader) deliver(records []*kgo.Record, ack kgo.AckStatus) (err error) {
 	for i, record := range records {
-		if err = r.codec.decode(record); err == nil {
-			err = r.printer.print(r.printer.displayForm(record))
+		var shown recordjson.Decoded
+		if shown, err = r.codec.decode(r.printer.displayForm(record)); err == nil {
+			err = r.printer.print(shown)
 		}
 		if err != nil {
 			records = records[:i]

@@ -30,7 +30,7 @@ func New(env *cmdline.Env) *cobra.Command {
 	}
 	t := &commandGroup{env: env, out: cmdline.NewOutput(env, cmd)}
 	t.client.Transport = cmdline.NewRegistry(cmdline.NewConnection(env, cmd), cmd).Send
-	cmd.AddCommand(t.newList(), t.newVersions(), t.newShow(), t.newRegister(), t.newCheck(), t.newDelete(),
-		t.newConfig())
+	cmd.AddCommand(t.newList(), t.newVersions(), t.newShow(), t.newSample(), t.newRegister(), t.newCheck(),
+		t.newDelete(), t.newConfig())
 	return cmd
 }

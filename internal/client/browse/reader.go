@@ -26,6 +26,9 @@ type Query struct {
 	Partitions []int32
 	From       Position
 	Cursor     Cursor
+	// To, if not nil, is the exclusive end of the range to read. A From that counts back from the end then counts back
+	// from To. It must be nil if Follow is set.
+	To *Position
 	// Offsets, if set, lists the partitions to read, which may belong to several topics, with their start offsets.
 	// Topic, Partitions, From and Cursor are then ignored.
 	Offsets map[kafka.TopicPartition]int64
@@ -147,7 +150,15 @@ func (r *Reader) resolveStart() error {
 		}
 	}
 	resolver := r.resolver()
-	from, err := resolver.Resolve(r.ctx, r.query.From, slices.Collect(maps.Keys(found)))
+	all := slices.Collect(maps.Keys(found))
+	if r.query.To != nil {
+		ends, err := resolver.Resolve(r.ctx, *r.query.To, all)
+		if err != nil {
+			return err
+		}
+		resolver.ends = ends
+	}
+	from, err := resolver.Resolve(r.ctx, r.query.From, all)
 	var resumed map[int32]int64
 	if err == nil && r.query.Cursor != "" && len(r.partitions) > 0 {
 		resumed, err = r.query.Cursor.offsets(r.partitions[0].topicID)

@@ -115,7 +115,7 @@ func as[T any](v any) T {
 // maxExpansion limits the bytes that defaults and decimals can add to a document when it is encoded.
 const maxExpansion = maxJSON
 
-func (c *avroCodec) encode(dst, document []byte) ([]byte, error) {
+func (c *avroCodec) encode(dst, document []byte, strict bool) ([]byte, error) {
 	objects := float64(1 + bytes.Count(document, []byte("{")))
 	commas := float64(bytes.Count(document, []byte(",")))
 	if c.maxDefaultsSize*objects+c.maxDecimalSize*commas > maxExpansion {
@@ -125,8 +125,8 @@ func (c *avroCodec) encode(dst, document []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.hasChoice || c.maxDecimalSize > 0 || c.hasFloat && bytes.Contains(document, []byte("null")) {
-		if document, err = prepareDocument(c.root, document); err != nil {
+	if strict || c.hasChoice || c.maxDecimalSize > 0 || c.hasFloat && bytes.Contains(document, []byte("null")) {
+		if document, err = prepareDocument(c.root, document, strict); err != nil {
 			return nil, err
 		}
 	}

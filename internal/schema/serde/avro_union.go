@@ -28,13 +28,16 @@ func isFloat(t *schema.AvroType) bool { return t.Kind == "float" || t.Kind == "d
 //     fields of the other.
 //   - It rejects null for a float or double. The library would write NaN.
 //   - It limits the sum of the exponents of decimals. The library computes each power of ten.
-func prepareDocument(root *schema.AvroType, document []byte) ([]byte, error) {
+//   - If strict is set, it rejects a field that its record does not declare. The library would drop the field.
+func prepareDocument(root *schema.AvroType, document []byte, strict bool) ([]byte, error) {
 	if !json.Valid(document) {
 		return nil, json.Unmarshal(document, new(any))
 	}
-	var p documentPreparer
+	p := documentPreparer{strict: strict}
 	tree := p.value(root, (&Data{Type: JSON, Bytes: document}).tree())
-	if p.err != nil {
+	if p.err != nil && p.errField != "" {
+		return nil, fmt.Errorf("field %.200s: %w", strings.TrimSuffix(p.errField, "."), p.err)
+	} else if p.err != nil {
 		return nil, p.err
 	}
 	return Marshal(tree), nil
@@ -45,8 +48,11 @@ func prepareDocument(root *schema.AvroType, document []byte) ([]byte, error) {
 type documentPreparer struct {
 	// spent is the work done so far on rewriting the JSON document. Each processing step counts as one, and so does
 	// each byte of an added union branch name.
-	spent int
-	err   error
+	spent  int
+	strict bool
+	err    error
+	// errField is the path of the field that has caused err. A dot follows each name.
+	errField string
 }
 
 func (p *documentPreparer) spend(steps int) bool {
@@ -81,8 +87,16 @@ func (p *documentPreparer) value(t *schema.AvroType, v any) any {
 		}
 	case "record":
 		for name, member := range members {
+			if p.err != nil {
+				break
+			}
 			if field := t.Field(name); field != nil {
 				members[name] = p.value(field.Type, member)
+			} else if p.strict {
+				p.err = fmt.Errorf("the record %s has no such field", t)
+			}
+			if p.err != nil {
+				p.errField = fmt.Sprintf("%.100s.%s", name, p.errField)
 			}
 		}
 	}

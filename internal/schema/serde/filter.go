@@ -9,22 +9,34 @@ import (
 	"moldau.dev/moldau/internal/schema/filter"
 )
 
-// Filter is a condition on a record, written in the language of package filter. It is not safe for concurrent use.
-type Filter struct{ condition *filter.Filter }
+// Filter is a condition on a record: an expression in the language of package filter, or a text search. It is not safe
+// for concurrent use.
+type Filter struct {
+	// Either condition or search is set.
+	condition *filter.Filter
+	search    search
+}
 
-// NewFilter compiles a filter with a bounded amount of work. The error is meant for the author of the filter.
+// NewFilter compiles a filter with a bounded amount of work. Text without the syntax of an expression is a search for
+// its words. The error is meant for the author of the filter.
 func NewFilter(text string) (*Filter, error) {
+	if words := parseSearch(text); words != nil {
+		return &Filter{search: words}, nil
+	}
 	condition, err := filter.Compile(text, "key", "value", "headers", "partition", "offset", "timestamp")
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w\nTo search for this text instead, put it in double quotes", err)
 	}
-	return &Filter{condition}, nil
+	return &Filter{condition: condition}, nil
 }
 
 // Matches reports whether the filter is true for a record. A record does not match if a field is missing or has an
 // unexpected type. Matches returns filter.ErrBudget if the evaluation needs too much work, and ctx.Err() if ctx ends
 // first.
 func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
+	if f.search != nil {
+		return f.search.matches(r), nil
+	}
 	env := map[string]any{
 		"partition": int(r.Partition),
 		"offset":    int(r.Offset),

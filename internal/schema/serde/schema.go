@@ -151,13 +151,18 @@ func (s *Schema) ToJSON(payload []byte) ([]byte, error) {
 // Encode converts a JSON document to a key or value that begins with the schema ID. For Protobuf it uses the first
 // message of the schema. A value of an Avro union must name its branch only if it matches several branches.
 func (s *Schema) Encode(id int32, document []byte) ([]byte, error) {
+	return s.encode(id, document, false)
+}
+
+// encode implements Encode. If strict is set, it rejects fields that an Avro record does not declare.
+func (s *Schema) encode(id int32, document []byte, strict bool) ([]byte, error) {
 	if len(document) > maxDecoded {
 		return nil, fmt.Errorf("cannot encode more than %d MiB: send the data as BINARY", maxDecoded>>20)
 	}
 	out := schema.AppendID(nil, id)
 	switch s.Type() {
 	case Avro:
-		return s.avro.encode(out, document)
+		return s.avro.encode(out, document, strict)
 	case Protobuf:
 		descriptor, err := s.source.Message([]int{0})
 		if err != nil {
@@ -220,6 +225,10 @@ func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.decodeMessage(descriptor, payload)
+}
+
+func (s *Schema) decodeMessage(descriptor protoreflect.MessageDescriptor, payload []byte) ([]byte, error) {
 	if !s.isWithinLimits(descriptor, payload, &protobufWalk{budget: maxJSON}, 0) {
 		return nil, errTooLarge
 	}

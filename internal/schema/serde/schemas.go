@@ -37,7 +37,10 @@ type Schemas struct {
 	// found and unique remember the results of ByID and IsUnique. They are reset after lookupTime.
 	found  map[lookupKey]lookupResult
 	unique map[uniqueKey]bool
-	since  time.Time
+	// latest and versions remember the results of ForTopic and IsVersion. They are reset with found.
+	latest   map[string]latestResult
+	versions map[lookupKey]versionResult
+	since    time.Time
 	// lookups counts the calls of ByID that have sent a request to the registry since the last reset.
 	lookups int
 	// foundSize is the total source size, in bytes, of the schemas in found.
@@ -68,20 +71,14 @@ func NewSchemas(ctx context.Context, cache *Cache, transport registryclient.Tran
 // ByID returns the schema with the given ID. The registry searches the context of subject first, unless subject is
 // empty. A subject of the form ":.context:" restricts the search to that context.
 func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
-	if time.Since(s.since) > lookupTime {
-		s.found = map[lookupKey]lookupResult{}
-		s.unique = map[uniqueKey]bool{}
-		s.since = time.Now()
-		s.lookups = 0
-		s.foundSize = 0
-	}
+	s.expire()
 	key := lookupKey{id, subject}
 	if result, known := s.found[key]; known {
 		return result.schema, result.err
 	}
 	s.lookups++
 	if s.lookups > maxLookups {
-		return nil, errors.New("too many different schema IDs in one read")
+		return nil, errTooManyIDs
 	}
 	parsed, err := s.fetch(id, subject)
 	if err == nil {
@@ -95,6 +92,21 @@ func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
 	}
 	s.found[key] = lookupResult{parsed, err}
 	return parsed, err
+}
+
+var errTooManyIDs = errors.New("too many different schema IDs in one read")
+
+// expire forgets all results if lookupTime has passed since it last did so.
+func (s *Schemas) expire() {
+	if time.Since(s.since) > lookupTime {
+		s.found = map[lookupKey]lookupResult{}
+		s.unique = map[uniqueKey]bool{}
+		s.latest = map[string]latestResult{}
+		s.versions = map[lookupKey]versionResult{}
+		s.since = time.Now()
+		s.lookups = 0
+		s.foundSize = 0
+	}
 }
 
 func (s *Schemas) fetch(id schema.ID, subject string) (*Schema, error) {

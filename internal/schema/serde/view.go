@@ -2,9 +2,11 @@ package serde
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"unicode/utf8"
 
@@ -24,8 +26,16 @@ type Data struct {
 	Schema schema.ID
 	// Masked is true if a mask has hidden some or all of the data.
 	Masked bool
-	// Problem explains why data that appears to begin with a schema ID was not decoded.
+	// Problem explains why data was not decoded with its schema or with the chosen Decoder.
 	Problem string
+	// Decoder is the name of the Decoder that has produced Bytes. It is empty if the format was detected.
+	Decoder string
+
+	// schema has decoded the data, and lookupErr is the reason why a schema could not be fetched. Both may be nil.
+	schema    *Schema
+	lookupErr error
+	// inner is the key without its window, or nil if the data has no window.
+	inner *Data
 }
 
 // Record is a decoded and masked record. Its Key, Value and Headers shadow the fields of the embedded record.
@@ -47,41 +57,103 @@ type View struct {
 	// TaggedUnions wraps each value of an Avro union in an object that names its branch, as the Avro specification
 	// requires. It is ignored for masked data, because the branch names would change the paths of fields.
 	TaggedUnions bool
+	// KeyDecoder and ValueDecoder replace the detection of the format. Like Raw, they do not apply to masked data.
+	KeyDecoder, ValueDecoder Decoder
 }
 
-// Decode decodes and masks a record. It detects from the content whether each key and value has a schema ID, is a JSON
-// object or array, is text, or is binary.
+// Decode decodes and masks a record. By default it detects from the content whether each key and value has a schema ID,
+// is a JSON object or array, is text, or is binary.
 func (v *View) Decode(r *kgo.Record) Record {
 	headers := v.Mask.Headers(r.Headers)
 	masked := !slices.EqualFunc(headers, r.Headers, func(a, b kgo.RecordHeader) bool {
 		return bytes.Equal(a.Value, b.Value)
 	})
-	return Record{
-		r, v.decodePart(r, "key", r.Key, schema.KeyIDHeader), v.decodePart(r, "value", r.Value, schema.ValueIDHeader),
-		headers, masked,
+	return Record{r, v.DecodePart(r, "key"), v.DecodePart(r, "value"), headers, masked}
+}
+
+// DecodePart decodes and masks the part "key" or "value" of a record. It returns nil if that part is null.
+func (v *View) DecodePart(r *kgo.Record, name string) *Data {
+	b, decoder := *Part(r, name), v.ValueDecoder
+	if name == "key" {
+		decoder = v.KeyDecoder
+	}
+	switch {
+	case b == nil:
+		return nil
+	case v.Raw || decoder.IsAuto():
+		return v.detect(r, name, b)
+	}
+	// A decoder gets only the bytes that a raw view would reveal. Otherwise hex, or a .proto file with other field
+	// names, would bypass the mask.
+	rawView := View{Schemas: v.Schemas, Mask: v.Mask, Raw: true}
+	if d := rawView.detect(r, name, b); d.Masked {
+		if d.Problem == "" && decoder != (Decoder{Encoding: EncodingSchema}) {
+			d.Problem = fmt.Sprintf("The decoder %s is not applied to masked data.", decoder)
+		}
+		return d
+	}
+	d, err := v.apply(decoder, r, name, b)
+	if err != nil {
+		d = v.detect(r, name, b)
+		d.Problem = cmp.Or(d.Problem, fmt.Sprintf("The decoder %s cannot read the data: %v", decoder, err))
+	}
+	return d
+}
+
+// Part returns the field of a record that has the name "key" or "value".
+func Part(r *kgo.Record, name string) *[]byte {
+	if name == "key" {
+		return &r.Key
+	}
+	return &r.Value
+}
+
+func idHeader(part string) string {
+	if part == "key" {
+		return schema.KeyIDHeader
+	}
+	return schema.ValueIDHeader
+}
+
+// RemoveIDHeader removes the headers with the schema ID of the part "key" or "value" from a record.
+func RemoveIDHeader(r *kgo.Record, part string) {
+	isID := func(h kgo.RecordHeader) bool { return h.Key == idHeader(part) }
+	if slices.ContainsFunc(r.Headers, isID) {
+		r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), isID)
 	}
 }
 
-func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string) *Data {
-	if b == nil {
-		return nil
+// SchemaID returns the schema ID that the part "key" or "value" of a record appears to have, and reports whether there
+// is one. Other binary data, such as a number, can look the same.
+func SchemaID(r *kgo.Record, part string) (schema.ID, bool) {
+	id, _, ok := splitID(r, part, *Part(r, part))
+	return id, ok && *Part(r, part) != nil
+}
+
+// splitID returns the schema ID of b, which is at its start or in a header of r, and the bytes after the ID.
+func splitID(r *kgo.Record, part string, b []byte) (id schema.ID, payload []byte, ok bool) {
+	for _, h := range slices.Backward(r.Headers) {
+		// If a record has several schema ID headers, the last one takes precedence, as in Confluent's deserializers and
+		// in the broker's schema ID validation.
+		if h.Key == idHeader(part) && h.Value != nil && len(b) <= maxDecoded {
+			b = slices.Concat(h.Value, b)
+			break
+		}
 	}
+	id, payload, ok = schema.ReadID(b)
+	return id, payload, ok && id != (schema.ID{})
+}
+
+// detect decodes and masks b, which is not nil, in the format that its content suggests.
+func (v *View) detect(r *kgo.Record, name string, b []byte) *Data {
 	raw, paths := Data{Type: Binary, Bytes: b, Size: len(b)}, v.Mask[name]
 	if v.Raw && paths == nil {
 		return &raw
 	}
-	d, framed := raw, b
-	for _, h := range slices.Backward(r.Headers) {
-		// If a record has several schema ID headers, the last one takes precedence, as in Confluent's deserializers and
-		// in the broker's schema ID validation.
-		if h.Key == idHeader && h.Value != nil && len(b) <= maxDecoded {
-			framed = slices.Concat(h.Value, b)
-			break
-		}
-	}
+	d := raw
 	var s *Schema
-	id, payload, ok := schema.ReadID(framed)
-	if ok && id != (schema.ID{}) {
+	id, payload, ok := splitID(r, name, b)
+	if ok {
 		var err error
 		if s, err = v.decodePayload(&d, id, r.Topic+"-"+name, payload, paths != nil); errors.Is(err, errAmbiguous) {
 			d.hide()
@@ -122,7 +194,7 @@ func isJSONContainer(b []byte) bool {
 // masking by registering a schema with the same ID and other field names in a new context.
 var errAmbiguous = errors.New("fields are masked, and the ID may mean a different schema in another context")
 
-// decodePayload stores the payload in d as JSON, and returns its schema. It leaves d unchanged if it fails.
+// decodePayload stores the payload in d as JSON, and returns its schema. It keeps the bytes of d if it fails.
 func (v *View) decodePayload(d *Data, id schema.ID, subject string, payload []byte, masked bool) (*Schema, error) {
 	if len(payload) > maxDecoded {
 		return nil, fmt.Errorf("cannot decode more than %d MiB", maxDecoded>>20)
@@ -132,6 +204,7 @@ func (v *View) decodePayload(d *Data, id schema.ID, subject string, payload []by
 	}
 	s, err := v.Schemas.ByID(id, subject)
 	if err != nil {
+		d.lookupErr = err
 		return nil, err
 	}
 	if masked && !v.Schemas.IsUnique(id, s) {
@@ -144,6 +217,7 @@ func (v *View) decodePayload(d *Data, id schema.ID, subject string, payload []by
 	d.Type = s.Type()
 	d.Bytes = document
 	d.Schema = id
+	d.schema = s
 	return s, nil
 }
 
@@ -155,6 +229,20 @@ func IsText(b []byte) bool {
 
 // IsJSON reports whether Bytes are a JSON document.
 func (d *Data) IsJSON() bool { return d.Type != Binary && d.Type != String }
+
+// LookupError returns the error with which the request for the data's schema has failed, or nil.
+func (d *Data) LookupError() error { return d.lookupErr }
+
+// IsDecoded reports whether Bytes are a JSON document that a schema or a Decoder has produced from other bytes.
+func (d *Data) IsDecoded() bool {
+	return d != nil && d.IsJSON() && (d.Type.HasSchema() || d.Decoder != "")
+}
+
+// Checksum returns a checksum of a JSON document. It does not depend on white space, on the order of fields, or on the
+// notation of strings and numbers, all of which tools such as jq change.
+func Checksum(document []byte) uint32 {
+	return crc32.ChecksumIEEE(Marshal(convertNumbers((&Data{Type: JSON, Bytes: document}).tree())))
+}
 
 // tree returns the parsed JSON document, with numbers as json.Number. For data that is not JSON it returns a string.
 func (d *Data) tree() (tree any) {

@@ -64,7 +64,7 @@ func TestProduceAndCompareEndpointsAuthorizeBeforeParsing(t *testing.T) {
 	alice.await("GET "+v3+"/topics/t/configs", 200)
 	placeholders := strings.NewReplacer("{cluster}", "-", "{topic}", "t", "{partition}", "0")
 	for _, route := range routes() {
-		if route.isProduce() || strings.HasSuffix(route.pattern, "/compare") {
+		if route.isProduce() || route.isReadByPost() || strings.HasSuffix(route.pattern, "/compare") {
 			alice.want(placeholders.Replace(route.pattern)+"?with=t&filter=( {", 403, "moldau acls allow User:alice")
 		}
 	}

@@ -46,6 +46,17 @@ type dataJSON struct {
 	Truncated  bool       `json:"truncated,omitempty"`
 	Masked     bool       `json:"masked,omitempty"`
 	Problem    string     `json:"problem,omitempty"`
+	Decoder    string     `json:"decoder,omitempty"`
+	// Mismatch and Fields are set only on request.
+	Mismatch string      `json:"mismatch,omitempty"`
+	Fields   []fieldJSON `json:"fields,omitempty"`
+}
+
+// fieldJSON is one field of a key or value, for a cell of a table.
+type fieldJSON struct {
+	Path     string `json:"path"`
+	Text     string `json:"text"`
+	IsString bool   `json:"string,omitempty"`
 }
 
 func (f formatter) record(r serde.Record) recordJSON {
@@ -99,6 +110,7 @@ func (f formatter) data(d *serde.Data) *dataJSON {
 		Truncated: len(d.Bytes) > f.maxBytes,
 		Masked:    d.Masked,
 		Problem:   d.Problem,
+		Decoder:   d.Decoder,
 	}
 	if d.Schema.GUID != (schema.GUID{}) {
 		out.SchemaGUID = d.Schema.GUID.String()

@@ -32,7 +32,13 @@ type v3Part struct {
 	// client that tries to produce such data.
 	Truncated bool `json:"truncated"`
 	Masked    bool `json:"masked"`
+	// Decoder marks data whose type does not say how it was stored.
+	Decoder string `json:"decoder"`
 }
+
+// isAuto reports whether the part is text that is to be encoded with the topic's schema, if the topic has one. The type
+// AUTO is an extension, so Confluent's clients never get this behavior.
+func (p *v3Part) isAuto() bool { return p != nil && p.Type == "AUTO" }
 
 // produceStream handles a streaming v3 produce request. It writes a delivery report for each JSON object in the request
 // body while the client may still be sending. Records that arrive together are produced together.
@@ -158,6 +164,9 @@ func (p *producer) deliver(entries []json.RawMessage) []object {
 		if err == nil {
 			r.Value, err = p.encodePart("value", e.Value, asText, reports[i])
 		}
+		if err == nil {
+			err = p.applyTopicSchemas(r, e.Key.isAuto(), e.Value.isAuto())
+		}
 		if err != nil {
 			reports[i] = errorReport(err)
 			continue
@@ -185,7 +194,16 @@ func (p *producer) encodePart(name string, part *v3Part, asText bool, report obj
 		return nil, service.Errorf(42206, "The %s was truncated or masked when it was read, so it differs from the "+
 			"original: read it in full, or remove the fields truncated and masked", name)
 	}
+	if part.Decoder != "" {
+		return nil, service.Errorf(42206, "The %s was read with the decoder %.100s, so it differs from the original: "+
+			"read it with type=BINARY", name, part.Decoder)
+	}
 	part.part = name
+	if part.isAuto() {
+		// The text is encoded with the topic's schema when the record is complete.
+		e := &partEncoding{part: name, kind: serde.String}
+		return p.encode(e, part.Data)
+	}
 	e, err := p.resolveEncoding(part.encodingSpec)
 	if err != nil {
 		return nil, err

@@ -90,10 +90,8 @@ func (p *producer) record(e envelope, partition *int32) (*kgo.Record, error) {
 			return nil, service.JSONError(err)
 		}
 	}
-	p.pendingHeaders += len(headers)
-	if p.pendingHeaders > maxHeaders {
-		return nil, service.Errorf(http.StatusRequestEntityTooLarge,
-			"The records have more than %d headers: send fewer at once", maxHeaders)
+	if err := p.addHeaders(len(headers)); err != nil {
+		return nil, err
 	}
 	for _, h := range headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: cmp.Or(h.Name, h.Key), Value: h.Value})
@@ -103,6 +101,16 @@ func (p *producer) record(e envelope, partition *int32) (*kgo.Record, error) {
 	}
 	r.Partition = *partition
 	return r, checkPartition(p.topic, *partition)
+}
+
+// addHeaders counts n more headers. It returns an error if the request has too many.
+func (p *producer) addHeaders(n int) error {
+	p.pendingHeaders += n
+	if p.pendingHeaders > maxHeaders {
+		return service.Errorf(http.StatusRequestEntityTooLarge,
+			"The records have more than %d headers: send fewer at once", maxHeaders)
+	}
+	return nil
 }
 
 // encodingSpec holds the request fields that select the encoding and schema of a key or value.
@@ -229,12 +237,17 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 			"The %s is not of type %s (STRING needs a JSON string, and BINARY a Base64 string): %v",
 			e.part, e.kind, err)
 	}
-	p.pendingBytes += int64(len(b))
+	return b, p.addPending(len(b))
+}
+
+// addPending counts size more bytes of encoded data. It returns an error if the request must stop.
+func (p *producer) addPending(size int) error {
+	p.pendingBytes += int64(size)
 	if p.pendingBytes > 2*p.host.Config.MaxRequestBytes {
 		// Limit the encoded size too, because default values in a schema can make the records larger than the request.
-		return nil, &http.MaxBytesError{Limit: p.host.Config.MaxRequestBytes}
+		return &http.MaxBytesError{Limit: p.host.Config.MaxRequestBytes}
 	}
-	return b, p.r.Context().Err()
+	return p.r.Context().Err()
 }
 
 // send produces the records in order and returns one error per record. A successful record has its partition, offset

@@ -131,7 +131,8 @@ func (c *call) admit(route route) (err error) {
 		return service.Errorf(http.StatusBadRequest, "Only requests for consumer instances are relayed")
 	}
 	// In read-only mode, also reject GET requests to consumer instances, because a poll advances and commits offsets.
-	if err := c.host.CheckWritable(); err != nil && (forInstance || !strings.HasPrefix(route.pattern, http.MethodGet)) {
+	isRead := strings.HasPrefix(route.pattern, http.MethodGet) || route.isReadByPost()
+	if err := c.host.CheckWritable(); err != nil && (forInstance || !isRead) {
 		return err
 	}
 	if forInstance && c.r.Method == http.MethodHead {

@@ -2,7 +2,6 @@ package rest
 
 import (
 	"cmp"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -28,13 +27,16 @@ const (
 	maxPageTime = 10 * time.Second
 )
 
-// readFormat is the response format of the read endpoint: a JSON page, NDJSON or server-sent events.
+// readFormat is the response format of the read endpoint: a JSON page, NDJSON, server-sent events, the lines of
+// package recordjson, or CSV.
 type readFormat string
 
 const (
 	asPage   readFormat = "json"
 	asLines  readFormat = "ndjson"
 	asEvents readFormat = "sse"
+	asExport readFormat = "jsonl"
+	asCSV    readFormat = "csv"
 )
 
 func (f readFormat) media() string {
@@ -42,14 +44,17 @@ func (f readFormat) media() string {
 		asPage:   "application/json",
 		asLines:  "application/x-ndjson",
 		asEvents: "text/event-stream",
+		asExport: "application/jsonl",
+		asCSV:    "text/csv; charset=utf-8",
 	}[f]
 }
 
 // readRequest is one request to the stateless read endpoint.
 type readRequest struct {
 	*call
-	query  browse.Query
-	format readFormat
+	query    browse.Query
+	format   readFormat
+	renderer renderer
 	// wait is how long to wait at the end of the topic for a first record. It does not apply if follow is set.
 	wait   time.Duration
 	follow bool
@@ -97,7 +102,8 @@ func (c *call) connect() (*browse.Conn, error) {
 }
 
 func (r *readRequest) parse(q *parameters) (err error) {
-	r.format = readFormat(q.choice("format", string(asPage), string(asLines), string(asEvents)))
+	r.format = readFormat(q.choice("format",
+		string(asPage), string(asLines), string(asEvents), string(asExport), string(asCSV)))
 	for _, f := range []readFormat{asLines, asEvents} {
 		if q.Get("format") == "" && strings.Contains(r.r.Header.Get("Accept"), f.media()) {
 			r.format = f
@@ -121,17 +127,23 @@ func (r *readRequest) parse(q *parameters) (err error) {
 		q.check("partition", err)
 		r.query.Partitions = append(r.query.Partitions, int32(number))
 	}
-	if q.Has("key_base64") {
-		r.query.Key, err = base64.StdEncoding.DecodeString(q.Get("key_base64"))
-		q.check("key_base64", err)
-	} else if key := q.Get("key"); key != "" {
-		r.query.Key = []byte(key)
+	if q.Get("to") != "" {
+		to, err := browse.ParsePosition(q.Get("to"), time.Now().UTC())
+		if err == nil && r.query.Follow {
+			err = errors.New("a range with an end cannot wait for new records: set follow=false, and omit wait")
+		}
+		q.check("to", err)
+		r.query.To = &to
 	}
-	view := r.view(r.query.Topic)
-	if r.query.Key != nil && view.Mask["key"] != nil {
-		return maskedError(r.query.Topic)
+	var body struct{ Proto string }
+	if r.r.Method == http.MethodPost {
+		r.r.Body = http.MaxBytesReader(r.w, r.r.Body, maxPlainBody)
+		if err := service.ReadJSON(r.r, &body); err != nil {
+			return err
+		}
 	}
-	r.query.Render, err = r.newRenderer(q, view)
+	r.query.Render = r.render
+	err = r.parseRenderer(q, body.Proto)
 	return cmp.Or(err, q.err)
 }
 
@@ -142,28 +154,6 @@ func (c *call) view(topic string) serde.View {
 func maskedError(topic string) error {
 	return service.Errorf(40306,
 		"This request would reveal masked fields of %s: only users in moldau.http.unmasked.users may make it", topic)
-}
-
-func (c *call) newRenderer(q *parameters, view serde.View) (func(*kgo.Record) ([]byte, error), error) {
-	var filter *serde.Filter
-	if text := q.Get("filter"); text != "" {
-		var invalid error
-		if err := c.compute(func() { filter, invalid = serde.NewFilter(text) }); err != nil {
-			return nil, err
-		}
-		q.check("filter", invalid)
-	}
-	style := formatter{maxBytes: cmp.Or(q.number("max_bytes", 0), math.MaxInt), asText: q.flag("text")}
-	outputView := view
-	outputView.Raw = q.choice("type", "AUTO", string(serde.Binary)) == string(serde.Binary)
-	return func(r *kgo.Record) ([]byte, error) {
-		if filter != nil {
-			if matches, err := filter.Matches(c.r.Context(), view.Decode(r)); !matches {
-				return nil, err
-			}
-		}
-		return serde.Marshal(style.record(outputView.Decode(r))), nil
-	}, nil
 }
 
 func (r *readRequest) run() error {
@@ -236,6 +226,9 @@ func (r *readRequest) stream() *service.Stream {
 		if r.format == asPage {
 			r.printf(`{"data":[`)
 		}
+		if r.format == asCSV {
+			r.printf("%s", r.renderer.csvHeader())
+		}
 	}
 	return r.out
 }
@@ -257,7 +250,7 @@ func (r *readRequest) record(record []byte) error {
 	case r.format == asLines: // Put the resume cursor in every line, because the connection can break at any time.
 		record = record[:len(record)-1]
 		defer r.printf(",\"cursor\":%q}\n", r.reader.Cursor())
-	case r.delivered > 1:
+	case r.format == asPage && r.delivered > 1:
 		r.printf(",")
 	}
 	_, err := r.stream().Write(record)
@@ -277,7 +270,12 @@ func (r *readRequest) finish(err error) {
 			// Send no final event after a 503 error, so that the browser reconnects automatically.
 			r.event(name, p)
 		}
-	case asLines:
+	case asCSV:
+		_ = r.stream().Flush()
+		if err != nil {
+			r.printf("%s", csvLine([]string{"The export is incomplete: " + p.Message}))
+		}
+	case asLines, asExport:
 		_ = r.stream().Flush()
 		if err != nil {
 			r.printf("%s\n", serde.Marshal(p))

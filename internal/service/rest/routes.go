@@ -12,14 +12,21 @@ type route struct {
 	serve   func(*call) (any, error)
 }
 
+// isReadByPost reports whether the route only reads records, although its method is POST.
+func (r route) isReadByPost() bool { return strings.HasSuffix(r.pattern, "{topic}/records:read") }
+
 // isProduce reports whether the route's request body may contain records.
 func (r route) isProduce() bool {
-	return strings.HasPrefix(r.pattern, "POST /topics/") || strings.Contains(r.pattern, "{topic}/records")
+	return strings.HasPrefix(r.pattern, "POST /topics/") ||
+		strings.Contains(r.pattern, "{topic}/records") && !r.isReadByPost()
 }
 
 // recordOperation returns the ACL operation, READ or WRITE, that a route needs on the topic in its URL. It reports
 // false if the route does not read or produce records.
 func (r route) recordOperation() (kmsg.ACLOperation, bool) {
+	if r.isReadByPost() {
+		return kmsg.ACLOperationRead, true
+	}
 	if strings.HasPrefix(r.pattern, "GET ") {
 		return kmsg.ACLOperationRead, strings.HasSuffix(r.pattern, "{topic}/records")
 	}
@@ -84,6 +91,9 @@ func routes() []route {
 		{"POST " + topic + "/records", (*call).produceStream},
 		{"POST " + topic + "/records:batch", (*call).produceBatch},
 		{"GET " + topic + "/records", (*call).read},
+		{"POST " + topic + "/records:read", (*call).read},
+		{"POST " + topic + "/records:import", (*call).importLines},
+		{"GET " + topic + "/schemas", (*call).topicSchemas},
 		{"GET " + topic + "/compare", (*call).compare},
 
 		{"GET " + cluster + "/consumer-groups", listHandler("KafkaConsumerGroup", (*call).groups)},

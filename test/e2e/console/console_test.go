@@ -165,6 +165,7 @@ func startDemoNode(t *testing.T) *node {
 		}
 	}
 	must.OK(n.T, n.client.ProduceSync(t.Context(), records...).FirstErr())
+	n.produceFormats()
 
 	n.runCommands("groups reset billing -t orders --to-latest -y", "groups reset billing -t orders:1 --to-offset 12 -y")
 	for range 3 { // Simulate a consumer that repeatedly crashes on the same record.

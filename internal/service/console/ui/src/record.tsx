@@ -3,7 +3,7 @@
 
 import { type Long, useLoad } from "./api";
 import { bytes } from "./format";
-import { type Query, href, url } from "./route";
+import { type Query, href, route, url } from "./route";
 
 /** A non-null record key or value. */
 export interface Datum {
@@ -15,6 +15,19 @@ export interface Datum {
   truncated?: boolean;
   masked?: boolean;
   problem?: string;
+  /** The decoder that the user has chosen, if it has produced the data. */
+  decoder?: string;
+  /** Explains how the data differs from the topic's schema. */
+  mismatch?: string;
+  fields?: { path: string; text: string; string?: boolean }[];
+}
+
+/** A topic, and the decoders with which its records are read. `proto` is the text of a .proto file. */
+export interface Reading {
+  topic: string;
+  key_as?: string;
+  value_as?: string;
+  proto?: string;
 }
 
 export interface KafkaRecord {
@@ -44,6 +57,13 @@ export const previewBytes = 256;
 export const topicURL = (topic: string, resource: string, query?: Query) =>
   url(["rest", "v3", "clusters", "-", "topics", topic, resource], { text: "true", ...query });
 
+/** Returns the request that reads records with the given decoders. */
+export const readRequest = ({ topic, proto, ...decoders }: Reading, query: Query) => ({
+  url: topicURL(topic, proto ? "records:read" : "records", { details: "true", ...decoders, ...query }),
+  method: proto ? "POST" : "GET",
+  body: proto ? { proto } : undefined,
+});
+
 /** Returns the URL of the first record at or after the given offset. */
 export const recordURL = (at: RecordLocation, query?: Query) =>
   topicURL(at.topic, "records", {
@@ -57,6 +77,27 @@ export const recordURL = (at: RecordLocation, query?: Query) =>
 export const recordLink = (topic: string, partition: number | string, offset: Long) =>
   href(["topics", topic, "records", partition, offset]);
 
+const formatNames: Record<string, string> = {
+  AVRO: "Avro",
+  PROTOBUF: "Protobuf",
+  JSONSCHEMA: "JSON Schema",
+  STRING: "Text",
+  BINARY: "Binary",
+};
+
+export const formatName = (d: { type: string; decoder?: string }) =>
+  d.decoder ? `as ${d.decoder}` : (formatNames[d.type] ?? d.type);
+
+/** Renders text with the words of the current text search highlighted. */
+export function highlight(text: string) {
+  const { filter = "" } = route().query;
+  const isExpression = /[()<>=]|^(key|value|headers)\b/.test(filter.replace(/"[^"]*"/g, ""));
+  const words = isExpression ? null : filter.match(/"[^"]+"|[^\s"]+/g);
+  if (!words) return text;
+  const pattern = words.map((word) => word.replaceAll('"', "").replace(/\W/g, "\\$&")).join("|");
+  return text.split(new RegExp(`(${pattern})`, "i")).map((part, i) => (i % 2 ? <mark>{part}</mark> : part));
+}
+
 /** Renders a one-line preview of a key or value. Placeholders such as "null" are shown in italics. */
 export function previewOf(d: Datum | null) {
   if (!d) return <i>null</i>;
@@ -64,7 +105,7 @@ export function previewOf(d: Datum | null) {
   if (d.type === "BINARY") return <i>{bytes(d.size)}, binary</i>;
   return (
     <code>
-      {d.data}
+      {highlight(d.data)}
       {d.truncated && "…"}
     </code>
   );

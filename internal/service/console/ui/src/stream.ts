@@ -17,11 +17,18 @@ export interface StreamState {
   problem?: string;
 }
 
+/** An HTTP request that reads records. */
+interface Source {
+  url: string;
+  method: string;
+  body?: unknown;
+}
+
 /**
  * Calls `on` for each server-sent event. Unlike EventSource, it throws the server's error message if the request fails.
  */
-async function listen(url: string, signal: AbortSignal, on: (event: string, data: string, id?: string) => void) {
-  for await (const block of split(await call(url, "GET", undefined, signal), "\n\n")) {
+async function listen(from: Source, signal: AbortSignal, on: (event: string, data: string, id?: string) => void) {
+  for await (const block of split(await call(from.url, from.method, from.body, signal), "\n\n")) {
     const fields = Object.fromEntries(block.split("\n").map((line) => line.split(/: ?(.*)/s)));
     if (fields.data) on(fields.event ?? "message", fields.data, fields.id);
   }
@@ -31,9 +38,10 @@ async function listen(url: string, signal: AbortSignal, on: (event: string, data
  * Streams records and keeps the last `keep` of them. The component renders at most once per animation frame. The read
  * restarts when `restartKey` changes. A live read resumes from its cursor after a connection failure. It also
  * disconnects while the tab is hidden, because a browser allows only six connections per host across all tabs.
+ * Nothing is read while `source` returns undefined.
  */
 export function useRecordStream(
-  source: (cursor?: string) => string,
+  source: (cursor?: string) => Source | undefined,
   keep: number,
   live: boolean,
   restartKey: unknown,
@@ -76,10 +84,12 @@ export function useRecordStream(
     };
     const connect = async () => {
       disconnect();
+      const from = source(stream.cursor);
+      if (!from) return stop();
       if (!stream.running || (live && document.hidden)) return;
       connection = new AbortController();
       const { signal } = connection;
-      const error: Error | void = await listen(source(stream.cursor), signal, handleEvent).catch((e) => e);
+      const error: Error | void = await listen(from, signal, handleEvent).catch((e) => e);
       if (signal.aborted) return;
       stream.problem = error?.message;
       if (!live && !error && !completed)
@@ -99,6 +109,6 @@ export function useRecordStream(
       cancelAnimationFrame(frame);
       document.removeEventListener("visibilitychange", connect);
     };
-  }, [source(), restartKey]);
+  }, [JSON.stringify(source()), restartKey]);
   return state;
 }

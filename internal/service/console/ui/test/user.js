@@ -78,6 +78,18 @@ export async function simulatedUser(page, inputDevice, screenshotDir) {
       }
     },
 
+    /** Checks or unchecks a checkbox. */
+    async toggle(name) {
+      await settled();
+      const target = page.getByRole("checkbox", { name, exact: true });
+      if (inputDevice === "mouse") {
+        await target.click();
+      } else {
+        await tabTo(target);
+        await page.keyboard.press("Space");
+      }
+    },
+
     async expectText(...texts) {
       for (const text of texts) await page.locator("main").getByText(text).first().waitFor();
     },

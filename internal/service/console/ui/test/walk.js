@@ -61,12 +61,18 @@ async function runAction(link, fields, button) {
   await submit(fields, button);
 }
 
-async function downloadContents() {
-  const [download] = await Promise.all([page.waitForEvent("download"), activate("Download")]);
+async function downloadContents(link = "Download") {
+  const [download] = await Promise.all([page.waitForEvent("download"), activate(link)]);
   return readFileSync(await download.path(), "utf8");
 }
 
+/** Chooses a file with the given contents in a file field. */
+const upload = (label, name, text) =>
+  page.getByLabel(label).setInputFiles({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
+
 const avro = (more = "") => `{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}${more}]}`;
+
+const filter = "Text or filter";
 
 const steps = {
   async login() {
@@ -135,14 +141,19 @@ const steps = {
     await expectText("10 records, oldest first. No more records.");
     await submit({ Since: "150m" }, "Search");
     await expectText(/^3 records, oldest/);
+    await submit({ Until: "30m" }, "Search");
+    await expectText(/^2 records, oldest/);
+    assert.equal((await runShownCommand()).trim().split("\n").length, 2);
+    await submit({ Until: "" }, "Search");
+    await expectText(/^3 records, oldest/);
     assert.equal((await runShownCommand()).trim().split("\n").length, 3);
-    await submit({ Since: "", Filter: "value.amount >" }, "Search");
+    await submit({ Since: "", [filter]: "value.amount >" }, "Search");
     await page.getByRole("alert").waitFor();
-    await submit({ Filter: "value.amount >= 580" }, "Search");
+    await submit({ [filter]: "value.amount >= 580" }, "Search");
     await expectText(/^2 records found \(60 scanned/);
-    assert.match(await downloadContents(), /^.*9007199254741050.*\n.*9007199254741051.*\n$/);
+    assert.match(await downloadContents("Export JSON"), /^.*9007199254741050.*\n.*9007199254741051.*\n$/);
     assert.match(await runShownCommand(), /9007199254741051/);
-    await submit({ Filter: "", Key: "order-1" }, "Search");
+    await submit({ [filter]: "", Key: "order-1" }, "Search");
     await expectText(/^1 record found/);
     await page.reload();
     await expectText(/^1 record found/);
@@ -160,6 +171,89 @@ const steps = {
     assert.equal(first, second);
     await page.keyboard.press("Escape");
     await expectFormClosed();
+  },
+
+  async recordBrowser() {
+    await open("Topics", "purchases");
+    await expectText(/^customer.name$/, /^Avro$/, "JSON ≠ schema", "Tombstone", "1 of these records does not have");
+    await checkPage("browser");
+    await submit({ [filter]: "hopper BRNO" }, "Search");
+    await expectText(/^2 records found/);
+    await activate("Details of 0@13");
+    await expectText('"sku": "TEA-13"', "trace-id:");
+    await activate("Copy value");
+    await expectText("Copied");
+    await checkPage("expanded");
+    await activate("Columns");
+    await user.toggle("customer.address.city");
+    await page.reload();
+    await page.getByRole("columnheader", { name: "customer.address.city" }).waitFor();
+    await activate("Columns");
+    await checkPage("columns");
+    assert.match(await downloadContents("Export CSV"), /^timestamp,.*,value.customer.address.city,.*\n.*,Brno,/);
+    await submit({ [filter]: "" }, "Search");
+    await activate("Send a record");
+    await expectText("The form starts with a sample");
+    await checkPage("sample");
+    await activate("Send");
+    await expectText("Sent to purchases");
+    await runShownCommand();
+    await submit({ Value: '{"idd": 1}' }, "Send");
+    await expectText("field idd");
+    await activate("Cancel");
+    await expectText("1 of these records does not have");
+  },
+
+  async decoders() {
+    await open("Topics", "visits");
+    await expectText("8 B, binary");
+    await fill({ "Key decoder": "Time window" });
+    await fill({ "Value decoder": "Long" });
+    await expectText(/^key.start$/, "2026-01-31T18:00:00.000Z", /^42$/, "as long");
+    assert.match(await runShownCommand(), /"key":"home","start":"2026-01-31T18:00:00.000Z"} 42/);
+    await checkPage("windows");
+    await open("Topics", "sensors");
+    await fill({ "Value decoder": "Protobuf file" });
+    await expectText("Choose a .proto file");
+    const proto = 'syntax = "proto3"; message Other {} message Reading { string room = 1; int32 celsius = 2; }';
+    await upload("Protobuf file", "sensors.proto", proto);
+    await submit({ "Value message": "Missing" }, "Search");
+    await expectText("it has Other, Reading");
+    await submit({ "Value message": "Reading" }, "Search");
+    await activate("Details of 0@0");
+    await expectText(/^celsius$/, '"room": "lab"');
+    await checkPage("protobuf");
+    assert.match(await downloadContents("Export JSON"), /"value":{"room":"lab","celsius":21}/);
+  },
+
+  async exportAndImport() {
+    const exportOf = async (topic) => {
+      await open("Topics", topic);
+      return downloadContents("Export JSON");
+    };
+    const importFile = async (text) => {
+      await upload("File with JSON lines", "records.jsonl", text);
+      await activate("Import");
+    };
+    const [masked, oddities, purchases] = [
+      await exportOf("payments"),
+      await exportOf("oddities"),
+      await exportOf("purchases"),
+    ];
+    shell("moldau topics create restored");
+    await page.goto(base + "#/topics/restored");
+    await activate("Import");
+    await importFile(oddities + masked);
+    await expectText(/Nothing was written. Line \d+ has masked fields/);
+    await importFile(oddities + purchases);
+    await expectText(/^Imported \d+ records/);
+    const raw = (topic) => shell(`moldau consume ${topic} --to end -f '%T %K %k{hex} %V %v{hex} %h\\n'`);
+    assert.equal(raw("restored"), raw("oddities") + raw("purchases"));
+    await importFile('{"value":"ok"}\n'.repeat(501) + '{"value":"lost","partition":9}');
+    await expectText(/Line 502 failed: Partition 9[^]*500 of 502 records were written[^]*none from line 501 on/);
+    await checkPage("import");
+    await activate("Cancel");
+    shell("moldau topics delete restored --yes");
   },
 
   async unusualRecords() {
@@ -295,17 +389,18 @@ const steps = {
     await activate("fresh");
     await runAction(
       "Send a record",
-      { Value: '{"id":9223372036854775807,"city":"Brno"}', "Value format": "JSON with schema", Partition: "3" },
+      { Value: '{"id":9223372036854775807,"city":"Brno"}', Partition: "3" },
       "Send",
     );
     await expectText("Sent to fresh");
     await activate("Close");
     await activate(/^\d+$/);
-    await expectText("AVRO", '"id": 9223372036854775807');
-    await activate("Schema 2");
+    await expectText("Avro", '"id": 9223372036854775807');
+    await activate("Schema 3");
     await activate("fresh-value");
     await runAction("Delete", { "Type fresh-value to confirm": "fresh-value" }, "Delete the subject");
-    await expectText("There are no schemas");
+    await expectHeading("Schemas");
+    await expectNoText("fresh-value");
     await open("Topics", "fresh");
     await activate("Delete");
     assert(await page.getByRole("button", { name: "Delete the topic" }).isDisabled());

@@ -1,20 +1,22 @@
+import { useState } from "preact/hooks";
 import { useLoad } from "../api";
 import { ActionLink } from "../form";
 import { bytes, hexdump, indent, time } from "../format";
-import { type Datum, type KafkaRecord, type RecordLocation, previewOf, isRedacted, recordURL } from "../record";
+import type { Datum, KafkaRecord, RecordLocation } from "../record";
+import { formatName, highlight, isRedacted, previewOf, recordURL } from "../record";
 import { hrefWith, href, route } from "../route";
-import { Badge, Facts, Page, ShellCommand, Show, Table } from "../ui";
+import { Badge, type Children, Facts, Page, ShellCommand, Show } from "../ui";
 import { Send, SendAgain, consumeOne } from "./send";
 
 /** The number of bytes of a key or value that are fetched initially, and after the user selects "Show all". */
-const initialBytes = 64 << 10;
+export const initialBytes = 64 << 10;
 const maxBytes = 4 << 20;
 
 export function RecordPage(at: RecordLocation) {
   const { whole, raw } = route().query;
   const type = raw && "BINARY";
   const loaded = useLoad<{ data: KafkaRecord[] }>(
-    recordURL(at, { max_bytes: whole ? maxBytes : initialBytes, type }),
+    recordURL(at, { max_bytes: whole ? maxBytes : initialBytes, type, details: "true" }),
     0,
   );
   const record = loaded.data?.data[0];
@@ -36,8 +38,8 @@ export function RecordPage(at: RecordLocation) {
       )}
       <a
         class="button"
-        href={recordURL(found, { type, text: "", format: "ndjson" })}
-        download={`${at.topic}-${at.partition}-${found.offset}.json`}
+        href={recordURL(found, { type, text: "", format: "jsonl" })}
+        download={`${at.topic}-${at.partition}-${found.offset}.jsonl`}
       >
         Download
       </a>
@@ -64,32 +66,7 @@ export function RecordPage(at: RecordLocation) {
               {!masked && <SendAgain at={found} record={r} />}
               {editable && <Send topic={at.topic} template={r} />}
               <Facts of={{ Time: time(r.timestamp), Partition: r.partition_id, Offset: r.offset }} />
-              <KeyOrValue
-                name="Key"
-                of={r.key}
-                searchTopic={r.key?.type !== "BINARY" && !r.key?.truncated && !r.key?.masked ? at.topic : undefined}
-              />
-              <KeyOrValue name="Value" of={r.value} />
-              <div class="row">
-                <h2>Headers</h2>
-                <RedactionBadges masked={r.headers_masked} truncated={r.headers_truncated} />
-              </div>
-              <Table
-                label="Headers"
-                rows={r.headers}
-                columns={[
-                  ["Name", (h) => <code>{h.name}</code>],
-                  [
-                    "Value",
-                    (h) =>
-                      h.value ? (
-                        <code class="long">{h.text ?? hexdump(h.value)}</code>
-                      ) : (
-                        <i>{h.value === null ? "null" : "empty"}</i>
-                      ),
-                  ],
-                ]}
-              />
+              <RecordContents topic={at.topic} of={r} wholeLink={whole ? undefined : hrefWith({ whole: "true" })} />
               <ShellCommand of={consumeOne(found)} />
             </>
           )
@@ -99,46 +76,117 @@ export function RecordPage(at: RecordLocation) {
   );
 }
 
-function KeyOrValue({ name, of: d, searchTopic }: { name: string; of: Datum | null; searchTopic?: string }) {
-  const text = d?.data && (d.type === "BINARY" ? hexdump(d.data) : d.type === "STRING" ? d.data : indent(d.data));
+/**
+ * Shows the key, the headers and the value of a record. `wholeLink` leads to a view with more of a truncated record.
+ * The children are shown above the key.
+ */
+export function RecordContents(p: { topic: string; of: KafkaRecord; wholeLink?: string; children?: Children }) {
+  const { key, value, headers, headers_masked, headers_truncated } = p.of;
+  const canSearch = key?.data && key.type !== "BINARY" && !key.truncated && !key.masked;
+  const { key_as, key_message, value_as, value_message } = route().query;
+  const keyLink = href(["topics", p.topic], { key: key?.data, key_as, key_message, value_as, value_message });
   return (
-    <section aria-label={name}>
+    <div class="record">
+      <KeyOrValue name="Value" of={value} wholeLink={p.wholeLink} />
+      <div>
+        {p.children}
+        <KeyOrValue name="Key" of={key} wholeLink={p.wholeLink}>
+          {canSearch && (
+            <a class="button quiet" href={keyLink}>
+              All records with this key
+            </a>
+          )}
+        </KeyOrValue>
+        <div>
+          <div class="row">
+            <h2>Headers</h2>
+            <RedactionBadges masked={headers_masked} truncated={headers_truncated} wholeLink={p.wholeLink} />
+          </div>
+          <pre class="card">
+            {!headers.length && <i>none</i>}
+            {headers.map((h) => (
+              <div>
+                <b>{h.name}:</b>{" "}
+                {h.value ? highlight(h.text ?? hexdump(h.value)) : <i>{h.value === null ? "null" : "empty"}</i>}
+              </div>
+            ))}
+          </pre>
+        </div>
+      </div>
+    </div>
+  );
+}
+
+function KeyOrValue(p: { name: string; of: Datum | null; wholeLink?: string; children?: Children }) {
+  const d = p.of;
+  const isJSON = d && d.type !== "BINARY" && d.type !== "STRING";
+  const text = d?.data && (isJSON ? indent(d.data) : d.type === "BINARY" ? hexdump(d.data) : d.data);
+  return (
+    <div>
       <div class="row">
-        <h2>{name}</h2>
+        <h2>{p.name}</h2>
         {d && (
           <Badge tone="plain">
-            {d.type}, {bytes(d.size)}
+            {formatName(d)}, {bytes(d.size)}
           </Badge>
         )}
-        <RedactionBadges masked={d?.masked} truncated={d?.truncated} />
+        <RedactionBadges masked={d?.masked} truncated={d?.truncated} wholeLink={p.wholeLink} />
         {d?.schema_id && (
           <a class="button quiet" href={href(["schemas"], { id: d.schema_id })}>
             Schema {d.schema_id}
           </a>
         )}
-        {searchTopic && d?.data && !d.schema_id && (
-          <a class="button quiet" href={href(["topics", searchTopic], { key: d.data })}>
-            All records with this key
-          </a>
+        {p.children}
+        {text && !d.truncated && (
+          <CopyButton label={`Copy ${p.name.toLowerCase()}`} text={d.type === "BINARY" ? d.data : text} />
         )}
       </div>
-      {d?.problem && <p class="note warn">{d.problem}</p>}
-      <pre class="card">{text || previewOf(d)}</pre>
-    </section>
+      {(d?.mismatch || d?.problem) && (
+        <p class="note warn">
+          {d.mismatch} {d.problem}
+        </p>
+      )}
+      <pre class="card">{!text ? previewOf(d) : isJSON ? withFieldNames(text) : highlight(text)}</pre>
+    </div>
   );
 }
 
-const RedactionBadges = (p: { masked?: boolean; truncated?: boolean }) => (
+/** Renders indented JSON with its field names set off from the values. A large document is left plain, for speed. */
+const withFieldNames = (json: string) =>
+  json.length > 4 * initialBytes
+    ? json
+    : json.split(/^( *"(?:[^"\\\n]|\\.)*":)/m).map((part, i) => (i % 2 ? <b>{highlight(part)}</b> : highlight(part)));
+
+export function CopyButton({ label, text }: { label: string; text: string }) {
+  const [copied, setCopied] = useState("");
+  const copy = () => {
+    const fill = (e: ClipboardEvent) => {
+      e.clipboardData!.setData("text/plain", text);
+      e.preventDefault();
+    };
+    addEventListener("copy", fill);
+    // execCommand is used because navigator.clipboard is unavailable over plain HTTP.
+    if (document.execCommand("copy")) setCopied(text);
+    removeEventListener("copy", fill);
+  };
+  return (
+    <button type="button" class="quiet" onClick={copy}>
+      {copied === text ? "Copied" : label}
+    </button>
+  );
+}
+
+const RedactionBadges = (p: { masked?: boolean; truncated?: boolean; wholeLink?: string }) => (
   <>
     {p.masked && <Badge tone="warn">masked</Badge>}
     {p.truncated && <Badge tone="warn">truncated</Badge>}
     {p.truncated &&
-      (route().query.whole ? (
-        "Download the record to see all of it."
-      ) : (
-        <a class="button quiet" href={hrefWith({ whole: "true" })}>
+      (p.wholeLink ? (
+        <a class="button quiet" href={p.wholeLink}>
           Show all
         </a>
+      ) : (
+        "Download the record to see all of it."
       ))}
   </>
 );

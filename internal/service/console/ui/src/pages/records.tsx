@@ -1,12 +1,16 @@
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { onReload } from "../api";
+import { automaticColumns, isField, partOf } from "../columns";
 import { command } from "../command";
-import { QueryForm, Field } from "../form";
-import { count, parseTime, number, time } from "../format";
-import { previewOf, previewBytes, recordLink, topicURL } from "../record";
+import { ActionLink, QueryForm, Field } from "../form";
+import { count, parseTime, number } from "../format";
+import { type Reading, previewBytes, readRequest } from "../record";
 import { hrefWith, route } from "../route";
 import { useRecordStream } from "../stream";
-import { Badge, Problem, ShellCommand, Table } from "../ui";
+import { Badge, Problem, ShellCommand } from "../ui";
+import { DecoderField, ProtoFields, decoderOf, useProtoFile, usesProtoFile } from "./decoders";
+import { ColumnChooser, RecordTable } from "./record_table";
+import { ExportLink, Import } from "./transfer";
 
 const pageRecords = 50;
 const liveRecords = 25;
@@ -14,32 +18,49 @@ const liveRecords = 25;
 const newestRecords = 2000;
 
 export function Records({ topic, partitions }: { topic: string; partitions: number }) {
-  const { since = "", partition, key, filter, isolation, cursor, live } = route().query;
+  const { since = "", until = "", partition, key, filter, isolation, cursor, live, columns: chosen } = route().query;
   const [searchCount, setSearchCount] = useState(0);
   const searchAgain = () => setSearchCount((n) => n + 1);
   useLayoutEffect(() => onReload(searchAgain), []);
 
+  const [isChoosing, setChoosing] = useState(false);
+  const [exportProblem, setExportProblem] = useState("");
+  const [protoFile, setProtoFile] = useProtoFile(topic);
+  const needsProto = usesProtoFile("key") || usesProtoFile("value");
+  const proto = needsProto ? protoFile : null;
+  const reading: Reading = { topic, key_as: decoderOf("key"), value_as: decoderOf("value"), proto: proto?.text };
+  const lacksProto = needsProto && !proto;
+
   const newest = !!live || !(since || key || filter || cursor);
   const keep = live ? liveRecords : pageRecords;
   const perPartition = Math.min(keep, Math.ceil(newestRecords / (partition ? 1 : partitions)));
-  const start = useMemo(() => parseTime(since), [since, searchCount]);
+  const [start, end] = useMemo(() => [since, until].map(parseTime), [since, until, searchCount]);
   const query = {
     from: start || (newest ? `-${perPartition}` : "earliest"),
+    to: live ? "" : end,
     partition,
     key,
     filter,
     isolation_level: isolation || "read_uncommitted",
   };
+  const fieldsOf = (columns: string[]) => columns.filter(isField).join(",");
   const source = (at = cursor) =>
-    topicURL(topic, "records", {
-      ...query,
-      cursor: at,
-      format: "sse",
-      follow: String(!!live),
-      limit: newest ? "" : keep,
-      max_bytes: previewBytes,
-    });
+    lacksProto
+      ? undefined
+      : readRequest(reading, {
+          ...query,
+          cursor: at,
+          format: "sse",
+          follow: String(!!live),
+          limit: newest ? "" : keep,
+          max_bytes: previewBytes,
+          columns: fieldsOf(chosen?.split(",") ?? []),
+        });
   const [stream, stop] = useRecordStream(source, keep, !!live, searchCount);
+  const columns = chosen
+    ? chosen.split(",").toSorted((a, b) => partOf(a).localeCompare(partOf(b)))
+    : automaticColumns(stream.records);
+  const mismatches = stream.records.filter((r) => r.key?.mismatch || r.value?.mismatch).length;
 
   let summary: string;
   if (live) {
@@ -47,7 +68,7 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
     summary = `${count(stream.matched, "record")} so far${hidden}.`;
   } else if (newest) {
     const limit = perPartition < keep ? `, up to ${perPartition} per partition` : "";
-    summary = `The newest ${count(stream.records.length, "record")}${limit}.`;
+    summary = `The newest ${count(stream.records.length, "record")}${until ? " before the end of the range" : ""}${limit}.`;
   } else {
     const scanned = key || filter ? ` found (${number(stream.scanned ?? 0)} scanned)` : "";
     const remaining = stream.remaining ? `${number(stream.remaining)} left to scan.` : "";
@@ -60,27 +81,40 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
     filter,
     "isolation-level": isolation,
   };
-  const downloadURL = topicURL(topic, "records", { ...query, text: "", format: "ndjson" });
-  const encoding = (part: "key" | "value") =>
-    stream.records.some((r) => /AVRO|PROTOBUF|SCHEMA/.test(r[part]?.type ?? "")) && "schema";
-  const decoded = { "key-as": !key && encoding("key"), "value-as": encoding("value") };
+  const decoded = { "key-as": reading.key_as, "value-as": reading.value_as, proto: proto?.name };
   // The default output format of `moldau consume` omits keys.
-  const output = decoded["key-as"] && "full";
-  let equivalent = command("consume", [topic], { ...flags, key, to: !live && "end", ...decoded, output });
-  if (key && !(live || since || filter || partition)) equivalent = command("find", [topic, key], decoded);
+  const output = reading.key_as && "full";
+  let equivalent = command("consume", [topic], { ...flags, key, to: !live && (end || "end"), ...decoded, output });
+  if (key && !(live || since || until || filter || partition)) equivalent = command("find", [topic, key], decoded);
+  const exported = { ...query, from: start || "earliest" };
+  const submitChoice = (e: Event) => e.target instanceof HTMLSelectElement && e.target.form!.requestSubmit();
   return (
     <>
+      <Import topic={topic} />
       <QueryForm submit="Search" also={{ cursor: "" }}>
-        <Field label="Since" name="since" value={since} hint="10m, date, offset" />
-        <Field label="Partition" name="partition" value={partition} hint="all" />
-        <Field label="Key" name="key" value={key} type="search" hint="any" />
-        <Field label="Filter" name="filter" value={filter} hint='value.amount > 100 && headers.source == "web"' wide />
+        <div class="fields full-width" onChange={submitChoice}>
+          <Field label="Since" name="since" value={since} hint="10m, date, offset" />
+          <Field label="Until" name="until" value={until} hint="5m, date, offset" />
+          <Field label="Partition" name="partition" value={partition} hint="all" />
+          <DecoderField part="key" />
+          <DecoderField part="value" />
+          <Field
+            label="Isolation level"
+            name="isolation"
+            value={isolation}
+            options={{ "": "read_uncommitted", read_committed: "read_committed" }}
+          />
+        </div>
+        {needsProto && <ProtoFields file={protoFile} onFile={setProtoFile} />}
         <Field
-          label="Isolation level"
-          name="isolation"
-          value={isolation}
-          options={{ "": "read_uncommitted", read_committed: "read_committed" }}
+          label="Text or filter"
+          name="filter"
+          value={filter}
+          type="search"
+          hint='Words to find, or a filter such as value.amount > 100 && headers.source == "web"'
+          wide
         />
+        <Field label="Key" name="key" value={key} hint="any" />
       </QueryForm>
       <div class="row">
         {live && <Badge tone={stream.running ? "good" : "plain"}>{stream.running ? "live" : "paused"}</Badge>}
@@ -102,34 +136,38 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
             Oldest
           </a>
         )}
-        <a class="button" href={hrefWith({ live: live ? "" : "true", since: "", cursor: "" })}>
+        <a class="button" href={hrefWith({ live: live ? "" : "true", since: "", until: "", cursor: "" })}>
           {live ? "Exit live mode" : "Live"}
         </a>
-        <a
-          class="button"
-          href={downloadURL}
-          download={`${topic}.ndjson`}
-          title="Download all matching records, untruncated, as newline-delimited JSON"
-        >
-          Download
-        </a>
+        <button aria-expanded={isChoosing} onClick={() => setChoosing(!isChoosing)}>
+          Columns
+        </button>
+        {!lacksProto &&
+          Object.entries({ jsonl: "Export JSON", csv: "Export CSV" }).map(([format, label]) => (
+            <ExportLink
+              {...{ reading, label }}
+              query={{ ...exported, format, columns: format === "csv" ? fieldsOf(columns) : "" }}
+              onProblem={setExportProblem}
+            />
+          ))}
+        <ActionLink action="import">Import</ActionLink>
       </div>
-      <Problem text={stream.problem} />
-      {(!stream.problem || stream.matched > 0) && (
-        <Table
-          label="Records"
-          class="records"
-          rows={newest ? stream.records.toReversed() : stream.records}
-          id={(r) => `${r.partition_id}@${r.offset}`}
-          empty={stream.running ? "Waiting for records…" : "No records."}
-          columns={[
-            ["Time", (r) => <time>{time(r.timestamp)}</time>],
-            [">Partition", (r) => r.partition_id],
-            [">Offset", (r) => <a href={recordLink(topic, r.partition_id, r.offset)}>{r.offset}</a>],
-            ["Key", (r) => previewOf(r.key)],
-            ["Value", (r) => previewOf(r.value)],
-          ]}
-        />
+      {isChoosing && <ColumnChooser records={stream.records} columns={columns} />}
+      <Problem text={stream.problem ?? exportProblem} />
+      {mismatches > 0 && (
+        <p class="note warn">
+          {number(mismatches)} of these records {mismatches === 1 ? "does" : "do"} not have the topic's schema.
+          Consumers that expect the schema may skip such records or fail.
+        </p>
+      )}
+      {stream.records.length ? (
+        <RecordTable {...{ reading, columns }} records={newest ? stream.records.toReversed() : stream.records} />
+      ) : (
+        !stream.problem && (
+          <p class="card empty">
+            {lacksProto ? "Choose a .proto file." : stream.running ? "Waiting for records…" : "No records."}
+          </p>
+        )
       )}
       <ShellCommand of={equivalent} />
     </>

@@ -1,10 +1,24 @@
-import { type Long, request } from "../api";
+import { useState } from "preact/hooks";
+import { type Long, request, useLoad } from "../api";
+import type { Part } from "../columns";
 import { command, commandLine } from "../command";
 import { Action, Field, type Values } from "../form";
-import { lines } from "../format";
-import { type Datum, type KafkaRecord, type RecordLocation, isRedacted, recordURL, topicURL } from "../record";
+import { indent, lines } from "../format";
+import type { Datum, KafkaRecord, RecordLocation } from "../record";
+import { formatName, isRedacted, recordURL, topicURL } from "../record";
+import { href, route } from "../route";
+import { Show } from "../ui";
 
-const formats = { STRING: "Text", schema: "JSON with schema", BINARY: "Base64", null: "Null" };
+/** The schema of a topic's keys or values. `problem` explains why there is no sample. */
+interface TopicSchema {
+  subject: string;
+  schema_version: number;
+  type: string;
+  sample?: string;
+  problem?: string;
+}
+
+type TopicSchemas = Record<Part, TopicSchema | null>;
 
 /** The headers in which Kafka Connect, Kafka Streams and Spring store the source topic of a dead-letter record. */
 const sourceTopicHeaders = ["__connect.errors.topic", "__streams.errors.topic", "kafka_dlt-original-topic"];
@@ -25,21 +39,43 @@ async function produce(topic: string, record: unknown): Promise<string> {
 export const consumeOne = (at: RecordLocation) =>
   command("consume", [at.topic], { partitions: at.partition, from: at.offset, number: 1, output: "json" });
 
-/** A form that produces a record. If `template` is set, the form is prefilled from that record. */
-export function Send({ topic, template }: { topic: string; template?: KafkaRecord }) {
+interface SendProps {
+  topic: string;
+  template?: KafkaRecord;
+}
+
+/** A form that produces a record. It is prefilled from `template`, or else with samples of the topic's schemas. */
+export function Send(p: SendProps) {
+  const isOpen = route().query.do === "send";
+  const { data, problem } = useLoad<TopicSchemas>(isOpen ? topicURL(p.topic, "schemas") : undefined, 0);
+  if (!isOpen) return null;
+  return data || problem ? <SendForm {...p} loaded={data} /> : <Show of={{}}>{() => null}</Show>;
+}
+
+function SendForm({ topic, template, loaded }: SendProps & { loaded?: TopicSchemas }) {
+  // Keep the first samples. Later ones have other dates, and would replace what the user has typed.
+  const [schemas] = useState(loaded);
   // Only headers that are a single line of text can be edited. All other headers are sent unchanged.
   const isLine = (h: KafkaRecord["headers"][0]) =>
     !/[=\r\n]/.test(h.name) && (!h.value || (!!h.text && !/[\r\n]/.test(h.text)));
   const uneditable = template?.headers.filter((h) => !isLine(h)).map(({ name, value }) => ({ name, value })) ?? [];
-  const formatOf = (d: Datum | null) =>
-    !d ? "null" : d.type === "BINARY" ? d.type : d.schema_id ? "schema" : "STRING";
-  const datum = (v: Values, part: "key" | "value") => {
+  // With the type AUTO, the server applies the topic's schema if there is one.
+  const formatsOf = (part: Part) => ({
+    ...(part === "key" && { optional: schemas?.key ? "Topic's schema (null if empty)" : "Automatic (null if empty)" }),
+    AUTO: schemas?.[part] ? `Topic's schema (${formatName(schemas[part])})` : "Automatic",
+    ...(!!template?.[part]?.schema_id && { schema: `Schema ${template[part].schema_id} of the record` }),
+    STRING: "Text without a schema",
+    BINARY: "Base64",
+    null: "Null",
+  });
+  const formatOf = (d: Datum | null) => (!d ? "null" : d.type === "BINARY" ? d.type : d.schema_id ? "schema" : "AUTO");
+  const datum = (v: Values, part: Part) => {
     const format = v[part + "Format"];
     const data = v[part];
     if (format === "null" || (format === "optional" && !data)) return null;
     return format === "schema"
       ? { schema_id: template?.[part]?.schema_id, data }
-      : { type: format === "BINARY" ? format : "STRING", data };
+      : { type: format === "optional" ? "AUTO" : format, data };
   };
   const record = (v: Values) => ({
     partition_id: v.partition ? +v.partition : undefined,
@@ -54,8 +90,10 @@ export function Send({ topic, template }: { topic: string; template?: KafkaRecor
   });
   const toCommand = (v: Values) => {
     const { key, value, headers } = record(v);
+    const encoding = (d: typeof key) => (d?.schema_id ? `schema:${d.schema_id}` : d?.type === "STRING" && "raw");
+    const flags = { "key-as": encoding(key), "value-as": encoding(value), partition: v.partition };
     if (
-      [key, value].every((d) => !d || d.type === "STRING") &&
+      [key, value].every((d) => d?.type !== "BINARY") &&
       key?.data !== "" &&
       (key || value) &&
       !uneditable.length &&
@@ -65,26 +103,28 @@ export function Send({ topic, template }: { topic: string; template?: KafkaRecor
         key: key?.data,
         tombstone: !value,
         header: lines(v.headers),
-        partition: v.partition,
+        ...flags,
       });
     }
     const field = (name: string, d: typeof key) => ({ [d?.type === "BINARY" ? `${name}Base64` : name]: d && d.data });
-    const encoding = (d: typeof key) => !!d && !d.type && (d.schema_id ? `schema:${d.schema_id}` : "schema");
     const json = {
       ...field("key", key),
       ...field("value", value),
       headers: headers.length ? headers.map((h) => ({ key: h.name, valueBase64: h.value })) : undefined,
     };
-    return command("produce", [v.topic, JSON.stringify(json)], {
-      input: "json",
-      "key-as": encoding(key),
-      "value-as": encoding(value),
-      partition: v.partition,
-    });
+    return command("produce", [v.topic, JSON.stringify(json)], { input: "json", ...flags });
   };
   const headers = template?.headers
     .filter(isLine)
     .map((h) => (h.value === null ? h.name : `${h.name}=${h.text ?? ""}`));
+  const value = template ? template.value?.data : schemas?.value?.sample && indent(schemas.value.sample);
+  const describe = (part: Part, s = schemas?.[part]) =>
+    s && (
+      <p class="muted">
+        The {part} is JSON, and is encoded with <a href={href(["schemas", s.subject])}>{s.subject}</a>, version{" "}
+        {s.schema_version}. {!template && (s.problem ?? "The form starts with a sample.")}
+      </p>
+    );
   return (
     <Action
       name="send"
@@ -93,15 +133,22 @@ export function Send({ topic, template }: { topic: string; template?: KafkaRecor
       command={toCommand}
       perform={(v) => produce(v.topic, record(v))}
     >
-      <Field label="Key" name="key" value={template?.key?.data} wide />
+      {describe("key")}
+      {describe("value")}
+      <Field label="Key" name="key" value={template ? template.key?.data : schemas?.key?.sample} wide />
       <Field
         label="Key format"
         name="keyFormat"
-        options={{ optional: "Text (null if empty)", ...formats }}
+        options={formatsOf("key")}
         value={template?.key ? formatOf(template.key) : undefined}
       />
-      <Field label="Value" name="value" rows={5} value={template?.value?.data} />
-      <Field label="Value format" name="valueFormat" options={formats} value={template && formatOf(template.value)} />
+      <Field label="Value" name="value" rows={Math.min(16, Math.max(5, lines(value).length))} value={value} />
+      <Field
+        label="Value format"
+        name="valueFormat"
+        options={formatsOf("value")}
+        value={template && formatOf(template.value)}
+      />
       <Field label="Topic" name="topic" value={topic} required />
       <Field label="Partition" name="partition" type="number" hint="by key" />
       <Field label="Headers (one per line)" name="headers" rows={2} hint="name=value" value={headers?.join("\n")} />

@@ -1,8 +1,9 @@
-package records
+package recordjson
 
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"reflect"
 	"strings"
@@ -10,30 +11,29 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
-func readJSON(text string, keyAs, valueAs encoding) ([]*kgo.Record, error) {
-	d := jsonInput{
-		reader: newJSONReader(strings.NewReader(text), keyAs, valueAs,
-			func() time.Time { return time.Unix(1e9, 0).UTC() }),
-	}
+func readJSON(text string, keyAs, valueAs serde.Encoding) ([]*kgo.Record, error) {
+	reader := NewReader(strings.NewReader(text), keyAs, valueAs, func() time.Time { return time.Unix(1e9, 0).UTC() })
 	var all []*kgo.Record
 	for {
-		records, err := d.read()
-		all = append(all, records...)
+		r, err := reader.Read()
 		if errors.Is(err, io.EOF) {
 			return all, nil
 		}
 		if err != nil {
-			return all, err
+			return all, fmt.Errorf("record %d: %w", len(all)+1, err)
 		}
+		all = append(all, r.Record)
 	}
 }
 
 func TestJSONReaderParsesRecordFields(t *testing.T) {
 	for name, c := range map[string]struct {
 		in      string
-		as      encoding
+		as      serde.Encoding
 		want    kgo.Record
 		noTopic bool
 	}{
@@ -86,7 +86,7 @@ func TestJSONReaderParsesRecordFields(t *testing.T) {
 		},
 		"encodings": {
 			in:   `{"value":258}`,
-			as:   encodingShort,
+			as:   serde.EncodingShort,
 			want: kgo.Record{Partition: -1, Value: []byte{1, 2}},
 		},
 		"escapes": {
@@ -99,9 +99,9 @@ func TestJSONReaderParsesRecordFields(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			as := c.as
 			if as == "" {
-				as = encodingText
+				as = serde.EncodingText
 			}
-			got, err := readJSON(c.in, encodingText, as)
+			got, err := readJSON(c.in, serde.EncodingText, as)
 			if err != nil || len(got) != 1 {
 				t.Fatalf("got %d records, %v", len(got), err)
 			}
@@ -136,7 +136,7 @@ func TestReadJSONRejectsInvalidInput(t *testing.T) {
 		"after an array":     {`[{"value":"v"}] x`, "not JSON"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := readJSON(c.in, encodingText, encodingText)
+			_, err := readJSON(c.in, serde.EncodingText, serde.EncodingText)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("error %v, want %q", err, c.want)
 			}
@@ -145,25 +145,29 @@ func TestReadJSONRejectsInvalidInput(t *testing.T) {
 }
 
 func TestReadJSONReturnsRecordsBeforeAnError(t *testing.T) {
-	got, err := readJSON(`{"value":"1"}`+"\n"+`{"value":"2"}`+"\n"+`oops`, encodingText, encodingText)
+	got, err := readJSON(`{"value":"1"}`+"\n"+`{"value":"2"}`+"\n"+`oops`, serde.EncodingText, serde.EncodingText)
 	if err == nil || len(got) != 2 {
 		t.Errorf("got %d records and %v, want 2 and an error", len(got), err)
 	}
 }
 
 func TestJSONWriterAppliesKeyAndValueEncodings(t *testing.T) {
-	r := sampleRecord()
+	r := &kgo.Record{
+		Topic: "orders", Partition: 3, Offset: 42, Timestamp: time.UnixMilli(1577836800123),
+		Key: []byte("k\x01"), Value: []byte(`{"a":1}`),
+		Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("1")}, {Key: "none"}},
+	}
 	for name, c := range map[string]struct {
-		keyAs, valueAs encoding
+		keyAs, valueAs serde.Encoding
 		want           string
 	}{
-		"text": {encodingText, encodingText, `"key":"k\u0001","value":"{\"a\":1}"`},
-		"json": {encodingText, encodingJSON, `"key":"k\u0001","value":{"a":1}`},
-		"hex":  {encodingHex, encodingHex, `"key":"6b01","value":"7b2261223a317d"`},
-		"long": {encodingShort, encodingLong, `"key":27393,"valueBase64":"eyJhIjoxfQ=="`},
+		"text": {serde.EncodingText, serde.EncodingText, `"key":"k\u0001","value":"{\"a\":1}"`},
+		"json": {serde.EncodingText, serde.EncodingJSON, `"key":"k\u0001","value":{"a":1}`},
+		"hex":  {serde.EncodingHex, serde.EncodingHex, `"key":"6b01","value":"7b2261223a317d"`},
+		"long": {serde.EncodingShort, serde.EncodingLong, `"key":27393,"valueBase64":"eyJhIjoxfQ=="`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := string(jsonWriter{c.keyAs, c.valueAs}.append(nil, r))
+			got := string(Writer{c.keyAs, c.valueAs}.Append(nil, Decoded{Record: r}))
 			want := `{"topic":"orders","partition":3,"offset":42,"timestamp":1577836800123,` + c.want +
 				`,"headers":[{"key":"h","value":"1"},{"key":"none","value":null}]}`
 			if got != want {
@@ -173,16 +177,43 @@ func TestJSONWriterAppliesKeyAndValueEncodings(t *testing.T) {
 	}
 }
 
+func TestDecodedRecordIsReadAsItsOriginalBytesUnlessItWasEdited(t *testing.T) {
+	line := string(Writer{serde.EncodingAuto, serde.EncodingAuto}.Append(nil, Decoded{
+		Record:       &kgo.Record{Value: []byte("original")},
+		DecodedValue: &serde.Data{Type: serde.Avro, Bytes: []byte(`{"id":9007199254740993,"a":1e+06}`)},
+	}))
+	for _, c := range []struct {
+		old, new string
+		as       serde.Encoding
+		want     string
+	}{
+		{"", "", serde.EncodingAuto, "original"},
+		{`"id":9007199254740993,"a":1e+06`, `"a": 1000000, "id": 9007199254740993`, serde.EncodingRaw, "original"},
+		{"993", "992", serde.EncodingAuto, "value has been changed"},
+		{"993", "992", serde.EncodingSchema, `{"id":9007199254740992`},
+		{`"key"`, `"masked":true,"key"`, serde.EncodingAuto, "was masked"},
+	} {
+		records, err := readJSON(strings.Replace(line, c.old, c.new, 1), c.as, c.as)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = string(records[0].Value)
+		}
+		if !strings.Contains(got, c.want) || err != nil && c.want == "original" {
+			t.Errorf("%q replaced by %q as %s: got %s, want %s", c.old, c.new, c.as, got, c.want)
+		}
+	}
+}
+
 // The JSON reader must parse the JSON writer's output back to the original bytes.
 func FuzzJSONRoundTrip(f *testing.F) {
 	f.Add([]byte("k"), []byte("v"), []byte("h"), int64(1), false, uint8(0))
 	f.Add([]byte("\xff\x00"), []byte("\"\\\u2028\x7f"), []byte{}, int64(0), true, uint8(2))
 	f.Add([]byte{}, []byte(`{"a": "\u00e9"}`), []byte("é"), int64(1577836800123), false, uint8(3))
 	f.Fuzz(func(t *testing.T, key, value, header []byte, ms int64, null bool, which uint8) {
-		as := encodings[int(which)%len(encodings)]
-		if as == encodingJSON {
+		as := serde.Encodings[int(which)%len(serde.Encodings)]
+		if as == serde.EncodingJSON {
 			// Test the text encoding instead. The JSON encoding removes white space, so it does not round-trip exactly.
-			as = encodingText
+			as = serde.EncodingText
 		}
 		r := &kgo.Record{
 			Topic:     "t",
@@ -203,7 +234,7 @@ func FuzzJSONRoundTrip(f *testing.F) {
 		if r.Headers[0].Value == nil {
 			r.Headers[0].Value = []byte{}
 		}
-		line := jsonWriter{as, as}.append(nil, r)
+		line := Writer{as, as}.Append(nil, Decoded{Record: r})
 		got, err := readJSON(string(line), as, as)
 		if err != nil || len(got) != 1 {
 			t.Fatalf("%s: %v", line, err)
@@ -226,7 +257,7 @@ func FuzzReadJSON(f *testing.F) {
 	f.Add(`{"value":"v","headers":{"a":[{}]}}[`)
 	f.Add(`[{"key":1,"value":{}},{"value":null}]{}`)
 	f.Fuzz(func(_ *testing.T, text string) {
-		_, _ = readJSON(text, encodingText, encodingLong)
+		_, _ = readJSON(text, serde.EncodingText, serde.EncodingLong)
 	})
 }
 
@@ -236,7 +267,7 @@ func BenchmarkReadJSON(b *testing.B) {
 	in := string(bytes.Repeat(line, 1000))
 	b.SetBytes(int64(len(in)))
 	for b.Loop() {
-		if records, err := readJSON(in, encodingText, encodingText); err != nil || len(records) != 1000 {
+		if records, err := readJSON(in, serde.EncodingText, serde.EncodingText); err != nil || len(records) != 1000 {
 			b.Fatal(len(records), err)
 		}
 	}

@@ -1,8 +1,9 @@
-package records
+package recordjson
 
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -17,16 +18,8 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/schema/serde"
 )
-
-// This file implements the JSON form of a record. The consume command writes it, and the produce command reads it back
-// to the same bytes.
-//
-//	{"topic": "users", "partition": 0, "offset": 12, "timestamp": 1767225600000,
-//	 "key": "alice", "value": "hello", "headers": [{"key": "trace", "value": "7f"}]}
-//
-// A null key, value or header value is JSON null. Bytes that are not valid UTF-8 are stored as base64 in keyBase64 or
-// valueBase64.
 
 // jsonRecord is a record as produce reads it from JSON. The RawMessage fields distinguish JSON null from a missing
 // field, which is nil.
@@ -40,6 +33,9 @@ type jsonRecord struct {
 	Value         json.RawMessage `json:"value"`
 	ValueBase64   *string         `json:"valueBase64"`
 	Headers       json.RawMessage `json:"headers"`
+	KeyChecksum   *uint32         `json:"keyChecksum"`
+	ValueChecksum *uint32         `json:"valueChecksum"`
+	Masked        bool            `json:"masked"`
 	// Offset and LeaderEpoch are accepted but ignored, because the broker assigns them to a new record.
 	Offset      json.RawMessage `json:"offset"`
 	LeaderEpoch json.RawMessage `json:"leaderEpoch"`
@@ -47,59 +43,66 @@ type jsonRecord struct {
 
 const jsonFields = "topic, partition, timestamp, key, keyBase64, value, valueBase64 and headers"
 
-// anyPartition indicates that the partitioner chooses the partition.
-const anyPartition = client.AnyPartition
+// Record is a record that a Reader has read.
+type Record struct {
+	*kgo.Record
+	// IsKeyBinary and IsValueBinary are true if the document has the bytes in base64. Such bytes are final, so a
+	// topic's schema is not applied to them by default.
+	IsKeyBinary, IsValueBinary bool
+}
 
-// jsonReader reads records from a sequence of JSON documents or from a JSON array.
-type jsonReader struct {
+// Reader reads records from a sequence of JSON documents or from a JSON array.
+type Reader struct {
 	decoder        *json.Decoder
 	buffered       *bufio.Reader
-	keyAs, valueAs encoding
+	keyAs, valueAs serde.Encoding
 	now            func() time.Time
 	array, started bool
 }
 
-func newJSONReader(r io.Reader, keyAs, valueAs encoding, now func() time.Time) *jsonReader {
+// NewReader returns a Reader for keys and values in the given encodings. now is the base of relative timestamps.
+func NewReader(r io.Reader, keyAs, valueAs serde.Encoding, now func() time.Time) *Reader {
 	buffered := bufio.NewReaderSize(r, 64<<10)
 	decoder := json.NewDecoder(buffered)
 	decoder.DisallowUnknownFields()
-	return &jsonReader{decoder: decoder, buffered: buffered, keyAs: keyAs, valueAs: valueAs, now: now}
+	return &Reader{decoder: decoder, buffered: buffered, keyAs: keyAs, valueAs: valueAs, now: now}
 }
 
-// read returns the next record, or io.EOF. If the document omits them, the partition is anyPartition and the topic is
-// empty.
-func (j *jsonReader) read() (*kgo.Record, error) {
+// Read returns the next record, or io.EOF. If the document omits them, the partition is client.AnyPartition and the
+// topic is empty.
+func (j *Reader) Read() (Record, error) {
 	if !j.started {
 		j.started = true
 		first, err := firstByte(j.buffered)
 		if err != nil {
-			return nil, err
+			return Record{}, err
 		}
 		if first == '[' {
 			j.array = true
 			if _, err := j.decoder.Token(); err != nil {
-				return nil, err
+				return Record{}, err
 			}
 		}
 	}
 	if j.array && !j.decoder.More() {
 		switch _, err := j.decoder.Token(); {
 		case errors.Is(err, io.EOF):
-			return nil, errors.New("the JSON array is not complete")
+			return Record{}, errors.New("the JSON array is not complete")
 		case err != nil:
-			return nil, jsonError(err)
+			return Record{}, jsonError(err)
 		}
 		j.array = false
 	}
 	var doc jsonRecord
 	if err := j.decoder.Decode(&doc); err != nil {
-		return nil, jsonError(err)
+		return Record{}, jsonError(err)
 	}
-	return doc.record(j.keyAs, j.valueAs, j.now())
+	r, err := doc.record(j.keyAs, j.valueAs, j.now())
+	return Record{r, doc.KeyBase64 != nil, doc.ValueBase64 != nil}, err
 }
 
-// more reports whether another complete line is buffered, so that the next document can be read without blocking.
-func (j *jsonReader) more() bool {
+// More reports whether another complete line is buffered, so that the next document can be read without blocking.
+func (j *Reader) More() bool {
 	rest, ok := j.decoder.Buffered().(*bytes.Reader)
 	if !ok || rest.Len() < 2 {
 		return false
@@ -144,8 +147,17 @@ func jsonError(err error) error {
 	return fmt.Errorf("not JSON: %s", message)
 }
 
-func (d *jsonRecord) record(keyAs, valueAs encoding, now time.Time) (*kgo.Record, error) {
-	r := &kgo.Record{Partition: anyPartition}
+func (d *jsonRecord) record(keyAs, valueAs serde.Encoding, now time.Time) (*kgo.Record, error) {
+	if d.Masked {
+		return nil, errors.New("the record was masked when it was exported, so it differs from the original: " +
+			"export it as a user in moldau.http.unmasked.users")
+	}
+	err := cmp.Or(chooseForm("key", &d.Key, &d.KeyBase64, d.KeyChecksum, keyAs),
+		chooseForm("value", &d.Value, &d.ValueBase64, d.ValueChecksum, valueAs))
+	if err != nil {
+		return nil, err
+	}
+	r := &kgo.Record{Partition: client.AnyPartition}
 	if d.Topic != nil {
 		r.Topic = *d.Topic
 	}
@@ -155,7 +167,6 @@ func (d *jsonRecord) record(keyAs, valueAs encoding, now time.Time) (*kgo.Record
 			return nil, fmt.Errorf("partition %d is negative", r.Partition)
 		}
 	}
-	var err error
 	if r.Timestamp, err = parseJSONTime(d.Timestamp, now); err != nil {
 		return nil, err
 	}
@@ -172,18 +183,34 @@ func (d *jsonRecord) record(keyAs, valueAs encoding, now time.Time) (*kgo.Record
 	return r, err
 }
 
+// chooseForm removes one of the two forms of a decoded key or value. It keeps the original bytes, unless the caller has
+// asked for encoding with a schema.
+func chooseForm(field string, decoded *json.RawMessage, original **string, checksum *uint32, as serde.Encoding) error {
+	switch {
+	case *decoded == nil || *original == nil || checksum == nil:
+	case as == serde.EncodingSchema:
+		*original = nil
+	case serde.Checksum(*decoded) == *checksum:
+		*decoded = nil
+	default:
+		return fmt.Errorf("%s has been changed, but %[1]sBase64 has the original bytes: remove %[1]sBase64 to write "+
+			"the changed %[1]s, or remove %[1]s to write the original", field)
+	}
+	return nil
+}
+
 func isNull(raw json.RawMessage) bool { return len(raw) == 0 || raw[0] == 'n' }
 
 // parseJSONBytes converts a JSON field to the bytes of a record key, value or header value. It decodes the field's text
 // with the given encoding. That text is the content of a JSON string, or the compact form of any other JSON value.
-func parseJSONBytes(field string, raw json.RawMessage, inBase64 *string, as encoding) ([]byte, error) {
+func parseJSONBytes(field string, raw json.RawMessage, inBase64 *string, as serde.Encoding) ([]byte, error) {
 	if inBase64 != nil {
 		if raw != nil {
 			return nil, fmt.Errorf("%s and %sBase64 exclude each other", field, field)
 		}
 		b, err := base64.StdEncoding.DecodeString(*inBase64)
 		if err != nil {
-			return nil, fmt.Errorf("%sBase64: %s is not valid base64", field, quoteShort([]byte(*inBase64)))
+			return nil, fmt.Errorf("%sBase64: %s is not valid base64", field, serde.QuoteShort([]byte(*inBase64)))
 		}
 		return b, nil
 	}
@@ -207,7 +234,7 @@ func parseJSONBytes(field string, raw json.RawMessage, inBase64 *string, as enco
 		}
 		text = compact.Bytes()
 	}
-	b, err := as.parse(text)
+	b, err := as.Parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", field, err)
 	}
@@ -226,7 +253,7 @@ func parseJSONTime(raw json.RawMessage, now time.Time) (time.Time, error) {
 	var s string
 	if err := json.Unmarshal(raw, &s); err != nil {
 		return time.Time{}, fmt.Errorf("timestamp: %s is neither milliseconds since 1970 nor a time as text",
-			quoteShort(raw))
+			serde.QuoteShort(raw))
 	}
 	t, err := human.ParseInstant(s, now)
 	if err != nil {
@@ -255,7 +282,7 @@ func parseJSONHeaders(raw json.RawMessage) ([]kgo.RecordHeader, error) {
 		return nil, fmt.Errorf("headers: %w", err)
 	}
 	if open != json.Delim('[') && open != json.Delim('{') {
-		return nil, fmt.Errorf("headers: want an array or an object, not %s", quoteShort(raw))
+		return nil, fmt.Errorf("headers: want an array or an object, not %s", serde.QuoteShort(raw))
 	}
 	for decoder.More() {
 		var h jsonHeader
@@ -275,133 +302,11 @@ func parseJSONHeaders(raw json.RawMessage) ([]kgo.RecordHeader, error) {
 				return nil, errors.New(`headers: want objects with "key" and "value" or "valueBase64"`)
 			}
 		}
-		value, err := parseJSONBytes("header "+strconv.Quote(*h.Key)+" value", h.Value, h.ValueBase64, encodingText)
+		value, err := parseJSONBytes("header "+strconv.Quote(*h.Key)+" value", h.Value, h.ValueBase64, serde.EncodingText)
 		if err != nil {
 			return nil, err
 		}
 		headers = append(headers, kgo.RecordHeader{Key: *h.Key, Value: value})
 	}
 	return headers, nil
-}
-
-// jsonWriter writes records in their JSON form, without a newline.
-type jsonWriter struct {
-	keyAs, valueAs encoding
-}
-
-// append appends r to dst as a single line of JSON.
-func (j jsonWriter) append(dst []byte, r *kgo.Record) []byte {
-	dst = append(dst, `{"topic":`...)
-	dst = appendJSONString(dst, r.Topic)
-	dst = append(dst, `,"partition":`...)
-	dst = strconv.AppendInt(dst, int64(r.Partition), 10)
-	dst = append(dst, `,"offset":`...)
-	dst = strconv.AppendInt(dst, r.Offset, 10)
-	dst = append(dst, `,"timestamp":`...)
-	dst = strconv.AppendInt(dst, r.Timestamp.UnixMilli(), 10)
-	if r.Attrs.TimestampType() == 1 {
-		dst = append(dst, `,"timestampType":"LogAppendTime"`...)
-	}
-	dst = append(dst, ',')
-	dst = appendJSONBytes(dst, "key", r.Key, j.keyAs)
-	dst = append(dst, ',')
-	dst = appendJSONBytes(dst, "value", r.Value, j.valueAs)
-	if len(r.Headers) > 0 {
-		dst = append(dst, `,"headers":[`...)
-		for i, h := range r.Headers {
-			if i > 0 {
-				dst = append(dst, ',')
-			}
-			dst = append(dst, `{"key":`...)
-			dst = appendJSONString(dst, h.Key)
-			dst = append(dst, ',')
-			dst = appendJSONBytes(dst, "value", h.Value, encodingText)
-			dst = append(dst, '}')
-		}
-		dst = append(dst, ']')
-	}
-	return append(dst, '}')
-}
-
-// appendJSONBytes appends a JSON field with b in the given encoding. If that encoding would lose data, it writes base64
-// and adds the suffix "Base64" to the field name.
-func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
-	dst = append(dst, '"')
-	dst = append(dst, field...)
-	switch {
-	case b == nil:
-		return append(dst, `":null`...)
-	case !as.fits(b) || as.size() == 0 && as != encodingHex && as != encodingBase64 && !utf8.Valid(b):
-		dst = append(dst, `Base64":"`...)
-		dst = base64.StdEncoding.AppendEncode(dst, b)
-		return append(dst, '"')
-	case (as == encodingJSON || as == encodingSchema) && isJSONContainer(b):
-		// Embed a key or value as JSON only if it is an object or array. Those survive a round trip through 'moldau
-		// produce', except for white space. An embedded string or number would be read back as plain text.
-		dst = append(dst, `":`...)
-		compact := bytes.NewBuffer(dst)
-		_ = json.Compact(compact, b) // Compact cannot fail, because isJSONContainer has validated b.
-		return compact.Bytes()
-	}
-	dst = append(dst, `":`...)
-	switch {
-	case as.isNumber():
-		text := as.append(nil, b)
-		if json.Valid(text) {
-			return append(dst, text...)
-		}
-		// Write NaN and the infinities as strings, because JSON has no numbers for them.
-		return appendJSONString(dst, text)
-	case as == encodingText || as == encodingRaw || as == encodingJSON || as == encodingSchema:
-		return appendJSONString(dst, b)
-	default:
-		dst = append(dst, '"')
-		dst = as.append(dst, b)
-		return append(dst, '"')
-	}
-}
-
-func isJSONContainer(b []byte) bool {
-	trimmed := bytes.TrimLeft(b, " \t\r\n")
-	return len(trimmed) > 0 && (trimmed[0] == '{' || trimmed[0] == '[') && json.Valid(b)
-}
-
-// appendJSONString appends s as a JSON string with only the escapes that JSON requires. Invalid UTF-8 is replaced by
-// U+FFFD.
-func appendJSONString[T string | []byte](dst []byte, s T) []byte {
-	dst = append(dst, '"')
-	start := 0
-	for i := 0; i < len(s); {
-		c := s[i]
-		if c >= ' ' && c != '"' && c != '\\' && c < utf8.RuneSelf {
-			i++
-			continue
-		}
-		if c >= utf8.RuneSelf {
-			r, size := utf8.DecodeRune([]byte(s[i:min(i+utf8.UTFMax, len(s))]))
-			if r == utf8.RuneError && size == 1 {
-				dst = append(append(dst, s[start:i]...), "\ufffd"...)
-				start = i + 1
-			}
-			i += size
-			continue
-		}
-		dst = append(dst, s[start:i]...)
-		switch c {
-		case '"', '\\':
-			dst = append(dst, '\\', c)
-		case '\n':
-			dst = append(dst, `\n`...)
-		case '\r':
-			dst = append(dst, `\r`...)
-		case '\t':
-			dst = append(dst, `\t`...)
-		default:
-			dst = append(dst, '\\', 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
-		}
-		i++
-		start = i
-	}
-	dst = append(dst, s[start:]...)
-	return append(dst, '"')
 }

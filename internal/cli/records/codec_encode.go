@@ -1,0 +1,105 @@
+package records
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/recordjson"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/serde"
+)
+
+// binaryPart is a key in the Context of a record that is being produced. It holds the name of a part, and marks that
+// the input had this part in base64.
+type binaryPart string
+
+// withBinaryParts returns the record with the marks for its binary parts.
+func withBinaryParts(r recordjson.Record) *kgo.Record {
+	if r.IsKeyBinary || r.IsValueBinary {
+		ctx := context.WithValue(context.Background(), binaryPart("key"), r.IsKeyBinary)
+		r.Context = context.WithValue(ctx, binaryPart("value"), r.IsValueBinary)
+	}
+	return r.Record
+}
+
+// encode converts the JSON key and value of a record to their schema's wire format in place.
+func (c *codec) encode(r *kgo.Record) error {
+	marks := r.Context
+	r.Context = nil // The Kafka client sets the context of the write only if the record has none.
+	for _, p := range c.parts() {
+		isBinary := marks != nil && marks.Value(binaryPart(p.name)) == true
+		if *serde.Part(r, p.name) == nil || !p.requiresSchema() && (!p.prefersSchema() || isBinary) {
+			continue
+		}
+		if err := c.encodePart(r, p); err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+	}
+	return nil
+}
+
+func (c *codec) encodePart(r *kgo.Record, p *part) (err error) {
+	writer, known := c.writers[topicPart{r.Topic, p.name}]
+	if !known {
+		if writer, err = c.findWriter(r.Topic, p); err != nil {
+			return err
+		}
+		c.writers[topicPart{r.Topic, p.name}] = writer
+	}
+	if writer == nil {
+		return nil
+	}
+	if err := writer.Encode(r); err != nil {
+		return cmdline.WithHint(err, "'moldau schemas sample %s' prints a valid %s; to write the bytes unchanged, "+
+			"add --%[2]s-as raw", writer.Subject, p.name)
+	}
+	return nil
+}
+
+// findWriter returns the schema with which to write a part of a topic, or nil if the part is written unchanged.
+func (c *codec) findWriter(topic string, p *part) (*serde.TopicSchema, error) {
+	subject := topic + "-" + p.name
+	switch {
+	case p.id != 0:
+		parsed, err := c.registry.schemas.ByID(schema.ID{Number: p.id}, subject)
+		version := serde.Version{Subject: subject, ID: p.id}
+		return &serde.TopicSchema{Version: version, Schema: parsed, Part: p.name}, err
+	case p.requiresSchema():
+		found, err := c.registry.schemas.ForTopic(topic, p.name)
+		if found == nil && err == nil {
+			err = cmdline.WithHint(fmt.Errorf("the schema registry has no subject %s", subject),
+				"register a schema with 'moldau schemas register %s FILE'", subject)
+		}
+		return found, err
+	}
+	found, err := c.registry.topicSchema(topic, p.name)
+	if unknown, ok := errors.AsType[*unknownSchemaError](err); ok {
+		return nil, c.checkPlainWrite(topic, p, unknown)
+	}
+	return found, err
+}
+
+// checkPlainWrite decides whether a part of a topic may be written unchanged although no registry has answered. The
+// topic's newest records are the remaining evidence:
+//
+//	                       | they have schema IDs | they have none | none can be read
+//	a registry exists      | error                | warning        | error
+//	no sign of a registry  | error                | nothing        | warning
+func (c *codec) checkPlainWrite(topic string, p *part, unknown *unknownSchemaError) error {
+	hint := fmt.Sprintf("name the registry with --registry, or add --%s-as raw to write the bytes unchanged", p.name)
+	switch total, withID := c.registry.countSchemaIDs(topic, p.name); {
+	case withID > 0 || total == 0 && unknown.registryExists:
+		if inner, ok := cmdline.Hint(unknown); ok {
+			hint = inner + "\n" + hint
+		}
+		return cmdline.WithHint(unknown, "%s", hint)
+	case total == 0 || unknown.registryExists:
+		c.env.Warning(fmt.Sprintf("no schema registry has said whether %s-%s exists, so the %[2]ss are written "+
+			"without a schema; name the registry with --registry, or confirm with --%[2]s-as raw", topic, p.name))
+	}
+	return nil
+}

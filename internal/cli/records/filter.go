@@ -1,0 +1,49 @@
+package records
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"regexp"
+
+	"moldau.dev/moldau/internal/client/recordjson"
+	"moldau.dev/moldau/internal/schema/serde"
+)
+
+// filter selects the records to print. Its conditions apply to the decoded form of a key or value, if there is one.
+type filter struct {
+	// key selects the records with this key. If it is nil, every key matches.
+	key *serde.KeyMatcher
+	// value is the filter on record values. If it is nil, every value matches.
+	value *regexp.Regexp
+	// expression is the user's --filter, or nil if there is none. view gives it the keys and values that the codec has
+	// not decoded.
+	expression *serde.Filter
+	view       serde.View
+}
+
+// matches reports whether r passes all conditions of the filter. It returns an error if the expression exceeds its
+// evaluation budget.
+func (f *filter) matches(r recordjson.Decoded) (bool, error) {
+	value := shownBytes(r.Value, r.DecodedValue, serde.EncodingAuto)
+	wanted := f.matchesKey(r) && (f.value == nil || value != nil && f.value.Match(value))
+	if !wanted || f.expression == nil {
+		return wanted, nil
+	}
+	record := f.view.Decode(r.Record)
+	record.Key, record.Value = cmp.Or(r.DecodedKey, record.Key), cmp.Or(r.DecodedValue, record.Value)
+	// The filter needs no cancelable context, because it limits its own evaluation cost per record.
+	return f.expression.Matches(context.Background(), record)
+}
+
+func (f *filter) matchesKey(r recordjson.Decoded) bool {
+	return f.key == nil || r.Key != nil && bytes.Equal(r.Key, f.key.Text) || f.key.Matches(r.DecodedKey)
+}
+
+// filterDecoder returns the decoder that gives a filter expression the numbers, or other text, that an encoding prints.
+func filterDecoder(as serde.Encoding) serde.Decoder {
+	if as.IsVerbatim() {
+		return serde.Decoder{}
+	}
+	return serde.Decoder{Encoding: as}
+}

@@ -1,0 +1,152 @@
+package serde
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/registryclient"
+)
+
+// TopicSchema is the schema of a topic's keys or values: a version of the subject TOPIC-key or TOPIC-value. The command
+// line and the console use it unless the user chooses another format.
+type TopicSchema struct {
+	Version
+	Schema *Schema
+	// Part is "key" or "value".
+	Part string
+}
+
+type latestResult struct {
+	version Version
+	err     error
+}
+
+type versionResult struct {
+	isVersion bool
+	err       error
+}
+
+// ForTopic returns the latest schema of the part "key" or "value" of a topic. It returns nil if the registry says that
+// there is none. After an error, the caller cannot tell whether the topic has a schema.
+func (s *Schemas) ForTopic(topic, part string) (*TopicSchema, error) {
+	s.expire()
+	subject := topic + "-" + part
+	result, known := s.latest[subject]
+	if !known {
+		result.version, result.err = s.Version(subject, -1)
+		s.latest[subject] = result
+	}
+	// Only these two codes are the registry's answer. Any web server can respond with a plain 404.
+	const subjectNotFound, versionNotFound = 40401, 40402
+	rejected, _ := errors.AsType[*httperror.Error](result.err)
+	if rejected != nil && (rejected.Code == subjectNotFound || rejected.Code == versionNotFound) {
+		return nil, nil
+	} else if result.err != nil {
+		return nil, result.err
+	}
+	parsed, err := s.ByID(schema.ID{Number: result.version.ID}, subject)
+	if err != nil {
+		return nil, err
+	}
+	return &TopicSchema{result.version, parsed, part}, nil
+}
+
+// IsVersion reports whether id belongs to a version of the topic's subject, including soft-deleted versions. Every GUID
+// counts as one, because other data does not begin with a registered GUID by accident.
+func (s *Schemas) IsVersion(t *TopicSchema, id schema.ID) (bool, error) {
+	if id.Number == t.ID || id.GUID != (schema.GUID{}) {
+		return true, nil
+	}
+	s.expire()
+	key := lookupKey{id, t.Subject}
+	result, known := s.versions[key]
+	if known {
+		return result.isVersion, result.err
+	}
+	if len(s.versions) >= maxLookups {
+		return false, nil
+	}
+	var versions []Version
+	target := fmt.Sprintf("/schemas/ids/%d/versions?deleted=true", id.Number)
+	err := s.client.Do(s.ctx, http.MethodGet, target, nil, &versions)
+	result.isVersion = slices.ContainsFunc(versions, func(v Version) bool { return v.Subject == t.Subject })
+	if registryclient.IsOutage(err) {
+		result.err = err
+	}
+	s.versions[key] = result
+	return result.isVersion, result.err
+}
+
+// Mismatch explains how the part "key" or "value" of a record differs from the topic's schema. It returns "" if the
+// data has that schema, is null or hidden, or if the topic's schema is absent or unknown.
+func (s *Schemas) Mismatch(topic, part string, d *Data) string {
+	if d != nil && d.inner != nil {
+		d = d.inner
+	}
+	if d == nil || d.Decoder != "" || d.Masked && !d.IsJSON() {
+		return ""
+	}
+	t, _ := s.ForTopic(topic, part) // The result is nil after an error.
+	switch {
+	case t == nil:
+		return ""
+	case !d.Type.HasSchema():
+		return fmt.Sprintf("The %s is not in the format of the topic's schema %s (%s).", part, t.Subject,
+			t.Schema.Type())
+	}
+	if isVersion, err := s.IsVersion(t, d.Schema); isVersion || err != nil {
+		return ""
+	}
+	return fmt.Sprintf("The %s has schema %v, which is not a version of %s.", part, d.Schema, t.Subject)
+}
+
+// Encode replaces the text in the key or value of r with its encoded form. Null stays null. The text is a JSON
+// document, but a string needs no quotes. The error names the field that does not match the schema.
+func (t *TopicSchema) Encode(r *kgo.Record) error {
+	data := Part(r, t.Part)
+	if *data == nil {
+		return nil
+	}
+	encoded, err := t.Schema.encodeText(t.ID, *data)
+	if err != nil {
+		return fmt.Errorf("the data does not match schema %d of %s: %w", t.ID, t.Subject, err)
+	}
+	*data = encoded
+	// A schema ID in a header would take precedence over the new one.
+	RemoveIDHeader(r, t.Part)
+	return nil
+}
+
+// encodeText is like Encode, but rejects unknown fields, and accepts a string without quotes if the schema allows one.
+func (s *Schema) encodeText(id int32, text []byte) (encoded []byte, err error) {
+	if !utf8.Valid(text) {
+		return nil, errors.New("it is binary and not JSON")
+	}
+	if !json.Valid(text) {
+		err = fmt.Errorf("%s is not JSON: %w", QuoteShort(text), json.Unmarshal(text, new(json.RawMessage)))
+	} else if encoded, err = s.encode(id, text, true); err == nil {
+		return encoded, nil
+	}
+	if s.isString() {
+		return s.encode(id, appendString(nil, string(text)), true)
+	}
+	return nil, err
+}
+
+// isString reports whether the schema's only type apart from null is a string or an enum.
+func (s *Schema) isString() bool {
+	if s.Type() != Avro {
+		return s.source.JSONRoot().Get("type").Text() == "string"
+	}
+	t := s.avro.root
+	isText := func(t *schema.AvroType) bool { return t.Kind == "string" || t.Kind == "enum" }
+	return isText(t) || t.Kind == "union" && !isChoice(t) && slices.ContainsFunc(t.Parts, isText)
+}

@@ -1,0 +1,70 @@
+package rest
+
+import (
+	"cmp"
+	"net/http"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/schema/serde"
+	"moldau.dev/moldau/internal/service"
+)
+
+// topicSchemas returns the schemas of a topic's keys and values, each with a sample. The registry checks that the user
+// may read or write the topic.
+func (c *call) topicSchemas() (any, error) {
+	schemas, resp := c.schemas(c.ctx, c.id), object{"key": nil, "value": nil}
+	for part := range resp {
+		found, err := schemas.ForTopic(c.r.PathValue("topic"), part)
+		if err != nil {
+			return nil, err
+		} else if found == nil {
+			continue
+		}
+		var sample []byte
+		if timeoutErr := c.compute(func() { sample, err = found.Schema.Sample(time.Now()) }); timeoutErr != nil {
+			return nil, timeoutErr
+		}
+		described := object{
+			"subject": found.Subject, "schema_version": found.Version.Version, "schema_id": found.ID,
+			"type": found.Schema.Type(),
+		}
+		if err == nil {
+			described["sample"] = string(sample)
+		} else {
+			described["problem"] = err.Error()
+		}
+		resp[part] = described
+	}
+	return resp, nil
+}
+
+// applyTopicSchemas encodes the text in the selected parts of r with the topic's schemas. A part without a schema is
+// left unchanged. If the registry does not say whether there is one, the record is rejected.
+func (p *producer) applyTopicSchemas(r *kgo.Record, key, value bool) (err error) {
+	if key && r.Key != nil {
+		err = p.applyTopicSchema(r, "key")
+	}
+	if err == nil && value && r.Value != nil {
+		err = p.applyTopicSchema(r, "value")
+	}
+	return err
+}
+
+func (p *producer) applyTopicSchema(r *kgo.Record, part string) error {
+	const hint = "To write the %s unchanged, choose text or binary as its format."
+	found, err := p.registry.ForTopic(r.Topic, part)
+	if err != nil {
+		return service.Errorf(service.AsError(err).Code, "Cannot tell whether the schema %s-%s exists: %v\n"+hint,
+			r.Topic, part, err, part)
+	} else if found == nil {
+		return nil
+	}
+	textSize := len(*serde.Part(r, part))
+	timeoutErr := p.compute(func() { err = found.Encode(r) })
+	if err != nil {
+		err = service.Errorf(http.StatusBadRequest, "Invalid %s: %v\n"+hint, part, err, part)
+	}
+	return cmp.Or(timeoutErr, err, p.addPending(len(*serde.Part(r, part))-textSize))
+}
