@@ -24,7 +24,7 @@ func TestProduceAndConsumeUseRegistrySchemas(t *testing.T) {
 	t.Parallel()
 	node := servicetest.Start(t, service.Services{registry.Definition()}, 1, "group.share.assignment.interval.ms=0",
 		"share.coordinator.state.topic.num.partitions=1")[0]
-	runSteps(t, node, []commandStep{
+	runCommands(t, node, []commandStep{
 		{"topics create t -c confluent.value.schema.validation=true", "", "created"},
 		{"produce t x", "", "failed.*its value has no schema id.*INVALID_RECORD"},
 		{"produce t {} --value-as schema", "", "failed.*t-value"},
@@ -71,7 +71,7 @@ func TestProduceAndConsumeUseRegistrySchemas(t *testing.T) {
 // commandStep is a command line, its input, and a regular expression for its output.
 type commandStep struct{ line, in, want string }
 
-func runSteps(t *testing.T, node *servicetest.Node, steps []commandStep) {
+func runCommands(t *testing.T, node *servicetest.Node, steps []commandStep) {
 	t.Helper()
 	for _, step := range steps {
 		if out := runCommand(t, node, step.line, step.in); !regexp.MustCompile(step.want).MatchString(out) {
@@ -86,7 +86,7 @@ func TestTopicSchemaIsTheDefault(t *testing.T) {
 	t.Parallel()
 	node := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
 	withDefault := strings.Replace(schemaOfN, "}]", `},{"name":"d","type":"int","default":0}]`, 1)
-	runSteps(t, node, []commandStep{
+	runCommands(t, node, []commandStep{
 		{"topics create t copy numbers", "", "created"},
 		{"schemas register t-value -", schemaOfN, "ID 1"},
 		{"schemas register t-key -", `"string"`, "ID 2"},
@@ -116,7 +116,7 @@ func TestTopicSchemaIsTheDefault(t *testing.T) {
 	lines := runCommand(t, node, "consume t --to end -q -o jsonl", "")
 	lines = regexp.MustCompile("warning: .*\n").ReplaceAllString(lines, "")
 	const dump = " --to end -q --key-as raw --value-as raw -f %K:%k{hex}:%V:%v{hex}:%T,"
-	runSteps(t, node, []commandStep{
+	runCommands(t, node, []commandStep{
 		{"produce copy -i json", lines, "^4 records"},
 		{"consume copy" + dump, "", "^" + runCommand(t, node, "consume t"+dump, "") + "$"},
 		{"produce copy -i json", strings.Replace(lines, `{"n":1}`, `{"n":9}`, 1), "^failed: .*value has been changed"},
@@ -128,7 +128,7 @@ func TestProduceWithoutAnAnswerFromARegistry(t *testing.T) {
 	t.Parallel()
 	node := &servicetest.Node{Kafka: startNode(t).Address}
 	const unknown = `(?s)^failed: .*cannot tell whether the schema .*-value exists.*--value-as raw`
-	runSteps(t, node, []commandStep{
+	runCommands(t, node, []commandStep{
 		{"topics create plain avro empty", "", "created"},
 		{"produce plain x", "", "^1 record"},
 		{"produce avro --value-as hex 000000000102", "", "^1 record"},
@@ -161,7 +161,7 @@ func TestProduceWithOnlyTheWritePermission(t *testing.T) {
 		return " --command-config " + file
 	}
 	root, shop := as("root"), as("shop")
-	runSteps(t, node, []commandStep{
+	runCommands(t, node, []commandStep{
 		{"topics create plain avro" + root, "", "created"},
 		{"schemas register avro-value -" + root, schemaOfN, "ID 1"},
 		{"acls allow shop write --topic plain --topic avro" + root, "", "allow"},

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 func TestCursorsTrackNumberOfUnfinishedPartitions(t *testing.T) {
@@ -45,6 +46,7 @@ func TestCursorsTrackNumberOfUnfinishedPartitions(t *testing.T) {
 
 func TestFilterMatchesKeyAndValue(t *testing.T) {
 	r := &kgo.Record{Key: []byte("k"), Value: []byte("an ERROR")}
+	key := func(text string) *serde.KeyMatcher { return &serde.KeyMatcher{Text: []byte(text)} }
 	null := &kgo.Record{}
 	empty := &kgo.Record{Key: []byte{}, Value: []byte{}}
 	for name, c := range map[string]struct {
@@ -52,19 +54,19 @@ func TestFilterMatchesKeyAndValue(t *testing.T) {
 		record *kgo.Record
 		want   bool
 	}{
-		"no condition":                   {filter{anyKey: true}, null, true},
-		"the key":                        {filter{key: []byte("k")}, r, true},
-		"another key":                    {filter{key: []byte("kk")}, r, false},
-		"the empty key":                  {filter{key: []byte{}}, empty, true},
-		"null is not an empty key":       {filter{key: []byte{}}, null, false},
-		"a match":                        {filter{anyKey: true, value: regexp.MustCompile("ERR")}, r, true},
-		"no match":                       {filter{anyKey: true, value: regexp.MustCompile("^ERR")}, r, false},
-		"null matches nothing":           {filter{anyKey: true, value: regexp.MustCompile("")}, null, false},
-		"key matches but value does not": {filter{key: []byte("k"), value: regexp.MustCompile("x")}, r, false},
-		"empty value can match":          {filter{anyKey: true, value: regexp.MustCompile("^$")}, empty, true},
+		"no condition":                   {filter{}, null, true},
+		"the key":                        {filter{key: key("k")}, r, true},
+		"another key":                    {filter{key: key("kk")}, r, false},
+		"the empty key":                  {filter{key: key("")}, empty, true},
+		"null is not an empty key":       {filter{key: key("")}, null, false},
+		"a match":                        {filter{value: regexp.MustCompile("ERR")}, r, true},
+		"no match":                       {filter{value: regexp.MustCompile("^ERR")}, r, false},
+		"null matches nothing":           {filter{value: regexp.MustCompile("")}, null, false},
+		"key matches but value does not": {filter{key: key("k"), value: regexp.MustCompile("x")}, r, false},
+		"empty value can match":          {filter{value: regexp.MustCompile("^$")}, empty, true},
 	} {
-		if got := c.filter.matchesKeyAndValue(c.record); got != c.want {
-			t.Errorf("%s: %v", name, got)
+		if got, err := c.filter.matches(undecoded(c.record)); got != c.want || err != nil {
+			t.Errorf("%s: %v, %v", name, got, err)
 		}
 	}
 }

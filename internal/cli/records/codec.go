@@ -164,6 +164,9 @@ func (p *part) Set(s string) (err error) {
 		}
 		s, p.id = string(serde.EncodingSchema), int32(id)
 	}
+	if s == "" {
+		return fmt.Errorf("want one of %s", serde.DecoderNames())
+	}
 	if p.decoder, err = serde.ParseDecoder(s); err != nil {
 		return err
 	}

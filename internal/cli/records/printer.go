@@ -81,25 +81,24 @@ func (p *printer) print(r recordjson.Decoded) error {
 // format appends the output for a record to dst, and counts the record as printed.
 func (p *printer) format(dst []byte, r recordjson.Decoded) []byte {
 	if p.config.keyAs == serde.EncodingSchema {
-		r.Record, r.DecodedKey = replacePart(r.Record, "key", r.DecodedKey), nil
+		replacePart(r.Record, "key", r.DecodedKey)
+		r.DecodedKey = nil
 	}
 	if p.config.valueAs == serde.EncodingSchema {
-		r.Record, r.DecodedValue = replacePart(r.Record, "value", r.DecodedValue), nil
+		replacePart(r.Record, "value", r.DecodedValue)
+		r.DecodedValue = nil
 	}
 	p.printed++
 	return p.append(dst, r, p.printed)
 }
 
-// replacePart returns r with only the decoded form of its key or value, if there is one. The encoding schema prints no
-// original bytes. The result also lacks a header with the schema ID, which does not describe the decoded form.
-func replacePart(r *kgo.Record, part string, d *serde.Data) *kgo.Record {
-	if d == nil {
-		return r
+// replacePart replaces the key or value of r with its decoded form, if there is one, because the encoding schema prints
+// no original bytes. It also removes a header with the schema ID, which does not describe the decoded form.
+func replacePart(r *kgo.Record, part string, d *serde.Data) {
+	if d != nil {
+		*serde.Part(r, part) = d.Bytes
+		serde.RemoveIDHeader(r, part)
 	}
-	replaced := *r
-	*serde.Part(&replaced, part) = d.Bytes
-	serde.RemoveIDHeader(&replaced, part)
-	return &replaced
 }
 
 // shownBytes returns the bytes of a key or value that an encoding prints: the original b, or the decoded form d.

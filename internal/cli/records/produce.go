@@ -250,7 +250,11 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 	writing, cancelWrites := context.WithCancelCause(context.WithoutCancel(cmd.Context()))
 	defer cancelWrites(nil)
 	s.connect(writing, client)
-	if err := c.codec.open(cmd.Context(), client); err != nil {
+	// The records that were read before an interrupt are still written, so their schemas must still be looked up.
+	lookups, cancelLookups := context.WithCancel(writing)
+	defer cancelLookups()
+	defer context.AfterFunc(cmd.Context(), func() { time.AfterFunc(c.afterSignal, cancelLookups) })()
+	if err := c.codec.open(lookups, client); err != nil {
 		return err
 	}
 	if stamp.topic != "" { // Check now that the topic exists, because the first record may arrive late or never.

@@ -36,10 +36,10 @@ func TestEncodingsParseTheirOwnOutput(t *testing.T) {
 }
 
 func TestEncodingFallsBackToHexForWrongLength(t *testing.T) {
-	if got := string(EncodingLong.append(nil, []byte("abc"))); got != "0x616263" {
+	if got := string(EncodingLong.Append(nil, []byte("abc"))); got != "0x616263" {
 		t.Errorf("a long of three bytes is written as %q", got)
 	}
-	if got := string(EncodingUUID.append(nil, nil)); got != "0x" {
+	if got := string(EncodingUUID.Append(nil, nil)); got != "0x" {
 		t.Errorf("a UUID of no bytes is written as %q", got)
 	}
 }

@@ -18,7 +18,7 @@ type search [][]byte
 // expressionSyntax finds what marks a filter as an expression: an operator, a parenthesis, or the use of a variable.
 // A mistake in an expression must be an error, because a search for its text would silently find nothing.
 var expressionSyntax = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`[()<>]|==\s*\S|!=|&&|\|\||^!*(true|false)$|` +
+	return regexp.MustCompile(`[()<>]|==\s*\S|\s==?\s|!=|&&|\|\||^!*(true|false)$|` +
 		`(^|[\s!])(key|value|headers|partition|offset|timestamp)` +
 		`(\??\.\pL|\[|\s*=|\s+(contains|matches|startsWith|endsWith|in|not)\s)`)
 })

@@ -39,6 +39,8 @@ type node struct {
 	*testing.T
 	kafka, http string
 	client      *kgo.Client
+	// registry is the URL of the schema registry for commands, if they need a login for it.
+	registry string
 }
 
 func start(t *testing.T, overrides ...string) *node {
@@ -76,6 +78,7 @@ func (n *node) runCommands(lines ...string) {
 	for _, line := range lines {
 		cmd := exec.Command(*binary, append(strings.Fields(line), "-b", n.kafka)...)
 		cmd.Stdin = strings.NewReader("secret")
+		cmd.Env = append(os.Environ(), "MOLDAU_REGISTRY="+n.registry)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			n.Fatalf("moldau %s: %v\n%s", line, err, out)
 		}
@@ -110,7 +113,7 @@ func (n *node) produceAtRate(topic string, perSecond float64) {
 
 func (n *node) runBrowserScript(script string, args ...string) {
 	cmd := exec.Command("node", append([]string{"../../../internal/service/console/ui/test/" + script}, args...)...)
-	cmd.Env = append(os.Environ(), "MOLDAU_BROKERS="+n.kafka,
+	cmd.Env = append(os.Environ(), "MOLDAU_BROKERS="+n.kafka, "MOLDAU_REGISTRY="+n.registry,
 		"PATH="+filepath.Dir(*binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
 	cmd.Stdout, cmd.Stderr = n.Output(), n.Output()
 	must.OK(n.T, cmd.Run())
@@ -127,6 +130,7 @@ func startDemoNode(t *testing.T) *node {
 		"moldau.http.masked.fields=payments:value.card", "offsets.topic.num.partitions=1",
 		"transaction.state.log.num.partitions=1",
 		"share.coordinator.state.topic.num.partitions=1")
+	n.registry = "http://admin:secret@" + n.http + "/registry"
 	n.runCommands("users set admin", "topics create orders -p 3",
 		"topics create clicks oddities payments", "topics create mirror -p 3 -c retention.ms=86400000")
 	records := []*kgo.Record{

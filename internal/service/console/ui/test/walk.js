@@ -175,7 +175,7 @@ const steps = {
 
   async recordBrowser() {
     await open("Topics", "purchases");
-    await expectText(/^customer.name$/, /^Avro$/, "JSON ≠ schema", "Tombstone", "1 of these records does not have");
+    await expectText(/^customer.name$/, /^Avro$/, "JSON ≠ schema", "Tombstone", "1 without the topic's schema");
     await checkPage("browser");
     await submit({ [filter]: "hopper BRNO" }, "Search");
     await expectText(/^2 records found/);
@@ -201,7 +201,7 @@ const steps = {
     await submit({ Value: '{"idd": 1}' }, "Send");
     await expectText("field idd");
     await activate("Cancel");
-    await expectText("1 of these records does not have");
+    await expectText("1 without the topic's schema");
   },
 
   async decoders() {

@@ -12,7 +12,7 @@ const titleOf = (column: string) => ({ key: "Key", value: "Value" })[column] ?? 
 /** A table of records with the given columns. Each row expands to the whole record. */
 export function RecordTable(p: { reading: Reading; records: KafkaRecord[]; columns: string[] }) {
   const isNumeric = (column: string) =>
-    isField(column) &&
+    p.records.some((r) => /^-?\d/.test(fieldOf(r, column)?.text ?? "")) &&
     p.records.every((r) => {
       const field = fieldOf(r, column);
       return !field || (!field.string && /^(-?\d|null)/.test(field.text));
@@ -57,8 +57,9 @@ function Row(p: { reading: Reading; record: KafkaRecord; columns: string[]; nume
   };
   const cells = (part: Part) => {
     const columns = p.columns.filter((column) => partOf(column) === part);
-    // A tombstone, or data without any of these fields, takes the place of all of them.
-    if (columns.length && columns.every((column) => isField(column) && !fieldOf(r, column)))
+    // A tombstone, data without these fields, or data that lacks the schema takes the place of all fields.
+    const isOdd = (column: string) => isField(column) && (r[part]?.mismatch || !fieldOf(r, column));
+    if (columns.length && columns.every(isOdd) && !(r[part]?.schema_id && columns.some((c) => fieldOf(r, c))))
       return (
         <td class="data whole" colSpan={columns.length}>
           {previewOf(r[part])}

@@ -92,34 +92,36 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
     <>
       <Import topic={topic} />
       <QueryForm submit="Search" also={{ cursor: "" }}>
-        <div class="fields full-width" onChange={submitChoice}>
+        <div class="fields full-width">
+          <Field
+            label="Text or filter"
+            name="filter"
+            value={filter}
+            type="search"
+            hint="Words to find, or a filter such as value.amount > 100"
+            wide
+          />
+          <Field label="Key" name="key" value={key} hint="any" />
           <Field label="Since" name="since" value={since} hint="10m, date, offset" />
           <Field label="Until" name="until" value={until} hint="5m, date, offset" />
-          <Field label="Partition" name="partition" value={partition} hint="all" />
+        </div>
+        <div class="fields wide" onChange={submitChoice}>
           <DecoderField part="key" />
           <DecoderField part="value" />
+          <Field label="Partition" name="partition" value={partition} hint="all" />
           <Field
             label="Isolation level"
             name="isolation"
             value={isolation}
             options={{ "": "read_uncommitted", read_committed: "read_committed" }}
           />
+          {needsProto && <ProtoFields file={protoFile} onFile={setProtoFile} />}
         </div>
-        {needsProto && <ProtoFields file={protoFile} onFile={setProtoFile} />}
-        <Field
-          label="Text or filter"
-          name="filter"
-          value={filter}
-          type="search"
-          hint='Words to find, or a filter such as value.amount > 100 && headers.source == "web"'
-          wide
-        />
-        <Field label="Key" name="key" value={key} hint="any" />
       </QueryForm>
       <div class="row">
         {live && <Badge tone={stream.running ? "good" : "plain"}>{stream.running ? "live" : "paused"}</Badge>}
         <span class="muted grow" role={live ? undefined : "status"} aria-busy={stream.running && !live}>
-          {summary}
+          {summary} {mismatches > 0 && <Badge tone="warn">{number(mismatches)} without the topic's schema</Badge>}
         </span>
         {(stream.running || live) && (
           <button onClick={stream.running ? stop : searchAgain}>
@@ -154,12 +156,6 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
       </div>
       {isChoosing && <ColumnChooser records={stream.records} columns={columns} />}
       <Problem text={stream.problem ?? exportProblem} />
-      {mismatches > 0 && (
-        <p class="note warn">
-          {number(mismatches)} of these records {mismatches === 1 ? "does" : "do"} not have the topic's schema.
-          Consumers that expect the schema may skip such records or fail.
-        </p>
-      )}
       {stream.records.length ? (
         <RecordTable {...{ reading, columns }} records={newest ? stream.records.toReversed() : stream.records} />
       ) : (

@@ -99,7 +99,10 @@ function SendForm({ topic, template, loaded }: SendProps & { loaded?: TopicSchem
       !uneditable.length &&
       headers.every((h) => h.value !== null)
     ) {
-      return command("produce", value ? [v.topic, value.data] : [v.topic], {
+      // Line breaks mean nothing in JSON that is encoded with a schema, and would make the command very long.
+      const isEncoded = v.topic === topic && schemas?.value?.sample?.[0] === "{" && value?.type !== "STRING";
+      const text = isEncoded ? value?.data.replace(/\n */g, " ") : value?.data;
+      return command("produce", text === undefined ? [v.topic] : [v.topic, text], {
         key: key?.data,
         tombstone: !value,
         header: lines(v.headers),
@@ -142,7 +145,7 @@ function SendForm({ topic, template, loaded }: SendProps & { loaded?: TopicSchem
         options={formatsOf("key")}
         value={template?.key ? formatOf(template.key) : undefined}
       />
-      <Field label="Value" name="value" rows={Math.min(16, Math.max(5, lines(value).length))} value={value} />
+      <Field label="Value" name="value" rows={Math.min(10, Math.max(5, lines(value).length))} value={value} />
       <Field
         label="Value format"
         name="valueFormat"

@@ -1,7 +1,7 @@
 // The export and import of records. The JSON lines are those of `moldau consume -o jsonl` and `moldau produce -i json`.
 
 import { useId, useState } from "preact/hooks";
-import { call, request, split } from "../api";
+import { call, reloadData, request, split } from "../api";
 import { command } from "../command";
 import { Action, Field, type Values } from "../form";
 import { count, number } from "../format";
@@ -153,6 +153,7 @@ export function Import({ topic }: { topic: string }) {
       return message;
     } catch (e) {
       show(`The last import failed. ${(e as Error).message}`);
+      reloadData();
       throw e;
     } finally {
       removeEventListener("beforeunload", confirmLeaving);
