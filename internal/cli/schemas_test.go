@@ -124,7 +124,7 @@ func TestTopicSchemaIsTheDefault(t *testing.T) {
 }
 
 // The node has no HTTP services, so it behaves like Apache Kafka with or without a registry on another host.
-func TestProduceWithoutAnAnswerFromARegistry(t *testing.T) {
+func TestProduceWithoutAResponseFromARegistry(t *testing.T) {
 	t.Parallel()
 	node := &servicetest.Node{Kafka: startNode(t).Address}
 	const unknown = `(?s)^failed: .*cannot tell whether the schema .*-value exists.*--value-as raw`
@@ -145,14 +145,16 @@ func TestProduceWithoutAnAnswerFromARegistry(t *testing.T) {
 
 func TestProduceWithOnlyTheWritePermission(t *testing.T) {
 	t.Parallel()
-	node := servicetest.Start(t, service.Services{registry.Definition()}, 1,
+	secured := []string{
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:root;User:ANONYMOUS", "moldau.http.kafka.listener=PLAINTEXT",
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"inter.broker.listener.name=PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
 		"sasl.mechanism.inter.broker.protocol=PLAIN",
-		"listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule "+
-			`required username="root" password="secret" user_root="secret" user_shop="secret";`)[0]
+		"listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule " +
+			`required username="root" password="secret" user_root="secret" user_shop="secret";`,
+	}
+	node := servicetest.Start(t, service.Services{registry.Definition()}, 1, secured...)[0]
 	as := func(user string) string {
 		file := filepath.Join(t.TempDir(), "client.properties")
 		must.OK(t, os.WriteFile(file, fmt.Appendf(nil, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
@@ -169,6 +171,15 @@ func TestProduceWithOnlyTheWritePermission(t *testing.T) {
 		{`produce avro {"n":1}` + shop, "", "^1 record"},
 		{`produce avro {"n":1} -X basic.auth.user.info=shop:wrong` + shop, "", "^failed: .*cannot tell"},
 		{"consume avro --to end -q --value-as hex" + root, "", "^000000000102\n$"},
+	})
+	// This cluster has no registry, but the user shop cannot see that.
+	runCommands(t, &servicetest.Node{Kafka: servicetest.Start(t, nil, 1, secured...)[0].Kafka}, []commandStep{
+		{"topics create plain" + root, "", "created"},
+		{"acls allow shop write --topic plain" + root, "", "allow"},
+		{"produce plain x" + root, "", "^1 record"},
+		{"produce plain x" + shop, "", "^warning: no schema registry has said.*\n1 record"},
+		{"acls allow shop read --topic plain" + root, "", "allow"},
+		{"produce plain x" + shop, "", "^1 record"},
 	})
 }
 

@@ -83,7 +83,7 @@ func (c *codec) findWriter(topic string, p *part) (*serde.TopicSchema, error) {
 	return found, err
 }
 
-// checkPlainWrite decides whether a part of a topic may be written unchanged although no registry has answered. The
+// checkPlainWrite decides whether a part of a topic may be written unchanged although no registry has responded. The
 // topic's newest records are the remaining evidence:
 //
 //	                       | they have schema IDs | they have none | none can be read

@@ -16,8 +16,8 @@ type filter struct {
 	key *serde.KeyMatcher
 	// value is the filter on record values. If it is nil, every value matches.
 	value *regexp.Regexp
-	// expression is the user's --filter, or nil if there is none. view gives it the keys and values that the codec has
-	// not decoded.
+	// expression is the user's --filter, or nil if there is none. view decodes the keys and values that the codec has
+	// left unchanged.
 	expression *serde.Filter
 	view       serde.View
 }
@@ -40,7 +40,7 @@ func (f *filter) matchesKey(r recordjson.Decoded) bool {
 	return f.key == nil || r.Key != nil && bytes.Equal(r.Key, f.key.Text) || f.key.Matches(r.DecodedKey)
 }
 
-// filterDecoder returns the decoder that gives a filter expression the numbers, or other text, that an encoding prints.
+// filterDecoder returns the decoder with which a filter expression sees data as the encoding prints it.
 func filterDecoder(as serde.Encoding) serde.Decoder {
 	if as.IsVerbatim() {
 		return serde.Decoder{}

@@ -52,7 +52,7 @@ type registry struct {
 	searchErr  error
 }
 
-// storeState tells whether the topic _schemas exists.
+// storeState is what a command knows about the existence of the topic _schemas.
 type storeState int
 
 const (

@@ -302,7 +302,8 @@ func parseJSONHeaders(raw json.RawMessage) ([]kgo.RecordHeader, error) {
 				return nil, errors.New(`headers: want objects with "key" and "value" or "valueBase64"`)
 			}
 		}
-		value, err := parseJSONBytes("header "+strconv.Quote(*h.Key)+" value", h.Value, h.ValueBase64, serde.EncodingText)
+		field := "header " + strconv.Quote(*h.Key) + " value"
+		value, err := parseJSONBytes(field, h.Value, h.ValueBase64, serde.EncodingText)
 		if err != nil {
 			return nil, err
 		}

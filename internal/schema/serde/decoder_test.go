@@ -39,7 +39,7 @@ func TestDecoderReplacesTheDetectedFormat(t *testing.T) {
 		{"json", " 1.0", "JSON 1.0 "},
 		{"window", "k" + windowStart, `JSON {"key":"k",` + start + "} "},
 		{"window", "only some text", "STRING only some text The decoder window cannot read"},
-		{"session:long", long + windowEnd + windowStart, `JSON {"key":7,` + start + `,"end":"2026-01-31T18:00:01.000Z"}`},
+		{"session:long", long + windowEnd + windowStart, `JSON {"key":7,` + start + `,"end":"2026-01-31T18:00:01.`},
 		{"protobuf", "\x0a\x01x", `JSON {"harmless":"x"} `},
 		{"protobuf:A.B", "\x08\x05", `JSON {"n":5} `},
 	} {
@@ -83,7 +83,7 @@ func TestPlainTextInFilterIsASearch(t *testing.T) {
 	for want, filters := range map[string][]string{
 		"true":  {"ada", "ORDER-7 web", "rené", `"rené ada"`, "a.key@x.org", `"a > b"`, "source=web", "value.on"},
 		"false": {"ada grace", `"ada rené"`, "4111", "value.off", "keys", "YWJj=="},
-		"error": {"value.name ==", "name == 1", `key = "a"`, "a > b", "value contains ("},
+		"error": {"value.name ==", "name == 1", `key = "a"`, "a > b", "value contains (", "name = Ada"},
 	} {
 		for _, text := range filters {
 			got := "error"

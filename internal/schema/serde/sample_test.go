@@ -9,10 +9,10 @@ import (
 
 func TestSampleMatchesItsSchema(t *testing.T) {
 	now := time.Date(2026, 1, 31, 18, 0, 0, 0, time.UTC)
-	doubling := `"int"`
+	doubling := `{"type":"record","name":"R0","fields":[]}`
 	for i := range 40 {
-		doubling = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s},{"name":"b","type":%s}]}`,
-			i+1, doubling, map[bool]string{true: `"int"`, false: fmt.Sprintf(`"R%d"`, i)}[i == 0])
+		const format = `{"type":"record","name":"R%d","fields":[{"name":"a","type":%s},{"name":"b","type":"R%d"}]}`
+		doubling = fmt.Sprintf(format, i+1, doubling, i)
 	}
 	for _, c := range []struct {
 		kind         Type

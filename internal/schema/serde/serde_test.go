@@ -266,7 +266,7 @@ func TestFilterExpressionsEvaluateCorrectlyWithinWorkLimit(t *testing.T) {
 		"rejected": {
 			`let a = key + key; a + a`, `all(1..1000000, true)`, `repeat(key, 999999)`,
 			`reduce(value.l, #acc + #acc, key)`, `map(value.l, value)`, `key matches value.s`,
-			`spend(key, -9)`, `$env == 1`, `key.Len()`, `amount > 5`, `key matches "(abcdefgh){999}"`, `key matches "("`,
+			`spend(key, -9)`, `($env)`, `key.Len()`, `amount > 5`, `key matches "(abcdefgh){999}"`, `key matches "("`,
 			strings.Repeat("!", 3000) + "true",
 			`key matches "^\\pL{990}$"`, strings.Repeat(`key matches "\\pL{40}" || `, 10) + "true",
 			`key matches "(?i)[` + strings.Repeat("B-\U0001e942", 10) + `]"`,

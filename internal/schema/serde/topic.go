@@ -44,7 +44,7 @@ func (s *Schemas) ForTopic(topic, part string) (*TopicSchema, error) {
 		result.version, result.err = s.Version(subject, -1)
 		s.latest[subject] = result
 	}
-	// Only these two codes are the registry's answer. Any web server can respond with a plain 404.
+	// Only these two codes come from the registry. Any web server can respond with a plain 404.
 	const subjectNotFound, versionNotFound = 40401, 40402
 	rejected, _ := errors.AsType[*httperror.Error](result.err)
 	if rejected != nil && (rejected.Code == subjectNotFound || rejected.Code == versionNotFound) {

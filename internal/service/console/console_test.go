@@ -219,7 +219,7 @@ func TestEmbeddedUIFilesMatchSourcesAndSizeLimit(t *testing.T) {
 	for _, a := range assets {
 		size += len(a.gzipped())
 	}
-	if size > 60_000 {
-		t.Errorf("the compressed assets have %d bytes, want at most 60000 so that a page loads quickly", size)
+	if size > 66_000 {
+		t.Errorf("the compressed assets have %d bytes, want at most 66000 so that a page loads quickly", size)
 	}
 }

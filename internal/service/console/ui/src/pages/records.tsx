@@ -68,7 +68,8 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
     summary = `${count(stream.matched, "record")} so far${hidden}.`;
   } else if (newest) {
     const limit = perPartition < keep ? `, up to ${perPartition} per partition` : "";
-    summary = `The newest ${count(stream.records.length, "record")}${until ? " before the end of the range" : ""}${limit}.`;
+    const range = until ? " before the end of the range" : "";
+    summary = `The newest ${count(stream.records.length, "record")}${range}${limit}.`;
   } else {
     const scanned = key || filter ? ` found (${number(stream.scanned ?? 0)} scanned)` : "";
     const remaining = stream.remaining ? `${number(stream.remaining)} left to scan.` : "";
