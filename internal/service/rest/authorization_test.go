@@ -177,7 +177,9 @@ func TestReadOnlyModeRejectsEveryChange(t *testing.T) {
 	for _, route := range routes() {
 		request := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(
 			strings.NewReplacer("{$}", "", "{cluster}", "-").Replace(route.pattern), "1")
-		if !strings.HasPrefix(request, "GET") || strings.Contains(request, "/instances/") {
+		if route.isReadByPost() {
+			u.want(request, 404)
+		} else if !strings.HasPrefix(request, "GET") || strings.Contains(request, "/instances/") {
 			u.want(request, 403, "moldau.http.read.only")
 		}
 	}
