@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
+	"moldau.dev/moldau/internal/schema/serde"
 )
 
 type compareCommand struct {
@@ -21,12 +22,12 @@ type compareCommand struct {
 	output       *cmdline.Output
 	rightContext string
 	rightBrokers []string
-	keyAs        encoding
+	keyAs        serde.Encoding
 	limit        int
 }
 
 func newCompare(env *cmdline.Env) *cobra.Command {
-	c := &compareCommand{env: env, keyAs: encodingText}
+	c := &compareCommand{env: env, keyAs: serde.EncodingText}
 	cmd := &cobra.Command{
 		Use:   "compare LEFT RIGHT",
 		Short: "Compare two topics: settings, missing and changed keys",
@@ -45,10 +46,10 @@ without a key are only counted. The exit code is 1 if any key differs.`,
 	cmd.Flags().StringVar(&c.rightContext, "right-context", "", "`name` of the context that has the topic RIGHT")
 	env.CompleteFlag(cmd, "right-context", env.CompleteContexts)
 	cmdline.Excludes(cmd, "right-brokers", "right-context")
-	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
+	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+serde.EncodingNames())
 	cmd.Flags().IntVarP(&c.limit, "number", "n", 20, "list at most this `number` of keys")
 	cmdline.OnlyIf(cmd, func([]string) bool { return !c.output.JSON() }, "on JSON output", "key-as")
-	completeEncodings(cmd, encodingNames(), "key-as")
+	completeEncodings(cmd, serde.EncodingNames(), "key-as")
 	return cmd
 }
 

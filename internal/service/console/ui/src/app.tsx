@@ -3,7 +3,8 @@ import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { call, session, useLoad } from "./api";
 import { Cluster } from "./cluster";
 import { toggleTimeZone, utc } from "./format";
-import { Shortcuts, onKey, sectionLink, sections } from "./shortcuts";
+import { Navigation } from "./navigation";
+import { Shortcuts, onKey } from "./shortcuts";
 import { Access } from "./pages/access";
 import { Broker, Brokers } from "./pages/brokers";
 import { Doctor } from "./pages/doctor";
@@ -50,10 +51,12 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
     case "streams":
       return name ? <Application name={name} /> : <Applications />;
     case "sql":
-      return <Editors show={({ SQL }) => <SQL />} />;
+      return <Editors show={({ Query, SQL }) => (name ? <Query id={name} /> : <SQL />)} />;
     case "schemas":
       return name ? <Subject name={name} /> : <Subjects />;
     case "connectors":
+      if (name && part === "edit") return <Editors show={({ EditConnector }) => <EditConnector name={name} />} />;
+      if (route().query.view === "new") return <Editors show={({ NewConnector }) => <NewConnector />} />;
       return <Editors show={({ Connector, Connectors }) => (name ? <Connector name={name} /> : <Connectors />)} />;
     case "brokers":
       return name ? <Broker id={name} /> : <Brokers />;
@@ -83,10 +86,12 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
 const focusHeading = () => document.querySelector("h1")?.focus();
 
 function App() {
-  const { path } = route();
-  // All tabs of a page count as one view, so switching tabs does not move the focus.
+  const { path, query } = route();
+  // All tabs of a page count as one view, so switching tabs does not move the focus. Each step of creating a connector
+  // is a view of its own.
   const view = href(
     path[0] === "access" ? ["access"] : path[0] === "topics" && path.length === 3 ? path.slice(0, 2) : path,
+    path[0] === "connectors" ? { view: query.view, class: query.class, json: query.json } : {},
   );
   const previous = useRef(view);
   useLayoutEffect(() => {
@@ -107,39 +112,31 @@ function App() {
         </a>
         <Cluster />
         {session.principal && (
-          <>
-            <div class="row account">
-              {session.readOnly && <Badge tone="warn">Read-only</Badge>}
-              <button
-                class="quiet"
-                title="Switch between UTC and local time"
-                onClick={() => {
-                  toggleTimeZone();
-                  renderApp();
-                }}
-              >
-                {utc ? "UTC" : "Local time"}
+          <div class="row account">
+            {session.readOnly && <Badge tone="warn">Read-only</Badge>}
+            <button
+              class="quiet"
+              title="Switch between UTC and local time"
+              onClick={() => {
+                toggleTimeZone();
+                renderApp();
+              }}
+            >
+              {utc ? "UTC" : "Local time"}
+            </button>
+            <a class="button quiet" href={href(["keys"])}>
+              Shortcuts
+            </a>
+            <span title="The permissions of this principal apply">{session.principal}</span>
+            {(session.password || session.code || session.oidc) && (
+              <button class="quiet" onClick={() => call("session", "DELETE").then(() => location.reload())}>
+                Log out
               </button>
-              <a class="button quiet" href={href(["keys"])}>
-                Shortcuts
-              </a>
-              <span title="The permissions of this principal apply">{session.principal}</span>
-              {(session.password || session.code || session.oidc) && (
-                <button class="quiet" onClick={() => call("session", "DELETE").then(() => location.reload())}>
-                  Log out
-                </button>
-              )}
-            </div>
-            <nav class="tabs" aria-label="Console">
-              {Object.values(sections).map((name) => (
-                <a href={sectionLink(name)} aria-current={sectionLink(name) === href(path.slice(0, 1)) && "page"}>
-                  {name}
-                </a>
-              ))}
-            </nav>
-          </>
+            )}
+          </div>
         )}
       </header>
+      {session.principal && <Navigation current={path[0]} />}
       <main>
         <View key={view} path={path} />
       </main>
