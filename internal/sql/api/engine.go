@@ -51,8 +51,8 @@ type Request struct {
 	Parameters []Parameter `json:"parameters,omitempty"`
 	// IsReadOnly makes a statement that would change anything fail with types.ErrReadOnly.
 	IsReadOnly bool `json:"isReadOnly,omitempty"`
-	// IsPostgreSQL makes a pull query name its result columns as PostgreSQL does, for example COUNT for COUNT(*).
-	// It also makes EXPLAIN return a Table.
+	// IsPostgreSQL selects the PostgreSQL dialect for the expressions of a query. A pull query also names its result
+	// columns as PostgreSQL does, for example COUNT for COUNT(*). It also makes EXPLAIN return a Table.
 	IsPostgreSQL bool `json:"isPostgreSQL,omitempty"`
 }
 

@@ -48,8 +48,12 @@ func (s *scope) cacheIfCorrelated(scan *operator, conditions []syntax.Expr) *ope
 	for _, condition := range conditions {
 		for _, operands := range equalOperands(condition) {
 			index := s.find(operands[0])
-			if value, ok := s.fixedValue(operands[1]); ok && index >= 0 {
-				// Without a common type, only the filter tests this condition.
+			value, ok := s.fixedValue(operands[1])
+			if !ok || index < 0 {
+				continue
+			}
+			// Without a common type, only the filter tests this condition.
+			if value, err := s.compiler.AdaptLiteral(value, s.columns[index].Type); err == nil {
 				_ = keys.add(expr.Column(s.columns[index].Type, index), value)
 			}
 		}
@@ -245,6 +249,10 @@ func (x keyExtractor) withValues(part int, values []expr.Compiled) []keyPattern 
 	keyType := x.scope.columns[x.keyColumns[part]].Type
 	patterns := make([]keyPattern, len(values))
 	for i, value := range values {
+		value, err := x.scope.compiler.AdaptLiteral(value, keyType)
+		if err != nil {
+			return x.anyKey()
+		}
 		converted, err := expr.Coerce(value, keyType)
 		if err != nil && keyType.IsNumeric() && value.Type.Kind != types.DoubleKind {
 			// Drivers pass a number as a wider type or as text. If the cast rounds it, no key equals it, and the filter

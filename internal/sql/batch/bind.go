@@ -40,7 +40,7 @@ func BindWhere(query *syntax.Select, config Config) (*syntax.Select, []*types.Ty
 			err = types.ErrLimit.Errorf("the parameters of a push query exceed %d bytes", maxBoundSize)
 			return nil
 		}
-		return constantExpr(parameter.value.Type, value)
+		return p.constantExpr(parameter.value.Type, value)
 	})
 	return &bound, p.Parameters(), err
 }
@@ -49,7 +49,7 @@ func BindWhere(query *syntax.Select, config Config) (*syntax.Select, []*types.Ty
 const maxBoundSize = 64 << 10
 
 // constantExpr returns an expression for a result of parseValue.
-func constantExpr(t *types.Type, value any) syntax.Expr {
+func (p *Plan) constantExpr(t *types.Type, value any) syntax.Expr {
 	text := &syntax.Literal{Kind: syntax.StringLiteral, Value: types.Text(t, value)}
 	var operand syntax.Expr = text
 	switch value := value.(type) {
@@ -62,26 +62,32 @@ func constantExpr(t *types.Type, value any) syntax.Expr {
 		return &syntax.Call{Name: "TO_BYTES", Args: []syntax.Expr{text, encoding}}
 	case []any:
 		// An array needs an element from which it gets its type, so an empty one is made by removing that element.
-		if null := constantExpr(t.Elem, nil); len(value) == 0 {
+		if null := p.constantExpr(t.Elem, nil); len(value) == 0 {
 			array := &syntax.Array{Elems: []syntax.Expr{null}}
 			return &syntax.Call{Name: "ARRAY_EXCEPT", Args: []syntax.Expr{array, array}}
 		}
 		array := new(syntax.Array)
 		for _, element := range value {
-			array.Elems = append(array.Elems, constantExpr(t.Elem, element))
+			array.Elems = append(array.Elems, p.constantExpr(t.Elem, element))
 		}
 		return array
 	}
-	return &syntax.Cast{X: operand, Type: typeSyntax(t)}
+	return &syntax.Cast{X: operand, Type: p.typeSyntax(t)}
 }
 
-func typeSyntax(t *types.Type) *syntax.Type {
+func (p *Plan) typeSyntax(t *types.Type) *syntax.Type {
 	node := &syntax.Type{Name: string(t.Kind)}
 	switch t.Kind {
 	case types.DecimalKind:
-		node.Params = []int{t.Precision, t.Scale}
+		if !t.Equal(types.Numeric) {
+			node.Params = []int{t.Precision, t.Scale}
+		}
+	case types.TimestampKind:
+		if p.config.IsPostgreSQL && !t.IsLocal {
+			node.Name = "TIMESTAMPTZ"
+		}
 	case types.ArrayKind:
-		node.Elem = typeSyntax(t.Elem)
+		node.Elem = p.typeSyntax(t.Elem)
 	}
 	return node
 }

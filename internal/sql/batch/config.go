@@ -58,7 +58,7 @@ type Config struct {
 	Extension Extension
 	// Parameters holds $1, $2 and so on. A plan with missing parameters describes its result, but cannot run.
 	Parameters []api.Parameter
-	// IsPostgreSQL selects the rules of PostgreSQL for the names of result columns, instead of those of ksqlDB.
+	// IsPostgreSQL selects the PostgreSQL dialect for expressions, and PostgreSQL's names for result columns.
 	IsPostgreSQL bool
 	// Now is the result of NOW().
 	Now time.Time

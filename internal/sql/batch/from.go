@@ -27,6 +27,9 @@ func (p *Plan) bindRelation(relation syntax.Relation, outer *frame) (*fromItem, 
 	}
 	switch ref := relation.(type) {
 	case *syntax.TableRef:
+		if t := p.findCommonTable(ref); t != nil {
+			return p.bindOperator(p.scanCommonTable(t), qualify(t.columns, cmp.Or(ref.Alias, ref.Name)), outer), nil
+		}
 		return p.bindTable(ref, outer)
 	case *syntax.SubqueryRef:
 		r, err := p.planQuery(ref.Query, outer)
@@ -78,20 +81,35 @@ func (p *Plan) bindFunction(ref *syntax.FunctionRef, outer *frame) (*fromItem, e
 	call := ref.Call
 	if call.Name == "GENERATE_SERIES" {
 		p.expect(types.Bigint, call.Args...)
-		call = seriesRows(call)
+		if !p.config.IsPostgreSQL {
+			call = seriesRows(call)
+		}
 	}
-	if !p.isTableFunction(call) {
+	// In PostgreSQL, a scalar function is a table with one row.
+	if !p.isTableFunction(call) && !p.config.IsPostgreSQL {
 		return nil, syntax.Errorf(ref, "%s is not a table function", ref.Call.Name).
 			WithHint("call a scalar function in the SELECT list")
 	}
 	s := p.newScope(nil, outer)
-	rows, err := s.planTableFunctions(singleRow(), []*syntax.Call{call})
+	rows, err := s.planTableFunctions(singleRow(), findCalls([]syntax.Expr{call}, p.isTableFunction))
 	if err != nil {
 		return nil, err
 	}
 	name := cmp.Or(ref.Alias, ref.Call.Name)
-	columns := qualify([]catalog.Column{{Name: name, Type: s.columns[0].Type}}, name)
-	return p.bindOperator(rows, columns, outer), rename(columns, ref.Columns, ref)
+	list := &selectList{scope: s}
+	// In PostgreSQL, each field of a result becomes a column. addFields fails unless the result is a STRUCT.
+	if !p.config.IsPostgreSQL || list.addFields(&syntax.Star{Pos: ref.Pos, Struct: call}) != nil {
+		list.add(call, name)
+	}
+	values, err := s.compileAll(list.exprs)
+	if err != nil {
+		return nil, err
+	}
+	for i, value := range values {
+		list.columns[i].Type = value.Type
+	}
+	columns := qualify(list.columns, name)
+	return p.bindOperator(project(rows, values), columns, outer), rename(columns, ref.Columns, ref)
 }
 
 // seriesRows makes GENERATE_SERIES in FROM behave as in PostgreSQL: it returns rows instead of an array,

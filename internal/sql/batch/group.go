@@ -32,17 +32,22 @@ func (g *group) stateSize() (size int) {
 	return size
 }
 
-func isAggregate(call *syntax.Call) bool { return call.Over == nil && expr.IsAggregate(call.Name) }
+func (p *Plan) isAggregate(call *syntax.Call) bool {
+	return call.Over == nil && p.dialect.HasKind(call.Name, function.Aggregate)
+}
 
 // planGrouping plans GROUP BY, the aggregate functions and HAVING. Afterwards, s describes the rows of the groups.
 func (s *scope) planGrouping(input *operator, q *syntax.Select, list *selectList) (*operator, error) {
 	having := conjuncts(nil, q.Having)
-	calls := append(findCalls(list.exprs, isAggregate), findCalls(having, isAggregate)...)
+	calls := append(findCalls(list.exprs, s.plan.isAggregate), findCalls(having, s.plan.isAggregate)...)
 	if len(calls)+len(q.GroupBy)+len(having) == 0 {
 		return input, nil
 	}
 	keys, err := mapAll(q.GroupBy, list.groupKey)
 	if err != nil {
+		return nil, err
+	}
+	if input, err = s.sortForAggregates(input, calls); err != nil {
 		return nil, err
 	}
 	g := &grouping{meter: &s.plan.meter, input: input}
@@ -73,6 +78,27 @@ func (s *scope) planGrouping(input *operator, q *syntax.Select, list *selectList
 	}
 	g.width = len(s.columns)
 	return s.filter(input.then("Aggregate", keys, g.run), having)
+}
+
+// sortForAggregates sorts the rows if a call has ORDER BY, as in ARRAY_AGG(x ORDER BY y).
+func (s *scope) sortForAggregates(input *operator, calls []*syntax.Call) (*operator, error) {
+	isSame := func(a, b syntax.OrderItem) bool {
+		return a.Desc == b.Desc && a.NullsFirst == b.NullsFirst && s.canonical(a.Expr) == s.canonical(b.Expr)
+	}
+	var items []syntax.OrderItem
+	for _, call := range calls {
+		if items == nil {
+			items = call.OrderBy
+		} else if call.OrderBy != nil && !slices.EqualFunc(items, call.OrderBy, isSame) {
+			return nil, syntax.Errorf(call, "the aggregate functions of a SELECT cannot have different orders").
+				WithHint("compute this one in a subquery")
+		}
+	}
+	if items == nil {
+		return input, nil
+	}
+	sorted, _, err := s.sortBy(input, items)
+	return sorted, err
 }
 
 func (s *scope) compileAggregate(call *syntax.Call) (*expr.Aggregate, error) {

@@ -32,10 +32,7 @@ func (k *keyEncoder) hasNull() bool { return slices.Contains(k.values, nil) }
 // appendKey appends an encoding that is the same for equal values of the same types.
 func appendKey(dst []byte, values []any) []byte {
 	for _, v := range values {
-		if v == 0.0 {
-			v = 0.0 // Negative zero equals zero, but has other bits.
-		}
-		dst = types.AppendBinary(dst, v)
+		dst = types.AppendKey(dst, v)
 	}
 	return dst
 }

@@ -132,22 +132,23 @@ func (s *scope) inferArguments(call *syntax.Call) error {
 	case "COALESCE", "IFNULL", "NULLIF", "GREATEST", "LEAST":
 		return s.inferAlike(call.Args...)
 	}
-	if f := function.Lookup(call.Name); f != nil {
+	if f := s.compiler.Function(call.Name); f != nil {
 		for i, argument := range call.Args {
-			s.plan.expect(argumentType(f, i), argument)
+			s.plan.expect(argumentType(f, i, len(call.Args)), argument)
 		}
 	}
 	return nil
 }
 
-// argumentType returns the most general simple type that a function accepts at an index, or nil.
-func argumentType(f *function.Function, index int) *types.Type {
+// argumentType returns the most general simple type that a function accepts at an index of n arguments, or nil.
+func argumentType(f *function.Function, index, n int) *types.Type {
 	for _, t := range []*types.Type{
 		types.String, types.Double, types.Bigint, types.Integer, types.Timestamp, types.Date, types.Time,
-		types.Boolean, types.Bytes,
+		types.Boolean, types.Bytes, types.Interval,
 	} {
 		for _, variant := range f.Variants {
-			if index < len(variant.Parameters) && isNameOf(t, variant.Parameters[index].Type) {
+			list := variant.Parameters
+			if index < len(list) && (n <= len(list) || list[len(list)-1].IsVariadic) && isNameOf(t, list[index].Type) {
 				return t
 			}
 		}

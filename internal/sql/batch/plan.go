@@ -3,6 +3,7 @@ package batch
 import (
 	"context"
 	"strings"
+	"time"
 
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/expr"
@@ -24,6 +25,10 @@ type Plan struct {
 	root       *result
 	subqueries []*operator // for Explain
 	parameters []parameter
+	// dialect has the options that the scopes of all expressions share.
+	dialect expr.Scope
+	// commonTables has the queries of WITH that are visible at this point of the planning, the innermost last.
+	commonTables []*commonTable
 
 	relations     int
 	planningSteps int
@@ -74,7 +79,10 @@ func New(query *syntax.Select, config Config) (*Plan, error) {
 }
 
 func newPlan(config Config) *Plan {
-	p := &Plan{config: config}
+	p := &Plan{config: config, dialect: expr.Scope{
+		Now: func() time.Time { return config.Now }, Settings: config.Settings, Type: config.Type,
+		Standard: true, PostgreSQL: config.IsPostgreSQL, SortsAggregates: true,
+	}}
 	for _, given := range config.Parameters {
 		p.parameters = append(p.parameters, parameter{Parameter: given})
 	}

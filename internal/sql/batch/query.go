@@ -12,6 +12,10 @@ func (p *Plan) planQuery(q *syntax.Select, outer *frame) (*result, error) {
 	if err := checkClauses(q); err != nil {
 		return nil, err
 	}
+	defer func(visible int) { p.commonTables = p.commonTables[:visible] }(len(p.commonTables))
+	if err := p.planWith(q.With); err != nil {
+		return nil, err
+	}
 	bounds, err := p.planBounds(q)
 	if err != nil {
 		return nil, err

@@ -3,7 +3,6 @@ package batch
 import (
 	"slices"
 
-	"moldau.dev/moldau/internal/sql/expr"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -31,30 +30,21 @@ func (s *scope) planRowNumber(input *operator, call *syntax.Call) (*operator, er
 		return nil, syntax.Errorf(call, "only ROW_NUMBER() can have OVER").WithHint("use GROUP BY or a subquery")
 	}
 	width := len(s.columns)
-	var values []expr.Compiled
-	for i, c := range s.columns {
-		values = append(values, expr.Column(c.Type, i))
-	}
 	var items []syntax.OrderItem
 	for _, e := range call.Over.PartitionBy {
 		items = append(items, syntax.OrderItem{Expr: e})
 	}
-	var order ordering
-	for _, item := range append(items, call.Over.OrderBy...) {
-		value, err := s.compile(item.Expr)
-		if err != nil {
-			return nil, err
-		}
-		order, values = append(order, sortKey{item, len(values)}), append(values, value)
+	sorted, order, err := s.sortBy(input, append(items, call.Over.OrderBy...))
+	if err != nil {
+		return nil, err
 	}
-	partition := order[:len(call.Over.PartitionBy)]
-	sorted := s.plan.sort(project(input, values), order, unlimited, len(values))
+	comparePartitions := order[:len(call.Over.PartitionBy)].by(types.Compare)
 	s.computed[call] = s.addColumn(types.Bigint)
 	return sorted.then("Row number", nil, func(yield consumer) error {
 		var previous []any
 		var number int64
 		return sorted.run(func(row []any) error {
-			if previous != nil && partition.compare(previous, row) != 0 {
+			if previous != nil && comparePartitions(previous, row) != 0 {
 				number = 0
 			}
 			previous = row

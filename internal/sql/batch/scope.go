@@ -3,7 +3,6 @@ package batch
 import (
 	"strconv"
 	"strings"
-	"time"
 
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/expr"
@@ -52,14 +51,8 @@ const (
 )
 
 func (p *Plan) newScope(columns []column, outer *frame) *scope {
-	s := &scope{plan: p, columns: columns, outer: outer, computed: map[syntax.Expr]int{}}
-	s.compiler = expr.Scope{
-		Resolve:  s.resolve,
-		Now:      func() time.Time { return p.config.Now },
-		Settings: p.config.Settings,
-		Type:     p.config.Type,
-		Standard: true,
-	}
+	s := &scope{plan: p, columns: columns, outer: outer, computed: map[syntax.Expr]int{}, compiler: p.dialect}
+	s.compiler.Resolve = s.resolve
 	return s
 }
 

@@ -20,16 +20,21 @@ type sortKey struct {
 	index int
 }
 
-func (o ordering) compare(a, b []any) int {
+// by returns a function that compares two rows. compare orders two values that are not NULL.
+func (o ordering) by(compare func(x, y any) int) func(a, b []any) int {
+	return func(a, b []any) int { return o.compare(compare, a, b) }
+}
+
+func (o ordering) compare(compare func(x, y any) int, a, b []any) int {
 	for _, key := range o {
 		x, y := a[key.index], b[key.index]
-		order := types.Compare(x, y)
+		order := compare(x, y)
 		if order == 0 {
 			continue
 		}
 		isReversed := key.Desc
 		if x == nil || y == nil {
-			isReversed = !key.NullsFirst
+			order, isReversed = types.Compare(x, y), !key.NullsFirst
 		}
 		if isReversed {
 			return -order
@@ -50,7 +55,7 @@ func (p *Plan) sort(input *operator, order ordering, n int64, width int) *operat
 		details = append(details, key.Expr)
 	}
 	return input.then(label, details, func(yield consumer) error {
-		s := sorter{order: order, n: n, memory: p.meter.account("sorting")}
+		s := sorter{compare: order.by(p.dialect.Ordering()), n: n, memory: p.meter.account("sorting")}
 		defer s.memory.release()
 		if err := input.run(s.add); err != nil {
 			return err
@@ -72,16 +77,16 @@ func (p *Plan) sort(input *operator, order ordering, n int64, width int) *operat
 
 // sorter finds the first n rows of an ordering. It holds at most 2n rows.
 type sorter struct {
-	order  ordering
-	n      int64
-	memory *account
-	rows   [][]any
+	compare func(a, b []any) int
+	n       int64
+	memory  *account
+	rows    [][]any
 	// cutoff is the best row that was discarded, or nil. Only a row that sorts before it can be in the result.
 	cutoff []any
 }
 
 func (s *sorter) add(row []any) error {
-	if s.cutoff != nil && s.order.compare(row, s.cutoff) >= 0 {
+	if s.cutoff != nil && s.compare(row, s.cutoff) >= 0 {
 		return nil
 	}
 	s.rows = append(s.rows, row)
@@ -93,7 +98,7 @@ func (s *sorter) add(row []any) error {
 
 // compact sorts the rows and discards all but the first n.
 func (s *sorter) compact() error {
-	slices.SortStableFunc(s.rows, s.order.compare)
+	slices.SortStableFunc(s.rows, s.compare)
 	if int64(len(s.rows)) <= s.n {
 		return nil
 	}
@@ -104,6 +109,23 @@ func (s *sorter) compact() error {
 	}
 	s.rows = slices.Delete(s.rows, int(s.n), len(s.rows))
 	return s.memory.charge(-freed)
+}
+
+// sortBy sorts all rows of s by expressions, whose values it appends to each row. It also returns their ordering.
+func (s *scope) sortBy(input *operator, items []syntax.OrderItem) (*operator, ordering, error) {
+	var values []expr.Compiled
+	for i, c := range s.columns {
+		values = append(values, expr.Column(c.Type, i))
+	}
+	var order ordering
+	for _, item := range items {
+		value, err := s.compile(item.Expr)
+		if err != nil {
+			return nil, nil, err
+		}
+		order, values = append(order, sortKey{item, len(values)}), append(values, value)
+	}
+	return s.plan.sort(project(input, values), order, unlimited, len(values)), order, nil
 }
 
 const unlimited = math.MaxInt64

@@ -2,12 +2,14 @@ package batch
 
 import (
 	"moldau.dev/moldau/internal/sql/expr"
+	"moldau.dev/moldau/internal/sql/function"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
 func (p *Plan) isTableFunction(call *syntax.Call) bool {
-	return expr.IsTableFunction(call.Name) || p.config.Extension != nil && p.config.Extension.IsTableFunction(call.Name)
+	return p.dialect.HasKind(call.Name, function.Table) ||
+		p.config.Extension != nil && p.config.Extension.IsTableFunction(call.Name)
 }
 
 // planTableFunctions appends a column for each call. The functions advance together, and one that has fewer rows than

@@ -46,6 +46,7 @@ func (c *call) planPush(s *syntax.Select) (*pushQuery, error) {
 		return nil, err
 	}
 	p := c.planner(state)
+	p.IsPostgreSQL = c.request.IsPostgreSQL
 	definition, err := p.PlanPush(c.ctx, s)
 	if err != nil {
 		return nil, err

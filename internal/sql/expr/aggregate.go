@@ -13,7 +13,7 @@ type Aggregate struct {
 
 // CompileAggregate compiles a call of an aggregate function. The scope is that of the rows before the aggregation.
 func CompileAggregate(call *syntax.Call, s *Scope) (*Aggregate, error) {
-	f, err := lookup(call, function.Aggregate)
+	f, err := s.lookup(call, function.Aggregate)
 	if err != nil {
 		return nil, err
 	}
@@ -21,12 +21,8 @@ func CompileAggregate(call *syntax.Call, s *Scope) (*Aggregate, error) {
 	if err != nil {
 		return nil, err
 	}
-	constants := make([]any, len(args))
-	for i, arg := range args {
-		constants[i] = arg.value
-	}
 	aggregator, err := f.BindAggregate(function.AggregateCall{
-		Args: typesOf(args), Constants: constants, IsDistinct: call.Distinct,
+		Args: typesOf(args), Constants: constantsOf(args), IsDistinct: call.Distinct,
 		IsStandard: s.Standard, Settings: s.Settings,
 	})
 	if err == nil {

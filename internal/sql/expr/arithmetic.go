@@ -21,6 +21,8 @@ func (c compiler) unary(e *syntax.Unary) (Compiled, error) {
 	switch x, err := c.compile(e.X); {
 	case err != nil:
 		return x, err
+	case c.PostgreSQL && e.Op == syntax.OpSub:
+		return c.postgresOperator(e, e.Op, x)
 	case !x.Type.IsNumeric() && x.Type.Kind != types.NullKind:
 		return x, invalid("operator %s needs a number, but got %s", e.Op, x.Type)
 	case e.Op == syntax.OpAdd:
@@ -48,7 +50,7 @@ func (c compiler) binary(e *syntax.Binary) (Compiled, error) {
 	switch {
 	case e.Op == syntax.OpAnd, e.Op == syntax.OpOr:
 		return c.logical(e)
-	case e.Op == syntax.OpDistinct, e.Op == syntax.OpNotDistinct, outcomesOf(e.Op) != nil:
+	case e.Op == syntax.OpDistinct, e.Op == syntax.OpNotDistinct, c.outcomesOf(e.Op) != nil:
 		return c.comparison(e)
 	}
 	operands, err := c.all(e.Left, e.Right)
@@ -61,11 +63,19 @@ func (c compiler) binary(e *syntax.Binary) (Compiled, error) {
 	case syntax.OpConcat:
 		return c.concat(e, operands...)
 	}
+	if c.PostgreSQL && e.Op != syntax.OpBitAnd {
+		return c.postgresOperator(e, e.Op, operands...)
+	}
 	return c.arithmetic(e, operands)
 }
 
 // concat compiles ||. Unlike CONCAT, it is NULL if a string is NULL.
 func (c compiler) concat(e syntax.Node, operands ...Compiled) (Compiled, error) {
+	if c.PostgreSQL {
+		if err := c.postgresConcat(operands); err != nil {
+			return Compiled{}, err
+		}
+	}
 	left, right := operands[0].Type.Kind, operands[1].Type.Kind
 	if left == types.ArrayKind || right == types.ArrayKind {
 		return c.builtin(e, "ARRAY_CONCAT", operands...)
@@ -75,7 +85,7 @@ func (c compiler) concat(e syntax.Node, operands ...Compiled) (Compiled, error) 
 			return Compiled{}, err
 		}
 	}
-	call, err := function.Lookup("CONCAT").Bind(typesOf(operands), nil)
+	call, err := function.Lookup("CONCAT").Bind(typesOf(operands), nil, nil)
 	if err != nil {
 		return Compiled{}, err
 	}
@@ -160,9 +170,7 @@ func integerOperator[N int32 | int64](e *syntax.Binary) func(x, y N) (any, error
 	return basicOperator[N](e.Op)
 }
 
-func divisionByZero(e syntax.Node) error {
-	return locate(e, types.ErrData.Errorf("division by zero").WithHint("divide by NULLIF(x, 0) to get NULL instead"))
-}
+func divisionByZero(e syntax.Node) error { return locate(e, function.DivisionByZero()) }
 
 // decimalArithmetic chooses a result type that cannot overflow.
 //

@@ -6,21 +6,22 @@ import (
 	"moldau.dev/moldau/internal/sql/types"
 )
 
-// IsAggregate reports whether a name is that of an aggregate function.
-func IsAggregate(name string) bool { return hasKind(name, function.Aggregate) }
+// IsAggregate reports whether a name is that of an aggregate function in ksqlDB's dialect.
+func IsAggregate(name string) bool { return new(Scope).HasKind(name, function.Aggregate) }
 
-// IsTableFunction reports whether a name is that of a table function.
-func IsTableFunction(name string) bool { return hasKind(name, function.Table) }
+// IsTableFunction reports whether a name is that of a table function in ksqlDB's dialect.
+func IsTableFunction(name string) bool { return new(Scope).HasKind(name, function.Table) }
 
-func hasKind(name string, kind function.Kind) bool {
-	f := function.Lookup(name)
+// HasKind reports whether a name is that of a function of the given kind in the scope's dialect.
+func (s *Scope) HasKind(name string, kind function.Kind) bool {
+	f := s.Function(name)
 	return f != nil && f.Kind == kind
 }
 
 // CompileTableFunction compiles a call to an ARRAY with one element for each row. NULL stands for no rows.
 func CompileTableFunction(call *syntax.Call, s *Scope) (Compiled, error) {
 	c := compiler{Scope: s}
-	f, err := lookup(call, function.Table)
+	f, err := s.lookup(call, function.Table)
 	if err != nil {
 		return Compiled{}, err
 	}
@@ -32,10 +33,13 @@ func CompileTableFunction(call *syntax.Call, s *Scope) (Compiled, error) {
 }
 
 // lookup returns the function of a call, which must be of the given kind.
-func lookup(e *syntax.Call, kind function.Kind) (*function.Function, error) {
-	switch f := function.Lookup(e.Name); {
+func (s *Scope) lookup(e *syntax.Call, kind function.Kind) (*function.Function, error) {
+	switch f := s.Function(e.Name); {
 	case e.Over != nil:
 		return nil, syntax.Errorf(e, "%s does not support OVER here", e.Name).WithHint("use GROUP BY and WINDOW")
+	case f == nil && function.LookupPostgreSQL(e.Name) != nil:
+		return nil, syntax.Errorf(e, "function %s exists only over the PostgreSQL protocol", e.Name).
+			WithHint("SHOW FUNCTIONS lists the functions that you can use here")
 	case f == nil:
 		var names []string
 		for _, f := range function.All() {
@@ -52,13 +56,15 @@ func lookup(e *syntax.Call, kind function.Kind) (*function.Function, error) {
 		return nil, syntax.Errorf(e, "function %s does not accept *", e.Name).WithHint("name the columns")
 	case e.Distinct && kind != function.Aggregate:
 		return nil, syntax.Errorf(e, "only aggregate functions accept DISTINCT")
+	case len(e.OrderBy) > 0 && (kind != function.Aggregate || !s.SortsAggregates):
+		return nil, syntax.Errorf(e, "only an aggregate function in a query that ends accepts ORDER BY")
 	default:
 		return f, nil
 	}
 }
 
 func (c compiler) call(e *syntax.Call) (Compiled, error) {
-	f, err := lookup(e, function.Scalar)
+	f, err := c.lookup(e, function.Scalar)
 	if err != nil {
 		return Compiled{}, err
 	}
@@ -70,6 +76,8 @@ func (c compiler) call(e *syntax.Call) (Compiled, error) {
 		return Compiled{}, err
 	case f.Name == "COALESCE" && len(args) > 0, f.Name == "IFNULL" && len(args) == 2:
 		return c.coalesce(c.tolerate(args...))
+	case c.PostgreSQL && (f.Name == "NULLIF" || f.Name == "GREATEST" || f.Name == "LEAST"):
+		return c.postgresChoice(e, f.Name, args)
 	case f.Name == "ARRAY_LENGTH" && len(args) == 1 && args[0].Type.Kind == types.ArrayKind:
 		return arrayLength(c.tolerate(args...)[0]), nil
 	default:
@@ -96,7 +104,10 @@ func (c compiler) arguments(e *syntax.Call, f *function.Function) ([]Compiled, e
 
 // builtin compiles a call of an existing function. Its errors at run time have its name and the position of e.
 func (c compiler) builtin(e syntax.Node, name string, args ...Compiled) (Compiled, error) {
-	call, err := function.Lookup(name).Bind(typesOf(args), c.Now)
+	call, err := c.Function(name).Bind(typesOf(args), constantsOf(args), c.Now)
+	for i := 0; i < len(args) && err == nil; i++ {
+		args[i], err = c.AdaptLiteral(args[i], call.Parameters[i])
+	}
 	if err == nil && len(args) > 2 && call.Parameters[0] == call.Parameters[len(args)-1] {
 		err = checkConversions(args, call.Parameters[0])
 	}
@@ -132,6 +143,9 @@ func (c compiler) atTimeZone(e *syntax.AtTimeZone) (Compiled, error) {
 	x, err := c.compile(e.X)
 	if err != nil {
 		return x, err
+	}
+	if c.PostgreSQL {
+		return c.builtin(e, "TIMEZONE", Constant(types.String, e.Zone), x)
 	}
 	return c.builtin(e, "CONVERT_TZ", x, Constant(types.String, "UTC"), Constant(types.String, e.Zone))
 }

@@ -9,26 +9,33 @@ import (
 	"moldau.dev/moldau/internal/sql/types"
 )
 
-// outcomes holds the results of a comparison if the left side is less than, equal to and greater than the right side.
-type outcomes [3]bool
+// outcomes is a comparison operator.
+type outcomes struct {
+	// results holds the results if the left side is less than, equal to and greater than the right side.
+	results [3]bool
+	compare func(a, b any) int
+}
 
 // outcomesOf returns nil if op is not a comparison.
-func outcomesOf(op syntax.Op) *outcomes {
+func (c compiler) outcomesOf(op syntax.Op) *outcomes {
+	o := &outcomes{compare: c.Ordering()}
 	switch op {
 	case syntax.OpEq:
-		return &outcomes{false, true, false}
+		o.results = [3]bool{false, true, false}
 	case syntax.OpNe:
-		return &outcomes{true, false, true}
+		o.results = [3]bool{true, false, true}
 	case syntax.OpLt:
-		return &outcomes{true, false, false}
+		o.results = [3]bool{true, false, false}
 	case syntax.OpLe:
-		return &outcomes{true, true, false}
+		o.results = [3]bool{true, true, false}
 	case syntax.OpGt:
-		return &outcomes{false, false, true}
+		o.results = [3]bool{false, false, true}
 	case syntax.OpGe:
-		return &outcomes{false, true, true}
+		o.results = [3]bool{false, true, true}
+	default:
+		return nil
 	}
-	return nil
+	return o
 }
 
 // test compares two values of the same type.
@@ -43,11 +50,11 @@ func (o *outcomes) test(x, y any) any {
 	if x == nil || y == nil {
 		return nil
 	}
-	return o[types.Compare(x, y)+1]
+	return o.results[o.compare(x, y)+1]
 }
 
 func compareNumbers[N cmp.Ordered](o *outcomes, operands []Compiled) Compiled {
-	return strict(types.Boolean, operands, func(x, y N) (any, error) { return o[cmp.Compare(x, y)+1], nil })
+	return strict(types.Boolean, operands, func(x, y N) (any, error) { return o.results[cmp.Compare(x, y)+1], nil })
 }
 
 // comparison compiles a comparison of two values.
@@ -59,7 +66,7 @@ func (c compiler) comparison(e *syntax.Binary) (Compiled, error) {
 	if err != nil {
 		return Compiled{}, err
 	}
-	o, t := outcomesOf(e.Op), operands[0].Type
+	o, t := c.outcomesOf(e.Op), operands[0].Type
 	switch {
 	case o == nil:
 		return combine(types.Boolean, func(a function.Args) any {
@@ -72,7 +79,7 @@ func (c compiler) comparison(e *syntax.Binary) (Compiled, error) {
 		return compareNumbers[int32](o, operands), nil
 	case t.Kind == types.BigintKind:
 		return compareNumbers[int64](o, operands), nil
-	case t.Kind == types.DoubleKind:
+	case t.Kind == types.DoubleKind && !c.PostgreSQL:
 		return compareNumbers[float64](o, operands), nil
 	}
 	return combine(types.Boolean, func(a function.Args) any { return o.test(a[0], a[1]) }, operands...), nil
@@ -90,7 +97,7 @@ func (c compiler) comparable(list ...syntax.Expr) ([]Compiled, error) {
 		switch {
 		case isText && timeColumn >= 0 && operands[timeColumn].Type.Kind == types.BigintKind && !c.isNumberText(text):
 			operands[i], err = c.builtin(list[i], "UNIX_TIMESTAMP", operand)
-		case isText && c.Standard && i == 0:
+		case isText && c.Standard && !c.PostgreSQL && i == 0:
 			operands[i], err = castImplicitly(operand, adaptedTextType(text, operands[1].Type))
 		}
 		if err != nil {
@@ -98,7 +105,7 @@ func (c compiler) comparable(list ...syntax.Expr) ([]Compiled, error) {
 		}
 	}
 	// A number must not adapt to a string, because it would then be compared as text.
-	operands, _, err = unify(operands, c.Standard && operands[0].Type.Kind != types.StringKind)
+	operands, _, err = c.unify(operands, c.Standard && operands[0].Type.Kind != types.StringKind)
 	return operands, err
 }
 
@@ -118,7 +125,7 @@ func (c compiler) between(e *syntax.Between) (Compiled, error) {
 	if err != nil {
 		return Compiled{}, err
 	}
-	atMost := outcomesOf(syntax.OpLe)
+	atMost := c.outcomesOf(syntax.OpLe)
 	return negateIf(e.Not, combine(types.Boolean, func(a function.Args) any {
 		return junction(false, atMost.test(a[1], a[0]), atMost.test(a[0], a[2]))
 	}, operands...)), nil
@@ -130,7 +137,7 @@ func (c compiler) in(e *syntax.In) (Compiled, error) {
 	if err != nil {
 		return Compiled{}, err
 	}
-	if list, _, err = Unify(list); err != nil {
+	if list, _, err = c.unify(list, true); err != nil {
 		return Compiled{}, err
 	}
 	var constants []any
@@ -143,7 +150,7 @@ func (c compiler) in(e *syntax.In) (Compiled, error) {
 		}
 	}
 	slices.SortFunc(constants, types.Compare)
-	equal := outcomesOf(syntax.OpEq)
+	equal := c.outcomesOf(syntax.OpEq)
 	return negateIf(e.Not, combine(types.Boolean, func(a function.Args) any {
 		if a[0] == nil {
 			return nil
@@ -167,7 +174,15 @@ func (c compiler) quantified(e *syntax.Quantified) (Compiled, error) {
 	if err != nil {
 		return Compiled{}, err
 	}
-	o, left, right := outcomesOf(e.Op), operands[0].Type, operands[1].Type
+	if operands[1].Type.Kind == types.ArrayKind {
+		operands[0], err = c.AdaptLiteral(operands[0], operands[1].Type.Elem)
+	} else {
+		operands[1], err = c.AdaptLiteral(operands[1], types.Array(operands[0].Type))
+	}
+	if err != nil {
+		return Compiled{}, err
+	}
+	o, left, right := c.outcomesOf(e.Op), operands[0].Type, operands[1].Type
 	array, ok := function.CommonType(types.Array(left), right)
 	if !ok || o == nil {
 		return Compiled{}, invalid("ANY and ALL do not accept %s %s %s", left, e.Op, right).

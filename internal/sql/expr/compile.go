@@ -27,6 +27,11 @@ type Scope struct {
 	// Standard selects PostgreSQL's rules for queries that end. SUM and AVG of no values are NULL, SUM widens its type,
 	// the default escape character of LIKE is a backslash, and a string literal may be compared with a number.
 	Standard bool
+	// PostgreSQL selects the PostgreSQL dialect, in which operators, casts and the functions that PostgreSQL has return
+	// PostgreSQL's results or fail. It needs Standard. See function.LookupPostgreSQL.
+	PostgreSQL bool
+	// SortsAggregates is true if the caller sorts the rows for a call such as ARRAY_AGG(x ORDER BY y).
+	SortsAggregates bool
 }
 
 // Compile checks and compiles an expression. Its own errors are of type *types.Error and have a position.
@@ -60,6 +65,9 @@ func (c compiler) compile(e syntax.Expr) (Compiled, error) {
 func (c compiler) node(e syntax.Expr) (Compiled, error) {
 	switch e := e.(type) {
 	case *syntax.Literal:
+		if c.PostgreSQL {
+			return postgresLiteral(e)
+		}
 		return literal(e)
 	case *syntax.ColumnRef:
 		return c.name(e)

@@ -15,7 +15,7 @@ func (c compiler) elements(list []syntax.Expr) ([]Compiled, *types.Type, error) 
 	if err != nil {
 		return nil, nil, err
 	}
-	compiled, t, err := Unify(compiled)
+	compiled, t, err := c.unify(compiled, true)
 	if err == nil && t.Kind == types.NullKind && !c.Standard {
 		err = invalid("the type of the elements is unknown").
 			WithHint("add an element that has a type, such as CAST(NULL AS STRING)")
@@ -27,6 +27,9 @@ func (c compiler) array(e *syntax.Array) (Compiled, error) {
 	elements, t, err := c.elements(e.Elems)
 	if err != nil {
 		return Compiled{}, err
+	}
+	if c.PostgreSQL && t.Kind == types.ArrayKind {
+		return Compiled{}, function.NestedArray()
 	}
 	return combine(types.Array(t), func(a function.Args) any { return append([]any{}, a...) }, elements...), nil
 }
@@ -92,6 +95,9 @@ func (c compiler) index(e *syntax.Index) (Compiled, error) {
 		k, err := f.read(key.eval)
 		if k == nil || err != nil {
 			return nil, err
+		}
+		if position, _ := k.(int64); position < 0 && c.PostgreSQL && x.Type.Kind == types.ArrayKind {
+			return nil, nil
 		}
 		return element(collection, k), nil
 	}, x, key), nil

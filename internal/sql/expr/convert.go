@@ -32,6 +32,9 @@ func convert(c Compiled, to *types.Type, find conversionFinder) (Compiled, error
 
 func (c compiler) cast(e *syntax.Cast) (Compiled, error) {
 	to, err := ResolveType(e.Type, c.Type)
+	if c.PostgreSQL {
+		to, err = c.postgresType(e.Type)
+	}
 	if err != nil {
 		return Compiled{}, err
 	}
@@ -42,7 +45,10 @@ func (c compiler) cast(e *syntax.Cast) (Compiled, error) {
 	if err != nil {
 		return x, err
 	}
-	if x, err = Cast(x, to); err != nil {
+	if x, err = convert(x, to, c.conversions()); err == nil && c.PostgreSQL {
+		x, err = c.narrow(e, x)
+	}
+	if err != nil {
 		return x, err
 	}
 	return c.tolerate(derive(to, func(f *frame) (any, error) {
@@ -177,4 +183,13 @@ func typesOf(list []Compiled) []*types.Type {
 		result[i] = c.Type
 	}
 	return result
+}
+
+// constantsOf returns the value of each constant, and nil for the other expressions.
+func constantsOf(list []Compiled) []any {
+	values := make([]any, len(list))
+	for i, c := range list {
+		values[i] = c.value
+	}
+	return values
 }

@@ -129,11 +129,11 @@ func (c compiler) caseResults(e *syntax.Case) ([]Compiled, *types.Type, error) {
 	if e.Else == nil {
 		results = append(results, Constant(types.Null, nil))
 	}
-	return unify(results, c.Standard)
+	return c.unify(results, c.Standard)
 }
 
 func (c compiler) coalesce(args []Compiled) (Compiled, error) {
-	args, t, err := unify(args, c.Standard)
+	args, t, err := c.unify(args, c.Standard)
 	if err != nil {
 		return Compiled{}, err
 	}

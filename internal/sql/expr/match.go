@@ -31,12 +31,15 @@ func (c compiler) like(e *syntax.Like) (Compiled, error) {
 
 // match compiles the operators ~, !~, ~* and !~*.
 func (c compiler) match(e *syntax.Binary, text, pattern Compiled) (result Compiled, err error) {
-	if e.Op == syntax.OpMatchFold || e.Op == syntax.OpNotMatchFold {
-		if pattern, err = c.concat(e, Constant(types.String, "(?iu)"), pattern); err != nil {
+	args := []Compiled{text, pattern}
+	if ignoresCase := e.Op == syntax.OpMatchFold || e.Op == syntax.OpNotMatchFold; ignoresCase && c.PostgreSQL {
+		args = append(args, Constant(types.String, "i"))
+	} else if ignoresCase {
+		if args[1], err = c.concat(e, Constant(types.String, "(?iu)"), pattern); err != nil {
 			return pattern, err
 		}
 	}
-	if result, err = c.builtin(e, "REGEXP_LIKE", text, pattern); err != nil {
+	if result, err = c.builtin(e, "REGEXP_LIKE", args...); err != nil {
 		return result, err
 	}
 	return negateIf(e.Op == syntax.OpNotMatch || e.Op == syntax.OpNotMatchFold, result), nil

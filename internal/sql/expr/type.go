@@ -72,6 +72,9 @@ func (named typeResolver) resolve(t *syntax.Type) (*types.Type, error) {
 		return simpleTypes()[t.Name], nil
 	case named != nil && named(t.Name) != nil:
 		return named(t.Name), nil
+	case t.Name == "INTERVAL":
+		return nil, syntax.Errorf(t, "INTERVAL exists only over the PostgreSQL protocol").
+			WithHint("use TIMESTAMPADD or TIMESTAMPSUB, as in TIMESTAMPSUB(HOURS, 1, NOW())")
 	}
 	return nil, syntax.Errorf(t, "type %s does not exist", t.Name).
 		WithHint("use a type such as STRING, BIGINT, DOUBLE or ARRAY<STRING>, or one that SHOW TYPES lists").

@@ -147,9 +147,13 @@ func bindListSum[N number](g *Aggregator) error {
 }
 
 func extremeVariant(signature string, direction int) Variant {
+	return extremeVariantBy(types.Compare, signature, direction)
+}
+
+func extremeVariantBy(compare func(a, b any) int, signature string, direction int) Variant {
 	return aggregating(signature, func(g *Aggregator) error {
-		g.add = func(state any, a Args) (any, error) { return extreme(direction, state, a[0]), nil }
-		g.merge = func(x, y any) (any, error) { return extreme(direction, x, y), nil }
+		g.add = func(state any, a Args) (any, error) { return extremeBy(compare, direction, state, a[0]), nil }
+		g.merge = func(x, y any) (any, error) { return extremeBy(compare, direction, x, y), nil }
 		return nil
 	})
 }

@@ -168,7 +168,7 @@ type Accumulator struct {
 	aggregator *Aggregator
 	state      any
 	// seen is nil unless each value counts once.
-	seen     valueSet
+	seen     map[string]bool
 	seenSize int
 	// stateSize is the size of the state when it was last measured, and addedSize that of the arguments since then.
 	stateSize, addedSize int
@@ -177,7 +177,7 @@ type Accumulator struct {
 // NewAccumulator returns the accumulator of an empty group.
 func (g *Aggregator) NewAccumulator() *Accumulator {
 	if g.ofDistinct != nil {
-		return &Accumulator{aggregator: g.ofDistinct, seen: valueSet{}}
+		return &Accumulator{aggregator: g.ofDistinct, seen: map[string]bool{}}
 	}
 	return &Accumulator{aggregator: g}
 }
@@ -185,10 +185,15 @@ func (g *Aggregator) NewAccumulator() *Accumulator {
 // Add adds a row. It fails with types.ErrLimit if the group needs more than MaxRowMemory.
 func (c *Accumulator) Add(args Args) error {
 	g, add := c.aggregator, c.aggregator.add
-	if g.ignores(args) || c.seen != nil && !c.seen.add(args[0]) {
+	if g.ignores(args) {
 		return nil
 	}
 	if c.seen != nil {
+		key := types.AppendKey(nil, args[0])
+		if c.seen[string(key)] {
+			return nil
+		}
+		c.seen[string(key)] = true
 		c.seenSize += types.Size(args[0])
 	}
 	if g.addInPlace != nil {

@@ -94,9 +94,11 @@ const (
 )
 
 // extreme returns the value that comes last in a direction. It ignores NULL.
-func extreme(direction int, values ...any) (result any) {
+func extreme(direction int, values ...any) any { return extremeBy(types.Compare, direction, values...) }
+
+func extremeBy(compare func(a, b any) int, direction int, values ...any) (result any) {
 	for _, v := range values {
-		if result == nil || v != nil && direction*types.Compare(v, result) > 0 {
+		if result == nil || v != nil && direction*compare(v, result) > 0 {
 			result = v
 		}
 	}

@@ -23,8 +23,11 @@ type Call struct {
 	// IsVolatile is true if equal arguments can give different results.
 	IsVolatile bool
 
-	now    func() time.Time
-	checks []argumentCheck
+	// args has the types of the arguments before their conversion.
+	args      []*types.Type
+	constants Args
+	now       func() time.Time
+	checks    []argumentCheck
 }
 
 // Eval computes a function. The caller charges the budget for the arguments and for the result. An implementation uses
@@ -34,8 +37,9 @@ type Eval func(b *Budget, args Args) (any, error)
 // Args holds the arguments of a call.
 type Args []any
 
-// Bind binds a scalar or table function. Functions that read the clock are rejected if now is nil.
-func (f *Function) Bind(args []*types.Type, now func() time.Time) (*Call, error) {
+// Bind binds a scalar or table function. constants has the value of each constant argument, and nil for the others.
+// Functions that read the clock are rejected if now is nil.
+func (f *Function) Bind(args []*types.Type, constants Args, now func() time.Time) (*Call, error) {
 	v, parameters, result := f.choose(args)
 	if v.prepare == nil {
 		return nil, f.Mismatch(args)
@@ -43,7 +47,10 @@ func (f *Function) Bind(args []*types.Type, now func() time.Time) (*Call, error)
 	if f.Kind == Table {
 		result = types.Array(result)
 	}
-	c := &Call{Parameters: parameters, Type: result, AcceptsNull: v.acceptsNull, now: now, checks: v.checks}
+	c := &Call{
+		Parameters: parameters, Type: result, AcceptsNull: v.acceptsNull,
+		args: args, constants: constants, now: now, checks: v.checks,
+	}
 	return c, v.prepare(c)
 }
 
@@ -122,6 +129,8 @@ func (vars typeVariables) expand(pattern string) *types.Type {
 	switch name, first, second := splitPattern(pattern); {
 	case name == "ANY":
 		return nil
+	case name == "NUMERIC":
+		return types.Numeric
 	case name == "UNIT":
 		return types.Bigint
 	case name == "ARRAY":

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"moldau.dev/moldau/internal/sql/pgtext"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
@@ -15,8 +16,10 @@ import (
 type Conversion = func(any) (any, error)
 
 // Cast returns the conversion of CAST. Compound values are converted element by element, and fields by their names.
-func Cast(from, to *types.Type) (Conversion, error) {
-	if convert := conversion(from, to, castScalar); convert != nil {
+func Cast(from, to *types.Type) (Conversion, error) { return cast(from, to, castScalar) }
+
+func cast(from, to *types.Type, rule scalarRule) (Conversion, error) {
+	if convert := conversion(from, to, rule); convert != nil {
 		return convert, nil
 	}
 	err := types.ErrInvalid.Errorf("cannot cast %s to %s", from, to)
@@ -141,6 +144,8 @@ func castScalar(from, to *types.Type) Conversion {
 		return func(v any) (any, error) { return parse(trimControl(v.(string)), to) }
 	case from.IsNumeric() && to.IsNumeric():
 		return numberConversion(to)
+	case from.Kind == types.TimestampKind && to.Kind == types.TimestampKind:
+		return unchanged // Local times are in UTC.
 	case from.Kind == types.TimestampKind && to.Kind == types.DateKind:
 		return func(v any) (any, error) { return dateOf(millis(v)), nil }
 	case from.Kind == types.TimestampKind && to.Kind == types.TimeKind:
@@ -229,6 +234,8 @@ func parse(text string, to *types.Type) (any, error) {
 		return toBytes(text, "base64")
 	case types.DateKind, types.TimeKind, types.TimestampKind:
 		return parseISO(text, to)
+	case types.IntervalKind:
+		return pgtext.Parse(to, text)
 	}
 	return nil, invalid("the text is not a valid %s", to)
 }

@@ -14,7 +14,12 @@ func CommonType(a, b *types.Type) (*types.Type, bool) {
 		return a, true
 	case a.Kind == types.NullKind:
 		return b, true
+	case a.Kind == types.TimestampKind && b.Kind == types.TimestampKind:
+		return types.Timestamp, true
 	case a.IsNumeric() && b.IsNumeric() && max(numericRank(a), numericRank(b)) == decimalRank:
+		if a.Equal(types.Numeric) || b.Equal(types.Numeric) {
+			return types.Numeric, true
+		}
 		a, b = AsDecimal(a), AsDecimal(b)
 		scale := max(a.Scale, b.Scale)
 		return types.Decimal(max(a.Precision-a.Scale, b.Precision-b.Scale)+scale, scale), true
@@ -59,7 +64,8 @@ func fieldIndexes(t *types.Type) map[string]int {
 func isWidening(from, to *types.Type) bool {
 	switch from.Kind {
 	case types.StringKind:
-		return to.Kind == types.DateKind || to.Kind == types.TimeKind || to.Kind == types.TimestampKind
+		return to.Kind == types.DateKind || to.Kind == types.TimeKind || to.Kind == types.TimestampKind ||
+			to.Kind == types.IntervalKind
 	case types.DateKind:
 		return to.Kind == types.TimestampKind
 	}
@@ -86,10 +92,12 @@ func Coerce(from, to *types.Type) (Conversion, error) {
 
 func coerceScalar(from, to *types.Type) Conversion {
 	switch {
+	case to.Kind == types.TimestampKind && from.Kind == types.TimestampKind:
+		return unchanged
 	case to.Kind == types.DecimalKind && from.IsNumeric() && from.Kind != types.DoubleKind:
 		return func(v any) (any, error) {
 			d := ToDecimal(v)
-			if !d.Truncate(int32(to.Scale)).Equal(d) {
+			if !to.Equal(types.Numeric) && !d.Truncate(int32(to.Scale)).Equal(d) {
 				return nil, invalid("the number has too many decimal places for %s", to)
 			}
 			return FitDecimal(d, to)

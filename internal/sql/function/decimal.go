@@ -64,10 +64,25 @@ func ParseDecimal(text string) (decimal.Decimal, error) {
 
 // FitDecimal rounds half away from zero to the scale of t. It fails if the result exceeds the precision of t.
 func FitDecimal(d decimal.Decimal, t *types.Type) (any, error) {
+	if t.Equal(types.Numeric) {
+		return fitNumeric(d)
+	}
 	d = d.Round(int32(t.Scale))
 	if Digits(d) > t.Precision {
 		return nil, types.ErrData.Errorf("the number is too large for %s", t).
 			WithHint("cast it to a DECIMAL with a higher precision")
+	}
+	return d, nil
+}
+
+// fitNumeric returns a value of the type types.Numeric, whose exponent is never positive.
+func fitNumeric(d decimal.Decimal) (any, error) {
+	if d.Exponent() > 0 {
+		d = d.Round(0)
+	}
+	if max(Digits(d), -int(d.Exponent())) > MaxPrecision {
+		return nil, types.ErrData.Errorf("the number has more than %d digits", MaxPrecision).
+			WithHint("round it, or cast it to double precision")
 	}
 	return d, nil
 }

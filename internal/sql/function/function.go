@@ -5,6 +5,8 @@
 // never modify their arguments. Their errors do not quote the processed text, because the reader of a query's status
 // may lack the permission to read its sources.
 //
+// The files postgres*.go hold the PostgreSQL dialect. See LookupPostgreSQL.
+//
 // In ksqlDB: FunctionRegistry, and the packages udf, udaf and udtf.
 package function
 

@@ -27,7 +27,8 @@ func mathFunctions() []*Function {
 		define("CBRT", "Returns the cube root.", `CBRT(-27)`, `-3.0`, mapDouble(math.Cbrt)),
 		define("EXP", "Raises Euler's number to a power.", `ROUND(EXP(1), 3)`, `2.718`, mapDouble(math.Exp)),
 		define("LN", "Returns the natural logarithm.", `ROUND(LN(10), 3)`, `2.303`, mapDouble(math.Log)),
-		define("LOG", "Returns the logarithm. Without a base it is the natural one, unlike in PostgreSQL.",
+		define("LOG", "Returns the logarithm. Without a base it is the natural one. "+
+			"Over the PostgreSQL protocol, the default base is 10.",
 			`LOG(2, 16)`, `4.0`, mapDouble(math.Log),
 			simple("base DOUBLE, x DOUBLE -> DOUBLE", func(a Args) any {
 				if a.float(0) <= 0 || a.float(0) == 1 {

@@ -189,13 +189,6 @@ func FoldName(name string) string {
 	return name
 }
 
-func quoteName(name string) string {
-	if upper := strings.ToUpper(name); name == strings.ToLower(name) && syntax.QuoteName(upper) == upper {
-		return name
-	}
-	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
-}
-
 type namespace struct {
 	oid  int64
 	name string

@@ -4,20 +4,21 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/sql/expr"
+	"moldau.dev/moldau/internal/sql/pgtext"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
 // IsTableFunction reports whether a function of this package returns rows.
 func (*Catalog) IsTableFunction(name string) bool {
-	return name == "_PG_EXPANDARRAY" || name == "PG_PARTITION_ANCESTORS"
+	return name == "_PG_EXPANDARRAY" || name == "PG_PARTITION_ANCESTORS" || name == "PG_GET_KEYWORDS"
 }
 
 // Compile compiles the functions, casts and literals that only PostgreSQL has, and reports whether e is one of them.
 func (c *Catalog) Compile(e syntax.Expr, scope *expr.Scope) (compiled expr.Compiled, handled bool, err error) {
 	switch e := e.(type) {
 	case *syntax.ColumnRef:
-		if value := c.keyword(e.Name); value != nil && e.Table == "" {
+		if value := c.keyword(e.Name); value != nil && e.Table == "" && (scope.PostgreSQL || e.Name != "USER") {
 			return expr.Constant(types.String, value), true, nil
 		}
 	case *syntax.Call:
@@ -25,9 +26,13 @@ func (c *Catalog) Compile(e syntax.Expr, scope *expr.Scope) (compiled expr.Compi
 	case *syntax.Cast:
 		compiled, err = c.compileCast(e, scope)
 	case *syntax.Binary:
-		compiled, err = compileArrayComparison(e, scope)
+		if !scope.PostgreSQL { // That dialect gives each literal the type of the other operand.
+			compiled, err = compileArrayComparison(e, scope)
+		}
 	case *syntax.Quantified:
-		compiled, err = compileQuantified(e, scope)
+		if !scope.PostgreSQL {
+			compiled, err = compileQuantified(e, scope)
+		}
 	}
 	// The functions above return the zero value for a node that they leave to package expr.
 	if err != nil {
@@ -39,7 +44,7 @@ func (c *Catalog) Compile(e syntax.Expr, scope *expr.Scope) (compiled expr.Compi
 // keyword returns the value of a function that is called without parentheses, or nil.
 func (c *Catalog) keyword(name string) any {
 	switch name {
-	case "CURRENT_USER", "CURRENT_ROLE", "SESSION_USER":
+	case "CURRENT_USER", "CURRENT_ROLE", "SESSION_USER", "USER":
 		return c.user
 	case "CURRENT_SCHEMA":
 		return publicSchema
@@ -50,7 +55,7 @@ func (c *Catalog) keyword(name string) any {
 }
 
 func (c *Catalog) compileCall(call *syntax.Call, scope *expr.Scope) (expr.Compiled, error) {
-	if f, ok := builtins()[call.Name]; ok {
+	if f, ok := builtins()[strings.ToUpper(call.Name)]; ok {
 		return c.compileBuiltin(f, call, scope)
 	}
 	if call.Name != "_PG_EXPANDARRAY" {
@@ -87,10 +92,11 @@ func (c *Catalog) compileCast(cast *syntax.Cast, scope *expr.Scope) (value expr.
 		return expr.Constant(types.String, name), nil
 	}
 	target := resolveType(cast.Type)
-	if target == nil {
+	_, isOfIdentifier := identifierCast(cast.X)
+	if target == nil || scope.PostgreSQL && !isOfIdentifier {
 		return value, nil
 	}
-	if _, ok := identifierCast(cast.X); ok {
+	if isOfIdentifier {
 		value, err = c.compileIdentifier(cast.X.(*syntax.Cast), target, scope)
 	} else {
 		value, err = expr.Compile(cast.X, scope)
@@ -114,11 +120,15 @@ func resolveType(t *syntax.Type) *types.Type {
 			return types.Array(elem)
 		}
 	}
-	switch t.Name {
+	switch strings.ToUpper(t.Name) {
 	case "INT":
 		return types.Integer
 	case "FLOAT":
 		return types.Double
+	case "TIMESTAMP", "TIMESTAMP WITHOUT TIME ZONE":
+		return types.Timestamp
+	case "INTERVAL":
+		return nil
 	}
 	if named := typeByName(t.Name); named != nil && (named.kind != types.DecimalKind || len(t.Params) == 0) {
 		return named.SQLType()
@@ -138,16 +148,16 @@ func parseLiteral(t *types.Type, text string) (expr.Compiled, error) {
 	case types.DecimalKind:
 		return expr.Compile(&syntax.Literal{Kind: syntax.DecimalLiteral, Value: text}, &expr.Scope{})
 	case types.ArrayKind:
-		elements, err := ParseArray(text)
+		elements, err := pgtext.ParseArray(text)
 		values := make([]any, len(elements))
 		for i, element := range elements {
 			if element != nil && err == nil {
-				values[i], err = ParseValue(t.Elem, *element)
+				values[i], err = pgtext.Parse(t.Elem, *element)
 			}
 		}
 		return expr.Constant(t, values), err
 	}
-	value, err := ParseValue(t, text)
+	value, err := pgtext.Parse(t, text)
 	return expr.Constant(t, value), err
 }
 

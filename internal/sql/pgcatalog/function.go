@@ -2,6 +2,8 @@ package pgcatalog
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 
@@ -23,7 +25,9 @@ type builtin struct {
 type implementation func(c *Catalog, args []any) (any, error)
 
 var builtins = sync.OnceValue(func() map[string]builtin {
+	const maxFormatValues = 32
 	type list = []*types.Type
+	keyword := types.Struct(types.Field{Name: "WORD", Type: types.String})
 	text, oid, boolean := types.String, types.Bigint, types.Boolean
 	return map[string]builtin{
 		"VERSION":             {text, nil, 0, constant("PostgreSQL " + serverVersion + " (Moldau)")},
@@ -35,6 +39,10 @@ var builtins = sync.OnceValue(func() map[string]builtin {
 		"PG_ENCODING_TO_CHAR": {text, list{oid}, 0, constant("UTF8")},
 		"PG_GET_USERBYID":     {text, list{oid}, 0, userName},
 		"QUOTE_IDENT":         {text, list{text}, 0, quoteIdent},
+		"PARSE_IDENT":         {types.Array(text), list{text}, 0, parseIdent},
+		"FORMAT":              {text, make(list, 1+maxFormatValues), maxFormatValues, format},
+		"PG_GET_KEYWORDS":     {types.Array(keyword), nil, 0, listKeywords},
+		"ARRAY_LOWER":         {types.Integer, list{nil, types.Integer}, 0, arrayLower},
 		"ARRAY_UPPER":         {types.Integer, list{nil, types.Integer}, 0, arrayUpper},
 		"FORMAT_TYPE":         {text, list{oid, oid}, 0, typeName},
 		"TO_REGCLASS":         {oid, list{text}, 0, classOID},
@@ -51,8 +59,17 @@ var builtins = sync.OnceValue(func() map[string]builtin {
 		"HAS_DATABASE_PRIVILEGE":     {boolean, list{text, text, text}, 1, grants("CONNECT")},
 		"HAS_SCHEMA_PRIVILEGE":       {boolean, list{text, text, text}, 1, grants("USAGE")},
 		"HAS_TABLE_PRIVILEGE":        {boolean, list{text, text, text}, 1, grants("SELECT")},
+		"HAS_ANY_COLUMN_PRIVILEGE":   {boolean, list{text, text, text}, 1, grants("SELECT")},
 
-		// Sizes are unknown, and the other functions describe objects that do not exist.
+		// Sizes, statistics and process IDs are unknown, and the other functions describe objects that do not exist.
+		"PG_BACKEND_PID":                  {types.Integer, nil, 0, constant(nil)},
+		"PG_STAT_GET_NUMSCANS":            {types.Bigint, list{oid}, 0, constant(nil)},
+		"PG_COLLATION_IS_VISIBLE":         {boolean, list{oid}, 0, constant(nil)},
+		"PG_TABLESPACE_LOCATION":          {text, list{oid}, 0, constant(nil)},
+		"PG_GET_PARTKEYDEF":               {text, list{oid}, 0, constant(nil)},
+		"PG_GET_RULEDEF":                  {text, list{oid, boolean}, 1, constant(nil)},
+		"PG_GET_SERIAL_SEQUENCE":          {text, list{text, text}, 0, constant(nil)},
+		"PG_GET_VIEWDEF":                  {text, list{nil, nil}, 1, constant(nil)},
 		"PG_DATABASE_SIZE":                {types.Bigint, list{nil}, 0, constant(nil)},
 		"PG_RELATION_SIZE":                {types.Bigint, list{nil}, 0, constant(nil)},
 		"PG_TABLE_SIZE":                   {types.Bigint, list{nil}, 0, constant(nil)},
@@ -67,6 +84,9 @@ var builtins = sync.OnceValue(func() map[string]builtin {
 		"PG_PARTITION_ANCESTORS":          {types.Array(oid), list{nil}, 0, constant(nil)},
 	}
 })
+
+// FunctionNames returns the names of the functions that this package adds to SQL, in no particular order.
+func FunctionNames() []string { return slices.Collect(maps.Keys(builtins())) }
 
 func (c *Catalog) compileBuiltin(f builtin, call *syntax.Call, scope *expr.Scope) (expr.Compiled, error) {
 	if n := len(call.Args); n > len(f.parameters) || n < len(f.parameters)-f.optional {
@@ -150,8 +170,11 @@ func userName(c *Catalog, args []any) (any, error) {
 	return owner, nil
 }
 
-func quoteIdent(_ *Catalog, args []any) (any, error) {
-	return quoteName(args[0].(string)), nil
+func arrayLower(c *Catalog, args []any) (any, error) {
+	if upper, err := arrayUpper(c, args); upper == nil {
+		return nil, err
+	}
+	return int32(1), nil
 }
 
 func arrayUpper(_ *Catalog, args []any) (any, error) {
@@ -162,11 +185,16 @@ func arrayUpper(_ *Catalog, args []any) (any, error) {
 }
 
 func prettySize(_ *Catalog, args []any) (any, error) {
-	size, units := args[0].(int64), []string{"bytes", "kB", "MB", "GB", "TB", "PB"}
-	for size >= 10<<10 && len(units) > 1 {
-		size, units = (size>>9+1)/2, units[1:]
+	size, units := args[0].(int64), []string{"kB", "MB", "GB", "TB", "PB"}
+	if size > -10<<10 && size < 10<<10 {
+		return fmt.Sprintf("%d bytes", size), nil
 	}
-	return fmt.Sprintf("%d %s", size, units[0]), nil
+	// The size is counted in half units, so that it is rounded only once.
+	halves := size / 512
+	for max(halves, -halves) >= 20<<10-1 && len(units) > 1 {
+		halves, units = halves/1024, units[1:]
+	}
+	return fmt.Sprintf("%d %s", halves/2+halves%2, units[0]), nil
 }
 
 func isInSearchPath(c *class, _ []any) any { return c.schema != informationSchema }

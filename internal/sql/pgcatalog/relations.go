@@ -20,8 +20,8 @@ func relationCatalogs() []definition {
 			attoptions:text[] attfdwoptions:text[]`, forClasses(attributeRows)},
 		{"pg_index", 2610, `indexrelid:oid indrelid:oid indnatts:int2 indnkeyatts:int2 indisunique:bool
 			indnullsnotdistinct:bool indisprimary:bool indisexclusion:bool indisclustered:bool indisvalid:bool
-			indimmediate:bool indisready:bool indisreplident:bool indkey:int2[] indoption:int2[] indexprs
-			indpred`, forPrimaryKeys(indexRows)},
+			indimmediate:bool indisready:bool indisreplident:bool indkey:int2[] indclass:oid[] indoption:int2[]
+			indexprs indpred`, forPrimaryKeys(indexRows)},
 		{"pg_constraint", 2606, `oid:oid conname connamespace:oid contype condeferrable:bool condeferred:bool
 			convalidated:bool conrelid:oid contypid:oid conindid:oid conparentid:oid confrelid:oid confupdtype
 			confdeltype confmatchtype conislocal:bool coninhcount:int4 connoinherit:bool conkey:int2[] confkey:int2[]
@@ -29,6 +29,7 @@ func relationCatalogs() []definition {
 		{"pg_description", 2609, `objoid:oid classoid:oid objsubid:int4 description`, forClasses(descriptionRows)},
 		{"pg_tables", 12001, `schemaname tablename tableowner tablespace hasindexes:bool hasrules:bool
 			hastriggers:bool rowsecurity:bool`, forClasses(tableRows)},
+		{"pg_stat_user_tables", 12007, `relid:oid schemaname relname n_live_tup:int8`, forClasses(statisticsRows)},
 	}
 }
 
@@ -105,4 +106,11 @@ func descriptionRows(c *class, add func(record)) {
 
 func tableRows(c *class, add func(record)) {
 	add(record{"schemaname": c.schema, "tablename": c.name, "tableowner": owner, "hasindexes": c.hasPrimaryKey()})
+}
+
+// statisticsRows has no counts, because counting the rows of a table needs a scan.
+func statisticsRows(c *class, add func(record)) {
+	if c.source != nil {
+		add(record{"relid": c.oid, "schemaname": c.schema, "relname": c.name, "n_live_tup": nil})
+	}
 }

@@ -18,7 +18,7 @@ func serverCatalogs() []definition {
 		{"pg_roles", 12002, `oid:oid rolname rolsuper:bool rolinherit:bool rolcreaterole:bool rolcreatedb:bool
 			rolcanlogin:bool rolreplication:bool rolconnlimit:int4 rolvaliduntil:timestamptz
 			rolbypassrls:bool`, roleRows},
-		{"pg_settings", 12003, `name setting unit`, settingRows},
+		{"pg_settings", 12003, `name setting unit reset_val`, settingRows},
 	}
 }
 
@@ -34,6 +34,8 @@ func emptyCatalogs() []definition {
 		{"pg_extension", 3079, `oid:oid extname extowner:oid extnamespace:oid extversion`, nil},
 		{"pg_inherits", 2611, `inhrelid:oid inhparent:oid inhseqno:int4 inhdetachpending:bool`, nil},
 		{"pg_matviews", 12004, `schemaname matviewname matviewowner definition`, nil},
+		{"pg_opclass", 2616, `oid:oid opcmethod:oid opcname opcnamespace:oid opcdefault:bool`, nil},
+		{"pg_policies", 12006, `schemaname tablename policyname permissive roles:text[] cmd qual with_check`, nil},
 		{"pg_policy", 3256, `oid:oid polname polrelid:oid polcmd polpermissive:bool polroles:oid[] polqual
 			polwithcheck`, nil},
 		{"pg_proc", 1255, `oid:oid proname pronamespace:oid proowner:oid prokind proretset:bool prorettype:oid
@@ -42,9 +44,13 @@ func emptyCatalogs() []definition {
 		{"pg_publication_namespace", 6237, `oid:oid pnpubid:oid pnnspid:oid`, nil},
 		{"pg_publication_rel", 6106, `oid:oid prpubid:oid prrelid:oid prqual prattrs:int2[]`, nil},
 		{"pg_range", 3541, `rngtypid:oid rngsubtype:oid rngmultitypid:oid`, nil},
+		{"pg_rewrite", 2618, `oid:oid rulename ev_class:oid ev_type ev_enabled is_instead:bool`, nil},
+		{"pg_sequence", 2224, `seqrelid:oid seqtypid:oid seqstart:int8 seqincrement:int8 seqmax:int8 seqmin:int8
+			seqcache:int8 seqcycle:bool`, nil},
+		{"pg_shdescription", 2396, `objoid:oid classoid:oid description`, nil},
 		{"pg_statistic_ext", 3381, `oid:oid stxrelid:oid stxname stxnamespace:oid stxstattarget:int4 stxkeys:int2[]
 			stxkind:text[]`, nil},
-		{"pg_trigger", 2620, `oid:oid tgrelid:oid tgname tgenabled tgisinternal:bool`, nil},
+		{"pg_trigger", 2620, `oid:oid tgrelid:oid tgname tgfoid:oid tgenabled tgisinternal:bool`, nil},
 		{"pg_views", 12005, `schemaname viewname viewowner definition`, nil},
 	}
 }
@@ -98,6 +104,6 @@ func roleRows(c *Catalog, add func(record)) {
 
 func settingRows(_ *Catalog, add func(record)) {
 	for _, setting := range Settings() {
-		add(record{"name": setting.Name, "setting": setting.Value})
+		add(record{"name": setting.Name, "setting": setting.Value, "reset_val": setting.Value})
 	}
 }

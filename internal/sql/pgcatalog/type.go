@@ -44,11 +44,13 @@ var baseTypes = [...]Type{
 	{1082, "date", 4, nil, 1182, "date", "D", types.DateKind},
 	{1083, "time", 8, nil, 1183, "time without time zone", "D", types.TimeKind},
 	{1184, "timestamptz", 8, nil, 1185, "timestamp with time zone", "D", types.TimestampKind},
-	{1114, "timestamp", 8, nil, 1115, "timestamp without time zone", "D", types.TimestampKind},
+	{localTimestampOID, "timestamp", 8, nil, 1115, "timestamp without time zone", "D", types.TimestampKind},
+	{1186, "interval", 16, nil, 1187, "interval", "T", types.IntervalKind},
 }
 
 const (
-	jsonOID = 114
+	jsonOID           = 114
+	localTimestampOID = 1114
 	// modifierOffset is added to each type modifier, for historical reasons (VARHDRSZ).
 	modifierOffset = 4
 )
@@ -59,6 +61,8 @@ func TypeOf(t *types.Type) *Type {
 	switch {
 	case t.Kind == types.NullKind:
 		return TypeOf(types.String)
+	case t.IsLocal:
+		return TypeByOID(localTimestampOID)
 	case t.Kind == types.ArrayKind && !t.Elem.IsCompound():
 		return TypeOf(t.Elem).array()
 	}
@@ -103,13 +107,15 @@ func (t *Type) SQLType() *types.Type {
 		return types.Array(t.Elem.SQLType())
 	case t.kind == types.DecimalKind:
 		return types.Decimal(38, 9)
+	case t.OID == localTimestampOID:
+		return types.LocalTimestamp
 	}
 	return &types.Type{Kind: t.kind}
 }
 
 // Modifier returns the type modifier that encodes the precision and scale of a DECIMAL. It is -1 for other types.
 func Modifier(t *types.Type) int32 {
-	if t.Kind != types.DecimalKind {
+	if t.Kind != types.DecimalKind || t.Equal(types.Numeric) {
 		return -1
 	}
 	return int32(t.Precision<<16|t.Scale) + modifierOffset

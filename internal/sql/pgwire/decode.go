@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"moldau.dev/moldau/internal/sql/pgcatalog"
+	"moldau.dev/moldau/internal/sql/pgtext"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
@@ -44,7 +45,7 @@ func decodeText(t *pgcatalog.Type, text string) (string, error) {
 		v, err := parseNumeric(text)
 		return v.StringFixed(max(-v.Exponent(), 0)), err
 	}
-	v, err := pgcatalog.ParseValue(sqlType, text)
+	v, err := pgtext.Parse(sqlType, text)
 	if err != nil {
 		return "", err
 	}
@@ -63,6 +64,9 @@ func decodeBinary(t *pgcatalog.Type, data []byte) (string, error) {
 		return decodeNumeric(data)
 	case len(data) != int(t.Size):
 		return "", errMalformed
+	case kind == types.IntervalKind:
+		days, months := int32(binary.BigEndian.Uint32(data[8:])), int32(binary.BigEndian.Uint32(data[12:]))
+		return types.IntervalValue{Months: months, Days: days, Micros: int64(binary.BigEndian.Uint64(data))}.String(), nil
 	}
 	n := int64(int8(data[0]))
 	for _, b := range data[1:] {
@@ -99,7 +103,7 @@ func decodeArray(elem *pgcatalog.Type, format int16, data []byte) (_ string, err
 	if format == pgproto3.BinaryFormat {
 		elements, err = splitBinaryArray(data)
 	} else {
-		elements, err = pgcatalog.ParseArray(string(data))
+		elements, err = pgtext.ParseArray(string(data))
 	}
 	if err != nil {
 		return "", err

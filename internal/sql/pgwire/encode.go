@@ -2,19 +2,15 @@ package pgwire
 
 import (
 	"encoding/binary"
-	"encoding/hex"
-	"fmt"
 	"math"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/shopspring/decimal"
 
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/pgcatalog"
+	"moldau.dev/moldau/internal/sql/pgtext"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
@@ -50,7 +46,7 @@ func describeRows(columns []catalog.Column, f formats) pgproto3.BackendMessage {
 	for i, c := range columns {
 		t := pgcatalog.TypeOf(c.Type)
 		fields[i] = pgproto3.FieldDescription{
-			Name: []byte(sanitize(c.Name)), DataTypeOID: t.OID, DataTypeSize: t.Size,
+			Name: []byte(pgtext.Sanitize(c.Name)), DataTypeOID: t.OID, DataTypeSize: t.Size,
 			TypeModifier: pgcatalog.Modifier(c.Type), Format: f.at(i),
 		}
 	}
@@ -77,74 +73,11 @@ func (e *rowEncoder) encode(columns []catalog.Column, f formats, values []any) *
 		case f.at(i) == pgproto3.BinaryFormat:
 			e.buffer = appendBinary(e.buffer, columns[i].Type, v)
 		default:
-			e.buffer = appendText(e.buffer, columns[i].Type, v)
+			e.buffer = pgtext.Append(e.buffer, columns[i].Type, v)
 		}
 		e.row.Values = append(e.row.Values, e.buffer[start:])
 	}
 	return &e.row
-}
-
-// appendText appends a value that is not NULL in the text format of pgcatalog.TypeOf(t).
-func appendText(dst []byte, t *types.Type, v any) []byte {
-	switch v := v.(type) {
-	case bool:
-		return append(dst, strconv.FormatBool(v)[0])
-	case float64:
-		return appendFloat(dst, v)
-	case string:
-		return append(dst, sanitize(v)...)
-	case []byte:
-		return hex.AppendEncode(append(dst, `\x`...), v)
-	case types.DateValue:
-		return appendDate(dst, v.UTC(), "-01-02")
-	case types.TimeValue:
-		return v.UTC().AppendFormat(dst, "15:04:05.999")
-	case types.TimestampValue:
-		return appendDate(dst, v.UTC(), "-01-02 15:04:05.999-07")
-	case []any:
-		if !t.Elem.IsCompound() {
-			return appendTextArray(dst, t.Elem, v)
-		}
-	}
-	return types.AppendJSON(dst, t, v)
-}
-
-func appendFloat(dst []byte, v float64) []byte {
-	switch size := math.Abs(v); {
-	case math.IsInf(v, 0):
-		return append(dst, types.Text(types.Double, v)...)
-	case size >= 1e15 || size > 0 && size < 1e-4:
-		return strconv.AppendFloat(dst, v, 'e', -1, 64)
-	}
-	return strconv.AppendFloat(dst, v, 'f', -1, 64)
-}
-
-// appendDate appends the year and then the rest of t in a layout. PostgreSQL has no year 0 and no negative years.
-func appendDate(dst []byte, t time.Time, layout string) []byte {
-	year, era := t.Year(), ""
-	if year < 1 {
-		year, era = 1-year, " BC"
-	}
-	return append(t.AppendFormat(fmt.Appendf(dst, "%04d", year), layout), era...)
-}
-
-func appendTextArray(dst []byte, elem *types.Type, elements []any) []byte {
-	dst = append(dst, '{')
-	for i, v := range elements {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		if v == nil {
-			dst = append(dst, "NULL"...)
-			continue
-		}
-		text := string(appendText(nil, elem, v))
-		if text == "" || strings.EqualFold(text, "NULL") || strings.ContainsAny(text, "{},\"\\ \t\n\r\v\f") {
-			text = `"` + strings.ReplaceAll(strings.ReplaceAll(text, `\`, `\\`), `"`, `\"`) + `"`
-		}
-		dst = append(dst, text...)
-	}
-	return append(dst, '}')
 }
 
 // appendBinary appends a value that is not NULL in the binary format of pgcatalog.TypeOf(t).
@@ -171,12 +104,15 @@ func appendBinary(dst []byte, t *types.Type, v any) []byte {
 		return binary.BigEndian.AppendUint64(dst, uint64(v)*1000)
 	case types.TimestampValue:
 		return binary.BigEndian.AppendUint64(dst, uint64(microseconds(v)))
+	case types.IntervalValue:
+		dst = binary.BigEndian.AppendUint64(dst, uint64(v.Micros))
+		return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(dst, uint32(v.Days)), uint32(v.Months))
 	case []any:
 		if !t.Elem.IsCompound() {
 			return appendBinaryArray(dst, t.Elem, v)
 		}
 	}
-	return appendText(dst, t, v)
+	return pgtext.Append(dst, t, v)
 }
 
 // microseconds returns the binary form of a timestamp. A value out of range becomes infinity or -infinity.

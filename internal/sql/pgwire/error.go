@@ -3,11 +3,11 @@ package pgwire
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"moldau.dev/moldau/internal/sql/pgtext"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
@@ -58,13 +58,8 @@ func (e *pgError) withHint(hint string) *pgError {
 func (e *pgError) response(severity string) *pgproto3.ErrorResponse {
 	r := pgproto3.ErrorResponse(*e)
 	r.Severity, r.SeverityUnlocalized = severity, severity
-	r.Message, r.Hint = sanitize(r.Message), sanitize(r.Hint)
+	r.Message, r.Hint = pgtext.Sanitize(r.Message), pgtext.Sanitize(r.Hint)
 	return &r
-}
-
-// sanitize makes text valid UTF-8 without NUL, which would end a string of the protocol early.
-func sanitize(text string) string {
-	return strings.ReplaceAll(strings.ToValidUTF8(text, "\uFFFD"), "\x00", "\uFFFD")
 }
 
 func asPGError(err error) *pgError {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -15,10 +16,8 @@ import (
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/batch"
-	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/pgcatalog"
 	"moldau.dev/moldau/internal/sql/syntax"
-	"moldau.dev/moldau/internal/sql/types"
 )
 
 const (
@@ -26,7 +25,7 @@ const (
 	pushQuery = "SELECT n FROM generate_series(1, 3) n EMIT CHANGES"
 )
 
-// memoryEngine runs queries without sources, so it needs no broker. A push query returns its rows and then waits.
+// memoryEngine has only the table orders, so it needs no broker. A push query returns its rows and then waits.
 type memoryEngine struct {
 	api.Engine
 	running atomic.Int32
@@ -50,8 +49,7 @@ func plan(request api.Request) (*batch.Plan, *api.Header, error) {
 	isPush := q.Emit != syntax.EmitNone
 	q.Emit = syntax.EmitNone
 	p, err := batch.New(q, batch.Config{
-		Resolve:    func(*syntax.TableRef) (batch.Relation, error) { return nil, types.ErrDenied.Errorf("no ACL") },
-		Extension:  pgcatalog.New(request.User.Principal, func() ([]*catalog.Source, error) { return nil, nil }),
+		Resolve: resolveOrders, Extension: pgcatalog.New(request.User.Principal, listOrders), Now: time.Now(),
 		Parameters: request.Parameters, IsPostgreSQL: request.IsPostgreSQL,
 	})
 	if err != nil {

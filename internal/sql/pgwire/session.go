@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/internal/sql/pgtext"
 )
 
 // These are the transaction states in ReadyForQuery.
@@ -176,7 +177,7 @@ func (s *session) sendReady() {
 	}
 	if s.reportedName != s.settings.applicationName {
 		s.reportedName = s.settings.applicationName
-		s.conn.send(&pgproto3.ParameterStatus{Name: applicationName, Value: sanitize(s.reportedName)})
+		s.conn.send(&pgproto3.ParameterStatus{Name: applicationName, Value: pgtext.Sanitize(s.reportedName)})
 	}
 	s.conn.send(&pgproto3.ReadyForQuery{TxStatus: s.status})
 	s.conn.flush()

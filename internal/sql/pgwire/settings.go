@@ -112,6 +112,9 @@ func (s *session) parseSet(c *command) (action, error) {
 	for len(c.head) > 0 {
 		value += c.name()
 	}
+	if name == "timezone" {
+		return setTimeZone(value), nil
+	}
 	if isEngineProperty(name) && !isLocal {
 		return s.changeEngineSession("SET " + syntax.QuoteString(name) + " = " + syntax.QuoteString(value)), nil
 	}
@@ -131,6 +134,19 @@ func (s *session) parseSet(c *command) (action, error) {
 		}
 		return "SET", err
 	}, nil
+}
+
+// setTimeZone fails unless the zone is UTC. Tools do not show warnings, and would get days that start at another hour
+// than they expect.
+func setTimeZone(zone string) action {
+	return func(context.Context, *portal) (string, error) {
+		switch strings.TrimPrefix(strings.ToUpper(zone), "ETC/") {
+		case "UTC", "GMT", "0", "+00", "+00:00", "LOCAL", "DEFAULT":
+			return "SET", nil
+		}
+		return "", errorf(featureNotSupported, "the time zone of a session is always UTC").
+			withHint("convert each timestamp, as in date_trunc('day', t AT TIME ZONE 'Europe/Prague')")
+	}
 }
 
 func (s *session) parseReset(c *command) action { return s.reset(c.settingName()) }

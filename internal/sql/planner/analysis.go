@@ -75,6 +75,8 @@ func checkClauses(q *syntax.Select, kind Kind) error {
 	switch {
 	case q.From == nil:
 		return syntax.Errorf(q, "a continuous query needs a FROM clause")
+	case len(q.With) > 0:
+		return unsupported(q.With[0], "a query in WITH", "create a stream or a table for that query")
 	case q.Distinct:
 		return unsupported(q, "DISTINCT", "use GROUP BY with COUNT(*)")
 	case len(q.Unions) > 0:

@@ -81,7 +81,7 @@ func Build(d *Definition, options Options) (*Query, error) {
 		options.OnError = func(error) {}
 	}
 	namedType := func(name string) *types.Type { return d.Types[name] }
-	a, err := analyze(d, query, expr.Scope{Type: namedType, Now: options.Now, OnError: options.OnError})
+	a, err := analyze(d, query, d.inDialect(expr.Scope{Type: namedType, Now: options.Now, OnError: options.OnError}))
 	if err != nil {
 		return nil, err
 	}

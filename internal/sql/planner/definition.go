@@ -34,6 +34,15 @@ type Definition struct {
 	// KeepsTableHistory and SortsRows are false in the definitions of release 0.2. Their topologies must not change.
 	KeepsTableHistory bool `json:"keepsTableHistory,omitempty"`
 	SortsRows         bool `json:"sortsRows,omitempty"`
+
+	// isPostgreSQL selects the PostgreSQL dialect. Only a push query can have it, so it is never stored.
+	isPostgreSQL bool
+}
+
+// inDialect returns a scope with the dialect of the query.
+func (d *Definition) inDialect(s expr.Scope) expr.Scope {
+	s.Standard, s.PostgreSQL = d.isPostgreSQL, d.isPostgreSQL
+	return s
 }
 
 // Kind names the statement of a continuous query. Its value is the prefix of the query's ID.
@@ -50,7 +59,7 @@ const (
 
 // PlanPush returns the definition of a query with EMIT, whose rows go to a client.
 func (p *Planner) PlanPush(ctx context.Context, query *syntax.Select) (*Definition, error) {
-	d := &Definition{Kind: Push}
+	d := &Definition{Kind: Push, isPostgreSQL: p.IsPostgreSQL}
 	if _, err := p.define(ctx, d, query); err != nil {
 		return nil, err
 	}
@@ -79,7 +88,7 @@ func (p *Planner) define(ctx context.Context, d *Definition, query *syntax.Selec
 		}
 		return d.Types[name]
 	}
-	a, err := analyze(d, query, expr.Scope{Type: recordType, Now: time.Now})
+	a, err := analyze(d, query, d.inDialect(expr.Scope{Type: recordType, Now: time.Now}))
 	if err == nil {
 		d.Warnings = append(a.warnings, a.orderWarnings()...)
 		d.KeepsTableHistory = slices.ContainsFunc(a.joins, func(j *join) bool { return j.method == streamTable })

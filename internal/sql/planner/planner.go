@@ -36,6 +36,8 @@ type Planner struct {
 	Registry *format.Registry
 	// Settings holds the ksql.* properties of the server and the session.
 	Settings map[string]string
+	// IsPostgreSQL selects the PostgreSQL dialect for the expressions of a push query.
+	IsPostgreSQL bool
 	// CheckResolved, if not nil, is called for each declared source that Resolve finds. Resolve returns its error.
 	CheckResolved func(*catalog.Source) error
 }

@@ -176,7 +176,8 @@ type Call struct {
 	Args     []Expr
 	Star     bool // f(*), which has no Args
 	Distinct bool
-	Over     *Over // may be nil
+	OrderBy  []OrderItem // as in ARRAY_AGG(x ORDER BY y)
+	Over     *Over       // may be nil
 }
 
 // Over is the window of a window function such as ROW_NUMBER.

@@ -5,6 +5,8 @@ import "time"
 // Select is a query. A clause that is absent has the zero value.
 type Select struct {
 	Pos
+	// With is also visible in Unions.
+	With        []CommonTable
 	Distinct    bool
 	Items       []SelectItem
 	From        Relation
@@ -19,6 +21,14 @@ type Select struct {
 	Emit    Emit
 	Limit   Expr // a *Literal with a non-negative int64, or a *Param
 	Offset  Expr // like Limit
+}
+
+// CommonTable is name [(columns)] AS (query) in a WITH clause.
+type CommonTable struct {
+	Pos
+	Name    string
+	Columns []string
+	Query   *Select
 }
 
 // SelectItem is an item of a SELECT list.

@@ -280,10 +280,12 @@ func (p *printer) literal(l *Literal) {
 
 func (p *printer) call(c *Call) {
 	p.printIf(c.Schema != "", QuoteName(c.Schema), ".")
-	p.print(quoteIfAmong(c.Name, "ARRAY", "MAP", "STRUCT", "ANY", "SOME"), "(")
+	p.print(quoteIfAmong(c.Name, "ARRAY", "MAP", "STRUCT", "ANY", "SOME", "POSITION"), "(")
 	p.printIf(c.Star, "*")
 	p.printIf(c.Distinct, "DISTINCT ")
-	p.print(c.Args, ")")
+	p.print(c.Args)
+	p.printIf(len(c.OrderBy) > 0, " ORDER BY ", c.OrderBy)
+	p.print(")")
 	if c.Over != nil {
 		partitioned := len(c.Over.PartitionBy) > 0
 		p.print(" OVER (")

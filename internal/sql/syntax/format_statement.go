@@ -130,6 +130,11 @@ func (p *printer) with(properties []Property) {
 }
 
 func (p *printer) query(q *Select) {
+	for i, table := range q.With {
+		p.print(either(i == 0, "WITH ", ", "), QuoteName(table.Name))
+		p.printIf(table.Columns != nil, " (", table.Columns, ")")
+		p.print(" AS (", table.Query, either(i == len(q.With)-1, ") ", ")"))
+	}
 	p.print(either(q.Distinct, "SELECT DISTINCT ", "SELECT "))
 	printList(p, q.Items, func(item SelectItem) {
 		p.print(item.Expr)

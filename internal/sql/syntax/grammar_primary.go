@@ -2,6 +2,7 @@ package syntax
 
 import (
 	"math"
+	"strconv"
 	"strings"
 
 	"github.com/alecthomas/participle/v2/lexer"
@@ -11,6 +12,8 @@ type primaryRule struct {
 	Pos         lexer.Position
 	Literal     terminal         `parser:"  @(String | Integer | Fraction | 'NULL' | 'TRUE' | 'FALSE')"`
 	Constructor *constructorRule `parser:"| (?= Name ('(' | '[' | String)) @@"`
+	Zoned       *zonedRule       `parser:"| (?= 'TIMESTAMP' ('WITH' | 'WITHOUT') 'TIME' 'ZONE') @@"`
+	Side        *sideRule        `parser:"| (?= ('LEFT' | 'RIGHT') '(') @@"`
 	Named       *namedRule       `parser:"| @@"`
 	Param       terminal         `parser:"| @Param"`
 	Query       *queryRule       `parser:"| '(' ( @@"`
@@ -35,6 +38,10 @@ func (r *primaryRule) build(b *builder) Expr {
 		return literalOf(r.Literal)
 	case r.Constructor != nil:
 		return r.Constructor.build(b)
+	case r.Zoned != nil:
+		return &Cast{Pos: at(r.Pos), X: literalOf(r.Zoned.Text), Type: r.Zoned.Type.build(b)}
+	case r.Side != nil:
+		return &Call{Pos: at(r.Pos), Name: r.Side.Name, Args: buildAll(b, r.Side.Args)}
 	case r.Named != nil:
 		return r.Named.build(b)
 	case present(r.Param):
@@ -95,9 +102,12 @@ type constructorRule struct {
 	Entries []*mapEntryRule    `parser:"  '(' (@@ (',' @@)*)? ')'"`
 	Struct  bool               `parser:"| (?= 'STRUCT' '(') @'STRUCT'"`
 	Fields  []*structFieldRule `parser:"  '(' (@@ (',' @@)*)? ')'"`
-	Type    string             `parser:"| (?= Name String) @('DATE' | 'TIME' | 'TIMESTAMP' | 'DECIMAL')"`
+	Type    string             `parser:"| (?= Name String) @('DATE' | 'TIME' | 'TIMESTAMP' | 'TIMESTAMPTZ' | 'DECIMAL')"`
 	Text    terminal           `parser:"  @String"`
 	Trim    *trimRule          `parser:"| (?= 'TRIM' '(' Name (String | 'FROM')) @@"`
+	Span    *intervalRule      `parser:"| (?= 'INTERVAL' String) @@"`
+	Extract *extractRule       `parser:"| (?= 'EXTRACT' '(' (Name | String) 'FROM') @@"`
+	Search  []*valueRule       `parser:"| (?= 'POSITION' '(') 'POSITION' '(' @@ 'IN' @@ ')'"`
 }
 
 func (r *constructorRule) build(b *builder) Expr {
@@ -113,6 +123,13 @@ func (r *constructorRule) build(b *builder) Expr {
 		return &Struct{Pos: pos, Fields: buildAll(b, r.Fields)}
 	case r.Trim != nil:
 		return r.Trim.build(b)
+	case r.Span != nil:
+		return r.Span.build(b)
+	case r.Extract != nil:
+		field := &Literal{Pos: posOf(r.Extract.Field), Kind: StringLiteral, Value: textOf(r.Extract.Field)}
+		return &Call{Pos: pos, Name: "EXTRACT", Args: []Expr{field, r.Extract.From.build(b)}}
+	case r.Search != nil:
+		return &Call{Pos: pos, Name: "STRPOS", Args: []Expr{r.Search[1].build(b), r.Search[0].build(b)}}
 	case r.Type == "DECIMAL":
 		return b.decimal(r.Text)
 	}
@@ -130,6 +147,43 @@ func (b *builder) decimal(t terminal) *Literal {
 		number += "."
 	}
 	return &Literal{Pos: posOf(t), Kind: DecimalLiteral, Value: number}
+}
+
+// zonedRule is a literal such as TIMESTAMP WITH TIME ZONE '2026-03-01 12:00+01'.
+type zonedRule struct {
+	Type *namedTypeRule `parser:"@@"`
+	Text terminal       `parser:"@String"`
+}
+
+// sideRule is a call of one of the two functions whose names are reserved words.
+type sideRule struct {
+	Name string      `parser:"@('LEFT' | 'RIGHT')"`
+	Args []*exprRule `parser:"'(' @@ (',' @@)* ')'"`
+}
+
+// intervalRule becomes a cast of a string. INTERVAL '1' HOUR is the same as INTERVAL '1 HOUR'.
+type intervalRule struct {
+	Interval terminal `parser:"@'INTERVAL'"`
+	Text     terminal `parser:"@String"`
+	Unit     string   `parser:"@('YEAR' | 'MONTH' | 'DAY' | 'HOUR' | 'MINUTE' | 'SECOND')?"`
+}
+
+func (r *intervalRule) build(b *builder) Expr {
+	pos, text := posOf(r.Interval), literalOf(r.Text)
+	if r.Unit != "" {
+		if _, err := strconv.Atoi(text.Value); err != nil {
+			b.fail(errorf(text, "the string before %s must be an integer", r.Unit).
+				WithHint("write the unit in the string, as in INTERVAL '1.5 hours'"))
+		}
+		text.Value += " " + r.Unit
+	}
+	return &Cast{Pos: pos, X: text, Type: &Type{Pos: pos, Name: "INTERVAL"}}
+}
+
+// extractRule becomes a call whose first argument is the name of the field as a string.
+type extractRule struct {
+	Field terminal  `parser:"'EXTRACT' '(' @(Name | String)"`
+	From  *exprRule `parser:"'FROM' @@ ')'"`
 }
 
 type mapEntryRule struct {
@@ -225,7 +279,7 @@ func (r *namedRule) call(b *builder) *Call {
 	if c.Range != nil && call.Name != "SUBSTRING" {
 		b.fail(errorf(call, "the arguments of %s cannot contain FROM", call.Name))
 	}
-	call.Args = append(call.Args, buildAll(b, c.Range)...)
+	call.Args, call.OrderBy = append(call.Args, buildAll(b, c.Range)...), buildAll(b, c.Sorted)
 	if c.Over {
 		call.Over = &Over{PartitionBy: buildAll(b, c.PartitionBy), OrderBy: buildAll(b, c.OrderBy)}
 	}
@@ -236,7 +290,8 @@ type callRule struct {
 	Star        bool            `parser:"'(' ( @'*'"`
 	Distinct    bool            `parser:"    | @'DISTINCT'?"`
 	Args        []*argumentRule `parser:"      @@ (',' @@)*"`
-	Range       []*exprRule     `parser:"      ((?= 'FROM' (Integer | String)) 'FROM' @@ ('FOR' @@)?)? )? ')'"`
+	Range       []*exprRule     `parser:"      ((?= 'FROM' (Integer | String | Param)) 'FROM' @@ ('FOR' @@)?)?"`
+	Sorted      []*orderRule    `parser:"      ((?= 'ORDER' 'BY') 'ORDER' 'BY' @@ (',' @@)*)? )? ')'"`
 	Over        bool            `parser:"( (?= 'OVER' '(') @'OVER' '('"`
 	PartitionBy []*exprRule     `parser:"  ('PARTITION' 'BY' @@ (',' @@)*)?"`
 	OrderBy     []*orderRule    `parser:"  ('ORDER' 'BY' @@ (',' @@)*)? ')' )?"`

@@ -9,21 +9,22 @@ import (
 )
 
 type queryRule struct {
-	First   *termRule    `parser:"@@"`
-	Unions  []*unionRule `parser:"@@*"`
-	OrderBy []*orderRule `parser:"('ORDER' 'BY' @@ (',' @@)*)?"`
-	Emit    Emit         `parser:"('EMIT' @('CHANGES' | 'FINAL'))?"`
-	Counts  []*countRule `parser:"@@*"`
+	With    []*commonTableRule `parser:"((?= 'WITH' Name) 'WITH' @@ (',' @@)*)?"`
+	First   *termRule          `parser:"@@"`
+	Unions  []*unionRule       `parser:"@@*"`
+	OrderBy []*orderRule       `parser:"('ORDER' 'BY' @@ (',' @@)*)?"`
+	Emit    Emit               `parser:"('EMIT' @('CHANGES' | 'FINAL'))?"`
+	Counts  []*countRule       `parser:"@@*"`
 }
 
 func (r *queryRule) build(b *builder) *Select {
-	terms := r.First.unions(b, true)
+	with, terms := buildAll(b, r.With), r.First.unions(b, true)
 	for _, union := range r.Unions {
 		terms = append(terms, union.Term.unions(b, union.All)...)
 	}
 	q := terms[0].Query
 	q.Unions = append(q.Unions, terms[1:]...)
-	q.OrderBy, q.Emit = buildAll(b, r.OrderBy), r.Emit
+	q.With, q.OrderBy, q.Emit = with, buildAll(b, r.OrderBy), r.Emit
 	for _, count := range r.Counts {
 		clause := &q.Limit
 		if count.Keyword.Value == "OFFSET" {
@@ -46,9 +47,20 @@ func errRepeated(keyword terminal) error {
 	return errorf(posOf(keyword), "%s occurs more than once", keyword.Value)
 }
 
+type commonTableRule struct {
+	Name    terminal   `parser:"@Name"`
+	Columns *namesRule `parser:"@@?"`
+	Query   *queryRule `parser:"'AS' '(' @@ ')'"`
+}
+
+func (r *commonTableRule) build(b *builder) CommonTable {
+	return CommonTable{Pos: posOf(r.Name), Name: textOf(r.Name), Columns: r.Columns.names(), Query: r.Query.build(b)}
+}
+
+// countRule ignores the cast in LIMIT $1::INTEGER, which SQLAlchemy writes.
 type countRule struct {
 	Keyword terminal `parser:"@('LIMIT' | 'OFFSET')"`
-	Count   terminal `parser:"@(Integer | Param | String)"`
+	Count   terminal `parser:"(@(Integer | String | 'ALL' | 'NULL') | @Param ('::' ('INTEGER' | 'BIGINT'))?)"`
 }
 
 func (r *countRule) build(b *builder) Expr {
@@ -56,6 +68,9 @@ func (r *countRule) build(b *builder) Expr {
 		return b.param(r.Count)
 	}
 	count := r.Count
+	if count.Type == otherTerminal { // ALL and NULL mean the same as no clause.
+		return nil
+	}
 	if count.Type == stringTerminal { // A driver that writes parameters into the text puts them in quotes.
 		count.Value = textOf(count)
 	}
@@ -164,7 +179,8 @@ func (r *itemRule) build(b *builder) SelectItem {
 
 // aliasRule is an alias. Without AS, it must not be the start of a clause whose first word is not reserved.
 type aliasRule struct {
-	Explicit terminal `parser:"'AS' @Name | (?= Name) (?! 'EMIT' | 'UNION' | 'CROSS' | 'USING' | 'NATURAL')"`
+	Select   terminal `parser:"  (?= 'AS' 'SELECT' (',' | 'FROM')) 'AS' @'SELECT'"` // Metabase uses this alias.
+	Explicit terminal `parser:"| 'AS' @Name | (?= Name) (?! 'EMIT' | 'UNION' | 'CROSS' | 'USING' | 'NATURAL')"`
 	Implicit terminal `parser:"(?! ('ORDER' | 'PARTITION') 'BY' | 'OFFSET' (Integer | Param)) @Name"`
 }
 
@@ -172,7 +188,7 @@ func (r *aliasRule) name() string {
 	if r == nil {
 		return ""
 	}
-	return textOf(cmp.Or(r.Explicit, r.Implicit))
+	return textOf(cmp.Or(r.Select, r.Explicit, r.Implicit))
 }
 
 // windowRule starts with an optional name, which has no meaning in ksqlDB either.
@@ -234,7 +250,7 @@ func (r *relationRule) build(b *builder) Relation {
 
 type sourceRule struct {
 	Pos     lexer.Position
-	Nested  *relationRule `parser:"  (?= '(' (?! 'SELECT' | 'VALUES')) '(' @@ ')'"`
+	Nested  *relationRule `parser:"  (?= '(' (?! 'SELECT' | 'VALUES' | 'WITH')) '(' @@ ')'"`
 	Named   *namedRule    `parser:"| ( @@"`
 	Query   *queryRule    `parser:"  | '(' @@ ')' )"`
 	Alias   *aliasRule    `parser:"  ( @@"`

@@ -32,7 +32,8 @@ func Rewrite(e Expr, replace func(Expr) Expr) Expr {
 	return e
 }
 
-// Tables returns the streams and tables that a query reads, including those of its subqueries and unions.
+// Tables returns the streams and tables that a query reads, including those of its subqueries and unions. It
+// also returns the references to the queries of WITH.
 func Tables(query *Select) []*TableRef {
 	var tables []*TableRef
 	Inspect(query, func(n Node) bool {
@@ -127,6 +128,9 @@ func operands(e Expr) []*Expr {
 		all = append(all, &e.Else)
 	case *Call:
 		all = appendAddresses(all, e.Args)
+		for i := range e.OrderBy {
+			all = append(all, &e.OrderBy[i].Expr)
+		}
 		if e.Over != nil {
 			all = appendAddresses(all, e.Over.PartitionBy)
 			for i := range e.Over.OrderBy {
@@ -170,7 +174,7 @@ func shallowCopy(e Expr) Expr {
 	case *Struct:
 		e.Fields = slices.Clone(e.Fields)
 	case *Call:
-		e.Args = slices.Clone(e.Args)
+		e.Args, e.OrderBy = slices.Clone(e.Args), slices.Clone(e.OrderBy)
 		if e.Over != nil {
 			e.Over = &Over{PartitionBy: slices.Clone(e.Over.PartitionBy), OrderBy: slices.Clone(e.Over.OrderBy)}
 		}
@@ -213,6 +217,9 @@ func children(n Node) []Node {
 
 func queryChildren(q *Select) []Node {
 	var all []Node
+	for _, table := range q.With {
+		all = append(all, table.Query)
+	}
 	for _, item := range q.Items {
 		all = append(all, item.Expr)
 	}

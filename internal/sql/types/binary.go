@@ -27,6 +27,7 @@ const (
 	tagArray          // The count and the elements.
 	tagStruct         // The count and the fields.
 	tagMap            // Twice the number of entries, and the key and the value of each.
+	tagInterval       // The months, the days and the microseconds.
 )
 
 const (
@@ -67,6 +68,9 @@ func AppendBinary(dst []byte, v any) []byte {
 		return appendTagged(dst, tagTime, v)
 	case TimestampValue:
 		return appendTagged(dst, tagTimestamp, v)
+	case IntervalValue:
+		dst = binary.AppendVarint(appendTagged(dst, tagInterval, v.Months), int64(v.Days))
+		return binary.AppendVarint(dst, v.Micros)
 	case []any:
 		return appendList(dst, tagArray, v)
 	case StructValue:
@@ -79,6 +83,32 @@ func AppendBinary(dst []byte, v any) []byte {
 		return dst
 	}
 	panic(notAValue(v))
+}
+
+// AppendKey appends a key for a hash table in memory. Unlike AppendBinary, it gives equal numbers and intervals the
+// same encoding: 1.0 and 1.00, 0 and -0, or 1 day and 24 hours.
+func AppendKey(dst []byte, v any) []byte {
+	switch v := v.(type) {
+	case float64:
+		switch {
+		case v == 0:
+			return AppendBinary(dst, 0.0)
+		case math.IsNaN(v):
+			return AppendBinary(dst, math.NaN())
+		}
+	case decimal.Decimal:
+		return AppendBinary(dst, v.String())
+	case IntervalValue:
+		days, micros := v.span()
+		return binary.AppendVarint(appendTagged(dst, tagInterval, days), micros)
+	case []any:
+		dst = appendTagged(dst, tagArray, len(v))
+		for _, element := range v {
+			dst = AppendKey(dst, element)
+		}
+		return dst
+	}
+	return AppendBinary(dst, v)
 }
 
 func appendTagged[N ~int | ~int32 | ~int64](dst []byte, tag byte, n N) []byte {
@@ -153,6 +183,8 @@ func (d *decoder) value(depth int) any {
 		return TimeValue(d.varint())
 	case tagTimestamp:
 		return TimestampValue(d.varint())
+	case tagInterval:
+		return IntervalValue{Months: int32(d.varint()), Days: int32(d.varint()), Micros: d.varint()}
 	case tagArray:
 		return d.list(depth)
 	case tagStruct:

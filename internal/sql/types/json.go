@@ -22,7 +22,7 @@ func Text(t *Type, v any) string {
 		return base64.StdEncoding.EncodeToString(v)
 	case float64:
 		return jdk.FormatFloat(v, 64)
-	case DateValue, TimeValue, TimestampValue:
+	case DateValue, TimeValue, TimestampValue, IntervalValue:
 		return fmt.Sprint(v)
 	}
 	return string(AppendJSON(nil, t, v))
@@ -47,7 +47,7 @@ func AppendJSON(dst []byte, t *Type, v any) []byte {
 		return jdk.AppendFloat(dst, v, 64)
 	case decimal.Decimal:
 		return append(dst, v.StringFixed(max(0, -v.Exponent()))...)
-	case string, []byte, DateValue, TimeValue, TimestampValue:
+	case string, []byte, DateValue, TimeValue, TimestampValue, IntervalValue:
 		return jsontree.AppendString(dst, Text(t, v))
 	case []any:
 		dst = append(dst, '[')
@@ -95,6 +95,9 @@ func TextSize(t *Type, v any) int {
 		size += base64.StdEncoding.EncodedLen(len(v))
 	case decimal.Decimal:
 		size += t.Precision
+		if t.Precision == 0 {
+			size += max(v.NumDigits(), -int(v.Exponent()))
+		}
 	case []any:
 		for i := 0; i < len(v) && size < ceiling; i++ {
 			size += TextSize(t.Elem, v[i])

@@ -8,12 +8,13 @@
 //	INTEGER    int32
 //	BIGINT     int64
 //	DOUBLE     float64
-//	DECIMAL    decimal.Decimal, whose exponent is the negated scale
+//	DECIMAL    decimal.Decimal, whose exponent is the negated scale, except in the type Numeric
 //	STRING     string
 //	BYTES      []byte
 //	DATE       DateValue
 //	TIME       TimeValue
 //	TIMESTAMP  TimestampValue
+//	INTERVAL   IntervalValue, only in the PostgreSQL dialect
 //	ARRAY      []any
 //	MAP        MapValue
 //	STRUCT     StructValue
@@ -43,6 +44,7 @@ const (
 	DateKind      Kind = "DATE"
 	TimeKind      Kind = "TIME"
 	TimestampKind Kind = "TIMESTAMP"
+	IntervalKind  Kind = "INTERVAL"
 	ArrayKind     Kind = "ARRAY"
 	MapKind       Kind = "MAP"
 	StructKind    Kind = "STRUCT"
@@ -54,6 +56,8 @@ type Type struct {
 	// Precision is the number of digits of a DECIMAL, and Scale is the number of those after the decimal point.
 	Precision int `json:"precision,omitempty"`
 	Scale     int `json:"scale,omitempty"`
+	// IsLocal is true for PostgreSQL's timestamp without time zone, whose value is a wall-clock time.
+	IsLocal bool `json:"isLocal,omitempty"`
 	// Key is the key type of a MAP.
 	Key *Type `json:"key,omitempty"`
 	// Elem is the element type of an ARRAY, or the value type of a MAP.
@@ -80,6 +84,14 @@ var (
 	Date      = &Type{Kind: DateKind}
 	Time      = &Type{Kind: TimeKind}
 	Timestamp = &Type{Kind: TimestampKind}
+)
+
+// Only queries in the PostgreSQL dialect have these types. No stream or table has them.
+var (
+	// Numeric is PostgreSQL's numeric without a precision. Each of its values has its own scale.
+	Numeric        = &Type{Kind: DecimalKind}
+	LocalTimestamp = &Type{Kind: TimestampKind, IsLocal: true}
+	Interval       = &Type{Kind: IntervalKind}
 )
 
 // Decimal returns the type DECIMAL(precision, scale). It does not check its arguments.
@@ -117,7 +129,7 @@ func (t *Type) Equal(u *Type) bool {
 	if t == nil || u == nil || t == u {
 		return t == u
 	}
-	return t.Kind == u.Kind && t.Precision == u.Precision && t.Scale == u.Scale &&
+	return t.Kind == u.Kind && t.Precision == u.Precision && t.Scale == u.Scale && t.IsLocal == u.IsLocal &&
 		t.Key.Equal(u.Key) && t.Elem.Equal(u.Elem) &&
 		slices.EqualFunc(t.Fields, u.Fields, func(a, b Field) bool { return a.Name == b.Name && a.Type.Equal(b.Type) })
 }
@@ -126,6 +138,9 @@ func (t *Type) Equal(u *Type) bool {
 func (t *Type) String() string {
 	switch t.Kind {
 	case DecimalKind:
+		if t.Equal(Numeric) {
+			return "NUMERIC"
+		}
 		return fmt.Sprintf("DECIMAL(%d, %d)", t.Precision, t.Scale)
 	case ArrayKind:
 		return fmt.Sprintf("ARRAY<%s>", t.Elem)

@@ -103,6 +103,8 @@ func Compare(a, b any) int {
 		return cmp.Compare(a, b.(TimeValue))
 	case TimestampValue:
 		return cmp.Compare(a, b.(TimestampValue))
+	case IntervalValue:
+		return a.compare(b.(IntervalValue))
 	case []any:
 		return slices.CompareFunc(a, b.([]any), Compare)
 	case StructValue:
@@ -113,6 +115,20 @@ func Compare(a, b any) int {
 		})
 	}
 	panic(notAValue(a))
+}
+
+// ComparePostgreSQL is like Compare, but NULL and NaN sort last, also among the elements of an array.
+func ComparePostgreSQL(a, b any) int {
+	if a == nil || b == nil {
+		return -Compare(a, b)
+	}
+	switch a := a.(type) {
+	case float64:
+		return -cmp.Compare(-a, -b.(float64))
+	case []any:
+		return slices.CompareFunc(a, b.([]any), ComparePostgreSQL)
+	}
+	return Compare(a, b)
 }
 
 func compareBools(a, b bool) int {

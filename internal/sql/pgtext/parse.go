@@ -1,4 +1,4 @@
-package pgcatalog
+package pgtext
 
 import (
 	"encoding/hex"
@@ -9,20 +9,27 @@ import (
 	"moldau.dev/moldau/internal/sql/types"
 )
 
-// ParseValue parses PostgreSQL's text format of a type that is neither compound nor DECIMAL. Times are truncated to
-// milliseconds, and a timestamp without an offset is in UTC.
-func ParseValue(t *types.Type, text string) (any, error) {
+// Parse parses a value of a type that is neither compound nor DECIMAL. Times are truncated to milliseconds, and a
+// timestamp without an offset is in UTC. The error does not quote the text, which may come from a record.
+func Parse(t *types.Type, text string) (any, error) {
 	if t.Kind == types.StringKind {
 		return text, nil
 	}
-	if value, ok := parseValue(t.Kind, text); ok {
+	if value, ok := parse(t, text); ok {
 		return value, nil
 	}
-	return nil, types.ErrData.Errorf("cannot convert %.100q to %s", text, TypeOf(t).standard)
+	err := types.ErrData.Errorf("the text is not a valid %s", t)
+	switch t.Kind {
+	case types.DateKind, types.TimestampKind:
+		err = err.WithHint("write it as in '2026-03-01' or '2026-03-01 12:30:00+01'")
+	case types.IntervalKind:
+		err = err.WithHint("write it as in '1 month 2 days' or '90 minutes'")
+	}
+	return nil, err
 }
 
-func parseValue(kind types.Kind, text string) (any, bool) {
-	switch trimmed := strings.TrimSpace(text); kind {
+func parse(to *types.Type, text string) (any, bool) {
+	switch trimmed := strings.TrimSpace(text); to.Kind {
 	case types.BooleanKind:
 		switch strings.ToLower(trimmed) {
 		case "t", "true", "y", "yes", "on", "1":
@@ -38,7 +45,9 @@ func parseValue(kind types.Kind, text string) (any, bool) {
 		return n, err == nil
 	case types.DoubleKind:
 		f, err := strconv.ParseFloat(trimmed, 64)
-		return f, err == nil
+		digits, _, _ := strings.Cut(strings.ToLower(trimmed), "e")
+		underflows := f == 0 && strings.ContainsAny(digits, "123456789")
+		return f, err == nil && !underflows && !strings.Contains(text, "_")
 	case types.BytesKind:
 		if digits, ok := strings.CutPrefix(text, `\x`); ok {
 			data, err := hex.DecodeString(digits)
@@ -51,22 +60,35 @@ func parseValue(kind types.Kind, text string) (any, bool) {
 		return types.DateValue(midnight.UnixMilli() / types.MillisPerDay), ok
 	case types.TimeKind:
 		t, ok := parseTime("1970-01-01 " + trimmed)
-		_, offset := t.Zone()
-		return types.TimeValue(t.UnixMilli() + int64(offset)*1000), ok
+		return types.TimeValue(wallClock(t)), ok && trimmed != ""
 	case types.TimestampKind:
 		t, ok := parseTime(trimmed)
+		if to.IsLocal {
+			return types.TimestampValue(wallClock(t)), ok
+		}
 		return types.TimestampValue(t.UnixMilli()), ok
+	case types.IntervalKind:
+		return parseInterval(trimmed)
 	}
 	return nil, false
 }
 
+// wallClock returns the milliseconds since 1970 of a time without its offset.
+func wallClock(t time.Time) int64 {
+	_, offset := t.Zone()
+	return t.UnixMilli() + int64(offset)*1000
+}
+
 // parseTime parses a date with an optional time and an optional offset. JDBC sends an offset even with a date.
 func parseTime(text string) (time.Time, bool) {
+	if strings.EqualFold(text, "epoch") {
+		return time.Unix(0, 0).UTC(), true
+	}
 	text = strings.Replace(text, "T", " ", 1)
 	for _, clock := range []string{" 15:04:05", "", " 15:04"} {
-		for _, offset := range []string{"", "Z07", "Z07:00", "Z07:00:00", " Z07", " Z07:00"} {
+		for _, offset := range []string{"", "Z07", "Z07:00", "Z07:00:00", "Z0700", " Z07", " Z0700", " Z07:00"} {
 			if t, err := time.Parse(time.DateOnly+clock+offset, text); err == nil {
-				return t, true
+				return t, t.Year() > 0
 			}
 		}
 	}

@@ -1,0 +1,86 @@
+package batch
+
+import (
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/internal/sql/syntax"
+	"moldau.dev/moldau/internal/sql/types"
+)
+
+// commonTable is a planned query of a WITH clause.
+type commonTable struct {
+	*result
+	name string
+	// uses counts the references to the table. With several, the query runs once and its rows are kept, so that all
+	// references see the same rows.
+	uses       int
+	rows       [][]any
+	isComplete bool
+}
+
+// planWith makes the queries of a WITH clause visible. Each can use those before it. The caller removes them from
+// p.commonTables when it has planned the rest of its query.
+func (p *Plan) planWith(list []syntax.CommonTable) error {
+	first := len(p.commonTables)
+	for _, definition := range list {
+		isDuplicate := func(t *commonTable) bool { return strings.EqualFold(t.name, definition.Name) }
+		if slices.ContainsFunc(p.commonTables[first:], isDuplicate) {
+			return syntax.Errorf(definition, "WITH has two queries with the name %s", definition.Name)
+		}
+		r, err := p.planQuery(definition.Query, nil)
+		if err != nil {
+			return err
+		}
+		if len(definition.Columns) > len(r.columns) {
+			return syntax.Errorf(definition, "%s has %d names for %d columns",
+				definition.Name, len(definition.Columns), len(r.columns))
+		}
+		for i, name := range definition.Columns {
+			r.columns[i].Name = name
+		}
+		p.commonTables = append(p.commonTables, &commonTable{result: r, name: definition.Name})
+		p.subqueries = append(p.subqueries, r.then("With "+definition.Name, nil, nil))
+	}
+	return nil
+}
+
+// findCommonTable returns the innermost query of WITH that ref names, or nil.
+func (p *Plan) findCommonTable(ref *syntax.TableRef) *commonTable {
+	for _, t := range slices.Backward(p.commonTables) {
+		if ref.Schema == "" && strings.EqualFold(t.name, ref.Name) {
+			return t
+		}
+	}
+	return nil
+}
+
+// scanCommonTable returns the operator for one reference to t.
+func (p *Plan) scanCommonTable(t *commonTable) *operator {
+	t.uses++
+	return &operator{label: "Scan " + t.name + " of WITH", run: func(yield consumer) error {
+		if t.uses == 1 {
+			return t.run(yield)
+		}
+		if !t.isComplete {
+			memory := p.meter.account("a query in WITH")
+			err := t.run(func(row []any) error {
+				t.rows = append(t.rows, row)
+				return memory.charge(types.Size(row))
+			})
+			if err != nil {
+				return err
+			}
+			t.isComplete = true
+		}
+		for _, row := range t.rows {
+			if err := p.meter.spendRow(len(row)); err != nil {
+				return err
+			}
+			if err := yield(row); err != nil {
+				return err
+			}
+		}
+		return nil
+	}}
+}
