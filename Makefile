@@ -35,6 +35,7 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
   quick ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
+  analysts-test \
   arm64-test
 
 help: ## list the targets
@@ -327,8 +328,8 @@ bin/connect/%/complete: $(CONNECT)/%/pom.xml
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
 	@touch $@
 
-database-test: $(DATABASES) ## test the database connectors against PostgreSQL and MariaDB (needs micromamba and APT)
-	$(E2E) -count 1 $(call tagged,e2e,$(addprefix ./internal/connect/connectors/,postgres mysql jdbc) ./$(CONNECT)/values) -skip '^Test(MySQL|Slow)'
+database-test: $(DATABASES) ## test the database connectors and the PostgreSQL dialect against real servers (needs micromamba and APT)
+	$(E2E) -count 1 $(call tagged,e2e,$(addprefix ./internal/connect/connectors/,postgres mysql jdbc) ./$(CONNECT)/values ./internal/sql/pgwire) -skip '^Test(MySQL|Slow)'
 
 connect-test: build $(ALL_SERVERS) ## test connectors against real servers, with faults (needs micromamba, APT, Java 17 and minio)
 	MOLDAU_TESTS=full $(E2E) -count 1 -timeout 20m ./internal/connect/connectors/... ./$(CONNECT)/values
@@ -361,7 +362,17 @@ bin/sql/node/complete: $(SQL)/package.json
 SQL_CLIENTS := bin/sql/node/complete bin/sql/venv/complete bin/sql/jars/complete
 
 sql-test: build $(NEEDJARS) $(SQL_CLIENTS) ## test the SQL service with real clients (needs psql, Java 17, Maven, Python 3 and Node)
-	$(WITHJARS) $(E2E) ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql
+	$(WITHJARS) $(E2E) ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql -skip '^TestAnalysts'
+
+ANALYSTS_TOOLS := bin/sql/pandas/complete bin/sql/superset/complete
+
+$(ANALYSTS_TOOLS): bin/sql/%/complete: $(SQL)/%-requirements.txt
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/pip install -q --no-compile -r $<
+	@touch $@
+
+analysts-test: build $(ANALYSTS_TOOLS) ## run pandas and Superset against the PostgreSQL listener (needs Python 3.11 and libpq)
+	$(E2E) -timeout 20m ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql -run '^TestAnalysts'
 
 STREAMS := test/interop/streams
 

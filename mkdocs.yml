@@ -86,6 +86,7 @@ nav:
           - guides/sql.md
           - guides/sql-testing.md
           - guides/sql-postgresql.md
+          - guides/sql-analysts.md
       - Connectors:
           - guides/connectors.md
           - guides/change-capture.md

@@ -6,7 +6,7 @@
 //
 // In ksqlDB: PullPhysicalPlanBuilder.
 //
-// Differs from ksqlDB: A pull query can have joins, GROUP BY, HAVING, DISTINCT, ORDER BY, OFFSET, UNION and
+// Differs from ksqlDB: A pull query can have joins, GROUP BY, HAVING, DISTINCT, ORDER BY, OFFSET, UNION, WITH and
 // subqueries, with the meaning that they have in PostgreSQL. ksqlDB rejects them. Reports and database tools need them.
 package batch
 

@@ -28,7 +28,8 @@ func (p *Plan) bindRelation(relation syntax.Relation, outer *frame) (*fromItem, 
 	switch ref := relation.(type) {
 	case *syntax.TableRef:
 		if t := p.findCommonTable(ref); t != nil {
-			return p.bindOperator(p.scanCommonTable(t), qualify(t.columns, cmp.Or(ref.Alias, ref.Name)), outer), nil
+			columns := qualify(t.columns, cmp.Or(ref.Alias, ref.Name))
+			return p.bindOperator(p.scanCommonTable(t, outer), columns, outer), nil
 		}
 		return p.bindTable(ref, outer)
 	case *syntax.SubqueryRef:

@@ -108,7 +108,7 @@ func (d database) query(ctx context.Context, text string, limits batch.Limits) (
 }
 
 // TestScripts runs the files in testdata. The command "query" prints the result, and "explain" also prints the plan and
-// the accesses. The arguments are parameters without a type, or "postgres" for PostgreSQL's column names.
+// the accesses. The arguments are parameters without a type, or "postgres" for the PostgreSQL dialect.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -169,6 +169,7 @@ func TestOperatorsThatHoldRowsAreCharged(t *testing.T) {
 		"SELECT n FROM users JOIN numbers ON id = n",
 		"SELECT 1 IN (SELECT n FROM numbers)",
 		"SELECT ARRAY(SELECT n FROM numbers)",
+		"WITH t AS (SELECT n FROM numbers) SELECT n FROM t UNION ALL SELECT n FROM t",
 		"SELECT (SELECT n FROM numbers WHERE n = id) FROM users",
 	} {
 		for _, limits := range []batch.Limits{{Memory: size}, {Budget: semaphore.NewWeighted(size)}} {

@@ -2,6 +2,7 @@ package batch
 
 import (
 	"moldau.dev/moldau/internal/sql/expr"
+	"moldau.dev/moldau/internal/sql/function"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -61,6 +62,9 @@ func (s *scope) compileSubquery(e *syntax.Subquery) (expr.Compiled, error) {
 		return q.exists(), nil
 	case syntax.ScalarSubquery:
 		return q.scalar(e), nil
+	}
+	if s.plan.config.IsPostgreSQL && q.columns[0].Type.Kind == types.ArrayKind {
+		return expr.Compiled{}, function.NestedArray()
 	}
 	return q.array(), nil
 }

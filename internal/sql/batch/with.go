@@ -11,10 +11,10 @@ import (
 // commonTable is a planned query of a WITH clause.
 type commonTable struct {
 	*result
-	name string
-	// uses counts the references to the table. With several, the query runs once and its rows are kept, so that all
-	// references see the same rows.
-	uses       int
+	name   string
+	isUsed bool
+	// keepsRows is true if the table may be read several times. Its query then runs only once.
+	keepsRows  bool
 	rows       [][]any
 	isComplete bool
 }
@@ -55,11 +55,11 @@ func (p *Plan) findCommonTable(ref *syntax.TableRef) *commonTable {
 	return nil
 }
 
-// scanCommonTable returns the operator for one reference to t.
-func (p *Plan) scanCommonTable(t *commonTable) *operator {
-	t.uses++
+// scanCommonTable returns the operator for one reference to t. outer is nil unless the reference is in a subquery.
+func (p *Plan) scanCommonTable(t *commonTable, outer *frame) *operator {
+	t.isUsed, t.keepsRows = true, t.isUsed || outer != nil
 	return &operator{label: "Scan " + t.name + " of WITH", run: func(yield consumer) error {
-		if t.uses == 1 {
+		if !t.keepsRows {
 			return t.run(yield)
 		}
 		if !t.isComplete {

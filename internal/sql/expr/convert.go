@@ -31,10 +31,7 @@ func convert(c Compiled, to *types.Type, find conversionFinder) (Compiled, error
 }
 
 func (c compiler) cast(e *syntax.Cast) (Compiled, error) {
-	to, err := ResolveType(e.Type, c.Type)
-	if c.PostgreSQL {
-		to, err = c.postgresType(e.Type)
-	}
+	to, err := c.resolveType(e.Type)
 	if err != nil {
 		return Compiled{}, err
 	}
@@ -42,6 +39,9 @@ func (c compiler) cast(e *syntax.Cast) (Compiled, error) {
 		return Constant(to, []any{}), nil
 	}
 	x, err := c.compile(e.X)
+	if err == nil && to.Kind == types.ArrayKind {
+		x, err = c.AdaptLiteral(x, to) // A lookup by key needs a constant, even if the array is long.
+	}
 	if err != nil {
 		return x, err
 	}

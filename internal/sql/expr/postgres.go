@@ -45,10 +45,11 @@ func (s *Scope) AdaptLiteral(x Compiled, other *types.Type) (Compiled, error) {
 		other = types.Numeric
 	}
 	converted, err := convert(x, other, function.CastPostgreSQL)
-	if err == nil && !converted.isConstant {
-		_, err = converted.Eval(nil)
+	if err != nil || converted.isConstant {
+		return converted, err
 	}
-	return converted, err
+	value, err := converted.Eval(nil)
+	return Constant(other, value), err
 }
 
 // unify is like the function unify, but it first applies the rules of the dialect to the list, in place.
@@ -140,15 +141,18 @@ func (c compiler) postgresConcat(operands []Compiled) (err error) {
 	return nil
 }
 
-// postgresType returns the type that a cast names in the PostgreSQL dialect.
-func (c compiler) postgresType(t *syntax.Type) (*types.Type, error) {
+// resolveType returns the type that a cast names in the scope's dialect.
+func (c compiler) resolveType(t *syntax.Type) (*types.Type, error) {
+	if !c.PostgreSQL {
+		return ResolveType(t, c.Type)
+	}
 	name, hasParams := strings.ToUpper(t.Name), len(t.Params) > 0
 	switch {
 	case t.Elem != nil && t.Key == nil:
 		if len(t.Elem.Params) > 0 && t.Elem.Name != "NUMERIC" && t.Elem.Name != "DECIMAL" {
 			return nil, syntax.Errorf(t, "the elements of the array cannot have a length")
 		}
-		elem, err := c.postgresType(t.Elem)
+		elem, err := c.resolveType(t.Elem)
 		return types.Array(elem), err
 	case strings.HasPrefix(name, "TIME") && hasParams && t.Params[0] < 3, name == "INTERVAL" && hasParams:
 		return nil, syntax.Errorf(t, "%s with this precision is not supported", name).WithHint("use date_trunc")

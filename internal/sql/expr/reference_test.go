@@ -26,6 +26,8 @@ This page lists the operators and the functions of ´moldau sql´. In the shell,
 - Positions in strings and arrays start at 1.
 - A value that a function cannot process is an error in a query that ends. A continuous query counts the error and
   continues with NULL, so ´COALESCE(CAST(text AS INT), 0)´ returns 0 for a text that is not a number.
+- Over the PostgreSQL protocol, the operators, the casts and the functions that PostgreSQL also has
+  [follow PostgreSQL](../guides/sql-postgresql.md#functions-and-operators) instead of this page.
 
 ## Operators
 

@@ -18,6 +18,7 @@ func Settings() []Setting {
 		{"bytea_output", "hex", false},
 		{"client_encoding", "UTF8", true},
 		{"DateStyle", "ISO, MDY", true},
+		{"default_table_access_method", "table", false},
 		{"default_transaction_isolation", "read committed", false},
 		{"default_transaction_read_only", "on", true},
 		{"extra_float_digits", "1", false},

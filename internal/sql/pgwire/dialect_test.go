@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"context"
+	"errors"
 	"math"
 	"os"
 	"regexp"
@@ -16,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/sql/function"
 	"moldau.dev/moldau/internal/sql/pgcatalog"
 	"moldau.dev/moldau/internal/sql/pgtext"
+	"moldau.dev/moldau/internal/sql/types"
 )
 
 // The first file explains the cases. TestRecordedAnswersAreThoseOfPostgreSQL writes the other two.
@@ -187,6 +189,21 @@ func TestEveryPostgreSQLNameIsCompared(t *testing.T) {
 		if name = strings.ToLower(name); slices.Contains(inPostgreSQL, name) && !isCompared[name] {
 			t.Errorf("PostgreSQL also has a function %s. Add its edge cases to %s and %s. If the results differ, add a "+
 				"replacement to function.LookupPostgreSQL.", name, casesPath, recordHint)
+		}
+	}
+}
+
+func TestDialectBoundsItsWork(t *testing.T) {
+	for _, text := range []string{
+		"regexp_replace(repeat('a', 10000), '.+', repeat('\\&', 10000))",
+		"repeat('a', 1000000) ~ '(b{255}){3}'",
+		"'a' ~* repeat('[a-\U0001e943]', 500)",
+		"concat_ws(repeat('a', 20000000), 1, 2, 3, 4, 5)",
+		"(repeat(',', 10000000) || '}')::int[]",
+		"generate_series(1, 9223372036854775807)",
+	} {
+		if _, err := answerOf(t.Context(), "SELECT "+text); !errors.Is(err, types.ErrLimit) {
+			t.Errorf("%s: got the error %v", text, err)
 		}
 	}
 }

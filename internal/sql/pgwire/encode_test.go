@@ -30,6 +30,8 @@ func TestValuesSurviveRoundTripInBothFormats(t *testing.T) {
 			"date":        {instant.Truncate(24 * time.Hour)},
 			"time":        {pgtype.Time{Microseconds: 3_723_004_000, Valid: true}},
 			"timestamptz": {instant},
+			"timestamp":   {instant},
+			"interval":    {pgtype.Interval{Months: 14, Days: -3, Microseconds: 3_723_000_004, Valid: true}},
 			"text[]":      {[]string{}, []string{"", "NULL", `a,"b"\`, " c"}},
 			"int8[]":      {[]*int64{new(int64(-1)), nil}},
 			"bytea[]":     {[][]byte{{1}}},

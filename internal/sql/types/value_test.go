@@ -28,6 +28,7 @@ var samples = []struct {
 	{Date, DateValue(-1), `"1969-12-31"`, "0901"},
 	{Time, TimeValue(5), `"00:00:00.005"`, "0a0a"},
 	{Timestamp, TimestampValue(1), `"1970-01-01T00:00:00.001"`, "0b02"},
+	{Interval, IntervalValue{Months: 1, Days: -1, Micros: 1}, `"1 mon -1 days +00:00:00.000001"`, "0f020102"},
 	{Array(Boolean), []any{false, nil}, `[false,null]`, "0c040100"},
 	{Struct(Field{"A", Boolean}), StructValue{true}, `{"A":true}`, "0d0202"},
 	{

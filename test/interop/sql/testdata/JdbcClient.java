@@ -36,6 +36,12 @@ public class JdbcClient {
         check("customer", text(m.getIndexInfo(null, "public", "totals", false, true), "COLUMN_NAME"));
         check("", text(m.getImportedKeys(null, "public", "totals"), "FK_NAME"));
         check(true, text(m.getTypeInfo(), "TYPE_NAME").contains("int8"));
+        // Metabase and DBeaver also make these calls.
+        check(true, m.getSQLKeywords().contains("emit"));
+        check("public", text(m.getSchemas("moldau", "pub%"), "TABLE_SCHEM"));
+        check("", text(m.getExportedKeys(null, "public", "totals"), "FK_NAME"));
+        check(255, m.getMaxTableNameLength());
+        check(Connection.TRANSACTION_READ_COMMITTED, m.getDefaultTransactionIsolation());
     }
 
     static void preparedStatement(Connection connection) throws SQLException {
@@ -55,6 +61,8 @@ public class JdbcClient {
             check(List.of("a b", "c"), List.of((String[]) rows.getArray("tags").getArray()));
             check("{\"CITY\":\"Brno\"}", rows.getObject("address").toString());
             check("numeric", rows.getMetaData().getColumnTypeName(3));
+            check("int4", rows.getMetaData().getColumnTypeName(1));
+            check(false, rows.getMetaData().isAutoIncrement(1));
         }
     }
 
