@@ -210,7 +210,7 @@ func TestExplosiveQueriesFail(t *testing.T) {
 		"SELECT COUNT(*) FROM numbers a JOIN numbers b ON a.n % 2 = b.n % 2",
 		"SELECT (SELECT COUNT(*) FROM numbers b WHERE b.n < a.n) FROM numbers a",
 		"SELECT n > ALL (SELECT -n FROM numbers) FROM numbers",
-		"SELECT EXPLODE(GENERATE_SERIES(1, 500)) FROM numbers",
+		"SELECT GENERATE_SERIES(1, 500) FROM numbers",
 		"SELECT 1" + strings.Repeat(", (SELECT 1)", 201),
 		strings.Repeat("SELECT *, *, *, * FROM (", 8) + "SELECT 1" + strings.Repeat(") t", 8),
 	} {

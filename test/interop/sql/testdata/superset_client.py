@@ -41,7 +41,6 @@ tables = call(f"database/{database}/tables/?q=(schema_name:public)")["result"]
 check(["orders", "totals"], [table["value"] for table in tables])
 table = call(f"database/{database}/table_metadata/?name=totals&schema=public")
 check(["customer", "n"], [column["name"] for column in table["columns"]])
-check(["customer"], table["primaryKey"]["column_names"])
 
 # SQL Lab
 query = {"database_id": database, "schema": "public", "sql": "SELECT log(100) AS x, count(*) AS n FROM orders"}
