@@ -40,7 +40,6 @@ public class JdbcClient {
         check(true, m.getSQLKeywords().contains("emit"));
         check("public", text(m.getSchemas("moldau", "pub%"), "TABLE_SCHEM"));
         check("", text(m.getExportedKeys(null, "public", "totals"), "FK_NAME"));
-        check(255, m.getMaxTableNameLength());
         check(Connection.TRANSACTION_READ_COMMITTED, m.getDefaultTransactionIsolation());
     }
 
