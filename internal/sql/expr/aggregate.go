@@ -23,7 +23,7 @@ func CompileAggregate(call *syntax.Call, s *Scope) (*Aggregate, error) {
 	}
 	aggregator, err := f.BindAggregate(function.AggregateCall{
 		Args: typesOf(args), Constants: constantsOf(args), IsDistinct: call.Distinct,
-		IsStandard: s.Standard, Settings: s.Settings,
+		IsOrdered: len(call.OrderBy) > 0, IsStandard: s.Standard, Settings: s.Settings,
 	})
 	if err == nil {
 		err = castEach(args, aggregator.Parameters)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/sql/function"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -48,7 +49,7 @@ func evaluate(text string, s *Scope) (*types.Type, any, error) {
 func evaluateNode(e syntax.Expr, s *Scope) (_ *types.Type, v any, err error) {
 	var c Compiled
 	switch call, isCall := e.(*syntax.Call); {
-	case isCall && IsAggregate(call.Name):
+	case isCall && s.HasKind(call.Name, function.Aggregate):
 		a, err := CompileAggregate(call, s)
 		if err != nil {
 			return nil, nil, err
@@ -57,7 +58,7 @@ func evaluateNode(e syntax.Expr, s *Scope) (_ *types.Type, v any, err error) {
 			v, err = a.Result(v)
 		}
 		return a.Type, v, err
-	case isCall && IsTableFunction(call.Name):
+	case isCall && s.HasKind(call.Name, function.Table):
 		c, err = CompileTableFunction(call, s)
 	default:
 		c, err = Compile(e, s)

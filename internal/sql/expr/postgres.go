@@ -93,7 +93,8 @@ func (c compiler) postgresChoice(e syntax.Node, name string, args []Compiled) (x
 // postgresLiteral compiles a literal. A number that is not an integer of at most 64 bits is numeric.
 func postgresLiteral(e *syntax.Literal) (Compiled, error) {
 	x, err := literal(e)
-	if e.Kind == syntax.DecimalLiteral || e.Kind == syntax.FloatLiteral || e.Kind == syntax.IntegerLiteral && err != nil {
+	isHugeInteger := e.Kind == syntax.IntegerLiteral && err != nil
+	if e.Kind == syntax.DecimalLiteral || e.Kind == syntax.FloatLiteral || isHugeInteger {
 		return castImplicitly(Constant(types.String, e.Value), types.Numeric)
 	}
 	return x, err

@@ -2,6 +2,7 @@ package expr
 
 import (
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -38,16 +39,38 @@ var edgeValues = map[string][]string{
 	"STRUCT":    {"STRUCT(a := 1, b := NULL)", "STRUCT(b := 'x')", "NULL"},
 }
 
+// postgresEdgeValues replaces and adds types for the PostgreSQL dialect.
+var postgresEdgeValues = map[string][]string{
+	"DOUBLE":   {"0::FLOAT", "'-1e308'::FLOAT", "'1e-320'::FLOAT", "'NaN'::FLOAT", "'Infinity'::FLOAT"},
+	"NUMERIC":  {"0.0", "-1E999", "1E-999", "9.99::DECIMAL(3, 2)"},
+	"INTERVAL": {"INTERVAL '0'", "INTERVAL '1 us'", "INTERVAL '-2147483647 mons'", "INTERVAL '2147483647 days'"},
+	"ARRAY<T>": {"ARRAY[1.0, NULL]", "ARRAY[]::TEXT[]", "NULL::INT[]", "ARRAY[NULL]"},
+	"BYTES":    {"''::BYTES", `'\xff00'::BYTES`},
+}
+
 // generator chooses among edgeValues.
 type generator struct {
 	*rand.Rand
-	byType map[string][]syntax.Expr
-	names  []string
+	byType       map[string][]syntax.Expr
+	names        []string
+	isPostgreSQL bool
 }
 
-func newGenerator(t *testing.T) *generator {
+// forEachDialect runs a test with a generator for each dialect.
+func forEachDialect(t *testing.T, test func(*testing.T, *generator)) {
+	t.Run("ksqlDB", func(t *testing.T) { test(t, newGenerator(t, edgeValues)) })
+	t.Run("PostgreSQL", func(t *testing.T) {
+		values := maps.Clone(edgeValues)
+		maps.Copy(values, postgresEdgeValues)
+		g := newGenerator(t, values)
+		g.isPostgreSQL = true
+		test(t, g)
+	})
+}
+
+func newGenerator(t *testing.T, values map[string][]string) *generator {
 	g := &generator{Rand: rand.New(rand.NewPCG(1, 2)), byType: map[string][]syntax.Expr{}}
-	for name, texts := range edgeValues {
+	for name, texts := range values {
 		g.names = append(g.names, name)
 		for _, text := range texts {
 			g.byType[name] = append(g.byType[name], mustParse(t, "f("+text+")").(*syntax.Call).Args[0])
@@ -72,7 +95,7 @@ func (g *generator) check(t *testing.T, e syntax.Expr) {
 		}
 	}()
 	s := testScope()
-	s.Standard = g.IntN(2) == 0
+	s.Standard, s.PostgreSQL = g.IntN(2) == 0 || g.isPostgreSQL, g.isPostgreSQL
 	resultType, v, err := evaluateNode(e, s)
 	if err == nil && !hasType(v, resultType) || err != nil && errors.Is(types.AsError(err), types.ErrInternal) {
 		t.Fatalf("%s of type %s: got %#v and the error %v", syntax.Format(e), resultType, v, err)
@@ -84,6 +107,9 @@ func hasType(v any, t *types.Type) bool {
 	case nil:
 		return true
 	case decimal.Decimal:
+		if t.Equal(types.Numeric) {
+			return v.Exponent() <= 0
+		}
 		return int(v.Exponent()) == -t.Scale && function.Digits(v) <= t.Precision
 	case []any:
 		return t.Kind == types.ArrayKind && !slices.ContainsFunc(v, func(e any) bool { return !hasType(e, t.Elem) })
@@ -98,12 +124,20 @@ func hasType(v any, t *types.Type) bool {
 		types.BooleanKind: false, types.IntegerKind: int32(0), types.BigintKind: int64(0), types.DoubleKind: 0.0,
 		types.StringKind: "", types.BytesKind: []byte{}, types.DateKind: types.DateValue(0),
 		types.TimeKind: types.TimeValue(0), types.TimestampKind: types.TimestampValue(0),
+		types.IntervalKind: types.IntervalValue{},
 	}[t.Kind])
 }
 
 func TestFunctionsReturnTheirTypeOrAnErrorForEdgeValues(t *testing.T) {
-	g := newGenerator(t)
-	for _, f := range function.All() {
+	forEachDialect(t, testFunctions)
+}
+
+func testFunctions(t *testing.T, g *generator) {
+	functions := function.All()
+	if g.isPostgreSQL {
+		functions = function.PostgreSQLFunctions()
+	}
+	for _, f := range functions {
 		t.Run(f.Name, func(t *testing.T) {
 			for i := range 300 {
 				call := &syntax.Call{Name: f.Name, Distinct: f.Kind == function.Aggregate && g.IntN(4) == 0}
@@ -123,7 +157,10 @@ func TestFunctionsReturnTheirTypeOrAnErrorForEdgeValues(t *testing.T) {
 }
 
 func TestOperatorsReturnTheirTypeOrAnErrorForEdgeValues(t *testing.T) {
-	g := newGenerator(t)
+	forEachDialect(t, testOperators)
+}
+
+func testOperators(t *testing.T, g *generator) {
 	for _, text := range []string{
 		"a + b", "a - b", "a * b", "a / b", "a % b", "a & b", "-a", "a || b", "a < b", "a = b", "a IS DISTINCT FROM b",
 		"a AND b", "NOT a", "a IS NULL", "a IN (a, b)", "a BETWEEN a AND b", "a = ANY (b)", "a ILIKE b", "a ~* b",

@@ -26,6 +26,8 @@ type AggregateCall struct {
 	Constants Args
 	// IsDistinct is true if each value of the first argument counts once.
 	IsDistinct bool
+	// IsOrdered is true if the call has ORDER BY, so that the caller adds the rows in that order.
+	IsOrdered bool
 	// IsStandard selects the results of standard SQL for SUM, AVG and the variances, instead of ksqlDB's.
 	IsStandard bool
 	// Settings may have the keys ksql.functions.collect_list.limit and ksql.functions.collect_set.limit.

@@ -45,8 +45,25 @@ func postgresAggregates() []*Function {
 				return state, nil
 			}
 			return nil
-		}).withNulls()),
+		}).withNulls().sortingDistinctValues()),
+		postgres("STRING_AGG", Lookup("STRING_AGG").Variants[0].sortingDistinctValues()),
 	}
+}
+
+// sortingDistinctValues returns an aggregate over a list that sorts its values if the call has DISTINCT but no ORDER
+// BY. PostgreSQL finds distinct values by sorting, and queries rely on that order.
+func (v Variant) sortingDistinctValues() Variant {
+	bind := v.aggregate
+	v.aggregate = func(g *Aggregator) error {
+		err := bind(g)
+		if result := g.result; g.call.IsDistinct && !g.call.IsOrdered {
+			g.result = func(state any) (any, error) {
+				return result(slices.SortedFunc(slices.Values(state.([]any)), types.ComparePostgreSQL))
+			}
+		}
+		return err
+	}
+	return v
 }
 
 // NestedArray returns the error for building an array of arrays in the PostgreSQL dialect. PostgreSQL would build an

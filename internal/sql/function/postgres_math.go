@@ -128,8 +128,8 @@ func numericOperation(op byte, x, y decimal.Decimal) (any, error) {
 	return fitNumeric(x.Mod(y).Round(-min(x.Exponent(), y.Exponent())))
 }
 
-// quotientScale returns the scale that PostgreSQL chooses for x / y. It gives at least 16 significant digits. The size
-// of the quotient is estimated from the first digits of the operands in base 10000.
+// quotientScale returns the scale that PostgreSQL chooses for x / y. The quotient gets at least 16 significant
+// digits. Its size is estimated from the first digits of the operands in base 10000.
 func quotientScale(x, y decimal.Decimal) int32 {
 	const significantDigits, groupDigits = 16, 4
 	firstGroup := func(d decimal.Decimal) (weight int32, value int64) {
@@ -202,7 +202,7 @@ func unary(f func(float64) float64) realFunction {
 	}
 }
 
-// nonZero returns a function that fails if a finite argument gives 0, which is then an underflow.
+// nonZero returns a function that fails if the result for a finite argument is 0, which is an underflow.
 func nonZero(f realFunction) realFunction {
 	return func(a Args) (float64, error) {
 		result, err := f(a)

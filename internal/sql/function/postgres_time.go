@@ -80,7 +80,7 @@ func postgresSeries() []*Function {
 		}))}
 }
 
-// directedSeries is like series, but its default step is 1, and a step in the wrong direction gives no numbers.
+// directedSeries is like series, but its default step is 1, and it is empty if the step has the wrong sign.
 func directedSeries[N int32 | int64](b *Budget, a Args) (any, error) {
 	step := optional[N](a, 2, 1)
 	if direction := cmp.Compare(a[1].(N), a[0].(N)); direction*cmp.Compare(step, 0) < 0 {
@@ -134,7 +134,8 @@ func timeSubtraction() []Variant {
 			if err != nil || max(ms, -ms) > maxTimestamp {
 				return nil, timeOutOfRange()
 			}
-			return types.IntervalValue{Days: int32(ms / types.MillisPerDay), Micros: ms % types.MillisPerDay * 1000}, nil
+			days, rest := ms/types.MillisPerDay, ms%types.MillisPerDay
+			return types.IntervalValue{Days: int32(days), Micros: rest * 1000}, nil
 		}),
 		shifting("time TIMESTAMP, shift INTERVAL", 0, func(b *Budget, a Args) (any, error) {
 			negated, err := combineIntervals('-', types.IntervalValue{}, a.interval(1))
@@ -254,7 +255,9 @@ func fieldVariants(result string, convert func(decimal.Decimal) any) []Variant {
 			return nil
 		})
 	}
-	return []Variant{variant("TIMESTAMP", timestampField), variant("INTERVAL", intervalField), variant("TIME", timeField)}
+	return []Variant{
+		variant("TIMESTAMP", timestampField), variant("INTERVAL", intervalField), variant("TIME", timeField),
+	}
 }
 
 func timestampField(name string, v any) (decimal.Decimal, bool) {

@@ -26,7 +26,7 @@ func (c *Catalog) Compile(e syntax.Expr, scope *expr.Scope) (compiled expr.Compi
 	case *syntax.Cast:
 		compiled, err = c.compileCast(e, scope)
 	case *syntax.Binary:
-		if !scope.PostgreSQL { // That dialect gives each literal the type of the other operand.
+		if !scope.PostgreSQL { // That dialect converts each literal to the type of the other operand.
 			compiled, err = compileArrayComparison(e, scope)
 		}
 	case *syntax.Quantified:

@@ -66,7 +66,8 @@ func decodeBinary(t *pgcatalog.Type, data []byte) (string, error) {
 		return "", errMalformed
 	case kind == types.IntervalKind:
 		days, months := int32(binary.BigEndian.Uint32(data[8:])), int32(binary.BigEndian.Uint32(data[12:]))
-		return types.IntervalValue{Months: months, Days: days, Micros: int64(binary.BigEndian.Uint64(data))}.String(), nil
+		micros := int64(binary.BigEndian.Uint64(data))
+		return types.IntervalValue{Months: months, Days: days, Micros: micros}.String(), nil
 	}
 	n := int64(int8(data[0]))
 	for _, b := range data[1:] {

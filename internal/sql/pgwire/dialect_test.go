@@ -20,18 +20,18 @@ import (
 	"moldau.dev/moldau/internal/sql/types"
 )
 
-// The first file explains the cases. TestRecordedAnswersAreThoseOfPostgreSQL writes the other two.
+// The first file explains the cases. TestRecordedResultsAreThoseOfPostgreSQL writes the other two.
 const (
 	casesPath   = "testdata/dialect"
-	answersPath = "testdata/dialect_answers"
+	resultsPath = "testdata/dialect_results"
 	namesPath   = "testdata/postgresql_functions"
 	recordHint  = "run 'make database-test RECORD=1'"
 )
 
-// These answers stand for errors. Any other answer is the letter of a type and the rows as text.
+// These recorded results stand for errors. Any other result is the letter of a type and the rows as text.
 const (
-	undefinedAnswer = "?" // PostgreSQL has no function, operator or cast for the types of the arguments.
-	errorAnswer     = "!"
+	undefinedResult = "?" // PostgreSQL has no function, operator or cast for the types of the arguments.
+	errorResult     = "!"
 )
 
 // dialectCase is a line of the file of cases.
@@ -44,9 +44,8 @@ type dialectCase struct {
 func readLines(t *testing.T, path string) []string {
 	data, err := os.ReadFile(path)
 	must.OK(t, err)
-	return slices.DeleteFunc(strings.Split(strings.ReplaceAll(string(data), "\n  ", " "), "\n"), func(line string) bool {
-		return line == "" || line[0] == '#'
-	})
+	lines := strings.Split(strings.ReplaceAll(string(data), "\n  ", " "), "\n")
+	return slices.DeleteFunc(lines, func(line string) bool { return line == "" || line[0] == '#' })
 }
 
 func readCases(t *testing.T) (cases []dialectCase) {
@@ -85,8 +84,8 @@ func readCases(t *testing.T) (cases []dialectCase) {
 	return cases
 }
 
-// formatAnswer returns the answer for the first column of a result. Types that clients treat alike share a letter.
-func formatAnswer(oid uint32, values [][]byte) string {
+// formatResult returns the first column of a result as it is recorded. Similar types share a letter.
+func formatResult(oid uint32, values [][]byte) string {
 	letters := map[string]string{
 		"bool": "b", "int2": "i", "int4": "i", "int8": "i", "numeric": "n", "float8": "f", "bytea": "x", "date": "d",
 		"time": "c", "timestamptz": "z", "timestamp": "l", "interval": "v",
@@ -105,7 +104,7 @@ func formatAnswer(oid uint32, values [][]byte) string {
 	return letter + "=" + strings.Join(texts, ";")
 }
 
-func answerOf(ctx context.Context, query string) (string, error) {
+func runInDialect(ctx context.Context, query string) (string, error) {
 	p, header, err := plan(api.Request{Statement: query, IsPostgreSQL: true})
 	if err != nil {
 		return "", err
@@ -119,10 +118,10 @@ func answerOf(ctx context.Context, query string) (string, error) {
 		}
 		return nil
 	})
-	return formatAnswer(pgcatalog.TypeOf(t).OID, values), err
+	return formatResult(pgcatalog.TypeOf(t).OID, values), err
 }
 
-// agree reports whether two answers are the same. The type of NULL does not matter.
+// agree reports whether two results are the same. The type of NULL does not matter.
 func (c dialectCase) agree(got, want string) bool {
 	if got == want || got[1:] == "=NULL" && want[1:] == "=NULL" {
 		return true
@@ -137,22 +136,22 @@ func (c dialectCase) agree(got, want string) bool {
 
 func TestDialectReturnsTheResultsOfPostgreSQL(t *testing.T) {
 	recorded := map[string][]string{}
-	for _, line := range readLines(t, answersPath) {
+	for _, line := range readLines(t, resultsPath) {
 		fields := strings.Split(line, "\t")
 		recorded[fields[0]] = fields[1:]
 	}
 	for _, c := range readCases(t) {
-		answers, agreements := recorded[c.template], 0
-		if len(answers) != len(c.queries) {
-			t.Fatalf("the answers to %s are not recorded: %s", c.template, recordHint)
+		results, agreements := recorded[c.template], 0
+		if len(results) != len(c.queries) {
+			t.Fatalf("the results to %s are not recorded: %s", c.template, recordHint)
 		}
 		for i, query := range c.queries {
-			switch got, err := answerOf(t.Context(), query); {
-			case answers[i] == undefinedAnswer, err != nil && c.mayFail:
-			case err != nil && answers[i] != errorAnswer:
-				t.Errorf("%s: got the error %q, want %s", query, err, answers[i])
-			case err == nil && !c.agree(got, answers[i]):
-				t.Errorf("%s: got %s, want %s", query, got, answers[i])
+			switch got, err := runInDialect(t.Context(), query); {
+			case results[i] == undefinedResult, err != nil && c.mayFail:
+			case err != nil && results[i] != errorResult:
+				t.Errorf("%s: got the error %q, want %s", query, err, results[i])
+			case err == nil && !c.agree(got, results[i]):
+				t.Errorf("%s: got %s, want %s", query, got, results[i])
 			default:
 				agreements++
 			}
@@ -187,8 +186,8 @@ func TestEveryPostgreSQLNameIsCompared(t *testing.T) {
 	inPostgreSQL := append(readLines(t, namesPath), "coalesce", "greatest", "least", "nullif", "trim", "position")
 	for _, name := range names {
 		if name = strings.ToLower(name); slices.Contains(inPostgreSQL, name) && !isCompared[name] {
-			t.Errorf("PostgreSQL also has a function %s. Add its edge cases to %s and %s. If the results differ, add a "+
-				"replacement to function.LookupPostgreSQL.", name, casesPath, recordHint)
+			t.Errorf("PostgreSQL also has a function %s. Add its edge cases to %s and %s. "+
+				"If the results differ, add a replacement to function.LookupPostgreSQL.", name, casesPath, recordHint)
 		}
 	}
 }
@@ -202,7 +201,7 @@ func TestDialectBoundsItsWork(t *testing.T) {
 		"(repeat(',', 10000000) || '}')::int[]",
 		"generate_series(1, 9223372036854775807)",
 	} {
-		if _, err := answerOf(t.Context(), "SELECT "+text); !errors.Is(err, types.ErrLimit) {
+		if _, err := runInDialect(t.Context(), "SELECT "+text); !errors.Is(err, types.ErrLimit) {
 			t.Errorf("%s: got the error %v", text, err)
 		}
 	}

@@ -19,9 +19,9 @@ import (
 const namesQuery = `SELECT DISTINCT proname FROM pg_proc p WHERE pronamespace = 'pg_catalog'::regnamespace
 	AND NOT ARRAY['internal'::regtype, 'cstring'::regtype]::oid[] && (proargtypes::oid[] || prorettype) ORDER BY 1`
 
-// TestRecordedAnswersAreThoseOfPostgreSQL checks the test data against a real server. If the environment variable
-// RECORD is set, it writes the answers and the names of the functions instead.
-func TestRecordedAnswersAreThoseOfPostgreSQL(t *testing.T) {
+// TestRecordedResultsAreThoseOfPostgreSQL checks the test data against a real server. If the environment variable
+// RECORD is set, it writes the results and the names of the functions instead.
+func TestRecordedResultsAreThoseOfPostgreSQL(t *testing.T) {
 	server := dataserver.StartPostgres(t)
 	// This locale sorts by code point and knows the case of all letters, as Moldau does.
 	server.Exec(t, "postgres", "CREATE DATABASE moldau TEMPLATE template0 LOCALE_PROVIDER builtin LOCALE 'C' "+
@@ -31,18 +31,18 @@ func TestRecordedAnswersAreThoseOfPostgreSQL(t *testing.T) {
 	must.OK(t, err)
 	defer conn.Close(t.Context())
 
-	var answers, names []string
+	var results, names []string
 	for _, c := range readCases(t) {
 		line := []string{c.template}
 		for _, query := range c.queries {
 			line = append(line, askPostgreSQL(t, conn, query))
 		}
-		answers = append(answers, strings.Join(line, "\t"))
+		results = append(results, strings.Join(line, "\t"))
 	}
 	for _, row := range server.Exec(t, "moldau", namesQuery) {
 		names = append(names, row[0])
 	}
-	checkRecording(t, answersPath, answers)
+	checkRecording(t, resultsPath, results)
 	checkRecording(t, namesPath, names)
 
 	for _, path := range toolFiles {
@@ -66,18 +66,18 @@ func askPostgreSQL(t *testing.T, conn *pgconn.PgConn, query string) string {
 	if e, ok := errors.AsType[*pgconn.PgError](result.Err); ok {
 		switch e.Code {
 		case undefinedFunction, ambiguousFunction, cannotCast, typeMismatch:
-			return undefinedAnswer
+			return undefinedResult
 		case syntaxError:
 			t.Errorf("%s: %v", query, e)
 		}
-		return errorAnswer
+		return errorResult
 	}
 	must.OK(t, result.Err)
 	var values [][]byte
 	for _, row := range result.Rows {
 		values = append(values, row[0])
 	}
-	return formatAnswer(oid, values)
+	return formatResult(oid, values)
 }
 
 func checkRecording(t *testing.T, path string, want []string) {

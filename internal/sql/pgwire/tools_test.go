@@ -60,12 +60,14 @@ func listOrders() ([]*catalog.Source, error) {
 }
 
 // TestToolQueries replays the statements that analysts' tools send. The command "catalog" describes this server. The
-// command "query" has the same output in PostgreSQL, which TestRecordedAnswersAreThoseOfPostgreSQL checks.
+// command "query" has the same output in PostgreSQL, which TestRecordedResultsAreThoseOfPostgreSQL checks.
 func TestToolQueries(t *testing.T) {
 	for _, path := range toolFiles {
 		withServer(t, Config{}, func(f *fixture) {
 			conn := f.connect("").PgConn()
-			datadriven.RunTest(f.T, path, func(t *testing.T, d *datadriven.TestData) string { return replay(t, conn, d) })
+			datadriven.RunTest(f.T, path, func(t *testing.T, d *datadriven.TestData) string {
+				return replay(t, conn, d)
+			})
 		})
 	}
 }

@@ -102,7 +102,7 @@ type constructorRule struct {
 	Entries []*mapEntryRule    `parser:"  '(' (@@ (',' @@)*)? ')'"`
 	Struct  bool               `parser:"| (?= 'STRUCT' '(') @'STRUCT'"`
 	Fields  []*structFieldRule `parser:"  '(' (@@ (',' @@)*)? ')'"`
-	Type    string             `parser:"| (?= Name String) @('DATE' | 'TIME' | 'TIMESTAMP' | 'TIMESTAMPTZ' | 'DECIMAL')"`
+	Type    string             `parser:"| (?= Name String) @('DATE'|'TIME'|'TIMESTAMP'|'TIMESTAMPTZ'|'DECIMAL')"`
 	Text    terminal           `parser:"  @String"`
 	Trim    *trimRule          `parser:"| (?= 'TRIM' '(' Name (String | 'FROM')) @@"`
 	Span    *intervalRule      `parser:"| (?= 'INTERVAL' String) @@"`

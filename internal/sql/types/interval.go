@@ -54,7 +54,8 @@ func (v IntervalValue) String() string {
 			sign, micros = "-", -micros
 		}
 		seconds, fraction := micros/1e6, strings.TrimRight(fmt.Sprintf(".%06d", micros%1e6), ".0")
-		parts = append(parts, fmt.Sprintf("%s%02d:%02d:%02d%s", sign, seconds/3600, seconds/60%60, seconds%60, fraction))
+		clock := fmt.Sprintf("%02d:%02d:%02d", seconds/3600, seconds/60%60, seconds%60)
+		parts = append(parts, sign+clock+fraction)
 	}
 	return strings.Join(parts, " ")
 }
