@@ -143,7 +143,7 @@ func TestDialectReturnsTheResultsOfPostgreSQL(t *testing.T) {
 	for _, c := range readCases(t) {
 		results, agreements := recorded[c.template], 0
 		if len(results) != len(c.queries) {
-			t.Fatalf("the results to %s are not recorded: %s", c.template, recordHint)
+			t.Fatalf("the results of %s are not recorded: %s", c.template, recordHint)
 		}
 		for i, query := range c.queries {
 			switch got, err := runInDialect(t.Context(), query); {
