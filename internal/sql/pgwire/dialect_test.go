@@ -185,7 +185,8 @@ func TestEveryPostgreSQLNameIsCompared(t *testing.T) {
 	// These look like functions, but PostgreSQL's grammar defines them.
 	inPostgreSQL := append(readLines(t, namesPath), "coalesce", "greatest", "least", "nullif", "trim", "position")
 	for _, name := range names {
-		if name = strings.ToLower(name); slices.Contains(inPostgreSQL, name) && !isCompared[name] {
+		name = strings.ToLower(name)
+		if slices.Contains(inPostgreSQL, name) && !isCompared[name] {
 			t.Errorf("PostgreSQL also has a function %s. Add its edge cases to %s and %s. "+
 				"If the results differ, add a replacement to function.LookupPostgreSQL.", name, casesPath, recordHint)
 		}
