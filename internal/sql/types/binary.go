@@ -85,7 +85,7 @@ func AppendBinary(dst []byte, v any) []byte {
 	panic(notAValue(v))
 }
 
-// AppendKey appends a key for a hash table in memory. Unlike AppendBinary, it gives equal numbers and intervals the
+// AppendKey appends a key for a hash table in memory. Unlike in AppendBinary, equal numbers and intervals have the
 // same encoding: 1.0 and 1.00, 0 and -0, or 1 day and 24 hours.
 func AppendKey(dst []byte, v any) []byte {
 	switch v := v.(type) {
