@@ -13,6 +13,8 @@
 //   - Only the operations and parameters listed in operations.go are accepted. None of them can reach a file, the
 //     environment or another cluster.
 //   - A GET request never changes the cluster.
+//   - The pages hide only the actions that the cluster is known to deny (see permissions.go). Hiding is not access
+//     control.
 //   - The console sends no requests to the cluster unless a user's request causes them.
 package console
 
@@ -62,6 +64,7 @@ func open(h *service.Host, labels Labels) (service.Handler, error) {
 	c.HandleFunc("GET /api/v1/doctor", apiHandler(c.serveDiagnosis))
 	c.HandleFunc("GET /api/v1/moves", apiHandler(c.serveMoves))
 	c.HandleFunc("GET /api/v1/lag-history", apiHandler(c.serveLagHistory))
+	c.HandleFunc("POST /api/v1/denials", apiHandler(c.serveDenials))
 	c.HandleFunc("GET /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
 	c.HandleFunc("POST /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
 	return c, nil

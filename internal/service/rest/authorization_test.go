@@ -64,7 +64,7 @@ func TestProduceAndCompareEndpointsAuthorizeBeforeParsing(t *testing.T) {
 	alice.await("GET "+v3+"/topics/t/configs", 200)
 	placeholders := strings.NewReplacer("{cluster}", "-", "{topic}", "t", "{partition}", "0")
 	for _, route := range routes() {
-		if route.isProduce() || strings.HasSuffix(route.pattern, "/compare") {
+		if route.isProduce() || route.isReadByPost() || strings.HasSuffix(route.pattern, "/compare") {
 			alice.want(placeholders.Replace(route.pattern)+"?with=t&filter=( {", 403, "moldau acls allow User:alice")
 		}
 	}
@@ -177,7 +177,9 @@ func TestReadOnlyModeRejectsEveryChange(t *testing.T) {
 	for _, route := range routes() {
 		request := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(
 			strings.NewReplacer("{$}", "", "{cluster}", "-").Replace(route.pattern), "1")
-		if !strings.HasPrefix(request, "GET") || strings.Contains(request, "/instances/") {
+		if route.isReadByPost() {
+			u.want(request, 404)
+		} else if !strings.HasPrefix(request, "GET") || strings.Contains(request, "/instances/") {
 			u.want(request, 403, "moldau.http.read.only")
 		}
 	}

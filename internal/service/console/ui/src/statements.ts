@@ -1,6 +1,6 @@
 // A client for POST /statements of the SQL service. The Go package internal/sql/restapi/wire describes its JSON.
 
-import { call, parse, split } from "./api";
+import { type Loaded, call, parse, split } from "./api";
 
 /** The result of one statement. */
 export interface Result {
@@ -28,6 +28,8 @@ export interface Execution {
   results: Result[];
   session?: object;
   failure?: Failure;
+  /** Keeps more than `maxRows` rows. It is for lists such as SHOW TOPICS. */
+  keepsAllRows?: boolean;
 }
 
 export const maxRows = 1000;
@@ -42,13 +44,13 @@ function cellsOf(line: string): (string | null)[] {
 }
 
 /** Applies a row. If there are too many, a push query keeps the latest ones, and any other query the first ones. */
-function addRow(result: Result, event: { key?: string; deleted?: boolean }, line: string) {
+function addRow(result: Result, event: { key?: string; deleted?: boolean }, line: string, limit: number) {
   const { rows } = result;
   const key = result.table ? (event.key ?? "") : result.received;
   result.received++;
   if (event.deleted) rows.delete(key);
   else rows.set(key, cellsOf(line));
-  if (rows.size > maxRows) {
+  if (rows.size > limit) {
     rows.delete(result.push ? rows.keys().next().value! : key);
     result.truncated = true;
   }
@@ -62,7 +64,7 @@ export async function execute(sql: string, execution: Execution, signal: AbortSi
       const event = JSON.parse(line);
       if (event.header) execution.results.push({ warnings: [], ...event.header, rows: new Map(), received: 0 });
       const result = execution.results.at(-1)!;
-      if (event.row) addRow(result, event, line);
+      if (event.row) addRow(result, event, line, execution.keepsAllRows ? Infinity : maxRows);
       if (event.warning) result.warnings.push(event.warning);
       if (event.end) result.message = event.end.message;
       execution.session = event.end?.session ?? execution.session;
@@ -77,10 +79,25 @@ export async function execute(sql: string, execution: Execution, signal: AbortSi
 
 /** Returns the rows of a statement such as SHOW QUERIES, as objects whose keys are the column names. */
 export async function fetchRows(sql: string, signal: AbortSignal): Promise<Record<string, string>[]> {
-  const execution: Execution = { results: [] };
+  const execution: Execution = { results: [], keepsAllRows: true };
   await execute(sql, execution, signal);
   signal.throwIfAborted();
   if (execution.failure) throw new Error(execution.failure.message);
   const [{ columns, rows }] = execution.results;
   return [...rows.values()].map((row) => Object.fromEntries(columns!.map(({ name }, i) => [name, row[i] ?? ""])));
 }
+
+/** Replaces the error of a console that does not serve the path of the SQL service. */
+export const withServiceNotice = <T>(loaded: Loaded<T>): Loaded<T> =>
+  loaded.problem?.startsWith("404")
+    ? { notice: "This console has no SQL service. Open the console of a broker, or use the command line." }
+    : loaded;
+
+/** A test compares this list with the grammar. */
+const reservedWords = `ALL AND AS BETWEEN BY CASE CAST CREATE DISTINCT ELSE END EXISTS FALSE FROM FULL GROUP HAVING IN
+  INNER INSERT INTO IS JOIN LEFT LIKE LIMIT NOT NULL ON OR OUTER RIGHT SELECT THEN TRUE VALUES WHEN WHERE WINDOW WITH
+  WITHIN`.split(/\s+/);
+
+/** Adds backquotes to a name if SQL would otherwise change its case or reject it. */
+export const quoteName = (name: string) =>
+  /^[A-Z][A-Z\d_]*$/.test(name) && !reservedWords.includes(name) ? name : `\`${name.replaceAll("`", "``")}\``;
