@@ -37,6 +37,7 @@ func (b *brokerServer) serve(context.Context) error {
 	if b.tier != nil {
 		handlers.Cluster.TierStatus = b.tier.PartitionStatus
 	}
+	handlers.Cluster.Writers = b.replicas.Writers
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
 	handlers.Cluster.HandleRelayed = s.gateway.HandleRelayed
 	if s.cfg.hooks.Services.Has(service.Console) {

@@ -89,8 +89,20 @@ func (t *Topology) build() (*task.Topology, task.Config, error) {
 	built, err := t.builder().Build()
 	if err == nil {
 		err = t.checkReservedTopics(built.Plan.Application)
+		built.Plan.DeadLetterTopics = t.deadLetterTopics()
 	}
 	return built, t.definition.Config, err
+}
+
+func (t *Topology) deadLetterTopics() (topics []string) {
+	policy := t.definition.Config.OnError
+	if policy.DeadLetterTopic != "" {
+		topics = append(topics, policy.DeadLetterTopic)
+	}
+	if policy.LateTopic != "" && policy.LateTopic != policy.DeadLetterTopic {
+		topics = append(topics, policy.LateTopic)
+	}
+	return topics
 }
 
 // checkReservedTopics returns an error if the plan, the dead letters or the late records would be written to a topic

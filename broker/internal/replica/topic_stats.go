@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/replica/producestats"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
 )
@@ -25,6 +26,8 @@ type TopicStats struct {
 	RemoteCopy, RemoteFetch, RemoteDelete, RemoteFollowerStart TransferStats
 	// InvalidSchemaRecords counts the records that failed schema validation, whether or not they were rejected.
 	InvalidSchemaRecords atomic.Int64
+	// Writers tracks the clients that write to the topic.
+	Writers producestats.Table
 
 	// traffic points to the totals of the node. It is nil for an internal topic, which does not count towards them.
 	traffic  *traffic
@@ -119,6 +122,11 @@ func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats
 func (m *Manager) Traffic() historytag.Traffic {
 	t := &m.topics.traffic
 	return historytag.Traffic{RecordsIn: t.recordsIn.Load(), BytesIn: t.bytesIn.Load(), BytesOut: t.bytesOut.Load()}
+}
+
+// Writers returns the clients that have recently written to a topic on this node.
+func (m *Manager) Writers(topic string) []historytag.Writer {
+	return m.StatsFor(topic).Writers.Writers(time.Now())
 }
 
 // StatsFor returns the topic's traffic counters. For a topic without a replica on this node, it returns counters that

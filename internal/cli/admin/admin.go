@@ -17,7 +17,7 @@ func New(env *cmdline.Env) []*cobra.Command {
 		newTopics(env), newGroups(env), newShare(env), newStreams(env), newTransactions(env), newConfigs(env),
 		newUsers(env), newTokens(env), newACLs(env), newQuotas(env),
 		newCluster(env), newPartitions(env), newQuorum(env), newStore(env), newBackup(env),
-		newTables(env), newApply(env), newExport(env), newDoctor(env),
+		newTables(env), newFlow(env), newApply(env), newExport(env), newDoctor(env),
 	}
 }
 

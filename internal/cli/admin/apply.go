@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/manifest"
+	"moldau.dev/moldau/internal/flow"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
@@ -46,6 +47,7 @@ The exit code is 2 if the file has mistakes, in which case nothing is changed.`,
 	t := &commandGroup{env: env, conn: cmdline.NewConnection(env, cmd), out: cmdline.NewOutput(env, cmd)}
 	a.registry = cmdline.NewRegistry(t.conn, cmd)
 	a.worker = cmdline.NewConnect(t.conn, cmd)
+	a.sql = cmdline.NewSQL(t.conn, cmd)
 	a.confirm = cmdline.NewConfirmation(env, cmd)
 	flags := cmd.Flags()
 	flags.StringArrayVarP(&a.files, "file", "f", nil, "YAML `file` to apply, or - for standard input (repeatable)")
@@ -77,6 +79,7 @@ type applyCommand struct {
 	confirm      *cmdline.Confirmation
 	registry     *cmdline.Service
 	worker       *cmdline.Service
+	sql          *cmdline.Service
 	manifest     *manifest.Manifest
 }
 
@@ -120,6 +123,7 @@ func (a *applyCommand) run(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return reportProblems(s.env, err)
 	}
+	plan.Warnings = append(plan.Warnings, a.pruneWarnings(ctx, s, plan)...)
 	for _, warning := range plan.Warnings {
 		s.env.Notef("moldau: %s", warning)
 	}
@@ -145,6 +149,20 @@ func (a *applyCommand) run(ctx context.Context, s *session, _ []string) error {
 		return cmp.Or(s.out.Write(plan, func() error { return nil }), err)
 	}
 	return s.out.Write(plan, func() error { return s.env.Printf("Made %s.", human.Count(len(plan.Changes), "change")) })
+}
+
+// pruneWarnings names what the deletion of the plan's topics would break, unless the plan deletes that too.
+func (a *applyCommand) pruneWarnings(ctx context.Context, s *session, plan *manifest.Plan) []string {
+	var topics []string
+	deleted := map[string]bool{}
+	for _, change := range plan.Changes {
+		deleted[change.Resource] = change.Action == manifest.Delete
+		if change.Kind == manifest.Topics && change.Action == manifest.Delete {
+			topics = append(topics, strings.TrimPrefix(change.Resource, "topic "))
+		}
+	}
+	isDeleted := func(n *flow.Node) bool { return deleted[n.String()] }
+	return flowServices{a.worker, a.sql}.deletionWarnings(ctx, s, topics, isDeleted)
 }
 
 func (a *applyCommand) showAndConfirm(ctx context.Context, s *session, plan *manifest.Plan) error {

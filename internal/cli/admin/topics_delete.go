@@ -19,8 +19,9 @@ func (t *commandGroup) newTopicsDelete() *cobra.Command {
 		Short:   "Delete topics with all their records",
 		Long: `Delete topics with all their records. This cannot be undone.
 
-At a terminal the command shows what would be lost and asks for confirmation.
-Elsewhere it needs -y.`,
+The command first names the connectors, producers, SQL queries, applications,
+Iceberg tables and groups that use the topics. At a terminal it then shows what
+would be lost and asks for confirmation. Elsewhere it needs -y.`,
 		Example: `  moldau topics delete orders
   moldau topics delete -r 'test-.*' --dry-run
   moldau topics delete -r 'test-.*' -y`,
@@ -32,12 +33,14 @@ Elsewhere it needs -y.`,
 	cmd.Flags().BoolVar(&remove.ifExists, "if-exists", false, "ignore topics that do not exist")
 	remove.addFlags(cmd, "topics")
 	remove.confirm = cmdline.NewConfirmation(t.env, cmd)
+	remove.services = newFlowServices(t.conn, cmd)
 	return cmd
 }
 
 type topicsDelete struct {
 	selection
 	confirm          *cmdline.Confirmation
+	services         flowServices
 	dryRun, ifExists bool
 }
 
@@ -46,6 +49,11 @@ func (d *topicsDelete) run(ctx context.Context, s *session, args []string) error
 	if err != nil {
 		return err
 	}
+	var names []string
+	for _, t := range plan.Items {
+		names = append(names, t.Topic)
+	}
+	s.writeNotes(d.services.deletionWarnings(ctx, s, names, nil))
 	if !d.dryRun && len(plan.Items) > 0 {
 		if err := d.confirmDeletion(ctx, s, plan.Items); err != nil {
 			return err

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/flow"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -26,7 +28,10 @@ configurations that differ from Kafka's defaults, with where they are set.
 For a compacted topic it shows the state of each leader's log cleaner. CLEAN is already
 compacted. DIRTY is compacted when RATIO exceeds min.cleanable.dirty.ratio. WAITING
 cannot be compacted yet. For a topic with tiered storage it shows where the records
-are, like 'moldau store status'. Brokers of Apache Kafka report neither.`,
+are, like 'moldau store status'. Brokers of Apache Kafka report neither.
+
+The table USED BY lists the connectors, producers, SQL queries, applications,
+Iceberg tables and groups that write or read the topic, like 'moldau flow'.`,
 		Example: `  moldau topics describe orders
   moldau topics describe -r 'orders-.*'
   moldau topics describe orders -o json | jq '.[].partitions[].leader'`,
@@ -35,15 +40,50 @@ are, like 'moldau store status'. Brokers of Apache Kafka report neither.`,
 		RunE:              t.run(describe.run),
 	}
 	describe.addFlags(cmd, "topics")
+	describe.services = newFlowServices(t.conn, cmd)
 	return cmd
 }
 
-type topicsDescribe struct{ selection }
+// usageTimeout limits the wait for the readers and writers. It is short, because topics are described during outages.
+const usageTimeout = 4 * time.Second
+
+type topicsDescribe struct {
+	selection
+	services flowServices
+}
+
+// describedTopic is the JSON for a topic.
+type describedTopic struct {
+	admin.TopicDescription
+	flow.Usage
+}
+
+// addUsage adds the readers and writers to the descriptions.
+func (d *topicsDescribe) addUsage(ctx context.Context, s *session, topics []admin.TopicDescription) []describedTopic {
+	described := []describedTopic{}
+	if len(topics) == 0 {
+		return described
+	}
+	sources := d.services.sources(s)
+	sources.Timeout = usageTimeout
+	for _, t := range topics {
+		sources.Topics = append(sources.Topics, t.Topic)
+	}
+	graph := gatherFlow(ctx, s, sources)
+	for _, t := range topics {
+		described = append(described, describedTopic{t, graph.Usage(t.Topic)})
+	}
+	return described
+}
 
 func (d *topicsDescribe) run(ctx context.Context, s *session, args []string) error {
-	topics, err := s.admin.DescribeTopics(ctx, d.of(args))
+	descriptions, err := s.admin.DescribeTopics(ctx, d.of(args))
 	if isFatal(err) {
 		return err
+	}
+	topics := d.addUsage(ctx, s, descriptions)
+	if len(topics) > 0 && !s.out.JSON() {
+		defer s.writeNotes(gapNotes(topics[0].Unknown))
 	}
 	var all []admin.ConfigEntry
 	for _, topic := range topics {
@@ -57,7 +97,10 @@ func (d *topicsDescribe) run(ctx context.Context, s *session, args []string) err
 					return err
 				}
 			}
-			if err := s.writeTopic(topic); err != nil {
+			if err := s.writeTopic(topic.TopicDescription); err != nil {
+				return err
+			}
+			if err := s.writeUsage(topic.Usage); err != nil {
 				return err
 			}
 		}

@@ -138,13 +138,21 @@ type GroupPartition struct {
 func (cl *Client) groupPartitions(
 	ctx context.Context, groups []*client.Group,
 ) (map[string][]GroupPartition, failures, error) {
-	var failed failures
-	rows, topics := map[string][]GroupPartition{}, map[string]bool{}
 	all, err := cl.fetchProgress(ctx, groups...)
 	if err != nil {
 		return nil, nil, err
 	}
-	for name, fetched := range all {
+	return cl.partitionsWithLag(ctx, groups, all)
+}
+
+// partitionsWithLag is like groupPartitions for groups whose progress has already been fetched.
+func (cl *Client) partitionsWithLag(
+	ctx context.Context, groups []*client.Group, all map[string]client.Progress,
+) (map[string][]GroupPartition, failures, error) {
+	var failed failures
+	rows, topics := map[string][]GroupPartition{}, map[string]bool{}
+	for _, g := range groups {
+		name, fetched := g.Group, all[g.Group]
 		if fetched.Err != nil {
 			failed.add(client.ExplainError(fetched.Err, ""), "offsets of group %q", name)
 		}

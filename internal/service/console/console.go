@@ -24,6 +24,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/flow"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -39,6 +40,7 @@ type console struct {
 	views          *snapshotCache[view]
 	diagnoses      *snapshotCache[diagnosis]
 	moves          *snapshotCache[movesView]
+	flows          *snapshotCache[flow.Graph]
 }
 
 // Open returns the HTTP handler of the console for a host.
@@ -52,6 +54,7 @@ func Open(h *service.Host) (service.Handler, error) {
 	c.views = newSnapshotCache("console snapshots", minRefreshInterval, maxSnapshotAge, readView)
 	c.diagnoses = newSnapshotCache("console diagnoses", minDiagnosisInterval, maxDiagnosisAge, c.readDiagnosis)
 	c.moves = newSnapshotCache("console move lists", minMovesInterval, maxSnapshotAge, readMoves)
+	c.flows = newSnapshotCache("console data flows", minFlowInterval, maxSnapshotAge, c.readFlow)
 	c.HandleFunc("GET /{$}", c.servePage)
 	c.HandleFunc("GET /{asset}", c.serveAsset)
 	c.HandleFunc("GET /api/v1/overview", c.fromSnapshot((*view).overviewPage))
@@ -60,6 +63,8 @@ func Open(h *service.Host) (service.Handler, error) {
 	c.HandleFunc("GET /api/v1/groups", c.fromSnapshot((*view).groupsPage))
 	c.HandleFunc("GET /api/v1/doctor", apiHandler(c.serveDiagnosis))
 	c.HandleFunc("GET /api/v1/moves", apiHandler(c.serveMoves))
+	c.HandleFunc("GET /api/v1/flow", apiHandler(c.serveFlow))
+	c.HandleFunc("GET /api/v1/topic-usage", apiHandler(c.serveTopicUsage))
 	c.HandleFunc("GET /api/v1/lag-history", apiHandler(c.serveLagHistory))
 	c.HandleFunc("GET /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
 	c.HandleFunc("POST /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
@@ -71,12 +76,14 @@ func (c *console) Close() {
 	c.views.running.Wait()
 	c.diagnoses.running.Wait()
 	c.moves.running.Wait()
+	c.flows.running.Wait()
 }
 
 // invalidate discards the snapshots that a change through the console may have made outdated.
 func (c *console) invalidate() {
 	c.views.invalidate()
 	c.diagnoses.invalidate()
+	c.flows.invalidate()
 }
 
 // apiHandler returns a handler that requires a login and responds with the result of serve as JSON.

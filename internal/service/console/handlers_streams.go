@@ -5,23 +5,24 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/service"
 	streamsadmin "moldau.dev/moldau/internal/streams/admin"
 )
 
-// streams returns a client for streams applications that acts as the user.
-func (c *call) streams() *streamsadmin.Client {
+// streamsClient returns a client for streams applications that acts as the user.
+func streamsClient(id *service.Identity) *streamsadmin.Client {
 	return &streamsadmin.Client{
-		Kafka: c.id.Client(), Cluster: c.admin,
+		Kafka: id.Client(), Cluster: adminClient(id),
 		MayRead: func(ctx context.Context, name string) bool {
-			return c.id.IsAllowed(ctx, topic, name, kmsg.ACLOperationRead)
+			return id.IsAllowed(ctx, topic, name, kmsg.ACLOperationRead)
 		},
 	}
 }
 
 func listApplications(ctx context.Context, c *call) (any, error) {
-	return listResult(c.streams().List(ctx, nil))
+	return listResult(streamsClient(c.id).List(ctx, nil))
 }
 
 func describeApplication(ctx context.Context, c *call) (any, error) {
-	return objectResult(c.streams().Describe(ctx, c.args[0]))
+	return objectResult(streamsClient(c.id).Describe(ctx, c.args[0]))
 }

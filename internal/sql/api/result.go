@@ -116,6 +116,11 @@ type Query struct {
 	SinkTopic string   `json:"sinkTopic,omitempty"`
 	// Group is the ID of the streams group of a persistent query.
 	Group string `json:"group,omitempty"`
+	// NextGroup is the Group of the new version, if a replacement is under way.
+	NextGroup string `json:"nextGroup,omitempty"`
+	// SourceTopics holds the topics that the query reads. DeadLetterTopic may be empty.
+	SourceTopics    []string `json:"sourceTopics,omitempty"`
+	DeadLetterTopic string   `json:"deadLetterTopic,omitempty"`
 	// Columns and Plan are set only by EXPLAIN.
 	Columns []catalog.Column `json:"columns,omitempty"`
 	Plan    string           `json:"plan,omitempty"`

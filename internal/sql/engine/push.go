@@ -97,7 +97,8 @@ func (q *pushQuery) run() error {
 		ID: q.header.QueryID, Kind: api.Push, Statement: q.text, Owner: q.user.Principal, Sources: q.sources,
 		State: api.Running, Nodes: map[string]api.QueryState{q.config.Host.Address(): api.Running},
 	}
-	inputs := slices.Collect(maps.Keys(q.granted.masks))
+	inputs := slices.Sorted(maps.Keys(q.granted.masks))
+	description.SourceTopics = inputs
 	if err := q.slot.becomePush(&runningPush{description: description, inputs: inputs, cancel: q.cancel}); err != nil {
 		return err
 	}

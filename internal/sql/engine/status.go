@@ -53,7 +53,7 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 		}
 		if q.Replacement != nil {
 			d.Replacement = c.describeReplacement(q, statuses[q.Replacement.Next.Group])
-			d.NextCreator = q.Replacement.Next.Creator
+			d.NextCreator, d.NextGroup = q.Replacement.Next.Creator, q.Replacement.Next.Group
 		}
 		described = append(described, d)
 	}
@@ -114,6 +114,7 @@ func (c *cluster) inputLag(ctx context.Context, v *definitions.Version) (lag int
 
 func describeVersion(v *definitions.Version) api.Query {
 	d := api.Query{Kind: api.Persistent, Statement: v.Statement, Group: v.Group, Creator: v.Creator}
+	d.SourceTopics, d.DeadLetterTopic = v.Inputs(), v.Plan.DeadLetterTopic
 	for _, source := range v.Plan.Sources {
 		d.Sources = append(d.Sources, source.Name)
 	}

@@ -94,13 +94,14 @@ func queryStatus(state api.QueryState) string {
 // queryDetails returns the facts about a query for which ksqlDB has no fields.
 func queryDetails(q api.Query) object {
 	if q.Kind == api.Push {
-		return object{"owner": q.Owner, "state": q.State}
+		return object{"owner": q.Owner, "state": q.State, "sourceTopics": nonNil(q.SourceTopics)}
 	}
 	details := object{
 		"owner": q.Owner, "state": q.State, "error": q.Error, "replacement": q.Replacement, "lag": q.Lag,
 		"processed": q.Processed, "produced": q.Produced, "late": q.Late, "failed": q.Failed, "dropped": q.Dropped,
 		"skipped": append([]api.Skipped{}, q.Skipped...), "lastRowError": q.LastRowError, "waitingFor": q.WaitingFor,
-		"creator": q.Creator, "nextCreator": q.NextCreator, "copied": q.IsCopied,
+		"creator": q.Creator, "nextCreator": q.NextCreator, "copied": q.IsCopied, "nextGroup": q.NextGroup,
+		"sourceTopics": nonNil(q.SourceTopics), "sinkTopic": q.SinkTopic, "deadLetterTopic": q.DeadLetterTopic,
 	}
 	if !q.EarlierSkips.LastSkipped.IsZero() {
 		details["earlierSkips"] = q.EarlierSkips

@@ -11,6 +11,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -99,6 +100,15 @@ func (c *Client) find(ctx context.Context, name string) (*application, topicSet,
 	}
 	return nil, nil, failure(cluster.ErrNotFound, fmt.Errorf("there is no streams application %q", name),
 		"'moldau streams list' lists them")
+}
+
+// Plan returns the most detailed plan of the application that uses a group, or nil if there is none. topics holds the
+// topics that the user may describe. If the stored plan cannot be read, Plan returns the error together with the plan
+// that follows from the group's topology.
+func (c *Client) Plan(ctx context.Context, g *client.Group, topics map[string]bool) (*plan.Plan, error) {
+	a := newApplication(g)
+	err := c.readPlan(ctx, a, topics)
+	return a.plan(), cmp.Or(err, a.storedErr)
 }
 
 // describeGroups returns those of the named groups that exist, with their members.

@@ -21,6 +21,8 @@ type Plan struct {
 	Subtopologies []Subtopology `json:"subtopologies"`
 	// Globals are the stores of global tables. The changelog of each is the topic that the table reads.
 	Globals []Store `json:"globals,omitempty"`
+	// DeadLetterTopics holds the topics that receive failed and late records. Release 0.2 does not store them.
+	DeadLetterTopics []string `json:"deadLetterTopics,omitempty"`
 	// Retired holds the internal topics of earlier versions that this one does not use. A reset deletes them too.
 	Retired []string `json:"retired,omitempty"`
 	// Starts holds the first offsets to read, by input topic. Any other partition is read from its beginning.

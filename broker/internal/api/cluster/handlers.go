@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/historytag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -43,6 +44,8 @@ type Handlers struct {
 	EnforcedACLImage func() *metadata.Image
 	// History is nil on a controller listener, and on a broker that keeps no history.
 	History History
+	// Writers returns the clients that have recently written to a topic. It is nil on a controller listener.
+	Writers func(topic string) []historytag.Writer
 	// Reports is nil on a node that has not opened its metadata log.
 	Reports NodeReports
 	// HandleRelayed handles the message in a RelayRequest and returns the reply. It is nil on a controller listener.

@@ -1,10 +1,12 @@
 package records
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -50,6 +52,9 @@ type produceRequest struct {
 	// schemaChecks holds the schema validation state of each partition, in request order. Trailing partitions whose
 	// topics have no schema validation have no entry.
 	schemaChecks []schemaCheck
+	// written counts the records that were appended to the current topic, and stats belongs to that topic.
+	written int64
+	stats   *replica.TopicStats
 	// failed counts the partitions that have an error.
 	failed int
 	// encoded is the buffer for the body of a successful response. parts wraps encoded for the network layer, and is a
@@ -247,8 +252,17 @@ func (p *produceRequest) appendAll() {
 			p.appended = append(p.appended, a)
 			topicResp.Partitions = append(topicResp.Partitions, p.partitionResponse(tp, &a, err))
 		}
+		p.recordWriter()
 	}
 	p.appends.Done()
+}
+
+// recordWriter attributes the records that were appended to the current topic to the client.
+func (p *produceRequest) recordWriter() {
+	if p.written > 0 {
+		p.stats.Writers.Record(cmp.Or(p.rc.User.Principal, p.rc.Principal), p.rc.ClientID, p.written, time.Now())
+	}
+	p.written, p.stats = 0, nil
 }
 
 // nextTopic adds a topic to the response, reusing the memory of earlier responses.
@@ -324,6 +338,9 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 		if errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) {
 			r.Stats().BytesRejected.Add(int64(len(records)))
 		}
+	} else if !a.Duplicate {
+		p.written += int64(a.LastOffset - a.FirstOffset + 1)
+		p.stats = r.Stats()
 	}
 	return a, err
 }

@@ -40,6 +40,8 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
   switch (section) {
     case undefined:
       return <Overview />;
+    case "flow":
+      return <Editors show={({ Flow }) => <Flow />} />;
     case "topics":
       if (name && partition && offset) return <RecordPage topic={name} partition={partition} offset={offset} />;
       return name ? <Topic name={name} part={part} /> : <Topics />;

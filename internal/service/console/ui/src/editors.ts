@@ -1,4 +1,5 @@
-// The pages for SQL and connectors are bundled separately, and are loaded when the first of them is opened.
+// The pages for SQL, connectors and the data flow are bundled separately, and are loaded when the first is opened.
 
 export { Connector, Connectors } from "./pages/connectors";
+export { Flow } from "./pages/flow";
 export { SQL } from "./pages/sql";

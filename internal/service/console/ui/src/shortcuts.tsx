@@ -5,6 +5,7 @@ import { Page, Table } from "./ui";
 /** The sections of the console, indexed by the shortcut key that follows "g". */
 export const sections = {
   o: "Overview",
+  f: "Data flow",
   t: "Topics",
   g: "Groups",
   p: "Streams",
@@ -20,7 +21,8 @@ export const sections = {
   x: "Transactions",
 };
 
-export const sectionLink = (name: string) => href(name === sections.o ? [] : [name.toLowerCase()]);
+export const sectionLink = (name: string) =>
+  href(name === sections.o ? [] : [name === sections.f ? "flow" : name.toLowerCase()]);
 
 const enabled = () => localStorage.getItem("moldau.keys") !== "off";
 

@@ -12,6 +12,7 @@ import { Send } from "./send";
 import { Settings } from "./settings";
 import { type TieredPartition, TieredPartitions, type Usage } from "./store";
 import { TopicTable } from "./tables";
+import { Impact, TopicUsage } from "./usage";
 
 interface Summary {
   topic: string;
@@ -137,8 +138,12 @@ export function Topic({ name, part = "records" }: { name: string; part?: string 
                 ),
               }}
             />
-            <Tabs base={["topics", name]} names={["Records", "Partitions", "Groups", "Settings", "Compare", "Table"]} />
+            <Tabs
+              base={["topics", name]}
+              names={["Records", "Flow", "Partitions", "Groups", "Settings", "Compare", "Table"]}
+            />
             {part === "records" && <Records topic={name} partitions={t.partitions.length} />}
+            {part === "flow" && <TopicUsage topic={name} />}
             {part === "partitions" && <Partitions of={t} />}
             {part === "groups" && <GroupList topic={name} />}
             {part === "settings" && <Settings kind="topic" name={name} />}
@@ -156,7 +161,7 @@ function TopicActions({ of: { topic, records, partitions } }: { of: TopicDescrip
     <p>
       This cannot be undone. The topic contains{" "}
       {records == null ? "an unknown number of records" : count(records, "record")}.{" "}
-      <a href={href(["topics", topic, "groups"])}>See which groups consume it</a>.
+      <a href={href(["topics", topic, "flow"])}>See what reads and writes it</a>.
     </p>
   );
   return (
@@ -186,6 +191,7 @@ function TopicActions({ of: { topic, records, partitions } }: { of: TopicDescrip
         then={() => href(["topics"])}
       >
         {warning}
+        <Impact topic={topic} />
       </Action>
     </>
   );

@@ -1,0 +1,95 @@
+package flow
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/internal/base/human"
+)
+
+// Usage lists the readers and writers of a topic. Its JSON form is a public interface.
+type Usage struct {
+	Writers []Use `json:"writers"`
+	Readers []Use `json:"readers"`
+	Unknown []Gap `json:"unknown"`
+}
+
+// Use is a reader or a writer of a topic.
+type Use struct {
+	Node *Node `json:"node"`
+	Traffic
+}
+
+// Usage returns the readers and writers of a topic, which may be internal.
+func (g *Graph) Usage(topic string) Usage {
+	u := Usage{Writers: []Use{}, Readers: []Use{}, Unknown: g.Unknown}
+	if t := g.byID[Topic.ID(topic)]; t != nil {
+		for _, e := range t.in {
+			u.Writers = append(u.Writers, Use{e.from, e.Traffic})
+		}
+		for _, e := range t.out {
+			u.Readers = append(u.Readers, Use{e.to, e.Traffic})
+		}
+	}
+	return u
+}
+
+// maxNamed is the number of readers and writers that Impact names, and the number of nodes further downstream.
+const maxNamed = 20
+
+// Impact returns phrases that name what would break if a topic were deleted. It returns nil if nothing is known to use
+// the topic. isDeleted, if not nil, selects the nodes that are deleted too, which Impact leaves out.
+func (g *Graph) Impact(topic string, isDeleted func(*Node) bool) (phrases []string) {
+	t := g.byID[Topic.ID(topic)]
+	if t == nil {
+		return nil
+	}
+	isGone := func(n *Node) bool { return isDeleted != nil && isDeleted(n) }
+	usage, isNamed := g.Usage(topic), map[*Node]bool{t: true}
+	uses := slices.DeleteFunc(slices.Concat(usage.Readers, usage.Writers), func(u Use) bool { return isGone(u.Node) })
+	// A long list is cut off, so the parts of pipelines precede plain clients.
+	slices.SortStableFunc(uses, func(a, b Use) int { return rank(a.Node, false) - rank(b.Node, false) })
+	var broken []*Node
+	for _, u := range uses {
+		phrases, isNamed[u.Node] = append(phrases, u.phrase()), true
+		if u.Role == Reads || u.Role == State {
+			broken = append(broken, u.Node)
+		}
+	}
+	phrases = shorten(phrases)
+	var downstream []string
+	for ; len(broken) > 0; broken = broken[1:] {
+		for _, e := range broken[0].out {
+			if n := e.to; !isNamed[n] && (e.Role == Reads || e.Role == Writes) && !isGone(n) {
+				isNamed[n], broken, downstream = true, append(broken, n), append(downstream, n.String())
+			}
+		}
+	}
+	if len(downstream) > 0 {
+		phrases = append(phrases, "further downstream: "+strings.Join(shorten(downstream), ", "))
+	}
+	return phrases
+}
+
+func shorten(items []string) []string {
+	if len(items) <= maxNamed {
+		return items
+	}
+	return append(items[:maxNamed], "and "+human.Number(len(items)-maxNamed)+" more")
+}
+
+func (u Use) phrase() string {
+	switch {
+	case u.Role == Reads:
+		return fmt.Sprintf("%s reads it", u.Node)
+	case u.Role == DeadLetters:
+		return fmt.Sprintf("%s writes its dead letters to it", u.Node)
+	case u.Role == State:
+		return fmt.Sprintf("%s keeps its state in it", u.Node)
+	case u.Node.Kind == Producer:
+		return fmt.Sprintf("%s last wrote to it %s ago", u.Node, FormatAge(*u.IdleMs))
+	default:
+		return fmt.Sprintf("%s writes to it", u.Node)
+	}
+}
