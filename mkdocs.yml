@@ -74,6 +74,7 @@ nav:
       - guides/console.md
       - guides/groups.md
       - guides/lag.md
+      - guides/data-flow.md
       - guides/queues.md
       - guides/transactions.md
       - guides/compaction.md

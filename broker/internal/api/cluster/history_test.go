@@ -49,3 +49,22 @@ func TestHistoryRequiresPermissions(t *testing.T) {
 		}
 	}
 }
+
+func TestWritersRequirePermissionsAndHaveALimit(t *testing.T) {
+	perTopic := 1
+	h := &Handlers{Writers: func(string) []historytag.Writer { return make([]historytag.Writer, perTopic) }}
+	list := func(denied request.Resource) *historytag.Writers {
+		rc := &request.Context{Node: request.Node{Authorizer: denyOnly(denied)}}
+		return h.listWriters(rc, []string{"orders", "refunds", "orders"})
+	}
+	if got := list(request.Cluster); !got.IsDenied || len(got.Topics) > 0 {
+		t.Errorf("cluster denied: got %+v", got)
+	}
+	if got := list(request.Topic("refunds")); len(got.Topics) != 1 || got.Topics["orders"] == nil || got.IsTruncated {
+		t.Errorf("topic denied: got %+v", got)
+	}
+	perTopic = maxListedWriters
+	if got := list(request.Group("none")); len(got.Topics) != 1 || !got.IsTruncated {
+		t.Errorf("got %d topics, truncated: %t", len(got.Topics), got.IsTruncated)
+	}
+}

@@ -276,6 +276,30 @@ const steps = {
     await checkPage("application");
   },
 
+  async flow() {
+    await open("Data flow");
+    await expectText("group billing, reading orders: not running");
+    await expectNoText("order-stats-totals-changelog");
+    assert.match(await runShownCommand(), /topic mirror +application order-stats/);
+    await checkPage("flow");
+    await activate(/^share group archive/, ".flow");
+    await expectText("Upstream and downstream of share group archive");
+    await expectNoText("order-stats");
+    await page.getByRole("row", { name: /^kgo .*clicks .*\d\/s/ }).waitFor();
+    await checkPage("flow-focus");
+    await fill({ "Search the data flow": "BILL" });
+    await expectNoText("archive");
+    await activate("Open topic orders");
+    await expectHeading("orders");
+    await activate("Flow");
+    await expectText("billing", "Writers");
+    await checkPage("topic-flow");
+    await activate("Delete");
+    await expectText("group billing reads it");
+    await checkPage("delete-used");
+    await activate("Cancel");
+  },
+
   async schemas() {
     await open("Schemas");
     await runAction("New schema", { Subject: "fresh-value", Schema: avro() }, "Register");
