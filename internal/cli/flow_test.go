@@ -70,5 +70,7 @@ func TestCommandsNameReadersAndWritersOfPipeline(t *testing.T) {
 	run("apply -f - --prune topics,connectors --dry-run @connect @sql",
 		"topics: [{name: lines}, {name: bad}]\nconnectors: []",
 		`Topic copy is in use:\n  query CSAS_B_0 writes to it\n- `)
+	run("apply -f - --prune topics,sql --dry-run @connect @sql", "topics: [{name: lines}, {name: bad}]\nsql: []",
+		`Topic copy is in use:\n  connector out reads it\n- `)
 	run("flow @connect --server "+node.Console+"/none", "", `(?s)query CSAS_B_0.*Unknown SQL queries: .*exit 4`)
 }

@@ -115,6 +115,7 @@ func (a *assembler) connect(n *Node, role Role, topic string) *Edge {
 
 func (a *assembler) addQuery(q query) {
 	n, d := a.node(Query, q.ID), q.Details
+	n.Sink = cmp.Or(q.Sinks...)
 	if q.Type == "PUSH" {
 		n.Detail = "push"
 	}

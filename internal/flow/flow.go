@@ -61,6 +61,8 @@ type Node struct {
 	Detail string `json:"detail,omitempty"`
 	// Group is set for an application that uses a classic group, which 'moldau streams' does not know.
 	Group string `json:"group,omitempty"`
+	// Sink is the name of the SQL stream or table that a query writes.
+	Sink string `json:"sink,omitempty"`
 	// Rate is the records per second that clients write to a topic. It is nil for other kinds, and if it is unknown.
 	Rate *float64 `json:"rate,omitempty"`
 	// IsInternal marks a topic that holds the state of the cluster, a service or an application.

@@ -76,6 +76,7 @@ type connector struct {
 // query holds the SQL service's JSON for a query.
 type query struct {
 	ID      string
+	Sinks   []string
 	Type    string `json:"queryType"`
 	Group   string `json:"consumerGroupId"`
 	Details struct {

@@ -20,7 +20,7 @@ func streamsClient(id *service.Identity) *streamsadmin.Client {
 }
 
 func listApplications(ctx context.Context, c *call) (any, error) {
-	return listResult(streamsClient(c.id).List(ctx, nil))
+	return listResult(streamsClient(c.id).List(ctx, nil, false))
 }
 
 func describeApplication(ctx context.Context, c *call) (any, error) {
