@@ -60,17 +60,17 @@ func TestCommandsNameReadersAndWritersOfPipeline(t *testing.T) {
 	run("connectors create - -c name=out @connect", "connector.class=FileStreamSink\ntopics=copy\n"+
 		"value.converter=org.apache.kafka.connect.storage.StringConverter\nfile="+input+".out", "exit 0")
 	await("topics describe copy @connect @sql",
-		`USED BY.*\nquery CSAS_B_0 +writer +\S+/s .*\nconnector out +reader .*\n+exit 0`)
-	await("flow @connect @sql", `^FROM.*\n((connector in +topic lines +\S+/s|topic lines +query CSAS_B_0|`+
-		`query CSAS_B_0 +topic (copy|bad .* dead letters)|topic copy +connector out).*\n){5}exit 0`)
+		`USED BY.*\nquery CSAS_B_\d+ +writer +\S+/s .*\nconnector out +reader .*\n+exit 0`)
+	await("flow @connect @sql", `^FROM.*\n((connector in +topic lines +\S+/s|topic lines +query CSAS_B_\d+|`+
+		`query CSAS_B_\d+ +topic (copy|bad .* dead letters)|topic copy +connector out).*\n){5}exit 0`)
 	run("topics describe lines -o json @connect @sql", "",
-		`(?s)"writers".*"id": "connector:in".*"readers".*"id": "query:CSAS_B_0".*"unknown": \[\]`)
+		`(?s)"writers".*"id": "connector:in".*"readers".*"id": "query:CSAS_B_\d+".*"unknown": \[\]`)
 	run("topics delete lines @connect @sql", "", `^Topic lines is in use:\n  connector in writes to it\n`+
-		`  query CSAS_B_0 reads it\n  further downstream: topic copy, connector out\n.*Delete topic lines`)
+		`  query CSAS_B_\d+ reads it\n  further downstream: topic copy, connector out\n.*Delete topic lines`)
 	run("apply -f - --prune topics,connectors --dry-run @connect @sql",
 		"topics: [{name: lines}, {name: bad}]\nconnectors: []",
-		`Topic copy is in use:\n  query CSAS_B_0 writes to it\n- `)
+		`Topic copy is in use:\n  query CSAS_B_\d+ writes to it\n- `)
 	run("apply -f - --prune topics,sql --dry-run @connect @sql", "topics: [{name: lines}, {name: bad}]\nsql: []",
 		`Topic copy is in use:\n  connector out reads it\n- `)
-	run("flow @connect --server "+node.Console+"/none", "", `(?s)query CSAS_B_0.*Unknown SQL queries: .*exit 4`)
+	run("flow @connect --server "+node.Console+"/none", "", `(?s)query CSAS_B_\d+.*Unknown SQL queries: .*exit 4`)
 }

@@ -2,6 +2,7 @@ package flow
 
 import (
 	"cmp"
+	"maps"
 	"net/url"
 	"regexp"
 	"slices"
@@ -107,17 +108,33 @@ func (a *assembler) addGroup(n *Node, r admin.Reader) {
 	}
 	// A group keeps the offsets of topics that it no longer reads. They are ignored if the current topics are known.
 	hasKnownInputs := a.plans[name] != nil || n.Kind == Connector && len(a.connectors[n.Name].listedTopics()) > 0
+	unattributed := maps.Clone(r.Offsets)
 	for _, topic := range sortedKeys(r.Topics) {
 		t := a.graph.byID[Topic.ID(topic)]
 		if state := a.edges[[2]*Node{n, t}]; state != nil && state.Role == State {
-			a.addProgress(state, r, topic)
+			state.setProgress(r, topic)
 			for _, problem := range state.Problems {
 				n.Problems = append(n.Problems, problem+" after a repartitioning")
 			}
 		} else if !hasKnownInputs || a.edges[[2]*Node{t, n}] != nil {
-			a.addProgress(a.connect(n, Reads, topic), r, topic)
+			e := a.connect(n, Reads, topic)
+			e.setProgress(r, topic)
+			if isSoleInput(a.plans[name], topic) {
+				a.addSkips(e, streamsadmin.CountSkips(kadm.OffsetResponses{topic: r.Offsets[topic]}))
+				delete(unattributed, topic)
+			}
 		}
 	}
+	n.Problems = append(n.Problems, a.skipProblems(streamsadmin.CountSkips(unattributed))...)
+}
+
+// isSoleInput reports whether some tasks of a plan, which may be nil, read only this topic. A task commits its skips
+// with the offset of one of its topics, so the skips of a join cannot be attributed to either side.
+func isSoleInput(p *plan.Plan, topic string) bool {
+	return p != nil && slices.ContainsFunc(p.Subtopologies, func(sub plan.Subtopology) bool {
+		inputs := sub.Topics(plan.Source)
+		return len(inputs) == 1 && inputs[0].Name == topic
+	})
 }
 
 func (a *assembler) addPlan(n *Node, p *plan.Plan) {
@@ -145,7 +162,7 @@ func (a *assembler) addPlan(n *Node, p *plan.Plan) {
 	}
 }
 
-func (a *assembler) addProgress(e *Edge, r admin.Reader, topic string) {
+func (e *Edge) setProgress(r admin.Reader, topic string) {
 	reading := r.Topics[topic]
 	e.Lag, e.LagMs, e.end = reading.Lag, reading.Age.Milliseconds(), reading.End
 	switch {
@@ -154,7 +171,6 @@ func (a *assembler) addProgress(e *Edge, r admin.Reader, topic string) {
 	case reading.Age > lag.DefaultTolerance:
 		e.Problems = append(e.Problems, behindBy(e.LagMs))
 	}
-	a.addSkips(e, streamsadmin.CountSkips(kadm.OffsetResponses{topic: r.Offsets[topic]}))
 }
 
 func (a *assembler) addWriter(topic string, w historytag.Writer) {

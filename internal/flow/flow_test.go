@@ -1,6 +1,8 @@
 package flow
 
 import (
+	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -8,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
@@ -234,5 +238,33 @@ func TestRateOfReaderDoesNotCountTransactionMarkers(t *testing.T) {
 	g.AddRates(graphAt(0, 0, 0))
 	if rate := g.Usage("orders").Readers[0].Rate; rate == nil || math.Abs(*rate-4) > 1e-9 {
 		t.Errorf("got %s", render(g.View(Filter{})))
+	}
+}
+
+func TestEdgesAreOrderedFromUpstreamToDownstream(t *testing.T) {
+	var got []string
+	for _, e := range assemble(pipeline(t)).View(Filter{Focus: "table:sold"}).Edges {
+		got = append(got, e.To)
+	}
+	checkLines(t, strings.Join(got, " "), "topic:orders topic:orders query:CTAS_SOLD_0 topic:sold table:sold")
+}
+
+func TestSkipsAreOnAnEdgeOnlyIfTheirTopicIsKnown(t *testing.T) {
+	// The metadata of an offset has a header, and a section with the count of late records and the time of the last.
+	now := time.Now()
+	section := binary.AppendVarint([]byte("\x00\x05#late\x06\x01s"), now.UnixMilli())
+	metadata := base64.StdEncoding.EncodeToString(
+		slices.Concat([]byte{2}, make([]byte, 15), []byte{byte(len(section))}, section, make([]byte, 8)))
+	for _, inputs := range [][]string{{"orders"}, {"orders", "users"}} {
+		f := newFacts(inputs...)
+		f.now = now
+		f.plans["app"] = grouptest.Reader("app", inputs...)
+		f.read("app", client.StreamsGroup, 0, inputs...).Offsets = kadm.OffsetResponses{
+			"orders": {0: {Offset: kadm.Offset{Metadata: metadata}}},
+		}
+		want := map[int]string{1: "lag 0! skipped 3 late", 2: "application app: skipped 3 late"}[len(inputs)]
+		if got := render(assemble(f).View(Filter{})); !strings.Contains(got, want) || strings.Count(got, "late") > 1 {
+			t.Errorf("got\n%s\nwant %s", got, want)
+		}
 	}
 }

@@ -19,7 +19,7 @@ const edgesPerNode = 3
 
 // View is the part of a Graph that a Filter has selected. It leaves out internal topics, except for the Focus.
 type View struct {
-	// Nodes starts with the most relevant ones.
+	// Nodes starts with the most relevant ones. Edges is ordered from upstream to downstream.
 	Nodes []ViewNode `json:"nodes"`
 	Edges []*Edge    `json:"edges"`
 	// Omitted is the number of selected nodes that did not fit.
@@ -63,13 +63,32 @@ func (g *Graph) View(f Filter) *View {
 	}
 	for i, n := range v.Nodes {
 		v.Nodes[i].More = len(slices.DeleteFunc(s.neighbors(n.in, n.out), func(n *Node) bool { return isShown[n] }))
-		for _, e := range n.out {
-			if isShown[e.to] {
-				v.Edges = append(v.Edges, e)
+	}
+	v.Edges = append(v.Edges, g.edgesInFlowOrder(isShown)...)
+	return v
+}
+
+// edgesInFlowOrder returns the edges between the shown nodes. Outside of cycles, the edges that lead to a node precede
+// those that leave it.
+func (g *Graph) edgesInFlowOrder(isShown map[*Node]bool) (edges []*Edge) {
+	visited := map[*Node]bool{}
+	var visit func(*Node)
+	visit = func(n *Node) {
+		if visited[n] || !isShown[n] {
+			return
+		}
+		visited[n] = true
+		for _, e := range n.in {
+			visit(e.from)
+			if isShown[e.from] {
+				edges = append(edges, e)
 			}
 		}
 	}
-	return v
+	for _, n := range g.Nodes {
+		visit(n)
+	}
+	return edges
 }
 
 type selector struct{ Filter }

@@ -4,10 +4,10 @@
 // Boxes are in the even columns. An edge has a waypoint in each column that it crosses, and one of its waypoints in an
 // odd column holds the label. Waypoints take up room like boxes, so labels never overlap, and no edge crosses a box.
 
-export const boxWidth = 132;
-export const labelWidth = 64;
+export const boxWidth = 138;
+export const labelWidth = 54;
 /** The horizontal room for the curves between two columns, and the vertical room between two boxes. */
-const bendWidth = 18;
+const bendWidth = 15;
 const gap = 14;
 const margin = 12;
 

@@ -121,26 +121,33 @@ function Selection({ view, focus }: { view: View; focus?: string }) {
 
 const compact = new Intl.NumberFormat("en", { notation: "compact" }).format;
 
+/** A shorter lag is normal, so its age would only distract. */
+const minShownAgeMs = 40_000;
+
 function labelOf(e: Edge): string[] {
   const skipped = skippedCount(e);
   return [
     e.role === "dead-letters" && "dead letters",
     e.rate ? (e.rate < 1000 ? rate(Math.max(e.rate, 0.1)) : `${compact(e.rate)}/s`) : e.rate === 0 && "idle",
     e.lag !== undefined && `lag ${compact(+e.lag)}`,
-    e.problems && e.lagMs && e.lagMs >= 1000 && `${duration(e.lagMs)} old`,
+    e.problems && e.lagMs && e.lagMs >= minShownAgeMs && `${duration(e.lagMs)} old`,
     skipped && `${compact(skipped)} skipped`,
   ].filter((line) => typeof line === "string");
 }
 
-// These lengths in pixels agree with app.css. A name gets a second line if it has more than oneLineName characters.
+// These lengths in pixels agree with app.css. A line of a name has room for about oneLineName small letters.
 const boxLine = 16;
 const labelLine = 14;
-const oneLineName = 14;
+const oneLineName = 15;
 /** The smallest scale at which the text is still easy to read. A wider diagram scrolls. */
 const minZoom = 0.8;
 
+const px = (lengths: Record<string, number>) =>
+  Object.fromEntries(Object.entries(lengths).map(([name, n]) => [name, `${n}px`]));
+
 function boxHeight(node: View["nodes"][0]) {
-  const optionalLines = [node.name.length > oneLineName, node.detail, node.problems, node.more];
+  const letters = node.name.length + 0.3 * node.name.replace(/[^A-Zmw]/g, "").length;
+  const optionalLines = [letters > oneLineName, node.detail, node.problems, node.more];
   return 12 + boxLine * (2 + optionalLines.filter(Boolean).length);
 }
 
@@ -170,7 +177,7 @@ function Diagram({ view: { nodes, edges }, focus }: { view: View; focus?: string
   const isDim = (e: Edge) => nodes.some((node) => node.id === pointed) && e.from !== pointed && e.to !== pointed;
   return (
     <div ref={frame} class="card scroll" role="group" aria-label="Diagram" tabIndex={0}>
-      <div class="flow" style={{ width: layout.width, height: layout.height, zoom: String(zoom) }}>
+      <div class="flow" style={{ ...px({ width: layout.width, height: layout.height }), zoom: String(zoom) }}>
         <svg width={layout.width} height={layout.height} aria-hidden="true">
           {edges.map((e, i) => (
             <g class={`${e.role} ${e.problems ? "warn" : ""} ${isDim(e) ? "dim" : ""}`}>
@@ -182,11 +189,11 @@ function Diagram({ view: { nodes, edges }, focus }: { view: View; focus?: string
         {edges.map((e, i) => (
           <div
             class={e.problems ? "label warn" : "label"}
-            style={{
-              left: layout.edges[i].x - 8,
+            style={px({
+              left: layout.edges[i].x - 14,
               top: layout.edges[i].y + Math.max(0, 2 - labelOf(e).length) * labelLine,
-              width: labelWidth + 16,
-            }}
+              width: labelWidth + 28,
+            })}
             title={e.problems?.join("\n")}
             aria-hidden="true"
           >
@@ -197,7 +204,7 @@ function Diagram({ view: { nodes, edges }, focus }: { view: View; focus?: string
           <div
             key={node.id}
             class={`box ${node.kind === "topic" ? "topic" : node.failed ? "bad" : node.problems ? "warn" : ""}`}
-            style={{ left: x, top: y, width: boxWidth, height: boxHeight(node) }}
+            style={px({ left: x, top: y, width: boxWidth, height: boxHeight(node) })}
             onPointerEnter={() => setPointed(node.id)}
             onPointerLeave={() => setPointed(undefined)}
           >
@@ -206,7 +213,9 @@ function Diagram({ view: { nodes, edges }, focus }: { view: View; focus?: string
               aria-current={node.id === focus}
               title={[titleOf(node), node.detail, ...(node.problems ?? [])].filter(Boolean).join("\n")}
             >
-              <small>{node.kind}</small> <span>{node.name}</span> {node.detail && <small>{node.detail}</small>}{" "}
+              <small>{node.kind}</small>{" "}
+              <span>{node.name.split(/(?<=[._])/).map((part) => [part, <wbr />])}</span>{" "}
+              {node.detail && <small>{node.detail}</small>}{" "}
               {node.problems && <small class="state">⚠ {node.problems[0]}</small>}{" "}
               {node.more && <small>+{count(node.more, "connection")}</small>}
             </a>
