@@ -65,8 +65,8 @@ func TestCommandsNameReadersAndWritersOfPipeline(t *testing.T) {
 		`query CSAS_B_\d+ +topic (copy|bad .* dead letters)|topic copy +connector out).*\n){5}exit 0`)
 	run("topics describe lines -o json @connect @sql", "",
 		`(?s)"writers".*"id": "connector:in".*"readers".*"id": "query:CSAS_B_\d+".*"unknown": \[\]`)
-	run("topics delete lines @connect @sql", "", `^Topic lines is in use:\n  connector in writes to it\n`+
-		`  query CSAS_B_\d+ reads it\n  further downstream: topic copy, connector out\n.*Delete topic lines`)
+	run("topics delete lines @connect @sql", "", `^Topic lines is in use:\n  query CSAS_B_\d+ reads it\n`+
+		`  connector in writes to it\n  further downstream: topic copy, connector out\n.*Delete topic lines`)
 	run("apply -f - --prune topics,connectors --dry-run @connect @sql",
 		"topics: [{name: lines}, {name: bad}]\nconnectors: []",
 		`Topic copy is in use:\n  query CSAS_B_\d+ writes to it\n- `)

@@ -217,8 +217,11 @@ func TestLargeViewHasALimitAndPrefersProblems(t *testing.T) {
 	}
 	g := assemble(f)
 	v := g.View(Filter{MaxNodes: 60})
-	if len(v.Nodes) != 60 || v.Omitted != 4001-60 || !strings.Contains(render(v), "group-1999 [reads] lag 100! behind") {
+	if len(v.Nodes) != 60 || v.Omitted != 4001-60 || !strings.Contains(render(v), "group-1999 [reads] lag 100!") {
 		t.Errorf("got %d nodes, %d omitted, and\n%s", len(v.Nodes), v.Omitted, render(v))
+	}
+	if v := g.View(Filter{Search: "agent", MaxNodes: 60}); len(v.Nodes) != 1+2*maxFanOut || v.Nodes[0].More != 1995 {
+		t.Errorf("got %d nodes, and the first has %d more edges", len(v.Nodes), v.Nodes[0].More)
 	}
 	if v := g.View(Filter{Search: "TOPIC-1", MaxNodes: 60}); v.Nodes[0].Name != "topic-1" {
 		t.Errorf("the first node is %s, want the exact match", v.Nodes[0])

@@ -15,7 +15,12 @@ type Filter struct {
 	MaxNodes int
 }
 
-const edgesPerNode = 3
+const (
+	edgesPerNode = 3
+	// maxFanOut is the number of a node's inputs, and of its outputs, that are followed if the selection is too large.
+	// Otherwise one group with 100 topics would fill the View. It does not apply to the Focus.
+	maxFanOut = 5
+)
 
 // View is the part of a Graph that a Filter has selected. It leaves out internal topics, except for the Focus.
 type View struct {
@@ -46,8 +51,14 @@ func (g *Graph) View(f Filter) *View {
 			v.Unused++
 		}
 	}
+	seeds := s.seeds(g)
+	selected := s.expand(seeds, len(g.Nodes))
+	candidates := selected
+	if f.MaxNodes > 0 && len(selected) > f.MaxNodes {
+		candidates = s.expand(seeds, maxFanOut)
+	}
 	isShown, edges := map[*Node]bool{}, 0
-	for _, n := range s.expand(s.seeds(g)) {
+	for _, n := range candidates {
 		added := 0
 		for _, neighbor := range s.neighbors(n.in, n.out) {
 			if isShown[neighbor] {
@@ -55,12 +66,12 @@ func (g *Graph) View(f Filter) *View {
 			}
 		}
 		if f.MaxNodes > 0 && (len(v.Nodes) == f.MaxNodes || edges+added > edgesPerNode*f.MaxNodes) {
-			v.Omitted++
 			continue
 		}
 		isShown[n], edges = true, edges+added
 		v.Nodes = append(v.Nodes, ViewNode{Node: n})
 	}
+	v.Omitted = len(selected) - len(v.Nodes)
 	for i, n := range v.Nodes {
 		v.Nodes[i].More = len(slices.DeleteFunc(s.neighbors(n.in, n.out), func(n *Node) bool { return isShown[n] }))
 	}
@@ -148,8 +159,9 @@ func rank(n *Node, isExactMatch bool) int {
 	return slices.Index([]bool{isExactMatch, n.IsFailed, hasProblem && !isPlain, hasProblem, !isPlain, true}, true)
 }
 
-// expand returns the seeds with everything upstream and downstream of them, most relevant first.
-func (s selector) expand(seeds []*Node) (nodes []*Node) {
+// expand returns the seeds with everything upstream and downstream of them, most relevant first. It follows at
+// most fanOut edges on each side of a node.
+func (s selector) expand(seeds []*Node, fanOut int) (nodes []*Node) {
 	isAdded := map[*Node]bool{}
 	add := func(n *Node) {
 		if !isAdded[n] {
@@ -183,8 +195,10 @@ func (s selector) expand(seeds []*Node) (nodes []*Node) {
 			} else {
 				in = nil
 			}
-			for _, next := range s.neighbors(in, out) {
-				queue = append(queue, step{next, at.isUpstream})
+			for i, next := range s.neighbors(in, out) {
+				if i < fanOut || at.node.ID == s.Focus {
+					queue = append(queue, step{next, at.isUpstream})
+				}
 			}
 		}
 	}

@@ -43,8 +43,16 @@ const leftOf = ({ column }: Spot) =>
   margin + (column >> 1) * (boxWidth + labelWidth + 2 * bendWidth) + (column % 2) * (boxWidth + bendWidth);
 const rightOf = (spot: Spot) => leftOf(spot) + (spot.column % 2 ? labelWidth : boxWidth);
 
-/** `heights` has the height of each box. An edge has the indexes of two different boxes, and its label's height. */
-export function layOut(heights: number[], edges: { from: number; to: number; height: number }[]): Layout {
+/** An edge has the indexes of two different boxes, the height of its label, and a measure of its importance. */
+interface Edge {
+  from: number;
+  to: number;
+  height: number;
+  weight: number;
+}
+
+/** `heights` has the height of each box. */
+export function layOut(heights: number[], edges: Edge[]): Layout {
   const ranks = rank(heights.length, edges);
   const boxes = heights.map((height, i) => newSpot(2 * ranks[i], height / 2, height / 2));
   const chains = edges.map(({ from, to, height }) => {
@@ -77,12 +85,13 @@ export function layOut(heights: number[], edges: { from: number; to: number; hei
 }
 
 /** Numbers the boxes so that each edge leads to a higher number, except for one edge of each cycle. */
-function rank(n: number, edges: { from: number; to: number }[]): number[] {
+function rank(n: number, unsorted: Edge[]): number[] {
+  const edges = unsorted.toSorted((a, b) => b.weight - a.weight);
   const all = [...Array(n).keys()];
   const inputs = (i: number) => edges.filter((e) => e.to === i).map((e) => e.from);
   const outputs = (i: number) => edges.filter((e) => e.from === i).map((e) => e.to);
   // The reverse of a depth-first search's finishing order is a topological order if the edges that close cycles are
-  // turned around. The search starts at the sources, so that a cycle is entered where its records enter it.
+  // turned around. The search starts at the heaviest source, so that it enters a cycle where most records enter it.
   const order: number[] = [];
   const seen = new Set<number>();
   const visit = (i: number) => {
@@ -91,7 +100,7 @@ function rank(n: number, edges: { from: number; to: number }[]): number[] {
     outputs(i).forEach(visit);
     order.unshift(i);
   };
-  [...all.filter((i) => !inputs(i).length), ...all].forEach(visit);
+  [...edges.map((e) => e.from).filter((i) => !inputs(i).length), ...all].forEach(visit);
   const neighbors = (i: number, side: number) =>
     [...inputs(i), ...outputs(i)].filter((j) => side * (order.indexOf(j) - order.indexOf(i)) > 0);
   const ranks = all.map(() => 0);

@@ -79,6 +79,30 @@ const steps = {
     await expectNoText("clicks");
   },
 
+  async flow() {
+    await open("Data flow");
+    await expectText("group billing, reading orders: not running");
+    await expectNoText("order-stats-totals-changelog");
+    assert.match(await runShownCommand(), /topic mirror +application order-stats/);
+    await checkPage("flow");
+    await activate(/^share group archive/, ".flow");
+    await expectText("Upstream and downstream of share group archive");
+    await expectNoText("order-stats");
+    await page.getByRole("row", { name: /^kgo .*clicks .*\d\/s/ }).waitFor();
+    await checkPage("flow-focus");
+    await fill({ "Search the data flow": "BILL" });
+    await expectNoText("archive");
+    await activate("Open topic orders");
+    await expectHeading("orders");
+    await activate("Flow");
+    await expectText("billing", "Writers");
+    await checkPage("topic-flow");
+    await activate("Delete");
+    await expectText("group billing reads it");
+    await checkPage("delete-used");
+    await activate("Cancel");
+  },
+
   async topics() {
     await open("Topics");
     await activate("Size");
@@ -274,30 +298,6 @@ const steps = {
     await expectText("order-stats-totals-changelog", "0_0 0_1 0_2 1_0 1_1 1_2");
     assert.match(await runShownCommand(), /JoinTable/);
     await checkPage("application");
-  },
-
-  async flow() {
-    await open("Data flow");
-    await expectText("group billing, reading orders: not running");
-    await expectNoText("order-stats-totals-changelog");
-    assert.match(await runShownCommand(), /topic mirror +application order-stats/);
-    await checkPage("flow");
-    await activate(/^share group archive/, ".flow");
-    await expectText("Upstream and downstream of share group archive");
-    await expectNoText("order-stats");
-    await page.getByRole("row", { name: /^kgo .*clicks .*\d\/s/ }).waitFor();
-    await checkPage("flow-focus");
-    await fill({ "Search the data flow": "BILL" });
-    await expectNoText("archive");
-    await activate("Open topic orders");
-    await expectHeading("orders");
-    await activate("Flow");
-    await expectText("billing", "Writers");
-    await checkPage("topic-flow");
-    await activate("Delete");
-    await expectText("group billing reads it");
-    await checkPage("delete-used");
-    await activate("Cancel");
   },
 
   async schemas() {

@@ -159,9 +159,11 @@ function Diagram({ view: { nodes, edges }, focus }: { view: View; focus?: string
     const index = (id: string) => nodes.findIndex((node) => node.id === id);
     // Most labels have up to two lines. Keeping room for both stops the diagram from moving when a rate appears.
     const height = (e: Edge) => Math.max(2, labelOf(e).length) * labelLine + 2;
+    // The order of magnitude changes less often than the rate.
+    const weight = (e: Edge) => Math.round(Math.log10(1 + (e.rate ?? 0)));
     return layOut(
       nodes.map(boxHeight),
-      edges.map((e) => ({ from: index(e.from), to: index(e.to), height: height(e) })),
+      edges.map((e) => ({ from: index(e.from), to: index(e.to), height: height(e), weight: weight(e) })),
     );
   }, [nodes]);
   useLayoutEffect(() => {
