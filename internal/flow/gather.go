@@ -35,7 +35,7 @@ const (
 	maxPlanReads = 8
 )
 
-// Sources gives Gather access to a cluster, with the permissions of one user.
+// Sources holds the clients that Gather uses. They have the permissions of one user.
 type Sources struct {
 	// Streams provides the Kafka client and the admin client too.
 	Streams *streamsadmin.Client
