@@ -114,6 +114,13 @@ func TestTopicsOfTheApplicationItselfAreReserved(t *testing.T) {
 	wantError(t, topology.Validate(), "stores its plan in topic price-plan")
 }
 
+func TestPlanNamesTheDeadLetterTopic(t *testing.T) {
+	text, err := json.Marshal(parsing(streams.DeadLetterTopic("dead")))
+	if err != nil || !strings.Contains(string(text), `"deadLetterTopics":["dead"]`) {
+		t.Errorf("got %s, %v", text, err)
+	}
+}
+
 func TestErrorOfAPanicNamesItsLine(t *testing.T) {
 	topology := streams.New("app")
 	streams.Map(streams.From[string, *int](topology, "in"), func(_ string, n *int) int { return *n }).To("out")
