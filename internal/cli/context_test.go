@@ -30,7 +30,7 @@ func TestEveryCommandIsDestructiveOrKnownToBeHarmless(t *testing.T) {
 		create consume produce pause resume`)
 	harmless := strings.Split("acls allow,bench e2e,bench requests,cluster api-versions,cluster check-migration,"+
 		"cluster log-dirs,cluster may-stop,compare,configs subscriptions,connectors alter,connectors plugins,"+
-		"connectors restart,connectors snapshot,connectors stop,connectors try,console,doctor,export,find,"+
+		"connectors restart,connectors snapshot,connectors stop,connectors try,console,doctor,export,find,flow,"+
 		"partitions damaged,partitions scrub,partitions throttle,quorum add,quotas set,registry,rest,schemas config,"+
 		"schemas register,sql serve,tokens renew,topics offsets,transactions find-hanging", ",")
 	for _, cmd := range leaves(newTree()) {

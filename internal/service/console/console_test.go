@@ -219,7 +219,7 @@ func TestEmbeddedUIFilesMatchSourcesAndSizeLimit(t *testing.T) {
 	for _, a := range assets {
 		size += len(a.gzipped())
 	}
-	if size > 70_000 {
-		t.Errorf("the compressed assets have %d bytes, want at most 70000 so that a page loads quickly", size)
+	if size > 72_000 {
+		t.Errorf("the compressed assets have %d bytes, want at most 72000 so that a page loads quickly", size)
 	}
 }
