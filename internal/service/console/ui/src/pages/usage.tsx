@@ -44,12 +44,13 @@ interface Usage {
 }
 
 /** Returns the link to the page of a node. A producer has none. */
-export function pageOf({ kind, name, group }: FlowNode): string | undefined {
+export function pageOf({ id, kind, name, detail, group }: FlowNode): string | undefined {
   const path = {
     topic: ["topics", name],
     table: ["topics", name, "table"],
     connector: ["connectors", name],
-    query: ["sql"],
+    // A query that is known only by its group has the group in its ID. Like a push query, it has no page of its own.
+    query: id === `query:${name}` && detail !== "push" ? ["sql", name] : ["sql"],
     application: group ? ["groups", group] : ["streams", name],
     group: ["groups", name],
     "share group": ["groups", name],
