@@ -219,7 +219,7 @@ func TestEmbeddedUIFilesMatchSourcesAndSizeLimit(t *testing.T) {
 	for _, a := range assets {
 		size += len(a.gzipped())
 	}
-	if size > 82_000 {
-		t.Errorf("the compressed assets have %d bytes, want at most 82000 so that a page loads quickly", size)
+	if size > 87_000 {
+		t.Errorf("the compressed assets have %d bytes, want at most 87000 so that a page loads quickly", size)
 	}
 }

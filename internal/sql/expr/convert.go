@@ -31,7 +31,7 @@ func convert(c Compiled, to *types.Type, find conversionFinder) (Compiled, error
 }
 
 func (c compiler) cast(e *syntax.Cast) (Compiled, error) {
-	to, err := ResolveType(e.Type, c.Type)
+	to, err := c.resolveType(e.Type)
 	if err != nil {
 		return Compiled{}, err
 	}
@@ -39,10 +39,16 @@ func (c compiler) cast(e *syntax.Cast) (Compiled, error) {
 		return Constant(to, []any{}), nil
 	}
 	x, err := c.compile(e.X)
+	if err == nil && to.Kind == types.ArrayKind {
+		x, err = c.AdaptLiteral(x, to) // A lookup by key needs a constant, even if the array is long.
+	}
 	if err != nil {
 		return x, err
 	}
-	if x, err = Cast(x, to); err != nil {
+	if x, err = convert(x, to, c.conversions()); err == nil && c.PostgreSQL {
+		x, err = c.narrow(e, x)
+	}
+	if err != nil {
 		return x, err
 	}
 	return c.tolerate(derive(to, func(f *frame) (any, error) {
@@ -177,4 +183,13 @@ func typesOf(list []Compiled) []*types.Type {
 		result[i] = c.Type
 	}
 	return result
+}
+
+// constantsOf returns the value of each constant, and nil for the other expressions.
+func constantsOf(list []Compiled) []any {
+	values := make([]any, len(list))
+	for i, c := range list {
+		values[i] = c.value
+	}
+	return values
 }
