@@ -14,7 +14,8 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/client/manifest"
+	"moldau.dev/moldau/internal/flow"
+	"moldau.dev/moldau/internal/manifest"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
@@ -118,6 +119,7 @@ func (a *applyCommand) run(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return reportProblems(s.env, err)
 	}
+	plan.Warnings = append(plan.Warnings, a.pruneWarnings(ctx, s, plan)...)
 	for _, warning := range plan.Warnings {
 		s.env.Notef("moldau: %s", warning)
 	}
@@ -143,6 +145,25 @@ func (a *applyCommand) run(ctx context.Context, s *session, _ []string) error {
 		return cmp.Or(s.out.Write(plan, func() error { return nil }), err)
 	}
 	return s.out.Write(plan, func() error { return s.env.Printf("Made %s.", human.Count(len(plan.Changes), "change")) })
+}
+
+// pruneWarnings names what the deletion of the plan's topics would break, unless the plan deletes that too.
+func (a *applyCommand) pruneWarnings(ctx context.Context, s *session, plan *manifest.Plan) []string {
+	var topics []string
+	deleted := map[string]bool{}
+	for _, change := range plan.Changes {
+		deleted[change.Resource] = change.Action == manifest.Delete
+		if change.Kind == manifest.Topics && change.Action == manifest.Delete {
+			topics = append(topics, strings.TrimPrefix(change.Resource, "topic "))
+		}
+	}
+	isDeleted := func(n *flow.Node) bool {
+		if n.Kind == flow.Query {
+			return deleted["query "+n.Name] || deleted["stream "+n.Sink] || deleted["table "+n.Sink]
+		}
+		return n.Kind == flow.Connector && deleted["connector "+n.Name]
+	}
+	return flowServices{a.services.worker, a.services.sql}.deletionWarnings(ctx, s, topics, isDeleted)
 }
 
 func (a *applyCommand) showAndConfirm(ctx context.Context, s *session, plan *manifest.Plan) error {

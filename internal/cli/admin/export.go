@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/client/manifest"
+	"moldau.dev/moldau/internal/manifest"
 )
 
 func newExport(env *cmdline.Env) *cobra.Command {

@@ -11,8 +11,8 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/httperror"
-	"moldau.dev/moldau/internal/client/manifest"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/manifest"
 	"moldau.dev/moldau/internal/schema/converters"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/client/manifest"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/manifest"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/connect"

@@ -13,7 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/client/manifest"
+	"moldau.dev/moldau/internal/manifest"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/service/servicetest"
 )

@@ -15,6 +15,7 @@ export interface Section {
 export const sectionGroups: Record<string, Section[]> = {
   "": [
     { path: "", title: "Overview", key: "o" },
+    { path: "flow", title: "Data flow", key: "f" },
   ],
   Data: [
     { path: "topics", title: "Topics", key: "t" },
