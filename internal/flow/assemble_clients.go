@@ -196,8 +196,8 @@ func (a *assembler) addWriter(topic string, w historytag.Writer) {
 	}
 }
 
-// ownerOf returns the node of a client that has written to the topic t. It returns nil if the client has belonged to a
-// connector or a query that no longer exists.
+// ownerOf returns the graph node that represents the client w, which has written to the topic t. It returns nil if the
+// client belonged to a connector or a query that no longer exists.
 func (a *assembler) ownerOf(t *Node, w historytag.Writer) *Node {
 	if w.IsOthers {
 		return a.add(Node{ID: otherProducersID, Kind: Producer, Name: "other producers", Detail: "too many to track"})

@@ -253,7 +253,8 @@ func TestEdgesAreOrderedFromUpstreamToDownstream(t *testing.T) {
 }
 
 func TestSkipsAreOnAnEdgeOnlyIfTheirTopicIsKnown(t *testing.T) {
-	// The metadata of an offset has a header, and a section with the count of late records and the time of the last.
+	// Build the metadata of a committed offset. After its header, one section holds the number of late records and the
+	// time of the most recent one.
 	now := time.Now()
 	section := binary.AppendVarint([]byte("\x00\x05#late\x06\x01s"), now.UnixMilli())
 	metadata := base64.StdEncoding.EncodeToString(

@@ -27,7 +27,7 @@ type View struct {
 	// Nodes starts with the most relevant ones. Edges is ordered from upstream to downstream.
 	Nodes []ViewNode `json:"nodes"`
 	Edges []*Edge    `json:"edges"`
-	// Omitted is the number of selected nodes that did not fit.
+	// Omitted is the number of selected nodes that were left out to limit the size of the view.
 	Omitted int `json:"omitted"`
 	// Unused is the number of topics in the cluster that have no known reader or writer.
 	Unused  int   `json:"unused"`

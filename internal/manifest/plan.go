@@ -90,7 +90,7 @@ const (
 	topicPhase
 	userPhase
 	quotaPhase
-	// Connectors and SQL definitions are deleted before the topics that they use, and before their successors start.
+	// Connectors and SQL definitions are deleted before the topics that they use, and before new ones start.
 	deleteWorkPhase
 	// Resources are deleted only after those of the earlier phases have been created and updated.
 	deletePhase

@@ -12,8 +12,9 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// ticketClient logs in a Kafka connection of the HTTP services as the user of a service.Grant. Each login has its
-// own ticket, which is an address token that is valid once. A recorded connection therefore reveals no usable secret.
+// ticketClient is the SASL client with which the HTTP services log in to Kafka as the user of a service.Grant. Each
+// login uses a new ticket, which is a single-use address token (see address_token.go). An attacker who captures the
+// traffic of a connection therefore cannot reuse its ticket.
 type ticketClient struct {
 	gateway *Gateway
 	user    httpUser

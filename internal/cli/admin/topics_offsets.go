@@ -75,7 +75,8 @@ func (o *topicsOffsets) table(s *session, rows []admin.PartitionOffsets) *cmdlin
 	table := cmdline.NewTable(s.env, columns...)
 	for _, r := range rows {
 		cells := []any{
-			r.Topic, r.Partition, formatOptional(r.StartOffset), formatOptional(r.EndOffset), formatOptional(r.OffsetCount),
+			r.Topic, r.Partition, formatOptional(r.StartOffset), formatOptional(r.EndOffset),
+			formatOptional(r.OffsetCount),
 		}
 		if o.at != "" {
 			cells = append(cells, timestampCells(r.At)...)

@@ -115,7 +115,7 @@ func idHeader(part string) string {
 	return schema.ValueIDHeader
 }
 
-// RemoveIDHeader removes the headers with the schema ID of the part "key" or "value" from a record.
+// RemoveIDHeader removes the headers that hold the schema ID of a record's key or value. part is "key" or "value".
 func RemoveIDHeader(r *kgo.Record, part string) {
 	isID := func(h kgo.RecordHeader) bool { return h.Key == idHeader(part) }
 	if slices.ContainsFunc(r.Headers, isID) {

@@ -101,7 +101,8 @@ func parseArray(text string, convert Conversion) (any, error) {
 	return convert(texts)
 }
 
-// roundToInteger rounds half of a DOUBLE to the even number, and half of a DECIMAL away from zero.
+// roundToInteger rounds v to the nearest integer. In a tie, such as 2.5, a DOUBLE is rounded to the even integer, and a
+// DECIMAL is rounded away from zero.
 func roundToInteger[N int32 | int64](v any) (any, error) {
 	fits := true
 	switch x := v.(type) {

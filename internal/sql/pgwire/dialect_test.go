@@ -172,7 +172,7 @@ func TestEveryPostgreSQLNameIsCompared(t *testing.T) {
 	isCompared, call := map[string]bool{}, regexp.MustCompile(`\w+\(`)
 	for _, c := range readCases(t) {
 		for _, query := range c.queries {
-			// Only the first call is the subject of a case.
+			// A query counts as a test only for the first function that it calls.
 			isCompared[strings.TrimSuffix(call.FindString(query), "(")] = true
 		}
 	}
