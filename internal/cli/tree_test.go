@@ -144,7 +144,9 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 			"topics list", "topics describe orders", "partitions status", "groups describe billing workers",
 			"acls list", "users list", "quotas list",
 		} {
-			all += sh.mustRun(t, line)
+			// The rates of a topic's producers change with time.
+			stable, _, _ := strings.Cut(sh.mustRun(t, line), "USED BY")
+			all += stable
 		}
 		files, _ := filepath.Glob(filepath.Join(dir, "*"))
 		return all + strings.Join(files, "\n")

@@ -157,7 +157,7 @@ apply:
   file: ""
   # The names of Secrets whose keys become environment variables of the Job, for 'passwordEnv' and 'secretEnv'.
   secrets: []
-  # With sasl.enabled, the Job needs a login for schemas and connectors. The connectors get this user's permissions.
+  # With sasl.enabled, the Job's login for schemas, connectors and SQL. Connectors and queries get its permissions.
   # The file may itself create the user and its ACLs.
   registryLogin:
     user: ""

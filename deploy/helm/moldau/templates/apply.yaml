@@ -5,6 +5,7 @@ moldau cluster health --wait 10m
 moldau apply -f $file --yes --only users,acls
 echo 'basic.auth.user.info={{ .user }}:{{ printf "${env:%s}" .passwordEnv }}' >>"$MOLDAU_CONFIG"
 echo 'connect.basic.auth.user.info={{ .user }}:{{ printf "${env:%s}" .passwordEnv }}' >>"$MOLDAU_CONFIG"
+echo 'sql.basic.auth.user.info={{ .user }}:{{ printf "${env:%s}" .passwordEnv }}' >>"$MOLDAU_CONFIG"
 {{- end }}{{ end }}
 exec moldau apply -f $file --yes
 {{- end }}
