@@ -54,6 +54,8 @@ type Request struct {
 	// IsPostgreSQL selects the PostgreSQL dialect for the expressions of a query. A pull query also names its result
 	// columns as PostgreSQL does, for example COUNT for COUNT(*). It also makes EXPLAIN return a Table.
 	IsPostgreSQL bool `json:"isPostgreSQL,omitempty"`
+	// TimeZone is the zone of a PostgreSQL session, or empty for UTC. A query that depends on another zone fails.
+	TimeZone string `json:"timeZone,omitempty"`
 }
 
 // Parameter is the value of a placeholder in a query.

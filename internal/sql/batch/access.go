@@ -54,7 +54,7 @@ func (s *scope) cacheIfCorrelated(scan *operator, conditions []syntax.Expr) *ope
 			}
 			// Without a common type, only the filter tests this condition.
 			if value, err := s.compiler.AdaptLiteral(value, s.columns[index].Type); err == nil {
-				_ = keys.add(expr.Column(s.columns[index].Type, index), value)
+				_ = keys.add(&s.compiler, expr.Column(s.columns[index].Type, index), value)
 			}
 		}
 	}

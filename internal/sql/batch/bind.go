@@ -34,11 +34,14 @@ func BindWhere(query *syntax.Select, config Config) (*syntax.Select, []*types.Ty
 		if err != nil || parameter == nil || parameter.value == nil {
 			return nil
 		}
-		value, _ := parameter.value.Constant()
+		value, isExact := parameter.value.Constant()
 		size += types.Size(value)
 		if size > maxBoundSize {
 			err = types.ErrLimit.Errorf("the parameters of a push query exceed %d bytes", maxBoundSize)
 			return nil
+		}
+		if !isExact {
+			return p.castOfText(parameter.value.Type, *parameter.Text)
 		}
 		return p.constantExpr(parameter.value.Type, value)
 	})
@@ -51,10 +54,9 @@ const maxBoundSize = 64 << 10
 // constantExpr returns an expression for a result of parseValue.
 func (p *Plan) constantExpr(t *types.Type, value any) syntax.Expr {
 	text := &syntax.Literal{Kind: syntax.StringLiteral, Value: types.Text(t, value)}
-	var operand syntax.Expr = text
 	switch value := value.(type) {
 	case nil:
-		operand = &syntax.Literal{Kind: syntax.NullLiteral}
+		return &syntax.Cast{X: &syntax.Literal{Kind: syntax.NullLiteral}, Type: p.typeSyntax(t)}
 	case string:
 		return text
 	case []byte:
@@ -72,7 +74,15 @@ func (p *Plan) constantExpr(t *types.Type, value any) syntax.Expr {
 		}
 		return array
 	}
-	return &syntax.Cast{X: operand, Type: p.typeSyntax(t)}
+	return p.castOfText(t, text.Value)
+}
+
+// castOfText returns an expression for a text in the form of types.Text.
+func (p *Plan) castOfText(t *types.Type, text string) syntax.Expr {
+	if p.config.IsPostgreSQL && t.Equal(types.Timestamp) {
+		text += "Z" // The session may have another time zone.
+	}
+	return &syntax.Cast{X: &syntax.Literal{Kind: syntax.StringLiteral, Value: text}, Type: p.typeSyntax(t)}
 }
 
 func (p *Plan) typeSyntax(t *types.Type) *syntax.Type {

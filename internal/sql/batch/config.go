@@ -60,6 +60,8 @@ type Config struct {
 	Parameters []api.Parameter
 	// IsPostgreSQL selects the PostgreSQL dialect for expressions, and PostgreSQL's names for result columns.
 	IsPostgreSQL bool
+	// TimeZone is as in expr.Scope.
+	TimeZone string
 	// Now is the result of NOW().
 	Now time.Time
 	// Type returns a type of CREATE TYPE, or nil. It may itself be nil.

@@ -163,7 +163,7 @@ func (j *join) addKey(leftOperand, rightOperand syntax.Expr) error {
 	if err := cmp.Or(leftErr, rightErr); err != nil {
 		return err
 	}
-	return j.keys.add(left, right)
+	return j.keys.add(&j.scope.compiler, left, right)
 }
 
 func (j *join) run(left, right *operator, yield consumer) error {

@@ -203,6 +203,9 @@ func parseValue(t *types.Type, text *string) (expr.Compiled, error) {
 	case types.ArrayKind:
 		return parseArray(t, *text)
 	}
+	if inexact, ok := expr.InexactTimestamp(t, *text); ok {
+		return inexact, nil
+	}
 	c, err := expr.Cast(expr.Constant(types.String, *text), t)
 	if err != nil {
 		return c, err

@@ -81,7 +81,7 @@ func New(query *syntax.Select, config Config) (*Plan, error) {
 func newPlan(config Config) *Plan {
 	p := &Plan{config: config, dialect: expr.Scope{
 		Now: func() time.Time { return config.Now }, Settings: config.Settings, Type: config.Type,
-		Standard: true, PostgreSQL: config.IsPostgreSQL, SortsAggregates: true,
+		Standard: true, PostgreSQL: config.IsPostgreSQL, TimeZone: config.TimeZone, SortsAggregates: true,
 	}}
 	for _, given := range config.Parameters {
 		p.parameters = append(p.parameters, parameter{Parameter: given})

@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"slices"
 
 	"moldau.dev/moldau/internal/sql/expr"
@@ -108,7 +109,7 @@ func (p *Plan) planUnion(q *syntax.Select, outer *frame) (*result, ordering, err
 		if err != nil {
 			return nil, nil, err
 		}
-		if err := r.append(next, union.Query); err != nil {
+		if err := r.append(&p.dialect, next, union.Query); err != nil {
 			return nil, nil, err
 		}
 		// The last UNION without ALL also removes the duplicates of those before it.
@@ -128,14 +129,14 @@ func (p *Plan) planUnion(q *syntax.Select, outer *frame) (*result, ordering, err
 }
 
 // append makes r return the rows of next after its own. Each column gets the common type of both.
-func (r *result) append(next *result, at syntax.Node) error {
+func (r *result) append(dialect *expr.Scope, next *result, at syntax.Node) error {
 	if len(next.columns) != len(r.columns) {
 		return syntax.Errorf(at, "the queries of a UNION have %d and %d columns", len(r.columns), len(next.columns)).
 			WithHint("select the same number of columns in each query")
 	}
 	var values pairs
 	for i, c := range r.columns {
-		if err := values.add(expr.Column(c.Type, i), expr.Column(next.columns[i].Type, i)); err != nil {
+		if err := values.add(dialect, expr.Column(c.Type, i), expr.Column(next.columns[i].Type, i)); err != nil {
 			return syntax.Errorf(at, "column %d of the UNION: %v", i+1, err).WithHint("convert one side with CAST")
 		}
 		r.columns[i].Type = values.left[i].Type
@@ -154,8 +155,11 @@ func (r *result) append(next *result, at syntax.Node) error {
 type pairs struct{ left, right []expr.Compiled }
 
 // add converts two expressions to their common type and appends them.
-func (p *pairs) add(left, right expr.Compiled) error {
-	both, _, err := expr.Unify([]expr.Compiled{left, right})
+func (p *pairs) add(dialect *expr.Scope, left, right expr.Compiled) error {
+	both, common, err := expr.Unify([]expr.Compiled{left, right})
+	if err == nil {
+		err = cmp.Or(dialect.CheckTimeZone(left.Type, common), dialect.CheckTimeZone(right.Type, common))
+	}
 	if err == nil {
 		p.left, p.right = append(p.left, both[0]), append(p.right, both[1])
 	}

@@ -185,7 +185,9 @@ func (s *scope) find(e syntax.Expr) int {
 			continue
 		}
 		match := &similar
-		if c.Name == ref.Name {
+		// The tree does not tell a from "A", and PostgreSQL would choose "a" for the one and "A" for the other.
+		if c.Name == ref.Name || s.plan.config.IsPostgreSQL && c.Name == strings.ToLower(ref.Name) &&
+			isSameName(c.Name, ref.Name) {
 			match = &exact
 		}
 		if *match == notFound {

@@ -136,7 +136,7 @@ func (s *scope) compileMembership(e *syntax.Quantified, query *syntax.Subquery) 
 		return left, err
 	}
 	var operands pairs
-	if err := operands.add(left, expr.Column(q.columns[0].Type, 0)); err != nil {
+	if err := operands.add(&s.compiler, left, expr.Column(q.columns[0].Type, 0)); err != nil {
 		return left, types.AsError(err).At(types.Position(e.Position()))
 	}
 	probe, member := newKeyEncoder(operands.left), newKeyEncoder(operands.right)

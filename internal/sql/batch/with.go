@@ -24,7 +24,7 @@ type commonTable struct {
 func (p *Plan) planWith(list []syntax.CommonTable) error {
 	first := len(p.commonTables)
 	for _, definition := range list {
-		isDuplicate := func(t *commonTable) bool { return strings.EqualFold(t.name, definition.Name) }
+		isDuplicate := func(t *commonTable) bool { return isSameName(t.name, definition.Name) }
 		if slices.ContainsFunc(p.commonTables[first:], isDuplicate) {
 			return syntax.Errorf(definition, "WITH has two queries with the name %s", definition.Name)
 		}
@@ -48,11 +48,18 @@ func (p *Plan) planWith(list []syntax.CommonTable) error {
 // findCommonTable returns the innermost query of WITH that ref names, or nil.
 func (p *Plan) findCommonTable(ref *syntax.TableRef) *commonTable {
 	for _, t := range slices.Backward(p.commonTables) {
-		if ref.Schema == "" && strings.EqualFold(t.name, ref.Name) {
+		if ref.Schema == "" && isSameName(t.name, ref.Name) {
 			return t
 		}
 	}
 	return nil
+}
+
+// isSameName reports whether two names can be the same in PostgreSQL, where a name without quotes is in lower case.
+// So a query with the name "Orders" does not hide the stream orders.
+func isSameName(a, b string) bool {
+	upper, lower := strings.ToUpper(a), strings.ToLower(a)
+	return a == b || a == upper && b == lower || a == lower && b == upper
 }
 
 // scanCommonTable returns the operator for one reference to t. outer is nil unless the reference is in a subquery.

@@ -70,6 +70,7 @@ func (q *pullQuery) batchConfig() batch.Config {
 	return batch.Config{
 		Resolve: q.resolve, Extension: pgcatalog.New(q.user.Principal, q.listSources), Now: time.Now(),
 		Parameters: q.request.Parameters, IsPostgreSQL: q.request.IsPostgreSQL, Settings: q.settings.values,
+		TimeZone: q.request.TimeZone,
 		Type: func(name string) *types.Type {
 			t, _ := q.planner.Catalog.Type(name)
 			return t

@@ -46,7 +46,7 @@ func (c *call) planPush(s *syntax.Select) (*pushQuery, error) {
 		return nil, err
 	}
 	p := c.planner(state)
-	p.IsPostgreSQL = c.request.IsPostgreSQL
+	p.IsPostgreSQL, p.TimeZone = c.request.IsPostgreSQL, c.request.TimeZone
 	definition, err := p.PlanPush(c.ctx, s)
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (c *call) planPush(s *syntax.Select) (*pushQuery, error) {
 	}
 	id := newPushID(q.sources[0])
 	built, err := planner.Build(definition, planner.Options{
-		Application: id, Registry: p.Registry, Mask: q.granted.maskOf, OnError: q.warnOnce, Emit: q.emit,
+		Application: id, Registry: p.Registry, Mask: q.granted.maskOf, OnError: q.onError, Emit: q.emit,
 	})
 	if err != nil {
 		return nil, err
@@ -149,8 +149,12 @@ func (q *pushQuery) emit(result planner.Row) error {
 	return nil
 }
 
-// warnOnce tells the user about the first expression that fails.
-func (q *pushQuery) warnOnce(cause error) {
+// onError tells the user about the first expression that fails. In the PostgreSQL dialect, it ends the query.
+func (q *pushQuery) onError(cause error) {
+	if q.request.IsPostgreSQL {
+		q.cancel(cmp.Or(q.rows.flush(), cause))
+		return
+	}
 	if q.hasWarned {
 		return
 	}

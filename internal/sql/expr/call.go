@@ -108,6 +108,9 @@ func (c compiler) builtin(e syntax.Node, name string, args ...Compiled) (Compile
 	for i := 0; i < len(args) && err == nil; i++ {
 		args[i], err = c.AdaptLiteral(args[i], call.Parameters[i])
 	}
+	if err == nil {
+		err = c.checkTimeZoneOfCall(name, args, call.Type)
+	}
 	if err == nil && len(args) > 2 && call.Parameters[0] == call.Parameters[len(args)-1] {
 		err = checkConversions(args, call.Parameters[0])
 	}

@@ -62,7 +62,14 @@ func compareNumbers[N cmp.Ordered](o *outcomes, operands []Compiled) Compiled {
 // Differs from ksqlDB: NaN equals NaN and is less than every number, so that conditions agree with sorting and
 // grouping. In ksqlDB, NaN is neither equal to, less than nor greater than any value.
 func (c compiler) comparison(e *syntax.Binary) (Compiled, error) {
-	operands, err := c.comparable(e.Left, e.Right)
+	var directions map[int]rounding
+	switch e.Op {
+	case syntax.OpLt, syntax.OpGe:
+		directions = map[int]rounding{0: roundDown, 1: roundUp}
+	case syntax.OpGt, syntax.OpLe:
+		directions = map[int]rounding{0: roundUp, 1: roundDown}
+	}
+	operands, err := c.comparable(directions, e.Left, e.Right)
 	if err != nil {
 		return Compiled{}, err
 	}
@@ -85,9 +92,13 @@ func (c compiler) comparison(e *syntax.Binary) (Compiled, error) {
 	return combine(types.Boolean, func(a function.Args) any { return o.test(a[0], a[1]) }, operands...), nil
 }
 
-// comparable compiles expressions that are compared with each other, and converts them to one type.
-func (c compiler) comparable(list ...syntax.Expr) ([]Compiled, error) {
+// comparable compiles expressions that are compared with each other, and converts them to one type. It passes
+// directions to roundBounds.
+func (c compiler) comparable(directions map[int]rounding, list ...syntax.Expr) ([]Compiled, error) {
 	operands, err := c.all(list...)
+	if err == nil {
+		err = c.roundBounds(operands, directions)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +132,7 @@ func isTimeColumn(e syntax.Expr) bool {
 }
 
 func (c compiler) between(e *syntax.Between) (Compiled, error) {
-	operands, err := c.comparable(e.X, e.Low, e.High)
+	operands, err := c.comparable(map[int]rounding{1: roundUp, 2: roundDown}, e.X, e.Low, e.High)
 	if err != nil {
 		return Compiled{}, err
 	}
@@ -187,6 +198,9 @@ func (c compiler) quantified(e *syntax.Quantified) (Compiled, error) {
 	if !ok || o == nil {
 		return Compiled{}, invalid("ANY and ALL do not accept %s %s %s", left, e.Op, right).
 			WithHint("compare a value with an array of the same type")
+	}
+	if err := cmp.Or(c.CheckTimeZone(left, array), c.CheckTimeZone(right, array)); err != nil {
+		return Compiled{}, err
 	}
 	if err := castEach(operands, []*types.Type{array.Elem, array}); err != nil {
 		return Compiled{}, err

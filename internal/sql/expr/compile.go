@@ -30,6 +30,8 @@ type Scope struct {
 	// PostgreSQL selects the PostgreSQL dialect, in which operators, casts and the functions that PostgreSQL has return
 	// PostgreSQL's results or fail. It needs Standard. See function.LookupPostgreSQL.
 	PostgreSQL bool
+	// TimeZone is the time zone of a PostgreSQL session, or empty for UTC. Expressions that depend on it fail.
+	TimeZone string
 	// SortsAggregates is true if the caller sorts the rows for a call such as ARRAY_AGG(x ORDER BY y).
 	SortsAggregates bool
 }
@@ -166,6 +168,9 @@ func (c compiler) name(e *syntax.ColumnRef) (Compiled, error) {
 	}
 	now, err := c.builtin(e, "NOW")
 	if err != nil {
+		return now, err
+	}
+	if err := c.CheckTimeZone(now.Type, clockType(e)); err != nil {
 		return now, err
 	}
 	return Cast(now, clockType(e))

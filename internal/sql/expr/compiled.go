@@ -24,6 +24,8 @@ type Compiled struct {
 	direct     func(row []any) (any, error)
 	isConstant bool
 	value      any
+	// floor is the last millisecond before the time of an InexactTimestamp, and otherwise nil.
+	floor any
 }
 
 // evalFunc evaluates an expression. The value is meaningless if there is an error.

@@ -39,11 +39,20 @@ func (c compiler) cast(e *syntax.Cast) (Compiled, error) {
 		return Constant(to, []any{}), nil
 	}
 	x, err := c.compile(e.X)
-	if err == nil && to.Kind == types.ArrayKind {
+	if err == nil && (to.Kind == types.ArrayKind || to.Kind == types.TimestampKind) {
 		x, err = c.AdaptLiteral(x, to) // A lookup by key needs a constant, even if the array is long.
 	}
-	if err != nil {
+	if err == nil {
+		err = c.CheckTimeZone(x.Type, to)
+	}
+	switch {
+	case err != nil:
 		return x, err
+	case x.floor != nil && to.Kind == types.TimestampKind && len(e.Type.Params) == 0:
+		x.Type = to
+		return x, nil
+	case x.floor != nil && to.Kind == types.DateKind:
+		x = Constant(x.Type, x.floor)
 	}
 	if x, err = convert(x, to, c.conversions()); err == nil && c.PostgreSQL {
 		x, err = c.narrow(e, x)

@@ -100,7 +100,7 @@ func (c compiler) caseTests(e *syntax.Case) ([]Compiled, error) {
 		for _, when := range e.Whens {
 			list = append(list, when.Cond)
 		}
-		return c.comparable(list...)
+		return c.comparable(nil, list...)
 	}
 	tests := []Compiled{Constant(types.Boolean, true)}
 	for _, when := range e.Whens {

@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 
 	"moldau.dev/moldau/internal/sql/function"
+	"moldau.dev/moldau/internal/sql/pgtext"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -38,8 +39,15 @@ func (s *Scope) conversions() conversionFinder {
 // AdaptLiteral converts a string constant that stands next to a value of another type. In PostgreSQL, such a literal
 // has no type of its own. AdaptLiteral returns other expressions unchanged, and does nothing in ksqlDB's dialect.
 func (s *Scope) AdaptLiteral(x Compiled, other *types.Type) (Compiled, error) {
-	if _, isText := x.value.(string); !isText || !s.PostgreSQL || other.Kind == types.NullKind {
+	text, isText := x.value.(string)
+	if !isText || !s.PostgreSQL || other.Kind == types.NullKind {
 		return x, nil
+	}
+	if err := s.CheckTimeZone(x.Type, other); err != nil && (other.IsCompound() || !pgtext.HasOffset(text)) {
+		return x, err
+	}
+	if inexact, ok := InexactTimestamp(other, text); ok {
+		return inexact, nil
 	}
 	if other.Kind == types.DecimalKind {
 		other = types.Numeric
@@ -67,6 +75,9 @@ func (c compiler) unify(list []Compiled, adaptsConstants bool) (_ []Compiled, _ 
 	}
 	for i := range list {
 		list[i], err = c.AdaptLiteral(list[i], typed)
+		if err == nil {
+			err = c.CheckTimeZone(list[i].Type, typed)
+		}
 		// Each number keeps its scale.
 		if err == nil && typed.Kind == types.DecimalKind && list[i].Type.IsNumeric() && !list[i].Type.Equal(typed) {
 			list[i], err = Cast(list[i], types.Numeric)
@@ -133,7 +144,9 @@ func (c compiler) postgresConcat(operands []Compiled) (err error) {
 			operands[i], err = c.AdaptLiteral(operands[i], other)
 		case other.Kind == types.StringKind && operands[i].Type.Kind != types.ArrayKind &&
 			(operands[i].Type.Kind != types.BytesKind || !operands[1-i].isConstant):
-			operands[i], err = convert(operands[i], types.String, function.CastPostgreSQL)
+			if err = c.CheckTimeZone(operands[i].Type, other); err == nil {
+				operands[i], err = convert(operands[i], types.String, function.CastPostgreSQL)
+			}
 		}
 		if err != nil {
 			return err
@@ -201,9 +214,19 @@ func (c compiler) narrow(e *syntax.Cast, x Compiled) (Compiled, error) {
 		if len(params) > 0 && params[0] != 1 {
 			return x, syntax.Errorf(e, "%s with padding is not supported", name).WithHint("use varchar, or rpad")
 		}
+		var err error
 		if name != "BPCHAR" || len(params) > 0 {
-			return c.builtin(e, "LEFT", x, Constant(types.Integer, int32(1)))
+			x, err = c.builtin(e, "LEFT", x, Constant(types.Integer, int32(1)))
 		}
+		if err != nil || e.Type.Name == "char" { // In quotes, this is a type without padding.
+			return x, err
+		}
+		return mapValue(x, func(text string) (any, error) {
+			if strings.HasSuffix(text, " ") { // PostgreSQL ignores such spaces in most operations.
+				return nil, types.ErrData.Errorf("%s with padding is not supported", name).WithHint("use varchar")
+			}
+			return text, nil
+		}), nil
 	case "SMALLINT", "INT2":
 		return mapValue(x, func(n int32) (any, error) {
 			if n != int32(int16(n)) {

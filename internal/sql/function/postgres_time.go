@@ -9,6 +9,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"moldau.dev/moldau/internal/sql/pgtext"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
@@ -52,7 +53,11 @@ func postgresTime() []*Function {
 					return nil, timeOutOfRange()
 				}
 				seconds, fraction := math.Modf(a.float(0))
-				return checkedTimestamp(saturate(seconds*1000 + math.Floor(math.Round(fraction*1e6)/1000)))
+				micros := math.Round(fraction * 1e6)
+				if math.Mod(micros, 1000) != 0 {
+					return nil, pgtext.TooPrecise()
+				}
+				return checkedTimestamp(saturate(seconds*1000 + micros/1000))
 			}),
 			patternVariant("TIMESTAMP")),
 		postgres("TO_DATE", patternVariant("DATE")),
@@ -182,12 +187,15 @@ func addInterval(_ *Budget, a Args) (any, error) {
 	if _, err := checkedTimestamp(ms); err != nil {
 		return nil, err
 	}
+	if shift.Micros%1000 != 0 {
+		return nil, pgtext.TooPrecise()
+	}
 	if shift.Months != 0 {
 		year, month, day := time.UnixMilli(ms).UTC().Date()
 		lastDay := time.Date(year, month+time.Month(shift.Months)+1, 0, 0, 0, 0, 0, time.UTC)
 		ms = lastDay.AddDate(0, 0, min(day-lastDay.Day(), 0)).UnixMilli() + int64(timeOf(ms))
 	}
-	return checkedTimestamp(ms + int64(shift.Days)*types.MillisPerDay + time.UnixMicro(shift.Micros).UnixMilli())
+	return checkedTimestamp(ms + int64(shift.Days)*types.MillisPerDay + shift.Micros/1000)
 }
 
 func combineIntervals(op byte, x, y types.IntervalValue) (types.IntervalValue, error) {
@@ -383,6 +391,9 @@ func patternVariant(result string) Variant {
 			t, err := time.Parse(layout, a.text(0))
 			if err != nil || t.Year() == 0 || t.Nanosecond() > 0 && !strings.HasSuffix(a.text(1), "US") {
 				return nil, invalid("the text does not match the pattern")
+			}
+			if t.Nanosecond()%1e6 != 0 && c.Type.Kind == types.TimestampKind {
+				return nil, pgtext.TooPrecise()
 			}
 			return fromMillis(t.UnixMilli(), c.Type), nil
 		}

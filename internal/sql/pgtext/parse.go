@@ -9,13 +9,16 @@ import (
 	"moldau.dev/moldau/internal/sql/types"
 )
 
-// Parse parses a value of a type that is neither compound nor DECIMAL. Times are truncated to milliseconds, and a
+// Parse parses a value of a type that is neither compound nor DECIMAL. It rejects a time with microseconds. A
 // timestamp without an offset is in UTC. The error does not quote the text, which may come from a record.
 func Parse(t *types.Type, text string) (any, error) {
 	if t.Kind == types.StringKind {
 		return text, nil
 	}
 	if value, ok := parse(t, text); ok {
+		if (t.Kind == types.TimeKind || t.Kind == types.TimestampKind) && hasSubmilliseconds(text) {
+			return nil, TooPrecise()
+		}
 		return value, nil
 	}
 	err := types.ErrData.Errorf("the text is not a valid %s", t)
@@ -71,6 +74,51 @@ func parse(to *types.Type, text string) (any, bool) {
 		return parseInterval(trimmed)
 	}
 	return nil, false
+}
+
+// TooPrecise returns the error for a time that has a fraction of a millisecond.
+func TooPrecise() error {
+	return types.ErrData.Errorf("a time cannot have a fraction of a millisecond here").
+		WithHint("round it to milliseconds; only a constant that is compared with <, >, <=, >= or BETWEEN can have one")
+}
+
+// NeedsUTC returns the error for something that depends on the time zone of a session that is not in UTC.
+func NeedsUTC(zone string) error {
+	return types.ErrInvalid.Errorf("the result depends on the time zone, and the client's zone %.64s is not supported",
+		zone).WithHint("run SET TIME ZONE 'UTC', give each time an offset, or write t AT TIME ZONE '%.64s'", zone)
+}
+
+// HasOffset reports whether the text of a timestamp ends with an offset from UTC.
+func HasOffset(text string) bool {
+	text = strings.TrimSpace(text)
+	return strings.ContainsAny(text[min(len(text), len(time.DateOnly)):], "Z+-")
+}
+
+// CutMicroseconds removes the fourth to sixth digits of the fraction of a time, and returns them. It returns the text
+// unchanged if those digits are zero, or if further digits are not.
+func CutMicroseconds(text string) (rest, digits string) {
+	const microsecondDigits = 3
+	before, digits, after := splitFraction(text)
+	if digits == "" || len(digits) > microsecondDigits {
+		return text, ""
+	}
+	return before + after, digits
+}
+
+func hasSubmilliseconds(text string) bool {
+	_, digits, _ := splitFraction(text)
+	return digits != ""
+}
+
+// splitFraction finds the digits after the milliseconds of a time. It drops the zeros at their end.
+func splitFraction(text string) (before, digits, after string) {
+	point := strings.IndexAny(text, ".,")
+	after = strings.TrimLeft(text[point+1:], "0123456789")
+	start, end := point+len(".000"), len(text)-len(after)
+	if point < 0 || end <= start {
+		return text, "", ""
+	}
+	return text[:start], strings.TrimRight(text[start:end], "0"), after
 }
 
 // wallClock returns the milliseconds since 1970 of a time without its offset.

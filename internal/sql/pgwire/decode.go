@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -25,13 +26,16 @@ var (
 	errOutOfRange = errors.New("the value is out of range")
 )
 
-// decodeParameter converts a value that is not NULL to the text of an api.Parameter.
-func decodeParameter(t *pgcatalog.Type, format int16, data []byte) (string, error) {
+// decodeParameter converts a value that is not NULL to the text of an api.Parameter. zone is that of the session, or
+// empty for UTC.
+func decodeParameter(t *pgcatalog.Type, format int16, data []byte, zone string) (string, error) {
 	switch {
 	case t.Elem != nil:
-		return decodeArray(t.Elem, format, data)
+		return decodeArray(t.Elem, format, data, zone)
 	case format == pgproto3.BinaryFormat:
 		return decodeBinary(t, data)
+	case zone != "" && t.Name == "timestamptz" && !pgtext.HasOffset(string(data)):
+		return "", pgtext.NeedsUTC(zone)
 	}
 	return decodeText(t, string(data))
 }
@@ -45,11 +49,15 @@ func decodeText(t *pgcatalog.Type, text string) (string, error) {
 		v, err := parseNumeric(text)
 		return v.StringFixed(max(-v.Exponent(), 0)), err
 	}
+	var micros string
+	if sqlType.Kind == types.TimestampKind {
+		text, micros = pgtext.CutMicroseconds(text) // The engine can compare a timestamp with them.
+	}
 	v, err := pgtext.Parse(sqlType, text)
 	if err != nil {
 		return "", err
 	}
-	return types.Text(sqlType, v), nil
+	return types.Text(sqlType, v) + micros, nil
 }
 
 func decodeBinary(t *pgcatalog.Type, data []byte) (string, error) {
@@ -91,15 +99,20 @@ func decodeBinary(t *pgcatalog.Type, data []byte) (string, error) {
 		if n < 0 || n/1000 >= types.MillisPerDay {
 			return "", errOutOfRange
 		}
+		if n%1000 != 0 {
+			return "", pgtext.TooPrecise()
+		}
 		return types.TimeValue(n / 1000).String(), nil
 	case "timestamp", "timestamptz":
-		return types.TimestampValue(time.UnixMicro(n).UnixMilli() + epochMs).String(), nil
+		at := time.UnixMicro(n)
+		micros := strings.TrimRight(fmt.Sprintf("%03d", at.Nanosecond()/1000%1000), "0")
+		return types.TimestampValue(at.UnixMilli()+epochMs).String() + micros, nil
 	}
 	return strconv.FormatInt(n, 10), nil
 }
 
 // decodeArray returns a JSON array with the text of each element.
-func decodeArray(elem *pgcatalog.Type, format int16, data []byte) (_ string, err error) {
+func decodeArray(elem *pgcatalog.Type, format int16, data []byte, zone string) (_ string, err error) {
 	var elements []*string
 	if format == pgproto3.BinaryFormat {
 		elements, err = splitBinaryArray(data)
@@ -114,7 +127,7 @@ func decodeArray(elem *pgcatalog.Type, format int16, data []byte) (_ string, err
 		if element == nil {
 			continue
 		}
-		if *element, err = decodeParameter(elem, format, []byte(*element)); err != nil {
+		if *element, err = decodeParameter(elem, format, []byte(*element), zone); err != nil {
 			return "", err
 		}
 		size += len(*element)

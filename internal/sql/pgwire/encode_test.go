@@ -93,7 +93,7 @@ func FuzzDecodeParameter(f *testing.F) {
 	f.Fuzz(func(t *testing.T, oid uint32, data []byte) {
 		if parameterType := pgcatalog.TypeByOID(oid); parameterType != nil {
 			for format := range int16(2) {
-				text, _ := decodeParameter(parameterType, format, data)
+				text, _ := decodeParameter(parameterType, format, data, "")
 				if got, limit := len(text), maxNumericLength*(len(data)+1); got >= limit {
 					t.Fatalf("got %v, want less than %v", got, limit)
 				}

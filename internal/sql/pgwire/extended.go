@@ -70,7 +70,7 @@ func (s *session) handleBind(m *pgproto3.Bind) error {
 		if data == nil {
 			continue
 		}
-		text, err := decodeParameter(t, inputFormats.at(i), data)
+		text, err := decodeParameter(t, inputFormats.at(i), data, s.settings.timeZone)
 		if err != nil {
 			return errorf(invalidRepresentation, "the parameter $%d is not a valid %s: %.200v", i+1, t.Name, err)
 		}

@@ -50,7 +50,7 @@ func plan(request api.Request) (*batch.Plan, *api.Header, error) {
 	q.Emit = syntax.EmitNone
 	p, err := batch.New(q, batch.Config{
 		Resolve: resolveOrders, Extension: pgcatalog.New(request.User.Principal, listOrders), Now: time.Now(),
-		Parameters: request.Parameters, IsPostgreSQL: request.IsPostgreSQL,
+		Parameters: request.Parameters, IsPostgreSQL: request.IsPostgreSQL, TimeZone: request.TimeZone,
 	})
 	if err != nil {
 		return nil, nil, err

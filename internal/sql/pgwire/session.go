@@ -194,6 +194,6 @@ func (s *session) notify(message string) {
 func (s *session) request(text string, parameters []api.Parameter) api.Request {
 	return api.Request{
 		User: s.user, Statement: text, Parameters: parameters, IsReadOnly: true, IsPostgreSQL: true,
-		Properties: s.settings.engine.Properties, Variables: s.settings.engine.Variables,
+		Properties: s.settings.engine.Properties, Variables: s.settings.engine.Variables, TimeZone: s.settings.timeZone,
 	}
 }

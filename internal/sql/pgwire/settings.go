@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/pgcatalog"
+	"moldau.dev/moldau/internal/sql/pgtext"
 	"moldau.dev/moldau/internal/sql/syntax"
 )
 
@@ -15,13 +16,16 @@ import (
 const (
 	applicationName  = "application_name"
 	statementTimeout = "statement_timeout"
+	timeZone         = "timezone"
 )
 
 // settings holds the results of SET and DEFINE. Its maps are replaced and never modified.
 type settings struct {
 	applicationName  string
 	statementTimeout time.Duration
-	engine           api.Session
+	// timeZone is the zone that the client sent when it connected, or empty for UTC.
+	timeZone string
+	engine   api.Session
 }
 
 // get returns the value of a parameter whose name is in lower case, and reports whether the parameter exists.
@@ -70,6 +74,10 @@ func (s *session) applyStartupSettings(parameters map[string]string) error {
 		}
 	}
 	for name, value := range parameters {
+		// JDBC always sends the zone of its machine, so the connection must succeed.
+		if strings.EqualFold(name, timeZone) && !isUTC(value) {
+			s.settings.timeZone = pgtext.Sanitize(value)
+		}
 		if _, err := s.settings.set(strings.ToLower(name), value); err != nil {
 			return err
 		}
@@ -81,7 +89,7 @@ func (s *session) applyStartupSettings(parameters map[string]string) error {
 func (c *command) settingName() string {
 	switch {
 	case c.accept("TIME", "ZONE"):
-		return "timezone"
+		return timeZone
 	case c.accept("TRANSACTION", "ISOLATION", "LEVEL"):
 		return "transaction_isolation"
 	case c.accept("NAMES"):
@@ -112,8 +120,8 @@ func (s *session) parseSet(c *command) (action, error) {
 	for len(c.head) > 0 {
 		value += c.name()
 	}
-	if name == "timezone" {
-		return setTimeZone(value), nil
+	if name == timeZone {
+		return s.setTimeZone(value, isLocal), nil
 	}
 	if isEngineProperty(name) && !isLocal {
 		return s.changeEngineSession("SET " + syntax.QuoteString(name) + " = " + syntax.QuoteString(value)), nil
@@ -138,15 +146,28 @@ func (s *session) parseSet(c *command) (action, error) {
 
 // setTimeZone fails unless the zone is UTC. Tools do not show warnings, and would get days that start at another hour
 // than they expect.
-func setTimeZone(zone string) action {
+func (s *session) setTimeZone(zone string, isLocal bool) action {
 	return func(context.Context, *portal) (string, error) {
-		switch strings.TrimPrefix(strings.ToUpper(zone), "ETC/") {
-		case "UTC", "GMT", "0", "+00", "+00:00", "LOCAL", "DEFAULT":
-			return "SET", nil
+		isInitial := strings.EqualFold(zone, "LOCAL") || strings.EqualFold(zone, "DEFAULT")
+		switch {
+		case !isInitial && !isUTC(zone):
+			return "", errorf(featureNotSupported, "the time zone of a session can be set only to UTC").
+				withHint("convert each timestamp, as in date_trunc('day', t AT TIME ZONE 'Europe/Prague')")
+		case isInitial:
+			s.settings.timeZone = s.initialSettings.timeZone
+		case !isLocal:
+			s.settings.timeZone = ""
 		}
-		return "", errorf(featureNotSupported, "the time zone of a session is always UTC").
-			withHint("convert each timestamp, as in date_trunc('day', t AT TIME ZONE 'Europe/Prague')")
+		return "SET", nil
 	}
+}
+
+func isUTC(zone string) bool {
+	switch strings.TrimPrefix(strings.ToUpper(zone), "ETC/") {
+	case "UTC", "UCT", "GMT", "UNIVERSAL", "ZULU", "Z", "0", "+00", "+00:00", "GMT+00:00", "GMT-00:00":
+		return true
+	}
+	return false
 }
 
 func (s *session) parseReset(c *command) action { return s.reset(c.settingName()) }
@@ -159,6 +180,9 @@ func (s *session) reset(name string) action {
 		if name == "all" {
 			s.settings = s.initialSettings
 			return "RESET", nil
+		}
+		if name == timeZone {
+			s.settings.timeZone = s.initialSettings.timeZone
 		}
 		initial, _ := s.initialSettings.get(name)
 		_, err := s.settings.set(name, initial)

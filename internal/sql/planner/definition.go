@@ -37,11 +37,12 @@ type Definition struct {
 
 	// isPostgreSQL selects the PostgreSQL dialect. Only a push query can have it, so it is never stored.
 	isPostgreSQL bool
+	timeZone     string
 }
 
 // inDialect returns a scope with the dialect of the query.
 func (d *Definition) inDialect(s expr.Scope) expr.Scope {
-	s.Standard, s.PostgreSQL = d.isPostgreSQL, d.isPostgreSQL
+	s.Standard, s.PostgreSQL, s.TimeZone = d.isPostgreSQL, d.isPostgreSQL, d.timeZone
 	return s
 }
 
@@ -59,7 +60,7 @@ const (
 
 // PlanPush returns the definition of a query with EMIT, whose rows go to a client.
 func (p *Planner) PlanPush(ctx context.Context, query *syntax.Select) (*Definition, error) {
-	d := &Definition{Kind: Push, isPostgreSQL: p.IsPostgreSQL}
+	d := &Definition{Kind: Push, isPostgreSQL: p.IsPostgreSQL, timeZone: p.TimeZone}
 	if _, err := p.define(ctx, d, query); err != nil {
 		return nil, err
 	}

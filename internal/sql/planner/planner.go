@@ -38,6 +38,8 @@ type Planner struct {
 	Settings map[string]string
 	// IsPostgreSQL selects the PostgreSQL dialect for the expressions of a push query.
 	IsPostgreSQL bool
+	// TimeZone is as in expr.Scope.
+	TimeZone string
 	// CheckResolved, if not nil, is called for each declared source that Resolve finds. Resolve returns its error.
 	CheckResolved func(*catalog.Source) error
 }

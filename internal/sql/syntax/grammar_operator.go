@@ -1,6 +1,8 @@
 package syntax
 
 import (
+	"strings"
+
 	"slices"
 	"unicode/utf8"
 
@@ -192,11 +194,11 @@ func (r *factorRule) build(b *builder) Expr {
 
 type suffixRule struct {
 	Pos     lexer.Position
-	Field   terminal  `parser:"  ('->' | '.') @(Name | '*')"`
-	Index   *exprRule `parser:"| '[' @@ ']'"`
-	Type    *typeRule `parser:"| '::' @@"`
-	Zone    terminal  `parser:"| 'AT' 'TIME' 'ZONE' @String"`
-	Collate bool      `parser:"| @'COLLATE' Name ('.' Name)?"`
+	Field   terminal   `parser:"  ('->' | '.') @(Name | '*')"`
+	Index   *exprRule  `parser:"| '[' @@ ']'"`
+	Type    *typeRule  `parser:"| '::' @@"`
+	Zone    terminal   `parser:"| 'AT' 'TIME' 'ZONE' @String"`
+	Collate []terminal `parser:"| 'COLLATE' @Name ('.' @Name)?"`
 }
 
 func (r *suffixRule) apply(b *builder, x Expr) Expr {
@@ -209,8 +211,13 @@ func (r *suffixRule) apply(b *builder, x Expr) Expr {
 		return &Index{Pos: at(r.Pos), X: x, Index: r.Index.build(b)}
 	case r.Type != nil:
 		return &Cast{Pos: at(r.Pos), X: x, Type: r.Type.build(b)}
-	case r.Collate:
-		return x // psql names the default collation, which is the only one
+	case r.Collate != nil:
+		switch name := r.Collate[len(r.Collate)-1]; strings.ToUpper(textOf(name)) {
+		case "DEFAULT", "C", "POSIX", "UCS_BASIC", "PG_C_UTF8":
+		default:
+			b.fail(errorf(posOf(name), "the collation is not supported").WithHint("text is sorted by code point"))
+		}
+		return x
 	}
 	return &AtTimeZone{Pos: at(r.Pos), X: x, Zone: textOf(r.Zone)}
 }
