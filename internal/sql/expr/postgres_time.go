@@ -53,7 +53,7 @@ func (s *Scope) checkTimeZoneOfCall(name string, args []Compiled, result *types.
 }
 
 // InexactTimestamp compiles a text with microseconds, and reports whether the text is such a timestamp. No value can
-// represent it, so its evaluation fails. A comparison instead uses the nearest millisecond that gives the same result.
+// represent it, so its evaluation fails. A comparison instead uses the nearest millisecond that has the same result.
 func InexactTimestamp(t *types.Type, text string) (Compiled, bool) {
 	if t.Kind != types.TimestampKind {
 		return Compiled{}, false

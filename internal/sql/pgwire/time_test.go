@@ -40,7 +40,8 @@ func TestNothingSilentlyIgnoresTheClientsTimeZone(t *testing.T) {
 			f.want(c, "SELECT ("+e+") IS NULL"+ofOneTime, refused)
 		}
 		for _, e := range []string{
-			"t > '2026-03-01 12:00+01'", "t - interval '1 hour' < t", "extract(epoch FROM t) > 0", "t = coalesce(t, NULL)",
+			"t > '2026-03-01 12:00+01'", "t - interval '1 hour' < t", "extract(epoch FROM t) > 0",
+			"t = coalesce(t, NULL)",
 			"(t AT TIME ZONE 'Europe/Prague')::date = '2026-03-02'", "to_timestamp(0) < t", "now() - t IS NOT NULL",
 			"date_trunc('day', timestamp '2026-03-01 10:00') + interval '1 day' = '2026-03-02'",
 			"EXISTS (SELECT * FROM information_schema.tables, pg_roles, orders)",
@@ -76,7 +77,8 @@ func TestMicrosecondsAreNeverDropped(t *testing.T) {
 			f.want(c, strings.ReplaceAll(query, "$1", "'"+text+"'"), want)
 		}
 		for _, e := range []string{
-			"time '12:00:00.0001'", "t + interval '1 us'", "to_timestamp(1.000001)", "t < '2026-03-01 00:00:00.0000001'",
+			"time '12:00:00.0001'", "t + interval '1 us'", "to_timestamp(1.000001)",
+			"t < '2026-03-01 00:00:00.0000001'",
 			"to_timestamp('2026-03-01 00:00:00.000001', 'YYYY-MM-DD HH24:MI:SS.US')",
 		} {
 			f.want(c, "SELECT ("+e+")::text"+ofOneTime, refused)
