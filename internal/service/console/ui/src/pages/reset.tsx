@@ -44,7 +44,7 @@ function effect(m: OffsetChange) {
   return (
     <>
       <Badge tone={skips ? "bad" : "warn"}>
-        {number(`${end - first}`)} {skips ? "skipped" : "read again"}
+        {count(`${end - first}`, "offset")} {skips ? "skipped" : "read again"}
       </Badge>{" "}
       {`${first} to ${end - 1n}`}
     </>

@@ -83,6 +83,7 @@ export function TopicTable({ topic }: { topic: string }) {
             <Problem text={t.errors.map((e) => `Broker ${e.broker}: ${e.error}`).join("\n")} />
             {t.warnings.map(note)}
             <Skips
+              label="Skipped offsets"
               counts={{ error_row: t.errorRows, deleted: t.missingOffsets, diverged: t.lostOffsets }}
               last={Number(t.lastSkipMs)}
             />
