@@ -97,7 +97,11 @@ func (a *assembler) addGroup(n *Node, r admin.Reader) {
 		a.connect(n, State, kafka.SQLDefinitionsTopic(m[1]))
 	}
 	a.connect(n, DeadLetters, r.DeadLetterTopic)
+	isAssigned := map[string]bool{}
 	for _, m := range r.Members {
+		for topic := range m.Assigned {
+			isAssigned[topic] = true
+		}
 		// This recognizes the producers of a Java application that sets client.id.
 		if thread, ok := strings.CutSuffix(m.ClientID, "-consumer"); ok && n.Kind == Application {
 			a.clients[thread+"-producer"] = n
@@ -116,7 +120,7 @@ func (a *assembler) addGroup(n *Node, r admin.Reader) {
 			for _, problem := range state.Problems {
 				n.Problems = append(n.Problems, problem+" after a repartitioning")
 			}
-		} else if !hasKnownInputs || a.edges[[2]*Node{t, n}] != nil {
+		} else if !hasKnownInputs || isAssigned[topic] || a.edges[[2]*Node{t, n}] != nil {
 			e := a.connect(n, Reads, topic)
 			e.setProgress(r, topic)
 			if isSoleInput(a.plans[name], topic) {
@@ -207,7 +211,7 @@ func (a *assembler) ownerOf(t *Node, w historytag.Writer) *Node {
 	}
 	if m := connectorClient.FindStringSubmatch(w.ClientID); m != nil {
 		_, exists := a.connectors[m[1]]
-		if !exists && a.connectors != nil && a.workerGroups() <= 1 && w.Rate == 0 {
+		if !exists && a.connectors != nil && len(a.unknown) == 0 && w.Rate == 0 {
 			return nil
 		}
 		return a.node(Connector, m[1])

@@ -271,3 +271,12 @@ func TestSkipsAreOnAnEdgeOnlyIfTheirTopicIsKnown(t *testing.T) {
 		}
 	}
 }
+
+func TestAssignedTopicIsReadWhateverTheSettingsSay(t *testing.T) {
+	f := newFacts("orders")
+	must.OK(t, json.Unmarshal([]byte(`{"search": {"status": {"type": "sink"},
+		"info": {"config": {"topics": "${env:TOPICS}"}}}}`), &f.connectors))
+	r := f.read("connect-search", client.ClassicGroup, 0, "orders")
+	r.Members = []client.Member{{Assigned: map[string][]int32{"orders": {0}}}}
+	checkLines(t, strings.Join(assemble(f).Impact("orders", nil), "\n"), "connector search reads it")
+}

@@ -116,6 +116,8 @@ var (
 	errRestricted = errors.New("the user lacks the Describe permission on the cluster")
 	errNoSettings = errors.New("the user lacks the DescribeConfigs permission on the cluster")
 	errNoAccess   = errors.New("the service does not run in this process, so run 'moldau flow' to include it")
+
+	errUnnamedWorker = errors.New("name a worker with the flag --connect of the command line")
 )
 
 func (g *gatherer) askBrokers(ctx context.Context) error {
@@ -171,7 +173,13 @@ func (g *gatherer) askServices(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { ask("outputs of applications", g.readPlans) })
 	// The services have their own principals, so a restricted user may use a service without seeing its topics.
-	usesConnect := g.workerGroups() > 0 || g.topics[kafka.ConnectConfigTopic]
+	workers := g.workerGroups(javaWorkers, ownWorkers)
+	if !g.Connect.IsNamed && g.hasAllWriters && workers > 0 && g.workerGroups(ownWorkers) == 0 {
+		// These brokers would direct the request to their own worker, which knows none of the connectors.
+		g.miss("connectors of Java workers", errUnnamedWorker)
+		workers = 0
+	}
+	usesConnect := workers > 0 || g.topics[kafka.ConnectConfigTopic]
 	if g.isRestricted && g.Connect.IsNamed || !g.isRestricted && usesConnect {
 		ask("connectors", g.readConnectors)
 	}
@@ -180,10 +188,13 @@ func (g *gatherer) askServices(ctx context.Context) {
 	}
 }
 
-// workerGroups returns the number of Connect clusters that have running workers.
-func (f *facts) workerGroups() (n int) {
+// These are the protocol types of the groups of Connect workers.
+const javaWorkers, ownWorkers = "connect", "moldau-connect"
+
+// workerGroups returns the number of Connect clusters of these types that have running workers.
+func (f *facts) workerGroups(types ...string) (n int) {
 	for _, r := range f.readers {
-		if (r.ProtocolType == "connect" || r.ProtocolType == "moldau-connect") && r.State != "Empty" {
+		if slices.Contains(types, r.ProtocolType) && r.State != "Empty" {
 			n++
 		}
 	}
@@ -221,7 +232,7 @@ func (g *gatherer) readConnectors(ctx context.Context) error {
 		c.activeTopics = used[name].Topics
 		all[name] = c
 	}
-	if n := g.workerGroups(); n > 1 {
+	if n := g.workerGroups(javaWorkers, ownWorkers); n > 1 {
 		return fmt.Errorf("%d Connect clusters use these brokers, and only one was asked", n)
 	}
 	return nil

@@ -27,6 +27,13 @@ func TestOnlyServicesThatAreInUseAreAsked(t *testing.T) {
 			func(g *gatherer) { g.read(soldGroup, client.ClassicGroup, 0) },
 			"/ksql Unknown SQL queries: it is down.",
 		},
+		"Java worker that is not named": {
+			func(g *gatherer) {
+				g.Connect.IsNamed = false
+				g.read("workers", client.ClassicGroup, 0).ProtocolType = "connect"
+			},
+			"Unknown connectors of Java workers: name a worker with the flag --connect of the command line.",
+		},
 		"Java worker": {
 			func(g *gatherer) { g.read("workers", client.ClassicGroup, 0).ProtocolType = "connect" },
 			"/connectors?expand=status&expand=explain /connectors/in%2F1/topics Unknown settings of connectors: " +
