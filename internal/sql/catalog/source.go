@@ -83,6 +83,8 @@ type Format struct {
 	Delimiter string `json:"delimiter,omitempty"`
 	// SchemaID, if not 0, selects the registered schema with which records are written.
 	SchemaID int `json:"schemaId,omitempty"`
+	// IsValidated rejects a value that breaks a rule of the JSON Schema with SchemaID, such as "required".
+	IsValidated bool `json:"isValidated,omitempty"`
 	// SchemaName is the full name of the Avro record or the Protobuf message. It may be empty.
 	SchemaName string `json:"schemaName,omitempty"`
 	// NullRepresentation is OPTIONAL or WRAPPER if a Protobuf format distinguishes NULL from the default value.

@@ -224,6 +224,7 @@ func TestNameOfHiddenTopicNeitherRevealsNorReplacesIt(t *testing.T) {
 		admin.exec("SELECT * FROM other")
 		for _, statement := range []string{
 			"SELECT * FROM payroll", "SELECT * FROM payroll EMIT CHANGES", "CREATE STREAM s AS SELECT * FROM payroll",
+			"INSERT INTO payroll (item) VALUES ('secret')",
 		} {
 			admin.want(statement, "conflict: *ambiguous*")
 		}

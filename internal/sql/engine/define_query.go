@@ -172,6 +172,10 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 		return err
 	case q.Replacement != nil && next.IsEquivalent(&q.Replacement.Next):
 		p.records, p.result.Message = nil, fmt.Sprintf("Query %s is already building this version", q.ID)
+		if r := *q.Replacement; sink.Statement != r.Source.Statement {
+			r.Source = *sink
+			p.records = q.Advance(r)
+		}
 		return nil
 	case q.IsPaused:
 		p.change.Warnings = append(p.change.Warnings, "The query is paused. The new version is built after RESUME.")

@@ -211,3 +211,13 @@ func TestReplacementKeepsTheSkipsThatTheNewVersionDoesNotCountAgain(t *testing.T
 		}
 	})
 }
+
+func TestDefinitionsShowTheLatestStatementOfAPendingVersion(t *testing.T) {
+	withFixture(t, func(_ *testing.T, f *fixture) {
+		const replace = "CREATE OR REPLACE STREAM copy %s AS SELECT * FROM orders WHERE n > 1"
+		a := f.start("a")
+		a.exec(createOrders, "CREATE STREAM copy AS SELECT * FROM orders", "PAUSE ALL",
+			fmt.Sprintf(replace, ""), fmt.Sprintf(replace, "WITH (KAFKA_TOPIC='COPY')"))
+		a.want("SHOW DEFINITIONS", "*KAFKA_TOPIC='COPY'*")
+	})
+}

@@ -37,7 +37,10 @@ func (c *call) showDefinitions(state *definitions.State) (*api.Result, error) {
 		}
 		topics, settings, status := []string{source.Topic}, source.Settings, api.QueryState("")
 		if q != nil {
-			topics, settings, status = append(topics, q.Topics()...), latestVersion(q).Plan.Settings, statusOf(q)
+			topics, status = append(topics, q.Topics()...), statusOf(q)
+			if source.IsDerived { // The query of a SOURCE table has no settings.
+				settings = latestVersion(q).Plan.Settings
+			}
 		} else if source.IsDerived {
 			status = api.Terminated
 		}

@@ -2,6 +2,7 @@ package format
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -28,7 +29,13 @@ func newPayloadWriter(p Part, s *connect.Schema, target *schema.Schema) (payload
 		if err != nil {
 			return nil, err
 		}
-		return write(dst, converted)
+		out, err := write(dst, converted)
+		if err == nil && p.Format.IsValidated && target.Type() == schema.JSON {
+			if err := target.Validate(out[len(dst):]); err != nil {
+				return nil, fmt.Errorf("the row does not match the schema: %w", err)
+			}
+		}
+		return out, err
 	}, err
 }
 

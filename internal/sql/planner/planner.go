@@ -156,14 +156,18 @@ func (p *Planner) Resolve(ctx context.Context, name syntax.Ident) (*catalog.Sour
 // Differs from ksqlDB: INSERT INTO can write to a topic that has a registered value schema, without CREATE STREAM. It
 // writes with the topic's latest schemas and never registers another one.
 func (p *Planner) target(ctx context.Context, name syntax.Ident) (*catalog.Source, error) {
-	if source := p.Catalog.Source(name.Name); source != nil {
-		return source, nil
-	}
 	s, err := p.Resolve(ctx, name)
-	if err != nil {
-		return nil, err
+	if err != nil || p.Catalog.Source(name.Name) != nil {
+		return s, err
 	}
-	s.IsReadOnly = false
+	for _, other := range p.Catalog.SourceNames() {
+		o := p.Catalog.Source(other)
+		if o != nil && o.Topic == s.Topic && o.IsDerived && (o.Kind == catalog.Table || o.Window != nil) {
+			return nil, syntax.Errorf(name, "topic %s holds the result of %s %s", s.Topic, noun(o.Kind), o.Name).
+				WithHint("insert into a source of its query")
+		}
+	}
+	s.IsReadOnly, s.KeyFormat.IsValidated, s.ValueFormat.IsValidated = false, true, true
 	if s.ValueFormat.SchemaID, err = p.Registry.LatestID(ctx, format.ValueOf(s)); err != nil {
 		return nil, locate(err, name)
 	}
