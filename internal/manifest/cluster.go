@@ -109,7 +109,11 @@ func (c *Cluster) readFor(ctx context.Context, m *Manifest, opts Options) (*stat
 			len(m.Connectors) > 0 || m.Connectors != nil && prunes(Connectors),
 			func(ctx context.Context, s *state) error { return c.readConnectors(ctx, s, m.Connectors) },
 		},
-		{len(m.SQL) > 0 || m.SQL != nil && prunes(SQL), c.readSQL},
+		{
+			len(m.SQL) > 0 || m.SQL != nil && prunes(SQL) ||
+				len(m.skippedSQL) > 0 && (prunes(Topics) || prunes(Schemas)),
+			c.readSQL,
+		},
 	} {
 		if step.needed {
 			if err := step.read(ctx, have); err != nil {

@@ -22,11 +22,14 @@ type Manifest struct {
 
 	Connectors List[Connector] `json:"connectors,omitzero" yaml:"connectors,omitempty"`
 	SQL        List[Statement] `json:"sql,omitzero"        yaml:"sql,omitempty"`
+
+	// skippedSQL holds the section sql if Only has left it out. Its topics and subjects must still not be pruned.
+	skippedSQL List[Statement]
 }
 
 // Only returns a manifest that has only the given sections of m.
 func (m *Manifest) Only(sections []Kind) *Manifest {
-	only := new(Manifest)
+	only := &Manifest{skippedSQL: m.SQL}
 	for _, section := range sections {
 		switch section {
 		case Topics:
@@ -44,7 +47,7 @@ func (m *Manifest) Only(sections []Kind) *Manifest {
 		case Connectors:
 			only.Connectors = m.Connectors
 		case SQL:
-			only.SQL = m.SQL
+			only.SQL, only.skippedSQL = m.SQL, nil
 		}
 	}
 	return only

@@ -43,7 +43,7 @@ func TestEachMistakeIsReportedOnceWithoutSecrets(t *testing.T) {
 		"topics: [{name: a, partitions: 0}]":                          "partitions must be an integer from 1",
 		"topics: [{name: a, name: b}]":                                "name is already set",
 		"topics: [{name: a}]\n---\ntopics: [{name: a}]":               "f:3: topic a is already declared at dir/f:1",
-		"topics: [{name: a, settings: {retention.ms: long}}]":           "Not a number",
+		"topics: [{name: a, settings: {retention.ms: long}}]":         "Not a number",
 		"topics: [{name: a, settings: {retention.ms: }}]":             "retention.ms has no value",
 		"topics: [&a {name: a, <<: *a}]":                              "levels of merged mappings",
 		"settings: {log.retention.ms: 1}":                             `below "cluster:"`,

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/sql/api"
@@ -32,8 +33,8 @@ type sqlState struct {
 
 type existingDefinition struct {
 	*definition
-	// query is the state of its query, or empty if it never had one.
-	query api.QueryState
+	// state is the state of its query, or empty if it never had one.
+	state api.QueryState
 	// topics lists the topics that it reads and writes.
 	topics []string
 }
@@ -54,7 +55,7 @@ func (c *Cluster) runSQL(
 		case e.Header != nil:
 			warnings = append(warnings, e.Header.Warnings...)
 		case e.Warning != "":
-			warnings = append(warnings, e.Warning)
+			warnings = append(warnings, printable(e.Warning))
 		case e.Row != nil:
 			row := make([]string, len(e.Row))
 			for i, value := range e.Row {
@@ -79,7 +80,10 @@ func (c *Cluster) runSQL(
 
 func (c *Cluster) readSQL(ctx context.Context, s *state) error {
 	rows, warnings, err := c.runSQL(ctx, "SHOW DEFINITIONS", nil)
-	if err != nil {
+	if isRejection(err) && !errors.Is(err, admin.ErrUnauthorized) {
+		return client.WithHint(fmt.Errorf("the SQL service has rejected SHOW DEFINITIONS: %w", err),
+			"ksqlDB and Moldau 0.2 lack this statement; upgrade the service, or leave out sql with --only")
+	} else if err != nil {
 		return fmt.Errorf("list the SQL definitions: %w", err)
 	}
 	s.sql = sqlState{existing: map[sqlName]existingDefinition{}, warnings: warnings}
@@ -113,13 +117,13 @@ func parseDefinitionRow(row []string) (e existingDefinition, err error) {
 	if err != nil {
 		return e, err
 	}
-	e.query, e.topics = api.QueryState(row[query]), strings.Split(row[topics], ",")
+	e.state, e.topics = api.QueryState(row[query]), strings.Split(row[topics], ",")
 	return e, json.Unmarshal([]byte(row[properties]), &e.properties)
 }
 
 // declaredSQL returns the definitions of the manifest in dependency order.
 func (m *Manifest) declaredSQL() (all []*definition) {
-	for _, s := range m.SQL {
+	for _, s := range slices.Concat(m.SQL, m.skippedSQL) {
 		all = append(all, s.definitions...)
 	}
 	return inDependencyOrder(all)
@@ -144,7 +148,8 @@ func (d *differ) neededSQL() map[sqlName]existingDefinition {
 	return needed
 }
 
-// sqlTopics returns the topics of the definitions that neededSQL returns. They and their subjects are never pruned.
+// sqlTopics returns the topics that the declared definitions use now or will use. They and their subjects are never
+// pruned.
 func (d *differ) sqlTopics() map[string]bool {
 	topics := map[string]bool{}
 	for _, have := range d.neededSQL() {
@@ -152,6 +157,19 @@ func (d *differ) sqlTopics() map[string]bool {
 			topics[topic] = true
 		}
 	}
+	isDefined := map[sqlName]bool{}
+	for _, want := range d.want.declaredSQL() {
+		isDefined[want.sqlName] = true
+		topics[want.topic()], topics[want.property("DEAD_LETTER_TOPIC")] = true, true
+		for _, used := range want.uses {
+			_, exists := d.have.sql.existing[used]
+			if used.namespace == sourceNamespace && !exists && !isDefined[used] {
+				// A topic that has a schema needs no definition.
+				topics[used.name], topics[strings.ToLower(used.name)] = true, true
+			}
+		}
+	}
+	delete(topics, "")
 	return topics
 }
 
@@ -159,7 +177,7 @@ func (d *differ) sqlTopics() map[string]bool {
 type sqlDiffer struct {
 	*differ
 	// changed holds the definitions that the plan creates or replaces.
-	changed map[sqlName]bool
+	changed map[sqlName]*definition
 	// types holds the types that have been visited, by name. The SQL service stores them without their names.
 	types map[string]*types.Type
 	// unvalidated lists the definitions that the SQL service cannot check before the earlier changes have been made.
@@ -167,7 +185,7 @@ type sqlDiffer struct {
 }
 
 func (d *differ) sql() {
-	s := sqlDiffer{differ: d, changed: map[sqlName]bool{}, types: map[string]*types.Type{}}
+	s := sqlDiffer{differ: d, changed: map[sqlName]*definition{}, types: map[string]*types.Type{}}
 	d.Warnings = append(d.Warnings, d.have.sql.warnings...)
 	for _, have := range d.have.sql.definitions {
 		s.normalize(have)
@@ -192,7 +210,7 @@ func (d *differ) sql() {
 		default:
 			d.plan(Change{
 				Action: Delete, Kind: SQL, Resource: have.String(),
-				Details: []Detail{removed("statement", have.canonical)},
+				Details: []Detail{removed("statement", printable(have.canonical))},
 				phase:   deleteWorkPhase, op: runStatement{of: have, text: have.removal()},
 			})
 		}
@@ -223,33 +241,48 @@ func (s *sqlDiffer) definition(want *definition) {
 		change.Details = []Detail{added("statement", want.canonical)}
 		s.checkNotDuplicate(want)
 	} else if old := s.normalize(have.definition); old != s.normalize(want) {
-		change.Details = []Detail{changed("statement", have.canonical, want.canonical)}
+		change.Details = []Detail{changed("statement", printable(have.canonical), want.canonical)}
 	}
 	for _, name := range sortedKeys(run.properties) {
 		switch {
 		case want.namespace == typeNamespace:
 		case !exists:
 			change.Details = append(change.Details, added(name, run.properties[name]))
-		case have.query != "" && have.query != api.Terminated && have.properties[name] != run.properties[name]:
+		case have.state != "" && have.state != api.Terminated && have.properties[name] != run.properties[name]:
 			change.Details = append(change.Details, changed(name, have.properties[name], run.properties[name]))
 		}
 	}
-	if have.query == api.Terminated {
+	if have.state == api.Terminated {
 		s.warnf("the query of %v has been terminated; to start a new one, drop it and apply again", want)
 	}
 	switch {
 	case len(change.Details) == 0:
+		s.warnOfChangedInputs(want)
 		return
-	case exists && (want.replacement == "" || have.replacement == "" || have.query == api.Terminated):
+	case exists && (want.replacement == "" || have.replacement == "" || have.state == api.Terminated):
 		s.addf(want.at, "%v exists with another definition, and cannot be changed", want)
-		s.hint("give it another name, or first run: moldau sql -e '%s'", have.removal())
+		if want.namespace == queryNamespace {
+			s.hint("first run: moldau sql -e '%s'; the new query does not continue where the old one stops, "+
+				"so it repeats or skips rows", have.removal())
+		} else {
+			s.hint("give it another name, or first run: moldau sql -e '%s'", have.removal())
+		}
 		return
 	case exists:
 		change.Action, run.text = Update, want.replacement
 	}
 	run.canValidate = s.canValidate(want)
-	s.changed[want.sqlName], change.op = true, run
+	s.changed[want.sqlName], change.op = want, run
 	s.plan(change)
+}
+
+// warnOfChangedInputs warns if the plan changes the declaration of a stream or a table, but not a query that uses it.
+func (s *sqlDiffer) warnOfChangedInputs(d *definition) {
+	for _, used := range d.uses {
+		if input := s.changed[used]; input != nil && input.query == nil && used.namespace == sourceNamespace {
+			s.warnf("%v keeps using the old definition of %s until its own statement changes", d, used.name)
+		}
+	}
 }
 
 // effectiveProperties returns the properties of a definition without those that the SQL service would not store.
@@ -266,26 +299,32 @@ func (s *sqlDiffer) effectiveProperties(d *definition) map[string]string {
 	return properties
 }
 
-// checkNotDuplicate rejects a new INSERT query if the same query exists under another name. Keeping both would insert
-// each row twice, and replacing one with the other would lose its offsets.
+// checkNotDuplicate rejects a new query if the same query writes to the same place under another name. Keeping both
+// would write each row twice, and replacing one with the other would lose its offsets.
 func (s *sqlDiffer) checkNotDuplicate(want *definition) {
 	for _, have := range s.have.sql.definitions {
-		if have.namespace == queryNamespace && have.canonical == want.canonical {
+		switch {
+		case have.query == nil || want.query == nil || s.have.sql.existing[have.sqlName].state == api.Terminated:
+		case have.namespace == queryNamespace && have.canonical == want.canonical:
 			s.addf(want.at, "%v would do the same as the existing %v", want, have)
 			s.hint("set QUERY_ID='%s'", have.name)
+		case want.topic() != "" && have.topic() == want.topic() &&
+			syntax.Format(have.query) == syntax.Format(want.query):
+			s.addf(want.at, "%v would do the same as the existing %v", want, have)
+			s.hint("keep the old name, or choose another KAFKA_TOPIC")
 		}
 	}
 }
 
 // canValidate reports whether EXPLAIN can check a definition now. It checks only statements with a query.
 func (s *sqlDiffer) canValidate(d *definition) bool {
-	if _, isCreateAs := d.tree.(*syntax.CreateAs); !isCreateAs && d.namespace != queryNamespace {
+	if d.query == nil {
 		return false
 	}
 	providesInput := func(c Change) bool {
 		return c.Action != Delete && slices.Contains([]Kind{Topics, Schemas, ACLs, Connectors}, c.Kind)
 	}
-	if slices.ContainsFunc(d.uses, func(n sqlName) bool { return s.changed[n] }) ||
+	if slices.ContainsFunc(d.uses, func(n sqlName) bool { return s.changed[n] != nil }) ||
 		slices.ContainsFunc(s.Changes, providesInput) {
 		s.unvalidated = append(s.unvalidated, d.String())
 		return false
@@ -332,9 +371,12 @@ func (e *exporter) sql() {
 		for name, value := range d.properties {
 			s.Properties[name] = Value{Text: value}
 		}
-		if query := e.have.sql.existing[d.sqlName].query; query == api.Paused || query == api.Terminated {
+		if state := e.have.sql.existing[d.sqlName].state; state == api.Paused || state == api.Terminated {
 			e.warnf("%v is %s here, but would run in a cluster in which the file creates it",
-				d, strings.ToLower(string(query)))
+				d, strings.ToLower(string(state)))
+		}
+		if d.property("KEY_SCHEMA_ID") != "" || d.property("VALUE_SCHEMA_ID") != "" {
+			e.warnf("%v names a schema by its ID, which can belong to another schema in another cluster", d)
 		}
 		e.manifest.SQL = append(e.manifest.SQL, s)
 	}

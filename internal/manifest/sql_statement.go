@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"unicode"
 
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/sql/api"
@@ -29,6 +30,9 @@ type definition struct {
 	// replacement is the statement that changes an existing definition. It is empty if there is none.
 	replacement string
 	tree        syntax.Statement
+	// with holds the statement's WITH properties. query is its SELECT, or nil if it has none.
+	with  []syntax.Property
+	query *syntax.Select
 	// uses lists the streams, tables and types that the statement names.
 	uses []sqlName
 	// properties holds the session's properties by canonical name.
@@ -36,7 +40,35 @@ type definition struct {
 	at         Position
 }
 
-func (d *definition) String() string { return d.kind + " " + d.name }
+func (d *definition) String() string { return d.kind + " " + printable(d.name) }
+
+// printable replaces the characters with which another user's definition could control a terminal.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) && r != '\n' && r != '\t' {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, text)
+}
+
+// property returns the value of a WITH property, or "".
+func (d *definition) property(name string) string {
+	for _, p := range d.with {
+		if p.Name == name {
+			return p.Value.Value
+		}
+	}
+	return ""
+}
+
+// topic returns the topic of a stream or a table, and "" for any other definition.
+func (d *definition) topic() string {
+	if d.namespace != sourceNamespace {
+		return ""
+	}
+	return cmp.Or(d.property("KAFKA_TOPIC"), d.properties["ksql.output.topic.name.prefix"]+d.name)
+}
 
 func (p *parser) sql(e entry) Statement {
 	s := Statement{}
@@ -155,11 +187,11 @@ func newDefinition(text string, tree syntax.Statement) (*definition, error) {
 		for _, column := range s.Columns {
 			d.useTypes(column.Type)
 		}
-		sortProperties(s.With)
+		d.with = s.With
 	case *syntax.CreateAs:
 		source(s.Kind, s.Name, &s.OrReplace, &s.IfNotExists)
 		d.useQuery(s.Query)
-		sortProperties(s.With)
+		d.with = s.With
 	case *syntax.CreateType:
 		d.sqlName, d.kind, s.IfNotExists = sqlName{typeNamespace, s.Name.Name}, typeNamespace, false
 		d.useTypes(s.Type)
@@ -174,11 +206,12 @@ func newDefinition(text string, tree syntax.Statement) (*definition, error) {
 		d.uses = append(d.uses, sqlName{sourceNamespace, s.Target.Name})
 		d.useQuery(s.Query)
 		s.With = slices.Delete(s.With, i, i+1)
-		sortProperties(s.With)
+		d.with = s.With
 	default:
 		return nil, sqlError("the statement does not declare a stream, a table, a type or a query",
 			"use CREATE STREAM, CREATE TABLE, CREATE TYPE, INSERT INTO ... SELECT, SET or UNSET")
 	}
+	sortProperties(d.with)
 	d.canonical = syntax.Format(tree)
 	return d, nil
 }
@@ -191,6 +224,7 @@ func sortProperties(properties []syntax.Property) {
 }
 
 func (d *definition) useQuery(query *syntax.Select) {
+	d.query = query
 	syntax.Inspect(query, func(n syntax.Node) bool {
 		switch n := n.(type) {
 		case *syntax.TableRef:

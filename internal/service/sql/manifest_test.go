@@ -23,6 +23,8 @@ type managedNode struct {
 	manifest.Cluster
 	t          *testing.T
 	statements string
+	// only, if not nil, is the value of --only.
+	only []manifest.Kind
 }
 
 func startManagedNode(t *testing.T, node *servicetest.Node) *managedNode {
@@ -46,6 +48,9 @@ func (n *managedNode) plan(text string, prune ...manifest.Kind) (*manifest.Plan,
 	if err != nil {
 		return nil, err.Error()
 	}
+	if n.only != nil {
+		m = m.Only(n.only)
+	}
 	plan, err := n.Plan(n.t.Context(), m, manifest.Options{Prune: prune})
 	if err != nil {
 		return nil, err.Error()
@@ -61,7 +66,7 @@ func (n *managedNode) wantPlan(text, want string, prune ...manifest.Kind) *manif
 	n.t.Helper()
 	plan, got := n.plan(text, prune...)
 	if got != want {
-		n.t.Fatalf("%s\n got: %s\nwant: %s", text, got, want)
+		n.t.Errorf("%s\n got: %s\nwant: %s", text, got, want)
 	}
 	return plan
 }
@@ -69,9 +74,13 @@ func (n *managedNode) wantPlan(text, want string, prune ...manifest.Kind) *manif
 // apply checks and applies a plan, and checks that the next one has no changes.
 func (n *managedNode) apply(text, want string, prune ...manifest.Kind) {
 	n.t.Helper()
-	must.OK(n.t, n.Apply(n.t.Context(), n.wantPlan(text, want, prune...)))
+	plan := n.wantPlan(text, want, prune...)
+	if plan == nil {
+		n.t.FailNow()
+	}
+	must.OK(n.t, n.Apply(n.t.Context(), plan))
 	if again, got := n.plan(text, prune...); again == nil || len(again.Changes) > 0 {
-		n.t.Fatalf("%s\nthe second plan is: %s", text, got)
+		n.t.Errorf("%s\nthe second plan is: %s", text, got)
 	}
 }
 
@@ -124,4 +133,62 @@ func TestDefinitionsFollowTheManifest(t *testing.T) {
 	n.apply(exported.String(), "create stream MORE; create query COPY; "+
 		"the SQL service can check query COPY only after the earlier changes")
 	expect(t, n.statements, "DESCRIBE more", `["NOTE","ARRAY<INTEGER>",""]`)
+}
+
+func TestPlansKeepDataAndConverge(t *testing.T) {
+	n := startManagedNode(t, startNodes(t, 1)[0])
+	n.apply(ordersTopic, "create first version of subject orders-value; create topic orders")
+
+	// The topics of declared SQL are kept, even before the definitions exist, and without the section.
+	for _, statement := range []string{
+		"CREATE STREAM s WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='AVRO')", "CREATE STREAM s AS SELECT * FROM orders",
+	} {
+		text := "topics: []\nschemas: []\nsql:\n- statement: " + statement
+		n.wantPlan(text, "create stream S", manifest.Topics, manifest.Schemas)
+	}
+	const source = `sql:
+  - statement: CREATE STREAM s (item STRING%s) WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='AVRO')
+`
+	n.apply(fmt.Sprintf(source, ""), "create stream S")
+	const copied = "  - statement: CREATE STREAM %s WITH (KAFKA_TOPIC='out') AS SELECT * FROM s\n"
+	n.apply(fmt.Sprintf(source+copied, "", "a"), "create stream A")
+	n.only = []manifest.Kind{manifest.Topics, manifest.Schemas}
+	n.wantPlan("topics: []\nschemas: []\nsql:\n"+fmt.Sprintf(copied, "a"), "", n.only...)
+	n.only = nil
+
+	n.wantPlan(fmt.Sprintf(source+copied, "", "b"), "f:3: stream B would do the same as the existing stream A")
+	n.wantPlan(fmt.Sprintf(source+copied, ", note STRING", "a"),
+		"update stream S; stream A keeps using the old definition of S until its own statement changes")
+
+	n.apply(`sql:
+  - properties: {auto.offset.reset: earliest}
+    statement: CREATE SOURCE TABLE t (k INT PRIMARY KEY, v INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='JSON')`,
+		"create table T")
+
+	expect(t, n.statements, "CREATE TYPE `\x1b[2J` AS INT; CREATE STREAM pinned "+
+		"WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID=1)", "Stream created")
+	if plan, got := n.plan("sql: []", manifest.SQL); plan == nil || strings.Contains(got, "\x1b") {
+		t.Errorf("the plan is %q", got)
+	}
+	_, warnings, err := n.Export(t.Context(), []manifest.Kind{manifest.SQL})
+	if err != nil || !strings.Contains(fmt.Sprint(warnings), "stream PINNED names a schema by its ID") {
+		t.Errorf("got %q and %v", warnings, err)
+	}
+	checkInsertKeepsUndeclaredTopicValid(t, n)
+}
+
+func checkInsertKeepsUndeclaredTopicValid(t *testing.T, n *managedNode) {
+	n.apply(`
+topics: [{name: stock, partitions: 1}]
+schemas:
+  - subject: stock-value
+    type: json
+    schema: '{"type": "object", "required": ["n"],
+      "properties": {"item": {"type": "string"}, "n": {"type": "integer"}}}'
+`, "create first version of subject stock-value; create topic stock")
+	expect(t, n.statements, "INSERT INTO stock (n) VALUES (1)", "Row inserted")
+	expect(t, n.statements, "INSERT INTO stock (item) VALUES ('tea')", "does not match the schema")
+	expect(t, n.statements, `CREATE TABLE totals WITH (KAFKA_TOPIC='counts', KEY_FORMAT='JSON_SR')
+		AS SELECT item, COUNT(*) AS n FROM stock GROUP BY item`, "Created query")
+	expect(t, n.statements, "INSERT INTO counts (rowkey, n) VALUES ('tea', 5)", "holds the result of table TOTALS")
 }
