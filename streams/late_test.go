@@ -157,3 +157,52 @@ func TestMissingPartnerIsVisibleButRaisesNoAlert(t *testing.T) {
 		}
 	}
 }
+
+// emitInThePast sends each value of type V twice from a timer at second 1, where a later operator finds it late.
+func emitInThePast[V any](topology *streams.Topology, value V) *streams.Stream[string, V] {
+	return streams.ProcessWithTimers(streams.From[string, string](topology, "in"), "delay",
+		func(state streams.State[string], r textRecord, emit func(V)) error {
+			emit(value)
+			state.SetTimer(time.Unix(1, 0))
+			return nil
+		},
+		func(_ streams.State[string], _ string, _ time.Time, emit func(V)) error {
+			emit(value)
+			emit(value)
+			return nil
+		})
+}
+
+func TestLateRecordsTopicKeepsEachResultOfATimer(t *testing.T) {
+	for name, operator := range map[string]func(*streams.Topology, *streams.Stream[string, string]){
+		"window": func(_ *streams.Topology, s *streams.Stream[string, string]) {
+			s.GroupByKey().WindowedBy(streams.Tumbling(time.Second)).Count("counts")
+		},
+		"join": func(t *streams.Topology, s *streams.Stream[string, string]) {
+			streams.Join(streams.From[string, int](t, "other"), s, "pairs", streams.Within(time.Second),
+				func(int, string) string { return "" })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			topology := streams.New("app", streams.LateRecordsTopic("late"))
+			operator(topology, emitInThePast(topology, "result"))
+			app := streamstest.Start(t, topology, 1)
+			app.Send("in", "earlier", "x", atSecond(999))
+			app.Read("late")
+			app.Send("in", "k", "x", atSecond(1000))
+			var got []string
+			for _, r := range app.Read("late") {
+				got = append(got, fmt.Sprintf("%s=%s@%d", r.Key, r.Value, r.Time.Unix()))
+			}
+			if !slices.Equal(got, []string{"k=result@1", "k=result@1"}) {
+				t.Errorf("got the late records %q", got)
+			}
+		})
+	}
+}
+
+func TestLateResultOfATimerFailsIfItCannotBeKept(t *testing.T) {
+	topology := streams.New("app", streams.LateRecordsTopic("late"))
+	emitInThePast(topology, make(chan int)).GroupByKey().WindowedBy(streams.Tumbling(time.Second)).Count("counts")
+	wantError(t, streamstest.Start(t, topology, 1).TrySend("in", "k", "x", atSecond(1000)), "UseCodec")
+}

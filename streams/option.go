@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"fmt"
 	"reflect"
 	"time"
 
@@ -96,20 +97,29 @@ func chooseCodec[T any](t *Topology, operator string, given Codec[T], inherited 
 	if given != nil {
 		return adapt(given)
 	}
+	codec, err := findCodec[T](t, inherited)
+	if err != nil {
+		t.builder().Errorf("%s has %w", operator, err)
+		return adapt(JSON[T]())
+	}
+	return codec
+}
+
+// findCodec is like chooseCodec without a given codec. If there is none, it returns nil and what the operator has.
+func findCodec[T any](t *Topology, inherited task.Codec) (task.Codec, error) {
 	wanted := reflect.TypeFor[T]()
 	for _, candidate := range []task.Codec{inherited, t.codecs[wanted]} {
 		switch codec, ok := candidate.(*adapter[T]); {
 		case ok && codec.codec == nil:
-			t.builder().Errorf("%s has a nil codec for %v; pass a codec to UseCodec, or leave it out", operator, wanted)
+			return nil, fmt.Errorf("a nil codec for %v; pass a codec to UseCodec, or leave it out", wanted)
 		case ok:
-			return codec
+			return codec, nil
 		}
 	}
 	codec, err := defaultCodec[T]()
 	if err != nil {
-		t.builder().Errorf("%s has no codec for %v: %w; change the type, "+
-			"or pass a codec to the operator or to UseCodec", operator, wanted, err)
-		codec = JSON[T]()
+		return nil, fmt.Errorf("no codec for %v: %w; change the type, or pass a codec to the operator or to UseCodec",
+			wanted, err)
 	}
-	return adapt(codec)
+	return adapt(codec), nil
 }

@@ -248,3 +248,34 @@ func TestScanDoesNotSeeUncommittedRows(t *testing.T) {
 		t.Errorf("got the rows %v", rows)
 	}
 }
+
+// Each record moves its session to a later position, so a commit during a page must not hide the session.
+func TestScanFindsSessionsThatKeepGrowing(t *testing.T) {
+	const sessions, rounds = 100, 4
+	b, topology := startBroker(t), streams.New("app")
+	b.CreateTopic("events", 1)
+	counts := streams.From[string, string](topology, "events").GroupByKey().
+		WindowedBy(streams.Sessions(time.Hour)).Count("counts")
+	r, cl := start(t, b, topology, streams.Config{CommitInterval: time.Millisecond}), b.Client(kgo.ProducerLinger(0))
+	r.awaitPhase(streams.Running)
+	for round := range int64(rounds) {
+		for i := range sessions {
+			event := record("events", fmt.Sprint(i), "x")
+			event.Timestamp = time.Unix(round, 0)
+			cl.Produce(t.Context(), event, nil)
+		}
+		for total := int64(0); total < (round+1)*sessions; {
+			latest := map[string]int64{}
+			for _, row := range collect(t, counts.Scan(t.Context(), r)) {
+				latest[row.Key] = row.Value
+			}
+			if round > 0 && len(latest) != sessions {
+				t.Fatalf("a scan in round %d found %d of %d sessions", round, len(latest), sessions)
+			}
+			total = 0
+			for _, count := range latest {
+				total += count
+			}
+		}
+	}
+}

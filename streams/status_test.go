@@ -81,3 +81,13 @@ func TestStatusShowsAShutdownAndItsError(t *testing.T) {
 		t.Errorf("the status is %+v, want a RecordError", r.Status())
 	}
 }
+
+func TestStatusShowsAProblemOfAGlobalTable(t *testing.T) {
+	b, c := startBroker(t, "events"), newCounter("counts")
+	streams.GlobalTableFrom[string, string](c.Topology, "names")
+	r := start(t, b, c.Topology, streams.Config{})
+	r.awaitPhase(streams.Retrying)
+	wantError(t, r.Status().Err, "topic names of a global table does not exist")
+	b.CreateTopic("names", 1)
+	r.awaitPhase(streams.Running)
+}

@@ -146,7 +146,8 @@ func SkipFailures() TopologyOption {
 // with "__streams.errors.", give the error and the position of the record (KIP-1034).
 //
 // A record that fails several times is written once, with its first error. If it exceeds [Config.MaxRecordSize], it
-// loses its value, and if necessary its own headers and its key.
+// loses its value, and if necessary its own headers and its key. A timer or a closing window has no input record, so
+// the letter for its failure has only the key.
 func DeadLetterTopic(topic string) TopologyOption {
 	return func(t *Topology) {
 		if err := kafka.ValidateTopicName(topic); err != nil {
@@ -161,8 +162,9 @@ func DeadLetterTopic(topic string) TopologyOption {
 // same topic. After [GroupBy] or [Repartition], the input record is that of the repartition topic.
 //
 // A record is written even if only some of its windows are closed, or if a join still finds partners for it. The result
-// of a timer or of a closing window has no input record, so only its key is written if it is late. To get a record
-// as the operator has received it, use [WindowedStream.Late] or [Stream.Late].
+// of a timer or of a closing window has no input record, so that result itself is written, with the codecs of its
+// stream. It fails if it cannot be encoded or is too large. To get every record as the operator has received it, use
+// [WindowedStream.Late] or [Stream.Late].
 func LateRecordsTopic(topic string) TopologyOption {
 	return func(t *Topology) {
 		if err := kafka.ValidateTopicName(topic); err != nil {

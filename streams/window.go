@@ -52,7 +52,8 @@ func (w Windows) Grace(grace time.Duration) Windows {
 
 // Retention returns windows that stay in the store for the given stream time after their end, so that
 // [WindowedTable.Get] and [WindowedTable.Scan] also find closed windows. It does not keep them open. By default, a
-// window is deleted when it closes. A new version may change the retention without losing state.
+// window is deleted when it closes, or one size later if it is sliding. A new version may change the retention without
+// losing state.
 //
 // In Apache Kafka: Materialized.withRetention, which counts from the start of a window.
 func (w Windows) Retention(retention time.Duration) Windows {
@@ -105,14 +106,14 @@ func late[K, V any](in flow, name string) *Stream[K, V] {
 
 // Count returns the number of records of each key and window, in a store with the given name.
 func (w *WindowedStream[K, V]) Count(name string, codecs ...Codecs[K, int64]) *WindowedTable[K, int64] {
-	return aggregateWindows[K, int64](w.flow, w.windows, counting(w.flow, name, codecs))
+	return aggregateWindows[K, V, int64](w.flow, w.windows, counting(w.flow, name, codecs))
 }
 
 // Reduce is like [GroupedStream.Reduce], for each key and window. It also calls reduce to merge two sessions.
 func (w *WindowedStream[K, V]) Reduce(
 	name string, reduce func(aggregate, value V) V, codecs ...Codecs[K, V],
 ) *WindowedTable[K, V] {
-	return aggregateWindows[K, V](w.sorted(), w.windows, reducing(w.flow, name, reduce, codecs))
+	return aggregateWindows[K, V, V](w.sorted(), w.windows, reducing(w.flow, name, reduce, codecs))
 }
 
 // AggregateWindows is like [Aggregate], for each key and window. Sessions need [AggregateSessions] instead.
@@ -122,7 +123,7 @@ func AggregateWindows[K, V, A any](
 	if w.windows.Kind == task.SessionWindows {
 		w.builder().Errorf("AggregateWindows %s cannot merge sessions; use AggregateSessions", name)
 	}
-	return aggregateWindows[K, A](w.sorted(), w.windows, aggregating(w.flow, name, add, codecs))
+	return aggregateWindows[K, V, A](w.sorted(), w.windows, aggregating(w.flow, name, add, codecs))
 }
 
 // AggregateSessions is like [Aggregate], for each key and session. When a record extends or connects sessions, merge
@@ -138,10 +139,11 @@ func AggregateSessions[K, V, A any](
 	a.Merge = func(key, first, second any) (any, error) {
 		return box(merge(fromAny[K](key), fromAny[A](first), fromAny[A](second))), nil
 	}
-	return aggregateWindows[K, A](w.sorted(), w.windows, a)
+	return aggregateWindows[K, V, A](w.sorted(), w.windows, a)
 }
 
-func aggregateWindows[K, A any](in flow, windows task.Windows, a task.Aggregation) *WindowedTable[K, A] {
+func aggregateWindows[K, V, A any](in flow, windows task.Windows, a task.Aggregation) *WindowedTable[K, A] {
+	a.InputCodec, _ = findCodec[V](in.topology, in.codecs.Value) // Only the late result of a timer needs one.
 	node := in.builder().AggregateWindows(in.node, windows, a)
 	return &WindowedTable[K, A]{flow{in.topology, node, a.Codecs}, windows, node}
 }

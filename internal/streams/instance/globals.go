@@ -3,6 +3,7 @@ package instance
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -26,6 +27,8 @@ type globals struct {
 	// loaded is closed when the stores have all records that their topics had at the start.
 	loaded   chan struct{}
 	warnings rate.Sometimes
+	// problem is the error of follow until a later call has found all topics again. It is nil without such an error.
+	problem atomic.Pointer[error]
 }
 
 func newGlobals(in *Instance) *globals {
@@ -55,11 +58,16 @@ func (g *globals) isLoaded() bool {
 }
 
 // follow reads the topics until ctx ends or an error occurs. It can be called again after an error.
-func (g *globals) follow(ctx context.Context) error {
+func (g *globals) follow(ctx context.Context) (err error) {
 	if len(g.stores) == 0 {
 		close(g.loaded)
 		return nil
 	}
+	defer func() {
+		if err != nil {
+			g.problem.Store(&err)
+		}
+	}()
 	// A fetch that waits for records would block the shared client's connection.
 	c, err := newCluster(g.instance.application(), g.instance.clientOptions)
 	if err != nil {
@@ -76,6 +84,7 @@ func (g *globals) follow(ctx context.Context) error {
 			return err
 		}
 	}
+	g.problem.Store(nil)
 	for {
 		if !g.isLoaded() && g.lag() == 0 {
 			close(g.loaded)

@@ -281,7 +281,7 @@ func (q *queryService) isClosed() bool {
 	return q.closed
 }
 
-// readLocal calls read with the committed entries of a store of this instance. It returns errNotHere if the store's
+// readLocal calls read with the entries of one commit in a store of this instance. It returns errNotHere if the store's
 // task is not running. The partition of a global store is ignored.
 func (q *queryService) readLocal(id state.ID, read func(*task.Store, *state.Reader) error) error {
 	q.mu.RLock()
@@ -298,7 +298,8 @@ func (q *queryService) readLocal(id state.ID, read func(*task.Store, *state.Read
 	if store == nil {
 		return errNotHere
 	}
-	reader := store.NewReader()
+	reader, release := store.NewSnapshot()
+	defer release()
 	if err := read(definition, reader); err != nil {
 		return fatal(err)
 	}

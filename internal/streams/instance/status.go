@@ -70,6 +70,9 @@ func (in *Instance) Phase() (Phase, error) {
 		return Stopping, nil
 	default:
 	}
+	if problem := in.globals.problem.Load(); problem != nil {
+		return Retrying, withHintInText(*problem)
+	}
 	phase := Running
 	for _, t := range in.threads {
 		status, group := t.status.Load(), t.groupStatus.Load()

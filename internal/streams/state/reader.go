@@ -12,7 +12,7 @@ import (
 // Reader reads the committed entries of a store. It implements task.Scanner. One Reader must be used by one goroutine,
 // but any number of Readers can be used while the store changes.
 type Reader struct {
-	db     *pebble.DB
+	db     pebble.Reader
 	prefix []byte
 	// err points to the first error of this Reader, or of the Buffer that it belongs to.
 	err *error

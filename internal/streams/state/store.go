@@ -92,6 +92,13 @@ func (s *Store) NewReader() *Reader {
 	return &Reader{db: s.committed.db, prefix: s.committed.prefix, err: new(error)}
 }
 
+// NewSnapshot is like NewReader, but the Reader sees no later commit. The caller must call release soon.
+func (s *Store) NewSnapshot() (r *Reader, release func()) {
+	snapshot := s.buffer.db.pebble.NewSnapshot()
+	r = &Reader{db: snapshot, prefix: s.committed.prefix, err: new(error)}
+	return r, func() { r.fail(snapshot.Close()) }
+}
+
 // Checkpoint returns the checkpoint of the last Commit. The caller must not modify its offsets.
 func (s *Store) Checkpoint() Checkpoint { return s.entry.Checkpoint }
 

@@ -8,6 +8,8 @@ type Aggregation struct {
 	// Store is the name of the store, and Codecs encode the record key and the aggregate in it.
 	Store  string
 	Codecs Codecs
+	// InputCodec encodes the value of a late record for ErrorPolicy.LateTopic. It may be nil.
+	InputCodec Codec
 	// Add returns the aggregate with one more record.
 	Add func(r Record, aggregate any) (any, error)
 	// Subtract returns the aggregate without a value that was added earlier. Only a regrouped table needs it.

@@ -74,12 +74,8 @@ func FailureReason(failure *RecordError) DropReason {
 
 // drop reports that the operator ignores the current record by design. It returns nil, as the result of process.
 func (s *step) drop(reason DropReason) error {
-	t := s.task
-	if reason.IsLate() {
-		t.writeLetter(t.config.OnError.LateTopic, t.newFailure(s.node, errors.New(string(reason))))
-	}
-	t.CountSkipped(reason, 1)
-	t.host.Dropped(&s.node.Node, reason, t.origin.record)
+	s.task.CountSkipped(reason, 1)
+	s.task.host.Dropped(&s.node.Node, reason, s.task.origin.record)
 	return nil
 }
 

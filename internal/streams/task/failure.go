@@ -20,7 +20,8 @@ type ErrorPolicy struct {
 	Continue bool
 	// DeadLetterTopic, if set together with Continue, receives the input record that led to the failure.
 	DeadLetterTopic string
-	// LateTopic, if set, receives the input records that are late, in the format of dead letters.
+	// LateTopic, if set, receives the input records that are late, in the format of dead letters. A late result of a
+	// timer or of a closing window takes the place of its input record, unless Rewrite is set.
 	LateTopic string
 	// Rewrite, if not nil, returns what a dead letter holds in place of an input record, which it must not modify. It
 	// can hide confidential fields, or convert a record of a repartition topic to a readable format.
@@ -96,21 +97,21 @@ func (t *Task) newFailure(n *Node, err error) *RecordError {
 func (t *Task) writeLetter(topic string, failure *RecordError) {
 	if topic != "" && !slices.Contains(t.origin.letterTopics, topic) {
 		t.origin.letterTopics = append(t.origin.letterTopics, topic)
-		t.host.Produce(t.deadLetter(topic, failure), nil)
+		t.host.Produce(t.deadLetter(topic, t.origin.record, failure), nil)
 	}
 }
 
 // maxErrorHeaderSize limits the message and the stack trace in a dead letter, in bytes.
 const maxErrorHeaderSize = 8 << 10
 
-// deadLetter returns the input record with the headers of KIP-1034.
+// deadLetter returns a record with the headers of KIP-1034. If r is nil, the letter has only the key of the origin.
 //
 // A letter that the broker rejects would stop the application. It therefore loses a timestamp from the future, and as
 // much as necessary to fit the size limit: first the value, then the record's own headers, and then the key. The error
 // headers still say where the record is.
-func (t *Task) deadLetter(topic string, failure *RecordError) *kgo.Record {
+func (t *Task) deadLetter(topic string, r *kgo.Record, failure *RecordError) *kgo.Record {
 	letter := &kgo.Record{Topic: topic, Partition: anyPartition, Key: slices.Clone(t.origin.key)}
-	if r := t.origin.record; r != nil {
+	if r != nil {
 		if !t.isFromFuture(r.Timestamp.UnixMilli()) {
 			letter.Timestamp = r.Timestamp
 		}

@@ -244,7 +244,8 @@ func (j *streamJoiner) joinAndStore(port int, r Record, isLate bool) (err error)
 		j.step.forward(results[i])
 	}
 	if isLate || followsIdleResult {
-		return j.step.dropLate(port, r, j.clock.lateReason(r.Timestamp+this.after+j.grace))
+		encoded := func() ([]byte, []byte, error) { return j.key, data[timestampSize:], nil }
+		return j.step.dropLate(port, r, j.clock.lateReason(r.Timestamp+this.after+j.grace), encoded)
 	}
 	return nil
 }

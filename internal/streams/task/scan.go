@@ -135,7 +135,8 @@ type Row struct {
 	Entry
 }
 
-// ReadPage responds to a request with the entries of one partition of the store.
+// ReadPage responds to a request with the entries of one partition of the store. The partition must not change during
+// the call. A session that grows moves in the index, and would otherwise be found in neither place.
 func (s *Store) ReadPage(partition Scanner, r PageRequest) (Page, error) {
 	var toRow func(store Reader, position, data []byte) (Row, bool)
 	switch layout := s.Layout.(type) {

@@ -101,8 +101,7 @@ func (l windowLayout) Query(store Reader, key []byte) []Entry {
 	return entries
 }
 
-// row returns the row of an entry or of an index key. It reports false if a commit has deleted the entry since the
-// index was read.
+// row returns the row of an entry or of an index key. It reports false for an index key without an entry.
 func (l windowLayout) row(store Reader, position, data []byte) (Row, bool) {
 	row := Row{Position: position}
 	var at slot

@@ -1,6 +1,9 @@
 package task
 
-import "slices"
+import (
+	"errors"
+	"slices"
+)
 
 // windowAggregator is the processor of AggregateWindows.
 //
@@ -122,9 +125,22 @@ func (a *windowAggregator) process(_ int, r Record) (err error) {
 	}
 	a.applyStaged(r)
 	if a.isLate {
-		return a.step.dropLate(0, r, a.clock.lateReason(r.Timestamp+a.delay))
+		return a.step.dropLate(0, r, a.clock.lateReason(r.Timestamp+a.delay), func() ([]byte, []byte, error) {
+			value, err := a.encodeLate(r.Value)
+			return a.key, value, err
+		})
 	}
 	return nil
+}
+
+func (a *windowAggregator) encodeLate(value any) ([]byte, error) {
+	switch {
+	case value == nil:
+		return nil, nil
+	case a.InputCodec == nil:
+		return nil, errors.New("the type of its value has no codec; pass one to UseCodec")
+	}
+	return encode(nil, a.InputCodec, Field{Topic: a.step.task.config.OnError.LateTopic}, value)
 }
 
 func (a *windowAggregator) stageTimeWindows(r Record) error {
