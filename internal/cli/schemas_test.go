@@ -37,7 +37,7 @@ func TestProduceAndConsumeUseRegistrySchemas(t *testing.T) {
 		{
 			`produce t --input json ` +
 				`{"keyBase64":"Yg==","value":"{\"n\":2}","headers":[{"key":"h","valueBase64":null}]} --value-as ` +
-				`schema:1`, "", "offset 1",
+				`schema:1 --key-as raw`, "", "offset 1",
 		},
 		{`produce t {"n":"x"} --value-as schema`, "", "failed: record 1: value: the data does not match schema 1"},
 		{
@@ -123,6 +123,39 @@ func TestTopicSchemaIsTheDefault(t *testing.T) {
 	})
 }
 
+func TestCopyKeepsToTheSchemaOfItsTarget(t *testing.T) {
+	t.Parallel()
+	node := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
+	const union, foreign = `["null","string","long"]`, `(?s)^failed: .*not in the format of the topic's schema.*`
+	runCommands(t, node, []commandStep{
+		{"topics create t same other text", "", "created"},
+		{"schemas register t-value -", union, "ID 1"},
+		{"schemas register same-value -", union, "ID 1"},
+		{"schemas register other-value -", `["long","string","null"]`, "ID 2"},
+		{"schemas register text-value -", `"string"`, "ID 3"},
+		{`produce t "1" "null" null`, "", "^3 records"},
+	})
+	lines := runCommand(t, node, "consume t --to end -q -o jsonl", "")
+	runCommands(t, node, []commandStep{
+		{"produce same -i json", lines, "^3 records"},
+		{"produce same -i json", `{"valueBase64":"/w=="}`, foreign + "no schema ID"},
+		{"produce same -i json", `{"valueBase64":"AAAAAAF+"}`, foreign + "cannot be decoded"},
+		{"produce other -i json", lines, foreign + "schema 1 is not one of its versions.*--value-as schema"},
+		// In the cluster of this export, the ID 2 had another meaning.
+		{"produce other -i json", strings.ReplaceAll(lines, "AAAAAAECAjE=", "AAAAAAIAAg=="), foreign + "different"},
+		{"produce other -i json --value-as schema", lines, "^3 records"},
+		{"consume other --to end -q -f %V:%v,", "", `^8:"1",11:"null",6:null,$`},
+
+		// These encoded values are valid UTF-8, so an export without decoding has them as text.
+		{"produce text -i json", `{"value":"\u0000\u0000\u0000\u0000\u0003\u0002a"}`, "^1 record"},
+		{
+			"produce text -i json",
+			`{"value":"\u0002b","headers":[{"key":"__value_schema_id","valueBase64":"AAAAAAM="}]}`, "^1 record",
+		},
+		{"consume text --to end -q", "", `^"a"\n"b"\n$`},
+	})
+}
+
 // The node has no HTTP services, so it behaves like Apache Kafka with or without a registry on another host.
 func TestProduceWithoutAResponseFromARegistry(t *testing.T) {
 	t.Parallel()
@@ -177,9 +210,16 @@ func TestProduceWithOnlyTheWritePermission(t *testing.T) {
 		{"topics create plain" + root, "", "created"},
 		{"acls allow shop write --topic plain" + root, "", "allow"},
 		{"produce plain x" + root, "", "^1 record"},
-		{"produce plain x" + shop, "", "^warning: no schema registry has said.*\n1 record"},
-		{"acls allow shop read --topic plain" + root, "", "allow"},
 		{"produce plain x" + shop, "", "^1 record"},
+	})
+	// This cluster may have schemas, but its registry cannot be reached.
+	closed := append([]string{"moldau.console.enable=false", "moldau.registry.listener="}, secured...)
+	node = servicetest.Start(t, service.Services{registry.Definition()}, 1, closed...)[0]
+	runCommands(t, &servicetest.Node{Kafka: node.Kafka}, []commandStep{
+		{"topics create plain" + root, "", "created"},
+		{"acls allow shop read,write --topic plain" + root, "", "allow"},
+		{"produce plain x" + root, "", "^1 record"},
+		{"produce plain x" + shop, "", "^warning: no schema registry has said.*\n1 record"},
 	})
 }
 

@@ -13,15 +13,15 @@ import (
 	"moldau.dev/moldau/internal/schema/serde"
 )
 
-// binaryPart is a key in the Context of a record that is being produced. It holds the name of a part, and marks that
-// the input had this part in base64.
-type binaryPart string
+// storedPart is a key in the Context of a record that is being produced. It holds the name of a part, and its value is
+// that part's *serde.Stored.
+type storedPart string
 
-// withBinaryParts returns the record with the marks for its binary parts.
-func withBinaryParts(r recordjson.Record) *kgo.Record {
-	if r.IsKeyBinary || r.IsValueBinary {
-		ctx := context.WithValue(context.Background(), binaryPart("key"), r.IsKeyBinary)
-		r.Context = context.WithValue(ctx, binaryPart("value"), r.IsValueBinary)
+// withStoredParts returns the record with the marks for the parts that the input had in base64.
+func withStoredParts(r recordjson.Record) *kgo.Record {
+	if r.StoredKey != nil || r.StoredValue != nil {
+		ctx := context.WithValue(context.Background(), storedPart("key"), r.StoredKey)
+		r.Context = context.WithValue(ctx, storedPart("value"), r.StoredValue)
 	}
 	return r.Record
 }
@@ -31,18 +31,21 @@ func (c *codec) encode(r *kgo.Record) error {
 	marks := r.Context
 	r.Context = nil // The Kafka client sets the context of the write only if the record has none.
 	for _, p := range c.parts() {
-		isBinary := marks != nil && marks.Value(binaryPart(p.name)) == true
-		if *serde.Part(r, p.name) == nil || !p.requiresSchema() && (!p.prefersSchema() || isBinary) {
+		if *serde.Part(r, p.name) == nil || !p.requiresSchema() && !p.prefersSchema() {
 			continue
 		}
-		if err := c.encodePart(r, p); err != nil {
+		var stored *serde.Stored
+		if marks != nil && !p.requiresSchema() {
+			stored, _ = marks.Value(storedPart(p.name)).(*serde.Stored)
+		}
+		if err := c.encodePart(r, p, stored); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}
 	return nil
 }
 
-func (c *codec) encodePart(r *kgo.Record, p *part) (err error) {
+func (c *codec) encodePart(r *kgo.Record, p *part, stored *serde.Stored) (err error) {
 	writer, known := c.writers[topicPart{r.Topic, p.name}]
 	if !known {
 		if writer, err = c.findWriter(r.Topic, p); err != nil {
@@ -53,7 +56,10 @@ func (c *codec) encodePart(r *kgo.Record, p *part) (err error) {
 	if writer == nil {
 		return nil
 	}
-	if err := writer.Encode(r); err != nil {
+	if err := c.registry.schemas.Apply(writer, r, stored); errors.Is(err, serde.ErrForeign) {
+		return cmdline.WithHint(err, "to encode the JSON form of each %s again, add --%[1]s-as schema; to write the "+
+			"bytes unchanged, add --%[1]s-as raw", p.name)
+	} else if err != nil {
 		return cmdline.WithHint(err, "'moldau schemas sample %s' prints a valid %s; to write the bytes unchanged, "+
 			"add --%[2]s-as raw", writer.Subject, p.name)
 	}
@@ -86,9 +92,10 @@ func (c *codec) findWriter(topic string, p *part) (*serde.TopicSchema, error) {
 // checkPlainWrite decides whether a part of a topic may be written unchanged although no registry has responded. The
 // topic's newest records are the remaining evidence:
 //
-//	                       | they have schema IDs | they have none | none can be read
-//	a registry exists      | error                | warning        | error
-//	no sign of a registry  | error                | nothing        | warning
+//	                             | they have schema IDs | they have none | none can be read
+//	a registry is in use         | error                | warning        | error
+//	the broker only offers one   | error                | warning        | warning
+//	no sign of a registry        | error                | nothing        | nothing
 func (c *codec) checkPlainWrite(topic string, p *part, unknown *unknownSchemaError) error {
 	hint := fmt.Sprintf("name the registry with --registry, or add --%s-as raw to write the bytes unchanged", p.name)
 	switch total, withID := c.registry.countSchemaIDs(topic, p.name); {
@@ -97,7 +104,7 @@ func (c *codec) checkPlainWrite(topic string, p *part, unknown *unknownSchemaErr
 			hint = inner + "\n" + hint
 		}
 		return cmdline.WithHint(unknown, "%s", hint)
-	case total == 0 || unknown.registryExists:
+	case unknown.registryExists || c.registry.isOffered():
 		c.env.Warning(fmt.Sprintf("no schema registry has said whether %s-%s exists, so the %[2]ss are written "+
 			"without a schema; name the registry with --registry, or confirm with --%[2]s-as raw", topic, p.name))
 	}

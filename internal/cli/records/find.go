@@ -74,7 +74,7 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 	}
 	wanted := kgo.Record{Topic: topic, Key: append([]byte{}, key...)}
 	if c.codec.key.id != 0 {
-		if err := c.codec.encodePart(&wanted, &c.codec.key); err != nil {
+		if err := c.codec.encodePart(&wanted, &c.codec.key, nil); err != nil {
 			return err
 		}
 	}

@@ -185,7 +185,7 @@ func (d *jsonInput) read() ([]*kgo.Record, error) {
 		if err != nil {
 			return records, fmt.Errorf("record %d: %w", d.n, err)
 		}
-		records = append(records, withBinaryParts(r))
+		records = append(records, withStoredParts(r))
 		if len(records) == inputBatch || !d.reader.More() {
 			return records, nil
 		}

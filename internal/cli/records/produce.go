@@ -84,7 +84,7 @@ Input formats (-i):
            "timestamp": "2026-01-31T18:00:00Z", "topic": "t"}
           Only value is required; null writes a tombstone. A key or value that
           is an object or array is written as JSON text. Use keyBase64 and
-          valueBase64 for bytes that are written unchanged. Without TOPIC, each
+          valueBase64 for bytes that are already encoded. Without TOPIC, each
           record needs a topic.
   whole   Each file is one record.
 

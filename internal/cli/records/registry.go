@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/browse"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/servicetag"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/schema/serde"
 )
@@ -111,6 +112,13 @@ func (r *registry) topicSchema(topic, part string) (*serde.TopicSchema, error) {
 
 // isAbsent reports whether the cluster is known to have no schemas.
 func (r *registry) isAbsent() bool { return r.store == storeAbsent }
+
+// isOffered reports whether a broker may have a built-in registry, which this machine need not be able to reach.
+func (r *registry) isOffered() bool {
+	directory, err := servicetag.Describe(r.ctx, r.client)
+	_, isListed := directory.Services["registry"]
+	return isListed || err != nil && !errors.Is(err, servicetag.ErrUnsupported)
+}
 
 // checkStore updates r.store if it is too old. It does nothing if the user has named a registry, which may keep its
 // schemas elsewhere.

@@ -46,9 +46,9 @@ const jsonFields = "topic, partition, timestamp, key, keyBase64, value, valueBas
 // Record is a record that a Reader has read.
 type Record struct {
 	*kgo.Record
-	// IsKeyBinary and IsValueBinary are true if the document has the bytes in base64. Such bytes are final, so a
-	// topic's schema is not applied to them by default.
-	IsKeyBinary, IsValueBinary bool
+	// StoredKey and StoredValue are nil unless the document has the bytes in base64. A topic's schema checks such
+	// bytes, but does not encode them.
+	StoredKey, StoredValue *serde.Stored
 }
 
 // Reader reads records from a sequence of JSON documents or from a JSON array.
@@ -98,7 +98,14 @@ func (j *Reader) Read() (Record, error) {
 		return Record{}, jsonError(err)
 	}
 	r, err := doc.record(j.keyAs, j.valueAs, j.now())
-	return Record{r, doc.KeyBase64 != nil, doc.ValueBase64 != nil}, err
+	return Record{r, stored(doc.KeyBase64, doc.KeyChecksum), stored(doc.ValueBase64, doc.ValueChecksum)}, err
+}
+
+func stored(inBase64 *string, checksum *uint32) *serde.Stored {
+	if inBase64 == nil {
+		return nil
+	}
+	return &serde.Stored{Checksum: checksum}
 }
 
 // More reports whether another complete line is buffered, so that the next document can be read without blocking.
@@ -187,9 +194,14 @@ func (d *jsonRecord) record(keyAs, valueAs serde.Encoding, now time.Time) (*kgo.
 // asked for encoding with a schema.
 func chooseForm(field string, decoded *json.RawMessage, original **string, checksum *uint32, as serde.Encoding) error {
 	switch {
-	case *decoded == nil || *original == nil || checksum == nil:
+	case *decoded == nil || checksum == nil:
 	case as == serde.EncodingSchema:
 		*original = nil
+		// Pass on the JSON text. Otherwise "1" could become a number, and a schema's null a tombstone.
+		if !isNull(*decoded) || serde.Checksum(*decoded) == *checksum {
+			*decoded = AppendString(nil, []byte(*decoded))
+		}
+	case *original == nil:
 	case serde.Checksum(*decoded) == *checksum:
 		*decoded = nil
 	default:

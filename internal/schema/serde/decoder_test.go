@@ -77,11 +77,14 @@ func TestPlainTextInFilterIsASearch(t *testing.T) {
 	view := View{Mask: Mask{"value": {{"card"}}}}
 	r := view.Decode(&kgo.Record{
 		Key:     []byte("order-7"),
-		Value:   []byte(`{"name":"Ren\u00e9 Ada","mail":"a.key@x.org","card":"4111","note":"a > b","on":true}`),
+		Value:   []byte(`{"name":"Ren\u00e9 Ada","mail":"a.key@x.org","card":"4111","note":"a > b","on":true,"_ok":true}`),
 		Headers: []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
 	})
 	for want, filters := range map[string][]string{
-		"true":  {"ada", "ORDER-7 web", "rené", `"rené ada"`, "a.key@x.org", `"a > b"`, "source=web", "value.on"},
+		"true": {
+			"ada", "ORDER-7 web", "rené", `"rené ada"`, "a.key@x.org", `"a > b"`, "source=web", "value.on", "value._ok",
+			`"source" in headers`, `'age' not in value`,
+		},
 		"false": {"ada grace", `"ada rené"`, "4111", "value.off", "keys", "YWJj=="},
 		"error": {"value.name ==", "name == 1", `key = "a"`, "a > b", "value contains (", "name = Ada"},
 	} {

@@ -19,8 +19,9 @@ type search [][]byte
 // A mistake in an expression must be an error, because a search for its text would silently find nothing.
 var expressionSyntax = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`[()<>]|==\s*\S|\s==?\s|!=|&&|\|\||^!*(true|false)$|` +
+		`["']\s*(not\s+)?(contains|matches|startsWith|endsWith|in)\s+(key|value|headers)\b|` +
 		`(^|[\s!])(key|value|headers|partition|offset|timestamp)` +
-		`(\??\.\pL|\[|\s*=|\s+(contains|matches|startsWith|endsWith|in|not)\s)`)
+		`(\??\.[\pL_$]|\[|\s*=|\s+(contains|matches|startsWith|endsWith|in|not)\s)`)
 })
 
 // parseSearch returns the words of a text search, or nil if text is an expression or too long. Text in double quotes is

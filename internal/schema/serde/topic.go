@@ -108,6 +108,45 @@ func (s *Schemas) Mismatch(topic, part string, d *Data) string {
 	return fmt.Sprintf("The %s has schema %v, which is not a version of %s.", part, d.Schema, t.Subject)
 }
 
+// Stored marks a key or value as bytes that a topic has stored, as opposed to text.
+type Stored struct {
+	// Checksum is that of the decoded form which the bytes had in their topic, or nil if it is unknown.
+	Checksum *uint32
+}
+
+// ErrForeign indicates that stored bytes do not have the schema of the topic to which they are written.
+var ErrForeign = errors.New("the bytes are not in the format of the topic's schema")
+
+// Apply makes sure that the key or value of r, which is not null, has the topic's schema. It encodes text. Bytes that
+// are marked as stored, or that have a schema ID, stay unchanged and are only checked. stored may be nil.
+func (s *Schemas) Apply(t *TopicSchema, r *kgo.Record, stored *Stored) error {
+	id, hasID := SchemaID(r, t.Part)
+	// Encoded data can be valid UTF-8, and a schema for strings would then encode it a second time.
+	if stored == nil && (!hasID || json.Valid(*Part(r, t.Part))) {
+		return t.Encode(r)
+	}
+	if !hasID {
+		return fmt.Errorf("%w %s: they have no schema ID", ErrForeign, t.Subject)
+	}
+	if isVersion, err := s.IsVersion(t, id); err != nil {
+		return err
+	} else if !isVersion {
+		return fmt.Errorf("%w %s: schema %v is not one of its versions", ErrForeign, t.Subject, id)
+	}
+	switch d := (&View{Schemas: s}).DecodePart(r, t.Part); {
+	case d.Size > maxDecoded:
+	case registryclient.IsOutage(d.lookupErr):
+		return d.lookupErr
+	case !d.IsDecoded():
+		return fmt.Errorf("%w %s. %s", ErrForeign, t.Subject, d.Problem)
+	case stored != nil && stored.Checksum != nil && *stored.Checksum != Checksum(d.Bytes):
+		// Each registry numbers its schemas from 1, so this is common with data from another cluster.
+		return fmt.Errorf("%w %s: with this registry's schema %v, they mean different data than at their source",
+			ErrForeign, t.Subject, id)
+	}
+	return nil
+}
+
 // Encode replaces the text in the key or value of r with its encoded form. Null stays null. The text is a JSON
 // document, but a string needs no quotes. The error names the field that does not match the schema.
 func (t *TopicSchema) Encode(r *kgo.Record) error {

@@ -46,6 +46,7 @@ func TestTopicSchemaIsUsedAndExportsAreLossless(t *testing.T) {
 
 	export := u.want("GET "+records+"?format=jsonl", 200, `"value":{"n":-9007199254740993}`)
 	u.want(importRequestFor(t, "copy", export, false), 200, `"index":0`, "does not match", `"sent":false`)
+	u.want(importRequestFor(t, "copy", `{"valueBase64":"/w=="}`, false), 200, "no schema ID", `"sent":false`)
 	u.want(importRequestFor(t, "copy", export, true), 200, `{"failures":[],"sent":true}`)
 	original := u.want("GET "+records+"?type=BINARY", 200)
 	original, _, _ = strings.Cut(original, `"cursor"`)

@@ -28,7 +28,7 @@ const (
 type importRequest struct {
 	// Lines holds one record each, in the format of package recordjson.
 	Lines importLineList
-	// Repartition ignores the partitions in the lines. Raw writes text unchanged although the topic has a schema.
+	// Repartition ignores the partitions in the lines. Raw writes data unchanged although the topic has a schema.
 	Repartition, Raw bool
 }
 
@@ -112,5 +112,5 @@ func (p *producer) parseLine(line string, options *importRequest) (*kgo.Record, 
 			return nil, err
 		}
 	}
-	return r.Record, p.applyTopicSchemas(r.Record, !options.Raw && !r.IsKeyBinary, !options.Raw && !r.IsValueBinary)
+	return r.Record, p.applyTopicSchemas(r, !options.Raw, !options.Raw)
 }

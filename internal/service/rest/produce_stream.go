@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/jackson"
+	"moldau.dev/moldau/internal/client/recordjson"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/service"
 )
@@ -165,7 +166,7 @@ func (p *producer) deliver(entries []json.RawMessage) []object {
 			r.Value, err = p.encodePart("value", e.Value, asText, reports[i])
 		}
 		if err == nil {
-			err = p.applyTopicSchemas(r, e.Key.isAuto(), e.Value.isAuto())
+			err = p.applyTopicSchemas(recordjson.Record{Record: r}, e.Key.isAuto(), e.Value.isAuto())
 		}
 		if err != nil {
 			reports[i] = errorReport(err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/client/recordjson"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/service"
 )
@@ -40,20 +41,20 @@ func (c *call) topicSchemas() (any, error) {
 	return resp, nil
 }
 
-// applyTopicSchemas encodes the text in the selected parts of r with the topic's schemas. A part without a schema is
-// left unchanged. If the registry does not say whether there is one, the record is rejected.
-func (p *producer) applyTopicSchemas(r *kgo.Record, key, value bool) (err error) {
+// applyTopicSchemas encodes or checks the selected parts of r with the topic's schemas. A part without a schema is left
+// unchanged. If the registry does not say whether there is one, the record is rejected.
+func (p *producer) applyTopicSchemas(r recordjson.Record, key, value bool) (err error) {
 	if key && r.Key != nil {
-		err = p.applyTopicSchema(r, "key")
+		err = p.applyTopicSchema(r.Record, "key", r.StoredKey)
 	}
 	if err == nil && value && r.Value != nil {
-		err = p.applyTopicSchema(r, "value")
+		err = p.applyTopicSchema(r.Record, "value", r.StoredValue)
 	}
 	return err
 }
 
-func (p *producer) applyTopicSchema(r *kgo.Record, part string) error {
-	const hint = "To write the %s unchanged, choose text or binary as its format."
+func (p *producer) applyTopicSchema(r *kgo.Record, part string, stored *serde.Stored) error {
+	const hint = "To write the %s unchanged, choose text or binary as its format, or import it as raw."
 	found, err := p.registry.ForTopic(r.Topic, part)
 	if err != nil {
 		return service.Errorf(service.AsError(err).Code, "Cannot tell whether the schema %s-%s exists: %v\n"+hint,
@@ -62,7 +63,7 @@ func (p *producer) applyTopicSchema(r *kgo.Record, part string) error {
 		return nil
 	}
 	textSize := len(*serde.Part(r, part))
-	timeoutErr := p.compute(func() { err = found.Encode(r) })
+	timeoutErr := p.compute(func() { err = p.registry.Apply(found, r, stored) })
 	if err != nil {
 		err = service.Errorf(http.StatusBadRequest, "Invalid %s: %v\n"+hint, part, err, part)
 	}

@@ -90,7 +90,8 @@ function SendForm({ topic, template, loaded }: SendProps & { loaded?: TopicSchem
   });
   const toCommand = (v: Values) => {
     const { key, value, headers } = record(v);
-    const encoding = (d: typeof key) => (d?.schema_id ? `schema:${d.schema_id}` : d?.type === "STRING" && "raw");
+    const encoding = (d: typeof key) =>
+      d?.schema_id ? `schema:${d.schema_id}` : (d?.type === "STRING" || d?.type === "BINARY") && "raw";
     const flags = { "key-as": encoding(key), "value-as": encoding(value), partition: v.partition };
     if (
       [key, value].every((d) => d?.type !== "BINARY") &&

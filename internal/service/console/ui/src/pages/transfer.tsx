@@ -191,7 +191,7 @@ export function Import({ topic }: { topic: string }) {
           <input id={id} name="file" type="file" required />
         </div>
         <Field label="Partitions" name="repartition" options={{ "": "As in the file", true: "By key" }} />
-        <Field label="Text" name="raw" options={{ "": "Apply the topic's schema", raw: "Write unchanged" }} />
+        <Field label="Data" name="raw" options={{ "": "Apply the topic's schema", raw: "Write unchanged" }} />
         <Field label="Start at line" name="first" type="number" hint="1" />
       </Action>
     </>
