@@ -73,17 +73,34 @@ func FuzzDecodersRespectMasks(f *testing.F) {
 	})
 }
 
+func TestCostOfAnEnumDoesNotGrowWithItsFields(t *testing.T) {
+	const n = 300
+	var fields, values string
+	for i := range n {
+		fields += fmt.Sprintf("E f%d = %[1]d;", i+1)
+		values += fmt.Sprintf("V%d = %[1]d;", i)
+	}
+	s, err := NewSchemas(t.Context(), new(Cache), nil).Parse(Protobuf,
+		`syntax = "proto3"; message M {`+fields+"} enum E {"+values+"}")
+	must.OK(t, err)
+	walk := protobufWalk{budget: 20 * n}
+	if !s.isWithinLimits(s.source.Descriptor().Messages().Get(0), nil, &walk, 0) {
+		t.Errorf("an empty message costs more than %d steps", 20*n)
+	}
+}
+
 func TestPlainTextInFilterIsASearch(t *testing.T) {
 	view := View{Mask: Mask{"value": {{"card"}}}}
 	r := view.Decode(&kgo.Record{
-		Key:     []byte("order-7"),
-		Value:   []byte(`{"name":"Ren\u00e9 Ada","mail":"a.key@x.org","card":"4111","note":"a > b","on":true,"_ok":true}`),
+		Key: []byte("order-7"),
+		Value: []byte(`{"name":"Ren\u00e9 Ada","mail":"a.key@x.org","card":"4111","note":"a > b",` +
+			`"on":true,"_ok":true}`),
 		Headers: []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
 	})
 	for want, filters := range map[string][]string{
 		"true": {
-			"ada", "ORDER-7 web", "rené", `"rené ada"`, "a.key@x.org", `"a > b"`, "source=web", "value.on", "value._ok",
-			`"source" in headers`, `'age' not in value`,
+			"ada", "ORDER-7 web", "rené", `"rené ada"`, "a.key@x.org", `"a > b"`, "source=web", "value.on",
+			"value._ok", `"source" in headers`, `'age' not in value`,
 		},
 		"false": {"ada grace", `"ada rené"`, "4111", "value.off", "keys", "YWJj=="},
 		"error": {"value.name ==", "name == 1", `key = "a"`, "a > b", "value contains (", "name = Ada"},

@@ -249,6 +249,8 @@ type protobufWalk struct {
 	budget int
 	// undeclared is set when the payload has a field that its message type does not declare.
 	undeclared bool
+	// longestNames remembers the results of longestName, because thousands of fields can have the same large enum.
+	longestNames map[protoreflect.FullName]int
 }
 
 // isWithinLimits reports whether the Protobuf message b can be decoded to JSON without exceeding maxDepth or
@@ -260,7 +262,7 @@ func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte
 	*budget -= messageSize
 	fields := message.Fields()
 	for i := range fields.Len() {
-		*budget -= len(fields.Get(i).JSONName()) + longestName(fields.Get(i).Enum(), budget)
+		*budget -= len(fields.Get(i).JSONName()) + walk.longestName(fields.Get(i).Enum())
 	}
 	var anyURL, anyValue []byte
 	seen := map[protowire.Number]bool{}
@@ -296,7 +298,7 @@ func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte
 		switch {
 		case field == nil:
 		case field.Enum() != nil:
-			*budget -= len(value) * longestName(field.Enum(), budget)
+			*budget -= len(value) * walk.longestName(field.Enum())
 		case field.Message() != nil && !s.isWithinLimits(field.Message(), value, walk, depth+1):
 			return false
 		case number == 1 && wire == protowire.BytesType:
@@ -314,10 +316,22 @@ func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte
 	return *budget >= 0 && depth <= maxDepth
 }
 
-func longestName(enum protoreflect.EnumDescriptor, budget *int) (size int) {
-	for i := 0; enum != nil && i < enum.Values().Len() && *budget >= 0; i++ {
-		size = max(size, len(enum.Values().Get(i).Name()))
-		*budget--
+// longestName returns the length of the longest value name of enum, which may be nil.
+func (w *protobufWalk) longestName(enum protoreflect.EnumDescriptor) int {
+	if enum == nil {
+		return 0
 	}
+	size, known := w.longestNames[enum.FullName()]
+	if known {
+		return size
+	}
+	for i := range enum.Values().Len() {
+		size = max(size, len(enum.Values().Get(i).Name()))
+	}
+	if w.longestNames == nil {
+		w.longestNames = map[protoreflect.FullName]int{}
+	}
+	w.longestNames[enum.FullName()] = size
+	w.budget -= enum.Values().Len()
 	return size
 }
