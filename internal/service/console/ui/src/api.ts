@@ -43,8 +43,8 @@ export async function call(
 }
 
 /** Yields each part of a streaming response as soon as the separator after it has arrived. */
-export async function* split(response: Response, separator: string) {
-  const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
+export async function* split(response: Response, separator: string, decoding?: TextDecoderOptions) {
+  const reader = response.body!.pipeThrough(new TextDecoderStream("utf-8", decoding)).getReader();
   for (let buffered = "", chunk; !(chunk = await reader.read()).done;) {
     const parts = (buffered + chunk.value).split(separator);
     buffered = parts.pop()!;

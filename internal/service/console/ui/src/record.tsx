@@ -12,6 +12,7 @@ export interface Datum {
   data: string;
   size: number;
   schema_id?: number;
+  schema_guid?: string;
   truncated?: boolean;
   masked?: boolean;
   problem?: string;

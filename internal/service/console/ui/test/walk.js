@@ -318,6 +318,8 @@ const steps = {
     await activate("Import");
     await importFile(oddities + masked);
     await expectText(/Nothing was written. Line \d+ has masked fields/);
+    await importFile(Buffer.from('{"value":"Müller"}', "latin1"));
+    await expectText("The file is not UTF-8 text");
     await importFile(oddities + purchases);
     await expectText(/^Imported \d+ records/);
     const raw = (topic) => shell(`moldau consume ${topic} --to end -f '%T %K %k{hex} %V %v{hex} %h\\n'`);
@@ -325,8 +327,37 @@ const steps = {
     await importFile('{"value":"ok"}\n'.repeat(501) + '{"value":"lost","partition":9}');
     await expectText(/Line 502 failed: Partition 9[^]*500 of 502 records were written[^]*none from line 501 on/);
     await checkPage("import");
+    await importFile('{"value":"ok"}\n'.repeat(502));
+    await expectText("Set Start at line to 501");
+    await submit({ "Start at line": "501" }, "Import");
+    await expectText("Imported 2 records", "tail -n +501 <records.jsonl | moldau produce");
     await activate("Cancel");
     shell("moldau topics delete restored --yes");
+  },
+
+  async schemaIDInHeader() {
+    const records = "rest/v3/clusters/-/topics/tagged/records";
+    await send("POST", "registry/subjects/Order/versions", { schema: avro() });
+    const { guid } = await page.evaluate(async (url) => {
+      return (await fetch(url, { headers: { "Confluent-Accept-Unknown-Properties": "true" } })).json();
+    }, base + "registry/subjects/Order/versions/1");
+    const id = Buffer.from("01" + guid.replaceAll("-", ""), "hex").toString("base64");
+    const headers = [{ name: "__value_schema_id", value: id }];
+    shell("moldau topics create tagged -p 1");
+    await send("POST", records, { value: { type: "BINARY", data: "Dg==" }, headers });
+    await page.goto(base + "#/topics/tagged/records/0/0");
+    await runAction("Edit and send", {}, "Send");
+    await expectText("there is no subject tagged-value");
+    await send("POST", "registry/subjects/tagged-value/versions", { schema: avro() });
+    await activate("Send");
+    await expectText("Sent to tagged");
+    assert.deepEqual((await send("GET", records)).data[1].value.data, { id: 7 });
+    await open("Topics");
+    for (const subject of ["Order", "tagged-value"]) {
+      await send("DELETE", `registry/subjects/${subject}`);
+      await send("DELETE", `registry/subjects/${subject}?permanent=true`);
+    }
+    shell("moldau topics delete tagged --yes");
   },
 
   async unusualRecords() {
@@ -554,8 +585,11 @@ const steps = {
     await activate("Paste JSON");
     await submit({ "Configuration as JSON": "{" }, "Create");
     await expectText("The JSON is invalid");
-    await fill({ "Configuration as JSON": JSON.stringify({ name: "hook", config, initial_state: "PAUSED" }) });
-    await activate("Create");
+    const copy = { name: "hook", config: { ...config, "connection.password": "[hidden]" }, initial_state: "PAUSED" };
+    await submit({ "Configuration as JSON": JSON.stringify(copy) }, "Try");
+    await expectText("Enter the secret in place of [hidden]");
+    await fill({ "connection.password": config["connection.password"] });
+    await submit({ "Configuration as JSON": (await valueOf("Configuration as JSON")) + " " }, "Create");
     await expectText("The connector is paused");
 
     await activate("Edit");
@@ -564,6 +598,10 @@ const steps = {
     await fill({ "http.api.url": "http://example.com" });
     await expectText("will use the stored connection.password");
     await checkPage("connector-edit");
+    await send("PATCH", path, { "batch.max.size": "6" });
+    await activate("Try");
+    await expectText("Another edit was saved");
+    await activate("Back to the form");
     await fill({ "http.api.url": config["http.api.url"], "connection.password": "mistake" });
     await submit({ "connection.password": "", topics: "orders,clicks" }, "Review changes");
     await page.locator("ins", { hasText: "clicks" }).waitFor();
@@ -750,6 +788,13 @@ const steps = {
     await open("Access");
     await runAction("Give read access", { User: "admin", Password: "other", Topics: "*" }, "Give access");
     await expectText("include internal topics");
+    await submit({ Topics: "shop.*.eu" }, "Give access");
+    await expectText("No topic can match shop.*.eu");
+    // The demo cluster does not set allow.everyone.if.no.acl.found.
+    const json = { result: { allowed: true, rule: "allow.everyone.if.no.acl.found" } };
+    await page.route(/acls\/explain/, (route) => route.fulfill({ json }), { times: 1 });
+    await submit({ Topics: "orders" }, "Give access");
+    await expectText("would lock out all other clients");
     await submit({ Topics: "orders, mir*" }, "Give access");
     await expectText("The user admin exists");
     await submit({ User: "carol", "Lag of other groups": "visible" }, "Give access");

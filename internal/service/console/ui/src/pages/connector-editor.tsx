@@ -18,6 +18,8 @@ const addressKeys = /host|\bport\b|\bur[il]s?\b|servers|endpoint$|proxy|^connect
 /** The JSON shows this text for a secret from the form. It contains the mask, so the worker would never store it. */
 const newSecret = `${hidden} (new)`;
 
+const maskedKeys = (config: Config) => Object.keys(config).filter((key) => config[key].includes(hidden));
+
 /** Lists the connector classes, and then shows the editor for the selected one. */
 export function NewConnector() {
   const { class: selected, json } = route().query;
@@ -160,7 +162,7 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
       setJSON({ text, before, initialState: parsed.initialState });
       if (!attempt.busy) setAttempt({});
     } catch (e) {
-      setJSON({ text, before, problem: (e as Error).message });
+      setJSON({ ...json, text, before, problem: (e as Error).message });
     }
   };
   const perform = async (action: () => Promise<Attempt | void>) => {
@@ -171,6 +173,11 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
     setAttempt((await action().catch((e) => ({ problem: e.message }))) ?? {});
   };
   const tryOut = async () => {
+    // The worker replaces a mask with the current secret of the connector that has this name. That secret belongs to
+    // the stored address, which the user may never have seen.
+    const masked = maskedKeys(config).join(", ");
+    if (masked && !base) throw new Error(`Enter the secret in place of ${hidden} in ${masked}.`);
+    if (masked && (await readConfig(name!)).etag !== base!.etag) return startReview();
     const at = worker(["moldau", "try"], { limit: 5, wait: "5s" });
     return { samples: (await request<{ records: Sample[] }>(at, "POST", { config })).records };
   };
@@ -230,7 +237,8 @@ function Editor(p: { plugins: Plugin[]; initial: Config; stored?: Stored }) {
       </form>
     );
   }
-  const text = json.text ?? JSON.stringify(config, maskNewSecret, 2);
+  const shown = json.initialState && !base ? { initial_state: json.initialState, config } : config;
+  const text = json.text ?? JSON.stringify(shown, maskNewSecret, 2);
   const draft = { config, stored: base?.config ?? {}, plugins: p.plugins, errors, change };
   return (
     <form ref={form} class="editor" aria-label="Configuration" tabIndex={-1} onSubmit={submit}>
@@ -296,7 +304,7 @@ const JSONField = (p: { text: string; problem?: string; onInput(text: string): v
 
 function RedirectWarning({ config, patch }: { config: Config; patch: Patch }) {
   const addresses = Object.keys(patch).filter((key) => addressKeys.test(key));
-  const secrets = Object.keys(config).filter((key) => config[key].includes(hidden));
+  const secrets = maskedKeys(config);
   if (!addresses.length || !secrets.length) return null;
   return (
     <p class="note warn">

@@ -23,6 +23,18 @@ const aclCommands = (v: Values) => [
 
 const userCommands = (v: Values) => (v.password ? [command("users set", [userOf(v)])] : []);
 
+/** Throws if everyone may use a resource now. Its first ACL would take that access away from all other clients. */
+async function checkNotOpen(user: string, type: string, pattern: string) {
+  const name = pattern.replace(/(.)\*$/, "$1");
+  const explain = command("acls explain", [`User:${user}`, "read"], { [type]: name });
+  const { allowed, rule } = (await read<{ allowed: boolean; rule: string }>(explain))!;
+  if (allowed && rule.includes("allow.everyone.if.no.acl.found"))
+    throw new Error(
+      `The ${type} ${pattern} has no ACL, so allow.everyone.if.no.acl.found opens it to everyone. An ACL for ${user} ` +
+        "would lock out all other clients. Leave it out, or first use New ACL for the clients that need it.",
+    );
+}
+
 async function grant(v: Values): Promise<string> {
   const user = userOf(v);
   if (!user || !names(v.topics).length) throw new Error("Enter a user and at least one topic.");
@@ -31,6 +43,10 @@ async function grant(v: Values): Promise<string> {
       "Names that start with * or _ include internal topics, which hold the passwords of connectors and the data of " +
         "all queries. Enter other names or prefixes, or use New ACL if you want to grant that.",
     );
+  const invalid = names(v.topics).find((name) => !/^[\w.-]+\*?$/.test(name));
+  if (invalid) throw new Error(`No topic can match ${invalid}. Use letters, digits and . _ -, and * only at the end.`);
+  for (const topic of names(v.topics)) await checkNotOpen(user, "topic", topic);
+  for (const group of [...names(v.groups), ...(v.lag ? ["*"] : [])]) await checkNotOpen(user, "group", group);
   if (v.password && (await read<{ user: string }[]>(command("users list")))?.some((u) => u.user === user))
     throw new Error(`The user ${user} exists. Leave the password empty to keep it.`);
   // The user comes last. If a step fails, the form can then be submitted again.

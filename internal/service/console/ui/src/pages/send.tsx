@@ -20,6 +20,8 @@ interface TopicSchema {
 
 type TopicSchemas = Record<Part, TopicSchema | null>;
 
+const parts: Part[] = ["key", "value"];
+
 /** The headers in which Kafka Connect, Kafka Streams and Spring store the source topic of a dead-letter record. */
 const sourceTopicHeaders = ["__connect.errors.topic", "__streams.errors.topic", "kafka_dlt-original-topic"];
 
@@ -77,6 +79,9 @@ function SendForm({ topic, template, loaded }: SendProps & { loaded?: TopicSchem
       ? { schema_id: template?.[part]?.schema_id, data }
       : { type: format === "optional" ? "AUTO" : format, data };
   };
+  // A schema ID in a header describes the original bytes. Consumers would apply it to the newly encoded data.
+  const isStaleID = (v: Values, header: string) =>
+    parts.some((part) => header === `__${part}_schema_id` && v[part + "Format"] !== "BINARY");
   const record = (v: Values) => ({
     partition_id: v.partition ? +v.partition : undefined,
     key: datum(v, "key"),
@@ -85,9 +90,19 @@ function SendForm({ topic, template, loaded }: SendProps & { loaded?: TopicSchem
       ...lines(v.headers)
         .map((line) => line.split(/=(.*)/))
         .map(([name, text]) => ({ name, value: text === undefined ? null : base64(text) })),
-      ...uneditable,
+      ...uneditable.filter((h) => !isStaleID(v, h.name)),
     ],
   });
+  const send = async (v: Values) => {
+    // Only the topic's schema can take the place of a schema that the record names by its GUID.
+    for (const part of parts.filter((part) => template?.[part]?.schema_guid && datum(v, part)?.type === "AUTO"))
+      if (!(await request<TopicSchemas>(topicURL(v.topic, "schemas")))[part])
+        throw new Error(
+          `The ${part} had a schema, but there is no subject ${v.topic}-${part}. Register the schema under that ` +
+            "subject, or choose the format Text without a schema.",
+        );
+    return produce(v.topic, record(v));
+  };
   const toCommand = (v: Values) => {
     const { key, value, headers } = record(v);
     const encoding = (d: typeof key) => (d?.schema_id ? `schema:${d.schema_id}` : d?.type === "STRING" && "raw");
@@ -129,13 +144,7 @@ function SendForm({ topic, template, loaded }: SendProps & { loaded?: TopicSchem
       </p>
     );
   return (
-    <Action
-      name="send"
-      title="Send a record"
-      submit="Send"
-      command={toCommand}
-      perform={(v) => produce(v.topic, record(v))}
-    >
+    <Action name="send" title="Send a record" submit="Send" command={toCommand} perform={send}>
       {describe("key")}
       {describe("value")}
       <Field label="Key" name="key" value={template ? template.key?.data : schemas?.key?.sample} wide />

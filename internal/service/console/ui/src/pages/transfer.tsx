@@ -2,7 +2,7 @@
 
 import { useId, useState } from "preact/hooks";
 import { call, reloadData, request, split } from "../api";
-import { command } from "../command";
+import { command, commandLine, shellQuote } from "../command";
 import { Action, Field, type Values } from "../form";
 import { count, number } from "../format";
 import { type Reading, readRequest, topicURL } from "../record";
@@ -42,8 +42,12 @@ interface Line {
 /** Yields the lines of a file that are not empty, beginning with the line `first`. */
 async function* linesOf(file: File, first: number): AsyncGenerator<Line> {
   let at = 0;
-  for await (const text of split(new Response(new Blob([file, "\n"])), "\n"))
-    if (++at >= first && text.trim()) yield { at, text };
+  try {
+    for await (const text of split(new Response(new Blob([file, "\n"])), "\n", { fatal: true }))
+      if (++at >= first && text.trim()) yield { at, text };
+  } catch {
+    throw new Error("The file is not UTF-8 text, or has changed since you chose it. Convert it, or choose it again.");
+  }
 }
 
 async function* batchesOf(lines: AsyncGenerator<Line>) {
@@ -90,10 +94,20 @@ interface ImportResponse {
   failures: { index: number; error_code: number; message: string }[];
 }
 
+/** The first line that a failed import has not sent, by topic and file name. */
+const unsentLines = new Map<string, number>();
+
 /** Writes the records of a file. It stops at the first batch with a failure, and its error says what was written. */
 async function importFile(topic: string, v: Values, onProgress: (written: number, total: number) => void) {
   const file = v.file as unknown as File;
   const first = Math.max(1, +v.first);
+  const id = `${topic}/${file.name}`;
+  const unsent = unsentLines.get(id) ?? 1;
+  if (unsent > 1 && !v.first)
+    throw new Error(
+      `The last import of this file stopped before line ${unsent}. Set Start at line to ${unsent} to continue, or ` +
+        "to 1 to write the earlier records again.",
+    );
   let total = 0;
   for await (const { at, text } of linesOf(file, first)) {
     const defect = defectOf(text);
@@ -112,8 +126,9 @@ async function importFile(topic: string, v: Values, onProgress: (written: number
       }),
     );
     if (sent) written += batch.length - failures.length;
-    if (!failures.length) continue;
     const end = sent ? batch.at(-1)!.at + 1 : batch[0].at;
+    if (sent) unsentLines.set(id, end);
+    if (!failures.length) continue;
     // A timeout or a lost connection has a code that begins with 5, but so has a batch that is too large.
     const isUnknown = (f: (typeof failures)[0]) => `${f.error_code}`[0] === "5" && !/TOO_LARGE|INVALID/.test(f.message);
     const rejected = sent ? failures.filter((f) => !isUnknown(f)).map((f) => batch[f.index]) : [];
@@ -127,6 +142,7 @@ async function importFile(topic: string, v: Values, onProgress: (written: number
     ];
     throw new Error(report.filter(Boolean).join("\n"));
   }
+  unsentLines.delete(id);
   return `Imported ${count(written, "record")} into ${topic}.`;
 }
 
@@ -159,14 +175,13 @@ export function Import({ topic }: { topic: string }) {
       removeEventListener("beforeunload", confirmLeaving);
     }
   };
-  const toCommand = (v: Values) =>
-    command("produce", [topic], {
-      input: "json",
-      file: (v.file as unknown as File).name || `${topic}.jsonl`,
-      repartition: !!v.repartition,
-      "key-as": v.raw,
-      "value-as": v.raw,
-    });
+  const toCommand = (v: Values) => {
+    const file = (v.file as unknown as File).name || `${topic}.jsonl`;
+    const flags = { input: "json", repartition: !!v.repartition, "key-as": v.raw, "value-as": v.raw };
+    return +v.first > 1
+      ? `tail -n +${+v.first} <${shellQuote(file)} | ${commandLine(command("produce", [topic], flags))}`
+      : command("produce", [topic], { ...flags, file });
+  };
   const state = imports.get(topic);
   const progress = state?.isRunning && (
     <div class="row">
