@@ -331,7 +331,7 @@ const steps = {
     await expectText("Set Start at line to 501");
     await submit({ "Start at line": "501" }, "Import");
     await expectText("Imported 2 records", "tail -n +501 <records.jsonl | moldau produce");
-    await activate("Cancel");
+    await activate("Close");
     shell("moldau topics delete restored --yes");
   },
 
