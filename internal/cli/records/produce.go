@@ -102,7 +102,7 @@ read_committed see all records, or none after a failure or an interrupt.`,
   moldau produce events -K : -f lines.txt         # key:value, from a file
   tail -f app.log | moldau produce logs -z zstd   # a stream, compressed
   moldau produce images -k cat -i whole -f cat.png
-  moldau consume a -o json --to end | moldau produce b -i json   # copy a topic`,
+  moldau consume a -o json --to end --isolation read_committed | moldau produce b -i json`,
 		Args: cmdline.Args(0, cmdline.Many),
 		RunE: c.run,
 	}

@@ -149,7 +149,12 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
           Object.entries({ jsonl: "Export JSON", csv: "Export CSV" }).map(([format, label]) => (
             <ExportLink
               {...{ reading, label }}
-              query={{ ...exported, format, columns: format === "csv" ? fieldsOf(columns) : "" }}
+              query={{
+                ...exported,
+                format,
+                // An import would turn the records of aborted transactions into committed ones.
+                ...(format === "csv" ? { columns: fieldsOf(columns) } : { isolation_level: "read_committed" }),
+              }}
               onProblem={setExportProblem}
             />
           ))}
