@@ -212,3 +212,21 @@ func TestConsoleToolsAuthenticateToTheRegistry(t *testing.T) {
 		},
 	})
 }
+
+func TestConsoleToolsUseRegistryOverHTTPS(t *testing.T) {
+	t.Parallel()
+	ca := servicetest.NewCA()
+	node := servicetest.Start(t, service.Services{registry.Definition()}, 1, ca.MutualTLS()...)[0]
+	stores := ca.Stores("admin")
+	trust := "ssl.truststore.location=" + writeFile(t, stores["ssl.truststore.certificates"])
+	key := "ssl.keystore.location=" + writeFile(t, stores["ssl.keystore.key"])
+	common := " $B --topic t --command-config " + writeFile(t, "security.protocol=SSL\n"+trust+"\n"+key) +
+		" --property schema.registry.url=" + node.Registry + " --property schema.registry." + trust
+	produce := "kafka-avro-console-producer" + common + ` --property value.schema="int"`
+	login := " --property schema.registry." + key
+	runSteps(t, node.Kafka, []scriptStep{
+		{line: produce, stdin: "7\n", code: 1, stderr: "hint: .*ssl.keystore.location"},
+		{line: produce + login, stdin: "7\n"},
+		{line: "kafka-avro-console-consumer --from-beginning --max-messages 1" + common + login, stdout: "7\n"},
+	})
+}

@@ -21,6 +21,7 @@ import (
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/servicetag"
 )
 
 // Cluster describes how the services and their users connect to a Kafka cluster.
@@ -338,6 +339,9 @@ func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.
 	if responded, err := h.guard.check(service, w, r); responded || err != nil {
 		return err
 	}
+	if expected := r.Header.Get(servicetag.ClusterHeader); expected != "" {
+		return h.confirmCluster(r.Context(), expected)
+	}
 	if h.cluster.Admit != nil {
 		if err := h.cluster.Admit(remoteAddr(r)); err != nil {
 			return err
@@ -383,6 +387,24 @@ func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.
 		return h.serveToken(service, w, r)
 	}
 	return h.dispatch(service, id, w, r)
+}
+
+// confirmCluster returns the error for a request with servicetag.ClusterHeader. The request needs no login, so the
+// error does not reveal the cluster's ID.
+func (h *Host) confirmCluster(ctx context.Context, expected string) error {
+	// Outside a broker, ClusterID may open a connection, as a login does.
+	slot, err := h.identities.logins.Acquire(ctx, 1)
+	if err != nil {
+		return err
+	}
+	defer slot.Release()
+	switch id, err := h.ClusterID(ctx); {
+	case err != nil:
+		return Errorf(50301, "This service cannot reach its cluster: try again later")
+	case id != expected:
+		return Errorf(http.StatusMisdirectedRequest, "This service belongs to another cluster")
+	}
+	return nil
 }
 
 // requestInfo describes an HTTP request and its user. It is stored in the request's context, with the zero requestInfo

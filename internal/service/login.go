@@ -27,8 +27,11 @@ import (
 )
 
 const (
-	// maxIdentities limits the number of cached identities. A user has one identity for each address.
+	// maxIdentities limits the number of cached identities. A user has one for each credential and address.
 	maxIdentities = 4096
+	// maxIdleIdentities limits the unused identities of a principal at one address. A user can get any number of
+	// tokens, and each identity may hold Kafka connections.
+	maxIdleIdentities = 128
 	// maxLogins limits the number of concurrent logins, because a SCRAM login takes milliseconds of CPU time.
 	maxLogins = 8
 )
@@ -299,7 +302,7 @@ func (p *identityCache) acquire(key identityKey, fresh *Identity) *Identity {
 	defer p.mu.Unlock()
 	id := p.all[key]
 	if id == nil {
-		if fresh == nil || !p.makeRoomLocked() {
+		if fresh == nil || !p.makeRoomLocked(fresh) {
 			return nil
 		}
 		id, p.all[key] = fresh, fresh
@@ -309,9 +312,22 @@ func (p *identityCache) acquire(key identityKey, fresh *Identity) *Identity {
 	return id
 }
 
-func (p *identityCache) makeRoomLocked() bool {
+func (p *identityCache) makeRoomLocked(fresh *Identity) bool {
 	if p.all == nil {
 		p.all = map[identityKey]*Identity{}
+	}
+	var idle []identityKey
+	for key, id := range p.all {
+		if id.refs == 0 && id.Principal == fresh.Principal && id.Addr == fresh.Addr {
+			idle = append(idle, key)
+		}
+	}
+	if len(idle) >= maxIdleIdentities {
+		oldest := slices.MinFunc(idle, func(a, b identityKey) int {
+			return p.all[a].lastUsed.Compare(p.all[b].lastUsed)
+		})
+		p.all[oldest].end()
+		delete(p.all, oldest)
 	}
 	for key, id := range p.all {
 		if len(p.all) < maxIdentities {

@@ -28,7 +28,7 @@ func (h *Host) serveToken(service Name, w http.ResponseWriter, r *http.Request) 
 			"Send a form with grant_type=client_credentials, a user name as client_id and a password as client_secret")
 		return nil
 	}
-	token, err := h.issueToken(service, r)
+	token, lifetime, err := h.issueToken(service, r)
 	if err != nil {
 		if e := AsError(err); e.Status() == http.StatusUnauthorized {
 			writeOAuthError(w, e.Status(), "invalid_client", e.Message)
@@ -37,14 +37,14 @@ func (h *Host) serveToken(service Name, w http.ResponseWriter, r *http.Request) 
 		return err
 	}
 	WriteJSON(w, http.StatusOK, map[string]any{
-		"access_token": token, "token_type": "bearer", "expires_in": int(sessionLifetime / time.Second),
+		"access_token": token, "token_type": "bearer", "expires_in": int(lifetime / time.Second),
 		"issued_token_type": "urn:ietf:params:oauth:token-type:access_token",
 	})
 	return nil
 }
 
 // issueToken verifies the credentials of a token request, whose form has been parsed, and starts a session.
-func (h *Host) issueToken(service Name, r *http.Request) (string, error) {
+func (h *Host) issueToken(service Name, r *http.Request) (token string, lifetime time.Duration, _ error) {
 	user, password := r.PostForm.Get("client_id"), r.PostForm.Get("client_secret")
 	if password == "" {
 		user, password, _ = r.BasicAuth()
@@ -54,14 +54,18 @@ func (h *Host) issueToken(service Name, r *http.Request) (string, error) {
 		c, _ = h.sessions.find(service, r.PostForm.Get("subject_token")).credentials()
 	}
 	if !h.RequiresLogin() && !h.relevant(c).needsAuthenticator() {
-		return rand.Text(), nil // The cluster has no login, so the host ignores the token.
+		return rand.Text(), sessionLifetime, nil // The cluster has no login, so the host ignores the token.
 	}
 	id, err := h.loginForSession(r, c)
 	if err != nil {
-		return "", err
+		return "", 0, err
 	}
 	defer id.Release()
-	return h.sessions.add(&session{service: service, principal: id.Principal, password: id.credentials}), nil
+	lifetime = sessionLifetime
+	if !id.expires.IsZero() {
+		lifetime = min(lifetime, time.Until(id.expires))
+	}
+	return h.sessions.add(&session{service: service, principal: id.Principal, password: id.credentials}), lifetime, nil
 }
 
 // writeOAuthError writes an error in the format of RFC 6749, section 5.2.

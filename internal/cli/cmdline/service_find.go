@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -59,7 +60,7 @@ func (c *Connection) ConsoleURL(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer search.client.Close()
-	// The console reports no cluster ID, so any response will do.
+	// The console reports no cluster ID. checkWithoutLogin has already rejected the console of another cluster.
 	search.clusterID = func(ctx context.Context, send registryclient.Transport) (string, error) {
 		return search.cluster.Cluster, send(ctx, http.MethodGet, "/session", nil, nil)
 	}
@@ -244,6 +245,9 @@ var errOtherCluster = errors.New("it belongs to another cluster")
 func (r *Service) verify(ctx context.Context, s *settings, e *endpoint, clusterID string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.dialTimeout)
 	defer cancel()
+	if err := r.checkWithoutLogin(ctx, s, e, clusterID); err != nil {
+		return err
+	}
 	id, err := r.clusterID(ctx, r.transport(s, e))
 	switch {
 	case err != nil:
@@ -252,6 +256,27 @@ func (r *Service) verify(ctx context.Context, s *settings, e *endpoint, clusterI
 		return errors.New("it does not report which cluster it belongs to")
 	case id != clusterID:
 		return fmt.Errorf("%w (ID %s, not %s)", errOtherCluster, id, clusterID)
+	}
+	return nil
+}
+
+// checkWithoutLogin keeps credentials from a service of another cluster, such as a local node on the port that a broker
+// behind a tunnel has named. It returns nil for a service that does not know servicetag.ClusterHeader.
+func (r *Service) checkWithoutLogin(ctx context.Context, s *settings, e *endpoint, clusterID string) error {
+	err := registryclient.HTTP{URL: e.base, Do: func(req *http.Request) (*http.Response, error) {
+		client, err := s.httpClient(r.prefix, e, req.URL.Hostname())
+		if err != nil {
+			return nil, err
+		}
+		req.URL.User = nil
+		req.Header.Set(servicetag.ClusterHeader, clusterID)
+		return client.Do(req)
+	}}.Send(ctx, http.MethodGet, "/", nil, nil)
+	switch status := registryclient.StatusOf(err); {
+	case status == http.StatusMisdirectedRequest:
+		return errOtherCluster
+	case status == http.StatusServiceUnavailable, errors.As(err, new(*url.Error)):
+		return err
 	}
 	return nil
 }

@@ -158,7 +158,20 @@ func (s *settings) httpClient(prefix string, e *endpoint, host string) (_ *http.
 	if secure != nil {
 		transport.TLSClientConfig = alsoTrusting(secure(host), pins)
 	}
-	return &http.Client{Transport: transport}, err
+	return &http.Client{Transport: transport, CheckRedirect: checkRedirect}, err
+}
+
+// checkRedirect sends credentials only to the origin of the first request. Package http would also send them to other
+// ports, to subdomains, and from HTTPS to HTTP.
+func checkRedirect(req *http.Request, via []*http.Request) error {
+	const maxRedirects = 10
+	if len(via) >= maxRedirects {
+		return fmt.Errorf("stopped after %d redirects", maxRedirects)
+	}
+	if first := via[0].URL; req.URL.Scheme != first.Scheme || req.URL.Host != first.Host {
+		req.Header.Del("Authorization")
+	}
+	return nil
 }
 
 // alsoTrusting makes a configuration of package ssl accept the server certificates with the given hashes. A broker has

@@ -1,10 +1,12 @@
 package cmdline
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/servicetest"
@@ -126,4 +129,38 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestServiceOfAnotherClusterGetsNoCredentials(t *testing.T) {
+	t.Parallel()
+	other := must.Get(url.Parse(servicetest.Start(t, service.Services{registry.Definition()}, 1)[0].Registry))
+	port := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		if header := r.In.Header.Get("Authorization"); header != "" {
+			t.Errorf("the other cluster has received %q", header)
+		}
+		r.SetURL(other)
+	}})
+	defer port.Close()
+	cmd := new(cobra.Command)
+	r := NewRegistry(NewConnection(testEnv(io.Discard), cmd), cmd)
+	r.port = must.Get(url.Parse(port.URL)).Port()
+	must.OK(t, cmd.ParseFlags([]string{"-b", servicetest.Start(t, nil, 1)[0].Kafka, "-Xbasic.auth.user.info=a:b"}))
+	if err := r.Send(t.Context(), http.MethodGet, "/subjects", nil, nil); !errors.Is(err, errOtherCluster) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestRedirectDoesNotLeadCredentialsToAnotherPort(t *testing.T) {
+	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if header := r.Header.Get("Authorization"); header != "" {
+			t.Errorf("the other port has received %q", header)
+		}
+	}))
+	defer other.Close()
+	named := httptest.NewServer(http.RedirectHandler(other.URL, http.StatusTemporaryRedirect))
+	defer named.Close()
+	cmd := new(cobra.Command)
+	r := NewRegistry(NewConnection(testEnv(io.Discard), cmd), cmd)
+	must.OK(t, cmd.ParseFlags([]string{"--registry", named.URL, "-Xbasic.auth.user.info=a:b"}))
+	must.OK(t, r.Send(t.Context(), http.MethodGet, "/subjects", nil, nil))
 }

@@ -98,7 +98,8 @@ func explainRegistryError(err error) error {
 	switch {
 	case registryclient.StatusOf(err) == http.StatusUnauthorized:
 		return cmdline.WithHint(err, "pass --property basic.auth.credentials.source=USER_INFO and "+
-			"--property basic.auth.user.info=USER:PASSWORD")
+			"--property basic.auth.user.info=USER:PASSWORD, or a client certificate with "+
+			"--property schema.registry.ssl.keystore.location")
 	case errors.As(err, new(*url.Error)):
 		// The hint replaces the one for an unreachable broker.
 		return cmdline.WithHint(err, "name the registry with --property schema.registry.url, and its CA with "+

@@ -105,7 +105,9 @@ func (s *kerberosServer) Begin(client netip.Addr) Exchange {
 				},
 			}
 		}
-		return Step{Identity: identityOf(accepted.user)}
+		identity := identityOf(accepted.user)
+		identity.KerberosEnds = accepted.ends
+		return Step{Identity: identity}
 	}
 }
 
@@ -114,6 +116,7 @@ func (s *kerberosServer) Begin(client netip.Addr) Exchange {
 type acceptedTicket struct {
 	gssContext
 	user      string
+	ends      time.Time
 	responses [][]byte
 }
 
@@ -156,6 +159,7 @@ func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicke
 		}
 	}
 	accepted := &acceptedTicket{gssContext: gssContext{ticket.Key, uint32(req.Authenticator.SeqNumber)}}
+	accepted.ends = ticket.EndTime
 	if accepted.user, ok = localName(s.rules, ticket.CName.NameString, ticket.CRealm, s.defaultRealm); !ok {
 		return nil, &Rejection{
 			User:   principal,

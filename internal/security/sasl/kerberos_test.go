@@ -54,6 +54,23 @@ func (t *ticket) logIn(server Server) (string, [][]byte) {
 	return runExchange(server, session, message, err)
 }
 
+func TestKerberosLoginReportsTheEndOfItsTicket(t *testing.T) {
+	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
+	exchange := r.server().Begin(netip.IPv6Loopback())
+	session, message, err := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).startLogin()
+	must.OK(t, err)
+	step := exchange(t.Context(), message)
+	for step.Identity == nil && step.Rejection == nil {
+		_, message, err = session.Challenge(step.Response)
+		must.OK(t, err)
+		step = exchange(t.Context(), message)
+	}
+	id := step.Identity
+	if id == nil || !id.Expires.IsZero() || time.Until(id.KerberosEnds).Round(time.Hour) != time.Hour {
+		t.Errorf("got %+v", id)
+	}
+}
+
 func TestKerberosServerRejectsInvalidTickets(t *testing.T) {
 	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
 	server := r.server()

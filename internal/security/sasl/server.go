@@ -32,6 +32,8 @@ type Identity struct {
 	Principal string
 	// Expires is the expiry time of the client's credential. It is zero if the credential does not expire.
 	Expires time.Time
+	// KerberosEnds is the end time of a Kerberos ticket. As in Kafka, it does not end the SASL session.
+	KerberosEnds time.Time
 	// TokenID is set after a login with a delegation token, whose owner is Principal.
 	TokenID string
 	// StoredKey is set after a login with a SCRAM credential from Users. It differs for each password and salt.

@@ -45,6 +45,8 @@ type conversation struct {
 	// principal is empty until the first successful login. expires is zero if the session never expires.
 	principal string
 	expires   time.Time
+	// kerberosEnds is the sasl.Identity.KerberosEnds of the last login.
+	kerberosEnds time.Time
 	// session tracks the login so that the connection can be closed when its SCRAM credential or delegation token is
 	// revoked. It is nil for other credentials.
 	session *session
@@ -214,7 +216,7 @@ func (c *conversation) accept(ctx context.Context, conn *network.Conn, identity 
 // has already expired.
 func (c *conversation) startSession(r *network.Request, identity *sasl.Identity) time.Duration {
 	now := time.Now()
-	c.expires = identity.Expires
+	c.expires, c.kerberosEnds = identity.Expires, identity.KerberosEnds
 	if limit := c.mechanism.maxReauth; limit > 0 && (c.expires.IsZero() || c.expires.Sub(now) > limit) {
 		c.expires = now.Add(limit)
 	}

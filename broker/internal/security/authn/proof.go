@@ -20,6 +20,9 @@ import (
 // maxProofChainBytes limits the certificates of a Proof, which outlives its connection.
 const maxProofChainBytes = 16 << 10
 
+// maxChainLength limits the certificates of a client that logs in over HTTPS.
+const maxChainLength = 8
+
 // chainRecheckInterval bounds how long a Proof outlives a CA certificate of its chain.
 const chainRecheckInterval = 30 * time.Second
 
@@ -75,6 +78,9 @@ func ProofOf(conn *network.Conn) (Proof, error) {
 			return Proof{}, errors.New("the connection belongs to an HTTP service: connect with your own credentials")
 		}
 		p.Mechanism, p.Expires = c.mechanism.name, c.expires
+		if !c.kerberosEnds.IsZero() {
+			p.LimitTo(c.kerberosEnds)
+		}
 		if c.session != nil {
 			p.DelegationToken, p.PasswordHash = c.session.TokenID, hashOf(c.session.StoredKey)
 		}
@@ -86,6 +92,9 @@ func ProofOf(conn *network.Conn) (Proof, error) {
 // ProofOfCertificate returns the proof of a client that has presented a certificate on another port, if an SSL listener
 // accepts the certificate. The caller must have checked that the client has the private key.
 func (all *Logins) ProofOfCertificate(listener string, chain []*x509.Certificate) (Proof, error) {
+	if err := checkChainCost(chain); err != nil {
+		return Proof{}, err
+	}
 	stores := all.o.TLS(listener)
 	if err := stores.CheckClient(chain); err != nil {
 		return Proof{}, errors.New(ssl.Hint(err))
@@ -103,6 +112,20 @@ func (all *Logins) ProofOfCertificate(listener string, chain []*x509.Certificate
 	p := Proof{Principal: principal, Listener: listener}
 	err = p.setChain(chain)
 	return p, err
+}
+
+// checkChainCost rejects a chain that is expensive to verify. A client without a login can cause a verification with
+// each HTTP request, and a few CA certificates with the same subject already cost a hundred signature checks.
+func checkChainCost(chain []*x509.Certificate) error {
+	subjects := map[string]bool{}
+	for _, authority := range chain[1:] {
+		subjects[string(authority.RawSubject)] = true
+	}
+	if len(chain) > maxChainLength || len(subjects) < len(chain)-1 {
+		return fmt.Errorf("its chain has more than %d certificates, or repeats a CA: remove unneeded certificates "+
+			"from it, or use 'moldau login token'", maxChainLength)
+	}
+	return nil
 }
 
 func hashOf(storedKey []byte) []byte {

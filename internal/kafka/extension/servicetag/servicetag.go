@@ -21,6 +21,10 @@ const maxQuerySize, maxResultSize = 1 << 10, 64 << 10
 // ErrUnsupported is returned if a broker ignores a query, as Apache Kafka does.
 var ErrUnsupported = errors.New("the broker is Apache Kafka, an older Moldau, or a node without HTTP services")
 
+// ClusterHeader is an HTTP header with a cluster ID. A service responds to such a request without a login and with no
+// other effect. The status is 200 if it belongs to that cluster, and 421 if it does not.
+const ClusterHeader = "Moldau-Check-Cluster"
+
 // Directory lists the HTTP services of one broker.
 type Directory struct {
 	Services map[string]Service `json:"services"`

@@ -76,12 +76,13 @@ type SerializerConfig struct {
 }
 
 // ParseSerializerConfig checks the properties of a serializer or deserializer, and ignores those that it does not know.
-// It sends no request.
+// It sends no request. The properties may name any file, so they must come from the user who runs the process.
 func ParseSerializerConfig(properties map[string]string) (SerializerConfig, error) {
 	config, err := connect.NewConfig(commonSettings(), properties)
 	if err != nil {
 		return SerializerConfig{}, err
 	}
+	config.Files = connect.Files{"/"}
 	transports, err := httpTransports(config)
 	if err == nil && len(transports) == 0 {
 		err = connect.Invalidf(urlKey, "a value is required")
