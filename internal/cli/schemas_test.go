@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/records"
 	"moldau.dev/moldau/internal/cli/schemas"
+	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/servicetest"
@@ -120,6 +121,17 @@ func TestTopicSchemaIsTheDefault(t *testing.T) {
 		{"produce copy -i json", lines, "^4 records"},
 		{"consume copy" + dump, "", "^" + runCommand(t, node, "consume t"+dump, "") + "$"},
 		{"produce copy -i json", strings.Replace(lines, `{"n":1}`, `{"n":9}`, 1), "^failed: .*value has been changed"},
+	})
+
+	const withRules = `{"schema": "\"string\"",
+		"ruleSet": {"domainRules": [{"name": "pii", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT"}]}}`
+	registryAPI := registryclient.HTTP{URL: node.Registry, Do: servicetest.Client.Do, MaxResponseSize: 1 << 20}
+	err := registryAPI.Send(t.Context(), "POST", "/subjects/copy-key/versions", []byte(withRules), new(any))
+	must.OK(t, err)
+	runCommands(t, node, []commandStep{
+		{"produce copy -k secret x", "", "^failed: .*data contract rules.*\nhint: .*serializers"},
+		{"produce copy -k secret x --key-as schema:6", "", "^failed: .*data contract rules"},
+		{"produce copy -k secret x --key-as schema:2", "", "^1 record"},
 	})
 }
 

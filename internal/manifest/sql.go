@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"moldau.dev/moldau/internal/client"
@@ -37,6 +38,33 @@ type existingDefinition struct {
 	state api.QueryState
 	// topics lists the topics that it reads and writes.
 	topics []string
+}
+
+// withPresentLayout returns a definition in which PARTITIONS and REPLICAS agree with its topic. The SQL service rejects
+// the original statement if the topic has changed since.
+func (s *state) withPresentLayout(d *definition) *definition {
+	topic := s.topics[d.topic()]
+	if topic == nil {
+		return d
+	}
+	// The statement is parsed again, because d must not change. It has been accepted before.
+	tree, _ := parseStatement(syntax.Piece{Text: d.text})
+	updated, _ := newDefinition(d.text, tree)
+	for _, p := range updated.with {
+		n, _ := strconv.Atoi(p.Value.Value)
+		switch factors := topic.ReplicationFactors; {
+		case p.Name == "PARTITIONS" && n != int(topic.Partitions):
+			p.Value.Value = fmt.Sprint(topic.Partitions)
+		case p.Name == "REPLICAS" && len(factors) > 0 && n > int(slices.Min(factors)):
+			p.Value.Value = fmt.Sprint(slices.Min(factors))
+		}
+	}
+	updated.canonical = syntax.Format(tree)
+	if updated.canonical == d.canonical {
+		return d
+	}
+	updated.text = strings.ReplaceAll(updated.canonical, "${", "$${")
+	return updated
 }
 
 // hasSQL reports whether a SQL service has stored anything in the cluster.
@@ -79,6 +107,11 @@ func (c *Cluster) runSQL(
 }
 
 func (c *Cluster) readSQL(ctx context.Context, s *state) error {
+	if s.topics == nil {
+		if err := c.readTopics(ctx, s, []Topic{}); err != nil {
+			return err
+		}
+	}
 	rows, warnings, err := c.runSQL(ctx, "SHOW DEFINITIONS", nil)
 	if isRejection(err) && !errors.Is(err, admin.ErrUnauthorized) {
 		return client.WithHint(fmt.Errorf("the SQL service has rejected SHOW DEFINITIONS: %w", err),
@@ -240,7 +273,8 @@ func (s *sqlDiffer) definition(want *definition) {
 		s.normalize(want)
 		change.Details = []Detail{added("statement", want.canonical)}
 		s.checkNotDuplicate(want)
-	} else if old := s.normalize(have.definition); old != s.normalize(want) {
+	} else if old, wanted := s.normalize(have.definition), s.normalize(want); old != wanted &&
+		s.have.withPresentLayout(have.definition).canonical != wanted {
 		change.Details = []Detail{changed("statement", printable(have.canonical), want.canonical)}
 	}
 	for _, name := range sortedKeys(run.properties) {
@@ -367,7 +401,7 @@ func (e *exporter) sql() {
 	e.manifest.SQL = List[Statement]{}
 	e.warnings = append(e.warnings, e.have.sql.warnings...)
 	for _, d := range e.have.sql.definitions {
-		s := Statement{Text: d.text, Properties: Settings{}}
+		s := Statement{Text: e.have.withPresentLayout(d).text, Properties: Settings{}}
 		for name, value := range d.properties {
 			s.Properties[name] = Value{Text: value}
 		}

@@ -208,18 +208,16 @@ func (e *schemaEncoder) registrationOf(ctx context.Context, id int32, subject st
 	return r, r.checkNoRules()
 }
 
-// checkNoRules returns an error if Confluent's serializer would apply rules to a record. Such a rule may encrypt a
-// field, which must not be written as plain text instead.
+// checkNoRules returns an error if Confluent's serializer would apply rules to a record.
 func (r registration) checkNoRules() error {
-	var rules struct{ DomainRules, EncodingRules []any }
+	var rules registryclient.RuleSet
 	if len(r.RuleSet) > 0 {
 		if err := json.Unmarshal(r.RuleSet, &rules); err != nil {
 			return fmt.Errorf("parse the rule set: %w", err)
 		}
 	}
-	if len(rules.DomainRules)+len(rules.EncodingRules) > 0 {
-		return cmdline.WithHint(failf("the schema has data contract rules, which this script cannot execute"),
-			"write the records with Confluent's serializers")
+	if err := rules.CheckWritable(); err != nil {
+		return cmdline.WithHint(failf("%v", err), registryclient.RulesHint)
 	}
 	return nil
 }

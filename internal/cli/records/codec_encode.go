@@ -9,7 +9,7 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/recordjson"
-	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/schema/serde"
 )
 
@@ -59,6 +59,8 @@ func (c *codec) encodePart(r *kgo.Record, p *part, stored *serde.Stored) (err er
 	if err := c.registry.schemas.Apply(writer, r, stored); errors.Is(err, serde.ErrForeign) {
 		return cmdline.WithHint(err, "to encode the JSON form of each %s again, add --%[1]s-as schema; to write the "+
 			"bytes unchanged, add --%[1]s-as raw", p.name)
+	} else if errors.Is(err, registryclient.ErrRules) {
+		return cmdline.WithHint(err, registryclient.RulesHint)
 	} else if err != nil {
 		return cmdline.WithHint(err, "'moldau schemas sample %s' prints a valid %s; to write the bytes unchanged, "+
 			"add --%[2]s-as raw", writer.Subject, p.name)
@@ -71,9 +73,7 @@ func (c *codec) findWriter(topic string, p *part) (*serde.TopicSchema, error) {
 	subject := topic + "-" + p.name
 	switch {
 	case p.id != 0:
-		parsed, err := c.registry.schemas.ByID(schema.ID{Number: p.id}, subject)
-		version := serde.Version{Subject: subject, ID: p.id}
-		return &serde.TopicSchema{Version: version, Schema: parsed, Part: p.name}, err
+		return c.registry.schemas.ForVersion(serde.Version{Subject: subject, ID: p.id}, p.name)
 	case p.requiresSchema():
 		found, err := c.registry.schemas.ForTopic(topic, p.name)
 		if found == nil && err == nil {

@@ -91,6 +91,25 @@ type content struct {
 		Name, Subject string
 		Version       int
 	} `json:"references,omitempty"`
+	RuleSet RuleSet `json:"ruleSet,omitzero"`
+}
+
+// RuleSet holds the data contract rules of a schema that a serializer applies to each record.
+type RuleSet struct{ DomainRules, EncodingRules []json.RawMessage }
+
+// ErrRules indicates that records must not be encoded with a schema.
+var ErrRules = errors.New("the schema has data contract rules, such as field encryption, which Moldau cannot execute")
+
+// RulesHint tells a user what to do about ErrRules.
+const RulesHint = "write the records with Confluent's serializers"
+
+// CheckWritable returns ErrRules if there are rules. A rule may encrypt a field, which must not be written as plain
+// text instead.
+func (r RuleSet) CheckWritable() error {
+	if len(r.DomainRules)+len(r.EncodingRules) > 0 {
+		return ErrRules
+	}
+	return nil
 }
 
 // Schema is the text of a schema together with all schemas that it refers to.
@@ -100,6 +119,7 @@ type Schema struct {
 	Text string
 	// Imports lists the direct and indirect references. Each import precedes the imports that depend on it.
 	Imports []Import
+	RuleSet RuleSet
 }
 
 // Import is the text of a referenced schema, and the name under which it is referenced.
@@ -121,7 +141,7 @@ func (c Client) SchemaByID(ctx context.Context, id, subject string) (Schema, err
 	if err != nil {
 		return Schema{}, err
 	}
-	result := Schema{Type: cmp.Or(resp.Type, "AVRO"), Text: resp.Schema}
+	result := Schema{Type: cmp.Or(resp.Type, "AVRO"), Text: resp.Schema, RuleSet: resp.RuleSet}
 	err = c.addImports(ctx, &result, resp, map[string]bool{})
 	return result, err
 }

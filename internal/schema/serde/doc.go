@@ -13,5 +13,5 @@
 //   - A filter never sees masked data, and a Decoder is never applied to it.
 //   - The work for one record is bounded for every record, schema and filter.
 //
-// The package does not execute data contract rules.
+// The package does not execute data contract rules. [TopicSchema.Encode] refuses a schema that has them.
 package serde

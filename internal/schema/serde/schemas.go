@@ -1,6 +1,7 @@
 package serde
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -54,7 +55,9 @@ type lookupKey struct {
 
 type lookupResult struct {
 	schema *Schema
-	err    error
+	// rules is not part of schema, because schemas with the same text share one value.
+	rules registryclient.RuleSet
+	err   error
 }
 
 // uniqueKey is a schema ID together with the hash of one schema that has this ID.
@@ -71,27 +74,39 @@ func NewSchemas(ctx context.Context, cache *Cache, transport registryclient.Tran
 // ByID returns the schema with the given ID. The registry searches the context of subject first, unless subject is
 // empty. A subject of the form ":.context:" restricts the search to that context.
 func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
+	result := s.lookUp(id, subject)
+	return result.schema, result.err
+}
+
+// CheckWritable returns registryclient.ErrRules if records must not be encoded with a schema. The arguments are those
+// of ByID.
+func (s *Schemas) CheckWritable(id schema.ID, subject string) error {
+	result := s.lookUp(id, subject)
+	return cmp.Or(result.err, result.rules.CheckWritable())
+}
+
+func (s *Schemas) lookUp(id schema.ID, subject string) lookupResult {
 	s.expire()
 	key := lookupKey{id, subject}
 	if result, known := s.found[key]; known {
-		return result.schema, result.err
+		return result
 	}
 	s.lookups++
 	if s.lookups > maxLookups {
-		return nil, errTooManyIDs
+		return lookupResult{err: errTooManyIDs}
 	}
-	parsed, err := s.fetch(id, subject)
-	if err == nil {
+	result := s.fetch(id, subject)
+	if result.err == nil {
 		// Limit the total size of the remembered schemas. Otherwise each reader of a topic could keep many large
 		// schemas in memory that the shared cache has evicted.
-		s.foundSize += parsed.size
+		s.foundSize += result.schema.size
 		if s.foundSize > maxFoundSize {
 			clear(s.found)
-			s.foundSize = parsed.size
+			s.foundSize = result.schema.size
 		}
 	}
-	s.found[key] = lookupResult{parsed, err}
-	return parsed, err
+	s.found[key] = result
+	return result
 }
 
 var errTooManyIDs = errors.New("too many different schema IDs in one read")
@@ -109,17 +124,18 @@ func (s *Schemas) expire() {
 	}
 }
 
-func (s *Schemas) fetch(id schema.ID, subject string) (*Schema, error) {
+func (s *Schemas) fetch(id schema.ID, subject string) lookupResult {
 	stored, err := s.client.SchemaByID(s.ctx, id.String(), subject)
 	if err != nil {
-		return nil, err
+		return lookupResult{err: err}
 	}
 	// The registry has already accepted the schema, so parse it in lax mode.
 	source := schema.Source{Type: schema.Type(stored.Type), Text: stored.Text, Lax: true}
 	for _, i := range stored.Imports {
 		source.Imports = append(source.Imports, schema.Import(i))
 	}
-	return s.cache.Get(source, parse)
+	parsed, err := s.cache.Get(source, parse)
+	return lookupResult{parsed, stored.RuleSet, err}
 }
 
 // IsUnique reports whether id refers to the same schema in every schema context that uses this ID. The argument found

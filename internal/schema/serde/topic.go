@@ -22,6 +22,8 @@ type TopicSchema struct {
 	Schema *Schema
 	// Part is "key" or "value".
 	Part string
+
+	rules registryclient.RuleSet
 }
 
 type latestResult struct {
@@ -52,11 +54,16 @@ func (s *Schemas) ForTopic(topic, part string) (*TopicSchema, error) {
 	} else if result.err != nil {
 		return nil, result.err
 	}
-	parsed, err := s.ByID(schema.ID{Number: result.version.ID}, subject)
-	if err != nil {
-		return nil, err
+	return s.ForVersion(result.version, part)
+}
+
+// ForVersion is like ForTopic for a schema that the caller has chosen. It needs the subject and the ID of v.
+func (s *Schemas) ForVersion(v Version, part string) (*TopicSchema, error) {
+	found := s.lookUp(schema.ID{Number: v.ID}, v.Subject)
+	if found.err != nil {
+		return nil, found.err
 	}
-	return &TopicSchema{result.version, parsed, part}, nil
+	return &TopicSchema{v, found.schema, part, found.rules}, nil
 }
 
 // IsVersion reports whether id belongs to a version of the topic's subject, including soft-deleted versions. Every GUID
@@ -148,11 +155,15 @@ func (s *Schemas) Apply(t *TopicSchema, r *kgo.Record, stored *Stored) error {
 }
 
 // Encode replaces the text in the key or value of r with its encoded form. Null stays null. The text is a JSON
-// document, but a string needs no quotes. The error names the field that does not match the schema.
+// document, but a string needs no quotes. The error names the field that does not match the schema. It
+// matches registryclient.ErrRules if the schema has data contract rules.
 func (t *TopicSchema) Encode(r *kgo.Record) error {
 	data := Part(r, t.Part)
 	if *data == nil {
 		return nil
+	}
+	if err := t.rules.CheckWritable(); err != nil {
+		return fmt.Errorf("cannot encode with schema %d of %s: %w", t.ID, t.Subject, err)
 	}
 	encoded, err := t.Schema.encodeText(t.ID, *data)
 	if err != nil {

@@ -51,6 +51,12 @@ func TestTopicSchemaIsUsedAndExportsAreLossless(t *testing.T) {
 	original := u.want("GET "+records+"?type=BINARY", 200)
 	original, _, _ = strings.Cut(original, `"cursor"`)
 	u.want("GET "+v3+"/topics/copy/records?type=BINARY", 200, original)
+
+	clientAt(t, node.Registry).want(`POST /subjects/t-value/versions {"schema":`+schema+`,"ruleSet":{"domainRules":`+
+		`[{"name":"pii","kind":"TRANSFORM","mode":"WRITEREAD","type":"ENCRYPT"}]}}`, 200, `"id":2`)
+	u.want(strings.Replace(send, "%s", `"{\"n\":1}"`, 1), 200, `"error_code":400`, "data contract rules")
+	u.want("POST "+records+` {"value":{"schema_id":2,"data":{"n":1}}}`, 200, `"error_code":400`, "data contract rules")
+	u.want(importRequestFor(t, "t", `{"value":{"n":1}}`, false), 200, "data contract rules", `"sent":false`)
 }
 
 func TestDecodersAndExportsDoNotBypassMasks(t *testing.T) {

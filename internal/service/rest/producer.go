@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/base/jackson"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/service"
 )
@@ -151,12 +152,22 @@ func (p *producer) resolveEncoding(spec encodingSpec) (*partEncoding, error) {
 		}
 		return nil, err
 	}
+	// Other errors are ignored: either the schema has just been read, or the user has sent it and may not read it.
+	err := p.registry.CheckWritable(schema.ID{Number: e.version.ID}, e.version.Subject)
+	if errors.Is(err, registryclient.ErrRules) {
+		return nil, rulesError(e.part, err)
+	}
 	e.kind = e.schema.Type() // The type of the registered schema takes precedence over the type in the request.
 	if len(p.encodings) >= 16 {
 		clear(p.encodings)
 	}
 	p.encodings[spec] = e
 	return e, nil
+}
+
+// rulesError returns the response to an error that matches registryclient.ErrRules.
+func rulesError(part string, err error) error {
+	return service.Errorf(http.StatusBadRequest, "The %s is rejected: %v; %s.", part, err, registryclient.RulesHint)
 }
 
 func (p *producer) findSchema(e *partEncoding, spec encodingSpec) (err error) {

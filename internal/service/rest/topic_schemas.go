@@ -2,12 +2,14 @@ package rest
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/client/recordjson"
+	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/service"
 )
@@ -64,7 +66,9 @@ func (p *producer) applyTopicSchema(r *kgo.Record, part string, stored *serde.St
 	}
 	textSize := len(*serde.Part(r, part))
 	timeoutErr := p.compute(func() { err = p.registry.Apply(found, r, stored) })
-	if err != nil {
+	if errors.Is(err, registryclient.ErrRules) {
+		err = rulesError(part, err)
+	} else if err != nil {
 		err = service.Errorf(http.StatusBadRequest, "Invalid %s: %v\n"+hint, part, err, part)
 	}
 	return cmp.Or(timeoutErr, err, p.addPending(len(*serde.Part(r, part))-textSize))

@@ -3,6 +3,7 @@ package sql
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -122,15 +123,12 @@ func TestDefinitionsFollowTheManifest(t *testing.T) {
 	n.wantPlan(fmt.Sprintf(insert, "WITH (QUERY_ID='again')"),
 		"f:1: query AGAIN would do the same as the existing query COPY")
 
-	m, _, err := n.Export(t.Context(), []manifest.Kind{manifest.SQL})
-	must.OK(t, err)
-	var exported strings.Builder
-	must.OK(t, m.WriteYAML(&exported))
-	n.wantPlan(exported.String(), "", manifest.SQL)
+	exported := n.export(manifest.SQL)
+	n.wantPlan(exported, "", manifest.SQL)
 	n.apply("sql: [{statement: 'CREATE TABLE sold AS SELECT item, COUNT(*) AS n FROM known GROUP BY item'}]",
 		"delete query COPY; delete stream MORE; stream KNOWN is kept, because a declared definition uses it; "+
 			"type LABEL is kept, because a declared definition uses it", manifest.SQL)
-	n.apply(exported.String(), "create stream MORE; create query COPY; "+
+	n.apply(exported, "create stream MORE; create query COPY; "+
 		"the SQL service can check query COPY only after the earlier changes")
 	expect(t, n.statements, "DESCRIBE more", `["NOTE","ARRAY<INTEGER>",""]`)
 }
@@ -191,4 +189,61 @@ schemas:
 	expect(t, n.statements, `CREATE TABLE totals WITH (KAFKA_TOPIC='counts', KEY_FORMAT='JSON_SR')
 		AS SELECT item, COUNT(*) AS n FROM stock GROUP BY item`, "Created query")
 	expect(t, n.statements, "INSERT INTO counts (rowkey, n) VALUES ('tea', 5)", "holds the result of table TOTALS")
+
+	n.apply(`
+topics: [{name: cards, partitions: 1}]
+schemas:
+  - subject: cards-value
+    schema: '{"type": "record", "name": "Card", "fields": [{"name": "n", "type": "int"}]}'
+`, "create first version of subject cards-value; create topic cards")
+	withRules := json.RawMessage(`{"ruleSet":
+		{"domainRules": [{"name": "pii", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT"}]}}`)
+	must.OK(t, n.Registry.Do(t.Context(), http.MethodPost, "/subjects/cards-value/versions", withRules, new(any)))
+	expect(t, n.statements, "INSERT INTO cards (n) VALUES (1)", "data contract rules")
+	expect(t, n.statements, "INSERT INTO cards SELECT CAST(n AS INT) AS n FROM stock", "data contract rules")
+}
+
+func (n *managedNode) export(sections ...manifest.Kind) string {
+	m, _, err := n.Export(n.t.Context(), sections)
+	must.OK(n.t, err)
+	var text strings.Builder
+	must.OK(n.t, m.WriteYAML(&text))
+	return text.String()
+}
+
+func TestExportAppliesToEmptyCluster(t *testing.T) {
+	n, empty := startManagedNode(t, startNodes(t, 1)[0]), startManagedNode(t, startNodes(t, 1)[0])
+	n.apply(ordersTopic, "create first version of subject orders-value; create topic orders")
+	const grown = `sql:
+  - statement: CREATE STREAM grown (k INT KEY, v INT) WITH (KAFKA_TOPIC='grown', PARTITIONS=1, FORMAT='AVRO')
+  - statement: CREATE STREAM copied WITH (PARTITIONS=1) AS SELECT k, v, '$${x}' AS x FROM grown
+`
+	n.apply(grown, "create stream GROWN; create stream COPIED; "+
+		"the SQL service can check stream COPIED only after the earlier changes")
+	expect(t, n.statements, `CREATE TYPE label AS VARCHAR;
+		CREATE STREAM altered WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID=1);
+		ALTER STREAM altered ADD COLUMN note label;
+		CREATE TABLE sold WITH (FORMAT='AVRO') AS SELECT item, COUNT(*) AS n FROM orders GROUP BY item`,
+		"Created query")
+	plan, got := n.plan("topics: [{name: grown, partitions: 2}, {name: COPIED, partitions: 3}]")
+	if plan == nil {
+		t.Fatal(got)
+	}
+	must.OK(t, n.Apply(t.Context(), plan))
+
+	sections := []manifest.Kind{manifest.Topics, manifest.Schemas, manifest.SQL}
+	exported := n.export(sections...)
+	n.wantPlan(grown, "")
+	n.wantPlan(exported, "")
+	if onlySQL := n.export(manifest.SQL); !strings.HasSuffix(exported, onlySQL[strings.Index(onlySQL, "sql:"):]) {
+		t.Errorf("the section differs if it is exported alone:\n%s", onlySQL)
+	}
+	if plan, got = empty.plan(exported); plan == nil {
+		t.Fatal(got)
+	}
+	must.OK(t, empty.Apply(t.Context(), plan))
+	if again := empty.export(sections...); again != exported {
+		t.Errorf("the copy exports:\n%s\nwant:\n%s", again, exported)
+	}
+	expect(t, empty.statements, "DESCRIBE altered", `["NOTE","STRING",""]`)
 }

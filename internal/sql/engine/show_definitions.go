@@ -90,6 +90,10 @@ func creationOf(source *definitions.Source) string {
 		}
 		first, _ := syntax.Parse(text[:t.Offset]) // It fails if the word is a name inside the CREATE statement.
 		if create, ok := first.(*syntax.CreateSource); ok {
+			// The schema with the ID lacks the added columns, and a statement cannot have both columns and an ID.
+			create.With = slices.DeleteFunc(create.With, func(p syntax.Property) bool {
+				return strings.EqualFold(p.Name, "VALUE_SCHEMA_ID")
+			})
 			create.Columns = columnDefinitions(source.Source)
 			return syntax.Format(create)
 		}
@@ -100,6 +104,9 @@ func creationOf(source *definitions.Source) string {
 func columnDefinitions(source *catalog.Source) []syntax.ColumnDef {
 	var columns []string
 	for _, c := range source.Columns {
+		if c.Role == catalog.Key && source.KeyFormat.SchemaID != 0 {
+			continue // It comes from the schema.
+		}
 		columns = append(columns, fmt.Sprint(syntax.QuoteName(c.Name), " ", c.Type, " ", constraintOf(source, c)))
 	}
 	parsed, _ := syntax.ParseColumns(strings.Join(columns, ", ")) // The columns come from valid statements.

@@ -95,7 +95,7 @@ func (c compiler) comparison(e *syntax.Binary) (Compiled, error) {
 // comparable compiles expressions that are compared with each other, and converts them to one type. It passes
 // directions to roundBounds.
 func (c compiler) comparable(directions map[int]rounding, list ...syntax.Expr) ([]Compiled, error) {
-	operands, err := c.all(list...)
+	operands, err := c.compared(list...)
 	if err == nil {
 		err = c.roundBounds(operands, directions)
 	}
@@ -144,7 +144,7 @@ func (c compiler) between(e *syntax.Between) (Compiled, error) {
 
 // in finds constants by binary search, and compares the other elements of the list one by one.
 func (c compiler) in(e *syntax.In) (Compiled, error) {
-	list, err := c.all(append([]syntax.Expr{e.X}, e.List...)...)
+	list, err := c.compared(append([]syntax.Expr{e.X}, e.List...)...)
 	if err != nil {
 		return Compiled{}, err
 	}

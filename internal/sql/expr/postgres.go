@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"math"
 	"slices"
 	"strings"
 
@@ -203,6 +204,31 @@ func (c compiler) resolveType(t *syntax.Type) (*types.Type, error) {
 	return ResolveType(&upper, c.Type)
 }
 
+// compared compiles expressions that are compared with each other. Next to a char, PostgreSQL ignores the trailing
+// spaces of a literal or a varchar, but not those of a text.
+func (c compiler) compared(list ...syntax.Expr) ([]Compiled, error) {
+	operands, err := c.all(list...)
+	isChar := func(e syntax.Expr) bool { return isCastTo(e, "CHAR", "CHARACTER", "BPCHAR", "bpchar") }
+	if err != nil || !c.PostgreSQL || !slices.ContainsFunc(list, isChar) {
+		return operands, err
+	}
+	for i, e := range list {
+		_, isLiteral := e.(*syntax.Literal)
+		if operands[i].Type.Kind == types.StringKind && (isLiteral || isCastTo(e, "VARCHAR", "CHARACTER VARYING")) {
+			operands[i] = mapValue(operands[i], func(s string) (any, error) { return strings.TrimRight(s, " "), nil })
+		}
+	}
+	return operands, nil
+}
+
+func isCastTo(e syntax.Expr, names ...string) bool {
+	cast, ok := e.(*syntax.Cast)
+	return ok && slices.Contains(names, cast.Type.Name)
+}
+
+// maxNameSize is the size in bytes to which PostgreSQL cuts a value of the type name.
+const maxNameSize = 63
+
 // narrow completes a cast to a type of PostgreSQL that has fewer values than the type that represents it here.
 func (c compiler) narrow(e *syntax.Cast, x Compiled) (Compiled, error) {
 	switch name, params := strings.ToUpper(e.Type.Name), e.Type.Params; name {
@@ -233,6 +259,20 @@ func (c compiler) narrow(e *syntax.Cast, x Compiled) (Compiled, error) {
 				return nil, types.ErrData.Errorf("the number is out of range for smallint")
 			}
 			return n, nil
+		}), nil
+	case "OID":
+		return mapValue(x, func(n int64) (any, error) {
+			if n < math.MinInt32 || n > math.MaxUint32 {
+				return nil, types.ErrData.Errorf("the number is out of range for oid")
+			}
+			return int64(uint32(n)), nil
+		}), nil
+	case "NAME":
+		return mapValue(x, func(text string) (any, error) {
+			if len(text) > maxNameSize { // If it were cut, it would not match the longer names of the catalog.
+				return nil, types.ErrData.Errorf("a name has at most %d bytes", maxNameSize).WithHint("use text")
+			}
+			return text, nil
 		}), nil
 	case "UUID":
 		return mapValue(x, func(text string) (any, error) {

@@ -63,9 +63,18 @@ func (r *Registry) Infer(ctx context.Context, p Part) (Part, error) {
 	return p, nil
 }
 
-// LatestID returns the ID of the latest schema of p's subject. The error matches ErrNoSchema if there is none.
-func (r *Registry) LatestID(ctx context.Context, p Part) (int, error) {
-	id, err := r.session(ctx).latestID(p)
+// WritableID returns the ID of the latest schema of p's subject, unless that schema has data contract rules. The error
+// matches ErrNoSchema if there is none.
+func (r *Registry) WritableID(ctx context.Context, p Part) (int, error) {
+	s := r.session(ctx)
+	id, err := s.latestID(p)
+	if err == nil {
+		err = s.schemas.CheckWritable(schema.ID{Number: id}, p.Subject())
+	}
+	if errors.Is(err, registryclient.ErrRules) {
+		return 0, types.ErrInvalid.Errorf("cannot encode with schema %d of %s: %v", id, p.Subject(), err).
+			WithHint(registryclient.RulesHint)
+	}
 	return int(id), err
 }
 

@@ -170,10 +170,10 @@ func (p *Planner) target(ctx context.Context, name syntax.Ident) (*catalog.Sourc
 		}
 	}
 	s.IsReadOnly, s.KeyFormat.IsValidated, s.ValueFormat.IsValidated = false, true, true
-	if s.ValueFormat.SchemaID, err = p.Registry.LatestID(ctx, format.ValueOf(s)); err != nil {
+	if s.ValueFormat.SchemaID, err = p.Registry.WritableID(ctx, format.ValueOf(s)); err != nil {
 		return nil, locate(err, name)
 	}
-	s.KeyFormat.SchemaID, err = p.Registry.LatestID(ctx, format.KeyOf(s))
+	s.KeyFormat.SchemaID, err = p.Registry.WritableID(ctx, format.KeyOf(s))
 	switch hasKey := len(s.Fields(catalog.Key)) > 0; {
 	case errors.Is(err, format.ErrNoSchema) && !hasKey:
 		return s, nil

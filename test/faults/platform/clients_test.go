@@ -78,6 +78,12 @@ func (c *cluster) connectFlags() string {
 		c.nodes[0].http, operatorUser, passwordOf(operatorUser))
 }
 
+// serviceFlags is like connectFlags, for both the Connect worker and the SQL service.
+func (c *cluster) serviceFlags() string {
+	return fmt.Sprintf("%s --server https://%s/sql -X sql.basic.auth.user.info=%s:%s",
+		c.connectFlags(), c.nodes[0].http, operatorUser, passwordOf(operatorUser))
+}
+
 func (c *cluster) createTopic(name string) { c.command("topics create --if-not-exists %s", name) }
 
 // connect returns a client with the administrator's certificate.

@@ -21,6 +21,8 @@ type settings map[string]any
 type connector struct {
 	cluster *cluster
 	name    string
+	// reads has the topics that a sink lists in its configuration.
+	reads []string
 }
 
 // avroRecords returns the settings for the format of the captured topics, together with more settings.
@@ -42,7 +44,10 @@ func sinkSettings(more settings) settings {
 
 // createConnector creates a connector, and adds its status to the platform.
 func (c *cluster) createConnector(name string, config settings) connector {
-	created := connector{c, name}
+	created := connector{cluster: c, name: name}
+	if topics, ok := config["topics"].(string); ok {
+		created.reads = strings.Split(topics, ",")
+	}
 	c.p.await("the creation of "+name, func(ctx context.Context) error {
 		err := created.try(ctx, http.MethodPut, "/config", config)
 		if err != nil {

@@ -21,9 +21,7 @@ func watchDoctor(p *platform) {
 		if p.operator.hasRestored {
 			skipped += ",connectors,tables" // They report the loss. Their own statuses cover all other problems.
 		}
-		line := fmt.Sprintf("doctor -o json --fail-on critical --skip %s %s --server https://%s/sql "+
-			"-X sql.basic.auth.user.info=%s:%s",
-			skipped, p.cluster.connectFlags(), p.cluster.nodes[0].http, operatorUser, passwordOf(operatorUser))
+		line := fmt.Sprintf("doctor -o json --fail-on critical --skip %s %s", skipped, p.cluster.serviceFlags())
 		output, err := p.cluster.tryCommand(ctx, line, "")
 		if err != nil {
 			return err

@@ -38,6 +38,7 @@ func allParts() []part {
 		{name: "mirror", start: startMirror},
 		{name: "mirror-all-topics", needs: []string{"mirror"}, start: mirrorAllTopics},
 		{name: "doctor", start: watchDoctor},
+		{name: "overviews", start: watchOverviews},
 	}
 }
 
