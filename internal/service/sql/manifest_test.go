@@ -212,7 +212,7 @@ func (n *managedNode) export(sections ...manifest.Kind) string {
 }
 
 func TestExportAppliesToEmptyCluster(t *testing.T) {
-	n, empty := startManagedNode(t, startNodes(t, 1)[0]), startManagedNode(t, startNodes(t, 1)[0])
+	n, empty := startManagedNode(t, startNodes(t, 1)[0]), startManagedNode(t, startCluster(t, 1)[0])
 	n.apply(ordersTopic, "create first version of subject orders-value; create topic orders")
 	const grown = `sql:
   - statement: CREATE STREAM grown (k INT KEY, v INT) WITH (KAFKA_TOPIC='grown', PARTITIONS=1, FORMAT='AVRO')

@@ -32,6 +32,11 @@ func TestMain(m *testing.M) {
 // startNodes starts nodes that each have their own state directory.
 func startNodes(t *testing.T, n int, settings ...string) []*servicetest.Node {
 	t.Parallel()
+	return startCluster(t, n, settings...)
+}
+
+// startCluster is like startNodes for a test that is already parallel.
+func startCluster(t *testing.T, n int, settings ...string) []*servicetest.Node {
 	dir := t.TempDir()
 	sql := definition(func(h *service.Host) (service.Handler, error) {
 		c := h.Config
