@@ -267,8 +267,9 @@ func (s *standaloneService) clusterSettings() (service.Cluster, error) {
 		return service.Cluster{}, err
 	}
 	user, auth := s.conn.WithoutLogin()
+	protocol, _ := config.ParseSecurityProtocol(s.conn.SecurityProtocol()) // Options has checked the name.
 	cluster := service.Cluster{
-		Brokers: strings.Join(brokers, ","), ServiceOpts: own,
+		Brokers: strings.Join(brokers, ","), Protocol: protocol, ServiceOpts: own,
 		UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt { return user },
 	}
 	switch {

@@ -58,8 +58,10 @@ func IsExplained(err error) bool {
 
 type explanation struct{ description, hint string }
 
-const aclHint = "an ACL must allow it for your principal; " +
-	"the broker's log has the command that adds the ACL, and 'moldau acls explain' shows the reason"
+// aclHint lacks only the flag for the resource. Its command is for another user, so it has no quotes, which would make
+// RewriteCommands add this user's connection flags.
+const aclHint = "an ACL must allow it for your principal; the broker's log has the command that adds the ACL, and " +
+	"an administrator can see the reason with: moldau acls explain PRINCIPAL OPERATION "
 
 // producerFenced is the explanation for the error codes that mean that a producer has been fenced. Several codes share
 // it, because the code differs between APIs and versions.
@@ -117,9 +119,9 @@ var explanations = map[string]explanation{
 	},
 	"INVALID_GROUP_ID":             {"the group ID is invalid", ""},
 	"GROUP_SUBSCRIBED_TO_TOPIC":    {"a member of the group consumes this topic", "stop its consumers first"},
-	"TOPIC_AUTHORIZATION_FAILED":   {"not authorized to access the topic", aclHint},
-	"GROUP_AUTHORIZATION_FAILED":   {"not authorized to access the group", aclHint},
-	"CLUSTER_AUTHORIZATION_FAILED": {"not authorized for this cluster operation", aclHint},
+	"TOPIC_AUTHORIZATION_FAILED":   {"not authorized to access the topic", aclHint + "--topic NAME"},
+	"GROUP_AUTHORIZATION_FAILED":   {"not authorized to access the group", aclHint + "--group NAME"},
+	"CLUSTER_AUTHORIZATION_FAILED": {"not authorized for this cluster operation", aclHint + "--cluster"},
 	"SASL_AUTHENTICATION_FAILED": {
 		"the cluster rejected the credentials",
 		"check sasl.mechanism and sasl.jaas.config; the broker's log has the reason",

@@ -31,8 +31,6 @@ var (
 	connectorClient = regexp.MustCompile(`^connector-(?:producer|dlq-producer|offsets)-(.+)-\d+$`)
 	// streamsClient captures the group. The group is followed by the process ID, the thread, and possibly a task.
 	streamsClient = regexp.MustCompile(`^(.+)-[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}-.*\d-producer$`)
-	// queryGroup captures the ID of the SQL service, and the ID of the query.
-	queryGroup = regexp.MustCompile(`^` + kafka.SQLPrefix + `(.+)-([^-]+)-[0-9a-f]{8}$`)
 )
 
 func (a *assembler) addGroups() {
@@ -51,9 +49,10 @@ func (a *assembler) addGroups() {
 			(r.Assignor == "stream" || hasStreamsClient[name])
 		switch {
 		case a.owners[name] != nil:
-		case queryGroup.MatchString(name):
+		case lag.QueryGroup.MatchString(name):
 			// The SQL service has not responded, or does not show this query to the user.
-			a.owners[name] = a.add(Node{ID: Query.ID(name), Kind: Query, Name: queryGroup.FindStringSubmatch(name)[2]})
+			id := lag.QueryGroup.FindStringSubmatch(name)[2]
+			a.owners[name] = a.add(Node{ID: Query.ID(name), Kind: Query, Name: id})
 		case r.Type == client.StreamsGroup || a.plans[name] != nil || isClassicApplication:
 			a.owners[name] = a.node(Application, name)
 		case r.Type == client.ShareGroup:
@@ -93,7 +92,7 @@ func (a *assembler) addGroup(n *Node, r admin.Reader) {
 	if p := a.plans[name]; p != nil {
 		a.addPlan(n, p)
 	}
-	if m := queryGroup.FindStringSubmatch(name); m != nil {
+	if m := lag.QueryGroup.FindStringSubmatch(name); m != nil {
 		a.connect(n, State, kafka.SQLDefinitionsTopic(m[1]))
 	}
 	a.connect(n, DeadLetters, r.DeadLetterTopic)
@@ -215,7 +214,7 @@ func (a *assembler) ownerOf(t *Node, w historytag.Writer) *Node {
 	group := w.ClientID // A Go application stores its plan under its own name.
 	if m := streamsClient.FindStringSubmatch(w.ClientID); m != nil {
 		group = m[1]
-		if a.owners[group] != nil || queryGroup.MatchString(group) && len(a.unknown) == 0 {
+		if a.owners[group] != nil || lag.QueryGroup.MatchString(group) && len(a.unknown) == 0 {
 			return a.owners[group]
 		}
 	}

@@ -31,6 +31,8 @@ type Authenticator interface {
 type Grant struct {
 	Principal string
 	Expires   time.Time
+	// Brokers is the address of the listener that has accepted the credential. It is empty if it is unknown.
+	Brokers string
 	// IsSCRAMUser is true if the login began with a SCRAM password.
 	IsSCRAMUser bool
 	// Check returns an error if the user's credential has been revoked. It is cheap and does not block.

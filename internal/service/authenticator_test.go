@@ -45,6 +45,8 @@ func (p probe) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				fmt.Fprintf(w, "[%d]", resp.ErrorCode)
 			}
 		}
+	case "/addresses":
+		fmt.Fprint(w, p.host.SuggestCommand(ctx, "moldau"), "\n", p.host.ClientProperties())
 	case "/login-token":
 		_, err := servicetag.RequestToken(ctx, id.Client(), servicetag.TokenRequest{LifetimeMs: 1000})
 		fmt.Fprint(w, err)
@@ -257,6 +259,18 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 	t.Run("the owner of a certificate is not taken for a deleted SCRAM user", func(t *testing.T) {
 		browserWith(t, ca.Client("ana")).want("GET", node.REST+"/creator", "", "creator: <nil>")
 	})
+}
+
+func TestCommandsUseTheListenerOfTheLogin(t *testing.T) {
+	t.Parallel()
+	ca := servicetest.NewCA()
+	node := startWithPasswords(t, ca)
+	token := tokenOf(t, kafkaClient(t, node.Kafka, kgo.DialTLSConfig(ca.Client("admin"))), reusable)
+	// The properties are for a colleague with a password, who needs the other listener.
+	want := fmt.Sprintf("moldau -b %s\nbootstrap.servers=%s\nsecurity.protocol=SASL_SSL\n",
+		node.Kafka, node.Addr("OUT"))
+	browserWith(t, ca.Client("")).want("GET", node.REST+"/addresses", "", want, bearer(token)...)
+	browserWith(t, ca.Client("admin")).want("GET", node.REST+"/addresses", "", want)
 }
 
 func TestCertificateOfAnotherListenerDoesNotAlwaysLogIn(t *testing.T) {

@@ -28,6 +28,8 @@ type Cluster struct {
 	// Brokers holds the bootstrap servers at which users reach the cluster. Error messages use it as the -b flag of
 	// suggested commands.
 	Brokers string
+	// Protocol is the security protocol of Brokers.
+	Protocol config.SecurityProtocol
 	// ServiceOpts holds the Kafka client options that authenticate as the services themselves.
 	ServiceOpts []kgo.Opt
 	// UserOpts returns the options, without credentials, of a Kafka client that acts for a principal at an address. The
@@ -206,7 +208,11 @@ func (h *Host) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 func (h *Host) ServiceOptions() []kgo.Opt { return slices.Clip(h.cluster.ServiceOpts) }
 
 // SuggestCommand adds -b to a command line that a user may copy, so that the command cannot act on another cluster.
-func (h *Host) SuggestCommand(command string) string {
+// If ctx belongs to a request, the address is that for the request's user.
+func (h *Host) SuggestCommand(ctx context.Context, command string) string {
+	if id := IdentityFrom(ctx); id != nil {
+		return id.SuggestCommand(command)
+	}
 	return command + " -b " + acl.Quote(h.cluster.Brokers)
 }
 

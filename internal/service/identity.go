@@ -181,12 +181,18 @@ func (id *Identity) deniedError(kind kmsg.ACLResourceType, name string, op kmsg.
 		id.Principal, op, acl.CLIName(kind), name, id.SuggestCommand(action.Hint(acl.Decision{})))
 }
 
-// Brokers returns the bootstrap servers that external Kafka clients use to connect to the cluster.
-func (id *Identity) Brokers() string { return id.host.cluster.Brokers }
+// Brokers returns the bootstrap servers at which the user's own Kafka clients can log in. After a login with a token or
+// a certificate, that is the listener that has accepted the credential.
+func (id *Identity) Brokers() string {
+	if g := id.credentials.grant; g != nil && g.Brokers != "" {
+		return g.Brokers
+	}
+	return id.host.cluster.Brokers
+}
 
 // SuggestCommand adds -b to a command line that the user may copy, so that the command cannot act on another cluster.
 func (id *Identity) SuggestCommand(command string) string {
-	return id.host.SuggestCommand(command)
+	return command + " -b " + acl.Quote(id.Brokers())
 }
 
 func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {

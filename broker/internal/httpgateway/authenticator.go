@@ -23,6 +23,8 @@ type authenticator struct {
 	backend Backend
 	// users and brokers are the advertised listeners for HTTP users and for other brokers.
 	users, brokers config.Listener
+	// advertised holds all advertised listeners of this broker.
+	advertised []config.Listener
 }
 
 // certificateListeners returns the listeners whose client certificates also log in over HTTPS.
@@ -121,9 +123,15 @@ func (a authenticator) grant(proof authn.Proof, err error, via string, from neti
 	if err != nil {
 		return nil, err
 	}
-	return &service.Grant{
+	grant := &service.Grant{
 		Principal: proof.Principal, Expires: proof.Expires, IsSCRAMUser: proof.PasswordHash != nil, Check: check,
-	}, nil
+	}
+	for _, l := range a.advertised {
+		if l.Name == proof.Listener {
+			grant.Brokers = l.Address()
+		}
+	}
+	return grant, nil
 }
 
 // UserOpts uses the listener of the other HTTP users if a ticket is all that it needs. Otherwise it uses the

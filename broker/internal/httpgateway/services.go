@@ -133,10 +133,13 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 	bound, brokers := boundAddr(backend.Listeners, users.Name), interBrokerListener(b, advertised)
 	cluster := service.Cluster{
 		Brokers:         users.Address(),
+		Protocol:        users.SecurityProtocol,
 		ServiceOpts:     backend.connectOptions(b, brokers, g.security.Keyring.Dialer),
 		PasswordVersion: backend.passwordVersion,
 		Admit:           func(from netip.Addr) error { return admit(backend.Config(), users, bound, from) },
-		Authenticator:   authenticator{Gateway: g, backend: backend, users: users, brokers: brokers},
+		Authenticator: authenticator{
+			Gateway: g, backend: backend, users: users, brokers: brokers, advertised: advertised,
+		},
 		UserOpts: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
 			opts := backend.connectOptions(b, users, g.security.Keyring.AnonymousDialer)
 			if from.IsValid() {

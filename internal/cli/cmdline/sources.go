@@ -172,8 +172,8 @@ func resolveProperties(values map[string]string) error {
 	return err
 }
 
-// securityProtocol returns the value of security.protocol in upper case.
-func (c *Connection) securityProtocol() string {
+// SecurityProtocol returns the value of security.protocol in upper case.
+func (c *Connection) SecurityProtocol() string {
 	return strings.ToUpper(cmp.Or(c.flagProperty("security.protocol"), c.fileValues["security.protocol"], "PLAINTEXT"))
 }
 
@@ -182,7 +182,7 @@ func (c *Connection) securityProtocol() string {
 // Several programs often share one file. Like Kafka's tools, the command therefore ignores unknown keys in the file. It
 // also ignores TLS or SASL keys that security.protocol does not need. Passing such a key with -X is an error.
 func (c *Connection) usesFileKey(key string) bool {
-	switch protocol := c.securityProtocol(); {
+	switch protocol := c.SecurityProtocol(); {
 	case strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"),
 		strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(protocol, "SASL"):
 		return false
@@ -217,7 +217,7 @@ func (c *Connection) noteIgnored(keys []string) {
 	}
 	if len(ofOtherProtocol) > 0 {
 		c.env.Notef("%s: ignoring %s, because security.protocol is %s",
-			file, strings.Join(ofOtherProtocol, ", "), c.securityProtocol())
+			file, strings.Join(ofOtherProtocol, ", "), c.SecurityProtocol())
 	}
 	if unnamed > 0 {
 		others = append(others, human.Count(unnamed, "unrecognized line"))

@@ -135,7 +135,7 @@ func allChecks() []check {
 		{"backups", "Periodic backups, if they are enabled, are up to date", checkBackups},
 		{"tables", "The Iceberg tables, if there are any, keep up with their topics", checkTables},
 		{"connectors", "No connector has failed or has raised an alert", checkConnectors},
-		{queriesCheck, "No SQL query fails, waits for another one, or is paused after a restore", checkQueries},
+		{queriesCheck, "No SQL query fails, waits for another one, or is paused with work to do", checkQueries},
 		{skipsCheck, "No records have been skipped unexpectedly in the last week", checkSkips},
 		{"certificates", "No certificate is about to expire", checkCertificates},
 		{"open-listeners", "Remote clients are authenticated and authorized", checkListeners},

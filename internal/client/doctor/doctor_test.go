@@ -411,6 +411,8 @@ func withQuery(details string) func(*Facts) {
 func queryScenarios() []scenario {
 	return []scenario{
 		{"a paused query", withQuery(`{"state": "PAUSED"}`), "", ""},
+		{"a paused query with lag", withQuery(`{"state": "PAUSED", "lag": 12}`), "queries info", "Q: 12 offsets"},
+		{"a running query with lag", withQuery(`{"state": "RUNNING", "lag": 12}`), "", ""},
 		{"a copied query", withQuery(`{"state": "PAUSED", "copied": true}`), "queries warning", "after a restore"},
 		{"a failing query", withQuery(`{"state": "ERROR", "error": "denied"}`), "queries warning", "Q: denied"},
 		{"a waiting query", withQuery(`{"waitingFor": "P"}`), "queries warning", "Q: waits for P"},

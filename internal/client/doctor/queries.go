@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client/admin"
 )
 
@@ -16,6 +17,7 @@ type Query struct {
 	Details struct {
 		State, Error, WaitingFor string
 		IsCopied                 bool `json:"copied"`
+		Lag                      int64
 		EarlierSkips             admin.Skips
 	} `json:"moldau"`
 }
@@ -35,7 +37,7 @@ func checkQueries(e *examination) {
 	if err := e.Queries.Err; err != nil {
 		e.omitAll(explain(err, "permission to list the SQL queries"))
 	}
-	var failing, copied, waiting []string
+	var failing, copied, waiting, paused []string
 	for _, q := range e.Queries.Value {
 		switch d := q.Details; {
 		case d.IsCopied:
@@ -44,20 +46,23 @@ func checkQueries(e *examination) {
 			failing = append(failing, q.ID+": "+d.Error)
 		case d.WaitingFor != "":
 			waiting = append(waiting, q.ID+": waits for "+d.WaitingFor)
+		case d.State == "PAUSED" && d.Lag > 0:
+			paused = append(paused, q.ID+": "+human.Count(d.Lag, "offset")+" behind")
 		}
 	}
-	report := func(affected []string, participle, hint string) {
+	report := func(severity Severity, affected []string, participle, hint string) {
 		if len(affected) > 0 {
 			e.report(Finding{
-				Severity: Warning, Summary: counted(len(affected), "SQL query", "is", "are") + " " + participle,
+				Severity: severity, Summary: counted(len(affected), "SQL query", "is", "are") + " " + participle,
 				Risk:     "The results are out of date. Records that expire in the sources in the meantime are lost.",
 				Affected: affected, Hint: hint, Command: queriesCommand,
 			})
 		}
 	}
-	report(failing, "failing", "Remove the cause that the error names. The query then continues by itself.")
-	report(copied, "paused after a restore or a copy from another cluster",
+	report(Warning, failing, "failing", "Remove the cause that the error names. The query then continues by itself.")
+	report(Warning, copied, "paused after a restore or a copy from another cluster",
 		"Run RESUME for each query that should run in this cluster. Run PAUSE or TERMINATE for the others.")
-	report(waiting, "waiting for a writer that makes no progress",
+	report(Warning, waiting, "waiting for a writer that makes no progress",
 		"Resume or repair the query or application that it waits for. If that one is no longer used, remove it.")
+	report(Info, paused, "paused with unread records", "Run RESUME for each query whose results are still needed.")
 }

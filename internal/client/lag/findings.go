@@ -185,6 +185,12 @@ func (q *analysis) noConsumerFinding(ps []*Partition) Finding {
 			formatDuration(last.Ago), formatClient(last.Client), last.Kind)
 		f.Evidence = append(f.Evidence, eventEvidence(q.departures[n-1:])...)
 	}
+	if m := QueryGroup.FindStringSubmatch(q.Name); m != nil {
+		f.Hint = fmt.Sprintf("The group belongs to the SQL query %s. If the query is paused, resume it. "+
+			"If it fails, remove the cause that its error names.", printable(m[2]))
+		f.Command = "moldau sql -e 'SHOW QUERIES'"
+		return f
+	}
 	// Do not suggest deleting the group. Its consumers have usually just failed, and they would lose their offsets.
 	f.Hint = "Start the group's consumers. They continue at the offsets that this command shows."
 	f.Command = "moldau groups describe " + human.ShellQuote(q.Name)

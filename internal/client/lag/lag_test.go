@@ -242,3 +242,12 @@ func TestEvidenceAccountsForTotalLag(t *testing.T) {
 		}
 	}
 }
+
+func TestGroupOfStoppedQueryNamesTheQuery(t *testing.T) {
+	g, p := stuckGroup()
+	g.Name, g.State, g.Members, p.Owner = "_moldau-sql-my-service-CTAS_TOTALS_1-0123abcd", "Empty", nil, nil
+	findings := Explain(g, DefaultTolerance).Findings
+	if len(findings) != 1 || !strings.Contains(findings[0].Hint, "the SQL query CTAS_TOTALS_1.") {
+		t.Errorf("got %+v, want a hint that names the query", findings)
+	}
+}

@@ -211,9 +211,9 @@ func (d *diagnosis) flow(r *task.Report) {
 		// The cause of an alert may keep the task from reading, so it may not have caught up.
 		d.note("", "is not writing%s", activity)
 	case !r.PollingSince.IsZero() && d.now.Sub(r.PollingSince) >= idleTime:
-		d.note("If the other system has new data, the source hangs: run "+d.restart+". To do that automatically, "+
-			"set "+catalog.PollTimeoutKey+".",
-			"has received nothing from its source for %s%s", d.since(r.PollingSince), activity)
+		d.note("This is normal while the source has no new data. If it does have new data, run "+d.restart+
+			". To do that automatically, set "+catalog.PollTimeoutKey+".",
+			"is waiting for new data, and has been idle for %s%s", d.since(r.PollingSince), activity)
 	case r.Written > 0:
 		d.note("", "has caught up. Its latest write was %s ago%s", d.since(r.LastWrite), activity)
 	default:

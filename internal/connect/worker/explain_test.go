@@ -21,7 +21,7 @@ func TestDiagnoseSaysWhyNothingFlows(t *testing.T) {
 		{"source", task.Report{Activity: "Waiting for app.log"}, false, "since it started. Its activity is: Waiting"},
 		{"source", task.Report{Read: 3, Written: 3, LastWrite: now}, false, "is writing, and has written 3 records."},
 		{"source", task.Report{Read: 3, Written: 3, LastWrite: now.Add(-time.Hour)}, false, "has caught up"},
-		{"source", task.Report{Written: 3, PollingSince: now.Add(-time.Hour)}, false, "has received nothing"},
+		{"source", task.Report{Written: 3, PollingSince: now.Add(-time.Hour)}, false, "waiting for new data"},
 		{"source", task.Report{Read: 3, Filtered: 3}, true, "the transforms have dropped all"},
 		{"source", task.Report{Problem: "connection refused"}, true, "retrying after an error: connection refused."},
 		{"source", task.Report{Alerts: map[string]string{"slot": "Drop it."}}, true, "the alert slot: Drop it."},

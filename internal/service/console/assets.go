@@ -58,9 +58,9 @@ func readAssets() (map[string]asset, error) {
 
 // servePage serves the HTML of the single-page application, with the user's session embedded in it.
 func (c *console) servePage(w http.ResponseWriter, r *http.Request) {
-	id, brokers := service.IdentityOf(r), ""
+	id, brokers, properties := service.IdentityOf(r), "", ""
 	if id != nil {
-		brokers = id.Brokers()
+		brokers, properties = id.Brokers(), c.host.ClientProperties()
 	}
 	clusterID := ""
 	if id != nil && c.labels.Own.Name == "" {
@@ -71,10 +71,11 @@ func (c *console) servePage(w http.ResponseWriter, r *http.Request) {
 	}
 	session, _ := json.Marshal(struct { // Marshalling strings and booleans cannot fail.
 		service.Session
-		Brokers   string `json:"brokers"`
-		ClusterID string `json:"clusterId"`
-		Labels    Labels `json:"labels"`
-	}{c.host.Session(id), brokers, clusterID, c.labels})
+		Brokers    string `json:"brokers"`
+		Properties string `json:"clientProperties"`
+		ClusterID  string `json:"clusterId"`
+		Labels     Labels `json:"labels"`
+	}{c.host.Session(id), brokers, properties, clusterID, c.labels})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
 	w.Header().Set("Cache-Control", "no-store")

@@ -69,8 +69,8 @@ func TestFirstOverviewHasEarlierTrafficOfAllBrokers(t *testing.T) {
 	if o.History == nil || len(o.History.Points) < 2 {
 		t.Fatalf("history: %v, want at least two points", o.History)
 	}
-	if o.Groups != 1 || len(o.Behind) != 1 {
-		t.Errorf("the overview has %d groups, of which %d are behind; want only billing", o.Groups, len(o.Behind))
+	if o.Groups != 1 || len(o.Behind) != 2 {
+		t.Errorf("%d groups are counted and %d are behind; want 1, and 2 with the query", o.Groups, len(o.Behind))
 	}
 	// Ten records in ten seconds are one per second. Replication, the transaction markers and the commits must not
 	// count. On a slow machine, the records can be spread over two points.

@@ -84,7 +84,7 @@ func (c *console) fromSnapshot(respond func(*view, url.Values) (any, error)) htt
 func (v *view) overviewPage(url.Values) (any, error) {
 	topics := filterAndSort(v.topics, topicOrders()["size"], func(t *topicRow) bool { return !t.Internal })
 	groups := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return !g.isInternal() })
-	behind := filterAndSort(groups, groupOrders()["lag"], func(g *groupRow) bool { return orZero(g.Lag) > 0 })
+	behind := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return orZero(g.Lag) > 0 })
 	o := overview{
 		ClusterID: v.snapshot.Status.ClusterID, HealthError: v.healthError, Problem: v.groupsProblem,
 		Brokers: len(v.snapshot.Status.Health.Brokers),

@@ -47,7 +47,7 @@ func (h *engineHost) Authorize(ctx context.Context, user api.User, p api.Permiss
 		} else if a := action.ACL(); !isAllowed {
 			return types.ErrDenied.Errorf("%s does not have the ACL %v on %v", a.Principal, a.Operation, a.Resource).
 				WithHint("unless a DENY rule applies, this command grants it: %s",
-					h.host.SuggestCommand(a.Hint(acl.Decision{})))
+					h.host.SuggestCommand(ctx, a.Hint(acl.Decision{})))
 		}
 	}
 	return nil

@@ -181,8 +181,8 @@ func (s *source) mismatches(inv *inventory) (errs []error) {
 	unpublished, misnamed := s.unstreamed(inv)
 	if len(unpublished) > 0 {
 		errs = append(errs, connect.Invalidf(setting, "the publication %s lacks %s, so these tables get no change "+
-			"events. Exclude them with table.include.list, or give each a replica identity and run: ALTER PUBLICATION "+
-			"%s ADD TABLE %s", name, tableNames(unpublished), quote(name), quoteTable(unpublished[0].TableID)))
+			"events. Exclude them with table.include.list, or %s", name, tableNames(unpublished),
+			publishAdvice(name, unpublished)))
 	}
 	if len(misnamed) > 0 {
 		names, hint := "their partitions", "Capture all partitions and unset publish.via.partition.root"
@@ -251,4 +251,14 @@ func (s *source) unsupported(inv *inventory) (errs []error) {
 	add(generated, "the server does not stream generated columns. A copy keeps their outdated values. Add them to "+
 		"column.exclude.list")
 	return errs
+}
+
+// publishAdvice says how to add tables to a publication. Its statement adds the first one.
+func publishAdvice(publication string, tables []tableInfo) string {
+	advice := "run: ALTER PUBLICATION " + quote(publication) + " ADD TABLE " + quoteTable(tables[0].TableID)
+	unidentified := slices.DeleteFunc(slices.Clone(tables), func(t tableInfo) bool { return t.HasIdentity })
+	if len(unidentified) == 0 {
+		return advice
+	}
+	return "give " + tableNames(unidentified) + " a replica identity and " + advice
 }

@@ -69,8 +69,9 @@ func (s *source) checkReadable(captured []tableInfo) error {
 		}
 	}
 	if len(denied) > 0 {
-		err = connect.Invalidf("database.user", "the snapshot cannot read %s. Grant the user SELECT on the tables and "+
-			"USAGE on their schemas, or exclude them", tableNames(denied))
+		err = connect.Invalidf("database.user", "the snapshot cannot read %s. Exclude these tables, or grant access "+
+			"to each, as in: GRANT USAGE ON SCHEMA %[2]s TO %[4]s; GRANT SELECT ON %[3]s TO %[4]s", tableNames(denied),
+			quote(denied[0].Namespace), quoteTable(denied[0].TableID), quote(s.db.config.User))
 	}
 	if len(hidden) > 0 {
 		err = errors.Join(err, connect.Invalidf("database.user", "row-level security would hide rows of %s from the "+

@@ -14,6 +14,8 @@ export const session: {
   oidc: boolean;
   readOnly: boolean;
   brokers: string;
+  /** The properties file of a Kafka client, with the placeholders USER and PASSWORD. */
+  clientProperties: string;
   /** Empty before the login, and if the cluster has a name. */
   clusterId: string;
   labels: { own: Label; all: Label[] | null };

@@ -25,6 +25,10 @@ function fieldsIn(records: KafkaRecord[], part: Part) {
 export const availableColumns = (records: KafkaRecord[]) =>
   (["key", "value"] as const).flatMap((part) => [part, ...fieldsIn(records, part).map(([path]) => path)]);
 
+/** Counts the fields that neither have a column nor belong to a key or value that is shown whole. */
+export const hiddenFields = (records: KafkaRecord[], columns: string[]) =>
+  availableColumns(records).filter((c) => isField(c) && !columns.includes(c) && !columns.includes(partOf(c))).length;
+
 /**
  * Chooses fields of a part that most records have and that fit into about `room` characters. It prefers fields that
  * tell the records apart, that are near the top of the document, and that are not lists.

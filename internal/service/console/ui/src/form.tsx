@@ -179,6 +179,7 @@ export function Form(p: FormProps & { cancel?: string }) {
       setState({ problem: (e as Error).message });
     }
   };
+  const equivalent = values && p.command?.(values);
   return (
     <form ref={form} class="card action" aria-label={p.title} tabIndex={-1} onInput={readValues} onSubmit={submit}>
       <h2>{p.title}</h2>
@@ -186,7 +187,7 @@ export function Form(p: FormProps & { cancel?: string }) {
         {p.children}
         {p.confirm && <Field label={`Type ${p.confirm} to confirm`} name="confirm" />}
       </div>
-      {values && p.command && <ShellCommand of={p.command(values)} />}
+      {equivalent && <ShellCommand of={equivalent} />}
       {p.result}
       <Problem text={state.problem} />
       <div class="row">

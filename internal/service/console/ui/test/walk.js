@@ -223,7 +223,7 @@ const steps = {
     await submit({ Since: "", [filter]: "value.amount >" }, "Search");
     await page.getByRole("alert").waitFor();
     await submit({ [filter]: "value.amount >= 580" }, "Search");
-    await expectText(/^2 records found \(60 scanned/);
+    await expectText(/^2 records found \(60 offsets scanned/);
     assert.match(await downloadContents("Export JSON"), /^.*9007199254741050.*\n.*9007199254741051.*\n$/);
     assert.match(await runShownCommand(), /9007199254741051/);
     await submit({ [filter]: "", Key: "order-1" }, "Search");
@@ -754,6 +754,7 @@ const steps = {
     await expectText("The user admin exists");
     await submit({ User: "carol", "Lag of other groups": "visible" }, "Give access");
     await expectText("carol can now read orders, mir*");
+    await expectText('username="carol" password="PASSWORD"');
     await checkPage("read-access");
     await activate("Close");
     await send("POST", "registry/subjects/orders-value/versions", { schema: avro() });

@@ -61,7 +61,7 @@ export function Access({ part = "acls" }: { part?: string }) {
         </>
       }
     >
-      <GrantReadAccess />
+      <GrantReadAccess key={route().query.do} />
       <Tabs base={["access"]} names={["ACLs", "Explain", "Users", "Quotas"]} />
       {part === "acls" && <ACLs />}
       {part === "explain" && <Explain />}

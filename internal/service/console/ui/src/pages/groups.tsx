@@ -76,6 +76,12 @@ export const trend = ({ trend }: GroupRow) =>
       ? "steady"
       : `${trend > 0 ? "growing" : "shrinking"} ${rate(Math.abs(trend))}`;
 
+/** Returns a link to the SQL query that owns a group, if there is one. The pattern is that of lag.QueryGroup. */
+export function queryLink(group: string) {
+  const id = /^_moldau-sql-.+-([^-]+)-[0-9a-f]{8}$/.exec(group)?.[1];
+  return id ? <Link to="sql" name={id} /> : undefined;
+}
+
 export const Groups = () => (
   <Page title="Consumer groups">
     <GroupList />
@@ -136,7 +142,8 @@ export function Group({ name }: { name: string }) {
   const explained = useCommand<Explanation[]>(explain);
   const explanation = explained.data?.[0];
   const lagPoints = useLagHistory(name, described.data?.[0]);
-  const actions = (
+  const query = queryLink(name);
+  const actions = !query && (
     <>
       <IfPermitted action="reset">
         <a class="button" href={href(["groups", name, "reset"])}>
@@ -148,6 +155,7 @@ export function Group({ name }: { name: string }) {
   );
   return (
     <Page title={name} up={["Consumer groups", href(["groups"])]} actions={actions}>
+      {query && <p class="note plain">This group belongs to the SQL query {query}. Manage it on the query's page.</p>}
       <Action
         name="delete"
         title="Delete the group"

@@ -6,7 +6,7 @@ import { bytes, number, rate } from "../format";
 import { href } from "../route";
 import { Facts, Link, Page, Problem, ShellCommand, Show, Table } from "../ui";
 import { Risks } from "./doctor";
-import { type GroupRow, trend } from "./groups";
+import { type GroupRow, queryLink, trend } from "./groups";
 import type { TopicRow } from "./topics";
 
 interface Cluster {
@@ -60,7 +60,7 @@ export function Overview() {
                   rows={c.behind}
                   empty="No groups are lagging."
                   columns={[
-                    ["Group", (g) => <Link to="groups" name={g.group} />],
+                    ["Group", (g) => queryLink(g.group) ?? <Link to="groups" name={g.group} />],
                     [">Lag", (g) => number(g.lag)],
                     [">Trend", trend],
                   ]}

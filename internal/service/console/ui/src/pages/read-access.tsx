@@ -1,8 +1,12 @@
+import { useState } from "preact/hooks";
+import { session } from "../api";
 import { type Command, command, commandLine, read, run } from "../command";
 import { Action, Field, type Values } from "../form";
+import { ShellCommand } from "../ui";
 
 const names = (list = "") => list.split(/[\s,]+/).filter(Boolean);
 const userOf = (v: Values) => v.user.trim().replace(/^User:/, "");
+const isComplete = (v: Values) => !!userOf(v) && names(v.topics).length > 0;
 const groupsOf = (v: Values) => (v.groups.trim() ? names(v.groups) : [`${userOf(v)}-*`]);
 
 /** Returns the commands that allow operations on resources. A name that ends with * is a prefix. */
@@ -25,7 +29,7 @@ const userCommands = (v: Values) => (v.password ? [command("users set", [userOf(
 
 async function grant(v: Values): Promise<string> {
   const user = userOf(v);
-  if (!user || !names(v.topics).length) throw new Error("Enter a user and at least one topic.");
+  if (!isComplete(v)) throw new Error("Enter a user and at least one topic.");
   if (names(v.topics).some((name) => /^[*_]/.test(name)))
     throw new Error(
       "Names that start with * or _ include internal topics, which hold the passwords of connectors and the data of " +
@@ -40,23 +44,44 @@ async function grant(v: Values): Promise<string> {
 }
 
 /** Creates a user and all the ACLs with which that user can consume, browse and query some topics. */
-export const GrantReadAccess = () => (
-  <Action
-    name="grant"
-    title="Give read access"
-    submit="Give access"
-    command={(v) => [...aclCommands(v), ...userCommands(v)].map(commandLine).join(" &&\n")}
-    perform={grant}
-  >
-    <p>
-      The user can consume the topics, see their schemas and settings, browse them here, and query them with SQL. The
-      password creates a new user. Leave it empty for an existing user, a certificate or single sign-on.
-    </p>
-    <Field label="User" name="user" hint="alice" required />
-    <Field label="Password" name="password" type="password" complete="new-password" />
-    <Field label="Topics" name="topics" hint="orders, shop.*" wide required />
-    <Field label="Own consumer groups" name="groups" hint="USER-*" />
-    <Field label="Lag of other groups" name="lag" options={{ "": "hidden", true: "visible" }} />
-    <p class="muted">A name that ends with * is a prefix. Users can join and reset their own consumer groups.</p>
-  </Action>
-);
+export function GrantReadAccess() {
+  const [granted, setGranted] = useState<string>();
+  const perform = async (v: Values) => {
+    setGranted(undefined);
+    const message = await grant(v);
+    setGranted(userOf(v));
+    return message;
+  };
+  return (
+    <Action
+      name="grant"
+      title="Give read access"
+      submit="Give access"
+      command={(v) => (isComplete(v) ? [...aclCommands(v), ...userCommands(v)].map(commandLine).join(" &&\n") : "")}
+      perform={perform}
+      result={granted && <ClientProperties user={granted} />}
+    >
+      <p>
+        The user can consume the topics, see their schemas and settings, browse them here, and query them with SQL. The
+        password creates a new user. Leave it empty for an existing user, a certificate or single sign-on.
+      </p>
+      <Field label="User" name="user" hint="alice" required />
+      <Field label="Password" name="password" type="password" complete="new-password" />
+      <Field label="Topics" name="topics" hint="orders, shop.*" wide required />
+      <Field label="Own consumer groups" name="groups" hint="USER-*" />
+      <Field label="Lag of other groups" name="lag" options={{ "": "hidden", true: "visible" }} />
+      <p class="muted">A name that ends with * is a prefix. Users can join and reset their own consumer groups.</p>
+    </Action>
+  );
+}
+
+function ClientProperties({ user }: { user: string }) {
+  // A name that would need escaping keeps the placeholder.
+  const name = /^[\w.@-]+$/.test(user) ? user : "USER";
+  return (
+    <>
+      <p>Kafka clients of {user} need this properties file. Fill in the password and the paths, if it has any.</p>
+      <ShellCommand snippet of={session.clientProperties.replace('"USER"', `"${name}"`)} />
+    </>
+  );
+}

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { onReload } from "../api";
-import { automaticColumns, isField, partOf } from "../columns";
+import { automaticColumns, hiddenFields, isField, partOf } from "../columns";
 import { command } from "../command";
 import { ActionLink, QueryForm, Field } from "../form";
 import { count, parseTime, number } from "../format";
@@ -60,6 +60,7 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
   const columns = chosen
     ? chosen.split(",").toSorted((a, b) => partOf(a).localeCompare(partOf(b)))
     : automaticColumns(stream.records);
+  const omitted = hiddenFields(stream.records, columns);
   const mismatches = stream.records.filter((r) => r.key?.mismatch || r.value?.mismatch).length;
 
   let summary: string;
@@ -71,7 +72,7 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
     const range = until ? " before the end of the range" : "";
     summary = `The newest ${count(stream.records.length, "record")}${range}${limit}.`;
   } else {
-    const scanned = key || filter ? ` found (${number(stream.scanned ?? 0)} scanned)` : "";
+    const scanned = key || filter ? ` found (${count(stream.scanned ?? 0, "offset")} scanned)` : "";
     const remaining = stream.remaining ? `${number(stream.remaining)} left to scan.` : "";
     const progress = stream.end ? "No more records." : remaining;
     summary = `${count(stream.matched, "record")}${scanned}, oldest first. ${progress}`;
@@ -165,6 +166,9 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
             {lacksProto ? "Choose a .proto file." : stream.running ? "Waiting for records…" : "No records."}
           </p>
         )
+      )}
+      {omitted > 0 && (
+        <p class="muted">The columns leave out {count(omitted, "field")}. Select Columns, or open a record.</p>
       )}
       <ShellCommand of={equivalent} />
     </>
