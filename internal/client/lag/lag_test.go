@@ -246,6 +246,7 @@ func TestEvidenceAccountsForTotalLag(t *testing.T) {
 func TestGroupOfStoppedQueryNamesTheQuery(t *testing.T) {
 	g, p := stuckGroup()
 	g.Name, g.State, g.Members, p.Owner = "_moldau-sql-my-service-CTAS_TOTALS_1-0123abcd", "Empty", nil, nil
+	addRebalances(g, observed.SessionExpired, 70)
 	findings := Explain(g, DefaultTolerance).Findings
 	if len(findings) != 1 || !strings.Contains(findings[0].Hint, "the SQL query CTAS_TOTALS_1.") {
 		t.Errorf("got %+v, want a hint that names the query", findings)
