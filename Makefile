@@ -38,8 +38,7 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
   quick ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
-  analysts-test \
-  arm64-test
+  analysts-test arm64-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -61,7 +60,7 @@ QUICK_network  := $(addprefix broker/internal/,api network peer quota)
 QUICK_security := broker/internal/security internal/security
 QUICK_tiering  := broker/internal/tiering broker/internal/backup internal/objstore
 QUICK_kafka    := internal/kafka
-QUICK_client   := internal/client internal/manifest
+QUICK_client   := internal/client internal/manifest internal/flow
 QUICK_cli      := internal/cli
 QUICK_schema   := internal/schema internal/service/registry
 QUICK_http     := internal/service/console internal/service/rest
