@@ -114,8 +114,11 @@ func TestLoginTokenIsNotSentOverPlainHTTPOrToOtherHosts(t *testing.T) {
 		base, broker string
 		isSent       bool
 	}{
-		{"https://k", "", true}, {"https://listed", "k:9092", true},
-		{"https://other", "", false}, {"http://k", "", false}, {"http://listed", "k:9092", false},
+		{"https://k", "", true},
+		{"https://listed", "k:9092", true},
+		{"https://other", "", false},
+		{"http://k", "", false},
+		{"http://listed", "k:9092", false},
 	} {
 		e := &endpoint{base: test.base, broker: test.broker, needsToken: true, token: "secret", tokenUsed: time.Now()}
 		req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, e.base, nil))

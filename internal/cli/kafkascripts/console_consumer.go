@@ -155,7 +155,7 @@ func takeFetchOptions(props *consoleProperties, reset kgo.Offset) []kgo.Opt {
 		// Refresh the metadata often, because the topic may not exist yet.
 		kgo.MetadataMaxAge(props.takeMillis("metadata.max.age.ms", 2*time.Second)),
 	}
-	if props.takeBool("allow.auto.create.topics", "true") {
+	if props.takeBool("allow.auto.create.topics") {
 		opts = append(opts, kgo.AllowAutoTopicCreation())
 	}
 	return opts
@@ -216,7 +216,7 @@ func (c *consoleConsumer) subscribe() error {
 // with a random name and commits nothing, which has the same output as reading without a group.
 func (c *consoleConsumer) joinGroup(props *consoleProperties) error {
 	group := props.take("group.id", c.in.value("group"))
-	commits := props.takeBool("enable.auto.commit", "true")
+	commits := props.takeBool("enable.auto.commit")
 	interval := props.takeMillis("auto.commit.interval.ms", 5*time.Second)
 	member := takeMemberOptions(props)
 	switch {

@@ -142,7 +142,7 @@ func newProducer(in *invocation, props *consoleProperties, transactionalID strin
 			kgo.UnknownTopicRetries(-1),
 		},
 	}
-	p.isIdempotent = props.takeBool("enable.idempotence", "true") && acks == kgo.AllISRAcks()
+	p.isIdempotent = props.takeBool("enable.idempotence") && acks == kgo.AllISRAcks()
 	if !p.isIdempotent {
 		p.opts = append(p.opts, kgo.DisableIdempotentWrite())
 	}

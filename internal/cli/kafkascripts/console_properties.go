@@ -77,8 +77,9 @@ func (p *consoleProperties) takeMillis(key string, fallback time.Duration) time.
 	return time.Duration(p.takeInt(key, millis(fallback))) * time.Millisecond
 }
 
-func (p *consoleProperties) takeBool(key, fallback string) bool {
-	return takeChoice(p, key, fallback, map[string]bool{"true": true, "false": false})
+// takeBool takes a Boolean property whose default is true.
+func (p *consoleProperties) takeBool(key string) bool {
+	return takeChoice(p, key, "true", map[string]bool{"true": true, "false": false})
 }
 
 // takeChoice takes a property whose value must be a key of choices, in any case.

@@ -154,7 +154,7 @@ func (t *consumerPerfTest) configure() (err error) {
 
 // groupOptions returns the options that commit offsets and measure rebalances.
 func (t *consumerPerfTest) groupOptions(props *consoleProperties) []kgo.Opt {
-	commits := props.takeBool("enable.auto.commit", "true")
+	commits := props.takeBool("enable.auto.commit")
 	autoCommit := kgo.Opt(kgo.AutoCommitInterval(props.takeMillis("auto.commit.interval.ms", 5*time.Second)))
 	if !commits {
 		autoCommit = kgo.DisableAutoCommit()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -146,13 +147,14 @@ func TestExportReproducesTheClusterOnAnEmptyOne(t *testing.T) {
 			t.Errorf("the export contains %q:\n%s", unwanted, exported)
 		}
 	}
-	source.wantNoChanges(exported, manifest.PrunableKinds()...)
+	// These clusters have no SQL service, so their exports have no section sql.
+	kinds := slices.DeleteFunc(manifest.PrunableKinds(), func(k manifest.Kind) bool { return k == manifest.SQL })
+	source.wantNoChanges(exported, kinds...)
 	target.apply(exported)
 	if diff := cmp.Diff(exported, target.export()); diff != "" {
 		t.Errorf("the copy differs (-source +copy):\n%s", diff)
 	}
-	target.apply(strings.Replace(empty, "schemas: []", "schemas: [{compatibility: BACKWARD}]", 1),
-		manifest.PrunableKinds()...)
+	target.apply(strings.Replace(empty, "schemas: []", "schemas: [{compatibility: BACKWARD}]", 1), kinds...)
 	if diff := cmp.Diff(empty, target.export()); diff != "" {
 		t.Errorf("the cluster is not empty after pruning (-want +got):\n%s", diff)
 	}

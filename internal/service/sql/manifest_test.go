@@ -238,7 +238,8 @@ func TestExportAppliesToEmptyCluster(t *testing.T) {
 	if onlySQL := n.export(manifest.SQL); !strings.HasSuffix(exported, onlySQL[strings.Index(onlySQL, "sql:"):]) {
 		t.Errorf("the section differs if it is exported alone:\n%s", onlySQL)
 	}
-	if plan, got = empty.plan(exported); plan == nil {
+	plan, got = empty.plan(exported)
+	if plan == nil {
 		t.Fatal(got)
 	}
 	must.OK(t, empty.Apply(t.Context(), plan))

@@ -29,9 +29,12 @@ type ordersTable struct{}
 
 func (ordersTable) Columns() []catalog.Column {
 	return []catalog.Column{
-		{Name: "ID", Type: types.Integer, Role: catalog.Key}, {Name: "CUSTOMER", Type: types.String},
-		{Name: "PRICE", Type: types.Decimal(6, 2)}, {Name: "QTY", Type: types.Bigint},
-		{Name: "PLACED", Type: types.Timestamp}, {Name: "PAID", Type: types.Boolean},
+		{Name: "ID", Type: types.Integer, Role: catalog.Key},
+		{Name: "CUSTOMER", Type: types.String},
+		{Name: "PRICE", Type: types.Decimal(6, 2)},
+		{Name: "QTY", Type: types.Bigint},
+		{Name: "PLACED", Type: types.Timestamp},
+		{Name: "PAID", Type: types.Boolean},
 	}
 }
 

@@ -1,9 +1,8 @@
 package syntax
 
 import (
-	"strings"
-
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/alecthomas/participle/v2/lexer"
