@@ -500,7 +500,7 @@ const steps = {
     await activate("Close");
     await activate(/^\d+$/);
     await expectText("Avro", '"id": 9223372036854775807');
-    await activate("Schema 3");
+    await activate(/^Schema \d+$/);
     await activate("fresh-value");
     await runAction("Delete", { "Type fresh-value to confirm": "fresh-value" }, "Delete the subject");
     await expectHeading("Schemas");
