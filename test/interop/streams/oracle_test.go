@@ -53,6 +53,8 @@ func TestGeneratorKnowsEveryOperator(t *testing.T) {
 	known = append(known, "Relocate", "RepartitionTable", "Rewrite", "SingleTask")
 	// Only aligned event time uses these methods, and Java has no such mode. Package task tests them.
 	known = append(known, "KeepTableHistory", "SortInput")
+	// Java's DSL has no such operators. Package streams tests them.
+	known = append(known, "Late", "ReportUnjoinedRows", "SetTime")
 	for _, fact := range requiredCoverage() {
 		variant, _, _ := strings.Cut(fact, ":")
 		known = append(known, strings.Fields(variant)...)
