@@ -38,7 +38,7 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
   quick ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
-  analysts-test arm64-test
+  analysts-test arm64-test kafka-tests kafka-tests-quick
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -388,7 +388,34 @@ streams-test: build $(NEEDJARS) bin/streams/complete ## compare package streams 
 	$(WITHJARS) $(E2E) -timeout 2h -parallel 8 ./$(STREAMS) $(BINARY) -jars $(CURDIR)/bin/streams \
 	  $(if $(CASES),-cases $(CASES)) $(if $(FIRST_CASE),-seed $(FIRST_CASE))
 
-ci-downloads: $(NEEDJARS) $(DATABASES) $(SQL_CLIENTS) bin/streams/complete bin/docs-venv/complete
+KAFKA_TESTS    := test/interop/kafkatests
+KAFKA_VERSIONS := $(patsubst $(KAFKA_TESTS)/%/pom.xml,%,$(wildcard $(KAFKA_TESTS)/*/pom.xml))
+KAFKA_JARS     := $(KAFKA_VERSIONS:%=bin/kafka-tests/%/jars/complete)
+KAFKA_ADAPTERS := $(KAFKA_VERSIONS:%=bin/kafka-tests/%/adapter/complete)
+# These JVMs end before the optimizing compiler would pay off.
+SHORT_JVM      := -XX:TieredStopAtLevel=1 -XX:+UseSerialGC
+
+$(KAFKA_JARS): bin/kafka-tests/%/jars/complete: $(KAFKA_TESTS)/%/pom.xml $(KAFKA_TESTS)/pom.xml
+	rm -rf $(@D)
+	MAVEN_OPTS='$(SHORT_JVM)' mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	@touch $@
+
+$(KAFKA_ADAPTERS): bin/kafka-tests/%/adapter/complete: bin/kafka-tests/%/jars/complete $(wildcard $(KAFKA_TESTS)/adapter/*)
+	rm -rf $(@D)
+	javac $(SHORT_JVM:%=-J%) -proc:none -cp '$(<D)/*' -d $(@D)/classes $(KAFKA_TESTS)/adapter/*.java
+	cp $(KAFKA_TESTS)/adapter/log4j2.properties $(@D)/classes
+	for target in moldau kafka; do \
+	  java $(SHORT_JVM) -cp '$(@D)/classes:$(<D)/*' kafkatests.Patch $$target $(@D)/$$target || exit 1; done
+	@touch $@
+
+# TESTS holds flags and patterns: see test/interop/kafkatests/README.md.
+kafka-tests: build $(KAFKA_ADAPTERS) ## run Apache Kafka's own integration tests, or those in TESTS (needs Java 17 and Maven; takes hours)
+	$(GO) run ./$(KAFKA_TESTS) $(TESTS)
+
+kafka-tests-quick: ## run a selection of Apache Kafka's integration tests (needs Java 17 and Maven; 5 minutes)
+	$(MAKE) kafka-tests TESTS='-parallel 1 @$(KAFKA_TESTS)/quick.txt'
+
+ci-downloads: $(KAFKA_JARS) $(NEEDJARS) $(DATABASES) $(SQL_CLIENTS) bin/streams/complete bin/docs-venv/complete
 	cd tools && $(GO) mod download
 
 sql-conformance: ## run ksqlDB's query validation tests in the directory KSQL_TESTS; writes docs/internals/ksqldb-comparison.md

@@ -1,0 +1,117 @@
+package kafkatests;
+
+import java.util.Map;
+import kafka.server.ControllerServer;
+import kafka.server.SharedServer;
+import org.apache.kafka.common.network.ListenerName;
+import org.apache.kafka.metadata.BrokerState;
+import org.apache.kafka.metadata.KRaftMetadataCache;
+import org.apache.kafka.server.common.KRaftVersion;
+
+/**
+ * Answers the calls that tests make on Kafka's server objects. Tests mostly use them to wait for a state. A view shows
+ * only what the Moldau process has produced: its metadata log, its metrics, its files and its responses.
+ */
+public final class ServerViews {
+    private final Node node;
+
+    private ServerViews(Node node) {
+        this.node = node;
+    }
+
+    /** Called by the rewritten methods of BrokerServer, ControllerServer and SharedServer. */
+    public static Object call(SharedServer shared, Object server, String method, Object[] args, Class<?> type)
+        throws Exception {
+        return new ServerViews(Node.of(shared)).answer(server, method, args, type);
+    }
+
+    private Object answer(Object server, String method, Object[] args, Class<?> type) throws Exception {
+        return switch (method) {
+            case "startup" -> start(server);
+            case "shutdown" -> stop(server);
+            case "awaitShutdown" -> null;
+            case "isShutdown" -> !node.isBrokerUp();
+            case "brokerState" -> brokerState();
+            case "boundPort" -> boundPort(args, type);
+            case "socketServer" -> new View(type).on("boundPort", this::boundPort).on("config", () -> node.config).build();
+            case "lifecycleManager" -> lifecycleManager(type);
+            case "dataPlaneRequestProcessor" -> requestProcessor(type);
+            case "groupCoordinator" -> groupCoordinator(type);
+            case "metadataCache" -> metadataCache(node);
+
+            case "logManager" -> new LogViews(node).logManager(type);
+            case "replicaManager" -> new LogViews(node).replicaManager(type);
+
+            case "controller" -> new ControllerViews(node).controller(type);
+            case "raftManager" -> new ControllerViews(node).raftManager(type);
+            case "loader" -> new ControllerViews(node).loader(type);
+
+            case "authorizerPlugin" -> new SecurityViews(node).authorizer();
+            case "credentialProvider" -> new SecurityViews(node).credentialProvider(type);
+            case "tokenCache" -> new SecurityViews(node).tokenCache(type);
+
+            default -> throw new NotApplicable("uses " + server.getClass().getSimpleName() + "." + method);
+        };
+    }
+
+    static Object metadataCache(Node node) throws Exception {
+        KRaftMetadataCache cache = new KRaftMetadataCache(node.config.nodeId(), () -> KRaftVersion.KRAFT_VERSION_0);
+        return new View(KRaftMetadataCache.class).otherwise(() -> {
+            cache.setImage(node.metadata.image());
+            return cache;
+        }).build();
+    }
+
+    private Object start(Object server) throws Exception {
+        if (server instanceof ControllerServer controller) {
+            node.startController();
+            controller.socketServerFirstBoundPortFuture().complete(node.settings.controllerPort());
+        } else {
+            node.startBroker();
+        }
+        return null;
+    }
+
+    private Object stop(Object server) throws Exception {
+        if (server instanceof ControllerServer) {
+            node.stopController();
+        } else {
+            node.stopBroker();
+        }
+        return null;
+    }
+
+    private BrokerState brokerState() {
+        return node.isBrokerUp() ? BrokerState.RUNNING : BrokerState.NOT_RUNNING;
+    }
+
+    private Object boundPort(Object[] args, Class<?> type) {
+        return node.settings.port(((ListenerName) args[0]).value());
+    }
+
+    private Object lifecycleManager(Class<?> type) throws Exception {
+        return new View(type)
+            .on("state", this::brokerState)
+            .on("brokerEpoch", () -> node.metadata.image().cluster().broker(node.config.nodeId()).epoch())
+            .build();
+    }
+
+    private Object requestProcessor(Class<?> type) throws Exception {
+        return new View(type)
+            .on("metadataCache", () -> metadataCache(node))
+            .on("authorizerPlugin", new SecurityViews(node)::authorizer)
+            .on("brokerId", node.config::nodeId)
+            .on("isConsumerGroupProtocolEnabled",
+                () -> node.config.getList("group.coordinator.rebalance.protocols").contains("consumer")
+                    && node.metadata.image().features().finalizedVersions().getOrDefault("group.version", (short) 0) > 0)
+            .build();
+    }
+
+    /** The harness asks for these settings when it creates the offsets topic itself. No test checks them. */
+    private Object groupCoordinator(Class<?> type) throws Exception {
+        return new View(type)
+            .on("groupMetadataTopicConfigs", () -> Map.of("cleanup.policy", "compact", "compression.type", "producer",
+                "segment.bytes", node.config.getInt("offsets.topic.segment.bytes").toString()))
+            .build();
+    }
+}

@@ -1,0 +1,159 @@
+package kafkatests;
+
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.nio.channels.ServerSocketChannel;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Properties;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import kafka.server.KafkaConfig;
+import kafka.server.SharedServer;
+import org.apache.kafka.common.Endpoint;
+import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.config.types.Password;
+import scala.jdk.javaapi.CollectionConverters;
+
+/**
+ * Writes the settings that a test chose for a Kafka node as the settings of a Moldau process. Every change that this
+ * class makes is a condition of the run, and must be stated on the generated page.
+ */
+final class Settings {
+    private final SharedServer shared;
+    private final KafkaConfig config;
+    private final Map<String, Integer> ports = new ConcurrentHashMap<>();
+    private final List<LoginRelay> relays = new CopyOnWriteArrayList<>();
+    private volatile int httpPort;
+
+    Settings(SharedServer shared) {
+        this.shared = shared;
+        config = shared.brokerConfig();
+    }
+
+    /** Chooses the ports for a new process, and returns its settings. */
+    Properties prepare(boolean withBroker) throws Exception {
+        Properties properties = new Properties();
+        config.originals().forEach((key, value) -> {
+            if (value != null) {
+                properties.put(key, text(value));
+            }
+        });
+        properties.computeIfPresent("listener.security.protocol.map", (k, v) -> v.toString().replaceAll(",+$", "")); // TEMPORARY
+        // Both brokers have a default directory outside the test's directories.
+        if (!properties.containsKey("log.dirs") && !properties.containsKey("log.dir")) {
+            properties.put("log.dirs", config.metadataLogDir());
+        }
+        if (!withBroker) {
+            properties.put("process.roles", "controller");
+        }
+        setListeners(properties, withBroker);
+        setVoters(properties);
+        httpPort = Ports.next();
+        properties.put("moldau.http.listener", "localhost:" + httpPort);
+        for (String service : List.of("registry", "rest", "connect", "sql")) {
+            properties.put("moldau." + service + ".listener", "");
+        }
+        return properties;
+    }
+
+    /** Closes what prepare has opened. */
+    void release() {
+        relays.forEach(LoginRelay::close);
+        relays.clear();
+    }
+
+    boolean hasRole(String role) {
+        return text(config.originals().get("process.roles")).contains(role);
+    }
+
+    /** Returns the port to which the clients of a listener connect. */
+    int port(String listener) {
+        Integer port = ports.get(listener.toUpperCase(Locale.ROOT));
+        if (port == null) {
+            throw new KafkaException("listener " + listener + " is not open");
+        }
+        return port;
+    }
+
+    int controllerPort() {
+        return port(config.controllerListenerNames().get(0));
+    }
+
+    int httpPort() {
+        return httpPort;
+    }
+
+    private void setListeners(Properties properties, boolean withBroker) throws Exception {
+        Map<String, String> users = LoginRelay.replacePrincipalBuilder(config, properties, withBroker);
+        List<String> listeners = new ArrayList<>();
+        List<String> advertised = new ArrayList<>();
+        for (Endpoint endpoint : CollectionConverters.asJava(config.listeners())) {
+            String name = endpoint.listener();
+            if (withBroker || config.controllerListenerNames().contains(name)) {
+                listeners.add(name + "://localhost:" + open(endpoint, users.get(name)));
+                advertised.add(name + "://localhost:" + port(name));
+            }
+        }
+        properties.put("listeners", String.join(",", listeners));
+        String given = (String) properties.remove("advertised.listeners");
+        if (withBroker && given != null) {
+            properties.put("advertised.listeners",
+                Stream.of(given.split(",")).map(String::trim).map(this::withPort).collect(Collectors.joining(",")));
+        } else if (!users.isEmpty()) {
+            properties.put("advertised.listeners", String.join(",", advertised));
+        }
+    }
+
+    /**
+     * Takes the port that the harness has reserved for a listener, and returns the port on which the node must listen.
+     * The two differ if a relay logs the clients in as the given user.
+     */
+    private int open(Endpoint endpoint, String user) throws IOException {
+        ServerSocketChannel reserved = shared.socketFactory()
+            .openServerSocket(endpoint.listener(), new InetSocketAddress("localhost", endpoint.port()), -1, -1);
+        ports.put(endpoint.listener(), reserved.socket().getLocalPort());
+        if (user == null) {
+            reserved.close();
+            return port(endpoint.listener());
+        }
+        int target = Ports.next();
+        relays.add(new LoginRelay(reserved, target, user));
+        return target;
+    }
+
+    /** Replaces port 0 in an advertised listener with the chosen port. */
+    private String withPort(String listener) {
+        return listener.endsWith(":0") ? listener.replaceFirst("0$", "" + port(listener.split(":")[0])) : listener;
+    }
+
+    /** The Scala harness sets the controller's port to 0, and passes the real port to its brokers in memory. */
+    private void setVoters(Properties properties) throws Exception {
+        if (!properties.getProperty("controller.quorum.voters", "").endsWith(":0")) {
+            return;
+        }
+        properties.put("controller.quorum.voters", hasRole("controller")
+            ? config.nodeId() + "@localhost:" + controllerPort()
+            : shared.controllerQuorumVotersFuture().get().entrySet().stream()
+                .map(voter -> voter.getKey() + "@localhost:" + voter.getValue().getPort())
+                .collect(Collectors.joining(",")));
+    }
+
+    private static String text(Object value) {
+        if (value instanceof Password password) {
+            return password.value();
+        }
+        if (value instanceof Class<?> type) {
+            return type.getName();
+        }
+        if (value instanceof Collection<?> list) {
+            return list.stream().map(Settings::text).collect(Collectors.joining(","));
+        }
+        return value.toString();
+    }
+}

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+)
+
+// expectedFile lists the cases that do not pass. Its first lines explain the format.
+const expectedFile = "expected.txt"
+
+// kind says why a case does not pass.
+type kind string
+
+const (
+	differs       kind = "differs"
+	flaky         kind = "flaky"
+	notApplicable kind = "not applicable"
+	failsOnKafka  kind = "fails on Kafka"
+)
+
+// expectation gives the reason why some cases do not pass.
+type expectation struct {
+	kind   kind
+	reason string
+	tests  []casePattern
+}
+
+// casePattern selects the cases of the matching methods whose names contain a text.
+type casePattern struct {
+	methods, text string
+}
+
+type expectations []expectation
+
+func readExpectations(path string) (expectations, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return parseExpectations(string(text))
+}
+
+func parseExpectations(text string) (expectations, error) {
+	var all expectations
+	for paragraph := range strings.SplitSeq(text, "\n\n") {
+		var e expectation
+		var words []string
+		for line := range strings.Lines(paragraph) {
+			if test, ok := strings.CutPrefix(line, "- "); ok {
+				methods, text, _ := strings.Cut(strings.TrimSpace(test), " ")
+				e.tests = append(e.tests, casePattern{methods, text})
+			} else if line[0] != '#' {
+				words = append(words, strings.Fields(line)...)
+			}
+		}
+		if len(words) == 0 && len(e.tests) == 0 {
+			continue
+		}
+		label, reason, _ := strings.Cut(strings.Join(words, " "), ": ")
+		e.kind, e.reason = kind(label), reason
+		known := slices.Contains([]kind{differs, flaky, notApplicable, failsOnKafka}, e.kind)
+		if !known || e.reason == "" || len(e.tests) == 0 {
+			return nil, fmt.Errorf("%s: this entry needs a kind, a reason and tests:\n%s", expectedFile, paragraph)
+		}
+		all = append(all, e)
+	}
+	return all, nil
+}
+
+// check returns an error for each listed test that does not exist.
+func (all expectations) check(catalog []method) error {
+	var errs []error
+	for _, e := range all {
+		for _, test := range e.tests {
+			if !matchesAny(catalog, test.methods) {
+				errs = append(errs, fmt.Errorf("%s lists %s, which matches no test", expectedFile, test.methods))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// onKafka returns the expectations for a run on Kafka's own brokers.
+func (all expectations) onKafka() expectations {
+	return slices.DeleteFunc(slices.Clone(all), func(e expectation) bool { return e.kind != failsOnKafka })
+}
+
+// kindOf returns the kind of the first entry that lists the case, or "" if the case is expected to pass.
+func (all expectations) kindOf(m method, c testCase) kind {
+	for _, e := range all {
+		for _, test := range e.tests {
+			if m.matches(test.methods) && strings.Contains(c.Name, test.text) {
+				return e.kind
+			}
+		}
+	}
+	return ""
+}
+
+// isNewFailure reports whether the case did not pass and is not listed.
+func (all expectations) isNewFailure(m method, c testCase) bool {
+	return c.unsuccessful() && all.kindOf(m, c) == ""
+}
+
+// surprises describes each way in which a result differs from the expected one.
+func (all expectations) surprises(r result) []string {
+	var found []string
+	for _, c := range r.Cases {
+		kind := all.kindOf(r.method, c)
+		switch {
+		case all.isNewFailure(r.method, c):
+			found = append(found, fmt.Sprintf("%s: %s: %.300s", c.Name, c.Status, strings.Join(strings.Fields(c.Detail), " ")))
+		case c.Status == passed && kind != "" && kind != flaky:
+			found = append(found, fmt.Sprintf("%s: passed, so remove it from %s", c.Name, expectedFile))
+		}
+	}
+	return found
+}

@@ -1,0 +1,228 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// batchSize is the greatest number of methods in a request. The methods of a request share the set-up of their class.
+// Smaller requests spread a large class over the workers, and lose less if the run is interrupted.
+const batchSize = 8
+
+// run runs methods on several workers.
+type run struct {
+	options
+	expected       expectations
+	build, machine string
+
+	mu      sync.Mutex // mu guards the fields below, and the output.
+	journal *journal
+	pending [][]method
+	total   int
+	done    int
+}
+
+// execute runs the methods, and returns an error unless all have the expected result.
+func (r *run) execute(ctx context.Context, methods []method) error {
+	start := time.Now()
+	version, err := exec.CommandContext(ctx, r.binary, "version").Output()
+	if err != nil {
+		return fmt.Errorf("run %s: %w", r.binary, err)
+	}
+	r.build, _, _ = strings.Cut(string(version), "\n")
+	r.machine = fmt.Sprintf("%s/%s with %d CPUs, %d tests at a time",
+		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), r.parallel)
+	todo := slices.DeleteFunc(slices.Clone(methods), func(m method) bool { return r.resume && r.isAsExpected(m) })
+	r.pending, r.total = batches(todo), len(todo)
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var workers sync.WaitGroup
+	for range r.parallel {
+		workers.Go(func() {
+			if err := r.work(ctx); err != nil {
+				cancel(err)
+			}
+		})
+	}
+	workers.Wait()
+	if ctx.Err() != nil {
+		return fmt.Errorf("stopped after %d of %d methods, and -resume continues: %w", r.done, r.total, context.Cause(ctx))
+	}
+	return r.summarize(methods, time.Since(start))
+}
+
+func (r *run) isAsExpected(m method) bool {
+	result, ok := r.journal.results[m]
+	return ok && len(r.expected.surprises(result)) == 0
+}
+
+// batches divides methods, which are ordered by class, into requests.
+func batches(methods []method) [][]method {
+	var all [][]method
+	for _, m := range methods {
+		last := len(all) - 1
+		if last >= 0 && len(all[last]) < batchSize && all[last][0].Module == m.Module && all[last][0].Class == m.Class {
+			all[last] = append(all[last], m)
+		} else {
+			all = append(all, []method{m})
+		}
+	}
+	return all
+}
+
+// work runs batches until none is left.
+func (r *run) work(ctx context.Context) error {
+	s := &session{options: r.options}
+	defer s.stop()
+	for batch := r.take(); batch != nil; batch = r.take() {
+		cases, err := s.run(ctx, batch, nil)
+		if err != nil {
+			return err
+		}
+		for _, m := range batch {
+			result := result{method: m, Build: r.build, Machine: r.machine, Time: time.Now().UTC()}
+			if result.Cases, err = r.retry(ctx, s, m, cases[m.Name]); err != nil {
+				return err
+			}
+			if err := r.record(result); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// retry runs the new failures among the cases of a method again, as Kafka's own build does. Many of the tests depend on
+// timing. A case that passes later keeps the report of its failure.
+func (r *run) retry(ctx context.Context, s *session, m method, cases []testCase) ([]testCase, error) {
+	isNew := func(c testCase) bool { return c.Status == failed && r.expected.isNewFailure(m, c) }
+	for retries := 1; retries < r.attempts && slices.ContainsFunc(cases, isNew); retries++ {
+		var kept []testCase
+		var ids []string
+		var report string
+		for _, c := range cases {
+			if isNew(c) {
+				ids, report = append(ids, c.ID), cmp.Or(report, c.Report)
+			} else {
+				kept = append(kept, c)
+			}
+		}
+		if slices.Contains(ids, "") { // The failure belongs to no single case.
+			kept, ids = nil, nil
+		}
+		again, err := s.run(ctx, []method{m}, ids)
+		if err != nil {
+			return nil, err
+		}
+		cases = kept
+		for _, c := range again[m.Name] {
+			c.Retries, c.Report = retries, cmp.Or(c.Report, report)
+			cases = append(cases, c)
+		}
+	}
+	return cases, nil
+}
+
+func (r *run) take() []method {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.pending) == 0 {
+		return nil
+	}
+	batch := r.pending[0]
+	r.pending = r.pending[1:]
+	return batch
+}
+
+// record stores a result and prints the progress.
+func (r *run) record(result result) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.done++
+	surprises := r.expected.surprises(result)
+	verdict := "ok"
+	if len(surprises) > 0 {
+		verdict = "FAIL"
+	}
+	fmt.Printf("%d/%d %s %s (%s)\n", r.done, r.total, verdict, result.method, r.expected.count(result))
+	for _, surprise := range surprises {
+		fmt.Println("\t" + surprise)
+	}
+	return r.journal.add(result)
+}
+
+func (r *run) summarize(methods []method, elapsed time.Duration) error {
+	var sum counts
+	unexpected := 0
+	for _, m := range methods {
+		sum.add(r.expected.count(r.journal.results[m]))
+		if !r.isAsExpected(m) {
+			unexpected++
+			fmt.Printf("--- FAIL: %s\n\t%s\n", m, r.journal.reportFile(m))
+		}
+	}
+	if unexpected > 0 {
+		return fmt.Errorf("%d of %d methods had an unexpected result (%s)", unexpected, len(methods), sum)
+	}
+	fmt.Printf("ok\tkafkatests\t%.0fs\t%d methods (%s)\n", elapsed.Seconds(), len(methods), sum)
+	return nil
+}
+
+// session runs requests on one worker after another. Starting a JVM takes longer than most tests, so a worker is
+// replaced only if it has the wrong jars, or if a test has left threads behind that could disturb the next one.
+type session struct {
+	options
+	worker *worker
+}
+
+// run runs methods of one class, or only their cases with the given IDs, and returns at least one case for each method
+// name. It returns an error only if the run cannot continue.
+func (s *session) run(ctx context.Context, methods []method, ids []string) (map[string][]testCase, error) {
+	if s.worker == nil || s.worker.version != methods[0].version() {
+		s.stop()
+		var err error
+		if s.worker, err = startWorker(ctx, s.options, methods[0].version()); err != nil {
+			return nil, err
+		}
+	}
+	req := request{Class: methods[0].Class, IDs: append([]string{}, ids...)}
+	for _, m := range methods {
+		req.Methods = append(req.Methods, m.Name)
+	}
+	cases, workerErr := s.worker.run(req)
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	if workerErr != nil || s.worker.spoiled {
+		s.stop()
+	}
+	byMethod := map[string][]testCase{}
+	for _, c := range cases {
+		byMethod[c.Method] = append(byMethod[c.Method], c)
+	}
+	for _, name := range req.Methods {
+		switch {
+		case workerErr != nil:
+			// Any of the methods may have cases that did not run.
+			byMethod[name] = []testCase{{Method: name, Name: name, Status: failed, Detail: workerErr.Error()}}
+		case len(byMethod[name]) == 0:
+			byMethod[name] = []testCase{{Method: name, Name: name, Status: failed, Detail: "JUnit ran no case"}}
+		}
+	}
+	return byMethod, nil
+}
+
+func (s *session) stop() {
+	if s.worker != nil {
+		s.worker.stop()
+		s.worker = nil
+	}
+}
