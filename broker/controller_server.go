@@ -85,6 +85,10 @@ func (c *controllerServer) openQuorum() (err error) {
 	if err != nil {
 		return err
 	}
+	bootstrap, err := s.dirs.BootstrapRecords()
+	if err != nil {
+		return err
+	}
 	transport := c.newRaftChannel(endpoints)
 	s.tasks.OnClose(transport.Close)
 	c.quorum, err = quorum.Open(quorum.Options{
@@ -101,7 +105,7 @@ func (c *controllerServer) openQuorum() (err error) {
 			Config:    s.static,
 			Logger:    s.logger,
 		}),
-		Bootstrap:          metadata.BootstrapRecords(metadata.NewestMetadataVersion),
+		Bootstrap:          bootstrap,
 		Transport:          transport,
 		Logger:             s.logger,
 		SegmentBytes:       int64(b.MetadataLogSegmentBytes),

@@ -308,7 +308,7 @@ func (a *Adoption) Apply() error {
 	}
 	a.ClusterID = a.dirs.ClusterID
 	return a.dirs.BootstrapCluster(membership.Endpoints(a.static.Broker.AdvertisedControllerListeners),
-		a.records(time.Now())...)
+		append(metadata.BootstrapRecords(metadata.NewestMetadataVersion), a.records(time.Now())...))
 }
 
 // records returns the initial metadata records of the new cluster, except for the feature levels.

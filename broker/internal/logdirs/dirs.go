@@ -243,9 +243,9 @@ func syncAncestors(fsys vfs.FS, path string) error {
 }
 
 // BootstrapCluster creates the metadata log of a new cluster in which this node is the only controller. The log starts
-// with the newest feature levels, followed by records. Call Format first.
-func (d *Dirs) BootstrapCluster(endpoints []quorum.Endpoint, records ...metadata.Record) error {
-	o := quorum.FormatOptions{Records: append(metadata.BootstrapRecords(metadata.NewestMetadataVersion), records...)}
+// with records, which must include the feature levels. Call Format first.
+func (d *Dirs) BootstrapCluster(endpoints []quorum.Endpoint, records []metadata.Record) error {
+	o := quorum.FormatOptions{Records: records}
 	if len(d.config.Voters) == 0 {
 		o.Voters = []quorum.Voter{quorum.StandaloneVoter(d.config.NodeID, d.MetadataDirID(), endpoints...)}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/membership"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/kraft/snapshot"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -107,10 +108,27 @@ func (d *Dirs) createMetadataLog(outcome membership.Outcome, endpoints []quorum.
 	if err != nil {
 		return err
 	}
+	records, err := d.BootstrapRecords()
+	if err != nil {
+		return err
+	}
+	records = append(records, users...)
 	d.logger.Info("Creating a new cluster", "cluster.id", d.ClusterID, "voters", max(1, len(outcome.Voters)))
 	if len(outcome.Voters) == 0 {
-		return d.BootstrapCluster(endpoints, users...)
+		return d.BootstrapCluster(endpoints, records)
 	}
-	records := append(metadata.BootstrapRecords(metadata.NewestMetadataVersion), users...)
 	return format(quorum.FormatOptions{Voters: outcome.Voters, Records: records})
+}
+
+// BootstrapRecords returns the first records of a new cluster whose bootstrap snapshot has none. These are the feature
+// levels and users with which an older Kafka has formatted the directory, or else the newest feature levels.
+func (d *Dirs) BootstrapRecords() ([]metadata.Record, error) {
+	legacy, err := snapshot.ReadLegacyBootstrap(d.fs, d.config.MetadataDir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return metadata.BootstrapRecords(metadata.NewestMetadataVersion), nil
+	case err != nil:
+		return nil, fmt.Errorf("%w; delete the file if the cluster has run before, or else format the directory again", err)
+	}
+	return legacy.Records, nil
 }

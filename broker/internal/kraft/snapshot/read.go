@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/vfs"
@@ -16,6 +17,12 @@ const maxBatchBytes = 64 << 20
 
 // Read reads a whole snapshot and validates it from header to footer.
 func Read(fsys vfs.FS, dir string, id ID) (*Snapshot, error) { return readFile(fsys, id.path(dir), id) }
+
+// ReadLegacyBootstrap reads bootstrap.checkpoint in a metadata log directory. Before Kafka 4.4, the storage tool wrote
+// the first records of a new cluster to that file instead of the bootstrap snapshot.
+func ReadLegacyBootstrap(fsys vfs.FS, logDir string) (*Snapshot, error) {
+	return readFile(fsys, filepath.Join(logDir, "bootstrap"+Suffix), Bootstrap)
+}
 
 func readFile(fsys vfs.FS, path string, id ID) (*Snapshot, error) {
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)

@@ -1,11 +1,15 @@
 package kafkatests;
 
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.Map;
 import kafka.server.ControllerServer;
 import kafka.server.SharedServer;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.metadata.BrokerState;
 import org.apache.kafka.metadata.KRaftMetadataCache;
+import org.apache.kafka.metadata.util.BatchFileWriter;
 import org.apache.kafka.server.common.KRaftVersion;
 
 /**
@@ -64,12 +68,23 @@ public final class ServerViews {
 
     private Object start(Object server) throws Exception {
         if (server instanceof ControllerServer controller) {
+            writeBootstrapMetadata(controller);
             node.startController();
             controller.socketServerFirstBoundPortFuture().complete(node.settings.controllerPort());
         } else {
             node.startBroker();
         }
         return null;
+    }
+
+    /** Kafka 4.3's test kit leaves a test's feature levels out of the formatted file, and passes them in memory. */
+    private void writeBootstrapMetadata(ControllerServer controller) throws IOException {
+        Path file = Path.of(node.config.metadataLogDir(), "bootstrap.checkpoint");
+        if (Files.deleteIfExists(file)) {
+            try (BatchFileWriter writer = BatchFileWriter.open(file)) {
+                writer.append(controller.bootstrapMetadata().records());
+            }
+        }
     }
 
     private Object stop(Object server) throws Exception {
