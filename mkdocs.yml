@@ -175,6 +175,7 @@ nav:
           - reference/known-limits.md
           - reference/clients.md
           - reference/client-suites.md
+          - reference/kafka-tests.md
       - reference/stability.md
       - Changelog: repository/CHANGELOG.md
   - Internals:

@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: [0, 1, 2]
+        shard: [0, 1, 2, 3]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
@@ -46,4 +46,6 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: logs-${{ matrix.shard }}
-          path: bin/nightly
+          path: |
+            bin/nightly
+            bin/kafka-tests/moldau

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/internal/base/must"
+)
+
+const sampleExpectations = `# A comment.
+
+differs: The reason has
+two lines.
+- core/FooTest#testDiffers
+- core/FooTest#testOneCase groupProtocol=consumer
+
+flaky: It is a race.
+- core/FooTest#testRace
+
+not applicable: It mocks the log.
+- core/Mock*
+
+fails on Kafka: It needs Docker.
+- core/FooTest#testDocker
+`
+
+func sampleResult(name, caseName string, s status) result {
+	class, name, _ := strings.Cut(name, "#")
+	return result{method: method{"core", "kafka.server." + class, name}, Cases: []testCase{{Name: caseName, Status: s}}}
+}
+
+func TestResultsAreComparedWithExpectations(t *testing.T) {
+	expected, err := parseExpectations(sampleExpectations)
+	must.OK(t, err)
+	for _, c := range []struct {
+		method, caseName string
+		status           status
+		surprising       bool
+		counted          string
+	}{
+		{"FooTest#testOther", "", passed, false, "1 passed"},
+		{"FooTest#testOther", "", failed, true, "1 failed"},
+		{"FooTest#testOther", "", internal, true, "1 failed"},
+		{"FooTest#testOther", "", disabled, false, "1 not run"},
+		{"FooTest#testOther", "", noCluster, false, "no cluster"},
+		{"FooTest#testDiffers", "", failed, false, "1 failed"},
+		{"FooTest#testDiffers", "", passed, true, "1 passed"},
+		{"FooTest#testOneCase", "groupProtocol=consumer", failed, false, "1 failed"},
+		{"FooTest#testOneCase", "groupProtocol=classic", failed, true, "1 failed"},
+		{"FooTest#testRace", "", passed, false, "1 passed"},
+		{"FooTest#testRace", "", failed, false, "1 failed"},
+		{"MockTest#testAny", "", internal, false, "1 not applicable"},
+		{"MockTest#testAny", "", passed, true, "1 passed"},
+		{"FooTest#testDocker", "", failed, false, "1 not run"},
+	} {
+		r := sampleResult(c.method, c.caseName, c.status)
+		surprises, counted := expected.surprises(r), expected.count(r).String()
+		if len(surprises) > 0 != c.surprising || counted != c.counted {
+			t.Errorf("%+v: surprises %q, counted as %s", c, surprises, counted)
+		}
+	}
+}
+
+func TestEntryNeedsKindReasonAndTests(t *testing.T) {
+	for _, text := range []string{"- core/FooTest\n", "differs:\n- core/FooTest\n", "odd: Why.\n- core\n", "differs: Why.\n"} {
+		if _, err := parseExpectations(text); err == nil {
+			t.Errorf("%q was accepted", text)
+		}
+	}
+}
+
+func TestJournalKeepsTheLastResultOfEachMethod(t *testing.T) {
+	dir := t.TempDir()
+	for _, s := range []status{failed, passed} {
+		j, err := openJournal(dir)
+		must.OK(t, err)
+		must.OK(t, j.add(sampleResult("FooTest#testOther", "", s)))
+		j.close()
+	}
+	j, err := openJournal(dir)
+	must.OK(t, err)
+	defer j.close()
+	r := &run{journal: j}
+	if m := sampleResult("FooTest#testOther", "", passed).method; !r.isAsExpected(m) {
+		t.Errorf("the journal has %+v, want a passed case", j.results[m])
+	}
+	if r.isAsExpected(sampleResult("FooTest#testNeverRun", "", passed).method) {
+		t.Error("a method without a result would be skipped")
+	}
+}
+
+func TestPublishRefusesUnexplainedFailuresAndCountsMissingResults(t *testing.T) {
+	path := filepath.Join(t.TempDir(), tableFile)
+	r := sampleResult("FooTest#testOther", "", failed)
+	if err := publish(path, []method{r.method}, map[method]result{r.method: r}, nil); err == nil {
+		t.Error("a failure without a reason was published")
+	}
+	must.OK(t, publish(path, []method{r.method}, nil, nil))
+	text, err := os.ReadFile(path)
+	must.OK(t, err)
+	if want := tableHeader + "core\tkafka.server.FooTest\ttestOther\t0\t0\t0\t1\t0\n"; string(text) != want {
+		t.Errorf("published %q, want %q", text, want)
+	}
+}
+
+func TestShardsAndBatchesCoverEveryMethodOnce(t *testing.T) {
+	catalog := readTable(t).methods
+	var covered []method
+	for shard := range 3 {
+		for _, batch := range batches(shardOf(catalog, shard, 3)) {
+			if len(batch) > batchSize || batch[0].Class != batch[len(batch)-1].Class {
+				t.Errorf("batch %v is too large or mixes classes", batch)
+			}
+			covered = append(covered, batch...)
+		}
+	}
+	byName := func(a, b method) int { return strings.Compare(a.Class+a.String(), b.Class+b.String()) }
+	slices.SortFunc(catalog, byName)
+	slices.SortFunc(covered, byName)
+	if !slices.Equal(covered, catalog) {
+		t.Errorf("the shards have %d methods, want the %d of the catalog", len(covered), len(catalog))
+	}
+}
