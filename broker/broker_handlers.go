@@ -57,6 +57,7 @@ func (b *brokerServer) serve(context.Context) error {
 	if s.static.Broker.AutoCreateTopicsEnable {
 		handlers.Topics.Creator = b.creator
 	}
+	handlers.UnstableVersions = s.static.Broker.UnstableAPIVersionsEnable
 	handlers.Records = b.recordHandlers()
 	handlers.Groups = b.groupHandlers(leaders)
 	handlers.Transactions = &transactions.Handlers{

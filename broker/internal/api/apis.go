@@ -40,6 +40,8 @@ type Handlers struct {
 	NodeID    kafka.NodeID
 	// KRaftVersion returns the level of kraft.version, which the metadata image does not contain.
 	KRaftVersion func() int16
+	// UnstableVersions is the value of unstable.api.versions.enable.
+	UnstableVersions bool
 }
 
 // Table returns all APIs of the node, for both broker and controller listeners. An API whose handler differs between
@@ -47,6 +49,10 @@ type Handlers struct {
 func Table(h Handlers) []API {
 	versions := &apiVersions{image: h.Image, clusterID: h.ClusterID, nodeID: h.NodeID, kraftVersion: h.KRaftVersion}
 	forwarded := &envelopeHandler{checkActive: h.Controllers.CheckActive}
+	initProducerIDMax := protocol.TwoPhaseCommitVersion - 1
+	if h.UnstableVersions {
+		initProducerIDMax = protocol.TwoPhaseCommitVersion
+	}
 	table := []API{
 		// Produce is advertised from version 0, because librdkafka otherwise assumes that the broker does not support
 		// compression (KAFKA-18659).
@@ -156,7 +162,8 @@ func Table(h Handlers) []API {
 		localAPI(kmsg.DescribeDelegationToken, 1, 3, Broker|Controller, ByHandler, RequestTime,
 			request.Adapt(h.Credentials.DescribeDelegationToken)),
 		remoteAPI(kmsg.DeleteRecords, 0, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Records.DeleteRecords)),
-		remoteAPI(kmsg.InitProducerID, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Records.InitProducerID)),
+		remoteAPI(kmsg.InitProducerID, 0, initProducerIDMax, Broker, ByHandler, RequestTime,
+			request.Adapt(h.Records.InitProducerID)),
 		remoteAPI(kmsg.AddPartitionsToTxn, 0, 5, Broker, ByHandler, RequestTime,
 			request.Adapt(h.Transactions.AddPartitionsToTxn)),
 		remoteAPI(kmsg.AddOffsetsToTxn, 0, 4, Broker, ByHandler, RequestTime,

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"reflect"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -9,6 +10,8 @@ import (
 // errorPlan records the positions of the error codes in a response type, so that they can be counted without inspecting
 // the type again and without allocating.
 type errorPlan struct {
+	// response is the type of the response. It is nil in nested plans.
+	response reflect.Type
 	// code is the index of the ErrorCode field, or -1 if the struct has none.
 	code   int
 	nested []nestedErrors
@@ -22,10 +25,9 @@ type nestedErrors struct {
 }
 
 func planOf(resp kmsg.Response) *errorPlan {
-	if plan := planOfType(reflect.TypeOf(resp).Elem()); plan != nil {
-		return plan
-	}
-	return &errorPlan{code: -1}
+	plan := cmp.Or(planOfType(reflect.TypeOf(resp).Elem()), &errorPlan{code: -1})
+	plan.response = reflect.TypeOf(resp)
+	return plan
 }
 
 // planOfType finds the ErrorCode fields in a response struct type and its nested structs. It returns nil if there are

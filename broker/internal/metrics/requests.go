@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"reflect"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -106,7 +107,8 @@ func (s *RequestStats) CountErrors(key int16, resp kmsg.Response) {
 		return
 	}
 	plan := s.plans[key].Load()
-	if plan == nil {
+	// The type is compared because InitProducerId has a separate response type for version 6.
+	if plan == nil || plan.response != reflect.TypeOf(resp) {
 		plan = planOf(resp)
 		s.plans[key].Store(plan)
 	}

@@ -29,10 +29,9 @@ func (s *Service) AddPartitions(ctx context.Context, req txnstate.Request, parti
 func (s *Service) addPartitions(
 	ctx context.Context, req txnstate.Request, partitions []kafka.TopicPartition, timeout time.Duration,
 ) error {
-	_, err := s.decide(ctx, req, timeout, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
+	return s.decide(ctx, req, timeout, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
 		return sh.AddPartitions(now, req, partitions)
-	})
-	return err
+	}).Err
 }
 
 // AddOrVerify handles the AddPartitionsToTxn requests that another broker sent as a batch, and returns their results in
@@ -58,10 +57,10 @@ func (s *Service) addOrVerify(ctx context.Context, a Addition, timeout time.Dura
 		return FailAll(a.Partitions, s.addPartitions(ctx, a.Request, a.Partitions, timeout))
 	}
 	var t *txnstate.Transaction
-	if _, err := s.decide(ctx, a.Request, 0, func(sh *shard, _ time.Time, req txnstate.Request) (d txnstate.Decision) {
+	if err := s.decide(ctx, a.Request, 0, func(sh *shard, _ time.Time, req txnstate.Request) (d txnstate.Decision) {
 		t, d = sh.CheckProducer(req)
 		return d
-	}); err != nil {
+	}).Err; err != nil {
 		return FailAll(a.Partitions, err)
 	}
 	for _, tp := range a.Partitions {

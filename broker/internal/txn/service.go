@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // Options configures a Service. All fields are required.
@@ -161,20 +162,53 @@ func (s *Service) spawn(f func()) {
 // Kafka responds with CONCURRENT_TRANSACTIONS immediately, and the client backs off for 20 to 100 ms.
 const clientWaitTimeout = time.Second
 
-// InitProducerID assigns a producer ID and epoch to the producer of a transactional ID.
+// InitOptions holds the fields of an InitProducerId request that configure the producer's transactions.
+type InitOptions struct {
+	TimeoutMs int32
+	// TwoPhaseCommit disables the timeout. KeepPrepared keeps an open transaction instead of aborting it (KIP-939).
+	TwoPhaseCommit, KeepPrepared bool
+}
+
+// InitProducerID assigns a producer ID and epoch to the producer of a transactional ID. It also returns the producer ID
+// and epoch of the transaction that it has kept, or coordinator.NoProducer.
 func (s *Service) InitProducerID(
-	ctx context.Context, req txnstate.Request, timeoutMs int32,
-) (txnstate.Producer, error) {
-	maxTimeoutMs := s.opts.Config().TransactionMaxTimeout.Milliseconds()
-	if isValidID(req.TransactionalID) && (timeoutMs <= 0 || int64(timeoutMs) > maxTimeoutMs) {
-		return coordinator.NoProducer, kafka.Errorf(kerr.InvalidTransactionTimeout,
-			"the producer's transaction.timeout.ms is %d, but must be between 1 and transaction.max.timeout.ms (%d)",
-			timeoutMs, maxTimeoutMs)
+	ctx context.Context, req txnstate.Request, opts InitOptions,
+) (assigned, kept txnstate.Producer, err error) {
+	kept = coordinator.NoProducer
+	if err := s.checkInit(req.TransactionalID, opts); err != nil {
+		return coordinator.NoProducer, kept, err
 	}
-	return s.decide(ctx, req, clientWaitTimeout,
-		func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
-			return sh.InitProducerID(now, req, timeoutMs)
-		})
+	if opts.TwoPhaseCommit {
+		opts.TimeoutMs = protocol.TwoPhaseCommitTimeoutMs
+	}
+	d := s.decide(ctx, req, clientWaitTimeout, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
+		if opts.KeepPrepared {
+			return sh.KeepPrepared(now, req, opts.TimeoutMs)
+		}
+		return sh.InitProducerID(now, req, opts.TimeoutMs)
+	})
+	if d.Kept != nil {
+		kept = *d.Kept
+	}
+	return d.Producer, kept, d.Err
+}
+
+// checkInit checks an InitProducerId request against the configuration. The errors and their order are Kafka's.
+func (s *Service) checkInit(id string, opts InitOptions) error {
+	c := s.opts.Config()
+	switch maxTimeoutMs := c.TransactionMaxTimeout.Milliseconds(); {
+	case !isValidID(id):
+		return kerr.InvalidRequest
+	case opts.TwoPhaseCommit && !c.TransactionTwoPhaseCommitEnable:
+		return kerr.TransactionalIDAuthorizationFailed
+	case opts.KeepPrepared && !c.TransactionTwoPhaseCommitEnable:
+		return kerr.UnsupportedVersion
+	case !opts.TwoPhaseCommit && (opts.TimeoutMs <= 0 || int64(opts.TimeoutMs) > maxTimeoutMs):
+		return kafka.Errorf(kerr.InvalidTransactionTimeout,
+			"the producer's transaction.timeout.ms is %d, but must be between 1 and transaction.max.timeout.ms (%d)",
+			opts.TimeoutMs, maxTimeoutMs)
+	}
+	return nil
 }
 
 // EndTxn commits or aborts a transaction, and returns the producer ID and epoch for the next transaction. The markers
@@ -183,15 +217,15 @@ func (s *Service) EndTxn(
 	ctx context.Context, req txnstate.Request, outcome txnstate.Outcome,
 ) (txnstate.Producer, error) {
 	for {
-		producer, err := s.decide(ctx, req, clientWaitTimeout,
+		d := s.decide(ctx, req, clientWaitTimeout,
 			func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
 				if outcome == txnstate.Commit && s.hold.Load().isActive() {
 					return txnstate.Decision{Result: txnstate.Result{Soft: true}, Err: errHeld}
 				}
 				return sh.EndTxn(now, req, outcome)
 			})
-		if !errors.Is(err, errHeld) {
-			return producer, err
+		if !errors.Is(d.Err, errHeld) {
+			return d.Producer, d.Err
 		}
 		select {
 		case <-s.hold.Load().ended:
@@ -211,9 +245,12 @@ func (s *Service) decide(
 	req txnstate.Request,
 	timeout time.Duration,
 	op func(*shard, time.Time, txnstate.Request) txnstate.Decision,
-) (txnstate.Producer, error) {
+) txnstate.Decision {
+	failed := func(err error) txnstate.Decision {
+		return txnstate.Decision{Producer: coordinator.NoProducer, Err: err}
+	}
 	if !isValidID(req.TransactionalID) {
-		return coordinator.NoProducer, kerr.InvalidRequest
+		return failed(kerr.InvalidRequest)
 	}
 	var deadline <-chan time.Time
 	for {
@@ -229,16 +266,16 @@ func (s *Service) decide(
 			})
 		switch {
 		case err != nil:
-			return coordinator.NoProducer, responseError(err)
+			return failed(responseError(err))
 		case errors.Is(d.Err, txnstate.ErrNeedsProducerID):
 			id, err := s.opts.NextProducerID(ctx)
 			if err != nil {
-				return coordinator.NoProducer, err
+				return failed(err)
 			}
 			req.NewProducerID = &id
 			continue
 		case ended == nil:
-			return d.Producer, d.Err
+			return d
 		case deadline == nil:
 			deadline = time.After(timeout)
 		}
@@ -248,7 +285,7 @@ func (s *Service) decide(
 		case <-deadline:
 		case <-ctx.Done():
 		}
-		return coordinator.NoProducer, d.Err
+		return failed(d.Err)
 	}
 }
 

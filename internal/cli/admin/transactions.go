@@ -18,8 +18,9 @@ func newTransactions(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "transactions",
 		Aliases: []string{"transaction", "txn"},
-		Short:   "List, describe and abort transactions, and find hanging ones",
+		Short:   "List, describe and end transactions, and find hanging ones",
 		Long: `List, describe and abort transactions, and find those that no coordinator will end.
+Prepare and commit the transactions of a two-phase commit.
 
 A consumer with isolation.level=read_committed reads a partition only up to the first
 record of the oldest transaction that is open there: the last stable offset.`,
@@ -31,7 +32,7 @@ record of the oldest transaction that is open there: the last stable offset.`,
 	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(t.newTransactionsList(), t.newTransactionsDescribe(), t.newTransactionsAbort())
 	addNameFlags(cmd, "transactional-id")
-	cmd.AddCommand(t.newTransactionsFindHanging())
+	cmd.AddCommand(t.newTransactionsFindHanging(), t.newTransactionsPrepare(), t.newTransactionsCommit())
 	return cmd
 }
 
@@ -43,6 +44,9 @@ func formatOpenFor(t *admin.Transaction) string {
 }
 
 func formatTransactionTimeout(t *admin.Transaction) string {
+	if t.TwoPhaseCommit {
+		return "none (two-phase commit)"
+	}
 	return human.Duration(time.Duration(t.TimeoutMs) * time.Millisecond)
 }
 
@@ -131,6 +135,9 @@ func describeTransaction(ctx context.Context, s *session, args []string) error {
 		facts.Add("Open for", formatOpenFor(&t.Transaction))
 		facts.Add("Timeout", formatTransactionTimeout(&t.Transaction))
 		facts.Add("Producer", fmt.Sprintf("%d, epoch %d", t.ProducerID, t.ProducerEpoch))
+		if state := t.PreparedState(); state != "" {
+			facts.Add("Prepared state", state)
+		}
 		facts.Add("Coordinator", t.Coordinator)
 		if err := facts.Write(); err != nil || len(t.Partitions) == 0 {
 			return err

@@ -62,6 +62,10 @@ func (a *transactionsAbort) abortByID(ctx context.Context, s *session, name stri
 	if err != nil {
 		return err
 	}
+	if t.TwoPhaseCommit {
+		s.env.Notef("the transaction is part of a two-phase commit: "+
+			"if its application has stored the prepared state %s, commit it instead", t.PreparedState())
+	}
 	err = a.confirm.Ask(ctx, "Abort the transaction of %s, open for %s, and fence its producer?",
 		name, formatOpenFor(t))
 	if err != nil {

@@ -85,6 +85,8 @@ func (cl *Client) explainGroup(
 			listed, _ := cl.kadm.ListTransactions(ctx, []int64{p.Producer}, nil)
 			for id := range listed {
 				p.TransactionalID = id
+				t, _ := cl.readTransaction(ctx, id)
+				p.TwoPhaseCommit = t.TwoPhaseCommit
 			}
 		}
 	}

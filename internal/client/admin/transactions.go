@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 const stateOngoing = "Ongoing"
@@ -29,6 +30,8 @@ type Transaction struct {
 	ProducerID      int64  `json:"producerId"`
 	ProducerEpoch   int16  `json:"producerEpoch"`
 	TimeoutMs       int32  `json:"timeoutMs"`
+	// TwoPhaseCommit indicates that the producer uses two-phase commit (KIP-939), so TimeoutMs does not apply.
+	TwoPhaseCommit bool `json:"twoPhaseCommit"`
 	// OpenForMs is the age of the open transaction in milliseconds, or nil if none is open.
 	OpenForMs   *int64 `json:"openForMs"`
 	Coordinator int32  `json:"coordinator"`
@@ -143,7 +146,9 @@ func (cl *Client) readTransactions(ctx context.Context, names []string) ([]Trans
 				return fmt.Errorf("describe %q: %w", d.TxnID, d.Err)
 			}
 			t := Transaction{
-				d.TxnID, d.State, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, nil, d.Coordinator, d.Topics,
+				TransactionalID: d.TxnID, State: d.State, ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch,
+				TimeoutMs: d.TimeoutMillis, TwoPhaseCommit: d.TimeoutMillis == protocol.TwoPhaseCommitTimeoutMs,
+				Coordinator: d.Coordinator, partitions: d.Topics,
 			}
 			if slices.Contains(openStates, d.State) && d.StartTimestamp >= 0 {
 				t.OpenForMs = new(max(cl.opts.Now().UnixMilli()-d.StartTimestamp, 0))

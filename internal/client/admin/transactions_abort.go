@@ -17,12 +17,18 @@ import (
 // PlanAbortTransaction returns the open transaction of a transactional ID. It fails unless the state is Ongoing.
 func (cl *Client) PlanAbortTransaction(ctx context.Context, id string) (_ *Transaction, err error) {
 	defer convertError(&err)
+	return cl.readOngoingTransaction(ctx, id, "aborted")
+}
+
+// readOngoingTransaction fails unless the state of the transactional ID is Ongoing. The error says that no transaction
+// could be, for example, "aborted".
+func (cl *Client) readOngoingTransaction(ctx context.Context, id, action string) (*Transaction, error) {
 	t, err := cl.readTransaction(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	if t.State != stateOngoing {
-		return nil, fmt.Errorf("%q has no transaction that could be aborted: its state is %s", id, t.State)
+		return nil, fmt.Errorf("%q has no transaction that could be %s: its state is %s", id, action, t.State)
 	}
 	return &t, nil
 }
@@ -34,6 +40,10 @@ func (cl *Client) AbortTransaction(ctx context.Context, t *Transaction) (err err
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID = &t.TransactionalID
 	req.TransactionTimeoutMillis = t.TimeoutMs
+	if t.TwoPhaseCommit {
+		// The broker would reject that timeout. Any valid one will do, because this client starts no transaction.
+		req.TransactionTimeoutMillis = 1000
+	}
 	err = cl.retryCoordinator(ctx, func() error {
 		resp, err := req.RequestWith(ctx, cl.kgo)
 		if err != nil {

@@ -212,6 +212,10 @@ func (q *analysis) openTransactionFinding(ps []*Partition) Finding {
 			"Otherwise it is aborted after transaction.timeout.ms.",
 		Command: "moldau transactions list",
 	}
+	if p.TwoPhaseCommit {
+		f.Hint = "The transaction is part of a two-phase commit, and never times out. " +
+			"Restart its application, or commit or abort the transaction as the application has decided."
+	}
 	if p.TransactionalID != "" {
 		f.Command = "moldau transactions describe " + human.ShellQuote(p.TransactionalID)
 	}

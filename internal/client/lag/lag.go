@@ -59,6 +59,8 @@ type Partition struct {
 	// TransactionalID is that producer's transactional ID, or empty if it is unknown.
 	Producer        int64
 	TransactionalID string
+	// TwoPhaseCommit indicates that the transaction is part of a two-phase commit, and therefore never times out.
+	TwoPhaseCommit bool
 	// Keys holds the number of occurrences of each record key in a sample of the partition's newest records. Sampled is
 	// the size of the sample, or 0 if none was taken.
 	Keys    map[string]int

@@ -147,7 +147,8 @@ var serverKeys = []Key{
 	},
 	{
 		Name: "unstable.api.versions.enable", Type: Boolean, Default: false, Internal: true,
-		Doc: "Whether unstable API versions are enabled. For testing only.",
+		Doc: "Whether the node serves the API versions that Apache Kafka considers unstable. " +
+			"The only one is version 6 of InitProducerId, which two-phase commit needs.",
 	},
 	{
 		Name: "unstable.feature.versions.enable", Type: Boolean, Default: false, Internal: true,
@@ -167,6 +168,7 @@ type ServerSettings struct {
 	MaxIncrementalFetchSessionCacheSlots int           // max.incremental.fetch.session.cache.slots
 	FetchMaxBytes                        int           // fetch.max.bytes
 	MaxRequestPartitionSizeLimit         int           // max.request.partition.size.limit
+	UnstableAPIVersionsEnable            bool          // unstable.api.versions.enable
 }
 
 func serverSettings(v values) ServerSettings {
@@ -180,5 +182,6 @@ func serverSettings(v values) ServerSettings {
 		MaxIncrementalFetchSessionCacheSlots: v.int("max.incremental.fetch.session.cache.slots"),
 		FetchMaxBytes:                        v.int("fetch.max.bytes"),
 		MaxRequestPartitionSizeLimit:         v.int("max.request.partition.size.limit"),
+		UnstableAPIVersionsEnable:            v.bool("unstable.api.versions.enable"),
 	}
 }

@@ -82,7 +82,8 @@ var transactionKeys = []Key{
 	},
 	{
 		Name: "transaction.two.phase.commit.enable", Type: Boolean, Default: false, Importance: Low,
-		Doc: "Whether producers can participate in two-phase commit. Such transactions never time out.",
+		Doc: "Whether producers can participate in two-phase commit. Such transactions never time out. " +
+			"It also needs unstable.api.versions.enable=true.",
 	},
 	{
 		Name: "add.partitions.to.txn.retry.backoff.max.ms", Type: Int, Default: int32(100), Validator: atLeast(0),
@@ -107,6 +108,7 @@ type TransactionSettings struct {
 	TransactionPartitionVerificationEnable  bool          // transaction.partition.verification.enable
 	TransactionalIDExpiration               time.Duration // transactional.id.expiration.ms
 	TransactionMaxTimeout                   time.Duration // transaction.max.timeout.ms
+	TransactionTwoPhaseCommitEnable         bool          // transaction.two.phase.commit.enable
 	TransactionAbortTimedOutCleanupInterval time.Duration // transaction.abort.timed.out.transaction.cleanup.interval.ms
 	TransactionRemoveExpiredCleanupInterval time.Duration // transaction.remove.expired.transaction.cleanup.interval.ms
 	AddPartitionsToTxnRetryBackoff          time.Duration // add.partitions.to.txn.retry.backoff.ms
@@ -125,6 +127,7 @@ func transactionSettings(v values) TransactionSettings {
 		TransactionPartitionVerificationEnable: v.bool("transaction.partition.verification.enable"),
 		TransactionalIDExpiration:              v.duration("transactional.id.expiration.ms", time.Millisecond),
 		TransactionMaxTimeout:                  v.duration("transaction.max.timeout.ms", time.Millisecond),
+		TransactionTwoPhaseCommitEnable:        v.bool("transaction.two.phase.commit.enable"),
 		TransactionAbortTimedOutCleanupInterval: v.duration(
 			"transaction.abort.timed.out.transaction.cleanup.interval.ms", time.Millisecond),
 		TransactionRemoveExpiredCleanupInterval: v.duration(

@@ -88,10 +88,6 @@ var unsupportedFeatures = []unsupportedFeature{
 		broker: []string{"client.quota.callback.class"},
 	},
 	{
-		reason: "two-phase commit (KIP-939) is not available, as in Apache Kafka 4.4",
-		broker: []string{"transaction.two.phase.commit.enable"},
-	},
-	{
 		reason: "Java classes are not supported, and the equivalents of Apache Kafka's built-in classes are " +
 			"always used",
 		broker: []string{
@@ -133,7 +129,7 @@ var unsupportedFeatures = []unsupportedFeature{
 			"offsets.load.buffer.size", "log.initial.task.delay.ms", "controller.performance.*",
 			"server.max.startup.time.ms",
 			"share.fetch.purgatory.purge.interval.requests", "share.coordinator.load.buffer.size",
-			"transaction.state.log.load.buffer.size", "internal.metadata.*", "unstable.*",
+			"transaction.state.log.load.buffer.size", "internal.metadata.*", "unstable.feature.versions.enable",
 		},
 	},
 }

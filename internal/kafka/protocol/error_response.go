@@ -32,6 +32,9 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 		resp.SessionID = req.(*kmsg.FetchRequest).SessionID
 	case *kmsg.InitProducerIDResponse:
 		resp.ProducerEpoch = int16(kafka.NoProducerEpoch)
+	case *InitProducerIDV6Response:
+		*resp = *req.ResponseKind().(*InitProducerIDV6Response)
+		resp.ErrorCode = r.code
 	case *kmsg.CreateDelegationTokenResponse:
 		resp.PrincipalType = "User"
 		resp.PrincipalName = "ANONYMOUS"

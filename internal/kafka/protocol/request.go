@@ -7,12 +7,15 @@ import (
 )
 
 // Decode decodes a request body in the version given by its header. It returns a *MalformedError if the body is invalid
-// or the version is above kmsg's MaxVersion for the key.
+// or the version is unknown.
 //
 // Strings are copied. Byte slices (Produce records, group metadata and assignments, SASL bytes) alias body. They are
 // valid only as long as the frame, and must be cloned to outlive it.
 func Decode(h Header, body []byte) (kmsg.Request, error) {
 	req := newRequest(h.Key)
+	if isInitProducerIDV6(h.Key, h.Version) {
+		req = new(InitProducerIDV6Request)
+	}
 	if req == nil {
 		return nil, &MalformedError{Key: -1, Version: -1, Reason: fmt.Sprintf("unknown API key %d", h.Key)}
 	}

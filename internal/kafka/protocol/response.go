@@ -61,7 +61,7 @@ func DecodeResponse(resp kmsg.Response, frame []byte) (correlationID int32, err 
 	if resp.Key() != APIVersionsKey && resp.IsFlexible() && !w.tags(nil) {
 		return 0, malformed("header: " + w.reason)
 	}
-	_, schema := schemasOf(resp.Key())
+	_, schema := schemasOf(resp.Key(), resp.GetVersion())
 	if reason := check(schema, resp.GetVersion(), resp.IsFlexible(), w.rest); reason != "" {
 		return 0, malformed(reason)
 	}

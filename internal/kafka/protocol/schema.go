@@ -46,12 +46,15 @@ type field struct {
 // checkBody validates a request body against its schema without allocating. It returns the reason why the body is
 // invalid, or "" if kmsg can decode it safely.
 func checkBody(h Header, body []byte) string {
-	schema, _ := schemasOf(h.Key)
+	schema, _ := schemasOf(h.Key, h.Version)
 	return check(schema, h.Version, Flexible(h.Key, h.Version), body)
 }
 
 // schemasOf returns the request and response schemas of a known API key.
-func schemasOf(key int16) (request, response []field) {
+func schemasOf(key, version int16) (request, response []field) {
+	if isInitProducerIDV6(key, version) {
+		return initProducerIDV6Request, initProducerIDV6Response
+	}
 	if key == RaftMessagesKey {
 		return raftMessagesRequest, raftMessagesResponse
 	}

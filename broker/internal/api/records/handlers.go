@@ -43,7 +43,9 @@ type Handlers struct {
 	// VerifyTransaction checks that the partitions of a write belong to the producer's transaction, and
 	// InitTransactions serves InitProducerId for a transactional ID. Package txn implements both.
 	VerifyTransaction func(ctx context.Context, w *txn.Write, done func())
-	InitTransactions  func(ctx context.Context, req txnstate.Request, timeoutMs int32) (txnstate.Producer, error)
+	InitTransactions  func(
+		ctx context.Context, req txnstate.Request, opts txn.InitOptions,
+	) (assigned, kept txnstate.Producer, err error)
 }
 
 func (h *Handlers) image() *metadata.Image { return h.Replicas.Image() }

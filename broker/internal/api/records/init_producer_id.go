@@ -8,8 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // IDBlock is a range [First, First+Size) of producer IDs that the controller has allocated to this broker.
@@ -56,21 +59,44 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	return id, nil
 }
 
-// InitProducerID assigns a producer ID and epoch to an idempotent or transactional producer.
-func (h *Handlers) InitProducerID(
-	ctx context.Context, rc *request.Context, req *kmsg.InitProducerIDRequest,
-) (*kmsg.InitProducerIDResponse, error) {
+// InitProducerID assigns a producer ID and epoch to an idempotent or transactional producer. It serves the older
+// versions as requests of version 6 without two-phase commit.
+func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req kmsg.Request) (kmsg.Response, error) {
+	old, isOld := req.(*kmsg.InitProducerIDRequest)
+	if !isOld {
+		return h.initProducerID(ctx, rc, req.(*protocol.InitProducerIDV6Request))
+	}
+	assigned, err := h.initProducerID(ctx, rc, &protocol.InitProducerIDV6Request{
+		TransactionalID: old.TransactionalID, TransactionTimeoutMillis: old.TransactionTimeoutMillis,
+		ProducerID: old.ProducerID, ProducerEpoch: old.ProducerEpoch,
+	})
+	if err != nil {
+		return nil, err
+	}
+	resp := old.ResponseKind().(*kmsg.InitProducerIDResponse)
+	resp.ProducerID, resp.ProducerEpoch = assigned.ProducerID, assigned.ProducerEpoch
+	return resp, nil
+}
+
+func (h *Handlers) initProducerID(
+	ctx context.Context, rc *request.Context, req *protocol.InitProducerIDV6Request,
+) (*protocol.InitProducerIDV6Response, error) {
 	err := authorizeProducer(rc, req)
 	var p txnstate.Producer
+	kept := txnstate.Producer{ID: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch}
 	hasID := req.ProducerID != int64(kafka.NoProducerID)
 	hasEpoch := req.ProducerEpoch != int16(kafka.NoProducerEpoch)
 	switch {
 	case err != nil:
-	case req.Version >= 3 && hasID != hasEpoch:
+	case rc.Version >= 3 && hasID != hasEpoch:
 		err = kerr.InvalidRequest
 	case req.TransactionalID != nil:
-		p, err = h.InitTransactions(ctx, rc.Transaction(*req.TransactionalID, req.ProducerID, req.ProducerEpoch),
-			req.TransactionTimeoutMillis)
+		p, kept, err = h.InitTransactions(ctx, rc.Transaction(*req.TransactionalID, req.ProducerID, req.ProducerEpoch),
+			txn.InitOptions{
+				TimeoutMs:      req.TransactionTimeoutMillis,
+				TwoPhaseCommit: req.Enable2PC,
+				KeepPrepared:   req.KeepPreparedTxn,
+			})
 	default:
 		if p.ID, err = h.ProducerIDs.Next(ctx); err != nil {
 			h.Logger.Warn("Cannot assign a producer ID; the producer will retry", "error", err)
@@ -79,16 +105,21 @@ func (h *Handlers) InitProducerID(
 	if err != nil {
 		return nil, rc.TransactionError(err)
 	}
-	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
-	resp.ProducerID, resp.ProducerEpoch = int64(p.ID), int16(p.Epoch)
-	return resp, nil
+	return &protocol.InitProducerIDV6Response{
+		ProducerID: int64(p.ID), ProducerEpoch: int16(p.Epoch),
+		OngoingTxnProducerID: int64(kept.ID), OngoingTxnProducerEpoch: int16(kept.Epoch),
+	}, nil
 }
 
-// authorizeProducer checks that the client may use its transactional ID. A client without one needs IDEMPOTENT_WRITE on
-// the cluster or WRITE on at least one topic.
-func authorizeProducer(rc *request.Context, req *kmsg.InitProducerIDRequest) error {
+// authorizeProducer checks that the client may use its transactional ID, and two-phase commit if it asks for that. A
+// client without a transactional ID needs IDEMPOTENT_WRITE on the cluster or WRITE on at least one topic.
+func authorizeProducer(rc *request.Context, req *protocol.InitProducerIDV6Request) error {
 	if req.TransactionalID != nil {
-		return rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(*req.TransactionalID))
+		id := request.TransactionalID(*req.TransactionalID)
+		if err := rc.Authorize(kmsg.ACLOperationWrite, id); err != nil || !req.Enable2PC {
+			return err
+		}
+		return rc.Authorize(acl.TwoPhaseCommit, id)
 	}
 	if rc.Allows(kmsg.ACLOperationIdempotentWrite, request.Cluster) ||
 		rc.Authorize(kmsg.ACLOperationWrite, request.AnyTopic) == nil {

@@ -16,13 +16,16 @@
 //
 //   - Markers are sent only after the prepare record is committed. Every coordinator that loads the record sends them
 //     again, until all are written. The ID does not change state in the meantime.
-//   - Every open transaction has a timer.
+//   - Every open transaction has a timer, unless its producer uses two-phase commit. Then only EndTxn ends it, or an
+//     InitProducerId request that does not ask to keep it.
+//   - A kept transaction accepts no further partitions, and its markers carry the producer ID of its records.
 //   - An abort that the producer did not request bumps the producer epoch.
 //   - The largest epoch is reserved for markers and is never assigned to a producer.
 //
 // Package txn does the waiting, delivers the markers, and implements the partition leader's side.
 //
-// KIPs: 98, 360 (recovery), 664 (listing), 890 (transaction version 2), 994 and 1152 (filters).
+// KIPs: 98, 360 (recovery), 664 (listing), 890 (transaction version 2), 939 (two-phase commit), 994 and 1152
+// (filters).
 //
 // In Apache Kafka: TransactionCoordinator, TransactionStateManager, TransactionMetadata, TransactionLog.
 package txnstate

@@ -15,7 +15,8 @@ import (
 //	key:   type int16 = 0 | transactional id
 //	value: version int16 | producer id int64 | epoch int16 | timeout int32 | state int8 |
 //	       partitions by topic, null if Empty | last update int64 | start int64
-//	       version 1 is flexible, with tags: 0 previous producer id, 1 next producer id, 2 transaction version
+//	       version 1 is flexible, with tags: 0 previous producer id, 1 next producer id, 2 transaction version,
+//	       3 next producer epoch
 type Record struct {
 	TransactionalID string
 	*Transaction
@@ -49,7 +50,7 @@ func (Codec) Encode(r Record) (key, value []byte) {
 		PreviousProducerID:       int64(r.PreviousID),
 		NextProducerID:           int64(r.NextID),
 		ClientTransactionVersion: int16(r.Version),
-		NextProducerEpoch:        int16(kafka.NoProducerEpoch),
+		NextProducerEpoch:        int16(r.NextEpoch),
 	}
 	if r.State != Empty {
 		v.Topics = []kmsg.TxnMetadataValueTopic{}
@@ -86,7 +87,7 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 		Producer: Producer{ID: kafka.ProducerID(v.ProducerID), Epoch: kafka.ProducerEpoch(v.ProducerEpoch)},
 		State:    v.State, TimeoutMs: v.TimeoutMillis, StartMs: v.StartTimestamp, UpdateMs: v.LastUpdateTimestamp,
 		PreviousID: kafka.ProducerID(v.PreviousProducerID), NextID: kafka.ProducerID(v.NextProducerID),
-		Version: Version(v.ClientTransactionVersion),
+		NextEpoch: kafka.ProducerEpoch(v.NextProducerEpoch), Version: Version(v.ClientTransactionVersion),
 	}
 	for _, topic := range v.Topics {
 		t.Partitions = AppendTopic(t.Partitions, topic.Topic, topic.Partitions)
@@ -101,12 +102,12 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 // Differs from Kafka: a producer whose transaction timed out can recover with InitProducerId even after a coordinator
 // failover. Kafka fences that producer.
 func (t *Transaction) impliedPreviousEpoch() kafka.ProducerEpoch {
-	switch {
+	switch epoch := t.successor().Epoch; {
 	case t.Version < V2 || !t.isEnding() && !t.isComplete():
 		return kafka.NoProducerEpoch
-	case t.Epoch == 0:
+	case epoch == 0:
 		return lastEpoch
 	default:
-		return t.Epoch - 1
+		return epoch - 1
 	}
 }

@@ -41,7 +41,9 @@ type Decision struct {
 	Result
 	// Producer is the client's producer ID and epoch after InitProducerID or EndTxn.
 	Producer Producer
-	Err      error
+	// Kept is the producer ID and epoch of the open transaction that KeepPrepared has kept, or nil.
+	Kept *Producer
+	Err  error
 }
 
 func reject(err error) Decision { return Decision{Err: err} }
@@ -63,12 +65,12 @@ func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Deci
 		}
 		t = &Transaction{
 			Producer: Producer{ID: *req.NewProducerID, Epoch: kafka.NoProducerEpoch},
-			NextID:   kafka.NoProducerID,
+			NextID:   kafka.NoProducerID, NextEpoch: kafka.NoProducerEpoch,
 		}
 		// The transactional ID has expired, so treat the client as a new producer.
 		req.Producer = coordinator.NoProducer
 	}
-	isOwner := req.Producer == coordinator.NoProducer || req.Producer == t.Producer
+	isOwner := req.Producer == coordinator.NoProducer || req.Producer == t.owner()
 	isRetry := t.State != Ongoing && req.Epoch == t.previousEpoch && t.follows(req.Producer)
 	switch {
 	case t.isEnding():
@@ -97,6 +99,39 @@ func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Deci
 	return Decision{Result: s.write(id, next), Producer: next.Producer}
 }
 
+// KeepPrepared is like InitProducerID, but keeps an open transaction, so that the client can commit or abort it
+// (KIP-939).
+//
+// The transaction retains its producer ID and epoch, because its records carry them and the application has stored
+// them to recognize it. The client gets the next epoch, which is stored in NextID and NextEpoch. That fences the
+// producer that wrote the records, and every client that kept the transaction earlier.
+//
+// Differs from Kafka: InitProducerId with KeepPreparedTxn keeps the open transaction, as KIP-939 specifies, if
+// transaction.two.phase.commit.enable is true. Kafka 4.4 responds with UNSUPPORTED_VERSION, so an application that
+// restarts cannot commit the transaction that it has prepared.
+func (s *Shard) KeepPrepared(now time.Time, req Request, timeoutMs int32) Decision {
+	t := s.transactions[req.TransactionalID]
+	if t == nil || t.State != Ongoing {
+		return s.InitProducerID(now, req, timeoutMs)
+	}
+	next, owner := t.transitionTo(Ongoing, now.UnixMilli()), t.owner()
+	next.TimeoutMs = timeoutMs
+	switch {
+	case req.Producer != coordinator.NoProducer && req.Producer != owner:
+		return reject(kerr.ProducerFenced)
+	case t.isTwoPhase() && !next.isTwoPhase():
+		// A timeout could abort a transaction that the application has decided to commit.
+		return reject(kerr.InvalidTxnState)
+	case owner.Epoch < lastEpoch:
+		next.NextID, next.NextEpoch = owner.ID, owner.Epoch+1
+	case req.NewProducerID == nil:
+		return retryLater(ErrNeedsProducerID)
+	default:
+		next.NextID, next.NextEpoch = *req.NewProducerID, 0
+	}
+	return Decision{Result: s.write(req.TransactionalID, next), Producer: next.owner(), Kept: &next.Producer}
+}
+
 // AddPartitions adds partitions to the producer's transaction. Adding the first partition starts the transaction.
 func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.TopicPartition) Decision {
 	t, rejection := s.CheckProducer(req)
@@ -121,15 +156,26 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 	return Decision{Result: s.write(req.TransactionalID, next)}
 }
 
-// CheckProducer returns the state of the transactional ID if the request comes from its current producer and no
-// transaction is ending. Otherwise it returns nil and the rejection.
+// CheckProducer returns the state of the transactional ID if the request comes from its current producer and that
+// producer may write. Otherwise it returns nil and the rejection.
 func (s *Shard) CheckProducer(req Request) (*Transaction, Decision) {
+	t, rejection := s.checkOwner(req)
+	if t != nil && t.isKept() {
+		// A kept transaction can only be committed or aborted.
+		return nil, reject(kerr.InvalidTxnState)
+	}
+	return t, rejection
+}
+
+// checkOwner returns the state of the transactional ID if the request comes from its current producer and no
+// transaction is ending. Otherwise it returns nil and the rejection.
+func (s *Shard) checkOwner(req Request) (*Transaction, Decision) {
 	switch t := s.transactions[req.TransactionalID]; {
 	case t != nil && t.isEnding():
 		return nil, retryLater(ErrEnding)
-	case t == nil || t.ID != req.ID:
+	case t == nil || t.ID != req.ID && t.owner().ID != req.ID:
 		return nil, reject(kerr.InvalidProducerIDMapping)
-	case t.Epoch != req.Epoch || t.Epoch > lastEpoch:
+	case t.owner() != req.Producer || req.Epoch > lastEpoch:
 		return nil, reject(kerr.ProducerFenced)
 	default:
 		return t, Decision{}
@@ -151,7 +197,7 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	if t := s.transactions[id]; t != nil && t.wasEndedBy(req) {
 		return s.handleRepeatedEndTxn(now, req, t, outcome)
 	}
-	t, rejection := s.CheckProducer(req)
+	t, rejection := s.checkOwner(req)
 	switch {
 	case t == nil:
 		return rejection
@@ -163,11 +209,14 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 		return retryLater(kerr.ConcurrentTransactions)
 	}
 	next := t.prepared(now, outcome, req.Version)
-	if next.Epoch > lastEpoch {
+	if next.successor().Epoch > lastEpoch {
 		if req.NewProducerID == nil {
 			return retryLater(ErrNeedsProducerID)
 		}
 		next.NextID = *req.NewProducerID
+		if next.isKept() {
+			next.NextEpoch = 0
+		}
 	}
 	return Decision{Result: s.write(id, next), Producer: next.successor()}
 }
@@ -231,7 +280,14 @@ func (t *Transaction) prepared(now time.Time, outcome Outcome, version Version) 
 		next.StartMs = next.UpdateMs
 	}
 	next.Version = version
-	if version == V2 {
+	switch {
+	case t.isKept():
+		// The markers fence the producer that wrote the records. The owner's epoch advances separately.
+		next.Epoch, next.PreviousID, next.previousEpoch = FencingEpoch(t.Epoch), t.NextID, kafka.NoProducerEpoch
+		if version == V2 {
+			next.NextEpoch, next.previousEpoch = FencingEpoch(t.NextEpoch), t.NextEpoch
+		}
+	case version == V2:
 		next.Epoch, next.previousEpoch = FencingEpoch(t.Epoch), t.Epoch
 	}
 	return next

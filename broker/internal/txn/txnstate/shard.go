@@ -117,7 +117,7 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	switch {
 	case t == nil:
 		return Result{Soft: true}
-	case t.State == Ongoing && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs):
+	case t.State == Ongoing && !t.isTwoPhase() && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs):
 		// Abort a transaction that has timed out. Treat a start time in the future as a timeout too, because it comes
 		// from a wrong clock.
 		s.opts.Logger.Info("Rolling back an ongoing transaction due to timeout",
@@ -145,7 +145,11 @@ func (s *Shard) MarkersWritten(now time.Time, id string, t *Transaction) Result 
 		next.State = CompleteCommit
 	}
 	next.Producer = t.successor()
-	next.NextID = kafka.NoProducerID
+	next.NextID, next.NextEpoch = kafka.NoProducerID, kafka.NoProducerEpoch
+	if t.isKept() {
+		// Remember the producer ID of the client that ended the transaction, because it may repeat its EndTxn request.
+		next.PreviousID = t.PreviousID
+	}
 	next.Partitions = nil
 	return s.write(id, next)
 }
@@ -155,15 +159,15 @@ func (*Shard) Unloaded(time.Time, error) {}
 
 func (s *Shard) write(id string, t *Transaction) Result {
 	r := Record{TransactionalID: id, Transaction: t}
-	if s.featureLevel >= 1 || t.Version >= V2 {
-		// Use record version 1, because version 0 cannot store the fields that transaction protocol version 2 needs
-		// after a failover.
+	if s.featureLevel >= 1 || t.Version >= V2 || t.isKept() {
+		// Use record version 1, because version 0 cannot store the fields that transaction protocol version 2 and a
+		// kept transaction need after a failover.
 		r.ValueVersion = 1
 	}
 	result := Result{Records: []Record{r}, Done: s.whenCommitted(id, t)}
-	if t.State == Ongoing {
+	if t.State == Ongoing && !t.isKept() {
 		// Reserve room in the batch size limit for the larger record that ends the transaction. Otherwise a transaction
-		// with many partitions might be unable to end.
+		// with many partitions might be unable to end. The record of a kept transaction uses a part of that room.
 		result.Reserve = maxGrowth
 	}
 	return result
@@ -193,6 +197,8 @@ func (s *Shard) updateTimer(now time.Time, id string, atLeast time.Duration) {
 	case t == nil || t.State == Empty || t.isComplete():
 		delete(s.markers, id)
 		delete(s.senders, id)
+		s.opts.Timers.Cancel(key)
+	case t.State == Ongoing && t.isTwoPhase():
 		s.opts.Timers.Cancel(key)
 	case t.State == Ongoing:
 		s.opts.Timers.Set(key, now, max(timeLeft(now, t), atLeast))

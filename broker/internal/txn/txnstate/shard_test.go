@@ -14,12 +14,13 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // TestTransactionScriptsProduceExpectedOutput runs scripts against one transactional ID. Producers are written as
 // id/epoch, and the transaction timeout is 10s. The commands are:
 //
-//	init [as=1/0]                               send InitProducerId
+//	init [as=1/0] [2pc] [keep]                  send InitProducerId, with Enable2Pc and KeepPreparedTxn
 //	add as=1/0 partitions=(0,1) [v1] [conn=1]   send AddPartitionsToTxn
 //	commit|abort as=1/0 [v1] [conn=1] [new]     send EndTxn; "new" uses a newly opened connection
 //	written                                     report that the last markers were written
@@ -28,6 +29,7 @@ import (
 //	failover                                    load the log into a new shard
 //	level is=1                                  set transaction.version, which starts at 2
 //	epoch is=32766                              set the producer epoch
+//	owner-epoch is=32766                        set the epoch of the client that has kept the transaction
 func TestTransactionScriptsProduceExpectedOutput(t *testing.T) {
 	datadriven.Walk(t, "testdata/traces", func(t *testing.T, path string) {
 		f := newFixture(2)
@@ -79,7 +81,14 @@ func (f *fixture) run(t *testing.T, d *datadriven.TestData) {
 	var number int
 	switch d.Cmd {
 	case "init":
-		f.request(t, d, func(req Request) Decision { return f.shard.InitProducerID(f.now, req, 10_000) })
+		initialize, timeoutMs := f.shard.InitProducerID, int32(10_000)
+		if d.HasArg("keep") {
+			initialize = f.shard.KeepPrepared
+		}
+		if d.HasArg("2pc") {
+			timeoutMs = protocol.TwoPhaseCommitTimeoutMs
+		}
+		f.request(t, d, func(req Request) Decision { return initialize(f.now, req, timeoutMs) })
 	case "add":
 		var partitions []kafka.TopicPartition
 		for _, text := range d.CmdArgs[1].Vals {
@@ -107,6 +116,9 @@ func (f *fixture) run(t *testing.T, d *datadriven.TestData) {
 	case "epoch":
 		d.ScanArgs(t, "is", &number)
 		f.shard.Get(testID).Epoch = kafka.ProducerEpoch(number)
+	case "owner-epoch":
+		d.ScanArgs(t, "is", &number)
+		f.shard.Get(testID).NextEpoch = kafka.ProducerEpoch(number)
 	default:
 		t.Fatalf("unknown command %s", d.Cmd)
 	}
@@ -153,6 +165,9 @@ func (f *fixture) request(t *testing.T, d *datadriven.TestData, decide func(Requ
 		fmt.Fprintln(&f.out, "->", code.Message)
 	case d.Cmd == "add":
 		fmt.Fprintln(&f.out, "-> ok")
+	case decision.Kept != nil:
+		fmt.Fprintf(&f.out, "-> %d/%d, kept %d/%d\n",
+			decision.Producer.ID, decision.Producer.Epoch, decision.Kept.ID, decision.Kept.Epoch)
 	default:
 		fmt.Fprintf(&f.out, "-> %d/%d\n", decision.Producer.ID, decision.Producer.Epoch)
 	}
@@ -183,7 +198,9 @@ func show(r Record) string {
 	}
 	s := fmt.Sprintf("%v %d/%d %v at %v",
 		r.State, r.ID, r.Epoch, r.Partitions, time.Duration(r.UpdateMs)*time.Millisecond)
-	if r.NextID != kafka.NoProducerID {
+	if r.isKept() {
+		s += fmt.Sprintf(", next %d/%d", r.NextID, r.NextEpoch)
+	} else if r.NextID != kafka.NoProducerID {
 		s += fmt.Sprint(", next id ", r.NextID)
 	}
 	if r.ValueVersion == 0 {

@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // These are the states of a transactional ID.
@@ -53,7 +54,11 @@ type Transaction struct {
 	// PreviousID is the producer ID in the transactional ID's previous record. NextID is the producer ID to use after
 	// this transaction completes, if the current ID has used up its epochs. Otherwise NextID is NoProducerID.
 	PreviousID, NextID kafka.ProducerID
-	Version            Version
+	// NextEpoch is NoProducerEpoch unless the transaction was kept for another client (KIP-939). While such a
+	// transaction is open, NextID and NextEpoch identify that client. While it is ending, they are the producer ID and
+	// epoch to use afterwards.
+	NextEpoch kafka.ProducerEpoch
+	Version   Version
 
 	// previousEpoch is the epoch that the current producer may still send because it missed a response or its
 	// transaction timed out (KIP-360). It is NoProducerEpoch if the previous epoch belonged to another producer. It is
@@ -82,6 +87,21 @@ func (t *Transaction) follows(p Producer) bool {
 	return p.ID == t.PreviousID && p.Epoch == lastEpoch && t.Epoch == 0
 }
 
+// isTwoPhase reports whether the producer uses two-phase commit, so that its transactions never time out.
+func (t *Transaction) isTwoPhase() bool { return t.TimeoutMs == protocol.TwoPhaseCommitTimeoutMs }
+
+// isKept reports whether the transaction was kept for another client than the one that wrote its records.
+func (t *Transaction) isKept() bool { return t.NextEpoch != kafka.NoProducerEpoch }
+
+// owner returns the producer ID and epoch of the client that may use the transactional ID. The transaction must not be
+// ending.
+func (t *Transaction) owner() Producer {
+	if t.isKept() {
+		return Producer{ID: t.NextID, Epoch: t.NextEpoch}
+	}
+	return t.Producer
+}
+
 func (t *Transaction) isEnding() bool { return t.State == PrepareCommit || t.State == PrepareAbort }
 
 func (t *Transaction) isComplete() bool { return t.State == CompleteCommit || t.State == CompleteAbort }
@@ -98,7 +118,7 @@ func (t *Transaction) transitionTo(state kmsg.TransactionState, nowMs int64) *Tr
 // successor returns the producer ID and epoch to use after the transaction completes.
 func (t *Transaction) successor() Producer {
 	if t.NextID != kafka.NoProducerID {
-		return Producer{ID: t.NextID}
+		return Producer{ID: t.NextID, Epoch: max(t.NextEpoch, 0)}
 	}
 	return t.Producer
 }

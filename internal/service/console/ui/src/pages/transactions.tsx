@@ -12,6 +12,7 @@ interface TransactionSummary {
   producerId: Long;
   producerEpoch: number;
   timeoutMs: number;
+  twoPhaseCommit: boolean;
   openForMs: number | null;
   coordinator: number;
 }
@@ -23,6 +24,7 @@ interface TransactionPartition {
 }
 
 const state = (t: TransactionSummary) => <Badge tone={t.openForMs == null ? "plain" : "warn"}>{t.state}</Badge>;
+const timeout = (t: TransactionSummary) => (t.twoPhaseCommit ? "None (two-phase commit)" : duration(t.timeoutMs));
 const partitionName = (p: TransactionPartition) => `${p.topic}-${p.partition}`;
 const start = (p: TransactionPartition) =>
   p.startOffset == null ? none : <a href={recordLink(p.topic, p.partition, p.startOffset)}>{number(p.startOffset)}</a>;
@@ -51,7 +53,7 @@ export function Transactions() {
               ["Transactional ID", (t) => <Link to="transactions" name={t.transactionalId} />],
               ["State", state],
               [">Open for", (t) => duration(t.openForMs)],
-              [">Timeout", (t) => duration(t.timeoutMs)],
+              [">Timeout", timeout],
               [">Producer ID", (t) => t.producerId],
               [">Coordinator", (t) => t.coordinator],
             ]}
@@ -133,6 +135,12 @@ export function Transaction({ id }: { id: string }) {
           Consumers that use read_committed will skip the transaction's records. The producer is fenced and must be
           restarted.
         </p>
+        {described.data?.twoPhaseCommit && (
+          <p>
+            The transaction is part of a two-phase commit. If its application has decided to commit it, use{" "}
+            <code>moldau transactions commit</code> instead.
+          </p>
+        )}
       </Action>
       <Show of={described}>
         {(t) => (
@@ -141,7 +149,7 @@ export function Transaction({ id }: { id: string }) {
               of={{
                 State: state(t),
                 "Open for": duration(t.openForMs),
-                Timeout: duration(t.timeoutMs),
+                Timeout: timeout(t),
                 "Producer ID": t.producerId,
                 "Producer epoch": t.producerEpoch,
               }}
