@@ -77,6 +77,7 @@ nav:
       - guides/data-flow.md
       - guides/queues.md
       - guides/transactions.md
+      - guides/two-phase-commit.md
       - guides/compaction.md
       - guides/schemas.md
       - guides/tables.md

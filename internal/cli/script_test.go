@@ -61,6 +61,18 @@ func TestStoreScripts(t *testing.T) {
 		}})
 }
 
+// TestTwoPhaseCommitScripts runs each script in testdata/twophase against a new node that allows two-phase commit.
+func TestTwoPhaseCommitScripts(t *testing.T) {
+	t.Parallel()
+	clitest.Run(t, clitest.Params{
+		Dir: "testdata/twophase", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
+			return clitest.Cluster{Address: moldautest.Start(t, moldautest.WithConfig(
+				"unstable.api.versions.enable=true", "transaction.two.phase.commit.enable=true",
+			)).Addr()}
+		},
+	})
+}
+
 func startNode(t *testing.T) clitest.Cluster {
 	node, err := broker.Start(t.Context(),
 		nodehooks.With(broker.Config{Overrides: []string{

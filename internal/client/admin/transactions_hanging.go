@@ -25,6 +25,8 @@ type OpenTransaction struct {
 	// owner is the transactional ID under which a coordinator tracks this transaction. It is empty for a hanging
 	// transaction, which no coordinator tracks.
 	owner string
+	// isTwoPhase indicates that the owner uses two-phase commit.
+	isTwoPhase bool
 }
 
 // FindHangingTransactions returns the transactions that are open in a partition but that no coordinator tracks for it
@@ -46,6 +48,7 @@ func (cl *Client) FindHangingTransactions(ctx context.Context, topics []string) 
 	if err != nil {
 		return nil, err
 	}
+	cl.warnOfTwoPhaseCommits(rows)
 	rows = slices.DeleteFunc(rows, func(t OpenTransaction) bool { return t.owner != "" })
 	if len(rows) > 0 {
 		failed = append(failed, withHint(fmt.Errorf("found %s", human.Count(len(rows), "hanging transaction")),
@@ -53,6 +56,20 @@ func (cl *Client) FindHangingTransactions(ctx context.Context, topics []string) 
 			rows[0].Topic, rows[0].Partition, rows[0].StartOffset))
 	}
 	return rows, failed.partialError()
+}
+
+// warnOfTwoPhaseCommits names the transactions that do not hang, but can block consumers for just as long.
+func (cl *Client) warnOfTwoPhaseCommits(open []OpenTransaction) {
+	owners := map[string]bool{}
+	for _, t := range open {
+		if t.isTwoPhase {
+			owners[t.owner] = true
+		}
+	}
+	for _, id := range sortedKeys(owners) {
+		cl.warnf("the open transaction of %q is part of a two-phase commit: "+
+			"it holds back read_committed consumers until its application commits or aborts it", id)
+	}
 }
 
 // producerKey identifies a producer in a partition.
@@ -110,10 +127,10 @@ func (cl *Client) partitionTransactions(
 	if err != nil {
 		return nil, nil, err
 	}
-	owners := map[producerKey]string{}
+	owners := map[producerKey]Transaction{}
 	for _, t := range known {
 		t.partitions.Each(func(topic string, partition int32) {
-			owners[producerKey{topic, partition, t.ProducerID}] = t.TransactionalID
+			owners[producerKey{topic, partition, t.ProducerID}] = t
 		})
 	}
 	after, failedAfter := cl.openTransactions(ctx, affected)
@@ -121,7 +138,7 @@ func (cl *Client) partitionTransactions(
 		if was, ok := before[at]; ok && was.CurrentTxnStartOffset == p.CurrentTxnStartOffset {
 			all = append(all, OpenTransaction{
 				p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.CoordinatorEpoch,
-				p.LastTimestamp, owners[at],
+				p.LastTimestamp, owners[at].TransactionalID, owners[at].TwoPhaseCommit,
 			})
 		}
 	}

@@ -198,23 +198,24 @@ func (q *analysis) noConsumerFinding(ps []*Partition) Finding {
 }
 
 func (q *analysis) openTransactionFinding(ps []*Partition) Finding {
-	p := ps[0]
+	p, kind := ps[0], "transaction"
+	hint := "Make the producer commit or abort, or terminate the transaction. " +
+		"Otherwise it is aborted after transaction.timeout.ms."
+	if p.TwoPhaseCommit {
+		kind = "two-phase transaction"
+		hint = "The transaction never times out. Commit or abort it, as its application has decided."
+	}
 	f := Finding{
 		Cause: OpenTransaction,
-		Summary: fmt.Sprintf("An open transaction of producer %s has been holding readers of %s back for %s.",
+		Summary: fmt.Sprintf("An open %s of producer %s has been holding readers of %s back for %s.", kind,
 			printable(cmp.Or(p.TransactionalID, strconv.FormatInt(p.Producer, 10))), p,
 			formatDuration(cmp.Or(p.UnstableAge, p.waitTime()))),
 		Evidence: partitionEvidence(ps, func(p *Partition) string {
 			return fmt.Sprintf("the last stable offset is %d, the high watermark %d; %s reads with read_committed",
 				p.LastStableOffset, p.HighWatermark, q.consumerName(p))
 		}),
-		Hint: "Make the producer commit or abort, or terminate the transaction. " +
-			"Otherwise it is aborted after transaction.timeout.ms.",
+		Hint:    hint,
 		Command: "moldau transactions list",
-	}
-	if p.TwoPhaseCommit {
-		f.Hint = "The transaction is part of a two-phase commit, and never times out. " +
-			"Restart its application, or commit or abort the transaction as the application has decided."
 	}
 	if p.TransactionalID != "" {
 		f.Command = "moldau transactions describe " + human.ShellQuote(p.TransactionalID)

@@ -153,6 +153,10 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 			p.Producer = 7
 			p.Readers[0].ReadCommitted = true
 		}, "of producer 7", []Cause{OpenTransaction}},
+		{"a transaction is prepared", func(_ *Group, p *Partition) {
+			p.LastStableOffset, p.TwoPhaseCommit = 100, true
+			p.Readers[0].ReadCommitted = true
+		}, "An open two-phase transaction", []Cause{OpenTransaction}},
 		{
 			"open transaction does not block read_uncommitted",
 			func(_ *Group, p *Partition) { p.LastStableOffset = 100 }, "busy",

@@ -2,6 +2,7 @@ package txnstate
 
 import (
 	"bytes"
+	"encoding/hex"
 	"fmt"
 	"os"
 	"slices"
@@ -12,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 type golden struct {
@@ -75,6 +78,31 @@ func TestRecordsMatchApacheKafka(t *testing.T) {
 			t.Errorf("line %d:\n got %x %x\nwant %x %x", i+2, key, value, g.key, g.value)
 		}
 		f.shard.Replay(0, coordinator.NoProducer, r)
+	}
+}
+
+func TestKeptTransactionUsesApacheKafkasFields(t *testing.T) {
+	// Kafka's TransactionLogValue class wrote these bytes, with NextProducerId and NextProducerEpoch set to 1.
+	const want = "0001000000000000000100007fffffff010202740200000000000000000000000000000000" +
+		"00000000000400080000000000000001010800000000000000010202000203020001"
+	f := newFixture(2)
+	req := Request{TransactionalID: testID, Producer: coordinator.NoProducer, NewProducerID: new(kafka.ProducerID(1))}
+	f.write(f.shard.InitProducerID(f.now, req, 1).Result)
+	producer := Request{TransactionalID: testID, Producer: Producer{ID: 1}, Version: V2}
+	added := f.shard.AddPartitions(f.now, producer, []kafka.TopicPartition{{Topic: "t"}})
+	f.write(added.Result)
+	kept := f.shard.KeepPrepared(f.now, req, protocol.TwoPhaseCommitTimeoutMs)
+	if _, value := (Codec{}).Encode(kept.Records[0]); hex.EncodeToString(value) != want {
+		t.Errorf("got %x, want %s", value, want)
+	}
+
+	// A transaction whose record has reached the size limit must still be able to be kept and ended.
+	size := func(d Decision) int {
+		_, value := Codec{}.Encode(d.Records[0])
+		return len(value) + d.Reserve
+	}
+	if size(kept) > size(added) {
+		t.Errorf("the kept transaction needs %d bytes, but only %d were reserved", size(kept), size(added))
 	}
 }
 
