@@ -127,6 +127,7 @@ nav:
           - operations/tls.md
           - operations/sasl.md
           - operations/quotas.md
+          - operations/topic-rules.md
           - operations/http-services.md
       - Monitor and troubleshoot:
           - operations/doctor.md

@@ -246,7 +246,7 @@ func TestUnsupportedSettingsAreRejectedOrLogged(t *testing.T) {
 	t.Parallel()
 	for setting, want := range map[string]struct{ rejected, warned string }{
 		"create.topic.policy.class.name=com.example.Policy": {
-			rejected: "Java classes are not supported. Remove it only if topic creation does not need to be restricted",
+			rejected: "Java classes are not supported. Replace it with topic rules (moldau.topic.rule.NAME)",
 		},
 		"authorizer.class.name=com.example.Authorizer": {rejected: "which is built in"},
 		"metric.reporters=com.example.Reporter": {

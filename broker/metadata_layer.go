@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/clients"
 	"moldau.dev/moldau/broker/internal/api/cluster"
@@ -212,6 +214,10 @@ func (m *metadataLayer) localController() *channel.Local {
 	}
 	local := channel.NewLocal(m.role.quorum)
 	local.Quotas = m.quotas
+	local.OnViolation = func(caller channel.Caller, key kmsg.Key, v *config.TopicRuleViolation) {
+		m.shared.metrics.RecordRuleRejection(v.Rule)
+		m.shared.audit.RecordViolation(caller, key, v)
+	}
 	local.DescribeVoters = m.role.describeVoters
 	return local
 }

@@ -41,6 +41,9 @@ func ExplainError(err error, brokerMessage string) error {
 		return err
 	}
 	known := explanations[code.Message]
+	if errors.Is(code, kerr.PolicyViolation) && strings.Contains(brokerMessage, "violates the topic rule") {
+		known.hint = topicRuleHint
+	}
 	text := fmt.Sprintf("%s (%s)", cmp.Or(brokerMessage, known.description, code.Description), code.Message)
 	text = strings.Replace(err.Error(), code.Error(), text, 1)
 	explained := &KafkaError{Code: code, BrokerMessage: brokerMessage, text: text, err: err}
@@ -62,6 +65,10 @@ type explanation struct{ description, hint string }
 // RewriteCommands add this user's connection flags.
 const aclHint = "an ACL must allow it for your principal; the broker's log has the command that adds the ACL, and " +
 	"an administrator can see the reason with: moldau acls explain PRINCIPAL OPERATION "
+
+// topicRuleHint is the hint for a rejection by a topic rule. POLICY_VIOLATION also has other causes.
+const topicRuleHint = "change the request, or ask an administrator to change the rule; " +
+	"'moldau configs describe broker default' lists the rules"
 
 // producerFenced is the explanation for the error codes that mean that a producer has been fenced. Several codes share
 // it, because the code differs between APIs and versions.

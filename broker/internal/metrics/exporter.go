@@ -102,6 +102,7 @@ type Exporter struct {
 	RequestStats
 	ConnectionStats
 	MetadataStats
+	TopicRuleStats
 
 	options Options
 	state   atomic.Int32

@@ -117,6 +117,7 @@ func (x *Exporter) writeController(e *exposition, q *quorum.Quorum) {
 	e.writeSingle(offlinePartitionsCount, float64(x.cluster.offline))
 	e.writeSingle(preferredReplicaImbalanceCount, float64(x.cluster.imbalanced))
 	e.writeSingle(uncleanLeaderElections, float64(x.unclean.Load()))
+	x.writeRuleRejections(e)
 	x.raft.write(e, q.Stats(), x.options.Now(), q.IsActive())
 	if q.IsActive() {
 		x.writeCluster(e, image)

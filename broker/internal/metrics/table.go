@@ -257,6 +257,7 @@ const (
 	balancerStalls
 	balancerStartedMoves
 	uncleanLeaderElections
+	topicRuleRejections
 	frozenBrokers
 	raftCurrentLeader
 	raftCurrentEpoch
@@ -984,6 +985,12 @@ var metrics = [numMetrics]metric{
 	uncleanLeaderElections: {
 		"kafka.controller:type=ControllerStats,name=UncleanLeaderElectionsPerSec", nil, counter,
 		"Elections of a leader that was not in sync, which may have lost records.",
+	},
+	topicRuleRejections: {
+		"moldau_topic_rule_rejections_total",
+		[]string{"rule"},
+		counter,
+		"Changes of topics that a topic rule has rejected on this controller, without dry runs.",
 	},
 	frozenBrokers: {
 		"moldau_controller_frozen_brokers_total", nil, counter,

@@ -88,6 +88,9 @@ func staticKey(name string) (*Key, bool) {
 	if k, ok := brokerDef.Lookup(name); ok {
 		return k, true
 	}
+	if k, ok := topicRuleKey(name); ok {
+		return k, true
+	}
 	return moldauDef.Lookup(name)
 }
 

@@ -9,6 +9,7 @@
 //   - ResolveBroker and ResolveTopic apply the dynamic configurations from the metadata log and return typed structs.
 //   - DescribeBroker and the other Describe functions build DescribeConfigs responses.
 //   - ValidateBroker and the other Validate functions check configuration changes and return Kafka's error messages.
+//   - ResolveTopicRules parses the moldau.topic.rule.* keys, which restrict how clients create and change topics.
 //
 // The list unsupportedFeatures names every key that Moldau does not read, with the reason. Setting such a key is an
 // error if security or data depend on it, and causes a warning otherwise.

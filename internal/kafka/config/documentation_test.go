@@ -69,7 +69,11 @@ var settingsSections = []struct {
 	title, resource, introduction string
 	def                           *Def
 }{
-	{"Moldau settings", "node", "Set these keys in the same way as Kafka's broker settings.", moldauDef},
+	{
+		"Moldau settings", "node",
+		"Set these keys in the same way as Kafka's broker settings. In addition, each key `moldau.topic.rule.NAME`\n" +
+			"defines a [topic rule](../operations/topic-rules.md).", moldauDef,
+	},
 	{"Broker and controller settings", "node", "These keys have the same names as in Apache Kafka.", brokerDef},
 	{
 		"Replication throttles", "node",

@@ -294,6 +294,11 @@ func (l *loader) parse() values {
 		}
 		v[name] = value
 	}
+	for _, name := range topicRuleKeys(l.explicit) {
+		if rule := parseTopicRule(name, l.explicit[name]); rule.err != nil {
+			l.fail(rule.err)
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
 		if feature := rejectedFeature(name, l.explicit[name]); feature != nil {
 			l.fail(fmt.Errorf("%s=%s%s requires an unsupported feature: %s. %s",

@@ -25,13 +25,8 @@ type unsupportedFeature struct {
 var unsupportedFeatures = []unsupportedFeature{
 	{
 		reason: "Java classes are not supported",
-		hint:   "Remove it only if topic creation does not need to be restricted.",
-		broker: []string{"create.topic.policy.class.name"},
-	},
-	{
-		reason: "Java classes are not supported",
-		hint:   "Remove it only if configuration changes do not need to be restricted.",
-		broker: []string{"alter.config.policy.class.name"},
+		hint:   "Replace it with topic rules (moldau.topic.rule.NAME), as docs/operations/topic-rules.md describes.",
+		broker: []string{"create.topic.policy.class.name", "alter.config.policy.class.name"},
 	},
 	{
 		reason: "Java classes are not supported",

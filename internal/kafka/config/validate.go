@@ -396,6 +396,9 @@ func ValidateBrokerDynamic(perBroker bool, next map[string]string) error {
 			}
 		}
 	}
+	if err := ValidateTopicRules(perBroker, next); err != nil {
+		return err
+	}
 	if perBroker {
 		return nil
 	}

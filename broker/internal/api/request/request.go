@@ -183,5 +183,7 @@ func (rc *Context) Caller() channel.Caller {
 	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/"))
 	return channel.Caller{
 		Principal: rc.Principal, ByToken: rc.TokenAuthenticated, ClientID: rc.ClientID, Addr: addr, User: rc.User,
+		HasClusterAction: rc.isAuthorized(kmsg.ACLOperationClusterAction, Cluster, Informational),
+		IsDirect:         rc.OnControllerListener && !rc.Forwarded,
 	}
 }

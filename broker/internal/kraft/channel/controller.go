@@ -40,4 +40,7 @@ type Caller struct {
 	ByToken             bool       // Whether the client authenticated with a delegation token.
 	// User is set if the client is a service that works for a user. The user's quotas then apply.
 	User usertag.User
+	// HasClusterAction indicates that Principal has the permission of nodes and services, CLUSTER_ACTION. IsDirect
+	// indicates that the client has sent the request to a controller listener itself. An envelope carries neither.
+	HasClusterAction, IsDirect bool
 }

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -28,6 +29,9 @@ type Local struct {
 	// Quotas limits how fast clients create and delete partitions. It is optional, and must be set before the first
 	// request.
 	Quotas *quota.Manager
+	// OnViolation is called for each change that a topic rule rejects, unless the request only validates. It must not
+	// block. It is optional, and must be set before the first request.
+	OnViolation func(Caller, kmsg.Key, *config.TopicRuleViolation)
 	// DescribeVoters returns the static voters with their directory IDs. Without it, kraft.version cannot be upgraded.
 	// It must be set before the first request.
 	DescribeVoters func(context.Context) ([]quorum.Voter, error)
@@ -61,7 +65,8 @@ func (l *Local) Forward(ctx context.Context, caller Caller, req kmsg.Request) (k
 	if expired {
 		return nil, quorum.ErrTimedOut
 	}
-	resp, err := runOperation[kmsg.Response](ctx, l.quorum, timeout, l.withMutationQuota(op, caller, req))
+	op = l.withMutationQuota(l.withTopicRules(op, caller, req), caller, req)
+	resp, err := runOperation[kmsg.Response](ctx, l.quorum, timeout, op)
 	if err != nil {
 		return nil, err
 	}

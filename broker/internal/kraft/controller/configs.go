@@ -126,13 +126,17 @@ func (c *Core) checkConfigChange(change *configChange) error {
 			return err
 		}
 	}
-	if err := c.validateConfigs(change.resource, change.existing, change.resultingConfigs()); err != nil {
+	next := change.resultingConfigs()
+	if err := c.validateConfigs(change.resource, change.existing, next); err != nil {
 		return err
 	}
 	if change.isNew {
 		return nil
 	}
-	return c.checkResourceExists(change.resource)
+	if err := c.checkResourceExists(change.resource); err != nil || change.resource.Type != metadata.ResourceTopic {
+		return err
+	}
+	return c.checkOverrides(c.image.Topic(change.resource.Name), next)
 }
 
 // checkConfigRecord rejects changes of broker configs that would be unsafe with the current feature levels.
@@ -153,8 +157,8 @@ func (c *Core) checkConfigRecord(r *metadata.ConfigRecord) error {
 	return nil
 }
 
-// validateConfigs validates the new configs of a resource. For a broker it checks only the resource name, because the
-// broker validates its configs before it forwards the request.
+// validateConfigs validates the new configs of a resource. A broker validates its own configs before it forwards the
+// request. Only the topic rules are validated again, because a Kafka broker does not know them.
 func (c *Core) validateConfigs(resource metadata.ConfigResource, existing, next map[string]string) error {
 	switch resource.Type {
 	case metadata.ResourceTopic:
@@ -172,7 +176,10 @@ func (c *Core) validateConfigs(resource metadata.ConfigResource, existing, next 
 		}
 		return c.options.Config.Broker.ValidateTopic(existing, next)
 	case metadata.ResourceBroker:
-		return checkBrokerName(resource.Name)
+		if err := checkBrokerName(resource.Name); err != nil {
+			return err
+		}
+		return config.ValidateTopicRules(resource.Name != "", next)
 	case metadata.ResourceClientMetrics:
 		if resource.Name == "" {
 			return kafka.Errorf(kerr.InvalidRequest, "Subscription name can't be empty")

@@ -76,6 +76,8 @@ type Core struct {
 
 	// admit checks the controller mutation quota while WithMutationQuota is running. It is nil at other times.
 	admit func(partitions int) bool
+	// ruleCheck is set while WithTopicRules is running, if the cluster has topic rules.
+	ruleCheck *ruleCheck
 
 	// collisions groups topic names by their form in metrics, where '.' and '_' are the same. It holds only names that
 	// contain one of these characters.

@@ -82,6 +82,9 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkPartitionCount(topic, int(t.Count)); err != nil {
+		return nil, err
+	}
 	if err := c.checkMutationQuota(t.Topic, additional); err != nil {
 		return nil, err
 	}

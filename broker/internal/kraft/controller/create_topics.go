@@ -88,7 +88,7 @@ func (c *Core) createTopic(
 	if err := c.checkNewTopicName(t.Topic, duplicate); err != nil {
 		return nil, err
 	}
-	configs, err := c.newTopicConfigs(t)
+	change, err := c.newTopicConfigs(t)
 	if err != nil {
 		return nil, err
 	}
@@ -96,10 +96,16 @@ func (c *Core) createTopic(
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkTopicRules(nil, config.TopicState{
+		Name: t.Topic, Partitions: len(assignments), Replicas: len(assignments[0].replicas),
+		Overrides: change.resultingConfigs(),
+	}); err != nil {
+		return nil, err
+	}
 	if err := c.checkMutationQuota(t.Topic, len(assignments)); err != nil {
 		return nil, err
 	}
-	id := c.options.NewUUID()
+	id, configs := c.options.NewUUID(), change.records()
 	records := make([]metadata.Record, 0, 1+len(configs)+len(assignments))
 	records = append(records, &metadata.TopicRecord{Name: t.Topic, TopicID: id})
 	records = append(records, configs...)
@@ -134,8 +140,8 @@ func (c *Core) checkNewTopicName(name string, duplicate bool) error {
 	return kafka.ValidateTopicName(name)
 }
 
-// newTopicConfigs validates the configs of a new topic and returns their records.
-func (c *Core) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, error) {
+// newTopicConfigs validates the configs of a new topic and returns the change that sets them.
+func (c *Core) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) (*configChange, error) {
 	var nulls []string
 	var ops []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	for _, entry := range t.Configs {
@@ -150,14 +156,14 @@ func (c *Core) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) ([]metadata.Rec
 		return nil, kafka.Errorf(kerr.InvalidConfig, "Null value not supported for topic configs: %s",
 			strings.Join(nulls, ","))
 	}
+	change := &configChange{resource: metadata.ConfigResource{Type: metadata.ResourceTopic, Name: t.Topic}, isNew: true}
 	if len(ops) == 0 {
-		return nil, nil
+		return change, nil
 	}
-	change := configChange{resource: metadata.ConfigResource{Type: metadata.ResourceTopic, Name: t.Topic}, isNew: true}
 	if err := change.alter(ops); err != nil {
 		return nil, err
 	}
-	return change.records(), c.checkConfigChange(&change)
+	return change, c.checkConfigChange(change)
 }
 
 // newAssignment holds the replicas and the initial ISR of a new partition.

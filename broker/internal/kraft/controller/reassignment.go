@@ -63,6 +63,9 @@ func (c *Core) reassign(
 		err = c.cancelReassignment(topic, p)
 	} else {
 		err = c.changeReassignment(p, nodeIDs(req.Replicas), allowChange)
+		if err == nil {
+			err = c.checkReplicaCount(topic, partition, len(req.Replicas))
+		}
 	}
 	if err != nil {
 		return nil, err

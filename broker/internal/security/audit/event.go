@@ -5,10 +5,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -48,11 +51,16 @@ func OriginOf(rc *request.Context) Origin {
 		Key:       rc.Key,
 		Forwarded: rc.Forwarded,
 	}
-	if rc.User.Principal != "" {
-		o.Principal, o.Service, o.ServiceHost = rc.User.Principal, rc.Principal, o.Host
+	return o.onBehalfOf(rc.User)
+}
+
+// onBehalfOf returns the origin of a request that a service sends for a user. It returns o if the user is zero.
+func (o Origin) onBehalfOf(user usertag.User) Origin {
+	if user.Principal != "" {
+		o.Principal, o.Service, o.ServiceHost = user.Principal, o.Principal, o.Host
 	}
-	if rc.User.Addr.IsValid() {
-		o.Host = rc.User.Addr.String()
+	if user.Addr.IsValid() {
+		o.Host = user.Addr.String()
 	}
 	return o
 }
@@ -76,8 +84,8 @@ func (o Origin) RequestName() string {
 	return protocol.KeyName(o.Key)
 }
 
-// event is a login or an authorization decision. Identical events that follow each other closely are counted instead of
-// being logged individually.
+// event is a login, an authorization decision or a rejection by a topic rule. Identical events that follow each other
+// closely are counted instead of being logged individually.
 type event struct {
 	Origin
 	kind string
@@ -86,6 +94,8 @@ type event struct {
 	action   acl.Action
 	decision acl.Decision
 	failure  string
+	// topicRule is the name of the topic rule that has rejected a change. failure then holds the reason.
+	topicRule string
 	// aggregated indicates that the event represents several different denials from one source.
 	aggregated bool
 }
@@ -160,10 +170,14 @@ func (e event) line(count int64) Line {
 		return l
 	}
 	l.Request = e.RequestName()
-	l.Operation = acl.Name(e.action.Operation)
-	l.Rule = Clip(e.decision.String())
 	l.ResourceType = e.action.Resource.Type.String()
 	l.Resource = e.action.Resource.Name
+	if e.topicRule != "" {
+		l.Rule, l.Detail, l.Error = "topic rule "+e.topicRule, e.failure, kerr.PolicyViolation.Message
+		return l
+	}
+	l.Operation = acl.Name(e.action.Operation)
+	l.Rule = Clip(e.decision.String())
 	return l
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -95,6 +96,24 @@ func (t *Trail) RecordDecision(origin Origin, action acl.Action, d acl.Decision)
 			decision: d,
 		})
 	}
+}
+
+// RecordViolation records that a topic rule has rejected a change, as a denial.
+func (t *Trail) RecordViolation(caller channel.Caller, key kmsg.Key, v *config.TopicRuleViolation) {
+	if !t.isEnabled(kindDenied) {
+		return
+	}
+	origin := Origin{Principal: caller.Principal, ClientID: caller.ClientID, Key: key.Int16()}
+	if caller.Addr.IsValid() {
+		origin.Host = caller.Addr.String()
+	}
+	t.record(event{
+		Origin:    origin.onBehalfOf(caller.User),
+		kind:      kindDenied,
+		action:    acl.Action{Resource: acl.Resource{Type: kmsg.ACLResourceTypeTopic, Name: v.Topic}},
+		failure:   v.Reason,
+		topicRule: v.Rule,
+	})
 }
 
 func (t *Trail) isEnabled(kind string) bool {

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/properties"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // cluster is the source or the target. If the configuration names its brokers, the connector connects with the
@@ -118,6 +119,11 @@ func (c *cluster) failed(err error, format string, args ...any) error {
 func (c *cluster) createTopic(
 	ctx context.Context, topic string, partitions int, replicasKey string, configs map[string]*string,
 ) error {
+	// An alias can produce a reserved name. The brokers exempt such names from the topic rules for a worker.
+	if kafka.IsControlTopic(topic) && topic != kafka.SchemasTopic {
+		return fmt.Errorf("%w: the name %s is reserved for internal topics. Choose another cluster alias",
+			connect.ErrDenied, topic)
+	}
 	if c.authorizeCluster(ctx, kmsg.ACLOperationCreate) != nil {
 		if err := c.authorizeTopic(ctx, kmsg.ACLOperationCreate, topic); err != nil {
 			return c.failed(err, "create the topic %s", topic)
