@@ -126,6 +126,7 @@ nav:
           - operations/security.md
           - operations/tls.md
           - operations/sasl.md
+          - operations/listeners.md
           - operations/quotas.md
           - operations/http-services.md
       - Monitor and troubleshoot:

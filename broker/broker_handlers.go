@@ -21,7 +21,7 @@ import (
 )
 
 // serve starts to handle requests on the broker listeners.
-func (b *brokerServer) serve(context.Context) error {
+func (b *brokerServer) serve(ctx context.Context) error {
 	s := b.shared
 	s.gateway.OpenRelay(b.brokerPeers())
 	s.tasks.OnClose(s.gateway.CloseRelay)
@@ -65,7 +65,7 @@ func (b *brokerServer) serve(context.Context) error {
 		PartitionOfGroup: b.groups.PartitionOf,
 	}
 
-	s.startServer(api.Broker, handlers, b.meta.quotas, func(next network.Handler) network.Handler {
+	server := s.startServer(api.Broker, handlers, b.meta.quotas, func(next network.Handler) network.Handler {
 		next = staleMetadataGate{isStale: b.lifecycle.HasStaleMetadata, next: next}
 		if b.restoring.Load() {
 			next = b.newRestoreGate(next)
@@ -75,6 +75,7 @@ func (b *brokerServer) serve(context.Context) error {
 		}
 		return next
 	})
+	b.serveDynamicListeners(ctx, server)
 	return nil
 }
 

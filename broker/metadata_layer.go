@@ -234,7 +234,7 @@ func (m *metadataLayer) commonHandlers(forward request.Handler, image func() *me
 		},
 		Configs: &configs.Handlers{
 			Forward: forward, Image: image, Config: s.static,
-			CheckStores: s.keyring.Check, LogLevel: s.cfg.LogLevel, Logger: s.logger,
+			CheckListeners: s.checkListeners, LogLevel: s.cfg.LogLevel, Logger: s.logger,
 		},
 		Credentials: &credentials.Handlers{
 			Forward:  forward,

@@ -33,6 +33,7 @@ func (f *metadataPublisher) publish(delta *metadata.Delta, image *metadata.Image
 	if brokerChanged {
 		s.keyring.Follow(s.settings.Broker())
 		s.updateLimits()
+		s.dynamicListeners.Follow(s.settings.Broker())
 	}
 	if f.broker != nil {
 		f.applyLocked(delta, image, changedTopics, brokerChanged)

@@ -71,7 +71,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	logLimiter.Start()
 	s.logger.Info("Node is ready", "node.id", int(s.nodeID()), "cluster.id", s.dirs.ClusterID,
-		"listeners", s.listeners.URLs(), "log.dirs", s.static.Broker.LogDirs,
+		"listeners", s.sockets().URLs(), "log.dirs", s.static.Broker.LogDirs,
 		"took", time.Since(began).Round(time.Millisecond).String())
 	if onReady := resolved.hooks.OnReady; onReady != nil {
 		onReady(s.probe())
@@ -140,8 +140,8 @@ func (n *Node) Err() error { return n.shared.tasks.Err() }
 func (n *Node) ClusterID() string { return n.shared.dirs.ClusterID }
 
 // Addr returns the local address of the listener with the given name, such as "PLAINTEXT". It returns nil if the node
-// has no such listener.
-func (n *Node) Addr(name string) net.Addr { return n.shared.listeners.Addr(name) }
+// has no such listener, or if it is not open.
+func (n *Node) Addr(name string) net.Addr { return n.shared.sockets().Addr(name) }
 
 // HTTPAddr returns the local address of moldau.http.listener. It returns nil if that setting is empty, or if the
 // setting has its default value and the port was in use.

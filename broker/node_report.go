@@ -63,7 +63,7 @@ func (r *nodeReports) Local() *nodetag.Report {
 	for _, dir := range slices.Compact(dirs) {
 		report.Dirs = append(report.Dirs, logdirs.Describe(s.cfg.hooks.FS, dir))
 	}
-	for _, bound := range s.listeners {
+	for _, bound := range s.sockets() {
 		l := bound.Listener
 		// Report the address of the socket, because a host name may resolve to a loopback address.
 		if addr, err := netip.ParseAddrPort(bound.Socket.Addr().String()); err == nil {

@@ -57,11 +57,11 @@ func (c *resolvedConfig) controllerPeers(keyring *certs.Keyring, logins *authn.L
 	}
 }
 
-// startServer starts the network server for either the broker listeners or the controller listeners. outer is optional
-// middleware that wraps the request handler.
+// startServer starts the network server for either the fixed broker listeners or the controller listeners. outer is
+// optional middleware that wraps the request handler.
 func (s *sharedServer) startServer(
 	kind api.Listener, handlers api.Handlers, quotas *quota.Manager, outer func(network.Handler) network.Handler,
-) {
+) *network.Server {
 	table := s.gateway.WithAddressTokens(api.Table(handlers))
 	for i := range table {
 		table[i].Handle = s.audit.RecordChanges(table[i].Handle)
@@ -109,9 +109,10 @@ func (s *sharedServer) startServer(
 		})
 	}
 	s.tasks.OnStop("connections", server.Shutdown)
+	return server
 }
 
-// listenersOf returns the sockets of either the broker listeners or the controller listeners.
+// listenersOf returns the sockets of either the fixed broker listeners or the controller listeners.
 func (s *sharedServer) listenersOf(kind api.Listener) listeners.Set {
 	return slices.DeleteFunc(slices.Clone(s.listeners), func(l listeners.Bound) bool {
 		return slices.Contains(s.static.Broker.ControllerListenerNames, l.Name) != (kind == api.Controller)
@@ -155,26 +156,31 @@ func (s *sharedServer) gateUntilACLsLoaded(next network.Handler) network.Handler
 	return s.authorizer.GateUntilLoaded(s.static.Broker.EarlyStartListeners, next)
 }
 
-// tlsListeners returns the TLS settings of the encrypted listeners by name.
+// tlsListeners returns the TLS settings of the listeners in the static configuration, by name.
 func (s *sharedServer) tlsListeners() map[string]network.TLS {
-	handshakeDone := func(c *network.Conn, err error) {
-		if ssl.IsDisconnect(err) {
-			return // The client has not tried to log in.
-		}
-		s.metrics.Authenticated(c.Listener, err)
-		s.audit.RecordLogin(audit.OriginOfLogin(c, "SSL", c.Principal(), ""), err)
-	}
 	all := map[string]network.TLS{}
 	for _, l := range s.static.Broker.Listeners {
-		if l.SecurityProtocol.TLS() {
-			all[l.Name] = network.TLS{
-				Context:       s.keyring.Context(l.Name),
-				Authenticates: !l.SecurityProtocol.SASL(),
-				Done:          handshakeDone,
-			}
-		}
+		all[l.Name] = s.tlsOf(l)
 	}
 	return all
+}
+
+// tlsOf returns the TLS settings of a listener, or the zero value if it is not encrypted.
+func (s *sharedServer) tlsOf(l config.Listener) network.TLS {
+	if !l.SecurityProtocol.TLS() {
+		return network.TLS{}
+	}
+	return network.TLS{
+		Context:       s.keyring.Context(l.Name),
+		Authenticates: !l.SecurityProtocol.SASL(),
+		Done: func(c *network.Conn, err error) {
+			if ssl.IsDisconnect(err) {
+				return // The client has not tried to log in.
+			}
+			s.metrics.Authenticated(c.Listener, err)
+			s.audit.RecordLogin(audit.OriginOfLogin(c, "SSL", c.Principal(), ""), err)
+		},
+	}
 }
 
 // evictUntrusted closes the connections on a listener whose client certificates are no longer trusted.

@@ -52,6 +52,8 @@ type sharedServer struct {
 	metrics   *metrics.Exporter
 	health    *health.Monitor
 	gateway   *httpgateway.Gateway
+	// dynamicListeners holds the listeners that can be added and removed while the node runs.
+	dynamicListeners *listeners.Dynamic
 	// loadProgress holds the progress of log recovery.
 	loadProgress storage.LoadProgress
 	// shares is set when the broker has created the service.
@@ -72,7 +74,7 @@ type sharedServer struct {
 	authorizer *authorizer.Authorizer
 	formation  membership.Outcome
 	pollers    *network.Pollers
-	listeners  listeners.Set
+	listeners  listeners.Set // listeners holds the sockets of the fixed listeners.
 
 	// restored describes the restore that the startup has completed, if any.
 	restored *restorepoint.Report
@@ -109,6 +111,9 @@ func newSharedServer(cfg *resolvedConfig) *sharedServer {
 			Partitions: b.MetricsMaxPartitions,
 			Groups:     b.MetricsMaxGroups,
 		},
+	})
+	s.dynamicListeners = listeners.NewDynamic(listeners.DynamicOptions{
+		Static: cfg.static, Security: listenerSecurity{s}, Listen: cfg.Listen, Logger: s.logger,
 	})
 	s.health = health.NewMonitor(s.tasks.Err, s.metrics, &s.loadProgress)
 	s.gateway = httpgateway.New(httpgateway.Options{
@@ -287,8 +292,17 @@ func (s *sharedServer) openListeners(ctx context.Context) (err error) {
 		s.tasks.Go("pollers", s.pollers.Run)
 	}
 	b := s.static.Broker
-	if s.listeners, err = listeners.Open(ctx, b.Listeners, b.SocketListenBacklogSize, s.cfg.Listen); err != nil {
+	all, err := listeners.Open(ctx, b.Listeners, b.SocketListenBacklogSize, s.cfg.Listen)
+	if err != nil {
 		return err
+	}
+	for _, l := range all {
+		if s.static.IsFixedListener(l.Name) {
+			s.listeners = append(s.listeners, l)
+		} else {
+			// The broker opens this listener again once it knows that the dynamic configuration has kept it.
+			listeners.Set{l}.Close()
+		}
 	}
 	s.tasks.OnClose(s.listeners.Close)
 	return nil

@@ -37,6 +37,9 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 		if k.Name == "config.providers" || k.Name == "broker.id" {
 			continue // Skip config.providers and broker.id, which take effect while the configuration is being loaded.
 		}
+		if k.Name == "moldau.advertised.listeners" {
+			continue // This key can be set only dynamically, together with a new listener.
+		}
 		other := loadWith(t, map[string]string{k.Name: otherValue(t, k)}).Broker
 		fields := changed(plain.Broker, other)
 		if k.Name == "moldau.store.all.topics" { // It has an effect only together with moldau.store.url.

@@ -16,7 +16,8 @@ import (
 // service.Node.Clients.
 func (be Backend) clientSettings() access.Clients {
 	b := be.Config()
-	advertised := be.Listeners.Resolve(b.AdvertisedListeners)
+	// The services use only fixed listeners, because a dynamic one can be removed at any time.
+	advertised := slices.DeleteFunc(be.Listeners.Resolve(b.AdvertisedListeners), be.isDynamic)
 	users, _ := userListener(b, advertised) // StartServices has checked the setting.
 	own := interBrokerListener(b, advertised)
 	c := access.Clients{
@@ -35,6 +36,8 @@ func (be Backend) clientSettings() access.Clients {
 	}
 	return c
 }
+
+func (be Backend) isDynamic(l config.Listener) bool { return be.Listeners.Addr(l.Name) == nil }
 
 func interBrokerListener(b *config.Broker, advertised []config.Listener) config.Listener {
 	return advertised[slices.IndexFunc(advertised, func(l config.Listener) bool {
@@ -59,8 +62,12 @@ func (be Backend) awaitTopic(ctx context.Context, name string) error {
 // isLocalOnly reports whether all ports of the node are bound to loopback addresses.
 func (g *Gateway) isLocalOnly(be Backend) bool {
 	var addrs []string
-	for _, l := range g.config.Listeners {
-		addrs = append(addrs, be.Listeners.Addr(l.Name).String())
+	for _, l := range be.Config().Listeners {
+		if !be.isDynamic(l) {
+			addrs = append(addrs, be.Listeners.Addr(l.Name).String())
+		} else if l.Host != "localhost" {
+			addrs = append(addrs, l.Address()) // The listener may not be open yet.
+		}
 	}
 	for _, addr := range g.addrs {
 		addrs = append(addrs, addr.String())

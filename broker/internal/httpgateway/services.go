@@ -30,7 +30,8 @@ type Backend struct {
 	// Image returns the current metadata.
 	Image func() *metadata.Image
 	// Await returns the first metadata that satisfies a condition.
-	Await     func(context.Context, func(*metadata.Image) bool) (*metadata.Image, error)
+	Await func(context.Context, func(*metadata.Image) bool) (*metadata.Image, error)
+	// Listeners holds the sockets of the fixed listeners.
 	Listeners listeners.Set
 	// Authorizer is nil if the node has neither ACLs nor an audit trail.
 	Authorizer *authorizer.Authorizer

@@ -46,6 +46,7 @@ type Conn struct {
 	ClaimedUser usertag.User
 
 	server              *Server
+	tls                 TLS // tls holds the TLS settings of the listener.
 	link                link
 	local, remote       net.Addr
 	ip                  netip.Addr
@@ -100,10 +101,10 @@ type Conn struct {
 	reason     CloseReason
 }
 
-func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr) *Conn {
+func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr, tls TLS) *Conn {
 	c := &Conn{
 		Listener: listener, server: s, ip: ip, local: conn.LocalAddr(), remote: conn.RemoteAddr(),
-		largestFrame: initialLargestFrame,
+		tls: tls, largestFrame: initialLargestFrame,
 	}
 	c.Number, c.OpenedAt = s.accepted.Add(1), time.Now()
 	number := strconv.FormatInt(c.Number, 10)

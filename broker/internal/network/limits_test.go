@@ -183,6 +183,35 @@ func TestMaxConnectionsBlocksAcceptor(t *testing.T) {
 	})
 }
 
+func TestListenerIsRemovedWhileItsAcceptorIsBlocked(t *testing.T) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
+		limits := DefaultLimits()
+		limits.MaxConnections = 1
+		s := New(Options{Handler: handlerFunc(echo), Limits: limits, Logger: slog.New(slog.DiscardHandler)})
+		ctx, cancel := context.WithCancel(t.Context())
+		served := make(chan error)
+		go func() { served <- s.ServeUntil(ctx, l, "ADDED", TLS{}) }()
+		admitted, blocked := &client{t, l.dial()}, l.dial()
+		synctest.Wait()
+		cancel()
+		if err := <-served; !errors.Is(err, ErrServerClosed) {
+			t.Errorf("ServeUntil returned %v", err)
+		}
+		admitted.send(1, "")
+		admitted.expect(1, "")
+		s.CloseConnections("ADDED")
+		for _, conn := range []net.Conn{admitted, blocked} {
+			if _, err := conn.Read(make([]byte, 1)); err == nil {
+				t.Error("a connection is still open")
+			}
+			_ = conn.Close()
+		}
+		if err := s.Shutdown(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestMaxConnectionsPerIPRejectsExcessConnections(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		limits := DefaultLimits()

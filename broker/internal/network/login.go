@@ -42,10 +42,12 @@ func (c *Conn) MarkDelegationTokenUsed() { c.usesDelegationToken.Store(true) }
 
 // Evict ends the connection of a client whose credential has been revoked. No further request is read. Requests in
 // flight still get their responses, and long polls get them at once. Evict may be called from any goroutine.
-func (c *Conn) Evict() {
+func (c *Conn) Evict() { c.evict(ClosedAuthentication) }
+
+func (c *Conn) evict(reason CloseReason) {
 	c.mu.Lock()
 	if c.phase.Load() < phaseClosing {
-		c.reason = ClosedAuthentication
+		c.reason = reason
 		c.forceCompleteLocked()
 	}
 	c.mu.Unlock()

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"context"
 	"net/netip"
 	"sync"
 	"time"
@@ -22,6 +23,8 @@ type connectionQuotas struct {
 	total      int
 	byListener map[string]int
 	byIP       map[netip.Addr]int
+	// acceptors counts the sockets that are being served, by listener.
+	acceptors map[string]int
 
 	// serverRate and listenerRates enforce max.connection.creation.rate. See newCreationLimiter.
 	serverRate    *rate.Limiter
@@ -34,6 +37,7 @@ func (q *connectionQuotas) init(limits Limits, onFDPressure func()) {
 	q.limits = limits
 	q.byListener = make(map[string]int)
 	q.byIP = make(map[netip.Addr]int)
+	q.acceptors = make(map[string]int)
 	q.serverRate = newCreationLimiter()
 	q.listenerRates = make(map[string]*rate.Limiter)
 }
@@ -49,14 +53,14 @@ const (
 )
 
 // admit waits until max.connections allows another connection, checks the other limits, and counts the connection if it
-// is admitted.
-func (q *connectionQuotas) admit(listener string, ip netip.Addr) admission {
+// is admitted. The caller must call wakeAcceptors when ctx ends.
+func (q *connectionQuotas) admit(ctx context.Context, listener string, ip netip.Addr) admission {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for !q.closed && !q.hasFreeSlotLocked(listener) {
+	for !q.closed && ctx.Err() == nil && !q.hasFreeSlotLocked(listener) {
 		q.cond.Wait()
 	}
-	if q.closed {
+	if q.closed || ctx.Err() != nil {
 		return quotasClosed
 	}
 	if q.byIP[ip] >= q.maxPerIPLocked(ip) {
@@ -152,8 +156,26 @@ func (q *connectionQuotas) update(limits Limits) {
 // listener is registered.
 func (q *connectionQuotas) addListener(listener string) {
 	q.mu.Lock()
-	q.byListener[listener] += 0
+	q.acceptors[listener]++
 	q.mu.Unlock()
+	q.cond.Broadcast()
+}
+
+func (q *connectionQuotas) removeListener(listener string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.acceptors[listener]--
+	if q.acceptors[listener] == 0 {
+		delete(q.acceptors, listener)
+		delete(q.listenerRates, listener)
+	}
+}
+
+// wakeAcceptors makes the calls of admit that are waiting check their contexts.
+func (q *connectionQuotas) wakeAcceptors() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.cond.Broadcast()
 }
 
 func (q *connectionQuotas) close() {
@@ -171,7 +193,7 @@ func (q *connectionQuotas) hasFreeSlotLocked(listener string) bool {
 }
 
 func (q *connectionQuotas) isProtectedLocked(listener string) bool {
-	return listener != "" && listener == q.limits.InterBrokerListener && len(q.byListener) > 1
+	return listener != "" && listener == q.limits.InterBrokerListener && len(q.acceptors) > 1
 }
 
 func (q *connectionQuotas) maxPerIPLocked(ip netip.Addr) int {

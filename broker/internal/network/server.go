@@ -135,17 +135,29 @@ func (s *Server) maxRequestBytes() int { return s.limits.Load().MaxRequestBytes 
 // ErrServerClosed after Shutdown, or the error if Accept fails permanently. Serve may be called concurrently for
 // several listeners, including in-memory listeners.
 func (s *Server) Serve(l net.Listener, name string) error {
+	return s.ServeUntil(context.Background(), l, name, s.options.TLS[name])
+}
+
+// ServeUntil is like Serve for a listener that is not known when the server is created. tls is the zero value if the
+// listener is not encrypted. ServeUntil also returns ErrServerClosed when ctx is done. The accepted connections then
+// stay open until CloseConnections or Shutdown is called.
+func (s *Server) ServeUntil(ctx context.Context, l net.Listener, name string, tls TLS) error {
 	if !s.addListener(l) {
 		_ = l.Close()
 		return ErrServerClosed
 	}
 	s.quotas.addListener(name)
+	defer s.quotas.removeListener(name)
 	defer s.removeListener(l)
+	defer context.AfterFunc(ctx, func() {
+		_ = l.Close() // Ignore the error, because the only purpose is to interrupt Accept.
+		s.quotas.wakeAcceptors()
+	})()
 	var retries backoff.Counter
 	for {
 		conn, err := l.Accept()
 		if err != nil {
-			if s.isDraining() {
+			if s.isDraining() || ctx.Err() != nil {
 				return ErrServerClosed
 			}
 			if !isTemporary(err) || !s.sleep(retries.Next(acceptBackoff)) {
@@ -156,13 +168,23 @@ func (s *Server) Serve(l net.Listener, name string) error {
 			continue
 		}
 		retries.Reset()
-		s.admit(conn, name)
+		s.admit(ctx, conn, name, tls)
+	}
+}
+
+// CloseConnections closes the connections of a listener that is no longer served. The requests in flight still get
+// their responses, and long polls get them at once. CloseConnections does not wait for that.
+func (s *Server) CloseConnections(listener string) {
+	for _, c := range s.openConns() {
+		if c.Listener == listener {
+			c.evict(ClosedShutdown)
+		}
 	}
 }
 
 // admit waits until the connection limits allow a new connection, and then serves it. It closes a connection that the
 // limits reject.
-func (s *Server) admit(conn net.Conn, listener string) {
+func (s *Server) admit(ctx context.Context, conn net.Conn, listener string, tls TLS) {
 	ip := remoteIP(conn)
 	if s.options.CheckConnectionQuota != nil {
 		if d := s.options.CheckConnectionQuota(ip); d > 0 {
@@ -176,10 +198,11 @@ func (s *Server) admit(conn net.Conn, listener string) {
 		select {
 		case <-timer.C:
 		case <-s.stop:
-			timer.Stop()
+		case <-ctx.Done():
 		}
+		timer.Stop()
 	}
-	result := s.quotas.admit(listener, ip)
+	result := s.quotas.admit(ctx, listener, ip)
 	if blocked := time.Since(start); blocked > time.Millisecond && s.options.Observer != nil {
 		s.options.Observer.AcceptorBlocked(listener, blocked)
 	}
@@ -207,7 +230,7 @@ func (s *Server) admit(conn net.Conn, listener string) {
 	case admitted:
 	}
 	s.setSocketOptions(conn)
-	if !s.addConn(newConn(s, conn, listener, ip), conn) {
+	if !s.addConn(newConn(s, conn, listener, ip, tls), conn) {
 		_ = conn.Close()
 		s.quotas.release(listener, ip)
 		return

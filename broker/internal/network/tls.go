@@ -52,7 +52,7 @@ type tlsLink struct {
 // setLink sets the connection's transport, wrapped in TLS if the listener is encrypted. It must be called before the
 // connection is first served.
 func (c *Conn) setLink(l link) {
-	if c.server.options.TLS[c.Listener].Context != nil {
+	if c.tls.Context != nil {
 		l = &tlsLink{link: l, conn: c, needsInput: true, records: recordConn{link: l, conn: c}}
 	}
 	c.link = l
@@ -114,7 +114,7 @@ func (s *tlsLink) continueHandshake() error {
 	if pending {
 		return errWouldBlock
 	}
-	if l := s.conn.server.options.TLS[s.conn.Listener]; l.Done != nil && (l.Authenticates || s.err != nil) {
+	if l := s.conn.tls; l.Done != nil && (l.Authenticates || s.err != nil) {
 		l.Done(s.conn, s.err)
 	}
 	s.resume = nil
@@ -130,7 +130,7 @@ func (s *tlsLink) continueHandshake() error {
 // handshake is the handshake coroutine. It yields whenever it needs data from the client, and stores its result in
 // s.err.
 func (s *tlsLink) handshake(yield func(struct{}) bool) {
-	listener := s.conn.server.options.TLS[s.conn.Listener]
+	listener := s.conn.tls
 	context := listener.Context()
 	s.tls, s.records.yield = context.Accept(&s.records), yield
 	s.err = s.tls.Handshake() //nolint:noctx // The handshake never blocks, and abandon cancels it.
@@ -165,7 +165,7 @@ func (s *Server) EvictUntrusted(listener string) {
 		if c.Listener != listener || chain == nil {
 			continue
 		}
-		if err := s.options.TLS[listener].Context().CheckClient(*chain); err != nil {
+		if err := c.tls.Context().CheckClient(*chain); err != nil {
 			s.options.Logger.Warn("Closing connection whose client certificate is no longer trusted",
 				"error", err, "listener", listener, "principal", c.Principal(), "connection", c.ID)
 			c.Evict()

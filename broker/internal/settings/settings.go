@@ -62,6 +62,10 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 		if len(ignored) > 0 {
 			s.logger.Warn("Ignoring dynamic configurations that cannot be applied to a running node", "names", ignored)
 		}
+		for _, err := range next.broker.ListenerErrors {
+			s.logger.Warn("Ignoring an invalid entry in the dynamic configuration of the listeners", "error", err,
+				"hint", "correct or unset the setting with 'moldau configs'")
+		}
 		for _, values := range []map[string]string{cluster, broker} {
 			if keys := config.BrokerKeys().Ineffective(values); keys != "" {
 				s.logger.Warn("Dynamic configurations have no effect here", "configs", keys)

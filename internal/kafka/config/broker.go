@@ -33,6 +33,9 @@ type Broker struct {
 	InterBrokerListener string
 	// ListenerProtocols maps every known listener name to its protocol.
 	ListenerProtocols map[string]SecurityProtocol
+	// ListenerErrors describes the entries of the dynamic configuration that are missing from Listeners or
+	// AdvertisedListeners because they are invalid.
+	ListenerErrors []error
 	// SSL holds the TLS settings of the listeners.
 	SSL SSLSettings
 
@@ -117,6 +120,11 @@ func (b *Broker) Raw() map[string]string { return maps.Clone(b.raw) }
 // newBroker builds a Broker from values that have been validated individually. The errors describe values that are
 // invalid in combination. Even with errors, it returns a partially filled Broker.
 func newBroker(v values, raw map[string]string) (*Broker, []error) {
+	b, errs := newBrokerWithoutListeners(v, raw)
+	return b, append(errs, b.setListeners(v)...)
+}
+
+func newBrokerWithoutListeners(v values, raw map[string]string) (*Broker, []error) {
 	b := &Broker{
 		NodeID:                   kafka.NodeID(v.int("node.id")),
 		IsBroker:                 slices.Contains(v.list("process.roles"), "broker"),
@@ -172,7 +180,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 	if err := b.setTelemetry(v); err != nil {
 		errs = append(errs, err)
 	}
-	return b, append(errs, b.setListeners(v)...)
+	return b, errs
 }
 
 func (b *Broker) setDirs(v values) {

@@ -10,7 +10,8 @@ var networkKeys = []Key{
 	{
 		Name: "listeners", Type: List, Default: []string{"PLAINTEXT://:9092"}, Validator: listOf{}, Dynamic: PerBroker,
 		Doc: "A comma-separated list of the listeners to bind, each as NAME://host:port. " +
-			"An empty host binds all interfaces, and port 0 selects a free port.",
+			"An empty host binds all interfaces, and port 0 selects a free port. " +
+			"A dynamic value must keep the controller and advertised listeners of server.properties.",
 	},
 	{
 		Name: "advertised.listeners", Type: List, Validator: listOf{allowNull: true},

@@ -142,7 +142,7 @@ func describeDefault(k Key) string {
 
 func describeUpdate(k Key) string {
 	switch {
-	case k.Dynamic == ReadOnly, slices.Contains(restartRequiredKeys, k.Name):
+	case k.Dynamic == ReadOnly:
 		return "restart"
 	case storeKeys[k.Name]:
 		return "dynamic, per-broker, with the prefix `listener.name.NAME.`"

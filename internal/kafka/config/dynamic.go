@@ -15,12 +15,6 @@ func dynamicKey(name string) (*Key, bool) {
 	return k, ok && k.Dynamic != ReadOnly
 }
 
-// restartRequiredKeys lists the keys that Kafka can update dynamically but Moldau cannot.
-//
-// Differs from Kafka: a dynamic change of listeners or listener.security.protocol.map is rejected, because it would
-// have no effect.
-var restartRequiredKeys = []string{"listeners", "listener.security.protocol.map"}
-
 // isStartupOnly reports whether name is a read-only moldau.* key, super.users or allow.everyone.if.no.acl.found. These
 // keys are read only at startup, but Kafka does not define them as broker keys and so accepts dynamic values for them.
 //
@@ -30,13 +24,20 @@ var restartRequiredKeys = []string{"listeners", "listener.security.protocol.map"
 func isStartupOnly(name string) bool {
 	base, _ := cutListenerPrefix(name)
 	k, own := moldauDef.Lookup(base)
-	return own && k.Dynamic == ReadOnly || name == SuperUsersKey || name == AllowIfNoACLKey
+	return own && k.Dynamic == ReadOnly && !isListenerPEMFileKey(name) || name == SuperUsersKey ||
+		name == AllowIfNoACLKey
+}
+
+// isListenerPEMFileKey reports whether name is the key of one listener's key file or certificate file.
+func isListenerPEMFileKey(name string) bool {
+	base, isOverride := cutListenerPrefix(name)
+	return isOverride && (base == sslKeyFile || base == sslCertificateFile)
 }
 
 // isSASLKey reports whether name is a sasl.* key, with or without the prefixes of a listener and a mechanism.
 //
-// Differs from Kafka: a dynamic change of a sasl.* key is rejected, because the listeners read them only at startup.
-// Kafka accepts some of them for listeners that are added later.
+// Differs from Kafka: a dynamic change of a sasl.* key needs the prefix of a listener that is not open yet, because a
+// listener reads these keys only once. Kafka also accepts some of them without a prefix.
 func isSASLKey(name string) bool {
 	base, isOverride := cutListenerPrefix(name)
 	return strings.HasPrefix(base, "sasl.") || isOverride && strings.Contains(base, ".sasl.")
@@ -86,7 +87,7 @@ func isPerBrokerOnly(name string) bool {
 		return k.Dynamic == PerBroker
 	}
 	base, isOverride := cutListenerPrefix(name)
-	return isOverride && !clusterLevelListenerKeys[base]
+	return isOverride && !clusterLevelListenerKeys[base] || name == dynamicAdvertisedKey
 }
 
 var synonymGroups = [][]string{

@@ -21,16 +21,7 @@ var protectiveKeys = []string{
 // listener, or if super.users is set without authorizer.class.name. Kafka starts without the protection.
 func (l *loader) checkProtections(b *Broker) {
 	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
-		isOff := slices.Contains([]string{"", "none", "false"}, strings.ToLower(javaTrim(l.explicit[name])))
-		key := resembledProtectiveKey(name)
-		if _, isKnown := staticKey(name); isKnown || key == "" || isOff {
-			continue
-		}
-		reason := "did you mean " + key + "?"
-		if strings.HasPrefix(name, "listener.name.") {
-			reason = unusedOverrideReason(name, prefixNames(b))
-		}
-		if reason != "" {
+		if reason := uselessProtectionReason(b, name, l.explicit[name]); reason != "" {
 			l.fail(fmt.Errorf("%s (%s) would protect nothing, so correct or remove it: %s",
 				name, l.origins[name], reason))
 		}
@@ -41,6 +32,19 @@ func (l *loader) checkProtections(b *Broker) {
 			"only if every client may do everything, set authorizer.class.name= without a value",
 			l.origins[SuperUsersKey], StandardAuthorizer))
 	}
+}
+
+// uselessProtectionReason returns why a setting that seems to ask for a protection has no effect, or "".
+func uselessProtectionReason(b *Broker, name, value string) string {
+	isOff := slices.Contains([]string{"", "none", "false"}, strings.ToLower(javaTrim(value)))
+	key := resembledProtectiveKey(name)
+	if _, isKnown := staticKey(name); isKnown || key == "" || isOff {
+		return ""
+	}
+	if strings.HasPrefix(name, "listener.name.") {
+		return unusedOverrideReason(name, prefixNames(b))
+	}
+	return "did you mean " + key + "?"
 }
 
 // resembledProtectiveKey returns the protective key that is within two edits of a name, or "". Of a listener's setting,

@@ -6,10 +6,11 @@ import (
 )
 
 // AppendToList returns the value of a LIST key after appending the comma-separated elements of added that are not in
-// the list yet. It starts from current, or from the key's default if current is nil.
+// the list yet. It starts from current, or from the key's default if current is nil. As in Kafka, commas at the end
+// of added are ignored.
 func (d *Def) AppendToList(name string, current *string, added string) string {
 	list := d.list(name, current)
-	for value := range strings.SplitSeq(added, ",") {
+	for value := range strings.SplitSeq(strings.TrimRight(added, ","), ",") {
 		if !slices.Contains(list, value) {
 			list = append(list, value)
 		}

@@ -13,6 +13,7 @@ func TestAppendToListAndSubtractFromList(t *testing.T) {
 		{set(""), "compact", "compact", ""},
 		{set("delete,compact"), "compact", "delete,compact", "delete"},
 		{set("delete"), "compact,delete", "delete,compact", ""},
+		{set("delete"), "compact,", "delete,compact", "delete"},
 		{set("compact,,delete"), "delete", "compact,delete", "compact"},
 	} {
 		if got := TopicKeys().AppendToList("cleanup.policy", c.current, c.operand); got != c.appended {

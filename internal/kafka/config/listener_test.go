@@ -94,8 +94,8 @@ func TestWildcardListenerAdvertisesDetectedHostName(t *testing.T) {
 	}
 	// After a dynamic update of the setting "listeners", the broker must still advertise the host name that it detected
 	// at startup.
-	b := ResolveBroker(s, nil, map[string]string{"listeners": "PLAINTEXT://:9099,CONTROLLER://0.0.0.0:9093"})
-	if got := b.AdvertisedListeners[0].Address(); got != "box:9099" {
+	b := ResolveBroker(s, nil, map[string]string{"listeners": "SSL://:9099"})
+	if got := b.AdvertisedListeners[1].Address(); got != "box:9099" {
 		t.Errorf("after a change: %s", got)
 	}
 }

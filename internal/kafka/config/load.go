@@ -234,6 +234,10 @@ func (l *loader) build() *Static {
 	l.syncNodeID()
 	v := l.parse()
 	l.checkRequired()
+	if _, set := l.explicit[dynamicAdvertisedKey]; set {
+		l.fail(fmt.Errorf("%s%s can be set only dynamically. Add its entries to advertised.listeners",
+			dynamicAdvertisedKey, l.originSuffix(dynamicAdvertisedKey)))
+	}
 	for _, k := range brokerDef.keys {
 		if k.Required && v[k.Name] == nil {
 			// The missing required key has already been reported. Substitute its single-node default, so that the

@@ -18,6 +18,13 @@ var moldauKeys = []Key{
 			"Profiles reveal internal details, so enable this only on a listener that untrusted clients cannot reach.",
 	},
 	{
+		Name: dynamicAdvertisedKey, Type: List, Validator: listOf{allowNull: true}, Importance: Medium,
+		Dynamic: PerBroker, MoldauOnly: true,
+		Doc: "The addresses that clients connect to for the listeners that were added without a restart, each as " +
+			"NAME://host:port. It extends advertised.listeners, which cannot change while the broker runs. " +
+			"It can be set only dynamically.",
+	},
+	{
 		Name: "moldau.network.epoll.enable", Type: Boolean, Default: true, Importance: Low, MoldauOnly: true,
 		Doc: "Whether the node serves TCP connections with its own epoll loop on Linux. If false, each connection " +
 			"has its own goroutines, as on other systems, which costs more CPU time. " +

@@ -16,12 +16,12 @@ func ResolveBroker(static *Static, dynDefault, dynBroker map[string]string) *Bro
 	overlay(v, raw, applicableEntries(dynDefault, false))
 	overlay(v, raw, applicableEntries(dynBroker, true))
 	clampIntervals(v, raw)
-	b, errs := newBroker(v, raw)
+	b, errs := newBrokerWithoutListeners(v, raw)
 	if len(errs) > 0 {
-		// The dynamic settings conflict with each other, for example because a listener has no security protocol. Fall
-		// back to the static configuration.
+		// The dynamic settings conflict with each other. Fall back to the static configuration.
 		return static.Broker
 	}
+	b.resolveListeners(static)
 	b.fillAdvertised(static.hostname)
 	b.SSL.trackFiles(static.providedFiles)
 	return b

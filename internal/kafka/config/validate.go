@@ -335,11 +335,18 @@ func ValidateBroker(
 		if was, set := before[name]; set && was == next[name] {
 			continue
 		}
-		if err := checkTakesEffect(name, perBroker); err != nil {
+		if err := checkTakesEffect(static, name, perBroker); err != nil {
 			return invalidRequest("Invalid dynamic configuration: %v", err)
 		}
 	}
-	b, errs := newBroker(v, raw)
+	b, errs := newBrokerWithoutListeners(v, raw)
+	changesListeners := slices.ContainsFunc(listenerSetKeys, func(key string) bool { return before[key] != next[key] })
+	if changesListeners {
+		errs = append(errs, b.setListeners(v)...)
+	} else {
+		// A stored value that no longer fits the static configuration must not block other changes.
+		b.resolveListeners(static)
+	}
 	if len(errs) > 0 {
 		return invalidRequest("%v", errs[0])
 	}
@@ -349,7 +356,11 @@ func ValidateBroker(
 	if errs := checkConsistency(b, v); len(errs) > 0 {
 		return invalidRequest("requirement failed: %v", errs[0])
 	}
-	if err := checkChange(ResolveBroker(static, dynDefault, dynBroker), b); err != nil {
+	err := checkChange(static, ResolveBroker(static, dynDefault, dynBroker), b)
+	if err == nil && changesListeners {
+		err = errors.Join(checkDynamicAdvertised(static, b), checkNewProtections(b, before, next))
+	}
+	if err != nil {
 		// Differs from Kafka: if a dynamic configuration is invalid, the response states why. Kafka only logs the
 		// reason.
 		return invalidRequest("Invalid dynamic configuration: %v", err)
@@ -358,10 +369,10 @@ func ValidateBroker(
 }
 
 // checkTakesEffect returns an error if Kafka would accept a dynamic value for name, but the value would have no effect.
-func checkTakesEffect(name string, perBroker bool) error {
+func checkTakesEffect(static *Static, name string, perBroker bool) error {
 	_, known := staticKey(name)
 	switch {
-	case isStartupOnly(name), isSASLKey(name):
+	case isStartupOnly(name), (isSASLKey(name) || isListenerPEMFileKey(name)) && !static.isOfDynamicListener(name):
 		return messageError(restartRequiredMessage, name)
 	case !known && strings.HasPrefix(name, "moldau."):
 		return messageError("%s is not a known configuration%s", name, suggestion(name))
@@ -403,31 +414,21 @@ func ValidateBrokerDynamic(perBroker bool, next map[string]string) error {
 }
 
 // checkChange returns an error if a dynamic update may not change the broker configuration "from" into "to".
-func checkChange(from, to *Broker) error {
-	rules := []func(from, to *Broker) error{checkThreads, checkRetentionDefaults, checkListenerChange}
-	var errs []error
-	for _, rule := range rules {
-		errs = append(errs, rule(from, to))
-	}
-	if err := errors.Join(errs...); err != nil {
+func checkChange(static *Static, from, to *Broker) error {
+	err := errors.Join(checkThreads(from, to), checkRetentionDefaults(to), checkListenerChange(static, from, to))
+	if err != nil {
 		return err
 	}
-	return checkNeedsRestart(from, to)
+	return checkSupported(from, to)
 }
 
 const restartRequiredMessage = "%s is only read at startup: change it in server.properties and restart the node"
 
-// checkNeedsRestart rejects changes that require an unsupported feature or a restart.
-func checkNeedsRestart(from, to *Broker) error {
+// checkSupported rejects changes that require an unsupported feature.
+func checkSupported(from, to *Broker) error {
 	for name, raw := range to.raw {
 		if l := rejectedFeature(name, raw); l != nil && raw != from.raw[name] {
 			return messageError("%s requires an unsupported feature: %s. %s", name, l.reason, l.hint)
-		}
-	}
-	for _, key := range restartRequiredKeys {
-		was, _ := from.Value(key)
-		if now, _ := to.Value(key); now != was {
-			return messageError(restartRequiredMessage, key)
 		}
 	}
 	return nil
@@ -460,7 +461,7 @@ func checkThreads(from, to *Broker) error {
 	return nil
 }
 
-func checkRetentionDefaults(_, to *Broker) error {
+func checkRetentionDefaults(to *Broker) error {
 	v := to.values
 	retention := map[string]int64{"ms": v.retentionMs(), "bytes": v.int64("log.retention.bytes")}
 	for _, unit := range []string{"ms", "bytes"} {
@@ -473,25 +474,6 @@ func checkRetentionDefaults(_, to *Broker) error {
 			"log.local.retention."+unit, local, retention[unit])
 		if err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// checkListenerChange checks that no advertised listener is removed and that no listener changes its security protocol.
-func checkListenerChange(from, to *Broker) error {
-	old := listenerNames(from.Listeners)
-	next := listenerNames(to.Listeners)
-	advertised := listenerNames(from.AdvertisedListeners)
-	for _, name := range advertised {
-		if !slices.Contains(next, name) {
-			return messageError("Advertised listeners '%s' must be a subset of listeners '%s'",
-				javaString(advertised), javaString(next))
-		}
-	}
-	for _, name := range next {
-		if slices.Contains(old, name) && from.ListenerProtocols[name] != to.ListenerProtocols[name] {
-			return messageError("Security protocol cannot be updated for existing listener %s", name)
 		}
 	}
 	return nil

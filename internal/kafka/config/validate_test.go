@@ -88,7 +88,12 @@ func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 		}
 		got := formatResult(alter(static, state, resource, next))
 		want = expectedResult(want)
-		if want == "OK" && (changes[0] == "listeners" || isSASLKey(changes[0])) {
+		if want == "OK" && changes[0] == "listeners" {
+			// Kafka accepts a new address for an existing listener, and ignores it.
+			want = "INVALID_REQUEST|Invalid dynamic configuration: The address of existing listener PLAINTEXT"
+			got = got[:min(len(got), len(want))]
+		}
+		if want == "OK" && isSASLKey(changes[0]) {
 			want = "INVALID_REQUEST|Invalid dynamic configuration: " + changes[0] + " is only read at startup: " +
 				"change it in server.properties and restart the node"
 		}

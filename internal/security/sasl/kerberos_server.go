@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jcmturner/gofork/encoding/asn1"
@@ -144,7 +145,7 @@ func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicke
 	ticket := &req.Ticket.DecryptedEncPart
 	principal := ticket.CName.PrincipalNameString() + "@" + ticket.CRealm
 	created := req.Authenticator.CTime.Add(time.Duration(req.Authenticator.Cusec) * time.Microsecond)
-	if created.Before(s.seen.NotBefore) {
+	if s.seen.isTooOld(created) {
 		return nil, &Rejection{
 			User:   principal,
 			Reason: "the login began before this node started, so it could be a replay of an earlier one",
@@ -227,13 +228,20 @@ const maxReplays = 1 << 18
 // ReplayCache remembers Kerberos authenticators for as long as they are valid, in order to detect replays (RFC 4120,
 // section 3.2.3). The zero value is an empty cache. It is safe for concurrent use.
 type ReplayCache struct {
-	// NotBefore, if set before the first login, rejects all older authenticators. Set it to the start of the process,
-	// because the cache does not know the authenticators that an earlier process has accepted.
-	NotBefore time.Time
+	notBefore atomic.Pointer[time.Time]
 
 	mu           sync.Mutex // mu guards the fields below.
 	newer, older map[[16]byte]bool
 	since        time.Time // since is when the replay cache last rotated its two maps of authenticators.
+}
+
+// RejectBefore rejects all authenticators that are older than start. Pass the start of the process, because the cache
+// does not know the authenticators that an earlier process has accepted.
+func (r *ReplayCache) RejectBefore(start time.Time) { r.notBefore.Store(&start) }
+
+func (r *ReplayCache) isTooOld(created time.Time) bool {
+	start := r.notBefore.Load()
+	return start != nil && created.Before(*start)
 }
 
 // add records an authenticator and reports whether it was not in the cache before.

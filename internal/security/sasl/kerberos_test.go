@@ -123,7 +123,8 @@ func TestKerberosReplayAfterRestartIsRejected(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		start := func() Server {
 			time.Sleep(time.Millisecond)
-			o.ReplayCache = &ReplayCache{NotBefore: time.Now()}
+			o.ReplayCache = new(ReplayCache)
+			o.ReplayCache.RejectBefore(time.Now())
 			return must.Get(OpenServer(o, nil))
 		}
 		got, sent := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(start())

@@ -56,7 +56,7 @@ func (h *Handlers) IncrementalAlterConfigs(
 		alterations[i] = newAlteration(r.ResourceType, r.ResourceName)
 		alterations[i].ops = r.Configs
 	}
-	h.preprocess(rc, alterations, req.ValidateOnly)
+	h.preprocess(ctx, rc, alterations, req.ValidateOnly)
 	remaining := *req
 	remaining.Resources = resourcesToForward(alterations, req.Resources)
 	if len(remaining.Resources) > 0 {
@@ -83,7 +83,7 @@ func (h *Handlers) AlterConfigs(
 			alterations[i].ops = append(alterations[i].ops, op)
 		}
 	}
-	h.preprocess(rc, alterations, req.ValidateOnly)
+	h.preprocess(ctx, rc, alterations, req.ValidateOnly)
 	remaining := *req
 	remaining.Resources = resourcesToForward(alterations, req.Resources)
 	if len(remaining.Resources) > 0 {
@@ -125,7 +125,7 @@ func applyResults(alterations []alteration, results []resourceResult) {
 
 // preprocess handles the config changes that need not be forwarded to the controller. It rejects invalid or
 // unauthorized changes, validates this broker's configs, and applies log level changes.
-func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, validateOnly bool) {
+func (h *Handlers) preprocess(ctx context.Context, rc *request.Context, alterations []alteration, validateOnly bool) {
 	count := map[metadata.ConfigResource]int{}
 	for i := range alterations {
 		count[alterations[i].resource]++
@@ -158,11 +158,12 @@ func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, val
 				// validated it.
 				continue
 			}
-			check := h.checkBroker
 			if rc.OnControllerListener && h.onlyCordonsOtherBroker(a) {
-				check = checkUncordon
+				err = checkUncordon(image, a)
+			} else {
+				err = h.checkBroker(ctx, image, a)
 			}
-			if err := check(image, a); err != nil {
+			if err != nil {
 				a.finish(err)
 			}
 		case metadata.ResourceBrokerLogger:
@@ -214,7 +215,7 @@ func (a *alteration) checkOps() error {
 }
 
 // checkBroker validates the configs that would result from altering this broker or the cluster-wide broker defaults.
-func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
+func (h *Handlers) checkBroker(ctx context.Context, image *metadata.Image, a *alteration) error {
 	perBroker := a.resource.Name != ""
 	if perBroker && a.resource.Name != nodeName(h.nodeID()) {
 		if _, err := strconv.ParseInt(a.resource.Name, 10, 32); err != nil {
@@ -229,14 +230,14 @@ func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
 	}
 	cluster, node := h.dynamicConfigs(image)
 	err = config.ValidateBroker(h.Config, cluster, node, perBroker, next)
-	if err != nil || !perBroker || h.CheckStores == nil {
+	if err != nil || !perBroker || h.CheckListeners == nil {
 		return err
 	}
 	var altered []string
 	for _, op := range a.ops {
 		altered = append(altered, op.Name)
 	}
-	if err := h.CheckStores(config.ResolveBroker(h.Config, cluster, next), altered); err != nil {
+	if err := h.CheckListeners(ctx, config.ResolveBroker(h.Config, cluster, next), altered); err != nil {
 		return kafka.Errorf(kerr.InvalidRequest, "Validation of dynamic config update failed: %v.", err)
 	}
 	return nil

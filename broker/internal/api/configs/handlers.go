@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"context"
 	"log/slog"
 	"strconv"
 
@@ -21,9 +22,9 @@ type Handlers struct {
 	Image func() *metadata.Image
 	// Config is the static configuration that the node was started with.
 	Config *config.Static
-	// CheckStores, if not nil, validates the TLS key stores and trust stores before a config change is accepted. next
-	// is the broker configuration after the change, and altered lists the changed keys.
-	CheckStores func(next *config.Broker, altered []string) error
+	// CheckListeners, if not nil, validates the listeners' ports, TLS stores and SASL settings before a config change
+	// is accepted. next is the broker configuration after the change, and altered lists the changed keys.
+	CheckListeners func(ctx context.Context, next *config.Broker, altered []string) error
 	// LogLevel is the level of the root logger, which is the node's only logger. It is nil if the level cannot be
 	// changed.
 	LogLevel *slog.LevelVar

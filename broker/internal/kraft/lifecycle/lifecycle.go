@@ -92,6 +92,10 @@ type Lifecycle struct {
 	lostErr         error      // The controller's error after the broker was unregistered or replaced, or nil.
 	registrationErr error      // The error of the last registration attempt.
 	offline         []kafka.UUID
+	// dynamicListeners holds the endpoints in addition to o.Listeners. listenersChanged is true if the controller may
+	// not have them yet.
+	dynamicListeners []Listener
+	listenersChanged bool
 	// cordoned holds the IDs of the cordoned log directories. It is nil until a directory is cordoned for the first
 	// time, so that a broker without cordons causes no metadata record.
 	cordoned [][16]byte
@@ -239,6 +243,9 @@ func (l *Lifecycle) RegistrationError() error {
 }
 
 func (l *Lifecycle) registrationRequest() *kmsg.BrokerRegistrationRequest {
+	l.mu.Lock()
+	listeners, offline := slices.Concat(l.o.Listeners, l.dynamicListeners), l.offline
+	l.mu.Unlock()
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = req.MaxVersion()
 	req.BrokerID = int32(l.o.NodeID)
@@ -246,7 +253,7 @@ func (l *Lifecycle) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	req.IncarnationID = l.incarnation
 	req.Rack = l.o.Rack
 	req.PreviousBrokerEpoch = int64(l.o.PreviousBrokerEpoch)
-	for _, listener := range l.o.Listeners {
+	for _, listener := range listeners {
 		to := kmsg.NewBrokerRegistrationRequestListener()
 		to.Name = listener.Name
 		to.Host = listener.Host
@@ -262,7 +269,9 @@ func (l *Lifecycle) registrationRequest() *kmsg.BrokerRegistrationRequest {
 		req.Features = append(req.Features, feature)
 	}
 	for _, dir := range l.o.LogDirs {
-		req.LogDirs = append(req.LogDirs, dir)
+		if !slices.Contains(offline, dir) {
+			req.LogDirs = append(req.LogDirs, dir)
+		}
 	}
 	extension.PutJSON(&req.UnknownTags, extension.NodeDirectoriesTag, l.o.Directories)
 	return req
@@ -355,6 +364,7 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 		case err == nil:
 			retries.Reset()
 			log.succeeded()
+			l.amendRegistration(ctx)
 		case errors.Is(err, kerr.StaleBrokerEpoch):
 			if err := l.rejoin(ctx, err); err != nil && ctx.Err() == nil {
 				return err

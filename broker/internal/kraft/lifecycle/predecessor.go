@@ -44,18 +44,24 @@ func (l *Lifecycle) otherNodeAddress() string {
 }
 
 // isSuccessorOf reports whether this process is a restart of the registered broker b. That is the case if this process
-// has all the listener addresses of b and has locked one of b's log directories. Both conditions are needed, because a
+// has the listener addresses of b and has locked one of b's log directories. Both conditions are needed, because a
 // copied configuration would meet the first and a copied disk the second.
+//
+// Either side may have additional listeners. In particular, a starting broker has not opened its dynamic listeners yet.
 func (l *Lifecycle) isSuccessorOf(b *metadata.Broker) bool {
+	common := 0
 	for _, e := range b.Endpoints {
-		if !slices.Contains(l.o.Listeners, Listener{
+		if slices.Contains(l.o.Listeners, Listener{
 			Name:             e.Name,
 			Host:             e.Host,
 			Port:             e.Port,
 			SecurityProtocol: e.SecurityProtocol,
 		}) {
-			return false
+			common++
 		}
+	}
+	if common < min(len(b.Endpoints), len(l.o.Listeners)) {
+		return false
 	}
 	return slices.ContainsFunc(l.o.LogDirs, func(dir kafka.UUID) bool { return slices.Contains(b.Directories, dir) })
 }

@@ -35,6 +35,7 @@ func TestCopiedDiskOrConfigCannotEndAnotherBrokersSession(t *testing.T) {
 				n := startNode(t, newFormattedFS(t))
 				defer n.stop()
 				first := New(options(n))
+				first.SetDynamicListeners([]Listener{{Name: "ADDED", Host: "localhost", Port: 9194}})
 				if err := errors.Join(first.Register(t.Context()), first.Unfence(t.Context())); err != nil {
 					t.Fatal(err)
 				}

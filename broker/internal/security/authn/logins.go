@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -61,10 +63,10 @@ var ErrExpired = errors.New("the client did not re-authenticate before its token
 // Logins authenticates clients on the SASL listeners of one node, and holds the node's own SASL clients for connecting
 // to other nodes. It is safe for concurrent use.
 type Logins struct {
-	o         Options
-	listeners []*listener
-	replays   sasl.ReplayCache
-	sessions  sessions
+	o        Options
+	opened   time.Time
+	replays  sasl.ReplayCache
+	sessions sessions
 	// ticketsOnly is the inter-broker listener if it accepts tickets and does not use SASL, and nil otherwise.
 	ticketsOnly *listener
 	// nodeLogins describes how this node authenticates to other nodes, for each listener that it connects to.
@@ -74,6 +76,10 @@ type Logins struct {
 	BrokerClient, ControllerClient sasl.Client
 	// BrokerUser is the user of BrokerClient. It is empty if the mechanism takes no user name.
 	BrokerUser string
+
+	mu sync.RWMutex // mu guards listeners. No other lock is taken while it is held.
+	// listeners holds the SASL listeners. Its elements are immutable.
+	listeners []*listener
 }
 
 type listener struct {
@@ -93,18 +99,17 @@ type mechanism struct {
 // problem, each with a hint.
 func Open(o Options) (*Logins, error) {
 	b := o.Config
-	all := &Logins{o: o, sessions: sessions{image: o.Image, logger: o.Logger}}
+	all := &Logins{o: o, opened: time.Now(), sessions: sessions{image: o.Image, logger: o.Logger}}
 	var errs []error
 	for _, l := range b.Listeners {
-		if l.SecurityProtocol.SASL() && all.listener(l.Name) == nil {
-			errs = append(errs, all.openListener(l))
-		}
+		errs = append(errs, all.AddListener(b, l))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	if b.IsBroker && o.RedeemTicket != nil {
-		all.acceptTickets()
+	if name := b.InterBrokerListener; b.IsBroker && o.RedeemTicket != nil && all.listener(name) == nil {
+		all.ticketsOnly = &listener{Listener: config.Listener{Name: name}, mechanisms: map[string]*mechanism{}}
+		all.ticketsOnly.acceptTickets()
 	}
 	all.ControllerClient, _ = all.openClient(b.ControllerListenerNames[0], b.SASL.ControllerMechanism,
 		"sasl.mechanism.controller.protocol")
@@ -115,31 +120,68 @@ func Open(o Options) (*Logins, error) {
 	return all, nil
 }
 
-func (all *Logins) openListener(configured config.Listener) (err error) {
-	b := all.o.Config
-	l := &listener{
+// CheckListener returns the error that AddListener would return.
+func (all *Logins) CheckListener(b *config.Broker, added config.Listener) error {
+	if !added.SecurityProtocol.SASL() {
+		return nil
+	}
+	_, err := all.openListener(b, added)
+	return err
+}
+
+// AddListener sets up a listener with the SASL settings in b. It does nothing if the listener does not use SASL. Call
+// it before the listener accepts a connection, because WrapHandler requires no login on an unknown listener.
+func (all *Logins) AddListener(b *config.Broker, added config.Listener) error {
+	if !added.SecurityProtocol.SASL() {
+		return nil
+	}
+	l, err := all.openListener(b, added)
+	if err != nil {
+		return err
+	}
+	if l.mechanisms[sasl.GSSAPI] != nil && !l.SecurityProtocol.TLS() {
+		// Only a login without TLS can be recorded. The limit has a cost for a client whose clock is slow.
+		all.replays.RejectBefore(all.opened)
+	}
+	if b.IsBroker && all.o.RedeemTicket != nil && !l.forController {
+		l.acceptTickets()
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.listeners = append(all.listeners, l)
+	return nil
+}
+
+// RemoveListener forgets a listener. Call it only after the listener has accepted its last connection.
+func (all *Logins) RemoveListener(name string) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.listeners = slices.DeleteFunc(all.listeners, func(l *listener) bool { return l.Name == name })
+}
+
+func (all *Logins) openListener(b *config.Broker, configured config.Listener) (l *listener, err error) {
+	l = &listener{
 		Listener:      configured,
 		forController: b.IsControllerListener(configured.Name),
 		mechanisms:    map[string]*mechanism{},
 	}
-	all.listeners = append(all.listeners, l)
 	if l.settings, err = b.SASLOf(l.Name, ""); err != nil {
-		return err
+		return nil, err
 	}
 	if len(l.settings.EnabledMechanisms) == 0 {
-		return fmt.Errorf("listener %s has no SASL mechanism: set sasl.enabled.mechanisms to one or more of %s",
+		return nil, fmt.Errorf("listener %s has no SASL mechanism: set sasl.enabled.mechanisms to one or more of %s",
 			l.Name, sasl.Mechanisms)
 	}
 	for _, name := range l.settings.EnabledMechanisms {
-		if failure := all.openMechanism(l, name); failure != nil {
+		if failure := all.openMechanism(b, l, name); failure != nil {
 			err = errors.Join(err, fmt.Errorf("listener %s: %w", l.Name, failure))
 		}
 	}
-	return err
+	return l, err
 }
 
-func (all *Logins) openMechanism(l *listener, name string) error {
-	settings, err := all.o.Config.SASLOf(l.Name, name)
+func (all *Logins) openMechanism(b *config.Broker, l *listener, name string) error {
+	settings, err := b.SASLOf(l.Name, name)
 	if err != nil {
 		return err
 	}
@@ -153,10 +195,6 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 		all.o.Logger.Warn("OAUTHBEARER accepts unsigned tokens, so any client can authenticate as any user",
 			"listener", l.Name,
 			"hint", "unless this is a test, set sasl.oauthbearer.jwks.endpoint.url")
-	}
-	if name == sasl.GSSAPI && !l.SecurityProtocol.TLS() {
-		// Only a login without TLS can be recorded. The limit has a cost for a client whose clock is slow.
-		all.replays.NotBefore = time.Now()
 	}
 	l.mechanisms[name] = &mechanism{name, server, settings.MaxReauth}
 	return nil
@@ -185,6 +223,8 @@ func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Clie
 }
 
 func (all *Logins) listener(name string) *listener {
+	all.mu.RLock()
+	defer all.mu.RUnlock()
 	for _, l := range all.listeners {
 		if l.Name == name {
 			return l
@@ -195,6 +235,8 @@ func (all *Logins) listener(name string) *listener {
 
 // HasPlainUser reports whether a user can log in with PLAIN on any listener.
 func (all *Logins) HasPlainUser(user string) bool {
+	all.mu.RLock()
+	defer all.mu.RUnlock()
 	for _, l := range all.listeners {
 		if m := l.mechanisms[sasl.Plain]; m != nil && sasl.HasPlainUser(m.server, user) {
 			return true

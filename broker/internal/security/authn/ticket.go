@@ -6,7 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/sasl"
@@ -17,16 +16,8 @@ import (
 //
 // The SASL listeners of a broker accept it, and so does the inter-broker listener with any protocol. A broker that does
 // not know the mechanism rejects the handshake, so the connection never runs with the principal of its TLS certificate.
-func (all *Logins) acceptTickets() {
-	m := &mechanism{name: extension.TicketMechanism}
-	for _, l := range all.listeners {
-		if !l.forController {
-			l.mechanisms[m.name] = m
-		}
-	}
-	if name := all.o.Config.InterBrokerListener; all.listener(name) == nil {
-		all.ticketsOnly = &listener{Listener: config.Listener{Name: name}, mechanisms: map[string]*mechanism{m.name: m}}
-	}
+func (l *listener) acceptTickets() {
+	l.mechanisms[extension.TicketMechanism] = &mechanism{name: extension.TicketMechanism}
 }
 
 func (m *mechanism) isTicket() bool { return m.name == extension.TicketMechanism }

@@ -28,11 +28,15 @@ type Keyring struct {
 	// TrustChanged, if not nil, is called by Run after the trust store of a listener has changed. Set it before Run.
 	TrustChanged func(listener string)
 
-	logger    *slog.Logger
-	listeners []*listener   // listeners is sorted by name.
-	reloaded  chan struct{} // reloaded wakes Run after a trust store has changed. Its capacity is 1.
+	logger *slog.Logger
+	// listeners holds an immutable slice. Only a holder of mu may replace it.
+	listeners atomic.Pointer[[]*listener]
+	// reloaded wakes Run after a trust store has changed or a listener was added. Its capacity is 1.
+	reloaded chan struct{}
 	// mu is held while stores are loaded. It also guards the configs and lastError fields of each listener.
 	mu sync.Mutex
+	// config is the latest configuration of the node.
+	config *config.Broker
 }
 
 // listener is the TLS state for one listener name.
@@ -41,7 +45,7 @@ type listener struct {
 	// served indicates that this node has a listener with this name. dialed indicates that it connects to other nodes
 	// on a listener with this name.
 	served, dialed bool
-	static         map[string]string // static holds the listener's ssl.* configs at startup.
+	static         map[string]string // static holds the listener's ssl.* configs when it was opened.
 	loaded         atomic.Pointer[loadedStores]
 	// trustChanged is true if the listener's trust store has changed and the TrustChanged callback has not been called
 	// yet.
@@ -62,7 +66,8 @@ type loadedStores struct {
 //
 // Differs from Kafka: a node with a TLS listener and no key store does not start.
 func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
-	k := &Keyring{logger: logger, reloaded: make(chan struct{}, 1)}
+	k := &Keyring{logger: logger, reloaded: make(chan struct{}, 1), config: b}
+	var all []*listener
 	for _, name := range slices.Sorted(maps.Keys(b.ListenerProtocols)) {
 		l := &listener{
 			name:   name,
@@ -72,17 +77,69 @@ func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
 		if !b.ListenerProtocols[name].TLS() || !l.served && !l.dialed {
 			continue
 		}
-		l.static = b.SSL.ForListener(name, b.ListenerProtocols[name])
-		first, err := l.load(l.static)
-		if err != nil {
-			return nil, fmt.Errorf("listener %s: %w", name, err)
+		if err := l.open(b); err != nil {
+			return nil, err
 		}
-		l.configs = l.static
-		l.loaded.Store(first)
-		k.listeners = append(k.listeners, l)
+		all = append(all, l)
 		k.warnAboutConfig(l, b)
 	}
+	k.listeners.Store(&all)
 	return k, nil
+}
+
+// open loads the listener's first stores.
+func (l *listener) open(b *config.Broker) error {
+	l.static = b.SSL.ForListener(l.name, b.ListenerProtocols[l.name])
+	first, err := l.load(l.static)
+	if err != nil {
+		return fmt.Errorf("listener %s: %w", l.name, err)
+	}
+	l.configs = l.static
+	l.loaded.Store(first)
+	return nil
+}
+
+func (k *Keyring) all() []*listener { return *k.listeners.Load() }
+
+// CheckListener returns the error that AddListener would return.
+func (*Keyring) CheckListener(b *config.Broker, added config.Listener) error {
+	if !added.SecurityProtocol.TLS() {
+		return nil
+	}
+	return (&listener{name: added.Name, served: true}).open(b)
+}
+
+// AddListener loads the stores of a listener that is opened while the node runs. It does nothing if the listener does
+// not use TLS. Follow must already have been called with b, unless b is the configuration of Open.
+func (k *Keyring) AddListener(b *config.Broker, added config.Listener) error {
+	if !added.SecurityProtocol.TLS() {
+		return nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	l := &listener{name: added.Name, served: true}
+	if err := l.open(b); err != nil {
+		return err
+	}
+	k.warnAboutConfig(l, b)
+	k.followLocked(l) // The configuration may have changed since the caller has read b.
+	k.listeners.Store(new(slices.Concat(k.all(), []*listener{l})))
+	k.wake()
+	return nil
+}
+
+// RemoveListener forgets the stores of a listener. The functions that Context has returned remain usable.
+func (k *Keyring) RemoveListener(name string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.listeners.Store(new(slices.DeleteFunc(slices.Clone(k.all()), func(l *listener) bool { return l.name == name })))
+}
+
+func (k *Keyring) wake() {
+	select {
+	case k.reloaded <- struct{}{}:
+	default:
+	}
 }
 
 // warnAboutConfig logs configuration problems that would otherwise show up only later, in the logs of clients or other
@@ -118,8 +175,10 @@ func (k *Keyring) Context(name string) func() *ssl.Context {
 }
 
 func (k *Keyring) find(name string) *listener {
-	if i := slices.IndexFunc(k.listeners, func(l *listener) bool { return l.name == name }); i >= 0 {
-		return k.listeners[i]
+	for _, l := range k.all() {
+		if l.name == name {
+			return l
+		}
 	}
 	return nil
 }
@@ -198,7 +257,10 @@ func (a noNotifyConn) Close() error { return a.NetConn().Close() }
 func (k *Keyring) Check(b *config.Broker, altered []string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, l := range k.listeners {
+	for _, l := range k.all() {
+		if l.isRemovedIn(b) {
+			continue
+		}
 		keys := l.sslConfigs(b)
 		prefix := "listener.name." + strings.ToLower(l.name) + ".ssl."
 		if maps.Equal(keys, l.configs) &&
@@ -220,39 +282,58 @@ func (k *Keyring) Check(b *config.Broker, altered []string) error {
 func (k *Keyring) Follow(b *config.Broker) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, l := range k.listeners {
-		l.configs = l.sslConfigs(b)
+	k.config = b
+	for _, l := range k.all() {
+		k.followLocked(l)
+	}
+}
+
+// followLocked applies the latest configuration to a listener. A removed listener keeps its settings until it is
+// closed, because the remaining ones might no longer require a client certificate.
+func (k *Keyring) followLocked(l *listener) {
+	if !l.isRemovedIn(k.config) {
+		l.configs = l.sslConfigs(k.config)
 		k.refreshLocked(l)
 	}
+}
+
+func (l *listener) isRemovedIn(b *config.Broker) bool {
+	return l.served && !slices.ContainsFunc(b.Listeners, func(other config.Listener) bool {
+		return other.Name == l.name && other.SecurityProtocol.TLS()
+	})
 }
 
 // Run reloads changed store files and warns about expiring certificates until ctx is canceled.
 //
 // Differs from Kafka: a key store or trust store file that is replaced in place is reloaded within five seconds.
 func (k *Keyring) Run(ctx context.Context) error {
-	for warned := (time.Time{}); len(k.listeners) > 0; {
+	var warned time.Time
+	for {
 		if time.Since(warned) >= warnInterval {
 			warned = time.Now()
 			k.warnOfExpiry(warned)
+		}
+		var poll <-chan time.Time
+		if len(k.all()) > 0 {
+			poll = time.After(pollInterval)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-k.reloaded:
-		case <-time.After(pollInterval):
+		case <-poll:
 		}
 		k.mu.Lock()
-		for _, l := range k.listeners {
+		for _, l := range k.all() {
 			k.refreshLocked(l)
 		}
 		k.mu.Unlock()
-		for _, l := range k.listeners {
+		for _, l := range k.all() {
 			if l.trustChanged.Swap(false) && k.TrustChanged != nil {
 				k.TrustChanged(l.name)
 			}
 		}
 	}
-	return nil
 }
 
 func (k *Keyring) refreshLocked(l *listener) {
@@ -270,10 +351,7 @@ func (k *Keyring) refreshLocked(l *listener) {
 	if err == nil {
 		if !l.loaded.Swap(next).HasSameTrustStore(next.Context) {
 			l.trustChanged.Store(true)
-			select {
-			case k.reloaded <- struct{}{}:
-			default:
-			}
+			k.wake()
 		}
 		l.lastError = ""
 		k.logger.Info("Loaded new key and trust stores for new connections", "listener", l.name)
