@@ -124,7 +124,7 @@ func TestStaleEventDoesNotAffectReusedDescriptor(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := newConn(server, serverSide, "PLAINTEXT", remoteIP(serverSide))
+		c := newConn(server, serverSide, "PLAINTEXT", remoteIP(serverSide), TLS{})
 		// Mark the connection as running, so that the poller does not serve it during the test.
 		c.runState.Store(stateRunning)
 		if err := pollers.attach(c, serverSide); err != nil {

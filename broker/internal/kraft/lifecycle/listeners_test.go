@@ -56,7 +56,7 @@ func TestFailedAmendmentIsRepeatedWithoutOfflineDirectories(t *testing.T) {
 		if _, ok := b.Endpoint("ADDED"); !ok || b.Fenced || b.Epoch != l.BrokerEpoch() {
 			t.Errorf("the registration is %+v", b)
 		}
-		if len(recorder.requests) != 3 || slices.Contains(recorder.requests[2].LogDirs, failed) {
+		if len(recorder.requests) != 3 || slices.Contains(recorder.requests[2].LogDirs, [16]byte(failed)) {
 			t.Errorf("got %d registrations, want 3 of which the last omits the failed directory",
 				len(recorder.requests))
 		}
