@@ -23,7 +23,7 @@ func (l *Lifecycle) SetDynamicListeners(listeners []Listener) {
 // of Apache Kafka then keep the broker's epoch, its fencing state and its partitions.
 //
 // Call it only directly after a successful heartbeat. A broker that was unregistered or replaced would otherwise
-// register anew. After a failure, the next call tries again.
+// create a new registration. After a failure, the next call tries again.
 func (l *Lifecycle) amendRegistration(ctx context.Context) {
 	l.mu.Lock()
 	needed := l.listenersChanged && !l.shuttingDown
