@@ -12,7 +12,7 @@ import (
 // needs them before it has read any metadata, so no dynamic value can change them. All other listeners are dynamic:
 // they follow the effective value of "listeners".
 
-// dynamicAdvertisedKey gives the dynamic listeners their advertised addresses. It is a separate key because Kafka
+// dynamicAdvertisedKey holds the advertised addresses of the dynamic listeners. It is a separate key because Kafka
 // rejects a dynamic advertised.listeners, and its tests check that.
 const dynamicAdvertisedKey = "moldau.advertised.listeners"
 
