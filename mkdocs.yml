@@ -127,6 +127,7 @@ nav:
           - operations/security.md
           - operations/tls.md
           - operations/sasl.md
+          - operations/listeners.md
           - operations/quotas.md
           - operations/topic-rules.md
           - operations/http-services.md
