@@ -127,7 +127,8 @@ func (p *partition) rewind(stored sharestate.State, end kafka.Offset) (sharestat
 // chooseStartOffset resolves share.auto.offset.reset to a start offset, and then stores and returns that offset.
 //
 // Differs from Kafka: the start offset that share.auto.offset.reset selects is stored before any record is delivered.
-// In Kafka the next leader selects it again, which skips records if the setting is latest.
+// In Kafka the next leader selects it again, which skips records if the setting is latest. The group's offsets
+// therefore include a partition from its first fetch on, where Kafka shows it after the first acknowledgement.
 func (p *partition) chooseStartOffset() (start kafka.Offset, err error) {
 	timestamps := []int64{replica.LatestTimestamp}
 	switch reset, back, _ := config.ParseOffsetReset(p.opts.GroupConfig(p.key.Group).ShareAutoOffsetReset); reset {

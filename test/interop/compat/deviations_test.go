@@ -168,15 +168,6 @@ var deviations = []deviation{
 	},
 	{
 		scenario: "Streams groups: .*",
-		step:     ".*the response was lost",
-		field:    "(Active|Standby|Warmup)Tasks.*",
-		kafka:    ".*",
-		moldau:   ".*",
-		reason: "Moldau resends the assignment to a member that reports different tasks, because the tasks would " +
-			"otherwise not run after a lost response",
-	},
-	{
-		scenario: "Streams groups: .*",
 		step:     ".*: (another topology|a skipped topology epoch)",
 		field:    "ErrorCode",
 		kafka:    "INVALID_REQUEST",

@@ -120,7 +120,7 @@ func streamsErrors(c *client) {
 	a.heartbeat("no such task", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) {
 		r.StandbyTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: []int32{2}}}
 	})
-	a.heartbeat("the response was lost",
+	a.heartbeat("the tasks have not started yet",
 		"a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{} })
 	a.heartbeat("another topology", "b", 0, func(r *streamsHeartbeat) { first(r).SubtopologyID = "1" })
 	a.heartbeat("a skipped topology epoch", "b", 0, func(r *streamsHeartbeat) { r.Topology.Epoch += 2 })

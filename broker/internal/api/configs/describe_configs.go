@@ -16,6 +16,9 @@ import (
 )
 
 // DescribeConfigs returns the configs of resources and the source of each value.
+//
+// Differs from Kafka: DescribeConfigs also lists Moldau's own broker settings, whose names begin with "moldau.". Tools
+// can therefore show their values, defaults and documentation.
 func (h *Handlers) DescribeConfigs(
 	_ context.Context, rc *request.Context, req *kmsg.DescribeConfigsRequest,
 ) (*kmsg.DescribeConfigsResponse, error) {

@@ -15,8 +15,7 @@ import (
 // is 0.
 func (h *Handlers) checkFeature(feature string) error {
 	if h.Image().Feature(feature) < 1 {
-		return kafka.Errorf(kerr.UnsupportedVersion, "This group type is disabled. Upgrade the feature %s to level 1.",
-			feature)
+		return h.rejectDisabled("upgrade the feature " + feature + " to level 1")
 	}
 	return nil
 }
@@ -24,10 +23,18 @@ func (h *Handlers) checkFeature(feature string) error {
 // checkProtocolEnabled is like checkFeature, but also checks that the broker's configuration enables the group type.
 func (h *Handlers) checkProtocolEnabled(groupType group.Type, feature string) error {
 	if !h.Groups.IsTypeEnabled(groupType) {
-		return kafka.Errorf(kerr.UnsupportedVersion,
-			"This group type is disabled. Add %s to group.coordinator.rebalance.protocols.", groupType)
+		return h.rejectDisabled("add " + string(groupType) + " to group.coordinator.rebalance.protocols")
 	}
 	return h.checkFeature(feature)
+}
+
+// rejectDisabled returns UNSUPPORTED_VERSION without a message, as Kafka does for a disabled group type. It logs each
+// hint once.
+func (h *Handlers) rejectDisabled(hint string) error {
+	if _, logged := h.loggedHints.LoadOrStore(hint, true); !logged {
+		h.Logger.Warn("Rejected a request for a group type that is disabled", "hint", hint)
+	}
+	return kerr.UnsupportedVersion
 }
 
 // authorizeDescribeTopics returns TOPIC_AUTHORIZATION_FAILED unless the client may describe all the topics.

@@ -40,7 +40,7 @@ func TestConsumerGroupsAreRejectedIfFeatureIsDisabled(t *testing.T) {
 			req.Version, req.MemberID = 0, ""
 			joined := call(ctx, h.ConsumerGroupHeartbeat, req)
 			g := call(ctx, h.ConsumerGroupDescribe, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}}).Groups[0]
-			if joined.ErrorCode != want || g.ErrorCode != want ||
+			if joined.ErrorCode != want || joined.ErrorMessage != nil || g.ErrorCode != want ||
 				want == 0 && (*joined.MemberID == "" || g.Members[0].MemberID != *joined.MemberID) {
 				t.Errorf("%+v and %+v, want error %d", joined, g, want)
 			}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,7 +23,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Handlers serves the group APIs. Its fields must not change after serving begins.
+// Handlers serves the group APIs. Its exported fields must not change after serving begins.
 type Handlers struct {
 	Groups       *group.Service
 	Transactions *txn.Service
@@ -43,6 +44,9 @@ type Handlers struct {
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager
 	Brokers  *peer.Client
+
+	// loggedHints is the set of hints that rejectDisabled has logged.
+	loggedHints sync.Map
 }
 
 func clientOf(rc *request.Context) group.Client {

@@ -77,6 +77,7 @@ func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 		}
 		h := &Handlers{
 			Image:             func() *metadata.Image { return im },
+			Logger:            slog.New(slog.DiscardHandler),
 			CoordinatorTopics: map[int8]string{GroupKey: kafka.ConsumerOffsetsTopic},
 			CreateInternalTopic: func(context.Context, string) error {
 				return errors.New("unexpected creation of an internal topic")

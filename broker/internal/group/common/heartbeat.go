@@ -25,11 +25,17 @@ func ValidateIDs(groupID, memberID string, instanceID, rackID *string) error {
 	return nil
 }
 
-// FencedEpochError returns the FENCED_MEMBER_EPOCH error for a member that sent the wrong epoch.
-func (b *Base[M, T, C]) FencedEpochError(received, memberEpoch int32) error {
+// FencedEpochError returns the FENCED_MEMBER_EPOCH error for a member that sent the wrong epoch. detail is
+// appended to the first sentence of the message if that epoch is too small.
+func (b *Base[M, T, C]) FencedEpochError(received, memberEpoch int32, detail string) error {
+	relation := "smaller"
+	if received > memberEpoch {
+		relation, detail = "greater", ""
+	}
 	return kafka.Errorf(kerr.FencedMemberEpoch,
-		"The member has epoch %d in %s group %s, not %d. It must abandon its assignment and rejoin.",
-		memberEpoch, b.kind.Type, b.ID, received)
+		"The %s group member has a %s member epoch (%d) than the one known by the group coordinator (%d)%s. "+
+			"The member must abandon all its partitions and rejoin.",
+		b.kind.Type, relation, received, memberEpoch, detail)
 }
 
 // CheckGroupSize returns GROUP_MAX_SIZE_REACHED if the group has no room for another member.

@@ -191,7 +191,7 @@ func (g *Group) checkEpoch(h Heartbeat) error {
 		h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.isSubsetOf(c.Assigned) {
 		return nil
 	}
-	return g.FencedEpochError(h.MemberEpoch, c.MemberEpoch)
+	return g.FencedEpochError(h.MemberEpoch, c.MemberEpoch, "")
 }
 
 // replaceStaticMember transfers a static member's metadata and assignment to its new member ID.
@@ -292,8 +292,9 @@ func (g *Group) updateTargetAssignment(now time.Time) {
 // shortened interval never makes a group send more than 1,000 heartbeats per second.
 //
 // Differs from Kafka: after a new assignment, the heartbeat interval of a consumer group drops to a tenth of
-// group.consumer.heartbeat.interval.ms and then grows back to the full value. A group that sets
-// consumer.heartbeat.interval.ms always uses exactly that value.
+// group.consumer.heartbeat.interval.ms and then grows back to the full value. Partitions therefore move, and a topic
+// that is created just after a member has joined is assigned, without a wait of 5 seconds for each step. A group that
+// sets consumer.heartbeat.interval.ms always uses exactly that value.
 func (g *Group) heartbeatInterval(now time.Time, c *Current) time.Duration {
 	configured := g.Config().ConsumerHeartbeatInterval
 	sinceChange := now.Sub(time.UnixMilli(g.AssignmentTimestamp))

@@ -2,6 +2,7 @@ package share
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -115,14 +116,15 @@ func (g *Group) Heartbeat(
 	}
 	subscribed := g.update(now, clientID, clientHost, req)
 	uninitialized, unassigned := g.pendingPartitions()
-	if subscribed || g.Hash() != g.MetadataHash || unassigned && g.Epoch == g.AssignmentEpoch {
+	changed := subscribed || g.Hash() != g.MetadataHash || unassigned && g.Epoch == g.AssignmentEpoch
+	if changed {
 		g.bumpEpoch()
 	}
 	config, before := g.Config(), g.current(id)
 	if g.IsAssignmentDue(now, config.ShareAssignmentInterval) {
 		g.assign(now)
 	}
-	if subscribed || before.MemberEpoch != g.AssignmentEpoch {
+	if changed || before.MemberEpoch != g.AssignmentEpoch {
 		g.reconcile(id)
 	}
 	job := g.initialize(now, uninitialized)
@@ -156,7 +158,8 @@ func (g *Group) admit(req *kmsg.ShareGroupHeartbeatRequest) error {
 		return g.CheckGroupSize(g.Env.Broker().GroupShareMaxSize)
 	case unknown == nil && req.MemberEpoch > 0 && req.MemberEpoch != c.MemberEpoch &&
 		req.MemberEpoch != c.PreviousMemberEpoch:
-		return g.FencedEpochError(req.MemberEpoch, c.MemberEpoch)
+		return g.FencedEpochError(req.MemberEpoch, c.MemberEpoch,
+			fmt.Sprintf(", and it does not match the previous member epoch (%d)", c.PreviousMemberEpoch))
 	}
 	return unknown
 }
@@ -229,7 +232,7 @@ func (g *Group) assign(now time.Time) {
 		common.EqualValues)
 }
 
-// reconcile moves a member to its target assignment, without the topics that it has unsubscribed from since.
+// reconcile moves a member to its target assignment, without deleted topics and those it has unsubscribed from.
 func (g *Group) reconcile(id string) {
 	before := g.current(id)
 	after := &current{MemberEpoch: g.AssignmentEpoch, PreviousMemberEpoch: before.MemberEpoch}

@@ -127,10 +127,11 @@ func (g *Group) Heartbeat(
 	resp.HeartbeatIntervalMillis = int32(config.StreamsHeartbeatInterval.Milliseconds())
 	resp.TaskOffsetIntervalMillis = int32(config.StreamsTaskOffsetInterval.Milliseconds())
 	resp.AcceptableRecoveryLag = config.StreamsAcceptableRecoveryLag
-	// Differs from Kafka: a streams group member whose reported tasks differ from its assignment receives the
-	// assignment again. Kafka sends it only once, so if that response is lost, the tasks do not run until the next
-	// rebalance.
-	if changed || req.MemberEpoch == common.JoinEpoch || has != nil && !maps.Equal(has, after.Assigned) {
+	if changed || g.needsAssignment(req, has) {
+		g.reports[id].receiptEpoch = 0
+		if after.MemberEpoch != req.MemberEpoch {
+			g.reports[id].receiptEpoch = after.MemberEpoch
+		}
 		resp.ActiveTasks = after.Assigned.ids(active)
 		resp.StandbyTasks = after.Assigned.ids(standby)
 		resp.WarmupTasks = after.Assigned.ids(warmup)
@@ -143,6 +144,19 @@ func (g *Group) Heartbeat(
 		resp.PartitionsByUserEndpoint = g.endpoints(id)
 	}
 	return g.layout().missing, nil
+}
+
+// needsAssignment reports whether a member must be sent its assignment although this heartbeat has not changed it. has
+// holds the tasks that the member reports.
+//
+// Differs from Kafka: a streams group member whose reported tasks differ from its assignment receives the assignment
+// again, unless its member epoch shows that the assignment has arrived. Kafka sends it only once, so if that response
+// is lost, the tasks do not run until the next rebalance.
+func (g *Group) needsAssignment(req *request, has tasks) bool {
+	receiptEpoch := g.reports[req.MemberID].receiptEpoch
+	arrived := receiptEpoch > 0 && req.MemberEpoch >= receiptEpoch
+	return req.MemberEpoch == common.JoinEpoch ||
+		!arrived && has != nil && !maps.Equal(has, g.current(req.MemberID).Assigned)
 }
 
 // minTaggedSessionTimeout is the default of group.min.session.timeout.ms, the lower limit in classic groups.
@@ -183,7 +197,7 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 		has.isSubsetOf(c.Assigned):
 		// Accept the previous member epoch, because the member may have missed the response with its current epoch.
 	default:
-		return g.FencedEpochError(req.MemberEpoch, c.MemberEpoch)
+		return g.FencedEpochError(req.MemberEpoch, c.MemberEpoch, "")
 	}
 	if g.isStale(req.MemberID) {
 		return nil // The tasks of a stale member need not exist in the group's topology.

@@ -17,6 +17,9 @@ type offsetReport struct {
 	offsets, ends map[task]int64
 	// warming holds the time at which each of the member's warm-up tasks started.
 	warming map[task]time.Time
+	// receiptEpoch is the new member epoch that was sent together with the latest assignment. A member that uses this
+	// epoch has received the assignment. It is 0 if the assignment came without a new epoch.
+	receiptEpoch int32
 }
 
 // update stores the offsets from a heartbeat, ignoring tasks that do not exist.

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -101,4 +102,7 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 
 // withDefaultMessage returns an error whose message is the standard description of the code. Use it where Kafka sends
 // that description to clients.
-func withDefaultMessage(code *kerr.Error) error { return kafka.Errorf(code, "%s", code.Description) }
+func withDefaultMessage(code *kerr.Error) error {
+	// Some descriptions in package kerr lack Kafka's final period.
+	return kafka.Errorf(code, "%s.", strings.TrimSuffix(code.Description, "."))
+}
