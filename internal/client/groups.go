@@ -37,6 +37,8 @@ type Group struct {
 	Members         []Member `json:"members"`
 	// Topology is nil unless the group is a streams group.
 	Topology *kmsg.StreamsGroupDescribeResponseGroupTopology `json:"-"`
+	// Description lists the processors of the topology. It is nil unless the coordinator has stored it (KIP-1331).
+	Description *kmsg.TopologyDescription `json:"-"`
 }
 
 // Assignment maps each topic to its sorted partitions, or each subtopology to its sorted tasks.
@@ -294,7 +296,7 @@ func (d *groupDescriber) describeStreams(ctx context.Context, names []string) er
 	}
 	for coordinator, names := range byCoordinator {
 		resp, err := d.cl.Broker(int(coordinator)).RetriableRequest(ctx,
-			&kmsg.StreamsGroupDescribeRequest{Groups: names})
+			&kmsg.StreamsGroupDescribeRequest{Groups: names, IncludeTopologyDescription: true})
 		if err != nil {
 			return err
 		}
@@ -303,6 +305,7 @@ func (d *groupDescriber) describeStreams(ctx context.Context, names []string) er
 			g.State = result.State
 			g.Assignor = *cmp.Or(result.AssignorName, new(""))
 			g.Topology = result.Topology
+			g.Description = (*kmsg.TopologyDescription)(result.TopologyDescription)
 			g.GroupEpoch = result.Epoch
 			g.AssignmentEpoch = result.AssignmentEpoch
 			for _, m := range result.Members {

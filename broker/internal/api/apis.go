@@ -179,6 +179,8 @@ func Table(h Handlers) []API {
 			request.Adapt(h.Groups.StreamsGroupHeartbeat)),
 		remoteAPI(kmsg.StreamsGroupDescribe, 0, 1, Broker, ByHandler, RequestTime,
 			request.Adapt(h.Groups.StreamsGroupDescribe)),
+		remoteAPI(kmsg.StreamsGroupTopologyDescriptionUpdate, 0, 0, Broker, ByHandler, RequestTime,
+			request.Adapt(h.Groups.StreamsGroupTopologyDescriptionUpdate)),
 		remoteAPI(kmsg.DescribeTransactions, 0, 0, Broker, ByHandler, RequestTime,
 			request.Adapt(h.Transactions.DescribeTransactions)),
 		remoteAPI(kmsg.ListTransactions, 0, 2, Broker, ByHandler, RequestTime,

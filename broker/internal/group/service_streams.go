@@ -3,9 +3,11 @@ package group
 import (
 	"context"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/streams"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // StreamsGroupHeartbeat handles a StreamsGroupHeartbeat request. missing lists the internal topics that the group
@@ -31,9 +33,51 @@ func (s *Service) StreamsGroupHeartbeat(
 	return resp, topics
 }
 
+// StreamsGroupTopologyDescriptionUpdate stores the topology description that a member sends (KIP-1331).
+func (s *Service) StreamsGroupTopologyDescriptionUpdate(
+	ctx context.Context, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest,
+) *kmsg.StreamsGroupTopologyDescriptionUpdateResponse {
+	if err := s.storeDescription(ctx, req); err != nil {
+		return errorResponseWithMessage[*kmsg.StreamsGroupTopologyDescriptionUpdateResponse](s, req, err)
+	}
+	return req.ResponseKind().(*kmsg.StreamsGroupTopologyDescriptionUpdateResponse)
+}
+
+func (s *Service) storeDescription(ctx context.Context, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) error {
+	if s.opts.Config().Broker.GroupStreamsDescriptionPlugin == "" {
+		return kafka.Errorf(kerr.UnsupportedVersion,
+			"The broker has no streams group topology description plugin configured.")
+	}
+	description, err := streams.EncodeDescription(req)
+	if err != nil {
+		return err
+	}
+	return s.decide(ctx, req.Group, func(shard *Shard, now now) error {
+		g, err := find[*streams.Group](shard, streams.Kind, req.Group)
+		if err != nil {
+			return err
+		}
+		return g.StoreDescription(now, req.MemberID, req.TopologyEpoch, description)
+	})
+}
+
 // StreamsGroupDescribe describes streams groups.
 func (s *Service) StreamsGroupDescribe(ctx context.Context, ids []string) []kmsg.StreamsGroupDescribeResponseGroup {
-	return describe(ctx, s, streams.Kind, ids, (*streams.Group).Describe,
+	return s.describeStreams(ctx, ids, (*streams.Group).Describe)
+}
+
+// StreamsGroupDescribeWithDescription is like StreamsGroupDescribe, but adds the topology descriptions. The caller may
+// modify them.
+func (s *Service) StreamsGroupDescribeWithDescription(
+	ctx context.Context, ids []string,
+) []kmsg.StreamsGroupDescribeResponseGroup {
+	return s.describeStreams(ctx, ids, (*streams.Group).DescribeWithDescription)
+}
+
+func (s *Service) describeStreams(
+	ctx context.Context, ids []string, describeOne func(*streams.Group) kmsg.StreamsGroupDescribeResponseGroup,
+) []kmsg.StreamsGroupDescribeResponseGroup {
+	return describe(ctx, s, streams.Kind, ids, describeOne,
 		func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {
 			d := kmsg.NewStreamsGroupDescribeResponseGroup()
 			d.Group = id

@@ -89,7 +89,9 @@ func (t *commandGroup) newStreamsDescribe() *cobra.Command {
 and the lag of each source topic and task. Task 1_3 runs subtopology 1 for partition 3.
 
 A Go application stores its plan in the topic APPLICATION-plan. For a Java application, the
-command shows what the group coordinator knows: source topics, stores and repartition topics.`,
+command shows what the group coordinator knows: source topics, stores and repartition topics.
+It adds the operators and output topics if the brokers store topology descriptions, which
+the setting group.streams.topology.description.plugin.class turns on.`,
 		Example: `  moldau streams describe word-count
   moldau streams describe word-count --mermaid
   moldau streams describe word-count -o json`,

@@ -505,7 +505,8 @@ var groupCoordinatorKeys = []Key{
 	},
 	{
 		Name: "group.streams.topology.description.plugin.class", Type: Class, Importance: Medium,
-		Doc: "The plug-in class that stores the topology descriptions of streams groups.",
+		Doc: "If set, the broker stores the topology descriptions of streams groups in __consumer_offsets. " +
+			"The class is not loaded. Use org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin.",
 	},
 	{
 		Name:       "group.streams.acceptable.recovery.lag",
@@ -545,6 +546,7 @@ type GroupCoordinatorSettings struct {
 	GroupShareMaxSize                     int           // group.share.max.size
 	GroupShareInitializeRetryInterval     time.Duration // group.share.initialize.retry.interval.ms
 	GroupStreamsMaxSize                   int           // group.streams.max.size
+	GroupStreamsDescriptionPlugin         string        // group.streams.topology.description.plugin.class
 	DeadLetterQueueAutoCreateTopicsEnable bool          // errors.deadletterqueue.auto.create.topics.enable
 	DeadLetterQueueTopicNamePrefix        string        // errors.deadletterqueue.topic.name.prefix
 }
@@ -575,6 +577,7 @@ func groupCoordinatorSettings(v values) GroupCoordinatorSettings {
 		GroupShareMaxSize:                     v.int("group.share.max.size"),
 		GroupShareInitializeRetryInterval:     v.duration("group.share.initialize.retry.interval.ms", time.Millisecond),
 		GroupStreamsMaxSize:                   v.int("group.streams.max.size"),
+		GroupStreamsDescriptionPlugin:         v.text("group.streams.topology.description.plugin.class"),
 		DeadLetterQueueAutoCreateTopicsEnable: v.bool("errors.deadletterqueue.auto.create.topics.enable"),
 		DeadLetterQueueTopicNamePrefix:        v.text("errors.deadletterqueue.topic.name.prefix"),
 	}

@@ -96,7 +96,7 @@ var unsupportedFeatures = []unsupportedFeature{
 			"always used",
 		broker: []string{
 			"group.share.assignors", "group.share.persister.class.name", "group.share.dlq.manager.class.name",
-			"group.streams.assignors", "group.streams.topology.description.plugin.class",
+			"group.streams.assignors",
 		},
 		group: []string{"streams.assignor.name"},
 	},

@@ -1,8 +1,9 @@
 // Package admin lists, describes and resets streams applications, for the command line and the console.
 //
 // An application is a streams group (KIP-1071). A Go application also has a stored plan (package planstore). For a Java
-// application, the package derives a coarse plan from the group's topology. An empty classic group with a stored plan
-// is an application too, because planstore.ClearTopology leaves such a group.
+// application, the package derives a plan from the group's topology, and takes the operators from the topology
+// description if the coordinator has one. An empty classic group with a stored plan is an application too, because
+// planstore.ClearTopology leaves such a group.
 //
 // The package uses only the Kafka protocol. It must not import the runtime, so that the moldau binary does not link a
 // state store.
@@ -21,6 +22,7 @@ import (
 
 	"moldau.dev/moldau/internal/client"
 	cluster "moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/streams/description"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/planstore"
 )
@@ -43,12 +45,21 @@ type application struct {
 	// derived is the plan that follows from the group's topology, and stored is the plan in the plan topic. Each is nil
 	// if it does not exist or is hidden from the user.
 	derived, stored *plan.Plan
+	// described is the derived plan with the operators of the topology description. It is nil if there is no
+	// description, or if the description is invalid or disagrees with the topology.
+	described *plan.Plan
 	// storedErr indicates that the plan topic has an invalid record, or that the user may not read it.
 	storedErr error
 }
 
 func newApplication(g *client.Group) *application {
-	return &application{name: g.Group, group: g, derived: derivePlan(g)}
+	a := &application{name: g.Group, group: g, derived: derivePlan(g)}
+	if a.derived != nil && g.Description != nil {
+		if p, err := description.ToPlan(*g.Description, a.derived); err == nil && haveSameTopics(p, a.derived) {
+			a.described = p
+		}
+	}
+	return a
 }
 
 // plan returns the most detailed plan that agrees with the group's topology, or nil if there is no plan at all.
@@ -56,7 +67,7 @@ func (a *application) plan() *plan.Plan {
 	if a.derived == nil || a.stored != nil && haveSameTopics(a.stored, a.derived) {
 		return a.stored
 	}
-	return a.derived
+	return cmp.Or(a.described, a.derived)
 }
 
 // topicSet holds the names of the topics that the user may describe.

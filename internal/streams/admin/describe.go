@@ -227,7 +227,15 @@ func (a *application) notes() []string {
 	default:
 		reason = "There is no stored plan, as with a Java application."
 	}
-	return []string{reason + " Operators, output topics and global tables are not shown."}
+	switch {
+	case a.described != nil:
+		reason += " The operators are those of the topology description that the brokers have stored."
+	case a.group.Description != nil:
+		reason += " The topology description is ignored, because it is invalid or does not match the group's topology."
+	default:
+		reason += " Operators, output topics and global tables are not shown."
+	}
+	return []string{reason}
 }
 
 // waitingNotes returns a sentence for each topic whose records wait in a sort buffer.

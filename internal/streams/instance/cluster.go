@@ -46,6 +46,7 @@ func newCluster(application string, options []kgo.Opt) (*cluster, error) {
 	versions.SetMaxKeyVersion(kmsg.TxnOffsetCommit.Int16(), 5)
 	versions.SetMaxKeyVersion(kmsg.StreamsGroupHeartbeat.Int16(), 1)
 	versions.SetMaxKeyVersion(kmsg.StreamsGroupDescribe.Int16(), 0)
+	versions.SetMaxKeyVersion(kmsg.StreamsGroupTopologyDescriptionUpdate.Int16(), 0)
 	cl, err := kgo.NewClient(clientOptions([]kgo.Opt{kgo.ClientID(application)}, options,
 		kgo.MaxVersions(versions), kgo.RecordPartitioner(client.NewPartitioner()))...)
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/streams/description"
 )
 
 const (
@@ -86,6 +87,9 @@ func (a assignment) list(r role) []kmsg.TaskIDs {
 	return list
 }
 
+// descriptionTimeout limits the time for which sending the topology description delays the next heartbeat.
+const descriptionTimeout = 2 * time.Second
+
 // member is a session's membership in the streams group. Its own goroutine sends the heartbeats, so that a slow
 // function or a long commit does not cost the thread its tasks.
 //
@@ -104,6 +108,7 @@ type member struct {
 	coordinator   *kgo.Broker
 	interval      time.Duration
 	endpointEpoch int32
+	topologyEpoch int32
 	// statusSince has the time at which each current status appeared. It is zero after the status has been logged.
 	statusSince map[int8]time.Time
 
@@ -177,6 +182,7 @@ func (m *member) join(ctx context.Context, topology *kmsg.StreamsGroupHeartbeatR
 	req.RebalanceTimeoutMillis = int32(stallTimeout.Milliseconds())
 	req.UserEndpoint = m.thread.queries.endpoint
 	req.ClientTags = m.clientTags()
+	m.topologyEpoch = topology.Epoch
 	var resp *kmsg.StreamsGroupHeartbeatResponse
 	timeout, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -188,7 +194,7 @@ func (m *member) join(ctx context.Context, topology *kmsg.StreamsGroupHeartbeatR
 	case errors.Is(err, kerr.FencedMemberEpoch):
 		m.leave(ctx) // Older versions of Kafka do not let a known member join again.
 	case err == nil:
-		return m.handle(resp)
+		return m.handle(ctx, resp)
 	}
 	return fmt.Errorf("join group %s: %w", m.cluster.group, err)
 }
@@ -234,7 +240,7 @@ func (m *member) run(ctx context.Context) error {
 			return errors.New("the response to a heartbeat was lost, and may have had a new assignment")
 		case err == nil:
 			mayHaveMissed = false
-			if err := m.handle(resp); err != nil {
+			if err := m.handle(ctx, resp); err != nil {
 				return err
 			}
 		case ctx.Err() != nil || isFatal(err) || isCode && !isTransient(err):
@@ -298,7 +304,27 @@ func (m *member) send(
 	return resp, err
 }
 
-func (m *member) handle(resp *kmsg.StreamsGroupHeartbeatResponse) error {
+// sendDescription sends the topology description, which only tools use (KIP-1331). It does not retry, because the
+// coordinator asks again if it has no description.
+func (m *member) sendDescription(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, descriptionTimeout)
+	defer cancel()
+	resp, err := (&kmsg.StreamsGroupTopologyDescriptionUpdateRequest{
+		Group: m.cluster.group, MemberID: m.id, TopologyEpoch: m.topologyEpoch,
+		TopologyDescription: description.FromPlan(m.thread.topology.Plan),
+	}).RequestWith(ctx, m.coordinator)
+	if err == nil {
+		err = client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err != nil {
+		m.thread.logger.Info("The topology description was not stored", "error", err)
+	}
+}
+
+func (m *member) handle(ctx context.Context, resp *kmsg.StreamsGroupHeartbeatResponse) error {
+	if resp.TopologyDescriptionRequired {
+		defer m.sendDescription(ctx) // The thread gets its assignment first.
+	}
 	if m.epoch.Swap(resp.MemberEpoch) != resp.MemberEpoch {
 		m.interval = minHeartbeatInterval / 2
 	}

@@ -71,6 +71,8 @@ func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 			"log.dir":                             "/d",
 			"controller.quorum.bootstrap.servers": "localhost:9093",
 			"listeners":                           "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+
+			"group.streams.topology.description.plugin.class": "Plugin",
 		}})
 		if err != nil {
 			t.Fatal(err)

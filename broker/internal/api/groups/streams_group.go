@@ -58,10 +58,19 @@ func (h *Handlers) createInternalTopics(rc *request.Context, topics []kmsg.Creat
 	return ""
 }
 
-// descriptionNotStored is the response status which means that the broker has not stored a streams group's topology
-// description (KIP-1331). Moldau always returns this status, because Kafka stores descriptions only through a Java
-// plugin.
-const descriptionNotStored = 1
+// StreamsGroupTopologyDescriptionUpdate checks the READ permission on the group and passes the request to the group
+// coordinator (KIP-1331).
+func (h *Handlers) StreamsGroupTopologyDescriptionUpdate(
+	ctx context.Context, rc *request.Context, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest,
+) (*kmsg.StreamsGroupTopologyDescriptionUpdateResponse, error) {
+	if err := h.checkProtocolEnabled("streams", metadata.FeatureStreamsVersion); err != nil {
+		return nil, err
+	}
+	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
+		return nil, err
+	}
+	return h.Groups.StreamsGroupTopologyDescriptionUpdate(ctx, req), nil
+}
 
 // StreamsGroupDescribe describes streams groups. The client must be allowed to describe each group and the topics of
 // its topology.
@@ -79,19 +88,46 @@ func (h *Handlers) StreamsGroupDescribe(
 		return d
 	}
 	ids, described := filterDescribable(rc, req.Groups, failed)
-	for _, d := range h.Groups.StreamsGroupDescribe(ctx, ids) {
+	describe := h.Groups.StreamsGroupDescribe
+	if req.IncludeTopologyDescription {
+		describe = h.Groups.StreamsGroupDescribeWithDescription
+	}
+	for _, d := range describe(ctx, ids) {
 		if d.ErrorCode == 0 && authorizeDescribeTopics(rc, topicsOf(d.Topology)) != nil {
 			d = failed(d.Group, errUnauthorizedTopics)
 		}
 		if d.ErrorCode == 0 && req.IncludeAuthorizedOperations {
 			d.AuthorizedOperations = rc.AuthorizedOperations(request.Group(d.Group))
 		}
-		if d.ErrorCode == 0 && req.IncludeTopologyDescription {
-			d.TopologyDescriptionStatus = descriptionNotStored
+		if d.TopologyDescription != nil {
+			hideUnauthorizedTopics(rc, d.TopologyDescription)
 		}
 		described = append(described, d)
 	}
 	return &kmsg.StreamsGroupDescribeResponse{Version: req.Version, Groups: described}, nil
+}
+
+// hideUnauthorizedTopics removes the topic names that the client may not describe from a topology description. A node
+// without a topic is valid, because a topic can be chosen at run time.
+//
+// Differs from Kafka: a topology description omits the output topics and the topics of global tables that the client
+// may not describe. Kafka reveals their names.
+func hideUnauthorizedTopics(rc *request.Context, d *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription) {
+	hidden := func(topic string) bool { return !rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) }
+	hide := func(n *kmsg.TopologyDescriptionNode) {
+		n.SourceTopics = slices.DeleteFunc(n.SourceTopics, hidden)
+		if n.SinkTopic != nil && hidden(*n.SinkTopic) {
+			n.SinkTopic = nil
+		}
+	}
+	for _, s := range d.Subtopologies {
+		for i := range s.Nodes {
+			hide(&s.Nodes[i])
+		}
+	}
+	for i := range d.GlobalStores {
+		hide(&d.GlobalStores[i].Source)
+	}
 }
 
 func topicsOf(t *kmsg.StreamsGroupDescribeResponseGroupTopology) (topics []string) {

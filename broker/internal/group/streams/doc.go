@@ -10,6 +10,8 @@
 // A joining member can replace the topology. The other members are then stale: they keep their active tasks in the
 // subtopologies that did not change, and revoke the rest. upgrade.go describes the steps.
 //
+// The group can also store a Description of the topology's processors, which only tools use.
+//
 // Invariants:
 //
 //   - No task is active on two members. No input or changelog partition is used by active tasks of two topologies.

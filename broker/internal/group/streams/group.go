@@ -39,12 +39,15 @@ type Group struct {
 	// is set when that information has changed, so that the next heartbeat increments endpointEpoch.
 	endpointEpoch  int32
 	endpointsMoved bool
+	// nextDescriptionRequest is the earliest time at which a member may be asked for the topology description.
+	nextDescriptionRequest time.Time
 }
 
 // topology is the group's Topology with the data derived from it.
 type topology struct {
 	Topology
-	stored bool
+	description Description
+	stored      bool
 	// required lists the topics that must exist. inputs maps a subtopology to its input topics, and readers maps an
 	// input topic to its subtopology.
 	required []string
@@ -75,7 +78,7 @@ func (g *Group) Replay(r common.Record) {
 	case topologyType:
 		t := &topology{inputs: map[string][]string{}, readers: map[string]string{}}
 		if v, ok := r.Value.(*storedTopology); ok {
-			t.Topology, t.stored = Topology(*v), true
+			t.Topology, t.description, t.stored = v.Topology, v.Description, true
 		}
 		for _, s := range t.Subtopologies {
 			t.required = append(t.required, names(s.StateChangelogTopics)...)

@@ -84,7 +84,7 @@ func (g *Group) Heartbeat(
 		return nil, err
 	}
 	if wasEmpty {
-		g.shutdownBy = ""
+		g.shutdownBy, g.nextDescriptionRequest = "", time.Time{}
 	}
 	if req.ShutdownApplication && g.shutdownBy == "" {
 		g.shutdownBy = id
@@ -127,6 +127,7 @@ func (g *Group) Heartbeat(
 	resp.HeartbeatIntervalMillis = int32(config.StreamsHeartbeatInterval.Milliseconds())
 	resp.TaskOffsetIntervalMillis = int32(config.StreamsTaskOffsetInterval.Milliseconds())
 	resp.AcceptableRecoveryLag = config.StreamsAcceptableRecoveryLag
+	resp.TopologyDescriptionRequired = g.maybeRequestDescription(now, req)
 	if changed || g.needsAssignment(req, has) {
 		g.reports[id].receiptEpoch = 0
 		if after.MemberEpoch != req.MemberEpoch {

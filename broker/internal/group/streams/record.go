@@ -211,7 +211,15 @@ func (v *current) Code(c *flex.Codec) {
 	c.Tags()
 }
 
-type storedTopology Topology
+// descriptionTag is the tagged field of the topology record that holds the description. Apache Kafka does not have this
+// field and skips it. It numbers its own tags from 0.
+const descriptionTag = 20_000
+
+type storedTopology struct {
+	Topology
+	// Description is nil until a member has sent it.
+	Description []byte
+}
 
 func (v *storedTopology) Code(c *flex.Codec) {
 	topic := func(t *kmsg.TopicInfo) {
@@ -241,13 +249,13 @@ func (v *storedTopology) Code(c *flex.Codec) {
 		})
 		c.Tags()
 	})
-	c.Tags()
+	c.Tags(flex.Tagged(descriptionTag, v.Description != nil, func() { c.Bytes(&v.Description) }))
 }
 
 // encode serializes a topology in a canonical form, which does not depend on the order of its subtopologies.
 func encode(t *Topology) []byte {
 	encoder := flex.Encoder(nil)
-	(&storedTopology{Epoch: t.Epoch, Subtopologies: byID(t.Subtopologies)}).Code(&encoder)
+	(&storedTopology{Topology: Topology{Epoch: t.Epoch, Subtopologies: byID(t.Subtopologies)}}).Code(&encoder)
 	return encoder.Buffer()
 }
 

@@ -3,6 +3,7 @@ package streams_test
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -67,12 +68,17 @@ func sortTopics(resp kmsg.Response) {
 //	commit MEMBER epoch= topic= partition= [transaction]
 //	committed topic= partition=
 //	describe
+//	push MEMBER [epoch= name= type= size= copies=]    send a topology description that repeats one node
+//	description
 func TestStreamsGroupScriptsProduceExpectedOutput(t *testing.T) {
-	options := grouptest.Options{Kind: streams.Kind, Settings: []string{
-		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
-		"group.streams.max.size=4",
-	}}
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
+		options := grouptest.Options{Kind: streams.Kind, Settings: []string{
+			"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
+			"group.streams.max.size=4",
+		}}
+		if filepath.Base(path) == "description" {
+			options.Settings = append(options.Settings, "group.streams.topology.description.plugin.class=Plugin")
+		}
 		grouptest.Run(t, options, func(s *grouptest.Harness) {
 			var topology *streams.Topology
 			s.RunScript(path, func(d *datadriven.TestData) string {
@@ -88,6 +94,10 @@ func TestStreamsGroupScriptsProduceExpectedOutput(t *testing.T) {
 					return fmt.Sprint("offset ", committed(s, d))
 				case "describe":
 					return showGroup(describe(s))
+				case "push":
+					return pushDescription(s, d)
+				case "description":
+					return showDescription(s)
 				default:
 					d.Fatalf(s.T, "no such directive")
 				}
@@ -99,6 +109,33 @@ func TestStreamsGroupScriptsProduceExpectedOutput(t *testing.T) {
 
 func describe(s *grouptest.Harness) kmsg.StreamsGroupDescribeResponseGroup {
 	return s.StreamsGroupDescribe(s.T.Context(), []string{"g"})[0]
+}
+
+func pushDescription(s *grouptest.Harness, d *datadriven.TestData) string {
+	node := kmsg.TopologyDescriptionNode{
+		Name:     value(d, "name") + strings.Repeat("x", int(number(value(d, "size")))),
+		NodeType: int8(number(cmp.Or(value(d, "type"), "1"))),
+	}
+	nodes := slices.Repeat([]kmsg.TopologyDescriptionNode{node}, max(1, int(number(value(d, "copies")))))
+	resp := s.StreamsGroupTopologyDescriptionUpdate(s.T.Context(), &kmsg.StreamsGroupTopologyDescriptionUpdateRequest{
+		Group: "g", MemberID: d.CmdArgs[0].Key, TopologyEpoch: number(value(d, "epoch")),
+		TopologyDescription: kmsg.TopologyDescription{
+			Subtopologies: []kmsg.TopologyDescriptionSubtopology{{Nodes: nodes}},
+		},
+	})
+	if resp.ErrorCode != 0 {
+		return protocol.ErrorName(resp.ErrorCode) + ": " + *resp.ErrorMessage
+	}
+	return "NONE"
+}
+
+func showDescription(s *grouptest.Harness) string {
+	g := s.StreamsGroupDescribeWithDescription(s.T.Context(), []string{"g"})[0]
+	if g.TopologyDescription == nil {
+		return fmt.Sprint("status ", g.TopologyDescriptionStatus)
+	}
+	node := g.TopologyDescription.Subtopologies[0].Nodes[0]
+	return fmt.Sprintf("status %d: %s", g.TopologyDescriptionStatus, node.Name)
 }
 
 var values = grouptest.Values
@@ -276,6 +313,9 @@ func showResponse(resp *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.Creat
 	out := fmt.Sprint("epoch ", resp.MemberEpoch)
 	if resp.ActiveTasks != nil {
 		out += " " + showTasks(assignmentOf(resp))
+	}
+	if resp.TopologyDescriptionRequired {
+		out += "\nsend the description"
 	}
 	for _, s := range resp.Status {
 		out += fmt.Sprintf("\nstatus %d: %s", s.StatusCode, s.StatusDetail)

@@ -3,6 +3,7 @@ package streams
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -59,6 +60,7 @@ func (g *Group) adoptTopology(t *Topology) {
 	}
 	unchanged := unchangedSubtopologies(&g.topology.Topology, t)
 	g.Write(topologyType, "", copyOf(t))
+	g.nextDescriptionRequest = time.Time{}
 	for _, id := range g.MemberIDs() {
 		target, running := maps.Clone(g.Targets[id]), g.current(id).Assigned
 		maps.DeleteFunc(target, func(t task, r role) bool {
