@@ -44,7 +44,6 @@ final class Settings {
                 properties.put(key, text(value));
             }
         });
-        properties.computeIfPresent("listener.security.protocol.map", (k, v) -> v.toString().replaceAll(",+$", "")); // TEMPORARY
         // Both brokers have a default directory outside the test's directories.
         if (!properties.containsKey("log.dirs") && !properties.containsKey("log.dir")) {
             properties.put("log.dirs", config.metadataLogDir());
