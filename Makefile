@@ -409,10 +409,10 @@ $(KAFKA_ADAPTERS): bin/kafka-tests/%/adapter/complete: bin/kafka-tests/%/jars/co
 	@touch $@
 
 # TESTS holds flags and patterns: see test/interop/kafkatests/README.md.
-kafka-tests: build $(KAFKA_ADAPTERS) ## run Apache Kafka's own integration tests, or those in TESTS (needs Java 17 and Maven; takes hours)
+kafka-tests: build $(KAFKA_ADAPTERS) ## run Apache Kafka's own integration tests, or those in TESTS (Linux, iproute2, Java 17, Maven; takes hours)
 	$(GO) run ./$(KAFKA_TESTS) $(TESTS)
 
-kafka-tests-quick: ## run a selection of Apache Kafka's integration tests (needs Java 17 and Maven; 5 minutes)
+kafka-tests-quick: ## run a selection of Apache Kafka's integration tests (Linux, iproute2, Java 17, Maven; 5 minutes)
 	$(MAKE) kafka-tests TESTS='-parallel 1 @$(KAFKA_TESTS)/quick.txt'
 
 ci-downloads: $(KAFKA_JARS) $(NEEDJARS) $(DATABASES) $(SQL_CLIENTS) bin/streams/complete bin/docs-venv/complete

@@ -112,7 +112,7 @@ func (all expectations) surprises(r result) []string {
 		kind := all.kindOf(r.method, c)
 		switch {
 		case all.isNewFailure(r.method, c):
-			found = append(found, fmt.Sprintf("%s: %s: %.300s", c.Name, c.Status, strings.Join(strings.Fields(c.Detail), " ")))
+			found = append(found, fmt.Sprintf("%.100s: %s: %.300s", c.Name, c.Status, strings.Join(strings.Fields(c.Detail), " ")))
 		case c.Status == passed && kind != "" && kind != flaky:
 			found = append(found, fmt.Sprintf("%s: passed, so remove it from %s", c.Name, expectedFile))
 		}

@@ -36,6 +36,9 @@ func (r *run) execute(ctx context.Context, methods []method) error {
 	if err != nil {
 		return fmt.Errorf("run %s: %w", r.binary, err)
 	}
+	if out, err := exec.CommandContext(ctx, isolated[0], slices.Concat(isolated[1:], []string{"true"})...).CombinedOutput(); err != nil {
+		return fmt.Errorf("create a network namespace, which needs Linux, unshare and ip: %w: %s", err, out)
+	}
 	r.build, _, _ = strings.Cut(string(version), "\n")
 	r.machine = fmt.Sprintf("%s/%s with %d CPUs, %d tests at a time",
 		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), r.parallel)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -52,7 +53,11 @@ func jvmOptions(tools, version, target, tmp string) []string {
 	return append(options, "--add-opens=java.security.jgss/sun.security.krb5=ALL-UNNAMED")
 }
 
-// startWorker starts a JVM in a process group of its own. When ctx ends, the JVM and its nodes are killed.
+// isolated is a command prefix that runs its arguments in a new network namespace. Some of Kafka's tests connect to
+// addresses outside the machine, or listen on fixed ports.
+var isolated = []string{"unshare", "--net", "--map-root-user", "sh", "-c", `ip link set lo up && exec "$@"`, "sh"}
+
+// startWorker starts a JVM in its own process group and network. When ctx ends, the JVM and its nodes are killed.
 func startWorker(ctx context.Context, o options, version string) (*worker, error) {
 	tmp, err := os.MkdirTemp("", "kafkatests")
 	if err != nil {
@@ -63,8 +68,9 @@ func startWorker(ctx context.Context, o options, version string) (*worker, error
 		return nil, err
 	}
 	defer console.Close()
-	args := append(jvmOptions(o.tools, version, o.target, tmp), "-Dmoldau.binary="+o.binary, "kafkatests.Worker")
-	w := &worker{version: version, tmp: tmp, cmd: exec.CommandContext(ctx, "java", args...)}
+	args := slices.Concat(isolated, []string{"java"}, jvmOptions(o.tools, version, o.target, tmp),
+		[]string{"-Dmoldau.binary=" + o.binary, "kafkatests.Worker"})
+	w := &worker{version: version, tmp: tmp, cmd: exec.CommandContext(ctx, args[0], args[1:]...)}
 	w.cmd.Dir, w.cmd.Stderr, w.cmd.Cancel = tmp, console, w.kill
 	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if w.input, err = w.cmd.StdinPipe(); err != nil {
