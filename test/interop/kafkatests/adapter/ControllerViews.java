@@ -9,6 +9,7 @@ import java.util.stream.Collectors;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.requests.ApiError;
+import org.apache.kafka.controller.QuorumController;
 import org.apache.kafka.controller.ResultOrError;
 import org.apache.kafka.image.TopicImage;
 import org.apache.kafka.raft.LeaderAndEpoch;
@@ -18,8 +19,9 @@ import org.apache.kafka.raft.LogOffsetMetadata;
 record ControllerViews(Node node) {
     private static final String RAFT = "kafka_server_raft_metrics_";
 
-    Object controller(Class<?> type) throws Exception {
-        return new View(type)
+    Object controller() throws Exception {
+        return new View(QuorumController.class)
+            .on("nodeId", node.config::nodeId)
             .on("isActive", () -> node.metrics().value("kafka_controller_kafkacontroller_activecontrollercount") == 1)
             .on("waitForReadyBrokers", (args, result) -> awaitBrokers((int) args[0]))
             .on("findAllTopicIds", () -> CompletableFuture.completedFuture(topicIds()))
@@ -31,14 +33,38 @@ record ControllerViews(Node node) {
         return new View(type)
             .on("raftLog", (args, log) -> new View(log)
                 .on("endOffset", () -> new LogOffsetMetadata((long) node.metrics().value(RAFT + "log_end_offset")))
+                .on("latestSnapshotId", node.metadata::latestSnapshotId)
+                .on("latestSnapshot", node.metadata::latestSnapshot)
                 .build())
-            .on("client", (args, client) -> new View(client).on("leaderAndEpoch", this::leaderAndEpoch).build())
+            .on("client", (args, client) -> new View(client)
+                .on("leaderAndEpoch", this::leaderAndEpoch)
+                .on("shutdown", this::leaveQuorum)
+                .build())
+            .on("shutdown", this::leaveQuorum)
             .build();
+    }
+
+    Object snapshotEmitter(Class<?> type) throws Exception {
+        return new View(type)
+            .on("metrics", (args, metrics) -> new View(metrics)
+                .on("latestSnapshotGeneratedBytes", node.metadata::latestSnapshotSize)
+                .build())
+            .build();
+    }
+
+    Object registrationsPublisher(Class<?> type) throws Exception {
+        return new View(type).on("controllers", () -> node.metadata.image().cluster().controllers()).build();
     }
 
     /** As in Kafka, a node that is not running has no loader. */
     Object loader(Class<?> type) throws Exception {
         return node.isRunning() ? new View(type).on("lastAppliedOffset", node::appliedOffset).build() : null;
+    }
+
+    /** Tests stop a controller's Raft client to cause an election. The nearest equivalent is to stop the process. */
+    private Object leaveQuorum() throws Exception {
+        node.stopController();
+        return CompletableFuture.completedFuture(null);
     }
 
     private Object awaitBrokers(int count) throws Exception {

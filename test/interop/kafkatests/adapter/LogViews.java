@@ -8,6 +8,7 @@ import kafka.cluster.Partition;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.image.TopicImage;
 import org.apache.kafka.metadata.PartitionRegistration;
+import org.apache.kafka.server.HostedPartition;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
 import scala.Option;
 
@@ -18,6 +19,8 @@ record LogViews(Node node) {
             .on("getLog", (args, result) -> optional(result,
                 log((TopicPartition) args[0], args.length > 1 && (boolean) args[1])))
             .on("getLog$default$2", () -> false)
+            .on("initialDefaultConfig", new ConfigViews(node)::topicDefaults)
+            .on("currentDefaultConfig", new ConfigViews(node)::topicDefaults)
             .on("liveLogDirs", () -> node.config.logDirs().stream().map(File::new).toList())
             .build();
     }
@@ -31,9 +34,15 @@ record LogViews(Node node) {
             .on("localLog", localLog)
             .on("getLog", localLog)
             .on("localLogOrException", (args, result) -> Objects.requireNonNull(log((TopicPartition) args[0], false)))
+            .on("getPartition", (args, result) -> hostedPartition((TopicPartition) args[0]))
             .on("onlinePartition", (args, result) -> optional(result, partition((TopicPartition) args[0])))
             .on("getPartitionOrException", (args, result) -> Objects.requireNonNull(partition((TopicPartition) args[0])))
             .build();
+    }
+
+    private HostedPartition<Object> hostedPartition(TopicPartition partition) throws Exception {
+        Object replica = partition(partition);
+        return replica == null ? new HostedPartition.None<>() : new HostedPartition.Online<>(replica);
     }
 
     /** Returns a view of the broker's replica, or null if it has none. */
@@ -58,8 +67,10 @@ record LogViews(Node node) {
             return null;
         }
         return new View(UnifiedLog.class)
+            .on("config", () -> new ConfigViews(node).topic(partition.topic()))
             .on("dir", () -> dir)
             .on("parentDir", dir::getParent)
+            .on("renameDir", (args, result) -> dir.renameTo(new File(dir.getParent(), (String) args[0])))
             .on("logStartOffset", () -> metric("kafka_log_log_logstartoffset", partition))
             .on("logEndOffset", () -> metric("kafka_log_log_logendoffset", partition))
             .on("size", () -> metric("kafka_log_log_size", partition))

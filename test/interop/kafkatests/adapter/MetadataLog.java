@@ -7,6 +7,7 @@ import java.nio.file.Files;
 import java.nio.file.NoSuchFileException;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
 import java.util.stream.Stream;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
@@ -16,11 +17,17 @@ import org.apache.kafka.image.MetadataDelta;
 import org.apache.kafka.image.MetadataImage;
 import org.apache.kafka.image.MetadataProvenance;
 import org.apache.kafka.metadata.MetadataRecordSerde;
+import org.apache.kafka.server.common.OffsetAndEpoch;
+import org.apache.kafka.snapshot.FileRawSnapshotReader;
+import org.apache.kafka.snapshot.RawSnapshotReader;
 
 /** The metadata that a Moldau node has applied: the node's own files, replayed by Kafka's code. */
 final class MetadataLog {
     private final Node node;
     private MetadataImage image = MetadataImage.EMPTY;
+
+    /** The names and sizes of the segments when the image last included all their records. */
+    private List<String> replayed = List.of();
 
     MetadataLog(Node node) {
         this.node = node;
@@ -38,12 +45,33 @@ final class MetadataLog {
         return image;
     }
 
+    Optional<OffsetAndEpoch> latestSnapshotId() {
+        return latestSnapshotFile()
+            .map(file -> new OffsetAndEpoch(offset(file), Integer.parseInt(file.getName().substring(21, 31))));
+    }
+
+    Optional<RawSnapshotReader> latestSnapshot() {
+        return latestSnapshotId().map(id -> FileRawSnapshotReader.open(directory().toPath(), id));
+    }
+
+    long latestSnapshotSize() {
+        return latestSnapshotFile().map(File::length).orElse(0L);
+    }
+
+    /** Returns the newest snapshot that the node has written or fetched. The one at offset 0 is from the formatter. */
+    private Optional<File> latestSnapshotFile() {
+        return files(".checkpoint").stream().filter(file -> offset(file) > 0).max(File::compareTo);
+    }
+
     private void catchUp() throws IOException {
         List<File> segments = files(".log");
-        List<File> snapshots = files(".checkpoint");
-        if (!segments.isEmpty() && offset(segments.get(0)) > image.offset() + 1 && !snapshots.isEmpty()) {
-            File latest = snapshots.get(snapshots.size() - 1);
-            image = replay(MetadataImage.EMPTY, batches(latest), offset(latest) - 1);
+        List<String> state = segments.stream().map(file -> file.getName() + ":" + file.length()).toList();
+        if (state.equals(replayed)) {
+            return;
+        }
+        File snapshot = latestSnapshotFile().orElse(null);
+        if (!segments.isEmpty() && offset(segments.get(0)) > image.offset() + 1 && snapshot != null) {
+            image = replay(MetadataImage.EMPTY, batches(snapshot), offset(snapshot) - 1);
         }
         List<RecordBatch> unread = new ArrayList<>();
         for (File segment : segments) {
@@ -53,15 +81,20 @@ final class MetadataLog {
             return;
         }
         long applied = node.appliedOffset();
-        unread.removeIf(batch -> batch.lastOffset() > applied);
+        if (!unread.removeIf(batch -> batch.lastOffset() > applied)) {
+            replayed = state;
+        }
         if (!unread.isEmpty()) {
             image = replay(image, unread, unread.get(unread.size() - 1).lastOffset());
         }
     }
 
+    private File directory() {
+        return new File(node.config.metadataLogDir(), "__cluster_metadata-0");
+    }
+
     private List<File> files(String suffix) {
-        File[] files = new File(node.config.metadataLogDir(), "__cluster_metadata-0")
-            .listFiles((dir, name) -> name.matches("\\d{20}.*") && name.endsWith(suffix));
+        File[] files = directory().listFiles((dir, name) -> name.matches("\\d{20}.*") && name.endsWith(suffix));
         return files == null ? List.of() : Stream.of(files).sorted().toList();
     }
 
@@ -73,7 +106,8 @@ final class MetadataLog {
     /** Returns the complete batches of a file. The node may be writing the last one. */
     private static List<RecordBatch> batches(File file) throws IOException {
         List<RecordBatch> batches = new ArrayList<>();
-        MemoryRecords.readableRecords(ByteBuffer.wrap(Files.readAllBytes(file.toPath()))).batches().forEach(batches::add);
+        MemoryRecords.readableRecords(ByteBuffer.wrap(Files.readAllBytes(file.toPath())))
+            .batches().forEach(batches::add);
         return batches;
     }
 

@@ -5,6 +5,8 @@ public final class MetricViews {
     /** Called when code asks for the JVM's registry of broker metrics. The registry has nothing of Moldau's. */
     public static void registryUsed() {
         String caller = StackWalker.getInstance().walk(frames -> frames.skip(2).findFirst())
+            // A test may clear the registry of what earlier tests have left, without needing any metric.
+            .filter(frame -> !frame.getMethodName().startsWith("clearLeftOver"))
             .map(StackWalker.StackFrame::getClassName).orElse("");
         if (caller.matches(".*Test(\\$.*)?")) {
             Evidence.noteMissingInternal("reads broker metrics from the JVM");

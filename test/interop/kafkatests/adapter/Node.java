@@ -25,13 +25,15 @@ final class Node {
     private static final Duration START_TIMEOUT = Duration.ofMinutes(2);
     private static final Duration STOP_TIMEOUT = Duration.ofMinutes(1);
     private static final Pattern READY = Pattern.compile("msg=\"Node is ready\"");
-    private static final Pattern ERROR = Pattern.compile("(?ms)^Error: .*");
+    private static final Pattern ERROR = Pattern.compile("(?ms)^moldau: .*");
+    private static final Pattern JAVA_PLUGIN = Pattern.compile("Java (\\w+ )?class");
     private static final Map<SharedServer, Node> ALL = new ConcurrentHashMap<>();
 
     final SharedServer shared;
     final KafkaConfig config;
     final Settings settings;
     final MetadataLog metadata;
+    final BrokerConfig brokerConfig;
 
     // The fields are written under the node's lock. The views read them without it.
     private volatile Process process;
@@ -46,6 +48,7 @@ final class Node {
         config = shared.brokerConfig();
         settings = new Settings(shared);
         metadata = new MetadataLog(this);
+        brokerConfig = new BrokerConfig(this);
     }
 
     /** Returns the node of a broker or a controller. In Kafka, both halves of a combined node share one object. */
@@ -158,7 +161,7 @@ final class Node {
         String log = log();
         Matcher error = ERROR.matcher(log);
         String reason = error.find() ? error.group() : log.substring(Math.max(0, log.length() - 1000));
-        if (reason.contains("Java class")) {
+        if (JAVA_PLUGIN.matcher(reason).find()) {
             throw new NotApplicable("needs a Java plug-in: " + reason);
         }
         return new IllegalStateException("node " + config.nodeId() + " exited: " + reason);

@@ -21,6 +21,10 @@ public final class Patch {
         "logContext", "configSchema", "bootstrapMetadata", "socketServerFirstBoundPortFuture", "kafkaYammerMetrics",
         "brokerFeatures", "NumFetchSessionCacheShards");
 
+    /** The final classes below org.apache.kafka that have views. A view is a subclass, so they lose that modifier. */
+    private static final List<String> FINAL_CLASSES = List.of("controller.QuorumController", "raft.KafkaRaftClient",
+        "image.publisher.metrics.SnapshotEmitterMetrics");
+
     private final ClassPool pool = ClassPool.getDefault();
     private final Set<CtClass> changed = new HashSet<>();
 
@@ -82,6 +86,11 @@ public final class Patch {
         }
         for (String name : List.of("loader", "raftManager", "snapshotEmitter", "controllerServerMetrics")) {
             redirect(method("kafka.server.SharedServer", name), "$0");
+        }
+        method("kafka.server.BrokerServer", "config").setBody("return kafkatests.BrokerConfig.of(sharedServer());");
+        for (String name : FINAL_CLASSES) {
+            CtClass type = type("org.apache.kafka." + name);
+            type.setModifiers(type.getModifiers() & ~AccessFlag.FINAL);
         }
         method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "defaultRegistry")
             .insertBefore("kafkatests.MetricViews.registryUsed();");

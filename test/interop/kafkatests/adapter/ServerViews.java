@@ -46,9 +46,11 @@ public final class ServerViews {
             case "logManager" -> new LogViews(node).logManager(type);
             case "replicaManager" -> new LogViews(node).replicaManager(type);
 
-            case "controller" -> new ControllerViews(node).controller(type);
+            case "controller" -> new ControllerViews(node).controller();
             case "raftManager" -> new ControllerViews(node).raftManager(type);
             case "loader" -> new ControllerViews(node).loader(type);
+            case "snapshotEmitter" -> new ControllerViews(node).snapshotEmitter(type);
+            case "registrationsPublisher" -> new ControllerViews(node).registrationsPublisher(type);
 
             case "authorizerPlugin" -> new SecurityViews(node).authorizer();
             case "credentialProvider" -> new SecurityViews(node).credentialProvider(type);
@@ -122,9 +124,10 @@ public final class ServerViews {
             .build();
     }
 
-    /** The harness asks for these settings when it creates the offsets topic itself. No test checks them. */
     private Object groupCoordinator(Class<?> type) throws Exception {
         return new View(type)
+            .on("groupConfig", (args, result) -> new ConfigViews(node).group((String) args[0]))
+            // The harness asks for these settings when it creates the offsets topic itself. No test checks them.
             .on("groupMetadataTopicConfigs", () -> Map.of("cleanup.policy", "compact", "compression.type", "producer",
                 "segment.bytes", node.config.getInt("offsets.topic.segment.bytes").toString()))
             .build();
