@@ -117,6 +117,8 @@ func (c *controllerServer) openQuorum() (err error) {
 		CheckpointInterval: b.LogFlushOffsetCheckpointInterval,
 		MaxIdleInterval:    b.MetadataMaxIdleInterval,
 		ElectionTimeout:    b.ControllerQuorumElectionTimeout,
+
+		OnlyVoterWritesNoOps: s.static.Origin("metadata.max.idle.interval.ms") != "",
 	})
 	if err != nil {
 		return err

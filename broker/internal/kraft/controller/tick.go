@@ -25,8 +25,7 @@ func (c *Core) rebalanceInterval() time.Duration {
 // preferred replicas, runs unclean elections where they are enabled, and removes expired delegation tokens. The Result
 // has no response. next is the latest time for the next call, and calling Tick earlier is harmless.
 //
-// Differs from Kafka: the controller's periodic work writes no NoOpRecord to an idle metadata log. Only a quorum with
-// several voters writes these records.
+// Unlike in Kafka's QuorumController, the NoOp records of an idle log are not written here, but by package quorum.
 func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 	if !c.active {
 		return Result{}, now.Add(standbyTick)

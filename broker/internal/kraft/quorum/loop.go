@@ -242,7 +242,9 @@ func (q *Quorum) setTimer(timer *deadlineTimer) {
 
 // writesNoOps reports whether this node appends NoOp records when it is an idle leader. These records let followers
 // confirm that their metadata is up to date.
-func (q *Quorum) writesNoOps() bool { return q.o.MaxIdleInterval > 0 && !q.isOnlyVoter() }
+func (q *Quorum) writesNoOps() bool {
+	return q.o.MaxIdleInterval > 0 && (q.o.OnlyVoterWritesNoOps || !q.isOnlyVoter())
+}
 
 // runTimers runs the core's periodic work, and appends a NoOp record if one is due.
 func (q *Quorum) runTimers() error {

@@ -53,9 +53,12 @@ type Options struct {
 	CheckpointInterval time.Duration
 	// MaxIdleInterval is metadata.max.idle.interval.ms, the interval at which an idle leader appends a NoOpRecord. The
 	// value 0 disables these records.
-	//
-	// Differs from Kafka: the only voter of a quorum writes no NoOp records, because no other voter reads them.
 	MaxIdleInterval time.Duration
+	// OnlyVoterWritesNoOps makes MaxIdleInterval also apply to a quorum with one voter.
+	//
+	// Differs from Kafka: the only voter of a quorum writes no NoOp records unless metadata.max.idle.interval.ms is set
+	// explicitly. No other voter reads them, and an idle node then does not sync its disk twice per second.
+	OnlyVoterWritesNoOps bool
 	// ElectionTimeout is controller.quorum.election.timeout.ms. A follower starts an election after one to two timeouts
 	// without a message from the leader.
 	ElectionTimeout time.Duration

@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -165,6 +166,22 @@ func TestSingleVoterCommitsAndSurvivesRestart(t *testing.T) {
 	}
 	if _, epoch := q.Leader(); epoch != 2 {
 		t.Fatalf("epoch %d after restart", epoch)
+	}
+}
+
+func TestOnlyVoterWritesNoOpRecordsOnRequest(t *testing.T) {
+	for _, requested := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			o := testOptions(t, newFormattedFS(t))
+			o.MaxIdleInterval, o.OnlyVoterWritesNoOps = time.Second, requested
+			q := start(t, o)
+			mustDo(t, q, setConfig("a", "1"))
+			end := q.LogEndOffset()
+			time.Sleep(5 * time.Second)
+			if grew := q.LogEndOffset() > end; grew != requested {
+				t.Errorf("the idle log grew: %v, want %v", grew, requested)
+			}
+		})
 	}
 }
 

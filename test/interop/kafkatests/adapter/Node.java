@@ -24,6 +24,8 @@ import kafka.server.SharedServer;
 final class Node {
     private static final Duration START_TIMEOUT = Duration.ofMinutes(2);
     private static final Duration STOP_TIMEOUT = Duration.ofMinutes(1);
+    /** The exit code of a Go program that has panicked. */
+    private static final int PANIC = 2;
     private static final Pattern READY = Pattern.compile("msg=\"Node is ready\"");
     private static final Pattern ERROR = Pattern.compile("(?ms)^moldau: .*");
     private static final Pattern JAVA_PLUGIN = Pattern.compile("Java (\\w+ )?class");
@@ -40,6 +42,7 @@ final class Node {
     private volatile Path settingsFile;
     private volatile Path logFile;
     private volatile boolean servesBroker;
+    private volatile boolean starting;
     private volatile boolean brokerUp;
     private volatile boolean controllerUp;
 
@@ -184,7 +187,9 @@ final class Node {
             process = command.redirectErrorStream(true).redirectOutput(logFile.toFile()).start();
         }
         servesBroker = withBroker;
+        starting = true;
         await(() -> metrics().has("kafka_server_raft_metrics_log_end_offset"));
+        starting = false;
     }
 
     /** Returns the JVM options through which the test has named its JAAS file and its Kerberos configuration. */
@@ -207,7 +212,8 @@ final class Node {
         try {
             if (!stopping.waitFor(STOP_TIMEOUT.toSeconds(), TimeUnit.SECONDS)) {
                 Evidence.noteCrash("node " + config.nodeId() + " did not stop within " + STOP_TIMEOUT);
-            } else if (stopping.exitValue() != 0) {
+            } else if (starting ? stopping.exitValue() == PANIC : stopping.exitValue() != 0) {
+                // If one node refuses to start, the test kit abandons the start of the others. They have not crashed.
                 Evidence.noteCrash("node " + config.nodeId() + " exited with code " + stopping.exitValue());
             }
         } finally {
