@@ -77,6 +77,7 @@ nav:
       - guides/data-flow.md
       - guides/queues.md
       - guides/transactions.md
+      - guides/two-phase-commit.md
       - guides/compaction.md
       - guides/schemas.md
       - guides/tables.md
@@ -126,7 +127,9 @@ nav:
           - operations/security.md
           - operations/tls.md
           - operations/sasl.md
+          - operations/listeners.md
           - operations/quotas.md
+          - operations/topic-rules.md
           - operations/http-services.md
       - Monitor and troubleshoot:
           - operations/doctor.md
@@ -175,6 +178,7 @@ nav:
           - reference/known-limits.md
           - reference/clients.md
           - reference/client-suites.md
+          - reference/kafka-tests.md
       - reference/stability.md
       - Changelog: repository/CHANGELOG.md
   - Internals:

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/clients"
 	"moldau.dev/moldau/broker/internal/api/cluster"
@@ -212,6 +214,10 @@ func (m *metadataLayer) localController() *channel.Local {
 	}
 	local := channel.NewLocal(m.role.quorum)
 	local.Quotas = m.quotas
+	local.OnViolation = func(caller channel.Caller, key kmsg.Key, v *config.TopicRuleViolation) {
+		m.shared.metrics.RecordRuleRejection(v.Rule)
+		m.shared.audit.RecordViolation(caller, key, v)
+	}
 	local.DescribeVoters = m.role.describeVoters
 	return local
 }
@@ -234,7 +240,7 @@ func (m *metadataLayer) commonHandlers(forward request.Handler, image func() *me
 		},
 		Configs: &configs.Handlers{
 			Forward: forward, Image: image, Config: s.static,
-			CheckStores: s.keyring.Check, LogLevel: s.cfg.LogLevel, Logger: s.logger,
+			CheckListeners: s.checkListeners, LogLevel: s.cfg.LogLevel, Logger: s.logger,
 		},
 		Credentials: &credentials.Handlers{
 			Forward:  forward,

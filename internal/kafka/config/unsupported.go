@@ -25,13 +25,8 @@ type unsupportedFeature struct {
 var unsupportedFeatures = []unsupportedFeature{
 	{
 		reason: "Java classes are not supported",
-		hint:   "Remove it only if topic creation does not need to be restricted.",
-		broker: []string{"create.topic.policy.class.name"},
-	},
-	{
-		reason: "Java classes are not supported",
-		hint:   "Remove it only if configuration changes do not need to be restricted.",
-		broker: []string{"alter.config.policy.class.name"},
+		hint:   "Replace it with topic rules (moldau.topic.rule.NAME), as docs/operations/topic-rules.md describes.",
+		broker: []string{"create.topic.policy.class.name", "alter.config.policy.class.name"},
 	},
 	{
 		reason: "Java classes are not supported",
@@ -88,15 +83,11 @@ var unsupportedFeatures = []unsupportedFeature{
 		broker: []string{"client.quota.callback.class"},
 	},
 	{
-		reason: "two-phase commit (KIP-939) is not available, as in Apache Kafka 4.4",
-		broker: []string{"transaction.two.phase.commit.enable"},
-	},
-	{
 		reason: "Java classes are not supported, and the equivalents of Apache Kafka's built-in classes are " +
 			"always used",
 		broker: []string{
 			"group.share.assignors", "group.share.persister.class.name", "group.share.dlq.manager.class.name",
-			"group.streams.assignors", "group.streams.topology.description.plugin.class",
+			"group.streams.assignors",
 		},
 		group: []string{"streams.assignor.name"},
 	},
@@ -133,7 +124,7 @@ var unsupportedFeatures = []unsupportedFeature{
 			"offsets.load.buffer.size", "log.initial.task.delay.ms", "controller.performance.*",
 			"server.max.startup.time.ms",
 			"share.fetch.purgatory.purge.interval.requests", "share.coordinator.load.buffer.size",
-			"transaction.state.log.load.buffer.size", "internal.metadata.*", "unstable.*",
+			"transaction.state.log.load.buffer.size", "internal.metadata.*", "unstable.feature.versions.enable",
 		},
 	},
 }

@@ -71,12 +71,15 @@ func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 			"log.dir":                             "/d",
 			"controller.quorum.bootstrap.servers": "localhost:9093",
 			"listeners":                           "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+
+			"group.streams.topology.description.plugin.class": "Plugin",
 		}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		h := &Handlers{
 			Image:             func() *metadata.Image { return im },
+			Logger:            slog.New(slog.DiscardHandler),
 			CoordinatorTopics: map[int8]string{GroupKey: kafka.ConsumerOffsetsTopic},
 			CreateInternalTopic: func(context.Context, string) error {
 				return errors.New("unexpected creation of an internal topic")
