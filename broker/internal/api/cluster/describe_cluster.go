@@ -47,6 +47,11 @@ func (h *Handlers) DescribeCluster(
 	}
 	image := h.Image()
 	if rc.OnControllerListener {
+		// The controllers do not register at an old metadata.version, and a client would retry an empty list forever.
+		if v := image.MetadataVersion(); v != 0 && !v.ControllerRegistrationSupported() && !probe.IsRequested(req) {
+			return nil, kafka.Errorf(kerr.UnsupportedVersion,
+				"Direct-to-controller communication is not supported with the current MetadataVersion.")
+		}
 		h.addControllers(resp, image, rc.Listener)
 		if h.ControllerState != nil && probe.IsRequested(req) {
 			h.ControllerState().AddTo(resp)

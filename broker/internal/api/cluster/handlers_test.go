@@ -11,9 +11,11 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -140,6 +142,22 @@ func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 		OnControllerListener: true,
 	}); got != "error 114 nodes [] controller -1" {
 		t.Error(got)
+	}
+}
+
+func TestControllerRejectsDescribeClusterIfControllersDoNotRegister(t *testing.T) {
+	h := handlers(image(t, &metadata.FeatureLevelRecord{
+		Name: metadata.FeatureMetadataVersion, Level: int16(metadata.MetadataVersion36IV2),
+	}))
+	rc := &request.Context{Listener: "CONTROLLER", OnControllerListener: true}
+	req := probe.NewRequest()
+	req.Version = 2
+	if resp := request.Serve(t.Context(), rc, h.DescribeCluster, req); resp.ErrorCode != 0 {
+		t.Errorf("another node's probe got error %d", resp.ErrorCode)
+	}
+	req.UnknownTags = kmsg.Tags{}
+	if resp := request.Serve(t.Context(), rc, h.DescribeCluster, req); resp.ErrorCode != kerr.UnsupportedVersion.Code {
+		t.Errorf("a client got error %d, want UNSUPPORTED_VERSION", resp.ErrorCode)
 	}
 }
 

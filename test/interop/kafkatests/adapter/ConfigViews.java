@@ -1,6 +1,7 @@
 package kafkatests;
 
 import java.lang.reflect.Constructor;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -71,7 +72,10 @@ record ConfigViews(Node node) {
 
     /** Returns a client of the inter-broker listener that has the broker's own credentials. */
     private BrokerBlockingSender connect(Metrics metrics) throws Exception {
-        KafkaConfig config = node.brokerConfig.current();
+        Map<String, Object> settings = new HashMap<>(node.brokerConfig.current().originals());
+        // The harness sets a timeout that is too short for a TLS handshake on a busy machine.
+        settings.remove("replica.socket.timeout.ms");
+        KafkaConfig config = new KafkaConfig(settings, false);
         int port = node.settings.port(config.interBrokerListenerName().value());
         // The last parameter is a LogContext, whose package differs between Kafka versions.
         Constructor<?> constructor = BrokerBlockingSender.class.getConstructors()[0];

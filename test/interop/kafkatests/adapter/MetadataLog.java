@@ -45,6 +45,11 @@ final class MetadataLog {
         return image;
     }
 
+    /** Reports whether a process has created the log. */
+    boolean exists() {
+        return !files(".log").isEmpty();
+    }
+
     Optional<OffsetAndEpoch> latestSnapshotId() {
         return latestSnapshotFile()
             .map(file -> new OffsetAndEpoch(offset(file), Integer.parseInt(file.getName().substring(21, 31))));

@@ -9,6 +9,8 @@ import kafka.server.SharedServer;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.metadata.BrokerState;
 import org.apache.kafka.metadata.KRaftMetadataCache;
+import org.apache.kafka.metadata.properties.MetaProperties;
+import org.apache.kafka.metadata.properties.PropertiesUtils;
 import org.apache.kafka.metadata.util.BatchFileWriter;
 import org.apache.kafka.server.common.KRaftVersion;
 
@@ -71,6 +73,7 @@ public final class ServerViews {
     private Object start(Object server) throws Exception {
         if (server instanceof ControllerServer controller) {
             writeBootstrapMetadata(controller);
+            writeDirectoryId();
             node.startController();
             controller.socketServerFirstBoundPortFuture().complete(node.settings.controllerPort());
         } else {
@@ -86,6 +89,16 @@ public final class ServerViews {
             try (BatchFileWriter writer = BatchFileWriter.open(file)) {
                 writer.append(controller.bootstrapMetadata().records());
             }
+        }
+    }
+
+    /** The test kit formats a controller with one directory ID, but gives its Raft client another one in memory. */
+    private void writeDirectoryId() throws IOException {
+        String dir = node.config.metadataLogDir();
+        MetaProperties inMemory = node.shared.metaPropsEnsemble().logDirProps().get(dir);
+        Path file = Path.of(dir, "meta.properties");
+        if (inMemory != null && Files.exists(file) && !node.metadata.exists()) {
+            PropertiesUtils.writePropertiesFile(inMemory.toProperties(), file.toString(), false);
         }
     }
 
