@@ -140,7 +140,8 @@ final class Node {
 
     /** Returns the offset of the last metadata record that the node has applied, or -1. */
     long appliedOffset() {
-        double offset = servesBroker ? metrics().value("kafka_server_broker_metadata_metrics_last_applied_record_offset")
+        double offset = servesBroker
+            ? metrics().value("kafka_server_broker_metadata_metrics_last_applied_record_offset")
             : metrics().value("kafka_server_raft_metrics_high_watermark") - 1;
         return Double.isNaN(offset) ? -1 : (long) offset;
     }
