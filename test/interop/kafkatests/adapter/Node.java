@@ -24,20 +24,25 @@ import kafka.server.SharedServer;
 final class Node {
     private static final Duration START_TIMEOUT = Duration.ofMinutes(2);
     private static final Duration STOP_TIMEOUT = Duration.ofMinutes(1);
+    /** The exit code of a Go program that has panicked. */
+    private static final int PANIC = 2;
     private static final Pattern READY = Pattern.compile("msg=\"Node is ready\"");
-    private static final Pattern ERROR = Pattern.compile("(?ms)^Error: .*");
+    private static final Pattern ERROR = Pattern.compile("(?ms)^moldau: .*");
+    private static final Pattern JAVA_PLUGIN = Pattern.compile("Java (\\w+ )?class");
     private static final Map<SharedServer, Node> ALL = new ConcurrentHashMap<>();
 
     final SharedServer shared;
     final KafkaConfig config;
     final Settings settings;
     final MetadataLog metadata;
+    final BrokerConfig brokerConfig;
 
     // The fields are written under the node's lock. The views read them without it.
     private volatile Process process;
     private volatile Path settingsFile;
     private volatile Path logFile;
     private volatile boolean servesBroker;
+    private volatile boolean starting;
     private volatile boolean brokerUp;
     private volatile boolean controllerUp;
 
@@ -46,6 +51,7 @@ final class Node {
         config = shared.brokerConfig();
         settings = new Settings(shared);
         metadata = new MetadataLog(this);
+        brokerConfig = new BrokerConfig(this);
     }
 
     /** Returns the node of a broker or a controller. In Kafka, both halves of a combined node share one object. */
@@ -134,7 +140,8 @@ final class Node {
 
     /** Returns the offset of the last metadata record that the node has applied, or -1. */
     long appliedOffset() {
-        double offset = servesBroker ? metrics().value("kafka_server_broker_metadata_metrics_last_applied_record_offset")
+        double offset = servesBroker
+            ? metrics().value("kafka_server_broker_metadata_metrics_last_applied_record_offset")
             : metrics().value("kafka_server_raft_metrics_high_watermark") - 1;
         return Double.isNaN(offset) ? -1 : (long) offset;
     }
@@ -158,7 +165,7 @@ final class Node {
         String log = log();
         Matcher error = ERROR.matcher(log);
         String reason = error.find() ? error.group() : log.substring(Math.max(0, log.length() - 1000));
-        if (reason.contains("Java class")) {
+        if (JAVA_PLUGIN.matcher(reason).find()) {
             throw new NotApplicable("needs a Java plug-in: " + reason);
         }
         return new IllegalStateException("node " + config.nodeId() + " exited: " + reason);
@@ -181,7 +188,9 @@ final class Node {
             process = command.redirectErrorStream(true).redirectOutput(logFile.toFile()).start();
         }
         servesBroker = withBroker;
+        starting = true;
         await(() -> metrics().has("kafka_server_raft_metrics_log_end_offset"));
+        starting = false;
     }
 
     /** Returns the JVM options through which the test has named its JAAS file and its Kerberos configuration. */
@@ -204,7 +213,8 @@ final class Node {
         try {
             if (!stopping.waitFor(STOP_TIMEOUT.toSeconds(), TimeUnit.SECONDS)) {
                 Evidence.noteCrash("node " + config.nodeId() + " did not stop within " + STOP_TIMEOUT);
-            } else if (stopping.exitValue() != 0) {
+            } else if (starting ? stopping.exitValue() == PANIC : stopping.exitValue() != 0) {
+                // If one node refuses to start, the test kit abandons the start of the others. They have not crashed.
                 Evidence.noteCrash("node " + config.nodeId() + " exited with code " + stopping.exitValue());
             }
         } finally {

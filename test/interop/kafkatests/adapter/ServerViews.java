@@ -9,6 +9,8 @@ import kafka.server.SharedServer;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.metadata.BrokerState;
 import org.apache.kafka.metadata.KRaftMetadataCache;
+import org.apache.kafka.metadata.properties.MetaProperties;
+import org.apache.kafka.metadata.properties.PropertiesUtils;
 import org.apache.kafka.metadata.util.BatchFileWriter;
 import org.apache.kafka.server.common.KRaftVersion;
 
@@ -46,9 +48,11 @@ public final class ServerViews {
             case "logManager" -> new LogViews(node).logManager(type);
             case "replicaManager" -> new LogViews(node).replicaManager(type);
 
-            case "controller" -> new ControllerViews(node).controller(type);
+            case "controller" -> new ControllerViews(node).controller();
             case "raftManager" -> new ControllerViews(node).raftManager(type);
             case "loader" -> new ControllerViews(node).loader(type);
+            case "snapshotEmitter" -> new ControllerViews(node).snapshotEmitter(type);
+            case "registrationsPublisher" -> new ControllerViews(node).registrationsPublisher(type);
 
             case "authorizerPlugin" -> new SecurityViews(node).authorizer();
             case "credentialProvider" -> new SecurityViews(node).credentialProvider(type);
@@ -69,6 +73,7 @@ public final class ServerViews {
     private Object start(Object server) throws Exception {
         if (server instanceof ControllerServer controller) {
             writeBootstrapMetadata(controller);
+            writeDirectoryId();
             node.startController();
             controller.socketServerFirstBoundPortFuture().complete(node.settings.controllerPort());
         } else {
@@ -84,6 +89,16 @@ public final class ServerViews {
             try (BatchFileWriter writer = BatchFileWriter.open(file)) {
                 writer.append(controller.bootstrapMetadata().records());
             }
+        }
+    }
+
+    /** The test kit formats a controller with one directory ID, but gives its Raft client another one in memory. */
+    private void writeDirectoryId() throws IOException {
+        String dir = node.config.metadataLogDir();
+        MetaProperties inMemory = node.shared.metaPropsEnsemble().logDirProps().get(dir);
+        Path file = Path.of(dir, "meta.properties");
+        if (inMemory != null && Files.exists(file) && !node.metadata.exists()) {
+            PropertiesUtils.writePropertiesFile(inMemory.toProperties(), file.toString(), false);
         }
     }
 
@@ -122,9 +137,10 @@ public final class ServerViews {
             .build();
     }
 
-    /** The harness asks for these settings when it creates the offsets topic itself. No test checks them. */
     private Object groupCoordinator(Class<?> type) throws Exception {
         return new View(type)
+            .on("groupConfig", (args, result) -> new ConfigViews(node).group((String) args[0]))
+            // The harness asks for these settings when it creates the offsets topic itself. No test checks them.
             .on("groupMetadataTopicConfigs", () -> Map.of("cleanup.policy", "compact", "compression.type", "producer",
                 "segment.bytes", node.config.getInt("offsets.topic.segment.bytes").toString()))
             .build();
