@@ -48,6 +48,9 @@ func TestStatusAndMetricsDescribeTheTier(t *testing.T) {
 	if s.value(prefix+"remotefetchbytes_total") == 0 || s.has(prefix+"remotelogsizebytes", "topic", "omitted") {
 		t.Error("the downloads are not counted, or moldau.metrics.max.topics is ignored")
 	}
+	if s.value("moldau_store_reads_total") == 0 || s.value("moldau_store_index_downloads_total") == 0 {
+		t.Error("the reads of remote records or the downloads of indexes are not counted")
+	}
 
 	r, err := n.broker.replicas.Replica(kafka.TopicPartition{Topic: "events"})
 	if err != nil {

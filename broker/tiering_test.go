@@ -362,6 +362,26 @@ func TestRemoteSegmentsAreDeleted(t *testing.T) {
 	}
 }
 
+func TestTieredOffsetsOutliveTheRemoteSegments(t *testing.T) {
+	t.Parallel()
+	const topic, count = "events", 20_000
+	n := startTieredNode(t, memstore.New())
+	n.createTopic(topic, 1, offloadedTopic())
+	n.produce(topic, 0, count, smallBatches()...)
+	n.awaitOffloaded(topic)
+	uploaded := n.offsetAt(topic, replica.LatestTieredTimestamp)
+	if _, err := n.admin().DeleteRecords(t.Context(), kadm.Offsets{topic: {0: {Topic: topic, At: count}}}); err != nil {
+		t.Fatal(err)
+	}
+	must.Eventually(t, "the tier is empty", func() bool { return n.broker.tier.Load().Segments == 0 })
+	if got := n.offsetAt(topic, replica.LatestTieredTimestamp); got != uploaded {
+		t.Errorf("the latest tiered offset is %d, want %d", got, uploaded)
+	}
+	if got := n.offsetAt(topic, replica.EarliestPendingUpload); got != count {
+		t.Errorf("the earliest offset that awaits its upload is %d, want %d", got, count)
+	}
+}
+
 func TestHangingStoreDelaysOnlyRemoteReads(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()

@@ -160,6 +160,8 @@ const (
 	remoteReadQueue
 	storeHealthy
 	storeFailingPartitions
+	storeReads
+	storeIndexDownloads
 	storeCacheBytes
 	storeCacheLimitBytes
 	storeDamagedSegments
@@ -722,6 +724,14 @@ var metrics = [numMetrics]metric{
 	storeFailingPartitions: {
 		"moldau_store_failing_partitions", nil, gauge,
 		"Partitions whose last upload, deletion or compaction in the object store has failed.",
+	},
+	storeReads: {
+		"moldau_store_reads_total", nil, counter,
+		"Reads that have returned remote records, whether they needed a download or were served from the cache.",
+	},
+	storeIndexDownloads: {
+		"moldau_store_index_downloads_total", nil, counter,
+		"Downloads of the indexes of remote segments.",
 	},
 	storeCacheBytes: {
 		"moldau_store_cache_bytes", nil, gauge,

@@ -56,6 +56,8 @@ func writeTier(e *exposition, tier *tiering.Manager, replicas *replica.Manager, 
 	e.writeSingle(remoteReadersIdle, idleFraction(load.Downloads, load.MaxDownloads))
 	e.writeSingle(remoteReadQueue, float64(max(load.Downloads-load.MaxDownloads, 0)))
 	e.writeSingle(storeHealthy, boolToFloat(status.Error == ""))
+	e.writeSingle(storeReads, float64(load.Reads))
+	e.writeSingle(storeIndexDownloads, float64(load.IndexDownloads))
 	e.writeSingle(storeCacheBytes, float64(status.CacheBytes))
 	e.writeSingle(storeCacheLimitBytes, float64(status.CacheLimitBytes))
 	e.writeSingle(storeDamagedSegments, float64(len(status.Damaged)))

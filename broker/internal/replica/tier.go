@@ -26,7 +26,8 @@ type Tier interface {
 	FindTimestamp(ctx context.Context, r *Replica, timestamp int64) (storage.Found, bool, error)
 	// FindLargest returns the first offloaded record with the largest timestamp, if that is not below atLeast.
 	FindLargest(ctx context.Context, r *Replica, atLeast int64) (storage.Found, bool, error)
-	// End returns the offset that follows the uploaded records. It returns false if there are none.
+	// End returns the offset that follows the uploaded records, even if they have been deleted. It returns false if
+	// none are known.
 	End(r *Replica) (kafka.Offset, bool)
 	// OffloadedBytes returns the size of the records below the local log start offset.
 	OffloadedBytes(r *Replica) int64
@@ -243,7 +244,7 @@ func (r *Replica) tieredOffset(query int64) OffsetResult {
 	case ok && query == LatestTieredTimestamp:
 		return r.offsetWithEpoch(end - 1)
 	case ok:
-		return r.offsetWithEpoch(end)
+		return r.offsetWithEpoch(max(end, log.LogStartOffset()))
 	case query == EarliestPendingUpload && !log.HasOffloaded():
 		return r.offsetWithEpoch(log.LogStartOffset())
 	default:

@@ -87,6 +87,8 @@ type Manager struct {
 	owner  atomic.Pointer[ownership]
 	// busyUploaders is the number of uploads that hold a slot.
 	busyUploaders atomic.Int64
+	// reads is the number of reads that have returned remote records.
+	reads atomic.Int64
 	// hasReadMetadata is true once the Index has all records that were written before the start.
 	hasReadMetadata atomic.Bool
 

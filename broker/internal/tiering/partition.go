@@ -40,6 +40,8 @@ type cachedView struct {
 	*remotemeta.View
 	version uint64
 	history []leaderepoch.Entry
+	// lastEnd is the end of the last piece of this view, or of the latest view that had one.
+	lastEnd kafka.Offset
 }
 
 // view returns the remote segments that belong to the replica's log.
@@ -47,7 +49,13 @@ func (p *partition) view() *remotemeta.View {
 	history, c := p.replica.Log().Epochs(), p.cached.Load()
 	p.m.meta.Read(func(x *remotemeta.Index) {
 		if version := x.Version(p.id); c == nil || c.version != version || !slices.Equal(c.history, history) {
-			c = &cachedView{remotemeta.NewView(x.Segments(p.id), history), version, history}
+			next := &cachedView{View: remotemeta.NewView(x.Segments(p.id), history), version: version, history: history}
+			if n := len(next.Pieces); n > 0 {
+				next.lastEnd = next.Pieces[n-1].To
+			} else if c != nil {
+				next.lastEnd = c.lastEnd
+			}
+			c = next
 			p.cached.Store(c)
 		}
 	})

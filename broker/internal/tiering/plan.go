@@ -208,7 +208,8 @@ func (s *logState) planOffload(urgent kafka.Offset) (end kafka.Offset, roll bool
 		return 0, false
 	}
 	onDisk := slices.Clone(s.local)
-	for i := range onDisk {
+	// The active segment keeps its own timestamp. As in Kafka, a future timestamp prevents an early roll.
+	for i := range len(onDisk) - 1 {
 		onDisk[i].timestampMs = onDisk[i].localTimestampMs
 	}
 	due := expiredEnd(slices.Values(onDisk), tier.LocalRetentionMs, tier.LocalRetentionBytes, s.nowMs, s.stable)

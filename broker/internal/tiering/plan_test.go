@@ -111,6 +111,10 @@ func TestPlanLogStart(t *testing.T) {
 
 func TestPlanOffload(t *testing.T) {
 	expired := func(c *config.Topic) { c.Tier.LocalRetentionMs = 0 }
+	future := stateOf(0, expired, remote(0, 300, 1, 0))
+	for i := range future.local {
+		future.local[i].timestampMs = 2 * future.nowMs
+	}
 	for name, c := range map[string]struct {
 		state        *logState
 		urgent, want kafka.Offset
@@ -123,6 +127,7 @@ func TestPlanOffload(t *testing.T) {
 			want:  100,
 		},
 		"everything has expired": {state: stateOf(0, expired, remote(0, 300, 1, 0)), want: 300, roll: true},
+		"future timestamps":      {state: future, want: 300},
 		"a part of the seed":     {state: stateOf(0, compacted, remote(0, 250, 1, 250))},
 		"the whole seed":         {state: stateOf(0, compacted, remote(0, 200, 1, 200)), want: 200},
 		"the rest of the seed":   {state: stateOf(200, compacted, remote(0, 300, 1, 250)), want: 300},

@@ -51,6 +51,9 @@ const deletionBatch = 100
 
 // finishDeletions deletes the objects of segments that have been in the state DeleteStarted for delayMs, which lets
 // reads in progress finish. It returns the segments that a restore point keeps.
+//
+// Differs from Kafka: the objects of an expired remote segment are deleted after file.delete.delay.ms, as local files
+// are. Kafka deletes them at once, which fails the reads that are in progress.
 func (m *Manager) finishDeletions(
 	ctx context.Context, id remotemeta.Partition, segments []*remotemeta.Segment, delayMs int64,
 ) (kept map[kafka.UUID]bool, err error) {
@@ -107,6 +110,9 @@ func (m *Manager) deleteObjects(ctx context.Context, id remotemeta.Partition, s 
 
 // runDeletedTopics deletes the remote segments of deleted topics. Each broker handles the partitions whose records are
 // in the partitions of the metadata topic that it leads, so the work is done even if all replicas were offline.
+//
+// Differs from Kafka: any broker may delete the remote segments of a deleted topic. In Kafka only the last leader of a
+// partition does, so the objects stay in the store if that broker is down or fails during the deletion.
 func (m *Manager) runDeletedTopics() {
 	for pause.For(m.ctx, m.settings().TaskInterval) == nil {
 		if err := m.purgeDeletedTopics(m.ctx); err != nil && m.ctx.Err() == nil {

@@ -44,6 +44,9 @@ func (m *Manager) Read(r *replica.Replica, q replica.RemoteRead) (replica.Remote
 	})
 	switch {
 	case err == nil:
+		if q.MaxBytes > 0 && result.Records.Size > 0 { // A waiting fetch probes with a limit of 0 bytes.
+			m.reads.Add(1)
+		}
 		return replica.RemoteRecords(result), nil
 	case q.From < r.Log().LogStartOffset():
 		err = kafka.Errorf(kerr.OffsetOutOfRange, "offset %d of %v has just been deleted", q.From, p.id)
@@ -74,11 +77,18 @@ func (p *partition) clientError(err error) error {
 func (m *Manager) FetchMaxWait() time.Duration { return m.settings().FetchMaxWait }
 
 // End implements replica.Tier.
+//
+// Differs from Kafka: if all remote segments of a partition were deleted before the leader started, ListOffsets returns
+// -1 as the latest tiered offset. Kafka can still return the last deleted offset, because it replays all metadata.
 func (m *Manager) End(r *replica.Replica) (kafka.Offset, bool) {
-	view := m.partitionOf(r).view()
+	p := m.partitionOf(r)
+	view := p.view()
 	end := view.End(r.Log().LocalLogStartOffset())
-	_, ok := view.At(end - 1)
-	return end, ok
+	if _, ok := view.At(end - 1); ok {
+		return end, true
+	}
+	end = p.cached.Load().lastEnd
+	return end, end > 0 && end <= r.Log().LogStartOffset()
 }
 
 // FindTimestamp implements replica.Tier.

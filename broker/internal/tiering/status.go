@@ -127,6 +127,9 @@ type Load struct {
 	Downloads, MaxDownloads int
 	// Segments is the number of remote segments in the cluster.
 	Segments int
+	// Reads is the number of reads that have returned remote records, and IndexDownloads the number of requests for
+	// the indexes of remote segments. Both count from the start of the broker.
+	Reads, IndexDownloads int64
 }
 
 // Load returns the current load.
@@ -134,6 +137,7 @@ func (m *Manager) Load() Load {
 	settings := m.settings()
 	load := Load{Uploads: int(m.busyUploaders.Load()), MaxUploads: settings.Copiers, MaxDownloads: settings.Readers}
 	_, load.Downloads = m.cache.Stats()
+	load.Reads, load.IndexDownloads = m.reads.Load(), m.cache.IndexDownloads()
 	m.meta.Read(func(x *remotemeta.Index) { load.Segments = x.Len() })
 	return load
 }

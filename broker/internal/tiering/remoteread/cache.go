@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/slots"
@@ -58,6 +59,7 @@ type Cache struct {
 	downloads slots.Pool
 	// indexDownloads is a separate pool, because the download of a chunk waits for an index.
 	indexDownloads slots.Pool
+	indexRequests  atomic.Int64
 	ctx            context.Context
 	cancel         context.CancelFunc
 	loaders        sync.WaitGroup
@@ -185,6 +187,9 @@ func (c *Cache) Stats() (bytes int64, loading int) {
 	defer c.mu.Unlock()
 	return c.disk.bytes.total + c.unread.bytes.total, int(c.loading.total)
 }
+
+// IndexDownloads returns the number of indexes that have been requested from the store.
+func (c *Cache) IndexDownloads() int64 { return c.indexRequests.Load() }
 
 // Trim enforces the size limits. It must be called periodically, to free the chunks that no consumer has read.
 func (c *Cache) Trim() {

@@ -59,6 +59,7 @@ func (s *Segment) report(err error) error {
 func (s *Segment) index(ctx context.Context, kind layout.Index, parse func([]byte) error) ([]byte, error) {
 	var data []byte
 	err := s.cache.indexDownloads.Do(ctx, func() (err error) {
+		s.cache.indexRequests.Add(1)
 		data, err = s.reader.Index(ctx, kind)
 		return err
 	})
