@@ -61,6 +61,8 @@ record LogViews(Node node) {
             .on("dir", () -> dir)
             .on("parentDir", dir::getParent)
             .on("logStartOffset", () -> metric("kafka_log_log_logstartoffset", partition))
+            .on("localLogStartOffset", () -> TierViews.firstBaseOffset(dir))
+            .on("leaderEpochCache", (args, result) -> TierViews.leaderEpochs(node, partition, result))
             .on("logEndOffset", () -> metric("kafka_log_log_logendoffset", partition))
             .on("size", () -> metric("kafka_log_log_size", partition))
             .on("numberOfSegments", () -> (int) metric("kafka_log_log_numlogsegments", partition))

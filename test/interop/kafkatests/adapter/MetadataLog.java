@@ -71,7 +71,7 @@ final class MetadataLog {
     }
 
     /** Returns the complete batches of a file. The node may be writing the last one. */
-    private static List<RecordBatch> batches(File file) throws IOException {
+    static List<RecordBatch> batches(File file) throws IOException {
         List<RecordBatch> batches = new ArrayList<>();
         MemoryRecords.readableRecords(ByteBuffer.wrap(Files.readAllBytes(file.toPath()))).batches().forEach(batches::add);
         return batches;

@@ -31,6 +31,7 @@ public final class Patch {
         patch.useReleasedMetadataVersion();
         if (args[0].equals("moldau")) {
             patch.replaceServers();
+            patch.allowTierViews();
         } else {
             patch.method("kafka.server.SharedServer", "start").insertBefore("kafkatests.Evidence.kafkaStarted();");
         }
@@ -85,6 +86,15 @@ public final class Patch {
         }
         method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "defaultRegistry")
             .insertBefore("kafkatests.MetricViews.registryUsed();");
+    }
+
+    /** A view is a subclass, so these classes must not be final. */
+    private void allowTierViews() throws Exception {
+        for (String name : List.of("server.log.remote.storage.LocalTieredStorage",
+            "server.log.remote.storage.LocalTieredStorageHistory", "storage.internals.epoch.LeaderEpochFileCache")) {
+            CtClass type = type("org.apache.kafka." + name);
+            type.setModifiers(type.getModifiers() & ~AccessFlag.FINAL);
+        }
     }
 
     private static void redirect(CtMethod method, String sharedServer) throws CannotCompileException {

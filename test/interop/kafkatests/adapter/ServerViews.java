@@ -45,6 +45,7 @@ public final class ServerViews {
 
             case "logManager" -> new LogViews(node).logManager(type);
             case "replicaManager" -> new LogViews(node).replicaManager(type);
+            case "remoteLogManagerOpt" -> TierViews.remoteLogManager(node);
 
             case "controller" -> new ControllerViews(node).controller(type);
             case "raftManager" -> new ControllerViews(node).raftManager(type);

@@ -3,6 +3,7 @@ package kafkatests;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.channels.ServerSocketChannel;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
@@ -25,6 +26,8 @@ import scala.jdk.javaapi.CollectionConverters;
  * class makes is a condition of the run, and must be stated on the generated page.
  */
 final class Settings {
+    private static final String PLUG_INS = "org.apache.kafka.server.log.remote.storage.";
+
     private final SharedServer shared;
     private final KafkaConfig config;
     private final Map<String, Integer> ports = new ConcurrentHashMap<>();
@@ -54,6 +57,7 @@ final class Settings {
         }
         setListeners(properties, withBroker);
         setVoters(properties);
+        setStore(properties);
         httpPort = Ports.next();
         properties.put("moldau.http.listener", "localhost:" + httpPort);
         for (String service : List.of("registry", "rest", "connect", "sql")) {
@@ -142,6 +146,28 @@ final class Settings {
             : shared.controllerQuorumVotersFuture().get().entrySet().stream()
                 .map(voter -> voter.getKey() + "@localhost:" + voter.getValue().getPort())
                 .collect(Collectors.joining(",")));
+    }
+
+    /** Moldau has the format of LocalTieredStorage built in. It also replaces the plug-ins that store nothing. */
+    private void setStore(Properties properties) {
+        String storage = "remote.log.storage.manager.class.name";
+        properties.replace(storage, PLUG_INS + "NoOpRemoteStorageManager", PLUG_INS + "LocalTieredStorage");
+        properties.remove("remote.log.metadata.manager.class.name", PLUG_INS + "NoOpRemoteLogMetadataManager");
+        if (properties.getProperty(storage, "").equals(PLUG_INS + "LocalTieredStorage")) {
+            properties.put(storeDirKey(), storeDir());
+            // Moldau applies this delay of one minute to remote segments too. The tests wait for ten seconds.
+            properties.putIfAbsent("log.segment.delete.delay.ms", "0");
+        }
+    }
+
+    /** Returns the directory of the cluster's object store. Unlike LocalTieredStorage, Moldau has no default. */
+    String storeDir() {
+        Path fallback = Path.of(System.getProperty("java.io.tmpdir"), "store-" + shared.clusterId());
+        return text(config.originals().getOrDefault(storeDirKey(), fallback));
+    }
+
+    private String storeDirKey() {
+        return config.getString("remote.log.storage.manager.impl.prefix") + "dir";
     }
 
     private static String text(Object value) {
