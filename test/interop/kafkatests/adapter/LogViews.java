@@ -1,86 +1,147 @@
 package kafkatests;
 
 import java.io.File;
-import java.util.Map;
-import java.util.Objects;
+import java.util.Collection;
 import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import kafka.cluster.Partition;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.image.TopicImage;
 import org.apache.kafka.metadata.PartitionRegistration;
-import org.apache.kafka.storage.internals.log.UnifiedLog;
+import org.apache.kafka.server.HostedPartition;
+import org.apache.kafka.storage.internals.log.ProducerStateManagerConfig;
 import scala.Option;
+import scala.jdk.javaapi.CollectionConverters;
 
 /** Views of a broker's replicas and their logs. */
 record LogViews(Node node) {
     Object logManager(Class<?> type) throws Exception {
         return new View(type)
             .on("getLog", (args, result) -> optional(result,
-                log((TopicPartition) args[0], args.length > 1 && (boolean) args[1])))
+                logView((TopicPartition) args[0], args.length > 1 && (boolean) args[1])))
             .on("getLog$default$2", () -> false)
-            .on("liveLogDirs", () -> node.config.logDirs().stream().map(File::new).toList())
+            .on("getOrCreateLog", (args, result) -> awaitLog((TopicPartition) args[0]))
+            .on("liveLogDirs", (args, result) -> collection(result, dirs().intact()))
+            .on("isLogDirOnline", (args, result) -> !dirs().isOffline((String) args[0]))
+            .on("cleaner", (args, result) -> cleaner(result))
+            .on("producerStateManagerConfig", this::producerSettings)
             .build();
     }
 
     Object replicaManager(Class<?> type) throws Exception {
-        View.Answer localLog = (args, result) -> optional(result, log((TopicPartition) args[0], false));
+        View.Answer localLog = (args, result) -> optional(result, logView((TopicPartition) args[0], false));
         return new View(type)
             .on("logManager", (args, result) -> logManager(result))
             .on("metadataCache", () -> ServerViews.metadataCache(node))
             .on("localBrokerId", node.config::nodeId)
             .on("localLog", localLog)
             .on("getLog", localLog)
-            .on("localLogOrException", (args, result) -> Objects.requireNonNull(log((TopicPartition) args[0], false)))
+            .on("localLogOrException", (args, result) -> currentLog((TopicPartition) args[0]).view())
             .on("onlinePartition", (args, result) -> optional(result, partition((TopicPartition) args[0])))
-            .on("getPartitionOrException", (args, result) -> Objects.requireNonNull(partition((TopicPartition) args[0])))
+            .on("getPartitionOrException", (args, result) -> partition((TopicPartition) args[0]).orElseThrow())
+            .on("getPartition", (args, result) -> partition((TopicPartition) args[0])
+                .<Object>map(HostedPartition.Online::new).orElseGet(HostedPartition.None::new))
+            .on("getLogEndOffsetLag",
+                (args, result) -> Math.max(currentLog((TopicPartition) args[0]).highWatermark() - (long) args[1], 0))
+            .run("checkpointHighWatermarks", args -> checkpointHighWatermarks())
+            .run("handleLogDirFailure", args -> dirs().fail((String) args[0]))
+            .on("handleLogDirFailure$default$2", () -> true)
             .build();
     }
 
-    /** Returns a view of the broker's replica, or null if it has none. */
-    private Object partition(TopicPartition partition) throws Exception {
-        Object log = log(partition, false);
-        if (log == null || !node.isBrokerUp() || registration(partition) == null) {
-            return null;
+    Object logDirFailureChannel(Class<?> type) throws Exception {
+        return new View(type)
+            .on("hasOfflineLogDir", (args, result) -> dirs().isOffline((String) args[0]))
+            .run("maybeAddOfflineLogDir", args -> dirs().fail((String) args[0]))
+            .build();
+    }
+
+    private Object cleaner(Class<?> type) throws Exception {
+        return new View(type)
+            .on("awaitCleaned",
+                (args, result) -> awaitCleaned((TopicPartition) args[0], (long) args[1], (long) args[2]))
+            .build();
+    }
+
+    /** Reports whether the log is compacted up to the offset before the timeout expires. */
+    private boolean awaitCleaned(TopicPartition partition, long offset, long timeoutMs) throws Exception {
+        long deadline = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(timeoutMs);
+        // As in Kafka, the log must have been compacted at least once.
+        while (dirs().checkpointed("cleaner-offset-checkpoint", partition) < Math.max(offset, 1)) {
+            if (System.nanoTime() > deadline) {
+                return false;
+            }
+            Thread.sleep(100);
         }
-        return new View(Partition.class)
+        return true;
+    }
+
+    /** Waits for the broker's next periodic checkpoint. If a directory is damaged, it causes another write to fail. */
+    private void checkpointHighWatermarks() throws Exception {
+        Optional<File> damaged = dirs().damaged();
+        if (damaged.isPresent()) {
+            dirs().failWrite(damaged.get());
+            return;
+        }
+        for (TopicPartition partition : dirs().partitions()) {
+            long highWatermark = currentLog(partition).highWatermark();
+            node.await(() -> dirs().checkpointed("replication-offset-checkpoint", partition) >= highWatermark);
+        }
+    }
+
+    private ProducerStateManagerConfig producerSettings() throws Exception {
+        LogRequests requests = new LogRequests(node);
+        return new ProducerStateManagerConfig(Integer.parseInt(requests.setting("producer.id.expiration.ms")),
+            Boolean.parseBoolean(requests.setting("transaction.partition.verification.enable")));
+    }
+
+    /** Returns a view of the broker's replica, if it has one. */
+    private Optional<Object> partition(TopicPartition partition) throws Exception {
+        Optional<Object> log = logView(partition, false);
+        if (log.isEmpty() || !node.isBrokerUp() || registration(partition) == null) {
+            return Optional.empty();
+        }
+        return Optional.of(new View(Partition.class)
             .on("isLeader", () -> leads(partition))
             .on("getLeaderEpoch", () -> registration(partition).leaderEpoch)
-            .on("leaderLogIfLocal", (args, result) -> optional(result, leads(partition) ? log : null))
+            .on("leaderReplicaIdOpt",
+                (args, result) -> optional(result, Optional.of(registration(partition).leader).filter(id -> id >= 0)))
+            .on("inSyncReplicaIds", (args, result) -> collection(result,
+                IntStream.of(registration(partition).isr).boxed().collect(Collectors.toSet())))
+            .on("leaderLogIfLocal", (args, result) -> optional(result, leads(partition) ? log : Optional.empty()))
             .on("log", (args, result) -> optional(result, log))
-            .on("localLogOrException", () -> log)
-            .build();
+            .on("localLogOrException", log::get)
+            .build());
     }
 
-    /** Returns a view of the current or the future log of a partition, or null if the broker has none. */
-    private Object log(TopicPartition partition, boolean future) throws Exception {
-        File dir = directory(partition, future);
-        if (dir == null) {
-            return null;
-        }
-        return new View(UnifiedLog.class)
-            .on("dir", () -> dir)
-            .on("parentDir", dir::getParent)
-            .on("logStartOffset", () -> metric("kafka_log_log_logstartoffset", partition))
-            .on("logEndOffset", () -> metric("kafka_log_log_logendoffset", partition))
-            .on("size", () -> metric("kafka_log_log_size", partition))
-            .on("numberOfSegments", () -> (int) metric("kafka_log_log_numlogsegments", partition))
-            .build();
+    private Object awaitLog(TopicPartition partition) throws Exception {
+        node.await(() -> dirs().partitions().contains(partition));
+        return currentLog(partition).view();
     }
 
-    private long metric(String name, TopicPartition partition) {
-        return (long) node.metrics()
-            .value(name, Map.of("topic", partition.topic(), "partition", String.valueOf(partition.partition())));
+    private Optional<Object> logView(TopicPartition partition, boolean future) throws Exception {
+        Optional<PartitionLog> log = log(partition, future);
+        return log.isEmpty() ? Optional.empty() : Optional.of(log.get().view());
     }
 
-    private File directory(TopicPartition partition, boolean future) {
-        for (String logDir : node.config.logDirs()) {
-            File[] found = new File(logDir).getAbsoluteFile().listFiles((dir, name) ->
-                future ? name.startsWith(partition + ".") && name.endsWith("-future") : name.equals(partition.toString()));
-            if (found != null && found.length > 0) {
-                return found[0];
-            }
-        }
-        return null;
+    private PartitionLog currentLog(TopicPartition partition) {
+        return log(partition, false).orElseThrow();
+    }
+
+    /** Returns the current or the future log of a partition. A broker keeps a log until it notices that it is gone. */
+    private Optional<PartitionLog> log(TopicPartition partition, boolean future) {
+        return dirs().find(partition, future)
+            .or(() -> dirs().damaged()
+                .filter(dir -> !future && !dirs().isOffline(dir.getPath()) && dirs().partitions().contains(partition))
+                .map(dir -> new File(dir, partition.toString())))
+            .map(dir -> new PartitionLog(node, partition, dir));
+    }
+
+    private LogDirs dirs() {
+        return new LogDirs(node);
     }
 
     private boolean leads(TopicPartition partition) throws Exception {
@@ -93,8 +154,17 @@ record LogViews(Node node) {
         return topic == null ? null : topic.partitions().get(partition.partition());
     }
 
-    /** Wraps a value for a Java or a Scala method. Kafka moves its classes from Scala to Java one by one. */
-    private static Object optional(Class<?> type, Object value) {
-        return type == Optional.class ? Optional.ofNullable(value) : Option.apply(value);
+    /** Converts a result for a Java or a Scala method. Kafka moves its classes from Scala to Java one by one. */
+    private static Object optional(Class<?> type, Optional<?> value) {
+        return type == Optional.class ? value : Option.apply(value.orElse(null));
+    }
+
+    /** Converts a set or a list for a Java or a Scala method. */
+    private static Object collection(Class<?> type, Collection<?> values) {
+        if (type.isInstance(values)) {
+            return values;
+        }
+        var converted = CollectionConverters.asScala(values);
+        return values instanceof Set ? converted.toSet() : converted.toList();
     }
 }

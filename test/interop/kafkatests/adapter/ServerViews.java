@@ -45,6 +45,7 @@ public final class ServerViews {
 
             case "logManager" -> new LogViews(node).logManager(type);
             case "replicaManager" -> new LogViews(node).replicaManager(type);
+            case "logDirFailureChannel" -> new LogViews(node).logDirFailureChannel(type);
 
             case "controller" -> new ControllerViews(node).controller(type);
             case "raftManager" -> new ControllerViews(node).raftManager(type);

@@ -21,6 +21,11 @@ final class View {
         Object get(Object[] args, Class<?> returnType) throws Exception;
     }
 
+    /** Performs a call whose result the tests do not use. */
+    interface Action {
+        void run(Object[] args) throws Exception;
+    }
+
     private static final Map<Class<?>, Class<?>> PROXY_CLASSES = new ConcurrentHashMap<>();
 
     private final Class<?> type;
@@ -41,6 +46,14 @@ final class View {
     /** Answers all methods with this name, whatever their arguments are. */
     View on(String method, Callable<Object> answer) {
         return on(method, (args, returnType) -> answer.call());
+    }
+
+    /** Performs an action for all methods with this name. They return null. */
+    View run(String method, Action action) {
+        return on(method, (args, returnType) -> {
+            action.run(args);
+            return null;
+        });
     }
 
     /** Sets a public field. */
