@@ -20,7 +20,7 @@ func writeCleaner(e *exposition, s cleaner.Stats, dirs []storage.DirInfo) {
 	byDir := func(which id, values map[string]int64) {
 		e.begin(which)
 		for _, d := range dirs {
-			e.sample(float64(values[d.Path]), d.Path)
+			e.sample(float64(values[d.Path]), d.AbsolutePath())
 		}
 	}
 	byDir(uncleanablePartitions, s.UncleanablePartitions)

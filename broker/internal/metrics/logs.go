@@ -18,7 +18,7 @@ func writeLogs(e *exposition, logs *storage.Manager) {
 		e.begin(which)
 		for i := range dirs {
 			if v, ok := value(&dirs[i]); ok {
-				e.sample(v, dirs[i].Path)
+				e.sample(v, dirs[i].AbsolutePath())
 			}
 		}
 	}
@@ -51,6 +51,6 @@ func writeDirSizes(e *exposition, logs *storage.Manager, all []replicaInfo) {
 	}
 	e.begin(logDirSize)
 	for _, d := range logs.Dirs() {
-		e.sample(float64(sizes[d.Path]), d.Path)
+		e.sample(float64(sizes[d.Path]), d.AbsolutePath())
 	}
 }

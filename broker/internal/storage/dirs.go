@@ -28,6 +28,15 @@ type DirInfo struct {
 	BrokerEpoch kafka.BrokerEpoch
 }
 
+// AbsolutePath returns the name of the directory in responses and metrics. As in Kafka, it is absolute even if log.dirs
+// has a relative path.
+func (d DirInfo) AbsolutePath() string {
+	if absolute, err := filepath.Abs(d.Path); err == nil {
+		return absolute
+	}
+	return d.Path
+}
+
 // OnlineDirs returns the paths of the log directories that are online, in the order in which they are configured.
 func (m *Manager) OnlineDirs() (paths []string) {
 	for _, d := range m.dirs {

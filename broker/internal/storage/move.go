@@ -51,7 +51,8 @@ func (m *Manager) destination(tp kafka.TopicPartition, path string) (*logDir, er
 // errors of Destination, and KAFKA_STORAGE_ERROR if the disk is full. The caller must not concurrently delete or move
 // the log, or promote its Future.
 //
-// Differs from Kafka: a log can be moved while a third log directory is offline.
+// Differs from Kafka: a log can be moved while a third log directory is offline, so the remaining disks can be balanced
+// before the failed one is replaced.
 func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 	d, err := m.destination(tp, path)
 	if err != nil {

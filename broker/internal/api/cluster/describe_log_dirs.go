@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"path/filepath"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -43,10 +42,7 @@ func (h *Handlers) DescribeLogDirs(
 	}
 	for _, info := range h.Logs.Dirs() {
 		d := kmsg.NewDescribeLogDirsResponseDir()
-		d.Dir = info.Path
-		if absolute, err := filepath.Abs(info.Path); err == nil {
-			d.Dir = absolute
-		}
+		d.Dir = info.AbsolutePath()
 		if info.Err != nil {
 			d.ErrorCode = kerr.KafkaStorageError.Code
 			resp.Dirs = append(resp.Dirs, d)

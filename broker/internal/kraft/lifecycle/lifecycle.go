@@ -378,6 +378,10 @@ func (l *Lifecycle) logLost(err error) {
 
 // SetOfflineDirs sets the failed log directories and triggers a heartbeat, so that the controller moves the leadership
 // of their partitions immediately.
+//
+// Differs from Kafka: a broker keeps running if it cannot report a failed log directory to the controller. Kafka's
+// broker stops after log.dir.failure.timeout.ms, which takes its healthy partitions offline too. That does not speed up
+// the failover, because a controller fences a broker that cannot reach it.
 func (l *Lifecycle) SetOfflineDirs(dirs []kafka.UUID) {
 	l.mu.Lock()
 	l.offline = dirs
