@@ -242,6 +242,10 @@ func (p *partitionChange) setELR(r *metadata.PartitionChangeRecord) {
 		p.lastKnownELR = nil
 		p.formerISR = nil
 	}
+	if leader != kafka.NoNode {
+		// An eligible replica is in the last known ELR only as the last leader of a leaderless partition.
+		p.lastKnownELR = without(p.lastKnownELR, p.elr...)
+	}
 	changed := func(wanted, current []kafka.NodeID) []kafka.NodeID {
 		wanted = p.outsideISR(wanted)
 		if !slices.Equal(wanted, current) {

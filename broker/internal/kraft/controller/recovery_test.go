@@ -257,6 +257,17 @@ func TestConfigChangesKeepELROfLeaderlessPartition(t *testing.T) {
 	}
 }
 
+func TestLastLeaderLeavesLastKnownELRWhenAnotherEligibleReplicaIsElected(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(1, 2, 3)
+	o.logs[2] = readable(1000) // Broker 2 was only partitioned from the network, and did not restart.
+	o.sendHeartbeats()
+	o.expectLeader(2)
+	if p := o.partition(); len(p.ELR) == 0 || len(p.LastKnownELR) > 0 {
+		t.Error(show(p))
+	}
+}
+
 func TestLoweringMinISRClearsELRIfPartitionHasLeader(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(2, 3)
