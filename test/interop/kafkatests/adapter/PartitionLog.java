@@ -12,9 +12,11 @@ import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.RecordsToDelete;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.compress.Compression;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.record.internal.FileRecords;
 import org.apache.kafka.common.record.internal.MemoryRecords;
+import org.apache.kafka.common.record.internal.SimpleRecord;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.storage.internals.checkpoint.PartitionMetadataFile;
 import org.apache.kafka.storage.internals.log.FetchDataInfo;
@@ -43,7 +45,7 @@ record PartitionLog(Node node, TopicPartition partition, File dir) {
             .on("fetchOffsetByTimestamp",
                 (args, result) -> new OffsetResultHolder(requests.offsetFor(partition, (long) args[0])))
 
-            .run("appendAsLeader", args -> requests.produce(partition, (MemoryRecords) args[0]))
+            .run("appendAsLeader", args -> requests.produce(partition, withTimestamps((MemoryRecords) args[0])))
             .run("appendAsLeaderWithRecordVersion", args -> writeOldFormat((MemoryRecords) args[0]))
             .run("roll", args -> roll())
             .run("renameDir", args -> Files.move(dir.toPath(), dir.toPath().resolveSibling((String) args[0])))
@@ -98,6 +100,14 @@ record PartitionLog(Node node, TopicPartition partition, File dir) {
 
     private static long baseOffset(File segment) {
         return Long.parseLong(segment.getName().substring(0, 20));
+    }
+
+    /** Gives the current time to records that have no timestamp, as a producer does. The method roll needs that. */
+    private static MemoryRecords withTimestamps(MemoryRecords records) {
+        return MemoryRecords.withRecords(Compression.NONE, Utils.toList(records.records().iterator()).stream()
+            .map(record -> new SimpleRecord(record.timestamp() < 0 ? System.currentTimeMillis() : record.timestamp(),
+                record.key(), record.value(), record.headers()))
+            .toArray(SimpleRecord[]::new));
     }
 
     /** No broker accepts the old record formats in a request, so they are written while the broker is stopped. */
