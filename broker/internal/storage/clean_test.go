@@ -327,6 +327,26 @@ func TestCompactionMatchesReferenceModel(t *testing.T) {
 	})
 }
 
+func TestDeletedLogLeavesCleanerCheckpoint(t *testing.T) {
+	t.Parallel()
+	fx := newCompactionFixture(t)
+	fx.put(0, "aa")
+	fx.roll()
+	commitAll(fx.l)
+	must.OK(t, fx.clean(1000, nil))
+	entries := func() int {
+		fx.l.dir.checkpointCleaned()
+		found, err := fx.l.dir.readCheckpoints()
+		must.OK(t, err)
+		return len(found.cleaned)
+	}
+	before := entries()
+	must.OK(t, fx.m.Delete(fx.l.tp))
+	if after := entries(); before != 1 || after != 0 {
+		t.Errorf("the checkpoint has %d entries before the deletion and %d after it, want 1 and 0", before, after)
+	}
+}
+
 // collectCrashStates runs do and returns the disk states that a power failure before each write operation could leave.
 func collectCrashStates(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (left []*memfs.FS) {
 	var mu sync.Mutex

@@ -343,6 +343,10 @@ func (l *Log) markDeleted() {
 	d.recoveryPointsChanged.Store(true)
 	d.startOffsetsChanged.Store(true)
 	d.highWatermarksChanged.Store(true)
+	if l.cleaned.Load() > 0 {
+		d.cleanedChanged.Store(true)
+		d.wakeUp()
+	}
 }
 
 // closeAndRename closes a log and adds the given suffix to the name of its directory. It returns the log and the

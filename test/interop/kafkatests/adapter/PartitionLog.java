@@ -117,24 +117,24 @@ record PartitionLog(Node node, TopicPartition partition, File dir) {
         node.startBroker();
     }
 
-    /**
-     * Starts a new segment of a compacted log, by setting max.compaction.lag.ms to 1 until the cleaner has done so. In
-     * a damaged directory, it throws the broker's error for another write.
-     */
+    /** Starts a new segment of a compacted log. In a damaged directory, it throws the error of another write. */
     private void roll() throws Exception {
         if (dir.getParentFile().isFile()) {
             throw new LogDirs(node).failWrite(dir.getParentFile());
         }
         long end = logEndOffset();
-        alterCompactionLag(AlterConfigOp.OpType.SET);
+        alterCleanerSettings(AlterConfigOp.OpType.SET);
         node.await(() -> segmentFiles().stream().anyMatch(file -> baseOffset(file) >= end));
-        alterCompactionLag(AlterConfigOp.OpType.DELETE);
+        alterCleanerSettings(AlterConfigOp.OpType.DELETE);
     }
 
-    private void alterCompactionLag(AlterConfigOp.OpType operation) throws Exception {
-        ConfigResource topic = new ConfigResource(ConfigResource.Type.TOPIC, partition.topic());
-        AlterConfigOp change = new AlterConfigOp(new ConfigEntry("max.compaction.lag.ms", "1"), operation);
-        new LogRequests(node).admin(admin -> admin.incrementalAlterConfigs(Map.of(topic, List.of(change))).all());
+    /** Sets or deletes the settings that make the cleaner roll the active segment at once. */
+    private void alterCleanerSettings(AlterConfigOp.OpType operation) throws Exception {
+        new LogRequests(node).admin(admin -> admin.incrementalAlterConfigs(Map.of(
+            new ConfigResource(ConfigResource.Type.TOPIC, partition.topic()),
+            List.of(new AlterConfigOp(new ConfigEntry("max.compaction.lag.ms", "1"), operation)),
+            new ConfigResource(ConfigResource.Type.BROKER, ""),
+            List.of(new AlterConfigOp(new ConfigEntry("log.cleaner.backoff.ms", "100"), operation)))).all());
     }
 
     /** Reports whether the log start offset has changed. */
