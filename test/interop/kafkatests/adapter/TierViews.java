@@ -33,7 +33,6 @@ import org.apache.kafka.server.log.remote.storage.RemoteLogSegmentMetadata;
 import org.apache.kafka.server.log.remote.storage.RemoteLogSegmentMetadataUpdate;
 import org.apache.kafka.server.log.remote.storage.RemoteLogSegmentState;
 import org.apache.kafka.storage.internals.log.EpochEntry;
-import org.apache.kafka.storage.internals.log.LogFileUtils;
 import scala.Option;
 
 /**
@@ -66,12 +65,6 @@ final class TierViews {
         }
         View manager = new View(RemoteLogManager.class).on("storageManager", new TierViews(node)::storage);
         return Option.apply(manager.build());
-    }
-
-    /** Returns the base offset of the first segment on disk. The tests use it as the local log start offset. */
-    static long firstBaseOffset(File dir) {
-        return children(dir).map(File::getName).filter(name -> name.endsWith(".log"))
-            .mapToLong(LogFileUtils::offsetFromFileName).min().orElse(-1);
     }
 
     /** Shows the first leader epoch as the leader reports it. Its checkpoint file is rewritten only later. */
