@@ -15,19 +15,19 @@ import (
 //go:generate go test -run TestPageIsCurrent -update .
 
 func TestPageIsCurrent(t *testing.T) {
-	published := readTable(t)
+	published := publishedRows(t)
 	expected, err := readExpectations(expectedFile)
 	must.OK(t, err)
 	page, err := template.ParseFiles("testdata/page.md")
 	must.OK(t, err)
-	total := published.sum(func(method) bool { return true })
+	total := sum(published)
 	var text strings.Builder
 	must.OK(t, page.Execute(&text, map[string]any{
 		"Summary":       summary(total),
-		"Modules":       published.moduleRows(),
+		"Modules":       moduleRows(published),
 		"NotApplicable": percent(total.notApplicable, total.passed+total.failed+total.notApplicable+total.notRun),
 		"Retried":       total.retried,
-		"Runs":          published.runs,
+		"Runs":          runsOf(published),
 		"Failures":      expected.rows(differs, flaky),
 		"Internals":     expected.rows(notApplicable),
 		"FailOnKafka":   expected.rows(failsOnKafka),
@@ -38,14 +38,13 @@ func TestPageIsCurrent(t *testing.T) {
 func TestReadmeStatesTheTotal(t *testing.T) {
 	readme, err := os.ReadFile("../../../README.md")
 	must.OK(t, err)
-	if want := summary(readTable(t).sum(func(method) bool { return true })); !strings.Contains(string(readme), want) {
+	if want := summary(sum(publishedRows(t))); !strings.Contains(string(readme), want) {
 		t.Errorf("README.md must say %q", want)
 	}
 }
 
-// The published table stands in for the catalog, which needs Java.
 func TestListsNameExistingTests(t *testing.T) {
-	catalog := readTable(t).methods
+	catalog := publishedMethods(t)
 	expected, err := readExpectations(expectedFile)
 	must.OK(t, err)
 	must.OK(t, expected.check(catalog))
@@ -53,57 +52,36 @@ func TestListsNameExistingTests(t *testing.T) {
 	must.OK(t, err)
 }
 
-// table is the content of tableFile.
-type table struct {
-	runs    []string
-	methods []method
-	counts  map[method]counts
-}
-
-func readTable(t *testing.T) table {
+func publishedRows(t *testing.T) []row {
 	t.Helper()
-	text, err := os.ReadFile(tableFile)
+	rows, err := readTable(tableFile)
 	must.OK(t, err)
-	published := table{counts: map[method]counts{}}
-	for line := range strings.Lines(string(text)) {
-		if run, ok := strings.CutPrefix(line, runPrefix); ok {
-			published.runs = append(published.runs, strings.TrimSpace(run))
-		} else if line != tableHeader {
-			var m method
-			var n counts
-			_, err := fmt.Sscanf(line, rowFormat,
-				&m.Module, &m.Class, &m.Name, &n.passed, &n.failed, &n.notApplicable, &n.notRun, &n.retried)
-			must.OK(t, err)
-			published.methods, published.counts[m] = append(published.methods, m), n
-		}
-	}
-	return published
+	return rows
 }
 
-func (t table) sum(include func(method) bool) counts {
-	var sum counts
-	for m, n := range t.counts {
-		if include(m) {
-			sum.add(n)
-		}
+// publishedMethods stands in for the catalog, which needs Java.
+func publishedMethods(t *testing.T) []method {
+	t.Helper()
+	var methods []method
+	for _, r := range publishedRows(t) {
+		methods = append(methods, r.method)
 	}
-	return sum
+	return methods
 }
 
-func (t table) moduleRows() []string {
-	row := func(name, version string, include func(method) bool) string {
-		methods := slices.DeleteFunc(slices.Clone(t.methods), func(m method) bool {
-			return !include(m) || t.counts[m] == counts{}
-		})
-		n := t.sum(include)
+func moduleRows(all []row) []string {
+	all = slices.DeleteFunc(slices.Clone(all), func(r row) bool { return r.counts == counts{} })
+	line := func(name, version string, rows []row) string {
+		n := sum(rows)
 		return fmt.Sprintf("| %s | %s | %s | %s | %s | %s | %s |", name, version,
-			grouped(len(methods)), grouped(n.passed), grouped(n.failed), grouped(n.notApplicable), grouped(n.notRun))
+			grouped(len(rows)), grouped(n.passed), grouped(n.failed), grouped(n.notApplicable), grouped(n.notRun))
 	}
-	var rows []string
+	var lines []string
 	for _, jar := range testJars {
-		rows = append(rows, row(jar.module, jar.version, func(m method) bool { return m.Module == jar.module }))
+		rows := slices.DeleteFunc(slices.Clone(all), func(r row) bool { return r.Module != jar.module })
+		lines = append(lines, line(jar.module, jar.version, rows))
 	}
-	return append(rows, row("**Total**", "", func(method) bool { return true }))
+	return append(lines, line("**Total**", "", all))
 }
 
 // rows returns a table row for each entry of the given kinds.

@@ -71,14 +71,19 @@ func (r *run) isAsExpected(m method) bool {
 func batches(methods []method) [][]method {
 	var all [][]method
 	for _, m := range methods {
-		last := len(all) - 1
-		if last >= 0 && len(all[last]) < batchSize && all[last][0].Module == m.Module && all[last][0].Class == m.Class {
+		if last := len(all) - 1; last >= 0 && canJoin(all[last], m) {
 			all[last] = append(all[last], m)
 		} else {
 			all = append(all, []method{m})
 		}
 	}
 	return all
+}
+
+// canJoin reports whether a method can be added to a batch. A class of the streams tests is never divided, because it
+// keeps its cluster in a static field and can run only once in a JVM.
+func canJoin(batch []method, m method) bool {
+	return batch[0].Module == m.Module && batch[0].Class == m.Class && (len(batch) < batchSize || m.Module == "streams")
 }
 
 // work runs batches until none is left.
@@ -121,6 +126,7 @@ func (r *run) retry(ctx context.Context, s *session, m method, cases []testCase)
 		if slices.Contains(ids, "") { // The failure belongs to no single case.
 			kept, ids = nil, nil
 		}
+		s.stop() // The failure may have left static state behind.
 		again, err := s.run(ctx, []method{m}, ids)
 		if err != nil {
 			return nil, err
@@ -163,24 +169,24 @@ func (r *run) record(result result) error {
 }
 
 func (r *run) summarize(methods []method, elapsed time.Duration) error {
-	var sum counts
+	var total counts
 	unexpected := 0
 	for _, m := range methods {
-		sum.add(r.expected.count(r.journal.results[m]))
+		total.add(r.expected.count(r.journal.results[m]))
 		if !r.isAsExpected(m) {
 			unexpected++
 			fmt.Printf("--- FAIL: %s\n\t%s\n", m, r.journal.reportFile(m))
 		}
 	}
 	if unexpected > 0 {
-		return fmt.Errorf("%d of %d methods had an unexpected result (%s)", unexpected, len(methods), sum)
+		return fmt.Errorf("%d of %d methods had an unexpected result (%s)", unexpected, len(methods), total)
 	}
-	fmt.Printf("ok\tkafkatests\t%.0fs\t%d methods (%s)\n", elapsed.Seconds(), len(methods), sum)
+	fmt.Printf("ok\tkafkatests\t%.0fs\t%d methods (%s)\n", elapsed.Seconds(), len(methods), total)
 	return nil
 }
 
 // session runs requests on one worker after another. Starting a JVM takes longer than most tests, so a worker is
-// replaced only if it has the wrong jars, or if a test has left threads behind that could disturb the next one.
+// replaced only if it has the wrong jars, or if an earlier test could disturb the next one.
 type session struct {
 	options
 	worker *worker

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -92,27 +91,31 @@ func TestJournalKeepsTheLastResultOfEachMethod(t *testing.T) {
 	}
 }
 
-func TestPublishRefusesUnexplainedFailuresAndCountsMissingResults(t *testing.T) {
+func TestPublishKeepsEarlierResultsAndRefusesUnexplainedFailures(t *testing.T) {
 	path := filepath.Join(t.TempDir(), tableFile)
-	r := sampleResult("FooTest#testOther", "", failed)
-	if err := publish(path, []method{r.method}, map[method]result{r.method: r}, nil); err == nil {
-		t.Error("a failure without a reason was published")
+	first, second := sampleResult("FooTest#testFirst", "", passed), sampleResult("FooTest#testSecond", "", passed)
+	failure := sampleResult("FooTest#testThird", "", failed)
+	catalog := []method{first.method, second.method, failure.method}
+	for _, r := range []result{first, second, failure} {
+		r.Build = r.Name
+		if err := publish(path, catalog, map[method]result{r.method: r}, nil); (err != nil) != (r.Name == failure.Name) {
+			t.Errorf("publishing %s returned %v", r.Name, err)
+		}
 	}
-	must.OK(t, publish(path, []method{r.method}, nil, nil))
-	text, err := os.ReadFile(path)
+	rows, err := readTable(path)
 	must.OK(t, err)
-	if want := tableHeader + "core\tkafka.server.FooTest\ttestOther\t0\t0\t0\t1\t0\n"; string(text) != want {
-		t.Errorf("published %q, want %q", text, want)
+	if total := sum(rows); total != (counts{passed: 2, notRun: 1}) || !strings.Contains(rows[1].run, second.Name) {
+		t.Errorf("the table has %+v, want two passed cases from two runs and one that was not run", rows)
 	}
 }
 
 func TestShardsAndBatchesCoverEveryMethodOnce(t *testing.T) {
-	catalog := readTable(t).methods
+	catalog := publishedMethods(t)
 	var covered []method
 	for shard := range 3 {
 		for _, batch := range batches(shardOf(catalog, shard, 3)) {
-			if len(batch) > batchSize || batch[0].Class != batch[len(batch)-1].Class {
-				t.Errorf("batch %v is too large or mixes classes", batch)
+			if batch[0].Class != batch[len(batch)-1].Class {
+				t.Errorf("batch %v mixes classes", batch)
 			}
 			covered = append(covered, batch...)
 		}
