@@ -146,8 +146,12 @@ func TestTopicMetricsMatchTraffic(t *testing.T) {
 	if code == 0 {
 		t.Fatal("an invalid batch was accepted")
 	}
+	corrupt := batchAt(time.Now(), 1)
+	corrupt[len(corrupt)-1]++
+	sendRequest[*kmsg.ProduceResponse](c, produceRequest("other", 0, corrupt))
 
 	s := n.scrape()
+	s.want(1, "kafka_server_brokertopicmetrics_invalidmessagecrcrecords_total")
 	s.want(37, "kafka_server_brokertopicmetrics_messagesin_total", "topic", "events")
 	s.want(float64(size), "kafka_server_brokertopicmetrics_bytesin_total", "topic", "events")
 	s.want(3, "kafka_server_brokertopicmetrics_totalproducerequests_total", "topic", "events")

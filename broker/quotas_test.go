@@ -135,12 +135,35 @@ func TestRequestQuotaExemptsInterBrokerRequests(t *testing.T) {
 		"follower":    {"root", follow, false},
 		"no follower": {"alice", follow, true},
 		"impostor":    {"alice", kmsg.NewPtrWriteTxnMarkersRequest(), true},
+		"operator":    {"root", kmsg.NewPtrRemoveRaftVoterRequest(), true},
 	} {
 		_, err := n.client(loginAs(test.user), kgo.ClientID(id)).SeedBrokers()[0].Request(t.Context(), test.req)
 		accounts, _ := n.meta.quotas.Usage(quota.Request)
 		if err != nil ||
 			slices.ContainsFunc(accounts, func(u quota.Usage) bool { return u.ClientID == id }) != test.counts {
 			t.Errorf("%s: %v, %+v", id, err, accounts)
+		}
+	}
+	if n.scrape().value("kafka_server_request_exempt_request_time") == 0 {
+		t.Error("the exempt requests were not measured")
+	}
+}
+
+func TestRequestQuotaExemptsOnlyFirstApiVersionsRequest(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, longWindows...)
+	setDefaultQuota(t, n.admin(), "user", "request_percentage", 1e-12)
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, "test", "1"
+	conn := n.dial("PLAINTEXT")
+	for _, throttled := range []bool{false, true} {
+		_, _ = conn.Write(frameOf(req, 1))
+		frame, err := readFrame(conn)
+		must.OK(t, err)
+		resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
+		_, err = protocol.DecodeResponse(resp, frame)
+		if err != nil || resp.ThrottleMillis > 0 != throttled {
+			t.Fatalf("want throttling %v, got %d ms and error %v", throttled, resp.ThrottleMillis, err)
 		}
 	}
 }

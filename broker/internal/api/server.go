@@ -65,6 +65,7 @@ func (s *Server) serve(ctx context.Context, api *API, rc request.Context, r *net
 		return
 	}
 	decoding := time.Since(r.ReceivedAt)
+	rc.IsHandshake = api.Key == kmsg.ApiVersions && r.Conn.Software().Name == ""
 	resp := api.dispatch(ctx, &rc, req)
 	if api.Remote {
 		r.Waited = time.Since(r.ReceivedAt)

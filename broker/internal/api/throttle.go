@@ -17,18 +17,20 @@ import (
 func (a *API) throttle(
 	rc *request.Context, r *network.Request, decoding time.Duration, resp kmsg.Response,
 ) (wait time.Duration) {
-	if !a.isExemptFromQuotas(rc) {
-		busy := time.Since(r.ReceivedAt) - rc.Waited
-		if a.Remote {
-			// The elapsed time of a handler that mostly waits does not reflect its CPU usage. Charge twice the decoding
-			// time to the request quota instead, as an estimate for decoding the request and encoding the response.
-			busy = 2 * decoding
-		}
-		wait = rc.Node.Quotas.RecordRequest(rc.QuotaClient(), busy, r.Size)
-	}
 	if throttled, ok := resp.(kmsg.ThrottleResponse); ok {
 		ms, _ := throttled.Throttle()
-		wait = max(wait, time.Duration(ms)*time.Millisecond)
+		wait = max(time.Duration(ms)*time.Millisecond, 0)
+	}
+	busy := time.Since(r.ReceivedAt) - rc.Waited
+	if a.Remote {
+		// The elapsed time of a handler that mostly waits does not reflect its CPU usage. Charge twice the decoding
+		// time to the request quota instead, as an estimate for decoding the request and encoding the response.
+		busy = 2 * decoding
+	}
+	if a.isExemptFromQuotas(rc) {
+		rc.Node.Quotas.RecordExempt(busy, r.Size)
+	} else {
+		wait = rc.Node.Quotas.RecordRequest(rc.QuotaClient(), busy, r.Size, wait)
 	}
 	if throttled, ok := resp.(kmsg.SetThrottleResponse); ok && wait > 0 {
 		throttled.SetThrottle(int32(wait.Milliseconds()))
@@ -40,7 +42,7 @@ func (a *API) throttle(
 // cluster authorization is never exempt.
 //
 // Differs from Kafka: quotas never delay inter-node requests, such as broker heartbeats. They also do not delay
-// ApiVersions requests of anonymous clients, because every client is anonymous before it authenticates.
+// the ApiVersions request with which an anonymous client opens a connection, because that client may be a node.
 func (a *API) isExemptFromQuotas(rc *request.Context) bool {
 	if errors.Is(rc.Rejected, kerr.ClusterAuthorizationFailed) && !rc.OnControllerListener {
 		return false
@@ -49,5 +51,5 @@ func (a *API) isExemptFromQuotas(rc *request.Context) bool {
 	interNode := a.Access == kmsg.ACLOperationClusterAction ||
 		a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
 	return a.Quota == NoQuota || a.Listeners == Controller || interNode && rc.Rejected == nil ||
-		a.Key == kmsg.ApiVersions && rc.Principal == request.Anonymous
+		rc.IsHandshake && rc.Principal == request.Anonymous
 }

@@ -137,6 +137,11 @@ func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 	each(failedReauthentication, func(l *listenerStats) float64 { return float64(l.failedReauth) })
 	each(authenticationNoReauth, func(l *listenerStats) float64 { return float64(l.legacy) })
 	each(expiredConnectionsKilled, func(l *listenerStats) float64 { return float64(l.expired) })
+	var expired int64
+	for _, l := range listeners {
+		expired += l.expired
+	}
+	e.writeSingle(allExpiredConnectionsKilled, float64(expired))
 	each(acceptorBlocked, func(l *listenerStats) float64 { return seconds(l.blocked) })
 	each(successfulAuthentication, func(l *listenerStats) float64 { return float64(l.authenticated) })
 	each(failedAuthentication, func(l *listenerStats) float64 { return float64(l.failed) })

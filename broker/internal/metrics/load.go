@@ -28,6 +28,12 @@ func (l *cpuUsage) idleFraction(now time.Time, used time.Duration) float64 {
 	return min(max(share, 0), 1)
 }
 
+// ioMetrics maps the fields of /proc/self/io to their metrics.
+var ioMetrics = map[string]id{
+	"read_bytes": diskReadBytes, "write_bytes": diskWriteBytes, "cancelled_write_bytes": diskCanceledWriteBytes,
+	"rchar": syscallReadBytes, "wchar": syscallWriteBytes, "syscr": readSyscalls, "syscw": writeSyscalls,
+}
+
 // writeLoad writes the CPU and disk I/O metrics.
 func (x *Exporter) writeLoad(e *exposition) {
 	idle := x.load.idleFraction(x.options.Now(), cpuTime())
@@ -43,12 +49,8 @@ func (x *Exporter) writeLoad(e *exposition) {
 	for line := range bytes.Lines(counts[:n]) {
 		name, number, _ := bytes.Cut(bytes.TrimSpace(line), []byte(": "))
 		n, err := strconv.ParseInt(string(number), 10, 64)
-		switch {
-		case err != nil:
-		case string(name) == "read_bytes":
-			e.writeSingle(diskReadBytes, float64(n))
-		case string(name) == "write_bytes":
-			e.writeSingle(diskWriteBytes, float64(n))
+		if which, ok := ioMetrics[string(name)]; ok && err == nil {
+			e.writeSingle(which, float64(n))
 		}
 	}
 }

@@ -117,6 +117,8 @@ func (x *Exporter) writeController(e *exposition, q *quorum.Quorum) {
 	e.writeSingle(offlinePartitionsCount, float64(x.cluster.offline))
 	e.writeSingle(preferredReplicaImbalanceCount, float64(x.cluster.imbalanced))
 	e.writeSingle(uncleanLeaderElections, float64(x.unclean.Load()))
+	e.writeSingle(controllerAppliedOffset, float64(q.Metadata.PublishedOffset()))
+	e.writeSingle(controllerCommittedOffset, float64(q.HighWatermark()-1))
 	x.raft.write(e, q.Stats(), x.options.Now(), q.IsActive())
 	if q.IsActive() {
 		x.writeCluster(e, image)
@@ -170,6 +172,7 @@ func (m *raftSnapshot) write(e *exposition, now quorum.Stats, at time.Time, acti
 		lag = 0
 	}
 	e.writeSingle(lastAppliedRecordLag, float64(max(lag.Milliseconds(), 0)))
+	e.writeSingle(lastAppliedRecordTimestamp, float64(now.LastApplied.UnixMilli()))
 	e.writeSingle(metadataErrorCount, float64(now.MetadataErrors))
 	m.at, m.last = at, now
 }

@@ -33,6 +33,7 @@ func writeQuotas(e *exposition, m *quota.Manager) {
 			e.sample(float64(u.ThrottleTime.Milliseconds()), u.User, u.ClientID)
 		}
 	}
+	e.writeSingle(exemptRequestTime, m.ExemptPercentage())
 	e.begin(throttled)
 	for kind, sum := range waited {
 		e.sample(sum, quota.Kind(kind).String())

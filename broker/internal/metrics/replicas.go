@@ -49,6 +49,7 @@ func (x *Exporter) writeReplicas(e *exposition, replicas *replica.Manager, logs 
 	} {
 		e.writeSingle(which, float64(counted[which]))
 	}
+	e.writeSingle(failedISRUpdates, float64(replicas.FailedISRUpdates()))
 	e.begin(maxLag)
 	e.sample(float64(replicas.MaxLag()), "Replica")
 	leader, follower, alterLogDirs := replicas.ThrottledRates()

@@ -14,10 +14,16 @@ const (
 	networkProcessorIdle
 	diskReadBytes
 	diskWriteBytes
+	diskCanceledWriteBytes
+	syscallReadBytes
+	syscallWriteBytes
+	readSyscalls
+	writeSyscalls
 
 	messagesIn
 	bytesIn
 	bytesRejected
+	invalidCRCRecords
 	invalidSchemaRecords
 	bytesOut
 	replicationBytesOut
@@ -54,6 +60,7 @@ const (
 	failedReauthentication
 	authenticationNoReauth
 	expiredConnectionsKilled
+	allExpiredConnectionsKilled
 	certificateExpiry
 	httpRejections
 
@@ -63,6 +70,7 @@ const (
 	fetchThrottleTime
 	requestTimeShare
 	requestThrottleTime
+	exemptRequestTime
 	mutationTokens
 	mutationThrottleTime
 	throttled
@@ -76,6 +84,7 @@ const (
 	reassigningPartitions
 	isrShrinks
 	isrExpands
+	failedISRUpdates
 	maxLag
 	consumerLag
 	leaderReplicationRate
@@ -272,6 +281,9 @@ const (
 	raftElectionLatencyAvg
 	raftElectionLatencyMax
 	lastAppliedRecordLag
+	lastAppliedRecordTimestamp
+	controllerAppliedOffset
+	controllerCommittedOffset
 	metadataErrorCount
 	lastAppliedRecordOffset
 	metadataLag
@@ -315,20 +327,25 @@ var metrics = [numMetrics]metric{
 	requestHandlerIdle: {
 		"kafka.server:type=KafkaRequestHandlerPool,name=RequestHandlerAvgIdlePercent", nil, gauge, idleHelp,
 	},
-	networkProcessorIdle: {"kafka.network:type=SocketServer,name=NetworkProcessorAvgIdlePercent", nil, gauge, idleHelp},
-	diskReadBytes: {
-		"kafka.server:type=KafkaServer,name=linux-disk-read-bytes", nil, gauge,
-		"Bytes that the process has read from disks. Linux only.",
+	networkProcessorIdle: {
+		"kafka.network:type=SocketServer,name=NetworkProcessorAvgIdlePercent", nil, gauge, idleHelp,
 	},
-	diskWriteBytes: {
-		"kafka.server:type=KafkaServer,name=linux-disk-write-bytes", nil, gauge,
-		"Bytes that the process has written to disks. Linux only.",
-	},
+	diskReadBytes:          linuxIO("read-bytes", "Bytes that the process has read from disks."),
+	diskWriteBytes:         linuxIO("write-bytes", "Bytes that the process has written to disks."),
+	diskCanceledWriteBytes: linuxIO("cancelled-write-bytes", "Written bytes that were deleted before a flush."),
+	syscallReadBytes:       linuxIO("rchar", "Bytes that the process has read, also from the page cache and sockets."),
+	syscallWriteBytes:      linuxIO("wchar", "Bytes that the process has written, also to the page cache and sockets."),
+	readSyscalls:           linuxIO("syscr", "System calls with which the process has read."),
+	writeSyscalls:          linuxIO("syscw", "System calls with which the process has written."),
 
 	messagesIn:    topicMeter("MessagesIn", "Records and transaction markers appended."),
 	bytesIn:       topicMeter("BytesIn", "Bytes appended, as producers sent them."),
 	bytesRejected: topicMeter("BytesRejected", "Bytes of batches that were too large."),
 	bytesOut:      topicMeter("BytesOut", "Bytes of records sent to consumers."),
+	invalidCRCRecords: {
+		"kafka.server:type=BrokerTopicMetrics,name=InvalidMessageCrcRecordsPerSec", nil, counter,
+		"Produced batches that were rejected as corrupt, usually because of their checksum.",
+	},
 	invalidSchemaRecords: {
 		"moldau_schema_invalid_records_total",
 		[]string{"topic"},
@@ -439,6 +456,10 @@ var metrics = [numMetrics]metric{
 		"HTTP requests, connections and consumer instances that hit a limit and were rejected, or revoked in favor " +
 			"of another client.",
 	},
+	allExpiredConnectionsKilled: {
+		"kafka.network:type=SocketServer,name=ExpiredConnectionsKilledCount", nil, gauge,
+		"Connections of all listeners that were closed because their session had expired.",
+	},
 	certificateExpiry: {
 		"moldau_certificate_expiry_timestamp_seconds",
 		[]string{"listener", "store", "subject"},
@@ -465,6 +486,10 @@ var metrics = [numMetrics]metric{
 	requestTimeShare: {
 		"kafka.server:type=Request,user=*,client-id=*#request-time", nil, gauge,
 		"Percentage of one CPU that counts against a request_percentage.",
+	},
+	exemptRequestTime: {
+		"kafka.server:type=Request#exempt-request-time", nil, gauge,
+		"Percentage of one CPU used by requests that are exempt from quotas. It is 0 without a request_percentage.",
 	},
 	requestThrottleTime: {
 		"kafka.server:type=Request,user=*,client-id=*#throttle-time", nil, gauge,
@@ -505,6 +530,8 @@ var metrics = [numMetrics]metric{
 		"ISR shrinks of partitions led by this broker."),
 	isrExpands: replicaManager("IsrExpandsPerSec", counter,
 		"ISR expansions of partitions led by this broker."),
+	failedISRUpdates: replicaManager("FailedIsrUpdatesPerSec", counter,
+		"ISR changes of partitions led by this broker that the controller rejected."),
 	maxLag: {
 		"kafka.server:type=ReplicaFetcherManager,name=MaxLag,clientId=*", nil, gauge,
 		"Largest lag of any follower replica on this broker, in committed records.",
@@ -1013,6 +1040,12 @@ var metrics = [numMetrics]metric{
 		"Maximum time in milliseconds for this node to win an election"+sinceScrape+orNaN),
 	lastAppliedRecordLag: kafkaController("LastAppliedRecordLagMs",
 		"Age in milliseconds of the newest metadata record that this controller has applied; 0 on the active one."),
+	lastAppliedRecordTimestamp: kafkaController("LastAppliedRecordTimestamp",
+		"Timestamp of the newest metadata record that this controller has applied, in milliseconds since 1970."),
+	controllerAppliedOffset: kafkaController("LastAppliedRecordOffset",
+		"Offset of the newest metadata record that this controller has applied."),
+	controllerCommittedOffset: kafkaController("LastCommittedRecordOffset",
+		"Offset of the newest metadata record that this controller knows to be committed."),
 	metadataErrorCount: kafkaController("MetadataErrorCount",
 		"Errors that this controller encountered while processing metadata."),
 	lastAppliedRecordOffset: {
@@ -1100,6 +1133,10 @@ func icebergCounter(name, help string) metric {
 
 func requestTime(name, help string) metric {
 	return metric{"kafka.network:type=RequestMetrics,name=" + name + ",request=*", nil, histogram, "Time " + help + "."}
+}
+
+func linuxIO(name, help string) metric {
+	return metric{"kafka.server:type=KafkaServer,name=linux-disk-" + name, nil, gauge, help + " Linux only."}
 }
 
 func replicaManager(name string, k kind, help string) metric {

@@ -37,6 +37,7 @@ var topicMetrics = []topicCounter{
 func writeTopics(e *exposition, replicas *replica.Manager, limit int) (omitted int) {
 	byName, total := replicas.TopicStats()
 	writeTopicCounters(e, topicMetrics, byName, total, limit)
+	e.writeSingle(invalidCRCRecords, float64(total.CorruptBatches.Load()))
 	e.writeSingle(replicationBytesOut, float64(total.ReplicationBytesOut.Load()))
 	e.writeSingle(replicationBytesIn, float64(total.ReplicationBytesIn.Load()))
 	return max(len(byName)-limit, 0)

@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/netip"
 	"strings"
+	"sync"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -44,12 +45,17 @@ func (k Kind) unit() float64 {
 // Manager tracks quota usage and computes throttle times. It is safe for concurrent use and never blocks. A nil Manager
 // behaves as if no quotas were set, but Follow must not be called on it. Throttle times are whole milliseconds and fit
 // into a response's int32 field.
-type Manager struct{ ledgers [kinds]ledger }
+type Manager struct {
+	ledgers [kinds]ledger
+
+	mu     sync.Mutex // mu guards exempt. No other lock is acquired while it is held.
+	exempt *rate.Rate // exempt holds the nanoseconds spent on requests to which no quota applies.
+}
 
 // New returns a Manager with no quotas configured. clients holds the quota.window.* settings for client quotas.
 // mutations holds the controller.quota.window.* settings for the controller mutation quota.
 func New(clients, mutations rate.Windows, logger *slog.Logger) *Manager {
-	m := &Manager{}
+	m := &Manager{exempt: rate.NewRate(clients)}
 	for k := range kinds {
 		m.ledgers[k] = ledger{kind: k, windows: clients, logger: logger}
 	}
@@ -141,11 +147,41 @@ const (
 // RecordRequest charges a request to the client's request quota and returns the throttle time. busy is the time spent
 // in the handler, and size is the number of bytes transferred. The throttle time is capped at one quota window, so that
 // a client is not penalized if the node's process was paused.
-func (m *Manager) RecordRequest(c rate.Client, busy time.Duration, size int) time.Duration {
-	return m.charge(Request, c, func(a *account, now time.Time) time.Duration {
-		spent := busy + timePerRequest + time.Duration(size>>10)*timePerKiB
-		return min(a.record(now, int64(spent)), m.ledgers[Request].windows.WindowSize())
-	})
+//
+// other is the throttle time that another quota has already imposed on the request. The result is the longer of the two
+// times. The request quota counts as having throttled the client only if its own time is longer.
+func (m *Manager) RecordRequest(c rate.Client, busy time.Duration, size int, other time.Duration) time.Duration {
+	return max(other, m.charge(Request, c, func(a *account, now time.Time) time.Duration {
+		wait := min(a.record(now, int64(requestTime(busy, size))), m.ledgers[Request].windows.WindowSize())
+		if wait <= other {
+			return 0
+		}
+		return wait
+	}))
+}
+
+func requestTime(busy time.Duration, size int) time.Duration {
+	return busy + timePerRequest + time.Duration(size>>10)*timePerKiB
+}
+
+// RecordExempt records a request that is exempt from quotas. The arguments are those of RecordRequest. As in Kafka,
+// nothing is recorded unless a request quota is set.
+func (m *Manager) RecordExempt(busy time.Duration, size int) {
+	if m.Has(Request) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.exempt.Record(time.Now(), int64(requestTime(busy, size)))
+	}
+}
+
+// ExemptPercentage returns the percentage of one CPU that exempt requests have recently used.
+func (m *Manager) ExemptPercentage() float64 {
+	if m == nil {
+		return 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.exempt.PerSecond(time.Now()) / Request.unit()
 }
 
 // RecordMutation records the creation or deletion of partitions, and returns the time until the client is within its

@@ -75,9 +75,18 @@ func TestFetchThroughputMatchesQuota(t *testing.T) {
 
 func TestRequestThrottleTimeIsCappedAtOneWindow(t *testing.T) {
 	withQuota(t, Request, 10, func(t *testing.T, m *Manager) {
-		wantThrottle(t, m.RecordRequest(alice, time.Second-timePerRequest, 0), 0)
-		wantThrottle(t, m.RecordRequest(alice, 50*time.Millisecond-timePerRequest, 0), 500*time.Millisecond)
-		wantThrottle(t, m.RecordRequest(alice, time.Hour, 0), time.Second)
+		wantThrottle(t, m.RecordRequest(alice, time.Second-timePerRequest, 0, 0), 0)
+		wantThrottle(t, m.RecordRequest(alice, 50*time.Millisecond-timePerRequest, 0, 0), 500*time.Millisecond)
+		wantThrottle(t, m.RecordRequest(alice, time.Hour, 0, 0), time.Second)
+	})
+}
+
+func TestRequestQuotaDoesNotCountLongerThrottleOfAnotherQuota(t *testing.T) {
+	withQuota(t, Request, 10, func(t *testing.T, m *Manager) {
+		wantThrottle(t, m.RecordRequest(alice, time.Hour, 0, time.Minute), time.Minute)
+		wantThrottle(t, m.RecordRequest(alice, time.Hour, 0, time.Millisecond), time.Second)
+		_, total := m.Usage(Request)
+		wantThrottle(t, total, time.Second)
 	})
 }
 

@@ -166,9 +166,16 @@ func (m *Manager) applyAlterResponse(changes map[*Replica]*partition.ISRChange, 
 		}
 	}
 	for r, change := range changes {
-		r.completeISRChange(change, results[partitionKey{r.topicID, r.TopicPartition().Partition}])
+		result := results[partitionKey{r.topicID, r.TopicPartition().Partition}]
+		if result == nil || result.ErrorCode != 0 {
+			m.failedISRUpdates.Add(1)
+		}
+		r.completeISRChange(change, result)
 	}
 }
+
+// FailedISRUpdates returns the number of ISR changes that the controller has rejected since the node started.
+func (m *Manager) FailedISRUpdates() int64 { return m.failedISRUpdates.Load() }
 
 type partitionKey struct {
 	topicID   kafka.UUID

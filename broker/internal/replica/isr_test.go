@@ -83,6 +83,9 @@ func TestRejectedISRChangeIsProposedAgain(t *testing.T) {
 		if !slices.Equal(r.core.Registration().ISR, []kafka.NodeID{1}) {
 			t.Fatal("a rejected replica joined the ISR")
 		}
+		if n := r.manager.FailedISRUpdates(); n != 3 {
+			t.Errorf("%d failed ISR updates were counted, want 3", n)
+		}
 	})
 }
 

@@ -66,6 +66,8 @@ type Manager struct {
 	deletes  *purgatory.Purgatory[*Replica]
 	isr      isrChanges
 
+	failedISRUpdates atomic.Int64
+
 	assignments *dirAssignments
 	offline     *offlinePartitions
 	reports     logReports

@@ -26,6 +26,8 @@ type TopicStats struct {
 	RemoteCopy, RemoteFetch, RemoteDelete, RemoteFollowerStart TransferStats
 	// InvalidSchemaRecords counts the records that failed schema validation, whether or not they were rejected.
 	InvalidSchemaRecords atomic.Int64
+	// CorruptBatches counts the produced batches that were rejected as corrupt, usually because of their checksum.
+	CorruptBatches atomic.Int64
 	// Writers tracks the clients that write to the topic.
 	Writers producestats.Table
 
@@ -58,7 +60,7 @@ func (s *TopicStats) add(other *TopicStats) {
 func (s *TopicStats) counters() []*atomic.Int64 {
 	all := []*atomic.Int64{
 		&s.MessagesIn, &s.BytesIn, &s.BytesRejected, &s.BytesOut, &s.ReplicationBytesOut, &s.ReplicationBytesIn,
-		&s.Produces, &s.FailedProduces, &s.Fetches, &s.FailedFetches, &s.InvalidSchemaRecords,
+		&s.Produces, &s.FailedProduces, &s.Fetches, &s.FailedFetches, &s.InvalidSchemaRecords, &s.CorruptBatches,
 		&s.ShareFetches, &s.FailedShareFetches, &s.ShareAcknowledgements, &s.FailedShareAcknowledgements,
 	}
 	for _, t := range []*TransferStats{&s.RemoteCopy, &s.RemoteFetch, &s.RemoteDelete, &s.RemoteFollowerStart} {

@@ -47,22 +47,28 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) er
 	for _, c := range components {
 		switch t := c.EntityType; {
 		case t == "":
-			return kafka.Errorf(kerr.InvalidRequest, "The filter has an empty entity type.")
+			return kafka.Errorf(kerr.InvalidRequest, "Invalid empty entity type.")
 		case seen[t]:
-			return kafka.Errorf(kerr.InvalidRequest, "The filter has the entity type %s more than once.", t)
+			return kafka.Errorf(kerr.InvalidRequest, "Entity type %s cannot appear more than once in the filter.", t)
 		case t != metadata.QuotaUser && t != metadata.QuotaClientID && t != metadata.QuotaIP:
-			return kafka.Errorf(kerr.UnsupportedVersion,
-				"Unsupported entity type %.100s. The supported types are user, client-id and ip.", t)
+			return kafka.Errorf(kerr.UnsupportedVersion, "Unsupported entity type %.100s", t)
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny:
 			return kafka.Errorf(kerr.InvalidRequest, "Unknown match type %d", c.MatchType)
-		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
+		case c.MatchType == kmsg.QuotasMatchTypeExact && c.Match == nil:
 			return kafka.Errorf(kerr.InvalidRequest,
-				"An exact match requires a name, and other match types must not have one.")
+				"Request specified MATCH_TYPE_EXACT, but set match string to null.")
+		case c.MatchType == kmsg.QuotasMatchTypeDefault && c.Match != nil:
+			return kafka.Errorf(kerr.InvalidRequest,
+				"Request specified MATCH_TYPE_DEFAULT, but also specified a match string.")
+		case c.MatchType == kmsg.QuotasMatchTypeAny && c.Match != nil:
+			return kafka.Errorf(kerr.InvalidRequest,
+				"Request specified MATCH_TYPE_SPECIFIED, but also specified a match string.")
 		}
 		seen[c.EntityType] = true
 	}
 	if seen[metadata.QuotaIP] && len(seen) > 1 {
-		return kafka.Errorf(kerr.InvalidRequest, "A filter for ip cannot be combined with one for user or client-id.")
+		return kafka.Errorf(kerr.InvalidRequest, "Invalid entity filter component combination. "+
+			"IP filter component should not be used with user or clientId filter component.")
 	}
 	return nil
 }

@@ -338,6 +338,9 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 		if errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) {
 			r.Stats().BytesRejected.Add(int64(len(records)))
 		}
+		if errors.Is(err, kerr.CorruptMessage) {
+			r.Stats().CorruptBatches.Add(1)
+		}
 	} else if !a.Duplicate {
 		p.written += int64(a.LastOffset - a.FirstOffset + 1)
 		p.stats = r.Stats()

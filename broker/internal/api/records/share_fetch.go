@@ -35,8 +35,8 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 		size += bytesPerPartition + got.Outcomes[i].Records.Size
 	}
 	r.Waited = got.Waited
-	wait := max(quotas.RecordShareFetch(rc.QuotaClient(), size),
-		quotas.RecordRequest(rc.QuotaClient(), time.Since(r.ReceivedAt)-got.Waited, size))
+	wait := quotas.RecordShareFetch(rc.QuotaClient(), size)
+	wait = quotas.RecordRequest(rc.QuotaClient(), time.Since(r.ReceivedAt)-got.Waited, size, wait)
 	release := func() {
 		for i := range got.Outcomes {
 			got.Outcomes[i].Records.Release()

@@ -32,7 +32,9 @@ func (p *produceRequest) throttle(busy time.Duration) int32 {
 	quotas, client := p.rc.Node.Quotas, p.rc.QuotaClient()
 	wait := quotas.RecordProduce(client, p.request.Size)
 	if p.req.Acks != int16(replica.AcksNone) {
-		wait = max(wait, quotas.RecordRequest(client, busy, p.request.Size))
+		wait = quotas.RecordRequest(client, busy, p.request.Size, wait)
+	} else {
+		quotas.RecordExempt(busy, p.request.Size)
 	}
 	if wait > 0 {
 		p.request.Mute(wait)
@@ -60,7 +62,7 @@ const (
 // records because the consumer has exceeded its byte rate.
 func (f *fetchRequest) throttle() (withheld bool) {
 	quotas := f.rc.Node.Quotas
-	if !quotas.Has(quota.Fetch) && !quotas.Has(quota.Request) || f.isFromReplica() && !f.forbidden {
+	if !quotas.Has(quota.Fetch) && !quotas.Has(quota.Request) {
 		return false
 	}
 	records, overhead := 0, bytesPerResponse
@@ -69,6 +71,10 @@ func (f *fetchRequest) throttle() (withheld bool) {
 			records, overhead = records+got.Records.Size, overhead+bytesPerPartition
 		}
 	}
+	if f.isFromReplica() && !f.forbidden {
+		quotas.RecordExempt(f.busy, records)
+		return false
+	}
 	client := f.rc.QuotaClient()
 	f.throttleTime, withheld = quotas.RecordFetch(client, records, overhead)
 	if withheld {
@@ -76,6 +82,6 @@ func (f *fetchRequest) throttle() (withheld bool) {
 	}
 	// Differs from Kafka: a client that exceeds its request_percentage quota is throttled, but the Fetch response still
 	// contains the records. The broker has already spent the time to read them.
-	f.throttleTime = max(f.throttleTime, quotas.RecordRequest(client, f.busy, records))
+	f.throttleTime = quotas.RecordRequest(client, f.busy, records, f.throttleTime)
 	return withheld
 }

@@ -55,6 +55,8 @@ type Context struct {
 	ClientHost string
 	// Principal is the authenticated user, such as User:alice.
 	Principal string
+	// IsHandshake is true for an ApiVersions request of a client that has not yet sent the name of its software.
+	IsHandshake bool
 	// User is set if the client is a service that works for a user. Quotas and the audit log then apply to User, and
 	// ACLs still apply to Principal.
 	User usertag.User

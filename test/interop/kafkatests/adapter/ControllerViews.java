@@ -24,6 +24,8 @@ record ControllerViews(Node node) {
             .on("waitForReadyBrokers", (args, result) -> awaitBrokers((int) args[0]))
             .on("findAllTopicIds", () -> CompletableFuture.completedFuture(topicIds()))
             .on("findTopicIds", (args, result) -> findTopicIds((Collection<?>) args[1]))
+            .on("registerBroker", new ControllerRequests(node)::registerBroker)
+            .on("incrementalAlterConfigs", new ControllerRequests(node)::incrementalAlterConfigs)
             .build();
     }
 

@@ -16,6 +16,9 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Supplier;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import kafka.server.KafkaConfig;
 import org.apache.kafka.common.Endpoint;
 import org.apache.kafka.common.protocol.ApiKeys;
@@ -41,14 +44,14 @@ final class LoginRelay {
 
     private final List<Closeable> sockets = new CopyOnWriteArrayList<>();
 
-    LoginRelay(ServerSocketChannel listener, int target, String user) throws IOException {
+    LoginRelay(ServerSocketChannel listener, int target, Supplier<String> user) throws IOException {
         sockets.add(listener);
         listener.configureBlocking(true);
         spawn(() -> {
             while (listener.isOpen()) {
                 Socket client = listener.accept().socket();
                 sockets.add(client);
-                spawn(() -> serve(client, target, user));
+                spawn(() -> serve(client, target, user.get()));
             }
         });
     }
@@ -100,14 +103,15 @@ final class LoginRelay {
         return principal.getName();
     }
 
-    private static void enableSasl(Properties properties, String listener, String user) {
+    static void enableSasl(Properties properties, String listener, String... users) {
         String protocols = "listener.security.protocol.map";
         properties.put(protocols,
             properties.getProperty(protocols).replace(listener + ":PLAINTEXT", listener + ":SASL_PLAINTEXT"));
         String prefix = "listener.name." + listener.toLowerCase(Locale.ROOT) + ".";
         properties.put(prefix + "sasl.enabled.mechanisms", "PLAIN");
         properties.put(prefix + "plain.sasl.jaas.config",
-            "org.apache.kafka.common.security.plain.PlainLoginModule required user_%s=\"%s\";".formatted(user, PASSWORD));
+            Stream.of(users).map(user -> "user_%s=\"%s\"".formatted(user, PASSWORD)).collect(
+                Collectors.joining(" ", "org.apache.kafka.common.security.plain.PlainLoginModule required ", ";")));
     }
 
     private void serve(Socket client, int target, String user) throws IOException {

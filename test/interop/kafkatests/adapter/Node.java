@@ -32,6 +32,7 @@ final class Node {
     final KafkaConfig config;
     final Settings settings;
     final MetadataLog metadata;
+    final ServerMetrics serverMetrics = new ServerMetrics(this);
 
     // The fields are written under the node's lock. The views read them without it.
     private volatile Process process;

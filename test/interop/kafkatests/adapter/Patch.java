@@ -84,7 +84,9 @@ public final class Patch {
             redirect(method("kafka.server.SharedServer", name), "$0");
         }
         method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "defaultRegistry")
-            .insertBefore("kafkatests.MetricViews.registryUsed();");
+            .insertAfter("$_ = kafkatests.MetricViews.registry($_);");
+        method("org.apache.kafka.server.metrics.KafkaMetricsGroup", "metricName")
+            .insertBefore("kafkatests.MetricViews.nameBuilt();");
     }
 
     private static void redirect(CtMethod method, String sharedServer) throws CannotCompileException {

@@ -8,6 +8,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.regex.Pattern;
 
 /** The metrics of a node at one moment, in the Prometheus text format. */
@@ -51,12 +52,29 @@ record Scrape(String page) {
         for (int at = page.indexOf("\n" + name); at >= 0; at = page.indexOf("\n" + name, at + 1)) {
             String rest = page.substring(at + 1 + name.length(), page.indexOf('\n', at + 1));
             if (rest.startsWith("{") || rest.startsWith(" ")) {
-                Map<String, String> labels = new HashMap<>();
-                LABEL.matcher(rest).results().forEach(label -> labels.put(label.group(1), label.group(2)));
-                String value = rest.substring(rest.lastIndexOf(' ') + 1).replace("Inf", "Infinity");
-                samples.add(new Sample(labels, Double.parseDouble(value)));
+                samples.add(parse(rest));
             }
         }
         return samples;
+    }
+
+    /** Returns the samples of several metrics by name. It reads the page only once. */
+    Map<String, List<Sample>> select(Set<String> names) {
+        Map<String, List<Sample>> samples = new HashMap<>();
+        page.lines().forEach(line -> {
+            int end = line.indexOf('{') >= 0 ? line.indexOf('{') : line.indexOf(' ');
+            if (end > 0 && names.contains(line.substring(0, end))) {
+                samples.computeIfAbsent(line.substring(0, end), name -> new ArrayList<>()).add(parse(line.substring(end)));
+            }
+        });
+        return samples;
+    }
+
+    /** Parses the part of a line that follows the name. */
+    private static Sample parse(String rest) {
+        Map<String, String> labels = new HashMap<>();
+        LABEL.matcher(rest).results().forEach(label -> labels.put(label.group(1), label.group(2)));
+        String value = rest.substring(rest.lastIndexOf(' ') + 1).replace("Inf", "Infinity");
+        return new Sample(labels, Double.parseDouble(value));
     }
 }

@@ -37,7 +37,7 @@ public final class ServerViews {
             case "isShutdown" -> !node.isBrokerUp();
             case "brokerState" -> brokerState();
             case "boundPort" -> boundPort(args, type);
-            case "socketServer" -> new View(type).on("boundPort", this::boundPort).on("config", () -> node.config).build();
+            case "socketServer" -> socketServer(type);
             case "lifecycleManager" -> lifecycleManager(type);
             case "dataPlaneRequestProcessor" -> requestProcessor(type);
             case "groupCoordinator" -> groupCoordinator(type);
@@ -53,6 +53,10 @@ public final class ServerViews {
             case "authorizerPlugin" -> new SecurityViews(node).authorizer();
             case "credentialProvider" -> new SecurityViews(node).credentialProvider(type);
             case "tokenCache" -> new SecurityViews(node).tokenCache(type);
+
+            case "metrics" -> node.serverMetrics.current();
+            case "brokerTopicStats" -> MetricViews.brokerTopicStats(node, type);
+            case "quotaManagers" -> new QuotaViews(node).quotaManagers(type);
 
             default -> throw new NotApplicable("uses " + server.getClass().getSimpleName() + "." + method);
         };
@@ -104,6 +108,15 @@ public final class ServerViews {
         return node.settings.port(((ListenerName) args[0]).value());
     }
 
+    private Object socketServer(Class<?> type) throws Exception {
+        return new View(type)
+            .on("boundPort", this::boundPort)
+            .on("config", () -> node.config)
+            .on("connectionCount", new QuotaViews(node)::connectionCount)
+            .on("connectionQuotas", (args, result) -> new QuotaViews(node).connectionQuotas(result))
+            .build();
+    }
+
     private Object lifecycleManager(Class<?> type) throws Exception {
         return new View(type)
             .on("state", this::brokerState)
@@ -116,6 +129,7 @@ public final class ServerViews {
             .on("metadataCache", () -> metadataCache(node))
             .on("authorizerPlugin", new SecurityViews(node)::authorizer)
             .on("brokerId", node.config::nodeId)
+            .on("quotas", (args, result) -> new QuotaViews(node).quotaManagers(result))
             .on("isConsumerGroupProtocolEnabled",
                 () -> node.config.getList("group.coordinator.rebalance.protocols").contains("consumer")
                     && node.metadata.image().features().finalizedVersions().getOrDefault("group.version", (short) 0) > 0)

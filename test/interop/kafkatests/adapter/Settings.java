@@ -5,12 +5,14 @@ import java.net.InetSocketAddress;
 import java.nio.channels.ServerSocketChannel;
 import java.util.ArrayList;
 import java.util.Collection;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import kafka.server.KafkaConfig;
@@ -90,7 +92,10 @@ final class Settings {
     }
 
     private void setListeners(Properties properties, boolean withBroker) throws Exception {
-        Map<String, String> users = LoginRelay.replacePrincipalBuilder(config, properties, withBroker);
+        Map<String, Supplier<String>> switching = SwitchingUsers.replace(properties, withBroker);
+        Map<String, Supplier<String>> users = new HashMap<>(switching);
+        LoginRelay.replacePrincipalBuilder(config, properties, withBroker)
+            .forEach((listener, user) -> users.put(listener, () -> user));
         List<String> listeners = new ArrayList<>();
         List<String> advertised = new ArrayList<>();
         for (Endpoint endpoint : CollectionConverters.asJava(config.listeners())) {
@@ -108,13 +113,16 @@ final class Settings {
         } else if (!users.isEmpty()) {
             properties.put("advertised.listeners", String.join(",", advertised));
         }
+        if (!switching.isEmpty()) {
+            SwitchingUsers.addInterBrokerListener(properties);
+        }
     }
 
     /**
      * Takes the port that the harness has reserved for a listener, and returns the port on which the node must listen.
      * The two differ if a relay logs the clients in as the given user.
      */
-    private int open(Endpoint endpoint, String user) throws IOException {
+    private int open(Endpoint endpoint, Supplier<String> user) throws IOException {
         ServerSocketChannel reserved = shared.socketFactory()
             .openServerSocket(endpoint.listener(), new InetSocketAddress("localhost", endpoint.port()), -1, -1);
         ports.put(endpoint.listener(), reserved.socket().getLocalPort());

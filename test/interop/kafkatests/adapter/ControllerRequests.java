@@ -1,0 +1,45 @@
+package kafkatests;
+
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.AlterConfigsOptions;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.message.BrokerRegistrationRequestData;
+import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.common.requests.ApiError;
+import org.apache.kafka.common.requests.BrokerRegistrationRequest;
+import org.apache.kafka.common.requests.BrokerRegistrationResponse;
+import org.apache.kafka.metadata.BrokerRegistrationReply;
+import org.apache.kafka.server.IntegrationTestUtils;
+
+/** Sends the changes that tests make directly on Kafka's controller object to the node as requests. */
+record ControllerRequests(Node node) {
+    Object registerBroker(Object[] args, Class<?> type) throws Exception {
+        BrokerRegistrationResponse response = IntegrationTestUtils.connectAndReceive(
+            new BrokerRegistrationRequest.Builder((BrokerRegistrationRequestData) args[1]).build(),
+            node.settings.controllerPort());
+        Errors.forCode(response.data().errorCode()).maybeThrow();
+        return CompletableFuture.completedFuture(new BrokerRegistrationReply(response.data().brokerEpoch()));
+    }
+
+    @SuppressWarnings("unchecked")
+    Object incrementalAlterConfigs(Object[] args, Class<?> type) throws Exception {
+        Map<ConfigResource, Collection<AlterConfigOp>> changes = new HashMap<>();
+        Map<ConfigResource, ApiError> results = new HashMap<>();
+        ((Map<ConfigResource, Map<String, Map.Entry<AlterConfigOp.OpType, String>>>) args[1]).forEach((resource, ops) -> {
+            changes.put(resource, ops.entrySet().stream()
+                .map(op -> new AlterConfigOp(new ConfigEntry(op.getKey(), op.getValue().getValue()), op.getValue().getKey()))
+                .toList());
+            results.put(resource, ApiError.NONE);
+        });
+        try (Admin admin = Admin.create(Map.of("bootstrap.controllers", "localhost:" + node.settings.controllerPort()))) {
+            admin.incrementalAlterConfigs(changes, new AlterConfigsOptions().validateOnly((boolean) args[2])).all().get();
+        }
+        return CompletableFuture.completedFuture(results);
+    }
+}

@@ -1,0 +1,85 @@
+package kafkatests;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Collectors;
+import kafkatests.MBeans.MBean;
+import kafkatests.Scrape.Sample;
+import org.apache.kafka.common.MetricName;
+import org.apache.kafka.common.metrics.Gauge;
+import org.apache.kafka.common.metrics.Metrics;
+import org.apache.kafka.common.utils.Sanitizer;
+
+/** Shows a node's metrics as the Metrics object of a Kafka server. */
+final class ServerMetrics {
+    private static final String THROTTLE_TIME = "throttle-time";
+    private static final List<MBean> MBEANS = MBeans.ALL.stream().filter(bean -> !bean.isYammer()).toList();
+    private static final Set<String> SERIES = MBEANS.stream().map(MBean::metric).collect(Collectors.toSet());
+
+    private final Node node;
+    private final Metrics metrics = new Metrics();
+    private final Set<MetricName> createdByTest = ConcurrentHashMap.newKeySet();
+
+    // The fields are guarded by this object's lock.
+    private Map<MetricName, Object> values = Map.of();
+    private long scrapedAt = System.nanoTime();
+
+    ServerMetrics(Node node) {
+        this.node = node;
+    }
+
+    /** Returns the metrics that the node has now. Their values follow the node. */
+    Metrics current() {
+        refresh();
+        return metrics;
+    }
+
+    /** Adds the empty metric that Kafka creates when a test asks for the request quota sensors of a client. */
+    void addThrottleTime(String clientId) {
+        createdByTest.add(metrics.metricName(THROTTLE_TIME, "Request", Map.of("user", "", "client-id", clientId)));
+    }
+
+    /** Scrapes the node, unless another thread has started to do so since this call. Some tests poll in 80 threads. */
+    private Map<MetricName, Object> refresh() {
+        long calledAt = System.nanoTime();
+        synchronized (this) {
+            if (scrapedAt - calledAt <= 0) {
+                scrapedAt = System.nanoTime();
+                Map<MetricName, Object> latest = scrape();
+                values.keySet().stream().filter(name -> !latest.containsKey(name)).forEach(metrics::removeMetric);
+                latest.keySet().stream().filter(name -> !values.containsKey(name)).forEach(this::register);
+                values = latest;
+            }
+            return values;
+        }
+    }
+
+    private void register(MetricName name) {
+        metrics.addMetric(name, (Gauge<Object>) (config, now) -> refresh().getOrDefault(name, Double.NaN));
+    }
+
+    private Map<MetricName, Object> scrape() {
+        Map<MetricName, Object> latest = new HashMap<>();
+        createdByTest.forEach(name -> latest.put(name, Double.NaN));
+        Map<String, List<Sample>> samples = node.metrics().select(SERIES);
+        for (MBean bean : MBEANS) {
+            for (Sample sample : samples.getOrDefault(bean.metric(), List.of())) {
+                Map<String, String> tags = bean.tags(sample.labels());
+                tags.computeIfPresent("user", (tag, user) -> Sanitizer.sanitize(user));
+                latest.put(metrics.metricName(bean.name(), bean.type(), tags), asInKafka(bean, sample.value()));
+            }
+        }
+        return latest;
+    }
+
+    private static Object asInKafka(MBean bean, double value) {
+        if (bean.name().equals("num-partitions")) {
+            return (long) value;
+        }
+        // The mean throttle time of a client that was not throttled is 0 in Moldau, and undefined in Kafka.
+        return bean.name().equals(THROTTLE_TIME) && value == 0 ? Double.NaN : value;
+    }
+}
