@@ -29,7 +29,7 @@ type throttles struct {
 }
 
 func newThrottle(w rate.Windows) *throttle {
-	return &throttle{rate: rate.NewRate(w), limit: math.MaxInt64}
+	return &throttle{rate: rate.NewSimpleRate(w), limit: math.MaxInt64}
 }
 
 func (t *throttle) set(bound int64) {

@@ -9,7 +9,7 @@
 //   - A rate is averaged over all windows, including those before the first use. An idle client may therefore use the
 //     quota for that whole period in one burst.
 //   - Recorded usage expires after the duration of all windows, regardless of its amount.
-//   - Only NewRate allocates.
+//   - Only NewRate and NewSimpleRate allocate.
 //
 // A Bucket is a token bucket for infrequent, bursty usage. Bounds determines which quota applies to a client, and which
 // clients share it. The caller enforces the throttle time.

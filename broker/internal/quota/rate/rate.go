@@ -35,11 +35,22 @@ type Rate struct {
 	// newest is the index of the current window, and began is that window's start time.
 	newest int
 	began  time.Time
+	// simple is true if the empty windows before the oldest usage do not count. See NewSimpleRate.
+	simple bool
 }
 
 // NewRate returns a Rate with no recorded usage.
 func NewRate(w Windows) *Rate {
 	return &Rate{size: w.WindowSize(), used: make([]int64, w.number())}
+}
+
+// NewSimpleRate returns a Rate that is averaged only over the time since its oldest usage, but over at least one
+// window. After an idle period it allows a burst of one window's quota, where NewRate allows that of all windows. The
+// equivalent in Apache Kafka is SimpleRate.
+func NewSimpleRate(w Windows) *Rate {
+	r := NewRate(w)
+	r.simple = true
+	return r
 }
 
 // Record adds n units of usage at the time now.
@@ -72,8 +83,8 @@ const maxThrottleTime = math.MaxInt32 * time.Millisecond
 // advance discards expired windows and returns the period that the remaining windows cover.
 func (r *Rate) advance(now time.Time) time.Duration {
 	passed := now.Sub(r.began) / r.size
-	if passed < 0 || passed >= time.Duration(len(r.used)) {
-		// Discard all recorded usage, because the clock went backward or all sample windows have expired.
+	if passed < 0 || passed >= time.Duration(len(r.used)) || r.simple && r.total == 0 {
+		// Start a new window without usage, because the clock went backward or all usage has expired.
 		clear(r.used)
 		r.total = 0
 		r.began = now
@@ -84,5 +95,9 @@ func (r *Rate) advance(now time.Time) time.Duration {
 		r.total -= r.used[r.newest]
 		r.used[r.newest], r.began = 0, r.began.Add(r.size)
 	}
-	return max(time.Duration(len(r.used)-1)*r.size+now.Sub(r.began), r.size)
+	past := len(r.used) - 1
+	for r.simple && past > 0 && r.used[(r.newest+len(r.used)-past)%len(r.used)] == 0 {
+		past--
+	}
+	return max(time.Duration(past)*r.size+now.Sub(r.began), r.size)
 }

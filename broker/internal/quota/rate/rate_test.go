@@ -50,3 +50,20 @@ func TestSustainedRateConvergesToQuota(t *testing.T) {
 		}
 	}
 }
+
+func TestSimpleRateAllowsBurstOfOneWindow(t *testing.T) {
+	r := NewSimpleRate(Windows{})
+	for _, start := range []time.Time{time.Unix(100, 0), time.Unix(200, 0)} {
+		r.PerSecond(start.Add(-4500 * time.Millisecond))
+		for _, step := range []struct {
+			after, want time.Duration
+			used        int64
+		}{{0, 0, 1000}, {0, 2 * time.Second, 2000}, {2 * time.Second, time.Second, 0}, {3 * time.Second, 0, 0}} {
+			now := start.Add(step.after)
+			r.Record(now, step.used)
+			if got := r.ThrottleTime(now, 1000); got != step.want {
+				t.Errorf("after %v: got throttle time %v, want %v", step.after, got, step.want)
+			}
+		}
+	}
+}

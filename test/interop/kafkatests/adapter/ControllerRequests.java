@@ -1,5 +1,6 @@
 package kafkatests;
 
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.Map;
@@ -29,16 +30,19 @@ record ControllerRequests(Node node) {
 
     @SuppressWarnings("unchecked")
     Object incrementalAlterConfigs(Object[] args, Class<?> type) throws Exception {
+        var resources = (Map<ConfigResource, Map<String, Map.Entry<AlterConfigOp.OpType, String>>>) args[1];
         Map<ConfigResource, Collection<AlterConfigOp>> changes = new HashMap<>();
         Map<ConfigResource, ApiError> results = new HashMap<>();
-        ((Map<ConfigResource, Map<String, Map.Entry<AlterConfigOp.OpType, String>>>) args[1]).forEach((resource, ops) -> {
-            changes.put(resource, ops.entrySet().stream()
-                .map(op -> new AlterConfigOp(new ConfigEntry(op.getKey(), op.getValue().getValue()), op.getValue().getKey()))
-                .toList());
+        resources.forEach((resource, settings) -> {
+            changes.put(resource, new ArrayList<>());
+            settings.forEach((key, op) ->
+                changes.get(resource).add(new AlterConfigOp(new ConfigEntry(key, op.getValue()), op.getKey())));
             results.put(resource, ApiError.NONE);
         });
-        try (Admin admin = Admin.create(Map.of("bootstrap.controllers", "localhost:" + node.settings.controllerPort()))) {
-            admin.incrementalAlterConfigs(changes, new AlterConfigsOptions().validateOnly((boolean) args[2])).all().get();
+        AlterConfigsOptions options = new AlterConfigsOptions().validateOnly((boolean) args[2]);
+        String address = "localhost:" + node.settings.controllerPort();
+        try (Admin admin = Admin.create(Map.of("bootstrap.controllers", address))) {
+            admin.incrementalAlterConfigs(changes, options).all().get();
         }
         return CompletableFuture.completedFuture(results);
     }

@@ -21,6 +21,7 @@ import java.util.stream.Stream;
 import kafkatests.MBeans.MBean;
 import kafkatests.Scrape.Sample;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
+import org.objenesis.ObjenesisHelper;
 
 /**
  * Shows the nodes' metrics as the JVM's Yammer registry. The nodes of a Kafka test share that registry, so a meter or
@@ -49,18 +50,24 @@ public final class MetricViews {
             .build();
     }
 
-    /** Called when a KafkaMetricsGroup builds a name. A test that does this itself examines only Kafka's class. */
-    public static void nameBuilt() {
-        String caller = StackWalker.getInstance().walk(frames -> frames.skip(2).findFirst()).orElseThrow().getClassName();
-        if (caller.endsWith("Test")) {
-            Evidence.noteMissingInternal("tests KafkaMetricsGroup");
+    /** Called by methods of Kafka's metrics classes. A test that calls them itself would pass without a broker. */
+    public static void rejectCallByTest(String method) {
+        var caller = StackWalker.getInstance().walk(frames -> frames.skip(2).findFirst()).orElseThrow();
+        if (caller.getClassName().endsWith("Test")) {
+            Evidence.noteMissingInternal("uses " + method);
         }
     }
 
+    /** The tests check only that a topic has metrics. */
     static Object brokerTopicStats(Node node, Class<?> type) throws Exception {
-        return new View(type).on("topicStats", (args, stats) -> Double.isNaN(node.metrics()
-            .value("kafka_server_brokertopicmetrics_bytesin_total", Map.of("topic", (String) args[0])))
-            ? null : new View(stats).build()).build();
+        return new View(type)
+            .on("topicStats", (args, stats) ->
+                hasMetrics(node, (String) args[0]) ? ObjenesisHelper.newInstance(stats) : null)
+            .build();
+    }
+
+    private static boolean hasMetrics(Node node, String topic) {
+        return node.metrics().value("kafka_server_brokertopicmetrics_bytesin_total", Map.of("topic", topic)) >= 0;
     }
 
     private static Map<MetricName, Metric> allMetrics() throws Exception {

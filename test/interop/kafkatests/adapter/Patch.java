@@ -86,7 +86,9 @@ public final class Patch {
         method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "defaultRegistry")
             .insertAfter("$_ = kafkatests.MetricViews.registry($_);");
         method("org.apache.kafka.server.metrics.KafkaMetricsGroup", "metricName")
-            .insertBefore("kafkatests.MetricViews.nameBuilt();");
+            .insertBefore("kafkatests.MetricViews.rejectCallByTest(\"KafkaMetricsGroup.metricName\");");
+        method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "reconfigure")
+            .insertBefore("kafkatests.MetricViews.rejectCallByTest(\"KafkaYammerMetrics.reconfigure\");");
     }
 
     private static void redirect(CtMethod method, String sharedServer) throws CannotCompileException {

@@ -46,8 +46,7 @@ record QuotaViews(Node node) {
         return new View(type)
             .on("connectionRateForIp", (args, result) -> connectionRate((InetAddress) args[0]))
             .on("maxConnectionsPerIpOverrideForIp", (args, result) -> Option.apply(override((InetAddress) args[0])))
-            .on("maxConnectionsPerIpForIp", (args, result) -> Objects.requireNonNullElse(override((InetAddress) args[0]),
-                Integer.valueOf(brokerSetting("max.connections.per.ip", Integer.MAX_VALUE))))
+            .on("maxConnectionsPerIpForIp", (args, result) -> maxConnections((InetAddress) args[0]))
             .build();
     }
 
@@ -113,7 +112,12 @@ record QuotaViews(Node node) {
     }
 
     private static Double quota(Map<ClientQuotaEntity, ClientQuotaImage> all, Map<String, String> entity, String key) {
-        return all.getOrDefault(new ClientQuotaEntity(entity), ClientQuotaImage.EMPTY).quotaMap().get(key);
+        return all.getOrDefault(new ClientQuotaEntity(entity), ClientQuotaImage.EMPTY).quotas().get(key);
+    }
+
+    private int maxConnections(InetAddress address) throws IOException {
+        return Objects.requireNonNullElse(override(address),
+            Integer.valueOf(brokerSetting("max.connections.per.ip", Integer.MAX_VALUE)));
     }
 
     private Integer override(InetAddress address) throws IOException {

@@ -64,7 +64,8 @@ record Scrape(String page) {
         page.lines().forEach(line -> {
             int end = line.indexOf('{') >= 0 ? line.indexOf('{') : line.indexOf(' ');
             if (end > 0 && names.contains(line.substring(0, end))) {
-                samples.computeIfAbsent(line.substring(0, end), name -> new ArrayList<>()).add(parse(line.substring(end)));
+                samples.computeIfAbsent(line.substring(0, end), name -> new ArrayList<>())
+                    .add(parse(line.substring(end)));
             }
         });
         return samples;

@@ -1,5 +1,7 @@
 package kafkatests;
 
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -11,7 +13,6 @@ import kafkatests.Scrape.Sample;
 import org.apache.kafka.common.MetricName;
 import org.apache.kafka.common.metrics.Gauge;
 import org.apache.kafka.common.metrics.Metrics;
-import org.apache.kafka.common.utils.Sanitizer;
 
 /** Shows a node's metrics as the Metrics object of a Kafka server. */
 final class ServerMetrics {
@@ -68,11 +69,16 @@ final class ServerMetrics {
         for (MBean bean : MBEANS) {
             for (Sample sample : samples.getOrDefault(bean.metric(), List.of())) {
                 Map<String, String> tags = bean.tags(sample.labels());
-                tags.computeIfPresent("user", (tag, user) -> Sanitizer.sanitize(user));
+                tags.computeIfPresent("user", (tag, user) -> sanitize(user));
                 latest.put(metrics.metricName(bean.name(), bean.type(), tags), asInKafka(bean, sample.value()));
             }
         }
         return latest;
+    }
+
+    /** Kafka percent-encodes the user in a tag. The package of its Sanitizer depends on the version. */
+    private static String sanitize(String user) {
+        return URLEncoder.encode(user, StandardCharsets.UTF_8).replace("+", "%20").replace("*", "%2A");
     }
 
     private static Object asInKafka(MBean bean, double value) {

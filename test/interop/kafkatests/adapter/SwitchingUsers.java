@@ -17,12 +17,15 @@ final class SwitchingUsers {
     private static final String CLIENTS = "PLAINTEXT";
     private static final String BROKERS = "BROKERS";
 
+    /** Stands for ANONYMOUS, because Moldau lets no SASL user have that name. */
+    private static final String DEFAULT_USER = "Client";
+
     /** Maps each builder to the users that it can return. */
     private static final Map<String, List<String>> USERS = Map.of(
         "kafka.server.ControllerMutationQuotaTest$TestPrincipalBuilder",
-        List.of("ANONYMOUS", "ThrottledPrincipal", "UnboundedPrincipal"),
+        List.of(DEFAULT_USER, "ThrottledPrincipal", "UnboundedPrincipal"),
         "kafka.server.RequestQuotaTest$TestPrincipalBuilder",
-        List.of("ANONYMOUS", "Unauthorized"));
+        List.of(DEFAULT_USER, "Unauthorized"));
 
     /** This authorizer denies everything to one of the two users, and allows everything to the other. */
     private static final String AUTHORIZER = "kafka.server.RequestQuotaTest$KraftTestAuthorizer";
@@ -38,11 +41,11 @@ final class SwitchingUsers {
             return Map.of();
         }
         if (properties.replace("authorizer.class.name", AUTHORIZER, StandardAuthorizer.class.getName())) {
-            properties.put("super.users", "User:ANONYMOUS");
+            properties.put("super.users", "User:ANONYMOUS;User:" + DEFAULT_USER);
         }
         LoginRelay.enableSasl(properties, CLIENTS, USERS.get(className).toArray(String[]::new));
         var builder = (KafkaPrincipalBuilder) Class.forName(className).getConstructor().newInstance();
-        return Map.of(CLIENTS, () -> builder.build(null).getName());
+        return Map.of(CLIENTS, () -> builder.build(null).getName().replace("ANONYMOUS", DEFAULT_USER));
     }
 
     static void addInterBrokerListener(Properties properties) {
