@@ -11,6 +11,9 @@ import (
 // deletions.
 const idleCheckInterval = 30 * time.Second
 
+// deletionCheckInterval is how often the Manager performs pending deletions while one is about to become due.
+const deletionCheckInterval = time.Second
+
 // flushCheckInterval is how often the Manager checks whether flush.ms requires a sync.
 const flushCheckInterval = 100 * time.Millisecond
 
@@ -40,6 +43,7 @@ func (m *Manager) Run(ctx context.Context) error {
 				{every: m.opts.LogStartInterval, do: d.checkpointLogStarts},
 				{every: m.opts.HighWatermarkInterval, do: d.checkpointHighWatermarks},
 				{every: idleCheckInterval, do: d.reclaimSpace, runOnWake: true},
+				{every: deletionCheckInterval, do: d.runPendingDeletions, idle: d.hasNoDeletionSoon},
 				{every: idleCheckInterval, do: d.checkpointCleaned, runOnWake: true},
 				{
 					every: flushCheckInterval,

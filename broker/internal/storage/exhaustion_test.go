@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -209,6 +210,30 @@ func TestRetentionLogsDeletionReason(t *testing.T) {
 					t.Error(text)
 				}
 			})
+		})
+	}
+}
+
+func TestDeletedLogIsRemovedWithinOneSecondOfItsDelay(t *testing.T) {
+	for _, delay := range []time.Duration{2 * time.Second, 40 * time.Second} {
+		bubble.Test(t, func(t *testing.T) {
+			c := topicConfig(1 << 20)
+			c.FileDeleteDelayMs = delay.Milliseconds()
+			r := startManager(t, c)
+			defer r.stop()
+			mustCreate(t, r.Manager, testPartition)
+			synctest.Wait()
+			must.OK(t, r.Delete(testPartition))
+			for _, step := range []struct {
+				sleep   time.Duration
+				pending bool
+			}{{delay - time.Millisecond, true}, {time.Second, false}} {
+				time.Sleep(step.sleep)
+				synctest.Wait()
+				if got := r.dirs[0].pendingDeletions.hasDue(math.MaxInt64); got != step.pending {
+					t.Errorf("with a delay of %v: pending is %v, want %v", delay, got, step.pending)
+				}
+			}
 		})
 	}
 }

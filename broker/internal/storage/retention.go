@@ -329,6 +329,13 @@ func (d *deletionQueue) add(items ...pendingDeletion) {
 	d.items = append(d.items, items...)
 }
 
+// hasDue reports whether a deletion is due at atMs.
+func (d *deletionQueue) hasDue(atMs int64) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.ContainsFunc(d.items, func(item pendingDeletion) bool { return item.atMs <= atMs })
+}
+
 // takeDue removes and returns the deletions that are due at nowMs.
 func (d *deletionQueue) takeDue(nowMs int64) []pendingDeletion {
 	d.mu.Lock()
@@ -347,9 +354,14 @@ func (d *deletionQueue) takeDue(nowMs int64) []pendingDeletion {
 // keeps the data of open files until their readers close them.
 func (d *logDir) scheduleDeletion(delayMs int64, remove func() error) {
 	d.pendingDeletions.add(pendingDeletion{atMs: d.env.nowMs() + delayMs, remove: remove})
-	if d.isFull() {
+	if d.isFull() || delayMs < idleCheckInterval.Milliseconds() {
 		d.wakeUp()
 	}
+}
+
+// hasNoDeletionSoon reports whether all pending deletions can wait for the next idleCheckInterval.
+func (d *logDir) hasNoDeletionSoon() bool {
+	return !d.pendingDeletions.hasDue(d.env.nowMs() + idleCheckInterval.Milliseconds())
 }
 
 // runPendingDeletions performs the deletions that are due, or all pending deletions if the disk is full.
