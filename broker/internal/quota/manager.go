@@ -205,6 +205,10 @@ func (m *Manager) TryRecordMutation(c rate.Client, partitions int) time.Duration
 	})
 }
 
+// minConnectionHold is the shortest time for which a rejected connection is held. Kafka closes such connections about
+// this often. With a shorter time, a client that reconnects at once makes up to twice as many attempts as its quota.
+const minConnectionHold = 500 * time.Millisecond
+
 // RecordConnection records a new connection from an IP address and returns 0. If the connection exceeds the address's
 // connection rate quota, it is not recorded, and the result is how long to hold the connection before closing it.
 func (m *Manager) RecordConnection(ip netip.Addr) time.Duration {
@@ -215,6 +219,7 @@ func (m *Manager) RecordConnection(ip netip.Addr) time.Duration {
 		wait := a.record(now, 1)
 		if wait > 0 {
 			a.used.Record(now, -1)
+			wait = max(wait, minConnectionHold)
 		}
 		return min(wait, m.ledgers[Connection].windows.WindowSize())
 	})

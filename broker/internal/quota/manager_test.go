@@ -114,6 +114,15 @@ func TestRejectedConnectionsDoNotCountTowardQuota(t *testing.T) {
 	}, metadata.QuotaEntity{Type: metadata.QuotaIP, Name: new("0:0:0:0:0:0:0:1")})
 }
 
+func TestRejectedConnectionIsHeldForHalfASecond(t *testing.T) {
+	withQuota(t, Connection, 100, func(t *testing.T, m *Manager) {
+		for range 1000 {
+			m.RecordConnection(netip.IPv6Loopback())
+		}
+		wantThrottle(t, m.RecordConnection(netip.IPv6Loopback()), 500*time.Millisecond)
+	}, metadata.QuotaEntity{Type: metadata.QuotaIP})
+}
+
 func TestPerClientUsageRecordsAreBoundedAndExpire(t *testing.T) {
 	withQuota(t, Produce, 1000, func(t *testing.T, m *Manager) {
 		var last time.Duration

@@ -2,6 +2,7 @@ package kafkatests;
 
 import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -20,19 +21,23 @@ final class ServerMetrics {
     private static final List<MBean> MBEANS = MBeans.ALL.stream().filter(bean -> !bean.isYammer()).toList();
     private static final Set<String> SERIES = MBEANS.stream().map(MBean::metric).collect(Collectors.toSet());
 
+    /** Some tests read a metric in a busy loop while they produce. A scrape for each reading would slow them down. */
+    private static final Duration MAX_AGE = Duration.ofMillis(100);
+
     private final Node node;
     private final Metrics metrics = new Metrics();
     private final Set<MetricName> createdByTest = ConcurrentHashMap.newKeySet();
 
     // The fields are guarded by this object's lock.
     private Map<MetricName, Object> values = Map.of();
-    private long scrapedAt = System.nanoTime();
+    private long scrapeStarted = System.nanoTime();
+    private long scrapeEnded;
 
     ServerMetrics(Node node) {
         this.node = node;
     }
 
-    /** Returns the metrics that the node has now. Their values follow the node. */
+    /** Returns the metrics that the node has now. Their values follow the node with a delay of up to MAX_AGE. */
     Metrics current() {
         refresh();
         return metrics;
@@ -44,22 +49,29 @@ final class ServerMetrics {
     }
 
     /** Scrapes the node, unless another thread has started to do so since this call. Some tests poll in 80 threads. */
-    private Map<MetricName, Object> refresh() {
+    private void refresh() {
         long calledAt = System.nanoTime();
         synchronized (this) {
-            if (scrapedAt - calledAt <= 0) {
-                scrapedAt = System.nanoTime();
+            if (scrapeStarted - calledAt <= 0) {
+                scrapeStarted = System.nanoTime();
                 Map<MetricName, Object> latest = scrape();
                 values.keySet().stream().filter(name -> !latest.containsKey(name)).forEach(metrics::removeMetric);
                 latest.keySet().stream().filter(name -> !values.containsKey(name)).forEach(this::register);
                 values = latest;
+                scrapeEnded = System.nanoTime();
             }
-            return values;
         }
     }
 
     private void register(MetricName name) {
-        metrics.addMetric(name, (Gauge<Object>) (config, now) -> refresh().getOrDefault(name, Double.NaN));
+        metrics.addMetric(name, (Gauge<Object>) (config, now) -> read(name));
+    }
+
+    private synchronized Object read(MetricName name) {
+        if (System.nanoTime() - scrapeEnded > MAX_AGE.toNanos()) {
+            refresh();
+        }
+        return values.getOrDefault(name, Double.NaN);
     }
 
     private Map<MetricName, Object> scrape() {
