@@ -2,6 +2,7 @@ package settings
 
 import (
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -25,6 +26,8 @@ type Settings struct {
 type snapshot struct {
 	image  *metadata.Image
 	broker *config.Broker
+	// addressLimits is max.connections.per.ip.overrides with its host names resolved.
+	addressLimits map[netip.Addr]int
 	// topics caches the resolved configurations by topic name. Without the cache, loading a topic would take time
 	// quadratic in its partition count. Every partition requests the topic's configuration, and the list of throttled
 	// replicas in it grows with the partition count.
@@ -36,7 +39,10 @@ type snapshot struct {
 // New returns the settings of a node that has no metadata yet.
 func New(static *config.Static, logger *slog.Logger) *Settings {
 	s := &Settings{static: static, logger: logger}
-	s.current.Store(&snapshot{image: metadata.EmptyImage(), broker: static.Broker})
+	s.current.Store(&snapshot{
+		image: metadata.EmptyImage(), broker: static.Broker,
+		addressLimits: resolveHosts(static.Broker.MaxConnectionsPerIPOverrides, logger),
+	})
 	return s
 }
 
@@ -67,6 +73,11 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 				s.logger.Warn("Dynamic configurations have no effect here", "configs", keys)
 			}
 		}
+	}
+	next.addressLimits = s.current.Load().addressLimits
+	limits := next.broker.MaxConnectionsPerIPOverrides
+	if !maps.Equal(limits, s.Broker().MaxConnectionsPerIPOverrides) {
+		next.addressLimits = resolveHosts(limits, s.logger)
 	}
 	s.current.Store(next)
 	return topics, brokerChanged
@@ -106,13 +117,8 @@ func (s *Settings) Group(id string) *config.Group {
 // NetworkLimits returns the effective limits of a network server, given the number of file descriptors that its
 // connections may use.
 func (s *Settings) NetworkLimits(files network.OpenFiles) network.Limits {
-	b := s.Broker()
-	overrides := make(map[netip.Addr]int, len(b.MaxConnectionsPerIPOverrides))
-	for host, n := range b.MaxConnectionsPerIPOverrides {
-		if addr, err := netip.ParseAddr(host); err == nil {
-			overrides[addr] = n
-		}
-	}
+	current := s.current.Load()
+	b := current.broker
 	limits := network.Limits{
 		MaxRequestBytes:              b.SocketRequestMaxBytes,
 		QueuedMaxRequestBytes:        b.QueuedMaxRequestBytes,
@@ -120,7 +126,7 @@ func (s *Settings) NetworkLimits(files network.OpenFiles) network.Limits {
 		MaxConnections:               b.MaxConnections,
 		InterBrokerListener:          b.InterBrokerListener,
 		MaxConnectionsPerIP:          b.MaxConnectionsPerIP,
-		MaxConnectionsPerIPOverrides: overrides,
+		MaxConnectionsPerIPOverrides: current.addressLimits,
 		MaxConnectionCreationRate:    b.MaxConnectionCreationRate,
 		Listeners:                    map[string]network.ListenerLimits{},
 		SendBufferBytes:              b.SocketSendBufferBytes,
