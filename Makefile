@@ -400,8 +400,8 @@ $(KAFKA_JARS): bin/kafka-tests/%/jars/complete: $(KAFKA_TESTS)/%/pom.xml $(KAFKA
 	MAVEN_OPTS='$(SHORT_JVM)' mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
 	@touch $@
 
-$(KAFKA_ADAPTERS): bin/kafka-tests/%/adapter/complete: bin/kafka-tests/%/jars/complete $(wildcard $(KAFKA_TESTS)/adapter/*) \
-  docs/reference/metrics.md
+$(KAFKA_ADAPTERS): bin/kafka-tests/%/adapter/complete: bin/kafka-tests/%/jars/complete \
+  $(wildcard $(KAFKA_TESTS)/adapter/*) docs/reference/metrics.md
 	rm -rf $(@D)
 	javac $(SHORT_JVM:%=-J%) -proc:none -cp '$(<D)/*' -d $(@D)/classes $(KAFKA_TESTS)/adapter/*.java
 	cp $(KAFKA_TESTS)/adapter/log4j2.properties docs/reference/metrics.md $(@D)/classes
