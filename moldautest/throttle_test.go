@@ -31,14 +31,14 @@ func TestReplicationThrottleLimitsReassignmentRate(t *testing.T) {
 		"by the leader": {
 			side:     "leader",
 			replicas: "0:1",
-			least:    30 * time.Second,
-			most:     36 * time.Second,
+			least:    39 * time.Second,
+			most:     45 * time.Second,
 		},
 		"by the follower": {
 			side:     "follower",
 			replicas: "0:3, 0:2",
-			least:    30 * time.Second,
-			most:     36 * time.Second,
+			least:    39 * time.Second,
+			most:     45 * time.Second,
 		},
 		"not for other replicas": {side: "leader", replicas: "0:3,1:1", most: soon},
 		"leader rate is raised": {
@@ -66,8 +66,8 @@ func TestReplicationThrottleLimitsReassignmentRate(t *testing.T) {
 			side:     "follower",
 			replicas: "*",
 			inSync:   true,
-			least:    30 * time.Second,
-			most:     36 * time.Second,
+			least:    39 * time.Second,
+			most:     45 * time.Second,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
