@@ -36,6 +36,7 @@ final class Node {
     final Settings settings;
     final MetadataLog metadata;
     final BrokerConfig brokerConfig;
+    final ServerMetrics serverMetrics = new ServerMetrics(this);
 
     // The fields are written under the node's lock. The views read them without it.
     private volatile Process process;

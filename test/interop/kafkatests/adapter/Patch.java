@@ -94,7 +94,11 @@ public final class Patch {
             type.setModifiers(type.getModifiers() & ~AccessFlag.FINAL);
         }
         method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "defaultRegistry")
-            .insertBefore("kafkatests.MetricViews.registryUsed();");
+            .insertAfter("$_ = kafkatests.MetricViews.registry($_);");
+        method("org.apache.kafka.server.metrics.KafkaMetricsGroup", "metricName")
+            .insertBefore("kafkatests.MetricViews.rejectCallByTest(\"KafkaMetricsGroup.metricName\");");
+        method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "reconfigure")
+            .insertBefore("kafkatests.MetricViews.rejectCallByTest(\"KafkaYammerMetrics.reconfigure\");");
     }
 
     /** A view is a subclass, so these classes must not be final. */
