@@ -60,26 +60,28 @@ final class LoginRelay {
     static Map<String, String> replacePrincipalBuilder(KafkaConfig config, Properties properties, boolean withBroker)
         throws ReflectiveOperationException {
         Map<String, String> users = new HashMap<>();
-        String className = properties.getProperty(BUILDER, "");
-        if (className.isEmpty() || className.endsWith(".DefaultKafkaPrincipalBuilder")) {
-            return users;
-        }
         List<Endpoint> endpoints = CollectionConverters.asJava(config.listeners());
-        require(endpoints.stream().allMatch(endpoint -> endpoint.securityProtocol() == SecurityProtocol.PLAINTEXT));
-        var builder = (KafkaPrincipalBuilder) Class.forName(className).getConstructor().newInstance();
-        String nodes = "User:" + user(builder, config.controllerListenerNames().get(0));
-        require(properties.getProperty("super.users", "").equals(nodes));
-        properties.put("super.users", nodes + ";User:ANONYMOUS");
-        properties.remove(BUILDER);
+        String shared = removeBuilder(properties, BUILDER, null);
+        if (shared != null) {
+            require(endpoints.stream().allMatch(endpoint -> endpoint.securityProtocol() == SecurityProtocol.PLAINTEXT));
+            String nodes = "User:" + user(shared, config.controllerListenerNames().get(0));
+            require(properties.getProperty("super.users", "").equals(nodes));
+            properties.put("super.users", nodes + ";User:ANONYMOUS");
+        }
         for (Endpoint endpoint : endpoints) {
             String name = endpoint.listener();
-            if (withBroker && !config.controllerListenerNames().contains(name)
-                && !name.equals(config.interBrokerListenerName().value())) {
+            if (!withBroker || config.controllerListenerNames().contains(name)
+                || name.equals(config.interBrokerListenerName().value())) {
+                continue;
+            }
+            String builder = removeBuilder(properties, prefix(name) + BUILDER, shared);
+            if (builder != null) {
+                require(endpoint.securityProtocol() == SecurityProtocol.PLAINTEXT);
                 users.put(name, user(builder, name));
                 enableSasl(properties, name, users.get(name));
             }
         }
-        require(!withBroker || !users.isEmpty());
+        require(shared == null || !withBroker || !users.isEmpty());
         return users;
     }
 
@@ -93,7 +95,19 @@ final class LoginRelay {
         }
     }
 
-    private static String user(KafkaPrincipalBuilder builder, String listener) {
+    /** Removes a setting that names a custom principal builder. It returns the class name, or else the fallback. */
+    private static String removeBuilder(Properties properties, String key, String fallback) {
+        String className = properties.getProperty(key, "");
+        return className.isEmpty() || className.endsWith(".DefaultKafkaPrincipalBuilder") ? fallback
+            : (String) properties.remove(key);
+    }
+
+    private static String prefix(String listener) {
+        return "listener.name." + listener.toLowerCase(Locale.ROOT) + ".";
+    }
+
+    private static String user(String className, String listener) throws ReflectiveOperationException {
+        var builder = (KafkaPrincipalBuilder) Class.forName(className).getConstructor().newInstance();
         KafkaPrincipal principal =
             builder.build(new PlaintextAuthenticationContext(InetAddress.getLoopbackAddress(), listener));
         require(principal.getPrincipalType().equals(KafkaPrincipal.USER_TYPE));
@@ -104,8 +118,10 @@ final class LoginRelay {
         String protocols = "listener.security.protocol.map";
         properties.put(protocols,
             properties.getProperty(protocols).replace(listener + ":PLAINTEXT", listener + ":SASL_PLAINTEXT"));
-        String prefix = "listener.name." + listener.toLowerCase(Locale.ROOT) + ".";
+        String prefix = prefix(listener);
         properties.put(prefix + "sasl.enabled.mechanisms", "PLAIN");
+        // The relay logs in only once, and a plaintext connection has no session that could expire.
+        properties.put(prefix + "plain.connections.max.reauth.ms", "0");
         properties.put(prefix + "plain.sasl.jaas.config",
             "org.apache.kafka.common.security.plain.PlainLoginModule required user_%s=\"%s\";".formatted(user, PASSWORD));
     }

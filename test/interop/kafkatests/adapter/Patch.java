@@ -28,6 +28,7 @@ public final class Patch {
         Patch patch = new Patch();
         patch.choosePorts();
         patch.skipUnusedKeys();
+        patch.reuseKeys();
         patch.useReleasedMetadataVersion();
         if (args[0].equals("moldau")) {
             patch.replaceServers();
@@ -55,6 +56,11 @@ public final class Patch {
                 }
             }
         });
+    }
+
+    private void reuseKeys() throws Exception {
+        method("org.apache.kafka.test.TestSslUtils", "generateKeyPair")
+            .insertBefore("if ($1.equals(\"RSA\")) return kafkatests.KeyPool.next();");
     }
 
     /** The tests default to the metadata version of the next Kafka release, whose format is not final. */

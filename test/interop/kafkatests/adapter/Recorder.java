@@ -66,6 +66,7 @@ final class Recorder implements TestExecutionListener {
     private void reset() {
         start = System.nanoTime();
         Evidence.reset();
+        KeyPool.reset();
     }
 
     private static String report(Throwable failure) {

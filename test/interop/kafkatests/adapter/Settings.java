@@ -52,6 +52,7 @@ final class Settings {
         if (!withBroker) {
             properties.put("process.roles", "controller");
         }
+        SecurityPlugins.replace(properties);
         setListeners(properties, withBroker);
         setVoters(properties);
         httpPort = Ports.next();
