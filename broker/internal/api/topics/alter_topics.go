@@ -17,6 +17,9 @@ import (
 
 // CreateTopics forwards the topics that the client may create to the controller (KIP-4). The response includes a
 // topic's configs only if the client has the DESCRIBE_CONFIGS permission on it.
+//
+// Differs from Kafka: a broker checks the ACLs itself before it forwards a request to create, delete or extend topics.
+// Kafka leaves the check to the controller, so any client may change topics if only the brokers have an authorizer.
 func (h *Handlers) CreateTopics(
 	ctx context.Context, rc *request.Context, req *kmsg.CreateTopicsRequest,
 ) (*kmsg.CreateTopicsResponse, error) {

@@ -96,5 +96,9 @@
       <groupId>org.apache.directory.server</groupId><artifactId>apacheds-jdbm-partition</artifactId>
       <version>2.0.0-M24</version>
     </dependency>
+    <dependency>
+      <groupId>org.apache.directory.api</groupId><artifactId>api-ldap-codec-standalone</artifactId>
+      <version>1.0.0</version>
+    </dependency>
   </dependencies>
 </project>
