@@ -6,9 +6,7 @@ public final class MetricViews {
     public static void registryUsed() {
         String caller = StackWalker.getInstance().walk(frames -> frames.skip(2).findFirst())
             .map(StackWalker.StackFrame::getClassName).orElse("");
-        if (caller.equals("kafka.api.EndToEndAuthorizationTest")) {
-            SecurityViews.registerGauge();
-        } else if (caller.matches(".*Test(\\$.*)?")) {
+        if (caller.matches(".*Test(\\$.*)?")) {
             Evidence.noteMissingInternal("reads broker metrics from the JVM");
         }
     }

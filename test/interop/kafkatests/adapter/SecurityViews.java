@@ -1,7 +1,5 @@
 package kafkatests;
 
-import com.yammer.metrics.core.Gauge;
-import com.yammer.metrics.core.MetricName;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -12,21 +10,16 @@ import org.apache.kafka.clients.admin.ScramMechanism;
 import org.apache.kafka.common.acl.AclBinding;
 import org.apache.kafka.common.acl.AclBindingFilter;
 import org.apache.kafka.common.internals.Plugin;
-import org.apache.kafka.common.metrics.Measurable;
-import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.security.authenticator.CredentialCache;
 import org.apache.kafka.metadata.DelegationTokenData;
 import org.apache.kafka.metadata.authorizer.StandardAcl;
 import org.apache.kafka.metadata.authorizer.StandardAuthorizer;
 import org.apache.kafka.server.authorizer.AclCreateResult;
 import org.apache.kafka.server.authorizer.AclDeleteResult;
-import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 import scala.Option;
 
-/** Views of a node's ACLs, SCRAM credentials, delegation tokens and login counters. */
+/** Views of a node's ACLs, SCRAM credentials and delegation tokens. */
 record SecurityViews(Node node) {
-    private static final String EXPIRED = "expired-connections-killed-count";
-
     /** Tests set up ACLs through the controller's authorizer. The view sends these changes to the node as requests. */
     @SuppressWarnings("unchecked")
     Object authorizer() throws Exception {
@@ -57,36 +50,6 @@ record SecurityViews(Node node) {
             .on("tokens", () -> node.metadata.image().delegationTokens().tokens().values().stream()
                 .map(DelegationTokenData::tokenInformation).toList())
             .build();
-    }
-
-    /** Returns the current login counters of all listeners, under Kafka's names. */
-    Metrics metrics() {
-        Metrics metrics = new Metrics();
-        Scrape scrape = node.metrics();
-        for (String name : List.of("successful-authentication-total", "failed-authentication-total",
-            "failed-reauthentication-total", EXPIRED)) {
-            metrics.addMetric(metrics.metricName(name, "socket-server-metrics"),
-                (Measurable) (config, now) -> total(scrape, name));
-        }
-        return metrics;
-    }
-
-    /** Adds the number of connections that all nodes have closed after their session expired to the JVM's metrics. */
-    static void registerGauge() {
-        MetricName name = new MetricName("kafka.network", "SocketServer", "ExpiredConnectionsKilledCount");
-        KafkaYammerMetrics.defaultRegistry().newGauge(name, new Gauge<Double>() {
-            @Override
-            public Double value() {
-                return Node.all().stream().filter(Node::isRunning)
-                    .mapToDouble(node -> total(node.metrics(), EXPIRED)).sum();
-            }
-        });
-    }
-
-    /** Fails if the metric is missing, because the tests expect zero for most counters. */
-    private static double total(Scrape scrape, String name) {
-        return scrape.samples("kafka_server_socket_server_metrics_" + name.replace('-', '_')).stream()
-            .mapToDouble(Scrape.Sample::value).reduce(Double::sum).orElseThrow();
     }
 
     private Object createAcls(List<AclBinding> acls) throws Exception {

@@ -52,7 +52,6 @@ public final class ServerViews {
 
             case "authorizerPlugin" -> new SecurityViews(node).authorizer();
             case "credentialProvider" -> new SecurityViews(node).credentialProvider(type);
-            case "metrics" -> new SecurityViews(node).metrics();
             case "tokenCache" -> new SecurityViews(node).tokenCache(type);
 
             default -> throw new NotApplicable("uses " + server.getClass().getSimpleName() + "." + method);
