@@ -165,6 +165,8 @@ func (c *kerberosClient) loginByKeytab() (*krbclient.Client, ticket, error) {
 	if err != nil {
 		return nil, ticket{}, err
 	}
+	// gokrb5 would send an empty list of pre-authentication data. RFC 4120 forbids that, and ApacheDS rejects it.
+	req.PAData = nil
 	reply, err := client.ASExchange(realm, req, 0)
 	return client, ticketOf(&reply.KDCRepFields), err
 }

@@ -2,6 +2,7 @@ package sasl
 
 import (
 	"crypto/rand"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	krbconfig "github.com/jcmturner/gokrb5/v8/config"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/messages"
@@ -68,6 +70,31 @@ func TestKerberosLoginReportsTheEndOfItsTicket(t *testing.T) {
 	id := step.Identity
 	if id == nil || !id.Expires.IsZero() || time.Until(id.KerberosEnds).Round(time.Hour) != time.Hour {
 		t.Errorf("got %+v", id)
+	}
+}
+
+func TestKerberosClientOmitsEmptyPreauthenticationData(t *testing.T) {
+	kdc := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))
+	defer kdc.Close()
+	received := make(chan []byte, 1)
+	go func() {
+		packet := make([]byte, 4096)
+		n, client, _ := kdc.ReadFrom(packet)
+		received <- packet[:n]
+		_, _ = kdc.WriteTo([]byte("no ticket"), client)
+	}()
+	conf := krbconfig.New()
+	conf.Realms = []krbconfig.Realm{{Realm: "EXAMPLE", KDC: []string{kdc.LocalAddr().String()}}}
+	keys := writeTempFile(t, must.Get(newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96).keys.Marshal()))
+	client := &kerberosClient{options: &Options{}, conf: conf, principal: "kafka/node@EXAMPLE", keytab: keys}
+	_, _, err := client.loginByKeytab()
+	if len(received) == 0 {
+		t.Fatalf("the KDC received no request: %v", err)
+	}
+	var req messages.ASReq
+	must.OK(t, req.Unmarshal(<-received))
+	if req.PAData != nil {
+		t.Errorf("got the pre-authentication data %v, want no such field", req.PAData)
 	}
 }
 
