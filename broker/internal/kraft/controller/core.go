@@ -78,6 +78,8 @@ type Core struct {
 	admit func(partitions int) bool
 	// ruleCheck is set while WithTopicRules is running, if the cluster has topic rules.
 	ruleCheck *ruleCheck
+	// compiledRules is the cache of currentTopicRules.
+	compiledRules *compiledRules
 
 	// collisions groups topic names by their form in metrics, where '.' and '_' are the same. It holds only names that
 	// contain one of these characters.

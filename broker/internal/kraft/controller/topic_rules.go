@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"maps"
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -28,8 +29,7 @@ type ruleCheck struct {
 // violates a rule with POLICY_VIOLATION, and WithTopicRules also returns these violations. The controller's own
 // changes, such as the moves of the balancer, run outside of WithTopicRules and are never restricted.
 func (c *Core) WithTopicRules(requester Requester, op func() Result) (Result, []*config.TopicRuleViolation) {
-	rules := config.ResolveTopicRules(c.options.Config, c.image.Config(clusterResource),
-		c.image.Config(brokerResource(c.options.NodeID)))
+	rules := c.currentTopicRules()
 	if rules == nil {
 		return op(), nil
 	}
@@ -38,6 +38,22 @@ func (c *Core) WithTopicRules(requester Requester, op func() Result) (Result, []
 	defer func() { c.ruleCheck = nil }()
 	result := op()
 	return result, check.violations
+}
+
+// compiledRules holds the topic rules, and the dynamic configs from which they were compiled.
+type compiledRules struct {
+	cluster, node map[string]string
+	rules         *config.TopicRules
+}
+
+// currentTopicRules returns the topic rules, or nil if there are none. It compiles them only after a change of the
+// broker configs, because that can take much longer than a request.
+func (c *Core) currentTopicRules() *config.TopicRules {
+	cluster, node := c.image.Config(clusterResource), c.image.Config(brokerResource(c.options.NodeID))
+	if last := c.compiledRules; last == nil || !maps.Equal(last.cluster, cluster) || !maps.Equal(last.node, node) {
+		c.compiledRules = &compiledRules{cluster, node, config.ResolveTopicRules(c.options.Config, cluster, node)}
+	}
+	return c.compiledRules.rules
 }
 
 // checkTopicRules returns POLICY_VIOLATION if a rule forbids the change of a topic. before is nil for a new topic.

@@ -102,3 +102,15 @@ func TestTopicRulesCoverEveryChange(t *testing.T) {
 		}
 	}
 }
+
+// Any client can send a request that runs under the rules, even one without permissions.
+func TestTopicRulesAreNotCompiledForEachRequest(t *testing.T) {
+	b := newHarness(t, "moldau.topic.rule.names=name is a* or b* or c*")
+	b.start(1)
+	allocations := testing.AllocsPerRun(3, func() {
+		b.core.WithTopicRules(Requester{Principal: "User:alice"}, func() Result { return Result{} })
+	})
+	if allocations > 10 {
+		t.Errorf("an empty request has made %.0f allocations", allocations)
+	}
+}
