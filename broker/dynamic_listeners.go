@@ -44,6 +44,9 @@ func (s *sharedServer) checkListeners(ctx context.Context, next *config.Broker, 
 	if err := s.keyring.Check(next, altered); err != nil {
 		return err
 	}
+	if err := s.gateway.CheckListeners(next); err != nil {
+		return err
+	}
 	return s.dynamicListeners.Check(ctx, next)
 }
 

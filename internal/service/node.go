@@ -20,6 +20,10 @@ import (
 	"moldau.dev/moldau/internal/lake/source"
 )
 
+// LocalFilesDir is the directory that connectors may use by default if no other machine can reach the node. It is
+// relative to the working directory, which itself may hold the node's data or the user's keys.
+const LocalFilesDir = "connect-files"
+
 // Node holds the functions that a broker offers to the services inside it, beyond the Kafka protocol.
 type Node struct {
 	ID        int32

@@ -2,7 +2,13 @@ package httpgateway
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 
@@ -10,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/sasl"
+	"moldau.dev/moldau/internal/service"
 )
 
 // clientSettings describes the connections of clusterOptions in a form that another process can use. It implements
@@ -61,19 +68,38 @@ func (be Backend) awaitTopic(ctx context.Context, name string) error {
 
 // isLocalOnly reports whether all ports of the node are bound to loopback addresses.
 func (g *Gateway) isLocalOnly(be Backend) bool {
-	var addrs []string
-	for _, l := range be.Config().Listeners {
-		if !be.isDynamic(l) {
-			addrs = append(addrs, be.Listeners.Addr(l.Name).String())
-		} else if l.Host != "localhost" {
-			addrs = append(addrs, l.Address()) // The listener may not be open yet.
-		}
+	addrs := slices.Collect(maps.Values(g.addrs))
+	for _, l := range be.Listeners {
+		addrs = append(addrs, l.Socket.Addr())
 	}
-	for _, addr := range g.addrs {
-		addrs = append(addrs, addr.String())
-	}
-	return !slices.ContainsFunc(addrs, func(addr string) bool {
-		bound, _ := netip.ParseAddrPort(addr) // An address on an in-memory network does not count as loopback.
+	// A dynamic listener may not be open yet.
+	return g.remoteListener(be.Config()) == nil && !slices.ContainsFunc(addrs, func(addr net.Addr) bool {
+		bound, _ := netip.ParseAddrPort(addr.String()) // An address on an in-memory network does not count as loopback.
 		return !bound.Addr().IsLoopback()
 	})
+}
+
+// remoteListener returns a dynamic listener of b that other machines may be able to reach, or nil.
+func (g *Gateway) remoteListener(b *config.Broker) *config.Listener {
+	for _, l := range g.options.Static.DynamicListeners(b.Listeners) {
+		if ip, _ := netip.ParseAddr(l.Host); l.Host != "localhost" && !ip.IsLoopback() {
+			return &l
+		}
+	}
+	return nil
+}
+
+// CheckListeners returns an error if the configuration next would let other machines reach the files that connectors
+// may use only because the node was local when it started.
+func (g *Gateway) CheckListeners(next *config.Broker) error {
+	const key = "moldau.connect.allowed.paths"
+	connect, remote := g.config.HTTP.Connect, g.remoteListener(next)
+	if _, isSet := connect.Properties[key]; isSet || !connect.Enable || remote == nil || !g.startedLocalOnly.Load() {
+		return nil
+	}
+	if _, err := os.Stat(service.LocalFilesDir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return fmt.Errorf("listener %s would let other machines use the directory %s through connectors: remove the "+
+		"directory, or set %s and restart the node", remote.Name, service.LocalFilesDir, key)
 }

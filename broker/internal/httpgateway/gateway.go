@@ -89,6 +89,8 @@ type Gateway struct {
 	relay       *relay
 	tokens      addressTokens
 	loginTokens loginTokens
+	// startedLocalOnly is true if the services were told that no other machine can reach the node.
+	startedLocalOnly atomic.Bool
 }
 
 // New returns a gateway that does not listen yet.

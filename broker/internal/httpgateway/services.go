@@ -54,6 +54,7 @@ func (g *Gateway) StartServices(backend Backend) error {
 	if err != nil {
 		return err
 	}
+	g.startedLocalOnly.Store(g.isLocalOnly(backend))
 	host := service.NewHost(service.Options{
 		Config:    g.config.HTTP,
 		Services:  g.options.Services,
@@ -77,7 +78,7 @@ func (g *Gateway) StartServices(backend Backend) error {
 			Tables:      backend.Tables,
 			Clients:     backend.clientSettings,
 			AwaitTopic:  backend.awaitTopic,
-			IsLocalOnly: g.isLocalOnly(backend),
+			IsLocalOnly: g.startedLocalOnly.Load(),
 		},
 	})
 	g.host.Store(host)

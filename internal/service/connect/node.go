@@ -31,10 +31,6 @@ func Definition(plugins func() catalog.Catalog) service.Definition {
 	}
 }
 
-// localFilesDir is the directory that connectors may use by default if no other machine can reach the node. It is
-// relative to the working directory, which itself may hold the node's data or the user's keys.
-const localFilesDir = "connect-files"
-
 // nodeProperties converts the settings of a node to the properties of its worker.
 func nodeProperties(c config.Connect, isLocalOnly bool) map[string]string {
 	const jsonConverter = "org.apache.kafka.connect.json.JsonConverter"
@@ -54,7 +50,7 @@ func nodeProperties(c config.Connect, isLocalOnly bool) map[string]string {
 		properties[kind+".storage.replication.factor"] = fmt.Sprint(c.ReplicationFactor)
 	}
 	if isLocalOnly {
-		properties["moldau.connect.allowed.paths"] = localFilesDir
+		properties["moldau.connect.allowed.paths"] = service.LocalFilesDir
 	}
 	own := append(worker.Declared(), hostSettings()...)
 	for key, value := range c.Properties {
