@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -69,7 +68,7 @@ func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
 	if s.rules, err = parseNameRules(o.Kerberos.Rules); err != nil {
 		return nil, fmt.Errorf("sasl.kerberos.principal.to.local.rules: %w", err)
 	}
-	keys, err := readKeytab(s.keytab, os.ReadFile)
+	keys, err := readKeytab(s.keytab, readServerFile)
 	if err != nil || entry["principal"] == "*" {
 		return s, err
 	}
@@ -179,7 +178,7 @@ func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicke
 }
 
 func (s *kerberosServer) verify(req *messages.APReq, client netip.Addr) error {
-	keys, err := readKeytab(s.keytab, os.ReadFile)
+	keys, err := readKeytab(s.keytab, readServerFile)
 	if err != nil {
 		return err
 	}

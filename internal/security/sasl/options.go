@@ -162,5 +162,17 @@ func (o *Options) readFile(name string) ([]byte, error) {
 	if o.Files != nil {
 		return o.Files.ReadFile(name)
 	}
+	if o.Listener != "" {
+		return readServerFile(name)
+	}
+	return os.ReadFile(name)
+}
+
+// readServerFile reads a file of a listener, whose name can come from a dynamic setting. It rejects pipes and devices,
+// which can block or never end.
+func readServerFile(name string) ([]byte, error) {
+	if info, err := os.Stat(name); err == nil && (!info.Mode().IsRegular() || info.Size() > 16<<20) {
+		return nil, fmt.Errorf("%s is not a regular file of at most 16 MiB", name)
+	}
 	return os.ReadFile(name)
 }

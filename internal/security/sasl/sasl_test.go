@@ -274,3 +274,20 @@ func FuzzSASLMessages(f *testing.F) {
 		localName(rules, []string{"alice"}, "A", "A")
 	})
 }
+
+// A client can name the files of a listener that it adds. A pipe would block the node, and /dev/zero fill its memory.
+func TestServerReadsOnlySmallRegularFiles(t *testing.T) {
+	large := writeTempFile(t, nil)
+	must.OK(t, os.Truncate(large, 17<<20))
+	for _, file := range []string{os.DevNull, large} {
+		for _, o := range []Options{
+			options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+file+`"`),
+			options(OAuthBearer, " ", "sasl.oauthbearer.jwks.endpoint.url=file://"+file,
+				"sasl.oauthbearer.expected.audience=a", "sasl.oauthbearer.expected.issuer=a"),
+		} {
+			if _, err := OpenServer(o, nil); err == nil || !strings.Contains(err.Error(), "not a regular file") {
+				t.Errorf("%s with %s: got %v", o.Mechanism, file, err)
+			}
+		}
+	}
+}
