@@ -166,11 +166,16 @@ func checkDynamicAdvertised(static *Static, b *Broker) error {
 	return nil
 }
 
-// checkNewProtections rejects a misspelled ssl.client.auth that comes with a change of the listeners. A new listener
-// would otherwise accept clients without a certificate.
-func checkNewProtections(b *Broker, before, next map[string]string) error {
+// checkNewProtections rejects a misspelled ssl.client.auth that comes with a change of the listeners, or that is
+// already stored when a TLS listener is added. The listener would otherwise accept clients without a certificate.
+func checkNewProtections(from, to *Broker, before, next map[string]string) error {
+	addsTLS := slices.ContainsFunc(to.Listeners, func(l Listener) bool {
+		_, exists := findListener(from.Listeners, l.Name)
+		return !exists && l.SecurityProtocol.TLS()
+	})
 	for _, name := range slices.Sorted(maps.Keys(next)) {
-		if reason := uselessProtectionReason(b, name, next[name]); reason != "" && before[name] != next[name] {
+		reason := uselessProtectionReason(to, name, next[name])
+		if reason != "" && (addsTLS || before[name] != next[name]) {
 			return messageError("%s would protect nothing, so correct or remove it: %s", name, reason)
 		}
 	}

@@ -70,8 +70,12 @@ func TestNewListenerWithMisspelledClientAuthIsRejected(t *testing.T) {
 	} {
 		next := addedListener()
 		next[name] = "required"
-		if got := formatResult(ValidateBroker(loadListeners(t), nil, nil, true, next)); !strings.Contains(got, want) {
-			t.Errorf("%s: got %s, want %q", name, got, want)
+		// The setting comes with the listener, or in an earlier request.
+		for _, before := range []map[string]string{nil, {name: "required"}} {
+			got := formatResult(ValidateBroker(loadListeners(t), nil, before, true, next))
+			if !strings.Contains(got, want) {
+				t.Errorf("%s after %v: got %s, want %q", name, before, got, want)
+			}
 		}
 	}
 }

@@ -134,6 +134,8 @@ func (r *TopicRules) Check(principal string, before *TopicState, after TopicStat
 type topicRule struct {
 	name                     string
 	conditions, requirements []comparison
+	// size is the total size of the patterns in the comparisons.
+	size int
 	// err is set if the rule is invalid.
 	err error
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,6 +32,10 @@ const (
 	opMatches = "matches"
 )
 
+// maxRuleSize limits the total size of a rule's patterns, as estimated by saferegexp.Size. The controller serves no
+// other request while it compiles or matches them.
+const maxRuleSize = 32 << 10
+
 // ruleWord matches one word of a rule. A word in double quotes can contain spaces, and is never a keyword.
 var ruleWord = regexp.MustCompile(`"[^"]*"|\S+`)
 
@@ -56,16 +61,16 @@ func (r *topicRule) parse(words []string) (err error) {
 		if then < 0 {
 			return errors.New("'if' needs a 'then'")
 		}
-		if r.conditions, err = parseComparisons(words[1:then]); err != nil {
+		if r.conditions, err = r.parseComparisons(words[1:then]); err != nil {
 			return err
 		}
 		words = words[then+1:]
 	}
-	r.requirements, err = parseComparisons(words)
+	r.requirements, err = r.parseComparisons(words)
 	return err
 }
 
-func parseComparisons(words []string) (all []comparison, _ error) {
+func (r *topicRule) parseComparisons(words []string) (all []comparison, _ error) {
 	for _, part := range splitWords(words, "and") {
 		if len(part) < 3 {
 			return nil, fmt.Errorf("expected a comparison such as 'partitions <= 48', with spaces, but found '%.100s'",
@@ -76,7 +81,7 @@ func parseComparisons(words []string) (all []comparison, _ error) {
 		if c.operator == opIs && operands[0] == "not" {
 			c.operator, operands = opIsNot, operands[1:]
 		}
-		if err := c.parse(operands); err != nil {
+		if err := c.parse(operands, &r.size); err != nil {
 			return nil, fmt.Errorf("in '%.100s': %w", c.text, err)
 		}
 		all = append(all, c)
@@ -95,9 +100,11 @@ func splitWords(words []string, separator string) (parts [][]string) {
 	}
 }
 
-// parse checks the subject and the operator of c, and adds the alternatives in operands.
-func (c *comparison) parse(operands []string) error {
-	add, operators := c.addPattern, []string{opIs, opIsNot, opMatches}
+// parse checks the subject and the operator of c, and adds the alternatives in operands. It adds the size of their
+// patterns to ruleSize.
+func (c *comparison) parse(operands []string, ruleSize *int) error {
+	add := func(word string) error { return c.addPattern(word, ruleSize) }
+	operators := []string{opIs, opIsNot, opMatches}
 	if c.subject != subjectName && c.subject != subjectPrincipal {
 		k, err := subjectKey(c.subject)
 		if err != nil {
@@ -148,7 +155,7 @@ func isNumeric(k *Key) bool { return slices.Contains([]Type{Short, Int, Long, Do
 
 // addPattern adds an alternative for a name or a principal. It rejects patterns that can never match, because such a
 // condition would silently disable its rule.
-func (c *comparison) addPattern(pattern string) error {
+func (c *comparison) addPattern(pattern string, ruleSize *int) error {
 	switch {
 	case c.operator == opMatches:
 	case c.subject == subjectPrincipal && !strings.Contains(pattern, ":") && !strings.HasPrefix(pattern, "*"):
@@ -162,6 +169,14 @@ func (c *comparison) addPattern(pattern string) error {
 	matches, err := saferegexp.CompileFullMatch(pattern)
 	if err != nil {
 		return err
+	}
+	parsed, err := syntax.Parse(pattern, syntax.Perl)
+	if err != nil {
+		return err
+	}
+	*ruleSize += saferegexp.Size(parsed)
+	if *ruleSize > maxRuleSize {
+		return errors.New("the rule is too large: use fewer alternatives or smaller repetition counts")
 	}
 	c.matchers = append(c.matchers, func(v ruleValue) bool { return matches(v.text) })
 	return nil

@@ -193,3 +193,15 @@ func FuzzTopicRule(f *testing.F) {
 		}
 	})
 }
+
+func TestPatternsOfATopicRuleAreLimitedTogether(t *testing.T) {
+	for rule, isValid := range map[string]bool{
+		"name is " + strings.Repeat("shop.orders.* or ", 500) + "x":           true,
+		"name matches " + strings.Repeat(".{999} or ", 50) + "x":              false,
+		strings.Repeat("principal matches .{999} and ", 50) + "replicas is 1": false,
+	} {
+		if err := ValidateTopicRules(false, map[string]string{testRuleKey: rule}); (err == nil) != isValid {
+			t.Errorf("%.40s: got %v", rule, err)
+		}
+	}
+}

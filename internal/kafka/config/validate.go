@@ -356,9 +356,10 @@ func ValidateBroker(
 	if errs := checkConsistency(b, v); len(errs) > 0 {
 		return invalidRequest("requirement failed: %v", errs[0])
 	}
-	err := checkChange(static, ResolveBroker(static, dynDefault, dynBroker), b)
+	current := ResolveBroker(static, dynDefault, dynBroker)
+	err := checkChange(static, current, b)
 	if err == nil && changesListeners {
-		err = errors.Join(checkDynamicAdvertised(static, b), checkNewProtections(b, before, next))
+		err = errors.Join(checkDynamicAdvertised(static, b), checkNewProtections(current, b, before, next))
 	}
 	if err != nil {
 		// Differs from Kafka: if a dynamic configuration is invalid, the response states why. Kafka only logs the
