@@ -125,12 +125,16 @@ func (l *layout) copartition(s *subtopology, c copartition) (notReady *Status) {
 			free, n = append(free, t.Topic), max(n, l.partitionCount(t.Topic))
 		}
 	}
-	for _, topic := range given {
+	for i, topic := range given {
 		n = l.partitionCount(given[0])
-		if l.partitionCount(topic) != n {
+		switch count := l.partitionCount(topic); {
+		case count == n:
+		case len(c.SourceTopics) > 0 && i >= len(c.SourceTopics):
+			return status(IncorrectlyPartitionedTopics, "Number of partitions [%d] of repartition topic [%s] "+
+				"doesn't match number of partitions [%d] of the source topic.", count, topic, n)
+		default:
 			return status(IncorrectlyPartitionedTopics,
-				"Topics %s and %s are joined, but have %d and %d partitions. Repartition one of them before the join.",
-				given[0], topic, n, l.partitionCount(topic))
+				"Following topics do not have the same number of partitions: [{%s=%d, %s=%d}]", given[0], n, topic, count)
 		}
 	}
 	for _, topic := range free {
