@@ -159,11 +159,20 @@ func TestBrokerStartsWithoutAnAddedListenerThatIsBroken(t *testing.T) {
 	if n.Addr("BUSY") != nil || n.Addr("TLS") != nil || n.advertises("BUSY") || n.advertises("TLS") {
 		t.Error("a broken listener is open or advertised")
 	}
+	reported := func() []string {
+		return must.Get(requestReport(t, n.client(), int32(n.shared.nodeID()))).ListenerErrors
+	}
+	if got := reported(); len(got) != 2 || !strings.Contains(got[0], "BUSY") || !strings.Contains(got[1], "TLS") {
+		t.Errorf("the broker reports the errors %q", got)
+	}
 	n.mustAlterSelf("log.retention.ms=86400000")
 	if err := errors.Join(other.Close(), os.Rename(store+".away", store)); err != nil {
 		t.Fatal(err)
 	}
 	must.Eventually(t, "both are back", func() bool { return n.advertises("BUSY") && n.advertises("TLS") })
+	if got := reported(); got != nil {
+		t.Errorf("the broker still reports the errors %q", got)
+	}
 }
 
 func TestUnadvertisedListenerOfTheFileStaysRemoved(t *testing.T) {

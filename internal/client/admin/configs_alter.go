@@ -216,7 +216,8 @@ func (cl *Client) alterConfigs(
 			r := ConfigResource{got.ResourceType, got.ResourceName}
 			if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
 				message := orEmpty(got.ErrorMessage)
-				failed[r] = addKeyHint(client.ExplainError(err, message), message, r.Type, changedKeys(each[r]))
+				err = addListenerHint(client.ExplainError(err, message), message)
+				failed[r] = addKeyHint(err, message, r.Type, changedKeys(each[r]))
 			}
 		}
 	}
@@ -229,6 +230,27 @@ func changedKeys(changes []ConfigChange) []string {
 		names[i] = c.Key
 	}
 	return names
+}
+
+// addListenerHint adds a hint to Kafka's messages for the usual mistakes in a change of listeners.
+func addListenerHint(err error, message string) error {
+	switch {
+	case !errors.Is(err, kerr.InvalidRequest):
+		return err
+	case strings.HasPrefix(message, "Cannot update these configs dynamically") &&
+		strings.Contains(message, "advertised.listeners"):
+		return withHint(err, "to advertise an added listener on a Moldau broker, set moldau.advertised.listeners")
+	case strings.Contains(message, "No security protocol defined for listener"):
+		return withHint(err, "check the name of the listener, and add it to listener.security.protocol.map "+
+			"in the same command")
+	case strings.Contains(message, "Configs cannot be updated dynamically for existing listener"):
+		return withHint(err, "a listener that was added with 'moldau configs' needs no restart: remove it, "+
+			"and add it again with the new settings")
+	case strings.Contains(message, "must be a subset of listeners"),
+		strings.Contains(message, "must only contain values appearing in the 'listeners'"):
+		return withHint(err, "the new value of listeners must also contain the listeners that the broker already has")
+	}
+	return err
 }
 
 // addKeyHint adds a hint to an INVALID_CONFIG error. The hint documents the key that the message names, or suggests a

@@ -22,8 +22,8 @@ type PreparedTransaction struct {
 	PreparedState string `json:"preparedState"`
 }
 
-// PreparedState returns the value of PreparedTransaction.PreparedState for t, or "" unless t is an open transaction
-// with two-phase commit.
+// PreparedState returns the producer ID and epoch of t, separated by a colon. It returns "" if t is not open, or does
+// not use two-phase commit.
 func (t *Transaction) PreparedState() string {
 	if !t.TwoPhaseCommit || t.State != stateOngoing {
 		return ""

@@ -241,6 +241,9 @@ func operationScenarios() []scenario {
 			"offline", func(f *Facts) { f.Health.Healthy, f.Health.Offline = false, []string{"orders-0"} },
 			"health critical", "",
 		},
+		{"a listener that cannot be opened", func(f *Facts) {
+			f.Nodes[1].Report.ListenerErrors = []string{"listener OUT: address already in use"}
+		}, "health critical", "listener OUT: address already in use"},
 		{
 			"an offline directory", func(f *Facts) { f.Nodes[0].Dirs[0].Err = kerr.KafkaStorageError },
 			"health critical, disk-space?", "",

@@ -46,6 +46,17 @@ func checkHealth(e *examination) {
 		if b.Unreachable {
 			e.omitNode(b.NodeID, "the broker is not fenced, but does not respond at "+b.Address())
 		}
+		if b.Report != nil && len(b.Report.ListenerErrors) > 0 {
+			failed := b.Report.ListenerErrors
+			e.report(Finding{
+				Severity: Critical,
+				Summary:  fmt.Sprintf("Broker %d cannot open %s", b.NodeID, human.Count(len(failed), "listener")),
+				Risk:     "The clients of such a listener cannot reach the partitions that this broker leads.",
+				Affected: failed,
+				Hint:     "Fix the cause, or remove the listener. See docs/operations/listeners.md.",
+				Command:  describeNodeCommand(&b),
+			})
+		}
 		for _, dir := range b.Dirs {
 			if dir.Err != nil {
 				e.report(Finding{

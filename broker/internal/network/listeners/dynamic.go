@@ -51,11 +51,11 @@ type Dynamic struct {
 	config  atomic.Pointer[config.Broker]
 	sockets atomic.Pointer[Set]
 	wake    chan struct{} // wake makes Run compare the listeners with the configuration. Its capacity is 1.
+	// failures holds the last error of each listener that cannot be opened, by name. Run replaces the whole map.
+	failures atomic.Pointer[map[string]string]
 
-	// Only Run uses the following maps. Their keys are listener names.
+	// open holds the open listeners by name. Only Run uses it.
 	open map[string]*openListener
-	// failures holds the last error of each listener that cannot be opened, so that it is logged only once.
-	failures map[string]string
 }
 
 // openListener is a dynamic listener that accepts connections.
@@ -71,9 +71,8 @@ type openListener struct {
 
 // NewDynamic returns a Dynamic that follows the static configuration until Follow is called.
 func NewDynamic(o DynamicOptions) *Dynamic {
-	d := &Dynamic{
-		o: o, wake: make(chan struct{}, 1), open: map[string]*openListener{}, failures: map[string]string{},
-	}
+	d := &Dynamic{o: o, wake: make(chan struct{}, 1), open: map[string]*openListener{}}
+	d.failures.Store(new(map[string]string))
 	d.config.Store(o.Static.Broker)
 	d.sockets.Store(new(Set))
 	return d
@@ -81,6 +80,16 @@ func NewDynamic(o DynamicOptions) *Dynamic {
 
 // Sockets returns the sockets of the dynamic listeners that are open.
 func (d *Dynamic) Sockets() Set { return *d.sockets.Load() }
+
+// Failures returns a sorted message for each configured listener that is invalid or cannot be opened.
+func (d *Dynamic) Failures() []string {
+	messages := slices.Collect(maps.Values(*d.failures.Load()))
+	for _, err := range d.config.Load().ListenerErrors {
+		messages = append(messages, err.Error())
+	}
+	slices.Sort(messages)
+	return messages
+}
 
 // Check returns an error if the broker cannot open a listener that the configuration next adds.
 //
@@ -142,7 +151,7 @@ func (d *Dynamic) Run(ctx context.Context, server *network.Server, advertise fun
 		d.openMissing(ctx, b, server)
 		advertise(d.advertised(b))
 		var retry <-chan time.Time
-		if len(d.failures) > 0 {
+		if len(*d.failures.Load()) > 0 {
 			retry = time.After(retries.Next(reopenBackoff))
 		} else {
 			retries.Reset()
@@ -177,21 +186,21 @@ func (d *Dynamic) closeOutdated(b *config.Broker, server *network.Server) {
 }
 
 func (d *Dynamic) openMissing(ctx context.Context, b *config.Broker, server *network.Server) {
-	failures := map[string]string{}
+	logged, failures := *d.failures.Load(), map[string]string{}
 	for _, l := range d.o.Static.DynamicListeners(b.Listeners) {
 		if d.open[l.Name] != nil {
 			continue
 		}
 		if err := d.start(ctx, b, l, server); err != nil && ctx.Err() == nil {
 			failures[l.Name] = err.Error()
-			if d.failures[l.Name] != err.Error() {
+			if logged[l.Name] != err.Error() {
 				d.o.Logger.Error("Cannot open a listener; the broker runs without it and keeps trying",
 					"listener", l.Name, "error", err,
 					"hint", "fix the cause, or remove the listener from the dynamic value of listeners")
 			}
 		}
 	}
-	d.failures = failures
+	d.failures.Store(&failures)
 }
 
 func (d *Dynamic) start(ctx context.Context, b *config.Broker, l config.Listener, server *network.Server) error {

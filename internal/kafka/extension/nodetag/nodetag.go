@@ -40,6 +40,8 @@ type Report struct {
 	Access       Access        `json:"access"`
 	// ShareSkips counts the records that share groups have skipped on a broker since it started.
 	ShareSkips []Skip `json:"shareSkips,omitempty"`
+	// ListenerErrors has one message for each listener that the broker is configured to have, but cannot open.
+	ListenerErrors []string `json:"listenerErrors,omitempty"`
 }
 
 // Skip counts the records that were skipped for one reason.

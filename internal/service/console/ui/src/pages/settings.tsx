@@ -32,6 +32,10 @@ function value(s: Setting) {
 export function Settings({ kind, name }: { kind: string; name: string }) {
   const describe = command("configs describe", [kind, name], { all: true, doc: true });
   const rank = (s: Setting) => (s.source === kind ? 0 : s.source === "default" ? 2 : 1);
+  // A topic rule is listed among the settings of each broker, but can be set only for the whole cluster.
+  const isRule = (s: Setting) => s.key.startsWith("moldau.topic.rule.");
+  const resource = (s: Setting) => [kind, isRule(s) ? "default" : name];
+  const canUnset = (s: Setting) => s.source === (isRule(s) ? "broker default" : kind);
   return (
     <Show of={useCommand<{ configs: Setting[] }>(describe, 0)}>
       {({ configs }) => (
@@ -44,16 +48,16 @@ export function Settings({ kind, name }: { kind: string; name: string }) {
                   name="set"
                   title={`Change ${s.key}`}
                   submit="Set"
-                  command={(v) => command("configs set", [kind, name, `${s.key}=${v.value}`])}
+                  command={(v) => command("configs set", [...resource(s), `${s.key}=${v.value}`])}
                 >
                   <p>{description(s)}</p>
                   <Field label="Value" name="value" value={s.value ?? ""} />
                 </Action>
                 <Action
                   name="unset"
-                  title={`Reset ${s.key} to its default`}
+                  title={isRule(s) ? `Delete ${s.key} from the cluster` : `Reset ${s.key} to its default`}
                   submit="Unset"
-                  command={() => command("configs unset", [kind, name, s.key])}
+                  command={() => command("configs unset", [...resource(s), s.key])}
                 />
               </>
             ))}
@@ -82,7 +86,7 @@ export function Settings({ kind, name }: { kind: string; name: string }) {
                 ">Actions",
                 (s) => (
                   <>
-                    {s.source === kind && (
+                    {canUnset(s) && (
                       <ActionLink action="unset" on={s.key} class="button quiet" label={`Unset ${s.key}`}>
                         Unset
                       </ActionLink>
