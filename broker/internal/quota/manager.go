@@ -205,8 +205,8 @@ func (m *Manager) TryRecordMutation(c rate.Client, partitions int) time.Duration
 	})
 }
 
-// minConnectionHold is the shortest time for which a rejected connection is held. Kafka closes such connections about
-// this often. With a shorter time, a client that reconnects at once makes up to twice as many attempts as its quota.
+// minConnectionHold is the shortest time for which a rejected connection is held. Kafka holds it about as long. With a
+// shorter time, a client that reconnects at once could make twice as many attempts as its quota allows.
 const minConnectionHold = 500 * time.Millisecond
 
 // RecordConnection records a new connection from an IP address and returns 0. If the connection exceeds the address's

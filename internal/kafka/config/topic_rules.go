@@ -175,8 +175,8 @@ func (c *comparison) holds(v ruleValue) bool {
 	return matches != (c.operator == opIsNot)
 }
 
-// isNoWorse reports whether a value that fails the comparison is unchanged, or lies between an earlier value that also
-// failed and an allowed value.
+// isNoWorse reports whether a change is acceptable although the new value fails the comparison. That is so if the value
+// is unchanged, or if the old value also failed and the new value has moved towards an allowed one.
 func (c *comparison) isNoWorse(before, after ruleValue) bool {
 	if before.text == after.text {
 		return true

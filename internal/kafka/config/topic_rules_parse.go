@@ -153,6 +153,9 @@ func (c *comparison) addPattern(pattern string) error {
 	case c.operator == opMatches:
 	case c.subject == subjectPrincipal && !strings.Contains(pattern, ":") && !strings.HasPrefix(pattern, "*"):
 		return errors.New("a principal starts with its type, as in User:alice")
+	case c.subject == subjectPrincipal && !strings.HasPrefix(pattern, "User:") &&
+		strings.HasPrefix(strings.ToLower(pattern), "user:"):
+		return errors.New("the type of a principal is case-sensitive, as in User:alice")
 	case c.subject == subjectName && kafka.ValidateTopicName(strings.ReplaceAll(pattern, "*", "x")) != nil:
 		return errors.New("expected a topic name, in which * stands for any text; " +
 			"use 'matches' for a regular expression")

@@ -122,6 +122,7 @@ func TestInvalidTopicRulesAreRejected(t *testing.T) {
 		"name is [a-z]+":                 "use 'matches'",
 		"name matches (":                 "missing closing )",
 		"principal is alice":             "User:alice",
+		"principal is user:alice":        "case-sensitive",
 		"retention.mss <= 1":             "did you mean retention.ms?",
 		"internal.segment.bytes >= 1":    "or a topic setting",
 		"retention.ms <= 1GiB":           "Not a number",
