@@ -92,6 +92,9 @@ func (c *Core) brokersWithReplicas() map[kafka.NodeID]bool {
 // default.replication.factor is above 1, or a user topic has several replicas. Otherwise a second broker may be
 // temporary, so internal topics get no replicas on it. They would become unavailable if that broker were removed while
 // it is the last member of an ISR.
+//
+// With tiered storage, it is enough that several brokers have partitions. The remote records of all brokers would
+// otherwise depend on the one disk that has __remote_log_metadata.
 func (c *Core) reliesOnSeveralBrokers() bool {
 	if len(c.voters) > 1 || c.options.Config.Broker.DefaultReplicationFactor > 1 {
 		return true
@@ -101,7 +104,7 @@ func (c *Core) reliesOnSeveralBrokers() bool {
 			return true
 		}
 	}
-	return false
+	return c.image.Topic(kafka.RemoteLogMetadataTopic) != nil && len(c.brokersWithReplicas()) > 1
 }
 
 func (c *Core) isInternalTopic(topic string) bool {

@@ -93,6 +93,24 @@ func TestTransactionLogGainsReplicasWhenFirstReplicatedTopicIsCreated(t *testing
 	b.expectTransactionLog(3, 2)
 }
 
+func TestRemoteLogMetadataGainsReplicasWhenSecondBrokerGetsPartitions(t *testing.T) {
+	b := grownTransactionLog(t, 1)
+	create := b.operations()["create-topics"]
+	create(`{"Topics": [{"Topic": "__remote_log_metadata", "NumPartitions": 1, "ReplicationFactor": 3}]}`)
+	want := func(replicas int) {
+		t.Helper()
+		if p := b.image.Topic(kafka.RemoteLogMetadataTopic).Partition(0); len(p.Replicas) != replicas {
+			t.Errorf("want %d replicas: %s", replicas, show(p))
+		}
+	}
+	b.join(2)
+	b.join(3)
+	want(1)
+	create(`{"Topics": [{"Topic": "t", "NumPartitions": 3, "ReplicationFactor": 1}]}`)
+	b.catchUp()
+	want(3)
+}
+
 func TestTransactionLogWithAddedReplicasSurvivesLossOfAnyBroker(t *testing.T) {
 	for brokers, minISR := range map[int32]int{2: 1, 3: 2} {
 		for victim := range kafka.NodeID(brokers) {
