@@ -9,6 +9,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/tables"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/service"
@@ -24,6 +25,8 @@ func (b *brokerServer) startTables(context.Context) error {
 		TopicConfig: s.settings.Topic,
 		HasWriter:   s.cfg.hooks.Services.Has(service.Iceberg),
 		Logger:      s.logger,
+		// The transaction coordinator starts later, but before the first metadata adds a table.
+		AwaitsSecondPhase: func(tp kafka.TopicPartition) bool { return b.transactions.AwaitsSecondPhase(tp) },
 	}
 	if b.tier != nil {
 		o.Store = s.store

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -46,6 +47,41 @@ func TestPreparedTransactionSurvivesFailuresAndExpiration(t *testing.T) {
 	}, unstableVersions, twoPhaseCommit,
 		"transactional.id.expiration.ms=5000", "transaction.remove.expired.transaction.cleanup.interval.ms=5000",
 		"producer.id.expiration.ms=5000", "producer.id.expiration.check.interval.ms=5000")
+}
+
+func TestPreparedTransactionCommitsDespiteLostCommitMarker(t *testing.T) {
+	t.Parallel()
+	onThreeBrokers(t, func(x *txnFixture) {
+		t, operator := x.t, admin.New(x.client(), admin.Options{})
+		x.begin()
+		prepared, err := operator.PrepareTransaction(t.Context(), "x")
+		must.OK(t, err)
+		// The coordinator does not retry a marker after this error.
+		x.leader.Inject(moldautest.Fault{Error: "INVALID_PRODUCER_EPOCH"}, "WriteTxnMarkers")
+		must.OK(t, operator.CommitTransaction(t.Context(), *prepared))
+		newTxnFixture(t, x.client) // The application starts its next producer.
+		x.wantRead(cleanupInterval+time.Second, "inside", "behind")
+	}, unstableVersions, twoPhaseCommit)
+}
+
+func TestRepeatedCommitTellsCommittedTransactionFromAbortedOne(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		x, _ := startForTwoPhaseCommit(t, unstableVersions, twoPhaseCommit)
+		operator := admin.New(x.client(), admin.Options{})
+		for _, commit := range []bool{true, false} {
+			x.begin()
+			prepared, err := operator.PrepareTransaction(t.Context(), "x")
+			must.OK(t, err)
+			if commit {
+				must.OK(t, operator.CommitTransaction(t.Context(), *prepared))
+			}
+			x = newTxnFixture(t, x.client) // A new producer aborts an open transaction.
+			if err := operator.CommitTransaction(t.Context(), *prepared); (err == nil) != commit {
+				t.Errorf("committed: %t, but the repeated commit returns %v", commit, err)
+			}
+		}
+	})
 }
 
 // startForTwoPhaseCommit starts a node. The returned function sends it an InitProducerId request of version 6 for the

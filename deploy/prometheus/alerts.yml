@@ -482,6 +482,17 @@ groups:
             The consumers skip these records, or fail with auto.offset.reset=none.
   - name: moldau-clients
     rules:
+      - alert: MoldauLateTransaction
+        expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaulatetransaction
+          summary: >-
+            A transaction has held back {{ $value }} partitions on {{ $labels.instance }} for too long: run
+            'moldau transactions find-hanging'
+          description: >-
+            Consumers with read_committed, mirrors, SQL and Iceberg tables get no later records from these partitions.
       - alert: MoldauGroupLagGrows
         expr: >-
           max by (instance, group, topic) (moldau_group_lag_seconds) > 300

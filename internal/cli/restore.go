@@ -88,6 +88,10 @@ func printRestored(env *cmdline.Env, r *restorepoint.Report) error {
 	if len(r.FewerReplicas) > 0 {
 		facts.Add("Fewer replicas", env.Warn(strings.Join(r.FewerReplicas, ", ")))
 	}
+	if len(r.AbortedPrepared) > 0 {
+		facts.Add("Aborted transactions", env.Warn(strings.Join(r.AbortedPrepared, ", "))+
+			"; they were part of a two-phase commit, so their applications may have committed")
+	}
 	if r.HasConnectors {
 		facts.Add("Connectors", env.Warn("stopped")+"; start one with 'moldau connectors resume NAME'")
 	}

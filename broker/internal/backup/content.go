@@ -51,6 +51,7 @@ func readContent(ctx context.Context, catalog *restorepoint.Catalog, m *restorep
 		c.partitions = append(c.partitions, p.partitions...)
 		c.groups = append(c.groups, p.groups...)
 		c.schemas = append(c.schemas, p.schemas...)
+		c.prepared = append(c.prepared, p.prepared...)
 	}
 	c.dropUncovered()
 	return c, nil
@@ -239,6 +240,9 @@ func replicationFactor(image *metadata.Image, topic string) int {
 // report describes the restore of the point into a cluster with the given metadata.
 func (c *content) report(restored *metadata.Image) *restorepoint.Report {
 	r := &restorepoint.Report{Point: c.RestorePoint}
+	for _, t := range c.prepared {
+		r.AbortedPrepared = append(r.AbortedPrepared, t.String())
+	}
 	for t := range c.image.Topics() {
 		r.HasQueries = r.HasQueries || strings.HasPrefix(t.Name, kafka.SQLPrefix)
 		if !isRebuilt(t.Name) && replicationFactor(restored, t.Name) < replicationFactor(c.image, t.Name) {

@@ -7,6 +7,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -16,7 +17,18 @@ type part struct {
 	groups     []group.Saved
 	// schemas holds the partitions of _schemas, which is not tiered.
 	schemas []copiedPartition
+	// prepared lists the open transactions with two-phase commit that the broker coordinated at the cut.
+	prepared []preparedTxn
 }
+
+// preparedTxn identifies a transaction with two-phase commit.
+type preparedTxn struct {
+	id string
+	txnstate.Producer
+}
+
+// String returns the transactional ID and the prepared state.
+func (t preparedTxn) String() string { return fmt.Sprintf("%q (%d:%d)", t.id, t.ID, t.Epoch) }
 
 // copiedPartition holds all records of a partition, without their offsets.
 type copiedPartition struct {
@@ -54,7 +66,13 @@ func (p *part) code(c *flex.Codec) {
 		flex.Array(c, &copied.records, 11, func(r *copiedRecord) { r.code(c) })
 		c.Tags()
 	})
-	c.Tags()
+	c.Tags(flex.Tagged(0, len(p.prepared) > 0, func() {
+		flex.Array(c, &p.prepared, 11, func(t *preparedTxn) {
+			c.String(&t.id)
+			c.Int64((*int64)(&t.ID))
+			c.Int16((*int16)(&t.Epoch))
+		})
+	}))
 }
 
 func codePartition(c *flex.Codec, p *tiering.CutPartition) {

@@ -463,6 +463,10 @@ func (r restorer) finish(ctx context.Context, image *metadata.Image) *restorepoi
 		log.Warn("The restored connectors are stopped, and the restored SQL queries are paused",
 			"hint", "when they no longer run in the old cluster, use 'moldau connectors resume NAME' and RESUME ALL")
 	}
+	for _, t := range report.AbortedPrepared {
+		log.Warn("The restore has aborted a transaction that was part of a two-phase commit", "transaction", t,
+			"hint", "if its application has stored this prepared state, write the transaction's records again")
+	}
 	if len(report.FewerReplicas) > 0 {
 		log.Warn("Some topics have fewer replicas than before, because the cluster has too few brokers",
 			"topics", abbreviate(report.FewerReplicas),

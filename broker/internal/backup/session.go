@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -88,9 +89,10 @@ type session struct {
 	// idle ends the session after sessionTimeout.
 	idle *time.Timer
 
-	groups []group.Saved
-	hold   *txn.CommitHold
-	cut    *tiering.Cut
+	groups   []group.Saved
+	prepared []preparedTxn
+	hold     *txn.CommitHold
+	cut      *tiering.Cut
 	// image is the metadata that the broker had applied at the cut.
 	image  *metadata.Image
 	upload *upload
@@ -201,7 +203,9 @@ func (s *session) take(ctx context.Context, args StepArgs) (_ StepResult, err er
 		s.groups, err = append(shares, commits...), cmp.Or(commitsErr, sharesErr)
 	case stepCut:
 		s.image = s.opts.Replicas.Image()
-		err = s.cut.FixEnds()
+		if err = s.cut.FixEnds(); err == nil {
+			err = s.listPrepared(ctx)
+		}
 	case stepRelease:
 		if !s.hold.Release() {
 			err = fmt.Errorf("the brokers needed more than %v to agree on the offsets", holdLease)
@@ -210,6 +214,18 @@ func (s *session) take(ctx context.Context, args StepArgs) (_ StepResult, err er
 		return s.pollUpload(ctx)
 	}
 	return StepResult{}, err
+}
+
+// listPrepared notes the open transactions with two-phase commit. A restore aborts them although their applications may
+// have decided to commit, so it must name them. None of them can commit during the hold.
+func (s *session) listPrepared(ctx context.Context) error {
+	listing, err := s.opts.Transactions.List(ctx, func(t *txnstate.Transaction) bool {
+		return t.State == txnstate.Ongoing && t.IsTwoPhase()
+	})
+	for _, r := range listing.Records {
+		s.prepared = append(s.prepared, preparedTxn{r.TransactionalID, r.Producer})
+	}
+	return err
 }
 
 // pollUpload starts the upload unless it is running, and waits briefly for its result.
@@ -235,7 +251,7 @@ func (s *session) pollUpload(ctx context.Context) (StepResult, error) {
 
 // writePart uploads the records below the cut, and then this broker's part of the point.
 func (s *session) writePart(ctx context.Context, progress func(done, total int)) (result StepResult, err error) {
-	p := part{groups: s.groups}
+	p := part{groups: s.groups, prepared: s.prepared}
 	if p.schemas, err = s.copySchemas(ctx); err != nil {
 		return result, err
 	}

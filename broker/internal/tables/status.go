@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"slices"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -32,6 +33,7 @@ func (m *Manager) Status(name string) (Status, bool) {
 	} else if p.Err != nil {
 		s.Error = p.Err.Error()
 	}
+	isHeldBack := false
 	for index, r := range m.replicas(topic) {
 		held := r.Log().IsRetentionHeld()
 		s.RetentionHeld = s.RetentionHeld || held
@@ -39,6 +41,7 @@ func (m *Manager) Status(name string) (Status, bool) {
 		if !ok {
 			continue
 		}
+		isHeldBack = isHeldBack || m.opts.AwaitsSecondPhase(r.TopicPartition())
 		end := tableEnd(&p, index, r)
 		lag := int64(max(led.Stable-max(end, led.Start), 0))
 		s.LedPartitions, s.LagRecords = s.LedPartitions+1, s.LagRecords+lag
@@ -46,6 +49,10 @@ func (m *Manager) Status(name string) (Status, bool) {
 			Partition: index, Leader: int32(m.opts.NodeID), LeaderEpoch: int32(led.LeaderEpoch),
 			TableOffset: int64(end), StableOffset: int64(led.Stable), LagRecords: lag, RetentionHeld: held,
 		})
+	}
+	if isHeldBack {
+		s.Warnings = append(slices.Clip(s.Warnings), "The table waits for a transaction with two-phase commit, "+
+			"and the lag omits the records behind it. 'moldau transactions find-hanging' names the transaction.")
 	}
 	if s.LagRecords > 0 && !p.CompleteAt.IsZero() {
 		s.LagMs = max(time.Since(p.CompleteAt).Milliseconds(), 0)

@@ -33,6 +33,8 @@ type Options struct {
 	CheckWritable func() error
 	Config        func() *config.Broker
 	TopicConfig   func(topic string) *config.Topic
+	// AwaitsSecondPhase reports whether a transaction without a timeout holds back a partition that the broker leads.
+	AwaitsSecondPhase func(kafka.TopicPartition) bool
 	// HasWriter is true if the program includes the table writer.
 	HasWriter bool
 	Logger    *slog.Logger

@@ -52,8 +52,13 @@ func (s *Service) scanOpenTransactions(ctx context.Context) {
 				late[tp] = true
 			}
 		}
-		s.Stats.LatePartitions.Store(int64(len(late)))
+		if n := int64(len(late)); s.Stats.LatePartitions.Swap(n) < n {
+			s.opts.Logger.Warn("Transactions have been open for longer than transaction.max.timeout.ms, and hold back "+
+				"read_committed consumers, mirrors, SQL and tables",
+				"partitions", n, "hint", "run moldau transactions find-hanging")
+		}
 		if len(suspects) == 0 {
+			s.awaitingCommit.Store(nil)
 			continue
 		}
 		if err := s.endHanging(ctx, suspects); err != nil && len(late) > 0 && ctx.Err() == nil {
@@ -62,6 +67,13 @@ func (s *Service) scanOpenTransactions(ctx context.Context) {
 				"hint", "run moldau transactions find-hanging")
 		}
 	}
+}
+
+// AwaitsSecondPhase reports whether this broker leads the partition, and has found the same transaction with two-phase
+// commit open there in its last two scans.
+func (s *Service) AwaitsSecondPhase(tp kafka.TopicPartition) bool {
+	partitions := s.awaitingCommit.Load()
+	return partitions != nil && (*partitions)[tp]
 }
 
 // maxSpeedup controls how much more often the broker scans for hanging transactions after a leader election. The scan
@@ -121,19 +133,22 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 		return err
 	}
 	var hanging []Markers
+	awaitingCommit := map[kafka.TopicPartition]bool{}
 	for o, e := range suspects {
-		t := known[e.ProducerID]
-		if t != nil && t.Has(o.tp) && t.Epoch >= e.ProducerEpoch {
+		t, writer := known[e.ProducerID], txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}
+		if t != nil && t.ID == writer.ID && t.Has(o.tp) && t.Epoch >= writer.Epoch {
+			awaitingCommit[o.tp] = awaitingCommit[o.tp] || t.IsTwoPhase()
 			continue
 		}
 		hanging = append(hanging, Markers{Partitions: []kafka.TopicPartition{o.tp}, Marker: coordinator.Marker{
 			Producer: txnstate.Producer{ID: e.ProducerID, Epoch: txnstate.FencingEpoch(e.ProducerEpoch)},
 			// End the hanging transaction with a commit marker only if the coordinator committed it, which means that
 			// the original marker was lost. Otherwise abort it.
-			Committed:        t != nil && t.IsCommitted(txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}),
+			Committed:        t != nil && t.IsCommitted(writer, o.tp),
 			CoordinatorEpoch: max(e.CoordinatorEpoch, 0), IfUnchanged: &e,
 		}})
 	}
+	s.awaitingCommit.Store(&awaitingCommit)
 	for i, failures := range s.WriteMarkers(ctx, hanging) {
 		m := hanging[i]
 		if len(failures) == 0 {
@@ -183,7 +198,7 @@ func (s *Service) queryCoordinators(
 			// __transaction_state partition.
 			if topic.Partition(kafka.CoordinatorPartition(r.TransactionalID,
 				int32(topic.NumPartitions()))).Leader == broker {
-				known[r.ID] = r.Transaction
+				known[r.ID], known[r.LastKeptCommit().ID] = r.Transaction, r.Transaction
 			}
 		}
 	}
@@ -194,7 +209,9 @@ func (s *Service) fetchListing(
 	ctx context.Context, broker kafka.NodeID, producers map[kafka.ProducerID]bool,
 ) (l Listing, err error) {
 	if broker == s.opts.NodeID {
-		return s.List(ctx, func(t *txnstate.Transaction) bool { return producers[t.ID] })
+		return s.List(ctx, func(t *txnstate.Transaction) bool {
+			return producers[t.ID] || producers[t.LastKeptCommit().ID]
+		})
 	}
 	req := kmsg.NewPtrListTransactionsRequest()
 	req.UnknownTags.Set(extension.TransactionListingTag, nil)

@@ -70,6 +70,8 @@ type Service struct {
 	elected chan struct{}
 	// hold is the latest hold of commits. It is nil before the first backup.
 	hold atomic.Pointer[CommitHold]
+	// awaitingCommit holds the results of AwaitsSecondPhase. It may be nil.
+	awaitingCommit atomic.Pointer[map[kafka.TopicPartition]bool]
 
 	mu      sync.Mutex // mu guards stopped, and ensures that no task starts after stopped is set.
 	stopped bool

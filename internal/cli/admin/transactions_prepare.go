@@ -14,7 +14,8 @@ func (t *commandGroup) newTransactionsPrepare() *cobra.Command {
 		Use:   "prepare ID",
 		Short: "Keep an open transaction for a two-phase commit",
 		Long: `Prepare the open transaction of a transactional id for a two-phase commit (KIP-939), and
-print its prepared state. The producer must have flushed its records, and is fenced.
+print its prepared state. The producer must have flushed its records, and must write no
+more. It can no longer commit or abort the transaction.
 
 The transaction no longer times out. It holds back read_committed consumers until you
 commit or abort it, or until a new producer with the same transactional id aborts it.
@@ -44,8 +45,8 @@ func (t *commandGroup) newTransactionsCommit() *cobra.Command {
 		Use:   "commit ID PREPARED-STATE",
 		Short: "Commit a prepared transaction",
 		Long: `Commit a transaction that was prepared for a two-phase commit (KIP-939). Pass the
-prepared state that the application has stored with its decision to commit. If the open
-transaction has another prepared state, the command fails and changes nothing.
+prepared state that the application has stored with its decision to commit. The command can
+be repeated. It fails and changes nothing if that transaction was aborted or lost.
 
 At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 		Example:           `  moldau transactions commit billing-1 4000:17`,

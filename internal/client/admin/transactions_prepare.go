@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -35,8 +36,9 @@ func preparedState(producerID int64, epoch int16) string {
 	return fmt.Sprintf("%d:%d", producerID, epoch)
 }
 
-// PrepareTransaction fences the producer of a transactional ID, and keeps its open transaction without a timeout. The
-// producer must have flushed its records. The call can be repeated, and then returns the same result.
+// PrepareTransaction keeps the open transaction of a transactional ID without a timeout, and prevents its producer from
+// ending it. The producer must have flushed its records and must write no more, because the partitions that are in the
+// transaction still accept them. The call can be repeated, and then returns the same result.
 func (cl *Client) PrepareTransaction(ctx context.Context, id string) (_ *PreparedTransaction, err error) {
 	defer convertError(&err)
 	t, err := cl.readOngoingTransaction(ctx, id, "prepared")
@@ -49,25 +51,19 @@ func (cl *Client) PrepareTransaction(ctx context.Context, id string) (_ *Prepare
 	return &PreparedTransaction{id, preparedState(t.ProducerID, t.ProducerEpoch)}, nil
 }
 
-// CommitTransaction commits a prepared transaction. It changes nothing if the transactional ID has another transaction
-// open, or none.
+// CommitTransaction commits a prepared transaction. It also succeeds if that transaction is the last prepared one that
+// was committed, so that an application can tell a commit from a loss. It never changes another transaction.
 func (cl *Client) CommitTransaction(ctx context.Context, prepared PreparedTransaction) (err error) {
 	defer convertError(&err)
 	id := prepared.TransactionalID
-	t, err := cl.readOngoingTransaction(ctx, id, "committed")
-	switch {
-	case err != nil:
+	t, err := cl.readTransaction(ctx, id)
+	if err != nil {
 		return err
-	case !t.TwoPhaseCommit:
-		return withHint(fmt.Errorf("the transaction of %q is not prepared, so its producer may still be writing", id),
-			"after the producer has flushed its records, run 'moldau transactions prepare %s'", human.ShellQuote(id))
-	case t.PreparedState() != prepared.PreparedState:
-		return withHint(fmt.Errorf("the open transaction of %q is %s, not %s",
-			id, t.PreparedState(), prepared.PreparedState),
-			"if the application has not stored %s, run 'moldau transactions abort %s'",
-			t.PreparedState(), human.ShellQuote(id))
 	}
-	owner, err := cl.keepTransaction(ctx, t)
+	if open := t.PreparedState(); open == "" || open != prepared.PreparedState {
+		return cl.checkCommitted(ctx, &t, prepared.PreparedState)
+	}
+	owner, err := cl.keepTransaction(ctx, &t)
 	if err == nil {
 		err = client.ExplainError(cl.retryCoordinator(ctx, func() error {
 			req := kmsg.EndTxnRequest{
@@ -84,6 +80,52 @@ func (cl *Client) CommitTransaction(ctx context.Context, prepared PreparedTransa
 		return fmt.Errorf("commit the transaction of %q: %w", id, err)
 	}
 	return nil
+}
+
+// checkCommitted returns an error unless the last prepared transaction that was committed under the ID of t has the
+// given prepared state.
+func (cl *Client) checkCommitted(ctx context.Context, t *Transaction, state string) error {
+	id := t.TransactionalID
+	committed, err := cl.lastKeptCommit(ctx, id)
+	switch {
+	case err != nil:
+		return fmt.Errorf("describe %q: %w", id, client.ExplainError(err, ""))
+	case committed != "" && committed == state:
+		return nil
+	case t.State == stateOngoing && preparedState(t.ProducerID, t.ProducerEpoch) == state:
+		return withHint(fmt.Errorf("the transaction of %q is not prepared, so its producer may still be writing", id),
+			"after the producer has flushed its records, run 'moldau transactions prepare %s'", human.ShellQuote(id))
+	}
+	return withHint(
+		fmt.Errorf("the transaction %s of %q is neither open nor the last one that was committed", state, id),
+		"if the application has stored no later prepared state, it was aborted or lost: write its records again")
+}
+
+// lastKeptCommit returns the prepared state of the last prepared transaction that was committed, or "".
+func (cl *Client) lastKeptCommit(ctx context.Context, id string) (state string, _ error) {
+	req := kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}}
+	req.UnknownTags.Set(extension.KeptCommitTag, nil)
+	err := cl.retryCoordinator(ctx, func() error {
+		// kgo would drop the tag when it routes the request.
+		found := cl.kadm.FindTxnCoordinators(ctx, id)[id]
+		if found.Err != nil {
+			return found.Err
+		}
+		resp, err := cl.kgo.Broker(int(found.NodeID)).RetriableRequest(ctx, &req)
+		if err != nil {
+			return err
+		}
+		for _, d := range resp.(*kmsg.DescribeTransactionsResponse).TransactionStates {
+			err = kerr.ErrorForCode(d.ErrorCode)
+			d.UnknownTags.Each(func(tag uint32, content []byte) {
+				if tag == extension.KeptCommitTag {
+					state = string(content)
+				}
+			})
+		}
+		return err
+	})
+	return state, err
 }
 
 // keepTransaction makes this client the owner of the open transaction t, and removes its timeout. It fails if t is no

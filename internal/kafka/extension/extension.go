@@ -14,6 +14,10 @@ const (
 	// ListOffsets. Package observed defines the payloads.
 	DiagnosticsTag = 20_000
 
+	// KeptCommitTag carries the prepared state of a transactional ID's last kept transaction that was committed
+	// (KIP-939) in DescribeTransactions. The payload is text: the producer ID, a colon, and the epoch.
+	KeptCommitTag = 20_160
+
 	// CleanerStatusTag carries the compaction status of partitions in DescribeLogDirs. Package cleanertag defines the
 	// payload.
 	CleanerStatusTag = 0x4d43

@@ -54,6 +54,8 @@ type Report struct {
 	Point storetag.RestorePoint
 	// FewerReplicas lists the topics whose replication factor was lowered to the number of brokers.
 	FewerReplicas []string
+	// AbortedPrepared has the transactional ID and the prepared state of each open transaction with two-phase commit.
+	AbortedPrepared []string
 	// HasConnectors and HasQueries are true if the nodes' Connect workers and SQL engines have state in the point.
 	HasConnectors, HasQueries bool
 }

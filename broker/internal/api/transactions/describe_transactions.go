@@ -2,11 +2,13 @@ package transactions
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -18,11 +20,11 @@ func (h *Handlers) DescribeTransactions(
 	ctx context.Context, rc *request.Context, req *kmsg.DescribeTransactionsRequest,
 ) (*kmsg.DescribeTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
-	seen := map[string]bool{}
+	seen, withKeptCommit := map[string]bool{}, hasTag(&req.UnknownTags, extension.KeptCommitTag)
 	for _, id := range req.TransactionalIDs {
 		if !seen[id] {
 			seen[id] = true
-			d, err := h.describe(ctx, rc, id)
+			d, err := h.describe(ctx, rc, id, withKeptCommit)
 			d.TransactionalID, d.ErrorCode = id, protocol.Code(err)
 			resp.TransactionStates = append(resp.TransactionStates, d)
 		}
@@ -31,7 +33,7 @@ func (h *Handlers) DescribeTransactions(
 }
 
 func (h *Handlers) describe(
-	ctx context.Context, rc *request.Context, id string,
+	ctx context.Context, rc *request.Context, id string, withKeptCommit bool,
 ) (d kmsg.DescribeTransactionsResponseTransactionState, err error) {
 	if err := rc.Authorize(kmsg.ACLOperationDescribe, request.TransactionalID(id)); err != nil {
 		return d, err
@@ -45,6 +47,9 @@ func (h *Handlers) describe(
 	d.StartTimestamp = t.StartMs
 	d.ProducerID = int64(t.ID)
 	d.ProducerEpoch = int16(t.Epoch)
+	if p := t.LastKeptCommit(); withKeptCommit && p.ID >= 0 {
+		d.UnknownTags.Set(extension.KeptCommitTag, fmt.Appendf(nil, "%d:%d", p.ID, p.Epoch))
+	}
 	for topic, partitions := range txnstate.ByTopic(t.Partitions) {
 		if rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) {
 			d.Topics = append(d.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{

@@ -27,17 +27,15 @@ func (h *Handlers) ListTransactions(
 	states := setOf(req.StateFilters)
 	producers := setOf(req.ProducerIDFilters)
 	nowMs := time.Now().UnixMilli()
+	fromBroker := hasTag(&req.UnknownTags, extension.TransactionListingTag)
 	listing, err := h.Transactions.List(ctx, func(t *txnstate.Transaction) bool {
-		return (len(states) == 0 || states[t.State.String()]) && (len(producers) == 0 || producers[int64(t.ID)]) &&
+		hasProducer := producers[int64(t.ID)] || fromBroker && producers[int64(t.LastKeptCommit().ID)]
+		return (len(states) == 0 || states[t.State.String()]) && (len(producers) == 0 || hasProducer) &&
 			(req.DurationFilterMillis < 0 || nowMs-t.StartMs > req.DurationFilterMillis)
 	})
 	if err != nil {
 		return nil, err
 	}
-	fromBroker := false
-	req.UnknownTags.Each(func(tag uint32, _ []byte) {
-		fromBroker = fromBroker || tag == extension.TransactionListingTag
-	})
 	if fromBroker {
 		if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 			return nil, err
@@ -57,6 +55,11 @@ func (h *Handlers) ListTransactions(
 		}
 	}
 	return resp, nil
+}
+
+func hasTag(tags *kmsg.Tags, wanted uint32) (found bool) {
+	tags.Each(func(tag uint32, _ []byte) { found = found || tag == wanted })
+	return found
 }
 
 // matcher returns a function that reports whether an RE2 pattern matches a whole transactional ID. A nil or empty

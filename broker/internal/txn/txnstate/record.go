@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
@@ -16,7 +17,7 @@ import (
 //	value: version int16 | producer id int64 | epoch int16 | timeout int32 | state int8 |
 //	       partitions by topic, null if Empty | last update int64 | start int64
 //	       version 1 is flexible, with tags: 0 previous producer id, 1 next producer id, 2 transaction version,
-//	       3 next producer epoch
+//	       3 next producer epoch, lastKeptTag
 type Record struct {
 	TransactionalID string
 	*Transaction
@@ -27,6 +28,34 @@ type Record struct {
 // maxGrowth is the maximum number of bytes by which a transaction's record in __transaction_state grows when the
 // transaction ends. The growth comes from additional tagged fields.
 const maxGrowth = 32
+
+// lastKeptTag is the tagged field that holds Transaction.lastKept. Apache Kafka does not have this field and skips it.
+//
+//	producer id int64 | epoch int16 | for each topic: name compact string, partitions compact array of int32
+const lastKeptTag = 20_000
+
+func (k *keptCommit) encode() []byte {
+	b := kbin.AppendInt16(kbin.AppendInt64(nil, int64(k.ID)), int16(k.Epoch))
+	for topic, partitions := range ByTopic(k.partitions) {
+		b = kbin.AppendCompactArrayLen(kbin.AppendCompactString(b, topic), len(partitions))
+		for _, p := range partitions {
+			b = kbin.AppendInt32(b, p)
+		}
+	}
+	return b
+}
+
+func decodeKeptCommit(b []byte) (*keptCommit, error) {
+	in := kbin.Reader{Src: b}
+	k := &keptCommit{Producer: Producer{ID: kafka.ProducerID(in.Int64()), Epoch: kafka.ProducerEpoch(in.Int16())}}
+	for in.Ok() && len(in.Src) > 0 {
+		topic := in.CompactString()
+		for range in.CompactArrayLen() {
+			k.partitions = append(k.partitions, kafka.TopicPartition{Topic: topic, Partition: in.Int32()})
+		}
+	}
+	return k, in.Complete()
+}
 
 // Codec is the coordinator.Codec of Record.
 type Codec struct{}
@@ -57,6 +86,9 @@ func (Codec) Encode(r Record) (key, value []byte) {
 	}
 	for topic, partitions := range ByTopic(r.Partitions) {
 		v.Topics = append(v.Topics, kmsg.TxnMetadataValueTopic{Topic: topic, Partitions: partitions})
+	}
+	if r.lastKept != nil {
+		v.UnknownTags.Set(lastKeptTag, r.lastKept.encode())
 	}
 	return key, v.AppendTo(make([]byte, 0, usualValue))
 }
@@ -94,6 +126,15 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 	}
 	t.Partitions = SortAndDedup(t.Partitions)
 	t.previousEpoch = t.impliedPreviousEpoch()
+	var err error
+	v.UnknownTags.Each(func(tag uint32, content []byte) {
+		if tag == lastKeptTag {
+			t.lastKept, err = decodeKeptCommit(content)
+		}
+	})
+	if err != nil {
+		return Record{}, fmt.Errorf("decode the last kept transaction: %w", err)
+	}
 	return Record{TransactionalID: k.TransactionalID, Transaction: t, ValueVersion: v.Version}, nil
 }
 

@@ -119,7 +119,7 @@ func (s *Shard) KeepPrepared(now time.Time, req Request, timeoutMs int32) Decisi
 	switch {
 	case req.Producer != coordinator.NoProducer && req.Producer != owner:
 		return reject(kerr.ProducerFenced)
-	case t.isTwoPhase() && !next.isTwoPhase():
+	case t.IsTwoPhase() && !next.IsTwoPhase():
 		// A timeout could abort a transaction that the application has decided to commit.
 		return reject(kerr.InvalidTxnState)
 	case owner.Epoch < lastEpoch:

@@ -117,7 +117,7 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	switch {
 	case t == nil:
 		return Result{Soft: true}
-	case t.State == Ongoing && !t.isTwoPhase() && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs):
+	case t.State == Ongoing && !t.IsTwoPhase() && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs):
 		// Abort a transaction that has timed out. Treat a start time in the future as a timeout too, because it comes
 		// from a wrong clock.
 		s.opts.Logger.Info("Rolling back an ongoing transaction due to timeout",
@@ -149,6 +149,9 @@ func (s *Shard) MarkersWritten(now time.Time, id string, t *Transaction) Result 
 	if t.isKept() {
 		// Remember the producer ID of the client that ended the transaction, because it may repeat its EndTxn request.
 		next.PreviousID = t.PreviousID
+		if t.State == PrepareCommit {
+			next.lastKept = &keptCommit{t.LastKeptCommit(), t.Partitions}
+		}
 	}
 	next.Partitions = nil
 	return s.write(id, next)
@@ -159,7 +162,7 @@ func (*Shard) Unloaded(time.Time, error) {}
 
 func (s *Shard) write(id string, t *Transaction) Result {
 	r := Record{TransactionalID: id, Transaction: t}
-	if s.featureLevel >= 1 || t.Version >= V2 || t.isKept() {
+	if s.featureLevel >= 1 || t.Version >= V2 || t.isKept() || t.lastKept != nil {
 		// Use record version 1, because version 0 cannot store the fields that transaction protocol version 2 and a
 		// kept transaction need after a failover.
 		r.ValueVersion = 1
@@ -198,7 +201,7 @@ func (s *Shard) updateTimer(now time.Time, id string, atLeast time.Duration) {
 		delete(s.markers, id)
 		delete(s.senders, id)
 		s.opts.Timers.Cancel(key)
-	case t.State == Ongoing && t.isTwoPhase():
+	case t.State == Ongoing && t.IsTwoPhase():
 		s.opts.Timers.Cancel(key)
 	case t.State == Ongoing:
 		s.opts.Timers.Set(key, now, max(timeLeft(now, t), atLeast))

@@ -59,11 +59,20 @@ type Transaction struct {
 	// epoch to use afterwards.
 	NextEpoch kafka.ProducerEpoch
 	Version   Version
+	// lastKept is the latest kept transaction that has completed its commit, or nil. It outlasts later producers,
+	// because the epoch alone does not show the outcome of a kept transaction.
+	lastKept *keptCommit
 
 	// previousEpoch is the epoch that the current producer may still send because it missed a response or its
 	// transaction timed out (KIP-360). It is NoProducerEpoch if the previous epoch belonged to another producer. It is
 	// not persisted.
 	previousEpoch kafka.ProducerEpoch
+}
+
+// keptCommit holds the producer of the records and the partitions of a kept transaction that was committed.
+type keptCommit struct {
+	Producer
+	partitions []kafka.TopicPartition
 }
 
 // Has reports whether the partition is part of this transaction and still needs a marker.
@@ -72,10 +81,26 @@ func (t *Transaction) Has(tp kafka.TopicPartition) bool {
 	return found
 }
 
-// IsCommitted reports whether all records that p wrote in its producer epoch are known to be committed. That is known
-// only in transaction protocol version 2, where each epoch has exactly one transaction.
-func (t *Transaction) IsCommitted(p Producer) bool {
+// IsCommitted reports whether the last transaction that p wrote to a partition is known to be committed. That is known
+// for a kept transaction, and in transaction protocol version 2, where each epoch has exactly one transaction.
+func (t *Transaction) IsCommitted(p Producer, tp kafka.TopicPartition) bool {
+	if k := t.lastKept; k != nil && k.Producer == p {
+		return slices.Contains(k.partitions, tp)
+	}
 	return t.State == CompleteCommit && t.Version >= V2 && t.follows(p)
+}
+
+// LastKeptCommit returns the producer ID and epoch of the latest kept transaction that was committed, or
+// coordinator.NoProducer. Its markers may still be missing.
+func (t *Transaction) LastKeptCommit() Producer {
+	switch {
+	case t.State == PrepareCommit && t.isKept():
+		return Producer{ID: t.ID, Epoch: t.Epoch - 1} // The markers have the next epoch.
+	case t.lastKept != nil:
+		return t.lastKept.Producer
+	default:
+		return coordinator.NoProducer
+	}
 }
 
 // follows reports whether t's producer ID and epoch are the result of bumping the epoch of p once. If p has the last
@@ -87,8 +112,8 @@ func (t *Transaction) follows(p Producer) bool {
 	return p.ID == t.PreviousID && p.Epoch == lastEpoch && t.Epoch == 0
 }
 
-// isTwoPhase reports whether the producer uses two-phase commit, so that its transactions never time out.
-func (t *Transaction) isTwoPhase() bool { return t.TimeoutMs == protocol.TwoPhaseCommitTimeoutMs }
+// IsTwoPhase reports whether the producer uses two-phase commit, so that its transactions never time out.
+func (t *Transaction) IsTwoPhase() bool { return t.TimeoutMs == protocol.TwoPhaseCommitTimeoutMs }
 
 // isKept reports whether the transaction was kept for another client than the one that wrote its records.
 func (t *Transaction) isKept() bool { return t.NextEpoch != kafka.NoProducerEpoch }
