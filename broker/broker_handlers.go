@@ -9,6 +9,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/transactions"
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/metrics/timeseries"
@@ -98,7 +99,7 @@ func (b *brokerServer) recordHandlers() *records.Handlers {
 		FetchMaxBytes:            s.settings.Broker().FetchMaxBytes,
 		RemoteListOffsetsTimeout: func() time.Duration { return s.settings.Broker().Store.ListOffsetsTimeout },
 		RackAware:                s.static.Broker.ReplicaSelectorClass == config.RackAwareReplicaSelector,
-		Logger:                   s.logger,
+		Logger:                   s.loggers.Logger(loggers.RequestHandler),
 	}
 }
 
@@ -121,7 +122,7 @@ func (b *brokerServer) groupHandlers(leaders *peer.Client) *groups.Handlers {
 		NodeID:            b.shared.nodeID(),
 		Replicas:          b.replicas,
 		Brokers:           leaders,
-		Logger:            b.shared.logger,
+		Logger:            b.shared.loggers.Logger(loggers.RequestHandler),
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/backup"
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/httpgateway"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
@@ -172,7 +173,7 @@ func (b *brokerServer) openLogs(ctx context.Context) (err error) {
 		Locked:                 true,
 		ConfigFor:              s.settings.Topic,
 		Assigned:               b.assignment,
-		Logger:                 s.logger,
+		Logger:                 s.loggers.Logger(loggers.LogManager),
 		RecoveryThreads:        s.settings.Broker().NumRecoveryThreadsPerDataDir,
 		RetentionCheckInterval: c.LogRetentionCheckInterval,
 		RecoveryPointInterval:  c.LogFlushOffsetCheckpointInterval,
@@ -235,7 +236,7 @@ func (b *brokerServer) startReplicas(context.Context) error {
 	b.replicas = replica.New(replica.Options{
 		NodeID:             c.NodeID,
 		Logs:               b.logs,
-		Logger:             s.logger,
+		Logger:             s.loggers.Logger(loggers.ReplicaManager),
 		ReplicaLagTimeMax:  c.ReplicaLagTimeMax,
 		Controller:         b.meta.controller,
 		BrokerEpoch:        b.lifecycle.BrokerEpoch,
@@ -300,7 +301,7 @@ func (b *brokerServer) startGroupCoordinator() {
 		Log:            replica.CoordinatorLog{Manager: b.replicas},
 		Config:         func() group.Config { return group.ConfigOf(s.settings.Broker()) },
 		SharePersister: b.shares.Persister(),
-		Logger:         s.logger,
+		Logger:         s.loggers.Logger(loggers.GroupCoordinator),
 	})
 	s.tasks.Go("group coordinator", b.groups.Run)
 
@@ -322,7 +323,7 @@ func (b *brokerServer) startTransactionCoordinator() {
 		Brokers:        b.brokerPeers(),
 		NextProducerID: b.producerIDs.Next,
 		Config:         func() *config.TransactionSettings { return &s.settings.Broker().TransactionSettings },
-		Logger:         s.logger,
+		Logger:         s.loggers.Logger(loggers.TransactionCoordinator),
 	})
 	s.tasks.Go("transaction coordinator", b.transactions.Run)
 	s.metrics.Attach(func(m *metrics.Sources) { m.Transactions = b.transactions })
@@ -349,7 +350,7 @@ func (b *brokerServer) startCleaner(context.Context) error {
 	s := b.shared
 	c := cleaner.New(cleaner.Options{
 		Logs:   b.logs,
-		Logger: s.logger,
+		Logger: s.loggers.Logger(loggers.LogCleaner),
 		Config: func() *config.CleanerSettings { return &s.settings.Broker().CleanerSettings },
 		InSync: func(tp kafka.TopicPartition) bool {
 			p := b.meta.metadata.Image().Partition(tp)

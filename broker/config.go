@@ -33,7 +33,8 @@ type Config struct {
 	// Logger receives the node's log. If it is nil, the log is discarded.
 	Logger *slog.Logger
 	// LogLevel is the level variable of Logger's handler. If it is not nil, clients can change it as the level of the
-	// broker logger "root".
+	// broker logger "root", and can give components other levels. The handler's Handle method may then receive records
+	// below its own level.
 	LogLevel *slog.LevelVar
 
 	// Listen opens the sockets for the key "listeners". It has the signature of net.ListenConfig.Listen, and may return

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/controllers"
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
@@ -103,11 +104,11 @@ func (c *controllerServer) openQuorum() (err error) {
 			IsCopy:    copyMark.ClusterID != "",
 			NodeID:    b.NodeID,
 			Config:    s.static,
-			Logger:    s.logger,
+			Logger:    s.loggers.Logger(loggers.Controller),
 		}),
 		Bootstrap:          bootstrap,
 		Transport:          transport,
-		Logger:             s.logger,
+		Logger:             s.loggers.Logger(loggers.Raft),
 		SegmentBytes:       int64(b.MetadataLogSegmentBytes),
 		SegmentAge:         b.MetadataLogSegment,
 		RetentionBytes:     b.MetadataMaxRetentionBytes,
@@ -135,7 +136,7 @@ func (c *controllerServer) openQuorum() (err error) {
 		Channel:     transport,
 		Peers:       s.discoveryPeers(),
 		FS:          s.cfg.hooks.FS,
-		Logger:      s.logger,
+		Logger:      s.loggers.Logger(loggers.ControllerServer),
 	}
 	return nil
 }
@@ -150,7 +151,7 @@ func (c *controllerServer) newRaftChannel(endpoints []quorum.Endpoint) *channel.
 		NodeID:        b.NodeID,
 		Peers:         peers,
 		SnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes,
-		Logger:        c.shared.logger,
+		Logger:        c.shared.loggers.Logger(loggers.Raft),
 	}
 	if len(endpoints) > 0 {
 		o.Endpoint = endpoints[0]
@@ -223,7 +224,7 @@ func (c *controllerServer) register(m *metadataLayer) {
 		Directories: s.directoryIDs(),
 		Controller:  m.controller,
 		Metadata:    m.metadata,
-		Logger:      s.logger,
+		Logger:      s.loggers.Logger(loggers.ControllerServer),
 	}
 	if s.static.Broker.IsBroker {
 		// The broker logs the node's decommission.

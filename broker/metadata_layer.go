@@ -240,7 +240,7 @@ func (m *metadataLayer) commonHandlers(forward request.Handler, image func() *me
 		},
 		Configs: &configs.Handlers{
 			Forward: forward, Image: image, Config: s.static,
-			CheckListeners: s.checkListeners, LogLevel: s.cfg.LogLevel, Logger: s.logger,
+			CheckListeners: s.checkListeners, Loggers: s.loggers, Logger: s.logger,
 		},
 		Credentials: &credentials.Handlers{
 			Forward:  forward,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/kraft/membership"
 	"moldau.dev/moldau/broker/internal/kraft/observer"
 )
@@ -49,7 +50,7 @@ func (s *sharedServer) observerOptions() observer.Options {
 		Listener:           listener,
 		Dial:               s.keyring.Dialer(listener, s.cfg.Dial),
 		SASL:               s.logins.ControllerClient,
-		Logger:             s.logger,
+		Logger:             s.loggers.Logger(loggers.Raft),
 		RequestTimeout:     b.ControllerQuorumRequestTimeout,
 		FetchBytes:         b.ControllerQuorumFetchMaxBytes,
 		FetchSnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes,

@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/httpgateway"
 	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -67,7 +68,8 @@ func (s *sharedServer) startServer(
 		table[i].Handle = s.audit.RecordChanges(table[i].Handle)
 	}
 	node := request.Node{
-		ID: s.nodeID(), SelfHost: s.selfHost, IsService: s.isService, Quotas: quotas, Logger: s.logger,
+		ID: s.nodeID(), SelfHost: s.selfHost, IsService: s.isService, Quotas: quotas,
+		Logger: s.loggers.Logger(loggers.RequestHandler),
 	}
 	if s.authorizer != nil {
 		// Avoid storing a nil pointer in the interface, which must be nil if there is no authorizer.
@@ -87,7 +89,7 @@ func (s *sharedServer) startServer(
 	server := network.New(network.Options{
 		Handler:              httpgateway.CheckTokenPrincipal(handler),
 		Limits:               s.limits(kind),
-		Logger:               s.logger,
+		Logger:               s.loggers.Logger(loggers.SocketServer),
 		Observer:             s.metrics,
 		Pollers:              s.pollers,
 		TLS:                  s.tlsListeners(),
@@ -136,7 +138,7 @@ func (s *sharedServer) serveWithoutQuorum(ctx context.Context, wrap func(network
 	server := network.New(network.Options{
 		Handler:     s.gateUntilACLsLoaded(wrap(api.NewServer(api.Controller, table, api.ServerOptions{Node: node}))),
 		Limits:      s.limits(api.Controller),
-		Logger:      s.logger,
+		Logger:      s.loggers.Logger(loggers.SocketServer),
 		TLS:         s.tlsListeners(),
 		WrapHandler: s.logins.WrapHandler,
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/base/supervisor"
 	"moldau.dev/moldau/broker/internal/httpgateway"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
@@ -43,7 +44,9 @@ import (
 type sharedServer struct {
 	cfg    *resolvedConfig
 	static *config.Static
-	logger *slog.Logger
+	// logger is the logger "kafka", for the components that have none of their own in loggers.
+	logger  *slog.Logger
+	loggers *loggers.Tree
 
 	// The fields below are set by newSharedServer.
 	tasks     *supervisor.Supervisor
@@ -94,12 +97,15 @@ type sharedServer struct {
 // start.
 func newSharedServer(cfg *resolvedConfig) *sharedServer {
 	b := cfg.static.Broker
+	tree := loggers.New(cfg.Logger.Handler(), cfg.LogLevel)
+	logger := tree.Logger(loggers.Kafka)
 	s := &sharedServer{
 		cfg:       cfg,
 		static:    cfg.static,
-		logger:    cfg.Logger,
-		tasks:     supervisor.New(cfg.Logger),
-		settings:  settings.New(cfg.static, cfg.Logger),
+		logger:    logger,
+		loggers:   tree,
+		tasks:     supervisor.New(logger),
+		settings:  settings.New(cfg.static, logger),
 		fileLimit: settings.ProcessFileLimit(),
 		servers:   map[api.Listener]*network.Server{},
 	}
@@ -277,7 +283,7 @@ func (s *sharedServer) startAuthorizer(context.Context) error {
 	if !b.HasAuthorizer && s.audit == nil {
 		return nil
 	}
-	s.authorizer = authorizer.New(config.Policy(b.Raw()), s.audit, s.logger)
+	s.authorizer = authorizer.New(config.Policy(b.Raw()), s.audit, s.loggers.Logger(loggers.Authorizer))
 	s.metrics.Attach(func(m *metrics.Sources) { m.Authorizer, m.Audit = s.authorizer, s.audit })
 	return nil
 }

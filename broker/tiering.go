@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/backup"
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
@@ -83,7 +84,7 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 			return backup.Referenced(ctx, b.restorePoints, each)
 		},
 		Restoring: b.restoring.Load,
-		Logger:    s.logger,
+		Logger:    s.loggers.Logger(loggers.RemoteStorage),
 	})
 	if err == nil {
 		s.tasks.Go("tiered storage", b.tier.Run)

@@ -158,8 +158,8 @@ func (h *Handlers) preprocess(ctx context.Context, rc *request.Context, alterati
 				// validated it.
 				continue
 			}
-			if rc.OnControllerListener && h.onlyCordonsOtherBroker(a) {
-				err = checkUncordon(image, a)
+			if rc.OnControllerListener && a.resource.Name != "" && a.resource != h.nodeResource() {
+				err = checkOtherNode(image, a)
 			} else {
 				err = h.checkBroker(ctx, image, a)
 			}
@@ -241,6 +241,25 @@ func (h *Handlers) checkBroker(ctx context.Context, image *metadata.Image, a *al
 		return kafka.Errorf(kerr.InvalidRequest, "Validation of dynamic config update failed: %v.", err)
 	}
 	return nil
+}
+
+// checkOtherNode validates a change that a client has sent directly to a controller (KIP-919), usually because the
+// broker is stopped. The controller does not know that broker's static configuration, so it checks each changed value
+// on its own. Values that are already stored never block the change.
+func checkOtherNode(image *metadata.Image, a *alteration) error {
+	existing := image.Config(a.resource)
+	changed, err := a.applyTo(existing)
+	if err != nil {
+		return err
+	}
+	if err := checkUncordon(existing, changed); err != nil {
+		return err
+	}
+	maps.DeleteFunc(changed, func(name, value string) bool {
+		stored, ok := existing[name]
+		return ok && stored == value
+	})
+	return config.ValidateBrokerDynamic(true, changed)
 }
 
 // applyTo returns the broker configs that result from applying the alteration to existing.

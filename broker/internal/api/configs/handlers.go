@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -25,10 +26,9 @@ type Handlers struct {
 	// CheckListeners, if not nil, validates the listeners' ports, TLS stores and SASL settings before a config change
 	// is accepted. next is the broker configuration after the change, and altered lists the changed keys.
 	CheckListeners func(ctx context.Context, next *config.Broker, altered []string) error
-	// LogLevel is the level of the root logger, which is the node's only logger. It is nil if the level cannot be
-	// changed.
-	LogLevel *slog.LevelVar
-	Logger   *slog.Logger
+	// Loggers holds the log levels of this node.
+	Loggers *loggers.Tree
+	Logger  *slog.Logger
 }
 
 func (h *Handlers) nodeID() kafka.NodeID { return h.Config.Broker.NodeID }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -76,13 +78,12 @@ func startNode(t *testing.T) (*node, *Handlers) {
 	}
 	core := controller.New(controller.Options{ClusterID: "c", NodeID: static.Broker.NodeID, Config: static})
 	n := &node{t: t, core: core}
-	level := &slog.LevelVar{}
 	h := &Handlers{
-		Forward:  request.Forward(n),
-		Image:    core.Image,
-		Config:   static,
-		LogLevel: level,
-		Logger:   slog.New(slog.DiscardHandler),
+		Forward: request.Forward(n),
+		Image:   core.Image,
+		Config:  static,
+		Loggers: loggers.New(slog.DiscardHandler, new(slog.LevelVar)),
+		Logger:  slog.New(slog.DiscardHandler),
 	}
 	now := time.Now()
 	_, _ = n.do(core.Activate(now, metadata.BootstrapRecords(metadata.NewestMetadataVersion)))
@@ -206,22 +207,64 @@ func normalize(v any) any {
 	}
 }
 
-func TestLogLevelCanBeSetAndDescribed(t *testing.T) {
+func TestLogLevelsCanBeChangedAndDescribed(t *testing.T) {
 	_, h := startNode(t)
-	id := fmt.Sprint(h.nodeID())
-	set := json.RawMessage(`{"Resources":[{"ResourceType":"BROKER_LOGGER","ResourceName":"` + id +
-		`","Configs":[{"Name":"root","Op":"SET","Value":"DEBUG"}]}]}`)
-	got := fmt.Sprint(serve(t, kmsg.NewPtrIncrementalAlterConfigsRequest(), set, h.IncrementalAlterConfigs))
-	if !strings.Contains(got, "ErrorCode:0") {
-		t.Fatal(got)
+	resource := `{"Resources":[{"ResourceType":"BROKER_LOGGER","ResourceName":"` + nodeName(h.nodeID()) + `"`
+	for _, step := range []struct{ ops, code, want string }{
+		{`{"Name":"root","Value":"DEBUG"}`, "0", "DEBUG"},
+		{`{"Name":"kafka","Value":"WARN"},{"Name":"kafka.log.LogCleaner","Value":"TRACE"}`, "0", "TRACE"},
+		{`{"Name":"kafka.log.LogCleaner","Value":"INFO"},{"Name":"kafka","Value":"OFF"}`, "40", "TRACE"},
+		{`{"Name":"kafka.log.LogCleaner","Op":"DELETE"}`, "0", "WARN"},
+	} {
+		alter := json.RawMessage(resource + `,"Configs":[` + step.ops + `]}]}`)
+		got := fmt.Sprint(serve(t, kmsg.NewPtrIncrementalAlterConfigsRequest(), alter, h.IncrementalAlterConfigs))
+		if !strings.Contains(got, "ErrorCode:"+step.code) {
+			t.Fatalf("%s: got %s", step.ops, got)
+		}
+		describe := json.RawMessage(resource + `,"ConfigNames":["kafka.log.LogCleaner"]}]}`)
+		got = fmt.Sprint(serve(t, kmsg.NewPtrDescribeConfigsRequest(), describe, h.DescribeConfigs))
+		if !strings.Contains(got, "Value:"+step.want) {
+			t.Errorf("%s: got %s, want %s", step.ops, got, step.want)
+		}
 	}
-	if h.LogLevel.Level() != slog.LevelDebug {
-		t.Errorf("got level %v, want DEBUG", h.LogLevel.Level())
+}
+
+func TestControllerAltersTheConfigsOfAnotherNode(t *testing.T) {
+	_, h := startNode(t)
+	broker := h.nodeResource()
+	controller, _, err := config.Load(config.Sources{
+		Defaults:  config.Defaults(),
+		Overrides: []string{"node.id=3000", "controller.quorum.voters=3000@localhost:9093"},
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
-	describe := json.RawMessage(`{"Resources":[{"ResourceType":"BROKER_LOGGER","ResourceName":"` + id + `"}]}`)
-	if got := fmt.Sprint(serve(t, kmsg.NewPtrDescribeConfigsRequest(), describe,
-		h.DescribeConfigs)); !strings.Contains(got, "Value:DEBUG") {
-		t.Error(got)
+	h.Config = controller
+	for _, step := range []struct {
+		name, key string
+		value     *string
+		want      error
+		stored    string
+	}{
+		{"a valid value", "log.retention.ms", new("1000"), nil, "1000"},
+		{"an invalid value", "log.retention.ms", new("soon"), kerr.InvalidRequest, "1000"},
+		{"a read-only key", "node.id", new("7"), kerr.InvalidRequest, ""},
+		{"a new cordon", cordonedLogDirs, new("/data"), kerr.InvalidConfig, ""},
+		{"a deletion", "log.retention.ms", nil, nil, ""},
+	} {
+		op := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: step.key, Value: step.value}
+		if step.value == nil {
+			op.Op = kmsg.IncrementalAlterConfigOpDelete
+		}
+		req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: broker.Name,
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{op},
+		}}}
+		resp := request.Serve(t.Context(), &request.Context{OnControllerListener: true}, h.IncrementalAlterConfigs, req)
+		err := kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+		if stored := h.Image().Config(broker)[step.key]; !errors.Is(err, step.want) || stored != step.stored {
+			t.Errorf("%s: got %v and the value %q, want %v and %q", step.name, err, stored, step.want, step.stored)
+		}
 	}
 }
 

@@ -1,19 +1,17 @@
 package configs
 
 import (
-	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
-
-// rootLogger is the name of the node's only logger.
-const rootLogger = "root"
 
 // checkLogger returns an error unless the name of a broker logger resource is this node's ID.
 func (h *Handlers) checkLogger(broker string) error {
@@ -27,18 +25,17 @@ func (h *Handlers) checkLogger(broker string) error {
 	return err
 }
 
-// describeLoggers returns the log level of this node as a config entry.
-func (h *Handlers) describeLoggers() []config.Entry {
-	if h.LogLevel == nil {
-		return nil
+// describeLoggers returns the log levels of this node as config entries.
+func (h *Handlers) describeLoggers() (entries []config.Entry) {
+	for _, name := range h.Loggers.Names() {
+		level := config.LogLevelName(h.Loggers.Level(name))
+		entries = append(entries,
+			config.Entry{Name: string(name), Value: &level, Source: kmsg.ConfigSourceDynamicBrokerLoggerConfig})
 	}
-	name := config.LogLevelName(h.LogLevel.Level())
-	return []config.Entry{{Name: rootLogger, Value: &name, Source: kmsg.ConfigSourceDynamicBrokerLoggerConfig}}
+	return entries
 }
 
-// alterLoggers sets the log level of this node (KIP-412).
-//
-// Differs from Kafka: a node has one log level, which is that of the logger named root. There are no per-class loggers.
+// alterLoggers changes log levels of this node (KIP-412). If one operation is invalid, it changes nothing.
 func (h *Handlers) alterLoggers(a *alteration, validateOnly bool) error {
 	id, err := strconv.ParseInt(a.resource.Name, 10, 32)
 	switch {
@@ -47,40 +44,46 @@ func (h *Handlers) alterLoggers(a *alteration, validateOnly bool) error {
 	case kafka.NodeID(id) != h.nodeID():
 		return kafka.Errorf(kerr.InvalidRequest, "Unexpected node id. Expected %d, but received %d", h.nodeID(), id)
 	}
-	wanted := make([]slog.Level, 0, len(a.ops))
 	for _, op := range a.ops {
-		level, err := h.requestedLevel(op)
-		if err != nil {
+		if err := h.checkLoggerOp(op); err != nil {
 			return err
 		}
-		wanted = append(wanted, level)
 	}
-	if validateOnly || len(wanted) == 0 {
+	if validateOnly {
 		return nil
 	}
-	h.LogLevel.Set(wanted[len(wanted)-1])
-	h.Logger.Warn("Log level changed", "level", h.LogLevel.Level())
+	for _, op := range a.ops {
+		name := loggers.Name(op.Name)
+		if op.Op == kmsg.IncrementalAlterConfigOpDelete {
+			h.Loggers.Unset(name)
+		} else {
+			level, _ := config.ParseLogLevel(*op.Value) // checkLoggerOp has accepted the value.
+			h.Loggers.Set(name, level)
+		}
+		h.Logger.Warn("Log level changed", "logger", op.Name, "level", h.Loggers.Level(name))
+	}
 	return nil
 }
 
-func (h *Handlers) requestedLevel(op kmsg.IncrementalAlterConfigsRequestResourceConfig) (slog.Level, error) {
+func (h *Handlers) checkLoggerOp(op kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
 	const notAllowed = "is not allowed for the BROKER_LOGGER resource"
-	exists := op.Name == rootLogger && h.LogLevel != nil
+	name := loggers.Name(op.Name)
 	switch {
 	case op.Op == kmsg.IncrementalAlterConfigOpAppend || op.Op == kmsg.IncrementalAlterConfigOpSubtract:
-		return 0, kafka.Errorf(kerr.InvalidRequest, "%s operation %s", strings.ToUpper(op.Op.String()), notAllowed)
+		return kafka.Errorf(kerr.InvalidRequest, "%s operation %s", strings.ToUpper(op.Op.String()), notAllowed)
 	case op.Op != kmsg.IncrementalAlterConfigOpSet && op.Op != kmsg.IncrementalAlterConfigOpDelete:
-		return 0, kafka.Errorf(kerr.InvalidRequest, "Unknown operation type %d %s", op.Op, notAllowed)
-	case !exists:
-		return 0, kafka.Errorf(kerr.InvalidConfig, "Logger %s does not exist!", op.Name)
+		return kafka.Errorf(kerr.InvalidRequest, "Unknown operation type %d %s", op.Op, notAllowed)
+	case !slices.Contains(h.Loggers.Names(), name):
+		return kafka.Errorf(kerr.InvalidConfig, "Logger %s does not exist!", op.Name)
+	case op.Op == kmsg.IncrementalAlterConfigOpDelete && name == loggers.Root:
+		return kafka.Errorf(kerr.InvalidRequest, "Removing the log level of the %s logger is not allowed", name)
 	case op.Op == kmsg.IncrementalAlterConfigOpDelete:
-		return 0, kafka.Errorf(kerr.InvalidRequest, "Removing the log level of the %s logger is not allowed",
-			rootLogger)
+		return nil
 	}
-	if level, ok := config.ParseLogLevel(*op.Value); ok {
-		return level, nil
+	if _, ok := config.ParseLogLevel(*op.Value); ok {
+		return nil
 	}
-	return 0, kafka.Errorf(kerr.InvalidConfig,
+	return kafka.Errorf(kerr.InvalidConfig,
 		"Cannot set the log level of %s to %s as it is not a supported log level. "+
 			"Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN", op.Name, *op.Value)
 }
