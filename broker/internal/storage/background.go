@@ -7,9 +7,11 @@ import (
 	"time"
 )
 
-// idleCheckInterval is how often the Manager closes files that were unused since the last check and performs pending
-// deletions.
+// idleCheckInterval is how often the Manager closes files that were unused since the last check.
 const idleCheckInterval = 30 * time.Second
+
+// deletionCheckInterval is how often the Manager checks whether a pending deletion is due.
+const deletionCheckInterval = time.Second
 
 // flushCheckInterval is how often the Manager checks whether flush.ms requires a sync.
 const flushCheckInterval = 100 * time.Millisecond
@@ -41,6 +43,7 @@ func (m *Manager) Run(ctx context.Context) error {
 				{every: m.opts.HighWatermarkInterval, do: d.checkpointHighWatermarks},
 				{every: idleCheckInterval, do: d.reclaimSpace, runOnWake: true},
 				{every: idleCheckInterval, do: d.checkpointCleaned, runOnWake: true},
+				{every: deletionCheckInterval, do: d.runPendingDeletions, idle: d.pendingDeletions.isEmpty},
 				{
 					every: flushCheckInterval,
 					do:    d.flushDueLogs,

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -116,6 +118,30 @@ func TestFullDiskIsReportedUntilSpaceIsFreed(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		if n := r.fs.Count() - before; n > 0 {
 			t.Errorf("%d operations on the disk of an idle node", n)
+		}
+	})
+}
+
+func TestDeletedLogIsRemovedSoonAfterTheDeleteDelay(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := topicConfig(20_000)
+		c.FileDeleteDelayMs = 5000
+		r := startManager(t, c)
+		defer r.stop()
+		mustCreate(t, r.Manager, testPartition)
+		synctest.Wait()
+		must.OK(t, r.Delete(testPartition))
+		existsAfter := func(d time.Duration) bool {
+			time.Sleep(d)
+			synctest.Wait()
+			entries, err := r.mem.ReadDir("/data")
+			must.OK(t, err)
+			return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+				return strings.HasSuffix(e.Name(), deleteSuffix)
+			})
+		}
+		if early, late := existsAfter(4*time.Second), existsAfter(2*time.Second); !early || late {
+			t.Errorf("the directory exists before the delay has passed: %v, and after it: %v", early, late)
 		}
 	})
 }

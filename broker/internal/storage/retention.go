@@ -323,10 +323,19 @@ type pendingDeletion struct {
 	remove func() error
 }
 
-func (d *deletionQueue) add(items ...pendingDeletion) {
+// add queues the items, and reports whether the queue was empty before.
+func (d *deletionQueue) add(items ...pendingDeletion) (wasEmpty bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	wasEmpty = len(d.items) == 0
 	d.items = append(d.items, items...)
+	return wasEmpty
+}
+
+func (d *deletionQueue) isEmpty() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.items) == 0
 }
 
 // takeDue removes and returns the deletions that are due at nowMs.
@@ -346,8 +355,9 @@ func (d *deletionQueue) takeDue(nowMs int64) []pendingDeletion {
 // scheduleDeletion schedules remove to run after delayMs. On a full disk it runs immediately, and the operating system
 // keeps the data of open files until their readers close them.
 func (d *logDir) scheduleDeletion(delayMs int64, remove func() error) {
-	d.pendingDeletions.add(pendingDeletion{atMs: d.env.nowMs() + delayMs, remove: remove})
-	if d.isFull() {
+	// The background goroutine sets no timer for an empty queue.
+	wasEmpty := d.pendingDeletions.add(pendingDeletion{atMs: d.env.nowMs() + delayMs, remove: remove})
+	if wasEmpty || d.isFull() {
 		d.wakeUp()
 	}
 }

@@ -357,10 +357,20 @@ func (c *Core) effectiveTopicConfigs(name string, records []metadata.Record) []k
 		d.ReadOnly = entry.ReadOnly
 		d.IsSensitive = entry.Sensitive
 		d.Source = int8(entry.Source)
+		if entry.Source == kmsg.ConfigSourceDefaultConfig && c.hasStaticSynonym(entry.Name) {
+			d.Source = int8(kmsg.ConfigSourceStaticBrokerConfig)
+		}
 		if !entry.Sensitive {
 			d.Value = entry.Value
 		}
 		described = append(described, d)
 	}
 	return described
+}
+
+// hasStaticSynonym reports whether server.properties sets the default of a topic config. In Kafka, CreateTopics counts
+// a key with another unit, such as log.roll.hours for segment.ms, but DescribeConfigs does not.
+func (c *Core) hasStaticSynonym(name string) bool {
+	key, ok := config.TopicKeys().Lookup(name)
+	return ok && slices.ContainsFunc(key.Synonyms, func(s string) bool { return c.options.Config.Origin(s) != "" })
 }
