@@ -1,4 +1,4 @@
-// Package loggers gives the components of a node separate log levels, which clients can change (KIP-412).
+// Package loggers holds a log level for each component of a node. Clients can change these levels (KIP-412).
 //
 // The loggers have the names of their counterparts in Apache Kafka, so that an operator's commands keep working. As in
 // Log4j, the names form a tree: a logger without a level of its own has that of its nearest ancestor.
