@@ -60,7 +60,7 @@ func (h *Handlers) alterLoggers(a *alteration, validateOnly bool) error {
 			level, _ := config.ParseLogLevel(*op.Value) // checkLoggerOp has accepted the value.
 			h.Loggers.Set(name, level)
 		}
-		h.Logger.Warn("Log level changed", "logger", op.Name, "level", h.Loggers.Level(name))
+		h.Logger.Warn("Log level changed", "logger", op.Name, "to", h.Loggers.Level(name))
 	}
 	return nil
 }
