@@ -75,9 +75,18 @@ func TestFetchThroughputMatchesQuota(t *testing.T) {
 
 func TestRequestThrottleTimeIsCappedAtOneWindow(t *testing.T) {
 	withQuota(t, Request, 10, func(t *testing.T, m *Manager) {
-		wantThrottle(t, m.RecordRequest(alice, time.Second-timePerRequest, 0), 0)
-		wantThrottle(t, m.RecordRequest(alice, 50*time.Millisecond-timePerRequest, 0), 500*time.Millisecond)
-		wantThrottle(t, m.RecordRequest(alice, time.Hour, 0), time.Second)
+		wantThrottle(t, m.RecordRequest(alice, time.Second-timePerRequest, 0, 0), 0)
+		wantThrottle(t, m.RecordRequest(alice, 50*time.Millisecond-timePerRequest, 0, 0), 500*time.Millisecond)
+		wantThrottle(t, m.RecordRequest(alice, time.Hour, 0, 0), time.Second)
+	})
+}
+
+func TestRequestQuotaDoesNotCountLongerThrottleOfAnotherQuota(t *testing.T) {
+	withQuota(t, Request, 10, func(t *testing.T, m *Manager) {
+		wantThrottle(t, m.RecordRequest(alice, time.Hour, 0, time.Minute), time.Minute)
+		wantThrottle(t, m.RecordRequest(alice, time.Hour, 0, time.Millisecond), time.Second)
+		_, total := m.Usage(Request)
+		wantThrottle(t, total, time.Second)
 	})
 }
 
@@ -103,6 +112,15 @@ func TestRejectedConnectionsDoNotCountTowardQuota(t *testing.T) {
 			wantThrottle(t, m.RecordConnection(netip.MustParseAddr("::2")), 0)
 		}
 	}, metadata.QuotaEntity{Type: metadata.QuotaIP, Name: new("0:0:0:0:0:0:0:1")})
+}
+
+func TestRejectedConnectionIsHeldForHalfASecond(t *testing.T) {
+	withQuota(t, Connection, 100, func(t *testing.T, m *Manager) {
+		for range 1000 {
+			m.RecordConnection(netip.IPv6Loopback())
+		}
+		wantThrottle(t, m.RecordConnection(netip.IPv6Loopback()), 500*time.Millisecond)
+	}, metadata.QuotaEntity{Type: metadata.QuotaIP})
 }
 
 func TestPerClientUsageRecordsAreBoundedAndExpire(t *testing.T) {

@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// idleCheckInterval is how often the Manager closes files that were unused since the last check.
+// idleCheckInterval is how often the Manager closes files that were unused since the last check and performs pending
+// deletions.
 const idleCheckInterval = 30 * time.Second
 
-// deletionCheckInterval is how often the Manager checks whether a pending deletion is due.
+// deletionCheckInterval is how often the Manager performs pending deletions while one is about to become due.
 const deletionCheckInterval = time.Second
 
 // flushCheckInterval is how often the Manager checks whether flush.ms requires a sync.
@@ -42,8 +43,8 @@ func (m *Manager) Run(ctx context.Context) error {
 				{every: m.opts.LogStartInterval, do: d.checkpointLogStarts},
 				{every: m.opts.HighWatermarkInterval, do: d.checkpointHighWatermarks},
 				{every: idleCheckInterval, do: d.reclaimSpace, runOnWake: true},
+				{every: deletionCheckInterval, do: d.runPendingDeletions, idle: d.hasNoDeletionSoon},
 				{every: idleCheckInterval, do: d.checkpointCleaned, runOnWake: true},
-				{every: deletionCheckInterval, do: d.runPendingDeletions, idle: d.pendingDeletions.isEmpty},
 				{
 					every: flushCheckInterval,
 					do:    d.flushDueLogs,

@@ -5,9 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"slices"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -122,30 +121,6 @@ func TestFullDiskIsReportedUntilSpaceIsFreed(t *testing.T) {
 	})
 }
 
-func TestDeletedLogIsRemovedSoonAfterTheDeleteDelay(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := topicConfig(20_000)
-		c.FileDeleteDelayMs = 5000
-		r := startManager(t, c)
-		defer r.stop()
-		mustCreate(t, r.Manager, testPartition)
-		synctest.Wait()
-		must.OK(t, r.Delete(testPartition))
-		existsAfter := func(d time.Duration) bool {
-			time.Sleep(d)
-			synctest.Wait()
-			entries, err := r.mem.ReadDir("/data")
-			must.OK(t, err)
-			return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-				return strings.HasSuffix(e.Name(), deleteSuffix)
-			})
-		}
-		if early, late := existsAfter(4*time.Second), existsAfter(2*time.Second); !early || late {
-			t.Errorf("the directory exists before the delay has passed: %v, and after it: %v", early, late)
-		}
-	})
-}
-
 // On a full disk, deleted data is removed immediately, regardless of file.delete.delay.ms, and even if renames fail.
 func TestDeletionFreesSpaceImmediatelyOnFullDisk(t *testing.T) {
 	for name, remove := range map[string]func(r *runningManager, l *Log) error{
@@ -235,6 +210,30 @@ func TestRetentionLogsDeletionReason(t *testing.T) {
 					t.Error(text)
 				}
 			})
+		})
+	}
+}
+
+func TestDeletedLogIsRemovedWithinOneSecondOfItsDelay(t *testing.T) {
+	for _, delay := range []time.Duration{2 * time.Second, 40 * time.Second} {
+		bubble.Test(t, func(t *testing.T) {
+			c := topicConfig(1 << 20)
+			c.FileDeleteDelayMs = delay.Milliseconds()
+			r := startManager(t, c)
+			defer r.stop()
+			mustCreate(t, r.Manager, testPartition)
+			synctest.Wait()
+			must.OK(t, r.Delete(testPartition))
+			for _, step := range []struct {
+				sleep   time.Duration
+				pending bool
+			}{{delay - time.Millisecond, true}, {time.Second, false}} {
+				time.Sleep(step.sleep)
+				synctest.Wait()
+				if got := r.dirs[0].pendingDeletions.hasDue(math.MaxInt64); got != step.pending {
+					t.Errorf("with a delay of %v: pending is %v, want %v", delay, got, step.pending)
+				}
+			}
 		})
 	}
 }

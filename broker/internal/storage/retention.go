@@ -323,19 +323,17 @@ type pendingDeletion struct {
 	remove func() error
 }
 
-// add queues the items, and reports whether the queue was empty before.
-func (d *deletionQueue) add(items ...pendingDeletion) (wasEmpty bool) {
+func (d *deletionQueue) add(items ...pendingDeletion) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	wasEmpty = len(d.items) == 0
 	d.items = append(d.items, items...)
-	return wasEmpty
 }
 
-func (d *deletionQueue) isEmpty() bool {
+// hasDue reports whether a deletion is due at atMs.
+func (d *deletionQueue) hasDue(atMs int64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.items) == 0
+	return slices.ContainsFunc(d.items, func(item pendingDeletion) bool { return item.atMs <= atMs })
 }
 
 // takeDue removes and returns the deletions that are due at nowMs.
@@ -355,11 +353,15 @@ func (d *deletionQueue) takeDue(nowMs int64) []pendingDeletion {
 // scheduleDeletion schedules remove to run after delayMs. On a full disk it runs immediately, and the operating system
 // keeps the data of open files until their readers close them.
 func (d *logDir) scheduleDeletion(delayMs int64, remove func() error) {
-	// The background goroutine sets no timer for an empty queue.
-	wasEmpty := d.pendingDeletions.add(pendingDeletion{atMs: d.env.nowMs() + delayMs, remove: remove})
-	if wasEmpty || d.isFull() {
+	d.pendingDeletions.add(pendingDeletion{atMs: d.env.nowMs() + delayMs, remove: remove})
+	if d.isFull() || delayMs < idleCheckInterval.Milliseconds() {
 		d.wakeUp()
 	}
+}
+
+// hasNoDeletionSoon reports whether all pending deletions can wait for the next idleCheckInterval.
+func (d *logDir) hasNoDeletionSoon() bool {
+	return !d.pendingDeletions.hasDue(d.env.nowMs() + idleCheckInterval.Milliseconds())
 }
 
 // runPendingDeletions performs the deletions that are due, or all pending deletions if the disk is full.

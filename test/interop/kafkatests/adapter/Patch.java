@@ -32,6 +32,7 @@ public final class Patch {
         Patch patch = new Patch();
         patch.choosePorts();
         patch.skipUnusedKeys();
+        patch.reuseKeys();
         patch.useReleasedMetadataVersion();
         if (args[0].equals("moldau")) {
             patch.replaceServers();
@@ -60,6 +61,11 @@ public final class Patch {
                 }
             }
         });
+    }
+
+    private void reuseKeys() throws Exception {
+        method("org.apache.kafka.test.TestSslUtils", "generateKeyPair")
+            .insertBefore("if ($1.equals(\"RSA\")) return kafkatests.KeyPool.next();");
     }
 
     /** The tests default to the metadata version of the next Kafka release, whose format is not final. */
@@ -94,7 +100,11 @@ public final class Patch {
             type.setModifiers(type.getModifiers() & ~AccessFlag.FINAL);
         }
         method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "defaultRegistry")
-            .insertBefore("kafkatests.MetricViews.registryUsed();");
+            .insertAfter("$_ = kafkatests.MetricViews.registry($_);");
+        method("org.apache.kafka.server.metrics.KafkaMetricsGroup", "metricName")
+            .insertBefore("kafkatests.MetricViews.rejectCallByTest(\"KafkaMetricsGroup.metricName\");");
+        method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "reconfigure")
+            .insertBefore("kafkatests.MetricViews.rejectCallByTest(\"KafkaYammerMetrics.reconfigure\");");
     }
 
     /** A view is a subclass, so these classes must not be final. */
