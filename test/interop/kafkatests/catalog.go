@@ -91,7 +91,8 @@ func listMethods(ctx context.Context, tools string, jar testJar) (string, error)
 		return "", err
 	}
 	defer os.RemoveAll(tmp)
-	cmd := exec.CommandContext(ctx, "java", append(jvmOptions(tools, jar.version, "kafka", tmp), "kafkatests.Catalog", file)...)
+	args := append(jvmOptions(tools, jar.version, "kafka", tmp), "kafkatests.Catalog", file)
+	cmd := exec.CommandContext(ctx, "java", args...)
 	cmd.Stderr = os.Stderr
 	if list, err = cmd.Output(); err != nil {
 		return "", err

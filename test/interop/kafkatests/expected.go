@@ -11,7 +11,7 @@ import (
 // expectedFile lists the cases that do not pass. Its first lines explain the format.
 const expectedFile = "expected.txt"
 
-// kind says why a case does not pass.
+// kind says why a case does not count as passed.
 type kind string
 
 const (
@@ -19,7 +19,11 @@ const (
 	flaky         kind = "flaky"
 	notApplicable kind = "not applicable"
 	failsOnKafka  kind = "fails on Kafka"
+	vacuous       kind = "vacuous"
 )
+
+// failurePrefix starts the line that says how the test in the line above fails.
+const failurePrefix = "  fails with: "
 
 // expectation gives the reason why some cases do not pass.
 type expectation struct {
@@ -31,6 +35,7 @@ type expectation struct {
 // casePattern selects the cases of the matching methods whose names contain a text.
 type casePattern struct {
 	methods, text string
+	failure       string // failure is a part of the expected error, or empty.
 }
 
 type expectations []expectation
@@ -51,7 +56,9 @@ func parseExpectations(text string) (expectations, error) {
 		for line := range strings.Lines(paragraph) {
 			if test, ok := strings.CutPrefix(line, "- "); ok {
 				methods, text, _ := strings.Cut(strings.TrimSpace(test), " ")
-				e.tests = append(e.tests, casePattern{methods, text})
+				e.tests = append(e.tests, casePattern{methods: methods, text: text})
+			} else if failure, ok := strings.CutPrefix(line, failurePrefix); ok && len(e.tests) > 0 {
+				e.tests[len(e.tests)-1].failure = strings.TrimSpace(failure)
 			} else if line[0] != '#' {
 				words = append(words, strings.Fields(line)...)
 			}
@@ -61,7 +68,7 @@ func parseExpectations(text string) (expectations, error) {
 		}
 		label, reason, _ := strings.Cut(strings.Join(words, " "), ": ")
 		e.kind, e.reason = kind(label), reason
-		known := slices.Contains([]kind{differs, flaky, notApplicable, failsOnKafka}, e.kind)
+		known := slices.Contains([]kind{differs, flaky, notApplicable, failsOnKafka, vacuous}, e.kind)
 		if !known || e.reason == "" || len(e.tests) == 0 {
 			return nil, fmt.Errorf("%s: this entry needs a kind, a reason and tests:\n%s", expectedFile, paragraph)
 		}
@@ -88,32 +95,50 @@ func (all expectations) onKafka() expectations {
 	return slices.DeleteFunc(slices.Clone(all), func(e expectation) bool { return e.kind != failsOnKafka })
 }
 
-// kindOf returns the kind of the first entry that lists the case, or "" if the case is expected to pass.
-func (all expectations) kindOf(m method, c testCase) kind {
+// find returns the first entry that lists the case. The kind is empty if there is none.
+func (all expectations) find(m method, c testCase) (kind, casePattern) {
 	for _, e := range all {
 		for _, test := range e.tests {
 			if m.matches(test.methods) && strings.Contains(c.Name, test.text) {
-				return e.kind
+				return e.kind, test
 			}
 		}
 	}
-	return ""
+	return "", casePattern{}
 }
 
-// isNewFailure reports whether the case did not pass and is not listed.
+// isNewFailure reports whether the case did not pass, and the list does not explain the way in which it failed.
 func (all expectations) isNewFailure(m method, c testCase) bool {
-	return c.unsuccessful() && all.kindOf(m, c) == ""
+	kind, test := all.find(m, c)
+	switch {
+	case !c.unsuccessful():
+		return false
+	case kind == "" || kind == vacuous || c.Status == panicked:
+		return true
+	case c.Status == lost:
+		return kind != failsOnKafka
+	case kind == notApplicable && c.Status == internal:
+		return false
+	case kind == notApplicable && test.failure == "":
+		// The case would leave the count of applicable cases, although the adapter has seen no reason for that.
+		return true
+	}
+	return !strings.Contains(c.Detail, test.failure)
 }
 
 // surprises describes each way in which a result differs from the expected one.
 func (all expectations) surprises(r result) []string {
 	var found []string
 	for _, c := range r.Cases {
-		kind := all.kindOf(r.method, c)
+		kind, _ := all.find(r.method, c)
 		switch {
 		case all.isNewFailure(r.method, c):
-			found = append(found, fmt.Sprintf("%.100s: %s: %.300s", c.Name, c.Status, strings.Join(strings.Fields(c.Detail), " ")))
-		case c.Status == passed && kind != "" && kind != flaky:
+			surprise := fmt.Sprintf("%.100s: %s: %.300s", c.Name, c.Status, strings.Join(strings.Fields(c.Detail), " "))
+			if kind != "" {
+				surprise += fmt.Sprintf(" (its entry in %s does not describe this failure)", expectedFile)
+			}
+			found = append(found, surprise)
+		case c.Status == passed && kind != "" && kind != flaky && kind != vacuous:
 			found = append(found, fmt.Sprintf("%s: passed, so remove it from %s", c.Name, expectedFile))
 		}
 	}

@@ -30,6 +30,8 @@ func TestPageIsCurrent(t *testing.T) {
 		"Runs":          runsOf(published),
 		"Failures":      expected.rows(differs, flaky),
 		"Internals":     expected.rows(notApplicable),
+		"Vacuous":       expected.rows(vacuous),
+		"NeverRun":      len(slices.DeleteFunc(slices.Clone(published), func(r row) bool { return r.run != "" })),
 		"FailOnKafka":   expected.rows(failsOnKafka),
 	}))
 	docgen.Page(t, "docs/reference/kafka-tests.md", text.String())

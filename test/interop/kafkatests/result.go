@@ -18,6 +18,8 @@ const (
 	passed    status = "passed"
 	failed    status = "failed"
 	internal  status = "internal"   // The case needed the inside of a Java broker.
+	panicked  status = "panicked"   // A node panicked. No retry and no entry of the list excuses that.
+	lost      status = "lost"       // The JVM ended, or ran no case of the method.
 	disabled  status = "disabled"   // Kafka has disabled the case, or one of its assumptions did not hold.
 	noCluster status = "no cluster" // The case passed without a running node, so it says nothing about the broker.
 )
@@ -35,7 +37,9 @@ type testCase struct {
 }
 
 // unsuccessful reports whether the case ran and did not pass.
-func (c testCase) unsuccessful() bool { return c.Status == failed || c.Status == internal }
+func (c testCase) unsuccessful() bool {
+	return slices.Contains([]status{failed, internal, panicked, lost}, c.Status)
+}
 
 // result is the result of one run of a method.
 type result struct {
@@ -72,7 +76,7 @@ func openJournal(dir string) (*journal, error) {
 			j.close()
 			return nil, fmt.Errorf("%s has a damaged line, which you can delete: %.100s: %w", path, line, err)
 		}
-		j.results[r.method] = r
+		j.keep(r)
 	}
 	return j, err
 }
@@ -94,8 +98,27 @@ func (j *journal) add(r result) error {
 			return err
 		}
 	}
-	j.results[r.method] = r
+	j.keep(r)
 	return json.NewEncoder(j.file).Encode(r)
+}
+
+// keep makes r the result of its method. The failed attempts of an earlier run with the same build count as retries,
+// so that resuming a run cannot make an unreliable case look reliable.
+func (j *journal) keep(r result) {
+	r.Cases = slices.Clone(r.Cases)
+	if earlier := j.results[r.method]; earlier.Build == r.Build {
+		for i, c := range r.Cases {
+			k := slices.IndexFunc(earlier.Cases, func(e testCase) bool { return e.ID == c.ID || e.ID == "" })
+			if k < 0 {
+				continue
+			}
+			r.Cases[i].Retries += earlier.Cases[k].Retries
+			if earlier.Cases[k].unsuccessful() {
+				r.Cases[i].Retries++
+			}
+		}
+	}
+	j.results[r.method] = r
 }
 
 // reportFile returns the file with the stack traces and logs of the method's last failures.

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -36,12 +38,13 @@ func (r *run) execute(ctx context.Context, methods []method) error {
 	if err != nil {
 		return fmt.Errorf("run %s: %w", r.binary, err)
 	}
-	if out, err := exec.CommandContext(ctx, isolated[0], slices.Concat(isolated[1:], []string{"true"})...).CombinedOutput(); err != nil {
+	probe := slices.Concat(isolated, []string{"true"})
+	if out, err := exec.CommandContext(ctx, probe[0], probe[1:]...).CombinedOutput(); err != nil {
 		return fmt.Errorf("create a network namespace, which needs Linux, unshare and ip: %w: %s", err, out)
 	}
 	r.build, _, _ = strings.Cut(string(version), "\n")
-	r.machine = fmt.Sprintf("%s/%s with %d CPUs, %d tests at a time",
-		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), r.parallel)
+	r.machine = fmt.Sprintf("%s/%s with %d CPUs, %d tests at a time, files %s",
+		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), r.parallel, tempStorage())
 	todo := slices.DeleteFunc(slices.Clone(methods), func(m method) bool { return r.resume && r.isAsExpected(m) })
 	r.pending, r.total = batches(todo), len(todo)
 
@@ -57,9 +60,20 @@ func (r *run) execute(ctx context.Context, methods []method) error {
 	}
 	workers.Wait()
 	if ctx.Err() != nil {
-		return fmt.Errorf("stopped after %d of %d methods, and -resume continues: %w", r.done, r.total, context.Cause(ctx))
+		return fmt.Errorf("stopped after %d of %d methods, and -resume continues: %w",
+			r.done, r.total, context.Cause(ctx))
 	}
 	return r.summarize(methods, time.Since(start))
+}
+
+// tempStorage describes where the temporary directory is, which holds the logs of the nodes.
+func tempStorage() string {
+	const tmpfs = 0x01021994
+	var fs syscall.Statfs_t
+	if err := syscall.Statfs(os.TempDir(), &fs); err == nil && fs.Type == tmpfs {
+		return "in memory"
+	}
+	return "on disk"
 }
 
 func (r *run) isAsExpected(m method) bool {
@@ -97,7 +111,12 @@ func (r *run) work(ctx context.Context) error {
 		}
 		for _, m := range batch {
 			result := result{method: m, Build: r.build, Machine: r.machine, Time: time.Now().UTC()}
-			if result.Cases, err = r.retry(ctx, s, m, cases[m.Name]); err != nil {
+			result.Cases, err = r.retry(m, cases[m.Name], func(ids []string) ([]testCase, error) {
+				s.stop() // The failure may have left static state behind.
+				again, err := s.run(ctx, []method{m}, ids)
+				return again[m.Name], err
+			})
+			if err != nil {
 				return err
 			}
 			if err := r.record(result); err != nil {
@@ -109,16 +128,20 @@ func (r *run) work(ctx context.Context) error {
 }
 
 // retry runs the new failures among the cases of a method again, as Kafka's own build does. Many of the tests depend on
-// timing. A case that passes later keeps the report of its failure.
-func (r *run) retry(ctx context.Context, s *session, m method, cases []testCase) ([]testCase, error) {
-	isNew := func(c testCase) bool { return c.Status == failed && r.expected.isNewFailure(m, c) }
-	for retries := 1; retries < r.attempts && slices.ContainsFunc(cases, isNew); retries++ {
-		var kept []testCase
+// timing. A case that passes later keeps the report of its failure. The function rerun runs the cases with the given
+// IDs, or all cases if there are none.
+func (r *run) retry(m method, cases []testCase, rerun func(ids []string) ([]testCase, error)) ([]testCase, error) {
+	isNew := func(c testCase) bool { return c.Status != internal && r.expected.isNewFailure(m, c) }
+	isPanic := func(c testCase) bool { return c.Status == panicked }
+	for retries := 1; retries < r.attempts; retries++ {
+		if !slices.ContainsFunc(cases, isNew) || slices.ContainsFunc(cases, isPanic) {
+			break
+		}
+		var kept, failures []testCase
 		var ids []string
-		var report string
 		for _, c := range cases {
 			if isNew(c) {
-				ids, report = append(ids, c.ID), cmp.Or(report, c.Report)
+				failures, ids = append(failures, c), append(ids, c.ID)
 			} else {
 				kept = append(kept, c)
 			}
@@ -126,18 +149,31 @@ func (r *run) retry(ctx context.Context, s *session, m method, cases []testCase)
 		if slices.Contains(ids, "") { // The failure belongs to no single case.
 			kept, ids = nil, nil
 		}
-		s.stop() // The failure may have left static state behind.
-		again, err := s.run(ctx, []method{m}, ids)
+		again, err := rerun(ids)
 		if err != nil {
 			return nil, err
 		}
 		cases = kept
-		for _, c := range again[m.Name] {
-			c.Retries, c.Report = retries, cmp.Or(c.Report, report)
+		for _, c := range keepFailures(again, failures) {
+			c.Retries, c.Report = retries, cmp.Or(c.Report, failures[0].Report)
 			cases = append(cases, c)
 		}
 	}
 	return cases, nil
+}
+
+// keepFailures returns the cases of a retry. An earlier failure stays if the retry has skipped or omitted its case.
+func keepFailures(again, failures []testCase) []testCase {
+	for _, failure := range failures {
+		i := slices.IndexFunc(again, func(c testCase) bool { return c.ID == failure.ID })
+		switch {
+		case i < 0 && failure.ID != "":
+			again = append(again, failure)
+		case i >= 0 && again[i].Status != passed && !again[i].unsuccessful():
+			again[i] = failure
+		}
+	}
+	return again
 }
 
 func (r *run) take() []method {
@@ -221,9 +257,9 @@ func (s *session) run(ctx context.Context, methods []method, ids []string) (map[
 		switch {
 		case workerErr != nil:
 			// Any of the methods may have cases that did not run.
-			byMethod[name] = []testCase{{Method: name, Name: name, Status: failed, Detail: workerErr.Error()}}
+			byMethod[name] = append(byMethod[name], testCase{Name: name, Status: lost, Detail: workerErr.Error()})
 		case len(byMethod[name]) == 0:
-			byMethod[name] = []testCase{{Method: name, Name: name, Status: failed, Detail: "JUnit ran no case"}}
+			byMethod[name] = []testCase{{Name: name, Status: lost, Detail: "JUnit ran no case"}}
 		}
 	}
 	return byMethod, nil

@@ -21,6 +21,15 @@ flaky: It is a race.
 
 not applicable: It mocks the log.
 - core/Mock*
+- core/FooTest#testThreads
+  fails with: no threads
+
+differs: It fails in a known way.
+- core/FooTest#testKnown
+  fails with: another text
+
+vacuous: It sends no request.
+- core/FooTest#testNothing
 
 fails on Kafka: It needs Docker.
 - core/FooTest#testDocker
@@ -28,7 +37,8 @@ fails on Kafka: It needs Docker.
 
 func sampleResult(name, caseName string, s status) result {
 	class, name, _ := strings.Cut(name, "#")
-	return result{method: method{"core", "kafka.server." + class, name}, Cases: []testCase{{Name: caseName, Status: s}}}
+	c := testCase{ID: "1", Name: caseName, Status: s, Detail: "found no threads"}
+	return result{method: method{"core", "kafka.server." + class, name}, Cases: []testCase{c}}
 }
 
 func TestResultsAreComparedWithExpectations(t *testing.T) {
@@ -54,6 +64,14 @@ func TestResultsAreComparedWithExpectations(t *testing.T) {
 		{"MockTest#testAny", "", internal, false, "1 not applicable"},
 		{"MockTest#testAny", "", passed, true, "1 passed"},
 		{"FooTest#testDocker", "", failed, false, "1 not run"},
+		{"FooTest#testKnown", "", failed, true, "1 failed"},
+		{"FooTest#testThreads", "", failed, false, "1 not applicable"},
+		{"MockTest#testAny", "", failed, true, "1 failed"},
+		{"MockTest#testAny", "", lost, true, "1 failed"},
+		{"FooTest#testDiffers", "", lost, true, "1 failed"},
+		{"FooTest#testRace", "", panicked, true, "1 failed"},
+		{"FooTest#testNothing", "", passed, false, "1 not applicable"},
+		{"FooTest#testNothing", "", failed, true, "1 failed"},
 	} {
 		r := sampleResult(c.method, c.caseName, c.status)
 		surprises, counted := expected.surprises(r), expected.count(r).String()
@@ -63,8 +81,33 @@ func TestResultsAreComparedWithExpectations(t *testing.T) {
 	}
 }
 
+func TestRetryLosesNoFailure(t *testing.T) {
+	one := func(id string, s status) testCase { return testCase{ID: id, Status: s} }
+	for name, c := range map[string]struct {
+		first, again []testCase
+		counted      string
+	}{
+		"passes":      {[]testCase{one("1", failed)}, []testCase{one("1", passed)}, "1 passed, 1 retried"},
+		"is skipped":  {[]testCase{one("1", failed)}, []testCase{one("1", disabled)}, "1 failed"},
+		"has no node": {[]testCase{one("1", failed)}, []testCase{one("1", noCluster)}, "1 failed"},
+		"JVM ended":   {[]testCase{one("", lost)}, []testCase{one("1", passed)}, "1 passed, 1 retried"},
+		"panicked":    {[]testCase{one("1", panicked), one("", failed)}, []testCase{one("1", passed)}, "2 failed"},
+		"is omitted": {
+			[]testCase{one("1", failed), one("2", failed)}, []testCase{one("1", passed)},
+			"1 passed, 1 failed, 1 retried",
+		},
+	} {
+		r := &run{options: options{attempts: 2}}
+		cases, err := r.retry(method{}, c.first, func([]string) ([]testCase, error) { return c.again, nil })
+		must.OK(t, err)
+		if counted := r.expected.count(result{Cases: cases}).String(); counted != c.counted {
+			t.Errorf("%s: counted as %s, want %s", name, counted, c.counted)
+		}
+	}
+}
+
 func TestEntryNeedsKindReasonAndTests(t *testing.T) {
-	for _, text := range []string{"- core/FooTest\n", "differs:\n- core/FooTest\n", "odd: Why.\n- core\n", "differs: Why.\n"} {
+	for _, text := range []string{"- core\n", "differs:\n- core\n", "odd: Why.\n- core\n", "differs: Why.\n"} {
 		if _, err := parseExpectations(text); err == nil {
 			t.Errorf("%q was accepted", text)
 		}
@@ -83,8 +126,9 @@ func TestJournalKeepsTheLastResultOfEachMethod(t *testing.T) {
 	must.OK(t, err)
 	defer j.close()
 	r := &run{journal: j}
-	if m := sampleResult("FooTest#testOther", "", passed).method; !r.isAsExpected(m) {
-		t.Errorf("the journal has %+v, want a passed case", j.results[m])
+	if m := sampleResult("FooTest#testOther", "", passed).method; !r.isAsExpected(m) ||
+		j.results[m].Cases[0].Retries != 1 {
+		t.Errorf("the journal has %+v, want a case that passed in the second attempt", j.results[m])
 	}
 	if r.isAsExpected(sampleResult("FooTest#testNeverRun", "", passed).method) {
 		t.Error("a method without a result would be skipped")
@@ -98,7 +142,8 @@ func TestPublishKeepsEarlierResultsAndRefusesUnexplainedFailures(t *testing.T) {
 	catalog := []method{first.method, second.method, failure.method}
 	for _, r := range []result{first, second, failure} {
 		r.Build = r.Name
-		if err := publish(path, catalog, map[method]result{r.method: r}, nil); (err != nil) != (r.Name == failure.Name) {
+		err := publish(path, catalog, map[method]result{r.method: r}, nil)
+		if (err != nil) != (r.Name == failure.Name) {
 			t.Errorf("publishing %s returned %v", r.Name, err)
 		}
 	}

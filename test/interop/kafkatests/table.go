@@ -24,12 +24,16 @@ type counts struct {
 func (all expectations) count(r result) counts {
 	var n counts
 	for _, c := range r.Cases {
-		kind := all.kindOf(r.method, c)
+		kind, _ := all.find(r.method, c)
 		switch {
 		case c.Status == noCluster:
+		case c.Status == passed && kind == vacuous:
+			n.notApplicable++
 		case c.Status == passed:
 			n.passed++
 			n.retried += min(c.Retries, 1)
+		case all.isNewFailure(r.method, c):
+			n.failed++
 		case c.Status == disabled || kind == failsOnKafka:
 			n.notRun++
 		case kind == notApplicable:
@@ -90,7 +94,8 @@ func publish(path string, catalog []method, results map[method]result, expected 
 			if surprises := expected.surprises(r); len(surprises) > 0 {
 				return fmt.Errorf("fix %s or update %s first: %s", m, expectedFile, surprises[0])
 			}
-			next = row{m, expected.count(r), fmt.Sprintf("%s, %s, %s", r.Time.Format(time.DateOnly), r.Build, r.Machine)}
+			run := fmt.Sprintf("%s, %s, %s", r.Time.Format(time.DateOnly), r.Build, r.Machine)
+			next = row{m, expected.count(r), run}
 		} else if i := slices.IndexFunc(published, func(r row) bool { return r.method == m }); i >= 0 {
 			next = published[i]
 		}

@@ -1,26 +1,20 @@
 package kafkatests;
 
-import java.lang.reflect.Constructor;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.stream.Collectors;
-import kafka.server.BrokerBlockingSender;
 import kafka.server.KafkaConfig;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.message.DescribeConfigsRequestData;
 import org.apache.kafka.common.message.DescribeConfigsRequestData.DescribeConfigsResource;
 import org.apache.kafka.common.message.DescribeConfigsResponseData.DescribeConfigsResourceResult;
 import org.apache.kafka.common.message.DescribeConfigsResponseData.DescribeConfigsResult;
-import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.requests.DescribeConfigsRequest;
 import org.apache.kafka.common.requests.DescribeConfigsResponse;
 import org.apache.kafka.common.requests.DescribeConfigsResponse.ConfigSource;
-import org.apache.kafka.common.utils.Time;
 import org.apache.kafka.coordinator.group.GroupConfig;
-import org.apache.kafka.server.network.BrokerEndPoint;
 import org.apache.kafka.storage.internals.log.LogConfig;
 
 /** Views of the effective settings of a broker, a topic or a group, as the broker reports them in DescribeConfigs. */
@@ -56,32 +50,10 @@ record ConfigViews(Node node) {
             new DescribeConfigsResource().setResourceType(type.id()).setResourceName(name).setConfigurationKeys(null);
         var request =
             new DescribeConfigsRequest.Builder(new DescribeConfigsRequestData().setResources(List.of(resource)));
-        try (Metrics metrics = new Metrics()) {
-            BrokerBlockingSender sender = connect(metrics);
-            try {
-                var response = (DescribeConfigsResponse) sender.sendRequest(request).responseBody();
-                DescribeConfigsResult result = response.data().results().get(0);
-                Errors.forCode(result.errorCode()).maybeThrow();
-                return result.configs();
-            } finally {
-                sender.initiateClose();
-                sender.close();
-            }
-        }
-    }
-
-    /** Returns a client of the inter-broker listener that has the broker's own credentials. */
-    private BrokerBlockingSender connect(Metrics metrics) throws Exception {
-        Map<String, Object> settings = new HashMap<>(node.brokerConfig.current().originals());
-        // The harness sets a timeout that is too short for a TLS handshake on a busy machine.
-        settings.remove("replica.socket.timeout.ms");
-        KafkaConfig config = new KafkaConfig(settings, false);
-        int port = node.settings.port(config.interBrokerListenerName().value());
-        // The last parameter is a LogContext, whose package differs between Kafka versions.
-        Constructor<?> constructor = BrokerBlockingSender.class.getConstructors()[0];
-        Object logContext = constructor.getParameterTypes()[6].getConstructor().newInstance();
-        return (BrokerBlockingSender) constructor.newInstance(new BrokerEndPoint(config.nodeId(), "localhost", port),
-            config, metrics, Time.SYSTEM, 0, "kafkatests", logContext);
+        DescribeConfigsResponse response = new Client(node).sendToBroker(request);
+        DescribeConfigsResult result = response.data().results().get(0);
+        Errors.forCode(result.errorCode()).maybeThrow();
+        return result.configs();
     }
 
     private static List<DescribeConfigsResourceResult> from(ConfigSource source,

@@ -24,14 +24,12 @@ import org.apache.kafka.common.requests.RequestHeader;
 import org.apache.kafka.common.security.auth.KafkaPrincipal;
 import org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder;
 import org.apache.kafka.metadata.BrokerRegistrationReply;
-import org.apache.kafka.server.IntegrationTestUtils;
 
 /** Sends the changes that tests make directly on Kafka's controller object to the node as requests. */
 record ControllerRequests(Node node) {
     Object registerBroker(Object[] args, Class<?> type) throws Exception {
-        BrokerRegistrationResponse response = IntegrationTestUtils.connectAndReceive(
-            new BrokerRegistrationRequest.Builder((BrokerRegistrationRequestData) args[1]).build(),
-            node.settings.controllerPort());
+        BrokerRegistrationResponse response = new Client(node)
+            .sendToController(new BrokerRegistrationRequest.Builder((BrokerRegistrationRequestData) args[1]).build());
         Errors.forCode(response.data().errorCode()).maybeThrow();
         return CompletableFuture.completedFuture(new BrokerRegistrationReply(response.data().brokerEpoch()));
     }
@@ -56,7 +54,7 @@ record ControllerRequests(Node node) {
         EnvelopeRequest envelope = new EnvelopeRequest.Builder(request.serializeWithHeader(header),
             new DefaultKafkaPrincipalBuilder(null, null).serialize(KafkaPrincipal.ANONYMOUS),
             InetAddress.getLoopbackAddress().getAddress()).build();
-        EnvelopeResponse response = IntegrationTestUtils.connectAndReceive(envelope, node.settings.controllerPort());
+        EnvelopeResponse response = new Client(node).sendToController(envelope);
         response.error().maybeThrow();
         return AbstractResponse.parseResponse(response.responseData(), header);
     }

@@ -20,6 +20,7 @@ public final class Evidence {
     private static long clientLogStart;
     private static String missingInternal;
     private static String crash;
+    private static String panic;
 
     /** Starts a new case. Nodes that outlive a case, as those of the streams tests do, also belong to the next one. */
     static synchronized void reset() {
@@ -28,6 +29,7 @@ public final class Evidence {
         clientLogStart = CLIENT_LOG.toFile().length();
         missingInternal = null;
         crash = null;
+        panic = null;
     }
 
     static synchronized void nodeStarted(Node node) {
@@ -61,6 +63,15 @@ public final class Evidence {
     /** Returns a description of a node that crashed or did not stop, or null. */
     static synchronized String crash() {
         return crash;
+    }
+
+    static synchronized void notePanic(String what) {
+        panic = what;
+    }
+
+    /** Returns a panic in the log of a node, or null. */
+    static synchronized String panic() {
+        return panic;
     }
 
     /** Returns the warnings of the Java clients, and the settings and logs of the nodes. */

@@ -72,18 +72,18 @@ record LogDirs(Node node) {
 
     /** Asks the broker to move a replica to a damaged directory, and returns the error in its response. */
     KafkaStorageException failWrite(File damaged) throws Exception {
-        LogRequests requests = new LogRequests(node);
+        Client client = new Client(node);
         int id = node.config.nodeId();
         if (partitions().isEmpty()) {
             NewTopic spare = new NewTopic(SPARE_TOPIC, Map.of(0, List.of(id)));
-            requests.admin(admin -> admin.createTopics(List.of(spare)).all());
+            client.brokerAdmin(admin -> admin.createTopics(List.of(spare)).all());
             node.await(() -> isOffline(damaged.getPath()) || !partitions().isEmpty());
         }
         TopicPartition partition = partitions().stream().filter(candidate -> find(candidate, false).isPresent())
             .findFirst().orElse(new TopicPartition(SPARE_TOPIC, 0));
         var replica = new TopicPartitionReplica(partition.topic(), partition.partition(), id);
         try {
-            requests.admin(admin -> admin.alterReplicaLogDirs(Map.of(replica, damaged.getPath())).all());
+            client.brokerAdmin(admin -> admin.alterReplicaLogDirs(Map.of(replica, damaged.getPath())).all());
         } catch (KafkaStorageException e) {
             return e;
         }

@@ -163,8 +163,8 @@ final class LoginRelay {
         fields.writeInt(0);
         fields.writeUTF("relay");
         fields.write(body.array());
-        node.getOutputStream().write(
-            ByteBuffer.allocate(Integer.BYTES + request.size()).putInt(request.size()).put(request.toByteArray()).array());
+        ByteBuffer frame = ByteBuffer.allocate(Integer.BYTES + request.size());
+        node.getOutputStream().write(frame.putInt(request.size()).put(request.toByteArray()).array());
         DataInputStream response = new DataInputStream(node.getInputStream());
         response.skipNBytes(response.readInt());
     }

@@ -8,7 +8,6 @@ import java.nio.file.NoSuchFileException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
-import java.util.stream.Stream;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
 import org.apache.kafka.common.record.internal.MemoryRecords;
@@ -99,12 +98,12 @@ final class MetadataLog {
     }
 
     private List<File> files(String suffix) {
-        File[] files = directory().listFiles((dir, name) -> name.matches("\\d{20}.*") && name.endsWith(suffix));
-        return files == null ? List.of() : Stream.of(files).sorted().toList();
+        return LogDirs.list(directory())
+            .filter(file -> file.getName().matches("\\d{20}.*") && file.getName().endsWith(suffix)).toList();
     }
 
     /** Returns the base offset of a segment, or the end offset of a snapshot. */
-    private static long offset(File file) {
+    static long offset(File file) {
         return Long.parseLong(file.getName().substring(0, 20));
     }
 

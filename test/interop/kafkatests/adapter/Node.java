@@ -1,7 +1,10 @@
 package kafkatests;
 
+import java.io.FileInputStream;
 import java.io.IOException;
+import java.io.InputStream;
 import java.io.OutputStream;
+import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -9,6 +12,7 @@ import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Properties;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
@@ -24,8 +28,10 @@ import kafka.server.SharedServer;
 final class Node {
     private static final Duration START_TIMEOUT = Duration.ofMinutes(2);
     private static final Duration STOP_TIMEOUT = Duration.ofMinutes(1);
-    /** The exit code of a Go program that has panicked. */
-    private static final int PANIC = 2;
+    /** Matches a panic that has ended the process, and one from which the node has recovered. */
+    private static final Pattern PANIC = Pattern.compile("(?m)^(panic|fatal error): .*| panic=.{0,200}");
+    private static final Pattern LISTENER =
+        Pattern.compile("msg=\"(?:Opened|Closed) a listener\" listener=(\\S+)(?:.*:(\\d+)])?");
     private static final Pattern READY = Pattern.compile("msg=\"Node is ready\"");
     private static final Pattern ERROR = Pattern.compile("(?ms)^moldau: .*");
     private static final Pattern JAVA_PLUGIN = Pattern.compile("Java (\\w+ )?class");
@@ -42,6 +48,7 @@ final class Node {
     private volatile Process process;
     private volatile Path settingsFile;
     private volatile Path logFile;
+    private volatile int checkedLogLength;
     private volatile boolean servesBroker;
     private volatile boolean starting;
     private volatile boolean brokerUp;
@@ -50,7 +57,7 @@ final class Node {
     private Node(SharedServer shared) {
         this.shared = shared;
         config = shared.brokerConfig();
-        settings = new Settings(shared);
+        settings = new Settings(this);
         metadata = new MetadataLog(this);
         brokerConfig = new BrokerConfig(this);
     }
@@ -134,6 +141,30 @@ final class Node {
         return List.of(settingsFile, logFile);
     }
 
+    /** Returns the port of a listener that the running process has added, and has not closed again. */
+    Optional<Integer> addedPort(String listener) {
+        return LISTENER.matcher(isRunning() ? log() : "").results().filter(event -> event.group(1).equals(listener))
+            .reduce((earlier, later) -> later).map(event -> event.group(2)).map(Integer::valueOf);
+    }
+
+    /** Reports to Evidence if the process has exited by itself, or has logged a panic since the last call. */
+    void checkHealth() {
+        Process current = process;
+        if (current != null && !current.isAlive() && !starting) {
+            noteExit(current);
+        }
+        String log = log();
+        Matcher panic = PANIC.matcher(log);
+        if (panic.find(Math.min(checkedLogLength, log.length()))) {
+            Evidence.notePanic("node " + config.nodeId() + ": " + panic.group().trim());
+        }
+        checkedLogLength = log.length();
+    }
+
+    private void noteExit(Process exited) {
+        Evidence.noteCrash("node " + config.nodeId() + " exited with code " + exited.exitValue());
+    }
+
     /** Returns the node's current metrics. They are empty if the node is not running. */
     Scrape metrics() {
         return isRunning() ? Scrape.from(settings.httpPort()) : Scrape.EMPTY;
@@ -152,6 +183,9 @@ final class Node {
         long deadline = System.nanoTime() + START_TIMEOUT.toNanos();
         while (!condition.call()) {
             if (!isRunning()) {
+                // A broker that refuses to start has not crashed.
+                starting = !brokerUp;
+                checkHealth();
                 process = null;
                 throw startFailure();
             }
@@ -162,7 +196,7 @@ final class Node {
         }
     }
 
-    private RuntimeException startFailure() throws IOException {
+    private RuntimeException startFailure() {
         String log = log();
         Matcher error = ERROR.matcher(log);
         String reason = error.find() ? error.group() : log.substring(Math.max(0, log.length() - 1000));
@@ -174,6 +208,8 @@ final class Node {
 
     private void start(boolean withBroker) throws Exception {
         logFile = Files.createTempFile("node" + config.nodeId() + "-", ".log");
+        checkedLogLength = 0;
+        starting = true;
         settingsFile = Path.of(logFile.toString().replaceFirst("log$", "properties"));
         Evidence.nodeStarted(this);
         // A child process briefly inherits the sockets that reserve ports, so only one process starts at a time.
@@ -189,7 +225,6 @@ final class Node {
             process = command.redirectErrorStream(true).redirectOutput(logFile.toFile()).start();
         }
         servesBroker = withBroker;
-        starting = true;
         await(() -> metrics().has("kafka_server_raft_metrics_log_end_offset"));
         starting = false;
     }
@@ -214,19 +249,28 @@ final class Node {
         try {
             if (!stopping.waitFor(STOP_TIMEOUT.toSeconds(), TimeUnit.SECONDS)) {
                 Evidence.noteCrash("node " + config.nodeId() + " did not stop within " + STOP_TIMEOUT);
-            } else if (starting ? stopping.exitValue() == PANIC : stopping.exitValue() != 0) {
+            } else if (!starting && stopping.exitValue() != 0) {
                 // If one node refuses to start, the test kit abandons the start of the others. They have not crashed.
-                Evidence.noteCrash("node " + config.nodeId() + " exited with code " + stopping.exitValue());
+                noteExit(stopping);
             }
         } finally {
             stopping.destroyForcibly().waitFor();
+            checkHealth();
             if (interrupted) {
                 Thread.currentThread().interrupt();
             }
         }
     }
 
-    private String log() throws IOException {
-        return Files.readString(logFile, StandardCharsets.ISO_8859_1);
+    /** Returns the log of the latest process. Unlike Files.readString, it also works in an interrupted thread. */
+    private String log() {
+        if (logFile == null) {
+            return "";
+        }
+        try (InputStream file = new FileInputStream(logFile.toFile())) {
+            return new String(file.readAllBytes(), StandardCharsets.ISO_8859_1);
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
     }
 }

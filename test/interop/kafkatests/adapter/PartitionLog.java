@@ -34,7 +34,7 @@ record PartitionLog(Node node, TopicPartition partition, File dir) {
             .on("dir", () -> dir)
             .on("parentDir", dir::getParent)
             .on("logStartOffset", this::logStartOffset)
-            .on("localLogStartOffset", () -> baseOffset(segmentFiles().get(0)))
+            .on("localLogStartOffset", () -> MetadataLog.offset(segmentFiles().get(0)))
             .on("leaderEpochCache", (args, result) -> TierViews.leaderEpochs(node, partition, result))
             .on("logEndOffset", this::logEndOffset)
             .on("logEndOffsetMetadata", () -> new LogOffsetMetadata(logEndOffset()))
@@ -61,8 +61,8 @@ record PartitionLog(Node node, TopicPartition partition, File dir) {
             .build();
     }
 
-    long highWatermark() throws IOException {
-        return new LogRequests(node).highWatermark(partition, logStartOffset());
+    long highWatermark() throws Exception {
+        return new LogRequests(node).highWatermark(partition, Math.max(logStartOffset(), 0));
     }
 
     private long logStartOffset() {
@@ -73,9 +73,11 @@ record PartitionLog(Node node, TopicPartition partition, File dir) {
         return metric("kafka_log_log_logendoffset");
     }
 
+    /** Returns -1 if the node does not report the metric. A test could mistake 0 for the value of an empty log. */
     private long metric(String name) {
-        return (long) node.metrics()
+        double value = node.metrics()
             .value(name, Map.of("topic", partition.topic(), "partition", String.valueOf(partition.partition())));
+        return Double.isNaN(value) ? -1 : (long) value;
     }
 
     private List<Object> segments() throws Exception {
@@ -101,10 +103,6 @@ record PartitionLog(Node node, TopicPartition partition, File dir) {
         return LogDirs.list(dir).filter(file -> file.getName().endsWith(".log")).toList();
     }
 
-    private static long baseOffset(File segment) {
-        return Long.parseLong(segment.getName().substring(0, 20));
-    }
-
     /** Gives the current time to records that have no timestamp, as a producer does. The method roll needs that. */
     private static MemoryRecords withTimestamps(MemoryRecords records) {
         return MemoryRecords.withRecords(Compression.NONE, Utils.toList(records.records().iterator()).stream()
@@ -127,13 +125,13 @@ record PartitionLog(Node node, TopicPartition partition, File dir) {
         }
         long end = logEndOffset();
         alterCleanerSettings(AlterConfigOp.OpType.SET);
-        node.await(() -> segmentFiles().stream().anyMatch(file -> baseOffset(file) >= end));
+        node.await(() -> segmentFiles().stream().anyMatch(file -> MetadataLog.offset(file) >= end));
         alterCleanerSettings(AlterConfigOp.OpType.DELETE);
     }
 
     /** Sets or deletes the settings that make the cleaner roll the active segment at once. */
     private void alterCleanerSettings(AlterConfigOp.OpType operation) throws Exception {
-        new LogRequests(node).admin(admin -> admin.incrementalAlterConfigs(Map.of(
+        new Client(node).brokerAdmin(admin -> admin.incrementalAlterConfigs(Map.of(
             new ConfigResource(ConfigResource.Type.TOPIC, partition.topic()),
             List.of(new AlterConfigOp(new ConfigEntry("max.compaction.lag.ms", "1"), operation)),
             new ConfigResource(ConfigResource.Type.BROKER, ""),
@@ -143,8 +141,8 @@ record PartitionLog(Node node, TopicPartition partition, File dir) {
     /** Reports whether the log start offset has changed. */
     private boolean deleteRecordsBefore(long offset) throws Exception {
         long before = logStartOffset();
-        new LogRequests(node)
-            .admin(admin -> admin.deleteRecords(Map.of(partition, RecordsToDelete.beforeOffset(offset))).all());
+        new Client(node).brokerAdmin(
+            admin -> admin.deleteRecords(Map.of(partition, RecordsToDelete.beforeOffset(offset))).all());
         return logStartOffset() > before;
     }
 }

@@ -23,7 +23,8 @@ public final class Patch {
 
     /** The final classes below org.apache.kafka that have views. A view is a subclass, so they lose that modifier. */
     private static final List<String> FINAL_CLASSES = List.of("controller.QuorumController", "raft.KafkaRaftClient",
-        "image.publisher.metrics.SnapshotEmitterMetrics");
+        "image.publisher.metrics.SnapshotEmitterMetrics", "server.log.remote.storage.LocalTieredStorage",
+        "server.log.remote.storage.LocalTieredStorageHistory", "storage.internals.epoch.LeaderEpochFileCache");
 
     private final ClassPool pool = ClassPool.getDefault();
     private final Set<CtClass> changed = new HashSet<>();
@@ -36,7 +37,6 @@ public final class Patch {
         patch.useReleasedMetadataVersion();
         if (args[0].equals("moldau")) {
             patch.replaceServers();
-            patch.allowTierViews();
         } else {
             patch.method("kafka.server.SharedServer", "start").insertBefore("kafkatests.Evidence.kafkaStarted();");
         }
@@ -105,15 +105,6 @@ public final class Patch {
             .insertBefore("kafkatests.MetricViews.rejectCallByTest(\"KafkaMetricsGroup.metricName\");");
         method("org.apache.kafka.server.metrics.KafkaYammerMetrics", "reconfigure")
             .insertBefore("kafkatests.MetricViews.rejectCallByTest(\"KafkaYammerMetrics.reconfigure\");");
-    }
-
-    /** A view is a subclass, so these classes must not be final. */
-    private void allowTierViews() throws Exception {
-        for (String name : List.of("server.log.remote.storage.LocalTieredStorage",
-            "server.log.remote.storage.LocalTieredStorageHistory", "storage.internals.epoch.LeaderEpochFileCache")) {
-            CtClass type = type("org.apache.kafka." + name);
-            type.setModifiers(type.getModifiers() & ~AccessFlag.FINAL);
-        }
     }
 
     private static void redirect(CtMethod method, String sharedServer) throws CannotCompileException {

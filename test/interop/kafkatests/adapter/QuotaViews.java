@@ -135,18 +135,13 @@ record QuotaViews(Node node) {
     }
 
     private boolean isThrottled(String role, TopicPartition partition) throws IOException {
-        List<String> replicas = List.of(settings(ConfigResource.Type.TOPIC, partition.topic())
-            .getOrDefault(role + ".replication.throttled.replicas", "").split(","));
+        Map<String, String> settings = node.metadata.image().configs()
+            .configMapForResource(new ConfigResource(ConfigResource.Type.TOPIC, partition.topic()));
+        List<String> replicas = List.of(settings.getOrDefault(role + ".replication.throttled.replicas", "").split(","));
         return replicas.contains("*") || replicas.contains(partition.partition() + ":" + node.config.nodeId());
     }
 
-    /** Returns a dynamic setting of this broker or of all brokers. */
     private String brokerSetting(String key, Object unset) throws IOException {
-        return settings(ConfigResource.Type.BROKER, String.valueOf(node.config.nodeId()))
-            .getOrDefault(key, settings(ConfigResource.Type.BROKER, "").getOrDefault(key, unset.toString()));
-    }
-
-    private Map<String, String> settings(ConfigResource.Type type, String name) throws IOException {
-        return node.metadata.image().configs().configMapForResource(new ConfigResource(type, name));
+        return node.brokerConfig.current().originals().getOrDefault(key, unset).toString();
     }
 }

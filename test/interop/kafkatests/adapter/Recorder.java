@@ -33,12 +33,16 @@ final class Recorder implements TestExecutionListener {
     @Override
     public void executionFinished(TestIdentifier test, TestExecutionResult result) {
         Throwable failure = result.getThrowable().orElse(null);
-        if (failure == null && !test.isTest()) {
+        Node.all().forEach(Node::checkHealth);
+        // A class that shares one cluster stops it after its last case, so a crash can become known only then.
+        if (failure == null && !test.isTest() && Evidence.panic() == null && Evidence.crash() == null) {
             return;
         }
         // The order matters: a node that crashed fails every test, and a test that needed the inside of a Java broker
         // proves nothing even if it ignored the error.
-        if (Evidence.crash() != null) {
+        if (Evidence.panic() != null) {
+            record(test, "panicked", Evidence.panic(), report(failure));
+        } else if (Evidence.crash() != null) {
             record(test, "failed", Evidence.crash(), report(failure));
         } else if (Evidence.missingInternal() != null) {
             record(test, "internal", Evidence.missingInternal(), report(failure));

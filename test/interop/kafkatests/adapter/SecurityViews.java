@@ -5,7 +5,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
-import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.ScramMechanism;
 import org.apache.kafka.common.acl.AclBinding;
 import org.apache.kafka.common.acl.AclBindingFilter;
@@ -53,21 +52,13 @@ record SecurityViews(Node node) {
     }
 
     private Object createAcls(List<AclBinding> acls) throws Exception {
-        try (Admin admin = controllerAdmin()) {
-            admin.createAcls(acls).all().get();
-        }
+        new Client(node).controllerAdmin(admin -> admin.createAcls(acls).all());
         return Collections.nCopies(acls.size(), CompletableFuture.completedFuture(AclCreateResult.SUCCESS));
     }
 
     private Object deleteAcls(List<AclBindingFilter> filters) throws Exception {
-        try (Admin admin = controllerAdmin()) {
-            admin.deleteAcls(filters).all().get();
-        }
+        new Client(node).controllerAdmin(admin -> admin.deleteAcls(filters).all());
         return Collections.nCopies(filters.size(), CompletableFuture.completedFuture(new AclDeleteResult(List.of())));
-    }
-
-    private Admin controllerAdmin() {
-        return Admin.create(Map.of("bootstrap.controllers", "localhost:" + node.settings.controllerPort()));
     }
 
     private Object scramCredential(String mechanism, String user) throws Exception {

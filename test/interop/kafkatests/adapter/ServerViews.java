@@ -128,7 +128,7 @@ public final class ServerViews {
     private Object socketServer(Class<?> type) throws Exception {
         return new View(type)
             .on("boundPort", this::boundPort)
-            .on("config", () -> node.config)
+            .on("config", node.brokerConfig::current)
             .on("connectionCount", new QuotaViews(node)::connectionCount)
             .on("connectionQuotas", (args, result) -> new QuotaViews(node).connectionQuotas(result))
             .build();
@@ -147,10 +147,13 @@ public final class ServerViews {
             .on("authorizerPlugin", new SecurityViews(node)::authorizer)
             .on("brokerId", node.config::nodeId)
             .on("quotas", (args, result) -> new QuotaViews(node).quotaManagers(result))
-            .on("isConsumerGroupProtocolEnabled",
-                () -> node.config.getList("group.coordinator.rebalance.protocols").contains("consumer")
-                    && node.metadata.image().features().finalizedVersions().getOrDefault("group.version", (short) 0) > 0)
+            .on("isConsumerGroupProtocolEnabled", this::isConsumerGroupProtocolEnabled)
             .build();
+    }
+
+    private boolean isConsumerGroupProtocolEnabled() throws IOException {
+        return node.config.getList("group.coordinator.rebalance.protocols").contains("consumer")
+            && node.metadata.image().features().finalizedVersions().getOrDefault("group.version", (short) 0) > 0;
     }
 
     private Object groupCoordinator(Class<?> type) throws Exception {

@@ -10,6 +10,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Properties;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -30,15 +31,17 @@ import scala.jdk.javaapi.CollectionConverters;
 final class Settings {
     private static final String PLUG_INS = "org.apache.kafka.server.log.remote.storage.";
 
+    private final Node node;
     private final SharedServer shared;
     private final KafkaConfig config;
     private final Map<String, Integer> ports = new ConcurrentHashMap<>();
     private final List<LoginRelay> relays = new CopyOnWriteArrayList<>();
     private volatile int httpPort;
 
-    Settings(SharedServer shared) {
-        this.shared = shared;
-        config = shared.brokerConfig();
+    Settings(Node node) {
+        this.node = node;
+        shared = node.shared;
+        config = node.config;
     }
 
     /** Chooses the ports for a new process, and returns its settings. */
@@ -78,13 +81,11 @@ final class Settings {
         return text(config.originals().get("process.roles")).contains(role);
     }
 
-    /** Returns the port to which the clients of a listener connect. */
+    /** Returns the port to which the clients of a listener connect. The listener may have been added at run time. */
     int port(String listener) {
-        Integer port = ports.get(listener.toUpperCase(Locale.ROOT));
-        if (port == null) {
-            throw new KafkaException("listener " + listener + " is not open");
-        }
-        return port;
+        String name = listener.toUpperCase(Locale.ROOT);
+        return Optional.ofNullable(ports.get(name)).or(() -> node.addedPort(name))
+            .orElseThrow(() -> new KafkaException("listener " + listener + " is not open"));
     }
 
     int controllerPort() {

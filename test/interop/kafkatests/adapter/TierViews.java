@@ -10,8 +10,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
-import java.util.stream.Stream;
-import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.common.TopicIdPartition;
 import org.apache.kafka.common.TopicPartition;
@@ -69,12 +67,10 @@ final class TierViews {
 
     /** Shows the first leader epoch as the leader reports it. Its checkpoint file is rewritten only later. */
     static Object leaderEpochs(Node node, TopicPartition partition, Class<?> type) throws Exception {
-        int port = node.settings.port(node.config.interBrokerListenerName().value());
         return new View(type).on("earliestEntry", () -> {
-            try (Admin admin = Admin.create(Map.of("bootstrap.servers", "localhost:" + port))) {
-                var first = admin.listOffsets(Map.of(partition, OffsetSpec.earliest())).all().get().get(partition);
-                return first.leaderEpoch().map(epoch -> new EpochEntry(epoch, first.offset()));
-            }
+            var first = new Client(node).brokerAdmin(
+                admin -> admin.listOffsets(Map.of(partition, OffsetSpec.earliest())).partitionResult(partition));
+            return first.leaderEpoch().map(epoch -> new EpochEntry(epoch, first.offset()));
         }).build();
     }
 
@@ -91,14 +87,8 @@ final class TierViews {
         return new View(LocalTieredStorage.class)
             .on("brokerId", () -> id)
             .on("getHistory", () -> history)
-            .on("addListener", (args, type) -> {
-                listeners.add((LocalTieredStorageListener) args[0]);
-                return null;
-            })
-            .on("traverse", (args, type) -> {
-                files.traverse((LocalTieredStorageTraverser) args[0]);
-                return null;
-            })
+            .run("addListener", args -> listeners.add((LocalTieredStorageListener) args[0]))
+            .run("traverse", args -> files.traverse((LocalTieredStorageTraverser) args[0]))
             .build();
     }
 
@@ -136,8 +126,8 @@ final class TierViews {
     /** Reads the new records of the metadata topic from the disks of all running brokers. */
     private void readMetadata() {
         List<File> files = Node.all().stream().filter(Node::isBrokerUp)
-            .flatMap(broker -> broker.config.logDirs().stream()).map(File::new).flatMap(TierViews::children)
-            .filter(dir -> dir.getName().startsWith("__remote_log_metadata-")).flatMap(TierViews::children)
+            .flatMap(broker -> broker.config.logDirs().stream()).map(File::new).flatMap(LogDirs::list)
+            .filter(dir -> dir.getName().startsWith("__remote_log_metadata-")).flatMap(LogDirs::list)
             .filter(file -> file.getName().endsWith(".log")).sorted().toList();
         for (File file : files) {
             String partition = file.getParentFile().getName();
@@ -167,10 +157,5 @@ final class TierViews {
         } catch (IOException deletedByTest) {
             return List.of();
         }
-    }
-
-    private static Stream<File> children(File dir) {
-        File[] files = dir.listFiles();
-        return files == null ? Stream.empty() : Stream.of(files);
     }
 }
