@@ -2,8 +2,8 @@ package groups
 
 import (
 	"context"
-	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -44,12 +44,14 @@ func (h *Handlers) StreamsGroupHeartbeat(
 // created, it returns the reason, which is appended to the status in the heartbeat response. Otherwise it returns "".
 func (h *Handlers) createInternalTopics(rc *request.Context, topics []kmsg.CreateTopicsRequestTopic) (problem string) {
 	if !rc.Allows(kmsg.ACLOperationCreate, request.Cluster) {
+		var forbidden []string
 		for _, t := range topics {
 			if rc.Authorize(kmsg.ACLOperationCreate, request.Topic(t.Topic)) != nil {
-				return fmt.Sprintf(
-					"; the client may not create %s. Allow it to CREATE topics that begin with its application.id.",
-					t.Topic)
+				forbidden = append(forbidden, t.Topic)
 			}
+		}
+		if len(forbidden) > 0 {
+			return "; Unauthorized to CREATE on topics " + strings.Join(forbidden, ", ") + "."
 		}
 	}
 	if err := h.CreateTopicsAsync(rc.Caller(), topics); err != nil {

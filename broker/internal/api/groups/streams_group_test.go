@@ -3,7 +3,6 @@ package groups
 import (
 	"context"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -28,11 +27,12 @@ func (m createAuthorizer) Authorize(
 func TestCreatingStreamsInternalTopicsRequiresPermissionForEveryTopic(t *testing.T) {
 	for _, test := range []struct {
 		allowed createAuthorizer
-		want    bool
+		want    string
 	}{
-		{createAuthorizer{request.Cluster}, true},
-		{createAuthorizer{request.Topic("a"), request.Topic("b")}, true},
-		{createAuthorizer{request.Topic("a")}, false},
+		{createAuthorizer{request.Cluster}, ""},
+		{createAuthorizer{request.Topic("a"), request.Topic("b")}, ""},
+		{createAuthorizer{request.Topic("a")}, "; Unauthorized to CREATE on topics b."},
+		{createAuthorizer{}, "; Unauthorized to CREATE on topics a, b."},
 	} {
 		created := false
 		h := &Handlers{CreateTopicsAsync: func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error {
@@ -42,7 +42,7 @@ func TestCreatingStreamsInternalTopicsRequiresPermissionForEveryTopic(t *testing
 		rc := &request.Context{}
 		rc.Node.Authorizer = test.allowed
 		problem := h.createInternalTopics(rc, []kmsg.CreateTopicsRequestTopic{{Topic: "a"}, {Topic: "b"}})
-		if created != test.want || strings.Contains(problem, "may not create b") == test.want {
+		if created != (test.want == "") || problem != test.want {
 			t.Errorf("with CREATE on %v: got created=%v, status %q", test.allowed, created, problem)
 		}
 	}

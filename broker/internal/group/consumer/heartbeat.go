@@ -289,17 +289,18 @@ func (g *Group) updateTargetAssignment(now time.Time) {
 
 // heartbeatInterval returns the time until a member's next heartbeat. It is shorter after a change, because moving a
 // partition takes two heartbeats from the old owner and one from the new owner, and changes come in bursts. The
-// shortened interval never makes a group send more than 1,000 heartbeats per second.
+// shortened interval never makes a group send more than 1,000 heartbeats per second. It does not apply while the group
+// has classic members, because they choose their own interval and so set the pace of a rebalance.
 //
 // Differs from Kafka: after a new assignment, the heartbeat interval of a consumer group drops to a tenth of
 // group.consumer.heartbeat.interval.ms and then grows back to the full value. Partitions therefore move, and a topic
 // that is created just after a member has joined is assigned, without a wait of 5 seconds for each step. A group that
-// sets consumer.heartbeat.interval.ms always uses exactly that value.
+// sets consumer.heartbeat.interval.ms, or that still has classic members, always uses the full value.
 func (g *Group) heartbeatInterval(now time.Time, c *Current) time.Duration {
 	configured := g.Config().ConsumerHeartbeatInterval
 	sinceChange := now.Sub(time.UnixMilli(g.AssignmentTimestamp))
 	switch {
-	case g.Env.Image.GroupConfig(g.ID)["consumer.heartbeat.interval.ms"] != "":
+	case g.Env.Image.GroupConfig(g.ID)["consumer.heartbeat.interval.ms"] != "", g.classicMembers > 0:
 		return configured
 	case g.Epoch > g.AssignmentEpoch || len(g.resolved) < len(g.regexes):
 		sinceChange = 0

@@ -127,8 +127,8 @@ func (g *Group) readAssignment(assignment []byte) (partitions []common.Partition
 	case len(assignment) > maxEmbeddedSize || v.ReadFrom(assignment) != nil || v.Version < 0:
 		return nil, g.upgradeError(malformedProtocol)
 	case len(v.UserData) > 0:
-		return nil, g.upgradeError("an unsupported custom assignor is in use. Its assignments have user data: " +
-			"switch to a default assignor first")
+		return nil, g.upgradeError("an unsupported custom assignor is in use. Please refer to the documentation or " +
+			"switch to a default assignor before re-attempting the upgrade")
 	}
 	for _, t := range v.Topics {
 		partitions = g.appendPartitionsByName(partitions, t.Topic, t.Partitions)
