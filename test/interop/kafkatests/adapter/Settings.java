@@ -57,6 +57,7 @@ final class Settings {
         setListeners(properties, withBroker);
         setVoters(properties);
         setStore(properties);
+        setTelemetry(properties);
         httpPort = Ports.next();
         properties.put("moldau.http.listener", "localhost:" + httpPort);
         for (String service : List.of("registry", "rest", "connect", "sql")) {
@@ -156,6 +157,13 @@ final class Settings {
             properties.put(storeDirKey(), storeDir());
             // Moldau applies this delay of one minute to remote segments too. The tests wait for ten seconds.
             properties.putIfAbsent("log.segment.delete.delay.ms", "0");
+        }
+    }
+
+    /** A test turns on client telemetry with a plug-in that discards the metrics. So does a port that is closed. */
+    private static void setTelemetry(Properties properties) throws IOException {
+        if (properties.getProperty("metric.reporters", "").endsWith("ClientTelemetryTest$TelemetryExporter")) {
+            properties.put("moldau.telemetry.otlp.url", "http://localhost:" + Ports.next());
         }
     }
 
