@@ -48,6 +48,7 @@ public final class ServerViews {
             case "logManager" -> new LogViews(node).logManager(type);
             case "replicaManager" -> new LogViews(node).replicaManager(type);
             case "remoteLogManagerOpt" -> TierViews.remoteLogManager(node);
+            case "logDirFailureChannel" -> new LogViews(node).logDirFailureChannel(type);
 
             case "controller" -> new ControllerViews(node).controller();
             case "raftManager" -> new ControllerViews(node).raftManager(type);
