@@ -110,6 +110,8 @@ record LogViews(Node node) {
         return Optional.of(new View(Partition.class)
             .on("isLeader", () -> leads(partition))
             .on("getLeaderEpoch", () -> registration(partition).leaderEpoch)
+            .on("leaderIdIfLocal", (args, result) ->
+                optional(result, leads(partition) ? Optional.of(node.config.nodeId()) : Optional.empty()))
             .on("leaderReplicaIdOpt",
                 (args, result) -> optional(result, Optional.of(registration(partition).leader).filter(id -> id >= 0)))
             .on("inSyncReplicaIds", (args, result) -> collection(result,
