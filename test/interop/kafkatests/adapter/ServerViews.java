@@ -3,7 +3,7 @@ package kafkatests;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.Map;
+import java.util.Properties;
 import kafka.server.ControllerServer;
 import kafka.server.SharedServer;
 import org.apache.kafka.common.network.ListenerName;
@@ -142,9 +142,19 @@ public final class ServerViews {
     private Object groupCoordinator(Class<?> type) throws Exception {
         return new View(type)
             .on("groupConfig", (args, result) -> new ConfigViews(node).group((String) args[0]))
-            // The harness asks for these settings when it creates the offsets topic itself. No test checks them.
-            .on("groupMetadataTopicConfigs", () -> Map.of("cleanup.policy", "compact", "compression.type", "producer",
-                "segment.bytes", node.config.getInt("offsets.topic.segment.bytes").toString()))
+            .on("groupMetadataTopicConfigs", this::offsetsTopicSettings)
             .build();
+    }
+
+    /**
+     * The harness asks for these settings when it creates the offsets topic itself. No test checks them. Kafka 4.3
+     * expects Properties, and 4.4 any map.
+     */
+    private Properties offsetsTopicSettings() {
+        Properties settings = new Properties();
+        settings.put("cleanup.policy", "compact");
+        settings.put("compression.type", "producer");
+        settings.put("segment.bytes", node.config.getInt("offsets.topic.segment.bytes").toString());
+        return settings;
     }
 }
