@@ -158,13 +158,10 @@ func (m *Manager) EpochEnd(
 	return epoch, end, nil
 }
 
-// ActiveProducers returns the producer state entries of a partition that this node leads.
+// ActiveProducers returns the producer state entries of this node's replica, which may be a follower.
 func (m *Manager) ActiveProducers(tp kafka.TopicPartition) ([]producerstate.Entry, error) {
 	r, err := m.Replica(tp)
 	if err != nil {
-		return nil, err
-	}
-	if err := r.checkLeader(); err != nil {
 		return nil, err
 	}
 	return r.Log().ActiveProducers(), nil

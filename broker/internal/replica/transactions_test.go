@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
@@ -112,6 +113,16 @@ func TestTransactionVerificationStateSurvivesLogDirMove(t *testing.T) {
 		}
 		if guard := <-meanwhile; verify(2) == guard || verify(1) != guard {
 			t.Error("the new log does not have the verification guard")
+		}
+	})
+}
+
+func TestFollowerListsActiveProducers(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.abort(fx.create(1, 2, 3), 1)
+		fx.change(metadata.PartitionChangeRecord{Leader: 2})
+		if producers, err := fx.m.ActiveProducers(events); err != nil || len(producers) != 1 {
+			t.Fatalf("got %d producers and the error %v, want 1 producer", len(producers), err)
 		}
 	})
 }

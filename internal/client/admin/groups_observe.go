@@ -195,8 +195,8 @@ func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 	return requests
 }
 
-// add merges one replica's DescribeProducers response into the group's lag diagnostics. Followers respond with an error
-// code. Their responses are merged anyway, because the tagged field lists the consumers that fetch from the follower.
+// add merges one replica's DescribeProducers response into the group's lag diagnostics. The state of the partition comes
+// from the leader. A follower's response adds the consumers that fetch from the follower.
 func (o *observation) add(
 	broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition,
 ) error {
@@ -219,7 +219,7 @@ func (o *observation) add(
 	if n := len(seen.Growth); n > 0 && (len(growth) == 0 || seen.Growth[n-1].Ago < growth[len(growth)-1].Ago) {
 		growth = seen.Growth
 	}
-	if err == nil {
+	if leads && err == nil {
 		p.Partition, p.Problem = seen, ""
 		if seen.Queue != nil {
 			p.Committed = seen.Queue.StartOffset
@@ -235,7 +235,7 @@ func (o *observation) add(
 	p.HasUntrackedReaders = crowded
 	p.Growth = growth
 	for _, producer := range partitionResp.ActiveProducers {
-		if first := producer.CurrentTxnStartOffset; first >= 0 && first <= seen.LastStableOffset {
+		if first := producer.CurrentTxnStartOffset; leads && first >= 0 && first <= seen.LastStableOffset {
 			p.Producer = producer.ProducerID
 		}
 	}
