@@ -31,18 +31,25 @@ func TestPageIsCurrent(t *testing.T) {
 		"Failures":      expected.rows(differs, flaky),
 		"Internals":     expected.rows(notApplicable),
 		"Vacuous":       expected.rows(vacuous),
-		"NeverRun":      len(slices.DeleteFunc(slices.Clone(published), func(r row) bool { return r.run != "" })),
+		"NeverRun":      neverRun(published),
 		"FailOnKafka":   expected.rows(failsOnKafka),
 	}))
 	docgen.Page(t, "docs/reference/kafka-tests.md", text.String())
 }
 
+// The total of a partial run would mislead, so the README states it only if every method has a result.
 func TestReadmeStatesTheTotal(t *testing.T) {
 	readme, err := os.ReadFile("../../../README.md")
 	must.OK(t, err)
-	if want := summary(sum(publishedRows(t))); !strings.Contains(string(readme), want) {
-		t.Errorf("README.md must say %q", want)
+	published := publishedRows(t)
+	total, complete := summary(sum(published)), neverRun(published) == 0
+	if strings.Contains(string(readme), total) != complete {
+		t.Errorf("README.md must say %q if and only if every method has a result", total)
 	}
+}
+
+func neverRun(rows []row) int {
+	return len(slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.run != "" }))
 }
 
 func TestListsNameExistingTests(t *testing.T) {
