@@ -128,7 +128,7 @@ func (d *Dirs) BootstrapRecords() ([]metadata.Record, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return metadata.BootstrapRecords(metadata.NewestMetadataVersion), nil
 	case err != nil:
-		return nil, fmt.Errorf("%w; delete the file if the cluster has run before, or else format the directory again", err)
+		return nil, fmt.Errorf("%w; delete the file if the cluster has run before, or else format again", err)
 	}
 	return legacy.Records, nil
 }

@@ -25,7 +25,7 @@ const (
 // failurePrefix starts the line that says how the test in the line above fails.
 const failurePrefix = "  fails with: "
 
-// expectation gives the reason why some cases do not pass.
+// expectation states the reason why some cases do not pass.
 type expectation struct {
 	kind   kind
 	reason string

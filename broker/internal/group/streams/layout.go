@@ -134,7 +134,8 @@ func (l *layout) copartition(s *subtopology, c copartition) (notReady *Status) {
 				"doesn't match number of partitions [%d] of the source topic.", count, topic, n)
 		default:
 			return status(IncorrectlyPartitionedTopics,
-				"Following topics do not have the same number of partitions: [{%s=%d, %s=%d}]", given[0], n, topic, count)
+				"Following topics do not have the same number of partitions: [{%s=%d, %s=%d}]",
+				given[0], n, topic, count)
 		}
 	}
 	for _, topic := range free {
