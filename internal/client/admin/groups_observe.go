@@ -195,7 +195,7 @@ func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 	return requests
 }
 
-// add merges one replica's DescribeProducers response into the group's lag diagnostics. The state of the partition comes
+// add merges one replica's DescribeProducers response into the group's lag diagnostics. The partition's state comes
 // from the leader. A follower's response adds the consumers that fetch from the follower.
 func (o *observation) add(
 	broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition,
