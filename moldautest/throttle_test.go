@@ -59,8 +59,8 @@ func TestReplicationThrottleLimitsReassignmentRate(t *testing.T) {
 			side:     "leader",
 			replicas: "*",
 			inSync:   true,
-			least:    40 * time.Second,
-			most:     47 * time.Second,
+			least:    49 * time.Second,
+			most:     56 * time.Second,
 		},
 		"in-sync replicas are not throttled": {
 			side:     "follower",

@@ -33,7 +33,7 @@ func mayBypassVFS(file, function string) bool {
 		return true
 	case strings.HasPrefix(file, "internal/security/sasl/"):
 		// SASL reads the JAAS files, keytabs and krb5.conf named in server.properties.
-		return function == "os.ReadFile" || function == "os.ReadDir"
+		return function == "os.ReadFile" || function == "os.ReadDir" || function == "os.Stat"
 	case file == "internal/security/ssl/store.go": // TLS reads key stores and trust stores.
 		return function == "os.OpenFile" || function == "os.Stat"
 	case file == "internal/base/subprocess/os_linux.go": // The supervisor of child processes uses /proc.

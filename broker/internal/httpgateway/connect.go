@@ -2,17 +2,15 @@ package httpgateway
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/sasl"
@@ -97,7 +95,7 @@ func (g *Gateway) CheckListeners(next *config.Broker) error {
 	if _, isSet := connect.Properties[key]; isSet || !connect.Enable || remote == nil || !g.startedLocalOnly.Load() {
 		return nil
 	}
-	if _, err := os.Stat(service.LocalFilesDir); errors.Is(err, fs.ErrNotExist) {
+	if exists, err := vfs.Exists(vfs.Default, service.LocalFilesDir); !exists && err == nil {
 		return nil
 	}
 	return fmt.Errorf("listener %s would let other machines use the directory %s through connectors: remove the "+

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -18,7 +19,7 @@ func TestPageIsCurrent(t *testing.T) {
 	published := publishedRows(t)
 	expected, err := readExpectations(expectedFile)
 	must.OK(t, err)
-	page, err := template.ParseFiles("testdata/page.md")
+	page, err := template.ParseFiles("testdata/page.tmpl")
 	must.OK(t, err)
 	total := sum(published)
 	var text strings.Builder
@@ -102,7 +103,7 @@ func (all expectations) rows(kinds ...kind) []string {
 		}
 		var classes []string
 		for _, test := range e.tests {
-			class, _, _ := strings.Cut(test.methods, "#")
+			class, _, _ := strings.Cut(path.Base(test.methods), "#")
 			if class := "`" + class + "`"; !slices.Contains(classes, class) {
 				classes = append(classes, class)
 			}

@@ -31,7 +31,8 @@ func TestProducerIDsComeFromRangesAllocatedByController(t *testing.T) {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.Version = 5
 			change(req)
-			return request.Serve(t.Context(), &request.Context{}, w.handlers.InitProducerID, req)
+			resp := request.Serve(t.Context(), &request.Context{}, w.handlers.InitProducerID, kmsg.Request(req))
+			return resp.(*kmsg.InitProducerIDResponse)
 		}
 		plain := func(*kmsg.InitProducerIDRequest) {}
 		for i, want := range []int64{7000, 7001, 8000} {
