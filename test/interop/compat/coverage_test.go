@@ -112,6 +112,8 @@ func neverSucceeds(api apiVersion) bool {
 		// ACL requests always fail, because the compared nodes have no authorizer. test/interop/acls compares nodes
 		// that have one.
 		return true
+	case kmsg.StreamsGroupTopologyDescriptionUpdate:
+		return true // The compared nodes store no descriptions. test/interop/kafkatests runs Kafka's tests of this API.
 	case kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.UpdateRaftVoter:
 		return true // Changing the voters requires a second controller.
 	case kmsg.Fetch:

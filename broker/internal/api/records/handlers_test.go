@@ -31,7 +31,9 @@ func TestProducerIDsComeFromRangesAllocatedByController(t *testing.T) {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.Version = 5
 			change(req)
-			resp := request.Serve(t.Context(), &request.Context{}, w.handlers.InitProducerID, kmsg.Request(req))
+			rc := &request.Context{}
+			rc.Version = req.Version
+			resp := request.Serve(t.Context(), rc, w.handlers.InitProducerID, kmsg.Request(req))
 			return resp.(*kmsg.InitProducerIDResponse)
 		}
 		plain := func(*kmsg.InitProducerIDRequest) {}
