@@ -90,7 +90,7 @@ func listMethods(ctx context.Context, tools string, jar testJar) (string, error)
 	if err != nil {
 		return "", err
 	}
-	defer os.RemoveAll(tmp)
+	defer func() { _ = os.RemoveAll(tmp) }()
 	args := append(jvmOptions(tools, jar.version, "kafka", tmp), "kafkatests.Catalog", file)
 	cmd := exec.CommandContext(ctx, "java", args...)
 	cmd.Stderr = os.Stderr

@@ -93,7 +93,8 @@ func TestRetryLosesNoFailure(t *testing.T) {
 		"JVM ended":   {[]testCase{one("", lost)}, []testCase{one("1", passed)}, "1 passed, 1 retried"},
 		"panicked":    {[]testCase{one("1", panicked), one("", failed)}, []testCase{one("1", passed)}, "2 failed"},
 		"is omitted": {
-			[]testCase{one("1", failed), one("2", failed)}, []testCase{one("1", passed)},
+			[]testCase{one("1", failed), one("2", failed)},
+			[]testCase{one("1", passed)},
 			"1 passed, 1 failed, 1 retried",
 		},
 	} {

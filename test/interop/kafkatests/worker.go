@@ -67,7 +67,7 @@ func startWorker(ctx context.Context, o options, version string) (*worker, error
 	if err != nil {
 		return nil, err
 	}
-	defer console.Close()
+	defer func() { _ = console.Close() }() // The JVM has its own descriptor.
 	args := slices.Concat(isolated, []string{"java"}, jvmOptions(o.tools, version, o.target, tmp),
 		[]string{"-Dmoldau.binary=" + o.binary, "kafkatests.Worker"})
 	w := &worker{version: version, tmp: tmp, cmd: exec.CommandContext(ctx, args[0], args[1:]...)}
