@@ -87,11 +87,11 @@ func (c *cluster) serviceFlags() string {
 func (c *cluster) createTopic(name string) { c.command("topics create --if-not-exists %s", name) }
 
 // connect returns a client with the administrator's certificate.
-func (c *cluster) connect() *kgo.Client {
+func (c *cluster) connect(options ...kgo.Opt) *kgo.Client {
 	config, admin := trust(c.p.certFile("ca.pem")), c.p.certFile("admin.pem")
 	config.Certificates = []tls.Certificate{must.Get(tls.LoadX509KeyPair(admin, admin))}
-	return must.Get(kgo.NewClient(kgo.SeedBrokers(c.addresses(adminListener)...), kgo.DialTLSConfig(config),
-		client.WatchBrokers(), kgo.MetadataMinAge(250*time.Millisecond)))
+	return must.Get(kgo.NewClient(append(options, kgo.SeedBrokers(c.addresses(adminListener)...),
+		kgo.DialTLSConfig(config), client.WatchBrokers(), kgo.MetadataMinAge(250*time.Millisecond))...))
 }
 
 func (c *cluster) disconnect() {

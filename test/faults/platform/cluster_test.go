@@ -17,11 +17,13 @@ import (
 	"moldau.dev/moldau/internal/base/testport"
 )
 
+const listenerProtocols = "CLIENTS:SASL_SSL,CONTROLLER:SSL,BROKERS:SSL"
+
 // securedSettings are those of docs/operations/production.md, without the addresses and paths.
 const securedSettings = `
 process.roles=broker,controller
 auto.create.topics.enable=false
-listener.security.protocol.map=CLIENTS:SASL_SSL,CONTROLLER:SSL,BROKERS:SSL
+listener.security.protocol.map=` + listenerProtocols + `
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=BROKERS
 ssl.keystore.type=PEM
@@ -37,6 +39,13 @@ moldau.audit.exclude.principals=User:OU=nodes
 moldau.http.ssl.enable=true
 moldau.http.kafka.listener=CLIENTS
 moldau.console.enable=true
+`
+
+// featureSettings turn on two-phase commit and topology descriptions.
+const featureSettings = `
+unstable.api.versions.enable=true
+transaction.two.phase.commit.enable=true
+group.streams.topology.description.plugin.class=org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin
 `
 
 // testSettings let many nodes share a machine, and make failovers and background work happen within seconds. The
@@ -92,6 +101,11 @@ type node struct {
 	dir                                string
 }
 
+// listeners returns the value of that setting.
+func (n *node) listeners() string {
+	return fmt.Sprintf("CLIENTS://%s,CONTROLLER://%s,BROKERS://%s", n.clients, n.controller, n.brokers)
+}
+
 // newCluster configures a cluster, but does not start it.
 func (p *platform) newCluster(name string, size int, settings ...string) *cluster {
 	c := &cluster{p: p, name: name, settings: slices.Concat(settings, p.store.settings)}
@@ -139,9 +153,9 @@ func (c *cluster) launchNode(n *node, command ...string) {
 	name := fmt.Sprint(c.name, "-", n.id)
 	file := filepath.Join(n.dir, "server.properties")
 	must.OK(c.p.t, os.WriteFile(file, []byte(strings.Join(append([]string{
-		securedSettings, testSettings,
+		securedSettings, featureSettings, testSettings,
 		fmt.Sprint("node.id=", n.id),
-		fmt.Sprintf("listeners=CLIENTS://%s,CONTROLLER://%s,BROKERS://%s", n.clients, n.controller, n.brokers),
+		"listeners=" + n.listeners(),
 		"controller.quorum.bootstrap.servers=" + strings.Join(controllers, ","),
 		"moldau.http.listener=" + n.http,
 		"log.dirs=" + filepath.Join(n.dir, "data"),

@@ -5,6 +5,7 @@ package platform
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/client"
 )
 
 // application is the one instance of the streams application.
@@ -46,6 +48,14 @@ func startApplication(p *platform) {
 	want := func(b *batch) expectation { return b.totals(func(o record) string { return o.text("customer") }) }
 	p.outputs = append(p.outputs, output{name: "streams totals", read: c.readLatest(totalsTopic, decode), want: want})
 	p.addStatus("streams application", p.application.checkMetrics)
+	p.addStatus("topology description", func(ctx context.Context) error {
+		group := &client.Group{Group: applicationID, Type: client.StreamsGroup}
+		err := client.DescribeGroups(ctx, c.admin, group)
+		if err == nil && group.Description == nil {
+			return errors.New("the group coordinator has none")
+		}
+		return err
+	})
 }
 
 func (p *platform) launchApplication() {

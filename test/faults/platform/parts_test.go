@@ -25,6 +25,7 @@ func allParts() []part {
 		{name: "capture", start: startCapture},
 		{name: "null-defaults", prepare: addColumnDefault},
 		{name: "row-security", prepare: addRestrictedTable},
+		{name: "topic-rules", prepare: addTopicRule},
 		{name: "tiering", start: startTiering},
 		{name: "schema-ids", start: watchSchemaIDs},
 		{name: "sql-join", start: startJoin},

@@ -37,6 +37,8 @@ func allFaults() []fault {
 		{name: "decommission", inject: replaceNode},
 		{name: "quotas", inject: throttleUsers},
 		{name: "settings", inject: changeSettings},
+		{name: "listener", inject: addListener},
+		{name: "two-phase-commit", inject: commitAfterCrash},
 		{name: "add-column", inject: addColumn},
 		{name: "widen-column", inject: widenColumn},
 		{name: "add-table", inject: addTable},
