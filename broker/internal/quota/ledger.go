@@ -27,6 +27,10 @@ const (
 	logInterval   = 10 * time.Minute
 )
 
+// throttleWindows is the period over which throttle times are averaged, as with Kafka's default metrics.num.samples and
+// metrics.sample.window.ms. The quota windows would be too short: they can expire while the client is still throttled.
+var throttleWindows = rate.Windows{Number: 2, Size: 30 * time.Second}
+
 // ledger holds the configured quotas of one kind, such as all produce quotas, and tracks their usage. Clients that
 // share a quota share one entry in accounts.
 type ledger struct {
@@ -150,7 +154,10 @@ func (l *ledger) accountLocked(c rate.Client, now time.Time) *account {
 func (l *ledger) sweepLocked(now time.Time) {
 	if now.Sub(l.sweptAt) >= sweepInterval {
 		l.sweptAt = now
-		maps.DeleteFunc(l.accounts, func(_ rate.Client, a *account) bool { return l.usageLocked(a, now).Share <= 0 })
+		maps.DeleteFunc(l.accounts, func(_ rate.Client, a *account) bool {
+			u := l.usageLocked(a, now)
+			return u.Share <= 0 && u.ThrottleTime == 0
+		})
 	}
 }
 
@@ -158,7 +165,7 @@ func (l *ledger) sweepLocked(now time.Time) {
 // logged.
 func (l *ledger) recordThrottleLocked(a *account, now time.Time, wait time.Duration) bool {
 	if a.waits == nil {
-		a.waits, a.waited = rate.NewRate(l.windows), rate.NewRate(l.windows)
+		a.waits, a.waited = rate.NewRate(throttleWindows), rate.NewRate(throttleWindows)
 	}
 	a.waits.Record(now, 1)
 	a.waited.Record(now, wait.Milliseconds())

@@ -232,7 +232,7 @@ type Usage struct {
 	Used float64
 	// Share is the fraction of the quota that is used. Above 1, the clients are throttled.
 	Share float64
-	// ThrottleTime is the mean of the recent throttle times, or 0 if there were none.
+	// ThrottleTime is the mean of the throttle times of the last 30 to 60 seconds, or 0 if there were none.
 	ThrottleTime time.Duration
 }
 

@@ -73,6 +73,24 @@ func TestFetchThroughputMatchesQuota(t *testing.T) {
 	}
 }
 
+// A throttled client pauses, so its usage expires. A scrape must still see the throttle time.
+func TestUsageShowsThrottleTimeAfterQuotaWindowsHaveExpired(t *testing.T) {
+	withQuota(t, Produce, 10_000, func(t *testing.T, m *Manager) {
+		m.RecordProduce(alice, 1)
+		time.Sleep(sweepInterval - time.Second)
+		wait := m.RecordProduce(alice, 300_000)
+		time.Sleep(wait)
+		all, _ := m.Usage(Produce)
+		if len(all) != 1 || all[0].Used != 0 || all[0].ThrottleTime.Round(time.Millisecond) != wait {
+			t.Errorf("got %+v, want no usage and the throttle time %v", all, wait)
+		}
+		time.Sleep(sweepInterval)
+		if all, _ := m.Usage(Produce); len(all) > 0 {
+			t.Errorf("got %+v for a client that has been idle for a minute", all)
+		}
+	})
+}
+
 func TestRequestThrottleTimeIsCappedAtOneWindow(t *testing.T) {
 	withQuota(t, Request, 10, func(t *testing.T, m *Manager) {
 		wantThrottle(t, m.RecordRequest(alice, time.Second-timePerRequest, 0, 0), 0)
