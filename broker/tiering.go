@@ -138,6 +138,9 @@ func (b *brokerServer) mayIgnoreTier(name string) bool {
 
 // checkNoTier returns an error if a broker without a store has logs that need one. Such a broker would otherwise
 // delete or hide records.
+//
+// Differs from Kafka: a broker without tiered storage refuses to start only if it has a tiered log. Otherwise it serves
+// the other topics. Kafka's broker fails as soon as any topic of the cluster is tiered.
 func (b *brokerServer) checkNoTier() error {
 	logs := b.logs.Logs()
 	i := slices.IndexFunc(logs, func(l *storage.Log) bool { return l.Damage() == nil && l.IsTiered() })

@@ -4,17 +4,20 @@ package platform
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"net"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
-	"moldau.dev/moldau/internal/client"
 )
 
-// addListener follows docs/operations/listeners.md. It adds a listener to all brokers, reads the orders through it, and
-// removes it again. One broker is killed meanwhile, and must open the listener when it starts.
+// addListener follows docs/operations/listeners.md. It adds a listener to all brokers, and removes it again. One broker
+// is killed meanwhile, and must open and advertise the listener when it starts.
 func addListener(p *platform) {
 	const protocols = "listener.security.protocol.map"
 	c := p.cluster
@@ -28,10 +31,20 @@ func addListener(p *platform) {
 	partner := must.Get(kgo.NewClient(kgo.SeedBrokers(addresses...), kgo.DialTLSConfig(trust(p.certFile("ca.pem"))),
 		kgo.SASL(scram.Auth{User: operatorUser, Pass: passwordOf(operatorUser)}.AsSha512Mechanism())))
 	defer partner.Close()
-	p.await("the orders on the added listener", func(ctx context.Context) error {
-		return client.ScanTopicTail(ctx, partner, topicOf("orders"), 1, 1<<20, func(*kgo.Record) error { return nil })
-	})
 	for _, n := range c.nodes {
+		p.await(fmt.Sprint("the added listener of node ", n.id), func(ctx context.Context) error {
+			_, err := partner.Broker(n.id).Request(ctx, kmsg.NewPtrMetadataRequest())
+			return err
+		})
+	}
+	for i, n := range c.nodes {
 		c.command("configs unset broker %d listeners %s", n.id, protocols)
+		p.await(fmt.Sprint("the removal of the listener of node ", n.id), func(ctx context.Context) error {
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addresses[i])
+			if err == nil {
+				return errors.Join(errors.New("its port is open"), conn.Close())
+			}
+			return nil
+		})
 	}
 }

@@ -17,20 +17,22 @@ import (
 // testJar is a published jar with integration tests.
 type testJar struct {
 	module, artifact, version string
+	// wholeClasses indicates that a class keeps its cluster in a static field, so that it can run only once in a JVM.
+	wholeClasses bool
 }
 
 // testJars lists the jars in the order of the published table. Each version has a directory with its pom.xml. A jar
 // has an older version only if no newer one could be downloaded.
 var testJars = []testJar{
-	{"core", "kafka_2.13", "4.4.0"},
-	{"server", "kafka-server", "4.4.0"},
-	{"storage", "kafka-storage", "4.4.0"},
-	{"tools", "kafka-tools", "4.4.0"},
-	{"clients", "kafka-clients-integration-tests", "4.3.1"},
-	{"streams", "kafka-streams-integration-tests", "4.3.1"},
-	{"connect-runtime", "connect-runtime", "4.4.0"},
-	{"connect-file", "connect-file", "4.3.1"},
-	{"connect-mirror", "connect-mirror", "4.3.1"},
+	{module: "core", artifact: "kafka_2.13", version: "4.4.0"},
+	{module: "server", artifact: "kafka-server", version: "4.4.0"},
+	{module: "storage", artifact: "kafka-storage", version: "4.4.0"},
+	{module: "tools", artifact: "kafka-tools", version: "4.4.0"},
+	{module: "clients", artifact: "kafka-clients-integration-tests", version: "4.3.1"},
+	{module: "streams", artifact: "kafka-streams-integration-tests", version: "4.3.1", wholeClasses: true},
+	{module: "connect-runtime", artifact: "connect-runtime", version: "4.4.0"},
+	{module: "connect-file", artifact: "connect-file", version: "4.3.1"},
+	{module: "connect-mirror", artifact: "connect-mirror", version: "4.3.1"},
 }
 
 // method identifies a test method. A method has one case for each cluster layout or set of parameters.
@@ -45,9 +47,9 @@ func (m method) String() string {
 	return m.Module + "/" + m.Class[strings.LastIndexByte(m.Class, '.')+1:] + "#" + m.Name
 }
 
-// version returns the version of Kafka's jars with which the method runs.
-func (m method) version() string {
-	return testJars[slices.IndexFunc(testJars, func(j testJar) bool { return j.module == m.Module })].version
+// jar returns the jar that contains the method.
+func (m method) jar() testJar {
+	return testJars[slices.IndexFunc(testJars, func(j testJar) bool { return j.module == m.Module })]
 }
 
 // matches reports whether the pattern selects the method. A pattern has the form module, module/Class or

@@ -51,6 +51,8 @@ type result struct {
 	Time    time.Time `json:"time"`
 }
 
+func (c testCase) hasPanicked() bool { return c.Status == panicked }
+
 // journal keeps results in a file with one line of JSON for each, so that a run can be resumed. A later line replaces
 // an earlier one for the same method. The journals of several shards can therefore be concatenated.
 type journal struct {
@@ -103,10 +105,13 @@ func (j *journal) add(r result) error {
 }
 
 // keep makes r the result of its method. The failed attempts of an earlier run with the same build count as retries,
-// so that resuming a run cannot make an unreliable case look reliable.
+// so that resuming a run cannot make an unreliable case look reliable. A panic of the same build is never replaced.
 func (j *journal) keep(r result) {
 	r.Cases = slices.Clone(r.Cases)
 	if earlier := j.results[r.method]; earlier.Build == r.Build {
+		if slices.ContainsFunc(earlier.Cases, testCase.hasPanicked) {
+			return
+		}
 		for i, c := range r.Cases {
 			k := slices.IndexFunc(earlier.Cases, func(e testCase) bool { return e.ID == c.ID || e.ID == "" })
 			if k < 0 {

@@ -43,8 +43,7 @@ func (r *run) execute(ctx context.Context, methods []method) error {
 		return fmt.Errorf("create a network namespace, which needs Linux, unshare and ip: %w: %s", err, out)
 	}
 	r.build, _, _ = strings.Cut(string(version), "\n")
-	r.machine = fmt.Sprintf("%s/%s with %d CPUs, %d tests at a time, files %s",
-		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), r.parallel, tempStorage())
+	r.machine = fmt.Sprintf("%s/%s with %d CPUs, files %s", runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), tempStorage())
 	todo := slices.DeleteFunc(slices.Clone(methods), func(m method) bool { return r.resume && r.isAsExpected(m) })
 	r.pending, r.total = batches(todo), len(todo)
 
@@ -94,10 +93,9 @@ func batches(methods []method) [][]method {
 	return all
 }
 
-// canJoin reports whether a method can be added to a batch. A class of the streams tests is never divided, because it
-// keeps its cluster in a static field and can run only once in a JVM.
+// canJoin reports whether a method can be added to a batch.
 func canJoin(batch []method, m method) bool {
-	return batch[0].Module == m.Module && batch[0].Class == m.Class && (len(batch) < batchSize || m.Module == "streams")
+	return batch[0].Module == m.Module && batch[0].Class == m.Class && (len(batch) < batchSize || m.jar().wholeClasses)
 }
 
 // work runs batches until none is left.
@@ -132,9 +130,8 @@ func (r *run) work(ctx context.Context) error {
 // IDs, or all cases if there are none.
 func (r *run) retry(m method, cases []testCase, rerun func(ids []string) ([]testCase, error)) ([]testCase, error) {
 	isNew := func(c testCase) bool { return c.Status != internal && r.expected.isNewFailure(m, c) }
-	isPanic := func(c testCase) bool { return c.Status == panicked }
 	for retries := 1; retries < r.attempts; retries++ {
-		if !slices.ContainsFunc(cases, isNew) || slices.ContainsFunc(cases, isPanic) {
+		if !slices.ContainsFunc(cases, isNew) || slices.ContainsFunc(cases, testCase.hasPanicked) {
 			break
 		}
 		var kept, failures []testCase
@@ -231,10 +228,10 @@ type session struct {
 // run runs methods of one class, or only their cases with the given IDs, and returns at least one case for each method
 // name. It returns an error only if the run cannot continue.
 func (s *session) run(ctx context.Context, methods []method, ids []string) (map[string][]testCase, error) {
-	if s.worker == nil || s.worker.version != methods[0].version() {
+	if s.worker == nil || s.worker.version != methods[0].jar().version {
 		s.stop()
 		var err error
-		if s.worker, err = startWorker(ctx, s.options, methods[0].version()); err != nil {
+		if s.worker, err = startWorker(ctx, s.options, methods[0].jar().version); err != nil {
 			return nil, err
 		}
 	}

@@ -136,6 +136,16 @@ func TestJournalKeepsTheLastResultOfEachMethod(t *testing.T) {
 	}
 }
 
+func TestResumeDoesNotReplaceAPanic(t *testing.T) {
+	j := &journal{results: map[method]result{}}
+	crash := sampleResult("FooTest#testOther", "", panicked)
+	j.keep(crash)
+	j.keep(sampleResult("FooTest#testOther", "", passed))
+	if got := j.results[crash.method].Cases[0].Status; got != panicked {
+		t.Errorf("the status is %q after a second run of the same build, want %q", got, panicked)
+	}
+}
+
 func TestPublishKeepsEarlierResultsAndRefusesUnexplainedFailures(t *testing.T) {
 	path := filepath.Join(t.TempDir(), tableFile)
 	first, second := sampleResult("FooTest#testFirst", "", passed), sampleResult("FooTest#testSecond", "", passed)

@@ -61,6 +61,9 @@
       <groupId>org.apache.kafka</groupId><artifactId>connect-file</artifactId><version>${kafka}</version>
     </dependency>
     <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka-streams-scala_2.13</artifactId><version>${kafka}</version>
+    </dependency>
+    <dependency>
       <groupId>org.apache.kafka</groupId><artifactId>kafka-test-common-util</artifactId><version>${kafka}</version>
     </dependency>
   </dependencies>

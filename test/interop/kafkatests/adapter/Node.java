@@ -16,6 +16,7 @@ import java.util.Optional;
 import java.util.Properties;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -43,6 +44,7 @@ final class Node {
     final MetadataLog metadata;
     final BrokerConfig brokerConfig;
     final ServerMetrics serverMetrics = new ServerMetrics(this);
+    private final CountDownLatch formatted = new CountDownLatch(1);
 
     // The fields are written under the node's lock. The views read them without it.
     private volatile Process process;
@@ -84,6 +86,7 @@ final class Node {
     }
 
     synchronized void startController() throws Exception {
+        formatted.countDown();
         if (process == null) {
             start(settings.hasRole("broker"));
         }
@@ -91,6 +94,10 @@ final class Node {
     }
 
     void startBroker() throws Exception {
+        // The test kit starts both halves of a combined node at once, but only the controller completes the files.
+        if (settings.hasRole("controller") && !formatted.await(START_TIMEOUT.toSeconds(), TimeUnit.SECONDS)) {
+            throw new IllegalStateException("the controller of node " + config.nodeId() + " was not started");
+        }
         synchronized (this) {
             if (process != null && !servesBroker) {
                 stop();

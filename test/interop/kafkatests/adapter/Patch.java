@@ -35,6 +35,7 @@ public final class Patch {
         patch.skipUnusedKeys();
         patch.reuseKeys();
         patch.useReleasedMetadataVersion();
+        patch.skipPluginScans();
         if (args[0].equals("moldau")) {
             patch.replaceServers();
         } else {
@@ -74,6 +75,14 @@ public final class Patch {
         method(version, "latestTesting").setBody("return latestProduction();");
         method("org.apache.kafka.common.test.api.ClusterConfig", "metadataVersion")
             .insertAfter("if (!$_.isProduction()) $_ = " + version + ".latestProduction();");
+    }
+
+    /** A Connect worker would read every jar at its start. The manifests of the jars list the same plug-ins. */
+    private void skipPluginScans() throws Exception {
+        for (String harness : List.of("EmbeddedConnectCluster", "EmbeddedConnectStandalone")) {
+            method("org.apache.kafka.connect.util.clusters." + harness, "startConnect")
+                .insertBefore("workerProps.putIfAbsent(\"plugin.discovery\", \"service_load\");");
+        }
     }
 
     /** Turns Kafka's server objects into handles of Moldau processes. */

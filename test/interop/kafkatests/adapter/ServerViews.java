@@ -117,8 +117,9 @@ public final class ServerViews {
         return null;
     }
 
+    /** Kafka's broker stays in the state SHUTTING_DOWN after it has stopped. */
     private BrokerState brokerState() {
-        return node.isBrokerUp() ? BrokerState.RUNNING : BrokerState.NOT_RUNNING;
+        return node.isBrokerUp() ? BrokerState.RUNNING : BrokerState.SHUTTING_DOWN;
     }
 
     private Object boundPort(Object[] args, Class<?> type) {
