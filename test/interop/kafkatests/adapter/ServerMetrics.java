@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Collectors;
 import kafkatests.MBeans.MBean;
 import kafkatests.Scrape.Sample;
@@ -28,10 +29,11 @@ final class ServerMetrics {
     private final Metrics metrics = new Metrics();
     private final Set<MetricName> createdByTest = ConcurrentHashMap.newKeySet();
 
-    // The fields are guarded by this object's lock.
-    private Map<MetricName, Object> values = Map.of();
+    // The fields are written under the lock. It is fair, so that one scrape serves all threads that wait for it.
+    private final ReentrantLock lock = new ReentrantLock(true);
+    private volatile Map<MetricName, Object> values = Map.of();
     private long scrapeStarted = System.nanoTime();
-    private long scrapeEnded;
+    private volatile long scrapeEnded;
 
     ServerMetrics(Node node) {
         this.node = node;
@@ -51,15 +53,19 @@ final class ServerMetrics {
     /** Scrapes the node, unless another thread has started to do so since this call. Some tests poll in 80 threads. */
     private void refresh() {
         long calledAt = System.nanoTime();
-        synchronized (this) {
+        lock.lock();
+        try {
             if (scrapeStarted - calledAt <= 0) {
                 scrapeStarted = System.nanoTime();
                 Map<MetricName, Object> latest = scrape();
-                values.keySet().stream().filter(name -> !latest.containsKey(name)).forEach(metrics::removeMetric);
-                latest.keySet().stream().filter(name -> !values.containsKey(name)).forEach(this::register);
+                Set<MetricName> earlier = values.keySet();
                 values = latest;
+                earlier.stream().filter(name -> !latest.containsKey(name)).forEach(metrics::removeMetric);
+                latest.keySet().stream().filter(name -> !earlier.contains(name)).forEach(this::register);
                 scrapeEnded = System.nanoTime();
             }
+        } finally {
+            lock.unlock();
         }
     }
 
@@ -67,8 +73,9 @@ final class ServerMetrics {
         metrics.addMetric(name, (Gauge<Object>) (config, now) -> read(name));
     }
 
-    private synchronized Object read(MetricName name) {
-        if (System.nanoTime() - scrapeEnded > MAX_AGE.toNanos()) {
+    /** The caller holds the metric's lock, so it does not wait for the scrape of another thread. */
+    private Object read(MetricName name) {
+        if (System.nanoTime() - scrapeEnded > MAX_AGE.toNanos() && !lock.isLocked()) {
             refresh();
         }
         return values.getOrDefault(name, Double.NaN);
