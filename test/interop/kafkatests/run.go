@@ -43,14 +43,30 @@ func (r *run) execute(ctx context.Context, methods []method) error {
 		return fmt.Errorf("create a network namespace, which needs Linux, unshare and ip: %w: %s", err, out)
 	}
 	r.build, _, _ = strings.Cut(string(version), "\n")
-	r.machine = fmt.Sprintf("%s/%s with %d CPUs, files %s", runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), tempStorage())
+	r.machine = fmt.Sprintf("%s/%s with %d CPUs, files %s",
+		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), tempStorage())
 	todo := slices.DeleteFunc(slices.Clone(methods), func(m method) bool { return r.resume && r.isAsExpected(m) })
-	r.pending, r.total = batches(todo), len(todo)
+	if err := r.runOnWorkers(ctx, todo, r.parallel); err != nil {
+		return err
+	}
+	// Some tests cannot pass on a busy machine. The quota tests, for example, must send enough to be throttled.
+	todo = slices.DeleteFunc(todo, r.isAsExpected)
+	if r.parallel > 1 && len(todo) > 0 {
+		fmt.Println("The methods with an unexpected result run again, one at a time.")
+		if err := r.runOnWorkers(ctx, todo, 1); err != nil {
+			return err
+		}
+	}
+	return r.summarize(methods, time.Since(start))
+}
 
+// runOnWorkers runs methods in the given number of JVMs. It returns an error only if the run cannot continue.
+func (r *run) runOnWorkers(ctx context.Context, methods []method, count int) error {
+	r.pending, r.total, r.done = batches(methods), len(methods), 0
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var workers sync.WaitGroup
-	for range r.parallel {
+	for range count {
 		workers.Go(func() {
 			if err := r.work(ctx); err != nil {
 				cancel(err)
@@ -62,7 +78,7 @@ func (r *run) execute(ctx context.Context, methods []method) error {
 		return fmt.Errorf("stopped after %d of %d methods, and -resume continues: %w",
 			r.done, r.total, context.Cause(ctx))
 	}
-	return r.summarize(methods, time.Since(start))
+	return nil
 }
 
 // tempStorage describes where the temporary directory is, which holds the logs of the nodes.
