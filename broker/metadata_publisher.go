@@ -77,8 +77,10 @@ func (f *metadataPublisher) applyLocked(
 	b.replicas.SetQuotas(current.Broker().QuotaSettings)
 	b.replicas.SetMoveThrottle(current.Broker().Balancer.ThrottleBytesPerSecond)
 	b.lifecycle.SetCordonedDirs(b.logs.Cordon(current.Broker().CordonedDirs))
-	if brokerChanged || len(changedTopics) > 0 {
-		b.replicas.RaiseMinISR(current.Topic)
+	if brokerChanged {
+		b.replicas.RaiseMinISR(nil, current.Topic)
+	} else if len(changedTopics) > 0 {
+		b.replicas.RaiseMinISR(changedTopics, current.Topic)
 	}
 	b.replicas.Apply(delta, image)
 	if brokerChanged {

@@ -1,13 +1,17 @@
 package cli
 
 import (
+	"context"
 	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"moldau.dev/moldau/internal/base/pause"
 )
 
 // raiseGOMAXPROCS increases GOMAXPROCS by two on Linux, unless $GOMAXPROCS is set. Go has already derived the
@@ -40,6 +44,49 @@ func delayFirstGC() {
 	const defaultPercent = 100
 	debug.SetGCPercent(defaultPercent * 2 * ballast / (4 << 20))
 	time.AfterFunc(100*time.Millisecond, func() { debug.SetGCPercent(defaultPercent) })
+}
+
+const (
+	// idleCheckInterval is how often releaseMemoryWhenIdle looks at the heap. The process counts as idle if it has
+	// allocated less than idleAllocation bytes in that time.
+	idleCheckInterval = 3 * time.Second
+	idleAllocation    = 512 << 10
+	// minRelease is the least amount of garbage, in bytes, that is worth a collection.
+	minRelease = 4 << 20
+)
+
+// releaseMemoryWhenIdle returns the garbage of an idle process to the operating system, until ctx is done. It does
+// nothing if $GOGC is set.
+//
+// Go keeps as much memory as the heap may grow to before the next collection, which includes the size of the ballast.
+// A node would therefore keep the garbage of its start or of its last failover for as long as it runs.
+func releaseMemoryWhenIdle(ctx context.Context) {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
+	var heap idleHeap
+	for pause.For(ctx, idleCheckInterval) == nil {
+		metrics.Read(samples)
+		if heap.shouldRelease(int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64())-ballast) {
+			debug.FreeOSMemory()
+		}
+	}
+}
+
+// idleHeap holds the bytes that the process had allocated in total at the last check and at the last release.
+type idleHeap struct{ checked, released int64 }
+
+// shouldRelease reports whether the process is idle and has made enough garbage since the last release. The necessary
+// amount grows with the live heap, as the cost of a collection does.
+func (h *idleHeap) shouldRelease(allocated, live int64) bool {
+	idle := allocated-h.checked < idleAllocation
+	h.checked = allocated
+	if !idle || allocated-h.released < max(minRelease, live/4) {
+		return false
+	}
+	h.released = allocated
+	return true
 }
 
 // containerMemoryLimit returns the memory limit of the process's cgroup in bytes, or 0 if it has none or cannot be

@@ -136,7 +136,10 @@ func (f *nodeFlags) run(
 	limitHeap(hooks.MemoryLimit)
 	delayFirstGC()
 	defer runtime.KeepAlive(cmdline.NewBallast(ballast))
-	return runNode(cmd.Context(), cfg)
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	go releaseMemoryWhenIdle(ctx)
+	return runNode(ctx, cfg)
 }
 
 // replaceLogWithSummary hides the log below the level warn. It returns the logger for the node, and a function that

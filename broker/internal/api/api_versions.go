@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
 )
 
@@ -49,6 +50,9 @@ func (v *apiVersions) ApiVersions(
 		return int(a.ApiKey) - int(b.ApiKey)
 	})
 	v.addFeatures(resp)
+	if extension.Has(&req.UnknownTags, extension.EndLongPollTag) {
+		resp.UnknownTags.Set(extension.EndLongPollTag, nil)
+	}
 	return resp, nil
 }
 

@@ -21,11 +21,20 @@ type Delta struct {
 	// before is a copy of the next and changes fields, taken when the open metadata transaction began. It is nil if no
 	// transaction is open.
 	before *openTransaction
+	// drafts holds the topics in next that may be changed in place. See freeze.
+	drafts map[kafka.UUID]topicDraft
+	// topics caches the result of Topics until the next record is replayed.
+	topics []TopicChange
 }
+
+// freeze must be called before the topics in d.next become visible outside the Delta, or are saved for the abort of a
+// transaction. Later records then change new copies.
+func (d *Delta) freeze() { d.drafts = nil }
 
 // changes identifies the parts of the metadata that records have modified.
 type changes struct {
-	topics  map[kafka.UUID]map[int32]struct{}
+	// topics holds the IDs of the changed partitions of each changed topic. They are unordered and may be repeated.
+	topics  map[kafka.UUID][]int32
 	brokers map[kafka.NodeID]struct{}
 	configs map[ConfigResource]struct{}
 	quotas  bool
@@ -34,41 +43,47 @@ type changes struct {
 	tokens  bool
 	// removedScram has the SCRAM credentials that were removed, even if they have been set again since.
 	removedScram []scramKey
-	// former holds the previous state of each partition from which a replica was removed. RemovedReplicas uses it to
-	// find the replicas that a broker no longer hosts.
-	former []formerPartition
+	// removedTopics holds the deleted topics, and former the partitions from which a replica was removed. They let
+	// RemovedReplicas find the replicas that a broker no longer hosts.
+	removedTopics []*Topic
+	former        []formerReplicas
 }
 
-// formerPartition identifies a partition as it was before one of its replicas was removed. topic is the topic's state
-// at that time. partition is a partition index, or allPartitions for the whole topic.
-type formerPartition struct {
-	topic     *Topic
-	partition int32
+// formerReplicas lists the brokers that hosted a partition before one of its replicas was removed.
+type formerReplicas struct {
+	Replica
+	brokers []kafka.NodeID
 }
-
-const allPartitions int32 = -1
 
 func newChanges() changes {
 	return changes{
-		topics:  map[kafka.UUID]map[int32]struct{}{},
+		topics:  map[kafka.UUID][]int32{},
 		brokers: map[kafka.NodeID]struct{}{},
 		configs: map[ConfigResource]struct{}{},
 	}
 }
 
-func (c *changes) topic(id kafka.UUID) map[int32]struct{} {
-	partitions := c.topics[id]
-	if partitions == nil {
-		partitions = map[int32]struct{}{}
-		c.topics[id] = partitions
+// addPartitions records that a topic and the given partitions of it have changed.
+func (c *changes) addPartitions(topicID kafka.UUID, ids ...int32) {
+	list := c.topics[topicID]
+	if len(list)+len(ids) > cap(list) {
+		// Remove the duplicates before the list grows, so that its size depends on the partitions, not on the records.
+		slices.Sort(list)
+		list = slices.Compact(list)
+		list = slices.Grow(list, len(list)+len(ids))
 	}
-	return partitions
+	c.topics[topicID] = append(list, ids...)
+}
+
+// addFormerReplicas records the replicas of p, which is about to lose one of them.
+func (c *changes) addFormerReplicas(topicID kafka.UUID, id int32, p *Partition) {
+	c.former = append(c.former, formerReplicas{Replica{topicID, id}, slices.Clone(p.Replicas)})
 }
 
 // merge adds the changes in other to c.
 func (c *changes) merge(other *changes) {
 	for id, partitions := range other.topics {
-		maps.Copy(c.topic(id), partitions)
+		c.addPartitions(id, partitions...)
 	}
 	maps.Copy(c.brokers, other.brokers)
 	maps.Copy(c.configs, other.configs)
@@ -77,6 +92,7 @@ func (c *changes) merge(other *changes) {
 	c.scram = c.scram || other.scram
 	c.tokens = c.tokens || other.tokens
 	c.removedScram = append(slices.Clip(c.removedScram), other.removedScram...)
+	c.removedTopics = append(slices.Clip(c.removedTopics), other.removedTopics...)
 	c.former = append(slices.Clip(c.former), other.former...)
 }
 
@@ -107,6 +123,7 @@ func (d *Delta) InTransaction() bool { return d.before != nil }
 // Apply returns the Image that results from the records replayed so far. offset and epoch are those of the last record.
 // The Delta remains usable afterward.
 func (d *Delta) Apply(offset kafka.Offset, epoch kafka.LeaderEpoch) *Image {
+	d.freeze()
 	im := &Image{state: d.next, offset: offset, epoch: epoch}
 	if d.before != nil {
 		im.state = d.before.state
@@ -133,6 +150,7 @@ func (d *Delta) begin() error {
 	if d.before != nil {
 		return errNestedTransaction
 	}
+	d.freeze()
 	d.before = &openTransaction{state: d.next, changes: d.changes}
 	d.changes = newChanges()
 	return nil
@@ -152,6 +170,7 @@ func (d *Delta) abort() error {
 	if d.before == nil {
 		return errNoTransaction
 	}
+	d.freeze()
 	d.next, d.changes = d.before.state, d.before.changes
 	d.before = nil
 	return nil
@@ -175,8 +194,12 @@ type TopicChange struct {
 }
 
 // Topics returns the topics that changed, ordered by ID. Deleted topics come first, so that a name is released before
-// it is reused.
+// it is reused. The caller must not modify the result.
 func (d *Delta) Topics() []TopicChange {
+	if d.topics != nil {
+		return d.topics
+	}
+	d.freeze()
 	next, changed := d.visible()
 	var deleted, others []TopicChange
 	for _, id := range slices.SortedFunc(maps.Keys(changed.topics), compareUUID) {
@@ -191,11 +214,14 @@ func (d *Delta) Topics() []TopicChange {
 			}
 			deleted = append(deleted, c)
 		default:
-			c.Partitions = slices.Sorted(maps.Keys(changed.topics[id]))
+			c.Partitions = slices.Clone(changed.topics[id])
+			slices.Sort(c.Partitions)
+			c.Partitions = slices.Compact(c.Partitions)
 			others = append(others, c)
 		}
 	}
-	return append(deleted, others...)
+	d.topics = append(deleted, others...)
+	return d.topics
 }
 
 // Replica identifies a broker's replica of a partition.
@@ -208,21 +234,19 @@ type Replica struct {
 // reassigned. It includes replicas that were both added and removed within the Delta.
 func (d *Delta) RemovedReplicas(broker kafka.NodeID) iter.Seq[Replica] {
 	next, changed := d.visible()
-	left := func(id kafka.UUID, partition int32, was *Partition) bool {
-		now, _ := treeGet(next.topicsByID, id)
-		return was.HasReplica(broker) && (now == nil || !now.Partition(partition).HasReplica(broker))
+	left := func(r Replica, before []kafka.NodeID) bool {
+		now, _ := treeGet(next.topicsByID, r.TopicID)
+		return slices.Contains(before, broker) && (now == nil || !now.Partition(r.Partition).HasReplica(broker))
 	}
 	return func(yield func(Replica) bool) {
 		for _, f := range changed.former {
-			if f.partition != allPartitions {
-				if left(f.topic.ID, f.partition, f.topic.Partition(f.partition)) &&
-					!yield(Replica{f.topic.ID, f.partition}) {
-					return
-				}
-				continue
+			if left(f.Replica, f.brokers) && !yield(f.Replica) {
+				return
 			}
-			for id, p := range f.topic.Partitions() {
-				if left(f.topic.ID, id, p) && !yield(Replica{f.topic.ID, id}) {
+		}
+		for _, t := range changed.removedTopics {
+			for id, p := range t.Partitions() {
+				if r := (Replica{t.ID, id}); left(r, p.Replicas) && !yield(r) {
 					return
 				}
 			}
@@ -295,11 +319,11 @@ func Diff(base, next *Image) *Delta {
 }
 
 func (d *Delta) diffTopic(id kafka.UUID) {
-	partitions := d.changes.topic(id)
+	d.changes.addPartitions(id)
 	old := d.base.TopicByID(id)
 	topic, ok := treeGet(d.next.topicsByID, id)
 	if !ok {
-		d.changes.former = append(d.changes.former, formerPartition{old, allPartitions})
+		d.changes.removedTopics = append(d.changes.removedTopics, old)
 		return
 	}
 	for i, p := range topic.Partitions() {
@@ -308,10 +332,10 @@ func (d *Delta) diffTopic(id kafka.UUID) {
 			was = old.Partition(i)
 		}
 		if was == nil || !p.Equal(was) {
-			partitions[i] = struct{}{}
+			d.changes.addPartitions(id, i)
 		}
-		if was != nil && was.losesReplica(p) {
-			d.changes.former = append(d.changes.former, formerPartition{old, i})
+		if was != nil && was.losesReplica(p.Replicas) {
+			d.changes.addFormerReplicas(id, i, was)
 		}
 	}
 }

@@ -3,8 +3,9 @@
 //
 // A Record is one entry of the __cluster_metadata log. Encode and Decode use exactly the same bytes as Apache Kafka
 // (frame version, API key, record version, flexible body). An Image is immutable and can be shared between goroutines.
-// Its maps are persistent trees, so changing one topic copies only the path to that topic. A Delta replays records on
-// top of an Image and tracks the changes for the components that react to them.
+// Its maps are persistent trees, so changing one topic copies only the path to that topic. The partitions of a topic
+// are packed into blocks, because every node holds all of them. A Delta replays records on top of an Image and tracks
+// the changes for the components that react to them.
 //
 // Invariants:
 //

@@ -153,12 +153,15 @@ func (im *Image) TopicByID(id kafka.UUID) *Topic {
 }
 
 // Partition returns the state of a partition, or nil if it does not exist.
-func (im *Image) Partition(tp kafka.TopicPartition) *Partition {
+func (im *Image) Partition(tp kafka.TopicPartition) *Partition { return im.load(tp, new(Partition)) }
+
+// load does the work of Partition, which must stay small enough to be inlined (see Topic.Partition).
+func (im *Image) load(tp kafka.TopicPartition, p *Partition) *Partition {
 	t := im.Topic(tp.Topic)
 	if t == nil {
 		return nil
 	}
-	return t.Partition(tp.Partition)
+	return t.load(tp.Partition, p)
 }
 
 // NumTopics returns the number of topics.

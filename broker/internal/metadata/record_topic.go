@@ -107,20 +107,13 @@ func (r *PartitionRecord) code(c *codec) {
 	if c.version >= 1 {
 		c.uuids(&r.Directories)
 	}
-	known := []flex.Tag{
+	c.Tags(
 		flex.Tagged(0, r.LeaderRecoveryState != LeaderRecovered, func() { c.Int8((*int8)(&r.LeaderRecoveryState)) }),
-	}
-	if c.version >= 2 {
-		known = append(
-			known,
-			flex.Tagged(1, r.ELR != nil, func() { c.nullableNodes(&r.ELR) }),
-			flex.Tagged(2, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }),
-		)
-	}
-	known = append(known,
+		flex.Tagged(1, r.ELR != nil, func() { c.nullableNodes(&r.ELR) }).If(c.version >= 2),
+		flex.Tagged(2, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }).If(c.version >= 2),
 		flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }),
-		flex.Tagged(extension.MoveReasonTag, r.MoveReason != NoMoveReason, func() { c.Int8((*int8)(&r.MoveReason)) }))
-	c.Tags(known...)
+		flex.Tagged(extension.MoveReasonTag, r.MoveReason != NoMoveReason, func() { c.Int8((*int8)(&r.MoveReason)) }),
+	)
 }
 
 // LeaderUnchanged is the Leader value of a PartitionChangeRecord that keeps the current leader and leader epoch.
@@ -179,28 +172,19 @@ func (r *PartitionChangeRecord) WireVersion() int16 {
 func (r *PartitionChangeRecord) code(c *codec) {
 	c.Int32(&r.PartitionID)
 	c.UUID(&r.TopicID)
-	known := []flex.Tag{
+	c.Tags(
 		flex.Tagged(0, r.ISR != nil, func() { c.nullableNodes(&r.ISR) }),
 		flex.Tagged(1, r.Leader != LeaderUnchanged, func() { c.node(&r.Leader) }),
 		flex.Tagged(2, r.Replicas != nil, func() { c.nullableNodes(&r.Replicas) }),
 		flex.Tagged(3, r.RemovingReplicas != nil, func() { c.nullableNodes(&r.RemovingReplicas) }),
 		flex.Tagged(4, r.AddingReplicas != nil, func() { c.nullableNodes(&r.AddingReplicas) }),
 		flex.Tagged(5, r.LeaderRecoveryState != RecoveryUnchanged, func() { c.Int8((*int8)(&r.LeaderRecoveryState)) }),
-	}
-	if c.version >= 2 {
-		known = append(
-			known,
-			flex.Tagged(6, r.ELR != nil, func() { c.nullableNodes(&r.ELR) }),
-			flex.Tagged(7, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }),
-		)
-	}
-	if c.version >= 1 {
-		known = append(known, flex.Tagged(8, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }))
-	}
-	known = append(known,
+		flex.Tagged(6, r.ELR != nil, func() { c.nullableNodes(&r.ELR) }).If(c.version >= 2),
+		flex.Tagged(7, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }).If(c.version >= 2),
+		flex.Tagged(8, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }).If(c.version >= 1),
 		flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }),
-		flex.Tagged(extension.MoveReasonTag, r.MoveReason != NoMoveReason, func() { c.Int8((*int8)(&r.MoveReason)) }))
-	c.Tags(known...)
+		flex.Tagged(extension.MoveReasonTag, r.MoveReason != NoMoveReason, func() { c.Int8((*int8)(&r.MoveReason)) }),
+	)
 }
 
 // ClearElrRecord empties the eligible leader replicas of one topic, or of all

@@ -10,6 +10,7 @@ import (
 // Replay applies one record. It returns an error if the record is inconsistent with the current metadata. The node's
 // state then differs from the log, and the node must stop.
 func (d *Delta) Replay(record Record) error {
+	d.topics = nil
 	switch r := record.(type) {
 	case *TopicRecord:
 		return d.replayTopic(r)
@@ -90,8 +91,8 @@ func (d *Delta) replayTopic(r *TopicRecord) error {
 	if _, ok := treeGet(d.next.topicsByID, r.TopicID); ok {
 		return fmt.Errorf("replay TopicRecord: topic id %v exists already", r.TopicID)
 	}
-	d.putTopic(&Topic{Name: r.Name, ID: r.TopicID, partitions: tree[int32, *Partition]{compare: comparePartitionID}})
-	d.changes.topic(r.TopicID)
+	d.putTopic(newTopic(r.Name, r.TopicID))
+	d.changes.addPartitions(r.TopicID)
 	d.changes.configs[ConfigResource{ResourceTopic, r.Name}] = struct{}{}
 	return nil
 }
@@ -101,41 +102,63 @@ func (d *Delta) putTopic(t *Topic) {
 	d.next.topicsByID = treePut(d.next.topicsByID, t.ID, t)
 }
 
+// draft returns this Delta's own copy of a topic, and reports whether the topic exists.
+func (d *Delta) draft(id kafka.UUID) (topicDraft, bool) {
+	if draft, ok := d.drafts[id]; ok {
+		return draft, true
+	}
+	base, ok := treeGet(d.next.topicsByID, id)
+	if !ok {
+		return topicDraft{}, false
+	}
+	if d.drafts == nil {
+		d.drafts = map[kafka.UUID]topicDraft{}
+	}
+	draft := topicDraft{topic: new(*base), base: base}
+	d.drafts[id] = draft
+	d.putTopic(draft.topic)
+	return draft, true
+}
+
 func (d *Delta) replayPartition(r *PartitionRecord) error {
-	t, ok := treeGet(d.next.topicsByID, r.TopicID)
+	draft, ok := d.draft(r.TopicID)
 	if !ok {
 		return fmt.Errorf("replay PartitionRecord: topic id %v does not exist", r.TopicID)
 	}
-	p, err := PartitionOf(r)
+	var p Partition
+	before := draft.topic.NumPartitions()
+	err := p.set(r)
+	if err == nil {
+		err = draft.store(r.PartitionID, &p)
+	}
 	if err != nil {
-		return fmt.Errorf("replay PartitionRecord of %s-%d: %w", t.Name, r.PartitionID, err)
+		return fmt.Errorf("replay PartitionRecord of %s-%d: %w", draft.topic.Name, r.PartitionID, err)
 	}
-	if t.Partition(r.PartitionID) == nil {
-		d.next.partitions++
-	}
-	d.putTopic(t.withPartition(r.PartitionID, p))
-	d.changes.topic(t.ID)[r.PartitionID] = struct{}{}
+	d.next.partitions += draft.topic.NumPartitions() - before
+	d.changes.addPartitions(r.TopicID, r.PartitionID)
 	return nil
 }
 
 func (d *Delta) replayPartitionChange(r *PartitionChangeRecord) error {
-	t, ok := treeGet(d.next.topicsByID, r.TopicID)
+	draft, ok := d.draft(r.TopicID)
 	if !ok {
 		return fmt.Errorf("replay PartitionChangeRecord: topic id %v does not exist", r.TopicID)
 	}
-	old := t.Partition(r.PartitionID)
-	if old == nil {
-		return fmt.Errorf("replay PartitionChangeRecord: partition %s-%d does not exist", t.Name, r.PartitionID)
+	name, p := draft.topic.Name, draft.topic.Partition(r.PartitionID)
+	if p == nil {
+		return fmt.Errorf("replay PartitionChangeRecord: partition %s-%d does not exist", name, r.PartitionID)
 	}
-	p, err := old.Merge(r)
+	if r.Replicas != nil && p.losesReplica(r.Replicas) {
+		d.changes.addFormerReplicas(r.TopicID, r.PartitionID, p)
+	}
+	err := p.apply(r)
+	if err == nil {
+		err = draft.store(r.PartitionID, p)
+	}
 	if err != nil {
-		return fmt.Errorf("replay PartitionChangeRecord of %s-%d: %w", t.Name, r.PartitionID, err)
+		return fmt.Errorf("replay PartitionChangeRecord of %s-%d: %w", name, r.PartitionID, err)
 	}
-	if old.losesReplica(p) {
-		d.changes.former = append(d.changes.former, formerPartition{t, r.PartitionID})
-	}
-	d.putTopic(t.withPartition(r.PartitionID, p))
-	d.changes.topic(t.ID)[r.PartitionID] = struct{}{}
+	d.changes.addPartitions(r.TopicID, r.PartitionID)
 	return nil
 }
 
@@ -147,8 +170,9 @@ func (d *Delta) replayRemoveTopic(r *RemoveTopicRecord) error {
 	d.next.topicsByID = treeRemove(d.next.topicsByID, t.ID)
 	d.next.topicsByName = treeRemove(d.next.topicsByName, t.Name)
 	d.next.partitions -= t.NumPartitions()
-	d.changes.topic(t.ID)
-	d.changes.former = append(d.changes.former, formerPartition{t, allPartitions})
+	delete(d.drafts, t.ID)
+	d.changes.addPartitions(t.ID)
+	d.changes.removedTopics = append(d.changes.removedTopics, t)
 	resource := ConfigResource{ResourceTopic, t.Name}
 	d.next.configs = treeRemove(d.next.configs, resource)
 	d.changes.configs[resource] = struct{}{}
@@ -172,6 +196,7 @@ func (d *Delta) replayClearElr(r *ClearElrRecord) error {
 }
 
 func (d *Delta) clearElr(t *Topic) error {
+	delete(d.drafts, t.ID) // The loop reads t, so the changes must go to a new copy.
 	for id, p := range t.Partitions() {
 		if len(p.ELR) == 0 && len(p.LastKnownELR) == 0 {
 			continue

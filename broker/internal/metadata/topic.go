@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"iter"
@@ -11,29 +12,60 @@ import (
 
 // Topic is a topic and its partitions in an Image. It never changes.
 type Topic struct {
-	Name       string
-	ID         kafka.UUID
-	partitions tree[int32, *Partition]
+	Name string
+	ID   kafka.UUID
+	// blocks holds the partitions. The key is the partition ID without its lowest blockBits bits.
+	blocks        tree[int32, *block]
+	numPartitions int
+}
+
+func newTopic(name string, id kafka.UUID) *Topic {
+	return &Topic{Name: name, ID: id, blocks: tree[int32, *block]{compare: cmp.Compare[int32]}}
 }
 
 // NumPartitions returns the number of partitions of the topic.
-func (t *Topic) NumPartitions() int { return t.partitions.size }
+func (t *Topic) NumPartitions() int { return t.numPartitions }
 
-// Partition returns the state of a partition of the topic, or nil if it does not exist.
-func (t *Topic) Partition(partition int32) *Partition {
-	p, _ := treeGet(t.partitions, partition)
+// Partition returns the state of a partition of the topic, or nil if it does not exist. Each call returns a new
+// pointer. The method is small enough to be inlined, so it allocates only if the caller keeps the result.
+func (t *Topic) Partition(id int32) *Partition { return t.load(id, new(Partition)) }
+
+// load sets p to the state of a partition and returns p. It returns nil if the partition does not exist.
+func (t *Topic) load(id int32, p *Partition) *Partition {
+	b, i := t.block(id)
+	if !b.has(i) {
+		return nil
+	}
+	b.load(i, p)
 	return p
 }
 
-// Partitions yields the partitions in order.
-func (t *Topic) Partitions() iter.Seq2[int32, *Partition] { return treeAll(t.partitions) }
-
-// withPartition returns the topic with one partition replaced.
-func (t *Topic) withPartition(id int32, p *Partition) *Topic {
-	return &Topic{Name: t.Name, ID: t.ID, partitions: treePut(t.partitions, id, p)}
+// block returns the block for a partition ID, or nil, and the index of the partition's slot.
+func (t *Topic) block(id int32) (*block, int) {
+	b, _ := treeGet(t.blocks, id>>blockBits)
+	return b, int(id & (blockSize - 1))
 }
 
-// Partition is the state of a partition in an Image. It never changes.
+// Partitions yields the partitions in order.
+func (t *Topic) Partitions() iter.Seq2[int32, *Partition] {
+	return func(yield func(int32, *Partition) bool) {
+		for key, b := range treeAll(t.blocks) {
+			for i := range b.slots {
+				if !b.has(i) {
+					continue
+				}
+				var p Partition
+				b.load(i, &p)
+				if !yield(key<<blockBits|int32(i), &p) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Partition is the state of a partition in an Image. It never changes. Its slices share their memory with neighboring
+// partitions, so copy them to keep them for long.
 type Partition struct {
 	Replicas         []kafka.NodeID // Replicas is ordered by leader preference.
 	Directories      []kafka.UUID   // Directories holds the log directory of each replica, in the order of Replicas.
@@ -67,9 +99,9 @@ func (p *Partition) RecoveryCandidates() []kafka.NodeID {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.ELR, p.LastKnownELR, p.FormerISR))))
 }
 
-// losesReplica reports whether p has a replica that next does not have.
-func (p *Partition) losesReplica(next *Partition) bool {
-	return slices.ContainsFunc(p.Replicas, func(id kafka.NodeID) bool { return !next.HasReplica(id) })
+// losesReplica reports whether p has a replica that is not among the given ones.
+func (p *Partition) losesReplica(replicas []kafka.NodeID) bool {
+	return slices.ContainsFunc(p.Replicas, func(id kafka.NodeID) bool { return !slices.Contains(replicas, id) })
 }
 
 // HasPreferredLeader reports whether the first replica is the leader.
@@ -95,13 +127,10 @@ func (p *Partition) Directory(node kafka.NodeID) (dir kafka.UUID, ok bool) {
 	return p.Directories[i], true
 }
 
-// PartitionOf builds the partition a PartitionRecord describes.
-func PartitionOf(r *PartitionRecord) (*Partition, error) {
+// set replaces p with the state in the record.
+func (p *Partition) set(r *PartitionRecord) error {
 	dirs, err := replicaDirectories(r.Directories, len(r.Replicas))
-	if err != nil {
-		return nil, err
-	}
-	return &Partition{
+	*p = Partition{
 		Replicas:            r.Replicas,
 		Directories:         dirs,
 		ISR:                 r.ISR,
@@ -115,7 +144,8 @@ func PartitionOf(r *PartitionRecord) (*Partition, error) {
 		LeaderRecoveryState: r.LeaderRecoveryState,
 		LeaderEpoch:         r.LeaderEpoch,
 		PartitionEpoch:      r.PartitionEpoch,
-	}, nil
+	}
+	return err
 }
 
 // replicaDirectories validates that there is one log directory per replica. Records from before metadata.version
@@ -133,44 +163,39 @@ func replicaDirectories(dirs []kafka.UUID, replicas int) ([]kafka.UUID, error) {
 // Merge returns the partition with the change applied.
 func (p *Partition) Merge(r *PartitionChangeRecord) (*Partition, error) {
 	next := *p
-	next.PartitionEpoch++
-	for _, f := range []struct {
-		to   *[]kafka.NodeID
-		from []kafka.NodeID
-	}{
-		{&next.Replicas, r.Replicas},
-		{&next.ISR, r.ISR},
-		{&next.RemovingReplicas, r.RemovingReplicas},
-		{&next.AddingReplicas, r.AddingReplicas},
-		{&next.ELR, r.ELR},
-		{&next.LastKnownELR, r.LastKnownELR},
-		{&next.FormerISR, r.FormerISR},
+	return &next, next.apply(r)
+}
+
+// apply changes p as the record says. It replaces the slices of p, and does not modify their elements.
+func (p *Partition) apply(r *PartitionChangeRecord) (err error) {
+	p.PartitionEpoch++
+	lists := p.nodeLists()
+	for i, changed := range [numNodeLists][]kafka.NodeID{
+		r.Replicas, r.ISR, r.RemovingReplicas, r.AddingReplicas, r.ELR, r.LastKnownELR, r.FormerISR,
 	} {
-		if f.from != nil {
-			*f.to = f.from
+		if changed != nil {
+			*lists[i] = changed
 		}
 	}
 	if r.Replicas != nil || r.AddingReplicas != nil || r.RemovingReplicas != nil {
 		// A record that completes, cancels or replaces a reassignment clears the reason, even if it was written by a
 		// controller that does not know the field.
-		next.MoveReason = r.MoveReason
+		p.MoveReason = r.MoveReason
 	}
-	if r.Directories != nil {
-		next.Directories = r.Directories
-	}
-	dirs, err := replicaDirectories(next.Directories, len(next.Replicas))
-	if err != nil {
-		return nil, err
-	}
-	next.Directories = dirs
 	if r.Leader != LeaderUnchanged {
-		next.Leader = r.Leader
-		next.LeaderEpoch++
+		p.Leader = r.Leader
+		p.LeaderEpoch++
 	}
 	if r.LeaderRecoveryState != RecoveryUnchanged {
-		next.LeaderRecoveryState = r.LeaderRecoveryState
+		p.LeaderRecoveryState = r.LeaderRecoveryState
 	}
-	return &next, nil
+	if r.Directories != nil {
+		p.Directories = r.Directories
+	}
+	if r.Directories != nil || r.Replicas != nil {
+		p.Directories, err = replicaDirectories(p.Directories, len(p.Replicas))
+	}
+	return err
 }
 
 // Record returns the metadata record that holds the complete state of the partition.
@@ -231,6 +256,4 @@ func (t *Topic) Equal(u *Topic) bool {
 	return true
 }
 
-func compareUUID(a, b kafka.UUID) int { return slices.Compare(a[:], b[:]) }
-
-func comparePartitionID(a, b int32) int { return cmp.Compare(a, b) }
+func compareUUID(a, b kafka.UUID) int { return bytes.Compare(a[:], b[:]) }

@@ -32,8 +32,8 @@ type Request struct {
 	// ReceivedAt is the time at which the last byte of the frame was read.
 	ReceivedAt time.Time
 	// FromFollower and Waited are for request metrics, and the handler must set them before it responds. FromFollower
-	// is true for a Fetch request from a follower. Waited is the time for which the handler blocked while waiting for
-	// other components.
+	// is true for a Fetch request from a follower, which also matters to Suspend. Waited is the time for which the
+	// handler blocked while waiting for other components.
 	FromFollower bool
 	Waited       time.Duration
 
@@ -116,8 +116,9 @@ func (r *Request) muteLocked(d time.Duration) {
 // another goroutine.
 //
 // The server calls forceComplete if the client disconnects or the server shuts down, and the handler must then respond
-// soon. The callback is called at most once and never after the response. It must not call Respond directly, because
-// the server holds a lock that Respond acquires.
+// soon. If FromFollower is set, it also does so when the next request of the connection arrives. The callback is called
+// at most once and never after the response. It must not call Respond directly, because the server holds a lock that
+// Respond acquires.
 func (r *Request) Suspend(forceComplete func()) {
 	c := r.Conn
 	c.mu.Lock()

@@ -132,6 +132,9 @@ func (c *Conn) checkCanStart(key int16) error {
 		if c.peerClosed.Load() {
 			return io.EOF // The client has disconnected, so stop waiting for the response to its previous request.
 		}
+		if last.forceComplete != nil && last.FromFollower {
+			c.forceCompleteLocked() // The follower wants to change its fetch (see extension.EndLongPollTag).
+		}
 		return errWouldBlock
 	case c.out != nil, c.inFlight >= maxInFlight, c.inFlight > 0 && !c.isPipelined(key):
 		return errWouldBlock

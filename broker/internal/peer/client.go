@@ -102,6 +102,9 @@ type call struct {
 	// retainsResponse is set if the caller keeps the response after the done callback returns. The response must then
 	// not be read into a pooled buffer.
 	retainsResponse bool
+	// extraWait is added to RequestTimeout. isLongPoll is set if EndLongPoll may end the request early.
+	extraWait  time.Duration
+	isLongPoll bool
 }
 
 // New returns a client without connections.
@@ -122,6 +125,31 @@ func (c *Client) Send(to kafka.NodeID, req kmsg.Request, done func(kmsg.Response
 	return c.send(to, &call{req: req, done: done})
 }
 
+// SendLongPoll is like Send, for a follower's Fetch request, which EndLongPoll can end early. The request may take
+// extraWait longer than RequestTimeout. The caller must send no other request to the node until done is called.
+func (c *Client) SendLongPoll(
+	to kafka.NodeID, req kmsg.Request, extraWait time.Duration, done func(kmsg.Response, error),
+) error {
+	return c.send(to, &call{req: req, done: done, extraWait: extraWait, isLongPoll: true})
+}
+
+// EndLongPoll asks a node to respond now to the pending request of SendLongPoll, if there is one. It returns false if
+// the node is known not to support this, like Apache Kafka. Unlike Disconnect, it loses no response, so the connection
+// and the fetch session remain valid.
+func (c *Client) EndLongPoll(node kafka.NodeID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	l := c.byNode[node]
+	if l == nil || l.cannotEndPolls {
+		return false
+	}
+	l.endPoll = true
+	if l.polling {
+		_ = l.conn.SetReadDeadline(pastDeadline) // Wake the link's goroutine, as in wakeLocked.
+	}
+	return true
+}
+
 func (c *Client) send(to kafka.NodeID, next *call) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -137,7 +165,10 @@ func (c *Client) send(to kafka.NodeID, next *call) error {
 	if len(l.waiting) >= c.o.MaxWaiting {
 		return notDeliveredError(to, next.req, errQueueFull)
 	}
-	next.link, next.deadline = l, time.Now().Add(c.o.RequestTimeout)
+	next.link, next.deadline = l, time.Now().Add(c.o.RequestTimeout+next.extraWait)
+	if next.isLongPoll {
+		l.endPoll = false
+	}
 	l.waiting = append(l.waiting, next)
 	l.wakeLocked()
 	return nil

@@ -5,11 +5,11 @@
 // authentication. It closes the connection when it is idle, when the node's address changes, and after any protocol
 // error. As in Apache Kafka, a connection carries one request at a time. The connection's goroutine runs the response
 // callback. Traffic that must not queue behind other requests, such as a long poll or a heartbeat, needs its own
-// Client.
+// Client. The only exception is the request with which EndLongPoll ends a follower's long poll.
 //
 // Invariants:
 //
-//   - Each request completes exactly once, within RequestTimeout, in one of three ways: with a response; with
+//   - Each request completes exactly once, within its timeout, in one of three ways: with a response; with
 //     ErrNotDelivered, if the node has certainly not received it; or with another error, if the node may have.
 //   - A lost connection fails the request in flight. Queued requests use the next connection. They fail too if that
 //     connection cannot be opened, because the node is not listening or is no longer registered.

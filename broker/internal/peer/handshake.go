@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/sasl"
 )
@@ -39,6 +40,9 @@ func (l *link) handshake(deadline time.Time) error {
 	if err != nil {
 		return err
 	}
+	l.client.mu.Lock()
+	l.cannotEndPolls = !extension.Has(&resp.UnknownTags, extension.EndLongPollTag)
+	l.client.mu.Unlock()
 	l.versions = supportedVersions{}
 	for _, api := range resp.ApiKeys {
 		l.versions[api.ApiKey] = versionRange{api.MinVersion, api.MaxVersion}
@@ -76,6 +80,7 @@ func (l *link) fetchVersions() (*kmsg.ApiVersionsResponse, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version = req.MaxVersion()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", version.Number
+	req.UnknownTags.Set(extension.EndLongPollTag, nil)
 	if id := l.client.o.ClusterID; id != "" && l.node >= 0 {
 		req.ClusterID, req.NodeID = &id, int32(l.node)
 	}

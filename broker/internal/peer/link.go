@@ -1,11 +1,11 @@
 package peer
 
 import (
+	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"slices"
@@ -36,6 +36,11 @@ type link struct {
 	running bool    // Whether the goroutine that sends requests to the node is running.
 	idle    bool    // Whether the goroutine is blocked reading from the idle connection.
 	conn    net.Conn
+	// polling is set while the goroutine waits for the first byte of the response to a long poll. endPoll is set if
+	// Client.EndLongPoll was called since that request was queued.
+	polling, endPoll bool
+	// cannotEndPolls is set if the last handshake has shown that the node lacks extension.EndLongPollTag.
+	cannotEndPolls bool
 
 	// Only the goroutine that sends the requests to this node uses the following fields.
 	address     string
@@ -43,9 +48,12 @@ type link struct {
 	correlation int32
 	attempts    int // The number of connection attempts since the node last responded.
 	attemptedAt time.Time
-	reauthAt    time.Time // Time of the next SASL re-authentication, or zero if the session never expires.
-	start       [512]byte // Buffer for the first bytes of a response. A small response needs only one read.
+	reauthAt    time.Time     // Time of the next SASL re-authentication, or zero if the session never expires.
+	in          *bufio.Reader // Reads from conn. A small response needs only one read.
 }
+
+// readBufferBytes is the size of link.in.
+const readBufferBytes = 512
 
 // pastDeadline is a deadline that immediately interrupts blocked reads and writes.
 var pastDeadline = time.Unix(1, 0)
@@ -146,6 +154,7 @@ func (l *link) connect() error {
 	if err != nil {
 		return err
 	}
+	l.in = bufio.NewReaderSize(conn, readBufferBytes)
 	setupUntil, _ := ctx.Deadline()
 	if err := l.setConn(conn, setupUntil); err != nil {
 		return err
@@ -246,11 +255,11 @@ func (l *link) nextCall() (next *call, ok bool) {
 // waitIdle blocks in a read on the idle connection, so that it notices immediately if the remote node closes the
 // connection. It reports whether the read was interrupted because a new request was queued.
 func (l *link) waitIdle() bool {
-	n, err := l.conn.Read(l.start[:1])
+	_, err := l.in.Peek(1)
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
 	l.idle = false
-	return n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && len(l.waiting) > 0
+	return errors.Is(err, os.ErrDeadlineExceeded) && len(l.waiting) > 0
 }
 
 // complete sends a request, reads the response, and passes the result to the request's callback. It reports whether the
@@ -261,15 +270,55 @@ func (l *link) complete(next *call) bool {
 		buffer = l.client.buffers.Get().(*[]byte)
 		defer l.client.buffers.Put(buffer)
 	}
-	resp := next.req.ResponseKind()
-	err := l.roundTrip(next.req, resp, buffer)
+	if err := l.write(next.req); err != nil {
+		next.done(nil, notDeliveredError(l.node, next.req, l.failureCause(err)))
+		return false
+	}
+	resp, correlation := next.req.ResponseKind(), l.correlation
+	var interruption kmsg.Request
+	var err error
+	if next.isLongPoll {
+		interruption, err = l.awaitLongPoll(next)
+	}
+	if err == nil {
+		err = l.receive(resp, correlation, buffer)
+	}
 	if err != nil {
-		next.done(nil, err)
+		next.done(nil, l.responseError(next.req, err))
 		return false
 	}
 	l.attempts = 0
+	// Read the second response before the callback, which may run until after the deadline of the connection.
+	usable := interruption == nil || l.receive(interruption.ResponseKind(), l.correlation, new([]byte)) == nil
 	next.done(resp, nil)
-	return true
+	return usable
+}
+
+// awaitLongPoll waits until the response to a long poll begins to arrive, or until Client.EndLongPoll is called. In the
+// second case it sends and returns an ApiVersions request, whose only purpose is to make the node end the long poll.
+// The caller must read both responses.
+func (l *link) awaitLongPoll(poll *call) (interruption kmsg.Request, err error) {
+	if !l.setPolling(true, poll) {
+		_, err := l.in.Peek(1)
+		if ending := l.setPolling(false, poll); !ending || !errors.Is(err, os.ErrDeadlineExceeded) {
+			return nil, err
+		}
+	}
+	interruption = kmsg.NewPtrApiVersionsRequest()
+	return interruption, l.write(interruption)
+}
+
+// setPolling sets link.polling, and reports whether the long poll is to be ended. In that case the goroutine does not
+// count as polling, and the connection gets the deadline of an ordinary request.
+func (l *link) setPolling(polling bool, poll *call) (ending bool) {
+	l.client.mu.Lock()
+	defer l.client.mu.Unlock()
+	ending = l.endPoll && !l.cannotEndPolls && l.ctx.Err() == nil
+	l.polling = polling && !ending
+	if ending {
+		_ = l.conn.SetDeadline(time.Now().Add(min(time.Until(poll.deadline), l.client.o.RequestTimeout)))
+	}
+	return ending
 }
 
 // roundTrip sends a request and reads its response, which aliases the buffer.
@@ -277,20 +326,31 @@ func (l *link) roundTrip(req kmsg.Request, resp kmsg.Response, buffer *[]byte) e
 	if err := l.write(req); err != nil {
 		return notDeliveredError(l.node, req, l.failureCause(err))
 	}
-	frame, err := l.read(buffer)
-	if err == nil {
-		if req.Key() == protocol.APIVersionsKey && isUnsupportedVersion(frame) {
-			resp.SetVersion(0)
-		}
-		var id int32
-		if id, err = protocol.DecodeResponse(resp, frame); err == nil && id != l.correlation {
-			err = fmt.Errorf("the response has correlation ID %d instead of %d", id, l.correlation)
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("%s to node %d: %w", protocol.KeyName(req.Key()), l.node, l.failureCause(err))
+	if err := l.receive(resp, l.correlation, buffer); err != nil {
+		return l.responseError(req, err)
 	}
 	return nil
+}
+
+// receive reads the next response, which must have the given correlation ID. The response aliases the buffer.
+func (l *link) receive(resp kmsg.Response, correlation int32, buffer *[]byte) error {
+	frame, err := l.read(buffer)
+	if err != nil {
+		return err
+	}
+	if resp.Key() == protocol.APIVersionsKey && isUnsupportedVersion(frame) {
+		resp.SetVersion(0)
+	}
+	id, err := protocol.DecodeResponse(resp, frame)
+	if err == nil && id != correlation {
+		err = fmt.Errorf("the response has correlation ID %d instead of %d", id, correlation)
+	}
+	return err
+}
+
+// responseError describes the failure of a request that the node may have received.
+func (l *link) responseError(req kmsg.Request, err error) error {
+	return fmt.Errorf("%s to node %d: %w", protocol.KeyName(req.Key()), l.node, l.failureCause(err))
 }
 
 // failureCause returns ErrDisconnected if the client has aborted this connection, and err otherwise.
@@ -322,20 +382,22 @@ const minGrowBytes = 64 << 10
 
 // read returns the next response without its size prefix. It allocates no memory until bytes arrive.
 func (l *link) read(buffer *[]byte) ([]byte, error) {
-	n, err := io.ReadAtLeast(l.conn, l.start[:], 4)
+	prefix, err := l.in.Peek(4)
 	if err != nil {
 		return nil, err
 	}
-	size := int(int32(binary.BigEndian.Uint32(l.start[:])))
-	if size < n-4 || size > l.client.o.MaxResponseBytes {
+	size := int(int32(binary.BigEndian.Uint32(prefix)))
+	if size < 0 || size > l.client.o.MaxResponseBytes {
 		return nil, fmt.Errorf("%w: the response claims to have %d bytes", ErrInvalidFrame, size)
 	}
-	frame := append((*buffer)[:0], l.start[4:n]...)
+	_, _ = l.in.Discard(len(prefix)) // The bytes are buffered, so this cannot fail.
+	frame := slices.Grow((*buffer)[:0], min(size, readBufferBytes))
 	for err == nil && len(frame) < size {
 		if len(frame) == cap(frame) {
 			frame = slices.Grow(frame, min(size-len(frame), max(len(frame), minGrowBytes)))
 		}
-		n, err = l.conn.Read(frame[len(frame):min(cap(frame), size)])
+		var n int
+		n, err = l.in.Read(frame[len(frame):min(cap(frame), size)])
 		frame = frame[:len(frame)+n]
 	}
 	*buffer = frame

@@ -66,30 +66,47 @@ func (m *Manager) runISRUpdates(ctx context.Context) error {
 	}
 }
 
-// shrinkISRs proposes to remove lagging followers from the ISRs, and resends the ISR changes that the controller has
-// not confirmed.
-//
-// It also wakes the waiting Fetch requests of partitions whose log start offset has advanced. Log retention advances
-// that offset without waking any requests.
+// shrinkISRs runs the periodic check of the replicas that have been active since the previous check, or that were not
+// settled then. An idle replica therefore costs no CPU time.
 func (m *Manager) shrinkISRs() {
 	now := m.now()
-	for _, r := range m.Replicas() {
-		r.mu.Lock()
-		m.isr.add(r, r.core.Pending())
-		m.isr.add(r, r.core.ProposeShrink(r.Log().LogEndOffset(), r.limits(), now))
-		m.isr.add(r, r.core.ProposeRecovered())
-		sole, start := r.core.IsSoleLeader(), r.Log().LogStartOffset()
-		moved := start != r.lastLogStart
-		r.lastLogStart = start
-		r.mu.Unlock()
-		if moved {
-			r.wakeFetches()
-		}
-		if !sole {
-			// Recompute the high watermark. It may have been waiting for a follower to join the ISR, and that wait may
-			// have timed out.
-			r.advanceHighWatermark()
-		}
+	for r := range m.unsettled.take() {
+		r.checkISR(now)
+	}
+}
+
+// scheduleCheck includes the replica in the next periodic check. Call it after a change of the log or of the
+// replication state.
+func (r *Replica) scheduleCheck() {
+	if !r.checkScheduled.Load() && !r.checkScheduled.Swap(true) {
+		r.manager.unsettled.put(struct{}{}, r)
+	}
+}
+
+// checkISR proposes to remove lagging followers from the ISR, and resends an ISR change that the controller has not
+// confirmed.
+//
+// It also wakes the waiting Fetch requests if the log start offset has advanced. Log retention advances that offset
+// without waking any requests.
+func (r *Replica) checkISR(now time.Time) {
+	// Recompute the high watermark. It may have been waiting for a follower to join the ISR, and that wait may have
+	// timed out.
+	r.advanceHighWatermark()
+	// Clear the flag before reading the state, so that a concurrent change is seen either now or by the next check.
+	r.checkScheduled.Store(false)
+	r.mu.Lock()
+	end, start := r.Log().LogEndOffset(), r.Log().LogStartOffset()
+	r.manager.isr.add(r, r.core.Pending())
+	r.manager.isr.add(r, r.core.ProposeShrink(end, r.limits(), now))
+	r.manager.isr.add(r, r.core.ProposeRecovered())
+	settled, moved := r.core.IsSettled(end, now), start != r.lastLogStart
+	r.lastLogStart = start
+	r.mu.Unlock()
+	if !settled {
+		r.scheduleCheck()
+	}
+	if moved {
+		r.wakeFetches()
 	}
 }
 

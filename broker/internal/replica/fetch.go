@@ -49,8 +49,11 @@ type FetchParams struct {
 	// FetchPartition.LastSent.
 	RespondOnOffsetChange bool
 	MaxWait               time.Duration
-	MinBytes              int
-	MaxBytes              int
+	// IdleWait replaces MaxWait, if it is longer, while the fetch session skips all its partitions. The first change of
+	// a partition then ends the wait.
+	IdleWait time.Duration
+	MinBytes int
+	MaxBytes int
 }
 
 // FetchPartition holds the fetch parameters for one partition.
@@ -183,6 +186,8 @@ type Fetch struct {
 	// watched holds the keys under which the fetch waits in the purgatory: its fetch session if it has one, and
 	// otherwise its replicas.
 	watched []any
+	// idle is true if the fetch waits for IdleWait.
+	idle bool
 }
 
 // Fetch reads the partitions in order. It reads at most MaxBytes in total, but at least one batch from the first
@@ -277,6 +282,11 @@ func (m *Manager) AwaitFetch(f *Fetch) {
 		f.operation.Freed = f.Freed
 	}
 	wait := f.MaxWait
+	f.idle = f.IdleWait > wait && f.Session != nil &&
+		f.Session.WaitIdle(func(s *fetchsession.Session) { m.fetches.Check(s) })
+	if f.idle {
+		wait = f.IdleWait
+	}
 	if f.awaitsTier() {
 		wait = m.tier.FetchMaxWait()
 	}
@@ -327,8 +337,8 @@ func (f *Fetch) complete() {
 }
 
 // syncWithSession sets f.Partitions and f.replicas to the partitions that the fetch session does not currently skip. It
-// returns false if a later request of the same session has replaced this fetch. Without a session, it does nothing and
-// returns true.
+// returns false if the session is closed or a later request has replaced this fetch. Without a session, it does nothing
+// and returns true.
 func (f *Fetch) syncWithSession() bool {
 	if f.Session == nil {
 		return true
@@ -638,7 +648,9 @@ func (r *Replica) onFollowerFetch(params FetchParams, w *FetchPartition, got *Fe
 // probePartitions checks the partitions of a long poll and reports whether it should respond now. It runs on the
 // goroutine that changed one of the partitions, for example by appending to it.
 func (f *Fetch) probePartitions() bool {
-	if !f.syncWithSession() {
+	// An idle fetch responds to every change, even one that yields no records. The follower may have left the ISR, for
+	// example, and only its next fetch can bring it back.
+	if !f.syncWithSession() || f.idle && len(f.Partitions) > 0 {
 		return true
 	}
 	size := 0

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -65,6 +66,8 @@ type Manager struct {
 	fetches  *purgatory.Purgatory[any] // The purgatory's keys are of type *Replica or *fetchsession.Session.
 	deletes  *purgatory.Purgatory[*Replica]
 	isr      isrChanges
+	// unsettled holds the replicas that the next periodic check visits.
+	unsettled *workQueue[struct{}]
 
 	failedISRUpdates atomic.Int64
 
@@ -88,6 +91,7 @@ func New(options Options) *Manager {
 		deletes:  purgatory.New[*Replica]("DeleteRecords"),
 		isr:      isrChanges{newWorkQueue[*partition.ISRChange]()},
 
+		unsettled:   newWorkQueue[struct{}](),
 		assignments: newDirAssignments(),
 		offline:     newOfflinePartitions(),
 		lossless:    losslessMarks{newWorkQueue[struct{}]()},
@@ -197,31 +201,43 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	// Partitions in the first metadata image do not count as newly created, because their logs may already exist on
 	// disk from before the broker started.
 	started := m.image.Swap(image).Offset() >= 0
-	var changed errgroup.Group
-	changed.SetLimit(applyParallel)
+	var changed []func()
 	for _, change := range delta.Topics() {
-		if change.New == nil {
-			for _, p := range change.Partitions {
-				m.removeReplica(kafka.TopicPartition{Topic: change.Old.Name, Partition: p}, change.Old.ID)
+		topic := cmp.Or(change.New, change.Old)
+		for _, id := range change.Partitions {
+			// Most changes in a large cluster concern other brokers, and must cost no more than these two lookups.
+			switch had := m.hosts(change.Old, id); {
+			case m.hosts(change.New, id):
+				changed = append(changed, func() { m.applyPartition(topic, id, started && !had) })
+			case had && change.New == nil:
+				// Remove the replica first, because a new topic with the same name may follow.
+				m.removeReplica(kafka.TopicPartition{Topic: topic.Name, Partition: id}, topic.ID)
+			case had:
+				changed = append(changed, func() { m.applyPartition(topic, id, false) })
 			}
-			continue
-		}
-		for _, p := range change.Partitions {
-			changed.Go(func() error {
-				m.applyPartition(change.New, p, started && !m.hadReplica(change.Old, p))
-				return nil
-			})
 		}
 	}
-	_ = changed.Wait() // The goroutines return no errors, because a partition that fails is logged and marked offline.
-	m.fetchers.startFetches(image)
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(applyParallel, len(changed)) {
+		workers.Go(func() {
+			for i := next.Add(1); i <= int64(len(changed)); i = next.Add(1) {
+				changed[i-1]()
+			}
+		})
+	}
+	workers.Wait()
+	if len(changed) > 0 || len(delta.Brokers()) > 0 {
+		m.fetchers.startFetches(image)
+	}
 }
 
 // applyParallel limits how many logs are created concurrently. File systems create directories faster with some
 // parallelism.
 const applyParallel = 4
 
-func (m *Manager) hadReplica(topic *metadata.Topic, id int32) bool {
+// hosts reports whether this node has a replica of a partition of the topic, which may be nil.
+func (m *Manager) hosts(topic *metadata.Topic, id int32) bool {
 	if topic == nil {
 		return false
 	}
@@ -262,8 +278,8 @@ func registrationOf(p *metadata.Partition) partition.Registration {
 		Leader:         p.Leader,
 		LeaderEpoch:    p.LeaderEpoch,
 		PartitionEpoch: p.PartitionEpoch,
-		Replicas:       p.Replicas,
-		ISR:            p.ISR,
+		Replicas:       slices.Clone(p.Replicas),
+		ISR:            slices.Clone(p.ISR),
 		Spare:          p.SpareReplicas(),
 		Recovering:     p.LeaderRecoveryState == metadata.LeaderRecovering,
 	}
@@ -286,7 +302,7 @@ func (m *Manager) getOrCreateReplica(
 	r = &Replica{manager: m, topicID: topicID, core: partition.New(m.options.NodeID)}
 	r.log.Store(log)
 	r.eligible = r.isEligible
-	log.OnDurableEnd(r.recheckWaiters)
+	log.OnChange(r.recheckWaiters)
 	m.mu.Lock()
 	r.stats = m.topics.acquire(tp.Topic)
 	m.replicas[tp] = r
@@ -358,12 +374,32 @@ func (m *Manager) PurgatorySizes() map[string]int {
 // UpdateConfigs applies the current topic configuration to the logs of the given topics, or to all logs if topics is
 // nil.
 func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *config.Topic) {
-	for _, r := range m.Replicas() {
-		topic := r.Log().TopicPartition().Topic
-		if topics == nil || slices.Contains(topics, topic) {
-			r.updateConfig(configFor(topic))
+	for _, r := range m.replicasOf(topics) {
+		r.updateConfig(configFor(r.TopicPartition().Topic))
+	}
+}
+
+// replicasOf returns this node's online replicas of the given topics, or all replicas if topics is nil.
+func (m *Manager) replicasOf(topics []string) (replicas []*Replica) {
+	if topics == nil {
+		return m.Replicas()
+	}
+	image := m.Image()
+	for _, name := range topics {
+		topic := image.Topic(name)
+		if topic == nil {
+			continue
+		}
+		for id, p := range topic.Partitions() {
+			if !p.HasReplica(m.options.NodeID) {
+				continue
+			}
+			if r, err := m.Replica(kafka.TopicPartition{Topic: name, Partition: id}); err == nil {
+				replicas = append(replicas, r)
+			}
 		}
 	}
+	return replicas
 }
 
 // RaiseMinISR applies new topic configs like UpdateConfigs, but only to logs whose min.insync.replicas increases. For
@@ -371,8 +407,8 @@ func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *c
 //
 // In any other order, a leader could briefly combine the smaller of the old and new ISRs with the lower of the two
 // min.insync.replicas values. It could then commit records that the eligible leader replicas do not have.
-func (m *Manager) RaiseMinISR(configFor func(topic string) *config.Topic) {
-	for _, r := range m.Replicas() {
+func (m *Manager) RaiseMinISR(topics []string, configFor func(topic string) *config.Topic) {
+	for _, r := range m.replicasOf(topics) {
 		if c := configFor(r.TopicPartition().Topic); c.MinInSyncReplicas > r.Log().Config().MinInSyncReplicas {
 			r.updateConfig(c)
 		}

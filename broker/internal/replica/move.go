@@ -234,7 +234,7 @@ func (mv move) replaceLog(ctx context.Context) error {
 	if err := mv.future.Promote(ctx); err != nil {
 		return err
 	}
-	next.OnDurableEnd(r.recheckWaiters)
+	next.OnChange(r.recheckWaiters)
 	// Recreate the moldau.lossless marker file if it is needed, because the new log directory does not have it.
 	defer r.manager.lossless.enqueueIfStale(r)
 	r.mu.Lock() // Hold the lock so that the high watermark cannot change while the future log replaces the current log.

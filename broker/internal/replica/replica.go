@@ -36,6 +36,8 @@ type Replica struct {
 	// catchUps holds the progress of the replicas that a move of the controller is adding, by broker. It is nil if
 	// there is no such move. The map is never modified.
 	catchUps atomic.Pointer[map[kafka.NodeID]*catchUp]
+	// checkScheduled is true if the replica is in Manager.unsettled, or is being checked.
+	checkScheduled atomic.Bool
 	// sessions holds the fetch sessions to wake when the replica changes.
 	sessions fetchsession.Watchers
 	readers  fetchstats.Table
@@ -71,6 +73,7 @@ func (r *Replica) Log() *storage.Log { return r.log.Load() }
 func (r *Replica) writeLog(change func(*storage.Log) error) error {
 	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
+	defer r.scheduleCheck() // The change may advance the log start offset.
 	return change(r.Log())
 }
 
@@ -112,6 +115,7 @@ func (r *Replica) advanceHighWatermark() {
 // the high watermark advanced. sole is true if the partition has no followers. In that case, only consumers can be
 // waiting, and they must be woken only if moved is true.
 func (r *Replica) moveHighWatermark() (moved, sole bool) {
+	r.scheduleCheck()
 	now := r.manager.now()
 	// Hold the lock until the high watermark is set. Otherwise a leader that has become a follower and truncated its
 	// log could set a high watermark computed from its old state.
@@ -136,7 +140,7 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 }
 
 // recheckWaiters recomputes the high watermark and completes the waiting Produce and Fetch requests that are now ready.
-// It is called after an fsync, a disk failure or a configuration change.
+// It is called after an fsync, a disk failure, retention or a configuration change.
 func (r *Replica) recheckWaiters() {
 	r.advanceHighWatermark()
 	// Check the waiting Produce requests even if the high watermark has not moved. Some of them wait only for an fsync,

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // replicaFetcher replicates a set of partitions from one leader. It has no goroutine of its own. The peer client's
@@ -37,7 +38,7 @@ type replicaFetcher struct {
 	// failing is true if the last request got no response.
 	failing bool
 	// urgent is true if the source broker has become the leader of a partition that the in-flight Fetch request does
-	// not include. interrupted is true if that request was aborted for this reason.
+	// not include. If that broker cannot end a long poll, the connection is closed instead, and interrupted is set.
 	urgent, interrupted bool
 	timer               *time.Timer
 }
@@ -105,9 +106,8 @@ func (f *replicaFetcher) close() {
 // fetch sends the next Fetch request unless one is in flight. If all partitions are paused, it schedules the request
 // for when the first of them resumes.
 //
-// Differs from Kafka: if the broker that a follower fetches from becomes the leader of another partition, the follower
-// aborts its current long poll to add that partition. Otherwise appends to that partition could remain unacknowledged
-// for up to replica.fetch.wait.max.ms.
+// Differs from Kafka: a follower ends its current long poll when it must add or change a partition. Otherwise appends to
+// that partition could remain unacknowledged for up to replica.fetch.wait.max.ms.
 func (f *replicaFetcher) fetch() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -117,7 +117,8 @@ func (f *replicaFetcher) fetch() {
 	urgent := f.urgent
 	f.urgent = false
 	if f.inFlight {
-		if urgent && !f.interrupted {
+		ended := f.core.HasChanges() && f.client.EndLongPoll(f.leader)
+		if urgent && !ended && !f.interrupted {
 			f.interrupted = true
 			f.client.Disconnect(func(node kafka.NodeID) bool { return node == f.leader })
 		}
@@ -129,12 +130,15 @@ func (f *replicaFetcher) fetch() {
 	next, ok := f.core.Next(now)
 	resumes, pausing := f.core.NextResumeTime()
 	if ok {
-		maxWait := f.manager.options.Fetch.MaxWait
+		req, idleWait := f.newFetchRequest(&next, maxBytes), time.Duration(0)
 		if pausing {
-			maxWait = min(maxWait, max(resumes.Sub(now), time.Millisecond))
+			req.MaxWaitMillis = min(req.MaxWaitMillis, int32(max(resumes.Sub(now).Milliseconds(), 1)))
+		} else if next.IsUnchanged() {
+			idleWait = f.idleWait()
+			extension.PutJSON(&req.UnknownTags, extension.IdleWaitTag, idleWait.Milliseconds())
 		}
 		// Sending the fetch request fails only if the client for the leader has been closed.
-		f.inFlight = f.client.Send(f.leader, f.newFetchRequest(&next, maxWait, maxBytes), f.onResponse) == nil
+		f.inFlight = f.client.SendLongPoll(f.leader, req, idleWait, f.onResponse) == nil
 		return
 	}
 	if pausing {
@@ -145,16 +149,27 @@ func (f *replicaFetcher) fetch() {
 	}
 }
 
-func (f *replicaFetcher) newFetchRequest(
-	next *fetcher.Request, maxWait time.Duration, maxBytes int,
-) *kmsg.FetchRequest {
+// maxIdleWait limits idleWait. It is below the two minutes after which a leader may evict an unused fetch session.
+const maxIdleWait = 90 * time.Second
+
+// idleWait returns how long the leader may hold a fetch while none of its partitions changes. The time grows with the
+// cluster, so that an idle broker sends about one fetch per replica.fetch.wait.max.ms in total.
+//
+// Differs from Kafka: a follower's fetch waits longer than replica.fetch.wait.max.ms while none of its partitions
+// changes. In Kafka, every pair of idle brokers exchanges four requests per second, which is 20,000 for 100 brokers.
+func (f *replicaFetcher) idleWait() time.Duration {
+	m := f.manager
+	return min(m.options.Fetch.MaxWait*time.Duration(m.Image().NumBrokers()), maxIdleWait)
+}
+
+func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxBytes int) *kmsg.FetchRequest {
 	m := f.manager
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = req.MaxVersion()
 	req.ReplicaID = int32(m.options.NodeID) // Fetch versions before 15 carry the replica ID in this top-level field.
 	req.ReplicaState.ID = int32(m.options.NodeID)
 	req.ReplicaState.Epoch = int64(m.options.BrokerEpoch())
-	req.MaxWaitMillis = int32(maxWait.Milliseconds())
+	req.MaxWaitMillis = int32(m.options.Fetch.MaxWait.Milliseconds())
 	req.MinBytes = int32(m.options.Fetch.MinBytes)
 	req.MaxBytes = int32(maxBytes)
 	req.SessionID, req.SessionEpoch = next.SessionID, next.SessionEpoch

@@ -33,7 +33,7 @@ func TestFlushMessagesLimitsUnsyncedAcknowledgedRecords(t *testing.T) {
 			}
 		})
 	}
-	l.OnDurableEnd(func() { notified <- struct{}{} })
+	l.OnChange(func() { notified <- struct{}{} })
 	check := func(step string, want kafka.Offset) {
 		t.Helper()
 		if got := l.DurableEnd(); got != want {
@@ -79,7 +79,7 @@ func TestFlushMessagesLimitsUnsyncedAcknowledgedRecords(t *testing.T) {
 			l.DurableEnd(), l.LogEndOffset())
 	}
 	synced := make(chan struct{}, 1)
-	l.OnDurableEnd(func() { synced <- struct{}{} })
+	l.OnChange(func() { synced <- struct{}{} })
 	if _, err := l.Lead(2); err != nil {
 		t.Fatal(err)
 	}

@@ -111,6 +111,7 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 		began, err := l.rollExpired(now)
 		if began {
 			rolled++
+			l.notifyChange()
 		}
 		return !d.checkRetentionError(l, err)
 	})
@@ -121,8 +122,12 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 	}
 	old := make(map[*Log]expiredSegments)
 	for _, l := range logs {
+		start := l.LogStartOffset()
 		if found, err := l.advanceStartForRetention(now); d.checkRetentionError(l, err) && found.segments > 0 {
 			old[l] = found
+		}
+		if l.LogStartOffset() != start {
+			l.notifyChange()
 		}
 	}
 	if len(old) > 0 && d.startOffsetsChanged.Load() {

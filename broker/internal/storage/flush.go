@@ -44,7 +44,7 @@ import (
 //  4. The worker syncs the segments, the leader epochs and the directory entries without holding Log.mu. Appends
 //     continue meanwhile, and their requests accumulate for the next sync.
 //  5. The worker advances the recovery point to the syncPoint, unless the log was truncated in the meantime.
-//  6. The worker completes the waiters at or below the recovery point and calls the OnDurableEnd callback. If the
+//  6. The worker completes the waiters at or below the recovery point and calls the OnChange callback. If the
 //     target is still above the recovery point, it queues the log again. Otherwise the log becomes idle.
 //
 // # Scheduling policies
@@ -88,9 +88,9 @@ const transientRetryInterval = 10 * time.Millisecond
 
 // groupCommit holds a log's pending sync requests, so that one fsync can serve many appends.
 type groupCommit struct {
-	mu           sync.Mutex // mu guards state and onDurableEnd. It may be acquired while Log.mu is held.
-	state        commitState
-	onDurableEnd func()
+	mu       sync.Mutex // mu guards state and onChange. It may be acquired while Log.mu is held.
+	state    commitState
+	onChange func()
 
 	node syncNode[*Log] // node is the log's entry in the sync queue of its log directory. It is guarded by flusher.mu.
 }
@@ -129,19 +129,19 @@ func (l *Log) onSynced(offset kafka.Offset, done func(error)) {
 	l.requestSync(offset)
 }
 
-// OnDurableEnd registers fn to be called whenever DurableEnd may have changed other than by an append, such as after
-// each sync and when the log directory fails. fn is called without locks held, usually on a flush worker, and must not
-// block. It replaces any previously registered function.
-func (l *Log) OnDurableEnd(fn func()) {
+// OnChange registers fn to be called when the log has changed in the background: after each sync, when retention has
+// advanced the log start offset, and when the log directory fails. fn is called without locks held, usually on a flush
+// worker, and must not block. It replaces any previously registered function.
+func (l *Log) OnChange(fn func()) {
 	l.commit.mu.Lock()
-	l.commit.onDurableEnd = fn
+	l.commit.onChange = fn
 	l.commit.mu.Unlock()
 }
 
-// notifyDurableEnd calls the function that was registered with OnDurableEnd.
-func (l *Log) notifyDurableEnd() {
+// notifyChange calls the function that was registered with OnChange.
+func (l *Log) notifyChange() {
 	l.commit.mu.Lock()
-	fn := l.commit.onDurableEnd
+	fn := l.commit.onChange
 	l.commit.mu.Unlock()
 	if fn != nil {
 		fn()
@@ -218,7 +218,7 @@ func (l *Log) completeSync(err error) (requeue bool) {
 	for _, w := range outcome.truncated {
 		w.done(errTruncated)
 	}
-	l.notifyDurableEnd()
+	l.notifyChange()
 	return outcome.requeue
 }
 

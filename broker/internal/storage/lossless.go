@@ -27,7 +27,7 @@ func (l *Log) MarkLossless(ctx context.Context) error {
 	l.lossless.Store(true)
 	if err := l.Flush(ctx, l.LogEndOffset()); err != nil {
 		l.lossless.Store(false)
-		l.notifyDurableEnd()
+		l.notifyChange()
 		return err
 	}
 	l.dir.renaming.RLock()
@@ -45,7 +45,7 @@ func (l *Log) UnmarkLossless() error {
 		return l.ioError("remove the lossless mark of", err)
 	}
 	l.lossless.Store(false)
-	l.notifyDurableEnd()
+	l.notifyChange()
 	return nil
 }
 

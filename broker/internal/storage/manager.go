@@ -221,11 +221,11 @@ func (m *Manager) onDirFailure(d *logDir, err error) {
 	if m.opts.OnDirFailure != nil {
 		m.opts.OnDirFailure(d.path, d.id, err)
 	}
-	// Run the logs' OnDurableEnd callbacks on another goroutine, because the code that detected the disk failure may
+	// Run the logs' OnChange callbacks on another goroutine, because the code that detected the disk failure may
 	// hold locks that they need.
 	d.flusher.wg.Go(func() {
 		for _, l := range m.logsIn(d) {
-			l.notifyDurableEnd()
+			l.notifyChange()
 		}
 	})
 }

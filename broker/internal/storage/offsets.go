@@ -33,7 +33,7 @@ func (l *Log) RecoveryPoint() kafka.Offset { return kafka.Offset(l.recovery.Load
 
 // DurableEnd returns the offset below which records are durable enough to be acknowledged. It is the log end offset as
 // long as fewer than flush.messages records are unsynced. Otherwise it is the recovery point, until the pending sync
-// completes. Use OnDurableEnd to be notified when it advances.
+// completes. Use OnChange to be notified when it advances.
 func (l *Log) DurableEnd() kafka.Offset {
 	// Read the recovery point before the log end offset. With this order, a concurrent sync can only make the returned
 	// offset too low, which is safe.

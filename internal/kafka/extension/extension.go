@@ -57,6 +57,14 @@ const (
 	// It requires the CLUSTER_ACTION permission. Any replica responds, with verified batches up to its log end offset.
 	RepairFetchTag = 20_071
 
+	// IdleWaitTag is a tagged field of a follower's Fetch request. It holds a time in milliseconds as JSON, which
+	// replaces MaxWaitMs while no partition of the fetch session changes.
+	IdleWaitTag = 20_170
+
+	// EndLongPollTag is an empty tagged field of ApiVersions. A node that returns it ends a follower's long poll as
+	// soon as the next request arrives on the same connection.
+	EndLongPollTag = 20_171
+
 	// SuccessorTag is a tagged field of a partition in AlterPartition. It holds the ID of an in-sync replica as JSON. A
 	// leader whose replica is damaged uses it to ask for the election of that replica.
 	SuccessorTag = 20_072

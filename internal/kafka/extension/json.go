@@ -6,6 +6,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// Has reports whether a tagged field is present.
+func Has(tags *kmsg.Tags, tag uint32) (found bool) {
+	tags.Each(func(key uint32, _ []byte) { found = found || key == tag })
+	return found
+}
+
 // PutJSON stores value as JSON in a tagged field. value must be of a type for which json.Marshal cannot fail.
 func PutJSON(tags *kmsg.Tags, tag uint32, value any) {
 	text, _ := json.Marshal(value)

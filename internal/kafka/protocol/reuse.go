@@ -54,7 +54,7 @@ func decodeProduce(req *kmsg.ProduceRequest, body []byte) error {
 }
 
 // decodeFetch is equivalent to kmsg's ReadFrom, except that it drops unknown tagged fields other than
-// extension.FetchMinPriorityTag and extension.RepairFetchTag.
+// extension.FetchMinPriorityTag, extension.RepairFetchTag and extension.IdleWaitTag.
 func decodeFetch(req *kmsg.FetchRequest, body []byte) error {
 	version := req.Version
 	r := reader{kbin.Reader{Src: body}, req.IsFlexible()}
@@ -108,7 +108,7 @@ func decodeFetch(req *kmsg.FetchRequest, body []byte) error {
 			content.nullableText(&req.ClusterID)
 		case 1:
 			req.ReplicaState.ID, req.ReplicaState.Epoch = content.Int32(), content.Int64()
-		case extension.FetchMinPriorityTag, extension.RepairFetchTag:
+		case extension.FetchMinPriorityTag, extension.RepairFetchTag, extension.IdleWaitTag:
 			req.UnknownTags.Set(tag, content.Src)
 		}
 	}

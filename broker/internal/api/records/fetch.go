@@ -50,6 +50,8 @@ type fetchRequest struct {
 	// busy is how long the handler ran before the fetch began to wait for records. It is measured only if a
 	// request_percentage quota is set. throttleTime is how long the client is throttled for exceeding a quota.
 	busy, throttleTime time.Duration
+	// idleWait is the value of extension.IdleWaitTag, or 0.
+	idleWait time.Duration
 	// isRepair indicates that another broker copies records to repair its replica.
 	isRepair bool
 	// forbidden indicates that the client claims to be a broker but does not have the CLUSTER_ACTION permission.
@@ -131,12 +133,10 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 		return
 	}
 	f.response.version = f.req.Version
+	f.idleWait = idleWaitOf(&f.req)
 	r.Release() // Release the request buffer, so that a waiting fetch does not hold it.
 	now := time.Now()
-	f.isRepair = false
-	f.req.UnknownTags.Each(func(tag uint32, _ []byte) {
-		f.isRepair = f.isRepair || tag == extension.RepairFetchTag && !f.isFromReplica()
-	})
+	f.isRepair = !f.isFromReplica() && extension.Has(&f.req.UnknownTags, extension.RepairFetchTag)
 	f.forbidden = (f.isFromReplica() || f.isRepair) &&
 		f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil
 	if err := h.Sessions.Begin(&f.session, f.sessionRequest(), now); err != nil {
@@ -168,6 +168,16 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	f.refs.Add(1)
 	r.Suspend(f.forceCompleteFunc)
 	h.Replicas.AwaitFetch(&f.fetch)
+}
+
+// idleWaitOf returns the value of extension.IdleWaitTag, or 0. The tagged field refers to the request's buffer.
+func idleWaitOf(req *kmsg.FetchRequest) time.Duration {
+	if req.UnknownTags.Len() == 0 {
+		return 0 // Decoding JSON would allocate.
+	}
+	const maxDigits = 10
+	ms, _ := extension.GetJSON[int32](&req.UnknownTags, extension.IdleWaitTag, maxDigits)
+	return millis(ms)
 }
 
 // addChangedPartitions extends a waiting fetch to the partitions of its fetch session that have changed in the
@@ -249,6 +259,7 @@ func (f *fetchRequest) params() replica.FetchParams {
 		// Differs from Kafka: a follower's fetch returns as soon as the high watermark or the log start offset changes.
 		// In Kafka, the follower learns of the change only with the next record or when its maximum wait time expires.
 		p.RespondOnOffsetChange = f.session.IsIncremental()
+		p.IdleWait = f.idleWait
 		if f.req.Version >= fetchReplicaState {
 			p.ReplicaEpoch = kafka.BrokerEpoch(f.req.ReplicaState.Epoch)
 		}

@@ -278,6 +278,15 @@ type Tag struct {
 // written only if present is true.
 func Tagged(number uint32, present bool, code func()) Tag { return Tag{number, present, code} }
 
+// If returns t if known is true. Otherwise it returns a Tag that is never written and is skipped when decoding. Use it
+// for a field that only some versions of a record have.
+func (t Tag) If(known bool) Tag {
+	if !known {
+		return Tag{}
+	}
+	return t
+}
+
 // Tags encodes or decodes the tagged fields of a structure. The known tags must be in ascending order. Decoding skips
 // unknown tags, which a newer software version may have written.
 func (c *Codec) Tags(known ...Tag) {
@@ -330,7 +339,7 @@ func (c *Codec) readTags(known []Tag) {
 		remaining := c.buf[size:]
 		c.buf = c.buf[:size:size]
 		for _, t := range known {
-			if t.number != number {
+			if t.number != number || t.code == nil {
 				continue
 			}
 			t.code()

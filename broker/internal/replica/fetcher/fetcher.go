@@ -42,6 +42,12 @@ type Request struct {
 	Forgotten               []Key
 }
 
+// IsUnchanged reports whether the request leaves the leader's session as it is. The previous response then had no
+// records.
+func (r *Request) IsUnchanged() bool {
+	return r.SessionEpoch != fetchsession.InitialEpoch && len(r.Partitions) == 0 && len(r.Forgotten) == 0
+}
+
 // Fetcher tracks the partitions that are fetched from one leader, with one request in flight at a time. It is not safe
 // for concurrent use.
 type Fetcher struct {
@@ -135,6 +141,9 @@ func (f *Fetcher) markChanged(p *partition) {
 		f.changed = append(f.changed, p)
 	}
 }
+
+// HasChanges reports whether a partition was added, removed or changed since the last call of Next.
+func (f *Fetcher) HasChanges() bool { return len(f.changed) > 0 }
 
 // Next returns the next request to send. ok is false if there is nothing to fetch until NextResumeTime, or until the
 // next call of Follow.

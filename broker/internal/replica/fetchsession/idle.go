@@ -126,12 +126,12 @@ func (f *Fetch) entry(i int) *entry {
 	return f.session.byKey[f.partitions[i].Key]
 }
 
-// Refresh updates Partitions to the partitions that are currently not idle. It returns false if a later request of the
-// session has superseded this fetch.
+// Refresh updates Partitions to the partitions that are currently not idle. It returns false if the session is closed or a
+// later request has superseded this fetch.
 func (f *Fetch) Refresh() bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
-	if f.session.epoch != f.epoch {
+	if f.session.closed || f.session.epoch != f.epoch {
 		return false
 	}
 	f.session.listActive(f)
@@ -143,4 +143,17 @@ func (f *Fetch) HasIdle() bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
 	return f.session.numIdle > 0
+}
+
+// WaitIdle reports whether all partitions of the session are idle. If so, the fetch may wait for a long time, and the
+// session calls wake when it is closed. Without that call, the fetch would miss the changes until its deadline.
+func (f *Fetch) WaitIdle(wake func(*Session)) bool {
+	s := f.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed || s.numIdle < len(s.byKey) {
+		return false
+	}
+	s.wakeOnClose = wake
+	return true
 }

@@ -59,6 +59,8 @@ type Session struct {
 	root    entry
 	numIdle int
 	closed  bool
+	// wakeOnClose is the argument of the last successful Fetch.WaitIdle, or nil.
+	wakeOnClose func(*Session)
 }
 
 // entry is one partition of a session.
@@ -165,13 +167,17 @@ func (s *Session) listActive(f *Fetch) {
 }
 
 // close unregisters the session from the change notifications of all its partitions. A long poll that uses the session
-// is no longer woken and ends at its deadline.
+// ends at its deadline, or now if it has called Fetch.WaitIdle. The caller must hold no lock.
 func (s *Session) close() {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.closed = true
 	for _, e := range s.byKey {
 		e.unwatch()
+	}
+	wake := s.wakeOnClose
+	s.mu.Unlock()
+	if wake != nil {
+		wake(s)
 	}
 }
 
