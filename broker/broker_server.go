@@ -240,7 +240,7 @@ func (b *brokerServer) startReplicas(context.Context) error {
 		ReplicaLagTimeMax:  c.ReplicaLagTimeMax,
 		Controller:         b.meta.controller,
 		BrokerEpoch:        b.lifecycle.BrokerEpoch,
-		OnLogReport:        b.lifecycle.TriggerHeartbeat,
+		OnLogReport:        b.lifecycle.NotifyLogReport,
 		ReplicationWindows: rate.Windows{Number: c.ReplicationQuotaWindowNum, Size: c.ReplicationQuotaWindowSize},
 		AlterLogDirsWindows: rate.Windows{
 			Number: c.AlterLogDirsReplicationQuotaWindowNum,

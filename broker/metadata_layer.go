@@ -189,7 +189,12 @@ func (m *metadataLayer) startFailureDetector() {
 		m.monitor = liveness.NewMonitor(s.nodeID(), timeout, m.role.quorum, m.failureDetector.Inbound, s.logger)
 	}
 	m.failureDetector.Follow(m.metadata.Image())
-	m.metadata.Subscribe(func(_ *metadata.Delta, image *metadata.Image) { m.failureDetector.Follow(image) })
+	m.metadata.Subscribe(func(delta *metadata.Delta, image *metadata.Image) {
+		// A controller also follows the voters, whose changes are not part of the delta.
+		if m.role.quorum != nil || len(delta.Brokers()) > 0 {
+			m.failureDetector.Follow(image)
+		}
+	})
 }
 
 func (m *metadataLayer) openControllerChannel() {

@@ -37,7 +37,11 @@ start a cluster.`,
 	cmd.Flags().DurationVarP(&wait, "wait", "w", 0,
 		"wait up to this `duration` for the cluster to become healthy, such as 30s")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		h, err := awaitResult(t, cmd, wait, (*admin.ClusterHealth).Err, readHealth)
+		var poller healthPoller
+		h, err := awaitResult(t, cmd, wait, (*admin.ClusterHealth).Err, poller.read)
+		if err == nil && poller.isStale {
+			h, err = awaitResult(t, cmd, 0, (*admin.ClusterHealth).Err, readHealth)
+		}
 		if err != nil {
 			return err
 		}
@@ -79,6 +83,33 @@ func awaitResult[T any](
 			return result, err
 		}
 	}
+}
+
+// While a problem persists, the next full check follows after fullCheckGapFactor times the duration of the previous
+// one, but at most after maxFullCheckGap.
+const (
+	fullCheckGapFactor = 20
+	maxFullCheckGap    = time.Minute
+)
+
+// healthPoller repeats the health check. A full check reads all partitions and the logs of all brokers, which would
+// slow down the recovery of a large cluster. The poller skips it while a sample shows that a problem persists.
+type healthPoller struct {
+	last          *admin.ClusterHealth
+	nextFullCheck time.Time
+	// isStale is true if the last call of read has returned the result of an earlier check.
+	isStale bool
+}
+
+func (p *healthPoller) read(ctx context.Context, s *session) (_ *admin.ClusterHealth, err error) {
+	began := s.env.Now()
+	p.isStale = p.last != nil && began.Before(p.nextFullCheck) && s.admin.IsStillUnhealthy(ctx, p.last)
+	if !p.isStale {
+		p.last, err = readHealth(ctx, s)
+		now := s.env.Now()
+		p.nextFullCheck = now.Add(min(fullCheckGapFactor*now.Sub(began), maxFullCheckGap))
+	}
+	return p.last, err
 }
 
 func readHealth(ctx context.Context, s *session) (*admin.ClusterHealth, error) {

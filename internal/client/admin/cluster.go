@@ -199,23 +199,27 @@ func (cl *Client) readBrokers(ctx context.Context, metadata kadm.Metadata) ([]No
 	if len(nodes) == 0 {
 		return nil, errors.New("the cluster has no broker that is ready")
 	}
-	for i := range nodes {
-		for _, d := range metadata.Topics {
-			for _, p := range d.Partitions {
-				if p.Leader == nodes[i].NodeID {
-					nodes[i].Leaders++
-				}
-				if slices.Contains(p.Replicas, nodes[i].NodeID) {
-					nodes[i].Replicas++
-				}
-				if preferredLeader(p) == nodes[i].NodeID {
-					nodes[i].PreferredLeaders++
-				}
+	slices.SortFunc(nodes, func(a, b Node) int { return int(a.NodeID) - int(b.NodeID) })
+	countPartitions(nodes, metadata.Topics)
+	return nodes, nil
+}
+
+// countPartitions sets the number of leaders, preferred leaders and replicas of each broker.
+func countPartitions(brokers []Node, topics kadm.TopicDetails) {
+	leaders, preferred, replicas := map[int32]int{}, map[int32]int{}, map[int32]int{}
+	for _, d := range topics {
+		for _, p := range d.Partitions {
+			leaders[p.Leader]++
+			preferred[preferredLeader(p)]++
+			for _, id := range p.Replicas {
+				replicas[id]++
 			}
 		}
 	}
-	slices.SortFunc(nodes, func(a, b Node) int { return int(a.NodeID) - int(b.NodeID) })
-	return nodes, nil
+	for i := range brokers {
+		b := &brokers[i]
+		b.Leaders, b.PreferredLeaders, b.Replicas = leaders[b.NodeID], preferred[b.NodeID], replicas[b.NodeID]
+	}
 }
 
 // addControllers sets Node.Controller for each voter of the quorum. It appends controller-only nodes, which are not in

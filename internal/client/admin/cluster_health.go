@@ -64,6 +64,7 @@ type ClusterHealth struct {
 
 	leaderless bool // leaderless indicates that the controller quorum has no leader.
 	unhealthy  []UnhealthyPartition
+	moves      map[replicaKey]pendingMove
 }
 
 // UnhealthyPartition describes a partition that is offline or under-replicated.
@@ -230,6 +231,7 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 		UnderReplicated:    []string{},
 		UnderMinISR:        []string{},
 		FullLogDirs:        d.full,
+		moves:              o.Moves,
 	}
 	for _, n := range o.Nodes {
 		switch {
@@ -241,18 +243,21 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 	}
 	for _, t := range o.Topics.Sorted() {
 		for _, p := range t.Partitions.Sorted() {
-			name, state := fmt.Sprintf("%s-%d", t.Topic, p.Partition), o.replicationState(t.Topic, p)
-			switch {
-			case isOffline(p), d.offline[replicaKey{t.Topic, p.Partition, p.Leader}]:
+			state := o.replicationState(t.Topic, p)
+			if isOffline(p) || d.offline[replicaKey{t.Topic, p.Partition, p.Leader}] {
 				state = StateOffline
-				h.Offline = append(h.Offline, name)
-			case state != "":
-				h.UnderReplicated = append(h.UnderReplicated, name)
-				if state == StateUnderMinISR {
-					h.UnderMinISR = append(h.UnderMinISR, name)
-				}
-			default:
+			}
+			if state == "" {
 				continue
+			}
+			name := fmt.Sprintf("%s-%d", t.Topic, p.Partition)
+			if state == StateOffline {
+				h.Offline = append(h.Offline, name)
+			} else {
+				h.UnderReplicated = append(h.UnderReplicated, name)
+			}
+			if state == StateUnderMinISR {
+				h.UnderMinISR = append(h.UnderMinISR, name)
 			}
 			h.unhealthy = append(h.unhealthy, UnhealthyPartition{
 				Topic: t.Topic, Partition: p.Partition, Leader: p.Leader, State: state,

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"strconv"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -75,6 +76,38 @@ func TestReplicaThatIsBeingCopiedIsNotMissing(t *testing.T) {
 		got := o.replicationState("t", kadm.PartitionDetail{Replicas: test.replicas, ISR: test.isr})
 		if got != test.want {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
+		}
+	}
+}
+
+func TestSampleProvesOnlyProblemsThatPersist(t *testing.T) {
+	cluster := func(leader int32, replicas, isr []int32) kadm.TopicDetails {
+		topics := kadm.TopicDetails{}
+		for i := range 1000 {
+			name := strconv.Itoa(i)
+			topics[name] = kadm.TopicDetail{Topic: name, Partitions: kadm.PartitionDetails{
+				0: {Leader: leader, Replicas: replicas, ISR: isr},
+			}}
+		}
+		return topics
+	}
+	three := []int32{1, 2, 3}
+	h := (&overview{Topics: cluster(1, three, three[:1])}).evaluateHealth(diskStatus{})
+	if got := h.sampleTopics(); len(got) != maxSampledTopics {
+		t.Errorf("the sample has the topics %v", got)
+	}
+	for name, test := range map[string]struct {
+		topics   kadm.TopicDetails
+		persists bool
+	}{
+		"offline":          {cluster(-1, three, nil), true},
+		"partly recovered": {cluster(1, three, three[:2]), true},
+		"recovered":        {cluster(1, three, three), false},
+		"moving":           {cluster(1, []int32{1, 2, 3, 4}, three), false},
+		"deleted":          {nil, false},
+	} {
+		if got := h.persistsIn(test.topics); got != test.persists {
+			t.Errorf("%s: the problem persists: %t", name, got)
 		}
 	}
 }

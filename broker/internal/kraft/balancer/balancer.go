@@ -111,7 +111,7 @@ func (b *Balancer) Observe(delta *metadata.Delta) {
 		b.outdated = true
 	}
 	if len(delta.Brokers()) > 0 {
-		b.index.stale = true
+		b.index.brokersChanged = true
 	}
 	for _, change := range delta.Topics() {
 		if change.New == nil {
@@ -191,8 +191,10 @@ func (b *Balancer) update(now time.Time, image *metadata.Image) bool {
 	if b.settings == nil {
 		b.settings = new(b.resolveSettings())
 	}
-	if b.index == nil || b.index.stale {
-		b.index = newIndex(image)
+	if b.index == nil || b.index.brokersChanged {
+		if b.index == nil || !b.index.followBrokers(image) {
+			b.index = newIndex(image)
+		}
 		b.brokersChangedAt, b.disturbedAt = now, now
 		b.outdated = true
 	}

@@ -98,7 +98,7 @@ func (b *Balancer) updateBrokers(now time.Time) {
 		b.brokers, b.outdated = brokers, true
 	}
 	for id := range b.brokerStates {
-		if !slices.Contains(ids, id) {
+		if _, exists := slices.BinarySearch(ids, id); !exists {
 			delete(b.brokerStates, id)
 		}
 	}

@@ -34,7 +34,7 @@
 //   - The balancer never changes or cancels a reassignment that it did not start.
 //   - No move starts toward a broker that is offline, about to stop, lagging, cordoned, leaving or short of disk space.
 //
-// The tests run the balancer inside the controller, and are in package controller.
+// Most tests run the balancer inside the controller, and are in package controller.
 //
 // Apache Kafka has no equivalent. Its users run Cruise Control.
 package balancer

@@ -12,10 +12,9 @@ import (
 
 // index holds counters over all partitions, so that the balancer can tell without a scan whether it has work.
 type index struct {
-	// stale is set when a broker's registration has changed. The counters depend on the registrations, so the index
-	// must then be built again.
-	stale   bool
-	brokers map[kafka.NodeID]*metadata.Broker
+	// brokersChanged is set when a broker's registration has changed, until the next call of followBrokers.
+	brokersChanged bool
+	brokers        map[kafka.NodeID]*metadata.Broker
 	// racks lists the racks of the cluster. It is empty unless every broker has a rack, because the balancer must not
 	// move partitions while an operator is still assigning racks.
 	racks []string
@@ -30,26 +29,52 @@ type index struct {
 
 func newIndex(image *metadata.Image) *index {
 	x := &index{
-		brokers:  map[kafka.NodeID]*metadata.Broker{},
 		replicas: map[kafka.NodeID]int{},
 		lagging:  map[kafka.NodeID]int{},
 		moving:   map[partitionKey]*metadata.Partition{},
 	}
-	for b := range image.Brokers() {
-		x.brokers[b.ID] = b
-		if rack := rackOf(b); !slices.Contains(x.racks, rack) {
-			x.racks = append(x.racks, rack)
-		}
-	}
-	if slices.Contains(x.racks, "") {
-		x.racks = nil
-	}
+	x.brokers, x.racks = registrations(image)
 	for topic := range image.Topics() {
 		for id, partition := range topic.Partitions() {
 			x.replace(partitionKey{topic.ID, id}, nil, partition)
 		}
 	}
 	return x
+}
+
+// registrations returns the values for index.brokers and index.racks.
+func registrations(image *metadata.Image) (brokers map[kafka.NodeID]*metadata.Broker, racks []string) {
+	brokers = map[kafka.NodeID]*metadata.Broker{}
+	for b := range image.Brokers() {
+		brokers[b.ID] = b
+		racks = append(racks, rackOf(b))
+	}
+	if slices.Contains(racks, "") {
+		return brokers, nil
+	}
+	slices.Sort(racks)
+	return brokers, slices.Compact(racks)
+}
+
+// followBrokers adopts the registrations in image. It returns false if the counters depend on something that has
+// changed, so that the index must be built again. They do not depend on whether a broker is fenced or has restarted.
+func (x *index) followBrokers(image *metadata.Image) bool {
+	brokers, racks := registrations(image)
+	if !slices.Equal(racks, x.racks) {
+		return false
+	}
+	for id, replicas := range x.replicas {
+		before, after := x.brokers[id], brokers[id]
+		if replicas == 0 || before == after {
+			continue
+		}
+		if before == nil || after == nil || rackOf(before) != rackOf(after) ||
+			!slices.Equal(before.Directories, after.Directories) {
+			return false
+		}
+	}
+	x.brokers, x.brokersChanged = brokers, false
+	return true
 }
 
 // rackOf returns the rack of a broker. It is empty if the broker has none or is nil.

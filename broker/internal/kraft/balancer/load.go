@@ -12,7 +12,8 @@ import (
 
 const (
 	// idleReportInterval is the time between two load reports of a broker while nothing moves. During moves, it is
-	// busyReportInterval plus reportGapPerPartition for each partition of the cluster.
+	// busyReportInterval plus reportGapPerPartition for each partition of the cluster. The second part also
+	// delays the report that follows a change of the brokers, because the brokers of a rack change one after another.
 	idleReportInterval    = time.Minute
 	busyReportInterval    = 2 * time.Second
 	reportGapPerPartition = 200 * time.Microsecond
@@ -94,11 +95,15 @@ func (b *Balancer) Heartbeat(
 		b.outdated = b.outdated || state.reportedAt.Before(b.brokersChangedAt)
 		state.reportedAt = now
 	}
-	interval := idleReportInterval
-	if len(b.index.moving) > 0 {
-		interval = min(interval, busyReportInterval+time.Duration(image.NumPartitions())*reportGapPerPartition)
+	gap := time.Duration(image.NumPartitions()) * reportGapPerPartition
+	switch age := now.Sub(state.reportedAt); {
+	case age >= idleReportInterval:
+		return true
+	case state.reportedAt.Before(b.brokersChangedAt):
+		return age >= gap
+	default:
+		return len(b.index.moving) > 0 && age >= busyReportInterval+gap
 	}
-	return state.reportedAt.Before(b.brokersChangedAt) || now.Sub(state.reportedAt) >= interval
 }
 
 func (s *brokerState) storeDisks(now time.Time, directories []loadreport.Directory) {

@@ -206,7 +206,7 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 	resp.Version = req.Version
 	var records []metadata.Record
 	next := c
-	offline := map[*metadata.Partition]bool{}
+	offline := map[metadata.Replica]bool{}
 	for _, d := range req.Directories {
 		rd := kmsg.NewAssignReplicasToDirsResponseDirectory()
 		rd.ID = d.ID
@@ -221,7 +221,7 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 					records, next = append(records, record), next.withRecords(record)
 				}
 				if err == nil && !broker.HasOnlineDirectory(d.ID) {
-					offline[next.image.TopicByID(t.TopicID).Partition(p.Partition)] = true
+					offline[metadata.Replica{TopicID: t.TopicID, Partition: p.Partition}] = true
 				}
 				rp.ErrorCode = protocol.Code(err)
 				rt.Partitions = append(rt.Partitions, rp)
@@ -233,7 +233,9 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 	if len(offline) > 0 {
 		records = append(records, next.partitionChanges(
 			leadershipChange{remove: broker.ID, add: kafka.NoNode, unclean: kafka.NoNode},
-			func(p *metadata.Partition) bool { return offline[p] },
+			next.replicasWhere(broker.ID, func(p topicPartition) bool {
+				return offline[metadata.Replica{TopicID: p.topic.ID, Partition: p.id}]
+			}),
 		)...)
 	}
 	return Result{Records: records, Response: resp}

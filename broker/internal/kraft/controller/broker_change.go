@@ -20,54 +20,52 @@ type leadershipChange struct {
 	unclean kafka.NodeID
 }
 
-// partitionChanges returns the records that apply the change to each partition for which affected returns true, ordered
-// by topic and partition.
-func (c *Core) partitionChanges(change leadershipChange, affected func(*metadata.Partition) bool) []metadata.Record {
+// partitionChanges returns the records that apply the change to the partitions.
+func (c *Core) partitionChanges(change leadershipChange, partitions []topicPartition) []metadata.Record {
 	live := func(id kafka.NodeID) bool {
 		return id != change.remove && id != change.unclean && (id == change.add || c.isActive(id))
 	}
 	var records []metadata.Record
-	for topic := range c.image.Topics() {
-		for id, partition := range topic.Partitions() {
-			if !affected(partition) {
-				continue
-			}
-			p := c.newPartitionChange(topic, id, partition)
-			p.isLive = live
-			p.uncleanShutdown = change.unclean
-			p.isr = without(partition.ISR, change.remove, change.unclean)
-			if r := p.record(); r != nil {
-				records = append(records, r)
-			}
+	for _, partition := range partitions {
+		p := c.newPartitionChange(partition.topic, partition.id, partition.Partition)
+		p.isLive = live
+		p.uncleanShutdown = change.unclean
+		p.isr = without(partition.ISR, change.remove, change.unclean)
+		if r := p.record(); r != nil {
+			records = append(records, r)
 		}
 	}
 	return records
 }
 
-func inISR(id kafka.NodeID) func(*metadata.Partition) bool {
-	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) }
+// replicasWhere returns the partitions that have a replica on the broker and for which keep is true, sorted by topic
+// name and ID.
+func (c *Core) replicasWhere(id kafka.NodeID, keep func(topicPartition) bool) []topicPartition {
+	var found []topicPartition
+	for p := range c.search(id, roleReplica) {
+		if keep(p) {
+			found = append(found, p)
+		}
+	}
+	return sortPartitions(found)
 }
 
-// isLeaderlessOn reports whether a partition has no leader, and has a replica on the broker. Its election may be
-// waiting for that broker. The state of other brokers has no influence on the election.
-func isLeaderlessOn(p *metadata.Partition, id kafka.NodeID) bool {
-	return p.Leader == kafka.NoNode && p.HasReplica(id)
+// leaveISRs returns the records that remove a broker from all ISRs. They also repeat the elections of the broker's
+// leaderless partitions, which may have been waiting for its report.
+func (c *Core) leaveISRs(id kafka.NodeID) []metadata.Record {
+	return c.partitionChanges(leadershipChange{remove: id, add: kafka.NoNode, unclean: kafka.NoNode},
+		c.replicasWhere(id, func(p topicPartition) bool {
+			return slices.Contains(p.ISR, id) || p.Leader == kafka.NoNode
+		}))
 }
 
-// inISROrLeaderless returns a predicate for the broker's partitions that have it in their ISR or have no leader.
-func inISROrLeaderless(id kafka.NodeID) func(*metadata.Partition) bool {
-	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) || isLeaderlessOn(p, id) }
-}
-
-func inISROrELR(id kafka.NodeID) func(*metadata.Partition) bool {
-	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) }
+func inISROrELR(p topicPartition, id kafka.NodeID) bool {
+	return slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id)
 }
 
 // fenceBroker returns the records that remove the broker from all ISRs and then fence it.
 func (c *Core) fenceBroker(b *metadata.Broker) []metadata.Record {
-	records := c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode},
-		inISROrLeaderless(b.ID))
-	return append(records, &metadata.BrokerRegistrationChangeRecord{
+	return append(c.leaveISRs(b.ID), &metadata.BrokerRegistrationChangeRecord{
 		BrokerID:    b.ID,
 		BrokerEpoch: b.Epoch,
 		Fenced:      metadata.Fence,
@@ -82,9 +80,9 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 	}
 	records = append(records, c.partitionChanges(
 		leadershipChange{remove: kafka.NoNode, add: b.ID, unclean: kafka.NoNode},
-		func(p *metadata.Partition) bool { return isLeaderlessOn(p, b.ID) },
+		c.partitionsOf(roleLeaderless, b.ID),
 	)...)
-	if c.image.AcceptsReplicas(b) && !c.brokersWithReplicas()[b.ID] && c.reliesOnSeveralBrokers() {
+	if c.image.AcceptsReplicas(b) && !c.hasRole(b.ID, roleReplica) && c.reliesOnSeveralBrokers() {
 		// The unfenced broker hosts no replicas yet, so add replicas on it for the internal topics that have fewer than
 		// their configured replication factor.
 		records = append(records, c.withRecords(records...).growInternalTopics()...)
@@ -102,8 +100,7 @@ func (c *Core) beginControlledShutdown(b *metadata.Broker) []metadata.Record {
 			InControlledShutdown: true,
 		})
 	}
-	return append(records, c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode},
-		inISROrLeaderless(b.ID))...)
+	return append(records, c.leaveISRs(b.ID)...)
 }
 
 // removeIncarnation returns the records that remove a restarted broker from the ISRs that its previous incarnation was
@@ -114,15 +111,22 @@ func (c *Core) beginControlledShutdown(b *metadata.Broker) []metadata.Record {
 // without its log directory, because the replica then starts empty.
 func (c *Core) removeIncarnation(id kafka.NodeID, clean bool, directories []kafka.UUID) []metadata.Record {
 	restarted := metadata.Broker{Directories: directories}
-	mayHaveLostData := func(p *metadata.Partition) bool {
+	mayHaveLostData := func(p topicPartition) bool {
 		dir, _ := p.Directory(id)
-		return c.tracksELR(p) && (!clean || !restarted.HasOnlineDirectory(dir))
+		return c.tracksELR(p.Partition) && (!clean || !restarted.HasOnlineDirectory(dir))
+	}
+	electable := c.replicasWhere(id, func(p topicPartition) bool { return inISROrELR(p, id) })
+	var incomplete, inSync []topicPartition
+	for _, p := range electable {
+		if mayHaveLostData(p) {
+			incomplete = append(incomplete, p)
+		} else if slices.Contains(p.ISR, id) {
+			inSync = append(inSync, p)
+		}
 	}
 	return slices.Concat(
-		c.partitionChanges(leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: id},
-			func(p *metadata.Partition) bool { return inISROrELR(id)(p) && mayHaveLostData(p) }),
-		c.partitionChanges(leadershipChange{remove: id, add: kafka.NoNode, unclean: kafka.NoNode},
-			func(p *metadata.Partition) bool { return inISR(id)(p) && !mayHaveLostData(p) }))
+		c.partitionChanges(leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: id}, incomplete),
+		c.partitionChanges(leadershipChange{remove: id, add: kafka.NoNode, unclean: kafka.NoNode}, inSync))
 }
 
 // markDirectoriesOffline returns the records for log directories that have failed on a broker. Their replicas leave the
@@ -144,10 +148,10 @@ func (c *Core) markDirectoriesOffline(b *metadata.Broker, offline [][16]byte) []
 	}
 	records := c.partitionChanges(
 		leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode},
-		func(p *metadata.Partition) bool {
+		c.replicasWhere(b.ID, func(p topicPartition) bool {
 			dir, isReplica := p.Directory(b.ID)
 			return isReplica && slices.Contains(lost, dir)
-		},
+		}),
 	)
 	c.log.Warn("Log directories of a broker are offline", "broker", b.ID, "offline", lost, "online", online)
 	return append(records, &metadata.BrokerRegistrationChangeRecord{

@@ -101,9 +101,9 @@ func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
 	}
 	next := c.withRecords(configs...)
 	unchanged := leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: kafka.NoNode}
-	return append(next.partitionChanges(unchanged, func(p *metadata.Partition) bool {
-		return p.Leader != kafka.NoNode && len(p.ELR)+len(p.LastKnownELR) > 0
-	}), configs...)
+	affected := slices.DeleteFunc(next.partitionsOf(roleLeaderWithCandidates, c.hosts()...),
+		func(p topicPartition) bool { return len(p.ELR)+len(p.LastKnownELR) == 0 })
+	return append(next.partitionChanges(unchanged, affected), configs...)
 }
 
 // maxConfigValueSize is the maximum size of a config value, because the log stores it with a 16-bit length.

@@ -81,6 +81,10 @@ type Core struct {
 	// compiledRules is the cache of currentTopicRules.
 	compiledRules *compiledRules
 
+	index partitionIndex
+	// unindexed is nil except on a copy from withRecords.
+	unindexed *unindexedRecords
+
 	// collisions groups topic names by their form in metrics, where '.' and '_' are the same. It holds only names that
 	// contain one of these characters.
 	collisions map[string]map[string]struct{}
@@ -137,7 +141,7 @@ func (c *Core) ClusterID() string { return c.options.ClusterID }
 // Load replaces the metadata with the image and discards all soft state. Call it at startup, after installing a
 // snapshot, and after losing the leadership.
 func (c *Core) Load(image *metadata.Image) {
-	c.image = image
+	c.image, c.index = image, newPartitionIndex(image)
 	c.active = false
 	c.brokers = map[kafka.NodeID]*brokerState{}
 	c.resetBalancer()
@@ -174,6 +178,7 @@ func (c *Core) Replay(records ...metadata.Record) error {
 	}
 	next := d.Apply(c.image.Offset(), c.image.Epoch())
 	for _, change := range d.Topics() {
+		c.index.observe(change)
 		switch {
 		case change.New == nil:
 			c.removeCollision(change.Old.Name)
@@ -200,6 +205,7 @@ func (c *Core) withRecords(records ...metadata.Record) *Core {
 	}
 	next := *c
 	next.image = d.Apply(c.image.Offset(), c.image.Epoch())
+	next.unindexed = &unindexedRecords{records, c.unindexed}
 	return &next
 }
 

@@ -2,7 +2,6 @@ package controller
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -38,8 +37,7 @@ func (c *Core) isDecommissioning(id kafka.NodeID) bool { return c.image.IsDecomm
 // It returns BROKER_ID_NOT_REGISTERED for an unknown node, INVALID_REPLICATION_FACTOR if too few brokers would remain,
 // and INVALID_REQUEST for a contradictory request.
 func (c *Core) AlterDecommissions(now time.Time, req operations.DecommissionRequest) Result {
-	replicas := c.countReplicas()
-	start, cancel, err := c.selectDecommissions(req, replicas)
+	start, cancel, err := c.selectDecommissions(req)
 	if err != nil {
 		return Result{Err: err}
 	}
@@ -58,7 +56,7 @@ func (c *Core) AlterDecommissions(now time.Time, req operations.DecommissionRequ
 			d := metadata.Decommission{
 				NodeID:     id,
 				Started:    now.UTC(),
-				Partitions: replicas[id].total,
+				Partitions: c.countRole(id, roleReplica),
 				Voter:      slices.Contains(c.voters, id),
 			}
 			records = append(records, d.Record())
@@ -87,31 +85,9 @@ func (c *Core) AlterDecommissions(now time.Time, req operations.DecommissionRequ
 	return Result{Records: append(records, evictions...), Response: changes, Atomic: true}
 }
 
-// replicaCount counts the replicas of a node, and those of them that a reassignment is removing.
-type replicaCount struct{ total, moving int }
-
-func (c *Core) countReplicas() map[kafka.NodeID]replicaCount {
-	counts := map[kafka.NodeID]replicaCount{}
-	for topic := range c.image.Topics() {
-		for _, p := range topic.Partitions() {
-			for _, id := range p.Replicas {
-				n := counts[id]
-				n.total++
-				if slices.Contains(p.RemovingReplicas, id) {
-					n.moving++
-				}
-				counts[id] = n
-			}
-		}
-	}
-	return counts
-}
-
 // selectDecommissions returns the sorted IDs of the nodes that the request wants to leave and to stay.
-func (c *Core) selectDecommissions(
-	req operations.DecommissionRequest, replicas map[kafka.NodeID]replicaCount,
-) (start, cancel []kafka.NodeID, err error) {
-	known := c.knownNodes(replicas)
+func (c *Core) selectDecommissions(req operations.DecommissionRequest) (start, cancel []kafka.NodeID, err error) {
+	known := sortedSet(append(c.knownNodes(), c.hosts()...))
 	if len(req.Keep) == 0 {
 		start, cancel = sortedSet(nodeIDs(req.Start)), sortedSet(nodeIDs(req.Cancel))
 		for _, id := range start {
@@ -139,9 +115,9 @@ func (c *Core) selectDecommissions(
 	return start, cancel, nil
 }
 
-// knownNodes returns the sorted IDs of all nodes that are registered, vote, have replicas or are decommissioned.
-func (c *Core) knownNodes(replicas map[kafka.NodeID]replicaCount) []kafka.NodeID {
-	ids := slices.AppendSeq(slices.Clone(c.voters), maps.Keys(replicas))
+// knownNodes returns the sorted IDs of all nodes that are registered, vote or are decommissioned.
+func (c *Core) knownNodes() []kafka.NodeID {
+	ids := slices.Clone(c.voters)
 	for b := range c.image.Brokers() {
 		ids = append(ids, b.ID)
 	}
@@ -166,23 +142,21 @@ func sortedSet(ids []kafka.NodeID) []kafka.NodeID {
 // cancelDrainMoves returns the records that cancel the moves which a decommission of one of the nodes has started.
 func (c *Core) cancelDrainMoves(nodes []kafka.NodeID) (records []metadata.Record) {
 	stays := func(id kafka.NodeID) bool { return slices.Contains(nodes, id) }
-	for topic := range c.image.Topics() {
-		for id, partition := range topic.Partitions() {
-			if partition.MoveReason != metadata.MoveDecommission ||
-				!slices.ContainsFunc(partition.RemovingReplicas, stays) {
-				continue
-			}
-			// Let the move finish if only its new replicas are in sync, because canceling it would lose records.
-			if len(without(partition.ISR, partition.AddingReplicas...)) == 0 && len(partition.ISR) > 0 {
-				continue
-			}
-			p := c.newPartitionChange(topic, id, partition)
-			if c.cancelReassignment(topic, p) != nil {
-				continue
-			}
-			if r := p.record(); r != nil {
-				records = append(records, r)
-			}
+	for _, partition := range c.partitionsOf(roleReassigning, c.hosts()...) {
+		if partition.MoveReason != metadata.MoveDecommission ||
+			!slices.ContainsFunc(partition.RemovingReplicas, stays) {
+			continue
+		}
+		// Let the move finish if only its new replicas are in sync, because canceling it would lose records.
+		if len(without(partition.ISR, partition.AddingReplicas...)) == 0 && len(partition.ISR) > 0 {
+			continue
+		}
+		p := c.newPartitionChange(partition.topic, partition.id, partition.Partition)
+		if c.cancelReassignment(partition.topic, p) != nil {
+			continue
+		}
+		if r := p.record(); r != nil {
+			records = append(records, r)
 		}
 	}
 	return records
@@ -191,7 +165,6 @@ func (c *Core) cancelDrainMoves(nodes []kafka.NodeID) (records []metadata.Record
 // checkRemainingBrokers returns an error if the brokers that stay cannot hold the replicas of the leaving nodes. Fenced
 // brokers count, because they may return. The Core's metadata must include the decommissions of the leaving nodes.
 func (c *Core) checkRemainingBrokers(leaving []kafka.NodeID) error {
-	leaves := func(id kafka.NodeID) bool { return slices.Contains(leaving, id) }
 	var staying []*metadata.Broker
 	for b := range c.image.Brokers() {
 		if !c.isDecommissioning(b.ID) {
@@ -202,22 +175,17 @@ func (c *Core) checkRemainingBrokers(leaving []kafka.NodeID) error {
 	if len(staying) == 0 && slices.ContainsFunc(leaving, isBroker) {
 		return kafka.Errorf(kerr.InvalidReplicationFactor, "No broker would remain in the cluster.")
 	}
-	for topic := range c.image.Topics() {
-		for _, p := range topic.Partitions() {
-			if !slices.ContainsFunc(p.Replicas, leaves) {
-				continue
+	for _, p := range c.partitionsOf(roleReplica, leaving...) {
+		usable := 0
+		for _, b := range staying {
+			if b.HasUncordonedDirectory() || p.HasReplica(b.ID) {
+				usable++
 			}
-			usable := 0
-			for _, b := range staying {
-				if b.HasUncordonedDirectory() || p.HasReplica(b.ID) {
-					usable++
-				}
-			}
-			if needed := p.ReplicationFactor(); usable < needed {
-				return kafka.Errorf(kerr.InvalidReplicationFactor,
-					"Topic %s has a replication factor of %d, but only %d broker(s) would remain that can hold its "+
-						"replicas.", topic.Name, needed, usable)
-			}
+		}
+		if needed := p.ReplicationFactor(); usable < needed {
+			return kafka.Errorf(kerr.InvalidReplicationFactor,
+				"Topic %s has a replication factor of %d, but only %d broker(s) would remain that can hold its "+
+					"replicas.", p.topic.Name, needed, usable)
 		}
 	}
 	return nil
@@ -273,22 +241,18 @@ func (c *Core) addMoveStalls(now time.Time, described []operations.Decommission)
 
 func (c *Core) describeDecommissions(now time.Time) []operations.Decommission {
 	all := c.image.Decommissions()
-	var replicas map[kafka.NodeID]replicaCount
-	if slices.ContainsFunc(all, not((*metadata.Decommission).IsComplete)) {
-		replicas = c.countReplicas()
-	}
 	described := make([]operations.Decommission, len(all))
 	for i, d := range all {
-		status := &described[i]
+		status, replicas := &described[i], c.countRole(d.NodeID, roleReplica)
 		*status = operations.Decommission{
 			NodeID:           int32(d.NodeID),
 			Phase:            operations.DecommissionUnregistering,
 			Started:          d.Started,
 			Completed:        d.Completed,
 			Voter:            slices.Contains(c.voters, d.NodeID),
-			Partitions:       max(d.Partitions, replicas[d.NodeID].total),
-			PartitionsLeft:   replicas[d.NodeID].total,
-			PartitionsMoving: replicas[d.NodeID].moving,
+			Partitions:       max(d.Partitions, replicas),
+			PartitionsLeft:   replicas,
+			PartitionsMoving: c.countRole(d.NodeID, roleRemoving),
 			Stalls:           []operations.DecommissionStall{},
 		}
 		switch {

@@ -47,7 +47,6 @@ func (c *Core) advanceDecommissions(now time.Time) []metadata.Record {
 		state.drainedAt = nil
 		return nil
 	}
-	hosts := c.brokersWithReplicas()
 	drainedAt := map[kafka.NodeID]kafka.Offset{}
 	var records []metadata.Record
 	for _, d := range all {
@@ -55,7 +54,7 @@ func (c *Core) advanceDecommissions(now time.Time) []metadata.Record {
 			continue
 		}
 		state.nextStep = now.Add(decommissionInterval)
-		if !hosts[d.NodeID] {
+		if !c.hasRole(d.NodeID, roleReplica) {
 			drainedAt[d.NodeID] = cmp.Or(state.drainedAt[d.NodeID], c.nextOffset-1)
 		}
 		if records == nil {

@@ -69,7 +69,7 @@ func TestDecommissionedBrokerReceivesNoNewReplicas(t *testing.T) {
 	b.createOn("other", "1, 2")
 	b.decommission(4)
 	b.operations()["create-topics"](`{"Topics": [{"Topic": "new", "NumPartitions": 20, "ReplicationFactor": 3}]}`)
-	if got := b.core.countReplicas(); got[4].total != 1 || got[3].total != 20 {
+	if got := [2]int{b.core.countRole(4, roleReplica), b.core.countRole(3, roleReplica)}; got != [2]int{1, 20} {
 		t.Errorf("the replicas per broker are %v", got)
 	}
 	for _, response := range []string{b.createOn("manual", "4"), b.reassignTo("other", "1, 4")} {

@@ -8,6 +8,9 @@
 // reloads the committed Image, which discards the uncommitted records. Operations directly change only soft state that
 // is never replicated, such as the time of each broker's last heartbeat and the progress that it reported.
 //
+// An index of each broker's replicas (see partitionIndex) keeps heartbeats, failovers and periodic work from reading
+// all partitions.
+//
 // Invariants:
 //   - Replaying records on a Core yields the same metadata as replaying them on a metadata.Delta.
 //   - A broker that is fenced or in controlled shutdown leads no partition.

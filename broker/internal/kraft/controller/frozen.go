@@ -31,18 +31,13 @@ func (c *Core) FenceFrozen(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
 // risksUncleanElection reports whether the broker leads a partition that allows unclean elections, and that has other
 // replicas but no clean successor.
 func (c *Core) risksUncleanElection(id kafka.NodeID) bool {
-	for topic := range c.image.Topics() {
-		if !c.uncleanElectionEnabled(topic.Name) {
+	for p := range c.search(id, roleLeader) {
+		if len(p.Replicas) == 1 || !c.uncleanElectionEnabled(p.topic.Name) {
 			continue
 		}
-		for index, p := range topic.Partitions() {
-			if p.Leader != id || len(p.Replicas) == 1 {
-				continue
-			}
-			successors := without(union(p.ISR, p.ELR), id)
-			if !slices.ContainsFunc(successors, c.newPartitionChange(topic, index, p).canLead) {
-				return true
-			}
+		successors := without(union(p.ISR, p.ELR), id)
+		if !slices.ContainsFunc(successors, c.newPartitionChange(p.topic, p.id, p.Partition).canLead) {
+			return true
 		}
 	}
 	return false

@@ -167,7 +167,7 @@ func (c *Core) nextControlState(
 ) (current, next controlState) {
 	switch {
 	case state.shutdownOffset >= 0 && !b.Fenced:
-		if c.leadsAnyPartition(b.ID) || state.shutdownOffset > c.lowestActiveOffset() {
+		if c.hasRole(b.ID, roleLeader) || state.shutdownOffset > c.lowestActiveOffset() {
 			return stateControlledShutdown, stateControlledShutdown
 		}
 		return stateControlledShutdown, stateShutdownNow
@@ -184,22 +184,11 @@ func (c *Core) nextControlState(
 		return stateUnfenced, stateFenced
 	case !req.WantShutdown:
 		return stateUnfenced, stateUnfenced
-	case req.WantFence || !c.leadsAnyPartition(b.ID):
+	case req.WantFence || !c.hasRole(b.ID, roleLeader):
 		return stateUnfenced, stateShutdownNow
 	default:
 		return stateUnfenced, stateControlledShutdown
 	}
-}
-
-func (c *Core) leadsAnyPartition(id kafka.NodeID) bool {
-	for topic := range c.image.Topics() {
-		for _, p := range topic.Partitions() {
-			if p.Leader == id {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // lowestActiveOffset returns the lowest metadata offset that any active broker has reported.

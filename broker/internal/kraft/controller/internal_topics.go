@@ -66,26 +66,12 @@ func (c *Core) internalReplicationFactor(topic string, replicationFactor int) in
 // they may never join.
 func (c *Core) usableBrokers() []kafka.NodeID {
 	var usable []kafka.NodeID
-	hosts := c.brokersWithReplicas()
 	for b := range c.image.Brokers() {
-		if c.image.AcceptsReplicas(b) && (!b.Fenced || hosts[b.ID]) {
+		if c.image.AcceptsReplicas(b) && (!b.Fenced || c.hasRole(b.ID, roleReplica)) {
 			usable = append(usable, b.ID)
 		}
 	}
 	return usable
-}
-
-// brokersWithReplicas returns the set of brokers that have at least one replica.
-func (c *Core) brokersWithReplicas() map[kafka.NodeID]bool {
-	hosts := map[kafka.NodeID]bool{}
-	for topic := range c.image.Topics() {
-		for _, p := range topic.Partitions() {
-			for _, id := range p.Replicas {
-				hosts[id] = true
-			}
-		}
-	}
-	return hosts
 }
 
 // reliesOnSeveralBrokers reports whether the cluster is meant to have several brokers: it has several voters,
@@ -99,12 +85,15 @@ func (c *Core) reliesOnSeveralBrokers() bool {
 	if len(c.voters) > 1 || c.options.Config.Broker.DefaultReplicationFactor > 1 {
 		return true
 	}
-	for topic := range c.image.Topics() {
-		if p := topic.Partition(0); p != nil && p.ReplicationFactor() > 1 && !c.isInternalTopic(topic.Name) {
-			return true
+	hosts := c.hosts()
+	for _, id := range hosts {
+		for p := range c.search(id, roleReplicatedTopic) {
+			if !c.isInternalTopic(p.topic.Name) {
+				return true
+			}
 		}
 	}
-	return c.image.Topic(kafka.RemoteLogMetadataTopic) != nil && len(c.brokersWithReplicas()) > 1
+	return c.image.Topic(kafka.RemoteLogMetadataTopic) != nil && len(hosts) > 1
 }
 
 func (c *Core) isInternalTopic(topic string) bool {

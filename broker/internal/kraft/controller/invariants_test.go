@@ -202,6 +202,7 @@ func TestPartitionInvariantsHoldAfterRandomOperations(t *testing.T) {
 					before := b.image
 					c.step()
 					checkImage(rt, b.core, before, b.image)
+					checkIndex(rt, b.core)
 				}
 				checkFailover(rt, b)
 			})

@@ -60,9 +60,7 @@ func (c *Core) returnLeadership(now time.Time) []metadata.Record {
 		if r == nil || r.due.IsZero() || now.Before(r.due) || !b.IsActive() || !c.isBrokerCaughtUp(b.ID) {
 			continue
 		}
-		records := c.electLeadersWhere(func(_ *metadata.Topic, p *metadata.Partition) bool {
-			return !p.HasPreferredLeader() && p.Replicas[0] == b.ID
-		}, electPreferred)
+		records := c.electLeaders([]kafka.NodeID{b.ID}, func(topicPartition) bool { return true }, electPreferred)
 		r.due = time.Time{}
 		if len(records) == maxElectionsPerTick {
 			r.due = now.Add(leadershipReturnDelay)

@@ -73,7 +73,7 @@ func (c *Core) MayStop(now time.Time, args operations.MayStopArgs) Result {
 	id := kafka.NodeID(args.NodeID)
 	// A terminating node may never have registered. In any other request, an unknown ID is a typing mistake, and the
 	// caller would take a positive decision as the permission to stop another node.
-	if !args.Terminating && !slices.Contains(c.knownNodes(nil), id) {
+	if !args.Terminating && !slices.Contains(c.knownNodes(), id) {
 		return Result{Err: unknownNodeError(id)}
 	}
 	d := operations.StopDecision{NodeID: args.NodeID, MayStop: true, Obstacles: []string{}, Notes: []string{}}
@@ -86,7 +86,7 @@ func (c *Core) MayStop(now time.Time, args operations.MayStopArgs) Result {
 			return Result{Response: d}
 		}
 	}
-	if !isVoter && (c.image.Broker(id) == nil || !c.brokersWithReplicas()[id]) {
+	if !isVoter && (c.image.Broker(id) == nil || !c.hasRole(id, roleReplica)) {
 		d.Notes = append(d.Notes, fmt.Sprintf("node %d is not a voter and has no replicas", id))
 		return Result{Response: d}
 	}
@@ -175,10 +175,16 @@ func (c *Core) describeAdmission(a *metadata.StopAdmission) string {
 
 // isBrokerCaughtUp reports whether the broker is active and has joined all ISRs that it can join.
 func (c *Core) isBrokerCaughtUp(id kafka.NodeID) bool {
-	for range c.image.LaggingReplicas(id) {
+	if !c.isActive(id) {
 		return false
 	}
-	return c.isActive(id)
+	b := c.image.Broker(id)
+	for p := range c.search(id, roleOutOfSync) {
+		if dir, _ := p.Directory(id); b.HasOnlineDirectory(dir) {
+			return false
+		}
+	}
+	return true
 }
 
 // isVoterCaughtUp reports whether the voter has had all committed records within the last election timeout.
@@ -194,31 +200,29 @@ func (c *Core) isVoterCaughtUp(now time.Time, id kafka.NodeID) bool {
 func (c *Core) checkPartitionsWithout(id kafka.NodeID, d *operations.StopDecision) {
 	var blocking, neverSafe []string
 	var awaited []kafka.NodeID
-	for topic := range c.image.Topics() {
-		minISR := c.effectiveMinISR(topic)
-		for index, p := range topic.Partitions() {
-			isAdding := slices.Contains(p.AddingReplicas, id)
-			if p.Leader == kafka.NoNode || !slices.Contains(p.ISR, id) && !isAdding {
-				continue
-			}
-			isr := without(p.ISR, id)
-			if isAdding {
-				// The broker may still join the ISR before it stops, and thereby complete the reassignment.
-				isr = union(without(isr, p.RemovingReplicas...), without(p.AddingReplicas, id))
-			}
-			// Count the replicas that the partition will have when a reassignment in progress is complete.
-			others := without(without(p.Replicas, p.RemovingReplicas...), id)
-			required := minISR
-			if len(others) < minISR {
-				required = min(len(others), 1)
-			}
-			switch inSync := len(isr); {
-			case inSync < required:
-				blocking = append(blocking, partitionName(topic.Name, index))
-				awaited = union(awaited, without(others, p.ISR...))
-			case inSync < minISR && !isAdding:
-				neverSafe = append(neverSafe, partitionName(topic.Name, index))
-			}
+	for _, p := range c.partitionsOf(roleReplica, id) {
+		isAdding := slices.Contains(p.AddingReplicas, id)
+		if p.Leader == kafka.NoNode || !slices.Contains(p.ISR, id) && !isAdding {
+			continue
+		}
+		isr := without(p.ISR, id)
+		if isAdding {
+			// The broker may still join the ISR before it stops, and thereby complete the reassignment.
+			isr = union(without(isr, p.RemovingReplicas...), without(p.AddingReplicas, id))
+		}
+		// Count the replicas that the partition will have when a reassignment in progress is complete.
+		others := without(without(p.Replicas, p.RemovingReplicas...), id)
+		minISR := c.effectiveMinISR(p.topic)
+		required := minISR
+		if len(others) < minISR {
+			required = min(len(others), 1)
+		}
+		switch inSync := len(isr); {
+		case inSync < required:
+			blocking = append(blocking, partitionName(p.topic.Name, p.id))
+			awaited = union(awaited, without(others, p.ISR...))
+		case inSync < minISR && !isAdding:
+			neverSafe = append(neverSafe, partitionName(p.topic.Name, p.id))
 		}
 	}
 	if len(blocking) > 0 {

@@ -148,49 +148,32 @@ func (c *Core) ListPartitionReassignments(_ time.Time, req *kmsg.ListPartitionRe
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	resp.Version = req.Version
 	if req.Topics == nil {
-		for topic := range c.image.Topics() {
-			addReassignments(resp, topic, nil)
+		for _, p := range c.partitionsOf(roleReassigning, c.hosts()...) {
+			if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Topic != p.topic.Name {
+				resp.Topics = append(resp.Topics, kmsg.ListPartitionReassignmentsResponseTopic{Topic: p.topic.Name})
+			}
+			addReassignment(&resp.Topics[len(resp.Topics)-1], p.id, p.Partition)
 		}
-		return Result{Response: resp}
 	}
 	for _, t := range req.Topics {
-		if topic := c.image.Topic(t.Topic); topic != nil {
-			addReassignments(resp, topic, notNilPartitions(t.Partitions))
+		topic, listed := c.image.Topic(t.Topic), kmsg.ListPartitionReassignmentsResponseTopic{Topic: t.Topic}
+		for _, id := range t.Partitions {
+			if p := partitionOrNil(topic, id); p != nil && p.IsReassigning() {
+				addReassignment(&listed, id, p)
+			}
+		}
+		if len(listed.Partitions) > 0 {
+			resp.Topics = append(resp.Topics, listed)
 		}
 	}
 	return Result{Response: resp}
 }
 
-func notNilPartitions(ids []int32) []int32 {
-	if ids == nil {
-		return []int32{}
-	}
-	return ids
-}
-
-// addReassignments adds the ongoing reassignments of the topic's partitions in ids to resp. If ids is nil, it checks
-// all partitions.
-func addReassignments(resp *kmsg.ListPartitionReassignmentsResponse, topic *metadata.Topic, ids []int32) {
-	rt := kmsg.NewListPartitionReassignmentsResponseTopic()
-	rt.Topic = topic.Name
-	if ids == nil {
-		for id := range topic.Partitions() {
-			ids = append(ids, id)
-		}
-	}
-	for _, id := range ids {
-		partition := topic.Partition(id)
-		if partition == nil || !partition.IsReassigning() {
-			continue
-		}
-		p := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
-		p.Partition = id
-		p.Replicas = int32s(partition.Replicas)
-		p.AddingReplicas = int32s(partition.AddingReplicas)
-		p.RemovingReplicas = int32s(partition.RemovingReplicas)
-		rt.Partitions = append(rt.Partitions, p)
-	}
-	if len(rt.Partitions) > 0 {
-		resp.Topics = append(resp.Topics, rt)
-	}
+func addReassignment(topic *kmsg.ListPartitionReassignmentsResponseTopic, id int32, partition *metadata.Partition) {
+	p := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
+	p.Partition = id
+	p.Replicas = int32s(partition.Replicas)
+	p.AddingReplicas = int32s(partition.AddingReplicas)
+	p.RemovingReplicas = int32s(partition.RemovingReplicas)
+	topic.Partitions = append(topic.Partitions, p)
 }

@@ -228,16 +228,21 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logrepo
 	state.noLogReports = false
 	var records []metadata.Record
 	for _, report := range reports {
-		topic, partition := c.reportedPartition(&report)
-		if partition == nil || state.reports[report.Key] != nil {
-			continue // Skip a log report that is out of date, or whose partition occurs twice in the heartbeat.
+		if state.reports[report.Key] != nil {
+			continue // The partition occurs twice in the heartbeat.
 		}
-		old, stored := previous[report.Key], &storedReport{Report: report}
-		state.reports[report.Key] = stored
+		old := previous[report.Key]
 		if old != nil && old.settled && old.PartitionEpoch == report.PartitionEpoch && old.State == report.State {
-			stored.settled = true
+			old.Report = report
+			state.reports[report.Key] = old
 			continue
 		}
+		topic, partition := c.reportedPartition(&report)
+		if partition == nil {
+			continue // The report is out of date.
+		}
+		stored := &storedReport{Report: report}
+		state.reports[report.Key] = stored
 		p := c.newPartitionChange(topic, report.Partition, partition)
 		if report.State == logreport.Synced && partition.Leader == id {
 			p.formerISR = nil
@@ -266,19 +271,17 @@ func (c *Core) applyMissingLogReports(id kafka.NodeID) []metadata.Record {
 		return nil
 	}
 	var records []metadata.Record
-	for topic := range c.image.Topics() {
-		for index, partition := range topic.Partitions() {
-			leads := partition.Leader == id && len(partition.FormerISR) > 0
-			if !leads && (partition.Leader != kafka.NoNode || !partition.HasReplica(id)) {
+	affected := slices.Concat(c.partitionsOf(roleLeaderless, id), c.partitionsOf(roleLeaderWithCandidates, id))
+	for _, partition := range sortPartitions(affected) {
+		p := c.newPartitionChange(partition.topic, partition.id, partition.Partition)
+		if partition.Leader == id {
+			if len(partition.FormerISR) == 0 {
 				continue
 			}
-			p := c.newPartitionChange(topic, index, partition)
-			if leads {
-				p.formerISR = nil
-			}
-			if r := p.record(); r != nil {
-				records = append(records, r)
-			}
+			p.formerISR = nil
+		}
+		if r := p.record(); r != nil {
+			records = append(records, r)
 		}
 	}
 	return records

@@ -232,7 +232,7 @@ func (c *Core) unregisterBroker(b *metadata.Broker) []metadata.Record {
 	// partitions no longer wait for it to return.
 	records := c.withRecords(unregister).partitionChanges(
 		leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID},
-		func(p *metadata.Partition) bool { return inISROrELR(b.ID)(p) || p.Leader == kafka.NoNode })
+		c.replicasWhere(b.ID, func(p topicPartition) bool { return inISROrELR(p, b.ID) || p.Leader == kafka.NoNode }))
 	delete(c.brokers, b.ID)
 	return append(records, unregister)
 }

@@ -97,28 +97,29 @@ func (c *Core) nextTick() time.Time {
 
 // balanceLeaders moves the leadership of each partition to its preferred replica if that replica is in sync.
 func (c *Core) balanceLeaders() []metadata.Record {
-	return c.electLeadersWhere(func(_ *metadata.Topic, p *metadata.Partition) bool { return !p.HasPreferredLeader() },
-		electPreferred)
+	return c.electLeaders(c.hosts(), func(topicPartition) bool { return true }, electPreferred)
 }
 
 // electUncleanLeaders runs an unclean leader election for each leaderless partition whose topic allows it. The live
 // replica with the most up-to-date log wins.
 func (c *Core) electUncleanLeaders() []metadata.Record {
-	return c.electLeadersWhere(func(topic *metadata.Topic, p *metadata.Partition) bool {
-		return p.Leader == kafka.NoNode && c.uncleanElectionEnabled(topic.Name)
+	return c.electLeaders(c.hosts(), func(p topicPartition) bool {
+		return p.Leader == kafka.NoNode && c.uncleanElectionEnabled(p.topic.Name)
 	}, electUnclean)
 }
 
-func (c *Core) electLeadersWhere(
-	affected func(*metadata.Topic, *metadata.Partition) bool, kind electionPolicy,
+// electLeaders runs elections for the affected partitions whose preferred leader is one of the brokers and does not
+// lead. It returns at most maxElectionsPerTick records.
+func (c *Core) electLeaders(
+	brokers []kafka.NodeID, affected func(topicPartition) bool, kind electionPolicy,
 ) []metadata.Record {
 	var records []metadata.Record
-	for topic := range c.image.Topics() {
-		for id, partition := range topic.Partitions() {
-			if !affected(topic, partition) {
+	for _, broker := range brokers {
+		for _, partition := range c.partitionsOf(roleAwaitsElection, broker) {
+			if !affected(partition) {
 				continue
 			}
-			p := c.newPartitionChange(topic, id, partition)
+			p := c.newPartitionChange(partition.topic, partition.id, partition.Partition)
 			p.election = kind
 			if r := p.record(); r != nil {
 				records = append(records, r)

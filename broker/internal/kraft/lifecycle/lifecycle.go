@@ -29,6 +29,11 @@ var (
 	shutdownBackoff = backoff.Policy{Min: time.Millisecond, Max: time.Second}
 )
 
+// gapPerLogReport is how long new log reports wait for each report in the previous heartbeat. Every heartbeat repeats
+// all reports, so sending one for each new report would cost quadratic work, and would make the controller commit its
+// records in tiny batches that every broker has to fetch.
+const gapPerLogReport = 200 * time.Microsecond
+
 // Metadata is the broker's local copy of the cluster metadata.
 type Metadata interface {
 	// PublishedOffset returns the last offset that all components of the broker have seen. It is -1 initially.
@@ -102,6 +107,11 @@ type Lifecycle struct {
 	// logReports returns the state of the partition logs to send to the controller in the next heartbeat. It is nil
 	// until the logs are open.
 	logReports func() []logreport.Report
+	// logReportsDue is the earliest time for a heartbeat that only carries new log reports.
+	logReportsDue time.Time
+
+	// newLogReports signals that there is a log report which no heartbeat has carried yet. Its capacity is 1.
+	newLogReports chan struct{}
 
 	// loadRequested signals that the controller wants a load report. Its capacity is 1. loadReport is the report for
 	// the next heartbeat, or nil.
@@ -125,6 +135,7 @@ func New(o Options) *Lifecycle {
 		fenced:        true,
 		wake:          make(chan struct{}, 1),
 		loadRequested: make(chan struct{}, 1),
+		newLogReports: make(chan struct{}, 1),
 		heartbeatSem:  make(chan struct{}, 1),
 	}
 	l.epoch.Store(-1)
@@ -355,6 +366,11 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 			return nil
 		case <-timer.C:
 		case <-l.wake:
+		case <-l.newLogReports:
+			if wait := l.untilLogReportsDue(); wait > 0 {
+				timer.Reset(wait)
+				continue
+			}
 		}
 		l.checkMetadata()
 		wait := l.o.HeartbeatInterval
@@ -419,6 +435,21 @@ func (l *Lifecycle) SetLogReporter(reports func() []logreport.Report) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.logReports = reports
+}
+
+// NotifyLogReport makes Run send the log reports soon: at once if the previous heartbeat had few reports, and at the
+// latest after one heartbeat interval. It does not block.
+func (l *Lifecycle) NotifyLogReport() {
+	select {
+	case l.newLogReports <- struct{}{}:
+	default:
+	}
+}
+
+func (l *Lifecycle) untilLogReportsDue() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Until(l.logReportsDue)
 }
 
 // TriggerHeartbeat makes Run send a heartbeat now instead of at the next interval. It does not block.
@@ -496,8 +527,10 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	req.CordonedLogDirs = l.cordoned
 	logReports := l.logReports
 	l.mu.Unlock()
+	var reports []logreport.Report
 	if logReports != nil {
-		logreport.Attach(req, logReports())
+		reports = logReports()
+		logreport.Attach(req, reports)
 	}
 	loadreport.Attach(req, l.loadReport.Swap(nil))
 	resp, err := l.o.Controller.BrokerHeartbeat(ctx, req)
@@ -506,6 +539,7 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.logReportsDue = time.Now().Add(min(time.Duration(len(reports))*gapPerLogReport, l.o.HeartbeatInterval))
 	switch {
 	case err == nil:
 		l.fenced = resp.IsFenced

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +32,10 @@ type CatchUp struct {
 	Logger      *slog.Logger
 
 	done atomic.Bool
+
+	mu sync.Mutex // Guards lagging.
+	// lagging holds the partitions that the last scan of the metadata has found, less those that have caught up since.
+	lagging []kafka.TopicPartition
 }
 
 // Check returns nil if the node has caught up or the timeout has passed. Otherwise the error says what is missing.
@@ -48,30 +54,40 @@ func (c *CatchUp) Check() error {
 	return nil
 }
 
+// checkReplicas returns an error if a replica is not in sync. A scan reads all partitions of the cluster, so it is
+// repeated only when all partitions from the previous one have caught up.
 func (c *CatchUp) checkReplicas(image *metadata.Image) error {
 	if c.DamagedLogs == nil {
 		return nil
 	}
 	damaged := c.DamagedLogs()
-	var first kafka.TopicPartition
-	n := 0
-	for tp := range image.LaggingReplicas(c.NodeID) {
-		if damaged[tp] {
-			continue
-		}
-		if n == 0 {
-			first = tp
-		}
-		n++
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lagging = slices.DeleteFunc(c.lagging, func(tp kafka.TopicPartition) bool {
+		return damaged[tp] || !c.stillLags(image, tp)
+	})
+	if len(c.lagging) == 0 {
+		c.lagging = slices.DeleteFunc(slices.Collect(image.LaggingReplicas(c.NodeID)),
+			func(tp kafka.TopicPartition) bool { return damaged[tp] })
 	}
-	switch n {
+	switch n := len(c.lagging); n {
 	case 0:
 		return nil
 	case 1:
-		return fmt.Errorf("1 partition is not in sync yet: %v", first)
+		return fmt.Errorf("1 partition is not in sync yet: %v", c.lagging[0])
 	default:
-		return fmt.Errorf("%d partitions are not in sync yet, such as %v", n, first)
+		return fmt.Errorf("%d partitions are not in sync yet, such as %v", n, c.lagging[0])
 	}
+}
+
+// stillLags reports whether a scan would certainly find the partition again.
+func (c *CatchUp) stillLags(image *metadata.Image, tp kafka.TopicPartition) bool {
+	b, p := image.Broker(c.NodeID), image.Partition(tp)
+	if b == nil || p == nil || p.Leader == kafka.NoNode || p.IsReassigning() || slices.Contains(p.ISR, c.NodeID) {
+		return false
+	}
+	dir, isReplica := p.Directory(c.NodeID)
+	return isReplica && b.HasOnlineDirectory(dir)
 }
 
 // Run logs the progress until the node has caught up, and ends the catch-up when the timeout has passed. It always
