@@ -56,9 +56,15 @@ func newTestCluster(
 	t.Helper()
 	ports := testport.Addresses(t, 2*size)
 	c := &testCluster{t: t, nodes: make([]*testNode, size), addresses: ports[:size:size], controllers: ports[size:]}
-	for i := range size {
+	c.configure(quorum, overrides...)
+	return c
+}
+
+// configure sets the configuration of each node from its addresses.
+func (c *testCluster) configure(quorum func(controllers []string) string, overrides ...string) {
+	for i := range c.nodes {
 		c.configs = append(c.configs, nodehooks.With(Config{
-			Logger: testLogger(t).With("node", i+1), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
+			Logger: testLogger(c.t).With("node", i+1), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
 			Overrides: append([]string{
 				fmt.Sprint("node.id=", i+1),
 				"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.controllers[i],
@@ -67,7 +73,6 @@ func newTestCluster(
 			}, overrides...),
 		}, nodehooks.Hooks{FS: memfs.New()}))
 	}
-	return c
 }
 
 // useDisk stores the data of all nodes in temporary directories instead of in memory.

@@ -48,7 +48,7 @@ func delayFirstGC() {
 
 const (
 	// idleCheckInterval is how often releaseMemoryWhenIdle looks at the heap. The process counts as idle if it has
-	// allocated less than idleAllocation bytes in that time.
+	// allocated less than idleAllocation bytes in two intervals.
 	idleCheckInterval = 3 * time.Second
 	idleAllocation    = 512 << 10
 	// minRelease is the least amount of garbage, in bytes, that is worth a collection.
@@ -74,14 +74,14 @@ func releaseMemoryWhenIdle(ctx context.Context) {
 	}
 }
 
-// idleHeap holds the bytes that the process had allocated in total at the last check and at the last release.
-type idleHeap struct{ checked, released int64 }
+// idleHeap holds the bytes that the process had allocated in total at the last two checks and at the last release.
+type idleHeap struct{ last, beforeLast, released int64 }
 
 // shouldRelease reports whether the process is idle and has made enough garbage since the last release. The necessary
 // amount grows with the live heap, as the cost of a collection does.
 func (h *idleHeap) shouldRelease(allocated, live int64) bool {
-	idle := allocated-h.checked < idleAllocation
-	h.checked = allocated
+	idle := allocated-h.beforeLast < idleAllocation
+	h.last, h.beforeLast = allocated, h.last
 	if !idle || allocated-h.released < max(minRelease, live/4) {
 		return false
 	}

@@ -10,14 +10,14 @@ import (
 
 // A block holds the partitions whose IDs differ only in their lowest blockBits bits.
 const (
-	blockBits = 4
+	blockBits = 3
 	blockSize = 1 << blockBits
 )
 
 // block stores up to blockSize consecutive partitions of a topic in three arrays without pointers.
 //
 // Every node holds all partitions of the cluster, so their size limits the cluster's. A partition with three replicas
-// takes about 120 bytes in a block, and the garbage collector has nothing to follow in it. As a separate Partition it
+// takes about 130 bytes in a block, and the garbage collector has nothing to follow in it. As a separate Partition it
 // takes 320 bytes in five objects.
 //
 // A block that is part of an Image never changes. A Delta changes its own copy (see topicDraft).
@@ -128,13 +128,18 @@ type topicDraft struct {
 
 // store sets the state of a partition, and adds the partition if it is new.
 func (d topicDraft) store(id int32, p *Partition) error {
-	b, i := d.topic.block(id)
-	if shared, _ := d.base.block(id); b == shared {
-		b = b.clone()
-		d.topic.blocks = treePut(d.topic.blocks, id>>blockBits, b)
+	t, number := d.topic, id>>blockBits
+	at, exists := t.findBlock(number)
+	if !exists {
+		t.blocks = slices.Insert(t.blocks, at, numberedBlock{number: number})
 	}
+	shared, i := d.base.block(id)
+	if t.blocks[at].block == shared {
+		t.blocks[at].block = shared.clone()
+	}
+	b := t.blocks[at].block
 	if !b.has(i) {
-		d.topic.numPartitions++
+		t.numPartitions++
 	}
 	return b.store(i, p)
 }

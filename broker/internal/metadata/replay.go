@@ -3,6 +3,7 @@ package metadata
 import (
 	"fmt"
 	"maps"
+	"slices"
 
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -91,7 +92,7 @@ func (d *Delta) replayTopic(r *TopicRecord) error {
 	if _, ok := treeGet(d.next.topicsByID, r.TopicID); ok {
 		return fmt.Errorf("replay TopicRecord: topic id %v exists already", r.TopicID)
 	}
-	d.putTopic(newTopic(r.Name, r.TopicID))
+	d.putTopic(&Topic{Name: r.Name, ID: r.TopicID})
 	d.changes.addPartitions(r.TopicID)
 	d.changes.configs[ConfigResource{ResourceTopic, r.Name}] = struct{}{}
 	return nil
@@ -115,6 +116,7 @@ func (d *Delta) draft(id kafka.UUID) (topicDraft, bool) {
 		d.drafts = map[kafka.UUID]topicDraft{}
 	}
 	draft := topicDraft{topic: new(*base), base: base}
+	draft.topic.blocks = slices.Clone(base.blocks)
 	d.drafts[id] = draft
 	d.putTopic(draft.topic)
 	return draft, true

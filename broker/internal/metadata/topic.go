@@ -14,13 +14,15 @@ import (
 type Topic struct {
 	Name string
 	ID   kafka.UUID
-	// blocks holds the partitions. The key is the partition ID without its lowest blockBits bits.
-	blocks        tree[int32, *block]
+	// blocks holds the partitions. It is sorted by block number.
+	blocks        []numberedBlock
 	numPartitions int
 }
 
-func newTopic(name string, id kafka.UUID) *Topic {
-	return &Topic{Name: name, ID: id, blocks: tree[int32, *block]{compare: cmp.Compare[int32]}}
+// numberedBlock is a block and its number, which is the ID of its partitions without the lowest blockBits bits.
+type numberedBlock struct {
+	number int32
+	*block
 }
 
 // NumPartitions returns the number of partitions of the topic.
@@ -41,22 +43,35 @@ func (t *Topic) load(id int32, p *Partition) *Partition {
 }
 
 // block returns the block for a partition ID, or nil, and the index of the partition's slot.
-func (t *Topic) block(id int32) (*block, int) {
-	b, _ := treeGet(t.blocks, id>>blockBits)
+func (t *Topic) block(id int32) (b *block, slot int) {
+	if i, ok := t.findBlock(id >> blockBits); ok {
+		b = t.blocks[i].block
+	}
 	return b, int(id & (blockSize - 1))
+}
+
+// findBlock returns the index at which a block is or belongs in t.blocks, and reports whether it is there.
+func (t *Topic) findBlock(number int32) (int, bool) {
+	// Partition IDs have no gaps, except while the records of a snapshot are replayed in another order.
+	if i := int(number); i >= 0 && i < len(t.blocks) && t.blocks[i].number == number {
+		return i, true
+	}
+	return slices.BinarySearchFunc(t.blocks, number, func(b numberedBlock, n int32) int {
+		return cmp.Compare(b.number, n)
+	})
 }
 
 // Partitions yields the partitions in order.
 func (t *Topic) Partitions() iter.Seq2[int32, *Partition] {
 	return func(yield func(int32, *Partition) bool) {
-		for key, b := range treeAll(t.blocks) {
+		for _, b := range t.blocks {
 			for i := range b.slots {
 				if !b.has(i) {
 					continue
 				}
 				var p Partition
 				b.load(i, &p)
-				if !yield(key<<blockBits|int32(i), &p) {
+				if !yield(b.number<<blockBits|int32(i), &p) {
 					return
 				}
 			}

@@ -26,7 +26,11 @@ func (s *MetadataStats) RecordDelta(delta *metadata.Delta, self kafka.NodeID) {
 			continue
 		}
 		for _, id := range change.Partitions {
-			if before, after := change.Old.Partition(id), change.New.Partition(id); before != nil && after != nil {
+			after := change.New.Partition(id)
+			if after == nil || after.Leader != self && after.LeaderRecoveryState != metadata.LeaderRecovering {
+				continue
+			}
+			if before := change.Old.Partition(id); before != nil {
 				s.recordPartitionChange(before, after, self)
 			}
 		}

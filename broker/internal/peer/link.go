@@ -338,6 +338,9 @@ func (l *link) receive(resp kmsg.Response, correlation int32, buffer *[]byte) er
 	if err != nil {
 		return err
 	}
+	if correlation == l.correlation && l.in.Buffered() > 0 {
+		return fmt.Errorf("%w: the response claims to have %d bytes, but more follow", ErrInvalidFrame, len(frame))
+	}
 	if resp.Key() == protocol.APIVersionsKey && isUnsupportedVersion(frame) {
 		resp.SetVersion(0)
 	}

@@ -182,12 +182,14 @@ func (m *Manager) applyAlterResponse(changes map[*Replica]*partition.ISRChange, 
 			}
 		}
 	}
+	var wakeups fetchWakeups
+	defer wakeups.flush(m)
 	for r, change := range changes {
 		result := results[partitionKey{r.topicID, r.TopicPartition().Partition}]
 		if result == nil || result.ErrorCode != 0 {
 			m.failedISRUpdates.Add(1)
 		}
-		r.completeISRChange(change, result)
+		r.completeISRChange(change, result, &wakeups)
 	}
 }
 
@@ -199,7 +201,9 @@ type partitionKey struct {
 	partition int32
 }
 
-func (r *Replica) completeISRChange(change *partition.ISRChange, result *kmsg.AlterPartitionResponseTopicPartition) {
+func (r *Replica) completeISRChange(
+	change *partition.ISRChange, result *kmsg.AlterPartitionResponseTopicPartition, wakeups *fetchWakeups,
+) {
 	r.mu.Lock()
 	switch {
 	case result == nil:
@@ -218,5 +222,6 @@ func (r *Replica) completeISRChange(change *partition.ISRChange, result *kmsg.Al
 		// then, shrinkISRs resends it.
 	}
 	r.mu.Unlock()
-	r.advanceHighWatermark()
+	r.moveHighWatermark()
+	wakeups.add(r) // Followers outside the ISR may have skipped the partition while the change was pending.
 }

@@ -103,10 +103,7 @@ type FetchResult struct {
 	// the time when the fetch request was validated.
 	leaderEnd   kafka.Offset
 	leaderEpoch kafka.LeaderEpoch
-	// catchingUp is true for a follower outside the ISR. The fetch session must not skip the partition then, because
-	// the leader checks on every fetch whether that follower has caught up.
-	//
-	// idle is true if the session currently skips the partition.
+	// catchingUp is true for a follower outside the ISR. idle is true if the session currently skips the partition.
 	catchingUp, idle bool
 	// replica is the replica whose counters include this fetch. It is nil after an error.
 	replica *Replica
@@ -248,6 +245,9 @@ type partitionStatus struct {
 	// response larger. It is computed only when a long poll checks for new records. A short read does not set it,
 	// because a read can also stop at an empty batch left by compaction.
 	endsEarly bool
+	// awaitsFetch is true if the follower's next fetch must include the partition, so that it can join the ISR. Only
+	// probePartition computes it.
+	awaitsFetch bool
 
 	highWatermark  kafka.Offset
 	logStartOffset kafka.Offset
@@ -602,12 +602,13 @@ func (f *Fetch) markIdlePartitions() {
 	for i, r := range f.replicas {
 		w, got := &f.Partitions[i], &f.Results[i]
 		current := fetchsession.SentState{HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset}
-		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || got.catchingUp ||
-			got.Pending || w.LastSent != current {
+		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || got.Pending ||
+			w.LastSent != current {
 			continue
 		}
 		f.Session.Watch(i, &r.sessions)
-		if status := f.probePartition(r, w, 1); status.size == 0 && !f.shouldRespond(w, status, 0) {
+		status := f.probePartition(r, w, 1)
+		if status.size == 0 && !status.awaitsFetch && !f.shouldRespond(w, status, 0) {
 			got.idle = f.Session.MarkIdle(i)
 		}
 	}
@@ -679,8 +680,9 @@ func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partit
 	r.mu.RLock()
 	err := r.checkFetch(f.FetchParams, w)
 	end, _ := r.fetchEndLocked(f.FetchParams, w)
+	status := partitionStatus{awaitsFetch: f.fromFollower() && r.core.AwaitsFetchFrom(f.Replica)}
 	r.mu.RUnlock()
-	status := partitionStatus{highWatermark: r.Log().HighWatermark(), logStartOffset: r.Log().LogStartOffset()}
+	status.highWatermark, status.logStartOffset = r.Log().HighWatermark(), r.Log().LogStartOffset()
 	switch {
 	case err != nil, w.Offset < status.logStartOffset, w.Offset > r.Log().LogEndOffset():
 		return partitionStatus{failed: true}

@@ -202,18 +202,19 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	// disk from before the broker started.
 	started := m.image.Swap(image).Offset() >= 0
 	var changed []func()
+	var wakeups fetchWakeups
 	for _, change := range delta.Topics() {
 		topic := cmp.Or(change.New, change.Old)
 		for _, id := range change.Partitions {
 			// Most changes in a large cluster concern other brokers, and must cost no more than these two lookups.
 			switch had := m.hosts(change.Old, id); {
 			case m.hosts(change.New, id):
-				changed = append(changed, func() { m.applyPartition(topic, id, started && !had) })
+				changed = append(changed, func() { m.applyPartition(topic, id, started && !had, &wakeups) })
 			case had && change.New == nil:
 				// Remove the replica first, because a new topic with the same name may follow.
 				m.removeReplica(kafka.TopicPartition{Topic: topic.Name, Partition: id}, topic.ID)
 			case had:
-				changed = append(changed, func() { m.applyPartition(topic, id, false) })
+				changed = append(changed, func() { m.applyPartition(topic, id, false, &wakeups) })
 			}
 		}
 	}
@@ -227,6 +228,7 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 		})
 	}
 	workers.Wait()
+	wakeups.flush(m)
 	if len(changed) > 0 || len(delta.Brokers()) > 0 {
 		m.fetchers.startFetches(image)
 	}
@@ -246,8 +248,8 @@ func (m *Manager) hosts(topic *metadata.Topic, id int32) bool {
 }
 
 // applyPartition applies the metadata of one partition. isNew is true if the partition was newly assigned to this node,
-// so that no existing log is expected on disk.
-func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
+// so that no existing log is expected on disk. wakeups may be nil.
+func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool, wakeups *fetchWakeups) {
 	tp := kafka.TopicPartition{Topic: topic.Name, Partition: id}
 	p := topic.Partition(id)
 	if !p.HasReplica(m.options.NodeID) {
@@ -257,7 +259,7 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 	r, err := m.getOrCreateReplica(tp, topic.ID, p, isNew)
 	if err == nil {
 		r.trackMove(p)
-		err = r.update(registrationOf(p), m.now())
+		err = r.update(registrationOf(p), m.now(), wakeups)
 	}
 	if dir, _ := p.Directory(m.options.NodeID); err == nil && dir == kafka.LostDirectory {
 		// Report the replica's real log directory to the controller. While the log could not be opened, this node may

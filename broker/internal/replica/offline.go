@@ -101,7 +101,7 @@ func (m *Manager) retryOffline() {
 	image := m.image.Load()
 	for tp, isNew := range m.offline.all() {
 		if topic := image.Topic(tp.Topic); topic != nil && topic.Partition(tp.Partition) != nil {
-			m.applyPartition(topic, tp.Partition, isNew)
+			m.applyPartition(topic, tp.Partition, isNew, nil)
 		}
 	}
 	m.fetchers.startFetches(image)

@@ -160,7 +160,7 @@ func (r *Replica) limits() partition.Limits {
 }
 
 // update applies the partition's metadata. It must not be called concurrently.
-func (r *Replica) update(registration partition.Registration, now time.Time) error {
+func (r *Replica) update(registration partition.Registration, now time.Time, wakeups *fetchWakeups) error {
 	end, err := r.beginEpoch(registration)
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func (r *Replica) update(registration partition.Registration, now time.Time) err
 	}
 	r.follow(registration)
 	r.moveHighWatermark()
-	r.wakeAll()
+	r.wakeAll(wakeups)
 	return nil
 }
 
@@ -211,7 +211,7 @@ func (r *Replica) retire() {
 	r.mu.Lock()
 	r.core.Retire()
 	r.mu.Unlock()
-	r.wakeAll()
+	r.wakeAll(nil)
 }
 
 // wakeFetches wakes all fetches that wait for the replica.
@@ -221,10 +221,43 @@ func (r *Replica) wakeFetches() {
 	fetches.Check(r)
 }
 
-// wakeAll wakes all operations that wait for the replica, after its leader, replicas or ISR may have changed.
-func (r *Replica) wakeAll() {
+// fetchWakeups wakes each fetch session once after many replicas have changed. A woken fetch checks all its active
+// partitions, so waking it for each replica would take quadratic time. The zero value is ready for concurrent use.
+type fetchWakeups struct {
+	mu       sync.Mutex
+	sessions map[*fetchsession.Session]struct{}
+}
+
+// add wakes the fetches that wait for the replica, but leaves those with a session to flush. If w is nil, it wakes them
+// all now.
+func (w *fetchWakeups) add(r *Replica) {
+	if w == nil {
+		r.wakeFetches()
+		return
+	}
+	r.sessions.Changed(func(s *fetchsession.Session) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.sessions == nil {
+			w.sessions = map[*fetchsession.Session]struct{}{}
+		}
+		w.sessions[s] = struct{}{}
+	})
+	r.manager.fetches.Check(r)
+}
+
+// flush wakes the sessions. It must be called after the last call of add has returned.
+func (w *fetchWakeups) flush(m *Manager) {
+	for s := range w.sessions {
+		m.fetches.Check(s)
+	}
+}
+
+// wakeAll wakes all operations that wait for the replica, after its leader, replicas or ISR may have changed. wakeups
+// may be nil.
+func (r *Replica) wakeAll(wakeups *fetchWakeups) {
 	r.manager.produces.Check(r)
-	r.wakeFetches()
+	wakeups.add(r)
 	r.manager.deletes.Check(r)
 }
 

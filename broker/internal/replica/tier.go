@@ -231,7 +231,7 @@ func (r *Replica) EndRecovery(epoch kafka.LeaderEpoch, epochStart kafka.Offset) 
 	r.manager.isr.add(r, r.core.ProposeRecovered())
 	r.mu.Unlock()
 	r.moveHighWatermark()
-	r.wakeAll()
+	r.wakeAll(nil)
 }
 
 // tieredOffset implements the ListOffsets queries LatestTieredTimestamp and EarliestPendingUpload.

@@ -282,13 +282,14 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 		forbidden = kerr.TopicAuthorizationFailed
 	}
 	var name string
+	var topic *metadata.Topic
 	var err error
 	for i := range partitions {
 		p := &partitions[i]
 		w := &f.fetch.Partitions[i]
 		if i == 0 || !sameTopic(&partitions[i-1], p) {
 			name, err = f.resolveReadableTopic(image, p)
-			err = cmp.Or(forbidden, err)
+			topic, err = image.Topic(name), cmp.Or(forbidden, err)
 		}
 		*w = replica.FetchPartition{
 			TopicPartition: kafka.TopicPartition{Topic: name, Partition: p.Partition}, TopicID: p.TopicID,
@@ -296,7 +297,7 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 			LastFetchedEpoch: p.LastFetchedEpoch, LogStartOffset: p.LogStartOffset, Err: err,
 			LastSent: p.LastSent,
 		}
-		if err == nil && image.Partition(w.TopicPartition) == nil {
+		if err == nil && (topic == nil || p.Partition < 0 || int(p.Partition) >= topic.NumPartitions()) {
 			w.Err = kerr.UnknownTopicOrPartition
 		}
 		if err := checkIsolation(f.req.IsolationLevel); err != nil {

@@ -243,9 +243,13 @@ func (p *Partition) brokerEpoch(id kafka.NodeID) kafka.BrokerEpoch {
 	return -1
 }
 
-// InISR reports whether the replica is in the ISR that the controller has committed, ignoring pending ISR changes. If
-// it is, the follower's incremental fetches may skip the partition until the fetch offset or the leader's log changes.
+// InISR reports whether the replica is in the ISR that the controller has committed, ignoring pending ISR changes.
 func (p *Partition) InISR(id kafka.NodeID) bool { return slices.Contains(p.registration.ISR, id) }
+
+// AwaitsFetchFrom reports whether a fetch of the follower could add it to the ISR, even if the fetch offset is the same
+// as before. Otherwise its incremental fetches may skip the partition until the log or the ISR changes, or until the
+// pending change is rejected.
+func (p *Partition) AwaitsFetchFrom(id kafka.NodeID) bool { return !p.InISR(id) && p.pending == nil }
 
 // ReadReplica returns the preferred read replica for a consumer at the given offset (KIP-392). The function near
 // reports whether a broker is close to the consumer. Among the in-sync followers that are near and whose log contains

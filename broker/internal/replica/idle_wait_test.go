@@ -1,0 +1,153 @@
+package replica
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/replica/fetchsession"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+const testMaxWait, testIdleWait = 500 * time.Millisecond, 20 * time.Second
+
+// sessionFollower is a follower of the partition events that has all records, and fetches in a session.
+type sessionFollower struct {
+	fx               *fixture
+	id               kafka.NodeID
+	cache            *fetchsession.Cache
+	sessionID, epoch int32
+	// reads counts the fetches that have read the partition on arrival.
+	reads int
+}
+
+// newSessionFollower returns a follower that has created its session.
+func (fx *fixture) newSessionFollower(id kafka.NodeID) *sessionFollower {
+	s := &sessionFollower{fx: fx, id: id, cache: fetchsession.NewCache(1)}
+	s.fetch(func() {})
+	return s
+}
+
+// fetch sends the follower's next request, calls meanwhile, and returns how long the request took.
+func (s *sessionFollower) fetch(meanwhile func()) time.Duration {
+	request := fetchsession.Request{SessionID: s.sessionID, Epoch: s.epoch, FromReplica: true}
+	if s.epoch == fetchsession.InitialEpoch {
+		request.Partitions = []fetchsession.Partition{{Key: fetchsession.Key{Topic: events.Topic}}}
+	}
+	var session fetchsession.Fetch
+	if err := s.cache.Begin(&session, request, time.Now()); err != nil {
+		s.fx.t.Fatal(err)
+	}
+	began, done := time.Now(), make(chan struct{})
+	f := &Fetch{FetchParams: followerParams(s.id), Done: func() { close(done) }}
+	f.MaxWait, f.IdleWait = testMaxWait, testIdleWait
+	list := func() {
+		f.Partitions = nil
+		for _, p := range session.Partitions() {
+			f.Partitions = append(f.Partitions, FetchPartition{
+				TopicPartition: events, MaxBytes: 1 << 20, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1,
+				LastSent: p.LastSent,
+			})
+		}
+	}
+	list()
+	s.reads += len(f.Partitions)
+	if session.IsIncremental() {
+		f.Session = &session
+		f.RefreshPartitions = func() bool {
+			defer list()
+			return session.Refresh()
+		}
+	}
+	if !s.fx.m.Fetch(f) {
+		s.fx.m.AwaitFetch(f)
+		meanwhile()
+		<-done
+	}
+	var results []fetchsession.Result
+	for _, r := range f.Results {
+		results = append(results, fetchsession.Result{HighWatermark: r.HighWatermark, LogStartOffset: r.LogStartOffset})
+	}
+	f.Release()
+	s.sessionID, _, _ = session.Finish(results, time.Now())
+	s.epoch++
+	return time.Since(began)
+}
+
+func TestIdleFetchEndsWithEveryChange(t *testing.T) {
+	for name, test := range map[string]struct {
+		change func(*fixture, *sessionFollower)
+		want   time.Duration
+	}{
+		"nothing": {func(*fixture, *sessionFollower) {}, testIdleWait},
+		"record":  {func(fx *fixture, _ *sessionFollower) { fx.append(fx.replica(events), 1, AcksAll) }, 0},
+		"the follower leaves the ISR": {func(fx *fixture, _ *sessionFollower) {
+			fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1, 3}, Leader: metadata.LeaderUnchanged})
+		}, 0},
+		"the session is closed": {func(fx *fixture, s *sessionFollower) {
+			closing := fetchsession.Request{SessionID: s.sessionID, Epoch: fetchsession.FinalEpoch}
+			if err := s.cache.Begin(new(fetchsession.Fetch), closing, time.Now()); err != nil {
+				fx.t.Fatal(err)
+			}
+		}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(t *testing.T, fx *fixture) {
+				fx.create(1, 2, 3)
+				fx.follow(3, 0)
+				s := fx.newSessionFollower(2)
+				if took := s.fetch(func() { test.change(fx, s) }); took != test.want {
+					t.Errorf("the fetch took %v, want %v", took, test.want)
+				}
+			})
+		})
+	}
+}
+
+// While the controller is slow, the followers that wait to join the ISR must not keep the leader busy. That load made
+// the controller slower still when both shared a machine.
+func TestFollowerOutsideISRIsIdleOnlyWhileChangeIsPending(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1, 2, 3)
+		fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}, Leader: metadata.LeaderUnchanged})
+		fx.controller.fail(errNoController)
+		fx.follow(2, 0)
+		s := fx.newSessionFollower(3)
+		s.fetch(func() {})
+		reads := s.reads
+		if took := s.fetch(func() {}); took != testIdleWait || s.reads != reads {
+			t.Errorf("a fetch took %v and read %d partitions while a change was pending", took, s.reads-reads)
+		}
+		if took := s.fetch(func() { fx.controller.fail(nil) }); took == testIdleWait {
+			t.Error("the end of the pending change did not end the fetch")
+		}
+		s.fetch(func() {})
+		r.mu.RLock()
+		defer r.mu.RUnlock()
+		if !r.core.InISR(3) {
+			t.Error("the follower has not joined the ISR")
+		}
+	})
+}
+
+func TestPeriodicCheckSkipsIdleReplicas(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1, 2, 3)
+		isCheckedLater := func() bool {
+			time.Sleep(fx.m.options.ReplicaLagTimeMax / 2)
+			synctest.Wait()
+			return r.checkScheduled.Load()
+		}
+		fx.follow(2, 0)
+		fx.follow(3, 0)
+		if isCheckedLater() {
+			t.Error("an idle replica is still checked")
+		}
+		fx.append(r, 1, AcksAll)
+		fx.follow(2, 1)
+		if !isCheckedLater() {
+			t.Error("a replica with a lagging follower is not checked")
+		}
+	})
+}
