@@ -4,23 +4,32 @@ import (
 	"strconv"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // writeDecommissions writes the progress of the decommissions that are not complete.
 func writeDecommissions(e *exposition, image *metadata.Image) {
 	e.begin(decommissionReplicasLeft)
+	var replicas map[kafka.NodeID]int
 	for _, d := range image.Decommissions() {
 		if d.IsComplete() {
 			continue
 		}
-		left := 0
-		for t := range image.Topics() {
-			for _, p := range t.Partitions() {
-				if p.HasReplica(d.NodeID) {
-					left++
-				}
+		if replicas == nil {
+			replicas = countReplicas(image)
+		}
+		e.sample(float64(replicas[d.NodeID]), strconv.Itoa(int(d.NodeID)))
+	}
+}
+
+func countReplicas(image *metadata.Image) map[kafka.NodeID]int {
+	replicas := map[kafka.NodeID]int{}
+	for t := range image.Topics() {
+		for _, p := range t.Partitions() {
+			for _, id := range p.Replicas {
+				replicas[id]++
 			}
 		}
-		e.sample(float64(left), strconv.Itoa(int(d.NodeID)))
 	}
+	return replicas
 }

@@ -49,27 +49,46 @@ func (s *MetadataStats) recordPartitionChange(before, after *metadata.Partition,
 	}
 }
 
-// clusterCounts caches the cluster-wide partition and broker counts of one metadata image.
+// clusterCounts holds the cluster-wide partition and broker counts of the last scrape.
 type clusterCounts struct {
-	image               *metadata.Image
 	offline, imbalanced int
 	active, fenced      int
+	// topics is ordered by name.
+	topics []topicCounts
 }
 
-func (c *clusterCounts) update(image *metadata.Image) {
-	if c.image == image {
-		return
-	}
-	*c = clusterCounts{image: image}
-	for t := range image.Topics() {
-		for _, p := range t.Partitions() {
-			if p.Leader == kafka.NoNode {
-				c.offline++
-			}
-			if !p.HasPreferredLeader() {
-				c.imbalanced++
-			}
+type topicCounts struct {
+	topic               *metadata.Topic
+	offline, imbalanced int
+}
+
+func countPartitions(topic *metadata.Topic) topicCounts {
+	c := topicCounts{topic: topic}
+	for _, p := range topic.Partitions() {
+		if p.Leader == kafka.NoNode {
+			c.offline++
 		}
+		if !p.HasPreferredLeader() {
+			c.imbalanced++
+		}
+	}
+	return c
+}
+
+// update recomputes the counts. It reads the partitions of a topic only if the topic or its position has changed.
+func (c *clusterCounts) update(image *metadata.Image) {
+	previous := c.topics
+	*c = clusterCounts{topics: make([]topicCounts, 0, image.NumTopics())}
+	for t := range image.Topics() {
+		var counts topicCounts
+		if i := len(c.topics); i < len(previous) && previous[i].topic == t {
+			counts = previous[i]
+		} else {
+			counts = countPartitions(t)
+		}
+		c.topics = append(c.topics, counts)
+		c.offline += counts.offline
+		c.imbalanced += counts.imbalanced
 	}
 	for b := range image.Brokers() {
 		if b.Fenced {

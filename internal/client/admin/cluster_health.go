@@ -279,33 +279,39 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 // readAwaitedReplicas sets WaitingFor of each leaderless partition to the offline replicas that must restart before the
 // controller can elect a leader. Clusters older than Kafka 3.8 do not report these replicas.
 func (cl *Client) readAwaitedReplicas(ctx context.Context, h *ClusterHealth) {
-	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
+	var topics []kmsg.DescribeTopicPartitionsRequestTopic
 	leaderless := map[replicaKey]*UnhealthyPartition{}
 	for i := range h.unhealthy {
 		if p := &h.unhealthy[i]; p.Leader < 0 {
 			leaderless[replicaKey{topic: p.Topic, partition: p.Partition}] = p
-			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.Topic {
-				req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: p.Topic})
+			if n := len(topics); n == 0 || topics[n-1].Topic != p.Topic {
+				topics = append(topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: p.Topic})
 			}
 		}
 	}
-	for len(req.Topics) > 0 {
-		resp, err := requestAnyBroker(ctx, cl.kgo, req, (*kmsg.DescribeTopicPartitionsRequest).RequestWith)
-		if err != nil {
-			return
-		}
-		for _, t := range resp.Topics {
-			for _, described := range t.Partitions {
-				if p := leaderless[replicaKey{topic: orEmpty(t.Topic), partition: described.Partition}]; p != nil {
-					p.WaitingFor = h.awaitedReplicas(&described)
+	// The request for each page repeats all its topics, so a single request for all of them would take quadratic time.
+	const topicsPerRequest = 500
+	for chunk := range slices.Chunk(topics, topicsPerRequest) {
+		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
+		req.Topics = chunk
+		for {
+			resp, err := requestAnyBroker(ctx, cl.kgo, req, (*kmsg.DescribeTopicPartitionsRequest).RequestWith)
+			if err != nil {
+				return
+			}
+			for _, t := range resp.Topics {
+				for _, described := range t.Partitions {
+					if p := leaderless[replicaKey{topic: orEmpty(t.Topic), partition: described.Partition}]; p != nil {
+						p.WaitingFor = h.awaitedReplicas(&described)
+					}
 				}
 			}
+			next := resp.NextCursor
+			if next == nil {
+				break
+			}
+			req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: next.Topic, Partition: next.Partition}
 		}
-		if resp.NextCursor == nil {
-			return
-		}
-		next := resp.NextCursor
-		req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: next.Topic, Partition: next.Partition}
 	}
 }
 

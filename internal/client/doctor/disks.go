@@ -84,6 +84,13 @@ func (t *replicaTrend) growth(after time.Duration) float64 {
 // timeUntilFull returns when the replicas will have grown by more than the usable bytes. It returns false if that does
 // not happen within the horizon.
 func timeUntilFull(trends []replicaTrend, usable int64, horizon time.Duration) (time.Duration, bool) {
+	written := 0.0
+	for i := range trends {
+		written += trends[i].rate * horizon.Seconds()
+	}
+	if written <= float64(usable) {
+		return 0, false // The disk would not fill even without retention.
+	}
 	for step := range time.Duration(forecastSteps) {
 		after, growth := horizon*(step+1)/forecastSteps, 0.0
 		for i := range trends {

@@ -2,8 +2,10 @@ package configs
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -44,8 +46,11 @@ func (h *Handlers) DescribeConfigs(
 	return resp, nil
 }
 
+// maxSharedDescriptions limits the cache of one request.
+const maxSharedDescriptions = 256
+
 // describer serves one DescribeConfigs request. It caches descriptions that are identical for many resources, because
-// most topics have no config overrides and a client can list any number of groups, even nonexistent ones.
+// most topics have the same config overrides and a client can list any number of groups, even nonexistent ones.
 type describer struct {
 	*Handlers
 	image  *metadata.Image
@@ -75,7 +80,7 @@ func (d *describer) configs(
 			found.configs = append(found.configs, describeEntry(entry, d.req))
 		}
 	}
-	if share {
+	if share && len(d.shared) < maxSharedDescriptions {
 		d.shared[key] = found
 	}
 	if len(names) == 0 {
@@ -100,6 +105,10 @@ func (d *describer) cacheKey(resource metadata.ConfigResource) (name metadata.Co
 			resource.Name = nodeName(d.nodeID())
 		}
 		return resource, true
+	case metadata.ResourceTopic:
+		// Some settings of an internal topic depend on its name.
+		overrides := fmt.Sprintf("%q", d.image.Config(resource))
+		return metadata.ConfigResource{Type: resource.Type, Name: overrides}, !strings.HasPrefix(resource.Name, "_")
 	default:
 		return metadata.ConfigResource{Type: resource.Type}, len(d.image.Config(resource)) == 0
 	}

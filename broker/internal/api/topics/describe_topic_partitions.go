@@ -2,6 +2,7 @@ package topics
 
 import (
 	"context"
+	"iter"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,34 +21,34 @@ func (h *Handlers) DescribeTopicPartitions(
 ) (*kmsg.DescribeTopicPartitionsResponse, error) {
 	image := h.Image()
 	all := len(req.Topics) == 0
-	names := requestedNames(image, req)
-	if c := req.Cursor; c != nil && (c.Partition < 0 || !all && !slices.Contains(names, c.Topic)) {
+	isAtCursor := func(t kmsg.DescribeTopicPartitionsRequestTopic) bool { return t.Topic == req.Cursor.Topic }
+	if c := req.Cursor; c != nil && (c.Partition < 0 || !all && !slices.ContainsFunc(req.Topics, isAtCursor)) {
 		return nil, kerr.InvalidRequest
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	remaining := max(min(h.MaxPartitions, int(req.ResponsePartitionLimit)), 1)
-	for i := range names {
-		if all && !rc.Allows(kmsg.ACLOperationDescribe, request.Topic(names[i])) {
+	for name := range requestedNames(image, req) {
+		if all && !rc.Allows(kmsg.ACLOperationDescribe, request.Topic(name)) {
 			continue
 		}
 		if remaining == 0 {
 			// The response has reached its partition limit. Set the pagination cursor to partition 0 of the next topic,
 			// whether or not that topic exists.
-			resp.NextCursor = cursorAt(names[i], 0)
+			resp.NextCursor = cursorAt(name, 0)
 			break
 		}
 		start := int32(0)
-		if req.Cursor != nil && req.Cursor.Topic == names[i] {
+		if req.Cursor != nil && req.Cursor.Topic == name {
 			start = req.Cursor.Partition
 		}
-		t, next := describeTopic(image, rc, names[i], start, remaining)
+		t, next := describeTopic(image, rc, name, start, remaining)
 		if all && t.ErrorCode != 0 {
 			continue
 		}
 		resp.Topics = append(resp.Topics, t)
 		remaining -= len(t.Partitions)
 		if next >= 0 {
-			resp.NextCursor = cursorAt(names[i], next)
+			resp.NextCursor = cursorAt(name, next)
 			break
 		}
 	}
@@ -60,26 +61,29 @@ func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsRespon
 	return &c
 }
 
-// requestedNames returns the sorted, distinct names of the requested topics, starting at the cursor.
-func requestedNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) []string {
+// requestedNames yields the sorted, distinct names of the requested topics, starting at the cursor.
+func requestedNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) iter.Seq[string] {
 	from := ""
 	if req.Cursor != nil {
 		from = req.Cursor.Topic
 	}
-	var names []string
 	if len(req.Topics) == 0 {
-		for topic := range image.TopicsFrom(from) {
-			names = append(names, topic.Name)
+		return func(yield func(string) bool) {
+			for topic := range image.TopicsFrom(from) {
+				if !yield(topic.Name) {
+					return
+				}
+			}
 		}
-		return names
 	}
+	var names []string
 	for _, t := range req.Topics {
 		if t.Topic >= from {
 			names = append(names, t.Topic)
 		}
 	}
 	slices.Sort(names)
-	return slices.Compact(names)
+	return slices.Values(slices.Compact(names))
 }
 
 // describeTopic describes up to limit partitions of a topic, beginning at start. next is the first omitted partition,

@@ -15,7 +15,7 @@ import (
 
 // broker simulates one broker process from start to exit.
 //
-// Its per-partition arrays are indexed like the package-level array "partitions".
+// The keys of its per-partition maps are indexes into simulation.partitions.
 type broker struct {
 	*process
 	*disk
@@ -25,18 +25,23 @@ type broker struct {
 	epoch        kafka.BrokerEpoch
 	shuttingDown bool
 	image        *metadata.Image
-	replicas     [len(partitions)]*replica
-	// links holds this broker's fetch connections to leaders, indexed by leader ID.
-	//
-	// sessions holds the fetch sessions of this broker's followers, indexed by follower ID.
-	links    [maxBrokers + 1]link
-	sessions [maxBrokers + 1]session
+	replicas     map[int]*replica
+	// following holds the link over which each partition is fetched.
+	following map[int]*link
+	// links holds this broker's fetch connections, sorted by leader ID.
+	links []*link
+	// sessions holds the fetch sessions of this broker's followers.
+	sessions map[kafka.NodeID]*session
 }
+
+func (b *broker) tracked() []int { return b.simulation.tracked[b.id] }
 
 // disk holds the state that survives a broker restart.
 type disk struct {
 	directoryID kafka.UUID
-	logs        [len(partitions)]*log
+	logs        map[int]*log
+	// downUntil is the earliest time at which the broker restarts.
+	downUntil time.Duration
 	// cleanEpoch is the broker epoch of the previous run if the broker shut down cleanly, and -1 otherwise.
 	cleanEpoch kafka.BrokerEpoch
 	// lostEpoch is the latest broker epoch in which the broker may have lost records.
@@ -52,14 +57,14 @@ func (sm *simulation) start(id kafka.NodeID, d *disk) {
 		incarnation: sm.newUUID(),
 		epoch:       -1,
 		image:       metadata.EmptyImage(),
+		replicas:    map[int]*replica{},
+		following:   map[int]*link{},
+		sessions:    map[kafka.NodeID]*session{},
 	}
-	if sm.OneIn(2) {
+	if !sm.isLarge && sm.OneIn(2) {
 		b.image = sm.quorum.snapshot()
 	}
 	sm.brokers[id-1] = b
-	for i := range b.links {
-		b.links[i].core = fetcher.New(time.Second)
-	}
 	b.register()
 }
 
@@ -70,6 +75,9 @@ func (b *broker) register() {
 	req.IncarnationID = b.incarnation
 	req.PreviousBrokerEpoch = int64(b.cleanEpoch)
 	req.LogDirs = [][16]byte{b.directoryID}
+	if b.simulation.isLarge {
+		req.Rack = new(rackOf(b.id))
+	}
 	for _, f := range metadata.SupportedFeatures() {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
 			Name:                f.Name,
@@ -109,9 +117,7 @@ func (b *broker) heartbeat() {
 			if resp != nil && resp.ShouldShutdown || lost {
 				b.cleanEpoch = b.epoch
 				for _, l := range b.logs {
-					if l != nil {
-						l.synced = l.end()
-					}
+					l.synced = l.end()
 				}
 				b.exit()
 			}
@@ -123,7 +129,8 @@ func (b *broker) heartbeat() {
 //
 // If the broker leads a partition from whose ISR replicas were removed, logReports first syncs that log to disk.
 func (b *broker) logReports() (reports []logreport.Report) {
-	for i, tp := range partitions {
+	for _, i := range b.tracked() {
+		tp := b.simulation.partitions[i]
 		p, l := b.image.Partition(tp), b.logs[i]
 		if p == nil || !p.HasReplica(b.id) || b.image.Offset() < kafka.Offset(b.epoch) {
 			continue
@@ -171,12 +178,19 @@ func (b *broker) assignDirectory(tp kafka.TopicPartition) {
 func (b *broker) exit() {
 	sm := b.simulation
 	b.dead = true
-	sm.operator.after(sm.randomDuration(), func() { sm.start(b.id, b.disk) })
+	sm.operator.after(max(b.downUntil-sm.elapsed, 0)+sm.randomDuration(), func() { sm.start(b.id, b.disk) })
 }
 
 func (b *broker) applyCommitted(committed []metadata.Record) {
 	if next := int(b.image.Offset() + 1); next < len(committed) {
-		b.image = b.simulation.replay(b.id, b.image, committed[next:], kafka.Offset(len(committed)-1))
+		b.image, _ = b.simulation.replay(b.id, b.image, committed[next:], kafka.Offset(len(committed)-1))
+		b.apply()
+	}
+}
+
+func (b *broker) adopt(image *metadata.Image) {
+	if b.image.Offset() < image.Offset() {
+		b.image = image
 		b.apply()
 	}
 }
@@ -187,7 +201,8 @@ func (b *broker) apply() {
 	if b.epoch < 0 || b.image.Offset() < kafka.Offset(b.epoch) {
 		return
 	}
-	for i, tp := range partitions {
+	for _, i := range b.tracked() {
+		tp := b.simulation.partitions[i]
 		leader, p := kafka.NoNode, b.image.Partition(tp)
 		switch {
 		case p == nil || !p.HasReplica(b.id):
@@ -199,28 +214,34 @@ func (b *broker) apply() {
 			b.ensureReplica(i).update(p)
 			leader = p.Leader
 		}
-		for _, other := range b.simulation.brokers {
-			f, key := b.links[other.id].core, (fetcher.Key{Partition: int32(i)})
-			if other.id == leader && leader != b.id {
-				f.Follow(key, p.LeaderEpoch, b.logs[i].state())
-			} else {
-				f.Unfollow(key)
-			}
+		key := fetcher.Key{Partition: int32(i)}
+		if old := b.following[i]; old != nil && old.leader != leader {
+			old.core.Unfollow(key)
+			delete(b.following, i)
+		}
+		if leader != kafka.NoNode && leader != b.id {
+			b.following[i] = b.linkTo(leader)
+			b.following[i].core.Follow(key, p.LeaderEpoch, b.logs[i].state())
 		}
 	}
 }
 
 func (b *broker) tick() {
-	for i, r := range b.replicas {
+	sm := b.simulation
+	if sm.isLarge {
+		sm.quorum.publish(b)
+	}
+	for _, i := range b.tracked() {
+		r := b.replicas[i]
 		if r != nil && r.core.IsLeader() {
 			r.leaderTick()
 		}
-		if r != nil && b.isMisplaced(b.image.Partition(partitions[i])) {
-			b.assignDirectory(partitions[i])
+		if r != nil && b.isMisplaced(b.image.Partition(sm.partitions[i])) {
+			b.assignDirectory(sm.partitions[i])
 		}
 	}
-	for _, leader := range b.simulation.brokers {
-		b.fetch(leader)
+	for _, l := range b.links {
+		b.fetch(l)
 	}
 }
 

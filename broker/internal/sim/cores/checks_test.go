@@ -10,45 +10,62 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// replay applies metadata records to the image base and returns the new image. It checks that other nodes reached the
+// replay applies metadata records to the image base and returns the result. It checks that other nodes reached the
 // same image at that offset, even if they applied the records in different batches.
 func (sm *simulation) replay(
 	node kafka.NodeID, base *metadata.Image, records []metadata.Record, last kafka.Offset,
-) *metadata.Image {
+) (*metadata.Image, *metadata.Delta) {
 	delta := metadata.NewDelta(base)
 	for _, r := range records {
 		sm.check(delta.Replay(r))
 	}
 	image := delta.Apply(last, 0)
 	sm.check(sm.checker.CheckImage(node, image))
-	return image
+	return image, delta
 }
 
-func (sm *simulation) onMetadataCommitted(before *metadata.Image) {
-	for b := range sm.quorum.image.Brokers() {
-		if b != before.Broker(b.ID) {
+// onMetadataCommitted checks the partitions that have changed, and those of the brokers that have changed.
+func (sm *simulation) onMetadataCommitted(delta *metadata.Delta) {
+	for _, change := range delta.Topics() {
+		for _, id := range change.Partitions {
+			sm.onPartitionChanged(delta.Base(), kafka.TopicPartition{Topic: change.New.Name, Partition: id})
+		}
+	}
+	for _, id := range delta.Brokers() {
+		if b := sm.quorum.image.Broker(id); b != nil {
 			sm.tracef("broker %d: epoch %d, fenced %t, shutting down %t",
 				b.ID, b.Epoch, b.Fenced, b.InControlledShutdown)
 		}
-	}
-	for i, tp := range partitions {
-		if p := sm.quorum.image.Partition(tp); p != before.Partition(tp) {
-			sm.tracef("%v: leader %d, epochs %d/%d, replicas %v +%v -%v, ISR %v, ELR %v, last known %v, former %v",
-				tp, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.AddingReplicas, p.RemovingReplicas,
-				p.ISR, p.ELR, p.LastKnownELR, p.FormerISR)
-			if old := before.Partition(tp); old != nil && !slices.Equal(old.Replicas, p.Replicas) {
-				sm.forgetDestroyed(i)
-			}
+		for _, i := range sm.tracked[id] {
+			sm.checkElectable(i)
 		}
-		sm.checkElectable(i)
 	}
-	sm.checkDecommissions(before)
+	sm.checkDecommissions(delta.Base())
+}
+
+func (sm *simulation) onPartitionChanged(before *metadata.Image, tp kafka.TopicPartition) {
+	i, p := int(tp.Partition), sm.quorum.image.Partition(tp)
+	if tp.Topic == uncleanTopic {
+		i = len(sm.partitions) - 1
+	}
+	sm.tracef("%v: leader %d, epochs %d/%d, replicas %v +%v -%v, ISR %v, ELR %v, last known %v, former %v",
+		tp, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.AddingReplicas, p.RemovingReplicas,
+		p.ISR, p.ELR, p.LastKnownELR, p.FormerISR)
+	for _, id := range p.Replicas {
+		if at, found := slices.BinarySearch(sm.tracked[id], i); !found {
+			sm.tracked[id] = slices.Insert(sm.tracked[id], at, i)
+		}
+	}
+	if old := before.Partition(tp); old != nil && !slices.Equal(old.Replicas, p.Replicas) {
+		sm.forgetDestroyed(i)
+	}
+	sm.checkElectable(i)
 }
 
 // onRecordsCommitted marks all records below the high watermark of the leader r as committed, and checks the
 // replication invariants.
 func (sm *simulation) onRecordsCommitted(r *replica) {
-	tp, known := partitions[r.index], sm.committed[r.index]
+	tp, known := r.tp, sm.committed[r.index]
 	sm.tracef("%d commits %v up to %d", r.broker.id, tp, r.highWatermark)
 	sm.lastCommit[r.index] = sm.elapsed
 	l := sim.LeaderState{
@@ -93,7 +110,7 @@ func (sm *simulation) forgetDestroyed(i int) {
 	for _, b := range sm.brokers {
 		switch l := b.logs[i]; {
 		case l == nil:
-		case sm.quorum.image.Partition(partitions[i]).HasReplica(b.id):
+		case sm.quorum.image.Partition(sm.partitions[i]).HasReplica(b.id):
 			survived = max(survived, int(l.acknowledged))
 		default:
 			// This replica has been removed from the partition and its log is about to be deleted, so it does not count
@@ -104,7 +121,7 @@ func (sm *simulation) forgetDestroyed(i int) {
 	if survived >= len(sm.committed[i]) {
 		return
 	}
-	sm.tracef("%v has %d of its %d committed records left", partitions[i], survived, len(sm.committed[i]))
+	sm.tracef("%v has %d of its %d committed records left", sm.partitions[i], survived, len(sm.committed[i]))
 	sm.committed[i], sm.destroyed[i] = sm.committed[i][:survived], true
 	for _, b := range sm.brokers {
 		if l := b.logs[i]; l != nil {
@@ -137,7 +154,7 @@ func (r *replica) checkCommitLatency() error {
 		r.replicated, r.replicatedAt = replicated, now
 	case now.Sub(r.replicatedAt) > commitBound:
 		return fmt.Errorf("slow commit: the ISR %v of %v has had offset %d for %v",
-			registration.ISR, partitions[r.index], r.replicated, now.Sub(r.replicatedAt))
+			registration.ISR, r.tp, r.replicated, now.Sub(r.replicatedAt))
 	}
 	return nil
 }
@@ -149,7 +166,7 @@ func (sm *simulation) checkElectable(i int) {
 	if len(committed) == 0 {
 		return
 	}
-	p := image.Partition(partitions[i])
+	p := image.Partition(sm.partitions[i])
 	for _, id := range p.ISR {
 		sm.acknowledge(id, i)
 	}
@@ -159,7 +176,7 @@ func (sm *simulation) checkElectable(i int) {
 		complete := l != nil && len(l.entries) >= len(committed) && slices.Equal(l.entries[:len(committed)], committed)
 		if !complete && image.Broker(id).Epoch > b.lostEpoch {
 			sm.check(fmt.Errorf("electable and incomplete: broker %d is missing some of the %d committed records of "+
-				"%v, with ISR %v and ELR %v", id, len(committed), partitions[i], p.ISR, p.ELR))
+				"%v, with ISR %v and ELR %v", id, len(committed), sm.partitions[i], p.ISR, p.ELR))
 		}
 	}
 }
@@ -186,7 +203,7 @@ func (sm *simulation) checkInSync() error {
 			return fmt.Errorf("broker %d is not active", b.id)
 		}
 	}
-	for _, tp := range partitions {
+	for _, tp := range sm.partitions {
 		if p := image.Partition(tp); p != nil {
 			if err := sim.CheckInSync(p); err != nil {
 				return fmt.Errorf("%v: %w", tp, err)
@@ -200,7 +217,7 @@ func (sm *simulation) checkReplicasEqual() error {
 	if err := sm.checkInSync(); err != nil {
 		return err
 	}
-	for i, tp := range partitions {
+	for i, tp := range sm.partitions {
 		p := sm.quorum.image.Partition(tp)
 		for _, id := range p.Replicas {
 			l, leaderLog := sm.brokers[id-1].logs[i], sm.brokers[p.Leader-1].logs[i]

@@ -57,7 +57,7 @@ func (sm *simulation) checkDecommissions(before *metadata.Image) {
 		if d.IsComplete() && image.Broker(d.NodeID) != nil {
 			sm.check(fmt.Errorf("decommissioned broker %d is registered", d.NodeID))
 		}
-		for _, tp := range partitions {
+		for _, tp := range sm.partitions {
 			has, had := image.Partition(tp).HasReplica(d.NodeID), before.Partition(tp).HasReplica(d.NodeID)
 			if has && (d.IsComplete() || !had) {
 				sm.check(fmt.Errorf("decommissioned broker %d has received or kept a replica of %v", d.NodeID, tp))

@@ -68,7 +68,7 @@ func (sm *simulation) replaceDisk(b *broker) {
 	}
 	sm.tracef("%d gets a new disk", b.id)
 	b.directoryID = sm.newUUID()
-	b.logs = [len(partitions)]*log{}
+	b.logs = map[int]*log{}
 	b.cleanEpoch = -1
 	b.lostEpoch = b.epoch
 	sm.crash(b)
@@ -96,8 +96,8 @@ func (sm *simulation) crash(b *broker) {
 	if !sm.durable {
 		b.lostEpoch = max(b.lostEpoch, b.epoch)
 	}
-	for i, l := range b.logs {
-		if l != nil {
+	for _, i := range b.tracked() {
+		if l := b.logs[i]; l != nil {
 			// Lower the high watermark at random, to simulate a checkpoint that was out of date at the crash.
 			l.highWatermark = kafka.Offset(sm.IntN(int(l.highWatermark) + 1))
 			if !sm.durable && !sm.OneIn(4) {
@@ -122,19 +122,19 @@ func (sm *simulation) endSession(b *broker) {
 // cutLinks disconnects each network link to and from a broker with probability 1/oneIn.
 func (sm *simulation) cutLinks(b *broker, oneIn int) {
 	until := sm.elapsed + sm.randomDuration()
-	for other := range sm.cutUntil {
+	for other := range sm.maxID + 1 {
 		if sm.OneIn(oneIn) {
-			sm.cutUntil[b.id][other] = until
+			sm.cutUntil[[2]kafka.NodeID{b.id, other}] = until
 		}
 		if sm.OneIn(oneIn) {
-			sm.cutUntil[other][b.id] = until
+			sm.cutUntil[[2]kafka.NodeID{other, b.id}] = until
 		}
 	}
 }
 
 // reassign moves a partition to random replicas. An empty replica list cancels the reassignment in progress.
 func (sm *simulation) reassign(*broker) {
-	tp, n := sim.Pick(sm.RNG, partitions[:]...), sm.IntN(4)
+	tp, n := sim.Pick(sm.RNG, sm.partitions...), sm.IntN(4)
 	if n == 1 && sm.replacesDisks {
 		n = 3
 	}

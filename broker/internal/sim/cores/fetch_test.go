@@ -2,6 +2,8 @@ package cores
 
 import (
 	"cmp"
+	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -13,6 +15,7 @@ import (
 
 // link is a follower's connection to one leader.
 type link struct {
+	leader   kafka.NodeID
 	core     *fetcher.Fetcher
 	inFlight bool
 }
@@ -20,7 +23,7 @@ type link struct {
 // session is the leader's side of a follower's fetch session.
 type session struct {
 	id, epoch int32
-	wanted    [len(partitions)]*fetcher.Partition
+	wanted    map[int]*fetcher.Partition
 }
 
 type fetchResponse struct {
@@ -39,8 +42,19 @@ type fetchedPartition struct {
 	divergingEnd   kafka.Offset
 }
 
-func (b *broker) fetch(leader *broker) {
-	l := &b.links[leader.id]
+// linkTo returns the link to a leader, and creates it if necessary.
+func (b *broker) linkTo(leader kafka.NodeID) *link {
+	i, found := slices.BinarySearchFunc(b.links, leader, func(l *link, id kafka.NodeID) int {
+		return cmp.Compare(l.leader, id)
+	})
+	if !found {
+		b.links = slices.Insert(b.links, i, &link{leader: leader, core: fetcher.New(time.Second)})
+	}
+	return b.links[i]
+}
+
+func (b *broker) fetch(l *link) {
+	leader := b.simulation.brokers[l.leader-1]
 	if l.inFlight {
 		return
 	}
@@ -67,7 +81,8 @@ func (b *broker) fetch(leader *broker) {
 }
 
 func (b *broker) handleFetched(f *fetcher.Fetcher, got *fetchedPartition) {
-	l := b.logs[got.key.Partition]
+	i := int(got.key.Partition)
+	l := b.logs[i]
 	step, requested := f.HandlePartition(got.key, got.err, got.diverging, b.now())
 	switch step {
 	case fetcher.Append:
@@ -81,9 +96,9 @@ func (b *broker) handleFetched(f *fetcher.Fetcher, got *fetchedPartition) {
 		if _, own := l.epochs.EndOffsetFor(got.divergingEpoch, l.end()); own != kafka.UnknownOffset {
 			end = min(end, own)
 		}
-		b.simulation.tracef("%d truncates %v from %d to %d", b.id, partitions[got.key.Partition], l.end(), end)
+		b.simulation.tracef("%d truncates %v from %d to %d", b.id, b.simulation.partitions[i], l.end(), end)
 		l.truncate(end)
-		b.simulation.checkElectable(int(got.key.Partition))
+		b.simulation.checkElectable(i)
 	default:
 		return
 	}
@@ -91,22 +106,23 @@ func (b *broker) handleFetched(f *fetcher.Fetcher, got *fetchedPartition) {
 }
 
 func (b *broker) serve(follower *broker, req fetcher.Request) *fetchResponse {
-	s := &b.sessions[follower.id]
+	s := b.sessions[follower.id]
 	if req.SessionEpoch == fetchsession.InitialEpoch {
-		*s = session{id: b.simulation.Int32() | 1}
-	} else if req.SessionID != s.id || req.SessionEpoch != s.epoch {
+		s = &session{id: b.simulation.Int32() | 1, wanted: map[int]*fetcher.Partition{}}
+		b.sessions[follower.id] = s
+	} else if s == nil || req.SessionID != s.id || req.SessionEpoch != s.epoch {
 		return &fetchResponse{sessionID: fetchsession.NoSession}
 	}
 	s.epoch = fetchsession.NextEpoch(s.epoch)
 	for i, p := range req.Partitions {
-		s.wanted[p.Partition] = &req.Partitions[i]
+		s.wanted[int(p.Partition)] = &req.Partitions[i]
 	}
 	for _, key := range req.Forgotten {
-		s.wanted[key.Partition] = nil
+		delete(s.wanted, int(key.Partition))
 	}
 	respond := &fetchResponse{sessionID: s.id}
-	for _, wanted := range s.wanted {
-		if wanted != nil {
+	for _, i := range follower.tracked() {
+		if wanted := s.wanted[i]; wanted != nil {
 			respond.partitions = append(respond.partitions, b.read(follower, wanted))
 		}
 	}
@@ -114,7 +130,7 @@ func (b *broker) serve(follower *broker, req fetcher.Request) *fetchResponse {
 }
 
 func (b *broker) read(follower *broker, sm *fetcher.Partition) fetchedPartition {
-	r, known := b.replicas[sm.Partition], b.image.Broker(follower.id)
+	r, known := b.replicas[int(sm.Partition)], b.image.Broker(follower.id)
 	if r == nil || known != nil && known.Epoch > follower.epoch {
 		return fetchedPartition{key: sm.Key, err: kerr.NotLeaderForPartition}
 	}

@@ -19,7 +19,7 @@ type loop struct {
 	// unreliable enables random message loss and delay.
 	unreliable bool
 	// cutUntil holds the time at which each cut link is restored, indexed by sender ID and receiver ID.
-	cutUntil [maxBrokers + 1][maxBrokers + 1]time.Duration
+	cutUntil map[[2]kafka.NodeID]time.Duration
 }
 
 // process simulates the process of a broker or of the active controller, from its start until it exits. The controller
@@ -87,7 +87,7 @@ func (p *process) every(maxInterval time.Duration, do func()) {
 
 func (p *process) send(to *process, arrive func()) {
 	switch l := p.loop; {
-	case l.cutUntil[p.id][to.id] > l.elapsed, l.unreliable && l.OneIn(30):
+	case l.cutUntil[[2]kafka.NodeID{p.id, to.id}] > l.elapsed, l.unreliable && l.OneIn(30):
 	case l.unreliable && l.OneIn(10):
 		to.after(l.UpTo(sim.Pick(l.RNG, requestTimeout, 5*requestTimeout)), arrive)
 	default:

@@ -49,20 +49,28 @@ func (q *quorum) failOver() {
 	q.execute(func(now time.Time) controller.Result {
 		return q.core.Activate(now, metadata.BootstrapRecords(metadata.NewestMetadataVersion))
 	}, nil)
-	q.every(500*time.Millisecond, func() {
+	q.every(500*time.Millisecond, q.tick)
+}
+
+// tick runs the controller's periodic work. In a large cluster, it repeats that work while it produces records, as the
+// real quorum does. Each round fences only one broker.
+func (q *quorum) tick() {
+	for again := true; again; {
 		q.execute(func(now time.Time) controller.Result {
 			result, _ := q.core.Tick(now)
+			again = q.simulation.isLarge && len(result.Records) > 0
 			return result
 		}, nil)
-	})
+	}
 }
 
 func (q *quorum) snapshot() *metadata.Image {
 	if q.image.Offset() < 0 {
 		return q.image
 	}
-	return q.simulation.replay(q.id, metadata.EmptyImage(), q.roundTrip(slices.Collect(q.image.Records())),
+	image, _ := q.simulation.replay(q.id, metadata.EmptyImage(), q.roundTrip(slices.Collect(q.image.Records())),
 		q.image.Offset())
+	return image
 }
 
 // roundTrip encodes and decodes records, as if they were written to disk and read back.
@@ -95,19 +103,25 @@ func (q *quorum) commit() pendingResponse {
 	sm, d := q.simulation, q.pending[0]
 	q.pending = q.pending[1:]
 	if records := q.log[q.image.Offset()+1 : d.end]; len(records) > 0 {
-		before := q.image
-		q.image = sm.replay(q.id, before, records, kafka.Offset(d.end-1))
-		sm.onMetadataCommitted(before)
-		for _, b := range sm.brokers {
-			q.publish(b)
+		var delta *metadata.Delta
+		q.image, delta = sm.replay(q.id, q.image, records, kafka.Offset(d.end-1))
+		sm.onMetadataCommitted(delta)
+		if !sm.isLarge { // The brokers of a large cluster poll for metadata.
+			for _, b := range sm.brokers {
+				q.publish(b)
+			}
 		}
 	}
 	return d
 }
 
-// publish sends the committed metadata records to a broker.
+// publish sends the committed metadata to a broker.
 func (q *quorum) publish(b *broker) {
-	if committed := q.log[:q.image.Offset()+1]; b.image.Offset() < q.image.Offset() {
+	switch image, committed := q.image, q.log[:q.image.Offset()+1]; {
+	case b.image.Offset() >= image.Offset():
+	case q.simulation.isLarge:
+		q.send(b.process, func() { b.adopt(image) })
+	default:
 		q.send(b.process, func() { b.applyCommitted(committed) })
 	}
 }

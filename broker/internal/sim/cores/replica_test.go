@@ -21,13 +21,14 @@ type replica struct {
 	*log
 	broker *broker
 	index  int
+	tp     kafka.TopicPartition
 	core   *partition.Partition
 	limits partition.Limits
 	// altering indicates that an AlterPartition request is in flight.
 	altering bool
 	// fetched holds each follower's fetch offset in the current leader epoch. replicated is the offset that all ISR
 	// members have reached, and replicatedAt is the time at which they reached it.
-	fetched      [maxBrokers + 1]kafka.Offset
+	fetched      map[kafka.NodeID]kafka.Offset
 	replicated   kafka.Offset
 	replicatedAt time.Time
 }
@@ -38,8 +39,9 @@ func (b *broker) ensureReplica(i int) *replica {
 	}
 	if b.replicas[i] == nil {
 		b.replicas[i] = &replica{
-			log: b.logs[i], broker: b, index: i, core: partition.New(b.id),
-			limits: partition.Limits{ReplicaLagTimeMax: 2 * time.Second, Eligible: b.isEligible},
+			log: b.logs[i], broker: b, index: i, tp: b.simulation.partitions[i], core: partition.New(b.id),
+			fetched: map[kafka.NodeID]kafka.Offset{},
+			limits:  partition.Limits{ReplicaLagTimeMax: 2 * time.Second, Eligible: b.isEligible},
 		}
 	}
 	return b.replicas[i]
@@ -49,7 +51,8 @@ func (b *broker) dropReplica(i int) {
 	if r := b.replicas[i]; r != nil {
 		r.core.Retire()
 	}
-	b.replicas[i], b.logs[i] = nil, nil
+	delete(b.replicas, i)
+	delete(b.logs, i)
 }
 
 func (r *replica) update(p *metadata.Partition) {
@@ -63,11 +66,11 @@ func (r *replica) update(p *metadata.Partition) {
 	}
 	if r.core.BeginsEpoch(registration) && p.Leader == r.broker.id {
 		r.epochs.Assign(p.LeaderEpoch, r.end())
-		clear(r.fetched[:])
+		clear(r.fetched)
 	} else if p.Leader != r.broker.id {
 		r.epochs.TruncateFromEnd(r.end())
 	}
-	configs := r.broker.image.TopicConfig(partitions[r.index].Topic)
+	configs := r.broker.image.TopicConfig(r.tp.Topic)
 	r.limits.MinInSyncReplicas, _ = strconv.Atoi(configs[minInSyncReplicas])
 	r.lossless = r.lossless || r.broker.simulation.durable && slices.Contains(p.ISR, r.broker.id)
 	r.core.Update(registration, r.end(), r.broker.now())
@@ -98,7 +101,7 @@ func (r *replica) advanceHighWatermark() {
 func (r *replica) alterPartition() {
 	b := r.broker
 	change := r.core.Pending()
-	tp := partitions[r.index]
+	tp := r.tp
 	if change == nil || r.altering {
 		return
 	}

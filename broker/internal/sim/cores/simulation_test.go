@@ -34,14 +34,12 @@ const (
 	recoveryBound = time.Minute
 )
 
-var (
-	partitions = [...]kafka.TopicPartition{{Topic: keptTopic}, {Topic: keptTopic, Partition: 1}, {Topic: uncleanTopic}}
-	seeds      sim.Seeds
-)
+var seeds, largeSeeds sim.Seeds
 
 func TestMain(m *testing.M) {
 	flag.Var(&seeds, "seeds",
 		"a single seed, whose run is traced, or a range as first:end (default 0:30, or 0:300 in the full tier)")
+	flag.Var(&largeSeeds, "large-seeds", "the seeds of TestLargeCluster, as first:end (default 0:1 in the full tier)")
 	m.Run()
 }
 
@@ -112,33 +110,62 @@ type simulation struct {
 	keptMinISR int
 	producing  bool
 
+	// isLarge is set for the cluster of TestLargeCluster. Its brokers have racks, and share the images of the quorum
+	// instead of replaying the records.
+	isLarge bool
+	// maxID is the highest ID that a broker can have.
+	maxID kafka.NodeID
+	// partitions lists those of keptTopic and then the one of uncleanTopic. The simulation identifies a partition by
+	// its index in this list.
+	partitions []kafka.TopicPartition
+	// tracked holds, by broker ID, the sorted partitions that each broker looks at. These are all partitions in a small
+	// cluster. In a large one, they are those that were ever assigned to the broker.
+	tracked [][]int
+
 	operator *process
 	quorum   *quorum
 	brokers  []*broker
 
 	checker   *sim.Checker
-	committed [len(partitions)][]entry
+	committed [][]entry
 	// destroyed is true for a partition if crashes have erased committed records from all replicas that had them, so
 	// that data loss is unavoidable.
-	destroyed  [len(partitions)]bool
-	lastCommit [len(partitions)]time.Duration
+	destroyed  []bool
+	lastCommit []time.Duration
+}
+
+func newSimulation(t *testing.T, static *config.Static, seed uint64, maxID kafka.NodeID, kept int32) *simulation {
+	sm := &simulation{
+		loop:       &loop{RNG: sim.NewRNG(seed), cutUntil: map[[2]kafka.NodeID]time.Duration{}},
+		t:          t,
+		config:     static,
+		producing:  true,
+		maxID:      maxID,
+		tracked:    make([][]int, maxID+1),
+		checker:    sim.NewChecker(),
+		committed:  make([][]entry, kept+1),
+		destroyed:  make([]bool, kept+1),
+		lastCommit: make([]time.Duration, kept+1),
+	}
+	for id := range kept {
+		sm.partitions = append(sm.partitions, kafka.TopicPartition{Topic: keptTopic, Partition: id})
+	}
+	sm.partitions = append(sm.partitions, kafka.TopicPartition{Topic: uncleanTopic})
+	return sm
 }
 
 func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) (steps int) {
 	t.Helper()
-	sm := &simulation{
-		loop:      &loop{RNG: sim.NewRNG(seed)},
-		t:         t,
-		trace:     trace,
-		config:    static,
-		checker:   sim.NewChecker(),
-		producing: true,
-		balancing: seed%4 == 2,
+	sm := newSimulation(t, static, seed, maxBrokers, 2)
+	sm.trace, sm.balancing = trace, seed%4 == 2
+	for id := range sm.tracked {
+		sm.tracked[id] = []int{0, 1, 2}
 	}
 	sm.keptMinISR = sim.Pick(sm.RNG, 1, 2, 2, 2, 3)
 	sm.durable, sm.replacesDisks = sm.OneIn(3), sm.OneIn(2)
 	sm.tracef("durable %t, min.insync.replicas %d", sm.durable, sm.keptMinISR)
-	sm.build()
+	sm.startController()
+	sm.build(3 + sm.IntN(maxBrokers-2))
 
 	sm.unreliable = !sm.OneIn(4)
 	choices := sim.Sample(sm.RNG, 2+sm.IntN(len(faults)-1), faults)
@@ -147,10 +174,7 @@ func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) 
 		choices = append(choices, decommissionFaults...)
 	}
 	for range 40 {
-		if f, b := sim.Pick(sm.RNG, choices...), sim.Pick(sm.RNG, sm.brokers...); !b.dead {
-			sm.tracef("fault: %s (%d)", f.name, b.id)
-			f.do(sm, b)
-		}
+		sm.inject(choices)
 		sm.advance(sm.UpTo(sim.Pick(sm.RNG, 100*time.Millisecond, 2*time.Second)))
 	}
 	sm.unreliable = false
@@ -166,13 +190,25 @@ func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) 
 	return sm.steps
 }
 
-func (sm *simulation) build() {
+// inject applies one of the faults to a random broker, unless that broker is down.
+func (sm *simulation) inject(choices []fault) {
+	if f, b := sim.Pick(sm.RNG, choices...), sim.Pick(sm.RNG, sm.brokers...); !b.dead {
+		sm.tracef("fault: %s (%d)", f.name, b.id)
+		f.do(sm, b)
+	}
+}
+
+func (sm *simulation) startController() {
 	sm.operator = &process{loop: sm.loop}
 	sm.quorum = &quorum{process: &process{}, simulation: sm, image: metadata.EmptyImage()}
 	sm.quorum.failOver()
-	sm.brokers = make([]*broker, 3+sm.IntN(maxBrokers-2))
+}
+
+// build starts the brokers and creates the topics.
+func (sm *simulation) build(brokers int) {
+	sm.brokers = make([]*broker, brokers)
 	for i := range sm.brokers {
-		sm.start(kafka.NodeID(i+1), &disk{directoryID: sm.newUUID(), cleanEpoch: -1, lostEpoch: -1})
+		sm.start(kafka.NodeID(i+1), &disk{directoryID: sm.newUUID(), logs: map[int]*log{}, cleanEpoch: -1, lostEpoch: -1})
 	}
 	sm.await(sm.checkInSync)
 	topic := func(name string, partitions int32, unclean bool) kmsg.CreateTopicsRequestTopic {
@@ -187,7 +223,9 @@ func (sm *simulation) build() {
 		}
 	}
 	req := &kmsg.CreateTopicsRequest{
-		Topics: []kmsg.CreateTopicsRequestTopic{topic(keptTopic, 2, false), topic(uncleanTopic, 1, sm.OneIn(2))},
+		Topics: []kmsg.CreateTopicsRequestTopic{
+			topic(keptTopic, int32(len(sm.partitions)-1), false), topic(uncleanTopic, 1, sm.OneIn(2)),
+		},
 	}
 	callController(sm.quorum, sm.operator, (*controller.Core).CreateTopics, req, func(*kmsg.CreateTopicsResponse) {})
 	sm.awaitCommits()
@@ -220,22 +258,26 @@ func (sm *simulation) newUUID() (id kafka.UUID) {
 	return id
 }
 
-func (sm *simulation) await(condition func() error) {
+func (sm *simulation) await(condition func() error) { sm.awaitWithin(recoveryBound, condition) }
+
+func (sm *simulation) awaitWithin(bound time.Duration, condition func() error) {
 	for began := sm.elapsed; condition() != nil; sm.advance(300 * time.Millisecond) {
-		if sm.elapsed > began+recoveryBound {
-			sm.check(fmt.Errorf("no progress within %v: %w", recoveryBound, condition()))
+		if sm.elapsed > began+bound {
+			sm.check(fmt.Errorf("no progress within %v: %w", bound, condition()))
 		}
 	}
 }
 
-func (sm *simulation) awaitCommits() {
-	since := sm.elapsed
-	sm.await(func() error {
-		if slices.Min(sm.lastCommit[:]) <= since {
-			return fmt.Errorf("the last commits to %v were at %v", partitions, sm.lastCommit)
+func (sm *simulation) awaitCommits() { sm.await(sm.commitsAfter(sm.elapsed)) }
+
+// commitsAfter returns the condition that every partition has committed a record after the given time.
+func (sm *simulation) commitsAfter(since time.Duration) func() error {
+	return func() error {
+		if i := slices.IndexFunc(sm.lastCommit, func(at time.Duration) bool { return at <= since }); i >= 0 {
+			return fmt.Errorf("the last commit to %v was at %v", sm.partitions[i], sm.lastCommit[i])
 		}
 		return nil
-	})
+	}
 }
 
 func (sm *simulation) tracef(format string, args ...any) {
