@@ -33,7 +33,7 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) | \
   xargs sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd '|' -))$$'
 
-.PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
+.PHONY: help build test test-full race e2e nightly sim sim-large sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
@@ -118,6 +118,10 @@ sim: ## simulate clusters under faults; CORES and NODES are ranges of seeds, as 
 	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(if $(NODES),0,10m) -seeds $(or $(NODES),0:6)
 	$(SYNCTEST) $(call tagged,synctests,./internal/client/integration ./internal/connect/worker)
 	$(SYNCTEST) -timeout 0 $(call tagged,synctests,./internal/streams/instance) -seeds $(or $(STREAMS_SEEDS),6)
+
+sim-large: ## simulate 1,000 brokers through the loss of a rack and a full outage; LARGE is a range of seeds
+	cd broker/internal/sim/cores && MOLDAU_TESTS=full $(GO) test -vet off -timeout 0 -v -run TestLargeCluster \
+		-large-brokers 1000 -large-seeds $(or $(LARGE),0:10)
 
 sim-planted: ## plant bugs one at a time, and check that the simulations catch them
 	$(GO) test -count 1 -timeout 1h -v -tags planted ./broker/internal/sim

@@ -387,8 +387,8 @@ var bugs = []bug{
 	{
 		name:       "keep the ELR when the min ISR is lowered",
 		file:       "kraft/controller/configs.go",
-		right:      "len(p.LastKnownELR) > 0",
-		wrong:      "len(p.LastKnownELR) < 0",
+		right:      "len(p.LastKnownELR) == 0",
+		wrong:      "len(p.LastKnownELR) >= 0",
 		simulation: cores,
 		violation:  incomplete,
 	},

@@ -172,6 +172,7 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, expired bool) {
 func (l *Local) RegisterRemoteBroker(
 	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
 ) (*kmsg.BrokerRegistrationResponse, error) {
+	l.quorum.RecordRestart(controller.RestartOf(req))
 	old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID))
 	if old != nil && l.RecentlyDisconnected != nil &&
 		l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
@@ -207,7 +208,9 @@ const maxSessionTimeout = 365 * 24 * time.Hour
 func (l *Local) BrokerHeartbeat(
 	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
 ) (*kmsg.BrokerHeartbeatResponse, error) {
-	if endsSession := req.WantFence && req.WantShutdown; !endsSession {
+	if controller.EndsSession(req) {
+		l.quorum.RecordSessionEnd(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
+	} else {
 		l.quorum.RecordHeartbeat(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
 	}
 	return runOperation[*kmsg.BrokerHeartbeatResponse](ctx, l.quorum, 0, bind((*controller.Core).BrokerHeartbeat, req))

@@ -232,7 +232,7 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 	}
 	if len(offline) > 0 {
 		records = append(records, next.partitionChanges(
-			leadershipChange{remove: broker.ID, add: kafka.NoNode, unclean: kafka.NoNode},
+			leadershipChange{remove: []kafka.NodeID{broker.ID}, add: kafka.NoNode, unclean: kafka.NoNode},
 			next.replicasWhere(broker.ID, func(p topicPartition) bool {
 				return offline[metadata.Replica{TopicID: p.topic.ID, Partition: p.id}]
 			}),

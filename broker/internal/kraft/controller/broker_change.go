@@ -7,11 +7,11 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// leadershipChange describes a change of a broker's state that affects the partitions with a replica on it. Fields that
-// do not apply are kafka.NoNode.
+// leadershipChange describes a change of a broker's state that affects the partitions with a replica on it. IDs that do
+// not apply are kafka.NoNode.
 type leadershipChange struct {
-	// remove is the ID of a broker that must leave all ISRs and stop leading partitions.
-	remove kafka.NodeID
+	// remove holds the sorted IDs of the brokers that must leave all ISRs and stop leading partitions.
+	remove []kafka.NodeID
 	// add is the ID of a broker that is being unfenced. That broker may become a partition leader although the metadata
 	// image still shows it as fenced.
 	add kafka.NodeID
@@ -20,17 +20,24 @@ type leadershipChange struct {
 	unclean kafka.NodeID
 }
 
+func (l *leadershipChange) removes(id kafka.NodeID) bool {
+	_, found := slices.BinarySearch(l.remove, id)
+	return found
+}
+
 // partitionChanges returns the records that apply the change to the partitions.
 func (c *Core) partitionChanges(change leadershipChange, partitions []topicPartition) []metadata.Record {
 	live := func(id kafka.NodeID) bool {
-		return id != change.remove && id != change.unclean && (id == change.add || c.isActive(id))
+		return !change.removes(id) && id != change.unclean && (id == change.add || c.isActive(id))
 	}
+	// A broker whose successor waits to register would leave the ELR soon anyway. Doing that now saves a record.
+	hasCrashed := func(id kafka.NodeID) bool { return id == change.unclean || c.hasCrashed(id) && !live(id) }
 	var records []metadata.Record
 	for _, partition := range partitions {
 		p := c.newPartitionChange(partition.topic, partition.id, partition.Partition)
 		p.isLive = live
-		p.uncleanShutdown = change.unclean
-		p.isr = without(partition.ISR, change.remove, change.unclean)
+		p.uncleanShutdown = filter(partition.Replicas, hasCrashed)
+		p.isr = filter(partition.ISR, func(id kafka.NodeID) bool { return !change.removes(id) && id != change.unclean })
 		if r := p.record(); r != nil {
 			records = append(records, r)
 		}
@@ -50,26 +57,38 @@ func (c *Core) replicasWhere(id kafka.NodeID, keep func(topicPartition) bool) []
 	return sortPartitions(found)
 }
 
-// leaveISRs returns the records that remove a broker from all ISRs. They also repeat the elections of the broker's
-// leaderless partitions, which may have been waiting for its report.
-func (c *Core) leaveISRs(id kafka.NodeID) []metadata.Record {
-	return c.partitionChanges(leadershipChange{remove: id, add: kafka.NoNode, unclean: kafka.NoNode},
-		c.replicasWhere(id, func(p topicPartition) bool {
-			return slices.Contains(p.ISR, id) || p.Leader == kafka.NoNode
-		}))
+// leaveISRs returns the records that remove brokers from all ISRs, at most one per partition. They also repeat the
+// elections of the brokers' leaderless partitions, which may have been waiting for a report. ids must be sorted.
+func (c *Core) leaveISRs(ids ...kafka.NodeID) []metadata.Record {
+	change := leadershipChange{remove: ids, add: kafka.NoNode, unclean: kafka.NoNode}
+	var affected []topicPartition
+	for _, id := range ids {
+		for p := range c.search(id, roleReplica) {
+			isFirst := p.Replicas[slices.IndexFunc(p.Replicas, change.removes)] == id
+			if isFirst && (p.Leader == kafka.NoNode || slices.ContainsFunc(p.ISR, change.removes)) {
+				affected = append(affected, p)
+			}
+		}
+	}
+	return c.partitionChanges(change, sortPartitions(affected))
 }
 
 func inISROrELR(p topicPartition, id kafka.NodeID) bool {
 	return slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id)
 }
 
-// fenceBroker returns the records that remove the broker from all ISRs and then fence it.
-func (c *Core) fenceBroker(b *metadata.Broker) []metadata.Record {
-	return append(c.leaveISRs(b.ID), &metadata.BrokerRegistrationChangeRecord{
-		BrokerID:    b.ID,
-		BrokerEpoch: b.Epoch,
-		Fenced:      metadata.Fence,
-	})
+// fenceBrokers returns the records that remove the brokers from all ISRs and then fence them. It sorts ids.
+func (c *Core) fenceBrokers(ids ...kafka.NodeID) []metadata.Record {
+	slices.Sort(ids)
+	records := c.leaveISRs(ids...)
+	for _, id := range ids {
+		records = append(records, &metadata.BrokerRegistrationChangeRecord{
+			BrokerID:    id,
+			BrokerEpoch: c.image.Broker(id).Epoch,
+			Fenced:      metadata.Fence,
+		})
+	}
+	return records
 }
 
 // unfenceBroker returns the records that unfence the broker and elect leaders for leaderless partitions. For a new
@@ -79,7 +98,7 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 		&metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Unfence},
 	}
 	records = append(records, c.partitionChanges(
-		leadershipChange{remove: kafka.NoNode, add: b.ID, unclean: kafka.NoNode},
+		leadershipChange{add: b.ID, unclean: kafka.NoNode},
 		c.partitionsOf(roleLeaderless, b.ID),
 	)...)
 	if c.image.AcceptsReplicas(b) && !c.hasRole(b.ID, roleReplica) && c.reliesOnSeveralBrokers() {
@@ -125,8 +144,9 @@ func (c *Core) removeIncarnation(id kafka.NodeID, clean bool, directories []kafk
 		}
 	}
 	return slices.Concat(
-		c.partitionChanges(leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: id}, incomplete),
-		c.partitionChanges(leadershipChange{remove: id, add: kafka.NoNode, unclean: kafka.NoNode}, inSync))
+		c.partitionChanges(leadershipChange{add: kafka.NoNode, unclean: id}, incomplete),
+		c.partitionChanges(
+			leadershipChange{remove: []kafka.NodeID{id}, add: kafka.NoNode, unclean: kafka.NoNode}, inSync))
 }
 
 // markDirectoriesOffline returns the records for log directories that have failed on a broker. Their replicas leave the
@@ -147,7 +167,7 @@ func (c *Core) markDirectoriesOffline(b *metadata.Broker, offline [][16]byte) []
 		return nil
 	}
 	records := c.partitionChanges(
-		leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode},
+		leadershipChange{remove: []kafka.NodeID{b.ID}, add: kafka.NoNode, unclean: kafka.NoNode},
 		c.replicasWhere(b.ID, func(p topicPartition) bool {
 			dir, isReplica := p.Directory(b.ID)
 			return isReplica && slices.Contains(lost, dir)

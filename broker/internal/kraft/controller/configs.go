@@ -100,7 +100,7 @@ func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
 		return configs
 	}
 	next := c.withRecords(configs...)
-	unchanged := leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: kafka.NoNode}
+	unchanged := leadershipChange{add: kafka.NoNode, unclean: kafka.NoNode}
 	affected := slices.DeleteFunc(next.partitionsOf(roleLeaderWithCandidates, c.hosts()...),
 		func(p topicPartition) bool { return len(p.ELR)+len(p.LastKnownELR) == 0 })
 	return append(next.partitionChanges(unchanged, affected), configs...)

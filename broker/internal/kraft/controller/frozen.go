@@ -25,7 +25,7 @@ func (c *Core) FenceFrozen(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
 		"reason", "it does not respond to the probes of a majority of the controllers",
 		"hint", "check the broker's machine and network; if short pauses are normal there, "+
 			"increase moldau.failure.detection.timeout.ms on the controllers")
-	return Result{Records: c.fenceBroker(b)}
+	return Result{Records: c.fenceBrokers(b.ID)}
 }
 
 // risksUncleanElection reports whether the broker leads a partition that allows unclean elections, and that has other

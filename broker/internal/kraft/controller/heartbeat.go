@@ -31,6 +31,9 @@ type brokerState struct {
 	// noLogReports is set if that heartbeat showed that the broker does not support such reports.
 	reports      map[logreport.Key]*storedReport
 	noLogReports bool
+	// crashed is set if another incarnation has asked to register without reporting a clean shutdown of this one, and
+	// this one has not renewed its session since.
+	crashed bool
 }
 
 // brokerState returns the soft state of a registered broker. It creates the state if there is none for this broker
@@ -110,6 +113,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	}
 	state := c.brokerState(b)
 	state.lastContact = now
+	state.crashed = state.crashed && EndsSession(req)
 	current, next := c.nextControlState(b, state, req)
 
 	// Apply the heartbeat's reports about the broker's partition logs first, so that the broker is not elected leader
@@ -124,7 +128,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 		switch after := c.withRecords(records...); next {
 		case stateFenced, stateShutdownNow:
 			if !b.Fenced {
-				records = append(records, after.fenceBroker(b)...)
+				records = append(records, after.fenceBrokers(append(c.endOtherSessions(now, b.ID), b.ID)...)...)
 			}
 		case stateUnfenced:
 			records = append(records, after.unfenceBroker(b)...)
@@ -202,18 +206,35 @@ func (c *Core) lowestActiveOffset() kafka.Offset {
 	return lowest
 }
 
-// expireSession fences the first broker whose session has expired. It fences only one broker per call, so that the next
-// call sees the resulting leader changes.
-func (c *Core) expireSession(now time.Time) []metadata.Record {
+// expireSessions fences the brokers whose sessions have expired.
+func (c *Core) expireSessions(now time.Time) []metadata.Record {
 	for b := range c.image.Brokers() {
-		if c.hasSession(b, now) {
-			continue
-		}
-		if records := c.endSession(b, "its session has timed out"); records != nil {
-			return records
+		if !c.hasSession(b, now) && c.endSession(b, sessionTimedOut) {
+			return c.fenceBrokers(append(c.endOtherSessions(now, b.ID), b.ID)...)
 		}
 	}
 	return nil
+}
+
+const sessionTimedOut = "its session has timed out"
+
+// endOtherSessions returns the brokers that must be fenced together with a given one, because they have no session.
+// After a full outage, a partition then changes once and not once per replica.
+//
+// Without eligible leader replicas, the last member of an ISR must stay in it. The brokers are then fenced one by one.
+//
+// Differs from Kafka: brokers whose sessions end at the same time are fenced together, so no partition gets a leader
+// that is about to be fenced too. Kafka fences one broker at a time.
+func (c *Core) endOtherSessions(now time.Time, id kafka.NodeID) (others []kafka.NodeID) {
+	if !c.image.ELREnabled() {
+		return nil
+	}
+	for b := range c.image.Brokers() {
+		if b.ID != id && !c.hasSession(b, now) && c.endSession(b, sessionTimedOut) {
+			others = append(others, b.ID)
+		}
+	}
+	return others
 }
 
 // EndSession fences a broker whose process is known to have exited. It returns STALE_BROKER_EPOCH if epoch belongs to
@@ -227,17 +248,24 @@ func (c *Core) EndSession(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
 	if err != nil {
 		return Result{Err: err}
 	}
-	return Result{Records: c.endSession(b, "its process has exited")}
+	if !c.endSession(b, "its process has exited") {
+		return Result{}
+	}
+	return Result{Records: c.fenceBrokers(id)}
 }
 
-func (c *Core) endSession(b *metadata.Broker, reason string) []metadata.Record {
+// endSession ends a broker's session, and reports whether the caller has to fence the broker.
+func (c *Core) endSession(b *metadata.Broker, reason string) (mustFence bool) {
 	state := c.brokerState(b)
 	state.lastContact, state.shutdownOffset = time.Time{}, -1
 	if b.Fenced {
-		return nil
+		return false
+	}
+	if state.crashed {
+		reason = "it has restarted after a crash"
 	}
 	c.log.Info("Fencing broker", "broker", b.ID, "epoch", b.Epoch, "reason", reason)
-	return c.fenceBroker(b)
+	return true
 }
 
 // nextExpiry returns the earliest time at which a session expires, if any broker has a session.

@@ -79,6 +79,9 @@ func (c *cluster) start() {
 	c.incarnation++
 	id := c.broker()
 	clean := rapid.Bool().Draw(c.rt, "clean")
+	if rapid.Bool().Draw(c.rt, "announced") {
+		c.core.ExpectRestart(Restart{Broker: kafka.NodeID(c.broker()), CleanEpoch: -1})
+	}
 	c.register(id, c.incarnation, func(req *kmsg.BrokerRegistrationRequest) {
 		rack := fmt.Sprint("rack", id%2)
 		req.Rack = &rack

@@ -2,7 +2,7 @@ package controller
 
 import (
 	"fmt"
-	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/loadreport"
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
@@ -30,7 +31,7 @@ type largeCluster struct {
 	work         controllerWork
 }
 
-// controllerWork describes a series of operations. The durations include the replay of their records.
+// controllerWork describes a series of operations. The durations are CPU time, and include the replay.
 type controllerWork struct {
 	records        int
 	total, longest time.Duration
@@ -50,7 +51,7 @@ func newLargeCluster(t testing.TB, brokers int) *largeCluster {
 
 func (c *largeCluster) do(op func() Result) Result {
 	c.core.SetNextOffset(c.next)
-	began := time.Now()
+	began := cpuTime()
 	result := op()
 	if result.Err == nil && len(result.Records) > 0 {
 		result.Err = c.core.Replay(result.Records...)
@@ -58,10 +59,16 @@ func (c *largeCluster) do(op func() Result) Result {
 	if result.Err != nil {
 		c.t.Fatal(result.Err)
 	}
-	took := time.Since(began)
+	took := cpuTime() - began
 	c.next += kafka.Offset(len(result.Records))
 	c.work = controllerWork{c.work.records + len(result.Records), c.work.total + took, max(c.work.longest, took)}
 	return result
+}
+
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // It fails only for invalid arguments.
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // measure returns the controller's work during f.
@@ -262,11 +269,19 @@ func (c *largeCluster) restartRack() {
 	c.run(10 * time.Second)
 }
 
-// restartAll recovers from a crash of all nodes. Each broker ends the session of its previous incarnation.
+// restartAll recovers from a crash of all nodes. Each broker ends the session of its previous incarnation, and these
+// requests wait in the controller's queue together.
 func (c *largeCluster) restartAll() {
 	c.failOver()
 	for _, id := range c.brokers {
-		c.kill(id)
+		c.core.ExpectRestart(Restart{Broker: id, CleanEpoch: -1})
+		c.core.ExpectSessionEnd(id, kafka.BrokerEpoch(c.epoch(id)))
+	}
+	for _, id := range c.brokers {
+		req := &kmsg.BrokerHeartbeatRequest{
+			BrokerID: int32(id), BrokerEpoch: c.epoch(id), WantFence: true, WantShutdown: true,
+		}
+		c.do(func() Result { return c.core.BrokerHeartbeat(c.now, req) })
 		c.start(id)
 	}
 	c.sendLogReports()
@@ -302,7 +317,7 @@ func TestFailuresCauseFewRecordsPerPartition(t *testing.T) {
 	}{
 		{"the failure of a rack", c.failRack, 2.1},
 		{"the return of a rack", c.restartRack, 1.4},
-		{"a full outage", c.restartAll, 10.1},
+		{"a full outage", c.restartAll, 6.1},
 	} {
 		if got := float64(c.measure(failure.run).records) / partitions; got > failure.perPartition {
 			t.Errorf("%s caused %.2f records per partition, want at most %v", failure.name, got, failure.perPartition)
@@ -312,21 +327,20 @@ func TestFailuresCauseFewRecordsPerPartition(t *testing.T) {
 }
 
 // BenchmarkLargeCluster prints the controller's work for the events of a cluster with a million replicas. Run it with
-// -benchtime=1x.
+// MOLDAU_TESTS=full, -benchtime=1x and -cpu=1. Each of the large sizes takes minutes.
 func BenchmarkLargeCluster(b *testing.B) {
+	testtier.RequireFull(b)
 	for _, size := range []struct{ brokers, topics, partitions int }{
 		{30, 200, 100}, {100, 3334, 100}, {100, 100_000, 3}, {1000, 3334, 100},
 	} {
 		b.Run(fmt.Sprintf("%d brokers %dx%d", size.brokers, size.topics, size.partitions), func(b *testing.B) {
 			for b.Loop() {
 				c := newLargeCluster(b, size.brokers)
-				var table strings.Builder
 				for _, event := range c.events(size.topics, size.partitions) {
 					w := c.measure(event.run)
-					fmt.Fprintf(&table, "%-28s %9d records, %10v in total, longest operation %v\n", event.name,
+					fmt.Printf("%-28s %9d records, %10v in total, longest operation %v\n", event.name,
 						w.records, w.total.Round(100*time.Microsecond), w.longest.Round(100*time.Microsecond))
 				}
-				fmt.Print(table.String())
 			}
 		})
 	}

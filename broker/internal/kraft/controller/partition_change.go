@@ -37,8 +37,8 @@ type partitionChange struct {
 	isLive     func(kafka.NodeID) bool
 	minISR     int
 	elrEnabled bool
-	// uncleanShutdown is a broker whose replicas may have lost data, or kafka.NoNode.
-	uncleanShutdown kafka.NodeID
+	// uncleanShutdown lists the brokers whose replicas may have lost data.
+	uncleanShutdown []kafka.NodeID
 	// successor is the replica that the leader has asked to elect in its place, or kafka.NoNode.
 	successor kafka.NodeID
 
@@ -54,27 +54,26 @@ type partitionChange struct {
 // record method returns nil unless the caller modifies the target state or the partition needs a leader election.
 func (c *Core) newPartitionChange(topic *metadata.Topic, id int32, partition *metadata.Partition) *partitionChange {
 	p := &partitionChange{
-		core:            c,
-		partition:       partition,
-		topic:           topic.Name,
-		topicID:         topic.ID,
-		id:              id,
-		version:         c.metadataVersion(),
-		election:        electOnline,
-		minISR:          c.effectiveMinISR(topic),
-		isLive:          c.isActive,
-		elrEnabled:      c.tracksELR(partition),
-		uncleanShutdown: kafka.NoNode,
-		successor:       kafka.NoNode,
-		isr:             partition.ISR,
-		replicas:        partition.Replicas,
-		removing:        partition.RemovingReplicas,
-		adding:          partition.AddingReplicas,
-		elr:             partition.ELR,
-		lastKnownELR:    partition.LastKnownELR,
-		formerISR:       partition.FormerISR,
-		recovery:        partition.LeaderRecoveryState,
-		directories:     map[kafka.NodeID]kafka.UUID{},
+		core:         c,
+		partition:    partition,
+		topic:        topic.Name,
+		topicID:      topic.ID,
+		id:           id,
+		version:      c.metadataVersion(),
+		election:     electOnline,
+		minISR:       c.effectiveMinISR(topic),
+		isLive:       c.isActive,
+		elrEnabled:   c.tracksELR(partition),
+		successor:    kafka.NoNode,
+		isr:          partition.ISR,
+		replicas:     partition.Replicas,
+		removing:     partition.RemovingReplicas,
+		adding:       partition.AddingReplicas,
+		elr:          partition.ELR,
+		lastKnownELR: partition.LastKnownELR,
+		formerISR:    partition.FormerISR,
+		recovery:     partition.LeaderRecoveryState,
+		directories:  map[kafka.NodeID]kafka.UUID{},
 	}
 	for i, replica := range partition.Replicas {
 		p.directories[replica] = partition.Directories[i]
@@ -149,7 +148,7 @@ func (p *partitionChange) updateELR() {
 		return
 	}
 	left := union(p.elr, p.partition.ISR)
-	p.elr = p.outsideISR(without(left, p.uncleanShutdown))
+	p.elr = p.outsideISR(without(left, p.uncleanShutdown...))
 	slices.Sort(p.elr)
 	p.lastKnownELR = p.outsideISR(union(p.lastKnownELR, without(left, p.elr...)))
 	if len(p.isr) >= p.minISR {

@@ -29,8 +29,8 @@ func checkIndex(t *rapid.T, c *Core) {
 func TestSearchOnACopySeesItsRecords(t *testing.T) {
 	c := newLargeCluster(t, 6)
 	c.createTopics(2, 6)
-	first := c.core.withRecords(c.core.fenceBroker(c.core.image.Broker(1))...)
-	second := first.withRecords(first.fenceBroker(first.image.Broker(2))...)
+	first := c.core.withRecords(c.core.fenceBrokers(1)...)
+	second := first.withRecords(first.fenceBrokers(2)...)
 	indexed := New(c.core.options)
 	indexed.Load(second.image)
 	for _, id := range c.brokers {

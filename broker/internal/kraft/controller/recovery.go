@@ -247,7 +247,7 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logrepo
 		if report.State == logreport.Synced && partition.Leader == id {
 			p.formerISR = nil
 		} else if report.State == logreport.Lost {
-			p.uncleanShutdown = id
+			p.uncleanShutdown = []kafka.NodeID{id}
 		}
 		if r := p.record(); r != nil {
 			records = append(records, r)

@@ -65,8 +65,7 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 		record.Fenced = existing.Fenced
 		record.InControlledShutdown = existing.InControlledShutdown
 	} else {
-		// From version 3, the request contains the broker's epoch at its last clean shutdown.
-		clean := req.Version >= 3 && existing != nil && int64(existing.Epoch) == req.PreviousBrokerEpoch
+		clean := existing != nil && existing.Epoch == RestartOf(req).CleanEpoch
 		records = append(records, c.removeIncarnation(kafka.NodeID(req.BrokerID), clean, record.LogDirs)...)
 		record.BrokerEpoch = kafka.BrokerEpoch(c.nextOffset)
 	}
@@ -231,7 +230,7 @@ func (c *Core) unregisterBroker(b *metadata.Broker) []metadata.Record {
 	// Compute the partition changes as if the broker were already unregistered, so that elections for leaderless
 	// partitions no longer wait for it to return.
 	records := c.withRecords(unregister).partitionChanges(
-		leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID},
+		leadershipChange{remove: []kafka.NodeID{b.ID}, add: kafka.NoNode, unclean: b.ID},
 		c.replicasWhere(b.ID, func(p topicPartition) bool { return inISROrELR(p, b.ID) || p.Leader == kafka.NoNode }))
 	delete(c.brokers, b.ID)
 	return append(records, unregister)

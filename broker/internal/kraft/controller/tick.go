@@ -21,7 +21,7 @@ func (c *Core) rebalanceInterval() time.Duration {
 	return c.options.Config.Broker.LeaderImbalanceCheckInterval
 }
 
-// Tick runs the controller's periodic work. It fences a broker whose session has expired, moves leadership back to
+// Tick runs the controller's periodic work. It fences brokers whose sessions have expired, moves leadership back to
 // preferred replicas, runs unclean elections where they are enabled, and removes expired delegation tokens. The Result
 // has no response. next is the latest time for the next call, and calling Tick earlier is harmless.
 //
@@ -30,7 +30,7 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 	if !c.active {
 		return Result{}, now.Add(standbyTick)
 	}
-	if records := c.expireSession(now); records != nil {
+	if records := c.expireSessions(now); records != nil {
 		return Result{Records: records}, now
 	}
 	c.logWaitingRecoveries(now)

@@ -312,7 +312,8 @@ func (l *Lifecycle) Unfence(ctx context.Context) error {
 		seen := l.o.Metadata.PublishedOffset()
 		resp, err := l.heartbeat(ctx)
 		switch {
-		case err == nil && !resp.IsFenced:
+		// An overloaded controller may unfence the broker and still respond to none of its heartbeats in time.
+		case err == nil && !resp.IsFenced, err != nil && l.isUnfencedInMetadata():
 			l.o.Logger.Info("The broker has been unfenced",
 				"brokerId", int32(l.o.NodeID), "brokerEpoch", l.epoch.Load())
 			return l.waitUnfenced(ctx)
@@ -328,6 +329,11 @@ func (l *Lifecycle) Unfence(ctx context.Context) error {
 			return fmt.Errorf("unfence broker %d: %w", l.o.NodeID, errors.Join(ctx.Err(), err))
 		}
 	}
+}
+
+func (l *Lifecycle) isUnfencedInMetadata() bool {
+	b := l.o.Metadata.Image().Broker(l.o.NodeID)
+	return b != nil && b.Epoch == l.BrokerEpoch() && !b.Fenced && l.LostError() == nil
 }
 
 // waitUnfenced waits until the locally published metadata shows the broker as unfenced, so that the first client sees

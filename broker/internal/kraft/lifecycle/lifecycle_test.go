@@ -688,3 +688,28 @@ func TestRegisterWarnsOnlyAboutLongElection(t *testing.T) {
 		})
 	}
 }
+
+// lateController executes heartbeats, but its responses never arrive.
+type lateController struct{ channel.Controller }
+
+func (c lateController) BrokerHeartbeat(
+	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
+) (*kmsg.BrokerHeartbeatResponse, error) {
+	_, _ = c.Controller.BrokerHeartbeat(ctx, req)
+	return nil, kerr.RequestTimedOut
+}
+
+func TestBrokerLearnsFromTheMetadataThatItIsUnfenced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := startNode(t, newFormattedFS(t))
+		defer n.stop()
+		o := options(n)
+		o.Controller = lateController{n.controller}
+		l := New(o)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := errors.Join(l.Register(ctx), l.Unfence(ctx)); err != nil {
+			t.Fatal(err)
+		}
+	})
+}

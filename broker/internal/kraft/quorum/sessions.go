@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -11,22 +12,33 @@ import (
 // cause more work, and so more delay. Two rules prevent that: a heartbeat renews its session when it arrives, however
 // long it then waits in the queue, and the time of a stall does not count against any session.
 
-// heartbeatArrivals holds the broker heartbeats that have arrived since the core last ran.
+// heartbeatArrivals holds the broker heartbeats and registrations that have arrived since the core last ran.
 type heartbeatArrivals struct {
-	mu       sync.Mutex // Guards byBroker.
+	mu       sync.Mutex // Guards the fields below.
 	byBroker map[kafka.NodeID]heartbeatArrival
+	restarts map[kafka.NodeID]controller.Restart
 }
 
 type heartbeatArrival struct {
-	epoch kafka.BrokerEpoch
-	at    time.Time
+	epoch       kafka.BrokerEpoch
+	at          time.Time
+	endsSession bool
 }
 
 // RecordHeartbeat notes that a heartbeat of a broker has arrived, before its operation is queued. It does not block.
 //
 // In Apache Kafka: BrokerHeartbeatTracker.
 func (q *Quorum) RecordHeartbeat(broker kafka.NodeID, epoch kafka.BrokerEpoch) {
-	if b := q.Metadata.Image().Broker(broker); b == nil || b.Epoch != epoch {
+	q.recordArrival(broker, heartbeatArrival{epoch: epoch, at: q.o.Now()})
+}
+
+// RecordSessionEnd is like RecordHeartbeat for a heartbeat that ends its session (see controller.EndsSession).
+func (q *Quorum) RecordSessionEnd(broker kafka.NodeID, epoch kafka.BrokerEpoch) {
+	q.recordArrival(broker, heartbeatArrival{epoch: epoch, endsSession: true})
+}
+
+func (q *Quorum) recordArrival(broker kafka.NodeID, arrival heartbeatArrival) {
+	if b := q.Metadata.Image().Broker(broker); b == nil || b.Epoch != arrival.epoch {
 		return
 	}
 	a := &q.arrivals
@@ -35,7 +47,21 @@ func (q *Quorum) RecordHeartbeat(broker kafka.NodeID, epoch kafka.BrokerEpoch) {
 	if a.byBroker == nil {
 		a.byBroker = map[kafka.NodeID]heartbeatArrival{}
 	}
-	a.byBroker[broker] = heartbeatArrival{epoch: epoch, at: q.o.Now()}
+	a.byBroker[broker] = arrival
+}
+
+// RecordRestart notes that a registration has arrived, before its operation is queued. It does not block.
+func (q *Quorum) RecordRestart(r controller.Restart) {
+	if q.Metadata.Image().Broker(r.Broker) == nil {
+		return
+	}
+	a := &q.arrivals
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.restarts == nil {
+		a.restarts = map[kafka.NodeID]controller.Restart{}
+	}
+	a.restarts[r.Broker] = r
 }
 
 // updateSessions renews the sessions of the brokers whose heartbeats have arrived, and extends all sessions by the time
@@ -48,8 +74,16 @@ func (q *Quorum) RecordHeartbeat(broker kafka.NodeID, epoch kafka.BrokerEpoch) {
 func (q *Quorum) updateSessions() time.Time {
 	q.arrivals.mu.Lock()
 	for broker, arrival := range q.arrivals.byBroker {
-		q.core().RenewSession(broker, arrival.epoch, arrival.at)
+		if arrival.endsSession {
+			q.core().ExpectSessionEnd(broker, arrival.epoch)
+		} else {
+			q.core().RenewSession(broker, arrival.epoch, arrival.at)
+		}
 	}
+	for _, r := range q.arrivals.restarts {
+		q.core().ExpectRestart(r)
+	}
+	clear(q.arrivals.restarts)
 	clear(q.arrivals.byBroker)
 	q.arrivals.mu.Unlock()
 

@@ -85,7 +85,13 @@ func (b *broker) register() {
 			MaxSupportedVersion: f.Max,
 		})
 	}
-	callController(b.simulation.quorum, b.process, (*controller.Core).RegisterBroker, req,
+	register := func(c *controller.Core, now time.Time, req *kmsg.BrokerRegistrationRequest) controller.Result {
+		if b.incarnation[0]%2 == 0 { // The announcement is optional.
+			c.ExpectRestart(controller.RestartOf(req))
+		}
+		return c.RegisterBroker(now, req)
+	}
+	callController(b.simulation.quorum, b.process, register, req,
 		func(resp *kmsg.BrokerRegistrationResponse) {
 			if resp == nil {
 				b.after(500*time.Millisecond, b.register)

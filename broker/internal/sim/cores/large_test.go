@@ -1,7 +1,7 @@
 package cores
 
 import (
-	"cmp"
+	"flag"
 	"fmt"
 	"slices"
 	"strconv"
@@ -14,7 +14,6 @@ import (
 )
 
 const (
-	largeBrokers, largePartitions = 1000, 1000
 	// failoverBound is the maximum time from the failure of a rack until every partition has committed a record. It
 	// includes the session timeout of 3 s, and the random pauses of the simulated producers and followers.
 	failoverBound = 12 * time.Second
@@ -23,21 +22,23 @@ const (
 	restartBound = 15 * time.Second
 )
 
+var (
+	largeBrokers = flag.Int("large-brokers", 100, "the number of brokers and of partitions in TestLargeCluster")
+	largeSeeds   = sim.Seeds{End: 1}
+)
+
 func rackOf(id kafka.NodeID) string { return strconv.Itoa(int(id % 3)) }
 
-// TestLargeCluster takes 1,000 brokers in three racks through the failure of a rack and a full outage. Odd seeds end
-// with the random faults of a small cluster.
+// TestLargeCluster takes brokers in three racks through the failure of a rack and a full outage. Odd seeds end with the
+// random faults of a small cluster. "make sim-large" runs it with 1,000 brokers.
 func TestLargeCluster(t *testing.T) {
-	if largeSeeds == (sim.Seeds{}) {
-		testtier.RequireFull(t)
-	}
-	seeds := cmp.Or(largeSeeds, sim.Seeds{End: 1})
-	for seed := seeds.First; seed < seeds.End; seed++ {
+	testtier.RequireFull(t)
+	for seed := largeSeeds.First; seed < largeSeeds.End; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			sm := newSimulation(t, staticConfig(t), seed, largeBrokers, largePartitions-1)
+			sm := newSimulation(t, staticConfig(t), seed, kafka.NodeID(*largeBrokers), int32(*largeBrokers-1))
 			sm.isLarge, sm.keptMinISR, sm.durable = true, 2, sm.OneIn(3)
 			sm.startController()
-			sm.build(largeBrokers)
+			sm.build(*largeBrokers)
 			sm.failRack()
 			sm.crashAll(sm.brokers[0])
 			sm.expectPrompt("all replicas are in sync after a full outage", restartBound, sm.checkInSync)

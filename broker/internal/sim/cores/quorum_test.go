@@ -53,7 +53,7 @@ func (q *quorum) failOver() {
 }
 
 // tick runs the controller's periodic work. In a large cluster, it repeats that work while it produces records, as the
-// real quorum does. Each round fences only one broker.
+// real quorum does.
 func (q *quorum) tick() {
 	for again := true; again; {
 		q.execute(func(now time.Time) controller.Result {

@@ -34,12 +34,12 @@ const (
 	recoveryBound = time.Minute
 )
 
-var seeds, largeSeeds sim.Seeds
+var seeds sim.Seeds
 
 func TestMain(m *testing.M) {
 	flag.Var(&seeds, "seeds",
 		"a single seed, whose run is traced, or a range as first:end (default 0:30, or 0:300 in the full tier)")
-	flag.Var(&largeSeeds, "large-seeds", "the seeds of TestLargeCluster, as first:end (default 0:1 in the full tier)")
+	flag.Var(&largeSeeds, "large-seeds", "the seeds of TestLargeCluster, as first:end")
 	m.Run()
 }
 
