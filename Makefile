@@ -96,9 +96,12 @@ e2e: build ## test the binary as a process, with short runs of the crash, hostil
 RELEASED := 943e7d12
 PREVIOUS ?= bin/moldau-$(RELEASED)
 
-bin/moldau-$(RELEASED):
+# SCALE_BASELINE is the commit with which the benchmark group scale compares.
+SCALE_BASELINE := 299bc633
+
+bin/moldau-$(RELEASED) bin/moldau-$(SCALE_BASELINE):
 	rm -rf $@.src && mkdir -p $@.src
-	git archive -o $@.src/source.tar $(RELEASED)
+	git archive -o $@.src/source.tar $(@:bin/moldau-%=%)
 	cd $@.src && tar -xf source.tar && CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -o $(CURDIR)/$@ ./cmd/moldau
 	rm -rf $@.src
 
@@ -268,8 +271,9 @@ schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on A
 	AVRO_LIBS=$(CURDIR)/bin/avro $(GO) test -count 1 -run ApacheAvro ./internal/schema
 	$(WITHJARS) $(E2E) -run TestRegistr ./test/e2e/process $(BINARY) -registry-faults 6
 
-# Two benchmark groups need further downloads.
-BENCH_NEEDS := $(if $(filter streams -all,$(BENCH)),bin/streams/complete) \
+# Some benchmark groups need further downloads or binaries.
+BENCH_NEEDS := $(if $(filter scale -all,$(BENCH)),bin/moldau-$(SCALE_BASELINE)) \
+  $(if $(filter streams -all,$(BENCH)),bin/streams/complete) \
   $(if $(filter connect -all,$(BENCH)),$(ALL_SERVERS) bin/connect/debezium/complete)
 
 # BENCH holds flags of the runner and the names of benchmark groups (default: those of the performance page).

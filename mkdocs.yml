@@ -137,7 +137,9 @@ nav:
           - operations/telemetry.md
           - operations/runbook.md
           - operations/troubleshooting.md
-  - Performance: performance.md
+  - Performance:
+      - performance.md
+      - scale.md
   - Reference:
       - reference/commands.md
       - reference/kafka-scripts.md

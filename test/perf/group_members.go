@@ -25,6 +25,8 @@ type groupSpec struct {
 	size            int
 	// heartbeat is the members' heartbeat interval, or 0 for the protocol's default.
 	heartbeat time.Duration
+	// name is the group ID, and coordinator the address of its coordinator. They are needed only in a cluster.
+	name, coordinator string
 }
 
 // groupSet is a set of running groups. The members implement only the group protocol, so that the load generator can
@@ -39,8 +41,10 @@ type groupSet struct {
 func withStableGroups(
 	ctx context.Context, b *broker, specs []groupSpec, fn func(context.Context, *groupSet) error,
 ) error {
-	connected, closeConn := context.WithTimeout(ctx, stableTimeout)
+	connected, closeConn := context.WithCancel(ctx)
 	defer closeConn()
+	timeout := time.AfterFunc(stableTimeout, closeConn)
+	defer timeout.Stop()
 	g := new(groupSet)
 	for _, t := range specs {
 		members, err := t.connect(connected, b)
@@ -62,7 +66,11 @@ func withStableGroups(
 	}
 	var err error
 	for err == nil && slices.ContainsFunc(g.groups, isUnstable) {
-		err = pause.For(running, time.Millisecond)
+		// Check many groups less often, so that the check leaves CPU time for their members.
+		err = pause.For(running, time.Millisecond*time.Duration(1+len(specs)/20))
+	}
+	if !timeout.Stop() {
+		err = fmt.Errorf("the groups are not stable after %v", stableTimeout)
 	}
 	g.timeToStable = time.Since(began)
 	if err == nil {
@@ -97,14 +105,14 @@ func isUnstable(members []*groupMember) bool {
 }
 
 func (t groupSpec) connect(ctx context.Context, b *broker) (members []*groupMember, err error) {
-	group := t.protocol + "-" + ids.NewUUID().String()
+	group := cmp.Or(t.name, t.protocol+"-"+ids.NewUUID().String())
 	for range t.size {
 		a := &groupMember{spec: t, member: member{group: group, topic: t.topic}}
 		a.current.Store(new(assignment))
 		if t.protocol != client.ClassicGroup {
 			a.id = ids.NewUUID().String()
 		}
-		if a.conn, err = loadgen.Dial(ctx, b.addr); err != nil {
+		if a.conn, err = loadgen.Dial(ctx, cmp.Or(t.coordinator, b.addr)); err != nil {
 			return nil, err
 		}
 		members = append(members, a)

@@ -32,6 +32,7 @@ type options struct {
 	connect                    connectOptions
 	streams                    streamsOptions
 	sql                        sqlOptions
+	scale                      scaleOptions
 }
 
 func main() {
@@ -54,6 +55,9 @@ func run(ctx context.Context, args []string) error {
 	}
 	if o.onlyPages {
 		return writePages(".", o.results)
+	}
+	if o.scale.clients != "" {
+		return runMembers(ctx, o.scale.clients, o.scale.groups)
 	}
 	if runtime.GOOS != "linux" {
 		return errors.New("the benchmarks require Linux to pin processes to CPUs and to read CPU times from /proc")
@@ -128,6 +132,7 @@ func parse(args []string) (options, error) {
 	o.connect.addFlags(flags)
 	o.streams.addFlags(flags)
 	o.sql.addFlags(flags)
+	o.scale.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}

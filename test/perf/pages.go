@@ -46,7 +46,9 @@ func renderPages(root, results string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range []string{"README.md", "docs/performance.md", "docs/internals/performance-targets.md"} {
+	for _, name := range []string{
+		"README.md", "docs/performance.md", "docs/scale.md", "docs/internals/performance-targets.md",
+	} {
 		var b strings.Builder
 		if err := parsed.ExecuteTemplate(&b, filepath.Base(name)+".tmpl", p); err != nil {
 			return nil, err

@@ -25,6 +25,9 @@ const (
 	groupReplicated   = "replicated"
 	groupFailover     = "failover"
 	groupFrozen       = "frozen"
+	groupScale        = "scale"
+	groupGrowth       = "scale-growth"
+	groupClients      = "scale-clients"
 	groupTLS          = "tls"
 	groupTier         = "tier"
 	groupTierCold     = "tier-cold"
@@ -377,6 +380,32 @@ var targetRows = []row{
 		groupFailover, "failover-in-sync",
 		"10,000 partitions with three replicas, killed node restarted: time until all replicas are in sync", "s",
 		target{speedup: 10},
+	},
+	{
+		groupScale, "scale-idle-cpu-ratio", "30 brokers, 60,000 replicas: idle CPU relative to commit 299bc633", "times",
+		target{atMost: 0.2},
+	},
+	{
+		groupScale, "scale-idle-memory-ratio", "30 brokers: private memory relative to commit 299bc633", "times",
+		target{atMost: 0.5},
+	},
+	{
+		groupScale, "scale-rack-ratio",
+		"30 brokers, a rack killed and restarted: time until healthy, relative to commit 299bc633", "times",
+		target{atMost: 0.3},
+	},
+	{
+		groupScale, "scale-outage", "30 brokers, all nodes killed and restarted: time until healthy", "s",
+		target{atMost: 60},
+	},
+	{
+		groupGrowth, "growth-100-rack-write",
+		"100 brokers and a million replicas, a rack killed: time until 100 partitions have accepted records", "s",
+		target{atMost: scaleTimeout.Seconds()},
+	},
+	{
+		groupClients, "clients-join", "10,000 groups with 50,000 connections: time until all are stable", "s",
+		target{atMost: stableTimeout.Seconds()},
 	},
 }
 

@@ -103,6 +103,9 @@ func (s *suite) run(ctx context.Context) error {
 		{groupReplicated, s.measureReplicated},
 		{groupFailover, s.measureFailover},
 		{groupFrozen, s.measureFrozen},
+		{groupScale, s.measureScale},
+		{groupClients, s.measureManyClients},
+		{groupGrowth, s.measureGrowth},
 	} {
 		if !s.isSelected(g.name) || ctx.Err() != nil {
 			continue

@@ -221,7 +221,10 @@ func (r *Replica) completeISRChange(
 		// because the partition epoch is stale. Keep the change pending until new metadata shows the outcome. Until
 		// then, shrinkISRs resends it.
 	}
+	completed := r.core.Pending() != change
 	r.mu.Unlock()
-	r.moveHighWatermark()
-	wakeups.add(r) // Followers outside the ISR may have skipped the partition while the change was pending.
+	// Followers outside the ISR may have skipped the partition while the change was pending.
+	if moved, _ := r.moveHighWatermark(); moved || completed {
+		wakeups.add(r)
+	}
 }

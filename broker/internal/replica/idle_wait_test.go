@@ -5,6 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/internal/kafka"
@@ -111,7 +113,12 @@ func TestFollowerOutsideISRIsIdleOnlyWhileChangeIsPending(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2, 3)
 		fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}, Leader: metadata.LeaderUnchanged})
-		fx.controller.fail(errNoController)
+		respond := func(partitionErr int16) {
+			fx.controller.mu.Lock()
+			defer fx.controller.mu.Unlock()
+			fx.controller.partitionErr = partitionErr
+		}
+		respond(kerr.RequestTimedOut.Code) // The outcome is unknown, so the change stays pending.
 		fx.follow(2, 0)
 		s := fx.newSessionFollower(3)
 		s.fetch(func() {})
@@ -119,10 +126,11 @@ func TestFollowerOutsideISRIsIdleOnlyWhileChangeIsPending(t *testing.T) {
 		if took := s.fetch(func() {}); took != testIdleWait || s.reads != reads {
 			t.Errorf("a fetch took %v and read %d partitions while a change was pending", took, s.reads-reads)
 		}
-		if took := s.fetch(func() { fx.controller.fail(nil) }); took == testIdleWait {
+		if took := s.fetch(func() { respond(0) }); took == testIdleWait {
 			t.Error("the end of the pending change did not end the fetch")
 		}
 		s.fetch(func() {})
+		synctest.Wait()
 		r.mu.RLock()
 		defer r.mu.RUnlock()
 		if !r.core.InISR(3) {

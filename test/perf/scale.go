@@ -1,0 +1,226 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/base/pause"
+)
+
+const (
+	// baseline names the older Moldau binary in the result files.
+	baseline = "baseline"
+	// The group scale uses a cluster of this size.
+	referenceBrokers    = 30
+	referencePartitions = 20_000
+	// replicasPerBroker is the same at each size of the group scale-growth.
+	replicasPerBroker = 10_000
+	// A large cluster is left alone for scaleSettle, and its idle CPU time is then measured for scaleSample.
+	scaleSettle = 10 * time.Second
+	scaleSample = 30 * time.Second
+)
+
+// scaleOptions holds the flags of the groups that run large clusters.
+type scaleOptions struct {
+	baseline string
+	brokers  []int
+	groups   int
+	// clients is set in the child processes of the group scale-clients.
+	clients string
+}
+
+func (o *scaleOptions) addFlags(flags *flag.FlagSet) {
+	flags.StringVar(&o.baseline, "scale-baseline", "bin/moldau-299bc633",
+		"the older `binary` with which the group scale compares; empty for none")
+	o.brokers = []int{3, 10, 30, 100}
+	flags.Func("scale-brokers", "comma-separated `sizes` of the clusters of the group scale-growth "+
+		"(default 3,10,30,100); 100 brokers need 20 GiB of memory and 15 GB of disk", func(text string) error {
+		o.brokers = nil
+		for field := range strings.SplitSeq(text, ",") {
+			n, err := strconv.Atoi(field)
+			if err != nil || n < numRacks {
+				return fmt.Errorf("%q is not a number of at least %d", field, numRacks)
+			}
+			o.brokers = append(o.brokers, n)
+		}
+		return nil
+	})
+	flags.IntVar(&o.groups, "scale-groups", 10_000,
+		"number of groups of five members in the group scale-clients; the table's labels assume the default")
+	flags.StringVar(&o.clients, "scale-clients-of", "",
+		"run only the members of -scale-groups groups against this `address`; the group scale-clients uses it")
+}
+
+// A scaleCost is one of the measurements of a large cluster.
+type scaleCost struct{ name, title, unit string }
+
+// scaleCosts lists the measurements of measureLargeCluster in their order.
+var scaleCosts = []scaleCost{
+	{"form", "Form the cluster", "s"},
+	{"empty-cpu", "Idle CPU without topics", "% of a core"},
+	{"empty-memory", "Private memory without topics", "MiB"},
+	{"create", "Create the partitions", "s"},
+	{"idle-cpu", "Idle CPU", "% of a core"},
+	{"idle-memory", "Private memory", "MiB"},
+	{"metrics", "Scrape the metrics of a broker", "s"},
+	{"health", "moldau cluster health", "s"},
+	{"doctor", "moldau doctor", "s"},
+	{"console", "Load the console's overview", "s"},
+	{"rack-write", "Rack killed: write to 100 partitions", "s"},
+	{"rack", "Rack killed and restarted: healthy", "s"},
+	{"outage", "All nodes killed and restarted: healthy", "s"},
+}
+
+// measureScale compares the costs of a cluster of 30 brokers with those of an older binary.
+func (s *suite) measureScale(ctx context.Context) error {
+	binaries := map[string]string{moldau: s.options.moldau}
+	kinds := []string{moldau}
+	if s.options.scale.baseline != "" {
+		path, err := filepath.Abs(s.options.scale.baseline)
+		if err != nil {
+			return err
+		}
+		binaries[baseline], kinds = path, append(kinds, baseline)
+	}
+	for round := range s.options.rounds {
+		costs := map[string]map[string]float64{}
+		for _, kind := range roundOrder(round, kinds) {
+			s.logf("scale, round %d of %d: %s", round+1, s.options.rounds, kind)
+			costs[kind] = map[string]float64{}
+			// The baseline does not recover from a full outage.
+			err := s.measureLargeCluster(ctx, binaries[kind], referenceBrokers, referencePartitions, kind == moldau,
+				func(cost string, value float64) {
+					costs[kind][cost] = value
+					s.record(measurement{Metric: "scale-" + cost, Broker: kind, Round: round, Value: value})
+				})
+			if err != nil {
+				return fmt.Errorf("%s: %w", kind, err)
+			}
+		}
+		for _, cost := range []string{"idle-cpu", "idle-memory", "rack"} {
+			if old, ok := costs[baseline][cost]; ok {
+				ratio := costs[moldau][cost] / old
+				s.record(measurement{Metric: "scale-" + cost + "-ratio", Broker: moldau, Round: round, Value: ratio})
+			}
+		}
+	}
+	return nil
+}
+
+// measureGrowth measures clusters of several sizes once. Each broker has the same number of replicas, so a cost that
+// grows faster than the number of brokers grows faster than the work.
+func (s *suite) measureGrowth(ctx context.Context) error {
+	for _, brokers := range s.options.scale.brokers {
+		partitions := (brokers*replicasPerBroker + 2) / 3
+		s.logf("scale-growth: %d brokers", brokers)
+		err := s.measureLargeCluster(ctx, s.options.moldau, brokers, partitions, true, func(cost string, v float64) {
+			s.record(measurement{Metric: growthMetric(brokers, cost), Broker: moldau, Value: v})
+		})
+		if err != nil {
+			return fmt.Errorf("%d brokers: %w", brokers, err)
+		}
+	}
+	return nil
+}
+
+func growthMetric(brokers int, cost string) string { return fmt.Sprintf("growth-%d-%s", brokers, cost) }
+
+// measureLargeCluster takes a cluster through the steps of scaleCosts. After each failure it checks that the cluster
+// has exactly the acknowledged records.
+func (s *suite) measureLargeCluster(
+	ctx context.Context, binary string, brokers, partitions int, outage bool, report reporter,
+) (err error) {
+	s.dropCachesFor(groupScale)
+	c, err := s.installation.newLargeCluster(ctx, binary, brokers, nodeMemoryLimit(brokers))
+	if err != nil {
+		return err
+	}
+	// The directories remain until the end of the run, because deleting them would slow down the next cluster.
+	defer func() { err = errors.Join(err, killAll(c.nodes())) }()
+	kill := func(nodes []*broker) step { return func(context.Context) error { return killAll(nodes) } }
+	steps := []step{
+		report.timed("form", c.start),
+		c.measureIdle("empty", report),
+		report.timed("create", c.createTopics((partitions+scalePartitions-1)/scalePartitions), c.awaitHealthy),
+		c.write,
+		c.measureIdle("idle", report),
+		report.timed("metrics", c.get("/metrics")),
+		report.timed("health", c.command("cluster", "health")),
+		report.timed("doctor", c.doctor()),
+		report.timed("console", c.get("/api/v1/overview")),
+		report.timed("rack", kill(c.rack()), report.timed("rack-write", c.write), c.start),
+		c.checkRecords,
+	}
+	if outage {
+		steps = append(steps, report.timed("outage", kill(c.nodes()), c.start), c.write, c.checkRecords)
+	}
+	return runSteps(ctx, steps...)
+}
+
+// A step is one action of a benchmark with a large cluster.
+type step = func(context.Context) error
+
+// A reporter records the value of a scaleCost.
+type reporter func(cost string, value float64)
+
+// timed returns a step that runs the given steps and reports their duration in seconds.
+func (report reporter) timed(cost string, steps ...step) step {
+	return func(ctx context.Context) error {
+		began := time.Now()
+		if err := runSteps(ctx, steps...); err != nil {
+			return fmt.Errorf("%s: %w", cost, err)
+		}
+		report(cost, time.Since(began).Seconds())
+		return nil
+	}
+}
+
+// runSteps runs the steps in order until one fails or exceeds scaleTimeout.
+func runSteps(ctx context.Context, steps ...step) error {
+	for _, run := range steps {
+		ctx, cancel := context.WithTimeout(ctx, scaleTimeout)
+		err := run(ctx)
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// nodeMemoryLimit returns the share of the machine's memory for each node, or 0 if it is too large to matter. The nodes
+// do not know that they share a machine, and would together let their heaps grow beyond it.
+func nodeMemoryLimit(brokers int) int64 {
+	const ample = 256 << 20
+	if share := memory() * 3 / 4 / int64(numControllers+brokers); share < ample {
+		return share
+	}
+	return 0
+}
+
+// measureIdle returns a step that reports the CPU usage and the private memory of all nodes, under names with the given
+// prefix.
+func (c *largeCluster) measureIdle(prefix string, report reporter) step {
+	return func(ctx context.Context) error {
+		if err := pause.For(ctx, scaleSettle); err != nil {
+			return err
+		}
+		before, _, err := c.usage()
+		began := time.Now()
+		if err = errors.Join(err, pause.For(ctx, scaleSample)); err != nil {
+			return err
+		}
+		after, private, err := c.usage()
+		if err == nil {
+			report(prefix+"-cpu", 100*(after-before)/time.Since(began).Seconds())
+			report(prefix+"-memory", float64(private)/(1<<20))
+		}
+		return err
+	}
+}
