@@ -264,9 +264,14 @@ schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on A
 	AVRO_LIBS=$(CURDIR)/bin/avro $(GO) test -count 1 -run ApacheAvro ./internal/schema
 	$(WITHJARS) $(E2E) -run TestRegistr ./test/e2e/process $(BINARY) -registry-faults 6
 
-# Two benchmark groups need further downloads.
+# Three benchmark groups need further downloads.
 BENCH_NEEDS := $(if $(filter streams -all,$(BENCH)),bin/streams/complete) \
-  $(if $(filter connect -all,$(BENCH)),$(ALL_SERVERS) bin/connect/debezium/complete)
+  $(if $(filter connect -all,$(BENCH)),$(ALL_SERVERS) bin/connect/debezium/complete) \
+  $(if $(filter frozen -all,$(BENCH)),bin/clients/python/complete)
+
+bin/clients/python/complete: test/interop/clients/python/requirements.txt
+	test/interop/clients/run install python
+	@touch $@
 
 # BENCH holds flags of the runner and the names of benchmark groups (default: those of the performance page).
 # ROUNDS is the number of repetitions.

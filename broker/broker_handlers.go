@@ -89,7 +89,7 @@ func (b *brokerServer) recordHandlers() *records.Handlers {
 	return &records.Handlers{
 		Replicas:                 b.replicas,
 		Sessions:                 sessions,
-		Reconnector:              &b.reconnector,
+		Refresher:                &b.refresher,
 		Shares:                   b.shares,
 		Inspector:                s.gateway.Inspector,
 		CountError:               s.metrics.CountError,

@@ -73,7 +73,7 @@ type brokerServer struct {
 
 	// producerConfig holds the dynamic settings for producer state that all logs share.
 	producerConfig producerstate.Config
-	reconnector    records.Reconnector
+	refresher      records.Refresher
 	// failedDirs is the set of the IDs of offline log directories.
 	failedDirs sync.Map
 }

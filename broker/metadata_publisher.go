@@ -106,6 +106,6 @@ func (f *metadataPublisher) applyLocked(
 	b.transactions.Follow(delta, image)
 	b.lifecycle.Follow(image)
 	if b.meta.failureDetector.FencesFrozenLeader(delta, image) {
-		b.reconnector.Begin()
+		b.refresher.Begin(f.shared.nodeID(), image)
 	}
 }

@@ -81,6 +81,8 @@ type testCluster struct {
 	nodes  []*broker
 	client *kgo.Client
 	admin  *kadm.Client
+	// topics lists the topics that createTopic has created.
+	topics []string
 	// producerOpts overrides the default options of the producers.
 	producerOpts []kgo.Opt
 }
@@ -124,10 +126,16 @@ func (c *testCluster) start(ctx context.Context) error {
 		return err
 	}
 	c.client, c.admin = client, kadm.NewClient(client)
+	return c.createTopic(ctx, clusterTopic)
+}
+
+// createTopic creates a topic in which each node leads one partition.
+func (c *testCluster) createTopic(ctx context.Context, name string) error {
+	c.topics = append(c.topics, name)
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = int32(clusterTimeout.Milliseconds())
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic = clusterTopic
+	topic.Topic = name
 	topic.NumPartitions = -1
 	topic.ReplicationFactor = -1
 	for p := range int32(clusterSize) {
@@ -142,7 +150,7 @@ func (c *testCluster) start(ctx context.Context) error {
 	minISR.Name, minISR.Value = "min.insync.replicas", kadm.StringPtr("2")
 	topic.Configs = append(topic.Configs, minISR)
 	req.Topics = append(req.Topics, topic)
-	resp, err := req.RequestWith(ctx, client)
+	resp, err := req.RequestWith(ctx, c.client)
 	if err == nil && resp.Topics[0].ErrorCode != 0 {
 		err = fmt.Errorf("create the topic: %v", resp.Topics[0].ErrorMessage)
 	}
@@ -173,10 +181,13 @@ func (c *testCluster) restoreLeaders(ctx context.Context) error {
 		}
 	}
 	for {
-		topics, err := c.admin.ListTopics(ctx, clusterTopic)
-		settled := err == nil && len(topics[clusterTopic].Partitions) == clusterSize
-		for _, p := range topics[clusterTopic].Partitions {
-			settled = settled && len(p.ISR) == clusterSize && p.Leader == p.Partition+1
+		topics, err := c.admin.ListTopics(ctx, c.topics...)
+		settled := err == nil
+		for _, name := range c.topics {
+			settled = settled && len(topics[name].Partitions) == clusterSize
+			for _, p := range topics[name].Partitions {
+				settled = settled && len(p.ISR) == clusterSize && p.Leader == p.Partition+1
+			}
 		}
 		if settled {
 			// Before the next measurement, give the nodes time to establish failure detection and fetch sessions.

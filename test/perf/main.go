@@ -32,6 +32,7 @@ type options struct {
 	connect                    connectOptions
 	streams                    streamsOptions
 	sql                        sqlOptions
+	frozen                     frozenOptions
 }
 
 func main() {
@@ -128,6 +129,7 @@ func parse(args []string) (options, error) {
 	o.connect.addFlags(flags)
 	o.streams.addFlags(flags)
 	o.sql.addFlags(flags)
+	o.frozen.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}

@@ -360,13 +360,39 @@ var targetRows = []row{
 		target{atMost: 2500},
 	},
 	{
-		groupFrozen, "frozen-broker-client", "Three nodes, one frozen: outage of franz-go with default settings", "ms",
-		target{speedup: 1},
+		groupFrozen, "frozen-franz-go-producer",
+		"Three nodes, one frozen: outage of its partition for a franz-go producer", "ms",
+		target{atMost: 5000},
 	},
 	{
-		groupFrozen, "frozen-controller-client",
-		"Three nodes, active controller frozen: outage of franz-go with default settings", "ms",
-		target{speedup: 1},
+		groupFrozen, "frozen-franz-go-consumer",
+		"Three nodes, one frozen: outage of its partition for a franz-go consumer", "ms",
+		target{atMost: 5000},
+	},
+	{
+		groupFrozen, "frozen-java-producer",
+		"Three nodes, one frozen: outage of its partition for a Java producer", "ms",
+		target{atMost: 5000},
+	},
+	{
+		groupFrozen, "frozen-java-consumer",
+		"Three nodes, one frozen: outage of its partition for a Java consumer", "ms",
+		target{atMost: 5000},
+	},
+	{
+		groupFrozen, "frozen-librdkafka-producer",
+		"Three nodes, one frozen: outage of its partition for a librdkafka producer", "ms",
+		target{atMost: 5000},
+	},
+	{
+		groupFrozen, "frozen-librdkafka-consumer",
+		"Three nodes, one frozen: outage of its partition for a librdkafka consumer", "ms",
+		target{atMost: 5000},
+	},
+	{
+		groupFrozen, "frozen-other-partitions",
+		"Three nodes, one frozen: outage of the other partitions for the slowest client", "ms",
+		target{atMost: 5000},
 	},
 	{
 		groupFailover, "failover-led",

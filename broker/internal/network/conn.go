@@ -44,6 +44,9 @@ type Conn struct {
 	RequiredPrincipal string
 	// ClaimedUser is the user for whom the client says that it works. Only the connection's handlers may access it.
 	ClaimedUser usertag.User
+	// RefreshedAt is the last time at which the client requested metadata on the connection, or was prompted to do so.
+	// Only the connection's handlers may access it.
+	RefreshedAt time.Time
 
 	server              *Server
 	tls                 TLS // tls holds the TLS settings of the listener.

@@ -139,13 +139,12 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	})
 	f.forbidden = (f.isFromReplica() || f.isRepair) &&
 		f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil
-	if err := h.Sessions.Begin(&f.session, f.sessionRequest(), now); err != nil {
+	if err := f.beginSession(now); err != nil {
 		f.throttle()
 		f.respondError(err)
 		return
 	}
 	r.FromFollower = f.isFromReplica()
-	h.Reconnector.closeAfterResponse(r.Conn)
 	f.buildReads(h.image())
 	f.fetch.FetchParams = f.params()
 	f.fetch.Consumer = fetchstats.Fetcher{
@@ -168,6 +167,17 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	f.refs.Add(1)
 	r.Suspend(f.forceCompleteFunc)
 	h.Replicas.AwaitFetch(&f.fetch)
+}
+
+// beginSession starts or continues the fetch session of the request, unless the client must refresh its metadata first.
+func (f *fetchRequest) beginSession(now time.Time) error {
+	if !f.isFromReplica() && !f.isRepair {
+		hasSession := f.req.Version >= fetchTopicIDs && f.req.SessionEpoch > 0
+		if err := f.handlers.Refresher.promptConsumer(f.request.Conn, hasSession); err != nil {
+			return err
+		}
+	}
+	return f.handlers.Sessions.Begin(&f.session, f.sessionRequest(), now)
 }
 
 // addChangedPartitions extends a waiting fetch to the partitions of its fetch session that have changed in the

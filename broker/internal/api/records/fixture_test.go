@@ -183,6 +183,8 @@ func (w *fixture) Handle(ctx context.Context, r *network.Request) {
 		w.handlers.Produce(ctx, rc, r)
 	case int16(kmsg.Fetch):
 		w.handlers.Fetch(ctx, rc, r)
+	case int16(kmsg.ApiVersions), int16(kmsg.Metadata):
+		identify(r)
 	default:
 		r.Close(errors.New("unsupported API"))
 	}

@@ -26,8 +26,8 @@ type Handlers struct {
 	Sessions    *fetchsession.Cache
 	Shares      *share.Service
 	ProducerIDs *ProducerIDs
-	// Reconnector, if not nil, closes client connections after a frozen broker has been fenced.
-	Reconnector *Reconnector
+	// Refresher, if not nil, prompts clients to refresh their metadata after a frozen broker has been fenced.
+	Refresher *Refresher
 	// Inspector returns the schema ID validator. It is called only for topics that have schema validation enabled.
 	Inspector func() (validation.Inspector, error)
 	// FetchMaxBytes is the value of fetch.max.bytes.

@@ -94,7 +94,7 @@ func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.R
 		return
 	}
 	if p.req.Acks != 0 {
-		h.Reconnector.closeAfterResponse(r.Conn)
+		h.Refresher.promptProducer(r.Conn)
 	}
 	p.verify(ctx)
 }

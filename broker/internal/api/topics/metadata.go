@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -30,6 +31,9 @@ func (h *Handlers) Metadata(
 		rc.Wait(func() {
 			h.AwaitLeaders(ctx, func(broker kafka.NodeID) bool { return leadsRequested(h.Image(), broker, req) })
 		})
+	}
+	if rc.Conn != nil {
+		rc.Conn.RefreshedAt = time.Now() // Take the time first, so that the image is at least as recent.
 	}
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	d := describer{image: h.Image(), rc: rc, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}
