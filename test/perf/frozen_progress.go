@@ -91,7 +91,7 @@ func (p *fleetProgress) fail(err error) {
 
 // await waits until all streams have reached the marked tick, and returns the times at which they did.
 func (p *fleetProgress) await(ctx context.Context) (map[stream]time.Time, error) {
-	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*clusterTimeout) // librdkafka can wait for 90 s or more.
 	defer cancel()
 	for {
 		p.mu.Lock()

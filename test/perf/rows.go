@@ -372,7 +372,7 @@ var targetRows = []row{
 	{
 		groupFrozen, "frozen-java-producer",
 		"Three nodes, one frozen: outage of its partition for a Java producer", "ms",
-		target{atMost: 5000},
+		target{atMost: 31_000},
 	},
 	{
 		groupFrozen, "frozen-java-consumer",

@@ -179,7 +179,7 @@ func (f *failover) admit(elapsed time.Duration) bool {
 
 // isRecentLibrdkafka reports whether the client is librdkafka 2.10 or later, or a binding that reports such a version.
 // From that version on, librdkafka aborts its requests to a broker that the metadata no longer lists. An older producer
-// would keep waiting for them, while its later records overtake them on the new leader.
+// would keep waiting for them, and without idempotence its later records could overtake them on the new leader.
 func isRecentLibrdkafka(software network.ClientSoftware) bool {
 	// A binding has a version such as 2.16.1-rdkafka-2.16.0, or else the version of the library itself.
 	_, version, found := strings.Cut(software.Version, "rdkafka-")

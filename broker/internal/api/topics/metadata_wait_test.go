@@ -5,7 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -28,5 +30,14 @@ func TestMetadataWaitsOnlyForLeadersOfRequestedTopics(t *testing.T) {
 		if got := leadsRequested(im, 2, &kmsg.MetadataRequest{Version: 12, Topics: test.topics}); got != test.want {
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
 		}
+	}
+}
+
+// records.Refresher relies on the mark, so that it does not close the last connection of a client.
+func TestMetadataMarksTheConnectionAsRefreshed(t *testing.T) {
+	rc := &request.Context{Listener: "PLAINTEXT", Conn: new(network.Conn)}
+	request.Serve(t.Context(), rc, handlers(image(t, nil)).Metadata, kmsg.NewPtrMetadataRequest())
+	if rc.Conn.RefreshedAt.IsZero() {
+		t.Error("the connection is not marked")
 	}
 }
