@@ -72,6 +72,9 @@ func (s *suite) measureFrozenOf(ctx context.Context, kind string, round int) (er
 	if err := c.createTopic(ctx, producedTopic); err != nil {
 		return err
 	}
+	if err := c.restoreLeaders(ctx); err != nil { // Apache Kafka takes a while to open the new partitions.
+		return fmt.Errorf("wait for the topics: %w", err)
+	}
 	clients, err := s.startFleet(ctx, c)
 	defer clients.stop()
 	if err != nil {

@@ -17,7 +17,8 @@ func TestOutageEndsWithTheMarkedTick(t *testing.T) {
 		p.observe(producer, tick, time.Unix(int64(second), 0))
 		p.observe(consumer, tick, time.Unix(int64(second), 0))
 	}
-	if produced, consumed := p.reachedAt[producer].Unix(), p.reachedAt[consumer].Unix(); produced != 2 || consumed != 1 {
+	produced, consumed := p.reachedAt[producer].Unix(), p.reachedAt[consumer].Unix()
+	if produced != 2 || consumed != 1 {
 		t.Errorf("the producer has recovered after %d s and the consumer after %d s, want 2 and 1", produced, consumed)
 	}
 }

@@ -146,13 +146,13 @@ func TestConsumersArePromptedOnceAfterAFailover(t *testing.T) {
 		sessionless, follower       bool
 		wantSessionReset, wantClose bool
 	}{
-		"Java":                       {software: javaSoftware, version: newestFetch, wantSessionReset: true},
-		"Java without topic IDs":     {software: javaSoftware, version: fetchTopicIDs - 1},
-		"a Kafka broker":             {software: javaSoftware, version: newestFetch, follower: true},
-		"franz-go":                   {software: franzGoSoftware, version: newestFetch, wantSessionReset: true},
-		"franz-go without a session": {software: franzGoSoftware, version: newestFetch, sessionless: true, wantClose: true},
-		"librdkafka":                 {software: librdkafkaSoftware, version: newestFetch, wantClose: true},
-		"another client":             {software: otherSoftware, version: newestFetch},
+		"Java":                   {software: javaSoftware, version: newestFetch, wantSessionReset: true},
+		"Java without topic IDs": {software: javaSoftware, version: fetchTopicIDs - 1},
+		"a Kafka broker":         {software: javaSoftware, version: newestFetch, follower: true},
+		"franz-go":               {software: franzGoSoftware, version: newestFetch, wantSessionReset: true},
+		"sessionless franz-go":   {software: franzGoSoftware, version: newestFetch, sessionless: true, wantClose: true},
+		"librdkafka":             {software: librdkafkaSoftware, version: newestFetch, wantClose: true},
+		"another client":         {software: otherSoftware, version: newestFetch},
 	} {
 		withRefresher(t, name, func(t *testing.T, w refreshFixture) {
 			c := w.dialAs(test.software)
