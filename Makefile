@@ -274,7 +274,12 @@ schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on A
 # Some benchmark groups need further downloads or binaries.
 BENCH_NEEDS := $(if $(filter scale -all,$(BENCH)),bin/moldau-$(SCALE_BASELINE)) \
   $(if $(filter streams -all,$(BENCH)),bin/streams/complete) \
-  $(if $(filter connect -all,$(BENCH)),$(ALL_SERVERS) bin/connect/debezium/complete)
+  $(if $(filter connect -all,$(BENCH)),$(ALL_SERVERS) bin/connect/debezium/complete) \
+  $(if $(filter frozen -all,$(BENCH)),bin/clients/python/complete)
+
+bin/clients/python/complete: test/interop/clients/python/requirements.txt
+	test/interop/clients/run install python
+	@touch $@
 
 # BENCH holds flags of the runner and the names of benchmark groups (default: those of the performance page).
 # ROUNDS is the number of repetitions.

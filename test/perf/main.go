@@ -33,6 +33,7 @@ type options struct {
 	streams                    streamsOptions
 	sql                        sqlOptions
 	scale                      scaleOptions
+	frozen                     frozenOptions
 }
 
 func main() {
@@ -133,6 +134,7 @@ func parse(args []string) (options, error) {
 	o.streams.addFlags(flags)
 	o.sql.addFlags(flags)
 	o.scale.addFlags(flags)
+	o.frozen.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
