@@ -208,7 +208,8 @@ func (sm *simulation) startController() {
 func (sm *simulation) build(brokers int) {
 	sm.brokers = make([]*broker, brokers)
 	for i := range sm.brokers {
-		sm.start(kafka.NodeID(i+1), &disk{directoryID: sm.newUUID(), logs: map[int]*log{}, cleanEpoch: -1, lostEpoch: -1})
+		empty := &disk{directoryID: sm.newUUID(), logs: map[int]*log{}, cleanEpoch: -1, lostEpoch: -1}
+		sm.start(kafka.NodeID(i+1), empty)
 	}
 	sm.await(sm.checkInSync)
 	topic := func(name string, partitions int32, unclean bool) kmsg.CreateTopicsRequestTopic {
