@@ -34,9 +34,16 @@ func (im *Image) StopAdmission() *StopAdmission {
 	return a
 }
 
-// LaggingReplicas returns the partitions in which a broker has yet to join the ISR. It leaves out the replicas that
-// cannot catch up, because the partition has no leader or the log directory is offline. It also leaves out the replicas
-// that a reassignment adds or removes, because the partition does not depend on them.
+// IsLagging reports whether a broker has a replica that has yet to join the ISR. It returns false if the replica cannot
+// catch up, because the partition has no leader or the log directory is offline. It also returns false if a
+// reassignment adds or removes the replica, because the partition does not depend on it.
+func (p *Partition) IsLagging(b *Broker) bool {
+	dir, isReplica := p.Directory(b.ID)
+	return isReplica && !slices.Contains(p.ISR, b.ID) && p.Leader != kafka.NoNode && b.HasOnlineDirectory(dir) &&
+		!slices.Contains(p.AddingReplicas, b.ID) && !slices.Contains(p.RemovingReplicas, b.ID)
+}
+
+// LaggingReplicas returns the partitions for which Partition.IsLagging is true. It reads all partitions.
 func (im *Image) LaggingReplicas(id kafka.NodeID) iter.Seq[kafka.TopicPartition] {
 	return func(yield func(kafka.TopicPartition) bool) {
 		b := im.Broker(id)
@@ -45,11 +52,7 @@ func (im *Image) LaggingReplicas(id kafka.NodeID) iter.Seq[kafka.TopicPartition]
 		}
 		for topic := range im.Topics() {
 			for index, p := range topic.Partitions() {
-				dir, isReplica := p.Directory(id)
-				lags := isReplica && !slices.Contains(p.ISR, id) && p.Leader != kafka.NoNode &&
-					b.HasOnlineDirectory(dir) &&
-					!slices.Contains(p.AddingReplicas, id) && !slices.Contains(p.RemovingReplicas, id)
-				if lags && !yield(kafka.TopicPartition{Topic: topic.Name, Partition: index}) {
+				if p.IsLagging(b) && !yield(kafka.TopicPartition{Topic: topic.Name, Partition: index}) {
 					return
 				}
 			}

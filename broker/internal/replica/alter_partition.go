@@ -52,7 +52,7 @@ func (m *Manager) runISRUpdates(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-shrink.C:
-			m.shrinkISRs()
+			m.runCheck(isrCheck, (*Replica).checkISR)
 			continue
 		case <-m.isr.wake:
 		}
@@ -66,48 +66,25 @@ func (m *Manager) runISRUpdates(ctx context.Context) error {
 	}
 }
 
-// shrinkISRs runs the periodic check of the replicas that have been active since the previous check, or that were not
-// settled then. An idle replica therefore costs no CPU time.
-func (m *Manager) shrinkISRs() {
-	now := m.now()
-	for r := range m.unsettled.take() {
-		r.checkISR(now)
-	}
-}
-
-// scheduleCheck includes the replica in the next periodic check. Call it after a change of the log or of the
-// replication state.
-func (r *Replica) scheduleCheck() {
-	if !r.checkScheduled.Load() && !r.checkScheduled.Swap(true) {
-		r.manager.unsettled.put(struct{}{}, r)
-	}
-}
-
 // checkISR proposes to remove lagging followers from the ISR, and resends an ISR change that the controller has not
-// confirmed.
+// confirmed. It reports whether the replica must be checked again even if it does not change.
 //
 // It also wakes the waiting Fetch requests if the log start offset has advanced. Log retention advances that offset
 // without waking any requests.
-func (r *Replica) checkISR(now time.Time) {
-	// Recompute the high watermark. It may have been waiting for a follower to join the ISR, and that wait may have
-	// timed out.
-	r.advanceHighWatermark()
-	// Clear the flag before reading the state, so that a concurrent change is seen either now or by the next check.
-	r.checkScheduled.Store(false)
+func (r *Replica) checkISR() (again bool) {
+	now := r.manager.now()
 	r.mu.Lock()
 	end, start := r.Log().LogEndOffset(), r.Log().LogStartOffset()
 	r.manager.isr.add(r, r.core.Pending())
 	r.manager.isr.add(r, r.core.ProposeShrink(end, r.limits(), now))
 	r.manager.isr.add(r, r.core.ProposeRecovered())
-	settled, moved := r.core.IsSettled(end, now), start != r.lastLogStart
+	settled, moved := r.core.IsSettled(end), start != r.lastLogStart
 	r.lastLogStart = start
 	r.mu.Unlock()
-	if !settled {
-		r.scheduleCheck()
-	}
 	if moved {
 		r.wakeFetches()
 	}
+	return !settled
 }
 
 // sendAlterPartition sends all changes in one request and applies the response. If the whole request fails, it queues
@@ -219,7 +196,7 @@ func (r *Replica) completeISRChange(
 	default:
 		// The controller may have applied the ISR change although its response was lost. It then rejects the retry
 		// because the partition epoch is stale. Keep the change pending until new metadata shows the outcome. Until
-		// then, shrinkISRs resends it.
+		// then, checkISR resends it.
 	}
 	completed := r.core.Pending() != change
 	r.mu.Unlock()

@@ -41,6 +41,8 @@
 //
 // The comment on Fetch describes how fetches wait, with and without a session.
 //
+// Periodic work visits only the replicas that have changed (see periodicCheck).
+//
 // # Locking
 //
 // Manager.mu or Replica.writeMu is acquired before Replica.mu. replicaFetcher.mu is held only for in-memory work, and

@@ -145,7 +145,7 @@ func TestPeriodicCheckSkipsIdleReplicas(t *testing.T) {
 		isCheckedLater := func() bool {
 			time.Sleep(fx.m.options.ReplicaLagTimeMax / 2)
 			synctest.Wait()
-			return r.checkScheduled.Load()
+			return r.scheduled.Load()&(1<<isrCheck) != 0
 		}
 		fx.follow(2, 0)
 		fx.follow(3, 0)

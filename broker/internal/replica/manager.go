@@ -66,8 +66,7 @@ type Manager struct {
 	fetches  *purgatory.Purgatory[any] // The purgatory's keys are of type *Replica or *fetchsession.Session.
 	deletes  *purgatory.Purgatory[*Replica]
 	isr      isrChanges
-	// unsettled holds the replicas that the next periodic check visits.
-	unsettled *workQueue[struct{}]
+	checks   checkLists
 
 	failedISRUpdates atomic.Int64
 
@@ -91,7 +90,6 @@ func New(options Options) *Manager {
 		deletes:  purgatory.New[*Replica]("DeleteRecords"),
 		isr:      isrChanges{newWorkQueue[*partition.ISRChange]()},
 
-		unsettled:   newWorkQueue[struct{}](),
 		assignments: newDirAssignments(),
 		offline:     newOfflinePartitions(),
 		lossless:    losslessMarks{newWorkQueue[struct{}]()},

@@ -36,8 +36,8 @@ type Replica struct {
 	// catchUps holds the progress of the replicas that a move of the controller is adding, by broker. It is nil if
 	// there is no such move. The map is never modified.
 	catchUps atomic.Pointer[map[kafka.NodeID]*catchUp]
-	// checkScheduled is true if the replica is in Manager.unsettled, or is being checked.
-	checkScheduled atomic.Bool
+	// scheduled has one bit for each periodicCheck whose next run visits the replica.
+	scheduled atomic.Uint32
 	// sessions holds the fetch sessions to wake when the replica changes.
 	sessions fetchsession.Watchers
 	readers  fetchstats.Table
@@ -73,7 +73,7 @@ func (r *Replica) Log() *storage.Log { return r.log.Load() }
 func (r *Replica) writeLog(change func(*storage.Log) error) error {
 	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
-	defer r.scheduleCheck() // The change may advance the log start offset.
+	defer r.scheduleChecks() // The change may advance the log start offset.
 	return change(r.Log())
 }
 
@@ -115,7 +115,6 @@ func (r *Replica) advanceHighWatermark() {
 // the high watermark advanced. sole is true if the partition has no followers. In that case, only consumers can be
 // waiting, and they must be woken only if moved is true.
 func (r *Replica) moveHighWatermark() (moved, sole bool) {
-	r.scheduleCheck()
 	now := r.manager.now()
 	// Hold the lock until the high watermark is set. Otherwise a leader that has become a follower and truncated its
 	// log could set a high watermark computed from its old state.
@@ -127,6 +126,7 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	}
 	listeners, sole := r.listeners, r.core.IsSoleLeader()
 	r.mu.RUnlock()
+	r.scheduleChecks()
 	if highWatermark == before {
 		return false, sole
 	}

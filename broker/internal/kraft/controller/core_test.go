@@ -390,6 +390,7 @@ func showStruct(v reflect.Value) string {
 			parts = append(parts, showError(int16(f.Int()), nil))
 		case name == "Configs" && f.Len() > 5:
 			parts = append(parts, fmt.Sprintf("Configs:%d", f.Len()))
+		case v.Type() == reflect.TypeFor[metadata.Partition]() && name != "ISR" && showValue(f) == "[]":
 		case f.Kind() == reflect.Slice && f.IsNil(), f.Kind() != reflect.Slice && f.IsZero():
 		default:
 			parts = append(parts, name+":"+showValue(f))

@@ -60,11 +60,12 @@ func (c *CatchUp) checkReplicas(image *metadata.Image) error {
 	if c.DamagedLogs == nil {
 		return nil
 	}
-	damaged := c.DamagedLogs()
+	damaged, b := c.DamagedLogs(), image.Broker(c.NodeID)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lagging = slices.DeleteFunc(c.lagging, func(tp kafka.TopicPartition) bool {
-		return damaged[tp] || !c.stillLags(image, tp)
+		p := image.Partition(tp)
+		return damaged[tp] || b == nil || p == nil || !p.IsLagging(b)
 	})
 	if len(c.lagging) == 0 {
 		c.lagging = slices.DeleteFunc(slices.Collect(image.LaggingReplicas(c.NodeID)),
@@ -78,16 +79,6 @@ func (c *CatchUp) checkReplicas(image *metadata.Image) error {
 	default:
 		return fmt.Errorf("%d partitions are not in sync yet, such as %v", n, c.lagging[0])
 	}
-}
-
-// stillLags reports whether a scan would certainly find the partition again.
-func (c *CatchUp) stillLags(image *metadata.Image, tp kafka.TopicPartition) bool {
-	b, p := image.Broker(c.NodeID), image.Partition(tp)
-	if b == nil || p == nil || p.Leader == kafka.NoNode || p.IsReassigning() || slices.Contains(p.ISR, c.NodeID) {
-		return false
-	}
-	dir, isReplica := p.Directory(c.NodeID)
-	return isReplica && b.HasOnlineDirectory(dir)
 }
 
 // Run logs the progress until the node has caught up, and ends the catch-up when the timeout has passed. It always

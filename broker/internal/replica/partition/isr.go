@@ -202,15 +202,11 @@ func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now tim
 	return p.propose(isr)
 }
 
-// IsSettled reports whether the passing of time alone can change neither the ISR nor the high watermark. That is the
-// case on a follower. On the leader, all in-sync followers must have all records, and no change may be under way.
-func (p *Partition) IsSettled(leaderEnd kafka.Offset, now time.Time) bool {
-	if p.role != leader {
-		return true
-	}
-	return p.pending == nil && !p.registration.Recovering && !slices.ContainsFunc(p.followers, func(f follower) bool {
-		return now.Before(f.joinDeadline) || p.InISR(f.id) && f.logEndOffset != leaderEnd
-	})
+// IsSettled reports whether the passing of time alone cannot call for an ISR change. That is the case on a follower. On
+// the leader, all in-sync followers must have all records, and no change may be under way.
+func (p *Partition) IsSettled(leaderEnd kafka.Offset) bool {
+	lags := func(f follower) bool { return p.InISR(f.id) && f.logEndOffset != leaderEnd }
+	return p.role != leader || p.pending == nil && !p.registration.Recovering && !slices.ContainsFunc(p.followers, lags)
 }
 
 // ProposeRecovered proposes to end the leader recovery after an unclean election. The leader's log is authoritative as
