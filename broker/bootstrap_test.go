@@ -42,6 +42,10 @@ type virtualNode struct {
 func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtualNode {
 	network := simnet.New()
 	network.SetLatency(time.Millisecond)
+	return newVirtualNodesOn(t, network, n, properties)
+}
+
+func newVirtualNodesOn(t *testing.T, network *simnet.Network, n int, properties map[string]string) []*virtualNode {
 	var nodes []*virtualNode
 	for id := 1; id <= n; id++ {
 		host := network.Host(fmt.Sprint("node", id))

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -204,9 +203,7 @@ func (g *Gateway) Handler() http.Handler {
 	handleHealth("GET /readyz", (*health.Monitor).Readiness)
 	handleMetrics("GET /metrics", g.serveMetrics)
 	if g.config.HTTPPprof {
-		for path, serve := range map[string]http.HandlerFunc{
-			"": pprof.Index, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
-		} {
+		for path, serve := range profileHandlers() {
 			handleMetrics("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
 				// Extend the HTTP write deadline, because profiling can take a long time. Ignore the error, which only
 				// means that the ResponseWriter does not support deadlines.
