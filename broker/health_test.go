@@ -3,12 +3,14 @@ package broker
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -173,6 +175,32 @@ func TestPprofIsDisabledUnlessConfigured(t *testing.T) {
 		if status != want {
 			t.Errorf("moldau.http.pprof=%s: status %d, want %d", setting, status, want)
 		}
+	}
+}
+
+func TestPprofSamplesLocksOnlyDuringARequest(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "moldau.http.listener=localhost:0", "moldau.http.pprof=true")
+	url := "http://" + n.HTTPAddr().String() + "/debug/pprof/"
+	before := runtime.SetMutexProfileFraction(-1)
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	requests.Go(func() {
+		req := must.Get(http.NewRequestWithContext(ctx, http.MethodGet, url+"mutex?seconds=200", nil))
+		if resp, err := http.DefaultClient.Do(req); err == nil {
+			_ = resp.Body.Close()
+		}
+	})
+	must.Eventually(t, "sampling is on", func() bool { return runtime.SetMutexProfileFraction(-1) == 1 })
+	if status, _, _ := get(t, url+"mutex", ""); status != http.StatusConflict {
+		t.Errorf("a concurrent request: status %d, want 409", status)
+	}
+	cancel()
+	must.Eventually(t, "sampling is off", func() bool { return runtime.SetMutexProfileFraction(-1) == before })
+	if status, body, _ := get(t, url+"block?seconds=1&debug=1", ""); status != http.StatusOK || body == "" {
+		t.Errorf("the block profile: status %d with %d bytes", status, len(body))
 	}
 }
 

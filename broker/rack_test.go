@@ -33,7 +33,10 @@ func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 	consumer := c.client(kgo.ConsumeTopics("events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.Rack(fmt.Sprint("rack-", near+1)),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.RecheckPreferredReplicaInterval(time.Second))
-	bytesOut := func(index int) int64 { return c.nodes[index].broker.replicas.StatsFor("events").BytesOut.Load() }
+	bytesOut := func(index int) int64 {
+		byName, _ := c.nodes[index].broker.replicas.TopicStats()
+		return byName["events"].BytesOut.Load()
+	}
 	consume := func() {
 		t.Helper()
 		for i := range 10 {

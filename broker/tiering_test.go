@@ -310,7 +310,8 @@ func TestNewFollowerStartsFromTheTierAndTakesOver(t *testing.T) {
 	before := c.nodes[0].firstLog("events").ActiveProducers()
 	move(2)
 	log := c.nodes[1].firstLog("events")
-	if copied := c.nodes[1].broker.replicas.StatsFor("events").ReplicationBytesIn.Load(); copied > 200_000 {
+	stats, _ := c.nodes[1].broker.replicas.TopicStats()
+	if copied := stats["events"].ReplicationBytesIn.Load(); copied > 200_000 {
 		t.Errorf("the follower copied %d bytes, which is more than the leader had on disk", copied)
 	}
 	if after := log.ActiveProducers(); len(before) != 2 || !slices.Equal(after, before) {

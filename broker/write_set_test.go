@@ -37,8 +37,10 @@ type writeRecorder struct {
 	writeLocked writeSet
 	visited     map[visit]bool
 	variables   []variable
-	restore     []func()
-	written     writeSet
+	// perCPU holds the values that belong to one CPU. They do not count, even if a pointer from elsewhere leads to them.
+	perCPU  []reflect.Value
+	restore []func()
+	written writeSet
 }
 
 type visit struct {
@@ -63,6 +65,11 @@ func recordWrites(root any, earlier writeSet, run func(compare func())) writeSet
 	}()
 	run(r.compare)
 	r.compare()
+	for _, v := range r.perCPU {
+		maps.DeleteFunc(r.written, func(address unsafe.Pointer, _ string) bool {
+			return uintptr(address)-v.UnsafeAddr() < v.Type().Size()
+		})
+	}
 	return r.written
 }
 
@@ -132,8 +139,8 @@ func (r *writeRecorder) walkStruct(v reflect.Value, name string) {
 	t := v.Type()
 	pkg := t.PkgPath()
 	switch {
-	case strings.HasSuffix(pkg, "/percpu"):
-		// Each CPU writes its own copy.
+	case strings.HasSuffix(pkg, "/percpu") && strings.HasPrefix(t.Name(), "padded["), t == reflect.TypeFor[sync.Pool]():
+		r.perCPU = append(r.perCPU, v)
 	case strings.HasSuffix(pkg, "/memfs"), strings.HasSuffix(pkg, "/simnet"):
 		// These packages stand in for the kernel.
 	case pkg == "" || strings.HasPrefix(pkg, "moldau.dev/"):

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/kafka"
@@ -110,7 +111,7 @@ type runtime[S Shard[R], R any] struct {
 	image atomic.Pointer[metadata.Image]
 
 	mu struct {
-		sync.Mutex
+		percpu.RWMutex
 		partitions map[kafka.TopicPartition]*partition[S, R]
 		closed     bool
 		loaders    sync.WaitGroup
@@ -248,8 +249,7 @@ func (rt *runtime[S, R]) topicPartition(id int32) kafka.TopicPartition {
 }
 
 func (rt *runtime[S, R]) Partitions() []kafka.TopicPartition {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
+	defer rt.mu.RLock().RUnlock()
 	tps := make([]kafka.TopicPartition, 0, len(rt.mu.partitions))
 	for tp := range rt.mu.partitions {
 		tps = append(tps, tp)
@@ -325,8 +325,7 @@ func Wait(ctx context.Context, submit func(done func(error))) error {
 }
 
 func (rt *runtime[S, R]) partition(tp kafka.TopicPartition) *partition[S, R] {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
+	defer rt.mu.RLock().RUnlock()
 	return rt.mu.partitions[tp]
 }
 

@@ -71,7 +71,7 @@ func TestRequestPhaseTimesAddUpToTotal(t *testing.T) {
 	times := requestTimes
 	times.Waited = 30 * time.Microsecond
 	s.RequestDone(nil, times)
-	a := s.api(0)
+	a := s.sum(0)
 	sum := 0.0
 	for _, h := range []float64{
 		a.local.Snapshot().Sum, a.remote.Snapshot().Sum, a.responseQueue.Snapshot().Sum, a.responseSend.Snapshot().Sum,

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	counts "moldau.dev/moldau/broker/internal/base/histogram"
+	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -27,12 +28,12 @@ const (
 // RequestStats counts requests by API. It is safe for concurrent use, and takes
 // no lock. The zero value is ready to use.
 type RequestStats struct {
-	apis [fetchFollower + 1]atomic.Pointer[apiStats]
+	apis percpu.Values[[fetchFollower + 1]atomic.Pointer[apiStats]]
 	// plans caches the positions of the error code fields in each API's response type.
 	plans [kmsg.MaxKey + 1]atomic.Pointer[errorPlan]
 }
 
-// apiStats holds the counters of one API. It is allocated at the first request.
+// apiStats holds the counters of one API on one CPU. It is allocated at the first request.
 type apiStats struct {
 	versions                    [maxVersion + 1]atomic.Uint64
 	total, local, remote        counts.Durations
@@ -43,12 +44,37 @@ type apiStats struct {
 	errors [maxCode + 2]atomic.Uint64
 }
 
+// api returns the counters of an API on the caller's CPU.
 func (s *RequestStats) api(i int) *apiStats {
-	if a := s.apis[i].Load(); a != nil {
-		return a
+	a := &s.apis.Local()[i]
+	if a.Load() == nil {
+		a.CompareAndSwap(nil, new(apiStats))
 	}
-	s.apis[i].CompareAndSwap(nil, new(apiStats))
-	return s.apis[i].Load()
+	return a.Load()
+}
+
+// sum returns the counters of an API on all CPUs together, or nil if the API has received no request.
+func (s *RequestStats) sum(i int) (sum *apiStats) {
+	for apis := range s.apis.All() {
+		a := apis[i].Load()
+		if a == nil {
+			continue
+		}
+		if sum == nil {
+			sum = new(apiStats)
+		}
+		counts.AddCounts(sum.versions[:], a.versions[:])
+		counts.AddCounts(sum.errors[:], a.errors[:])
+		sum.total.Add(&a.total)
+		sum.local.Add(&a.local)
+		sum.remote.Add(&a.remote)
+		sum.responseQueue.Add(&a.responseQueue)
+		sum.responseSend.Add(&a.responseSend)
+		sum.throttle.Add(&a.throttle)
+		sum.requestBytes.Add(&a.requestBytes)
+		sum.responseBytes.Add(&a.responseBytes)
+	}
+	return sum
 }
 
 // apiIndex returns the index of an API in RequestStats.apis. ok is false for an unknown API key.
@@ -129,8 +155,8 @@ func requestName(i int) string {
 func (s *RequestStats) write(e *exposition) {
 	var names []string
 	var apis []*apiStats
-	for i := range s.apis {
-		if a := s.apis[i].Load(); a != nil {
+	for i := range fetchFollower + 1 {
+		if a := s.sum(i); a != nil {
 			names, apis = append(names, requestName(i)), append(apis, a)
 		}
 	}

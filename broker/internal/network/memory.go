@@ -1,8 +1,12 @@
 package network
 
 import (
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"moldau.dev/moldau/broker/internal/base/percpu"
 )
 
 // requestMemory enforces queued.max.request.bytes for the frames of all connections. A frame is charged as its bytes
@@ -13,12 +17,19 @@ import (
 // additional eighth of the limit, so that large frames cannot starve them. One partially received frame at a time may
 // exceed the limit, because partial frames could otherwise deadlock.
 //
+// Far below the limit, requests take no lock. Each CPU then counts up to slack bytes of each kind on its own, and all
+// CPUs together can hide at most a quarter of the limit. Above three quarters of the limit, slack is 0, and every
+// request uses the exact total under the lock.
+//
 // Differs from Kafka: queued.max.request.bytes counts the bytes of a request as they arrive. Kafka counts the announced
 // size, so a few clients that announce large requests and send nothing can block all other clients.
 type requestMemory struct {
 	// onPressure is called when request memory becomes exhausted, that is, when the first connection starts to wait for
 	// it. It is called with mu held.
 	onPressure func()
+	// unsettled holds the changes of small and large that each CPU has made without the lock. slack is their limit.
+	unsettled percpu.Values[struct{ small, large atomic.Int64 }]
+	slack     atomic.Int64
 
 	mu  sync.Mutex // mu guards the fields below.
 	max int64      // max is the limit in bytes, or 0 for no limit.
@@ -40,10 +51,48 @@ func (m *requestMemory) init(limit int64, onPressure func()) {
 }
 
 func (m *requestMemory) setMax(limit int64) {
-	m.mu.Lock()
+	m.lock()
 	m.max = max(0, limit)
 	m.wakeLocked()
+	m.unlock()
+}
+
+// lock acquires mu, and makes small and large exact.
+func (m *requestMemory) lock() {
+	m.mu.Lock()
+	m.slack.Store(0)
+	for cpu := range m.unsettled.All() {
+		if cpu.small.Load() != 0 {
+			m.small += cpu.small.Swap(0)
+		}
+		if cpu.large.Load() != 0 {
+			m.large += cpu.large.Swap(0)
+		}
+	}
+}
+
+// unlock releases mu. It lets the CPUs count on their own unless a release of memory may have to wake a connection.
+func (m *requestMemory) unlock() {
+	switch {
+	case len(m.waiting) > 0 || m.overdraft != nil:
+	case m.max == 0:
+		m.slack.Store(math.MaxInt64)
+	case m.small+m.large < m.max/4*3:
+		m.slack.Store(m.max / 8 / int64(m.unsettled.Len()))
+	}
 	m.mu.Unlock()
+}
+
+// local returns the caller's CPU's unsettled change of small or large.
+func (m *requestMemory) local(small bool) *atomic.Int64 {
+	if small {
+		return &m.unsettled.Local().small
+	}
+	return &m.unsettled.Local().large
+}
+
+func (m *requestMemory) isWithinSlack(unsettled int64) bool {
+	return max(unsettled, -unsettled) < m.slack.Load()
 }
 
 // smallFrame is the number of bytes that the server initially reserves for a request on a new connection. A request up
@@ -74,8 +123,13 @@ func (m *requestMemory) grow(c *Conn, n int64) bool {
 // set, it succeeds only if the callback allowed returns true. The callback runs with mu held. After a failure, the
 // connection waits until memory is released.
 func (m *requestMemory) reserve(c *Conn, n int64, allowed func() bool, small bool) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	if local := m.local(small); m.isWithinSlack(local.Load() + n) {
+		local.Add(n)
+		c.frameBytes.Add(n)
+		return true
+	}
+	m.lock()
+	defer m.unlock()
 	if m.max > 0 && !allowed() {
 		if len(m.waiting) == 0 {
 			m.onPressure()
@@ -100,13 +154,17 @@ func (m *requestMemory) addLocked(n int64, small bool) {
 // release frees the n bytes of memory that were reserved for one request.
 func (m *requestMemory) release(c *Conn, n int64) {
 	c.frameBytes.Add(-n)
-	m.mu.Lock()
-	m.addLocked(-n, n < smallFrame)
+	// A connection that starts to wait cannot overlook this release. The count changes before slack is read here, and
+	// lock clears slack before it reads the counts, so at least one side sees the other's write.
+	if m.isWithinSlack(m.local(n < smallFrame).Add(-n)) {
+		return
+	}
+	m.lock()
 	if m.overdraft == c {
 		m.overdraft = nil
 	}
 	m.wakeLocked()
-	m.mu.Unlock()
+	m.unlock()
 }
 
 func (m *requestMemory) wakeLocked() {

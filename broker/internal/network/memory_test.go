@@ -166,3 +166,29 @@ func TestClientsThatStopReadingAreDisconnectedUnderMemoryPressure(t *testing.T) 
 		}
 	})
 }
+
+// The CPUs count without the lock while memory is plentiful. That must not let them exceed the limit.
+func TestUnsettledMemoryCountsTowardsTheLimit(t *testing.T) {
+	const limit, frame = 1 << 24, 2 * smallFrame
+	var m requestMemory
+	m.init(limit, func() {})
+	c := new(Conn)
+	c.runState.Store(stateRunning)
+	admitted := 0
+	for admitted <= limit/frame && m.begin(c, frame) {
+		admitted++
+	}
+	if used, _ := m.usage(); admitted != limit/frame || used != limit {
+		t.Fatalf("admitted %d frames with %d bytes, want %d", admitted, used, limit/frame)
+	}
+	m.release(c, frame)
+	if c.runState.Load() != stateNotified || !m.begin(c, frame) {
+		t.Fatal("a release did not let the waiting connection continue")
+	}
+	for range admitted {
+		m.release(c, frame)
+	}
+	if used, _ := m.usage(); used != 0 || m.slack.Load() == 0 {
+		t.Errorf("after all releases, %d bytes are in use and the slack is %d", used, m.slack.Load())
+	}
+}

@@ -32,7 +32,7 @@ func (s *Server) Stats() Stats {
 }
 
 func (m *requestMemory) usage() (used, limit int64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	m.lock()
+	defer m.unlock()
 	return m.small + m.large, m.max
 }

@@ -7,6 +7,7 @@
 // Invariants:
 //
 //   - If no quota of a kind is set, checking that kind costs one atomic load.
+//   - Requests share a lock only if they share a quota.
 //   - Usage is tracked only for clients that have a quota.
 //   - The number of tracked clients is bounded, regardless of the client IDs that clients choose.
 //

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quota/rate"
 )
@@ -39,13 +40,16 @@ type ledger struct {
 	logger  *slog.Logger
 	bounds  atomic.Pointer[rate.Bounds] // bounds holds the configured quotas of one kind, or is nil if none is set.
 
-	mu       sync.Mutex // mu guards the following fields and the accounts. No other lock is acquired while it is held.
+	waited atomic.Int64 // waited is the total throttle time in nanoseconds.
+
+	mu       percpu.RWMutex // mu guards the following fields. It is acquired before account.mu.
 	accounts map[rate.Client]*account
 	sweptAt  time.Time
-	waited   time.Duration
 }
 
 type account struct {
+	// mu guards all fields. Its holder must read the clock under it, because a Rate resets when time goes backward.
+	mu     sync.Mutex
 	bound  float64 // bound is the quota that was configured when usage was last recorded in this account.
 	used   *rate.Rate
 	bucket rate.Bucket
@@ -107,14 +111,13 @@ func (l *ledger) charge(c rate.Client, use func(a *account, now time.Time) time.
 	if !ok {
 		return 0
 	}
-	sharers = truncateClient(sharers)
-	l.mu.Lock()
-	now := time.Now() // Read the clock under the lock, because a Rate resets when time goes backward.
-	a := l.accountLocked(sharers, now)
+	a := l.account(truncateClient(sharers))
+	a.mu.Lock()
+	now := time.Now()
 	a.bound = bound
 	wait := (use(a, now) + time.Millisecond - 1).Truncate(time.Millisecond)
 	shouldLog := wait > 0 && l.recordThrottleLocked(a, now, wait)
-	l.mu.Unlock()
+	a.mu.Unlock()
 	if shouldLog {
 		l.logThrottle(truncateClient(c), entity, bound, wait)
 	}
@@ -128,17 +131,22 @@ func truncateClient(c rate.Client) rate.Client {
 	return rate.Client{User: short(c.User), ClientID: short(c.ClientID)}
 }
 
-func (l *ledger) accountLocked(c rate.Client, now time.Time) *account {
-	if a := l.accounts[c]; a != nil {
+// account returns the account of a client, and creates it if necessary. A concurrent sweep can remove the account if it
+// has no usage yet. The one request that the caller then charges to it is forgotten.
+func (l *ledger) account(c rate.Client) *account {
+	reading := l.mu.RLock()
+	a := l.accounts[c]
+	if a == nil && time.Since(l.sweptAt) < sweepInterval {
+		a = l.accounts[l.ownerLocked(c)]
+	}
+	reading.RUnlock()
+	if a != nil {
 		return a
 	}
-	l.sweepLocked(now)
-	if len(l.accounts) >= maxAccounts/2 && c.ClientID != "" {
-		c.ClientID = others
-	}
-	if len(l.accounts) >= maxAccounts && l.accounts[c] == nil {
-		c = rate.Client{User: others, ClientID: others}
-	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.sweepLocked()
+	c = l.ownerLocked(c)
 	if l.accounts == nil {
 		l.accounts = map[rate.Client]*account{}
 	}
@@ -151,11 +159,22 @@ func (l *ledger) accountLocked(c rate.Client, now time.Time) *account {
 	return l.accounts[c]
 }
 
-func (l *ledger) sweepLocked(now time.Time) {
-	if now.Sub(l.sweptAt) >= sweepInterval {
-		l.sweptAt = now
+// ownerLocked returns the key of the account that a client uses. See maxAccounts.
+func (l *ledger) ownerLocked(c rate.Client) rate.Client {
+	if len(l.accounts) >= maxAccounts/2 && l.accounts[c] == nil && c.ClientID != "" {
+		c.ClientID = others
+	}
+	if len(l.accounts) >= maxAccounts && l.accounts[c] == nil {
+		c = rate.Client{User: others, ClientID: others}
+	}
+	return c
+}
+
+func (l *ledger) sweepLocked() {
+	if time.Since(l.sweptAt) >= sweepInterval {
+		l.sweptAt = time.Now()
 		maps.DeleteFunc(l.accounts, func(_ rate.Client, a *account) bool {
-			u := l.usageLocked(a, now)
+			u := l.usageOf(a)
 			return u.Share <= 0 && u.ThrottleTime == 0
 		})
 	}
@@ -169,7 +188,9 @@ func (l *ledger) recordThrottleLocked(a *account, now time.Time, wait time.Durat
 	}
 	a.waits.Record(now, 1)
 	a.waited.Record(now, wait.Milliseconds())
-	l.waited = max(l.waited+wait, 0) // The total throttle time restarts at zero if it overflows.
+	if l.waited.Add(int64(wait)) < 0 {
+		l.waited.Store(0) // The total throttle time restarts at zero if it overflows.
+	}
 	if now.Sub(a.loggedAt) < logInterval {
 		return false
 	}
@@ -208,17 +229,22 @@ func entityFlag(entityType, name string, match rate.Match) string {
 func (l *ledger) usage() (all []Usage, waited time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now := time.Now()
-	l.sweepLocked(now)
+	l.sweepLocked()
 	for c, a := range l.accounts {
-		u := l.usageLocked(a, now)
+		u := l.usageOf(a)
 		u.Client = c
 		all = append(all, u)
 	}
-	return all, l.waited
+	return all, time.Duration(l.waited.Load())
 }
 
-func (l *ledger) usageLocked(a *account, now time.Time) (u Usage) {
+func (l *ledger) usageOf(a *account) (u Usage) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.bound == 0 {
+		return u // The account is new, and its first request has yet to be charged.
+	}
+	now := time.Now()
 	if l.kind == Mutation {
 		u.Used = a.bucket.Take(now, 0, a.bound, l.windows)
 		u.Share = 1 - u.Used/(a.bound*l.windows.Total().Seconds())

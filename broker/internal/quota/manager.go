@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quota/rate"
 )
@@ -47,15 +48,19 @@ func (k Kind) unit() float64 {
 // into a response's int32 field.
 type Manager struct {
 	ledgers [kinds]ledger
+	exempt  percpu.Values[exemptTime]
+}
 
-	mu     sync.Mutex // mu guards exempt. No other lock is acquired while it is held.
-	exempt *rate.Rate // exempt holds the nanoseconds spent on requests to which no quota applies.
+// exemptTime holds the nanoseconds that one CPU has spent on requests to which no quota applies.
+type exemptTime struct {
+	mu   sync.Mutex // mu guards used. No other lock is acquired while it is held.
+	used *rate.Rate // used is nil before the first such request.
 }
 
 // New returns a Manager with no quotas configured. clients holds the quota.window.* settings for client quotas.
 // mutations holds the controller.quota.window.* settings for the controller mutation quota.
 func New(clients, mutations rate.Windows, logger *slog.Logger) *Manager {
-	m := &Manager{exempt: rate.NewRate(clients)}
+	m := new(Manager)
 	for k := range kinds {
 		m.ledgers[k] = ledger{kind: k, windows: clients, logger: logger}
 	}
@@ -168,20 +173,29 @@ func requestTime(busy time.Duration, size int) time.Duration {
 // nothing is recorded unless a request quota is set.
 func (m *Manager) RecordExempt(busy time.Duration, size int) {
 	if m.Has(Request) {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.exempt.Record(time.Now(), int64(requestTime(busy, size)))
+		e := m.exempt.Local()
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if e.used == nil {
+			e.used = rate.NewRate(m.ledgers[Request].windows)
+		}
+		e.used.Record(time.Now(), int64(requestTime(busy, size)))
 	}
 }
 
 // ExemptPercentage returns the percentage of one CPU that exempt requests have recently used.
-func (m *Manager) ExemptPercentage() float64 {
+func (m *Manager) ExemptPercentage() (sum float64) {
 	if m == nil {
 		return 0
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.exempt.PerSecond(time.Now()) / Request.unit()
+	for e := range m.exempt.All() {
+		e.mu.Lock()
+		if e.used != nil {
+			sum += e.used.PerSecond(time.Now()) / Request.unit()
+		}
+		e.mu.Unlock()
+	}
+	return sum
 }
 
 // RecordMutation records the creation or deletion of partitions, and returns the time until the client is within its

@@ -89,7 +89,7 @@ func (r *Replica) append(
 		return Appended{AppendInfo: info}, err
 	}
 	if !info.Duplicate {
-		r.stats.recordAppend(size, info.FirstOffset, info.LastOffset, batch.IsControl())
+		r.recordAppend(size, info.FirstOffset, info.LastOffset, batch.IsControl())
 		r.clientBytes.Add(int64(size))
 	} else if written, ok := r.Log().EpochForOffset(info.LastOffset); ok {
 		epoch = written

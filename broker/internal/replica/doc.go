@@ -46,6 +46,9 @@
 // Manager.mu or Replica.writeMu is acquired before Replica.mu. replicaFetcher.mu is held only for in-memory work, and
 // none of the other locks is acquired under it. No lock is held while a purgatory or a listener is called.
 //
+// Requests for different partitions write no shared memory (see docs/internals/many-cores.md). Readers of Manager.mu
+// lock only the part of their CPU, and each replica has its own counters and its own lists of waiting operations.
+//
 // The corresponding classes in Apache Kafka are kafka.server.ReplicaManager, the I/O half of kafka.cluster.Partition,
 // DelayedProduce, DelayedFetch, DelayedDeleteRecords, ReplicaFetcherManager, ReplicaFetcherThread and
 // ReplicaAlterLogDirsThread.

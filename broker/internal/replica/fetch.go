@@ -299,6 +299,14 @@ func (m *Manager) AwaitFetch(f *Fetch) {
 	m.fetches.Watch(&f.operation, f.watched...)
 }
 
+// waitingFetches returns the fetches that wait under a key of Manager.fetches.
+func waitingFetches(key any) *purgatory.List {
+	if s, ok := key.(*fetchsession.Session); ok {
+		return &s.Waiting
+	}
+	return &key.(*Replica).waiting.fetches
+}
+
 // ForceComplete makes a waiting fetch complete soon with the records that are available. It may be called at any time
 // between the moment just before AwaitFetch and the start of the Done callback. The caller may hold a lock that Done
 // acquires.
@@ -351,8 +359,7 @@ func (f *Fetch) Release() {
 // partition or FetchPartition.Err is set.
 func (f *Fetch) lookupReplicas() {
 	f.replicas = slices.Grow(f.replicas[:0], len(f.Partitions))[:len(f.Partitions)]
-	f.manager.mu.RLock()
-	defer f.manager.mu.RUnlock()
+	defer f.manager.mu.RLock().RUnlock()
 	for i := range f.Partitions {
 		f.replicas[i] = nil
 		if f.Partitions[i].Err == nil {

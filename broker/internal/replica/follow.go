@@ -83,7 +83,7 @@ func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchRespon
 		if err != nil {
 			return err
 		}
-		r.stats.ReplicationBytesIn.Add(int64(len(p.RecordBatches)))
+		r.counts.replicationBytesIn.Add(int64(len(p.RecordBatches)))
 		if r.isThrottledFollower() {
 			r.manager.throttles.follower.record(len(p.RecordBatches))
 		}

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"maps"
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/kraft/loadreport"
@@ -12,9 +11,7 @@ import (
 // in the report is that since the previous call. MeasureLoad asks the file systems for their free space, so it may
 // block.
 func (m *Manager) MeasureLoad() *loadreport.Report {
-	m.mu.RLock()
-	replicas := slices.Collect(maps.Values(m.replicas))
-	m.mu.RUnlock()
+	replicas := m.Replicas()
 	image := m.Image()
 	logBytes := map[kafka.UUID]int64{}
 	topics := map[kafka.UUID][]loadreport.Partition{}

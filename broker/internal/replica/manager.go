@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/base/purgatory"
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -55,7 +56,7 @@ type Manager struct {
 	// lock.
 	applyMu sync.Mutex
 
-	mu       sync.RWMutex // mu guards replicas and topics.
+	mu       percpu.RWMutex // mu guards replicas and topics.
 	replicas map[kafka.TopicPartition]*Replica
 	topics   topicStats
 
@@ -83,9 +84,9 @@ func New(options Options) *Manager {
 		options:  options,
 		replicas: make(map[kafka.TopicPartition]*Replica),
 		topics:   topicStats{byName: make(map[string]*TopicStats)},
-		produces: purgatory.New[*Replica]("Produce"),
-		fetches:  purgatory.New[any]("Fetch"),
-		deletes:  purgatory.New[*Replica]("DeleteRecords"),
+		produces: purgatory.New("Produce", func(r *Replica) *purgatory.List { return &r.waiting.produces }),
+		fetches:  purgatory.New("Fetch", waitingFetches),
+		deletes:  purgatory.New("DeleteRecords", func(r *Replica) *purgatory.List { return &r.waiting.deletes }),
 		isr:      isrChanges{newWorkQueue[*partition.ISRChange]()},
 
 		assignments: newDirAssignments(),
@@ -131,9 +132,9 @@ func (m *Manager) Image() *metadata.Image { return m.image.Load() }
 // yet hosted here, UNKNOWN_TOPIC_OR_PARTITION if it does not exist, and KAFKA_STORAGE_ERROR if its log or log directory
 // is offline.
 func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
-	m.mu.RLock()
+	reading := m.mu.RLock()
 	r, ok := m.replicas[tp]
-	m.mu.RUnlock()
+	reading.RUnlock()
 	switch {
 	case ok:
 		if err := r.Log().Offline(); err != nil {
@@ -151,8 +152,7 @@ func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 
 // Replicas returns all replicas of this node, in no particular order.
 func (m *Manager) Replicas() []*Replica {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
+	defer m.mu.RLock().RUnlock()
 	all := make([]*Replica, 0, len(m.replicas))
 	for _, r := range m.replicas {
 		all = append(all, r)
@@ -273,9 +273,9 @@ func registrationOf(p *metadata.Partition) partition.Registration {
 func (m *Manager) getOrCreateReplica(
 	tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool,
 ) (*Replica, error) {
-	m.mu.RLock()
+	reading := m.mu.RLock()
 	r, ok := m.replicas[tp]
-	m.mu.RUnlock()
+	reading.RUnlock()
 	if ok {
 		return r, nil
 	}
@@ -308,6 +308,7 @@ func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
 	r, ok := m.replicas[tp]
 	if ok && r.topicID == topicID {
 		delete(m.replicas, tp)
+		r.flushStats()
 		m.topics.release(tp.Topic, r.stats)
 	}
 	m.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/base/purgatory"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/broker/internal/replica/fetchstats"
 	"moldau.dev/moldau/broker/internal/replica/partition"
@@ -39,6 +40,9 @@ type Replica struct {
 	// sessions holds the fetch sessions to wake when the replica changes.
 	sessions fetchsession.Watchers
 	readers  fetchstats.Table
+	counts   replicaStats
+	// waiting holds the operations that wait for the replica in each purgatory.
+	waiting struct{ produces, fetches, deletes purgatory.List }
 
 	// writeMu is held in shared mode to modify the log, and in exclusive mode to replace it. It is acquired before mu.
 	writeMu sync.RWMutex

@@ -4,13 +4,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/replica/producestats"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
 )
 
 // TopicStats holds the counters of one topic on this node, like Kafka's BrokerTopicMetrics. Each replica points to the
-// counters of its topic, so counting needs no lock and no lookup. The counters never decrease.
+// counters of its topic, so counting needs no lock and no lookup. The counters never decrease. Those that every request
+// changes are current only after a call of Manager.TopicStats (see replicaStats).
 type TopicStats struct {
 	MessagesIn, BytesIn, BytesRejected atomic.Int64
 	// BytesOut counts the bytes sent to consumers, ReplicationBytesOut the bytes sent to followers, and
@@ -28,9 +30,9 @@ type TopicStats struct {
 	InvalidSchemaRecords atomic.Int64
 	// CorruptBatches counts the produced batches that were rejected as corrupt, usually because of their checksum.
 	CorruptBatches atomic.Int64
-	// Writers tracks the clients that write to the topic.
-	Writers producestats.Table
 
+	// writers tracks the clients that write to the topic.
+	writers producestats.Table
 	// traffic points to the totals of the node. It is nil for an internal topic, which does not count towards them.
 	traffic  *traffic
 	replicas int // replicas counts the local replicas of this topic. It is guarded by Manager.mu.
@@ -70,7 +72,29 @@ func (s *TopicStats) counters() []*atomic.Int64 {
 }
 
 // traffic holds the totals of the topics that are not internal, so that they can be read without visiting each topic.
-type traffic struct{ recordsIn, bytesIn, bytesOut atomic.Int64 }
+type traffic struct{ recordsIn, bytesIn, bytesOut percpu.Counter }
+
+// replicaStats holds what a replica has yet to add to the counters of its topic. If the requests changed those
+// directly, all partitions of a busy topic would write the same cache line.
+type replicaStats struct {
+	messagesIn, bytesIn, bytesOut, replicationBytesOut, replicationBytesIn, produces, fetches atomic.Int64
+}
+
+// flushStats moves the replica's counts to the counters of its topic.
+func (r *Replica) flushStats() {
+	move := func(from, to *atomic.Int64) {
+		if from.Load() != 0 {
+			to.Add(from.Swap(0))
+		}
+	}
+	move(&r.counts.messagesIn, &r.stats.MessagesIn)
+	move(&r.counts.bytesIn, &r.stats.BytesIn)
+	move(&r.counts.bytesOut, &r.stats.BytesOut)
+	move(&r.counts.replicationBytesOut, &r.stats.ReplicationBytesOut)
+	move(&r.counts.replicationBytesIn, &r.stats.ReplicationBytesIn)
+	move(&r.counts.produces, &r.stats.Produces)
+	move(&r.counts.fetches, &r.stats.Fetches)
+}
 
 // topicStats holds the counters of all topics.
 type topicStats struct {
@@ -78,6 +102,7 @@ type topicStats struct {
 	// others holds the combined counters of all deleted topics and of requests for unknown topics.
 	others  TopicStats
 	traffic traffic
+	writers producestats.Buffer
 }
 
 // acquire returns the counters of a topic and records that one more local replica uses them.
@@ -106,10 +131,12 @@ func (t *topicStats) release(topic string, s *TopicStats) {
 }
 
 // TopicStats returns the counters of every topic that has replicas on this node, and the total over all topics since
-// the node started.
+// the node started. It visits every replica.
 func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
+	for _, r := range m.Replicas() {
+		r.flushStats()
+	}
+	defer m.mu.RLock().RUnlock()
 	byName = make(map[string]*TopicStats, len(m.topics.byName))
 	total = new(TopicStats)
 	total.add(&m.topics.others)
@@ -120,42 +147,54 @@ func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats
 	return byName, total
 }
 
-// Traffic returns what clients have produced and fetched since the node started. It takes constant time.
+// Traffic returns what clients have produced and fetched since the node started. It visits no topic.
 func (m *Manager) Traffic() historytag.Traffic {
 	t := &m.topics.traffic
 	return historytag.Traffic{RecordsIn: t.recordsIn.Load(), BytesIn: t.bytesIn.Load(), BytesOut: t.bytesOut.Load()}
 }
 
+// RecordWriter records that a client has appended n records to the topic that stats belongs to.
+func (m *Manager) RecordWriter(stats *TopicStats, principal, clientID string, n int64) {
+	m.topics.writers.Record(&stats.writers, principal, clientID, n, time.Now())
+}
+
 // Writers returns the clients that have recently written to a topic on this node.
 func (m *Manager) Writers(topic string) []historytag.Writer {
-	return m.StatsFor(topic).Writers.Writers(time.Now())
+	m.topics.writers.Flush()
+	return m.StatsFor(topic).writers.Writers(time.Now())
 }
 
 // StatsFor returns the topic's traffic counters. For a topic without a replica on this node, it returns counters that
 // all such topics share. It never returns nil.
 func (m *Manager) StatsFor(topic string) *TopicStats {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
+	defer m.mu.RLock().RUnlock()
 	if s := m.topics.byName[topic]; s != nil {
 		return s
 	}
 	return &m.topics.others
 }
 
+// RecordProduce counts a Produce request for the replica, whether or not it succeeds.
+func (r *Replica) RecordProduce() { r.counts.produces.Add(1) }
+
 // recordAppend counts an appended batch. It derives the message count from the offset range, because a client's batch
 // has one offset per record. A transaction marker counts in Kafka's metrics, but not in the console's history.
-func (s *TopicStats) recordAppend(size int, first, last kafka.Offset, isMarker bool) {
-	s.BytesIn.Add(int64(size))
-	s.MessagesIn.Add(int64(last - first + 1))
-	if s.traffic != nil && !isMarker {
-		s.traffic.bytesIn.Add(int64(size))
-		s.traffic.recordsIn.Add(int64(last - first + 1))
+func (r *Replica) recordAppend(size int, first, last kafka.Offset, isMarker bool) {
+	r.counts.bytesIn.Add(int64(size))
+	r.counts.messagesIn.Add(int64(last - first + 1))
+	if t := r.stats.traffic; t != nil && !isMarker {
+		t.bytesIn.Add(int64(size))
+		t.recordsIn.Add(int64(last - first + 1))
 	}
 }
 
-// RecordBytesOut counts bytes that are sent to a consumer.
+// RecordBytesOut counts bytes that are sent to a member of a share group.
 func (s *TopicStats) RecordBytesOut(size int64) {
 	s.BytesOut.Add(size)
+	s.recordTrafficOut(size)
+}
+
+func (s *TopicStats) recordTrafficOut(size int64) {
 	if s.traffic != nil {
 		s.traffic.bytesOut.Add(size)
 	}
@@ -166,11 +205,11 @@ func (f *FetchResult) RecordStats(follower bool) {
 	if f.replica == nil {
 		return // Do not count a failed fetch in the topic's traffic counters.
 	}
-	f.replica.stats.Fetches.Add(1)
+	f.replica.counts.fetches.Add(1)
 	switch {
 	case f.Records.Size == 0:
 	case follower:
-		f.replica.stats.ReplicationBytesOut.Add(int64(f.Records.Size))
+		f.replica.counts.replicationBytesOut.Add(int64(f.Records.Size))
 		if f.throttle != nil {
 			f.throttle.record(f.Records.Size)
 		}
@@ -178,7 +217,8 @@ func (f *FetchResult) RecordStats(follower bool) {
 			f.catchUp.record(time.Now(), f.Records.Size)
 		}
 	default:
-		f.replica.stats.RecordBytesOut(int64(f.Records.Size))
+		f.replica.counts.bytesOut.Add(int64(f.Records.Size))
+		f.replica.stats.recordTrafficOut(int64(f.Records.Size))
 		f.replica.clientBytes.Add(int64(f.Records.Size))
 	}
 }

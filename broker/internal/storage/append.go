@@ -279,7 +279,7 @@ func (l *Log) appendAborted(s *segment.Segment, t producerstate.AbortedTxn) erro
 
 // finishAppendLocked fills in the AppendInfo of a successful append and requests a sync if flush.messages requires one.
 func (l *Log) finishAppendLocked(info *AppendInfo) {
-	l.dir.recoveryPointsChanged.Store(true)
+	setFlag(&l.dir.recoveryPointsChanged)
 	info.LogStartOffset = l.LogStartOffset()
 	l.syncIfDue()
 }

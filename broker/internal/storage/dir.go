@@ -117,6 +117,15 @@ type logDir struct {
 	flusher flusher
 }
 
+// setFlag sets a flag of a log directory that every append sets. It writes only if the flag is clear, so that appends
+// on different cores do not compete for the flag's cache line. No change is lost, because the writer of a checkpoint
+// clears the flag before it reads the offsets.
+func setFlag(flag *atomic.Bool) {
+	if !flag.Load() {
+		flag.Store(true)
+	}
+}
+
 // newLogDir returns a logDir for path. It does not read from the disk.
 func newLogDir(e *env, path string) *logDir {
 	d := &logDir{

@@ -71,7 +71,7 @@ func (l *Log) SetHighWatermark(offset kafka.Offset) kafka.Offset {
 		if !l.highWatermark.CompareAndSwap(old, target) {
 			continue
 		}
-		l.dir.highWatermarksChanged.Store(true)
+		setFlag(&l.dir.highWatermarksChanged)
 		if l.truncations.Load() != truncations {
 			return l.setHighWatermarkSlow(offset)
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -260,7 +259,7 @@ func (p *produceRequest) appendAll() {
 // recordWriter attributes the records that were appended to the current topic to the client.
 func (p *produceRequest) recordWriter() {
 	if p.written > 0 {
-		p.stats.Writers.Record(cmp.Or(p.rc.User.Principal, p.rc.Principal), p.rc.ClientID, p.written, time.Now())
+		p.handlers.Replicas.RecordWriter(p.stats, cmp.Or(p.rc.User.Principal, p.rc.Principal), p.rc.ClientID, p.written)
 	}
 	p.written, p.stats = 0, nil
 }
@@ -300,7 +299,7 @@ func rejectedAppend() replica.Appended {
 func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, records []byte) (replica.Appended, error) {
 	r, missing := p.handlers.Replicas.Replica(tp)
 	if missing == nil {
-		r.Stats().Produces.Add(1)
+		r.RecordProduce()
 	} else {
 		p.handlers.Replicas.StatsFor(tp.Topic).Produces.Add(1)
 	}

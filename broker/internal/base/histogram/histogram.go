@@ -24,6 +24,12 @@ func (h *Durations) Observe(d time.Duration) {
 	h.sum.Add(int64(d))
 }
 
+// Add adds the observations of other to h.
+func (h *Durations) Add(other *Durations) {
+	AddCounts(h.counts[:], other.counts[:])
+	h.sum.Add(other.sum.Load())
+}
+
 // Snapshot returns the current state of the histogram, in milliseconds.
 func (h *Durations) Snapshot() Snapshot {
 	const perMs = float64(time.Millisecond)
@@ -49,6 +55,12 @@ func (h *Sizes) Observe(n int64) {
 	h.sum.Add(n)
 }
 
+// Add adds the observations of other to h.
+func (h *Sizes) Add(other *Sizes) {
+	AddCounts(h.counts[:], other.counts[:])
+	h.sum.Add(other.sum.Load())
+}
+
 // Snapshot returns the current state of the histogram, in bytes.
 func (h *Sizes) Snapshot() Snapshot { return snapshot(h.counts[:], sizeBounds[:], 1, &h.sum) }
 
@@ -65,6 +77,15 @@ type Snapshot struct {
 type Bucket struct {
 	UpperBound float64
 	Count      uint64
+}
+
+// AddCounts adds each counter of from to the counter of to with the same index.
+func AddCounts(to, from []atomic.Uint64) {
+	for i := range from {
+		if n := from[i].Load(); n > 0 {
+			to[i].Add(n)
+		}
+	}
 }
 
 // bucket returns the index of the bucket for v. A linear search is fast because most values are small.

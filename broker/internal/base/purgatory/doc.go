@@ -12,6 +12,8 @@
 //   - A state change that is followed by Check is never missed.
 //   - An operation is removed from the lists of all its keys when it ends, so completed operations never accumulate.
 //   - No lock of this package is held while a callback runs.
+//   - Operations that watch different keys on different CPUs share no lock. Each key has its own List, and each CPU has
+//     its own heap of deadlines.
 //
 // The package starts no goroutines. One call of Run serves all deadlines of a purgatory.
 //

@@ -3,6 +3,8 @@ package purgatory
 import (
 	"sync/atomic"
 	"time"
+
+	"moldau.dev/moldau/broker/internal/base/percpu"
 )
 
 // Operation is a delayed operation. The caller sets the exported fields, passes the operation to Watch, and must not
@@ -27,17 +29,19 @@ type Operation struct {
 	// state is a bit set of the flags running, retry, expiring, listed and done. Updating it atomically ensures that
 	// the operation completes exactly once, without holding a lock during the callbacks.
 	state atomic.Uint32
-	// lists holds the watch lists that contain the operation. lists.leave removes the operation from them. leave is
-	// called once the operation has ended and Watch has finished adding it.
-	lists interface{ leave(op *Operation) }
+	// nodes holds the operation's entries in the watch lists, and size is the purgatory's count of waiting operations.
+	nodes []node
+	size  *percpu.Counter
 	// pins is the operation's reference count. A running Watch call holds one reference, and so does each goroutine
 	// that has found the operation on a watch list. One more is held for as long as the operation is on the watch
 	// lists.
 	pins atomic.Int32
-	// timerIndex is the operation's index in the timer heap plus one, or 0 if it is not in the heap. forced is true if
-	// ForceComplete was called while the operation was not in the heap. Both fields are guarded by timers.mu.
+	// heap is the timer heap that Watch has chosen for the operation, or nil. timerIndex is the operation's index in
+	// it plus one, or 0 if it is not there. timerIndex is guarded by the heap's lock.
+	heap       atomic.Pointer[timerHeap]
 	timerIndex int
-	forced     bool
+	// forced is true if ForceComplete was called for the current or the imminent call of Watch.
+	forced atomic.Bool
 }
 
 // These are the bit flags of Operation.state. While an operation is waiting, only the listed flag is set. Once it has
@@ -151,8 +155,15 @@ func (op *Operation) setListed() bool {
 	return true
 }
 
+// leave removes the operation from the watch lists and the timers. It is called once the operation has ended and Watch
+// has finished adding it.
 func (op *Operation) leave() {
-	op.lists.leave(op)
+	for i := range op.nodes {
+		op.nodes[i].list.remove(&op.nodes[i])
+	}
+	clear(op.nodes) // The lists belong to large objects, which a reused operation must not keep alive.
+	op.removeTimer()
+	op.size.Add(-1)
 	op.unpin()
 }
 

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/race"
 	"moldau.dev/moldau/internal/base/testtier"
@@ -41,27 +42,47 @@ func newCountingOp(deadline time.Time) *countingOp {
 	return c
 }
 
-// expectEmpty fails the test if the purgatory still holds an operation, a list or a timer.
-func expectEmpty[K comparable](t testing.TB, p *Purgatory[K]) {
+// testPurgatory is a purgatory whose keys are plain values.
+type testPurgatory[K comparable] struct {
+	*Purgatory[K]
+	lists sync.Map
+}
+
+func newPurgatory[K comparable]() *testPurgatory[K] {
+	p := new(testPurgatory[K])
+	p.Purgatory = New("Test", func(key K) *List {
+		list, ok := p.lists.Load(key)
+		if !ok {
+			list, _ = p.lists.LoadOrStore(key, new(List))
+		}
+		return list.(*List)
+	})
+	return p
+}
+
+// newListPurgatory returns a purgatory whose keys are their own lists, so that finding a list costs nothing.
+func newListPurgatory() *Purgatory[*List] { return New("Test", func(l *List) *List { return l }) }
+
+// expectEmpty fails the test if the purgatory still holds an operation or a timer.
+func expectEmpty[K comparable](t testing.TB, p *testPurgatory[K]) {
 	t.Helper()
-	if n := p.Size(); n != 0 {
+	if n := p.size.Load(); n != 0 {
 		t.Errorf("got size %d, want 0", n)
 	}
-	for i := range p.shards {
-		if n := len(p.shards[i].lists); n != 0 {
-			t.Errorf("shard %d still has %d lists", i, n)
-		}
-		if n := p.shards[i].nodes.Load(); n != 0 {
-			t.Errorf("shard %d counts %d nodes", i, n)
+	for key, list := range p.lists.Range {
+		if list.(*List).first.Load() != nil {
+			t.Errorf("the list of key %v is not empty", key)
 		}
 	}
-	if n := len(p.timers.heap); n != 0 {
-		t.Errorf("%d timers are left", n)
+	for h := range p.timers.heaps.All() {
+		if n := len(h.heap); n != 0 {
+			t.Errorf("%d timers are left", n)
+		}
 	}
 }
 
 func TestWatchCompletesAtOnceWhenReady(t *testing.T) {
-	p := New[string]("Produce")
+	p := newPurgatory[string]()
 	op := newCountingOp(time.Now().Add(time.Hour))
 	op.ready.Store(true)
 	if !p.Watch(&op.Operation, "a") || op.completed.Load() != 1 {
@@ -71,7 +92,7 @@ func TestWatchCompletesAtOnceWhenReady(t *testing.T) {
 }
 
 func TestOperationWatchingSeveralKeysCompletesOnce(t *testing.T) {
-	p := New[string]("Produce")
+	p := newPurgatory[string]()
 	op := newCountingOp(time.Now().Add(time.Hour))
 	if p.Watch(&op.Operation, "a", "b", "a") {
 		t.Fatal("completed too early")
@@ -93,7 +114,7 @@ func TestOperationWatchingSeveralKeysCompletesOnce(t *testing.T) {
 }
 
 func TestCheckTriesOperationOnceDespiteDuplicateKeys(t *testing.T) {
-	p := New[string]("Produce")
+	p := newPurgatory[string]()
 	tried := 0
 	ready := false
 	p.Watch(&Operation{TryComplete: func() bool {
@@ -113,7 +134,7 @@ func TestCheckTriesOperationOnceDespiteDuplicateKeys(t *testing.T) {
 // A completed operation must be removed from the watch lists of all its keys, even if Check is never called for those
 // keys.
 func TestCompletedOperationsAreRemovedFromAllWatchLists(t *testing.T) {
-	p := New[int]("Fetch")
+	p := newPurgatory[int]()
 	for i := range 10_000 {
 		op := newCountingOp(time.Time{})
 		p.Watch(&op.Operation, 0, i+1)
@@ -125,7 +146,7 @@ func TestCompletedOperationsAreRemovedFromAllWatchLists(t *testing.T) {
 
 func TestOperationsExpireAtTheirDeadlines(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p := New[string]("Fetch")
+		p := newPurgatory[string]()
 		ctx, cancel := context.WithCancel(t.Context())
 		var run sync.WaitGroup
 		run.Go(func() { _ = p.Run(ctx) })
@@ -172,7 +193,7 @@ func TestOperationsExpireAtTheirDeadlines(t *testing.T) {
 // Calling Check from inside an operation's TryComplete callback must not deadlock. It must cause TryComplete to be
 // called again, so that a concurrent state change is not missed.
 func TestCheckCalledFromTryCompleteTriggersRetry(t *testing.T) {
-	p := New[string]("Fetch")
+	p := newPurgatory[string]()
 	tries := 0
 	op := &Operation{}
 	op.TryComplete = func() bool {
@@ -194,7 +215,7 @@ func TestCheckCalledFromTryCompleteTriggersRetry(t *testing.T) {
 // Many goroutines change state, call Check and expire operations concurrently. Each operation must end exactly once,
 // and none may remain in the purgatory.
 func TestConcurrentOperationsCompleteOrExpireExactlyOnce(t *testing.T) {
-	p := New[int]("Produce")
+	p := newPurgatory[int]()
 	ctx, cancel := context.WithCancel(t.Context())
 	var run, work sync.WaitGroup
 	run.Go(func() { _ = p.Run(ctx) })
@@ -243,7 +264,7 @@ func TestConcurrentOperationsCompleteOrExpireExactlyOnce(t *testing.T) {
 
 func TestWaitReturnsOnSuccessTimeoutOrCancellation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p := New[string]("Fetch")
+		p := newPurgatory[string]()
 		running, end := context.WithCancel(t.Context())
 		var run sync.WaitGroup
 		run.Go(func() { _ = p.Run(running) })
@@ -283,7 +304,7 @@ type reusedOp struct {
 }
 
 func TestFreedOperationsCanBeReused(t *testing.T) {
-	p := New[int]("Fetch")
+	p := newPurgatory[int]()
 	ctx, cancel := context.WithCancel(t.Context())
 	var run, watchers, checkers sync.WaitGroup
 	run.Go(func() { _ = p.Run(ctx) })
@@ -345,7 +366,7 @@ func TestFreedOperationsCanBeReused(t *testing.T) {
 
 func TestForceCompleteExpiresOperation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p := New[string]("Fetch")
+		p := newPurgatory[string]()
 		ctx, cancel := context.WithCancel(t.Context())
 		var run sync.WaitGroup
 		run.Go(func() { _ = p.Run(ctx) })
@@ -381,6 +402,31 @@ func TestForceCompleteExpiresOperation(t *testing.T) {
 	})
 }
 
+// ForceComplete may run on another CPU than Watch, at any moment. Without a wake-up the test would wait for an hour.
+func TestForceCompleteIsNotLostInARaceWithWatch(t *testing.T) {
+	p := newPurgatory[int]()
+	ctx, cancel := context.WithCancel(t.Context())
+	var run sync.WaitGroup
+	run.Go(func() { _ = p.Run(ctx) })
+	defer run.Wait()
+	defer cancel()
+	for range 2000 {
+		expired := make(chan struct{})
+		op := &Operation{
+			TryComplete: func() bool { return false },
+			OnExpire:    func() { close(expired) },
+			Deadline:    time.Now().Add(time.Hour),
+		}
+		run.Go(func() { p.Watch(op, 0) })
+		run.Go(func() { p.ForceComplete(op) })
+		select {
+		case <-expired:
+		case <-time.After(must.Timeout):
+			t.Fatal("the operation did not expire")
+		}
+	}
+}
+
 // This test compares the timer heap with a simple model after random additions and removals.
 func TestTimerHeapMatchesModel(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
@@ -391,7 +437,7 @@ func TestTimerHeapMatchesModel(t *testing.T) {
 		for range rapid.IntRange(0, 200).Draw(t, "steps") {
 			if len(ops) > 0 && rapid.IntRange(0, 2).Draw(t, "remove") == 0 {
 				op := ops[rapid.IntRange(0, len(ops)-1).Draw(t, "which")]
-				timers.remove(op)
+				op.removeTimer()
 				delete(alive, op)
 				continue
 			}
@@ -418,34 +464,34 @@ func TestTimerHeapMatchesModel(t *testing.T) {
 }
 
 func BenchmarkCheckUnwatched(b *testing.B) {
-	p := New[string]("Produce")
+	p, key := newListPurgatory(), new(List)
 	b.ReportAllocs()
 	for b.Loop() {
-		p.Check("topic")
+		p.Check(key)
 	}
 }
 
 func BenchmarkWatchAndCheck(b *testing.B) {
-	p := New[string]("Produce")
+	p, key := newListPurgatory(), new(List)
 	b.ReportAllocs()
 	for b.Loop() {
 		ready := false
-		p.Watch(&Operation{TryComplete: func() bool { return ready }, Deadline: time.Now().Add(time.Hour)}, "topic")
+		p.Watch(&Operation{TryComplete: func() bool { return ready }, Deadline: time.Now().Add(time.Hour)}, key)
 		ready = true
-		p.Check("topic")
+		p.Check(key)
 	}
 }
 
 func TestReusedOperationDoesNotAllocate(t *testing.T) {
-	p := New[string]("Fetch")
-	keys := []string{"a", "b"}
+	p := newListPurgatory()
+	keys := []*List{{}, {}}
 	ready := false
 	op := &Operation{TryComplete: func() bool { return ready }, Deadline: time.Now().Add(time.Hour)}
 	if n := testing.AllocsPerRun(100, func() {
 		ready = false
 		p.Watch(op, keys...)
 		ready = true
-		p.Check("b")
+		p.Check(keys[1])
 	}); n >= 1 && !race.Enabled {
 		t.Errorf("got %v allocations, want 0", n)
 	}

@@ -4,10 +4,11 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/base/percpu"
 )
 
 // These session IDs and epochs have a special meaning.
@@ -23,6 +24,10 @@ const (
 // evictionAge is how long a session must have existed or been unused before another session may evict it.
 const evictionAge = 2 * time.Minute
 
+// refusalPeriod is how long a full cache remembers that it had no session to evict. A consumer without a session asks
+// for one in every request, and each attempt would otherwise visit all sessions while it blocks all other fetches.
+const refusalPeriod = time.Second
+
 // maxPartitions limits the partitions of one session. A client that fetches more must send full requests.
 //
 // Differs from Kafka: the number of partitions in a fetch session is limited. In Kafka, each request can add partitions
@@ -35,7 +40,8 @@ const maxConsumerPartitions = 10 * maxPartitions
 
 // Cache holds the fetch sessions of a broker. It is safe for concurrent use.
 type Cache struct {
-	mu sync.Mutex
+	// mu guards the fields below. A request locks it for writing only if it creates, resizes or closes a session.
+	mu percpu.RWMutex
 	// slots is max.incremental.fetch.session.cache.slots.
 	slots int
 	// consumerLimit limits the total number of partitions in all consumer sessions. It is maxConsumerPartitions, except
@@ -44,6 +50,9 @@ type Cache struct {
 	sessions      map[int32]*Session
 	// evictions counts the evicted sessions.
 	evictions int64
+	// Until refuseUntil, consumers with at most refusedSize partitions get no session. See refusalPeriod.
+	refuseUntil time.Time
+	refusedSize int
 }
 
 // NewCache returns a cache that holds at most the given number of sessions.
@@ -53,8 +62,7 @@ func NewCache(slots int) *Cache {
 
 // Stats returns the number of sessions, the total number of partitions in them, and the number of evictions so far.
 func (c *Cache) Stats() (sessions, partitions int, evictions int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.mu.RLock().RUnlock()
 	for _, s := range c.sessions {
 		partitions += s.cachedSize
 	}
@@ -125,8 +133,7 @@ func (c *Cache) find(r *Request) *Session {
 	if r.SessionID == NoSession {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.mu.RLock().RUnlock()
 	if s := c.sessions[r.SessionID]; s != nil && s.principal == r.Principal {
 		return s
 	}
@@ -136,12 +143,19 @@ func (c *Cache) find(r *Request) *Session {
 // touch updates the session's size and last-use time. It returns false if the session cache has no space for the new
 // number of partitions.
 func (c *Cache) touch(s *Session, size int, now time.Time) bool {
+	s.lastUsed.Store(int64(now.Sub(s.created)))
+	reading := c.mu.RLock()
+	unchanged := size == s.cachedSize
+	reading.RUnlock()
+	if unchanged {
+		return true
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.hasRoomLocked(s.privileged, size-s.cachedSize) {
 		return false
 	}
-	s.lastUsed, s.cachedSize = now, size
+	s.cachedSize = size
 	return true
 }
 
@@ -162,6 +176,7 @@ func (c *Cache) close(id int32) {
 	c.mu.Lock()
 	s := c.sessions[id]
 	delete(c.sessions, id)
+	c.refuseUntil = time.Time{}
 	c.mu.Unlock()
 	if s != nil {
 		s.close()
@@ -170,7 +185,7 @@ func (c *Cache) close(id int32) {
 
 // create creates a session for the request. It returns nil if the cache has no space.
 func (c *Cache) create(r Request, now time.Time) *Session {
-	if len(r.Partitions) > maxPartitions || r.hasLongName() {
+	if len(r.Partitions) > maxPartitions || r.hasLongName() || c.refuses(&r, now) {
 		return nil
 	}
 	var evicted *Session
@@ -183,6 +198,9 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 	defer c.mu.Unlock()
 	if len(c.sessions) >= c.slots || !c.hasRoomLocked(r.FromReplica, len(r.Partitions)) {
 		evicted = c.evictFor(r.FromReplica, len(r.Partitions), now)
+		if evicted == nil && !r.FromReplica && len(c.sessions) >= c.slots {
+			c.refuseUntil, c.refusedSize = now.Add(refusalPeriod), len(r.Partitions)
+		}
 		if evicted == nil || !c.hasRoomLocked(r.FromReplica, len(r.Partitions)) {
 			return nil
 		}
@@ -196,6 +214,12 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 	return s
 }
 
+// refuses reports whether the cache has recently had no slot for a session that was at least as large.
+func (c *Cache) refuses(r *Request, now time.Time) bool {
+	defer c.mu.RLock().RUnlock()
+	return !r.FromReplica && len(r.Partitions) <= c.refusedSize && now.Before(c.refuseUntil)
+}
+
 // evictFor evicts a session to make space for a new session with size partitions. It returns the evicted session, or
 // nil if no session may be evicted. The rules are:
 //   - A session that has been unused for evictionAge is evicted first.
@@ -205,12 +229,13 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 func (c *Cache) evictFor(privileged bool, size int, now time.Time) *Session {
 	var victim *Session
 	for _, s := range c.sessions {
-		idle := now.Sub(s.lastUsed) > evictionAge
+		age := now.Sub(s.created)
+		idle := age-time.Duration(s.lastUsed.Load()) > evictionAge
 		if idle {
 			victim = s
 			break
 		}
-		old := now.Sub(s.created) > evictionAge
+		old := age > evictionAge
 		if !old && (!privileged || s.privileged) {
 			continue
 		}

@@ -340,6 +340,23 @@ func TestHighWatermarkIsResentAfterDivergence(t *testing.T) {
 	}
 }
 
+func TestFullCacheRemembersARefusalUntilASlotIsFree(t *testing.T) {
+	c := NewCache(1)
+	held := start(t, c, "a")
+	request := Request{Partitions: partitionsNamed("b")}
+	if c.create(request, now) != nil || !c.refuses(&request, now) {
+		t.Fatal("the full cache did not remember the refusal")
+	}
+	if c.refuses(&request, now.Add(refusalPeriod)) || c.refuses(&Request{FromReplica: true}, now) ||
+		c.refuses(&Request{Partitions: partitionsNamed("b", "c")}, now) {
+		t.Error("the cache refuses a request that might evict a session")
+	}
+	c.close(held)
+	if c.create(request, now) == nil {
+		t.Error("the free slot was not used")
+	}
+}
+
 func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 	c, long := NewCache(10), strings.Repeat("x", 250)
 	c.consumerLimit = 3

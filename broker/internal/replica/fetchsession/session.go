@@ -2,10 +2,12 @@ package fetchsession
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/base/purgatory"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -43,13 +45,17 @@ var nothingSent = SentState{HighWatermark: kafka.UnknownOffset, LogStartOffset: 
 // Session is the fetch session of one client. Other packages use it only as the purgatory key under which the client's
 // long poll waits (see Watchers). Session.mu and Cache.mu are never held at the same time.
 type Session struct {
+	// Waiting holds the client's long poll.
+	Waiting purgatory.List
+
 	id           int32
 	principal    string
 	privileged   bool
 	usesTopicIDs bool
 	created      time.Time
-	// lastUsed and cachedSize are guarded by Cache.mu.
-	lastUsed   time.Time
+	// lastUsed is the time of the last request, as a duration since created.
+	lastUsed atomic.Int64
+	// cachedSize is the number of partitions. It is guarded by Cache.mu.
 	cachedSize int
 
 	mu    sync.Mutex
@@ -81,7 +87,6 @@ func newSession(id int32, r Request, now time.Time) *Session {
 		privileged:   r.FromReplica,
 		usesTopicIDs: r.UsesTopicIDs,
 		created:      now,
-		lastUsed:     now,
 		cachedSize:   len(r.Partitions),
 		epoch:        1,
 		byKey:        make(map[Key]*entry, len(r.Partitions)),

@@ -1,8 +1,7 @@
 // Package producestats records which clients write to a topic and how fast, for the map of the data flow.
 //
-// A topic without producers costs only an empty Table. A Produce request costs one lock and a search among at most
-// maxWriters entries for each of its topics, and does not allocate once its client is known. Nothing is written to
-// disk.
+// A topic without producers costs only an empty Table. A Produce request costs one lookup in its CPU's Buffer for each
+// of its topics, and does not allocate once its client is known. Nothing is written to disk.
 //
 // Apache Kafka has no equivalent.
 package producestats
@@ -111,10 +110,18 @@ type meter struct {
 	hasPrevious bool
 }
 
-func (m *meter) add(n int64, now time.Time) {
-	m.advance(now)
-	m.current += n
-	m.last = now
+// add counts n records that were written at the given time. A Buffer can deliver counts out of order.
+func (m *meter) add(n int64, at time.Time) {
+	m.advance(at)
+	switch early := m.start.Sub(at); {
+	case early <= flushInterval:
+		m.current += n
+	case early <= window && m.hasPrevious:
+		m.previous += n
+	}
+	if at.After(m.last) {
+		m.last = at
+	}
 }
 
 func (m *meter) advance(now time.Time) {

@@ -3,6 +3,7 @@ package producestats
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -80,6 +81,38 @@ func TestKnownAndUntrackedClientsCauseNoAllocation(t *testing.T) {
 	}
 }
 
+func TestBufferGivesTheSameRatesAsTheTable(t *testing.T) {
+	var buffer Buffer
+	var direct, buffered Table
+	for tenth := range 1000 {
+		now := at(0).Add(time.Duration(tenth) * time.Second / 10)
+		// There are more clients than the buffer holds, and one of them stops early.
+		clients := []string{"steady", "steady", fmt.Sprint("early", strings.Repeat("!", min(tenth/100, 1)))}
+		for i := range maxBuffered * min(tenth/998, 1) {
+			clients = append(clients, fmt.Sprint(i))
+		}
+		for _, id := range clients {
+			direct.Record("User:shop", id, 5, now)
+			buffer.Record(&buffered, "User:shop", id, 5, now)
+		}
+	}
+	buffer.Flush()
+	if got, want := buffered.Writers(at(100)), direct.Writers(at(100)); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// A CPU that serves no more requests holds its counts until the next Flush.
+func TestLateCountsDoNotRaiseTheCurrentRate(t *testing.T) {
+	var table Table
+	table.Record("User:shop", "checkout", 50, at(1000))
+	table.Record("User:shop", "checkout", 1e6, at(0))
+	want := historytag.Writer{Principal: "User:shop", ClientID: "checkout", Ago: 5 * time.Second, Rate: 10}
+	if got := table.Writers(at(1005)); got[0] != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func BenchmarkRecord(b *testing.B) {
 	for _, clients := range []int{1, maxWriters} {
 		b.Run(fmt.Sprint(clients, " clients"), func(b *testing.B) {
@@ -89,9 +122,10 @@ func BenchmarkRecord(b *testing.B) {
 				id = fmt.Sprintf("checkout-service-%02d", i)
 				table.Record("User:shop", id, 1, time.Now())
 			}
+			var buffer Buffer
 			b.ReportAllocs()
 			for b.Loop() {
-				table.Record("User:shop", id, 1, time.Now())
+				buffer.Record(&table, "User:shop", id, 1, time.Now())
 			}
 		})
 	}

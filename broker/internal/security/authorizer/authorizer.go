@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/base/loglimit"
+	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/security/audit"
 	"moldau.dev/moldau/internal/kafka/acl"
@@ -27,7 +28,7 @@ type Authorizer struct {
 	// image are always already enforced.
 	image           atomic.Pointer[metadata.Image]
 	loaded          atomic.Bool
-	allowed, denied atomic.Int64
+	allowed, denied percpu.Counter
 }
 
 // New returns an Authorizer that has not loaded any ACLs yet. trail may be nil.
