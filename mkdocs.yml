@@ -239,5 +239,6 @@ nav:
       - internals/ksqldb-comparison.md
       - internals/performance-targets.md
       - internals/performance-profile.md
+      - internals/many-cores.md
       - Contributing: repository/CONTRIBUTING.md
       - Style: repository/STYLE.md

@@ -25,11 +25,11 @@ func (s writeSet) intersect(other writeSet) writeSet {
 func (s writeSet) names() []string { return slices.Compact(slices.Sorted(maps.Values(s))) }
 
 // writeRecorder finds out which variables some code writes, by comparing memory before and after. It covers everything
-// that reflection reaches from a root through the types of this module. It therefore misses package variables, channels,
-// and state to which only a closure refers. No other goroutine may run while its methods do.
+// that reflection reaches from a root through the types of this module. It therefore misses package variables,
+// channels, and state to which only a closure refers. No other goroutine may run while its methods do.
 //
-// A lock that was taken and released looks unchanged, and so does a flag that was set again. The recorder therefore puts
-// each of them into an unusual state, in which it still works but a use leaves a trace. This relies on the private
+// A lock that was taken and released looks unchanged, and so does a flag that was set again. The recorder therefore
+// puts each of them into an unusual state, in which it still works but a use leaves a trace. This relies on the private
 // fields of package sync. TestWriteRecorderSeesLocksAndFlags fails if a Go release changes them.
 type writeRecorder struct {
 	// writeLocked holds the variables that an earlier run of the same code has written. A sync.RWMutex cannot be locked
@@ -37,7 +37,7 @@ type writeRecorder struct {
 	writeLocked writeSet
 	visited     map[visit]bool
 	variables   []variable
-	// perCPU holds the values that belong to one CPU. They do not count, even if a pointer from elsewhere leads to them.
+	// perCPU holds the values that belong to one CPU. They do not count, even if another pointer leads to them.
 	perCPU  []reflect.Value
 	restore []func()
 	written writeSet

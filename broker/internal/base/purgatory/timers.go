@@ -17,8 +17,8 @@ const minSleep = time.Millisecond
 // never is a deadline that does not pass.
 const never = time.Duration(math.MaxInt64)
 
-// timers holds the deadlines of a purgatory's operations, in one heap per CPU. One goroutine serves all heaps. Deadlines
-// are measured from the time base.
+// timers holds the deadlines of a purgatory's operations, in one heap per CPU. One goroutine serves all heaps.
+// Deadlines are measured from the time base.
 //
 // An operation usually ends long before its deadline, and the next one has a later deadline. The goroutine therefore
 // sleeps until wakeAt even if that operation has ended, and most operations need not wake it.

@@ -18,6 +18,7 @@
 //     starve other partitions.
 //   - The number of sessions and their sizes are bounded. If the cache is full, a new session evicts an unused or
 //     smaller session, or the client fetches without a session.
+//   - Requests of different sessions share no lock, unless they create, resize or close a session.
 //
 // Package replica reads the records and checks the leadership.
 //
