@@ -1,4 +1,4 @@
-// Package percpu gives each CPU its own copy of a variable that every request writes.
+// Package percpu keeps one copy per CPU of a variable that every request writes.
 //
 // A core must own a cache line to write it. A counter or a lock that all requests write therefore moves from core to
 // core, even if it is only locked for reading, and its cost grows with the number of cores. With one copy per CPU, a

@@ -81,7 +81,7 @@ func TestKnownAndUntrackedClientsCauseNoAllocation(t *testing.T) {
 	}
 }
 
-func TestBufferGivesTheSameRatesAsTheTable(t *testing.T) {
+func TestBufferDoesNotChangeTheRates(t *testing.T) {
 	var buffer Buffer
 	var direct, buffered Table
 	for tenth := range 1000 {
