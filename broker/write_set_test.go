@@ -66,11 +66,25 @@ func recordWrites(root any, earlier writeSet, run func(compare func())) writeSet
 	run(r.compare)
 	r.compare()
 	for _, v := range r.perCPU {
-		maps.DeleteFunc(r.written, func(address unsafe.Pointer, _ string) bool {
-			return uintptr(address)-v.UnsafeAddr() < v.Type().Size()
-		})
+		r.exclude(v)
 	}
 	return r.written
+}
+
+// exclude removes v from the written variables, together with the elements of the slices in it.
+func (r *writeRecorder) exclude(v reflect.Value) {
+	maps.DeleteFunc(r.written, func(address unsafe.Pointer, _ string) bool {
+		return uintptr(address)-v.UnsafeAddr() < v.Type().Size()
+	})
+	switch v.Kind() {
+	case reflect.Struct:
+		for i := range v.NumField() {
+			r.exclude(v.Field(i))
+		}
+	case reflect.Slice:
+		start, size := v.Pointer(), uintptr(v.Cap())*v.Type().Elem().Size()
+		maps.DeleteFunc(r.written, func(address unsafe.Pointer, _ string) bool { return uintptr(address)-start < size })
+	}
 }
 
 func (r *writeRecorder) compare() {

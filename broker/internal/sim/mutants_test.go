@@ -331,7 +331,7 @@ var bugs = []bug{
 	{
 		name:       "reuse a leader epoch",
 		file:       "metadata/topic.go",
-		right:      "next.LeaderEpoch++",
+		right:      "p.LeaderEpoch++",
 		wrong:      "",
 		simulation: cores,
 		violation:  "two leaders",
