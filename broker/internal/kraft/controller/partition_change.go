@@ -154,6 +154,12 @@ func (p *partitionChange) updateELR() {
 	if len(p.isr) >= p.minISR {
 		p.clearELR()
 	}
+	if !containsAll(p.replicas, union(p.partition.ISR, p.partition.RecoveryCandidates())) {
+		// A reassignment removes a replica that may be the only one to have synced some records. The replicas that left
+		// FormerISR because of that sync matter again, until the next leader has synced its log.
+		p.formerISR = union(p.formerISR,
+			without(p.outsideISR(p.partition.Replicas), union(p.elr, p.lastKnownELR)...))
+	}
 }
 
 // outsideISR returns the brokers in list that are replicas of the partition but will not be in the ISR after the

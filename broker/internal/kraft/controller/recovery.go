@@ -22,9 +22,9 @@ import (
 //
 // In this file, "members" are the replicas in the first two lists. A replica is dropped from all three lists only after
 // a leader has flushed the records that the replica acknowledged. That leader then holds the records, and enters the
-// lists itself when it leaves the ISR. So if the controller waits for the replicas in all three lists and elects the
-// most complete log, it keeps every acknowledged record that survives on a disk. It need not wait if a member reports
-// that it has lost no records.
+// lists itself when it leaves the ISR. If a reassignment removes it, the dropped replicas return to the former ISR. So
+// if the controller waits for the replicas in all three lists and elects the most complete log, it keeps every
+// acknowledged record that survives on a disk. It need not wait if a member reports that it has lost no records.
 //
 // Differs from Kafka: if no in-sync or eligible replica is live, the controller compares the replicas' logs and elects
 // the most complete one (the unclean recovery of KIP-966). Kafka elects the last known leader without looking at any
