@@ -66,6 +66,9 @@ func newCookie(r *http.Request, purpose, value string) *http.Cookie {
 }
 
 func cookieValue(r *http.Request, purpose string) string {
+	if r.Header["Cookie"] == nil {
+		return "" // This saves the time for computing the name.
+	}
 	if cookie, err := r.Cookie(newCookie(r, purpose, "").Name); err == nil {
 		return cookie.Value
 	}

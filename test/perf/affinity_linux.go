@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
+	"strconv"
 
 	"golang.org/x/sys/unix"
 )
@@ -35,6 +36,26 @@ func startPinned(cmd *exec.Cmd, core int) error {
 		err = fmt.Errorf("restore the CPU affinity: %w", restoreErr)
 	}
 	return err
+}
+
+// pinThreads pins all threads of this process to the given CPU, until unpin is called.
+func pinThreads(core int) (unpin func() error, _ error) {
+	var before, pinned unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &before); err != nil {
+		return nil, fmt.Errorf("read the CPU affinity: %w", err)
+	}
+	setAll := func(cpus *unix.CPUSet) error {
+		threads, err := os.ReadDir("/proc/self/task")
+		for _, thread := range threads {
+			id, _ := strconv.Atoi(thread.Name())
+			if err := unix.SchedSetaffinity(id, cpus); err != nil && !errors.Is(err, unix.ESRCH) {
+				return fmt.Errorf("set the CPU affinity: %w", err)
+			}
+		}
+		return err
+	}
+	pinned.Set(core)
+	return func() error { return setAll(&before) }, setAll(&pinned)
 }
 
 // syncDisks flushes all dirty pages to disk, so that the writes of one round do not slow down the next.

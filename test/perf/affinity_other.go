@@ -14,6 +14,8 @@ const anyCPU = -1
 
 func startPinned(*exec.Cmd, int) error { return errors.ErrUnsupported }
 
+func pinThreads(int) (unpin func() error, _ error) { return nil, errors.ErrUnsupported }
+
 func syncDisks() {}
 
 func dropCaches() error { return errors.ErrUnsupported }

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"moldau.dev/moldau/internal/base/pause"
 	process "moldau.dev/moldau/test/harness/moldau"
 )
@@ -173,41 +171,4 @@ func (r *sqlRun) measureIdleCost(ctx context.Context) error {
 	after, err := cpuSeconds(pid, r.node.pid())
 	r.report("idle-cores", (after-before)/time.Since(began).Seconds())
 	return errors.Join(beforeErr, err)
-}
-
-// measurePullQueries starts a query for a random key every millisecond, without waiting for the earlier ones.
-func (r *sqlRun) measurePullQueries(ctx context.Context) error {
-	thousands := scaled(r.streamsRun, 100)
-	if err := r.createInput(ctx, thousands*1000, thousands*1000); err != nil {
-		return err
-	}
-	if _, _, err := r.runQuery(ctx, &streamsBacklog{records: thousands * 1000}); err != nil {
-		return err
-	}
-	if err := pause.For(ctx, settleDelay); err != nil {
-		return err
-	}
-	const warmup = 1000
-	latenciesMs := make([]float64, warmup+scaled(r.streamsRun, 10_000))
-	group, ctx := errgroup.WithContext(ctx)
-	random, began := newStreamsRandom(), time.Now()
-	for i := 0; i < len(latenciesMs) && ctx.Err() == nil; i++ {
-		time.Sleep(time.Until(began.Add(time.Duration(i) * time.Millisecond)))
-		amount, sent := minSQLAmount+random.IntN(1000-minSQLAmount), time.Now()
-		key := streamsKey(random.IntN(thousands)*1000 + amount)
-		group.Go(func() error {
-			rows, err := r.sql.Execute(ctx, fmt.Sprintf("SELECT * FROM totals0 WHERE id = '%s';", key))
-			latenciesMs[i] = time.Since(sent).Seconds() * 1e3
-			if err == nil && (len(rows) != 1 || rows[0]["TOTAL"] != fmt.Sprint(amount)) {
-				return fmt.Errorf("key %s has the rows %v, but its total is %d", key, rows, amount)
-			}
-			return err
-		})
-	}
-	if err := errors.Join(context.Cause(ctx), group.Wait()); err != nil {
-		return err
-	}
-	r.report("pull-p50", median(latenciesMs[warmup:]))
-	r.report("pull-p99", percentile99(latenciesMs[warmup:]))
-	return nil
 }

@@ -24,6 +24,9 @@ type Link struct {
 	outbox chan frame
 	closed chan struct{}
 	lastID atomic.Uint64
+	// spare passes a call to a goroutine that has served an earlier one. hasSpare is true while one is waiting.
+	spare    chan *Request
+	hasSpare atomic.Bool
 	// maxHeld limits the field held. It is zero in a child, which trusts its parent. It must be set before Run.
 	maxHeld int64
 
@@ -113,7 +116,7 @@ const (
 func NewLink(conn io.ReadWriteCloser, codec ErrorCodec, handle Handler) *Link {
 	return &Link{
 		conn: conn, errors: codec, handle: handle, outbox: make(chan frame, 64), closed: make(chan struct{}),
-		outgoing: map[uint64]chan frame{}, incoming: map[uint64]*Request{},
+		outgoing: map[uint64]chan frame{}, incoming: map[uint64]*Request{}, spare: make(chan *Request),
 	}
 }
 
@@ -194,9 +197,13 @@ func (l *Link) dispatch(ctx context.Context, f frame, workers *sync.WaitGroup) b
 		in = &Request{Method: Method(f.tag), link: l, call: f, credited: make(chan struct{}, 1)}
 		in.ctx, in.cancel = context.WithCancel(ctx)
 		l.incoming[f.id] = in
-		// WaitGroup.Go would add "[recovered, repanicked]" to the crash report, which users see.
-		workers.Add(1)
-		go l.serve(in, workers.Done)
+		select {
+		case l.spare <- in:
+		default:
+			// WaitGroup.Go would add "[recovered, repanicked]" to the crash report, which users see.
+			workers.Add(1)
+			go l.work(in, workers.Done)
+		}
 	case f.kind == frameCancel && in != nil:
 		in.cancel()
 	case f.kind == frameCredit && in != nil:
@@ -216,8 +223,21 @@ func (l *Link) dispatch(ctx context.Context, f frame, workers *sync.WaitGroup) b
 	return true
 }
 
-func (l *Link) serve(r *Request, done func()) {
+// work serves a call. It then waits for the next one, unless another goroutine is already waiting. A new goroutine
+// would spend a large part of a short call on growing its stack.
+func (l *Link) work(r *Request, done func()) {
 	defer done()
+	for l.serve(r); l.hasSpare.CompareAndSwap(false, true); l.serve(r) {
+		select {
+		case r = <-l.spare:
+			l.hasSpare.Store(false)
+		case <-l.closed:
+			return
+		}
+	}
+}
+
+func (l *Link) serve(r *Request) {
 	defer r.cancel()
 	result, err := l.handle(r.ctx, r)
 	if err == nil {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
@@ -159,7 +160,7 @@ func (c *child) sendReports(request *subprocess.Request, finished <-chan struct{
 	for isLast := false; !isLast || len(c.reports) > 0; adjustGC() {
 		select {
 		case report := <-c.reports:
-			report.MemoryBytes = subprocess.RuntimeMemory()
+			report.MemoryBytes, report.Goroutines = subprocess.RuntimeMemory(), int64(runtime.NumGoroutine())
 			_ = request.Notify(itemReport, report) // JSON cannot represent a gauge that is not a number.
 		case <-time.After(gcCheckInterval):
 		case <-finished:

@@ -198,7 +198,7 @@ func TestStoppedTaskDeliversItsLastReport(t *testing.T) {
 	if err := newTestRunner(nil).Run(ctx, specOf("run"), supervisor); err != nil {
 		t.Fatal(err)
 	}
-	if r := supervisor.last; r.Activity != "last" || r.MemoryBytes == 0 {
+	if r := supervisor.last; r.Activity != "last" || r.MemoryBytes == 0 || r.Goroutines == 0 {
 		t.Errorf("the last report is %+v", r)
 	}
 }

@@ -186,6 +186,8 @@ type Report struct {
 	PollingSince time.Time `json:"pollingSince,omitzero"`
 	// MemoryBytes is the memory of the task's process, or 0 if it has no process of its own.
 	MemoryBytes int64 `json:"memoryBytes"`
+	// Goroutines counts the goroutines of the task's process. It is 0 if the task has no process of its own.
+	Goroutines int64 `json:"goroutines"`
 }
 
 // Pending returns the number of records that the task has read and has not finished.

@@ -66,6 +66,10 @@ func reportMetrics() []reportMetric {
 			func(r *task.Report) int64 { return r.MemoryBytes },
 		},
 		{
+			own + "goroutines", "Goroutines of the task's process.", "",
+			func(r *task.Report) int64 { return r.Goroutines },
+		},
+		{
 			own + "retrying", "1 while the task retries a temporary error.", "",
 			func(r *task.Report) int64 { return int64(toFloat(r.Problem != "")) },
 		},

@@ -154,13 +154,18 @@ func (g *grant) hasMasks() bool {
 // awaitRevocation blocks until a permission is gone, a mask has changed or ctx has ended, and returns the reason.
 func (g *grant) awaitRevocation(ctx context.Context) error {
 	for pause.For(ctx, recheckInterval) == nil {
-		current, err := g.grant(ctx, slices.Collect(maps.Keys(g.masks)), g.outputs)
-		if err != nil {
+		if err := g.check(ctx); err != nil {
 			return err
-		}
-		if !reflect.DeepEqual(current.masks, g.masks) {
-			return types.ErrDenied.Errorf("the field masks have changed, so the query must start again")
 		}
 	}
 	return ctx.Err()
+}
+
+// check returns an error if a permission is gone or a mask has changed.
+func (g *grant) check(ctx context.Context) error {
+	current, err := g.grant(ctx, slices.Collect(maps.Keys(g.masks)), g.outputs)
+	if err == nil && !reflect.DeepEqual(current.masks, g.masks) {
+		return types.ErrDenied.Errorf("the field masks have changed, so the query must start again")
+	}
+	return err
 }

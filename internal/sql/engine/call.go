@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -143,7 +142,7 @@ func (c *call) parse() (statement syntax.Statement, err error) {
 	if err := c.planMemory.reserve(parserMemory(c.text)); err != nil {
 		return nil, err
 	}
-	if statement, err = syntax.Parse(c.text); err != nil {
+	if statement, err = c.engine.parser.Parse(c.text); err != nil {
 		return nil, err
 	}
 	c.text = strings.TrimSpace(c.text)
@@ -271,13 +270,23 @@ func (c *call) warn(warnings ...string) error {
 // whileGranted calls run, and cancels the statement if the grant is revoked in the meantime.
 func (c *call) whileGranted(g *grant, run func() error) error {
 	ctx, stop := context.WithCancel(c.ctx)
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer stop()
-	watching.Go(func() {
-		if err := g.awaitRevocation(ctx); ctx.Err() == nil {
+	watched := make(chan struct{})
+	// Most queries end before the first check, and so need no goroutine.
+	firstCheck := time.AfterFunc(recheckInterval, func() {
+		defer close(watched)
+		err := g.check(ctx)
+		if err == nil {
+			err = g.awaitRevocation(ctx)
+		}
+		if ctx.Err() == nil {
 			c.cancel(err)
 		}
 	})
+	defer func() {
+		stop()
+		if !firstCheck.Stop() {
+			<-watched
+		}
+	}()
 	return run()
 }

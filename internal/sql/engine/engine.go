@@ -31,6 +31,7 @@ import (
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/engine/store"
 	"moldau.dev/moldau/internal/sql/runner"
+	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/instance"
 )
@@ -53,6 +54,7 @@ type Engine struct {
 	rewrites rewrites
 	// schemas caches parsed schemas for PRINT.
 	schemas serde.Cache
+	parser  *syntax.Cache
 	// lifetime ends when Run returns, and with it all statements.
 	lifetime context.Context
 	stop     context.CancelFunc
@@ -82,6 +84,7 @@ func New(config Config) (*Engine, error) {
 		memory: fair.NewPool(fair.Limit{Name: "bytes for queries", Size: config.Limits.Memory / 2, Revocable: true}),
 
 		userClusters: &userClusters{config: config, all: map[usertag.User]*userCluster{}},
+		parser:       syntax.NewCache(),
 	}
 	topic := api.DefinitionsTopic(config.ServiceID)
 	e.definitions = store.New(store.Config{

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"moldau.dev/moldau/internal/sql/api"
@@ -23,8 +24,9 @@ const (
 	tableScanProperty      = "ksql.query.pull.table.scan.enabled"
 )
 
-// defaultProperties returns all properties that have an effect. An empty value selects a built-in behavior.
-func defaultProperties() map[string]string {
+// defaultProperties returns all properties that have an effect. An empty value selects a built-in behavior. The
+// caller must not modify the map.
+var defaultProperties = sync.OnceValue(func() map[string]string {
 	return map[string]string{
 		offsetResetProperty: "", commitIntervalProperty: "100",
 		idleTimeoutProperty: api.DefaultIdleTimeoutMs, tableScanProperty: "true",
@@ -36,7 +38,7 @@ func defaultProperties() map[string]string {
 		"ksql.functions.collect_list.limit":     "",
 		"ksql.functions.collect_set.limit":      "",
 	}
-}
+})
 
 // settings holds the properties of the server and of a session.
 type settings struct {

@@ -68,6 +68,11 @@ type child struct {
 	engine Runnable
 }
 
+const goroutinesMetric = `# HELP moldau_sql_process_goroutines Goroutines of the SQL process.
+# TYPE moldau_sql_process_goroutines gauge
+moldau_sql_process_goroutines %d
+`
+
 func (c *child) handle(ctx context.Context, request *subprocess.Request) ([]byte, error) {
 	if request.Method == methodRun {
 		return subprocess.Apply(request, func(a runArgs) (none, error) { return none{}, c.run(a, request) })
@@ -85,7 +90,10 @@ func (c *child) handle(ctx context.Context, request *subprocess.Request) ([]byte
 			return none{}, e.Insert(ctx, a.User, a.Target, a.Rows)
 		})
 	case methodMetrics:
-		return subprocess.Apply(request, func(none) ([]byte, error) { return e.Metrics(ctx) })
+		return subprocess.Apply(request, func(none) ([]byte, error) {
+			text, err := e.Metrics(ctx)
+			return fmt.Appendf(text, goroutinesMetric, runtime.NumGoroutine()), err
+		})
 	case methodHandlePeer:
 		return subprocess.Apply(request, func(message []byte) ([]byte, error) { return e.HandlePeer(ctx, message) })
 	}

@@ -235,7 +235,8 @@ func TestFailedChildIsRestarted(t *testing.T) {
 			}
 			execute(t, e, "pid", nil)
 			text, _ := e.Metrics(t.Context())
-			if !strings.HasPrefix(string(text), "own 1\n") || !strings.Contains(string(text), "restarts_total 1\n") {
+			if !strings.HasPrefix(string(text), "own 1\n") || !strings.Contains(string(text), "restarts_total 1\n") ||
+				!strings.Contains(string(text), "\nmoldau_sql_process_goroutines ") {
 				t.Errorf("unexpected metrics:\n%s", text)
 			}
 			if log := stop(); !strings.Contains(log, reason) {

@@ -124,6 +124,9 @@ func (o *eventOutput) Rows(rows []api.Row) error {
 			return err
 		}
 	}
+	if !o.header.IsPush {
+		return nil // A short result then needs only one write.
+	}
 	return o.w.flush()
 }
 

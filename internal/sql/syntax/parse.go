@@ -18,25 +18,29 @@ const (
 func Parse(text string) (Statement, error) { return wholeText(text).Parse() }
 
 // Parse parses the statement. Positions in the tree and in the error are relative to the script.
-func (p Piece) Parse() (Statement, error) { return parse(p, (*statementRule).build) }
+func (p Piece) Parse() (Statement, error) {
+	return parse(p, match[statementRule], (*statementRule).build)
+}
 
 // ParseExpr parses an expression.
-func ParseExpr(text string) (Expr, error) { return parse(wholeText(text), (*exprRule).build) }
+func ParseExpr(text string) (Expr, error) {
+	return parse(wholeText(text), match[exprRule], (*exprRule).build)
+}
 
 // ParseColumns parses column declarations without parentheses, such as "ID INT KEY, NAME STRING".
 func ParseColumns(text string) ([]ColumnDef, error) {
-	return parse(wholeText(text), (*columnsRule).build)
+	return parse(wholeText(text), match[columnsRule], (*columnsRule).build)
 }
 
 func wholeText(text string) Piece { return Piece{Pos: Pos{Line: 1, Column: 1}, Text: text} }
 
-func parse[R, T any](p Piece, build func(*R, *builder) T) (T, error) {
+func parse[R, T any](p Piece, match func([]terminal) (*R, int), build func(*R, *builder) T) (T, error) {
 	var none T
 	input, end, err := p.terminals()
 	if err != nil {
 		return none, err
 	}
-	matched, n := match[R](input)
+	matched, n := match(input)
 	if matched == nil {
 		m := mismatch{input: input, index: n, end: end, progress: progress[R], budget: probeBudget}
 		return none, m.explain()

@@ -1,0 +1,109 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"runtime/debug"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/internal/base/pause"
+)
+
+// pullWarmup is the number of requests whose latency is ignored.
+const pullWarmup = 1000
+
+// measurePullQueries looks up random keys. The node and its SQL process share one CPU, and the client has the other.
+func (r *sqlRun) measurePullQueries(ctx context.Context) (err error) {
+	if err := r.node.stop(ctx); err != nil {
+		return err
+	}
+	if err := r.node.startAndAwait(ctx, r.options.brokerCore); err != nil {
+		return err
+	}
+	thousands := scaled(r.streamsRun, 100)
+	if err := r.createInput(ctx, thousands*1000, thousands*1000); err != nil {
+		return err
+	}
+	if _, _, err := r.runQuery(ctx, &streamsBacklog{records: thousands * 1000}); err != nil {
+		return err
+	}
+	unpin, err := pinThreads(r.options.loadCore)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, unpin()) }()
+	// With its small heap, the client would collect garbage four times a second, which alone delays 1% of the requests.
+	defer debug.SetGCPercent(debug.SetGCPercent(2000))
+	syncDisks()
+	if err := pause.For(ctx, settleDelay); err != nil {
+		return err
+	}
+	return errors.Join(r.measureLookups(ctx, thousands), r.measureEmptyRequests(ctx))
+}
+
+// measureLookups reports the latency and the CPU time of queries for the keys of so many thousand records.
+func (r *sqlRun) measureLookups(ctx context.Context, thousands int) error {
+	random, amounts := newStreamsRandom(), make([]int, pullWarmup+scaled(r.streamsRun, 10_000))
+	statements := make([]string, len(amounts))
+	for i := range amounts {
+		amounts[i] = minSQLAmount + random.IntN(1000-minSQLAmount)
+		key := streamsKey(random.IntN(thousands)*1000 + amounts[i])
+		statements[i] = fmt.Sprintf("SELECT * FROM totals0 WHERE id = '%s';", key)
+	}
+	pid, err := r.sqlPID(ctx)
+	if err != nil {
+		return err
+	}
+	before, beforeErr := cpuSeconds(pid, r.node.pid())
+	latenciesMs, err := timeEveryMillisecond(ctx, len(statements), func(ctx context.Context, i int) error {
+		rows, err := r.sql.Execute(ctx, statements[i])
+		if err == nil && (len(rows) != 1 || rows[0]["TOTAL"] != fmt.Sprint(amounts[i])) {
+			return fmt.Errorf("%s returns %v, but the total is %d", statements[i], rows, amounts[i])
+		}
+		return err
+	})
+	after, afterErr := cpuSeconds(pid, r.node.pid())
+	if err := errors.Join(beforeErr, err, afterErr); err != nil {
+		return err
+	}
+	r.report("pull-p50", median(latenciesMs[pullWarmup:]))
+	r.report("pull-p99", percentile99(latenciesMs[pullWarmup:]))
+	r.report("pull-cpu-ms", (after-before)*1e3/float64(len(statements)))
+	return nil
+}
+
+// measureEmptyRequests reports the latency of a request that the node answers without the SQL process. It shows how
+// much of a query's latency is due to HTTP and to the machine.
+func (r *sqlRun) measureEmptyRequests(ctx context.Context) error {
+	r.node.http.Transport = &http.Transport{MaxIdleConnsPerHost: 100}
+	count, url := pullWarmup+scaled(r.streamsRun, 4000), "http://"+r.node.httpAddr+"/sql/status"
+	latenciesMs, err := timeEveryMillisecond(ctx, count, func(ctx context.Context, _ int) error {
+		return r.node.call(ctx, http.MethodGet, url, nil, new(any))
+	})
+	if err == nil {
+		r.report("pull-empty-p50", median(latenciesMs[pullWarmup:]))
+		r.report("pull-empty-p99", percentile99(latenciesMs[pullWarmup:]))
+	}
+	return err
+}
+
+// timeEveryMillisecond starts one request per millisecond, without waiting for the earlier ones. It returns their
+// latencies in milliseconds.
+func timeEveryMillisecond(ctx context.Context, count int, request func(context.Context, int) error) ([]float64, error) {
+	latenciesMs, began := make([]float64, count), time.Now()
+	group, running := errgroup.WithContext(ctx)
+	for i := 0; i < count && running.Err() == nil; i++ {
+		time.Sleep(time.Until(began.Add(time.Duration(i) * time.Millisecond)))
+		sent := time.Now()
+		group.Go(func() error {
+			err := request(running, i)
+			latenciesMs[i] = time.Since(sent).Seconds() * 1e3
+			return err
+		})
+	}
+	return latenciesMs, errors.Join(group.Wait(), ctx.Err())
+}
