@@ -38,7 +38,7 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
   quick ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
-  analysts-test arm64-test kafka-tests kafka-tests-quick
+  platform-soak analysts-test arm64-test kafka-tests kafka-tests-quick
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -435,13 +435,17 @@ sql-faults: build ## kill, pause and add nodes under 50 SQL queries, with each f
 	$(E2E) -v -timeout 1h ./test/faults/sql $(BINARY) -rounds $(or $(ROUNDS),2)
 
 # PLATFORM holds further flags of the test. The two seeds of the short run together have every kind of fault.
-PLATFORM_TEST = $(E2E) -v -timeout 0 -parallel 2 ./test/faults/platform $(BINARY)
+PLATFORM_TEST = $(E2E) -v -timeout 0 -parallel 2 -skip SteadyLoad ./test/faults/platform $(BINARY)
 
 platform: build $(CONNECT_SERVERS)/postgresql/complete ## check a pipeline of all features under every kind of fault (needs micromamba)
 	$(PLATFORM_TEST) -seeds $(or $(SEEDS),1-2) -all-faults $(PLATFORM)
 
 platform-long: build $(CONNECT_SERVERS)/postgresql/complete ## run the platform test with many SEEDS, such as 1-100 (needs micromamba and minio)
 	$(PLATFORM_TEST) -seeds $(or $(SEEDS),1-50) -s3 $(PLATFORM)
+
+platform-soak: build $(CONNECT_SERVERS)/postgresql/complete ## check that pipeline for leaks for DURATION; writes docs/internals/reliability/platform-soak.md (Linux)
+	$(E2E) -v -timeout 0 -run SteadyLoad ./test/faults/platform $(BINARY) -duration $(or $(DURATION),2h) \
+	  -report $(CURDIR)/docs/internals/reliability $(PLATFORM)
 
 overload: build ## check for DURATION that saturated CPUs cause no broker to be fenced (Linux)
 	$(E2E) -v -timeout 0 ./test/faults/overload $(BINARY) -duration $(or $(DURATION),1h)

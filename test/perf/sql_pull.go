@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/internal/base/pause"
+	process "moldau.dev/moldau/test/harness/moldau"
 )
 
 // pullWarmup is the number of requests whose latency is ignored.
@@ -36,6 +37,9 @@ func (r *sqlRun) measurePullQueries(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, unpin()) }()
+	// After a stall, the requests wait for one of these connections. Opening hundreds more would prolong the stall.
+	r.node.http.Transport = &http.Transport{MaxConnsPerHost: 64, MaxIdleConnsPerHost: 64}
+	r.sql = process.NewSQLAt("http://"+r.node.httpAddr, &http.Client{Transport: r.node.http.Transport})
 	// With its small heap, the client would collect garbage four times a second, which alone delays 1% of the requests.
 	defer debug.SetGCPercent(debug.SetGCPercent(2000))
 	syncDisks()
@@ -79,7 +83,6 @@ func (r *sqlRun) measureLookups(ctx context.Context, thousands int) error {
 // measureEmptyRequests reports the latency of a request that the node answers without the SQL process. It shows how
 // much of a query's latency is due to HTTP and to the machine.
 func (r *sqlRun) measureEmptyRequests(ctx context.Context) error {
-	r.node.http.Transport = &http.Transport{MaxIdleConnsPerHost: 100}
 	count, url := pullWarmup+scaled(r.streamsRun, 4000), "http://"+r.node.httpAddr+"/sql/status"
 	latenciesMs, err := timeEveryMillisecond(ctx, count, func(ctx context.Context, _ int) error {
 		return r.node.call(ctx, http.MethodGet, url, nil, new(any))

@@ -104,6 +104,8 @@ func Open(dir string, options Options) (*DB, error) {
 		// The memtables are small, so let more of them pile up in level 0 before they are merged with the next level.
 		L0CompactionThreshold: 8,
 		L0StopWritesThreshold: 48,
+		// Every flush adds to the manifest, which Open must replay. Pebble would let it grow to 128 MiB.
+		MaxManifestFileSize: 128 << 10,
 	}
 	config.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	p, err := pebble.Open(dir, config)

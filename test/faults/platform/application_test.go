@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
@@ -27,11 +28,14 @@ const (
 	// applicationID is also the name of the application's user.
 	applicationID             = "billing"
 	totalsTopic, windowsTopic = "billing.totals", "billing.windows"
+	// runtimeMetricsPath serves the metrics of the application's Go runtime.
+	runtimeMetricsPath = "/runtime"
 )
 
 type applicationConfig struct {
 	Brokers, Registries       []string
 	CAFile, StateDir, Metrics string
+	StateMemory               int64
 	HasWindows                bool
 }
 
@@ -82,11 +86,14 @@ func runApplication(configJSON string) int {
 	defer stop()
 	login := scram.Auth{User: applicationID, Pass: passwordOf(applicationID)}.AsSha512Mechanism()
 	instance, err := billingTopology(config).Start(ctx, streams.Config{
-		Brokers: config.Brokers, StateDir: config.StateDir, CommitInterval: 500 * time.Millisecond,
-		ClientOptions: []kgo.Opt{kgo.DialTLSConfig(trust(config.CAFile)), kgo.SASL(login)},
+		Brokers: config.Brokers, StateDir: config.StateDir, StateMemory: config.StateMemory,
+		CommitInterval: 500 * time.Millisecond,
+		ClientOptions:  []kgo.Opt{kgo.DialTLSConfig(trust(config.CAFile)), kgo.SASL(login)},
 	})
 	if err == nil {
-		go http.ListenAndServe(config.Metrics, instance.Metrics())
+		http.Handle("/", instance.Metrics())
+		http.Handle(runtimeMetricsPath, promhttp.Handler())
+		go http.ListenAndServe(config.Metrics, nil)
 		err = instance.Wait()
 	}
 	if err != nil {

@@ -41,10 +41,8 @@ moldau.http.kafka.listener=CLIENTS
 moldau.console.enable=true
 `
 
-// featureSettings turn on two-phase commit and topology descriptions.
+// featureSettings turn on topology descriptions.
 const featureSettings = `
-unstable.api.versions.enable=true
-transaction.two.phase.commit.enable=true
 group.streams.topology.description.plugin.class=org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin
 `
 
@@ -108,7 +106,7 @@ func (n *node) listeners() string {
 
 // newCluster configures a cluster, but does not start it.
 func (p *platform) newCluster(name string, size int, settings ...string) *cluster {
-	c := &cluster{p: p, name: name, settings: slices.Concat(settings, p.store.settings)}
+	c := &cluster{p: p, name: name, settings: slices.Concat(settings, p.store.settings, p.settings)}
 	c.settings = append(c.settings, fmt.Sprint("min.insync.replicas=", min(size, 2)))
 	for _, key := range []string{"default", "offsets.topic", "transaction.state.log"} {
 		c.settings = append(c.settings, fmt.Sprint(key, ".replication.factor=", size))

@@ -12,6 +12,12 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
+// twoPhaseSettings turn on two-phase commit, whose request versions Kafka has not released yet.
+const twoPhaseSettings = `
+unstable.api.versions.enable=true
+transaction.two.phase.commit.enable=true
+`
+
 // commitAfterCrash follows docs/guides/two-phase-commit.md. It prepares a transaction, kills the cluster, and then
 // commits the transaction. Its record must appear once.
 func commitAfterCrash(p *platform) {

@@ -17,6 +17,7 @@ const mirrorConnector, mirrorUser = "mirror", "mirror"
 // startMirror copies the captured topics to a second secured cluster, as in docs/guides/mirroring.md.
 func startMirror(p *platform) {
 	standby := p.newCluster("standby", 1)
+	p.standby = standby
 	standby.launch("start")
 	p.cluster.addUser(mirrorUser, "read,describe-configs --topic *", "describe --cluster --group *")
 	standby.awaitReady()
@@ -26,7 +27,7 @@ func startMirror(p *platform) {
 		"replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
 		"topics":                   `shop\..*`, "offset-syncs.topic.location": "target",
 		// The standby has no store for tiered storage, and it has its own users and replication.
-		"config.properties.exclude": `local\.retention\..*,remote\..*,min\.insync\.replicas`,
+		"config.properties.exclude": `local\.retention\..*,remote\..*,segment\.ms,min\.insync\.replicas`,
 		"sync.topic.acls.enabled":   "false",
 
 		"source.cluster.alias":                       "production",

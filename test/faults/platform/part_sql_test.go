@@ -53,10 +53,10 @@ func startJoin(p *platform) {
 // no grace period, because the orders are in the order of event time.
 func startWindow(p *platform) {
 	p.sql(`SET 'ksql.idle.timeout.ms'='%d';
-		CREATE TABLE IF NOT EXISTS revenue WITH (KAFKA_TOPIC='%s') AS
+		CREATE TABLE IF NOT EXISTS revenue WITH (KAFKA_TOPIC='%s', RETENTION_MS=-1) AS
 		SELECT region, AS_VALUE(region) AS name, WINDOWSTART AS began, COUNT(*) AS orders, SUM(cents) AS cents
-		FROM sales WINDOW TUMBLING (SIZE %d MINUTES, RETENTION 10000 DAYS) GROUP BY region EMIT FINAL;`,
-		queryIdleTimeout.Milliseconds(), revenueTopic, int(queryWindow.Minutes()))
+		FROM sales WINDOW TUMBLING (SIZE %d MINUTES, RETENTION %d DAYS) GROUP BY region EMIT FINAL;`,
+		queryIdleTimeout.Milliseconds(), revenueTopic, int(queryWindow.Minutes()), p.windowRetentionDays)
 
 	decode := func(_ context.Context, r *kgo.Record) (string, record, error) {
 		row, err := decodeJSON(r.Value)

@@ -25,6 +25,7 @@ var (
 	faultNames    = flag.String("faults", "", "use only these `faults`, or all except those with a leading minus")
 	partNames     = flag.String("parts", "", "use only these `parts`, or all except those with a leading minus")
 	partitions    = flag.Int("partitions", 3, "the `number` of partitions of each topic")
+	backlog       = flag.Int("backlog", 600, "the `number` of orders that exist before the pipeline starts")
 	usesS3        = flag.Bool("s3", false, "keep the objects in MinIO instead of a directory")
 	waitTimeout   = flag.Duration("wait-timeout", must.Timeout, "the time limit of each wait for a condition")
 	logRoot       = flag.String("logs", os.TempDir(), "the `directory` that keeps the logs of failed seeds")
@@ -66,6 +67,15 @@ type platform struct {
 	t     *testing.T
 	seed  int
 	began time.Time
+	// ctx ends all attempts and waits.
+	ctx context.Context //nolint:containedctx // A platform lives only during one test.
+	// attemptTimeout keeps a lost response from using up the waitTimeout of a whole wait.
+	attemptTimeout, waitTimeout time.Duration
+	// settings are added to those of every node. gcPercent is the GOGC of the nodes and the application.
+	settings  []string
+	gcPercent int
+	// windowRetentionDays is the event time for which the SQL query keeps a window in its state.
+	windowRetentionDays int
 	// random makes the choices of the current fault.
 	random *rand.Rand
 	// logs is the directory for the logs of all processes, and certs is the one for the certificates.
@@ -74,7 +84,9 @@ type platform struct {
 	store  *store
 	source *source
 	// cluster is the production cluster. It stays the same object when it is restored.
-	cluster     *cluster
+	cluster *cluster
+	// standby is the target of the mirror, or nil.
+	standby     *cluster
 	application application
 	// archive is the directory of the S3 sink.
 	archive  string
@@ -99,10 +111,20 @@ func newPlatform(t *testing.T, seed int, planned []fault) *platform {
 	p := &platform{
 		t: t, seed: seed, began: time.Now(), random: newRandom(seed, 0), certs: t.TempDir(), schemas: schemaCache{},
 		logs: must.Get(os.MkdirTemp(*logRoot, fmt.Sprintf("platform-seed-%d-", seed))),
+		ctx:  t.Context(), attemptTimeout: time.Minute, waitTimeout: *waitTimeout, windowRetentionDays: 10_000,
+		// The processes have small heaps, so they would spend much of their time collecting garbage.
+		gcPercent: 400,
+	}
+	for _, f := range planned {
+		p.settings = append(p.settings, f.settings)
 	}
 	t.Cleanup(func() {
 		if !t.Failed() {
 			must.OK(t, os.RemoveAll(p.logs))
+			return
+		}
+		if planned == nil {
+			t.Logf("Logs: %s", p.logs)
 			return
 		}
 		t.Logf("Seed %d has failed.\nSchedule: %s\nLogs: %s\nRepeat it with: "+
@@ -177,12 +199,9 @@ func (p *platform) hold(shortest, longest time.Duration) {
 	time.Sleep(shortest + time.Duration(p.random.Int64N(int64(longest-shortest)+1)))
 }
 
-// attemptTimeout keeps a lost response from using up the time of a whole wait.
-const attemptTimeout = time.Minute
-
 // attempt calls try once, with a time limit.
 func (p *platform) attempt(try func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(p.t.Context(), attemptTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, p.attemptTimeout)
 	defer cancel()
 	return try(ctx)
 }
@@ -193,13 +212,16 @@ func (p *platform) poll(try func(context.Context) error) error {
 	p.t.Helper()
 	for began := time.Now(); ; {
 		err := p.attempt(try)
+		if p.ctx.Err() != nil {
+			p.t.Fatal("the run was interrupted")
+		}
 		p.checkProcesses()
 		waited := time.Since(began)
-		if err == nil || waited > *waitTimeout {
+		if err == nil || waited > p.waitTimeout {
 			return err
 		}
 		// The panic at the timeout of go test would leave all processes running.
-		if deadline, ok := p.t.Deadline(); ok && time.Until(deadline) < 2*attemptTimeout {
+		if deadline, ok := p.t.Deadline(); ok && time.Until(deadline) < 2*p.attemptTimeout {
 			p.t.Fatalf("the timeout of the test is near, and the latest wait has not ended: %v", err)
 		}
 		p.operate()

@@ -4,6 +4,7 @@ package platform
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"syscall"
@@ -23,8 +24,7 @@ type process struct {
 func (p *platform) run(name string, cmd *exec.Cmd) *process {
 	log := p.openLog(name + ".log")
 	cmd.Stdout = log
-	// The processes have small heaps, so they would spend much of their time collecting garbage.
-	cmd.Env = append(cmd.Env, "GOGC=400", "GOMAXPROCS="+os.Getenv("GOMAXPROCS"))
+	cmd.Env = append(cmd.Env, fmt.Sprint("GOGC=", p.gcPercent), "GOMAXPROCS="+os.Getenv("GOMAXPROCS"))
 	started := &process{Process: must.Get(moldau.Run(cmd, log)), name: name}
 	p.processes = append(p.processes, started)
 	p.t.Cleanup(started.kill)

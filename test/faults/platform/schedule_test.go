@@ -16,6 +16,8 @@ type fault struct {
 	inject func(*platform)
 	// needs lists the parts without which the fault is left out.
 	needs []string
+	// settings has the lines that the nodes get if the schedule includes the fault.
+	settings string
 }
 
 func (f fault) String() string { return f.name }
@@ -38,7 +40,7 @@ func allFaults() []fault {
 		{name: "quotas", inject: throttleUsers},
 		{name: "settings", inject: changeSettings},
 		{name: "listener", inject: addListener},
-		{name: "two-phase-commit", inject: commitAfterCrash},
+		{name: "two-phase-commit", inject: commitAfterCrash, settings: twoPhaseSettings},
 		{name: "add-column", inject: addColumn},
 		{name: "widen-column", inject: widenColumn},
 		{name: "add-table", inject: addTable},

@@ -22,8 +22,6 @@ import (
 const (
 	customerCount = 12
 	stockCount    = 30
-	// backlog is the number of orders that exist before the pipeline starts.
-	backlog = 600
 	// orderGap is the event time between two orders. An idle timeout may rightly close a window if the source stalls.
 	// With this gap, that needs a longer stall than any fault causes.
 	orderGap = 10 * time.Minute
@@ -50,7 +48,9 @@ type source struct {
 	tables []string
 	// priceScale is the scale of stock.price.
 	priceScale int
-	stopLoad   func()
+	// maxOrders limits the orders in one transaction of the load.
+	maxOrders int
+	stopLoad  func()
 
 	mu      sync.Mutex // mu guards the fields below, which the load uses too.
 	conn    *pgconn.PgConn
@@ -64,8 +64,8 @@ type source struct {
 
 func startSource(t *testing.T, random *rand.Rand) *source {
 	s := &source{
-		Postgres: dataserver.StartPostgres(t), t: t, random: random, priceScale: 2, stopLoad: func() {},
-		clock: time.Date(2020, time.January, 1, 0, 0, 0, 0, time.UTC),
+		Postgres: dataserver.StartPostgres(t), t: t, random: random, priceScale: 2, maxOrders: 30,
+		stopLoad: func() {}, clock: time.Date(2020, time.January, 1, 0, 0, 0, 0, time.UTC),
 	}
 	s.conn = must.Get(pgconn.Connect(t.Context(), s.URL("postgres")))
 	t.Cleanup(func() {
@@ -78,7 +78,7 @@ func startSource(t *testing.T, random *rand.Rand) *source {
 	s.createTable("stock", "quantity int NOT NULL, price "+s.priceType()+" NOT NULL, note text")
 	s.exec("INSERT INTO customers SELECT i, 'region-' || i %% 5, 1 FROM generate_series(1, %d) i", customerCount)
 	s.exec("%s", s.changeStock(stockCount))
-	s.placeOrders(backlog, orderGap)
+	s.placeOrders(*backlog, orderGap)
 	return s
 }
 
@@ -160,7 +160,7 @@ func (s *source) startLoad() {
 func (s *source) commitRandomChanges() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	statements := s.insertOrders(1+s.random.IntN(30), orderGap) + s.changeStock(8)
+	statements := s.insertOrders(1+s.random.IntN(s.maxOrders), orderGap) + s.changeStock(8)
 	if s.random.IntN(10) == 0 {
 		statements = "BEGIN;" + statements + "ROLLBACK"
 	}

@@ -9,17 +9,18 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"moldau.dev/moldau/test/harness/growth"
 )
 
 // write writes the CSV file, the chart and the report of a run to a directory.
 func (s *soak) write(dir string, samples []sample, v leakReport) error {
-	var csv strings.Builder
-	csv.WriteString("seconds,generation,up_seconds," + strings.Join(columnNames[:], ",") + "\n")
-	for _, p := range samples {
-		csv.WriteString(p.csv() + "\n")
+	var all []*growth.Series
+	for c := range columns {
+		all = append(all, seriesOf(samples, c))
 	}
 	for name, text := range map[string]string{
-		"soak.csv": csv.String(),
+		"soak.csv": growth.CSV(all),
 		"soak.svg": renderSVG(samples),
 		"soak.md":  s.renderReport(v),
 	} {
@@ -74,7 +75,7 @@ func (s *soak) renderReport(v leakReport) string {
 		fmt.Fprintf(&b, "- %s\n", violation)
 	}
 	fmt.Fprintf(&b,
-		"\n## Leak check\n\nThe table compares medians within the period without restarts, from %v to %v.\n\n%s",
+		"\n## Leak check\n\nThe table covers the period without restarts, from %v to %v.\n\n%s",
 		steadyBegin(*duration).Round(time.Second),
 		steadyEnd(*duration).Round(time.Second), v.text())
 	return b.String()
@@ -95,66 +96,23 @@ var charts = []chart{
 	{"latency, ms", []column{produceP50, produceP99, endToEndP99}},
 }
 
-const (
-	chartWidth, chartHeight = 860.0, 110.0
-	chartLeft, chartTop     = 60.0, 30.0
-)
-
-var colors = []string{"#1f77b4", "#d62728", "#2ca02c"}
-
 // renderSVG plots the samples and marks restarts with gray lines.
 func renderSVG(samples []sample) string {
-	var b strings.Builder
-	height := float64(len(charts)) * (chartHeight + chartTop + 10)
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %.0f" font-family="sans-serif" `+
-		`font-size="11">`+"\n", chartWidth+chartLeft+20, height+20)
-	fmt.Fprintf(&b, `<rect width="100%%" height="100%%" fill="white"/>`+"\n")
-	if len(samples) > 0 {
-		for i, c := range charts {
-			c.draw(&b, samples, chartTop+float64(i)*(chartHeight+chartTop+10))
+	var end time.Duration
+	var restarts []time.Duration
+	for i, s := range samples {
+		if i > 0 && s.generation != samples[i-1].generation {
+			restarts = append(restarts, s.at)
 		}
-		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" text-anchor="end">%.0f minutes</text>`+"\n",
-			chartLeft+chartWidth, height+10, samples[len(samples)-1].at.Minutes())
+		end = s.at
 	}
-	b.WriteString("</svg>\n")
-	return b.String()
-}
-
-func (c chart) draw(b *strings.Builder, samples []sample, top float64) {
-	end, maxValue := samples[len(samples)-1].at.Seconds(), 1.0
-	for _, s := range samples {
+	var panels []growth.Panel
+	for _, c := range charts {
+		panel := growth.Panel{Title: c.title}
 		for _, column := range c.columns {
-			maxValue = max(maxValue, s.values[column])
+			panel.Series = append(panel.Series, seriesOf(samples, column))
 		}
+		panels = append(panels, panel)
 	}
-	x := func(s sample) float64 { return chartLeft + chartWidth*s.at.Seconds()/end }
-	fmt.Fprintf(b, `<rect x="%.0f" y="%.0f" width="%.0f" height="%.0f" fill="none" stroke="#999"/>`+"\n",
-		chartLeft, top, chartWidth, chartHeight)
-	fmt.Fprintf(b,
-		`<text x="%.0f" y="%.0f" text-anchor="end">%.4g</text><text x="%.0f" y="%.0f" text-anchor="end">0</text>`+"\n",
-		chartLeft-4, top+10, maxValue, chartLeft-4, top+chartHeight)
-	for i := 1; i < len(samples); i++ {
-		if samples[i].generation != samples[i-1].generation {
-			fmt.Fprintf(b, `<path d="M%.1f %.1fV%.1f" stroke="#ccc"/>`+"\n", x(samples[i]), top, top+chartHeight)
-		}
-	}
-	label := chartLeft
-	fmt.Fprintf(b, `<text x="%.0f" y="%.0f" font-weight="bold">%s</text>`+"\n", label, top-6, c.title)
-	label += 220
-	for n, column := range c.columns {
-		var path strings.Builder
-		move := "M"
-		for _, s := range samples {
-			v := s.values[column]
-			if v < 0 {
-				move = "M"
-				continue
-			}
-			fmt.Fprintf(&path, "%s%.1f %.1f", move, x(s), top+chartHeight-chartHeight*v/maxValue)
-			move = "L"
-		}
-		fmt.Fprintf(b, `<path d="%s" fill="none" stroke="%s" stroke-width="1.2"/>`+"\n", path.String(), colors[n])
-		fmt.Fprintf(b, `<text x="%.0f" y="%.0f" fill="%s">%s</text>`+"\n", label, top-6, colors[n], columnNames[column])
-		label += 190
-	}
+	return growth.Chart(panels, end, restarts)
 }

@@ -3,27 +3,23 @@
 package soak
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"io/fs"
 	"net/http"
 	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"moldau.dev/moldau/test/harness/growth"
 )
 
 // sample holds the measurements at one point in time. Unavailable values are negative.
 type sample struct {
 	at time.Duration // at is the time elapsed since the start of the soak test.
-	// up is the uptime of the broker process, and generation is the number of processes started so far.
-	up         time.Duration
+	// generation is the number of broker processes started so far.
 	generation int
 	values     [columns]float64
 }
@@ -96,11 +92,10 @@ func (l *latency) take(percentiles ...float64) []float64 {
 type sampler struct {
 	*soak
 	last struct {
-		at                        time.Time
-		generation                int
-		cpu, loadCPU              float64
-		produced, read            int64
-		generationBegan, diskTime time.Time
+		at             time.Time
+		generation     int
+		cpu, loadCPU   float64
+		produced, read int64
 	}
 }
 
@@ -114,8 +109,9 @@ func (s *soak) sample(ctx context.Context) []sample {
 	for {
 		select {
 		case <-tick.C:
-			samples = append(samples, m.take())
-			fmt.Fprintln(os.Stderr, samples[len(samples)-1].csv())
+			next := m.take()
+			samples = append(samples, next)
+			fmt.Fprintf(os.Stderr, "%.0f s: %.4g\n", next.at.Seconds(), next.values)
 		case <-ctx.Done():
 			return samples
 		}
@@ -127,20 +123,16 @@ func (m *sampler) take() sample {
 	now := time.Now()
 	if generation != m.last.generation {
 		m.last.generation = generation
-		m.last.generationBegan = now
 		m.last.cpu = 0
 	}
-	out := sample{at: now.Sub(m.began), up: now.Sub(m.last.generationBegan), generation: generation}
+	out := sample{at: now.Sub(m.began), generation: generation}
 	for i := range out.values {
 		out.values[i] = -1
 	}
 	v, elapsed := &out.values, now.Sub(m.last.at).Seconds()
-	status := procStatus(p.PID())
-	v[rss], v[threads] = status["VmRSS"]/1024, status["Threads"]
-	if fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", p.PID())); err == nil {
-		v[files] = float64(len(fds))
-	}
-	if seconds := procCPU(p.PID()); seconds >= 0 {
+	process := growth.MeasureProcess(p.PID())
+	v[rss], v[threads], v[files] = process.Resident, process.Threads, process.Files
+	if seconds := process.CPUSeconds; seconds >= 0 {
 		if m.last.cpu > 0 {
 			v[cpu] = 100 * (seconds - m.last.cpu) / elapsed
 		}
@@ -148,10 +140,8 @@ func (m *sampler) take() sample {
 	}
 	own := ownCPU()
 	v[loadCPU], m.last.loadCPU = 100*(own-m.last.loadCPU)/elapsed, own
-	if metrics, err := scrape(m.node.http); err == nil {
-		v[heap] = metrics["go_memstats_heap_inuse_bytes"] / (1 << 20)
-		v[goroutines] = metrics["go_goroutines"]
-	}
+	metrics := growth.Scrape(m.t.Context(), &http.Client{Timeout: 2 * time.Second}, "http://"+m.node.http+"/metrics")
+	v[heap], v[goroutines] = metrics.Get("go_memstats_heap_inuse_bytes")/growth.MiB, metrics.Get("go_goroutines")
 	v[disk], v[diskKept] = diskMiB(m.node.options.Dir)
 	acked, verified := m.stats.produced.Load(), m.stats.read.Load()
 	v[produced] = float64(acked-m.last.produced) / elapsed
@@ -165,110 +155,27 @@ func (m *sampler) take() sample {
 	return out
 }
 
-// procStatus returns the numeric fields of /proc/PID/status. VmRSS and Threads are negative if they are unavailable.
-func procStatus(pid int) map[string]float64 {
-	numbers := map[string]float64{"VmRSS": -1024, "Threads": -1}
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return numbers
-	}
-	for line := range strings.Lines(string(text)) {
-		name, value, _ := strings.Cut(line, ":")
-		if fields := strings.Fields(value); len(fields) > 0 {
-			if n, err := strconv.ParseFloat(fields[0], 64); err == nil {
-				numbers[name] = n
-			}
-		}
-	}
-	return numbers
-}
-
-// procCPU returns the CPU time of a process in seconds, or -1 if it is unavailable.
-func procCPU(pid int) float64 {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return -1
-	}
-	// Skip the command name, which is in parentheses and may contain spaces. utime and stime are fields 14 and 15.
-	_, rest, _ := strings.Cut(string(text), ") ")
-	fields := strings.Fields(rest)
-	if len(fields) < 13 {
-		return -1
-	}
-	const ticks = 100 // Linux reports CPU time in 100 ticks per second.
-	user, err1 := strconv.ParseFloat(fields[11], 64)
-	system, err2 := strconv.ParseFloat(fields[12], 64)
-	if err1 != nil || err2 != nil {
-		return -1
-	}
-	return (user + system) / ticks
-}
-
-// ownCPU returns the CPU time of the test process in seconds.
-func ownCPU() float64 {
-	var usage syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) != nil {
-		return 0
-	}
-	return float64(usage.Utime.Sec+usage.Stime.Sec) + float64(usage.Utime.Usec+usage.Stime.Usec)/1e6
-}
-
-// scrape returns a node's metrics by name.
-func scrape(addr string) (map[string]float64, error) {
-	client := http.Client{Timeout: 2 * time.Second}
-	resp, err := client.Get("http://" + addr + "/metrics")
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("metrics: %s", resp.Status)
-	}
-	metrics := map[string]float64{"go_memstats_heap_inuse_bytes": -1 << 20, "go_goroutines": -1}
-	lines := bufio.NewScanner(resp.Body)
-	for lines.Buffer(nil, 1<<20); lines.Scan(); {
-		if name, value, ok := strings.Cut(lines.Text(), " "); ok && !strings.HasPrefix(name, "#") {
-			if n, err := strconv.ParseFloat(value, 64); err == nil {
-				metrics[name] = n
-			}
-		}
-	}
-	return metrics, lines.Err()
-}
-
 // diskMiB returns the disk usage of dir in MiB. kept is the usage of topics with unlimited retention, which is expected
 // to grow, and bounded is the rest.
 func diskMiB(dir string) (bounded, kept float64) {
-	bytes := map[bool]int64{}
-	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return nil // Skip a file that the broker deleted while the directory was being scanned.
-		}
-		if info, err := d.Info(); err == nil && !d.IsDir() {
-			if stat, ok := info.Sys().(*syscall.Stat_t); ok {
-				bytes[isKept(filepath.Base(filepath.Dir(path)))] += stat.Blocks * 512
-			}
-		}
-		return nil
-	})
-	return float64(bytes[false]) / (1 << 20), float64(bytes[true]) / (1 << 20)
+	sizes := map[bool]float64{}
+	growth.MeasureFiles(dir, func(path string, size float64) { sizes[isKept(path)] += size })
+	return sizes[false], sizes[true]
 }
 
-// isKept reports whether a directory belongs to a partition that never shrinks. That includes __consumer_offsets, which
-// is compacted only after a segment reaches 100 MiB.
-func isKept(dir string) bool {
-	return strings.HasPrefix(dir, keptTopic+"-") || strings.HasPrefix(dir, "__consumer_offsets-")
+// isKept reports whether a file belongs to a partition that never shrinks. That includes __consumer_offsets, which is
+// compacted only after a segment reaches 100 MiB.
+func isKept(path string) bool {
+	return strings.HasPrefix(path, keptTopic+"-") || strings.HasPrefix(path, "__consumer_offsets-")
 }
 
-func (s sample) csv() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%.0f,%d,%.0f", s.at.Seconds(), s.generation, s.up.Seconds())
-	for _, v := range s.values {
-		if v < 0 {
-			b.WriteString(",")
-			continue
-		}
-		fmt.Fprintf(&b, ",%.4g", v)
+func ownCPU() float64 { return growth.MeasureProcess(os.Getpid()).CPUSeconds }
+
+// seriesOf returns the values of one column.
+func seriesOf(samples []sample, c column) *growth.Series {
+	series := &growth.Series{Name: columnNames[c]}
+	for _, s := range samples {
+		series.Add(s.at, s.values[c])
 	}
-	return b.String()
+	return series
 }
