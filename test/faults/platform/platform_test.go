@@ -210,7 +210,7 @@ func (p *platform) attempt(try func(context.Context) error) error {
 // the platform meanwhile.
 func (p *platform) poll(try func(context.Context) error) error {
 	p.t.Helper()
-	for began := time.Now(); ; {
+	for began, nextLog := time.Now(), 30*time.Second; ; {
 		err := p.attempt(try)
 		if p.ctx.Err() != nil {
 			p.t.Fatal("the run was interrupted")
@@ -219,6 +219,10 @@ func (p *platform) poll(try func(context.Context) error) error {
 		waited := time.Since(began)
 		if err == nil || waited > p.waitTimeout {
 			return err
+		}
+		if waited > nextLog {
+			nextLog = 2 * waited
+			p.logf("still waiting: %v", err)
 		}
 		// The panic at the timeout of go test would leave all processes running.
 		if deadline, ok := p.t.Deadline(); ok && time.Until(deadline) < 2*p.attemptTimeout {

@@ -90,26 +90,25 @@ func (s *soak) hasMeasure(partOfName string) bool {
 func (s *soak) sample() {
 	ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
 	defer cancel()
-	previous, cpuBefore := s.elapsed, s.totalCPUSeconds()
-	s.elapsed = time.Since(s.loadBegan)
+	previous := s.elapsed
+	s.elapsed, s.cpuUsed = time.Since(s.loadBegan), map[string]float64{}
 	for _, n := range slices.Concat(s.cluster.nodes, s.standby.nodes) {
 		s.sampleNode(ctx, n)
 	}
 	metrics := growth.Scrape(ctx, http.DefaultClient, "http://"+s.application.config.Metrics+runtimeMetricsPath)
 	s.sampleProcess("application", s.application.PID(), streamsMemory, metrics.Get("go_goroutines"))
 	s.sampleFiles()
-	s.cpuSeconds[os.Getpid()] = growth.MeasureProcess(os.Getpid()).CPUSeconds
-	if previous > 0 {
-		percent := 100 * (s.totalCPUSeconds() - cpuBefore) / (s.elapsed - previous).Seconds()
-		s.record(processorUsage, "all processes and the test", percent)
+	s.countCPU("the test", os.Getpid(), growth.MeasureProcess(os.Getpid()))
+	for name, seconds := range s.cpuUsed {
+		s.record(processorUsage, "CPU of "+name, 100*seconds/(s.elapsed-previous).Seconds())
 	}
 }
 
-func (s *soak) totalCPUSeconds() (total float64) {
-	for _, seconds := range s.cpuSeconds {
-		total += seconds
+func (s *soak) countCPU(name string, pid int, used growth.Process) {
+	if before, ok := s.cpuSeconds[pid]; ok {
+		s.cpuUsed[name] = used.CPUSeconds - before
 	}
-	return total
+	s.cpuSeconds[pid] = used.CPUSeconds
 }
 
 // taskArguments matches the command line of a Connect task, and captures its connector and its index.
@@ -118,7 +117,7 @@ var taskArguments = regexp.MustCompile(`--run="([^"]+)" (\d+)`)
 func (s *soak) sampleNode(ctx context.Context, n *node) {
 	metrics := growth.Scrape(ctx, newHTTPClient(s.certFile("ca.pem"), []string{n.http}), balancedURL+"/metrics")
 	s.sampleProcess(n.name, n.PID(), nodeMemory, metrics.Get("go_goroutines"))
-	// With GOGC=100, the next collection is due at twice the live heap. That includes the ballast of 32 MiB.
+	// With GOGC=100, the next collection is due at twice the live heap.
 	s.record(nodeHeap, n.name+" heap", metrics.Get("go_memstats_next_gc_bytes")/2/growth.MiB)
 	children, _ := moldau.Children(ctx, n.PID()) // A failure leaves a gap.
 	for pid, arguments := range children {
@@ -141,7 +140,8 @@ func (s *soak) sampleProcess(name string, pid int, memory panel, goroutineCount 
 		}
 	}
 	used := growth.MeasureProcess(pid)
-	s.pids[name], s.cpuSeconds[pid] = pid, max(used.CPUSeconds, s.cpuSeconds[pid])
+	s.pids[name] = pid
+	s.countCPU(name, pid, used)
 	s.record(memory, name+" memory", used.Private)
 	s.record(goroutines, name+" goroutines", goroutineCount)
 	s.record(descriptors, name+" descriptors", used.Files)

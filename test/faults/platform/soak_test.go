@@ -31,6 +31,7 @@ const (
 	// conclusiveDuration is the shortest run in which growth counts as a leak. Its first quarter covers the slowest
 	// warm-up, which is the 15 minutes of history for the console's charts.
 	conclusiveDuration = time.Hour
+	sampleInterval     = 13 * time.Second // It must not divide the cycles.
 	// cycleMs is the age at which the run rolls segments and removes obsolete data, so that it has hundreds of cycles.
 	cycleMs = "30000"
 	// auditTopic has a suffix that keeps the mirror from copying it.
@@ -57,6 +58,8 @@ moldau.sql.memory.bytes=268435456
 log.retention.check.interval.ms=10000
 log.cleaner.backoff.ms=10000
 remote.log.manager.task.interval.ms=10000
+transaction.abort.timed.out.transaction.cleanup.interval.ms=10000
+moldau.connect.offset.flush.interval.ms=5000
 group.streams.heartbeat.interval.ms=5000
 group.streams.session.timeout.ms=60000
 moldau.connect.heartbeat.interval.ms=3000
@@ -87,9 +90,9 @@ func TestResourcesStayBoundedUnderSteadyLoad(t *testing.T) {
 }
 
 // limitState makes the windows expire, and the caches of the application fill sooner. It also lowers the load, so that
-// the check at the end can hold all orders in memory.
+// the run needs little CPU time, and the check at the end can hold all orders in memory.
 func limitState(p *platform) {
-	p.windowRetentionDays, p.application.config.StateMemory, p.source.maxOrders = 2, 8<<20, 10
+	p.windowRetentionDays, p.application.config.StateMemory, p.source.loadInterval = 2, 8<<20, 3*time.Second
 }
 
 // slowDownFiles keeps the number of small files in the store moderate, and makes Iceberg's snapshots expire.
@@ -110,8 +113,9 @@ type soak struct {
 	// pids has the latest process of each name, and restarts the times at which one has changed.
 	pids     map[string]int
 	restarts []time.Duration
-	// cpuSeconds has the latest CPU time of each process ID.
+	// cpuSeconds has the latest CPU time of each process ID. cpuUsed has its increase in this sample, by name.
 	cpuSeconds map[int]float64
+	cpuUsed    map[string]float64
 	// shortened lists the topics that shortenCycles has changed, as "CLUSTER/TOPIC".
 	shortened map[string]bool
 	// problems lists the failures that concern resources.
@@ -137,7 +141,7 @@ func (s *soak) run() {
 		if err != nil {
 			s.logf("a request has failed, and will be repeated: %v", err)
 		}
-		if pause.For(s.ctx, min(10*time.Second, *soakDuration/40)) != nil {
+		if pause.For(s.ctx, min(sampleInterval, *soakDuration/8)) != nil {
 			s.t.Fatal("the run was interrupted")
 		}
 		s.checkProcesses()

@@ -48,9 +48,9 @@ type source struct {
 	tables []string
 	// priceScale is the scale of stock.price.
 	priceScale int
-	// maxOrders limits the orders in one transaction of the load.
-	maxOrders int
-	stopLoad  func()
+	// loadInterval is the time between two transactions of the load.
+	loadInterval time.Duration
+	stopLoad     func()
 
 	mu      sync.Mutex // mu guards the fields below, which the load uses too.
 	conn    *pgconn.PgConn
@@ -64,7 +64,7 @@ type source struct {
 
 func startSource(t *testing.T, random *rand.Rand) *source {
 	s := &source{
-		Postgres: dataserver.StartPostgres(t), t: t, random: random, priceScale: 2, maxOrders: 30,
+		Postgres: dataserver.StartPostgres(t), t: t, random: random, priceScale: 2, loadInterval: time.Second,
 		stopLoad: func() {}, clock: time.Date(2020, time.January, 1, 0, 0, 0, 0, time.UTC),
 	}
 	s.conn = must.Get(pgconn.Connect(t.Context(), s.URL("postgres")))
@@ -139,12 +139,12 @@ func (s *source) skipToEndOf(size time.Duration) {
 	s.clock = s.clock.Truncate(commonMultiple).Add(commonMultiple + size - time.Second)
 }
 
-// startLoad commits one transaction per second until stopLoad is called.
+// startLoad commits one transaction per loadInterval until stopLoad is called.
 func (s *source) startLoad() {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		for pause.For(ctx, time.Second) == nil {
+		for pause.For(ctx, s.loadInterval) == nil {
 			if err := s.commitRandomChanges(); err != nil {
 				s.t.Errorf("the load has failed: %v", err)
 				return
@@ -160,7 +160,7 @@ func (s *source) startLoad() {
 func (s *source) commitRandomChanges() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	statements := s.insertOrders(1+s.random.IntN(s.maxOrders), orderGap) + s.changeStock(8)
+	statements := s.insertOrders(1+s.random.IntN(30), orderGap) + s.changeStock(8)
 	if s.random.IntN(10) == 0 {
 		statements = "BEGIN;" + statements + "ROLLBACK"
 	}
