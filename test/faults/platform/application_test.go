@@ -36,6 +36,7 @@ type applicationConfig struct {
 	Brokers, Registries       []string
 	CAFile, StateDir, Metrics string
 	StateMemory               int64
+	CommitInterval            time.Duration
 	HasWindows                bool
 }
 
@@ -87,7 +88,7 @@ func runApplication(configJSON string) int {
 	login := scram.Auth{User: applicationID, Pass: passwordOf(applicationID)}.AsSha512Mechanism()
 	instance, err := billingTopology(config).Start(ctx, streams.Config{
 		Brokers: config.Brokers, StateDir: config.StateDir, StateMemory: config.StateMemory,
-		CommitInterval: 500 * time.Millisecond,
+		CommitInterval: config.CommitInterval,
 		ClientOptions:  []kgo.Opt{kgo.DialTLSConfig(trust(config.CAFile)), kgo.SASL(login)},
 	})
 	if err == nil {

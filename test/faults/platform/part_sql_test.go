@@ -106,7 +106,8 @@ func (p *platform) describeQuery(ctx context.Context, sink string) (map[string]s
 func (p *platform) sql(format string, args ...any) {
 	p.t.Helper()
 	p.await("a SQL statement", func(ctx context.Context) error {
-		_, err := p.trySQL(ctx, "SET 'commit.interval.ms'='500';"+fmt.Sprintf(format, args...))
+		session := fmt.Sprintf("SET 'commit.interval.ms'='%d';", p.commitInterval.Milliseconds())
+		_, err := p.trySQL(ctx, session+fmt.Sprintf(format, args...))
 		return err
 	})
 }

@@ -37,6 +37,7 @@ func startApplication(p *platform) {
 	a := &p.application.config
 	a.Brokers, a.Registries = c.addresses(clientListener), c.addresses(httpListener)
 	a.CAFile, a.StateDir, a.Metrics = p.certFile("ca.pem"), p.t.TempDir(), testport.Address(p.t)
+	a.CommitInterval = p.commitInterval
 	p.launchApplication()
 	p.afterLoss = append(p.afterLoss, func() { p.application.kill() })
 	p.afterRestore = append(p.afterRestore, p.launchApplication)

@@ -74,6 +74,8 @@ type platform struct {
 	// settings are added to those of every node. gcPercent is the GOGC of the nodes and the application.
 	settings  []string
 	gcPercent int
+	// commitInterval applies to the SQL queries and the application.
+	commitInterval time.Duration
 	// windowRetentionDays is the event time for which the SQL query keeps a window in its state.
 	windowRetentionDays int
 	// random makes the choices of the current fault.
@@ -112,6 +114,7 @@ func newPlatform(t *testing.T, seed int, planned []fault) *platform {
 		t: t, seed: seed, began: time.Now(), random: newRandom(seed, 0), certs: t.TempDir(), schemas: schemaCache{},
 		logs: must.Get(os.MkdirTemp(*logRoot, fmt.Sprintf("platform-seed-%d-", seed))),
 		ctx:  t.Context(), attemptTimeout: time.Minute, waitTimeout: *waitTimeout, windowRetentionDays: 10_000,
+		commitInterval: 500 * time.Millisecond,
 		// The processes have small heaps, so they would spend much of their time collecting garbage.
 		gcPercent: 400,
 	}

@@ -31,11 +31,11 @@ const (
 	// conclusiveDuration is the shortest run in which growth counts as a leak. Its first quarter covers the slowest
 	// warm-up, which is the 15 minutes of history for the console's charts.
 	conclusiveDuration = time.Hour
-	sampleInterval     = 13 * time.Second // It must not divide the cycles.
+	// sampleInterval differs from the cycles, so that the samples cover all their phases.
+	sampleInterval = 23 * time.Second
 	// cycleMs is the age at which the run rolls segments and removes obsolete data, so that it has hundreds of cycles.
-	cycleMs = "30000"
-	// auditTopic has a suffix that keeps the mirror from copying it.
-	auditTopic = "audit.internal"
+	cycleMs    = "30000"
+	auditTopic = "audit"
 )
 
 // soakSettings shorten the cycles of the brokers' logs and shrink the caches. The long sessions keep a busy machine
@@ -76,6 +76,8 @@ func TestResourcesStayBoundedUnderSteadyLoad(t *testing.T) {
 	p.ctx, stop = signal.NotifyContext(p.ctx, os.Interrupt, syscall.SIGTERM)
 	// Garbage would hide a leak, so the processes use Go's default.
 	p.settings, p.gcPercent = []string{soakSettings}, 100
+	// A query with an idle timeout commits in every interval, even without input.
+	p.commitInterval = 5 * time.Second
 	// The outputs are large at the end.
 	p.attemptTimeout, p.waitTimeout = 5*time.Minute, max(p.waitTimeout, 15*time.Minute)
 	t.Cleanup(stop)

@@ -2,8 +2,9 @@
 // console. The endpoint runs statements of any kind, and returns every result in the same form.
 //
 // The response has one Event on each line. Each statement yields a Header, any number of rows, and an End. An Error
-// is the last event of a response, and later statements do not run. A failure before the first event is an HTTP error
-// whose body is an Error. A client stops a query by closing the response.
+// is the last event of a response, and later statements do not run. A failure before the server has sent an event is an
+// HTTP error whose body is an Error. The server may hold back 32 KiB of a result that ends. A client stops a query by
+// closing the response.
 package wire
 
 import "encoding/json"
