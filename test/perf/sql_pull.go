@@ -80,7 +80,7 @@ func (r *sqlRun) measureLookups(ctx context.Context, thousands int) error {
 	return nil
 }
 
-// measureEmptyRequests reports the latency of a request that the node answers without the SQL process. It shows how
+// measureEmptyRequests reports the latency of a request that the node serves without the SQL process. It shows how
 // much of a query's latency is due to HTTP and to the machine.
 func (r *sqlRun) measureEmptyRequests(ctx context.Context) error {
 	count, url := pullWarmup+scaled(r.streamsRun, 4000), "http://"+r.node.httpAddr+"/sql/status"

@@ -179,8 +179,13 @@ func (s *soak) sampleFiles() {
 		return fileGroup{growingData, "logs of the processes"}
 	})
 	for group, size := range sizes {
+		if s.measures[group.name] == nil { // Until now, these files had the size 0.
+			series := growth.Series{Name: group.name, Points: slices.Clone(s.zeros)}
+			s.measures[group.name] = &measure{series, group.panel}
+		}
 		s.record(group.panel, group.name, size)
 	}
+	s.zeros = append(s.zeros, growth.Point{At: s.elapsed})
 }
 
 var (

@@ -112,6 +112,8 @@ type soak struct {
 	loadBegan time.Time
 	elapsed   time.Duration
 	measures  map[string]*measure
+	// zeros has a point with the value 0 for each sample so far.
+	zeros []growth.Point
 	// pids has the latest process of each name, and restarts the times at which one has changed.
 	pids     map[string]int
 	restarts []time.Duration
@@ -156,7 +158,7 @@ func (s *soak) run() {
 	}
 }
 
-// shortenCycles gives each new internal topic short segments. Most of these topics have no setting for that.
+// shortenCycles shortens the segments of each new internal topic. Most of these topics have no setting for that.
 func (s *soak) shortenCycles(ctx context.Context, c *cluster) error {
 	admin := kadm.NewClient(c.admin)
 	topics, err := admin.ListTopicsWithInternal(ctx)
