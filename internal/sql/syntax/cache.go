@@ -47,7 +47,8 @@ func (c *Cache) match(input []terminal) (*statementRule, int) {
 	rules, ok := c.templates.Get(shape)
 	if !ok {
 		var n int
-		if rules, n = match[statementRule](placeholders(input)); rules == nil {
+		rules, n = match[statementRule](placeholders(input))
+		if rules == nil {
 			return nil, n
 		}
 		c.templates.Add(shape, rules)
