@@ -40,12 +40,14 @@ const (
 
 // soakSettings shorten the cycles of the brokers' logs and shrink the caches. The long sessions keep a busy machine
 // from moving tasks. The long log.roll.ms keeps the fast event time from rolling the segments of growing topics, each
-// of which would stay open.
+// of which would stay open. The longer intervals save CPU time.
 const soakSettings = `
 moldau.audit.topic=` + auditTopic + `
 metadata.log.segment.ms=` + cycleMs + `
 metadata.log.max.snapshot.interval.ms=` + cycleMs + `
 metadata.max.retention.ms=` + cycleMs + `
+metadata.max.idle.interval.ms=5000
+replica.fetch.wait.max.ms=5000
 share.coordinator.state.topic.num.partitions=3
 share.coordinator.snapshot.update.records.per.snapshot=20
 share.coordinator.state.topic.prune.interval.ms=` + cycleMs + `
@@ -100,7 +102,7 @@ func limitState(p *platform) {
 // slowDownFiles keeps the number of small files in the store moderate, and makes Iceberg's snapshots expire.
 func slowDownFiles(p *platform) {
 	p.cluster.command("topics alter %s %s -c segment.ms=%s -c local.retention.ms=%[3]s "+
-		"-c iceberg.commit.interval.ms=6000 -c iceberg.snapshot.retention.ms=60000",
+		"-c iceberg.commit.interval.ms=12000 -c iceberg.snapshot.retention.ms=120000",
 		topicOf("orders"), topicOf("stock"), cycleMs)
 	p.connectorNamed(s3Connector).alter(settings{"rotate.schedule.interval.ms": cycleMs})
 }
