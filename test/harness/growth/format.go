@@ -41,7 +41,7 @@ type Panel struct {
 // These sizes are in pixels.
 const (
 	plotLeft, plotWidth, minPlotHeight = 60, 720, 110
-	legendWidth, lineHeight            = 380, 13
+	legendWidth, lineHeight            = 600, 13
 	titleHeight                        = 36
 )
 
