@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
+	"strconv"
 
 	"golang.org/x/sys/unix"
 )
@@ -35,6 +36,53 @@ func startPinned(cmd *exec.Cmd, core int) error {
 		err = fmt.Errorf("restore the CPU affinity: %w", restoreErr)
 	}
 	return err
+}
+
+// pinThisProcess pins all threads of this process to a CPU until the caller calls unpin.
+func pinThisProcess(core int) (unpin func() error, err error) {
+	var before, pinned unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &before); err != nil {
+		return nil, fmt.Errorf("read the CPU affinity: %w", err)
+	}
+	pinned.Set(core)
+	if err := setProcessAffinity(&pinned); err != nil {
+		return nil, fmt.Errorf("pin to CPU %d: %w", core, err)
+	}
+	procs := runtime.GOMAXPROCS(1)
+	return func() error {
+		runtime.GOMAXPROCS(procs)
+		return setProcessAffinity(&before)
+	}, nil
+}
+
+// setProcessAffinity sets the CPU affinity of all threads of this process. The second pass covers the threads that
+// started during the first.
+func setProcessAffinity(cpus *unix.CPUSet) error {
+	for range 2 {
+		threads, err := os.ReadDir("/proc/self/task")
+		if err != nil {
+			return err
+		}
+		for _, thread := range threads {
+			id, err := strconv.Atoi(thread.Name())
+			if err == nil {
+				err = unix.SchedSetaffinity(id, cpus)
+			}
+			if err != nil && !errors.Is(err, unix.ESRCH) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// evictFile removes the clean pages of a file from the page cache.
+func evictFile(name string) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 }
 
 // syncDisks flushes all dirty pages to disk, so that the writes of one round do not slow down the next.

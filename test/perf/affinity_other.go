@@ -14,6 +14,10 @@ const anyCPU = -1
 
 func startPinned(*exec.Cmd, int) error { return errors.ErrUnsupported }
 
+func pinThisProcess(int) (func() error, error) { return nil, errors.ErrUnsupported }
+
+func evictFile(string) error { return errors.ErrUnsupported }
+
 func syncDisks() {}
 
 func dropCaches() error { return errors.ErrUnsupported }

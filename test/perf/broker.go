@@ -176,13 +176,19 @@ func (b *broker) signal(sig syscall.Signal) error {
 // resume continues a paused process and waits until it serves requests. A broker that was paused for longer than its
 // session timeout stays fenced until its next heartbeat.
 func (b *broker) resume(ctx context.Context) error {
-	if b.paused {
-		if err := b.signal(syscall.SIGCONT); err != nil {
-			return err
-		}
-		b.paused = false
+	if err := b.thaw(); err != nil {
+		return err
 	}
 	return b.awaitReady(ctx)
+}
+
+// thaw continues the process if it is paused, and does not wait.
+func (b *broker) thaw() error {
+	if !b.paused {
+		return nil
+	}
+	b.paused = false
+	return b.signal(syscall.SIGCONT)
 }
 
 // stop sends SIGTERM to the node and waits for it to exit. It kills the node if ctx is done first.

@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"moldau.dev/moldau/internal/client/loadgen"
 )
@@ -13,14 +15,16 @@ import (
 // volume instead of running for a fixed time. Otherwise the faster broker would write more and be slowed by a fuller
 // page cache.
 const (
-	produceVolume = "2GB"
-	fetchVolume   = "1GB" // fetchVolume is the size of the topic that the fetch benchmarks read.
+	produceVolume = 200e6 // produceVolume is the number of bytes in one turn.
+	fetchVolume   = 1e9   // fetchVolume is the size in bytes of the topic that the fetch benchmarks read.
 	loadWarmup    = "1s"
 	// maxWriteVolume is an upper bound on the bytes that one run of the load generator writes, including its warm-up.
 	maxWriteVolume = 4 << 30
 	// keepFiles is a topic setting that keeps a deleted topic's files until the benchmark has ended. Deleting them
 	// would free their page cache in the middle of another measurement.
 	keepFiles = "file.delete.delay.ms=7200000"
+	// syncEach is a topic setting that syncs every record to the disk before it is acknowledged.
+	syncEach = "flush.messages=1"
 )
 
 // recordTransfer stores the brokers' CPU seconds per GB under the given name, and the throughput in MB/s under the name
@@ -30,16 +34,73 @@ func (s *suite) recordTransfer(name, kind string, round int, r *loadgen.Result) 
 	s.record(measurement{Metric: name + "-rate", Broker: kind, Round: round, Value: r.BytesPerSecond() / 1e6})
 }
 
+// transferMetrics returns the same metrics that recordTransfer stores. It adds the load generator's CPU seconds per GB,
+// which show the speed of the machine during the turn.
+func transferMetrics(name string, r *loadgen.Result) metrics {
+	return metrics{
+		name:               r.Broker.CPUSecondsPerGB,
+		name + "-rate":     r.BytesPerSecond() / 1e6,
+		name + "-load-cpu": r.Load.CPUSeconds / (float64(r.Bytes) / 1e9),
+	}
+}
+
+// loadTurn runs `moldau bench` against b for one turn.
+func (s *suite) loadTurn(
+	ctx context.Context, b *broker, name string, turn int, args ...string,
+) (*loadgen.Result, error) {
+	return s.loadWithoutPrefault(ctx, []*broker{b}, s.options.loadCore, name, storedTurn(turn), args...)
+}
+
+// timed returns the `moldau bench` arguments for a turn of the given duration.
+func timed(d time.Duration) []string {
+	return []string{"-d", d.String(), "--warmup", turnWarmup.String()}
+}
+
+// writeInTurns lets the rivals take turns with a load that writes. args returns the arguments of `moldau bench`, and
+// measure picks the metrics from its result. Each rival keeps one topic for all its turns, so that no turn creates or
+// deletes files.
+func (s *suite) writeInTurns(
+	ctx context.Context, name string, rivals []*broker, args func(*broker) []string,
+	measure func(*loadgen.Result) metrics,
+) error {
+	if err := s.prefault(); err != nil {
+		return err
+	}
+	err := s.takeTurns(ctx, name, rivals, func(ctx context.Context, b *broker, turn int) (metrics, error) {
+		r, err := s.loadTurn(ctx, b, name, turn, append(args(b), "-t", name, "--keep")...)
+		if err != nil {
+			return nil, err
+		}
+		return measure(r), b.evictTopic(name)
+	})
+	for _, b := range rivals {
+		err = errors.Join(err, b.whileRunning(func() error { return b.deleteTopic(ctx, name) }))
+	}
+	return err
+}
+
+// always returns a function that returns args for every broker.
+func always(args ...string) func(*broker) []string {
+	return func(*broker) []string { return slices.Clone(args) }
+}
+
+// produceArgs returns the `moldau bench` arguments for one turn of producing large batches. Its warm-up is short,
+// because it adds to the data on the disk.
+func (s *suite) produceArgs(partitions int) []string {
+	return []string{
+		"produce", "-p", strconv.Itoa(partitions), "--bytes", fmt.Sprint(s.shrunk(produceVolume)), "--warmup", "50ms",
+	}
+}
+
 // measureProduce measures the throughput and the CPU cost of producing large batches.
-func (s *suite) measureProduce(ctx context.Context, b *broker, round int) error {
+func (s *suite) measureProduce(ctx context.Context, rivals []*broker) error {
 	for _, partitions := range []int{8, 64} {
 		name := fmt.Sprintf("produce-%d", partitions)
-		r, err := s.load(ctx, b, name, round, "produce", "-p", strconv.Itoa(partitions), "--bytes", produceVolume,
-			"--warmup", loadWarmup)
+		err := s.writeInTurns(ctx, name, rivals, always(s.produceArgs(partitions)...),
+			func(r *loadgen.Result) metrics { return transferMetrics(name, r) })
 		if err != nil {
 			return err
 		}
-		s.recordTransfer(name, b.kind, round, r)
 	}
 	return nil
 }
@@ -48,72 +109,87 @@ func (s *suite) measureProduce(ctx context.Context, b *broker, round int) error 
 // with these arguments creates and fills the topic.
 func (s *suite) fetchArgs(consumers int) []string {
 	return []string{
-		"consume", "-t", "hot", "--keep", "--fill", fetchVolume, "--config", "retention.ms=-1", "-c",
-		strconv.Itoa(consumers),
+		"consume", "-t", "hot", "--keep", "--fill", fmt.Sprint(s.shrunk(fetchVolume)), "--config", "retention.ms=-1",
+		"-c", strconv.Itoa(consumers),
 	}
 }
 
+// fetchInTurns lets the rivals take turns with a load that reads. args returns the arguments of `moldau bench`.
+func (s *suite) fetchInTurns(ctx context.Context, name string, rivals []*broker, args func(*broker) []string) error {
+	return s.takeTurns(ctx, name, rivals, func(ctx context.Context, b *broker, turn int) (metrics, error) {
+		window := timed(s.options.turn / 2)
+		if turn == warmUpTurn {
+			// Read the whole topic, because the kernel may have evicted pages that have not been used for a while.
+			window = []string{"--bytes", fmt.Sprint(s.shrunk(2 * fetchVolume)), "--warmup", "0s"}
+		}
+		r, err := s.loadTurn(ctx, b, name, turn, append(args(b), window...)...)
+		if err != nil {
+			return nil, err
+		}
+		return transferMetrics(name, r), nil
+	})
+}
+
 // measureFetch measures the throughput and the CPU cost of fetching from the page cache.
-func (s *suite) measureFetch(ctx context.Context, b *broker, round int) error {
+func (s *suite) measureFetch(ctx context.Context, rivals []*broker) error {
 	for _, consumers := range []int{1, 8, 100} {
 		name := fmt.Sprintf("fetch-%d", consumers)
-		r, err := s.load(ctx, b, name, round,
-			append(s.fetchArgs(consumers), "-d", s.options.duration.String(), "--warmup", loadWarmup)...)
-		if err != nil {
+		if err := s.fetchInTurns(ctx, name, rivals, always(s.fetchArgs(consumers)...)); err != nil {
 			return err
 		}
-		s.recordTransfer(name, b.kind, round, r)
 	}
 	return nil
 }
 
 // measureRequests measures the rate and the CPU cost of Produce requests that contain a single record.
-func (s *suite) measureRequests(ctx context.Context, b *broker, round int) error {
+func (s *suite) measureRequests(ctx context.Context, pair []*broker) error {
 	for _, connections := range []int{1, 100, 1000} {
 		name := fmt.Sprintf("requests-%d", connections)
-		r, err := s.load(ctx, b, name, round, "requests", "-c", strconv.Itoa(connections), "-d",
-			s.options.duration.String(), "--warmup", loadWarmup)
+		args := append([]string{"requests", "-c", strconv.Itoa(connections)}, timed(s.options.turn)...)
+		err := s.writeInTurns(ctx, name, pair, always(args...), func(r *loadgen.Result) metrics {
+			values := metrics{name: float64(r.Requests) / r.Broker.CPUSeconds, name + "-rate": r.RequestsPerSecond()}
+			if connections == 1 && r.Latency != nil {
+				values[name+"-p50"] = r.Latency.P50 * 1e3
+			}
+			return values
+		})
 		if err != nil {
 			return err
-		}
-		s.record(measurement{
-			Metric: name,
-			Broker: b.kind,
-			Round:  round,
-			Value:  float64(r.Requests) / r.Broker.CPUSeconds,
-		})
-		s.record(measurement{Metric: name + "-rate", Broker: b.kind, Round: round, Value: r.RequestsPerSecond()})
-		if connections == 1 {
-			s.record(measurement{Metric: name + "-p50", Broker: b.kind, Round: round, Value: r.Latency.P50 * 1e3})
 		}
 	}
 	return nil
 }
 
 // measureFlush measures the rate of Produce requests that are fsynced before they are acknowledged.
-func (s *suite) measureFlush(ctx context.Context, b *broker, round int) error {
-	r, err := s.load(ctx, b, groupFlush, round, "requests", "-c", "64", "-p", "8", "--config", "flush.messages=1",
-		"-d", s.options.duration.String(), "--warmup", loadWarmup)
-	if err != nil {
-		return err
-	}
-	s.record(measurement{Metric: groupFlush, Broker: b.kind, Round: round, Value: r.RequestsPerSecond()})
-	return nil
+func (s *suite) measureFlush(ctx context.Context, pair []*broker) error {
+	args := append([]string{"requests", "-c", "64", "-p", "8", "--config", syncEach}, timed(s.options.turn)...)
+	return s.writeInTurns(ctx, groupFlush, pair, always(args...), func(r *loadgen.Result) metrics {
+		return metrics{groupFlush: r.RequestsPerSecond()}
+	})
 }
 
-// measureEndToEnd measures the latency from producer to consumer at a constant rate.
-func (s *suite) measureEndToEnd(ctx context.Context, b *broker, round int) error {
+// measureEndToEnd measures the latency from producer to consumer at a constant rate. Every turn has a topic of its own.
+func (s *suite) measureEndToEnd(ctx context.Context, pair []*broker) error {
 	for _, rate := range []int{10_000, 30_000} {
 		name := fmt.Sprintf("e2e-%d", rate)
-		r, err := s.load(ctx, b, name, round, "e2e", "--rate", strconv.Itoa(rate), "-d",
-			(2 * s.options.duration).String(), "--warmup", "2s",
-			"--config", keepFiles)
+		args := append([]string{"e2e", "--rate", strconv.Itoa(rate), "--keep"}, timed(2*s.options.turn)...)
+		if err := s.prefault(); err != nil {
+			return err
+		}
+		err := s.takeTurns(ctx, name, pair, func(ctx context.Context, b *broker, turn int) (metrics, error) {
+			r, err := s.loadTurn(ctx, b, name, turn, args...)
+			if err != nil {
+				return nil, err
+			}
+			if r.Latency == nil {
+				return nil, errors.New("no record that was due during the turn was delivered")
+			}
+			l := r.Latency
+			return metrics{name + "-p50": l.P50, name + "-p99": l.P99, name + "-p99.9": l.P999}, nil
+		})
 		if err != nil {
 			return err
 		}
-		s.record(measurement{Metric: name + "-p50", Broker: b.kind, Round: round, Value: r.Latency.P50})
-		s.record(measurement{Metric: name + "-p99", Broker: b.kind, Round: round, Value: r.Latency.P99})
-		s.record(measurement{Metric: name + "-p99.9", Broker: b.kind, Round: round, Value: r.Latency.P999})
 	}
 	return nil
 }

@@ -19,6 +19,9 @@ import (
 type options struct {
 	groups                     []string
 	rounds, kafkaSlowRounds    int
+	turns, shrink              int
+	turn                       time.Duration
+	workloads                  workloadOptions
 	members                    int
 	compactionKeys             int
 	moldau, dir                string
@@ -105,7 +108,11 @@ func parse(args []string) (options, error) {
 			strings.Join(groupsOf(allRows()), ", "))
 		flags.PrintDefaults()
 	}
-	flags.IntVar(&o.rounds, "rounds", 3, "number of measurements of each benchmark on each broker")
+	flags.IntVar(&o.rounds, "rounds", 3, "number of measurements of each benchmark that does not run in turns")
+	flags.IntVar(&o.turns, "turns", 12, "number of turns of each broker; a confidence interval needs at least 6")
+	flags.DurationVar(&o.turn, "turn", time.Second, "duration of a turn; turns that measure latency take twice as long")
+	flags.IntVar(&o.shrink, "shrink", 1,
+		"for a trial, divide the data volumes and warm-up times of the benchmarks that run in turns by this `number`")
 	flags.IntVar(&o.kafkaSlowRounds, "kafka-slow-rounds", 1,
 		"number of rounds for Apache Kafka with 10,000 partitions; each takes about five minutes")
 	flags.IntVar(&o.compactionKeys, "compaction-keys", 10_000_000,
@@ -124,6 +131,7 @@ func parse(args []string) (options, error) {
 	flags.BoolVar(&o.writePages, "write", false, "regenerate the pages even if only some groups ran")
 	flags.BoolVar(&o.all, "all", false, "also run the groups that appear only in the table of targets")
 	flags.BoolVar(&o.skipKafka, "skip-kafka", false, "measure only Moldau")
+	o.workloads.addFlags(flags)
 	o.tables.addFlags(flags)
 	o.connect.addFlags(flags)
 	o.streams.addFlags(flags)
@@ -147,6 +155,9 @@ func parse(args []string) (options, error) {
 	}
 	if o.rounds < 1 || o.kafkaSlowRounds < 0 {
 		return o, errors.New("-rounds must be at least 1, and -kafka-slow-rounds must not be negative")
+	}
+	if o.turns < 1 || o.turn <= 0 || o.shrink < 1 {
+		return o, errors.New("-turns, -turn and -shrink must be positive")
 	}
 	if o.tables.count < 1 || o.tables.active <= 0 || o.tables.baseline <= 0 {
 		return o, errors.New("-tables-count, -tables-duration and -tables-baseline must be positive")

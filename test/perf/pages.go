@@ -67,7 +67,7 @@ func renderPages(root, results string) (map[string]string, error) {
 
 // pages is the data of the templates, which use its exported fields and methods.
 type pages struct {
-	// Run is the newest complete run. All numbers of the performance page and the README come from it.
+	// Run is the newest complete run. The README and the performance page use it, except for the workloads.
 	Run  *runResults
 	runs []*runResults
 	// files collects the generated files by path.
@@ -117,7 +117,24 @@ func (p *pages) Cells(metric string) (string, error) {
 
 // NotFaster returns a table of all benchmarks in which Moldau is not clearly better.
 func (p *pages) NotFaster() string {
-	return formatComparison(slices.DeleteFunc(p.compare(comparisonRows()), outcome.moldauWins))
+	all := append(p.compare(comparisonRows()), onlyMeasured(outcomes(workloadRows(), p.runs))...)
+	return formatComparison(slices.DeleteFunc(all, outcome.moldauWins))
+}
+
+// HasTurns reports whether the complete run has confidence intervals.
+func (p *pages) HasTurns() bool {
+	return slices.ContainsFunc(p.compare(comparisonRows()), func(o outcome) bool { return o.paired != nil })
+}
+
+// Workloads returns a table with the newest results of a group of workloads, or "" if the group was never measured.
+// These groups run separately from the others.
+func (p *pages) Workloads(group string) string {
+	rows := slices.DeleteFunc(workloadRows(), func(r row) bool { return r.group != group })
+	all := onlyMeasured(outcomes(rows, p.runs))
+	if len(all) == 0 {
+		return ""
+	}
+	return formatComparison(all)
 }
 
 // Notes returns the notes about the benchmarks of the performance page.

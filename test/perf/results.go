@@ -39,7 +39,7 @@ type runResults struct {
 	Loads []load `json:"loads"`
 }
 
-// measurement is the value of one metric for one broker in one round.
+// measurement is the value of one metric for one broker in one round or turn.
 type measurement struct {
 	Metric string  `json:"metric"`
 	Broker string  `json:"broker"`
@@ -47,6 +47,8 @@ type measurement struct {
 	Value  float64 `json:"value"`
 	// AtLeast indicates that the measurement timed out, so Value is a lower bound.
 	AtLeast bool `json:"atLeast,omitempty"`
+	// Paired indicates that Round is the number of a turn, in which all brokers were measured within a few seconds.
+	Paired bool `json:"paired,omitempty"`
 }
 
 // load is the stored result of one run of the load generator, `moldau bench`.

@@ -36,6 +36,12 @@ const (
 	groupPerfTest     = "perf-test"
 )
 
+// These groups consist of workloads (see workloadGroups).
+const (
+	groupRealistic     = "realistic"
+	groupOpenMessaging = "openmessaging"
+)
+
 // row describes one benchmark in a table of results.
 type row struct {
 	group string
@@ -50,11 +56,21 @@ type row struct {
 // higherIsBetter reports whether the row measures a benefit, such as throughput, and not a cost.
 func (r row) higherIsBetter() bool { return strings.HasSuffix(r.unit, "/s") || r.target.atLeast > 0 }
 
-// target is the performance goal of one row of the results table. Exactly one of speedup, atMost and atLeast is
-// nonzero.
+// rival returns the kind of broker that the row compares Moldau with.
+func (r row) rival() string {
+	if r.target.timesMinimal > 0 {
+		return minimal
+	}
+	return kafka
+}
+
+// target is the performance goal of one row of the results table. Exactly one field is nonzero.
 type target struct {
 	// speedup is the factor by which Moldau must be better than Apache Kafka.
 	speedup float64
+	// timesMinimal is the largest acceptable cost as a multiple of the minimal C program's. In such a row, that program
+	// takes the place of Apache Kafka.
+	timesMinimal float64
 	// atMost is the largest acceptable value.
 	atMost float64
 	// atLeast is the smallest acceptable value.
@@ -62,19 +78,14 @@ type target struct {
 }
 
 // targetRows lists the benchmarks that have a target, in the order of the table of targets.
-var targetRows = []row{
-	{
-		groupProduce, "produce-8", "Produce, 8 partitions (1 KiB records, 64 KiB batches, acks=all): broker CPU per GB",
-		"s/GB",
-		target{speedup: 4},
-	},
+var targetRows = append([]row{
+	nearMinimal(groupProduce, "produce-8", "Produce, 8 partitions (1 KiB records, 64 KiB batches, acks=all)"),
+	nearMinimal(groupProduce, "produce-64", "Produce, 64 partitions"),
+	nearMinimal(groupFetch, "fetch-1", "Fetch from the page cache, 1 consumer"),
+	nearMinimal(groupFetch, "fetch-8", "Fetch from the page cache, 8 consumers"),
+	nearMinimal(groupFetch, "fetch-100", "Fetch from the page cache, 100 consumers"),
+	{groupProduce, "produce-8", "Produce, 8 partitions: broker CPU per GB", "s/GB", target{speedup: 4}},
 	{groupProduce, "produce-64", "Produce, 64 partitions: broker CPU per GB", "s/GB", target{speedup: 4}},
-	{groupFetch, "fetch-1", "Fetch from the page cache, 1 consumer: broker CPU per GB", "s/GB", target{speedup: 1.5}},
-	{groupFetch, "fetch-8", "Fetch from the page cache, 8 consumers: broker CPU per GB", "s/GB", target{speedup: 1.5}},
-	{
-		groupFetch, "fetch-100", "Fetch from the page cache, 100 consumers: broker CPU per GB", "s/GB",
-		target{speedup: 1.5},
-	},
 	{
 		groupRequests, "requests-1", "Single-record produce (100 B, acks=all), 1 connection: requests per CPU-second",
 		"1/s",
@@ -82,10 +93,6 @@ var targetRows = []row{
 	},
 	{
 		groupRequests, "requests-100", "Single-record produce, 100 connections: requests per CPU-second", "1/s",
-		target{speedup: 3},
-	},
-	{
-		groupRequests, "requests-1000", "Single-record produce, 1,000 connections: requests per CPU-second", "1/s",
 		target{speedup: 3},
 	},
 	{groupRequests, "requests-1-p50", "Single-record produce, 1 connection: p50 latency", "µs", target{speedup: 2}},
@@ -378,6 +385,11 @@ var targetRows = []row{
 		"10,000 partitions with three replicas, killed node restarted: time until all replicas are in sync", "s",
 		target{speedup: 10},
 	},
+}, workloadRows()...)
+
+// nearMinimal returns a row whose target is at most 25% more CPU time per GB than the minimal C program needs.
+func nearMinimal(group, metric, title string) row {
+	return row{group, metric, title + ": broker CPU per GB, against the C program", "s/GB", target{timesMinimal: 1.25}}
 }
 
 // groupsOf returns the names of the benchmark groups that measure the rows.

@@ -64,20 +64,35 @@ type group struct {
 	run  func(ctx context.Context, b *broker, round int) error
 }
 
+// pairFunc runs benchmarks on brokers that have been started and suspended.
+type pairFunc func(ctx context.Context, pair []*broker) error
+
+// pinnedGroup is a group of benchmarks that shares its pair of brokers with other groups.
+type pinnedGroup struct {
+	name string
+	run  pairFunc
+}
+
 // run runs the selected benchmark groups. If one group fails, the remaining groups still run.
 func (s *suite) run(ctx context.Context) error {
-	loaded := slices.DeleteFunc([]group{
-		{groupProduce, s.measureProduce},
-		{groupFetch, s.measureFetch},
+	inRounds := func(g group) pinnedGroup {
+		return pinnedGroup{g.name, func(ctx context.Context, pair []*broker) error { return s.alternate(ctx, pair, g) }}
+	}
+	loaded := slices.DeleteFunc([]pinnedGroup{
+		{groupFetch, s.withMinimal(s.measureFetch)},
+		{groupProduce, s.withMinimal(s.measureProduce)},
 		{groupRequests, s.measureRequests},
 		{groupFlush, s.measureFlush},
 		{groupEndToEnd, s.measureEndToEnd},
-		{groupPerfTest, s.measurePerfTest},
-		{groupTransactions, s.measureTransactions},
-	}, func(g group) bool { return !s.isSelected(g.name) })
+		inRounds(group{groupPerfTest, s.measurePerfTest}),
+		inRounds(group{groupTransactions, s.measureTransactions}),
+	}, func(g pinnedGroup) bool { return !s.isSelected(g.name) })
 	var failed error
 	if len(loaded) > 0 {
 		failed = s.runPinned(ctx, loaded)
+	}
+	if s.isSelected(groupRealistic) || s.isSelected(groupOpenMessaging) {
+		failed = errors.Join(failed, s.measureWorkloads(ctx))
 	}
 	for _, g := range []struct {
 		name string
@@ -117,16 +132,16 @@ func (s *suite) run(ctx context.Context) error {
 
 // runPinned runs the given benchmark groups against one Moldau broker and one Apache Kafka broker, both pinned to a
 // CPU.
-func (s *suite) runPinned(ctx context.Context, groups []group) (err error) {
+func (s *suite) runPinned(ctx context.Context, groups []pinnedGroup) (err error) {
 	pair, err := s.warmPair(ctx, func(ctx context.Context, kind string) (*broker, error) {
-		return s.installation.newBroker(ctx, kind, nil)
+		return s.newRival(ctx, kind, nil)
 	}, s.warm)
 	defer func() { err = errors.Join(err, remove(pair)) }()
 	if err != nil {
 		return err
 	}
 	for _, g := range groups {
-		if failed := s.alternate(ctx, pair, g); failed != nil {
+		if failed := g.run(ctx, pair); failed != nil {
 			err = errors.Join(err, s.recordFailure(g.name, failed))
 		}
 		if ctx.Err() != nil {
@@ -210,18 +225,20 @@ func (s *suite) warmPair(
 
 // warm warms up a broker by briefly running each workload that the selected benchmarks use.
 func (s *suite) warm(ctx context.Context, b *broker) error {
+	warmFor := func(seconds int) string { return s.shrunkTime(time.Duration(seconds) * time.Second).String() }
 	loads := [][]string{{"produce", "--bytes", s.options.warmup, "--warmup", "0s"}}
 	if s.isSelected(groupFetch) {
-		loads = append(loads, append(s.fetchArgs(8), "-d", "10s", "--warmup", "0s"))
+		loads = append(loads, append(s.fetchArgs(8), "-d", warmFor(10), "--warmup", "0s"))
 	}
 	if s.isSelected(groupRequests) || s.isSelected(groupFlush) {
-		loads = append(loads, []string{"requests", "-c", "100", "-d", "10s", "--warmup", "0s"})
+		loads = append(loads, []string{"requests", "-c", "100", "-d", warmFor(10), "--warmup", "0s"})
 	}
 	if s.isSelected(groupFlush) {
-		loads = append(loads, []string{"requests", "-d", "3s", "--warmup", "0s", "--config", "flush.messages=1"})
+		loads = append(loads, []string{"requests", "-d", warmFor(3), "--warmup", "0s", "--config", syncEach})
 	}
 	if s.isSelected(groupEndToEnd) {
-		loads = append(loads, []string{"e2e", "-d", "8s", "--warmup", "0s", "--rate", "30000", "--config", keepFiles})
+		loads = append(loads,
+			[]string{"e2e", "-d", warmFor(8), "--warmup", "0s", "--rate", "30000", "--config", keepFiles})
 	}
 	if s.isSelected(groupTransactions) {
 		loads = append(loads, []string{"requests", "--transaction", "0s", "-d", "40s", "--warmup", "0s"})
@@ -262,6 +279,15 @@ func prepareMachine() error {
 	return prefaultMemory(maxWriteVolume)
 }
 
+// prefault prepares enough memory for the writes of a benchmark (see prefaultMemory).
+func (s *suite) prefault() error { return prefaultMemory(s.shrunk(maxWriteVolume)) }
+
+// shrunk returns a size divided by the flag -shrink.
+func (s *suite) shrunk(size int64) int64 { return size / int64(s.options.shrink) }
+
+// shrunkTime returns a duration divided by the flag -shrink.
+func (s *suite) shrunkTime(d time.Duration) time.Duration { return d / time.Duration(s.options.shrink) }
+
 // remove kills the brokers and deletes their directories.
 func remove(brokers []*broker) error {
 	var err error
@@ -282,7 +308,7 @@ func (s *suite) load(ctx context.Context, b *broker, name string, round int, arg
 func (s *suite) loadOn(
 	ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string,
 ) (*loadgen.Result, error) {
-	if err := prefaultMemory(maxWriteVolume); err != nil {
+	if err := s.prefault(); err != nil {
 		return nil, err
 	}
 	return s.loadWithoutPrefault(ctx, brokers, pin, name, round, args...)
@@ -294,7 +320,10 @@ func (s *suite) loadWithoutPrefault(
 	ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string,
 ) (*loadgen.Result, error) {
 	b := brokers[0]
-	args = append([]string{"bench", args[0], "-b", b.addr, "-o", "json"}, args[1:]...)
+	args = append([]string{"bench", args[0], "-o", "json"}, args[1:]...)
+	if !slices.Contains(args, "-b") {
+		args = append(args, "-b", b.addr)
+	}
 	for _, each := range brokers {
 		args = append(args, "--pid", fmt.Sprint(each.pid()))
 	}

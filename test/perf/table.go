@@ -14,12 +14,14 @@ type outcome struct {
 	row  row
 	run  *runResults
 	ours loadgen.Spread
-	// theirs holds Apache Kafka's results, if it was measured.
+	// theirs holds the results of the row's rival, if it was measured. The rival is usually Apache Kafka.
 	theirs loadgen.Spread
 	// ourRounds and theirRounds count the measurements of Moldau and of Apache Kafka. oursTimedOut and theirsTimedOut
 	// indicate that a measurement timed out, so the median is a lower bound.
 	ourRounds, theirRounds       int
 	oursTimedOut, theirsTimedOut bool
+	// paired is the ratio of Moldau's values to the rival's. It is nil unless they took enough turns.
+	paired *interval
 }
 
 // outcomes returns, for each row, the results of the newest benchmark run that includes it. The
@@ -33,7 +35,7 @@ func outcomes(rows []row, results []*runResults) []outcome {
 			if len(ours) == 0 {
 				continue
 			}
-			theirs, theirsTimedOut := run.values(r.metric, kafka)
+			theirs, theirsTimedOut := run.values(r.metric, r.rival())
 			o = outcome{
 				row:            r,
 				run:            run,
@@ -43,6 +45,9 @@ func outcomes(rows []row, results []*runResults) []outcome {
 				theirRounds:    len(theirs),
 				oursTimedOut:   oursTimedOut,
 				theirsTimedOut: theirsTimedOut,
+			}
+			if ratio, ok := pairedRatio(ours, theirs); ok && run.isPaired(r.metric) {
+				o.paired = &ratio
 			}
 			break
 		}
@@ -67,18 +72,41 @@ func (r *runResults) values(metric, broker string) (values []float64, timedOut b
 	return values, timedOut
 }
 
-// ratio returns the factor by which Moldau's median is better than Apache Kafka's, or 0 if either is missing or zero.
-func (o outcome) ratio() float64 {
-	if o.theirRounds == 0 || o.ours.Median == 0 || o.theirs.Median == 0 {
-		return 0
-	}
-	if o.row.higherIsBetter() {
-		return o.ours.Median / o.theirs.Median
-	}
-	return o.theirs.Median / o.ours.Median
+// isPaired reports whether a metric was measured in turns.
+func (r *runResults) isPaired(metric string) bool {
+	return slices.ContainsFunc(r.Measurements, func(m measurement) bool { return m.Metric == metric && m.Paired })
 }
 
-// met reports whether the target is met. known is false if a required measurement is missing.
+// ratio returns the factor by which Moldau is better than the rival, or 0 if a median is missing or zero.
+func (o outcome) ratio() float64 { return o.advantage().estimate }
+
+// advantage returns the factor by which Moldau is better than the rival. Without turns, it is the ratio of the medians
+// and the interval has no width. It is zero if a median is missing or zero.
+func (o outcome) advantage() interval {
+	if o.theirRounds == 0 || o.ours.Median == 0 || o.theirs.Median == 0 {
+		return interval{}
+	}
+	medians := o.ours.Median / o.theirs.Median
+	ratio := interval{medians, medians, medians}
+	if o.paired != nil {
+		ratio = *o.paired
+	}
+	if o.row.higherIsBetter() {
+		return ratio
+	}
+	return ratio.inverse()
+}
+
+// requiredAdvantage returns the factor by which Moldau must be better than the rival, or 0 for an absolute target.
+func (t target) requiredAdvantage() float64 {
+	if t.timesMinimal > 0 {
+		return 1 / t.timesMinimal
+	}
+	return t.speedup
+}
+
+// met reports whether the target is met, which requires the whole confidence interval to meet it. known is false if a
+// required measurement is missing.
 func (o outcome) met() (met, known bool) {
 	t := o.row.target
 	if o.run == nil {
@@ -90,8 +118,7 @@ func (o outcome) met() (met, known bool) {
 	if t.atLeast > 0 {
 		return o.ours.Median >= t.atLeast, true
 	}
-	ratio := o.ratio()
-	return ratio >= t.speedup, ratio > 0
+	return o.advantage().low >= t.requiredAdvantage(), o.ratio() > 0
 }
 
 // status returns the text of the table's status column: whether the target is met and, if not, by how much it is
@@ -105,6 +132,10 @@ func (o outcome) status() string {
 		return "not compared"
 	case met:
 		return "met"
+	case o.paired != nil && o.advantage().includes(o.row.target.requiredAdvantage()):
+		return "**unclear**: the interval includes the target"
+	case o.row.target.timesMinimal > 0:
+		return fmt.Sprintf("**missed** by a factor of %.2f", o.row.target.requiredAdvantage()/o.ratio())
 	case o.row.target.atLeast > 0:
 		return fmt.Sprintf("**missed** by a factor of %.2f", o.row.target.atLeast/o.ours.Median)
 	case o.row.target.atMost > 0:
@@ -122,6 +153,8 @@ func (o outcome) formatTarget() string {
 		return "≤ " + formatNumber(t.atMost) + " " + o.row.unit
 	case t.atLeast > 0:
 		return "≥ " + formatNumber(t.atLeast) + " " + o.row.unit
+	case t.timesMinimal > 0:
+		return "≤ " + formatNumber(t.timesMinimal) + " : 1"
 	case o.row.higherIsBetter():
 		return "≥ " + formatNumber(t.speedup) + " : 1"
 	default:
@@ -129,17 +162,22 @@ func (o outcome) formatTarget() string {
 	}
 }
 
-// formatRatio returns the ratio of the medians in the form "Moldau : Apache Kafka".
+// formatRatio returns the ratio in the form "Moldau : rival", followed by its confidence interval if it has one.
 func (o outcome) formatRatio() string {
-	ratio := o.ratio()
+	ratio, format := o.advantage(), "%s : 1"
 	switch {
-	case ratio == 0:
+	case ratio.estimate == 0:
 		return "–"
-	case o.row.higherIsBetter():
-		return formatNumber(ratio) + " : 1"
-	default:
-		return "1 : " + formatNumber(ratio)
+	case o.row.rival() == minimal:
+		ratio = ratio.inverse()
+	case !o.row.higherIsBetter():
+		format = "1 : %s"
 	}
+	text := formatNumber(ratio.estimate)
+	if o.paired != nil {
+		text += " [" + ratio.bounds() + "]"
+	}
+	return fmt.Sprintf(format, text)
 }
 
 // formatTargets formats the outcomes as a Markdown table of targets.

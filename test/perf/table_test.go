@@ -34,10 +34,10 @@ func TestResultRowShowsSpeedupAndWhetherTargetIsMet(t *testing.T) {
 		ours, theirs  []float64
 		ratio, status string
 	}{
-		{"cost, met", "produce-8", []float64{1, 9, 1}, []float64{4, 5, 6}, "1 : 5", "met"},
-		{"cost, exactly on target", "produce-8", []float64{1}, []float64{4}, "1 : 4", "met"},
-		{"cost, missed", "produce-8", []float64{2}, []float64{4}, "1 : 2", "**missed**: 50 % of the target"},
-		{"cost, worse", "fetch-1", []float64{2}, []float64{1}, "1 : 0.50", "**missed**: 33 % of the target"},
+		{"cost, met", "tier-1", []float64{1, 9, 1}, []float64{4, 5, 6}, "1 : 5", "met"},
+		{"cost, exactly on target", "tier-1", []float64{1}, []float64{4}, "1 : 4", "met"},
+		{"cost, missed", "tier-1", []float64{2}, []float64{4}, "1 : 2", "**missed**: 50 % of the target"},
+		{"cost, worse", "compaction-cpu", []float64{2}, []float64{1}, "1 : 0.50", "**missed**: 33 % of the target"},
 		{"rate, met", "flush", []float64{800}, []float64{100}, "8 : 1", "met"},
 		{"rate, missed", "flush", []float64{100}, []float64{100}, "1 : 1", "**missed**: 12 % of the target"},
 		{"bound, met", "start", []float64{100}, []float64{3000}, "1 : 30", "met"},

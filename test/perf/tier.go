@@ -34,7 +34,7 @@ var offloadedConfigs = []string{
 func (s *suite) measureTier(ctx context.Context) (err error) {
 	args := func(consumers int, duration time.Duration) []string {
 		return slices.Concat([]string{
-			"consume", "-t", "remote", "--keep", "--fill", fetchVolume, "--config", "segment.bytes=67108864",
+			"consume", "-t", "remote", "--keep", "--fill", "1GB", "--config", "segment.bytes=67108864",
 			"-c", fmt.Sprint(consumers), "-d", duration.String(), "--warmup", loadWarmup,
 		}, offloadedConfigs)
 	}

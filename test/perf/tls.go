@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/client/loadgen"
 )
 
 // cipherSuite is the suite that Apache Kafka prefers. Moldau would otherwise choose the cheaper AES-128, which would
@@ -22,21 +25,19 @@ func (s *suite) measureTLS(ctx context.Context) (err error) {
 		return fmt.Errorf("moldau certs: %w\n%s", err, out)
 	}
 	sslAddrs := map[*broker]string{}
-	both := func(ctx context.Context, b *broker, round int, volume string) error {
-		for i, args := range [][]string{
-			{"produce", "-p", "8", "--bytes", volume},
-			append(s.fetchArgs(8), "-d", s.options.duration.String()),
+	overTLS := func(args ...string) func(*broker) []string {
+		return func(b *broker) []string {
+			return append(slices.Clone(args), "-b", sslAddrs[b],
+				"-X", "security.protocol=SSL", "-X", "ssl.truststore.location="+filepath.Join(certs, "ca.pem"))
+		}
+	}
+	warm := func(ctx context.Context, b *broker) error {
+		for _, args := range [][]string{
+			{"produce", "--bytes", s.options.warmup, "--warmup", "0s"},
+			append(s.fetchArgs(8), timed(s.shrunkTime(10*time.Second))...),
 		} {
-			name := []string{"tls-produce", "tls-fetch"}[i]
-			secured := *b
-			secured.addr = sslAddrs[b]
-			r, err := s.load(ctx, &secured, name, round, append(args, "--warmup", loadWarmup,
-				"-X", "security.protocol=SSL", "-X", "ssl.truststore.location="+filepath.Join(certs, "ca.pem"))...)
-			if err != nil {
+			if _, err := s.load(ctx, b, "warm-up", -1, overTLS(args...)(b)...); err != nil {
 				return err
-			}
-			if round >= 0 {
-				s.recordTransfer(name, b.kind, round, r)
 			}
 		}
 		return nil
@@ -52,17 +53,20 @@ func (s *suite) measureTLS(ctx context.Context) (err error) {
 			"controller.quorum.bootstrap.servers": addrs[1],
 			"listener.security.protocol.map":      "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL",
 			"ssl.cipher.suites":                   cipherSuite,
+			"broker.session.timeout.ms":           rivalSessionTimeoutMs,
 			"ssl.keystore.type":                   "PEM",
 			"ssl.keystore.location":               filepath.Join(certs, "localhost.pem"),
 		})
 		sslAddrs[b] = addrs[2]
 		return b, err
-	}, func(ctx context.Context, b *broker) error { return both(ctx, b, -1, s.options.warmup) })
+	}, warm)
 	defer func() { err = errors.Join(err, remove(pair)) }()
 	if err != nil {
 		return err
 	}
-	return s.alternate(ctx, pair, group{
-		groupTLS, func(ctx context.Context, b *broker, round int) error { return both(ctx, b, round, produceVolume) },
-	})
+	if err := s.fetchInTurns(ctx, "tls-fetch", pair, overTLS(s.fetchArgs(8)...)); err != nil {
+		return err
+	}
+	return s.writeInTurns(ctx, "tls-produce", pair, overTLS(s.produceArgs(8)...),
+		func(r *loadgen.Result) metrics { return transferMetrics("tls-produce", r) })
 }

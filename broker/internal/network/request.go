@@ -219,6 +219,8 @@ type Part struct {
 	File     *os.File
 	Position int64
 	Size     int64
+	// cached is true if the file range has been found in the page cache.
+	cached bool
 	// copied is true if the file range must be copied through memory because the connection cannot use sendfile.
 	copied bool
 	// Release, if not nil, is called once when the part has been written or dropped.

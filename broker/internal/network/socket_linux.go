@@ -142,8 +142,16 @@ func (s *socket) sendSome(p *Part, more bool) (n int, err error) {
 // handOffIfUncached lets another goroutine serve the other connections if sending the file range would wait for the
 // disk. It checks only whether the last byte is in the page cache, because consumers read sequentially and the kernel
 // reads ahead.
+//
+// A range that was found in the cache is not checked again. Sending 1 MiB blocks on a full socket buffer several times,
+// and a check after each of these took 5% of the CPU time. The watchdog covers a range that is evicted in between.
 func (s *socket) handOffIfUncached(p *Part) {
-	if end := [1]byte{}; readCached(p.File, end[:], p.Position+p.Size-1) == 0 {
+	if p.cached {
+		return
+	}
+	var end [1]byte
+	p.cached = readCached(p.File, end[:], p.Position+p.Size-1) > 0
+	if !p.cached {
 		s.prepareToBlock()
 	}
 }

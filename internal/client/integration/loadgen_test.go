@@ -362,6 +362,48 @@ func TestEndToEndBenchmarkRejectsExistingTopic(t *testing.T) {
 	}
 }
 
+func TestEndToEndAppendsKeyedRecordsBesideBacklogConsumer(t *testing.T) {
+	t.Parallel()
+	b, c := openLoadgen(t)
+	o := endToEndOptions()
+	o.Topic.Name, o.Topic.Keep, o.Append = "orders", true, true
+	o.Keys, o.Idempotent, o.Linger = 7, true, 5*time.Millisecond
+	o.Window = loadgen.Window{Bytes: 20_000}
+	var received int64
+	for _, rate := range []float64{0, 2000} {
+		o.Rate = rate
+		r, err := c.EndToEnd(t.Context(), o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		received += r.Records
+		if stored := countRecords(t, b, "orders"); received != stored || (r.BacklogBytes > 0) != (o.Backlog != nil) {
+			t.Errorf("rate %v: received %d of %d records, and %d bytes of the backlog",
+				rate, received, stored, r.BacklogBytes)
+		}
+		o.Backlog = &loadgen.Backlog{BytesPerSecond: 1e6}
+		o.Window.Bytes *= 2
+	}
+	partitionOf := map[string]int32{}
+	consumer := b.Client(kgo.ConsumeTopics("orders"))
+	for received > 0 {
+		fetches := consumer.PollFetches(t.Context())
+		if err := fetches.Err(); err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range fetches.Records() {
+			if p, ok := partitionOf[string(r.Key)]; (ok && p != r.Partition) || r.ProducerID < 0 {
+				t.Fatalf("key %q of producer %d is in partitions %d and %d", r.Key, r.ProducerID, p, r.Partition)
+			}
+			partitionOf[string(r.Key)] = r.Partition
+			received--
+		}
+	}
+	if len(partitionOf) != o.Keys {
+		t.Errorf("got the keys %v, want %d keys", partitionOf, o.Keys)
+	}
+}
+
 func TestCompareAlternatesOrderOfClustersBetweenRounds(t *testing.T) {
 	t.Parallel()
 	_, a := openLoadgen(t)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -45,7 +46,7 @@ func (c *Cluster) Consume(ctx context.Context, o ConsumeOptions) (_ *Result, err
 	if err := c.fill(ctx, t, o); err != nil {
 		return nil, fmt.Errorf("fill topic %s: %w", t.name, err)
 	}
-	starts, err := c.startOffsets(ctx, t)
+	starts, err := listOffsets(ctx, t, c.admin.ListStartOffsets)
 	if err != nil {
 		return nil, err
 	}
@@ -88,17 +89,19 @@ func (c *Cluster) fill(ctx context.Context, t *topic, o ConsumeOptions) error {
 	return err
 }
 
-// startOffsets returns the log start offset of every partition.
-func (c *Cluster) startOffsets(ctx context.Context, t *topic) (map[int32]int64, error) {
-	listed, err := c.admin.ListStartOffsets(ctx, t.name)
+// listOffsets returns an offset of every partition. list is the method ListStartOffsets or ListEndOffsets.
+func listOffsets(
+	ctx context.Context, t *topic, list func(context.Context, ...string) (kadm.ListedOffsets, error),
+) (map[int32]int64, error) {
+	listed, err := list(ctx, t.name)
 	if err == nil {
 		err = listed.Error()
 	}
-	starts := map[int32]int64{}
+	offsets := map[int32]int64{}
 	for partition, offset := range listed[t.name] {
-		starts[partition] = offset.Offset
+		offsets[partition] = offset.Offset
 	}
-	return starts, err
+	return offsets, err
 }
 
 // fetcher sends the Fetch requests of one connection and discards the fetched records.

@@ -1,16 +1,20 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -19,7 +23,8 @@ import (
 type EndToEndOptions struct {
 	Topic  Topic  `json:"topic"`
 	Window Window `json:"window"`
-	// Rate is the total number of records per second across all producers.
+	// Rate is the total number of records per second across all producers. Zero means that the producers send full
+	// batches as fast as the cluster accepts them.
 	Rate float64 `json:"rate"`
 	// Producers is the number of producers. Each producer sends a record at its scheduled time (linger.ms=0), and has
 	// up to InFlight unacknowledged requests. While a producer waits for a response, it collects new records into one
@@ -34,6 +39,20 @@ type EndToEndOptions struct {
 	// BatchSize is the maximum size of a record batch, in bytes.
 	BatchSize int   `json:"batchSize"`
 	Acks      int16 `json:"acks"`
+	// Linger makes each producer send at this interval, with all records that have become due. A record's latency
+	// starts when its request is due, so it does not include the time for which the record lingered.
+	Linger time.Duration `json:"lingerNs,omitempty"`
+	// Keys, if positive, gives each record a random one of this many keys. The key selects the partition, so a request
+	// has a batch for each of several partitions, and BatchSize limits their total size.
+	Keys int `json:"keys,omitempty"`
+	// Idempotent gives each producer a producer ID and numbers its records. It requires Acks -1 and InFlight up to 5.
+	Idempotent bool `json:"idempotent,omitempty"`
+	// FetchBytes is the maximum number of bytes requested from a partition. Zero means 1 MiB.
+	FetchBytes int `json:"fetchBytes,omitempty"`
+	// Append allows an existing topic, which the consumers read from its end. No other client may write to it.
+	Append bool `json:"append,omitempty"`
+	// Backlog, if not nil, adds a consumer that reads the topic's old records.
+	Backlog *Backlog `json:"backlog,omitempty"`
 }
 
 // stampSize is the size of the timestamp at the start of each record value. The timestamp is the record's scheduled
@@ -44,20 +63,27 @@ const stampSize = 8
 // timestamp.
 const MinEndToEndRecord = stampSize
 
+// defaultFetchBytes is the default of max.partition.fetch.bytes.
+const defaultFetchBytes = 1 << 20
+
 // deliveryTimeout is how long the consumers wait for outstanding records after the producers have stopped.
 const deliveryTimeout = 10 * time.Second
 
 // EndToEnd measures the latency of records from their scheduled send time until a consumer receives them. It returns an
-// error if the topic already exists.
+// error if the topic already exists, unless o.Append is set.
 func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, err error) {
 	t, err := c.prepareTopic(ctx, ScenarioEndToEnd, o.Topic)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.releaseTopic(ctx, t, o.Topic)) }()
-	if !t.created {
+	if !t.created && !o.Append {
 		return nil, fmt.Errorf("topic %s already exists; "+
 			"an end-to-end run needs a topic of its own because it reads the timestamps that it writes", t.name)
+	}
+	ends, err := listOffsets(ctx, t, c.admin.ListEndOffsets)
+	if err != nil {
+		return nil, err
 	}
 	producers, closeAll, err := c.connect(ctx, t, max(o.Producers, len(t.leaders)), readBuffer)
 	if err != nil {
@@ -73,22 +99,51 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 		"Produce": producers[0].Version(kmsg.NewPtrProduceRequest()),
 		"Fetch":   consumers[0].Version(kmsg.NewPtrFetchRequest()),
 	}
-	r := newRun(o.Window, c.byteLimit(ctx, o.Window.MaxBytes), openLoop, c.usage)
-	e := &endToEnd{run: r, topic: t, options: o, versions: versions}
+	loop := closedLoop
+	if o.Rate > 0 {
+		loop = openLoop
+	}
+	r := newRun(o.Window, c.byteLimit(ctx, o.Window.MaxBytes), loop, c.usage)
+	e := &endToEnd{run: r, topic: t, options: o, versions: versions, firstOffsets: ends}
 	workers := make([]func(context.Context) error, 0, len(producers)+len(consumers))
 	for i, conn := range consumers {
 		workers = append(workers, newE2EConsumer(e, conn, i, len(consumers)).work)
 	}
 	e.activeProducers.Store(int64(len(producers)))
 	for i, conn := range producers {
-		workers = append(workers, newE2EProducer(e, conn, i, len(producers)).work)
+		p := newE2EProducer(e, conn, i, len(producers))
+		if o.Idempotent {
+			if p.batch.ProducerID, p.batch.ProducerEpoch, err = c.initProducerID(ctx); err != nil {
+				return nil, fmt.Errorf("initialize a producer ID: %w", err)
+			}
+		}
+		workers = append(workers, p.work)
 	}
+	if o.Backlog != nil {
+		readers, closeReaders, err := c.backlogReaders(ctx, e)
+		if err != nil {
+			return nil, err
+		}
+		defer closeReaders()
+		workers = append(workers, readers...)
+	}
+	e.start = r.now()
 	if err := r.execute(ctx, workers); err != nil {
 		return nil, err
 	}
 	result := c.result(ScenarioEndToEnd, r, o, versions)
 	result.Missing = max(e.acked.Load()-e.received.Load(), 0)
+	result.BacklogBytes = e.backlogBytes.Load()
 	return result, nil
+}
+
+// initProducerID returns the ID and the epoch of a new idempotent producer.
+func (c *Cluster) initProducerID(ctx context.Context) (kafka.ProducerID, kafka.ProducerEpoch, error) {
+	resp, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, c.client)
+	if err != nil {
+		return 0, 0, err
+	}
+	return kafka.ProducerID(resp.ProducerID), kafka.ProducerEpoch(resp.ProducerEpoch), kerr.ErrorForCode(resp.ErrorCode)
 }
 
 // endToEnd is the state that the producers and consumers of an end-to-end run share.
@@ -97,6 +152,12 @@ type endToEnd struct {
 	topic    *topic
 	options  EndToEndOptions
 	versions map[string]int16
+	// firstOffsets holds the offset of the run's first record in each partition.
+	firstOffsets map[int32]int64
+	// start is the time at which the schedules of the producers and of the backlog consumer begin.
+	start time.Duration
+	// backlogBytes counts the bytes that the backlog consumer has read during the measurement.
+	backlogBytes atomic.Int64
 	// activeProducers is the number of producers that are still running.
 	activeProducers atomic.Int64
 	// acked and received count the records of the whole run, including the warm-up.
@@ -114,11 +175,16 @@ type e2eProducer struct {
 	conn       *Conn
 	partitions []int32
 	next       int
-	interval   time.Duration
-	due        time.Duration
-	pacer      *pacer
-	value      []byte
-	builder    *record.Builder
+	// interval is the time between records, or 0 if there is no rate limit. due is the scheduled time of the next
+	// record. phase is the delay of the first record, which spreads the producers' requests evenly.
+	interval, due, phase time.Duration
+	pacer                *pacer
+	key, value           []byte
+	// batch holds the producer ID and epoch. sequences holds the next sequence number of each partition.
+	batch     record.Options
+	sequences map[int32]int32
+	// builders[i] builds the batch of the request's partition number i.
+	builders   []*record.Builder
 	maxRecords int
 	// req is reused for every request to reduce allocations. header is the size of the response header.
 	req    *kmsg.ProduceRequest
@@ -126,14 +192,16 @@ type e2eProducer struct {
 }
 
 func newE2EProducer(e *endToEnd, conn *Conn, i, n int) *e2eProducer {
-	interval := time.Duration(float64(time.Second) * float64(n) / e.options.Rate)
+	var interval time.Duration
+	if e.options.Rate > 0 {
+		interval = time.Duration(float64(time.Second) * float64(n) / e.options.Rate)
+	}
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(e.versions["Produce"])
 	req.Acks = e.options.Acks
 	req.TimeoutMillis = int32(drainTimeout.Milliseconds())
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic, t.TopicID = e.topic.name, e.topic.id
-	t.Partitions = []kmsg.ProduceRequestTopicPartition{kmsg.NewProduceRequestTopicPartition()}
 	req.Topics = []kmsg.ProduceRequestTopic{t}
 	return &e2eProducer{
 		endToEnd:   e,
@@ -141,9 +209,10 @@ func newE2EProducer(e *endToEnd, conn *Conn, i, n int) *e2eProducer {
 		partitions: e.topic.leaders[i%len(e.topic.leaders)].partitions,
 		next:       i / len(e.topic.leaders),
 		interval:   interval,
-		due:        e.run.now() + interval*time.Duration(i)/time.Duration(n),
+		phase:      max(interval, e.options.Linger) * time.Duration(i) / time.Duration(n),
 		value:      make([]byte, e.options.RecordSize),
-		builder:    record.NewBuilder(record.NewOptions(0)),
+		batch:      record.NewOptions(0),
+		sequences:  map[int32]int32{},
 		maxRecords: max(e.options.BatchSize/(e.options.RecordSize+recordOverhead), 1),
 		req:        req,
 		header:     responseHeaderSize(req),
@@ -161,6 +230,7 @@ func (s *e2eProducer) work(ctx context.Context) error {
 		return err
 	}
 	defer s.pacer.close()
+	s.due = s.start + s.phase
 	slots := make(chan struct{}, s.options.InFlight)
 	waiting := make(chan int, s.options.InFlight)
 	read := make(chan error, 1)
@@ -189,13 +259,13 @@ func (s *e2eProducer) work(ctx context.Context) error {
 func (s *e2eProducer) write(slots chan<- struct{}, waiting chan<- int) error {
 	defer close(waiting)
 	for {
-		if err := s.run.sleep(s.pacer, s.due); err != nil {
+		if err := s.run.sleep(s.pacer, s.sendTime()); err != nil {
 			return err
 		}
 		slots <- struct{}{}
 		records := s.buildRequest()
 		if !s.run.spend(records * s.options.RecordSize) {
-			s.run.recordDelay(s.run.now() - s.due)
+			s.run.recordDelay(s.run.now() - s.sendTime())
 			return nil
 		}
 		waiting <- records
@@ -205,29 +275,62 @@ func (s *e2eProducer) write(slots chan<- struct{}, waiting chan<- int) error {
 	}
 }
 
-// buildRequest stores the records that are due in s.req, as one batch for the next partition. It returns the number of
-// records.
+// sendTime returns the scheduled time of the request that carries the next record.
+func (s *e2eProducer) sendTime() time.Duration {
+	linger := s.options.Linger
+	if linger == 0 || s.interval == 0 {
+		return s.due
+	}
+	first := s.start + s.phase
+	return first + (s.due - first + linger - 1).Truncate(linger)
+}
+
+// buildRequest stores the records that are due in s.req, and returns their number. Records without keys form one batch
+// for the next partition. The request has at least one record, even if the timer fired slightly early.
 func (s *e2eProducer) buildRequest() (records int) {
-	s.builder.Reset(record.NewOptions(0))
+	t := &s.req.Topics[0]
+	t.Partitions = t.Partitions[:0]
 	now, wall := s.run.now(), time.Now().UnixMilli()
-	for ; s.due <= now && records < s.maxRecords; s.due += s.interval {
-		binary.BigEndian.PutUint64(s.value, uint64(s.due))
-		s.builder.Append(wall, nil, s.value)
+	if s.interval == 0 {
+		s.due = now
+	}
+	for ; records == 0 || (s.sendTime() <= now && records < s.maxRecords); s.due += s.interval {
+		index := s.next
+		if s.options.Keys > 0 {
+			index = rand.IntN(s.options.Keys)
+			s.key = strconv.AppendInt(append(s.key[:0], "key-"...), int64(index), 10)
+		}
+		binary.BigEndian.PutUint64(s.value, uint64(s.sendTime()))
+		s.builderOf(s.partitions[index%len(s.partitions)]).Append(wall, s.key, s.value)
 		records++
 	}
-	// No record is due yet, because the timer fired slightly early. Send the next record anyway, so that the batch is
-	// not empty.
-	if records == 0 {
-		binary.BigEndian.PutUint64(s.value, uint64(s.due))
-		s.builder.Append(wall, nil, s.value)
-		s.due += s.interval
-		records = 1
-	}
-	p := &s.req.Topics[0].Partitions[0]
-	p.Partition = s.partitions[s.next%len(s.partitions)]
 	s.next++
-	p.Records = s.builder.Build()
+	for i := range t.Partitions {
+		p := &t.Partitions[i]
+		s.sequences[p.Partition] = record.AddSequence(s.sequences[p.Partition], int32(s.builders[i].Count()))
+		p.Records = s.builders[i].Build()
+	}
 	return records
+}
+
+// builderOf returns the builder of a partition's batch in s.req. It adds the partition to the request if necessary.
+func (s *e2eProducer) builderOf(partition int32) *record.Builder {
+	t := &s.req.Topics[0]
+	for i := range t.Partitions {
+		if t.Partitions[i].Partition == partition {
+			return s.builders[i]
+		}
+	}
+	if len(s.builders) == len(t.Partitions) {
+		s.builders = append(s.builders, &record.Builder{})
+	}
+	builder := s.builders[len(t.Partitions)]
+	t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: partition})
+	if s.options.Idempotent {
+		s.batch.BaseSequence = s.sequences[partition]
+	}
+	builder.Reset(s.batch)
+	return builder
 }
 
 func (s *e2eProducer) readAck(records int) error {
@@ -283,7 +386,7 @@ func (f *e2eConsumer) assign(i, n int) {
 	rank, of := i/len(leaders), (n-i%len(leaders)+len(leaders)-1)/len(leaders)
 	for k, partition := range leaders[i%len(leaders)].partitions {
 		if k%of == rank {
-			f.offsets[partition], f.changed[partition] = 0, true
+			f.offsets[partition], f.changed[partition] = f.firstOffsets[partition], true
 		}
 	}
 }
@@ -343,7 +446,7 @@ func (f *e2eConsumer) buildRequest() *kmsg.FetchRequest {
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition = partition
 		p.FetchOffset = offset
-		p.PartitionMaxBytes = 1 << 20
+		p.PartitionMaxBytes = int32(cmp.Or(f.options.FetchBytes, defaultFetchBytes))
 		t.Partitions = append(t.Partitions, p)
 	}
 	clear(f.changed)

@@ -45,6 +45,9 @@ type Result struct {
 	BytesEachSecond []int64 `json:"bytesEachSecond"`
 	// Missing is the number of acknowledged records that no consumer received. Only end-to-end runs set it.
 	Missing int64 `json:"missing,omitempty"`
+	// BacklogBytes is the size of the batches that the backlog consumer of an end-to-end run read during the
+	// measurement. It is not included in Bytes.
+	BacklogBytes int64 `json:"backlogBytes,omitempty"`
 	// BehindSeconds is how far a fixed-rate (open-loop) benchmark was behind its send schedule when it ended. A large
 	// value means that the cluster cannot sustain the rate.
 	BehindSeconds float64  `json:"behindSeconds,omitempty"`

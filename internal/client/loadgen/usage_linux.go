@@ -15,10 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clockTicks is USER_HZ, the number of ticks per second in /proc. It is 100 on every architecture that Go supports.
-const clockTicks = 100
-
-// ReadProcess returns the resource usage of a process, read from /proc.
+// ReadProcess returns the resource usage of a process.
 func ReadProcess(pid int) (Process, error) {
 	dir := filepath.Join("/proc", strconv.Itoa(pid))
 	stat, err := os.ReadFile(filepath.Join(dir, "stat"))
@@ -27,17 +24,21 @@ func ReadProcess(pid int) (Process, error) {
 	}
 	// The command name in parentheses may contain any character, so count the fields from the last ")".
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	const utime, stime, rss = 11, 12, 21
+	const rss = 21
 	if len(fields) <= rss {
 		return Process{}, fmt.Errorf("%s/stat has only %d fields", dir, len(fields))
 	}
-	var numbers [3]int64
-	for i, field := range []int{utime, stime, rss} {
-		if numbers[i], err = strconv.ParseInt(fields[field], 10, 64); err != nil {
-			return Process{}, fmt.Errorf("%s/stat: %w", dir, err)
-		}
+	pages, err := strconv.ParseInt(fields[rss], 10, 64)
+	if err != nil {
+		return Process{}, fmt.Errorf("%s/stat: %w", dir, err)
 	}
-	p := Process{CPUSeconds: float64(numbers[0]+numbers[1]) / clockTicks, RSS: numbers[2] * int64(os.Getpagesize())}
+	// The CPU times in /proc count in units of 10 ms, which is too coarse for a short run. Read the process's CPU clock
+	// instead. Its ID is what clock_getcpuclockid(3) returns.
+	var cpu unix.Timespec
+	if err := unix.ClockGettime(^int32(pid)<<3|2, &cpu); err != nil {
+		return Process{}, fmt.Errorf("read the CPU clock of process %d: %w", pid, err)
+	}
+	p := Process{CPUSeconds: time.Duration(cpu.Nano()).Seconds(), RSS: pages * int64(os.Getpagesize())}
 	if files, err := os.ReadDir(filepath.Join(dir, "fd")); err == nil {
 		p.Files = len(files)
 	}
