@@ -8,9 +8,10 @@
 // partitions) run unpinned. Apache Kafka uses the JVM flags of its own start script, and receives several gigabytes of
 // warm-up load before the first measurement.
 //
-// The rounds of a benchmark group alternate between the two brokers. The broker that is not being measured is stopped
-// with SIGSTOP, because an idle JVM uses a few percent of the shared CPU. After SIGCONT, a broker must create a topic
-// and serve ListOffsets for it before the load starts.
+// The load benchmarks alternate between the brokers in short turns, and report a ratio with its confidence interval
+// (see turns.go and interval.go). For produce and fetch, the C program in the directory minimal takes turns too. The
+// other benchmarks run in a few long rounds. The broker that is not being measured is stopped with SIGSTOP, because an
+// idle JVM uses a few percent of the shared CPU.
 //
 // Run the command with `make bench`. It uses the brokers only through their command lines and the Kafka protocol. It
 // requires Linux, for CPU affinity and for reading the CPU time of processes.

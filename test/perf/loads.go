@@ -15,7 +15,7 @@ import (
 // volume instead of running for a fixed time. Otherwise the faster broker would write more and be slowed by a fuller
 // page cache.
 const (
-	produceVolume = 200e6 // produceVolume is the number of bytes in one turn.
+	produceVolume = 128e6 // produceVolume is the number of bytes in one turn.
 	fetchVolume   = 1e9   // fetchVolume is the size in bytes of the topic that the fetch benchmarks read.
 	loadWarmup    = "1s"
 	// maxWriteVolume is an upper bound on the bytes that one run of the load generator writes, including its warm-up.
@@ -66,7 +66,8 @@ func (s *suite) writeInTurns(
 	if err := s.prefault(); err != nil {
 		return err
 	}
-	err := s.takeTurns(ctx, name, rivals, func(ctx context.Context, b *broker, turn int) (metrics, error) {
+	turns := 2 * s.options.turns // These turns are short, and more of them narrow the interval.
+	err := s.takeTurns(ctx, name, rivals, turns, func(ctx context.Context, b *broker, turn int) (metrics, error) {
 		r, err := s.loadTurn(ctx, b, name, turn, append(args(b), "-t", name, "--keep")...)
 		if err != nil {
 			return nil, err
@@ -116,7 +117,8 @@ func (s *suite) fetchArgs(consumers int) []string {
 
 // fetchInTurns lets the rivals take turns with a load that reads. args returns the arguments of `moldau bench`.
 func (s *suite) fetchInTurns(ctx context.Context, name string, rivals []*broker, args func(*broker) []string) error {
-	return s.takeTurns(ctx, name, rivals, func(ctx context.Context, b *broker, turn int) (metrics, error) {
+	turns := 3 * s.options.turns // These turns are the shortest, and the differences are the smallest.
+	return s.takeTurns(ctx, name, rivals, turns, func(ctx context.Context, b *broker, turn int) (metrics, error) {
 		window := timed(s.options.turn / 2)
 		if turn == warmUpTurn {
 			// Read the whole topic, because the kernel may have evicted pages that have not been used for a while.
@@ -148,8 +150,8 @@ func (s *suite) measureRequests(ctx context.Context, pair []*broker) error {
 		args := append([]string{"requests", "-c", strconv.Itoa(connections)}, timed(s.options.turn)...)
 		err := s.writeInTurns(ctx, name, pair, always(args...), func(r *loadgen.Result) metrics {
 			values := metrics{name: float64(r.Requests) / r.Broker.CPUSeconds, name + "-rate": r.RequestsPerSecond()}
-			if connections == 1 && r.Latency != nil {
-				values[name+"-p50"] = r.Latency.P50 * 1e3
+			if connections == 1 {
+				values[name+"-p50"] = latencyOf(r).P50 * 1e3
 			}
 			return values
 		})
@@ -176,15 +178,13 @@ func (s *suite) measureEndToEnd(ctx context.Context, pair []*broker) error {
 		if err := s.prefault(); err != nil {
 			return err
 		}
-		err := s.takeTurns(ctx, name, pair, func(ctx context.Context, b *broker, turn int) (metrics, error) {
+		turns := s.options.turns
+		err := s.takeTurns(ctx, name, pair, turns, func(ctx context.Context, b *broker, turn int) (metrics, error) {
 			r, err := s.loadTurn(ctx, b, name, turn, args...)
 			if err != nil {
 				return nil, err
 			}
-			if r.Latency == nil {
-				return nil, errors.New("no record that was due during the turn was delivered")
-			}
-			l := r.Latency
+			l := latencyOf(r)
 			return metrics{name + "-p50": l.P50, name + "-p99": l.P99, name + "-p99.9": l.P999}, nil
 		})
 		if err != nil {
@@ -192,6 +192,16 @@ func (s *suite) measureEndToEnd(ctx context.Context, pair []*broker) error {
 		}
 	}
 	return nil
+}
+
+// latencyOf returns the latency of an end-to-end run. If the broker was so far behind that the producers reached no
+// record of the measurement, their delay stands in for every quantile.
+func latencyOf(r *loadgen.Result) loadgen.Latency {
+	if r.Latency != nil {
+		return *r.Latency
+	}
+	ms := 1e3 * r.BehindSeconds
+	return loadgen.Latency{P50: ms, P99: ms, P999: ms}
 }
 
 // measureTransactions measures the throughput of large transactions relative to non-transactional produce, and the rate

@@ -109,7 +109,8 @@ func parse(args []string) (options, error) {
 		flags.PrintDefaults()
 	}
 	flags.IntVar(&o.rounds, "rounds", 3, "number of measurements of each benchmark that does not run in turns")
-	flags.IntVar(&o.turns, "turns", 12, "number of turns of each broker; a confidence interval needs at least 6")
+	flags.IntVar(&o.turns, "turns", 12, "number of turns of each broker, which the benchmarks with shorter turns "+
+		"double or triple; a confidence interval needs at least 6")
 	flags.DurationVar(&o.turn, "turn", time.Second, "duration of a turn; turns that measure latency take twice as long")
 	flags.IntVar(&o.shrink, "shrink", 1,
 		"for a trial, divide the data volumes and warm-up times of the benchmarks that run in turns by this `number`")

@@ -17,12 +17,11 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// These are the durations of the warm-ups of each broker, which let the JVM compile its hot paths. The flag -shrink
-// divides them.
-const (
-	firstWarmup    = 45 * time.Second
-	workloadWarmup = 6 * time.Second
-)
+// maxFirstWarmUp limits the warm-up after a broker's start. The flag -shrink divides it.
+const maxFirstWarmUp = 2 * time.Minute
+
+// saturatedCores is the CPU usage above which a broker counts as overloaded by a workload with a fixed rate.
+const saturatedCores = 0.9
 
 // measureWorkloads runs the selected workloads of the groups realistic and openmessaging on one pair of brokers.
 //
@@ -37,8 +36,10 @@ func (s *suite) measureWorkloads(ctx context.Context) (err error) {
 	defer debug.SetGCPercent(debug.SetGCPercent(2000))
 	pair, err := s.warmPair(ctx, s.newWorkloadBroker, func(ctx context.Context, b *broker) error {
 		r := &workloadRun{workload: realisticWorkloads[0], suite: s, broker: b, topic: "warm-up"}
-		_, err := r.apply(ctx, s.shrunkTime(firstWarmup))
-		return err
+		return b.warmUp(ctx, s.shrunkTime(maxFirstWarmUp), func() error {
+			_, err := r.apply(ctx, 5*s.options.turn)
+			return err
+		})
 	})
 	defer func() { err = errors.Join(err, remove(pair)) }()
 	if err == nil {
@@ -52,7 +53,7 @@ func (s *suite) measureWorkloads(ctx context.Context) (err error) {
 			if !s.isSelected(g.name) || !s.options.workloads.includes(w) || ctx.Err() != nil {
 				continue
 			}
-			if failed := s.measureWorkload(ctx, pair, g.name+"-"+w.name, w); failed != nil {
+			if failed := s.measureWorkload(ctx, pair, g.name, w); failed != nil {
 				err = errors.Join(err, s.recordFailure(g.name, failed))
 			}
 		}
@@ -80,8 +81,9 @@ func (s *suite) newWorkloadBroker(ctx context.Context, kind string) (*broker, er
 	return b, nil
 }
 
-// measureWorkload lets the brokers take turns with a workload. name is the prefix of the metrics and names the topic.
-func (s *suite) measureWorkload(ctx context.Context, pair []*broker, name string, w workload) (err error) {
+// measureWorkload lets the brokers take turns with a workload of a group.
+func (s *suite) measureWorkload(ctx context.Context, pair []*broker, group string, w workload) (err error) {
+	name := group + "-" + w.name // This is the name of the topic and the prefix of the metrics.
 	runs := map[*broker]*workloadRun{}
 	for _, b := range pair {
 		r := &workloadRun{workload: w, suite: s, broker: b, topic: name}
@@ -91,14 +93,21 @@ func (s *suite) measureWorkload(ctx context.Context, pair []*broker, name string
 			return fmt.Errorf("prepare %s on %s: %w", name, b.kind, err)
 		}
 	}
-	err = s.takeTurns(ctx, name, pair, func(ctx context.Context, b *broker, turn int) (metrics, error) {
+	turns := s.options.turns
+	err = s.takeTurns(ctx, name, pair, turns, func(ctx context.Context, b *broker, turn int) (metrics, error) {
 		return runs[b].turn(ctx, turn)
 	})
-	if err != nil || !w.hasRetention {
+	if err != nil {
 		return err
 	}
 	for _, b := range pair {
-		err = errors.Join(err, b.whileRunning(func() error { return runs[b].checkRetention(ctx) }))
+		cores, _ := s.results.values(name+"-cores", b.kind)
+		if w.load.Rate > 0 && median(cores) > saturatedCores {
+			s.noteAbout(name, b.kind+" saturated its core in "+name+", so its latency is that of an overload.")
+		}
+		if w.hasRetention {
+			err = errors.Join(err, b.whileRunning(func() error { return runs[b].checkRetention(ctx) }))
+		}
 	}
 	return err
 }
@@ -169,9 +178,6 @@ func (r *workloadRun) prepare(ctx context.Context) error {
 // time. The backlog is not added, because reading a byte costs far less than writing it. Its rate is stored separately.
 func (r *workloadRun) turn(ctx context.Context, turn int) (metrics, error) {
 	duration := 2 * r.suite.options.turn
-	if turn == warmUpTurn {
-		duration = r.suite.shrunkTime(workloadWarmup)
-	}
 	if r.load.Rate == 0 {
 		duration /= 4 // This limits the data on the disk.
 	}
@@ -196,8 +202,8 @@ func (r *workloadRun) turn(ctx context.Context, turn int) (metrics, error) {
 	values := metrics{
 		r.topic:            float64(result.Bytes) / 1e6 / result.Broker.CPUSeconds,
 		r.topic + "-rate":  result.BytesPerSecond() / 1e6,
-		r.topic + "-p50":   result.Latency.P50,
-		r.topic + "-p99":   result.Latency.P99,
+		r.topic + "-p50":   latencyOf(result).P50,
+		r.topic + "-p99":   latencyOf(result).P99,
 		r.topic + "-cores": result.Broker.Cores,
 	}
 	if r.backlog != nil {
@@ -234,8 +240,6 @@ func (r *workloadRun) apply(ctx context.Context, duration time.Duration) (*loadg
 		return nil, fmt.Errorf("%w\n%s", err, r.broker.logTail())
 	case result.Missing > 0:
 		return nil, fmt.Errorf("%d acknowledged records were never received", result.Missing)
-	case result.Latency == nil:
-		return nil, errors.Join(ctx.Err(), errors.New("no record that was due during the turn was delivered"))
 	}
 	return result, ctx.Err()
 }
@@ -264,6 +268,9 @@ func (r *workloadRun) cleanUp(ctx context.Context) error {
 	var err error
 	if r.limit != nil {
 		err = r.limit.remove()
+	}
+	if ctx.Err() != nil {
+		return err
 	}
 	return errors.Join(err, r.broker.whileRunning(func() error {
 		if err := r.broker.deleteTopic(ctx, r.topic); err != nil {

@@ -228,7 +228,8 @@ func (s *suite) warm(ctx context.Context, b *broker) error {
 	warmFor := func(seconds int) string { return s.shrunkTime(time.Duration(seconds) * time.Second).String() }
 	loads := [][]string{{"produce", "--bytes", s.options.warmup, "--warmup", "0s"}}
 	if s.isSelected(groupFetch) {
-		loads = append(loads, append(s.fetchArgs(8), "-d", warmFor(10), "--warmup", "0s"))
+		// The JVM needs tens of thousands of fetches to compile their path, and its compiler shares the broker's core.
+		loads = append(loads, append(s.fetchArgs(8), "-d", warmFor(45), "--warmup", "0s"))
 	}
 	if s.isSelected(groupRequests) || s.isSelected(groupFlush) {
 		loads = append(loads, []string{"requests", "-c", "100", "-d", warmFor(10), "--warmup", "0s"})
@@ -243,8 +244,16 @@ func (s *suite) warm(ctx context.Context, b *broker) error {
 	if s.isSelected(groupTransactions) {
 		loads = append(loads, []string{"requests", "--transaction", "0s", "-d", "40s", "--warmup", "0s"})
 	}
-	for _, args := range loads {
-		if _, err := s.load(ctx, b, "warm-up", -1, args...); err != nil {
+	for i, args := range loads {
+		limit := s.shrunkTime(time.Minute)
+		if i == 0 {
+			limit = 0 // Do not repeat the produce load, because it writes gigabytes.
+		}
+		err := b.warmUp(ctx, limit, func() error {
+			_, err := s.load(ctx, b, "warm-up", -1, args...)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ func (s *suite) measureTLS(ctx context.Context) (err error) {
 	warm := func(ctx context.Context, b *broker) error {
 		for _, args := range [][]string{
 			{"produce", "--bytes", s.options.warmup, "--warmup", "0s"},
-			append(s.fetchArgs(8), timed(s.shrunkTime(10*time.Second))...),
+			append(s.fetchArgs(8), timed(s.shrunkTime(30*time.Second))...),
 		} {
 			if _, err := s.load(ctx, b, "warm-up", -1, overTLS(args...)(b)...); err != nil {
 				return err

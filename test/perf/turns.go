@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -21,6 +23,9 @@ const warmUpTurn = -1
 // turnWarmup is the part at the start of each turn that is not measured. A broker uses it to accept the connections,
 // and to run the timers that expired while it was suspended.
 const turnWarmup = 200 * time.Millisecond
+
+// maxWarmUp limits the warm-up before the turns of a benchmark. The flag -shrink divides it.
+const maxWarmUp = 20 * time.Second
 
 // rivalSessionTimeoutMs is so long that the session of a broker does not expire while the broker is suspended.
 const rivalSessionTimeoutMs = "3600000"
@@ -38,30 +43,63 @@ func (s *suite) newRival(ctx context.Context, kind string, properties map[string
 //
 // All rivals must be suspended, and they are suspended again afterwards. A rival runs only during its own turn, so its
 // compiler, garbage collector and timers cannot slow down another. Its background work is postponed and not lost.
-// The first turn of each rival is a warm-up.
-func (s *suite) takeTurns(ctx context.Context, name string, rivals []*broker, run turnFunc) error {
-	s.logf("%s: %d turns", name, s.options.turns)
-	for turn := warmUpTurn; turn < s.options.turns; turn++ {
+// Before the first turn, each rival warms up with the same load.
+func (s *suite) takeTurns(ctx context.Context, name string, rivals []*broker, turns int, run turnFunc) error {
+	s.logf("%s: %d turns", name, turns)
+	for _, b := range rivals {
+		warm := func() error {
+			_, err := run(ctx, b, warmUpTurn)
+			return err
+		}
+		if err := b.whileRunning(func() error { return b.warmUp(ctx, s.shrunkTime(maxWarmUp), warm) }); err != nil {
+			return fmt.Errorf("warm up %s on %s: %w", name, b.kind, err)
+		}
+	}
+	for turn := range turns {
 		var measured []measurement
-		for _, b := range turnOrder(max(turn, 0), rivals) {
-			var values metrics
-			err := b.whileRunning(func() (err error) {
-				values, err = run(ctx, b, turn)
-				return err
-			})
+		for _, b := range turnOrder(turn, rivals) {
+			values, err := b.takeTurn(ctx, name, turn, run)
 			if err != nil {
 				return fmt.Errorf("%s on %s: %w", name, b.kind, err)
 			}
 			for _, metric := range slices.Sorted(maps.Keys(values)) {
-				measured = append(measured,
-					measurement{Metric: metric, Broker: b.kind, Round: turn, Value: values[metric], Paired: true})
+				m := measurement{Metric: metric, Broker: b.kind, Round: turn, Value: values[metric], Paired: true}
+				if math.IsInf(m.Value, 0) || math.IsNaN(m.Value) {
+					m.Value = 0 // The machine stalled for the whole turn. The function pairedRatio skips such a pair.
+				}
+				measured = append(measured, m)
 			}
 		}
-		if turn != warmUpTurn { // Store only complete turns, so that every value has its partners.
-			s.results.Measurements = append(s.results.Measurements, measured...)
-		}
+		// Store only complete turns, so that every value has its partners.
+		s.results.Measurements = append(s.results.Measurements, measured...)
+	}
+	if shares, _ := s.results.values(name+"-compiler", kafka); len(shares) > 0 && median(shares) > warmCompilerShare {
+		s.noteAbout(name, fmt.Sprintf("the JVM's compiler still used %.0f%% of the core during %s, "+
+			"so Apache Kafka was not fully warmed up.", 100*median(shares), name))
 	}
 	return nil
+}
+
+// takeTurn runs one turn. For Apache Kafka, it adds the metric NAME-compiler, the compiler's share of the core.
+func (b *broker) takeTurn(ctx context.Context, name string, turn int, run turnFunc) (values metrics, err error) {
+	err = b.whileRunning(func() error {
+		share, err := b.compilerShare(func() (err error) {
+			values, err = run(ctx, b, turn)
+			return err
+		})
+		if err == nil && b.kind == kafka {
+			values[name+"-compiler"] = share
+		}
+		return err
+	})
+	return values, err
+}
+
+// noteAbout adds a note about a benchmark, whose name starts with the name of its group.
+func (s *suite) noteAbout(name, text string) {
+	group, _, _ := strings.Cut(name, "-")
+	s.logf("%s", text)
+	s.results.Notes = append(s.results.Notes, group+": "+text)
 }
 
 // turnOrder returns the order of the rivals in a turn. Each odd turn reverses the one before it, which cancels a steady

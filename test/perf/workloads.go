@@ -40,20 +40,20 @@ var realisticWorkloads = []workload{
 			Keys: 100_000, Linger: 100 * time.Millisecond, BatchSize: 16 << 10,
 		},
 	},
-	{name: "backlog", title: "A consumer drains a cached backlog", load: steadyTraffic, backlogRate: 200e6},
+	{name: "backlog", title: "A consumer drains a cached backlog", load: steadyTraffic, backlogRate: 100e6},
 	{name: "cold", title: "Data four times the page cache", load: steadyTraffic, backlogRate: 50e6, isCold: true},
 	{name: "retention", title: "Retention deletes segments", load: steadyTraffic, hasRetention: true},
 }
 
 // steadyTraffic is the traffic that a backlog or retention may disturb.
 var steadyTraffic = loadgen.EndToEndOptions{
-	Topic: loadgen.Topic{Partitions: 4}, Producers: 4, Consumers: 1, Rate: 20_000, RecordSize: 1 << 10,
+	Topic: loadgen.Topic{Partitions: 2}, Producers: 4, Consumers: 1, Rate: 10_000, RecordSize: 1 << 10,
 	Linger: 5 * time.Millisecond, BatchSize: 64 << 10,
 }
 
 // openMessagingRate is the rate of the OpenMessaging workloads in records per second. Their own rates are 50,000 to
 // 200,000, for brokers with many cores. A broker has one core here.
-const openMessagingRate = 20_000
+const openMessagingRate = 10_000
 
 // openMessagingWorkloads lists the benchmarks of the group openmessaging. They have the names of the files in the
 // directory workloads of github.com/openmessaging/benchmark.
@@ -97,7 +97,11 @@ func workloadRows() []row {
 				rows = append(rows, row{g.name, metric, w.title + title, unit, target{speedup: 1}})
 			}
 			add("", ": throughput per core", "MB/s")
-			add("-p99", ": p99 latency", "ms")
+			if w.load.Rate > 0 {
+				add("-p99", ": p99 latency", "ms")
+			} else { // At the maximum rate, the latency shows only how far the consumer is behind the producer.
+				add("-rate", ": throughput", "MB/s")
+			}
 		}
 	}
 	return rows

@@ -46,3 +46,24 @@ func TestReadCachedReturnsOnlyPageCacheData(t *testing.T) {
 		t.Fatalf("read %d bytes of an uncached file, want 0", cold)
 	}
 }
+
+func TestCachedRangeIsCheckedOnlyOnce(t *testing.T) {
+	f, err := os.Create(t.TempDir() + "/range")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteString("range"); err != nil {
+		t.Fatal(err)
+	}
+	if readCached(f, make([]byte, 1), 0) == 0 {
+		t.Skip("this file system does not support RWF_NOWAIT")
+	}
+	// The socket has no poller, so a hand-off would panic.
+	s, p := &socket{}, &Part{File: f, Size: 5}
+	s.handOffIfUncached(p)
+	if err := f.Truncate(0); err != nil {
+		t.Fatal(err)
+	}
+	s.handOffIfUncached(p)
+}

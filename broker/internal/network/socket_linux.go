@@ -144,7 +144,7 @@ func (s *socket) sendSome(p *Part, more bool) (n int, err error) {
 // reads ahead.
 //
 // A range that was found in the cache is not checked again. Sending 1 MiB blocks on a full socket buffer several times,
-// and a check after each of these took 5% of the CPU time. The watchdog covers a range that is evicted in between.
+// and checking before every attempt took 5% of the CPU time. The watchdog covers a range that is evicted in between.
 func (s *socket) handOffIfUncached(p *Part) {
 	if p.cached {
 		return

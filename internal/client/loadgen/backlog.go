@@ -60,7 +60,7 @@ func (e *endToEnd) readBacklog(conn *Conn, frames []*fetchFrame, bytesPerSecond 
 		return err
 	}
 	defer pacer.close()
-	for next, due := 0, e.start; !e.run.isStopped(); next++ {
+	for next, due := 0, e.start(); !e.run.isStopped(); next++ {
 		frame := frames[next%len(frames)]
 		if _, err := conn.Write(frame.encode()); err != nil {
 			return err

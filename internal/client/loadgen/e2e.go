@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -104,7 +105,7 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 		loop = openLoop
 	}
 	r := newRun(o.Window, c.byteLimit(ctx, o.Window.MaxBytes), loop, c.usage)
-	e := &endToEnd{run: r, topic: t, options: o, versions: versions, firstOffsets: ends}
+	e := &endToEnd{run: r, topic: t, options: o, versions: versions, firstOffsets: ends, start: sync.OnceValue(r.now)}
 	workers := make([]func(context.Context) error, 0, len(producers)+len(consumers))
 	for i, conn := range consumers {
 		workers = append(workers, newE2EConsumer(e, conn, i, len(consumers)).work)
@@ -127,7 +128,6 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 		defer closeReaders()
 		workers = append(workers, readers...)
 	}
-	e.start = r.now()
 	if err := r.execute(ctx, workers); err != nil {
 		return nil, err
 	}
@@ -154,8 +154,9 @@ type endToEnd struct {
 	versions map[string]int16
 	// firstOffsets holds the offset of the run's first record in each partition.
 	firstOffsets map[int32]int64
-	// start is the time at which the schedules of the producers and of the backlog consumer begin.
-	start time.Duration
+	// start returns the time at which the schedules of the producers and of the backlog consumer begin. The first
+	// worker that calls it determines that time.
+	start func() time.Duration
 	// backlogBytes counts the bytes that the backlog consumer has read during the measurement.
 	backlogBytes atomic.Int64
 	// activeProducers is the number of producers that are still running.
@@ -230,7 +231,7 @@ func (s *e2eProducer) work(ctx context.Context) error {
 		return err
 	}
 	defer s.pacer.close()
-	s.due = s.start + s.phase
+	s.due = s.start() + s.phase
 	slots := make(chan struct{}, s.options.InFlight)
 	waiting := make(chan int, s.options.InFlight)
 	read := make(chan error, 1)
@@ -281,7 +282,7 @@ func (s *e2eProducer) sendTime() time.Duration {
 	if linger == 0 || s.interval == 0 {
 		return s.due
 	}
-	first := s.start + s.phase
+	first := s.start() + s.phase
 	return first + (s.due - first + linger - 1).Truncate(linger)
 }
 
