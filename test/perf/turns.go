@@ -37,7 +37,7 @@ func (s *suite) newRival(ctx context.Context, kind string, properties map[string
 	return s.installation.newBroker(ctx, kind, all)
 }
 
-// takeTurns compares running brokers. It gives each of them the same short load, one after the other, and repeats that
+// takeTurns compares running brokers. It applies the same short load to each of them in turn, and repeats that
 // many times. The speed of a virtual machine can change by a factor of two within seconds, so only measurements that
 // are close in time are comparable. The tables therefore compute a ratio for each turn (see pairedRatio).
 //

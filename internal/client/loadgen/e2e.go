@@ -43,10 +43,10 @@ type EndToEndOptions struct {
 	// Linger makes each producer send at this interval, with all records that have become due. A record's latency
 	// starts when its request is due, so it does not include the time for which the record lingered.
 	Linger time.Duration `json:"lingerNs,omitempty"`
-	// Keys, if positive, gives each record a random one of this many keys. The key selects the partition, so a request
-	// has a batch for each of several partitions, and BatchSize limits their total size.
+	// Keys, if positive, is the number of distinct keys, which records get at random. A key selects a partition, so a
+	// request has a batch for each of several partitions, and BatchSize limits their total size.
 	Keys int `json:"keys,omitempty"`
-	// Idempotent gives each producer a producer ID and numbers its records. It requires Acks -1 and InFlight up to 5.
+	// Idempotent makes the producers use producer IDs and sequence numbers. It requires Acks -1 and InFlight up to 5.
 	Idempotent bool `json:"idempotent,omitempty"`
 	// FetchBytes is the maximum number of bytes requested from a partition. Zero means 1 MiB.
 	FetchBytes int `json:"fetchBytes,omitempty"`
