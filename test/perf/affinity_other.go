@@ -14,7 +14,9 @@ const anyCPU = -1
 
 func startPinned(*exec.Cmd, int) error { return errors.ErrUnsupported }
 
-func pinThreads(int) (unpin func() error, _ error) { return nil, errors.ErrUnsupported }
+func pinThisProcess(int) (func() error, error) { return nil, errors.ErrUnsupported }
+
+func evictFile(string) error { return errors.ErrUnsupported }
 
 func syncDisks() {}
 
