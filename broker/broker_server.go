@@ -240,6 +240,7 @@ func (b *brokerServer) startReplicas(context.Context) error {
 		ReplicaLagTimeMax:  c.ReplicaLagTimeMax,
 		Controller:         b.meta.controller,
 		BrokerEpoch:        b.lifecycle.BrokerEpoch,
+		Admission:          s.background.Controller,
 		OnLogReport:        b.lifecycle.TriggerHeartbeat,
 		ReplicationWindows: rate.Windows{Number: c.ReplicationQuotaWindowNum, Size: c.ReplicationQuotaWindowSize},
 		AlterLogDirsWindows: rate.Windows{
@@ -348,6 +349,11 @@ func (b *brokerServer) allocateProducerIDs(ctx context.Context) (records.IDBlock
 // logs that the metadata assigns to this broker.
 func (b *brokerServer) startCleaner(context.Context) error {
 	s := b.shared
+	s.tasks.Go("disk check for background work", func(ctx context.Context) error {
+		s.background.watchDisks(ctx, b.logs.Dirs)
+		return nil
+	})
+	s.metrics.Attach(func(m *metrics.Sources) { m.Background = s.background.Controller })
 	c := cleaner.New(cleaner.Options{
 		Logs:   b.logs,
 		Logger: s.loggers.Logger(loggers.LogCleaner),
@@ -357,6 +363,7 @@ func (b *brokerServer) startCleaner(context.Context) error {
 			return p != nil && len(p.ISR) == len(p.Replicas)
 		},
 		KeepsDeletes: b.mayIgnoreTier,
+		Admission:    s.background.Controller,
 	})
 	b.cleaner.Store(c)
 	s.tasks.Go("log cleaner", c.Run)
@@ -469,6 +476,7 @@ func (b *brokerServer) startHTTPServices(context.Context) error {
 		Authorizer: s.authorizer,
 		Audit:      s.audit,
 		Dial:       s.cfg.Dial,
+		Admission:  s.background.Controller,
 		Tables:     b.tableSource(),
 	})
 }

@@ -52,6 +52,7 @@ func (r *nodeReports) Local() *nodetag.Report {
 		Certificates: r.certificates(),
 		Access:       nodetag.AccessOf(config.Policy(s.static.Broker.Raw())),
 	}
+	report.HeldBack = s.background.heldBack()
 	report.ListenerErrors = s.dynamicListeners.Failures()
 	if shares := s.shares.Load(); shares != nil {
 		report.ShareSkips = shares.Stats.Skips()

@@ -28,6 +28,7 @@ func (b *brokerServer) startScrubber(context.Context) error {
 		Brokers:        brokers,
 		AlterPartition: b.meta.controller.AlterPartition,
 		BrokerEpoch:    b.lifecycle.BrokerEpoch,
+		Admission:      s.background.Controller,
 		OnRepaired:     b.cleaner.Load().Retry,
 		Logger:         s.logger,
 	})

@@ -96,6 +96,8 @@ func (s *sharedServer) startServer(
 		WrapHandler:          s.logins.WrapHandler,
 		CheckConnectionQuota: quotas.RecordConnection,
 		FetchBlocks:          kind == api.Controller,
+		Admission:            s.background.Controller,
+		IsBackground:         isBackgroundClient,
 	})
 	s.servers[kind] = server
 	s.metrics.Attach(func(m *metrics.Sources) { m.Servers = slices.Concat(m.Servers, []*network.Server{server}) })

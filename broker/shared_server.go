@@ -55,6 +55,8 @@ type sharedServer struct {
 	metrics   *metrics.Exporter
 	health    *health.Monitor
 	gateway   *httpgateway.Gateway
+	// background is the admission control for the work of a broker.
+	background *backgroundWork
 	// dynamicListeners holds the listeners that can be added and removed while the node runs.
 	dynamicListeners *listeners.Dynamic
 	// loadProgress holds the progress of log recovery.
@@ -109,6 +111,7 @@ func newSharedServer(cfg *resolvedConfig) *sharedServer {
 		fileLimit: settings.ProcessFileLimit(),
 		servers:   map[api.Listener]*network.Server{},
 	}
+	s.background = newBackgroundWork(s.settings.Broker)
 	s.metrics = metrics.New(metrics.Options{
 		NodeID: b.NodeID,
 		Roles:  roleNames(b),

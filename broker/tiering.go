@@ -62,6 +62,7 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 		Store:     s.store,
 		Layout:    s.layout,
 		Replicas:  b.replicas,
+		Admission: s.background.Controller,
 		Brokers:   b.brokerPeers(),
 		FS:        s.cfg.hooks.FS,
 		Dir:       dirs[max(online, 0)],

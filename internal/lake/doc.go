@@ -13,7 +13,7 @@
 // workers, and hardly on the number of tables.
 //
 // The leader of a topic's first partition also merges small files, and removes unused ones (maintain.go). The pure
-// functions in plan.go choose the files to merge. All this work shares one CPU budget (budget.go).
+// functions in plan.go choose the files to merge. All this work is paced by package admission.
 //
 // # Invariants
 //

@@ -11,6 +11,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/columns"
@@ -44,15 +45,15 @@ func (t *task) ingest(ctx context.Context) (more bool, err error) {
 	if !ok || !topic.HasReplica {
 		return false, nil
 	}
-	m := t.budget.newMeter()
+	work := t.Admission.Begin(admission.Iceberg)
 	defer func() {
-		used := m.close(ctx)
+		used := work.End(ctx)
 		t.count(func(c *source.Counters) { c.CPUTime += used })
 	}()
 	current, err := t.open(ctx, topic)
 	if err == nil && len(topic.Led) > 0 {
 		if err = t.rounds.probe(ctx, t, current, topic.Config.SnapshotRetention); err == nil {
-			more, err = newRound(t, topic, current, w, m).run(ctx)
+			more, err = newRound(t, topic, current, w, work).run(ctx)
 		}
 	}
 	if errors.Is(err, errOvertaken) || errors.Is(err, errTooManyUpserts) {
@@ -116,7 +117,7 @@ type round struct {
 	*task
 	topic          source.Topic
 	worker         *worker
-	meter          *meter
+	work           *admission.Work
 	cursors        []*cursor
 	rows           *rowWriter
 	upserts        upserts
@@ -131,9 +132,9 @@ type round struct {
 	partitionErr error
 }
 
-func newRound(t *task, topic source.Topic, current *table.Table, w *worker, m *meter) *round {
+func newRound(t *task, topic source.Topic, current *table.Table, w *worker, work *admission.Work) *round {
 	r := &round{
-		task: t, topic: topic, worker: w, meter: m, began: time.Now(),
+		task: t, topic: topic, worker: w, work: work, began: time.Now(),
 		maxTime: scaled(&t.rounds, maxRoundTime), maxFiles: scaled(&t.rounds, maxRoundFiles),
 		rows: &rowWriter{
 			task: t, settings: topic.Config, draft: current.NewDraft(), table: current,
@@ -254,7 +255,7 @@ func (r *round) accept(ctx context.Context, in *input) error {
 	}
 	r.records++
 	r.bytes += int64(len(in.Key) + len(in.Value))
-	return r.meter.pace(ctx)
+	return r.work.Pace(ctx)
 }
 
 // advance adds the round to a checkpoint. It fails unless the round has begun exactly where the checkpoint ends.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -14,7 +13,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"moldau.dev/moldau/internal/base/bubble"
-	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
@@ -510,19 +508,4 @@ func TestRejectedCommitsDoNotFillStore(t *testing.T) {
 	f.store.SetFaults(memstore.Faults{})
 	must.Get(task.ingest(t.Context()))
 	f.expectRows(testRow{"value": "a"}, testRow{"value": "b"})
-}
-
-func TestBudgetLimitsShareOfCPUs(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cpus.Available() + 2)) // 'moldau start' does this too.
-	b := budget{percent: func() int { return 1 }}
-	start := time.Now()
-	now := start
-	for range 1000 {
-		now = now.Add(slice)
-		now = now.Add(max(b.charge(now, slice), 0))
-	}
-	want := max(100*time.Second/time.Duration(cpus.Available()), time.Second)
-	if got := now.Sub(start); (got - want).Abs() > 2*maxCredit {
-		t.Errorf("one second of work took %v, want %v", got, want)
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/zeebo/xxh3"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/lake/columns"
 	"moldau.dev/moldau/internal/lake/datafile"
 	"moldau.dev/moldau/internal/lake/source"
@@ -57,26 +58,26 @@ func (m *maintainer) maintain(ctx context.Context) (more bool, _ error) {
 	if !leadsFirst || m.table.Load() == nil || m.Broker.CheckWritable() != nil {
 		return false, nil //nolint:nilerr // The ingestion reports a store that is not writable.
 	}
-	meter := m.budget.newMeter()
+	work := m.Admission.Begin(admission.Iceberg)
 	defer func() {
-		used := meter.close(ctx)
+		used := work.End(ctx)
 		m.count(func(c *source.Counters) { c.CPUTime += used })
 	}()
 	retention := topic.Config.SnapshotRetention
-	more, err := m.mergeFiles(ctx, meter, retention)
-	return more, errors.Join(err, m.removeUnused(ctx, meter, retention))
+	more, err := m.mergeFiles(ctx, work, retention)
+	return more, errors.Join(err, m.removeUnused(ctx, work, retention))
 }
 
 // mergeFiles first folds deletes into the data files, and then merges small files and manifests.
-func (m *maintainer) mergeFiles(ctx context.Context, meter *meter, retention time.Duration) (more bool, _ error) {
+func (m *maintainer) mergeFiles(ctx context.Context, work *admission.Work, retention time.Duration) (more bool, _ error) {
 	current, err := m.load(ctx)
 	if err != nil || current.LastSequenceNumber == m.settledAt {
 		return false, err
 	}
 	isIdle := time.Since(time.UnixMilli(current.LastUpdatedMs)) >= retention
 	defer func() { m.inventoried, m.inventory = nil, nil }()
-	moreFolding, foldErr := m.runMerge(ctx, meter, retention, func(g *merge) error { return g.fold(isIdle) })
-	morePacking, packErr := m.runMerge(ctx, meter, retention, (*merge).pack)
+	moreFolding, foldErr := m.runMerge(ctx, work, retention, func(g *merge) error { return g.fold(isIdle) })
+	morePacking, packErr := m.runMerge(ctx, work, retention, (*merge).pack)
 	if err := cmp.Or(foldErr, packErr); err != nil {
 		return false, fmt.Errorf("merge files: %w", err)
 	}
@@ -103,9 +104,9 @@ func warningAboutFiles(t *table.Table, files []*table.File) *string {
 // runMerge commits the result of one kind of merge, and reports whether it has left work for the next one. It merges
 // the manifests even if step fails, because every commit and every query would otherwise become slower and slower.
 func (m *maintainer) runMerge(
-	ctx context.Context, meter *meter, retention time.Duration, step func(*merge) error,
+	ctx context.Context, work *admission.Work, retention time.Duration, step func(*merge) error,
 ) (more bool, err error) {
-	g := &merge{ctx: ctx, meter: meter, limits: m.limits, table: m.table.Load()}
+	g := &merge{ctx: ctx, work: work, limits: m.limits, table: m.table.Load()}
 	if g.table == nil {
 		return false, nil
 	}
@@ -117,7 +118,7 @@ func (m *maintainer) runMerge(
 	g.draft = g.table.NewDraft()
 	if m.inventoried != g.table {
 		m.inventoried = nil
-		if m.inventory, err = g.table.Inventory(ctx, meter.pacer(ctx)); err != nil {
+		if m.inventory, err = g.table.Inventory(ctx, work.Pacer(ctx)); err != nil {
 			return false, err
 		}
 		m.filesWarning.Store(warningAboutFiles(g.table, m.inventory.Files))
@@ -150,7 +151,7 @@ func (m *maintainer) runMerge(
 func keepCheckpoint(*table.Checkpoint) error { return nil }
 
 // removeUnused deletes the files of expired snapshots and of failed commits.
-func (m *maintainer) removeUnused(ctx context.Context, meter *meter, retention time.Duration) error {
+func (m *maintainer) removeUnused(ctx context.Context, work *admission.Work, retention time.Duration) error {
 	current := m.table.Load()
 	if current != nil && current.NeedsExpiry(retention) { // Every commit expires snapshots, so the table is idle.
 		if err := m.commit(ctx, current.NewDraft(), retention, keepCheckpoint); err != nil {
@@ -165,7 +166,7 @@ func (m *maintainer) removeUnused(ctx context.Context, meter *meter, retention t
 	var files int64
 	// Finding unused files takes a request for each snapshot and manifest, so it is done rarely.
 	if err == nil && current.Fence() != m.sweptFence && time.Since(m.sweptAt) >= min(retention/2, maxSweepInterval) {
-		if files, err = current.RemoveUnused(ctx, meter.pacer(ctx)); err == nil {
+		if files, err = current.RemoveUnused(ctx, work.Pacer(ctx)); err == nil {
 			m.sweptAt, m.sweptFence = time.Now(), current.Fence()
 		}
 	}
@@ -179,7 +180,7 @@ func (m *maintainer) removeUnused(ctx context.Context, meter *meter, retention t
 // merge replaces some files of a table by others with the same rows.
 type merge struct {
 	ctx       context.Context //nolint:containedctx // A merge lives only during one call.
-	meter     *meter
+	work      *admission.Work
 	limits    limits
 	table     *table.Table
 	inventory *table.Inventory
@@ -307,7 +308,7 @@ func (g *merge) visitKeys(f *table.File, visit func(key []byte) bool) error {
 	return errors.Join(err, g.ctx.Err())
 }
 
-func (g *merge) pace() error { return g.meter.pace(g.ctx) }
+func (g *merge) pace() error { return g.work.Pace(g.ctx) }
 
 // rewrite replaces data files by as few as their schemas and partitions allow.
 func (g *merge) rewrite(files []*table.File, filter func(*table.File) *datafile.Filter) error {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/tableconfig"
@@ -69,9 +70,9 @@ func TestRoundWithoutMergesReadsEachManifestOnce(t *testing.T) {
 			reads[op.Key]++
 		}
 	})
-	meter := m.budget.newMeter()
-	defer meter.close(t.Context())
-	must.Get(m.mergeFiles(t.Context(), meter, time.Hour))
+	work := m.Admission.Begin(admission.Iceberg)
+	defer work.End(t.Context())
+	must.Get(m.mergeFiles(t.Context(), work, time.Hour))
 	if counts := slices.Collect(maps.Values(reads)); !slices.Equal(counts, []int{1, 1}) {
 		t.Errorf("got the reads %v, want one of the manifest list and one of the manifest", reads)
 	}

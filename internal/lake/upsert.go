@@ -75,7 +75,7 @@ func (r *round) writeUpserts(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := r.meter.pace(ctx); err != nil {
+		if err := r.work.Pace(ctx); err != nil {
 			return err
 		}
 		written += memoryOf(in)

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/lake/source"
@@ -16,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/schema/serde"
 )
 
-// minWorkers is the number of tables that a small broker works on at once. It exceeds the CPU budget, because a worker
+// minWorkers is the number of tables that a small broker works on at once. It can exceed the CPUs, because a worker
 // often waits for the store.
 const minWorkers = 4
 
@@ -29,12 +30,13 @@ type Options struct {
 	// Registry returns the schema registry as the table of a topic may see it.
 	Registry func(topic string) registryclient.Transport
 	Logger   *slog.Logger
+	// Admission, if not nil, paces all conversion and maintenance.
+	Admission *admission.Controller
 }
 
 // Writer writes and maintains the tables of one broker.
 type Writer struct {
 	Options
-	budget  budget
 	limits  limits
 	schemas serde.Cache
 	// workers holds the workers that are not converting records. Tables wait for one in the order of their arrival.
@@ -58,7 +60,6 @@ func NewWriter(o Options) *Writer {
 		workers:     make(chan *worker, max(minWorkers, cpus.Available()/2)),
 		maintenance: semaphore.NewWeighted(1),
 	}
-	w.budget.percent = func() int { return o.Broker.Settings().CPUPercent }
 	for range cap(w.workers) {
 		w.workers <- new(worker)
 	}

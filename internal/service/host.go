@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka/acl"
@@ -70,6 +71,8 @@ type Options struct {
 	RecheckInterval time.Duration
 	// Stats, if not nil, counts the requests that were rejected or stopped at a limit.
 	Stats *fair.Stats
+	// Admission paces the background work of the services. It is nil outside a broker.
+	Admission *admission.Controller
 	// Logger receives the log of the host and its services. If it is nil, the log is discarded.
 	Logger *slog.Logger
 }
@@ -83,6 +86,8 @@ type Host struct {
 	Node *Node
 	// TLS is nil unless the ports use TLS.
 	TLS *tls.Config
+	// Admission is nil outside a broker.
+	Admission *admission.Controller
 
 	cluster Cluster
 	// services lists the HTTP services in the order of Options.Services.
@@ -110,7 +115,7 @@ type Host struct {
 func NewHost(o Options) *Host {
 	h := &Host{
 		Config: o.Config, Logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), Node: o.Node, cluster: o.Cluster,
-		guard: NewGuard(o.Config, o.HostNames), stats: o.Stats, TLS: o.TLS,
+		guard: NewGuard(o.Config, o.HostNames), stats: o.Stats, TLS: o.TLS, Admission: o.Admission,
 		requests: fair.NewPool(fair.Limit{Name: "requests", Size: int64(cmp.Or(o.MaxRequests, 1024)), Revocable: true}),
 		bodies: fair.NewPool(fair.Limit{
 			Name: "large request bodies", Size: largeBodies * o.Config.MaxRequestBytes, Revocable: true,

@@ -21,7 +21,6 @@ import (
 // These constants name the benchmarks of the group "tables", which the flag -tables selects.
 const (
 	tablesConvert = "convert"
-	tablesBacklog = "backlog"
 	tablesLatency = "latency"
 	tablesMemory  = "memory"
 )
@@ -29,8 +28,7 @@ const (
 const (
 	backlogTopic      = "orders"
 	backlogPartitions = 8
-	// conversionTimeout limits the wait until a table has all records of its topic. A slow machine needs more than 15
-	// minutes for the default backlog.
+	// conversionTimeout limits the wait until a table has all records of its topic.
 	conversionTimeout = 45 * time.Minute
 	activePartitions  = 3
 	// activeRecords is the number of records that each active topic receives per activeInterval.
@@ -40,22 +38,17 @@ const (
 
 // tableOptions holds the flags of the group "tables".
 type tableOptions struct {
-	selected                 []string
-	convertSize, backlogSize human.Size
-	baseline, active         time.Duration
-	count                    int
+	selected    []string
+	convertSize human.Size
+	active      time.Duration
+	count       int
 }
 
 func (o *tableOptions) addFlags(flags *flag.FlagSet) {
 	const labels = "; the table's labels assume the default"
-	o.convertSize, o.backlogSize = 1e9, 10e9
-	addSelectionFlag(flags, groupTables, &o.selected,
-		[]string{tablesConvert, tablesBacklog, tablesLatency, tablesMemory})
+	o.convertSize = 1e9
+	addSelectionFlag(flags, groupTables, &o.selected, []string{tablesConvert, tablesLatency, tablesMemory})
 	flags.Var(&o.convertSize, "tables-convert-size", "`size` of the keys and values whose conversion rate is measured")
-	flags.Var(&o.backlogSize, "tables-backlog-size",
-		"`size` of the keys and values that are converted while the produce latency is measured"+labels)
-	flags.DurationVar(&o.baseline, "tables-baseline", time.Minute,
-		"how long to warm up, and then to measure the produce latency, before the backlog is converted")
 	flags.IntVar(&o.count, "tables-count", 100, "number of active tables"+labels)
 	flags.DurationVar(&o.active, "tables-duration", 70*time.Second, "how long to produce to the active tables")
 }
@@ -73,9 +66,6 @@ func (s *suite) measureTables(ctx context.Context) error {
 		var err error
 		if o.isSelected(tablesConvert) {
 			err = s.measureConversion(ctx, record)
-		}
-		if o.isSelected(tablesBacklog) {
-			err = errors.Join(err, s.measureBacklog(ctx, record))
 		}
 		if o.isSelected(tablesLatency) || o.isSelected(tablesMemory) {
 			err = errors.Join(err, s.measureActiveTables(ctx, record))
@@ -115,58 +105,6 @@ func (s *suite) measureConversion(ctx context.Context, record func(string, float
 		record("convert-record-size", float64(size)/float64(records))
 		return nil
 	})
-}
-
-// measureBacklog measures the p99 latency of a producer before and while the backlog of another topic is converted.
-func (s *suite) measureBacklog(ctx context.Context, record func(string, float64)) error {
-	o := &s.options.tables
-	return s.withTableNode(ctx, nil, func(n *tableNode) error {
-		records, _, err := n.fillBacklog(ctx, int64(o.backlogSize))
-		if err != nil {
-			return err
-		}
-		cluster, err := n.openCluster(ctx)
-		if err != nil {
-			return err
-		}
-		defer cluster.Close()
-		// Writing the backlog raises the latency for a while, which would flatter the ratio.
-		before, err := produceSteadily(ctx, cluster, loadgen.Window{Warmup: o.baseline, Duration: o.baseline})
-		if err != nil {
-			return err
-		}
-		if err := n.enableTable(ctx, backlogTopic); err != nil {
-			return err
-		}
-		converting, stop := context.WithCancel(ctx)
-		var watcher errgroup.Group
-		watcher.Go(func() error {
-			defer stop()
-			return n.awaitRecords(ctx, backlogTopic, records)
-		})
-		during, err := produceSteadily(converting, cluster, loadgen.Window{Duration: conversionTimeout})
-		if err := errors.Join(err, watcher.Wait(), ctx.Err()); err != nil {
-			return err
-		}
-		record("backlog-p99", during.Latency.P99/before.Latency.P99)
-		record("backlog-p99-before", before.Latency.P99)
-		record("backlog-p99-during", during.Latency.P99)
-		record("backlog-seconds", during.Seconds)
-		return nil
-	})
-}
-
-// produceSteadily sends 1,000 requests per second, each with one record of 1 KiB. If ctx ends early, it returns the
-// result so far.
-func produceSteadily(ctx context.Context, cluster *loadgen.Cluster, window loadgen.Window) (*loadgen.Result, error) {
-	r, err := cluster.Produce(ctx, "produce", loadgen.ProduceOptions{
-		Topic: loadgen.Topic{Name: "steady", Partitions: 1, Keep: true}, Window: window,
-		Connections: 1, InFlight: 5, RecordSize: 1024, BatchesPerRequest: 1, Acks: -1, Rate: 1000,
-	})
-	if err == nil && (r.Latency == nil || r.Latency.Count == 0) {
-		err = errors.New("the measurement ended before the first record was acknowledged: raise -tables-backlog-size")
-	}
-	return r, err
 }
 
 // measureActiveTables measures the time until records are visible in many tables. It also compares the memory of that

@@ -36,7 +36,14 @@ type tableNode struct {
 }
 
 // withTableNode starts a node with additional properties, calls use, and deletes the node and its store.
-func (s *suite) withTableNode(ctx context.Context, extra map[string]string, use func(*tableNode) error) (err error) {
+func (s *suite) withTableNode(ctx context.Context, extra map[string]string, use func(*tableNode) error) error {
+	return s.withTableNodeOn(ctx, anyCPU, extra, use)
+}
+
+// withTableNodeOn is like withTableNode, but pins the node to a CPU.
+func (s *suite) withTableNodeOn(
+	ctx context.Context, pin int, extra map[string]string, use func(*tableNode) error,
+) (err error) {
 	store, err := filepath.Abs(filepath.Join(s.installation.dir, "tables-store"))
 	if err != nil {
 		return err
@@ -49,7 +56,7 @@ func (s *suite) withTableNode(ctx context.Context, extra map[string]string, use 
 	}
 	defer func() { err = errors.Join(err, b.remove(), os.RemoveAll(store)) }()
 	syncDisks()
-	if err := b.startAndAwait(ctx, anyCPU); err != nil {
+	if err := b.startAndAwait(ctx, pin); err != nil {
 		return err
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(pollInterval))
@@ -68,10 +75,6 @@ func (s *suite) withTableNode(ctx context.Context, extra map[string]string, use 
 		http: &http.Client{Timeout: time.Minute}, admin: kadm.NewClient(client), conn: conn,
 		orders: newOrderGenerator(), httpAddr: httpAddr,
 	})
-}
-
-func (n *tableNode) openCluster(ctx context.Context) (*loadgen.Cluster, error) {
-	return loadgen.Open(ctx, loadgen.Config{Options: []kgo.Opt{kgo.SeedBrokers(n.addr)}, PIDs: []int{n.pid()}})
 }
 
 var errNotFound = errors.New("not found")
@@ -168,8 +171,11 @@ func (n *tableNode) fillBacklog(ctx context.Context, atLeast int64) (records, si
 }
 
 func (n *tableNode) enableTable(ctx context.Context, topic string) error {
-	altered, err := n.admin.AlterTopicConfigs(ctx,
-		[]kadm.AlterConfig{{Name: "iceberg.enable", Value: new("true")}}, topic)
+	return n.setTopic(ctx, topic, "iceberg.enable", "true")
+}
+
+func (n *tableNode) setTopic(ctx context.Context, topic, key, value string) error {
+	altered, err := n.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: key, Value: &value}}, topic)
 	if err != nil {
 		return err
 	}

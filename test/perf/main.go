@@ -32,6 +32,7 @@ type options struct {
 	connect                    connectOptions
 	streams                    streamsOptions
 	sql                        sqlOptions
+	background                 backgroundOptions
 }
 
 func main() {
@@ -128,6 +129,7 @@ func parse(args []string) (options, error) {
 	o.connect.addFlags(flags)
 	o.streams.addFlags(flags)
 	o.sql.addFlags(flags)
+	o.background.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -148,11 +150,14 @@ func parse(args []string) (options, error) {
 	if o.rounds < 1 || o.kafkaSlowRounds < 0 {
 		return o, errors.New("-rounds must be at least 1, and -kafka-slow-rounds must not be negative")
 	}
-	if o.tables.count < 1 || o.tables.active <= 0 || o.tables.baseline <= 0 {
-		return o, errors.New("-tables-count, -tables-duration and -tables-baseline must be positive")
+	if o.tables.count < 1 || o.tables.active <= 0 {
+		return o, errors.New("-tables-count and -tables-duration must be positive")
 	}
 	if o.connect.events < 1 || o.connect.devices < 1 || o.connect.duration < time.Second {
 		return o, errors.New("-connect-events and -connect-devices must be positive, and -connect-duration at least 1s")
+	}
+	if o.background.turns < 1 || o.background.turn < time.Second {
+		return o, errors.New("-background-turns must be positive, and -background-turn at least 1s")
 	}
 	if o.streams.scale <= 0 {
 		return o, errors.New("-streams-scale must be positive")

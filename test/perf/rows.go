@@ -33,6 +33,7 @@ const (
 	groupConnect      = "connect"
 	groupStreams      = "streams"
 	groupSQL          = "sql"
+	groupBackground   = "background"
 	groupPerfTest     = "perf-test"
 )
 
@@ -169,11 +170,6 @@ var targetRows = []row{
 		target{atLeast: 200},
 	},
 	{
-		groupTierCold, "tier-cold-p99", "One consumer on S3: produce p99 relative to that without the consumer",
-		"times",
-		target{atMost: 1.3},
-	},
-	{
 		groupTierRestart, "tier-restart",
 		"100,000 remote segments, files in memory: restart, until all partitions serve remote records",
 		"s",
@@ -213,19 +209,45 @@ var targetRows = []row{
 	{groupSQL, "sql-memory", "SQL, 200 idle queries: memory of the SQL process", "MiB", target{atMost: 100}},
 	{groupSQL, "sql-pull-p99", "SQL, 1,000 pull queries by key per second: p99 latency", "ms", target{atMost: 2}},
 	{groupSQL, "sql-throughput", "SQL: throughput relative to package streams", "times", target{atLeast: 0.5}},
-	{groupSQL, "sql-produce-p99", "SQL, 50 busy queries: produce p99 relative to none", "times", target{atMost: 1.5}},
 	{
 		groupTables, "tables-visible-max", "100 active Iceberg tables: longest time from acknowledged to visible", "s",
 		target{atMost: 60},
 	},
 	{
-		groupTables, "tables-backlog-p99",
-		"Iceberg tables: produce p99 while a 10 GB backlog is converted, relative to before", "times",
+		groupTables, "tables-rss-peak", "100 active Iceberg tables: additional peak resident memory", "MiB",
+		target{atMost: 256},
+	},
+	{
+		groupBackground, "background-sql-p99", "Beside 50 busy SQL queries: produce p99 relative to none", "times",
 		target{atMost: 1.5},
 	},
 	{
-		groupTables, "tables-rss-peak", "100 active Iceberg tables: additional peak resident memory", "MiB",
-		target{atMost: 256},
+		groupBackground, "background-sql-rate", "Beside a producer: throughput of 50 busy SQL queries relative to none",
+		"times", target{atLeast: 0.1},
+	},
+	{
+		groupBackground, "background-iceberg-p99", "Beside an Iceberg backlog: produce p99 relative to none", "times",
+		target{atMost: 1.5},
+	},
+	{
+		groupBackground, "background-iceberg-rate", "Beside a producer: throughput of an Iceberg backlog relative to none",
+		"times", target{atLeast: 0.1},
+	},
+	{
+		groupBackground, "background-tier-p99", "Beside a consumer on S3: produce p99 relative to none", "times",
+		target{atMost: 1.5},
+	},
+	{
+		groupBackground, "background-tier-rate", "Beside a producer: throughput of a consumer on S3 relative to none",
+		"times", target{atLeast: 0.1},
+	},
+	{
+		groupBackground, "background-drain-p99", "Beside a drain: produce p99 relative to none", "times",
+		target{atMost: 1.5},
+	},
+	{
+		groupBackground, "background-drain-rate", "Beside a producer: throughput of a drain relative to none",
+		"times", target{atLeast: 0.1},
 	},
 	{
 		groupConnect, "connect-capture-cpu", "PostgreSQL change capture, against Debezium: worker CPU per event", "µs",

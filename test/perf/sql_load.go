@@ -4,10 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"time"
-
-	"moldau.dev/moldau/internal/client/loadgen"
 )
 
 // measureThroughput lets a query and an application of package streams process the same backlog.
@@ -74,56 +70,4 @@ func (r *sqlRun) runQuery(ctx context.Context, b *streamsBacklog) (first, last c
 	node.kind = groupSQL // The node must not get the signal that restarts the profile of a Go application.
 	query := &streamsApp{broker: &node, run: r.streamsRun, id: groups.Groups()[0], input: backlogInput}
 	return query.observe(ctx, b)
-}
-
-// measureInterference compares the latency of a steady producer before and while 50 queries work through a backlog.
-func (r *sqlRun) measureInterference(ctx context.Context) error {
-	const queries, records = 50, 1_500_000
-	if err := r.createInput(ctx, records, 10_000); err != nil {
-		return err
-	}
-	cluster, err := r.node.openCluster(ctx)
-	if err != nil {
-		return err
-	}
-	defer cluster.Close()
-	if err := prepareMachine(); err != nil {
-		return err
-	}
-	window := loadgen.Window{Warmup: 3 * time.Second, Duration: scaled(r.streamsRun, 15*time.Second)}
-	before, err := produceSteadily(ctx, cluster, window)
-	for n := 0; n < queries && err == nil; n++ {
-		err = r.createQuery(ctx, n)
-	}
-	if err != nil {
-		return err
-	}
-	if err := r.awaitRunning(ctx, queries); err != nil {
-		return err
-	}
-	began := time.Now()
-	lagBefore, beforeErr := r.busyLag(ctx)
-	during, err := produceSteadily(ctx, cluster, window)
-	lagAfter, afterErr := r.busyLag(ctx)
-	if err := errors.Join(beforeErr, err, afterErr); err != nil {
-		return err
-	}
-	r.report("produce-p99", during.Latency.P99/before.Latency.P99)
-	r.report("produce-p99-before", before.Latency.P99)
-	r.report("produce-p99-during", during.Latency.P99)
-	r.report("produce-query-rate", float64(lagBefore-lagAfter)/time.Since(began).Seconds())
-	return nil
-}
-
-// busyLag returns the total lag of the queries. It fails unless all of them are running and have a backlog.
-func (r *sqlRun) busyLag(ctx context.Context) (total int, _ error) {
-	rows, err := r.sql.Execute(ctx, "SHOW QUERIES;")
-	for _, row := range rows {
-		lag, _ := strconv.Atoi(row["Lag"])
-		total += lag
-		if lag == 0 || row["State"] != "RUNNING" {
-			return 0, fmt.Errorf("a query is not busy: %v", row)
-		}
-	}
-	return total, err
 }

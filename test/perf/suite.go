@@ -96,6 +96,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupConnect, s.measureConnect},
 		{groupStreams, s.measureStreams},
 		{groupSQL, s.measureSQL},
+		{groupBackground, s.measureBackground},
 		{groupMembers, s.measureGroupRestart},
 		{groupConsuming, s.measureGroups},
 		{groupRegistry, s.measureRegistry},

@@ -16,7 +16,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
@@ -131,8 +130,31 @@ func startOnDirectory(ctx context.Context, i *installation) (*aivenNode, error) 
 	return n, b.awaitReady(ctx)
 }
 
-// measureColdTier measures one consumer that reads a partition from a slow S3 server, and its effect on producers.
-func (s *suite) measureColdTier(ctx context.Context) (err error) {
+const coldTopic = "cold"
+
+// measureColdTier measures one consumer that reads a partition from a slow S3 server.
+func (s *suite) measureColdTier(ctx context.Context) error {
+	return s.withColdTier(ctx, "3GB", func(n *aivenNode) error {
+		for round := range s.options.rounds {
+			// The restart empties the broker's cache.
+			if err := errors.Join(n.stop(ctx), n.startAndAwait(ctx, anyCPU), prepareMachine()); err != nil {
+				return err
+			}
+			began := time.Now()
+			size, err := consumeAll(ctx, n.broker, coldTopic)
+			if err != nil {
+				return err
+			}
+			rate := float64(size) / 1e6 / time.Since(began).Seconds()
+			s.record(measurement{Metric: "tier-cold", Broker: n.kind, Round: round, Value: rate})
+		}
+		return nil
+	})
+}
+
+// withColdTier offloads coldTopic with the given size, calls use, and removes the node. From its next start on, the node
+// reads its tier from a slow S3 server.
+func (s *suite) withColdTier(ctx context.Context, size string, use func(*aivenNode) error) (err error) {
 	n, err := startOnDirectory(ctx, s.installation)
 	if n != nil {
 		defer func() { err = errors.Join(err, n.remove()) }()
@@ -142,13 +164,13 @@ func (s *suite) measureColdTier(ctx context.Context) (err error) {
 	}
 	b := n.broker
 	fill := []string{
-		"produce", "-t", "cold", "--keep", "-p", "1", "--bytes", "3GB", "--warmup", "0s",
+		"produce", "-t", coldTopic, "--keep", "-p", "1", "--bytes", size, "--warmup", "0s",
 		"--config", "segment.bytes=268435456",
 	}
 	if _, err := s.loadOn(ctx, []*broker{b}, anyCPU, "fill", -1, append(fill, offloadedConfigs...)...); err != nil {
 		return err
 	}
-	if err := awaitOffloaded(ctx, b, "cold", 0); err != nil {
+	if err := awaitOffloaded(ctx, b, coldTopic, 0); err != nil {
 		return err
 	}
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
@@ -165,46 +187,7 @@ func (s *suite) measureColdTier(ctx context.Context) (err error) {
 		"rsm.config.storage.s3.path.style.access.enabled=true", "moldau.store.read.only=true",
 		"rsm.config.storage.aws.access.key.id=bench", "rsm.config.storage.aws.secret.access.key=bench",
 	}
-	for round := range s.options.rounds {
-		if err := s.readCold(ctx, b, round); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// readCold restarts the broker, which empties its cache, and measures a producer without and with the consumer.
-func (s *suite) readCold(ctx context.Context, b *broker, round int) error {
-	if err := errors.Join(b.stop(ctx), b.start(anyCPU), b.awaitReady(ctx), prepareMachine()); err != nil {
-		return err
-	}
-	produce := func(name string) (*loadgen.Result, error) {
-		return s.loadWithoutPrefault(ctx, []*broker{b}, anyCPU, name, round,
-			"produce", "--rate", "5000", "-d", "4s", "--warmup", loadWarmup, "--config", keepFiles)
-	}
-	alone, err := produce("tier-cold-alone")
-	if err != nil {
-		return err
-	}
-	var beside *loadgen.Result
-	var group errgroup.Group
-	group.Go(func() (err error) {
-		beside, err = produce("tier-cold-beside")
-		return err
-	})
-	began := time.Now()
-	size, err := consumeAll(ctx, b, "cold")
-	took := time.Since(began)
-	if err := errors.Join(err, group.Wait()); err != nil {
-		return err
-	}
-	for metric, value := range map[string]float64{
-		"tier-cold": float64(size) / 1e6 / took.Seconds(), "tier-cold-p99": beside.Latency.P99 / alone.Latency.P99,
-		"tier-cold-p99-alone": alone.Latency.P99, "tier-cold-p99-beside": beside.Latency.P99,
-	} {
-		s.record(measurement{Metric: metric, Broker: b.kind, Round: round, Value: value})
-	}
-	return nil
+	return use(n)
 }
 
 // consumeAll reads the first partition of a topic with franz-go's defaults, and returns the size of its values.

@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/security/audit"
 	"moldau.dev/moldau/broker/internal/security/authorizer"
 	"moldau.dev/moldau/broker/internal/security/certs"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/saslconfig"
 	"moldau.dev/moldau/internal/lake/source"
@@ -41,6 +42,8 @@ type Backend struct {
 	Dial certs.Dial
 	// Tables is nil if the broker has no object store.
 	Tables source.Broker
+	// Admission paces the background work of the services.
+	Admission *admission.Controller
 }
 
 // StartServices makes the HTTP services available. Some services are initialized lazily on their first request, and the
@@ -63,6 +66,7 @@ func (g *Gateway) StartServices(backend Backend) error {
 		HostNames: hostNames(g.config),
 		Logger:    g.options.Logger,
 		Stats:     &g.rejections,
+		Admission: backend.Admission,
 		// Let the HTTP services use at most three quarters of MaxConnections, so that health checks and metrics scrapes
 		// can still connect.
 		MaxRequests: g.options.MaxConnections * 3 / 4,

@@ -34,6 +34,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tables"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka"
@@ -80,7 +81,9 @@ type Sources struct {
 	Scrubber *scrub.Scrubber
 	Backups  *backup.Service
 	Tables   *tables.Manager
-	Replicas *replica.Manager
+	// Background is the admission control for background work.
+	Background *admission.Controller
+	Replicas   *replica.Manager
 	// Tier is nil without an object store. If it is set, Replicas may still be nil.
 	Tier   *tiering.Manager
 	Groups *group.Service
@@ -203,6 +206,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Cleaner != nil {
 		writeCleaner(e, s.Cleaner.Stats(), s.Logs.Dirs())
+	}
+	if s.Background != nil {
+		writeBackground(e, s.Background.Stats())
 	}
 	if s.Scrubber != nil {
 		writeScrub(e, s.Scrubber.Stats())

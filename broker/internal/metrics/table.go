@@ -139,6 +139,12 @@ const (
 	cleanerDeadThreads
 	openFiles
 
+	backgroundShare
+	backgroundObserved
+	backgroundLate
+	backgroundCPU
+	backgroundPaused
+
 	scrubBytes
 	scrubRepairs
 	scrubCompleted
@@ -691,6 +697,24 @@ var metrics = [numMetrics]metric{
 	},
 	openFiles: {"moldau_log_open_files", nil, gauge, "Open log files."},
 
+	backgroundShare: {
+		"moldau_background_cpu_limit_ratio", nil, gauge,
+		"Share of the CPUs that background work may use. It is 1 without producers or without background work.",
+	},
+	backgroundObserved: {
+		"moldau_background_observed_seconds_total", nil, counter,
+		"Time during which the wait of Produce requests was measured, summed over the network threads.",
+	},
+	backgroundLate: {
+		"moldau_background_late_seconds_total", nil, counter,
+		"Part of the observed time during which Produce requests waited for more than 0.25 ms to be read.",
+	},
+	backgroundCPU: {"moldau_background_cpu_seconds_total", []string{"kind"}, counter, "CPU time of background work."},
+	backgroundPaused: {
+		"moldau_background_paused_seconds_total", []string{"kind"}, counter,
+		"Time during which a kind of background work had used its share, and had to pause.",
+	},
+
 	scrubBytes:   {"moldau_scrub_bytes_total", nil, counter, "Bytes that periodic and requested scrubs have read."},
 	scrubRepairs: {"moldau_scrub_repairs_total", nil, counter, "Damaged segments that were repaired."},
 	scrubCompleted: {
@@ -839,7 +863,7 @@ var metrics = [numMetrics]metric{
 	icebergRemovedFiles: icebergCounter("removed_files_total",
 		"Unused files that the broker has deleted."),
 	icebergCPU: icebergCounter("cpu_seconds_total",
-		"Time that was charged to moldau.iceberg.cpu.percent."),
+		"CPU time of the conversion and the maintenance."),
 
 	totalShareFetchRequests: topicMeter("TotalShareFetchRequests", "Partitions in share fetch responses."),
 	failedShareFetchRequests: topicMeter("FailedShareFetchRequests",

@@ -71,6 +71,8 @@ type Conn struct {
 	progress frameProgress
 	// frameBytes is the amount of the server's request memory that this connection's frames use.
 	frameBytes atomic.Int64
+	// role is roleClient, roleProducer or roleBackground. It is updated only while isMeasuring is true.
+	role atomic.Int32
 
 	// The fields between this comment and the field mu may be used only by the goroutine that serves the connection.
 

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"moldau.dev/moldau/internal/base/admission"
 )
 
 // link is the transport of a connection. It is implemented by socket (epoll), by blockingLink (portable), and by
@@ -55,6 +57,7 @@ type blockingLink struct {
 	// The fields below are owned by the goroutine that serves the connection.
 	reading bool
 	err     error // err is the first read error, which all later reads return.
+	probe   admission.Probe
 }
 
 type readResult struct {
@@ -152,7 +155,21 @@ func (b *blockingLink) close() {
 // interrupt sets a deadline in the past instead of calling Close, because Close may block on the client.
 func (b *blockingLink) interrupt() { _ = b.SetDeadline(time.Unix(1, 0)) }
 
-func (b *blockingLink) schedule() { go b.run() }
+// schedule also measures how long Go's scheduler takes to start serving a producer. Only the pollers can also see the
+// kernel's delays. An in-memory network is not measured, so that a simulation does not depend on real CPU time.
+func (b *blockingLink) schedule() {
+	if _, isTCP := b.Conn.(*net.TCPConn); !isTCP || !b.conn.isMeasuring() || b.conn.role.Load() != roleProducer {
+		go b.run()
+		return
+	}
+	scheduledAt := time.Now()
+	go func() {
+		if now := time.Now(); b.probe.IsDue(now) {
+			b.probe.Record(b.conn.server.options.Admission, now, now.Sub(scheduledAt))
+		}
+		b.run()
+	}()
+}
 
 // prepareToBlock only records that the request handler may block. Unlike with epoll, each connection has its own
 // goroutine here, so blocking does not delay other connections.

@@ -132,6 +132,7 @@ type poller struct {
 	next   int
 	events [pollEvents]unix.EpollEvent
 	quiet  quietWaiter
+	delays delayMeter
 	// queuedQuietly is true if the run queue was filled after a wait in Go's network poller.
 	queuedQuietly bool
 }
@@ -385,6 +386,11 @@ func (p *poller) loop() {
 			p.sliceCount++
 			timeSlice := p.sliceCount
 			s.timeSlice = timeSlice
+			isMeasuring := s.conn.isMeasuring()
+			if isMeasuring {
+				p.delays.beforeSlice(s)
+			}
+			s.hasNewData = false
 			quiet := p.queuedQuietly
 			p.activeSlice.Store(timeSlice)
 			if quiet {
@@ -397,6 +403,9 @@ func (p *poller) loop() {
 			}
 			if !p.activeSlice.CompareAndSwap(timeSlice, 0) {
 				return
+			}
+			if isMeasuring {
+				p.delays.afterSlice(s)
 			}
 		}
 	}
@@ -472,8 +481,10 @@ func (p *poller) dispatch(events []unix.EpollEvent) {
 		if s == nil {
 			continue // The event belongs to wakeFD or to a socket that has been closed.
 		}
+		wasEmpty := !s.readable.Load()
 		s.recordEvents(e.Events)
 		if s.conn.runState.Swap(stateNotified) == stateIdle {
+			s.hasNewData = wasEmpty && e.Events&unix.EPOLLIN != 0
 			p.queue = append(p.queue, s)
 		}
 	}

@@ -42,11 +42,11 @@ func (q *connectionQuotas) init(limits Limits, onFDPressure func()) {
 	q.listenerRates = make(map[string]*rate.Limiter)
 }
 
-// admission is the result of checking a new connection against the limits.
-type admission int8
+// verdict is the result of checking a new connection against the limits.
+type verdict int8
 
 const (
-	admitted admission = iota
+	admitted verdict = iota
 	rejectedPerIP
 	rejectedOpenFiles
 	quotasClosed
@@ -54,7 +54,7 @@ const (
 
 // admit waits until max.connections allows another connection, checks the other limits, and counts the connection if it
 // is admitted. The caller must call wakeAcceptors when ctx ends.
-func (q *connectionQuotas) admit(ctx context.Context, listener string, ip netip.Addr) admission {
+func (q *connectionQuotas) admit(ctx context.Context, listener string, ip netip.Addr) verdict {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for !q.closed && ctx.Err() == nil && !q.hasFreeSlotLocked(listener) {

@@ -27,6 +27,9 @@ type socket struct {
 	// a blocking call, it is passed to poller.handOff. If that time slice is still running, handOff moves the loop to
 	// another goroutine.
 	timeSlice uint64
+	// hasNewData is true from the event that brings data to an idle, empty socket until the socket is served. Any other
+	// data may have waited for another reason than the CPU, such as a quota. Only the epoll loop accesses the field.
+	hasNewData bool
 }
 
 // duplicateFD returns a duplicate of the connection's descriptor. The duplicate stays open after conn is closed, and is

@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -43,6 +44,8 @@ type Options struct {
 	// AlterLogDirsThreads is the number of logs that are copied between log directories concurrently. A value below 1
 	// means 1.
 	AlterLogDirsThreads int
+	// Admission, if not nil, paces the moves between log directories, and those that the controller starts by itself.
+	Admission *admission.Controller
 }
 
 // Manager hosts the replicas of this node. It is safe for concurrent use.
@@ -96,8 +99,8 @@ func New(options Options) *Manager {
 			leader:       newThrottle(options.ReplicationWindows),
 			follower:     newThrottle(options.ReplicationWindows),
 			alterLogDirs: newThrottle(options.AlterLogDirsWindows),
-			moveOut:      newPacer(),
-			moveIn:       newPacer(),
+			moveOut:      newPacer(options.Admission, sendCostPerKiB),
+			moveIn:       newPacer(options.Admission, receiveCostPerKiB),
 		},
 	}
 	m.image.Store(metadata.EmptyImage())

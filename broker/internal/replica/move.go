@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -203,7 +204,9 @@ func (mv move) catchUp(ctx context.Context) error {
 			_ = pause.For(ctx, wait)
 			continue
 		}
+		work := mv.replica.manager.options.Admission.Begin(admission.Move)
 		size, caughtUp, err := mv.future.Copy()
+		work.End(ctx)
 		throttle.record(size)
 		if caughtUp || err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quota/rate"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -22,6 +23,9 @@ import (
 //   - A follower fetches these partitions in small responses over a separate connection (see moveFetcher), so that the
 //     copying does not delay the fetches on which acks=all producers wait.
 //
+// The limit protects the network and the disks. The admission control may slow a move down further, to protect the CPU
+// time of producers. It never delays the free bytes, or a partition that has lost a replica.
+//
 // Differs from Kafka: reassignments that the controller starts by itself are throttled by default, without a change of
 // the replication throttle settings.
 
@@ -33,8 +37,18 @@ const (
 	minMoveBurstBytes = 1 << 20
 )
 
+// Copying has no goroutine whose CPU time could be measured, so it is charged by size. These are about the costs of
+// fetching and producing in docs/internals/performance-profile.md.
+const (
+	sendCostPerKiB    = 400 * time.Nanosecond
+	receiveCostPerKiB = 1500 * time.Nanosecond
+)
+
 // pacer spreads the bytes of all moves of one direction evenly over time. It is safe for concurrent use.
 type pacer struct {
+	admission  *admission.Controller
+	costPerKiB time.Duration
+
 	mu     sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
 	bucket rate.Bucket
 	limit  int64 // limit is the rate in bytes per second.
@@ -42,7 +56,9 @@ type pacer struct {
 	sent *rate.Rate
 }
 
-func newPacer() *pacer { return &pacer{limit: math.MaxInt64, sent: rate.NewRate(rate.Windows{})} }
+func newPacer(c *admission.Controller, costPerKiB time.Duration) *pacer {
+	return &pacer{admission: c, costPerKiB: costPerKiB, limit: math.MaxInt64, sent: rate.NewRate(rate.Windows{})}
+}
 
 func (p *pacer) set(limit int64) {
 	p.mu.Lock()
@@ -79,11 +95,19 @@ func (p *pacer) byteRate(now time.Time) float64 {
 // minMoveFetchBytes is the smallest size limit of a fetch response for moves.
 const minMoveFetchBytes = 64 << 10
 
+// protectingFetchBytes is the largest size limit while this broker has producers. A response is appended in one piece,
+// during which their requests may have to wait for the CPU.
+const protectingFetchBytes = 128 << 10
+
 // fetchBytes returns the size of a fetch response that uses up the limit for about ten milliseconds.
 func (p *pacer) fetchBytes() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return max(p.limit/100, minMoveFetchBytes)
+	size := max(p.limit/100, minMoveFetchBytes)
+	if p.admission.IsProtecting() {
+		return min(size, protectingFetchBytes)
+	}
+	return size
 }
 
 // SetMoveThrottle sets the limit in bytes per second for the reassignments that the controller starts by itself. There
@@ -111,8 +135,10 @@ type catchUp struct {
 	// syncEnd is the log end offset at which the follower first reached its leader's high watermark, or 0 before that.
 	// See Replica.isDurable.
 	syncEnd atomic.Int64
+	// isUrgent is true while the partition has fewer in-sync replicas than it should have.
+	isUrgent atomic.Bool
 
-	mu sync.Mutex // mu guards the fields below. It is acquired before pacer.mu.
+	mu sync.Mutex // mu guards the fields below. It is acquired before pacer.mu and the admission lock.
 	// offset and leaderEnd are the log end offsets of the replica and of its leader at the last call of advance. They
 	// are valid if started is true.
 	offset, leaderEnd kafka.Offset
@@ -151,6 +177,10 @@ func (c *catchUp) record(now time.Time, size int) {
 		charged = 0
 	}
 	c.pacer.record(now, int64(size), int64(charged))
+	if charged > 0 && !c.isUrgent.Load() {
+		cost := time.Duration(charged) * c.pacer.costPerKiB >> 10
+		c.pacer.admission.Charge(admission.Move, cost, cost)
+	}
 }
 
 // isFree reports whether the next chunk only makes up for what the producers have appended. That is always the case
@@ -170,7 +200,10 @@ func (c *catchUp) delay(now time.Time) time.Duration {
 	if c.isFree() {
 		return 0
 	}
-	return c.pacer.delay(now)
+	if c.isUrgent.Load() {
+		return c.pacer.delay(now)
+	}
+	return max(c.pacer.delay(now), min(c.pacer.admission.Delay(admission.Move), throttleRecheck))
 }
 
 // trackMove updates the set of new replicas whose copying is throttled. The caller must hold Manager.applyMu.
@@ -189,6 +222,7 @@ func (r *Replica) trackMove(p *metadata.Partition) {
 		default:
 			next[id] = &catchUp{pacer: r.manager.throttles.moveOut}
 		}
+		next[id].isUrgent.Store(len(p.ISR) < len(p.Replicas)-len(p.AddingReplicas))
 	}
 	r.catchUps.Store(&next)
 }
@@ -227,13 +261,11 @@ func (f *replicaFetcher) throttleMovesLocked(now time.Time) (maxBytes int) {
 		return maxBytes
 	}
 	in := f.manager.throttles.moveIn
-	wait := in.delay(now)
 	small := true
 	for key, r := range f.replicas {
-		switch c := r.ownCatchUp(); {
-		case c == nil || c.isFree() || r.isInISR():
+		if c := r.ownCatchUp(); c == nil || c.isFree() || r.isInISR() {
 			small = false // Small responses could keep the replica from following its producers.
-		case wait > 0:
+		} else if wait := c.delay(now); wait > 0 {
 			f.core.Throttle(key, now, wait)
 		}
 	}

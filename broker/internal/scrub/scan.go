@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )
@@ -194,7 +195,10 @@ func (s *Scrubber) scanPeriodic(ctx context.Context) {
 // onSegment after each segment. If compaction or a move replaces the files meanwhile, it continues in the new ones.
 func (s *Scrubber) scanLog(ctx context.Context, next position, onRead func(size int64), onSegment func(position)) {
 	rate := func() float64 { return float64(s.options.Config().ScrubBytesPerSecond) }
+	work := s.options.Admission.Begin(admission.Scrub)
+	defer work.End(ctx)
 	read := func(size int) {
+		_ = work.Pace(ctx) // The scrub notices the end of ctx by itself.
 		s.throttle.Wait(ctx, size, rate)
 		s.bytesRead.Add(int64(size))
 		onRead(int64(size))

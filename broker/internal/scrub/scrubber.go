@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -38,6 +39,8 @@ type Options struct {
 	// OnRepaired is called after a segment of a log has been repaired.
 	OnRepaired func(*storage.Log)
 	Logger     *slog.Logger
+	// Admission paces the scrub, but no repair. It may be nil.
+	Admission *admission.Controller
 }
 
 // Scrubber verifies and repairs the logs of a broker. It is safe for concurrent use.

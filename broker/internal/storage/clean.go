@@ -91,6 +91,8 @@ type CleanOptions struct {
 	// Throttle, if not nil, is called about every BufferSize bytes with the number of bytes read and written. No lock
 	// is held during the call, so it may block.
 	Throttle func(size int)
+	// Pace, if not nil, is called before each batch. Like Throttle, it may block.
+	Pace func()
 	// KeepDeletes retains tombstones and transaction markers even after their delete horizon. It also retains the
 	// header of the first batch of each aborted transaction.
 	KeepDeletes bool
@@ -285,6 +287,9 @@ func (l *Log) prepareRecovery(ctx context.Context, end kafka.Offset, check func(
 func (c *cleaning) forEachBatch(s *segment.Segment, from kafka.Offset, each func(record.Batch) (bool, error)) error {
 	next := s.BaseOffset()
 	return s.ForEachBatch(max(from, next), func(b record.Batch) (bool, error) {
+		if c.options.Pace != nil {
+			c.options.Pace()
+		}
 		err := b.Check()
 		if err == nil && (b.BaseOffset() < next || b.NextOffset() > s.NextOffset()) {
 			err = fmt.Errorf("its offsets are outside the expected range %d to %d", next, s.NextOffset()-1)

@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/metalog"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -42,6 +43,8 @@ type Options struct {
 	Store     objstore.Store
 	Layout    layout.Layout
 	Replicas  *replica.Manager
+	// Admission, if not nil, paces uploads and downloads.
+	Admission *admission.Controller
 	// Brokers configures the connections to all brokers, including this one.
 	Brokers peer.Options
 	FS      vfs.FS
@@ -119,7 +122,7 @@ func New(o Options) (*Manager, error) {
 	var err error
 	m.cache, err = remoteread.New(remoteread.Options{
 		Layout: o.Layout, FS: o.FS, Dir: filepath.Join(o.Dir, cacheDir), Config: m.settings,
-		OnDownload: m.onDownload, OnDamage: m.onDamage,
+		OnDownload: m.onDownload, OnDamage: m.onDamage, Admission: o.Admission,
 	})
 	if err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/layout"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -150,11 +151,11 @@ func (t *term) write(ctx context.Context, s *remotemeta.Segment, failed **remote
 	if err := t.m.meta.Append(ctx, remotemeta.Record{Partition: t.id, Segment: *s}); err != nil {
 		return err
 	}
-	source := &verifyingReader{ctx: ctx, m: t.m, stream: segment.Stream{
-		Reader: io.NewSectionReader(c.batches, 0, int64(s.Size)), Name: c.name, Position: c.position,
-		Size: int64(s.Size), Start: s.Start, End: s.End, Dense: s.Dense,
+	source := &verifyingReader{ctx: ctx, m: t.m, source: io.NewSectionReader(c.batches, 0, int64(s.Size))}
+	source.stream = segment.Stream{
+		Name: c.name, Position: c.position, Size: int64(s.Size), Start: s.Start, End: s.End, Dense: s.Dense,
 		EpochAt: func(offset kafka.Offset) (kafka.LeaderEpoch, bool) { return s.EpochAt(offset), true },
-	}}
+	}
 	source.index = segment.IndexBuilder{Base: s.Start, Interval: indexInterval}
 	err = t.m.opts.Layout.Write(ctx, t.id, s, source, func() layout.Indexes {
 		indexes[layout.OffsetIndex], indexes[layout.TimeIndex] = source.index.Finish()
@@ -258,6 +259,7 @@ func (t *term) cleanUp(ctx context.Context, failed **remotemeta.Segment) error {
 type verifyingReader struct {
 	ctx    context.Context
 	m      *Manager
+	source io.Reader
 	stream segment.Stream
 	index  segment.IndexBuilder
 	unread []byte
@@ -265,10 +267,9 @@ type verifyingReader struct {
 
 func (r *verifyingReader) Read(p []byte) (n int, err error) {
 	if len(r.unread) == 0 {
-		if r.unread, err = r.stream.Next(); err != nil {
+		if err := r.fill(); err != nil {
 			return 0, err
 		}
-		r.index.Add(r.unread)
 		r.m.copyThrottle.Wait(r.ctx, len(r.unread), func() float64 {
 			return float64(r.m.settings().CopyBytesPerSecond)
 		})
@@ -276,4 +277,16 @@ func (r *verifyingReader) Read(p []byte) (n int, err error) {
 	n = copy(p, r.unread)
 	r.unread = r.unread[n:]
 	return n, nil
+}
+
+// fill reads and indexes the next batches. Each call is a Work of its own, because the store's client may call Read on
+// any goroutine.
+func (r *verifyingReader) fill() (err error) {
+	work := r.m.opts.Admission.Begin(admission.Upload)
+	defer work.End(r.ctx)
+	r.stream.Reader = work.Reader(r.ctx, r.source)
+	if r.unread, err = r.stream.Next(); err == nil {
+		r.index.Add(r.unread)
+	}
+	return err
 }

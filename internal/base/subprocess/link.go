@@ -34,7 +34,7 @@ type Link struct {
 	held int64
 }
 
-// Method selects the function that a call runs. The user of a Link defines the values below 254.
+// Method selects the function that a call runs. The user of a Link defines the values below 253.
 type Method byte
 
 // Handler serves a call in its own goroutine. ctx ends when the caller cancels the call or the link closes.

@@ -24,6 +24,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/version"
 )
 
@@ -55,6 +56,9 @@ type Child struct {
 	reportedBytes atomic.Int64
 	// silence counts the checks since that response. A clock would also advance while the machine is suspended.
 	silence atomic.Int64
+	// admission and work are the fields of the Supervision. They are set before the link runs.
+	admission *admission.Controller
+	work      admission.Kind
 }
 
 // Start starts a child whose threads have the given nice value, and whose calls go to handle. The arguments only label
@@ -69,18 +73,22 @@ func (k Kind) Start(handle Handler, niceness int, args ...string) (*Child, error
 		return nil, err
 	}
 	defer theirs.Close() //nolint:errcheck // The child has its own descriptor.
-	link := NewLink(ours, k.Errors, handle)
-	link.maxHeld = maxHeldByParent
-	c := &Child{Link: link, cmd: &exec.Cmd{
+	c := &Child{cmd: &exec.Cmd{
 		Path:        path,
 		Args:        append([]string{k.Name}, args...),
 		Env:         k.environment(),
 		ExtraFiles:  []*os.File{theirs},
 		SysProcAttr: ownProcessGroup(),
 	}}
+	c.Link = NewLink(ours, k.Errors, c.withCharges(handle))
+	c.Link.maxHeld = maxHeldByParent
 	if c.output, err = c.cmd.StdoutPipe(); err == nil {
 		c.cmd.Stderr = c.cmd.Stdout
-		err = c.cmd.Start()
+		if niceness > 0 {
+			err = admission.StartBackgroundProcess(c.cmd.Start)
+		} else {
+			err = c.cmd.Start()
+		}
 	}
 	if err != nil {
 		return nil, errors.Join(err, ours.Close())
@@ -158,6 +166,8 @@ type Parent struct {
 	Stopping context.Context
 	// LogLevel follows the level of the parent's logger, with a delay of pingInterval.
 	LogLevel slog.LevelVar
+
+	debt debt
 }
 
 // Attach prepares this process to be a child. The calls of the parent go to handle while the caller runs the link.

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"moldau.dev/moldau/internal/base/admission"
 )
 
 const (
@@ -14,6 +16,8 @@ const (
 	watchInterval = 200 * time.Millisecond
 	pingInterval  = time.Second
 
+	// methodCharge reports the child's usage to the parent, and returns how long the child must pause.
+	methodCharge Method = 253
 	// methodPing passes on the log level, returns the child's RuntimeMemory, and shows that the child responds.
 	methodPing Method = 254
 	// methodStop ends Parent.Stopping.
@@ -37,6 +41,9 @@ type Supervision struct {
 	// StopTimeout is the time that Work has to return after the context has ended. StopTimeoutText describes it.
 	StopTimeout     time.Duration
 	StopTimeoutText string
+	// Admission, if not nil, decides the pauses of Parent.Pace. It charges the child's CPU time to Kind.
+	Admission *admission.Controller
+	Kind      admission.Kind
 }
 
 // Supervise runs the link until Work returns or the child exceeds a limit. When ctx ends, it asks the child to stop.
@@ -49,6 +56,7 @@ func (c *Child) Supervise(ctx context.Context, s Supervision) error {
 		crash   string
 		workErr error
 	)
+	c.admission, c.work = s.Admission, s.Kind
 	ended := make(chan struct{})
 	helpers.Go(c.Link.Run)
 	helpers.Go(func() { c.ping(s.Logger) })

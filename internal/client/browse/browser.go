@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/time/rate"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/pause"
 )
@@ -37,6 +38,9 @@ const (
 // Browser enforces process-wide limits on reading topics: throughput, CPU use and the number of open readers. It is
 // safe for concurrent use.
 type Browser struct {
+	// Background, if not nil, paces the scans. Set it before the first use.
+	Background *admission.Controller
+
 	quota, admissionRate *rate.Limiter
 	// admissionQueue orders waiting reads so that all clients get a fair share of admissionRate, the rate limit for new
 	// reads. The rate limiter alone is FIFO, so one client could starve the others.
@@ -84,13 +88,13 @@ func (b *Browser) Admit(ctx context.Context) error {
 	return err
 }
 
-// compute runs the CPU-intensive function work, and limits how many such calls run concurrently. It returns the error
-// from work, or the error from ctx.
+// compute runs the CPU-intensive function work, and limits how many such calls run concurrently. work must call pace
+// for each record. compute returns the error from work, or the error from ctx.
 //
 // It first waits for a CPU slot, and only then waits for the read throughput quota. CPU slots are shared fairly among
 // clients, so this order also shares the quota fairly. Otherwise one client with many readers could far exceed the
 // quota and delay all other clients.
-func (b *Browser) compute(ctx context.Context, work func() error) error {
+func (b *Browser) compute(ctx context.Context, work func(pace func()) error) error {
 	lease, err := b.cpus.Acquire(ctx, 1)
 	if err != nil {
 		return err
@@ -101,7 +105,9 @@ func (b *Browser) compute(ctx context.Context, work func() error) error {
 			return err
 		}
 	}
-	return work()
+	w := b.Background.Begin(admission.Search)
+	defer w.End(ctx)
+	return work(w.Pacer(ctx))
 }
 
 // charge deducts size bytes from the read throughput quota that all readers share. It returns the earliest time at

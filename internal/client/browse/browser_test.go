@@ -82,7 +82,7 @@ func TestOneClientCannotExhaustSharedByteQuota(t *testing.T) {
 				return err
 			}
 			time.Sleep(time.Millisecond) // Simulate the round trip to the broker.
-			return b.compute(ctx, func() error {
+			return b.compute(ctx, func(func()) error {
 				b.charge(fetchSize)
 				return nil
 			})

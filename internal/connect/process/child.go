@@ -47,12 +47,15 @@ func IsChild() bool { return kind().IsChild() }
 // Main returns an exit code if the parent disconnects instead. The caller must then exit at once, because Main does not
 // wait for the task: another worker may soon run the same task.
 func Main(plugins catalog.Catalog) int {
-	return serve(func(host task.Host, logger *slog.Logger) task.Runner {
-		return &task.Local{Catalog: plugins, Host: host, Logger: logger}
+	return serve(func(host task.Host, logger *slog.Logger, pace func(context.Context)) task.Runner {
+		return &task.Local{Catalog: plugins, Host: host, Logger: logger, Pace: pace}
 	})
 }
 
-func serve(newRunner func(task.Host, *slog.Logger) task.Runner) int {
+// runnerFactory returns the Runner of a child. Its tasks must call pace between two pieces of work.
+type runnerFactory func(host task.Host, logger *slog.Logger, pace func(context.Context)) task.Runner
+
+func serve(newRunner runnerFactory) int {
 	c := newChild(newRunner)
 	parent, err := kind().Attach(c.handleJob)
 	if err != nil {
@@ -70,7 +73,7 @@ func serve(newRunner func(task.Host, *slog.Logger) task.Runner) int {
 // child is the state of a child process. It implements task.Supervisor and access.Authority by calling the parent.
 type child struct {
 	parent    *subprocess.Parent
-	newRunner func(task.Host, *slog.Logger) task.Runner
+	newRunner runnerFactory
 	job       job
 	hasJob    atomic.Bool
 	// reports holds the report that has not been sent yet.
@@ -81,7 +84,7 @@ type child struct {
 	logins *fair.Pool
 }
 
-func newChild(newRunner func(task.Host, *slog.Logger) task.Runner) *child {
+func newChild(newRunner runnerFactory) *child {
 	return &child{
 		newRunner: newRunner,
 		reports:   make(chan task.Report, 1),
@@ -115,7 +118,7 @@ func (c *child) run(request *subprocess.Request) *result {
 	var reporting sync.WaitGroup
 	reporting.Go(func() { c.sendReports(request, finished) })
 	host := &access.Host{Clients: func() access.Clients { return c.job.Clients }, Authority: c}
-	r := c.do(c.parent.Stopping, c.newRunner(host, logger))
+	r := c.do(c.parent.Stopping, c.newRunner(host, logger, c.parent.Pace))
 	close(finished)
 	reporting.Wait()
 	return r

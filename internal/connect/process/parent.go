@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/client/access"
@@ -63,6 +64,7 @@ func (p *parent) wait(ctx context.Context) (result, error) {
 		},
 		SilenceTimeout: opts.HeartbeatTimeout, StopTimeout: opts.ShutdownTimeout,
 		StopTimeoutText: fmt.Sprintf("task.shutdown.graceful.timeout.ms (%v)", opts.ShutdownTimeout),
+		Admission:       opts.Admission, Kind: admission.Connect,
 	})
 	p.runner.memoryBytes.Add(-p.memoryBytes.Load())
 	if final == nil {

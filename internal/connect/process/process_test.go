@@ -29,8 +29,8 @@ const secret = "hunter2"
 
 func TestMain(m *testing.M) {
 	if IsChild() {
-		os.Exit(serve(func(host task.Host, logger *slog.Logger) task.Runner {
-			return &scripted{task.Local{Host: host, Logger: logger}}
+		os.Exit(serve(func(host task.Host, logger *slog.Logger, pace func(context.Context)) task.Runner {
+			return &scripted{task.Local{Host: host, Logger: logger, Pace: pace}}
 		}))
 	}
 	os.Exit(m.Run())

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/connect/task"
@@ -27,6 +28,8 @@ type Options struct {
 	ShutdownTimeout time.Duration
 	// HeartbeatTimeout is the time without a heartbeat after which a child is killed.
 	HeartbeatTimeout time.Duration
+	// Admission, if not nil, paces the tasks.
+	Admission *admission.Controller
 }
 
 // maxShortJobs limits the children that run a method other than Run. Requests to the REST API start them.

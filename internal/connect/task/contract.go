@@ -253,4 +253,6 @@ type Local struct {
 	Catalog catalog.Catalog
 	Host    Host
 	Logger  *slog.Logger
+	// Pace, if not nil, may pause a task after each poll.
+	Pace func(context.Context)
 }

@@ -36,6 +36,8 @@ type job struct {
 	host    Host
 	logger  *slog.Logger
 	monitor *monitor
+	// pace is Local.Pace, and may be nil.
+	pace func(context.Context)
 }
 
 // newJob builds the pipeline of a connector.
@@ -51,7 +53,14 @@ func (l *Local) newJob(spec Spec, isDryRun bool) (*job, error) {
 			e.Err = errors.New("the value from the config provider is not valid for this setting")
 		}
 	}
-	return &job{Pipeline: pipeline, spec: spec, host: l.Host, logger: l.Logger, monitor: m}, err
+	return &job{Pipeline: pipeline, spec: spec, host: l.Host, logger: l.Logger, monitor: m, pace: l.Pace}, err
+}
+
+// awaitAdmission pauses the task while it has used its share of the node's CPU time.
+func (j *job) awaitAdmission(ctx context.Context) {
+	if j.pace != nil {
+		j.pace(ctx)
+	}
 }
 
 // Run implements Runner.

@@ -230,6 +230,7 @@ func (s *sink) consume(ctx, polling context.Context) {
 				}
 			})
 			s.consumer.AllowRebalance()
+			s.awaitAdmission(polling)
 		}
 		cancel()
 		isHealthy = s.locked(func() { s.commit(ctx) })

@@ -148,6 +148,7 @@ func (s *source) poll(ctx, polling context.Context) error {
 			return err
 		}
 		s.queue <- serialized
+		s.awaitAdmission(polling)
 	}
 	return nil
 }

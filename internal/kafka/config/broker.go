@@ -74,6 +74,8 @@ type Broker struct {
 	Store   StoreSettings
 	Backup  BackupSettings
 	Iceberg tableconfig.Broker
+	// BackgroundMinCPUPercent is moldau.background.min.cpu.percent.
+	BackgroundMinCPUPercent int
 	GroupCoordinatorSettings
 	ShareSettings
 	TransactionSettings
@@ -153,6 +155,7 @@ func newBrokerWithoutListeners(v values, raw map[string]string) (*Broker, []erro
 		Store:                    storeSettings(v, raw),
 		Backup:                   backupSettings(v, raw),
 		Iceberg:                  icebergSettings(v),
+		BackgroundMinCPUPercent:  v.int("moldau.background.min.cpu.percent"),
 		GroupCoordinatorSettings: groupCoordinatorSettings(v),
 		ShareSettings:            shareSettings(v),
 		TransactionSettings:      transactionSettings(v),

@@ -52,9 +52,10 @@ var icebergTopicKeys = []Key{
 // icebergKeys are the broker keys for Iceberg tables.
 var icebergKeys = []Key{
 	{
-		Name: "moldau.iceberg.cpu.percent", Type: Int, Default: int32(25), Importance: Medium, MoldauOnly: true,
+		Name: "moldau.iceberg.cpu.percent", Type: Int, Default: int32(100), Importance: Medium, MoldauOnly: true,
 		Validator: between{1, 100}, Dynamic: ClusterWide,
-		Doc: "The share of the broker's CPUs, in percent, that writing and maintaining Iceberg tables may use.",
+		Doc: "The largest share of the broker's CPUs, in percent, that writing and maintaining Iceberg tables may " +
+			"use. Like all background work, they get less while they delay producers.",
 	},
 	{
 		Name: "moldau.iceberg.catalog.url", Type: String, Default: "", Importance: Medium, MoldauOnly: true,

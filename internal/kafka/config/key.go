@@ -111,7 +111,7 @@ var (
 		sslKeys, saslKeys, oauthKeys, tokenKeys, remoteKeys,
 	).markUnsupported(func(l *unsupportedFeature) []string { return l.broker })
 	moldauDef = newDef(moldauKeys, restartKeys, balancerKeys, scrubKeys, objectStoreKeys, sslFileKeys,
-		backupKeys, icebergKeys, httpKeys, connectKeys, sqlKeys, auditKeys)
+		backupKeys, backgroundKeys, icebergKeys, httpKeys, connectKeys, sqlKeys, auditKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
 	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
 	topicDef         = newDef(topicKeys, schemaKeys, icebergTopicKeys)

@@ -92,6 +92,6 @@ type Counters struct {
 	MissingOffsets int64
 	// LostOffsets counts the offsets that the log has lost after they reached the table.
 	LostOffsets int64
-	// CPUTime is the time that was charged to moldau.iceberg.cpu.percent.
+	// CPUTime is the CPU time of the conversion and the maintenance.
 	CPUTime time.Duration
 }

@@ -65,6 +65,7 @@ func (b blueprint) build() *instance {
 			Clients: clients, Authority: authority, Logger: b.host.Logger, Environment: s.taskEnvironment(),
 			MemoryBytes: s.Long(taskMemoryKey), TotalMemoryBytes: s.totalMemory(b.memoryPercent),
 			ShutdownTimeout: s.worker.ShutdownTimeout, HeartbeatTimeout: s.Millis(heartbeatTimeoutKey),
+			Admission: b.host.Admission,
 		}),
 	})
 	return &instance{w, restapi.New(w, restapi.Options{Authorize: b.authorizeRequest})}

@@ -44,7 +44,8 @@ func open(host *service.Host) (service.Handler, error) {
 			}
 			lake.NewWriter(lake.Options{
 				Broker: broker, Catalog: catalog, Registry: host.RegistryForTable, Logger: host.Logger,
-				Connect: func() (kmsg.Requestor, func(), error) { return connect(host) },
+				Connect:   func() (kmsg.Requestor, func(), error) { return connect(host) },
+				Admission: host.Admission,
 			}).Run(host.Context())
 		})
 	}

@@ -49,6 +49,7 @@ type proxy struct {
 // Open creates the REST proxy for a host.
 func Open(host *service.Host) (service.Handler, error) {
 	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond)}
+	p.browser.Background = host.Admission
 	p.encoders = fair.NewPool(fair.Limit{Name: "record encodings", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))})
 	p.consumers.slots = fair.NewPool(fair.Limit{Name: "consumer instances", Size: maxConsumers, Revocable: true})
 	p.describing = fair.NewPool(fair.Limit{Name: "group descriptions", Size: maxGroupDescribes, Revocable: true})

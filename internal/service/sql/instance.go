@@ -28,11 +28,12 @@ func definition(open func(*service.Host) (service.Handler, error)) service.Defin
 	}
 }
 
-// NewEngine is the process.Factory of the binary.
-func NewEngine(c config.SQL, host api.Host, logger *slog.Logger) (process.Runnable, error) {
+// NewEngine is the process.Factory of the binary. pace may be nil.
+func NewEngine(c config.SQL, host api.Host, logger *slog.Logger, pace func(context.Context)) (process.Runnable, error) {
 	return engine.New(engine.Config{
 		Host: host, Logger: logger, ServiceID: c.ServiceID, StateDir: filepath.Join(c.StateDir, c.ServiceID),
 		ReplicationFactor: c.ReplicationFactor, StandbyReplicas: c.StandbyReplicas, ProtectedTopics: c.ProtectedTopics,
+		Pace: pace,
 		Limits: engine.Limits{
 			// The rest of the memory is for garbage, and for allocations that no budget counts.
 			Memory: c.MemoryBytes / 4, CPUs: c.CPUs, Definitions: c.MaxDefinitions,

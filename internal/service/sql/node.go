@@ -27,7 +27,9 @@ func open(h *service.Host, c config.HTTP) (service.Handler, error) {
 	}
 	c.SQL = withMemoryLimit(c.SQL, nodeMemoryDivisor)
 	host := newNodeHost(h)
-	child := process.New(process.Options{Config: c, Host: host, Clients: h.Node.Clients, Logger: h.Logger})
+	child := process.New(process.Options{
+		Config: c, Host: host, Clients: h.Node.Clients, Logger: h.Logger, Admission: h.Admission,
+	})
 	i, err := start(host, child)
 	if err != nil {
 		return nil, err

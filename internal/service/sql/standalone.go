@@ -55,7 +55,7 @@ func (s *Standalone) Start(h *service.Host, bound net.Addr, mux *http.ServeMux, 
 	host.isAllowed = newDecider(h, host.remote)
 	c := withMemoryLimit(h.Config.SQL, 1)
 	process.LimitRuntime(c)
-	e, err := NewEngine(c, host, h.Logger)
+	e, err := NewEngine(c, host, h.Logger, nil)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 
 	"moldau.dev/moldau/internal/sql/api"
@@ -25,6 +26,8 @@ type Config struct {
 	Properties map[string]string
 	Limits     Limits
 	Logger     *slog.Logger
+	// Pace, if not nil, may pause a persistent query between two pieces of work.
+	Pace func(context.Context)
 }
 
 // Limits bounds what the users of an Engine can consume. A zero field selects its default.

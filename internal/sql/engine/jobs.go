@@ -62,7 +62,7 @@ func (j *jobs) open(ctx context.Context) (*runner.Runner, error) {
 	r, err := runner.Open(runner.Config{
 		ClientOptions: options, StateDir: config.StateDir, Memory: config.Limits.Memory / 2, CPUs: config.Limits.CPUs,
 		Self: config.Host.Address(), CallPeer: config.Host.CallPeer, Logger: config.Logger,
-		ReplicationFactor: cmp.Or(config.ReplicationFactor, topic.replicas),
+		ReplicationFactor: cmp.Or(config.ReplicationFactor, topic.replicas), Pace: config.Pace,
 	})
 	if err != nil {
 		return nil, err

@@ -19,8 +19,8 @@ type Runnable interface {
 	Run(ctx context.Context) error
 }
 
-// Factory builds the engine of a process.
-type Factory func(config.SQL, api.Host, *slog.Logger) (Runnable, error)
+// Factory builds the engine of a process. The persistent queries must call pace between two pieces of work.
+type Factory func(c config.SQL, host api.Host, logger *slog.Logger, pace func(context.Context)) (Runnable, error)
 
 func kind() subprocess.Kind {
 	tooLarge := types.ErrLimit.
@@ -98,7 +98,7 @@ func (c *child) run(a runArgs, request *subprocess.Request) (err error) {
 		_ = request.Notify(itemLog, e) // If the parent is gone, Main handles that.
 	})
 	slog.SetDefault(logger)
-	if c.engine, err = c.newEngine(a.Config, newRemoteHost(c.parent.Link, a), logger); err != nil {
+	if c.engine, err = c.newEngine(a.Config, newRemoteHost(c.parent.Link, a), logger, c.parent.Pace); err != nil {
 		return err
 	}
 	close(c.ready)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/pause"
@@ -28,6 +29,8 @@ type Options struct {
 	Host    api.Host
 	Clients func() access.Clients
 	Logger  *slog.Logger
+	// Admission, if not nil, paces the persistent queries.
+	Admission *admission.Controller
 }
 
 const (

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/subprocess"
 )
@@ -35,6 +36,7 @@ func (e *Engine) runChild(ctx context.Context) error {
 	err = child.Supervise(ctx, subprocess.Supervision{
 		Subject: "it", Logger: e.opts.Logger, Work: p.runEngine, ReadOutput: p.readOutput, CheckMemory: p.checkMemory,
 		SilenceTimeout: silenceTimeout, StopTimeout: stopTimeout, StopTimeoutText: stopTimeout.String(),
+		Admission: e.opts.Admission, Kind: admission.SQL,
 	})
 	return cmp.Or(err, errors.New("the engine has stopped"))
 }

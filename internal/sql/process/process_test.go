@@ -34,7 +34,7 @@ const fifoVariable = "TEST_FIFO"
 
 func TestMain(m *testing.M) {
 	if IsChild() {
-		os.Exit(Main(func(_ config.SQL, host api.Host, logger *slog.Logger) (Runnable, error) {
+		os.Exit(Main(func(_ config.SQL, host api.Host, logger *slog.Logger, _ func(context.Context)) (Runnable, error) {
 			return &scriptedEngine{host: host, logger: logger}, nil
 		}))
 	}

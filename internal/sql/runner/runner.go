@@ -38,6 +38,8 @@ type Config struct {
 	// CPUs is the number of jobs that process records at the same time. The default is GOMAXPROCS minus one, and at
 	// least one.
 	CPUs int
+	// Pace, if not nil, may pause a job between two pieces of work.
+	Pace func(context.Context)
 	// ReplicationFactor applies to new internal topics. The default is that of the broker.
 	ReplicationFactor int16
 
@@ -114,7 +116,7 @@ func Open(config Config) (*Runner, error) {
 		ClientID: "moldau-sql", ClientOptions: config.ClientOptions, Logger: config.Logger,
 		StateDir: config.StateDir, StateMemory: memory / 8 * 5,
 		Budget: instance.Budget{
-			InputMemory: memory / 4, OutputMemory: memory / 8,
+			InputMemory: memory / 4, OutputMemory: memory / 8, Pace: config.Pace,
 			CPUs: cmp.Or(config.CPUs, max(1, runtime.GOMAXPROCS(0)-1)), CommitsPerSecond: commitsPerSecond,
 		},
 	})

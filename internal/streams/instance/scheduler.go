@@ -17,6 +17,9 @@ type Budget struct {
 	InputMemory, OutputMemory int64
 	// CommitsPerSecond stretches the commit intervals of busy threads, but not beyond a second.
 	CommitsPerSecond int
+	// Pace, if not nil, is called before a thread waits for its turn. It may block for much less than the timeout of a
+	// transaction.
+	Pace func(context.Context)
 }
 
 const (

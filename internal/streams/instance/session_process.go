@@ -23,6 +23,9 @@ func (s *session) process() (progressed bool, err error) {
 		return false, s.err()
 	}
 	s.scheduleCommit()
+	if pace := s.scheduler.budget.Pace; pace != nil {
+		pace(s.ctx)
+	}
 	s.scheduler.takeTurn(func() { progressed, err = s.processUntil(time.Now().Add(turnDuration)) })
 	if progressed {
 		s.markBusy()

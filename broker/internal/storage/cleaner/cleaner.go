@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/base/throttle"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/compaction"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -33,6 +34,8 @@ type Options struct {
 	// KeepsDeletes, if not nil, reports whether the tombstones and transaction markers of a topic must be kept for now.
 	KeepsDeletes func(topic string) bool
 	Logger       *slog.Logger
+	// Admission, if not nil, paces the compaction.
+	Admission *admission.Controller
 }
 
 // Cleaner compacts the logs of a node. It is safe for concurrent use.
@@ -255,12 +258,15 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	inSync := c.checkInSync(l)
 	logger.Debug("Beginning cleaning of log", "dirtyBytes", backlog.DirtyBytes, "cleanBytes", backlog.CleanBytes)
 	rate := func() float64 { return c.options.Config().LogCleanerIOMaxBytesPerSecond }
+	work := c.options.Admission.Begin(admission.Compaction)
+	defer work.End(ctx)
 	done, err := l.Clean(ctx, storage.CleanOptions{
 		Memory:      memory,
 		LoadFactor:  loadFactor,
 		BufferSize:  settings.LogCleanerIOBufferSize / threads / 2,
 		KeepDeletes: !inSync || c.options.KeepsDeletes != nil && c.options.KeepsDeletes(tp.Topic),
 		Throttle:    func(size int) { c.throttle.Wait(ctx, size, rate) },
+		Pace:        work.Pacer(ctx),
 	})
 	if err != nil {
 		return err

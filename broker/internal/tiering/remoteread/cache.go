@@ -16,12 +16,13 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/broker/internal/tiering/layout"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Options configures a Cache. All fields are required.
+// Options configures a Cache. All fields are required, except for Admission.
 type Options struct {
 	Layout layout.Layout
 	FS     vfs.FS
@@ -32,6 +33,8 @@ type Options struct {
 	// object. They must not block.
 	OnDownload func(p remotemeta.Partition, size int64, err error)
 	OnDamage   func(p remotemeta.Partition, s *remotemeta.Segment, err error)
+	// Admission paces the downloads of records.
+	Admission *admission.Controller
 }
 
 const (

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/broker/internal/tiering/layout"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -178,9 +179,11 @@ func (s *Segment) stream(ctx context.Context, part span, each func(batches []byt
 		return s.report(err)
 	}
 	defer body.Close()
+	work := opts.Admission.Begin(admission.Download)
+	defer work.End(ctx)
 	stream := segment.Stream{
-		Reader: body, Name: opts.Layout.Keys(s.partition, s.Segment)[0].Name, Position: part.position, Size: size,
-		Start: s.Start, End: s.End, Dense: s.Dense,
+		Reader: work.Reader(ctx, body), Name: opts.Layout.Keys(s.partition, s.Segment)[0].Name,
+		Position: part.position, Size: size, Start: s.Start, End: s.End, Dense: s.Dense,
 		EpochAt: func(offset kafka.Offset) (kafka.LeaderEpoch, bool) { return s.EpochAt(offset), s.ByMoldau() },
 	}
 	for isFirst := true; ; isFirst = false {
@@ -195,6 +198,9 @@ func (s *Segment) stream(ctx context.Context, part span, each func(batches []byt
 			return s.report(err)
 		}
 		s.cache.throttle.Wait(ctx, len(batches), func() float64 { return float64(opts.Config().FetchBytesPerSecond) })
+		if err := work.Pace(ctx); err != nil {
+			return err
+		}
 		if err := each(batches); err != nil {
 			return err
 		}

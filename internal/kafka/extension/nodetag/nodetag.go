@@ -42,6 +42,8 @@ type Report struct {
 	ShareSkips []Skip `json:"shareSkips,omitempty"`
 	// ListenerErrors has one message for each listener that the broker is configured to have, but cannot open.
 	ListenerErrors []string `json:"listenerErrors,omitempty"`
+	// HeldBack names the kinds of background work that have had little more than their minimum share for minutes.
+	HeldBack []string `json:"heldBack,omitempty"`
 }
 
 // Skip counts the records that were skipped for one reason.

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"errors"
+	"net"
+	"os"
+	"runtime"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// pinSelf pins all threads of this process to a CPU, and returns a function that undoes that.
+func pinSelf(core int) (unpin func() error, _ error) {
+	var before, pinned unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &before); err != nil {
+		return nil, err
+	}
+	pinned.Set(core)
+	// Go would lower GOMAXPROCS, and the producer would then wait for other goroutines instead of preempting them.
+	runtime.GOMAXPROCS(16)
+	return func() error {
+		defer runtime.SetDefaultGOMAXPROCS()
+		return setAffinityOfThreads(&before)
+	}, setAffinityOfThreads(&pinned)
+}
+
+func setAffinityOfThreads(set *unix.CPUSet) error {
+	threads, err := os.ReadDir("/proc/self/task")
+	for _, thread := range threads {
+		id, _ := strconv.Atoi(thread.Name())
+		if setErr := unix.SchedSetaffinity(id, set); !errors.Is(setErr, unix.ESRCH) {
+			err = errors.Join(err, setErr)
+		}
+	}
+	return err
+}
+
+// withHighPriority calls run on a real-time thread. That requires root, and the thread is a normal one otherwise.
+func withHighPriority(run func()) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if before, err := unix.SchedGetAttr(0, 0); err == nil &&
+		unix.SchedSetAttr(0, &unix.SchedAttr{Policy: unix.SCHED_FIFO, Priority: 1}, 0) == nil {
+		before.Runtime = 0
+		defer func() { _ = unix.SchedSetAttr(0, before, 0) }() // Lowering the priority is always permitted.
+	}
+	run()
+}
+
+// sleepUntil is more precise than Go's timers, which fire up to a millisecond late.
+func sleepUntil(due time.Time) {
+	for wait := time.Until(due); wait > 0; wait = time.Until(due) {
+		_ = unix.Nanosleep(new(unix.NsecToTimespec(int64(wait))), nil) // The loop handles an interruption.
+	}
+}
+
+// blockingCopy returns a duplicate of a connection's descriptor in blocking mode.
+func blockingCopy(conn *net.TCPConn) (*os.File, error) {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	var fd int
+	controlErr := raw.Control(func(original uintptr) { fd, err = unix.FcntlInt(original, unix.F_DUPFD_CLOEXEC, 0) })
+	if err := errors.Join(controlErr, err); err != nil {
+		return nil, err
+	}
+	err = unix.SetNonblock(fd, false)
+	return os.NewFile(uintptr(fd), "connection"), err
+}

@@ -1,0 +1,20 @@
+//go:build !linux
+
+package main
+
+import (
+	"errors"
+	"net"
+	"os"
+	"time"
+)
+
+// These stubs are never called, because run rejects systems other than Linux.
+
+func pinSelf(int) (func() error, error) { return nil, errors.ErrUnsupported }
+
+func withHighPriority(func()) {}
+
+func sleepUntil(time.Time) {}
+
+func blockingCopy(*net.TCPConn) (*os.File, error) { return nil, errors.ErrUnsupported }
