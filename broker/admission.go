@@ -18,7 +18,7 @@ import (
 
 const (
 	// lowDiskPercent is the free space of a log directory below which the work that frees space is urgent.
-	lowDiskPercent = 15
+	lowDiskPercent = 10
 	// diskCheckInterval is the shortest time between two checks of the free space.
 	diskCheckInterval = 5 * time.Second
 )

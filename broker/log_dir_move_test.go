@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
@@ -106,6 +107,7 @@ func TestThrottledLogDirMoveCanBeCanceledAndResumesAfterRestart(t *testing.T) {
 	n.awaitReplicaInDirs("/b", "/c begun=true behind=true")
 	n.throttleMoves(1 << 30)
 	n.awaitReplicaInDirs("/c")
+	n.awaitCharged(admission.Move)
 	checkContiguous(t, moved.Topic, n.consume(moved.Topic, 500), 500)
 }
 

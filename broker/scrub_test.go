@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -132,6 +133,7 @@ func TestPeriodicScrubMovesTheLeadershipAndRepairsTheLeader(t *testing.T) {
 	}
 	c.awaitStored(intact)
 	must.Eventually(t, "another node is the leader", func() bool { return c.leaderOf("events") != leader })
+	c.nodes[leader].awaitCharged(admission.Scrub)
 	produceBatches(t, c.client(), "k")
 	c.nodes[leader].consume("events", 11)
 }

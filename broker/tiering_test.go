@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -150,6 +151,7 @@ func TestOffloadedRecordsAreServedAfterRestart(t *testing.T) {
 	n.createTopic("events", 1, offloadedTopic())
 	n.produce("events", 0, count, smallBatches()...)
 	n.awaitOffloaded("events")
+	n.awaitCharged(admission.Upload)
 	local := int64(n.firstLog("events").LocalLogStartOffset())
 	for range 2 {
 		checkContiguous(t, "events", n.consume("events", count), count)
@@ -164,6 +166,7 @@ func TestOffloadedRecordsAreServedAfterRestart(t *testing.T) {
 		if cached := n.storeStatus().CacheBytes; cached == 0 || cached > 1<<20+64<<10 {
 			t.Errorf("the cache has %d bytes, and its limit is 1 MiB", cached)
 		}
+		n.awaitCharged(admission.Download)
 		n.restart()
 	}
 	if duplicates := store.Stats().DuplicateCreates; duplicates > 0 {

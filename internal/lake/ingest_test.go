@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/base/must"
@@ -508,4 +509,15 @@ func TestRejectedCommitsDoNotFillStore(t *testing.T) {
 	f.store.SetFaults(memstore.Faults{})
 	must.Get(task.ingest(t.Context()))
 	f.expectRows(testRow{"value": "a"}, testRow{"value": "b"})
+}
+
+func TestConversionPassesThroughTheAdmissionControl(t *testing.T) {
+	f := newFixture(t, tableconfig.Append, 1)
+	f.produceValues("a")
+	task := f.newTask()
+	task.Admission = admission.New(func() admission.Limits { return admission.Limits{CPUs: 1, MinShare: 1} })
+	must.Get(task.ingest(t.Context()))
+	if task.Admission.Stats().Kinds[admission.Iceberg].Used == 0 {
+		t.Error("no CPU time was charged")
+	}
 }

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"net/http"
 	"os/exec"
+	"regexp"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -27,11 +30,12 @@ var errNoBacklog = errors.New("the work has used up its backlog, which is too sm
 
 // measureQueries measures beside 50 SQL queries. Their rate is in records per second.
 func (r *backgroundRun) measureQueries(ctx context.Context) error {
-	const queries, maxRate = 50, 1_000_000
+	const queries, keys, maxRate = 50, 10_000, 1_000_000
 	return r.withTableNodeOn(ctx, r.options.brokerCore, nil, func(n *tableNode) error {
 		q := &sqlRun{&streamsRun{r.suite, n, r.name, r.round}, process.NewSQL(n.httpAddr)}
 		records := int(r.options.background.workTime().Seconds() * maxRate / queries)
-		err := errors.Join(createAssigned(ctx, n.broker, steadyTopic, []int32{1}), q.createInput(ctx, records, 10_000))
+		// The backlog comes last, because busy queries would slow down the creation of the others.
+		err := errors.Join(createAssigned(ctx, n.broker, steadyTopic, []int32{1}), q.createInput(ctx, 1, 1))
 		for i := 0; i < queries && err == nil; i++ {
 			err = q.createQuery(ctx, i)
 		}
@@ -55,7 +59,8 @@ func (r *backgroundRun) measureQueries(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(w.stop(), prepareMachine()); err != nil {
+		next := func(i int) (int, []byte) { return i % keys, sqlValue(i % 1000) }
+		if err := errors.Join(w.stop(), q.appendTo(ctx, backlogInput, records, next), prepareMachine()); err != nil {
 			return err
 		}
 		return r.compare(ctx, w, n.broker)
@@ -93,30 +98,51 @@ func awaitIdle(ctx context.Context, b *broker) error {
 	return err
 }
 
-// measureTableBacklog measures beside the conversion of a backlog to an Iceberg table. Its rate is in MB/s. The table
-// commits every second, because only a commit shows the progress.
+// measureTableBacklog measures beside the conversion of a backlog to an Iceberg table. Its rate is in MB/s that the
+// writer fetches. The writer commits every 15 seconds, so shorter turns include no commit.
 func (r *backgroundRun) measureTableBacklog(ctx context.Context) error {
 	const maxRate = 40e6
 	return r.withTableNodeOn(ctx, r.options.brokerCore, nil, func(n *tableNode) error {
 		if err := createAssigned(ctx, n.broker, steadyTopic, []int32{1}); err != nil {
 			return err
 		}
-		records, size, err := n.fillBacklog(ctx, int64(r.options.background.workTime().Seconds()*maxRate))
-		if err := errors.Join(err, n.setTopic(ctx, backlogTopic, "iceberg.commit.interval.ms", "1000")); err != nil {
+		size := int64(r.options.background.workTime().Seconds() * maxRate)
+		if _, _, err := n.fillBacklog(ctx, size); err != nil {
 			return err
 		}
 		return r.compare(ctx, work{
 			start: func() error { return n.enableTable(ctx, backlogTopic) },
 			stop:  func() error { return n.setTopic(ctx, backlogTopic, "iceberg.enable", "false") },
 			progress: func() (float64, error) {
-				offsets, err := n.tableOffsets(ctx, backlogTopic)
-				if offsets.total() >= records {
+				fetched, err := n.fetchedBytes(ctx)
+				if fetched >= float64(size) {
 					return 0, errNoBacklog
 				}
-				return float64(offsets.total()) / float64(records) * float64(size) / 1e6, err
+				return fetched / 1e6, err
 			},
 		}, n.broker)
 	})
+}
+
+var bytesOutMetric = regexp.MustCompile(`(?m)^kafka_server_brokertopicmetrics_bytesout_total (\S+)$`)
+
+// fetchedBytes returns the size of all records that the node has sent to consumers.
+func (n *tableNode) fetchedBytes(ctx context.Context) (float64, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.httpAddr+"/metrics", nil)
+	if err != nil {
+		return 0, err
+	}
+	resp, err := n.http.Do(req)
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	match := bytesOutMetric.FindSubmatch(text)
+	if match == nil {
+		return 0, errors.Join(err, fmt.Errorf("the metrics do not match %s", bytesOutMetric))
+	}
+	return strconv.ParseFloat(string(match[1]), 64)
 }
 
 // measureTierReader measures beside a consumer that reads from a slow S3 server. Its rate is in MB/s. The topic is

@@ -80,7 +80,7 @@ func (s *suite) measureTables(ctx context.Context) error {
 // measureConversion measures how many megabytes of keys and values the node converts per second of CPU time. It counts
 // the CPU time of the whole process, including fetching, garbage collection and commits.
 func (s *suite) measureConversion(ctx context.Context, record func(string, float64)) error {
-	return s.withTableNode(ctx, map[string]string{"moldau.iceberg.cpu.percent": "100"}, func(n *tableNode) error {
+	return s.withTableNode(ctx, nil, func(n *tableNode) error {
 		records, size, err := n.fillBacklog(ctx, int64(s.options.tables.convertSize))
 		if err != nil {
 			return err

@@ -56,6 +56,11 @@ func (r *streamsRun) fillTopic(
 	if _, err := r.node.admin.CreateTopic(ctx, streamsPartitions, 1, configs, topic); err != nil {
 		return err
 	}
+	return r.appendTo(ctx, topic, count, next)
+}
+
+// appendTo is like fillTopic for a topic that exists.
+func (r *streamsRun) appendTo(ctx context.Context, topic string, count int, next func(i int) (int, []byte)) error {
 	client, err := r.newProducer(topic)
 	if err != nil {
 		return err

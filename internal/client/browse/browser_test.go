@@ -2,9 +2,11 @@ package browse
 
 import (
 	"context"
+	"runtime"
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/pause"
@@ -102,4 +104,18 @@ func TestOneClientCannotExhaustSharedByteQuota(t *testing.T) {
 		cancel()
 		time.Sleep(time.Second) // Wait for the canceled reader goroutines to exit.
 	})
+}
+
+func TestScansPassThroughTheAdmissionControl(t *testing.T) {
+	b := New(0)
+	b.Background = admission.New(func() admission.Limits { return admission.Limits{CPUs: 1, MinShare: 1} })
+	err := b.compute(t.Context(), func(func()) error {
+		for began := admission.ProcessCPUTime(); admission.ProcessCPUTime()-began < time.Millisecond; {
+			runtime.Gosched()
+		}
+		return nil
+	})
+	if used := b.Background.Stats().Kinds[admission.Search].Used; err != nil || used == 0 {
+		t.Errorf("%v were charged, and the error is %v", used, err)
+	}
 }

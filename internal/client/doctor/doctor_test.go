@@ -241,6 +241,9 @@ func operationScenarios() []scenario {
 			"offline", func(f *Facts) { f.Health.Healthy, f.Health.Offline = false, []string{"orders-0"} },
 			"health critical", "",
 		},
+		{"background work that is held back", func(f *Facts) {
+			f.Nodes[1].Report.HeldBack = []string{"iceberg"}
+		}, "health info", "iceberg"},
 		{"a listener that cannot be opened", func(f *Facts) {
 			f.Nodes[1].Report.ListenerErrors = []string{"listener OUT: address already in use"}
 		}, "health critical", "listener OUT: address already in use"},

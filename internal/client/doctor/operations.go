@@ -57,6 +57,17 @@ func checkHealth(e *examination) {
 				Command:  describeNodeCommand(&b),
 			})
 		}
+		if b.Report != nil && len(b.Report.HeldBack) > 0 {
+			e.report(Finding{
+				Severity: Info,
+				Summary:  fmt.Sprintf("Broker %d holds back background work to protect its producers", b.NodeID),
+				Risk:     "This work has had little more than its minimum share of the CPUs for minutes, and may fall behind.",
+				Affected: b.Report.HeldBack,
+				Hint: "If it does, add CPUs or raise moldau.background.min.cpu.percent. " +
+					"See docs/operations/background-work.md.",
+				Command: describeNodeCommand(&b),
+			})
+		}
 		for _, dir := range b.Dirs {
 			if dir.Err != nil {
 				e.report(Finding{

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/client/access"
@@ -63,6 +64,14 @@ func (s *scripted) Run(ctx context.Context, spec task.Spec, supervisor task.Supe
 			<-ticks
 		}
 		return nil
+	case "busy":
+		// The first payment may be covered by the time before it, so the task continues until one makes it pause.
+		for took := time.Duration(0); took < admission.MaxWait/2 && ctx.Err() == nil; {
+			began := time.Now()
+			s.Pace(ctx)
+			took = time.Since(began)
+		}
+		return ctx.Err()
 	case "signal":
 		_ = syscall.Kill(os.Getpid(), syscall.SIGINT)
 		_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
@@ -285,5 +294,20 @@ func TestValuesAndErrorsCrossTheSocket(t *testing.T) {
 		if !errors.Is(err, task.ErrInvalidOffsets) || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("EditOffsets returned %v, want %s", err, want)
 		}
+	}
+}
+
+func TestBusyTaskPausesForTheAdmissionControl(t *testing.T) {
+	t.Parallel()
+	limits := admission.Limits{CPUs: 1, MinShare: 1}
+	limits.MaxShare[admission.Connect] = 0.001
+	runner := newTestRunner(func(o *Options) { o.Admission = admission.New(func() admission.Limits { return limits }) })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := runner.Run(ctx, specOf("busy"), &recorder{}); err != nil {
+		t.Error(err)
+	}
+	if runner.opts.Admission.Stats().Kinds[admission.Connect].Held == 0 {
+		t.Error("the task was not held back")
 	}
 }

@@ -6,7 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -191,4 +194,16 @@ func TestStatementsAreAuditedForTheirUser(t *testing.T) {
 	if len(missing) > 0 {
 		t.Errorf("the audit log lacks %v", missing)
 	}
+}
+
+func TestPersistentQueriesPassThroughTheAdmissionControl(t *testing.T) {
+	node := startNodes(t, 1)[0]
+	expect(t, node.SQL+"/ksql", createCards, "SUCCESS")
+	expect(t, node.SQL+"/ksql", "CREATE STREAM copy AS SELECT * FROM cards", "SUCCESS")
+	must.Eventually(t, "the node has charged the SQL process", func() bool {
+		post(t, node.SQL+"/ksql", "INSERT INTO cards (id, card) VALUES (1, 'a');")
+		metrics := httptest.NewRecorder()
+		node.Handler().ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "http://localhost/metrics", nil))
+		return regexp.MustCompile(`moldau_background_cpu_seconds_total\{kind="sql"\} (0\.|[1-9])`).Match(metrics.Body.Bytes())
+	})
 }
