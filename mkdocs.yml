@@ -123,6 +123,7 @@ nav:
           - operations/backup.md
           - operations/offline-backup.md
           - operations/scrubbing.md
+          - operations/background-work.md
       - Secure:
           - operations/security.md
           - operations/tls.md
@@ -208,6 +209,7 @@ nav:
           - internals/adr/0020-streaming-sql.md
           - internals/adr/0021-event-time-alignment.md
           - internals/adr/0022-login-tokens.md
+          - internals/adr/0023-admission-control.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -24,8 +24,8 @@ const (
 
 // steadyProducer sends 1,000 requests per second with one record of 1 KiB, to each leader in turn.
 //
-// Unlike package loadgen, it returns each latency, so that turns can be pooled. It also makes only blocking system calls
-// on one thread with a high priority, because it shares its CPU with the S3 server and the consumer of the tier.
+// Unlike package loadgen, it returns each latency, so that turns can be pooled. It also makes only blocking system
+// calls on one thread with a high priority, because it shares its CPU with the S3 server and the consumer of the tier.
 type steadyProducer struct {
 	sockets  []*os.File
 	requests [][]byte
@@ -46,7 +46,8 @@ func newSteadyProducer(ctx context.Context, leaders []*broker) (*steadyProducer,
 		}
 		req := &kmsg.ProduceRequest{Version: steadyVersion, Acks: -1, TimeoutMillis: 60_000}
 		req.Topics = []kmsg.ProduceRequestTopic{{
-			Topic: steadyTopic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(i), Records: records}},
+			Topic:      steadyTopic,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(i), Records: records}},
 		}}
 		p.sockets = append(p.sockets, socket)
 		p.requests = append(p.requests, kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))

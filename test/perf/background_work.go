@@ -237,7 +237,8 @@ func (r *backgroundRun) measureDrain(ctx context.Context) (err error) {
 	defer client.Close()
 	admin := kadm.NewClient(client)
 	setRate := func(rate int) error {
-		altered, err := admin.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: throttleKey, Value: new(fmt.Sprint(rate))}})
+		change := []kadm.AlterConfig{{Name: throttleKey, Value: new(fmt.Sprint(rate))}}
+		altered, err := admin.AlterBrokerConfigs(ctx, change)
 		if err != nil {
 			return err
 		}
@@ -246,7 +247,8 @@ func (r *backgroundRun) measureDrain(ctx context.Context) (err error) {
 	if err := errors.Join(setRate(1), prepareMachine()); err != nil {
 		return err
 	}
-	drain := exec.CommandContext(ctx, r.options.moldau, "cluster", "decommission", "3", "-y", "--no-wait", "-b", first.addr)
+	drain := exec.CommandContext(ctx, r.options.moldau,
+		"cluster", "decommission", "3", "-y", "--no-wait", "-b", first.addr)
 	if output, err := drain.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, output)
 	}
@@ -278,7 +280,8 @@ func (r *backgroundRun) startDrainCluster(ctx context.Context) (nodes []*broker,
 		}
 		if i == 0 {
 			maps.Copy(properties, map[string]string{
-				"process.roles": "broker,controller", "listeners": "PLAINTEXT://" + addr + ",CONTROLLER://" + controller,
+				"process.roles": "broker,controller",
+				"listeners":     "PLAINTEXT://" + addr + ",CONTROLLER://" + controller,
 			})
 		}
 		b, err := r.installation.newNode(ctx, moldau, addr, properties)

@@ -230,7 +230,8 @@ var targetRows = []row{
 		target{atMost: 1.5},
 	},
 	{
-		groupBackground, "background-iceberg-rate", "Beside a producer: throughput of an Iceberg backlog relative to none",
+		groupBackground, "background-iceberg-rate",
+		"Beside a producer: throughput of an Iceberg backlog relative to none",
 		"times", target{atLeast: 0.1},
 	},
 	{

@@ -152,8 +152,8 @@ func (s *suite) measureColdTier(ctx context.Context) error {
 	})
 }
 
-// withColdTier offloads coldTopic with the given size, calls use, and removes the node. From its next start on, the node
-// reads its tier from a slow S3 server.
+// withColdTier offloads coldTopic with the given size, calls use, and removes the node. From its next start on, the
+// node reads its tier from a slow S3 server.
 func (s *suite) withColdTier(ctx context.Context, size string, use func(*aivenNode) error) (err error) {
 	n, err := startOnDirectory(ctx, s.installation)
 	if n != nil {

@@ -31,7 +31,8 @@ const testCPUs, testMinShare = 2, 0.1
 
 func newMachine(lateness func(float64) float64, kinds ...Kind) *machine {
 	m := &machine{
-		core: newCore(), now: time.Unix(1e9, 0), limits: Limits{CPUs: testCPUs, MinShare: testMinShare}, lateness: lateness,
+		core: newCore(), now: time.Unix(1e9, 0),
+		limits: Limits{CPUs: testCPUs, MinShare: testMinShare}, lateness: lateness,
 	}
 	for _, k := range kinds {
 		m.workers = append(m.workers, worker{kind: k, paidAt: m.now})

@@ -61,7 +61,7 @@ func checkHealth(e *examination) {
 			e.report(Finding{
 				Severity: Info,
 				Summary:  fmt.Sprintf("Broker %d holds back background work to protect its producers", b.NodeID),
-				Risk:     "This work has had little more than its minimum share of the CPUs for minutes, and may fall behind.",
+				Risk:     "This work has had only about its minimum CPU time for minutes, and may fall behind.",
 				Affected: b.Report.HeldBack,
 				Hint: "If it does, add CPUs or raise moldau.background.min.cpu.percent. " +
 					"See docs/operations/background-work.md.",

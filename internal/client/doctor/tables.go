@@ -59,7 +59,7 @@ func checkTables(e *examination) {
 			Summary:  counted(len(behind), "Iceberg table", "is", "are") + " behind",
 			Risk:     risk,
 			Affected: behind,
-			Hint:     "If the lag does not shrink, give the brokers more CPU time. See docs/operations/background-work.md.",
+			Hint:     "If the lag does not shrink, see docs/operations/background-work.md.",
 			Command:  "moldau tables list",
 		})
 	}

@@ -200,10 +200,11 @@ func TestPersistentQueriesPassThroughTheAdmissionControl(t *testing.T) {
 	node := startNodes(t, 1)[0]
 	expect(t, node.SQL+"/ksql", createCards, "SUCCESS")
 	expect(t, node.SQL+"/ksql", "CREATE STREAM copy AS SELECT * FROM cards", "SUCCESS")
+	charged := regexp.MustCompile(`moldau_background_cpu_seconds_total\{kind="sql"\} (0\.|[1-9])`)
 	must.Eventually(t, "the node has charged the SQL process", func() bool {
 		post(t, node.SQL+"/ksql", "INSERT INTO cards (id, card) VALUES (1, 'a');")
 		metrics := httptest.NewRecorder()
 		node.Handler().ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "http://localhost/metrics", nil))
-		return regexp.MustCompile(`moldau_background_cpu_seconds_total\{kind="sql"\} (0\.|[1-9])`).Match(metrics.Body.Bytes())
+		return charged.Match(metrics.Body.Bytes())
 	})
 }
