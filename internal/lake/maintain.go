@@ -69,7 +69,9 @@ func (m *maintainer) maintain(ctx context.Context) (more bool, _ error) {
 }
 
 // mergeFiles first folds deletes into the data files, and then merges small files and manifests.
-func (m *maintainer) mergeFiles(ctx context.Context, work *admission.Work, retention time.Duration) (more bool, _ error) {
+func (m *maintainer) mergeFiles(
+	ctx context.Context, work *admission.Work, retention time.Duration,
+) (more bool, _ error) {
 	current, err := m.load(ctx)
 	if err != nil || current.LastSequenceNumber == m.settledAt {
 		return false, err

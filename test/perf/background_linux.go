@@ -37,12 +37,13 @@ func setAffinityOfThreads(set *unix.CPUSet) error {
 	return err
 }
 
-// withHighPriority calls run on a real-time thread. That requires root, and the thread is a normal one otherwise.
+// withHighPriority calls run on a thread that preempts the others. That requires root, and the thread is a normal one
+// otherwise. A real-time thread would stall for a second whenever Go's runtime spins for another thread on its CPU.
 func withHighPriority(run func()) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if before, err := unix.SchedGetAttr(0, 0); err == nil &&
-		unix.SchedSetAttr(0, &unix.SchedAttr{Policy: unix.SCHED_FIFO, Priority: 1}, 0) == nil {
+		unix.SchedSetAttr(0, &unix.SchedAttr{Nice: -20, Runtime: uint64(time.Millisecond / 2)}, 0) == nil {
 		before.Runtime = 0
 		defer func() { _ = unix.SchedSetAttr(0, before, 0) }() // Lowering the priority is always permitted.
 	}

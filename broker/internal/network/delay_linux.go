@@ -52,7 +52,8 @@ func (m *delayMeter) afterSlice(s *socket) {
 // receiveTime returns the time at which the first unread data of a socket arrived. The kernel records that only on
 // request, so the first call for a socket enables the timestamps and returns false.
 func (m *delayMeter) receiveTime(fd int) (time.Time, bool) {
-	control := unsafe.Slice((*byte)(unsafe.Pointer(&m.control)), unsafe.Sizeof(m.control)) //nolint:gosec // It is C's layout.
+	//nolint:gosec // The struct has the layout that the kernel writes.
+	control := unsafe.Slice((*byte)(unsafe.Pointer(&m.control)), unsafe.Sizeof(m.control))
 	_, size, _, _, err := unix.Recvmsg(fd, m.data[:], control, unix.MSG_PEEK)
 	if err != nil {
 		return time.Time{}, false

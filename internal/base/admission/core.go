@@ -83,9 +83,9 @@ type account struct {
 	rate float64
 	// paidUntil is the time at which all work so far is within the rate. The kind pauses until then.
 	paidUntil time.Time
-	// used is the CPU time since the last adjustment.
-	used time.Duration
-	// totalUsed and totalHeld are the CPU time and the time in debt since the start.
+	// used and held are the CPU time and the time in debt since the last adjustment.
+	used, held time.Duration
+	// totalUsed and totalHeld are the same since the start.
 	totalUsed, totalHeld time.Duration
 	// recentlyHeld is the moving average of the fraction of time in debt while the share is close to its minimum.
 	recentlyHeld float64
@@ -108,10 +108,11 @@ func (c *core) adjust(now time.Time, limits Limits, d delays) {
 	doublings := max((lateTarget-late)*float64(elapsed)/float64(halvingTime), -1)
 	c.share = max(min(c.share*math.Exp2(doublings), maxShare), limits.MinShare)
 
-	level := c.fairLevel(elapsed)
+	level := c.fairLevel(now, elapsed)
 	for k := range NumKinds {
 		a := &c.accounts[k]
-		a.rate, a.used, a.recentlyHeld = limits.ceiling(k), 0, c.recentlyHeld(now, k)
+		a.used, a.held = 0, 0
+		a.rate, a.recentlyHeld = limits.ceiling(k), c.recentlyHeld(now, k)
 		if !limits.IsUrgent[k] {
 			a.rate = min(a.rate, level)
 		}
@@ -132,7 +133,7 @@ func (c *core) currentShare() float64 {
 
 // fairLevel returns the number of CPUs that any one kind may use. The division is max-min fair: the kinds that need
 // less than an equal part leave the rest to the others.
-func (c *core) fairLevel(elapsed time.Duration) float64 {
+func (c *core) fairLevel(now time.Time, elapsed time.Duration) float64 {
 	if c.currentShare() >= 1 {
 		return unlimited
 	}
@@ -140,7 +141,7 @@ func (c *core) fairLevel(elapsed time.Duration) float64 {
 	for k := range NumKinds {
 		switch a := &c.accounts[k]; {
 		case c.limits.IsUrgent[k]:
-		case a.paidUntil.After(c.adjustedAt):
+		case a.paidUntil.After(now) || a.held > elapsed/2: // A kind that pauses would use more.
 			demands = append(demands, c.limits.ceiling(k))
 		default:
 			demands = append(demands, float64(a.used)/float64(elapsed))
@@ -167,6 +168,7 @@ func (c *core) charge(now time.Time, k Kind, used, elapsed time.Duration) time.D
 	next := time.Duration(min(float64(debt)+float64(used)/a.rate, float64(maxDebt)))
 	held := max(next, 0) - max(debt, 0)
 	a.paidUntil = now.Add(next)
+	a.held += held
 	a.totalHeld += held
 	if c.share <= 2*c.limits.MinShare && a.rate < c.limits.ceiling(k) {
 		a.recentlyHeld += float64(held) / float64(recentTime)

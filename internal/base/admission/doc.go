@@ -1,4 +1,4 @@
-// Package admission gives a node's producers priority over its background work, such as compaction and SQL queries.
+// Package admission makes a node's background work, such as compaction and SQL queries, yield to its producers.
 //
 // One Controller per node decides how much CPU time each Kind of work gets. The network layer measures with a Probe how
 // long Produce requests wait before the node reads them. If too many wait, the Controller lowers the share of the CPUs
@@ -9,6 +9,6 @@
 // A goroutine therefore does its background work inside a Work, which also makes the kernel run other threads first.
 // Child processes report their CPU time through package subprocess.
 //
-// The package has no goroutine and no timer, and a request takes none of its locks. The models are CockroachDB's elastic
-// CPU limiter and ScyllaDB's scheduling groups. See docs/internals/adr/0023-admission-control.md.
+// The package has no goroutine and no timer, and a producer takes none of its locks. The models are CockroachDB's
+// elastic CPU limiter and ScyllaDB's scheduling groups. See docs/internals/adr/0023-admission-control.md.
 package admission

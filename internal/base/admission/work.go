@@ -33,8 +33,8 @@ type Work struct {
 	paidAt, nextCheck time.Time
 	// began and paid are the thread's CPU time at the start and at paidAt.
 	began, paid time.Duration
-	// givesWay is true while the thread has a long time slice and yields.
-	givesWay bool
+	// isYielding is true while the thread has a long time slice and yields.
+	isYielding bool
 }
 
 // Begin starts to measure the calling goroutine. The goroutine must call Pace often, and finally End.
@@ -42,7 +42,7 @@ func (c *Controller) Begin(k Kind) *Work {
 	runtime.LockOSThread()
 	cpu := threadCPUTime()
 	w := &Work{controller: c, kind: k, paidAt: time.Now(), began: cpu, paid: cpu}
-	w.giveWay(c.IsProtecting())
+	w.setYielding(c.IsProtecting())
 	return w
 }
 
@@ -56,11 +56,11 @@ func (w *Work) Pace(ctx context.Context) error {
 	now := time.Now()
 	if now.Sub(w.paidAt) >= payInterval {
 		w.pay(ctx)
-		w.giveWay(w.controller.IsProtecting())
+		w.setYielding(w.controller.IsProtecting())
 		now = w.paidAt
 	}
 	w.nextCheck = now.Add(payInterval)
-	if w.givesWay {
+	if w.isYielding {
 		yieldThread()
 		took := time.Since(now)
 		w.nextCheck = now.Add(took + timeAfterYield(took))
@@ -97,7 +97,7 @@ func (r pacedReader) Read(p []byte) (int, error) {
 // End pays for the remaining work, which may pause like Pace. It returns the total CPU time.
 func (w *Work) End(ctx context.Context) time.Duration {
 	w.pay(ctx)
-	w.giveWay(false)
+	w.setYielding(false)
 	runtime.UnlockOSThread()
 	return w.paid - w.began
 }
@@ -108,20 +108,20 @@ func (w *Work) pay(ctx context.Context) {
 	w.paidAt, w.paid = time.Now(), cpu
 }
 
-func (w *Work) giveWay(givesWay bool) {
+func (w *Work) setYielding(isYielding bool) {
 	switch {
-	case givesWay == w.givesWay:
-	case givesWay:
+	case isYielding == w.isYielding:
+	case isYielding:
 		setThreadSlice(longSlice)
 	default:
 		setThreadSlice(0)
 	}
-	w.givesWay = givesWay
+	w.isYielding = isYielding
 }
 
-// longSlice is the longest time slice that Linux grants. Since Linux 6.12, a thread that wakes up preempts a thread with
-// a longer slice. It would otherwise wait for the next tick, up to 4 ms later. The slice does not change a thread's
-// share of CPU time.
+// longSlice is the longest time slice that Linux grants. Since Linux 6.12, a thread that wakes up preempts a thread
+// with a longer slice. It would otherwise wait for the next tick, up to 4 ms later. The slice does not change a
+// thread's share of CPU time.
 const longSlice = 100 * time.Millisecond
 
 // StartBackgroundProcess calls start, which must start a process. All threads of that process inherit a long time
