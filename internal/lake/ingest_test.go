@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -13,8 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/bubble"
-	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
@@ -512,17 +511,13 @@ func TestRejectedCommitsDoNotFillStore(t *testing.T) {
 	f.expectRows(testRow{"value": "a"}, testRow{"value": "b"})
 }
 
-func TestBudgetLimitsShareOfCPUs(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cpus.Available() + 2)) // 'moldau start' does this too.
-	b := budget{percent: func() int { return 1 }}
-	start := time.Now()
-	now := start
-	for range 1000 {
-		now = now.Add(slice)
-		now = now.Add(max(b.charge(now, slice), 0))
-	}
-	want := max(100*time.Second/time.Duration(cpus.Available()), time.Second)
-	if got := now.Sub(start); (got - want).Abs() > 2*maxCredit {
-		t.Errorf("one second of work took %v, want %v", got, want)
+func TestConversionPassesThroughTheAdmissionControl(t *testing.T) {
+	f := newFixture(t, tableconfig.Append, 1)
+	f.produceValues("a")
+	task := f.newTask()
+	task.Admission = admission.New(func() admission.Limits { return admission.Limits{CPUs: 1, MinShare: 1} })
+	must.Get(task.ingest(t.Context()))
+	if task.Admission.Stats().Kinds[admission.Iceberg].Used == 0 {
+		t.Error("no CPU time was charged")
 	}
 }

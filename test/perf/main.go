@@ -37,6 +37,7 @@ type options struct {
 	sql                        sqlOptions
 	scale                      scaleOptions
 	frozen                     frozenOptions
+	background                 backgroundOptions
 }
 
 func main() {
@@ -144,6 +145,7 @@ func parse(args []string) (options, error) {
 	o.sql.addFlags(flags)
 	o.scale.addFlags(flags)
 	o.frozen.addFlags(flags)
+	o.background.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -167,11 +169,14 @@ func parse(args []string) (options, error) {
 	if o.turns < 1 || o.turn <= 0 || o.shrink < 1 {
 		return o, errors.New("-turns, -turn and -shrink must be positive")
 	}
-	if o.tables.count < 1 || o.tables.active <= 0 || o.tables.baseline <= 0 {
-		return o, errors.New("-tables-count, -tables-duration and -tables-baseline must be positive")
+	if o.tables.count < 1 || o.tables.active <= 0 {
+		return o, errors.New("-tables-count and -tables-duration must be positive")
 	}
 	if o.connect.events < 1 || o.connect.devices < 1 || o.connect.duration < time.Second {
 		return o, errors.New("-connect-events and -connect-devices must be positive, and -connect-duration at least 1s")
+	}
+	if o.background.turns < 1 || o.background.turn < time.Second {
+		return o, errors.New("-background-turns must be positive, and -background-turn at least 1s")
 	}
 	if o.streams.scale <= 0 {
 		return o, errors.New("-streams-scale must be positive")
