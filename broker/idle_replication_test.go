@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/simnet"
 )
 
@@ -62,9 +63,7 @@ func TestIdleFollowersFetchSeldomAndReactAtOnce(t *testing.T) {
 			t.Helper()
 			began := time.Now()
 			for p := range int32(brokers) {
-				if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: p}).FirstErr(); err != nil {
-					t.Fatal(err)
-				}
+				must.OK(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Partition: p}).FirstErr())
 			}
 			if took := time.Since(began); took > maxWait/5 {
 				t.Errorf("writing to %s took %v", topic, took)

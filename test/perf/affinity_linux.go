@@ -38,8 +38,8 @@ func startPinned(cmd *exec.Cmd, core int) error {
 	return err
 }
 
-// pinThisProcess pins all threads of this process to a CPU until the caller calls unpin.
-func pinThisProcess(core int) (unpin func() error, err error) {
+// pinThisProcess pins all threads of this process to a CPU and sets GOMAXPROCS, until the caller calls unpin.
+func pinThisProcess(core, maxProcs int) (unpin func() error, err error) {
 	var before, pinned unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &before); err != nil {
 		return nil, fmt.Errorf("read the CPU affinity: %w", err)
@@ -48,7 +48,7 @@ func pinThisProcess(core int) (unpin func() error, err error) {
 	if err := setProcessAffinity(&pinned); err != nil {
 		return nil, fmt.Errorf("pin to CPU %d: %w", core, err)
 	}
-	procs := runtime.GOMAXPROCS(1)
+	procs := runtime.GOMAXPROCS(maxProcs)
 	return func() error {
 		runtime.GOMAXPROCS(procs)
 		return setProcessAffinity(&before)

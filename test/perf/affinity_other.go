@@ -14,7 +14,7 @@ const anyCPU = -1
 
 func startPinned(*exec.Cmd, int) error { return errors.ErrUnsupported }
 
-func pinThisProcess(int) (func() error, error) { return nil, errors.ErrUnsupported }
+func pinThisProcess(_, _ int) (func() error, error) { return nil, errors.ErrUnsupported }
 
 func evictFile(string) error { return errors.ErrUnsupported }
 

@@ -53,7 +53,8 @@ type backgroundRun struct {
 // measureBackground measures the latency of a steady producer with and without each kind of background work. All nodes
 // and their child processes share one CPU, and this process runs on another one.
 func (s *suite) measureBackground(ctx context.Context) (failed error) {
-	unpin, err := pinSelf(s.options.loadCore)
+	// With a GOMAXPROCS of 1, the producer would wait for other goroutines instead of preempting them.
+	unpin, err := pinThisProcess(s.options.loadCore, 16)
 	if err != nil {
 		return err
 	}

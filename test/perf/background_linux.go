@@ -5,37 +5,10 @@ import (
 	"net"
 	"os"
 	"runtime"
-	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
-
-// pinSelf pins all threads of this process to a CPU, and returns a function that undoes that.
-func pinSelf(core int) (unpin func() error, _ error) {
-	var before, pinned unix.CPUSet
-	if err := unix.SchedGetaffinity(0, &before); err != nil {
-		return nil, err
-	}
-	pinned.Set(core)
-	// Go would lower GOMAXPROCS, and the producer would then wait for other goroutines instead of preempting them.
-	runtime.GOMAXPROCS(16)
-	return func() error {
-		defer runtime.SetDefaultGOMAXPROCS()
-		return setAffinityOfThreads(&before)
-	}, setAffinityOfThreads(&pinned)
-}
-
-func setAffinityOfThreads(set *unix.CPUSet) error {
-	threads, err := os.ReadDir("/proc/self/task")
-	for _, thread := range threads {
-		id, _ := strconv.Atoi(thread.Name())
-		if setErr := unix.SchedSetaffinity(id, set); !errors.Is(setErr, unix.ESRCH) {
-			err = errors.Join(err, setErr)
-		}
-	}
-	return err
-}
 
 // withHighPriority calls run on a thread that preempts the others. That requires root, and the thread is a normal one
 // otherwise. A real-time thread would stall for a second whenever Go's runtime spins for another thread on its CPU.

@@ -11,8 +11,6 @@ import (
 
 // These stubs are never called, because run rejects systems other than Linux.
 
-func pinSelf(int) (func() error, error) { return nil, errors.ErrUnsupported }
-
 func withHighPriority(func()) {}
 
 func sleepUntil(time.Time) {}

@@ -27,7 +27,7 @@ const saturatedCores = 0.9
 //
 // The load generator runs inside this process, because a backlog consumer keeps its position from turn to turn.
 func (s *suite) measureWorkloads(ctx context.Context) (err error) {
-	unpin, err := pinThisProcess(s.options.loadCore)
+	unpin, err := pinThisProcess(s.options.loadCore, 1)
 	if err != nil {
 		return err
 	}

@@ -438,7 +438,8 @@ var targetRows = append([]row{
 		target{speedup: 10},
 	},
 	{
-		groupScale, "scale-idle-cpu-ratio", "30 brokers, 60,000 replicas: idle CPU relative to commit 299bc633", "times",
+		groupScale, "scale-idle-cpu-ratio",
+		"30 brokers, 60,000 replicas: idle CPU relative to commit 299bc633", "times",
 		target{atMost: 0.2},
 	},
 	{

@@ -193,7 +193,9 @@ func scaleTopic(n int) string { return fmt.Sprintf("scale-%05d", n) }
 func (c *largeCluster) createTopics(topics int) step {
 	var requests []step
 	for first := 0; first < topics; first += topicsPerCommand {
-		args := []string{"topics", "create", "-p", fmt.Sprint(scalePartitions), "-r", "3", "-c", "min.insync.replicas=2"}
+		args := []string{
+			"topics", "create", "-p", fmt.Sprint(scalePartitions), "-r", "3", "-c", "min.insync.replicas=2",
+		}
 		for n := first; n < min(first+topicsPerCommand, topics); n++ {
 			args = append(args, scaleTopic(n))
 		}

@@ -19,8 +19,9 @@ type scaleResults struct {
 
 // Scale returns the newest run with a metric that begins with prefix, or nil if there is none.
 func (p *pages) Scale(prefix string) *scaleResults {
+	matches := func(m measurement) bool { return strings.HasPrefix(m.Metric, prefix) }
 	for _, run := range slices.Backward(p.runs) {
-		if slices.ContainsFunc(run.Measurements, func(m measurement) bool { return strings.HasPrefix(m.Metric, prefix) }) {
+		if slices.ContainsFunc(run.Measurements, matches) {
 			return &scaleResults{run, p}
 		}
 	}

@@ -32,7 +32,7 @@ func (r *sqlRun) measurePullQueries(ctx context.Context) (err error) {
 	if _, _, err := r.runQuery(ctx, &streamsBacklog{records: thousands * 1000}); err != nil {
 		return err
 	}
-	unpin, err := pinThisProcess(r.options.loadCore)
+	unpin, err := pinThisProcess(r.options.loadCore, 1)
 	if err != nil {
 		return err
 	}

@@ -119,8 +119,8 @@ func (b *block) store(i int, p *Partition) error {
 	return nil
 }
 
-// topicDraft is a topic that a Delta has copied and that nobody else has seen yet. The Delta changes it in place, so
-// that many records for one topic copy the topic and each of its blocks only once.
+// topicDraft is a topic that a Delta has copied and that is not part of an Image yet. The Delta changes it in place,
+// so that many records for one topic copy the topic and each of its blocks only once.
 type topicDraft struct {
 	// topic is the copy. It still shares the blocks with base that have not changed.
 	topic, base *Topic

@@ -106,8 +106,8 @@ func (f *replicaFetcher) close() {
 // fetch sends the next Fetch request unless one is in flight. If all partitions are paused, it schedules the request
 // for when the first of them resumes.
 //
-// Differs from Kafka: a follower ends its current long poll when it must add or change a partition. Otherwise appends to
-// that partition could remain unacknowledged for up to replica.fetch.wait.max.ms.
+// Differs from Kafka: a follower ends its current long poll when it must add or change a partition. Otherwise appends
+// to that partition could remain unacknowledged for up to replica.fetch.wait.max.ms.
 func (f *replicaFetcher) fetch() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
