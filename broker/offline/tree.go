@@ -132,7 +132,11 @@ func topicsNode(im *metadata.Image) *Node {
 	for t := range im.Topics() {
 		partitions := dirNode("partitions")
 		for id, p := range t.Partitions() {
-			partitions.add(fieldsNode(strconv.Itoa(int(id)), p))
+			shown := *p
+			if len(shown.FormerISR) == 0 {
+				shown.FormerISR = nil // Apache Kafka lacks this field, so it is shown only if it has a value.
+			}
+			partitions.add(fieldsNode(strconv.Itoa(int(id)), &shown))
 		}
 		n.add(dirNode(t.Name, leaf("id", t.ID), partitions))
 	}

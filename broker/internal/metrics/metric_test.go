@@ -166,7 +166,8 @@ rest.
 - **Request phases.** Moldau has no request queue, so there is no RequestQueueTimeMs. The requests of a connection are
   handled in order as they are read. LocalTimeMs is the processing time on this broker. RemoteTimeMs is the time that
   the request waited in a purgatory, for the controller, for a coordinator and its log, or for group members.
-- **Fetches** are counted as FetchConsumer or FetchFollower. There is no combined Fetch series.
+- **Fetches** are counted as FetchConsumer or FetchFollower. There is no combined Fetch series. A follower whose
+  partitions are all idle waits for up to 90 seconds, which shows in the times of FetchFollower.
 - **ErrorsPerSec** counts every error code in a response, including NONE, as Kafka does. A produce or fetch response has
   one code per partition.
 - **Lag** is the number of records between the committed offset and the high watermark. Lag in seconds is the age of the

@@ -126,8 +126,8 @@ func (f *Fetch) entry(i int) *entry {
 	return f.session.byKey[f.partitions[i].Key]
 }
 
-// Refresh updates Partitions to the partitions that are currently not idle. It returns false if the session is closed or
-// a later request has superseded this fetch.
+// Refresh updates Partitions to the partitions that are currently not idle. It returns false if the session is closed
+// or a later request has superseded this fetch.
 func (f *Fetch) Refresh() bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
