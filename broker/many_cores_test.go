@@ -94,7 +94,8 @@ func startLeaderWithTwoFollowers(t *testing.T) *virtualNode {
 	quotas := admin.call(&kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
 		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "client-id"}},
 		Ops: []kmsg.AlterClientQuotasRequestEntryOp{
-			{Key: "producer_byte_rate", Value: 1e9}, {Key: "consumer_byte_rate", Value: 1e9},
+			{Key: "producer_byte_rate", Value: 1e9},
+			{Key: "consumer_byte_rate", Value: 1e9},
 			{Key: "request_percentage", Value: 1e3},
 		},
 	}}})

@@ -212,9 +212,9 @@ func (r *writeRecorder) trace(v reflect.Value) {
 
 func TestWriteRecorderSeesLocksAndFlags(t *testing.T) {
 	t.Parallel()
-	type counters struct{ reverted, unused atomic.Int64 }
+	type counters struct{ reverted, _ atomic.Int64 }
 	type state struct {
-		locked, unused     sync.Mutex
+		locked, _          sync.Mutex
 		read, write        sync.RWMutex
 		setAgain, onlyRead atomic.Bool
 		nested             atomic.Pointer[map[string]any]

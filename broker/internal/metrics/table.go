@@ -711,7 +711,9 @@ var metrics = [numMetrics]metric{
 	},
 	backgroundCPU: {"moldau_background_cpu_seconds_total", []string{"kind"}, counter, "CPU time of background work."},
 	backgroundPaused: {
-		"moldau_background_paused_seconds_total", []string{"kind"}, counter,
+		"moldau_background_paused_seconds_total",
+		[]string{"kind"},
+		counter,
 		"Time during which a kind of background work had used its share, and had to pause.",
 	},
 

@@ -161,7 +161,9 @@ func TestOnlyLastingPausesAtTheMinimumCountAsHeldBack(t *testing.T) {
 		duration time.Duration
 		want     bool
 	}{
-		{neverLate, recentTime, false}, {alwaysLate, time.Minute, false}, {alwaysLate, recentTime, true},
+		{neverLate, recentTime, false},
+		{alwaysLate, time.Minute, false},
+		{alwaysLate, recentTime, true},
 		{nil, recentTime, false},
 	} {
 		m.lateness = step.lateness

@@ -67,7 +67,7 @@ func (c *client) isClosed() bool {
 	synctest.Wait()
 	_ = c.conn.SetReadDeadline(time.Now())
 	_, err := c.conn.Read(make([]byte, 1))
-	timeout, ok := err.(interface{ Timeout() bool }) //nolint:errorlint // A pipe does not wrap its errors.
+	timeout, ok := err.(interface{ Timeout() bool })
 	return !ok || !timeout.Timeout()
 }
 
