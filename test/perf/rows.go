@@ -233,7 +233,8 @@ var targetRows = append([]row{
 	},
 	{
 		groupBackground, "background-sql-rate", "Beside a producer: throughput of 50 busy SQL queries relative to none",
-		"times", target{atLeast: 0.1},
+		"times",
+		target{atLeast: 0.1},
 	},
 	{
 		groupBackground, "background-iceberg-p99", "Beside an Iceberg backlog: produce p99 relative to none", "times",
@@ -242,7 +243,8 @@ var targetRows = append([]row{
 	{
 		groupBackground, "background-iceberg-rate",
 		"Beside a producer: throughput of an Iceberg backlog relative to none",
-		"times", target{atLeast: 0.1},
+		"times",
+		target{atLeast: 0.1},
 	},
 	{
 		groupBackground, "background-tier-p99", "Beside a consumer on S3: produce p99 relative to none", "times",
@@ -250,7 +252,8 @@ var targetRows = append([]row{
 	},
 	{
 		groupBackground, "background-tier-rate", "Beside a producer: throughput of a consumer on S3 relative to none",
-		"times", target{atLeast: 0.1},
+		"times",
+		target{atLeast: 0.1},
 	},
 	{
 		groupBackground, "background-drain-p99", "Beside a drain: produce p99 relative to none", "times",
@@ -258,7 +261,8 @@ var targetRows = append([]row{
 	},
 	{
 		groupBackground, "background-drain-rate", "Beside a producer: throughput of a drain relative to none",
-		"times", target{atLeast: 0.1},
+		"times",
+		target{atLeast: 0.1},
 	},
 	{
 		groupConnect, "connect-capture-cpu", "PostgreSQL change capture, against Debezium: worker CPU per event", "µs",
