@@ -3,6 +3,7 @@ package producestats
 import (
 	"fmt"
 	"math"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -82,6 +83,8 @@ func TestKnownAndUntrackedClientsCauseNoAllocation(t *testing.T) {
 }
 
 func TestBufferDoesNotChangeTheRates(t *testing.T) {
+	// The rates are exact only on one CPU. The next test covers the counts that another CPU delivers late.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var buffer Buffer
 	var direct, buffered Table
 	for tenth := range 1000 {
