@@ -45,8 +45,10 @@ func TestOnlyLeaksGrow(t *testing.T) {
 
 func TestSeriesThatEndsEarlyIsNotMeasured(t *testing.T) {
 	var s Series
-	s.Add(20*time.Minute, 1)
-	s.Add(50*time.Minute, -1)
+	for at := time.Duration(0); at < 50*time.Minute; at += time.Minute {
+		s.Add(at, 1)
+	}
+	s.Add(55*time.Minute, -1)
 	if trend := s.Trend(0, time.Hour, 0); trend.IsMeasured {
 		t.Errorf("got %#v", trend)
 	}
