@@ -99,6 +99,15 @@ func dropCaches() error {
 	return os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0)
 }
 
+// freeDisk returns the available bytes of the file system of dir, or 0 if they are unknown.
+func freeDisk(dir string) int64 {
+	var stat unix.Statfs_t
+	if unix.Statfs(dir, &stat) != nil {
+		return 0
+	}
+	return int64(stat.Bavail) * stat.Bsize
+}
+
 // prefaulted is the mapping that prefaultMemory creates. One page of each chunk stays resident.
 var prefaulted []byte
 

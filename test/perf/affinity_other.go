@@ -26,4 +26,6 @@ func prefaultMemory(int64) error { return errors.ErrUnsupported }
 
 func fileSystem(string) string { return "" }
 
+func freeDisk(string) int64 { return 0 }
+
 func memory() int64 { return 0 }

@@ -20,7 +20,7 @@ import (
 // maxFirstWarmUp limits the warm-up after a broker's start. The flag -shrink divides it.
 const maxFirstWarmUp = 2 * time.Minute
 
-// saturatedCores is the CPU usage above which a broker counts as overloaded by a workload with a fixed rate.
+// saturatedCores is the CPU usage above which a broker counts as the bottleneck.
 const saturatedCores = 0.9
 
 // measureWorkloads runs the selected workloads of the groups realistic and openmessaging on one pair of brokers.
@@ -101,15 +101,40 @@ func (s *suite) measureWorkload(ctx context.Context, pair []*broker, group strin
 		return err
 	}
 	for _, b := range pair {
-		cores, _ := s.results.values(name+"-cores", b.kind)
-		if w.load.Rate > 0 && median(cores) > saturatedCores {
-			s.noteAbout(name, b.kind+" saturated its core in "+name+", so its latency is that of an overload.")
-		}
+		runs[b].noteLimits()
 		if w.hasRetention {
 			err = errors.Join(err, b.whileRunning(func() error { return runs[b].checkRetention(ctx) }))
 		}
 	}
 	return err
+}
+
+// noteLimits adds a note for each way in which the turns were not the load that the workload describes.
+func (r *workloadRun) noteLimits() {
+	typical := func(suffix string) float64 {
+		values, _ := r.suite.results.values(r.topic+suffix, r.broker.kind)
+		return median(values)
+	}
+	note := func(format string, args ...any) {
+		r.suite.noteAbout(r.topic, fmt.Sprintf("in %s, %s %s.", r.topic, r.broker.kind, fmt.Sprintf(format, args...)))
+	}
+	switch cores := typical("-cores"); {
+	case r.load.Rate > 0 && cores > saturatedCores:
+		note("saturated its core, so its latency is that of an overload")
+	case r.load.Rate == 0 && cores < saturatedCores:
+		note("used only %.0f%% of its core, so the load generator limited its throughput", 100*cores)
+	}
+	if r.backlog == nil {
+		return
+	}
+	// A broker that serves less of the backlog would otherwise look better.
+	rate := typical("-backlog-rate")
+	if rate < 0.95*r.backlogRate/1e6 {
+		note("served the backlog at only %.0f of %.0f MB/s", rate, r.backlogRate/1e6)
+	}
+	if read := typical("-disk-read-mb") / (2 * r.suite.options.turn).Seconds(); r.isCold && read < rate/2 {
+		note("read only %.0f MB/s from the disk, so most of the backlog was cached", read)
+	}
 }
 
 // workloadRun is the state of a workload on one broker.

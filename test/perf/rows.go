@@ -462,11 +462,11 @@ var targetRows = append([]row{
 	{
 		groupGrowth, "growth-100-rack-write",
 		"100 brokers and a million replicas, a rack killed: time until 100 partitions have accepted records", "s",
-		target{atMost: scaleTimeout.Seconds()},
+		target{atMost: 120}, // A producer gives up after its delivery.timeout.ms.
 	},
 	{
 		groupClients, "clients-join", "10,000 groups with 50,000 connections: time until all are stable", "s",
-		target{atMost: stableTimeout.Seconds()},
+		target{atMost: 60},
 	},
 }, workloadRows()...)
 

@@ -21,9 +21,10 @@ const (
 	referencePartitions = 20_000
 	// replicasPerBroker is the same at each size of the group scale-growth.
 	replicasPerBroker = 10_000
-	// A large cluster is left alone for scaleSettle, and its idle CPU time is then measured for scaleSample.
+	// scaleSettle is how long a large cluster is left alone before its idle CPU time is measured.
 	scaleSettle = 10 * time.Second
-	scaleSample = 30 * time.Second
+	// diskPerReplica is the disk space in bytes that a cluster of the group scale-growth needs for each replica.
+	diskPerReplica = 40 << 10
 )
 
 // scaleOptions holds the flags of the groups that run large clusters.
@@ -31,6 +32,7 @@ type scaleOptions struct {
 	baseline string
 	brokers  []int
 	groups   int
+	idle     time.Duration
 	// clients is set in the child processes of the group scale-clients.
 	clients string
 }
@@ -40,7 +42,7 @@ func (o *scaleOptions) addFlags(flags *flag.FlagSet) {
 		"the older `binary` with which the group scale compares; empty for none")
 	o.brokers = []int{3, 10, 30, 100}
 	flags.Func("scale-brokers", "comma-separated `sizes` of the clusters of the group scale-growth "+
-		"(default 3,10,30,100); 100 brokers need 20 GiB of memory and 15 GB of disk", func(text string) error {
+		"(default 3,10,30,100); 100 brokers need 20 GiB of memory and 40 GB of disk", func(text string) error {
 		o.brokers = nil
 		for field := range strings.SplitSeq(text, ",") {
 			n, err := strconv.Atoi(field)
@@ -51,6 +53,8 @@ func (o *scaleOptions) addFlags(flags *flag.FlagSet) {
 		}
 		return nil
 	})
+	flags.DurationVar(&o.idle, "scale-idle", 2*time.Minute, "how long to measure the CPU time of an idle cluster; "+
+		"the default includes one of Go's periodic garbage collections, and every idle fetch")
 	flags.IntVar(&o.groups, "scale-groups", 10_000,
 		"number of groups of five members in the group scale-clients; the table's labels assume the default")
 	flags.StringVar(&o.clients, "scale-clients-of", "",
@@ -66,8 +70,9 @@ var scaleCosts = []scaleCost{
 	{"empty-cpu", "Idle CPU without topics", "% of a core"},
 	{"empty-memory", "Private memory without topics", "MiB"},
 	{"create", "Create the partitions", "s"},
+	{"busy-memory", "Private memory directly afterwards", "MiB"},
 	{"idle-cpu", "Idle CPU", "% of a core"},
-	{"idle-memory", "Private memory", "MiB"},
+	{"idle-memory", "Private memory when idle", "MiB"},
 	{"metrics", "Scrape the metrics of a broker", "s"},
 	{"health", "moldau cluster health", "s"},
 	{"doctor", "moldau doctor", "s"},
@@ -119,6 +124,10 @@ func (s *suite) measureGrowth(ctx context.Context) error {
 	for _, brokers := range s.options.scale.brokers {
 		partitions := (brokers*replicasPerBroker + 2) / 3
 		s.logf("scale-growth: %d brokers", brokers)
+		if free, needed := freeDisk(s.installation.dir), int64(brokers*replicasPerBroker*diskPerReplica); free < needed {
+			return fmt.Errorf("%d brokers need %d GB of disk, but only %d GB are free: change -dir or -scale-brokers",
+				brokers, needed/1e9, free/1e9)
+		}
 		err := s.measureLargeCluster(ctx, s.options.moldau, brokers, partitions, true, func(cost string, v float64) {
 			s.record(measurement{Metric: growthMetric(brokers, cost), Broker: moldau, Value: v})
 		})
@@ -137,23 +146,33 @@ func (s *suite) measureLargeCluster(
 	ctx context.Context, binary string, brokers, partitions int, outage bool, report reporter,
 ) (err error) {
 	s.dropCachesFor(groupScale)
-	c, err := s.installation.newLargeCluster(ctx, binary, brokers, nodeMemoryLimit(brokers))
+	c, err := s.installation.newLargeCluster(ctx, binary, brokers, brokerMemoryLimit(brokers))
 	if err != nil {
 		return err
 	}
-	// The directories remain until the end of the run, because deleting them would slow down the next cluster.
-	defer func() { err = errors.Join(err, killAll(c.nodes())) }()
+	defer func() { err = errors.Join(err, killAll(c.nodes()), remove(c.nodes())) }()
 	kill := func(nodes []*broker) step { return func(context.Context) error { return killAll(nodes) } }
+	// The failure of a tool fails the benchmark, but only after the remaining steps.
+	var toolErr error
+	defer func() { err = errors.Join(err, toolErr) }()
+	tool := func(cost string, run step) step {
+		return func(ctx context.Context) error {
+			toolErr = errors.Join(toolErr, report.timed(cost, run)(ctx))
+			return nil
+		}
+	}
+	idle := s.options.scale.idle
 	steps := []step{
 		report.timed("form", c.start),
-		c.measureIdle("empty", report),
+		c.measureIdle("empty", idle/6, report), // The heaps are small, and there are no fetches.
 		report.timed("create", c.createTopics((partitions+scalePartitions-1)/scalePartitions), c.awaitHealthy),
 		c.write,
-		c.measureIdle("idle", report),
-		report.timed("metrics", c.get("/metrics")),
-		report.timed("health", c.command("cluster", "health")),
-		report.timed("doctor", c.doctor()),
-		report.timed("console", c.get("/api/v1/overview")),
+		c.measureMemory("busy", report),
+		c.measureIdle("idle", idle, report),
+		tool("metrics", c.get("/metrics")),
+		tool("health", c.command("cluster", "health")),
+		tool("doctor", c.doctor()),
+		tool("console", c.get("/api/v1/overview")),
 		report.timed("rack", kill(c.rack()), report.timed("rack-write", c.write), c.start),
 		c.checkRecords,
 	}
@@ -194,32 +213,48 @@ func runSteps(ctx context.Context, steps ...step) error {
 	return nil
 }
 
-// nodeMemoryLimit returns the share of the machine's memory for each node, or 0 if it is too large to matter. The nodes
-// do not know that they share a machine, and would together let their heaps grow beyond it.
-func nodeMemoryLimit(brokers int) int64 {
-	const ample = 256 << 20
-	if share := memory() * 3 / 4 / int64(numControllers+brokers); share < ample {
-		return share
+// brokerMemoryLimit returns the share of the machine's memory for each broker, or 0 if it is too large to matter. The
+// brokers do not know that they share a machine, and would together let their heaps grow beyond it.
+func brokerMemoryLimit(brokers int) int64 {
+	const (
+		ample       = 256 << 20
+		controllers = 2 << 30
+		// Go counts a node's heap ballast, which uses no physical memory.
+		ballast = 32 << 20
+	)
+	if share := (memory()*3/4 - controllers) / int64(brokers); share < ample {
+		return share + ballast
 	}
 	return 0
 }
 
-// measureIdle returns a step that reports the CPU usage and the private memory of all nodes, under names with the given
-// prefix.
-func (c *largeCluster) measureIdle(prefix string, report reporter) step {
+// measureIdle returns a step that reports the CPU usage of all nodes during the given time, and their private memory
+// afterwards, under names with the given prefix.
+func (c *largeCluster) measureIdle(prefix string, duration time.Duration, report reporter) step {
 	return func(ctx context.Context) error {
 		if err := pause.For(ctx, scaleSettle); err != nil {
 			return err
 		}
-		before, _, err := c.usage()
+		before, err := c.usage()
 		began := time.Now()
-		if err = errors.Join(err, pause.For(ctx, scaleSample)); err != nil {
+		if err = errors.Join(err, pause.For(ctx, duration)); err != nil {
 			return err
 		}
-		after, private, err := c.usage()
+		after, err := c.usage()
 		if err == nil {
-			report(prefix+"-cpu", 100*(after-before)/time.Since(began).Seconds())
-			report(prefix+"-memory", float64(private)/(1<<20))
+			report(prefix+"-cpu", 100*(after.CPUSeconds-before.CPUSeconds)/time.Since(began).Seconds())
+			report(prefix+"-memory", after.Private)
+		}
+		return err
+	}
+}
+
+// measureMemory returns a step that reports the private memory of all nodes.
+func (c *largeCluster) measureMemory(prefix string, report reporter) step {
+	return func(context.Context) error {
+		used, err := c.usage()
+		if err == nil {
+			report(prefix+"-memory", used.Private)
 		}
 		return err
 	}

@@ -74,7 +74,7 @@ func (s *suite) measureManyClients(ctx context.Context) (err error) {
 		c.start,
 		c.command("topics", "create", clientsTopic, "-p", fmt.Sprint(membersEach), "-r", "3"),
 		report.timed("join", join),
-		c.measureIdle("idle", report),
+		c.measureIdle("idle", s.options.scale.idle, report),
 		report.timed("list", c.command("groups", "list")),
 		report.timed("metrics", c.get("/metrics")),
 		report.timed("doctor", c.doctor()),

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client/loadgen"
+	"moldau.dev/moldau/test/harness/growth"
 	process "moldau.dev/moldau/test/harness/moldau"
 )
 
@@ -37,7 +37,8 @@ const (
 
 // largeCluster is a cluster of Moldau processes on this machine.
 type largeCluster struct {
-	binary               string
+	// cli is the binary that runs the commands. It is the same for all clusters, so that they get the same requests.
+	cli                  string
 	controllers, brokers []*broker
 	// httpAddr is the HTTP listener of the last broker, which is not in the rack that fails.
 	httpAddr string
@@ -45,7 +46,7 @@ type largeCluster struct {
 	written int64
 }
 
-// newLargeCluster creates the nodes but does not start them. A node gets memoryLimit as $GOMEMLIMIT unless it is 0.
+// newLargeCluster creates the nodes but does not start them. A broker gets memoryLimit as $GOMEMLIMIT unless it is 0.
 func (i *installation) newLargeCluster(
 	ctx context.Context, binary string, brokers int, memoryLimit int64,
 ) (*largeCluster, error) {
@@ -53,7 +54,7 @@ func (i *installation) newLargeCluster(
 	if err != nil {
 		return nil, err
 	}
-	c := &largeCluster{binary: binary, httpAddr: addrs[numControllers+brokers]}
+	c := &largeCluster{cli: i.moldau, httpAddr: addrs[numControllers+brokers]}
 	for n, addr := range addrs[:numControllers+brokers] {
 		properties := map[string]string{
 			"node.id":                          fmt.Sprint(n + 1),
@@ -62,6 +63,8 @@ func (i *installation) newLargeCluster(
 			"listeners":                        "PLAINTEXT://" + addr,
 			"broker.rack":                      fmt.Sprint((numControllers + brokers - n) % numRacks),
 			"offsets.topic.replication.factor": "3",
+			// Every node has a copy of the metadata log. With the default, all of them together would fill the disk.
+			"metadata.log.segment.bytes": fmt.Sprint(16 << 20),
 		}
 		nodes := &c.brokers
 		switch {
@@ -82,7 +85,7 @@ func (i *installation) newLargeCluster(
 		b.command = func() *exec.Cmd {
 			cmd := command()
 			cmd.Path = binary
-			if memoryLimit > 0 {
+			if memoryLimit > 0 && n >= numControllers {
 				cmd.Env = append(cmd.Env, fmt.Sprint("GOMEMLIMIT=", memoryLimit))
 			}
 			return cmd
@@ -112,10 +115,10 @@ func (c *largeCluster) seeds() (addrs []string) {
 	return addrs
 }
 
-// command returns a step that runs a command of the cluster's binary against the cluster.
+// command returns a step that runs a command against the cluster.
 func (c *largeCluster) command(args ...string) step {
 	return func(ctx context.Context) error {
-		cmd := exec.CommandContext(ctx, c.binary, append(args, "-b", strings.Join(c.seeds(), ","))...)
+		cmd := exec.CommandContext(ctx, c.cli, append(args, "-b", strings.Join(c.seeds(), ","))...)
 		if output, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("moldau %s: %w\n%s", strings.Join(args, " "), err, output[max(len(output)-2000, 0):])
 		}
@@ -240,25 +243,16 @@ func (c *largeCluster) checkRecords(ctx context.Context) error {
 	}
 }
 
-// usage returns the CPU time in seconds and the private memory in bytes of all nodes together.
-func (c *largeCluster) usage() (cpu float64, private int64, err error) {
+// usage returns the CPU time and the private memory of all nodes together.
+func (c *largeCluster) usage() (total growth.Process, _ error) {
 	for _, b := range c.nodes() {
-		p, err := loadgen.ReadProcess(b.pid())
-		if err != nil {
-			return 0, 0, err
+		p := growth.MeasureProcess(b.pid())
+		if p.CPUSeconds < 0 || p.Private < 0 {
+			return total, fmt.Errorf("a node has exited\n%s", b.logTail())
 		}
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.pid()))
-		if err != nil {
-			return 0, 0, err
-		}
-		var kib int64
-		_, line, _ := strings.Cut(string(status), "RssAnon:")
-		if _, err := fmt.Sscan(line, &kib); err != nil {
-			return 0, 0, fmt.Errorf("read RssAnon of process %d: %w", b.pid(), err)
-		}
-		cpu, private = cpu+p.CPUSeconds, private+kib<<10
+		total.CPUSeconds, total.Private = total.CPUSeconds+p.CPUSeconds, total.Private+p.Private
 	}
-	return cpu, private, nil
+	return total, nil
 }
 
 // get returns a step that downloads a page from the HTTP listener of a broker.

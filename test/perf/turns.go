@@ -42,8 +42,8 @@ func (s *suite) newRival(ctx context.Context, kind string, properties map[string
 // are close in time are comparable. The tables therefore compute a ratio for each turn (see pairedRatio).
 //
 // All rivals must be suspended, and they are suspended again afterwards. A rival runs only during its own turn, so its
-// compiler, garbage collector and timers cannot slow down another. Its background work is postponed and not lost.
-// Before the first turn, each rival warms up with the same load.
+// compiler, garbage collector and timers cannot slow down another. Timers that expire in the meantime run in turnWarmup,
+// which is not measured. Before the first turn, each rival warms up with the same load.
 func (s *suite) takeTurns(ctx context.Context, name string, rivals []*broker, turns int, run turnFunc) error {
 	s.logf("%s: %d turns", name, turns)
 	for _, b := range rivals {
@@ -65,7 +65,9 @@ func (s *suite) takeTurns(ctx context.Context, name string, rivals []*broker, tu
 			for _, metric := range slices.Sorted(maps.Keys(values)) {
 				m := measurement{Metric: metric, Broker: b.kind, Round: turn, Value: values[metric], Paired: true}
 				if math.IsInf(m.Value, 0) || math.IsNaN(m.Value) {
-					m.Value = 0 // The machine stalled for the whole turn. The function pairedRatio skips such a pair.
+					m.Value = 0 // The function pairedRatio skips such a pair.
+					s.noteAbout(name, fmt.Sprintf("%s has no value of %s in turn %d, so the ratio omits that turn.",
+						b.kind, metric, turn))
 				}
 				measured = append(measured, m)
 			}
