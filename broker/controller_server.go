@@ -113,7 +113,7 @@ func (c *controllerServer) openQuorum() (err error) {
 		SegmentAge:         b.MetadataLogSegment,
 		RetentionBytes:     b.MetadataMaxRetentionBytes,
 		Retention:          b.MetadataMaxRetention,
-		SnapshotBytes:      b.MetadataLogMaxRecordBytesBetweenSnapshots,
+		SnapshotBytes:      s.metadataSnapshotBytes(),
 		SnapshotInterval:   b.MetadataLogMaxSnapshotInterval,
 		CheckpointInterval: b.LogFlushOffsetCheckpointInterval,
 		MaxIdleInterval:    b.MetadataMaxIdleInterval,

@@ -58,8 +58,16 @@ func (s *sharedServer) observerOptions() observer.Options {
 		SegmentAge:         b.MetadataLogSegment,
 		RetentionBytes:     b.MetadataMaxRetentionBytes,
 		Retention:          b.MetadataMaxRetention,
-		SnapshotBytes:      b.MetadataLogMaxRecordBytesBetweenSnapshots,
+		SnapshotBytes:      s.metadataSnapshotBytes(),
 		SnapshotInterval:   b.MetadataLogMaxSnapshotInterval,
 		CheckpointInterval: b.LogFlushOffsetCheckpointInterval,
 	}
+}
+
+// metadataSnapshotBytes returns metadata.log.max.record.bytes.between.snapshots, or 0 if it is not set explicitly.
+func (s *sharedServer) metadataSnapshotBytes() int64 {
+	if s.static.Origin("metadata.log.max.record.bytes.between.snapshots") == "" {
+		return 0
+	}
+	return s.static.Broker.MetadataLogMaxRecordBytesBetweenSnapshots
 }

@@ -29,3 +29,23 @@ func Records(b record.Batch) iter.Seq2[Record, error] {
 		}
 	}
 }
+
+// ReplayBatch replays the records of a batch, which must not be a control batch. It allocates less than calling Replay
+// for each result of Records. It returns an error if a record cannot be decoded or replayed.
+func (d *Delta) ReplayBatch(b record.Batch) error {
+	// Replay keeps no reference to a PartitionChangeRecord, so one value serves the whole batch.
+	c := &codec{reusedChange: new(PartitionChangeRecord)}
+	for r, err := range b.Records(maxBatchBytes) {
+		var decoded Record
+		if err == nil {
+			decoded, err = c.decode(r.Value)
+		}
+		if err == nil {
+			err = d.Replay(decoded)
+		}
+		if err != nil {
+			return fmt.Errorf("record at offset %d: %w", b.Offset(&r), err)
+		}
+	}
+	return nil
+}

@@ -9,6 +9,8 @@ import (
 type codec struct {
 	flex.Codec
 	version int16
+	// reusedChange, if not nil, is overwritten by each PartitionChangeRecord that is decoded.
+	reusedChange *PartitionChangeRecord
 }
 
 func (c *codec) node(v *kafka.NodeID) { c.Int32((*int32)(v)) }

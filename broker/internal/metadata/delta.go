@@ -70,7 +70,7 @@ func (c *changes) addPartitions(topicID kafka.UUID, ids ...int32) {
 		// Remove the duplicates before the list grows, so that its size depends on the partitions, not on the records.
 		slices.Sort(list)
 		list = slices.Compact(list)
-		list = slices.Grow(list, len(list)+len(ids))
+		list = slices.Grow(list, max(len(list)+len(ids), 2*blockSize))
 	}
 	c.topics[topicID] = append(list, ids...)
 }

@@ -73,8 +73,10 @@ func AppendRecord(dst []byte, r Record) []byte {
 
 // Decode decodes one record and keeps no reference to b. It returns an error for malformed input, and for record types
 // or versions that are newer than it supports.
-func Decode(b []byte) (Record, error) {
-	c := &codec{Codec: flex.Decoder(b)}
+func Decode(b []byte) (Record, error) { return new(codec).decode(b) }
+
+func (c *codec) decode(b []byte) (Record, error) {
+	c.Codec = flex.Decoder(b)
 	var frame, key, version uint32
 	c.Uvarint(&frame)
 	c.Uvarint(&key)
@@ -86,7 +88,7 @@ func Decode(b []byte) (Record, error) {
 		return nil, fmt.Errorf("metadata record frame version %d is unknown; this software knows version %d",
 			frame, frameVersion)
 	}
-	r, newest := newRecord(key, version)
+	r, newest := c.newRecord(key, version)
 	switch {
 	case r == nil:
 		return nil, fmt.Errorf("metadata record key %d is unknown to this software", key)
@@ -130,7 +132,7 @@ func DecodeAll(b []byte) (records []Record, err error) {
 
 // newRecord returns an empty record for an API key, with defaults for the fields that the version may omit. It also
 // returns the newest supported version. For an unknown key, it returns nil.
-func newRecord(key, version uint32) (r Record, newest uint32) {
+func (c *codec) newRecord(key, version uint32) (r Record, newest uint32) {
 	v := int16(min(version, 1<<15-1))
 	switch int16(min(key, 1<<15-1)) {
 	case KeyRegisterBroker:
@@ -144,7 +146,12 @@ func newRecord(key, version uint32) (r Record, newest uint32) {
 	case KeyConfig:
 		return &ConfigRecord{}, 0
 	case KeyPartitionChange:
-		return NewPartitionChange(v, 0, kafka.UUID{}), 2
+		change := c.reusedChange
+		if change == nil {
+			change = new(PartitionChangeRecord)
+		}
+		*change = *NewPartitionChange(v, 0, kafka.UUID{})
+		return change, 2
 	case KeyFenceBroker:
 		return &FenceBrokerRecord{}, 0
 	case KeyUnfenceBroker:

@@ -231,7 +231,7 @@ func TestEveryRecordTypeHasGoldenBytes(t *testing.T) {
 		seen[r.Key()] = true
 	}
 	for key := range int16(64) {
-		if r, newest := newRecord(uint32(key), 0); r != nil && !seen[key] {
+		if r, newest := new(codec).newRecord(uint32(key), 0); r != nil && !seen[key] {
 			t.Errorf("%T has no golden record", r)
 		} else if r != nil && newest > 4 {
 			t.Errorf("%T: newest version %d", r, newest)

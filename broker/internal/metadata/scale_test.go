@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 const (
@@ -148,6 +150,27 @@ func TestBlocksMatchSeparatePartitions(t *testing.T) {
 	}
 }
 
+func batchOf(values ...[]byte) record.Batch {
+	b := record.NewBuilder(record.NewOptions(0))
+	for _, value := range values {
+		b.Append(1, nil, value)
+	}
+	return b.Build()
+}
+
+// ReplayBatch reuses one PartitionChangeRecord, whose fields must not carry over to the next record.
+func TestReplayBatchMatchesReplay(t *testing.T) {
+	image := largeImage(t, 1)
+	first, second := NewPartitionChange(2, 0, scaleTopicID(0)), NewPartitionChange(2, 1, scaleTopicID(0))
+	first.Leader, first.ISR, first.Directories = 1, []kafka.NodeID{1}, []kafka.UUID{{4}, {5}, {6}}
+	second.ELR = []kafka.NodeID{2}
+	got, want := NewDelta(image), NewDelta(image)
+	err := errors.Join(got.ReplayBatch(batchOf(Encode(first), Encode(second))), want.Replay(first), want.Replay(second))
+	if err != nil || !got.Apply(1, 0).Equal(want.Apply(1, 0)) {
+		t.Errorf("the images differ, error: %v", err)
+	}
+}
+
 // BenchmarkReplayRackFailure decodes and replays the records that remove a third of the brokers from all ISRs.
 func BenchmarkReplayRackFailure(b *testing.B) {
 	const topics = 1000
@@ -164,19 +187,17 @@ func BenchmarkReplayRackFailure(b *testing.B) {
 			}
 		}
 	}
+	var batches []record.Batch
+	for values := range slices.Chunk(records, 10_000) {
+		batches = append(batches, batchOf(values...))
+	}
 	b.ReportAllocs()
 	for b.Loop() {
 		next := image
-		for batch := range slices.Chunk(records, 10_000) {
+		for _, batch := range batches {
 			d := NewDelta(next)
-			for _, value := range batch {
-				r, err := Decode(value)
-				if err == nil {
-					err = d.Replay(r)
-				}
-				if err != nil {
-					b.Fatal(err)
-				}
+			if err := d.ReplayBatch(batch); err != nil {
+				b.Fatal(err)
 			}
 			next = d.Apply(0, 0)
 			d.Topics()

@@ -396,8 +396,10 @@ func fromWireMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 }
 
 // FetchSnapshot implements quorum.Transport with Kafka's FetchSnapshot API.
-func (c *RaftChannel) FetchSnapshot(ctx context.Context, from quorum.Voter, id snapshot.ID, w io.Writer) error {
-	for position := int64(0); ; {
+func (c *RaftChannel) FetchSnapshot(
+	ctx context.Context, from quorum.Voter, id snapshot.ID, position int64, w io.Writer,
+) error {
+	for {
 		partition := kmsg.NewFetchSnapshotRequestTopicPartition()
 		// Request the snapshot without a leader epoch, because a controller that is joining the quorum knows none yet.
 		partition.CurrentLeaderEpoch = int32(kafka.NoLeaderEpoch)

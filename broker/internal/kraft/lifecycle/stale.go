@@ -1,6 +1,13 @@
 package lifecycle
 
-import "time"
+import (
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/internal/base/vfs"
+)
 
 // HasStaleMetadata reports whether this broker has been unable to apply new metadata for a whole session timeout. Such
 // a broker would never learn of partitions that are assigned to it, so it requests to be fenced. It cannot see the
@@ -25,7 +32,13 @@ func (l *Lifecycle) checkMetadata() {
 	case time.Since(l.stalledSince) >= l.o.SessionTimeout && !l.stale.Swap(true):
 		l.o.Logger.Error(
 			"The broker cannot apply new metadata, and hands its partitions and clients to other brokers until it can",
-			"err", err,
-			"hint", "if the disk of the metadata log is full, enlarge it or free space on it; no restart is needed")
+			"err", err, "hint", stallHint(err))
 	}
+}
+
+func stallHint(err error) string {
+	if errors.Is(err, kerr.KafkaStorageError) || vfs.Classify(err) == vfs.Full {
+		return "enlarge the disk of the metadata log or free space on it; no restart is needed"
+	}
+	return "check the active controller and the network between it and this broker; no restart is needed"
 }

@@ -55,13 +55,8 @@ func (l *Loader) Commit(batches []record.Batch) error {
 		if b.IsControl() {
 			continue
 		}
-		for r, err := range metadata.Records(b) {
-			if err == nil {
-				err = delta.Replay(r)
-			}
-			if err != nil {
-				return fmt.Errorf("apply the committed batch at offset %d: %w", b.BaseOffset(), err)
-			}
+		if err := delta.ReplayBatch(b); err != nil {
+			return fmt.Errorf("apply the committed batch at offset %d: %w", b.BaseOffset(), err)
 		}
 	}
 	last := batches[len(batches)-1]

@@ -39,6 +39,8 @@ type Options struct {
 	// Partitions returns the number of partitions in the cluster, which determines how much disk space the log
 	// preallocates. It may be nil.
 	Partitions func() int
+	// IsObserver is set on a node that is not a controller. Its preallocated space has an upper limit.
+	IsObserver bool
 }
 
 // Log is the metadata log on disk. Reads and DeleteBefore are safe for concurrent use. All other methods must be called

@@ -19,13 +19,16 @@ import (
 const (
 	// deletionBytes is the disk space that is reserved for topic deletions. It is enough for several hundred requests.
 	deletionBytes = 64 << 10
-	// The disk space that is preallocated for leader, ISR and registration changes (PriorityUpkeep) grows with the
-	// number of partitions, up to maxUpkeepBytes. A restart of all brokers changes the leader and the ISR of each
-	// partition a few times.
-	minUpkeepBytes          = 192 << 10
-	upkeepBytesPerPartition = 2 << 10
-	maxUpkeepBytes          = 256 << 20
-	growthBytes             = 512 << 10
+	// outageBytesPerPartition is the size of the records that a crash and restart of all brokers causes. That changes
+	// each partition six to nine times, and a record takes 50 to 60 bytes. The loss and return of a rack costs about a
+	// third as much.
+	outageBytesPerPartition = 512
+	// The share of PriorityUpkeep is minUpkeepBytes plus the records of upkeepOutages outages, but at most
+	// largeUpkeepBytes. See upkeepBytes for the exception.
+	minUpkeepBytes   = 192 << 10
+	upkeepOutages    = 4
+	largeUpkeepBytes = 60 << 20
+	growthBytes      = 512 << 10
 	// idleBytes is the amount of preallocated disk space that NoOp records may use. The preallocated space also grows
 	// in increments of this size.
 	idleBytes = 512 << 10
@@ -92,16 +95,30 @@ func (l *Log) MinPriority() Priority {
 
 // reservedAbove returns how many bytes of the preallocated disk space are kept for records with a priority above p.
 func (l *Log) reservedAbove(p Priority) int64 {
-	upkeepBytes := int64(minUpkeepBytes)
-	if l.o.Partitions != nil {
-		upkeepBytes = min(upkeepBytes+int64(l.o.Partitions())*upkeepBytesPerPartition, maxUpkeepBytes)
-	}
+	upkeepBytes := l.upkeepBytes()
 	return [...]int64{
 		PriorityIdle:     deletionBytes + upkeepBytes + growthBytes,
 		PriorityGrowth:   deletionBytes + upkeepBytes,
 		PriorityUpkeep:   deletionBytes,
 		PriorityCritical: 0,
 	}[p]
+}
+
+// upkeepBytes returns the share of the reserve for leader, ISR and registration changes.
+//
+// An observer must store every record that the voters accept, so both have the same share until one outage costs more
+// than largeUpkeepBytes. Beyond that, only a voter's share grows. If the voters run out of space, no partition can get
+// a new leader. If an observer does, only that broker stops serving, and a large cluster has many of them.
+func (l *Log) upkeepBytes() int64 {
+	var outage int64
+	if l.o.Partitions != nil {
+		outage = int64(l.o.Partitions()) * outageBytesPerPartition
+	}
+	limit := int64(largeUpkeepBytes)
+	if !l.o.IsObserver {
+		limit = max(limit, outage)
+	}
+	return minUpkeepBytes + min(upkeepOutages*outage, limit)
 }
 
 // extendReserve tries to preallocate enough disk space for a write of n bytes plus the full reserve. It returns how

@@ -69,3 +69,26 @@ func TestReleasingReserveDoesNotRecreateDeletedSegment(t *testing.T) {
 		t.Errorf("the deleted segment %s exists: %t, error: %v", rolled, exists, err)
 	}
 }
+
+func TestReserveCoversAnOutageAndIsLimitedOnObservers(t *testing.T) {
+	reserveOf := func(partitions int, isObserver bool) int64 {
+		l := &Log{o: Options{Partitions: func() int { return partitions }, IsObserver: isObserver}}
+		return l.reservedAbove(PriorityIdle) + idleBytes
+	}
+	for _, partitions := range []int{0, 1000, 120_000} {
+		if voter, observer := reserveOf(partitions, false), reserveOf(partitions, true); observer < voter {
+			t.Errorf("%d partitions: an observer has %d bytes, but the voters accept %d", partitions, observer, voter)
+		}
+	}
+	const partitions, recordBytes = 333_400, 55
+	voter, observer := reserveOf(partitions, false), reserveOf(partitions, true)
+	if voter < 9*recordBytes*partitions {
+		t.Errorf("a voter's %d bytes do not cover a full outage", voter)
+	}
+	if observer < 3.5*recordBytes*partitions {
+		t.Errorf("an observer's %d bytes do not cover the loss and return of a rack", observer)
+	}
+	if total := 3*voter + 100*observer; total > 7e9 {
+		t.Errorf("3 controllers and 100 brokers reserve %d bytes, want at most 7 GB", total)
+	}
+}

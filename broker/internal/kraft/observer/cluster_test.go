@@ -55,9 +55,11 @@ type testCluster struct {
 	hint          leaderHint
 	hintOverrides map[kafka.NodeID]leaderHint
 	// maxBytes, if not 0, truncates the records of each response to this size.
-	maxBytes  int
-	requested []receivedFetch
-	servers   map[kafka.NodeID]func()
+	maxBytes int
+	// dropsChunk, if not nil, reports whether the response to a FetchSnapshot request for position is lost.
+	dropsChunk func(position int64) bool
+	requested  []receivedFetch
+	servers    map[kafka.NodeID]func()
 }
 
 type receivedFetch struct {
@@ -275,6 +277,9 @@ func (c *testCluster) serve(ctx context.Context, id kafka.NodeID, conn net.Conn)
 	case *kmsg.FetchRequest:
 		resp = c.fetch(ctx, id, req)
 	case *kmsg.FetchSnapshotRequest:
+		if c.dropsChunk != nil && c.dropsChunk(req.Topics[0].Partitions[0].Position) {
+			return nil
+		}
 		resp = c.fetchSnapshot(req)
 	default:
 		return fmt.Errorf("unexpected %T", req)

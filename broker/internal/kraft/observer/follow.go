@@ -24,6 +24,10 @@ const (
 	// interval between further warnings.
 	noLeaderWarnAfter = 3 * time.Second
 	noLeaderWarnEvery = time.Minute
+	// downloadPatience is how long the download of a snapshot may keep being interrupted before the observer counts as
+	// stalled. A stalled broker is fenced, which adds load to a controller that is probably overloaded already. The
+	// limit is still needed, because the broker's heartbeats may succeed while its metadata gets ever older.
+	downloadPatience = 2 * time.Minute
 )
 
 // fetchResult is the outcome of a Fetch request.
@@ -180,8 +184,13 @@ func (x *Observer) handleApplyError(ctx context.Context, from kafka.NodeID, err 
 		x.o.Logger.Warn("Following the metadata log failed, trying again",
 			"from", int32(from), "offset", int64(x.log.LogEndOffset()), "err", err)
 		x.discovery.delayNext(time.Now(), from, retryDelay(x.applyFailures))
+		if x.applyFailures == 0 {
+			x.failingSince = time.Now()
+		}
 		x.applyFailures++
-		x.gauges.stalled.Store(new(err))
+		if !errors.Is(err, snapshot.ErrInterrupted) || time.Since(x.failingSince) >= downloadPatience {
+			x.gauges.stalled.Store(new(err))
+		}
 	}
 	return nil
 }

@@ -19,15 +19,14 @@ func (x *Observer) install(ctx context.Context, from kafka.NodeID, id snapshot.I
 	if id.Offset < x.applied.Offset {
 		return x.lostMetadataError(id.Offset)
 	}
-	s, err := x.Snapshots.Receive(ctx, id, func(ctx context.Context, w io.Writer) error {
-		return x.fetchSnapshot(ctx, from, id, w)
+	s, err := x.Snapshots.Receive(id, from, func(position int64, w io.Writer) error {
+		return x.fetchSnapshot(ctx, from, id, position, w)
 	})
+	if errors.Is(err, snapshot.ErrUnusableRecord) {
+		return fatalf("%w. If the controllers have a newer version, upgrade this broker", err)
+	}
 	if err != nil {
 		return err
-	}
-	image, err := s.Image()
-	if err != nil {
-		return fatalf("%w. If the controllers have a newer version, upgrade this broker", err)
 	}
 	err = x.Snapshots.Install(s.Header, func(id snapshot.ID) error { return x.log.TruncateFullyAndStartAt(id.Offset) })
 	if err != nil {
@@ -37,13 +36,15 @@ func (x *Observer) install(ctx context.Context, from kafka.NodeID, id snapshot.I
 	x.applied = s.Header
 	x.gauges.kraftVersion.Store(int32(s.KRaftVersion))
 	x.controllers.learnVoters(s.Header)
-	x.Metadata.Load(image)
+	x.Metadata.Load(s.Image)
 	return nil
 }
 
-// fetchSnapshot copies a snapshot file from the leader in chunks.
-func (x *Observer) fetchSnapshot(ctx context.Context, from kafka.NodeID, id snapshot.ID, w io.Writer) error {
-	for position, size := int64(0), int64(1); position < size; {
+// fetchSnapshot copies a snapshot file from the leader in chunks, starting at position.
+func (x *Observer) fetchSnapshot(
+	ctx context.Context, from kafka.NodeID, id snapshot.ID, position int64, w io.Writer,
+) error {
+	for size := position + 1; position < size; {
 		p, err := x.fetchChunk(ctx, from, id, position)
 		if err != nil {
 			return fmt.Errorf("fetch snapshot %s: %w", id.Name(), err)

@@ -44,7 +44,9 @@ type Observer struct {
 	fetches sync.WaitGroup
 	// applyFailures counts the consecutive responses from the leader that could not be applied.
 	applyFailures int
-	leaderLoss    leaderLoss
+	// failingSince is the time of the first of these failures.
+	failingSince time.Time
+	leaderLoss   leaderLoss
 	// stateDirty indicates that the leader or its epoch has not been written to disk yet.
 	stateDirty bool
 }
@@ -93,9 +95,10 @@ func (x *Observer) open() (err error) {
 		SegmentAge:   x.o.SegmentAge,
 		Logger:       x.o.Logger,
 		Now:          time.Now,
+		IsObserver:   true,
 	}
 	options.Partitions = func() int { return x.Metadata.Image().NumPartitions() }
-	snapshots, newest, image, err := snapshot.Open(snapshot.Options{
+	snapshots, newest, err := snapshot.Open(snapshot.Options{
 		FS:             x.o.FS,
 		Dir:            x.dir,
 		Logger:         x.o.Logger,
@@ -120,8 +123,8 @@ func (x *Observer) open() (err error) {
 		}
 	}
 	x.log.SetHighWatermark(x.applied.Offset)
-	if image.Offset() >= 0 {
-		x.Metadata.Load(image)
+	if newest.Image.Offset() >= 0 {
+		x.Metadata.Load(newest.Image)
 	}
 	x.controllers = newControllerAddresses(x.o, x.Metadata)
 	x.controllers.learnVoters(x.applied)

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -20,6 +21,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/simnet"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -93,6 +95,57 @@ func TestObserverResumesFromLocalLog(t *testing.T) {
 			}
 			x.stop()
 		}
+	})
+}
+
+func TestInterruptedDownloadResumesAndStallsOnlyAfterLong(t *testing.T) {
+	run(t, func(t *testing.T, c *testCluster) {
+		c.write("a")
+		c.compact()
+		var starts atomic.Int32
+		var repaired atomic.Bool
+		c.dropsChunk = func(position int64) bool {
+			if position == 0 {
+				starts.Add(1)
+			}
+			return position > 0 && !repaired.Load()
+		}
+		x := c.observe(c.options())
+		defer x.stop()
+		time.Sleep(downloadPatience)
+		if err := x.StallError(); err != nil {
+			t.Errorf("stalled too early: %v", err)
+		}
+		time.Sleep(10 * time.Second)
+		if x.StallError() == nil {
+			t.Error("the observer is not stalled, although it cannot get new metadata")
+		}
+		repaired.Store(true)
+		x.expect("a")
+		synctest.Wait()
+		if err := x.StallError(); err != nil || starts.Load() != 1 {
+			t.Errorf("the download started %d times, and the stall error is %v", starts.Load(), err)
+		}
+	})
+}
+
+func TestFullDiskDuringDownloadStallsAtOnce(t *testing.T) {
+	run(t, func(t *testing.T, c *testCluster) {
+		c.write("a")
+		c.compact()
+		o, disk := c.options(), faultfs.New(c.fs)
+		o.FS = disk
+		full := disk.Inject(faultfs.Fault{
+			Path: partitionDir + "/*.part", Kinds: []faultfs.Kind{faultfs.Write}, Err: syscall.ENOSPC,
+		})
+		x := c.observe(o)
+		defer x.stop()
+		time.Sleep(time.Second)
+		if err := x.StallError(); err == nil || vfs.Classify(err) != vfs.Full {
+			t.Errorf("got the stall error %v, want a full disk", err)
+		}
+		full.Remove()
+		x.expect("a")
 	})
 }
 

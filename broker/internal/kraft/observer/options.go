@@ -52,7 +52,7 @@ type Options struct {
 	// means no limit.
 	RetentionBytes int64
 	Retention      time.Duration
-	// SnapshotBytes is metadata.log.max.record.bytes.between.snapshots. SnapshotInterval is
+	// SnapshotBytes is metadata.log.max.record.bytes.between.snapshots, or 0 if that is not set. SnapshotInterval is
 	// metadata.log.max.snapshot.interval.ms, where 0 disables time-based snapshots.
 	SnapshotBytes    int64
 	SnapshotInterval time.Duration
@@ -68,7 +68,6 @@ func (o Options) withDefaults() Options {
 	o.SegmentAge = cmp.Or(o.SegmentAge, 7*24*time.Hour)
 	o.RetentionBytes = cmp.Or(o.RetentionBytes, 100<<20)
 	o.Retention = cmp.Or(o.Retention, 7*24*time.Hour)
-	o.SnapshotBytes = cmp.Or(o.SnapshotBytes, 20<<20)
 	o.CheckpointInterval = cmp.Or(o.CheckpointInterval, time.Minute)
 	if o.FS == nil {
 		o.FS = vfs.Default

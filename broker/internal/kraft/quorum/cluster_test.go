@@ -46,7 +46,7 @@ func (n *testTransport) Send(to Voter, m *raftpb.Message) {
 }
 
 // FetchSnapshot implements Transport.
-func (n *testTransport) FetchSnapshot(_ context.Context, from Voter, id snapshot.ID, w io.Writer) error {
+func (n *testTransport) FetchSnapshot(_ context.Context, from Voter, id snapshot.ID, at int64, w io.Writer) error {
 	q := n.node(from.ID)
 	if q == nil {
 		return errors.New("the voter is down")
@@ -55,7 +55,7 @@ func (n *testTransport) FetchSnapshot(_ context.Context, from Voter, id snapshot
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(w, r)
+	_, err = io.Copy(w, io.NewSectionReader(r, at, r.Size()-at))
 	return errors.Join(err, r.Close())
 }
 

@@ -116,6 +116,11 @@ func TestFetchRedirectsToSnapshot(t *testing.T) {
 				t.Errorf("offset %d: %+v, want snapshot %v", offset, f, newest)
 			}
 		}
+		behind := q.Fetch(t.Context(),
+			FetchOptions{Epoch: 1, Offset: newest.Offset - 1, LastFetchedEpoch: newest.Epoch, MaxBytes: 1 << 20})
+		if len(behind.Records) == 0 {
+			t.Errorf("one record before the newest snapshot: %+v, want records", behind)
+		}
 		f := q.Fetch(t.Context(), FetchOptions{
 			Epoch:            1,
 			Offset:           newest.Offset,

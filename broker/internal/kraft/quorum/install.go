@@ -78,14 +78,13 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 func (q *Quorum) readFetchedSnapshot(ctx context.Context, id snapshot.ID, m *raftpb.Message) (*fetchedSnapshot, error) {
 	var from Voter
 	q.runOnLoop(ctx, func() { from = q.voterOf(m.GetFrom()) })
-	s, err := q.Snapshots.Receive(ctx, id, func(ctx context.Context, w io.Writer) error {
-		return q.o.Transport.FetchSnapshot(ctx, from, id, w)
+	s, err := q.Snapshots.Receive(id, from.ID, func(position int64, w io.Writer) error {
+		return q.o.Transport.FetchSnapshot(ctx, from, id, position, w)
 	})
 	if err != nil {
 		return nil, err
 	}
-	image, err := s.Image()
-	return &fetchedSnapshot{at: endOf(s.Header), header: s.Header, image: image}, err
+	return &fetchedSnapshot{at: endOf(s.Header), header: s.Header, image: s.Image}, nil
 }
 
 // installSnapshot replaces the log and the metadata with a snapshot that raft has accepted.

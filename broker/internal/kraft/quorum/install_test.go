@@ -1,7 +1,6 @@
 package quorum
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -45,18 +44,14 @@ func TestInterruptedSnapshotInstallIsAtomic(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		received, err := q.Snapshots.Receive(t.Context(), h.ID, func(_ context.Context, w io.Writer) error {
+		received, err := q.Snapshots.Receive(h.ID, 2, func(_ int64, w io.Writer) error {
 			_, err := w.Write(data)
 			return err
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		image, err := received.Image()
-		if err != nil {
-			t.Fatal(err)
-		}
-		q.offer = &fetchedSnapshot{at: at, header: received.Header, image: image}
+		q.offer = &fetchedSnapshot{at: at, header: received.Header, image: received.Image}
 
 		injected := fsys.FailNth(n, failure)
 		err = q.installSnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(at.index())}})

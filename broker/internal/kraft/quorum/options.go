@@ -45,7 +45,7 @@ type Options struct {
 	// means no limit.
 	RetentionBytes int64
 	Retention      time.Duration
-	// SnapshotBytes is metadata.log.max.record.bytes.between.snapshots. SnapshotInterval is
+	// SnapshotBytes is metadata.log.max.record.bytes.between.snapshots, or 0 if that is not set. SnapshotInterval is
 	// metadata.log.max.snapshot.interval.ms, where 0 disables time-based snapshots.
 	SnapshotBytes    int64
 	SnapshotInterval time.Duration
@@ -73,19 +73,17 @@ const (
 	defaultSegmentAge      = 7 * 24 * time.Hour
 	defaultRetentionBytes  = 100 << 20
 	defaultRetention       = 7 * 24 * time.Hour
-	defaultSnapshotBytes   = 20 << 20
 	defaultElectionTimeout = time.Second
 	defaultCheckpoint      = time.Minute
 )
 
-// withDefaults replaces sizes and durations that are 0 with Kafka's defaults. It leaves SnapshotInterval and
-// MaxIdleInterval unchanged, because 0 disables them.
+// withDefaults replaces sizes and durations that are 0 with Kafka's defaults. It leaves SnapshotBytes,
+// SnapshotInterval and MaxIdleInterval unchanged, because 0 has a meaning for them.
 func (o Options) withDefaults() Options {
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, defaultSegmentBytes)
 	o.SegmentAge = cmp.Or(o.SegmentAge, defaultSegmentAge)
 	o.RetentionBytes = cmp.Or(o.RetentionBytes, defaultRetentionBytes)
 	o.Retention = cmp.Or(o.Retention, defaultRetention)
-	o.SnapshotBytes = cmp.Or(o.SnapshotBytes, defaultSnapshotBytes)
 	o.ElectionTimeout = cmp.Or(o.ElectionTimeout, defaultElectionTimeout)
 	o.CheckpointInterval = cmp.Or(o.CheckpointInterval, defaultCheckpoint)
 	if o.FS == nil {

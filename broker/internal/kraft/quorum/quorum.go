@@ -164,7 +164,7 @@ func (q *Quorum) open() error {
 		Now:          q.o.Now,
 	}
 	options.Partitions = func() int { return q.Metadata.Image().NumPartitions() }
-	snapshots, newest, image, err := snapshot.Open(snapshot.Options{
+	snapshots, newest, err := snapshot.Open(snapshot.Options{
 		FS:             q.o.FS,
 		Dir:            q.dir,
 		Logger:         q.logger,
@@ -173,6 +173,7 @@ func (q *Quorum) open() error {
 		Interval:       q.o.SnapshotInterval,
 		RetentionBytes: q.o.RetentionBytes,
 		Retention:      q.o.Retention,
+		HasFollowers:   true,
 	}, func(id snapshot.ID) error { return metadatalog.Reset(options, id.Offset) })
 	if err != nil {
 		return err
@@ -187,8 +188,8 @@ func (q *Quorum) open() error {
 			end.epoch, quorumStateFile, q.state.epoch))
 	}
 	q.Snapshots = snapshots
-	if image.Offset() >= 0 {
-		q.Metadata.Load(image)
+	if newest.Image.Offset() >= 0 {
+		q.Metadata.Load(newest.Image)
 	}
 	q.bootstrap = q.o.Bootstrap
 	if newest.ID == snapshot.Bootstrap && len(newest.Records) > 0 {

@@ -103,7 +103,7 @@ func (t simTransport) Send(to Voter, m *raftpb.Message) {
 	t.s.inFlight = append(t.s.inFlight, simMessage{to: to.ID, data: data})
 }
 
-func (t simTransport) FetchSnapshot(_ context.Context, from Voter, id snapshot.ID, w io.Writer) error {
+func (t simTransport) FetchSnapshot(_ context.Context, from Voter, id snapshot.ID, at int64, w io.Writer) error {
 	n := t.s.nodes[from.ID]
 	if n == nil || n.q == nil {
 		return errors.New("the voter is down")
@@ -112,7 +112,7 @@ func (t simTransport) FetchSnapshot(_ context.Context, from Voter, id snapshot.I
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(w, r)
+	_, err = io.Copy(w, io.NewSectionReader(r, at, r.Size()-at))
 	return errors.Join(err, r.Close())
 }
 

@@ -17,8 +17,9 @@ type Transport interface {
 	// a message, and must then call Quorum.ReportUnreachable. Only the data of each entry, which is a whole record
 	// batch, needs to be transmitted.
 	Send(to Voter, m *raftpb.Message)
-	// FetchSnapshot copies a snapshot file from another voter, which serves it from Quorum.Snapshots.
-	FetchSnapshot(ctx context.Context, from Voter, id snapshot.ID, w io.Writer) error
+	// FetchSnapshot copies a snapshot file from another voter, which serves it from Quorum.Snapshots. It starts at
+	// position.
+	FetchSnapshot(ctx context.Context, from Voter, id snapshot.ID, position int64, w io.Writer) error
 }
 
 // Sender returns the ID of the node that sent m.

@@ -15,6 +15,9 @@ import (
 // maxBatchBytes is the largest batch that Read accepts. It allows for snapshots written by other software.
 const maxBatchBytes = 64 << 20
 
+// ErrUnusableRecord means that a snapshot file is intact, but has a record that this version cannot decode or replay.
+var ErrUnusableRecord = errors.New("unusable metadata")
+
 // Read reads a whole snapshot and validates it from header to footer.
 func Read(fsys vfs.FS, dir string, id ID) (*Snapshot, error) { return readFile(fsys, id.path(dir), id) }
 
@@ -30,7 +33,8 @@ func readFile(fsys vfs.FS, path string, id ID) (*Snapshot, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }() // The error of Close does not matter, because the file was only read.
-	s := &Snapshot{Header: Header{ID: id}}
+	s := &Snapshot{Header: Header{ID: id}, Image: metadata.EmptyImage()}
+	delta := metadata.NewDelta(s.Image)
 	header, footer := false, false
 	size, err := walk(f, func(b record.Batch, position int64) error {
 		switch {
@@ -43,6 +47,11 @@ func readFile(fsys vfs.FS, path string, id ID) (*Snapshot, error) {
 			return err
 		case !header:
 			return errors.New("the header is missing")
+		case id != Bootstrap:
+			if err := delta.ReplayBatch(b); err != nil {
+				return fmt.Errorf("%w: %w", ErrUnusableRecord, err)
+			}
+			return nil
 		}
 		for r, err := range metadata.Records(b) {
 			if err != nil {
@@ -57,6 +66,9 @@ func readFile(fsys vfs.FS, path string, id ID) (*Snapshot, error) {
 	}
 	if err != nil {
 		return nil, fmt.Errorf("snapshot %s: %w", f.Name(), err)
+	}
+	if id != Bootstrap {
+		s.Image = delta.Apply(id.Offset-1, id.Epoch)
 	}
 	return s, nil
 }

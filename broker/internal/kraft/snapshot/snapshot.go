@@ -68,21 +68,11 @@ type Header struct {
 // Snapshot is the decoded content of a snapshot file.
 type Snapshot struct {
 	Header
+	// Image is the metadata at the end of the snapshot. It is empty for the bootstrap snapshot.
+	Image *metadata.Image
+	// Records holds the records of the bootstrap snapshot. It is nil for other snapshots, whose records would take
+	// several times the memory of their Image.
 	Records []metadata.Record
-}
-
-// Image builds the metadata image of the snapshot. For the bootstrap snapshot it returns the empty image.
-func (s *Snapshot) Image() (*metadata.Image, error) {
-	if s.ID == Bootstrap {
-		return metadata.EmptyImage(), nil
-	}
-	d := metadata.NewDelta(metadata.EmptyImage())
-	for _, r := range s.Records {
-		if err := d.Replay(r); err != nil {
-			return nil, fmt.Errorf("snapshot %s: %w", s.Name(), err)
-		}
-	}
-	return d.Apply(s.Offset-1, s.Epoch), nil
 }
 
 // applyControlBatch copies the records of a control batch into the header, and returns the type of the last record.

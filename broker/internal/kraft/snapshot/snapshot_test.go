@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -66,10 +68,7 @@ func TestSnapshotWriteReadRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	image, err := theirs.Image()
-	if err != nil {
-		t.Fatal(err)
-	}
+	image := theirs.Image
 	if theirs.KRaftVersion != 1 || len(theirs.Voters) != 1 {
 		t.Fatalf("Kafka's header: %+v", theirs.Header)
 	}
@@ -84,12 +83,22 @@ func TestSnapshotWriteReadRoundTrip(t *testing.T) {
 	if !reflect.DeepEqual(ours.Header, h) {
 		t.Fatalf("read %+v, wrote %+v", ours.Header, h)
 	}
-	again, err := ours.Image()
-	if err != nil || !again.Equal(image.At(again.Offset(), again.Epoch())) {
-		t.Fatalf("the metadata is not the same: %v", err)
+	if !ours.Image.Equal(image.At(h.Offset-1, h.Epoch)) {
+		t.Fatal("the metadata is not the same")
 	}
-	if len(ours.Records) != len(theirs.Records) {
-		t.Fatalf("%d records, Kafka has %d", len(ours.Records), len(theirs.Records))
+	if n := len(ours.Records); n > 0 {
+		t.Fatalf("%d records are kept beside the image", n)
+	}
+	// Read as a bootstrap snapshot, a file yields its records.
+	count := func(id ID) int {
+		s, err := readFile(fsys, id.path(testDir), Bootstrap)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return len(s.Records)
+	}
+	if got, want := count(h.ID), count(kafkaSnapshot); got != want {
+		t.Fatalf("%d records, Kafka has %d", got, want)
 	}
 }
 
@@ -98,11 +107,11 @@ func TestSnapshotWriteReadRoundTrip(t *testing.T) {
 func TestIncompleteSnapshotIsNeverInstalled(t *testing.T) {
 	data := golden(t, kafkaSnapshot.Name())
 	receive := func(fsys vfs.FS, n int) error {
-		s, _, _, err := Open(options(fsys), keepLog)
+		s, _, err := Open(options(fsys), keepLog)
 		if err != nil {
 			return err
 		}
-		received, err := s.Receive(t.Context(), kafkaSnapshot, func(_ context.Context, w io.Writer) error {
+		received, err := s.Receive(kafkaSnapshot, 1, func(_ int64, w io.Writer) error {
 			_, err := w.Write(data[:n])
 			return err
 		})
@@ -166,15 +175,15 @@ func TestStoreEnforcesRetention(t *testing.T) {
 	fsys := newTestFS(t)
 	o := options(fsys)
 	o.RetentionBytes = int64(len(golden(t, kafkaSnapshot.Name()))) * 5 / 2
-	s, newest, image, err := Open(o, keepLog)
-	if err != nil || newest.ID != kafkaSnapshot || image.Offset() != 34 {
+	s, newest, err := Open(o, keepLog)
+	if err != nil || newest.ID != kafkaSnapshot || newest.Image.Offset() != 34 {
 		t.Fatalf("opened with %+v, %v", newest, err)
 	}
 	l := &fakeLog{}
 	for i := range kafka.Offset(6) {
 		h := Header{ID: ID{Offset: 40 + i, Epoch: 2}}
 		// Commit 60 bytes at a time, so that every second commit reaches the size threshold for a new snapshot.
-		s.RecordCommit(h, image.At(h.Offset-1, h.Epoch), 60)
+		s.RecordCommit(h, newest.Image.At(h.Offset-1, h.Epoch), 60)
 		s.Maintain(t.Context(), l)
 	}
 	s.Maintain(t.Context(), l)
@@ -188,8 +197,68 @@ func TestStoreEnforcesRetention(t *testing.T) {
 	if !slices.Equal(offsets, []kafka.Offset{43, 45}) || l.start != 43 {
 		t.Errorf("snapshots at %v, the log begins at %d", offsets, l.start)
 	}
-	if _, newest, _, err := Open(o, keepLog); err != nil || newest.Offset != 45 {
+	if _, newest, err := Open(o, keepLog); err != nil || newest.Offset != 45 {
 		t.Errorf("opened again with %+v, %v", newest, err)
+	}
+}
+
+func TestSnapshotsBecomeRarerAsTheyGrow(t *testing.T) {
+	for _, c := range []struct{ configured, previous, want int64 }{
+		{0, 1000, defaultBytes},
+		{0, 3 * defaultBytes, 3 * defaultBytes},
+		{defaultBytes, 3 * defaultBytes, defaultBytes},
+	} {
+		o := options(newTestFS(t))
+		o.Bytes = c.configured
+		s, newest, err := Open(o, keepLog)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.files[0].size = c.previous
+		s.RecordCommit(newest.Header, newest.Image, c.want-1)
+		early := s.due != nil
+		s.RecordCommit(newest.Header, newest.Image, 1)
+		if early || s.due == nil {
+			t.Errorf("%+v: the snapshot is not due after exactly the wanted bytes", c)
+		}
+	}
+}
+
+func TestDownloadResumesOnlyInTheSameFile(t *testing.T) {
+	data, id := golden(t, kafkaSnapshot.Name()), ID{Offset: 50, Epoch: 1}
+	for name, c := range map[string]struct {
+		id   ID
+		from kafka.NodeID
+		err  error
+		want int64
+	}{
+		"same file":        {id, 1, io.EOF, 100},
+		"another node":     {id, 2, io.EOF, 0},
+		"another snapshot": {ID{Offset: 40, Epoch: 1}, 1, io.EOF, 0},
+		"shorter file":     {id, 1, kerr.PositionOutOfRange, 0},
+	} {
+		fsys := newTestFS(t)
+		s, _, err := Open(options(fsys), keepLog)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = s.Receive(c.id, c.from, func(_ int64, w io.Writer) error {
+			_, err := w.Write(data[:100])
+			return errors.Join(err, c.err)
+		})
+		if !errors.Is(err, ErrInterrupted) {
+			t.Fatalf("%s: got %v, want an interruption", name, err)
+		}
+		_, err = s.Receive(id, 1, func(position int64, w io.Writer) error {
+			if position != c.want {
+				t.Errorf("%s: the download continues at %d, want %d", name, position, c.want)
+			}
+			_, err := w.Write(data[position:])
+			return err
+		})
+		if files, _ := fsys.ReadDir(testDir); err != nil || len(files) != 2 {
+			t.Errorf("%s: got %d files, want the old and the received snapshot; error: %v", name, len(files), err)
+		}
 	}
 }
 
@@ -201,8 +270,6 @@ func FuzzRead(f *testing.F) {
 		if err := vfs.WriteFile(fsys, kafkaSnapshot.path("/"), data); err != nil {
 			t.Fatal(err)
 		}
-		if s, err := Read(fsys, "/", kafkaSnapshot); err == nil {
-			_, _ = s.Image() // Building a metadata image from an arbitrary snapshot may fail, but must not panic.
-		}
+		_, _ = Read(fsys, "/", kafkaSnapshot) // Reading an arbitrary file may fail, but must not panic.
 	})
 }

@@ -17,8 +17,12 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// checkInterval is how often an idle Store checks the retention limits.
-const checkInterval = time.Hour
+const (
+	// checkInterval is how often an idle Store checks the retention limits.
+	checkInterval = time.Hour
+	// defaultBytes is the default of metadata.log.max.record.bytes.between.snapshots.
+	defaultBytes = 20 << 20
+)
 
 // Options configures where snapshots are stored, when they are written, and how long they are kept.
 type Options struct {
@@ -26,14 +30,16 @@ type Options struct {
 	Dir    string // The directory of __cluster_metadata-0, which must exist.
 	Logger *slog.Logger
 	Now    func() time.Time
-	// Bytes is metadata.log.max.record.bytes.between.snapshots. Interval is metadata.log.max.snapshot.interval.ms,
-	// where 0 disables time-based snapshots.
+	// Bytes is metadata.log.max.record.bytes.between.snapshots, or 0 if that is not set. Interval is
+	// metadata.log.max.snapshot.interval.ms, where 0 disables time-based snapshots.
 	Bytes    int64
 	Interval time.Duration
 	// RetentionBytes is metadata.max.retention.bytes, and Retention is metadata.max.retention.ms. A negative value
 	// means no limit.
 	RetentionBytes int64
 	Retention      time.Duration
+	// HasFollowers is set if other nodes may fetch the log and the snapshots from this node.
+	HasFollowers bool
 }
 
 // Log is the metadata log that the snapshots cover.
@@ -48,6 +54,8 @@ type Log interface {
 type Store struct {
 	o    Options
 	wake chan struct{} // Wakes Run. Its capacity is 1.
+	// interrupted is the download that Receive can resume, or nil. Only Receive uses it.
+	interrupted *download
 
 	mu sync.Mutex // Guards the fields below. It is not held during I/O.
 	// files lists the snapshots on disk, oldest first.
@@ -73,29 +81,25 @@ type pendingSnapshot struct {
 // Open lists the snapshots in the directory, removes incomplete files, and reads the newest valid snapshot. If the
 // directory has no snapshot, it returns an empty one. Open also completes an installation that a crash interrupted. For
 // that it calls replace, which must reset the log to start at the end of the snapshot, whatever state the log is in.
-func Open(o Options, replace func(ID) error) (*Store, *Snapshot, *metadata.Image, error) {
+func Open(o Options, replace func(ID) error) (*Store, *Snapshot, error) {
 	s := &Store{o: o, wake: make(chan struct{}, 1), since: o.Now()}
 	if err := s.list(replace); err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	var failures []error
 	for n := len(s.files); n > 0; n-- {
 		f := s.files[n-1]
 		newest, err := Read(o.FS, o.Dir, f.ID)
-		var image *metadata.Image
-		if err == nil {
-			image, err = newest.Image()
-		}
 		if err == nil {
 			s.newest = newest.Header
-			return s, newest, image, nil
+			return s, newest, nil
 		}
 		o.Logger.Warn("Skipping an unreadable metadata snapshot", "snapshot", f.Name(), "err", err)
 		failures = append(failures, err)
 		s.files = s.files[:n-1] // Keep the unreadable snapshot file on disk, but do not use it as the start of the log.
 	}
 	// Fail if all snapshots are unreadable, because even the bootstrap snapshot is needed for the voter set.
-	return s, &Snapshot{}, metadata.EmptyImage(), errors.Join(failures...)
+	return s, &Snapshot{Image: metadata.EmptyImage()}, errors.Join(failures...)
 }
 
 func (s *Store) list(replace func(ID) error) error {
@@ -150,15 +154,14 @@ func (s *Store) Newest() Header {
 }
 
 // RecordCommit tells the Store that size more bytes of records were committed, and that image is the resulting
-// metadata. Once Options.Bytes or Options.Interval is reached, it schedules a snapshot of image with header h, which
-// Run writes.
+// metadata. After enough bytes or Options.Interval, it schedules a snapshot of image with header h, which Run writes.
 func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.size += size
 	now := s.o.Now()
 	byTime := s.o.Interval > 0 && now.Sub(s.since) >= s.o.Interval
-	if s.due != nil || image.InTransaction() || s.size < s.o.Bytes && !byTime {
+	if s.due != nil || image.InTransaction() || s.size < s.bytesBetweenLocked() && !byTime {
 		return
 	}
 	s.due = &pendingSnapshot{h, image}
@@ -166,6 +169,21 @@ func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 	s.since = now
 	s.o.Logger.Info("Creating a metadata snapshot", "snapshot", h.Name(), "byTime", byTime)
 	s.notify()
+}
+
+// bytesBetweenLocked returns the size of the committed records after which the next snapshot is due.
+//
+// Differs from Kafka: unless metadata.log.max.record.bytes.between.snapshots is set explicitly, the next metadata
+// snapshot is written only when the new records are also as large as the previous snapshot. Kafka writes one every
+// 20 MiB, so the bytes that a node writes during an outage grow with the square of the number of partitions.
+func (s *Store) bytesBetweenLocked() int64 {
+	if s.o.Bytes > 0 {
+		return s.o.Bytes
+	}
+	if len(s.files) == 0 {
+		return defaultBytes
+	}
+	return max(defaultBytes, s.files[len(s.files)-1].size)
 }
 
 // Install replaces the node's metadata log with a snapshot that was fetched from another node. It calls replace, which
@@ -270,11 +288,19 @@ func (s *Store) add(id ID) error {
 
 // deleteOldest deletes the oldest snapshot and the log up to the next snapshot if a retention limit is exceeded. It
 // reports whether it deleted them.
+//
+// Differs from Kafka: a controller keeps its two newest metadata snapshots and the log between them, even if they
+// exceed metadata.max.retention.bytes or metadata.max.retention.ms. Kafka then cuts the log at the snapshot that it has
+// just written, so that a broker that is only seconds behind must download all metadata.
 func (s *Store) deleteOldest(ctx context.Context, log Log) bool {
 	s.mu.Lock()
 	files, newest := slices.Clone(s.files), s.newest
 	s.mu.Unlock()
-	if len(files) < 2 || files[1].compare(newest.ID) > 0 || !s.exceedsRetention(files, log.Size()) {
+	keep := 1
+	if s.o.HasFollowers {
+		keep = 2
+	}
+	if len(files) <= keep || files[keep].compare(newest.ID) > 0 || !s.exceedsRetention(files, log.Size()) {
 		return false
 	}
 	// Delete the snapshot before the log records, because the log must always contain all records after the oldest
@@ -306,26 +332,6 @@ func (s *Store) exceedsRetention(files []snapshotFile, logSize int64) bool {
 		size += f.size
 	}
 	return s.o.RetentionBytes >= 0 && size > s.o.RetentionBytes
-}
-
-// Receive downloads a snapshot from another node by calling fetch, unless it was downloaded before, and returns its
-// content. The snapshot takes effect only after Install.
-func (s *Store) Receive(
-	ctx context.Context, id ID, fetch func(ctx context.Context, w io.Writer) error,
-) (*Snapshot, error) {
-	path := id.path(s.o.Dir) + receivedSuffix
-	have, err := vfs.Exists(s.o.FS, path)
-	if err == nil && !have {
-		err = create(s.o.FS, path, func(f vfs.File) error { return fetch(ctx, io.NewOffsetWriter(f, 0)) })
-	}
-	if err != nil {
-		return nil, err
-	}
-	received, err := readFile(s.o.FS, path, id)
-	if err != nil {
-		return nil, errors.Join(err, vfs.RemoveIfExists(s.o.FS, path))
-	}
-	return received, nil
 }
 
 // Open opens a snapshot file so that it can be sent to another node.

@@ -19,20 +19,26 @@ const batchBytes = 1 << 20
 
 // Write writes a snapshot file atomically and durably. A crash may leave a partial file, which Open removes.
 func Write(fsys vfs.FS, dir string, h Header, records iter.Seq[metadata.Record], now time.Time) error {
-	return create(fsys, h.path(dir), func(f vfs.File) error {
+	path := h.path(dir)
+	err := fill(fsys, path, os.O_CREATE|os.O_TRUNC, func(f vfs.File) error {
 		w := writer{file: f, epoch: h.Epoch, nowMs: now.UnixMilli()}
 		return w.write(h, records)
 	})
+	if err != nil {
+		return errors.Join(err, vfs.RemoveIfExists(fsys, path+partialSuffix))
+	}
+	return nil
 }
 
-// create fills a temporary file, syncs it, and renames it to path.
-func create(fsys vfs.FS, path string, fill func(vfs.File) error) error {
+// fill opens the partial file of path with flag and calls write. It then syncs the file and renames it to path. After
+// an error, the partial file may remain.
+func fill(fsys vfs.FS, path string, flag int, write func(vfs.File) error) error {
 	partial := path + partialSuffix
-	f, err := fsys.OpenFile(partial, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := fsys.OpenFile(partial, os.O_RDWR|flag, 0o644)
 	if err != nil {
 		return err
 	}
-	err = fill(f)
+	err = write(f)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -40,7 +46,7 @@ func create(fsys vfs.FS, path string, fill func(vfs.File) error) error {
 		err = rename(fsys, partial, path)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("write snapshot %s: %w", path, err), vfs.RemoveIfExists(fsys, partial))
+		return fmt.Errorf("write snapshot %s: %w", path, err)
 	}
 	return nil
 }
