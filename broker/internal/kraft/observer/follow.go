@@ -24,10 +24,10 @@ const (
 	// interval between further warnings.
 	noLeaderWarnAfter = 3 * time.Second
 	noLeaderWarnEvery = time.Minute
-	// downloadPatience is how long the download of a snapshot may keep being interrupted before the observer counts as
+	// downloadStallTimeout is how long the download of a snapshot may keep failing before the observer counts as
 	// stalled. A stalled broker is fenced, which adds load to a controller that is probably overloaded already. The
 	// limit is still needed, because the broker's heartbeats may succeed while its metadata gets ever older.
-	downloadPatience = 2 * time.Minute
+	downloadStallTimeout = 2 * time.Minute
 )
 
 // fetchResult is the outcome of a Fetch request.
@@ -188,7 +188,7 @@ func (x *Observer) handleApplyError(ctx context.Context, from kafka.NodeID, err 
 			x.failingSince = time.Now()
 		}
 		x.applyFailures++
-		if !errors.Is(err, snapshot.ErrInterrupted) || time.Since(x.failingSince) >= downloadPatience {
+		if !errors.Is(err, snapshot.ErrInterrupted) || time.Since(x.failingSince) >= downloadStallTimeout {
 			x.gauges.stalled.Store(new(err))
 		}
 	}

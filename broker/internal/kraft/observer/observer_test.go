@@ -112,7 +112,7 @@ func TestInterruptedDownloadResumesAndStallsOnlyAfterLong(t *testing.T) {
 		}
 		x := c.observe(c.options())
 		defer x.stop()
-		time.Sleep(downloadPatience)
+		time.Sleep(downloadStallTimeout)
 		if err := x.StallError(); err != nil {
 			t.Errorf("stalled too early: %v", err)
 		}
