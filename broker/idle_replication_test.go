@@ -35,30 +35,38 @@ func (c *fetcherConn) Write(request []byte) (int, error) {
 	return c.Conn.Write(request)
 }
 
+// startCountingFetches starts three brokers on a simulated network, and returns a producer with the given acks.
+func startCountingFetches(
+	t *testing.T, acks kgo.Acks, overrides ...string,
+) (*testCluster, *kgo.Client, *fetcherTraffic) {
+	c := &testCluster{t: t, nodes: make([]*testNode, 3)}
+	c.addresses = []string{"localhost:9001", "localhost:9002", "localhost:9003"}
+	c.controllers = []string{"localhost:9101", "localhost:9102", "localhost:9103"}
+	c.configure(staticVoters, overrides...)
+	network := simnet.New()
+	network.SetLatency(time.Millisecond)
+	host, traffic := network.Host("localhost"), new(fetcherTraffic)
+	for i := range c.configs {
+		c.configs[i].Listen = host.Listen
+		c.configs[i].Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := host.DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return &fetcherConn{Conn: conn, traffic: traffic}, nil
+		}
+	}
+	c.start(0, 1, 2)
+	client := c.client(kgo.Dialer(host.DialContext), kgo.DisableClientMetrics(), kgo.DisableIdempotentWrite(),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RequiredAcks(acks))
+	return c, client, traffic
+}
+
 // Idle followers fetch seldom. Their long polls must delay neither a record nor a new partition.
 func TestIdleFollowersFetchSeldomAndReactAtOnce(t *testing.T) {
 	const brokers, maxWait = 3, 5 * time.Second
 	bubble.Test(t, func(t *testing.T) {
-		c := &testCluster{t: t, nodes: make([]*testNode, brokers)}
-		c.addresses = []string{"localhost:9001", "localhost:9002", "localhost:9003"}
-		c.controllers = []string{"localhost:9101", "localhost:9102", "localhost:9103"}
-		c.configure(staticVoters, "replica.fetch.wait.max.ms=5000")
-		network := simnet.New()
-		network.SetLatency(time.Millisecond)
-		host, traffic := network.Host("localhost"), new(fetcherTraffic)
-		for i := range c.configs {
-			c.configs[i].Listen = host.Listen
-			c.configs[i].Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-				conn, err := host.DialContext(ctx, network, address)
-				if err != nil {
-					return nil, err
-				}
-				return &fetcherConn{Conn: conn, traffic: traffic}, nil
-			}
-		}
-		c.start(0, 1, 2)
-		client := c.client(kgo.Dialer(host.DialContext), kgo.DisableClientMetrics(), kgo.DisableIdempotentWrite(),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		c, client, traffic := startCountingFetches(t, kgo.AllISRAcks(), "replica.fetch.wait.max.ms=5000")
 		write := func(topic string) {
 			t.Helper()
 			began := time.Now()
@@ -86,6 +94,23 @@ func TestIdleFollowersFetchSeldomAndReactAtOnce(t *testing.T) {
 		write("second")
 		if got := traffic.connections.Load(); got != connections {
 			t.Errorf("the followers have opened %d new connections", got-connections)
+		}
+	})
+}
+
+func TestFollowersWaitForReplicaFetchMinBytes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, client, traffic := startCountingFetches(t, kgo.LeaderAck(), "replica.fetch.min.bytes=1048576")
+		c.createTopic(client, "events", 1, nil)
+		time.Sleep(2 * time.Second)
+		const records = 40
+		before := traffic.requests.Load()
+		for range records {
+			must.OK(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "events"}).FirstErr())
+			time.Sleep(10 * time.Millisecond)
+		}
+		if got := traffic.requests.Load() - before; got > records/2 {
+			t.Errorf("the followers sent %d fetches for %d small records", got, records)
 		}
 	})
 }

@@ -102,9 +102,9 @@ type call struct {
 	// retainsResponse is set if the caller keeps the response after the done callback returns. The response must then
 	// not be read into a pooled buffer.
 	retainsResponse bool
-	// extraWait is added to RequestTimeout. isLongPoll is set if EndLongPoll may end the request early.
-	extraWait  time.Duration
+	// isLongPoll is set if EndLongPoll may end the request early. idleWait is the argument of SendLongPoll.
 	isLongPoll bool
+	idleWait   time.Duration
 }
 
 // New returns a client without connections.
@@ -125,22 +125,26 @@ func (c *Client) Send(to kafka.NodeID, req kmsg.Request, done func(kmsg.Response
 	return c.send(to, &call{req: req, done: done})
 }
 
-// SendLongPoll is like Send, for a follower's Fetch request, which EndLongPoll can end early. The request may take
-// extraWait longer than RequestTimeout. The caller must send no other request to the node until done is called.
+// SendLongPoll is like Send, for a follower's Fetch request, which EndLongPoll can end early. The caller must send no
+// other request to the node until done is called.
+//
+// If idleWait is positive, the node may hold the request for up to that time (see extension.IdleWaitTag), and the
+// timeout is longer by as much. idleWait is ignored if the node does not support it, and shortened to end at the next
+// SASL re-authentication.
 func (c *Client) SendLongPoll(
-	to kafka.NodeID, req kmsg.Request, extraWait time.Duration, done func(kmsg.Response, error),
+	to kafka.NodeID, req *kmsg.FetchRequest, idleWait time.Duration, done func(kmsg.Response, error),
 ) error {
-	return c.send(to, &call{req: req, done: done, extraWait: extraWait, isLongPoll: true})
+	return c.send(to, &call{req: req, done: done, isLongPoll: true, idleWait: idleWait})
 }
 
 // EndLongPoll asks a node to respond now to the pending request of SendLongPoll, if there is one. It returns false if
-// the node is known not to support this, like Apache Kafka. Unlike Disconnect, it loses no response, so the connection
-// and the fetch session remain valid.
+// the node is known not to support this, like Apache Kafka, or if the SASL session may have expired. The request then
+// has no idle wait left. Unlike Disconnect, it loses no response, so the connection and the fetch session remain valid.
 func (c *Client) EndLongPoll(node kafka.NodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := c.byNode[node]
-	if l == nil || l.cannotEndPolls {
+	if l == nil || l.cannotEndPolls || l.polling && l.mustReauthenticate() {
 		return false
 	}
 	l.endPoll = true
@@ -165,7 +169,7 @@ func (c *Client) send(to kafka.NodeID, next *call) error {
 	if len(l.waiting) >= c.o.MaxWaiting {
 		return notDeliveredError(to, next.req, errQueueFull)
 	}
-	next.link, next.deadline = l, time.Now().Add(c.o.RequestTimeout+next.extraWait)
+	next.link, next.deadline = l, time.Now().Add(c.o.RequestTimeout)
 	if next.isLongPoll {
 		l.endPoll = false
 	}

@@ -3,9 +3,9 @@
 // A Client addresses requests by node ID and keeps at most one connection to each node. It opens the connection for
 // the first request, to the node's current address, and then performs ApiVersions and, if configured, SASL
 // authentication. It closes the connection when it is idle, when the node's address changes, and after any protocol
-// error. As in Apache Kafka, a connection carries one request at a time. The connection's goroutine runs the response
-// callback. Traffic that must not queue behind other requests, such as a long poll or a heartbeat, needs its own
-// Client. The only exception is the request with which EndLongPoll ends a follower's long poll.
+// error. As in Apache Kafka, a connection carries one request at a time. The only exception is the request with which
+// EndLongPoll ends a follower's long poll. The connection's goroutine runs the response callback. Traffic that must not
+// queue behind other requests, such as a long poll or a heartbeat, needs its own Client.
 //
 // Invariants:
 //

@@ -67,7 +67,9 @@ func (l *link) login(deadline time.Time) error {
 		resp := req.ResponseKind()
 		return resp, l.roundTrip(req, resp, new([]byte))
 	})
-	l.reauthAt = (time.Time{})
+	l.client.mu.Lock()
+	defer l.client.mu.Unlock()
+	l.reauthAt = time.Time{}
 	if lifetime > 0 {
 		l.reauthAt = sentAt.Add(lifetime - lifetime/7)
 	}

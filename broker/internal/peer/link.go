@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -41,6 +42,9 @@ type link struct {
 	polling, endPoll bool
 	// cannotEndPolls is set if the last handshake has shown that the node lacks extension.EndLongPollTag.
 	cannotEndPolls bool
+	// reauthAt is the time of the next SASL re-authentication, or zero if the session never expires. Only the goroutine
+	// writes it and cannotEndPolls, so it reads them without the lock.
+	reauthAt time.Time
 
 	// Only the goroutine that sends the requests to this node uses the following fields.
 	address     string
@@ -48,7 +52,6 @@ type link struct {
 	correlation int32
 	attempts    int // The number of connection attempts since the node last responded.
 	attemptedAt time.Time
-	reauthAt    time.Time     // Time of the next SASL re-authentication, or zero if the session never expires.
 	in          *bufio.Reader // Reads from conn. A small response needs only one read.
 }
 
@@ -204,15 +207,37 @@ func (l *link) serve() {
 			next.done(nil, notDeliveredError(l.node, next.req, err))
 			continue
 		}
-		if !l.reauthAt.IsZero() && time.Now().After(l.reauthAt) {
+		if l.mustReauthenticate() {
 			if err := l.login(next.deadline); err != nil {
 				next.done(nil, notDeliveredError(l.node, next.req, err))
 				return
 			}
 		}
+		l.addIdleWait(next)
 		if !l.complete(next) {
 			return
 		}
+	}
+}
+
+func (l *link) mustReauthenticate() bool { return !l.reauthAt.IsZero() && time.Now().After(l.reauthAt) }
+
+// addIdleWait lets the node hold a long poll for longer, as far as the connection allows, and extends the deadline. The
+// wait ends before the SASL session does, because the node would reject the request with which EndLongPoll ends it.
+func (l *link) addIdleWait(poll *call) {
+	wait := poll.idleWait
+	if wait > 0 && !l.reauthAt.IsZero() {
+		wait = min(wait, time.Until(l.reauthAt))
+	}
+	if wait <= 0 || l.cannotEndPolls {
+		return
+	}
+	extension.PutJSON(&poll.req.(*kmsg.FetchRequest).UnknownTags, extension.IdleWaitTag, wait.Milliseconds())
+	poll.deadline = poll.deadline.Add(wait)
+	l.client.mu.Lock()
+	defer l.client.mu.Unlock()
+	if l.ctx.Err() == nil { // Keep the past deadline with which Disconnect aborts the connection.
+		_ = l.conn.SetDeadline(poll.deadline)
 	}
 }
 

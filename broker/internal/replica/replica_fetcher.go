@@ -12,7 +12,6 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // replicaFetcher replicates a set of partitions from one leader. It has no goroutine of its own. The peer client's
@@ -133,9 +132,8 @@ func (f *replicaFetcher) fetch() {
 		req, idleWait := f.newFetchRequest(&next, maxBytes), time.Duration(0)
 		if pausing {
 			req.MaxWaitMillis = min(req.MaxWaitMillis, int32(max(resumes.Sub(now).Milliseconds(), 1)))
-		} else if next.IsUnchanged() {
+		} else if next.IsUnchanged() && req.MinBytes <= 1 { // The first record ends an idle wait, despite MinBytes.
 			idleWait = f.idleWait()
-			extension.PutJSON(&req.UnknownTags, extension.IdleWaitTag, idleWait.Milliseconds())
 		}
 		// Sending the fetch request fails only if the client for the leader has been closed.
 		f.inFlight = f.client.SendLongPoll(f.leader, req, idleWait, f.onResponse) == nil
@@ -156,7 +154,8 @@ const maxIdleWait = 90 * time.Second
 // cluster, so that an idle broker sends about one fetch per replica.fetch.wait.max.ms in total.
 //
 // Differs from Kafka: a follower's fetch waits longer than replica.fetch.wait.max.ms while none of its partitions
-// changes. In Kafka, every pair of idle brokers exchanges four requests per second, which is 20,000 for 100 brokers.
+// changes, unless replica.fetch.min.bytes is above 1. In Kafka, every pair of idle brokers exchanges four requests per
+// second, which is 20,000 for 100 brokers.
 func (f *replicaFetcher) idleWait() time.Duration {
 	m := f.manager
 	return min(m.options.Fetch.MaxWait*time.Duration(m.Image().NumBrokers()), maxIdleWait)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -27,6 +28,8 @@ type Server struct {
 
 	// MaxVersions is the highest supported version of ApiVersions. If it is 0, all versions are supported.
 	MaxVersions int16
+	// HasEndLongPollTag adds extension.EndLongPollTag to the ApiVersions responses. Apache Kafka does not send it.
+	HasEndLongPollTag bool
 	// Handle, if set, handles all requests except ApiVersions. If it returns nil, no response is sent.
 	Handle func(h protocol.Header, req kmsg.Request) kmsg.Response
 	// Write, if set, replaces the default write of an encoded response to the connection. It is not called for
@@ -156,6 +159,9 @@ func (s *Server) APIVersions(version int16) kmsg.Response {
 	raft := kmsg.NewApiVersionsResponseApiKey()
 	raft.ApiKey = protocol.RaftMessagesKey
 	resp.ApiKeys = append(resp.ApiKeys, raft)
+	if s.HasEndLongPollTag {
+		resp.UnknownTags.Set(extension.EndLongPollTag, nil)
+	}
 	return resp
 }
 
