@@ -68,23 +68,15 @@ func (m *Manager) runISRUpdates(ctx context.Context) error {
 
 // checkISR proposes to remove lagging followers from the ISR, and resends an ISR change that the controller has not
 // confirmed. It reports whether the replica must be checked again even if it does not change.
-//
-// It also wakes the waiting Fetch requests if the log start offset has advanced. Log retention advances that offset
-// without waking any requests.
 func (r *Replica) checkISR() (again bool) {
 	now := r.manager.now()
 	r.mu.Lock()
-	end, start := r.Log().LogEndOffset(), r.Log().LogStartOffset()
+	defer r.mu.Unlock()
+	end := r.Log().LogEndOffset()
 	r.manager.isr.add(r, r.core.Pending())
 	r.manager.isr.add(r, r.core.ProposeShrink(end, r.limits(), now))
 	r.manager.isr.add(r, r.core.ProposeRecovered())
-	settled, moved := r.core.IsSettled(end), start != r.lastLogStart
-	r.lastLogStart = start
-	r.mu.Unlock()
-	if moved {
-		r.wakeFetches()
-	}
-	return !settled
+	return !r.core.IsSettled(end)
 }
 
 // sendAlterPartition sends all changes in one request and applies the response. If the whole request fails, it queues
@@ -160,7 +152,7 @@ func (m *Manager) applyAlterResponse(changes map[*Replica]*partition.ISRChange, 
 		}
 	}
 	var wakeups fetchWakeups
-	defer wakeups.flush(m)
+	defer wakeups.flush()
 	for r, change := range changes {
 		result := results[partitionKey{r.topicID, r.TopicPartition().Partition}]
 		if result == nil || result.ErrorCode != 0 {

@@ -42,39 +42,23 @@ type Appended struct {
 //
 // The equivalent in Apache Kafka is ActionQueue.
 type Appends struct {
-	appended []*Replica
+	wakeups fetchWakeups
 }
 
 // Append appends a batch as the partition's leader. It modifies the batch in place and does not retain it. It returns a
 // protocol error if this node is not the leader, the ISR is too small, the batch is invalid, or the disk has failed.
 func (a *Appends) Append(r *Replica, batch record.Batch, acks Acks, as producerstate.Append) (Appended, error) {
-	return r.append(batch, kafka.NoLeaderEpoch, acks, as, a)
-}
-
-// wakeFetches defers waking the replica's waiting Fetch requests until Done is called. If the receiver is nil, it wakes
-// them immediately.
-func (a *Appends) wakeFetches(r *Replica) {
-	if a == nil {
-		r.wakeFetches()
-		return
-	}
-	a.appended = append(a.appended, r)
+	return r.append(batch, kafka.NoLeaderEpoch, acks, as, &a.wakeups)
 }
 
 // Done wakes the Fetch requests that are waiting on the partitions to which records were appended.
-func (a *Appends) Done() {
-	for _, r := range a.appended {
-		r.wakeFetches()
-	}
-	clear(a.appended)
-	a.appended = a.appended[:0]
-}
+func (a *Appends) Done() { a.wakeups.flush() }
 
 // append implements Append for the given leader epoch, or for the current epoch if it is kafka.NoLeaderEpoch. It does
 // not hold r.mu while the log validates and writes the batch, so followers and other appends are not blocked. The log
-// rejects the batch if the leader has changed in the meantime.
+// rejects the batch if the leader has changed in the meantime. wakeups may be nil.
 func (r *Replica) append(
-	batch record.Batch, epoch kafka.LeaderEpoch, acks Acks, as producerstate.Append, appends *Appends,
+	batch record.Batch, epoch kafka.LeaderEpoch, acks Acks, as producerstate.Append, wakeups *fetchWakeups,
 ) (Appended, error) {
 	size, before := len(batch), r.Log().HighWatermark()
 	epoch, err := r.checkAppend(epoch, acks)
@@ -97,7 +81,7 @@ func (r *Replica) append(
 	// Wake the waiting fetches even if a concurrent Produce request advanced the high watermark. That request wakes the
 	// fetches only after it has appended to all its partitions, which may be much later.
 	if _, sole := r.moveHighWatermark(); !sole || r.Log().HighWatermark() != before {
-		appends.wakeFetches(r)
+		wakeups.add(r)
 	}
 	a := Appended{AppendInfo: info, replica: r, acks: acks, epoch: epoch}
 	if acks != AcksAll && r.Log().DurableEnd() > info.LastOffset {

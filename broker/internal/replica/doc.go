@@ -36,6 +36,7 @@
 //	append              follower fetches, and the next row if the high watermark advances
 //	high watermark      acks=all produces, fetches, coordinator listeners
 //	sync or disk error  produces, and also fetches after a disk error
+//	log start offset    fetches
 //	leader or ISR       all operations
 //	follower fetch      DeleteRecords
 //

@@ -137,8 +137,8 @@ func errorResult(err error) FetchResult {
 //  2. Otherwise the results are released, and the caller passes the fetch to Manager.AwaitFetch, which puts it in the
 //     purgatory. No goroutine waits for it. Each goroutine that changes one of the partitions calls tryComplete, which
 //     only probes the partitions and keeps no records.
-//  3. When the probe succeeds, MaxWait expires or ForceComplete is called, complete reads all partitions again and
-//     calls Done. Freed follows when the purgatory has dropped its last reference.
+//  3. When the probe succeeds, MaxWait or IdleWait expires, or ForceComplete is called, complete reads all partitions
+//     again and calls Done. Freed follows when the purgatory has dropped its last reference.
 //
 // Steps 1 and 2 both describe each partition by a partitionStatus and pass it to shouldRespond, which is the only place
 // that decides whether to stop waiting. A new reason to respond belongs there.
@@ -273,8 +273,9 @@ func (f *Fetch) shouldRespond(w *FetchPartition, status partitionStatus, bytesBe
 
 // AwaitFetch starts the long poll of a fetch and returns without blocking. The long poll ends when MinBytes are
 // available, when MaxWait has passed since this call, or on another event such as a partition error (see
-// Fetch.shouldRespond). Results is then filled in and Done is called, either on the goroutine that ended the long poll
-// or on the caller's goroutine.
+// Fetch.shouldRespond). If IdleWait applies, it instead ends after that time or with the first change of a partition.
+// Results is then filled in and Done is called, either on the goroutine that ended the long poll or on the caller's
+// goroutine.
 func (m *Manager) AwaitFetch(f *Fetch) {
 	if f.operation.TryComplete == nil {
 		f.operation.TryComplete = f.tryComplete
@@ -612,6 +613,9 @@ func (f *Fetch) markIdlePartitions() {
 		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || got.Pending ||
 			w.LastSent != current {
 			continue
+		}
+		if f.fromFollower() && w.Offset < got.leaderEnd {
+			continue // A throttle withholds the records, and its end does not count as a change.
 		}
 		f.Session.Watch(i, &r.sessions)
 		status := f.probePartition(r, w, 1)

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,15 +11,20 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 const testMaxWait, testIdleWait = 500 * time.Millisecond, 20 * time.Second
 
-// sessionFollower is a follower of the partition events that has all records, and fetches in a session.
+// sessionFollower is a follower of the partition events that fetches in a session, always from the same offset.
 type sessionFollower struct {
 	fx               *fixture
 	id               kafka.NodeID
+	offset           kafka.Offset
 	cache            *fetchsession.Cache
 	sessionID, epoch int32
 	// reads counts the fetches that have read the partition on arrival.
@@ -25,8 +32,8 @@ type sessionFollower struct {
 }
 
 // newSessionFollower returns a follower that has created its session.
-func (fx *fixture) newSessionFollower(id kafka.NodeID) *sessionFollower {
-	s := &sessionFollower{fx: fx, id: id, cache: fetchsession.NewCache(1)}
+func (fx *fixture) newSessionFollower(id kafka.NodeID, offset kafka.Offset) *sessionFollower {
+	s := &sessionFollower{fx: fx, id: id, offset: offset, cache: fetchsession.NewCache(1)}
 	s.fetch(func() {})
 	return s
 }
@@ -49,7 +56,7 @@ func (s *sessionFollower) fetch(meanwhile func()) time.Duration {
 		for _, p := range session.Partitions() {
 			f.Partitions = append(f.Partitions, FetchPartition{
 				TopicPartition: events, MaxBytes: 1 << 20, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1,
-				LastSent: p.LastSent,
+				Offset: s.offset, LastSent: p.LastSent,
 			})
 		}
 	}
@@ -98,13 +105,111 @@ func TestIdleFetchEndsWithEveryChange(t *testing.T) {
 			withFixture(t, func(t *testing.T, fx *fixture) {
 				fx.create(1, 2, 3)
 				fx.follow(3, 0)
-				s := fx.newSessionFollower(2)
+				s := fx.newSessionFollower(2, 0)
 				if took := s.fetch(func() { test.change(fx, s) }); took != test.want {
 					t.Errorf("the fetch took %v, want %v", took, test.want)
 				}
 			})
 		})
 	}
+}
+
+// startSlowApply begins to apply a metadata change that shrinks the ISR of events and creates another log. The creation
+// blocks until finish is called.
+func (fx *fixture) startSlowApply() (finish func()) {
+	blocked := make(chan struct{})
+	fx.fs.SetHook(func(op faultfs.Op) {
+		if strings.Contains(op.Path, "slow-0") {
+			<-blocked
+		}
+	})
+	var applying sync.WaitGroup
+	applying.Go(func() {
+		fx.apply(fx.topicRecord("slow"), fx.partitionRecord(kafka.TopicPartition{Topic: "slow"}, self),
+			&metadata.PartitionChangeRecord{
+				TopicID: fx.ids[events.Topic], ISR: []kafka.NodeID{1, 2},
+				Leader: metadata.LeaderUnchanged, LeaderRecoveryState: metadata.RecoveryUnchanged,
+			})
+	})
+	synctest.Wait()
+	return func() {
+		close(blocked)
+		applying.Wait()
+	}
+}
+
+func TestSlowMetadataChangeDoesNotDelayFetches(t *testing.T) {
+	t.Run("an append ends an idle fetch", func(t *testing.T) {
+		withFixture(t, func(t *testing.T, fx *fixture) {
+			r := fx.create(1, 2, 3)
+			var finish func()
+			took := fx.newSessionFollower(2, 0).fetch(func() {
+				finish = fx.startSlowApply()
+				fx.append(r, 1, AcksAll)
+			})
+			finish()
+			if took != 0 {
+				t.Errorf("the fetch took %v", took)
+			}
+		})
+	})
+	t.Run("the next fetch reads the changed partition", func(t *testing.T) {
+		withFixture(t, func(t *testing.T, fx *fixture) {
+			fx.create(1, 2, 3)
+			s := fx.newSessionFollower(2, 0)
+			s.fetch(func() {})
+			defer fx.startSlowApply()()
+			reads := s.reads
+			s.fetch(func() {})
+			if s.reads == reads {
+				t.Error("the session has skipped the partition")
+			}
+		})
+	})
+}
+
+func TestNewLogStartOffsetEndsIdleFetch(t *testing.T) {
+	for name, advance := range map[string]func(*fixture, *Replica){
+		"retention": func(fx *fixture, _ *Replica) {
+			fx.configure(events.Topic, func(c *config.Topic) { c.RetentionBytes = 0 })
+			go func() { must.OK(fx.t, fx.logs.Run(fx.t.Context())) }()
+		},
+		"tiered storage": func(fx *fixture, r *Replica) {
+			must.OK(fx.t, r.ChangeLog(func(l *storage.Log) error { return l.IncrementLogStartOffset(1) }))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(t *testing.T, fx *fixture) {
+				r := fx.create(1, 2)
+				fx.append(r, 1, AcksAll)
+				s := fx.newSessionFollower(2, 1)
+				s.fetch(func() {})
+				if took := s.fetch(func() { advance(fx, r) }); took != 0 {
+					t.Errorf("the fetch took %v", took)
+				}
+			})
+		})
+	}
+}
+
+func TestThrottledFollowerIsNotIdleWhileChangeIsPending(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		static, _, err := config.Load(config.Sources{})
+		must.OK(t, err)
+		overrides := map[string]string{"leader.replication.throttled.replicas": "*"}
+		all := config.ResolveTopic(static, nil, nil, overrides).LeaderThrottledReplicas
+		fx.configure(events.Topic, func(c *config.Topic) { c.LeaderThrottledReplicas = all })
+		r := fx.create(1, 2, 3)
+		fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
+		fx.append(r, 1, AcksAll)
+		fx.controller.partitionErr = kerr.RequestTimedOut.Code // The outcome is unknown, so the change stays pending.
+		fx.follow(2, 1)
+		fx.m.SetQuotas(config.QuotaSettings{LeaderReplicationThrottledRate: 1})
+		fx.m.throttles.leader.record(1 << 20)
+		if took := fx.newSessionFollower(3, 0).fetch(func() {}); took != testMaxWait {
+			t.Errorf("a fetch of the lagging follower took %v, want %v", took, testMaxWait)
+		}
+	})
 }
 
 // While the controller is slow, the followers that wait to join the ISR must not keep the leader busy. That load made
@@ -120,7 +225,7 @@ func TestFollowerOutsideISRIsIdleOnlyWhileChangeIsPending(t *testing.T) {
 		}
 		respond(kerr.RequestTimedOut.Code) // The outcome is unknown, so the change stays pending.
 		fx.follow(2, 0)
-		s := fx.newSessionFollower(3)
+		s := fx.newSessionFollower(3, 0)
 		s.fetch(func() {})
 		reads := s.reads
 		if took := s.fetch(func() {}); took != testIdleWait || s.reads != reads {

@@ -207,15 +207,16 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	for _, change := range delta.Topics() {
 		topic := cmp.Or(change.New, change.Old)
 		for _, id := range change.Partitions {
+			tp := kafka.TopicPartition{Topic: topic.Name, Partition: id}
 			// Most changes in a large cluster concern other brokers, and must cost no more than these two lookups.
 			switch had := m.hosts(change.Old, id); {
 			case m.hosts(change.New, id):
 				changed = append(changed, func() { m.applyPartition(topic, id, started && !had, &wakeups) })
 			case had && change.New == nil:
 				// Remove the replica first, because a new topic with the same name may follow.
-				m.removeReplica(kafka.TopicPartition{Topic: topic.Name, Partition: id}, topic.ID)
+				m.removeReplica(tp, topic.ID)
 			case had:
-				changed = append(changed, func() { m.applyPartition(topic, id, false, &wakeups) })
+				changed = append(changed, func() { m.removeReplica(tp, topic.ID) })
 			}
 		}
 	}
@@ -229,7 +230,7 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 		})
 	}
 	workers.Wait()
-	wakeups.flush(m)
+	wakeups.flush()
 	if len(changed) > 0 || len(delta.Brokers()) > 0 {
 		m.fetchers.startFetches(image)
 	}
@@ -304,6 +305,7 @@ func (m *Manager) getOrCreateReplica(
 	}
 	r = &Replica{manager: m, topicID: topicID, core: partition.New(m.options.NodeID)}
 	r.log.Store(log)
+	r.lastLogStart.Store(int64(log.LogStartOffset()))
 	r.eligible = r.isEligible
 	log.OnChange(r.recheckWaiters)
 	m.mu.Lock()

@@ -193,8 +193,6 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 	for i := range deletions {
 		d := &deletions[i]
 		if d.Err == nil {
-			// Wake the waiting fetches, so that those below the new log start offset fail at once.
-			d.replica.wakeFetches()
 			d.Err = d.replica.Log().SyncLogStart()
 		}
 		if d.Err != nil {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,8 @@ type Replica struct {
 	catchUps atomic.Pointer[map[kafka.NodeID]*catchUp]
 	// scheduled has one bit for each periodicCheck whose next run visits the replica.
 	scheduled atomic.Uint32
+	// lastLogStart is the log start offset that wakeIfLogStartMoved has seen last.
+	lastLogStart atomic.Int64
 	// sessions holds the fetch sessions to wake when the replica changes.
 	sessions fetchsession.Watchers
 	readers  fetchstats.Table
@@ -55,9 +58,6 @@ type Replica struct {
 	core *partition.Partition
 	// listeners are called with each new high watermark, without locks held. The slice is copied on write.
 	listeners []*listener
-	// lastLogStart is the log start offset at the last periodic check. It is used to wake fetches after retention has
-	// deleted records.
-	lastLogStart kafka.Offset
 }
 
 // TopicPartition returns the replica's topic and partition.
@@ -75,9 +75,10 @@ func (r *Replica) Log() *storage.Log { return r.log.Load() }
 // writeLog calls change with the replica's log, and prevents that log from being swapped for another during the call.
 // All writes to the log must use writeLog, except updates of the high watermark.
 func (r *Replica) writeLog(change func(*storage.Log) error) error {
+	defer r.wakeIfLogStartMoved() // This runs after the lock is released.
+	defer r.scheduleChecks()
 	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
-	defer r.scheduleChecks() // The change may advance the log start offset.
 	return change(r.Log())
 }
 
@@ -150,6 +151,7 @@ func (r *Replica) recheckWaiters() {
 	// Check the waiting Produce requests even if the high watermark has not moved. Some of them wait only for an fsync,
 	// and some must fail because of a disk error.
 	r.manager.produces.Check(r)
+	r.wakeIfLogStartMoved()
 	if r.Log().Offline() != nil {
 		r.wakeFetches()
 	}
@@ -225,42 +227,63 @@ func (r *Replica) wakeFetches() {
 	fetches.Check(r)
 }
 
-// fetchWakeups wakes each fetch session once after many replicas have changed. A woken fetch checks all its active
-// partitions, so waking it for each replica would take quadratic time. The zero value is ready for concurrent use.
-type fetchWakeups struct {
-	mu       sync.Mutex
-	sessions map[*fetchsession.Session]struct{}
+// wakeIfLogStartMoved wakes the waiting fetches if the log start offset has changed since the last call.
+func (r *Replica) wakeIfLogStartMoved() {
+	if start := int64(r.Log().LogStartOffset()); r.lastLogStart.Load() != start {
+		r.lastLogStart.Store(start)
+		r.wakeFetches()
+	}
 }
 
-// add wakes the fetches that wait for the replica, but leaves those with a session to flush. If w is nil, it wakes them
-// all now.
+// fetchWakeups defers the wake-ups of fetches while many replicas change, and then wakes each fetch session once. A
+// woken fetch checks all its active partitions, so waking it for each replica would take quadratic time. The sessions
+// stay subscribed until flush, so another change of a replica still wakes them at once. The zero value is ready to use.
+type fetchWakeups struct {
+	mu       sync.Mutex // mu allows concurrent calls of add.
+	replicas []*Replica
+	// sessions is a buffer that flush reuses.
+	sessions []*fetchsession.Session
+}
+
+// add includes the fetches that wait for the replica in the next flush. If w is nil, it wakes them now.
 func (w *fetchWakeups) add(r *Replica) {
 	if w == nil {
 		r.wakeFetches()
 		return
 	}
-	r.sessions.Changed(func(s *fetchsession.Session) {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if w.sessions == nil {
-			w.sessions = map[*fetchsession.Session]struct{}{}
-		}
-		w.sessions[s] = struct{}{}
-	})
-	r.manager.fetches.Check(r)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.replicas = append(w.replicas, r)
 }
 
-// flush wakes the sessions. It must be called after the last call of add has returned.
-func (w *fetchWakeups) flush(m *Manager) {
-	for s := range w.sessions {
-		m.fetches.Check(s)
+// flush wakes the fetches. It must not be called concurrently with add.
+func (w *fetchWakeups) flush() {
+	if len(w.replicas) == 0 {
+		return
 	}
+	fetches := w.replicas[0].manager.fetches
+	for _, r := range w.replicas {
+		r.sessions.Changed(func(s *fetchsession.Session) { w.sessions = append(w.sessions, s) })
+	}
+	slices.SortFunc(w.sessions, (*fetchsession.Session).Compare)
+	for _, s := range slices.Compact(w.sessions) {
+		fetches.Check(s)
+	}
+	for _, r := range w.replicas {
+		fetches.Check(r)
+	}
+	clear(w.replicas)
+	clear(w.sessions)
+	w.replicas, w.sessions = w.replicas[:0], w.sessions[:0]
 }
 
-// wakeAll wakes all operations that wait for the replica, after its leader, replicas or ISR may have changed. wakeups
-// may be nil.
+// wakeAll wakes all operations that wait for the replica, after its leader, replicas or ISR may have changed. It
+// leaves the waiting fetches that have a session to wakeups, unless that is nil.
 func (r *Replica) wakeAll(wakeups *fetchWakeups) {
 	r.manager.produces.Check(r)
+	// The flush can be seconds away, if the same metadata change creates many logs. Do the cheap part now.
+	r.sessions.Activate()
+	r.manager.fetches.Check(r)
 	wakeups.add(r)
 	r.manager.deletes.Check(r)
 }

@@ -191,11 +191,7 @@ func (r *Replica) AdvanceLogStart(epoch kafka.LeaderEpoch, offset kafka.Offset) 
 	if _, err := r.checkAppend(epoch, AcksLeader); err != nil {
 		return err
 	}
-	if err := r.writeLog(func(l *storage.Log) error { return l.IncrementLogStartOffset(offset) }); err != nil {
-		return err
-	}
-	r.wakeFetches()
-	return nil
+	return r.writeLog(func(l *storage.Log) error { return l.IncrementLogStartOffset(offset) })
 }
 
 // LowWatermark returns the lowest log start offset in the ISR, or 0 if this node is not the leader. A leader that has

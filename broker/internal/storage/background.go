@@ -111,7 +111,6 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 		began, err := l.rollExpired(now)
 		if began {
 			rolled++
-			l.notifyChange()
 		}
 		return !d.checkRetentionError(l, err)
 	})

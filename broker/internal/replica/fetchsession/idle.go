@@ -24,19 +24,35 @@ func (w *Watchers) Changed(wake func(*Session)) {
 		return
 	}
 	var few [16]*entry
-	// Copy the list of subscribed sessions, so that a session that subscribes again during this call is not woken
-	// twice.
-	all := few[:0]
-	w.mu.Lock()
-	for e := w.first; e != nil; e = e.nextWatcher {
-		all = append(all, e)
-	}
-	w.mu.Unlock()
-	for _, e := range all {
+	for _, e := range w.appendEntries(few[:0]) {
 		if e.session.onPartitionChange(e, w) {
 			wake(e.session)
 		}
 	}
+}
+
+// Activate makes the next fetches of all subscribed sessions read the partition. It neither wakes nor unsubscribes the
+// sessions, so the caller must still call Changed, but may do so much later.
+func (w *Watchers) Activate() {
+	var few [16]*entry
+	for _, e := range w.appendEntries(few[:0]) {
+		e.session.mu.Lock()
+		if e.watches == w {
+			e.session.activate(e)
+		}
+		e.session.mu.Unlock()
+	}
+}
+
+// appendEntries appends the subscriptions to all. Callers work on this copy, so that they do not visit a session twice
+// if it subscribes again meanwhile.
+func (w *Watchers) appendEntries(all []*entry) []*entry {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for e := w.first; e != nil; e = e.nextWatcher {
+		all = append(all, e)
+	}
+	return all
 }
 
 func (s *Session) onPartitionChange(e *entry, in *Watchers) bool {

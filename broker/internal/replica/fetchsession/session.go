@@ -1,6 +1,7 @@
 package fetchsession
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -97,6 +98,9 @@ func newSession(id int32, r Request, now time.Time) *Session {
 	s.update(r.Partitions, nil)
 	return s
 }
+
+// Compare orders sessions by their IDs.
+func (s *Session) Compare(other *Session) int { return cmp.Compare(s.id, other.id) }
 
 func (s *Session) lessThan(other *Session) bool {
 	switch {
