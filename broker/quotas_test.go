@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"io"
+	"net"
 	"os"
 	"slices"
 	"testing"
@@ -149,14 +150,25 @@ func TestRequestQuotaExemptsInterBrokerRequests(t *testing.T) {
 	}
 }
 
-func TestRequestQuotaExemptsOnlyFirstApiVersionsRequest(t *testing.T) {
+// A follower also uses ApiVersions to end its long poll.
+func TestRequestQuotaExemptsApiVersionsOnlyForHandshakesAndFollowers(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, longWindows...)
 	setDefaultQuota(t, n.admin(), "user", "request_percentage", 1e-12)
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, "test", "1"
 	conn := n.dial("PLAINTEXT")
-	for _, throttled := range []bool{false, true} {
+	fetch := kmsg.NewPtrFetchRequest()
+	fetch.Version, fetch.ReplicaID = 12, 2
+	follower := n.dial("PLAINTEXT")
+	_, _ = follower.Write(frameOf(fetch, 1))
+	_, err := readFrame(follower)
+	must.OK(t, err)
+	for _, step := range []struct {
+		conn      net.Conn
+		throttled bool
+	}{{conn, false}, {conn, true}, {follower, false}, {follower, false}} {
+		conn, throttled := step.conn, step.throttled
 		_, _ = conn.Write(frameOf(req, 1))
 		frame, err := readFrame(conn)
 		must.OK(t, err)

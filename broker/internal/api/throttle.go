@@ -51,5 +51,6 @@ func (a *API) isExemptFromQuotas(rc *request.Context) bool {
 	interNode := a.Access == kmsg.ACLOperationClusterAction ||
 		a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
 	return a.Quota == NoQuota || a.Listeners == Controller || interNode && rc.Rejected == nil ||
-		rc.IsHandshake && rc.Principal == request.Anonymous
+		rc.IsHandshake && rc.Principal == request.Anonymous ||
+		rc.Conn != nil && rc.Conn.IsFollower // A follower also sends ApiVersions and ListOffsets between its fetches.
 }

@@ -44,9 +44,12 @@ type Conn struct {
 	RequiredPrincipal string
 	// ClaimedUser is the user for whom the client says that it works. Only the connection's handlers may access it.
 	ClaimedUser usertag.User
-	// RefreshedAt is the last time at which the client requested metadata on the connection, or was prompted to do so.
-	// Only the connection's handlers may access it.
-	RefreshedAt time.Time
+	// RefreshedAt is the last time at which the client requested metadata on the connection, and PromptedAt the last
+	// time at which it was prompted to do so. Only the connection's handlers may access them.
+	RefreshedAt, PromptedAt time.Time
+	// UsesAcksZero is true once the connection has carried a Produce request with acks=0. IsFollower is true if its
+	// last Fetch request came from an authorized follower. Only the connection's handlers may access them.
+	UsesAcksZero, IsFollower bool
 
 	server              *Server
 	tls                 TLS // tls holds the TLS settings of the listener.

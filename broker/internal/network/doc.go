@@ -22,7 +22,7 @@
 //   - Memory is allocated for the bytes that a client has sent, not for the frame size that it has announced.
 //   - Every queue and buffer is bounded. At the bound, the server applies back-pressure by not reading the connection.
 //   - An idle connection holds no frame buffer.
-//   - Requests on different pollers share no lock, unless request memory is close to its limit.
+//   - Requests on different pollers share no lock, unless they are large or request memory is close to its limit.
 //   - A connection whose client makes no progress in either direction for connections.max.idle.ms is closed.
 //
 // The package does not decode request bodies (see package protocol) and does not implement SASL authentication.

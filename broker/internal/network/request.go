@@ -32,8 +32,8 @@ type Request struct {
 	// ReceivedAt is the time at which the last byte of the frame was read.
 	ReceivedAt time.Time
 	// FromFollower and Waited are for request metrics, and the handler must set them before it responds. FromFollower
-	// is true for a Fetch request from a follower, which also matters to Suspend. Waited is the time for which the
-	// handler blocked while waiting for other components.
+	// is true for a Fetch request from a follower. The next request of the connection then ends the long poll (see
+	// Suspend). Waited is the time for which the handler blocked while waiting for other components.
 	FromFollower bool
 	Waited       time.Duration
 

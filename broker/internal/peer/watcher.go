@@ -164,6 +164,14 @@ func (w *Watcher) RecentlyDisconnected(p Process) bool {
 	return time.Since(w.watched[p].ended) < restartTime
 }
 
+// IsSuspect reports whether the Watcher's connection to p has closed, and p has refused all connections since.
+func (w *Watcher) IsSuspect(p Process) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, ok := w.suspects[p]
+	return ok
+}
+
 // markSuspect records that the connection to a monitored process has closed, so the process may have died.
 func (w *Watcher) markSuspect(ctx context.Context, p Process) {
 	w.mu.Lock()

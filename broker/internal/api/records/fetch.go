@@ -139,6 +139,7 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	f.isRepair = !f.isFromReplica() && extension.Has(&f.req.UnknownTags, extension.RepairFetchTag)
 	f.forbidden = (f.isFromReplica() || f.isRepair) &&
 		f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil
+	r.Conn.IsFollower = f.isFromReplica() && !f.forbidden
 	if err := f.beginSession(now); err != nil {
 		f.throttle()
 		f.respondError(err)
@@ -298,8 +299,8 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 		p := &partitions[i]
 		w := &f.fetch.Partitions[i]
 		if i == 0 || !sameTopic(&partitions[i-1], p) {
-			name, err = f.resolveReadableTopic(image, p)
-			topic, err = image.Topic(name), cmp.Or(forbidden, err)
+			name, topic, err = f.resolveReadableTopic(image, p)
+			err = cmp.Or(forbidden, err)
 		}
 		*w = replica.FetchPartition{
 			TopicPartition: kafka.TopicPartition{Topic: name, Partition: p.Partition}, TopicID: p.TopicID,
@@ -316,14 +317,24 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 	}
 }
 
-// resolveReadableTopic returns the name of a partition's topic, and an error if the topic ID is unknown or the client
-// may not read the topic.
-func (f *fetchRequest) resolveReadableTopic(image *metadata.Image, p *fetchsession.Partition) (string, error) {
-	name, err := topicOf(image, f.req.Version >= fetchTopicIDs, p.Topic, p.TopicID)
-	if err == nil && !f.isFromReplica() && !f.isRepair {
+// resolveReadableTopic returns the name and the metadata of a partition's topic. topic is nil if it does not exist. err
+// is set if the topic ID is unknown or the client may not read the topic.
+func (f *fetchRequest) resolveReadableTopic(
+	image *metadata.Image, p *fetchsession.Partition,
+) (name string, topic *metadata.Topic, err error) {
+	if f.req.Version < fetchTopicIDs {
+		name, topic = p.Topic, image.Topic(p.Topic)
+	} else {
+		topic = image.TopicByID(p.TopicID)
+		if topic == nil {
+			return "", nil, kerr.UnknownTopicID
+		}
+		name = topic.Name
+	}
+	if !f.isFromReplica() && !f.isRepair {
 		err = f.rc.Authorize(kmsg.ACLOperationRead, request.Topic(name))
 	}
-	return name, err
+	return name, topic, err
 }
 
 // respond sends the Fetch response. The fetch session determines which partitions the response includes.

@@ -92,9 +92,10 @@ func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.R
 		p.release()
 		return
 	}
-	if p.req.Acks != 0 {
-		h.Refresher.promptProducer(r.Conn)
+	if p.req.Acks == int16(replica.AcksNone) {
+		r.Conn.UsesAcksZero = true
 	}
+	h.Refresher.promptProducer(r.Conn)
 	p.verify(ctx)
 }
 

@@ -48,6 +48,9 @@ const (
 // Closing a connection causes no duplicates, because the broker responds to every request that it has read. The Java
 // producer would gain little, because it waits for its requests to the frozen broker in any case.
 //
+// A connection that has carried acks=0 is never closed, because the client would not notice that its unread requests
+// are discarded. librdkafka sets acks per topic, so the current request does not tell.
+//
 // Differs from Kafka: after a broker that hangs has been fenced, the other brokers prompt clients to request metadata,
 // so that they find the new leaders. They reset the fetch sessions of Java and franz-go consumers with
 // FETCH_SESSION_TOPIC_ID_ERROR, and close the connections of franz-go producers and of librdkafka 2.10 or later. With
@@ -55,16 +58,17 @@ const (
 type Refresher struct {
 	// current is nil if there has been no recent failover.
 	current atomic.Pointer[failover]
+	// busyUntil is the time at which the prompts so far would end if they were promptInterval apart, or nil. It spans
+	// failovers, because the brokers of a rack are fenced one by one.
+	busyUntil atomic.Pointer[time.Time]
 }
 
-// failover describes one fencing of a frozen broker. Only the field prompts changes.
+// failover describes one fencing of a frozen broker. It is immutable.
 type failover struct {
 	// fencedAt is the time from which this broker's Metadata responses have the new leaders.
 	fencedAt time.Time
 	// turns holds the times of this broker's turns in ascending order, relative to the first prompt.
 	turns []time.Duration
-	// prompts counts the prompted connections.
-	prompts atomic.Int64
 }
 
 // Begin starts to prompt the clients of the broker self, each at its next Produce or Fetch request. image is the
@@ -97,8 +101,7 @@ func turnsOf(self kafka.NodeID, survivors []kafka.NodeID) []time.Duration {
 	return turns
 }
 
-// promptProducer closes conn after its current requests if that is due. The caller must not pass the connection of a
-// producer with acks=0, which would not notice that its further requests are discarded.
+// promptProducer closes conn after its current requests if that is due.
 func (r *Refresher) promptProducer(conn *network.Conn) {
 	f, elapsed := r.pendingFor(conn)
 	if f == nil {
@@ -113,7 +116,7 @@ func (r *Refresher) promptProducer(conn *network.Conn) {
 			return turn <= elapsed && f.openedBefore(conn, turn)
 		})
 	}
-	if due && f.admit(elapsed) {
+	if due && r.admit() {
 		conn.Drain()
 	}
 }
@@ -121,18 +124,18 @@ func (r *Refresher) promptProducer(conn *network.Conn) {
 // promptConsumer prompts the client of a Fetch request if that is due. It either returns an error for the whole
 // request, or closes conn after its current requests. hasSession is true for an incremental request with topic IDs.
 func (r *Refresher) promptConsumer(conn *network.Conn, hasSession bool) error {
-	f, elapsed := r.pendingFor(conn)
+	f, _ := r.pendingFor(conn)
 	if f == nil || !f.openedBefore(conn, 0) {
 		return nil
 	}
 	software := conn.Software()
 	resets := hasSession && (software.Name == javaClient || software.Name == franzGo)
 	closes := software.Name == franzGo || isRecentLibrdkafka(software)
-	if !resets && !closes || !f.admit(elapsed) {
+	if !resets && !closes || !r.admit() {
 		return nil
 	}
 	if resets {
-		conn.RefreshedAt = time.Now()
+		conn.PromptedAt = time.Now()
 		return kerr.FetchSessionTopicIDError
 	}
 	conn.Drain()
@@ -140,10 +143,11 @@ func (r *Refresher) promptConsumer(conn *network.Conn, hasSession bool) error {
 }
 
 // pendingFor returns the failover that the client of conn may not know about, and the time since the prompts began. It
-// returns nil if there is none.
+// returns nil if there is none, or if the client must not be prompted.
 //
-// A connection on which the client has received the new leaders stays open. librdkafka forgets the frozen broker with
-// that response. If all its other connections were then closed, it would report that all brokers are down.
+// A connection on which librdkafka has received new metadata stays open. It forgets the frozen broker with any Metadata
+// response. If all its other connections were then closed, it would report that all brokers are down. The other clients
+// are prompted in any case, because they may have requested other topics.
 func (r *Refresher) pendingFor(conn *network.Conn) (*failover, time.Duration) {
 	if r == nil {
 		return nil, 0
@@ -157,7 +161,10 @@ func (r *Refresher) pendingFor(conn *network.Conn) (*failover, time.Duration) {
 		r.current.CompareAndSwap(f, nil)
 		return nil, 0
 	}
-	if elapsed < 0 || conn.RefreshedAt.After(f.fencedAt) {
+	if elapsed < 0 || conn.UsesAcksZero || conn.PromptedAt.After(f.fencedAt) {
+		return nil, 0
+	}
+	if name := conn.Software().Name; name != javaClient && name != franzGo && conn.RefreshedAt.After(f.fencedAt) {
 		return nil, 0
 	}
 	return f, elapsed
@@ -169,12 +176,15 @@ func (f *failover) openedBefore(conn *network.Conn, at time.Duration) bool {
 }
 
 // admit reports whether the rate limit permits another prompt, and counts the prompt if so.
-func (f *failover) admit(elapsed time.Duration) bool {
-	if f.prompts.Load() >= promptBurst+int64(elapsed/promptInterval) {
-		return false
+func (r *Refresher) admit() bool {
+	now, last := time.Now(), r.busyUntil.Load()
+	var backlog time.Duration
+	if last != nil {
+		backlog = max(last.Sub(now), 0)
 	}
-	f.prompts.Add(1) // Concurrent callers can exceed the limit by a few prompts, which is harmless.
-	return true
+	backlog += promptInterval
+	// If a concurrent caller wins, this connection is prompted at its next request.
+	return backlog <= promptBurst*promptInterval && r.busyUntil.CompareAndSwap(last, new(now.Add(backlog)))
 }
 
 // isRecentLibrdkafka reports whether the client is librdkafka 2.10 or later, or a binding that reports such a version.

@@ -119,6 +119,15 @@ func TestProducerIsNotPromptedWithoutBenefit(t *testing.T) {
 			t.Error("the connection was closed")
 		}
 	})
+	withRefresher(t, "acks=0 for some topics", func(t *testing.T, w refreshFixture) {
+		c := w.dialAs(librdkafkaSoftware)
+		c.send(w.produce(newestProduce, 0, "events", batchOf(1, 10), 0))
+		w.fence()
+		time.Sleep(refreshDelay)
+		if w.producingCloses(c) {
+			t.Error("the connection was closed")
+		}
+	})
 	withRefresher(t, "the client has the new leaders", func(t *testing.T, w refreshFixture) {
 		stale, informed := w.dialAs(librdkafkaSoftware), w.dialAs(librdkafkaSoftware)
 		stale.notify(kmsg.NewPtrMetadataRequest())
@@ -177,6 +186,9 @@ func TestConsumersArePromptedOnceAfterAFailover(t *testing.T) {
 			fetch()
 			w.fence()
 			time.Sleep(refreshDelay)
+			if test.software != librdkafkaSoftware {
+				c.notify(kmsg.NewPtrMetadataRequest()) // A request for other topics does not replace the prompt.
+			}
 			code := fetch()
 			if reset := code == kerr.FetchSessionTopicIDError.Code; reset != test.wantSessionReset ||
 				c.isClosed() != test.wantClose {
@@ -210,6 +222,23 @@ func TestPromptsAreRateLimited(t *testing.T) {
 				t.Fatalf("%d connections are open, want %d", len(open), want)
 			}
 			time.Sleep(excess / 2 * promptInterval)
+		}
+	})
+}
+
+func TestRateLimitOfPromptsCoversAllFailovers(t *testing.T) {
+	withRefresher(t, "", func(t *testing.T, w refreshFixture) {
+		var open []*client
+		for range 2 * promptBurst {
+			open = append(open, w.dialAs(franzGoSoftware))
+		}
+		for _, want := range []int{promptBurst, promptBurst - int(refreshDelay/promptInterval)} {
+			w.fence()
+			time.Sleep(refreshDelay)
+			open = slices.DeleteFunc(open, w.producingCloses)
+			if len(open) != want {
+				t.Fatalf("%d connections are open, want %d", len(open), want)
+			}
 		}
 	})
 }

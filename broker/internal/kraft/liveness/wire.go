@@ -45,7 +45,5 @@ func (p poll) request() *kmsg.BrokerHeartbeatRequest {
 
 // IsPoll reports whether req is a poll for Monitor.Poll instead of a real heartbeat.
 func IsPoll(req *kmsg.BrokerHeartbeatRequest) bool {
-	found := false
-	req.UnknownTags.Each(func(tag uint32, _ []byte) { found = found || tag == extension.LivenessTag })
-	return found
+	return extension.Has(&req.UnknownTags, extension.LivenessTag)
 }

@@ -67,8 +67,11 @@ func (d *FailureDetector) FencesFrozenLeader(delta *metadata.Delta, image *metad
 	for _, id := range delta.Brokers() {
 		before, after := delta.Base().Broker(id), image.Broker(id)
 		if id == d.config.NodeID || before == nil || after == nil || !before.IsActive() || !after.Fenced ||
-			d.Watcher.RecentlyDisconnected(peer.Process{Node: id, BrokerEpoch: before.Epoch}) ||
 			after.InControlledShutdown {
+			continue
+		}
+		process := peer.Process{Node: id, BrokerEpoch: before.Epoch}
+		if d.Watcher.RecentlyDisconnected(process) || d.Watcher.IsSuspect(process) {
 			continue
 		}
 		for topic := range delta.Base().Topics() {
