@@ -11,6 +11,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/pause"
 )
 
@@ -48,9 +49,11 @@ func delayFirstGC() {
 
 const (
 	// idleCheckInterval is how often releaseMemoryWhenIdle looks at the heap. The process counts as idle if it has
-	// allocated less than idleAllocation bytes in two intervals.
+	// allocated less than idleAllocation bytes and used less than idleCPUTime in two intervals. The allocations alone
+	// would not tell, because Produce and Fetch requests allocate very little.
 	idleCheckInterval = 3 * time.Second
 	idleAllocation    = 512 << 10
+	idleCPUTime       = 120 * time.Millisecond // This is 2% of one CPU.
 	// minRelease is the least amount of garbage, in bytes, that is worth a collection.
 	minRelease = 4 << 20
 )
@@ -68,24 +71,31 @@ func releaseMemoryWhenIdle(ctx context.Context) {
 	var heap idleHeap
 	for pause.For(ctx, idleCheckInterval) == nil {
 		metrics.Read(samples)
-		if heap.shouldRelease(int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64())-ballast) {
+		total := processUsage{allocated: int64(samples[0].Value.Uint64()), cpu: admission.ProcessCPUTime()}
+		if heap.shouldRelease(total, int64(samples[1].Value.Uint64())-ballast) {
 			debug.FreeOSMemory()
 		}
 	}
 }
 
-// idleHeap holds the bytes that the process had allocated in total at the last two checks and at the last release.
-type idleHeap struct{ last, beforeLast, released int64 }
+// processUsage holds the bytes that the process has allocated and the CPU time that it has used since its start.
+type processUsage struct {
+	allocated int64
+	cpu       time.Duration
+}
+
+// idleHeap holds the usage at the last two checks and at the last release.
+type idleHeap struct{ last, beforeLast, released processUsage }
 
 // shouldRelease reports whether the process is idle and has made enough garbage since the last release. The necessary
 // amount grows with the live heap, as the cost of a collection does.
-func (h *idleHeap) shouldRelease(allocated, live int64) bool {
-	idle := allocated-h.beforeLast < idleAllocation
-	h.last, h.beforeLast = allocated, h.last
-	if !idle || allocated-h.released < max(minRelease, live/4) {
+func (h *idleHeap) shouldRelease(now processUsage, live int64) bool {
+	idle := now.allocated-h.beforeLast.allocated < idleAllocation && now.cpu-h.beforeLast.cpu < idleCPUTime
+	h.last, h.beforeLast = now, h.last
+	if !idle || now.allocated-h.released.allocated < max(minRelease, live/4) {
 		return false
 	}
-	h.released = allocated
+	h.released = now
 	return true
 }
 

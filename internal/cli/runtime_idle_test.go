@@ -1,11 +1,14 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestMemoryIsReleasedOnlyWhenIdle(t *testing.T) {
 	const mib = 1 << 20
 	var heap idleHeap
-	allocated := int64(0)
+	var total processUsage
 	for i, step := range []struct {
 		allocates, live int64
 		releases        bool
@@ -22,8 +25,19 @@ func TestMemoryIsReleasedOnlyWhenIdle(t *testing.T) {
 		{0, 100 * mib, false}, // There is too little garbage for a heap of this size.
 		{0, 10 * mib, true},
 	} {
-		allocated += step.allocates
-		if got := heap.shouldRelease(allocated, step.live); got != step.releases {
+		total.allocated += step.allocates
+		if got := heap.shouldRelease(total, step.live); got != step.releases {
+			t.Errorf("step %d: shouldRelease returned %v", i, got)
+		}
+	}
+}
+
+func TestMemoryIsNotReleasedWhileRequestsAllocateNothing(t *testing.T) {
+	var heap idleHeap
+	total := processUsage{allocated: 2 * minRelease}
+	for i, cpu := range []time.Duration{time.Second, time.Second, time.Second, time.Millisecond, time.Millisecond} {
+		total.cpu += cpu
+		if got := heap.shouldRelease(total, 0); got != (i == 4) {
 			t.Errorf("step %d: shouldRelease returned %v", i, got)
 		}
 	}
