@@ -463,9 +463,12 @@ func (b *broker) heartbeat() {
 		b.cluster.mu.Lock()
 		req.CurrentMetadataOffset = int64(b.applied)
 		b.cluster.mu.Unlock()
-		logreport.Attach(req, b.manager().LogReports())
+		reports, _ := b.manager().LogReports(0)
+		logreport.Attach(req, reports)
 		_, _ = callController[*kmsg.BrokerHeartbeatResponse](b,
-			func(c *controller.Core, now time.Time) controller.Result { return c.BrokerHeartbeat(now, req) })
+			func(c *controller.Core, now time.Time) controller.Result {
+				return c.BrokerHeartbeat(now, controller.DecodeHeartbeat(req))
+			})
 		pause.For(b.ctx, time.Second)
 	}
 }

@@ -12,15 +12,16 @@ import (
 // logReports holds the state of this node's logs, such as their end offsets, that heartbeats send to the controller for
 // leader elections. There is at most one report per partition.
 type logReports struct {
-	mu      sync.Mutex // mu guards reports. No other lock is acquired while it is held.
+	mu      sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
 	reports map[logreport.Key]*logReport
+	last    int64 // last is the number of the report that became ready most recently.
 }
 
 type logReport struct {
 	logreport.Report
-	// ready is true if this report of the log's state may be sent to the controller. A report that declares the log
-	// synced to disk is not ready until the fsync has finished.
-	ready bool
+	// number is 0 until the report is ready to be sent to the controller (see logreport.Batch). A report that declares
+	// the log synced to disk is not ready until the fsync has finished.
+	number int64
 }
 
 // put stores the state of a log that is to be sent to the controller, and returns true if that state is new.
@@ -50,23 +51,26 @@ func (l *logReports) remove(key logreport.Key) {
 //   - each replicated partition without a leader, even if its log cannot be opened;
 //   - each partition that this node leads and has synced to disk since replicas left its ISR
 //     (metadata.Partition.FormerISR).
-func (m *Manager) LogReports() []logreport.Report {
+//
+// The batch omits the reports with numbers up to after. total is the number of all reports.
+func (m *Manager) LogReports(after int64) (batch logreport.Batch, total int) {
 	m.reports.mu.Lock()
 	defer m.reports.mu.Unlock()
-	var ready []logreport.Report
+	batch = logreport.Batch{After: after, Last: m.reports.last}
 	for _, report := range m.reports.reports {
-		if report.ready {
-			ready = append(ready, report.Report)
+		if report.number > after {
+			batch.Reports = append(batch.Reports, report.Report)
 		}
 	}
-	return ready
+	return batch, len(m.reports.reports)
 }
 
 // publishLogReport marks a report about the state of a local log as ready, so that the next broker heartbeat sends it
 // to the controller.
 func (m *Manager) publishLogReport(report *logReport) {
 	m.reports.mu.Lock()
-	report.ready = true
+	m.reports.last++
+	report.number = m.reports.last
 	m.reports.mu.Unlock()
 	if m.options.OnLogReport != nil {
 		m.options.OnLogReport()

@@ -110,7 +110,7 @@ func startNode(t *testing.T) (*node, *Handlers) {
 	heartbeat.BrokerID = int32(b.ID)
 	heartbeat.BrokerEpoch = int64(b.Epoch)
 	heartbeat.CurrentMetadataOffset = int64(n.next)
-	if _, err := n.do(core.BrokerHeartbeat(now, heartbeat)); err != nil {
+	if _, err := n.do(core.BrokerHeartbeat(now, controller.DecodeHeartbeat(heartbeat))); err != nil {
 		t.Fatal(err)
 	}
 	return n, h

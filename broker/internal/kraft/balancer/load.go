@@ -12,8 +12,9 @@ import (
 
 const (
 	// idleReportInterval is the time between two load reports of a broker while nothing moves. During moves, it is
-	// busyReportInterval plus reportGapPerPartition for each partition of the cluster. The second part also
-	// delays the report that follows a change of the brokers, because the brokers of a rack change one after another.
+	// busyReportInterval plus a gap of reportGapPerPartition for each partition of the cluster, but never more than
+	// idleReportInterval. When brokers join or fail, the next reports are requested after that gap and not at once.
+	// Otherwise the failure of a rack would cause a round of reports for each of its brokers.
 	idleReportInterval    = time.Minute
 	busyReportInterval    = 2 * time.Second
 	reportGapPerPartition = 200 * time.Microsecond

@@ -140,8 +140,11 @@ func bindWithPrincipal[Req any](
 func runOperation[Resp any](
 	ctx context.Context, q *quorum.Quorum, timeout time.Duration, op quorum.Operation,
 ) (Resp, error) {
-	var none Resp
-	response, err := q.Do(ctx, timeout, op)
+	return responseAs[Resp](q.Do(ctx, timeout, op))
+}
+
+// responseAs returns the response of an operation as a Resp.
+func responseAs[Resp any](response any, err error) (none Resp, _ error) {
 	if err != nil {
 		return none, err
 	}
@@ -172,7 +175,7 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, expired bool) {
 func (l *Local) RegisterRemoteBroker(
 	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
 ) (*kmsg.BrokerRegistrationResponse, error) {
-	l.quorum.RecordRestart(controller.RestartOf(req))
+	l.quorum.RecordRestart(req)
 	old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID))
 	if old != nil && l.RecentlyDisconnected != nil &&
 		l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
@@ -181,9 +184,23 @@ func (l *Local) RegisterRemoteBroker(
 		// Ignore the error. If the broker's old session has not ended, the registration below fails and reports that.
 		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch})
 	}
-	return runOperation[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0,
-		bind((*controller.Core).RegisterBroker, req))
+	return responseAs[*kmsg.BrokerRegistrationResponse](l.quorum.DoLatest(ctx,
+		registrationKey{req.BrokerID, req.IncarnationID}, bind((*controller.Core).RegisterBroker, req)))
 }
+
+// Two requests with the same key are attempts of one sender, so the controller runs only the newer one.
+type (
+	registrationKey struct {
+		broker      int32
+		incarnation kafka.UUID
+	}
+	heartbeatKey struct {
+		broker int32
+		epoch  int64
+		// endsSession separates the heartbeat that a restarted broker sends for its previous incarnation.
+		endsSession bool
+	}
+)
 
 // RegisterBroker implements Controller. The broker in this process holds the locks of its log directories, so any
 // previously registered incarnation has exited. RegisterBroker therefore treats the old session as expired, and a
@@ -208,12 +225,10 @@ const maxSessionTimeout = 365 * 24 * time.Hour
 func (l *Local) BrokerHeartbeat(
 	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
 ) (*kmsg.BrokerHeartbeatResponse, error) {
-	if controller.EndsSession(req) {
-		l.quorum.RecordSessionEnd(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
-	} else {
-		l.quorum.RecordHeartbeat(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
-	}
-	return runOperation[*kmsg.BrokerHeartbeatResponse](ctx, l.quorum, 0, bind((*controller.Core).BrokerHeartbeat, req))
+	l.quorum.RecordHeartbeat(req)
+	return responseAs[*kmsg.BrokerHeartbeatResponse](l.quorum.DoLatest(ctx,
+		heartbeatKey{req.BrokerID, req.BrokerEpoch, controller.EndsSession(req)},
+		bind((*controller.Core).BrokerHeartbeat, controller.DecodeHeartbeat(req))))
 }
 
 // connectGrace is how long live brokers get to connect to a controller that has just become active.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -75,4 +77,48 @@ func TestLostHeartbeatIsRetriedWithinSession(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A remote broker gives up on a request after half a session, but its handler on the controller keeps waiting.
+func TestRetryTakesThePlaceOfAnAbandonedRequest(t *testing.T) {
+	register := registration(kafka.NewUUID())
+	register.BrokerID = 2
+	for name, send := range map[string]func(context.Context, *Local) error{
+		"registration": func(ctx context.Context, l *Local) error {
+			_, err := l.RegisterRemoteBroker(ctx, register)
+			return err
+		},
+		"heartbeat": func(ctx context.Context, l *Local) error {
+			req := &kmsg.BrokerHeartbeatRequest{BrokerID: 1, BrokerEpoch: int64(imageOf(l).Broker(1).Epoch)}
+			_, err := l.BrokerHeartbeat(ctx, req)
+			return err
+		},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			l := newLocal(t)
+			var running sync.WaitGroup
+			defer running.Wait()
+			results := make([]error, 3)
+			var lastTook time.Duration
+			for i := range results {
+				// Other operations arrive faster than the controller runs them.
+				for range 50 {
+					running.Go(func() { stall(t.Context(), l, 200*time.Millisecond) })
+				}
+				synctest.Wait()
+				running.Go(func() {
+					began := time.Now()
+					results[i] = send(t.Context(), l)
+					if i == len(results)-1 {
+						lastTook = time.Since(began)
+					}
+				})
+				time.Sleep(sessionTimeout / 2)
+			}
+			running.Wait()
+			if slices.Index(results, nil) != len(results)-1 || lastTook > sessionTimeout/2 {
+				t.Errorf("%s: got %v, the last after %v; want only the last to run, in time", name, results, lastTook)
+			}
+		})
+	}
 }

@@ -27,30 +27,30 @@ func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Resu
 	if err != nil {
 		return Result{Err: err}
 	}
-	var records []metadata.Record
-	next := c
+	edits := partitionEdits{core: c}
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		topic := next.image.TopicByID(t.TopicID)
+		topic := c.image.TopicByID(t.TopicID)
 		if topic == nil && req.Version < 2 {
-			topic = next.image.Topic(t.Topic)
+			topic = c.image.Topic(t.Topic)
 		}
 		rt := kmsg.NewAlterPartitionResponseTopic()
 		rt.Topic, rt.TopidID = t.Topic, t.TopicID
 		for j := range t.Partitions {
 			p := kmsg.NewAlterPartitionResponseTopicPartition()
 			p.Partition = t.Partitions[j].Partition
-			record, err := next.alterPartition(broker.ID, topic, &t.Partitions[j], &p)
-			if record != nil {
-				records, next = append(records, record), next.withRecords(record)
-				topic = next.image.TopicByID(topic.ID)
-			}
+			err := edits.edit(topic, p.Partition, func(c *Core) (metadata.Record, error) {
+				if topic == nil {
+					return nil, kerr.UnknownTopicID
+				}
+				return c.alterPartition(broker.ID, c.image.TopicByID(topic.ID), &t.Partitions[j], &p)
+			})
 			p.ErrorCode = protocol.Code(err)
 			rt.Partitions = append(rt.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return Result{Records: append(records, c.restoreMinISR(records)...), Response: resp}
+	return Result{Records: append(edits.records, c.restoreMinISR(edits.records)...), Response: resp}
 }
 
 // alterPartition returns the record for the change of one partition, or nil if nothing changes. It also fills in the
@@ -59,9 +59,6 @@ func (c *Core) alterPartition(
 	broker kafka.NodeID, topic *metadata.Topic,
 	req *kmsg.AlterPartitionRequestTopicPartition, resp *kmsg.AlterPartitionResponseTopicPartition,
 ) (metadata.Record, error) {
-	if topic == nil {
-		return nil, kerr.UnknownTopicID
-	}
 	partition := topic.Partition(req.Partition)
 	isr := requestedISR(req)
 	if err := c.checkAlterPartition(broker, partition, req, isr); err != nil {
@@ -204,8 +201,7 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 	}
 	resp := kmsg.NewPtrAssignReplicasToDirsResponse()
 	resp.Version = req.Version
-	var records []metadata.Record
-	next := c
+	edits := partitionEdits{core: c}
 	offline := map[metadata.Replica]bool{}
 	for _, d := range req.Directories {
 		rd := kmsg.NewAssignReplicasToDirsResponseDirectory()
@@ -216,10 +212,9 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 			for _, p := range t.Partitions {
 				rp := kmsg.NewAssignReplicasToDirsResponseDirectoryTopicPartition()
 				rp.Partition = p.Partition
-				record, err := next.assignDirectory(broker, t.TopicID, p.Partition, d.ID)
-				if record != nil {
-					records, next = append(records, record), next.withRecords(record)
-				}
+				err := edits.edit(c.image.TopicByID(t.TopicID), p.Partition, func(c *Core) (metadata.Record, error) {
+					return c.assignDirectory(broker, t.TopicID, p.Partition, d.ID)
+				})
 				if err == nil && !broker.HasOnlineDirectory(d.ID) {
 					offline[metadata.Replica{TopicID: t.TopicID, Partition: p.Partition}] = true
 				}
@@ -230,9 +225,11 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 		}
 		resp.Directories = append(resp.Directories, rd)
 	}
+	records := edits.records
 	if len(offline) > 0 {
+		next := edits.apply()
 		records = append(records, next.partitionChanges(
-			leadershipChange{remove: []kafka.NodeID{broker.ID}, add: kafka.NoNode, unclean: kafka.NoNode},
+			leadershipChange{remove: []kafka.NodeID{broker.ID}},
 			next.replicasWhere(broker.ID, func(p topicPartition) bool {
 				return offline[metadata.Replica{TopicID: p.topic.ID, Partition: p.id}]
 			}),

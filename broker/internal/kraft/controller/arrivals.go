@@ -1,16 +1,19 @@
 package controller
 
 import (
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 // After a full outage, every broker ends the session of its previous incarnation and registers again. One by one, these
-// requests would change each partition five times, and every broker would have to replay all those records. The caller
-// therefore announces the requests as they arrive. The first of them to run then does the work of all that wait.
+// requests would change a partition up to twice for each replica, and every broker would have to replay all those
+// records. The caller therefore announces the requests as they arrive. The first of them to run then does the work of
+// all that wait. Brokers that start only after their sessions have expired save less.
 
 // EndsSession reports whether a heartbeat is the last one of its incarnation.
 func EndsSession(req *kmsg.BrokerHeartbeatRequest) bool { return req.WantFence && req.WantShutdown }
@@ -22,30 +25,26 @@ func (c *Core) ExpectSessionEnd(id kafka.NodeID, epoch kafka.BrokerEpoch) {
 	}
 }
 
-// Restart describes a process that asks to register as a broker.
-type Restart struct {
-	Broker      kafka.NodeID
-	Incarnation kafka.UUID
-	// CleanEpoch is the broker epoch of the last clean shutdown, or -1.
-	CleanEpoch kafka.BrokerEpoch
-}
-
-// RestartOf returns the facts of a registration request that ExpectRestart needs.
-func RestartOf(req *kmsg.BrokerRegistrationRequest) Restart {
-	r := Restart{Broker: kafka.NodeID(req.BrokerID), Incarnation: req.IncarnationID, CleanEpoch: -1}
-	if req.Version >= 3 {
-		r.CleanEpoch = kafka.BrokerEpoch(req.PreviousBrokerEpoch)
-	}
-	return r
-}
-
 // ExpectRestart announces a registration. If it shows that the registered incarnation has crashed, that incarnation may
-// leave the ELRs as soon as it is fenced. A false announcement loses no records: the election for a leaderless
-// partition then compares the logs instead of relying on the ELR.
-func (c *Core) ExpectRestart(r Restart) {
-	if b := c.image.Broker(r.Broker); b != nil && b.IncarnationID != r.Incarnation && b.Epoch != r.CleanEpoch {
+// leave the ELRs as soon as it is fenced.
+//
+// That costs availability if the registration then fails, and can lose records if the broker cannot report its logs. So
+// the request counts only if it comes from one of the broker's log directories, and nothing but the old session keeps
+// it from succeeding.
+func (c *Core) ExpectRestart(req *kmsg.BrokerRegistrationRequest) {
+	b := c.image.Broker(kafka.NodeID(req.BrokerID))
+	if b == nil || b.IncarnationID == req.IncarnationID || followsCleanShutdown(req, b) {
+		return
+	}
+	isRegistered := func(dir [16]byte) bool { return slices.Contains(b.Directories, dir) }
+	if slices.ContainsFunc(req.LogDirs, isRegistered) && c.checkRegistration(time.Time{}, req, nil) == nil {
 		c.brokerState(b).crashed = true
 	}
+}
+
+// followsCleanShutdown reports whether a registration shows that the incarnation b has shut down cleanly.
+func followsCleanShutdown(req *kmsg.BrokerRegistrationRequest, b *metadata.Broker) bool {
+	return req.Version >= 3 && kafka.BrokerEpoch(req.PreviousBrokerEpoch) == b.Epoch
 }
 
 func (c *Core) hasCrashed(id kafka.NodeID) bool {

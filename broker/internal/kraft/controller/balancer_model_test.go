@@ -277,7 +277,7 @@ func (m *model) sendHeartbeat(id kafka.NodeID, report *loadreport.Report) bool {
 	if !m.nodes[id].apacheKafka {
 		loadreport.Attach(req, report)
 	}
-	result := m.apply(func() Result { return m.core.BrokerHeartbeat(m.now, req) })
+	result := m.apply(func() Result { return m.core.BrokerHeartbeat(m.now, DecodeHeartbeat(req)) })
 	return loadreport.IsRequested(result.Response.(*kmsg.BrokerHeartbeatResponse))
 }
 

@@ -7,17 +7,16 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// leadershipChange describes a change of a broker's state that affects the partitions with a replica on it. IDs that do
-// not apply are kafka.NoNode.
+// leadershipChange describes a change of the state of brokers that affects the partitions with a replica on them.
 type leadershipChange struct {
 	// remove holds the sorted IDs of the brokers that must leave all ISRs and stop leading partitions.
 	remove []kafka.NodeID
-	// add is the ID of a broker that is being unfenced. That broker may become a partition leader although the metadata
-	// image still shows it as fenced.
-	add kafka.NodeID
-	// unclean is a broker that stopped without a clean shutdown. It may have lost acknowledged records, so it leaves
-	// the ISRs and ELRs.
-	unclean kafka.NodeID
+	// add holds brokers that are being unfenced. They may become partition leaders although the metadata image still
+	// shows them as fenced.
+	add []kafka.NodeID
+	// unclean holds brokers that stopped without a clean shutdown. They may have lost acknowledged records, so they
+	// leave the ISRs and ELRs.
+	unclean []kafka.NodeID
 }
 
 func (l *leadershipChange) removes(id kafka.NodeID) bool {
@@ -27,17 +26,18 @@ func (l *leadershipChange) removes(id kafka.NodeID) bool {
 
 // partitionChanges returns the records that apply the change to the partitions.
 func (c *Core) partitionChanges(change leadershipChange, partitions []topicPartition) []metadata.Record {
-	live := func(id kafka.NodeID) bool {
-		return !change.removes(id) && id != change.unclean && (id == change.add || c.isActive(id))
-	}
+	leaves := func(id kafka.NodeID) bool { return change.removes(id) || slices.Contains(change.unclean, id) }
+	live := func(id kafka.NodeID) bool { return !leaves(id) && (slices.Contains(change.add, id) || c.isActive(id)) }
 	// A broker whose successor waits to register would leave the ELR soon anyway. Doing that now saves a record.
-	hasCrashed := func(id kafka.NodeID) bool { return id == change.unclean || c.hasCrashed(id) && !live(id) }
+	hasCrashed := func(id kafka.NodeID) bool {
+		return slices.Contains(change.unclean, id) || c.hasCrashed(id) && !live(id)
+	}
 	var records []metadata.Record
 	for _, partition := range partitions {
 		p := c.newPartitionChange(partition.topic, partition.id, partition.Partition)
 		p.isLive = live
 		p.uncleanShutdown = filter(partition.Replicas, hasCrashed)
-		p.isr = filter(partition.ISR, func(id kafka.NodeID) bool { return !change.removes(id) && id != change.unclean })
+		p.isr = filter(partition.ISR, not(leaves))
 		if r := p.record(); r != nil {
 			records = append(records, r)
 		}
@@ -60,7 +60,7 @@ func (c *Core) replicasWhere(id kafka.NodeID, keep func(topicPartition) bool) []
 // leaveISRs returns the records that remove brokers from all ISRs, at most one per partition. They also repeat the
 // elections of the brokers' leaderless partitions, which may have been waiting for a report. ids must be sorted.
 func (c *Core) leaveISRs(ids ...kafka.NodeID) []metadata.Record {
-	change := leadershipChange{remove: ids, add: kafka.NoNode, unclean: kafka.NoNode}
+	change := leadershipChange{remove: ids}
 	var affected []topicPartition
 	for _, id := range ids {
 		for p := range c.search(id, roleReplica) {
@@ -98,7 +98,7 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 		&metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Unfence},
 	}
 	records = append(records, c.partitionChanges(
-		leadershipChange{add: b.ID, unclean: kafka.NoNode},
+		leadershipChange{add: []kafka.NodeID{b.ID}},
 		c.partitionsOf(roleLeaderless, b.ID),
 	)...)
 	if c.image.AcceptsReplicas(b) && !c.hasRole(b.ID, roleReplica) && c.reliesOnSeveralBrokers() {
@@ -144,9 +144,8 @@ func (c *Core) removeIncarnation(id kafka.NodeID, clean bool, directories []kafk
 		}
 	}
 	return slices.Concat(
-		c.partitionChanges(leadershipChange{add: kafka.NoNode, unclean: id}, incomplete),
-		c.partitionChanges(
-			leadershipChange{remove: []kafka.NodeID{id}, add: kafka.NoNode, unclean: kafka.NoNode}, inSync))
+		c.partitionChanges(leadershipChange{unclean: []kafka.NodeID{id}}, incomplete),
+		c.partitionChanges(leadershipChange{remove: []kafka.NodeID{id}}, inSync))
 }
 
 // markDirectoriesOffline returns the records for log directories that have failed on a broker. Their replicas leave the
@@ -167,7 +166,7 @@ func (c *Core) markDirectoriesOffline(b *metadata.Broker, offline [][16]byte) []
 		return nil
 	}
 	records := c.partitionChanges(
-		leadershipChange{remove: []kafka.NodeID{b.ID}, add: kafka.NoNode, unclean: kafka.NoNode},
+		leadershipChange{remove: []kafka.NodeID{b.ID}},
 		c.replicasWhere(b.ID, func(p topicPartition) bool {
 			dir, isReplica := p.Directory(b.ID)
 			return isReplica && slices.Contains(lost, dir)

@@ -90,3 +90,25 @@ func TestRepeatedPartitionInReassignmentRequestIsAppliedInOrder(t *testing.T) {
 		t.Error(show(p))
 	}
 }
+
+func TestOnlyARegistrationThatCanSucceedAnnouncesACrash(t *testing.T) {
+	for name, test := range map[string]struct {
+		change        func(*kmsg.BrokerRegistrationRequest)
+		staysEligible bool
+	}{
+		"valid":           {func(*kmsg.BrokerRegistrationRequest) {}, false},
+		"another disk":    {func(req *kmsg.BrokerRegistrationRequest) { req.LogDirs[0] = otherDirectory }, true},
+		"another cluster": {func(req *kmsg.BrokerRegistrationRequest) { req.ClusterID = "another" }, true},
+		"unsupported":     {func(req *kmsg.BrokerRegistrationRequest) { req.Features = nil }, true},
+	} {
+		b, partition := withPartition(t, "[1, 2]", "")
+		b.kill(2)
+		req := registration(2, 2)
+		test.change(req)
+		b.core.ExpectRestart(req)
+		b.kill(1)
+		if p := partition(); slices.Contains(p.ELR, 2) != test.staysEligible {
+			t.Errorf("%s: %s", name, show(p))
+		}
+	}
+}

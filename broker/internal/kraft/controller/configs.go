@@ -100,10 +100,9 @@ func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
 		return configs
 	}
 	next := c.withRecords(configs...)
-	unchanged := leadershipChange{add: kafka.NoNode, unclean: kafka.NoNode}
 	affected := slices.DeleteFunc(next.partitionsOf(roleLeaderWithCandidates, c.hosts()...),
 		func(p topicPartition) bool { return len(p.ELR)+len(p.LastKnownELR) == 0 })
-	return append(next.partitionChanges(unchanged, affected), configs...)
+	return append(next.partitionChanges(leadershipChange{}, affected), configs...)
 }
 
 // maxConfigValueSize is the maximum size of a config value, because the log stores it with a 16-bit length.

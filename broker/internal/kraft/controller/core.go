@@ -179,6 +179,7 @@ func (c *Core) Replay(records ...metadata.Record) error {
 	next := d.Apply(c.image.Offset(), c.image.Epoch())
 	for _, change := range d.Topics() {
 		c.index.observe(change)
+		c.dropOutdatedReports(change)
 		switch {
 		case change.New == nil:
 			c.removeCollision(change.Old.Name)
@@ -207,6 +208,41 @@ func (c *Core) withRecords(records ...metadata.Record) *Core {
 	next.image = d.Apply(c.image.Offset(), c.image.Epoch())
 	next.unindexed = &unindexedRecords{records, c.unindexed}
 	return &next
+}
+
+// partitionEdits collects the records of a request that changes partitions one by one, and that may name a partition
+// more than once. It applies the records only for such a repetition, because the cost of withRecords grows with the
+// size of the topic.
+type partitionEdits struct {
+	records []metadata.Record
+	// core includes records[:applied]. unapplied holds the partitions of the remaining records.
+	core      *Core
+	applied   int
+	unapplied map[metadata.Replica]bool
+}
+
+// edit calls decide with a Core in which the partition is up to date. It collects the record, if there is one, and
+// returns the error. topic may be nil.
+func (e *partitionEdits) edit(topic *metadata.Topic, id int32, decide func(*Core) (metadata.Record, error)) error {
+	key := metadata.Replica{Partition: id}
+	if topic != nil {
+		key.TopicID = topic.ID
+	}
+	if e.unapplied == nil || e.unapplied[key] {
+		e.unapplied = map[metadata.Replica]bool{}
+		e.apply()
+	}
+	record, err := decide(e.core)
+	if record != nil {
+		e.records, e.unapplied[key] = append(e.records, record), true
+	}
+	return err
+}
+
+// apply returns a Core that includes all records.
+func (e *partitionEdits) apply() *Core {
+	e.core, e.applied = e.core.withRecords(e.records[e.applied:]...), len(e.records)
+	return e.core
 }
 
 // Image returns the Core's view of the metadata, including uncommitted records. The returned Image is immutable.

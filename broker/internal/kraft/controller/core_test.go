@@ -98,7 +98,10 @@ func (b *harness) operations() map[string]func(input string) Result {
 		"elect-leaders":         operation(b, kmsg.NewPtrElectLeadersRequest, b.core.ElectLeaders),
 		"reassign": operation(b, kmsg.NewPtrAlterPartitionAssignmentsRequest,
 			b.core.AlterPartitionReassignments),
-		"heartbeat-raw": operation(b, kmsg.NewPtrBrokerHeartbeatRequest, b.core.BrokerHeartbeat),
+		"heartbeat-raw": operation(b, kmsg.NewPtrBrokerHeartbeatRequest,
+			func(now time.Time, req *kmsg.BrokerHeartbeatRequest) Result {
+				return b.core.BrokerHeartbeat(now, DecodeHeartbeat(req))
+			}),
 		"client-quotas": operation(b, kmsg.NewPtrAlterClientQuotasRequest, b.core.AlterClientQuotas),
 	}
 }
@@ -157,7 +160,7 @@ func (b *harness) heartbeat(id int32, change func(*kmsg.BrokerHeartbeatRequest))
 	if change != nil {
 		change(req)
 	}
-	return b.do(func() Result { return b.core.BrokerHeartbeat(b.now, req) })
+	return b.do(func() Result { return b.core.BrokerHeartbeat(b.now, DecodeHeartbeat(req)) })
 }
 
 func (b *harness) activate() Result {

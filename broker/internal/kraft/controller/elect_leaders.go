@@ -35,18 +35,16 @@ func (c *Core) ElectLeaders(_ time.Time, req *kmsg.ElectLeadersRequest) Result {
 	if topics == nil {
 		topics = c.allPartitions()
 	}
-	var records []metadata.Record
-	next := c
+	edits := partitionEdits{core: c}
 	for _, t := range topics {
 		rt := kmsg.NewElectLeadersResponseTopic()
 		rt.Topic = t.Topic
 		for _, id := range t.Partitions {
-			record, err := next.electLeader(t.Topic, id, req.ElectionType)
+			err := edits.edit(c.image.Topic(t.Topic), id, func(c *Core) (metadata.Record, error) {
+				return c.electLeader(t.Topic, id, req.ElectionType)
+			})
 			if req.Topics == nil && errors.Is(err, kerr.ElectionNotNeeded) {
 				continue
-			}
-			if record != nil {
-				records, next = append(records, record), next.withRecords(record)
 			}
 			p := kmsg.NewElectLeadersResponseTopicPartition()
 			p.Partition = id
@@ -56,7 +54,7 @@ func (c *Core) ElectLeaders(_ time.Time, req *kmsg.ElectLeadersRequest) Result {
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return Result{Records: records, Response: resp}.checkRecordLimit()
+	return Result{Records: edits.records, Response: resp}.checkRecordLimit()
 }
 
 func (c *Core) allPartitions() []kmsg.ElectLeadersRequestTopic {

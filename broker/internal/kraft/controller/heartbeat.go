@@ -27,12 +27,14 @@ type brokerState struct {
 	// shutdownOffset is the metadata offset that every active broker must reach before this broker may stop. It is -1
 	// unless this broker is in controlled shutdown.
 	shutdownOffset kafka.Offset
-	// reports describes the broker's partition logs as of its last heartbeat, for electing the most complete replica.
-	// noLogReports is set if that heartbeat showed that the broker does not support such reports.
+	// reports describes the broker's partition logs, for electing the most complete replica. It includes the broker's
+	// reports up to the number lastReport, unless their partitions have changed since. noLogReports is set if the last
+	// heartbeat showed that the broker does not support such reports.
 	reports      map[logreport.Key]*storedReport
+	lastReport   int64
 	noLogReports bool
 	// crashed is set if another incarnation has asked to register without reporting a clean shutdown of this one, and
-	// this one has not renewed its session since.
+	// the controller has processed no regular heartbeat of this one since.
 	crashed bool
 }
 
@@ -93,23 +95,39 @@ const (
 	stateShutdownNow
 )
 
+// Heartbeat is a heartbeat request whose reports have been decoded.
+type Heartbeat struct {
+	req                  *kmsg.BrokerHeartbeatRequest
+	logs                 logreport.Batch
+	load                 *loadreport.Report
+	sendsLogs, sendsLoad bool
+	err                  error // The reason why the reports are malformed, or nil.
+}
+
+// DecodeHeartbeat prepares a request for Core.BrokerHeartbeat. It needs no Core, so large reports do not delay other
+// operations.
+func DecodeHeartbeat(req *kmsg.BrokerHeartbeatRequest) *Heartbeat {
+	h := &Heartbeat{req: req}
+	h.logs, h.sendsLogs, h.err = logreport.Extract(req)
+	if h.err == nil {
+		h.load, h.sendsLoad, h.err = loadreport.Extract(req)
+	}
+	return h
+}
+
 // BrokerHeartbeat renews a broker's session and updates the broker's state. It returns STALE_BROKER_EPOCH if the broker
 // has been replaced.
 //
 // A broker stays fenced until it has applied its own registration record, and is then unfenced. A broker in controlled
 // shutdown may stop once it leads no partition and all other brokers have seen the leader changes.
-func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) Result {
+func (c *Core) BrokerHeartbeat(now time.Time, h *Heartbeat) Result {
+	req := h.req
 	b, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
 	if err != nil {
 		return Result{Err: err}
 	}
-	reports, supported, err := logreport.Extract(req)
-	if err != nil {
-		return reject(kerr.InvalidRequest, "%v", err)
-	}
-	load, sendsLoad, err := loadreport.Extract(req)
-	if err != nil {
-		return reject(kerr.InvalidRequest, "%v", err)
+	if h.err != nil {
+		return reject(kerr.InvalidRequest, "%v", h.err)
 	}
 	state := c.brokerState(b)
 	state.lastContact = now
@@ -119,8 +137,8 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	// Apply the heartbeat's reports about the broker's partition logs first, so that the broker is not elected leader
 	// of a partition whose log it has just lost.
 	var records []metadata.Record
-	if supported {
-		records = c.applyLogReports(now, b.ID, reports)
+	if h.sendsLogs {
+		records = c.applyLogReports(now, b.ID, h.logs)
 	} else if next == stateUnfenced {
 		records = c.applyMissingLogReports(b.ID)
 	}
@@ -128,7 +146,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 		switch after := c.withRecords(records...); next {
 		case stateFenced, stateShutdownNow:
 			if !b.Fenced {
-				records = append(records, after.fenceBrokers(append(c.endOtherSessions(now, b.ID), b.ID)...)...)
+				records = append(records, after.fenceBrokers(c.withExpiredSessions(now, b.ID)...)...)
 			}
 		case stateUnfenced:
 			records = append(records, after.unfenceBroker(b)...)
@@ -160,7 +178,10 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	resp.IsCaughtUp = kafka.Offset(req.CurrentMetadataOffset) >= state.registrationOffset
 	resp.IsFenced = fenced
 	resp.ShouldShutdown = next == stateShutdownNow
-	if c.balancer.Heartbeat(now, c.image, b.ID, sendsLoad, load) && next == stateUnfenced {
+	if h.sendsLogs && state.lastReport > 0 {
+		logreport.Acknowledge(resp)
+	}
+	if c.balancer.Heartbeat(now, c.image, b.ID, h.sendsLoad, h.load) && next == stateUnfenced {
 		loadreport.Request(resp)
 	}
 	return Result{Records: records, Response: resp}
@@ -208,33 +229,27 @@ func (c *Core) lowestActiveOffset() kafka.Offset {
 
 // expireSessions fences the brokers whose sessions have expired.
 func (c *Core) expireSessions(now time.Time) []metadata.Record {
-	for b := range c.image.Brokers() {
-		if !c.hasSession(b, now) && c.endSession(b, sessionTimedOut) {
-			return c.fenceBrokers(append(c.endOtherSessions(now, b.ID), b.ID)...)
-		}
-	}
-	return nil
+	return c.fenceBrokers(c.withExpiredSessions(now)...)
 }
 
-const sessionTimedOut = "its session has timed out"
-
-// endOtherSessions returns the brokers that must be fenced together with a given one, because they have no session.
-// After a full outage, a partition then changes once and not once per replica.
+// withExpiredSessions ends the sessions that have expired, and appends the brokers that must be fenced to ids. After a
+// full outage, a partition then changes once and not once per replica.
 //
-// Without eligible leader replicas, the last member of an ISR must stay in it. The brokers are then fenced one by one.
+// Without eligible leader replicas, the last member of an ISR must stay in it. The result then has at most one broker.
 //
-// Differs from Kafka: brokers whose sessions end at the same time are fenced together, so no partition gets a leader
-// that is about to be fenced too. Kafka fences one broker at a time.
-func (c *Core) endOtherSessions(now time.Time, id kafka.NodeID) (others []kafka.NodeID) {
-	if !c.image.ELREnabled() {
-		return nil
-	}
+// Differs from Kafka: brokers whose sessions have ended by the same time are fenced together, which shortens the
+// recovery from a full outage. Kafka fences one broker at a time. Brokers that fail while the controller keeps running
+// are usually detected, and therefore fenced, one by one.
+func (c *Core) withExpiredSessions(now time.Time, ids ...kafka.NodeID) []kafka.NodeID {
 	for b := range c.image.Brokers() {
-		if b.ID != id && !c.hasSession(b, now) && c.endSession(b, sessionTimedOut) {
-			others = append(others, b.ID)
+		if len(ids) > 0 && !c.image.ELREnabled() {
+			break
+		}
+		if !c.hasSession(b, now) && c.endSession(b, "its session has timed out") {
+			ids = append(ids, b.ID)
 		}
 	}
-	return others
+	return ids
 }
 
 // EndSession fences a broker whose process is known to have exited. It returns STALE_BROKER_EPOCH if epoch belongs to

@@ -80,7 +80,7 @@ func (c *cluster) start() {
 	id := c.broker()
 	clean := rapid.Bool().Draw(c.rt, "clean")
 	if rapid.Bool().Draw(c.rt, "announced") {
-		c.core.ExpectRestart(Restart{Broker: kafka.NodeID(c.broker()), CleanEpoch: -1})
+		c.core.ExpectRestart(registration(c.broker(), c.incarnation))
 	}
 	c.register(id, c.incarnation, func(req *kmsg.BrokerRegistrationRequest) {
 		rack := fmt.Sprint("rack", id%2)

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -122,12 +123,17 @@ func (c *largeCluster) firstRack() []kafka.NodeID {
 	return filter(c.brokers, func(id kafka.NodeID) bool { return id%3 == 0 })
 }
 
-// start starts a broker, after a crash if it has run before.
-func (c *largeCluster) start(id kafka.NodeID) {
-	c.incarnations[id]++
-	req := registration(int32(id), c.incarnations[id])
+func (c *largeCluster) nextRegistration(id kafka.NodeID) *kmsg.BrokerRegistrationRequest {
+	req := registration(int32(id), c.incarnations[id]+1)
 	req.Rack = new(fmt.Sprint(id % 3))
 	req.LogDirs[0][2] = byte(id >> 8)
+	return req
+}
+
+// start starts a broker, after a crash if it has run before.
+func (c *largeCluster) start(id kafka.NodeID) {
+	req := c.nextRegistration(id)
+	c.incarnations[id]++
 	c.do(func() Result { return c.core.RegisterBroker(c.now, req) })
 	c.heartbeat(id, c.logReports(id), nil)
 	c.tick()
@@ -152,9 +158,9 @@ func (c *largeCluster) heartbeat(id kafka.NodeID, logs []logreport.Report, load 
 	req := &kmsg.BrokerHeartbeatRequest{
 		BrokerID: int32(id), BrokerEpoch: c.epoch(id), CurrentMetadataOffset: int64(c.next - 1),
 	}
-	logreport.Attach(req, logs)
+	logreport.Attach(req, logreport.Batch{Reports: logs})
 	loadreport.Attach(req, load)
-	result := c.do(func() Result { return c.core.BrokerHeartbeat(c.now, req) })
+	result := c.do(func() Result { return c.core.BrokerHeartbeat(c.now, DecodeHeartbeat(req)) })
 	if load == nil && loadreport.IsRequested(result.Response.(*kmsg.BrokerHeartbeatResponse)) {
 		c.heartbeat(id, logs, c.loadReport(id))
 	}
@@ -274,16 +280,31 @@ func (c *largeCluster) restartRack() {
 func (c *largeCluster) restartAll() {
 	c.failOver()
 	for _, id := range c.brokers {
-		c.core.ExpectRestart(Restart{Broker: id, CleanEpoch: -1})
+		c.core.ExpectRestart(c.nextRegistration(id))
 		c.core.ExpectSessionEnd(id, kafka.BrokerEpoch(c.epoch(id)))
 	}
 	for _, id := range c.brokers {
 		req := &kmsg.BrokerHeartbeatRequest{
 			BrokerID: int32(id), BrokerEpoch: c.epoch(id), WantFence: true, WantShutdown: true,
 		}
-		c.do(func() Result { return c.core.BrokerHeartbeat(c.now, req) })
+		c.do(func() Result { return c.core.BrokerHeartbeat(c.now, DecodeHeartbeat(req)) })
 		c.start(id)
 	}
+	c.recoverAll()
+}
+
+// restartAllLate is like restartAll, but the brokers start one by one after their sessions have expired.
+func (c *largeCluster) restartAllLate() {
+	c.failOver()
+	c.now = c.now.Add(time.Minute)
+	c.tick()
+	for _, id := range c.brokers {
+		c.start(id)
+	}
+	c.recoverAll()
+}
+
+func (c *largeCluster) recoverAll() {
 	c.sendLogReports()
 	for _, id := range c.brokers {
 		c.endLeaderRecovery(id)
@@ -318,12 +339,54 @@ func TestFailuresCauseFewRecordsPerPartition(t *testing.T) {
 		{"the failure of a rack", c.failRack, 2.1},
 		{"the return of a rack", c.restartRack, 1.4},
 		{"a full outage", c.restartAll, 6.1},
+		{"a full outage with late brokers", c.restartAllLate, 9.1},
 	} {
 		if got := float64(c.measure(failure.run).records) / partitions; got > failure.perPartition {
 			t.Errorf("%s caused %.2f records per partition, want at most %v", failure.name, got, failure.perPartition)
 		}
 	}
 	c.expectHealthy()
+}
+
+func TestCostPerPartitionOfARequestDoesNotGrowWithTheTopic(t *testing.T) {
+	allocatedPerPartition := func(partitions int) float64 {
+		c := newLargeCluster(t, 3)
+		c.createTopics(1, partitions)
+		c.kill(3)
+		c.start(3)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		c.catchUp(3)
+		runtime.ReadMemStats(&after)
+		return float64(after.TotalAlloc-before.TotalAlloc) / float64(partitions)
+	}
+	if small, large := allocatedPerPartition(300), allocatedPerPartition(6000); large > 1.5*small {
+		t.Errorf("a partition costs %.0f bytes in a small topic, and %.0f bytes in a large one", small, large)
+	}
+}
+
+func TestBrokerWithManyPartitions(t *testing.T) {
+	c := newLargeCluster(t, 3)
+	for _, name := range []string{"a", "b"} {
+		req := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{
+			{Topic: name, NumPartitions: maxRecordsPerOperation/2 + 1, ReplicationFactor: 3},
+		}}
+		c.do(func() Result { return c.core.CreateTopics(c.now, req) })
+	}
+	c.createTopics(0, 0)
+	if err := c.core.UnregisterBroker(c.now, &kmsg.UnregisterBrokerRequest{BrokerID: 3}).Err; err != nil {
+		t.Errorf("unregister a broker: %v", err)
+	}
+
+	c.failOver()
+	c.now = c.now.Add(time.Minute)
+	c.tick()
+	c.start(1)
+	c.heartbeat(1, c.logReports(1), nil)
+	waiting, isSample := c.core.waitingRecoveries()
+	if n := len(waiting[awaitedBroker{3, waitForBroker}]); n == 0 || n > maxExaminedReports || !isSample {
+		t.Errorf("the log message covers %d partitions, and is marked as a sample: %t", n, isSample)
+	}
 }
 
 // BenchmarkLargeCluster prints the controller's work for the events of a cluster with a million replicas. Run it with

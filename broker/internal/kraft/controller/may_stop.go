@@ -180,7 +180,7 @@ func (c *Core) isBrokerCaughtUp(id kafka.NodeID) bool {
 	}
 	b := c.image.Broker(id)
 	for p := range c.search(id, roleOutOfSync) {
-		if dir, _ := p.Directory(id); b.HasOnlineDirectory(dir) {
+		if p.IsLagging(b) {
 			return false
 		}
 	}

@@ -70,8 +70,8 @@ func rolesOf(broker kafka.NodeID, id int32, p *metadata.Partition) (roles roleSe
 }
 
 // partitionIndex holds the replicas of each broker with their roles. With it, the cost of an operation depends on the
-// brokers that the operation concerns, and not on the size of the cluster. A search for a role that the broker does not
-// have costs nothing, so periodic work ignores healthy partitions.
+// brokers that the operation concerns, and not on the size of the cluster. A search reads all replicas of the broker,
+// unless none of them has the role. Periodic work therefore skips healthy brokers.
 //
 // The index follows the records that the Core replays. It omits brokers without replicas.
 type partitionIndex map[kafka.NodeID]*brokerIndex

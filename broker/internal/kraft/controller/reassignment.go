@@ -25,25 +25,24 @@ func (c *Core) AlterPartitionReassignments(_ time.Time, req *kmsg.AlterPartition
 	}
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	allowChange := req.AllowReplicationFactorChange || req.Version < 1
-	var records []metadata.Record
-	next := c
+	edits := partitionEdits{core: c}
 	for _, t := range req.Topics {
 		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		rt.Topic = t.Topic
 		for i := range t.Partitions {
-			record, err := next.reassign(t.Topic, &t.Partitions[i], allowChange)
-			if record != nil {
-				records, next = append(records, record), next.withRecords(record)
-			}
+			partition := &t.Partitions[i]
+			err := edits.edit(c.image.Topic(t.Topic), partition.Partition, func(c *Core) (metadata.Record, error) {
+				return c.reassign(t.Topic, partition, allowChange)
+			})
 			p := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			p.Partition = t.Partitions[i].Partition
+			p.Partition = partition.Partition
 			p.ErrorCode = protocol.Code(err)
 			p.ErrorMessage = protocol.Message(err)
 			rt.Partitions = append(rt.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()
+	return Result{Records: edits.records, Response: resp, Atomic: true}.checkRecordLimit()
 }
 
 func (c *Core) reassign(

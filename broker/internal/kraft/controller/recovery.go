@@ -24,7 +24,13 @@ import (
 // a leader has flushed the records that the replica acknowledged. That leader then holds the records, and enters the
 // lists itself when it leaves the ISR. If a reassignment removes it, the dropped replicas return to the former ISR. So
 // if the controller waits for the replicas in all three lists and elects the most complete log, it keeps every
-// acknowledged record that survives on a disk. It need not wait if a member reports that it has lost no records.
+// acknowledged record that survives on the disk of a listed replica. It need not wait if a member reports that it has
+// lost no records.
+//
+// A dropped replica is not awaited. If the only replica that has flushed a record is unregistered or loses its disk,
+// the record may be lost although a dropped replica still has it. Conversely, a reassignment returns all replicas
+// outside the ISR to the former ISR, even one that has long been down. Until the next flush, an election waits for it,
+// and accepts its log if all members have lost their disks.
 //
 // Differs from Kafka: if no in-sync or eligible replica is live, the controller compares the replicas' logs and elects
 // the most complete one (the unclean recovery of KIP-966). Kafka elects the last known leader without looking at any
@@ -209,7 +215,7 @@ func (c *Core) omitsLogReports(id kafka.NodeID) bool {
 	return state != nil && state.noLogReports
 }
 
-// storedReport is the state of one partition log, as a broker has reported it in its last heartbeat.
+// storedReport is the state of one partition log, as a broker has reported it.
 type storedReport struct {
 	logreport.Report
 	// settled is set if the controller has processed this log report without changing the partition. The controller
@@ -221,28 +227,35 @@ type storedReport struct {
 // applyLogReports stores the state of the partition logs that a broker reports in a heartbeat. It returns the resulting
 // partition change records. These elect leaders, remove replicas that have lost their logs from the ELR, and clear
 // Partition.FormerISR once the partition's leader has flushed its log to disk.
-func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logreport.Report) []metadata.Record {
+func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, batch logreport.Batch) []metadata.Record {
 	state := c.brokers[id]
-	previous := state.reports
-	state.reports = make(map[logreport.Key]*storedReport, len(reports))
+	previous, added := state.reports, make(map[logreport.Key]*storedReport, len(batch.Reports))
+	if batch.After == 0 || previous == nil {
+		state.reports = map[logreport.Key]*storedReport{}
+	}
+	if batch.After <= state.lastReport {
+		state.lastReport = batch.Last
+	} else {
+		state.lastReport = 0 // Earlier reports are missing, so the broker must send all of them again.
+	}
 	state.noLogReports = false
 	var records []metadata.Record
-	for _, report := range reports {
-		if state.reports[report.Key] != nil {
+	for _, report := range batch.Reports {
+		if added[report.Key] != nil {
 			continue // The partition occurs twice in the heartbeat.
 		}
 		old := previous[report.Key]
 		if old != nil && old.settled && old.PartitionEpoch == report.PartitionEpoch && old.State == report.State {
 			old.Report = report
-			state.reports[report.Key] = old
+			state.reports[report.Key], added[report.Key] = old, old
 			continue
 		}
 		topic, partition := c.reportedPartition(&report)
-		if partition == nil {
+		if partition == nil || !partition.HasReplica(id) {
 			continue // The report is out of date.
 		}
 		stored := &storedReport{Report: report}
-		state.reports[report.Key] = stored
+		state.reports[report.Key], added[report.Key] = stored, stored
 		p := c.newPartitionChange(topic, report.Partition, partition)
 		if report.State == logreport.Synced && partition.Leader == id {
 			p.formerISR = nil
@@ -261,12 +274,31 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logrepo
 	return records
 }
 
+// dropOutdatedReports removes the log reports about the partitions whose epochs a change of a topic has ended.
+func (c *Core) dropOutdatedReports(change metadata.TopicChange) {
+	for _, id := range change.Partitions {
+		before, after := partitionOrNil(change.Old, id), partitionOrNil(change.New, id)
+		if before == nil || after != nil && after.PartitionEpoch == before.PartitionEpoch {
+			continue
+		}
+		for _, broker := range before.Replicas {
+			if state := c.brokers[broker]; state != nil {
+				delete(state.reports, logreport.Key{TopicID: change.Old.ID, Partition: id})
+				if len(state.reports) == 0 {
+					state.reports = nil // A map never shrinks.
+				}
+			}
+		}
+	}
+}
+
 // applyMissingLogReports handles the heartbeat of a broker that cannot report the state of its partition logs, such as
 // an Apache Kafka broker. Leader elections stop waiting for reports from this broker. It also clears
 // Partition.FormerISR for the partitions that the broker leads. That normally happens when the leader reports that it
 // has flushed its log, which this broker never does.
 func (c *Core) applyMissingLogReports(id kafka.NodeID) []metadata.Record {
-	c.brokers[id].reports, c.brokers[id].noLogReports = nil, true
+	state := c.brokers[id]
+	state.reports, state.lastReport, state.noLogReports = nil, 0, true
 	if !c.isActive(id) {
 		return nil
 	}
@@ -305,6 +337,10 @@ const (
 	recoveryLogInterval = 30 * time.Second
 )
 
+// maxExaminedReports limits the work for one round of these log messages. After an outage, a large cluster has a
+// million reports, and the elections need the controller's time.
+const maxExaminedReports = 10_000
+
 // logWaitingRecoveries logs one warning for each broker that leader elections are waiting for. It covers only
 // leaderless partitions that have a live replica.
 func (c *Core) logWaitingRecoveries(now time.Time) {
@@ -312,10 +348,17 @@ func (c *Core) logWaitingRecoveries(now time.Time) {
 		return
 	}
 	c.nextRecoveryLog = time.Time{}
-	for w, partitions := range c.waitingRecoveries() {
+	waiting, isSample := c.waitingRecoveries()
+	if len(waiting) > 0 || isSample {
 		c.nextRecoveryLog = now.Add(recoveryLogInterval)
+	}
+	count := "partitions"
+	if isSample {
+		count = "partitionsAtLeast"
+	}
+	for w, partitions := range waiting {
 		c.log.Warn("Partitions have no leader and are waiting for a broker", "broker", w.broker, "reason", w.reason,
-			"partitions", len(partitions), "first", slices.Min(partitions),
+			count, len(partitions), "first", slices.Min(partitions),
 			"hint", "bring the broker or its disk back; if that is impossible, accept the loss of the records "+
 				"that only it has with 'moldau partitions elect --unclean'")
 	}
@@ -323,11 +366,18 @@ func (c *Core) logWaitingRecoveries(now time.Time) {
 
 // waitingRecoveries returns the names of the leaderless partitions whose leader election is waiting for a broker. The
 // names are grouped by that broker and by the reason for waiting. A partition is included only if at least one broker
-// has reported the state of its replica.
-func (c *Core) waitingRecoveries() map[awaitedBroker][]string {
-	waiting, seen := map[awaitedBroker][]string{}, map[logreport.Key]bool{}
+// has reported the state of its replica. isSample is true if maxExaminedReports has cut the search short.
+func (c *Core) waitingRecoveries() (waiting map[awaitedBroker][]string, isSample bool) {
+	waiting = map[awaitedBroker][]string{}
+	seen := map[logreport.Key]bool{}
 	for _, state := range c.brokers {
+		budget := maxExaminedReports / len(c.brokers)
+		isSample = isSample || len(state.reports) > budget
 		for key, report := range state.reports {
+			if budget == 0 {
+				break
+			}
+			budget--
 			topic, partition := c.reportedPartition(&report.Report)
 			if partition == nil || partition.Leader != kafka.NoNode || seen[key] {
 				continue
@@ -339,5 +389,5 @@ func (c *Core) waitingRecoveries() map[awaitedBroker][]string {
 			}
 		}
 	}
-	return waiting
+	return waiting, isSample
 }

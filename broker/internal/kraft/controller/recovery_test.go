@@ -66,7 +66,7 @@ func (o *outage) sendHeartbeats() {
 				report.State = logreport.Synced
 			}
 			o.heartbeat(id, func(req *kmsg.BrokerHeartbeatRequest) {
-				logreport.Attach(req, []logreport.Report{report})
+				logreport.Attach(req, logreport.Batch{Reports: []logreport.Report{report}})
 			})
 		}
 	}
@@ -332,4 +332,42 @@ func TestElectionStopsWaitingForLogEndOffsetOfFencedBroker(t *testing.T) {
 	o.expectLeader(kafka.NoNode)
 	o.crash(3)
 	o.expectLeader(2)
+}
+
+func TestLogReportsAreAcknowledgedOnlyIfNoneIsMissing(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(1, 2, 3)
+	for id := int32(1); id <= 3; id++ {
+		o.register(id, 2, nil)
+	}
+	send := func(id int32, after, last int64, wantAcknowledged bool, reports ...logreport.Report) {
+		t.Helper()
+		for i := range reports {
+			reports[i].TopicID, reports[i].PartitionEpoch = o.image.Topic("t").ID, o.partition().PartitionEpoch
+		}
+		result := o.heartbeat(id, func(req *kmsg.BrokerHeartbeatRequest) {
+			logreport.Attach(req, logreport.Batch{Reports: reports, After: after, Last: last})
+		})
+		if logreport.IsAcknowledged(result.Response.(*kmsg.BrokerHeartbeatResponse)) != wantAcknowledged {
+			t.Fatalf("broker %d, reports %d to %d: want acknowledged=%t", id, after+1, last, wantAcknowledged)
+		}
+	}
+	send(1, 5, 5, false) // An earlier controller has acknowledged the first five reports.
+	send(1, 0, 5, true, readable(100))
+	send(1, 5, 5, true)
+
+	send(2, 0, 2, true, readable(200))
+	send(2, 0, 1, true, logreport.Report{State: logreport.Offline}) // This heartbeat was delayed.
+	send(2, 2, 2, false)
+	send(2, 0, 2, true, readable(200))
+	send(2, 2, 2, true)
+
+	o.expectLeader(kafka.NoNode)
+	send(3, 0, 1, true, readable(100))
+	o.expectLeader(2)
+	for id, state := range o.core.brokers {
+		if state.reports != nil {
+			t.Errorf("the controller keeps outdated reports of broker %d", id)
+		}
+	}
 }

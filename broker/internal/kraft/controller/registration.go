@@ -65,7 +65,7 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 		record.Fenced = existing.Fenced
 		record.InControlledShutdown = existing.InControlledShutdown
 	} else {
-		clean := existing != nil && existing.Epoch == RestartOf(req).CleanEpoch
+		clean := existing != nil && followsCleanShutdown(req, existing)
 		records = append(records, c.removeIncarnation(kafka.NodeID(req.BrokerID), clean, record.LogDirs)...)
 		record.BrokerEpoch = kafka.BrokerEpoch(c.nextOffset)
 	}
@@ -212,6 +212,9 @@ func checkFeature(f metadata.FeatureRange, finalized int16) error {
 }
 
 // UnregisterBroker permanently removes a broker. It returns BROKER_ID_NOT_REGISTERED for an unknown broker.
+//
+// Differs from Kafka: a broker can be unregistered however many partitions that changes. Kafka refuses if it needs more
+// than 10,000 metadata records.
 func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) Result {
 	b := c.image.Broker(kafka.NodeID(req.BrokerID))
 	if b == nil {
@@ -221,7 +224,7 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 	// On success, Apache Kafka sends an empty error message instead of null.
 	resp.Version = req.Version
 	resp.ErrorMessage = kmsg.StringPtr("")
-	return Result{Records: c.unregisterBroker(b), Response: resp}.checkRecordLimit()
+	return Result{Records: c.unregisterBroker(b), Response: resp}
 }
 
 // unregisterBroker returns the records that remove a broker from all ISRs and ELRs and then from the cluster.
@@ -230,7 +233,7 @@ func (c *Core) unregisterBroker(b *metadata.Broker) []metadata.Record {
 	// Compute the partition changes as if the broker were already unregistered, so that elections for leaderless
 	// partitions no longer wait for it to return.
 	records := c.withRecords(unregister).partitionChanges(
-		leadershipChange{remove: []kafka.NodeID{b.ID}, add: kafka.NoNode, unclean: b.ID},
+		leadershipChange{remove: []kafka.NodeID{b.ID}, unclean: []kafka.NodeID{b.ID}},
 		c.replicasWhere(b.ID, func(p topicPartition) bool { return inISROrELR(p, b.ID) || p.Leader == kafka.NoNode }))
 	delete(c.brokers, b.ID)
 	return append(records, unregister)

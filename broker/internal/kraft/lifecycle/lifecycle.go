@@ -29,11 +29,6 @@ var (
 	shutdownBackoff = backoff.Policy{Min: time.Millisecond, Max: time.Second}
 )
 
-// gapPerLogReport is how long new log reports wait for each report in the previous heartbeat. Every heartbeat repeats
-// all reports, so sending one for each new report would cost quadratic work, and would make the controller commit its
-// records in tiny batches that every broker has to fetch.
-const gapPerLogReport = 200 * time.Microsecond
-
 // Metadata is the broker's local copy of the cluster metadata.
 type Metadata interface {
 	// PublishedOffset returns the last offset that all components of the broker have seen. It is -1 initially.
@@ -106,7 +101,9 @@ type Lifecycle struct {
 	cordoned [][16]byte
 	// logReports returns the state of the partition logs to send to the controller in the next heartbeat. It is nil
 	// until the logs are open.
-	logReports func() []logreport.Report
+	logReports LogReporter
+	// acknowledgedReport is the number of the last log report that the controller has acknowledged, or 0.
+	acknowledgedReport int64
 	// logReportsDue is the earliest time for a heartbeat that only carries new log reports.
 	logReportsDue time.Time
 
@@ -175,16 +172,16 @@ func (l *Lifecycle) Register(parent context.Context) error {
 	began := time.Now()
 	var warnOnce, informOnce sync.Once
 	for {
-		resp, err := l.o.Controller.RegisterBroker(ctx, l.registrationRequest())
+		epoch, err := l.tryRegister(ctx)
 		l.setRegistrationErr(err)
 		switch {
 		case err == nil:
-			l.epoch.Store(resp.BrokerEpoch)
+			l.epoch.Store(epoch)
 			l.o.Logger.Info("Registered broker",
-				"brokerId", int32(l.o.NodeID), "brokerEpoch", resp.BrokerEpoch, "incarnationId", l.incarnation.String())
+				"brokerId", int32(l.o.NodeID), "brokerEpoch", epoch, "incarnationId", l.incarnation.String())
 			// Wait until the local metadata contains the registration. A broker epoch is a metadata log offset at or
 			// before the broker's registration record, so it can be used as the offset to wait for.
-			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
+			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(epoch))
 		case isRefusedAsDecommissioned(err):
 			l.setRegistrationErr(ErrDecommissioned)
 			return ErrDecommissioned
@@ -210,6 +207,21 @@ func (l *Lifecycle) Register(parent context.Context) error {
 			return l.registrationFailure(parent, err)
 		}
 	}
+}
+
+// tryRegister makes one attempt to register, and returns the new broker epoch. It sends no request if the metadata shows
+// that an earlier attempt has succeeded, because an overloaded controller may respond to no attempt in time.
+func (l *Lifecycle) tryRegister(ctx context.Context) (epoch int64, err error) {
+	// A broker that rejoins after a decommission may still see the registration that it has lost.
+	b := l.o.Metadata.Image().Broker(l.o.NodeID)
+	if b != nil && b.IncarnationID == l.incarnation && b.Epoch > l.BrokerEpoch() {
+		return int64(b.Epoch), nil
+	}
+	resp, err := l.o.Controller.RegisterBroker(ctx, l.registrationRequest())
+	if err != nil {
+		return 0, err
+	}
+	return resp.BrokerEpoch, nil
 }
 
 func (l *Lifecycle) logDuplicateID(address string) {
@@ -313,7 +325,7 @@ func (l *Lifecycle) Unfence(ctx context.Context) error {
 		resp, err := l.heartbeat(ctx)
 		switch {
 		// An overloaded controller may unfence the broker and still respond to none of its heartbeats in time.
-		case err == nil && !resp.IsFenced, err != nil && l.isUnfencedInMetadata():
+		case err == nil && !resp.IsFenced, err != nil && ctx.Err() == nil && l.adoptUnfencing():
 			l.o.Logger.Info("The broker has been unfenced",
 				"brokerId", int32(l.o.NodeID), "brokerEpoch", l.epoch.Load())
 			return l.waitUnfenced(ctx)
@@ -331,9 +343,16 @@ func (l *Lifecycle) Unfence(ctx context.Context) error {
 	}
 }
 
-func (l *Lifecycle) isUnfencedInMetadata() bool {
+// adoptUnfencing reports whether the metadata shows this incarnation as unfenced. If so, IsFenced becomes false.
+func (l *Lifecycle) adoptUnfencing() bool {
 	b := l.o.Metadata.Image().Broker(l.o.NodeID)
-	return b != nil && b.Epoch == l.BrokerEpoch() && !b.Fenced && l.LostError() == nil
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if b == nil || b.Epoch != l.BrokerEpoch() || b.Fenced || l.lostErr != nil {
+		return false
+	}
+	l.fenced = false
+	return true
 }
 
 // waitUnfenced waits until the locally published metadata shows the broker as unfenced, so that the first client sees
@@ -366,13 +385,14 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 	defer timer.Stop()
 	var retries backoff.Counter
 	log := heartbeatLog{o: &l.o}
+	newLogReports := l.newLogReports
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-timer.C:
 		case <-l.wake:
-		case <-l.newLogReports:
+		case <-newLogReports:
 			if wait := l.untilLogReportsDue(); wait > 0 {
 				timer.Reset(wait)
 				continue
@@ -380,6 +400,7 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 		}
 		l.checkMetadata()
 		wait := l.o.HeartbeatInterval
+		newLogReports = l.newLogReports
 		sent := time.Now()
 		_, err := l.heartbeat(ctx)
 		switch {
@@ -394,6 +415,7 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 		case ctx.Err() == nil:
 			log.failed(sent, err)
 			wait = min(retries.Next(retryBackoff), wait)
+			newLogReports = nil // The retry carries new reports, so they must neither advance nor postpone it.
 		}
 		timer.Reset(wait)
 	}
@@ -433,29 +455,6 @@ func (l *Lifecycle) SetCordonedDirs(dirs []kafka.UUID) {
 		l.cordoned = cordoned
 		l.TriggerHeartbeat()
 	}
-}
-
-// SetLogReporter sets the function that describes this broker's partition logs in all later heartbeats, so that the
-// controller can elect the most complete replica. The function must not block.
-func (l *Lifecycle) SetLogReporter(reports func() []logreport.Report) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.logReports = reports
-}
-
-// NotifyLogReport makes Run send the log reports soon: at once if the previous heartbeat had few reports, and at the
-// latest after one heartbeat interval. It does not block.
-func (l *Lifecycle) NotifyLogReport() {
-	select {
-	case l.newLogReports <- struct{}{}:
-	default:
-	}
-}
-
-func (l *Lifecycle) untilLogReportsDue() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return time.Until(l.logReportsDue)
 }
 
 // TriggerHeartbeat makes Run send a heartbeat now instead of at the next interval. It does not block.
@@ -531,12 +530,13 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 		req.OfflineLogDirs = append(req.OfflineLogDirs, dir)
 	}
 	req.CordonedLogDirs = l.cordoned
-	logReports := l.logReports
+	logReports, acknowledged := l.logReports, l.acknowledgedReport
 	l.mu.Unlock()
-	var reports []logreport.Report
+	var batch logreport.Batch
+	var totalReports int
 	if logReports != nil {
-		reports = logReports()
-		logreport.Attach(req, reports)
+		batch, totalReports = logReports(acknowledged)
+		logreport.Attach(req, batch)
 	}
 	loadreport.Attach(req, l.loadReport.Swap(nil))
 	resp, err := l.o.Controller.BrokerHeartbeat(ctx, req)
@@ -545,11 +545,11 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.logReportsDue = time.Now().Add(min(time.Duration(len(reports))*gapPerLogReport, l.o.HeartbeatInterval))
 	switch {
 	case err == nil:
 		l.fenced = resp.IsFenced
 		l.leaving.Store(leaving)
+		l.afterLogReportsLocked(batch, totalReports, resp)
 	case errors.Is(err, kerr.StaleBrokerEpoch) && l.lostErr == nil && req.BrokerEpoch == l.epoch.Load():
 		l.fenced, l.lostErr = true, err
 	}

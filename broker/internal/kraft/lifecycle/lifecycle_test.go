@@ -689,7 +689,7 @@ func TestRegisterWarnsOnlyAboutLongElection(t *testing.T) {
 	}
 }
 
-// lateController executes heartbeats, but its responses never arrive.
+// lateController executes registrations and heartbeats, but its responses never arrive.
 type lateController struct{ channel.Controller }
 
 func (c lateController) BrokerHeartbeat(
@@ -699,7 +699,14 @@ func (c lateController) BrokerHeartbeat(
 	return nil, kerr.RequestTimedOut
 }
 
-func TestBrokerLearnsFromTheMetadataThatItIsUnfenced(t *testing.T) {
+func (c lateController) RegisterBroker(
+	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
+) (*kmsg.BrokerRegistrationResponse, error) {
+	_, _ = c.Controller.RegisterBroker(ctx, req)
+	return nil, kerr.RequestTimedOut
+}
+
+func TestBrokerLearnsFromTheMetadataThatItIsRegisteredAndUnfenced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
@@ -708,8 +715,8 @@ func TestBrokerLearnsFromTheMetadataThatItIsUnfenced(t *testing.T) {
 		l := New(o)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := errors.Join(l.Register(ctx), l.Unfence(ctx)); err != nil {
-			t.Fatal(err)
+		if err := errors.Join(l.Register(ctx), l.Unfence(ctx)); err != nil || l.IsFenced() {
+			t.Fatalf("fenced: %t, error: %v", l.IsFenced(), err)
 		}
 	})
 }

@@ -2,9 +2,14 @@
 // can elect the most complete replica of a partition that has no leader (the unclean recovery of KIP-966).
 //
 // KIP-966 has the controller send a request to each broker. Here the reports travel in a tagged field of
-// BrokerHeartbeat instead, so the controller needs no connection to the brokers. A broker repeats its reports in every
-// heartbeat for as long as the metadata calls for them, so a lost heartbeat or a new active controller needs no special
-// handling. Apache Kafka's controllers ignore the field, and its brokers do not send it.
+// BrokerHeartbeat instead, so the controller needs no connection to the brokers. Apache Kafka's controllers ignore the
+// field, and its brokers do not send it.
+//
+// A broker may have tens of thousands of reports, so it repeats a report only until the controller has acknowledged it.
+// The broker numbers its reports from 1, and each heartbeat carries those after the last acknowledged number. The
+// controller acknowledges a Batch only if it also holds the earlier reports. After a response without an
+// acknowledgment, the broker starts again with all reports. That covers a new active controller, a heartbeat that
+// arrives out of order, and a controller of a release that never acknowledges.
 package logreport
 
 import (
@@ -103,28 +108,47 @@ func (r *Report) Contains(other *Report) bool {
 		(mine == theirs || mine == kafka.NoLeaderEpoch || theirs == kafka.NoLeaderEpoch)
 }
 
-// Attach stores the reports in a tagged field of a broker heartbeat. The field is set even if reports is empty, which
+// Batch holds the reports of one heartbeat.
+type Batch struct {
+	// Reports holds the broker's current reports whose numbers are greater than After and at most Last. If After is 0,
+	// they replace all earlier reports of the broker.
+	Reports     []Report
+	After, Last int64
+}
+
+// Attach stores a batch in a tagged field of a broker heartbeat. The field is set even if the batch is empty, which
 // tells the controller that the broker supports log reports.
-func Attach(req *kmsg.BrokerHeartbeatRequest, reports []Report) {
+func Attach(req *kmsg.BrokerHeartbeatRequest, batch Batch) {
 	c := flex.Encoder(nil)
-	codeReports(&c, &reports)
+	batch.code(&c)
 	req.UnknownTags.Set(extension.LogReportTag, c.Buffer())
 }
 
 // Extract returns the reports of a heartbeat. supported is false if Attach was not called for the heartbeat, as with an
 // Apache Kafka broker. Extract returns an error if the field is malformed.
-func Extract(req *kmsg.BrokerHeartbeatRequest) (reports []Report, supported bool, err error) {
+func Extract(req *kmsg.BrokerHeartbeatRequest) (batch Batch, supported bool, err error) {
 	req.UnknownTags.Each(func(key uint32, value []byte) {
 		if key == extension.LogReportTag {
 			c := flex.Decoder(value)
-			codeReports(&c, &reports)
+			batch.code(&c)
 			supported, err = true, c.Err()
 		}
 	})
 	if err != nil {
-		return nil, true, fmt.Errorf("decode the log reports of broker %d: %w", req.BrokerID, err)
+		return Batch{}, true, fmt.Errorf("decode the log reports of broker %d: %w", req.BrokerID, err)
 	}
-	return reports, supported, nil
+	return batch, supported, nil
+}
+
+// Acknowledge tells the broker that the controller holds all its reports up to Batch.Last of the heartbeat.
+func Acknowledge(resp *kmsg.BrokerHeartbeatResponse) {
+	resp.UnknownTags.Set(extension.LogReportTag, nil)
+}
+
+// IsAcknowledged reports whether Acknowledge was called for the response.
+func IsAcknowledged(resp *kmsg.BrokerHeartbeatResponse) (found bool) {
+	resp.UnknownTags.Each(func(key uint32, _ []byte) { found = found || key == extension.LogReportTag })
+	return found
 }
 
 // These are the minimum sizes in bytes of an encoded report and an encoded epoch.
@@ -133,8 +157,8 @@ const (
 	epochSize  = 4 + 8
 )
 
-func codeReports(c *flex.Codec, reports *[]Report) {
-	flex.Array(c, reports, reportSize, func(r *Report) {
+func (b *Batch) code(c *flex.Codec) {
+	flex.Array(c, &b.Reports, reportSize, func(r *Report) {
 		c.UUID(&r.TopicID)
 		c.Int32(&r.Partition)
 		c.Int32((*int32)(&r.PartitionEpoch))
@@ -146,4 +170,9 @@ func codeReports(c *flex.Codec, reports *[]Report) {
 		})
 		c.Tags()
 	})
+	// Earlier releases neither write nor read the numbers.
+	if !c.Decoding() || len(c.Buffer()) > 0 {
+		c.Int64(&b.After)
+		c.Int64(&b.Last)
+	}
 }

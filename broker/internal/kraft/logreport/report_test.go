@@ -39,15 +39,20 @@ func TestHeartbeatIndicatesSupportForLogReports(t *testing.T) {
 	if _, supported, err := Extract(req); supported || err != nil {
 		t.Errorf("without the field: %t, %v", supported, err)
 	}
-	Attach(req, nil)
+	Attach(req, Batch{})
 	if _, supported, err := Extract(req); !supported || err != nil {
 		t.Errorf("with no reports: %t, %v", supported, err)
+	}
+	req.UnknownTags.Set(extension.LogReportTag, []byte{1})
+	if _, supported, err := Extract(req); !supported || err != nil {
+		t.Errorf("without the numbers, as from an earlier release: %t, %v", supported, err)
 	}
 }
 
 func FuzzExtract(f *testing.F) {
 	c := flex.Encoder(nil)
-	codeReports(&c, &[]Report{{PartitionEpoch: 7, State: Lossless, LogEndOffset: 9, Epochs: []Epoch{{1, 4}}}})
+	reports := []Report{{PartitionEpoch: 7, State: Lossless, LogEndOffset: 9, Epochs: []Epoch{{1, 4}}}}
+	(&Batch{Reports: reports, After: 2, Last: 3}).code(&c)
 	f.Add(c.Buffer())
 	f.Add([]byte{0xff, 0xff, 0xff, 0x7f})
 	f.Fuzz(func(t *testing.T, field []byte) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,9 +32,21 @@ type operation struct {
 	// commitOffset is the end offset of all records that the operation has written or read. The operation completes
 	// when they are committed.
 	commitOffset kafka.Offset
+	// take is set only if this operation is a placeholder in the queue (see DoLatest). It returns the operation that
+	// runs in its place, and must be called exactly once.
+	take func() *operation
+}
+
+// resolve returns the operation that op stands for. It must be called when op leaves the queue.
+func (op *operation) resolve() *operation {
+	if op.take != nil {
+		return op.take()
+	}
+	return op
 }
 
 func (op *operation) finish(response any, err error) {
+	op = op.resolve()
 	op.response, op.err = response, err
 	close(op.done)
 }
@@ -63,14 +76,64 @@ func (q *Quorum) Do(
 		defer cancel()
 	}
 	op := &operation{decide: decide, done: make(chan struct{})}
-	select {
-	case q.ops <- op:
-	case <-q.stopped:
-		return nil, errNotController(kafka.NoNode)
-	case <-ctx.Done():
-		return nil, timeoutError(ctx)
+	if err := q.enqueue(ctx, op); err != nil {
+		return nil, err
 	}
 	return q.wait(ctx, op)
+}
+
+// latestOperations holds the newest call of DoLatest for each key that has a placeholder in the queue.
+type latestOperations struct {
+	mu    sync.Mutex // Guards byKey.
+	byKey map[any]*operation
+}
+
+var errSuperseded = kafka.Errorf(kerr.RequestTimedOut, "A newer request of the same sender has replaced this one.")
+
+// DoLatest is like Do, for a request that its sender repeats after a timeout. If an operation with the same key has not
+// started yet, decide takes its place in the queue, and the earlier call returns REQUEST_TIMED_OUT. The key must be
+// comparable.
+//
+// Retries therefore add no work, and the response goes to the attempt for which the sender still waits. That holds even
+// if the queue is longer than the sender's timeout. Dropping the abandoned attempts would not be enough, because each
+// retry would start at the end of the queue and time out again.
+func (q *Quorum) DoLatest(ctx context.Context, key any, decide Operation) (any, error) {
+	op, l := &operation{decide: decide, done: make(chan struct{})}, &q.latest
+	l.mu.Lock()
+	if l.byKey == nil {
+		l.byKey = map[any]*operation{}
+	}
+	earlier := l.byKey[key]
+	l.byKey[key] = op
+	l.mu.Unlock()
+	if earlier != nil {
+		earlier.finish(nil, errSuperseded)
+		return q.wait(ctx, op)
+	}
+	placeholder := &operation{take: func() *operation {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		latest := l.byKey[key]
+		delete(l.byKey, key)
+		return latest
+	}}
+	if err := q.enqueue(ctx, placeholder); err != nil {
+		placeholder.finish(nil, ErrTimedOut) // A newer call may be waiting for the placeholder.
+		return nil, err
+	}
+	return q.wait(ctx, op)
+}
+
+// enqueue passes op to the loop. It blocks while the queue is full.
+func (q *Quorum) enqueue(ctx context.Context, op *operation) error {
+	select {
+	case q.ops <- op:
+		return nil
+	case <-q.stopped:
+		return errNotController(kafka.NoNode)
+	case <-ctx.Done():
+		return timeoutError(ctx)
+	}
 }
 
 // wait blocks until op has completed, the loop has stopped, or ctx is done.
@@ -101,6 +164,7 @@ func timeoutError(ctx context.Context) error {
 
 // execute runs an operation on the active controller and proposes the resulting records to raft.
 func (q *Quorum) execute(op *operation) error {
+	op = op.resolve()
 	if !op.claimed.CompareAndSwap(false, true) {
 		return nil // Skip the operation, because its caller has already stopped waiting for it.
 	}

@@ -74,6 +74,7 @@ type Quorum struct {
 	observers      observers
 	fullDisks      fullDisks
 	arrivals       heartbeatArrivals
+	latest         latestOperations
 
 	// Only the quorum loop uses the fields below.
 	storage   *raftStorage

@@ -4,6 +4,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -16,7 +18,7 @@ import (
 type heartbeatArrivals struct {
 	mu       sync.Mutex // Guards the fields below.
 	byBroker map[kafka.NodeID]heartbeatArrival
-	restarts map[kafka.NodeID]controller.Restart
+	restarts map[kafka.NodeID]*kmsg.BrokerRegistrationRequest
 }
 
 type heartbeatArrival struct {
@@ -28,16 +30,9 @@ type heartbeatArrival struct {
 // RecordHeartbeat notes that a heartbeat of a broker has arrived, before its operation is queued. It does not block.
 //
 // In Apache Kafka: BrokerHeartbeatTracker.
-func (q *Quorum) RecordHeartbeat(broker kafka.NodeID, epoch kafka.BrokerEpoch) {
-	q.recordArrival(broker, heartbeatArrival{epoch: epoch, at: q.o.Now()})
-}
-
-// RecordSessionEnd is like RecordHeartbeat for a heartbeat that ends its session (see controller.EndsSession).
-func (q *Quorum) RecordSessionEnd(broker kafka.NodeID, epoch kafka.BrokerEpoch) {
-	q.recordArrival(broker, heartbeatArrival{epoch: epoch, endsSession: true})
-}
-
-func (q *Quorum) recordArrival(broker kafka.NodeID, arrival heartbeatArrival) {
+func (q *Quorum) RecordHeartbeat(req *kmsg.BrokerHeartbeatRequest) {
+	broker := kafka.NodeID(req.BrokerID)
+	arrival := heartbeatArrival{kafka.BrokerEpoch(req.BrokerEpoch), q.o.Now(), controller.EndsSession(req)}
 	if b := q.Metadata.Image().Broker(broker); b == nil || b.Epoch != arrival.epoch {
 		return
 	}
@@ -51,17 +46,18 @@ func (q *Quorum) recordArrival(broker kafka.NodeID, arrival heartbeatArrival) {
 }
 
 // RecordRestart notes that a registration has arrived, before its operation is queued. It does not block.
-func (q *Quorum) RecordRestart(r controller.Restart) {
-	if q.Metadata.Image().Broker(r.Broker) == nil {
+func (q *Quorum) RecordRestart(req *kmsg.BrokerRegistrationRequest) {
+	broker := kafka.NodeID(req.BrokerID)
+	if q.Metadata.Image().Broker(broker) == nil {
 		return
 	}
 	a := &q.arrivals
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.restarts == nil {
-		a.restarts = map[kafka.NodeID]controller.Restart{}
+		a.restarts = map[kafka.NodeID]*kmsg.BrokerRegistrationRequest{}
 	}
-	a.restarts[r.Broker] = r
+	a.restarts[broker] = req
 }
 
 // updateSessions renews the sessions of the brokers whose heartbeats have arrived, and extends all sessions by the time

@@ -87,7 +87,7 @@ func (b *broker) register() {
 	}
 	register := func(c *controller.Core, now time.Time, req *kmsg.BrokerRegistrationRequest) controller.Result {
 		if b.incarnation[0]%2 == 0 { // The announcement is optional.
-			c.ExpectRestart(controller.RestartOf(req))
+			c.ExpectRestart(req)
 		}
 		return c.RegisterBroker(now, req)
 	}
@@ -110,10 +110,13 @@ func (b *broker) heartbeat() {
 	req.BrokerEpoch = int64(b.epoch)
 	req.CurrentMetadataOffset = int64(b.image.Offset())
 	req.WantShutdown = b.shuttingDown
-	logreport.Attach(req, b.logReports())
+	logreport.Attach(req, logreport.Batch{Reports: b.logReports()})
 	loadreport.Attach(req, &loadreport.Report{})
 	b.simulation.quorum.publish(b)
-	callController(b.simulation.quorum, b.process, (*controller.Core).BrokerHeartbeat, req,
+	heartbeat := func(c *controller.Core, now time.Time, req *kmsg.BrokerHeartbeatRequest) controller.Result {
+		return c.BrokerHeartbeat(now, controller.DecodeHeartbeat(req))
+	}
+	callController(b.simulation.quorum, b.process, heartbeat, req,
 		func(resp *kmsg.BrokerHeartbeatResponse) {
 			b.after(700*time.Millisecond, b.heartbeat)
 			// A delayed registration from the broker's previous incarnation can replace the current registration. The
