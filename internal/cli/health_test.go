@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/internal/cli"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -34,5 +35,21 @@ func TestHealthCommandWithWaitFlagWaitsUntilClusterIsUp(t *testing.T) {
 	b.Start()
 	if out := <-waited; out != "" {
 		t.Error(out)
+	}
+}
+
+func TestUnreadableLogDirectoriesAreReported(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("orders", 1))
+	b.Inject(moldautest.Fault{Error: "UNKNOWN_SERVER_ERROR"}, "DescribeLogDirs")
+	var out bytes.Buffer
+	code := cli.Main([]string{"cluster", "health", "-b", b.Addr()}, strings.NewReader(""), &out, &out)
+	if code != 1 || !strings.Contains(out.String(), "is unknown: the disks of broker 1 could not be read") {
+		t.Errorf("got exit code %d and:\n%s", code, &out)
+	}
+	// The console shows this snapshot.
+	snapshot, err := admin.New(b.Client(), admin.Options{}).Snapshot(t.Context())
+	if err != nil || snapshot.TopicsErr == nil {
+		t.Errorf("got %+v and the error %v, want a snapshot that reports missing sizes", snapshot, err)
 	}
 }

@@ -24,9 +24,10 @@ func (t *commandGroup) newClusterHealth() *cobra.Command {
 		Use:   "health",
 		Short: "Check whether the cluster is healthy, and exit with 1 if not",
 		Long: `Check whether the cluster is healthy: a controller is active and in contact with the other
-controllers, no broker is fenced, every partition has a working leader and all replicas
-in sync, and no disk is full. Replicas that a move is still copying do not count. The exit
-code is 1 if the cluster is unhealthy or unreachable. 'moldau cluster status' shows details.
+controllers, every broker is unfenced, responds and has current metadata, every partition
+has a working leader and all replicas in sync, and no disk is full. Replicas that a move
+is still copying do not count. The exit code is 1 if the cluster is unhealthy or
+unreachable, or if a part of the check fails. 'moldau cluster status' shows details.
 
 With --wait the check is repeated until the cluster is healthy. Use this in scripts that
 start a cluster.`,
@@ -38,12 +39,15 @@ start a cluster.`,
 		"wait up to this `duration` for the cluster to become healthy, such as 30s")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var poller healthPoller
-		h, err := awaitResult(t, cmd, wait, (*admin.ClusterHealth).Err, poller.read)
-		if err == nil && poller.isStale {
-			h, err = awaitResult(t, cmd, 0, (*admin.ClusterHealth).Err, readHealth)
-		}
+		h, err := awaitResult(t, cmd, wait, (*admin.ClusterHealth).Err,
+			func(ctx context.Context, s *session) (*admin.ClusterHealth, error) {
+				return poller.read(ctx, s.admin, s.env.Now)
+			})
 		if err != nil {
 			return err
+		}
+		if age := t.env.Now().Sub(poller.checkedAt); age >= time.Second {
+			t.env.Notef("moldau: the last full check ended %v ago", age.Round(time.Second))
 		}
 		if err := t.out.Write(h, func() error { return healthFacts(t.env, h).Write() }); err != nil {
 			return err
@@ -85,45 +89,62 @@ func awaitResult[T any](
 	}
 }
 
-// While a problem persists, the next full check follows after fullCheckGapFactor times the duration of the previous
-// one, but at most after maxFullCheckGap.
+// After a full check, the next one waits for at least minGapPerReplica times the number of replicas. The duration of
+// the check would be a bad measure for that, because it includes timeouts. While a sample shows that a problem
+// persists, the next check waits for fullCheckGapFactor times that duration, but at most for maxFullCheckGap.
 const (
+	minGapPerReplica   = 10 * time.Microsecond
 	fullCheckGapFactor = 20
 	maxFullCheckGap    = time.Minute
 )
 
+// healthSource is the part of admin.Client that healthPoller uses.
+type healthSource interface {
+	ClusterStatus(context.Context) (*admin.ClusterStatus, error)
+	IsStillUnhealthy(context.Context, *admin.ClusterHealth) bool
+}
+
 // healthPoller repeats the health check. A full check reads all partitions and the logs of all brokers, which would
-// slow down the recovery of a large cluster. The poller skips it while a sample shows that a problem persists.
+// slow down the recovery of a large cluster. Between two full checks, the poller repeats the last result.
 type healthPoller struct {
-	last          *admin.ClusterHealth
-	nextFullCheck time.Time
-	// isStale is true if the last call of read has returned the result of an earlier check.
-	isStale bool
+	// The last full check has ended at checkedAt, with the result last or err.
+	last      *admin.ClusterHealth
+	err       error
+	checkedAt time.Time
+	// minGap applies in any case, and maxGap while a problem persists.
+	minGap, maxGap time.Duration
 }
 
-func (p *healthPoller) read(ctx context.Context, s *session) (_ *admin.ClusterHealth, err error) {
-	began := s.env.Now()
-	p.isStale = p.last != nil && began.Before(p.nextFullCheck) && s.admin.IsStillUnhealthy(ctx, p.last)
-	if !p.isStale {
-		p.last, err = readHealth(ctx, s)
-		now := s.env.Now()
-		p.nextFullCheck = now.Add(min(fullCheckGapFactor*now.Sub(began), maxFullCheckGap))
+func (p *healthPoller) read(
+	ctx context.Context, source healthSource, now func() time.Time,
+) (*admin.ClusterHealth, error) {
+	began := now()
+	age := began.Sub(p.checkedAt)
+	if age < p.minGap || p.last != nil && age < p.maxGap && source.IsStillUnhealthy(ctx, p.last) {
+		return p.last, p.err
 	}
-	return p.last, err
+	status, err := source.ClusterStatus(ctx)
+	p.last, p.err, p.checkedAt = nil, err, now()
+	if err == nil {
+		p.last = status.Health
+		p.minGap = time.Duration(admin.CountReplicas(status.Nodes)) * minGapPerReplica
+		p.maxGap = min(fullCheckGapFactor*p.checkedAt.Sub(began), maxFullCheckGap)
+	}
+	return p.last, p.err
 }
 
-func readHealth(ctx context.Context, s *session) (*admin.ClusterHealth, error) {
-	status, err := s.admin.ClusterStatus(ctx)
-	if err != nil {
-		return nil, err
+// healthyText returns the text for a cluster in which the check has found no problem.
+func healthyText(env *cmdline.Env, h *admin.ClusterHealth) string {
+	if h.Restricted {
+		return env.Warn("no problem visible; checking the quorum and the disks needs Describe on the cluster")
 	}
-	return status.Health, nil
+	return env.Good("ok")
 }
 
 // healthSummary formats the health of the cluster as one line.
 func healthSummary(env *cmdline.Env, h *admin.ClusterHealth) string {
 	if h.Healthy {
-		return env.Good("ok")
+		return healthyText(env, h)
 	}
 	return env.Bad(strings.Join(h.Problems(), ", "))
 }
@@ -132,12 +153,18 @@ func healthFacts(env *cmdline.Env, h *admin.ClusterHealth) *cmdline.Facts {
 	facts := cmdline.NewFacts(env)
 	state := env.Bad("unhealthy")
 	if h.Healthy {
-		state = env.Good("ok")
+		state = healthyText(env, h)
+	} else if !h.HasFault() {
+		state = env.Bad("unknown")
 	}
 	facts.Add("Health", state)
 	facts.Add("Controller", formatOptional(h.Controller))
 	facts.Add("Brokers", joinIDs(h.Brokers))
 	facts.Add("Fenced", env.Bad(joinIDs(h.Fenced)))
+	if len(h.Unreachable)+len(h.Stale) > 0 {
+		facts.Add("Unreachable", env.Bad(joinIDs(h.Unreachable)))
+		facts.Add("Stale metadata", env.Bad(joinIDs(h.Stale)))
+	}
 	facts.Add("Silent controllers", env.Bad(joinIDs(h.UnresponsiveVoters)))
 	facts.Add("Offline", env.Bad(abbreviateList(h.Offline)))
 	facts.Add("Under-replicated", env.Warn(abbreviateList(h.UnderReplicated)))

@@ -42,6 +42,17 @@ func (n *Node) Address() string {
 	return kafka.HostPort(n.Host, n.Port)
 }
 
+// isUp reports whether the node is a broker that serves requests.
+func (n *Node) isUp() bool { return n.Broker && !n.Fenced && !n.Unreachable }
+
+// CountReplicas returns the number of replicas on the nodes.
+func CountReplicas(nodes []Node) (replicas int) {
+	for i := range nodes {
+		replicas += nodes[i].Replicas
+	}
+	return replicas
+}
+
 // ClusterDescription summarizes a cluster. Controller and Metadata are nil if they are unknown.
 type ClusterDescription struct {
 	ClusterID    string      `json:"clusterId"`
@@ -134,6 +145,10 @@ type overview struct {
 	MinISR map[string]int
 	// Moves holds the reassignments in progress by partition. It is read only if a replica is not in sync.
 	Moves map[replicaKey]pendingMove
+	// FencedErr and QuorumErr are the errors that have prevented reading the fenced brokers and the quorum.
+	FencedErr, QuorumErr error
+	// Unsupported holds those of the optional APIs that a broker does not support.
+	Unsupported map[kmsg.Key]bool
 }
 
 // readOverview reads the nodes, topics, features and quorum. It omits information that the cluster is too old to
@@ -143,8 +158,8 @@ func (cl *Client) readOverview(ctx context.Context) (*overview, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &overview{ClusterID: metadata.Cluster, Topics: metadata.Topics}
-	if o.Nodes, err = cl.readBrokers(ctx, metadata); err != nil {
+	o := &overview{ClusterID: metadata.Cluster, Topics: metadata.Topics, Unsupported: map[kmsg.Key]bool{}}
+	if err := cl.addBrokers(ctx, metadata, o); err != nil {
 		return nil, err
 	}
 	versions, err := cl.kadm.ApiVersions(ctx)
@@ -155,17 +170,25 @@ func (cl *Client) readOverview(ctx context.Context) (*overview, error) {
 		if v, ok := versions[o.Nodes[i].NodeID]; ok && v.Err == nil {
 			o.Nodes[i].Version = kafkaRelease(v.Raw())
 			o.Features = ParseFeatures(v.Raw())
+			for _, key := range []kmsg.Key{kmsg.DescribeCluster, kmsg.DescribeQuorum, kmsg.DescribeLogDirs} {
+				if _, supported := v.KeyMaxVersion(key.Int16()); !supported {
+					o.Unsupported[key] = true
+				}
+			}
 		} else if ok {
 			o.Nodes[i].Unreachable = !o.Nodes[i].Fenced
 		}
 	}
-	if !cl.mayDescribeCluster(ctx) {
+	o.QuorumErr = cl.CheckClusterPermission(ctx, kmsg.ACLOperationDescribe)
+	if o.QuorumErr != nil {
 		return o, nil
 	}
 	if o.Quorum, err = cl.readQuorum(ctx); err == nil {
 		o.addControllers()
 	} else if errors.Is(err, ErrNoController) {
 		o.Quorum = &Quorum{LeaderID: -1, LeaderEpoch: -1, HighWatermark: -1, Replicas: []QuorumReplica{}}
+	} else {
+		o.QuorumErr = err
 	}
 	return o, nil
 }
@@ -173,6 +196,13 @@ func (cl *Client) readOverview(ctx context.Context) (*overview, error) {
 // readBrokers returns the brokers of the cluster, sorted by ID. It includes fenced brokers if the cluster reports them
 // (Kafka 4.0 and later).
 func (cl *Client) readBrokers(ctx context.Context, metadata kadm.Metadata) ([]Node, error) {
+	var o overview
+	err := cl.addBrokers(ctx, metadata, &o)
+	return o.Nodes, err
+}
+
+// addBrokers is like readBrokers, but sets o.Nodes and o.FencedErr.
+func (cl *Client) addBrokers(ctx context.Context, metadata kadm.Metadata, o *overview) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = kafka.EndpointBroker, true
 	resp, err := requestAnyBroker(ctx, cl.kgo, req, (*kmsg.DescribeClusterRequest).RequestWith)
@@ -192,16 +222,18 @@ func (cl *Client) readBrokers(ctx context.Context, metadata kadm.Metadata) ([]No
 			})
 		}
 	} else {
+		o.FencedErr = err
 		for _, b := range metadata.Brokers {
 			nodes = append(nodes, Node{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Broker: true})
 		}
 	}
 	if len(nodes) == 0 {
-		return nil, errors.New("the cluster has no broker that is ready")
+		return errors.New("the cluster has no broker that is ready")
 	}
 	slices.SortFunc(nodes, func(a, b Node) int { return int(a.NodeID) - int(b.NodeID) })
 	countPartitions(nodes, metadata.Topics)
-	return nodes, nil
+	o.Nodes = nodes
+	return nil
 }
 
 // countPartitions sets the number of leaders, preferred leaders and replicas of each broker.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,7 +36,7 @@ func (cl *Client) ClusterStatus(ctx context.Context) (_ *ClusterStatus, err erro
 }
 
 func (cl *Client) readStatus(ctx context.Context, o *overview) ClusterStatus {
-	h := cl.readHealth(ctx, o)
+	h := cl.readHealth(ctx, o, func() diskStatus { return cl.readDisks(ctx, o) })
 	return ClusterStatus{
 		ClusterID: o.ClusterID,
 		Health:    h,
@@ -47,11 +48,16 @@ func (cl *Client) readStatus(ctx context.Context, o *overview) ClusterStatus {
 
 // ClusterHealth is the result of a health check. Partitions are named as TOPIC-PARTITION.
 type ClusterHealth struct {
+	// Healthy is false if the check has found a fault, or if Unchecked is not empty.
 	Healthy    bool   `json:"healthy"`
 	Controller *int32 `json:"activeController"`
 	// Brokers lists the brokers that serve clients, and Fenced lists the fenced brokers.
 	Brokers []int32 `json:"brokers"`
 	Fenced  []int32 `json:"fencedBrokers"`
+	// Unreachable lists the brokers that are not fenced but do not respond. Stale lists those whose metadata is out of
+	// date. The other fields may come from such a broker, and are then out of date too.
+	Unreachable []int32 `json:"unreachableBrokers"`
+	Stale       []int32 `json:"staleBrokers"`
 	// UnresponsiveVoters lists the controllers that have not recently fetched from the active controller.
 	UnresponsiveVoters []int32 `json:"unresponsiveVoters"`
 	// Offline lists the partitions that have no leader, or whose leader's log is offline.
@@ -61,6 +67,10 @@ type ClusterHealth struct {
 	UnderMinISR []string `json:"underMinIsr"`
 	// FullLogDirs lists the log directories that reject writes because the disk is full.
 	FullLogDirs []FullLogDir `json:"fullLogDirs"`
+	// Unchecked describes each part of the check that has failed, and why.
+	Unchecked []string `json:"unchecked"`
+	// Restricted is true if the quorum or the disks were left out, because the user may not describe the cluster.
+	Restricted bool `json:"restricted"`
 
 	leaderless bool // leaderless indicates that the controller quorum has no leader.
 	unhealthy  []UnhealthyPartition
@@ -98,6 +108,10 @@ func (h *ClusterHealth) Err() error {
 	if h.Healthy {
 		return nil
 	}
+	if !h.HasFault() {
+		return withHint(errors.New("the health of the cluster is unknown: "+strings.Join(h.Unchecked, ", ")),
+			"try again; if the error persists, check the load and the logs of the nodes")
+	}
 	hint := "start the nodes that are down, and check the logs of the others; " +
 		"'moldau topics list --unhealthy' lists the affected topics"
 	if h.leaderless {
@@ -107,6 +121,8 @@ func (h *ClusterHealth) Err() error {
 	} else if len(h.FullLogDirs) > 0 {
 		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: " +
 			"delete topics or records,\n" + "lower retention.ms or retention.bytes, or enlarge the disk"
+	} else if len(h.Stale) > 0 {
+		hint = fmt.Sprintf("check the log of broker %s and its connection to the controllers", joinIDs(h.Stale))
 	}
 	return withHint(errors.New("the cluster is unhealthy: "+strings.Join(h.Problems(), ", ")), "%s", hint)
 }
@@ -115,13 +131,24 @@ const awaitedHint = "partitions are waiting for broker %s, which may have the on
 	"bring it or its disk back, or accept the loss of these records with 'moldau partitions elect --unclean'"
 
 // Problems returns a short description of each problem that the health check found, such as "2 partitions offline".
-func (h *ClusterHealth) Problems() []string {
+func (h *ClusterHealth) Problems() []string { return append(h.faults(), h.Unchecked...) }
+
+// HasFault reports whether the check has found something wrong with the cluster, apart from Unchecked.
+func (h *ClusterHealth) HasFault() bool { return len(h.faults()) > 0 }
+
+func (h *ClusterHealth) faults() []string {
 	var wrong []string
 	if h.leaderless {
 		wrong = append(wrong, ErrNoController.Error())
 	}
 	if len(h.Fenced) > 0 {
 		wrong = append(wrong, human.Count(len(h.Fenced), "broker")+" fenced")
+	}
+	if len(h.Unreachable) > 0 {
+		wrong = append(wrong, human.Count(len(h.Unreachable), "broker")+" unreachable")
+	}
+	if len(h.Stale) > 0 {
+		wrong = append(wrong, human.Count(len(h.Stale), "broker")+" with stale metadata")
 	}
 	if len(h.UnresponsiveVoters) > 0 {
 		wrong = append(wrong, human.Count(len(h.UnresponsiveVoters), "controller")+" silent")
@@ -145,8 +172,8 @@ func (h *ClusterHealth) Problems() []string {
 const minISR = "min.insync.replicas"
 
 // readHealth evaluates the health of a cluster. In addition to the metadata in o, it reads min.insync.replicas of the
-// under-replicated topics and the state of the log directories.
-func (cl *Client) readHealth(ctx context.Context, o *overview) *ClusterHealth {
+// under-replicated topics, and calls disks for the state of the log directories.
+func (cl *Client) readHealth(ctx context.Context, o *overview, disks func() diskStatus) *ClusterHealth {
 	o.MinISR = map[string]int{}
 	var unhealthy []ConfigResource
 	for _, d := range o.Topics {
@@ -166,7 +193,7 @@ func (cl *Client) readHealth(ctx context.Context, o *overview) *ClusterHealth {
 			}
 		}
 	}
-	h := o.evaluateHealth(cl.readDisks(ctx))
+	h := o.evaluateHealth(disks())
 	cl.readAwaitedReplicas(ctx, h)
 	return h
 }
@@ -226,21 +253,18 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 	h := &ClusterHealth{
 		Brokers:            []int32{},
 		Fenced:             []int32{},
+		Unreachable:        []int32{},
+		Stale:              []int32{},
+		Unchecked:          []string{},
 		UnresponsiveVoters: []int32{},
 		Offline:            []string{},
 		UnderReplicated:    []string{},
 		UnderMinISR:        []string{},
-		FullLogDirs:        d.full,
+		FullLogDirs:        nonNil(d.full),
 		moves:              o.Moves,
 	}
-	for _, n := range o.Nodes {
-		switch {
-		case n.Broker && n.Fenced:
-			h.Fenced = append(h.Fenced, n.NodeID)
-		case n.Broker:
-			h.Brokers = append(h.Brokers, n.NodeID)
-		}
-	}
+	o.evaluateNodes(h)
+	o.evaluateGaps(h, d)
 	for _, t := range o.Topics.Sorted() {
 		for _, p := range t.Partitions.Sorted() {
 			state := o.replicationState(t.Topic, p)
@@ -265,15 +289,55 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 			})
 		}
 	}
+	h.Healthy = len(h.Problems()) == 0
+	return h
+}
+
+// evaluateNodes sets the fields of h that describe the brokers and the controllers.
+func (o *overview) evaluateNodes(h *ClusterHealth) {
 	// A cluster that does not report its quorum, such as one that uses ZooKeeper, is assumed to have a controller.
-	led := o.Quorum == nil || o.Quorum.LeaderID >= 0
-	if o.Quorum != nil && led {
+	h.leaderless = o.Quorum != nil && o.Quorum.LeaderID < 0
+	if o.Quorum != nil && !h.leaderless {
 		h.Controller, h.UnresponsiveVoters = &o.Quorum.LeaderID, o.Quorum.UnresponsiveVoters()
 	}
-	h.leaderless = !led
-	h.Healthy = led &&
-		len(h.Fenced)+len(h.UnresponsiveVoters)+len(h.Offline)+len(h.UnderReplicated)+len(h.FullLogDirs) == 0
-	return h
+	for _, n := range o.Nodes {
+		switch {
+		case !n.Broker:
+			continue
+		case n.Fenced:
+			h.Fenced = append(h.Fenced, n.NodeID)
+			continue
+		case n.Unreachable:
+			h.Unreachable = append(h.Unreachable, n.NodeID)
+		case h.Controller != nil && !o.Quorum.hasCurrentMetadata(n.NodeID):
+			// Only the quorum comes from the active controller. A broker that is cut off from it never learns that it
+			// is fenced, and goes on describing a healthy cluster.
+			h.Stale = append(h.Stale, n.NodeID)
+		}
+		h.Brokers = append(h.Brokers, n.NodeID)
+	}
+}
+
+// evaluateGaps sets the fields of h that tell what the check could not read.
+func (o *overview) evaluateGaps(h *ClusterHealth, d diskStatus) {
+	add := func(key kmsg.Key, what string, err error) {
+		switch err := toError(err); {
+		case err == nil, o.Unsupported[key]:
+		case errors.Is(err, ErrUnauthorized):
+			h.Restricted = true
+		default:
+			h.Unchecked = append(h.Unchecked, fmt.Sprintf("%s could not be read (%v)", what, err))
+		}
+	}
+	add(kmsg.DescribeCluster, "the fenced brokers", o.FencedErr)
+	add(kmsg.DescribeQuorum, "the quorum", o.QuorumErr)
+	if failed := slices.Sorted(maps.Keys(d.errs)); len(failed) > 0 {
+		what := fmt.Sprint("the disks of broker ", failed[0])
+		if len(failed) > 1 {
+			what += " and " + human.Count(len(failed)-1, "other broker")
+		}
+		add(kmsg.DescribeLogDirs, what, d.errs[failed[0]])
+	}
 }
 
 // readAwaitedReplicas sets WaitingFor of each leaderless partition to the offline replicas that must restart before the
@@ -346,32 +410,3 @@ type replicaKey struct {
 	topic             string
 	partition, broker int32
 }
-
-// diskStatus is the state of the log directories, as reported by the brokers.
-type diskStatus struct {
-	offline map[replicaKey]bool // offline holds the replicas whose log is offline.
-	full    []FullLogDir
-}
-
-// readDisks reads the log directories of all brokers. It skips brokers that do not respond.
-func (cl *Client) readDisks(ctx context.Context) diskStatus {
-	d := diskStatus{offline: map[replicaKey]bool{}, full: []FullLogDir{}}
-	if !cl.mayDescribeCluster(ctx) {
-		return d
-	}
-	described, _ := cl.kadm.DescribeAllLogDirs(ctx, nil)
-	for _, dir := range described.Sorted() {
-		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if p.OffsetLag < 0 && !p.IsFuture {
-				d.offline[replicaKey{p.Topic, p.Partition, p.Broker}] = true
-			}
-		})
-		if dir.Err == nil && isFull(dir.TotalBytes, dir.UsableBytes) {
-			d.full = append(d.full, FullLogDir{dir.Broker, dir.Dir})
-		}
-	}
-	return d
-}
-
-// isFull reports whether a log directory has no usable space left.
-func isFull(totalBytes, usableBytes int64) bool { return totalBytes > 0 && usableBytes == 0 }

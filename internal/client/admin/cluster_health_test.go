@@ -1,16 +1,28 @@
 package admin
 
 import (
+	"context"
+	"errors"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestClusterHealthListsEachProblem(t *testing.T) {
 	broker := Node{NodeID: 1, Broker: true}
 	fenced := Node{NodeID: 2, Broker: true, Fenced: true}
-	led, leaderless := &Quorum{LeaderID: 3}, &Quorum{LeaderID: -1}
+	quorum := func(observers ...QuorumReplica) *Quorum {
+		return &Quorum{LeaderID: 3, Replicas: append(observers, QuorumReplica{NodeID: 3, lastFetch: 60_000})}
+	}
+	led, leaderless := quorum(QuorumReplica{NodeID: 1, Lag: new(int64(9)), lastCaughtUp: 59_000}), &Quorum{LeaderID: -1}
+	cutOff := quorum(QuorumReplica{NodeID: 1, Lag: new(int64(9)), lastCaughtUp: 50_000})
+	const stale = "the cluster is unhealthy: 1 broker with stale metadata"
+	const unknown = "the health of the cluster is unknown: "
+	failure := errors.New("EOF")
 	topics := kadm.TopicDetails{"t": {Topic: "t", Partitions: kadm.PartitionDetails{
 		0: {Leader: -1, Replicas: []int32{1, 2}},
 		1: {Partition: 1, Leader: 1, Replicas: []int32{1, 2}, ISR: []int32{1}},
@@ -26,6 +38,23 @@ func TestClusterHealthListsEachProblem(t *testing.T) {
 	}{
 		{overview{Nodes: []Node{broker}, Quorum: led}, none, ""},
 		{overview{Nodes: []Node{broker}}, none, ""},
+		{overview{Nodes: []Node{broker}, Quorum: cutOff}, none, stale},
+		{overview{Nodes: []Node{broker}, Quorum: quorum()}, none, stale},
+		{overview{Nodes: []Node{broker}, Quorum: quorum(QuorumReplica{NodeID: 1, Lag: new(int64)})}, none, ""},
+		{
+			overview{Nodes: []Node{{NodeID: 1, Broker: true, Unreachable: true}}},
+			none,
+			"the cluster is unhealthy: 1 broker unreachable",
+		},
+		{overview{FencedErr: failure}, none, unknown + "the fenced brokers could not be read (EOF)"},
+		{overview{QuorumErr: failure}, none, unknown + "the quorum could not be read (EOF)"},
+		{overview{QuorumErr: failure, Unsupported: map[kmsg.Key]bool{kmsg.DescribeQuorum: true}}, none, ""},
+		{overview{QuorumErr: kerr.ClusterAuthorizationFailed}, none, ""},
+		{
+			overview{},
+			diskStatus{errs: map[int32]error{1: failure, 2: failure}},
+			unknown + "the disks of broker 1 and 1 other broker could not be read (EOF)",
+		},
 		{
 			overview{Nodes: []Node{broker}, Quorum: led},
 			full,
@@ -109,5 +138,17 @@ func TestSampleProvesOnlyProblemsThatPersist(t *testing.T) {
 		if got := h.persistsIn(test.topics); got != test.persists {
 			t.Errorf("%s: the problem persists: %t", name, got)
 		}
+	}
+}
+
+func TestInventoryTimeoutGrowsWithTheClusterAndEndsBeforeTheDeadline(t *testing.T) {
+	large := []Node{{Replicas: 1_000_000}}
+	if got := inventoryTimeout(t.Context(), large); got != 110*time.Second {
+		t.Errorf("without a deadline: %v", got)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+	defer cancel()
+	if got := inventoryTimeout(ctx, large); got > 20*time.Second {
+		t.Errorf("with a deadline in 25s: %v", got)
 	}
 }

@@ -11,8 +11,8 @@ import (
 const maxSampledTopics = 16
 
 // IsStillUnhealthy reports whether a fenced broker, or a sample of the partitions that were unhealthy in h, proves that
-// the cluster is unhealthy now. Unlike ClusterStatus, its cost does not depend on the number of topics, so it may be
-// polled while a large cluster recovers. A result of false proves nothing.
+// the cluster is unhealthy now. Unlike ClusterStatus, it requests the metadata of only a few topics, so it may
+// be polled while a large cluster recovers. A result of false proves nothing.
 func (cl *Client) IsStillUnhealthy(ctx context.Context, h *ClusterHealth) bool {
 	if len(h.Fenced) > 0 {
 		brokers, _ := cl.ListBrokers(ctx) // After an error, the caller's full check reports it.

@@ -19,8 +19,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 )
 
-// inventoryTimeout limits the wait for the parts of an Inventory, so that one frozen node does not hide the others.
-const inventoryTimeout = 10 * time.Second
+// The wait for the parts of an Inventory is limited, so that one frozen node does not hide the others. The limit is
+// minInventoryTimeout plus inventoryTimeoutPerReplica for each replica of the cluster.
+const (
+	minInventoryTimeout        = 10 * time.Second
+	inventoryTimeoutPerReplica = 100 * time.Microsecond
+)
+
+// inventoryTimeout returns that limit. It ends before the deadline of ctx, so that the caller gets a partial result.
+func inventoryTimeout(ctx context.Context, nodes []Node) time.Duration {
+	timeout := minInventoryTimeout + time.Duration(CountReplicas(nodes))*inventoryTimeoutPerReplica
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(timeout, time.Until(deadline)*4/5)
+	}
+	return timeout
+}
 
 // Inventory holds what a cluster reports about its nodes and topics. Each part that could not be read has an error.
 type Inventory struct {
@@ -100,15 +113,24 @@ func (cl *Client) Inventory(ctx context.Context) (_ *Inventory, err error) {
 	}
 	inventory := &Inventory{ClusterID: o.ClusterID, Quorum: o.Quorum, Features: o.Features}
 	inventory.Nodes = make([]NodeInventory, len(o.Nodes))
-	parts, cancel := context.WithTimeout(ctx, inventoryTimeout)
+	parts, cancel := context.WithTimeout(ctx, inventoryTimeout(ctx, o.Nodes))
 	defer cancel()
-	var wg sync.WaitGroup
-	wg.Go(func() { inventory.Health = cl.readHealth(parts, o) })
-	wg.Go(func() { inventory.Topics = cl.readTopicInventories(parts, o.Topics) })
+	var topics, nodes sync.WaitGroup
+	topics.Go(func() { inventory.Topics = cl.readTopicInventories(parts, o.Topics) })
 	for i, n := range o.Nodes {
-		wg.Go(func() { inventory.Nodes[i] = cl.readNodeInventory(parts, n, o.Nodes) })
+		nodes.Go(func() { inventory.Nodes[i] = cl.readNodeInventory(parts, n, o.Nodes) })
 	}
-	wg.Wait()
+	inventory.Health = cl.readHealth(parts, o, func() diskStatus {
+		nodes.Wait()
+		d := newDiskStatus()
+		for _, n := range inventory.Nodes {
+			if n.isUp() {
+				d.add(n.NodeID, n.Dirs, n.DirsErr)
+			}
+		}
+		return d
+	})
+	topics.Wait()
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -120,9 +142,8 @@ var errNodeDown = errors.New("the node is down")
 
 func (cl *Client) readNodeInventory(ctx context.Context, node Node, all []Node) NodeInventory {
 	n := NodeInventory{Node: node}
-	isUp := func(n Node) bool { return n.Broker && !n.Fenced && !n.Unreachable }
-	via := slices.IndexFunc(all, isUp)
-	if node.Broker && !isUp(node) || via < 0 {
+	via := slices.IndexFunc(all, func(n Node) bool { return n.isUp() })
+	if node.Broker && !node.isUp() || via < 0 {
 		n.ReportErr, n.DirsErr = errNodeDown, errNodeDown
 		return n
 	}
@@ -134,11 +155,7 @@ func (cl *Client) readNodeInventory(ctx context.Context, node Node, all []Node) 
 	if errors.Is(n.ReportErr, nodetag.ErrUnsupported) {
 		n.Configs = cl.readBrokerConfigs(ctx, node.NodeID)
 	}
-	n.DirsErr = cl.CheckClusterPermission(ctx, kmsg.ACLOperationDescribe)
-	if n.DirsErr == nil {
-		dirs, err := cl.kadm.DescribeBrokerLogDirs(ctx, node.NodeID, nil)
-		n.Dirs, n.DirsErr = dirs.Sorted(), toError(err)
-	}
+	n.Dirs, n.DirsErr = cl.readLogDirs(ctx, node.NodeID)
 	return n
 }
 

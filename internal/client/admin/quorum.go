@@ -36,7 +36,8 @@ type QuorumReplica struct {
 	Endpoints    []Endpoint `json:"endpoints"`
 
 	directoryID [16]byte
-	lastFetch   int64
+	// lastFetch and lastCaughtUp are Unix milliseconds of the leader's clock, or -1.
+	lastFetch, lastCaughtUp int64
 }
 
 // Endpoint is the address of a controller's listener.
@@ -60,15 +61,28 @@ func (r *QuorumReplica) Address() string {
 // voterTimeout is the time without a fetch after which UnresponsiveVoters reports a voter.
 const voterTimeout = 10 * time.Second
 
-// UnresponsiveVoters returns the voters that have not fetched from the leader for ten seconds. The leader's own last
-// fetch time serves as the current time, so the local clock does not matter.
-func (q *Quorum) UnresponsiveVoters() []int32 {
-	now := int64(0)
-	for _, r := range q.Replicas {
-		if r.NodeID == q.LeaderID {
-			now = r.lastFetch
-		}
+// leaderTime returns the current time of the leader's clock in Unix milliseconds, so the local clock does not matter.
+func (q *Quorum) leaderTime() int64 {
+	if leader := q.Replica(q.LeaderID); leader != nil {
+		return leader.lastFetch
 	}
+	return 0
+}
+
+// maxMetadataDelay is how long a broker may be behind the metadata log before the health check reports it.
+const maxMetadataDelay = 5 * time.Second
+
+// hasCurrentMetadata reports whether a node has fetched the whole metadata log, or had done so a moment ago.
+func (q *Quorum) hasCurrentMetadata(node int32) bool {
+	oldest := q.leaderTime() - maxMetadataDelay.Milliseconds()
+	return slices.ContainsFunc(q.Replicas, func(r QuorumReplica) bool {
+		return r.NodeID == node && (r.Lag != nil && *r.Lag == 0 || r.lastCaughtUp >= oldest)
+	})
+}
+
+// UnresponsiveVoters returns the voters that have not fetched from the leader for ten seconds.
+func (q *Quorum) UnresponsiveVoters() []int32 {
+	now := q.leaderTime()
 	nodes := []int32{}
 	for _, r := range q.Replicas {
 		if r.Voter && now-r.lastFetch > voterTimeout.Milliseconds() {
@@ -203,6 +217,7 @@ func (cl *Client) requestQuorum(ctx context.Context) (*Quorum, error) {
 				Endpoints:    []Endpoint{},
 				directoryID:  r.ReplicaDirectoryID,
 				lastFetch:    r.LastFetchTimestamp,
+				lastCaughtUp: r.LastCaughtUpTimestamp,
 			}
 			if r.LogEndOffset >= 0 {
 				lag := max(0, end-r.LogEndOffset)

@@ -1,8 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"sync"
+
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // Snapshot combines the results of ClusterStatus, ListTopics and ListGroups, read at about the same time.
@@ -13,6 +18,9 @@ type Snapshot struct {
 	Groups []GroupSnapshot
 	// GroupsErr is the error that prevented reading the groups or their offsets.
 	GroupsErr error
+	// TopicsErr is set if the offsets or the size of a topic are unknown, unless the topic has an offline partition or
+	// the user may not read sizes.
+	TopicsErr error
 }
 
 // TopicSnapshot is a topic in a Snapshot.
@@ -50,10 +58,30 @@ func (cl *Client) Snapshot(ctx context.Context) (_ *Snapshot, err error) {
 		logs = &partitionLogs{} // If the partition offsets cannot be read, list the topics without offsets and sizes.
 	}
 	end := func(topic string, partition int32) int64 { return listedOffset(logs.ends, topic, partition) }
+	mayReadSizes, incomplete := cl.mayDescribeCluster(ctx), 0
 	for _, d := range o.Topics.Sorted() {
-		snapshot.Topics = append(snapshot.Topics, TopicSnapshot{logs.summary(d), sumPartitions(d, end)})
+		t := TopicSnapshot{logs.summary(d), sumPartitions(d, end)}
+		snapshot.Topics = append(snapshot.Topics, t)
+		if t.Health.Offline == 0 && (t.OffsetCount == nil || t.SizeBytes == nil && mayReadSizes) {
+			incomplete++
+		}
+	}
+	if incomplete > 0 {
+		snapshot.TopicsErr = incompleteTopicsError(incomplete, cmp.Or(ctx.Err(), err))
 	}
 	return snapshot, nil
+}
+
+// incompleteTopicsError returns the value of Snapshot.TopicsErr. cause is nil if only some leaders have failed.
+func incompleteTopicsError(topics int, cause error) error {
+	reason := "a leader has not returned them"
+	if errors.Is(cause, context.DeadlineExceeded) {
+		reason = "reading them has timed out"
+	} else if cause != nil {
+		reason = toError(cause).Error()
+	}
+	return withHint(fmt.Errorf("the sizes or offsets of %s are missing: %s", human.Count(topics, "topic"), reason),
+		"'moldau topics list' reads them again")
 }
 
 func (cl *Client) snapshotGroups(ctx context.Context, snapshot *Snapshot) error {

@@ -199,7 +199,7 @@ func explain(err error, permission string) string {
 		return "the user lacks the " + permission
 	case errors.Is(err, nodetag.ErrUnsupported), errors.Is(err, operations.ErrUnsupported):
 		return needsMoldau
-	case errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // Gather cancels late requests.
 		return "the request has timed out"
 	case isRejection:
 		return strings.TrimSuffix(rejection.Message, ".")

@@ -20,7 +20,8 @@ import (
 )
 
 // operationsTimeout limits the wait for the active controller and for the results of the scrub. Without an active
-// controller, a broker would hold the requests for a minute.
+// controller, a broker would hold the requests for a minute. The requests get more time while the inventory
+// of a large cluster is still being read.
 const operationsTimeout = 10 * time.Second
 
 // Facts holds everything that the checks look at.
@@ -98,7 +99,8 @@ type Result[T any] struct {
 // or if ctx ends.
 func Gather(ctx context.Context, cl *admin.Client, sources Sources, now time.Time) (*Facts, error) {
 	facts := &Facts{Now: now}
-	requests, cancel := context.WithTimeout(ctx, operationsTimeout)
+	began := time.Now()
+	requests, cancel := context.WithCancel(ctx)
 	defer cancel()
 	denied := cl.CheckClusterPermission(ctx, kmsg.ACLOperationDescribe)
 	var wg sync.WaitGroup
@@ -119,6 +121,7 @@ func Gather(ctx context.Context, cl *admin.Client, sources Sources, now time.Tim
 	if err != nil {
 		cancel()
 	}
+	defer time.AfterFunc(operationsTimeout-time.Since(began), cancel).Stop()
 	if err == nil && sources.Connect.isExpected(inventory.Topics, kafka.ConnectConfigTopic) {
 		facts.Connectors = read(ctx, nil, sources.Connect.connectors)
 	}

@@ -27,7 +27,10 @@ func checkHealth(e *examination) {
 		e.omitUnknownControllers()
 	}
 	h := e.Health
-	if err := h.Err(); err != nil {
+	for _, gap := range h.Unchecked {
+		e.omitAll(gap)
+	}
+	if err := h.Err(); err != nil && h.HasFault() {
 		hint, _ := client.Hint(err)
 		f := Finding{
 			Severity: Warning,

@@ -18,7 +18,7 @@ const pageRows, topRows = 25, 5
 // overview is the JSON for the console's start page. Internal topics count only towards SizeBytes.
 type overview struct {
 	ClusterID string `json:"clusterId"`
-	// HealthError describes why the cluster is unhealthy. Problem describes why the groups could not be read.
+	// HealthError describes why the cluster is unhealthy. Problem describes what could not be read.
 	HealthError string          `json:"healthError,omitempty"`
 	Problem     string          `json:"problem,omitempty"`
 	Brokers     int             `json:"brokers"`
@@ -86,7 +86,8 @@ func (v *view) overviewPage(url.Values) (any, error) {
 	groups := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return !g.isInternal() })
 	behind := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return orZero(g.Lag) > 0 })
 	o := overview{
-		ClusterID: v.snapshot.Status.ClusterID, HealthError: v.healthError, Problem: v.groupsProblem,
+		ClusterID: v.snapshot.Status.ClusterID, HealthError: v.healthError,
+		Problem: strings.TrimSpace(v.topicsProblem + "\n" + v.groupsProblem),
 		Brokers: len(v.snapshot.Status.Health.Brokers),
 		Topics:  len(topics), Groups: len(groups), Traffic: v.traffic, History: v.history,
 		Behind: behind[:min(topRows, len(behind))], Largest: topics[:min(topRows, len(topics))],
@@ -107,9 +108,11 @@ func (v *view) brokersPage(url.Values) (any, error) {
 }
 
 func (v *view) topicsPage(query url.Values) (any, error) {
-	return pageOf(v.topics, query, topicOrders(), func(t *topicRow) bool {
+	p, err := pageOf(v.topics, query, topicOrders(), func(t *topicRow) bool {
 		return !t.Internal || query.Get("internal") == "true"
 	})
+	p.Problem = v.topicsProblem
+	return p, err
 }
 
 func (v *view) groupsPage(query url.Values) (any, error) {

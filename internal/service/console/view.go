@@ -26,9 +26,9 @@ const (
 type view struct {
 	snapshot *admin.Snapshot
 	began    time.Time
-	// healthError explains why the cluster is unhealthy, and groupsProblem why the consumer groups could not be read.
-	// Both include a hint, and are empty if there is no error.
-	healthError, groupsProblem string
+	// healthError explains why the cluster is unhealthy, groupsProblem why the consumer groups could not be read, and
+	// topicsProblem why sizes or offsets are missing. All include a hint, and are empty if there is no error.
+	healthError, groupsProblem, topicsProblem string
 	// topics and groups are sorted by name.
 	topics []*topicRow
 	groups []*groupRow
@@ -86,6 +86,7 @@ func readView(ctx context.Context, id *service.Identity, previous *view) (*view,
 	v.history = readTrafficHistory(ctx, adminClient(id), snapshot.Status.Health)
 	v.healthError = errorText(id, snapshot.Status.Health.Err())
 	v.groupsProblem = errorText(id, snapshot.GroupsErr)
+	v.topicsProblem = errorText(id, snapshot.TopicsErr)
 	return v, nil
 }
 

@@ -79,7 +79,7 @@ func TestLostHeartbeatIsRetriedWithinSession(t *testing.T) {
 	})
 }
 
-// A remote broker gives up on a request after half a session, but its handler on the controller keeps waiting.
+// A remote broker abandons a request after half a session, but its handler on the controller keeps waiting.
 func TestRetryTakesThePlaceOfAnAbandonedRequest(t *testing.T) {
 	register := registration(kafka.NewUUID())
 	register.BrokerID = 2

@@ -50,11 +50,11 @@ export function Overview() {
                 "Total size": bytes(c.sizeBytes),
               }}
             />
+            <Problem text={c.problem} />
             <Traffic of={c} />
             <div class="halves">
               <section>
                 <h2>Groups with the highest lag</h2>
-                <Problem text={c.problem} />
                 <Table
                   label="Groups with the highest lag"
                   rows={c.behind}
