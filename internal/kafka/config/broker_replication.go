@@ -22,7 +22,8 @@ var replicationKeys = []Key{
 	{
 		Name: "replica.socket.timeout.ms", Type: Int, Default: int32(30000),
 		Doc: "The time in milliseconds that a follower waits for a fetch response. " +
-			"It must be at least replica.fetch.wait.max.ms.",
+			"It must be at least replica.fetch.wait.max.ms. " +
+			"For an idle fetch, the longer wait that is described there is added to this timeout.",
 	},
 	{
 		Name: "replica.socket.receive.buffer.bytes", Type: Int, Default: int32(65536),
@@ -36,7 +37,9 @@ var replicationKeys = []Key{
 	{
 		Name: "replica.fetch.wait.max.ms", Type: Int, Default: int32(500),
 		Doc: "The maximum time in milliseconds that a leader delays a follower's fetch while waiting for data. " +
-			"It must not exceed replica.lag.time.max.ms.",
+			"It must not exceed replica.lag.time.max.ms. " +
+			"An idle fetch, whose partitions have not changed, waits for this time multiplied by the number of " +
+			"brokers, up to 90 seconds. Any change ends that wait at once.",
 	},
 	{
 		Name: "replica.fetch.backoff.ms", Type: Int, Default: int32(1000), Validator: atLeast(0), Importance: Medium,
@@ -45,7 +48,8 @@ var replicationKeys = []Key{
 	{
 		Name: "replica.fetch.min.bytes", Type: Int, Default: int32(1),
 		Doc: "The minimum number of bytes in a response to a follower's fetch. " +
-			"The leader waits up to replica.fetch.wait.max.ms for this much data.",
+			"The leader waits up to replica.fetch.wait.max.ms for this much data, unless the high watermark or the " +
+			"log start offset changes. A value above 1 turns off the longer wait of idle fetches.",
 	},
 	{
 		Name:       "replica.fetch.response.max.bytes",
