@@ -36,10 +36,9 @@ var replicationKeys = []Key{
 	},
 	{
 		Name: "replica.fetch.wait.max.ms", Type: Int, Default: int32(500),
-		Doc: "The maximum time in milliseconds that a leader delays a follower's fetch while waiting for data. " +
+		Doc: "The time in milliseconds that a leader delays a follower's fetch while waiting for data. " +
 			"It must not exceed replica.lag.time.max.ms. " +
-			"An idle fetch, whose partitions have not changed, waits for this time multiplied by the number of " +
-			"brokers, up to 90 seconds. Any change ends that wait at once.",
+			"An idle fetch waits this long times the number of brokers, up to 90 seconds, until a partition changes.",
 	},
 	{
 		Name: "replica.fetch.backoff.ms", Type: Int, Default: int32(1000), Validator: atLeast(0), Importance: Medium,
@@ -48,8 +47,8 @@ var replicationKeys = []Key{
 	{
 		Name: "replica.fetch.min.bytes", Type: Int, Default: int32(1),
 		Doc: "The minimum number of bytes in a response to a follower's fetch. " +
-			"The leader waits up to replica.fetch.wait.max.ms for this much data, unless the high watermark or the " +
-			"log start offset changes. A value above 1 turns off the longer wait of idle fetches.",
+			"The leader waits up to replica.fetch.wait.max.ms for this much data, unless the high watermark changes. " +
+			"A value above 1 turns off the longer wait of idle fetches.",
 	},
 	{
 		Name:       "replica.fetch.response.max.bytes",
