@@ -71,7 +71,8 @@ var kraftKeys = []Key{
 		Type:      Long,
 		Default:   int64(20971520),
 		Validator: atLeast(1),
-		Doc:       "The number of bytes of new metadata records after which a snapshot is written.",
+		Doc: "The number of bytes of new metadata records after which a snapshot is written. " +
+			"If it is not set, the records must also be as large as the previous snapshot.",
 	},
 	{
 		Name: "metadata.log.max.snapshot.interval.ms", Type: Long, Default: int64(3600000), Validator: atLeast(0),
@@ -93,7 +94,8 @@ var kraftKeys = []Key{
 	{
 		Name: "metadata.max.retention.bytes", Type: Long, Default: int64(104857600),
 		Doc: "The maximum total size in bytes of the metadata log and its snapshots. " +
-			"Only data covered by a newer snapshot is deleted. A negative value means no limit.",
+			"Only data covered by a newer snapshot is deleted, and a controller keeps its two newest snapshots. " +
+			"A negative value means no limit.",
 	},
 	{
 		Name: "metadata.max.retention.ms", Type: Long, Default: int64(604800000),
