@@ -146,7 +146,7 @@ func (s *suite) measureLargeCluster(
 	ctx context.Context, binary string, brokers, partitions int, outage bool, report reporter,
 ) (err error) {
 	s.dropCachesFor(groupScale)
-	c, err := s.installation.newLargeCluster(ctx, binary, brokers, brokerMemoryLimit(brokers))
+	c, err := s.installation.newLargeCluster(ctx, binary, brokers)
 	if err != nil {
 		return err
 	}
@@ -211,21 +211,6 @@ func runSteps(ctx context.Context, steps ...step) error {
 		}
 	}
 	return nil
-}
-
-// brokerMemoryLimit returns the share of the machine's memory for each broker, or 0 if it is too large to matter. The
-// brokers do not know that they share a machine, and would together let their heaps grow beyond it.
-func brokerMemoryLimit(brokers int) int64 {
-	const (
-		ample       = 256 << 20
-		controllers = 2 << 30
-		// Go counts a node's heap ballast, which uses no physical memory.
-		ballast = 32 << 20
-	)
-	if share := (memory()*3/4 - controllers) / int64(brokers); share < ample {
-		return share + ballast
-	}
-	return 0
 }
 
 // measureIdle returns a step that reports the CPU usage of all nodes during the given time, and their private memory

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -39,6 +41,7 @@ const (
 type largeCluster struct {
 	// cli is the binary that runs the commands. It is the same for all clusters, so that they get the same requests.
 	cli                  string
+	cliFlags             []string
 	controllers, brokers []*broker
 	// httpAddr is the HTTP listener of the last broker, which is not in the rack that fails.
 	httpAddr string
@@ -46,15 +49,17 @@ type largeCluster struct {
 	written int64
 }
 
-// newLargeCluster creates the nodes but does not start them. A broker gets memoryLimit as $GOMEMLIMIT unless it is 0.
-func (i *installation) newLargeCluster(
-	ctx context.Context, binary string, brokers int, memoryLimit int64,
-) (*largeCluster, error) {
+// newLargeCluster creates the nodes but does not start them.
+func (i *installation) newLargeCluster(ctx context.Context, binary string, brokers int) (*largeCluster, error) {
+	isCrowded := brokers > maxBrokersPerCPU*runtime.NumCPU()
 	addrs, _, err := testport.Reserve(numControllers + brokers + 1)
 	if err != nil {
 		return nil, err
 	}
 	c := &largeCluster{cli: i.moldau, httpAddr: addrs[numControllers+brokers]}
+	if isCrowded {
+		c.cliFlags = []string{"-X", "request.timeout.ms=600000"}
+	}
 	for n, addr := range addrs[:numControllers+brokers] {
 		properties := map[string]string{
 			"node.id":                          fmt.Sprint(n + 1),
@@ -65,6 +70,9 @@ func (i *installation) newLargeCluster(
 			"offsets.topic.replication.factor": "3",
 			// Every node has a copy of the metadata log. With the default, all of them together would fill the disk.
 			"metadata.log.segment.bytes": fmt.Sprint(16 << 20),
+		}
+		if isCrowded {
+			maps.Copy(properties, crowdedTimeouts)
 		}
 		nodes := &c.brokers
 		switch {
@@ -85,8 +93,8 @@ func (i *installation) newLargeCluster(
 		b.command = func() *exec.Cmd {
 			cmd := command()
 			cmd.Path = binary
-			if memoryLimit > 0 && n >= numControllers {
-				cmd.Env = append(cmd.Env, fmt.Sprint("GOMEMLIMIT=", memoryLimit))
+			if isCrowded && n >= numControllers {
+				crowd(cmd, brokers)
 			}
 			return cmd
 		}
@@ -118,7 +126,8 @@ func (c *largeCluster) seeds() (addrs []string) {
 // command returns a step that runs a command against the cluster.
 func (c *largeCluster) command(args ...string) step {
 	return func(ctx context.Context) error {
-		cmd := exec.CommandContext(ctx, c.cli, append(args, "-b", strings.Join(c.seeds(), ","))...)
+		cmd := exec.CommandContext(ctx, c.cli,
+			slices.Concat(args, c.cliFlags, []string{"-b", strings.Join(c.seeds(), ",")})...)
 		if output, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("moldau %s: %w\n%s", strings.Join(args, " "), err, output[max(len(output)-2000, 0):])
 		}
@@ -198,6 +207,7 @@ func (c *largeCluster) createTopics(topics int) step {
 	for first := 0; first < topics; first += topicsPerCommand {
 		args := []string{
 			"topics", "create", "-p", fmt.Sprint(scalePartitions), "-r", "3", "-c", "min.insync.replicas=2",
+			"--if-not-exists", // The client repeats a request that an overloaded broker answers late.
 		}
 		for n := first; n < min(first+topicsPerCommand, topics); n++ {
 			args = append(args, scaleTopic(n))

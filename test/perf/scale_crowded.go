@@ -1,0 +1,36 @@
+package main
+
+import (
+	"fmt"
+	"os/exec"
+)
+
+// maxBrokersPerCPU is the number of brokers that can share a CPU with default settings. A cluster with more is
+// crowded: when all brokers have work, each thread waits for seconds, and every timeout would count as a failure.
+const maxBrokersPerCPU = 20
+
+// crowdedTimeouts are the timeouts of a crowded cluster. They do not delay the detection of a killed process.
+var crowdedTimeouts = map[string]string{
+	"broker.session.timeout.ms":              "120000",
+	"controller.quorum.election.timeout.ms":  "10000",
+	"controller.quorum.request.timeout.ms":   "60000",
+	"initial.broker.registration.timeout.ms": "900000",
+	"replica.lag.time.max.ms":                "600000",
+	"replica.socket.timeout.ms":              "300000",
+}
+
+// crowd changes the command of one of the given number of brokers, so that it takes only its share of the machine.
+//
+// The broker runs only when the controllers do not, as if they had machines of their own. Its timers may be 20 ms late,
+// because Go's monitor thread would otherwise use a quarter of the CPU time to watch threads that wait for a CPU.
+func crowd(cmd *exec.Cmd, brokers int) {
+	const (
+		script = `echo 20000000 >/proc/self/timerslack_ns && exec chrt --idle 0 "$@"`
+		// These are in bytes. Go counts a node's heap ballast, which uses no physical memory.
+		controllers, ballast = 2 << 30, 32 << 20
+	)
+	cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-c", script, "sh", cmd.Path}, cmd.Args[1:]...)
+	// The brokers do not know that they share a machine, and would together let their heaps grow beyond it.
+	share := (memory()*3/4 - controllers) / int64(brokers)
+	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", fmt.Sprint("GOMEMLIMIT=", share+ballast))
+}
