@@ -3,16 +3,13 @@ package broker
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -49,8 +46,7 @@ func (w *backgroundWork) limits() admission.Limits {
 		}
 	}
 	b := w.config()
-	l := admission.Limits{CPUs: cpus.Available(), MinShare: float64(b.BackgroundMinCPUPercent) / 100}
-	l.MaxShare[admission.Iceberg] = float64(b.Iceberg.CPUPercent) / 100
+	l := admission.Limits{CPUs: float64(cpus.Available()), MinShare: float64(b.BackgroundMinCPUPercent) / 100}
 	// Retention waits for uploads and for Iceberg tables, so these kinds free disk space too.
 	for _, k := range []admission.Kind{admission.Compaction, admission.Move, admission.Upload, admission.Iceberg} {
 		l.IsUrgent[k] = w.isDiskLow.Load()
@@ -82,11 +78,4 @@ func (w *backgroundWork) heldBack() (names []string) {
 		}
 	}
 	return names
-}
-
-// isBackgroundClient reports whether a client ID belongs to the background work of this node or of another one. A
-// client gains nothing by choosing such an ID: background work only stops pausing for it.
-func isBackgroundClient(id string) bool {
-	return strings.HasPrefix(id, kafka.SQLPrefix) || strings.HasPrefix(id, "moldau-sql") ||
-		strings.HasPrefix(id, "connector-") || id == "moldau-iceberg" || strings.HasSuffix(id, replica.MoveClientSuffix)
 }

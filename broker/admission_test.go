@@ -6,11 +6,18 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/record"
 )
 
 // awaitCharged waits until the node has charged CPU time to each of the kinds.
@@ -32,6 +39,41 @@ func TestCompactionPassesThroughTheAdmissionControl(t *testing.T) {
 		produceBatches(t, cl, "k")
 		return n.scrape().value("moldau_background_cpu_seconds_total", "kind", "compaction") > 0
 	})
+}
+
+func TestOnlyAppendsOutsideTheBackgroundWorkOfNodesAreMeasured(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, securedSettings()...)
+	must.Get(kadm.NewClient(n.client(loginAs("root"))).CreateTopic(t.Context(), 1, 1, nil, "t"))
+	background := n.shared.background
+	claim := kgo.SoftwareNameAndVersion("test"+extension.BackgroundSuffix, "1")
+	// isMeasured sends some requests, whose records are appended unless the user lacks the permission.
+	isMeasured := func(cl *kgo.Client) bool {
+		before := background.Stats().Observed
+		for range 20 {
+			background.Delay(admission.Scrub)
+			batch := record.NewBuilder(record.NewOptions(0))
+			batch.Append(time.Now().UnixMilli(), nil, nil)
+			req := kmsg.NewPtrProduceRequest()
+			req.Acks, req.Topics = -1, []kmsg.ProduceRequestTopic{{
+				Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}},
+			}}
+			must.Get(cl.SeedBrokers()[0].Request(t.Context(), req))
+		}
+		return background.Stats().Observed > before
+	}
+	byName := kversion.Stable()
+	byName.SetMaxKeyVersion(kmsg.Produce.Int16(), 12)
+	root := n.client(loginAs("root"), kgo.MaxVersions(byName), kgo.ClientID("connector-producer-debezium-0"))
+	alice := n.client(loginAs("alice"), kgo.MaxVersions(byName), claim)
+	if isMeasured(n.client(loginAs("root"), kgo.MaxVersions(byName), claim)) || isMeasured(alice) {
+		t.Error("background work or a denied request is measured")
+	}
+	must.Eventually(t, "a producer is measured", func() bool { return isMeasured(root) })
+	acls := kadm.NewACLs().Allow("User:alice").Topics("t").Operations(kadm.OpWrite).
+		ResourcePatternType(kadm.ACLPatternLiteral)
+	must.Get(kadm.NewClient(root).CreateACLs(t.Context(), acls))
+	must.Eventually(t, "the claim of a user is ignored", func() bool { return isMeasured(alice) })
 }
 
 func TestWorkThatFreesDiskSpaceIsUrgentOnALowDisk(t *testing.T) {

@@ -97,7 +97,6 @@ func (s *sharedServer) startServer(
 		CheckConnectionQuota: quotas.RecordConnection,
 		FetchBlocks:          kind == api.Controller,
 		Admission:            s.background.Controller,
-		IsBackground:         isBackgroundClient,
 	})
 	s.servers[kind] = server
 	s.metrics.Attach(func(m *metrics.Sources) { m.Servers = slices.Concat(m.Servers, []*network.Server{server}) })

@@ -72,7 +72,7 @@ func newFixture(t testing.TB, mode tableconfig.Mode, partitions int) *fixture {
 
 func (f *fixture) Store() objstore.Store             { return f.store }
 func (*fixture) CheckWritable() error                { return nil }
-func (*fixture) Settings() tableconfig.Broker        { return tableconfig.Broker{CPUPercent: 100} }
+func (*fixture) Settings() tableconfig.Broker        { return tableconfig.Broker{} }
 func (*fixture) Topics() ([]string, <-chan struct{}) { return []string{"t"}, nil }
 
 func (f *fixture) Topic(string) (source.Topic, bool) {

@@ -60,6 +60,7 @@ func (t *task) ingest(ctx context.Context) (more bool, err error) {
 		return true, nil
 	}
 	if err == nil && !more {
+		t.backlog.Update(0)
 		t.mu.Lock()
 		t.completeAt = began
 		t.mu.Unlock()
@@ -141,9 +142,13 @@ func newRound(t *task, topic source.Topic, current *table.Table, w *worker, work
 			decoder: newDecoder(topic.Name, topic.Config, t.Registry(topic.Name), &t.schemas),
 		},
 	}
+	var lag kafka.Offset
 	for _, p := range topic.Led {
-		r.cursors = append(r.cursors, newCursor(p, current.Checkpoint))
+		c := newCursor(p, current.Checkpoint)
+		r.cursors = append(r.cursors, c)
+		lag += max(c.Stable-c.next, 0)
 	}
+	work.IsUrgent = t.backlog.Update(int64(lag))
 	// A full round may not reach all partitions, so each round begins with another one.
 	first := rand.N(len(r.cursors)) //nolint:gosec // The choice is not a secret.
 	r.cursors = slices.Concat(r.cursors[first:], r.cursors[:first])

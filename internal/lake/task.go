@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
@@ -47,7 +48,7 @@ type task struct {
 	// filesWarning is the result of columns.DuckDBWarning for the files that maintenance has last listed, or nil.
 	filesWarning atomic.Pointer[string]
 
-	// Only the goroutine that ingests records uses these five fields.
+	// Only the goroutine that ingests records uses these six fields.
 
 	// hasSeenTable is true if the table has existed since the task was started, and hasMarked after markCreated.
 	hasSeenTable, hasMarked bool
@@ -57,6 +58,8 @@ type task struct {
 	rounds commitHistory
 	// aheadSince is the time since which the table has a later leader epoch than a partition, or zero.
 	aheadSince time.Time
+	// backlog tracks the offsets that the table lacks.
+	backlog admission.Backlog
 
 	mu         sync.Mutex // mu guards the fields below.
 	counters   source.Counters

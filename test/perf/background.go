@@ -21,19 +21,23 @@ type backgroundOptions struct {
 
 func (o *backgroundOptions) addFlags(flags *flag.FlagSet) {
 	addSelectionFlag(flags, groupBackground, &o.selected, slices.Sorted(maps.Keys(backgroundBenchmarks())))
-	flags.IntVar(&o.turns, "background-turns", 3, "number of turns with and without each kind of background work")
-	flags.DurationVar(&o.turn, "background-turn", 3*time.Second, "measured time of each of these turns")
+	flags.IntVar(&o.turns, "background-turns", 16, "number of pairs of turns with and without each background work")
+	flags.DurationVar(&o.turn, "background-turn", time.Second, "measured time of each of these turns")
 }
 
-// These are the times that a turn waits for the work to start or to stop before it measures.
+// alone is the rival in the group "background": the same brokers without the work.
+const alone = "alone"
+
+// These are the times after the work has started or stopped during which no turn is measured.
 const (
-	workStartTime = 1500 * time.Millisecond
-	workStopTime  = 700 * time.Millisecond
+	workStartTime = time.Second
+	workStopTime  = 500 * time.Millisecond
 )
 
-// workTime returns how long the work runs in total, which determines the size of its backlog.
-func (o *backgroundOptions) workTime() time.Duration {
-	return time.Duration(o.turns+1) * (workStartTime + o.turn)
+// workTime returns how long the work runs in total, which determines the size of its backlog. It runs once for every
+// two turns, once to warm up, and once without the producer. stopTime is the time that it needs to stop.
+func (o *backgroundOptions) workTime(stopTime time.Duration) time.Duration {
+	return time.Duration((o.turns+1)/2+2) * (workStartTime + 2*o.turn + stopTime)
 }
 
 func backgroundBenchmarks() map[string]func(*backgroundRun, context.Context) error {
@@ -43,11 +47,10 @@ func backgroundBenchmarks() map[string]func(*backgroundRun, context.Context) err
 	}
 }
 
-// backgroundRun is one round of one benchmark of the group "background".
+// backgroundRun is one benchmark of the group "background".
 type backgroundRun struct {
 	*suite
-	name  string
-	round int
+	name string
 }
 
 // measureBackground measures the latency of a steady producer with and without each kind of background work. All nodes
@@ -59,87 +62,117 @@ func (s *suite) measureBackground(ctx context.Context) (failed error) {
 		return err
 	}
 	defer func() { failed = errors.Join(failed, unpin()) }()
-	for round := 0; round < s.options.rounds && failed == nil; round++ {
-		for _, name := range s.options.background.selected {
-			s.logf("background, round %d of %d: %s", round+1, s.options.rounds, name)
-			ctx, cancel := context.WithTimeout(ctx, roundTimeout)
-			if err := backgroundBenchmarks()[name](&backgroundRun{s, name, round}, ctx); err != nil {
-				failed = errors.Join(failed, fmt.Errorf("%s: %w", name, err))
-			}
-			cancel()
+	for _, name := range s.options.background.selected {
+		s.logf("background: %s", name)
+		ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+		if err := backgroundBenchmarks()[name](&backgroundRun{s, name}, ctx); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", name, err))
 		}
+		cancel()
 	}
 	return failed
 }
 
 // work is background work with a backlog. It is stopped at first.
 type work struct {
-	start, stop func() error
-	// progress returns the amount of work done so far. It fails if the backlog is used up.
-	progress func() (float64, error)
+	start func() error
+	// stop returns the amount of work that has been completed so far. It fails if the backlog is used up.
+	stop func() (progress float64, _ error)
 }
 
-// compare alternates turns without and with the work, and then lets the work run without a producer. leaders[i] must
-// lead partition i of steadyTopic.
-func (r *backgroundRun) compare(ctx context.Context, w work, leaders ...*broker) error {
-	o := &r.options.background
+// switchedWork starts and stops work, and measures its throughput.
+type switchedWork struct {
+	work
+	// startedAt is zero while the work is stopped.
+	startedAt time.Time
+	// progress is the result of the last stop. done and running are the totals since the last call of takeRate.
+	progress, done float64
+	running        time.Duration
+}
+
+func (w *switchedWork) isRunning() bool { return !w.startedAt.IsZero() }
+
+// toggle starts the work if it is stopped, and stops it otherwise.
+func (w *switchedWork) toggle() error {
+	if !w.isRunning() {
+		w.startedAt = time.Now()
+		return w.start()
+	}
+	progress, err := w.stop()
+	w.done, w.running = w.done+progress-w.progress, w.running+time.Since(w.startedAt)
+	w.progress, w.startedAt = progress, time.Time{}
+	return err
+}
+
+// takeRate returns the progress per second of running time since the last call. The work must be stopped.
+func (w *switchedWork) takeRate() float64 {
+	rate := w.done / w.running.Seconds()
+	w.done, w.running = 0, 0
+	return rate
+}
+
+// compare measures pairs of turns without and with the work, and then lets the work run without a producer. leaders[i]
+// must lead partition i of steadyTopic.
+//
+// The turns are paired as in takeTurns, which cannot be used because both sides are the same processes. Every second
+// pair has the reverse order, so the work starts and stops only once for two pairs.
+func (r *backgroundRun) compare(ctx context.Context, definition work, leaders ...*broker) (err error) {
+	o, w := &r.options.background, &switchedWork{work: definition}
 	p, err := newSteadyProducer(ctx, leaders)
 	if err != nil {
 		return err
 	}
 	defer p.close()
-	var withoutMs, withMs []float64
-	var rateBeside float64
-	for range o.turns {
-		if _, err := p.produce(workStopTime); err != nil {
-			return err
+	defer func() {
+		if w.isRunning() {
+			err = errors.Join(err, w.toggle())
 		}
-		without, err := p.produce(o.turn)
-		if err != nil {
-			return err
+	}()
+	// The producer never pauses, because the work would then run without a limit.
+	setRunning := func(isRunning bool) error {
+		if isRunning == w.isRunning() {
+			return nil
 		}
-		var with []float64
-		rate, err := w.run(o.turn, func(d time.Duration) (err error) {
-			with, err = p.produce(d)
-			return err
-		})
-		if err != nil {
-			return err
+		settle := workStopTime
+		if isRunning {
+			settle = workStartTime
 		}
-		r.logf("  p99 without the work %.2f ms, and with it %.2f ms at a rate of %.4g",
-			percentile99(without), percentile99(with), rate)
-		withoutMs, withMs = append(withoutMs, without...), append(withMs, with...)
-		rateBeside += rate / float64(o.turns)
+		return p.produceDuring(func() error { return errors.Join(w.toggle(), pause.For(ctx, settle)) })
 	}
-	rateAlone, err := w.run(o.turn, func(d time.Duration) error { return pause.For(ctx, d) })
+	if err := errors.Join(setRunning(true), setRunning(false)); err != nil {
+		return fmt.Errorf("warm up: %w", err)
+	}
+	w.takeRate()
+	metric := "background-" + r.name
+	for turn := range o.turns {
+		var pair []measurement
+		for _, side := range roundOrder(turn, []string{alone, moldau}) {
+			if err := setRunning(side == moldau); err != nil {
+				return err
+			}
+			latenciesMs, err := p.produce(o.turn)
+			if err != nil {
+				return err
+			}
+			pair = append(pair, measurement{
+				Metric: metric + "-p99", Broker: side, Round: turn, Value: percentile99(latenciesMs), Paired: true,
+			})
+		}
+		r.results.Measurements = append(r.results.Measurements, pair...)
+		r.logf("  p99 of %s %.2f ms, of %s %.2f ms", pair[0].Broker, pair[0].Value, pair[1].Broker, pair[1].Value)
+	}
+	if err := setRunning(false); err != nil {
+		return err
+	}
+	rateBeside := w.takeRate()
+	// The admission control lifts its limit one second after the last request.
+	err = errors.Join(pause.For(ctx, time.Second), w.toggle(), pause.For(ctx, workStartTime+2*o.turn), w.toggle())
 	if err != nil {
 		return err
 	}
-	report := func(metric string, value float64) {
-		r.record(measurement{Metric: "background-" + r.name + metric, Broker: moldau, Round: r.round, Value: value})
-	}
-	report("-p99", percentile99(withMs)/percentile99(withoutMs))
-	report("-p99-without", percentile99(withoutMs))
-	report("-p99-with", percentile99(withMs))
-	report("-rate", rateBeside/rateAlone)
-	report("-rate-beside", rateBeside)
-	report("-rate-alone", rateAlone)
+	rateAlone := w.takeRate()
+	r.record(measurement{Metric: metric + "-rate", Broker: moldau, Value: rateBeside / rateAlone})
+	r.record(measurement{Metric: metric + "-rate-beside", Broker: moldau, Value: rateBeside})
+	r.record(measurement{Metric: metric + "-rate-alone", Broker: moldau, Value: rateAlone})
 	return nil
-}
-
-// run starts the work, calls spend for workStartTime and then for the given duration, and stops the work. It returns
-// the progress per second during the second call.
-func (w work) run(duration time.Duration, spend func(time.Duration) error) (rate float64, err error) {
-	if err := w.start(); err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, w.stop()) }()
-	if err := spend(workStartTime); err != nil {
-		return 0, err
-	}
-	before, beforeErr := w.progress()
-	began := time.Now()
-	spendErr := spend(duration)
-	after, afterErr := w.progress()
-	return (after - before) / time.Since(began).Seconds(), errors.Join(beforeErr, spendErr, afterErr)
 }

@@ -24,8 +24,8 @@ const (
 
 // steadyProducer sends 1,000 requests per second with one record of 1 KiB, to each leader in turn.
 //
-// Unlike package loadgen, it returns each latency, so that turns can be pooled. It also makes only blocking system
-// calls on one thread with a high priority, because it shares its CPU with the S3 server and the consumer of the tier.
+// Unlike package loadgen, it makes only blocking system calls on one thread with a high priority, because it shares its
+// CPU with the S3 server and the consumer of the tier.
 type steadyProducer struct {
 	sockets  []*os.File
 	requests [][]byte
@@ -74,6 +74,17 @@ func (p *steadyProducer) produce(duration time.Duration) (latenciesMs []float64,
 		}
 	})
 	return latenciesMs, err
+}
+
+// produceDuring produces until do has returned.
+func (p *steadyProducer) produceDuring(do func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- do() }()
+	var err error
+	for err == nil && len(done) == 0 {
+		_, err = p.produce(20 * steadyInterval)
+	}
+	return errors.Join(err, <-done)
 }
 
 func (p *steadyProducer) exchange(leader int) error {

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
+	"os"
 	"os/exec"
-	"regexp"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -28,42 +27,45 @@ import (
 
 var errNoBacklog = errors.New("the work has used up its backlog, which is too small for this machine")
 
-// measureQueries measures beside 50 SQL queries. Their rate is in records per second.
+// measureQueries measures beside 50 SQL queries. Their rate is in committed records per second. The SQL process is
+// suspended between its turns, because pausing and resuming the queries would measure their start.
 func (r *backgroundRun) measureQueries(ctx context.Context) error {
-	const queries, keys, maxRate = 50, 10_000, 1_000_000
+	const queries, keys, maxRate = 50, 10_000, 400_000
 	return r.withTableNodeOn(ctx, r.options.brokerCore, nil, func(n *tableNode) error {
-		q := &sqlRun{&streamsRun{r.suite, n, r.name, r.round}, process.NewSQL(n.httpAddr)}
-		records := int(r.options.background.workTime().Seconds() * maxRate / queries)
+		q := &sqlRun{&streamsRun{r.suite, n, r.name, 0}, process.NewSQL(n.httpAddr)}
+		const resumeTime = 10 * time.Second
+		records := int((resumeTime + r.options.background.workTime(0)).Seconds() * maxRate / queries)
 		// The backlog comes last, because busy queries would slow down the creation of the others.
 		err := errors.Join(createAssigned(ctx, n.broker, steadyTopic, []int32{1}), q.createInput(ctx, 1, 1))
 		for i := 0; i < queries && err == nil; i++ {
 			err = q.createQuery(ctx, i)
 		}
+		pid, pidErr := q.sqlPID(ctx)
+		if err := errors.Join(err, pidErr); err != nil {
+			return err
+		}
 		execute := func(statement string) error {
 			_, err := q.sql.Execute(ctx, statement)
 			return err
 		}
-		w := work{
-			start: func() error {
-				if err := execute("RESUME ALL;"); err != nil {
-					return err
-				}
-				return q.awaitRunning(ctx, queries)
-			},
-			stop: func() error { return errors.Join(execute("PAUSE ALL;"), awaitIdle(ctx, n.broker)) },
-			progress: func() (float64, error) {
-				lag, err := q.busyLag(ctx)
-				return -float64(lag), err
-			},
-		}
-		if err != nil {
-			return err
-		}
 		next := func(i int) (int, []byte) { return i % keys, sqlValue(i % 1000) }
-		if err := errors.Join(w.stop(), q.appendTo(ctx, backlogInput, records, next), prepareMachine()); err != nil {
+		if err := errors.Join(execute("PAUSE ALL;"), awaitIdle(ctx, n.broker),
+			q.appendTo(ctx, backlogInput, records, next), prepareMachine(), execute("RESUME ALL;")); err != nil {
 			return err
 		}
-		return r.compare(ctx, w, n.broker)
+		child, err := os.FindProcess(pid)
+		if err := errors.Join(err, q.awaitRunning(ctx, queries)); err != nil {
+			return err
+		}
+		thaw := func() error { return child.Signal(syscall.SIGCONT) }
+		defer func() { _ = thaw() }() // The node is removed next, which a suspended child would only delay.
+		return r.compare(ctx, work{
+			start: thaw,
+			stop: func() (float64, error) {
+				lag, err := q.busyLag(ctx)
+				return -float64(lag), errors.Join(err, child.Signal(syscall.SIGSTOP))
+			},
+		}, n.broker)
 	})
 }
 
@@ -98,51 +100,37 @@ func awaitIdle(ctx context.Context, b *broker) error {
 	return err
 }
 
-// measureTableBacklog measures beside the conversion of a backlog to an Iceberg table. Its rate is in MB/s that the
-// writer fetches. The writer commits every 15 seconds, so shorter turns include no commit.
+// measureTableBacklog measures beside the conversion of a backlog to an Iceberg table. Its rate is in committed records
+// per second. The table commits every second instead of every 15 seconds, so that each turn includes a commit.
 func (r *backgroundRun) measureTableBacklog(ctx context.Context) error {
-	const maxRate = 40e6
+	const maxRate, commitInterval = 30e6, time.Second
 	return r.withTableNodeOn(ctx, r.options.brokerCore, nil, func(n *tableNode) error {
 		if err := createAssigned(ctx, n.broker, steadyTopic, []int32{1}); err != nil {
 			return err
 		}
-		size := int64(r.options.background.workTime().Seconds() * maxRate)
-		if _, _, err := n.fillBacklog(ctx, size); err != nil {
+		records, _, err := n.fillBacklog(ctx, int64(r.options.background.workTime(commitInterval).Seconds()*maxRate))
+		if err != nil {
+			return err
+		}
+		err = n.setTopic(ctx, backlogTopic, "iceberg.commit.interval.ms", fmt.Sprint(commitInterval.Milliseconds()))
+		if err != nil {
 			return err
 		}
 		return r.compare(ctx, work{
 			start: func() error { return n.enableTable(ctx, backlogTopic) },
-			stop:  func() error { return n.setTopic(ctx, backlogTopic, "iceberg.enable", "false") },
-			progress: func() (float64, error) {
-				fetched, err := n.fetchedBytes(ctx)
-				if fetched >= float64(size) {
+			// Disabling the table discards the records since the last commit, so it follows a commit.
+			stop: func() (float64, error) {
+				before, err := n.tableOffsets(ctx, backlogTopic)
+				if before.total() >= records {
 					return 0, errNoBacklog
 				}
-				return fetched / 1e6, err
+				awaitErr := n.awaitRecords(ctx, backlogTopic, before.total()+1)
+				after, afterErr := n.tableOffsets(ctx, backlogTopic)
+				disableErr := n.setTopic(ctx, backlogTopic, "iceberg.enable", "false")
+				return float64(after.total()), errors.Join(err, awaitErr, afterErr, disableErr)
 			},
 		}, n.broker)
 	})
-}
-
-var bytesOutMetric = regexp.MustCompile(`(?m)^kafka_server_brokertopicmetrics_bytesout_total (\S+)$`)
-
-// fetchedBytes returns the size of all records that the node has sent to consumers.
-func (n *tableNode) fetchedBytes(ctx context.Context) (float64, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.httpAddr+"/metrics", nil)
-	if err != nil {
-		return 0, err
-	}
-	resp, err := n.http.Do(req)
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	match := bytesOutMetric.FindSubmatch(text)
-	if match == nil {
-		return 0, errors.Join(err, fmt.Errorf("the metrics do not match %s", bytesOutMetric))
-	}
-	return strconv.ParseFloat(string(match[1]), 64)
 }
 
 // measureTierReader measures beside a consumer that reads from a slow S3 server. Its rate is in MB/s. The topic is
@@ -162,10 +150,7 @@ func (r *backgroundRun) measureTierReader(ctx context.Context) error {
 		}
 		defer func() { _ = conn.Close() }()
 		reader := &loopingReader{conn: conn}
-		return r.compare(ctx, work{
-			start: reader.start, stop: reader.stop,
-			progress: func() (float64, error) { return float64(reader.size.Load()) / 1e6, nil },
-		}, n.broker)
+		return r.compare(ctx, work{start: reader.start, stop: reader.stop}, n.broker)
 	})
 }
 
@@ -173,7 +158,7 @@ func (r *backgroundRun) measureTierReader(ctx context.Context) error {
 type loopingReader struct {
 	conn       *loadgen.Conn
 	offset     int64
-	size       atomic.Int64
+	size       int
 	isStopping atomic.Bool
 	running    errgroup.Group
 }
@@ -189,9 +174,10 @@ func (l *loopingReader) start() error {
 	return nil
 }
 
-func (l *loopingReader) stop() error {
+func (l *loopingReader) stop() (megabytes float64, _ error) {
 	l.isStopping.Store(true)
-	return l.running.Wait()
+	err := l.running.Wait()
+	return float64(l.size) / 1e6, err
 }
 
 func (l *loopingReader) fetch() error {
@@ -206,15 +192,16 @@ func (l *loopingReader) fetch() error {
 	got := &resp.Topics[0].Partitions[0]
 	for b, rest, err := record.Read(got.RecordBatches); err == nil; b, rest, err = record.Read(rest) {
 		l.offset = int64(b.NextOffset()) % got.HighWatermark
-		l.size.Add(int64(len(b)))
+		l.size += len(b)
 	}
 	return kerr.ErrorForCode(got.ErrorCode)
 }
 
 // measureDrain measures beside the decommission of node 3. Node 2 leads its partitions and sends them to node 1. The
-// producer writes to both of these nodes. The rate is in MB/s.
+// producer writes to both of these nodes. The rate is in MB/s. The throttle is twice the default, because a drain at
+// the default rate needs less than the minimum share of the CPU, and so never pauses.
 func (r *backgroundRun) measureDrain(ctx context.Context) (err error) {
-	const topic, throttleKey, defaultRate = "drained", "moldau.balancer.throttle.bytes.per.second", 50 << 20
+	const topic, throttleKey, drainRate = "drained", "moldau.balancer.throttle.bytes.per.second", 100 << 20
 	nodes, err := r.startDrainCluster(ctx)
 	defer func() { err = errors.Join(err, remove(nodes)) }()
 	if err != nil {
@@ -225,7 +212,7 @@ func (r *backgroundRun) measureDrain(ctx context.Context) (err error) {
 		createAssigned(ctx, first, topic, leader, leader, leader, leader)); err != nil {
 		return err
 	}
-	size := int64((r.options.background.workTime() + 2*time.Second).Seconds() * defaultRate)
+	size := int64(r.options.background.workTime(0).Seconds() * drainRate)
 	if _, err := r.loadOn(ctx, nodes, anyCPU, "fill", -1,
 		"produce", "-t", topic, "--bytes", fmt.Sprint(size), "--warmup", "0s"); err != nil {
 		return err
@@ -253,9 +240,11 @@ func (r *backgroundRun) measureDrain(ctx context.Context) (err error) {
 		return fmt.Errorf("%w: %s", err, output)
 	}
 	return r.compare(ctx, work{
-		start: func() error { return setRate(defaultRate) },
-		stop:  func() error { return setRate(1) },
-		progress: func() (float64, error) {
+		start: func() error { return setRate(drainRate) },
+		stop: func() (float64, error) {
+			if err := setRate(1); err != nil {
+				return 0, err
+			}
 			dirs, err := admin.DescribeBrokerLogDirs(ctx, 1, kadm.TopicsSet{topic: {0: {}, 1: {}, 2: {}, 3: {}}})
 			if dirs.Size() >= size {
 				return 0, errNoBacklog

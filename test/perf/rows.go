@@ -65,6 +65,9 @@ func (r row) rival() string {
 	if r.target.timesMinimal > 0 {
 		return minimal
 	}
+	if r.target.timesAlone > 0 {
+		return alone
+	}
 	return kafka
 }
 
@@ -75,6 +78,8 @@ type target struct {
 	// timesMinimal is the largest acceptable cost as a multiple of the minimal C program's. In such a row, that program
 	// takes the place of Apache Kafka.
 	timesMinimal float64
+	// timesAlone is the same for Moldau without background work.
+	timesAlone float64
 	// atMost is the largest acceptable value.
 	atMost float64
 	// atLeast is the smallest acceptable value.
@@ -228,8 +233,8 @@ var targetRows = append([]row{
 		target{atMost: 256},
 	},
 	{
-		groupBackground, "background-sql-p99", "Beside 50 busy SQL queries: produce p99 relative to none", "times",
-		target{atMost: 1.5},
+		groupBackground, "background-sql-p99", "Beside 50 busy SQL queries: produce p99, against none", "ms",
+		target{timesAlone: 1.5},
 	},
 	{
 		groupBackground, "background-sql-rate", "Beside a producer: throughput of 50 busy SQL queries relative to none",
@@ -237,8 +242,8 @@ var targetRows = append([]row{
 		target{atLeast: 0.1},
 	},
 	{
-		groupBackground, "background-iceberg-p99", "Beside an Iceberg backlog: produce p99 relative to none", "times",
-		target{atMost: 1.5},
+		groupBackground, "background-iceberg-p99", "Beside an Iceberg backlog: produce p99, against none", "ms",
+		target{timesAlone: 1.5},
 	},
 	{
 		groupBackground, "background-iceberg-rate",
@@ -247,8 +252,8 @@ var targetRows = append([]row{
 		target{atLeast: 0.1},
 	},
 	{
-		groupBackground, "background-tier-p99", "Beside a consumer on S3: produce p99 relative to none", "times",
-		target{atMost: 1.5},
+		groupBackground, "background-tier-p99", "Beside a consumer on S3: produce p99, against none", "ms",
+		target{timesAlone: 1.5},
 	},
 	{
 		groupBackground, "background-tier-rate", "Beside a producer: throughput of a consumer on S3 relative to none",
@@ -256,8 +261,8 @@ var targetRows = append([]row{
 		target{atLeast: 0.1},
 	},
 	{
-		groupBackground, "background-drain-p99", "Beside a drain: produce p99 relative to none", "times",
-		target{atMost: 1.5},
+		groupBackground, "background-drain-p99", "Beside a drain: produce p99, against none", "ms",
+		target{timesAlone: 1.5},
 	},
 	{
 		groupBackground, "background-drain-rate", "Beside a producer: throughput of a drain relative to none",

@@ -32,7 +32,8 @@ func (r *sqlRun) measurePullQueries(ctx context.Context) (err error) {
 	if _, _, err := r.runQuery(ctx, &streamsBacklog{records: thousands * 1000}); err != nil {
 		return err
 	}
-	unpin, err := pinThisProcess(r.options.loadCore, 1)
+	// With a GOMAXPROCS of 1, the requests would wait for the thread that sleeps until the next one is due.
+	unpin, err := pinThisProcess(r.options.loadCore, 4)
 	if err != nil {
 		return err
 	}
@@ -94,17 +95,17 @@ func (r *sqlRun) measureEmptyRequests(ctx context.Context) error {
 	return err
 }
 
-// timeEveryMillisecond starts one request per millisecond, without waiting for the earlier ones. It returns their
-// latencies in milliseconds.
+// timeEveryMillisecond starts one request per millisecond, without waiting for the earlier ones. It returns the
+// milliseconds from the time at which each request was due to its response.
 func timeEveryMillisecond(ctx context.Context, count int, request func(context.Context, int) error) ([]float64, error) {
 	latenciesMs, began := make([]float64, count), time.Now()
 	group, running := errgroup.WithContext(ctx)
 	for i := 0; i < count && running.Err() == nil; i++ {
-		time.Sleep(time.Until(began.Add(time.Duration(i) * time.Millisecond)))
-		sent := time.Now()
+		due := began.Add(time.Duration(i) * time.Millisecond)
+		sleepUntil(due)
 		group.Go(func() error {
 			err := request(running, i)
-			latenciesMs[i] = time.Since(sent).Seconds() * 1e3
+			latenciesMs[i] = ms(time.Since(due))
 			return err
 		})
 	}

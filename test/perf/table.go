@@ -97,10 +97,13 @@ func (o outcome) advantage() interval {
 	return ratio.inverse()
 }
 
+// maxCostRatio returns the largest acceptable cost as a multiple of a baseline's, or 0 for another kind of target.
+func (t target) maxCostRatio() float64 { return max(t.timesMinimal, t.timesAlone) }
+
 // requiredAdvantage returns the factor by which Moldau must be better than the rival, or 0 for an absolute target.
 func (t target) requiredAdvantage() float64 {
-	if t.timesMinimal > 0 {
-		return 1 / t.timesMinimal
+	if t.maxCostRatio() > 0 {
+		return 1 / t.maxCostRatio()
 	}
 	return t.speedup
 }
@@ -134,7 +137,7 @@ func (o outcome) status() string {
 		return "met"
 	case o.paired != nil && o.advantage().includes(o.row.target.requiredAdvantage()):
 		return "**unclear**: the interval includes the target"
-	case o.row.target.timesMinimal > 0:
+	case o.row.target.maxCostRatio() > 0:
 		return fmt.Sprintf("**missed** by a factor of %.2f", o.row.target.requiredAdvantage()/o.ratio())
 	case o.row.target.atLeast > 0:
 		return fmt.Sprintf("**missed** by a factor of %.2f", o.row.target.atLeast/o.ours.Median)
@@ -153,8 +156,8 @@ func (o outcome) formatTarget() string {
 		return "≤ " + formatNumber(t.atMost) + " " + o.row.unit
 	case t.atLeast > 0:
 		return "≥ " + formatNumber(t.atLeast) + " " + o.row.unit
-	case t.timesMinimal > 0:
-		return "≤ " + formatNumber(t.timesMinimal) + " : 1"
+	case t.maxCostRatio() > 0:
+		return "≤ " + formatNumber(t.maxCostRatio()) + " : 1"
 	case o.row.higherIsBetter():
 		return "≥ " + formatNumber(t.speedup) + " : 1"
 	default:
@@ -168,7 +171,7 @@ func (o outcome) formatRatio() string {
 	switch {
 	case ratio.estimate == 0:
 		return "–"
-	case o.row.rival() == minimal:
+	case o.row.target.maxCostRatio() > 0:
 		ratio = ratio.inverse()
 	case !o.row.higherIsBetter():
 		format = "1 : %s"

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -33,8 +34,9 @@ func (v *apiVersions) ApiVersions(
 	}
 	if req.Version >= 3 && rc.Conn != nil {
 		version, user := usertag.Cut(req.ClientSoftwareVersion)
-		rc.Conn.SetSoftware(req.ClientSoftwareName, version)
-		rc.Conn.ClaimedUser = user
+		name, isBackground := strings.CutSuffix(req.ClientSoftwareName, extension.BackgroundSuffix)
+		rc.Conn.SetSoftware(name, version)
+		rc.Conn.ClaimedUser, rc.Conn.ClaimsBackground = user, isBackground
 	}
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
 	listener := Broker

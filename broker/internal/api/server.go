@@ -97,6 +97,10 @@ func (s *Server) context(r *network.Request) request.Context {
 		Conn:                 r.Conn,
 		Node:                 s.options.Node,
 	}
+	// The claim precedes the login, so it is checked here.
+	if r.Conn.ClaimsBackground && rc.Node.IsService != nil && rc.Node.IsService(r.Conn) {
+		r.Conn.MarkBackground()
+	}
 	if r.Conn.ClaimedUser.Principal != "" {
 		return rc.WithUser(r.Conn.ClaimedUser)
 	}

@@ -44,6 +44,9 @@ type Conn struct {
 	RequiredPrincipal string
 	// ClaimedUser is the user for whom the client says that it works. Only the connection's handlers may access it.
 	ClaimedUser usertag.User
+	// ClaimsBackground is true if the client says that it does background work, and MarkBackground has not been called.
+	// Only the connection's handlers may access it.
+	ClaimsBackground bool
 	// RefreshedAt is the last time at which the client requested metadata on the connection, or was prompted to do so.
 	// Only the connection's handlers may access it.
 	RefreshedAt time.Time
@@ -74,7 +77,7 @@ type Conn struct {
 	progress frameProgress
 	// frameBytes is the amount of the server's request memory that this connection's frames use.
 	frameBytes atomic.Int64
-	// role is roleClient, roleProducer or roleBackground. It is updated only while isMeasuring is true.
+	// role is roleClient, roleProducer or roleBackground.
 	role atomic.Int32
 
 	// The fields between this comment and the field mu may be used only by the goroutine that serves the connection.

@@ -1,33 +1,31 @@
 package network
 
-import (
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"moldau.dev/moldau/internal/kafka/protocol"
-)
-
-// These are the roles of a connection in the measurement of delays for the admission control.
+// These are the roles of a connection in the admission control.
 const (
 	// roleClient is a client whose requests are not measured. The time spent on them is no fault of background work.
 	roleClient int32 = iota
-	// roleProducer is a client whose latest request was a Produce request. Its delays are measured.
+	// roleProducer is a client that has appended records. Its delays are measured.
 	roleProducer
-	// roleBackground is a connection of background work, such as a SQL query.
+	// roleBackground is a connection of background work, such as a SQL query. It is served after the others.
 	roleBackground
 )
 
-// updateRole derives the connection's role from its latest request.
-func (c *Conn) updateRole(header *protocol.Header) {
-	role := roleClient
-	if c.server.options.IsBackground(header.ClientID) {
-		role = roleBackground
-	} else if header.Key == int16(kmsg.Produce) {
-		role = roleProducer
-	}
-	if c.role.Load() != role {
-		c.role.Store(role)
+// MarkProducer makes background work yield to the connection, unless the connection belongs to such work. Call it only
+// after an append, so that a client without permissions cannot slow background work down.
+func (c *Conn) MarkProducer() {
+	if c.role.Load() == roleClient {
+		c.role.CompareAndSwap(roleClient, roleProducer)
 	}
 }
+
+// MarkBackground records that the connection belongs to the background work of a node. The client must be trusted,
+// because the delays that its requests cause lower the share of all background work.
+func (c *Conn) MarkBackground() {
+	c.ClaimsBackground = false
+	c.role.Store(roleBackground)
+}
+
+func (c *Conn) isBackground() bool { return c.role.Load() == roleBackground }
 
 // isMeasuring reports whether the admission control needs the delays of requests. It is false on a node without
 // background work, and a request then costs nothing more than this check.

@@ -1,8 +1,12 @@
 package network
 
 import (
+	"context"
 	"log/slog"
 	"net"
+	"os"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,8 +33,72 @@ func TestWaitInTheSocketIsLate(t *testing.T) {
 	must.Eventually(t, "a request that has waited is late", func() bool {
 		must.Get(clientSide.Write([]byte{1}))
 		time.Sleep(time.Millisecond) // This is the wait to measure.
-		new(delayMeter).beforeSlice(s)
+		// Serving another client first must not hide the wait.
+		var m delayMeter
+		now := time.Now()
+		m.beginSlice(&socket{conn: &Conn{}}, now)
+		m.beginSlice(s, now.Add(time.Microsecond))
 		must.Get(serverSide.Read(make([]byte, 1)))
 		return c.Stats().Late > 0
 	})
+}
+
+func TestWaitExcludesOnlyTheTimeSlicesOfOtherClients(t *testing.T) {
+	at := func(us int) time.Time { return time.UnixMicro(int64(1e6 + us)) }
+	client, background := &socket{conn: &Conn{}}, &socket{conn: &Conn{}}
+	background.conn.MarkBackground()
+	var m delayMeter
+	m.beginSlice(client, at(0))
+	m.endSlice(at(900))
+	m.endRound()
+	m.beginSlice(background, at(1000))
+	m.beginSlice(client, at(1200))
+	m.beginSlice(client, at(1500))
+	m.endSlice(at(21_500)) // The process has had no CPU during most of this slice.
+	for received, wantUs := range map[int]time.Duration{400: 18_300, 950: 18_250} {
+		if got := m.waitSince(at(received), at(21_500)); got != wantUs*time.Microsecond {
+			t.Errorf("a request that arrived at %d µs has waited for %v, want %d µs", received, got, wantUs)
+		}
+	}
+}
+
+func TestBackgroundConnectionsAreServedLastButInEveryRound(t *testing.T) {
+	var p poller
+	for id := range int64(3) {
+		p.queue = append(p.queue, &socket{id: id, conn: &Conn{}})
+		p.queue[id].conn.MarkBackground()
+	}
+	producer := &socket{id: 9, conn: &Conn{}}
+	var order []int64
+	for range 4 {
+		p.queue = append(p.queue, producer)
+		p.deferBackground()
+		for _, s := range p.queue {
+			order = append(order, s.id)
+		}
+		p.queue = nil
+	}
+	if want := []int64{9, 0, 9, 1, 9, 2, 9}; !slices.Equal(order, want) {
+		t.Errorf("the order is %v, want %v", order, want)
+	}
+}
+
+func TestBackgroundConnectionReceivesAWholeFileInPieces(t *testing.T) {
+	content := strings.Repeat("records", backgroundChunk)
+	f := must.Get(os.Create(t.TempDir() + "/segment"))
+	defer f.Close()
+	must.Get(f.WriteString(content))
+	w := transport{pollers: startPollers(t)}
+	_, address := w.start(t, Options{
+		Admission: newMeasuringController(),
+		Handler: handlerFunc(func(_ context.Context, r *Request) {
+			r.Conn.MarkBackground()
+			r.Respond(Response{Parts: []Part{{File: f, Size: int64(len(content))}}})
+		}),
+	})
+	c := w.dial(t, address)
+	for id := range int32(2) {
+		c.send(id, "a")
+		c.expect(id, content)
+	}
 }

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -18,9 +19,13 @@ func TestOnlyProducersThatAreNotBackgroundWorkAreMeasured(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		connect := func(isBackground bool) (*admission.Controller, *client) {
 			c := newMeasuringController()
-			_, address := w.start(t, Options{
-				Handler: handlerFunc(echo), Admission: c, IsBackground: func(string) bool { return isBackground },
-			})
+			_, address := w.start(t, Options{Admission: c, Handler: handlerFunc(func(ctx context.Context, r *Request) {
+				if isBackground {
+					r.Conn.MarkBackground()
+				}
+				r.Conn.MarkProducer()
+				echo(ctx, r)
+			})})
 			return c, w.dial(t, address)
 		}
 		observe := func(c *admission.Controller, client *client) time.Duration {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,6 +32,8 @@ const (
 	// then take away its P (scheduler slot) every 20 µs. Yielding more often is costly too, because each yield moves
 	// the goroutine to another thread.
 	yieldTicks = 4
+	// A round of an epoll loop serves one connection of background work, and one more for every so many others.
+	foregroundPerBackground = 8
 )
 
 // Pollers serves the TCP connections of all servers of a node with epoll.
@@ -50,6 +53,9 @@ const (
 //     sockets of idle connections to the run queue.
 //  3. Serve each queued connection for one time slice, which is one call of Conn.run. Handlers run on the poller
 //     goroutine. A connection that has more work is scheduled again for the next round.
+//
+// Connections of background work wait in a second queue (poller.deferred), from which each round takes only a few, and
+// serves them last. A burst of their requests therefore delays a producer by about one time slice.
 //
 // # Hand-off
 //
@@ -128,11 +134,13 @@ type poller struct {
 
 	sliceCount uint64
 	// queue holds the sockets that are ready to be served. Those in queue[next:] have not been served yet.
-	queue  []*socket
-	next   int
-	events [pollEvents]unix.EpollEvent
-	quiet  quietWaiter
-	delays delayMeter
+	queue []*socket
+	next  int
+	// deferred holds the ready sockets of background work that have not entered queue yet.
+	deferred []*socket
+	events   [pollEvents]unix.EpollEvent
+	quiet    quietWaiter
+	delays   delayMeter
 	// queuedQuietly is true if the run queue was filled after a wait in Go's network poller.
 	queuedQuietly bool
 }
@@ -386,9 +394,8 @@ func (p *poller) loop() {
 			p.sliceCount++
 			timeSlice := p.sliceCount
 			s.timeSlice = timeSlice
-			isMeasuring := s.conn.isMeasuring()
-			if isMeasuring {
-				p.delays.beforeSlice(s)
+			if s.conn.isMeasuring() {
+				p.delays.beginSlice(s, time.Now())
 			}
 			s.hasNewData = false
 			quiet := p.queuedQuietly
@@ -403,9 +410,6 @@ func (p *poller) loop() {
 			}
 			if !p.activeSlice.CompareAndSwap(timeSlice, 0) {
 				return
-			}
-			if isMeasuring {
-				p.delays.afterSlice(s)
 			}
 		}
 	}
@@ -422,13 +426,14 @@ func (p *poller) handOff(timeSlice uint64) {
 // poll refills the run queue with the scheduled sockets and the sockets that have epoll events, and blocks if there are
 // none. It returns false when the poller has stopped and no work is left.
 func (p *poller) poll() bool {
+	p.delays.endRound()
 	p.mu.Lock()
 	p.queue, p.scheduled, p.next = p.scheduled, p.queue[:0], 0
-	stopped := p.stopped
-	blocks := len(p.queue) == 0 && !stopped
+	stopped, isIdle := p.stopped, len(p.queue) == 0 && len(p.deferred) == 0
+	blocks := isIdle && !stopped
 	p.inEpollWait = blocks
 	p.mu.Unlock()
-	if stopped && len(p.queue) == 0 {
+	if stopped && isIdle {
 		close(p.done)
 		return false
 	}
@@ -441,7 +446,24 @@ func (p *poller) poll() bool {
 	} else {
 		p.dispatch(p.epollWait(0))
 	}
+	p.deferBackground()
 	return true
+}
+
+// deferBackground moves the sockets of background work from the run queue to the end of p.deferred, and then appends
+// the first sockets of p.deferred to the run queue.
+func (p *poller) deferBackground() {
+	p.queue = slices.DeleteFunc(p.queue, func(s *socket) bool {
+		isBackground := s.conn.isBackground()
+		if isBackground {
+			p.deferred = append(p.deferred, s)
+		}
+		return isBackground
+	})
+	if n := min(1+len(p.queue)/foregroundPerBackground, len(p.deferred)); n > 0 {
+		p.queue = append(p.queue, p.deferred[:n]...)
+		p.deferred = slices.Delete(p.deferred, 0, n)
+	}
 }
 
 // awaitEvents blocks until there are events, and returns them.

@@ -167,9 +167,6 @@ func (c *Conn) handle(r *Request) {
 	c.tail = r
 	c.inFlight++
 	c.mu.Unlock()
-	if c.isMeasuring() {
-		c.updateRole(&r.Header)
-	}
 	if !c.isPipelined(r.Header.Key) {
 		// Start a read so that a disconnect is detected while the handler blocks. An error is ignored here, because the
 		// next read returns it again.

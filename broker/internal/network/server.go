@@ -52,10 +52,8 @@ type Options struct {
 	// FetchBlocks must be set if the handler of Fetch requests blocks until it has a response. The controller's Fetch
 	// handler does so.
 	FetchBlocks bool
-	// Admission, if not nil, receives the delays of Produce requests. IsBackground is then required. It reports whether
-	// a client ID belongs to background work, and must be cheap.
-	Admission    *admission.Controller
-	IsBackground func(clientID string) bool
+	// Admission, if not nil, receives the delays of producers. See Conn.MarkProducer.
+	Admission *admission.Controller
 }
 
 // linkProvider supplies non-blocking I/O for connections. It is implemented by Pollers and by a fake in tests. Its

@@ -15,6 +15,10 @@ import (
 // that a long transfer does not trigger the idle timeout.
 const sendfileChunk = 4 << 20
 
+// backgroundChunk limits the bytes of a file that background work receives in one time slice, while the node has
+// producers. Sending them takes about 50 µs.
+const backgroundChunk = 128 << 10
+
 // socket performs non-blocking I/O on a TCP connection that is registered with epoll. It implements link.
 type socket struct {
 	conn   *Conn
@@ -93,11 +97,20 @@ func (s *socket) send(p *Part, more bool) error {
 	if p.File != nil {
 		s.handOffIfUncached(p)
 	}
+	chunk := int64(sendfileChunk)
+	if p.File != nil && s.conn.isBackground() && s.conn.isMeasuring() &&
+		s.conn.server.options.Admission.IsProtecting() {
+		chunk = backgroundChunk
+	}
 	for p.size() > 0 {
-		n, err := s.sendSome(p, more)
+		n, err := s.sendSome(p, chunk, more)
 		switch {
 		case n > 0:
 			s.conn.markActive(s.conn.server.now())
+			if chunk == backgroundChunk && p.size() > 0 {
+				s.conn.wake() // The connection continues in a later time slice.
+				return errWouldBlock
+			}
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EAGAIN):
 			return errWouldBlock
@@ -124,12 +137,12 @@ func classifySendfileError(p *Part, err error) error {
 	return newRangeError(p.File, p.Position, p.Size, err)
 }
 
-func (s *socket) sendSome(p *Part, more bool) (n int, err error) {
+func (s *socket) sendSome(p *Part, chunk int64, more bool) (n int, err error) {
 	switch {
 	case p.File != nil:
 		// net.TCPConn.ReadFrom also uses sendfile, but it uses the file's shared position, on which concurrent fetches
 		// of one segment would race.
-		n, err = unix.Sendfile(s.fd, int(p.File.Fd()), &p.Position, int(min(p.Size, sendfileChunk)))
+		n, err = unix.Sendfile(s.fd, int(p.File.Fd()), &p.Position, int(min(p.Size, chunk)))
 		p.Size -= int64(max(n, 0))
 		return n, err
 	case more: // MSG_MORE delays the last partial packet until more data follows.

@@ -40,6 +40,8 @@ func notDeliveredError(to kafka.NodeID, req kmsg.Request, err error) error {
 type Options struct {
 	// ClientID is the client's name in the logs and quotas of other nodes.
 	ClientID string
+	// IsBackground makes the nodes serve the client after others. See extension.BackgroundSuffix.
+	IsBackground bool
 	// Address returns the current address of a node, or false if it is unknown. It is called for every request, from
 	// many goroutines, and must not block.
 	Address func(node kafka.NodeID) (address string, ok bool)

@@ -80,6 +80,9 @@ func (l *link) fetchVersions() (*kmsg.ApiVersionsResponse, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version = req.MaxVersion()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", version.Number
+	if l.client.o.IsBackground {
+		req.ClientSoftwareName += extension.BackgroundSuffix
+	}
 	req.UnknownTags.Set(extension.EndLongPollTag, nil)
 	if id := l.client.o.ClusterID; id != "" && l.node >= 0 {
 		req.ClusterID, req.NodeID = &id, int32(l.node)

@@ -52,9 +52,6 @@ type fetcherID struct {
 // moveFetcher is the number of the fetcher for the replicas that a move of the controller is adding.
 const moveFetcher = -1
 
-// MoveClientSuffix ends the client ID of the moveFetcher.
-const MoveClientSuffix = "-fetcher-moves"
-
 func newFetchers(m *Manager) *fetchers {
 	return &fetchers{
 		manager:   m,
@@ -81,7 +78,8 @@ func (f *fetchers) fetcherFor(leader kafka.NodeID, r *Replica) *replicaFetcher {
 	if f.clients[id.number] == nil {
 		options.ClientID = fmt.Sprintf("broker-%d-fetcher-%d", f.manager.options.NodeID, id.number)
 		if id.number == moveFetcher {
-			options.ClientID = fmt.Sprintf("broker-%d%s", f.manager.options.NodeID, MoveClientSuffix)
+			options.ClientID = fmt.Sprintf("broker-%d-fetcher-moves", f.manager.options.NodeID)
+			options.IsBackground = true
 		}
 		// Do not limit the response size, because the leader always sends the first batch whole, regardless of its
 		// size.

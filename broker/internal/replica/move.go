@@ -196,6 +196,7 @@ func (mv move) try(ctx context.Context) error {
 // returns when the future log has caught up, although producers may have appended more records since.
 func (mv move) catchUp(ctx context.Context) error {
 	throttle := mv.replica.manager.throttles.alterLogDirs
+	var backlog admission.Backlog
 	for ctx.Err() == nil {
 		if err := mv.future.Err(); err != nil {
 			return err
@@ -206,6 +207,8 @@ func (mv move) catchUp(ctx context.Context) error {
 		}
 		work := mv.replica.manager.options.Admission.Begin(admission.Move)
 		size, caughtUp, err := mv.future.Copy()
+		// A pause after the last copy would add to the records that are copied while producers are blocked.
+		work.IsUrgent = caughtUp || backlog.Update(mv.future.Lag())
 		work.End(ctx)
 		throttle.record(size)
 		if caughtUp || err != nil {

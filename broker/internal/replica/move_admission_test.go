@@ -5,16 +5,14 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/admission/admissiontest"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 func TestMovePausesForTheAdmissionControlUnlessAReplicaIsMissing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		limits := admission.Limits{CPUs: 1, MinShare: 1}
-		limits.MaxShare[admission.Move] = 0.01
-		m := New(Options{NodeID: 1, Admission: admission.New(func() admission.Limits { return limits })})
+		m := New(Options{NodeID: 1, Admission: admissiontest.NewBusy(0.01)})
 		r := &Replica{manager: m}
 		for _, isr := range [][]kafka.NodeID{{1, 2}, {1}} {
 			r.trackMove(&metadata.Partition{

@@ -221,6 +221,9 @@ func (f *replicaFetcher) onResponse(resp kmsg.Response, err error) {
 	f.failing = false
 	f.core.RequestSucceeded(fetchResp.SessionID)
 	f.mu.Unlock()
+	if !f.copiesMoves && len(fetchResp.Topics) > 0 {
+		f.manager.options.Admission.NoteReplication()
+	}
 	if outOfRange := f.processResponse(fetchResp); len(outOfRange) > 0 {
 		f.handleOutOfRange(outOfRange)
 		return

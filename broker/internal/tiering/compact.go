@@ -19,6 +19,8 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/compaction"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -162,7 +164,7 @@ func (c *tierCleaning) eachBatch(
 	if err != nil {
 		return err
 	}
-	return remote.Batches(ctx, from, piece.To, each)
+	return remote.Batches(ctx, remoteread.Purpose{Kind: admission.Compaction}, from, piece.To, each)
 }
 
 // rewriteAll rewrites the pieces from the oldest to the newest, so that an interrupted pass never leaves a value whose

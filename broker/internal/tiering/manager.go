@@ -129,6 +129,7 @@ func New(o Options) (*Manager, error) {
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	o.Brokers.ClientID = fmt.Sprintf("broker-%d-tiering", o.NodeID)
+	o.Brokers.IsBackground = true
 	m.brokers = peer.New(o.Brokers)
 	m.meta = metalog.Open(metalog.Options{
 		Image: o.Replicas.Image, Brokers: o.Brokers, FS: o.FS, SnapshotPath: filepath.Join(o.Dir, snapshotFile),

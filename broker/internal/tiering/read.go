@@ -22,6 +22,7 @@ func (p *partition) remoteLog() *remoteread.Log {
 	// Read the offset before the view, which then covers everything below it.
 	remote := &remoteread.Log{
 		Partition: p.id, Start: log.LogStartOffset(), End: log.LocalLogStartOffset(), Waiter: p.replica,
+		HighWatermark: log.HighWatermark(),
 	}
 	remote.View = p.view()
 	remote.LocalAborted = func(from, upTo kafka.Offset) ([]storage.AbortedTxn, error) {

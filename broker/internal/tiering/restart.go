@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -155,7 +156,8 @@ func (p *partition) producersAt(
 			return nil, err
 		}
 	}
-	err = remote.Batches(ctx, s.Start, offset, func(b record.Batch) (bool, error) {
+	replication := remoteread.Purpose{Kind: admission.Download, IsUrgent: true}
+	err = remote.Batches(ctx, replication, s.Start, offset, func(b record.Batch) (bool, error) {
 		_, err := state.Replay(b)
 		return true, err
 	})

@@ -29,6 +29,8 @@ type uploader struct {
 	producers storage.ProducerSnapshot
 	// failed is the segment whose upload has failed and has not been cleaned up, or nil.
 	failed *remotemeta.Segment
+	// backlog tracks the offsets that are due for upload.
+	backlog admission.Backlog
 }
 
 // uploadDue uploads segments until none is due.
@@ -63,17 +65,18 @@ func (t *term) uploadNext(ctx context.Context, cut *Cut) (done *logState, err er
 		// Read the cut after the state. If a backup begins later, its cut is not below any offset in s.
 		end := t.m.cutOf(t)
 		plan := s.planUpload(end)
+		isUrgent := t.backlog.Update(int64(plan.to - plan.from))
 		if cut == nil && end != noCut || plan.from >= plan.to {
 			done = s
 			return nil
 		}
-		return t.uploadRange(ctx, plan)
+		return t.uploadRange(ctx, plan, isUrgent)
 	})
 	return done, err
 }
 
 // uploadRange uploads the first part of a range, up to the end of a local segment.
-func (t *term) uploadRange(ctx context.Context, plan uploadPlan) error {
+func (t *term) uploadRange(ctx context.Context, plan uploadPlan, isUrgent bool) error {
 	log := t.replica.Log()
 	// Read the epochs before the records, because a higher log start offset removes the first epochs.
 	history := log.Epochs()
@@ -109,7 +112,7 @@ func (t *term) uploadRange(ctx context.Context, plan uploadPlan) error {
 	}
 	err = t.write(ctx, s, &t.failed, content{
 		name: segment.FileName(records.SegmentBase, segment.LogSuffix), position: records.Position,
-		batches: &records, epochs: history, aborted: aborted, producers: producers.Data,
+		batches: &records, epochs: history, aborted: aborted, producers: producers.Data, isUrgent: isUrgent,
 	})
 	if err == nil {
 		t.producers = producers
@@ -127,6 +130,8 @@ type content struct {
 	epochs    []leaderepoch.Entry
 	aborted   []storage.AbortedTxn
 	producers []byte
+	// isUrgent is true if the upload must not pause for producers.
+	isUrgent bool
 }
 
 // indexInterval replaces index.interval.bytes for remote segments. Their indexes are held in memory, and reads depend
@@ -151,7 +156,9 @@ func (t *term) write(ctx context.Context, s *remotemeta.Segment, failed **remote
 	if err := t.m.meta.Append(ctx, remotemeta.Record{Partition: t.id, Segment: *s}); err != nil {
 		return err
 	}
-	source := &verifyingReader{ctx: ctx, m: t.m, source: io.NewSectionReader(c.batches, 0, int64(s.Size))}
+	source := &verifyingReader{
+		ctx: ctx, m: t.m, source: io.NewSectionReader(c.batches, 0, int64(s.Size)), isUrgent: c.isUrgent,
+	}
 	source.stream = segment.Stream{
 		Name: c.name, Position: c.position, Size: int64(s.Size), Start: s.Start, End: s.End, Dense: s.Dense,
 		EpochAt: func(offset kafka.Offset) (kafka.LeaderEpoch, bool) { return s.EpochAt(offset), true },
@@ -257,12 +264,13 @@ func (t *term) cleanUp(ctx context.Context, failed **remotemeta.Segment) error {
 
 // verifyingReader returns the batches of a stream at the rate of the copy quota, and indexes them.
 type verifyingReader struct {
-	ctx    context.Context
-	m      *Manager
-	source io.Reader
-	stream segment.Stream
-	index  segment.IndexBuilder
-	unread []byte
+	ctx      context.Context
+	m        *Manager
+	source   io.Reader
+	stream   segment.Stream
+	index    segment.IndexBuilder
+	unread   []byte
+	isUrgent bool
 }
 
 func (r *verifyingReader) Read(p []byte) (n int, err error) {
@@ -283,6 +291,7 @@ func (r *verifyingReader) Read(p []byte) (n int, err error) {
 // any goroutine.
 func (r *verifyingReader) fill() (err error) {
 	work := r.m.opts.Admission.Begin(admission.Upload)
+	work.IsUrgent = r.isUrgent
 	defer work.End(r.ctx)
 	r.stream.Reader = work.Reader(r.ctx, r.source)
 	if r.unread, err = r.stream.Next(); err == nil {

@@ -12,10 +12,12 @@ type Controller struct {
 	limits  func() Limits
 	started time.Time
 
-	// Requests read isMeasuring. It rarely changes, and the padding keeps it in a cache line without frequent writes.
+	// Requests read these flags. They rarely change, and the padding separates them from the frequent writes below.
 	isMeasuring  atomic.Bool
 	isProtecting atomic.Bool
-	_            [64]byte
+	// hasReplicated is set by NoteReplication, and cleared by each adjustment.
+	hasReplicated atomic.Bool
+	_             [64]byte
 	// observed and late are the totals of the probes, and workedAt is the time from started to the last charge. All are
 	// in nanoseconds.
 	observed, late, workedAt atomic.Int64
@@ -35,9 +37,17 @@ func New(limits func() Limits) *Controller {
 // IsMeasuring reports whether there is background work. Only then does the Controller need the samples of probes.
 func (c *Controller) IsMeasuring() bool { return c != nil && c.isMeasuring.Load() }
 
-// IsProtecting reports whether producers were active during the latest background work. Work should then proceed in
-// small pieces.
+// IsProtecting reports whether producers may have depended on this node during the latest background work. Work should
+// then proceed in small pieces.
 func (c *Controller) IsProtecting() bool { return c != nil && c.isProtecting.Load() }
+
+// NoteReplication reports that the node has received records as a follower. Producers with acks=all wait for that, so
+// background work yields its CPU. It does not pause, because the delays of replication are not measured.
+func (c *Controller) NoteReplication() {
+	if c.IsMeasuring() && !c.hasReplicated.Load() {
+		c.hasReplicated.Store(true)
+	}
+}
 
 // Charge accounts for the CPU time that one worker has used during the time span elapsed, which ends now. It returns
 // how long the worker must pause, which is at most MaxWait. Work that has a goroutine should call Begin instead.
@@ -53,12 +63,25 @@ func (c *Controller) Charge(k Kind, used, elapsed time.Duration) time.Duration {
 		c.isMeasuring.Store(true)
 	}
 	if c.core.isAdjustmentDue(now) {
-		total := delays{time.Duration(c.observed.Load()), time.Duration(c.late.Load())}
-		c.core.adjust(now, c.limits(), delays{total.observed - c.counted.observed, total.late - c.counted.late})
-		c.counted = total
-		c.isProtecting.Store(c.core.isProtecting)
+		limits := c.limits()
+		observed, late := time.Duration(c.observed.Load()), time.Duration(c.late.Load())
+		recent := delays{observed - c.counted.observed, late - c.counted.late, c.hasReplicated.Swap(false)}
+		c.core.adjust(now, limits, recent)
+		c.counted = delays{observed: observed, late: late}
+		c.isProtecting.Store(c.core.isProtecting(now))
 	}
 	return c.core.charge(now, k, used, elapsed)
+}
+
+// count adds the CPU time of urgent work to the statistics. Other workers of the kind do not pay for it.
+func (c *Controller) count(k Kind, used time.Duration) {
+	if c == nil {
+		return
+	}
+	c.Delay(k) // This keeps the measurement running.
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.core.accounts[k].totalUsed += used
 }
 
 // Delay returns how long a kind must pause before it continues, which is at most MaxWait.
@@ -88,7 +111,7 @@ func (c *Controller) Stats() Stats {
 	now := time.Now()
 	s := Stats{Share: 1, Observed: time.Duration(c.observed.Load()), Late: time.Duration(c.late.Load())}
 	if now.Sub(c.core.adjustedAt) < measureTime {
-		s.Share = c.core.currentShare()
+		s.Share = c.core.currentShare(c.core.adjustedAt)
 	}
 	for k := range NumKinds {
 		a := &c.core.accounts[k]

@@ -60,3 +60,60 @@ func TestYieldingOnASaturatedCPUDoesNotStarveTheWork(t *testing.T) {
 		}
 	}
 }
+
+func TestUrgentWorkNeitherPausesNorDelaysItsKind(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newLateController()
+		began, w := time.Now(), c.Begin(Upload)
+		w.IsUrgent = true
+		for threadCPUTime()-w.began < 2*time.Millisecond {
+			w.Yield()
+		}
+		used := w.End(t.Context())
+		if time.Since(began) > 0 || c.Delay(Upload) > 0 || c.Stats().Kinds[Upload].Used != used {
+			t.Errorf("the work paused for %v, and the statistics are %+v", time.Since(began), c.Stats())
+		}
+	})
+}
+
+func TestRareShortWaitsDoNotLowerTheShare(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := New(func() Limits { return Limits{CPUs: 1, MinShare: testMinShare} })
+		var probe Probe
+		for i := range 1000 {
+			time.Sleep(maxSampleSpan)
+			c.Delay(Scrub)
+			var waited time.Duration
+			if i%100 == 50 {
+				waited = 2 * lateAfter
+			}
+			probe.Record(c, time.Now(), waited)
+		}
+		if share := c.Stats().Share; share != maxShare {
+			t.Errorf("the share is %v", share)
+		}
+	})
+}
+
+func TestNewWorkIgnoresOldSamplesAndYieldsWhileItIsNeeded(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newLateController()
+		time.Sleep(time.Hour)
+		c.Delay(Scrub)
+		if c.Stats().Share != 1 || !c.IsProtecting() {
+			t.Errorf("the share is %v, and IsProtecting is %t", c.Stats().Share, c.IsProtecting())
+		}
+		for _, isFollower := range []bool{false, true} {
+			for range idleTime/adjustInterval + 1 {
+				time.Sleep(adjustInterval)
+				if isFollower {
+					c.NoteReplication()
+				}
+				c.Delay(Scrub)
+			}
+			if c.IsProtecting() != isFollower || c.Stats().Share != 1 {
+				t.Errorf("follower: %t, share: %v, IsProtecting: %t", isFollower, c.Stats().Share, c.IsProtecting())
+			}
+		}
+	})
+}

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"math"
+	"slices"
 	"testing"
 	"time"
 )
@@ -25,6 +26,8 @@ type worker struct {
 	// rest is the time for which the worker has nothing to do after each millisecond of work.
 	rest             time.Duration
 	paidAt, resumeAt time.Time
+	// waited is the total of the worker's pauses.
+	waited time.Duration
 }
 
 const testCPUs, testMinShare = 2, 0.1
@@ -53,7 +56,7 @@ func (m *machine) run(duration time.Duration) (shares [NumKinds]float64) {
 			var d delays
 			if m.lateness != nil {
 				used := float64(m.usedTicks) / float64(testCPUs*adjustInterval/tick)
-				d = delays{adjustInterval, time.Duration(m.lateness(used) * float64(adjustInterval))}
+				d = delays{observed: adjustInterval, late: time.Duration(m.lateness(used) * float64(adjustInterval))}
 			}
 			m.core.adjust(m.now, m.limits, d)
 			m.usedTicks = 0
@@ -63,6 +66,7 @@ func (m *machine) run(duration time.Duration) (shares [NumKinds]float64) {
 				wait := m.core.charge(m.now, w.kind, tick, m.now.Sub(w.paidAt))
 				w.paidAt, w.resumeAt = m.now.Add(wait), m.now.Add(wait+w.rest)
 				shares[w.kind] += float64(tick) / float64(testCPUs*duration)
+				w.waited += wait
 				m.usedTicks++
 				m.longestWait = max(m.longestWait, wait)
 			}
@@ -106,7 +110,7 @@ func TestShareSettlesWhereRequestsMeetTheTarget(t *testing.T) {
 
 func TestOneStallTakesAtMostHalfOfTheShare(t *testing.T) {
 	m := newMachine(alwaysLate)
-	m.run(time.Millisecond)
+	m.run(adjustInterval + time.Millisecond)
 	if m.core.share != maxShare/2 {
 		t.Errorf("the share is %v", m.core.share)
 	}
@@ -143,14 +147,27 @@ func TestUrgentKindDoesNotPause(t *testing.T) {
 	m.expect(t, time.Second, map[Kind]float64{Upload: 1.0 / testCPUs, SQL: testMinShare})
 }
 
-func TestLimitsOfTheOperatorApply(t *testing.T) {
-	m := newMachine(nil, Iceberg, SQL)
-	m.limits.MaxShare[Iceberg] = 0.02
-	m.expect(t, 0, map[Kind]float64{Iceberg: 0.02, SQL: 1.0 / testCPUs})
-	m.lateness = alwaysLate
-	m.expect(t, time.Second, map[Kind]float64{Iceberg: 0.02, SQL: testMinShare - 0.02})
+func TestMinimumOfAllCPUsDisablesThePauses(t *testing.T) {
+	m := newMachine(alwaysLate, Iceberg, SQL)
 	m.limits.MinShare = 1
-	m.expect(t, time.Second, map[Kind]float64{Iceberg: 0.02, SQL: 1.0 / testCPUs})
+	m.expect(t, time.Second, map[Kind]float64{Iceberg: 1.0 / testCPUs, SQL: 1.0 / testCPUs})
+}
+
+func TestLightWorkerDoesNotWaitForABusyOne(t *testing.T) {
+	m := newMachine(alwaysLate, Connect, Connect)
+	m.workers[0].rest = 99 * time.Millisecond
+	m.expect(t, time.Second, map[Kind]float64{Connect: testMinShare})
+	if waited := m.workers[0].waited; waited > 0 {
+		t.Errorf("the light worker has waited for %v", waited)
+	}
+}
+
+func TestManyLightWorkersStayWithinTheShare(t *testing.T) {
+	m := newMachine(alwaysLate, slices.Repeat([]Kind{Connect}, 50)...)
+	for i := range m.workers {
+		m.workers[i].rest = 49 * time.Millisecond
+	}
+	m.expect(t, 2*time.Second, map[Kind]float64{Connect: testMinShare})
 }
 
 func TestOnlyLastingPausesAtTheMinimumCountAsHeldBack(t *testing.T) {

@@ -7,8 +7,9 @@
 //
 // A limit on the average does not protect the tail latency, because a request can still arrive behind a burst of work.
 // A goroutine therefore does its background work inside a Work, which also makes the kernel run other threads first.
-// Child processes report their CPU time through package subprocess.
+// Child processes report their CPU time through package subprocess. A job that falls behind the producers notices that
+// with a Backlog, and stops pausing.
 //
-// The package has no goroutine and no timer, and a producer takes none of its locks. The models are CockroachDB's
-// elastic CPU limiter and ScyllaDB's scheduling groups. See docs/internals/adr/0023-admission-control.md.
+// The package has no goroutine and no timer, and a Probe takes no lock. The models are CockroachDB's elastic CPU
+// limiter and ScyllaDB's scheduling groups. See docs/internals/adr/0023-admission-control.md.
 package admission

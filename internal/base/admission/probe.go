@@ -7,8 +7,11 @@ const (
 	lateAfter = 250 * time.Microsecond
 	// sampleInterval is the shortest time between two samples of a Probe.
 	sampleInterval = 500 * time.Microsecond
-	// maxSampleSpan limits the time for which one sample stands, so that a single request cannot change the share much.
+	// maxSampleSpan limits the time for which one sample stands.
 	maxSampleSpan = 10 * time.Millisecond
+	// A request that has waited for less than shortWait is late for at most that time. One such request on an almost
+	// idle node therefore lowers the share by at most 7 %.
+	shortWait = time.Millisecond
 )
 
 // Probe samples how long the Produce requests of one queue wait. The zero value is ready to use. It is not safe for
@@ -27,7 +30,7 @@ func (p *Probe) Record(c *Controller, now time.Time, waited time.Duration) {
 	p.sampledAt = now
 	c.observed.Add(span)
 	if waited > lateAfter {
-		c.late.Add(span)
+		c.late.Add(min(span, int64(max(waited, shortWait))))
 	}
 	if now.Sub(c.started)-time.Duration(c.workedAt.Load()) > measureTime {
 		c.isMeasuring.Store(false) // If this races with new work, the next charge corrects it.

@@ -27,6 +27,10 @@ const (
 // nothing. The thread keeps its normal weight in the kernel's scheduler. A thread with a low weight could be starved
 // while it holds a lock, or while the garbage collector waits for it, and would then stall all requests.
 type Work struct {
+	// IsUrgent may be set at any time. Urgent work still yields its CPU, but it does not pause, and does not count
+	// against the share of its kind. See Backlog.
+	IsUrgent bool
+
 	controller *Controller
 	kind       Kind
 	// paidAt is the end of the last payment, and nextCheck is the time from which Pace has something to do.
@@ -39,6 +43,7 @@ type Work struct {
 
 // Begin starts to measure the calling goroutine. The goroutine must call Pace often, and finally End.
 func (c *Controller) Begin(k Kind) *Work {
+	c.Delay(k) // This updates IsProtecting, which may describe much earlier work.
 	runtime.LockOSThread()
 	cpu := threadCPUTime()
 	w := &Work{controller: c, kind: k, paidAt: time.Now(), began: cpu, paid: cpu}
@@ -53,19 +58,27 @@ func (w *Work) Pace(ctx context.Context) error {
 	if time.Until(w.nextCheck) > 0 {
 		return nil
 	}
-	now := time.Now()
-	if now.Sub(w.paidAt) >= payInterval {
+	if time.Since(w.paidAt) >= payInterval {
 		w.pay(ctx)
 		w.setYielding(w.controller.IsProtecting())
-		now = w.paidAt
 	}
+	w.Yield()
+	return ctx.Err()
+}
+
+// Yield is like Pace, but never pauses. It suits a short piece of work that holds a resource, which the caller releases
+// before End.
+func (w *Work) Yield() {
+	if time.Until(w.nextCheck) > 0 {
+		return
+	}
+	now := time.Now()
 	w.nextCheck = now.Add(payInterval)
 	if w.isYielding {
 		yieldThread()
 		took := time.Since(now)
 		w.nextCheck = now.Add(took + timeAfterYield(took))
 	}
-	return ctx.Err()
 }
 
 // timeAfterYield returns the time for which a goroutine works after a yield of the given duration.
@@ -104,7 +117,11 @@ func (w *Work) End(ctx context.Context) time.Duration {
 
 func (w *Work) pay(ctx context.Context) {
 	cpu := threadCPUTime()
-	_ = pause.For(ctx, w.controller.Charge(w.kind, cpu-w.paid, time.Since(w.paidAt))) // The caller checks ctx.
+	if w.IsUrgent {
+		w.controller.count(w.kind, cpu-w.paid)
+	} else {
+		_ = pause.For(ctx, w.controller.Charge(w.kind, cpu-w.paid, time.Since(w.paidAt))) // The caller checks ctx.
+	}
 	w.paidAt, w.paid = time.Now(), cpu
 }
 

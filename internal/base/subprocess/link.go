@@ -40,7 +40,7 @@ type Link struct {
 // Method selects the function that a call runs. The user of a Link defines the values below 253.
 type Method byte
 
-// Handler serves a call in its own goroutine. ctx ends when the caller cancels the call or the link closes.
+// Handler serves a call, concurrently with other calls. ctx ends when the caller cancels the call or the link closes.
 type Handler func(ctx context.Context, r *Request) ([]byte, error)
 
 // Request is a call that a Handler serves.

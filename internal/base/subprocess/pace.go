@@ -21,6 +21,7 @@ type debt struct {
 	// paid is the CPU time of the process at the last payment, and resumeAt is the end of the pause that followed it.
 	paid     time.Duration
 	resumeAt time.Time
+	isPaused bool
 	// checkedAt is the time at which the CPU time was last read.
 	checkedAt time.Time
 }
@@ -30,23 +31,24 @@ type debt struct {
 // that do not call it keep running, so heartbeats and interactive requests are never paused. It is safe for concurrent
 // use.
 func (p *Parent) Pace(ctx context.Context) {
-	if u, isDue := p.debt.take(time.Now()); isDue {
-		// After an error, the parent is gone or ctx has ended. The child is then about to stop.
-		delay, _ := Call[time.Duration](ctx, p.Link, methodCharge, u, nil)
-		p.debt.pauseFor(delay)
+	if u, isDue := p.debt.take(time.Now(), admission.ProcessCPUTime); isDue {
+		// After an error, the parent is gone, and the child is about to stop.
+		delay, _ := Call[time.Duration](context.WithoutCancel(ctx), p.Link, methodCharge, u, nil)
+		p.debt.pauseFor(time.Now(), delay)
 	}
 	_ = pause.For(ctx, p.debt.remainingPause()) // The caller checks ctx.
+	p.debt.resume(time.Now(), admission.ProcessCPUTime)
 }
 
 // take returns the unpaid usage if a payment is due, and counts it as paid.
-func (d *debt) take(now time.Time) (u usage, isDue bool) {
+func (d *debt) take(now time.Time, cpuTime func() time.Duration) (u usage, isDue bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if now.Before(d.resumeAt) || now.Sub(d.checkedAt) < chargeQuantum {
+	if d.isPaused || now.Sub(d.checkedAt) < chargeQuantum {
 		return u, false
 	}
 	d.checkedAt = now
-	u = usage{Used: admission.ProcessCPUTime() - d.paid, Elapsed: now.Sub(d.resumeAt)}
+	u = usage{Used: cpuTime() - d.paid, Elapsed: now.Sub(d.resumeAt)}
 	if u.Used < chargeQuantum {
 		return u, false
 	}
@@ -54,10 +56,23 @@ func (d *debt) take(now time.Time) (u usage, isDue bool) {
 	return u, true
 }
 
-func (d *debt) pauseFor(delay time.Duration) {
+// resume ends a pause that is over. The CPU time of a pause belongs partly to the paced work, such as its commits and
+// garbage collections, and partly to requests that never pause. Those must not starve the paced work. The pause is
+// therefore charged at most chargeQuantum, and the paced work gets that much time before the next payment.
+func (d *debt) resume(now time.Time, cpuTime func() time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.resumeAt = time.Now().Add(delay)
+	if d.isPaused && !now.Before(d.resumeAt) {
+		d.paid, d.isPaused, d.checkedAt = max(d.paid, cpuTime()-chargeQuantum), false, now
+	}
+}
+
+func (d *debt) pauseFor(now time.Time, delay time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if delay > 0 {
+		d.resumeAt, d.isPaused = now.Add(delay), true
+	}
 }
 
 func (d *debt) remainingPause() time.Duration {

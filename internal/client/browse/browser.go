@@ -38,7 +38,8 @@ const (
 // Browser enforces process-wide limits on reading topics: throughput, CPU use and the number of open readers. It is
 // safe for concurrent use.
 type Browser struct {
-	// Background, if not nil, paces the scans. Set it before the first use.
+	// Background, if not nil, paces the scans, except for those with Query.IsForeground. Set it before the
+	// first use.
 	Background *admission.Controller
 
 	quota, admissionRate *rate.Limiter
@@ -88,13 +89,14 @@ func (b *Browser) Admit(ctx context.Context) error {
 	return err
 }
 
-// compute runs the CPU-intensive function work, and limits how many such calls run concurrently. work must call pace
-// for each record. compute returns the error from work, or the error from ctx.
+// compute runs the CPU-intensive function work, and limits how many such calls run concurrently. work must call its
+// argument for each record. compute returns the error from work, or the error from ctx. If background is not nil,
+// compute then pauses as that demands. It has released its CPU slot by then, so other readers do not wait for that.
 //
 // It first waits for a CPU slot, and only then waits for the read throughput quota. CPU slots are shared fairly among
 // clients, so this order also shares the quota fairly. Otherwise one client with many readers could far exceed the
 // quota and delay all other clients.
-func (b *Browser) compute(ctx context.Context, work func(pace func()) error) error {
+func (b *Browser) compute(ctx context.Context, background *admission.Controller, work func(func()) error) error {
 	lease, err := b.cpus.Acquire(ctx, 1)
 	if err != nil {
 		return err
@@ -105,9 +107,10 @@ func (b *Browser) compute(ctx context.Context, work func(pace func()) error) err
 			return err
 		}
 	}
-	w := b.Background.Begin(admission.Search)
+	w := background.Begin(admission.Search)
 	defer w.End(ctx)
-	return work(w.Pacer(ctx))
+	defer lease.Release()
+	return work(w.Yield)
 }
 
 // charge deducts size bytes from the read throughput quota that all readers share. It returns the earliest time at

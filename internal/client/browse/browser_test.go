@@ -3,10 +3,13 @@ package browse
 import (
 	"context"
 	"runtime"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/admission/admissiontest"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/pause"
@@ -84,7 +87,7 @@ func TestOneClientCannotExhaustSharedByteQuota(t *testing.T) {
 				return err
 			}
 			time.Sleep(time.Millisecond) // Simulate the round trip to the broker.
-			return b.compute(ctx, func(func()) error {
+			return b.compute(ctx, nil, func(func()) error {
 				b.charge(fetchSize)
 				return nil
 			})
@@ -106,16 +109,28 @@ func TestOneClientCannotExhaustSharedByteQuota(t *testing.T) {
 	})
 }
 
-func TestScansPassThroughTheAdmissionControl(t *testing.T) {
-	b := New(0)
-	b.Background = admission.New(func() admission.Limits { return admission.Limits{CPUs: 1, MinShare: 1} })
-	err := b.compute(t.Context(), func(func()) error {
-		for began := admission.ProcessCPUTime(); admission.ProcessCPUTime()-began < time.Millisecond; {
-			runtime.Gosched()
+func TestPausedScanDoesNotDelayOtherReaders(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b, background := New(0), admissiontest.NewBusy(0.001)
+		began := time.Now()
+		var scans sync.WaitGroup
+		for range runtime.GOMAXPROCS(0) {
+			scans.Go(func() {
+				_ = b.compute(t.Context(), background, func(yield func()) error {
+					for cpu := admission.ProcessCPUTime(); admission.ProcessCPUTime()-cpu < time.Millisecond; {
+						yield()
+					}
+					return nil
+				})
+			})
 		}
-		return nil
+		synctest.Wait()
+		if err := b.compute(t.Context(), nil, func(func()) error { return nil }); err != nil || time.Since(began) > 0 {
+			t.Errorf("another reader has waited for %v: %v", time.Since(began), err)
+		}
+		scans.Wait()
+		if time.Since(began) == 0 {
+			t.Error("the scans have not paused")
+		}
 	})
-	if used := b.Background.Stats().Kinds[admission.Search].Used; err != nil || used == 0 {
-		t.Errorf("%v were charged, and the error is %v", used, err)
-	}
 }

@@ -131,12 +131,16 @@ func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Dura
 func (r *Reader) handleResult(a fetchResult) error {
 	delete(r.wantsLarge, a.broker)
 	failures := map[*partition]error{}
-	scanAll := func(pace func()) error { return r.scanAll(a, failures, pace) }
+	scanAll := func(yield func()) error { return r.scanAll(a, failures, yield) }
+	background := r.conn.browser.Background
+	if r.query.IsForeground {
+		background = nil
+	}
 	if a.err != nil {
 		for _, p := range a.partitions {
 			failures[p] = a.err
 		}
-	} else if err := r.conn.browser.compute(r.ctx, scanAll); err != nil {
+	} else if err := r.conn.browser.compute(r.ctx, background, scanAll); err != nil {
 		failures, a.err = nil, err
 	}
 	// franz-go has no error value for an oversized response, so match the message.
@@ -152,8 +156,8 @@ func (r *Reader) handleResult(a fetchResult) error {
 
 // scanAll scans the records in a Fetch response. It stops early if the reader has used up its CPU time slice. It stores
 // per-partition errors in the failures map.
-func (r *Reader) scanAll(a fetchResult, failures map[*partition]error, pace func()) error {
-	s, fetched := scan{Reader: r, maxDecompressed: normalSize, pace: pace}, 0
+func (r *Reader) scanAll(a fetchResult, failures map[*partition]error, yield func()) error {
+	s, fetched := scan{Reader: r, maxDecompressed: normalSize, yield: yield}, 0
 	if a.large {
 		s.maxDecompressed = largeSize
 	}

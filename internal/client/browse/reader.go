@@ -39,6 +39,8 @@ type Query struct {
 	Uncommitted bool
 	// Follow makes the reader wait for new records at the end of the partitions, like tail -f.
 	Follow bool
+	// IsForeground marks the reads of an application, which do not yield to producers as a search does.
+	IsForeground bool
 	// Limit, if positive, is the maximum number of results.
 	Limit int
 	// Render converts a record to a result, or returns nil to skip the record. It is called from Next, and the record's

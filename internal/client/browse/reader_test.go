@@ -14,8 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/moldautest"
@@ -136,7 +139,7 @@ func TestScanSkipsOffsetsRemovedByCompaction(t *testing.T) {
 	builder.AppendAt(12, 1, nil, nil)
 	builder.SetLastOffset(19)
 	p := &partition{next: 13, end: 20}
-	s := scan{Reader: &Reader{partitions: []*partition{p}}, pace: func() {}}
+	s := scan{Reader: &Reader{partitions: []*partition{p}}, yield: func() {}}
 	err := s.scanPartition(p, fetch.Result{Data: &kmsg.FetchResponseTopicPartition{RecordBatches: builder.Build()}})
 	if err != nil || p.next != 20 {
 		t.Errorf("at %d: %v", p.next, err)
@@ -244,4 +247,22 @@ func FuzzCursor(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestOnlySearchesAreBackgroundWork(t *testing.T) {
+	b := New(0)
+	b.Background = admission.New(func() admission.Limits { return admission.Limits{CPUs: 1, MinShare: 1} })
+	conn := connect(t, b, moldautest.Start(t, moldautest.WithTopic("t", 1)).Addr())
+	produce(t, conn.Client, &kgo.Record{Value: []byte("a")})
+	for _, isForeground := range []bool{true, false} {
+		render := func(*kgo.Record) ([]byte, error) { return []byte("a"), nil }
+		r := must.Get(conn.Open(t.Context(), Query{
+			Offsets: map[kafka.TopicPartition]int64{{Topic: "t"}: 0}, Render: render, IsForeground: isForeground,
+		}))
+		must.Get(r.Next(time.Minute))
+		r.Close()
+		if b.Background.IsMeasuring() == isForeground {
+			t.Errorf("with IsForeground=%t, the admission control has work: %[1]t", isForeground)
+		}
+	}
 }

@@ -19,7 +19,7 @@ const timeSlice = 50 * time.Millisecond
 type scan struct {
 	*Reader
 	maxDecompressed int
-	pace            func()
+	yield           func()
 	// size is the number of bytes scanned so far. queueBudget is the space, in bytes, that remains in the current
 	// partition's output buffer.
 	size, queueBudget int
@@ -62,7 +62,7 @@ func (s *scan) scanBatch(p *partition, batch fetch.Batch) error {
 		if err != nil {
 			return err
 		}
-		s.pace()
+		s.yield()
 		offset := int64(batch.Offset(&r))
 		if offset < p.next {
 			continue

@@ -19,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/admission/admissiontest"
 	"moldau.dev/moldau/internal/base/httperror"
 	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/client/access"
@@ -299,9 +300,7 @@ func TestValuesAndErrorsCrossTheSocket(t *testing.T) {
 
 func TestBusyTaskPausesForTheAdmissionControl(t *testing.T) {
 	t.Parallel()
-	limits := admission.Limits{CPUs: 1, MinShare: 1}
-	limits.MaxShare[admission.Connect] = 0.001
-	runner := newTestRunner(func(o *Options) { o.Admission = admission.New(func() admission.Limits { return limits }) })
+	runner := newTestRunner(func(o *Options) { o.Admission = admissiontest.NewBusy(0.001) })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := runner.Run(ctx, specOf("busy"), &recorder{}); err != nil {

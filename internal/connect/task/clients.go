@@ -13,9 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/connect/catalog"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
 )
 
@@ -126,15 +128,19 @@ func (j *job) newClient(role string, opts ...kgo.Opt) (*kgo.Client, error) {
 }
 
 // forCreator returns the options with which the brokers charge and audit a client's requests as those of the creator.
+// In a node, they also mark the client as background work.
 func (j *job) forCreator() ([]kgo.Opt, error) {
-	creator := usertag.User{Principal: j.spec.Creator}
+	software, creator := "moldau-connect", usertag.User{Principal: j.spec.Creator}
+	if j.spec.Worker.IsBackground {
+		software += extension.BackgroundSuffix
+	}
 	switch {
 	case creator.Principal == "" || creator.Principal == j.spec.Worker.OwnPrincipal:
-		return nil, nil
+		return []kgo.Opt{kgo.SoftwareNameAndVersion(software, version.Number)}, nil
 	case !creator.Fits():
 		return nil, usertag.ErrTooLong
 	}
-	return []kgo.Opt{client.WorkFor("moldau-connect", creator)}, nil
+	return []kgo.Opt{client.WorkFor(software, creator)}, nil
 }
 
 // producerBufferBytes limits the records that a producer has not finished sending. A larger max.request.size raises it.

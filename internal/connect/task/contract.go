@@ -113,6 +113,8 @@ func (s *Spec) Redact(text string) string {
 type Settings struct {
 	// OwnPrincipal, if set, is a Spec.Creator that stands for the worker itself, and so has the quotas of the worker.
 	OwnPrincipal string
+	// IsBackground is true in a node, whose tasks yield to its producers. See extension.BackgroundSuffix.
+	IsBackground bool
 	catalog.Environment
 	// GroupID is group.id, and OffsetsTopic is offset.storage.topic.
 	GroupID, OffsetsTopic string

@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/base/spelling"
 )
 
-// formerKeys maps the keys of earlier Kafka versions and of Confluent Platform to migration hints.
+// formerKeys maps the keys of earlier versions of Kafka and Moldau, and those of Confluent Platform, to hints.
 var formerKeys = map[string]string{
 	"zookeeper.connect": zookeeperHint,
 	"port":              "set the port in listeners, for instance listeners=PLAINTEXT://:9092",
@@ -51,6 +51,8 @@ var formerKeys = map[string]string{
 		"remove the line",
 	"zookeeper.metadata.migration.enable": "migrate with a Kafka 3.9 cluster first; " +
 		"this broker has no ZooKeeper",
+	"moldau.iceberg.cpu.percent": "Iceberg tables now slow down while they delay producers; " +
+		"remove the line, and see moldau.background.min.cpu.percent",
 }
 
 const zookeeperHint = "there is no ZooKeeper since Kafka 4.0: " +

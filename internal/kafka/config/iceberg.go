@@ -52,12 +52,6 @@ var icebergTopicKeys = []Key{
 // icebergKeys are the broker keys for Iceberg tables.
 var icebergKeys = []Key{
 	{
-		Name: "moldau.iceberg.cpu.percent", Type: Int, Default: int32(100), Importance: Medium, MoldauOnly: true,
-		Validator: between{1, 100}, Dynamic: ClusterWide,
-		Doc: "The largest share of the broker's CPUs, in percent, that writing and maintaining Iceberg tables may " +
-			"use. Like all background work, they get less while they delay producers.",
-	},
-	{
 		Name: "moldau.iceberg.catalog.url", Type: String, Default: "", Importance: Medium, MoldauOnly: true,
 		Validator: httpURL,
 		Doc: "The URL of an external Iceberg REST catalog, without /v1. If empty, the built-in catalog is used. " +
@@ -97,7 +91,6 @@ const TableNamespace = "moldau"
 
 func icebergSettings(v values) tableconfig.Broker {
 	return tableconfig.Broker{
-		CPUPercent: v.int("moldau.iceberg.cpu.percent"),
 		Catalog: tableconfig.Catalog{
 			URL:        strings.TrimSuffix(v.text("moldau.iceberg.catalog.url"), "/"),
 			Warehouse:  v.text("moldau.iceberg.catalog.warehouse"),

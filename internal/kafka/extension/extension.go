@@ -135,6 +135,11 @@ const TicketMechanism = "MOLDAU-TICKET"
 // service has opened the connection. Package usertag defines the encoding.
 const UserSeparator = "-for-user-"
 
+// BackgroundSuffix ends the client software name in ApiVersions if the connection belongs to the background work of a
+// node (ADR 23). A broker then serves it after other connections, and does not count it as a producer. The broker
+// ignores the suffix unless the client may work for other users, as for UserSeparator.
+const BackgroundSuffix = "-background"
+
 // WarmupClientTag is a client tag in StreamsGroupHeartbeat (KIP-1071). With the value "true", a member states that it
 // reports its task offsets and task end offsets. If all members of a group have the tag, the coordinator assigns
 // warm-up tasks even if the group configuration does not set streams.num.warmup.replicas.

@@ -38,8 +38,7 @@ type PartitionField struct {
 
 // Broker holds a broker's settings for Iceberg tables.
 type Broker struct {
-	CPUPercent int // moldau.iceberg.cpu.percent
-	Catalog    Catalog
+	Catalog Catalog
 }
 
 // Catalog holds the keys moldau.iceberg.catalog.*. URL is empty if the built-in catalog is used.

@@ -48,6 +48,7 @@ type blueprint struct {
 func (b blueprint) build() *instance {
 	s := b.settings
 	s.worker.OwnPrincipal = b.host.OwnPrincipal()
+	s.worker.IsBackground = b.host.Admission != nil
 	clients := func() access.Clients {
 		c := b.clients()
 		c.Files = s.worker.Files

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/lake"
 	"moldau.dev/moldau/internal/lake/table"
 	"moldau.dev/moldau/internal/service"
@@ -54,7 +55,8 @@ func open(host *service.Host) (service.Handler, error) {
 
 // connect returns a client for the host's own broker, which is the only seed of its clients.
 func connect(host *service.Host) (kmsg.Requestor, func(), error) {
-	client, err := host.NewClient(kgo.ClientID("moldau-iceberg"))
+	client, err := host.NewClient(kgo.ClientID("moldau-iceberg"),
+		kgo.SoftwareNameAndVersion(service.Software+extension.BackgroundSuffix, service.SoftwareVersion))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -88,10 +88,11 @@ func (k *consumer) deliver(
 	c *call, from positions, revision int, deadline time.Time, maxBytes int,
 ) (sent bool, err error) {
 	reader, err := k.conn.Open(c.ctx, browse.Query{
-		Offsets:     from,
-		Follow:      true,
-		Uncommitted: k.readUncommitted,
-		Render:      k.renderer(c),
+		Offsets:      from,
+		Follow:       true,
+		IsForeground: true,
+		Uncommitted:  k.readUncommitted,
+		Render:       k.renderer(c),
 	})
 	if err != nil {
 		return false, err

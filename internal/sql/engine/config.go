@@ -26,7 +26,7 @@ type Config struct {
 	Properties map[string]string
 	Limits     Limits
 	Logger     *slog.Logger
-	// Pace, if not nil, may pause a persistent query between two pieces of work.
+	// Pace, if not nil, may pause a persistent query, a push query or a scan between two pieces of work.
 	Pace func(context.Context)
 }
 

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -290,6 +292,30 @@ func TestLookupScansTheTopicWhileTheStateIsUnavailable(t *testing.T) {
 		const lookup = "SELECT * FROM totals WHERE item IN ('tea', 'jam') ORDER BY item"
 		a.want(lookup, "jam 1|tea 2")
 		a.with(tableScanProperty, "false").want(lookup, "*state of table TOTALS is unavailable*")
+	})
+}
+
+func TestScansAndPushQueriesArePacedButLookupsAreNot(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		var calls atomic.Int32
+		f.pace = func(context.Context) { calls.Add(1) }
+		a := f.start("a").with(offsetResetProperty, "earliest")
+		id := a.exec(createOrders, createTotals).QueryID
+		for range 300 {
+			f.order("tea", 1)
+		}
+		a.awaitRows(selectTotals, "tea 300")
+		expect := func(isPaced bool, statement string) {
+			calls.Store(0)
+			a.exec(statement)
+			if (calls.Load() > 0) != isPaced {
+				t.Errorf("%s was paced %d times", statement, calls.Load())
+			}
+		}
+		a.engine.jobs.runner.Load().Stop(a.state().Queries[id].Current.Group)
+		expect(false, "SELECT * FROM totals WHERE item = 'tea'")
+		expect(true, "SELECT COUNT(*) FROM orders")
+		expect(true, "SELECT * FROM orders EMIT CHANGES LIMIT 300")
 	})
 }
 

@@ -38,6 +38,7 @@ type fixture struct {
 	t      *testing.T
 	client *kgo.Client
 	limits Limits
+	pace   func(context.Context)
 
 	mu    sync.Mutex
 	nodes map[string]*node
@@ -114,7 +115,7 @@ type node struct {
 func (f *fixture) start(name string) session {
 	n := &node{fixture: f, name: name}
 	logger := slog.New(slog.NewTextHandler(f.t.Output(), nil)).With("node", name)
-	config := Config{Host: n, StateDir: f.t.TempDir(), Limits: f.limits, Logger: logger}
+	config := Config{Host: n, StateDir: f.t.TempDir(), Limits: f.limits, Logger: logger, Pace: f.pace}
 	if earlier := f.nodes[name]; earlier != nil {
 		config.StateDir = earlier.engine.config.StateDir
 	}

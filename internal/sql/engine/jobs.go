@@ -127,7 +127,7 @@ func (j *jobs) describe(job definitions.Job, built *planner.Query) runner.Job {
 		Topology: built.Topology, Task: config, Owner: job.Creator,
 		StartOffset: job.StartOffset, EndOffsets: job.End, EndTime: job.EndTime, Redirect: job.Redirect,
 		Upstream:       j.engine.upstreamOf(j.engine.accessOf(creatorOf(&job.Version))),
-		ClientOptions:  []kgo.Opt{workFor(j.engine.accessOf(creatorOf(&job.Version)).tag())},
+		ClientOptions:  []kgo.Opt{j.engine.config.backgroundWorkFor(j.engine.accessOf(creatorOf(&job.Version)).tag())},
 		CommitInterval: job.CommitInterval, StandbyReplicas: j.engine.config.StandbyReplicas,
 		// See definitions.Replacement for why a node must check this after each join.
 		Admit: func(ctx context.Context) error {

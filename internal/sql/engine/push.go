@@ -93,7 +93,7 @@ func (q *pushQuery) run() error {
 	if err != nil {
 		return err
 	}
-	options = append(slices.Clip(options), workFor(q.tag()))
+	options = append(slices.Clip(options), q.config.backgroundWorkFor(q.tag()))
 	description := api.Query{
 		ID: q.header.QueryID, Kind: api.Push, Statement: q.text, Owner: q.user.Principal, Sources: q.sources,
 		State: api.Running, Nodes: map[string]api.QueryState{q.config.Host.Address(): api.Running},
@@ -111,7 +111,7 @@ func (q *pushQuery) run() error {
 			ClientOptions: options, StartAtEnd: q.startAtEnd, IdleTimeout: q.idleTimeout,
 			Upstream: q.engine.upstreamOf(q.access),
 			OnStart:  q.start, OnLoaded: func() { q.isLoaded = true },
-			Flush: q.rows.flush, Warn: q.out.Warning, Reserve: memory.reserve,
+			Flush: q.flush, Warn: q.out.Warning, Reserve: memory.reserve,
 			OnSkip: q.engine.metrics.countTransientSkip,
 		})
 	})
@@ -125,6 +125,15 @@ func (q *pushQuery) start() error {
 		return err
 	}
 	return errQueryEnded
+}
+
+// flush sends the rows of a batch of records, and then lets the admission control pause the query.
+func (q *pushQuery) flush() error {
+	err := q.rows.flush()
+	if q.config.Pace != nil {
+		q.config.Pace(q.ctx)
+	}
+	return err
 }
 
 // emit sends a row. To end the query, it records the cause and returns the only error that push.Run does not skip.

@@ -100,6 +100,11 @@ func (r *topicRelation) arrange(values []any, timestamp, windowStart, windowEnd 
 
 // Scan implements batch.Relation.
 func (r *topicRelation) Scan(ctx context.Context, yield func([]any) error) error {
+	return r.scan(ctx, r.query.config.Pace, yield)
+}
+
+// scan reads the topic. pace may be nil.
+func (r *topicRelation) scan(ctx context.Context, pace func(context.Context), yield func([]any) error) error {
 	q, isTable := r.query, r.source.Kind == catalog.Table
 	if isTable && !q.settings.mayScanTables {
 		return types.ErrInvalid.Errorf("the query would scan table %s", r.source.Name).
@@ -130,7 +135,7 @@ func (r *topicRelation) Scan(ctx context.Context, yield func([]any) error) error
 	}
 	defer q.budget.Release(memory)
 	q.engine.metrics.scans.Inc()
-	r.skipped = map[task.DropReason]int64{}
+	r.skipped, r.topic.Pace = map[task.DropReason]int64{}, pace
 	if isTable {
 		r.topic.OnNullKey = func() { r.countSkip(task.NullKey) }
 		err = r.topic.Latest(ctx, int(maxKeys), r.warningOfForeignRows(visit))
@@ -256,6 +261,7 @@ func (r *topicRelation) withState() *stateRelation {
 }
 
 // Lookup implements batch.Index. While the state is unavailable, for example during a failover, it scans the topic.
+// A lookup never pauses for producers.
 func (r *stateRelation) Lookup(ctx context.Context, key []any, yield func([]any) error) error {
 	if r.topic == nil { // After one scan, later keys do not wait for the state again.
 		rows, err := r.lookUpState(ctx, key)
@@ -273,7 +279,7 @@ func (r *stateRelation) Lookup(ctx context.Context, key []any, yield func([]any)
 				WithHint("try again; SHOW QUERIES shows whether its query is failing")
 		}
 	}
-	return r.Scan(ctx, func(row []any) error {
+	return r.scan(ctx, nil, func(row []any) error {
 		if types.Compare(row[:len(key)], key) != 0 {
 			return nil
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
 )
 
@@ -32,6 +33,14 @@ func (a access) tag() usertag.User {
 
 // workFor returns the option with which the brokers charge and audit the requests of a client as those of a user.
 func workFor(user usertag.User) kgo.Opt { return client.WorkFor(clientID, user) }
+
+// backgroundWorkFor is like workFor, for persistent queries and push queries. In a node, they yield to its producers.
+func (c *Config) backgroundWorkFor(user usertag.User) kgo.Opt {
+	if c.Pace == nil {
+		return workFor(user)
+	}
+	return client.WorkFor(clientID+extension.BackgroundSuffix, user)
+}
 
 // userClusters holds the connections with which statements read and write records, by user. A throttled user therefore
 // delays no other. It is safe for concurrent use.

@@ -13,6 +13,8 @@ const (
 	flushBytes = 32 << 10
 	// keepAliveInterval is shorter than the idle timeouts of common proxies.
 	keepAliveInterval = 15 * time.Second
+	// flushDelay is how long the rows of a query that ends may wait for further rows.
+	flushDelay = 50 * time.Millisecond
 	// writeTimeout is the time that a client has to receive the end of a response, or a WebSocket message.
 	writeTimeout = 10 * time.Second
 )
@@ -33,6 +35,8 @@ type response struct {
 	// isClosed is true if w must no longer be used.
 	isClosed bool
 	timer    *time.Timer
+	// isFlushDue is true if flushSoon has advanced the timer.
+	isFlushDue bool
 }
 
 func (r *response) setContentType(name string) { r.w.Header().Set("Content-Type", name) }
@@ -100,11 +104,25 @@ func (r *response) keepAlive(message string) {
 		if r.timer == nil {
 			return
 		}
-		r.buffer = append(r.buffer, message...)
+		if !r.isFlushDue {
+			r.buffer = append(r.buffer, message...)
+		}
+		r.isFlushDue = false
 		if r.flushLocked() == nil {
 			r.timer.Reset(keepAliveInterval)
 		}
 	})
+}
+
+// flushSoon sends the buffer after flushDelay, so that a short response still needs only one write. It requires an
+// earlier call of keepAlive.
+func (r *response) flushSoon() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.timer != nil && !r.isFlushDue {
+		r.isFlushDue = true
+		r.timer.Reset(flushDelay)
+	}
 }
 
 // settle stops the keep-alive messages, and reports whether the status has been sent.

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
+	"moldau.dev/moldau/internal/sql/restapi/wire"
 	"moldau.dev/moldau/internal/sql/types"
 )
 
@@ -161,6 +162,18 @@ func TestInfoReportsAnUnhealthyEngine(t *testing.T) {
 	if got := send(newHandler(), "GET", "/info", "", ""); !strings.Contains(got, `"serverStatus":"ERROR"`) {
 		t.Errorf("got %s", got)
 	}
+}
+
+func TestRowsOfASlowScanAreSentSoon(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, body := httptest.NewRecorder(), strings.NewReader(`{"ksql":"pull row wait;"}`)
+		go newHandler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "POST", wire.Path, body))
+		time.Sleep(flushDelay)
+		synctest.Wait()
+		if !strings.Contains(w.Body.String(), `{"row":`) {
+			t.Errorf("got %q", w.Body)
+		}
+	})
 }
 
 func TestIdlePushQueryIsKeptAliveUntilItsOwnerClosesIt(t *testing.T) {

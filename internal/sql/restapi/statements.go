@@ -125,7 +125,8 @@ func (o *eventOutput) Rows(rows []api.Row) error {
 		}
 	}
 	if !o.header.IsPush {
-		return nil // A short result then needs only one write.
+		o.w.flushSoon()
+		return nil
 	}
 	return o.w.flush()
 }

@@ -77,6 +77,9 @@ func (c *cursor) lacksOnlyEpoch(err error) bool {
 // records. A task must know that such a partition is exhausted, and a restore must get past offsets that compaction has
 // removed.
 type fetcher struct {
+	// hasRestored is set when a store has applied records of its changelog. The owner clears it.
+	hasRestored bool
+
 	cluster   *cluster
 	scheduler *scheduler
 	// size limits one response, and held is the input memory that the readers were last known to hold, in bytes.

@@ -108,6 +108,7 @@ func (s *localStore) follow(f *fetcher, ranges map[topicPartition]offsetRange, r
 		c := &cursor{topicPartition: tp, next: s.position(i)}
 		c.deliver = func(fetched task.Fetched) error {
 			restored.Add(float64(len(fetched.Records)))
+			f.hasRestored = f.hasRestored || len(fetched.Records) > 0
 			s.ends[i] = max(s.ends[i], fetched.End)
 			return s.apply(i, fetched.Records, c.next)
 		}

@@ -17,14 +17,19 @@ type Budget struct {
 	InputMemory, OutputMemory int64
 	// CommitsPerSecond stretches the commit intervals of busy threads, but not beyond a second.
 	CommitsPerSecond int
-	// Pace, if not nil, is called before a thread waits for its turn. It may block for much less than the timeout of a
-	// transaction.
+	// Pace, if not nil, is called at the start of each turn, and may pause it until the context ends. The thread keeps
+	// its CPU meanwhile, so the threads continue one after another. Pace requires a limit of CPUs.
 	Pace func(context.Context)
 }
 
 const (
 	// turnDuration is how long a thread processes records before it lets the next thread use the CPU.
 	turnDuration = 2 * time.Millisecond
+	// For pacedPeriod after a pause, a turn lasts up to maxPacedTurn, because each of the few turns costs a commit. The
+	// turns of all busy sessions then last at most pacedRound together, which bounds the wait for a turn.
+	pacedPeriod  = time.Second
+	maxPacedTurn = 20 * time.Millisecond
+	pacedRound   = 500 * time.Millisecond
 	// turnTimeout is the time after which a thread that is stuck in one record no longer counts as using a CPU. It may
 	// be waiting for a broker or a schema registry, which must not stop the other applications.
 	turnTimeout = 50 * time.Millisecond
@@ -46,6 +51,8 @@ type sharedBudget struct {
 	sessions, owners, busyOwners atomic.Int64
 	// cpus has an element for each running turn. A channel serves blocked senders in order.
 	cpus chan struct{}
+	// pausedAt is the end of the last pause, or nil.
+	pausedAt atomic.Pointer[time.Time]
 	// input is the estimated memory of all decoded input records. decoding has an element while a response is decoded.
 	input    atomic.Int64
 	decoding chan struct{}
@@ -135,19 +142,56 @@ func (s *scheduler) busyParts() int64 {
 	return max(1, s.budget.busyOwners.Load()) * max(1, s.busy.Load())
 }
 
-// takeTurn waits for a CPU and calls work, which should return after turnDuration.
-func (s *scheduler) takeTurn(work func()) {
-	if s.budget.CPUs > 0 {
-		s.cpus <- struct{}{}
-		s.budget.cpus <- struct{}{}
-		expiry := time.AfterFunc(turnTimeout, s.endTurn)
-		defer func() {
-			if expiry.Stop() {
-				s.endTurn()
-			}
-		}()
+// takeTurn waits for a CPU and for Budget.Pace. It then calls work, which should return after the given duration. It
+// does not call work if ctx ends during the wait.
+func (s *scheduler) takeTurn(ctx context.Context, work func(time.Duration)) {
+	if s.budget.CPUs == 0 {
+		work(turnDuration)
+		return
 	}
-	work()
+	if !acquire(ctx, s.cpus) {
+		return
+	}
+	if !acquire(ctx, s.budget.cpus) {
+		<-s.cpus
+		return
+	}
+	duration := s.awaitPace(ctx)
+	expiry := time.AfterFunc(turnTimeout, s.endTurn)
+	defer func() {
+		if expiry.Stop() {
+			s.endTurn()
+		}
+	}()
+	if ctx.Err() == nil {
+		work(duration)
+	}
+}
+
+// awaitPace calls Budget.Pace, and returns the duration of the turn that follows.
+func (s *scheduler) awaitPace(ctx context.Context) time.Duration {
+	if s.budget.Pace == nil {
+		return turnDuration
+	}
+	began := time.Now()
+	s.budget.Pace(ctx)
+	if time.Since(began) > turnDuration {
+		s.budget.pausedAt.Store(new(time.Now()))
+	}
+	if at := s.budget.pausedAt.Load(); at == nil || time.Since(*at) > pacedPeriod {
+		return turnDuration
+	}
+	return max(turnDuration, min(maxPacedTurn, pacedRound/time.Duration(s.busyParts())))
+}
+
+// acquire adds an element to a channel. It returns false if ctx ends first.
+func acquire(ctx context.Context, slots chan<- struct{}) bool {
+	select {
+	case slots <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 func (s *scheduler) endTurn() {

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/pause"
 )
 
 func TestSessionsTakeTurnsInOrder(t *testing.T) {
@@ -18,7 +20,7 @@ func TestSessionsTakeTurnsInOrder(t *testing.T) {
 		for id := range 3 {
 			sessions.Go(func() {
 				for range 2 {
-					s.takeTurn(func() {
+					s.takeTurn(t.Context(), func(time.Duration) {
 						order = append(order, id)
 						time.Sleep(turnDuration)
 					})
@@ -33,12 +35,37 @@ func TestSessionsTakeTurnsInOrder(t *testing.T) {
 	})
 }
 
+func TestPausedSessionsContinueOneAfterAnotherAndCanStopWaiting(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		pace := func(ctx context.Context) { _ = pause.For(ctx, time.Second) }
+		s, began := newScheduler(Budget{CPUs: 1, Pace: pace}), time.Now()
+		var sessions sync.WaitGroup
+		for i := range time.Duration(3) {
+			sessions.Go(func() {
+				s.takeTurn(t.Context(), func(duration time.Duration) {
+					if waited := time.Since(began); waited != (i+1)*time.Second || duration != maxPacedTurn {
+						t.Errorf("a turn of %v began after %v", duration, waited)
+					}
+				})
+			})
+			synctest.Wait()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		s.takeTurn(ctx, func(time.Duration) { t.Error("a session has had a turn after its context had ended") })
+		if waited := time.Since(began); waited != time.Millisecond {
+			t.Errorf("the session has waited for %v", waited)
+		}
+		sessions.Wait()
+	})
+}
+
 func TestBlockedSessionLosesItsCPU(t *testing.T) {
-	bubble.Test(t, func(*testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s, unblock := newScheduler(Budget{CPUs: 1}), make(chan struct{})
-		go s.takeTurn(func() { <-unblock })
+		go s.takeTurn(t.Context(), func(time.Duration) { <-unblock })
 		synctest.Wait()
-		s.takeTurn(func() { close(unblock) }) // The bubble reports a deadlock.
+		s.takeTurn(t.Context(), func(time.Duration) { close(unblock) }) // The bubble reports a deadlock.
 	})
 }
 
@@ -96,13 +123,13 @@ func TestOwnerWithManySessionsLeavesOthersTheirShare(t *testing.T) {
 
 		var flood sync.WaitGroup
 		for range sessions {
-			flood.Go(func() { many.takeTurn(func() { time.Sleep(turnDuration) }) })
+			flood.Go(func() { many.takeTurn(t.Context(), func(time.Duration) { time.Sleep(turnDuration) }) })
 			flood.Go(func() { many.admitInput(t.Context(), func() int64 { return memory }) })
 		}
 		synctest.Wait()
 		began := time.Now()
 		one.admitInput(t.Context(), func() int64 { return 1 })
-		one.takeTurn(func() {})
+		one.takeTurn(t.Context(), func(time.Duration) {})
 		if waited := time.Since(began); waited > turnDuration {
 			t.Errorf("the other owner has waited for %v", waited)
 		}

@@ -50,6 +50,10 @@ type session struct {
 	commitTimer  *time.Timer
 	commitDue    atomic.Bool
 	commitSignal chan struct{}
+	// stop ends when the session must commit and leave. untilCommit ends then too, and when commitTimer calls
+	// interruptWait.
+	stop, untilCommit context.Context
+	interruptWait     context.CancelFunc
 
 	housekeepingAt, purgeAt, committedAt, checkOutputsAt time.Time
 	// busyAt is the time at which the session last had records. It is zero while the session counts as idle.
@@ -122,7 +126,9 @@ func (s *session) loop(stop context.Context) error {
 			return err
 		}
 	}
-	s.committedAt = time.Now()
+	s.committedAt, s.stop = time.Now(), stop
+	s.untilCommit, s.interruptWait = context.WithCancel(stop)
+	defer func() { s.interruptWait() }()
 	defer s.cancelCommit()
 	wakeUp := time.NewTimer(0)
 	defer wakeUp.Stop()

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"time"
@@ -18,15 +19,22 @@ const (
 )
 
 // process uses one turn on a CPU, if there is input. It reports whether it has processed records.
+//
+// The session stops waiting for its turn when a commit is due, so a pause never prolongs a transaction. The timer of
+// the next commit starts only with a turn, so a session does not commit for having waited. A session that has restored
+// state takes a turn too, which paces the restoration.
 func (s *session) process() (progressed bool, err error) {
-	if !slices.ContainsFunc(s.tasks, (*ownedTask).hasInput) {
+	hasInput := slices.ContainsFunc(s.tasks, (*ownedTask).hasInput)
+	if !hasInput && !s.fetcher.hasRestored {
 		return false, s.err()
 	}
-	s.scheduleCommit()
-	if pace := s.scheduler.budget.Pace; pace != nil {
-		pace(s.ctx)
-	}
-	s.scheduler.takeTurn(func() { progressed, err = s.processUntil(time.Now().Add(turnDuration)) })
+	s.scheduler.takeTurn(s.untilCommit, func(duration time.Duration) {
+		s.fetcher.hasRestored = false
+		if hasInput {
+			s.scheduleCommit()
+			progressed, err = s.processUntil(time.Now().Add(duration))
+		}
+	})
 	if progressed {
 		s.markBusy()
 	}
@@ -83,8 +91,10 @@ func (s *session) scheduleCommit() {
 		return
 	}
 	interval := s.scheduler.commitInterval(s.config.CommitInterval)
+	interrupt := s.interruptWait
 	s.commitTimer = time.AfterFunc(interval-time.Since(s.committedAt)%interval, func() {
 		s.commitDue.Store(true)
+		interrupt()
 		signal(s.commitSignal)
 	})
 }
@@ -93,6 +103,8 @@ func (s *session) cancelCommit() {
 	if s.commitTimer != nil {
 		s.commitTimer.Stop()
 		s.commitTimer = nil
+		s.interruptWait()
+		s.untilCommit, s.interruptWait = context.WithCancel(s.stop)
 	}
 	s.commitDue.Store(false)
 }

@@ -134,6 +134,32 @@ func TestFetchQuotaOnlySlowsAnInstanceDown(t *testing.T) {
 	})
 }
 
+// Each pause outlasts the commit interval. The timer of a commit must not reduce the turn after it to one record.
+func TestPausedInstanceProcessesManyRecordsPerTurn(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const records = 300
+		s := newSimulation(t, 0)
+		defer s.stop()
+		var pauses atomic.Int32
+		s.threads, s.pace = 1, func(ctx context.Context) {
+			if pause.For(ctx, 2*time.Second) == nil {
+				pauses.Add(1)
+			}
+		}
+		var input []*kgo.Record
+		for range records {
+			input = append(input, &kgo.Record{Topic: "words", Key: []byte("k"), Value: []byte("tea")})
+		}
+		must.OK(t, s.client.ProduceSync(t.Context(), input...).FirstErr())
+		s.words["tea"] = records
+		s.machines = []*machine{s.start("m0", newDisk())}
+		s.check()
+		if n := pauses.Load(); n == 0 || n > records/10 {
+			t.Errorf("%d records took %d turns", records, n)
+		}
+	})
+}
+
 type simulation struct {
 	t *testing.T
 	*rand.Rand
@@ -143,6 +169,8 @@ type simulation struct {
 	// threads is the number of threads of each instance, or 0 for a random number.
 	threads  int
 	machines []*machine
+	// pace, if not nil, is the Budget.Pace of each instance.
+	pace func(context.Context)
 	// background has the load, and the goroutines that wait for instances.
 	background sync.WaitGroup
 	stopLoad   func()
@@ -281,6 +309,9 @@ func (s *simulation) start(name string, disk *crashableDisk) *machine {
 	}
 	if s.IntN(2) == 0 {
 		shared.Budget = instance.Budget{CPUs: 1, InputMemory: 1000, OutputMemory: 1000, CommitsPerSecond: 5}
+	}
+	if s.pace != nil {
+		shared.Budget = instance.Budget{CPUs: 1, Pace: s.pace}
 	}
 	config := instance.Config{
 		Task:    definition.Config,

@@ -52,7 +52,7 @@ func startClusterWith(t *testing.T, size int, environ []string, overrides ...str
 		t: t, store: t.TempDir(), catalog: "http://" + web[0] + "/iceberg", registry: "http://" + registries[0],
 	}
 	c.Cluster = moldau.NewCluster(t, size, moldau.Options{Binary: binary, Environ: environ, Overrides: append([]string{
-		"moldau.rest.listener=", "moldau.store.url=file://" + c.store, "moldau.iceberg.cpu.percent=100",
+		"moldau.rest.listener=", "moldau.store.url=file://" + c.store,
 		"transaction.state.log.num.partitions=3",
 	}, overrides...)})
 	for i, n := range c.Nodes {

@@ -259,6 +259,7 @@ func (p *produceRequest) appendAll() {
 // recordWriter attributes the records that were appended to the current topic to the client.
 func (p *produceRequest) recordWriter() {
 	if p.written > 0 {
+		p.request.Conn.MarkProducer()
 		p.handlers.Replicas.RecordWriter(p.stats, cmp.Or(p.rc.User.Principal, p.rc.Principal), p.rc.ClientID, p.written)
 	}
 	p.written, p.stats = 0, nil

@@ -53,7 +53,9 @@ type Cleaner struct {
 	// lastOutOfSync holds, for each log, the last time at which one of its replicas was seen outside the ISR. An entry
 	// is removed after writeBackTime, when that replica's data can be assumed to be on disk.
 	lastOutOfSync map[*storage.Log]time.Time
-	stats         Stats
+	// backlogs tracks the dirty bytes of a log from one cleaning to the next, until a scan finds that none is due.
+	backlogs map[*storage.Log]*admission.Backlog
+	stats    Stats
 }
 
 // failure records why a log could not be cleaned and when the next attempt is due.
@@ -82,6 +84,7 @@ func New(o Options) *Cleaner {
 		options:       o,
 		throttle:      throttle.New(),
 		wake:          make(chan struct{}, 1),
+		backlogs:      map[*storage.Log]*admission.Backlog{},
 		lastRolled:    map[*storage.Log]time.Time{},
 		stats:         Stats{LastRun: time.Now()},
 		cleaning:      map[kafka.TopicPartition]bool{},
@@ -160,7 +163,7 @@ type candidate struct {
 // active segment only when the next record arrives.
 func (c *Cleaner) scan() (due []candidate) {
 	found := ScanStats{}
-	compacted := map[*storage.Log]bool{}
+	compacted, caughtUp := map[*storage.Log]bool{}, map[*storage.Log]bool{}
 	for _, l := range c.options.Logs.Logs() {
 		if !l.Config().Cleanup.Compact {
 			continue
@@ -183,6 +186,8 @@ func (c *Cleaner) scan() (due []candidate) {
 		found.MaxCompactionDelay = max(found.MaxCompactionDelay, time.Duration(backlog.DelayMs)*time.Millisecond)
 		if backlog.Due {
 			due = append(due, candidate{l, backlog})
+		} else {
+			caughtUp[l] = true
 		}
 	}
 	maps.DeleteFunc(c.lastRolled, func(l *storage.Log, _ time.Time) bool { return !compacted[l] })
@@ -193,6 +198,7 @@ func (c *Cleaner) scan() (due []candidate) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stats.ScanStats, c.stats.LastRun = found, time.Now()
+	maps.DeleteFunc(c.backlogs, func(l *storage.Log, _ *admission.Backlog) bool { return caughtUp[l] || !compacted[l] })
 	maps.DeleteFunc(c.uncleanable, func(l *storage.Log, _ failure) bool { return !compacted[l] })
 	maps.DeleteFunc(c.lastOutOfSync, func(_ *storage.Log, at time.Time) bool { return time.Since(at) >= writeBackTime })
 	return due
@@ -236,6 +242,16 @@ func (c *Cleaner) canStart(l *storage.Log) bool {
 	return !c.cleaning[l.TopicPartition()] && !time.Now().Before(c.uncleanable[l].retry)
 }
 
+// isFallingBehind records the dirty bytes at the start of a cleaning, and reports whether the cleaning is urgent.
+func (c *Cleaner) isFallingBehind(l *storage.Log, dirtyBytes int64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.backlogs[l] == nil {
+		c.backlogs[l] = new(admission.Backlog)
+	}
+	return c.backlogs[l].Update(dirtyBytes)
+}
+
 // clean performs one compaction pass over a log, if the log still needs it.
 func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	tp := l.TopicPartition()
@@ -259,6 +275,7 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	logger.Debug("Beginning cleaning of log", "dirtyBytes", backlog.DirtyBytes, "cleanBytes", backlog.CleanBytes)
 	rate := func() float64 { return c.options.Config().LogCleanerIOMaxBytesPerSecond }
 	work := c.options.Admission.Begin(admission.Compaction)
+	work.IsUrgent = c.isFallingBehind(l, backlog.DirtyBytes)
 	defer work.End(ctx)
 	done, err := l.Clean(ctx, storage.CleanOptions{
 		Memory:      memory,

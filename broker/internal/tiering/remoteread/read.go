@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/broker/internal/tiering/layout"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -27,6 +28,8 @@ type Log struct {
 	View      *remotemeta.View
 	// Start is the log start offset, and End the offset from which the replica has the records on disk.
 	Start, End kafka.Offset
+	// HighWatermark shows whether a reader falls behind the producers.
+	HighWatermark kafka.Offset
 	// LocalAborted returns the aborted transactions that begin below upTo and whose markers are at or after from,
 	// which is not below End.
 	LocalAborted func(from, upTo kafka.Offset) ([]segment.AbortedTxn, error)
@@ -63,6 +66,8 @@ type chunk struct {
 	damage error
 	// run is the number of consecutive chunks up to this one that have been read. It is guarded by Cache.mu.
 	run int
+	// backlog tracks the lag of the reader during that run. It is guarded by Cache.mu.
+	backlog admission.Backlog
 }
 
 // position identifies a chunk in a Log.
@@ -166,7 +171,8 @@ func (c *Cache) chunk(l *Log, at position) (*chunk, error) {
 	settings := c.opts.Config()
 	if e == nil && c.loading.admits(l.Reader, int64(settings.Readers+settings.MaxPendingReads)) &&
 		c.unread.bytes.admits(l.Reader, settings.CacheBytes) {
-		e = c.startChunkLocked(l.Partition, at, l.Reader)
+		// A fetch waits for this chunk, so it does not pause for the downloads of other readers.
+		e = c.startChunkLocked(l.Partition, at, l.Reader, true)
 	}
 	ch, err := resultLocked[*chunk](e, l.Waiter)
 	if err != nil {
@@ -174,26 +180,29 @@ func (c *Cache) chunk(l *Log, at position) (*chunk, error) {
 	}
 	e.moveTo(&c.disk, e.cost)
 	if ch.run == 0 {
-		ch.run = 1 + c.runBeforeLocked(l, at)
-		c.readAheadLocked(l, at, ch.run)
+		if before := c.chunkBeforeLocked(l, at); before != nil {
+			ch.run, ch.backlog = before.run, before.backlog
+		}
+		ch.run++
+		c.readAheadLocked(l, at, ch.run, ch.backlog.Update(int64(l.HighWatermark-ch.start)))
 	}
 	return ch, nil
 }
 
-// runBeforeLocked returns chunk.run of the preceding chunk, or 0 if that is not cached.
-func (c *Cache) runBeforeLocked(l *Log, at position) int {
+// chunkBeforeLocked returns the preceding chunk, or nil if that is not cached.
+func (c *Cache) chunkBeforeLocked(l *Log, at position) *chunk {
 	at.n--
 	if at.n < 0 {
 		previous, ok := l.View.At(at.piece.From - 1)
 		if !ok {
-			return 0
+			return nil
 		}
 		at = position{previous, c.numChunks(previous.Segment) - 1}
 	}
 	if ch, err := resultLocked[*chunk](c.entries[at.key()], nil); err == nil {
-		return ch.run
+		return ch
 	}
-	return 0
+	return nil
 }
 
 // maxReadAhead is the largest number of chunks that are downloaded ahead of a consumer.
@@ -204,7 +213,7 @@ const maxReadAhead = 16
 const readAheadReader = "read-ahead"
 
 // readAheadLocked starts the downloads of the chunks after one that ends a run of the given length.
-func (c *Cache) readAheadLocked(l *Log, at position, run int) {
+func (c *Cache) readAheadLocked(l *Log, at position, run int, isUrgent bool) {
 	if run < 2 {
 		return
 	}
@@ -222,17 +231,17 @@ func (c *Cache) readAheadLocked(l *Log, at position, run int) {
 			}
 			window--
 			if c.lookupLocked(next.key()) == nil {
-				c.startChunkLocked(l.Partition, next, readAheadReader)
+				c.startChunkLocked(l.Partition, next, readAheadReader, isUrgent)
 			}
 		}
 	}
 }
 
-func (c *Cache) startChunkLocked(p remotemeta.Partition, at position, reader string) *entry {
+func (c *Cache) startChunkLocked(p remotemeta.Partition, at position, reader string, isUrgent bool) *entry {
 	e := c.startLocked(at.key(), func(ctx context.Context) (value any, size int64, err error) {
 		c.Trim()
 		err = c.downloads.Do(ctx, func() error {
-			ch, err := c.download(ctx, p, at)
+			ch, err := c.download(ctx, p, at, isUrgent)
 			if err == nil {
 				value, size = ch, ch.records.Size()
 			}
@@ -251,7 +260,7 @@ func (c *Cache) startChunkLocked(p remotemeta.Partition, at position, reader str
 // chunkLimits makes the index of a chunk small enough to stay in memory.
 var chunkLimits = segment.Limits{IndexInterval: 16 << 10, OwnerPreallocates: true}
 
-func (c *Cache) download(ctx context.Context, p remotemeta.Partition, at position) (*chunk, error) {
+func (c *Cache) download(ctx context.Context, p remotemeta.Partition, at position, isUrgent bool) (*chunk, error) {
 	table, err := c.awaitTable(ctx, p, at.piece.Segment)
 	if err != nil {
 		c.opts.OnDownload(p, 0, err)
@@ -262,7 +271,8 @@ func (c *Cache) download(ctx context.Context, p remotemeta.Partition, at positio
 		return nil, cacheError(err)
 	}
 	ch := &chunk{records: segment.NewTemporary(c.dir, prefix, at.piece.Start)}
-	err = table.segment.stream(ctx, table.span(at.n), func(batches []byte) error {
+	purpose := Purpose{Kind: admission.Download, IsUrgent: isUrgent}
+	err = table.segment.stream(ctx, purpose, table.span(at.n), func(batches []byte) error {
 		if b, _, err := record.Read(batches); err == nil && ch.records.Size() == 0 {
 			ch.start = b.BaseOffset()
 		}

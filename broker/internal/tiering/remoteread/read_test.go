@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/broker/internal/tiering/layout"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/admission/admissiontest"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -114,6 +115,29 @@ func TestReadAheadCrossesSegments(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReadAheadPausesUnlessItsReaderFallsBehind(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFixture(t, 5, 200)
+		f.opts.Admission = admissiontest.NewBusy(1e-6)
+		f.log.HighWatermark = f.log.End
+		// read returns the time for the given offsets, during which the producers append twice as many.
+		read := func(from, to kafka.Offset) time.Duration {
+			began := time.Now()
+			for offset := from; offset < to; offset++ {
+				f.consume(offset, offset+1)
+				f.log.HighWatermark += 2
+			}
+			return time.Since(began)
+		}
+		first, paced := read(0, 20), read(20, 300)
+		time.Sleep(time.Minute)
+		read(300, 600)
+		if urgent := read(600, 880); first >= time.Second || urgent >= time.Second || paced < time.Second {
+			t.Errorf("the first reads took %v, the paced ones %v, and the urgent ones %v", first, paced, urgent)
+		}
+	})
 }
 
 func TestConsumersShareDownloads(t *testing.T) {

@@ -114,11 +114,19 @@ func (s *Segment) Producers(ctx context.Context) ([]byte, error) {
 	})
 }
 
+// Purpose says how the admission control paces a download. See admission.Work.
+type Purpose struct {
+	Kind     admission.Kind
+	IsUrgent bool
+}
+
 // Batches calls each for the batches that have offsets in [from, to), until it returns false. A batch is valid only
 // during the call. Batches downloads the segment from its beginning, and fails at a message older than Kafka 0.11.
-func (s *Segment) Batches(ctx context.Context, from, to kafka.Offset, each func(record.Batch) (bool, error)) error {
+func (s *Segment) Batches(
+	ctx context.Context, purpose Purpose, from, to kafka.Offset, each func(record.Batch) (bool, error),
+) error {
 	errStop := errors.New("stop")
-	err := s.stream(ctx, s.whole(), func(batches []byte) error {
+	err := s.stream(ctx, purpose, s.whole(), func(batches []byte) error {
 		for len(batches) > 0 {
 			b, rest, err := record.Read(batches)
 			if err != nil {
@@ -152,7 +160,7 @@ func (s *Segment) Verify(ctx context.Context) error {
 	// Verify the chunks one by one, because that also verifies the entries of the offset index that reads depend on.
 	table, err := s.chunkTable(ctx)
 	for n := 0; err == nil && n < s.cache.numChunks(s.Segment); n++ {
-		err = s.stream(ctx, table.span(n), func([]byte) error { return nil })
+		err = s.stream(ctx, Purpose{Kind: admission.Scrub}, table.span(n), func([]byte) error { return nil })
 	}
 	return errors.Join(err, abortedErr, historyErr, producersErr)
 }
@@ -167,7 +175,7 @@ type span struct {
 func (s *Segment) whole() span { return span{end: int64(s.Size)} }
 
 // stream downloads a span, and passes its verified batches to each.
-func (s *Segment) stream(ctx context.Context, part span, each func(batches []byte) error) (err error) {
+func (s *Segment) stream(ctx context.Context, purpose Purpose, part span, each func(batches []byte) error) (err error) {
 	size := part.end - part.position
 	if size == 0 {
 		return nil
@@ -179,7 +187,8 @@ func (s *Segment) stream(ctx context.Context, part span, each func(batches []byt
 		return s.report(err)
 	}
 	defer body.Close()
-	work := opts.Admission.Begin(admission.Download)
+	work := opts.Admission.Begin(purpose.Kind)
+	work.IsUrgent = purpose.IsUrgent
 	defer work.End(ctx)
 	stream := segment.Stream{
 		Reader: work.Reader(ctx, body), Name: opts.Layout.Keys(s.partition, s.Segment)[0].Name,

@@ -19,6 +19,8 @@ const (
 	maxBatchSize = 16 << 20
 	// maxRetries lets a request wait about 20 seconds for the election of a leader.
 	maxRetries = 25
+	// recordsPerPace is the number of records between two calls of Topic.Pace. A small scan never pauses.
+	recordsPerPace = 256
 )
 
 // Topic has the bounds that the partitions of a topic had when it was opened. It is not safe for concurrent use.
@@ -28,6 +30,8 @@ type Topic struct {
 	Partitions []fetch.Range
 	// OnNullKey, if not nil, is called for each record that Latest ignores because it has no key.
 	OnNullKey func()
+	// Pace, if not nil, may pause a read between two records.
+	Pace func(context.Context)
 }
 
 // Options returns the limits with which the SQL engine reads a topic.
@@ -55,6 +59,18 @@ func open(ctx context.Context, cl *kgo.Client, name string, options fetch.Option
 		t.Partitions, err = topic.Ranges(ctx)
 	}
 	return t, err
+}
+
+// Read is like fetch.Topic.Read, and also calls Pace.
+func (t *Topic) Read(ctx context.Context, ranges []fetch.Range, visit func(*kgo.Record) error) error {
+	count := 0
+	return t.Topic.Read(ctx, ranges, func(r *kgo.Record) error {
+		count++
+		if t.Pace != nil && count%recordsPerPace == 0 {
+			t.Pace(ctx)
+		}
+		return visit(r)
+	})
 }
 
 // Ends returns the end offset of each partition.
