@@ -132,8 +132,10 @@ func TestReadAheadPausesUnlessItsReaderFallsBehind(t *testing.T) {
 			return time.Since(began)
 		}
 		first, paced := read(0, 20), read(20, 300)
-		time.Sleep(time.Minute)
-		read(300, 600)
+		for offset := kafka.Offset(300); offset < 600; offset++ {
+			read(offset, offset+1)
+			time.Sleep(time.Minute / 300)
+		}
 		if urgent := read(600, 880); first >= time.Second || urgent >= time.Second || paced < time.Second {
 			t.Errorf("the first reads took %v, the paced ones %v, and the urgent ones %v", first, paced, urgent)
 		}
