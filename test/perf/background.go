@@ -21,7 +21,7 @@ type backgroundOptions struct {
 
 func (o *backgroundOptions) addFlags(flags *flag.FlagSet) {
 	addSelectionFlag(flags, groupBackground, &o.selected, slices.Sorted(maps.Keys(backgroundBenchmarks())))
-	flags.IntVar(&o.turns, "background-turns", 16, "number of pairs of turns with and without each background work")
+	flags.IntVar(&o.turns, "background-turns", 12, "number of pairs of turns with and without each background work")
 	flags.DurationVar(&o.turn, "background-turn", time.Second, "measured time of each of these turns")
 }
 

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/base/admission/admissiontest"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -126,7 +127,9 @@ func TestReadAheadPausesUnlessItsReaderFallsBehind(t *testing.T) {
 		read := func(from, to kafka.Offset) time.Duration {
 			began := time.Now()
 			for offset := from; offset < to; offset++ {
-				f.consume(offset, offset+1)
+				query := Query{From: offset, UpTo: to, MinOne: true}
+				got := must.Get(await(t.Context(), func() (Result, error) { return f.Read(f.log, query) }))
+				got.Records.Release()
 				f.log.HighWatermark += 2
 			}
 			return time.Since(began)
