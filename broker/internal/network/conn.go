@@ -50,6 +50,9 @@ type Conn struct {
 	// UsesAcksZero is true once the connection has carried a Produce request with acks=0. IsFollower is true if its
 	// last Fetch request came from an authorized follower. Only the connection's handlers may access them.
 	UsesAcksZero, IsFollower bool
+	// ClaimsBackground is true if the client says that it does background work, and MarkBackground has not been called.
+	// Only the connection's handlers may access it.
+	ClaimsBackground bool
 
 	server              *Server
 	tls                 TLS // tls holds the TLS settings of the listener.
@@ -77,7 +80,7 @@ type Conn struct {
 	progress frameProgress
 	// frameBytes is the amount of the server's request memory that this connection's frames use.
 	frameBytes atomic.Int64
-	// role is roleClient, roleProducer or roleBackground. It is updated only while isMeasuring is true.
+	// role is roleClient, roleProducer or roleBackground.
 	role atomic.Int32
 
 	// The fields between this comment and the field mu may be used only by the goroutine that serves the connection.

@@ -11,7 +11,9 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/broker/internal/tiering/layout"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/admission/admissiontest"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -114,6 +116,33 @@ func TestReadAheadCrossesSegments(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReadAheadPausesUnlessItsReaderFallsBehind(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFixture(t, 5, 200)
+		f.opts.Admission = admissiontest.NewBusy(1e-6)
+		f.log.HighWatermark = f.log.End
+		// read returns the time for the given offsets, during which the producers append twice as many.
+		read := func(from, to kafka.Offset) time.Duration {
+			began := time.Now()
+			for offset := from; offset < to; offset++ {
+				query := Query{From: offset, UpTo: to, MinOne: true}
+				got := must.Get(await(t.Context(), func() (Result, error) { return f.Read(f.log, query) }))
+				got.Records.Release()
+				f.log.HighWatermark += 2
+			}
+			return time.Since(began)
+		}
+		first, paced := read(0, 20), read(20, 300)
+		for offset := kafka.Offset(300); offset < 600; offset++ {
+			read(offset, offset+1)
+			time.Sleep(time.Minute / 300)
+		}
+		if urgent := read(600, 880); first >= time.Second || urgent >= time.Second || paced < time.Second {
+			t.Errorf("the first reads took %v, the paced ones %v, and the urgent ones %v", first, paced, urgent)
+		}
+	})
 }
 
 func TestConsumersShareDownloads(t *testing.T) {
