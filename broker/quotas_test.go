@@ -178,6 +178,14 @@ func TestRequestQuotaExemptsApiVersionsOnlyForHandshakesAndFollowers(t *testing.
 			t.Fatalf("want throttling %v, got %d ms and error %v", throttled, resp.ThrottleMillis, err)
 		}
 	}
+	metadata := kmsg.NewPtrMetadataRequest()
+	metadata.Version = 9
+	_, _ = follower.Write(frameOf(metadata, 1))
+	resp := metadata.ResponseKind().(*kmsg.MetadataResponse)
+	_, err = protocol.DecodeResponse(resp, must.Get(readFrame(follower)))
+	if err != nil || resp.ThrottleMillis == 0 {
+		t.Errorf("a client that has fetched as a follower escapes its quota (error %v)", err)
+	}
 }
 
 func TestControllerMutationQuotaAppliesOnEveryBroker(t *testing.T) {

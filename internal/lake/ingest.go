@@ -60,7 +60,7 @@ func (t *task) ingest(ctx context.Context) (more bool, err error) {
 		return true, nil
 	}
 	if err == nil && !more {
-		t.backlog.Update(0)
+		t.isUrgent.Store(t.backlog.Update(0))
 		t.mu.Lock()
 		t.completeAt = began
 		t.mu.Unlock()
@@ -149,6 +149,7 @@ func newRound(t *task, topic source.Topic, current *table.Table, w *worker, work
 		lag += max(c.Stable-c.next, 0)
 	}
 	work.IsUrgent = t.backlog.Update(int64(lag))
+	t.isUrgent.Store(work.IsUrgent)
 	// A full round may not reach all partitions, so each round begins with another one.
 	first := rand.N(len(r.cursors)) //nolint:gosec // The choice is not a secret.
 	r.cursors = slices.Concat(r.cursors[first:], r.cursors[:first])

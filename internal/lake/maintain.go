@@ -59,6 +59,7 @@ func (m *maintainer) maintain(ctx context.Context) (more bool, _ error) {
 		return false, nil //nolint:nilerr // The ingestion reports a store that is not writable.
 	}
 	work := m.Admission.Begin(admission.Iceberg)
+	work.IsUrgent = m.isUrgent.Load()
 	defer func() {
 		used := work.End(ctx)
 		m.count(func(c *source.Counters) { c.CPUTime += used })

@@ -60,6 +60,8 @@ type task struct {
 	aheadSince time.Time
 	// backlog tracks the offsets that the table lacks.
 	backlog admission.Backlog
+	// isUrgent is the last result of backlog. Maintenance reads it, because it must keep up with ingestion.
+	isUrgent atomic.Bool
 
 	mu         sync.Mutex // mu guards the fields below.
 	counters   source.Counters

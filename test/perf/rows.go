@@ -467,7 +467,7 @@ var targetRows = append([]row{
 	{
 		groupGrowth, "growth-100-rack-write",
 		"100 brokers and a million replicas, a rack killed: time until 100 partitions have accepted records", "s",
-		target{atMost: 120}, // A producer gives up after its delivery.timeout.ms.
+		target{atMost: 120}, // This is the delivery.timeout.ms of a producer.
 	},
 	{
 		groupClients, "clients-join", "10,000 groups with 50,000 connections: time until all are stable", "s",

@@ -124,7 +124,8 @@ func (s *suite) measureGrowth(ctx context.Context) error {
 	for _, brokers := range s.options.scale.brokers {
 		partitions := (brokers*replicasPerBroker + 2) / 3
 		s.logf("scale-growth: %d brokers", brokers)
-		if free, needed := freeDisk(s.installation.dir), int64(brokers*replicasPerBroker*diskPerReplica); free < needed {
+		needed := int64(brokers * replicasPerBroker * diskPerReplica)
+		if free := freeDisk(s.installation.dir); free < needed {
 			return fmt.Errorf("%d brokers need %d GB of disk, but only %d GB are free: change -dir or -scale-brokers",
 				brokers, needed/1e9, free/1e9)
 		}

@@ -207,7 +207,7 @@ func (c *largeCluster) createTopics(topics int) step {
 	for first := 0; first < topics; first += topicsPerCommand {
 		args := []string{
 			"topics", "create", "-p", fmt.Sprint(scalePartitions), "-r", "3", "-c", "min.insync.replicas=2",
-			"--if-not-exists", // The client repeats a request that an overloaded broker answers late.
+			"--if-not-exists", // The client repeats a request if an overloaded broker responds late.
 		}
 		for n := first; n < min(first+topicsPerCommand, topics); n++ {
 			args = append(args, scaleTopic(n))

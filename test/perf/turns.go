@@ -42,8 +42,8 @@ func (s *suite) newRival(ctx context.Context, kind string, properties map[string
 // are close in time are comparable. The tables therefore compute a ratio for each turn (see pairedRatio).
 //
 // All rivals must be suspended, and they are suspended again afterwards. A rival runs only during its own turn, so its
-// compiler, garbage collector and timers cannot slow down another. Timers that expire in the meantime run in turnWarmup,
-// which is not measured. Before the first turn, each rival warms up with the same load.
+// compiler, garbage collector and timers cannot slow down another. Timers that expire in the meantime run during
+// turnWarmup, which is not measured. Before the first turn, each rival warms up with the same load.
 func (s *suite) takeTurns(ctx context.Context, name string, rivals []*broker, turns int, run turnFunc) error {
 	s.logf("%s: %d turns", name, turns)
 	for _, b := range rivals {

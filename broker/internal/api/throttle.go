@@ -52,5 +52,10 @@ func (a *API) isExemptFromQuotas(rc *request.Context) bool {
 		a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
 	return a.Quota == NoQuota || a.Listeners == Controller || interNode && rc.Rejected == nil ||
 		rc.IsHandshake && rc.Principal == request.Anonymous ||
-		rc.Conn != nil && rc.Conn.IsFollower // A follower also sends ApiVersions and ListOffsets between its fetches.
+		(a.Key == kmsg.ApiVersions || a.Key == kmsg.ListOffsets) && isFromFollower(rc)
+}
+
+// isFromFollower reports whether a request is one of those that another broker sends between its fetches.
+func isFromFollower(rc *request.Context) bool {
+	return rc.Conn != nil && rc.Conn.IsFollower && rc.Node.IsService != nil && rc.Node.IsService(rc.Conn)
 }

@@ -16,9 +16,9 @@ const (
 
 // block stores up to blockSize consecutive partitions of a topic in three arrays without pointers.
 //
-// Every node holds all partitions of the cluster, so their size limits the cluster's. A partition with three replicas
-// takes about 130 bytes in a block, and the garbage collector has nothing to follow in it. As a separate Partition it
-// takes 320 bytes in five objects.
+// Every node holds all partitions of the cluster, so the memory per partition limits the size of the cluster. A
+// partition with three replicas takes about 130 bytes in a block, and has no pointers for the garbage collector to
+// scan. As a separate Partition it takes 320 bytes in five objects.
 //
 // A block that is part of an Image never changes. A Delta changes its own copy (see topicDraft).
 type block struct {

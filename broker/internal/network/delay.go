@@ -2,7 +2,8 @@ package network
 
 // These are the roles of a connection in the admission control.
 const (
-	// roleClient is a client whose requests are not measured. The time spent on them is no fault of background work.
+	// roleClient is a client whose requests are not measured. The time spent on them does not count as a delay caused
+	// by background work.
 	roleClient int32 = iota
 	// roleProducer is a client that has appended records. Its delays are measured.
 	roleProducer
@@ -30,3 +31,12 @@ func (c *Conn) isBackground() bool { return c.role.Load() == roleBackground }
 // isMeasuring reports whether the admission control needs the delays of requests. It is false on a node without
 // background work, and a request then costs nothing more than this check.
 func (c *Conn) isMeasuring() bool { return c.server.options.Admission.IsMeasuring() }
+
+// backgroundChunk is about the most bytes that background work receives in one time slice, while the node has
+// producers. Sending them takes about 50 µs without TLS.
+const backgroundChunk = 128 << 10
+
+// sendsInChunks reports whether backgroundChunk applies to the connection.
+func (c *Conn) sendsInChunks() bool {
+	return c.isBackground() && c.isMeasuring() && c.server.options.Admission.IsProtecting()
+}

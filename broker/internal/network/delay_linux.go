@@ -71,10 +71,14 @@ func (m *delayMeter) endSlice(now time.Time) {
 	}
 }
 
-// endRound must be called before the poller asks for new events.
-func (m *delayMeter) endRound() {
+// endRound must be called before the poller asks for new events. wasFull says that epoll could not return all events
+// for the round that ends. The requests of the next round may then be older, so the rounds count as one.
+func (m *delayMeter) endRound(wasFull bool) {
 	if !m.sliceBegan.IsZero() { // A node without background work does not read the clock.
 		m.endSlice(time.Now())
+	}
+	if wasFull && !m.current.end.IsZero() {
+		m.current.total += m.previous.total
 	}
 	m.previous, m.current = m.current, servedTime{}
 }

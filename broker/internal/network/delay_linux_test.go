@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"os"
@@ -50,7 +51,7 @@ func TestWaitExcludesOnlyTheTimeSlicesOfOtherClients(t *testing.T) {
 	var m delayMeter
 	m.beginSlice(client, at(0))
 	m.endSlice(at(900))
-	m.endRound()
+	m.endRound(false)
 	m.beginSlice(background, at(1000))
 	m.beginSlice(client, at(1200))
 	m.beginSlice(client, at(1500))
@@ -59,6 +60,46 @@ func TestWaitExcludesOnlyTheTimeSlicesOfOtherClients(t *testing.T) {
 		if got := m.waitSince(at(received), at(21_500)); got != wantUs*time.Microsecond {
 			t.Errorf("a request that arrived at %d µs has waited for %v, want %d µs", received, got, wantUs)
 		}
+	}
+}
+
+func TestWaitExcludesAllRoundsOfABurstOfOtherClients(t *testing.T) {
+	began := time.Now()
+	now := began
+	var m delayMeter
+	for range 4 {
+		m.beginSlice(&socket{conn: &Conn{}}, now)
+		now = now.Add(500 * time.Microsecond)
+		m.endSlice(now)
+		m.endRound(true)
+	}
+	if got := m.waitSince(began, now); got != 0 {
+		t.Errorf("the request has waited for %v", got)
+	}
+}
+
+// countingLink accepts all data at once.
+type countingLink struct {
+	link
+	sent int
+}
+
+func (l *countingLink) send(p *Part, _ bool) error {
+	l.sent, p.Bytes = l.sent+len(p.Bytes), nil
+	return nil
+}
+
+func TestResponseOfManyPartsToBackgroundWorkTakesManyTimeSlices(t *testing.T) {
+	counter := &countingLink{}
+	c := &Conn{link: counter, server: New(Options{
+		Logger: slog.New(slog.DiscardHandler), Admission: newMeasuringController(),
+	})}
+	c.MarkBackground()
+	c.runState.Store(stateNotified)
+	parts := slices.Repeat([]Part{{Bytes: make([]byte, backgroundChunk/2)}}, 32)
+	s := sender{request: &Request{hasResponse: true, response: Response{Parts: parts}}}
+	if err := s.send(c); !errors.Is(err, errWouldBlock) || counter.sent > 2*backgroundChunk {
+		t.Errorf("one time slice has sent %d bytes, with the result %v", counter.sent, err)
 	}
 }
 
@@ -88,17 +129,18 @@ func TestBackgroundConnectionReceivesAWholeFileInPieces(t *testing.T) {
 	f := must.Get(os.Create(t.TempDir() + "/segment"))
 	defer f.Close()
 	must.Get(f.WriteString(content))
-	w := transport{pollers: startPollers(t)}
-	_, address := w.start(t, Options{
-		Admission: newMeasuringController(),
-		Handler: handlerFunc(func(_ context.Context, r *Request) {
-			r.Conn.MarkBackground()
-			r.Respond(Response{Parts: []Part{{File: f, Size: int64(len(content))}}})
-		}),
+	eachTransport(t, func(t *testing.T, w transport) {
+		_, address := w.start(t, Options{
+			Admission: newMeasuringController(),
+			Handler: handlerFunc(func(_ context.Context, r *Request) {
+				r.Conn.MarkBackground()
+				r.Respond(Response{Parts: []Part{{File: f, Size: int64(len(content))}}})
+			}),
+		})
+		c := w.dial(t, address)
+		for id := range int32(2) {
+			c.send(id, "a")
+			c.expect(id, content)
+		}
 	})
-	c := w.dial(t, address)
-	for id := range int32(2) {
-		c.send(id, "a")
-		c.expect(id, content)
-	}
 }

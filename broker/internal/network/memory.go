@@ -17,9 +17,9 @@ import (
 // additional eighth of the limit, so that large frames cannot starve them. One partially received frame at a time may
 // exceed the limit, because partial frames could otherwise deadlock.
 //
-// Far below the limit, each CPU counts up to slack bytes of each kind without a lock, and all CPUs together can hide at
-// most a quarter of the limit. A request that exceeds the slack takes the lock, and collects the counts of all CPUs.
-// Above three quarters of the limit, slack is 0, so every request does that.
+// Far below the limit, each CPU counts up to slack bytes of small and of large requests without a lock. These unsettled
+// counts add up to at most a quarter of the limit. A request that exceeds the slack takes the lock, and collects the
+// counts of all CPUs. Above three quarters of the limit, slack is 0, so every request does that.
 //
 // Differs from Kafka: queued.max.request.bytes counts the bytes of a request as they arrive. Kafka counts the announced
 // size, so a few clients that announce large requests and send nothing can block all other clients.

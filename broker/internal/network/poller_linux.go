@@ -141,6 +141,8 @@ type poller struct {
 	events   [pollEvents]unix.EpollEvent
 	quiet    quietWaiter
 	delays   delayMeter
+	// eventCount is the number of events that epoll has returned for the current round.
+	eventCount int
 	// queuedQuietly is true if the run queue was filled after a wait in Go's network poller.
 	queuedQuietly bool
 }
@@ -426,7 +428,7 @@ func (p *poller) handOff(timeSlice uint64) {
 // poll refills the run queue with the scheduled sockets and the sockets that have epoll events, and blocks if there are
 // none. It returns false when the poller has stopped and no work is left.
 func (p *poller) poll() bool {
-	p.delays.endRound()
+	p.delays.endRound(p.eventCount == pollEvents)
 	p.mu.Lock()
 	p.queue, p.scheduled, p.next = p.scheduled, p.queue[:0], 0
 	stopped, isIdle := p.stopped, len(p.queue) == 0 && len(p.deferred) == 0
@@ -496,7 +498,7 @@ func (p *poller) epollWait(timeout int) []unix.EpollEvent {
 func (p *poller) dispatch(events []unix.EpollEvent) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inEpollWait = false
+	p.inEpollWait, p.eventCount = false, len(events)
 	for i := range events {
 		e := &events[i]
 		s := p.sockets[int64(uint32(e.Fd))|int64(e.Pad)<<32]

@@ -40,6 +40,8 @@ type sender struct {
 	// pieces produces the rest of a large response, which is encoded incrementally while it is sent. It is nil if no
 	// such response is being sent.
 	pieces *protocol.Pieces
+	// sent counts the bytes of the current call of send.
+	sent int64
 }
 
 const beforeParts = -1
@@ -68,8 +70,12 @@ func (p *senderPool) put(s *sender) {
 
 // send writes the remaining data. It returns errWouldBlock if the connection cannot accept all of it yet.
 func (s *sender) send(c *Conn) (err error) {
+	s.sent = 0
 	for err == nil {
 		switch {
+		case s.sent >= backgroundChunk && c.sendsInChunks():
+			c.wake() // The connection continues in a later time slice.
+			return errWouldBlock
 		case s.staged.size() > 0:
 			err = s.sendPart(c, &s.staged, s.direct.size() > 0)
 		case s.direct.copied && s.direct.size() > 0:
@@ -89,6 +95,7 @@ func (s *sender) sendPart(c *Conn, p *Part, more bool) error {
 	before := p.size()
 	err := c.link.send(p, more)
 	if p.size() < before {
+		s.sent += before - p.size()
 		c.markActive(c.server.now()) // Record the progress so that the connection does not count as idle.
 	}
 	if err == errCopyRequired { //nolint:errorlint // Links never wrap this error.

@@ -15,10 +15,6 @@ import (
 // that a long transfer does not trigger the idle timeout.
 const sendfileChunk = 4 << 20
 
-// backgroundChunk limits the bytes of a file that background work receives in one time slice, while the node has
-// producers. Sending them takes about 50 µs.
-const backgroundChunk = 128 << 10
-
 // socket performs non-blocking I/O on a TCP connection that is registered with epoll. It implements link.
 type socket struct {
 	conn   *Conn
@@ -98,8 +94,7 @@ func (s *socket) send(p *Part, more bool) error {
 		s.handOffIfUncached(p)
 	}
 	chunk := int64(sendfileChunk)
-	if p.File != nil && s.conn.isBackground() && s.conn.isMeasuring() &&
-		s.conn.server.options.Admission.IsProtecting() {
+	if p.File != nil && s.conn.sendsInChunks() {
 		chunk = backgroundChunk
 	}
 	for p.size() > 0 {

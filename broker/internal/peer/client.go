@@ -140,8 +140,9 @@ func (c *Client) SendLongPoll(
 }
 
 // EndLongPoll asks a node to respond now to the pending request of SendLongPoll, if there is one. It returns false if
-// the node is known not to support this, like Apache Kafka, or if the SASL session may have expired. The request then
-// has no idle wait left. Unlike Disconnect, it loses no response, so the connection and the fetch session remain valid.
+// the node is known not to support this, like Apache Kafka, or if the SASL session may have expired. In these cases,
+// the pending request has no idle wait left (see addIdleWait). Unlike Disconnect, EndLongPoll loses no response, so the
+// connection and the fetch session remain valid.
 func (c *Client) EndLongPoll(node kafka.NodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,7 +24,8 @@ import (
 //     copying does not delay the fetches on which acks=all producers wait.
 //
 // The limit protects the network and the disks. The admission control may slow a move down further, to protect the CPU
-// time of producers. It never delays the free bytes, or a partition that has lost a replica.
+// time of producers. It never delays the bytes that only keep up with the producers, or the move of a partition that
+// has lost a replica.
 //
 // Differs from Kafka: reassignments that the controller starts by itself are throttled by default, without a change of
 // the replication throttle settings.

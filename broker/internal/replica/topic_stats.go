@@ -147,7 +147,8 @@ func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats
 	return byName, total
 }
 
-// Traffic returns what clients have produced and fetched since the node started. It visits no topic.
+// Traffic returns the totals that clients have produced and fetched since the node started. It does not iterate over
+// the topics.
 func (m *Manager) Traffic() historytag.Traffic {
 	t := &m.topics.traffic
 	return historytag.Traffic{RecordsIn: t.recordsIn.Load(), BytesIn: t.bytesIn.Load(), BytesOut: t.bytesOut.Load()}

@@ -93,6 +93,8 @@ type tierCleaning struct {
 	// file receives the retained batches of one new segment at a time.
 	file                 vfs.File
 	bytesRead, bytesKept int64
+	// isUrgent is true if compaction is falling behind, so that the pass must not pause for producers.
+	isUrgent bool
 }
 
 // compact performs one compaction pass over the tier. It needs disk space for one segment.
@@ -117,11 +119,18 @@ func (t *term) compact(ctx context.Context) error {
 			return fmt.Errorf("allocate the offset map (log.cleaner.dedupe.buffer.size): %w", err)
 		}
 		defer free()
-		c := &tierCleaning{term: t, state: s}
+		c := &tierCleaning{term: t, state: s, isUrgent: t.dirty.Update(backlog.DirtyBytes)}
 		if err := c.beginPass(ctx, backlog, memory); err != nil {
 			return err
 		}
-		return c.rewriteAll(ctx, backlog.FirstDirtyOffset)
+		if err := c.rewriteAll(ctx, backlog.FirstDirtyOffset); err != nil {
+			return err
+		}
+		s, err = t.state()
+		if err == nil && !t.compactionBacklog(s).Due {
+			t.dirty.Update(0)
+		}
+		return err
 	})
 }
 
@@ -164,7 +173,8 @@ func (c *tierCleaning) eachBatch(
 	if err != nil {
 		return err
 	}
-	return remote.Batches(ctx, remoteread.Purpose{Kind: admission.Compaction}, from, piece.To, each)
+	return remote.Batches(ctx, remoteread.Purpose{Kind: admission.Compaction, IsUrgent: c.isUrgent},
+		from, piece.To, each)
 }
 
 // rewriteAll rewrites the pieces from the oldest to the newest, so that an interrupted pass never leaves a value whose
@@ -245,8 +255,10 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 		return err
 	}
 	epochs = slices.CompactFunc(epochs, func(a, b leaderepoch.Entry) bool { return a.Epoch == b.Epoch })
-	return c.write(ctx, s, &c.failedRewrite,
-		content{name: c.file.Name(), batches: c.file, epochs: epochs, aborted: aborted, producers: producers})
+	return c.write(ctx, s, &c.failedRewrite, content{
+		name: c.file.Name(), batches: c.file, epochs: epochs, aborted: aborted, producers: producers,
+		isUrgent: c.isUrgent,
+	})
 }
 
 // checkSettings returns errSuperseded if the topic's configuration no longer allows this compaction.

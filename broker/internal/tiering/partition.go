@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -107,6 +108,8 @@ type term struct {
 	rolledAt time.Time
 	// failedRewrite is like uploader.failed. It is used only by the compaction task.
 	failedRewrite *remotemeta.Segment
+	// dirty tracks the dirty bytes of the tier from one compaction pass to the next. Only that task uses it.
+	dirty admission.Backlog
 	uploader
 }
 

@@ -111,7 +111,8 @@ type healthPoller struct {
 	last      *admin.ClusterHealth
 	err       error
 	checkedAt time.Time
-	// minGap applies in any case, and maxGap while a problem persists.
+	// minGap is the shortest time between two full checks. While the last problem persists, the next full check waits
+	// until maxGap has passed.
 	minGap, maxGap time.Duration
 }
 

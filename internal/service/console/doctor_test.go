@@ -74,6 +74,7 @@ func TestDoctorAndMovesRespectACLs(t *testing.T) {
 	want("POST acls/allow?arg=other&arg=all&cluster=true", 200)
 	want("GET doctor", 200, "lacks the Describe permission on the cluster", `!"status":"passed","unchecked":["`)
 	want("GET moves", 403, "DESCRIBE on cluster")
+	want("GET overview", 200, `"restricted":true`)
 }
 
 func TestMovesHaveTheReasonsOfTheBalancer(t *testing.T) {

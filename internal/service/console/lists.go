@@ -19,17 +19,19 @@ const pageRows, topRows = 25, 5
 type overview struct {
 	ClusterID string `json:"clusterId"`
 	// HealthError describes why the cluster is unhealthy. Problem describes what could not be read.
-	HealthError string          `json:"healthError,omitempty"`
-	Problem     string          `json:"problem,omitempty"`
-	Brokers     int             `json:"brokers"`
-	Topics      int             `json:"topics"`
-	Partitions  int             `json:"partitions"`
-	Groups      int             `json:"groups"`
-	SizeBytes   *int64          `json:"sizeBytes"`
-	Traffic     [][3]float64    `json:"traffic"`
-	History     *trafficHistory `json:"history,omitempty"`
-	Behind      []*groupRow     `json:"behind"`
-	Largest     []*topicRow     `json:"largest"`
+	HealthError string `json:"healthError,omitempty"`
+	// IsRestricted is true if the user may not check the quorum and the disks.
+	IsRestricted bool            `json:"restricted,omitempty"`
+	Problem      string          `json:"problem,omitempty"`
+	Brokers      int             `json:"brokers"`
+	Topics       int             `json:"topics"`
+	Partitions   int             `json:"partitions"`
+	Groups       int             `json:"groups"`
+	SizeBytes    *int64          `json:"sizeBytes"`
+	Traffic      [][3]float64    `json:"traffic"`
+	History      *trafficHistory `json:"history,omitempty"`
+	Behind       []*groupRow     `json:"behind"`
+	Largest      []*topicRow     `json:"largest"`
 }
 
 // page is the JSON for one page of a list. First is the index of its first row, and Total is the length of the list.
@@ -87,9 +89,10 @@ func (v *view) overviewPage(url.Values) (any, error) {
 	behind := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return orZero(g.Lag) > 0 })
 	o := overview{
 		ClusterID: v.snapshot.Status.ClusterID, HealthError: v.healthError,
-		Problem: strings.TrimSpace(v.topicsProblem + "\n" + v.groupsProblem),
-		Brokers: len(v.snapshot.Status.Health.Brokers),
-		Topics:  len(topics), Groups: len(groups), Traffic: v.traffic, History: v.history,
+		IsRestricted: v.snapshot.Status.Health.Restricted,
+		Problem:      strings.TrimSpace(v.topicsProblem + "\n" + v.groupsProblem),
+		Brokers:      len(v.snapshot.Status.Health.Brokers),
+		Topics:       len(topics), Groups: len(groups), Traffic: v.traffic, History: v.history,
 		Behind: behind[:min(topRows, len(behind))], Largest: topics[:min(topRows, len(topics))],
 	}
 	for _, t := range v.topics {

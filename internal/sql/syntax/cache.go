@@ -38,7 +38,7 @@ func (c *Cache) Parse(text string) (Statement, error) {
 	return parse(wholeText(text), c.match, (*statementRule).build)
 }
 
-// match is like the function match.
+// match is like the function match, but reuses the rules of an earlier statement with the same shape.
 func (c *Cache) match(input []terminal) (*statementRule, int) {
 	shape, ok := shapeOf(input)
 	if !ok {

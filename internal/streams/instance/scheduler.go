@@ -18,7 +18,8 @@ type Budget struct {
 	// CommitsPerSecond stretches the commit intervals of busy threads, but not beyond a second.
 	CommitsPerSecond int
 	// Pace, if not nil, is called at the start of each turn, and may pause it until the context ends. The thread keeps
-	// its CPU meanwhile, so the threads continue one after another. Pace requires a limit of CPUs.
+	// its slot in the limit of CPUs meanwhile, so the threads resume one after another. Pace is not called if CPUs is
+	// 0.
 	Pace func(context.Context)
 }
 
@@ -26,7 +27,7 @@ const (
 	// turnDuration is how long a thread processes records before it lets the next thread use the CPU.
 	turnDuration = 2 * time.Millisecond
 	// For pacedPeriod after a pause, a turn lasts up to maxPacedTurn, because each of the few turns costs a commit. The
-	// turns of all busy sessions then last at most pacedRound together, which bounds the wait for a turn.
+	// turns of all busy sessions then last at most pacedRound together.
 	pacedPeriod  = time.Second
 	maxPacedTurn = 20 * time.Millisecond
 	pacedRound   = 500 * time.Millisecond
@@ -47,8 +48,8 @@ const (
 // sharedBudget is the use of a Budget by all owners. It is safe for concurrent use.
 type sharedBudget struct {
 	Budget
-	// sessions counts all sessions. owners and busyOwners count the schedulers that have sessions, and busy ones.
-	sessions, owners, busyOwners atomic.Int64
+	// sessions and busy count the sessions of all owners. owners and busyOwners count the schedulers that have some.
+	sessions, busy, owners, busyOwners atomic.Int64
 	// cpus has an element for each running turn. A channel serves blocked senders in order.
 	cpus chan struct{}
 	// pausedAt is the end of the last pause, or nil.
@@ -127,7 +128,10 @@ func (s *scheduler) addSession(change int64) {
 }
 
 // addBusy changes the number of busy sessions by 1 or -1.
-func (s *scheduler) addBusy(change int64) { countOwner(&s.busy, &s.budget.busyOwners, change) }
+func (s *scheduler) addBusy(change int64) {
+	s.budget.busy.Add(change)
+	countOwner(&s.busy, &s.budget.busyOwners, change)
+}
 
 // countOwner changes the number of an owner's sessions. It also changes the number of owners if that was the first or
 // the last session.
@@ -181,7 +185,8 @@ func (s *scheduler) awaitPace(ctx context.Context) time.Duration {
 	if at := s.budget.pausedAt.Load(); at == nil || time.Since(*at) > pacedPeriod {
 		return turnDuration
 	}
-	return max(turnDuration, min(maxPacedTurn, pacedRound/time.Duration(s.busyParts())))
+	// The owners alternate, so their turns must be equally long.
+	return max(turnDuration, min(maxPacedTurn, pacedRound/time.Duration(max(1, s.budget.busy.Load()))))
 }
 
 // acquire adds an element to a channel. It returns false if ctx ends first.

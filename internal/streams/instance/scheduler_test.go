@@ -109,6 +109,16 @@ func TestStateSharesFitTheBudget(t *testing.T) {
 	}
 }
 
+func TestPacedTurnsOfAllOwnersAreEquallyLong(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newSharedBudget(Budget{CPUs: 1, Pace: func(context.Context) { time.Sleep(time.Second) }})
+		many, one := addSessions(b, "many", 100, 0), addSessions(b, "one", 1, 0)
+		if a, b := many.awaitPace(t.Context()), one.awaitPace(t.Context()); a != b || a <= turnDuration {
+			t.Errorf("the turns last %v and %v", a, b)
+		}
+	})
+}
+
 func TestOwnerWithManySessionsLeavesOthersTheirShare(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const memory, sessions = 16 << 20, 100

@@ -21,12 +21,15 @@ const (
 // process uses one turn on a CPU, if there is input. It reports whether it has processed records.
 //
 // The session stops waiting for its turn when a commit is due, so a pause never prolongs a transaction. The timer of
-// the next commit starts only with a turn, so a session does not commit for having waited. A session that has restored
-// state takes a turn too, which paces the restoration.
+// the next commit starts only with a turn, so waiting alone never causes a commit. A session that has restored state
+// takes a turn too, which paces the restoration.
 func (s *session) process() (progressed bool, err error) {
 	hasInput := slices.ContainsFunc(s.tasks, (*ownedTask).hasInput)
 	if !hasInput && !s.fetcher.hasRestored {
 		return false, s.err()
+	}
+	if s.producer.hasRecords { // Housekeeping has closed a window.
+		s.scheduleCommit()
 	}
 	s.scheduler.takeTurn(s.untilCommit, func(duration time.Duration) {
 		s.fetcher.hasRestored = false

@@ -40,8 +40,8 @@ func (s *Series) between(begin, end time.Duration) (values []float64) {
 // Trend describes how a Series has changed within a period.
 type Trend struct {
 	Name string
-	// IsMeasured is false if the second quarter of the period has no measurement, or the last one has fewer than half as
-	// many: a leak can make the measurement itself fail. The fields below are then zero.
+	// IsMeasured is false if the second quarter of the period has no measurement, or the last one has fewer than half
+	// as many: a leak can make the measurement itself fail. The fields below are then zero.
 	IsMeasured bool
 	// Early is the median of the second quarter. LateLow, Late and LateHigh are the 10th percentile, the median and the
 	// maximum of the last quarter.

@@ -49,7 +49,8 @@ const (
 // producer would gain little, because it waits for its requests to the frozen broker in any case.
 //
 // A connection that has carried acks=0 is never closed, because the client would not notice that its unread requests
-// are discarded. librdkafka sets acks per topic, so the current request does not tell.
+// are discarded. librdkafka sets acks per topic, so the current request does not show whether the connection also
+// carries acks=0.
 //
 // Differs from Kafka: after a broker that hangs has been fenced, the other brokers prompt clients to request metadata,
 // so that they find the new leaders. They reset the fetch sessions of Java and franz-go consumers with
@@ -86,9 +87,9 @@ func (r *Refresher) Begin(self kafka.NodeID, image *metadata.Image) {
 // turnsOf returns the times at which the broker self closes the connections of librdkafka's producers.
 //
 // When a connection closes, librdkafka sends one Metadata request on a random other connection, which may be the one to
-// the frozen broker. The brokers take turns, because that would be the only connection left if they all closed at once.
-// In a small cluster a broker has several turns, so that the client has turnCount attempts. A single broker cannot
-// help.
+// the frozen broker. The brokers take turns. If they all closed their connections at once, only the one to the frozen
+// broker would be left. In a small cluster a broker has several turns, so that the client has turnCount attempts. If
+// only one broker is left, it has no turns, because the client has no other live broker to ask.
 func turnsOf(self kafka.NodeID, survivors []kafka.NodeID) []time.Duration {
 	rank := slices.Index(survivors, self)
 	if rank < 0 || len(survivors) == 1 {
@@ -145,9 +146,9 @@ func (r *Refresher) promptConsumer(conn *network.Conn, hasSession bool) error {
 // pendingFor returns the failover that the client of conn may not know about, and the time since the prompts began. It
 // returns nil if there is none, or if the client must not be prompted.
 //
-// A connection on which librdkafka has received new metadata stays open. It forgets the frozen broker with any Metadata
-// response. If all its other connections were then closed, it would report that all brokers are down. The other clients
-// are prompted in any case, because they may have requested other topics.
+// A connection on which librdkafka has received new metadata stays open. librdkafka forgets the frozen broker after any
+// Metadata response. If all its other connections were then closed, it would report that all brokers are down. The
+// other clients are prompted in any case, because they may have requested other topics.
 func (r *Refresher) pendingFor(conn *network.Conn) (*failover, time.Duration) {
 	if r == nil {
 		return nil, 0

@@ -57,8 +57,8 @@ func (c *Core) replicasWhere(id kafka.NodeID, keep func(topicPartition) bool) []
 	return sortPartitions(found)
 }
 
-// leaveISRs returns the records that remove brokers from all ISRs, at most one per partition. They also repeat the
-// elections of the brokers' leaderless partitions, which may have been waiting for a report. ids must be sorted.
+// leaveISRs returns the records that remove brokers from all ISRs, at most one per partition. It also retries the
+// elections for the brokers' leaderless partitions, which may have been waiting for a log report. ids must be sorted.
 func (c *Core) leaveISRs(ids ...kafka.NodeID) []metadata.Record {
 	change := leadershipChange{remove: ids}
 	var affected []topicPartition

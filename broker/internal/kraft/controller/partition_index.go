@@ -30,7 +30,8 @@ const (
 
 	// Only the first replica has the following roles, so a search of all brokers finds a partition once.
 
-	// roleAwaitsElection is a preferred leader that does not lead, although it is in sync or no other replica leads.
+	// roleAwaitsElection is a preferred leader that is not the current leader, although it is in sync or the partition
+	// has no leader.
 	roleAwaitsElection
 	roleReassigning
 	// roleReplicatedTopic marks partition 0 of a topic whose replication factor is above 1.

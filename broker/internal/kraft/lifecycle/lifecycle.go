@@ -212,7 +212,7 @@ func (l *Lifecycle) Register(parent context.Context) error {
 // tryRegister makes one attempt to register, and returns the new broker epoch. It sends no request if the metadata
 // shows that an earlier attempt has succeeded, because an overloaded controller may respond to no attempt in time.
 func (l *Lifecycle) tryRegister(ctx context.Context) (epoch int64, err error) {
-	// A broker that rejoins after a decommission may still see the registration that it has lost.
+	// The epoch must be newer, because a broker that rejoins after a decommission may still see its old registration.
 	b := l.o.Metadata.Image().Broker(l.o.NodeID)
 	if b != nil && b.IncarnationID == l.incarnation && b.Epoch > l.BrokerEpoch() {
 		return int64(b.Epoch), nil

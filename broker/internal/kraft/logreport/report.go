@@ -146,9 +146,8 @@ func Acknowledge(resp *kmsg.BrokerHeartbeatResponse) {
 }
 
 // IsAcknowledged reports whether Acknowledge was called for the response.
-func IsAcknowledged(resp *kmsg.BrokerHeartbeatResponse) (found bool) {
-	resp.UnknownTags.Each(func(key uint32, _ []byte) { found = found || key == extension.LogReportTag })
-	return found
+func IsAcknowledged(resp *kmsg.BrokerHeartbeatResponse) bool {
+	return extension.Has(&resp.UnknownTags, extension.LogReportTag)
 }
 
 // These are the minimum sizes in bytes of an encoded report and an encoded epoch.
@@ -170,7 +169,7 @@ func (b *Batch) code(c *flex.Codec) {
 		})
 		c.Tags()
 	})
-	// Earlier releases neither write nor read the numbers.
+	// Earlier releases neither write nor read After and Last.
 	if !c.Decoding() || len(c.Buffer()) > 0 {
 		c.Int64(&b.After)
 		c.Int64(&b.Last)

@@ -64,8 +64,9 @@ type leadership struct {
 	heardLeader bool
 	// These maps are keyed by raft ID. lastHeard is when each node last sent a message, caughtUp is when it last had
 	// all committed records, and snapshotsSent is when it was sent a snapshot.
-	lastHeard, caughtUp, snapshotsSent map[uint64]time.Time
-	directories                        map[uint64]kafka.UUID // The directory IDs of the learners, by raft ID.
+	lastHeard, snapshotsSent map[uint64]time.Time
+	caughtUp                 map[uint64]catchUp
+	directories              map[uint64]kafka.UUID // The directory IDs of the learners, by raft ID.
 }
 
 // canExecute reports whether this node is the active controller, is not transferring leadership, and can write to its

@@ -19,7 +19,34 @@ const (
 // observers is the leader's view of the non-voting nodes that fetch the log.
 type observers struct {
 	mu     sync.Mutex // Guards byNode.
-	byNode map[kafka.NodeID]VoterStatus
+	byNode map[kafka.NodeID]observerStatus
+}
+
+type observerStatus struct {
+	VoterStatus
+	catchUp catchUp
+}
+
+// catchUp tracks the last time at which a node had all committed records.
+//
+// While records are committed all the time, a node is always one round trip behind. As in Apache Kafka's LeaderState,
+// a node that reaches an earlier end of the log therefore counts as caught up at that earlier time.
+type catchUp struct {
+	at time.Time
+	// target was the end of the committed records at targetAt.
+	target   uint64
+	targetAt time.Time
+}
+
+// after returns the state after the node has reported a position, when the committed records end at end.
+func (c catchUp) after(position, end uint64, now time.Time) catchUp {
+	switch {
+	case position >= end:
+		return catchUp{now, end, now}
+	case position >= c.target:
+		return catchUp{c.targetAt, end, now}
+	}
+	return c
 }
 
 // recordFetch records a Fetch by a node that has all records before offset.
@@ -33,15 +60,14 @@ func (o *observers) recordFetch(
 		return
 	}
 	if o.byNode == nil {
-		o.byNode = map[kafka.NodeID]VoterStatus{}
+		o.byNode = map[kafka.NodeID]observerStatus{}
 	}
 	status.ID = node
 	status.DirectoryID = directory
 	status.LogEndOffset = offset
 	status.LastFetch = now
-	if offset >= highWatermark {
-		status.LastCaughtUp = now
-	}
+	status.catchUp = status.catchUp.after(uint64(max(offset, 0)), uint64(max(highWatermark, 0)), now)
+	status.LastCaughtUp = status.catchUp.at
 	o.byNode[node] = status
 }
 
@@ -55,7 +81,7 @@ func (o *observers) list(now time.Time) []VoterStatus {
 			delete(o.byNode, node)
 			continue
 		}
-		all = append(all, status)
+		all = append(all, status.VoterStatus)
 	}
 	slices.SortFunc(all, func(a, b VoterStatus) int { return cmp.Compare(a.ID, b.ID) })
 	return all

@@ -270,7 +270,7 @@ func (q *Quorum) onLeaderChange(s raft.SoftState) {
 	case elected && !q.elected:
 		q.elected = true
 		q.fullDisks.reset()
-		q.caughtUp, q.directories = map[uint64]time.Time{}, map[uint64]kafka.UUID{}
+		q.caughtUp, q.directories = map[uint64]catchUp{}, map[uint64]kafka.UUID{}
 		q.snapshotsSent, q.lastHeard = map[uint64]time.Time{}, map[uint64]time.Time{}
 		q.leadership.epoch = kafka.LeaderEpoch(q.node.BasicStatus().HardState.GetTerm())
 		q.logger.Info("Elected leader of the metadata quorum", "leaderEpoch", int32(q.leadership.epoch))

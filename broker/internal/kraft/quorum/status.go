@@ -66,7 +66,7 @@ func (q *Quorum) status() Status {
 					Voter:        Voter{ID: nodeOf(id), DirectoryID: directory},
 					LogEndOffset: kafka.Offset(match[id]),
 					LastFetch:    q.lastHeard[id],
-					LastCaughtUp: q.caughtUp[id],
+					LastCaughtUp: q.caughtUp[id].at,
 				})
 			}
 		}
@@ -78,7 +78,7 @@ func (q *Quorum) status() Status {
 			Voter:        v,
 			LogEndOffset: kafka.UnknownOffset,
 			LastFetch:    q.lastHeard[id],
-			LastCaughtUp: q.caughtUp[id],
+			LastCaughtUp: q.caughtUp[id].at,
 		}
 		switch index, known := match[id]; {
 		case id == q.id:
@@ -95,19 +95,19 @@ func (q *Quorum) status() Status {
 	return s
 }
 
-// updateCaughtUp sets the last caught-up time of the node with raft ID from to now, if that node has all committed
-// records.
+// updateCaughtUp updates the last caught-up time of the node with raft ID from.
 func (q *Quorum) updateCaughtUp(from uint64) {
 	if !q.elected {
 		return
 	}
 	q.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
-		if id == from && p.Match >= q.applied.index() {
-			now := q.o.Now()
-			q.caughtUp[id] = now
-			if kind == raft.ProgressTypePeer {
-				q.updateCore(func(c *controller.Core) { c.RecordVoterCaughtUp(now, nodeOf(id)) })
-			}
+		if id != from {
+			return
+		}
+		now := q.o.Now()
+		q.caughtUp[id] = q.caughtUp[id].after(p.Match, q.applied.index(), now)
+		if p.Match >= q.applied.index() && kind == raft.ProgressTypePeer {
+			q.updateCore(func(c *controller.Core) { c.RecordVoterCaughtUp(now, nodeOf(id)) })
 		}
 	})
 }

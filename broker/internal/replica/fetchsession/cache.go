@@ -214,7 +214,8 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 	return s
 }
 
-// refuses reports whether the cache has recently had no slot for a session that was at least as large.
+// refuses reports whether r gets no session, because the cache has recently had no slot for a session with at least as
+// many partitions. It never refuses a follower.
 func (c *Cache) refuses(r *Request, now time.Time) bool {
 	defer c.mu.RLock().RUnlock()
 	return !r.FromReplica && len(r.Partitions) <= c.refusedSize && now.Before(c.refuseUntil)

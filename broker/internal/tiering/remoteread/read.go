@@ -218,14 +218,17 @@ func (c *Cache) readAheadLocked(l *Log, at position, run int, isUrgent bool) {
 		return
 	}
 	settings := c.opts.Config()
-	window := min(1<<min(run, 16), maxReadAhead)
+	window, slots := min(1<<min(run, 16), maxReadAhead), int64(settings.Readers)
+	if slots > 1 && !isUrgent && c.opts.Admission.IsProtecting() {
+		slots-- // These downloads may pause, and a fetch must not wait for that.
+	}
 	for _, piece := range l.View.Between(at.piece.From, l.End) {
 		next := position{piece: piece}
 		if piece == at.piece {
 			next.n = at.n + 1
 		}
 		for ; next.n < c.numChunks(piece.Segment); next.n++ {
-			isIdle := c.loading.total < int64(settings.Readers)
+			isIdle := c.loading.total < slots
 			if window == 0 || !isIdle || c.unread.bytes.total >= settings.CacheBytes/2 {
 				return
 			}

@@ -12,6 +12,7 @@ import type { TopicRow } from "./topics";
 interface Cluster {
   clusterId: string;
   healthError?: string;
+  restricted?: boolean;
   problem?: string;
   brokers: number;
   topics: number;
@@ -25,20 +26,29 @@ interface Cluster {
   largest: TopicRow[];
 }
 
+function Health({ of: c }: { of: Cluster }) {
+  if (c.healthError || c.restricted) {
+    return (
+      <p class={`note problem ${c.healthError ? "bad" : ""}`} role="status">
+        {c.healthError ?? "No problem is visible. Checking the quorum and the disks needs Describe on the cluster."}
+      </p>
+    );
+  }
+  return (
+    <p class="note problem good" role="status">
+      <strong>The cluster is healthy.</strong> All brokers of cluster <code>{c.clusterId}</code> are up, and all
+      replicas are in sync.
+    </p>
+  );
+}
+
 export function Overview() {
   return (
     <Page title="Overview">
       <Show of={useLoad<Cluster>("api/v1/overview")}>
         {(c) => (
           <>
-            <p class={`note problem ${c.healthError ? "bad" : "good"}`} role="status">
-              {c.healthError ?? (
-                <>
-                  <strong>The cluster is healthy.</strong> All brokers of cluster <code>{c.clusterId}</code> are up, and
-                  all replicas are in sync.
-                </>
-              )}
-            </p>
+            <Health of={c} />
             <Risks />
             <Facts
               of={{
