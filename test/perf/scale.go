@@ -146,12 +146,17 @@ func growthMetric(brokers int, cost string) string { return fmt.Sprintf("growth-
 func (s *suite) measureLargeCluster(
 	ctx context.Context, binary string, brokers, partitions int, outage bool, report reporter,
 ) (err error) {
+	// Deleting a large cluster takes minutes, so the last one is deleted only after the results have been saved.
+	if err := remove(s.previousNodes); err != nil {
+		return err
+	}
 	s.dropCachesFor(groupScale)
 	c, err := s.installation.newLargeCluster(ctx, binary, brokers)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, killAll(c.nodes()), remove(c.nodes())) }()
+	defer func() { err = errors.Join(err, killAll(c.nodes())) }()
+	s.previousNodes = c.nodes()
 	kill := func(nodes []*broker) step { return func(context.Context) error { return killAll(nodes) } }
 	// The failure of a tool fails the benchmark, but only after the remaining steps.
 	var toolErr error

@@ -25,6 +25,8 @@ type suite struct {
 	options      options
 	installation *installation
 	results      *runResults
+	// previousNodes are the nodes of the last large cluster, whose directories still exist.
+	previousNodes []*broker
 }
 
 func newSuite(ctx context.Context, o options, dir string) (*suite, error) {

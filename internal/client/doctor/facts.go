@@ -121,7 +121,8 @@ func Gather(ctx context.Context, cl *admin.Client, sources Sources, now time.Tim
 	if err != nil {
 		cancel()
 	}
-	defer time.AfterFunc(operationsTimeout-time.Since(began), cancel).Stop()
+	deadline := time.AfterFunc(operationsTimeout-time.Since(began), cancel)
+	defer deadline.Stop()
 	if err == nil && sources.Connect.isExpected(inventory.Topics, kafka.ConnectConfigTopic) {
 		facts.Connectors = read(ctx, nil, sources.Connect.connectors)
 	}
