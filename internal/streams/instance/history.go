@@ -290,6 +290,16 @@ func (t *ownedTask) checkRestoredStores() error {
 	return nil
 }
 
+// checkOffsetsAreCurrent returns an error that is not fatal if the committed offsets have changed since the task's
+// start. A member that was paused may have lost the task without knowing it, and then restores its successor's state.
+func (t *ownedTask) checkOffsetsAreCurrent() error {
+	current, err := t.session.cluster.fetchOffsets(t.session.ctx, requireStable, t.inputs())
+	if err == nil && !maps.Equal(current, t.startedWith) {
+		return fmt.Errorf("task %s: another member has committed offsets while the state was restored", t.id)
+	}
+	return err
+}
+
 func (t *ownedTask) mismatch(problem string) error {
 	return fmt.Errorf("task %s: %w: %s", t.id, ErrStateMismatch, problem)
 }

@@ -94,6 +94,29 @@ func TestRestartDoesNotWaitForTheOpenTransaction(t *testing.T) {
 	})
 }
 
+// The changelogs of a paused instance get newer than the offsets that it has read. That is no reason to stop.
+func TestInstanceThatLosesItsTasksWhileRestoringKeepsRunning(t *testing.T) {
+	const pause = sessionTimeout + 6*time.Second
+	bubble.Test(t, func(t *testing.T) {
+		s := newSimulation(t, 0)
+		defer s.stop()
+		s.threads = 1
+		s.startAll()
+		time.Sleep(5 * time.Second)
+		for _, m := range s.machines {
+			m.stop()
+			<-m.done
+		}
+		paused := s.start("paused", newDisk())
+		time.Sleep(time.Second) // The instance has started, but has no tasks yet.
+		paused.setTrap(kmsg.Fetch, pause)
+		time.Sleep(5 * time.Second)
+		s.machines = []*machine{paused, s.start("successor", newDisk())}
+		time.Sleep(pause)
+		s.check()
+	})
+}
+
 // Each instance in turn pauses from the middle of a window until after its grace period, and keeps its tasks. The other
 // instances must not close that window in the meantime.
 func TestIdleTasksWaitForAStalledUpstreamTask(t *testing.T) {

@@ -36,6 +36,8 @@ type ownedTask struct {
 	starts    map[string]task.Start
 	committed map[string]task.Offset
 	purged    map[string]int64
+	// startedWith has the committed offsets that the task has read at its start.
+	startedWith map[topicPartition]task.Offset
 	// saved describes the offsets with which the task has started, and trails has its exact position in each source
 	// topic at that time. lost has the processed offsets that these topics had lost.
 	saved  savedOffsets

@@ -117,8 +117,9 @@ func (t *ownedTask) changelogs() []topicPartition {
 func (t *ownedTask) start(committed map[topicPartition]task.Offset, l logs) error {
 	s, ranges := t.session, l.ranges
 	t.saved, t.trails, t.lost, t.deleted = savedOffsets{}, map[string]trail{}, nil, map[string]int64{}
-	t.lostEnds = map[string]fetch.Position{}
+	t.lostEnds, t.startedWith = map[string]fetch.Position{}, map[topicPartition]task.Offset{}
 	for _, tp := range t.inputs() {
+		t.startedWith[tp] = committed[tp]
 		resumed, err := t.resumeInput(l, tp, committed[tp])
 		if err != nil {
 			return err
@@ -176,7 +177,7 @@ func (t *ownedTask) runIfRestored() (err error) {
 	}
 	s := t.session
 	if err := t.checkRestoredStores(); err != nil {
-		return err
+		return cmp.Or(t.checkOffsetsAreCurrent(), err)
 	}
 	for _, store := range t.stores {
 		store.stopFollowing()
