@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
@@ -58,6 +59,12 @@ func (c *livenessTest) timeUntilFenced(m *machine, want bool) time.Duration {
 	return time.Since(began)
 }
 
+// timeForSplitVotes returns the longest time that the failed elections since the given epoch can have taken. Raft's
+// election timeouts are random, so the election of a new active controller may need several epochs.
+func (c *livenessTest) timeForSplitVotes(since kafka.LeaderEpoch) time.Duration {
+	return time.Duration(max(c.image().Epoch()-since-1, 0)) * maxElectionTimeout
+}
+
 // forbidFencingFor waits for d, and fails the test if any node sees a fenced broker in the meantime.
 func (c *livenessTest) forbidFencingFor(d time.Duration) {
 	for began := time.Now(); time.Since(began) < d; time.Sleep(10 * time.Millisecond) {
@@ -75,10 +82,8 @@ func TestFrozenBrokerIsFencedSoonAndReturnsAtOnce(t *testing.T) {
 		epoch := c.image().Epoch()
 		thaw := c.network.isolate(victim.host)
 		took := c.timeUntilFenced(victim, true)
-		// Raft's election timeouts are random, so the election of a new active controller may need several epochs.
-		splitVotes := max(c.image().Epoch()-epoch-1, 0)
-		if took > frozenFailoverBound+time.Duration(splitVotes)*maxElectionTimeout {
-			t.Errorf("fencing took %v with %d split votes", took, splitVotes)
+		if lost := c.timeForSplitVotes(epoch); took > frozenFailoverBound+lost {
+			t.Errorf("fencing took %v, of which split votes explain %v", took, lost)
 		}
 		thaw()
 		if took := c.timeUntilFenced(victim, false); took > failoverBound {
@@ -203,10 +208,11 @@ func TestFranzGoFindsTheNewLeaderWithoutWaitingForItsTimeout(t *testing.T) {
 			}
 		})
 		refuse()
+		epoch := c.image().Epoch()
 		defer c.network.isolate(victim.host)()
 		began := time.Now()
 		c.must(client.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
-		if took := time.Since(began); took > 2*frozenFailoverBound {
+		if took := time.Since(began); took > 2*frozenFailoverBound+c.timeForSplitVotes(epoch) {
 			t.Errorf("the record was acknowledged after %v", took)
 		}
 	})
