@@ -239,6 +239,7 @@ nav:
           - internals/reliability/platform.md
           - internals/reliability/hostile.md
           - internals/reliability/soak.md
+          - internals/reliability/platform-soak.md
       - internals/kafka-comparison.md
       - internals/ksqldb-comparison.md
       - internals/performance-targets.md
