@@ -121,12 +121,8 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 	}
 	old := make(map[*Log]expiredSegments)
 	for _, l := range logs {
-		start := l.LogStartOffset()
 		if found, err := l.advanceStartForRetention(now); d.checkRetentionError(l, err) && found.segments > 0 {
 			old[l] = found
-		}
-		if l.LogStartOffset() != start {
-			l.notifyChange()
 		}
 	}
 	if len(old) > 0 && d.startOffsetsChanged.Load() {

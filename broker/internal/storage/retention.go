@@ -92,9 +92,15 @@ func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 	return err == nil, l.readError(err)
 }
 
-// advanceStartForRetention raises the log start offset as far as retention allows. The segments that it returns may be
-// deleted once the new offset is on disk.
+// advanceStartForRetention raises the log start offset as far as retention allows, and reports that to the function
+// registered with OnChange. The segments that it returns may be deleted once the new offset is on disk.
 func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
+	start := l.LogStartOffset()
+	defer func() { // This runs after the lock is released.
+		if l.LogStartOffset() != start {
+			l.notifyChange()
+		}
+	}()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.checkReadyLocked(); err != nil {
