@@ -23,7 +23,7 @@ const (
 	replicasPerBroker = 10_000
 	// scaleSettle is how long a large cluster is left alone before its idle CPU time is measured.
 	scaleSettle = 10 * time.Second
-	// diskPerReplica is the disk space in bytes that a cluster of the group scale-growth needs for each replica.
+	// diskPerReplica is the disk space in bytes that a large cluster needs for each replica.
 	diskPerReplica = 40 << 10
 )
 
@@ -124,11 +124,6 @@ func (s *suite) measureGrowth(ctx context.Context) error {
 	for _, brokers := range s.options.scale.brokers {
 		partitions := (brokers*replicasPerBroker + 2) / 3
 		s.logf("scale-growth: %d brokers", brokers)
-		needed := int64(brokers * replicasPerBroker * diskPerReplica)
-		if free := freeDisk(s.installation.dir); free < needed {
-			return fmt.Errorf("%d brokers need %d GB of disk, but only %d GB are free: change -dir or -scale-brokers",
-				brokers, needed/1e9, free/1e9)
-		}
 		err := s.measureLargeCluster(ctx, s.options.moldau, brokers, partitions, true, func(cost string, v float64) {
 			s.record(measurement{Metric: growthMetric(brokers, cost), Broker: moldau, Value: v})
 		})
@@ -146,8 +141,7 @@ func growthMetric(brokers int, cost string) string { return fmt.Sprintf("growth-
 func (s *suite) measureLargeCluster(
 	ctx context.Context, binary string, brokers, partitions int, outage bool, report reporter,
 ) (err error) {
-	// Deleting a large cluster takes minutes, so the last one is deleted only after the results have been saved.
-	if err := remove(s.previousNodes); err != nil {
+	if err := s.makeRoom(int64(3 * partitions * diskPerReplica)); err != nil {
 		return err
 	}
 	s.dropCachesFor(groupScale)
@@ -156,7 +150,7 @@ func (s *suite) measureLargeCluster(
 		return err
 	}
 	defer func() { err = errors.Join(err, killAll(c.nodes())) }()
-	s.previousNodes = c.nodes()
+	s.previousNodes = append(s.previousNodes, c.nodes()...)
 	kill := func(nodes []*broker) step { return func(context.Context) error { return killAll(nodes) } }
 	// The failure of a tool fails the benchmark, but only after the remaining steps.
 	var toolErr error
@@ -170,11 +164,13 @@ func (s *suite) measureLargeCluster(
 	idle := s.options.scale.idle
 	steps := []step{
 		report.timed("form", c.start),
-		c.measureIdle("empty", idle/6, report), // The heaps are small, and there are no fetches.
+		c.measureIdle("empty-cpu", idle/6, report), // The heaps are small, and there are no fetches.
+		c.measureMemory("empty-memory", report),
 		report.timed("create", c.createTopics((partitions+scalePartitions-1)/scalePartitions), c.awaitHealthy),
 		c.write,
-		c.measureMemory("busy", report),
-		c.measureIdle("idle", idle, report),
+		c.measureMemory("busy-memory", report),
+		c.measureIdle("idle-cpu", idle, report),
+		c.measureMemory("idle-memory", report),
 		tool("metrics", c.get("/metrics")),
 		tool("health", c.command("cluster", "health")),
 		tool("doctor", c.doctor()),
@@ -186,6 +182,22 @@ func (s *suite) measureLargeCluster(
 		steps = append(steps, report.timed("outage", kill(c.nodes()), c.start), c.write, c.checkRecords)
 	}
 	return runSteps(ctx, steps...)
+}
+
+// makeRoom deletes the earlier large clusters if fewer than the given bytes of disk are free. Deleting takes minutes, so
+// it otherwise waits until the results have been saved.
+func (s *suite) makeRoom(needed int64) error {
+	if freeDisk(s.installation.dir) < needed {
+		if err := remove(s.previousNodes); err != nil {
+			return err
+		}
+		s.previousNodes = nil
+	}
+	if free := freeDisk(s.installation.dir); free < needed {
+		return fmt.Errorf("the cluster needs %d GB of disk, but only %d GB are free: change -dir or -scale-brokers",
+			needed/1e9, free/1e9)
+	}
+	return nil
 }
 
 // A step is one action of a benchmark with a large cluster.
@@ -219,9 +231,8 @@ func runSteps(ctx context.Context, steps ...step) error {
 	return nil
 }
 
-// measureIdle returns a step that reports the CPU usage of all nodes during the given time, and their private memory
-// afterwards, under names with the given prefix.
-func (c *largeCluster) measureIdle(prefix string, duration time.Duration, report reporter) step {
+// measureIdle returns a step that reports the CPU usage of all nodes during the given time.
+func (c *largeCluster) measureIdle(cost string, duration time.Duration, report reporter) step {
 	return func(ctx context.Context) error {
 		if err := pause.For(ctx, scaleSettle); err != nil {
 			return err
@@ -233,19 +244,18 @@ func (c *largeCluster) measureIdle(prefix string, duration time.Duration, report
 		}
 		after, err := c.usage()
 		if err == nil {
-			report(prefix+"-cpu", 100*(after.CPUSeconds-before.CPUSeconds)/time.Since(began).Seconds())
-			report(prefix+"-memory", after.Private)
+			report(cost, 100*(after.CPUSeconds-before.CPUSeconds)/time.Since(began).Seconds())
 		}
 		return err
 	}
 }
 
 // measureMemory returns a step that reports the private memory of all nodes.
-func (c *largeCluster) measureMemory(prefix string, report reporter) step {
+func (c *largeCluster) measureMemory(cost string, report reporter) step {
 	return func(context.Context) error {
 		used, err := c.usage()
 		if err == nil {
-			report(prefix+"-memory", used.Private)
+			report(cost, used.Private)
 		}
 		return err
 	}

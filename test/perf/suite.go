@@ -25,7 +25,7 @@ type suite struct {
 	options      options
 	installation *installation
 	results      *runResults
-	// previousNodes are the nodes of the last large cluster, whose directories still exist.
+	// previousNodes are the nodes of earlier large clusters, whose directories still exist.
 	previousNodes []*broker
 }
 
