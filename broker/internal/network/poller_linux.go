@@ -386,6 +386,7 @@ func (p *poller) stop() {
 // loop is the epoll event loop. It serves ready connections until the poller stops, or until another goroutine takes
 // over the loop because this one has blocked.
 func (p *poller) loop() {
+	growStack()
 	for more := true; more; more = p.poll() {
 		for p.next < len(p.queue) {
 			// When a new goroutine replaces the blocked goroutine of an epoll loop, it must first serve the sockets

@@ -3,6 +3,7 @@ package network
 import (
 	"errors"
 	"io"
+	"runtime"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -92,8 +93,18 @@ func (c *Conn) run() (again bool) {
 
 // runUntilIdle serves the connection on a dedicated goroutine until no work is left.
 func (c *Conn) runUntilIdle() {
+	growStack()
 	for c.run() {
 	}
+}
+
+// growStack gives a new goroutine a stack that is large enough for most requests. Go would otherwise double the stack
+// several times during the request, and adjust every frame on it each time.
+//
+//go:noinline
+func growStack() {
+	var frame [10 << 10]byte // Go rounds the stack up to 16 KiB.
+	runtime.KeepAlive(&frame)
 }
 
 // step performs the connection's next unit of work. It returns false if there is no work.

@@ -149,6 +149,7 @@ func errorResult(err error) FetchResult {
 // session, and Partitions holds only the session's active partitions. markIdlePartitions removes a partition from that
 // list if the client already has its current state. The next change of the replica reactivates the partition and wakes
 // the session (Replica.wakeFetches), and the fetch then calls RefreshPartitions to get the new list.
+// skipEarlyPartitions likewise removes a partition that this node does not lead yet.
 //
 // # Invariants
 //
@@ -196,6 +197,9 @@ func (m *Manager) Fetch(f *Fetch) bool {
 		// If an earlier request of this fetch session is still in its long poll, end it, because this request replaces
 		// it.
 		m.fetches.Check(f.Session.Session())
+	}
+	if f.skipEarlyPartitions() {
+		f.RefreshPartitions() // If this fails, the early partitions remain in the list, and return their errors.
 	}
 	f.lookupReplicas()
 	respond := f.readPartitions()
@@ -352,7 +356,7 @@ func (f *Fetch) syncWithSession() bool {
 	if f.Session == nil {
 		return true
 	}
-	if !f.RefreshPartitions() {
+	if !f.RefreshPartitions() || f.skipEarlyPartitions() && !f.RefreshPartitions() {
 		return false
 	}
 	f.lookupReplicas()

@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"errors"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,13 +29,17 @@ type sessionFollower struct {
 	offset           kafka.Offset
 	cache            *fetchsession.Cache
 	sessionID, epoch int32
+	// topicID and leaderEpoch are the follower's metadata. err is the partition's error in the last response.
+	topicID     kafka.UUID
+	leaderEpoch kafka.LeaderEpoch
+	err         error
 	// reads counts the fetches that have read the partition on arrival.
 	reads int
 }
 
 // newSessionFollower returns a follower that has created its session.
 func (fx *fixture) newSessionFollower(id kafka.NodeID, offset kafka.Offset) *sessionFollower {
-	s := &sessionFollower{fx: fx, id: id, offset: offset, cache: fetchsession.NewCache(1)}
+	s := &sessionFollower{fx: fx, id: id, offset: offset, cache: fetchsession.NewCache(1), leaderEpoch: 5}
 	s.fetch(func() {})
 	return s
 }
@@ -55,8 +61,8 @@ func (s *sessionFollower) fetch(meanwhile func()) time.Duration {
 		f.Partitions = nil
 		for _, p := range session.Partitions() {
 			f.Partitions = append(f.Partitions, FetchPartition{
-				TopicPartition: events, MaxBytes: 1 << 20, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1,
-				Offset: s.offset, LastSent: p.LastSent,
+				TopicPartition: events, TopicID: s.topicID, MaxBytes: 1 << 20, CurrentLeaderEpoch: s.leaderEpoch,
+				LastFetchedEpoch: -1, Offset: s.offset, LastSent: p.LastSent,
 			})
 		}
 	}
@@ -75,8 +81,11 @@ func (s *sessionFollower) fetch(meanwhile func()) time.Duration {
 		<-done
 	}
 	var results []fetchsession.Result
+	s.err = nil
 	for _, r := range f.Results {
-		results = append(results, fetchsession.Result{HighWatermark: r.HighWatermark, LogStartOffset: r.LogStartOffset})
+		s.err = r.Err
+		results = append(results,
+			fetchsession.Result{Failed: r.Err != nil, HighWatermark: r.HighWatermark, LogStartOffset: r.LogStartOffset})
 	}
 	f.Release()
 	s.sessionID, _, _ = session.Finish(results, time.Now())
@@ -108,6 +117,59 @@ func TestIdleFetchEndsWithEveryChange(t *testing.T) {
 				s := fx.newSessionFollower(2, 0)
 				if took := s.fetch(func() { test.change(fx, s) }); took != test.want {
 					t.Errorf("the fetch took %v, want %v", took, test.want)
+				}
+			})
+		})
+	}
+}
+
+func TestFetchOfEarlyFollowerWaitsForTheLeadersMetadata(t *testing.T) {
+	const lag = 3 * time.Second
+	// A change prepares the leader, and returns the records that it has yet to apply, and the follower's leader epoch.
+	type change func(fx *fixture, topic *metadata.TopicRecord) ([]metadata.Record, kafka.LeaderEpoch)
+	creation := func(fx *fixture, topic *metadata.TopicRecord) ([]metadata.Record, kafka.LeaderEpoch) {
+		return []metadata.Record{topic, fx.partitionRecord(events, self, 2)}, 5
+	}
+	for name, test := range map[string]struct {
+		change change
+		want   error
+	}{
+		"new topic": {change: creation},
+		"new partition": {change: func(fx *fixture, topic *metadata.TopicRecord) ([]metadata.Record, kafka.LeaderEpoch) {
+			fx.apply(topic)
+			return []metadata.Record{fx.partitionRecord(events, self, 2)}, 5
+		}},
+		"new leader": {change: func(fx *fixture, topic *metadata.TopicRecord) ([]metadata.Record, kafka.LeaderEpoch) {
+			fx.apply(topic, fx.partitionRecord(events, 3, self, 2))
+			return []metadata.Record{&metadata.PartitionChangeRecord{
+				TopicID: topic.TopicID, Leader: self, LeaderRecoveryState: metadata.RecoveryUnchanged,
+			}}, 6
+		}},
+		"the log cannot be created": {
+			change: func(fx *fixture, topic *metadata.TopicRecord) ([]metadata.Record, kafka.LeaderEpoch) {
+				fx.fs.Inject(faultfs.Fault{Path: "events-0", Err: syscall.EIO})
+				return creation(fx, topic)
+			},
+			want: kerr.KafkaStorageError,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(t *testing.T, fx *fixture) {
+				topic := fx.topicRecord(events.Topic)
+				records, epoch := test.change(fx, topic)
+				s := &sessionFollower{
+					fx: fx, id: 2, cache: fetchsession.NewCache(1), topicID: topic.TopicID, leaderEpoch: epoch,
+				}
+				if s.fetch(func() {}); s.err == nil {
+					t.Fatal("a full request must return the partition's error")
+				}
+				took := s.fetch(func() {
+					fx.apply(fx.topicRecord("other"), fx.partitionRecord(kafka.TopicPartition{Topic: "other"}, self))
+					time.Sleep(lag)
+					fx.apply(records...)
+				})
+				if took != lag || !errors.Is(s.err, test.want) {
+					t.Errorf("the fetch returned %v after %v, want %v after %v", s.err, took, test.want, lag)
 				}
 			})
 		})

@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quota/rate"
+	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/admission"
@@ -71,6 +72,8 @@ type Manager struct {
 	deletes  *purgatory.Purgatory[*Replica]
 	isr      isrChanges
 	checks   checkLists
+	// creations holds the fetch sessions that wait for a replica to be created (see Fetch.skipEarlyPartitions).
+	creations fetchsession.Watchers
 
 	failedISRUpdates atomic.Int64
 
@@ -230,6 +233,10 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 		})
 	}
 	workers.Wait()
+	if len(changed) > 0 {
+		m.creations.Activate() // The first wake-up of a session then finds all its new partitions.
+		m.creations.Changed(func(s *fetchsession.Session) { m.fetches.Check(s) })
+	}
 	wakeups.flush()
 	if len(changed) > 0 || len(delta.Brokers()) > 0 {
 		m.fetchers.startFetches(image)

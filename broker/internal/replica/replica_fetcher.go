@@ -301,13 +301,8 @@ func (f *replicaFetcher) processResponse(fetchResp *kmsg.FetchResponse) (outOfRa
 
 // logPartitionError logs a partition's error, unless the error is expected during a leader change.
 func (f *replicaFetcher) logPartitionError(r *Replica, respErr error) {
-	for _, expected := range []error{
-		kerr.NotLeaderForPartition, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch, kerr.UnknownTopicID,
-		kerr.UnknownTopicOrPartition,
-	} {
-		if errors.Is(respErr, expected) {
-			return
-		}
+	if fetcher.IsMetadataMismatch(respErr) {
+		return
 	}
 	f.manager.options.Logger.Warn("Leader returned an error for a partition, retrying",
 		"partition", r.TopicPartition().String(), "leader", int32(f.leader), "error", respErr)

@@ -66,7 +66,8 @@ type Fetcher struct {
 	paused []pause
 
 	sessionID, sessionEpoch int32
-	sessionSize             int // sessionSize is the number of partitions in the leader's fetch session.
+	sessionSize             int  // sessionSize is the number of partitions in the leader's fetch session.
+	isNewSession            bool // isNewSession is true if the last response has created the session.
 	rejections              int
 	retryAt                 time.Time
 }
@@ -244,6 +245,7 @@ func (f *Fetcher) NextResumeTime() (at time.Time, ok bool) {
 // fetchsession.NoSession if the leader keeps no session.
 func (f *Fetcher) RequestSucceeded(sessionID int32) {
 	f.rejections, f.retryAt = 0, time.Time{}
+	f.isNewSession = f.sessionEpoch == fetchsession.InitialEpoch && sessionID != fetchsession.NoSession
 	if sessionID == fetchsession.NoSession {
 		f.sessionID, f.sessionEpoch = sessionID, fetchsession.InitialEpoch
 		return
@@ -278,7 +280,7 @@ type Step int8
 
 const (
 	// Ignore means that the caller discards the partition's response, because the follower has stopped replicating the
-	// partition or its leader epoch has changed since the request.
+	// partition, its leader epoch has changed since the request, or the next request asks for it again.
 	Ignore Step = iota
 	// Append means that the caller appends any records and adopts the leader's high watermark and log start offset.
 	Append
@@ -304,6 +306,9 @@ func (f *Fetcher) HandlePartition(
 	switch {
 	case errors.Is(partitionErr, kerr.OffsetOutOfRange):
 		return LookUpLogStart, p.sent
+	case f.isNewSession && IsMetadataMismatch(partitionErr):
+		// Keep the partition in the session, so that the next request can wait until the leader has the metadata.
+		return Ignore, Partition{}
 	case partitionErr != nil:
 		f.pause(p, now)
 		return Pause, p.sent
@@ -311,6 +316,15 @@ func (f *Fetcher) HandlePartition(
 		return Truncate, p.sent
 	}
 	return Append, p.sent
+}
+
+// IsMetadataMismatch reports whether a partition's error means that the leader and the follower have applied different
+// metadata, which is expected for a moment after each change.
+func IsMetadataMismatch(err error) bool {
+	return slices.ContainsFunc([]error{
+		kerr.NotLeaderForPartition, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch, kerr.UnknownTopicID,
+		kerr.UnknownTopicOrPartition,
+	}, func(mismatch error) bool { return errors.Is(err, mismatch) })
 }
 
 // StepSucceeded records the state of the follower's log after a fetch response for the partition was applied
