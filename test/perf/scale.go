@@ -120,7 +120,7 @@ func (s *suite) measureScale(ctx context.Context) error {
 
 // measureGrowth measures clusters of several sizes once. Each broker has the same number of replicas, so a cost that
 // grows faster than the number of brokers grows faster than the work.
-func (s *suite) measureGrowth(ctx context.Context) error {
+func (s *suite) measureGrowth(ctx context.Context) (failed error) {
 	for _, brokers := range s.options.scale.brokers {
 		partitions := (brokers*replicasPerBroker + 2) / 3
 		s.logf("scale-growth: %d brokers", brokers)
@@ -128,10 +128,10 @@ func (s *suite) measureGrowth(ctx context.Context) error {
 			s.record(measurement{Metric: growthMetric(brokers, cost), Broker: moldau, Value: v})
 		})
 		if err != nil {
-			return fmt.Errorf("%d brokers: %w", brokers, err)
+			failed = errors.Join(failed, fmt.Errorf("%d brokers: %w", brokers, err))
 		}
 	}
-	return nil
+	return failed
 }
 
 func growthMetric(brokers int, cost string) string { return fmt.Sprintf("growth-%d-%s", brokers, cost) }
@@ -157,16 +157,19 @@ func (s *suite) measureLargeCluster(
 	defer func() { err = errors.Join(err, toolErr) }()
 	tool := func(cost string, run step) step {
 		return func(ctx context.Context) error {
-			toolErr = errors.Join(toolErr, report.timed(cost, run)(ctx))
+			if err := report.timed(cost, run)(ctx); err != nil {
+				s.logf("FAILED %v", err)
+				toolErr = errors.Join(toolErr, err)
+			}
 			return nil
 		}
 	}
-	idle := s.options.scale.idle
+	idle, topics := s.options.scale.idle, (partitions+scalePartitions-1)/scalePartitions
 	steps := []step{
 		report.timed("form", c.start),
 		c.measureIdle("empty-cpu", idle/6, report), // The heaps are small, and there are no fetches.
 		c.measureMemory("empty-memory", report),
-		report.timed("create", c.createTopics((partitions+scalePartitions-1)/scalePartitions), c.awaitHealthy),
+		report.timed("create", c.createTopics(topics), c.awaitLogs(topics), c.awaitHealthy),
 		c.write,
 		c.measureMemory("busy-memory", report),
 		c.measureIdle("idle-cpu", idle, report),

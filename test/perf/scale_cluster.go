@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -215,6 +216,27 @@ func (c *largeCluster) createTopics(topics int) step {
 		requests = append(requests, c.command(args...))
 	}
 	return func(ctx context.Context) error { return runSteps(ctx, requests...) }
+}
+
+// awaitLogs returns a step that waits until the brokers have created the logs of all topics. A new partition counts as
+// healthy before that.
+func (c *largeCluster) awaitLogs(topics int) step {
+	return func(ctx context.Context) error {
+		for {
+			began, missing := time.Now(), 3*topics*scalePartitions
+			for _, b := range c.brokers {
+				logs, _ := filepath.Glob(filepath.Join(b.dir, "data", "scale-*")) // Only a malformed pattern fails.
+				missing -= len(logs)
+			}
+			if missing == 0 {
+				return nil
+			}
+			// Leave most of the CPU time to the brokers.
+			if err := pause.For(ctx, 10*time.Since(began)); err != nil {
+				return fmt.Errorf("wait for %d logs: %w", missing, err)
+			}
+		}
+	}
 }
 
 // write writes records to all partitions of the first topic with a new client that has default settings.

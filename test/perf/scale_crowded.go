@@ -26,11 +26,10 @@ var crowdedTimeouts = map[string]string{
 func crowd(cmd *exec.Cmd, brokers int) {
 	const (
 		script = `echo 20000000 >/proc/self/timerslack_ns && exec chrt --idle 0 "$@"`
-		// These are in bytes. Go counts a node's heap ballast, which uses no physical memory.
-		controllers, ballast = 2 << 30, 32 << 20
+		// others is the memory in bytes that is left for the controllers, the commands and the kernel.
+		others = 4 << 30
 	)
 	cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-c", script, "sh", cmd.Path}, cmd.Args[1:]...)
 	// The brokers do not know that they share a machine, and would together let their heaps grow beyond it.
-	share := (memory()*3/4 - controllers) / int64(brokers)
-	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", fmt.Sprint("GOMEMLIMIT=", share+ballast))
+	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", fmt.Sprint("GOMEMLIMIT=", (memory()-others)/int64(brokers)))
 }

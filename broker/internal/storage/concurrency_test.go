@@ -201,6 +201,20 @@ func TestRetentionDeletesOldSegments(t *testing.T) {
 	}
 }
 
+// A broker can have tens of thousands of empty logs, and the periodic tasks visit them all.
+func TestEmptyLogCausesNoPeriodicDiskAccess(t *testing.T) {
+	fs := faultfs.New(memfs.New())
+	m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
+	defer mustClose(t, m)
+	d := m.dirs[0]
+	d.checkpointHighWatermarks()
+	mustCreate(t, m, testPartition)
+	fs.SetHook(func(op faultfs.Op) { t.Errorf("unexpected disk access: %v", op) })
+	defer fs.SetHook(nil)
+	d.deleteOldSegments(d.logs())
+	d.checkpointHighWatermarks()
+}
+
 func TestLogAppendTimeIsStampedByTheBroker(t *testing.T) {
 	c := topicConfig(1 << 20)
 	c.TimestampType = config.LogAppendTime

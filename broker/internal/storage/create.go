@@ -162,7 +162,9 @@ func (m *Manager) register(l *Log) (*Log, error) {
 	m.logs[l.tp] = l
 	l.dir.count++
 	l.dir.recoveryPointsChanged.Store(true)
-	l.dir.highWatermarksChanged.Store(true)
+	if l.HighWatermark() > 0 { // A missing entry means 0.
+		l.dir.highWatermarksChanged.Store(true)
+	}
 	return l, nil
 }
 

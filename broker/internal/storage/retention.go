@@ -107,7 +107,7 @@ func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 		return expiredSegments{}, err
 	}
 	old, err := l.expiredLocked(now.UnixMilli())
-	if err == nil && old.segments == len(l.segmentList())-1 && l.activeSegment().Size() == 0 {
+	if err == nil && old.segments > 0 && old.segments == len(l.segmentList())-1 && l.activeSegment().Size() == 0 {
 		// Once all records are deleted, only the file name of the empty active segment records the log end offset. Sync
 		// the directory, so that this file survives a crash.
 		l.mu.Unlock()

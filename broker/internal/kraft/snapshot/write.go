@@ -88,7 +88,7 @@ func (w *writer) write(h Header, records iter.Seq[metadata.Record]) error {
 	if err := w.control(header...); err != nil {
 		return err
 	}
-	b := w.builder()
+	b := record.NewBuilder(w.batchOptions())
 	var value []byte
 	for r := range records {
 		value = metadata.AppendRecord(value[:0], r)
@@ -96,7 +96,7 @@ func (w *writer) write(h Header, records iter.Seq[metadata.Record]) error {
 			if err := w.append(b.Build()); err != nil {
 				return err
 			}
-			b = w.builder()
+			b.Reset(w.batchOptions())
 		}
 		b.Append(w.nowMs, nil, value)
 	}
@@ -108,10 +108,10 @@ func (w *writer) write(h Header, records iter.Seq[metadata.Record]) error {
 	return w.control(record.ControlRecord{Type: record.ControlSnapshotFooter, Value: record.SnapshotFooter{}.Value()})
 }
 
-func (w *writer) builder() *record.Builder {
+func (w *writer) batchOptions() record.Options {
 	o := record.NewOptions(w.offset)
 	o.LeaderEpoch = w.epoch
-	return record.NewBuilder(o)
+	return o
 }
 
 func (w *writer) control(records ...record.ControlRecord) error {
