@@ -223,25 +223,45 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 			}
 		}
 	}
-	var next atomic.Int64
-	var workers sync.WaitGroup
-	for range min(applyParallel, len(changed)) {
-		workers.Go(func() {
-			for i := next.Add(1); i <= int64(len(changed)); i = next.Add(1) {
-				changed[i-1]()
-			}
-		})
-	}
-	workers.Wait()
 	if len(changed) > 0 {
-		m.creations.Activate() // The first wake-up of a session then finds all its new partitions.
-		m.creations.Changed(func(s *fetchsession.Session) { m.fetches.Check(s) })
+		m.runChanges(changed, &wakeups)
 	}
-	wakeups.flush()
 	if len(changed) > 0 || len(delta.Brokers()) > 0 {
 		m.fetchers.startFetches(image)
 	}
 }
+
+// runChanges runs the changes of replicas concurrently, and wakes the fetches that wait for them. There must be at
+// least one change.
+//
+// Creating many logs can take minutes, so the fetches are also woken in the meantime. The interval doubles, because
+// every wake-up takes CPU time from a broker that is already slow. It stays short enough to keep followers in the ISR.
+func (m *Manager) runChanges(changes []func(), wakeups *fetchWakeups) {
+	var started, finished atomic.Int64
+	total, done := int64(len(changes)), make(chan struct{})
+	for range min(applyParallel, total) {
+		go func() {
+			for i := started.Add(1); i <= total; i = started.Add(1) {
+				changes[i-1]()
+				if finished.Add(1) == total {
+					close(done)
+				}
+			}
+		}()
+	}
+	longest := max(m.options.ReplicaLagTimeMax/4, firstApplyWakeup)
+	for interval, isDone := firstApplyWakeup, false; !isDone; interval = min(2*interval, longest) {
+		select {
+		case <-done:
+			isDone = true
+		case <-time.After(interval):
+		}
+		wakeups.take().flushWith(m, &m.creations)
+	}
+}
+
+// firstApplyWakeup is the time after which a slow Apply first wakes the fetches of the replicas that are ready.
+const firstApplyWakeup = 500 * time.Millisecond
 
 // applyParallel limits how many logs are created concurrently. File systems create directories faster with some
 // parallelism.

@@ -239,7 +239,7 @@ func (r *Replica) wakeIfLogStartMoved() {
 // woken fetch checks all its active partitions, so waking it for each replica would take quadratic time. The sessions
 // stay subscribed until flush, so another change of a replica still wakes them at once. The zero value is ready to use.
 type fetchWakeups struct {
-	mu       sync.Mutex // mu allows concurrent calls of add.
+	mu       sync.Mutex // mu guards replicas.
 	replicas []*Replica
 	// sessions is a buffer that flush reuses.
 	sessions []*fetchsession.Session
@@ -256,14 +256,31 @@ func (w *fetchWakeups) add(r *Replica) {
 	w.replicas = append(w.replicas, r)
 }
 
+// take removes and returns the wake-ups that have been added so far. It may be called concurrently with add.
+func (w *fetchWakeups) take() *fetchWakeups {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	taken := &fetchWakeups{replicas: w.replicas}
+	w.replicas = nil
+	return taken
+}
+
 // flush wakes the fetches. It must not be called concurrently with add.
 func (w *fetchWakeups) flush() {
-	if len(w.replicas) == 0 {
-		return
+	if len(w.replicas) > 0 {
+		w.flushWith(w.replicas[0].manager, nil)
 	}
-	fetches := w.replicas[0].manager.fetches
+}
+
+// flushWith is like flush, but also wakes the sessions in others, which may be nil.
+func (w *fetchWakeups) flushWith(m *Manager, others *fetchsession.Watchers) {
+	fetches := m.fetches
+	collect := func(s *fetchsession.Session) { w.sessions = append(w.sessions, s) }
+	if others != nil {
+		others.Changed(collect)
+	}
 	for _, r := range w.replicas {
-		r.sessions.Changed(func(s *fetchsession.Session) { w.sessions = append(w.sessions, s) })
+		r.sessions.Changed(collect)
 	}
 	slices.SortFunc(w.sessions, (*fetchsession.Session).Compare)
 	for _, s := range slices.Compact(w.sessions) {
