@@ -69,15 +69,29 @@ func renderPages(root, results string) (map[string]string, error) {
 
 // pages is the data of the templates, which use its exported fields and methods.
 type pages struct {
-	// Run is the newest complete run. The README and the performance page use it, except for the workloads.
+	// Run is the newest complete run. A later run of some groups replaces the results of those groups.
 	Run  *runResults
 	runs []*runResults
 	// files collects the generated files by path.
 	files map[string]string
 }
 
-// compare returns the results of the rows in the complete run.
-func (p *pages) compare(rows []row) []outcome { return outcomes(rows, []*runResults{p.Run}) }
+// compare returns the results of each row from the newest run that measured it on both brokers. It omits the rows
+// that have no such run.
+func (p *pages) compare(rows []row) (all []outcome) {
+	for _, r := range rows {
+		for _, run := range slices.Backward(p.runs) {
+			if o := outcomes([]row{r}, []*runResults{run})[0]; o.theirRounds > 0 {
+				all = append(all, o)
+				break
+			}
+		}
+	}
+	return all
+}
+
+// compareAll returns all results of the performance page.
+func (p *pages) compareAll() []outcome { return p.compare(append(comparisonRows(), workloadRows()...)) }
 
 // section returns the results of the named section.
 func (p *pages) section(name string) ([]outcome, error) {
@@ -119,28 +133,22 @@ func (p *pages) Cells(metric string) (string, error) {
 
 // NotFaster returns a table of all benchmarks in which Moldau is not clearly better.
 func (p *pages) NotFaster() string {
-	all := append(p.compare(comparisonRows()), onlyMeasured(outcomes(workloadRows(), p.runs))...)
-	return formatComparison(slices.DeleteFunc(all, outcome.moldauWins))
-}
-
-// HasTurns reports whether the complete run has confidence intervals.
-func (p *pages) HasTurns() bool {
-	return slices.ContainsFunc(p.compare(comparisonRows()), func(o outcome) bool { return o.paired != nil })
+	return formatComparison(slices.DeleteFunc(p.compareAll(), outcome.moldauWins))
 }
 
 // Workloads returns a table with the newest results of a group of workloads, or "" if the group was never measured.
 // These groups run separately from the others.
 func (p *pages) Workloads(group string) string {
 	rows := slices.DeleteFunc(workloadRows(), func(r row) bool { return r.group != group })
-	all := onlyMeasured(outcomes(rows, p.runs))
+	all := p.compare(rows)
 	if len(all) == 0 {
 		return ""
 	}
 	return formatComparison(all)
 }
 
-// Notes returns the notes about the benchmarks of the performance page.
-func (p *pages) Notes() []string { return p.Run.notesAbout(groupsOf(comparisonRows())) }
+// ComparedRuns returns the runs that the performance page uses, oldest first.
+func (p *pages) ComparedRuns() []usedRun { return p.runsOf(p.compareAll()) }
 
 // Targets returns the table of targets, with the newest result of each benchmark, and the number of targets met.
 func (p *pages) Targets() string {
@@ -154,8 +162,8 @@ func (p *pages) Targets() string {
 	return fmt.Sprintf("%d of %d targets are met.\n\n%s", met, len(all), formatTargets(all))
 }
 
-// targetRun is a run that the table of targets uses.
-type targetRun struct {
+// usedRun is a run from which a page takes results.
+type usedRun struct {
 	*runResults
 	// Groups names the benchmark groups whose results come from the run, separated by commas.
 	Groups string
@@ -164,9 +172,10 @@ type targetRun struct {
 }
 
 // TargetRuns returns the runs that the table of targets uses, oldest first.
-func (p *pages) TargetRuns() []targetRun {
-	var used []targetRun
-	all := outcomes(targetRows, p.runs)
+func (p *pages) TargetRuns() []usedRun { return p.runsOf(outcomes(targetRows, p.runs)) }
+
+// runsOf returns the runs from which the outcomes come, oldest first.
+func (p *pages) runsOf(all []outcome) (used []usedRun) {
 	for _, run := range p.runs {
 		var rows []row
 		for _, o := range all {
@@ -176,7 +185,7 @@ func (p *pages) TargetRuns() []targetRun {
 		}
 		if len(rows) > 0 {
 			groups := groupsOf(rows)
-			used = append(used, targetRun{run, strings.Join(groups, ", "), run.notesAbout(groups)})
+			used = append(used, usedRun{run, strings.Join(groups, ", "), run.notesAbout(groups)})
 		}
 	}
 	return used

@@ -187,8 +187,8 @@ func (s *suite) measureLargeCluster(
 	return runSteps(ctx, steps...)
 }
 
-// makeRoom deletes the earlier large clusters if fewer than the given bytes of disk are free. Deleting takes minutes, so
-// it otherwise waits until the results have been saved.
+// makeRoom deletes the earlier large clusters if fewer than the given bytes of disk are free. Deleting takes minutes,
+// so it otherwise waits until the results have been saved.
 func (s *suite) makeRoom(needed int64) error {
 	if freeDisk(s.installation.dir) < needed {
 		if err := remove(s.previousNodes); err != nil {

@@ -12,17 +12,14 @@ import (
 
 // scaleResults holds the newest results of one of the groups that run large clusters. Its exported members are used by
 // the template of the scale page.
-type scaleResults struct {
-	*runResults
-	pages *pages
-}
+type scaleResults struct{ *runResults }
 
 // Scale returns the newest run with a metric that begins with prefix, or nil if there is none.
 func (p *pages) Scale(prefix string) *scaleResults {
 	matches := func(m measurement) bool { return strings.HasPrefix(m.Metric, prefix) }
 	for _, run := range slices.Backward(p.runs) {
 		if slices.ContainsFunc(run.Measurements, matches) {
-			return &scaleResults{run, p}
+			return &scaleResults{run}
 		}
 	}
 	return nil
@@ -70,27 +67,44 @@ func (r *scaleResults) Clients() string {
 	})
 }
 
-// sizes returns the numbers of brokers of the group scale-growth in ascending order.
-func (r *scaleResults) sizes() (sizes []int) {
-	for _, m := range r.Measurements {
-		var brokers int
-		if _, err := fmt.Sscanf(m.Metric, "growth-%d-", &brokers); err == nil {
-			sizes = append(sizes, brokers)
+// growthSizes returns the numbers of brokers that the group scale-growth has measured, in ascending order.
+func (p *pages) growthSizes() (sizes []int) {
+	for _, run := range p.runs {
+		for _, m := range run.Measurements {
+			var brokers int
+			if _, err := fmt.Sscanf(m.Metric, "growth-%d-", &brokers); err == nil {
+				sizes = append(sizes, brokers)
+			}
 		}
 	}
 	slices.Sort(sizes)
 	return slices.Compact(sizes)
 }
 
+// growthCost returns a cost from the newest run with the given number of brokers, or NaN if that run lacks it.
+func (p *pages) growthCost(brokers int, cost string) float64 {
+	return p.Scale(growthMetric(brokers, "")).median(growthMetric(brokers, cost), moldau)
+}
+
+// GrowthRuns returns the newest run of each size of the group scale-growth, without duplicates.
+func (p *pages) GrowthRuns() (runs []*runResults) {
+	for _, brokers := range p.growthSizes() {
+		if run := p.Scale(growthMetric(brokers, "")).runResults; !slices.Contains(runs, run) {
+			runs = append(runs, run)
+		}
+	}
+	return runs
+}
+
 // Growth returns the table of the group scale-growth.
-func (r *scaleResults) Growth() string {
-	sizes := r.sizes()
+func (p *pages) Growth() string {
+	sizes := p.growthSizes()
 	var columns []string
 	for _, brokers := range sizes {
 		columns = append(columns, fmt.Sprint(brokers, " brokers"))
 	}
 	return costTable(scaleCosts, columns, func(cost string, column int) float64 {
-		return r.median(growthMetric(sizes[column], cost), moldau)
+		return p.growthCost(sizes[column], cost)
 	})
 }
 
@@ -103,8 +117,8 @@ const (
 )
 
 // GrowthChart draws one panel for each cost, and returns the path of the chart relative to the documentation.
-func (r *scaleResults) GrowthChart() string {
-	sizes := r.sizes()
+func (p *pages) GrowthChart() string {
+	sizes := p.growthSizes()
 	width, height := panelsPerRow*panelWidth, (len(scaleCosts)+panelsPerRow-1)/panelsPerRow*panelHeight
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
@@ -117,7 +131,7 @@ func (r *scaleResults) GrowthChart() string {
 			panelWidth/2, html.EscapeString(cost.title), cost.unit)
 		var brokers, values []float64
 		for _, size := range sizes {
-			if v := r.median(growthMetric(size, cost.name), moldau); v > 0 {
+			if v := p.growthCost(size, cost.name); v > 0 {
 				brokers, values = append(brokers, float64(size)), append(values, v)
 			}
 		}
@@ -128,7 +142,7 @@ func (r *scaleResults) GrowthChart() string {
 	}
 	b.WriteString("</svg>\n")
 	const file = "images/scale-growth.svg"
-	r.pages.files["docs/"+file] = b.String()
+	p.files["docs/"+file] = b.String()
 	return file
 }
 

@@ -98,7 +98,7 @@ func (c *Conn) runUntilIdle() {
 	}
 }
 
-// growStack gives a new goroutine a stack that is large enough for most requests. Go would otherwise double the stack
+// growStack makes the stack of a new goroutine large enough for most requests. Go would otherwise double the stack
 // several times during the request, and adjust every frame on it each time.
 //
 //go:noinline

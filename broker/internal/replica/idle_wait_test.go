@@ -135,10 +135,12 @@ func TestFetchOfEarlyFollowerWaitsForTheLeadersMetadata(t *testing.T) {
 		want   error
 	}{
 		"new topic": {change: creation},
-		"new partition": {change: func(fx *fixture, topic *metadata.TopicRecord) ([]metadata.Record, kafka.LeaderEpoch) {
-			fx.apply(topic)
-			return []metadata.Record{fx.partitionRecord(events, self, 2)}, 5
-		}},
+		"new partition": {
+			change: func(fx *fixture, topic *metadata.TopicRecord) ([]metadata.Record, kafka.LeaderEpoch) {
+				fx.apply(topic)
+				return []metadata.Record{fx.partitionRecord(events, self, 2)}, 5
+			},
+		},
 		"new leader": {change: func(fx *fixture, topic *metadata.TopicRecord) ([]metadata.Record, kafka.LeaderEpoch) {
 			fx.apply(topic, fx.partitionRecord(events, 3, self, 2))
 			return []metadata.Record{&metadata.PartitionChangeRecord{
