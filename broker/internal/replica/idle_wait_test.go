@@ -162,7 +162,8 @@ func TestFetchOfEarlyFollowerWaitsForTheLeadersMetadata(t *testing.T) {
 				s := &sessionFollower{
 					fx: fx, id: 2, cache: fetchsession.NewCache(1), topicID: topic.TopicID, leaderEpoch: epoch,
 				}
-				if s.fetch(func() {}); s.err == nil {
+				s.fetch(func() {})
+				if s.err == nil {
 					t.Fatal("a full request must return the partition's error")
 				}
 				took := s.fetch(func() {
