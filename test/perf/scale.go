@@ -70,7 +70,7 @@ var scaleCosts = []scaleCost{
 	{"empty-cpu", "Idle CPU without topics", "% of a core"},
 	{"empty-memory", "Private memory without topics", "MiB"},
 	{"create", "Create the partitions", "s"},
-	{"busy-memory", "Private memory directly afterwards", "MiB"},
+	{"busy-memory", "Private memory after the creation", "MiB"},
 	{"idle-cpu", "Idle CPU", "% of a core"},
 	{"idle-memory", "Private memory when idle", "MiB"},
 	{"metrics", "Scrape the metrics of a broker", "s"},

@@ -97,9 +97,8 @@ func workloadRows() []row {
 				rows = append(rows, row{g.name, metric, w.title + title, unit, target{speedup: 1}})
 			}
 			add("", ": throughput per core", "MB/s")
-			if w.load.Rate > 0 {
-				add("-p99", ": p99 latency", "ms")
-			} else { // At the maximum rate, the latency shows only how far the consumer is behind the producer.
+			add("-p99", ": p99 latency", "ms")
+			if w.load.Rate == 0 {
 				add("-rate", ": throughput", "MB/s")
 			}
 		}

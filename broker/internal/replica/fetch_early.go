@@ -9,8 +9,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// skipEarlyPartitions makes a follower's fetch session skip the partitions whose metadata this node has yet to apply,
-// until it has done so. It reports whether there were any. The caller must then refresh f.Partitions.
+// skipEarlyPartitions makes a follower's fetch session skip its early partitions. A partition is early while the
+// follower has applied its metadata and this node has not. The function reports whether it has skipped any. The caller
+// must then refresh f.Partitions.
 //
 // Differs from Kafka: if a follower learns of a new partition or leader epoch before the leader does, its fetch waits
 // for the leader. In Kafka, the follower gets an error and retries after replica.fetch.backoff.ms. In a large cluster,

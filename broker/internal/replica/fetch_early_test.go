@@ -16,7 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// slowLogCreation is the virtual time that the creation of the log slow-0 takes.
+// slowLogCreation is the virtual time that the creation of the log slow-0 takes. A mutex is held meanwhile, and
+// virtual time stops while a goroutine waits for a mutex. No other log may therefore be created after slow-0.
 const slowLogCreation = 10 * time.Second
 
 func TestNewPartitionIsReplicatedDuringSlowApply(t *testing.T) {
@@ -48,8 +49,8 @@ func TestNewPartitionIsReplicatedDuringSlowApply(t *testing.T) {
 				synctest.Wait()
 				fx.append(fx.replica(events), 1, AcksAll)
 			})
-			if took > time.Second {
-				t.Errorf("the follower got an acks=all record after %v", took)
+			if s.err != nil || took > time.Second {
+				t.Errorf("the follower got a response after %v, with the error %v", took, s.err)
 			}
 		})
 	}
@@ -80,8 +81,8 @@ func TestNewLeaderRespondsDuringSlowApply(t *testing.T) {
 					})
 			})
 		})
-		if took > time.Second {
-			t.Errorf("the new leader responded after %v", took)
+		if s.err != nil || took > time.Second {
+			t.Errorf("the new leader responded after %v, with the error %v", took, s.err)
 		}
 	})
 }
@@ -127,7 +128,7 @@ func TestApplyWakesAnEarlySessionOnce(t *testing.T) {
 		fx.m.AwaitFetch(f)
 		refreshes.Store(0)
 		fx.create(self)
-		if n := refreshes.Load(); n > 10 {
+		if n := refreshes.Load(); n == 0 || n > 10 {
 			t.Errorf("an unrelated change rebuilt the fetch's partition list %d times", n)
 		}
 		<-done

@@ -235,7 +235,7 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 // least one change.
 //
 // Creating many logs can take minutes, so the fetches are also woken in the meantime. The interval doubles, because
-// every wake-up takes CPU time from a broker that is already slow. It stays short enough to keep followers in the ISR.
+// every wake-up takes CPU time from a broker that is already slow. It stays well below replica.lag.time.max.ms.
 func (m *Manager) runChanges(changes []func(), wakeups *fetchWakeups) {
 	var started, finished atomic.Int64
 	total, done := int64(len(changes)), make(chan struct{})
@@ -263,8 +263,7 @@ func (m *Manager) runChanges(changes []func(), wakeups *fetchWakeups) {
 // firstApplyWakeup is the time after which a slow Apply first wakes the fetches of the replicas that are ready.
 const firstApplyWakeup = 500 * time.Millisecond
 
-// applyParallel limits how many logs are created concurrently. File systems create directories faster with some
-// parallelism.
+// applyParallel limits how many replicas are changed concurrently.
 const applyParallel = 4
 
 // hosts reports whether this node has a replica of a partition of the topic, which may be nil.
