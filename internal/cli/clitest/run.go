@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/testtier"
@@ -341,8 +343,11 @@ func Clean(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	if err := deletedTopics.Error(); err != nil {
-		return err
+	for _, topic := range deletedTopics {
+		// The broker may have listed a topic that the previous call has already deleted.
+		if topic.Err != nil && !errors.Is(topic.Err, kerr.UnknownTopicOrPartition) {
+			return fmt.Errorf("delete topic %s: %w", topic.Topic, topic.Err)
+		}
 	}
 	for deadline := time.Now().Add(waitTimeout); ; {
 		// Poll until no topic is listed, because a broker may briefly list a topic that the controller has already
