@@ -119,4 +119,5 @@ func ParseUUID(s string) (UUID, error) {
 }
 
 // RestoreEpochGap is the least amount by which a restore from a backup raises the leader epoch of each partition.
+// So does the end of mirroring.
 const RestoreEpochGap = 10_000

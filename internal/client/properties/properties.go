@@ -172,15 +172,29 @@ func (s *Security) openSASL(values map[string]string, access Access) error {
 
 // Dialer returns a function that opens a connection, with TLS if the protocol uses it.
 func (s *Security) Dialer(timeout time.Duration) func(ctx context.Context, network, address string) (net.Conn, error) {
-	plain := &net.Dialer{Timeout: timeout}
+	return s.DialerOver(new(net.Dialer).DialContext, timeout)
+}
+
+// DialerOver is like Dialer, but opens the underlying connection with plain. A timeout of 0 means no limit.
+func (s *Security) DialerOver(plain client.Dial, timeout time.Duration) client.Dial {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		target := cmp.Or(s.redirects[address], address)
-		if s.TLS == nil {
-			return plain.DialContext(ctx, network, target)
+		if timeout > 0 {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, timeout)
+			defer cancel()
+		}
+		conn, err := plain(ctx, network, cmp.Or(s.redirects[address], address))
+		if err != nil || s.TLS == nil {
+			return conn, err
 		}
 		// Ignore the error, because the dial itself reports an invalid address.
 		host, _, _ := net.SplitHostPort(address)
-		return (&tls.Dialer{NetDialer: plain, Config: s.TLS(host)}).DialContext(ctx, network, target)
+		secured := tls.Client(conn, s.TLS(host))
+		if err := secured.HandshakeContext(ctx); err != nil {
+			_ = conn.Close()
+			return nil, err
+		}
+		return secured, nil
 	}
 }
 

@@ -18,9 +18,15 @@ const (
 	Wildcard = "*"
 	// WildcardPrincipal is the principal that matches all principals.
 	WildcardPrincipal = "User:*"
-	// ClusterName is the name of the only resource of the type CLUSTER.
+	// ClusterName is the name of the resource of the type CLUSTER that stands for the whole cluster.
 	ClusterName = "kafka-cluster"
+	// MirrorPrefix starts the result of MirrorName.
+	MirrorPrefix = "mirror:"
 )
+
+// MirrorName returns the name of the resource of the type CLUSTER that stands for one mirror. KIP-1279 has a resource
+// type for mirrors, but Kafka 4.4 could not read it from the metadata.
+func MirrorName(mirror string) string { return MirrorPrefix + mirror }
 
 // These are the pattern types and permission types of an ACL.
 const (
@@ -159,7 +165,7 @@ func (b Binding) HasRange() bool { return strings.Contains(b.Host, "/") }
 func (b Binding) Validate() error {
 	invalid := func(format string, args ...any) error { return kafka.Errorf(kerr.InvalidRequest, format, args...) }
 	switch {
-	case b.Type == kmsg.ACLResourceTypeCluster && b.Name != ClusterName:
+	case b.Type == kmsg.ACLResourceTypeCluster && b.Name != ClusterName && !strings.HasPrefix(b.Name, MirrorPrefix):
 		return invalid("The only valid name for the CLUSTER resource is %s", ClusterName)
 	case b.Name == "":
 		return invalid("Invalid empty resource name")

@@ -42,7 +42,7 @@ const (
 	// NodeReportTag carries the facts about a node that 'moldau doctor' checks in DescribeCluster. Package nodetag
 	// defines the payloads.
 	NodeReportTag = 20_050
-	// StoreTag carries a call about tiered storage or backups, and its result, in DescribeCluster, and the
+	// StoreTag carries a call about tiered storage, backups or mirrors, and its result, in DescribeCluster, and the
 	// status of tiered partitions in DescribeLogDirs. Package storetag defines the payloads.
 	StoreTag = 20_080
 )
@@ -101,6 +101,10 @@ const (
 	// step of a restore, and holds metadata records. The response has the same tag, which is empty.
 	RestoreTag = 20_090
 
+	// MirrorTag is a tagged field of AllocateProducerIds, which only brokers may send. It turns the request into a
+	// change of a mirror (ADR 24), and holds a metadata.MirrorChange as JSON. In the response it holds the result.
+	MirrorTag = 20_180
+
 	// UserTag is a tagged field of Envelope. It holds the user for whom a service has sent the forwarded request.
 	// Package usertag defines the payload.
 	UserTag = 20_110
@@ -118,6 +122,10 @@ const MoveReasonTag = 20_030
 // UserCreatedTag is a tagged field of UserScramCredentialRecord. It holds the time at which the user got its first
 // credential, so that a user who was deleted and created again can be told from the earlier one.
 const UserCreatedTag = 20_111
+
+// MirroredOffsetTag is an empty tagged field of a committed offset in __consumer_offsets. It marks an offset that a
+// mirror has copied from another cluster.
+const MirroredOffsetTag = 20_181
 
 // RemoteSegmentTag is a tagged field of the records in __remote_log_metadata. Package remotemeta defines the payloads.
 const RemoteSegmentTag = 20_081

@@ -1,5 +1,5 @@
 // Package storetag defines the calls with which clients and brokers ask one broker about tiered storage, backups and
-// Iceberg tables.
+// Iceberg tables. Package mirrortag defines more calls of this kind.
 //
 // A call travels as JSON in a tagged field of DescribeCluster. A broker that does not know the tag, such as Apache
 // Kafka, responds without it.
@@ -21,7 +21,7 @@ import (
 var ErrUnsupported = errors.New("the broker does not support this operation")
 
 // maxCallSize is the maximum size in bytes of an encoded call.
-const maxCallSize = 64 << 10
+const maxCallSize = 16 << 20
 
 // Method describes a call with arguments of type Args and a result of type Result. Both are encoded as JSON, so later
 // versions may add fields.

@@ -1,0 +1,209 @@
+package mirrortag
+
+// Unknown is the value of an offset, a count or a duration that is not known.
+const Unknown = -1
+
+// State is the durable state of a mirror's topic:
+//
+//	Mirroring -> Stopping -> Stopped        promotion or failover
+//	Frozen -> Truncating -> Mirroring       failback
+type State string
+
+// These are the states. A topic accepts producers only if it is Stopped.
+const (
+	Mirroring  State = "mirroring"
+	Stopping   State = "stopping"
+	Stopped    State = "stopped"
+	Frozen     State = "frozen"
+	Truncating State = "truncating"
+)
+
+// IsReadOnly reports whether a topic in this state refuses producers. A topic of no mirror has the empty state.
+func (s State) IsReadOnly() bool { return s != "" && s != Stopped }
+
+// Mirror is the status of a mirror.
+type Mirror struct {
+	// Spec has Hidden in place of its secrets.
+	Spec            Spec   `json:"spec"`
+	SourceClusterID string `json:"sourceClusterId"`
+	// IsStopped is true after the whole mirror was promoted or failed over.
+	IsStopped bool `json:"stopped,omitempty"`
+	// Lag covers the topics that are Mirroring.
+	Lag    Lag        `json:"lag"`
+	Sync   SyncStatus `json:"sync"`
+	Topics []Topic    `json:"topics"`
+}
+
+// Lag is the distance to the source. Both fields are Unknown while the source is silent or a partition is halted.
+type Lag struct {
+	// Records is the number of the source's committed offsets that are not committed here.
+	Records int64 `json:"records"`
+	// Ms is an estimate of the age of the oldest such record.
+	Ms int64 `json:"ms"`
+}
+
+// UnknownLag is the Lag of a partition whose source is silent.
+var UnknownLag = Lag{Unknown, Unknown}
+
+// Add returns the lag of two sets of partitions together.
+func (l Lag) Add(other Lag) Lag {
+	if l == UnknownLag || other == UnknownLag {
+		return UnknownLag
+	}
+	return Lag{l.Records + other.Records, max(l.Ms, other.Ms)}
+}
+
+// SyncStatus describes the copying of everything but records. It is kept in the memory of one broker.
+type SyncStatus struct {
+	// SyncedAtMs is the Unix time at which the copied group offsets were read from the source, or 0 if it is unknown.
+	SyncedAtMs int64 `json:"syncedAtMs,omitempty"`
+	// Groups is the number of groups whose offsets were copied then.
+	Groups int `json:"groups"`
+	// OffsetsAhead is true if the offsets were copied before all earlier records had arrived. After a failover, the
+	// output that an application wrote for input that it has committed may then be missing.
+	OffsetsAhead bool `json:"offsetsAhead,omitempty"`
+	// Error tells why the last attempt failed.
+	Error string `json:"error,omitempty"`
+	// Problems lists the topics, settings, groups and ACLs that could not be copied.
+	Problems []Problem `json:"problems,omitempty"`
+}
+
+// Problem is something that a mirror has not copied. Message is complete without Topic and Group, which may be empty.
+type Problem struct {
+	Topic   string `json:"topic,omitempty"`
+	Group   string `json:"group,omitempty"`
+	Message string `json:"message"`
+	Hint    string `json:"hint,omitempty"`
+}
+
+// Topic is the status of a mirror's topic.
+type Topic struct {
+	Name  string `json:"name"`
+	State State  `json:"state"`
+	// SinceMs is the Unix time at which the topic entered its state.
+	SinceMs       int64 `json:"sinceMs"`
+	NumPartitions int   `json:"numPartitions"`
+	// Lag is zero unless the topic is Mirroring.
+	Lag Lag `json:"lag"`
+	// Skipped is the sum of Partition.Skipped, and Error is the first Partition.Error.
+	Skipped int64  `json:"skipped,omitempty"`
+	Error   string `json:"error,omitempty"`
+	// Partitions is empty for a Stopped topic.
+	Partitions []Partition `json:"partitions,omitempty"`
+}
+
+// Partition is the status of a read-only partition.
+type Partition struct {
+	Partition int32 `json:"partition"`
+	// Start and End are the local log start offset and high watermark. They are Unknown if the leader did not respond.
+	Start int64 `json:"start"`
+	End   int64 `json:"end"`
+	// SourceEnd is the last high watermark that the source has sent to the current leader, or Unknown.
+	SourceEnd int64 `json:"sourceEnd"`
+	Lag       Lag   `json:"lag"`
+	// CompleteAtMs is the last Unix time at which the partition had all records of the source, or 0 if it is unknown.
+	CompleteAtMs int64 `json:"completeAtMs,omitempty"`
+	// Skipped is the number of offsets that the source deleted before the current leader could copy them.
+	Skipped int64 `json:"skipped,omitempty"`
+	// Halt is set if the partition is not copied until an operator acts.
+	Halt Halt `json:"halt,omitempty"`
+	// Error explains Halt, or a temporary failure.
+	Error string `json:"error,omitempty"`
+}
+
+// Halt is the reason for which a partition is no longer copied.
+type Halt string
+
+const (
+	// Diverged means that the source has lost records that the mirror has.
+	Diverged Halt = "diverged"
+	// Recreated means that the source's topic has another ID.
+	Recreated Halt = "recreated"
+	// Deleted means that the source no longer has the partition.
+	Deleted Halt = "deleted"
+	// OtherCluster means that the source has another cluster ID, for example after a restore.
+	OtherCluster Halt = "other-cluster"
+	// MissedDeletes means that compaction may have removed tombstones or transaction markers before they were copied.
+	MissedDeletes Halt = "missed-deletes"
+)
+
+// Hint tells the operator how to continue.
+func (h Halt) Hint(mirror, topic string) string {
+	keep := "'moldau mirrors failover " + mirror + " --topic " + topic + "' keeps this copy and makes it writable"
+	if h == Deleted {
+		return "'moldau topics delete " + topic + "' deletes this copy too, and " + keep
+	}
+	return "'moldau mirrors resync " + mirror + "' saves the records that differ and follows the source again, and " +
+		keep
+}
+
+// Readiness tells whether topics can be promoted without loss. That is the case if all its fields are empty.
+type Readiness struct {
+	// Waiting lists the conditions that end by themselves or when producers stop, such as lag.
+	Waiting []Problem `json:"waiting,omitempty"`
+	// Consumers lists the groups that still consume the topics in the source.
+	Consumers []Problem `json:"consumers,omitempty"`
+	// Blocked lists the conditions that need an operator, such as a halted partition.
+	Blocked []Problem `json:"blocked,omitempty"`
+}
+
+// Outcome describes a topic at the moment at which its mirroring stopped.
+type Outcome struct {
+	Topic string `json:"topic"`
+	// State is the current state of the topic.
+	State State `json:"state"`
+	// Partitions has the ends of the mirrored records, before any abort markers.
+	Partitions []Partition `json:"partitions"`
+	// SyncedAtMs and OffsetsAhead are those of SyncStatus.
+	SyncedAtMs   int64 `json:"syncedAtMs,omitempty"`
+	OffsetsAhead bool  `json:"offsetsAhead,omitempty"`
+	// Aborted lists the transactions that were open.
+	Aborted []Transaction `json:"aborted,omitempty"`
+	// UncertainProducers lists the producers that committed a transaction in this topic after another partition of the
+	// mirror was last complete. That partition may lack all its records of the transaction.
+	UncertainProducers []int64 `json:"uncertainProducers,omitempty"`
+}
+
+// Transaction is the part of a transaction that is in one partition.
+type Transaction struct {
+	Partition   int32 `json:"partition"`
+	ProducerID  int64 `json:"producerId"`
+	FirstOffset int64 `json:"firstOffset"`
+	// CommittedIn names up to ten partitions, such as "orders-0", in which the producer has committed since it wrote
+	// this part. If there is one, the transaction must be assumed to have arrived in part.
+	CommittedIn []string `json:"committedIn,omitempty"`
+}
+
+// Difference is the result of comparing a local topic with the source's topic of the same name.
+type Difference struct {
+	Topic string `json:"topic"`
+	// State and SinceMs are those of the local topic, and are empty if it belongs to no mirror.
+	State   State `json:"state,omitempty"`
+	SinceMs int64 `json:"sinceMs,omitempty"`
+	// SourceID is the ID of the source's topic.
+	SourceID string `json:"sourceId"`
+	// IsOriginal is true if the local topic is writable and has records, and the source's topic has not failed over
+	// from it. The failback was then probably started in the wrong cluster.
+	IsOriginal bool `json:"original,omitempty"`
+	// Recopy, if not empty, tells why Resume deletes the local topic and copies it from its start.
+	Recopy     string                `json:"recopy,omitempty"`
+	Partitions []PartitionDifference `json:"partitions"`
+}
+
+// PartitionDifference compares one partition. The local records from Common up to End are not known to be in the
+// source, and Resume discards them.
+type PartitionDifference struct {
+	Partition int32 `json:"partition"`
+	// Start and End are the local log start offset and high watermark. Common is between them.
+	Start  int64 `json:"start"`
+	Common int64 `json:"common"`
+	End    int64 `json:"end"`
+	// SourceStart and SourceEnd are the source's log start offset and high watermark.
+	SourceStart int64 `json:"sourceStart"`
+	SourceEnd   int64 `json:"sourceEnd"`
+	// ResumeAt is the offset from which the source is copied. It is Common unless the logs have no common records.
+	ResumeAt int64 `json:"resumeAt"`
+	// Aborted lists the transactions that began before Common, and that the source aborted when it failed over. The
+	// local log may have committed them after Common, so their records are lost as well.
+	Aborted []Transaction `json:"aborted,omitempty"`
+}
