@@ -18,6 +18,9 @@ var (
 	// Put creates a mirror or replaces its Spec, after it has connected to the source. A property whose value is Hidden
 	// keeps its stored value, provided that no other property changes.
 	Put = storetag.Method[PutArgs, struct{}]{Name: "mirror-put", Permission: kmsg.ACLOperationAlter}
+	// ChangedProperties returns the sorted keys of Spec.Source whose values are neither Hidden nor those that are
+	// stored for Spec.Name. It lets 'moldau apply' find a rotated password, and does not contact the source.
+	ChangedProperties = storetag.Method[Spec, []string]{Name: "mirror-changed", Permission: kmsg.ACLOperationAlter}
 	// Delete deletes a mirror and keeps its topics. It fails while one of them is read-only.
 	Delete = storetag.Method[Selection, struct{}]{Name: "mirror-delete", Permission: kmsg.ACLOperationAlter}
 	// Describe returns the mirrors on which the caller has the permission DESCRIBE, sorted by name. It leaves out the
