@@ -42,8 +42,8 @@ const (
 	// NodeReportTag carries the facts about a node that 'moldau doctor' checks in DescribeCluster. Package nodetag
 	// defines the payloads.
 	NodeReportTag = 20_050
-	// StoreTag carries a call about tiered storage, backups or mirrors, and its result, in DescribeCluster, and the
-	// status of tiered partitions in DescribeLogDirs. Package storetag defines the payloads.
+	// StoreTag carries a call about tiered storage, backups or mirrors in DescribeCluster, and the status of tiered
+	// partitions in DescribeLogDirs (package storetag). In Metadata, it holds the name of a read-only topic's mirror.
 	StoreTag = 20_080
 )
 
