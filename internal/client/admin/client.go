@@ -48,7 +48,8 @@ type Client struct {
 	kadm uncachedClient
 	opts Options
 
-	metadataWaitTimedOut atomic.Bool // See awaitMetadataOffset.
+	metadataWaitTimedOut atomic.Bool                // See awaitMetadataOffset.
+	mirrorBroker         atomic.Pointer[kgo.Broker] // See callMirror.
 }
 
 // New returns a Client that sends its requests through kafkaClient, and therefore acts as that client's user. The

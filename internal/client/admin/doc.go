@@ -1,7 +1,7 @@
 // Package admin runs administrative operations on a Kafka cluster: topics, groups, configurations, ACLs, users, quotas,
 // delegation tokens, transactions, partition moves and the controller quorum. The command line, the web console and
 // the REST proxy all use it. It speaks only Kafka's protocol, so it works with Apache Kafka as well as with Moldau.
-// The exception is [Client.ExplainGroups], which needs Moldau brokers.
+// Some operations, such as [Client.ExplainGroups] and those on mirrors, need Moldau brokers.
 //
 // # Results and errors
 //

@@ -1,0 +1,217 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+)
+
+// PutMirror creates a mirror or replaces its definition. The brokers first connect to the source.
+func (cl *Client) PutMirror(ctx context.Context, args mirrortag.PutArgs) (err error) {
+	defer convertError(&err)
+	if err := args.Spec.Validate(); err != nil {
+		return invalidf("%w", err)
+	}
+	_, err = callMirror(ctx, cl, mirrortag.Put, args)
+	if errors.Is(err, kerr.DuplicateResource) {
+		return withHint(&Error{Kind: ErrAlreadyExists, Err: err}, "'moldau mirrors alter %s' changes it",
+			args.Spec.Name)
+	}
+	if err == nil && !args.ValidateOnly {
+		cl.awaitLaggingBrokers(ctx)
+	}
+	return err
+}
+
+// ListMirrors returns the mirrors that the user may describe, sorted by name. Of their partitions, it returns only
+// those that are halted. The error matches storetag.ErrUnsupported if the cluster cannot have mirrors.
+func (cl *Client) ListMirrors(ctx context.Context) (_ []mirrortag.Mirror, err error) {
+	defer convertError(&err)
+	mirrors, err := callMirror(ctx, cl, mirrortag.Describe, mirrortag.DescribeArgs{})
+	if err != nil {
+		return nil, err
+	}
+	return nonNil(mirrors), nil
+}
+
+// DescribeMirror returns the status of one mirror.
+func (cl *Client) DescribeMirror(ctx context.Context, args mirrortag.DescribeArgs) (_ *mirrortag.Mirror, err error) {
+	defer convertError(&err)
+	mirrors, err := callMirror(ctx, cl, mirrortag.Describe, args)
+	if err != nil {
+		return nil, err
+	}
+	if len(mirrors) == 0 || mirrors[0].Spec.Name != args.Mirror {
+		return nil, unknownName("mirror", args.Mirror, nil)
+	}
+	return &mirrors[0], nil
+}
+
+// DeleteMirror deletes a mirror and keeps its topics. It fails while one of them is read-only.
+func (cl *Client) DeleteMirror(ctx context.Context, name string) (err error) {
+	defer convertError(&err)
+	if _, err = callMirror(ctx, cl, mirrortag.Delete, mirrortag.Selection{Mirror: name}); err == nil {
+		cl.awaitLaggingBrokers(ctx)
+	}
+	return err
+}
+
+// slowMirrorChange is the time after which a wait for the state of topics shows their errors and polls less often.
+const slowMirrorChange = 3 * time.Second
+
+// awaitMirrorState waits until the selected topics have a state on all brokers, or until ctx ends.
+func (cl *Client) awaitMirrorState(ctx context.Context, sel mirrortag.Selection, state mirrortag.State) error {
+	defer cl.progressDone()
+	for start := cl.opts.Now(); ; {
+		// A topic that is copied again does not exist for a moment, so the call must not name it.
+		whole := mirrortag.Selection{Mirror: sel.Mirror}
+		m, err := cl.DescribeMirror(ctx, mirrortag.DescribeArgs{Selection: whole})
+		if err != nil {
+			return err
+		}
+		pending, reason := topicsNotInState(m, sel.Topics, state)
+		if len(pending) == 0 {
+			cl.awaitLaggingBrokers(ctx)
+			return nil
+		}
+		status, delay := fmt.Sprintf("waiting for %s to be %s", human.Count(len(pending), "topic"), state), pollInterval
+		if cl.opts.Now().Sub(start) > slowMirrorChange {
+			status, delay = status+": "+cmp.Or(reason, someOf(pending)), 5*pollInterval
+		}
+		cl.progressf("%s", status)
+		if err := pause.For(ctx, delay); err != nil {
+			return err
+		}
+	}
+}
+
+// topicsNotInState returns the named topics that lack a state, and the first of their errors. If names is empty, it
+// checks all topics of the mirror.
+func topicsNotInState(m *mirrortag.Mirror, names []string, state mirrortag.State) (pending []string, reason string) {
+	topics := mirrorTopicsByName(m)
+	if len(names) == 0 {
+		names = sortedKeys(topics)
+	}
+	for _, name := range names {
+		// A topic outside the mirror is writable, like one that is stopped.
+		if t := topics[name]; cmp.Or(t.State, mirrortag.Stopped) != state {
+			pending = append(pending, name)
+			if reason == "" && t.Error != "" {
+				reason = name + ": " + t.Error
+			}
+		}
+	}
+	return pending, reason
+}
+
+func mirrorTopicsByName(m *mirrortag.Mirror) map[string]mirrortag.Topic {
+	topics := make(map[string]mirrortag.Topic, len(m.Topics))
+	for _, t := range m.Topics {
+		topics[t.Name] = t
+	}
+	return topics
+}
+
+// maxExamples is the number of items that a message about a mirror names.
+const maxExamples = 3
+
+// someOf joins the first items, and counts the others.
+func someOf(items []string) string {
+	if len(items) <= maxExamples {
+		return strings.Join(items, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(items[:maxExamples], ", "), len(items)-maxExamples)
+}
+
+func partitionName(topic string, partition int32) string {
+	return fmt.Sprintf("%s-%d", topic, partition)
+}
+
+// sourceCall is a call during which the broker waits for the source of a mirror. Because it is a kmsg.TimeoutRequest,
+// franz-go waits longer for the response, and does not use the connection for quick requests.
+type sourceCall struct{ *kmsg.DescribeClusterRequest }
+
+var _ kmsg.TimeoutRequest = sourceCall{}
+
+// Timeout returns the additional time for the response in milliseconds.
+func (sourceCall) Timeout() int32 { return int32(defaultRequestTimeout.Milliseconds()) }
+
+// callMirror runs a method of package mirrortag, and retries temporary errors until the request timeout. The Client
+// keeps to one broker until that broker fails, so that each call sees the changes of the earlier calls.
+func callMirror[Args, Result any](
+	ctx context.Context, cl *Client, method storetag.Method[Args, Result], args Args,
+) (result Result, err error) {
+	var req kmsg.Request = method.NewRequest(args)
+	if slices.Contains([]string{mirrortag.Put.Name, mirrortag.Sync.Name, mirrortag.Compare.Name}, method.Name) {
+		req = sourceCall{method.NewRequest(args)}
+	}
+	deadline := cl.opts.Now().Add(cl.opts.RequestTimeout)
+	for retry := 0; ; retry++ {
+		broker, err := cl.chooseMirrorBroker(ctx, retry)
+		if err != nil {
+			return result, err
+		}
+		resp, err := broker.Request(ctx, req)
+		if err == nil {
+			result, err = method.ResultOf(resp)
+		}
+		if !isTemporaryMirrorError(err) || cl.opts.Now().After(deadline) {
+			return result, explainMirrorError(err)
+		}
+		cl.mirrorBroker.Store(nil)
+		if err := (backoff.Policy{Min: pollInterval, Max: time.Second}).Wait(ctx, retry); err != nil {
+			return result, err
+		}
+	}
+}
+
+// chooseMirrorBroker prefers the broker with the lowest ID, which coordinates the mirrors.
+func (cl *Client) chooseMirrorBroker(ctx context.Context, retry int) (kmsg.Requestor, error) {
+	if broker := cl.mirrorBroker.Load(); broker != nil {
+		return broker, nil
+	}
+	brokers, err := cl.kadm.ListBrokers(ctx)
+	if err != nil || len(brokers) == 0 {
+		return cl.kgo, err
+	}
+	broker := cl.kgo.Broker(int(brokers[retry%len(brokers)].NodeID))
+	cl.mirrorBroker.Store(broker)
+	return broker, nil
+}
+
+func isTemporaryMirrorError(err error) bool {
+	if rejection, ok := errors.AsType[*kafka.Error](err); ok {
+		// An unknown topic is retriable for a producer, but here the user has named it.
+		return kerr.IsRetriable(rejection.Code) && !errors.Is(rejection.Code, kerr.UnknownTopicOrPartition)
+	}
+	return err != nil && !errors.Is(err, storetag.ErrUnsupported) // The broker did not respond.
+}
+
+func explainMirrorError(err error) error {
+	if rejection, ok := errors.AsType[*kafka.Error](err); ok {
+		err = client.ExplainError(rejection.Code, rejection.Message)
+	}
+	switch {
+	case errors.Is(err, storetag.ErrUnsupported):
+		return withHint(err, "connect to the Moldau cluster that receives the records, not to the source")
+	case errors.Is(err, kerr.ResourceNotFound):
+		return withHint(err, "a mirror belongs to the cluster that receives the records; "+
+			"'moldau mirrors list' lists the mirrors of this cluster")
+	}
+	return err
+}

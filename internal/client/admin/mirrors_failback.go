@@ -1,0 +1,191 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+)
+
+// FailbackRequest selects local topics that are to follow the source of a mirror.
+type FailbackRequest struct {
+	mirrortag.Selection
+	// Spec, if not nil, creates the mirror or replaces its definition. Otherwise the mirror must exist.
+	Spec *mirrortag.Spec
+	// Force accepts topics from which the source has not failed over. See mirrortag.Difference.IsOriginal.
+	Force bool
+}
+
+// FailbackPlan lists the changes of a failback.
+type FailbackPlan struct {
+	Mirror string `json:"mirror"`
+	// Topics lists the topics that are frozen, truncated and then mirrored.
+	Topics []mirrortag.Difference `json:"topics"`
+	// Following lists the topics that need no change, because they already follow the source.
+	Following []string `json:"following"`
+	// Discards has an entry for each partition that loses records.
+	Discards []Discard `json:"discards"`
+
+	put mirrortag.PutArgs
+}
+
+// PlanFailback compares local topics with the source, and finds the records that they must discard to follow it. It
+// changes nothing. The same operation resynchronizes a mirror that has stopped or halted.
+func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *FailbackPlan, err error) {
+	defer convertError(&err)
+	defer cl.progressDone()
+	m, err := cl.DescribeMirror(ctx, mirrortag.DescribeArgs{Selection: mirrortag.Selection{Mirror: req.Mirror}})
+	isNew := errors.Is(err, ErrNotFound) && req.Spec != nil
+	if isNew {
+		m = new(mirrortag.Mirror)
+	} else if err != nil {
+		return nil, err
+	}
+	if req.Spec != nil {
+		m.Spec = *req.Spec
+	}
+	if err := m.Spec.Validate(); err != nil {
+		return nil, invalidf("%w", err)
+	}
+	cl.progressf("comparing the topics with the source")
+	args := mirrortag.CompareArgs{Selection: req.Selection, Spec: req.Spec}
+	differences, err := callMirror(ctx, cl, mirrortag.Compare, args)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkNoOriginals(differences); err != nil && !req.Force {
+		return nil, err
+	}
+	plan := &FailbackPlan{
+		Mirror: req.Mirror, Topics: []mirrortag.Difference{}, Following: []string{},
+		put: mirrortag.PutArgs{Spec: m.Spec, Create: isNew, Restart: true},
+	}
+	topics := mirrorTopicsByName(m)
+	for _, d := range differences {
+		if isFollowing(topics[d.Topic], d) {
+			plan.Following = append(plan.Following, d.Topic)
+		} else {
+			plan.Topics = append(plan.Topics, d)
+		}
+		delete(topics, d.Topic)
+	}
+	if len(req.Topics) == 0 && len(topics) > 0 {
+		cl.warnf("these topics stay as they are, because the source does not have them: %s", someOf(sortedKeys(topics)))
+	}
+	if plan.Discards, err = cl.readDiscards(ctx, plan.Topics, nil); err != nil {
+		return nil, err
+	}
+	return plan, nil
+}
+
+func checkNoOriginals(differences []mirrortag.Difference) error {
+	var names []string
+	var offsets int64
+	for _, d := range differences {
+		if d.IsOriginal {
+			names = append(names, d.Topic)
+			for _, p := range d.Partitions {
+				offsets += p.End - p.Common
+			}
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	err := invalidf("this cluster seems to have the original of %s, because the source has not failed over from it",
+		someOf(names))
+	return withHint(err, "run the command against the cluster that is to become the standby; if that is this one, "+
+		"--force makes the topics read-only and discards up to %s", human.Count(offsets, "record"))
+}
+
+// isFollowing reports whether a topic follows the source, or will do so without a further call.
+func isFollowing(t mirrortag.Topic, d mirrortag.Difference) bool {
+	if t.State == "" {
+		return false // The state in d may belong to another mirror.
+	}
+	return d.State == mirrortag.Truncating ||
+		d.State == mirrortag.Mirroring && !differs(d) && !slices.ContainsFunc(t.Partitions, isHalted)
+}
+
+func isHalted(p mirrortag.Partition) bool { return p.Halt != "" }
+
+// differs reports whether the local topic is not a prefix of the source's.
+func differs(d mirrortag.Difference) bool {
+	return d.Recopy != "" ||
+		slices.ContainsFunc(d.Partitions, func(p mirrortag.PartitionDifference) bool { return p.Common < p.End })
+}
+
+// Failback makes the topics of the plan read-only, passes the records that they must discard to saver, truncates them,
+// and waits until they are mirrored. Producers may have written since PlanFailback, so it updates the plan.
+//
+// Nothing is discarded before saver.Commit has succeeded. After an error, a new plan continues the failback, and may
+// save the same records again.
+func (cl *Client) Failback(ctx context.Context, plan *FailbackPlan, saver RecordSaver) (err error) {
+	defer convertError(&err)
+	defer cl.progressDone()
+	if saver == nil {
+		return invalidf("a failback needs a place for the discarded records")
+	}
+	if err := cl.PutMirror(ctx, plan.put); err != nil {
+		return err
+	}
+	sel := mirrortag.Selection{Mirror: plan.Mirror}
+	for _, d := range plan.Topics {
+		sel.Topics = append(sel.Topics, d.Topic)
+	}
+	if len(sel.Topics) > 0 {
+		if _, err := callMirror(ctx, cl, mirrortag.Freeze, sel); err != nil {
+			return err
+		}
+		if err := cl.saveAndResume(ctx, sel, plan, saver); err != nil {
+			return withHint(err, "the topics are read-only now; repeat the command to continue, "+
+				"or make them writable with 'moldau mirrors failover %s'", plan.Mirror)
+		}
+	}
+	if sel.Topics = append(sel.Topics, plan.Following...); len(sel.Topics) == 0 {
+		return nil
+	}
+	return cl.awaitMirrorState(ctx, sel, mirrortag.Mirroring)
+}
+
+func (cl *Client) saveAndResume(
+	ctx context.Context, sel mirrortag.Selection, plan *FailbackPlan, saver RecordSaver,
+) (err error) {
+	if plan.Topics, err = cl.compareFrozen(ctx, sel); err != nil {
+		return err
+	}
+	if plan.Discards, err = cl.readDiscards(ctx, plan.Topics, saver); err == nil {
+		err = saver.Commit()
+	}
+	if err != nil {
+		return fmt.Errorf("save the records to discard: %w", err)
+	}
+	_, err = callMirror(ctx, cl, mirrortag.Resume, mirrortag.ResumeArgs{Mirror: sel.Mirror, Topics: plan.Topics})
+	return err
+}
+
+// compareFrozen compares topics that were just frozen. It waits for a broker that does not know that yet.
+func (cl *Client) compareFrozen(ctx context.Context, sel mirrortag.Selection) ([]mirrortag.Difference, error) {
+	cl.progressf("comparing the frozen topics with the source")
+	for deadline := cl.opts.Now().Add(propagationTimeout); ; {
+		differences, err := callMirror(ctx, cl, mirrortag.Compare, mirrortag.CompareArgs{Selection: sel})
+		i := slices.IndexFunc(differences, func(d mirrortag.Difference) bool { return d.State != mirrortag.Frozen })
+		switch {
+		case err != nil:
+			return nil, err
+		case len(differences) < len(sel.Topics):
+			return nil, errors.New("a topic was deleted during the failback")
+		case i < 0:
+			return differences, nil
+		case cl.opts.Now().After(deadline):
+			return nil, fmt.Errorf("topic %s is no longer frozen", differences[i].Topic)
+		}
+		if err := pause.For(ctx, 2*pollInterval); err != nil {
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,156 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+)
+
+// MirrorReport describes topics at the moment at which their mirroring stopped, or would stop now.
+type MirrorReport struct {
+	Mirror string              `json:"mirror"`
+	Topics []mirrortag.Outcome `json:"topics"`
+	// Problems lists what the mirror could not copy. Only FailoverMirror sets it.
+	Problems []mirrortag.Problem `json:"problems,omitempty"`
+	// Readiness is set only by a dry run of PromoteMirror.
+	Readiness *mirrortag.Readiness `json:"readiness,omitempty"`
+	// Late is set only by PromoteMirror.
+	Late []LateRecords `json:"late,omitempty"`
+}
+
+// ReportMirror returns the stored report of each stopped topic, and for other topics that of a failover now.
+func (cl *Client) ReportMirror(ctx context.Context, sel mirrortag.Selection) (_ *MirrorReport, err error) {
+	defer convertError(&err)
+	outcomes, err := callMirror(ctx, cl, mirrortag.Report, sel)
+	if err != nil {
+		return nil, err
+	}
+	return &MirrorReport{Mirror: sel.Mirror, Topics: nonNil(outcomes)}, nil
+}
+
+// NumPartitions returns the number of partitions in the report.
+func (r *MirrorReport) NumPartitions() (n int) {
+	for _, o := range r.Topics {
+		n += len(o.Partitions)
+	}
+	return n
+}
+
+// Findings returns sentences about everything that may be missing. Their number and length do not grow with the number
+// of partitions.
+func (r *MirrorReport) Findings(now time.Time) []string {
+	findings := slices.Concat(r.recordFindings(now), r.offsetFindings(now), r.TransactionFindings())
+	for _, p := range FirstMirrorProblems(r.Problems) {
+		findings = append(findings, "Not copied: "+strings.TrimSuffix(p.Message, ".")+".")
+	}
+	return findings
+}
+
+func (r *MirrorReport) recordFindings(now time.Time) (findings []string) {
+	var missing int64
+	var completeAt []int64
+	var behind, undated, skipped, halted []string
+	for _, o := range r.Topics {
+		for _, p := range o.Partitions {
+			name := partitionName(o.Topic, p.Partition)
+			if p.End != mirrortag.Unknown && p.SourceEnd > p.End {
+				missing += p.SourceEnd - p.End
+				behind = append(behind, fmt.Sprintf("%s from offset %d", name, p.End))
+			}
+			if p.CompleteAtMs > 0 {
+				completeAt = append(completeAt, p.CompleteAtMs)
+			} else {
+				undated = append(undated, name)
+			}
+			if p.Skipped > 0 {
+				skipped = append(skipped, fmt.Sprintf("%d in %s", p.Skipped, name))
+			}
+			if p.Halt != "" {
+				halted = append(halted, fmt.Sprintf("%s (%s)", name, p.Halt))
+			}
+		}
+	}
+	findings = appendFinding(findings, "Known to be missing: "+human.Count(missing, "record")+", in %s.", behind)
+	if missing == 0 {
+		findings = append(findings, "No records are known to be missing.")
+	}
+	if len(completeAt) > 0 {
+		findings = append(findings, fmt.Sprintf("Records that the source received after %s may be missing.",
+			timeAndAge(slices.Min(completeAt), now)))
+	}
+	findings = appendFinding(findings, "Records of any age may be missing in %s.", undated)
+	findings = appendFinding(findings, "The source deleted records before they were copied: %s.", skipped)
+	return appendFinding(findings, "Halted partitions, which differ from the source: %s.", halted)
+}
+
+func (r *MirrorReport) offsetFindings(now time.Time) (findings []string) {
+	var syncedAt []int64
+	var undated []string
+	for _, o := range r.Topics {
+		if o.SyncedAtMs > 0 {
+			syncedAt = append(syncedAt, o.SyncedAtMs)
+		} else {
+			undated = append(undated, o.Topic)
+		}
+	}
+	if len(syncedAt) > 0 {
+		findings = append(findings, fmt.Sprintf("The group offsets are from %s. Consumers repeat what they read later.",
+			timeAndAge(slices.Min(syncedAt), now)))
+	}
+	findings = appendFinding(findings, "The age of the group offsets is unknown for %s.", undated)
+	if slices.ContainsFunc(r.Topics, func(o mirrortag.Outcome) bool { return o.OffsetsAhead }) {
+		findings = append(findings, "The group offsets are ahead of the records. "+
+			"An application may have committed input whose output is missing.")
+	}
+	return findings
+}
+
+// TransactionFindings returns the sentences of Findings that are about transactions.
+func (r *MirrorReport) TransactionFindings() (findings []string) {
+	var aborted, partial, uncertain []string
+	for _, o := range r.Topics {
+		for _, t := range o.Aborted {
+			part := fmt.Sprintf("producer %d in %s from offset %d",
+				t.ProducerID, partitionName(o.Topic, t.Partition), t.FirstOffset)
+			if len(t.CommittedIn) > 0 {
+				partial = append(partial, fmt.Sprintf("%s (aborted, but committed in %s)", part, someOf(t.CommittedIn)))
+			} else {
+				aborted = append(aborted, part)
+			}
+		}
+		for _, producer := range o.UncertainProducers {
+			uncertain = append(uncertain, fmt.Sprintf("producer %d in %s", producer, o.Topic))
+		}
+	}
+	findings = appendFinding(findings, "Open transactions are aborted: %s.", aborted)
+	findings = appendFinding(findings, "Transactions have arrived in part: %s.", partial)
+	return appendFinding(findings, "Transactions may have arrived in part: %s.", uncertain)
+}
+
+// appendFinding formats some of the items and appends the result, unless there are no items.
+func appendFinding(findings []string, format string, items []string) []string {
+	if len(items) == 0 {
+		return findings
+	}
+	return append(findings, fmt.Sprintf(format, someOf(items)))
+}
+
+func timeAndAge(ms int64, now time.Time) string {
+	age := time.Duration(max(now.UnixMilli()-ms, 0)) * time.Millisecond
+	return fmt.Sprintf("%s (%s ago)", human.Timestamp(ms), human.Duration(age))
+}
+
+// FirstMirrorProblems shortens a long list for display. The last item of a shortened list counts the omitted ones.
+func FirstMirrorProblems(problems []mirrortag.Problem) []mirrortag.Problem {
+	const shown = 5
+	if len(problems) <= shown+1 {
+		return problems
+	}
+	rest := mirrortag.Problem{Message: fmt.Sprintf("%d more problems", len(problems)-shown)}
+	return append(problems[:shown:shown], rest)
+}

@@ -1,0 +1,207 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+)
+
+// StopMirrorRequest selects the topics of a promotion or a failover.
+type StopMirrorRequest struct {
+	mirrortag.Selection
+	// DryRun returns the report that the operation would have now, and leaves the mirror running.
+	DryRun bool
+	// IgnoreConsumers lets a promotion proceed while groups still consume the topics in the source.
+	IgnoreConsumers bool
+}
+
+// failoverStatusTimeout limits how long the status of the mirror can delay a failover.
+const failoverStatusTimeout = 2 * time.Second
+
+// FailoverMirror makes topics writable without contacting the source, and reports what may be missing. It can be
+// repeated. If ctx ends after the brokers have accepted the failover, they still complete it.
+func (cl *Client) FailoverMirror(ctx context.Context, req StopMirrorRequest) (_ *MirrorReport, err error) {
+	defer convertError(&err)
+	// The brokers forget the problems of a mirror when it stops.
+	statusCtx, cancel := context.WithTimeout(ctx, failoverStatusTimeout)
+	before, statusErr := cl.DescribeMirror(statusCtx, mirrortag.DescribeArgs{Selection: req.Selection})
+	cancel()
+	report, err := cl.stopMirror(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if statusErr != nil {
+		cl.warnf("the report lacks the topics and groups that the mirror could not copy: %v", statusErr)
+		return report, nil
+	}
+	report.Problems = slices.DeleteFunc(before.Sync.Problems, func(p mirrortag.Problem) bool {
+		return len(req.Topics) > 0 && p.Topic != "" && !slices.Contains(req.Topics, p.Topic)
+	})
+	return report, nil
+}
+
+func (cl *Client) stopMirror(ctx context.Context, req StopMirrorRequest) (*MirrorReport, error) {
+	if !req.DryRun {
+		if _, err := callMirror(ctx, cl, mirrortag.Stop, req.Selection); err != nil {
+			return nil, err
+		}
+		if err := cl.awaitMirrorState(ctx, req.Selection, mirrortag.Stopped); err != nil {
+			return nil, withHint(err, "the brokers continue to make the topics writable; repeat the command to wait")
+		}
+	}
+	return cl.ReportMirror(ctx, req.Selection)
+}
+
+// PromoteMirror waits until the source is idle and everything has been copied, and then makes the topics writable. If
+// ctx ends during that wait, the mirror keeps running. PromoteMirror can be repeated.
+//
+// Nothing can stop the producers of the source, so PromoteMirror checks the source again afterwards. If it has new
+// records or does not respond, PromoteMirror returns the report together with an error of kind ErrPartial. A dry run
+// does not wait, and returns the obstacles in MirrorReport.Readiness.
+func (cl *Client) PromoteMirror(ctx context.Context, req StopMirrorRequest) (_ *MirrorReport, err error) {
+	defer convertError(&err)
+	before, err := cl.DescribeMirror(ctx, mirrortag.DescribeArgs{Selection: req.Selection})
+	if err != nil {
+		return nil, err
+	}
+	var readiness mirrortag.Readiness
+	if needsSync(before, req.Selection) {
+		if readiness, err = cl.awaitReadiness(ctx, req); err != nil {
+			return nil, err
+		}
+	}
+	report, err := cl.stopMirror(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if req.DryRun {
+		report.Readiness = &readiness
+		return report, nil
+	}
+	return report, cl.checkPromotion(ctx, req.Selection, before, report)
+}
+
+// needsSync reports whether the mirror can still copy something for the selected topics.
+func needsSync(m *mirrortag.Mirror, sel mirrortag.Selection) bool {
+	return len(sel.Topics) == 0 && !m.IsStopped || len(m.Topics) < len(sel.Topics) ||
+		slices.ContainsFunc(m.Topics, func(t mirrortag.Topic) bool {
+			return t.State != mirrortag.Stopped && t.State != mirrortag.Stopping
+		})
+}
+
+// awaitReadiness waits until a promotion would lose nothing. In a dry run, it returns the first result.
+func (cl *Client) awaitReadiness(ctx context.Context, req StopMirrorRequest) (mirrortag.Readiness, error) {
+	defer cl.progressDone()
+	cl.progressf("checking that the source is idle")
+	for {
+		readiness, err := callMirror(ctx, cl, mirrortag.Sync, req.Selection)
+		if req.IgnoreConsumers {
+			readiness.Consumers = nil
+		}
+		obstacles := slices.Concat(readiness.Waiting, readiness.Consumers)
+		switch {
+		case err != nil || req.DryRun:
+			return readiness, err
+		case len(readiness.Blocked) > 0:
+			return readiness, blockedError(readiness.Blocked)
+		case len(obstacles) == 0:
+			return readiness, nil
+		case len(obstacles) == 1:
+			cl.progressf("waiting: %s", obstacles[0].Message)
+		default:
+			cl.progressf("waiting: %s (and %d more)", obstacles[0].Message, len(obstacles)-1)
+		}
+		if err := pause.For(ctx, 2*pollInterval); err != nil {
+			return readiness, err
+		}
+	}
+}
+
+func blockedError(blocked []mirrortag.Problem) error {
+	var failed failures
+	for _, p := range FirstMirrorProblems(blocked) {
+		err := errors.New(p.Message)
+		if p.Hint != "" {
+			err = withHint(err, "%s", p.Hint)
+		}
+		failed.add(err, "cannot promote")
+	}
+	return failed.fatalError()
+}
+
+// LateRecords are the offsets from Start up to End that a partition of the source received after a promotion.
+type LateRecords struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Start     int64  `json:"start"`
+	End       int64  `json:"end"`
+}
+
+// checkPromotion sets report.Late. A problem that concerns only topics that were stopped before is a warning, because
+// the source may since have been shut down or reused.
+func (cl *Client) checkPromotion(
+	ctx context.Context, sel mirrortag.Selection, before *mirrortag.Mirror, report *MirrorReport,
+) error {
+	defer cl.progressDone()
+	cl.progressf("the topics are writable; checking that the source has no new records")
+	topics := mirrorTopicsByName(before)
+	isNew := func(topic string) bool { return topics[topic].State != mirrortag.Stopped }
+	var isFailure bool
+	differences, err := callMirror(ctx, cl, mirrortag.Compare, mirrortag.CompareArgs{Selection: sel})
+	if err != nil {
+		err = withHint(fmt.Errorf("the source could not be checked for new records: %w", err),
+			"repeat the command to check again")
+		isFailure = slices.ContainsFunc(report.Topics, func(o mirrortag.Outcome) bool { return isNew(o.Topic) })
+	} else if report.Late = findLateRecords(report.Topics, differences); len(report.Late) > 0 {
+		err = lateRecordsError(report.Late)
+		isFailure = slices.ContainsFunc(report.Late, func(l LateRecords) bool { return isNew(l.Topic) })
+	}
+	var failed failures
+	if isFailure {
+		failed.add(err, "the topics are writable, but the promotion may have lost records")
+	} else if err != nil {
+		cl.warnf("%v", err)
+	}
+	return failed.partialError()
+}
+
+func findLateRecords(outcomes []mirrortag.Outcome, differences []mirrortag.Difference) (late []LateRecords) {
+	ends := map[kafka.TopicPartition]int64{}
+	for _, o := range outcomes {
+		for _, p := range o.Partitions {
+			ends[kafka.TopicPartition{Topic: o.Topic, Partition: p.Partition}] = p.End
+		}
+	}
+	for _, d := range differences {
+		for _, p := range d.Partitions {
+			end, ok := ends[kafka.TopicPartition{Topic: d.Topic, Partition: p.Partition}]
+			// Common is beyond the end if the source already mirrors this cluster.
+			if start := max(end, p.Common, p.SourceStart); ok && p.SourceEnd > start {
+				late = append(late, LateRecords{d.Topic, p.Partition, start, p.SourceEnd})
+			}
+		}
+	}
+	return late
+}
+
+func lateRecordsError(late []LateRecords) error {
+	var total int64
+	var places []string
+	for _, l := range late {
+		total += l.End - l.Start
+		places = append(places, fmt.Sprintf("%s from offset %d", partitionName(l.Topic, l.Partition), l.Start))
+	}
+	err := fmt.Errorf("the source has %s that the mirror did not copy: %s",
+		human.Count(total, "record"), someOf(places))
+	// The first command has no single quotes, because callers add this cluster's address to such commands.
+	return withHint(err, "stop the producers of the source; then, for each partition, pipe a command like "+
+		`"moldau consume %s -b SOURCE -p %d --from %d --to end -o json" into 'moldau produce -i json'`,
+		late[0].Topic, late[0].Partition, late[0].Start)
+}
