@@ -181,6 +181,12 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 		"streams reset":         "testdata/script/streams.txtar",
 		"cluster may-stop":      "testdata/cluster/may_stop.txtar",
 		"cluster decommission":  "testdata/script/decommission.txtar",
+		"mirrors create":        "testdata/mirrors/settings.txtar",
+		"mirrors alter":         "testdata/mirrors/settings.txtar",
+		"mirrors promote":       "testdata/mirrors/cycle.txtar",
+		"mirrors failover":      "testdata/mirrors/cycle.txtar",
+		"mirrors failback":      "testdata/mirrors/cycle.txtar",
+		"mirrors resync":        "testdata/mirrors/cycle.txtar",
 		"log repair":            "testdata/logfiles/log_repair.txtar",
 
 		"cluster features upgrade":   "testdata/script/features.txtar",

@@ -3,8 +3,10 @@ package admin
 import (
 	"cmp"
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
@@ -67,6 +69,7 @@ func (r *aclResourceFlags) addFlags(cmd *cobra.Command) {
 	flags.StringArrayVar(&r.TransactionalIDs, "transactional-id", nil, "on the transactions of this `id`")
 	flags.StringArrayVar(&r.DelegationTokens, "delegation-token", nil, "on the delegation token of this `id`")
 	flags.StringArrayVar(&r.Users, "user", nil, "on the tokens of this `principal`")
+	flags.StringArrayVar(&r.Mirrors, "mirror", nil, "on the mirror of this `name`")
 	flags.BoolVar(&r.Cluster, "cluster", false, "on the cluster as a whole")
 }
 
@@ -78,7 +81,11 @@ func (s *session) aclTable(all []admin.ACL) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST")
 	for _, a := range all {
 		b := a.Binding
-		table.Row(acl.CLIName(b.Permission), b.Principal, acl.CLIName(b.Operation), acl.CLIName(b.Type), b.Name,
+		resource, name := acl.CLIName(b.Type), b.Name
+		if mirror, ok := strings.CutPrefix(name, acl.MirrorPrefix); ok && b.Type == kmsg.ACLResourceTypeCluster {
+			resource, name = "mirror", cmp.Or(mirror, acl.Wildcard)
+		}
+		table.Row(acl.CLIName(b.Permission), b.Principal, acl.CLIName(b.Operation), resource, name,
 			acl.CLIName(b.PatternType), b.Host)
 	}
 	return table

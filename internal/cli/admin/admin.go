@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,7 +18,7 @@ func New(env *cmdline.Env) []*cobra.Command {
 		newTopics(env), newGroups(env), newShare(env), newStreams(env), newTransactions(env), newConfigs(env),
 		newUsers(env), newTokens(env), newACLs(env), newQuotas(env),
 		newCluster(env), newPartitions(env), newQuorum(env), newStore(env), newBackup(env),
-		newTables(env), newFlow(env), newApply(env), newExport(env), newDoctor(env),
+		newMirrors(env), newTables(env), newFlow(env), newApply(env), newExport(env), newDoctor(env),
 	}
 }
 
@@ -28,6 +29,8 @@ type commandGroup struct {
 	out  *cmdline.Output
 	// groupType restricts the subcommands to one group type. Empty means all types.
 	groupType string
+	// notesProgress selects progressNotes instead of progressLine.
+	notesProgress bool
 }
 
 // newCommandGroup sets up cmd as a parent that only has subcommands, and adds the connection and output flags to it.
@@ -67,9 +70,13 @@ func (t *commandGroup) run(
 		if err != nil {
 			return err
 		}
+		onProgress := progressLine(t.env)
+		if t.notesProgress {
+			onProgress = progressNotes(t.env)
+		}
 		s := &session{commandGroup: t, kafka: kafkaClient, admin: admin.New(kafkaClient, admin.Options{
 			RequestTimeout: timeout,
-			OnProgress:     progressLine(t.env),
+			OnProgress:     onProgress,
 			OnWarning:      func(message string) { t.env.Notef("moldau: %s", message) },
 			Dial:           t.conn.DirectClient,
 			Now:            t.env.Now,
@@ -96,6 +103,24 @@ func progressLine(env *cmdline.Env) func(status string) {
 		}
 		line.Done()
 		line = nil
+	}
+}
+
+// progressNotes returns a callback that prints the status of a slow operation every few seconds, also without a
+// terminal. It suits operations that can wait until the user acts.
+func progressNotes(env *cmdline.Env) func(status string) {
+	const firstDelay, interval = time.Second, 5 * time.Second
+	var next time.Time
+	return func(status string) {
+		switch now := env.Now(); {
+		case status == "":
+			next = time.Time{}
+		case next.IsZero():
+			next = now.Add(firstDelay)
+		case now.After(next):
+			next = now.Add(interval)
+			env.Notef("%s", cmdline.Printable(status))
+		}
 	}
 }
 

@@ -56,9 +56,10 @@ type topicsDescribe struct {
 type describedTopic struct {
 	admin.TopicDescription
 	flow.Usage
+	Mirror *topicMirror `json:"mirror,omitempty"`
 }
 
-// addUsage adds the readers and writers to the descriptions.
+// addUsage adds the readers, the writers and the mirror to the descriptions.
 func (d *topicsDescribe) addUsage(ctx context.Context, s *session, topics []admin.TopicDescription) []describedTopic {
 	described := []describedTopic{}
 	if len(topics) == 0 {
@@ -69,9 +70,12 @@ func (d *topicsDescribe) addUsage(ctx context.Context, s *session, topics []admi
 	for _, t := range topics {
 		sources.Topics = append(sources.Topics, t.Topic)
 	}
+	found := make(chan map[string]*topicMirror, 1)
+	go func() { found <- s.findTopicMirrors(ctx) }()
 	graph := gatherFlow(ctx, s, sources)
+	mirrors := <-found
 	for _, t := range topics {
-		described = append(described, describedTopic{t, graph.Usage(t.Topic)})
+		described = append(described, describedTopic{t, graph.Usage(t.Topic), mirrors[t.Topic]})
 	}
 	return described
 }
@@ -97,7 +101,7 @@ func (d *topicsDescribe) run(ctx context.Context, s *session, args []string) err
 					return err
 				}
 			}
-			if err := s.writeTopic(topic.TopicDescription); err != nil {
+			if err := s.writeTopic(topic.TopicDescription, topic.Mirror); err != nil {
 				return err
 			}
 			if err := s.writeUsage(topic.Usage); err != nil {
@@ -108,7 +112,7 @@ func (d *topicsDescribe) run(ctx context.Context, s *session, args []string) err
 	}), err)
 }
 
-func (s *session) writeTopic(t admin.TopicDescription) error {
+func (s *session) writeTopic(t admin.TopicDescription, mirror *topicMirror) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Topic", s.env.Bold(t.Topic))
 	facts.Add("Id", t.TopicID)
@@ -122,6 +126,9 @@ func (s *session) writeTopic(t admin.TopicDescription) error {
 	if t.Tier != nil {
 		facts.Add("Tiered", fmt.Sprintf("%s local, %s remote",
 			formatKnownSize(t.Tier.LocalBytes), formatKnownSize(t.Tier.RemoteBytes)))
+	}
+	if mirror != nil {
+		facts.Add("Mirror", mirror)
 	}
 	facts.Add("Health", paintTopicHealth(s.env, t.Health))
 	if err := facts.Write(); err != nil {

@@ -54,6 +54,8 @@ type Cluster struct {
 	// Kill terminates the node with the given node.id as kill -9 does, and Start restarts it. Both are nil for a single
 	// node.
 	Kill, Start func(id int) error
+	// Env holds further environment variables, such as the address of a second cluster.
+	Env map[string]string
 }
 
 var update = flag.Bool("update-scripts", false, "update the expected output in the scripts")
@@ -115,6 +117,9 @@ func Run(t *testing.T, p Params) {
 			env.Setenv(cmdline.BrokersVariable, cluster.Address)
 			env.Setenv(contexts.DirVariable, filepath.Join(env.WorkDir, ".contexts"))
 			env.Setenv("TZ", "UTC")
+			for name, value := range cluster.Env {
+				env.Setenv(name, value)
+			}
 			env.Values[membersKey{}] = members{}
 			return nil
 		},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -166,6 +167,15 @@ func (c *Connection) Brokers() ([]string, error) {
 		return nil, err
 	}
 	return s.seeds, nil
+}
+
+// Properties returns the client properties of the connection, with their secrets.
+func (c *Connection) Properties() (map[string]string, error) {
+	s, err := c.settings()
+	if err != nil {
+		return nil, err
+	}
+	return maps.Clone(s.values), nil
 }
 
 // RequestTimeout returns the value of request.timeout.ms.

@@ -21,6 +21,8 @@ type ACLResources struct {
 	// Users lists resources of the type USER (KIP-373). Their ACLs control who may create or describe delegation tokens
 	// for those users.
 	Users []string
+	// Mirrors lists the names of mirrors. See acl.MirrorName.
+	Mirrors []string
 	// Cluster selects the cluster resource.
 	Cluster bool
 	// Prefixed treats the resource names as prefixes. It does not apply to the cluster.
@@ -48,6 +50,16 @@ func (r *ACLResources) Patterns() (all []acl.Pattern) {
 			all = append(all, p)
 		}
 	}
+	for _, name := range r.Mirrors {
+		p := acl.Pattern{Type: kmsg.ACLResourceTypeCluster, Name: acl.MirrorName(name), PatternType: acl.Literal}
+		if name == acl.Wildcard {
+			p.Name = acl.MirrorPrefix
+		}
+		if r.Prefixed || name == acl.Wildcard {
+			p.PatternType = acl.Prefixed
+		}
+		all = append(all, p)
+	}
 	if r.Cluster {
 		all = append(all, acl.Pattern{
 			Type:        kmsg.ACLResourceTypeCluster,
@@ -69,6 +81,9 @@ func (r *ACLResources) validate() error {
 // returns all ACLs.
 func (r *ACLResources) filterCovering(all []acl.Binding) []acl.Binding {
 	named := r.Patterns()
+	if len(r.Mirrors) > 0 { // An ACL on the cluster applies to all mirrors.
+		named = append(named, acl.Pattern{Type: kmsg.ACLResourceTypeCluster, Name: acl.ClusterName})
+	}
 	return slices.DeleteFunc(all, func(b acl.Binding) bool {
 		return named != nil &&
 			!slices.ContainsFunc(named, func(p acl.Pattern) bool { return b.Type == p.Type && b.Covers(p.Name) })

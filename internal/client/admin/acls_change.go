@@ -116,10 +116,13 @@ func (req *CreateACLsRequest) Bindings() (all []acl.Binding, err error) {
 	}
 	if all == nil {
 		return nil, invalidf(
-			"name a resource: --topic, --group, --transactional-id, --cluster, --user or --delegation-token")
+			"name a resource: --topic, --group, --transactional-id, --cluster, --mirror, --user or --delegation-token")
 	}
 	return all, nil
 }
+
+// mirrorOperations is the bit set of the operations on a mirror.
+const mirrorOperations int32 = 1<<kmsg.ACLOperationAll | 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationDescribe
 
 // CheckACLEffect returns an error for an ACL that the brokers would store but that could never match a request.
 func CheckACLEffect(b acl.Binding) error {
@@ -131,6 +134,10 @@ func CheckACLEffect(b acl.Binding) error {
 	}
 	_, addrErr := netip.ParseAddr(b.Host)
 	switch {
+	case b.Type == kmsg.ACLResourceTypeCluster && strings.HasPrefix(b.Name, acl.MirrorPrefix) &&
+		mirrorOperations&(1<<b.Operation) == 0:
+		return invalidf("a mirror has no operation %s, only %s",
+			acl.CLIName(b.Operation), strings.Join(ACLOperationNames(mirrorOperations), ", "))
 	case has&(1<<b.Operation) == 0:
 		return invalidf("a %s has no operation %s, only %s",
 			acl.CLIName(b.Type), acl.CLIName(b.Operation), strings.Join(ACLOperationNames(has), ", "))

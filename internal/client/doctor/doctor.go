@@ -133,6 +133,7 @@ func allChecks() []check {
 		{"disk-space", "No disk is nearly full or about to fill", checkDiskSpace},
 		{"store", "The object store, if there is one, works and is intact", checkStore},
 		{"backups", "Periodic backups, if they are enabled, are up to date", checkBackups},
+		{"mirrors", "The mirrors, if there are any, keep up with their sources", checkMirrors},
 		{"tables", "The Iceberg tables, if there are any, keep up with their topics", checkTables},
 		{"connectors", "No connector has failed or has raised an alert", checkConnectors},
 		{queriesCheck, "No SQL query fails, waits for another one, or is paused with work to do", checkQueries},

@@ -109,7 +109,7 @@ type scenario struct {
 
 func scenarios() []scenario {
 	return slices.Concat(durabilityScenarios(), diskScenarios(), securityScenarios(), operationScenarios(),
-		storeScenarios(), queryScenarios(), skipScenarios(), missingFactScenarios())
+		storeScenarios(), mirrorScenarios(), queryScenarios(), skipScenarios(), missingFactScenarios())
 }
 
 func durabilityScenarios() []scenario {

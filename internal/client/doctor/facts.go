@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
@@ -33,6 +34,7 @@ type Facts struct {
 	Balancer      Result[*operations.BalancerStatus]
 	Decommissions Result[[]operations.Decommission]
 	Store         Result[admin.StoreStatus]
+	Mirrors       Result[[]mirrortag.Mirror]
 	Tables        Result[[]admin.Table]
 	Connectors    Result[map[string]Connector]
 	Queries       Result[[]Query]
@@ -113,6 +115,7 @@ func Gather(ctx context.Context, cl *admin.Client, sources Sources, now time.Tim
 			return cl.StoreStatus(ctx, nil)
 		})
 	})
+	wg.Go(func() { facts.Mirrors = read(requests, nil, cl.ListMirrors) })
 	wg.Go(func() { facts.Tables = read(requests, nil, cl.ListTables) })
 	if !slices.Contains(sources.Skip, skipsCheck) {
 		wg.Go(func() { facts.Groups = readGroups(requests, cl, sources) })

@@ -47,6 +47,8 @@ type Resource struct {
 // String returns a description such as "topic orders", "any topic" or "the cluster".
 func (r Resource) String() string {
 	switch {
+	case r.Type == kmsg.ACLResourceTypeCluster && strings.HasPrefix(r.Name, MirrorPrefix):
+		return "mirror " + strings.TrimPrefix(r.Name, MirrorPrefix)
 	case r.Type == kmsg.ACLResourceTypeCluster:
 		return "the cluster"
 	case r.Any:

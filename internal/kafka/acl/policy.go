@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -103,6 +104,8 @@ func (b Binding) arguments() string {
 	words := []string{Quote(b.Principal), CLIName(b.Operation), "--" + CLIName(b.Type)}
 	if b.Type != kmsg.ACLResourceTypeCluster {
 		words = append(words, Quote(b.Name))
+	} else if mirror, ok := strings.CutPrefix(b.Name, MirrorPrefix); ok {
+		words = append(words[:2], "--mirror", Quote(cmp.Or(mirror, Wildcard)))
 	}
 	if b.PatternType == Prefixed {
 		words = append(words, "--prefixed")
