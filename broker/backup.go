@@ -105,19 +105,9 @@ func (b *brokerServer) backupCalls() []cluster.StoreCall {
 	if backups == nil {
 		return calls
 	}
-	return append(calls, blockingCall(backup.Step, backups.TakeStep),
-		blockingCall(backup.FindShort, backups.FindShort), blockingCall(backup.Load, backups.Load))
-}
-
-// blockingCall returns the StoreCall for a function that blocks and does not depend on the caller.
-func blockingCall[Args, Result any](
-	method storetag.Method[Args, Result], run func(context.Context, Args) (Result, error),
-) cluster.StoreCall {
-	return cluster.HandleStoreCall(method,
-		func(ctx context.Context, rc *request.Context, args Args) (result Result, err error) {
-			rc.Wait(func() { result, err = run(ctx, args) })
-			return result, err
-		})
+	return append(calls, cluster.BlockingStoreCall(backup.Step, backups.TakeStep),
+		cluster.BlockingStoreCall(backup.FindShort, backups.FindShort),
+		cluster.BlockingStoreCall(backup.Load, backups.Load))
 }
 
 // hideTopics replaces the topic lists of the points by copies without the topics that the client may not describe.

@@ -2,10 +2,12 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/groups"
+	"moldau.dev/moldau/broker/internal/api/mirrors"
 	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/transactions"
@@ -34,7 +36,11 @@ func (b *brokerServer) serve(ctx context.Context) error {
 	handlers.Cluster.Logs = b.logs
 	handlers.Cluster.Cleaner = b.cleaner.Load()
 	handlers.Cluster.Scrubber = b.scrubber.Load()
-	handlers.Cluster.StoreCalls = append(b.storeCalls(), b.backupCalls()...)
+	mirrorHandlers := &mirrors.Handlers{Mirrors: b.mirrors, Image: b.replicas.Image, Audit: s.audit}
+	if s.authorizer != nil {
+		mirrorHandlers.Image = s.authorizer.Image
+	}
+	handlers.Cluster.StoreCalls = slices.Concat(b.storeCalls(), b.backupCalls(), mirrorHandlers.Calls())
 	if b.tier != nil {
 		handlers.Cluster.TierStatus = b.tier.PartitionStatus
 	}

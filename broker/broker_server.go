@@ -23,6 +23,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
 	"moldau.dev/moldau/broker/internal/kraft/membership"
 	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/mirror"
 	"moldau.dev/moldau/broker/internal/network/listeners"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota/rate"
@@ -65,6 +66,7 @@ type brokerServer struct {
 	// producerIDs allocates producer IDs for idempotent producers and for the transaction coordinator.
 	producerIDs  *records.ProducerIDs
 	transactions *txn.Service
+	mirrors      *mirror.Service
 	// cleaner, scrubber and backups are atomic because the metadata publisher reads them during the startup.
 	cleaner    atomic.Pointer[cleaner.Cleaner]
 	scrubber   atomic.Pointer[scrub.Scrubber]
@@ -273,6 +275,7 @@ func (b *brokerServer) startCoordinators(context.Context) error {
 	b.startShareCoordinator()
 	b.startGroupCoordinator()
 	b.startTransactionCoordinator()
+	b.startMirrors()
 	b.meta.publisher.attach(b)
 	b.logs.ReportStrays()
 	return nil

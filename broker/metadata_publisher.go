@@ -106,6 +106,7 @@ func (f *metadataPublisher) applyLocked(
 	b.shares.Follow(delta, image)
 	b.groups.Follow(delta, image)
 	b.transactions.Follow(delta, image)
+	b.followMirrors(delta, image)
 	b.lifecycle.Follow(image)
 	if b.meta.failureDetector.FencesFrozenLeader(delta, image) {
 		b.refresher.Begin(f.shared.nodeID(), image)

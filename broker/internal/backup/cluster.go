@@ -14,20 +14,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
-// unfencedBrokers returns the sorted IDs of the brokers that can lead partitions.
-func unfencedBrokers(image *metadata.Image) (ids []kafka.NodeID) {
-	for b := range image.Brokers() {
-		if !b.Fenced {
-			ids = append(ids, b.ID)
-		}
-	}
-	return ids
-}
-
 // isResponsible reports whether this broker runs the periodic backups and the restore. Two brokers can briefly believe
 // so at the same time, which is safe.
 func (s *Service) isResponsible(image *metadata.Image) bool {
-	ids := unfencedBrokers(image)
+	ids := image.UnfencedBrokers()
 	return len(ids) > 0 && ids[0] == s.opts.NodeID
 }
 

@@ -141,7 +141,7 @@ func (a *attempt) step(ctx context.Context, step step) ([]StepResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	args := StepArgs{Step: step, Point: a.point, Attempt: a.number, MetadataOffset: a.before.Offset()}
-	return callAll(ctx, a.Service, unfencedBrokers(a.before), Step, args, a.TakeStep)
+	return callAll(ctx, a.Service, a.before.UnfencedBrokers(), Step, args, a.TakeStep)
 }
 
 // upload waits until all brokers have written their parts, and returns these.

@@ -309,7 +309,7 @@ func (r restorer) awaitBrokers(ctx context.Context, c *content) error {
 		}
 	}
 	_, err := r.awaitCluster(ctx, func(image *metadata.Image) error {
-		if n := len(unfencedBrokers(image)); n < wanted {
+		if n := len(image.UnfencedBrokers()); n < wanted {
 			return fmt.Errorf("only %d of %d brokers are running: start the others, or set --broker-count "+
 				"(moldau.restore.brokers)", n, wanted)
 		}
@@ -372,7 +372,7 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 	if args.Short, err = r.findShort(ctx, before, args); err != nil {
 		return err
 	}
-	if _, err := callAll(ctx, r.Service, unfencedBrokers(before), Load, args, r.Load); err != nil {
+	if _, err := callAll(ctx, r.Service, before.UnfencedBrokers(), Load, args, r.Load); err != nil {
 		return err
 	}
 	return r.checkLeaders(ctx, before, nil)
@@ -390,7 +390,7 @@ func (r restorer) checkLeaders(ctx context.Context, before *metadata.Image, topi
 // findShort returns the partitions that lack records of the point. Without moldau.restore.skip.damaged, it returns an
 // error if there are any.
 func (r restorer) findShort(ctx context.Context, before *metadata.Image, args LoadArgs) ([]ShortPartition, error) {
-	results, err := callAll(ctx, r.Service, unfencedBrokers(before), FindShort, args, r.FindShort)
+	results, err := callAll(ctx, r.Service, before.UnfencedBrokers(), FindShort, args, r.FindShort)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // These are record types in __consumer_offsets. The type is the first two bytes of the key.
@@ -105,6 +106,9 @@ func encodeOffset(c *offset.Committed) []byte {
 	v.Metadata = c.Metadata
 	v.CommitTimestamp = c.CommitTimestamp
 	v.TopicID = c.TopicID
+	if c.IsMirrored {
+		v.UnknownTags.Set(extension.MirroredOffsetTag, nil)
+	}
 	if c.ExpireTimestamp != offset.NoExpiry {
 		v.Version = expiringOffsetValueVersion
 		v.ExpireTimestamp = c.ExpireTimestamp
@@ -154,6 +158,7 @@ func decodeOffset(key, value []byte) (Record, error) {
 		CommitTimestamp: v.CommitTimestamp,
 		ExpireTimestamp: offset.NoExpiry,
 		TopicID:         v.TopicID,
+		IsMirrored:      extension.Has(&v.UnknownTags, extension.MirroredOffsetTag),
 	}
 	if v.Version >= 3 {
 		r.Value.LeaderEpoch = kafka.LeaderEpoch(v.LeaderEpoch)

@@ -295,3 +295,13 @@ func values[K, V any](seq iter.Seq2[K, V]) iter.Seq[V] {
 		}
 	}
 }
+
+// UnfencedBrokers returns the sorted IDs of the brokers that can lead partitions.
+func (im *Image) UnfencedBrokers() (ids []kafka.NodeID) {
+	for b := range im.Brokers() {
+		if !b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}

@@ -17,10 +17,11 @@ var markResource = ConfigResource{Type: ResourceBroker, Name: "-1"}
 
 // These are the names of the marks. A node ID follows each prefix.
 const (
-	stopAdmissionMark = "moldau.stop.admission"
-	restoreMark       = "moldau.restore"
-	decommissionMarks = nodeMarks("moldau.decommission.")
-	awaitShareMarks   = nodeMarks("moldau.balancer.awaits.share.")
+	stopAdmissionMark      = "moldau.stop.admission"
+	restoreMark            = "moldau.restore"
+	ambiguousProducersMark = "moldau.ambiguous.producer.ids"
+	decommissionMarks      = nodeMarks("moldau.decommission.")
+	awaitShareMarks        = nodeMarks("moldau.balancer.awaits.share.")
 )
 
 // IsMark reports whether the record stores or deletes a decommission, a stop admission, the state of a restore, or the

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/kraft/restart"
+	"moldau.dev/moldau/broker/internal/mirror"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota"
@@ -80,6 +81,7 @@ type Sources struct {
 	Cleaner  *cleaner.Cleaner
 	Scrubber *scrub.Scrubber
 	Backups  *backup.Service
+	Mirrors  *mirror.Service
 	Tables   *tables.Manager
 	// Background is the admission control for background work.
 	Background *admission.Controller
@@ -215,6 +217,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Backups != nil {
 		writeBackups(e, s.Backups.Stats())
+	}
+	if s.Mirrors != nil {
+		writeMirrors(e, s.Mirrors.Stats())
 	}
 	if s.Replicas != nil {
 		omitted["topics"] = writeTopics(e, s.Replicas, x.options.Limits.Topics)

@@ -78,6 +78,7 @@ var sections = map[id]string{
 	cleanerMaxDirty:         "Log compaction",
 	remoteCopyBytes:         "Tiered storage",
 	backupNewest:            "Backups",
+	mirrorLagRecords:        "Mirrors",
 	icebergLagRecords:       "Iceberg tables",
 	totalShareFetchRequests: "Share groups",
 	transactionLoadTimeMax:  "Transactions",

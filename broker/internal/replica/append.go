@@ -62,6 +62,9 @@ func (r *Replica) append(
 ) (Appended, error) {
 	size, before := len(batch), r.Log().HighWatermark()
 	epoch, err := r.checkAppend(epoch, acks)
+	if err == nil {
+		err = r.checkWritable()
+	}
 	if err != nil {
 		return Appended{}, err
 	}

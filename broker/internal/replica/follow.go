@@ -160,7 +160,11 @@ func (r *Replica) truncateDiverging(
 			"offset", int64(offset), "logEndOffset", int64(r.Log().LogEndOffset()),
 			"leader.epoch", int32(requested.LeaderEpoch))
 	}
-	return r.writeLog(func(l *storage.Log) error { return l.TruncateAsFollower(offset, requested.LeaderEpoch) })
+	truncate := (*storage.Log).TruncateAsFollower
+	if r.mirrored.Load() != nil { // A failback truncates committed records.
+		truncate = (*storage.Log).TruncateCommitted
+	}
+	return r.writeLog(func(l *storage.Log) error { return truncate(l, offset, requested.LeaderEpoch) })
 }
 
 // restartAtLeaderStart empties the log and restarts it at the leader's log start offset. This is necessary if the

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -242,7 +243,7 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 	if err != nil {
 		return err
 	}
-	if err := r.checkLeader(); err != nil {
+	if err := cmp.Or(r.checkLeader(), r.checkWritable()); err != nil {
 		return err
 	}
 	if policy := r.Log().Config().Cleanup; policy.Compact && !policy.Delete {

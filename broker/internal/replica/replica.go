@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/base/purgatory"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/broker/internal/replica/fetchstats"
 	"moldau.dev/moldau/broker/internal/replica/partition"
@@ -31,6 +32,8 @@ type Replica struct {
 	// tierStart is the leader epoch in which Tier.StartFollower is replacing the log, or nil. The replica must not
 	// fetch in that epoch meanwhile, or it would lose records that it has reported to the leader.
 	tierStart atomic.Pointer[kafka.LeaderEpoch]
+	// mirrored is the topic's mirror state in the current leader epoch, or nil. It is stored with mu held.
+	mirrored atomic.Pointer[metadata.MirroredTopic]
 	// lag is the number of offsets by which the log is behind the leader's high watermark.
 	lag atomic.Int64
 	// clientBytes counts the bytes that clients have produced and fetched since the last load report.
@@ -167,13 +170,15 @@ func (r *Replica) limits() partition.Limits {
 
 // update applies the partition's metadata. It must not be called concurrently.
 func (r *Replica) update(registration partition.Registration, now time.Time, wakeups *fetchWakeups) error {
-	end, err := r.beginEpoch(registration)
+	mirrored := r.mirrorState()
+	end, err := r.beginEpoch(registration, mirrored)
 	if err != nil {
 		return err
 	}
 	r.mu.Lock()
 	begins := r.core.BeginsEpoch(registration)
 	r.core.Update(registration, end, now)
+	r.mirrored.Store(mirrored)
 	if begins && r.manager.tier != nil && r.Log().Config().Tier.Enabled && r.Log().Size() == 0 {
 		r.core.Hold()
 	}
@@ -191,15 +196,15 @@ func (r *Replica) update(registration partition.Registration, now time.Time, wak
 
 // beginEpoch fences the log if the given partition metadata starts a new leader epoch. The log then rejects appends
 // from older epochs, including those that are already in progress. It returns the log end offset.
-func (r *Replica) beginEpoch(registration partition.Registration) (end kafka.Offset, err error) {
+func (r *Replica) beginEpoch(
+	registration partition.Registration, mirrored *metadata.MirroredTopic,
+) (end kafka.Offset, err error) {
 	r.mu.RLock()
 	begins := r.core.BeginsEpoch(registration)
 	r.mu.RUnlock()
 	switch {
 	case begins && registration.Leader == r.manager.options.NodeID:
-		r.writeMu.RLock()
-		defer r.writeMu.RUnlock()
-		return r.Log().Lead(registration.LeaderEpoch)
+		return r.lead(registration.LeaderEpoch, mirrored)
 	case begins:
 		r.fence(registration.LeaderEpoch)
 	}

@@ -28,14 +28,15 @@ func (m *Manager) StartVerification(
 }
 
 // OpenTransactions returns the producers with an open transaction in the partitions that this node leads. It skips
-// partitions whose last stable offset has reached the high watermark. Only one goroutine may use it at a time.
+// partitions whose last stable offset has reached the high watermark, and mirrored partitions, whose transactions
+// belong to another cluster. Only one goroutine may use it at a time.
 func (m *Manager) OpenTransactions() iter.Seq2[kafka.TopicPartition, producerstate.Entry] {
 	return func(yield func(kafka.TopicPartition, producerstate.Entry) bool) {
 		var open []*Replica
 		m.runCheck(transactionCheck, func(r *Replica) bool {
 			// Read the high watermark first, because the last stable offset follows it if no transaction is open.
 			hasOpen := r.Log().HighWatermark() > r.Log().LastStableOffset()
-			if hasOpen && r.checkLeader() == nil {
+			if hasOpen && r.checkLeader() == nil && r.checkWritable() == nil {
 				open = append(open, r)
 			}
 			return hasOpen && !r.isRetired()

@@ -153,7 +153,15 @@ func (l *Log) incrementLogStartLocked(offset kafka.Offset) error {
 // EndOffsetForEpoch returns the largest known leader epoch that is not above epoch, and its end offset (KIP-279). If
 // there is none, it returns kafka.NoLeaderEpoch and kafka.UnknownOffset.
 func (l *Log) EndOffsetForEpoch(epoch kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset) {
-	return l.epochs.EndOffsetFor(epoch, l.LogEndOffset())
+	logEnd, own := l.LogEndOffset(), kafka.LeaderEpoch(l.mirrorEpoch.Load())
+	found, end := l.epochs.EndOffsetFor(epoch, logEnd)
+	if end != kafka.UnknownOffset || own == 0 || epoch < 0 || epoch > own {
+		return found, end
+	}
+	if last, ok := l.epochs.EpochForOffset(logEnd - 1); ok && epoch < own { // See LeadMirror.
+		return last, logEnd
+	}
+	return epoch, logEnd
 }
 
 // EpochForOffset returns the leader epoch in which the record at offset was appended.
@@ -188,6 +196,7 @@ func (l *Log) Follow(epoch kafka.LeaderEpoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leaderEpoch = max(l.leaderEpoch, epoch)
+	l.mirrorEpoch.Store(0)
 	l.epochs.TruncateFromEnd(l.LogEndOffset())
 }
 

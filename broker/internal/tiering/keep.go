@@ -59,6 +59,16 @@ func (m *Manager) MayHaveSegments(topic *metadata.Topic) bool {
 	return found
 }
 
+// HasSegmentsOf reports whether this broker knows any remote segment of a topic, which may have been deleted.
+func (m *Manager) HasSegmentsOf(topic string, id kafka.UUID, partitions int) (found bool) {
+	m.meta.Read(func(x *remotemeta.Index) {
+		for i := range int32(partitions) {
+			found = found || len(x.Segments(remotemeta.Partition{Topic: topic, TopicID: id, Partition: i})) > 0
+		}
+	})
+	return found
+}
+
 // awaitMetadata sets m.hasReadMetadata when the Index has all records that were written before the start.
 func (m *Manager) awaitMetadata() {
 	for m.meta.SyncAll(m.ctx) != nil {

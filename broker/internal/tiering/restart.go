@@ -289,20 +289,11 @@ func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ err
 // abortOpenTransactions durably aborts the transactions that are open at the end of the tier. Their coordinators will
 // send no markers, because those were lost with the rest of the log.
 func (t *term) abortOpenTransactions(ctx context.Context, l *storage.Log) error {
-	var markers []byte
-	next := l.LogEndOffset()
-	for _, p := range l.ActiveProducers() {
-		if p.CurrentTxnFirstOffset == kafka.UnknownOffset {
-			continue
-		}
-		b := record.NewEndTxnBatch(record.EndTxnMarker{CoordinatorEpoch: p.CoordinatorEpoch}, time.Now().UnixMilli(),
-			p.ProducerID, p.ProducerEpoch)
-		b.SetBaseOffset(next)
-		b.SetLeaderEpoch(t.epoch)
-		markers, next = append(markers, b...), b.NextOffset()
+	if t.m.opts.Replicas.Image().MirroredTopic(t.id.Topic).State.IsReadOnly() {
+		return nil // The mirror copies the lost markers again.
 	}
-	if _, err := l.AppendAsFollower(markers, t.epoch); err != nil {
+	if err := l.AbortTransactions(l.LogEndOffset(), t.epoch, time.Now().UnixMilli()); err != nil {
 		return err
 	}
-	return l.Flush(ctx, next)
+	return l.Flush(ctx, l.LogEndOffset())
 }

@@ -37,6 +37,17 @@ func HandleStoreCall[Args, Result any](
 	}
 }
 
+// BlockingStoreCall returns the StoreCall for a function that blocks and does not depend on the caller.
+func BlockingStoreCall[Args, Result any](
+	method storetag.Method[Args, Result], run func(context.Context, Args) (Result, error),
+) StoreCall {
+	return HandleStoreCall(method,
+		func(ctx context.Context, rc *request.Context, args Args) (result Result, err error) {
+			rc.Wait(func() { result, err = run(ctx, args) })
+			return result, err
+		})
+}
+
 // callStore responds to a call of package storetag. The response has no tagged field if the method is unknown.
 func (h *Handlers) callStore(
 	ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest, call storetag.Call,

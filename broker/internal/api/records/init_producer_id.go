@@ -3,6 +3,7 @@ package records
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -26,6 +27,8 @@ type IDBlock struct {
 type ProducerIDs struct {
 	// Allocate requests a new block of producer IDs from the controller.
 	Allocate func(ctx context.Context) (IDBlock, error)
+	// Floor is the lowest ID that may still be assigned. A block below it is discarded.
+	Floor atomic.Int64
 
 	// mu is a channel with capacity 1 that is used as a mutex, so that waiting for it can be canceled. once creates the
 	// channel. The lock is held during Allocate, so that concurrent producers share one new block of producer IDs.
@@ -45,7 +48,7 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 			ctx.Err())
 	}
 	defer func() { <-p.mu }()
-	if p.block.Size == 0 {
+	if p.block.Size == 0 || int64(p.block.First) < p.Floor.Load() {
 		block, err := p.Allocate(ctx)
 		if err != nil {
 			return kafka.NoProducerID, kafka.Errorf(kerr.CoordinatorLoadInProgress, "no producer IDs are available: %v",

@@ -47,7 +47,9 @@ func (s *Store) isExpired(k Key, e Expiry, now time.Time, retention time.Duratio
 		return now.UnixMilli() >= v.ExpireTimestamp
 	}
 	since := v.CommitTimestamp
-	if !e.Since.IsZero() {
+	if v.IsMirrored { // The group is active in another cluster, however long it has been empty here.
+		since = max(since, e.Since.UnixMilli())
+	} else if !e.Since.IsZero() {
 		since = e.Since.UnixMilli()
 	}
 	return now.UnixMilli()-since >= retention.Milliseconds()

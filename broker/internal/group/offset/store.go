@@ -33,6 +33,8 @@ type Committed struct {
 	ExpireTimestamp int64
 	// TopicID is the ID of the topic. It is zero in records that old brokers wrote.
 	TopicID kafka.UUID
+	// IsMirrored is true if a mirror has stored the offset, and not a client of this cluster.
+	IsMirrored bool
 
 	// recordOffset is the offset of the commit's record in __consumer_offsets.
 	recordOffset kafka.Offset

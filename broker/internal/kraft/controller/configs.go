@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -275,7 +276,7 @@ func (c *Core) alterResources(
 		}
 		delete(counts, resource)
 		if err == nil {
-			err = c.checkConfigChange(&change)
+			err = cmp.Or(c.checkNotMirrored(&change), c.checkConfigChange(&change))
 		}
 		if err == nil {
 			records = append(records, change.records()...)

@@ -29,11 +29,11 @@ func (c *Core) CreatePartitions(_ time.Time, req *kmsg.CreatePartitionsRequest) 
 		}
 		t := kmsg.NewCreatePartitionsResponseTopic()
 		t.Topic = name
-		var err error
+		err := new(c.image.MirroredTopic(name)).CheckWritable(name)
 		if count[name] > 1 {
 			err = kafka.Errorf(kerr.InvalidRequest, "Duplicate topic name.")
 			count[name] = 0
-		} else {
+		} else if err == nil {
 			var created []metadata.Record
 			created, err = c.createPartitions(&req.Topics[i])
 			records = append(records, created...)
@@ -100,9 +100,10 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 // firstLeaderEpoch returns the leader epoch of a partition that is added to a topic.
 //
 // In a restored cluster, the old cluster may have added the same partition after the restore point, and sinks may have
-// its records. The new partition must not reuse their epochs, so it starts where the restore has put the others.
+// its records. The new partition must not reuse their epochs, so it starts where the restore has put the others. The
+// same holds after a mirror's failover.
 func (c *Core) firstLeaderEpoch(topic *metadata.Topic) kafka.LeaderEpoch {
-	if c.image.Restore().Stage == 0 {
+	if c.image.Restore().Stage == 0 && c.image.MirroredTopic(topic.Name).State == "" {
 		return 0
 	}
 	return topic.Partition(0).LeaderEpoch

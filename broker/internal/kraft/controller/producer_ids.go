@@ -9,19 +9,24 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // producerIDBlockSize is the number of producer IDs that a broker gets per request.
 const producerIDBlockSize = 1000
 
 // AllocateProducerIDs assigns a block of unused producer IDs to a broker (KIP-730). It returns STALE_BROKER_EPOCH if
-// the broker has been replaced. A request with extension.RestoreTag is a step of a restore instead.
-func (c *Core) AllocateProducerIDs(_ time.Time, req *kmsg.AllocateProducerIDsRequest) Result {
+// the broker has been replaced. A request with extension.RestoreTag is a step of a restore instead, and one with
+// extension.MirrorTag changes a mirror.
+func (c *Core) AllocateProducerIDs(now time.Time, req *kmsg.AllocateProducerIDsRequest) Result {
 	if _, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch)); err != nil {
 		return Result{Err: err}
 	}
 	if step, ok := restoreStepOf(req); ok {
 		return c.restore(req, step)
+	}
+	if change, ok := extension.GetJSON[metadata.MirrorChange](&req.UnknownTags, extension.MirrorTag, math.MaxInt); ok {
+		return c.changeMirror(now, req, &change)
 	}
 	first := c.image.NextProducerID()
 	if first > math.MaxInt64-producerIDBlockSize {

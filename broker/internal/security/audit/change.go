@@ -32,18 +32,7 @@ func (t *Trail) RecordChanges(next request.Handler) request.Handler {
 	}
 	return func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 		resp := next(ctx, rc, req)
-		var c changeRecorder = func(code int16, format string, args ...any) {
-			if !mayHaveTakenEffect(code) {
-				return
-			}
-			l := OriginOf(rc).line(kindChange)
-			l.Request = protocol.KeyName(rc.Key)
-			l.Detail = Clip(fmt.Sprintf(format, args...))
-			if code != 0 {
-				l.Error = protocol.ErrorName(code)
-			}
-			t.write(l)
-		}
+		c := t.recorder(rc, protocol.KeyName(rc.Key))
 		c.recordTopics(req, resp)
 		c.recordGroups(req, resp)
 		c.recordTransactions(rc, req, resp)
@@ -51,6 +40,31 @@ func (t *Trail) RecordChanges(next request.Handler) request.Handler {
 		c.recordSecurity(req, resp)
 		c.recordCluster(req, resp)
 		return resp
+	}
+}
+
+// RecordCall audits the changes that were requested by one of Moldau's own calls. err is the result of the call.
+func (t *Trail) RecordCall(rc *request.Context, name string, details []string, err error) {
+	if !t.isEnabled(kindChange) {
+		return
+	}
+	for _, detail := range details {
+		t.recorder(rc, name)(protocol.Code(err), "%s", detail)
+	}
+}
+
+func (t *Trail) recorder(rc *request.Context, requestName string) changeRecorder {
+	return func(code int16, format string, args ...any) {
+		if !mayHaveTakenEffect(code) {
+			return
+		}
+		l := OriginOf(rc).line(kindChange)
+		l.Request = requestName
+		l.Detail = Clip(fmt.Sprintf(format, args...))
+		if code != 0 {
+			l.Error = protocol.ErrorName(code)
+		}
+		t.write(l)
 	}
 }
 

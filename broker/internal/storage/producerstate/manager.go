@@ -153,7 +153,9 @@ func (m *Manager) endTxn(b record.Batch, mk marker) *CompletedTxn {
 	p.coordinatorEpoch = mk.CoordinatorEpoch
 	p.lastTimestamp = mk.timestamp
 	p.txnFirstOffset = kafka.UnknownOffset
-	if !mk.Commit {
+	if mk.Commit {
+		p.commitMs, p.commitEpoch = mk.timestamp, p.epoch
+	} else {
 		m.resetSender(b).abortOffset = b.BaseOffset()
 	}
 	if firstOffset == kafka.UnknownOffset {

@@ -44,7 +44,10 @@ type producer struct {
 	lastTimestamp int64
 	// txnFirstOffset is the first offset of the open transaction, or kafka.UnknownOffset if there is none.
 	txnFirstOffset kafka.Offset
-	batches        [maxRecentBatches]BatchMeta
+	// commitMs and commitEpoch describe the last commit marker. See Manager.LastCommits.
+	commitMs    int64
+	commitEpoch kafka.ProducerEpoch
+	batches     [maxRecentBatches]BatchMeta
 }
 
 func newProducer() *producer {

@@ -1,0 +1,282 @@
+package controller
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+const (
+	// maxMirrors limits the mirrors of a cluster, because each has connections and buffers on every broker.
+	maxMirrors = 100
+	// mirrorEpochLead is how far a mirrored partition's leader epoch is set above the source's.
+	mirrorEpochLead = 10 * metadata.MirrorEpochMargin
+	// maxSourceEpoch leaves room for failovers and elections.
+	maxSourceEpoch = math.MaxInt32 - 50*kafka.RestoreEpochGap
+)
+
+// changeMirror applies a broker's change of a mirror atomically (ADR 24). Each topic has its own error.
+func (c *Core) changeMirror(now time.Time, req *kmsg.AllocateProducerIDsRequest, change *metadata.MirrorChange) Result {
+	result := metadata.MirrorResult{Errors: map[string]metadata.MirrorError{}}
+	var records []metadata.Record
+	next := c
+	collect := func(name string, more []metadata.Record, err error) {
+		if err != nil {
+			result.Errors[name] = metadata.MirrorError{Code: protocol.Code(err), Message: protocol.Message(err)}
+		} else {
+			records, next = append(records, more...), next.withRecords(more...)
+		}
+	}
+	more, err := c.changeMirrorDefinition(change)
+	collect("", more, err)
+	if mirror, missing := next.image.Mirror(change.Mirror); err == nil && missing == nil {
+		for i := range change.Topics {
+			more, err := next.changeMirroredTopic(now, mirror, &change.Topics[i])
+			collect(change.Topics[i].Name, more, err)
+		}
+	}
+	result.Offset = c.nextOffset + kafka.Offset(len(records)) - 1
+	resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
+	extension.PutJSON(&resp.UnknownTags, extension.MirrorTag, result)
+	return Result{Records: records, Response: resp, Atomic: true}
+}
+
+// changeMirrorDefinition returns the records for all of a change except its topics.
+func (c *Core) changeMirrorDefinition(change *metadata.MirrorChange) ([]metadata.Record, error) {
+	name := change.Mirror
+	mirror, err := c.image.Mirror(name)
+	switch {
+	case change.Create && err == nil:
+		return nil, kafka.Errorf(kerr.DuplicateResource, "The mirror %s already exists.", name)
+	case change.Create && len(c.image.MirrorNames()) >= maxMirrors:
+		return nil, kafka.Errorf(kerr.PolicyViolation, "A cluster can have at most %d mirrors.", maxMirrors)
+	case change.Create:
+		return append(c.separateProducerIDs(), c.image.MirrorRecords(name, change.Put)...), nil
+	case err != nil:
+		return nil, err
+	case change.Put != nil:
+		next := *change.Put
+		next.IsStopped = mirror.IsStopped && !change.Restart
+		return c.image.MirrorRecords(name, &next), nil
+	case change.Stop && !mirror.IsStopped:
+		mirror.IsStopped = true
+		return c.image.MirrorRecords(name, mirror), nil
+	case change.Delete:
+		return c.deleteMirror(name)
+	case change.ACLs != nil && mirror.Spec.ACLs && !mirror.IsStopped:
+		return c.replaceMirroredACLs(name, change.ACLs)
+	}
+	return nil, nil
+}
+
+// separateProducerIDs moves the cluster's producer IDs to a range that no source is likely to use, unless that has been
+// done before. A local producer with the ID of a mirrored one could otherwise have its batch dropped as a duplicate.
+func (c *Core) separateProducerIDs() []metadata.Record {
+	if _, done := c.image.AmbiguousProducerIDs(); done {
+		return nil
+	}
+	end := c.image.NextProducerID()
+	return []metadata.Record{metadata.AmbiguousProducerIDsRecord(end), &metadata.ProducerIDsRecord{
+		BrokerID: kafka.NoNode, BrokerEpoch: -1,
+		NextProducerID: end + 1<<40 + kafka.ProducerID(c.options.Rand.Int64N(1<<50)),
+	}}
+}
+
+func (c *Core) deleteMirror(name string) ([]metadata.Record, error) {
+	records := c.image.MirrorRecords(name, nil)
+	for topic, t := range c.image.TopicsOfMirror(name) {
+		if t.State.IsReadOnly() {
+			return nil, kafka.Errorf(kerr.PolicyViolation, "The mirror still has the read-only topic %s. "+
+				"First run 'moldau mirrors promote %s' or 'moldau mirrors failover %[2]s'.", topic.Name, name)
+		}
+		t.Mirror = ""
+		records = append(records, c.image.MirroredTopicRecords(topic.Name, &t, nil)...)
+	}
+	return records, nil
+}
+
+// replaceMirroredACLs adds the missing ACLs, and removes those that the mirror has added and that are no longer wanted.
+// It recognizes these by their IDs, which are derived from the mirror's name and the ACL.
+func (c *Core) replaceMirroredACLs(mirror string, wanted []acl.Binding) (records []metadata.Record, _ error) {
+	if !c.options.Config.Broker.HasAuthorizer {
+		return nil, errNoAuthorizer
+	}
+	idOf := func(b acl.Binding) kafka.UUID {
+		encoded := metadata.EncodeAll([]metadata.Record{metadata.ACLRecord(kafka.UUID{}, b)})
+		sum := sha256.Sum256(append(encoded, mirror...))
+		return kafka.UUID(sum[:16])
+	}
+	missing := map[acl.Binding]bool{}
+	for _, b := range wanted {
+		// Copy all ACLs or none, because an omitted one may deny what another one allows.
+		if err := c.validateACL(b); err != nil {
+			return nil, err
+		}
+		missing[b] = true
+	}
+	for r := range c.image.ACLs() {
+		if b := r.Binding(); missing[b] {
+			delete(missing, b)
+		} else if r.ID == idOf(b) {
+			records = append(records, &metadata.RemoveAccessControlEntryRecord{ID: r.ID})
+		}
+	}
+	for _, b := range slices.SortedFunc(maps.Keys(missing), acl.Binding.Compare) {
+		records = append(records, metadata.ACLRecord(idOf(b), b))
+	}
+	return records, nil
+}
+
+// mirrorTransitions lists the states that may follow each state. A topic of no mirror has the empty state.
+var mirrorTransitions = map[mirrortag.State][]mirrortag.State{
+	"":                   {mirrortag.Mirroring, mirrortag.Frozen},
+	mirrortag.Mirroring:  {mirrortag.Mirroring, mirrortag.Stopping, mirrortag.Frozen},
+	mirrortag.Stopping:   {mirrortag.Stopped},
+	mirrortag.Stopped:    {mirrortag.Frozen},
+	mirrortag.Frozen:     {mirrortag.Truncating, mirrortag.Stopping, ""},
+	mirrortag.Truncating: {mirrortag.Mirroring, mirrortag.Stopping},
+}
+
+func (c *Core) changeMirroredTopic(
+	now time.Time, mirror *metadata.Mirror, change *metadata.MirroredTopicChange,
+) ([]metadata.Record, error) {
+	name := change.Name
+	topic, old := c.image.Topic(name), c.image.MirroredTopic(name)
+	next := metadata.MirroredTopic{
+		Mirror: mirror.Spec.Name, TopicID: change.SeenID.String(), SourceID: cmp.Or(change.SourceID, old.SourceID),
+		State: change.State, SinceMs: max(now.UnixMilli(), old.SinceMs+1),
+	}
+	switch current := c.image.NewMirroredTopicChange(name, ""); {
+	case current.SeenID != change.SeenID || current.SeenSinceMs != change.SeenSinceMs,
+		old.State == "" && next.State == mirrortag.Mirroring && mirror.IsStopped:
+		return nil, kafka.Errorf(kerr.FencedLeaderEpoch, "The topic %s has changed in the meantime. Try again.", name)
+	case topic == nil && next.State == "":
+		return c.image.MirroredTopicRecords(name, nil, nil), nil
+	case old.State.IsReadOnly() && old.Mirror != next.Mirror:
+		return nil, kafka.Errorf(kerr.PolicyViolation, "The topic %s belongs to the mirror %s.", name, old.Mirror)
+	case !slices.Contains(mirrorTransitions[old.State], next.State):
+		return nil, kafka.Errorf(kerr.InvalidRequest, "The topic %s cannot go from the state %q to %q.",
+			name, old.State, next.State)
+	case slices.ContainsFunc(change.SourceEpochs, func(e kafka.LeaderEpoch) bool { return e > maxSourceEpoch }),
+		len(change.SourceEpochs) > maxPartitionsPerRequest:
+		return nil, kafka.Errorf(kerr.PolicyViolation,
+			"The source's topic has a leader epoch above %d or more than %d partitions.",
+			maxSourceEpoch, maxPartitionsPerRequest)
+	case topic == nil:
+		return c.createMirroredTopic(next, change)
+	case next.State == "":
+		return []metadata.Record{&metadata.RemoveTopicRecord{TopicID: topic.ID}}, nil
+	case next.State == old.State:
+		return c.followSource(topic, change, func(e kafka.LeaderEpoch) kafka.LeaderEpoch { return e })
+	case next.State == mirrortag.Stopped:
+		next.OwnEpoch = c.firstOwnEpoch(topic)
+	case next.State == mirrortag.Mirroring && old.State == "":
+		next.EmptyAtMs = next.SinceMs
+	}
+	c.log.Info("Changing the state of a mirrored topic", "mirror", next.Mirror, "topic", name, "state", next.State)
+	records, err := c.followSource(topic, change,
+		func(e kafka.LeaderEpoch) kafka.LeaderEpoch { return max(e+1, next.OwnEpoch) })
+	return append(records, c.image.MirroredTopicRecords(name, &next, change.Details)...), err
+}
+
+// firstOwnEpoch returns the leader epoch in which a mirrored topic becomes writable. The source may go on with the next
+// epochs. The random part separates this cluster from other mirrors and from restored copies of the same source.
+func (c *Core) firstOwnEpoch(topic *metadata.Topic) (epoch kafka.LeaderEpoch) {
+	for _, p := range topic.Partitions() {
+		epoch = max(epoch, p.LeaderEpoch)
+	}
+	return epoch + kafka.RestoreEpochGap + kafka.LeaderEpoch(c.options.Rand.IntN(kafka.RestoreEpochGap))
+}
+
+func (c *Core) createMirroredTopic(
+	state metadata.MirroredTopic, change *metadata.MirroredTopicChange,
+) ([]metadata.Record, error) {
+	req := kmsg.CreateTopicsRequestTopic{
+		Topic: change.Name, NumPartitions: int32(len(change.SourceEpochs)), ReplicationFactor: change.ReplicationFactor,
+	}
+	for _, name := range slices.Sorted(maps.Keys(change.Configs)) {
+		req.Configs = append(req.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(change.Configs[name])})
+	}
+	// Do not reuse the ID of a deleted topic, because a broker that has missed the deletion would keep its log.
+	id, err := kafka.ParseUUID(change.SourceID)
+	last := c.image.LastMirroredTopic(change.Name)
+	wasUsed := change.NeedsNewID || last.TopicID == change.SourceID || last.SourceID == change.SourceID
+	if isReserved := [15]byte(id[:]) == [15]byte{}; err != nil || isReserved || wasUsed || c.image.TopicByID(id) != nil {
+		id = c.options.NewUUID()
+	}
+	creator := *c
+	creator.options.NewUUID = func() kafka.UUID { return id }
+	records, err := creator.createTopic(&req, false, new(kmsg.CreateTopicsResponseTopic))
+	raiseAboveSource(records, change.SourceEpochs)
+	state.TopicID, state.EmptyAtMs = id.String(), state.SinceMs
+	return append(records, c.image.MirroredTopicRecords(change.Name, &state, nil)...), err
+}
+
+// followSource returns the records that give an existing topic the source's partitions and configs. The leader epoch of
+// each partition becomes the result of raise, or more if the source's epoch requires it.
+func (c *Core) followSource(
+	topic *metadata.Topic, change *metadata.MirroredTopicChange, raise func(kafka.LeaderEpoch) kafka.LeaderEpoch,
+) (records []metadata.Record, err error) {
+	epochs := change.SourceEpochs
+	if len(epochs) > topic.NumPartitions() {
+		records, err = c.createPartitions(&kmsg.CreatePartitionsRequestTopic{Topic: topic.Name, Count: int32(len(epochs))})
+		if err != nil {
+			return nil, err
+		}
+	}
+	for id, p := range topic.Partitions() {
+		isNearSource := int(id) < len(epochs) && p.LeaderEpoch < epochs[id]+metadata.MirrorEpochMargin
+		if epoch := raise(p.LeaderEpoch); epoch != p.LeaderEpoch || isNearSource {
+			r := p.Record(topic.ID, id, c.metadataVersion())
+			r.LeaderEpoch, r.PartitionEpoch = epoch, p.PartitionEpoch+1
+			records = append(records, r)
+		}
+	}
+	raiseAboveSource(records, epochs)
+	if change.Configs == nil {
+		return records, nil
+	}
+	configs := configChange{resource: metadata.ConfigResource{Type: metadata.ResourceTopic, Name: topic.Name}}
+	configs.existing = c.image.Config(configs.resource)
+	for _, name := range slices.Sorted(maps.Keys(configs.existing)) {
+		if _, isKept := change.Configs[name]; !isKept && metadata.IsMirroredConfig(name) {
+			configs.set(name, nil)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(change.Configs)) {
+		configs.set(name, new(change.Configs[name]))
+	}
+	return append(records, configs.records()...), c.checkConfigChange(&configs)
+}
+
+// raiseAboveSource raises the leader epochs in the partition records above those of the source.
+func raiseAboveSource(records []metadata.Record, source []kafka.LeaderEpoch) {
+	for _, record := range records {
+		if r, ok := record.(*metadata.PartitionRecord); ok && int(r.PartitionID) < len(source) {
+			r.LeaderEpoch = max(r.LeaderEpoch, max(source[r.PartitionID], 0)+mirrorEpochLead)
+		}
+	}
+}
+
+// checkNotMirrored returns POLICY_VIOLATION if a mirror would undo a client's change of configs.
+func (c *Core) checkNotMirrored(change *configChange) error {
+	isCopied := func(r *metadata.ConfigRecord) bool { return metadata.IsMirroredConfig(r.Name) }
+	if change.resource.Type != metadata.ResourceTopic ||
+		!slices.ContainsFunc(slices.Concat(change.altered, change.implied), isCopied) {
+		return nil
+	}
+	return new(c.image.MirroredTopic(change.resource.Name)).CheckWritable(change.resource.Name)
+}

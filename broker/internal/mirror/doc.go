@@ -1,0 +1,19 @@
+// Package mirror copies topics from other clusters and keeps their offsets (ADR 24, KIP-1279). Package mirrortag
+// defines its calls and states.
+//
+// Each broker has one link for each mirror (link.go). The link assigns the partitions that the broker leads to one
+// worker for each broker of the source (worker.go). A worker compares a partition with the source (compare.go), and
+// then fetches it with the core of the replica fetcher. After any failure, it starts again with the comparison.
+//
+// The unfenced broker with the lowest ID is the coordinator. It copies everything else in rounds (sync.go), and it
+// completes failovers and truncations (finish.go). It asks the leaders for the status of their partitions (status.go).
+// Any broker serves the calls of clients (calls.go).
+//
+// Invariants:
+//
+//   - A batch is appended only to a log whose end was found in the source's log, in the source's current leader epoch.
+//   - The local leader epoch is above the epochs of all mirrored batches.
+//   - Records that the source has lost are discarded only by the call Resume, or by retention.
+//   - No copied group offset is beyond the high watermark.
+//   - A topic becomes writable only after all its in-sync replicas have the same mirrored records.
+package mirror

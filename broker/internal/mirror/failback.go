@@ -1,0 +1,258 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+)
+
+// CompareArgs are the arguments of LocalCompare.
+type CompareArgs struct {
+	MetadataOffset kafka.Offset   `json:"metadataOffset"`
+	Spec           mirrortag.Spec `json:"spec"`
+	// SourceIDs maps the name of each topic to its ID in the source.
+	SourceIDs map[string]string `json:"sourceIds"`
+}
+
+// Comparison is a leader's result of comparing one partition with the source.
+type Comparison struct {
+	Topic string `json:"topic"`
+	mirrortag.PartitionDifference
+	// IsConfirmed is true if both logs were found to have the same batch before Common.
+	IsConfirmed bool `json:"confirmed,omitempty"`
+	// IsOriginal is true if the partition has records, and the source has not failed over since they were written.
+	IsOriginal bool `json:"original,omitempty"`
+	// Recopy tells why a truncation is not enough.
+	Recopy string `json:"recopy,omitempty"`
+}
+
+// Compare implements mirrortag.Compare.
+func (s *Service) Compare(ctx context.Context, args mirrortag.CompareArgs) ([]mirrortag.Difference, error) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	image, stored, err := s.lookUp(ctx, args.Mirror)
+	local := CompareArgs{MetadataOffset: image.Offset()}
+	if args.Spec != nil && (err == nil || errors.Is(err, kerr.ResourceNotFound)) {
+		local.Spec, err = resolveSpec(*args.Spec, stored)
+	} else if err == nil {
+		local.Spec = stored.Spec
+	}
+	if err != nil {
+		return nil, err
+	}
+	source, err := s.readTopology(ctx, &local.Spec, nil)
+	if err != nil {
+		return nil, err
+	}
+	if local.SourceIDs, err = s.comparedTopics(image, source, &local.Spec, args.Topics); err != nil {
+		return nil, err
+	}
+	found := map[string][]Comparison{}
+	for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LocalCompare, local, s.LocalCompare) {
+		if r.err != nil {
+			return nil, unavailable(r.err)
+		}
+		for _, c := range r.result {
+			p := image.Partition(kafka.TopicPartition{Topic: c.Topic, Partition: c.Partition})
+			if p != nil && p.Leader == r.broker {
+				found[c.Topic] = append(found[c.Topic], c)
+			}
+		}
+	}
+	all := []mirrortag.Difference{}
+	for _, name := range slices.Sorted(maps.Keys(local.SourceIDs)) {
+		if len(found[name]) < image.Topic(name).NumPartitions() {
+			return nil, unavailable(fmt.Errorf("a partition of the topic %s has no leader in this cluster", name))
+		}
+		all = append(all, differenceOf(image.Topic(name), image.MirroredTopic(name), local.SourceIDs[name], found[name]))
+	}
+	return all, nil
+}
+
+// mayFollow reports whether a local topic belongs to a mirror, or could be added to it.
+func mayFollow(image *metadata.Image, mirror string, matches func(string) bool, name string) bool {
+	state := image.MirroredTopic(name)
+	return image.Topic(name) != nil && (state.Mirror == mirror || !state.State.IsReadOnly() && matches(name))
+}
+
+func errCannotFollow(mirror, topic string) error {
+	return kafka.Errorf(kerr.InvalidTopicException, "The mirror %s cannot follow the topic %.250q. It must exist in both "+
+		"clusters, match the mirror's patterns, and belong to no other mirror.", mirror, topic)
+}
+
+// comparedTopics returns the source's IDs of the topics that Compare covers.
+func (s *Service) comparedTopics(
+	image *metadata.Image, source *topology, spec *mirrortag.Spec, named []string,
+) (map[string]string, error) {
+	ids, selects, matches := map[string]string{}, selector(named), s.topicSelector(spec)
+	for name, topic := range source.topics {
+		if selects(name) && mayFollow(image, spec.Name, matches, name) {
+			ids[name] = topic.id.String()
+		}
+	}
+	for _, name := range named {
+		if ids[name] == "" {
+			return nil, errCannotFollow(spec.Name, name)
+		}
+	}
+	return ids, nil
+}
+
+// differenceOf combines the comparisons of all partitions of a topic.
+func differenceOf(
+	topic *metadata.Topic, state metadata.MirroredTopic, sourceID string, partitions []Comparison,
+) mirrortag.Difference {
+	d := mirrortag.Difference{Topic: topic.Name, State: state.State, SinceMs: state.SinceMs, SourceID: sourceID}
+	// Unrelated topics can have the same leader epochs. Related ones have different IDs after a recopy.
+	isRelated := sourceID == topic.ID.String() || sourceID == state.SourceID ||
+		slices.ContainsFunc(partitions, func(c Comparison) bool { return c.IsConfirmed })
+	slices.SortFunc(partitions, func(a, b Comparison) int { return cmp.Compare(a.Partition, b.Partition) })
+	for _, c := range partitions {
+		if !isRelated {
+			c.Common, c.Aborted, c.Recopy = c.Start, nil, "the source's topic is another one with the same name"
+		}
+		d.IsOriginal = d.IsOriginal || c.IsOriginal && !state.State.IsReadOnly()
+		d.Recopy, d.Partitions = cmp.Or(d.Recopy, c.Recopy), append(d.Partitions, c.PartitionDifference)
+	}
+	return d
+}
+
+// LocalCompare compares the partitions that this broker leads with the source.
+func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Comparison, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	image, err := s.imageAt(ctx, args.MetadataOffset)
+	if err != nil {
+		return nil, err
+	}
+	src, err := s.openSource(&args.Spec)
+	if err != nil {
+		return nil, err
+	}
+	defer src.close()
+	source, err := src.describe(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	probes, known := map[*replica.Replica]*probe{}, partitions{}
+	if m := s.mirror(args.Spec.Name); m != nil {
+		known = *m.partitions.Load()
+	}
+	for name, id := range args.SourceIDs {
+		topic := image.Topic(name)
+		if topic == nil || source.topics[name] == nil {
+			return nil, fmt.Errorf("the topic %s has just been deleted", name)
+		}
+		for r := range s.ledReplicas(topic) {
+			status := statusOf(r, image.MirroredTopic(name), nil)
+			if status.Unreplicated != "" {
+				return nil, fmt.Errorf("%v: %s", r.TopicPartition(), status.Unreplicated)
+			}
+			p := newProbe(r.Log(), route{}, kafka.Offset(status.End))
+			p.route, p.err = source.route(p.tp, id)
+			probes[r] = p
+		}
+	}
+	src.askLeaders(slices.Collect(maps.Values(probes)), func(l leader, probes []*probe) {
+		l.compare(ctx, probes)
+		l.findAborted(ctx, probes)
+	})
+	for r, p := range probes {
+		state := image.MirroredTopic(p.tp.Topic)
+		c, err := p.comparison(state.State, statusOf(r, state, known[r]).Halt)
+		if err != nil {
+			return nil, fmt.Errorf("cannot compare %v: %w", p.tp, err)
+		}
+		all = append(all, c)
+	}
+	return all, nil
+}
+
+// comparison decides what a partition must discard to follow the source.
+func (p *probe) comparison(state mirrortag.State, halt mirrortag.Halt) (Comparison, error) {
+	c := Comparison{Topic: p.tp.Topic, IsConfirmed: p.content == contentSame}
+	common, resumeAt := max(p.common, p.start), p.common
+	switch halted, _ := errors.AsType[*haltError](p.err); {
+	case halted != nil && halted.halt == mirrortag.Deleted:
+		common, c.Recopy = p.start, halted.message
+	case p.err != nil:
+		return c, p.err
+	case p.content == contentDiffers:
+		common, p.aborted, c.Recopy = p.start, nil, "the source has other records at the same offsets"
+	case halt == mirrortag.MissedDeletes:
+		c.Recopy = "the mirror may have missed tombstones or transaction markers"
+	case !p.overlaps() && (state != mirrortag.Mirroring || halt != ""):
+		// The source has deleted the records that could show where the logs have parted.
+		common, resumeAt = p.start, min(p.start, p.sourceStart)
+	}
+	isCompacted := p.log.Config().Cleanup.Compact
+	if p.log.IsTiered() && resumeAt < p.end && (isCompacted || resumeAt < p.log.LocalLogStartOffset()) {
+		c.Recopy = cmp.Or(c.Recopy, "the records in the object store cannot be truncated")
+	}
+	if epoch := p.log.LastEpoch(); p.start < p.end && p.err == nil {
+		c.IsOriginal = p.route.epoch-epoch < kafka.RestoreEpochGap/2
+	}
+	c.PartitionDifference = mirrortag.PartitionDifference{
+		Partition: p.tp.Partition, Start: int64(p.start), Common: int64(common), End: int64(p.end),
+		SourceStart: int64(p.sourceStart), SourceEnd: int64(p.sourceEnd), ResumeAt: int64(resumeAt), Aborted: p.aborted,
+	}
+	return c, nil
+}
+
+// Freeze implements mirrortag.Freeze. It does nothing if no topic is named.
+func (s *Service) Freeze(ctx context.Context, selection mirrortag.Selection) (none struct{}, _ error) {
+	image, definition, err := s.lookUp(ctx, selection.Mirror)
+	if err != nil {
+		return none, err
+	}
+	change, matches := metadata.MirrorChange{Mirror: selection.Mirror}, s.topicSelector(&definition.Spec)
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(selection.Topics))) {
+		switch state := image.MirroredTopic(name).State; {
+		case !mayFollow(image, selection.Mirror, matches, name):
+			return none, errCannotFollow(selection.Mirror, name)
+		case state == mirrortag.Stopping || state == mirrortag.Truncating:
+			return none, unavailable(fmt.Errorf("the topic %s is still %s", name, state))
+		case state != mirrortag.Frozen:
+			change.Topics = append(change.Topics, image.NewMirroredTopicChange(name, mirrortag.Frozen))
+		}
+	}
+	return none, s.commitAll(ctx, change)
+}
+
+// Resume implements mirrortag.Resume.
+func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none struct{}, _ error) {
+	image, _, err := s.lookUp(ctx, args.Mirror)
+	if err != nil {
+		return none, err
+	}
+	change := metadata.MirrorChange{Mirror: args.Mirror}
+	for _, d := range args.Topics {
+		topic, state := image.Topic(d.Topic), image.MirroredTopic(d.Topic)
+		if topic == nil || state.State == mirrortag.Truncating || state.State == mirrortag.Mirroring {
+			continue // The client repeats a call that has taken effect.
+		}
+		if state.State != mirrortag.Frozen || state.SinceMs != d.SinceMs || len(d.Partitions) != topic.NumPartitions() {
+			return none, kafka.Errorf(kerr.InvalidRequest,
+				"The topic %s has changed since it was compared. Run the command again.", d.Topic)
+		}
+		t := image.NewMirroredTopicChange(d.Topic, "")
+		if d.Recopy == "" {
+			t.State, t.SourceID, t.Details = mirrortag.Truncating, d.SourceID, new(metadata.MirrorDetails)
+			for _, p := range d.Partitions {
+				t.Details.TruncateTo = append(t.Details.TruncateTo, kafka.Offset(max(p.ResumeAt, 0)))
+			}
+		}
+		change.Topics = append(change.Topics, t)
+	}
+	return none, s.commitAll(ctx, change)
+}

@@ -1,0 +1,249 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// appendBytes is the size up to which batches are appended together. A log rolls only between appends.
+const appendBytes = 1 << 20
+
+// partition is a read-only partition that this broker leads.
+type partition struct {
+	mirror  *mirror
+	replica *replica.Replica
+	tp      kafka.TopicPartition
+	// sinceMs identifies the period of mirroring. What was known in an earlier one no longer holds.
+	sinceMs int64
+
+	// mu guards the fields below. It is held during appends, so that only the current task can append.
+	mu   sync.Mutex
+	task *task
+	// isCopying is true from a successful comparison until the next failure or the next task.
+	isCopying bool
+	// err is the last failure, and halted the last one that needs an operator. Only success clears them.
+	err    error
+	halted *haltError
+
+	sourceStart, sourceEnd kafka.Offset
+	// completeAt is the last time at which the log had all records of the source. See also observe.
+	completeAt time.Time
+	// emptyAt is the last known time at which the log had no records.
+	emptyAt time.Time
+	// lastWritten is the timestamp of the last batch. The records that are missing were written after it.
+	lastWritten time.Time
+	skipped     int64
+}
+
+// task is the order to a worker to copy a partition from one leader of the source, in one local leader epoch.
+type task struct {
+	*partition
+	worker *worker
+	epoch  kafka.LeaderEpoch
+	route  route
+}
+
+var errReplaced = errors.New("the task has been replaced")
+
+// do runs a step with the partition's lock and records its failure. It does nothing if the task has been replaced.
+func (t *task) do(step func() error) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.task != t {
+		return errReplaced
+	}
+	t.observe()
+	err := step()
+	if err != nil {
+		t.fail(err)
+	}
+	return err
+}
+
+// observe updates completeAt from the worker's last response, which has omitted the partition if it was unchanged.
+func (p *partition) observe() {
+	if p.isCopying && p.replica.Log().LogEndOffset() >= p.sourceEnd {
+		p.completeAt = latest(p.completeAt, time.UnixMilli(p.task.worker.currentAtMs.Load()))
+	}
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+func (p *partition) fail(err error) {
+	p.isCopying, p.err = false, err
+	halted, ok := errors.AsType[*haltError](err)
+	if !ok {
+		return
+	}
+	if p.halted == nil || p.halted.halt != halted.halt {
+		p.mirror.logger.Error("Halting a mirrored partition", "partition", p.tp.String(), "error", err,
+			"hint", halted.halt.Hint(p.mirror.name, p.tp.Topic))
+	}
+	p.halted = halted
+}
+
+func (p *partition) isHalted(reason mirrortag.Halt) bool {
+	return p.halted != nil && p.halted.halt == reason
+}
+
+// begin decides from a comparison whether the source's records can be appended to the log.
+func (t *task) begin(c *probe) error {
+	const causes = "it has had an unclean election, a power failure or a restore"
+	switch {
+	case c.err != nil:
+		return c.err
+	case c.content == contentDiffers:
+		return halt(mirrortag.Diverged, "the source has another record at offset %d: %s", c.common-1, causes)
+	case c.common < c.end:
+		return halt(mirrortag.Diverged, "the source has lost the records at the offsets %d to %d: %s",
+			c.common, c.end-1, causes)
+	case !c.overlaps() && c.start < c.end && t.isHalted(mirrortag.Diverged):
+		return t.halted // The source's retention has only removed the evidence.
+	case c.end < c.sourceStart:
+		if err := t.skipTo(c.sourceStart); err != nil {
+			return err
+		}
+	}
+	if header := readHeader(c.log, c.end-1); header != nil {
+		t.noteWritten(header)
+	}
+	t.sourceStart, t.sourceEnd, t.isCopying, t.err = c.sourceStart, c.sourceEnd, true, nil
+	if !t.isHalted(mirrortag.MissedDeletes) { // Only the next batches can show that this halt has ended.
+		t.halted = nil
+	}
+	return nil
+}
+
+// skipTo continues the log at the source's log start offset.
+func (t *task) skipTo(start kafka.Offset) error {
+	end := t.replica.Log().LogEndOffset()
+	if err := t.replica.SkipMirrored(start, t.epoch); err != nil || end == 0 && t.sourceEnd == kafka.UnknownOffset {
+		return err
+	}
+	t.skipped += int64(start - end)
+	t.mirror.skipped.Add(int64(start - end))
+	t.mirror.logger.Warn("The source has deleted records before they were mirrored",
+		"partition", t.tp.String(), "from", int64(end), "to", int64(start),
+		"hint", "if consumers in this cluster need every record, raise the retention in the source")
+	return nil
+}
+
+func (p *partition) noteWritten(b record.Batch) {
+	if at := time.UnixMilli(b.MaxTimestamp()); at.Before(time.Now()) {
+		p.lastWritten = at
+	}
+}
+
+// apply appends the complete batches of a fetch response.
+func (t *task) apply(got *kmsg.FetchResponseTopicPartition) error {
+	if err := sourceError(got.ErrorCode); err != nil {
+		return err
+	} else if got.DivergingEpoch.EndOffset >= 0 {
+		return halt(mirrortag.Diverged, "the source's log differs from offset %d on", got.DivergingEpoch.EndOffset)
+	}
+	t.sourceStart, t.sourceEnd = kafka.Offset(got.LogStartOffset), max(t.sourceEnd, kafka.Offset(got.HighWatermark))
+	log := t.replica.Log()
+	wasEmpty := log.LogStartOffset() == log.LogEndOffset()
+	if wasEmpty {
+		t.emptyAt, t.halted = time.Now(), nil
+	}
+	acceptsHoles := wasEmpty || t.worker.link.definition.Spec.AllowMissedDeletes
+	for rest := got.RecordBatches; ; {
+		size, err := t.checkBatches(rest, acceptsHoles)
+		if size == 0 {
+			return err
+		}
+		if err := t.replica.AppendMirrored(rest[:size], t.epoch); err != nil {
+			return err
+		}
+		t.mirror.bytes.Add(int64(size))
+		rest, t.halted = rest[size:], nil
+	}
+}
+
+// checkBatches returns the size of the batches that can be appended next, and the reason if the following one cannot.
+func (t *task) checkBatches(batches []byte, acceptsHoles bool) (size int, _ error) {
+	log := t.replica.Log()
+	next, epoch := log.LogEndOffset(), max(log.LastEpoch(), 0)
+	limit := min(appendBytes, log.Config().SegmentBytes)
+	for {
+		b, _, err := record.Read(batches[size:])
+		switch {
+		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+			return size, nil
+		case err != nil:
+			return size, fmt.Errorf("the source's batch at offset %d is damaged, or older than Kafka 0.11: %w", next, err)
+		case size > 0 && (size+len(b) > limit || b.LastOffset()-log.LogEndOffset() > math.MaxInt32):
+			return size, nil
+		case b.LeaderEpoch() < 0 || t.route.epoch < 0:
+			// Replication needs epochs that the controller can stay above. The checksum does not cover this field.
+			b.SetLeaderEpoch(epoch)
+		case b.LeaderEpoch() >= t.epoch:
+			return size, fmt.Errorf("waiting for a leader epoch above the source's epoch %d", b.LeaderEpoch())
+		}
+		if !acceptsHoles && (b.BaseOffset() > next || hasHoles(b)) {
+			if err := t.checkDeletesKept(next); err != nil {
+				return size, err
+			}
+		}
+		t.noteWritten(b)
+		size, next, epoch = size+len(b), b.NextOffset(), b.LeaderEpoch()
+	}
+}
+
+// checkDeletesKept returns an error if a hole in the source's log may have held a tombstone or a transaction marker
+// that the local records need.
+//
+// The source keeps those for delete.retention.ms after it has removed the records that they apply to. It did that after
+// it had sent these records, and after the tombstone or marker was written.
+func (p *partition) checkDeletesKept(offset kafka.Offset) error {
+	c := p.replica.Log().Config()
+	since := latest(p.emptyAt, latest(p.completeAt, p.lastWritten))
+	if !c.Cleanup.Compact || time.Since(since).Milliseconds() <= c.DeleteRetentionMs {
+		return nil
+	}
+	return halt(mirrortag.MissedDeletes, "the mirror has been behind for longer than delete.retention.ms=%d, so "+
+		"compaction may have removed tombstones or transaction markers from offset %d on", c.DeleteRetentionMs, offset)
+}
+
+// describe adds what is known about the source to a status whose End is set.
+func (p *partition) describe(status *mirrortag.Partition) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.observe()
+	status.SourceEnd, status.Skipped = int64(p.sourceEnd), p.skipped
+	status.CompleteAtMs = max(p.completeAt.UnixMilli(), 0)
+	switch {
+	case p.halted != nil:
+		status.Halt, status.Error = p.halted.halt, p.halted.message
+	case p.err != nil:
+		status.Error = p.err.Error()
+	case !p.isCopying:
+	case p.task.worker.isSilent():
+		status.Error = "the source does not respond"
+	case status.End >= status.SourceEnd:
+		status.Lag = mirrortag.Lag{}
+	default:
+		since := latest(p.completeAt, p.lastWritten)
+		if since.UnixMilli() <= 0 {
+			since = p.mirror.started
+		}
+		status.Lag = mirrortag.Lag{Records: status.SourceEnd - status.End, Ms: time.Since(since).Milliseconds()}
+	}
+}

@@ -1,0 +1,377 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"math"
+	"net"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/base/throttle"
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/kraft/loader"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/security/sasl"
+)
+
+// Options configures a Service.
+type Options struct {
+	NodeID      kafka.NodeID
+	ClusterID   string
+	Config      *config.Static
+	Replicas    *replica.Manager
+	Groups      *group.Service
+	Metadata    *loader.Loader
+	Controller  channel.Controller
+	BrokerEpoch func() kafka.BrokerEpoch
+	// Brokers configures the connections to the other brokers of this cluster.
+	Brokers peer.Options
+	// CreateTopic creates an internal topic unless it exists.
+	CreateTopic func(ctx context.Context, name string) error
+	// HasRemoteSegments, if not nil, reports whether the object store has records of a topic, even of a deleted one.
+	HasRemoteSegments func(topic string, id kafka.UUID, partitions int) bool
+	// Dial opens a connection to a source. The default is net.Dialer.DialContext.
+	Dial client.Dial
+	// Files reads the files that the properties of a source name.
+	Files  sasl.Files
+	Logger *slog.Logger
+}
+
+// Service runs the mirrors on one broker. It is safe for concurrent use.
+type Service struct {
+	opts Options
+	// applied is the last metadata that the replicas have applied completely.
+	applied atomic.Pointer[metadata.Image]
+	changed signal
+	// clients holds idle clients for the other brokers. Each call has its own, so that none waits behind a slow one.
+	clients chan *peer.Client
+	// mirrors maps each name to its *mirror.
+	mirrors sync.Map
+}
+
+// maxIdleClients is the capacity of Service.clients.
+const maxIdleClients = 4
+
+// New returns a Service that does nothing until Run is called.
+func New(opts Options) *Service {
+	if opts.Dial == nil {
+		opts.Dial = new(net.Dialer).DialContext
+	}
+	opts.Brokers.ClientID = fmt.Sprintf("broker-%d-mirrors", opts.NodeID)
+	s := &Service{opts: opts, changed: newSignal(), clients: make(chan *peer.Client, maxIdleClients)}
+	s.applied.Store(metadata.EmptyImage())
+	return s
+}
+
+func (s *Service) image() *metadata.Image { return s.applied.Load() }
+
+// Follow must be called for each metadata change, after the replicas have applied it.
+func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
+	s.applied.Store(image)
+	if len(delta.Topics())+len(delta.Configs())+len(delta.Brokers()) > 0 {
+		s.changed.notify()
+	}
+}
+
+// Run runs the mirrors that the metadata defines until ctx is done, and then returns nil.
+func (s *Service) Run(ctx context.Context) error {
+	running := map[string]*mirror{}
+	for ; ctx.Err() == nil; s.changed.wait(ctx, time.Hour) {
+		image := s.image()
+		for _, name := range image.MirrorNames() {
+			if running[name] == nil {
+				running[name] = s.newMirror(name)
+				s.mirrors.Store(name, running[name])
+			}
+		}
+		for name, m := range running {
+			if definition, err := image.Mirror(name); err == nil {
+				m.follow(ctx, definition)
+				continue
+			}
+			m.stop()
+			delete(running, name)
+			s.mirrors.Delete(name)
+		}
+	}
+	for _, m := range running {
+		m.stop()
+	}
+	for len(s.clients) > 0 {
+		s.takeClient().Close()
+	}
+	return nil
+}
+
+// mirror returns the running mirror with a name, or nil.
+func (s *Service) mirror(name string) *mirror {
+	found, _ := s.mirrors.Load(name)
+	m, _ := found.(*mirror)
+	return m
+}
+
+type partitions map[*replica.Replica]*partition
+
+// mirror is the state of a mirror on this broker that outlasts changes of its definition.
+type mirror struct {
+	service *Service
+	name    string
+	logger  *slog.Logger
+	started time.Time
+	// partitions and syncStatus hold values that are never modified.
+	partitions     atomic.Pointer[partitions]
+	syncStatus     atomic.Pointer[mirrortag.SyncStatus]
+	link           atomic.Pointer[link] // It holds nil while the source's properties are unusable.
+	bytes, skipped atomic.Int64
+	// unfinished wakes runFinisher.
+	unfinished signal
+
+	// Only Service.Run uses these fields.
+	running *metadata.Mirror
+	stop    func()
+}
+
+func (s *Service) newMirror(name string) *mirror {
+	m := &mirror{
+		service: s, name: name, logger: s.opts.Logger.With("mirror", name), started: time.Now(),
+		unfinished: newSignal(), stop: func() {},
+	}
+	m.partitions.Store(&partitions{})
+	m.syncStatus.Store(&mirrortag.SyncStatus{})
+	return m
+}
+
+// follow wakes the mirror's goroutines after a metadata change, and restarts them if its definition has changed.
+func (m *mirror) follow(ctx context.Context, definition *metadata.Mirror) {
+	definition.IsStopped = false // The syncer reads this field from the metadata, so a failover needs no restart.
+	if reflect.DeepEqual(definition, m.running) {
+		m.unfinished.notify()
+		if l := m.link.Load(); l != nil {
+			l.wake.notify()
+		}
+		return
+	}
+	m.stop()
+	ctx, cancel := context.WithCancel(ctx)
+	var goroutines sync.WaitGroup
+	goroutines.Go(func() { m.runFinisher(ctx) })
+	goroutines.Go(func() { m.runLink(ctx, definition) })
+	m.running = definition
+	m.stop = func() {
+		cancel()
+		goroutines.Wait()
+	}
+}
+
+func (m *mirror) runLink(ctx context.Context, definition *metadata.Mirror) {
+	for ctx.Err() == nil {
+		source, err := m.service.openSource(&definition.Spec)
+		if err != nil {
+			err = fmt.Errorf("broker %d cannot use the properties of the source: %w", m.service.opts.NodeID, err)
+			for _, p := range m.updatePartitions() {
+				p.setTask(nil, err)
+			}
+			m.publish(*m.syncStatus.Load(), err)
+			_ = pause.For(ctx, linkInterval)
+			continue
+		}
+		l := &link{
+			mirror: m, definition: definition, source: source, limiter: throttle.New(), wake: newSignal(),
+			workers: map[kafka.NodeID]*worker{},
+		}
+		l.syncer = newSyncer(l)
+		m.link.Store(l)
+		l.run(ctx)
+		m.link.Store(nil)
+	}
+}
+
+// ledReplicas yields the online replicas of a topic that this broker leads, with the leader epochs in the topic.
+func (s *Service) ledReplicas(topic *metadata.Topic) iter.Seq2[*replica.Replica, kafka.LeaderEpoch] {
+	return func(yield func(*replica.Replica, kafka.LeaderEpoch) bool) {
+		for id, p := range topic.Partitions() {
+			if p.Leader != s.opts.NodeID {
+				continue
+			}
+			r, err := s.opts.Replicas.Replica(kafka.TopicPartition{Topic: topic.Name, Partition: id})
+			if err == nil && r.TopicID() == topic.ID && !yield(r, p.LeaderEpoch) {
+				return
+			}
+		}
+	}
+}
+
+// coordinator returns the unfenced broker with the lowest ID, or kafka.NoNode.
+func coordinator(image *metadata.Image) kafka.NodeID {
+	if ids := image.UnfencedBrokers(); len(ids) > 0 {
+		return ids[0]
+	}
+	return kafka.NoNode
+}
+
+func (s *Service) isCoordinator() bool { return coordinator(s.image()) == s.opts.NodeID }
+
+// imageAt waits until this broker has applied the metadata up to an offset.
+func (s *Service) imageAt(ctx context.Context, offset kafka.Offset) (*metadata.Image, error) {
+	_, err := s.opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
+		return image.Offset() >= offset && !image.InTransaction()
+	})
+	return s.image(), err
+}
+
+const (
+	// commitTimeout limits the wait for the controller, and for this broker to apply the change.
+	commitTimeout = 30 * time.Second
+	// partitionsPerCommit limits how long a change occupies the controller.
+	partitionsPerCommit = 2000
+)
+
+// commit sends a change to the active controller, and waits until this broker has applied it. It returns the errors of
+// the topics. A change of many topics is split, so a failure can leave it partly applied.
+func (s *Service) commit(ctx context.Context, change metadata.MirrorChange) (map[string]error, error) {
+	failed, rest := map[string]error{}, change.Topics
+	for {
+		n := 0
+		for size := 0; n < len(rest) && size < partitionsPerCommit; n++ {
+			size += 1 + len(rest[n].SourceEpochs)
+			if topic := s.image().Topic(rest[n].Name); topic != nil {
+				size += topic.NumPartitions()
+			}
+		}
+		change.Topics, rest = rest[:n], rest[n:]
+		if err := s.commitOnce(ctx, &change, failed); err != nil || len(rest) == 0 {
+			return failed, err
+		}
+	}
+}
+
+func (s *Service) commitOnce(ctx context.Context, change *metadata.MirrorChange, failed map[string]error) error {
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	req := &kmsg.AllocateProducerIDsRequest{BrokerID: int32(s.opts.NodeID), BrokerEpoch: int64(s.opts.BrokerEpoch())}
+	extension.PutJSON(&req.UnknownTags, extension.MirrorTag, change)
+	resp, err := s.opts.Controller.AllocateProducerIDs(ctx, req)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil {
+		return unavailable(fmt.Errorf("the active controller has not confirmed the change: %w", err))
+	}
+	result, ok := extension.GetJSON[metadata.MirrorResult](&resp.UnknownTags, extension.MirrorTag, math.MaxInt)
+	if !ok {
+		return kafka.Errorf(kerr.UnsupportedVersion, "The active controller does not support mirrors. Upgrade it first.")
+	}
+	for name, e := range result.Errors {
+		failed[name] = kafka.ResponseError(e.Code, e.Message)
+	}
+	if _, err := s.imageAt(ctx, result.Offset); err != nil {
+		return unavailable(err)
+	}
+	return failed[""]
+}
+
+// commitAll is like commit, but returns one of the errors of the topics.
+func (s *Service) commitAll(ctx context.Context, change metadata.MirrorChange) error {
+	failed, err := s.commit(ctx, change)
+	for _, t := range change.Topics {
+		if err == nil {
+			err = failed[t.Name]
+		}
+	}
+	return err
+}
+
+// unavailable returns an error that tells the client to repeat its call.
+func unavailable(err error) error { return kafka.Errorf(kerr.RequestTimedOut, "%s", messageOf(err)) }
+
+// messageOf returns the text of an error, without a leading error code.
+func messageOf(err error) string {
+	if e, ok := errors.AsType[*kafka.Error](err); ok && e.Error() == err.Error() {
+		return e.Message
+	}
+	return err.Error()
+}
+
+func (s *Service) takeClient() *peer.Client {
+	select {
+	case c := <-s.clients:
+		return c
+	default:
+		return peer.New(s.opts.Brokers)
+	}
+}
+
+// reply is one broker's result of a call.
+type reply[Result any] struct {
+	broker kafka.NodeID
+	result Result
+	err    error
+}
+
+// callBrokers runs a method on the brokers concurrently. On this broker, it calls local instead of using the network.
+func callBrokers[Args, Result any](
+	ctx context.Context, s *Service, brokers []kafka.NodeID, method storetag.Method[Args, Result], args Args,
+	local func(context.Context, Args) (Result, error),
+) []reply[Result] {
+	c, replies := s.takeClient(), make([]reply[Result], len(brokers))
+	var calls sync.WaitGroup
+	for i, id := range brokers {
+		calls.Go(func() {
+			r := &replies[i]
+			if r.broker = id; id == s.opts.NodeID {
+				r.result, r.err = local(ctx, args)
+			} else if resp, err := c.Do(ctx, id, method.NewRequest(args)); err == nil {
+				r.result, r.err = method.ResultOf(resp)
+			} else {
+				c.Disconnect(func(node kafka.NodeID) bool { return node == id })
+				r.err = unavailable(err)
+			}
+		})
+	}
+	calls.Wait()
+	select {
+	case s.clients <- c:
+	default:
+		c.Close()
+	}
+	return replies
+}
+
+// signal wakes one goroutine. Notifications that arrive while it works are merged.
+type signal chan struct{}
+
+func newSignal() signal { return make(signal, 1) }
+
+func (s signal) notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+func (s signal) wait(ctx context.Context, timeout time.Duration) {
+	select {
+	case <-s:
+	case <-ctx.Done():
+	case <-time.After(timeout):
+	}
+}

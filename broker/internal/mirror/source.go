@@ -1,0 +1,238 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/client/properties"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+)
+
+const (
+	// sourceTimeout limits a request to the source, except for the fetches of a worker.
+	sourceTimeout = 5 * time.Second
+	// maxSourceResponse is the maximum size of a response in bytes. It must exceed the largest batch.
+	maxSourceResponse = 256 << 20
+	// lastFetchByName is the last version of Fetch that needs no topic IDs.
+	lastFetchByName = 12
+)
+
+// source holds the connections to the source of a mirror. They are opened by the first request.
+type source struct {
+	// client sends the requests that any broker or a group coordinator serves.
+	client *kgo.Client
+	// fetches and lookups send requests to partition leaders. A lookup must not wait behind a long poll.
+	fetches, lookups *peer.Client
+	// addresses maps the ID of each broker to its address.
+	addresses sync.Map
+}
+
+func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
+	security, err := properties.ParseSecurity(spec.Source, properties.Access{Files: s.opts.Files})
+	if err != nil {
+		return nil, err
+	}
+	src, dial, id := new(source), security.DialerOver(s.opts.Dial, sourceTimeout), "moldau-mirror-"+spec.Name
+	src.client, err = kgo.NewClient(append(security.LoginOptions(), kgo.Dialer(dial), kgo.ClientID(id),
+		kgo.SeedBrokers(properties.Seeds(spec.Source["bootstrap.servers"])...), kgo.DisableClientMetrics(),
+		kgo.RequestRetries(2), kgo.RequestTimeoutOverhead(sourceTimeout))...)
+	if err != nil {
+		return nil, err
+	}
+	options := peer.Options{
+		ClientID: id, Dial: dial, SASL: security.SASL, MaxResponseBytes: maxSourceResponse,
+		Address: func(node kafka.NodeID) (string, bool) {
+			stored, _ := src.addresses.Load(node)
+			address, ok := stored.(string)
+			return address, ok
+		},
+	}
+	src.fetches = peer.New(options)
+	options.RequestTimeout = sourceTimeout
+	src.lookups = peer.New(options)
+	return src, nil
+}
+
+func (s *source) close() {
+	s.fetches.Close()
+	s.lookups.Close()
+	s.client.Close()
+}
+
+// topology is the metadata of the source.
+type topology struct {
+	clusterID string
+	topics    map[string]*sourceTopic
+}
+
+type sourceTopic struct {
+	id         kafka.UUID
+	err        error
+	replicas   int
+	partitions []route
+}
+
+// route tells where to fetch a partition. Old sources have the zero topic ID and kafka.NoLeaderEpoch.
+type route struct {
+	topicID kafka.UUID
+	leader  kafka.NodeID
+	epoch   kafka.LeaderEpoch
+}
+
+// describe returns the metadata of the given topics, or of all topics if the list is nil.
+func (s *source) describe(ctx context.Context, topics []string) (*topology, error) {
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout+time.Second)
+	defer cancel()
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	if topics != nil {
+		req.Topics = make([]kmsg.MetadataRequestTopic, len(topics))
+	}
+	for i := range topics {
+		req.Topics[i].Topic = &topics[i]
+	}
+	resp, err := req.RequestWith(ctx, s.client)
+	if err != nil {
+		return nil, fmt.Errorf("cannot reach the source: %w", err)
+	}
+	for _, b := range resp.Brokers {
+		s.addresses.Store(kafka.NodeID(b.NodeID), net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))))
+	}
+	t := &topology{clusterID: *cmp.Or(resp.ClusterID, new(string)), topics: map[string]*sourceTopic{}}
+	for _, described := range resp.Topics {
+		if described.Topic != nil && described.ErrorCode != kerr.UnknownTopicOrPartition.Code {
+			t.topics[*described.Topic] = newSourceTopic(&described)
+		}
+	}
+	return t, nil
+}
+
+func newSourceTopic(described *kmsg.MetadataResponseTopic) *sourceTopic {
+	t := &sourceTopic{
+		id: described.TopicID, err: kerr.ErrorForCode(described.ErrorCode),
+		partitions: make([]route, len(described.Partitions)),
+	}
+	for _, p := range described.Partitions {
+		if p.Partition < 0 || int(p.Partition) >= len(t.partitions) {
+			t.err = fmt.Errorf("the source describes partition %d of %d", p.Partition, len(t.partitions))
+			break
+		}
+		t.partitions[p.Partition] = route{t.id, kafka.NodeID(p.Leader), kafka.LeaderEpoch(p.LeaderEpoch)}
+		t.replicas = min(cmp.Or(t.replicas, len(p.Replicas)), len(p.Replicas)) // A reassignment adds replicas.
+	}
+	return t
+}
+
+// isRecreated reports whether the topic is known to be another one than that with the given ID.
+func (t *sourceTopic) isRecreated(id string) bool {
+	return !t.id.IsZero() && id != (kafka.UUID{}).String() && id != t.id.String()
+}
+
+// haltError is a reason not to copy a partition until an operator acts.
+type haltError struct {
+	halt    mirrortag.Halt
+	message string
+}
+
+func (e *haltError) Error() string { return e.message }
+
+func halt(reason mirrortag.Halt, format string, args ...any) error {
+	return &haltError{reason, fmt.Sprintf(format, args...)}
+}
+
+func (t *topology) checkCluster(m *metadata.Mirror) error {
+	if t.clusterID == m.SourceClusterID {
+		return nil
+	}
+	return halt(mirrortag.OtherCluster, "the source has the cluster ID %s instead of %s, so it was restored or replaced",
+		t.clusterID, m.SourceClusterID)
+}
+
+// route returns the source's leader of a partition of the topic with the given ID.
+func (t *topology) route(tp kafka.TopicPartition, sourceID string) (route, error) {
+	switch topic := t.topics[tp.Topic]; {
+	case topic == nil:
+		return route{}, halt(mirrortag.Deleted, "the source no longer has the topic")
+	case topic.err != nil:
+		return route{}, fmt.Errorf("the source does not describe the topic: %w", topic.err)
+	case topic.isRecreated(sourceID):
+		return route{}, halt(mirrortag.Recreated,
+			"the source's topic was deleted and created again: its ID is %v instead of %s", topic.id, sourceID)
+	case int(tp.Partition) >= len(topic.partitions):
+		return route{}, halt(mirrortag.Deleted, "the source's topic has only %d partitions", len(topic.partitions))
+	case topic.partitions[tp.Partition].leader < 0:
+		return route{}, errors.New("the partition has no leader in the source")
+	default:
+		return topic.partitions[tp.Partition], nil
+	}
+}
+
+// fetchKey identifies a partition in a Fetch response, which has either the name or the ID of its topic.
+type fetchKey struct {
+	topic     string
+	topicID   kafka.UUID
+	partition int32
+}
+
+// fetchIndex finds the partitions of a Fetch response.
+type fetchIndex[T any] map[fetchKey]T
+
+func keysOf(tp kafka.TopicPartition, r route) [2]fetchKey {
+	return [...]fetchKey{{topic: tp.Topic, partition: tp.Partition}, {topicID: r.topicID, partition: tp.Partition}}
+}
+
+func (x fetchIndex[T]) put(tp kafka.TopicPartition, r route, value T) {
+	for _, key := range keysOf(tp, r) {
+		x[key] = value
+	}
+}
+
+// each calls visit for the known partitions of a response.
+func (x fetchIndex[T]) each(resp *kmsg.FetchResponse, visit func(T, *kmsg.FetchResponseTopicPartition)) {
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			if value, ok := x[fetchKey{t.Topic, t.TopicID, t.Partitions[i].Partition}]; ok {
+				visit(value, &t.Partitions[i])
+			}
+		}
+	}
+}
+
+// newFetch returns a consumer's Fetch request without partitions and without a session.
+func newFetch(maxBytes int) *kmsg.FetchRequest {
+	req := kmsg.NewPtrFetchRequest()
+	req.Version, req.ReplicaID, req.SessionEpoch = req.MaxVersion(), int32(kafka.NoNode), -1
+	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, int32(maxBytes), int32(fetchWait.Milliseconds())
+	return req
+}
+
+// addToFetch adds a partition to a request, and returns its entry.
+func addToFetch(
+	req *kmsg.FetchRequest, tp kafka.TopicPartition, r route, offset kafka.Offset, maxBytes int,
+) *kmsg.FetchRequestTopicPartition {
+	if r.topicID.IsZero() {
+		req.Version = lastFetchByName
+	}
+	if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != tp.Topic {
+		req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: tp.Topic, TopicID: r.topicID})
+	}
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition, p.CurrentLeaderEpoch = tp.Partition, int32(r.epoch)
+	p.FetchOffset, p.PartitionMaxBytes = int64(offset), int32(maxBytes)
+	t := &req.Topics[len(req.Topics)-1]
+	t.Partitions = append(t.Partitions, p)
+	return &t.Partitions[len(t.Partitions)-1]
+}

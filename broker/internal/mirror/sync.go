@@ -1,0 +1,221 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+)
+
+// roundsPerFullRound tells how often a round also copies the settings and ACLs, and repeats unchanged offsets.
+const roundsPerFullRound = 5
+
+// syncer copies everything but the records, while this broker is the coordinator.
+type syncer struct {
+	*link
+	selectsTopic, selectsGroup func(string) bool
+
+	// turn is held during a round, and guards the fields below.
+	turn *semaphore.Weighted
+	// imported holds the offsets that each group has received since the last full round.
+	imported map[string][]group.SavedOffset
+	// fullProblems holds the problems that only a full round can find.
+	fullProblems []problem
+}
+
+// problem is a mirrortag.Problem, and its effect on a promotion.
+type problem struct {
+	mirrortag.Problem
+	effect effect
+}
+
+type effect int8
+
+const (
+	harmless effect = iota
+	delays
+	blocks
+)
+
+// effectOf returns the effect of a failure to copy something.
+func effectOf(err error) effect {
+	if code, ok := errors.AsType[*kerr.Error](err); ok && !code.Retriable {
+		return blocks
+	}
+	return delays
+}
+
+func newSyncer(l *link) *syncer {
+	selectsGroup, _ := l.definition.Spec.Groups.Compile() // The Spec was validated before it was stored.
+	return &syncer{
+		link: l, selectsTopic: l.service.topicSelector(&l.definition.Spec), selectsGroup: selectsGroup,
+		turn: semaphore.NewWeighted(1), imported: map[string][]group.SavedOffset{},
+	}
+}
+
+// needsSync reports whether this broker must run the rounds of the mirror.
+func (m *mirror) needsSync() bool {
+	image := m.service.image()
+	definition, err := image.Mirror(m.name)
+	if err != nil || !m.service.isCoordinator() {
+		return false
+	}
+	for _, t := range image.TopicsOfMirror(m.name) {
+		if t.State == mirrortag.Mirroring {
+			return true
+		}
+	}
+	return !definition.IsStopped
+}
+
+func (s *syncer) run(ctx context.Context) {
+	for count := 0; ctx.Err() == nil; count++ {
+		delay := s.definition.Spec.SyncInterval()
+		if !s.needsSync() {
+			count = -1
+		} else if r, err := s.runRound(ctx, count%roundsPerFullRound == 0, nil); err == nil {
+			delay = max(delay, r.readTime) // Do not keep a large source busy all the time.
+		} else {
+			delay = max(delay, minLinkInterval)
+		}
+		_ = pause.For(ctx, delay)
+	}
+}
+
+// round holds what one round has read and found.
+type round struct {
+	*syncer
+	isFull    bool
+	isStopped bool
+	topology  *topology
+	groups    []sourceGroup
+	// ends holds the source's high watermarks, which were read after the groups and before endsAt.
+	ends     map[kafka.TopicPartition]*probe
+	endsAt   time.Time
+	readTime time.Duration
+	status   *clusterStatus
+	problems []problem
+}
+
+// runRound copies the topics, ACLs and group offsets once. If awaited is not nil, the round waits for the records of
+// these topics even if there are no groups.
+func (s *syncer) runRound(ctx context.Context, isFull bool, awaited func(topic string) bool) (*round, error) {
+	if err := s.turn.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer s.turn.Release(1)
+	r, status := &round{syncer: s, isFull: isFull}, *s.syncStatus.Load()
+	err := r.run(ctx, &status, awaited)
+	r.problems = append(r.problems, s.fullProblems...)
+	if r.topology != nil { // Otherwise keep the problems, because a failover reports them.
+		status.Problems = nil
+		for _, p := range limitList(r.problems) {
+			status.Problems = append(status.Problems, p.Problem)
+		}
+	}
+	if ctx.Err() == nil {
+		s.publish(status, err)
+	}
+	return r, err
+}
+
+// publish stores the status of a round, and logs what is new.
+func (m *mirror) publish(status mirrortag.SyncStatus, err error) {
+	if status.Error = ""; err != nil {
+		status.Error = messageOf(err)
+	}
+	old := m.syncStatus.Swap(&status)
+	if err != nil && old.Error == "" {
+		m.logger.Warn("Cannot copy the topics and group offsets of a mirror, retrying", "error", err)
+	} else if err == nil && old.Error != "" {
+		m.logger.Info("Copying the topics and group offsets of a mirror again")
+	}
+	for _, p := range status.Problems {
+		if p.Hint != "" && !slices.Contains(old.Problems, p) {
+			m.logger.Warn("A mirror is incomplete", "error", p.Message, "hint", p.Hint)
+		}
+	}
+}
+
+func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited func(string) bool) error {
+	definition, err := r.service.image().Mirror(r.name)
+	if err != nil {
+		return err
+	}
+	// Read the groups first. The topology then shows whether their offsets may belong to a recreated topic.
+	start := time.Now()
+	groups, groupsErr := r.readGroups(ctx)
+	if r.topology, err = r.source.describe(ctx, nil); err != nil {
+		return err
+	}
+	if err := r.topology.checkCluster(definition); err != nil {
+		return err
+	}
+	r.groups, r.isStopped, r.readTime = groups, definition.IsStopped, time.Since(start)
+	if r.isFull {
+		r.fullProblems = nil
+		clear(r.imported)
+		r.copyACLs(ctx)
+	}
+	if err := cmp.Or(r.copyTopics(ctx), groupsErr); err != nil {
+		return err
+	}
+	isComplete := true
+	if len(groups) > 0 || awaited != nil {
+		r.ends, r.endsAt = r.readEnds(ctx), time.Now()
+		isComplete = r.awaitEnds(ctx, awaited)
+	}
+	copied, isCurrent := r.copyGroups(ctx)
+	status.OffsetsAhead = !isComplete && (copied > 0 || status.OffsetsAhead)
+	if isCurrent {
+		status.SyncedAtMs, status.Groups = start.UnixMilli(), copied
+	}
+	return nil
+}
+
+// copyACLs copies the ACLs of topics, groups and transactional IDs. Those of the cluster stay behind, because they
+// would let the source's administrators and brokers control this cluster.
+func (r *round) copyACLs(ctx context.Context) {
+	if !r.definition.Spec.ACLs || r.isStopped {
+		return
+	}
+	all, err := r.source.readACLs(ctx)
+	if err == nil {
+		copied := slices.DeleteFunc(append([]acl.Binding{}, all...), func(b acl.Binding) bool {
+			return b.Type != kmsg.ACLResourceTypeTopic && b.Type != kmsg.ACLResourceTypeGroup &&
+				b.Type != kmsg.ACLResourceTypeTransactionalId
+		})
+		err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, ACLs: copied})
+	}
+	if err != nil {
+		r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
+			Message: fmt.Sprint("the ACLs are not copied: ", err),
+			Hint:    "both clusters need an authorizer, and the mirror's user needs DESCRIBE on the source cluster",
+		}, effectOf(err)})
+	}
+}
+
+func (s *source) readACLs(ctx context.Context) ([]acl.Binding, error) {
+	req := &kmsg.DescribeACLsRequest{
+		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
+	}
+	resp, err := req.RequestWith(ctx, s.client)
+	if err != nil {
+		return nil, err
+	}
+	return acl.FromDescribeResponse(resp), sourceError(resp.ErrorCode)
+}

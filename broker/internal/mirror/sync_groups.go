@@ -1,0 +1,284 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/protocol"
+)
+
+const (
+	// recordsPatience is how long group offsets wait for the records that were written before them.
+	recordsPatience = 5 * time.Second
+	// importTimeout limits the time for storing the offsets of a round.
+	importTimeout = 10 * time.Second
+	// offsetsPerCall keeps a call below its maximum size, even if the offsets have long metadata.
+	offsetsPerCall = 2000
+	// concurrentImports is the number of groups that a broker imports at the same time.
+	concurrentImports = 64
+)
+
+// sourceGroup is a group of the source.
+type sourceGroup struct {
+	*client.Group
+	// offsets is sorted. It is incomplete if err is set.
+	offsets []kadm.Offset
+	err     error
+}
+
+// readGroups returns the selected groups that have offsets, sorted by name.
+func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*sourceTimeout)
+	defer cancel()
+	listed, err := client.ListGroups(ctx, s.source.client)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the source's groups: %w", err)
+	}
+	maps.DeleteFunc(listed, func(name string, _ *client.Group) bool { return name == "" || !s.selectsGroup(name) })
+	progress := client.FetchProgress(ctx, s.source.client, slices.Collect(maps.Values(listed))...)
+	for _, name := range slices.Sorted(maps.Keys(listed)) {
+		p, ok := progress[name]
+		g := sourceGroup{Group: listed[name], err: p.Err}
+		if !ok {
+			g.err = kerr.CoordinatorNotAvailable
+		}
+		for _, o := range p.Offsets.Sorted() {
+			if o.Err == nil && o.At >= 0 {
+				g.offsets = append(g.offsets, o.Offset)
+			} else if o.Err != nil && s.service.image().MirroredTopic(o.Topic).Mirror == s.name {
+				g.err = o.Err
+			}
+		}
+		if g.err != nil || len(g.offsets) > 0 {
+			groups = append(groups, g)
+		}
+	}
+	return groups, nil
+}
+
+// readEnds returns the source's high watermarks of all partitions in the state Mirroring.
+func (r *round) readEnds(ctx context.Context) map[kafka.TopicPartition]*probe {
+	ends := map[kafka.TopicPartition]*probe{}
+	for topic, state := range r.service.image().TopicsOfMirror(r.name) {
+		for id := range topic.Partitions() {
+			if state.State == mirrortag.Mirroring {
+				p := &probe{tp: kafka.TopicPartition{Topic: topic.Name, Partition: id}}
+				p.route, p.err = r.topology.route(p.tp, state.SourceID)
+				ends[p.tp] = p
+			}
+		}
+	}
+	r.source.askLeaders(slices.Collect(maps.Values(ends)), func(l leader, probes []*probe) {
+		l.listOffsets(ctx, probes, replica.LatestTimestamp)
+	})
+	return ends
+}
+
+// hasReached reports whether a partition is being copied, and has the records up to the end that the round has read.
+func (r *round) hasReached(end *probe) bool {
+	p := r.status.of(end.tp)
+	return end.err == nil && p.Lag != mirrortag.UnknownLag && p.End >= int64(end.sourceEnd)
+}
+
+// awaitEnds sets r.status when the awaited topics have reached their ends, or after recordsPatience. It waits for all
+// topics if awaited is nil. It reports whether all partitions have reached their ends, apart from deleted ones.
+func (r *round) awaitEnds(ctx context.Context, awaited func(string) bool) (isComplete bool) {
+	for attempt := 0; ; attempt++ {
+		r.status = r.service.gather(ctx, r.service.image(), StatusArgs{Mirror: r.name})
+		isComplete, mustWait := true, false
+		for tp, end := range r.ends {
+			if halt := r.status.of(tp).Halt; !r.hasReached(end) && halt != mirrortag.Deleted {
+				isComplete = false
+				mustWait = mustWait || end.err == nil && halt == "" && (awaited == nil || awaited(tp.Topic))
+			}
+		}
+		if !mustWait || time.Since(r.endsAt) > recordsPatience || pause.For(ctx, pollPolicy.Delay(attempt)) != nil {
+			return isComplete
+		}
+	}
+}
+
+// copyGroups stores the offsets of the groups. It returns the number of groups that have received offsets, and reports
+// whether no offset was left out for a temporary reason.
+func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
+	isCurrent = true
+	failed := map[string]error{}
+	var changed []group.Saved
+	for _, g := range r.groups {
+		saved, isWhole := r.translateOffsets(&g)
+		isCurrent = isCurrent && isWhole
+		if g.err != nil {
+			failed[saved.Group] = g.err
+		} else if len(saved.Offsets) > 0 {
+			copied++
+		}
+		if g.err == nil && !slices.Equal(saved.Offsets, r.imported[saved.Group]) {
+			changed, r.imported[saved.Group] = append(changed, saved), saved.Offsets
+		}
+	}
+	maps.Copy(failed, r.service.importGroups(ctx, changed))
+	for _, name := range slices.Sorted(maps.Keys(failed)) {
+		err := failed[name]
+		p := problem{mirrortag.Problem{
+			Group: name, Message: fmt.Sprintf("offsets of the group %s are not copied: %s", name, messageOf(err)),
+			Hint: hintIfDenied(err, "DESCRIBE on the group"),
+		}, effectOf(err)}
+		if errors.Is(err, group.ErrUsedLocally) {
+			p.effect, p.Hint = harmless, fmt.Sprintf("if the group has moved here, run 'moldau mirrors alter %s "+
+				"--exclude-group %s'; otherwise stop its consumers in this cluster and delete it here", r.name, name)
+		}
+		r.problems, isCurrent = append(r.problems, p), isCurrent && p.effect != delays
+		delete(r.imported, name)
+	}
+	return copied, isCurrent
+}
+
+// translateOffsets returns a group's offsets in the partitions that are being copied, limited to the local logs.
+// isWhole is false if a partition was left out for a temporary reason.
+func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole bool) {
+	saved, isWhole = group.Saved{Group: g.Group.Group, IsShare: g.Type == client.ShareGroup}, true
+	for _, o := range g.offsets {
+		tp := kafka.TopicPartition{Topic: o.Topic, Partition: o.Partition}
+		end := r.ends[tp]
+		if end == nil {
+			continue
+		}
+		p := r.status.of(tp)
+		if end.err != nil || p.Lag == mirrortag.UnknownLag {
+			isWhole = isWhole && p.Halt != ""
+			continue
+		}
+		if at := min(max(o.At, p.Start), p.End); at != o.At {
+			o.At, o.LeaderEpoch = at, int32(kafka.NoLeaderEpoch)
+		}
+		saved.Offsets = append(saved.Offsets, group.SavedOffset{
+			TopicID: r.status.image.Topic(o.Topic).ID, Partition: o.Partition, Offset: kafka.Offset(o.At),
+			LeaderEpoch: kafka.LeaderEpoch(o.LeaderEpoch), Metadata: o.Metadata,
+		})
+	}
+	return saved, isWhole
+}
+
+// ImportArgs are the arguments of ImportOffsets.
+type ImportArgs struct {
+	MetadataOffset kafka.Offset  `json:"metadataOffset"`
+	Groups         []group.Saved `json:"groups"`
+}
+
+// ImportFailure tells why offsets of a group were not stored.
+type ImportFailure struct {
+	metadata.MirrorError
+	IsUsedLocally bool `json:"usedLocally,omitempty"`
+}
+
+func (f ImportFailure) err() error {
+	if f.IsUsedLocally {
+		return group.ErrUsedLocally
+	}
+	return kafka.ResponseError(f.Code, f.Message)
+}
+
+// importGroups sends the offsets to the coordinators of their groups, and returns the failures by group.
+func (s *Service) importGroups(ctx context.Context, groups []group.Saved) map[string]error {
+	ctx, cancel := context.WithTimeout(ctx, importTimeout)
+	defer cancel()
+	if len(groups) > 0 && s.image().Topic(kafka.ConsumerOffsetsTopic) == nil {
+		_ = s.opts.CreateTopic(ctx, kafka.ConsumerOffsetsTopic) // After a failure, no group has a coordinator.
+	}
+	image, failed, byBroker := s.image(), map[string]error{}, map[kafka.NodeID][]group.Saved{}
+	for _, g := range groups {
+		if p := image.Partition(s.opts.Groups.PartitionOf(g.Group)); p != nil && p.Leader != kafka.NoNode {
+			byBroker[p.Leader] = append(byBroker[p.Leader], g)
+		} else {
+			failed[g.Group] = kerr.CoordinatorNotAvailable
+		}
+	}
+	var mu sync.Mutex // mu guards failed.
+	var calls errgroup.Group
+	calls.SetLimit(maxIdleClients)
+	for broker, groups := range byBroker {
+		calls.Go(func() error {
+			for _, chunk := range splitGroups(groups) {
+				args := ImportArgs{image.Offset(), chunk}
+				r := callBrokers(ctx, s, []kafka.NodeID{broker}, ImportOffsets, args, s.ImportOffsets)[0]
+				mu.Lock()
+				for _, g := range chunk {
+					if err := cmp.Or(r.err, r.result[g.Group].err()); err != nil {
+						failed[g.Group] = err
+					}
+				}
+				mu.Unlock()
+			}
+			return nil
+		})
+	}
+	_ = calls.Wait()
+	return failed
+}
+
+// splitGroups divides the offsets into chunks of at most offsetsPerCall.
+func splitGroups(groups []group.Saved) (chunks [][]group.Saved) {
+	room := 0
+	for _, g := range groups {
+		for offsets := range slices.Chunk(g.Offsets, offsetsPerCall) {
+			if len(offsets) > room {
+				chunks, room = append(chunks, nil), offsetsPerCall
+			}
+			g.Offsets, room = offsets, room-len(offsets)
+			chunks[len(chunks)-1] = append(chunks[len(chunks)-1], g)
+		}
+	}
+	return chunks
+}
+
+// ImportOffsets stores mirrored offsets of groups that this broker coordinates, and returns the failures by group.
+func (s *Service) ImportOffsets(ctx context.Context, args ImportArgs) (map[string]ImportFailure, error) {
+	ctx, cancel := context.WithTimeout(ctx, importTimeout)
+	defer cancel()
+	if _, err := s.imageAt(ctx, args.MetadataOffset); err != nil {
+		return nil, unavailable(err)
+	}
+	errs := make([]error, len(args.Groups))
+	var imports errgroup.Group
+	imports.SetLimit(concurrentImports)
+	for i, g := range args.Groups {
+		imports.Go(func() error {
+			for attempt := 0; ; attempt++ {
+				errs[i] = s.opts.Groups.ImportMirrored(ctx, g)
+				if !errors.Is(errs[i], kerr.CoordinatorLoadInProgress) || pause.For(ctx, pollPolicy.Delay(attempt)) != nil {
+					return nil
+				}
+			}
+		})
+	}
+	_ = imports.Wait()
+	failed := map[string]ImportFailure{}
+	for i, err := range errs {
+		if err != nil {
+			isUsed := errors.Is(err, group.ErrUsedLocally)
+			if effectOf(err) == delays {
+				err = unavailable(err)
+			}
+			failure := metadata.MirrorError{Code: protocol.Code(err), Message: protocol.Message(err)}
+			failed[args.Groups[i].Group] = ImportFailure{failure, isUsed}
+		}
+	}
+	return failed, nil
+}

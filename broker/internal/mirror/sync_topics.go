@@ -1,0 +1,275 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+)
+
+// topicSelector returns a function that reports whether a valid Spec selects a topic.
+func (s *Service) topicSelector(spec *mirrortag.Spec) func(string) bool {
+	matches, _ := spec.Topics.Compile()
+	c := s.opts.Config.Broker
+	worker := c.HTTP.Connect.Topics
+	return func(name string) bool {
+		switch {
+		case name == kafka.SchemasTopic:
+			return !spec.SkipSchemas
+		case name == worker["config"], name == worker["offset"], strings.HasPrefix(name, kafka.SQLPrefix):
+			return !spec.SkipDefinitions
+		default:
+			return name != "" && !kafka.IsInternal(name, c.AuditTopic, worker["status"]) && matches(name)
+		}
+	}
+}
+
+// copyTopics creates the new topics, and makes the mirrored ones follow the source's partitions, epochs and settings.
+func (r *round) copyTopics(ctx context.Context) error {
+	image := r.service.image()
+	added, followed := r.classifyTopics(ctx, image)
+	var changes []metadata.MirroredTopicChange
+	for _, name := range followed {
+		if change := r.newChange(image, name); isBehind(image.Topic(name), change.SourceEpochs) {
+			changes = append(changes, change)
+		}
+	}
+	for name := range image.MirroredTopicNames() {
+		if image.Topic(name) == nil && r.topology.topics[name] == nil && r.isForgettable(image.LastMirroredTopic(name)) {
+			changes = append(changes, image.NewMirroredTopicChange(name, ""))
+		}
+	}
+	changes = append(changes, r.withConfigs(ctx, image, added, &r.problems)...)
+	if err := r.commitTopics(ctx, changes, &r.problems); err != nil || !r.isFull {
+		return err
+	}
+	return r.commitTopics(ctx, r.withConfigs(ctx, image, followed, &r.fullProblems), &r.fullProblems)
+}
+
+// isForgettable reports whether the state of a topic that both clusters have deleted belongs to this mirror.
+func (r *round) isForgettable(t metadata.MirroredTopic) bool { return r.isFull && t.Mirror == r.name }
+
+func (r *round) commitTopics(ctx context.Context, changes []metadata.MirroredTopicChange, problems *[]problem) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	failed, err := r.service.commit(ctx, metadata.MirrorChange{Mirror: r.name, Topics: changes})
+	for _, change := range changes {
+		if err := failed[change.Name]; err != nil {
+			*problems = append(*problems, topicProblem(change.Name, err, ""))
+		}
+	}
+	return err
+}
+
+func topicProblem(topic string, err error, hint string) problem {
+	return problem{mirrortag.Problem{
+		Topic: topic, Hint: hint, Message: fmt.Sprintf("the topic %s does not follow the source: %s", topic, messageOf(err)),
+	}, effectOf(err)}
+}
+
+// classifyTopics returns the source's topics whose mirroring must begin, and those that are being mirrored.
+func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (added, followed []string) {
+	var existing []string
+	for _, name := range slices.Sorted(maps.Keys(r.topology.topics)) {
+		source, state := r.topology.topics[name], image.MirroredTopic(name)
+		isOwn := state.Mirror == r.name
+		switch {
+		case isOwn && (state.State != mirrortag.Mirroring || source.isRecreated(state.SourceID)):
+		case !isOwn && (r.isStopped || !r.selectsTopic(name) && !r.awaitsRecopy(image, name)):
+		case source.err != nil:
+			r.problems = append(r.problems, topicProblem(name, source.err, ""))
+		case isOwn:
+			followed = append(followed, name)
+		case image.Topic(name) == nil:
+			added = append(added, name)
+		case state.State.IsReadOnly():
+			r.reportConflict(name, "it belongs to the mirror "+state.Mirror, "")
+		default:
+			existing = append(existing, name)
+		}
+	}
+	if len(existing) == 0 {
+		return added, followed
+	}
+	// A record that arrives after this check is found by the comparison with the source, which halts the partition.
+	status := r.service.gather(ctx, image, StatusArgs{Mirror: r.name, Others: existing})
+	for _, name := range existing {
+		local := status.ofTopic(image.Topic(name))
+		switch {
+		case slices.ContainsFunc(local, func(p *PartitionStatus) bool { return p.End == mirrortag.Unknown }):
+			r.problems = append(r.problems, topicProblem(name, kerr.LeaderNotAvailable, ""))
+		case slices.ContainsFunc(local, func(p *PartitionStatus) bool { return !p.IsEmpty }),
+			len(local) > len(r.topology.topics[name].partitions), image.MirroredTopic(name).State != "":
+			r.reportConflict(name, "this cluster has its own topic with that name", fmt.Sprintf(
+				"'moldau mirrors resync %s --topic %s' saves the local records and replaces them, and ", r.name, name))
+		default:
+			added = append(added, name)
+		}
+	}
+	return added, followed
+}
+
+// awaitsRecopy reports whether Resume has deleted the topic so that it is copied again.
+func (r *round) awaitsRecopy(image *metadata.Image, name string) bool {
+	last := image.LastMirroredTopic(name)
+	return last.Mirror == r.name && last.State == mirrortag.Frozen
+}
+
+func (r *round) reportConflict(topic, reason, advice string) {
+	flag := "--exclude-topic " + topic
+	if topic == kafka.SchemasTopic {
+		flag = "--skip-schemas"
+	} else if kafka.IsControlTopic(topic) {
+		flag = "--skip-definitions"
+	}
+	r.problems = append(r.problems, topicProblem(topic, kafka.Errorf(kerr.TopicAlreadyExists, "%s", reason),
+		fmt.Sprintf("%s'moldau mirrors alter %s %s' leaves the topic out", advice, r.name, flag)))
+}
+
+// newChange returns the change that makes a topic follow the source, without its configs.
+func (r *round) newChange(image *metadata.Image, name string) metadata.MirroredTopicChange {
+	source, opts := r.topology.topics[name], &r.service.opts
+	change := image.NewMirroredTopicChange(name, mirrortag.Mirroring)
+	change.SourceID = source.id.String()
+	for _, p := range source.partitions {
+		change.SourceEpochs = append(change.SourceEpochs, p.epoch)
+	}
+	if image.Topic(name) == nil {
+		usable := 0
+		for b := range image.Brokers() {
+			if image.AcceptsReplicas(b) {
+				usable++
+			}
+		}
+		replicas := min(max(source.replicas, opts.Config.Broker.DefaultReplicationFactor), usable)
+		change.ReplicationFactor = cmp.Or(r.definition.Spec.ReplicationFactor, int16(replicas))
+		change.NeedsNewID = opts.HasRemoteSegments != nil && opts.HasRemoteSegments(name, source.id, len(source.partitions))
+	}
+	return change
+}
+
+// isBehind reports whether a topic needs more partitions or higher leader epochs.
+func isBehind(topic *metadata.Topic, sourceEpochs []kafka.LeaderEpoch) bool {
+	for id, epoch := range sourceEpochs {
+		if p := topic.Partition(int32(id)); p == nil || p.LeaderEpoch-metadata.MirrorEpochMargin < epoch {
+			return true
+		}
+	}
+	return false
+}
+
+// topicsPerDescribe limits the size of a DescribeConfigs response.
+const topicsPerDescribe = 500
+
+// withConfigs returns the changes of those topics that are not mirrored yet or whose settings differ from the source's.
+// No topic is created without its settings, because the local defaults could delete its records.
+func (r *round) withConfigs(
+	ctx context.Context, image *metadata.Image, topics []string, problems *[]problem,
+) (changes []metadata.MirroredTopicChange) {
+	for chunk := range slices.Chunk(topics, topicsPerDescribe) {
+		described, requestErr := r.source.readConfigs(ctx, chunk)
+		defaults := r.service.topicDefaults(image)
+		for _, name := range chunk {
+			resource, ok := described[name]
+			if err := sourceError(resource.ErrorCode); !ok || err != nil {
+				err = fmt.Errorf("cannot read its settings: %w", cmp.Or(err, requestErr, errOmitted))
+				*problems = append(*problems, topicProblem(name, err, hintIfDenied(err, "DESCRIBE_CONFIGS on the topic")))
+				continue
+			}
+			change := r.newChange(image, name)
+			change.Configs = r.translateConfigs(&resource, defaults, image.Topic(name) == nil, problems)
+			local := maps.Clone(image.TopicConfig(name))
+			maps.DeleteFunc(local, func(key, _ string) bool { return !metadata.IsMirroredConfig(key) })
+			if change.SeenSinceMs == 0 || !maps.Equal(local, change.Configs) {
+				changes = append(changes, change)
+			}
+		}
+	}
+	return changes
+}
+
+func hintIfDenied(err error, permission string) string {
+	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) {
+		return "in the source, allow the mirror's user " + permission
+	}
+	return ""
+}
+
+func (s *source) readConfigs(
+	ctx context.Context, topics []string,
+) (map[string]kmsg.DescribeConfigsResponseResource, error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, name := range topics {
+		req.Resources = append(req.Resources,
+			kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
+	}
+	resp, err := req.RequestWith(ctx, s.client)
+	if err != nil {
+		return nil, err
+	}
+	described := map[string]kmsg.DescribeConfigsResponseResource{}
+	for _, resource := range resp.Resources {
+		described[resource.ResourceName] = resource
+	}
+	return described, nil
+}
+
+// topicDefaults returns the settings of a topic without overrides.
+func (s *Service) topicDefaults(image *metadata.Image) map[string]string {
+	defaults, cluster := map[string]string{}, image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker})
+	for _, e := range config.DescribeTopic(s.opts.Config, "", cluster, nil, nil) {
+		defaults[e.Name] = *cmp.Or(e.Value, new(string))
+	}
+	return defaults
+}
+
+var (
+	// essentialConfigs decide which records a topic keeps or accepts. They are copied even from the source's defaults.
+	essentialConfigs = []string{
+		"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms",
+		"max.compaction.lag.ms", "max.message.bytes", "message.timestamp.type", "message.timestamp.before.max.ms",
+		"message.timestamp.after.max.ms",
+	}
+	// tierConfigs are copied once, to a new topic in a cluster that has an object store.
+	tierConfigs = []string{"remote.storage.enable", "local.retention.ms", "local.retention.bytes"}
+)
+
+// translateConfigs returns the overrides that make a local topic behave like the source's. It skips the settings of
+// other products, and reports those whose values are invalid here.
+func (r *round) translateConfigs(
+	source *kmsg.DescribeConfigsResponseResource, defaults map[string]string, isNew bool, problems *[]problem,
+) map[string]string {
+	overrides, broker := map[string]string{}, r.service.opts.Config.Broker
+	for _, c := range source.Configs {
+		isOverride := c.Source == kmsg.ConfigSourceDynamicTopicConfig
+		switch _, isKnown := config.TopicKeys().Lookup(c.Name); {
+		case c.Value == nil || !isKnown:
+		case slices.Contains(essentialConfigs, c.Name) && (isOverride || *c.Value != defaults[c.Name]),
+			slices.Contains(tierConfigs, c.Name) && isOverride && isNew && broker.Store.Enabled:
+			overrides[c.Name] = *c.Value
+		case isOverride && metadata.IsMirroredConfig(c.Name):
+			if err := broker.ValidateTopic(nil, map[string]string{c.Name: *c.Value}); err != nil {
+				*problems = append(*problems, problem{mirrortag.Problem{
+					Topic:   source.ResourceName,
+					Message: fmt.Sprintf("a setting of the topic %s is not copied: %s", source.ResourceName, messageOf(err)),
+					Hint:    "change or remove " + c.Name + " in the source",
+				}, harmless})
+				continue
+			}
+			overrides[c.Name] = *c.Value
+		}
+	}
+	return overrides
+}

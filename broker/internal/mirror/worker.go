@@ -1,0 +1,266 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/replica/fetcher"
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+const (
+	// fetchWait is how long the source may hold a fetch.
+	fetchWait = 500 * time.Millisecond
+	// silenceLimit is the time without a response after which the lag is unknown.
+	silenceLimit = 3 * time.Second
+	// A worker has one fetch in flight, so a distant source needs large responses. Their size adapts between these
+	// limits. All workers of a mirror together stay within fetchMemory, as far as minFetchBytes allows.
+	minFetchBytes = 1 << 20
+	maxFetchBytes = 32 << 20
+	fetchMemory   = 128 << 20
+	// replicationPause is how long a partition is left out if the local followers have not kept up.
+	replicationPause = 20 * time.Millisecond
+)
+
+// retryPolicy delays the next comparison of a partition that has failed.
+var retryPolicy = backoff.Policy{Min: 50 * time.Millisecond, Max: 3 * time.Second}
+
+// worker copies the partitions that one broker of the source leads.
+type worker struct {
+	link   *link
+	leader leader
+	// assigned holds the next list of tasks, or nil if it has not changed.
+	assigned atomic.Pointer[[]*task]
+	wake     signal
+	// waitingSinceMs is the Unix time at which the pending request was sent, or 0.
+	waitingSinceMs atomic.Int64
+	// currentAtMs is a Unix time at or before which the source made the last response that has been applied.
+	currentAtMs atomic.Int64
+
+	// Only the worker's goroutine uses the fields below, and the callback for which it waits.
+	core     *fetcher.Fetcher
+	slots    map[fetcher.Key]*slot
+	index    fetchIndex[*slot]
+	failed   map[*slot]struct{} // failed holds the slots that need a comparison, including new ones.
+	paused   map[*slot]struct{} // paused holds the slots that wait for their followers.
+	byName   bool
+	maxBytes int
+}
+
+// slot is a worker's own state of a task.
+type slot struct {
+	*task
+	key      fetcher.Key
+	failures int
+	retryAt  time.Time
+	// replicateTo is the high watermark that ends a pause.
+	replicateTo kafka.Offset
+}
+
+func newWorker(l *link, id kafka.NodeID) *worker {
+	return &worker{
+		link: l, leader: leader{l.source.fetches, id}, wake: newSignal(), core: fetcher.New(time.Second),
+		maxBytes: minFetchBytes, failed: map[*slot]struct{}{}, paused: map[*slot]struct{}{},
+	}
+}
+
+func (w *worker) isSilent() bool {
+	since := w.waitingSinceMs.Load()
+	return since != 0 && time.Since(time.UnixMilli(since)) > silenceLimit
+}
+
+func (w *worker) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		if tasks := w.assigned.Swap(nil); tasks != nil {
+			w.replaceTasks(*tasks)
+		}
+		wait := min(w.compareDue(ctx), w.resumePaused())
+		if next, ok := w.core.Next(time.Now()); ok {
+			w.link.throttle(ctx, w.fetch(&next, min(wait, fetchWait)))
+		} else {
+			w.wake.wait(ctx, wait)
+		}
+	}
+}
+
+// replaceTasks keeps the state of the tasks that remain. It starts a new fetch session, so that no request has to name
+// a partition that is gone.
+func (w *worker) replaceTasks(tasks []*task) {
+	old := w.slots
+	w.slots, w.index, w.byName = map[fetcher.Key]*slot{}, fetchIndex[*slot]{}, false
+	for _, t := range tasks {
+		key := fetcher.Key{TopicID: t.replica.TopicID(), Partition: t.tp.Partition}
+		s := old[key]
+		if s == nil || s.task != t {
+			s = &slot{task: t, key: key}
+			w.failed[s] = struct{}{}
+		} else {
+			delete(old, key)
+		}
+		w.slots[key], w.byName = s, w.byName || t.route.topicID.IsZero()
+		w.index.put(t.tp, t.route, s)
+	}
+	for key, s := range old {
+		w.core.Unfollow(key)
+		delete(w.failed, s)
+		delete(w.paused, s)
+	}
+	w.core.RequestLost()
+}
+
+// compareDue compares the partitions whose turn it is, and starts to fetch them. It returns the time until the next.
+func (w *worker) compareDue(ctx context.Context) time.Duration {
+	var due []*slot
+	var probes []*probe
+	for s := range w.failed {
+		if log := s.replica.Log(); !s.retryAt.After(time.Now()) {
+			due, probes = append(due, s), append(probes, newProbe(log, s.route, log.LogEndOffset()))
+		}
+	}
+	if len(due) > 0 {
+		w.waitingSinceMs.Store(time.Now().UnixMilli())
+		w.leader.compare(ctx, probes)
+		w.waitingSinceMs.Store(0)
+	}
+	now, wait := time.Now(), time.Hour
+	for i, s := range due {
+		if s.do(func() error { return s.begin(probes[i]) }) != nil {
+			w.retryLater(s, now)
+			continue
+		}
+		delete(w.failed, s)
+		w.core.Follow(s.key, s.route.epoch, s.state())
+	}
+	for s := range w.failed {
+		wait = min(wait, s.retryAt.Sub(now))
+	}
+	return max(wait, time.Millisecond)
+}
+
+func (s *slot) state() fetcher.State {
+	log := s.replica.Log()
+	return fetcher.State{LogEndOffset: log.LogEndOffset(), LastFetchedEpoch: log.LastEpoch()}
+}
+
+// retryLater stops fetching a partition until it has been compared again.
+func (w *worker) retryLater(s *slot, now time.Time) {
+	w.core.Unfollow(s.key)
+	delete(w.paused, s)
+	// Round the time, so that the partitions share their requests.
+	delay := retryPolicy.Delay(s.failures)
+	w.failed[s], s.retryAt = struct{}{}, now.Add(delay).Round(delay)
+	s.failures++
+	w.link.wake.notify()
+}
+
+// resumePaused fetches the partitions again whose followers have caught up. It returns the time until the next check.
+func (w *worker) resumePaused() time.Duration {
+	for s := range w.paused {
+		if s.replica.Log().HighWatermark() >= s.replicateTo {
+			delete(w.paused, s)
+			w.core.Follow(s.key, s.route.epoch, s.state())
+		}
+	}
+	if len(w.paused) > 0 {
+		return replicationPause
+	}
+	return time.Hour
+}
+
+// fetch sends one request, applies its response, and returns the number of record bytes in it.
+func (w *worker) fetch(next *fetcher.Request, wait time.Duration) (size int) {
+	sent, done := time.Now(), make(chan error, 1)
+	w.waitingSinceMs.Store(sent.UnixMilli())
+	var elapsed time.Duration
+	err := w.leader.client.Send(w.leader.id, w.newRequest(next, wait), func(resp kmsg.Response, err error) {
+		if elapsed = time.Since(sent); err == nil { // The records are valid only during this callback.
+			w.waitingSinceMs.Store(0)
+			size, err = w.applyResponse(resp.(*kmsg.FetchResponse))
+		}
+		done <- err
+	})
+	if err == nil {
+		err = <-done
+	}
+	switch {
+	case err != nil:
+		w.failAll(fmt.Errorf("cannot fetch from the source: %w", err))
+		return 0
+	case size == 0 && elapsed >= wait:
+		sent = sent.Add(wait)
+	case size > w.maxBytes/2 && elapsed < silenceLimit/4:
+		w.maxBytes = min(2*w.maxBytes, maxFetchBytes)
+	case elapsed > silenceLimit/2:
+		w.maxBytes = max(w.maxBytes/2, minFetchBytes)
+	}
+	w.currentAtMs.Store(sent.UnixMilli())
+	return size
+}
+
+// failAll makes all partitions start again with a comparison, because the broker may have restarted with other data.
+func (w *worker) failAll(err error) {
+	w.core.RequestLost()
+	w.maxBytes = minFetchBytes
+	now := time.Now()
+	for _, s := range w.slots {
+		if _, hasFailed := w.failed[s]; !hasFailed {
+			_ = s.do(func() error { return err })
+			w.retryLater(s, now)
+		}
+	}
+}
+
+func (w *worker) newRequest(next *fetcher.Request, wait time.Duration) *kmsg.FetchRequest {
+	req := newFetch(w.link.limitFetch(w.maxBytes))
+	req.SessionID, req.SessionEpoch, req.MaxWaitMillis = next.SessionID, next.SessionEpoch, int32(wait.Milliseconds())
+	if w.byName {
+		req.Version = lastFetchByName
+	}
+	for _, wanted := range next.Partitions {
+		s := w.slots[wanted.Key]
+		if p := addToFetch(req, s.tp, s.route, wanted.LogEndOffset, maxFetchBytes); s.route.epoch >= 0 {
+			p.LastFetchedEpoch = int32(wanted.LastFetchedEpoch)
+		}
+	}
+	for _, key := range next.Forgotten {
+		s := w.slots[key]
+		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{
+			Topic: s.tp.Topic, TopicID: s.route.topicID, Partitions: []int32{key.Partition},
+		})
+	}
+	return req
+}
+
+func (w *worker) applyResponse(resp *kmsg.FetchResponse) (size int, _ error) {
+	if err := sourceError(resp.ErrorCode); err != nil {
+		return 0, err
+	}
+	w.core.RequestSucceeded(resp.SessionID)
+	now := time.Now()
+	w.index.each(resp, func(s *slot, got *kmsg.FetchResponseTopicPartition) {
+		step, requested := w.core.HandlePartition(s.key, nil, false, now)
+		if step == fetcher.Ignore {
+			return
+		}
+		size += len(got.RecordBatches)
+		if s.do(func() error { return s.apply(got) }) != nil {
+			w.retryLater(s, now)
+			return
+		}
+		state := s.state()
+		s.failures = 0
+		w.core.StepSucceeded(requested, state)
+		// While it catches up, a leader must not outrun its followers, or they would drop out of the ISR.
+		isBehind := state.LogEndOffset < kafka.Offset(got.HighWatermark)
+		if isBehind && s.replica.Log().HighWatermark() < requested.LogEndOffset {
+			w.core.Unfollow(s.key)
+			w.paused[s], s.replicateTo = struct{}{}, requested.LogEndOffset
+		}
+	})
+	return size, nil
+}

@@ -1,0 +1,142 @@
+package replica
+
+import (
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+)
+
+// The leader of a mirrored partition gets its batches from package mirror, and refuses all others (ADR 24). Every
+// change of the topic's state begins a new leader epoch, so the state is constant within an epoch.
+
+// mirrorState returns the topic's state in the current metadata, or nil if the topic has never been mirrored.
+func (r *Replica) mirrorState() *metadata.MirroredTopic {
+	if t := r.manager.Image().MirroredTopic(r.TopicPartition().Topic); t.State != "" {
+		return new(t)
+	}
+	return nil
+}
+
+// lead starts a leader epoch in the log, and does the work that the topic's mirror state requires of each new leader.
+// It returns the first offset of the epoch.
+func (r *Replica) lead(epoch kafka.LeaderEpoch, mirrored *metadata.MirroredTopic) (kafka.Offset, error) {
+	r.writeMu.RLock()
+	defer r.writeMu.RUnlock()
+	log, image, tp := r.Log(), r.manager.Image(), r.TopicPartition()
+	switch {
+	case mirrored == nil:
+		return log.Lead(epoch)
+	case mirrored.State == mirrortag.Stopped:
+		start, err := log.Lead(epoch)
+		if err != nil {
+			return start, err
+		}
+		ambiguousIDs, _ := image.AmbiguousProducerIDs()
+		return start, log.EndMirroring(epoch, mirrored.OwnEpoch, mirrored.SinceMs, ambiguousIDs)
+	case mirrored.State == mirrortag.Truncating:
+		if ends := image.MirrorDetails(tp.Topic).TruncateTo; int(tp.Partition) < len(ends) {
+			log.Follow(epoch)
+			if err := log.TruncateCommitted(ends[tp.Partition], epoch); err != nil {
+				return kafka.UnknownOffset, err
+			}
+		}
+	}
+	return log.LeadMirror(epoch)
+}
+
+// checkWritable returns an error if the partition belongs to a mirror. A caller that appends must get the leader epoch
+// first, so that the log rejects the append if the state changes in between.
+func (r *Replica) checkWritable() error {
+	switch mirrored := r.mirrored.Load(); {
+	case mirrored == nil:
+		return nil
+	case mirrored.State == mirrortag.Stopping:
+		return kerr.NotLeaderForPartition // The partition is about to become writable, so clients should retry.
+	default:
+		return mirrored.CheckWritable(r.TopicPartition().Topic)
+	}
+}
+
+// IsReadOnlyError reports whether an append has failed because a mirror copies the partition.
+func IsReadOnlyError(err error) bool { return errors.Is(err, kerr.PolicyViolation) }
+
+// AppendMirrored appends complete batches of the source unchanged. epoch must be a leader epoch of this node in the
+// state Mirroring, and must be above the epochs of the batches. The errors are those of storage.Log.AppendAsFollower.
+func (r *Replica) AppendMirrored(batches []byte, epoch kafka.LeaderEpoch) error {
+	return r.writeMirrored(epoch, func() error {
+		if err := r.alignEmptyLog(batches, epoch); err != nil {
+			return err
+		}
+		return r.writeLog(func(l *storage.Log) error {
+			info, err := l.AppendAsFollower(batches, epoch)
+			if err == nil {
+				r.recordAppend(len(batches), info.FirstOffset, info.LastOffset, false)
+				r.clientBytes.Add(int64(len(batches)))
+			}
+			return err
+		})
+	})
+}
+
+// SkipMirrored empties the log and continues it at the source's log start offset, which is beyond its end. It fails
+// while a backup or an Iceberg table needs the records. epoch is as for AppendMirrored.
+func (r *Replica) SkipMirrored(start kafka.Offset, epoch kafka.LeaderEpoch) error {
+	return r.writeMirrored(epoch, func() error {
+		if r.deletionLimit() < r.Log().LastStableOffset() {
+			return errors.New("the source has deleted records that a backup or an Iceberg table has not read here yet")
+		}
+		return r.writeLog(func(l *storage.Log) error { return l.RestartAsFollower(start, epoch) })
+	})
+}
+
+// FollowSourceStart raises the log start offset towards the source's, as far as that is possible now.
+func (r *Replica) FollowSourceStart(start kafka.Offset, epoch kafka.LeaderEpoch) error {
+	if start <= r.Log().LogStartOffset() {
+		return nil
+	}
+	return r.AdvanceLogStart(epoch, min(start, r.deletionLimit()))
+}
+
+// deletionLimit returns the offset below which records may be deleted.
+func (r *Replica) deletionLimit() kafka.Offset {
+	if tier := r.manager.tier; tier != nil && tier.HoldsLogStart(r) {
+		return r.Log().LogStartOffset()
+	}
+	return min(r.Log().HighWatermark(), r.Log().TableLimit())
+}
+
+func (r *Replica) writeMirrored(epoch kafka.LeaderEpoch, write func() error) error {
+	if _, err := r.checkAppend(epoch, AcksAll); err != nil {
+		return err
+	}
+	if err := write(); err != nil {
+		r.onAppendError()
+		return err
+	}
+	r.moveHighWatermark()
+	r.wakeFetches()
+	return nil
+}
+
+// CheckReplicated returns an error unless every replica that can be elected cleanly has exactly this leader's log. A
+// follower proves that by a fetch in the current leader epoch.
+func (r *Replica) CheckReplicated() error {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if err := r.core.CheckLeader(); err != nil {
+		return err
+	}
+	if err := r.core.CheckEnoughReplicas(r.Log().Config().MinInSyncReplicas); err != nil {
+		return err
+	}
+	end := r.Log().LogEndOffset()
+	if least, ok := r.core.HighWatermark(end, r.limits(), r.manager.now()); !ok || min(least, r.Log().HighWatermark()) < end {
+		return kafka.Errorf(kerr.OffsetNotAvailable, "the in-sync replicas have not confirmed the leader's log yet")
+	}
+	return nil
+}

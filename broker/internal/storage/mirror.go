@@ -1,0 +1,79 @@
+package storage
+
+import (
+	"slices"
+
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// LeadMirror is like Lead for a leader that appends the batches of another cluster with AppendAsFollower (ADR 24).
+// These batches have lower epochs, so they remove the leader's own epoch from the leader epoch cache. EndOffsetForEpoch
+// continues to respond as if that epoch began at the log end offset.
+func (l *Log) LeadMirror(epoch kafka.LeaderEpoch) (kafka.Offset, error) {
+	l.mirrorEpoch.Store(int32(epoch))
+	return l.Lead(epoch)
+}
+
+// TruncateCommitted is like TruncateAsFollower for records that compaction may have seen. In that case it empties the
+// log, because these records may have caused the removal of earlier ones. The caller must then copy the log again.
+func (l *Log) TruncateCommitted(offset kafka.Offset, epoch kafka.LeaderEpoch) error {
+	return l.truncate(epoch, func() error {
+		isCleanable := l.Config().Cleanup.Compact && offset < min(l.activeSegment().BaseOffset(), l.HighWatermark())
+		if isCleanable || offset < kafka.Offset(l.cleaned.Load()) {
+			return l.beginFullTruncationLocked(min(offset, l.LogStartOffset()))
+		}
+		return l.beginTruncationLocked(offset)
+	})
+}
+
+// AbortTransactions appends an abort marker with the given Unix time for each open transaction that began below an
+// offset. No other goroutine may append meanwhile.
+func (l *Log) AbortTransactions(below kafka.Offset, epoch kafka.LeaderEpoch, atMs int64) error {
+	var markers []byte
+	next := l.LogEndOffset()
+	for _, p := range l.OpenTransactions() {
+		if p.CurrentTxnFirstOffset < below {
+			marker := record.EndTxnMarker{CoordinatorEpoch: p.CoordinatorEpoch}
+			b := record.NewEndTxnBatch(marker, atMs, p.ProducerID, p.ProducerEpoch)
+			b.SetBaseOffset(next)
+			b.SetLeaderEpoch(epoch)
+			markers, next = append(markers, b...), b.NextOffset()
+		}
+	}
+	_, err := l.AppendAsFollower(markers, epoch)
+	return err
+}
+
+// EndMirroring prepares a formerly mirrored log for local producers. It aborts the mirrored transactions that are open,
+// and forgets the mirrored state of the producer IDs below ambiguousIDs. Mirroring ended at the Unix time endMs, with
+// the start of ownEpoch. Every leader must call EndMirroring after Lead and before its first append.
+func (l *Log) EndMirroring(epoch, ownEpoch kafka.LeaderEpoch, endMs int64, ambiguousIDs kafka.ProducerID) error {
+	epochs := l.Epochs()
+	first := slices.IndexFunc(epochs, func(e leaderepoch.Entry) bool { return e.Epoch >= ownEpoch })
+	if first < 0 {
+		return nil
+	}
+	end := epochs[first].StartOffset
+	// If all mirrored records have been deleted, a transaction that began below end can be a local one. The scan for
+	// hanging transactions then decides.
+	if first > 0 || epoch == ownEpoch {
+		if err := l.AbortTransactions(end, epoch, endMs); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	part := producerstate.Mirrored{End: end, EndMs: endMs, AmbiguousIDs: ambiguousIDs}
+	l.producers.ForgetMirrored(part, l.dir.env.nowMs())
+	return nil
+}
+
+// LastCommits returns the last commit of each known producer.
+func (l *Log) LastCommits() []producerstate.Commit {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.producers.LastCommits()
+}
