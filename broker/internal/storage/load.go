@@ -259,7 +259,9 @@ func (l *loader) replayEpochs() error {
 }
 
 func (l *Log) recordEpoch(b record.Batch) {
-	if latest, ok := l.epochs.Latest(); !ok || b.LeaderEpoch() > latest {
+	latest, ok := l.epochs.Latest()
+	// The epoch of a mirror's leader has no records. See LeadMirror.
+	if !ok || b.LeaderEpoch() > latest || b.LeaderEpoch() < latest && int32(latest) == l.mirrorEpoch.Load() {
 		l.epochs.Assign(b.LeaderEpoch(), b.BaseOffset())
 	}
 }
