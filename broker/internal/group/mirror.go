@@ -116,7 +116,8 @@ func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
 	current := s.ShareSummaries(ctx, saved.Group, common.NewAssignment(partitions))
 	offsets := map[common.Partition]int64{}
 	for _, o := range saved.Offsets {
-		if summary, ok := current[o.partition()]; !ok || summary.ErrorCode != 0 || summary.StartOffset != int64(o.Offset) {
+		summary, ok := current[o.partition()]
+		if !ok || summary.ErrorCode != 0 || summary.StartOffset != int64(o.Offset) {
 			offsets[o.partition()] = int64(o.Offset)
 		}
 	}

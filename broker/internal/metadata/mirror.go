@@ -227,7 +227,8 @@ type MirroredTopicChange struct {
 	// State is the new state. If it is empty, the topic is deleted, or forgotten if it was deleted before.
 	State   mirrortag.State `json:"state,omitempty"`
 	Details *MirrorDetails  `json:"details,omitempty"`
-	// SourceID, if not empty, replaces that of the topic. A new topic gets this ID if possible, unless NeedsNewID is set.
+	// SourceID, if not empty, replaces that of the topic. A new topic also takes it as its own ID if possible.
+	// NeedsNewID prevents that.
 	SourceID   string `json:"sourceId,omitempty"`
 	NeedsNewID bool   `json:"needsNewId,omitempty"`
 	// SourceEpochs holds the source's leader epoch for each partition. Missing partitions are added.

@@ -57,7 +57,8 @@ func selectTopics(image *metadata.Image, selection mirrortag.Selection) (topics 
 	}
 	for _, name := range selection.Topics {
 		if image.MirroredTopic(name).Mirror != selection.Mirror {
-			return nil, kafka.Errorf(kerr.InvalidTopicException, "The mirror %s has no topic %.250q.", selection.Mirror, name)
+			return nil, kafka.Errorf(kerr.InvalidTopicException, "The mirror %s has no topic %.250q.",
+				selection.Mirror, name)
 		}
 	}
 	selects := selector(selection.Topics)
@@ -92,7 +93,8 @@ func resolveSpec(spec mirrortag.Spec, stored *metadata.Mirror) (mirrortag.Spec, 
 	}
 	size := 0
 	for key, value := range spec.Source {
-		switch size += len(key) + len(value); {
+		size += len(key) + len(value)
+		switch {
 		case !properties.IsConnectionKey(key):
 			return spec, invalid("A mirror does not use the property %.100q. Remove it.", key)
 		case size > maxSourceSize:
@@ -218,7 +220,8 @@ func (s *Service) Describe(
 		}
 		hasTopics := false
 		for topic, state := range image.TopicsOfMirror(name) {
-			if hasTopics = true; selects(topic.Name) {
+			hasTopics = true
+			if selects(topic.Name) {
 				t := status.describe(topic, state, args.Partitions)
 				m.Topics, m.Lag = append(m.Topics, t), m.Lag.Add(t.Lag)
 			}

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// probe holds the questions about one partition of the source, and the answers.
+// probe holds what the lookups have found out about one partition of the source.
 type probe struct {
 	tp    kafka.TopicPartition
 	route route

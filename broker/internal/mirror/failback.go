@@ -74,7 +74,8 @@ func (s *Service) Compare(ctx context.Context, args mirrortag.CompareArgs) ([]mi
 		if len(found[name]) < image.Topic(name).NumPartitions() {
 			return nil, unavailable(fmt.Errorf("a partition of the topic %s has no leader in this cluster", name))
 		}
-		all = append(all, differenceOf(image.Topic(name), image.MirroredTopic(name), local.SourceIDs[name], found[name]))
+		state := image.MirroredTopic(name)
+		all = append(all, differenceOf(image.Topic(name), state, local.SourceIDs[name], found[name]))
 	}
 	return all, nil
 }
@@ -86,8 +87,8 @@ func mayFollow(image *metadata.Image, mirror string, matches func(string) bool, 
 }
 
 func errCannotFollow(mirror, topic string) error {
-	return kafka.Errorf(kerr.InvalidTopicException, "The mirror %s cannot follow the topic %.250q. It must exist in both "+
-		"clusters, match the mirror's patterns, and belong to no other mirror.", mirror, topic)
+	return kafka.Errorf(kerr.InvalidTopicException, "The mirror %s cannot follow the topic %.250q. It must exist "+
+		"in both clusters, match the mirror's patterns, and belong to no other mirror.", mirror, topic)
 }
 
 // comparedTopics returns the source's IDs of the topics that Compare covers.

@@ -20,9 +20,9 @@ import (
 var pollPolicy = backoff.Policy{Min: 10 * time.Millisecond, Max: 250 * time.Millisecond}
 
 const (
-	// stopPatience is how long a failover waits for a slow topic before it completes the others, and for a group
+	// stopTimeout is how long a failover waits for a slow topic before it completes the others, and for a group
 	// coordinator. The report about transactions is complete only if all topics stop together.
-	stopPatience = 5 * time.Second
+	stopTimeout = 5 * time.Second
 	// maxCommittedIn limits mirrortag.Transaction.CommittedIn, and maxListed the other lists of a report or a status.
 	maxCommittedIn = 10
 	maxListed      = 1000
@@ -31,7 +31,7 @@ const (
 // runFinisher ends the states Stopping and Truncating while this broker is the coordinator.
 func (m *mirror) runFinisher(ctx context.Context) {
 	for ; ctx.Err() == nil; m.unfinished.wait(ctx, time.Hour) {
-		deadline := time.Now().Add(stopPatience)
+		deadline := time.Now().Add(stopTimeout)
 		for attempt := 0; ctx.Err() == nil && m.service.isCoordinator(); attempt++ {
 			isDone, err := m.finish(ctx, time.Now().After(deadline))
 			if isDone {
@@ -80,7 +80,9 @@ func (m *mirror) finish(ctx context.Context, isOverdue bool) (isDone bool, _ err
 }
 
 // planFinish returns the changes that advance the topics, and the offsets from which their records will be new.
-func planFinish(r *reporter, topics []*metadata.Topic) (changes []metadata.MirroredTopicChange, ends []group.SavedOffset) {
+func planFinish(
+	r *reporter, topics []*metadata.Topic,
+) (changes []metadata.MirroredTopicChange, ends []group.SavedOffset) {
 	for _, topic := range topics {
 		change := r.image.NewMirroredTopicChange(topic.Name, mirrortag.Mirroring)
 		offsets := r.image.MirrorDetails(topic.Name).TruncateTo
@@ -106,7 +108,7 @@ type LimitArgs struct {
 }
 
 func (s *Service) limitOffsets(ctx context.Context, image *metadata.Image, ends []group.SavedOffset) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, stopPatience)
+	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	for chunk := range slices.Chunk(ends, offsetsPerCall) {
 		args := LimitArgs{image.Offset(), chunk}
@@ -126,7 +128,7 @@ func (s *Service) limitOffsets(ctx context.Context, image *metadata.Image, ends 
 
 // LimitOffsets moves the offsets of the groups that this broker coordinates back to the given ends.
 func (s *Service) LimitOffsets(ctx context.Context, args LimitArgs) (struct{}, error) {
-	ctx, cancel := context.WithTimeout(ctx, stopPatience)
+	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	if _, err := s.imageAt(ctx, args.MetadataOffset); err != nil {
 		return struct{}{}, err

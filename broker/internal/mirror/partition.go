@@ -188,7 +188,8 @@ func (t *task) checkBatches(batches []byte, acceptsHoles bool) (size int, _ erro
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 			return size, nil
 		case err != nil:
-			return size, fmt.Errorf("the source's batch at offset %d is damaged, or older than Kafka 0.11: %w", next, err)
+			return size, fmt.Errorf("the source's batch at offset %d is damaged, or older than Kafka 0.11: %w",
+				next, err)
 		case size > 0 && (size+len(b) > limit || b.LastOffset()-log.LogEndOffset() > math.MaxInt32):
 			return size, nil
 		case b.LeaderEpoch() < 0 || t.route.epoch < 0:

@@ -163,7 +163,8 @@ func (c *readinessCheck) checkNewPartitions(ctx context.Context) error {
 	for name, topic := range now.topics {
 		old := c.topology.topics[name]
 		isRelevant := c.selectsTopic(name) || c.ends[kafka.TopicPartition{Topic: name}] != nil
-		if isRelevant && c.selects(name) && (old == nil || old.id != topic.id || len(old.partitions) != len(topic.partitions)) {
+		isNew := old == nil || old.id != topic.id || len(old.partitions) != len(topic.partitions)
+		if isRelevant && isNew && c.selects(name) {
 			c.add(delays, mirrortag.Problem{Topic: name, Message: "the topic " + name + " has new partitions"})
 		}
 	}
@@ -216,7 +217,9 @@ func (c *readinessCheck) checkCommits(ctx context.Context) error {
 
 // checkGroups reports the groups that have members for the selected topics, or that have committed since the round.
 func (c *readinessCheck) checkGroups(ctx context.Context, groups []sourceGroup) error {
-	isRelevant := func(topic string) bool { return c.selects(topic) && c.ends[kafka.TopicPartition{Topic: topic}] != nil }
+	isRelevant := func(topic string) bool {
+		return c.selects(topic) && c.ends[kafka.TopicPartition{Topic: topic}] != nil
+	}
 	relevantOffsets := func(g sourceGroup) []kadm.Offset {
 		return slices.DeleteFunc(slices.Clone(g.offsets), func(o kadm.Offset) bool { return !isRelevant(o.Topic) })
 	}

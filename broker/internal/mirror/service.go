@@ -278,7 +278,7 @@ func (s *Service) commitOnce(ctx context.Context, change *metadata.MirrorChange,
 	}
 	result, ok := extension.GetJSON[metadata.MirrorResult](&resp.UnknownTags, extension.MirrorTag, math.MaxInt)
 	if !ok {
-		return kafka.Errorf(kerr.UnsupportedVersion, "The active controller does not support mirrors. Upgrade it first.")
+		return kafka.Errorf(kerr.UnsupportedVersion, "The active controller does not support mirrors. Upgrade it.")
 	}
 	for name, e := range result.Errors {
 		failed[name] = kafka.ResponseError(e.Code, e.Message)
@@ -337,7 +337,8 @@ func callBrokers[Args, Result any](
 	for i, id := range brokers {
 		calls.Go(func() {
 			r := &replies[i]
-			if r.broker = id; id == s.opts.NodeID {
+			r.broker = id
+			if id == s.opts.NodeID {
 				r.result, r.err = local(ctx, args)
 			} else if resp, err := c.Do(ctx, id, method.NewRequest(args)); err == nil {
 				r.result, r.err = method.ResultOf(resp)

@@ -157,7 +157,7 @@ func (t *topology) checkCluster(m *metadata.Mirror) error {
 	if t.clusterID == m.SourceClusterID {
 		return nil
 	}
-	return halt(mirrortag.OtherCluster, "the source has the cluster ID %s instead of %s, so it was restored or replaced",
+	return halt(mirrortag.OtherCluster, "the source was restored or replaced: its cluster ID is %s instead of %s",
 		t.clusterID, m.SourceClusterID)
 }
 

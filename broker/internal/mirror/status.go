@@ -172,7 +172,9 @@ func (c *clusterStatus) ofTopic(topic *metadata.Topic) (all []*PartitionStatus) 
 }
 
 func (c *clusterStatus) describe(topic *metadata.Topic, state metadata.MirroredTopic, all bool) mirrortag.Topic {
-	t := mirrortag.Topic{Name: topic.Name, State: state.State, SinceMs: state.SinceMs, NumPartitions: topic.NumPartitions()}
+	t := mirrortag.Topic{
+		Name: topic.Name, State: state.State, SinceMs: state.SinceMs, NumPartitions: topic.NumPartitions(),
+	}
 	if state.State == mirrortag.Stopped {
 		return t
 	}
@@ -231,7 +233,8 @@ func (s *Stats) add(topic string, state mirrortag.State, partitions []PartitionS
 	}
 	var lag mirrortag.Lag
 	for _, p := range partitions {
-		switch lag = lag.Add(p.Lag); {
+		lag = lag.Add(p.Lag)
+		switch {
 		case p.Halt != "":
 			s.Halted++
 		case p.Lag == mirrortag.UnknownLag:

@@ -134,7 +134,8 @@ func (s *syncer) runRound(ctx context.Context, isFull bool, awaited func(topic s
 
 // publish stores the status of a round, and logs what is new.
 func (m *mirror) publish(status mirrortag.SyncStatus, err error) {
-	if status.Error = ""; err != nil {
+	status.Error = ""
+	if err != nil {
 		status.Error = messageOf(err)
 	}
 	old := m.syncStatus.Swap(&status)

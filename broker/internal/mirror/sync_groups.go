@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// recordsPatience is how long group offsets wait for the records that were written before them.
-	recordsPatience = 5 * time.Second
+	// recordsTimeout is how long group offsets wait for the records that were written before them.
+	recordsTimeout = 5 * time.Second
 	// importTimeout limits the time for storing the offsets of a round.
 	importTimeout = 10 * time.Second
 	// offsetsPerCall keeps a call below its maximum size, even if the offsets have long metadata.
@@ -97,7 +97,7 @@ func (r *round) hasReached(end *probe) bool {
 	return end.err == nil && p.Lag != mirrortag.UnknownLag && p.End >= int64(end.sourceEnd)
 }
 
-// awaitEnds sets r.status when the awaited topics have reached their ends, or after recordsPatience. It waits for all
+// awaitEnds sets r.status when the awaited topics have reached their ends, or after recordsTimeout. It waits for all
 // topics if awaited is nil. It reports whether all partitions have reached their ends, apart from deleted ones.
 func (r *round) awaitEnds(ctx context.Context, awaited func(string) bool) (isComplete bool) {
 	for attempt := 0; ; attempt++ {
@@ -109,7 +109,7 @@ func (r *round) awaitEnds(ctx context.Context, awaited func(string) bool) (isCom
 				mustWait = mustWait || end.err == nil && halt == "" && (awaited == nil || awaited(tp.Topic))
 			}
 		}
-		if !mustWait || time.Since(r.endsAt) > recordsPatience || pause.For(ctx, pollPolicy.Delay(attempt)) != nil {
+		if !mustWait || time.Since(r.endsAt) > recordsTimeout || pause.For(ctx, pollPolicy.Delay(attempt)) != nil {
 			return isComplete
 		}
 	}
@@ -262,7 +262,8 @@ func (s *Service) ImportOffsets(ctx context.Context, args ImportArgs) (map[strin
 		imports.Go(func() error {
 			for attempt := 0; ; attempt++ {
 				errs[i] = s.opts.Groups.ImportMirrored(ctx, g)
-				if !errors.Is(errs[i], kerr.CoordinatorLoadInProgress) || pause.For(ctx, pollPolicy.Delay(attempt)) != nil {
+				isLoading := errors.Is(errs[i], kerr.CoordinatorLoadInProgress)
+				if !isLoading || pause.For(ctx, pollPolicy.Delay(attempt)) != nil {
 					return nil
 				}
 			}

@@ -46,7 +46,8 @@ func (r *round) copyTopics(ctx context.Context) error {
 		}
 	}
 	for name := range image.MirroredTopicNames() {
-		if image.Topic(name) == nil && r.topology.topics[name] == nil && r.isForgettable(image.LastMirroredTopic(name)) {
+		isGone := image.Topic(name) == nil && r.topology.topics[name] == nil
+		if isGone && image.LastMirroredTopic(name).Mirror == r.name {
 			changes = append(changes, image.NewMirroredTopicChange(name, ""))
 		}
 	}
@@ -56,9 +57,6 @@ func (r *round) copyTopics(ctx context.Context) error {
 	}
 	return r.commitTopics(ctx, r.withConfigs(ctx, image, followed, &r.fullProblems), &r.fullProblems)
 }
-
-// isForgettable reports whether the state of a topic that both clusters have deleted belongs to this mirror.
-func (r *round) isForgettable(t metadata.MirroredTopic) bool { return r.isFull && t.Mirror == r.name }
 
 func (r *round) commitTopics(ctx context.Context, changes []metadata.MirroredTopicChange, problems *[]problem) error {
 	if len(changes) == 0 {
@@ -75,7 +73,8 @@ func (r *round) commitTopics(ctx context.Context, changes []metadata.MirroredTop
 
 func topicProblem(topic string, err error, hint string) problem {
 	return problem{mirrortag.Problem{
-		Topic: topic, Hint: hint, Message: fmt.Sprintf("the topic %s does not follow the source: %s", topic, messageOf(err)),
+		Topic: topic, Hint: hint,
+		Message: fmt.Sprintf("the topic %s does not follow the source: %s", topic, messageOf(err)),
 	}, effectOf(err)}
 }
 
@@ -155,7 +154,8 @@ func (r *round) newChange(image *metadata.Image, name string) metadata.MirroredT
 		}
 		replicas := min(max(source.replicas, opts.Config.Broker.DefaultReplicationFactor), usable)
 		change.ReplicationFactor = cmp.Or(r.definition.Spec.ReplicationFactor, int16(replicas))
-		change.NeedsNewID = opts.HasRemoteSegments != nil && opts.HasRemoteSegments(name, source.id, len(source.partitions))
+		change.NeedsNewID = opts.HasRemoteSegments != nil &&
+			opts.HasRemoteSegments(name, source.id, len(source.partitions))
 	}
 	return change
 }
@@ -185,7 +185,8 @@ func (r *round) withConfigs(
 			resource, ok := described[name]
 			if err := sourceError(resource.ErrorCode); !ok || err != nil {
 				err = fmt.Errorf("cannot read its settings: %w", cmp.Or(err, requestErr, errOmitted))
-				*problems = append(*problems, topicProblem(name, err, hintIfDenied(err, "DESCRIBE_CONFIGS on the topic")))
+				hint := hintIfDenied(err, "DESCRIBE_CONFIGS on the topic")
+				*problems = append(*problems, topicProblem(name, err, hint))
 				continue
 			}
 			change := r.newChange(image, name)
@@ -262,9 +263,10 @@ func (r *round) translateConfigs(
 		case isOverride && metadata.IsMirroredConfig(c.Name):
 			if err := broker.ValidateTopic(nil, map[string]string{c.Name: *c.Value}); err != nil {
 				*problems = append(*problems, problem{mirrortag.Problem{
-					Topic:   source.ResourceName,
-					Message: fmt.Sprintf("a setting of the topic %s is not copied: %s", source.ResourceName, messageOf(err)),
-					Hint:    "change or remove " + c.Name + " in the source",
+					Topic: source.ResourceName,
+					Message: fmt.Sprintf("a setting of the topic %s is not copied: %s",
+						source.ResourceName, messageOf(err)),
+					Hint: "change or remove " + c.Name + " in the source",
 				}, harmless})
 				continue
 			}

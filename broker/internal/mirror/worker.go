@@ -178,7 +178,8 @@ func (w *worker) fetch(next *fetcher.Request, wait time.Duration) (size int) {
 	w.waitingSinceMs.Store(sent.UnixMilli())
 	var elapsed time.Duration
 	err := w.leader.client.Send(w.leader.id, w.newRequest(next, wait), func(resp kmsg.Response, err error) {
-		if elapsed = time.Since(sent); err == nil { // The records are valid only during this callback.
+		elapsed = time.Since(sent)
+		if err == nil { // The records are valid only during this callback.
 			w.waitingSinceMs.Store(0)
 			size, err = w.applyResponse(resp.(*kmsg.FetchResponse))
 		}

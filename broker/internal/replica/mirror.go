@@ -135,7 +135,8 @@ func (r *Replica) CheckReplicated() error {
 		return err
 	}
 	end := r.Log().LogEndOffset()
-	if least, ok := r.core.HighWatermark(end, r.limits(), r.manager.now()); !ok || min(least, r.Log().HighWatermark()) < end {
+	least, ok := r.core.HighWatermark(end, r.limits(), r.manager.now())
+	if !ok || min(least, r.Log().HighWatermark()) < end {
 		return kafka.Errorf(kerr.OffsetNotAvailable, "the in-sync replicas have not confirmed the leader's log yet")
 	}
 	return nil

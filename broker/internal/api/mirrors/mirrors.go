@@ -84,7 +84,8 @@ func describeResume(args mirrortag.ResumeArgs) (details []string) {
 		for _, p := range d.Partitions {
 			discarded += p.End - p.Common
 		}
-		details = append(details, fmt.Sprintf("topic %s of mirror %s, discarding %d offsets", d.Topic, args.Mirror, discarded))
+		details = append(details,
+			fmt.Sprintf("topic %s of mirror %s, discarding %d offsets", d.Topic, args.Mirror, discarded))
 	}
 	return details
 }

@@ -208,13 +208,15 @@ func (c *Core) createMirroredTopic(
 		Topic: change.Name, NumPartitions: int32(len(change.SourceEpochs)), ReplicationFactor: change.ReplicationFactor,
 	}
 	for _, name := range slices.Sorted(maps.Keys(change.Configs)) {
-		req.Configs = append(req.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(change.Configs[name])})
+		req.Configs = append(req.Configs,
+			kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(change.Configs[name])})
 	}
 	// Do not reuse the ID of a deleted topic, because a broker that has missed the deletion would keep its log.
 	id, err := kafka.ParseUUID(change.SourceID)
 	last := c.image.LastMirroredTopic(change.Name)
 	wasUsed := change.NeedsNewID || last.TopicID == change.SourceID || last.SourceID == change.SourceID
-	if isReserved := [15]byte(id[:]) == [15]byte{}; err != nil || isReserved || wasUsed || c.image.TopicByID(id) != nil {
+	isReserved := [15]byte(id[:]) == [15]byte{}
+	if err != nil || isReserved || wasUsed || c.image.TopicByID(id) != nil {
 		id = c.options.NewUUID()
 	}
 	creator := *c
@@ -232,8 +234,8 @@ func (c *Core) followSource(
 ) (records []metadata.Record, err error) {
 	epochs := change.SourceEpochs
 	if len(epochs) > topic.NumPartitions() {
-		records, err = c.createPartitions(&kmsg.CreatePartitionsRequestTopic{Topic: topic.Name, Count: int32(len(epochs))})
-		if err != nil {
+		req := kmsg.CreatePartitionsRequestTopic{Topic: topic.Name, Count: int32(len(epochs))}
+		if records, err = c.createPartitions(&req); err != nil {
 			return nil, err
 		}
 	}

@@ -137,7 +137,7 @@ func (h Halt) Hint(mirror, topic string) string {
 		keep
 }
 
-// Readiness tells whether topics can be promoted without loss. That is the case if all its fields are empty.
+// Readiness shows whether topics can be promoted without loss. That is the case if all its fields are empty.
 type Readiness struct {
 	// Waiting lists the conditions that end by themselves or when producers stop, such as lag.
 	Waiting []Problem `json:"waiting,omitempty"`
