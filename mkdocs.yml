@@ -106,6 +106,7 @@ nav:
           - operations/checklist.md
           - operations/sizing.md
           - operations/migrate.md
+          - guides/migrate-from-managed-kafka.md
           - operations/connect.md
           - operations/streams.md
           - operations/sql.md
@@ -122,6 +123,7 @@ nav:
           - operations/tiered-storage.md
           - operations/backup.md
           - operations/offline-backup.md
+          - operations/disaster-recovery.md
           - operations/scrubbing.md
           - operations/background-work.md
       - Secure:
@@ -146,6 +148,7 @@ nav:
       - reference/kafka-scripts.md
       - reference/settings.md
       - reference/stores.md
+      - reference/mirrors.md
       - reference/metrics.md
       - reference/registry-api.md
       - reference/rest-api.md

@@ -32,7 +32,7 @@ func TestEveryCommandIsDestructiveOrKnownToBeHarmless(t *testing.T) {
 		"cluster log-dirs,cluster may-stop,compare,configs subscriptions,connectors alter,connectors plugins,"+
 		"connectors restart,connectors snapshot,connectors stop,connectors try,console,doctor,export,find,flow,"+
 		"partitions damaged,partitions scrub,partitions throttle,quorum add,quotas set,registry,rest,schemas config,"+
-		"schemas register,schemas sample,login token,login console,"+
+		"schemas register,schemas sample,login token,login console,mirrors drill,mirrors report,"+
 		"sql serve,tokens renew,topics offsets,transactions find-hanging", ",")
 	for _, cmd := range leaves(newTree()) {
 		isHarmless := slices.Contains(harmlessVerbs, cmd.Name()) || slices.Contains(harmless, path(cmd))

@@ -76,7 +76,7 @@ func (t *commandGroup) newMirrorsDelete() *cobra.Command {
 		Aliases: []string{"rm", "remove"},
 		Short:   "Delete a mirror and keep its topics",
 		Long: `Delete a mirror with its credentials and reports, and keep its topics. Promote it or fail
-over first. Keep the mirror if you plan a failback, which uses its report.`,
+over first. Keep the mirror if 'moldau mirrors resync' is to restart it later.`,
 		Example: `  moldau mirrors delete east`,
 		Args:    cmdline.Args(1, 1),
 	}

@@ -36,9 +36,11 @@ func (t *commandGroup) newMirrorsAlter() *cobra.Command {
 	return t.newMirrorsPut(false, &cobra.Command{
 		Use:   "alter NAME",
 		Short: "Change the patterns, the throttle or the credentials of a mirror",
-		Long: `Change the settings that the flags name, and keep the others. A flag with patterns replaces
-the whole list, and the pattern '^$' matches nothing. A topic that is already mirrored stays
-mirrored. --source-config replaces all client properties. To change the address of a source
+		Long: `Change the settings that the flags name, and keep the others. --topic and --group replace
+their lists. --exclude-topic and --exclude-group add to theirs. A topic that is already
+mirrored stays mirrored.
+
+--source-config replaces all client properties. To change the address of a source
 that needs credentials, pass these again.`,
 		Example: `  moldau mirrors alter east --throttle 0 --acls=false
   moldau mirrors alter east --source-config renewed.properties`,
@@ -51,18 +53,25 @@ func (t *commandGroup) newMirrorsPut(create bool, cmd *cobra.Command) *cobra.Com
 	bindMirrorFlag(settings, cmd.Flags().StringArrayVar, "topic", "copy only the topics that match this `pattern`",
 		func(s *mirrortag.Spec, v []string) { s.Topics.Include = v })
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the settings and the connection, and change nothing")
+	var clearExcludes bool
+	if !create {
+		cmd.Flags().BoolVar(&clearExcludes, "clear-excludes", false, "first remove all exclude patterns")
+	}
 	cmd.Args = cmdline.Args(1, 1)
 	cmd.RunE = t.run(func(ctx context.Context, s *session, args []string) (err error) {
 		put := mirrortag.PutArgs{Spec: mirrortag.Spec{Name: args[0]}, Create: create, ValidateOnly: *dryRun}
 		status := "created"
 		if !create {
-			if !settings.isGiven() {
+			if !settings.isGiven() && !clearExcludes {
 				return cmdline.Usagef("name a setting to change, such as --throttle")
 			}
 			if put.Spec, err = s.readMirrorSpec(ctx, args[0]); err != nil {
 				return err
 			}
 			status = "altered"
+		}
+		if clearExcludes {
+			put.Spec.Topics.Exclude, put.Spec.Groups.Exclude = nil, nil
 		}
 		if err := settings.apply(s, &put.Spec); err != nil {
 			return err
@@ -107,11 +116,11 @@ func newMirrorFlags(cmd *cobra.Command) *mirrorFlags {
 	flags.StringVar(&f.from, "from", "", "the source's brokers as comma-separated `host:port`, or a context's name")
 	flags.StringVar(&f.file, "source-config", "", "`file` with Kafka client properties for the source")
 	bindMirrorFlag(f, flags.StringArrayVar, "exclude-topic", "do not copy the topics that match this `pattern`",
-		func(s *mirrortag.Spec, v []string) { s.Topics.Exclude = v })
+		func(s *mirrortag.Spec, v []string) { s.Topics.Exclude = addPatterns(s.Topics.Exclude, v) })
 	bindMirrorFlag(f, flags.StringArrayVar, "group", "copy only the groups that match this `pattern`",
 		func(s *mirrortag.Spec, v []string) { s.Groups.Include = v })
 	bindMirrorFlag(f, flags.StringArrayVar, "exclude-group", "do not copy the groups that match this `pattern`",
-		func(s *mirrortag.Spec, v []string) { s.Groups.Exclude = v })
+		func(s *mirrortag.Spec, v []string) { s.Groups.Exclude = addPatterns(s.Groups.Exclude, v) })
 	bindMirrorFlag(f, flags.BoolVar, "acls", "copy the ACLs of topics, groups and transactional IDs",
 		func(s *mirrortag.Spec, v bool) { s.ACLs = v })
 	bindMirrorFlag(f, flags.BoolVar, "skip-schemas", "do not copy the schemas",
@@ -128,6 +137,15 @@ func newMirrorFlags(cmd *cobra.Command) *mirrorFlags {
 	flags.Var(&throttle, "throttle", "maximum bytes per second that each broker fetches, such as 50MB; 0 is no limit")
 	f.setters["throttle"] = func(s *mirrortag.Spec) { s.ThrottleBytesPerSecond = int64(throttle) }
 	return f
+}
+
+func addPatterns(patterns, more []string) []string {
+	for _, pattern := range more {
+		if !slices.Contains(patterns, pattern) {
+			patterns = append(patterns, pattern)
+		}
+	}
+	return patterns
 }
 
 func (f *mirrorFlags) isGiven() bool {

@@ -52,6 +52,14 @@ func (cl *Client) ExplainACL(ctx context.Context, req ExplainACLRequest) (_ *ACL
 	policy, notes := cl.ReadPolicy(ctx)
 	policy.Open, all = err != nil, req.Resource.filterCovering(all)
 	d := policy.Decide(acl.NewIndex(all), action)
+	if len(req.Resource.Mirrors) > 0 {
+		// Either the cluster or an ACL on the mirror must allow the action.
+		onCluster := action
+		onCluster.Resource.Name = acl.ClusterName
+		if wide := policy.Decide(acl.NewIndex(all), onCluster); wide.Allowed || d.Reason == acl.NoACL {
+			d = wide
+		}
+	}
 	if req.Host == "" && slices.ContainsFunc(all, func(b acl.Binding) bool {
 		return b.Host != acl.Wildcard && (b.Principal == action.Principal || b.Principal == acl.WildcardPrincipal)
 	}) {

@@ -116,6 +116,11 @@ func topicsNotInState(m *mirrortag.Mirror, names []string, state mirrortag.State
 			}
 		}
 	}
+	for _, p := range m.Sync.Problems {
+		if reason == "" && slices.Contains(pending, p.Topic) {
+			reason = p.Message
+		}
+	}
 	return pending, reason
 }
 
@@ -205,6 +210,10 @@ func isTemporaryMirrorError(err error) bool {
 func explainMirrorError(err error) error {
 	if rejection, ok := errors.AsType[*kafka.Error](err); ok {
 		err = client.ExplainError(rejection.Code, rejection.Message)
+		if plain, ok := errors.AsType[*client.KafkaError](err); ok && !errors.Is(kindOf(err), ErrUnauthorized) {
+			// The message has its own advice, and the usual hint for the code is not about mirrors.
+			err = &Error{Kind: kindOf(err), Err: plain}
+		}
 	}
 	switch {
 	case errors.Is(err, storetag.ErrUnsupported):

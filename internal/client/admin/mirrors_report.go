@@ -52,6 +52,9 @@ func (r *MirrorReport) Findings(now time.Time) []string {
 }
 
 func (r *MirrorReport) recordFindings(now time.Time) (findings []string) {
+	if len(r.Topics) == 0 {
+		return []string{"The mirror has copied no topic that you may describe."}
+	}
 	var missing int64
 	var completeAt []int64
 	var behind, undated, skipped, halted []string

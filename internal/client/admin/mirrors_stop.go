@@ -23,13 +23,13 @@ type StopMirrorRequest struct {
 }
 
 // failoverStatusTimeout limits how long the status of the mirror can delay a failover.
-const failoverStatusTimeout = 2 * time.Second
+const failoverStatusTimeout = 3 * time.Second
 
 // FailoverMirror makes topics writable without contacting the source, and reports what may be missing. It can be
 // repeated. If ctx ends after the brokers have accepted the failover, they still complete it.
 func (cl *Client) FailoverMirror(ctx context.Context, req StopMirrorRequest) (_ *MirrorReport, err error) {
 	defer convertError(&err)
-	// The brokers forget the problems of a mirror when it stops.
+	// The problems of a mirror are not part of the stored report.
 	statusCtx, cancel := context.WithTimeout(ctx, failoverStatusTimeout)
 	before, statusErr := cl.DescribeMirror(statusCtx, mirrortag.DescribeArgs{Selection: req.Selection})
 	cancel()
@@ -113,15 +113,23 @@ func (cl *Client) awaitReadiness(ctx context.Context, req StopMirrorRequest) (mi
 			return readiness, blockedError(readiness.Blocked)
 		case len(obstacles) == 0:
 			return readiness, nil
-		case len(obstacles) == 1:
-			cl.progressf("waiting: %s", obstacles[0].Message)
-		default:
-			cl.progressf("waiting: %s (and %d more)", obstacles[0].Message, len(obstacles)-1)
 		}
+		cl.progressf("waiting: %s", describeObstacles(obstacles))
 		if err := pause.For(ctx, 2*pollInterval); err != nil {
 			return readiness, err
 		}
 	}
+}
+
+func describeObstacles(obstacles []mirrortag.Problem) string {
+	text := obstacles[0].Message
+	if hint := obstacles[0].Hint; hint != "" {
+		text += "; " + hint
+	}
+	if len(obstacles) > 1 {
+		text += fmt.Sprintf(" (and %d more)", len(obstacles)-1)
+	}
+	return text
 }
 
 func blockedError(blocked []mirrortag.Problem) error {
@@ -202,6 +210,6 @@ func lateRecordsError(late []LateRecords) error {
 		human.Count(total, "record"), someOf(places))
 	// The first command has no single quotes, because callers add this cluster's address to such commands.
 	return withHint(err, "stop the producers of the source; then, for each partition, pipe a command like "+
-		`"moldau consume %s -b SOURCE -p %d --from %d --to end -o json" into 'moldau produce -i json'`,
-		late[0].Topic, late[0].Partition, late[0].Start)
+		`"moldau consume %s -b SOURCE -p %d --from %d --to end --isolation read_committed -o json" `+
+		"into 'moldau produce -i json'", late[0].Topic, late[0].Partition, late[0].Start)
 }

@@ -1,0 +1,36 @@
+package admin
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/client/recordjson"
+	"moldau.dev/moldau/internal/schema/serde"
+)
+
+func TestDiscardedRecordsSurviveAPowerFailure(t *testing.T) {
+	fsys := memfs.New()
+	saver := must.Get(newDiscardSaver(fsys, "/saved/east", "west", time.Now()))
+	for kind, topic := range map[string]string{"committed": "orders", "uncommitted": "orders", "internal": "_schemas"} {
+		r := &kgo.Record{Topic: topic, Value: []byte("\xff" + kind), Timestamp: time.Now()}
+		must.OK(t, saver.Save(r, kind == "uncommitted"))
+	}
+	must.OK(t, saver.Commit())
+	saver.close()
+	if len(saver.durable) != 3 {
+		t.Fatalf("got %d files, want one for each kind", len(saver.durable))
+	}
+	for _, f := range saver.durable {
+		text := must.Get(vfs.ReadFile(fsys.CrashClone(memfs.CrashOptions{}), f.Path))
+		r, err := recordjson.NewReader(bytes.NewReader(text), serde.EncodingAuto, serde.EncodingAuto, time.Now).Read()
+		if err != nil || r.Key != nil || string(r.Value) != "\xff"+f.Kind {
+			t.Errorf("%s has %q: %v", f.Path, text, err)
+		}
+	}
+}
