@@ -192,14 +192,6 @@ func AmbiguousProducerIDsRecord(end kafka.ProducerID) Record {
 	return markRecord(ambiguousProducersMark, end)
 }
 
-// IsMirroredConfig reports whether a mirror keeps a topic config equal to the source's. The other configs depend on the
-// brokers or the object store of a cluster.
-func IsMirroredConfig(name string) bool {
-	return !slices.ContainsFunc([]string{
-		"min.insync.replicas", "unclean.", "leader.replication.", "follower.replication.", "remote.", "local.",
-	}, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) && !strings.Contains(name, "iceberg.")
-}
-
 // MirrorEpochMargin is the number of elections in the source that a mirrored partition must be able to follow. If its
 // leader epoch is not that far above the source's, the controller raises it.
 const MirrorEpochMargin = 10
@@ -234,7 +226,7 @@ type MirroredTopicChange struct {
 	// SourceEpochs holds the source's leader epoch for each partition. Missing partitions are added.
 	SourceEpochs      []kafka.LeaderEpoch `json:"sourceEpochs,omitempty"`
 	ReplicationFactor int16               `json:"replicationFactor,omitempty"`
-	// Configs, if not nil, holds the configs of a new topic, or else those for which IsMirroredConfig is true.
+	// Configs, if not nil, holds the configs of a new topic, or else those that mirrortag.IsMirroredConfig selects.
 	Configs map[string]string `json:"configs,omitzero"`
 }
 

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"crypto/subtle"
 	"errors"
 	"maps"
 	"slices"
@@ -188,6 +189,19 @@ func (s *Service) checkCluster(ctx context.Context, image *metadata.Image, spec 
 		}
 	}
 	return nil
+}
+
+// ChangedProperties implements mirrortag.ChangedProperties.
+func (s *Service) ChangedProperties(ctx context.Context, spec mirrortag.Spec) ([]string, error) {
+	_, stored, err := s.lookUp(ctx, spec.Name)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(spec.Source)), func(key string) bool {
+		value := spec.Source[key]
+		return value == mirrortag.Hidden ||
+			subtle.ConstantTimeCompare([]byte(value), []byte(stored.Spec.Source[key])) == 1
+	}), nil
 }
 
 // Delete implements mirrortag.Delete.

@@ -192,7 +192,7 @@ func (r *round) withConfigs(
 			change := r.newChange(image, name)
 			change.Configs = r.translateConfigs(&resource, defaults, image.Topic(name) == nil, problems)
 			local := maps.Clone(image.TopicConfig(name))
-			maps.DeleteFunc(local, func(key, _ string) bool { return !metadata.IsMirroredConfig(key) })
+			maps.DeleteFunc(local, func(key, _ string) bool { return !mirrortag.IsMirroredConfig(key) })
 			if change.SeenSinceMs == 0 || !maps.Equal(local, change.Configs) {
 				changes = append(changes, change)
 			}
@@ -260,7 +260,7 @@ func (r *round) translateConfigs(
 		case slices.Contains(essentialConfigs, c.Name) && (isOverride || *c.Value != defaults[c.Name]),
 			slices.Contains(tierConfigs, c.Name) && isOverride && isNew && broker.Store.Enabled:
 			overrides[c.Name] = *c.Value
-		case isOverride && metadata.IsMirroredConfig(c.Name):
+		case isOverride && mirrortag.IsMirroredConfig(c.Name):
 			if err := broker.ValidateTopic(nil, map[string]string{c.Name: *c.Value}); err != nil {
 				*problems = append(*problems, problem{mirrortag.Problem{
 					Topic: source.ResourceName,

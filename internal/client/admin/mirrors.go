@@ -38,6 +38,13 @@ func (cl *Client) PutMirror(ctx context.Context, args mirrortag.PutArgs) (err er
 	return err
 }
 
+// ChangedMirrorProperties returns the keys of spec.Source whose values differ from those of the stored mirror. It also
+// compares the secrets, and therefore needs the permission to alter the cluster.
+func (cl *Client) ChangedMirrorProperties(ctx context.Context, spec mirrortag.Spec) (_ []string, err error) {
+	defer convertError(&err)
+	return callMirror(ctx, cl, mirrortag.ChangedProperties, spec)
+}
+
 // ListMirrors returns the mirrors that the user may describe, sorted by name. Of their partitions, it returns only
 // those that are halted. The error matches storetag.ErrUnsupported if the cluster cannot have mirrors.
 func (cl *Client) ListMirrors(ctx context.Context) (_ []mirrortag.Mirror, err error) {

@@ -40,6 +40,7 @@ func (h *Handlers) Calls() []cluster.StoreCall {
 		cluster.HandleStoreCall(mirrortag.Stop, h.stop),
 		cluster.HandleStoreCall(mirrortag.Report, h.report),
 		cluster.HandleStoreCall(mirrortag.Compare, h.compare),
+		cluster.BlockingStoreCall(mirrortag.ChangedProperties, s.ChangedProperties),
 		cluster.BlockingStoreCall(mirror.LocalStatus, s.LocalStatus),
 		cluster.BlockingStoreCall(mirror.LocalSync, s.LocalSync),
 		cluster.BlockingStoreCall(mirror.LocalCompare, s.LocalCompare),

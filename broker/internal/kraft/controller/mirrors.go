@@ -254,7 +254,7 @@ func (c *Core) followSource(
 	configs := configChange{resource: metadata.ConfigResource{Type: metadata.ResourceTopic, Name: topic.Name}}
 	configs.existing = c.image.Config(configs.resource)
 	for _, name := range slices.Sorted(maps.Keys(configs.existing)) {
-		if _, isKept := change.Configs[name]; !isKept && metadata.IsMirroredConfig(name) {
+		if _, isKept := change.Configs[name]; !isKept && mirrortag.IsMirroredConfig(name) {
 			configs.set(name, nil)
 		}
 	}
@@ -275,7 +275,7 @@ func raiseAboveSource(records []metadata.Record, source []kafka.LeaderEpoch) {
 
 // checkNotMirrored returns POLICY_VIOLATION if a mirror would undo a client's change of configs.
 func (c *Core) checkNotMirrored(change *configChange) error {
-	isCopied := func(r *metadata.ConfigRecord) bool { return metadata.IsMirroredConfig(r.Name) }
+	isCopied := func(r *metadata.ConfigRecord) bool { return mirrortag.IsMirroredConfig(r.Name) }
 	if change.resource.Type != metadata.ResourceTopic ||
 		!slices.ContainsFunc(slices.Concat(change.altered, change.implied), isCopied) {
 		return nil

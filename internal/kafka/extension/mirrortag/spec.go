@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/kafka"
@@ -76,6 +78,14 @@ func (s *Spec) Validate() error {
 	_, topicsErr := s.Topics.Compile()
 	_, groupsErr := s.Groups.Compile()
 	return cmp.Or(topicsErr, groupsErr)
+}
+
+// IsMirroredConfig reports whether a mirror keeps a topic config equal to the source's. The other configs depend on the
+// brokers or the object store of a cluster.
+func IsMirroredConfig(name string) bool {
+	return !slices.ContainsFunc([]string{
+		"min.insync.replicas", "unclean.", "leader.replication.", "follower.replication.", "remote.", "local.",
+	}, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) && !strings.Contains(name, "iceberg.")
 }
 
 // Filter selects names with regular expressions, each of which must match a whole name. An empty Include selects all
