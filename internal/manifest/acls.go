@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -27,6 +28,7 @@ func (p *parser) acl(e entry) ACL {
 		"transactionalIds": p.texts(&a.TransactionalIDs),
 		"delegationTokens": p.texts(&a.DelegationTokens),
 		"users":            p.texts(&a.Users),
+		"mirrors":          p.texts(&a.Mirrors),
 		"cluster":          p.boolean(&a.Cluster),
 		"prefixed":         p.boolean(&a.Prefixed),
 		"hosts":            p.texts(&a.Hosts),
@@ -49,7 +51,8 @@ func (a *ACL) expand() ([]acl.Binding, error) {
 		Hosts:      a.Hosts,
 		Resources: admin.ACLResources{
 			Topics: a.Topics, Groups: a.Groups, TransactionalIDs: a.TransactionalIDs,
-			DelegationTokens: a.DelegationTokens, Users: a.Users, Cluster: a.Cluster, Prefixed: a.Prefixed,
+			DelegationTokens: a.DelegationTokens, Users: a.Users, Mirrors: a.Mirrors,
+			Cluster: a.Cluster, Prefixed: a.Prefixed,
 		},
 	}
 	if a.Permission == "deny" {
@@ -57,7 +60,7 @@ func (a *ACL) expand() ([]acl.Binding, error) {
 	}
 	if a.Principal == "" || a.Operations == nil || req.Resources.Patterns() == nil {
 		return nil, errors.New("an ACL needs a principal, operations, and at least one of " +
-			"topics, groups, transactionalIds, delegationTokens, users and cluster")
+			"topics, groups, transactionalIds, delegationTokens, users, mirrors and cluster")
 	}
 	bindings, err := req.Bindings()
 	for _, b := range bindings {
@@ -113,13 +116,21 @@ func (d *differ) acls() {
 			})
 		}
 	}
+	kept := map[string]int{}
 	for _, b := range d.have.acls {
-		if !declared[b] && d.prunes(ACLs) {
+		switch mirror := d.have.aclMirror(b); {
+		case declared[b] || !d.prunes(ACLs):
+		case mirror != "":
+			kept[mirror]++
+		default:
 			delete(result, b)
 			d.plan(Change{
 				Action: Delete, Kind: ACLs, Resource: "ACL " + b.String(), phase: deleteACLPhase, op: deleteACLs{b},
 			})
 		}
+	}
+	for mirror, n := range kept {
+		d.warnf("pruning keeps %s that mirror %s may have copied", human.Count(n, "ACL"), mirror)
 	}
 	d.checkLockout(slices.SortedFunc(maps.Keys(result), acl.Binding.Compare))
 }
@@ -173,8 +184,12 @@ func (d *differ) checkLockout(after []acl.Binding) {
 func (s *state) mayActAsNode(principal string) bool {
 	return slices.ContainsFunc(s.acls, func(b acl.Binding) bool {
 		return b.Principal == principal && b.Permission == acl.Allow && b.Type == kmsg.ACLResourceTypeCluster &&
-			(b.Operation == kmsg.ACLOperationClusterAction || b.Operation == kmsg.ACLOperationAll)
+			!isOnMirror(b) && (b.Operation == kmsg.ACLOperationClusterAction || b.Operation == kmsg.ACLOperationAll)
 	})
+}
+
+func isOnMirror(b acl.Binding) bool {
+	return b.Type == kmsg.ACLResourceTypeCluster && strings.HasPrefix(b.Name, acl.MirrorPrefix)
 }
 
 // maxBatchedACLs is the number of ACLs that a controller accepts in one request.
@@ -241,7 +256,7 @@ func (e *exporter) acls() {
 		operations[b] = append(operations[b], name)
 	}
 	type group struct {
-		acl.Binding // Binding has no Name.
+		acl.Binding // Name is acl.MirrorPrefix for mirrors, and otherwise empty.
 		operations  string
 	}
 	var groups []group
@@ -249,10 +264,13 @@ func (e *exporter) acls() {
 	for _, b := range slices.SortedFunc(maps.Keys(operations), acl.Binding.Compare) {
 		g := group{b, strings.Join(operations[b], ",")}
 		g.Name = ""
+		if isOnMirror(b) {
+			g.Name = acl.MirrorPrefix
+		}
 		if names[g] == nil {
 			groups = append(groups, g)
 		}
-		names[g] = append(names[g], b.Name)
+		names[g] = append(names[g], cmp.Or(strings.TrimPrefix(b.Name, g.Name), acl.Wildcard))
 	}
 	slices.SortStableFunc(groups, func(a, b group) int { return strings.Compare(a.Principal, b.Principal) })
 	e.manifest.ACLs = List[ACL]{}
@@ -284,8 +302,12 @@ func exportACL(b acl.Binding, operations, names []string) ACL {
 	case kmsg.ACLResourceTypeUser:
 		a.Users = names
 	case kmsg.ACLResourceTypeCluster:
-		a.Cluster = true
-		a.Prefixed = false
+		if isOnMirror(b) {
+			a.Mirrors = names
+		} else {
+			a.Cluster = true
+			a.Prefixed = false
+		}
 	}
 	return a
 }

@@ -53,6 +53,9 @@ type state struct {
 	// passwordKeys holds the keys that the class of any existing or declared connector defines as a password.
 	passwordKeys map[classSetting]bool
 	sql          sqlState
+	// mirrors is nil if the cluster does not support mirrors. mirrored holds their topics by name.
+	mirrors  map[string]*mirrorState
+	mirrored map[string]mirroredTopic
 }
 
 // Plan returns the changes that make the cluster match m, and changes nothing. The error is of type [Problems] if a
@@ -100,6 +103,9 @@ func (c *Cluster) readFor(ctx context.Context, m *Manifest, opts Options) (*stat
 		{m.Users != nil, c.readUsers},
 		{m.Users != nil, func(ctx context.Context, s *state) error { return c.comparePasswords(ctx, s, m.Users) }},
 		{m.ACLs != nil || prunes(Users), c.readACLs},
+		// The mirrors are read after the topics, so that a topic that a mirror has just created is not pruned.
+		{m.mayConflictWithMirrors(opts), c.readMirrors},
+		{m.Mirrors != nil, func(ctx context.Context, s *state) error { return c.compareSources(ctx, s, m.Mirrors) }},
 		{m.Quotas != nil, c.readQuotas},
 		{
 			len(m.Schemas) > 0 || m.Schemas != nil && prunes(Schemas),
@@ -164,6 +170,13 @@ func (c *Cluster) Export(ctx context.Context, sections []Kind) (*Manifest, []str
 			return nil, nil, err
 		}
 	}
+	if selected(Mirrors) {
+		// The other sections then leave out what the mirrors copy.
+		if err := c.readMirrors(ctx, have); err != nil {
+			return nil, nil, err
+		}
+		e.mirrors()
+	}
 	for _, section := range []struct {
 		kind   Kind
 		read   func(context.Context, *state) error
@@ -180,6 +193,10 @@ func (c *Cluster) Export(ctx context.Context, sections []Kind) (*Manifest, []str
 	} {
 		// A request to an unused SQL service would start its process.
 		if !selected(section.kind) || section.kind == SQL && len(sections) == 0 && !have.hasSQL() {
+			continue
+		}
+		if storage := have.storageOf(section.kind); storage.isReadOnly {
+			e.warnf("the section %s is not exported, because mirror %s copies it", section.kind, storage.mirror)
 			continue
 		}
 		// A cluster need not have the service of a section, unless it has that service's topic.

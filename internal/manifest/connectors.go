@@ -19,13 +19,11 @@ const (
 const classKey = "connector.class"
 
 func (p *parser) connector(e entry) Connector {
-	c := Connector{at: e.at, values: map[string]string{}}
+	c := Connector{at: e.at}
 	valid := p.mapping(e, fields{
-		"name":  p.text(&c.Name),
-		"state": p.choice(&c.State, running, paused, stopped),
-		"config": func(e entry) {
-			c.Config = p.settings(e, func(_, value string) (string, error) { return value, nil })
-		},
+		"name":      p.text(&c.Name),
+		"state":     p.choice(&c.State, running, paused, stopped),
+		"config":    func(e entry) { c.Config = p.settings(e, acceptValue) },
 		"secretEnv": func(e entry) { c.SecretEnv = p.settings(e, checkVariableName) },
 	})
 	switch name, hasName := c.Config["name"]; {
@@ -40,18 +38,25 @@ func (p *parser) connector(e entry) Connector {
 		p.addf(e.at, "the config of connector %s has no %s", c.Name, classKey)
 	}
 	p.declare("connector "+c.Name, e.at)
-	for key, value := range c.Config {
-		c.values[key] = value.Text
-	}
-	for key, variable := range c.SecretEnv {
-		if _, again := c.Config[key]; again {
-			p.addf(variable.at, "%s is in both config and secretEnv: remove one of them", key)
-		} else if secret := p.env.Getenv(variable.Text); secret != "" {
-			c.values[key] = secret
-		}
-	}
+	c.values = p.withSecrets("config", c.Config, c.SecretEnv)
 	c.values["name"] = c.Name
 	return c
+}
+
+// withSecrets returns the settings of a field together with the secrets whose environment variables are set.
+func (p *parser) withSecrets(field string, settings, secretEnv Settings) map[string]string {
+	values := map[string]string{}
+	for key, value := range settings {
+		values[key] = value.Text
+	}
+	for key, variable := range secretEnv {
+		if _, again := settings[key]; again {
+			p.addf(variable.at, "%s is in both %s and secretEnv: remove one of them", key, field)
+		} else if secret := p.env.Getenv(variable.Text); secret != "" {
+			values[key] = secret
+		}
+	}
+	return values
 }
 
 func checkVariableName(key, name string) (string, error) {
@@ -110,7 +115,8 @@ func (d *differ) connector(c Connector) {
 	if have == nil {
 		change.Action, have = Create, &connectorState{config: map[string]string{"name": c.Name}}
 	}
-	if !d.keepUnsetSecrets(&c, have) {
+	c.values = maps.Clone(c.values)
+	if !d.keepUnsetSecrets(change.Resource, c.SecretEnv, c.values, have.config) {
 		return
 	}
 	change.Details = d.connectorConfig(c, have)
@@ -147,22 +153,21 @@ func (d *differ) canValidate(c Connector) bool {
 	return true
 }
 
-// keepUnsetSecrets adds to c the existing value of each secret whose environment variable is not set. A worker
+// keepUnsetSecrets adds to values the existing value of each secret whose environment variable is not set. The cluster
 // replaces a masked value with the stored one. The result is false if a secret has no existing value.
-func (d *differ) keepUnsetSecrets(c *Connector, have *connectorState) bool {
-	c.values = maps.Clone(c.values)
+func (d *differ) keepUnsetSecrets(resource string, secretEnv Settings, values, have map[string]string) bool {
 	complete := true
-	for _, key := range sortedKeys(c.SecretEnv) {
-		variable := c.SecretEnv[key]
-		switch old, exists := have.config[key]; {
-		case c.values[key] != "":
+	for _, key := range sortedKeys(secretEnv) {
+		variable := secretEnv[key]
+		switch old, exists := have[key]; {
+		case values[key] != "":
 		case exists:
-			c.values[key] = old
-			d.warnf("connector %s keeps its %s, because the environment variable %s is not set",
-				c.Name, key, variable.Text)
+			values[key] = old
+			d.warnf("%s keeps its %s, because the environment variable %s is not set",
+				resource, key, variable.Text)
 		default:
 			complete = false
-			d.addf(variable.at, "connector %s has no value for %s", c.Name, key)
+			d.addf(variable.at, "%s has no value for %s", resource, key)
 			d.hint("set the environment variable %s", variable.Text)
 		}
 	}

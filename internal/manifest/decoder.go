@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // These limits bound the expansion of YAML aliases, with which a small file can describe a huge or endless document.
@@ -227,6 +229,18 @@ func (d *decoder) number(out *int, lowest, highest int) func(entry) {
 		*out = n
 	}
 }
+
+// size returns a function that decodes a number of bytes, such as 50MB, into out.
+func (d *decoder) size(out *int64) func(entry) {
+	return func(e entry) {
+		if text, ok := d.scalar(e); ok && (*human.Size)(out).Set(text) != nil {
+			d.addf(e.at, "%s must be a size such as 64KiB or 50MB", e.key)
+		}
+	}
+}
+
+// acceptValue is a check for settings that accepts every value.
+func acceptValue(_, value string) (string, error) { return value, nil }
 
 // settings decodes a mapping of configuration keys to values, and joins a list with commas. check validates a value and
 // returns its canonical form.

@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
 // Manifest is the desired configuration of a cluster. A section is nil if the files do not have it. The cluster's
@@ -22,6 +23,7 @@ type Manifest struct {
 
 	Connectors List[Connector] `json:"connectors,omitzero" yaml:"connectors,omitempty"`
 	SQL        List[Statement] `json:"sql,omitzero"        yaml:"sql,omitempty"`
+	Mirrors    List[Mirror]    `json:"mirrors,omitzero"    yaml:"mirrors,omitempty"`
 
 	// skippedSQL holds the section sql if Only has left it out. Its topics and subjects must still not be pruned.
 	skippedSQL List[Statement]
@@ -48,6 +50,8 @@ func (m *Manifest) Only(sections []Kind) *Manifest {
 			only.Connectors = m.Connectors
 		case SQL:
 			only.SQL, only.skippedSQL = m.SQL, nil
+		case Mirrors:
+			only.Mirrors = m.Mirrors
 		}
 	}
 	return only
@@ -126,6 +130,7 @@ type ACL struct {
 	TransactionalIDs []string `json:"transactionalIds,omitempty" yaml:"transactionalIds,omitempty,flow"`
 	DelegationTokens []string `json:"delegationTokens,omitempty" yaml:"delegationTokens,omitempty,flow"`
 	Users            []string `json:"users,omitempty"            yaml:"users,omitempty,flow"`
+	Mirrors          []string `json:"mirrors,omitempty"          yaml:"mirrors,omitempty,flow"`
 	Cluster          bool     `json:"cluster,omitzero"           yaml:"cluster,omitempty"`
 	// Prefixed treats the names of the resources as prefixes.
 	Prefixed bool `json:"prefixed,omitzero" yaml:"prefixed,omitempty"`
@@ -196,6 +201,34 @@ type Statement struct {
 	definitions []*definition
 }
 
+// Mirror describes a mirror. [mirrortag.Spec] explains the fields. It has no state, because only an operator may fail
+// over or restart a mirror.
+type Mirror struct {
+	Name string `json:"name" yaml:"name"`
+	// Source and SecretEnv together are the client properties for the source cluster. SecretEnv maps keys to the
+	// environment variables that hold their values.
+	Source    Settings `json:"source"              yaml:"source"`
+	SecretEnv Settings `json:"secretEnv,omitempty" yaml:"secretEnv,omitempty"`
+
+	Topics             []string `json:"topics,omitempty"            yaml:"topics,omitempty,flow"`
+	ExcludeTopics      []string `json:"excludeTopics,omitempty"     yaml:"excludeTopics,omitempty,flow"`
+	Groups             []string `json:"groups,omitempty"            yaml:"groups,omitempty,flow"`
+	ExcludeGroups      []string `json:"excludeGroups,omitempty"     yaml:"excludeGroups,omitempty,flow"`
+	ACLs               bool     `json:"acls,omitzero"               yaml:"acls,omitempty"`
+	SkipSchemas        bool     `json:"skipSchemas,omitzero"        yaml:"skipSchemas,omitempty"`
+	SkipDefinitions    bool     `json:"skipDefinitions,omitzero"    yaml:"skipDefinitions,omitempty"`
+	AllowMissedDeletes bool     `json:"allowMissedDeletes,omitzero" yaml:"allowMissedDeletes,omitempty"`
+	ReplicationFactor  int      `json:"replicationFactor,omitzero"  yaml:"replicationFactor,omitempty"`
+	// Throttle is in bytes per second.
+	Throttle int64 `json:"throttle,omitzero" yaml:"throttle,omitempty"`
+	// SyncInterval is a duration such as 5s.
+	SyncInterval string `json:"syncInterval,omitempty" yaml:"syncInterval,omitempty"`
+
+	// spec lacks the secrets whose environment variables are not set.
+	spec mirrortag.Spec
+	at   Position
+}
+
 // WriteYAML writes the manifest in the format that Parse reads. It never writes passwords.
 func (m *Manifest) WriteYAML(w io.Writer) error {
 	encoder := yaml.NewEncoder(w)
@@ -221,11 +254,12 @@ const (
 	Schemas        Kind = "schemas"
 	Connectors     Kind = "connectors"
 	SQL            Kind = "sql"
+	Mirrors        Kind = "mirrors"
 )
 
 // Sections returns the kinds that are sections of a manifest.
 func Sections() []Kind {
-	return []Kind{Topics, BrokerSettings, Users, ACLs, Quotas, Schemas, Connectors, SQL}
+	return []Kind{Topics, BrokerSettings, Users, ACLs, Quotas, Schemas, Connectors, SQL, Mirrors}
 }
 
 // PrunableKinds returns the kinds that a plan can prune.
@@ -266,6 +300,7 @@ func (m *Manifest) sections() []Kind {
 		Schemas:        m.Schemas != nil,
 		Connectors:     m.Connectors != nil,
 		SQL:            m.SQL != nil,
+		Mirrors:        m.Mirrors != nil,
 	}
 	return slices.DeleteFunc(Sections(), func(k Kind) bool { return !has[k] })
 }

@@ -65,6 +65,7 @@ func (p *parser) parseFile(file File) {
 				string(Schemas):        parseList(p, &m.Schemas, p.schema),
 				string(Connectors):     parseList(p, &m.Connectors, p.connector),
 				string(SQL):            parseList(p, &m.SQL, p.sql),
+				string(Mirrors):        parseList(p, &m.Mirrors, p.mirror),
 			})
 		}
 	}

@@ -98,6 +98,8 @@ const (
 	// that clients keep their access while an ACL is replaced.
 	addACLPhase
 	deleteACLPhase
+	// Mirrors follow the topics and ACLs, because they would otherwise create the same ones concurrently.
+	mirrorPhase
 	// Connectors start at once, so they follow the topics, schemas and ACLs that they need.
 	connectorPhase
 	// SQL follows the connectors, because it may read their topics.
@@ -169,6 +171,9 @@ func diff(want *Manifest, have *state, opts Options) (*Plan, Problems) {
 		}
 	}
 	for _, section := range sections {
+		if d.skipsSection(section) {
+			continue
+		}
 		switch section {
 		case Topics:
 			d.topics()
@@ -186,13 +191,17 @@ func diff(want *Manifest, have *state, opts Options) (*Plan, Problems) {
 			d.connectors()
 		case SQL:
 			d.sql()
+		case Mirrors:
+			d.mirrors()
 		}
 	}
 	slices.SortStableFunc(d.Changes, func(a, b Change) int { return cmp.Compare(a.phase, b.phase) })
 	return &d.Plan, d.Problems
 }
 
-func (d *differ) prunes(kind Kind) bool { return slices.Contains(d.opts.Prune, kind) }
+func (d *differ) prunes(kind Kind) bool {
+	return slices.Contains(d.opts.Prune, kind) && d.have.storageOf(kind).mirror == ""
+}
 
 func (d *differ) plan(change Change) {
 	change.Status = Planned

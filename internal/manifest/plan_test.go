@@ -32,6 +32,14 @@ func withUsers(have *state, password comparison, names ...string) *state {
 	return have
 }
 
+// describePlan returns one line for each change, warning and problem.
+func describePlan(plan *Plan, problems Problems) (lines []string) {
+	for _, change := range plan.Changes {
+		lines = append(lines, fmt.Sprint(change.Action, " ", change.Resource))
+	}
+	return slices.AppendSeq(append(lines, plan.Warnings...), strings.Lines(describeProblems(problems)))
+}
+
 func TestDiff(t *testing.T) {
 	const (
 		adminACL = "{principal: admin, operations: alter, cluster: true}"
@@ -157,6 +165,11 @@ func TestDiff(t *testing.T) {
 			[]string{"dir/f:1: the references of subject a form a cycle"},
 		},
 		{
+			"Apache Kafka has no mirrors", "mirrors: [{name: a, source: {bootstrap.servers: b}}]", new(state),
+			Options{},
+			[]string{"dir/f:1: the cluster does not support mirrors"},
+		},
+		{
 			"a schema must be valid", "schemas: [{subject: a, schema: x}]", new(state),
 			Options{},
 			[]string{"dir/f:1: the avro schema of subject a is invalid"},
@@ -177,12 +190,7 @@ func TestDiff(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			plan, problems := diff(m, test.have, test.opts)
-			var got []string
-			for _, change := range plan.Changes {
-				got = append(got, fmt.Sprint(change.Action, " ", change.Resource))
-			}
-			got = slices.AppendSeq(append(got, plan.Warnings...), strings.Lines(describeProblems(problems)))
+			got := describePlan(diff(m, test.have, test.opts))
 			if !slices.EqualFunc(got, test.want, strings.HasPrefix) {
 				t.Errorf("got %q\nwant %q", got, test.want)
 			}

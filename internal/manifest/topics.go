@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
 func (p *parser) topic(e entry) Topic {
@@ -101,7 +102,7 @@ func topicNames(topics []Topic) map[string]bool {
 func (d *differ) topics() {
 	for _, t := range d.want.Topics {
 		if have := d.have.topics[t.Name]; have != nil {
-			d.existingTopic(t, have)
+			d.existingTopic(d.followSource(t, have), have)
 		} else {
 			d.newTopic(t)
 		}
@@ -112,7 +113,7 @@ func (d *differ) topics() {
 	declared := topicNames(d.want.Topics)
 	maps.Copy(declared, d.sqlTopics())
 	for _, name := range sortedKeys(d.have.topics) {
-		if !declared[name] && !d.have.isInternal(name) {
+		if !declared[name] && !d.have.isInternal(name) && d.have.mirrored[name].mirror == "" {
 			d.plan(Change{
 				Action: Delete, Kind: Topics, Resource: "topic " + name,
 				Details: []Detail{removed("partitions", d.have.topics[name].Partitions)},
@@ -250,6 +251,13 @@ func (e *exporter) topics() {
 		have := e.have.topics[name]
 		t := Topic{Name: name, Partitions: have.Partitions}
 		t.Settings = e.settings("settings of topic "+name, have.settings)
+		if e.have.mirrored[name].isReadOnly {
+			// The mirror creates the topic, so the file needs only the settings that are not copied.
+			maps.DeleteFunc(t.Settings, func(key string, _ Value) bool { return mirrortag.IsMirroredConfig(key) })
+			if len(t.Settings) == 0 {
+				continue
+			}
+		}
 		if len(have.ReplicationFactors) == 1 {
 			t.ReplicationFactor = have.ReplicationFactors[0]
 		} else {

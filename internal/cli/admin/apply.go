@@ -24,8 +24,8 @@ func newApply(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE",
 		Short: "Make topics, users, ACLs, schemas, connectors and more match a file",
-		Long: `Make topics, settings, users, ACLs, quotas, schemas, connectors and SQL match a
-YAML file. 'moldau export' writes such a file. This is a small one:
+		Long: `Make topics, settings, users, ACLs, quotas, schemas, connectors, SQL and mirrors
+match a YAML file. 'moldau export' writes such a file. This is a small one:
 
   topics:
     - name: orders

@@ -13,8 +13,8 @@ func newExport(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Write topics, users, ACLs, schemas, connectors and more as a file",
-		Long: `Write topics, settings, users, ACLs, quotas, schemas, connectors and SQL to
-standard output, in the format that 'moldau apply' reads.
+		Long: `Write topics, settings, users, ACLs, quotas, schemas, connectors, SQL and
+mirrors to standard output, in the format that 'moldau apply' reads.
 
 The output contains no records and no secrets. For each password it names an
 environment variable, from which 'moldau apply' reads it. It omits internal

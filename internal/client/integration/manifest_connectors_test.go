@@ -116,6 +116,7 @@ func withWorker(t *testing.T, config string) manifestCluster {
 
 func TestSecretsThatCannotBeComparedAreNoDrift(t *testing.T) {
 	c := withWorker(t, `"url": "x://u:[hidden]@h"`)
+	c.Admin = startCluster(t, 1).Admin
 	c.wantPlan(connectorA("", "url: 'x://u:one@h'"),
 		"url of connector a cannot be compared, because you may not change it")
 	c.wantPlan(connectorA("", "url: 'x://u:one@other'"), "denied")

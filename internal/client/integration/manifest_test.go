@@ -112,6 +112,9 @@ acls:
   - {principal: "User:CN=a, O=b", operations: [alter, describe-configs], cluster: true, hosts: [10.0.0.0/8, "::1"]}
   - {principal: "*", permission: deny, operations: all, topics: ["null", "x,y"], transactionalIds: t, prefixed: true}
   - {principal: a-b, operations: create-tokens, users: a.b}
+  - {principal: on-call, operations: describe, mirrors: [east, west], cluster: true}
+  - {principal: on-call, operations: alter, mirrors: eu-, prefixed: true}
+  - {principal: viewer, operations: describe, mirrors: "*"}
 quotas:
   - {user: a-b, clientId: <default>, limits: {request_percentage: 12.5}}
   - {ip: 10.0.0.1, limits: {connection_creation_rate: 5}}
