@@ -164,6 +164,18 @@ apply:
     # The environment variable that holds the password.
     passwordEnv: ""
 
+# Mirrors that copy other clusters to this one. The Job of 'apply' creates and updates them. It never deletes a mirror,
+# fails over, or restarts a mirror that has failed over. An entry has the keys that docs/operations/apply.md describes,
+# with sourceSecret in place of secretEnv:
+#
+#   - name: east
+#     source: {bootstrap.servers: "east.example.com:9092", security.protocol: SASL_SSL, sasl.mechanism: SCRAM-SHA-512}
+#     sourceSecret:
+#       name: east-login
+#       # Further client properties, each with the key of the Secret that holds its value.
+#       keys: {sasl.jaas.config: jaas}
+mirrors: []
+
 # The following values apply to all pods, including those of the Jobs.
 podLabels: {}
 podAnnotations: {}

@@ -19,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/manifest"
 )
 
 const chart = "deploy/helm/moldau"
@@ -81,6 +82,7 @@ func at(value any, path string) string {
 const (
 	secured   = "-f examples/kubernetes/values.yaml --set-file apply.file=examples/kubernetes/cluster.yaml"
 	withStore = " --set store.url=s3://acme/prod,store.secretName=s3,store.cacheMiB=20480,store.restorePoint=latest"
+	mirror    = `mirrors[0].name=east,mirrors[0].source.bootstrap\.servers=east:9092`
 	pod       = "StatefulSet/moldau spec template "
 	container = pod + "spec containers 0 "
 )
@@ -183,8 +185,34 @@ func TestOnlySettingsChangeThePodTemplate(t *testing.T) {
 	if at(render(t, secured+external+" --set replicaCount=5,controllers.replicaCount=5"), pod) != base {
 		t.Error("scaling changes the pod template")
 	}
+	if at(render(t, secured+external+" --set "+mirror), pod) != base {
+		t.Error("a new mirror changes the pod template")
+	}
 	if at(render(t, secured+external+" --set settings.a=b"), pod) == base {
 		t.Error("a new setting does not change the pod template")
+	}
+}
+
+func TestApplyJobGetsMirrorsAndTheirSecrets(t *testing.T) {
+	const job = "Job/moldau-apply spec template spec "
+	for _, args := range []string{"", secured} {
+		all := render(t, args+" --is-upgrade -f test/e2e/helm/testdata/mirrors.yaml")
+		text := at(all, "ConfigMap/"+at(all, job+"volumes 1 configMap name")+" data cluster.yaml")
+		m, err := manifest.Parse([]manifest.File{{Text: []byte(text)}},
+			manifest.Environment{Getenv: os.Getenv, ReadFile: os.ReadFile})
+		if err != nil || len(m.Mirrors) != 3 || (m.Topics != nil) != (args == secured) {
+			t.Fatalf("with %q, got %+v and the error %v for:\n%s", args, m, err, text)
+		}
+		if got := m.Mirrors[0].Throttle; got != 50_000_000 {
+			t.Errorf("the throttle is %d", got)
+		}
+		for i, secret := range []string{"east-login", "west-login"} {
+			want := fmt.Sprintf("name:%s valueFrom:map[secretKeyRef:map[key:jaas name:%s]]",
+				m.Mirrors[i].SecretEnv["sasl.jaas.config"].Text, secret)
+			if env := at(all, job+"containers 0 env"); !strings.Contains(env, want) {
+				t.Errorf("the Job has the variables %s, want %s", env, want)
+			}
+		}
 	}
 }
 
@@ -229,6 +257,10 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 
 		`tls.enabled=true,sasl.enabled=true,settings.super\.users=User:a`: "sasl.superUsers",
 		"external.type=NodePort,external.sourceRanges={192.0.2.0/24}":     "only for a LoadBalancer",
+
+		"mirrors[0].name=east,mirrors[0].source.a=b":       "bootstrap.servers",
+		mirror + ",mirrors[0].topic=a":                     "topic",
+		mirror + `,mirrors[0].source.sasl\.jaas\.config=a`: "to sourceSecret",
 	} {
 		out, err := helm(t, "template", "moldau", chart, "--set", values)
 		if err == nil || !strings.Contains(out, want) {

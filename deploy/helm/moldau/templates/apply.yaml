@@ -10,7 +10,22 @@ echo 'sql.basic.auth.user.info={{ .user }}:{{ printf "${env:%s}" .passwordEnv }}
 exec moldau apply -f $file --yes
 {{- end }}
 
-{{- with .Values.apply.file }}
+{{- /* Each mirror becomes a further document of the file. Its secrets reach the Job as environment variables. */}}
+{{- $file := .Values.apply.file | default "" }}
+{{- $env := list }}
+{{- range $mirror := .Values.mirrors }}
+{{- $secretEnv := dict }}
+{{- range $property, $key := dig "sourceSecret" "keys" dict $mirror }}
+{{- $variable := printf "MIRROR_SECRET_%d" (len $env) }}
+{{- $_ := set $secretEnv $property $variable }}
+{{- $reference := dict "secretKeyRef" (dict "name" $mirror.sourceSecret.name "key" $key) }}
+{{- $env = append $env (dict "name" $variable "valueFrom" $reference) }}
+{{- end }}
+{{- $entry := set (omit $mirror "sourceSecret") "secretEnv" $secretEnv }}
+{{- $file = printf "%s\n---\n%s\n" $file (dict "mirrors" (list $entry) | toYaml) }}
+{{- end }}
+
+{{- with $file }}
 {{- /* The hash in the name of the ConfigMap makes a changed file start a new Job. */}}
 {{- $name := printf "%s-apply-%s" (include "moldau.name" $) (sha256sum . | trunc 6) }}
 apiVersion: v1
@@ -22,5 +37,5 @@ data:
 ---
 {{- $script := include "moldau.applyScript" $ }}
 {{ include "moldau.job" (list $ (dict "name" "apply" "hooks" "post-install,post-upgrade" "retries" 4
-  "script" $script "configMap" $name "secrets" $.Values.apply.secrets)) }}
+  "script" $script "configMap" $name "env" $env "secrets" $.Values.apply.secrets)) }}
 {{- end }}

@@ -42,6 +42,12 @@
 {{- fail "serviceAccount.annotations and serviceAccount.labels need serviceAccount.create" }}
 {{- end }}
 
+{{- range $mirror := $v.mirrors }}{{ range $key, $_ := $mirror.source }}
+{{- if regexMatch "(password|secret|jaas\\.config|keystore\\.key)$" $key }}
+{{- fail (printf "move %s of the mirror %s to sourceSecret: source is stored in a ConfigMap" $key $mirror.name) }}
+{{- end }}
+{{- end }}{{ end }}
+
 {{- range list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "log.dirs" "log.dir"
   "controller.quorum.voters" "controller.quorum.bootstrap.servers" "moldau.http.listener" "moldau.shutdown.wait.ms" }}
 {{- if hasKey $settings . }}
