@@ -14,6 +14,9 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.yaml.in/yaml/v3"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
 // TestDashboardAndAlertsUseMetricsThatExist checks that a node with some traffic exports every metric and label that
@@ -36,6 +39,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	c := n.rawWithTopicNames()
 	sendRequest[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0))
 	known := seriesOf(n.scrape())
+	addMirrorSeries(t, known, n.Addr("PLAINTEXT").String())
 	for what, exprs := range map[string][]string{
 		"deploy/grafana/moldau.json":   dashboardQueries(t),
 		"deploy/prometheus/alerts.yml": alertQueries(t),
@@ -58,6 +62,23 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 			}
 		}
 	}
+}
+
+// addMirrorSeries adds the series that a node exports only while it mirrors a source.
+func addMirrorSeries(t *testing.T, known map[string]map[string]bool, source string) {
+	standby := startNode(t)
+	put := mirrortag.Put.NewRequest(mirrortag.PutArgs{Create: true, Spec: mirrortag.Spec{
+		Name: "east", Source: map[string]string{"bootstrap.servers": source}, SyncIntervalMs: 20,
+	}})
+	must.Get(mirrortag.Put.ResultOf(sendRequest[*kmsg.DescribeClusterResponse](standby.rawWithTopicNames(), put)))
+	must.Eventually(t, "the mirror has a lag and has copied the groups", func() bool {
+		for name, labels := range seriesOf(standby.scrape()) {
+			if strings.HasPrefix(name, "moldau_mirror_") {
+				known[name] = labels
+			}
+		}
+		return known["moldau_mirror_lag_seconds"] != nil && known["moldau_mirror_sync_age_seconds"] != nil
+	})
 }
 
 // TestPublicDashboardsFindTheirMetrics checks that /metrics exports the metrics that third-party Kafka dashboards

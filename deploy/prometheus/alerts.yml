@@ -314,6 +314,103 @@ groups:
             backups fail
           description: >-
             A restore would lose all changes since the newest restore point.
+  - name: moldau-mirrors
+    rules:
+      - alert: MoldauMirrorHalted
+        expr: >-
+          sum by (cluster, mirror) (moldau_mirror_partitions{state="halted"}
+          * on (instance) group_left (cluster) moldau_node_info) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaumirrorhalted
+          summary: >-
+            The mirror {{ $labels.mirror }} has halted {{ $value }} partitions: run moldau mirrors describe for the
+            reason
+          description: >-
+            The source no longer matches the copy, for example after an unclean election or a restore. These partitions
+            are not copied until you resynchronize them.
+      - alert: MoldauMirrorLagUnknown
+        expr: >-
+          sum by (cluster, mirror) (moldau_mirror_partitions{state="unknown"}
+          * on (instance) group_left (cluster) moldau_node_info) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaumirrorlagunknown
+          summary: >-
+            The mirror {{ $labels.mirror }} cannot fetch {{ $value }} partitions: check the source, the network and the
+            credentials
+          description: >-
+            The lag is unknown, so MoldauMirrorBehind cannot fire for these partitions. If the source still accepts
+            records, a failover would lose them.
+      - alert: MoldauMirrorBehind
+        expr: >-
+          max by (cluster, mirror) (moldau_mirror_lag_seconds
+          * on (instance) group_left (cluster) moldau_node_info) > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaumirrorbehind
+          summary: >-
+            The mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source: check its throttle and
+            the network
+          description: >-
+            A failover would lose the records of this period. Set the threshold to your recovery point objective. A lag
+            is expected while a new mirror copies the existing records.
+      - alert: MoldauMirrorSkippedOffsets
+        expr: >-
+          sum by (cluster, mirror) (increase(moldau_mirror_skipped_offsets_total[1h])
+          * on (instance) group_left (cluster) moldau_node_info) > 0
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaumirrorskippedoffsets
+          summary: >-
+            The source of the mirror {{ $labels.mirror }} has deleted records before they were copied: reduce the lag,
+            or raise the retention in the source
+          description: >-
+            The mirror has continued at the first offset that the source still has. Consumers of this cluster never
+            receive the skipped records.
+      - alert: MoldauMirrorPaused
+        expr: >-
+          sum by (cluster, mirror) (moldau_mirror_partitions{state="paused"}
+          * on (instance) group_left (cluster) moldau_node_info) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaumirrorpaused
+          summary: >-
+            The mirror {{ $labels.mirror }} has {{ $value }} partitions in an unfinished failover or failback: run
+            moldau mirrors describe for their state
+          description: >-
+            These partitions are not copied, and they do not accept producers.
+      - alert: MoldauMirrorSyncStale
+        expr: >-
+          max by (cluster, mirror) (moldau_mirror_sync_age_seconds
+          * on (instance) group_left (cluster) moldau_node_info) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaumirrorsyncstale
+          summary: >-
+            The mirror {{ $labels.mirror }} has not copied group offsets for {{ $value | humanizeDuration }}: run moldau
+            mirrors describe for the error
+          description: >-
+            After a failover, consumers would repeat the records of this period. New topics, settings and ACLs may be
+            missing too.
+      - alert: MoldauMirrorSyncProblems
+        expr: >-
+          max by (cluster, mirror) (moldau_mirror_sync_problems
+          * on (instance) group_left (cluster) moldau_node_info) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaumirrorsyncproblems
+          summary: >-
+            The mirror {{ $labels.mirror }} cannot copy {{ $value }} topics, settings, groups or ACLs: run moldau
+            mirrors describe for the list
+          description: >-
+            They would be missing or outdated after a failover. The rest of the mirror is not affected.
   - name: moldau-iceberg
     rules:
       - alert: MoldauTableBehind
