@@ -60,7 +60,7 @@ func errorCode(err error) int {
 		return http.StatusUnprocessableEntity
 	}
 	switch code := service.AsError(err).Code; {
-	case isUnlisted(err):
+	case isUnlisted(err), errors.Is(err, kerr.ResourceNotFound):
 		return http.StatusNotFound
 	case code == http.StatusInternalServerError:
 		// Report status 422, because the error comes from input validation in package admin and not from the cluster or

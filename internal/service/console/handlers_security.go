@@ -19,6 +19,7 @@ func (c *call) aclResources() admin.ACLResources {
 		TransactionalIDs: c.query["transactional-id"],
 		DelegationTokens: c.query["delegation-token"],
 		Users:            c.query["user"],
+		Mirrors:          c.query["mirror"],
 		Cluster:          c.bool("cluster"),
 		Prefixed:         c.bool("prefixed"),
 	}

@@ -57,7 +57,8 @@ const (
 // operations returns all operations of the console, keyed by "NOUN VERB".
 func operations() map[string]operation {
 	aclParams := func(more ...string) []string {
-		return append(more, "topic", "group", "cluster", "transactional-id", "delegation-token", "user", "host")
+		return append(more,
+			"topic", "group", "cluster", "transactional-id", "delegation-token", "user", "mirror", "host")
 	}
 	quotaParams := []string{"user", "client-id", "ip"}
 	return map[string]operation{
@@ -70,6 +71,13 @@ func operations() map[string]operation {
 		"tables list":  {handle: listTables},
 		"tables describe": {
 			handle: describeTable, minArgs: 1, maxArgs: 1, requiredACL: permission{kmsg.ACLOperationDescribe, topic},
+		},
+		"mirrors list": {handle: listMirrors},
+		"mirrors describe": {
+			handle: describeMirror, minArgs: 1, maxArgs: 1, requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
+		},
+		"mirrors report": {
+			handle: reportMirror, minArgs: 1, maxArgs: 1, requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
 		},
 		"topics describe": {
 			handle: describeTopics, minArgs: 1, maxArgs: maxArgs,
@@ -200,6 +208,9 @@ type operationResponse struct {
 	Notice  string `json:"notice,omitempty"`
 }
 
+// notice is the result of a handler that is sent as operationResponse.Notice.
+type notice string
+
 const noAuthorizerNotice = "This cluster has no authorizer, so it has no ACLs and allows every operation.\n" +
 	"To use ACLs, set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users " +
 	"on every node. See docs/operations/security.md."
@@ -248,6 +259,9 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 
 	call.admin = adminClient(id)
 	result, err := op.handle(ctx, call)
+	if text, ok := result.(notice); ok {
+		return operationResponse{Notice: string(text)}, nil
+	}
 	if err == nil {
 		return operationResponse{Result: result}, nil
 	}

@@ -10,6 +10,7 @@ import { Broker, Brokers } from "./pages/brokers";
 import { Doctor } from "./pages/doctor";
 import { Group, Groups } from "./pages/groups";
 import { Login } from "./pages/login";
+import { Mirror, Mirrors } from "./pages/mirrors";
 import { Moves } from "./pages/moves";
 import { Overview } from "./pages/overview";
 import { RecordPage } from "./pages/record";
@@ -64,6 +65,8 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
       return name ? <Broker id={name} /> : <Brokers />;
     case "store":
       return <Store />;
+    case "mirrors":
+      return name ? <Mirror name={name} /> : <Mirrors />;
     case "tables":
       return <Tables />;
     case "moves":

@@ -34,6 +34,7 @@ export const sectionGroups: Record<string, Section[]> = {
     { path: "brokers", title: "Brokers", key: "b" },
     { path: "moves", title: "Partition moves", key: "m", needs: ["describe cluster"] },
     { path: "store", title: "Object store", key: "r", needs: ["describe cluster"] },
+    { path: "mirrors", title: "Mirrors", key: "y" },
     { path: "access", title: "Access", key: "a", needs: ["describe cluster", "describe-configs cluster"] },
   ],
 };

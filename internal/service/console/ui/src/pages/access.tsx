@@ -35,7 +35,7 @@ const operations = [
   "cluster-action",
   "idempotent-write",
 ];
-const resources = ["topic", "group", "transactional-id", "cluster"];
+const resources = ["topic", "group", "transactional-id", "cluster", "mirror"];
 const quotas = [
   "producer_byte_rate",
   "consumer_byte_rate",
@@ -46,6 +46,12 @@ const quotas = [
 
 const lower = (name: string) => name.toLowerCase().replaceAll("_", "-");
 const resource = (kind: string, name?: string) => ({ [kind]: kind === "cluster" || name });
+
+/** Returns the kind and the name of an ACL's resource. A mirror is stored as the cluster resource "mirror:NAME". */
+function resourceOf(a: ACL): [kind: string, name: string] {
+  const mirror = a.resourceType === "CLUSTER" && /^mirror:(.*)/.exec(a.resourceName);
+  return mirror ? ["mirror", mirror[1] || "*"] : [lower(a.resourceType), a.resourceName];
+}
 
 export function Access({ part = "acls" }: { part?: string }) {
   const add = { acls: "New ACL", users: "New user or password", quotas: "Set a quota" }[part];
@@ -79,8 +85,8 @@ const aclColumns: Column<ACL>[] = [
     "Resource",
     (a) => (
       <>
-        {lower(a.resourceType)}
-        {a.patternType === "PREFIXED" && "s with prefix"} <code>{a.resourceName}</code>
+        {resourceOf(a)[0]}
+        {a.patternType === "PREFIXED" && "s with prefix"} <code>{resourceOf(a)[1]}</code>
       </>
     ),
   ],
@@ -92,7 +98,7 @@ function ACLs() {
   const id = (a: ACL) => Object.values(a).join(" ");
   const remove = (a: ACL) =>
     command("acls remove", [a.principal, lower(a.operation)], {
-      ...resource(lower(a.resourceType), a.resourceName),
+      ...resource(...resourceOf(a)),
       prefixed: a.patternType === "PREFIXED",
       deny: a.permission === "DENY",
       host: a.host,

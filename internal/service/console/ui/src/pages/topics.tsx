@@ -7,6 +7,7 @@ import { hrefWith, href, route } from "../route";
 import { Badge, Bar, Facts, Link, Page, ShellCommand, Show, Table, Tabs } from "../ui";
 import { Compare } from "./compare";
 import { GroupList } from "./groups";
+import { useMirrorOf } from "./mirrors";
 import { Records } from "./records";
 import { Send } from "./send";
 import { Settings } from "./settings";
@@ -108,18 +109,29 @@ export function Topics() {
 }
 
 export function Topic({ name, part = "records" }: { name: string; part?: string }) {
+  const mirror = useMirrorOf(name);
   const actions = (
     <>
-      <ActionLink action="send" class="button primary">
-        Send a record
-      </ActionLink>
-      <ActionLink action="grow">Add partitions</ActionLink>
-      <ActionLink action="empty">Delete records</ActionLink>
+      {!mirror && (
+        <>
+          <ActionLink action="send" class="button primary">
+            Send a record
+          </ActionLink>
+          <ActionLink action="grow">Add partitions</ActionLink>
+          <ActionLink action="empty">Delete records</ActionLink>
+        </>
+      )}
       <ActionLink action="delete">Delete</ActionLink>
     </>
   );
   return (
     <Page title={name} up={["Topics", href(["topics"])]} actions={actions}>
+      {mirror && (
+        <p class="note plain">
+          This topic is mirrored and read-only. The mirror <Link to="mirrors" name={mirror} /> copies its records,
+          partitions and settings from another cluster.
+        </p>
+      )}
       <Show of={useCommand<TopicDescription[]>(command("topics describe", [name]))}>
         {([t]) => (
           <>
