@@ -146,10 +146,18 @@ func (cl *Client) Failback(ctx context.Context, plan *FailbackPlan, saver Record
 				"or make them writable with 'moldau mirrors failover %s'", plan.Mirror)
 		}
 	}
-	if sel.Topics = append(sel.Topics, plan.Following...); len(sel.Topics) == 0 {
+	sel.Topics = append(sel.Topics, plan.Following...)
+	if len(sel.Topics) == 0 {
 		return nil
 	}
-	return cl.awaitMirrorState(ctx, sel, mirrortag.Mirroring)
+	if err := cl.awaitMirrorState(ctx, sel, mirrortag.Mirroring); err != nil || len(plan.Topics) == 0 {
+		return err
+	}
+	// Until its next sync, the mirror may copy nothing, and still reports the local topics as conflicts.
+	if _, err := callMirror(ctx, cl, mirrortag.Sync, sel); err != nil {
+		cl.warnf("the group offsets have not been copied yet: %v", err)
+	}
+	return nil
 }
 
 func (cl *Client) saveAndResume(

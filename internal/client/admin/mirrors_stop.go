@@ -163,11 +163,12 @@ func (cl *Client) checkPromotion(
 	isNew := func(topic string) bool { return topics[topic].State != mirrortag.Stopped }
 	var isFailure bool
 	differences, err := callMirror(ctx, cl, mirrortag.Compare, mirrortag.CompareArgs{Selection: sel})
+	report.Late = findLateRecords(report.Topics, differences)
 	if err != nil {
 		err = withHint(fmt.Errorf("the source could not be checked for new records: %w", err),
 			"repeat the command to check again")
 		isFailure = slices.ContainsFunc(report.Topics, func(o mirrortag.Outcome) bool { return isNew(o.Topic) })
-	} else if report.Late = findLateRecords(report.Topics, differences); len(report.Late) > 0 {
+	} else if len(report.Late) > 0 {
 		err = lateRecordsError(report.Late)
 		isFailure = slices.ContainsFunc(report.Late, func(l LateRecords) bool { return isNew(l.Topic) })
 	}
